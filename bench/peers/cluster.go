@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/nodes"
@@ -17,9 +18,15 @@ import (
 func (s *starter) startCluster(ctx context.Context, name, root string, n int) (bench.Target, error) {
 	t := bench.Target{Name: name, Mutual: s.pki.client}
 	c := &nodes.Cluster{Program: s.mqcluster, Dir: root}
+	kind, version, other := strings.Cut(name, "@")
+	if other {
+		if c.Program = s.versions[version]; c.Program == "" {
+			return t, fmt.Errorf("no -version is named %q", version)
+		}
+	}
 	s.clusters[name], s.ends[name] = c, func() error { return c.Stop(readyIn) }
 	for i := range n {
-		node, err := c.Add(fmt.Sprintf("%s-%c", name, 'a'+i))
+		node, err := c.Add(fmt.Sprintf("%s-%c", kind, 'a'+i))
 		if err != nil {
 			return t, err
 		}

@@ -5,6 +5,7 @@
 //	go run ./bench/peers -mqcluster bin/mqcluster -suite S1,S2 -bound S1:one:0.4
 //	go run ./bench/peers -suite handshake,idle,idleTLS -targets null,mosquitto,one
 //	go run ./bench/peers -peer 'other=/opt/other/start.sh {port}' -suite S1
+//	go run ./bench/peers -version old=/tmp/mqcluster -targets three@old,three -rounds 9
 package main
 
 import (
@@ -41,6 +42,7 @@ type options struct {
 	nats                 string
 	targets, suite       string
 	commands             map[string]string // of peers that the command line adds
+	versions             map[string]string // other binaries of mqcluster, by name
 	rounds               int
 	each                 time.Duration
 	docs                 string
@@ -61,6 +63,15 @@ func parse() (options, error) {
 			return fmt.Errorf("%q is not name=COMMAND with {port} or {dir} in it", s)
 		}
 		o.commands[name] = command
+		return nil
+	})
+	o.versions = map[string]string{}
+	flag.Func("version", "name=FILE: another binary of mqcluster, for the targets one@name and three@name; repeatable", func(s string) error {
+		name, file, ok := strings.Cut(s, "=")
+		if !ok || name == "" || file == "" {
+			return fmt.Errorf("%q is not name=FILE", s)
+		}
+		o.versions[name] = file
 		return nil
 	})
 	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; and restart, of a node with a large state (not of mosquitto)")

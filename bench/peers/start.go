@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/mqcluster/mqcluster/bench"
@@ -44,7 +45,7 @@ func (s *starter) start(ctx context.Context, name string) (bench.Target, error) 
 }
 
 func (s *starter) startIn(ctx context.Context, name, dir string) (bench.Target, error) {
-	switch name {
+	switch kind, _, _ := strings.Cut(name, "@"); kind {
 	case "one":
 		return s.startCluster(ctx, name, dir, 1)
 	case "watched":
