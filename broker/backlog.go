@@ -7,16 +7,13 @@ const smallBacklog = 64 << 10
 // does not read them is not read either.
 const maxControl = 64 << 10
 
-// mayQueue is how many bytes may wait for the client in memory. All clients share
+// mayQueue reports whether so many bytes may wait for the client in memory. All clients share
 // Config.MaxBacklog: the less of it is left, the less each may have, so that those with the
 // most are the first to get no more. Who has much of a short memory gets none of it. The
 // caller holds mu.
-func (c *client) mayQueue() int {
-	left := c.cfg.MaxBacklog - int(c.b.backlog.Load())
-	if c.b.deps.NoMemoryFor(c.user) {
-		left = 0
-	}
-	return min(c.cfg.MaxQueuedBytes, max(left, smallBacklog))
+func (c *client) mayQueue(bytes int) bool {
+	return bytes <= c.cfg.MaxQueuedBytes &&
+		(bytes <= smallBacklog || bytes <= c.cfg.MaxBacklog-int(c.b.backlog.Load()) && !c.b.deps.NoMemoryFor(c.user))
 }
 
 // weigh counts what waits for the client, when that has changed much. The caller holds mu.

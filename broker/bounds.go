@@ -32,6 +32,9 @@ type bounds struct {
 // times.
 func (b *bounds) filterBytes() int { return max(b.subscriptions<<10, routing.MaxLength) }
 
+// rated reports whether the client may send at a certain rate only.
+func (b *bounds) rated() bool { return b.messages|b.bytes|b.userMessages|b.userBytes != 0 }
+
 func (c *Config) bounds(q auth.Quota) bounds {
 	return bounds{
 		subscriptions: less(c.MaxSubscriptions, q.Subscriptions), packetSize: less(c.MaxPacketSize, q.PacketSize),
@@ -61,9 +64,6 @@ type speed struct {
 // slow keeps a client that has sent a PUBLISH of so many bytes to its rates. While it
 // waits, nothing is read from the connection: TCP holds the client up, and nothing is lost.
 func (c *client) slow(b *bounds, size int) {
-	if b.messages == 0 && b.bytes == 0 && b.userMessages == 0 && b.userBytes == 0 {
-		return
-	}
 	now := time.Now()
 	wait, why := take(&c.speed.messages, b.messages, 1, now), refusedRate
 	if w := take(&c.speed.bytes, b.bytes, size, now); w > wait {

@@ -81,7 +81,7 @@ type Broker struct {
 	largePackets *largePackets
 	feeding      atomic.Int32            // clients that retained messages are read for
 	user         atomic.Pointer[account] // the user who put something into the log last
-	shared       atomic.Int64            // tick at which user last changed
+	shared       atomic.Int64            // tick at which user last changed; 0: never
 	backlog      atomic.Int64            // about how many bytes wait for all clients here, see client.weigh
 
 	// subMu guards the local subscriptions: edits of the trie, entries' members, and

@@ -22,7 +22,7 @@ const (
 // is behind, has little in memory, and nothing of a SUBSCRIBE is to go first.
 func (c *client) mayRead() bool {
 	o := &c.out
-	return o.behind && !o.closing && o.queue.len() < max(o.chunk/2, 1) && o.queueBytes <= c.mayQueue() &&
+	return o.behind && !o.closing && o.queue.len() < max(o.chunk/2, 1) && c.mayQueue(o.queueBytes) &&
 		(len(o.feeds) == 0 || !o.feeds[0].reached)
 }
 

@@ -10,6 +10,8 @@ import (
 type encodings struct {
 	m      *session.Message
 	frames [2][3][2][]byte // version 5 or not, QoS, retain
+	// alone: one client gets the message, so that no packet is worth sharing.
+	alone bool
 }
 
 func (e *encodings) frame(version, qos byte, retain bool) []byte {
@@ -33,10 +35,14 @@ func (e *encodings) frame(version, qos byte, retain bool) []byte {
 func (b *Broker) deliver(ev *fsm.Event) {
 	pos, m, picks := ev.Pos, ev.Message, ev.Picks
 	b.tail(m)
-	enc := encodings{m: m}
 	match := matchAside(ev.Aside)
 	b.delivered.topic, b.delivered.match = m.Topic, match
-	for i, ts := 0, b.matchTopic(match, m.Topic); i < len(ts); i++ {
+	ts := b.matchTopic(match, m.Topic)
+	if len(ts)+len(picks) == 0 {
+		return
+	}
+	enc := encodings{m: m, alone: len(ts)+len(picks) == 1}
+	for i := range ts {
 		mg := *ts[i].of(m.Publisher)
 		if len(picks) > 0 {
 			picks = b.merge(picks, ts[i].c, &mg)
@@ -189,6 +195,9 @@ func (c *client) plain(m *session.Message, ids []uint32) bool {
 func (c *client) piece(m *session.Message, mg *merged, enc *encodings) piece {
 	retain := m.Retain && mg.rap
 	if c.plain(m, mg.ids()) && m.ExpiresAt == 0 && !c.b.traced(c.id, m.Publisher, m.Topic) {
+		if enc.alone {
+			return piece{frames: codec.AppendPublish(c.out.room(m), c.version, m, codec.PublishOptions{Retain: retain}), n: 1, own: true}
+		}
 		return piece{frames: enc.frame(c.version, 0, retain), n: 1}
 	}
 	return piece{m: m, n: 1, ids: mg.ids(), retain: retain}
@@ -198,7 +207,7 @@ func (c *client) piece(m *session.Message, mg *merged, enc *encodings) piece {
 func (c *client) message(mg *merged, enc *encodings) message {
 	m := enc.m
 	msg := message{m: m, qos: min(m.QoS, mg.qos()), retain: m.Retain && mg.rap, ids: mg.ids(), shared: mg.shared}
-	if c.plain(m, mg.ids()) {
+	if !enc.alone && c.plain(m, mg.ids()) {
 		msg.frame = enc.frame(c.version, msg.qos, msg.retain)
 	}
 	return msg
@@ -211,10 +220,10 @@ func (c *client) message(mg *merged, enc *encodings) message {
 // Broker; nothing else may use it meanwhile.
 func (b *Broker) DeliverRemote(m *session.Message, asOf uint64, aside *any) {
 	m = b.rebase(m)
-	enc := encodings{m: m}
 	b.tellArrived(m)
 	b.tail(m)
 	ts := b.matchTopic(matchAside(aside), m.Topic)
+	enc := encodings{m: m, alone: len(ts) == 1}
 	for i := range ts {
 		mg := ts[i].of(m.Publisher)
 		switch {

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/session"
@@ -33,10 +35,11 @@ type run struct {
 const maxBatch = 512
 
 func (b *batch) add(c *client, t *matched, p *codec.PublishPacket) {
-	b.msgs = append(b.msgs, session.Message{
-		Topic: t.Name, Payload: p.Payload, Properties: p.Properties, Publisher: c.id,
-	})
-	n := len(b.msgs)
+	// Filled in place, where flush has left zeros: a copy costs a tenth of the message.
+	n := len(b.msgs) + 1
+	b.msgs = slices.Grow(b.msgs, 1)[:n]
+	m := &b.msgs[n-1]
+	m.Topic, m.Payload, m.Properties, m.Publisher = t.Name, p.Payload, p.Properties, c.id
 	if last := len(b.runs) - 1; last < 0 || b.runs[last].t != t {
 		b.runs = append(b.runs, run{t: t, from: n - 1})
 	}
@@ -46,7 +49,6 @@ func (b *batch) add(c *client, t *matched, p *codec.PublishPacket) {
 	r.bytes += size
 	b.bytes += size
 	if p.HasExpiry {
-		m := &b.msgs[n-1]
 		m.Stamp = c.b.clock.millis()
 		m.ExpiresAt = m.Stamp + int64(p.Expiry)*1000
 		r.expiring = true
@@ -96,10 +98,12 @@ func (b *Broker) fanOut(bt *batch) (kept bool) {
 		}
 		arenas.left -= r.bytes
 		for j := r.from; j < r.to; j++ {
-			if picks := b.deps.Log.Shared(r.t.Name); len(picks) > 0 {
-				bt.keep(&kept)
-				b.deliverPicks(picks, &bt.msgs[j])
+			picks := b.deps.Log.Shared(r.t.Name)
+			if len(picks) == 0 {
+				break // no member is connected, for the rest of the run either
 			}
+			bt.keep(&kept)
+			b.deliverPicks(picks, &bt.msgs[j])
 		}
 	}
 	b.forward(bt, asOf)

@@ -50,8 +50,8 @@ func TestHeavyUserHoldsLittle(t *testing.T) {
 			want = smallBacklog
 		}
 		c.mu.Lock()
-		if got := c.mayQueue(); got != want {
-			t.Errorf("%s: %d bytes may wait, want %d", c.user, got, want)
+		if !c.mayQueue(want) || c.mayQueue(want+1) {
+			t.Errorf("%s: the most that may wait is not %d bytes", c.user, want)
 		}
 		c.mu.Unlock()
 	}

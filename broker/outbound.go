@@ -91,7 +91,22 @@ type piece struct {
 	m      *session.Message
 	ids    []uint32
 	retain bool
+	own    bool  // no other client has frames, nor the room behind them
 	mark   int64 // when it was queued, if it is timed
+}
+
+// room returns where to encode m, which no other client gets: behind the last piece, which
+// then grows by it. New room is twice what has just been filled, so that little stays empty.
+func (o *outgoing) room(m *session.Message) []byte {
+	need := len(m.Topic) + len(m.Payload) + len(m.Properties) + 16
+	if n := o.zero.len(); n > 0 && len(o.feeds) == 0 && o.zero.at(n-1).own {
+		last := o.zero.at(n - 1).frames
+		if cap(last)-len(last) >= need {
+			return last[len(last):]
+		}
+		need += min(2*len(last), maxPiece/2)
+	}
+	return make([]byte, 0, need)
 }
 
 // maxPiece bounds how far a piece is extended: the writer takes whole ones.
@@ -162,7 +177,7 @@ func (o *outgoing) drop() {
 func (c *client) pushZero(p piece) {
 	o := &c.out
 	size := p.size()
-	if o.zeroCount+p.n > c.cfg.MaxQueuedMessages || o.zeroBytes+size > c.mayQueue() && o.zeroCount > 0 {
+	if o.zeroCount+p.n > c.cfg.MaxQueuedMessages || o.zeroCount > 0 && !c.mayQueue(o.zeroBytes+size) {
 		c.b.m.dropped(dropQueueFull, p.n)
 		c.overflow.Add(int32(p.n))
 		c.tellPiece(StepDropped, &p, dropQueueFull)
@@ -185,8 +200,8 @@ func (c *client) pushZero(p piece) {
 
 // full reports whether the queue of QoS 1 and 2 has no room for m.
 func (c *client) full(m *session.Message) bool {
-	return c.out.queued() >= c.cfg.MaxQueuedMessages ||
-		c.out.queueBytes+m.Size() > c.mayQueue() && c.out.queued() > 0
+	n := c.out.queued()
+	return n >= c.cfg.MaxQueuedMessages || n > 0 && !c.mayQueue(c.out.queueBytes+m.Size())
 }
 
 func (o *outgoing) queued() int {

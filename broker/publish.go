@@ -18,7 +18,9 @@ func (c *client) publish(frame []byte) error {
 	}
 	c.in.counts[p.QoS]++
 	r := c.may()
-	c.slow(&r.bounds, len(frame))
+	if r.bounds.rated() {
+		c.slow(&r.bounds, len(frame))
+	}
 	if p.QoS > 0 {
 		c.flush()
 		if err := c.admitPublish(&p); err != nil {
@@ -41,14 +43,13 @@ func (c *client) publish(frame []byte) error {
 	if n := c.b.counts.Load(); n != nil {
 		n.add(c.id, t.Name, len(p.Payload))
 	}
-	scarce := c.b.deps.Scarce()
-	if (p.QoS > 0 || p.Retain) && scarce || p.Retain && c.b.deps.RetainedFull() && !c.b.retains(t.Name) {
+	if (p.QoS > 0 || p.Retain) && c.b.deps.Scarce() || p.Retain && c.b.deps.RetainedFull() && !c.b.retains(t.Name) {
 		if refused, err := c.refuseScarce(t.Name, &p); refused {
 			return err
 		}
 	}
-	traced := c.tellPublish(StepAccepted, t.Name, &p, "")
-	if p.QoS == 0 && !p.Retain && (scarce || !c.b.deps.Log.Queues(t.Name)) && !c.zeroUnderWay() {
+	traced := c.b.traces.Load() != nil && c.tellPublish(StepAccepted, t.Name, &p, "")
+	if p.QoS == 0 && !p.Retain && (!c.b.deps.Log.Queues(t.Name) || c.b.deps.Scarce()) && !c.zeroUnderWay() {
 		c.in.batch.add(c, t, &p)
 		c.taken()
 		if len(c.in.batch.msgs) >= maxBatch {
@@ -64,8 +65,10 @@ func (c *client) publish(frame []byte) error {
 
 // taken times the first message of a read, if it is to be timed.
 func (c *client) taken() {
-	c.b.stages.passed(c.b.stages.receive, c.in.mark)
-	c.in.mark = 0
+	if c.in.mark != 0 {
+		c.b.stages.passed(c.b.stages.receive, c.in.mark)
+		c.in.mark = 0
+	}
 }
 
 // zeroUnderWay reports whether QoS 0 messages of this client are in the log: a

@@ -116,14 +116,20 @@ func (c *client) uses() {
 	if c.b.user.Load() == c.account {
 		return
 	}
-	c.b.user.Store(c.account)
+	// A user whose clients had all left comes back with another account.
+	if last := c.b.user.Swap(c.account); last == nil || last.user == c.user {
+		return
+	}
 	if now := c.b.tick.Load(); c.b.shared.Load() != now {
 		c.b.shared.Store(now)
 	}
 }
 
 // isShared reports whether several users use the node now.
-func (b *Broker) isShared() bool { return b.tick.Load()-b.shared.Load() <= int64(time.Second) }
+func (b *Broker) isShared() bool {
+	at := b.shared.Load()
+	return at != 0 && b.tick.Load()-at <= int64(time.Second)
+}
 
 // muchRead is how much a client has sent at once that sends as fast as it can.
 const muchRead = 32 << 10

@@ -135,3 +135,18 @@ func TestFastSenderLeavesWay(t *testing.T) {
 		}
 	}
 }
+
+// A user who is alone at a node is not held back, not even after all its clients had left.
+func TestLoneUserSharesWithNobody(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	connect(t, n, 5, "first", withUser("anna", "")).disconnect()
+	until(t, func() bool { return n.broker.find("first") == nil }, "the client does not leave")
+	connect(t, n, 5, "second", withUser("anna", ""))
+	if n.broker.isShared() {
+		t.Error("one user counts as two")
+	}
+	connect(t, n, 5, "third", withUser("bert", ""))
+	if n.broker.shared.Load() == 0 {
+		t.Error("two users count as one")
+	}
+}

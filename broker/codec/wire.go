@@ -128,6 +128,7 @@ func hasWildcard(v []byte) bool {
 func checkTopic(v []byte) (valid, wildcard bool) {
 	for i, c := range v {
 		switch {
+		case int8(c) > '+': // letters, digits and the slash
 		case c >= utf8.RuneSelf || c == 0:
 			return validText(v[i:]), wildcard || hasWildcard(v[i:])
 		case c == '+' || c == '#':
