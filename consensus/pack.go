@@ -14,7 +14,7 @@ import (
 // they are submitted, the head when the pack gets its number; the leader puts
 // the entry around it without looking at the items.
 const (
-	maxPackItems = 64
+	maxPackItems = 256
 	maxPackBytes = 64 << 10
 	// maxFrame bounds what a peer may announce: a single large message.
 	maxFrame = 32 << 20

@@ -238,9 +238,11 @@ func (p *proposer) result(number uint64, item int, r fsm.Result) {
 				p.finish()
 			}
 		}
-		p.progress = time.Now()
-		p.patience = p.c.cfg.Stall
-		p.refused = 0
+		if item == 0 { // the others are of the same entry
+			p.progress = time.Now()
+			p.patience = p.c.cfg.Stall
+			p.refused = 0
+		}
 	}
 	p.mu.Unlock()
 	p.fail(lost, fsm.ErrUnknown)
