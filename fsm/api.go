@@ -21,6 +21,7 @@ func (a *applier) apiTokenPut(c *logpb.ApiTokenPut) error {
 	a.apiTokens[c.Id] = t
 	a.table.api.Store(c.Id, t)
 	a.setProto(appendString(keyAPIToken, c.Id), t)
+	a.flush = true
 	return nil
 }
 
@@ -31,6 +32,7 @@ func (a *applier) apiTokenRemove(c *logpb.ApiTokenRemove) error {
 	delete(a.apiTokens, c.Id)
 	a.table.api.Delete(c.Id)
 	a.del(appendString(keyAPIToken, c.Id))
+	a.flush = true
 	return nil
 }
 

@@ -43,6 +43,9 @@ func (s *Store) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	a.commit()
+	if a.flush && a.err == nil {
+		_, a.err = gen.db.AsyncFlush()
+	}
 	if a.err != nil {
 		s.deps.Halt(fmt.Errorf("store log entries up to %d: %w", s.state.applied, a.err))
 	}
@@ -92,8 +95,11 @@ type applier struct {
 	// for none; kept while any retained message expires.
 	expiries map[string]int64
 	cuts     []string // whose item the entry at hand holds
-	index    uint64
-	n        int // of the next item in the entry
+	// flush: the batch has something that a node must know after a crash even before a
+	// leader tells it what is committed. Operators need their tokens most without one.
+	flush bool
+	index uint64
+	n     int // of the next item in the entry
 }
 
 // commit puts the batch, with how far it goes, into the store.

@@ -82,6 +82,7 @@ func TestDashboard(t *testing.T) {
 	t.Run("phone", func(t *testing.T) { b.t = t; testPhone(b) })
 	t.Run("drain", func(t *testing.T) { b.t = t; testDrain(b) })
 	t.Run("kill", func(t *testing.T) { b.t = t; testKill(b, c) })
+	t.Run("restart", func(t *testing.T) { b.t = t; testRestart(b, c) })
 	t.Run("log out", func(t *testing.T) { b.t = t; testLogOut(b) })
 	for _, e := range b.errors {
 		t.Errorf("the page failed: %s", e)

@@ -5,6 +5,7 @@ package dashboard
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/chromedp/chromedp"
 )
@@ -66,4 +67,24 @@ func testPhone(b *browser) {
 	b.run("sort", chromedp.Evaluate(`(s => { s.value = [...s.options].find(o => o.text === 'Client ▼').value; s.dispatchEvent(new Event('change')); })(document.querySelector('.sorting select'))`, nil))
 	b.until("the last first", first+last(b))
 	b.size(1440, 900, false)
+}
+
+// testRestart kills the node that the page is from: who looks goes on looking without a
+// login, and the charts have what was before.
+func testRestart(b *browser, c *cluster) {
+	b.goTo("overview")
+	b.until("no alarm", says(".alarms", "No alarms"))
+	samples := `fetch('/v1/history').then(r => r.json()).then(h => h.nodes.find(n => n.node === 'n1').samples.length)`
+	before := eval[int](b, samples)
+	c.nodes[0].kill()
+	b.until("that it is away", says(".stale", "No connection to n1"))
+	c.start(c.nodes[0])
+	took := b.until("that it is back", `document.querySelector('.stale').hidden && !document.querySelector('#token')`)
+	b.t.Logf("the page went on %v after the node was ready", took.Round(time.Millisecond))
+	if after := eval[int](b, samples); after < min(before, 250) {
+		b.t.Errorf("n1 had %d samples before it was killed and has %d", before, after)
+	}
+	b.run("open the page anew", chromedp.Reload())
+	b.until("the overview", `document.querySelector('.facts dd') && !document.querySelector('#token')`)
+	b.until("all well again", says(".alarms", "No alarms"))
 }
