@@ -65,6 +65,9 @@ func TestGreedyMix(t *testing.T) {
 			well = leave()
 		}
 	}
+	if !well {
+		t.Error("the mix was ended before its time")
+	}
 	for len(there) > 0 {
 		leave()
 	}

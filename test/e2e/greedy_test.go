@@ -189,7 +189,7 @@ func (n *greedyNode) watchMemory() *memoryWatch {
 		for much := false; ; {
 			now := memoryOf(pid)
 			peak.all, peak.anon = max(peak.all, now.all), max(peak.anon, now.anon)
-			if !much && now.all > greedyMemory*3/2 {
+			if !much && now.anon > greedyMemory*3/2 {
 				much = true
 				close(w.much)
 			}
