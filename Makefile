@@ -178,6 +178,10 @@ chaos: build ## real clusters under 20 plans of faults of 90 s; CHAOS_PLANS, CHA
 greedy: build ## beside one greedy peer, in each way that is known and in all at random for GREEDY_FOR (10m), a small node serves the others
 	E2E_LONG=1 GREEDY_FOR='$(GREEDY_FOR)' $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestGreedy' ./test/e2e,greedy)
 
+.PHONY: connectors
+connectors: build ## bridges, sinks and presence under faults, at length (20 minutes; needs mosquitto, postgresql)
+	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 2 -run '^Test(Connector|Presence)' ./test/e2e,connectors)
+
 .PHONY: rolling
 rolling: build ## terraform's cluster upgraded (PREVIOUS=revision), killed, drained, replaced under 2,000 messages/s, at length
 	E2E_LONG=1 E2E_PREVIOUS='$(PREVIOUS)' $(e2e) $(call gotest,-count=1 -v -timeout 30m -run '^TestTerraformChanges$$' ./test/e2e,rolling)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mqcluster/mqcluster/admin/connector"
 	"github.com/mqcluster/mqcluster/admin/live"
 )
 
@@ -35,6 +36,8 @@ type Status struct {
 	Refusing     bool     `json:"refusing_publishes"` // because disks are nearly full
 	Members      []Member `json:"members"`
 	Alarms       []Alarm  `json:"alarms"` // the worst first
+
+	Connectors []connector.State `json:"connectors,omitempty"`
 }
 
 // The roles of a Member. One that serves has no vote and needs none: as many vote as

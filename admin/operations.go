@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"github.com/mqcluster/mqcluster/admin/connector"
 	"github.com/mqcluster/mqcluster/admin/live"
 	"github.com/mqcluster/mqcluster/problems"
 )
@@ -32,6 +33,17 @@ type Operations struct {
 	Clients
 	Messages
 	Security
+	Connectors
+}
+
+// Connectors has the operations on bridges and sinks.
+type Connectors struct {
+	SetConnector    Do[connector.Request, Change]                       `rest:"PUT /v1/connectors/{name}" audit:"connector/set" does:"Make a connector, or change it."`
+	TryConnector    Do[connector.Request, connector.Trial]              `rest:"POST /v1/connectors/{name}/trial" audit:"connector/try" does:"Log in at the target of a connector, and change nothing."`
+	RemoveConnector Do[string, Change]                                  `rest:"DELETE /v1/connectors/{name}" audit:"connector/remove" does:"Remove a connector with all messages that it still has."`
+	ListConnectors  Ask[connector.List]                                 `rest:"GET /v1/connectors" does:"List the connectors and how they fare."`
+	ShowConnector   Do[string, connector.State]                         `rest:"GET /v1/connectors/{name}" does:"Say how a connector fares."`
+	RefusedMessages Do[connector.RefusedQuery, Page[connector.Refused]] `rest:"GET /v1/connectors/{name}/refused" does:"The messages that a connector could not deliver, with the reason."`
 }
 
 // Cluster has the operations on the cluster, its nodes and its settings.

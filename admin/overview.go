@@ -70,6 +70,7 @@ type Alarm struct {
 	Level string `json:"level"`
 	Kind  string `json:"kind"`
 	Node  string `json:"node,omitempty"`
+	About string `json:"about,omitempty"` // a connector, or a source of users
 	Text  string `json:"text"`
 	// Reason is one of the problems', where the alarm is about clients.
 	Reason string    `json:"reason,omitempty"`

@@ -53,7 +53,7 @@ const (
 )
 
 // Key tells alarms apart, whatever their text says at the moment.
-func Key(a *admin.Alarm) string { return a.Kind + " " + a.Node + " " + a.Reason }
+func Key(a *admin.Alarm) string { return a.Kind + " " + a.Node + " " + a.Reason + a.About }
 
 // Of says what an operator should know of o, the worst first.
 func Of(o *admin.Overview, f Facts) []admin.Alarm {
@@ -87,7 +87,7 @@ func Of(o *admin.Overview, f Facts) []admin.Alarm {
 	clockAlarms(add, o, f.Nodes)
 	clusterAlarms(add, o)
 	certAlarms(add, o.At, f.Certs)
-	all = append(all, troubles(f.Nodes)...)
+	all = slices.Concat(all, troubles(f.Nodes), connectorAlarms(o))
 	for i := range all {
 		since(&all[i], f.Nodes)
 	}

@@ -61,6 +61,7 @@ type Authority struct {
 	askTrust   *cluster.Question[trustRequest, trustAnswer]
 	askRotate  *cluster.Question[admin.CARequest, admin.CAResult]
 	askRetire  *cluster.Question[admin.CARequest, admin.CAResult]
+	askSeal    *cluster.Question[sealRequest, []byte]
 	askSecrets *cluster.Question[cluster.None, []byte]
 }
 
@@ -78,6 +79,7 @@ func Open(d Deps) (*Authority, error) {
 	a.askTrust = cluster.Serve(c, "/v1/trust", a.trust)
 	a.askRotate = cluster.Serve(c, "/v1/rotate", a.rotate)
 	a.askRetire = cluster.Serve(c, "/v1/retire", a.retire)
+	a.askSeal = cluster.Serve(c, "/v1/seal", a.seal)
 	a.askSecrets = cluster.Serve(c, "/v1/secrets", func(context.Context, cluster.None) ([]byte, error) { return a.secrets.blob(), nil })
 	return a, d.Registerer.Register(a.issued)
 }

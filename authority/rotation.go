@@ -341,6 +341,9 @@ func (a *Authority) endSwitch(ctx context.Context) error {
 			return nil
 		}
 	}
+	if err := a.reseal(ctx); err != nil {
+		return err
+	}
 	rec, err := rec.only(rec.Nodes)
 	if err != nil {
 		return err

@@ -50,6 +50,10 @@ type Deps struct {
 	// NoMemoryFor reports whether a user gets no more memory, because it is short and the
 	// user has much of it; nil means never. It must be cheap.
 	NoMemoryFor func(user string) bool
+	// Bridge is given the user properties of a CONNECT. Where they are those of another
+	// cluster's bridge it returns the ones for the CONNACK, and what tells the messages that
+	// reach that cluster by another way; that must not block. It may be nil.
+	Bridge func([]codec.UserProperty) (answer []codec.UserProperty, hasAlready func(*session.Message) bool)
 	// Problems remembers and logs what is refused and lost; nil does neither.
 	Problems *problems.Book
 	// Misbehaved is called with the address of a client that broke the protocol; nil

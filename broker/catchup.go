@@ -121,9 +121,10 @@ func (c *client) recall(q *fsm.Queued) {
 	for _, s := range q.Subscriptions {
 		if !s.NoLocal || q.Message.Publisher != c.id {
 			mg.add(s, true)
+			mg.kept = mg.kept || c.keepsZero(&s)
 		}
 	}
-	msg.qos = min(q.Message.QoS, mg.qos())
+	msg.qos = mg.qosOf(q.Message)
 	if !mg.any || msg.qos == 0 && !o.waited(q.Pos) || !c.accepts(q.Message, msg.qos, &mg) {
 		c.settle(q.Pos)
 		return
@@ -142,9 +143,9 @@ func (o *outgoing) waited(pos session.Pos) bool {
 	return slices.ContainsFunc(o.spans, func(s session.Span) bool { return s.Holds(pos) })
 }
 
-// passZero settles a message of QoS 0 that the log keeps for other sessions. A connection
+// passOver settles a message that the log keeps and the client is not owed. A connection
 // that is behind comes to it in the log.
-func (c *client) passZero(pos session.Pos) {
+func (c *client) passOver(pos session.Pos) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if o := &c.out; !o.behind && len(o.feeds) == 0 && pos > o.read {

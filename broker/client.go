@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/mqcluster/mqcluster/routing"
 	"github.com/mqcluster/mqcluster/session"
 )
 
@@ -46,7 +47,7 @@ type client struct {
 	keepAlive int64 // ns with the half added; 0: none
 	problem   bool  // the client wants problem information
 	maxPacket int   // the client's; 0: no limit
-	window    int   // outgoing QoS 1 and 2 that may be unacknowledged
+	window    int   // outgoing QoS 1 and 2 that may be unacknowledged; a door changes it under mu
 	packetMax int   // ours, as CONNACK says
 	incoming  int   // our Receive Maximum, as CONNACK says
 	aliasMax  int   // outgoing topic aliases
@@ -60,6 +61,10 @@ type client struct {
 	account   *account    // of the user; nil before the client is in
 	counted   bool        // in account; under accounts.mu
 	speed     speed       // of the reader
+
+	door       *Door                       // of a connector; nil for a client
+	hasAlready func(*session.Message) bool // as of Deps.Bridge; nil for nearly all
+	ownForm    bool                        // the client takes no packets that were encoded for others
 
 	in incoming // of the goroutine that reads
 
@@ -106,8 +111,12 @@ func (c *client) may() *rightsAt {
 	if r := c.rights.Load(); r != nil && r.version == v {
 		return r
 	}
-	r := &rightsAt{version: v, Rights: c.b.deps.Auth.Rights(c.credentials(), c.user)}
-	r.bounds = c.cfg.bounds(c.b.deps.Auth.Quota(c.user))
+	r := &rightsAt{version: v}
+	if c.door != nil {
+		r.Rights, r.bounds.levels = allRights{}, less(routing.MaxLevels, c.cfg.TopicLevels)
+	} else {
+		r.Rights, r.bounds = c.b.deps.Auth.Rights(c.credentials(), c.user), c.cfg.bounds(c.b.deps.Auth.Quota(c.user))
+	}
 	c.rights.Store(r)
 	return r
 }

@@ -139,6 +139,11 @@ func (c *client) welcome(p *packets.Packet) error {
 	if err != nil {
 		return err
 	}
+	return c.start(ack)
+}
+
+// start lets the writer run, with ack before all else.
+func (c *client) start(ack []byte) error {
 	c.lastIn.Store(c.b.tick.Load())
 	c.ready.Store(true)
 	c.b.n.connects.Add(1)

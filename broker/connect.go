@@ -38,6 +38,7 @@ func (c *client) connect() error {
 		return c.refuseConnect(c.version, err)
 	}
 	ack := c.connack(p, assigned)
+	c.greetBridge(p, ack)
 	if err := c.roomFor(ack); err != nil {
 		return c.refuseConnect(c.version, err)
 	}
@@ -119,6 +120,7 @@ func (c *client) identify(p *packets.Packet) (assigned string) {
 	c.problem = !pr.RequestProblemInfoFlag || pr.RequestProblemInfo == 1
 	c.maxPacket = int(pr.MaximumPacketSize)
 	c.aliasMax = min(int(pr.TopicAliasMaximum), cfg.TopicAliasMaximum)
+	c.ownForm = c.aliasMax > 0
 	if pr.ReceiveMaximum != 0 {
 		c.window = min(c.window, int(pr.ReceiveMaximum))
 	}

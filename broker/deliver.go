@@ -49,9 +49,11 @@ func (b *Broker) deliver(ev *fsm.Event) {
 		}
 		if mg.any {
 			ts[i].c.offer(pos, &mg, &enc)
-			if ev.Zero && mg.log > 0 && min(m.QoS, mg.qos()) == 0 {
-				ts[i].c.passZero(pos)
+			if ev.Zero && mg.log > 0 && mg.qosOf(m) == 0 {
+				ts[i].c.passOver(pos)
 			}
+		} else if ts[i].all.log > 0 {
+			ts[i].c.passOver(pos) // its own, with No Local: it would stay in the queue until another comes
 		}
 	}
 	for len(picks) > 0 {
@@ -98,6 +100,7 @@ func (b *Broker) merge(picks []fsm.Pick, c *client, mg *merged) []fsm.Pick {
 			rest = append(rest, p)
 		} else if p.Node == b.deps.NodeID {
 			mg.add(p.Subscription, true)
+			mg.kept = c.keepsZero(&p.Subscription)
 		}
 	}
 	return rest
@@ -112,7 +115,7 @@ func (c *client) offer(pos session.Pos, mg *merged, enc *encodings) {
 	if o.closing || o.closed {
 		return
 	}
-	qos := min(m.QoS, mg.qos())
+	qos := mg.qosOf(m)
 	if qos == 0 {
 		if c.accepts(m, 0, mg) {
 			c.pushZero(c.piece(m, mg, enc))
@@ -183,12 +186,12 @@ func (c *client) accepts(m *session.Message, qos byte, mg *merged) bool {
 		c.drop(dropTooLarge, m, 0)
 		return false
 	}
-	return true
+	return c.hasAlready == nil || !c.hasAlready(m)
 }
 
 // plain reports whether the client takes the shared encoding of m.
 func (c *client) plain(m *session.Message, ids []uint32) bool {
-	return c.version < 5 || (len(ids) == 0 && c.aliasMax == 0 && m.ExpiresAt == 0)
+	return c.version < 5 || (len(ids) == 0 && !c.ownForm && m.ExpiresAt == 0)
 }
 
 // piece is m at QoS 0.
@@ -206,7 +209,7 @@ func (c *client) piece(m *session.Message, mg *merged, enc *encodings) piece {
 // message is m at QoS 1 or 2.
 func (c *client) message(mg *merged, enc *encodings) message {
 	m := enc.m
-	msg := message{m: m, qos: min(m.QoS, mg.qos()), retain: m.Retain && mg.rap, ids: mg.ids(), shared: mg.shared}
+	msg := message{m: m, qos: mg.qosOf(m), retain: m.Retain && mg.rap, ids: mg.ids(), shared: mg.shared}
 	if !enc.alone && c.plain(m, mg.ids()) {
 		msg.frame = enc.frame(c.version, msg.qos, msg.retain)
 	}

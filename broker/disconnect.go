@@ -137,7 +137,7 @@ func (c *client) blame(reason byte, text string) {
 	default:
 		c.refused(refusedProtocol, "err", text)
 	}
-	if c.b.deps.Misbehaved != nil {
+	if c.b.deps.Misbehaved != nil && c.door == nil {
 		c.b.deps.Misbehaved(c.info.Remote)
 	}
 }

@@ -188,7 +188,7 @@ func (b *Broker) fanOutRun(bt *batch, r *run, arenas *arenas, targets []target, 
 			continue
 		}
 		c := t.c
-		if r.expiring || b.traced(c.id, publisher, r.t.Name) || (c.version == 5 && (len(mg.ids()) > 0 || c.aliasMax > 0)) {
+		if r.expiring || b.traced(c.id, publisher, r.t.Name) || (c.version == 5 && (len(mg.ids()) > 0 || c.ownForm)) {
 			bt.keep(kept)
 			c.offerEach(bt.msgs[r.from:r.to], mg)
 			continue

@@ -168,7 +168,7 @@ func (b *Broker) HandOver(ctx context.Context, id, user string, epoch session.Po
 func (b *Broker) end(ctx context.Context, k connection, user string) *ending {
 	b.mu.Lock()
 	e, c := b.endings[k], b.clients[k.client]
-	if e != nil || c == nil || c.epoch != k.epoch || c.user != "" && c.user != user {
+	if e != nil || c == nil || c.epoch != k.epoch || c.door != nil || c.user != "" && c.user != user {
 		b.mu.Unlock()
 		return e
 	}

@@ -42,6 +42,7 @@ type merged struct {
 	log, live byte
 	rap       bool
 	shared    bool // one of them is a shared subscription
+	kept      bool // the message is of QoS 0 and waits for a connector
 	// list are the subscription identifiers, which few have; never changed in place.
 	list *[]uint32
 }
@@ -68,8 +69,13 @@ func (m *merged) add(s session.Subscription, logged bool) {
 	}
 }
 
-// qos returns the highest QoS granted.
-func (m *merged) qos() byte { return max(m.log, m.live) - 1 }
+// qosOf returns the QoS at which a message is delivered.
+func (m *merged) qosOf(msg *session.Message) byte {
+	if m.kept {
+		return 1
+	}
+	return min(msg.QoS, max(m.log, m.live)-1)
+}
 
 // target is a connected client that subscribes to a topic.
 type target struct {

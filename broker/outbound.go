@@ -366,9 +366,7 @@ func (c *client) encode(dst []byte, m *message) []byte {
 		return dst
 	}
 	o := codec.PublishOptions{QoS: m.qos, Dup: m.dup, Retain: m.retain, PacketID: m.id, SubscriptionIDs: m.ids}
-	c.remaining(m.m, &o)
-	c.alias(m.m.Topic, &o)
-	return codec.AppendPublish(dst, c.version, m.m, o)
+	return c.appendPublish(dst, m.m, m.pos, o)
 }
 
 // remaining sets what is left of the message expiry interval

@@ -130,7 +130,8 @@ func (c *client) checked(t *matched) (*matched, error) {
 }
 
 // admitPublish counts a QoS 1 or 2 message against our Receive Maximum
-// [MQTT-3.3.4-7]. Clients before version 5 know none: they are read no further.
+// [MQTT-3.3.4-7]. Clients before version 5 know none: they are read no further. Nor is a
+// bridge: a Mosquitto that resumes a session sends more than it was told.
 func (c *client) admitPublish(p *codec.PublishPacket) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,7 +142,7 @@ func (c *client) admitPublish(p *codec.PublishPacket) error {
 	}
 	limit := c.incoming
 	if !again {
-		if c.version == 5 && o.quota >= limit {
+		if c.version == 5 && o.quota >= limit && c.door == nil {
 			c.refused(refusedInflight)
 			return &codec.Error{Reason: codec.ReasonReceiveMaximumExceeded, Text: "more messages are unacknowledged than the Receive Maximum allows"}
 		}

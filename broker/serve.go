@@ -48,21 +48,28 @@ var errDone = errors.New("the connection has ended")
 // another goroutine, and must run.
 func (b *Broker) Serve(ctx context.Context, conn net.Conn, info ConnInfo) (rest func()) {
 	c := newClient(b, conn, info)
-	b.mu.Lock()
-	if b.closed {
-		b.mu.Unlock()
+	if !b.enter(ctx, c) {
 		_ = conn.Close()
 		return nil
 	}
-	b.conns[c] = struct{}{}
-	b.mu.Unlock()
-	b.n.sockets.Add(1)
-	c.unhook = context.AfterFunc(ctx, func() { c.shut(b.sendAway()) })
 	if !c.greet() {
 		c.over()
 		return nil
 	}
 	return c.converse
+}
+
+// enter notes a connection, which ends with ctx, and reports false if the broker is closed.
+func (b *Broker) enter(ctx context.Context, c *client) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
+		return false
+	}
+	b.conns[c] = struct{}{}
+	b.n.sockets.Add(1)
+	c.unhook = context.AfterFunc(ctx, func() { c.shut(b.sendAway()) })
+	return true
 }
 
 // greet handles everything up to CONNACK and reports whether the client is in.

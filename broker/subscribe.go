@@ -191,10 +191,7 @@ func subscriptions(reqs []*request) []session.Subscription {
 func (c *client) subscribeLogged(reqs []*request) ([]*feed, error) {
 	s := &logpb.Subscribe{Client: c.id, Epoch: c.epoch}
 	for _, r := range reqs {
-		s.Subscriptions = append(s.Subscriptions, &logpb.Subscription{
-			Filter: r.Filter, Qos: uint32(r.QoS), NoLocal: r.NoLocal,
-			RetainAsPublished: r.RetainAsPublished, RetainHandling: uint32(r.RetainHandling), Id: r.ID,
-		})
+		s.Subscriptions = append(s.Subscriptions, fsm.SubscriptionRecord(r.Subscription))
 	}
 	defer c.turn(proto.Size(s))()
 	var feeds []*feed

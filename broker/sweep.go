@@ -67,7 +67,7 @@ func (c *client) sweepAt(now int64) {
 		c.cutOff()
 		return
 	}
-	if w := c.writeSince.Load(); w != 0 && now-w > int64(cfg.StallTimeout) {
+	if w := c.writeSince.Load(); w != 0 && c.door == nil && now-w > int64(cfg.StallTimeout) {
 		c.b.m.stalled.Inc()
 		c.shut(shutdown{reason: codec.ReasonQuotaExceeded, will: true})
 		c.cutOff()

@@ -320,7 +320,7 @@ func (c *client) tellPiece(kind StepKind, p *piece, why string) {
 // tellWaits tells that c reads a message from its queue in the log when it comes to it.
 func (c *client) tellWaits(pos session.Pos, mg *merged, m *session.Message) {
 	if c.b.traced(c.id, m.Publisher, m.Topic) {
-		c.b.Tell(Step{Kind: StepWaits, Client: c.id, Publisher: m.Publisher, Topic: m.Topic, QoS: min(m.QoS, mg.qos()), Pos: pos, Why: "the connection is behind"})
+		c.b.Tell(Step{Kind: StepWaits, Client: c.id, Publisher: m.Publisher, Topic: m.Topic, QoS: mg.qosOf(m), Pos: pos, Why: "the connection is behind"})
 	}
 }
 

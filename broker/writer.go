@@ -26,6 +26,9 @@ func (c *client) wake() {
 // wakeClosing is wake also before CONNACK, to close the socket.
 func (c *client) wakeClosing() {
 	o := &c.out
+	if c.door != nil {
+		c.door.end() // at once: another node may be about to run the connector
+	}
 	if o.writing || o.hung || o.closed || o.parting {
 		return
 	}
@@ -133,12 +136,18 @@ func (c *client) linger() {
 		return
 	}
 	buf := make([]byte, 512)
-	for end := time.Now().Add(closeGrace); time.Now().Before(end); {
+	for read, end := 0, time.Now().Add(closeGrace); time.Now().Before(end); {
 		if c.conn.SetReadDeadline(time.Now().Add(lingerTime)) != nil {
 			return
 		}
-		if _, err := c.conn.Read(buf); err != nil {
+		n, err := c.conn.Read(buf)
+		if err != nil {
 			return
+		}
+		// Hundreds that send on as fast as they can would take all cores for nothing.
+		if read += n; read >= muchRead && c.b.isShared() {
+			read = 0
+			time.Sleep(lingerTime / 10)
 		}
 	}
 }
@@ -274,9 +283,7 @@ func (c *client) appendPiece(b []byte, p *piece) ([]byte, int) {
 		return append(b, p.frames...), p.n
 	}
 	o := codec.PublishOptions{Retain: p.retain, SubscriptionIDs: p.ids}
-	c.remaining(p.m, &o)
-	c.alias(p.m.Topic, &o)
-	return codec.AppendPublish(b, c.version, p.m, o), 1
+	return c.appendPublish(b, p.m, 0, o), 1
 }
 
 // reply queues a packet that nothing holds back, and has it written.

@@ -46,6 +46,12 @@ func (a *applier) adminItem(it *logpb.Item, r *Result) error {
 		r.Err = a.apiTokenRemove(k.ApiTokenRemove)
 	case *logpb.Item_AdminPublish:
 		a.adminPublish(k.AdminPublish, r)
+	case *logpb.Item_ConnectorPut:
+		r.Err = a.connectorPut(k.ConnectorPut, r.Pos)
+	case *logpb.Item_ConnectorRemove:
+		r.Err = a.connectorRemove(k.ConnectorRemove)
+	case *logpb.Item_ConnectorNote:
+		r.Err = a.connectorNote(k.ConnectorNote, r)
 	case *logpb.Item_MemberPut:
 		a.memberPut(k.MemberPut)
 	case *logpb.Item_MemberRemove:

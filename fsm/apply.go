@@ -321,7 +321,7 @@ func (a *applier) nodeDown(m *member) {
 	for _, client := range lost {
 		s := a.sessions[client]
 		a.ended(s, EndNodeDown)
-		s.rec.Horizon = uint64(a.pos())
+		a.nodeLost(s)
 		a.forgetZero(s)
 		a.disconnected(s, disconnect{will: true})
 	}

@@ -22,12 +22,13 @@ type Backlog struct {
 	Filters         int         // that something waits for
 	Oldest          session.Pos // of what waits; 0: nothing
 	More            bool        // not all was looked at
+	Unlimited       bool        // it is a connector's, for which the limits of a session do not hold
 }
 
 // Full reports whether a queue is at one of its limits: then the oldest messages have gone,
 // or are about to.
 func (b Backlog) Full(l Limits) bool {
-	return b.Messages > lowered(l.MaxMessages) || b.Bytes > lowered(l.MaxBytes)
+	return !b.Unlimited && (b.Messages > lowered(l.MaxMessages) || b.Bytes > lowered(l.MaxBytes))
 }
 
 // backlogSeeks bounds the reads of one call of Backlogs. Who waits for nothing costs none.
@@ -98,6 +99,7 @@ func (v *view) behind(client string) (oldest session.Pos, ok bool) {
 
 // measure takes the tally of the first posting that waits from the newest of its filter.
 func (v *view) measure(it *pebble.Iterator, b *Backlog, seeks *int) (err error) {
+	_, b.Unlimited = v.table.connectorOf(b.Client)
 	v.pending(b.Client, func(f *filter, from session.Pos) {
 		if *seeks <= 0 {
 			b.More = true

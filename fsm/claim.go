@@ -11,6 +11,9 @@ import (
 // claim is a CONNECT: the newest one has the client id, cluster-wide.
 func (a *applier) claim(from owner, c *logpb.Claim, r *Result) {
 	s := a.sessions[c.Client]
+	if r.Err = a.fenceConnector(c, s); r.Err != nil {
+		return
+	}
 	if s != nil && a.foreign(s, c.User) {
 		r.Err = ErrForeignSession
 		return
@@ -51,6 +54,7 @@ func (a *applier) claim(from owner, c *logpb.Claim, r *Result) {
 	r.Claim = a.claimed(s, present)
 	rec.Inflight = nil
 	a.putSession(s)
+	a.announce(s, "")
 }
 
 // newSession begins one that is owed what comes after its incarnation.
@@ -96,6 +100,7 @@ func (a *applier) succeed(s *sess, c *logpb.Claim, r *Result) *sess {
 // cut short by the new connection [MQTT-3.1.3-9], or the client had left before.
 func (a *applier) takeOver(s *sess, clean bool) {
 	a.ended(s, EndTakenOver)
+	a.announce(s, whyLost)
 	// What the loser had sent is not known here.
 	s.rec.Horizon = uint64(a.pos())
 	a.left(s)

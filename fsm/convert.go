@@ -36,3 +36,11 @@ func outOf(r *logpb.Out) session.Out {
 		State: session.OutState(r.State), Message: messageOf(r.Message),
 	}
 }
+
+// SubscriptionRecord returns s as the log and the store have it.
+func SubscriptionRecord(s session.Subscription) *logpb.Subscription {
+	return &logpb.Subscription{
+		Filter: s.Filter, Qos: uint32(s.QoS), NoLocal: s.NoLocal,
+		RetainAsPublished: s.RetainAsPublished, RetainHandling: uint32(s.RetainHandling), Id: s.ID,
+	}
+}

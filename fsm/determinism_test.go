@@ -86,7 +86,11 @@ func (w *world) item() *logpb.Item {
 // trim draws a trim of a session or of all, or a setting.
 func (w *world) trim(c string) *logpb.Item {
 	t := &logpb.Trim{Reason: 1 + w.small("reason", 4)}
-	switch w.small("trim", 3) {
+	switch w.small("trim", 5) {
+	case 3:
+		return &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: "presence", Value: rapid.SampledFrom([]string{"on", "retained", ""}).Draw(w.T, "presence")}}}
+	case 4:
+		return rapid.SampledFrom([]*logpb.Item{sinkOf("k", "#"), sinkOf("k", "$presence/#", "+/#"), sinkOf("l", "#"), removalOf("k")}).Draw(w.T, "connector")
 	case 0:
 		t.All = w.cursor()
 	case 1:

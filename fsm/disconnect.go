@@ -12,6 +12,14 @@ func (a *applier) release(c *logpb.Release, r *Result) {
 		a.toldOf(c)
 		return
 	}
+	switch {
+	case c.Grace > 0:
+		a.announce(s, whyMoved)
+	case c.Will:
+		a.announce(s, whyLost)
+	default:
+		a.announce(s, whyLeft)
+	}
 	if c.Expiry != nil {
 		s.rec.Expiry = *c.Expiry
 	}
@@ -65,6 +73,9 @@ func (a *applier) disconnected(s *sess, d disconnect) {
 func (a *applier) endSession(s *sess) {
 	a.forgetZero(s)
 	a.fireWill(s)
+	if a.limits.Presence == presenceRetained {
+		a.forgetPresence(s)
+	}
 	subs := s.list()
 	a.setOwner(s, nil)
 	for _, n := range subs {
@@ -98,6 +109,13 @@ func (a *applier) sessionEnd(c *logpb.SessionEnd, r *Result) {
 		r.Err = refused("there is no session of client %q", c.Client)
 		return
 	}
+	if of, _ := a.table.connectorOf(c.Client); of != nil {
+		r.Err = refused("the session is that of a connector: empty it with mqcluster session purge, or end it with mqcluster connector rm %s", of.Put.Name)
+		return
+	}
 	a.ended(s, EndByOperator)
+	if s.rec.Owner != "" {
+		a.announce(s, whyEnded)
+	}
 	a.endSession(s)
 }

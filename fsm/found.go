@@ -147,7 +147,7 @@ func (s *Store) outside(f func(*applier)) error {
 
 // lose ends the connection of a session whose cluster is gone.
 func (a *applier) lose(o *sess, f Founding) {
-	o.rec.Horizon = uint64(a.pos()) // what was sent since is not known
+	a.nodeLost(o)
 	a.forgetZero(o)
 	d := disconnect{will: !f.DropWills, grace: f.Grace}
 	if o.rec.Will == nil || f.DropWills {

@@ -24,7 +24,7 @@ import (
 // wrote. They are never changed once the version is released: every later one
 // reads them, and comes to the same state. UPDATE_GOLDEN=1 writes those of this
 // version.
-const goldenVersion = "v5"
+const goldenVersion = "v6"
 
 func golden(name string) string { return filepath.Join("testdata", goldenVersion, name) }
 
@@ -349,6 +349,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenImport(r)
 	goldenIdentity(r)
 	goldenAPI(r)
+	goldenConnectors(r)
 	ahead := int64(90_000)
 	r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{Ahead: &ahead, Since: r.stamp - 1000}}})
 	// Last: a member that has not told its level yet takes that of all back.

@@ -38,6 +38,7 @@ const (
 	keyVersion      = 'H' // number
 	keyAudit        = 'J' // pos
 	keySecret       = 'Y' // name
+	keyConnector    = 'C' // name
 	keyWall         = 'W' // ms
 	keyMeta         = 'M' // one of these:
 
@@ -131,6 +132,8 @@ func kindOf(key byte) kind {
 			load: func(st *state, _ string, v any) { st.audit = append(st.audit, session.Pos(v.(*logpb.Audit).Pos)) }}
 	case keySecret:
 		return kind{name: "secret", read: textIn, load: func(st *state, k string, v any) { st.setSecret(k, []byte(v.(string))) }}
+	case keyConnector:
+		return kind{name: "connector", read: protoIn[logpb.Connector], load: func(st *state, k string, v any) { st.setConnector(k, v.(*logpb.Connector)) }}
 	case keyWall:
 		return kind{name: "wall time from log time", tail: 8, read: numberIn, load: func(st *state, k string, v any) {
 			st.setWalls(append(st.walls, wallMark{int64(binary.BigEndian.Uint64([]byte(k))), int64(v.(uint64))}))

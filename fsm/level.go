@@ -7,7 +7,7 @@ import (
 
 // Level is the feature level of this binary: the newest command or setting that
 // it knows.
-const Level = LevelHandover
+const Level = LevelConnectors
 
 // Levels: 1 is the first version.
 const (
@@ -33,6 +33,9 @@ const (
 	// connected, without a rule. Rules may have %{user} and %{client}. A Tick says how far
 	// wall time is from log time.
 	LevelHandover = 9
+	// LevelConnectors: ConnectorPut, ConnectorRemove, ConnectorNote, Claim.connector, and the
+	// setting presence.
+	LevelConnectors = 10
 )
 
 // LevelOf returns the feature level that an item needs before it may be proposed, and
@@ -88,6 +91,8 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		return LevelAPI, "a token of the API"
 	case *logpb.Item_AdminPublish:
 		return LevelAPI, "a message of the API"
+	case *logpb.Item_ConnectorPut, *logpb.Item_ConnectorRemove, *logpb.Item_ConnectorNote:
+		return LevelConnectors, "a connector"
 	}
 	return Level, "this command" // a new one: a test asks for a case above
 }

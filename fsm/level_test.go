@@ -17,6 +17,7 @@ func TestLevelOfEveryKind(t *testing.T) {
 		"session_put": LevelImport, "ban_put": LevelIdentity, "ban_remove": LevelIdentity, "audit_put": LevelIdentity,
 		"acl_replace": LevelIdentity, "secret_put": LevelIdentity,
 		"api_token_put": LevelAPI, "api_token_remove": LevelAPI, "admin_publish": LevelAPI,
+		"connector_put": LevelConnectors, "connector_remove": LevelConnectors, "connector_note": LevelConnectors,
 	}
 	kinds := new(logpb.Item).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {

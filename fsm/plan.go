@@ -226,6 +226,9 @@ func (p *planner) sessions() ([]*logpb.Trim, error) {
 	var found []over
 	p.v.table.sessions.Range(func(_, x any) bool {
 		s := x.(*sess)
+		if _, delivers := p.v.table.connectorOf(s.client); delivers {
+			return true // it stands for many clients, and has the limits of all sessions only
+		}
 		if o := t.look(s, limit); o.by > 0 {
 			found = append(found, o)
 		}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/routing"
@@ -52,7 +53,11 @@ func (a *applier) publishTo(topic *routing.Topic[matching], p session.Pos, m *se
 	plain, shared := a.match(topic)
 	owed := a.owed[:0]
 	zero := false
+	bridged := len(a.table.connectors) > 0 && strings.HasPrefix(m.Publisher, ConnectorUser)
 	for _, f := range plain {
+		if bridged && a.echoes(f, m.Publisher) {
+			continue
+		}
 		if m.QoS > 0 && f.queueing > 0 || a.limits.QueueQoS0 && f.away.Load() > 0 {
 			owed = append(owed, f)
 			zero = zero || m.QoS == 0 || f.zeros > 0
@@ -78,6 +83,9 @@ func (a *applier) publishTo(topic *routing.Topic[matching], p session.Pos, m *se
 			}
 			picks = append(picks, pick)
 		}
+	}
+	if m.QoS == 0 && a.table.kept != nil {
+		owed, picks = a.keepZero(m, owed, picks)
 	}
 	a.owed = owed
 	if len(owed) > 0 {

@@ -128,10 +128,13 @@ func (s *sess) spans() (l []session.Span) {
 }
 
 // Queues reports whether a message of QoS 0 with this topic is to go through the
-// log, because a session that is away waits for it (setting queue.qos0). It is
+// log, because a connector waits for it, or a session that is away (setting queue.qos0). It is
 // safe for concurrent use and does not block.
 func (s *Store) Queues(topic string) bool {
 	t := s.table.Load()
+	if t.kept != nil && len(t.kept.Match(make([][]string, 0, 4), topic)) > 0 {
+		return true
+	}
 	if !t.limits.QueueQoS0 {
 		return false
 	}

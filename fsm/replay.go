@@ -96,10 +96,7 @@ func (a *applier) putSubscription(s *sess, n *sub) {
 
 func (n *sub) record() *logpb.SessionSubscription {
 	return &logpb.SessionSubscription{
-		Subscription: &logpb.Subscription{
-			Filter: n.Filter, Qos: uint32(n.QoS), NoLocal: n.NoLocal,
-			RetainAsPublished: n.RetainAsPublished, RetainHandling: uint32(n.RetainHandling), Id: n.ID,
-		},
-		FilterId: n.filter.id, Since: uint64(n.since), Replay: n.replay, Waits: n.zero,
+		Subscription: SubscriptionRecord(n.Subscription),
+		FilterId:     n.filter.id, Since: uint64(n.since), Replay: n.replay, Waits: n.zero,
 	}
 }

@@ -33,6 +33,8 @@ type Limits struct {
 	// Scram lets clients log in by SCRAM-SHA-256, and has what that needs kept of
 	// passwords. It bounds nothing.
 	Scram bool
+	// Presence says whether clients that come and go are published, and retained.
+	Presence string
 }
 
 // DefaultLimits are those of a cluster without settings.
@@ -76,6 +78,12 @@ func SettingKeys() []SettingKey {
 		{SettingVoters, "5", "how many nodes vote at most, 3 or 5; further ones serve without a vote", LevelServing, func(_ *Limits, v string) error {
 			if v != "3" && v != "5" {
 				return errors.New("is neither 3 nor 5: an even number of voters bears no more failures than one less")
+			}
+			return nil
+		}},
+		{"presence", presenceOff, "whether clients that come and go are published to $presence/CLIENT: off, on or retained", LevelConnectors, func(l *Limits, v string) error {
+			if l.Presence = v; v != presenceOff && v != presenceOn && v != presenceRetained {
+				return errors.New("is none of off, on and retained")
 			}
 			return nil
 		}},
@@ -174,7 +182,7 @@ func parseAge(to *time.Duration, v string) error {
 
 // putSetting changes a setting; an empty value is the default again.
 func (a *applier) putSetting(c *logpb.SettingPut) {
-	was := a.limits.QueueQoS0
+	was, presence := a.limits.QueueQoS0, a.limits.Presence
 	if c.Value == "" {
 		delete(a.settings, c.Key)
 		a.del(appendString(keySetting, c.Key))
@@ -183,6 +191,7 @@ func (a *applier) putSetting(c *logpb.SettingPut) {
 		a.set(appendString(keySetting, c.Key), []byte(c.Value))
 	}
 	a.setLimits()
+	a.switchPresence(presence)
 	switch on := a.limits.QueueQoS0; {
 	case on && !was:
 		a.queueZero()

@@ -118,6 +118,10 @@ type table struct {
 	api      *sync.Map         // id -> *logpb.ApiToken
 	limits   Limits
 	stored   *stored
+
+	connectors map[string]*logpb.Connector // never changed in place
+	// kept has the sessions of connectors by the filters whose QoS 0 waits for them; nil: none.
+	kept *routing.Snapshot[[]string]
 }
 
 // show changes what other goroutines will read of the state.

@@ -12,11 +12,13 @@ import (
 )
 
 func (a *applier) subscribe(c *logpb.Subscribe, r *Result) {
-	s := a.held(c.Client, c.Epoch, r)
-	if s == nil {
-		return
+	if s := a.held(c.Client, c.Epoch, r); s != nil {
+		a.addSubscriptions(s, c.Subscriptions, r)
 	}
-	for _, want := range c.Subscriptions {
+}
+
+func (a *applier) addSubscriptions(s *sess, subs []*logpb.Subscription, r *Result) {
+	for _, want := range subs {
 		n := &sub{Subscription: subscriptionOf(want), since: r.Pos}
 		old := s.find(n.Filter)
 		r.Existed = append(r.Existed, old != nil)
@@ -45,18 +47,20 @@ func (a *applier) subscribe(c *logpb.Subscribe, r *Result) {
 }
 
 func (a *applier) unsubscribe(c *logpb.Unsubscribe, r *Result) {
-	s := a.held(c.Client, c.Epoch, r)
-	if s == nil {
-		return
+	if s := a.held(c.Client, c.Epoch, r); s != nil {
+		a.removeSubscriptions(s, c.Filters, r)
 	}
-	for _, f := range c.Filters {
+}
+
+func (a *applier) removeSubscriptions(s *sess, filters []string, r *Result) {
+	for _, f := range filters {
 		old := s.find(f)
 		r.Found = append(r.Found, old != nil)
 		if old == nil {
 			continue
 		}
 		a.detach(s, old)
-		a.del(subscriptionKey(c.Client, f))
+		a.del(subscriptionKey(s.client, f))
 		a.touched = append(a.touched, old.filter)
 		a.redistribute(s, []*sub{old}, true)
 	}

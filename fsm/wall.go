@@ -51,11 +51,12 @@ func (st *state) setWalls(walls []wallMark) {
 
 // Wall returns the wall time of a moment of log time, in ms: when it was, or when it will be
 // if somebody leads until then. 0 is the zero time. It does not block.
-func (s *Store) Wall(stamp int64) time.Time {
+func (s *Store) Wall(stamp int64) time.Time { return wallOf(s.table.Load().walls, stamp) }
+
+func wallOf(walls []wallMark, stamp int64) time.Time {
 	if stamp == 0 {
 		return time.Time{}
 	}
-	walls := s.table.Load().walls
 	if i := sort.Search(len(walls), func(i int) bool { return walls[i].since > stamp }); i > 0 {
 		stamp += walls[i-1].ahead
 	}

@@ -80,15 +80,6 @@ type Listener struct {
 	Security       Security
 }
 
-// Bridge is a connection to another broker, for the report.
-type Bridge struct {
-	File      string
-	Line      int
-	Name      string
-	Addresses []string
-	Topics    []string
-}
-
 // Bounds of a configuration.
 const (
 	maxSettings = 1 << 20
@@ -188,8 +179,11 @@ func (p *confParser) setting(name, value string) (Verdict, string, error) {
 		return NotSupported, "it is no setting of mosquitto 1.x or 2.x that is known: look up what it is for", nil
 	}
 	p.cfg.Known++
-	if o.bridge && p.bridge == nil && o.set == nil {
+	if o.bridge && p.bridge == nil {
 		return NotNeeded, "there is no connection line before it: mosquitto refuses it", nil
+	}
+	if o.bridge {
+		p.thing = p.bridge.Thing()
 	}
 	if p.current == p.standard && opensStandard[name] && (name != "protocol" || firstWord(value) != "mqtt") {
 		p.wanted = true

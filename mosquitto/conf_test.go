@@ -88,7 +88,7 @@ func TestParseConfig(t *testing.T) {
 			},
 			{File: "m.conf", Line: 20, Port: 9001, Host: "10.0.0.1", WebSocket: true, MaxConnections: -1, Security: sec},
 		},
-		Bridges:     []Bridge{{File: "m.conf", Line: 23, Name: "office", Addresses: []string{"10.1.1.1:8883", "10.1.1.2"}, Topics: []string{"plant/# out 1"}}},
+		Bridges:     []Bridge{{File: "m.conf", Line: 23, Name: "office", Addresses: []string{"10.1.1.1:8883", "10.1.1.2"}, Topics: []string{"plant/# out 1"}, Password: "geheim"}},
 		Persistence: true, Database: "/var/lib/mosquitto/mosquitto.db", Syslog: true,
 		Known:  27,
 		Limits: Limits{MaxInflight: -1, MaxKeepAlive: -1, MaxPacketSize: -1, MaxQueuedMessages: 5000, MaxQueuedBytes: -1, PersistentExpiration: 14 * 86400},

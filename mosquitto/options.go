@@ -220,29 +220,3 @@ var tlsOptions = map[string]option{
 		return NotSupported, noEngine
 	}),
 }
-
-// bridgeOptions belong to a connection. There are no bridges here: the report says
-// of each what it did, so that it can run elsewhere.
-var bridgeOptions = func() map[string]option {
-	all := map[string]option{
-		"connection": by((*confParser).connection),
-		"address":    by((*confParser).bridgeAddress),
-		"addresses":  by((*confParser).bridgeAddress),
-		"topic":      by((*confParser).bridgeTopic),
-	}
-	for _, name := range []string{
-		"bridge_alpn", "bridge_attempt_unsubscribe", "bridge_bind_address", "bridge_cafile", "bridge_capath",
-		"bridge_certfile", "bridge_ciphers", "bridge_ciphers_tls1.3", "bridge_identity", "bridge_insecure",
-		"bridge_keyfile", "bridge_max_packet_size", "bridge_max_topic_alias", "bridge_outgoing_retain",
-		"bridge_protocol_version", "bridge_psk", "bridge_receive_maximum", "bridge_reload_type",
-		"bridge_require_ocsp", "bridge_session_expiry_interval", "bridge_tcp_keepalive", "bridge_tcp_user_timeout",
-		"bridge_tls_use_os_certs", "bridge_tls_version", "cleansession", "clientid", "idle_timeout",
-		"keepalive_interval", "local_cleansession", "local_clientid", "local_password", "local_username",
-		"notification_topic", "notifications", "notifications_local_only", "password", "remote_clientid",
-		"remote_password", "remote_username", "restart_timeout", "round_robin", "start_type", "threshold",
-		"try_private", "username",
-	} {
-		all[name] = option{verdict: NotSupported, why: "there are no bridges here: keep the bridge in a mosquitto of its own that connects to this cluster as a client", bridge: true}
-	}
-	return all
-}()

@@ -121,30 +121,3 @@ func (p *confParser) ciphers(value string) (Verdict, string) {
 	}
 	return Taken, "tls.ciphers of the listener"
 }
-
-func (p *confParser) connection(value string) (Verdict, string) {
-	p.cfg.Bridges = append(p.cfg.Bridges, Bridge{File: p.file, Line: p.line, Name: value})
-	p.bridge = &p.cfg.Bridges[len(p.cfg.Bridges)-1]
-	return NotSupported, "there are no bridges here: keep a small mosquitto with this bridge, and let its other side be this cluster"
-}
-
-func (p *confParser) bridgeAddress(value string) (Verdict, string) {
-	if p.bridge == nil {
-		return NotNeeded, "there is no connection line before it: mosquitto refuses it"
-	}
-	p.bridge.Addresses = append(p.bridge.Addresses, strings.Fields(value)...)
-	return NotSupported, fmt.Sprintf("the other side of bridge %s", p.bridge.Name)
-}
-
-func (p *confParser) bridgeTopic(value string) (Verdict, string) {
-	if p.bridge == nil {
-		return NotNeeded, "there is no connection line before it: mosquitto refuses it"
-	}
-	p.bridge.Topics = append(p.bridge.Topics, value)
-	pattern, rest, _ := strings.Cut(value, " ")
-	direction, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
-	if direction == "" {
-		direction = "out"
-	}
-	return NotSupported, fmt.Sprintf("bridge %s carries %s %s: the bridge in a mosquitto of its own needs a user with rights to it", p.bridge.Name, pattern, direction)
-}

@@ -49,13 +49,14 @@ func (n *Node) openChores(context.Context) error {
 	return nil
 }
 
-// checkLease lets the broker serve only while this node may.
+// checkLease lets the broker and the connectors serve only while this node may.
 func (n *Node) checkLease(context.Context) {
 	may := n.leased() && n.access.Settled()
 	// A node that drains holds its lease all the same, and sends its clients away at
 	// its own pace.
 	n.broker.SetServing(may)
 	n.admitting.Store(may)
+	n.connectors.Look()
 }
 
 // releaseGhosts gives up sessions that the log says are connected here and are

@@ -10,8 +10,10 @@ import (
 
 	"github.com/mqcluster/mqcluster/authority"
 	"github.com/mqcluster/mqcluster/broker"
+	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/broker/listener"
 	"github.com/mqcluster/mqcluster/configuration"
+	"github.com/mqcluster/mqcluster/connect"
 	"github.com/mqcluster/mqcluster/identity"
 	"github.com/mqcluster/mqcluster/session"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -47,11 +49,30 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		Enhanced: map[string]broker.Enhanced{identity.SCRAM: n.access.Scram()}, Problems: n.problems, Misbehaved: n.access.Misbehaved,
 		Logger: n.log, Registerer: n.reg, NodeID: n.Config().Node.ID, Stamp: n.store.Stamp, Scarce: n.consensus.Scarce,
 		HandOver: n.endFormer, NoMemoryFor: n.shortage.heavy, RetainedFull: n.retained.full.Load,
+		Bridge: func(said []codec.UserProperty) ([]codec.UserProperty, func(*session.Message) bool) {
+			return n.connectors.Greet(said)
+		},
 	})
 	if err != nil {
 		return err
 	}
 	n.push("broker", n.broker.Close)
+	return nil
+}
+
+func (n *Node) openConnectors(context.Context) error {
+	m, err := n.dir.Read()
+	if err != nil {
+		return err
+	}
+	n.connectors, err = connect.Open(connect.Deps{
+		ClusterID: m.ClusterID, Generation: m.Generation, Cluster: n.cluster, Store: n.store, Broker: n.broker, Sealer: n.authority,
+		Leased: n.leased, Logger: n.log, Registerer: n.reg,
+	})
+	if err != nil {
+		return err
+	}
+	n.push("connectors", n.connectors.Close)
 	return nil
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/configuration"
+	"github.com/mqcluster/mqcluster/connect"
 	"github.com/mqcluster/mqcluster/consensus"
 	"github.com/mqcluster/mqcluster/datadir"
 	"github.com/mqcluster/mqcluster/disk"
@@ -78,6 +79,7 @@ type Node struct {
 	routes      *forward.Forwarder
 	gossip      *gossip.Gossip
 	broker      *broker.Broker
+	connectors  *connect.Manager
 	secrets     authority.Secrets
 	problems    *problems.Book
 	ghosts      map[string]session.Pos // of releaseGhosts alone
@@ -156,6 +158,7 @@ func Open(ctx context.Context, cfg configuration.Config, deps Deps) (_ *Node, er
 		{"members", n.openMembers},
 		{"access", n.openAccess},
 		{"broker", n.openBroker},
+		{"connectors", n.openConnectors},
 		{"shortage", n.openShortage},
 		{"operator", n.openOperator},
 		{"gossip", n.openGossip},

@@ -251,7 +251,10 @@ func offer(ctx context.Context, out chan<- admin.ClientEvent, e admin.ClientEven
 
 func clientEvent(node string, e broker.ClientEvent) admin.ClientEvent {
 	out := admin.ClientEvent{
-		At: e.At, Kind: admin.ClientDisconnected, Node: node, Client: e.Client, User: e.User, Address: e.Remote.String(), Reason: e.Reason,
+		At: e.At, Kind: admin.ClientDisconnected, Node: node, Client: e.Client, User: e.User, Reason: e.Reason,
+	}
+	if e.Remote.IsValid() { // a connector has no address
+		out.Address = e.Remote.String()
 	}
 	if e.Connected {
 		out.Kind = admin.ClientConnected

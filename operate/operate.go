@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/configuration"
+	"github.com/mqcluster/mqcluster/connect"
 	"github.com/mqcluster/mqcluster/consensus"
 	"github.com/mqcluster/mqcluster/disk"
 	"github.com/mqcluster/mqcluster/fsm"
@@ -76,6 +77,7 @@ type Deps struct {
 	Routes     *forward.Forwarder
 	Authority  *authority.Authority
 	Access     *access.Control
+	Connectors *connect.Manager
 	Members    *membership.Register
 	Identity   *mtls.Identity
 	Disk       *disk.Volume
@@ -93,19 +95,20 @@ type Operator struct {
 	joinedName string
 	node       Node
 
-	cluster   *cluster.Cluster
-	consensus *consensus.Consensus
-	store     *fsm.Store
-	broker    *broker.Broker
-	routes    *forward.Forwarder
-	authority *authority.Authority
-	access    *access.Control
-	members   *membership.Register
-	identity  *mtls.Identity
-	disk      *disk.Volume
-	problems  *problems.Book
-	log       *slog.Logger
-	reg       prometheus.Registerer
+	cluster    *cluster.Cluster
+	consensus  *consensus.Consensus
+	store      *fsm.Store
+	broker     *broker.Broker
+	routes     *forward.Forwarder
+	authority  *authority.Authority
+	access     *access.Control
+	connectors *connect.Manager
+	members    *membership.Register
+	identity   *mtls.Identity
+	disk       *disk.Volume
+	problems   *problems.Book
+	log        *slog.Logger
+	reg        prometheus.Registerer
 
 	ask     questions
 	syslog  *syslog.Sink // nil without
@@ -135,7 +138,7 @@ func Open(d Deps) (*Operator, error) {
 		cfg: d.Config, version: d.Version, started: d.Started, joinedName: d.ClusterName, node: d.Node,
 		cluster: d.Cluster, consensus: d.Consensus, store: d.Store, broker: d.Broker, routes: d.Routes, authority: d.Authority,
 		access: d.Access, members: d.Members, identity: d.Identity, disk: d.Disk, problems: d.Problems, log: d.Logger, reg: d.Registerer,
-		judging: make(chan struct{}, 1),
+		connectors: d.Connectors, judging: make(chan struct{}, 1),
 	}
 	op.ctx, op.cancel = context.WithCancel(context.Background())
 	network, address, err := op.cfg().Audit.SyslogAddress()

@@ -20,6 +20,10 @@ func (op *Operator) Operations() admin.Operations {
 			Publish: op.Publish, Trace: op.Trace, Tail: op.Tail, Topics: op.Topics,
 			Retained: op.Retained, RetainedAt: op.RetainedAt, SetRetained: op.SetRetained, ClearRetained: op.ClearRetained,
 		},
+		Connectors: admin.Connectors{
+			SetConnector: op.SetConnector, TryConnector: op.connectors.Try, RemoveConnector: op.RemoveConnector,
+			ListConnectors: op.ListConnectors, ShowConnector: op.ShowConnector, RefusedMessages: op.connectors.Refused,
+		},
 		Security: admin.Security{
 			AddUser: op.AddUser, SetUser: op.SetUser, ImportUsers: op.ImportUsers, RemoveUser: op.RemoveUser, ListUsers: op.ListUsers,
 			SetAcl: op.SetAcl, ListAcls: op.ListAcls, ExplainAcl: op.ExplainAcl, TestAcl: op.TestAcl, ListAclVersions: op.ListAclVersions, RollbackAcl: op.RollbackAcl,

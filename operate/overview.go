@@ -31,8 +31,10 @@ func (op *Operator) Overview(ctx context.Context) (admin.Overview, error) {
 		}
 		o.Nodes[i] = r
 	}
+	var err error
+	o.Connectors, err = op.connectorStates(told)
 	o.Alarms = alarm.Of(&o, op.alarmFacts(told))
-	return o, nil
+	return o, err
 }
 
 // alarmFacts are what the alarms go by beside the overview.

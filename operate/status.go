@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/admin/connector"
 	"github.com/mqcluster/mqcluster/admin/live"
 	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/cluster"
@@ -32,6 +33,7 @@ type nodeStatus struct {
 	Refusing  string                `json:"refusing,omitempty"`
 	Closed    []live.ClosedListener `json:"closed_listeners,omitempty"`
 	admin.Capacity
+	Connectors map[string]connector.Run `json:"connectors,omitempty"`
 	// For the alarms.
 	SlowSync  int64                `json:"slow_sync_ms,omitempty"`
 	Listeners []alarm.Listener     `json:"listeners,omitempty"`
@@ -50,6 +52,7 @@ func (op *Operator) self(context.Context, cluster.None) (nodeStatus, error) {
 		Draining: op.away.phase() != "", Uptime: int64(time.Since(op.started).Seconds()),
 		CertUntil: op.identity.NotAfter(), Counters: op.Counters(), Refusing: op.node.Refusing(), Closed: op.node.Closed(), Capacity: op.capacity(),
 		SlowSync: st.SlowSync.Milliseconds(), Listeners: op.listenersEnding(), Troubles: op.problems.Troubles(), Alarms: op.alarms.Since(),
+		Connectors: op.connectors.Runs(),
 	}, nil
 }
 

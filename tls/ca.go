@@ -2,6 +2,7 @@ package mtls
 
 import (
 	"crypto"
+	"crypto/hkdf"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
@@ -330,4 +331,13 @@ func begun(cert *x509.Certificate) *x509.Certificate {
 	c := *cert
 	c.NotBefore = time.Time{}
 	return &c
+}
+
+// Derive returns a key of so many bytes for a purpose, which only who has the CA's key can know.
+func (ca *CA) Derive(purpose string, size int) ([]byte, error) {
+	secret, err := x509.MarshalPKCS8PrivateKey(ca.key)
+	if err != nil {
+		return nil, fmt.Errorf("derive a key from the CA's: %w", err)
+	}
+	return hkdf.Key(sha256.New, secret, nil, "mqcluster "+purpose, size)
 }

@@ -7,12 +7,13 @@ import * as sessions from './sessions.js';
 import * as topics from './topics.js';
 import * as tail from './tail.js';
 import * as routes from './routes.js';
+import * as connectors from './connectors.js';
 import * as access from './access.js';
 import * as certificates from './certificates.js';
 import * as bans from './bans.js';
 import * as audit from './audit.js';
 
-const pages = { overview, problems, clients, sessions, topics, tail, routes, access, bans, certificates, audit };
+const pages = { overview, problems, clients, sessions, topics, tail, routes, connectors, access, bans, certificates, audit };
 const root = document.getElementById('app');
 
 // state is what the pages share.
@@ -91,7 +92,7 @@ function login(words) {
 
 const names = {
   overview: 'Overview', problems: 'Problems', clients: 'Clients', sessions: 'Sessions', topics: 'Topics',
-  tail: 'Live tail', routes: 'Routes', access: 'Access', bans: 'Bans',
+  tail: 'Live tail', routes: 'Routes', connectors: 'Connectors', access: 'Access', bans: 'Bans',
   certificates: 'Certificates', audit: 'Audit',
 };
 

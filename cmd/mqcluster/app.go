@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin/live"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/access"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/certs"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/connectors"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/doctor"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/mqttclient"
@@ -120,7 +121,7 @@ func (a *App) groups() []group {
 			a.statusCommand(), a.problemsCommand(), doctor.Command(c), a.topCommand(), a.traceCommand(), a.verifyCommand(), access.AuditCommand(c), a.debugCommand(),
 		}},
 		{"Nodes", []*cobra.Command{a.drainCommand(), a.balanceCommand(), a.leaveCommand(), a.recoverCommand(), a.upgradeCommand(), access.TokenCommand(c)}},
-		{"Clients and their messages", []*cobra.Command{a.sessionCommand(), a.retainedCommand(), mqttclient.PubCommand(c), mqttclient.SubCommand(c)}},
+		{"Clients and their messages", []*cobra.Command{a.sessionCommand(), a.retainedCommand(), connectors.Command(c), mqttclient.PubCommand(c), mqttclient.SubCommand(c)}},
 		{"Who may do what", []*cobra.Command{
 			access.UserCommand(c), access.AclCommand(c), access.BanCommand(c), access.APITokenCommand(c), certs.CertCommand(c), certs.CaCommand(c),
 		}},

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/connectors"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/doctor"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
 )
@@ -127,4 +128,8 @@ func printStatus(r *verb.Remote, s admin.Status) {
 		t.Row(m.Node, m.Role, up, lease, m.Applied, m.Clients, m.Version, m.Address)
 	}
 	t.Flush()
+	if len(s.Connectors) > 0 {
+		fmt.Fprintln(r.Out)
+		connectors.Table(r, s.Connectors)
+	}
 }

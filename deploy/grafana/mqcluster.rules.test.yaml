@@ -222,3 +222,17 @@ tests:
               summary: two devices share a client id
               description: Each ends the connection of the other, again and again.
               runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterclientidflaps
+
+  # The target of a connector is away from the second minute on; that of another is well.
+  - interval: 1m
+    input_series:
+      - {series: 'mqcluster_connector_running{instance="a",connector="away"}', values: '1 1 0x10'}
+      - {series: 'mqcluster_connector_running{instance="a",connector="well"}', values: '0x12'}
+      - {series: 'mqcluster_connector_running{instance="b",connector="well"}', values: '1x12'}
+      - {series: 'mqcluster_connector_backlog_age_seconds{instance="a",connector="away"}', values: '0 0+60x11'}
+      - {series: 'mqcluster_connector_refused_messages{instance="a",connector="away"}', values: '0x5 3x6'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname=~"MqclusterConnector.*",alertstate="firing"})', eval_time: 3m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertname="MqclusterConnectorDown",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: 'count(ALERTS{alertname="MqclusterConnectorBehind",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: 'count(ALERTS{alertname="MqclusterConnectorRefuses",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}

@@ -319,3 +319,30 @@ groups:
           summary: 'the nodes run different versions since a day'
           description: 'New features wait until all have the new one.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterversionsdiffer
+      - alert: MqclusterConnectorDown
+        expr: 'max by (connector) (mqcluster_connector_running) == 0'
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'connector {{ $labels.connector }} does not deliver'
+          description: 'mqcluster connector show says why. Its messages wait.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterconnectordown
+      - alert: MqclusterConnectorBehind
+        expr: 'min by (connector) (mqcluster_connector_backlog_age_seconds) > 300'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'messages have waited for connector {{ $labels.connector }} for more than five minutes'
+          description: 'They take room on the disk of every node.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterconnectorbehind
+      - alert: MqclusterConnectorRefuses
+        expr: 'min by (connector) (mqcluster_connector_refused_messages) > 0'
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'connector {{ $labels.connector }} could not deliver some messages'
+          description: 'mqcluster connector refused says which, and why.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterconnectorrefuses

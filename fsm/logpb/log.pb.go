@@ -444,6 +444,9 @@ type Item struct {
 	//	*Item_ApiTokenPut
 	//	*Item_ApiTokenRemove
 	//	*Item_AdminPublish
+	//	*Item_ConnectorPut
+	//	*Item_ConnectorRemove
+	//	*Item_ConnectorNote
 	Kind isItem_Kind `protobuf_oneof:"kind"`
 	// Who had it proposed: kept in the audit with what became of the item.
 	By            *By `protobuf:"bytes,44,opt,name=by,proto3" json:"by,omitempty"`
@@ -749,6 +752,33 @@ func (x *Item) GetAdminPublish() *AdminPublish {
 	return nil
 }
 
+func (x *Item) GetConnectorPut() *ConnectorPut {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_ConnectorPut); ok {
+			return x.ConnectorPut
+		}
+	}
+	return nil
+}
+
+func (x *Item) GetConnectorRemove() *ConnectorRemove {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_ConnectorRemove); ok {
+			return x.ConnectorRemove
+		}
+	}
+	return nil
+}
+
+func (x *Item) GetConnectorNote() *ConnectorNote {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_ConnectorNote); ok {
+			return x.ConnectorNote
+		}
+	}
+	return nil
+}
+
 func (x *Item) GetBy() *By {
 	if x != nil {
 		return x.By
@@ -876,6 +906,18 @@ type Item_AdminPublish struct {
 	AdminPublish *AdminPublish `protobuf:"bytes,47,opt,name=admin_publish,json=adminPublish,proto3,oneof"`
 }
 
+type Item_ConnectorPut struct {
+	ConnectorPut *ConnectorPut `protobuf:"bytes,48,opt,name=connector_put,json=connectorPut,proto3,oneof"`
+}
+
+type Item_ConnectorRemove struct {
+	ConnectorRemove *ConnectorRemove `protobuf:"bytes,49,opt,name=connector_remove,json=connectorRemove,proto3,oneof"`
+}
+
+type Item_ConnectorNote struct {
+	ConnectorNote *ConnectorNote `protobuf:"bytes,50,opt,name=connector_note,json=connectorNote,proto3,oneof"`
+}
+
 func (*Item_Publish) isItem_Kind() {}
 
 func (*Item_Claim) isItem_Kind() {}
@@ -933,6 +975,12 @@ func (*Item_ApiTokenPut) isItem_Kind() {}
 func (*Item_ApiTokenRemove) isItem_Kind() {}
 
 func (*Item_AdminPublish) isItem_Kind() {}
+
+func (*Item_ConnectorPut) isItem_Kind() {}
+
+func (*Item_ConnectorRemove) isItem_Kind() {}
+
+func (*Item_ConnectorNote) isItem_Kind() {}
 
 type Publish struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1244,7 +1292,9 @@ type Claim struct {
 	Former *uint64 `protobuf:"varint,8,opt,name=former,proto3,oneof" json:"former,omitempty"`
 	// How the connection of that epoch ended, if its node told. It counts as applied
 	// before the claim; that its node submits the same by itself does no harm.
-	Ended         *Release `protobuf:"bytes,9,opt,name=ended,proto3" json:"ended,omitempty"`
+	Ended *Release `protobuf:"bytes,9,opt,name=ended,proto3" json:"ended,omitempty"`
+	// Of a connector: the version that the node is to run. Such a claim ends no connection.
+	Connector     uint64 `protobuf:"varint,10,opt,name=connector,proto3" json:"connector,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1340,6 +1390,13 @@ func (x *Claim) GetEnded() *Release {
 		return x.Ended
 	}
 	return nil
+}
+
+func (x *Claim) GetConnector() uint64 {
+	if x != nil {
+		return x.Connector
+	}
+	return 0
 }
 
 // Release is the end of a connection.
@@ -3761,6 +3818,270 @@ func (x *AdminPublish) GetExpiry() uint32 {
 	return 0
 }
 
+// ConnectorPut makes or changes a connector, and with it the sessions that keep its
+// messages. The same again changes nothing.
+type ConnectorPut struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Spec          []byte                 `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`     // JSON of package connect/spec, without secrets
+	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"` // the secrets
+	Subscriptions []*Subscription        `protobuf:"bytes,4,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	// Filters whose messages of QoS 0 go through the log and wait for the connector.
+	Qos0          []string `protobuf:"bytes,5,rep,name=qos0,proto3" json:"qos0,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConnectorPut) Reset() {
+	*x = ConnectorPut{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConnectorPut) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConnectorPut) ProtoMessage() {}
+
+func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConnectorPut.ProtoReflect.Descriptor instead.
+func (*ConnectorPut) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *ConnectorPut) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ConnectorPut) GetSpec() []byte {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *ConnectorPut) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+func (x *ConnectorPut) GetSubscriptions() []*Subscription {
+	if x != nil {
+		return x.Subscriptions
+	}
+	return nil
+}
+
+func (x *ConnectorPut) GetQos0() []string {
+	if x != nil {
+		return x.Qos0
+	}
+	return nil
+}
+
+type ConnectorRemove struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConnectorRemove) Reset() {
+	*x = ConnectorRemove{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConnectorRemove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConnectorRemove) ProtoMessage() {}
+
+func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConnectorRemove.ProtoReflect.Descriptor instead.
+func (*ConnectorRemove) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *ConnectorRemove) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// ConnectorNote changes what is set in it, unless the connector has another version by
+// now. The connector runs on.
+type ConnectorNote struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Sealed  []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"` // the same secrets under another key
+	Remote  *Remote                `protobuf:"bytes,4,opt,name=remote,proto3" json:"remote,omitempty"`
+	// A message that it cannot deliver, and its place in the queue of a sink, 0 for none. One
+	// that comes again after a failover is not published again.
+	Refused       *AdminPublish `protobuf:"bytes,5,opt,name=refused,proto3" json:"refused,omitempty"`
+	RefusedAt     uint64        `protobuf:"varint,6,opt,name=refused_at,json=refusedAt,proto3" json:"refused_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConnectorNote) Reset() {
+	*x = ConnectorNote{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConnectorNote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConnectorNote) ProtoMessage() {}
+
+func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConnectorNote.ProtoReflect.Descriptor instead.
+func (*ConnectorNote) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *ConnectorNote) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ConnectorNote) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ConnectorNote) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+func (x *ConnectorNote) GetRemote() *Remote {
+	if x != nil {
+		return x.Remote
+	}
+	return nil
+}
+
+func (x *ConnectorNote) GetRefused() *AdminPublish {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
+func (x *ConnectorNote) GetRefusedAt() uint64 {
+	if x != nil {
+		return x.RefusedAt
+	}
+	return 0
+}
+
+// Remote is what a bridge has to remember of the other broker.
+type Remote struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // its name, if it is an mqcluster
+	Filters       []string               `protobuf:"bytes,2,rep,name=filters,proto3" json:"filters,omitempty"` // that were subscribed to there
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Remote) Reset() {
+	*x = Remote{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Remote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Remote) ProtoMessage() {}
+
+func (x *Remote) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Remote.ProtoReflect.Descriptor instead.
+func (*Remote) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *Remote) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *Remote) GetFilters() []string {
+	if x != nil {
+		return x.Filters
+	}
+	return nil
+}
+
 // Trim gives up the oldest messages of queues that are over a limit. The leader
 // proposes it; apply moves cursors and nothing else, so that every node gives up
 // the same.
@@ -3779,7 +4100,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3791,7 +4112,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3804,7 +4125,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{45}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Trim) GetReason() uint32 {
@@ -3847,7 +4168,7 @@ type SessionTrim struct {
 
 func (x *SessionTrim) Reset() {
 	*x = SessionTrim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3859,7 +4180,7 @@ func (x *SessionTrim) String() string {
 func (*SessionTrim) ProtoMessage() {}
 
 func (x *SessionTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3872,7 +4193,7 @@ func (x *SessionTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionTrim.ProtoReflect.Descriptor instead.
 func (*SessionTrim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{46}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SessionTrim) GetClient() string {
@@ -3914,7 +4235,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3926,7 +4247,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,7 +4260,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{47}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Message) GetTopic() string {
@@ -4036,7 +4357,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4048,7 +4369,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4061,7 +4382,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Session) GetClient() string {
@@ -4224,7 +4545,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4236,7 +4557,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4249,7 +4570,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Former) GetClient() string {
@@ -4319,7 +4640,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4331,7 +4652,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4344,7 +4665,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Span) GetFrom() uint64 {
@@ -4375,7 +4696,7 @@ type SessionSubscription struct {
 
 func (x *SessionSubscription) Reset() {
 	*x = SessionSubscription{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4387,7 +4708,7 @@ func (x *SessionSubscription) String() string {
 func (*SessionSubscription) ProtoMessage() {}
 
 func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4400,7 +4721,7 @@ func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSubscription.ProtoReflect.Descriptor instead.
 func (*SessionSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SessionSubscription) GetSubscription() *Subscription {
@@ -4452,7 +4773,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4464,7 +4785,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4477,7 +4798,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Replay) GetAt() uint64 {
@@ -4509,7 +4830,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4521,7 +4842,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4534,7 +4855,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *User) GetName() string {
@@ -4600,7 +4921,7 @@ type Ban struct {
 
 func (x *Ban) Reset() {
 	*x = Ban{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4612,7 +4933,7 @@ func (x *Ban) String() string {
 func (*Ban) ProtoMessage() {}
 
 func (x *Ban) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4625,7 +4946,7 @@ func (x *Ban) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ban.ProtoReflect.Descriptor instead.
 func (*Ban) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Ban) GetKind() string {
@@ -4682,7 +5003,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4694,7 +5015,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4707,7 +5028,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Audit) GetPos() uint64 {
@@ -4751,7 +5072,7 @@ type AclVersion struct {
 
 func (x *AclVersion) Reset() {
 	*x = AclVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4763,7 +5084,7 @@ func (x *AclVersion) String() string {
 func (*AclVersion) ProtoMessage() {}
 
 func (x *AclVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4776,7 +5097,7 @@ func (x *AclVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclVersion.ProtoReflect.Descriptor instead.
 func (*AclVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AclVersion) GetVersion() uint64 {
@@ -4818,7 +5139,7 @@ type AclChange struct {
 
 func (x *AclChange) Reset() {
 	*x = AclChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4830,7 +5151,7 @@ func (x *AclChange) String() string {
 func (*AclChange) ProtoMessage() {}
 
 func (x *AclChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4843,7 +5164,7 @@ func (x *AclChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclChange.ProtoReflect.Descriptor instead.
 func (*AclChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *AclChange) GetSubject() string {
@@ -4877,7 +5198,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4889,7 +5210,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4902,7 +5223,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Acl) GetSubject() string {
@@ -4933,7 +5254,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4945,7 +5266,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4958,7 +5279,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Token) GetId() string {
@@ -5017,7 +5338,7 @@ type ApiToken struct {
 
 func (x *ApiToken) Reset() {
 	*x = ApiToken{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5029,7 +5350,7 @@ func (x *ApiToken) String() string {
 func (*ApiToken) ProtoMessage() {}
 
 func (x *ApiToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5042,7 +5363,7 @@ func (x *ApiToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiToken.ProtoReflect.Descriptor instead.
 func (*ApiToken) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ApiToken) GetId() string {
@@ -5106,7 +5427,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +5439,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +5452,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Member) GetNode() string {
@@ -5225,7 +5546,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5237,7 +5558,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5250,7 +5571,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Cert) GetSerial() string {
@@ -5295,6 +5616,74 @@ func (x *Cert) GetRevoked() bool {
 	return false
 }
 
+type Connector struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Put           *ConnectorPut          `protobuf:"bytes,1,opt,name=put,proto3" json:"put,omitempty"`
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // position of the put
+	Stamp         int64                  `protobuf:"varint,3,opt,name=stamp,proto3" json:"stamp,omitempty"`     // its log time, ms
+	Remote        *Remote                `protobuf:"bytes,4,opt,name=remote,proto3" json:"remote,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Connector) Reset() {
+	*x = Connector{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Connector) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Connector) ProtoMessage() {}
+
+func (x *Connector) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Connector.ProtoReflect.Descriptor instead.
+func (*Connector) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *Connector) GetPut() *ConnectorPut {
+	if x != nil {
+		return x.Put
+	}
+	return nil
+}
+
+func (x *Connector) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Connector) GetStamp() int64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *Connector) GetRemote() *Remote {
+	if x != nil {
+		return x.Remote
+	}
+	return nil
+}
+
 var File_fsm_logpb_log_proto protoreflect.FileDescriptor
 
 const file_fsm_logpb_log_proto_rawDesc = "" +
@@ -5324,7 +5713,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\"@\n" +
 	"\bNodeDown\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\x95\x0e\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xf6\x0f\n" +
 	"\x04Item\x125\n" +
 	"\apublish\x18\x01 \x01(\v2\x19.mqcluster.log.v1.PublishH\x00R\apublish\x12/\n" +
 	"\x05claim\x18\x02 \x01(\v2\x17.mqcluster.log.v1.ClaimH\x00R\x05claim\x125\n" +
@@ -5363,7 +5752,10 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"secret_put\x18* \x01(\v2\x1b.mqcluster.log.v1.SecretPutH\x00R\tsecretPut\x12C\n" +
 	"\rapi_token_put\x18- \x01(\v2\x1d.mqcluster.log.v1.ApiTokenPutH\x00R\vapiTokenPut\x12L\n" +
 	"\x10api_token_remove\x18. \x01(\v2 .mqcluster.log.v1.ApiTokenRemoveH\x00R\x0eapiTokenRemove\x12E\n" +
-	"\radmin_publish\x18/ \x01(\v2\x1e.mqcluster.log.v1.AdminPublishH\x00R\fadminPublish\x12$\n" +
+	"\radmin_publish\x18/ \x01(\v2\x1e.mqcluster.log.v1.AdminPublishH\x00R\fadminPublish\x12E\n" +
+	"\rconnector_put\x180 \x01(\v2\x1e.mqcluster.log.v1.ConnectorPutH\x00R\fconnectorPut\x12N\n" +
+	"\x10connector_remove\x181 \x01(\v2!.mqcluster.log.v1.ConnectorRemoveH\x00R\x0fconnectorRemove\x12H\n" +
+	"\x0econnector_note\x182 \x01(\v2\x1f.mqcluster.log.v1.ConnectorNoteH\x00R\rconnectorNote\x12$\n" +
 	"\x02by\x18, \x01(\v2\x14.mqcluster.log.v1.ByR\x02byB\x06\n" +
 	"\x04kind\"\xf6\x01\n" +
 	"\aPublish\x12\x16\n" +
@@ -5397,7 +5789,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x02ou\x18\x03 \x01(\tR\x02ou\x12\x10\n" +
 	"\x03dns\x18\x04 \x01(\tR\x03dns\x12\x14\n" +
 	"\x05roles\x18\x05 \x03(\tR\x05roles\x12,\n" +
-	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xa7\x02\n" +
+	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xc5\x02\n" +
 	"\x05Claim\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1f\n" +
@@ -5408,7 +5800,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04will\x18\x06 \x01(\v2\x16.mqcluster.log.v1.WillR\x04will\x12\x18\n" +
 	"\aaddress\x18\a \x01(\tR\aaddress\x12\x1b\n" +
 	"\x06former\x18\b \x01(\x04H\x00R\x06former\x88\x01\x01\x12/\n" +
-	"\x05ended\x18\t \x01(\v2\x19.mqcluster.log.v1.ReleaseR\x05endedB\t\n" +
+	"\x05ended\x18\t \x01(\v2\x19.mqcluster.log.v1.ReleaseR\x05ended\x12\x1c\n" +
+	"\tconnector\x18\n" +
+	" \x01(\x04R\tconnectorB\t\n" +
 	"\a_former\"\x91\x02\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
@@ -5604,7 +5998,26 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"properties\x18\x05 \x01(\fR\n" +
 	"properties\x12\x1b\n" +
 	"\x06expiry\x18\x06 \x01(\rH\x00R\x06expiry\x88\x01\x01B\t\n" +
-	"\a_expiry\"\x85\x01\n" +
+	"\a_expiry\"\xa8\x01\n" +
+	"\fConnectorPut\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x16\n" +
+	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12D\n" +
+	"\rsubscriptions\x18\x04 \x03(\v2\x1e.mqcluster.log.v1.SubscriptionR\rsubscriptions\x12\x12\n" +
+	"\x04qos0\x18\x05 \x03(\tR\x04qos0\"%\n" +
+	"\x0fConnectorRemove\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xe0\x01\n" +
+	"\rConnectorNote\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x120\n" +
+	"\x06remote\x18\x04 \x01(\v2\x18.mqcluster.log.v1.RemoteR\x06remote\x128\n" +
+	"\arefused\x18\x05 \x01(\v2\x1e.mqcluster.log.v1.AdminPublishR\arefused\x12\x1d\n" +
+	"\n" +
+	"refused_at\x18\x06 \x01(\x04R\trefusedAt\"<\n" +
+	"\x06Remote\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
+	"\afilters\x18\x02 \x03(\tR\afilters\"\x85\x01\n" +
 	"\x04Trim\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\rR\x06reason\x129\n" +
 	"\bsessions\x18\x02 \x03(\v2\x1d.mqcluster.log.v1.SessionTrimR\bsessions\x12\x10\n" +
@@ -5744,7 +6157,12 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"not_before\x18\x04 \x01(\x03R\tnotBefore\x12\x1b\n" +
 	"\tnot_after\x18\x05 \x01(\x03R\bnotAfter\x12\x18\n" +
-	"\arevoked\x18\x06 \x01(\bR\arevokedB*Z(github.com/mqcluster/mqcluster/fsm/logpbb\x06proto3"
+	"\arevoked\x18\x06 \x01(\bR\arevoked\"\x9f\x01\n" +
+	"\tConnector\x120\n" +
+	"\x03put\x18\x01 \x01(\v2\x1e.mqcluster.log.v1.ConnectorPutR\x03put\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
+	"\x05stamp\x18\x03 \x01(\x03R\x05stamp\x120\n" +
+	"\x06remote\x18\x04 \x01(\v2\x18.mqcluster.log.v1.RemoteR\x06remoteB*Z(github.com/mqcluster/mqcluster/fsm/logpbb\x06proto3"
 
 var (
 	file_fsm_logpb_log_proto_rawDescOnce sync.Once
@@ -5758,7 +6176,7 @@ func file_fsm_logpb_log_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_log_proto_rawDescData
 }
 
-var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: mqcluster.log.v1.Entry
 	(*Pack)(nil),                // 1: mqcluster.log.v1.Pack
@@ -5805,24 +6223,29 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*ApiTokenPut)(nil),         // 42: mqcluster.log.v1.ApiTokenPut
 	(*ApiTokenRemove)(nil),      // 43: mqcluster.log.v1.ApiTokenRemove
 	(*AdminPublish)(nil),        // 44: mqcluster.log.v1.AdminPublish
-	(*Trim)(nil),                // 45: mqcluster.log.v1.Trim
-	(*SessionTrim)(nil),         // 46: mqcluster.log.v1.SessionTrim
-	(*Message)(nil),             // 47: mqcluster.log.v1.Message
-	(*Session)(nil),             // 48: mqcluster.log.v1.Session
-	(*Former)(nil),              // 49: mqcluster.log.v1.Former
-	(*Span)(nil),                // 50: mqcluster.log.v1.Span
-	(*SessionSubscription)(nil), // 51: mqcluster.log.v1.SessionSubscription
-	(*Replay)(nil),              // 52: mqcluster.log.v1.Replay
-	(*User)(nil),                // 53: mqcluster.log.v1.User
-	(*Ban)(nil),                 // 54: mqcluster.log.v1.Ban
-	(*Audit)(nil),               // 55: mqcluster.log.v1.Audit
-	(*AclVersion)(nil),          // 56: mqcluster.log.v1.AclVersion
-	(*AclChange)(nil),           // 57: mqcluster.log.v1.AclChange
-	(*Acl)(nil),                 // 58: mqcluster.log.v1.Acl
-	(*Token)(nil),               // 59: mqcluster.log.v1.Token
-	(*ApiToken)(nil),            // 60: mqcluster.log.v1.ApiToken
-	(*Member)(nil),              // 61: mqcluster.log.v1.Member
-	(*Cert)(nil),                // 62: mqcluster.log.v1.Cert
+	(*ConnectorPut)(nil),        // 45: mqcluster.log.v1.ConnectorPut
+	(*ConnectorRemove)(nil),     // 46: mqcluster.log.v1.ConnectorRemove
+	(*ConnectorNote)(nil),       // 47: mqcluster.log.v1.ConnectorNote
+	(*Remote)(nil),              // 48: mqcluster.log.v1.Remote
+	(*Trim)(nil),                // 49: mqcluster.log.v1.Trim
+	(*SessionTrim)(nil),         // 50: mqcluster.log.v1.SessionTrim
+	(*Message)(nil),             // 51: mqcluster.log.v1.Message
+	(*Session)(nil),             // 52: mqcluster.log.v1.Session
+	(*Former)(nil),              // 53: mqcluster.log.v1.Former
+	(*Span)(nil),                // 54: mqcluster.log.v1.Span
+	(*SessionSubscription)(nil), // 55: mqcluster.log.v1.SessionSubscription
+	(*Replay)(nil),              // 56: mqcluster.log.v1.Replay
+	(*User)(nil),                // 57: mqcluster.log.v1.User
+	(*Ban)(nil),                 // 58: mqcluster.log.v1.Ban
+	(*Audit)(nil),               // 59: mqcluster.log.v1.Audit
+	(*AclVersion)(nil),          // 60: mqcluster.log.v1.AclVersion
+	(*AclChange)(nil),           // 61: mqcluster.log.v1.AclChange
+	(*Acl)(nil),                 // 62: mqcluster.log.v1.Acl
+	(*Token)(nil),               // 63: mqcluster.log.v1.Token
+	(*ApiToken)(nil),            // 64: mqcluster.log.v1.ApiToken
+	(*Member)(nil),              // 65: mqcluster.log.v1.Member
+	(*Cert)(nil),                // 66: mqcluster.log.v1.Cert
+	(*Connector)(nil),           // 67: mqcluster.log.v1.Connector
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	1,  // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -5849,7 +6272,7 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	37, // 21: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
 	38, // 22: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
 	39, // 23: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
-	45, // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
+	49, // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
 	40, // 25: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
 	29, // 26: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
 	30, // 27: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
@@ -5859,44 +6282,52 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	42, // 31: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
 	43, // 32: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
 	44, // 33: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
-	27, // 34: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
-	8,  // 35: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
-	24, // 36: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
-	7,  // 37: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
-	10, // 38: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	11, // 39: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	17, // 40: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	12, // 41: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	16, // 42: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	17, // 43: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	20, // 44: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	47, // 45: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	22, // 46: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	24, // 47: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	25, // 48: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	27, // 49: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	12, // 50: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	41, // 51: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	41, // 52: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	46, // 53: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	7,  // 54: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	51, // 55: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	11, // 56: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	50, // 57: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	7,  // 58: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	12, // 59: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	52, // 60: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	22, // 61: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	27, // 62: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	57, // 63: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	24, // 64: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	24, // 65: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	24, // 66: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	45, // 34: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
+	46, // 35: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
+	47, // 36: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
+	27, // 37: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
+	8,  // 38: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
+	24, // 39: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
+	7,  // 40: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
+	10, // 41: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
+	11, // 42: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	17, // 43: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	12, // 44: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	16, // 45: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	17, // 46: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	20, // 47: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	51, // 48: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	22, // 49: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	24, // 50: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	25, // 51: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	27, // 52: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	12, // 53: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	41, // 54: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	41, // 55: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	12, // 56: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	48, // 57: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	44, // 58: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	50, // 59: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	7,  // 60: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	55, // 61: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	11, // 62: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	54, // 63: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	7,  // 64: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	12, // 65: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	56, // 66: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	22, // 67: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	27, // 68: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	61, // 69: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	24, // 70: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	24, // 71: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	24, // 72: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	45, // 73: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	48, // 74: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	75, // [75:75] is the sub-list for method output_type
+	75, // [75:75] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -5941,6 +6372,9 @@ func file_fsm_logpb_log_proto_init() {
 		(*Item_ApiTokenPut)(nil),
 		(*Item_ApiTokenRemove)(nil),
 		(*Item_AdminPublish)(nil),
+		(*Item_ConnectorPut)(nil),
+		(*Item_ConnectorRemove)(nil),
+		(*Item_ConnectorNote)(nil),
 	}
 	file_fsm_logpb_log_proto_msgTypes[6].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[7].OneofWrappers = []any{}
@@ -5955,7 +6389,7 @@ func file_fsm_logpb_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_log_proto_rawDesc), len(file_fsm_logpb_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   63,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -76,10 +76,12 @@ func TestDashboard(t *testing.T) {
 	t.Run("many topics", func(t *testing.T) { b.t = t; testManyTopics(b, devices[:20]) })
 	t.Run("explain", func(t *testing.T) { b.t = t; testExplain(b) })
 	t.Run("ban", func(t *testing.T) { b.t = t; testBan(b, c, count) })
+	t.Run("connector", func(t *testing.T) { b.t = t; testConnector(b) })
 	t.Run("look", func(t *testing.T) { b.t = t; testLook(b) })
 	t.Run("axe", func(t *testing.T) { b.t = t; testAxe(b) })
 	t.Run("sort", func(t *testing.T) { b.t = t; testSort(b) })
 	t.Run("phone", func(t *testing.T) { b.t = t; testPhone(b) })
+	t.Run("connector removed", func(t *testing.T) { b.t = t; testConnectorRemoved(b) })
 	t.Run("drain", func(t *testing.T) { b.t = t; testDrain(b) })
 	t.Run("kill", func(t *testing.T) { b.t = t; testKill(b, c) })
 	t.Run("restart", func(t *testing.T) { b.t = t; testRestart(b, c) })
@@ -268,7 +270,7 @@ func testBan(b *browser, c *cluster, count int) {
 }
 
 // looks are pages that are only looked at.
-var looks = []string{"overview", "problems", "clients", "sessions", "topics", "tail?filter=plant/%23", "routes", "access", "access?tab=rules", "access?tab=tokens", "bans", "certificates", "audit"}
+var looks = []string{"overview", "problems", "clients", "sessions", "topics", "tail?filter=plant/%23", "routes", "connectors", "access", "access?tab=rules", "access?tab=tokens", "bans", "certificates", "audit"}
 
 // testLook sees that every page shows something, and keeps pictures of them.
 func testLook(b *browser) {

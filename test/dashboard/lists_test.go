@@ -44,7 +44,7 @@ func testSort(b *browser) {
 // testPhone: on a phone a row is a line that opens, on every page.
 func testPhone(b *browser) {
 	b.size(390, 844, true)
-	for _, page := range []string{"overview", "problems", "clients", "sessions", "routes", "access", "access?tab=tokens", "bans", "certificates", "audit"} {
+	for _, page := range []string{"overview", "problems", "clients", "sessions", "routes", "connectors", "access", "access?tab=tokens", "bans", "certificates", "audit"} {
 		b.goTo(page)
 		name, _, _ := strings.Cut(page, "?")
 		b.until(page, `document.querySelector('.page.`+name+` h1') && !document.querySelector('main .wait:not(.events .wait)')`)

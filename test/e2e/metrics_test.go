@@ -94,6 +94,7 @@ func TestSeriesExist(t *testing.T) {
 	p.Pub("x", 1, false, "x")
 	p.Pub("x", 0, false, "x")
 	s.Messages(2, patience)
+	c.Nodes[0].CLI("connector", "set", c.file("hook.yaml", "name: hook\nfrom: [x]\nwebhook: {url: 'http://"+freeAddress(t)+"'}"))
 	var texts []string
 	for _, n := range c.Nodes {
 		text, _ := n.scrape()

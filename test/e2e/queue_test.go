@@ -72,3 +72,14 @@ func queueAndKill(t *testing.T, c *Cluster, victim, last, resumeOn, publishOn *N
 	victim.Restart()
 	c.WaitWhole()
 }
+
+// What a session with No Local publishes to its own filter does not stay in its queue.
+func TestOwnMessagesLeaveTheQueue(t *testing.T) {
+	t.Parallel()
+	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+	c := n.Connect(persistent("edge", 3600))
+	const noLocal = 0x04
+	c.Sub(rawmqtt.Subscription{Filter: "plant/#", Options: 1 | noLocal})
+	c.pubMany(0, 1000, tenTopics)
+	await(t, patience, func() bool { return n.Metric("mqcluster_queue_stored_messages") == 0 }, func() string { return "they are kept" })
+}

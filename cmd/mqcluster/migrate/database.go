@@ -100,7 +100,7 @@ func (p *importPlan) planSession(db *mosquitto.Database, c *mosquitto.Client) (m
 	case s.Expiry == 0:
 		return mosquitto.NotNeeded, "it ends with its connection"
 	case len(p.cfg.Bridges) > 0 && strings.HasPrefix(c.ID, "local."):
-		return mosquitto.NotNeeded, "it is a bridge's own"
+		return mosquitto.NotNeeded, "it is a bridge's own, and a connector begins with an empty queue"
 	case db.Version < 6 && len(p.users) > 0:
 		return mosquitto.NotSupported, "a database of this version does not say whose it is, and a session is its user's alone: let mosquitto 2.0 run on it until the clients have connected once, or let them subscribe anew"
 	}

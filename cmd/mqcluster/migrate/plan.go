@@ -34,10 +34,11 @@ type importPlan struct {
 	acls     []admin.Acl
 	retained []*mosquitto.Message
 	sessions []admin.ImportSession
+	bridges  []plannedBridge
 
 	taken    map[string]int
 	outcomes []mosquitto.Note
-	lost     map[string]string // why rules were not taken, by mosquitto.RulesOf
+	lost     map[string]string // why rules and bridges were not taken, by the Thing of their notes
 }
 
 // planImport reads everything that the configuration names. What cannot be read is a line
@@ -52,6 +53,7 @@ func planImport(file string, files importFiles, now time.Time) (*importPlan, err
 		return nil, fmt.Errorf("%s has no setting of mosquitto, so nothing is known of its users and rights, and nothing was taken: name the mosquitto.conf that is in use", file)
 	}
 	p.readRights()
+	p.readBridges()
 	if p.cfg.Persistence {
 		if err := p.readDatabase(); err != nil {
 			return nil, err

@@ -38,5 +38,8 @@ func (i *importReport) print(r *verb.Remote) error {
 	}
 	fmt.Fprintf(w, "New here: %d users, %d subjects with rules, %d retained messages, %d sessions with %d messages.\n",
 		i.Taken["users"], i.Taken["acls"], i.Taken["retained"], i.Taken["sessions"], i.Taken["queued"])
+	if n := i.Taken["connectors"]; n > 0 {
+		fmt.Fprintf(w, "%d bridges run as connectors: see mqcluster connector list.\n", n)
+	}
 	return w.Flush()
 }

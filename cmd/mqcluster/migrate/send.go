@@ -57,8 +57,10 @@ func (p *importPlan) send(c *admin.Client, show *verb.Progress, begin func() (co
 	if err := s.flush(); err != nil {
 		return err
 	}
-	p.correct()
-	return s.sessions()
+	if err := s.sessions(); err != nil {
+		return err
+	}
+	return s.bridges()
 }
 
 func (s *importSender) sessions() error {
@@ -149,7 +151,7 @@ func (p *importPlan) note(kind string, what []string, outcomes []admin.ImportOut
 	}
 }
 
-// correct has the lines about rules that were not taken say so.
+// correct has the lines about rules and bridges that were not taken say so.
 func (p *importPlan) correct() {
 	for i := range p.notes {
 		n := &p.notes[i]

@@ -1,0 +1,94 @@
+// Bridges and sinks: how they fare, and what they could not deliver.
+import { api, bytes, clock, count, day, decode, dialog, empty, failed, fill, h, mark, payload, plural, rate, since, text, toast, told } from './lib.js';
+import { Order, table } from './table.js';
+
+const path = name => 'connectors/' + encodeURIComponent(name);
+
+const example = `name: history
+from: [plant/#]
+postgres:
+  url: postgres://mqcluster@db.example.org/plant
+  password_file: history.password
+  table: messages`;
+
+const stateOf = c => mark(c.state === 'starting' ? 'notice' : c.state === 'running' && !c.problem ? 'ok' : 'warning', c.state);
+
+export function show(box, state) {
+  const body = h('div', { class: 'body' }, h('p', { class: 'wait' }, 'Loading …'));
+  const admin = state.may('admin');
+  fill(box, h('h1', {}, 'Connectors'),
+    h('p', { class: 'hint' }, 'Bridges to other brokers, and sinks to PostgreSQL, Kafka and HTTP. While a target is away its messages wait.'),
+    h('div', { class: 'lists' }, admin && h('div', { class: 'tools' }, h('button', { onclick: set }, 'Add or change…')), body));
+  const columns = [
+    { name: 'Connector', by: c => c.name, of: c => h('button', { class: 'link id', 'data-key': 's' + c.name, onclick: () => detail(c) }, c.name) },
+    { name: 'State', phone: 'beside', by: c => c.state, of: stateOf },
+    { name: 'Target', class: 'words', by: c => c.target, of: c => [c.kind + ' ' + c.target, c.problem && h('span', { class: 'under' }, c.problem)] },
+    { name: 'Node', class: 'node', by: c => c.node || null, of: c => c.node || '–' },
+    { name: 'Waiting', phone: 'beneath', num: true, by: c => c.backlog, of: c => count(c.backlog) },
+    { name: 'Oldest', phone: 'beneath', num: true, by: c => c.oldest ? -Date.parse(c.oldest) : null, of: c => c.oldest ? since(c.oldest) : '–' },
+    { name: 'Messages/s', num: true, by: c => c.messages_per_s, of: c => rate(c.messages_per_s) },
+    { name: 'Refused', phone: 'beneath', num: true, by: c => c.refused, of: c => count(c.refused) },
+    { name: '', label: 'Remove', class: 'do', of: c => admin && h('button', { 'data-key': 'r' + c.name, 'aria-label': 'Remove ' + c.name, onclick: () => remove(c) }, 'Remove…') },
+  ];
+  const order = new Order(columns, () => paint());
+  const paint = () => {
+    // Rows are not made anew under a finger.
+    if (!state.overview || body.querySelector(':active')) return;
+    const all = state.overview.connectors || [];
+    const focused = body.contains(document.activeElement) && document.activeElement.dataset.key;
+    fill(body, all.length ? table('connectors', columns, order.sort(all), undefined, order) : empty('There is no connector', 'An admin adds one here, or with mqcluster connector set FILE.'));
+    [...body.querySelectorAll('[data-key]')].find(e => e.dataset.key === focused)?.focus();
+  };
+  state.watchers.add(paint);
+  paint();
+}
+
+async function detail(c) {
+  const refused = await api('GET', path(c.name) + '/refused?limit=20').then(page => page.items.length ? table('Refused messages', [
+    { name: 'Topic', class: 'mono', of: m => m.topic },
+    { name: 'At', class: 'date', of: m => day(m.at, true) },
+    { name: 'Reason', phone: 'beneath', class: 'words', of: m => m.reason },
+    { name: 'Payload', class: 'mono clip', of: m => payload(decode(m.payload).subarray(0, 200)).text },
+  ], page.items) : empty('None'), failed);
+  await dialog(c.name, [
+    h('dl', { class: 'pairs' }, [
+      ['Target', c.kind + ' ' + c.target], ['Topics', c.topics.join(', ')],
+      ['State', c.node ? `${c.state} on ${c.node} since ${day(c.since, true)}` : 'no node has it yet'],
+      c.problem && ['Problem', c.problem + (c.next_try ? '; next try at ' + clock(c.next_try) : '')],
+      ['Waiting', plural(c.backlog, 'message', 'messages') + (c.oldest ? `, ${bytes(c.backlog_bytes)}, the oldest for ${since(c.oldest)}` : '')],
+      c.kind === 'mqtt' ? ['Carried', `${count(c.messages_out)} out, ${count(c.messages_in)} in`]
+        : ['Written', `${count(c.messages_out)}, of which ${count(c.unqueued)} were of QoS 0 and not queued`],
+    ].filter(Boolean).map(([k, v]) => [h('dt', {}, k), h('dd', {}, v)])),
+    h('h3', {}, c.refused > 20 ? `The oldest 20 of ${count(c.refused)} refused messages` : 'Refused messages'), refused,
+  ], { cancel: 'Close', wide: true });
+}
+
+// set takes the text of a connector's file, and asks for each file that it names.
+async function set() {
+  const fields = new Map(), files = h('div', {}), found = h('p', { role: 'status', id: 'connector-found' });
+  const values = key => [...source.value.matchAll(new RegExp(key + String.raw`:[ \t]*["']?([^"'#,}\n]+)`, 'gm'))].map(m => m[1].trim());
+  const named = () => [...new Set(values('_file'))];
+  const ask = () => fill(files, named().map((name, i) => {
+    const secret = values('(?:password|token)_file').includes(name);
+    if (!fields.has(name)) fields.set(name, secret ? h('input', { type: 'password', autocomplete: 'new-password' }) : h('textarea', { rows: 3, class: 'mono', spellcheck: 'false' }));
+    fields.get(name).id = 'connector-file-' + i;
+    return [h('label', { for: 'connector-file-' + i }, 'What ' + name + ' holds'), fields.get(name)];
+  }));
+  const source = h('textarea', { id: 'connector-text', rows: 10, class: 'mono', spellcheck: 'false', required: true, placeholder: example, oninput: ask });
+  const send = (method, more) => api(method, path(values('^name')[0] || 'unnamed') + more, { text: source.value, files: Object.fromEntries(named().map(name => [name, fields.get(name).value])) });
+  const trial = () => {
+    text(found, 'Trying …');
+    send('POST', '/trial').then(t => text(found, `Node ${t.node} ${t.found}.`), e => text(found, e.message));
+  };
+  const done = await dialog('Add or change a connector', [
+    h('label', { for: 'connector-text' }, 'Its file. One of the same name is replaced.'), source, files,
+    h('p', {}, h('button', { type: 'button', id: 'connector-try', onclick: trial }, 'Try it first')), found,
+  ], { label: 'Set', wide: true, run: () => send('PUT', '').then(told) });
+  if (done) toast('The connector is set.');
+}
+
+async function remove(c) {
+  const done = await dialog('Remove ' + c.name, [h('p', {}, `${plural(c.backlog, 'message that waits', 'messages that wait')} and ${plural(c.refused, 'refused one', 'refused ones')} are lost with it.`)],
+    { label: 'Remove', danger: true, run: () => api('DELETE', path(c.name)) });
+  if (done) toast(`${c.name} is removed.`);
+}

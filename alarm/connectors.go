@@ -1,0 +1,44 @@
+package alarm
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/admin/connector"
+)
+
+const (
+	// connectorAway is how long a target may fail before that is an alarm, connectorBehind how old
+	// the oldest message may be that waits for it.
+	connectorAway   = 5 * time.Second
+	connectorBehind = 5 * time.Minute
+)
+
+func connectorAlarms(o *admin.Overview) (all []admin.Alarm) {
+	for _, c := range o.Connectors {
+		add := func(level, kind, format string, args ...any) {
+			all = append(all, admin.Alarm{Level: level, Kind: kind, About: c.Name, Text: "Connector " + c.Name + " " + fmt.Sprintf(format, args...)})
+		}
+		level, waits := admin.AlarmWarning, "No message waits"
+		if c.Backlog > 0 && !c.Oldest.IsZero() {
+			age := max(o.At.Sub(c.Oldest), 0)
+			waits = fmt.Sprintf("%s, the oldest for %v", plural(c.Backlog, "message waits", "messages wait"), age.Round(time.Second))
+			if age > connectorBehind {
+				level = admin.AlarmCritical
+			}
+		}
+		switch {
+		case c.State == connector.Waiting && o.At.Sub(c.Since) > connectorAway:
+			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Mend that; it is tried again by itself.", c.Target, c.Problem, waits)
+		case level == admin.AlarmCritical:
+			add(level, "connector_behind", "is behind. %s. If they do not become fewer, make the target faster or split the topics over more connectors.", waits)
+		case c.State == connector.Running && c.Problem != "":
+			add(level, "connector_partial", "runs in part: %s. Mend that, then run mqcluster session kick '$connect/%s'.", c.Problem, c.Name)
+		}
+		if c.Refused > 0 {
+			add(admin.AlarmWarning, "connector_refused", "could not deliver %s: mqcluster connector refused %s says why, and with --clear gives them up.", plural(c.Refused, "message", "messages"), c.Name)
+		}
+	}
+	return all
+}

@@ -1,0 +1,35 @@
+package authority
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	mtls "github.com/mqcluster/mqcluster/tls"
+)
+
+// A secret opens with its CA and under its name, and in no other way.
+func TestSeal(t *testing.T) {
+	var cas [2]*mtls.CA
+	for i := range cas {
+		var err error
+		if cas[i], err = mtls.NewCA("0123456789abcdef", time.Now()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	plain := []byte("open sesame")
+	sealed, _ := sealWith(cas[0], "a", plain)
+	if again, err := sealWith(cas[0], "a", plain); err != nil || !bytes.Equal(sealed, again) || bytes.Contains(sealed, plain) {
+		t.Fatalf("%q, then %q: %v", sealed, again, err)
+	}
+	_, box, _ := bytes.Cut(sealed, []byte(" "))
+	for i, c := range []struct {
+		ca   *mtls.CA
+		name string
+		box  []byte
+	}{{cas[0], "a", box}, {cas[1], "a", box}, {cas[0], "b", box}, {cas[0], "a", box[:len(box)-1]}, {cas[0], "a", nil}} {
+		if got, err := openWith(c.ca, c.name, c.box); (err == nil) != (i == 0) || i == 0 && !bytes.Equal(got, plain) {
+			t.Errorf("case %d: %q, %v", i, got, err)
+		}
+	}
+}

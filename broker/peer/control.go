@@ -1,0 +1,159 @@
+package peer
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/mochi-mqtt/server/v2/packets"
+
+	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+var errNoMQTT = errors.New("the answer is not MQTT: check the port, and whether it wants TLS")
+
+// Hello is what CONNECT says.
+type Hello struct {
+	ClientID, User string
+	Password       []byte
+	// Clean asks for a session that ends with the connection; any other never ends.
+	Clean bool
+	// Bridge marks a client of version 3.1.1 as a bridge, as Mosquitto knows it.
+	Bridge     bool
+	KeepAlive  time.Duration
+	Window     uint16 // Receive Maximum
+	Properties []codec.UserProperty
+}
+
+// Welcome is what CONNACK says, with the defaults of the standard for what it leaves out.
+type Welcome struct {
+	Present           bool
+	Window, MaxPacket int
+	MaxQoS            byte
+	NoRetain          bool
+	// KeepAlive is how often Ping is due at least.
+	KeepAlive  time.Duration
+	Properties []codec.UserProperty
+}
+
+// Reason is a reason code of version 5 by which a broker refuses something.
+type Reason byte
+
+func (r Reason) Error() string {
+	words := map[Reason]string{
+		0x81: "malformed packet", 0x82: "protocol error", 0x84: "unsupported protocol version", 0x85: "client id not valid",
+		0x86: "wrong user name or password", 0x87: "not authorized", 0x88: "server unavailable", 0x89: "server busy", 0x8A: "banned",
+		0x8B: "server shutting down", 0x8E: "another client has the same id", 0x8F: "topic filter not valid", 0x90: "topic not valid",
+		0x93: "too many messages under way", 0x95: "packet too large", 0x97: "quota exceeded", 0x99: "payload format not valid",
+	}
+	return fmt.Sprintf("%s (0x%02X)", cmp.Or(words[r], "refused"), byte(r))
+}
+
+// Connect sends CONNECT and waits for the answer. The error of a refusal is a Reason. From now
+// on a broker that is silent for longer than the keep alive and its half counts as gone.
+func (c *Conn) Connect(h Hello) (w Welcome, err error) {
+	c.patience = h.KeepAlive * 3 / 2
+	p := c.packet(packets.Connect, 0)
+	p.Connect = packets.ConnectParams{
+		ProtocolName: []byte("MQTT"), ClientIdentifier: h.ClientID, Clean: h.Clean, Keepalive: uint16(h.KeepAlive / time.Second),
+		Username: []byte(h.User), UsernameFlag: h.User != "", Password: h.Password, PasswordFlag: len(h.Password) > 0,
+	}
+	p.Properties = packets.Properties{ReceiveMaximum: h.Window, User: h.Properties, SessionExpiryInterval: session.Never, SessionExpiryIntervalFlag: !h.Clean}
+	b, err := codec.AppendPacket(nil, p)
+	if err != nil {
+		return w, err
+	}
+	if h.Bridge {
+		b[bytes.Index(b, []byte("\x00\x04MQTT"))+6] |= 0x80
+	}
+	if err := c.Write(b); err != nil {
+		return w, err
+	}
+	if first, err := c.in.Peek(1); err == nil && codec.FrameType(first) != codec.TypeConnack {
+		return w, errNoMQTT
+	} else if err != nil {
+		return w, err
+	}
+	frame, err := c.Next()
+	if err != nil {
+		return w, err
+	}
+	return c.welcome(frame, h.KeepAlive)
+}
+
+func (c *Conn) welcome(frame []byte, keepAlive time.Duration) (w Welcome, err error) {
+	// A broker that does not know version 5 refuses in the form of 3.1.1.
+	if b := body(frame); len(b) >= 2 && b[1] != 0 {
+		return w, cmp.Or(map[byte]Reason{1: 0x84, 2: 0x85, 3: 0x88, 4: 0x86, 5: 0x87}[b[1]], Reason(b[1]))
+	}
+	ack, err := codec.DecodeServer(frame, c.Version)
+	if err != nil {
+		return w, err
+	}
+	pr := &ack.Properties
+	w = Welcome{
+		Present: ack.SessionPresent, Window: cmp.Or(int(pr.ReceiveMaximum), math.MaxUint16), MaxPacket: cmp.Or(int(pr.MaximumPacketSize), codec.MaxPacket),
+		MaxQoS: 2, NoRetain: pr.RetainAvailableFlag && pr.RetainAvailable == 0, KeepAlive: keepAlive, Properties: pr.User,
+	}
+	if pr.MaximumQosFlag {
+		w.MaxQoS = pr.MaximumQos
+	}
+	if pr.ServerKeepAlive > 0 {
+		w.KeepAlive = min(keepAlive, time.Duration(pr.ServerKeepAlive)*time.Second)
+	}
+	return w, nil
+}
+
+func (c *Conn) packet(kind byte, id uint16) *packets.Packet {
+	return &packets.Packet{FixedHeader: packets.FixedHeader{Type: kind}, ProtocolVersion: c.Version, PacketID: id}
+}
+
+func (c *Conn) send(p *packets.Packet) error {
+	b, err := codec.AppendPacket(nil, p)
+	if err != nil {
+		return err
+	}
+	return c.Write(b)
+}
+
+// Subscribe sends SUBSCRIBE. The answer comes by Next.
+func (c *Conn) Subscribe(id uint16, s session.Subscription) error {
+	p := c.packet(packets.Subscribe, id)
+	p.Filters = packets.Subscriptions{{Filter: s.Filter, Qos: s.QoS, NoLocal: s.NoLocal, RetainAsPublished: s.RetainAsPublished, RetainHandling: s.RetainHandling}}
+	return c.send(p)
+}
+
+// Granted returns the QoS that such an answer grants, or the Reason of a refusal.
+func Granted(suback []byte) (qos byte, err error) {
+	if qos = suback[len(suback)-1]; qos > 2 {
+		return 0, Reason(qos)
+	}
+	return qos, nil
+}
+
+// Unsubscribe sends UNSUBSCRIBE. The answer comes by Next.
+func (c *Conn) Unsubscribe(id uint16, filter string) error {
+	p := c.packet(packets.Unsubscribe, id)
+	p.Filters = packets.Subscriptions{{Filter: filter}}
+	return c.send(p)
+}
+
+// Ping sends PINGREQ.
+func (c *Conn) Ping() error { return c.Write([]byte{codec.TypePingreq << 4, 0}) }
+
+// Disconnect sends DISCONNECT and closes the connection.
+func (c *Conn) Disconnect() error {
+	return errors.Join(c.Write([]byte{codec.TypeDisconnect << 4, 0}), c.Close())
+}
+
+// Parting returns the reason in a broker's DISCONNECT.
+func Parting(frame []byte) Reason {
+	if b := body(frame); len(b) > 0 {
+		return Reason(b[0])
+	}
+	return 0
+}

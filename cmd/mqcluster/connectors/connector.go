@@ -1,0 +1,112 @@
+// Package connectors has the verb connector.
+package connectors
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/admin/connector"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
+	"github.com/mqcluster/mqcluster/connect/spec"
+	"github.com/mqcluster/mqcluster/textfile"
+)
+
+func Command(a *verb.Console) *cobra.Command {
+	return a.RemoteGroup("connector", "Bridges to other brokers, and sinks to PostgreSQL, Kafka and HTTP",
+		`A connector runs on one node and moves to another when that one dies. What it has yet
+to deliver waits on the disks of a majority.`,
+		"  mqcluster connector set history.yaml\n  mqcluster connector show history",
+		setCommand, listCommand, showCommand, refusedCommand, removeCommand)
+}
+
+func setCommand(r *verb.Remote) *cobra.Command {
+	var dry bool
+	cmd := &cobra.Command{
+		Use:   "set FILE",
+		Short: "Make a connector, or change it",
+		Long: `Reads one connector from a file of YAML, or with - from standard input. Files that it
+names are read here, relative to it; secrets are sealed in the log. Messages wait for
+the connector from now on. The file has a name and one of these sections:
+
+  mqtt      address, topics; client_id, version, try_private, first, window, keep_alive
+  postgres  url, table; columns
+  kafka     brokers, topic; sasl, plaintext
+  webhook   url; token_file, timeout
+
+Each section takes ca_file, cert_file, key_file, user and password_file. All but mqtt
+need from, a list of filters, and may have qos0. For example:
+
+  name: history
+  from: [plant/#]
+  postgres:
+    url: postgres://mqcluster@db.example.org/plant
+    password_file: history.password
+    table: messages`,
+		Example: "  mqcluster connector set history.yaml --dry-run\n  mqcluster connector set history.yaml",
+		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
+			text, err := r.ReadText(args[0], spec.MaxFile)
+			if err != nil {
+				return err
+			}
+			q, err := Request(text, filepath.Dir(args[0]))
+			if err != nil {
+				return fmt.Errorf("%s: %w", args[0], err)
+			}
+			if dry {
+				t, err := c.TryConnector(ctx, q)
+				return r.Show(t, err, func() { fmt.Fprintf(r.Out, "Node %s %s. Nothing was changed.\n", t.Node, verb.Printable(t.Found)) })
+			}
+			change, err := c.SetConnector(ctx, q)
+			return r.Changed(change, err, fmt.Sprintf("connector %s is set: mqcluster connector show %s says how it fares", q.Name, q.Name))
+		}),
+	}
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "log in at the other side and change nothing")
+	return cmd
+}
+
+// Request checks the text of a connector and reads the files that it names, relative to dir.
+func Request(text []byte, dir string) (connector.Request, error) {
+	s, err := spec.Parse(text)
+	if err != nil {
+		return connector.Request{}, err
+	}
+	q := connector.Request{Name: s.Name, Text: string(text), Files: map[string]string{}}
+	return q, s.Load(func(name string) (string, error) {
+		path := name
+		if !filepath.IsAbs(name) {
+			path = filepath.Join(dir, name)
+		}
+		content, err := textfile.Read(path, spec.MaxFile)
+		q.Files[name] = string(content)
+		return q.Files[name], err
+	})
+}
+
+func removeCommand(r *verb.Remote) *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:     "remove NAME",
+		Aliases: []string{"rm"},
+		Short:   "Remove a connector",
+		Long: `Removes a connector. While messages wait for it, or refused ones are kept, that takes
+--force. A bridge's session at the other broker stays until that broker ends it.`,
+		Example: "  mqcluster connector remove history",
+		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
+			var change admin.Change
+			s, err := c.ShowConnector(ctx, args[0])
+			if err == nil && s.Backlog+s.Refused > 0 && !force {
+				return fmt.Errorf("connector %s has %d messages to deliver and %d refused ones: give --force to lose them", s.Name, s.Backlog, s.Refused)
+			}
+			if err == nil {
+				change, err = c.RemoveConnector(ctx, args[0])
+			}
+			return r.Changed(change, err, "connector "+args[0]+" is removed", "there is no connector "+args[0]+": nothing to do")
+		}),
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "give up the messages that it still has")
+	return cmd
+}

@@ -1,0 +1,110 @@
+package migrate
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin/connector"
+	"github.com/mqcluster/mqcluster/connect/spec"
+	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/mosquitto"
+)
+
+// plannedBridge is the connector that a section "connection" becomes.
+type plannedBridge struct {
+	connector.Request
+	thing string
+}
+
+func (p *importPlan) readBridges() {
+	for i := range p.cfg.Bridges {
+		b := &p.cfg.Bridges[i]
+		if q, err := p.connectorOf(b); err != nil {
+			p.lost[b.Thing()] = "the bridge is not taken: " + err.Error()
+		} else {
+			p.bridges = append(p.bridges, plannedBridge{q, b.Thing()})
+		}
+	}
+	p.correct()
+}
+
+func (p *importPlan) connectorOf(b *mosquitto.Bridge) (q connector.Request, err error) {
+	s, err := specOf(b)
+	if err != nil {
+		return q, err
+	}
+	text, err := s.Text()
+	if err == nil {
+		s, err = spec.Parse(text)
+	}
+	if err != nil {
+		return q, err
+	}
+	q = connector.Request{Name: s.Name, Text: string(text), Files: map[string]string{}, IfAbsent: true}
+	return q, s.Load(func(name string) (_ string, err error) {
+		content := []byte(b.Password)
+		if name != s.MQTT.PasswordFile {
+			content, err = p.files.ReadFile(name)
+		}
+		q.Files[name] = string(content)
+		return q.Files[name], err
+	})
+}
+
+func specOf(b *mosquitto.Bridge) (*spec.Spec, error) {
+	if len(b.Addresses) == 0 {
+		return nil, errors.New("it has no address")
+	}
+	// Mosquitto takes the last colon for that of the port, and 1883 with TLS as well.
+	scheme, host, port := "tcp", b.Addresses[0], "1883"
+	if i := strings.LastIndexByte(host, ':'); i >= 0 {
+		host, port = strings.Trim(host[:i], "[]"), host[i+1:]
+	}
+	if b.TLS || b.CAFile != "" {
+		scheme = "tls"
+	}
+	m := &spec.MQTT{
+		Address: scheme + "://" + net.JoinHostPort(host, port), ClientID: b.ClientID, KeepAlive: time.Duration(b.KeepAlive) * time.Second,
+		Login: spec.Login{User: b.User, CAFile: b.CAFile, CertFile: b.CertFile, KeyFile: b.KeyFile}, Topics: make(spec.Rules, len(b.Topics)),
+	}
+	name := cmp.Or(strings.TrimLeft(regexp.MustCompile(`[^A-Za-z0-9._-]+`).ReplaceAllString(b.Name, "-"), "._-"), fmt.Sprint("bridge-", b.Line))
+	if b.Password != "" {
+		m.PasswordFile = name + ".password"
+	}
+	if b.Plain {
+		m.TryPrivate = new(false)
+	}
+	for i, line := range b.Topics {
+		if err := m.Topics[i].UnmarshalText([]byte(line)); err != nil {
+			return nil, err
+		}
+	}
+	return &spec.Spec{Name: name, MQTT: m}, nil
+}
+
+// bridges come last: what they bring in finds its subscribers.
+func (s *importSender) bridges() error {
+	p := s.plan
+	for _, b := range p.bridges {
+		ctx, done := s.begin()
+		change, err := s.to.SetConnector(ctx, b.Request)
+		done()
+		switch kind := fault.KindOf(err); {
+		case kind == fault.Invalid, kind == fault.Conflict, kind == fault.NotFound, kind == fault.Denied:
+			p.lost[b.thing] = "the bridge is not taken: " + err.Error()
+		case err != nil:
+			return fmt.Errorf("the import did not end, run it again: %w", err)
+		case change.Index == 0:
+			p.say(mosquitto.NotNeeded, "connection "+b.Name, "there is a connector of that name already, which stays as it is")
+		default:
+			p.taken["connectors"]++
+		}
+	}
+	p.correct()
+	return nil
+}

@@ -1,0 +1,164 @@
+// Package bridge passes packets between two sessions: that of a connector in this cluster and one
+// at another broker. It keeps no state of messages. Packet ids are the same on both sides, so that
+// an acknowledgement of one side is the acknowledgement for the other, at QoS 2 as well.
+package bridge
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/broker/peer"
+	"github.com/mqcluster/mqcluster/connect/spec"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/outbound"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// Bridge is what stays the same from one connection to the next. It has one at a time.
+type Bridge struct {
+	Spec *spec.MQTT
+	// Cluster names this cluster to others, Name the connector in it. ClientID counts unless Spec
+	// has one.
+	Cluster, Name, ClientID string
+
+	// Known returns what the log remembers of the other broker, and Remember changes that.
+	Known    func() *logpb.Remote
+	Remember func(context.Context, *logpb.Remote) error
+	// Refuse returns when the log has the message among the refused ones.
+	Refuse func(ctx context.Context, m *session.Message, reason string) error
+	// Carried counts a message that the other side has.
+	Carried func(spec.Way)
+	// Ready is called when messages flow. problem is why some do not, or nil.
+	Ready func(problem error)
+
+	suspect suspect
+}
+
+const (
+	keepAlive = 30 * time.Second
+	// A broker of 3.1.1 does not say how many messages it takes at once. Mosquitto takes 20.
+	oldWindow = 20
+	newWindow = 200
+)
+
+// link is a connection that the other broker has accepted.
+type link struct {
+	*peer.Conn
+	peer.Welcome
+	cluster string // of the other side, if it is one
+}
+
+// Try logs in under another client id, which leaves the bridge's session alone, and says what it
+// found.
+func (b *Bridge) Try(ctx context.Context) (string, error) {
+	l, err := b.connect(ctx, visitor())
+	if err != nil {
+		return "", err
+	}
+	_ = l.Disconnect() // it has answered
+	if l.Version != codec.Version5 {
+		return "logged in with MQTT 3.1.1", nil
+	}
+	return "logged in with MQTT 5", nil
+}
+
+func visitor() peer.Hello { return peer.Hello{ClientID: "mqcluster" + rand.Text()[:12], Clean: true} }
+
+func (b *Bridge) clientID() string { return cmp.Or(b.Spec.ClientID, b.ClientID) }
+
+// connect takes the best version that the other broker does not refuse in so many words. A
+// connection that just breaks is no reason for a worse one.
+func (b *Bridge) connect(ctx context.Context, h peer.Hello) (l *link, err error) {
+	const older = peer.Reason(codec.ReasonUnsupportedVersion)
+	if err = older; b.Spec.Version != "3.1.1" || b.isCluster(ctx) {
+		l, err = b.dial(ctx, codec.Version5, h)
+	}
+	if b.Spec.Version != "5" {
+		if h.Bridge = b.Spec.TryPrivate == nil || *b.Spec.TryPrivate; h.Bridge && errors.Is(err, older) {
+			l, err = b.dial(ctx, codec.Version311, h)
+		}
+		if h.Bridge = false; errors.Is(err, older) {
+			l, err = b.dial(ctx, codec.Version311, h)
+		}
+	}
+	if _, refused := errors.AsType[peer.Reason](err); refused {
+		return nil, fmt.Errorf("the other broker refuses the login: %w", err)
+	}
+	if errors.Is(err, io.EOF) {
+		return nil, errors.New("the other broker hangs up without an answer: it is not ready, wants TLS, or needs version: 3.1.1 and try_private: false")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := b.suits(l); err != nil {
+		_ = l.Close()
+		return nil, err
+	}
+	return l, nil
+}
+
+// isCluster reports whether the other side is an mqcluster. That one gets version 5 whatever the
+// file says, because 3.1.1 has no room for the marks that end a loop.
+func (b *Bridge) isCluster(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	l, err := b.dial(ctx, codec.Version5, visitor())
+	if err != nil {
+		return b.Known != nil && b.Known().GetCluster() != ""
+	}
+	_ = l.Disconnect() // it has answered
+	return l.cluster != ""
+}
+
+func (b *Bridge) dial(ctx context.Context, version byte, h peer.Hello) (*link, error) {
+	address, secure, err := outbound.BrokerAddress(b.Spec.Address)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := b.Spec.TLS()
+	if err != nil {
+		return nil, err
+	}
+	if !secure {
+		settings = nil
+	}
+	conn, err := outbound.DialTLS(ctx, address, settings)
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	h.User, h.Password, h.KeepAlive = b.Spec.User, []byte(b.Spec.Secrets.Password), cmp.Or(b.Spec.KeepAlive, keepAlive)
+	h.Window, h.Properties = uint16(cmp.Or(b.Spec.Window, newWindow)), b.introduction()
+	l := &link{Conn: peer.New(conn, version)}
+	if l.Welcome, err = l.Connect(h); err != nil {
+		_ = conn.Close()
+		if ctx.Err() != nil {
+			return nil, errors.New("the other broker does not answer CONNECT")
+		}
+		return nil, err
+	}
+	if l.Window = min(l.Window, int(h.Window)); version != codec.Version5 {
+		l.Window = cmp.Or(b.Spec.Window, oldWindow)
+	}
+	l.cluster = clusterIn(l.Properties)
+	return l, nil
+}
+
+// suits says why the other broker will not do.
+func (b *Bridge) suits(l *link) error {
+	if l.cluster == b.Cluster {
+		return errors.New("the address is one of this cluster: a bridge leads to another broker")
+	}
+	for _, r := range b.Spec.Topics {
+		if r.Way&spec.Out != 0 && r.QoS > l.MaxQoS {
+			return fmt.Errorf("the other broker takes QoS %d at most: lower it in %q", l.MaxQoS, r)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package bridge
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+
+	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/broker/peer"
+	"github.com/mqcluster/mqcluster/connect/spec"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// A broker of 3.1.1 can refuse a message only by hanging up, and would be sent the same one for
+// ever. After three connections that ended so without an acknowledgement, the first message
+// travels alone. After three more it is refused.
+const (
+	strikesAlone   = 3
+	strikesRefused = 6
+)
+
+// ErrSuspect is in the error of such a connection. The other broker is there, so the next try
+// need not wait for long.
+var ErrSuspect = errors.New("a message was not acknowledged")
+
+var errHungUp = errors.New("the other broker ended the connection")
+
+// broke says why reading or writing has failed.
+func (s *side) broke(err error) error {
+	switch {
+	case s.way == spec.Out:
+		return err
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return errors.New("the other broker has fallen silent")
+	case errors.Is(err, io.EOF):
+		return errHungUp
+	}
+	return fmt.Errorf("%w: %w", errHungUp, err)
+}
+
+// suspect is the message after which the other broker hangs up.
+type suspect struct {
+	mu      sync.Mutex
+	m       *session.Message
+	strikes int
+}
+
+// ended notes how a connection ended, and reports whether it counts against a message.
+func (s *suspect) ended(f *flights, err error) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f.answered || f.first != nil && !s.is(f.first) {
+		s.m, s.strikes = f.first, 0
+	}
+	if f.first == nil || !errors.Is(err, errHungUp) || errors.Is(err, peer.Reason(codec.ReasonSessionTakenOver)) || errors.Is(err, peer.Reason(codec.ReasonQuotaExceeded)) {
+		return false
+	}
+	s.strikes++
+	return true
+}
+
+func (s *suspect) is(m *session.Message) bool {
+	return s.m != nil && m.QoS > 0 && s.m.Topic == m.Topic && bytes.Equal(s.m.Payload, m.Payload)
+}
+
+func (s *suspect) alone() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.strikes >= strikesAlone
+}
+
+// convicts returns why m is not to be sent again, once.
+func (s *suspect) convicts(m *session.Message) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.strikes < strikesRefused || !s.is(m) {
+		return nil
+	}
+	s.m, s.strikes = nil, 0
+	return fmt.Errorf("the other broker hung up each of %d times that it was sent this message: it may be too large, or not allowed", strikesRefused)
+}

@@ -1,0 +1,133 @@
+package connect
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+
+	"github.com/mqcluster/mqcluster/admin/connector"
+	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/connect/bridge"
+	"github.com/mqcluster/mqcluster/connect/spec"
+	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// read turns a request into a connector with its secrets.
+func (m *Manager) read(q connector.Request) (*spec.Spec, error) {
+	s, err := spec.Parse([]byte(q.Text))
+	if err == nil {
+		err = s.Load(func(name string) (string, error) {
+			text, ok := q.Files[name]
+			if !ok {
+				return "", fmt.Errorf("%s is not among the files of the request", name)
+			}
+			return text, nil
+		})
+	}
+	if err != nil {
+		return nil, fault.As(fault.Invalid, err)
+	}
+	if s.Name != q.Name {
+		return nil, fault.Errorf(fault.Invalid, "the request is about %q and its text about %q: use one name", q.Name, s.Name)
+	}
+	return s, m.getsOn(s)
+}
+
+// getsOn refuses a connector that would disturb one that is there.
+func (m *Manager) getsOn(s *spec.Spec) error {
+	for name, rec := range m.Store.Connectors() {
+		ours, other := s.MQTT, m.specOf(rec).MQTT
+		switch {
+		case name == s.Name && (ours == nil) != (other == nil):
+			return fault.Errorf(fault.Conflict, "a bridge cannot become a sink, nor a sink a bridge: use another name, or remove %s first", name)
+		case name == s.Name || ours == nil || other == nil:
+		case ours.Feeds(other) || other.Feeds(ours):
+			return fault.Errorf(fault.Conflict, "together with connector %s it would send messages round in a circle: put both directions into one connector", name)
+		case ours.Address == other.Address && ours.ClientID != "" && ours.ClientID == other.ClientID:
+			return fault.Errorf(fault.Conflict, "connector %s has the same client_id at that broker: choose another", name)
+		}
+	}
+	return nil
+}
+
+// Item returns what puts a connector into the log.
+func (m *Manager) Item(ctx context.Context, q connector.Request) (*logpb.Item, error) {
+	s, err := m.read(q)
+	if err != nil {
+		return nil, err
+	}
+	put := &logpb.ConnectorPut{Name: s.Name, Qos0: s.QoS0}
+	item := &logpb.Item{Kind: &logpb.Item_ConnectorPut{ConnectorPut: put}}
+	if err := m.Cluster.Allows(item); err != nil {
+		return nil, err
+	}
+	for _, sub := range s.Subscriptions() {
+		put.Subscriptions = append(put.Subscriptions, fsm.SubscriptionRecord(sub))
+	}
+	if put.Spec, err = json.Marshal(s); err != nil || s.Login().Secrets == (spec.Secrets{}) {
+		return item, err
+	}
+	plain, err := json.Marshal(s.Login().Secrets) //nolint:gosec // it is sealed on the next line
+	if err == nil {
+		put.Sealed, err = m.Sealer.Seal(ctx, s.Name, plain)
+	}
+	return item, err
+}
+
+// unsealed returns a connector with its secrets.
+func (m *Manager) unsealed(put *logpb.ConnectorPut) (*spec.Spec, error) {
+	s := new(spec.Spec)
+	if err := json.Unmarshal(put.GetSpec(), s); err != nil || len(put.Sealed) == 0 {
+		return s, err
+	}
+	plain, err := m.Sealer.Unseal(put.Name, put.Sealed)
+	if err != nil {
+		return nil, err
+	}
+	return s, json.Unmarshal(plain, &s.Login().Secrets)
+}
+
+// parsed is a version of a connector, without its secrets.
+type parsed struct {
+	version uint64
+	spec    *spec.Spec
+}
+
+// specOf reads a record once. The result is not to be changed.
+func (m *Manager) specOf(rec *logpb.Connector) *spec.Spec {
+	known := *m.specs.Load()
+	if p := known[rec.GetPut().GetName()]; p.spec != nil && p.version == rec.Version {
+		return p.spec
+	}
+	s, next := new(spec.Spec), map[string]parsed{}
+	_ = json.Unmarshal(rec.GetPut().GetSpec(), s) // whoever runs it says what is wrong
+	maps.Copy(next, known)
+	next[rec.GetPut().GetName()] = parsed{rec.GetVersion(), s}
+	maps.DeleteFunc(next, func(name string, _ parsed) bool { return m.Store.Connectors()[name] == nil })
+	m.specs.Store(&next)
+	return s
+}
+
+// Greet is broker.Deps.Bridge. Where two clusters have a bridge to each other, a message would
+// cross by both. So the guest does not get what waits for a bridge from here to its cluster.
+func (m *Manager) Greet(said []codec.UserProperty) ([]codec.UserProperty, func(*session.Message) bool) {
+	guest, answer := bridge.Greet(m.name(), said)
+	if guest == nil {
+		return nil, nil
+	}
+	return answer, func(msg *session.Message) bool {
+		for _, rec := range m.Store.Connectors() {
+			if rec.Remote.GetCluster() != guest.Cluster || msg.Stamp != 0 && msg.Stamp <= rec.Stamp {
+				continue
+			}
+			if s := m.specOf(rec).MQTT; s != nil && guest.Gets(msg, s.Topics) {
+				return true
+			}
+		}
+		return false
+	}
+}

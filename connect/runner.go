@@ -1,0 +1,197 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/mqcluster/mqcluster/admin/connector"
+	"github.com/mqcluster/mqcluster/broker"
+	"github.com/mqcluster/mqcluster/connect/bridge"
+	"github.com/mqcluster/mqcluster/connect/kafka"
+	"github.com/mqcluster/mqcluster/connect/postgres"
+	"github.com/mqcluster/mqcluster/connect/sink"
+	"github.com/mqcluster/mqcluster/connect/spec"
+	"github.com/mqcluster/mqcluster/connect/webhook"
+	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// The pause before the next try doubles from the first to the longest. A target that asks for a
+// longer one gets it, within a bound.
+const (
+	firstPause   = 250 * time.Millisecond
+	longestPause = 30 * time.Second
+	longestAsked = 10 * time.Minute
+	openTime     = 20 * time.Second
+)
+
+// runner runs one version of a connector for as long as this node gets its session.
+type runner struct {
+	m       *Manager
+	name    string
+	version uint64
+	cancel  context.CancelFunc
+	status  status
+
+	bridge *bridge.Bridge // nil for a sink
+	pause  time.Duration
+	next   time.Time // of the next try
+}
+
+// link is a connection to a target. Run closes it and the door.
+type link interface{ Run(*broker.Door) error }
+
+func (r *runner) record() *logpb.Connector { return r.m.Store.Connectors()[r.name] }
+
+// run claims the session anew after each failure of the target: the engine then sends again what
+// was not acknowledged.
+func (r *runner) run(ctx context.Context) {
+	isSink := r.m.specOf(r.record()).MQTT == nil
+	for ctx.Err() == nil {
+		door, err := r.m.Broker.OpenDoor(ctx, r.name, r.version, isSink)
+		if err != nil {
+			r.status.log.Debug("a connector is left to another node", "err", err)
+			return
+		}
+		r.status.claimed(r.m.Cluster.Node())
+		l := r.reach(door.Context())
+		if l == nil || !r.m.Leased() { // it may have slept, and another node has the session
+			_ = door.Close()
+		}
+		if l == nil {
+			return
+		}
+		began, before := time.Now(), r.status.done()
+		err = l.Run(door)
+		if door.SentAway() || ctx.Err() != nil {
+			return
+		}
+		if r.status.done() > before || time.Since(began) > 2*time.Minute || errors.Is(err, bridge.ErrSuspect) {
+			r.pause = 0
+		}
+		r.failed(err)
+	}
+}
+
+// reach tries the target until it answers. It returns nil when ctx ends first.
+func (r *runner) reach(ctx context.Context) link {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(time.Until(r.next)):
+		}
+		l, err := r.open(ctx)
+		if err == nil {
+			return l
+		}
+		if ctx.Err() == nil {
+			r.failed(err)
+		}
+	}
+}
+
+func (r *runner) failed(err error) {
+	r.pause = min(max(2*r.pause, firstPause), longestPause)
+	wait := r.pause
+	if busy, is := errors.AsType[*sink.Busy](err); is {
+		wait = max(wait, min(busy.For, longestAsked))
+	}
+	r.next = time.Now().Add(wait)
+	r.status.failed(err, r.next)
+}
+
+func (r *runner) open(ctx context.Context) (link, error) {
+	ctx, cancel := context.WithTimeout(ctx, openTime)
+	defer cancel()
+	if !r.m.Leased() {
+		return nil, broker.ErrUnavailable
+	}
+	s, err := r.m.unsealed(r.record().GetPut())
+	if err != nil {
+		return nil, err
+	}
+	if s.MQTT != nil {
+		if r.bridge == nil {
+			r.bridge = r.newBridge(s)
+		}
+		return r.bridge.Connect(ctx)
+	}
+	target, err := r.m.openSink(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	r.opened(nil)
+	return &sink.Feed{Target: target, Wall: r.m.Store.Wall, Refuse: r.refuse, Written: r.status.written}, nil
+}
+
+// opened notes that the target has let the connector in. With messages waiting that proves little:
+// it may fail at each of them.
+func (r *runner) opened(problem error) {
+	waiting, err := r.m.Store.Backlogs([]string{fsm.ConnectorClient(r.name)})
+	r.status.opened(problem, err == nil && waiting[0].Messages == 0)
+}
+
+func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
+	return &bridge.Bridge{
+		Spec: s.MQTT, Cluster: r.m.name(), Name: s.Name,
+		ClientID: fmt.Sprintf("mqcluster-%s-%08x", s.Name, uint32(xxhash.Sum64String(r.m.ClusterID))),
+		Refuse:   func(ctx context.Context, m *session.Message, reason string) error { return r.refuse(ctx, m, 0, reason) },
+		Carried:  r.status.carried, Ready: r.opened,
+		Known: func() *logpb.Remote { return r.record().GetRemote() },
+		Remember: func(ctx context.Context, remote *logpb.Remote) error {
+			return r.note(ctx, &logpb.ConnectorNote{Remote: remote})
+		},
+	}
+}
+
+func (r *runner) note(ctx context.Context, n *logpb.ConnectorNote) error {
+	n.Name, n.Version = r.name, r.version
+	return r.m.Cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_ConnectorNote{ConnectorNote: n}})
+}
+
+func (m *Manager) openSink(ctx context.Context, s *spec.Spec) (sink.Target, error) {
+	switch {
+	case s.Postgres != nil:
+		return postgres.Open(ctx, s.Postgres, m.source)
+	case s.Kafka != nil:
+		return kafka.Open(ctx, s.Kafka, m.source)
+	case s.Webhook != nil:
+		return webhook.Open(ctx, s.Webhook, m.source)
+	}
+	return nil, errors.New("this version does not know the connector's kind: update the node")
+}
+
+// Try is an operation: it logs in at a connector's target and changes nothing, here or there.
+func (m *Manager) Try(ctx context.Context, q connector.Request) (t connector.Trial, err error) {
+	s, err := m.read(q)
+	if err != nil {
+		return t, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, openTime)
+	defer cancel()
+	switch t.Node = m.Cluster.Node(); {
+	case s.MQTT != nil:
+		t.Found, err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.name()}).Try(ctx)
+	case s.Postgres != nil:
+		t.Found, err = postgres.Try(ctx, s.Postgres)
+	default:
+		var target sink.Target
+		if target, err = m.openSink(ctx, s); err == nil {
+			target.Close()
+		}
+		if t.Found = "logged in and found the topic"; s.Webhook != nil {
+			t.Found = "reached the server and sent no request"
+		}
+	}
+	if err != nil {
+		return t, fault.Errorf(fault.Conflict, "connector %s would not run on node %s: %s", s.Name, t.Node, oneLine(err.Error()))
+	}
+	return t, nil
+}

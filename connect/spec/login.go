@@ -1,0 +1,115 @@
+package spec
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+)
+
+// Login is how the two sides of a connector know each other.
+type Login struct {
+	CAFile       string `yaml:"ca_file,omitempty" json:"-"`
+	CertFile     string `yaml:"cert_file,omitempty" json:"-"`
+	KeyFile      string `yaml:"key_file,omitempty" json:"-"`
+	User         string `yaml:"user,omitempty" json:"user,omitempty"`
+	PasswordFile string `yaml:"password_file,omitempty" json:"-"`
+	TokenFile    string `yaml:"token_file,omitempty" json:"-"`
+
+	// What the files hold.
+	CA      string  `yaml:"-" json:"ca,omitempty"`
+	Cert    string  `yaml:"-" json:"cert,omitempty"`
+	Secrets Secrets `yaml:"-" json:"-"`
+}
+
+// Secrets are the part of a connector that is sealed.
+type Secrets struct {
+	Password string `json:"password,omitempty"`
+	Key      string `json:"key,omitempty"`
+	Token    string `json:"token,omitempty"`
+	// Path is what follows the host in a webhook's URL: many services keep their secret there.
+	Path string `json:"path,omitempty"`
+}
+
+// Login returns that of the connector's section.
+func (s *Spec) Login() *Login {
+	switch {
+	case s.MQTT != nil:
+		return &s.MQTT.Login
+	case s.Postgres != nil:
+		return &s.Postgres.Login
+	case s.Kafka != nil:
+		return &s.Kafka.Login
+	case s.Webhook != nil:
+		return &s.Webhook.Login
+	}
+	return new(Login)
+}
+
+func (l *Login) check(secure bool, user string) error {
+	switch {
+	case (l.CertFile == "") != (l.KeyFile == ""):
+		return errors.New("cert_file and key_file go together: name both")
+	case !secure && l.CAFile+l.CertFile != "":
+		return errors.New("it names certificates and connects without TLS: ask for TLS, or leave the files out")
+	case l.PasswordFile != "" && user == "":
+		return errors.New("password_file needs a user")
+	}
+	return nil
+}
+
+// Load takes in the files that s names, and sets its secrets apart. It is called once.
+func (s *Spec) Load(read func(name string) (string, error)) error {
+	l := s.Login()
+	for _, f := range []struct {
+		key, name string
+		to        *string
+		line      bool
+	}{
+		{"ca_file", l.CAFile, &l.CA, false}, {"cert_file", l.CertFile, &l.Cert, false}, {"key_file", l.KeyFile, &l.Secrets.Key, false},
+		{"password_file", l.PasswordFile, &l.Secrets.Password, true}, {"token_file", l.TokenFile, &l.Secrets.Token, true},
+	} {
+		if f.name == "" {
+			continue
+		}
+		text, err := read(f.name)
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.key, err)
+		}
+		switch *f.to = strings.TrimRight(text, "\r\n"); {
+		case *f.to == "":
+			return fmt.Errorf("%s: %s is empty", f.key, f.name)
+		case len(text) > MaxFile || f.line && strings.ContainsAny(*f.to, "\r\n"):
+			return fmt.Errorf("%s: %s has more than belongs there: is it the right file?", f.key, f.name)
+		}
+	}
+	if s.Webhook != nil {
+		u, err := url.Parse(s.Webhook.URL)
+		if err != nil {
+			return err
+		}
+		s.Webhook.URL, l.Secrets.Path = u.Scheme+"://"+u.Host, u.RequestURI()
+	}
+	_, err := l.TLS()
+	return err
+}
+
+// TLS returns settings without a server name. Without a CA those of the system count.
+func (l *Login) TLS() (*tls.Config, error) {
+	c := &tls.Config{MinVersion: tls.VersionTLS12}
+	if l.CA != "" {
+		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM([]byte(l.CA)) {
+			return nil, errors.New("ca_file has no certificate in PEM")
+		}
+	}
+	if l.Cert != "" {
+		pair, err := tls.X509KeyPair([]byte(l.Cert), []byte(l.Secrets.Key))
+		if err != nil {
+			return nil, fmt.Errorf("cert_file and key_file are not a certificate and its unencrypted key in PEM: %w", err)
+		}
+		c.Certificates = []tls.Certificate{pair}
+	}
+	return c, nil
+}

@@ -1,0 +1,139 @@
+package spec
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mqcluster/mqcluster/routing"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// Way is a direction of a bridge, as this cluster sees it.
+type Way byte
+
+// The ways.
+const (
+	Out Way = 1 << iota
+	In
+	Both = Out | In
+)
+
+func (w Way) String() string { return [...]string{"", "out", "in", "both"}[w] }
+
+// Rule is a line "topic" of mosquitto.conf: PATTERN [out|in|both [QOS [LOCAL [REMOTE]]]].
+type Rule struct {
+	Pattern       string
+	Way           Way
+	QoS           byte
+	Local, Remote string // prefixes
+}
+
+// Rules are those of a bridge. The first that matches a topic maps it.
+type Rules []Rule
+
+// UnmarshalText reads a line. A word in double quotes may be empty or have blanks.
+func (r *Rule) UnmarshalText(line []byte) error {
+	if err := r.read(string(line)); err != nil {
+		return fmt.Errorf("topic line %.100q: %w", line, err)
+	}
+	return nil
+}
+
+func (r *Rule) read(line string) error {
+	words, given := []string{"", "out", "0", "", ""}, regexp.MustCompile(`"[^"]*"|\S+`).FindAllString(line, 6)
+	if len(given) == 0 || len(given) > len(words) {
+		return errors.New("write PATTERN in|out|both QOS, and LOCAL and REMOTE prefixes if there are any")
+	}
+	for i, word := range given {
+		words[i] = strings.Trim(word, `"`)
+	}
+	way, qos := slices.Index([]string{"out", "in", "both"}, strings.ToLower(words[1])), slices.Index([]string{"0", "1", "2"}, words[2])
+	*r = Rule{words[0], Way(way + 1), byte(qos), words[3], words[4]}
+	switch {
+	case way < 0:
+		return errors.New("its second word is none of in, out and both")
+	case qos < 0:
+		return errors.New("its third word is none of 0, 1 and 2")
+	case strings.ContainsAny(r.Local+r.Remote, "+#"):
+		return errors.New("a prefix has no wildcards")
+	case strings.Contains(r.Pattern+r.Local+r.Remote, `"`):
+		return errors.New("quotes stand around whole words")
+	case r.Way&In != 0 && strings.HasPrefix(r.Filter(Out), "$"):
+		return errors.New("topics that begin with $ are this cluster's own: give them a local prefix, such as office/")
+	}
+	return cmp.Or(checkFilter(r.Filter(Out)), checkFilter(r.Filter(In)))
+}
+
+// MarshalText is the reverse of UnmarshalText.
+func (r Rule) MarshalText() ([]byte, error) { return []byte(r.String()), nil }
+
+func (r Rule) String() string {
+	word := func(s string) string {
+		if s == "" || strings.ContainsAny(s, " \t\n\f\r") {
+			return `"` + s + `"`
+		}
+		return s
+	}
+	line := fmt.Sprintf("%s %s %d", word(r.Pattern), r.Way, r.QoS)
+	if r.Local+r.Remote != "" {
+		line += " " + word(r.Local) + " " + word(r.Remote)
+	}
+	return line
+}
+
+func (r Rule) prefixes(w Way) (from, to string) {
+	if w == Out {
+		return r.Local, r.Remote
+	}
+	return r.Remote, r.Local
+}
+
+// Filter is what is subscribed to on the side that messages of this way come from.
+func (r Rule) Filter(w Way) string {
+	from, _ := r.prefixes(w)
+	return from + r.Pattern
+}
+
+// Map returns the topic that a message has on the other side, and the QoS of the rule.
+func (all Rules) Map(w Way, topic string) (mapped string, qos byte, ok bool) {
+	for _, r := range all {
+		if r.Way&w == 0 || !routing.Match(r.Filter(w), topic) {
+			continue
+		}
+		from, to := r.prefixes(w)
+		rest, below := strings.CutPrefix(topic, from)
+		if !below { // "site/#" matches "site" as well
+			return strings.TrimSuffix(to, "/"), r.QoS, true
+		}
+		return to + rest, r.QoS, true
+	}
+	return "", 0, false
+}
+
+// Subscriptions are those on the side that messages of this way come from. Where a topic goes
+// both ways only one side sends what it retains, or the two would swap their values.
+func (m *MQTT) Subscriptions(w Way) (subs []session.Subscription) {
+	for _, r := range m.Topics {
+		s := session.Subscription{Filter: r.Filter(w), QoS: r.QoS, NoLocal: true, RetainAsPublished: true, RetainHandling: 1}
+		if r.Way == Both && (w == Out) != (m.First == "local") {
+			s.RetainHandling = 2
+		}
+		if r.Way&w != 0 && !slices.ContainsFunc(subs, func(o session.Subscription) bool { return o.Filter == s.Filter }) {
+			subs = append(subs, s)
+		}
+	}
+	return subs
+}
+
+// Feeds reports whether what m sends out would be brought in again by other, and sent out anew.
+func (m *MQTT) Feeds(other *MQTT) bool {
+	return m.Address == other.Address && slices.ContainsFunc(m.Topics, func(out Rule) bool {
+		return out.Way&Out != 0 && slices.ContainsFunc(other.Topics, func(in Rule) bool {
+			return in.Way&In != 0 && routing.Overlaps(out.Filter(In), in.Filter(In)) && routing.Overlaps(out.Filter(Out), in.Filter(Out))
+		})
+	})
+}
