@@ -42,6 +42,8 @@ type cluster struct {
 	stamp int64
 	skew  atomic.Int64 // added to log time, ms
 
+	losesAnswer atomic.Bool // to the next HandOver
+
 	// slow is a node to which messages of the mesh are under way until let, called by
 	// one test.
 	slow atomic.Pointer[node]
@@ -150,7 +152,9 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 func (c *cluster) handOver(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error) {
 	for _, n := range c.nodes {
 		if n.id == node && !n.dead.Load() {
-			return n.broker.HandOver(ctx, client, user, epoch)
+			if r, err := n.broker.HandOver(ctx, client, user, epoch); !c.losesAnswer.Swap(false) {
+				return r, err
+			}
 		}
 	}
 	return nil, errors.New("nobody is there")

@@ -203,6 +203,10 @@ func (c *client) former(ctx context.Context) (epoch uint64, ended *logpb.Release
 		ended, err = c.b.HandOver(ctx, c.id, c.user, h.Epoch)
 	case c.b.deps.HandOver != nil:
 		ended, err = c.b.deps.HandOver(ctx, h.Node, c.id, c.user, h.Epoch)
+		if err != nil && ctx.Err() == nil {
+			// Only the link may have broken. Without an answer the will fires, also after a DISCONNECT.
+			ended, err = c.b.deps.HandOver(ctx, h.Node, c.id, c.user, h.Epoch)
+		}
 	}
 	if err != nil {
 		c.b.log.Debug("the node of a client's former connection did not tell how it ended", "client", c.id, "node", h.Node, "err", err)

@@ -164,15 +164,21 @@ func TestHoldsUntilReleased(t *testing.T) {
 
 // TestEndIsToldWithoutTheLog: a client that leaves in order while its node gets nothing
 // into the log, and is back elsewhere, has left in order: its will does not fire.
+// That holds as well where the link between the nodes breaks under the question.
 func TestEndIsToldWithoutTheLog(t *testing.T) {
-	c := newCluster(t, 2, Config{})
-	watch := connect(t, c.nodes[1], 5, "watch")
-	watch.subscribe(sub("w", 1))
-	d := connect(t, c.nodes[0], 5, "d", withWill("w", "gone", 1, false))
-	c.nodes[0].hold(func(*logpb.Item) bool { return true })
-	d.write(append(d.frame("a", "x", codec.PublishOptions{QoS: 1, PacketID: 1}), 0xe0, 0))
-	connect(t, c.nodes[1], 5, "d")
-	c.nodes[0].letGo()
-	c.settle()
-	watch.quiet()
+	for _, breaks := range []bool{false, true} {
+		c := newCluster(t, 2, Config{})
+		watch := connect(t, c.nodes[1], 5, "watch")
+		watch.subscribe(sub("w", 1))
+		d := connect(t, c.nodes[0], 5, "d", withWill("w", "gone", 1, false))
+		c.nodes[0].hold(func(*logpb.Item) bool { return true })
+		if c.losesAnswer.Store(breaks); !breaks {
+			d.write(d.frame("a", "x", codec.PublishOptions{QoS: 1, PacketID: 1}))
+		}
+		d.write([]byte{0xe0, 0})
+		connect(t, c.nodes[1], 5, "d")
+		c.nodes[0].letGo()
+		c.settle()
+		watch.quiet()
+	}
 }
