@@ -169,8 +169,14 @@ func (s *guardedStore) Set(k, v []byte) error {
 	return s.write("store the vote", func() error { return s.LogStore.Set(k, v) })
 }
 
-func (s *guardedStore) SetUint64(k []byte, v uint64) error {
-	return s.write("store the term", func() error { return s.LogStore.SetUint64(k, v) })
+// SetUint64 fails only by itself, not because another write has: raft panics then, which would
+// hide the cause.
+func (s *guardedStore) SetUint64(k []byte, v uint64) (err error) {
+	_ = s.watch("store the term", func() error {
+		err = s.LogStore.SetUint64(k, v)
+		return err
+	})
+	return err
 }
 
 func (s *guardedStore) write(what string, f func() error) error {
