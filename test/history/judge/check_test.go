@@ -123,6 +123,11 @@ func TestCheck(t *testing.T) {
 			ask("b=s", 1, history.Never).up("a=s", 1, history.Never, true).pub("p", 1, 1, 2).
 			add("b=s", 1, history.Event{Kind: history.Connected, Present: true}).got("b=s", 1, 1, 2, true).got("a=s", 1, 1, 2, false).
 			lost("a=s", 1, history.TakenOver).released("b=s", 1, 1), nil},
+		{"QoS 2 released by the newer connection before the older one has it", begun(2).lost("s", 1, 0).
+			up("a=s", 1, history.Never, true).pub("p", 1, 1, 2).up("b=s", 1, history.Never, true).got("b=s", 1, 1, 2, true).released("b=s", 1, 1).
+			got("a=s", 1, 1, 2, false).lost("a=s", 1, history.TakenOver), nil},
+		{"QoS 2 again to the next connection after its release", begun(2).pub("p", 1, 1, 2).got("s", 1, 1, 2, false).released("s", 1, 1).
+			lost("s", 1, 0).up("s", 2, history.Never, true).got("s", 2, 1, 2, true), []string{RuleOnce}},
 		{"QoS 2 repeated for no reason", begun(2).pub("p", 1, 1, 2).got("s", 1, 1, 2, false).got("s", 1, 1, 2, true), []string{RuleRepeat}},
 		{"QoS 2 id used twice", begun(2).pub("p", 1, 1, 2).pub("p", 1, 2, 2).got("s", 1, 1, 2, false).
 			add("s", 1, history.Event{Kind: history.Received, Message: "p/2", Topic: "t", QoS: 2, PacketID: 1}), []string{RuleOnce}},

@@ -27,10 +27,12 @@ type progress struct {
 func (c *check) judgeDeliveries(s *session) {
 	flows := map[flow]*progress{}
 	seen := map[string]*deliveries{}
+	released := map[string]history.Event{} // by message
 	for _, came := range s.events {
 		e := *came
 		switch e.Kind {
 		case history.Released:
+			released[s.inFlight[e.PacketID].Message] = e
 			delete(s.inFlight, e.PacketID)
 			continue
 		case history.ReceiveAcked:
@@ -43,7 +45,7 @@ func (c *check) judgeDeliveries(s *session) {
 		if !c.wanted(s, e, m) {
 			continue
 		}
-		if e.QoS == 2 && c.repeatedQoS2(s, e) {
+		if e.QoS == 2 && (c.heldUp(e, released[e.Message]) || c.repeatedQoS2(s, e)) {
 			continue
 		}
 		d, again := seen[e.Message]
@@ -139,6 +141,12 @@ func (c *check) repeatedQoS2(s *session, e history.Event) bool {
 	}
 	c.report.Stats.Repeated++
 	return true
+}
+
+// heldUp reports whether a QoS 2 PUBLISH was still on its way to an older connection when a newer
+// one ended that exchange. Only a client that reads both sees it, and no broker can call it back.
+func (c *check) heldUp(e, release history.Event) bool {
+	return release.PacketID == e.PacketID && (release.History != e.History || release.Conn != e.Conn) && c.overtook(release, e)
 }
 
 // overtook reports whether a may have come by a newer connection than b, both of one client:

@@ -230,7 +230,8 @@ const (
 func (c *check) told(cn, next *conn) bool {
 	if next != nil {
 		// It may have sent a client away that had long gone, and come back.
-		if _, is := c.stopped(cn, cn.end.At, next.up.At); is {
+		between := func(at time.Duration) bool { return cn.end.At <= at && at < next.up.At }
+		if slices.ContainsFunc(slices.Concat(c.stops[cn.node()], c.drains[cn.node()]), between) {
 			return false
 		}
 	}
@@ -258,6 +259,9 @@ func (c *check) ended(cn, next *conn) (from, until time.Duration) {
 	}
 	if since, is := c.disturbed(cn.node(), cn.up.At, cn.end.At); is {
 		from = max(cn.up.At, min(from, since))
+	}
+	if since, is := c.disturbed(cn.node(), cn.asked.At, cn.up.At); is && cn.end.Kind == history.Lost {
+		from = min(from, max(cn.asked.At, since)) // the log had the connection long before its node knew
 	}
 	for _, at := range c.resets[cn.node()] {
 		if at >= cn.up.At {
