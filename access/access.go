@@ -5,6 +5,7 @@ package access
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	"github.com/mqcluster/mqcluster/identity"
 	mtls "github.com/mqcluster/mqcluster/tls"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/singleflight"
 )
 
 // Deps of a Control.
@@ -37,7 +39,9 @@ type Deps struct {
 	Leased func() bool
 	// Kick ends the connection of a client for an MQTT 5 reason, and reports whether it had
 	// one.
-	Kick       func(client string, reason byte) bool
+	Kick func(client string, reason byte) bool
+	// OldBroker may be nil.
+	OldBroker  OldBroker
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -61,6 +65,11 @@ type Control struct {
 	rehashes rehashes
 	proofs   proofs
 	shared   chan auth.Entry // verified here, to be told to the others
+
+	oldBroker  OldBroker
+	sources    sources
+	logins     singleflight.Group // that sources are being asked about
+	askSources *cluster.Question[firstLogin, verdict]
 
 	expelMu   sync.Mutex
 	recheck   chan struct{} // users changed
@@ -90,10 +99,13 @@ func Open(ctx context.Context, d Deps) (*Control, error) {
 		cfg: d.Config, cluster: d.Cluster, store: d.Store, trusts: d.Trusts, leased: d.Leased, kick: d.Kick,
 		log: d.Logger, reg: d.Registerer, shared: make(chan auth.Entry, 1024), recheck: make(chan struct{}, 1),
 	}
+	if a.oldBroker = d.OldBroker; a.oldBroker == nil {
+		a.oldBroker = func() (uint64, string, func() (*tls.Config, error)) { return 0, "", nil }
+	}
 	workers := a.Workers()
 	a.memory = auth.NewMemory(auth.MemoryConfig{OnRemember: a.share})
 	a.verifier = auth.NewVerifier(workers, workers*verifyQueue, a.memory, a.renewHash)
-	if err := errors.Join(a.openGuard(), a.Configure(), a.countChecks()); err != nil {
+	if err := errors.Join(a.openGuard(), a.Configure(), a.countChecks(), a.openSources()); err != nil {
 		return nil, err
 	}
 	if err := a.openTokens(ctx); err != nil {
@@ -170,20 +182,26 @@ func (a *Control) prove(ctx context.Context, c broker.Credentials) (string, erro
 	case !c.HasUsername:
 		return "", auth.ErrNoCredentials
 	}
+	return c.Username, a.provePassword(ctx, c)
+}
+
+// verifyPassword compares the password with the hash in the log.
+func (a *Control) verifyPassword(ctx context.Context, c broker.Credentials) error {
+	policy := a.store.Policy()
 	// Noted first: a change while the password is being verified is seen too.
 	u, ok := policy.User(c.Username)
 	if ok {
 		a.proofs.shown(c, c.Username, u.Version)
 	}
 	if err := a.verifier.Authenticate(ctx, policy, c.Username, c.Password); err != nil {
-		return c.Username, err
+		return err
 	}
 	// A change that came before the note was looked for in vain there.
 	if now, still := a.store.Policy().User(c.Username); !still || now.Disabled || now.Version != u.Version {
-		return c.Username, auth.ErrWrongPassword
+		return auth.ErrWrongPassword
 	}
 	a.keepScram(u, c.Password)
-	return c.Username, nil
+	return nil
 }
 
 // admits reports whether a user that a certificate proves may connect.

@@ -48,7 +48,8 @@ func (a *Control) SetScram(put *logpb.UserPut, password []byte) {
 // keepScram has the keys of a password that was verified just now kept, if the user
 // has none. It costs that login some milliseconds.
 func (a *Control) keepScram(u auth.User, password []byte) {
-	if !a.scramOn() || u.Scram != "" || u.Hash == "" || !a.rehashes.begin(u.Name) {
+	// SCRAM brings no password that a source could be asked about again.
+	if !a.scramOn() || u.Borrowed() || u.Scram != "" || u.Hash == "" || !a.rehashes.begin(u.Name) {
 		return
 	}
 	put := &logpb.UserPut{Name: u.Name, Hash: &u.Hash, Replaces: u.Hash, Update: true}

@@ -42,10 +42,12 @@ type Deps struct {
 	// Listen opens HealthListen and APIListen; nil: as TCP ports, which have to open at once.
 	Listen func(ctx context.Context, address string) (net.Listener, error)
 	// TLS and Access are needed for APIListen.
-	TLS      *tls.Config
-	Access   Access
-	Health   Health
-	Gatherer prometheus.Gatherer
+	TLS    *tls.Config
+	Access Access
+	// Enrolment, if not nil, serves /.well-known/est/ at APIListen, to anybody.
+	Enrolment http.Handler
+	Health    Health
+	Gatherer  prometheus.Gatherer
 	// Registerer is for the server's own metrics; nil: none.
 	Registerer prometheus.Registerer
 	Logger     *slog.Logger

@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding/json"
 	"net/http"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
@@ -281,6 +282,9 @@ func schemaName(t reflect.Type) string {
 	name := t.Name()
 	if base, item, generic := strings.Cut(strings.TrimSuffix(name, "]"), "["); generic {
 		return item[strings.LastIndexByte(item, '.')+1:] + base
+	}
+	if from := path.Base(t.PkgPath()); from == "connector" || from == "problems" { // both have a List
+		name = from + name
 	}
 	return strings.ToUpper(name[:1]) + name[1:]
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"github.com/mqcluster/mqcluster/admin/connector"
 	"github.com/mqcluster/mqcluster/admin/live"
+	"github.com/mqcluster/mqcluster/admin/origin"
 	"github.com/mqcluster/mqcluster/problems"
 )
 
@@ -44,6 +45,7 @@ type Connectors struct {
 	ListConnectors  Ask[connector.List]                                 `rest:"GET /v1/connectors" does:"List the connectors and how they fare."`
 	ShowConnector   Do[string, connector.State]                         `rest:"GET /v1/connectors/{name}" does:"Say how a connector fares."`
 	RefusedMessages Do[connector.RefusedQuery, Page[connector.Refused]] `rest:"GET /v1/connectors/{name}/refused" does:"The messages that a connector could not deliver, with the reason."`
+	Move            Ask[origin.Move]                                    `rest:"GET /v1/move" does:"Say how far a move from another broker is."`
 }
 
 // Cluster has the operations on the cluster, its nodes and its settings.
@@ -170,6 +172,10 @@ type Security struct {
 	CreateToken Do[TokenRequest, Token] `post:"token/create" does:"Make a token that machines join with."`
 	ListTokens  Ask[[]TokenInfo]        `get:"token/list" does:"List the join tokens."`
 	RevokeToken Do[string, Change]      `post:"token/revoke" does:"Revoke a join token."`
+
+	TestSources Do[origin.SourceTest, []origin.SourceAnswer] `get:"source/test" role:"admin" does:"Ask this node's sources of users about a login, and keep nothing."`
+	CreateCode  Do[origin.CodeRequest, origin.Code]          `post:"enrolment/create" does:"Make a code by which devices get their certificates. token/revoke ends it."`
+	ListCodes   Ask[[]origin.Code]                           `get:"enrolment/list" does:"List those codes, without their secrets."`
 
 	CreateAPIToken Do[APITokenRequest, APIToken] `rest:"POST /v1/api-tokens" audit:"api-token/create" does:"Make a token of this API. The answer is the only time that its secret is shown."`
 	ListAPITokens  Ask[[]APITokenInfo]           `pages:"/v1/api-tokens" does:"List the tokens of this API, without their secrets."`

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/mqcluster/mqcluster/admin/bounded"
+	"github.com/mqcluster/mqcluster/admin/web"
 	"github.com/mqcluster/mqcluster/fault"
 )
 
@@ -34,7 +35,7 @@ type secureAPI struct {
 	node     string
 	access   Access
 	mux      *mux
-	web      http.Handler
+	web, est http.Handler
 	sessions *sessions
 	origins  *http.CrossOriginProtection
 
@@ -55,7 +56,7 @@ func (s *Server) openSecure(ctx, base context.Context, config Config, deps Deps,
 	}
 	s.api = listener
 	api := &secureAPI{
-		server: s, node: config.Node, access: deps.Access, mux: mux, web: webHandler(),
+		server: s, node: config.Node, access: deps.Access, mux: mux, web: web.Handler(), est: deps.Enrolment,
 		sessions: newSessions(config, deps.Access, s.log), origins: http.NewCrossOriginProtection(),
 		failed: bounded.NewRates[netip.Prefix](rate.Every(failureEvery), failures),
 		asked:  bounded.NewRates[string](perSecond, burst),
@@ -79,6 +80,10 @@ func (s *secureAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	if s.est != nil && strings.HasPrefix(r.URL.Path, "/.well-known/est/") {
+		s.est.ServeHTTP(w, r)
+		return
+	}
 	if !strings.HasPrefix(r.URL.Path, "/v1/") {
 		s.web.ServeHTTP(w, r)
 		return

@@ -3,6 +3,8 @@ package admin
 import (
 	"fmt"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/admin/origin"
 )
 
 // UserAdd is a new user. Without a password it can only prove itself by a
@@ -66,6 +68,8 @@ type User struct {
 	Scram       bool     `json:"scram"` // it may log in by SCRAM-SHA-256, if that is on
 	Roles       []string `json:"roles"`
 	Quota       Quota    `json:"limits,omitzero"`
+
+	Origin *origin.Origin `json:"origin,omitempty"`
 }
 
 func (u User) key() string          { return u.Name }

@@ -25,6 +25,8 @@ type Node struct {
 	SlowSync  time.Duration
 	Listeners []Listener
 	Troubles  []problems.Trouble
+	// SourcesDown says why, by the source's name.
+	SourcesDown map[string]string
 	// Since is when it first saw the alarms that it knows of, by their Key.
 	Since map[string]time.Time
 }
@@ -87,7 +89,7 @@ func Of(o *admin.Overview, f Facts) []admin.Alarm {
 	clockAlarms(add, o, f.Nodes)
 	clusterAlarms(add, o)
 	certAlarms(add, o.At, f.Certs)
-	all = slices.Concat(all, troubles(f.Nodes), connectorAlarms(o))
+	all = slices.Concat(all, troubles(f.Nodes), connectorAlarms(o), sourceAlarms(o, f.Nodes))
 	for i := range all {
 		since(&all[i], f.Nodes)
 	}

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/mqcluster/mqcluster/routing"
@@ -42,6 +43,10 @@ func (p *Policy) ExplainTo(w Who, action Action, target string) Explanation {
 	if user == "" {
 		who = fmt.Sprintf("a client without a user as client %q", w.ClientID)
 	}
+	u, _ := p.User(user)
+	if u.Source != "" {
+		who = fmt.Sprintf("user %q (from %s) as client %q", user, u.Source, w.ClientID)
+	}
 	e := Explanation{Index: -1}
 	inner := target
 	var err error
@@ -80,7 +85,11 @@ func (p *Policy) ExplainTo(w Who, action Action, target string) Explanation {
 	if e.Allowed {
 		doing = fmt.Sprintf("%s may %s %q", who, action, target)
 	}
-	e.Why = fmt.Sprintf("%s by rule %d of %s, %q%s", doing, e.Index+1, e.Subject, e.Rule, x.notes())
+	subject := e.Subject
+	if role, is := strings.CutPrefix(subject, rolePrefix); is && u.Grant != nil && slices.Contains(u.Grant.Roles, role) {
+		subject += " (a role from " + u.Source + ")"
+	}
+	e.Why = fmt.Sprintf("%s by rule %d of %s, %q%s", doing, e.Index+1, subject, e.Rule, x.notes())
 	return e
 }
 

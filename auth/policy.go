@@ -126,6 +126,15 @@ func (p *Policy) chain(w *Who) (sets []*ruleset, disabled bool) {
 			add(RoleSubject(role))
 		}
 	}
+	// After all that an operator has said of the user, who can so take a right away.
+	if known && u.Grant != nil {
+		if len(u.Grant.Rules) > 0 {
+			sets = append(sets, newRuleset(ACL{Subject: "source:" + u.Source, Rules: u.Grant.Rules}))
+		}
+		for _, role := range u.Grant.Roles {
+			add(RoleSubject(role))
+		}
+	}
 	if w.Grant != nil {
 		for _, role := range w.Grant.Roles {
 			add(RoleSubject(role))

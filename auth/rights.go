@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -24,11 +25,21 @@ type Who struct {
 	Grant *Grant
 }
 
-// Grant is rights that a token brings along. It is read-only.
+// Grant is rights that a token brings along, or that a source gives a user. It is read-only.
 type Grant struct {
 	Roles []string // after the user's own
 	Rules []Rule   // after those of user:NAME, before those of roles
 }
+
+// RuleTexts are the rules as people write them.
+func (g *Grant) RuleTexts() (all []string) {
+	for _, r := range g.Rules {
+		all = append(all, r.String())
+	}
+	return all
+}
+
+func (g *Grant) String() string { return fmt.Sprintf("roles %q and rules %q", g.Roles, g.RuleTexts()) }
 
 // RightsOf returns what a client may do. A user that the policy does not know, such
 // as one that only a certificate names, has its own rules and those of everyone; a

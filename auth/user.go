@@ -22,6 +22,26 @@ type User struct {
 	// identity; empty for nothing.
 	Scram string
 	Quota Quota
+	// Source is where it comes from, "" if an operator made it. Grant is what it was given there.
+	Source string
+	Grant  *Grant
+}
+
+// Where users come from.
+const (
+	FromLDAP      = "ldap"
+	FromHTTP      = "http"
+	FromBroker    = "broker"
+	FromEnrolment = "enrolment"
+)
+
+// Borrowed reports whether a source has the last word on the user's password.
+func (u User) Borrowed() bool { return u.Source == FromLDAP || u.Source == FromHTTP }
+
+// MayComeFrom reports whether a source may speak for a user that exists. None takes over
+// another's, or one of the cluster's own; an old broker may tell the password that an import lacked.
+func (u User) MayComeFrom(source string) bool {
+	return u.Borrowed() && u.Source == source || u.Source == "" && u.Hash == "" && source == FromBroker
 }
 
 // Quota bounds what the clients of a user may use, beside what every client may.

@@ -108,6 +108,17 @@ func (v *Verifier) Verify(ctx context.Context, user string, version uint64, hash
 	return ok, nil
 }
 
+// Hash makes a new hash of a password, when it is its turn among the verifications.
+func (v *Verifier) Hash(ctx context.Context, password []byte) (string, error) {
+	select {
+	case v.slots <- struct{}{}:
+		defer func() { <-v.slots }()
+		return Hash(password, v.dummy.Load().Params)
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+}
+
 // foreign does what follows a foreign hash: it makes a new one of the right
 // password, or takes the time of one, so that how long a refusal takes does not
 // tell that there is such a user.

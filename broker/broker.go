@@ -54,6 +54,8 @@ type Deps struct {
 	// cluster's bridge it returns the ones for the CONNACK, and what tells the messages that
 	// reach that cluster by another way; that must not block. It may be nil.
 	Bridge func([]codec.UserProperty) (answer []codec.UserProperty, hasAlready func(*session.Message) bool)
+	// Origin says for a trace where a user comes from, "" for the cluster's own. It may be nil.
+	Origin func(user string) string
 	// Problems remembers and logs what is refused and lost; nil does neither.
 	Problems *problems.Book
 	// Misbehaved is called with the address of a client that broke the protocol; nil

@@ -75,7 +75,7 @@ func (c *client) refusedLogin(claims string, err error) {
 		{auth.ErrUnknownUser, refusedCredentials, problems.UnknownUser}, {auth.ErrWrongPassword, refusedCredentials, problems.WrongPassword},
 		{auth.ErrNoCredentials, refusedCredentials, problems.NoCredentials}, {auth.ErrProof, refusedCredentials, problems.Proof},
 		{auth.ErrDisabled, refusedDisabled, ""}, {auth.ErrBanned, refusedBanned, ""}, {auth.ErrThrottled, refusedThrottled, ""}, {auth.ErrBusy, refusedBusy, ""},
-		{context.DeadlineExceeded, refusedBusy, ""}, {os.ErrDeadlineExceeded, refusedLate, ""},
+		{context.DeadlineExceeded, refusedBusy, ""}, {os.ErrDeadlineExceeded, refusedLate, ""}, {auth.ErrUnavailable, refusedAuth, problems.Unchecked},
 	} {
 		if errors.Is(err, known.is) {
 			r.Reason, r.Cause = known.reason, known.cause

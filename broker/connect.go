@@ -158,6 +158,7 @@ func (c *client) admit(p *packets.Packet, will *session.Will) (*session.Will, er
 		c.refusedLogin(cred.Username, err)
 		return nil, authRefusal(err)
 	}
+	c.tellAdmitted()
 	if will, err = c.permitted(will); err != nil {
 		return nil, err
 	}

@@ -57,6 +57,8 @@ const (
 	StepDropped   StepKind = "dropped"
 	// StepRefused is of no message: something was refused to the client.
 	StepRefused StepKind = "refused"
+	// StepAdmitted is of none either: a user from elsewhere has logged in.
+	StepAdmitted StepKind = "admitted"
 
 	// StepPublished is the only step that a trace with payloads has: the message came by
 	// this node, whether or not a client here gets it.
@@ -251,14 +253,23 @@ func (b *Broker) Tell(s Step) {
 }
 
 // tellRefused tells the traces of c what was refused to it, its login included.
-func (c *client) tellRefused(r *problems.Report) {
+func (c *client) tellRefused(r *problems.Report) { c.tellOfClient(StepRefused, r.String) }
+
+// tellAdmitted tells them where its user comes from.
+func (c *client) tellAdmitted() {
+	if c.b.deps.Origin != nil {
+		c.tellOfClient(StepAdmitted, func() string { return c.b.deps.Origin(c.user) })
+	}
+}
+
+func (c *client) tellOfClient(kind StepKind, why func() string) {
 	all := c.b.traces.Load()
 	if all == nil {
 		return
 	}
 	for _, t := range *all {
-		if t.Payload == 0 && t.Client == c.id && t.Filter == "" {
-			t.steps.add(Step{At: time.Now(), Kind: StepRefused, Client: c.id, Why: r.String()})
+		if t.Payload == 0 && t.Client == c.id && t.Filter == "" && why() != "" {
+			t.steps.add(Step{At: time.Now(), Kind: kind, Client: c.id, Why: why()})
 		}
 	}
 }

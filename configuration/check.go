@@ -45,6 +45,7 @@ func (c *Config) checkOthers() (warnings []string, problems Problems) {
 			warnings = append(warnings, fmt.Sprintf("auth.jwt.jwks_file, without which no token is accepted: %v", err))
 		}
 	}
+	warnings = append(warnings, c.Auth.Sources.checkFiles()...)
 	sealed, err := c.checkSealed()
 	if err != nil {
 		problems = append(problems, err.Error())

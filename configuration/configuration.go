@@ -107,11 +107,12 @@ type Limits struct {
 
 // Auth is the cost of passwords, and what else proves who a client is.
 type Auth struct {
-	RevealDenials bool `yaml:"reveal_denials" live:"for new connections" help:"answer a subscription that is not allowed with 0x87 Not authorized instead of 0x80 Unspecified error"`
-	Argon2Memory  Size `yaml:"argon2_memory" default:"19MiB" live:"for new passwords" help:"memory of one password hash"`
-	Argon2Time    int  `yaml:"argon2_time" default:"2" bounds:"1..100" live:"for new passwords" help:"passes of one password hash"`
-	Workers       int  `yaml:"workers" bounds:"0..1024" help:"password checks at a time; 0: half the cores, at least one"`
-	JWT           JWT  `yaml:"jwt"`
+	RevealDenials bool    `yaml:"reveal_denials" live:"for new connections" help:"answer a subscription that is not allowed with 0x87 Not authorized instead of 0x80 Unspecified error"`
+	Argon2Memory  Size    `yaml:"argon2_memory" default:"19MiB" live:"for new passwords" help:"memory of one password hash"`
+	Argon2Time    int     `yaml:"argon2_time" default:"2" bounds:"1..100" live:"for new passwords" help:"passes of one password hash"`
+	Workers       int     `yaml:"workers" bounds:"0..1024" help:"password checks at a time; 0: half the cores, at least one"`
+	JWT           JWT     `yaml:"jwt"`
+	Sources       Sources `yaml:"sources"`
 }
 
 // JWT is a second source of users: whoever sends a JSON web token of an issuer

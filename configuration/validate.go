@@ -174,6 +174,7 @@ func (c *Config) checkLimits(v *validator) {
 	a := &c.Auth
 	v.check(a.Argon2Memory >= auth.MinMemory*KiB && a.Argon2Memory <= auth.MaxMemory*KiB, "auth.argon2_memory is %s: write %s to %s", a.Argon2Memory, auth.MinMemory*KiB, auth.MaxMemory*KiB)
 	a.JWT.check(v)
+	a.Sources.check(v)
 	if _, _, err := c.Audit.SyslogAddress(); err != nil {
 		v.check(false, "audit.syslog %s", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/mqcluster/mqcluster/admin/origin"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
@@ -45,8 +46,9 @@ type Deps struct {
 type Manager struct {
 	Deps
 	// source tells this log from all others: after a recover a place may be given a second time.
-	source int64
-	specs  atomic.Pointer[map[string]parsed]
+	source   int64
+	askFlows *cluster.Question[cluster.None, origin.Flows]
+	specs    atomic.Pointer[map[string]parsed]
 
 	mu      sync.Mutex
 	runners map[string]*runner
@@ -57,9 +59,10 @@ type Manager struct {
 	wg     sync.WaitGroup
 }
 
-// Open runs nothing before Look.
+// Open must be called before the mesh is started. It runs nothing before Look.
 func Open(d Deps) (*Manager, error) {
 	m := &Manager{Deps: d, source: int64(xxhash.Sum64String(d.ClusterID+" "+d.Generation) >> 11), runners: map[string]*runner{}}
+	m.askFlows = cluster.Serve(d.Cluster, "/v1/flows", m.tellFlows)
 	m.specs.Store(new(map[string]parsed))
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m, d.Registerer.Register(newCollector(m))
@@ -125,7 +128,7 @@ func (m *Manager) rank(name string) (before int) {
 // start tries to run a connector. The caller holds mu.
 func (m *Manager) start(name string, version uint64) {
 	ctx, cancel := context.WithCancel(m.ctx)
-	r := &runner{m: m, name: name, version: version, cancel: cancel}
+	r := &runner{m: m, name: name, version: version, cancel: cancel, flows: flows{since: time.Now(), topics: map[string]origin.Flow{}}}
 	r.status.log = m.Logger.With("connector", name)
 	m.runners[name] = r
 	m.wg.Go(func() {

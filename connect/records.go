@@ -34,6 +34,9 @@ func (m *Manager) read(q connector.Request) (*spec.Spec, error) {
 	if s.Name != q.Name {
 		return nil, fault.Errorf(fault.Invalid, "the request is about %q and its text about %q: use one name", q.Name, s.Name)
 	}
+	if s.MQTT != nil && s.MQTT.Passwords && s.Name != fsm.MoveConnector {
+		return nil, fault.Errorf(fault.Invalid, "mqtt.passwords is for the connector named %s: see mqcluster move", fsm.MoveConnector)
+	}
 	return s, m.getsOn(s)
 }
 

@@ -38,6 +38,7 @@ type runner struct {
 	version uint64
 	cancel  context.CancelFunc
 	status  status
+	flows   flows // of a move
 
 	bridge *bridge.Bridge // nil for a sink
 	pause  time.Duration
@@ -74,6 +75,8 @@ func (r *runner) run(ctx context.Context) {
 		}
 		if r.status.done() > before || time.Since(began) > 2*time.Minute || errors.Is(err, bridge.ErrSuspect) {
 			r.pause = 0
+		} else if !isSink {
+			r.pause = min(r.pause, time.Second) // the broker is there, and the link is poor
 		}
 		r.failed(err)
 	}
@@ -143,11 +146,17 @@ func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 		Spec: s.MQTT, Cluster: r.m.name(), Name: s.Name,
 		ClientID: fmt.Sprintf("mqcluster-%s-%08x", s.Name, uint32(xxhash.Sum64String(r.m.ClusterID))),
 		Refuse:   func(ctx context.Context, m *session.Message, reason string) error { return r.refuse(ctx, m, 0, reason) },
-		Carried:  r.status.carried, Ready: r.opened,
+		Carried:  r.carried, Ready: r.opened,
 		Known: func() *logpb.Remote { return r.record().GetRemote() },
 		Remember: func(ctx context.Context, remote *logpb.Remote) error {
 			return r.note(ctx, &logpb.ConnectorNote{Remote: remote})
 		},
+	}
+}
+
+func (r *runner) carried(w spec.Way, topic string) {
+	if r.status.carried(w); r.name == fsm.MoveConnector {
+		r.flows.count(w, topic)
 	}
 }
 

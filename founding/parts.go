@@ -3,6 +3,7 @@ package founding
 import (
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
@@ -61,7 +62,10 @@ func ReadParts(in io.Reader, want Parts, logTime time.Time, give func(admin.Impo
 func (w Parts) add(b *admin.ImportBatch, p fsm.Part, logTime time.Time) bool {
 	switch {
 	case p.User != nil && w.Users:
-		b.Users = append(b.Users, admin.ImportUser{Name: p.User.Name, Hash: p.User.Hash, Disabled: p.User.Disabled, Roles: p.User.Roles})
+		if (auth.User{Source: p.User.Origin.GetSource()}).Borrowed() {
+			return false // it would become the cluster's own; its next login brings it back
+		}
+		b.Users = append(b.Users, admin.ImportUser{Name: p.User.Name, Hash: p.User.Hash, Disabled: p.User.Disabled, Roles: slices.Concat(p.User.Roles, p.User.Origin.GetRoles())})
 	case p.ACL != nil && w.ACLs:
 		acl := admin.Acl{Subject: p.ACL.Subject}
 		for _, r := range p.ACL.Rules {

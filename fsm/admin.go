@@ -20,6 +20,10 @@ func (a *applier) adminItem(it *logpb.Item, r *Result) error {
 	switch k := it.Kind.(type) {
 	case *logpb.Item_UserPut:
 		r.Err = a.userPut(k.UserPut, r)
+	case *logpb.Item_UserLearn:
+		r.Err = a.userLearn(k.UserLearn, r.Pos)
+	case *logpb.Item_Enrol:
+		r.Err = a.enrol(k.Enrol)
 	case *logpb.Item_UserRemove:
 		r.Err = a.userRemove(k.UserRemove)
 	case *logpb.Item_AclPut:
@@ -92,6 +96,9 @@ func (a *applier) userPut(c *logpb.UserPut, r *Result) error {
 	}
 	if c.Hash != nil && *c.Hash != u.Hash {
 		u.Hash, u.Scram, u.Version = *c.Hash, c.Scram, uint64(r.Pos)
+		if u.Origin.GetSource() != auth.FromEnrolment {
+			u.Origin = nil // with an operator's password it is the cluster's own
+		}
 	}
 	if c.Disabled != nil && *c.Disabled != u.Disabled {
 		u.Disabled, u.Version = *c.Disabled, uint64(r.Pos)
@@ -102,11 +109,19 @@ func (a *applier) userPut(c *logpb.UserPut, r *Result) error {
 	if c.SetQuota {
 		u.Quota = c.Quota
 	}
-	a.users[c.Name] = u
-	a.setProto(appendString(keyUser, c.Name), u)
+	a.changeUser(u)
+	return nil
+}
+
+func (a *applier) changeUser(u *logpb.User) {
+	a.storeUser(u)
 	a.policy = a.policy.WithUser(userOf(u))
 	a.emit(Event{Kind: EventPolicy})
-	return nil
+}
+
+func (a *applier) storeUser(u *logpb.User) {
+	a.users[u.Name] = u
+	a.setProto(appendString(keyUser, u.Name), u)
 }
 
 func (a *applier) userRemove(c *logpb.UserRemove) error {
@@ -122,6 +137,9 @@ func (a *applier) userRemove(c *logpb.UserRemove) error {
 
 func userOf(u *logpb.User) auth.User {
 	out := auth.User{Name: u.Name, Hash: u.Hash, Disabled: u.Disabled, Roles: u.Roles, Version: u.Version, Scram: u.Scram}
+	if o := u.Origin; o != nil {
+		out.Source, out.Grant = o.Source, &auth.Grant{Roles: o.Roles, Rules: rulesOf(o.Rules)}
+	}
 	if q := u.Quota; q != nil {
 		out.Quota = auth.Quota{
 			MessageRate: int(q.MessageRate), ByteRate: int(min(q.ByteRate, 1<<40)), Connections: int(q.Connections),
@@ -143,7 +161,7 @@ func rulesOf(rules []*logpb.Rule) (out []auth.Rule) {
 }
 
 func (a *applier) tokenPut(c *logpb.TokenPut) {
-	t := &logpb.Token{Id: c.Id, Hash: c.Hash, ExpiresAt: c.ExpiresAt, Uses: c.Uses, CreatedAt: a.stamp}
+	t := &logpb.Token{Id: c.Id, Hash: c.Hash, ExpiresAt: c.ExpiresAt, Uses: c.Uses, CreatedAt: a.stamp, Enrolment: c.Enrolment}
 	a.tokens[c.Id] = t
 	a.setProto(appendString(keyToken, c.Id), t)
 }
@@ -151,7 +169,7 @@ func (a *applier) tokenPut(c *logpb.TokenPut) {
 // tokenSpend takes one use of a token for a key; the same key again is free.
 func (a *applier) tokenSpend(c *logpb.TokenSpend) error {
 	t := a.tokens[c.Id]
-	if t == nil || subtle.ConstantTimeCompare(t.Hash, c.Hash) != 1 {
+	if t == nil || t.Enrolment != nil || subtle.ConstantTimeCompare(t.Hash, c.Hash) != 1 {
 		return refused("the join token is not known: make a new one with mqcluster token create")
 	}
 	if slices.ContainsFunc(t.KeyHashes, func(h []byte) bool { return bytes.Equal(h, c.KeyHash) }) {
@@ -163,11 +181,15 @@ func (a *applier) tokenSpend(c *logpb.TokenSpend) error {
 	if len(t.KeyHashes) >= int(t.Uses) {
 		return refused("the join token has been used by another node: make a new one with mqcluster token create")
 	}
-	t = proto.CloneOf(t)
-	t.KeyHashes = append(t.KeyHashes, c.KeyHash)
-	a.tokens[c.Id] = t
-	a.setProto(appendString(keyToken, c.Id), t)
+	a.spend(t, c.KeyHash)
 	return nil
+}
+
+func (a *applier) spend(t *logpb.Token, key []byte) {
+	t = proto.CloneOf(t)
+	t.KeyHashes = append(t.KeyHashes, key)
+	a.tokens[t.Id] = t
+	a.setProto(appendString(keyToken, t.Id), t)
 }
 
 func (a *applier) tokenRevoke(c *logpb.TokenRevoke) error {

@@ -32,10 +32,9 @@ func (a *applier) journal(at session.Pos, by *logpb.By, outcome string) {
 		*s = auth.Shorten(*s, maxAuditText)
 	}
 	a.setProto(auditKey(at), &logpb.Audit{Pos: uint64(at), Stamp: a.stamp, By: b, Outcome: outcome})
-	a.audit = append(a.audit, at)
-	if len(a.audit) > maxAudit {
-		a.del(auditKey(a.audit[0]))
-		a.audit = a.audit[1:]
+	if kept := a.keepAudit(at, b); len(*kept) > maxAudit {
+		a.del(auditKey((*kept)[0]))
+		*kept = (*kept)[1:]
 	}
 }
 
@@ -59,4 +58,15 @@ func (s *Store) Audit(f func(*logpb.Audit) bool) (err error) {
 		}
 	}
 	return nil
+}
+
+// keepAudit notes a record and returns the list that it is in. What devices cause has one of its
+// own, or the first logins of a park would push out all that operators did.
+func (st *state) keepAudit(at session.Pos, by *logpb.By) *[]session.Pos {
+	kept := &st.audit
+	if op := by.GetOperation(); op == AuditLearn || op == AuditEnrol {
+		kept = &st.arrivals
+	}
+	*kept = append(*kept, at)
+	return kept
 }

@@ -55,6 +55,7 @@ func (a *applier) claim(from owner, c *logpb.Claim, r *Result) {
 	rec.Inflight = nil
 	a.putSession(s)
 	a.announce(s, "")
+	a.noteMoved(c.User)
 }
 
 // newSession begins one that is owed what comes after its incarnation.

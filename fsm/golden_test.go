@@ -350,6 +350,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenIdentity(r)
 	goldenAPI(r)
 	goldenConnectors(r)
+	goldenOrigins(r)
 	ahead := int64(90_000)
 	r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{Ahead: &ahead, Since: r.stamp - 1000}}})
 	// Last: a member that has not told its level yet takes that of all back.

@@ -129,7 +129,7 @@ func kindOf(key byte) kind {
 			load: func(st *state, k string, v any) { st.bans[k] = v.(*logpb.Ban) }}
 	case keyAudit:
 		return kind{name: "audit entry", tail: 8, read: protoIn[logpb.Audit], count: func(c *Contents) *int { return &c.Audit },
-			load: func(st *state, _ string, v any) { st.audit = append(st.audit, session.Pos(v.(*logpb.Audit).Pos)) }}
+			load: func(st *state, _ string, v any) { st.keepAudit(session.Pos(v.(*logpb.Audit).Pos), v.(*logpb.Audit).By) }}
 	case keySecret:
 		return kind{name: "secret", read: textIn, load: func(st *state, k string, v any) { st.setSecret(k, []byte(v.(string))) }}
 	case keyConnector:

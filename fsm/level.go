@@ -33,8 +33,8 @@ const (
 	// connected, without a rule. Rules may have %{user} and %{client}. A Tick says how far
 	// wall time is from log time.
 	LevelHandover = 9
-	// LevelConnectors: ConnectorPut, ConnectorRemove, ConnectorNote, Claim.connector, and the
-	// setting presence.
+	// LevelConnectors: ConnectorPut, ConnectorRemove, ConnectorNote, Claim.connector, the setting
+	// presence, UserLearn, Enrol and TokenPut.enrolment.
 	LevelConnectors = 10
 )
 
@@ -53,7 +53,7 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 	switch k := item.Kind.(type) {
 	case *logpb.Item_Publish, *logpb.Item_Release, *logpb.Item_Subscribe, *logpb.Item_Unsubscribe, *logpb.Item_Progress,
 		*logpb.Item_Rel, *logpb.Item_Outbound, *logpb.Item_SessionEnd, *logpb.Item_Trim, *logpb.Item_UserRemove,
-		*logpb.Item_TokenPut, *logpb.Item_TokenSpend, *logpb.Item_TokenRevoke, *logpb.Item_MemberRemove, *logpb.Item_CertPut:
+		*logpb.Item_TokenSpend, *logpb.Item_TokenRevoke, *logpb.Item_MemberRemove, *logpb.Item_CertPut:
 		return 1, ""
 	case *logpb.Item_Claim:
 		if k.Claim.GetWill().GetBearer() != nil {
@@ -65,6 +65,13 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 			return LevelServing, "a node that serves only"
 		}
 		return 1, ""
+	case *logpb.Item_TokenPut:
+		if k.TokenPut.GetEnrolment() != nil {
+			return LevelConnectors, "a code for devices"
+		}
+		return 1, ""
+	case *logpb.Item_UserLearn, *logpb.Item_Enrol:
+		return LevelConnectors, "a user from elsewhere"
 	case *logpb.Item_UserPut:
 		return levelOfUser(k.UserPut)
 	case *logpb.Item_SettingPut:

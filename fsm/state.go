@@ -36,6 +36,7 @@ type state struct {
 	banDue    int64                 // log time at which the first of them ends, 0: none does
 	versions  []*logpb.AclVersion   // the oldest first
 	audit     []session.Pos         // of the records that are kept, the oldest first
+	arrivals  []session.Pos         // likewise, see keepAudit
 	secrets   map[string][]byte
 	walls     []wallMark // the oldest first; never changed in place
 	limits    Limits     // what settings say

@@ -71,6 +71,8 @@ func (p *confParser) load(name, file string) (Plugin, Verdict, string) {
 		return one, Taken, "its file is read, see its own lines"
 	case one.is(moduleSQLite):
 		return one, NotSupported, "retained messages, sessions and queues are in its SQLite database and stay behind: have retained messages published again, and clients subscribe anew"
+	case strings.Contains(one.Path, "go-auth"):
+		return one, NotSupported, "modules of mosquitto cannot be loaded: auth.sources asks its directory or service, and mqcluster move learns the passwords of its database"
 	case !one.Unknown():
 		return one, NotSupported, "modules of mosquitto cannot be loaded: nobody's rights depend on this one"
 	}

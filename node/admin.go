@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/enrol"
 	"github.com/mqcluster/mqcluster/mesh"
 	"github.com/mqcluster/mqcluster/operate"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -39,6 +40,7 @@ func (n *Node) openAdmin(ctx context.Context) (err error) {
 		APIConns: files.api, HealthConns: files.health,
 	}, admin.Deps{
 		Operations: n.operator.Operations(), Auditor: n.operator, Access: n.access, Listen: listen,
+		Enrolment: enrol.Handler(enrol.Deps{Cluster: n.cluster, Store: n.store, Authority: n.authority, Problems: n.problems}),
 		TLS: &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 			return settings.Load().GetConfigForClient(h)
 		}},

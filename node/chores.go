@@ -25,6 +25,7 @@ func (n *Node) openChores(context.Context) error {
 		{time.Second, n.lead},
 		{shortPortPause, n.retryPorts},
 		{time.Second, n.members.Contact},
+		{2 * time.Second, n.access.ProbeSources},
 		{samples.Step, n.operator.SampleRates},
 		{operate.AlarmStep, n.operator.WatchAlarms},
 		{5 * time.Second, n.publishSys},

@@ -150,6 +150,9 @@ func TestLiveKeys(t *testing.T) {
 		"limits.unauthenticated_connections": {"7", func(n *Node) any { return n.ports.deps.Budget.MaxConns() }, 7},
 	}
 	for _, key := range configuration.Keys() {
+		if strings.HasPrefix(key.Name, "auth.sources.") {
+			continue // they are taken as a whole, and need each other: TestSourceLDAP and TestSourceHTTP apply them
+		}
 		e, told := effects[key.Name]
 		if told != (key.Live != "") {
 			t.Errorf("%s acts %q, and a test of that: %v", key.Name, key.Live, told)

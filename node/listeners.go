@@ -46,7 +46,7 @@ func (n *Node) brokerConfig(c *configuration.Config) broker.Config {
 func (n *Node) openBroker(ctx context.Context) (err error) {
 	n.broker, err = broker.Open(ctx, n.brokerConfig(n.Config()), broker.Deps{
 		Log: brokerLog{n}, Routes: n.routes, Auth: n.access,
-		Enhanced: map[string]broker.Enhanced{identity.SCRAM: n.access.Scram()}, Problems: n.problems, Misbehaved: n.access.Misbehaved,
+		Enhanced: map[string]broker.Enhanced{identity.SCRAM: n.access.Scram()}, Problems: n.problems, Misbehaved: n.access.Misbehaved, Origin: n.access.Origin,
 		Logger: n.log, Registerer: n.reg, NodeID: n.Config().Node.ID, Stamp: n.store.Stamp, Scarce: n.consensus.Scarce,
 		HandOver: n.endFormer, NoMemoryFor: n.shortage.heavy, RetainedFull: n.retained.full.Load,
 		Bridge: func(said []codec.UserProperty) ([]codec.UserProperty, func(*session.Message) bool) {

@@ -48,6 +48,9 @@ func (op *Operator) CreateToken(ctx context.Context, r admin.TokenRequest) (admi
 func (op *Operator) ListTokens(context.Context) ([]admin.TokenInfo, error) {
 	var out []admin.TokenInfo
 	for _, t := range op.store.Tokens() {
+		if t.Enrolment != nil {
+			continue
+		}
 		out = append(out, admin.TokenInfo{
 			ID: t.Id, CreatedAt: op.store.Wall(t.CreatedAt), ExpiresAt: op.store.Wall(t.ExpiresAt),
 			Uses: int(t.Uses), Used: len(t.KeyHashes),

@@ -22,13 +22,14 @@ func (op *Operator) Operations() admin.Operations {
 		},
 		Connectors: admin.Connectors{
 			SetConnector: op.SetConnector, TryConnector: op.connectors.Try, RemoveConnector: op.RemoveConnector,
-			ListConnectors: op.ListConnectors, ShowConnector: op.ShowConnector, RefusedMessages: op.connectors.Refused,
+			ListConnectors: op.ListConnectors, ShowConnector: op.ShowConnector, RefusedMessages: op.connectors.Refused, Move: op.Move,
 		},
 		Security: admin.Security{
 			AddUser: op.AddUser, SetUser: op.SetUser, ImportUsers: op.ImportUsers, RemoveUser: op.RemoveUser, ListUsers: op.ListUsers,
 			SetAcl: op.SetAcl, ListAcls: op.ListAcls, ExplainAcl: op.ExplainAcl, TestAcl: op.TestAcl, ListAclVersions: op.ListAclVersions, RollbackAcl: op.RollbackAcl,
 			AddBan: op.AddBan, RemoveBan: op.RemoveBan, ListBans: op.ListBans,
 			CreateToken: op.CreateToken, ListTokens: op.ListTokens, RevokeToken: op.RevokeToken,
+			TestSources: op.access.TestSources, CreateCode: op.CreateCode, ListCodes: op.ListCodes,
 			CreateAPIToken: op.CreateAPIToken, ListAPITokens: op.ListAPITokens, RemoveAPIToken: op.RemoveAPIToken,
 			IssueCert: op.authority.IssueCert, ListCerts: op.authority.ListCerts, RevokeCert: op.RevokeCert, RenewNode: op.authority.RenewNode,
 			CA: op.authority.CA, CAStatus: op.authority.CAStatus, RotateCA: op.authority.RotateCA, RetireCA: op.authority.RetireCA, ListAudit: op.ListAudit,

@@ -37,6 +37,7 @@ type nodeStatus struct {
 	// For the alarms.
 	SlowSync  int64                `json:"slow_sync_ms,omitempty"`
 	Listeners []alarm.Listener     `json:"listeners,omitempty"`
+	Sources   map[string]string    `json:"sources_down,omitempty"` // why
 	Troubles  []problems.Trouble   `json:"troubles,omitempty"`
 	Alarms    map[string]time.Time `json:"alarms,omitempty"` // since when
 
@@ -52,7 +53,7 @@ func (op *Operator) self(context.Context, cluster.None) (nodeStatus, error) {
 		Draining: op.away.phase() != "", Uptime: int64(time.Since(op.started).Seconds()),
 		CertUntil: op.identity.NotAfter(), Counters: op.Counters(), Refusing: op.node.Refusing(), Closed: op.node.Closed(), Capacity: op.capacity(),
 		SlowSync: st.SlowSync.Milliseconds(), Listeners: op.listenersEnding(), Troubles: op.problems.Troubles(), Alarms: op.alarms.Since(),
-		Connectors: op.connectors.Runs(),
+		Connectors: op.connectors.Runs(), Sources: op.access.SourcesDown(),
 	}, nil
 }
 

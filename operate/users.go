@@ -239,7 +239,7 @@ func (op *Operator) ListUsers(_ context.Context, name string) ([]admin.User, err
 	for _, u := range op.store.Users() {
 		if name == "" || name == u.Name {
 			out = append(out, admin.User{
-				Name: u.Name, Disabled: u.Disabled, HasPassword: u.Hash != "", Scram: u.Scram != "", Roles: u.Roles, Quota: quotaOf(u.Quota),
+				Name: u.Name, Disabled: u.Disabled, HasPassword: u.Hash != "", Scram: u.Scram != "", Roles: u.Roles, Quota: quotaOf(u.Quota), Origin: op.originOf(u),
 			})
 		}
 	}

@@ -67,6 +67,18 @@ func HTTPClient(settings *tls.Config, connections int) *http.Client {
 	}
 }
 
+// DialBroker connects to the URL of an MQTT broker, with the settings if that asks for TLS.
+func DialBroker(ctx context.Context, url string, settings *tls.Config) (net.Conn, error) {
+	address, secure, err := BrokerAddress(url)
+	if err != nil {
+		return nil, fmt.Errorf("the address %w", err)
+	}
+	if !secure {
+		settings = nil
+	}
+	return DialTLS(ctx, address, settings)
+}
+
 // BrokerAddress reads the URL of an MQTT broker. Its error reads on behind the name of a key.
 func BrokerAddress(text string) (address string, secure bool, err error) {
 	ports := map[string]string{"tls": "8883", "ssl": "8883", "mqtts": "8883", "tcp": "1883", "mqtt": "1883"}

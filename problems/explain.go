@@ -37,6 +37,8 @@ const (
 	WrongPassword = "wrong_password"
 	NoCredentials = "no_credentials"
 	Proof         = "proof"
+	Enrolment     = "enrolment"
+	Unchecked     = "unchecked" // who would know cannot be asked
 )
 
 // hung says what a client means that hangs up. It is no more than likely.
@@ -81,6 +83,10 @@ func words(reason string) (kind, what, remedy string) {
 		return KindLogin, "no user name and password", "set them in the device, or give the listener allow_anonymous"
 	case Proof, "credentials", "authentication":
 		return KindLogin, "the login proves nobody", "see the detail, and the device's settings"
+	case Enrolment:
+		return KindLogin, "a device gets no certificate", "see the detail, and mqcluster enrolment list"
+	case Unchecked:
+		return KindLogin, "the login cannot be checked", "bring back the source of users, or the issuer's keys, that the detail names"
 	case "disabled":
 		return KindLogin, "the user is disabled", "enable it with mqcluster user enable, if that is over"
 	case "throttled":

@@ -16,11 +16,12 @@ export function show(box, state, parameters) {
 
 function users(box, state, parameters) {
   const admin = state.may('admin');
+  const roles = u => [...u.roles || [], ...u.origin?.roles || []];
   const columns = [
     { name: 'User', by: u => u.name, of: u => h('span', { class: 'id' }, u.name) },
     { name: 'State', phone: 'beside', by: u => String(Boolean(u.disabled)), of: u => u.disabled ? mark('off', 'disabled') : mark('ok', 'enabled') },
-    { name: 'Password', by: u => String(!u.has_password), of: u => u.has_password ? 'set' : 'none: needs a certificate' },
-    { name: 'Roles', phone: 'beneath', by: u => (u.roles || []).join(' '), of: u => u.roles && u.roles.length ? u.roles.map(r => h('span', { class: 'chip' }, r)) : h('span', { class: 'none' }, 'none') },
+    { name: 'Password', by: u => String(!u.has_password), of: u => (u.has_password ? 'set' : 'none: needs a certificate') + (u.origin ? ', from ' + u.origin.source : '') },
+    { name: 'Roles', phone: 'beneath', by: u => roles(u).join(' '), of: u => roles(u).length ? roles(u).map(r => h('span', { class: 'chip' }, r)) : h('span', { class: 'none' }, 'none') },
     { name: '', label: 'Explain', class: 'do', of: u => [
       h('a', { class: 'button', href: '#/access?tab=explain&user=' + encodeURIComponent(u.name) }, 'Explain'),
       admin && h('button', { 'data-key': 't' + u.name, onclick: () => toggle(u) }, u.disabled ? 'Enable' : 'Disable…')] },

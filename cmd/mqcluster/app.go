@@ -116,7 +116,7 @@ const groupProgram = "The program"
 func (a *App) groups() []group {
 	c := a.Console
 	return []group{
-		{"Make a cluster", []*cobra.Command{a.initCommand(), a.joinCommand(), a.runCommand(), a.restoreCommand(), migrate.Command(c)}},
+		{"Make a cluster", []*cobra.Command{a.initCommand(), a.joinCommand(), a.runCommand(), a.restoreCommand(), migrate.Command(c), connectors.MoveCommand(c)}},
 		{"See how it is", []*cobra.Command{
 			a.statusCommand(), a.problemsCommand(), doctor.Command(c), a.topCommand(), a.traceCommand(), a.verifyCommand(), access.AuditCommand(c), a.debugCommand(),
 		}},
@@ -124,6 +124,7 @@ func (a *App) groups() []group {
 		{"Clients and their messages", []*cobra.Command{a.sessionCommand(), a.retainedCommand(), connectors.Command(c), mqttclient.PubCommand(c), mqttclient.SubCommand(c)}},
 		{"Who may do what", []*cobra.Command{
 			access.UserCommand(c), access.AclCommand(c), access.BanCommand(c), access.APITokenCommand(c), certs.CertCommand(c), certs.CaCommand(c),
+			access.SourceCommand(c), access.EnrolmentCommand(c),
 		}},
 		{"Settings and backups", []*cobra.Command{a.configCommand(), a.settingCommand(), a.clockCommand(), a.backupCommand()}},
 		{groupProgram, []*cobra.Command{a.versionCommand()}},

@@ -33,7 +33,7 @@ type Bridge struct {
 	// Refuse returns when the log has the message among the refused ones.
 	Refuse func(ctx context.Context, m *session.Message, reason string) error
 	// Carried counts a message that the other side has.
-	Carried func(spec.Way)
+	Carried func(w spec.Way, topic string)
 	// Ready is called when messages flow. problem is why some do not, or nil.
 	Ready func(problem error)
 
@@ -117,18 +117,11 @@ func (b *Bridge) isCluster(ctx context.Context) bool {
 }
 
 func (b *Bridge) dial(ctx context.Context, version byte, h peer.Hello) (*link, error) {
-	address, secure, err := outbound.BrokerAddress(b.Spec.Address)
-	if err != nil {
-		return nil, err
-	}
 	settings, err := b.Spec.TLS()
 	if err != nil {
 		return nil, err
 	}
-	if !secure {
-		settings = nil
-	}
-	conn, err := outbound.DialTLS(ctx, address, settings)
+	conn, err := outbound.DialBroker(ctx, b.Spec.Address, settings)
 	if err != nil {
 		return nil, err
 	}

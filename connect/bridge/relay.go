@@ -161,7 +161,7 @@ func (r *Relay) publish(ctx context.Context, out []byte, k packet, cut error) ([
 		}
 		return out, k.from.settle(p.QoS, p.PacketID)
 	case p.QoS == 0:
-		r.Carried(k.from.way)
+		r.Carried(k.from.way, came.Topic)
 	default:
 		k.to.flights.add(p.PacketID, came)
 	}
@@ -216,7 +216,7 @@ func (r *Relay) ack(ctx context.Context, out []byte, k packet) ([]byte, error) {
 		case a.Reason >= 0x80:
 			err = r.Refuse(ctx, m, fmt.Sprintf("%s answered: %v", k.from.name, reason))
 		default:
-			r.Carried(k.to.way)
+			r.Carried(k.to.way, m.Topic)
 		}
 	}
 	return codec.AppendAck(out, k.to.Version, a.Type, a.PacketID, 0), err

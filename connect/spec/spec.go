@@ -45,6 +45,8 @@ type MQTT struct {
 	Window    int           `yaml:"window,omitempty" json:"window,omitempty"`
 	KeepAlive time.Duration `yaml:"keep_alive,omitempty" json:"keep_alive,omitempty"`
 	Topics    Rules         `yaml:"topics" json:"topics"`
+	// Passwords has those of unknown users tried at this broker.
+	Passwords bool `yaml:"passwords,omitempty" json:"passwords,omitempty"`
 }
 
 // Postgres is a table that gets a row for each message.

@@ -236,3 +236,11 @@ tests:
       - {expr: 'count(ALERTS{alertname="MqclusterConnectorDown",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
       - {expr: 'count(ALERTS{alertname="MqclusterConnectorBehind",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
       - {expr: 'count(ALERTS{alertname="MqclusterConnectorRefuses",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
+
+  # One node cannot ask a source for a minute, another from then on.
+  - interval: 1m
+    input_series:
+      - {series: 'mqcluster_node_sources_down{instance="a"}', values: '0 1 0x5'}
+      - {series: 'mqcluster_node_sources_down{instance="b"}', values: '0 1x6'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="MqclusterSourceDown",alertstate="firing"})', eval_time: 4m, exp_samples: [{labels: '{}', value: 1}]}

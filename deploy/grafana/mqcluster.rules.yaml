@@ -346,3 +346,12 @@ groups:
           summary: 'connector {{ $labels.connector }} could not deliver some messages'
           description: 'mqcluster connector refused says which, and why.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterconnectorrefuses
+      - alert: MqclusterSourceDown
+        expr: 'mqcluster_node_sources_down > 0'
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} cannot ask a source of users'
+          description: 'mqcluster source test says why. Users who are known log in as before.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclustersourcedown

@@ -447,6 +447,8 @@ type Item struct {
 	//	*Item_ConnectorPut
 	//	*Item_ConnectorRemove
 	//	*Item_ConnectorNote
+	//	*Item_UserLearn
+	//	*Item_Enrol
 	Kind isItem_Kind `protobuf_oneof:"kind"`
 	// Who had it proposed: kept in the audit with what became of the item.
 	By            *By `protobuf:"bytes,44,opt,name=by,proto3" json:"by,omitempty"`
@@ -779,6 +781,24 @@ func (x *Item) GetConnectorNote() *ConnectorNote {
 	return nil
 }
 
+func (x *Item) GetUserLearn() *UserLearn {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_UserLearn); ok {
+			return x.UserLearn
+		}
+	}
+	return nil
+}
+
+func (x *Item) GetEnrol() *Enrol {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_Enrol); ok {
+			return x.Enrol
+		}
+	}
+	return nil
+}
+
 func (x *Item) GetBy() *By {
 	if x != nil {
 		return x.By
@@ -918,6 +938,14 @@ type Item_ConnectorNote struct {
 	ConnectorNote *ConnectorNote `protobuf:"bytes,50,opt,name=connector_note,json=connectorNote,proto3,oneof"`
 }
 
+type Item_UserLearn struct {
+	UserLearn *UserLearn `protobuf:"bytes,51,opt,name=user_learn,json=userLearn,proto3,oneof"`
+}
+
+type Item_Enrol struct {
+	Enrol *Enrol `protobuf:"bytes,52,opt,name=enrol,proto3,oneof"`
+}
+
 func (*Item_Publish) isItem_Kind() {}
 
 func (*Item_Claim) isItem_Kind() {}
@@ -981,6 +1009,10 @@ func (*Item_ConnectorPut) isItem_Kind() {}
 func (*Item_ConnectorRemove) isItem_Kind() {}
 
 func (*Item_ConnectorNote) isItem_Kind() {}
+
+func (*Item_UserLearn) isItem_Kind() {}
+
+func (*Item_Enrol) isItem_Kind() {}
 
 type Publish struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2358,6 +2390,276 @@ func (x *Quota) GetTopicLevels() uint32 {
 	return 0
 }
 
+// UserLearn notes what a source of users has said of one, unless the user has another
+// version by now.
+type UserLearn struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // 0: there is no such user, or it never had a password
+	Hash          *string                `protobuf:"bytes,3,opt,name=hash,proto3,oneof" json:"hash,omitempty"`  // absent: as before; empty: the password counts no longer
+	Origin        *Origin                `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UserLearn) Reset() {
+	*x = UserLearn{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UserLearn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UserLearn) ProtoMessage() {}
+
+func (x *UserLearn) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UserLearn.ProtoReflect.Descriptor instead.
+func (*UserLearn) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *UserLearn) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UserLearn) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *UserLearn) GetHash() string {
+	if x != nil && x.Hash != nil {
+		return *x.Hash
+	}
+	return ""
+}
+
+func (x *UserLearn) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+// Origin is where a user comes from that no operator has made.
+type Origin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"` // ldap, http, broker, enrolment
+	Roles         []string               `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
+	Rules         []*Rule                `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
+	Lifetime      int64                  `protobuf:"varint,4,opt,name=lifetime,proto3" json:"lifetime,omitempty"` // of an enrolled device's certificates, ms
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Origin) Reset() {
+	*x = Origin{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Origin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Origin) ProtoMessage() {}
+
+func (x *Origin) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Origin.ProtoReflect.Descriptor instead.
+func (*Origin) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Origin) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *Origin) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *Origin) GetRules() []*Rule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *Origin) GetLifetime() int64 {
+	if x != nil {
+		return x.Lifetime
+	}
+	return 0
+}
+
+// Enrol spends one use of a code for a device, and makes its user. The same name and key
+// again are the same use.
+type Enrol struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Hash          []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	KeyHash       []byte                 `protobuf:"bytes,3,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"` // of public key and name
+	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Enrol) Reset() {
+	*x = Enrol{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Enrol) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Enrol) ProtoMessage() {}
+
+func (x *Enrol) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Enrol.ProtoReflect.Descriptor instead.
+func (*Enrol) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Enrol) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Enrol) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *Enrol) GetKeyHash() []byte {
+	if x != nil {
+		return x.KeyHash
+	}
+	return nil
+}
+
+func (x *Enrol) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// Enrolment makes a token a code for devices. No node can join with it.
+type Enrolment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`        // the role of their users
+	Prefix        string                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`      // of their names
+	Lifetime      int64                  `protobuf:"varint,3,opt,name=lifetime,proto3" json:"lifetime,omitempty"` // of their certificates, ms
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Enrolment) Reset() {
+	*x = Enrolment{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Enrolment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Enrolment) ProtoMessage() {}
+
+func (x *Enrolment) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Enrolment.ProtoReflect.Descriptor instead.
+func (*Enrolment) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Enrolment) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Enrolment) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *Enrolment) GetLifetime() int64 {
+	if x != nil {
+		return x.Lifetime
+	}
+	return 0
+}
+
 type UserRemove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2367,7 +2669,7 @@ type UserRemove struct {
 
 func (x *UserRemove) Reset() {
 	*x = UserRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[23]
+	mi := &file_fsm_logpb_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2379,7 +2681,7 @@ func (x *UserRemove) String() string {
 func (*UserRemove) ProtoMessage() {}
 
 func (x *UserRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[23]
+	mi := &file_fsm_logpb_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2392,7 +2694,7 @@ func (x *UserRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserRemove.ProtoReflect.Descriptor instead.
 func (*UserRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{23}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UserRemove) GetName() string {
@@ -2413,7 +2715,7 @@ type Rule struct {
 
 func (x *Rule) Reset() {
 	*x = Rule{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[24]
+	mi := &file_fsm_logpb_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2727,7 @@ func (x *Rule) String() string {
 func (*Rule) ProtoMessage() {}
 
 func (x *Rule) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[24]
+	mi := &file_fsm_logpb_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +2740,7 @@ func (x *Rule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rule.ProtoReflect.Descriptor instead.
 func (*Rule) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{24}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Rule) GetAllow() bool {
@@ -2475,7 +2777,7 @@ type AclPut struct {
 
 func (x *AclPut) Reset() {
 	*x = AclPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[25]
+	mi := &file_fsm_logpb_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2487,7 +2789,7 @@ func (x *AclPut) String() string {
 func (*AclPut) ProtoMessage() {}
 
 func (x *AclPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[25]
+	mi := &file_fsm_logpb_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2500,7 +2802,7 @@ func (x *AclPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclPut.ProtoReflect.Descriptor instead.
 func (*AclPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{25}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AclPut) GetSubject() string {
@@ -2529,7 +2831,7 @@ type AclReplace struct {
 
 func (x *AclReplace) Reset() {
 	*x = AclReplace{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[26]
+	mi := &file_fsm_logpb_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2541,7 +2843,7 @@ func (x *AclReplace) String() string {
 func (*AclReplace) ProtoMessage() {}
 
 func (x *AclReplace) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[26]
+	mi := &file_fsm_logpb_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2554,7 +2856,7 @@ func (x *AclReplace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclReplace.ProtoReflect.Descriptor instead.
 func (*AclReplace) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{26}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AclReplace) GetAcls() []*AclPut {
@@ -2585,7 +2887,7 @@ type By struct {
 
 func (x *By) Reset() {
 	*x = By{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[27]
+	mi := &file_fsm_logpb_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2899,7 @@ func (x *By) String() string {
 func (*By) ProtoMessage() {}
 
 func (x *By) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[27]
+	mi := &file_fsm_logpb_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2912,7 @@ func (x *By) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use By.ProtoReflect.Descriptor instead.
 func (*By) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{27}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *By) GetActor() string {
@@ -2659,7 +2961,7 @@ type AuditPut struct {
 
 func (x *AuditPut) Reset() {
 	*x = AuditPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[28]
+	mi := &file_fsm_logpb_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2671,7 +2973,7 @@ func (x *AuditPut) String() string {
 func (*AuditPut) ProtoMessage() {}
 
 func (x *AuditPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[28]
+	mi := &file_fsm_logpb_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2684,7 +2986,7 @@ func (x *AuditPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditPut.ProtoReflect.Descriptor instead.
 func (*AuditPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{28}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AuditPut) GetBy() *By {
@@ -2716,7 +3018,7 @@ type BanPut struct {
 
 func (x *BanPut) Reset() {
 	*x = BanPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[29]
+	mi := &file_fsm_logpb_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2728,7 +3030,7 @@ func (x *BanPut) String() string {
 func (*BanPut) ProtoMessage() {}
 
 func (x *BanPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[29]
+	mi := &file_fsm_logpb_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2741,7 +3043,7 @@ func (x *BanPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanPut.ProtoReflect.Descriptor instead.
 func (*BanPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{29}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BanPut) GetKind() string {
@@ -2789,7 +3091,7 @@ type BanRemove struct {
 
 func (x *BanRemove) Reset() {
 	*x = BanRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[30]
+	mi := &file_fsm_logpb_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2801,7 +3103,7 @@ func (x *BanRemove) String() string {
 func (*BanRemove) ProtoMessage() {}
 
 func (x *BanRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[30]
+	mi := &file_fsm_logpb_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2814,7 +3116,7 @@ func (x *BanRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanRemove.ProtoReflect.Descriptor instead.
 func (*BanRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{30}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BanRemove) GetKind() string {
@@ -2843,7 +3145,7 @@ type SecretPut struct {
 
 func (x *SecretPut) Reset() {
 	*x = SecretPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[31]
+	mi := &file_fsm_logpb_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +3157,7 @@ func (x *SecretPut) String() string {
 func (*SecretPut) ProtoMessage() {}
 
 func (x *SecretPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[31]
+	mi := &file_fsm_logpb_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +3170,7 @@ func (x *SecretPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretPut.ProtoReflect.Descriptor instead.
 func (*SecretPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{31}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SecretPut) GetName() string {
@@ -2891,13 +3193,14 @@ type TokenPut struct {
 	Hash          []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`                             // SHA-256 of the secret
 	ExpiresAt     int64                  `protobuf:"varint,3,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"` // log time, ms
 	Uses          uint32                 `protobuf:"varint,4,opt,name=uses,proto3" json:"uses,omitempty"`
+	Enrolment     *Enrolment             `protobuf:"bytes,5,opt,name=enrolment,proto3" json:"enrolment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TokenPut) Reset() {
 	*x = TokenPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[32]
+	mi := &file_fsm_logpb_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2909,7 +3212,7 @@ func (x *TokenPut) String() string {
 func (*TokenPut) ProtoMessage() {}
 
 func (x *TokenPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[32]
+	mi := &file_fsm_logpb_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2922,7 +3225,7 @@ func (x *TokenPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenPut.ProtoReflect.Descriptor instead.
 func (*TokenPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{32}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TokenPut) GetId() string {
@@ -2953,6 +3256,13 @@ func (x *TokenPut) GetUses() uint32 {
 	return 0
 }
 
+func (x *TokenPut) GetEnrolment() *Enrolment {
+	if x != nil {
+		return x.Enrolment
+	}
+	return nil
+}
+
 // TokenSpend binds one use of a token to a key: the same key again is the same
 // use, another key needs another.
 type TokenSpend struct {
@@ -2967,7 +3277,7 @@ type TokenSpend struct {
 
 func (x *TokenSpend) Reset() {
 	*x = TokenSpend{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[33]
+	mi := &file_fsm_logpb_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2979,7 +3289,7 @@ func (x *TokenSpend) String() string {
 func (*TokenSpend) ProtoMessage() {}
 
 func (x *TokenSpend) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[33]
+	mi := &file_fsm_logpb_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +3302,7 @@ func (x *TokenSpend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenSpend.ProtoReflect.Descriptor instead.
 func (*TokenSpend) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{33}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TokenSpend) GetId() string {
@@ -3032,7 +3342,7 @@ type TokenRevoke struct {
 
 func (x *TokenRevoke) Reset() {
 	*x = TokenRevoke{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[34]
+	mi := &file_fsm_logpb_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3044,7 +3354,7 @@ func (x *TokenRevoke) String() string {
 func (*TokenRevoke) ProtoMessage() {}
 
 func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[34]
+	mi := &file_fsm_logpb_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3057,7 +3367,7 @@ func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRevoke.ProtoReflect.Descriptor instead.
 func (*TokenRevoke) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{34}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TokenRevoke) GetId() string {
@@ -3080,7 +3390,7 @@ type MemberPut struct {
 
 func (x *MemberPut) Reset() {
 	*x = MemberPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[35]
+	mi := &file_fsm_logpb_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3402,7 @@ func (x *MemberPut) String() string {
 func (*MemberPut) ProtoMessage() {}
 
 func (x *MemberPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[35]
+	mi := &file_fsm_logpb_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3415,7 @@ func (x *MemberPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberPut.ProtoReflect.Descriptor instead.
 func (*MemberPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{35}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MemberPut) GetNode() string {
@@ -3153,7 +3463,7 @@ type MemberRemove struct {
 
 func (x *MemberRemove) Reset() {
 	*x = MemberRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[36]
+	mi := &file_fsm_logpb_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3165,7 +3475,7 @@ func (x *MemberRemove) String() string {
 func (*MemberRemove) ProtoMessage() {}
 
 func (x *MemberRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[36]
+	mi := &file_fsm_logpb_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3178,7 +3488,7 @@ func (x *MemberRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRemove.ProtoReflect.Descriptor instead.
 func (*MemberRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{36}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MemberRemove) GetNode() string {
@@ -3209,7 +3519,7 @@ type CertPut struct {
 
 func (x *CertPut) Reset() {
 	*x = CertPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[37]
+	mi := &file_fsm_logpb_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3221,7 +3531,7 @@ func (x *CertPut) String() string {
 func (*CertPut) ProtoMessage() {}
 
 func (x *CertPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[37]
+	mi := &file_fsm_logpb_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3234,7 +3544,7 @@ func (x *CertPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertPut.ProtoReflect.Descriptor instead.
 func (*CertPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{37}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CertPut) GetSerial() string {
@@ -3289,7 +3599,7 @@ type SettingPut struct {
 
 func (x *SettingPut) Reset() {
 	*x = SettingPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[38]
+	mi := &file_fsm_logpb_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3611,7 @@ func (x *SettingPut) String() string {
 func (*SettingPut) ProtoMessage() {}
 
 func (x *SettingPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[38]
+	mi := &file_fsm_logpb_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3624,7 @@ func (x *SettingPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingPut.ProtoReflect.Descriptor instead.
 func (*SettingPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{38}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SettingPut) GetKey() string {
@@ -3341,7 +3651,7 @@ type SessionEnd struct {
 
 func (x *SessionEnd) Reset() {
 	*x = SessionEnd{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[39]
+	mi := &file_fsm_logpb_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3353,7 +3663,7 @@ func (x *SessionEnd) String() string {
 func (*SessionEnd) ProtoMessage() {}
 
 func (x *SessionEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[39]
+	mi := &file_fsm_logpb_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3366,7 +3676,7 @@ func (x *SessionEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnd.ProtoReflect.Descriptor instead.
 func (*SessionEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{39}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SessionEnd) GetClient() string {
@@ -3400,7 +3710,7 @@ type SessionPut struct {
 
 func (x *SessionPut) Reset() {
 	*x = SessionPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[40]
+	mi := &file_fsm_logpb_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3412,7 +3722,7 @@ func (x *SessionPut) String() string {
 func (*SessionPut) ProtoMessage() {}
 
 func (x *SessionPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[40]
+	mi := &file_fsm_logpb_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3425,7 +3735,7 @@ func (x *SessionPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPut.ProtoReflect.Descriptor instead.
 func (*SessionPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{40}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SessionPut) GetClient() string {
@@ -3512,7 +3822,7 @@ type Deposit struct {
 
 func (x *Deposit) Reset() {
 	*x = Deposit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[41]
+	mi := &file_fsm_logpb_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3524,7 +3834,7 @@ func (x *Deposit) String() string {
 func (*Deposit) ProtoMessage() {}
 
 func (x *Deposit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[41]
+	mi := &file_fsm_logpb_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3537,7 +3847,7 @@ func (x *Deposit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deposit.ProtoReflect.Descriptor instead.
 func (*Deposit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{41}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Deposit) GetTopic() string {
@@ -3625,7 +3935,7 @@ type ApiTokenPut struct {
 
 func (x *ApiTokenPut) Reset() {
 	*x = ApiTokenPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[42]
+	mi := &file_fsm_logpb_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3947,7 @@ func (x *ApiTokenPut) String() string {
 func (*ApiTokenPut) ProtoMessage() {}
 
 func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[42]
+	mi := &file_fsm_logpb_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3960,7 @@ func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenPut.ProtoReflect.Descriptor instead.
 func (*ApiTokenPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{42}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ApiTokenPut) GetId() string {
@@ -3697,7 +4007,7 @@ type ApiTokenRemove struct {
 
 func (x *ApiTokenRemove) Reset() {
 	*x = ApiTokenRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[43]
+	mi := &file_fsm_logpb_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +4019,7 @@ func (x *ApiTokenRemove) String() string {
 func (*ApiTokenRemove) ProtoMessage() {}
 
 func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[43]
+	mi := &file_fsm_logpb_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +4032,7 @@ func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenRemove.ProtoReflect.Descriptor instead.
 func (*ApiTokenRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{43}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ApiTokenRemove) GetId() string {
@@ -3748,7 +4058,7 @@ type AdminPublish struct {
 
 func (x *AdminPublish) Reset() {
 	*x = AdminPublish{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[44]
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +4070,7 @@ func (x *AdminPublish) String() string {
 func (*AdminPublish) ProtoMessage() {}
 
 func (x *AdminPublish) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[44]
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +4083,7 @@ func (x *AdminPublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminPublish.ProtoReflect.Descriptor instead.
 func (*AdminPublish) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{44}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AdminPublish) GetTopic() string {
@@ -3834,7 +4144,7 @@ type ConnectorPut struct {
 
 func (x *ConnectorPut) Reset() {
 	*x = ConnectorPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3846,7 +4156,7 @@ func (x *ConnectorPut) String() string {
 func (*ConnectorPut) ProtoMessage() {}
 
 func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3859,7 +4169,7 @@ func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorPut.ProtoReflect.Descriptor instead.
 func (*ConnectorPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{45}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ConnectorPut) GetName() string {
@@ -3906,7 +4216,7 @@ type ConnectorRemove struct {
 
 func (x *ConnectorRemove) Reset() {
 	*x = ConnectorRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3918,7 +4228,7 @@ func (x *ConnectorRemove) String() string {
 func (*ConnectorRemove) ProtoMessage() {}
 
 func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3931,7 +4241,7 @@ func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorRemove.ProtoReflect.Descriptor instead.
 func (*ConnectorRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{46}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ConnectorRemove) GetName() string {
@@ -3959,7 +4269,7 @@ type ConnectorNote struct {
 
 func (x *ConnectorNote) Reset() {
 	*x = ConnectorNote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4281,7 @@ func (x *ConnectorNote) String() string {
 func (*ConnectorNote) ProtoMessage() {}
 
 func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4294,7 @@ func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorNote.ProtoReflect.Descriptor instead.
 func (*ConnectorNote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{47}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ConnectorNote) GetName() string {
@@ -4040,7 +4350,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4052,7 +4362,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4065,7 +4375,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Remote) GetCluster() string {
@@ -4100,7 +4410,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4112,7 +4422,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4125,7 +4435,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Trim) GetReason() uint32 {
@@ -4168,7 +4478,7 @@ type SessionTrim struct {
 
 func (x *SessionTrim) Reset() {
 	*x = SessionTrim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4180,7 +4490,7 @@ func (x *SessionTrim) String() string {
 func (*SessionTrim) ProtoMessage() {}
 
 func (x *SessionTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4193,7 +4503,7 @@ func (x *SessionTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionTrim.ProtoReflect.Descriptor instead.
 func (*SessionTrim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SessionTrim) GetClient() string {
@@ -4235,7 +4545,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4247,7 +4557,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4260,7 +4570,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Message) GetTopic() string {
@@ -4357,7 +4667,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4369,7 +4679,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4382,7 +4692,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Session) GetClient() string {
@@ -4545,7 +4855,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4557,7 +4867,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4570,7 +4880,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Former) GetClient() string {
@@ -4640,7 +4950,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4652,7 +4962,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4665,7 +4975,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Span) GetFrom() uint64 {
@@ -4696,7 +5006,7 @@ type SessionSubscription struct {
 
 func (x *SessionSubscription) Reset() {
 	*x = SessionSubscription{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4708,7 +5018,7 @@ func (x *SessionSubscription) String() string {
 func (*SessionSubscription) ProtoMessage() {}
 
 func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4721,7 +5031,7 @@ func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSubscription.ProtoReflect.Descriptor instead.
 func (*SessionSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SessionSubscription) GetSubscription() *Subscription {
@@ -4773,7 +5083,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4785,7 +5095,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4798,7 +5108,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Replay) GetAt() uint64 {
@@ -4824,13 +5134,16 @@ type User struct {
 	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"` // position of the last change of hash or disabled
 	Scram         string                 `protobuf:"bytes,6,opt,name=scram,proto3" json:"scram,omitempty"`
 	Quota         *Quota                 `protobuf:"bytes,7,opt,name=quota,proto3" json:"quota,omitempty"`
+	Origin        *Origin                `protobuf:"bytes,8,opt,name=origin,proto3" json:"origin,omitempty"`
+	CheckedAt     int64                  `protobuf:"varint,9,opt,name=checked_at,json=checkedAt,proto3" json:"checked_at,omitempty"` // log time at which its source last spoke of it, ms
+	MovedAt       int64                  `protobuf:"varint,10,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`      // of its first connection during a move
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4842,7 +5155,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4855,7 +5168,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *User) GetName() string {
@@ -4907,6 +5220,27 @@ func (x *User) GetQuota() *Quota {
 	return nil
 }
 
+func (x *User) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+func (x *User) GetCheckedAt() int64 {
+	if x != nil {
+		return x.CheckedAt
+	}
+	return 0
+}
+
+func (x *User) GetMovedAt() int64 {
+	if x != nil {
+		return x.MovedAt
+	}
+	return 0
+}
+
 type Ban struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -4921,7 +5255,7 @@ type Ban struct {
 
 func (x *Ban) Reset() {
 	*x = Ban{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4933,7 +5267,7 @@ func (x *Ban) String() string {
 func (*Ban) ProtoMessage() {}
 
 func (x *Ban) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4946,7 +5280,7 @@ func (x *Ban) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ban.ProtoReflect.Descriptor instead.
 func (*Ban) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Ban) GetKind() string {
@@ -5003,7 +5337,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5349,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5362,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Audit) GetPos() uint64 {
@@ -5072,7 +5406,7 @@ type AclVersion struct {
 
 func (x *AclVersion) Reset() {
 	*x = AclVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5084,7 +5418,7 @@ func (x *AclVersion) String() string {
 func (*AclVersion) ProtoMessage() {}
 
 func (x *AclVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5097,7 +5431,7 @@ func (x *AclVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclVersion.ProtoReflect.Descriptor instead.
 func (*AclVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *AclVersion) GetVersion() uint64 {
@@ -5139,7 +5473,7 @@ type AclChange struct {
 
 func (x *AclChange) Reset() {
 	*x = AclChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5151,7 +5485,7 @@ func (x *AclChange) String() string {
 func (*AclChange) ProtoMessage() {}
 
 func (x *AclChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5164,7 +5498,7 @@ func (x *AclChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclChange.ProtoReflect.Descriptor instead.
 func (*AclChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *AclChange) GetSubject() string {
@@ -5198,7 +5532,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5210,7 +5544,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5223,7 +5557,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Acl) GetSubject() string {
@@ -5248,13 +5582,14 @@ type Token struct {
 	Uses          uint32                 `protobuf:"varint,4,opt,name=uses,proto3" json:"uses,omitempty"`
 	KeyHashes     [][]byte               `protobuf:"bytes,5,rep,name=key_hashes,json=keyHashes,proto3" json:"key_hashes,omitempty"`
 	CreatedAt     int64                  `protobuf:"varint,6,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	Enrolment     *Enrolment             `protobuf:"bytes,7,opt,name=enrolment,proto3" json:"enrolment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5266,7 +5601,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5279,7 +5614,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Token) GetId() string {
@@ -5324,6 +5659,13 @@ func (x *Token) GetCreatedAt() int64 {
 	return 0
 }
 
+func (x *Token) GetEnrolment() *Enrolment {
+	if x != nil {
+		return x.Enrolment
+	}
+	return nil
+}
+
 type ApiToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5338,7 +5680,7 @@ type ApiToken struct {
 
 func (x *ApiToken) Reset() {
 	*x = ApiToken{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5350,7 +5692,7 @@ func (x *ApiToken) String() string {
 func (*ApiToken) ProtoMessage() {}
 
 func (x *ApiToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5363,7 +5705,7 @@ func (x *ApiToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiToken.ProtoReflect.Descriptor instead.
 func (*ApiToken) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ApiToken) GetId() string {
@@ -5427,7 +5769,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5439,7 +5781,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5452,7 +5794,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Member) GetNode() string {
@@ -5546,7 +5888,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5558,7 +5900,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5571,7 +5913,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Cert) GetSerial() string {
@@ -5628,7 +5970,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5640,7 +5982,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5653,7 +5995,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Connector) GetPut() *ConnectorPut {
@@ -5713,7 +6055,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\"@\n" +
 	"\bNodeDown\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xf6\x0f\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xe5\x10\n" +
 	"\x04Item\x125\n" +
 	"\apublish\x18\x01 \x01(\v2\x19.mqcluster.log.v1.PublishH\x00R\apublish\x12/\n" +
 	"\x05claim\x18\x02 \x01(\v2\x17.mqcluster.log.v1.ClaimH\x00R\x05claim\x125\n" +
@@ -5755,7 +6097,10 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\radmin_publish\x18/ \x01(\v2\x1e.mqcluster.log.v1.AdminPublishH\x00R\fadminPublish\x12E\n" +
 	"\rconnector_put\x180 \x01(\v2\x1e.mqcluster.log.v1.ConnectorPutH\x00R\fconnectorPut\x12N\n" +
 	"\x10connector_remove\x181 \x01(\v2!.mqcluster.log.v1.ConnectorRemoveH\x00R\x0fconnectorRemove\x12H\n" +
-	"\x0econnector_note\x182 \x01(\v2\x1f.mqcluster.log.v1.ConnectorNoteH\x00R\rconnectorNote\x12$\n" +
+	"\x0econnector_note\x182 \x01(\v2\x1f.mqcluster.log.v1.ConnectorNoteH\x00R\rconnectorNote\x12<\n" +
+	"\n" +
+	"user_learn\x183 \x01(\v2\x1b.mqcluster.log.v1.UserLearnH\x00R\tuserLearn\x12/\n" +
+	"\x05enrol\x184 \x01(\v2\x17.mqcluster.log.v1.EnrolH\x00R\x05enrol\x12$\n" +
 	"\x02by\x18, \x01(\v2\x14.mqcluster.log.v1.ByR\x02byB\x06\n" +
 	"\x04kind\"\xf6\x01\n" +
 	"\aPublish\x12\x16\n" +
@@ -5880,7 +6225,27 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vpacket_size\x18\x05 \x01(\rR\n" +
 	"packetSize\x12\x1a\n" +
 	"\binflight\x18\x06 \x01(\rR\binflight\x12!\n" +
-	"\ftopic_levels\x18\a \x01(\rR\vtopicLevels\" \n" +
+	"\ftopic_levels\x18\a \x01(\rR\vtopicLevels\"\x8d\x01\n" +
+	"\tUserLearn\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x17\n" +
+	"\x04hash\x18\x03 \x01(\tH\x00R\x04hash\x88\x01\x01\x120\n" +
+	"\x06origin\x18\x04 \x01(\v2\x18.mqcluster.log.v1.OriginR\x06originB\a\n" +
+	"\x05_hash\"\x80\x01\n" +
+	"\x06Origin\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x14\n" +
+	"\x05roles\x18\x02 \x03(\tR\x05roles\x12,\n" +
+	"\x05rules\x18\x03 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\x12\x1a\n" +
+	"\blifetime\x18\x04 \x01(\x03R\blifetime\"Z\n" +
+	"\x05Enrol\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x19\n" +
+	"\bkey_hash\x18\x03 \x01(\fR\akeyHash\x12\x12\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\"U\n" +
+	"\tEnrolment\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1a\n" +
+	"\blifetime\x18\x03 \x01(\x03R\blifetime\" \n" +
 	"\n" +
 	"UserRemove\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"L\n" +
@@ -5915,13 +6280,14 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"5\n" +
 	"\tSecretPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"a\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\x9c\x01\n" +
 	"\bTokenPut\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1d\n" +
 	"\n" +
 	"expires_at\x18\x03 \x01(\x03R\texpiresAt\x12\x12\n" +
-	"\x04uses\x18\x04 \x01(\rR\x04uses\"_\n" +
+	"\x04uses\x18\x04 \x01(\rR\x04uses\x129\n" +
+	"\tenrolment\x18\x05 \x01(\v2\x1b.mqcluster.log.v1.EnrolmentR\tenrolment\"_\n" +
 	"\n" +
 	"TokenSpend\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -6083,7 +6449,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05waits\x18\x05 \x01(\bR\x05waits\".\n" +
 	"\x06Replay\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\fR\x05after\"\xbf\x01\n" +
+	"\x05after\x18\x02 \x01(\fR\x05after\"\xab\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\tR\x04hash\x12\x1a\n" +
@@ -6091,7 +6457,12 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05roles\x18\x04 \x03(\tR\x05roles\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05scram\x18\x06 \x01(\tR\x05scram\x12-\n" +
-	"\x05quota\x18\a \x01(\v2\x17.mqcluster.log.v1.QuotaR\x05quota\"\x9a\x01\n" +
+	"\x05quota\x18\a \x01(\v2\x17.mqcluster.log.v1.QuotaR\x05quota\x120\n" +
+	"\x06origin\x18\b \x01(\v2\x18.mqcluster.log.v1.OriginR\x06origin\x12\x1d\n" +
+	"\n" +
+	"checked_at\x18\t \x01(\x03R\tcheckedAt\x12\x19\n" +
+	"\bmoved_at\x18\n" +
+	" \x01(\x03R\amovedAt\"\x9a\x01\n" +
 	"\x03Ban\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x14\n" +
@@ -6117,7 +6488,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05after\x18\x03 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05after\"M\n" +
 	"\x03Acl\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12,\n" +
-	"\x05rules\x18\x02 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\x9c\x01\n" +
+	"\x05rules\x18\x02 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xd7\x01\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1d\n" +
@@ -6127,7 +6498,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"key_hashes\x18\x05 \x03(\fR\tkeyHashes\x12\x1d\n" +
 	"\n" +
-	"created_at\x18\x06 \x01(\x03R\tcreatedAt\"\x94\x01\n" +
+	"created_at\x18\x06 \x01(\x03R\tcreatedAt\x129\n" +
+	"\tenrolment\x18\a \x01(\v2\x1b.mqcluster.log.v1.EnrolmentR\tenrolment\"\x94\x01\n" +
 	"\bApiToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x12\n" +
@@ -6176,7 +6548,7 @@ func file_fsm_logpb_log_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_log_proto_rawDescData
 }
 
-var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: mqcluster.log.v1.Entry
 	(*Pack)(nil),                // 1: mqcluster.log.v1.Pack
@@ -6201,51 +6573,55 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Out)(nil),                 // 20: mqcluster.log.v1.Out
 	(*UserPut)(nil),             // 21: mqcluster.log.v1.UserPut
 	(*Quota)(nil),               // 22: mqcluster.log.v1.Quota
-	(*UserRemove)(nil),          // 23: mqcluster.log.v1.UserRemove
-	(*Rule)(nil),                // 24: mqcluster.log.v1.Rule
-	(*AclPut)(nil),              // 25: mqcluster.log.v1.AclPut
-	(*AclReplace)(nil),          // 26: mqcluster.log.v1.AclReplace
-	(*By)(nil),                  // 27: mqcluster.log.v1.By
-	(*AuditPut)(nil),            // 28: mqcluster.log.v1.AuditPut
-	(*BanPut)(nil),              // 29: mqcluster.log.v1.BanPut
-	(*BanRemove)(nil),           // 30: mqcluster.log.v1.BanRemove
-	(*SecretPut)(nil),           // 31: mqcluster.log.v1.SecretPut
-	(*TokenPut)(nil),            // 32: mqcluster.log.v1.TokenPut
-	(*TokenSpend)(nil),          // 33: mqcluster.log.v1.TokenSpend
-	(*TokenRevoke)(nil),         // 34: mqcluster.log.v1.TokenRevoke
-	(*MemberPut)(nil),           // 35: mqcluster.log.v1.MemberPut
-	(*MemberRemove)(nil),        // 36: mqcluster.log.v1.MemberRemove
-	(*CertPut)(nil),             // 37: mqcluster.log.v1.CertPut
-	(*SettingPut)(nil),          // 38: mqcluster.log.v1.SettingPut
-	(*SessionEnd)(nil),          // 39: mqcluster.log.v1.SessionEnd
-	(*SessionPut)(nil),          // 40: mqcluster.log.v1.SessionPut
-	(*Deposit)(nil),             // 41: mqcluster.log.v1.Deposit
-	(*ApiTokenPut)(nil),         // 42: mqcluster.log.v1.ApiTokenPut
-	(*ApiTokenRemove)(nil),      // 43: mqcluster.log.v1.ApiTokenRemove
-	(*AdminPublish)(nil),        // 44: mqcluster.log.v1.AdminPublish
-	(*ConnectorPut)(nil),        // 45: mqcluster.log.v1.ConnectorPut
-	(*ConnectorRemove)(nil),     // 46: mqcluster.log.v1.ConnectorRemove
-	(*ConnectorNote)(nil),       // 47: mqcluster.log.v1.ConnectorNote
-	(*Remote)(nil),              // 48: mqcluster.log.v1.Remote
-	(*Trim)(nil),                // 49: mqcluster.log.v1.Trim
-	(*SessionTrim)(nil),         // 50: mqcluster.log.v1.SessionTrim
-	(*Message)(nil),             // 51: mqcluster.log.v1.Message
-	(*Session)(nil),             // 52: mqcluster.log.v1.Session
-	(*Former)(nil),              // 53: mqcluster.log.v1.Former
-	(*Span)(nil),                // 54: mqcluster.log.v1.Span
-	(*SessionSubscription)(nil), // 55: mqcluster.log.v1.SessionSubscription
-	(*Replay)(nil),              // 56: mqcluster.log.v1.Replay
-	(*User)(nil),                // 57: mqcluster.log.v1.User
-	(*Ban)(nil),                 // 58: mqcluster.log.v1.Ban
-	(*Audit)(nil),               // 59: mqcluster.log.v1.Audit
-	(*AclVersion)(nil),          // 60: mqcluster.log.v1.AclVersion
-	(*AclChange)(nil),           // 61: mqcluster.log.v1.AclChange
-	(*Acl)(nil),                 // 62: mqcluster.log.v1.Acl
-	(*Token)(nil),               // 63: mqcluster.log.v1.Token
-	(*ApiToken)(nil),            // 64: mqcluster.log.v1.ApiToken
-	(*Member)(nil),              // 65: mqcluster.log.v1.Member
-	(*Cert)(nil),                // 66: mqcluster.log.v1.Cert
-	(*Connector)(nil),           // 67: mqcluster.log.v1.Connector
+	(*UserLearn)(nil),           // 23: mqcluster.log.v1.UserLearn
+	(*Origin)(nil),              // 24: mqcluster.log.v1.Origin
+	(*Enrol)(nil),               // 25: mqcluster.log.v1.Enrol
+	(*Enrolment)(nil),           // 26: mqcluster.log.v1.Enrolment
+	(*UserRemove)(nil),          // 27: mqcluster.log.v1.UserRemove
+	(*Rule)(nil),                // 28: mqcluster.log.v1.Rule
+	(*AclPut)(nil),              // 29: mqcluster.log.v1.AclPut
+	(*AclReplace)(nil),          // 30: mqcluster.log.v1.AclReplace
+	(*By)(nil),                  // 31: mqcluster.log.v1.By
+	(*AuditPut)(nil),            // 32: mqcluster.log.v1.AuditPut
+	(*BanPut)(nil),              // 33: mqcluster.log.v1.BanPut
+	(*BanRemove)(nil),           // 34: mqcluster.log.v1.BanRemove
+	(*SecretPut)(nil),           // 35: mqcluster.log.v1.SecretPut
+	(*TokenPut)(nil),            // 36: mqcluster.log.v1.TokenPut
+	(*TokenSpend)(nil),          // 37: mqcluster.log.v1.TokenSpend
+	(*TokenRevoke)(nil),         // 38: mqcluster.log.v1.TokenRevoke
+	(*MemberPut)(nil),           // 39: mqcluster.log.v1.MemberPut
+	(*MemberRemove)(nil),        // 40: mqcluster.log.v1.MemberRemove
+	(*CertPut)(nil),             // 41: mqcluster.log.v1.CertPut
+	(*SettingPut)(nil),          // 42: mqcluster.log.v1.SettingPut
+	(*SessionEnd)(nil),          // 43: mqcluster.log.v1.SessionEnd
+	(*SessionPut)(nil),          // 44: mqcluster.log.v1.SessionPut
+	(*Deposit)(nil),             // 45: mqcluster.log.v1.Deposit
+	(*ApiTokenPut)(nil),         // 46: mqcluster.log.v1.ApiTokenPut
+	(*ApiTokenRemove)(nil),      // 47: mqcluster.log.v1.ApiTokenRemove
+	(*AdminPublish)(nil),        // 48: mqcluster.log.v1.AdminPublish
+	(*ConnectorPut)(nil),        // 49: mqcluster.log.v1.ConnectorPut
+	(*ConnectorRemove)(nil),     // 50: mqcluster.log.v1.ConnectorRemove
+	(*ConnectorNote)(nil),       // 51: mqcluster.log.v1.ConnectorNote
+	(*Remote)(nil),              // 52: mqcluster.log.v1.Remote
+	(*Trim)(nil),                // 53: mqcluster.log.v1.Trim
+	(*SessionTrim)(nil),         // 54: mqcluster.log.v1.SessionTrim
+	(*Message)(nil),             // 55: mqcluster.log.v1.Message
+	(*Session)(nil),             // 56: mqcluster.log.v1.Session
+	(*Former)(nil),              // 57: mqcluster.log.v1.Former
+	(*Span)(nil),                // 58: mqcluster.log.v1.Span
+	(*SessionSubscription)(nil), // 59: mqcluster.log.v1.SessionSubscription
+	(*Replay)(nil),              // 60: mqcluster.log.v1.Replay
+	(*User)(nil),                // 61: mqcluster.log.v1.User
+	(*Ban)(nil),                 // 62: mqcluster.log.v1.Ban
+	(*Audit)(nil),               // 63: mqcluster.log.v1.Audit
+	(*AclVersion)(nil),          // 64: mqcluster.log.v1.AclVersion
+	(*AclChange)(nil),           // 65: mqcluster.log.v1.AclChange
+	(*Acl)(nil),                 // 66: mqcluster.log.v1.Acl
+	(*Token)(nil),               // 67: mqcluster.log.v1.Token
+	(*ApiToken)(nil),            // 68: mqcluster.log.v1.ApiToken
+	(*Member)(nil),              // 69: mqcluster.log.v1.Member
+	(*Cert)(nil),                // 70: mqcluster.log.v1.Cert
+	(*Connector)(nil),           // 71: mqcluster.log.v1.Connector
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	1,  // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -6262,72 +6638,79 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	18, // 11: mqcluster.log.v1.Item.rel:type_name -> mqcluster.log.v1.Rel
 	19, // 12: mqcluster.log.v1.Item.outbound:type_name -> mqcluster.log.v1.Outbound
 	21, // 13: mqcluster.log.v1.Item.user_put:type_name -> mqcluster.log.v1.UserPut
-	23, // 14: mqcluster.log.v1.Item.user_remove:type_name -> mqcluster.log.v1.UserRemove
-	25, // 15: mqcluster.log.v1.Item.acl_put:type_name -> mqcluster.log.v1.AclPut
-	32, // 16: mqcluster.log.v1.Item.token_put:type_name -> mqcluster.log.v1.TokenPut
-	33, // 17: mqcluster.log.v1.Item.token_spend:type_name -> mqcluster.log.v1.TokenSpend
-	34, // 18: mqcluster.log.v1.Item.token_revoke:type_name -> mqcluster.log.v1.TokenRevoke
-	35, // 19: mqcluster.log.v1.Item.member_put:type_name -> mqcluster.log.v1.MemberPut
-	36, // 20: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
-	37, // 21: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
-	38, // 22: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
-	39, // 23: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
-	49, // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
-	40, // 25: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
-	29, // 26: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
-	30, // 27: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
-	28, // 28: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
-	26, // 29: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
-	31, // 30: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
-	42, // 31: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
-	43, // 32: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
-	44, // 33: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
-	45, // 34: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
-	46, // 35: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
-	47, // 36: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
-	27, // 37: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
-	8,  // 38: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
-	24, // 39: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
-	7,  // 40: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
-	10, // 41: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	11, // 42: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	17, // 43: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	12, // 44: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	16, // 45: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	17, // 46: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	20, // 47: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	51, // 48: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	22, // 49: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	24, // 50: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	25, // 51: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	27, // 52: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	12, // 53: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	41, // 54: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	41, // 55: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	12, // 56: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	48, // 57: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	44, // 58: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	50, // 59: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	7,  // 60: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	55, // 61: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	11, // 62: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	54, // 63: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	7,  // 64: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	12, // 65: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	56, // 66: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	22, // 67: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	27, // 68: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	61, // 69: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	24, // 70: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	24, // 71: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	24, // 72: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	45, // 73: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	48, // 74: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	75, // [75:75] is the sub-list for method output_type
-	75, // [75:75] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	75, // [75:75] is the sub-list for extension extendee
-	0,  // [0:75] is the sub-list for field type_name
+	27, // 14: mqcluster.log.v1.Item.user_remove:type_name -> mqcluster.log.v1.UserRemove
+	29, // 15: mqcluster.log.v1.Item.acl_put:type_name -> mqcluster.log.v1.AclPut
+	36, // 16: mqcluster.log.v1.Item.token_put:type_name -> mqcluster.log.v1.TokenPut
+	37, // 17: mqcluster.log.v1.Item.token_spend:type_name -> mqcluster.log.v1.TokenSpend
+	38, // 18: mqcluster.log.v1.Item.token_revoke:type_name -> mqcluster.log.v1.TokenRevoke
+	39, // 19: mqcluster.log.v1.Item.member_put:type_name -> mqcluster.log.v1.MemberPut
+	40, // 20: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
+	41, // 21: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
+	42, // 22: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
+	43, // 23: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
+	53, // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
+	44, // 25: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
+	33, // 26: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
+	34, // 27: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
+	32, // 28: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
+	30, // 29: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
+	35, // 30: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
+	46, // 31: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
+	47, // 32: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
+	48, // 33: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
+	49, // 34: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
+	50, // 35: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
+	51, // 36: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
+	23, // 37: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
+	25, // 38: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
+	31, // 39: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
+	8,  // 40: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
+	28, // 41: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
+	7,  // 42: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
+	10, // 43: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
+	11, // 44: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	17, // 45: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	12, // 46: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	16, // 47: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	17, // 48: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	20, // 49: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	55, // 50: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	22, // 51: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	24, // 52: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	28, // 53: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	28, // 54: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	29, // 55: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	31, // 56: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	26, // 57: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	12, // 58: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	45, // 59: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	45, // 60: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	12, // 61: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	52, // 62: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	48, // 63: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	54, // 64: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	7,  // 65: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	59, // 66: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	11, // 67: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	58, // 68: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	7,  // 69: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	12, // 70: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	60, // 71: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	22, // 72: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	24, // 73: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	31, // 74: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	65, // 75: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	28, // 76: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	28, // 77: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	28, // 78: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	26, // 79: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	49, // 80: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	52, // 81: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	82, // [82:82] is the sub-list for method output_type
+	82, // [82:82] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -6375,21 +6758,24 @@ func file_fsm_logpb_log_proto_init() {
 		(*Item_ConnectorPut)(nil),
 		(*Item_ConnectorRemove)(nil),
 		(*Item_ConnectorNote)(nil),
+		(*Item_UserLearn)(nil),
+		(*Item_Enrol)(nil),
 	}
 	file_fsm_logpb_log_proto_msgTypes[6].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[7].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[9].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[10].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[21].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[41].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[44].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[23].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[45].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[48].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_log_proto_rawDesc), len(file_fsm_logpb_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   68,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,5 +1,5 @@
 // Package access has the verbs that say who may come in and do what: user, acl, ban, token,
-// api-token, and audit, which tells who changed it.
+// api-token, source, enrolment, and audit, which tells who changed it.
 package access
 
 import (
@@ -121,6 +121,10 @@ func userShowCommand(r *verb.Remote) *cobra.Command {
 func showUsers(cmd *cobra.Command, r *verb.Remote, name string) error {
 	return r.Call(cmd, func(ctx context.Context, c *admin.Client) error {
 		users, err := c.ListUsers(ctx, name)
+		if name != "" && len(users) == 1 && users[0].Origin != nil && !r.JSON() {
+			o := users[0].Origin
+			defer fmt.Fprintf(r.Out, "\nFrom %s, as of %s, with roles %q and rules %q.\n", o.Source, verb.Stamp(o.CheckedAt), o.Roles, o.Rules)
+		}
 		return verb.List(&r.Output, users, err, "NAME STATE PASSWORD ROLES", func(u admin.User) []any {
 			state, password := "enabled", "yes"
 			if u.Disabled {
@@ -128,6 +132,11 @@ func showUsers(cmd *cobra.Command, r *verb.Remote, name string) error {
 			}
 			if !u.HasPassword {
 				password = "no"
+			}
+			if o := u.Origin; o != nil {
+				if u.Roles = append(u.Roles, o.Roles...); u.HasPassword {
+					password = o.Source
+				}
 			}
 			return []any{u.Name, state, password, strings.Join(u.Roles, ",")}
 		})

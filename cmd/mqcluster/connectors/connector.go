@@ -1,4 +1,4 @@
-// Package connectors has the verb connector.
+// Package connectors has the verbs connector and move.
 package connectors
 
 import (

@@ -286,7 +286,9 @@ func nobodyUses(subject string, users []admin.User, anonymous bool) string {
 		return "there are rules of anonymous, and no listener of this node admits clients without a user name"
 	case named && kind == "user" && !slices.ContainsFunc(users, func(u admin.User) bool { return u.Name == name }):
 		return fmt.Sprintf("there are rules of user %q, who does not exist", name)
-	case named && kind == "role" && !slices.ContainsFunc(users, func(u admin.User) bool { return slices.Contains(u.Roles, name) }):
+	case named && kind == "role" && !slices.ContainsFunc(users, func(u admin.User) bool {
+		return slices.Contains(u.Roles, name) || u.Origin != nil && slices.Contains(u.Origin.Roles, name)
+	}):
 		return fmt.Sprintf("there are rules of role %q, which no user has", name)
 	}
 	return ""

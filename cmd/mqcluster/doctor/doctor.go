@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/admin/origin"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/mqttclient"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
 )
@@ -112,7 +114,14 @@ func examine(cmd *cobra.Command, r *verb.Remote, visit *visitor) (findings, erro
 	if err != nil {
 		return nil, err
 	}
-	return visit.examine(ctx, password), nil
+	found := visit.examine(ctx, password)
+	if visit.User != "" && len(password) > 0 {
+		_ = r.Call(cmd, func(ctx context.Context, c *admin.Client) error { // this machine need not have a node
+			found.examineSources(ctx, c, origin.SourceTest{User: visit.User, Password: password, ClientID: "mqcluster-doctor"})
+			return nil
+		})
+	}
+	return found, nil
 }
 
 func printFindings(out *verb.Output, all findings) error {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/admin/live"
+	"github.com/mqcluster/mqcluster/admin/origin"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
 	"github.com/mqcluster/mqcluster/configuration"
 	"github.com/mqcluster/mqcluster/fault"
@@ -65,6 +66,7 @@ func examineNode(a *verb.Console, ctx context.Context, r *verb.Remote) (all find
 	all.examinePorts(ctx, config, status)
 	all.examineCheckup(ctx, c)
 	all.examineCAs(ctx, c)
+	all.examineSources(ctx, c, origin.SourceTest{})
 	all.examineRights(ctx, c, config)
 	return all
 }

@@ -31,6 +31,9 @@ func (o *Output) Flag(app *Console, cmd *cobra.Command) {
 // JSON reports whether a program reads what is printed.
 func (o *Output) JSON() bool { return o.format == "json" }
 
+// Wide reports whether nothing is to be cut.
+func (o *Output) Wide() bool { return o.format == "wide" }
+
 // Value prints v as JSON.
 func (o *Output) Value(v any) error {
 	encoder := json.NewEncoder(o.Out)

@@ -1,4 +1,5 @@
-package admin
+// Package web is the dashboard.
+package web
 
 import (
 	"bytes"
@@ -13,14 +14,14 @@ import (
 	"strings"
 )
 
-// web is the dashboard, as it stands: what a browser gets was not built from
+// files are the dashboard, as it stands: what a browser gets was not built from
 // anything.
 //
-//go:embed web
-var web embed.FS
+//go:embed *.js *.css *.html *.svg
+var files embed.FS
 
-// webPolicy lets the dashboard use what comes with it and nothing else.
-const webPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+// policy lets the dashboard use what comes with it and nothing else.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
 	"connect-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // asset is a file of the dashboard.
@@ -29,8 +30,8 @@ type asset struct {
 	plain, gzip []byte
 }
 
-// webHandler serves the dashboard. It holds no secret, so that anybody may load it.
-func webHandler() http.Handler {
+// Handler serves the dashboard. It holds no secret, so that anybody may load it.
+func Handler() http.Handler {
 	assets := loadAssets()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := strings.TrimPrefix(path.Clean(r.URL.Path), "/")
@@ -39,7 +40,7 @@ func webHandler() http.Handler {
 		}
 		a := assets[name]
 		h := w.Header()
-		h.Set("Content-Security-Policy", webPolicy)
+		h.Set("Content-Security-Policy", policy)
 		h.Set("Permissions-Policy", "camera=(), microphone=(), geolocation=()")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 		switch {
@@ -74,12 +75,11 @@ func webHandler() http.Handler {
 // loadAssets reads the dashboard out of the program.
 func loadAssets() map[string]*asset {
 	all := map[string]*asset{}
-	root, _ := fs.Sub(web, "web") // it is there: the program was built with it
-	_ = fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
+	_ = fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		text, err := fs.ReadFile(root, name)
+		text, err := fs.ReadFile(files, name)
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,129 @@
+package access
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mqcluster/mqcluster/admin/origin"
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/configuration"
+	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/source"
+)
+
+// OldBroker returns the broker of a move: a version that changes with it, 0 for none, its URL, and
+// how it is trusted. It does not block.
+type OldBroker func() (version uint64, url string, settings func() (*tls.Config, error))
+
+// sources are those in force, and what they were made of.
+type sources struct {
+	mu   sync.Mutex
+	of   *configuration.Sources
+	move uint64
+	all  []*source.Guarded
+}
+
+// sourcesNow returns the sources in their order. The broker of a move comes last, unless the
+// configuration has one.
+func (a *Control) sourcesNow() []*source.Guarded {
+	c, s := &a.cfg().Auth.Sources, &a.sources
+	move, url, settings := a.oldBroker()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.move != move || s.of != c && !reflect.DeepEqual(s.of, c) {
+		s.all = nil
+		for _, name := range c.Order {
+			s.all = append(s.all, source.Guard(name, source.Of(name, c), c.Requests, c.Timeout))
+		}
+		if move != 0 && !slices.Contains(c.Order, auth.FromBroker) {
+			s.all = append(s.all, source.Guard(auth.FromBroker, source.Broker(url, settings), c.Requests, c.Timeout))
+		}
+	}
+	s.of, s.move = c, move
+	return s.all
+}
+
+// sourcesFor returns those that may speak for a user.
+func (a *Control) sourcesFor(u auth.User, known bool) []*source.Guarded {
+	return slices.DeleteFunc(slices.Clone(a.sourcesNow()), func(s *source.Guarded) bool { return known && !u.MayComeFrom(s.Name) })
+}
+
+// ProbeSources finds out whether sources that have failed are down, or back. It is a chore.
+func (a *Control) ProbeSources(ctx context.Context) {
+	var all sync.WaitGroup
+	defer all.Wait()
+	for _, s := range a.sourcesNow() {
+		if s.Doubted() {
+			all.Go(func() { _ = s.Probe(ctx) }) // SourcesDown tells
+		}
+	}
+}
+
+// SourcesDown says why, by name.
+func (a *Control) SourcesDown() map[string]string {
+	down := map[string]string{}
+	for _, s := range a.sourcesNow() {
+		if err := s.Down(); err != nil {
+			down[s.Name] = auth.Shorten(err.Error(), 400)
+		}
+	}
+	return down
+}
+
+func (a *Control) openSources() error {
+	a.askSources = cluster.Serve(a.cluster, "/v1/sources", a.answerFirstLogin)
+	return a.reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "mqcluster_node_sources_down", Help: "Sources of users that this node cannot ask.",
+	}, func() float64 { return float64(len(a.SourcesDown())) }))
+}
+
+// TestSources is an operation. It asks all that are set up, in force or not, and keeps nothing.
+func (a *Control) TestSources(ctx context.Context, q origin.SourceTest) ([]origin.SourceAnswer, error) {
+	if q.User != "" && (auth.ValidUser(q.User) != nil || len(q.Password) == 0) {
+		return nil, fault.Errorf(fault.Invalid, "a test needs a user's name and its password, or neither")
+	}
+	c, all := &a.cfg().Auth.Sources, slices.Clone(a.sourcesNow())
+	inForce := len(all)
+	for _, name := range []string{auth.FromLDAP, auth.FromHTTP, auth.FromBroker} {
+		if check := source.Of(name, c); check != nil && !slices.Contains(c.Order, name) {
+			all = append(all, source.Guard(name, check, 1, c.Timeout))
+		}
+	}
+	answers := []origin.SourceAnswer{}
+	for i, s := range all {
+		out, began := origin.SourceAnswer{Source: s.Name, InForce: i < inForce, Result: origin.Answers}, time.Now()
+		err := s.Probe(context.WithoutCancel(ctx))
+		if err == nil && q.User != "" {
+			err = s.Ask(ctx, source.Login{User: q.User, Password: q.Password, ClientID: q.ClientID}, true, func(g auth.Grant) error {
+				out.Result, out.Roles, out.Rules = origin.Accepts, g.Roles, g.RuleTexts()
+				return nil
+			})
+		}
+		if err != nil {
+			if out.Result, out.Detail = origin.Fails, err.Error(); errors.Is(err, source.ErrDenied) {
+				out.Result = origin.Refuses
+			}
+		}
+		out.Took = time.Since(began).Milliseconds()
+		answers = append(answers, out)
+	}
+	return answers, nil
+}
+
+// Origin says where a user comes from, "" for the cluster's own.
+func (a *Control) Origin(user string) string {
+	u, _ := a.store.Policy().User(user)
+	if u.Source == "" {
+		return ""
+	}
+	return fmt.Sprintf("user %q is from %s, with %s", user, u.Source, u.Grant)
+}

@@ -1,0 +1,89 @@
+// Package origin has what an operator asks and is told about users from elsewhere: sources, codes
+// by which devices enrol, and a move from another broker.
+package origin
+
+import (
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin/connector"
+)
+
+// Origin is where a user comes from that no operator has made, and what it was given there.
+type Origin struct {
+	Source    string    `json:"source"` // ldap, http, broker or enrolment
+	Roles     []string  `json:"roles,omitempty"`
+	Rules     []string  `json:"rules,omitempty"`
+	CheckedAt time.Time `json:"checked_at"`
+}
+
+// SourceTest asks the sources about a login, or without a user whether they answer.
+type SourceTest struct {
+	User     string `json:"user,omitempty" path:"user"`
+	Password []byte `json:"password,omitempty"`
+	ClientID string `json:"client_id,omitempty"`
+}
+
+// The results of a SourceAnswer.
+const (
+	Answers = "answers"
+	Accepts = "accepts"
+	Refuses = "refuses"
+	Fails   = "fails"
+)
+
+// SourceAnswer is what one of them said.
+type SourceAnswer struct {
+	Source  string   `json:"source"`
+	InForce bool     `json:"in_force"`
+	Result  string   `json:"result"`
+	Detail  string   `json:"detail,omitempty"`
+	Roles   []string `json:"roles,omitempty"`
+	Rules   []string `json:"rules,omitempty"`
+	Took    int64    `json:"took_ms"`
+}
+
+// CodeRequest asks for a code by which devices enrol.
+type CodeRequest struct {
+	Group    string        `json:"group" path:"group"`
+	Prefix   string        `json:"prefix,omitempty"` // of their names; empty: the group and a dash
+	Uses     int           `json:"uses"`
+	TTL      time.Duration `json:"ttl_ns"`
+	Lifetime time.Duration `json:"lifetime_ns"` // of their certificates
+}
+
+// Code is one of them. Secret is there when it is made, and never again.
+type Code struct {
+	ID        string    `json:"id"`
+	Secret    string    `json:"code,omitempty"`
+	Group     string    `json:"group"`
+	Prefix    string    `json:"prefix"`
+	Uses      int       `json:"uses"`
+	Used      int       `json:"used"`
+	ExpiresAt time.Time `json:"expires_at"`
+}
+
+// Move is how far a move from another broker is.
+type Move struct {
+	Bridge connector.State `json:"bridge"`
+	// Here are the users with a connection now. Away have had one during the move, NotSeen have not.
+	Here    []string `json:"here"`
+	Away    []string `json:"away"`
+	NotSeen []string `json:"not_seen"`
+	Flows
+}
+
+// Flows are the topics that have crossed the bridge since its node took it.
+type Flows struct {
+	Since  time.Time `json:"topics_since,omitzero"`
+	Topics []Flow    `json:"topics"`
+}
+
+// Flow counts what was published to a topic on each side.
+type Flow struct {
+	Topic string `json:"topic"` // "#" stands for all that there was no room for
+	Old   int64  `json:"at_old"`
+	New   int64  `json:"here"`
+	// Moved: its newest message was published here.
+	Moved   bool      `json:"moved"`
+	LastOld time.Time `json:"last_at_old,omitzero"`
+}

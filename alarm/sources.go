@@ -1,0 +1,26 @@
+package alarm
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/mqcluster/mqcluster/admin"
+)
+
+// sourceAlarms has one for each source of users that is down, however many nodes have found that.
+func sourceAlarms(o *admin.Overview, nodes []Node) (all []admin.Alarm) {
+	where, why := map[string][]string{}, map[string]string{}
+	for i, n := range nodes {
+		for name, err := range n.SourcesDown {
+			where[name], why[name] = append(where[name], o.Nodes[i].Node), err
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(where)) {
+		all = append(all, admin.Alarm{Level: admin.AlarmWarning, Kind: "source_down", About: name, Text: fmt.Sprintf(
+			"Source %s cannot be asked from %s: %s. Users who are known log in as before; new ones and new passwords do not. Mend that, and see with mqcluster source test.",
+			name, strings.Join(where[name], ", "), why[name])})
+	}
+	return all
+}

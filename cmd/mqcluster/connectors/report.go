@@ -1,0 +1,115 @@
+package connectors
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/admin/connector"
+	"github.com/mqcluster/mqcluster/admin/origin"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
+	"github.com/mqcluster/mqcluster/problems"
+)
+
+// report is how far a move is.
+type report struct {
+	origin.Move
+	// Differs is what this cluster has refused to clients: the old broker may have taken it.
+	Differs []problems.Problem `json:"differs"`
+}
+
+func askMove(ctx context.Context, r *verb.Remote, c *admin.Client, usersFile string) (p report, err error) {
+	if p.Move, err = c.Move(ctx); err != nil {
+		return p, err
+	}
+	refused, err := c.Problems(ctx, problems.Query{Limit: 1000})
+	if p.Differs = refused.Items; err != nil || usersFile == "" {
+		return p, err
+	}
+	text, err := r.ReadText(usersFile, verb.MaxText)
+	expected := map[string]bool{}
+	for line := range strings.Lines(string(text)) {
+		if name := strings.TrimSpace(line); name != "" && name[0] != '#' {
+			expected[name] = true
+		}
+	}
+	for _, name := range slices.Concat(p.Here, p.Away) {
+		delete(expected, name)
+	}
+	p.NotSeen = append([]string{}, slices.Sorted(maps.Keys(expected))...)
+	return p, err
+}
+
+func (p *report) topics(keep func(origin.Flow) bool) (names []string) {
+	for _, f := range p.Topics {
+		if keep(f) {
+			names = append(names, f.Topic)
+		}
+	}
+	return names
+}
+
+// unfinished says why the move should go on, "" if it need not.
+func (p *report) unfinished(quiet time.Duration) string {
+	b, live := &p.Bridge, p.topics(func(f origin.Flow) bool { return time.Since(f.LastOld) < quiet })
+	switch {
+	case b.State != connector.Running:
+		return "the bridge does not run, and messages may wait at the old broker"
+	case b.Backlog > 0 && time.Since(b.Oldest) > 5*time.Second:
+		return fmt.Sprintf("%d messages have not reached the old broker yet", b.Backlog)
+	case b.Refused > 0:
+		return fmt.Sprintf("the bridge has %d messages that one side refused", b.Refused)
+	case len(live) > 0:
+		return fmt.Sprintf("%d topics were published at the old broker within the last %v, such as %q", len(live), quiet, live[0])
+	case time.Since(b.Since) < quiet:
+		return fmt.Sprintf("the bridge has run for less than %v, too short to tell whether the old broker is quiet", quiet)
+	}
+	return ""
+}
+
+// counted prints how many names there are, and the first of them.
+func counted(r *verb.Remote, what string, names []string) {
+	shown := names
+	if len(names) > 5 && !r.Wide() {
+		shown = append(slices.Clip(names[:5]), "…")
+	}
+	fmt.Fprintln(r.Out, verb.Printable(strings.TrimSuffix(fmt.Sprintf("%7d %s: %s", len(names), what, strings.Join(shown, ", ")), ": ")))
+}
+
+func (p *report) print(r *verb.Remote) {
+	describe(r, &p.Bridge)
+	fmt.Fprintln(r.Out, "\nUsers")
+	counted(r, "are connected here", p.Here)
+	counted(r, "were here, and are offline or went back", p.Away)
+	counted(r, "have not been seen", p.NotSeen)
+	fmt.Fprintf(r.Out, "\nTopics since %s\n", verb.Stamp(p.Since))
+	counted(r, "were published here only", p.topics(func(f origin.Flow) bool { return f.Old == 0 }))
+	counted(r, "on both sides, last here", p.topics(func(f origin.Flow) bool { return f.Old > 0 && f.Moved }))
+	counted(r, "on both sides, last at the old broker", p.topics(func(f origin.Flow) bool { return f.New > 0 && !f.Moved }))
+	counted(r, "at the old broker only", p.topics(func(f origin.Flow) bool { return f.New == 0 }))
+	if len(p.Differs) == 0 {
+		fmt.Fprintln(r.Out, "\nNo client was refused anything here.")
+		return
+	}
+	fmt.Fprintln(r.Out, "\nRefused here; mqcluster problems says more")
+	who := map[string][]string{}
+	for _, d := range p.Differs {
+		who[d.What] = append(who[d.What], cmp.Or(d.User, d.Client, d.Source))
+	}
+	for _, what := range slices.Sorted(maps.Keys(who)) {
+		counted(r, "for "+what, slices.Compact(slices.Sorted(slices.Values(who[what]))))
+	}
+}
+
+func (p *report) printLeft(r *verb.Remote) {
+	fmt.Fprintf(r.Out, "The move has ended; %d users have come. Left behind:\n", len(p.Here)+len(p.Away))
+	counted(r, "users were not seen, and need a password here unless theirs was imported", p.NotSeen)
+	counted(r, "topics were last published at the old broker", p.topics(func(f origin.Flow) bool { return !f.Moved }))
+	fmt.Fprintf(r.Out, "%7d messages were still on their way to it, and %d refused ones are given up\n", p.Bridge.Backlog, p.Bridge.Refused)
+	fmt.Fprintln(r.Out, "The sessions at the old broker stay there with their queues, the bridge's too. It can be switched off.")
+}

@@ -1,0 +1,31 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/admin/origin"
+)
+
+// examineSources has the node ask its sources of users: whether they answer, or about a login.
+// It finds nothing where the node cannot be asked.
+func (f *findings) examineSources(ctx context.Context, c *admin.Client, q origin.SourceTest) {
+	all, _ := c.TestSources(ctx, q)
+	for _, a := range all {
+		check := "source " + a.Source
+		switch {
+		case a.Result == origin.Fails && a.InForce:
+			f.fail(check, a.Detail, "mend it, or auth.sources; until then only users who are known log in")
+		case a.Result == origin.Fails:
+			f.warn(check, a.Detail, "mend that before auth.sources.order lists it")
+		case a.Result == origin.Accepts && !a.InForce:
+			f.warn(check, fmt.Sprintf("it would accept the user, with roles %q", a.Roles), "list it in auth.sources.order")
+		case a.Result == origin.Accepts:
+			f.ok(check, "it accepts the user, with roles %q", a.Roles)
+		default:
+			f.ok(check, "%s", cmp.Or(a.Detail, "it answers"))
+		}
+	}
+}

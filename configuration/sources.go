@@ -1,0 +1,110 @@
+package configuration
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/outbound"
+	"github.com/mqcluster/mqcluster/routing"
+)
+
+// Sources are servers that are asked about users whom the cluster does not know.
+type Sources struct {
+	Order    []string      `yaml:"order" live:"for new logins" help:"whom to ask about an unknown user, in this order: ldap, http, broker; one that is not listed is for mqcluster source test only"`
+	Timeout  time.Duration `yaml:"timeout" default:"3s" live:"for new logins" help:"how long a login waits for one source"`
+	Requests int           `yaml:"requests" default:"8" bounds:"1..1000" live:"for new logins" help:"logins that this node asks one source about at a time"`
+	Remember time.Duration `yaml:"remember" default:"1h" live:"for new logins" help:"how long what ldap or http said of a user counts before a login asks again; while it does not answer, longer"`
+	LDAP     LDAPSource    `yaml:"ldap"`
+	HTTP     HTTPSource    `yaml:"http"`
+	Broker   BrokerSource  `yaml:"broker"`
+}
+
+// LDAPSource is a directory.
+type LDAPSource struct {
+	URL           string `yaml:"url" live:"for new logins" help:"ldaps://HOST, or ldap://HOST for StartTLS"`
+	CAFile        string `yaml:"ca_file" kind:"path" live:"for new logins" help:"PEM of the directory's CAs (default: the system's)"`
+	BindDN        string `yaml:"bind_dn" live:"for new logins" help:"who searches: an account, or with %u the user itself, as in uid=%u,dc=example,dc=org or %u@example.org; empty: anonymous"`
+	PasswordFile  string `yaml:"password_file" kind:"path" live:"for new logins" help:"file with the password of that account"`
+	BaseDN        string `yaml:"base_dn" live:"for new logins" help:"below which users are searched"`
+	UserAttribute string `yaml:"user_attribute" default:"uid" live:"for new logins" help:"attribute with the user's name; sAMAccountName in Active Directory"`
+	UserFilter    string `yaml:"user_filter" live:"for new logins" help:"what else a user has to match, such as (objectClass=person)"`
+	GroupBaseDN   string `yaml:"group_base_dn" live:"for new logins" help:"below which groups are searched, nested ones too; the cn of each is a role; empty: none"`
+}
+
+// HTTPSource is a service.
+type HTTPSource struct {
+	URL          string   `yaml:"url" live:"for new logins" help:"where a login is posted: https, or http for no encryption"`
+	CAFile       string   `yaml:"ca_file" kind:"path" live:"for new logins" help:"PEM of the service's CAs (default: the system's)"`
+	TokenFile    string   `yaml:"token_file" kind:"path" live:"for new logins" help:"file with a token that is sent as Authorization: Bearer"`
+	GoAuth       string   `yaml:"go_auth" live:"for new logins" help:"for a service of mosquitto-go-auth, its http_response_mode: status, text or json"`
+	Form         bool     `yaml:"form" live:"for new logins" help:"post a form and not JSON, as http_params_mode form does"`
+	SuperuserURL string   `yaml:"superuser_url" live:"for new logins" help:"with go_auth: where to ask whether the user may do everything"`
+	ACLURL       string   `yaml:"acl_url" live:"for new logins" help:"with go_auth: where to ask about acl_filters"`
+	ACLFilters   []string `yaml:"acl_filters" live:"for new logins" help:"filters, with %u for the user, that acl_url is asked about at login"`
+}
+
+// BrokerSource is a broker that is being left.
+type BrokerSource struct {
+	URL    string `yaml:"url" live:"for new logins" help:"broker at which a password is tried, once: tls://HOST:PORT, or tcp:// for no encryption"`
+	CAFile string `yaml:"ca_file" kind:"path" live:"for new logins" help:"PEM of that broker's CAs (default: the system's)"`
+}
+
+// URLs are those of the sources by name, empty for one that is not set up.
+func (s *Sources) URLs() map[string]string {
+	return map[string]string{auth.FromLDAP: s.LDAP.URL, auth.FromHTTP: s.HTTP.URL, auth.FromBroker: s.Broker.URL}
+}
+
+const maxACLFilters = 32
+
+func (s *Sources) check(v *validator) {
+	for i, name := range s.Order {
+		address, known := s.URLs()[name]
+		v.check(known && slices.Index(s.Order, name) == i, "auth.sources.order has %q: write each of ldap, http and broker once at most", name)
+		v.check(!known || address != "", "auth.sources.order has %s, and auth.sources.%[1]s.url is empty: set it", name)
+	}
+	v.check(s.Timeout >= 100*time.Millisecond && s.Timeout <= time.Minute, "auth.sources.timeout is %v: write 100ms to 1m", s.Timeout)
+	if l := &s.LDAP; l.URL != "" {
+		v.check(isURL(l.URL, "ldap", "ldaps"), "auth.sources.ldap.url is not understood: write ldaps://HOST or ldap://HOST")
+		v.check(l.BaseDN != "" && l.UserAttribute != "", "auth.sources.ldap needs base_dn and user_attribute: say where users are, such as ou=people,dc=example,dc=org")
+		v.check((l.BindDN != "" && !strings.Contains(l.BindDN, "%u")) == (l.PasswordFile != ""), "auth.sources.ldap.password_file goes with a bind_dn without %%u: give both or neither")
+		v.check(l.UserFilter == "" || strings.HasPrefix(l.UserFilter, "(") && strings.HasSuffix(l.UserFilter, ")"), "auth.sources.ldap.user_filter needs its brackets, as in (objectClass=person)")
+	}
+	h := &s.HTTP
+	for _, key := range [][2]string{{"url", h.URL}, {"superuser_url", h.SuperuserURL}, {"acl_url", h.ACLURL}} {
+		v.check(key[1] == "" || isURL(key[1], "http", "https"), "auth.sources.http.%s is not understood: write https://HOST/PATH, without credentials", key[0])
+	}
+	v.check(slices.Contains([]string{"", "status", "text", "json"}, h.GoAuth), "auth.sources.http.go_auth is %q: write status, text or json", h.GoAuth)
+	v.check(h.GoAuth != "" || h.SuperuserURL+h.ACLURL == "", "auth.sources.http.superuser_url and acl_url are of mosquitto-go-auth: set go_auth")
+	v.check((h.ACLURL == "") == (len(h.ACLFilters) == 0) && len(h.ACLFilters) <= maxACLFilters, "auth.sources.http.acl_url goes with 1 to %d acl_filters: the service is asked at login, not for each message", maxACLFilters)
+	for _, filter := range h.ACLFilters {
+		v.check(routing.ValidFilter(filter) == nil && !strings.Contains(strings.ReplaceAll(filter, "%u", ""), "%"),
+			"auth.sources.http.acl_filters has %q: write a filter with no placeholder but %%u; rules by client id are for mqcluster acl set", filter)
+	}
+	if s.Broker.URL != "" {
+		_, _, err := outbound.BrokerAddress(s.Broker.URL)
+		v.check(err == nil, "auth.sources.broker.url %v", err)
+	}
+}
+
+func isURL(text string, schemes ...string) bool {
+	u, err := url.Parse(text)
+	return err == nil && slices.Contains(schemes, u.Scheme) && u.Hostname() != "" && u.User == nil
+}
+
+// checkFiles says which of the files cannot be used. The node runs without them.
+func (s *Sources) checkFiles() (warnings []string) {
+	for _, f := range [][2]string{
+		{"ldap.ca_file", s.LDAP.CAFile}, {"ldap.password_file", s.LDAP.PasswordFile},
+		{"http.ca_file", s.HTTP.CAFile}, {"http.token_file", s.HTTP.TokenFile}, {"broker.ca_file", s.Broker.CAFile},
+	} {
+		if _, err := os.ReadFile(f[1]); f[1] != "" && err != nil {
+			warnings = append(warnings, fmt.Sprintf("auth.sources.%s, without which that source cannot be asked: %v", f[0], err))
+		}
+	}
+	return warnings
+}

@@ -1,0 +1,66 @@
+package enrol
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/asn1"
+	"encoding/base64"
+	"encoding/pem"
+	"slices"
+	"strings"
+
+	"golang.org/x/crypto/cryptobyte"
+	tag "golang.org/x/crypto/cryptobyte/asn1"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fault"
+)
+
+// parseRequest reads a certificate request in base64, as the RFC has it, or in PEM or DER, as
+// openssl writes it. It does not check the signature.
+func parseRequest(body []byte) (*x509.CertificateRequest, error) {
+	if block, _ := pem.Decode(body); block != nil {
+		body = block.Bytes
+	} else if der, err := base64.StdEncoding.AppendDecode(nil, bytes.Join(bytes.Fields(body), nil)); err == nil {
+		body = der
+	}
+	csr, err := x509.ParseCertificateRequest(body)
+	if err != nil {
+		return nil, fault.Errorf(fault.Invalid, "the body is no certificate request: send what openssl req -new writes, with curl --data-binary")
+	}
+	// A device chooses its own name, which rules put into topics.
+	if name := csr.Subject.CommonName; auth.ValidUser(name) != nil || len(name) > 64 || strings.ContainsAny(name, "/+#") {
+		return nil, fault.Errorf(fault.Invalid, "the CN of the request is the device's name: give it 1 to 64 bytes without /, + and #")
+	}
+	return csr, nil
+}
+
+// certsOnly returns certificates as a SignedData without signers [RFC 5272, 4.1], in lines of base64.
+func certsOnly(certs []*x509.Certificate) ([]byte, error) {
+	var b cryptobyte.Builder
+	first, empty := tag.Tag(0).ContextSpecific().Constructed(), func(*cryptobyte.Builder) {}
+	b.AddASN1(tag.SEQUENCE, func(b *cryptobyte.Builder) {
+		b.AddASN1ObjectIdentifier(asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 7, 2}) // signedData
+		b.AddASN1(first, func(b *cryptobyte.Builder) {
+			b.AddASN1(tag.SEQUENCE, func(b *cryptobyte.Builder) {
+				b.AddASN1Int64(1)
+				b.AddASN1(tag.SET, empty)
+				b.AddASN1(tag.SEQUENCE, func(b *cryptobyte.Builder) {
+					b.AddASN1ObjectIdentifier(asn1.ObjectIdentifier{1, 2, 840, 113549, 1, 7, 1}) // data
+				})
+				b.AddASN1(first, func(b *cryptobyte.Builder) {
+					for _, c := range certs {
+						b.AddBytes(c.Raw)
+					}
+				})
+				b.AddASN1(tag.SET, empty)
+			})
+		})
+	})
+	der, err := b.Bytes()
+	var text []byte
+	for line := range slices.Chunk(der, 48) {
+		text = append(base64.StdEncoding.AppendEncode(text, line), '\n')
+	}
+	return text, err
+}

@@ -1,0 +1,175 @@
+//go:build linux
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/test/rawmqtt"
+)
+
+// mover is a device that publishes at QoS 2, at the broker that it is pointed to.
+type mover struct {
+	name string
+	mu   sync.Mutex
+	conn *Client
+	side int    // 0 at the old broker, 1 at the cluster
+	sent [2]int // acknowledged, by side
+}
+
+func (d *mover) point(t *testing.T, side int, to login) {
+	t.Helper()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.conn != nil {
+		_ = d.conn.Disconnect(0)
+	}
+	o := clean(d.name)
+	o.KeepAlive, to.user, to.pass = 0, d.name, "pw-"+d.name
+	conn, err := to.insist(t, o)
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	d.conn, d.side = conn, side
+	d.publish(t)
+}
+
+func (d *mover) publish(t *testing.T) {
+	t.Helper()
+	ack, err := d.conn.PublishAcked(rawmqtt.Publish{Topic: "plant/" + d.name, QoS: 2, ID: d.conn.next(), Payload: fmt.Append(nil, d.sent[0]+d.sent[1])})
+	if err != nil || ack.Reason >= 0x80 {
+		t.Errorf("%s publishes on side %d: %v %v", d.name, d.side, ack, err)
+	}
+	d.sent[d.side]++
+}
+
+// speakInTurn has the devices publish so many messages a second in all, until stop is called.
+func speakInTurn(t *testing.T, devices []mover, rate time.Duration) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	began := time.Now()
+	for i := range devices {
+		all.Go(func() {
+			for turn := i; !t.Failed(); turn += len(devices) {
+				select {
+				case <-ctx.Done():
+					return
+				case <-time.After(time.Until(began.Add(time.Duration(turn) * time.Second / rate))):
+					devices[i].mu.Lock()
+					devices[i].publish(t)
+					devices[i].mu.Unlock()
+				}
+			}
+		})
+	}
+	t.Cleanup(all.Wait)
+	return func() { cancel(); all.Wait() }
+}
+
+// countOnce counts the messages of all devices at a broker. One that comes twice fails the test.
+func countOnce(t *testing.T, address string) *atomic.Int64 {
+	t.Helper()
+	c, count, seen := listen(t, address, "plant/#"), &atomic.Int64{}, map[string]bool{}
+	var reads sync.WaitGroup
+	t.Cleanup(func() { _ = c.Close(); reads.Wait() })
+	reads.Go(func() {
+		for p, err := c.Read(time.Hour); err == nil; p, err = c.Read(time.Hour) {
+			if key := p.Topic + "=" + string(p.Payload); seen[key] {
+				t.Errorf("%s came twice at %s", key, address)
+			} else if p.Type == rawmqtt.PUBLISH {
+				seen[key] = true
+				count.Add(1)
+			}
+		}
+	})
+	return count
+}
+
+func awaitAllOf(t *testing.T, devices []mover, counts ...*atomic.Int64) (sent int64) {
+	t.Helper()
+	for i := range devices {
+		sent += int64(devices[i].sent[0] + devices[i].sent[1])
+	}
+	for _, got := range counts {
+		await(t, 4*patience, func() bool { return got.Load() == sent }, func() string { return fmt.Sprintf("%d of %d messages came", got.Load(), sent) })
+	}
+	return sent
+}
+
+type moveReport struct {
+	Here, Away []string
+	NotSeen    []string `json:"not_seen"`
+	Topics     []struct {
+		Old  int `json:"at_old"`
+		Here int
+	}
+}
+
+// TestMoveWithoutAStop follows docs/move.md, with a Mosquitto whose passwords are not imported.
+func TestMoveWithoutAStop(t *testing.T) {
+	t.Parallel()
+	need(t, "mosquitto_passwd")
+	c, secure, devices := NewCluster(t, Options{}), freeAddress(t), make([]mover, whole(30, 5000))
+	n, names, lines := c.Nodes[0], []string{}, []string{"bridge:pw-bridge\nspare:pw-spare\n"}
+	for i := range devices {
+		devices[i].name = fmt.Sprintf("dev%04d", i)
+		names, lines = append(names, devices[i].name), append(lines, fmt.Sprintf("%s:pw-%[1]s\n", devices[i].name))
+	}
+	names = append(names, "spare")
+	passwords, users := c.file("passwords", strings.Join(lines, "")), c.file("users", strings.Join(names, "\r\n"))
+	if _, err := shell(t, patience, "mosquitto_passwd", "-U", passwords); err != nil {
+		t.Fatal(err)
+	}
+	cert, key, ca := c.serverCertificate()
+	m := startMosquitto(t, fmt.Sprintf("set_tcp_nodelay true\nmax_inflight_messages 200\npassword_file %s\n%scertfile %s\nkeyfile %s\n", passwords, listenerLine(secure), cert, key))
+	n.CLI("move", "start", "tls://"+secure, "--old-ca-file", ca, "--user", "bridge", "--password-file", c.file("pw", "pw-bridge"))
+	login{n.TLS, c.ClientTLS, "spare", "wrong"}.hears(t, badLogin)
+	there, here := countOnce(t, m.address), countOnce(t, n.Plain)
+	back := func(i int) { devices[i].point(t, 0, login{address: m.address}) }
+	over := func(i int) { devices[i].point(t, 1, c.Nodes[i%3].as("")) }
+	var r moveReport
+	reports := func(away, come int) {
+		t.Helper()
+		await(t, patience, func() bool {
+			c.ask(&r, "move", "status", "--users", users)
+			return slices.Equal(r.Away, names[:away]) && slices.Equal(r.Here, names[away:come]) && slices.Equal(r.NotSeen, names[come:])
+		}, func() string {
+			return fmt.Sprintf("%d are away, %d here, %d not seen", len(r.Away), len(r.Here), len(r.NotSeen))
+		})
+	}
+	inParallel(len(devices), 16, back)
+	began, stop := time.Now(), speakInTurn(t, devices, whole[time.Duration](200, 1000))
+	for group := range 3 {
+		_, err := n.TryCLI("", "move", "finish")
+		says(t, fmt.Sprint(err), "--force")
+		from, to := group*len(devices)/3, (group+1)*len(devices)/3
+		inParallel(to-from, 16, func(i int) { over(from + i) })
+		inParallel(5, 5, back)
+		reports(5, to)
+		inParallel(5, 5, over)
+	}
+	stop()
+	t.Logf("%d devices moved in %v under %d messages, each once on each side", len(devices), time.Since(began), awaitAllOf(t, devices, there, here))
+	c.drained("move")
+	reports(0, len(devices))
+	for i := range devices {
+		if got := r.Topics[i]; devices[i].sent != [2]int{got.Old, got.Here} {
+			t.Fatalf("%s has sent %v, and the report says %v", names[i], devices[i].sent, got)
+		}
+	}
+	t.Log(n.CLI("move", "status", "--users", users))
+	says(t, n.CLI("move", "finish", "--users", users, "--quiet", "0s"), "spare")
+	n.as("spare").hears(t, badLogin)
+	m.stop()
+	inParallel(len(devices), 16, over)
+	awaitAllOf(t, devices, here)
+}
