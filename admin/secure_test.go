@@ -226,6 +226,7 @@ func TestRolesOfRoutes(t *testing.T) {
 		"POST /v1/retained/set": RoleOperator, "POST /v1/retained/clear": RoleOperator,
 		"POST /v1/trace": RoleOperator, "GET /v1/debug/{what}": RoleOperator, "GET /v1/verify": RoleOperator, "POST /v1/verify": RoleOperator,
 		"GET /v1/config/plan": RoleAdmin, "POST /v1/config/plan": RoleAdmin, // it reads files that the request names
+		"GET /v1/source/test": RoleAdmin, "POST /v1/source/test": RoleAdmin, // it tries passwords without a limit
 	}
 	reads := map[string]bool{}
 	for p, r := range m.routes {
