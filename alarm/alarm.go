@@ -89,7 +89,7 @@ func Of(o *admin.Overview, f Facts) []admin.Alarm {
 	clockAlarms(add, o, f.Nodes)
 	clusterAlarms(add, o)
 	certAlarms(add, o.At, f.Certs)
-	all = slices.Concat(all, troubles(f.Nodes), connectorAlarms(o), sourceAlarms(o, f.Nodes))
+	all = append(all, slices.Concat(troubles(f.Nodes), connectorAlarms(o), sourceAlarms(o, f.Nodes))...)
 	for i := range all {
 		since(&all[i], f.Nodes)
 	}

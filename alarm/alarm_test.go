@@ -56,7 +56,11 @@ func TestAlarms(t *testing.T) {
 		o := healthy(now)
 		tt.spoil(o)
 		var got []string
-		for _, a := range Of(o, Facts{Certs: tt.ends}) {
+		all := Of(o, Facts{Certs: tt.ends})
+		if all == nil {
+			t.Errorf("%s: the JSON would have null for a list", tt.name)
+		}
+		for _, a := range all {
 			got = append(got, a.Level+" "+a.Kind+" "+a.Node)
 			if a.Text == "" {
 				t.Errorf("%s: an alarm says nothing", tt.name)

@@ -78,7 +78,10 @@ func speakInTurn(t *testing.T, devices []mover, rate time.Duration) (stop func()
 // countOnce counts the messages of all devices at a broker. One that comes twice fails the test.
 func countOnce(t *testing.T, address string) *atomic.Int64 {
 	t.Helper()
-	c, count, seen := listen(t, address, "plant/#"), &atomic.Int64{}, map[string]bool{}
+	o := clean("counts")
+	o.Version, o.KeepAlive = 4, 0 // so that the broker bounds what is in flight
+	c, count, seen := login{address: address}.must(t, o), &atomic.Int64{}, map[string]bool{}
+	c.Sub(rawmqtt.Sub("plant/#", 2))
 	var reads sync.WaitGroup
 	t.Cleanup(func() { _ = c.Close(); reads.Wait() })
 	reads.Go(func() {
@@ -156,6 +159,7 @@ func TestMoveWithoutAStop(t *testing.T) {
 		inParallel(5, 5, back)
 		reports(5, to)
 		inParallel(5, 5, over)
+		t.Logf("%d have moved after %v: %d messages came there, %d here", to, time.Since(began), there.Load(), here.Load())
 	}
 	stop()
 	t.Logf("%d devices moved in %v under %d messages, each once on each side", len(devices), time.Since(began), awaitAllOf(t, devices, there, here))
