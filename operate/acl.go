@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/fault"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/operate/pace"
 )
 
 // parseACL reads the rules of a subject.
@@ -90,9 +91,9 @@ func testACL(ctx context.Context, policy *auth.Policy, t admin.AclTest) ([]admin
 	if len(t.Cases) > admin.MaxAclCases {
 		return nil, fault.Errorf(fault.Invalid, "%d cases are too many: send at most %d at once", len(t.Cases), admin.MaxAclCases)
 	}
-	pace := newPace(ctx, func() {})
+	paced := pace.New(ctx, func() {})
 	for _, r := range t.Rules {
-		if err := pace.look(); err != nil {
+		if err := paced.Look(); err != nil {
 			return nil, err
 		}
 		a, err := parseACL(r)
@@ -109,7 +110,7 @@ func testACL(ctx context.Context, policy *auth.Policy, t admin.AclTest) ([]admin
 	}
 	out := make([]admin.AclCaseResult, 0, len(t.Cases))
 	for i, c := range t.Cases {
-		if err := pace.look(); err != nil {
+		if err := paced.Look(); err != nil {
 			return nil, err
 		}
 		action, err := auth.ParseAction(c.Action)

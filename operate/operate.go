@@ -22,6 +22,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/membership"
 	"github.com/mqcluster/mqcluster/mesh/forward"
+	"github.com/mqcluster/mqcluster/operate/verify"
 	"github.com/mqcluster/mqcluster/problems"
 	"github.com/mqcluster/mqcluster/syslog"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -117,7 +118,7 @@ type Operator struct {
 	certs   certificates
 	alarms  alarm.Watch
 	led     time.Time // when WatchAlarms last saw a leader
-	verify  verifying
+	verify  *verify.Service
 	tracing tracing
 	judging chan struct{} // taken while rules are tested, for one at a time
 
@@ -152,6 +153,7 @@ func Open(d Deps) (*Operator, error) {
 	}
 	op.openRates()
 	op.ask = op.serve(op.cluster)
+	op.verify = verify.Serve(op.ctx, op.cluster, op.store, op.log)
 	return op, op.reg.Register(op.alarms.Collector())
 }
 
@@ -159,6 +161,7 @@ func Open(d Deps) (*Operator, error) {
 func (op *Operator) Close() error {
 	op.cancel()
 	op.wg.Wait()
+	op.verify.Wait()
 	op.syslog.Close()
 	return op.rates.samples.Close()
 }

@@ -32,11 +32,6 @@ type questions struct {
 	traceBegin *cluster.Question[traceCall, cluster.None]
 	traceRead  *cluster.Question[traceCall, []admin.TraceStep]
 	traceEnd   *cluster.Question[traceCall, cluster.None]
-
-	verifyBegin *cluster.Question[verifyRequest, cluster.None]
-	verifyPoll  *cluster.Question[verifyRequest, digestAnswer]
-	verifySums  *cluster.Question[verifyRequest, cluster.None]
-	verifyEnd   *cluster.Question[verifyRequest, cluster.None]
 }
 
 // serve has the node answer them, and returns what asks them of others.
@@ -64,10 +59,5 @@ func (op *Operator) serve(c *cluster.Cluster) questions {
 		traceBegin: cluster.Serve(c, "/v1/trace/begin", op.traceBegin),
 		traceRead:  cluster.Serve(c, "/v1/trace/read", op.traceRead),
 		traceEnd:   cluster.Serve(c, "/v1/trace/end", op.traceEnd),
-
-		verifyBegin: cluster.Serve(c, "/v1/verify/begin", op.verifyBegin),
-		verifyPoll:  cluster.Serve(c, "/v1/verify/poll", op.verifyPoll),
-		verifySums:  cluster.Serve(c, "/v1/verify/sums", op.verifySums),
-		verifyEnd:   cluster.Serve(c, "/v1/verify/end", op.verifyEnd),
 	}
 }

@@ -15,6 +15,9 @@ import (
 	"github.com/mqcluster/mqcluster/session"
 )
 
+// pollFor is how long one call waits for steps.
+const pollFor = 3 * time.Second
+
 // Bounds of the traces of a node.
 const (
 	maxTraces = 8

@@ -1,4 +1,4 @@
-package operate
+package verify
 
 import (
 	"context"
@@ -15,8 +15,6 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 )
 
-// A verification goes in rounds of calls that each end soon, so that a dead node
-// costs a few seconds and not the whole.
 // Bounds of a verification.
 const (
 	// cutPatience is how long a node may take to come to the entry.
@@ -27,8 +25,9 @@ const (
 	maxSums    = 20_000
 )
 
-func (op *Operator) Verify(ctx context.Context) (admin.Verification, error) {
-	v := verification{op: op, name: datadir.NewID()}
+// Verify is an operation.
+func (svc *Service) Verify(ctx context.Context) (admin.Verification, error) {
+	v := verification{svc: svc, name: datadir.NewID()}
 	defer v.end()
 	out, err := v.run(ctx)
 	return out, err
@@ -36,7 +35,7 @@ func (op *Operator) Verify(ctx context.Context) (admin.Verification, error) {
 
 // verification asks all members for one comparison.
 type verification struct {
-	op      *Operator
+	svc     *Service
 	name    string
 	members []*verified
 }
@@ -61,14 +60,14 @@ func (v *verification) each(f func(m *verified) error) {
 }
 
 func (v *verification) run(ctx context.Context) (admin.Verification, error) {
-	for _, m := range v.op.store.Members() {
+	for _, m := range v.svc.store.Members() {
 		v.members = append(v.members, &verified{node: m.Node})
 	}
 	v.each(func(m *verified) error {
-		_, err := v.op.ask.verifyBegin.Member(ctx, m.node, verifyRequest{Name: v.name})
+		_, err := v.svc.askBegin.Member(ctx, m.node, request{Name: v.name})
 		return err
 	})
-	if _, err := v.op.cluster.ProposeResult(ctx, fsm.CutItem(v.name)); err != nil {
+	if _, err := v.svc.cluster.ProposeResult(ctx, fsm.CutItem(v.name)); err != nil {
 		return admin.Verification{}, err
 	}
 	v.each(func(m *verified) error { return v.poll(ctx, m) })
@@ -86,7 +85,7 @@ func (v *verification) run(ctx context.Context) (admin.Verification, error) {
 		more = len(parts) > fit
 		parts = parts[:min(len(parts), fit)]
 		v.each(func(m *verified) error {
-			if _, err := v.op.ask.verifySums.Member(ctx, m.node, verifyRequest{Name: v.name, Parts: parts}); err != nil {
+			if _, err := v.svc.askSums.Member(ctx, m.node, request{Name: v.name, Parts: parts}); err != nil {
 				return err
 			}
 			return v.poll(ctx, m)
@@ -98,7 +97,7 @@ func (v *verification) run(ctx context.Context) (admin.Verification, error) {
 // poll waits until the member has what it was asked for.
 func (v *verification) poll(ctx context.Context, m *verified) error {
 	for {
-		a, err := v.op.ask.verifyPoll.Member(ctx, m.node, verifyRequest{Name: v.name})
+		a, err := v.svc.askPoll.Member(ctx, m.node, request{Name: v.name})
 		if err != nil {
 			return err
 		}
@@ -122,14 +121,14 @@ func (v *verification) poll(ctx context.Context, m *verified) error {
 
 // end lets the members go, those that failed as well.
 func (v *verification) end() {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.op.ctx), cluster.Timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(v.svc.ctx), cluster.Timeout)
 	defer cancel()
 	for _, m := range v.members {
 		m.err = nil
 	}
 	v.each(func(m *verified) error {
 		// One that does not answer ends by itself.
-		_, err := v.op.ask.verifyEnd.Member(ctx, m.node, verifyRequest{Name: v.name})
+		_, err := v.svc.askEnd.Member(ctx, m.node, request{Name: v.name})
 		return err
 	})
 }

@@ -1,4 +1,4 @@
-package operate
+package verify
 
 import (
 	"context"
@@ -9,10 +9,11 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fault"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/operate/pace"
 )
 
-// verifyRequest names a verification; Parts are those whose records are asked for.
-type verifyRequest struct {
+// request names a verification; Parts are those whose records are asked for.
+type request struct {
 	Name  string `json:"name"`
 	Parts []int  `json:"parts,omitempty"`
 }
@@ -44,18 +45,12 @@ const (
 	// verifyIdle is after how long without a call a job ends: its copy of the state
 	// keeps what was deleted since on the disk.
 	verifyIdle = time.Minute
-	// verifyJobs is how many there may be: each reads the whole state.
-	verifyJobs = 2
+	// maxJobs is how many there may be: each reads the whole state.
+	maxJobs = 2
 )
 
-// verifying are the verifications that this node has a part in.
-type verifying struct {
-	mu   sync.Mutex
-	jobs map[string]*verifyJob
-}
-
-// verifyJob is one of them: a goroutine that does what it is asked until it ends.
-type verifyJob struct {
+// job is one of them: a goroutine that does what it is asked until it ends.
+type job struct {
 	cancel context.CancelFunc
 	asked  chan []int // parts
 	called chan struct{}
@@ -66,7 +61,7 @@ type verifyJob struct {
 }
 
 // put has the answer found.
-func (j *verifyJob) put(a digestAnswer) {
+func (j *job) put(a digestAnswer) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	a.Done = true
@@ -75,13 +70,13 @@ func (j *verifyJob) put(a digestAnswer) {
 }
 
 // anew makes room for the next answer.
-func (j *verifyJob) anew() {
+func (j *job) anew() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.ready = make(chan struct{})
 }
 
-func (j *verifyJob) waiting() chan struct{} {
+func (j *job) waiting() chan struct{} {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.ready
@@ -89,10 +84,10 @@ func (j *verifyJob) waiting() chan struct{} {
 
 var errNoVerification = fault.Errorf(fault.NotFound, "the verification is over: begin another one with mqcluster verify")
 
-func (op *Operator) verifyJob(name string) (*verifyJob, error) {
-	op.verify.mu.Lock()
-	defer op.verify.mu.Unlock()
-	j := op.verify.jobs[name]
+func (svc *Service) job(name string) (*job, error) {
+	svc.mu.Lock()
+	defer svc.mu.Unlock()
+	j := svc.jobs[name]
 	if j == nil {
 		return nil, errNoVerification
 	}
@@ -103,39 +98,36 @@ func (op *Operator) verifyJob(name string) (*verifyJob, error) {
 	return j, nil
 }
 
-// verifyBegin has this node take the copy of its state when the item comes.
-func (op *Operator) verifyBegin(_ context.Context, r verifyRequest) (cluster.None, error) {
-	op.verify.mu.Lock()
-	defer op.verify.mu.Unlock()
-	if op.ctx.Err() != nil {
+// begin has this node take the copy of its state when the item comes.
+func (svc *Service) begin(_ context.Context, r request) (cluster.None, error) {
+	svc.mu.Lock()
+	defer svc.mu.Unlock()
+	if svc.ctx.Err() != nil {
 		return cluster.None{}, errNoVerification
 	}
-	if len(op.verify.jobs) >= verifyJobs {
-		return cluster.None{}, fault.Errorf(fault.Conflict, "node %s takes part in %d verifications already: wait until they are over", op.cluster.Node(), verifyJobs)
+	if len(svc.jobs) >= maxJobs {
+		return cluster.None{}, fault.Errorf(fault.Conflict, "node %s takes part in %d verifications already: wait until they are over", svc.cluster.Node(), maxJobs)
 	}
-	ctx, cancel := context.WithCancel(op.ctx)
-	j := &verifyJob{cancel: cancel, asked: make(chan []int, 1), called: make(chan struct{}, 1), ready: make(chan struct{})}
-	if op.verify.jobs == nil {
-		op.verify.jobs = map[string]*verifyJob{}
-	}
-	op.verify.jobs[r.Name] = j
-	cut := op.store.Cut(r.Name)
-	op.wg.Go(func() {
+	ctx, cancel := context.WithCancel(svc.ctx)
+	j := &job{cancel: cancel, asked: make(chan []int, 1), called: make(chan struct{}, 1), ready: make(chan struct{})}
+	svc.jobs[r.Name] = j
+	cut := svc.store.Cut(r.Name)
+	svc.wg.Go(func() {
 		defer func() {
 			cancel()
-			op.verify.mu.Lock()
-			delete(op.verify.jobs, r.Name)
-			op.verify.mu.Unlock()
+			svc.mu.Lock()
+			delete(svc.jobs, r.Name)
+			svc.mu.Unlock()
 		}()
-		if err := errors.Join(op.runVerify(ctx, j, cut), cut.Close()); err != nil {
-			op.log.Warn("the copy of the state that was verified was not closed", "err", err)
+		if err := errors.Join(svc.run(ctx, j, cut), cut.Close()); err != nil {
+			svc.log.Warn("the copy of the state that was verified was not closed", "err", err)
 		}
 	})
 	return cluster.None{}, nil
 }
 
-// runVerify is a job. The error is of closing the copy.
-func (op *Operator) runVerify(ctx context.Context, j *verifyJob, cut *fsm.Cut) error {
+// run is a job. The error is of closing the copy.
+func (svc *Service) run(ctx context.Context, j *job, cut *fsm.Cut) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	idle := time.AfterFunc(verifyIdle, cancel)
@@ -155,9 +147,9 @@ func (op *Operator) runVerify(ctx context.Context, j *verifyJob, cut *fsm.Cut) e
 		j.linger(ctx, touch)
 		return nil
 	}
-	p := newPace(ctx, touch)
+	p := pace.New(ctx, touch)
 	began := time.Now()
-	d, err := state.Digest(p.step)
+	d, err := state.Digest(p.Step)
 	if err != nil {
 		j.put(digestAnswer{Error: err.Error()})
 	} else {
@@ -173,7 +165,7 @@ func (op *Operator) runVerify(ctx context.Context, j *verifyJob, cut *fsm.Cut) e
 			return state.Close()
 		}
 		a := digestAnswer{Sums: []keySum{}}
-		err := state.Sums(newPace(ctx, touch).step, parts, func(k []byte, s fsm.Sum) error {
+		err := state.Sums(pace.New(ctx, touch).Step, parts, func(k []byte, s fsm.Sum) error {
 			a.Sums = append(a.Sums, keySum{append([]byte(nil), k...), s[:]})
 			return nil
 		})
@@ -185,7 +177,7 @@ func (op *Operator) runVerify(ctx context.Context, j *verifyJob, cut *fsm.Cut) e
 }
 
 // linger waits for what is asked next.
-func (j *verifyJob) linger(ctx context.Context, touch func()) (parts []int, more bool) {
+func (j *job) linger(ctx context.Context, touch func()) (parts []int, more bool) {
 	look := time.NewTicker(time.Second)
 	defer look.Stop()
 	for {
@@ -200,9 +192,9 @@ func (j *verifyJob) linger(ctx context.Context, touch func()) (parts []int, more
 	}
 }
 
-// verifyPoll returns the answer, or none after a while.
-func (op *Operator) verifyPoll(ctx context.Context, r verifyRequest) (digestAnswer, error) {
-	j, err := op.verifyJob(r.Name)
+// poll returns the answer, or none after a while.
+func (svc *Service) poll(ctx context.Context, r request) (digestAnswer, error) {
+	j, err := svc.job(r.Name)
 	if err != nil {
 		return digestAnswer{}, err
 	}
@@ -215,16 +207,16 @@ func (op *Operator) verifyPoll(ctx context.Context, r verifyRequest) (digestAnsw
 		return j.answer, nil
 	case <-wait.C:
 		return digestAnswer{}, nil
-	case <-op.ctx.Done():
+	case <-svc.ctx.Done():
 		return digestAnswer{}, errNoVerification
 	case <-ctx.Done():
 		return digestAnswer{}, ctx.Err()
 	}
 }
 
-// verifySums asks for the records of some parts; they come by verifyPoll.
-func (op *Operator) verifySums(_ context.Context, r verifyRequest) (cluster.None, error) {
-	j, err := op.verifyJob(r.Name)
+// sums asks for the records of some parts; they come by poll.
+func (svc *Service) sums(_ context.Context, r request) (cluster.None, error) {
+	j, err := svc.job(r.Name)
 	if err != nil {
 		return cluster.None{}, err
 	}
@@ -237,54 +229,10 @@ func (op *Operator) verifySums(_ context.Context, r verifyRequest) (cluster.None
 	}
 }
 
-func (op *Operator) verifyEnd(_ context.Context, r verifyRequest) (cluster.None, error) {
-	j, err := op.verifyJob(r.Name)
+func (svc *Service) end(_ context.Context, r request) (cluster.None, error) {
+	j, err := svc.job(r.Name)
 	if err == nil {
 		j.cancel()
 	}
 	return cluster.None{}, nil
-}
-
-// pace has a long piece of work leave half of the time to others.
-type pace struct {
-	ctx   context.Context //nolint:containedctx // it lives for one piece of work
-	touch func()
-	n     int
-	since time.Time
-}
-
-// paceEvery is after how many steps the clock is looked at, paceWork how long work
-// goes on without a pause.
-const (
-	paceEvery = 256
-	paceWork  = 5 * time.Millisecond
-)
-
-func newPace(ctx context.Context, touch func()) *pace {
-	return &pace{ctx: ctx, touch: touch, since: time.Now()}
-}
-
-func (p *pace) step() error {
-	if p.n++; p.n%paceEvery != 0 {
-		return nil
-	}
-	return p.look()
-}
-
-// look is step for steps that are long themselves.
-func (p *pace) look() error {
-	worked := time.Since(p.since)
-	if worked < paceWork {
-		return nil
-	}
-	p.touch()
-	rest := time.NewTimer(worked)
-	defer rest.Stop()
-	select {
-	case <-p.ctx.Done():
-		return p.ctx.Err()
-	case <-rest.C:
-	}
-	p.since = time.Now()
-	return nil
 }

@@ -1,4 +1,4 @@
-package operate
+package verify
 
 import (
 	"encoding/hex"
