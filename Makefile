@@ -270,7 +270,7 @@ check-aws: deb ## a cluster in a fake of AWS, by AWS's own provider: made, used,
 
 .PHONY: check-rules
 check-rules: ## promtool on the alert rules and their tests (needs Debian's prometheus)
-	cd deploy/grafana && promtool check rules mqcluster.rules.yaml && promtool test rules mqcluster.rules.test.yaml
+	cd deploy/grafana && promtool check rules mqcluster.rules.yaml && promtool test rules *.test.yaml
 
 .PHONY: vet
 vet: ## go vet
