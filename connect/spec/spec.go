@@ -83,7 +83,7 @@ func Parse(text []byte) (*Spec, error) {
 	}
 	var tree yaml.Node
 	if err := yaml.Unmarshal(text, &tree); err != nil {
-		return nil, fmt.Errorf("%w; a filter that begins with # needs quotes", err)
+		return nil, fmt.Errorf("%w; use plain spaces and no tabs, and mind that a filter that begins with # needs quotes", err)
 	}
 	if err := emptyItem(&tree); err != nil {
 		return nil, err
