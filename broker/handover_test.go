@@ -182,3 +182,21 @@ func TestEndIsToldWithoutTheLog(t *testing.T) {
 		watch.quiet()
 	}
 }
+
+// TestStatesKeepTheirOrder: retained messages of QoS 0 and 1 that a node applies in one go reach
+// a subscriber as the log has them.
+func TestStatesKeepTheirOrder(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	watch, d := connect(t, n, 5, "watch"), connect(t, n, 5, "d")
+	watch.subscribe(sub("state", 1))
+	var all []byte
+	for i := range 20 {
+		all = append(all, d.frame("state", fmt.Sprint(i), codec.PublishOptions{Retain: true, QoS: byte(i % 2), PacketID: uint16(i)})...)
+	}
+	d.write(all)
+	for i := range 20 {
+		if got := string(watch.message().Payload); got != fmt.Sprint(i) {
+			t.Fatalf("state %s came in the place of %d", got, i)
+		}
+	}
+}

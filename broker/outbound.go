@@ -34,6 +34,7 @@ type outgoing struct {
 	zero      fifo[piece]
 	zeroCount int
 	zeroBytes int
+	zeroTaken uint32 // pieces so far
 
 	queue      fifo[message]
 	queueBytes int // of queue and pending
@@ -140,10 +141,11 @@ type message struct {
 	qos    byte
 	dup    bool
 	retain bool
-	owed   bool // by the log's queue, at pos
-	logged bool // the state of QoS 2 is kept in the log, at pos
-	traced bool // a trace has its steps
-	shared bool // a shared subscription chose this client
+	owed   bool   // by the log's queue, at pos
+	logged bool   // the state of QoS 2 is kept in the log, at pos
+	traced bool   // a trace has its steps
+	shared bool   // a shared subscription chose this client
+	after  uint32 // unless 0: it waits until zeroTaken is that
 	topic  *owedTopic
 	mark   int64 // when it was queued, if it is timed
 }
@@ -220,6 +222,11 @@ func (c *client) pushQueue(m message) {
 	m.mark = c.b.stages.mark()
 	o.queueBytes += m.m.Size()
 	c.weigh()
+	if n := o.zero.len(); n > 0 && m.m.Retain {
+		// A state must not overtake an older one: "online" at QoS 1, a will at QoS 0.
+		last := o.zero.at(n - 1)
+		m.after, last.frames = o.zeroTaken+uint32(n), slices.Clip(last.frames) // which then takes no newer one
+	}
 	if n := len(o.feeds); n > 0 && !m.owed {
 		o.feeds[n-1].queue.push(m)
 		return

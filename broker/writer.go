@@ -184,6 +184,10 @@ func (c *client) fill(b []byte) []byte {
 	}
 	leased := false
 	for o.queue.len() > 0 && len(b) < bufSize && len(o.flights) < c.window {
+		if o.queue.at(0).waitsForZero(o) {
+			b = c.takeZero(b, &sent[0])
+			continue
+		}
 		if o.queue.at(0).shared && !leased {
 			// Without a lease this node may have been given up, and the message may be
 			// another member's by now. The sweeper looks again.
@@ -201,13 +205,7 @@ func (c *client) fill(b []byte) []byte {
 		}
 	}
 	for o.zero.len() > 0 && len(b) < bufSize {
-		p := o.zero.pop()
-		o.zeroCount -= p.n
-		o.zeroBytes -= p.size()
-		c.b.stages.passed(c.b.stages.deliver, p.mark)
-		var n int
-		b, n = c.appendPiece(b, &p)
-		sent[0] += n
+		b = c.takeZero(b, &sent[0])
 	}
 	for q, n := range sent {
 		if n > 0 {
@@ -218,6 +216,23 @@ func (c *client) fill(b []byte) []byte {
 	if len(o.feeds) > 0 {
 		c.cond.Broadcast()
 	}
+	return b
+}
+
+func (m *message) waitsForZero(o *outgoing) bool {
+	return m.after != 0 && o.zero.len() > 0 && int32(m.after-o.zeroTaken) > 0
+}
+
+// takeZero appends the next piece of QoS 0, and counts its messages.
+func (c *client) takeZero(b []byte, sent *int) []byte {
+	o := &c.out
+	p := o.zero.pop()
+	o.zeroTaken++
+	o.zeroCount -= p.n
+	o.zeroBytes -= p.size()
+	c.b.stages.passed(c.b.stages.deliver, p.mark)
+	b, n := c.appendPiece(b, &p)
+	*sent += n
 	return b
 }
 
