@@ -202,6 +202,9 @@ func TestCutStreamIsRefused(t *testing.T) {
 }
 
 func TestPassphrase(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and no test of concurrency")
+	}
 	for _, sealed := range []string{"correct horse", "\ufeffcorrect horse"} { // with a byte order mark
 		to, err := backup.Passphrase([]byte(sealed))
 		if err != nil {

@@ -92,6 +92,9 @@ func TestBans(t *testing.T) {
 
 // TestAutomaticBans leave room for an operator's, and do not change them.
 func TestAutomaticBans(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and no test of concurrency")
+	}
 	r := newTape(t)
 	if err := r.ban("client", "c", 0); err != nil {
 		t.Fatal(err)

@@ -105,6 +105,9 @@ func TestFormsOfFiles(t *testing.T) {
 // A key opens by the passphrase in the file, with a byte order mark as a part of it, as
 // openssl has it, or without.
 func TestMarkedPassphrase(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and no test of concurrency")
+	}
 	key := must(parseKey("k", must(os.ReadFile("testdata/openssl/server.key")), nil))
 	for _, sealed := range []string{"a passphrase of some length", "\xef\xbb\xbfa passphrase of some length", "random \xff\xfe\x00 bytes, sixteen"} {
 		for _, file := range []string{sealed + "\n", sealed + "\r\n"} {

@@ -75,6 +75,9 @@ func busy(n int) []history.Event {
 
 // A run of half a million events is judged in seconds.
 func TestSpeed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow under the race detector, and no test of concurrency")
+	}
 	const events, limit = 500_000, time.Minute
 	run := busy(events)
 	start := time.Now()
