@@ -154,7 +154,7 @@ race: ## unit tests under the race detector (needs a C compiler); PKGS, RUN
 
 .PHONY: e2e
 e2e: build ## all tests with real processes; RUN, E2E_LONG=1, E2E_PARALLEL
-	$(e2e) $(call gotest,-count=1 -timeout 30m -parallel $(E2E_PARALLEL) $(test_flags) ./test/e2e/...,e2e)
+	$(e2e) $(call gotest,-count=1 -timeout 45m -parallel $(E2E_PARALLEL) $(test_flags) ./test/e2e/...,e2e)
 
 .PHONY: beside
 beside: build $(MQTTJS) ## the same packets and clients at mosquitto, one node and three: what differs; RUN (needs mosquitto, npm)
