@@ -100,7 +100,10 @@ func seeds(t *testing.T) (first uint64, count int) {
 func play(t *testing.T, p *plan) (o outcome) {
 	var c *cluster
 	// The simulated clock stands still while anything spins, or waits for a mutex.
-	stuck := time.AfterFunc(stuckAfter, func() { panic(fmt.Sprintf("the simulated clock stands still: %s", p)) })
+	stuck := time.AfterFunc(stuckAfter, func() {
+		debug.SetTraceback("all")
+		panic(fmt.Sprintf("the simulated clock stands still: %s", p))
+	})
 	defer stuck.Stop()
 	synctest.Test(t, func(t *testing.T) {
 		var err error
