@@ -71,6 +71,7 @@ func startMove(ctx context.Context, c *admin.Client, m *spec.MQTT) (change admin
 	if err == nil {
 		change, err = c.SetConnector(ctx, q)
 	}
+	// The API has no stream of one connector's state. --timeout ends the asking.
 	for s := (connector.State{}); err == nil && s.State != connector.Running; time.Sleep(100 * time.Millisecond) {
 		if s, err = c.ShowConnector(ctx, q.Name); s.Problem != "" {
 			err = fmt.Errorf("the bridge is set, but %s: mend that, or name other filters with --topic", s.Problem)
