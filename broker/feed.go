@@ -258,6 +258,11 @@ func (c *client) endFeed(f *feed) {
 		o.feeds = nil
 		o.forgetAgain()
 	}
+	for i := range f.queue.len() {
+		if m := f.queue.at(i); m.m.Retain {
+			m.after += o.zeroTaken + uint32(o.zero.len()) // it was counted from the start of f.zero
+		}
+	}
 	f.zero.moveTo(&o.zero)
 	f.queue.moveTo(&o.queue)
 	c.cond.Broadcast()

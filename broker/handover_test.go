@@ -184,19 +184,21 @@ func TestEndIsToldWithoutTheLog(t *testing.T) {
 }
 
 // TestStatesKeepTheirOrder: retained messages of QoS 0 and 1 that a node applies in one go reach
-// a subscriber as the log has them.
+// a subscriber as the log has them, also while it is still being sent older ones.
 func TestStatesKeepTheirOrder(t *testing.T) {
-	n := newCluster(t, 1, Config{}).nodes[0]
-	watch, d := connect(t, n, 5, "watch"), connect(t, n, 5, "d")
-	watch.subscribe(sub("state", 1))
-	var all []byte
-	for i := range 20 {
-		all = append(all, d.frame("state", fmt.Sprint(i), codec.PublishOptions{Retain: true, QoS: byte(i % 2), PacketID: uint16(i)})...)
-	}
-	d.write(all)
-	for i := range 20 {
-		if got := string(watch.message().Payload); got != fmt.Sprint(i) {
-			t.Fatalf("state %s came in the place of %d", got, i)
+	for _, older := range []int{0, 5} {
+		n := newCluster(t, 1, Config{RetainedRate: feedsPerSecond}).nodes[0] // one at a time
+		d, watch := keepTopics(t, n, 0, older), connect(t, n, 5, "watch")
+		watch.subscribe(sub("r/#", 1))
+		var all []byte
+		for i := older; i < 20; i++ {
+			all = append(all, d.frame("r/state", fmt.Sprint(i), codec.PublishOptions{Retain: true, QoS: byte(i % 2), PacketID: uint16(i)})...)
+		}
+		d.write(all)
+		for i := range 20 {
+			if got := string(watch.message().Payload); got != fmt.Sprint(i) {
+				t.Fatalf("after %d older ones state %s came in the place of %d", older, got, i)
+			}
 		}
 	}
 }

@@ -222,16 +222,22 @@ func (c *client) pushQueue(m message) {
 	m.mark = c.b.stages.mark()
 	o.queueBytes += m.m.Size()
 	c.weigh()
-	if n := o.zero.len(); n > 0 && m.m.Retain {
-		// A state must not overtake an older one: "online" at QoS 1, a will at QoS 0.
-		last := o.zero.at(n - 1)
-		m.after, last.frames = o.zeroTaken+uint32(n), slices.Clip(last.frames) // which then takes no newer one
-	}
 	if n := len(o.feeds); n > 0 && !m.owed {
+		m.follow(&o.feeds[n-1].zero, 0)
 		o.feeds[n-1].queue.push(m)
 		return
 	}
+	m.follow(&o.zero, o.zeroTaken)
 	o.queue.push(m)
+}
+
+// follow has a retained m wait for what is in zero, of which taken pieces have gone before. A
+// state must not overtake an older one: "online" at QoS 1, a will at QoS 0.
+func (m *message) follow(zero *fifo[piece], taken uint32) {
+	if n := zero.len(); n > 0 && m.m.Retain {
+		last := zero.at(n - 1)
+		m.after, last.frames = taken+uint32(n), slices.Clip(last.frames) // which then takes no newer one
+	}
 }
 
 // take notes that the log's message at pos is on its way to the client.
