@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/hashicorp/raft"
+	"github.com/mqcluster/mqcluster/fsm/crashfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/session"
 )
@@ -250,14 +251,14 @@ func changes(op errorfs.Op) bool {
 type crash struct {
 	what  string
 	snap  kept
-	disks []*vfs.MemFS
+	disks []*crashfs.FS
 }
 
 // crashes are the disks that a crash now may leave: only what was synced, all
 // that was written, and something in between.
-func crashes(fs *vfs.MemFS, seed uint64) []*vfs.MemFS {
+func crashes(fs *crashfs.FS, seed uint64) []*crashfs.FS {
 	rng := rand.New(rand.NewPCG(seed, 1))
-	return []*vfs.MemFS{
+	return []*crashfs.FS{
 		fs.CrashClone(vfs.CrashCloneCfg{}),
 		fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rng}),
 		fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rng}),

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/mqcluster/mqcluster/fsm/crashfs"
 )
 
 // shards is how many parts of a long test run side by side.
@@ -18,11 +18,11 @@ const shards = 4
 // holds what was synced, and of the rest nothing, everything or something.
 func TestCrashAtEveryFileOperation(t *testing.T) {
 	c := newScript(t)
-	disk := vfs.NewCrashableMem()
+	disk := crashfs.New()
 	var mu sync.Mutex
 	var all []crash
 	var l *life
-	l = newLife(t, c, errorfs.Wrap(linksAlone{disk, &mu}, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	l = newLife(t, c, errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if changes(op) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -54,21 +54,6 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 	}
 }
 
-// linksAlone is a file system whose Link and crash clones, which are made under mu,
-// exclude each other: Pebble's takes a read lock twice in Link, and waits for ever for
-// a clone that waits between the two.
-type linksAlone struct {
-	*vfs.MemFS
-	mu *sync.Mutex
-}
-
-// Link implements vfs.FS.
-func (l linksAlone) Link(oldname, newname string) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.MemFS.Link(oldname, newname)
-}
-
 // stride is how far the operations of one shard are apart: the short form, which is
 // for the race detector, takes each fourth.
 func stride() int {
@@ -84,7 +69,7 @@ func stride() int {
 func TestErrorAtEveryFileOperation(t *testing.T) {
 	c := newScript(t)
 	count := func(at int) (int, int) {
-		disk := vfs.NewCrashableMem()
+		disk := crashfs.New()
 		var mu sync.Mutex
 		ops, halts := 0, 0 // no results by name: Pebble cleans up when this returns
 		var failed string

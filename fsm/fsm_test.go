@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
+	"github.com/mqcluster/mqcluster/fsm/crashfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/session"
 	"google.golang.org/protobuf/proto"
@@ -678,7 +679,7 @@ func (*memSink) Close() error  { return nil }
 
 func TestCrashLosesNothingThatTheLogHolds(t *testing.T) {
 	r := newTape(t)
-	strict := vfs.NewCrashableMem()
+	strict := crashfs.New()
 	s := r.open(strict)
 	_, e := r.connect("a", &logpb.Claim{Client: "s", Expiry: session.Never})
 	r.subscribe("a", "s", e, 1, "x/+")
