@@ -103,6 +103,9 @@ func (s *secureAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // largest size, as base64.
 const maxAsk = 24 << 20
 
+// longPage is about how long the largest page of a list takes a core.
+const longPage = 10 * time.Millisecond
+
 func (s *secureAPI) serveRoute(w http.ResponseWriter, r *http.Request) {
 	p, err := s.admit(r)
 	if err != nil {
@@ -129,6 +132,11 @@ func (s *secureAPI) serveRoute(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer room.Leave(p.key())
+	select {
+	case <-time.After(room.Stagger(p.key(), longPage)):
+	case <-r.Context().Done():
+		return
+	}
 	body := &boundedBody{ReadCloser: r.Body, ctx: r.Context(), by: p.key(), s: s}
 	defer body.leave()
 	r.Body = http.MaxBytesReader(w, body, maxAsk)

@@ -25,6 +25,8 @@ const (
 	writePiece   = 16 << 10
 	// writeBuffer is what the kernel holds for a client that does not read.
 	writeBuffer = 256 << 10
+	// handshake is more than one of TLS takes.
+	handshake = 5 * time.Millisecond
 	// SmallHeader is what a connection may send before its request is read, the TLS
 	// handshake included; for more it needs one of LargeHeaders places. Nobody has
 	// proved anything by then.
@@ -101,7 +103,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		if t, ok := c.(*net.TCPConn); ok {
 			_ = t.SetWriteBuffer(writeBuffer) // else it is what the kernel thinks
 		}
-		return &Conn{Conn: c, l: l, from: from, leave: sync.OnceFunc(func() {
+		return &Conn{Conn: c, l: l, from: from, stagger: l.sources.Stagger(from, handshake), leave: sync.OnceFunc(func() {
 			l.sources.Leave(from)
 			<-l.room
 		})}, nil
@@ -120,6 +122,9 @@ type Conn struct {
 	l     *Listener
 	from  netip.Prefix
 	leave func()
+	// stagger is how long the first read waits.
+	stagger time.Duration
+	first   sync.Once
 
 	mu    sync.Mutex
 	until time.Time // of all writes, as who uses the connection has set it
@@ -194,6 +199,7 @@ var errLargeHeader = errors.New("too many requests with large headers are on the
 
 // Read refuses a large header for which there is no place.
 func (c *Conn) Read(p []byte) (int, error) {
+	c.first.Do(func() { time.Sleep(c.stagger) }) // see Places.Stagger
 	n, err := c.Conn.Read(p)
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,6 +1,9 @@
 package bounded
 
-import "sync"
+import (
+	"sync"
+	"time"
+)
 
 // Places are what many share. One of them may have half of it at most: behind a
 // balancer or a proxy all come from one address, and a team may use one token.
@@ -56,4 +59,15 @@ func (p *Places[K]) Leave(k K) {
 	if p.by[k]--; p.by[k] == 0 {
 		delete(p.by, k)
 	}
+}
+
+// fewPlaces is how many a browser takes at once.
+const fewPlaces = 8
+
+// Stagger returns how long k waits before it uses its newest place: a step for each beyond a
+// few. Dozens that begin at once would keep the node's clients from all its cores.
+func (p *Places[K]) Stagger(k K, step time.Duration) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return step * time.Duration(max(p.by[k]-fewPlaces, 0))
 }
