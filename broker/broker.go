@@ -25,6 +25,7 @@ import (
 	"github.com/mqcluster/mqcluster/problems"
 	"github.com/mqcluster/mqcluster/routing"
 	"github.com/mqcluster/mqcluster/session"
+	"golang.org/x/time/rate"
 )
 
 // Deps is what a Broker needs of others.
@@ -85,6 +86,7 @@ type Broker struct {
 
 	accounts     accounts
 	largePackets *largePackets
+	lingering    *rate.Limiter           // see linger
 	feeding      atomic.Int32            // clients that retained messages are read for
 	user         atomic.Pointer[account] // the user who put something into the log last
 	shared       atomic.Int64            // tick at which user last changed; 0: never
@@ -156,6 +158,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 		sys:  map[string]*session.Message{}, start: time.Now(), clientEvents: events[ClientEvent]{most: clientEventsKept},
 	}
 	b.cfg.Store(&cfg)
+	b.lingering = rate.NewLimiter(lingerRate, lingerRate/64)
 	b.largePackets = newLargePackets(int64(cfg.MaxLargePackets))
 	b.ctx, b.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	b.bufs.New = func() any { s := make([]byte, 0, bufSize); return &s }

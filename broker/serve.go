@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -218,7 +219,7 @@ func (c *client) handle(frame []byte) error {
 		return c.handleAck(&a)
 	}
 	if typ == codec.TypePingreq {
-		c.reply(codec.AppendPingresp)
+		c.pong(frame)
 		return nil
 	}
 	p, err := codec.Decode(frame, c.version)
@@ -239,6 +240,33 @@ func (c *client) handle(frame []byte) error {
 	default:
 		// A second CONNECT too [MQTT-3.1.0-2].
 		return &codec.Error{Reason: codec.ReasonProtocolError, Text: "a packet that may not come now"}
+	}
+}
+
+const (
+	manyPings = 100
+	pingPace  = 10 * time.Microsecond
+)
+
+// pong answers a PINGREQ and those right behind it. A flood of them is read slowly while other
+// users use the node: it would keep reader and writer on a core each.
+func (c *client) pong(ping []byte) {
+	in, n := &c.in, 1
+	for ; bytes.HasPrefix(in.buf[in.r:in.w], ping); n++ {
+		in.r += len(ping)
+	}
+	c.reply(func(dst []byte) []byte {
+		for range n {
+			dst = codec.AppendPingresp(dst)
+		}
+		return dst
+	})
+	if n < manyPings || c.account == nil {
+		return
+	}
+	if c.uses(); c.b.isShared() {
+		defer c.waits()()
+		time.Sleep(min(time.Duration(n)*pingPace, time.Second)) // see above
 	}
 }
 

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/broker/codec"
@@ -145,9 +146,10 @@ func (c *client) linger() {
 			return
 		}
 		// Hundreds that send on as fast as they can would take all cores for nothing.
-		if read += n; read >= muchRead && c.b.isShared() {
-			read = 0
-			time.Sleep(lingerTime / 10)
+		if read += n; read >= ownBuf {
+			now := time.Now()
+			time.Sleep(min(c.b.lingering.ReserveN(now, read).DelayFrom(now), end.Sub(now)))
+			read, buf = 0, slices.Grow(buf[:0], lingerRead)[:lingerRead]
 		}
 	}
 }
@@ -155,6 +157,12 @@ func (c *client) linger() {
 // lingerTime is how long a client may be silent before it closes its side of a
 // connection that the server has ended.
 const lingerTime = 500 * time.Millisecond
+
+// What is read in vain while connections linger: bytes at once, and a second on all of them.
+const (
+	lingerRead = 16 << 10
+	lingerRate = 64 << 20
+)
 
 // fill takes what may be written now, about bufSize at most.
 func (c *client) fill(b []byte) []byte {
