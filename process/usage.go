@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +18,9 @@ type Usage struct {
 	PID  int
 	Name string
 	CPU  time.Duration
+	// Switches counts how often its threads have left a core, Written the bytes that it has
+	// sent to disks.
+	Switches, Written int64
 	// Resident is memory in bytes, and Peak the most that it was. Of it Own is what the
 	// process has allocated, and Files what it has mapped, which the kernel takes back
 	// when it wants.
@@ -41,6 +45,14 @@ func UsageOf(pid int) (Usage, error) {
 	}
 	u.Resident, u.Peak = statusBytes(status, "VmRSS"), statusBytes(status, "VmHWM")
 	u.Own, u.Files = statusBytes(status, "RssAnon"), statusBytes(status, "RssFile")
+	// A thread may have ended meanwhile, and only its owner may see what a process writes.
+	threads, _ := filepath.Glob(dir + "/task/*/status")
+	for _, thread := range threads {
+		status, _ := os.ReadFile(thread)
+		u.Switches += statusNumber(status, "voluntary_ctxt_switches") + statusNumber(status, "nonvoluntary_ctxt_switches")
+	}
+	io, _ := os.ReadFile(dir + "/io")
+	u.Written = statusNumber(io, "write_bytes")
 	return u, nil
 }
 
@@ -67,11 +79,13 @@ func parseStat(stat []byte) (Usage, error) {
 }
 
 // statusBytes returns a memory line of /proc/PID/status, 0 if there is none.
-func statusBytes(status []byte, key string) int64 {
+func statusBytes(status []byte, key string) int64 { return statusNumber(status, key) << 10 }
+
+func statusNumber(status []byte, key string) int64 {
 	for line := range strings.Lines(string(status)) {
 		if rest, ok := strings.CutPrefix(line, key+":"); ok {
-			kb, _ := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64)
-			return kb << 10
+			n, _ := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64)
+			return n
 		}
 	}
 	return 0

@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"fmt"
+	"runtime"
 
 	"github.com/mqcluster/mqcluster/arrivals"
 )
@@ -131,6 +132,10 @@ func (r *run) pace(ctx context.Context) error {
 	defer r.endPacing()
 	c := &r.cfg
 	interval := 1e9 / c.Rate
+	// Thousands of goroutines are starting. What fell due meanwhile would go out as a burst.
+	runtime.GC()
+	from := r.now()
+	r.from.Store(from)
 	sleep := newSleeper()
 	defer sleep.close()
 	for k := 0; ; k++ {
@@ -138,6 +143,7 @@ func (r *run) pace(ctx context.Context) error {
 		if c.Count > 0 && k >= c.Count*len(r.pubs) || c.Duration > 0 && due >= int64(c.Duration) {
 			return nil
 		}
+		due += from
 		if wait := due - r.now(); wait > 0 {
 			sleep.sleep(wait)
 		}

@@ -141,6 +141,8 @@ type Process struct {
 	PID       int     `json:"pid"`
 	Name      string  `json:"name"`
 	CPU       float64 `json:"cpu_seconds"`
+	Switches  int64   `json:"context_switches,omitempty"`
+	Written   int64   `json:"disk_written_bytes,omitempty"`
 	RSSBefore int64   `json:"rss_before_bytes"`
 	RSSAfter  int64   `json:"rss_after_bytes"`
 	RSSPeak   int64   `json:"rss_peak_bytes"` // of its whole life
@@ -163,7 +165,7 @@ func (p *Report) spent(before, after []process.Usage, n int64) {
 	for i, b := range before {
 		a := after[i]
 		p.Processes = append(p.Processes, Process{PID: a.PID, Name: a.Name, CPU: (a.CPU - b.CPU).Seconds(),
-			RSSBefore: b.Resident, RSSAfter: a.Resident, RSSPeak: a.Peak})
+			Switches: a.Switches - b.Switches, Written: a.Written - b.Written, RSSBefore: b.Resident, RSSAfter: a.Resident, RSSPeak: a.Peak})
 	}
 	p.CPUPerMessage = cpuPer(before, after, n)
 }

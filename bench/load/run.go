@@ -169,6 +169,9 @@ func (r *run) messages(ctx context.Context) error {
 	r.watch(ctx, func() bool { return r.published() && r.delivered.Load() >= r.expected() })
 	after := r.sample()
 	elapsed := time.Duration(r.lastArrival.Load())
+	if r.cfg.paced() {
+		elapsed = max(elapsed-time.Duration(r.from.Load()), 0)
+	}
 	r.close()
 	r.report.spent(before, after, r.delivered.Load()-warm)
 	r.count(elapsed)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -47,7 +48,7 @@ func main() {
 func parseFlags() (o options, err error) {
 	flag.StringVar(&o.program, "mqcluster", "bin/mqcluster", "the program")
 	flag.IntVar(&o.plan.Clients, "clients", 15000, "clients: ten sensors to four devices and one dashboard")
-	flag.IntVar(&o.plan.Workers, "workers", 2, "generator processes: one in three, at least one of two, has who storms")
+	flag.IntVar(&o.plan.Workers, "workers", 0, "generator processes (default: 2, more where one would run out of files): one in three, at least one of two, has who storms")
 	flag.DurationVar(&o.plan.ReadingEvery, "reading", 10*time.Second, "time between two readings of a sensor")
 	flag.DurationVar(&o.plan.StateEvery, "state", time.Minute, "time between two retained states of a sensor")
 	flag.DurationVar(&o.plan.CommandEvery, "command", 20*time.Second, "time between two commands to a device")
@@ -58,6 +59,7 @@ func parseFlags() (o options, err error) {
 	flag.StringVar(&o.dir, "dir", "", "directory for data and logs, which is made (default: one in the temporary directory)")
 	flag.BoolVar(&o.keep, "keep", false, "leave the directory")
 	flag.Parse()
+	o.plan.Workers = cmp.Or(o.plan.Workers, max(2, (o.plan.Clients+9999)/10_000))
 	switch {
 	case flag.NArg() > 0:
 		return o, fmt.Errorf("argument %q is not understood: see -help", flag.Arg(0))

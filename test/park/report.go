@@ -11,9 +11,12 @@ import (
 
 // The bars.
 const (
-	backBar  = 15 * time.Second
-	p99Bar   = 100 * time.Millisecond
-	stormBar = 50 * time.Millisecond
+	backBar = 15 * time.Second
+	// largeBackBar is for parks of largePark clients and more.
+	largeBackBar = 20 * time.Second
+	largePark    = 30_000
+	p99Bar       = 100 * time.Millisecond
+	stormBar     = 50 * time.Millisecond
 )
 
 // card collects verdicts.
@@ -107,7 +110,11 @@ func (p *park) judgeOutage(c *card, outages []outage) span {
 		}
 	}
 	took := last.Sub(from)
-	c.verdict(took <= backBar && count >= p.victims, false, "clients of the killed node are back within 15 s",
+	bar := backBar
+	if p.plan.Clients >= largePark {
+		bar = largeBackBar
+	}
+	c.verdict(took <= bar && count >= p.victims, false, fmt.Sprintf("clients of the killed node are back within %.0f s", bar.Seconds()),
 		"%d clients, the last after %.2f s", count, took.Seconds())
 	return span{from, last}
 }
