@@ -45,6 +45,7 @@ type client struct {
 	tls    *tls.Config
 
 	outbound []*outbound // mu guards acked
+	pending  int         // of them
 	buf      []byte
 	in       []byte // the part of buf that is not handled yet
 	out      []byte

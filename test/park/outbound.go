@@ -26,6 +26,9 @@ type outbound struct {
 	acked   uint32
 }
 
+// window is the nodes' Receive Maximum. A commander of a large park has more streams than that.
+const window = 1024
+
 // due writes the messages that are due and a PINGREQ after a silence.
 func (c *client) due(now time.Time) error {
 	start := c.w.startedAt()
@@ -34,7 +37,7 @@ func (c *client) due(now time.Time) error {
 		case o.pending && o.resend:
 		case o.pending && now.Sub(o.tried) > ackTimeout:
 			return fmt.Errorf("no PUBACK for %v", ackTimeout)
-		case o.pending || start.IsZero() || c.w.halted.Load():
+		case o.pending || start.IsZero() || c.w.halted.Load() || c.pending == window:
 			continue
 		default:
 			if o.due.IsZero() {
@@ -47,6 +50,7 @@ func (c *client) due(now time.Time) error {
 			o.seq, o.sent, o.pending = o.seq+1, now.UnixNano(), true
 			// Where it fell behind it does not catch up: a device sends what it reads now.
 			o.due = o.due.Add(o.every * (1 + now.Sub(o.due)/o.every))
+			c.pending++
 			c.w.pending.Add(1)
 		}
 		o.resend, o.tried = false, now
@@ -77,7 +81,7 @@ func (c *client) next(now time.Time) time.Time {
 		switch {
 		case o.pending:
 			earlier(o.tried.Add(ackTimeout + time.Millisecond))
-		case start.IsZero() || c.w.halted.Load():
+		case start.IsZero() || c.w.halted.Load() || c.pending == window:
 		case o.due.IsZero():
 			earlier(start.Add(o.offset))
 		default:
@@ -98,6 +102,7 @@ func (c *client) acked(p *rawmqtt.Packet, now time.Time) error {
 		o.pending, o.acked = false, o.seq
 		c.mu.Unlock()
 		c.w.sample(acknowledged, c.storms, o.sent, now)
+		c.pending--
 		c.w.pending.Add(-1)
 		return nil
 	}

@@ -5,20 +5,15 @@ import (
 	"fmt"
 	"math/bits"
 	"os"
-	"os/exec"
 	"strconv"
 
 	"golang.org/x/sys/unix"
 )
 
-// leisurely is a command that gets a processor when nobody else wants it.
-func leisurely(path string, args ...string) *exec.Cmd {
-	return exec.Command("chrt", append([]string{"--idle", "0", path}, args...)...)
-}
-
 // crowd has this process do with one of its processors, until the function that it returns
-// is called. Linux does not always see that a processor is as good as idle which only a
-// leisurely process has: with two of them others were seen to queue, eleven of them, for
+// is called; and from now on it gets one only when nobody else wants it. Linux does not always
+// see that a processor is as good as idle which only such a
+// process has: with two of them others were seen to queue, eleven of them, for
 // the other one.
 func crowd() (spread func() error, err error) {
 	var all, one unix.CPUSet
@@ -34,7 +29,7 @@ func crowd() (spread func() error, err error) {
 	return func() error { return onto(&all) }, onto(&one)
 }
 
-// onto has all threads run on some processors; later ones do as those that start them.
+// onto has all threads run on some processors when those are idle; later ones do as those that start them.
 func onto(set *unix.CPUSet) error {
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
@@ -43,7 +38,7 @@ func onto(set *unix.CPUSet) error {
 	for _, t := range threads {
 		n, err := strconv.Atoi(t.Name())
 		if err == nil {
-			err = unix.SchedSetaffinity(n, set)
+			err = errors.Join(unix.SchedSetaffinity(n, set), unix.SchedSetAttr(n, &unix.SchedAttr{Policy: unix.SCHED_IDLE, Nice: 19}, 0))
 		}
 		if err != nil && !errors.Is(err, unix.ESRCH) { // one may have ended
 			return fmt.Errorf("choose processors: %w", err)

@@ -54,6 +54,7 @@ func (p *park) story(ctx context.Context) error {
 		p.build, p.open, p.steadyState, p.killNode, p.restartNode, p.storm, p.halt,
 	} {
 		if err := part(ctx); err != nil {
+			p.printUsage()
 			return errors.Join(err, p.failures())
 		}
 	}

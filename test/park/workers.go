@@ -30,13 +30,8 @@ func startWorkers(p *plan) (all workers, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("this program does not know its own path: %w", err)
 	}
-	for i := range p.Workers {
+	for range p.Workers {
 		cmd := exec.Command(self, workerFlag)
-		if i < p.stormy() {
-			// The devices of the storm have processors of their own: what they compute for
-			// their handshakes is not to be taken from the nodes, nor from those measured.
-			cmd = leisurely(self, workerFlag)
-		}
 		cmd.Stderr = os.Stderr
 		in, err := cmd.StdinPipe()
 		if err != nil {
