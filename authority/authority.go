@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/configuration"
 	"github.com/mqcluster/mqcluster/consensus"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/quiet"
 	mtls "github.com/mqcluster/mqcluster/tls"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -100,10 +101,10 @@ func (a *Authority) Tend(ctx context.Context) {
 		{time.Minute, a.countIssued},
 	} {
 		all.Go(func() {
-			_ = cluster.Await(ctx, part.every, func() bool {
+			part.do(ctx)
+			for range quiet.Ticks(ctx, part.every) {
 				part.do(ctx)
-				return false
-			})
+			}
 		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/problems"
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // sweepInterval is how fine the broker's coarse clock is, and how often
@@ -12,14 +13,7 @@ import (
 const sweepInterval = 250 * time.Millisecond
 
 func (b *Broker) sweep() {
-	t := time.NewTicker(sweepInterval)
-	defer t.Stop()
-	for {
-		select {
-		case <-b.ctx.Done():
-			return
-		case <-t.C:
-		}
+	for range quiet.Ticks(b.ctx, sweepInterval) {
 		now := int64(time.Since(b.start)) + 1
 		b.tick.Store(now)
 		b.clock.millis()

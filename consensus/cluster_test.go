@@ -161,7 +161,7 @@ func (n *testNode) serve() {
 func testConfig(dir, name string) Config {
 	return Config{
 		Dir: dir, Node: name, Store: "store-" + name, Address: name + ".test:7883",
-		HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond, CommitTimeout: time.Millisecond, Lease: time.Second,
+		HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond, CommitTimeout: time.Millisecond, Gather: 4 * time.Millisecond, Lease: time.Second,
 		SnapshotInterval: 30 * time.Second, SnapshotThreshold: 16384, TrailingLogs: 8192,
 		LeaderLease: 200 * time.Millisecond, JournalBytes: 256 << 10, GiveUp: 500 * time.Millisecond, Stall: 250 * time.Millisecond, Drain: time.Second,
 	}

@@ -75,6 +75,8 @@ type Config struct {
 	// CommitTimeout is how late a follower learns of a commit when nothing follows it.
 	// See raftConfig.
 	CommitTimeout time.Duration
+	// Gather is how long a pack may wait for more messages. See gatherer.
+	Gather time.Duration
 	// A snapshot is taken when SnapshotThreshold entries came since the last, looked
 	// at every SnapshotInterval; TrailingLogs entries stay behind it.
 	SnapshotInterval                time.Duration

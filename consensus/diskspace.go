@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // Room is what a node's disk has left. The cluster goes on while a quorum of
@@ -81,14 +82,7 @@ func (g *granter) heard(node string, r Room) {
 
 // watchRoom hands leadership to a voter with more room than this node has.
 func (c *Consensus) watchRoom() {
-	tick := time.NewTicker(c.cfg.renew())
-	defer tick.Stop()
-	for {
-		select {
-		case <-c.ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range quiet.Ticks(c.ctx, c.cfg.renew()) {
 		own := c.deps.Room()
 		if own == RoomEnough || !c.IsLeader() {
 			continue

@@ -8,30 +8,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-const (
-	// gateGrace is how long after entries were stored nothing is held back: raft
-	// is about to send them.
-	gateGrace = 5 * time.Millisecond
-	// gateHold is the pace of empty appends when there is nothing to tell.
-	gateHold = 50 * time.Millisecond
-)
-
-// gatedTransport makes a short CommitTimeout affordable. Raft repeats an empty
-// append every CommitTimeout whether or not the follower could learn anything
-// from it. Those that tell nothing new are held back here until an entry comes,
-// or for gateHold; then they are sent, so that raft never takes for contact what
-// was none.
+// gatedTransport makes a short CommitTimeout affordable. Raft repeats an empty append every
+// CommitTimeout whether or not the follower could learn anything from it. Those that tell nothing
+// new are held back here until an entry comes, and then answered in the follower's place
+// (DESIGN.md). When none comes for a while they are sent: the follower may have started anew.
 type gatedTransport struct {
 	*raft.NetworkTransport
 	ctx   context.Context
 	store *guardedStore
 	calls chan raft.RPC // of others, for raft
+	// silence is raft's HeartbeatTimeout. Heartbeats are a tenth to a fifth of it apart.
+	silence time.Duration
 
-	mu      sync.Mutex
-	woken   chan struct{} // closed when an entry comes
-	storing int
-	stored  time.Time // when entries were last stored
-	peers   map[raft.ServerID]told
+	mu        sync.Mutex
+	woken     chan struct{} // closed when an entry comes
+	last      uint64        // index of the newest
+	peers     map[raft.ServerID]told
+	hurried   chan struct{} // closed when heartbeats are wanted at once
+	hurriedAt time.Duration
+	announced point
+
+	notices sync.WaitGroup
 
 	beats      sync.RWMutex // held for reading while raft handles a heartbeat
 	beatsEnded bool
@@ -40,102 +37,115 @@ type gatedTransport struct {
 }
 
 // told is what a follower has confirmed.
-type told struct{ term, commit uint64 }
+type told struct {
+	target       raft.ServerAddress
+	header       raft.RPCHeader
+	term, commit uint64
+	last         point // of its log
+}
 
-func newGatedTransport(ctx context.Context, t *raft.NetworkTransport, store *guardedStore, now func() time.Duration) *gatedTransport {
+func newGatedTransport(ctx context.Context, t *raft.NetworkTransport, store *guardedStore, silence time.Duration, now func() time.Duration) *gatedTransport {
 	return &gatedTransport{
 		NetworkTransport: t, ctx: ctx, store: store, calls: make(chan raft.RPC), woken: make(chan struct{}), peers: map[raft.ServerID]told{},
-		contacts: newContacts(now),
+		silence: silence, hurried: make(chan struct{}), contacts: newContacts(now),
 	}
 }
 
 // Consumer implements raft.Transport.
 func (t *gatedTransport) Consumer() <-chan raft.RPC { return t.calls }
 
-// SetHeartbeatHandler implements raft.Transport. Raft handles a heartbeat on the
-// goroutine of its connection, stores the term of a new leader there, panics where
-// it cannot, and waits for none of that when it stops.
-func (t *gatedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		t.beats.RLock()
-		defer t.beats.RUnlock()
-		if !t.beatsEnded {
-			handle(rpc)
-		}
-	})
-}
-
-// endHeartbeats blocks until raft handles no heartbeat any more; later ones get no
-// answer.
-func (t *gatedTransport) endHeartbeats() {
-	t.beats.Lock()
-	defer t.beats.Unlock()
-	t.beatsEnded = true
-}
-
-// begin is called when entries are about to be stored here: what is held back
-// goes out while the disk works, so that replication is free when it is done.
-// The function it returns is called then.
-func (t *gatedTransport) begin() (end func()) {
+// stored is called when entries up to last are in the log here. Raft is about to send them.
+func (t *gatedTransport) stored(last uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.storing++
+	t.last = last
+	t.wake()
+}
+
+// wake lets go what is held back. mu is held.
+func (t *gatedTransport) wake() {
 	close(t.woken)
 	t.woken = make(chan struct{})
-	return t.end
-}
-
-func (t *gatedTransport) end() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.storing--
-	t.stored = time.Now()
 }
 
 // AppendEntries implements raft.Transport.
 func (t *gatedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if woken, hold := t.idle(id, req); hold {
-		select {
-		case <-woken:
-		case <-time.After(gateHold):
-		case <-t.ctx.Done():
-		}
+	vouch(req)
+	t.keepStep(id, req)
+	if t.needless(id, req) {
+		*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, LastLog: req.PrevLogEntry, Success: true}
+		return nil
 	}
 	if t.store.stalled() {
 		return errStalled
 	}
-	vouch(req)
 	began := t.contacts.now()
 	if err := t.NetworkTransport.AppendEntries(id, target, req, resp); err != nil {
+		t.forget(id)
 		return err
 	}
 	t.contacts.note(id, req, resp, began)
-	if resp.Success && req.PrevLogEntry > 0 {
-		t.told(id, req)
+	if !resp.Success {
+		t.forget(id)
+	} else if req.PrevLogEntry > 0 {
+		t.told(id, target, req)
 	}
 	return nil
 }
 
-// idle reports whether req says nothing that the follower has not confirmed:
-// everything that it was sent is committed, and it knows that. A heartbeat names
-// no previous entry and is never held back.
-func (t *gatedTransport) idle(id raft.ServerID, req *raft.AppendEntriesRequest) (<-chan struct{}, bool) {
-	if len(req.Entries) > 0 || req.PrevLogEntry == 0 || req.LeaderCommitIndex < req.PrevLogEntry {
-		return nil, false
+// needless holds req back while there is nothing to tell, and reports whether it need not be sent
+// at all. Raft takes any answer for a sign of life, so the follower must have given one lately.
+// A heartbeat names no previous entry and is always sent.
+func (t *gatedTransport) needless(id raft.ServerID, req *raft.AppendEntriesRequest) bool {
+	if len(req.Entries) > 0 || req.PrevLogEntry == 0 {
+		return false
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.storing > 0 || time.Since(t.stored) < gateGrace {
-		return nil, false
+	known, woken := t.knows(id, req)
+	if woken != nil {
+		select {
+		case <-woken:
+			known, _ = t.knows(id, req)
+		case <-time.After(2 * t.silence):
+			return false
+		case <-t.ctx.Done():
+			return false
+		}
 	}
-	p := t.peers[id]
-	return t.woken, p.term == req.Term && p.commit >= req.LeaderCommitIndex
+	return known && t.since(id, req.Term, t.contacts.now()-t.silence/4)
 }
 
-func (t *gatedTransport) told(id raft.ServerID, req *raft.AppendEntriesRequest) {
+// knows reports whether the follower has confirmed all that req says. If that is all there is,
+// the whole log and that it is committed, woken is closed when there may be more.
+func (t *gatedTransport) knows(id raft.ServerID, req *raft.AppendEntriesRequest) (known bool, woken <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.peers[id] = told{term: req.Term, commit: req.LeaderCommitIndex}
+	p := t.peers[id]
+	known = p.term == req.Term && p.last.index == req.PrevLogEntry && p.commit >= req.LeaderCommitIndex
+	if known && p.commit >= t.last {
+		woken = t.woken
+	}
+	return known, woken
+}
+
+func (t *gatedTransport) told(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last := point{req.PrevLogEntry, req.PrevLogTerm}
+	if n := len(req.Entries); n > 0 {
+		last = point{req.Entries[n-1].Index, req.Entries[n-1].Term}
+	}
+	t.peers[id] = told{target: target, header: req.RPCHeader, term: req.Term, commit: req.LeaderCommitIndex, last: last}
+	t.notify(id)
+}
+
+// forget gives up what a follower has confirmed: one that starts anew knows of no commit.
+func (t *gatedTransport) forget(id raft.ServerID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, ok := t.peers[id]; ok {
+		delete(t.peers, id)
+		t.wake()
+	}
 }
 
 // vouch lowers the commit index of an append to the last entry that the request

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -98,5 +99,45 @@ func TestVouch(t *testing.T) {
 		if vouch(req); req.LeaderCommitIndex != tt.want {
 			t.Errorf("%s: commit index %d, want %d", tt.name, req.LeaderCommitIndex, tt.want)
 		}
+	}
+}
+
+// An empty append is answered in a follower's place only if it has confirmed all of it, lately.
+func TestNeedlessAppends(t *testing.T) {
+	const silence, id = 500 * time.Millisecond, "f"
+	confirmed := raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 7, LeaderCommitIndex: 7}
+	entry := func(g *gatedTransport) { g.stored(8) }
+	for _, tt := range []struct {
+		name  string
+		req   raft.AppendEntriesRequest
+		held  time.Duration
+		then  func(*gatedTransport)
+		saved bool
+	}{
+		{"an entry comes", confirmed, 5 * time.Millisecond, entry, true},
+		{"an entry comes, the follower is silent", confirmed, silence / 2, entry, false},
+		{"a heartbeat fails", confirmed, 5 * time.Millisecond, func(g *gatedTransport) { g.forget(id) }, false},
+		{"nothing comes", confirmed, 2 * silence, nil, false},
+		{"a heartbeat", raft.AppendEntriesRequest{Term: 2}, 0, nil, false},
+		{"another term", raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, LeaderCommitIndex: 7}, 0, nil, false},
+		{"another end of the log", raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 8, LeaderCommitIndex: 7}, 0, nil, false},
+		{"entries", raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 7, LeaderCommitIndex: 7, Entries: []*raft.Log{{}}}, 0, nil, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			g := newGatedTransport(t.Context(), nil, nil, silence, func() time.Duration { return time.Since(began) })
+			g.stored(7)
+			g.told(id, "", &confirmed)
+			g.note(id, &confirmed, &raft.AppendEntriesResponse{Term: 2, Success: true}, 0)
+			if tt.then != nil {
+				time.AfterFunc(tt.held, func() { tt.then(g) })
+			}
+			if got := g.needless(id, &tt.req); got != tt.saved || time.Since(began) != tt.held {
+				t.Errorf("%s: needless %v after %v, want %v after %v", tt.name, got, time.Since(began), tt.saved, tt.held)
+			}
+			if g.since(id, 2, 1) {
+				t.Errorf("%s: it counts for a lease", tt.name)
+			}
+		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // holder is a node's incarnation as the leader knows it.
@@ -116,15 +117,8 @@ func (g *granter) compare() {
 // run is the leader's watch: it ends incarnations without a lease and proposes a
 // Tick when something is due.
 func (g *granter) run() {
-	tick := time.NewTicker(min(100*time.Millisecond, g.c.cfg.margin()/4))
-	defer tick.Stop()
 	last := g.c.now()
-	for {
-		select {
-		case <-g.c.ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range quiet.Ticks(g.c.ctx, min(100*time.Millisecond, g.c.cfg.margin()/4)) {
 		now := g.c.now()
 		gap := now - last
 		last = now

@@ -17,10 +17,11 @@ import (
 var keyJournal = []byte("Journal")
 
 const (
-	// drainBytes of entries, or drainAfter, are gathered before they go from the
-	// journal to raft.db.
-	drainBytes = 2 << 20
-	drainAfter = time.Second
+	// So many bytes or entries go from the journal to raft.db at once, or what came in so long.
+	// A write takes a page of the journal however small it is.
+	drainEntries = 1024
+	drainBytes   = 2 << 20
+	drainAfter   = 5 * time.Second
 )
 
 // journaledStore is raft.db with a journal in front of it. What StoreLogs returned
@@ -267,7 +268,7 @@ func (s *journaledStore) add(logs []*raft.Log) {
 		s.bytes += journalEntry + len(l.Data)
 	}
 	signal(s.some)
-	if s.bytes >= drainBytes {
+	if s.bytes >= drainBytes || len(s.pending) >= drainEntries {
 		signal(s.full)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/quiet"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -22,9 +23,10 @@ type leaderInfo struct {
 
 // leading is one term of this node as leader, from the moment it is ready.
 type leading struct {
-	term  uint64
-	ctx   context.Context
-	clock *Clock // under proposeMu
+	term   uint64
+	ctx    context.Context
+	clock  *Clock // under proposeMu
+	convoy *convoy
 	// looked: log time was compared with the voters' clocks, once, and belongs to
 	// the granter's goroutine.
 	looked bool
@@ -88,7 +90,7 @@ func (c *Consensus) assume(ctx context.Context) {
 	c.proposeMu.Lock()
 	if ctx.Err() == nil {
 		began := c.deps.State.Stamp()
-		c.lead.Store(&leading{term: term, ctx: ctx, began: began, clock: NewClock(began, c.now(), time.Now())})
+		c.lead.Store(&leading{term: term, ctx: ctx, began: began, clock: NewClock(began, c.now(), time.Now()), convoy: newConvoy(c.cfg.Gather)})
 	}
 	c.proposeMu.Unlock()
 	c.log.Info("this node leads", "node", c.cfg.Node, "term", term)
@@ -106,14 +108,12 @@ func (c *Consensus) watchLeader() {
 	defer c.raft.DeregisterObserver(o)
 	// Observations are dropped when they come too fast, and a leader that is
 	// elected twice in a row makes none.
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		select {
 		case <-c.ctx.Done():
 			return
 		case <-ch:
-		case <-tick.C:
+		case <-time.After(quiet.Next(200 * time.Millisecond)):
 		}
 		c.refreshLeader()
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"github.com/mqcluster/mqcluster/quiet"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -244,6 +245,7 @@ func (l *lessee) keep(ctx context.Context, x *exchange, changed <-chan struct{})
 		case <-l.again:
 			err = v.ask()
 		case <-renew.C:
+			renew.Reset(quiet.Next(l.c.cfg.renew()))
 			err = v.renew()
 		case <-poll.C:
 			if l.c.deps.State.AppliedIndex() >= v.want {

@@ -68,7 +68,7 @@ type guardedStore struct {
 	deadline time.Duration
 	fatal    func(error)
 	latency  prometheus.Observer
-	storing  func() (stored func()) // runs before entries are stored
+	stored   func(last uint64) // runs when entries are
 	room     func() Room
 	broken   atomic.Pointer[error]
 	began    atomic.Int64 // when the write under way began, in ns since start; 0: none
@@ -105,14 +105,17 @@ func (s *guardedStore) GetLog(index uint64, l *raft.Log) error {
 func (s *guardedStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 func (s *guardedStore) StoreLogs(logs []*raft.Log) error {
-	defer s.storing()()
 	cut := s.cut.Swap(false)
-	return s.write("append to the log", func() error {
+	err := s.write("append to the log", func() error {
 		if !cut && s.room() == RoomNone {
 			return errNoRoom
 		}
 		return s.LogStore.StoreLogs(logs)
 	})
+	if err == nil && len(logs) > 0 {
+		s.stored(logs[len(logs)-1].Index)
+	}
+	return err
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.

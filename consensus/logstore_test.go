@@ -49,7 +49,7 @@ func TestDeleteInPieces(t *testing.T) {
 		s := &guardedStore{
 			LogStore: log, deadline: time.Minute, fatal: func(err error) { t.Error(err) }, start: time.Now(),
 			latency: prometheus.NewHistogram(prometheus.HistogramOpts{}),
-			storing: func() func() { return func() {} }, room: func() Room { return RoomEnough },
+			stored:  func(uint64) {}, room: func() Room { return RoomEnough },
 		}
 		const storing = 12345 // ns after start: when the write of an entry began
 		s.began.Store(storing)

@@ -47,6 +47,8 @@ type pack struct {
 	// queuedBytes is its share of what the queue counts.
 	queuedBytes int
 	sent        bool
+	hurried     bool // see gatherer
+	gathered    bool // it has waited for more, and may wait for its convoy
 }
 
 func (p *pack) add(item *logpb.Item, done func(fsm.Result)) error {
@@ -91,8 +93,12 @@ func (p *pack) seal(node string, incarnation, number uint64) (spare []byte) {
 
 func (p *pack) body() []byte { return p.frame[entryHead:] }
 
-// wire is the pack behind its length, as a peer reads it.
+// wire is the pack behind its length, as a peer reads it. A gathered one has an empty frame
+// right before it, which older leaders take for a keepalive.
 func (p *pack) wire() []byte {
+	if !p.kept && p.gathered {
+		return p.frame[entryHead-8:]
+	}
 	if !p.kept {
 		return p.frame[entryHead-4:]
 	}

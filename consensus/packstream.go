@@ -58,6 +58,7 @@ func (p *proposer) run() {
 			select {
 			case <-ctx.Done():
 			case <-p.wake:
+			case <-p.gathered.C:
 			}
 			continue
 		}
@@ -155,11 +156,11 @@ type localRoute struct {
 }
 
 func newLocalRoute(p *proposer, lead *leading) *localRoute {
-	return &localRoute{p: p, lead: lead, f: newFutures(p.c, func(error) { p.routeEnded() })}
+	return &localRoute{p: p, lead: lead, f: newFutures(p.c, p.c.cfg.Node, func(error) { p.routeEnded() })}
 }
 
 func (r *localRoute) send(pk *pack) error {
-	return r.f.propose(r.lead, pk.give())
+	return r.f.propose(r.lead, pk.give(), pk.gathered)
 }
 
 func (r *localRoute) close() { r.f.close() }
@@ -167,17 +168,28 @@ func (r *localRoute) close() { r.f.close() }
 // futures proposes packs in order and watches what becomes of them.
 type futures struct {
 	c    *Consensus
-	ch   chan raft.ApplyFuture
+	node string // whose packs
+	ch   chan proposal
 	once sync.Once
 }
 
+// proposal is a pack that raft has.
+type proposal struct {
+	raft.ApplyFuture
+	term     uint64
+	gathered bool
+}
+
 // newFutures calls failed, once, when a pack did not make it into the log.
-func newFutures(c *Consensus, failed func(error)) *futures {
-	f := &futures{c: c, ch: make(chan raft.ApplyFuture, 2*windowPacks)}
+func newFutures(c *Consensus, node string, failed func(error)) *futures {
+	f := &futures{c: c, node: node, ch: make(chan proposal, 2*windowPacks)}
 	c.wg.Go(func() {
 		told := false
 		for future := range f.ch {
-			if err := future.Error(); err != nil && !told {
+			switch err := future.Error(); {
+			case err == nil && future.gathered:
+				c.trans.announce(point{future.Index(), future.term})
+			case err != nil && !told:
 				told = true
 				failed(err)
 			}
@@ -188,12 +200,20 @@ func newFutures(c *Consensus, failed func(error)) *futures {
 
 // propose puts an entry around the pack in buf[entryHead:] and proposes it. Raft
 // keeps buf.
-func (f *futures) propose(lead *leading, buf []byte) error {
-	future, err := f.c.propose(lead, func(stamp int64) ([]byte, error) { return wrap(buf, stamp), nil })
+func (f *futures) propose(lead *leading, buf []byte, gathered bool) (err error) {
+	var future raft.ApplyFuture
+	propose := func() {
+		future, err = f.c.propose(lead, func(stamp int64) ([]byte, error) { return wrap(buf, stamp), nil })
+	}
+	if gathered {
+		lead.convoy.join(f.node, propose)
+	} else {
+		propose()
+	}
 	if err != nil {
 		return err
 	}
-	f.ch <- future
+	f.ch <- proposal{future, lead.term, gathered}
 	return nil
 }
 
@@ -270,15 +290,16 @@ func (r *streamRoute) close() {
 // it does when this node does not lead, and closes conn.
 func (c *Consensus) AcceptPacks(peer string, conn net.Conn) {
 	c.serve(peer, conn, func(lead *leading) error {
-		f := newFutures(c, func(error) { _ = conn.Close() })
+		f := newFutures(c, peer, func(error) { _ = conn.Close() })
 		defer f.close()
 		rd := bufio.NewReaderSize(conn, maxPackBytes)
-		for {
+		for gathered := false; ; {
 			buf, err := readFrame(conn, rd, entryHead, maxFrame)
 			if err != nil {
 				return err
 			}
 			if len(buf) == entryHead {
+				gathered = rd.Buffered() > 0 // see pack.wire
 				continue
 			}
 			node, _, _, err := peek(buf[entryHead:])
@@ -288,9 +309,10 @@ func (c *Consensus) AcceptPacks(peer string, conn net.Conn) {
 			if node != peer {
 				return fmt.Errorf("a pack of %q came from %q", node, peer)
 			}
-			if err := f.propose(lead, buf); err != nil {
+			if err := f.propose(lead, buf, gathered); err != nil {
 				return err
 			}
+			gathered = false
 		}
 	})
 }

@@ -15,8 +15,7 @@ import (
 const (
 	// eagerPacks is how many packs may be under way before a pack that is not full waits
 	// for one of them. With more, a busy node makes many small entries, and an entry costs
-	// as much as some 30 items. What waits does so for at most one commit, never for a
-	// timer.
+	// as much as some 30 items.
 	eagerPacks = 1
 	// The packs in flight.
 	windowPacks = 32
@@ -58,6 +57,10 @@ type proposer struct {
 	dropping    bool          // what was queued is being given up
 	idle        chan struct{} // closed when nothing is queued or sent; nil if unwanted
 
+	gatherer *gatherer
+	gathered *time.Timer // wakes the sender when the pause is over
+	pausing  bool        // it is set
+
 	progress   time.Time // of the oldest pack
 	patience   time.Duration
 	gapNumber  uint64
@@ -71,6 +74,7 @@ type proposer struct {
 func newProposer(c *Consensus) *proposer {
 	p := &proposer{c: c, wake: make(chan struct{}, 1), patience: c.cfg.Stall, eager: eagerPacks, mostPacks: windowPacks, mostItems: queueItems}
 	p.space.L = &p.mu
+	p.gatherer, p.gathered = newGatherer(c.cfg.Gather), time.NewTimer(0)
 	return p
 }
 
@@ -116,6 +120,7 @@ func (p *proposer) enqueue(ctx context.Context, broken *atomic.Bool, item *logpb
 	if len(tail.dones) == 1 {
 		p.queue = append(p.queue, tail)
 	}
+	p.gatherer.add(tail, item)
 	p.items++
 	p.bytes += size
 	tail.queuedBytes += size
@@ -160,12 +165,25 @@ func (p *proposer) ready() bool {
 	case n == 0:
 		// Of packs whose results lie in a snapshot nothing will tell that they are
 		// done, until one that follows them is.
-		return true
+		return len(p.queue) > 1 || !p.pauses(head)
 	case len(p.window) >= p.mostPacks || p.windowBytes+len(head.items) > windowBytes:
 		return false
 	default:
 		return n < p.eager || len(p.queue) > 1 || head.full()
 	}
+}
+
+// pauses reports whether pk waits for more, and has the sender woken afterwards. mu is held.
+func (p *proposer) pauses(pk *pack) bool {
+	if !p.gatherer.gathers(pk) || len(pk.dones) >= enoughItems {
+		return false
+	}
+	rest := time.Until(p.gatherer.resumes)
+	if rest > 0 && !p.pausing {
+		p.pausing = true
+		p.gathered.Reset(rest)
+	}
+	return rest > 0
 }
 
 // awaited is how many packs under way have items whose outcome is open. mu is
@@ -190,20 +208,23 @@ func (p *proposer) take() *pack {
 		if pk.sent {
 			p.c.metrics.resent.Inc()
 		}
-		pk.sent = true
+		pk.sent, pk.gathered = true, false
 		return pk
 	}
+	p.pausing = false
 	if !p.ready() {
 		return nil
 	}
-	pk := p.queue[0]
+	pk, now := p.queue[0], time.Now()
+	pk.gathered = len(p.queue) == 1 && p.gatherer.gathers(pk)
+	p.gatherer.send(pk, now)
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
 	p.items -= len(pk.dones)
 	p.bytes -= pk.queuedBytes
 	p.space.Broadcast()
 	if len(p.window) == 0 {
-		p.progress = time.Now()
+		p.progress = now
 		p.patience = p.c.cfg.Stall
 	}
 	p.last++
@@ -257,7 +278,8 @@ func (p *proposer) finish() {
 	p.window[0] = nil
 	p.window = p.window[1:]
 	p.next = max(0, p.next-1)
-	if len(p.queue) > 0 {
+	p.gatherer.applied(time.Now())
+	if p.ready() {
 		p.kick()
 	}
 	p.settle()

@@ -38,7 +38,6 @@ func raftConfig(cfg *Config) *raft.Config {
 	// these, and its clients' acknowledgements wait for that (DESIGN.md): it is
 	// the floor of latency in a quiet cluster. Raft would send an empty append
 	// per follower each time; gatedTransport holds back those that say nothing.
-	// DESIGN.md has the figures of both.
 	rc.CommitTimeout = cfg.CommitTimeout
 
 	// Entries are packs of up to 64 KiB, so a request is at most 4 MiB, save for
@@ -83,7 +82,7 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 	c.snaps = roomySnapshots{storage.Snapshots, c.deps.Room, func(p point) { c.newest.Store(&p) }}
 	c.store = &guardedStore{
 		LogStore: storage.Log, deadline: c.cfg.StoreDeadline, fatal: c.deps.Fatal, latency: c.metrics.store,
-		storing: func() func() { return c.trans.begin() }, room: c.deps.Room, start: time.Now(),
+		stored: func(last uint64) { c.trans.stored(last) }, room: c.deps.Room, start: time.Now(),
 	}
 	if j, ok := storage.Log.(*journaledStore); ok {
 		j.run(c.store.watch, c.metrics.drain)
@@ -102,7 +101,7 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 		// More than one wedges a follower for ever after a short store error
 		// (raft's issue #612).
 		MaxRPCsInFlight: 1,
-	}), c.store, c.now)
+	}), c.store, c.cfg.HeartbeatTimeout, c.now)
 	c.raft, err = raft.NewRaft(rc, c.metrics.timed(c.deps.FSM), logs, c.store, c.snaps, c.trans)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), c.trans.Close())
@@ -212,6 +211,7 @@ func (c *Consensus) closeRaft() error {
 	// The log is open until then: a leader that stops hands over, and hears at once
 	// of its successor's term.
 	c.trans.endHeartbeats()
+	c.trans.notices.Wait()
 	return errors.Join(err, c.store.Close())
 }
 

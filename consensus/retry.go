@@ -4,20 +4,14 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // watch sends again what makes no progress and gives up what has waited too
 // long for a leader.
 func (p *proposer) watch() {
-	tick := time.NewTicker(max(p.c.cfg.Stall/4, 10*time.Millisecond))
-	defer tick.Stop()
-	for {
-		select {
-		case <-p.c.ctx.Done():
-			return
-		case now := <-tick.C:
-			p.check(now)
-		}
+	for now := range quiet.Ticks(p.c.ctx, max(p.c.cfg.Stall/4, 10*time.Millisecond)) {
+		p.check(now)
 	}
 }
 

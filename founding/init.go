@@ -219,7 +219,7 @@ func ConsensusConfig(cfg configuration.Config, m datadir.Record, version string)
 		Generation: m.Generation,
 		Level:      fsm.Level, Version: version,
 		HeartbeatTimeout: cfg.Raft.Heartbeat, ElectionTimeout: cfg.Raft.Election,
-		CommitTimeout: cfg.Raft.Commit, Lease: cfg.Raft.Lease,
+		CommitTimeout: cfg.Raft.Commit, Gather: cfg.Raft.Gather, Lease: cfg.Raft.Lease,
 		SnapshotInterval: cfg.Raft.SnapshotInterval, SnapshotThreshold: uint64(cfg.Raft.SnapshotThreshold), TrailingLogs: uint64(cfg.Raft.TrailingLogs),
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // Dial opens a connection to a member for a protocol. It blocks for at most
@@ -50,7 +52,7 @@ func (m *Mesh) dial(ctx context.Context, addr, peer, proto string) (*Conn, error
 	if err != nil {
 		return nil, err
 	}
-	tc := tls.Client(raw, cfg)
+	tc := tls.Client(quiet.Conn(raw), cfg)
 	if err := tc.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("handshake: %w", err)

@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/gossip"
 	"github.com/mqcluster/mqcluster/operate"
 	"github.com/mqcluster/mqcluster/operate/samples"
+	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/mqcluster/mqcluster/session"
 )
 
@@ -34,15 +35,9 @@ func (n *Node) openChores(context.Context) error {
 		{retainedEvery, n.measureRetained},
 	} {
 		n.wg.Go(func() {
-			tick := time.NewTicker(chore.every)
-			defer tick.Stop()
-			for {
+			chore.do(n.ctx)
+			for range quiet.Ticks(n.ctx, chore.every) {
 				chore.do(n.ctx)
-				select {
-				case <-n.ctx.Done():
-					return
-				case <-tick.C:
-				}
 			}
 		})
 	}

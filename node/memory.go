@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -151,18 +152,21 @@ func (m *memory) bound(outside uint64) {
 }
 
 func (m *memory) watch(ctx context.Context) {
-	tick := time.NewTicker(memoryCheck)
-	defer tick.Stop()
-	collected := time.Now()
-	for {
+	const littleAllocated = 1 << 20
+	allocated, before := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}, uint64(0)
+	collected, sampled := time.Now(), time.Now()
+	m.sample()
+	for range quiet.Ticks(ctx, memoryCheck) {
+		// At rest, asking the kernel for the figures is much of what a node does.
+		metrics.Read(allocated)
+		now := allocated[0].Value.Uint64()
+		if now-before < littleAllocated && time.Since(sampled) < recheck && !m.short.Load() {
+			continue
+		}
+		before, sampled = now, time.Now()
 		if m.sample(); m.short.Load() && time.Since(collected) > recheck {
 			runtime.GC()
 			collected = time.Now()
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
 		}
 	}
 }

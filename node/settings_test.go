@@ -53,6 +53,7 @@ func TestSettingsReachTheirParts(t *testing.T) {
 		{"drain.grace", func(p *parts) any { return p.broker.DrainGrace }, want{"0": uint32(0), "49710d": uint32(49710 * 86400)}},
 		{"raft.heartbeat", func(p *parts) any { return p.consensus.HeartbeatTimeout }, want{"50ms": 50 * time.Millisecond, "500ms": 500 * time.Millisecond}},
 		{"raft.election", func(p *parts) any { return p.consensus.ElectionTimeout }, want{"500ms": 500 * time.Millisecond, "1m": time.Minute}},
+		{"raft.gather", func(p *parts) any { return p.consensus.Gather }, want{"0s": time.Duration(0), "50ms": 50 * time.Millisecond}},
 		{"raft.commit", func(p *parts) any { return p.consensus.CommitTimeout }, want{"1ms": time.Millisecond, "499ms": 499 * time.Millisecond}},
 		{"raft.lease", func(p *parts) any { return p.consensus.Lease }, want{"1s": time.Second, "1h": time.Hour}},
 		{"raft.snapshot_interval", func(p *parts) any { return p.consensus.SnapshotInterval }, want{"100ms": 100 * time.Millisecond, "1d": 24 * time.Hour}},

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // While memory is short, users who have much of it get no more: their clients are refused,
@@ -58,10 +59,8 @@ func (n *Node) openShortage(context.Context) error {
 }
 
 func (n *Node) watchShortage(ctx context.Context) {
-	tick := time.NewTicker(memoryCheck)
-	defer tick.Stop()
 	var looked time.Time
-	for {
+	for range quiet.Ticks(ctx, memoryCheck) {
 		switch short := n.heap.short.Load(); {
 		case !short:
 			n.shortage.users.Store(nil)
@@ -69,11 +68,6 @@ func (n *Node) watchShortage(ctx context.Context) {
 		case time.Since(looked) > shortageAge:
 			n.findHeavy()
 			looked = time.Now()
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
 		}
 	}
 }

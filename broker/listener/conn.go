@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/problems"
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // tcpConn is a client's socket. It counts what is read until the client has
-// authenticated. It embeds *net.TCPConn, and not net.Conn, because net.Buffers
-// writes in one system call only to a connection that has that one's methods.
+// authenticated. It embeds no mere net.Conn, because net.Buffers
+// writes in one system call only to a connection that has the methods of *net.TCPConn.
 type tcpConn struct {
-	*net.TCPConn
+	*quiet.Socket
 	slot   atomic.Pointer[slot] // nil once the client has authenticated
 	remote netip.AddrPort
 	// ahead is what came in one read with the PROXY header; only the reader
@@ -57,7 +58,7 @@ func (c *tcpConn) hasten() {
 // Close closes the socket.
 func (c *tcpConn) Close() error {
 	c.hasten()
-	return c.TCPConn.Close()
+	return c.Socket.Close()
 }
 
 // SetReadDeadline bounds Read; one of the past ends its waiting, too.
@@ -65,7 +66,7 @@ func (c *tcpConn) SetReadDeadline(t time.Time) error {
 	if !t.IsZero() && time.Until(t) <= 0 {
 		c.hasten()
 	}
-	return c.TCPConn.SetReadDeadline(t)
+	return c.Socket.SetReadDeadline(t)
 }
 
 func (c *tcpConn) Read(p []byte) (int, error) {
@@ -80,7 +81,7 @@ func (c *tcpConn) Read(p []byte) (int, error) {
 	if c.turn != nil {
 		c.turn.giveBack()
 	}
-	n, err := c.TCPConn.Read(p)
+	n, err := c.Socket.Read(p)
 	if c.turn != nil && n > 0 {
 		c.last.add(p[:n])
 	}

@@ -58,8 +58,9 @@ const (
 	paceTraffic = 3
 	paceQuiet   = 500 * time.Millisecond
 	// A goroutine runs late if it waited longer than lateAfter (seconds) for a core, and the
-	// process if more than one in lateShare did.
-	lateAfter = 2e-3
+	// process if more than one in lateShare did. The writers of one gathered pack start together,
+	// and the last of them waits 2 ms on a node that has time to spare.
+	lateAfter = 4e-3
 	lateShare = 30
 )
 

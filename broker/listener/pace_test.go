@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // busyPace is one of a node whose messages flow; late is what its goroutines run.
@@ -181,7 +183,7 @@ func TestPacedEndIsHastened(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			ours, theirs := tcpPair(t)
-			c := &tcpConn{TCPConn: ours, ends: slowed().ends}
+			c := &tcpConn{Socket: quiet.NewSocket(ours), ends: slowed().ends}
 			if hasten == nil {
 				_ = c.SetReadDeadline(time.Unix(1, 0))
 				_ = c.SetReadDeadline(time.Time{})

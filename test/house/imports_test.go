@@ -35,7 +35,7 @@ var domain = []string{"routing", "session", "auth"}
 
 // core is what the adapters stand on: the domain, the log's state, the errors that people
 // see, what remembers who was refused, what registers metrics, and what writes files.
-var core = append([]string{"fsm", "fault", "problems", "metricset", "durable"}, domain...)
+var core = append([]string{"fsm", "fault", "problems", "metricset", "durable", "quiet"}, domain...)
 
 // layers, lowest first. A folder that is in none of them fails the test: whoever
 // adds one says here what it stands on.
@@ -48,6 +48,7 @@ var layers = []layer{
 	{dir: "textfile", pure: true},
 	{dir: "problems", pure: true},
 	{dir: "durable", pure: true},
+	{dir: "quiet", pure: true},
 	{dir: "outbound", pure: true},
 	{dir: "metricset", pure: true, also: []string{"github.com/prometheus/client_golang"}},
 	{dir: "fsm", uses: domain},

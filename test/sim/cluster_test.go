@@ -337,6 +337,7 @@ func (p *plan) consensus(node string) consensus.Config {
 		Dir: "unused", Node: node, Store: storeOf(node), Address: node + ":7883", Level: fsm.Level,
 		HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond, CommitTimeout: 2 * time.Millisecond, Lease: time.Second,
 		SnapshotInterval: 30 * time.Second, SnapshotThreshold: 16384, TrailingLogs: 8192,
+		Gather: []time.Duration{2 * time.Millisecond, 6 * time.Millisecond, 20 * time.Millisecond}[p.seed%3],
 		GiveUp: 500 * time.Millisecond, Stall: 250 * time.Millisecond, Drain: 400 * time.Millisecond,
 	}
 	if p.snapshots {

@@ -1,0 +1,96 @@
+package consensus
+
+import (
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+)
+
+// gatherer decides whether a pack waits for more messages. A pack costs the cluster as much as
+// ten messages do, and devices that speak one by one would have a pack each. It waits only where
+// another message is likely to come meanwhile, and nobody in it is in a hurry (DESIGN.md).
+type gatherer struct {
+	pause time.Duration // between a pack's apply and the sending of the next; 0: none waits
+
+	apart   time.Duration // between items, lately
+	sent    time.Time     // when the last pack left
+	resumes time.Time     // when the next may leave
+
+	calm   float64 // the share of the items, lately, whose clients had been silent before
+	client string  // who published last
+	last   *publisher
+	recent [1024]publisher
+}
+
+// publisher is a client that has published lately.
+type publisher struct {
+	hash  uint64
+	at    time.Time
+	haste int // grows with each message that follows its last one soon
+}
+
+const (
+	// soon is within how many pauses a client publishes again that waits for its acknowledgements.
+	soon = 2
+	// hasty is the haste at which it is taken for one. A gateway's messages follow each other
+	// soon by chance, but not that often in a row.
+	hasty = 16
+	// enoughItems end the pause: more would save little.
+	enoughItems = 32
+)
+
+func newGatherer(pause time.Duration) *gatherer { return &gatherer{pause: pause, apart: 2 * pause} }
+
+// add notes that item has joined pk.
+func (g *gatherer) add(pk *pack, item *logpb.Item) {
+	calm := 0.0
+	switch kind := item.Kind.(type) {
+	case *logpb.Item_Progress: // nobody waits for it
+		return
+	case *logpb.Item_Claim, *logpb.Item_Release, *logpb.Item_Subscribe: // once in a connection
+	case *logpb.Item_Publish:
+		p := g.publisher(kind.Publish.GetClient(), pk.born)
+		if pk.born.Sub(p.at) < soon*g.pause {
+			p.haste = min(p.haste+1, 2*hasty)
+		} else {
+			p.haste, calm = p.haste/2, 1
+		}
+		p.at, pk.hurried = pk.born, pk.hurried || p.haste >= hasty
+	default: // a step of an exchange, whose next step waits
+		pk.hurried = true
+	}
+	g.calm = max(g.calm+(calm-g.calm)/16, 0.01) // subnormal numbers are slow
+}
+
+// publisher finds a client's place. It takes another's, unless that one is in a hurry.
+func (g *gatherer) publisher(client string, now time.Time) *publisher {
+	if client == g.client && g.last != nil {
+		return g.last
+	}
+	hash := xxhash.Sum64String(client)
+	p := &g.recent[hash%uint64(len(g.recent))]
+	if p.hash != hash && (p.haste == 0 || now.Sub(p.at) >= soon*g.pause) {
+		*p = publisher{hash: hash}
+	}
+	g.client, g.last = client, p
+	return p
+}
+
+// gathers reports whether pk is one that waits until resumes.
+func (g *gatherer) gathers(pk *pack) bool {
+	return !pk.hurried && !pk.full() && g.apart < g.pause && g.calm > 0.5
+}
+
+// send notes that pk leaves.
+func (g *gatherer) send(pk *pack, now time.Time) {
+	apart := min(now.Sub(g.sent)/time.Duration(len(pk.dones)), 4*g.pause)
+	g.apart += (apart - g.apart) / 16
+	g.sent = now
+}
+
+// applied notes that the last pack is done. Nodes whose packs were committed together count
+// from the same moment, and so stay in step. A slow commit has gathered enough by itself.
+func (g *gatherer) applied(now time.Time) {
+	g.resumes = now.Add(min(g.pause, g.pause*3/2-now.Sub(g.sent)))
+}

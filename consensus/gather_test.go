@@ -1,0 +1,108 @@
+package consensus
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+)
+
+const testPause = 4 * time.Millisecond
+
+func publishOf(client int) *logpb.Item {
+	return &logpb.Item{Kind: &logpb.Item_Publish{Publish: &logpb.Publish{Client: fmt.Sprint(client)}}}
+}
+
+func TestWhoGathers(t *testing.T) {
+	among := func(clients int) func(int) *logpb.Item {
+		return func(i int) *logpb.Item { return publishOf(i % clients) }
+	}
+	claim := func(int) *logpb.Item { return &logpb.Item{Kind: &logpb.Item_Claim{}} }
+	for _, tt := range []struct {
+		name         string
+		pause, apart time.Duration
+		item         func(int) *logpb.Item
+		want         bool
+	}{
+		{"1,000 devices a second", testPause, time.Millisecond, among(1000), true},
+		{"the same, turned off", 0, time.Millisecond, among(1000), false},
+		{"100 devices a second", testPause, 10 * time.Millisecond, among(100), false},
+		{"one that waits for each acknowledgement", testPause, time.Millisecond, among(1), false},
+		{"ten of them", testPause, time.Millisecond / 2, among(10), false},
+		{"clients that connect", testPause, time.Millisecond, claim, false},
+	} {
+		g, now := newGatherer(tt.pause), time.Now()
+		for i := range 200 {
+			now = now.Add(tt.apart)
+			pk := &pack{born: now}
+			if err := pk.add(publishOf(i), nil); err != nil {
+				t.Fatal(err)
+			}
+			g.add(pk, tt.item(i))
+			if got := g.gathers(pk); i > 100 && got != tt.want {
+				t.Fatalf("%s: pack %d gathers: %v", tt.name, i, got)
+			}
+			g.send(pk, now)
+		}
+	}
+}
+
+// Among devices that wait, a client that goes on as soon as it is acknowledged does not.
+func TestHurryInACrowd(t *testing.T) {
+	g, now := newGatherer(testPause), time.Now()
+	for i := range 1000 {
+		now = now.Add(time.Millisecond)
+		pk, item, quick := &pack{born: now}, publishOf(i), i%6 == 0
+		if quick {
+			item = publishOf(-1)
+		}
+		if err := pk.add(item, nil); err != nil {
+			t.Fatal(err)
+		}
+		if g.add(pk, item); quick && i > 6*hasty && g.gathers(pk) || i == 999 && !g.gathers(pk) {
+			t.Fatalf("pack %d gathers: %v", i, g.gathers(pk))
+		}
+		g.send(pk, now)
+	}
+}
+
+func TestSlowCommitNeedsNoPause(t *testing.T) {
+	for took, want := range map[time.Duration]time.Duration{time.Millisecond: testPause, 20 * time.Millisecond: 0} {
+		g := newGatherer(testPause)
+		g.sent = time.Now()
+		now := g.sent.Add(took)
+		if g.applied(now); max(g.resumes.Sub(now), 0) != want {
+			t.Errorf("after a commit of %v the pause is %v, want %v", took, g.resumes.Sub(now), want)
+		}
+	}
+}
+
+func TestConvoy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newConvoy(testPause)
+		// round has the nodes come 100 µs apart, and wants all to go at the same time.
+		round := func(want time.Duration, nodes ...string) {
+			began := time.Now()
+			var all sync.WaitGroup
+			for _, node := range nodes {
+				all.Go(func() {
+					var went []time.Duration
+					c.join(node, func() { went = append(went, time.Since(began)) })
+					if len(went) != 1 || went[0] != want {
+						t.Errorf("of %v, %s went after %v, want %v", nodes, node, went, want)
+					}
+				})
+				time.Sleep(100 * time.Microsecond) // of synctest
+			}
+			all.Wait()
+		}
+		round(0, "a")
+		round(100*time.Microsecond, "b", "a")
+		round(testPause/4, "a")
+		time.Sleep(lately * testPause) // of synctest: b is forgotten
+		round(0, "a")
+	})
+}

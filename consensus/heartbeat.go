@@ -1,0 +1,59 @@
+package consensus
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/mqcluster/mqcluster/quiet"
+)
+
+// SetHeartbeatHandler implements raft.Transport. Raft handles a heartbeat on the
+// goroutine of its connection, stores the term of a new leader there, panics where
+// it cannot, and waits for none of that when it stops.
+func (t *gatedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		t.beats.RLock()
+		defer t.beats.RUnlock()
+		if !t.beatsEnded {
+			handle(rpc)
+		}
+	})
+}
+
+// endHeartbeats blocks until raft handles no heartbeat any more; later ones get no
+// answer.
+func (t *gatedTransport) endHeartbeats() {
+	t.beats.Lock()
+	defer t.beats.Unlock()
+	t.beatsEnded = true
+}
+
+// keepStep holds a heartbeat until the process's next tick, so that one wake-up serves all
+// followers. It does not where the follower would then hear nothing for longer than raft's own
+// longest interval, or has not answered since hurry.
+func (t *gatedTransport) keepStep(id raft.ServerID, req *raft.AppendEntriesRequest) {
+	if len(req.Entries) > 0 || req.PrevLogEntry > 0 {
+		return
+	}
+	t.mu.Lock()
+	hurried, at := t.hurried, t.hurriedAt
+	t.mu.Unlock()
+	longest := t.silence / 5
+	wait := quiet.Next(longest)
+	if !t.since(id, req.Term, max(at, t.contacts.now()+wait-longest)) {
+		return
+	}
+	select {
+	case <-time.After(wait):
+	case <-hurried:
+	case <-t.ctx.Done():
+	}
+}
+
+// hurry has the next heartbeat to each follower go at once.
+func (t *gatedTransport) hurry() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	close(t.hurried)
+	t.hurried, t.hurriedAt = make(chan struct{}), t.contacts.now()+1 // later than any contact so far
+}
