@@ -76,6 +76,7 @@ func openJournal(dir string, id uint64) (*journal, error) {
 			return nil, errors.Join(fmt.Errorf("open the journal: %w", err), j.close())
 		}
 		j.files[n] = f
+		uncache(f)
 		info, err := f.Stat()
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("open the journal: %w", err), j.close())

@@ -6,3 +6,5 @@ import "os"
 
 // dsync makes a write return when what it wrote can be read after a loss of power.
 const dsync = os.O_SYNC
+
+func uncache(*os.File) {}

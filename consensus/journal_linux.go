@@ -1,0 +1,16 @@
+package consensus
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// dsync makes a write return when what it wrote can be read after a loss of power.
+const dsync = unix.O_DSYNC
+
+// uncache drops a file from the page cache. Linux keeps what was read or written in one go in
+// folios of up to 2 MiB, and a synced write of one page would work through a whole folio.
+func uncache(f *os.File) {
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // it is only slower without
+}
