@@ -23,6 +23,8 @@ type gatedTransport struct {
 	mu        sync.Mutex
 	woken     chan struct{} // closed when an entry comes
 	last      uint64        // index of the newest
+	lastAt    time.Time
+	alone     bool // it came after a lull
 	peers     map[raft.ServerID]told
 	hurried   chan struct{} // closed when heartbeats are wanted at once
 	hurriedAt time.Duration
@@ -58,7 +60,8 @@ func (t *gatedTransport) Consumer() <-chan raft.RPC { return t.calls }
 func (t *gatedTransport) stored(last uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.last = last
+	now := time.Now()
+	t.last, t.alone, t.lastAt = last, now.Sub(t.lastAt) > lull, now
 	t.wake()
 }
 

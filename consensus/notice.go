@@ -1,13 +1,20 @@
 package consensus
 
-import "github.com/hashicorp/raft"
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// lull is how long after the one before an entry counts as one that came alone.
+const lull = 6 * time.Millisecond
 
 // announce tells the followers at once that an entry is committed, where no other is about to
-// follow and tell them. Raft would, one or two CommitTimeouts later.
-func (t *gatedTransport) announce(committed point) {
+// follow and tell them: it was gathered, or came alone. Raft would, one or two CommitTimeouts later.
+func (t *gatedTransport) announce(committed point, gathered bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if committed.index != t.last {
+	if committed.index != t.last || !gathered && !t.alone {
 		return
 	}
 	t.announced = committed

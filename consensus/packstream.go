@@ -187,9 +187,9 @@ func newFutures(c *Consensus, node string, failed func(error)) *futures {
 		told := false
 		for future := range f.ch {
 			switch err := future.Error(); {
-			case err == nil && future.gathered:
-				c.trans.announce(point{future.Index(), future.term})
-			case err != nil && !told:
+			case err == nil:
+				c.trans.announce(point{future.Index(), future.term}, future.gathered)
+			case !told:
 				told = true
 				failed(err)
 			}
