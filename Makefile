@@ -237,9 +237,13 @@ bench: build ## mqcluster beside Debian's mosquitto and nats-server, in one run;
 	$(GO) run ./bench/peers -mqcluster $(PROGRAM) $(BENCH_FLAGS)
 
 .PHONY: bench-docs
-bench-docs: build ## run all cases, write docs/benchmarks.md with plots and the README's figures (12 minutes of a quiet machine); BENCH_DOCS_FLAGS
+bench-docs: build ## write docs/benchmarks.md with plots and the README's figures (12 minutes of a quiet machine); BENCH_DOCS_FLAGS
 	$(GO) run ./bench/peers -mqcluster $(PROGRAM) -docs docs/benchmarks.md $(BENCH_DOCS_FLAGS)
 	UPDATE=1 $(GO) test -count=1 -run '^TestReadmeFigures$$' ./test/house
+
+.PHONY: bench-aims
+bench-aims: build ## measure what the project aims at, and fail where it is missed (15 minutes of a quiet machine)
+	$(GO) run ./bench/peers -mqcluster $(PROGRAM) -aims
 
 .PHONY: bench-compare
 bench-compare: $(TOOLS)/benchstat ## Go benchmarks of BASE (HEAD) and of the work tree in turn; PKGS, BENCH, COUNT

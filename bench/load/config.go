@@ -94,6 +94,8 @@ type Config struct {
 	Password string
 	// PIDs are processes whose CPU time and memory are measured.
 	PIDs []int
+	// Sampled, if set, runs whenever they are: where a measurement begins, and where it ends.
+	Sampled func()
 	// Wait is how long nothing may arrive before the run gives up on the rest.
 	Wait time.Duration
 }

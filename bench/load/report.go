@@ -185,6 +185,9 @@ func usages(pids []int) (all []process.Usage, err error) {
 // sample reads what the measured processes have used so far. That one has gone is an error
 // of the run.
 func (r *run) sample() []process.Usage {
+	if r.cfg.Sampled != nil {
+		r.cfg.Sampled()
+	}
 	all, err := usages(r.cfg.PIDs)
 	r.fail(err)
 	return all

@@ -48,6 +48,7 @@ type options struct {
 	docs                 string
 	bounds               []bench.Bound
 	state                int
+	aims                 bool
 }
 
 func parse() (options, error) {
@@ -74,11 +75,12 @@ func parse() (options, error) {
 		o.versions[name] = file
 		return nil
 	})
-	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; and restart, of a node with a large state (not of mosquitto)")
+	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; sizing, for docs/sizing.md; and restart, of a node with a large state (not of mosquitto)")
 	flag.IntVar(&o.state, "state", 1_000_000, "restart: retained topics, and queued messages")
 	flag.IntVar(&o.rounds, "rounds", 0, "runs of each case against each target (default 3; -docs: as planned)")
 	flag.DurationVar(&o.each, "duration", 0, "how long a run publishes (default 3s; -docs: as planned)")
 	flag.StringVar(&o.docs, "docs", "", "run all that docs/benchmarks.md shows, and write it to this file (.md) and its plots and results.json to a folder of its name")
+	flag.BoolVar(&o.aims, "aims", false, "measure all that the project aims at, and fail where it is missed")
 	flag.Func("bound", "case:target:ratio (ratio*other: to another target than the first), case:target:Nus, case:target:N/s, case:target:Nms or case.figure:target:N: fail if CPU per message is above the ratio or N µs, the rate below N, the 99th percentile above N ms, or the figure above N; repeatable", func(s string) error {
 		b, err := parseBound(s)
 		o.bounds = append(o.bounds, b)
@@ -161,6 +163,10 @@ func (s *starter) cases(suite string, each time.Duration) (all []bench.Case, err
 			defer func() { all = append(all, s.restartCase(s.state, s.state)) }()
 			continue
 		}
+		if name == "sizing" {
+			all = append(all, sizingCases(each)...)
+			continue
+		}
 		some, err := bench.Cases([]string{name}, each)
 		if err != nil {
 			return nil, err
@@ -196,6 +202,9 @@ func run(ctx context.Context) (err error) {
 			err = fmt.Errorf("%w\n(the logs are in %s)", err, dir)
 		}
 	}()
+	if s.aims {
+		return s.checkAims(ctx)
+	}
 	if s.docs != "" {
 		return s.document(ctx)
 	}

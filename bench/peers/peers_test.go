@@ -40,7 +40,7 @@ func TestParseBound(t *testing.T) {
 // Every aim can be parsed, and names a case of the plan and a target that runs it.
 func TestAimsAreMeasured(t *testing.T) {
 	runs := map[string]string{}
-	for _, s := range plan() {
+	for _, s := range aimsPlan() {
 		for name := range strings.SplitSeq(s.suite, ",") {
 			runs[name] += s.targets + " "
 			if _, err := bench.Cases([]string{name}, time.Second); err != nil {
@@ -74,25 +74,23 @@ func wellFormed(t *testing.T, picture string) {
 
 func TestDocument(t *testing.T) {
 	rows := []bench.Row{
-		{Case: "S1", Target: "mosquitto", CPU: 8.125, CPURatio: 1}, {Case: "S1", Target: "a<b", CPU: .6789}, {Case: "S8", Target: "one", P99: 12.34},
+		{Case: "S1", Target: "mosquitto", CPU: 8.125, CPURatio: 1}, {Case: "S1", Target: "a<b", CPU: .6789}, {Case: "O1k", Target: "three", CPU: 350, Rate: 1000},
 		{Case: "idle", Target: "one", Figures: []load.Figure{{Name: "memory", Unit: "KiB/connection", Value: 9.9}}},
-		{Case: "growth", Target: "one", Reports: []load.Report{{Schema: 1}}}, {Case: "growth/100 clients", Target: "one", CPU: 3}, {Case: "growth/1,000 clients", Target: "one", CPU: 4.25},
-		{Case: "growth/100 topics", Target: "one"},
+		{Case: "plain", Target: "one", Reports: []load.Report{{Schema: 1}}},
 	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "b.md")
 	d := document{Machine: machine{Date: "2026-01-02", CPU: "Z80", Cores: 2, Versions: map[string]string{"mosquitto": "2.0.11"}, Command: "make it"},
-		Sections: []section{{Title: "All", Text: "Text.", Result: bench.Compared{Rows: rows}}}, Aims: []aim{{Aim: "S1 fast", Found: "2.00", Met: true}, {Aim: "S2 fast"}}}
+		Sections: []section{{Title: "All", Text: "Text.", Result: bench.Compared{Rows: rows}}}}
 	if err := d.write(path, dir, bench.Compared{Rows: rows}); err != nil {
 		t.Fatal(err)
 	}
 	for file, parts := range map[string][]string{
-		"b.md":               {"Z80, 2 cores", "mosquitto 2.0.11, ", "    make it\n", "## All", "Text.", "/cpu.svg)", "| S1 | mosquitto | 8.12 |", "| S1 fast | 2.00 | reached |", "**missed**"},
-		"results.json":       {`"case": "S1"`, `"cpu": "Z80"`},
-		"cpu.svg":            {"8.12", "0.68", "a&lt;b"},
-		"latency.svg":        {"12.3"},
-		"idle.svg":           {"9.9"},
-		"growth-clients.svg": {"1,000 clients", "4.25"},
+		"b.md":         {"Z80, 2 cores", "mosquitto 2.0.11, ", "    make it\n", "## All", "Text.", "/cpu.svg)", "| S1 | mosquitto | 8.12 |", "| 35% of one core"},
+		"results.json": {`"case": "S1"`, `"cpu": "Z80"`},
+		"cpu.svg":      {"8.12", "0.68", "a&lt;b"},
+		"ordinary.svg": {"350"},
+		"idle.svg":     {"9.9"},
 	} {
 		text, err := os.ReadFile(filepath.Join(dir, file))
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 // light and dark surroundings with them.
 const (
 	plotWidth = 720
-	plotLeft  = 150 // where bars and lines begin
+	plotLeft  = 150 // where bars begin
 	plotRight = 70  // what is kept free for their last label
 	barHeight = 13
 	plotTop   = 52
@@ -175,51 +175,6 @@ func barPlot(title string, log bool, groups []barGroup) string {
 			y += barHeight
 		}
 		y += 12
-	}
-	return s.end()
-}
-
-// curve is a target's values at the points of a line plot.
-type curve struct {
-	name string
-	y    []float64
-}
-
-// linePlot draws the targets' values at equal distances: the points are powers of
-// ten. The vertical axis begins at 0.
-func linePlot(title string, points []string, curves []curve) string {
-	const bottom, height = 250, 280
-	var names []string
-	var values []float64
-	for _, c := range curves {
-		names, values = append(names, c.name), append(values, c.y...)
-	}
-	a := newAxis(values, false)
-	s := &svg{}
-	s.begin(height, title, names)
-	x := func(i int) float64 {
-		return 60 + float64(i)*(plotWidth-60-plotRight-20)/float64(max(1, len(points)-1))
-	}
-	y := func(v float64) float64 { return bottom - a.at(v)*(bottom-plotTop-10) }
-	for _, v := range a.ticks() {
-		s.line(50, y(v), plotWidth-20, y(v))
-		s.text(44, y(v)+4, "value", "end", number(v))
-	}
-	for i, p := range points {
-		s.text(x(i), bottom+18, "", "middle", p)
-	}
-	for _, c := range curves {
-		var line []string
-		for i, v := range c.y {
-			if v > 0 {
-				line = append(line, fmt.Sprintf("%.1f,%.1f", x(i), y(v)))
-				fmt.Fprintf(s, "<circle cx=\"%.1f\" cy=\"%.1f\" r=\"3.5\" fill=\"%s\"/>\n", x(i), y(v), colour(c.name))
-			}
-		}
-		fmt.Fprintf(s, "<polyline points=\"%s\" fill=\"none\" stroke=\"%s\" stroke-width=\"2\"/>\n", strings.Join(line, " "), colour(c.name))
-		if n := len(c.y); n > 0 && c.y[n-1] > 0 {
-			s.text(x(n-1)+8, y(c.y[n-1])+4, "value", "start", number(c.y[n-1]))
-		}
 	}
 	return s.end()
 }

@@ -54,7 +54,7 @@ func TestReadmeCommandsRunInCI(t *testing.T) {
 var headlines = []struct {
 	name   string
 	column int // 1 is the first
-}{{"S3", 5}, {"S2", 5}, {"S8", 8}, {"S8", 4}, {"S1", 4}}
+}{{"O1k", 4}, {"O5k", 4}, {"O5k", 8}, {"S3", 5}, {"S3", 4}}
 
 // TestReadmeFigures: the README's few figures are those of docs/benchmarks.md. With
 // UPDATE=1 it writes them, as make bench-docs does.
@@ -69,7 +69,7 @@ func TestReadmeFigures(t *testing.T) {
 		}
 		want = append(want, "("+h.name+") "+strings.TrimSpace(cells[h.column]))
 	}
-	row := regexp.MustCompile(`(?m)^(\|.*\((S\d)\) \|\D*)([\d.,]+)(.*)$`)
+	row := regexp.MustCompile(`(?m)^(\|.*\(([OS]\dk?)\) \|\D*)([\d.,]+)(.*)$`)
 	for _, file := range []string{"README.md", "README.zh-CN.md"} {
 		text := read(t, file)
 		if os.Getenv("UPDATE") != "" {

@@ -1,0 +1,48 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// aims are what this project wants to reach, in the form of -bound.
+var aims = []string{
+	"O1k:three:5", "O1kspread:three:6", "O5k:three:2.5", "O1k:one:2", "O5k:one:1.5",
+	"O1k:three:12ms", "O5k:three:12ms", "rest.CPU:three:25",
+	"S1:one:0.25", "S1:one:1.1*nats", "S2:one:0.25", "S2:one:1.5*nats", "S1:three:3us",
+	"S3:one:0.6", "S4:one:0.6", "S3:three:60000/s", "S4:three:20000/s", "S8:three:10ms",
+	"handshake:one:1.05", "idle.memory:one:10", "idleTLS.memory:one:36",
+	"filters.spread:three:1", "filters.gossip after:three:1.25", "subscriptions.memory:one:572",
+	"wildcost.10,000 wildcards:one:3", "wildcost1.10,000 wildcards:one:3",
+	"S3:watched:1.03",
+	"growth.dearest by clients:one:1.5", "growth.dearest by topics:one:1.5",
+	"growth1.dearest by clients:one:1.5", "growth1.dearest by topics:one:1.5",
+}
+
+// aimsPlan measures all of them.
+func aimsPlan() []section {
+	return append(plan(), []section{
+		{suite: "S8", targets: "three", rounds: 5, each: time.Second},
+		{suite: "filters", targets: "three", rounds: 3},
+		{suite: "subscriptions", targets: "one", rounds: 1},
+		{suite: "wildcost,wildcost1", targets: "one", rounds: 3, each: time.Second},
+		{suite: "S3", targets: "one,watched", rounds: 15, each: time.Second},
+		{suite: "growth,growth1", targets: "one", rounds: 1, each: 2 * time.Second},
+	}...)
+}
+
+// checkAims fails if one is missed.
+func (s *starter) checkAims(ctx context.Context) error {
+	for _, text := range aims {
+		b, err := parseBound(text)
+		if err != nil {
+			return err
+		}
+		s.bounds = append(s.bounds, b)
+	}
+	all, err := s.measure(ctx, aimsPlan())
+	fmt.Print(all.Markdown())
+	return errors.Join(err, all.Check(s.bounds))
+}
