@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 	"google.golang.org/protobuf/proto"
@@ -40,7 +41,8 @@ func (c *client) claim(p *packets.Packet, w *session.Will) (*fsm.Claimed, error)
 
 // claimBehind puts the claim into the log after the end of the connection that has the
 // session. Another may have it meanwhile: then that one is ended first. When time is up,
-// the claim takes the session whichever connection has it.
+// the claim takes the session whichever connection has it. A claim that was itself held up for
+// that long gives way instead: its client has probably given up, and is the one who has come since.
 func (c *client) claimBehind(cl *logpb.Claim) (r fsm.Result) {
 	ctx, cancel := context.WithTimeout(c.b.ctx, handOverTime)
 	defer cancel()
@@ -50,13 +52,14 @@ func (c *client) claimBehind(cl *logpb.Claim) (r fsm.Result) {
 		if cl.Former, cl.Ended = &epoch, ended; ctx.Err() != nil {
 			cl.Former = nil
 		}
+		submitted := time.Now()
 		c.b.deps.Log.Submit(&logpb.Item{Kind: &logpb.Item_Claim{Claim: cl}}, func(r fsm.Result) {
 			if r.Err == nil {
 				c.own(r.Claim)
 			}
 			got <- r
 		})
-		if r = <-got; !errors.Is(r.Err, fsm.ErrHeld) {
+		if r = <-got; !errors.Is(r.Err, fsm.ErrHeld) || time.Since(submitted) > handOverTime {
 			return r
 		}
 	}

@@ -202,3 +202,18 @@ func TestStatesKeepTheirOrder(t *testing.T) {
 		}
 	}
 }
+
+// TestLateClaimGivesWay: a CONNECT that hung in a node does not take the session from the
+// connection that its client has made since.
+func TestLateClaimGivesWay(t *testing.T) {
+	c := newCluster(t, 2, Config{})
+	hangs := make(chan struct{}, 1)
+	c.nodes[0].hold(func(*logpb.Item) bool { hangs <- struct{}{}; return true })
+	late := connectRaw(t, c.nodes[0], 5, "d")
+	<-hangs
+	since := connect(t, c.nodes[1], 5, "d")
+	<-time.After(handOverTime) // which makes it late
+	c.nodes[0].letGo()
+	late.closed(0)
+	since.quiet()
+}
