@@ -48,7 +48,11 @@ func (c *Consensus) dialPeer(ctx context.Context, node, store, proto string) (ne
 	if err != nil {
 		return nil, err
 	}
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	err = greet(conn, c.cfg.Generation, store)
+	if !stop() {
+		return nil, fmt.Errorf("node %s: %w", node, ctx.Err())
+	}
 	if store == "" { // else it may be for the other one's new disk
 		c.refusals.keep(node, err)
 	}
@@ -60,6 +64,20 @@ func (c *Consensus) dialPeer(ctx context.Context, node, store, proto string) (ne
 		return nil, errors.Join(err, conn.Close())
 	}
 	return conn, nil
+}
+
+// dialLeader gives up as soon as the leader has changed: one that has lost its power says nothing.
+func (c *Consensus) dialLeader(ctx context.Context, node string, changed <-chan struct{}, proto string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	c.wg.Go(func() {
+		select {
+		case <-changed:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	return c.dialPeer(ctx, node, "", proto)
 }
 
 func greet(conn net.Conn, generation, store string) error {

@@ -1,10 +1,13 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // What a node is told of its certificate: only a refusal of it means that the node is no
@@ -50,4 +53,23 @@ func TestUnheard(t *testing.T) {
 			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
 		}
 	}
+}
+
+// deadNetwork connects to peers that say nothing.
+type deadNetwork struct{}
+
+func (deadNetwork) Dial(context.Context, string, string) (net.Conn, error) {
+	conn, _ := net.Pipe()
+	return conn, nil
+}
+
+func TestFormerLeaderIsNotWaitedFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &Consensus{deps: Deps{Network: deadNetwork{}}}
+		changed, began := make(chan struct{}), time.Now()
+		time.AfterFunc(time.Second, func() { close(changed) })
+		if _, err := c.dialLeader(t.Context(), "n1", changed, ProtoPack); err == nil || time.Since(began) != time.Second {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
 }

@@ -155,7 +155,7 @@ func (l *lessee) run() {
 				x = l.local(lead)
 			}
 		default:
-			x, err = l.dial(ctx, leader.node)
+			x, err = l.dial(ctx, leader.node, changed)
 		}
 		if x != nil {
 			err = l.keep(ctx, x, changed)
@@ -328,10 +328,8 @@ func (l *lessee) local(lead *leading) *exchange {
 }
 
 // dial opens a stream to the leader.
-func (l *lessee) dial(ctx context.Context, leader string) (*exchange, error) {
-	dctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	conn, err := l.c.dialPeer(dctx, leader, "", ProtoLease)
+func (l *lessee) dial(ctx context.Context, leader string, changed <-chan struct{}) (*exchange, error) {
+	conn, err := l.c.dialLeader(ctx, leader, changed, ProtoLease)
 	if err != nil {
 		return nil, fmt.Errorf("dial the leader: %w", err)
 	}

@@ -132,9 +132,7 @@ func (p *proposer) open(ctx context.Context) route {
 	switch {
 	case !up || leader.node == "":
 	case leader.node != p.c.cfg.Node:
-		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-		defer cancel()
-		conn, err := p.c.dialPeer(ctx, leader.node, "", ProtoPack)
+		conn, err := p.c.dialLeader(ctx, leader.node, changed, ProtoPack)
 		if err == nil {
 			return newStreamRoute(p, conn, changed)
 		}
