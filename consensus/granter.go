@@ -33,7 +33,8 @@ type holder struct {
 // got the request, so a later leader was elected after that, and counts the
 // whole lease and a margin from its own beginning before it ends anything.
 type granter struct {
-	c *Consensus
+	c   *Consensus
+	age stampAge
 
 	mu      sync.Mutex
 	holders map[string]*holder
@@ -54,7 +55,8 @@ type granter struct {
 
 func newGranter(c *Consensus) *granter {
 	return &granter{
-		c: c, holders: map[string]*holder{}, asking: map[string]chan struct{}{},
+		age: stampAge{election: 2 * (c.cfg.HeartbeatTimeout + c.cfg.ElectionTimeout)},
+		c:   c, holders: map[string]*holder{}, asking: map[string]chan struct{}{},
 		changed: make(chan struct{}), pokes: map[chan struct{}]struct{}{}, rooms: map[string]roomWord{},
 	}
 }
@@ -119,6 +121,8 @@ func (g *granter) compare() {
 func (g *granter) run() {
 	last := g.c.now()
 	for range quiet.Ticks(g.c.ctx, min(100*time.Millisecond, g.c.cfg.margin()/4)) {
+		_, led := g.c.Leader()
+		g.age.look(g.c.deps.State.Stamp(), led, g.c.now())
 		now := g.c.now()
 		gap := now - last
 		last = now

@@ -49,3 +49,46 @@ func TestWallTimeIsTold(t *testing.T) {
 		t.Errorf("since %d, the last entry before was at %d", w.Since, last)
 	}
 }
+
+func TestStampAge(t *testing.T) {
+	s := stampAge{election: 2}
+	for _, step := range []struct {
+		what      string
+		stamp     int64
+		led       bool
+		now, want time.Duration
+	}{
+		{"a start", 7, false, 100, 0},
+		{"the others are still off", 7, true, 200, 0},
+		{"a quiet cluster", 7, true, 201, 1},
+		{"an election", 7, false, 202, 2},
+		{"an outage", 7, true, 900, 3},
+		{"an entry", 8, true, 901, 0},
+	} {
+		if got := s.look(step.stamp, step.led, step.now); got != step.want {
+			t.Errorf("%s: %d, want %d", step.what, got, step.want)
+		}
+	}
+}
+
+// The time in which nothing was written is not lost with the leader.
+func TestQuietTimeOutlivesTheLeader(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.leased()
+	next := c.followers()
+	stamp := next[0].fsm.Stamp()
+	const quiet = 3 * time.Second
+	<-time.After(quiet) // the time that is to count
+	c.leader().halt(false)
+	eventually(t, "another node leads", func() bool {
+		for _, n := range next {
+			if r, err := n.Clock(); err == nil {
+				if passed := r.Log.Sub(time.UnixMilli(stamp)); passed < quiet/2 {
+					t.Errorf("%v of log time have passed in %v", passed, quiet)
+				}
+				return true
+			}
+		}
+		return false
+	})
+}

@@ -15,7 +15,7 @@ own     three; before a client connects, the node that served last is killed, if
         other client of the test is connected to it just then: sessions, retained
         messages and wills are met by nodes that have to know of them from the log
 
-Log time stands still while nobody leads, so that nothing expires then, and
+No will fires while nobody leads, and
 test_will_delay allows a second: others leaves the leader alone during it.
 
 The client of the suites gives a CONNECT 500 ms, which is less than the others need
