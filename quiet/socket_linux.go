@@ -93,7 +93,7 @@ func newCall(trap uintptr, p []byte) *call {
 
 func (c *call) run(fd uintptr) (done bool) {
 	for {
-		n, _, errno := syscall.RawSyscall(c.trap, fd, uintptr(unsafe.Pointer(&c.p[c.n])), uintptr(len(c.p)-c.n))
+		n, _, errno := syscall.RawSyscall(c.trap, fd, uintptr(unsafe.Pointer(&c.p[c.n])), uintptr(len(c.p)-c.n)) //nolint:gosec // the rest of p, which is not empty
 		switch errno {
 		case syscall.EINTR:
 		case syscall.EAGAIN:
