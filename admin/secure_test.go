@@ -180,7 +180,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 	}{
 		{"nobody", ask{method: "GET", path: "/v1/overview"}, 401},
 		{"an unknown path, nobody", ask{method: "GET", path: "/v1/nonsense"}, 401},
-		{"a wrong token", ask{method: "GET", path: "/v1/overview", token: viewer[:len(viewer)-2] + "AA"}, 401},
+		{"a wrong token", ask{method: "GET", path: "/v1/overview", token: viewer[:len(viewer)-20] + admin[len(admin)-20:]}, 401},
 		{"no token at all", ask{method: "GET", path: "/v1/overview", token: "hello"}, 401},
 		{"another scheme", ask{method: "GET", path: "/v1/overview", header: map[string]string{"Authorization": "Basic " + viewer}}, 401},
 		{"a token in the address", ask{method: "GET", path: "/v1/overview?token=" + viewer}, 401},
