@@ -52,6 +52,7 @@ type Authority struct {
 	log       *slog.Logger
 
 	renewer   renewer
+	fetched   time.Time  // when fetchKeys looked last
 	rotateMu  sync.Mutex // the CAs are changed by one at a time
 	issued    *prometheus.GaugeVec
 	postdated atomic.Bool // clients have certificates whose time has not begun
@@ -94,7 +95,7 @@ func (a *Authority) Tend(ctx context.Context) {
 		do    func(context.Context)
 	}{
 		{time.Second, a.handDown},
-		{time.Second, a.fetchKeys},
+		{voteEvery, a.fetchKeys},
 		{followEvery, a.follow},
 		{followEvery, a.lead},
 		{time.Second, a.renewDue},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/cluster"
@@ -15,11 +16,19 @@ func (a *Authority) isVoter(node string) bool {
 	return a.cluster.Member(node).GetVoter()
 }
 
-// fetchKeys gets the CA keys, which voters have, from the leader.
+const (
+	// voteEvery is how soon a node that was given a vote asks for the keys: it may lead next.
+	voteEvery = 100 * time.Millisecond
+	// fetchTime is how long one node is waited for.
+	fetchTime = 10 * time.Second
+)
+
+// fetchKeys gets the CA keys, which voters have. It looks at its files once a second.
 func (a *Authority) fetchKeys(ctx context.Context) {
-	if !a.isVoter(a.cluster.Node()) {
+	if time.Since(a.fetched) < time.Second-voteEvery/2 || !a.isVoter(a.cluster.Node()) {
 		return
 	}
+	a.fetched = time.Now()
 	r, held := a.Record(), a.keyring.pins()
 	for _, pin := range []string{r.Nodes, r.Clients} {
 		if slices.Contains(held, pin) {
@@ -32,20 +41,33 @@ func (a *Authority) fetchKeys(ctx context.Context) {
 	}
 }
 
-// fetchKey gets the key of the CA with a pin from the leader, unless it is here.
+// fetchKey gets the key of the CA with a pin from the leader, unless it is here. A node that
+// was elected before it had the key asks the other voters.
 func (a *Authority) fetchKey(ctx context.Context, pin string) error {
 	if slices.Contains(a.keyring.pins(), pin) {
 		return nil
 	}
 	leader, ok := a.cluster.Leader()
-	if !ok || leader == a.cluster.Node() {
-		return cluster.ErrNoLeader
+	if ok && leader != a.cluster.Node() {
+		return a.fetchFrom(ctx, leader, pin)
 	}
+	err := cluster.ErrNoLeader
+	for _, node := range a.cluster.Others() {
+		if ok && err != nil && a.isVoter(node) {
+			err = a.fetchFrom(ctx, node, pin)
+		}
+	}
+	return err
+}
+
+func (a *Authority) fetchFrom(ctx context.Context, node, pin string) error {
+	ctx, cancel := context.WithTimeout(ctx, fetchTime)
+	defer cancel()
 	req := keyRequest{Pin: pin}
 	if a.Record().stage() == admin.CASettled && pin == a.identity.Pin() {
 		req.Pin = "" // there is one, and older versions know no other question
 	}
-	out, err := a.askKey.Node(ctx, leader, req)
+	out, err := a.askKey.Node(ctx, node, req)
 	if err != nil {
 		return err
 	}
@@ -54,7 +76,7 @@ func (a *Authority) fetchKey(ctx context.Context, pin string) error {
 		return err
 	}
 	if ca.Pin() != pin || ca.ClusterID() != a.identity.ClusterID() {
-		return fmt.Errorf("node %s gave the key of another CA", leader)
+		return fmt.Errorf("node %s gave the key of another CA", node)
 	}
 	if err := a.keyring.Save(ca); err != nil {
 		a.log.Warn("a CA key was not saved; tried again", "err", err)

@@ -630,3 +630,23 @@ func TestChangesAreEverywhere(t *testing.T) {
 		c.WaitWhole()
 	})
 }
+
+// TestLeaderFetchesTheKey: a node that leads without the CA's key gets it from another voter.
+func TestLeaderFetchesTheKey(t *testing.T) {
+	t.Parallel()
+	c := NewCluster(t, Options{})
+	holds := func(n *Node) {
+		await(t, patience, func() bool {
+			_, err := os.Stat(n.path("ca", "ca.key"))
+			return err == nil
+		}, func() string { return "node " + n.ID + " has no key of the CA" })
+	}
+	for _, n := range c.Nodes {
+		holds(n)
+	}
+	leader := c.Leader()
+	if err := os.Rename(leader.path("ca"), leader.path("gone")); err != nil {
+		t.Fatal(err)
+	}
+	holds(leader)
+}
