@@ -39,10 +39,13 @@ func (c *client) claim(p *packets.Packet, w *session.Will) (*fsm.Claimed, error)
 	return nil, c.unavailable("the cluster cannot take the connection now: connect to another node, or try again")
 }
 
+// lateClaim is longer than an election, after which a node may learn of an older connection too.
+const lateClaim = 3 * time.Second
+
 // claimBehind puts the claim into the log after the end of the connection that has the
 // session. Another may have it meanwhile: then that one is ended first. When time is up,
 // the claim takes the session whichever connection has it. A claim that was itself held up for
-// that long gives way instead: its client has probably given up, and is the one who has come since.
+// lateClaim gives way instead: its client has probably given up, and is the one who has come since.
 func (c *client) claimBehind(cl *logpb.Claim) (r fsm.Result) {
 	ctx, cancel := context.WithTimeout(c.b.ctx, handOverTime)
 	defer cancel()
@@ -59,7 +62,7 @@ func (c *client) claimBehind(cl *logpb.Claim) (r fsm.Result) {
 			}
 			got <- r
 		})
-		if r = <-got; !errors.Is(r.Err, fsm.ErrHeld) || time.Since(submitted) > handOverTime {
+		if r = <-got; !errors.Is(r.Err, fsm.ErrHeld) || time.Since(submitted) > lateClaim {
 			return r
 		}
 	}

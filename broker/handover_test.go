@@ -212,7 +212,7 @@ func TestLateClaimGivesWay(t *testing.T) {
 	late := connectRaw(t, c.nodes[0], 5, "d")
 	<-hangs
 	since := connect(t, c.nodes[1], 5, "d")
-	<-time.After(handOverTime) // which makes it late
+	<-time.After(lateClaim) // which makes it late
 	c.nodes[0].letGo()
 	late.closed(0)
 	since.quiet()
