@@ -39,6 +39,7 @@ import cluster
 
 
 TIMED = {"test_will_delay"}  # tests that measure times
+SLEEPING = {"test_session_expiry"}  # tests that must be back before something expires
 
 
 class Mode:
@@ -112,15 +113,19 @@ class Own(Mode):
 
     def __init__(self, c):
         super().__init__(c)
-        self.last, self.clients = None, {}
+        self.last, self.clients, self.test = None, {}, None
+        self.early, self.moved = None, False  # see kill_early
 
     def begin(self, test):
         self.clients.clear()  # those that an earlier test forgot
+        self.test = test
 
     def node(self):
+        if self.early:
+            self.early.cancel()
         last, c = self.last, self.c
         here = [k for k, n in self.clients.items() if n is last and k.sock.fileno() != -1]
-        if last is None or here:
+        if last is None or here or self.moved:
             return last or c.nodes[0]
         cluster.wait(c.whole, "the last victim does not come back")
         c.kill(last)
@@ -130,8 +135,22 @@ class Own(Mode):
         return cluster.wait(lambda: next((n for n in c.nodes[i + 1:] + c.nodes[:i] if n.ready()), None), "no node is ready")
 
     def connected(self, node, client):
-        self.last = node
+        self.last, self.moved = node, False
         self.clients[client] = node
+        if self.test in SLEEPING:
+            self.early = threading.Timer(1, self.kill_early)
+            self.early.start()
+
+    def kill_early(self):
+        """Kills while the test sleeps: an election after the sleep would lengthen it."""
+        with self.gate:
+            node = self.node()
+            self.last, self.moved = node, node is not self.last
+
+    def close(self):
+        if self.early:
+            self.early.cancel()
+            self.early.join()
 
 
 MODES = {"one": (1, Mode), "three": (3, Mode), "others": (3, Others), "own": (3, Own)}
