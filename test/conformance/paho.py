@@ -60,6 +60,12 @@ class Mode:
     def connected(self, node, client):
         """After a connection was made."""
 
+    def accepted(self):
+        """After its CONNACK."""
+
+    def left(self):
+        """After a client has disconnected."""
+
     def close(self):
         pass
 
@@ -137,8 +143,15 @@ class Own(Mode):
     def connected(self, node, client):
         self.last, self.moved = node, False
         self.clients[client] = node
+
+    def accepted(self):
         if self.test in SLEEPING:
-            self.early = threading.Timer(1, self.kill_early)
+            # That takes seconds, which must not pass while the client is away.
+            cluster.wait(self.c.whole, "the last victim does not come back")
+
+    def left(self):
+        if self.test in SLEEPING:
+            self.early = threading.Timer(0, self.kill_early)
             self.early.start()
 
     def kill_early(self):
@@ -172,7 +185,7 @@ def prepare(module, name):
 
 def spread(client, mode):
     """Has every connection of a client class go where the mode says."""
-    connect = client.connect
+    connect, disconnect = client.connect, client.disconnect
 
     def to_a_node(self, *args, **kwargs):
         if not kwargs.get("newsocket", True):
@@ -186,9 +199,15 @@ def spread(client, mode):
             with contextlib.suppress(AttributeError, OSError):
                 self.sock.close()  # as the client itself does, but before somebody asks for it
             mode.connected(node, self)
-            return connect(self, *args, **kwargs)
+            connack = connect(self, *args, **kwargs)
+            mode.accepted()
+            return connack
 
-    client.connect = to_a_node
+    def leave(self, *args, **kwargs):
+        disconnect(self, *args, **kwargs)
+        mode.left()
+
+    client.connect, client.disconnect = to_a_node, leave
 
 
 def name_of(test):
