@@ -101,12 +101,7 @@ func (a *Authority) Tend(ctx context.Context) {
 		{time.Second, a.renewDue},
 		{time.Minute, a.countIssued},
 	} {
-		all.Go(func() {
-			part.do(ctx)
-			for range quiet.Ticks(ctx, part.every) {
-				part.do(ctx)
-			}
-		})
+		all.Go(func() { quiet.Every(ctx, part.every, part.do) })
 	}
 }
 

@@ -48,12 +48,15 @@ func (a *Authority) fetchKey(ctx context.Context, pin string) error {
 		return nil
 	}
 	leader, ok := a.cluster.Leader()
-	if ok && leader != a.cluster.Node() {
+	if !ok {
+		return cluster.ErrNoLeader
+	}
+	if leader != a.cluster.Node() {
 		return a.fetchFrom(ctx, leader, pin)
 	}
 	err := cluster.ErrNoLeader
 	for _, node := range a.cluster.Others() {
-		if ok && err != nil && a.isVoter(node) {
+		if err != nil && a.isVoter(node) {
 			err = a.fetchFrom(ctx, node, pin)
 		}
 	}

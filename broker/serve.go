@@ -266,7 +266,7 @@ func (c *client) pong(ping []byte) {
 	}
 	if c.uses(); c.b.isShared() {
 		defer c.waits()()
-		time.Sleep(min(time.Duration(n)*pingPace, time.Second)) // see above
+		time.Sleep(min(time.Duration(n)*pingPace, time.Second)) // leaves the cores to the others
 	}
 }
 

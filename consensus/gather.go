@@ -8,7 +8,7 @@ import (
 )
 
 // gatherer decides whether a pack waits for more messages. A pack costs the cluster as much as
-// ten messages do, and devices that speak one by one would have a pack each. It waits only where
+// many messages do, and devices that speak one by one would have a pack each. It waits only where
 // another message is likely to come meanwhile, and nobody in it is in a hurry (DESIGN.md).
 type gatherer struct {
 	pause time.Duration // between a pack's apply and the sending of the next; 0: none waits

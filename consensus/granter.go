@@ -122,8 +122,8 @@ func (g *granter) run() {
 	last := g.c.now()
 	for range quiet.Ticks(g.c.ctx, min(100*time.Millisecond, g.c.cfg.margin()/4)) {
 		_, led := g.c.Leader()
-		g.age.look(g.c.deps.State.Stamp(), led, g.c.now())
-		now := g.c.now()
+		stamp, now := g.c.deps.State.Stamp(), g.c.now()
+		g.age.look(stamp, led, now)
 		gap := now - last
 		last = now
 		lead := g.c.lead.Load()

@@ -6,11 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"github.com/mqcluster/mqcluster/quiet"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // A lease stream carries frames of a length and JSON: a few a second per node,

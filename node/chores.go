@@ -34,12 +34,7 @@ func (n *Node) openChores(context.Context) error {
 		{trimEvery, n.trimQueues},
 		{retainedEvery, n.measureRetained},
 	} {
-		n.wg.Go(func() {
-			chore.do(n.ctx)
-			for range quiet.Ticks(n.ctx, chore.every) {
-				chore.do(n.ctx)
-			}
-		})
+		n.wg.Go(func() { quiet.Every(n.ctx, chore.every, chore.do) })
 	}
 	n.wg.Go(func() { n.authority.Tend(n.ctx) })
 	return nil

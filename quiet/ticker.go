@@ -27,6 +27,14 @@ func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
 	}
 }
 
+// Every runs do at once, and then at each of those ticks.
+func Every(ctx context.Context, d time.Duration, do func(context.Context)) {
+	do(ctx)
+	for range Ticks(ctx, d) {
+		do(ctx)
+	}
+}
+
 // Next returns how long it is until the next of those ticks.
 func Next(d time.Duration) time.Duration {
 	now := time.Now()

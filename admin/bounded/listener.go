@@ -199,7 +199,7 @@ var errLargeHeader = errors.New("too many requests with large headers are on the
 
 // Read refuses a large header for which there is no place.
 func (c *Conn) Read(p []byte) (int, error) {
-	c.first.Do(func() { time.Sleep(c.stagger) }) // see Places.Stagger
+	c.first.Do(func() { time.Sleep(c.stagger) }) // one address's handshakes do not all begin at once
 	n, err := c.Conn.Read(p)
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -59,7 +59,7 @@ const (
 	paceQuiet   = 500 * time.Millisecond
 	// A goroutine runs late if it waited longer than lateAfter (seconds) for a core, and the
 	// process if more than one in lateShare did. The writers of one gathered pack start together,
-	// and the last of them waits 2 ms on a node that has time to spare.
+	// so the last of them waits even on a node that has time to spare.
 	lateAfter = 4e-3
 	lateShare = 30
 )
