@@ -144,7 +144,7 @@ func (c *Comparison) progress(what string, p *load.Report, err error) {
 		return
 	}
 	rate, _ := p.Headline()
-	fmt.Fprintf(c.Progress, "%s %8.2f µs %11s/s ", what, p.CPUPerMessage, load.Thousands(int64(rate)))
+	fmt.Fprintf(c.Progress, "%s %10.4f µs %11s/s ", what, p.CPUPerMessage, load.Thousands(int64(rate)))
 	for _, f := range p.Figures {
 		fmt.Fprintf(c.Progress, " %s", f)
 	}

@@ -229,8 +229,9 @@ const (
 // and nobody sent the client away.
 func (c *check) told(cn, next *conn) bool {
 	if next != nil {
-		// It may have sent a client away that had long gone, and come back.
-		between := func(at time.Duration) bool { return cn.end.At <= at && at < next.up.At }
+		// A node that stops gives time to come back in: to whom it sends away, be they long gone,
+		// and to whoever is cut meanwhile.
+		between := func(at time.Duration) bool { return cn.asked.At <= at && at < next.up.At }
 		if slices.ContainsFunc(slices.Concat(c.stops[cn.node()], c.drains[cn.node()]), between) {
 			return false
 		}

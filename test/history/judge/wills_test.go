@@ -114,6 +114,10 @@ func TestCheckWills(t *testing.T) {
 			bears("c", "b", 2, 0, 60, true).left("b", 2, 60).last(), nil, Options{}},
 		{"cut unheard, and back when the node was told to stop", begun(0, 60).fault("a").add("b", 1, cut).pass(time.Millisecond).noted(history.Stopping, "a").
 			bears("c", "b", 2, 0, 60, true).left("b", 2, 60).last(), nil, Options{}},
+		{"cut while the node stops, and back", begun(0, 60).fault("c").noted(history.Stopping, "a").pass(time.Millisecond).add("b", 1, cut).
+			bears("c", "b", 2, 0, 60, true).left("b", 2, 60).last(), nil, Options{}},
+		{"cut while another node stops, and back", begun(0, 60).noted(history.Stopping, "d").pass(time.Millisecond).add("b", 1, cut).
+			bears("c", "b", 2, 0, 60, true).left("b", 2, 60).last(), broken, Options{}},
 		{"node cut off, and not fired", begun(0, 60).fault("a").pass(10*second).lost("b", 1, shuttingDown).last(), nil, Options{}},
 
 		{"drained, and back in time", begun(0, 60).noted(history.Draining, "a").lost("b", 1, shuttingDown).pass(second).bears("c", "b", 2, 0, 60, true).left("b", 2, 60).last(), nil, Options{}},
