@@ -49,8 +49,8 @@ var (
 // a time; to close the oldest at once would, in a reconnect storm, throw away
 // handshakes that are nearly done. When the bytes are used up, the connection
 // that has sent most of them is closed, which is never one that behaves. One
-// whose handshake has begun has five seconds, and one that waits for a core, not
-// for its client, makes room for nobody.
+// whose handshake has begun has five seconds. One that waits for this node, not
+// for its client, makes room for nobody and grows no older.
 type Budget struct {
 	maxConns int
 	maxBytes int64
@@ -99,13 +99,13 @@ func (b *Budget) Used() (conns int, bytes int64) {
 // slot is one connection's share of a Budget.
 type slot struct {
 	budget *Budget
-	since  time.Time
 	evict  func(error) // closes the connection; called without the lock, once
 	source netip.Addr  // invalid: not known
 
 	// under budget.mu
 	place *list.Element // nil once CONNECT came
-	ours  bool          // it waits for this node and not for its client
+	since time.Time     // when it came, and later by what it has waited for this node
+	ours  time.Time     // since when it waits for this node; zero: for its client
 	begun bool          // its TLS handshake has
 	bytes int64
 	limit int64
@@ -216,7 +216,7 @@ func (b *Budget) next(source netip.Addr) (first *slot, in time.Duration) {
 	crowded := b.crowds > 0 && (len(b.sources) > 1 || b.sources[source] == 0 || slices.ContainsFunc(b.queue.turns, func(a netip.Addr) bool { return b.sources[a] == 0 }))
 	for e := b.silent.Front(); e != nil; e = e.Next() {
 		s := e.Value.(*slot)
-		if s.ours {
+		if !s.ours.IsZero() {
 			continue
 		}
 		after := evictAfter
@@ -310,8 +310,12 @@ func (s *slot) greeted() {
 func (s *slot) busy(ours bool) {
 	s.budget.mu.Lock()
 	defer s.budget.mu.Unlock()
-	s.ours, s.begun = ours, true
-	if b := s.budget; !ours && b.conns >= b.maxConns {
+	if s.begun = true; ours {
+		s.ours = time.Now()
+		return
+	}
+	s.since, s.ours = s.since.Add(time.Since(s.ours)), time.Time{}
+	if b := s.budget; b.conns >= b.maxConns {
 		b.lookAgain()
 	}
 }

@@ -43,7 +43,7 @@ func TestBudgetOldestMakesRoom(t *testing.T) {
 }
 
 // One whose handshake has begun has longer, and while it waits for this node it
-// makes no room at all.
+// makes no room at all. That wait is not held against it afterwards.
 func TestBudgetSparesHandshakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := NewBudget(2, 1<<20)
@@ -61,7 +61,7 @@ func TestBudgetSparesHandshakes(t *testing.T) {
 			t.Errorf("after %v: the one that waits for its client %v, the one that waits for us %v", d, h1.why, h2.why)
 		}
 		take(t, b)
-		if d := time.Since(start); d != time.Minute || h2.why != errEvicted {
+		if d := time.Since(start); d != time.Minute+begunAfter || h2.why != errEvicted {
 			t.Errorf("after %v: %v", d, h2.why)
 		}
 	})

@@ -41,6 +41,10 @@ const (
 	// many at the begin of a storm, when nothing is known of it.
 	paceLeast = 75.0
 	paceFirst = 100.0
+	// The least rises to paceUrgent where a connection would wait more than paceWait seconds: the
+	// clients of a node that has died have no service at all meanwhile.
+	paceUrgent = 200.0
+	paceWait   = 2.0
 	// paceMore is what paceLook without lateness adds.
 	paceMore = 10.0
 	// pacePeak is more than a core can do, from which the bound comes down.
@@ -124,7 +128,7 @@ func (p *pace) run() {
 		}
 		p.mu.Lock()
 		if look {
-			p.rate = rate
+			p.rate = max(rate, min(float64(p.queue.n)/paceWait, paceUrgent*p.weight))
 		}
 		p.fill(now)
 		for p.queue.n > 0 && p.tokens >= 1 {

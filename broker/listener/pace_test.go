@@ -39,14 +39,14 @@ func TestPaceFollowsLateness(t *testing.T) {
 		var late atomic.Bool
 		p := busyPace(&late)
 		late.Store(true)
-		seconds := 4.0
+		seconds := paceWait
 		n := int(paceLeast * p.weight * seconds)
 		if took := through(p, n).Seconds(); took < seconds*.9 || took > seconds*1.1 {
 			t.Errorf("%d at the least rate took %.2f s, want %.0f", n, took, seconds)
 		}
 		late.Store(false)
-		if took := through(p, n).Seconds(); took > seconds*.5 {
-			t.Errorf("%d took %.2f s with cores to spare, want less than half of %.0f", n, took, seconds)
+		if took := through(p, 2*n).Seconds(); took > seconds {
+			t.Errorf("%d took %.2f s with cores to spare, want less than %.0f", 2*n, took, seconds)
 		}
 		time.Sleep(2 * paceRest) // of the bubble: without a storm for so long
 		n = int(paceFirst * p.weight)
@@ -233,4 +233,16 @@ func tcpPair(t *testing.T) (ours, theirs *net.TCPConn) {
 	}
 	t.Cleanup(func() { _, _ = dialed.Close(), accepted.Close() })
 	return accepted.(*net.TCPConn), dialed.(*net.TCPConn)
+}
+
+// A long queue moves faster though goroutines run late, and not faster than paceUrgent.
+func TestPaceOfALongQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var late atomic.Bool
+		p := busyPace(&late)
+		late.Store(true)
+		if took := through(p, int(10*paceUrgent*p.weight)).Seconds(); took < 10 || took > 13 {
+			t.Errorf("what paceUrgent lets through in 10 s took %.2f s", took)
+		}
+	})
 }
