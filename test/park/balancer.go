@@ -19,9 +19,11 @@ const perBalancer = 6000
 
 // haproxyConfig is what docs/quickstart.md shows, with PROXY headers, and with redispatch: a
 // client that is sent to a node that was killed a moment ago, before the check has
-// seen it, goes to another one.
+// seen it, goes to another one. There are more of them than cores, so each has one thread. Each
+// has an address of its own: Linux searches long for a port beyond 14,000 between two addresses.
 const haproxyConfig = `global
   maxconn 9500
+  nbthread 1
 
 defaults
   mode tcp
@@ -37,6 +39,7 @@ frontend mqtt
   default_backend nodes
 
 backend nodes
+  source 127.0.9.%d
   balance leastconn
   option httpchk GET /readyz
   default-server check inter 1s fall 2 rise 2 on-marked-down shutdown-sessions send-proxy-v2
@@ -68,7 +71,7 @@ func startBalancers(ctx context.Context, c *nodes.Cluster, clients int) (b balan
 			return b, err
 		}
 		name := filepath.Join(c.Dir, fmt.Sprintf("balancer%d", i+1))
-		if err := os.WriteFile(name+".cfg", fmt.Appendf(nil, haproxyConfig, free[0], servers.String()), 0o600); err != nil {
+		if err := os.WriteFile(name+".cfg", fmt.Appendf(nil, haproxyConfig, free[0], i+1, servers.String()), 0o600); err != nil {
 			return b, err
 		}
 		p, err := process.Start(name+".log", nil, path, "-db", "-f", name+".cfg")

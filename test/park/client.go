@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/arrivals"
+	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -45,11 +46,13 @@ type client struct {
 	tls    *tls.Config
 
 	outbound []*outbound // mu guards acked
+	agenda   agenda      // the same, once publishing has begun
 	pending  int         // of them
 	buf      []byte
 	in       []byte // the part of buf that is not handled yet
 	out      []byte
 	spoke    time.Time // when it last wrote
+	writeBy  time.Time // its write deadline
 
 	mu       sync.Mutex
 	inbound  map[stream]*arrivals.Flow // nil: it subscribes to nothing
@@ -57,6 +60,7 @@ type client struct {
 	misroute int
 	conn     *tls.Conn // nil: not connected
 	kicked   bool      // the storm closed conn
+	armed    time.Time // its read deadline
 }
 
 // run keeps the client connected until ctx ends.
@@ -124,7 +128,7 @@ func (c *client) connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	source := c.w.order.Sources[c.n%len(c.w.order.Sources)]
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}, Control: sharePorts, KeepAlive: -1}
 	// All balancers get those of the storm, and those of all roles.
 	balancer := c.w.order.Balancers[c.n/stormShare%len(c.w.order.Balancers)]
 	plain, err := dialer.DialContext(ctx, "tcp", balancer)
@@ -135,7 +139,7 @@ func (c *client) connect(ctx context.Context) error {
 		plain.Close()
 		return fmt.Errorf("wait for a handshake's turn: %w", err)
 	}
-	conn := tls.Client(plain, c.tls)
+	conn := tls.Client(quiet.NewSocket(plain.(*net.TCPConn)), c.tls)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		plain.Close()
 		return fmt.Errorf("TLS: %w", err)
@@ -160,7 +164,7 @@ func (c *client) take(ctx context.Context, conn *tls.Conn) error {
 		_ = conn.NetConn().Close()
 		return ctx.Err()
 	}
-	c.conn, c.in, c.kicked = conn, nil, false
+	c.conn, c.in, c.kicked, c.armed, c.writeBy = conn, nil, false, time.Time{}, time.Time{}
 	return nil
 }
 
@@ -180,7 +184,9 @@ func (c *client) login() error {
 		return fmt.Errorf("CONNACK 0x%02x", ack.Reason)
 	}
 	for _, o := range c.outbound {
-		o.resend = o.pending
+		if o.pending {
+			c.publish(o, time.Now())
+		}
 	}
 	filters := p.filters(c.n)
 	if len(filters) == 0 || ack.SessionPresent {
@@ -287,7 +293,12 @@ func (c *client) arm(now time.Time) error {
 	if c.kicked {
 		return errKicked
 	}
-	return c.conn.SetReadDeadline(c.next(now))
+	// One that comes too soon costs a look. To move it with every message costs more.
+	if next := c.next(); next.Before(c.armed) || !now.Before(c.armed) {
+		c.armed = next
+		return c.conn.SetReadDeadline(next)
+	}
+	return nil
 }
 
 // errKicked ends a connection for the storm.
@@ -299,8 +310,11 @@ func (c *client) flush(now time.Time) error {
 		return nil
 	}
 	// A write that is cut off by its deadline ends a TLS connection.
-	if err := c.conn.SetWriteDeadline(now.Add(stepTimeout)); err != nil {
-		return err
+	if c.writeBy.Sub(now) < stepTimeout/2 {
+		c.writeBy = now.Add(stepTimeout)
+		if err := c.conn.SetWriteDeadline(c.writeBy); err != nil {
+			return err
+		}
 	}
 	_, err := c.conn.Write(c.out)
 	c.out, c.spoke = c.out[:0], now
@@ -332,7 +346,7 @@ func (c *client) arrived(p *rawmqtt.Packet, now time.Time) {
 	defer c.mu.Unlock()
 	h, ok := parseHeader(p.Payload)
 	s := c.inbound[h.stream]
-	if !ok || s == nil || p.Topic != c.w.order.Plan.topic(h.stream) {
+	if !ok || s == nil || p.Topic != c.w.topics[h.stream] {
 		c.misroute++
 		return
 	}
@@ -346,7 +360,7 @@ func (c *client) arrived(p *rawmqtt.Packet, now time.Time) {
 func (c *client) poke() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.conn != nil {
+	if c.armed = (time.Time{}); c.conn != nil {
 		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // a closed one is on its way out anyway
 	}
 }

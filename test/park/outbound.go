@@ -1,6 +1,7 @@
 package main
 
 import (
+	"container/heap"
 	"fmt"
 	"time"
 
@@ -17,46 +18,56 @@ type outbound struct {
 	every  time.Duration
 	offset time.Duration // of its first message, so that they do not come together
 
-	due     time.Time // zero: not started
+	due     time.Time // of its next message
+	look    time.Time // when it needs its client again
+	place   int       // in the agenda
 	seq     uint32    // of the last message
 	sent    int64     // when that was first sent
-	tried   time.Time // when it was last sent
 	pending bool      // it is not acknowledged
-	resend  bool      // and has to be sent on this connection
 	acked   uint32
 }
 
 // window is the nodes' Receive Maximum. A commander of a large park has more streams than that.
 const window = 1024
 
+// agenda is a heap of streams, by look: a commander has thousands.
+type agenda []*outbound
+
+func (a agenda) Len() int           { return len(a) }
+func (a agenda) Less(i, j int) bool { return a[i].look.Before(a[j].look) }
+func (a agenda) Swap(i, j int) {
+	a[i], a[j] = a[j], a[i]
+	a[i].place, a[j].place = i, j
+}
+
+// Push and Pop are not called: the streams stay the same.
+func (agenda) Push(any) {}
+func (agenda) Pop() any { return nil }
+
+func (c *client) lookAt(o *outbound, at time.Time) {
+	o.look = at
+	heap.Fix(c.agenda, o.place)
+}
+
 // due writes the messages that are due and a PINGREQ after a silence.
 func (c *client) due(now time.Time) error {
-	start := c.w.startedAt()
-	for _, o := range c.outbound {
+	for o := c.first(); o != nil && !now.Before(o.look); o = c.first() {
 		switch {
-		case o.pending && o.resend:
-		case o.pending && now.Sub(o.tried) > ackTimeout:
+		case o.pending:
 			return fmt.Errorf("no PUBACK for %v", ackTimeout)
-		case o.pending || start.IsZero() || c.w.halted.Load() || c.pending == window:
-			continue
+		case c.w.halted.Load():
+			c.lookAt(o, now.Add(pingEvery))
+		case c.pending == window:
+			c.lookAt(o, now.Add(firstPause))
 		default:
-			if o.due.IsZero() {
-				o.due = start.Add(o.offset)
-			}
-			if now.Before(o.due) {
-				continue
-			}
 			c.w.sample(lag, c.storms, o.due.UnixNano(), now)
 			o.seq, o.sent, o.pending = o.seq+1, now.UnixNano(), true
 			// Where it fell behind it does not catch up: a device sends what it reads now.
 			o.due = o.due.Add(o.every * (1 + now.Sub(o.due)/o.every))
 			c.pending++
 			c.w.pending.Add(1)
+			c.publish(o, now)
 		}
-		o.resend, o.tried = false, now
-		p := rawmqtt.Publish{Topic: o.topic, QoS: 1, ID: o.id, Retain: o.retained(),
-			Payload: header{o.stream, o.seq, o.sent}.payload()}
-		c.out = append(c.out, p.Packet(version)...)
 	}
 	if len(c.out) == 0 && now.Sub(c.spoke) >= pingEvery {
 		c.out = append(c.out, rawmqtt.PINGREQ<<4, 0)
@@ -64,31 +75,40 @@ func (c *client) due(now time.Time) error {
 	return c.flush(now)
 }
 
+// publish has the last message of o written.
+func (c *client) publish(o *outbound, now time.Time) {
+	p := rawmqtt.Publish{Topic: o.topic, QoS: 1, ID: o.id, Retain: o.retained(), Payload: header{o.stream, o.seq, o.sent}.payload()}
+	c.out = append(c.out, p.Packet(version)...)
+	c.lookAt(o, now.Add(ackTimeout))
+}
+
 // retained tells whether the messages are states.
 func (o *outbound) retained() bool { return o.stream%2 == 1 }
 
+// first is the stream that needs the client soonest, nil before publishing has begun.
+func (c *client) first() *outbound {
+	if c.agenda == nil {
+		start := c.w.startedAt()
+		if start.IsZero() || len(c.outbound) == 0 {
+			return nil
+		}
+		for i, o := range c.outbound {
+			o.place, o.due = i, start.Add(o.offset)
+			c.agenda = append(c.agenda, o)
+			c.lookAt(o, o.due)
+		}
+	}
+	return c.agenda[0]
+}
+
 // next is when something will be due. The caller holds mu, so that a poke after a
 // start is not overtaken by a deadline from before it.
-func (c *client) next(now time.Time) time.Time {
-	next := c.spoke.Add(pingEvery)
-	earlier := func(t time.Time) {
-		if t.Before(next) {
-			next = t
-		}
+func (c *client) next() time.Time {
+	ping := c.spoke.Add(pingEvery)
+	if o := c.first(); o != nil && o.look.Before(ping) {
+		return o.look
 	}
-	start := c.w.startedAt()
-	for _, o := range c.outbound {
-		switch {
-		case o.pending:
-			earlier(o.tried.Add(ackTimeout + time.Millisecond))
-		case start.IsZero() || c.w.halted.Load() || c.pending == window:
-		case o.due.IsZero():
-			earlier(start.Add(o.offset))
-		default:
-			earlier(o.due)
-		}
-	}
-	return next
+	return ping
 }
 
 // acked takes a PUBACK.
@@ -102,6 +122,7 @@ func (c *client) acked(p *rawmqtt.Packet, now time.Time) error {
 		o.pending, o.acked = false, o.seq
 		c.mu.Unlock()
 		c.w.sample(acknowledged, c.storms, o.sent, now)
+		c.lookAt(o, o.due)
 		c.pending--
 		c.w.pending.Add(-1)
 		return nil

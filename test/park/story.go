@@ -165,6 +165,9 @@ func (p *park) open(ctx context.Context) error {
 	}
 	p.say("%d clients are connected after %.1f s: %d sensors, %d devices, %d dashboards, %d commanders", p.plan.all(),
 		time.Since(began).Seconds(), p.plan.sensors(), p.plan.devices(), p.plan.dashboards(), commanders)
+	if err := p.workers.tell(opTidy); err != nil {
+		return err
+	}
 	p.mark("logins")
 	p.started = time.Now()
 	return p.workers.tell(opStart)

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -36,9 +37,10 @@ type order struct {
 // The requests to a worker. Each has one reply.
 const (
 	opOpen    = "open"    // connect all
+	opTidy    = "tidy"    // collect garbage, for the last time
 	opStart   = "start"   // publish
 	opStatus  = "status"  // the reply has Status
-	opStorm   = "storm"   // reconnect those that storm, and collect no garbage from now on
+	opStorm   = "storm"   // reconnect those that storm
 	opCalm    = "calm"    // the storm is over
 	opHalt    = "halt"    // publish nothing new
 	opAccount = "account" // the reply has Account
@@ -46,8 +48,8 @@ const (
 )
 
 // A generator collects its garbage seldom: the time for it, more than half a second of a
-// core, is taken from the nodes, and what it delays is measured as if they had. In a storm
-// it does not, unless it has garbageLimit bytes.
+// core, is taken from the nodes, and what it delays is measured as if they had. Once it
+// publishes it does not, unless it has garbageLimit bytes.
 const (
 	garbage      = 1000 // GOGC
 	garbageLimit = 3 << 30
@@ -103,6 +105,7 @@ type outage struct {
 type worker struct {
 	order   *order
 	clients []*client
+	topics  []string // by stream
 	openers chan struct{}
 	hellos  *rate.Limiter
 	spread  func() error // ends crowd
@@ -129,6 +132,7 @@ func work(in io.Reader, out io.Writer) error {
 		}
 		w.wg.Wait()
 	}()
+	runtime.GOMAXPROCS(1) // there are more generators than cores
 	debug.SetGCPercent(garbage)
 	debug.SetMemoryLimit(garbageLimit)
 	decoder, encoder := gob.NewDecoder(in), gob.NewEncoder(out)
@@ -153,6 +157,9 @@ func (w *worker) serve(ctx context.Context, q request, r *reply) error {
 	switch q.Op {
 	case opOpen:
 		return w.open(ctx, q.Order)
+	case opTidy:
+		debug.SetGCPercent(-1)
+		runtime.GC()
 	case opStart:
 		w.start.Store(time.Now().UnixNano())
 		w.poke()
@@ -160,8 +167,8 @@ func (w *worker) serve(ctx context.Context, q request, r *reply) error {
 		w.halted.Store(true)
 		w.poke()
 	case opStorm:
-		debug.SetGCPercent(-1)
-		if w.order.Worker < w.order.Plan.stormy() {
+		// A large park leaves no processor idle.
+		if p := &w.order.Plan; w.order.Worker < p.stormy() && p.Clients < largePark {
 			var err error
 			if w.spread, err = crowd(); err != nil {
 				return err
@@ -173,7 +180,6 @@ func (w *worker) serve(ctx context.Context, q request, r *reply) error {
 			}
 		}
 	case opCalm:
-		debug.SetGCPercent(garbage)
 		if w.spread != nil {
 			return w.spread()
 		}
@@ -204,6 +210,7 @@ func (w *worker) open(ctx context.Context, o *order) error {
 		return err
 	}
 	for n := range o.Plan.all() {
+		w.topics = append(w.topics, o.Plan.topic(readings(n)), o.Plan.topic(states(n)))
 		if o.Plan.worker(n) != o.Worker {
 			continue
 		}
