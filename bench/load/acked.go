@@ -49,11 +49,12 @@ func newAcked(p *publisher, window int) *acked {
 func (a *acked) run() error {
 	p := a.p
 	defer close(p.done)
+	buf, have := make([]byte, 8<<10), 0
 	a.mu.Lock()
+	a.latency.warm(buf)
 	err := a.fill()
 	over := a.over()
 	a.mu.Unlock()
-	buf, have := make([]byte, 8<<10), 0
 	for err == nil && !over {
 		var n int
 		if n, err = p.link.Read(buf[have:]); err != nil {

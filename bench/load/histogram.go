@@ -85,3 +85,12 @@ func (h *histogram) quantiles() *Quantiles {
 	return &Quantiles{Count: h.n, Mean: ms(h.sum / int64(h.n)), P50: ms(h.quantile(.5)), P90: ms(h.quantile(.9)),
 		P99: ms(h.quantile(.99)), P999: ms(h.quantile(.999)), Max: ms(h.max)}
 }
+
+// warm has the kernel hand out the pages that a client's first message needs. Those of thousands
+// of clients would be measured as the broker's latency.
+func (h *histogram) warm(buf []byte) {
+	clear(buf[:min(len(buf), 256)])
+	if h.n == 0 {
+		*h = histogram{}
+	}
+}

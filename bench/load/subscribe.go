@@ -57,6 +57,7 @@ func (s *subscriber) resume(ctx context.Context) error {
 // not close it.
 func (s *subscriber) receive() error {
 	buf := make([]byte, max(s.run.readSize, len(s.link.rest)))
+	s.tally.latency.warm(buf)
 	have := copy(buf, s.link.rest)
 	for {
 		used, err := s.consume(buf[:have])
