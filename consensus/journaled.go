@@ -22,6 +22,10 @@ const (
 	drainEntries = 1024
 	drainBytes   = 2 << 20
 	drainAfter   = 5 * time.Second
+	// After one or two drainSoon, someBytes are enough. To write megabytes holds messages up for
+	// ten milliseconds, which only a log at full speed does not notice.
+	someBytes = 192 << 10
+	drainSoon = 300 * time.Millisecond
 )
 
 // journaledStore is raft.db with a journal in front of it. What StoreLogs returned
@@ -45,7 +49,8 @@ type journaledStore struct {
 	mu      sync.Mutex
 	pending []*raft.Log // in the journal and not in raft.db
 	bytes   int
-	broken  error // a write failed: what is on disk is unknown
+	soon    time.Time // from when someBytes are enough
+	broken  error     // a write failed: what is on disk is unknown
 
 	some, full chan struct{}
 	quit       chan struct{}
@@ -268,7 +273,7 @@ func (s *journaledStore) add(logs []*raft.Log) {
 		s.bytes += journalEntry + len(l.Data)
 	}
 	signal(s.some)
-	if s.bytes >= drainBytes || len(s.pending) >= drainEntries {
+	if s.bytes >= drainBytes || len(s.pending) >= drainEntries || s.bytes >= someBytes && time.Now().After(s.soon) {
 		signal(s.full)
 	}
 }
@@ -310,6 +315,7 @@ func (s *journaledStore) drain() error {
 	defer s.drainMu.Unlock()
 	s.mu.Lock()
 	batch, err := s.pending, s.broken
+	s.soon = time.Now().Add(drainSoon + rand.N(drainSoon)) // not when the other nodes do it
 	s.mu.Unlock()
 	if err != nil || len(batch) == 0 {
 		return err
