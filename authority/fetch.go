@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/quiet"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -18,7 +19,7 @@ func (a *Authority) isVoter(node string) bool {
 
 const (
 	// voteEvery is how soon a node that was given a vote asks for the keys: it may lead next.
-	voteEvery = 100 * time.Millisecond
+	voteEvery = quiet.Step
 	// fetchTime is how long one node is waited for.
 	fetchTime = 10 * time.Second
 )

@@ -26,6 +26,7 @@ import (
 type Keyring struct {
 	dir  datadir.Dir
 	pass func() ([]byte, error)
+	seen sync.Map // of seenCA, by directory
 
 	mu      sync.Mutex
 	opened  map[string]openedCA  // by directory
@@ -57,22 +58,49 @@ func (k *Keyring) slots() []string { return []string{k.dir.CA(), k.dir.NextCA()}
 func (k *Keyring) pins() []string {
 	var out []string
 	for _, slot := range k.slots() {
-		if pin, ok := pinIn(slot); ok {
+		if pin, ok := k.pinIn(slot); ok {
 			out = append(out, pin)
 		}
 	}
 	return out
 }
 
-func pinIn(slot string) (string, bool) {
+// seenCA is the certificate of a slot, and the file that it was read from.
+type seenCA struct {
+	file fs.FileInfo
+	cert *x509.Certificate
+	pin  string
+}
+
+// in returns the CA whose key is in a slot. It is asked several times a second, and reads the
+// certificate only when that has changed.
+func (k *Keyring) in(slot string) (seenCA, bool) {
 	if _, err := os.Stat(filepath.Join(slot, "ca.key")); err != nil {
-		return "", false
+		return seenCA{}, false
 	}
-	certs, err := mtls.ReadCertificates(filepath.Join(slot, "ca.crt"))
+	path := filepath.Join(slot, "ca.crt")
+	file, err := os.Stat(path)
 	if err != nil {
-		return "", false
+		return seenCA{}, false
 	}
-	return mtls.PinOf(certs[0]), true
+	last, _ := k.seen.Load(slot)
+	if s, ok := last.(seenCA); ok && os.SameFile(s.file, file) && s.file.ModTime().Equal(file.ModTime()) {
+		return s, true
+	}
+	certs, err := mtls.ReadCertificates(path)
+	if err != nil {
+		return seenCA{}, false
+	}
+	s := seenCA{file, certs[0], mtls.PinOf(certs[0])}
+	if time.Since(file.ModTime()) > time.Second { // a younger one may change and keep its time
+		k.seen.Store(slot, s)
+	}
+	return s, true
+}
+
+func (k *Keyring) pinIn(slot string) (string, bool) {
+	s, ok := k.in(slot)
+	return s.pin, ok
 }
 
 // Get opens the CA with the pin, or with "" the one that there is. It returns
@@ -82,7 +110,7 @@ func (k *Keyring) Get(pin string) (*mtls.CA, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, slot := range k.slots() {
-		if have, ok := pinIn(slot); ok && (pin == "" || have == pin) {
+		if have, ok := k.pinIn(slot); ok && (pin == "" || have == pin) {
 			return k.open(slot)
 		}
 	}
@@ -117,7 +145,7 @@ func (k *Keyring) Save(ca *mtls.CA) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	slot := k.dir.CA()
-	if pin, ok := pinIn(slot); ok && pin != ca.Pin() {
+	if pin, ok := k.pinIn(slot); ok && pin != ca.Pin() {
 		slot = k.dir.NextCA()
 	}
 	pass, err := k.pass()
@@ -143,15 +171,12 @@ func (k *Keyring) Save(ca *mtls.CA) error {
 // that was made while a clock was ahead has another than before.
 func (k *Keyring) update(trusted []*x509.Certificate) error {
 	for _, slot := range k.slots() {
-		pin, held := pinIn(slot)
-		i := slices.IndexFunc(trusted, func(c *x509.Certificate) bool { return held && mtls.PinOf(c) == pin })
-		if i < 0 {
+		have, held := k.in(slot)
+		i := slices.IndexFunc(trusted, func(c *x509.Certificate) bool { return held && mtls.PinOf(c) == have.pin })
+		if i < 0 || have.cert.Equal(trusted[i]) {
 			continue
 		}
-		if have, err := mtls.ReadCertificates(filepath.Join(slot, "ca.crt")); err != nil || have[0].Equal(trusted[i]) {
-			continue
-		}
-		ca, err := k.Get(pin)
+		ca, err := k.Get(have.pin)
 		if err != nil {
 			return err
 		}
@@ -179,7 +204,7 @@ func (k *Keyring) keep(pins []string) error {
 	}
 	moved := false
 	for _, slot := range k.slots() {
-		pin, ok := pinIn(slot)
+		pin, ok := k.pinIn(slot)
 		if !ok || slices.Contains(pins, pin) || time.Since(k.pending[pin]) < pendingTime {
 			continue
 		}

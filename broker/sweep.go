@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/broker/codec"
@@ -10,19 +12,20 @@ import (
 
 // sweepInterval is how fine the broker's coarse clock is, and how often
 // connections are looked at. No packet has a timer of its own.
-const sweepInterval = 250 * time.Millisecond
+const sweepInterval = quiet.Step
 
 func (b *Broker) sweep() {
+	var all []*client
 	for range quiet.Ticks(b.ctx, sweepInterval) {
 		now := int64(time.Since(b.start)) + 1
 		b.tick.Store(now)
 		b.clock.millis()
-		b.sweepAt(now)
+		b.sweepAt(now, &all)
 	}
 }
 
-// sweepAt ends the connections whose time has run out.
-func (b *Broker) sweepAt(now int64) {
+// sweepAt ends the connections whose time has run out. all is room for a list of them.
+func (b *Broker) sweepAt(now int64, all *[]*client) {
 	since := b.unserved.Load()
 	away := since != 0 && now-since > int64(b.Config().UnservedTimeout)
 	leased := b.deps.Log.Leased()
@@ -30,16 +33,14 @@ func (b *Broker) sweepAt(now int64) {
 		b.progress.retry()
 	}
 	b.mu.RLock()
-	all := make([]*client, 0, len(b.conns))
-	for c := range b.conns {
-		all = append(all, c)
-	}
+	*all = slices.AppendSeq((*all)[:0], maps.Keys(b.conns))
 	b.mu.RUnlock()
-	for _, c := range all {
+	defer clear(*all)
+	for _, c := range *all {
 		if away {
 			c.shut(b.sendAway())
 		}
-		if leased && c.unsure.Swap(false) {
+		if leased && c.unsure.Load() && c.unsure.Swap(false) {
 			c.mu.Lock()
 			c.wake()
 			c.mu.Unlock()
@@ -49,7 +50,6 @@ func (b *Broker) sweepAt(now int64) {
 }
 
 func (c *client) sweepAt(now int64) {
-	cfg := c.cfg
 	if c.overflow.Load() > 0 {
 		lost := int(c.overflow.Swap(0))
 		// The log may block, and whoever publishes does not wait for this.
@@ -61,7 +61,7 @@ func (c *client) sweepAt(now int64) {
 		c.cutOff()
 		return
 	}
-	if w := c.writeSince.Load(); w != 0 && c.door == nil && now-w > int64(cfg.StallTimeout) {
+	if w := c.writeSince.Load(); w != 0 && c.door == nil && now-w > int64(c.cfg.StallTimeout) {
 		c.b.m.stalled.Inc()
 		c.shut(shutdown{reason: codec.ReasonQuotaExceeded, will: true})
 		c.cutOff()

@@ -119,23 +119,36 @@ func (g *granter) compare() {
 // run is the leader's watch: it ends incarnations without a lease and proposes a
 // Tick when something is due.
 func (g *granter) run() {
-	last := g.c.now()
-	for range quiet.Ticks(g.c.ctx, min(100*time.Millisecond, g.c.cfg.margin()/4)) {
-		_, led := g.c.Leader()
-		stamp, now := g.c.deps.State.Stamp(), g.c.now()
-		g.age.look(stamp, led, now)
-		gap := now - last
-		last = now
-		lead := g.c.lead.Load()
-		if lead == nil {
+	last, every := g.c.now(), min(quiet.Step, g.c.cfg.margin()/4)
+	for range quiet.Ticks(g.c.ctx, every) {
+		if !g.watch(&last) {
 			continue
 		}
-		g.expire(lead, now, gap)
-		g.tellWall(lead, now)
-		g.look(lead)
-		for g.tick(lead) && g.c.now()-now < longestTicks {
+		for range quiet.Ticks(g.c.ctx, every/2) { // a leader wakes that often for its heartbeats
+			if !g.watch(&last) {
+				break
+			}
 		}
 	}
+}
+
+// watch is one look of run, and reports whether this node leads.
+func (g *granter) watch(last *time.Duration) bool {
+	_, led := g.c.Leader()
+	stamp, now := g.c.deps.State.Stamp(), g.c.now()
+	g.age.look(stamp, led, now)
+	gap := now - *last
+	*last = now
+	lead := g.c.lead.Load()
+	if lead == nil {
+		return false
+	}
+	g.expire(lead, now, gap)
+	g.tellWall(lead, now)
+	g.look(lead)
+	for g.tick(lead) && g.c.now()-now < longestTicks {
+	}
+	return true
 }
 
 // expire ends the incarnations whose lease ran out longer than the margin ago.

@@ -114,7 +114,7 @@ func (c *Consensus) watchLeader() {
 		case <-c.ctx.Done():
 			return
 		case <-ch:
-		case <-time.After(quiet.Next(200 * time.Millisecond)):
+		case <-time.After(quiet.Next(quiet.Step)):
 		}
 		c.refreshLeader()
 	}

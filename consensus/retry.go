@@ -10,7 +10,7 @@ import (
 // watch sends again what makes no progress and gives up what has waited too
 // long for a leader.
 func (p *proposer) watch() {
-	for now := range quiet.Ticks(p.c.ctx, max(p.c.cfg.Stall/4, 10*time.Millisecond)) {
+	for now := range quiet.Ticks(p.c.ctx, max(p.c.cfg.Stall/5, 10*time.Millisecond)) {
 		p.check(now)
 	}
 }

@@ -154,12 +154,18 @@ func (a *applier) claimed(s *sess, present bool) *Claimed {
 func (a *applier) setOwner(s *sess, o *owner) {
 	s.owner.Store(o)
 	if s.rec.Owner != "" {
-		a.connected--
+		a.countConnected(s.rec.Owner, -1)
 	}
 	s.rec.Owner, s.rec.OwnerIncarnation = "", 0
 	if o != nil {
-		a.connected++
+		a.countConnected(o.node, 1)
 		s.rec.Owner, s.rec.OwnerIncarnation = o.node, o.incarnation
+	}
+}
+
+func (st *state) countConnected(node string, by int) {
+	if st.connected += by; node == st.node {
+		st.here += by
 	}
 }
 

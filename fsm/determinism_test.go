@@ -200,6 +200,7 @@ func counted(t testing.TB, s *Store) {
 			want.Connected++
 		}
 	}
+	want.Here = len(s.Owned(s.cfg.Node))
 	if got := s.Counts(); got != want {
 		t.Fatalf("the store counts %+v, and has %+v", got, want)
 	}

@@ -351,7 +351,7 @@ func (s *Store) openGeneration(name string) (*generation, *state, error) {
 	// with less there is no room for blocks, and every read comes from a file.
 	cache := pebble.NewCache(s.cfg.CacheBytes + 2*s.cfg.MemTableBytes)
 	defer cache.Unref()
-	db, err := pebble.Open(filepath.Join(s.cfg.Dir, name), &pebble.Options{
+	options := &pebble.Options{
 		FS:                          s.cfg.FS,
 		Cache:                       cache,
 		DisableWAL:                  true,
@@ -361,7 +361,9 @@ func (s *Store) openGeneration(name string) (*generation, *state, error) {
 		FormatMajorVersion:          stateFormats()[0].format,
 		Logger:                      pebbleLogger{s.deps.Logger, s.halt},
 		EventListener:               s.pebbleEvents(),
-	})
+	}
+	options.Experimental.CompactionScheduler = newCompactions()
+	db, err := pebble.Open(filepath.Join(s.cfg.Dir, name), options)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open the state: %w", err)
 	}

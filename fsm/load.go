@@ -101,7 +101,7 @@ func (st *state) loadSession(client string, r *logpb.Session) {
 	s := &sess{client: client, incarnation: r.Incarnation, rec: r}
 	if r.Owner != "" {
 		s.owner.Store(&owner{node: r.Owner, incarnation: r.OwnerIncarnation, epoch: r.Epoch})
-		st.connected++
+		st.countConnected(r.Owner, 1)
 	}
 	st.addSession(s)
 	if r.Owner == "" {

@@ -153,6 +153,8 @@ func (s *Store) UnderWay(client string) (sending, receiving int) {
 // Counts are the sizes of the state, for metrics and status.
 type Counts struct {
 	Sessions, Connected, Subscriptions, Filters, Groups int
+	// Here are those of Connected that are on this node.
+	Here int
 }
 
 // Counts returns what was counted while the state changed.
@@ -162,7 +164,7 @@ func (s *Store) Counts() Counts {
 	st := s.state
 	return Counts{
 		Sessions: len(st.sessions) - st.keepers, Connected: st.connected, Subscriptions: st.subscriptions,
-		Filters: len(st.filters), Groups: len(st.groups),
+		Filters: len(st.filters), Groups: len(st.groups), Here: st.here,
 	}
 }
 

@@ -47,7 +47,7 @@ type state struct {
 
 	// For Counts, where no map has the figure. Keepers are among the sessions, and belong
 	// to no client.
-	keepers, connected, subscriptions int
+	keepers, connected, here, subscriptions int
 
 	handing map[string]struct{} // texts of groups in which something may have to be handed on
 

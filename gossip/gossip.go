@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -37,12 +38,12 @@ const (
 	probeTimeout  = 500 * time.Millisecond
 	suspicionMult = 4
 
-	gossipInterval   = 200 * time.Millisecond // in which news are passed on
-	pushPullInterval = 30 * time.Second       // in which two nodes compare all they know
-	rejoinInterval   = 4 * time.Second        // in which members that are not alive are contacted, give or take a quarter
-	digestInterval   = time.Second            // in which a new digest is sent at most
-	streamTimeout    = 5 * time.Second        // of each dial and each exchange
-	leaveTimeout     = time.Second            // of Close's goodbye
+	gossipInterval   = quiet.Step       // in which news are passed on
+	pushPullInterval = 30 * time.Second // in which two nodes compare all they know
+	rejoinInterval   = 4 * time.Second  // in which members that are not alive are contacted, give or take a quarter
+	digestInterval   = time.Second      // in which a new digest is sent at most
+	streamTimeout    = 5 * time.Second  // of each dial and each exchange
+	leaveTimeout     = time.Second      // of Close's goodbye
 )
 
 // Deps are the parts that gossip is plugged into.
@@ -94,6 +95,7 @@ func Open(deps Deps) (*Gossip, error) {
 	g := &Gossip{deps: deps, log: deps.Logger, metrics: met, changed: make(chan struct{}, 1), heard: map[string]Digest{}, news: make(chan struct{}, 1)}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.net = newTransport(g.ctx, deps, met)
+	time.Sleep(quiet.Next(gossipInterval)) // memberlist's tickers then wake the process together with ours
 	g.list, err = memberlist.Create(g.listConfig())
 	if err != nil {
 		g.cancel()

@@ -73,7 +73,7 @@ func (n *Node) openOperator(context.Context) (err error) {
 	d := operate.Deps{
 		Config: n.Config, Version: n.deps.Version, Started: n.started, ClusterName: n.joinedName,
 		Node: operate.Node{
-			Serving: n.listening, Closed: n.closedListeners, Admitting: n.admitting.Load, Admit: func() { n.checkLease(n.ctx) },
+			Serving: n.listening, Closed: n.closedListeners, Admitting: n.admitting.Load, Admit: n.checkLease,
 			FilesWanted: n.filesWanted, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig,
 			Refusing: n.refusing, RefusesAll: n.refusesAll, Memory: n.heap.room, Dropped: n.queues.total.Load, Listeners: n.tls.listeners,
 			Leave: n.goneFor, Stop: func() { n.stop.Do(func() { close(n.asked) }) },

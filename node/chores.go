@@ -20,10 +20,11 @@ func (n *Node) openChores(context.Context) error {
 		every time.Duration
 		do    func(context.Context)
 	}{
-		{100 * time.Millisecond, n.checkLease},
+		{quiet.Step, n.watchLease},
 		{time.Second, n.tellDigest},
 		{time.Second, n.watchDisk},
 		{time.Second, n.lead},
+		{time.Second, func(context.Context) { n.heap.traffic(n.broker.Messages(), int(n.broker.Stats().Connected)) }},
 		{shortPortPause, n.retryPorts},
 		{time.Second, n.members.Contact},
 		{2 * time.Second, n.access.ProbeSources},
@@ -40,8 +41,20 @@ func (n *Node) openChores(context.Context) error {
 	return nil
 }
 
+// watchLease looks twice as often while clients wait for the lease.
+func (n *Node) watchLease(ctx context.Context) {
+	if n.checkLease(); n.admitting.Load() {
+		return
+	}
+	for range quiet.Ticks(ctx, quiet.Step/2) {
+		if n.checkLease(); n.admitting.Load() {
+			return
+		}
+	}
+}
+
 // checkLease lets the broker and the connectors serve only while this node may.
-func (n *Node) checkLease(context.Context) {
+func (n *Node) checkLease() {
 	may := n.leased() && n.access.Settled()
 	// A node that drains holds its lease all the same, and sends its clients away at
 	// its own pace.
@@ -54,6 +67,9 @@ func (n *Node) checkLease(context.Context) {
 // not: a claim whose outcome was unknown when its connection was closed, and
 // that was applied all the same. One is a ghost when two looks find it.
 func (n *Node) releaseGhosts(context.Context) {
+	if n.store.Counts().Here == int(n.broker.Stats().Connected) {
+		return // to look at each session holds up the log
+	}
 	ghosts := map[string]session.Pos{}
 	for client, epoch := range n.store.Owned(n.Config().Node.ID) {
 		if !n.broker.Holds(client, epoch) {

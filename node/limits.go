@@ -8,6 +8,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/problems"
+	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -24,7 +25,7 @@ type queues struct {
 }
 
 // trimEvery is how long a queue may be over its limit unseen.
-const trimEvery = 500 * time.Millisecond
+const trimEvery = 2 * quiet.Step
 
 // trimReasons are the values of the label reason.
 var trimReasons = [...]string{

@@ -30,7 +30,7 @@ const (
 	// small nodes as on others, so there the marks are up to a tenth of the limit lower: with
 	// less room the collector cannot keep up, and memory grows past the limit.
 	leastRoom   = 160 << 20
-	memoryCheck = 200 * time.Millisecond
+	memoryCheck = quiet.Step
 	// recheck is how often garbage is collected while memory is short: a node that
 	// turns clients away may be too quiet to find out that it need not any more.
 	recheck = 5 * time.Second
@@ -56,9 +56,17 @@ const (
 	outsideKept = 64      // what has left the process is forgotten by such a part at each look
 )
 
-// garbagePercent is GOGC where live bytes of limit are in use.
-func garbagePercent(live, limit uint64) int {
-	some := min(someGarbage, limit/garbageShare, roomyHeap-min(live, roomyHeap))
+// A collection takes the longer the more clients there are, and their messages wait for it. So a
+// node with traffic, so many messages in some second of the last minute, may keep garbage for each.
+const (
+	clientGarbage   = 48 << 10
+	trafficMessages = 100
+	trafficLasts    = time.Minute
+)
+
+// garbagePercent is GOGC where live bytes of limit are in use, and so many clients have traffic.
+func garbagePercent(live, limit, clients uint64) int {
+	some := min(max(min(someGarbage, roomyHeap-min(live, roomyHeap)), clients*clientGarbage), limit/garbageShare)
 	return int(min(max(some*100/max(live, 1), leastPercent), mostPercent))
 }
 
@@ -73,6 +81,21 @@ type memory struct {
 	used    atomic.Uint64
 	log     *slog.Logger
 	samples []metrics.Sample // of sample alone: inUse, and then mapped
+
+	clients  atomic.Uint64 // the most since there is traffic; 0 without
+	messages int64         // of traffic alone, and so is flowed
+	flowed   time.Time
+}
+
+// traffic is told each second how many messages there have been, and how many clients there are.
+func (m *memory) traffic(messages int64, clients int) {
+	if messages-m.messages >= trafficMessages {
+		m.flowed = time.Now()
+		m.clients.Store(max(m.clients.Load(), uint64(clients))) // who has left will be back in a storm
+	} else if time.Since(m.flowed) > trafficLasts {
+		m.clients.Store(0)
+	}
+	m.messages = messages
 }
 
 // openMemory sets the runtime's memory limit, 0 for the share of what there is
@@ -93,7 +116,7 @@ func openMemory(limit uint64, log *slog.Logger, reg prometheus.Registerer) (*mem
 	m.spare = min(m.limit/10, leastRoom-min(m.limit/5, leastRoom))
 	m.bound(0)
 	if os.Getenv("GOGC") == "" {
-		m.percent = garbagePercent(0, m.limit)
+		m.percent = garbagePercent(0, m.limit, 0)
 		debug.SetGCPercent(m.percent)
 	}
 	for _, name := range append(inUse(), mapped()...) {
@@ -192,7 +215,7 @@ func (m *memory) sample() {
 // pace sets how much garbage may gather. It stops the world for a moment, so that small
 // changes are not worth it.
 func (m *memory) pace(used uint64) {
-	want := garbagePercent(used, m.limit)
+	want := garbagePercent(used, m.limit, m.clients.Load())
 	small := want*5 <= m.percent*6 && want*6 >= m.percent*5 && want != leastPercent && want != mostPercent
 	if m.percent == 0 || want == m.percent || small {
 		return

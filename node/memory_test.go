@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -76,8 +78,33 @@ func TestGarbagePercent(t *testing.T) {
 		{0, 8192, mostPercent}, {4, 8192, mostPercent}, {160, 8192, 120}, {176, 8192, 100}, {220, 8192, 60}, {1024, 8192, leastPercent},
 		{64, 512, 100}, {128, 512, leastPercent},
 	} {
-		if got := garbagePercent(tt.live<<20, tt.limit<<20); got != tt.want {
+		if got := garbagePercent(tt.live<<20, tt.limit<<20, 0); got != tt.want {
 			t.Errorf("%d MiB of %d in use: %d %%, want %d", tt.live, tt.limit, got, tt.want)
 		}
 	}
+}
+
+func TestTrafficAllowsMoreGarbage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m memory
+		for _, tt := range []struct {
+			what     string
+			after    time.Duration
+			messages int64
+			limit    uint64
+			want     int
+		}{
+			{"silent clients", time.Second, 10, 8 << 30, leastPercent},
+			{"traffic", time.Second, 1000, 8 << 30, 200},
+			{"a pause", 10 * time.Second, 1000, 8 << 30, 200},
+			{"a small machine", time.Second, 2000, 1 << 30, leastPercent},
+			{"silence", 2 * time.Minute, 2000, 8 << 30, leastPercent},
+		} {
+			time.Sleep(tt.after) // of the bubble
+			m.traffic(tt.messages, 16<<10)
+			if got := garbagePercent(384<<20, tt.limit, m.clients.Load()); got != tt.want {
+				t.Errorf("%s: %d %%, want %d", tt.what, got, tt.want)
+			}
+		}
+	})
 }

@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// Step is the shortest interval of what a node does at rest. The others are multiples of it.
+const Step = 200 * time.Millisecond
+
 // Ticks yields every d until ctx ends; the first tick may come sooner. All ticks fall on multiples
 // of their interval, so that the process wakes once for many.
 func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {

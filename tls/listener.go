@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // ListenerConfig is the TLS of one client listener. Certificates may be anybody's
@@ -181,15 +183,8 @@ func (l *Listener) Reload() error {
 // that failed, the same error once. Content is compared and not the time of the
 // last change: the files are small, and times miss a change within their grain.
 func (l *Listener) Watch(ctx context.Context, interval time.Duration, report func(error)) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
 	var last string
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range quiet.Ticks(ctx, interval) {
 		changed, err := l.refresh()
 		text := ""
 		if err != nil {

@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // peer is one other node: the stream to it, which this file is about, and the
@@ -198,6 +200,7 @@ func (p *peer) send(ctx context.Context, c net.Conn) error {
 		select {
 		case <-p.work:
 		case <-tick.C:
+			tick.Reset(quiet.Next(keepalive))
 			due = true
 		case <-ctx.Done():
 			return context.Cause(ctx)
