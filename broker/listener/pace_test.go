@@ -80,7 +80,7 @@ func TestPaceBearsAStall(t *testing.T) {
 			return n.Add(paceTraffic)
 		}, 1)
 		p.late = func() bool { return true }
-		seconds := 4.0
+		seconds := paceWait
 		if took := through(p, int(paceLeast*p.weight*seconds)).Seconds(); took < seconds*.9 {
 			t.Errorf("they took %.2f s, want %.0f", took, seconds)
 		}
