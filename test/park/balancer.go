@@ -19,11 +19,10 @@ const perBalancer = 6000
 
 // haproxyConfig is what docs/quickstart.md shows, with PROXY headers, and with redispatch: a
 // client that is sent to a node that was killed a moment ago, before the check has
-// seen it, goes to another one. There are more of them than cores, so each has one thread. Each
-// has an address of its own: Linux searches long for a port beyond 14,000 between two addresses.
+// seen it, goes to another one. Each has an address of its own: beyond 14,000 connections
+// between two addresses, Linux searches long for a port.
 const haproxyConfig = `global
   maxconn 9500
-  nbthread 1
 
 defaults
   mode tcp

@@ -101,17 +101,19 @@ func (c *client) noteEnd(up bool) (kicked bool) {
 // connection is one connection from its dial to its end; up tells whether it came
 // to serve. down is when the last one ended.
 func (c *client) connection(ctx context.Context, down time.Time) (up bool, err error) {
-	if down.IsZero() { // the first connections are paced, those after a loss are not
-		select {
-		case c.w.openers <- struct{}{}:
-		case <-ctx.Done():
-			return false, ctx.Err()
-		}
-	}
-	err = c.connect(ctx)
+	turns := c.w.returners
 	if down.IsZero() {
-		<-c.w.openers
+		turns = c.w.openers
 	}
+	select {
+	case turns <- struct{}{}:
+	case <-ctx.Done():
+		return false, ctx.Err()
+	}
+	if err = c.w.hellos.Wait(ctx); err == nil {
+		err = c.connect(ctx)
+	}
+	<-turns
 	if err != nil {
 		return false, err
 	}
@@ -134,10 +136,6 @@ func (c *client) connect(ctx context.Context) error {
 	plain, err := dialer.DialContext(ctx, "tcp", balancer)
 	if err != nil {
 		return fmt.Errorf("dial: %w", err)
-	}
-	if err := c.w.hellos.Wait(ctx); err != nil {
-		plain.Close()
-		return fmt.Errorf("wait for a handshake's turn: %w", err)
 	}
 	conn := tls.Client(quiet.NewSocket(plain.(*net.TCPConn)), c.tls)
 	if err := conn.HandshakeContext(ctx); err != nil {

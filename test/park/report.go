@@ -139,7 +139,9 @@ func (p *park) judgeLatency(c *card, s *samples, kill span) {
 		c.verdict(p99s[0] > 0 && median < stormBar, reported, "p99 of "+k.String()+" under 50 ms for the others in a storm", "%.1f ms, the median of %d (%.1f to %.1f)",
 			median.Seconds()*1e3, len(p99s), p99s[0].Seconds()*1e3, p99s[len(p99s)-1].Seconds()*1e3)
 	}
-	fmt.Printf("        during the outage: delivery %s\n", quantiles(s.pick(delivered, true, []span{kill}, nil)))
+	for i, u := range p.usage[1:] {
+		fmt.Printf("        delivery in %-8s %s\n", u.phase+":", quantiles(s.pick(delivered, true, []span{{p.usage[i].at, u.at}}, nil)))
+	}
 	fmt.Printf("        the generators were late by: outside %s; in the storms %s\n",
 		quantiles(s.pick(lag, true, nil, apart)), quantiles(s.pick(lag, false, p.storms, nil)))
 }

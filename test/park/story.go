@@ -220,6 +220,7 @@ func (p *park) killNode(ctx context.Context) error {
 		return err
 	}
 	p.mark("kill")
+	defer p.mark("without")
 	return p.pass(ctx, p.steady/2)
 }
 
