@@ -599,15 +599,15 @@ func TestElectedWhileHandingOver(t *testing.T) {
 	defer hear()
 	gone.deaf.Store(&hears)
 	term := leader.raft.CurrentTerm()
-	id := func(n *testNode) raft.ServerID { return serverID(n.name, n.cfg.Store) }
-	if err := leader.raft.LeadershipTransferToServer(id(gone), gone.layer.self).Error(); err == nil {
+	server := func(n *testNode) Server { return Server{Node: n.name, Store: n.cfg.Store, Address: n.cfg.Address} }
+	if err := leader.transferTo(server(gone)); err == nil {
 		t.Fatal("the transfer to a node that hears nothing succeeded")
 	}
-	if err := elect(other.trans, id(other), other.layer.self); err != nil {
+	if err := elect(other.trans, serverID(other.name, other.cfg.Store), other.layer.self); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "another leads", func() bool { return other.raft.State() == raft.Leader })
-	_ = other.raft.LeadershipTransferToServer(id(leader), leader.layer.self).Error()
+	_ = other.transferTo(server(leader))
 	eventually(t, "the first leads again", func() bool { return leader.raft.State() == raft.Leader && leader.raft.CurrentTerm() > term })
 	if err := leader.raft.Barrier(0).Error(); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 		t.Fatalf("raft has forgotten the transfer: %v", err)

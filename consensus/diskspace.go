@@ -92,8 +92,7 @@ func (c *Consensus) watchRoom() {
 			continue
 		}
 		c.log.Warn("leadership goes to a node whose disk has more room", "member", to.Node)
-		id, at := serverID(to.Node, to.Store), serverAddress(to.Node, to.Store, to.Address)
-		if err := leaderError(c.raft.LeadershipTransferToServer(id, at).Error()); err != nil {
+		if err := c.transferTo(to); err != nil {
 			c.log.Debug("leadership was not handed over", "member", to.Node, "err", err)
 		}
 	}

@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -16,7 +17,8 @@ type gatedTransport struct {
 	*raft.NetworkTransport
 	ctx   context.Context
 	store *guardedStore
-	calls chan raft.RPC // of others, for raft
+	calls chan raft.RPC                                   // of others, for raft
+	ahead func(raft.ServerID, *raft.AppendEntriesRequest) // commitAhead
 	// silence is raft's HeartbeatTimeout. Heartbeats are a tenth to a fifth of it apart.
 	silence time.Duration
 
@@ -30,6 +32,7 @@ type gatedTransport struct {
 	hurriedAt time.Duration
 	announced point
 
+	opened  atomic.Int32
 	notices sync.WaitGroup
 
 	beats      sync.RWMutex // held for reading while raft handles a heartbeat
@@ -71,9 +74,19 @@ func (t *gatedTransport) wake() {
 	t.woken = make(chan struct{})
 }
 
+// open holds nothing back until shut is called. Raft waits for an append before it hands over.
+func (t *gatedTransport) open() (shut func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.opened.Add(1)
+	t.wake()
+	return func() { t.opened.Add(-1) }
+}
+
 // AppendEntries implements raft.Transport.
 func (t *gatedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	vouch(req)
+	t.ahead(id, req)
 	t.keepStep(id, req)
 	if t.needless(id, req) {
 		*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, LastLog: req.PrevLogEntry, Success: true}
@@ -124,7 +137,7 @@ func (t *gatedTransport) knows(id raft.ServerID, req *raft.AppendEntriesRequest)
 	defer t.mu.Unlock()
 	p := t.peers[id]
 	known = p.term == req.Term && p.last.index == req.PrevLogEntry && p.commit >= req.LeaderCommitIndex
-	if known && p.commit >= t.last {
+	if known && p.commit >= t.last && t.opened.Load() == 0 {
 		woken = t.woken
 	}
 	return known, woken

@@ -102,6 +102,7 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 		// (raft's issue #612).
 		MaxRPCsInFlight: 1,
 	}), c.store, c.cfg.HeartbeatTimeout, c.now)
+	c.trans.ahead = c.commitAhead
 	c.raft, err = raft.NewRaft(rc, c.metrics.timed(c.deps.FSM), logs, c.store, c.snaps, c.trans)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), c.trans.Close())
@@ -269,10 +270,17 @@ func (c *Consensus) changed(verb string, id raft.ServerID, f raft.Future) error 
 // TransferLeadership hands leadership to the voter that is furthest. It blocks
 // for at most about an election timeout. Leader only.
 func (c *Consensus) TransferLeadership() error {
+	defer c.trans.open()()
 	if err := leaderError(c.raft.LeadershipTransfer().Error()); err != nil {
 		return fmt.Errorf("hand over leadership: %w", err)
 	}
 	return nil
+}
+
+// transferTo is TransferLeadership to one server.
+func (c *Consensus) transferTo(s Server) error {
+	defer c.trans.open()()
+	return leaderError(c.raft.LeadershipTransferToServer(serverID(s.Node, s.Store), serverAddress(s.Node, s.Store, s.Address)).Error())
 }
 
 // Snapshot takes a snapshot now and truncates the log behind it; nothing new
