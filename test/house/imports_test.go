@@ -98,7 +98,7 @@ var layers = []layer{
 	{dir: "test/sim", uses: append([]string{"broker", "cluster", "consensus", "mesh", "test"}, core...)},
 	// The park is an operator and 15,000 clients: it knows the program's verbs and
 	// ports, and of its packages what makes certificates.
-	{dir: "test/park", uses: []string{"test", "arrivals", "process", "nodes", "tls"}},
+	{dir: "test/park", uses: []string{"test", "arrivals", "process", "nodes", "quiet", "tls"}},
 	{dir: "test", uses: []string{"process"}},
 	{dir: "deploy"},
 }
