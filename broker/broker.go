@@ -125,6 +125,7 @@ type Broker struct {
 	clock    logClock
 	progress progress
 	bufs     sync.Pool
+	strip    strip // of messages from other nodes
 	pubs     sync.Pool
 }
 

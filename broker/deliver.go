@@ -12,6 +12,7 @@ type encodings struct {
 	frames [2][3][2][]byte // version 5 or not, QoS, retain
 	// alone: one client gets the message, so that no packet is worth sharing.
 	alone bool
+	strip *strip // where they are made; nil: each in memory of its own
 }
 
 func (e *encodings) frame(version, qos byte, retain bool) []byte {
@@ -25,7 +26,7 @@ func (e *encodings) frame(version, qos byte, retain bool) []byte {
 	f := &e.frames[v][qos][r]
 	if *f == nil {
 		o := codec.PublishOptions{QoS: qos, Retain: retain, PacketID: 1}
-		*f = codec.AppendPublish(nil, version, e.m, o)
+		*f = e.strip.encode(v, version, e.m, o)
 	}
 	return *f
 }
@@ -227,6 +228,9 @@ func (b *Broker) DeliverRemote(m *session.Message, asOf uint64, aside *any) {
 	b.tail(m)
 	ts := b.matchTopic(matchAside(aside), m.Topic)
 	enc := encodings{m: m, alone: len(ts) == 1}
+	if len(ts) >= stripClients {
+		enc.strip = &b.strip
+	}
 	for i := range ts {
 		mg := ts[i].of(m.Publisher)
 		switch {
