@@ -52,7 +52,7 @@ type slowLog struct {
 
 func (s *slowLog) StoreLogs(logs []*raft.Log) error {
 	if slices.ContainsFunc(logs, func(l *raft.Log) bool { return bytes.Contains(l.Data, []byte("slow")) }) {
-		time.Sleep(time.Duration(s.pause.Load())) // the disk's
+		time.Sleep(time.Duration(s.pause.Load())) // a slow disk, so that an early acknowledgement would show
 		defer s.stored.Store(1)
 	}
 	return s.LogStore.StoreLogs(logs)

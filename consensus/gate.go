@@ -32,7 +32,7 @@ type gatedTransport struct {
 	hurriedAt time.Duration
 	announced point
 
-	opened  atomic.Int32
+	opened  atomic.Int32 // handovers under way
 	notices sync.WaitGroup
 
 	beats      sync.RWMutex // held for reading while raft handles a heartbeat

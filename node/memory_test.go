@@ -100,7 +100,7 @@ func TestTrafficAllowsMoreGarbage(t *testing.T) {
 			{"a small machine", time.Second, 2000, 1 << 30, leastPercent},
 			{"silence", 2 * time.Minute, 2000, 8 << 30, leastPercent},
 		} {
-			time.Sleep(tt.after) // of the bubble
+			time.Sleep(tt.after) // moves the bubble's clock, by which traffic ends
 			m.traffic(tt.messages, 16<<10)
 			if got := garbagePercent(384<<20, tt.limit, m.clients.Load()); got != tt.want {
 				t.Errorf("%s: %d %%, want %d", tt.what, got, tt.want)

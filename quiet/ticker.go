@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Step is the shortest interval of what a node does at rest. The others are multiples of it.
+// Step is how often a follower's timers wake it at rest. Longer intervals are multiples of it.
 const Step = 200 * time.Millisecond
 
 // Ticks yields every d until ctx ends; the first tick may come sooner. All ticks fall on multiples

@@ -137,7 +137,7 @@ func (c *client) connect(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("dial: %w", err)
 	}
-	conn := tls.Client(quiet.NewSocket(plain.(*net.TCPConn)), c.tls)
+	conn := tls.Client(quiet.Conn(plain), c.tls)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		plain.Close()
 		return fmt.Errorf("TLS: %w", err)
