@@ -21,13 +21,16 @@ type gatherer struct {
 	client string  // who published last
 	last   *publisher
 	recent [1024]publisher
+
+	regulars regulars
 }
 
 // publisher is a client that has published lately.
 type publisher struct {
 	hash  uint64
 	at    time.Time
-	haste int // grows with each message that follows its last one soon
+	haste int    // grows with each message that follows its last one soon
+	round uint64 // of regulars, while it is away
 }
 
 const (
@@ -56,6 +59,10 @@ func (g *gatherer) add(pk *pack, item *logpb.Item) {
 		} else {
 			p.haste, calm = p.haste/2, 1
 		}
+		g.regulars.back(p)
+		if p.haste >= hasty && !p.at.Equal(pk.born) && len(pk.dones) < enoughItems {
+			pk.regulars = append(pk.regulars, p)
+		}
 		p.at, pk.hurried = pk.born, pk.hurried || p.haste >= hasty
 	default: // a step of an exchange, whose next step waits
 		pk.hurried = true
@@ -82,6 +89,18 @@ func (g *gatherer) gathers(pk *pack) bool {
 	return !pk.hurried && !pk.full() && g.apart < g.pause && g.calm > 0.5
 }
 
+// waits returns until when pk waits for more; the zero time if it does not.
+func (g *gatherer) waits(pk *pack) time.Time {
+	switch {
+	case len(pk.dones) >= enoughItems || pk.full():
+	case g.gathers(pk):
+		return g.resumes
+	case g.regulars.awaited():
+		return g.regulars.by
+	}
+	return time.Time{}
+}
+
 // send notes that pk leaves.
 func (g *gatherer) send(pk *pack, now time.Time) {
 	apart := min(now.Sub(g.sent)/time.Duration(len(pk.dones)), 4*g.pause)
@@ -89,8 +108,13 @@ func (g *gatherer) send(pk *pack, now time.Time) {
 	g.sent = now
 }
 
+// committed notes that the items of pk are about to be acknowledged.
+func (g *gatherer) committed(pk *pack, now time.Time) {
+	g.regulars.leave(pk, min(now.Sub(g.sent), g.pause), now)
+}
+
 // applied notes that the last pack is done. Nodes whose packs were committed together count
 // from the same moment, and so stay in step. A slow commit has gathered enough by itself.
 func (g *gatherer) applied(now time.Time) {
-	g.resumes = now.Add(min(g.pause, g.pause*3/2-now.Sub(g.sent)))
+	g.resumes = now.Add(min(g.pause, g.pause*5/4-now.Sub(g.sent)))
 }

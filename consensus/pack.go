@@ -47,6 +47,7 @@ type pack struct {
 	// queuedBytes is its share of what the queue counts.
 	queuedBytes int
 	sent        bool
+	regulars    []*publisher
 	hurried     bool // see gatherer
 	gathered    bool // it has waited for more, and may wait for its convoy
 }

@@ -59,7 +59,7 @@ type proposer struct {
 
 	gatherer *gatherer
 	gathered *time.Timer // wakes the sender when the pause is over
-	pausing  bool        // it is set
+	pausesTo time.Time   // what it is set to
 
 	progress   time.Time // of the oldest pack
 	patience   time.Duration
@@ -175,12 +175,13 @@ func (p *proposer) ready() bool {
 
 // pauses reports whether pk waits for more, and has the sender woken afterwards. mu is held.
 func (p *proposer) pauses(pk *pack) bool {
-	if !p.gatherer.gathers(pk) || len(pk.dones) >= enoughItems {
+	to := p.gatherer.waits(pk)
+	if to.IsZero() {
 		return false
 	}
-	rest := time.Until(p.gatherer.resumes)
-	if rest > 0 && !p.pausing {
-		p.pausing = true
+	rest := time.Until(to)
+	if rest > 0 && !to.Equal(p.pausesTo) {
+		p.pausesTo = to
 		p.gathered.Reset(rest)
 	}
 	return rest > 0
@@ -211,13 +212,14 @@ func (p *proposer) take() *pack {
 		pk.sent, pk.gathered = true, false
 		return pk
 	}
-	p.pausing = false
 	if !p.ready() {
 		return nil
 	}
 	pk, now := p.queue[0], time.Now()
 	pk.gathered = len(p.queue) == 1 && p.gatherer.gathers(pk)
 	p.gatherer.send(pk, now)
+	p.gathered.Stop()
+	p.pausesTo = time.Time{}
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
 	p.items -= len(pk.dones)
@@ -248,6 +250,12 @@ func (p *proposer) result(number uint64, item int, r fsm.Result) {
 	var done func(fsm.Result)
 	if len(p.window) > 0 && p.window[0].number == number {
 		pk := p.window[0]
+		if item == 0 { // the others are of the same entry
+			p.progress = time.Now()
+			p.patience = p.c.cfg.Stall
+			p.refused = 0
+			p.gatherer.committed(pk, p.progress)
+		}
 		if item < len(pk.dones) {
 			if item >= pk.reported {
 				lost = append(lost, pk.dones[pk.reported:item]...)
@@ -258,11 +266,6 @@ func (p *proposer) result(number uint64, item int, r fsm.Result) {
 				p.c.metrics.latency.Observe(time.Since(pk.born).Seconds())
 				p.finish()
 			}
-		}
-		if item == 0 { // the others are of the same entry
-			p.progress = time.Now()
-			p.patience = p.c.cfg.Stall
-			p.refused = 0
 		}
 	}
 	p.mu.Unlock()
