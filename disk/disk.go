@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/mqcluster/mqcluster/configuration"
 	"github.com/mqcluster/mqcluster/consensus"
@@ -20,6 +21,7 @@ type Volume struct {
 	// low and reserve are the marks, in bytes. They are left again an eighth above.
 	low, reserve uint64
 	free         uint64
+	looked       time.Time // when free was read
 	room         consensus.Room
 	told         consensus.Room // as logged
 }
@@ -80,7 +82,7 @@ func (d *Volume) Look() (consensus.Room, uint64) {
 	if err != nil {
 		return d.room, d.free
 	}
-	d.free = free
+	d.free, d.looked = free, time.Now()
 	above := func(mark uint64, was consensus.Room) bool {
 		if d.room >= was {
 			mark += mark / 8
@@ -100,11 +102,24 @@ func (d *Volume) Look() (consensus.Room, uint64) {
 
 // Room is what consensus asks before it writes.
 func (d *Volume) Room() consensus.Room {
-	if d == nil {
+	if d == nil || d.hadPlenty() {
 		return consensus.RoomEnough
 	}
 	room, _ := d.Look()
 	return room
+}
+
+// Nobody writes plenty of bytes in a moment.
+const (
+	plenty = 1 << 30
+	moment = 100 * time.Millisecond
+)
+
+// hadPlenty spares most commits the question to the kernel.
+func (d *Volume) hadPlenty() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.room == consensus.RoomEnough && d.free > d.low+plenty && time.Since(d.looked) < moment
 }
 
 // Holds reports whether so many bytes more leave the reserve.

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/mqcluster/mqcluster/configuration"
 	"github.com/mqcluster/mqcluster/consensus"
@@ -61,4 +63,22 @@ func TestDiskMarksAreLeftAnEighthAbove(t *testing.T) {
 	if !d.Holds(100) || d.Holds(101) {
 		t.Error("100 bytes fit above the reserve, 101 do not")
 	}
+}
+
+func TestPlentyOfRoomIsTrustedForAMoment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		free := uint64(5 << 30)
+		d, err := open(configuration.Storage{}, func() (uint64, uint64, error) { return free, 10 << 30, nil }, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.Room()
+		if free = 0; d.Room() != consensus.RoomEnough {
+			t.Error("the kernel was asked again at once")
+		}
+		time.Sleep(moment) // moves the bubble's clock
+		if d.Room() != consensus.RoomNone {
+			t.Error("a full disk is not seen after a moment")
+		}
+	})
 }
