@@ -172,7 +172,7 @@ func (a *applier) emit(e Event) { a.events = append(a.events, e) }
 var errUnknownCommand = errors.New("it holds a command that this version does not know: install the version that the other nodes run")
 
 func (a *applier) entry(index uint64, data []byte) error {
-	e, err := a.decode(data, &a.topics)
+	e, err := a.decode(data, a.state)
 	if err != nil {
 		return fmt.Errorf("it cannot be decoded: %w", err)
 	}

@@ -11,37 +11,34 @@ import (
 )
 
 // decoder reads entries of the log as the protobuf library does. Packs and what
-// they are full of, publishes, it reads by itself, into memory that it uses again
-// for the next entry; their payloads are copies, and the names that come again and
-// again are made once. All else, and whatever is not as this version writes it,
-// it leaves to the library.
+// they are full of, publishes and their PUBRELs, it reads by itself, into memory that it uses again
+// for the next entry. Payloads are copies, and names are those that the state has already.
+// All else, and whatever is not as this version writes it, it leaves to the library.
 type decoder struct {
-	entry     logpb.Entry
-	inEntry   logpb.Entry_Pack
-	pack      logpb.Pack
-	items     []*decodedItem
-	list      []*logpb.Item
-	names     map[string]string
-	nameBytes int
-	topics    *routing.Topics[matching] // of the state
+	entry      logpb.Entry
+	inEntry    logpb.Entry_Pack
+	pack       logpb.Pack
+	items      []*decodedItem
+	list       []*logpb.Item
+	lastClient string
+	known      *state
 }
 
-// decodedItem is an item with room for a publish in it.
+// decodedItem is an item with room for a publish or a PUBREL in it.
 type decodedItem struct {
 	item    logpb.Item
 	kind    logpb.Item_Publish
 	publish logpb.Publish
 	expiry  uint32
 	topic   *routing.Topic[matching] // of publish
+	relKind logpb.Item_Rel
+	rel     logpb.Rel
 }
 
-// Bounds of what a decoder keeps.
-const (
-	keptItems     = 256
-	keptNameBytes = 1 << 20
-)
+// keptItems bounds what a decoder keeps.
+const keptItems = 256
 
-// The fields of Entry, Pack and Item that are read here.
+// The fields of Entry, Pack, Item and Rel that are read here.
 const (
 	fieldEntryStamp      protowire.Number = 1
 	fieldEntryPack       protowire.Number = 2
@@ -50,13 +47,17 @@ const (
 	fieldPackNumber      protowire.Number = 3
 	fieldPackItems       protowire.Number = 4
 	fieldItemPublish     protowire.Number = 1
+	fieldItemRel         protowire.Number = 7
+	fieldRelClient       protowire.Number = 1
+	fieldRelEpoch        protowire.Number = 2
+	fieldRelPacketID     protowire.Number = 3
 )
 
-// decode returns the entry in data. It, its pack and its publishes are valid until
+// decode returns the entry in data. It, its pack, its publishes and PUBRELs are valid until
 // the next call; strings, byte slices and all other commands remain. Topics are
 // those that are known, where they are.
-func (d *decoder) decode(data []byte, topics *routing.Topics[matching]) (*logpb.Entry, error) {
-	d.topics = topics
+func (d *decoder) decode(data []byte, known *state) (*logpb.Entry, error) {
+	d.known = known
 	if d.readEntry(data) {
 		return &d.entry, nil
 	}
@@ -118,11 +119,11 @@ func (d *decoder) readPack(data []byte) bool {
 	}
 	clear(d.list)
 	d.list = d.list[:0]
-	ok := fields(data, func(field protowire.Number, x uint64, v []byte) (ok bool) {
+	ok := fields(data, func(field protowire.Number, x uint64, v []byte) bool {
 		switch {
 		case field == fieldPackNode && v != nil:
-			d.pack.Node, ok = d.name(v)
-			return ok
+			d.pack.Node = string(v)
+			return utf8.Valid(v)
 		case field == fieldPackIncarnation && v == nil:
 			d.pack.Incarnation = x
 		case field == fieldPackNumber && v == nil:
@@ -147,17 +148,44 @@ func (d *decoder) readItem(data []byte) bool {
 	}
 	it := d.items[n]
 	it.item.Kind, it.topic = nil, nil
-	if len(data) > 0 && data[0] == byte(fieldItemPublish)<<3|byte(protowire.BytesType) {
-		if v, n := protowire.ConsumeBytes(data[1:]); n == len(data)-1 && d.readPublish(it, v) {
-			it.kind.Publish = &it.publish
-			it.item.Kind = &it.kind
-			d.list = append(d.list, &it.item)
-			return true
-		}
+	if v, ok := onlyField(data, fieldItemPublish); ok && d.readPublish(it, v) {
+		it.kind.Publish, it.item.Kind = &it.publish, &it.kind
+	} else if v, ok := onlyField(data, fieldItemRel); ok && d.readRel(&it.rel, v) {
+		it.relKind.Rel, it.item.Kind = &it.rel, &it.relKind
+	} else {
+		other := new(logpb.Item)
+		d.list = append(d.list, other)
+		return proto.Unmarshal(data, other) == nil
 	}
-	other := new(logpb.Item)
-	d.list = append(d.list, other)
-	return proto.Unmarshal(data, other) == nil
+	d.list = append(d.list, &it.item)
+	return true
+}
+
+// onlyField returns the bytes of a field below 16, if a message has nothing else.
+func onlyField(data []byte, field protowire.Number) (v []byte, ok bool) {
+	if len(data) == 0 || data[0] != byte(field)<<3|byte(protowire.BytesType) {
+		return nil, false
+	}
+	v, n := protowire.ConsumeBytes(data[1:])
+	return v, n == len(data)-1
+}
+
+func (d *decoder) readRel(r *logpb.Rel, data []byte) bool {
+	*r = logpb.Rel{}
+	return fields(data, func(field protowire.Number, x uint64, v []byte) (ok bool) {
+		switch {
+		case field == fieldRelClient && v != nil:
+			r.Client, ok = d.client(v)
+			return ok
+		case field == fieldRelEpoch && v == nil:
+			r.Epoch = x
+		case field == fieldRelPacketID && v == nil:
+			r.PacketId = uint32(x)
+		default:
+			return false
+		}
+		return true
+	})
 }
 
 func (d *decoder) readPublish(it *decodedItem, data []byte) bool {
@@ -168,9 +196,9 @@ func (d *decoder) readPublish(it *decodedItem, data []byte) bool {
 		if v != nil {
 			switch field {
 			case fieldPubClient:
-				p.Client, ok = d.name(v)
+				p.Client, ok = d.client(v)
 			case fieldPubTopic:
-				it.topic = d.topics.GetBytes(v)
+				it.topic = d.known.topics.GetBytes(v)
 				p.Topic, ok = it.topic.Name, it.topic.Value.valid || utf8.Valid(v)
 				it.topic.Value.valid = ok
 			case fieldPubPayload:
@@ -210,19 +238,14 @@ func (d *decoder) topicOf(i int, it *logpb.Item) *routing.Topic[matching] {
 	return nil
 }
 
-// name returns v as a string, one that was made before where it can; ok is false
-// where it is no UTF-8.
-func (d *decoder) name(v []byte) (s string, ok bool) {
-	if s, ok = d.names[string(v)]; ok {
-		return s, true
+// client returns v as a string, that of its session if it has one; ok is false where it is no UTF-8.
+func (d *decoder) client(v []byte) (id string, ok bool) {
+	if d.lastClient != string(v) {
+		s := d.known.sessions[string(v)]
+		if s == nil {
+			return string(v), utf8.Valid(v)
+		}
+		d.lastClient = s.client
 	}
-	if !utf8.Valid(v) {
-		return "", false
-	}
-	s = string(v)
-	if d.nameBytes += len(s) + 64; d.names == nil || d.nameBytes > keptNameBytes {
-		d.names, d.nameBytes = map[string]string{}, len(s)+64
-	}
-	d.names[s] = s
-	return s, true
+	return d.lastClient, true
 }

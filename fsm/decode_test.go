@@ -4,14 +4,13 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/routing"
 	"google.golang.org/protobuf/proto"
 )
 
 // TestDecodeGolden: the entries of every version are read as the protobuf library
 // reads them.
 func TestDecodeGolden(t *testing.T) {
-	var d decoder
+	d := decoder{known: new(state)}
 	packs := 0
 	for _, l := range readLogs(t, golden("log.bin")) {
 		if d.readEntry(l.Data) {
@@ -28,8 +27,7 @@ func sameEntry(t *testing.T, d *decoder, data []byte) {
 	t.Helper()
 	var want logpb.Entry
 	wantErr := proto.Unmarshal(data, &want)
-	var topics routing.Topics[matching]
-	got, err := d.decode(data, &topics)
+	got, err := d.decode(data, &state{sessions: map[string]*sess{"c": {client: "c"}}})
 	if (err == nil) != (wantErr == nil) {
 		t.Fatalf("%x: error %v, want %v", data, err, wantErr)
 	}
@@ -47,7 +45,7 @@ func FuzzDecode(f *testing.F) {
 		{Client: "c", Topic: "ü"}, {},
 	} {
 		e := &logpb.Entry{Stamp: -1, Command: &logpb.Entry_Pack{Pack: &logpb.Pack{Node: "n", Incarnation: 3, Number: 4, Items: []*logpb.Item{
-			{Kind: &logpb.Item_Publish{Publish: p}}, {Kind: &logpb.Item_Rel{Rel: &logpb.Rel{Client: "c"}}}, {},
+			{Kind: &logpb.Item_Publish{Publish: p}}, {Kind: &logpb.Item_Rel{Rel: &logpb.Rel{Client: p.Topic, Epoch: p.Epoch, PacketId: p.PacketId}}}, {},
 		}}}}
 		data, err := proto.Marshal(e)
 		if err != nil {
@@ -58,7 +56,7 @@ func FuzzDecode(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, before, data []byte) {
 		var d decoder
-		_, _ = d.decode(before, new(routing.Topics[matching]))
+		_, _ = d.decode(before, new(state))
 		sameEntry(t, &d, data)
 	})
 }
