@@ -17,12 +17,13 @@ import (
 // positions, go by one range delete each. Of what was stored before (while nobody
 // acknowledged, or by an earlier process) only the store knows.
 type collector struct {
-	store *Store
-	wake  chan struct{}
-	quit  chan struct{}
-	wg    sync.WaitGroup
-	once  sync.Once
-	room  int // messages of late
+	store   *Store
+	wake    chan struct{}
+	filling chan struct{} // ends widePause, before the messages of late run out of room
+	quit    chan struct{}
+	wg      sync.WaitGroup
+	once    sync.Once
+	room    int // messages of late
 
 	mu  sync.Mutex
 	new news
@@ -32,6 +33,7 @@ type collector struct {
 	// Of run alone:
 	adopted *state // whose leftovers were looked for
 	recent  recent
+	wide    bool // the last round
 }
 
 // news are what a batch of entries did that the collector has to know.
@@ -51,6 +53,13 @@ type unposted struct {
 // many acknowledgements costs little more than one for a single one.
 const collectPause = 200 * time.Millisecond
 
+// A filter's first dead posting costs a search of the memtable, and its neighbours do not. So
+// after a round of wideFilters or more the pause is longer by widePause, unless many messages come.
+const (
+	wideFilters = 256
+	widePause   = 2 * time.Second
+)
+
 // recentRoom bounds the messages of late: what comes in one or two seconds, in 4
 // MiB of memory.
 const recentRoom = 1 << 16
@@ -59,7 +68,7 @@ const recentRoom = 1 << 16
 const lookBatch = 4096
 
 func newCollector(s *Store) *collector {
-	return &collector{store: s, wake: make(chan struct{}, 1), quit: make(chan struct{}), room: recentRoom}
+	return &collector{store: s, wake: make(chan struct{}, 1), filling: make(chan struct{}), quit: make(chan struct{}), room: recentRoom}
 }
 
 func startCollector(s *Store) *collector {
@@ -91,12 +100,18 @@ func (c *collector) note(n news, st *state) {
 		c.miss(n.posted)
 		c.new.posted = nil
 	}
-	c.mu.Unlock()
-	if len(n.touched) == 0 && len(n.unposted) == 0 && st.stored.known.Load() {
-		return
+	if len(c.new.posted) >= c.room/8 {
+		nudge(c.filling)
 	}
+	c.mu.Unlock()
+	if len(n.touched) > 0 || len(n.unposted) > 0 || !st.stored.known.Load() {
+		nudge(c.wake)
+	}
+}
+
+func nudge(c chan struct{}) {
 	select {
-	case c.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -114,8 +129,6 @@ func (c *collector) miss(posted []fresh) {
 }
 
 func (c *collector) run() {
-	pause := time.NewTimer(collectPause)
-	defer pause.Stop()
 	for {
 		if err := c.round(); err != nil {
 			c.store.deps.Halt(err)
@@ -126,13 +139,26 @@ func (c *collector) run() {
 			return
 		case <-c.wake:
 		}
-		pause.Reset(collectPause)
-		select {
-		case <-c.quit:
+		if !c.pause() {
 			return
-		case <-pause.C:
 		}
 	}
+}
+
+// pause waits for the next round, and reports false if there is none.
+func (c *collector) pause() bool {
+	select {
+	case <-c.quit:
+	case <-time.NewTimer(collectPause).C:
+	}
+	if c.wide {
+		select {
+		case <-c.quit:
+		case <-c.filling:
+		case <-time.NewTimer(widePause).C:
+		}
+	}
+	return !c.stopping()
 }
 
 // round does what there is to do.
@@ -145,6 +171,7 @@ func (c *collector) round() error {
 		return nil
 	}
 	defer gen.release()
+	c.wide = len(dirty) >= wideFilters
 	for _, f := range dirty {
 		if c.stopping() {
 			return nil
