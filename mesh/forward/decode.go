@@ -30,6 +30,7 @@ type Delivery struct {
 // that is kept keeps no more than that alive.
 type decoder struct {
 	names  map[string]string // client ids seen, bounded
+	last   string            // of them: messages come in runs of one publisher
 	topics routing.Topics[remembered]
 	slab   []session.Message
 	block  []byte
@@ -132,7 +133,11 @@ func (d *decoder) name(b []byte) (string, bool) {
 	if len(b) == 0 {
 		return "", true
 	}
+	if d.last == string(b) {
+		return d.last, true
+	}
 	if s, ok := d.names[string(b)]; ok {
+		d.last = s
 		return s, true
 	}
 	if !utf8.Valid(b) {
