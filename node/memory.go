@@ -67,7 +67,8 @@ const (
 // garbagePercent is GOGC where live bytes of limit are in use, and so many clients have traffic.
 func garbagePercent(live, limit, clients uint64) int {
 	some := min(max(min(someGarbage, roomyHeap-min(live, roomyHeap)), clients*clientGarbage), limit/garbageShare)
-	return int(min(max(some*100/max(live, 1), leastPercent), mostPercent))
+	most := max(mostPercent, clients*clientGarbage*100/max(live, 1))
+	return int(min(max(some*100/max(live, 1), leastPercent), most))
 }
 
 // memory watches what this process uses of its limit.

@@ -85,6 +85,9 @@ func TestGarbagePercent(t *testing.T) {
 }
 
 func TestTrafficAllowsMoreGarbage(t *testing.T) {
+	if got := garbagePercent(24<<20, 8<<30, 5<<10); got != 1000 {
+		t.Errorf("5,120 clients in 24 MiB: %d %%, want 1000", got)
+	}
 	synctest.Test(t, func(t *testing.T) {
 		var m memory
 		for _, tt := range []struct {
