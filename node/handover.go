@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -27,13 +28,19 @@ type handOverAnswer struct {
 
 var errCannotAsk = errors.New("the node is down, or older than this question")
 
+// lostMember reports whether a member is down, or seems so.
+func (n *Node) lostMember() bool {
+	return n.refusals.Lately() != 0 || slices.ContainsFunc(n.store.Members(), func(m *logpb.Member) bool { return m.Incarnation == 0 })
+}
+
 // endFormer is the broker's HandOver on another node.
 func (n *Node) endFormer(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error) {
-	if m := n.cluster.Member(node); m == nil || m.Incarnation == 0 || n.store.Level() < fsm.LevelHandover {
+	m := n.cluster.Member(node)
+	if m == nil || m.Incarnation == 0 || m.Incarnation == n.refusals.Lately() || n.store.Level() < fsm.LevelHandover {
 		return nil, errCannotAsk
 	}
 	got, err := n.askHandOver.Node(ctx, node, handOverRequest{client, user, uint64(epoch)})
-	if err != nil || got.Release == nil {
+	if n.refusals.Note(m.Incarnation, err); err != nil || got.Release == nil {
 		return nil, err
 	}
 	r := new(logpb.Release)

@@ -81,7 +81,7 @@ func (n *Node) openListeners(ctx context.Context) error {
 	n.ports.deps = listener.Deps{
 		Explain: mtls.Describe, Logger: n.log, Registerer: n.reg, Banned: n.access.Banned, Refused: n.access.Refused, Problems: n.problems,
 		Budget:    listener.NewBudget(c.Limits.UnauthenticatedConnections, int64(min(max(n.heap.limit/unauthenticatedPart, unauthenticatedLeast), unauthenticatedBytes))),
-		Admission: listener.NewAdmission(listener.AdmissionConfig{MaxConnections: openFiles(&c.Limits).clients, Short: n.refusesAll, Messages: n.broker.Messages}),
+		Admission: listener.NewAdmission(listener.AdmissionConfig{MaxConnections: openFiles(&c.Limits).clients, Short: n.refusesAll, Messages: n.broker.Messages, Urgent: n.lostMember}),
 	}
 	if err := n.reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "mqcluster_node_handshakes_waiting", Help: "TLS handshakes that wait for a core.",

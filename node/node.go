@@ -76,6 +76,7 @@ type Node struct {
 	cluster     *cluster.Cluster
 	operator    *operate.Operator
 	askHandOver *cluster.Question[handOverRequest, handOverAnswer]
+	refusals    cluster.Refusals // of askHandOver
 	routes      *forward.Forwarder
 	gossip      *gossip.Gossip
 	broker      *broker.Broker

@@ -33,6 +33,8 @@ type AdmissionConfig struct {
 	// Messages counts the messages of connected clients: while it grows, handshakes begin at
 	// a pace that does not hold them up; nil: as they come.
 	Messages func() int64
+	// Urgent reports whether a member is lost, so that its clients are let in faster; nil: never.
+	Urgent func() bool
 }
 
 // NewAdmission returns an Admission without connections.
@@ -42,6 +44,7 @@ func NewAdmission(c AdmissionConfig) *Admission {
 		n = max(1, runtime.GOMAXPROCS(0)/2)
 	}
 	a := &Admission{short: c.Short, turns: make(chan struct{}, n), begins: newPace(c.Messages, 1), ends: newPace(c.Messages, endsForOne)}
+	a.begins.urgent = c.Urgent
 	a.SetMaxConnections(c.MaxConnections)
 	return a
 }

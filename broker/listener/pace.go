@@ -18,12 +18,14 @@ type pace struct {
 	// messages counts the messages of connected clients; nil: nothing is bounded.
 	messages func() int64
 	late     func() bool
-	weight   float64 // how many of what it paces cost as much as one handshake
+	urgent   func() bool // see AdmissionConfig; may be nil
+	weight   float64     // how many of what it paces cost as much as one handshake
 
 	mu      sync.Mutex
 	queue   fairQueue // connections that wait
 	tokens  float64   // how many may begin at once
 	rate    float64   // a second
+	least   float64   // of rate, while connections wait; else 0
 	filled  time.Time // when tokens were counted last
 	running bool
 	rested  time.Time // when none waited any more
@@ -41,10 +43,8 @@ const (
 	// many at the begin of a storm, when nothing is known of it.
 	paceLeast = 75.0
 	paceFirst = 100.0
-	// The least rises to paceUrgent where a connection would wait more than paceWait seconds: the
-	// clients of a node that has died have no service at all meanwhile.
-	paceUrgent = 200.0
-	paceWait   = 2.0
+	// paceUrgent is the least while a member is lost: its clients have no service at all meanwhile.
+	paceUrgent = 250.0
 	// paceMore is what paceLook without lateness adds.
 	paceMore = 10.0
 	// pacePeak is more than a core can do, from which the bound comes down.
@@ -57,6 +57,8 @@ const (
 	paceRest = time.Second
 	// paceBurst is how many seconds' worth may begin at once after a rest.
 	paceBurst = 0.05
+	// paceMakeUp is how many seconds' worth of the least are made up for after a late tick.
+	paceMakeUp = 0.25
 	// paceTraffic is how many messages in paceLook count as traffic, and paceQuiet how long
 	// it may pause: in a storm messages can stand still although there are some.
 	paceTraffic = 3
@@ -108,7 +110,7 @@ func (p *pace) wait(source netip.Addr, done <-chan struct{}) time.Duration {
 
 // fill counts the tokens of the time since the last call, under mu.
 func (p *pace) fill(now time.Time) {
-	p.tokens = min(p.tokens+now.Sub(p.filled).Seconds()*p.rate, max(1, p.rate*paceBurst))
+	p.tokens = min(p.tokens+now.Sub(p.filled).Seconds()*p.rate, max(1, p.rate*paceBurst, p.least*paceMakeUp))
 	p.filled = now
 }
 
@@ -120,15 +122,15 @@ func (p *pace) run() {
 	looked := time.Now()
 	p.traffic(looked) // what flowed since the last storm may flow still
 	for now := range tick.C {
-		var rate float64
+		var rate, least float64
 		look := now.Sub(looked) >= paceLook
 		if look {
-			rate = p.next(p.late(), p.traffic(now))
+			rate, least = p.next(p.late(), p.traffic(now)), p.floor()
 			looked = now
 		}
 		p.mu.Lock()
 		if look {
-			p.rate = max(rate, min(float64(p.queue.n)/paceWait, paceUrgent*p.weight))
+			p.rate, p.least = max(rate, least), least
 		}
 		p.fill(now)
 		for p.queue.n > 0 && p.tokens >= 1 {
@@ -136,12 +138,20 @@ func (p *pace) run() {
 			p.queue.call()
 		}
 		if p.queue.n == 0 {
-			p.running, p.queue, p.rested = false, fairQueue{}, now
+			p.running, p.queue, p.rested, p.least = false, fairQueue{}, now, 0
 			p.mu.Unlock()
 			return
 		}
 		p.mu.Unlock()
 	}
+}
+
+// floor is the rate whatever runs late.
+func (p *pace) floor() float64 {
+	if p.urgent != nil && p.urgent() {
+		return paceUrgent * p.weight
+	}
+	return paceLeast * p.weight
 }
 
 // traffic reports whether messages flow, or did until a moment ago. Only run calls it.
@@ -161,7 +171,7 @@ func (p *pace) next(late, traffic bool) float64 {
 	case !traffic:
 		return paceFree
 	case late:
-		return max(min(p.rate, pacePeak*p.weight)/2, paceLeast*p.weight)
+		return min(p.rate, pacePeak*p.weight) / 2
 	}
 	return min(p.rate+paceMore*p.weight, paceFree)
 }

@@ -39,7 +39,7 @@ func TestPaceFollowsLateness(t *testing.T) {
 		var late atomic.Bool
 		p := busyPace(&late)
 		late.Store(true)
-		seconds := paceWait
+		seconds := 4.0
 		n := int(paceLeast * p.weight * seconds)
 		if took := through(p, n).Seconds(); took < seconds*.9 || took > seconds*1.1 {
 			t.Errorf("%d at the least rate took %.2f s, want %.0f", n, took, seconds)
@@ -80,7 +80,7 @@ func TestPaceBearsAStall(t *testing.T) {
 			return n.Add(paceTraffic)
 		}, 1)
 		p.late = func() bool { return true }
-		seconds := paceWait
+		seconds := 4.0
 		if took := through(p, int(paceLeast*p.weight*seconds)).Seconds(); took < seconds*.9 {
 			t.Errorf("they took %.2f s, want %.0f", took, seconds)
 		}
@@ -235,14 +235,29 @@ func tcpPair(t *testing.T) (ours, theirs *net.TCPConn) {
 	return accepted.(*net.TCPConn), dialed.(*net.TCPConn)
 }
 
-// A long queue moves faster though goroutines run late, and not faster than paceUrgent.
-func TestPaceOfALongQueue(t *testing.T) {
+// The clients of a lost member come in faster though goroutines run late.
+func TestPaceWhileAMemberIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var late atomic.Bool
 		p := busyPace(&late)
 		late.Store(true)
-		if took := through(p, int(10*paceUrgent*p.weight)).Seconds(); took < 10 || took > 13 {
+		p.urgent = func() bool { return true }
+		if took := through(p, int(10*paceUrgent*p.weight)).Seconds(); took < 9.5 || took > 10.5 {
 			t.Errorf("what paceUrgent lets through in 10 s took %.2f s", took)
+		}
+	})
+}
+
+// On a full machine ticks come late, which must not push the rate below the least.
+func TestPaceMakesUpForLateTicks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := busyPace(new(atomic.Bool))
+		p.late = func() bool {
+			time.Sleep(3 * paceLook) // stands for a long wait for a core
+			return true
+		}
+		if took := through(p, int(10*paceLeast*p.weight)).Seconds(); took < 9.5 || took > 11 {
+			t.Errorf("what paceLeast lets through in 10 s took %.2f s", took)
 		}
 	})
 }
