@@ -44,13 +44,12 @@ type client struct {
 
 	id, user  string
 	version   byte
-	keepAlive int64 // ns with the half added; 0: none
-	problem   bool  // the client wants problem information
-	maxPacket int   // the client's; 0: no limit
-	window    int   // outgoing QoS 1 and 2 that may be unacknowledged; a door changes it under mu
-	packetMax int   // ours, as CONNACK says
-	incoming  int   // our Receive Maximum, as CONNACK says
-	aliasMax  int   // outgoing topic aliases
+	problem   bool // the client wants problem information
+	maxPacket int  // the client's; 0: no limit
+	window    int  // outgoing QoS 1 and 2 that may be unacknowledged; a door changes it under mu
+	packetMax int  // ours, as CONNACK says
+	incoming  int  // our Receive Maximum, as CONNACK says
+	aliasMax  int  // outgoing topic aliases
 	epoch     uint64
 	logged    bool // all subscriptions go into the log
 	horizon   session.Pos
@@ -68,6 +67,8 @@ type client struct {
 
 	in incoming // of the goroutine that reads
 
+	// What the sweeper reads of every connection lies together.
+	keepAlive  int64        // ns with the half added; 0: none
 	ready      atomic.Bool  // connected: keepAlive counts
 	lastIn     atomic.Int64 // tick of the last read
 	large      atomic.Bool  // the reader holds a pooled buffer
