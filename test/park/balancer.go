@@ -23,6 +23,7 @@ const perBalancer = 6000
 // between two addresses, Linux searches long for a port.
 const haproxyConfig = `global
   maxconn 9500
+  nbthread %d
 
 defaults
   mode tcp
@@ -64,13 +65,17 @@ func startBalancers(ctx context.Context, c *nodes.Cluster, clients int) (b balan
 		}
 		fmt.Fprintf(&servers, "  server %s %s port %s\n", n.Name, n.Clients, port)
 	}
+	threads := 2
+	if clients >= largePark {
+		threads = 1 // there are more balancers than cores
+	}
 	for i := range (clients + perBalancer - 1) / perBalancer {
 		free, err := process.FreeAddresses(1)
 		if err != nil {
 			return b, err
 		}
 		name := filepath.Join(c.Dir, fmt.Sprintf("balancer%d", i+1))
-		if err := os.WriteFile(name+".cfg", fmt.Appendf(nil, haproxyConfig, free[0], i+1, servers.String()), 0o600); err != nil {
+		if err := os.WriteFile(name+".cfg", fmt.Appendf(nil, haproxyConfig, threads, free[0], i+1, servers.String()), 0o600); err != nil {
 			return b, err
 		}
 		p, err := process.Start(name+".log", nil, path, "-db", "-f", name+".cfg")
