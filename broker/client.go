@@ -74,7 +74,6 @@ type client struct {
 	large      atomic.Bool  // the reader holds a pooled buffer
 	choked     atomic.Bool  // more than maxControl waits in out.control
 	unread     atomic.Int64 // size of the reader's buffer while a large packet is in it
-	nudged     atomic.Bool  // the reader's wait is cut short, so that it gives its buffer back
 	busy       atomic.Bool  // the reader waits for something other than the client
 	unsure     atomic.Bool  // a shared message waits for the node's lease
 	yields     atomic.Bool  // a newer connection of the client waits for the end of this one

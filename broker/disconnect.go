@@ -229,13 +229,13 @@ func (c *client) endUnconnected() {
 		c.discard()
 	}
 	c.wg.Wait()
+	c.giveBack() // or the sweeper's nudge would cut the lingering short
 	c.linger()
 	c.mu.Lock()
 	o.closed = true
 	o.drop()
 	c.weigh()
 	c.mu.Unlock()
-	c.giveBack()
 	c.handled()
 	c.in.buf = nil
 }

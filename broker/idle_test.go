@@ -42,3 +42,18 @@ func TestSilentClientHoldsNoLargeBuffer(t *testing.T) {
 		p.wantMessages("a", "0123456789")
 	}
 }
+
+// A reader that runs late is nudged twice, and may have answered the first nudge when the second
+// one's deadline is set.
+func TestLateNudgeEndsNoConnection(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	p := connect(t, n, 5, "p")
+	p.subscribe(sub("a", 0))
+	for range 3 {
+		if err := n.broker.find("p").conn.SetReadDeadline(time.Unix(1, 0)); err != nil {
+			t.Fatal(err)
+		}
+		p.write(p.frame("a", "still here", codec.PublishOptions{}))
+		p.wantMessages("a", "still here")
+	}
+}

@@ -95,13 +95,17 @@ func (c *client) giveBack() {
 // subscribed to much and wait hold 64 MB otherwise.
 const bufIdle = 2 * time.Second
 
+// wakeable reports whether a deadline can wake the reader. A WebSocket does not outlive one.
+func (c *client) wakeable() bool {
+	_, ok := c.conn.(interface{ CloseWrite() error })
+	return ok
+}
+
 // nudge has a reader that waits give its pooled buffer back. It does not block.
 func (c *client) nudge() {
-	if _, ok := c.conn.(interface{ CloseWrite() error }); !ok {
-		return // a WebSocket does not outlive a deadline
+	if c.wakeable() {
+		_ = c.conn.SetReadDeadline(time.Unix(1, 0))
 	}
-	c.nudged.Store(true)
-	_ = c.conn.SetReadDeadline(time.Unix(1, 0))
 }
 
 // rest gives the pooled buffer back, and waits on. Half a large packet stays in it.

@@ -163,7 +163,7 @@ func (c *client) receive() error {
 		if c.yields.Load() {
 			return nil
 		}
-		if c.nudged.CompareAndSwap(true, false) {
+		if c.ready.Load() && c.wakeable() { // after CONNACK a deadline only wakes the reader
 			return c.rest()
 		}
 	}

@@ -133,7 +133,7 @@ func (c *client) hangUp() {
 // comes to the DISCONNECT, and closing the socket would destroy that.
 func (c *client) linger() {
 	defer c.abort()
-	if _, ok := c.conn.(interface{ CloseWrite() error }); !ok {
+	if !c.wakeable() {
 		return
 	}
 	buf := make([]byte, 512)

@@ -15,7 +15,7 @@ func (c *client) yield(ctx context.Context) {
 	if !c.yields.CompareAndSwap(false, true) {
 		return
 	}
-	if _, ok := c.conn.(interface{ CloseWrite() error }); ok {
+	if c.wakeable() {
 		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // an error means that it is closed
 		return
 	}
