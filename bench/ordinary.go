@@ -43,7 +43,7 @@ func atRest(ctx context.Context, t Target, c load.Config) (report load.Report, e
 	if err := count(-1); err != nil {
 		return report, err
 	}
-	length := max(c.Duration, 5*time.Second) // CPU time is told in steps of 10 ms
+	length := max(c.Duration, 5*time.Second) // some chores are that far apart
 	select {
 	case <-time.After(length):
 	case <-ctx.Done():

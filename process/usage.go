@@ -39,6 +39,9 @@ func UsageOf(pid int) (Usage, error) {
 		return Usage{}, err
 	}
 	u.PID = pid
+	if cpu, ok := exactCPU(pid); ok {
+		u.CPU = cpu
+	}
 	status, err := os.ReadFile(dir + "/status")
 	if err != nil {
 		return Usage{}, err
