@@ -6,8 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
 	"os"
 	"path/filepath"
+	"reflect"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -77,6 +80,7 @@ func openJournal(dir string, id uint64) (*journal, error) {
 		}
 		j.files[n] = f
 		uncache(f)
+		setDirect(f, true)
 		info, err := f.Stat()
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("open the journal: %w", err), j.close())
@@ -142,7 +146,8 @@ func (j *journal) reset() error {
 }
 
 func (j *journal) write(file int, at int64, gen, seq uint64, logs []*raft.Log) error {
-	b := append(j.buf[:0], journalMagic...)
+	size := int(recordSize(logs))
+	b := append(j.pages(size), journalMagic...)
 	b = append(b, 0, 0, 0, 0)
 	b = binary.BigEndian.AppendUint64(b, j.id)
 	b = binary.BigEndian.AppendUint64(b, gen)
@@ -159,14 +164,29 @@ func (j *journal) write(file int, at int64, gen, seq uint64, logs []*raft.Log) e
 	}
 	binary.BigEndian.PutUint32(b[32:], uint32(len(b)))
 	binary.BigEndian.PutUint32(b[4:], castagnoli(b[8:]))
-	b = append(b, make([]byte, int(recordSize(logs))-len(b))...)
-	if j.buf = b; cap(b) > 1<<20 {
-		j.buf = nil
+	b = append(b, make([]byte, size-len(b))...)
+	f := j.files[file]
+	_, err := f.WriteAt(b, at)
+	if errors.Is(err, syscall.EINVAL) && setDirect(f, false) { // its blocks are larger than a page
+		_, err = f.WriteAt(b, at)
 	}
-	if _, err := j.files[file].WriteAt(b, at); err != nil {
+	if err != nil {
 		return fmt.Errorf("write the journal: %w", err)
 	}
 	return nil
+}
+
+// pages returns room for size bytes, aligned to a page as a direct write needs it.
+func (j *journal) pages(size int) []byte {
+	if size <= cap(j.buf) {
+		return j.buf
+	}
+	b := make([]byte, 1<<bits.Len(uint(size-1))+journalPage)
+	b = b[-reflect.ValueOf(b).Pointer()%journalPage:][:0]
+	if size <= 1<<20 {
+		j.buf = b
+	}
+	return b
 }
 
 func nanos(t time.Time) uint64 {

@@ -14,3 +14,14 @@ const dsync = unix.O_DSYNC
 func uncache(f *os.File) {
 	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // it is only slower without
 }
+
+// setDirect has the writes of f go past the page cache, or through it again. It reports whether
+// that is a change: some file systems have no such way.
+func setDirect(f *os.File, on bool) bool {
+	flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0)
+	if err != nil || (flags&unix.O_DIRECT != 0) == on {
+		return false
+	}
+	_, err = unix.FcntlInt(f.Fd(), unix.F_SETFL, flags^unix.O_DIRECT)
+	return err == nil
+}

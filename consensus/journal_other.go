@@ -8,3 +8,5 @@ import "os"
 const dsync = os.O_SYNC
 
 func uncache(*os.File) {}
+
+func setDirect(*os.File, bool) bool { return false }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -77,6 +78,32 @@ func reopened(t *testing.T, dir string) []string {
 		t.Fatalf("read as %d entries, opened as %d", len(seen), len(got))
 	}
 	return got
+}
+
+// A direct write that is not aligned stands for a disk whose blocks are larger than a page.
+func TestJournalWhereDirectWritesAreRefused(t *testing.T) {
+	dir := t.TempDir()
+	s := openTestLog(t, dir)
+	s.j.buf = make([]byte, testJournal)[1:1]
+	if err := s.StoreLogs(logsOf(1, 3, 1)); err != nil {
+		t.Fatal(err)
+	}
+	if got := reopened(t, crashed(t, dir)); len(got) != 3 {
+		t.Errorf("%d entries are there, want 3", len(got))
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestJournalPagesAreAligned(t *testing.T) {
+	var j journal
+	for _, pages := range []int{1, 3, 2, 9, 300, 1} {
+		b := j.pages(pages * journalPage)
+		if at := reflect.ValueOf(b).Pointer(); at%journalPage != 0 || len(b) != 0 || cap(b) < pages*journalPage {
+			t.Errorf("%d pages: %d of %d bytes at %#x", pages, len(b), cap(b), at)
+		}
+	}
 }
 
 // TestJournalKeepsWhatReturned writes, deletes from both ends, brings entries to
