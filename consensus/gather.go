@@ -11,11 +11,15 @@ import (
 // many messages do, and devices that speak one by one would have a pack each. It waits only where
 // another message is likely to come meanwhile, and nobody in it is in a hurry (DESIGN.md).
 type gatherer struct {
-	pause time.Duration // between a pack's apply and the sending of the next; 0: none waits
+	pause time.Duration // the most between a pack's apply and the sending of the next; 0: none waits
 
 	apart   time.Duration // between items, lately
 	sent    time.Time     // when the last pack left
+	rest    time.Duration // of pause, after the last commit
 	resumes time.Time     // when the next may leave
+
+	own    int       // packs of this node in the batch that is being applied
+	others time.Time // when the last batch without any was
 
 	calm   float64 // the share of the items, lately, whose clients had been silent before
 	client string  // who published last
@@ -113,8 +117,24 @@ func (g *gatherer) committed(pk *pack, now time.Time) {
 	g.regulars.leave(pk, min(now.Sub(g.sent), g.pause), now)
 }
 
-// applied notes that the last pack is done. Nodes whose packs were committed together count
-// from the same moment, and so stay in step. A slow commit has gathered enough by itself.
+// applied notes that the last pack is done. A slow commit has gathered some by itself. Not all of
+// it counts: a node that was early, and waited for the convoy, would then stay early.
 func (g *gatherer) applied(now time.Time) {
-	g.resumes = now.Add(min(g.pause, g.pause*5/4-now.Sub(g.sent)))
+	g.rest = g.pause - now.Sub(g.sent)*2/3
+	g.resumes = now.Add(g.rest)
+	g.own++
+}
+
+// keepStep notes that a batch of so many entries is applied. All nodes see that at about the same
+// time, so those that count from the same batch send together. Nothing that waits is held longer.
+func (g *gatherer) keepStep(entries int, waiting bool, now time.Time) {
+	switch {
+	case g.own == 0:
+		if g.others = now; !waiting {
+			g.resumes = now.Add(g.rest)
+		}
+	case g.own >= entries && now.Sub(g.others) < g.pause: // this node's pack went alone
+		g.resumes = g.others.Add(g.rest)
+	}
+	g.own = 0
 }

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -70,12 +71,47 @@ func TestHurryInACrowd(t *testing.T) {
 }
 
 func TestSlowCommitNeedsNoPause(t *testing.T) {
-	for took, want := range map[time.Duration]time.Duration{time.Millisecond: testPause, 20 * time.Millisecond: 0} {
+	for took, want := range map[time.Duration]time.Duration{0: testPause, 3 * time.Millisecond: testPause / 2, 20 * time.Millisecond: 0} {
 		g := newGatherer(testPause)
 		g.sent = time.Now()
 		now := g.sent.Add(took)
 		if g.applied(now); max(g.resumes.Sub(now), 0) != want {
 			t.Errorf("after a commit of %v the pause is %v, want %v", took, g.resumes.Sub(now), want)
+		}
+	}
+}
+
+// Three nodes send at any times. Those that come within the convoy's wait are committed together.
+func TestNodesFallInStep(t *testing.T) {
+	const commit = 1500 * time.Microsecond
+	for _, busy := range []bool{false, true} {
+		for apart := time.Duration(0); apart < testPause; apart += testPause / 16 {
+			var all []*gatherer
+			now := time.Now()
+			for i := range time.Duration(3) {
+				all = append(all, &gatherer{pause: testPause, rest: testPause, resumes: now.Add(i * apart)})
+			}
+			for round := range 40 {
+				slices.SortFunc(all, func(a, b *gatherer) int { return a.resumes.Compare(b.resumes) })
+				leaves := all[0].resumes.Add(testPause / 4)
+				together := slices.IndexFunc(all, func(g *gatherer) bool { return g.resumes.After(leaves) })
+				if together < 0 {
+					together, leaves = len(all), all[2].resumes
+				} else if round > 20 {
+					t.Fatalf("begun %v apart, busy %v: %d in round %d", apart, busy, together, round)
+				}
+				now = leaves.Add(commit)
+				for i, g := range all {
+					if i < together {
+						g.sent = g.resumes
+						g.applied(now)
+					}
+					before, waiting := g.resumes, busy || round%3 != 0 || g.resumes.Before(now)
+					if g.keepStep(together, waiting, now); waiting && g.resumes.After(before) {
+						t.Fatalf("a pack is held %v longer", g.resumes.Sub(before))
+					}
+				}
+			}
 		}
 	}
 }
