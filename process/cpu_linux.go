@@ -1,16 +1,20 @@
 package process
 
 import (
+	"os"
 	"syscall"
 	"time"
 	"unsafe"
 )
 
-// exactCPU reads a process's CPU clock. /proc counts in steps of 10 ms, which are a twentieth
+// cpuOf reads a process's CPU clock. /proc counts in steps of 10 ms, which are a twentieth
 // of what a broker uses in a short run at ordinary load.
-func exactCPU(pid int) (time.Duration, bool) {
+func cpuOf(pid int) (time.Duration, error) {
 	const onCore = 2 // the clock's id is made as in clock_getcpuclockid(3)
 	var t syscall.Timespec
 	_, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, uintptr(^pid<<3|onCore), uintptr(unsafe.Pointer(&t)), 0) //nolint:gosec // the kernel fills t
-	return time.Duration(t.Nano()), errno == 0
+	if errno != 0 {
+		return 0, os.NewSyscallError("clock_gettime", errno)
+	}
+	return time.Duration(t.Nano()), nil
 }

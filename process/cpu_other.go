@@ -2,6 +2,9 @@
 
 package process
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
-func exactCPU(int) (time.Duration, bool) { return 0, false }
+func cpuOf(int) (time.Duration, error) { return 0, errors.ErrUnsupported }

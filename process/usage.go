@@ -1,17 +1,12 @@
 package process
 
 import (
-	"bytes"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 )
-
-// clockTick is the unit of /proc/PID/stat: USER_HZ is 100 on every Linux.
-const clockTick = 10 * time.Millisecond
 
 // Usage is what a process has used so far.
 type Usage struct {
@@ -30,17 +25,13 @@ type Usage struct {
 // UsageOf reads what a process has used.
 func UsageOf(pid int) (Usage, error) {
 	dir := "/proc/" + strconv.Itoa(pid)
-	stat, err := os.ReadFile(dir + "/stat")
+	name, err := os.ReadFile(dir + "/comm")
 	if err != nil {
 		return Usage{}, err
 	}
-	u, err := parseStat(stat)
-	if err != nil {
+	u := Usage{PID: pid, Name: strings.TrimSuffix(string(name), "\n")}
+	if u.CPU, err = cpuOf(pid); err != nil {
 		return Usage{}, err
-	}
-	u.PID = pid
-	if cpu, ok := exactCPU(pid); ok {
-		u.CPU = cpu
 	}
 	status, err := os.ReadFile(dir + "/status")
 	if err != nil {
@@ -56,28 +47,6 @@ func UsageOf(pid int) (Usage, error) {
 	}
 	io, _ := os.ReadFile(dir + "/io")
 	u.Written = statusNumber(io, "write_bytes")
-	return u, nil
-}
-
-// parseStat reads name and CPU time. The name, in parentheses, may have any
-// character, so the fields are counted from the last parenthesis.
-func parseStat(stat []byte) (Usage, error) {
-	from, to := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')')
-	if from < 0 || to < from {
-		return Usage{}, fmt.Errorf("no process name in %q", stat)
-	}
-	fields := strings.Fields(string(stat[to+1:]))
-	if len(fields) < 13 {
-		return Usage{}, fmt.Errorf("only %d fields in %q", len(fields), stat)
-	}
-	u := Usage{Name: string(stat[from+1 : to])}
-	for _, f := range fields[11:13] { // utime, stime
-		ticks, err := strconv.ParseInt(f, 10, 64)
-		if err != nil {
-			return Usage{}, err
-		}
-		u.CPU += time.Duration(ticks) * clockTick
-	}
 	return u, nil
 }
 

@@ -8,16 +8,7 @@ import (
 	"time"
 )
 
-func TestParseStat(t *testing.T) {
-	u, err := parseStat([]byte("12 (a (b) c) S 1 12 12 0 -1 4194560 1 0 0 0 150 50 0 0 20 0 1 0 1 2 3"))
-	if err != nil || u.Name != "a (b) c" || u.CPU != 2*time.Second {
-		t.Errorf("%+v, %v", u, err)
-	}
-	for _, bad := range []string{"", "1 a", "1 (a) S 1"} {
-		if u, err := parseStat([]byte(bad)); err == nil {
-			t.Errorf("%q: %+v", bad, u)
-		}
-	}
+func TestStatusBytes(t *testing.T) {
 	if got := statusBytes([]byte("VmPeak:\t 9 kB\nVmRSS:\t  12 kB\n"), "VmRSS"); got != 12<<10 {
 		t.Errorf("VmRSS %d", got)
 	}
