@@ -94,16 +94,15 @@ type timedFSM struct {
 	batches raft.BatchingFSM
 	took    prometheus.Observer
 	entries prometheus.Counter
-	after   func(entries int)
 }
 
-// timed wraps fsm, and calls after behind each batch. One that does not apply in batches stays as it is.
-func (m *metrics) timed(fsm raft.FSM, after func(entries int)) raft.FSM {
+// timed wraps fsm. One that does not apply in batches stays as it is.
+func (m *metrics) timed(fsm raft.FSM) raft.FSM {
 	batches, ok := fsm.(raft.BatchingFSM)
 	if !ok {
 		return fsm
 	}
-	return &timedFSM{FSM: fsm, batches: batches, took: m.apply, entries: m.entries, after: after}
+	return &timedFSM{FSM: fsm, batches: batches, took: m.apply, entries: m.entries}
 }
 
 // ApplyBatch implements raft.BatchingFSM.
@@ -112,7 +111,6 @@ func (t *timedFSM) ApplyBatch(logs []*raft.Log) []any {
 	out := t.batches.ApplyBatch(logs)
 	t.took.Observe(time.Since(start).Seconds())
 	t.entries.Add(float64(len(logs)))
-	t.after(len(logs))
 	return out
 }
 

@@ -288,16 +288,6 @@ func (p *proposer) finish() {
 	p.settle()
 }
 
-// batchApplied runs on the goroutine of apply, after the results of a batch of entries.
-func (p *proposer) batchApplied(entries int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.gatherer.keepStep(entries, len(p.queue) > 0, time.Now())
-	if p.ready() {
-		p.kick()
-	}
-}
-
 // settle tells a drain that everything is done. mu is held.
 func (p *proposer) settle() {
 	if p.idle != nil && len(p.window) == 0 && len(p.queue) == 0 {

@@ -103,7 +103,7 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 		MaxRPCsInFlight: 1,
 	}), c.store, c.cfg.HeartbeatTimeout, c.now)
 	c.trans.ahead = c.commitAhead
-	c.raft, err = raft.NewRaft(rc, c.metrics.timed(c.deps.FSM, c.proposer.batchApplied), logs, c.store, c.snaps, c.trans)
+	c.raft, err = raft.NewRaft(rc, c.proposer.following(c.metrics.timed(c.deps.FSM)), logs, c.store, c.snaps, c.trans)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), c.trans.Close())
 	}
