@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -79,8 +80,8 @@ type Broker struct {
 
 	// mu guards the tables of connections.
 	mu      sync.RWMutex
-	clients map[string]*client   // that hold a session, by client id
-	conns   map[*client]struct{} // all
+	clients map[string]*client // that hold a session, by client id
+	conns   roster
 	endings map[connection]*ending
 	closed  bool
 
@@ -154,7 +155,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	}
 	b := &Broker{
 		deps: deps, log: deps.Logger,
-		clients: map[string]*client{}, conns: map[*client]struct{}{}, endings: map[connection]*ending{},
+		clients: map[string]*client{}, endings: map[connection]*ending{},
 		trie: routing.NewTrie[*entry](),
 		sys:  map[string]*session.Message{}, start: time.Now(), clientEvents: events[ClientEvent]{most: clientEventsKept},
 	}
@@ -187,10 +188,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 func (b *Broker) Close() error {
 	b.mu.Lock()
 	b.closed = true
-	all := make([]*client, 0, len(b.conns))
-	for c := range b.conns {
-		all = append(all, c)
-	}
+	all := slices.Clone(b.conns)
 	b.mu.Unlock()
 	for _, c := range all {
 		c.shut(b.sendAway())

@@ -41,6 +41,7 @@ type client struct {
 	done chan struct{} // closed when the connection is over
 	// unhook lets the connection outlive the context of Serve.
 	unhook func() bool
+	place  int // in Broker.conns; under Broker.mu
 
 	id, user  string
 	version   byte
@@ -91,6 +92,7 @@ type client struct {
 	detached    bool
 
 	wg     sync.WaitGroup
+	writer func()      // write; under mu
 	markMu sync.Mutex  // orders the marks of outgoing QoS 2 messages; before mu
 	was    session.Pos // the cursor before the one last reported; under mu
 

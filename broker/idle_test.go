@@ -33,7 +33,7 @@ func TestSilentClientHoldsNoLargeBuffer(t *testing.T) {
 		}
 		p.write(frame[:part])
 		for deadline := time.Now().Add(10 * time.Second); cl.large.Load(); runtime.Gosched() {
-			n.broker.sweepAt(n.broker.tick.Load()+2*int64(bufIdle), new([]*client))
+			n.broker.sweepAt(n.broker.tick.Load() + 2*int64(bufIdle))
 			if time.Now().After(deadline) {
 				t.Fatal("the buffer is not given back")
 			}

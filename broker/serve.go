@@ -67,7 +67,7 @@ func (b *Broker) enter(ctx context.Context, c *client) bool {
 	if b.closed {
 		return false
 	}
-	b.conns[c] = struct{}{}
+	b.conns.add(c)
 	b.n.sockets.Add(1)
 	c.unhook = context.AfterFunc(ctx, func() { c.shut(b.sendAway()) })
 	return true
@@ -101,7 +101,7 @@ func (c *client) over() {
 	c.b.accounts.close(c)
 	c.unhook()
 	c.b.mu.Lock()
-	delete(c.b.conns, c)
+	c.b.conns.remove(c)
 	c.b.mu.Unlock()
 	close(c.done)
 }

@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/broker/codec"
@@ -15,28 +13,23 @@ import (
 const sweepInterval = quiet.Step
 
 func (b *Broker) sweep() {
-	var all []*client
 	for range quiet.Ticks(b.ctx, sweepInterval) {
 		now := int64(time.Since(b.start)) + 1
 		b.tick.Store(now)
 		b.clock.millis()
-		b.sweepAt(now, &all)
+		b.sweepAt(now)
 	}
 }
 
-// sweepAt ends the connections whose time has run out. all is room for a list of them.
-func (b *Broker) sweepAt(now int64, all *[]*client) {
+// sweepAt ends the connections whose time has run out.
+func (b *Broker) sweepAt(now int64) {
 	since := b.unserved.Load()
 	away := since != 0 && now-since > int64(b.Config().UnservedTimeout)
 	leased := b.deps.Log.Leased()
 	if b.serving.Load() && leased {
 		b.progress.retry()
 	}
-	b.mu.RLock()
-	*all = slices.AppendSeq((*all)[:0], maps.Keys(b.conns))
-	b.mu.RUnlock()
-	defer clear(*all)
-	for _, c := range *all {
+	for c := range b.eachConnection() {
 		if away {
 			c.shut(b.sendAway())
 		}

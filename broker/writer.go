@@ -20,8 +20,7 @@ func (c *client) wake() {
 	if o.writing || !o.open || o.closing || o.closed {
 		return
 	}
-	o.writing = true
-	c.wg.Go(c.write)
+	c.startWriter()
 }
 
 // wakeClosing is wake also before CONNACK, to close the socket.
@@ -33,8 +32,17 @@ func (c *client) wakeClosing() {
 	if o.writing || o.hung || o.closed || o.parting {
 		return
 	}
-	o.writing = true
-	c.wg.Go(c.write)
+	c.startWriter()
+}
+
+// startWriter allocates nothing, as wg.Go would for each message. The caller holds c.mu.
+func (c *client) startWriter() {
+	if c.writer == nil {
+		c.writer = c.write
+	}
+	c.out.writing = true
+	c.wg.Add(1)
+	go c.writer()
 }
 
 // wakeIfSendable wakes the writer when an acknowledgement has made room.
@@ -47,6 +55,7 @@ func (c *client) wakeIfSendable() {
 
 // write is the writer: it lives while there is something to write.
 func (c *client) write() {
+	defer c.wg.Done()
 	defer c.recovered()
 	buf := c.b.bufs.Get().(*[]byte)
 	b := (*buf)[:0]
