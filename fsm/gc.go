@@ -33,7 +33,8 @@ type collector struct {
 	// Of run alone:
 	adopted *state // whose leftovers were looked for
 	recent  recent
-	wide    bool // the last round
+	dead    []posting // room for sweepSome
+	wide    bool      // the last round
 }
 
 // news are what a batch of entries did that the collector has to know.

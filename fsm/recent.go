@@ -137,10 +137,10 @@ func (c *collector) sweep(db *pebble.DB) error {
 }
 
 func (c *collector) sweepSome(db *pebble.DB, l recent) error {
-	dead := l.losePassed()
+	c.dead = l.losePassed(c.dead[:0])
 	var gone collected
 	b := db.NewBatch()
-	err := deletePostings(b, dead)
+	err := deletePostings(b, c.dead)
 	for i := 0; i < len(l) && err == nil; {
 		n := 0
 		for i+n < len(l) && l[i+n].filter == nil {
@@ -160,9 +160,9 @@ func (c *collector) sweepSome(db *pebble.DB, l recent) error {
 	return errors.Join(err, b.Close())
 }
 
-// losePassed returns the postings that are dead, of each filter together and in
+// losePassed fills dead with the postings that are, of each filter together and in
 // order.
-func (l recent) losePassed() (dead []posting) {
+func (l recent) losePassed(dead []posting) []posting {
 	for i := range l {
 		m := &l[i]
 		m.lose(func(f *filter) bool {
