@@ -14,7 +14,7 @@ import (
 const verifyQueue = 300
 
 func (a *Control) countChecks() error {
-	hashed := func() float64 { n, _ := a.verifier.Checks(); return float64(n) }
+	hashed := func() float64 { return float64(a.Hashed()) }
 	remembered := func() float64 { _, n := a.verifier.Checks(); return float64(n) }
 	for how, count := range map[string]func() float64{"hashed": hashed, "remembered": remembered} {
 		if err := a.reg.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{
@@ -26,6 +26,12 @@ func (a *Control) countChecks() error {
 		}
 	}
 	return nil
+}
+
+// Hashed is how many passwords of clients were checked by their hash.
+func (a *Control) Hashed() int64 {
+	n, _ := a.verifier.Checks()
+	return int64(n)
 }
 
 // Workers is how many password hashes are computed at once.

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/mqcluster/mqcluster/durable"
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // journal is two files of fixed size that are written in turns, from the beginning
@@ -165,6 +166,7 @@ func (j *journal) write(file int, at int64, gen, seq uint64, logs []*raft.Log) e
 	binary.BigEndian.PutUint32(b[32:], uint32(len(b)))
 	binary.BigEndian.PutUint32(b[4:], castagnoli(b[8:]))
 	b = append(b, make([]byte, size-len(b))...)
+	quiet.Punctual() // every thread of a node at work comes by here
 	f := j.files[file]
 	_, err := f.WriteAt(b, at)
 	if errors.Is(err, syscall.EINVAL) && setDirect(f, false) { // its blocks are larger than a page
@@ -181,9 +183,13 @@ func (j *journal) pages(size int) []byte {
 	if size <= cap(j.buf) {
 		return j.buf
 	}
-	b := make([]byte, 1<<bits.Len(uint(size-1))+journalPage)
+	kept := size <= 1<<20
+	if kept {
+		size = 1 << bits.Len(uint(size-1))
+	}
+	b := make([]byte, size+journalPage)
 	b = b[-reflect.ValueOf(b).Pointer()%journalPage:][:0]
-	if size <= 1<<20 {
+	if kept {
 		j.buf = b
 	}
 	return b

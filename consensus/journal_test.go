@@ -85,8 +85,13 @@ func TestJournalWhereDirectWritesAreRefused(t *testing.T) {
 	dir := t.TempDir()
 	s := openTestLog(t, dir)
 	s.j.buf = make([]byte, testJournal)[1:1]
+	f := s.j.files[s.j.active]
+	_, err := f.WriteAt(s.j.buf[:journalPage], s.j.at)
 	if err := s.StoreLogs(logsOf(1, 3, 1)); err != nil {
 		t.Fatal(err)
+	}
+	if refused := err != nil; refused && setDirect(f, false) { // not every file system refuses it
+		t.Error("the file is still written directly")
 	}
 	if got := reopened(t, crashed(t, dir)); len(got) != 3 {
 		t.Errorf("%d entries are there, want 3", len(got))

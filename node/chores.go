@@ -24,7 +24,7 @@ func (n *Node) openChores(context.Context) error {
 		{time.Second, n.tellDigest},
 		{time.Second, n.watchDisk},
 		{time.Second, n.lead},
-		{time.Second, func(context.Context) { n.heap.traffic(n.broker.Messages(), int(n.broker.Stats().Connected)) }},
+		{time.Second, n.noteTraffic},
 		{shortPortPause, n.retryPorts},
 		{time.Second, n.members.Contact},
 		{2 * time.Second, n.access.ProbeSources},

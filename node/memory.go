@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqcluster/mqcluster/hugepages"
 	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -142,8 +143,15 @@ func openMemory(limit uint64, log *slog.Logger, reg prometheus.Registerer) (*mem
 func (n *Node) openMemory(context.Context) (err error) {
 	if n.heap, err = openMemory(uint64(n.Config().Limits.Memory), n.log, n.reg); err == nil {
 		n.wg.Go(func() { n.heap.watch(n.ctx) })
+		n.wg.Go(func() { hugepages.Keep(n.ctx) })
 	}
 	return err
+}
+
+// noteTraffic counts first logins as traffic: each hash leaves megabytes of garbage.
+func (n *Node) noteTraffic(context.Context) {
+	const hashMessages = 20
+	n.heap.traffic(n.broker.Messages()+hashMessages*n.access.Hashed(), int(n.broker.Stats().Connected))
 }
 
 // inUse are the runtime's figures that add up to what garbage is not a part of.

@@ -49,6 +49,7 @@ var layers = []layer{
 	{dir: "problems", pure: true},
 	{dir: "durable", pure: true},
 	{dir: "quiet", pure: true},
+	{dir: "hugepages", pure: true, uses: []string{"quiet"}},
 	{dir: "outbound", pure: true},
 	{dir: "metricset", pure: true, also: []string{"github.com/prometheus/client_golang"}},
 	{dir: "fsm", uses: domain},
@@ -76,7 +77,7 @@ var layers = []layer{
 	{dir: "connect", uses: append([]string{"outbound", "cluster", "broker", "admin"}, core...)},
 	{dir: "syslog", uses: append([]string{"admin", "escape"}, core...)},
 	{dir: "operate", uses: append([]string{"connect", "enrol", "alarm", "syslog", "access", "founding", "membership", "disk", "authority", "datadir", "configuration", "cluster", "broker", "consensus", "mesh", "admin", "tls", "backup", "escape"}, core...)},
-	{dir: "node", uses: append([]string{"operate", "connect", "enrol", "access", "founding", "membership", "disk", "authority", "datadir", "configuration", "cluster", "broker", "consensus", "mesh", "gossip", "admin", "tls", "backup", "identity", "mosquitto", "escape", "textfile"}, core...)},
+	{dir: "node", uses: append([]string{"hugepages", "operate", "connect", "enrol", "access", "founding", "membership", "disk", "authority", "datadir", "configuration", "cluster", "broker", "consensus", "mesh", "gossip", "admin", "tls", "backup", "identity", "mosquitto", "escape", "textfile"}, core...)},
 	// Programs that are started on this machine, and clusters of nodes among them.
 	{dir: "process", pure: true},
 	{dir: "nodes", uses: []string{"process"}},
@@ -93,12 +94,12 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/migrate", uses: []string{"connect/spec", "fault", "cmd/mqcluster/verb", "configuration", "admin", "mosquitto", "textfile"}},
 	{dir: "cmd/mqcluster/mqttclient", uses: []string{"cmd/mqcluster/verb", "tls"}},
 	{dir: "cmd/mqcluster/doctor", uses: []string{"cmd/mqcluster/verb", "cmd/mqcluster/mqttclient", "configuration", "admin", "fault", "tls"}},
-	{dir: "cmd", uses: []string{"node", "problems", "founding", "configuration", "admin", "tls", "backup", "bench", "demo", "mosquitto", "fsm", "fault", "escape", "textfile", "durable"}},
+	{dir: "cmd", uses: []string{"node", "quiet", "problems", "founding", "configuration", "admin", "tls", "backup", "bench", "demo", "mosquitto", "fsm", "fault", "escape", "textfile", "durable"}},
 	// The simulation plugs the parts together without what needs a machine.
 	{dir: "test/sim", uses: append([]string{"broker", "cluster", "consensus", "mesh", "test"}, core...)},
 	// The park is an operator and 15,000 clients: it knows the program's verbs and
 	// ports, and of its packages what makes certificates.
-	{dir: "test/park", uses: []string{"test", "arrivals", "process", "nodes", "quiet", "tls"}},
+	{dir: "test/park", uses: []string{"test", "arrivals", "process", "nodes", "quiet", "hugepages", "tls"}},
 	{dir: "test", uses: []string{"process"}},
 	{dir: "deploy"},
 }
