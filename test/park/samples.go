@@ -28,6 +28,11 @@ type samples struct {
 	Kind []kind
 }
 
+// reserve makes room for n more. To move millions later would hold up all clients of a generator.
+func (s *samples) reserve(n int) {
+	s.Sent, s.Took, s.Kind = slices.Grow(s.Sent, n), slices.Grow(s.Took, n), slices.Grow(s.Kind, n)
+}
+
 func (s *samples) add(k kind, sent int64, took time.Duration) {
 	s.Sent = append(s.Sent, sent/1000)
 	s.Took = append(s.Took, uint32(min(max(took.Microseconds(), 0), 1<<32-1)))

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -115,41 +114,6 @@ func (p *park) build(ctx context.Context) error {
 	}
 	_, err = p.workers.call(orders...)
 	return err
-}
-
-// auditor is the user that looks at the retained states in the end.
-const auditor = "auditor"
-
-// makeUsers imports a file of users for each role.
-func (p *park) makeUsers(ctx context.Context) error {
-	began := time.Now()
-	dir := p.cluster.Nodes[0].Dir
-	files := map[role]*bytes.Buffer{}
-	line := func(r role, name string) {
-		if files[r] == nil {
-			files[r] = &bytes.Buffer{}
-		}
-		fmt.Fprintf(files[r], "%s:%s\n", name, p.plan.password(name))
-	}
-	for n := range p.plan.all() {
-		r, _ := p.plan.place(n)
-		line(r, p.plan.name(n))
-	}
-	line(dashboard, auditor)
-	for r, text := range files {
-		if _, err := p.cluster.Verb(ctx, "", append([]string{"acl", "set", "role:" + r.String(), "--data-dir", dir}, rules[r]...)...); err != nil {
-			return err
-		}
-		file := filepath.Join(p.dir, r.String()+".users")
-		if err := os.WriteFile(file, text.Bytes(), 0o600); err != nil {
-			return err
-		}
-		if _, err := p.cluster.Verb(ctx, "", "user", "import", file, "--role", r.String(), "--timeout", "2m", "--data-dir", dir); err != nil {
-			return err
-		}
-	}
-	p.say("%d users were imported in %.1f s", p.plan.all()+1, time.Since(began).Seconds())
-	return nil
 }
 
 // open waits until every client has logged in for the first time.

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/mqcluster/mqcluster/arrivals"
+	"github.com/mqcluster/mqcluster/hugepages"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -54,6 +55,9 @@ const (
 	garbage      = 1000 // GOGC
 	garbageLimit = 3 << 30
 )
+
+// clientSamples is how many samples a client takes, on average, in a quarter of an hour.
+const clientSamples = 500
 
 // So many first connections, and later ones, a generator has under way at a time. With thousands,
 // each of their steps would wait seconds for the others', and the nodes take them for silent.
@@ -139,6 +143,7 @@ func work(in io.Reader, out io.Writer) error {
 	runtime.GOMAXPROCS(1) // there are more generators than cores
 	debug.SetGCPercent(garbage)
 	debug.SetMemoryLimit(garbageLimit)
+	w.wg.Go(func() { hugepages.Keep(ctx) })
 	decoder, encoder := gob.NewDecoder(in), gob.NewEncoder(out)
 	for {
 		var q request
@@ -164,6 +169,9 @@ func (w *worker) serve(ctx context.Context, q request, r *reply) error {
 	case opTidy:
 		debug.SetGCPercent(-1)
 		runtime.GC()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.samples.reserve(clientSamples * len(w.clients))
 	case opStart:
 		w.start.Store(time.Now().UnixNano())
 		w.poke()
