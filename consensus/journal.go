@@ -16,7 +16,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/mqcluster/mqcluster/durable"
-	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // journal is two files of fixed size that are written in turns, from the beginning
@@ -166,7 +165,6 @@ func (j *journal) write(file int, at int64, gen, seq uint64, logs []*raft.Log) e
 	binary.BigEndian.PutUint32(b[32:], uint32(len(b)))
 	binary.BigEndian.PutUint32(b[4:], castagnoli(b[8:]))
 	b = append(b, make([]byte, size-len(b))...)
-	quiet.Punctual() // every thread of a node at work comes by here
 	f := j.files[file]
 	_, err := f.WriteAt(b, at)
 	if errors.Is(err, syscall.EINVAL) && setDirect(f, false) { // its blocks are larger than a page

@@ -16,7 +16,7 @@ var ownSlack atomic.Uintptr
 // wake fifty times, 20 µs apart, and take the core from who works.
 //
 // Linux lets a thread set its own timer slack only. So all threads get a long one, and those that
-// run goroutines take theirs back in Punctual. The monitor runs none.
+// run goroutines take theirs back in punctual. The monitor runs none.
 func CalmMonitor() {
 	own := slack()
 	if own == 0 || own >= uintptr(monitorSlack) {
@@ -28,9 +28,9 @@ func CalmMonitor() {
 	}
 }
 
-// Punctual gives the calling thread its timer slack back. Call it often enough to meet all
-// threads: those that the monitor starts inherit its slack.
-func Punctual() {
+// punctual gives the calling thread its timer slack back. Once is not enough: threads that the
+// monitor starts inherit its slack.
+func punctual() {
 	if own := ownSlack.Load(); own != 0 {
 		_, _, _ = syscall.RawSyscall(syscall.SYS_PRCTL, syscall.PR_SET_TIMERSLACK, own, 0) // it worked in CalmMonitor
 	}

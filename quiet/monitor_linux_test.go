@@ -10,7 +10,7 @@ func TestAThreadAtWorkTakesItsSlackBack(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	own := slack()
-	if Punctual(); slack() != own {
+	if punctual(); slack() != own {
 		t.Errorf("before CalmMonitor: %d ns, want %d", slack(), own)
 	}
 	if _, _, errno := syscall.AllThreadsSyscall(syscall.SYS_GETPID, 0, 0, 0); errno != 0 || own == 0 || own >= uintptr(monitorSlack) {
@@ -19,7 +19,7 @@ func TestAThreadAtWorkTakesItsSlackBack(t *testing.T) {
 	if CalmMonitor(); slack() != uintptr(monitorSlack) {
 		t.Errorf("after CalmMonitor: %d ns, want %d", slack(), monitorSlack)
 	}
-	if Punctual(); slack() != own {
-		t.Errorf("after Punctual: %d ns, want %d", slack(), own)
+	if punctual(); slack() != own {
+		t.Errorf("after punctual: %d ns, want %d", slack(), own)
 	}
 }

@@ -5,5 +5,4 @@ package quiet
 // CalmMonitor does nothing here.
 func CalmMonitor() {}
 
-// Punctual does nothing here.
-func Punctual() {}
+func punctual() {}

@@ -5,6 +5,7 @@ package quiet
 import (
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net"
 	"os"
 	"sync"
@@ -88,6 +89,9 @@ var calls = sync.Pool{New: func() any {
 func newCall(trap uintptr, p []byte) *call {
 	c := calls.Get().(*call)
 	c.trap, c.p = trap, p
+	if rand.N(8) == 0 { // often enough to meet each thread at work within milliseconds
+		punctual()
+	}
 	return c
 }
 

@@ -22,7 +22,7 @@ func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
 			select {
 			case <-ctx.Done():
 			case last = <-timer.C:
-				Punctual()
+				punctual()
 				if !yield(last) {
 					return
 				}
