@@ -22,8 +22,8 @@ const (
 	// someFaults is how many new pages are worth another look.
 	someFaults = 1024
 	interval   = 10 * quiet.Step
-	// rest is how much longer than a move took the next one waits.
-	rest = 10
+	// gently is how many times as long as a move took Keep rests after it.
+	gently = 10
 
 	madvCollapse = 25 // Linux 6.1
 )
@@ -31,8 +31,7 @@ const (
 // Keep moves memory as the process grows, until ctx ends. It returns at once where huge pages
 // are switched off or cannot be had.
 func Keep(ctx context.Context) {
-	mode, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled") // none: there are none
-	if !wanted(string(mode), os.Getenv("GODEBUG")) || os.Getpagesize() != small || collapse(0, 0) != 0 {
+	if !available() {
 		return
 	}
 	var seen syscall.Rusage
@@ -43,9 +42,24 @@ func Keep(ctx context.Context) {
 		}
 		seen = u
 		for _, m := range mappings() {
-			move(ctx, m)
+			move(ctx, m, gently)
 		}
 	}
+}
+
+// Move moves what the process has now, as fast as it can.
+func Move(ctx context.Context) {
+	if !available() {
+		return
+	}
+	for _, m := range mappings() {
+		move(ctx, m, 0)
+	}
+}
+
+func available() bool {
+	mode, _ := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled") // none: there are none
+	return wanted(string(mode), os.Getenv("GODEBUG")) && os.Getpagesize() == small && collapse(0, 0) == 0
 }
 
 // wanted reports whether neither the system nor Go's own switch says no.
@@ -71,7 +85,7 @@ func mappings() (all []span) {
 }
 
 // move moves the full pages of s. What fails stays as it is, until the next look.
-func move(ctx context.Context, s span) {
+func move(ctx context.Context, s span, rest int) {
 	for at := (s.from + huge - 1) / huge * huge; at+huge <= s.to && ctx.Err() == nil; at += huge {
 		if used(at) < full {
 			continue
@@ -79,7 +93,7 @@ func move(ctx context.Context, s span) {
 		began := time.Now()
 		_ = collapse(at, huge)
 		if took := time.Since(began); took > 100*time.Microsecond { // or else it was there already
-			time.Sleep(min(rest*took, quiet.Step))
+			time.Sleep(min(time.Duration(rest)*took, quiet.Step))
 		}
 	}
 }

@@ -37,8 +37,8 @@ func TestTheHeapIsAmongTheMappings(t *testing.T) {
 
 // What was given back to the system is not taken again.
 func TestOnlyFullPagesMove(t *testing.T) {
-	if os.Getpagesize() != small || collapse(0, 0) != 0 {
-		t.Skip("this kernel cannot move memory to huge pages")
+	if !available() {
+		t.Skip("memory cannot be moved to huge pages here")
 	}
 	all, err := syscall.Mmap(-1, 0, 4*huge, syscall.PROT_NONE, syscall.MAP_PRIVATE|syscall.MAP_ANON)
 	if err != nil {
@@ -56,7 +56,7 @@ func TestOnlyFullPagesMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := reflect.ValueOf(two).Pointer()
-	move(t.Context(), span{at, at + 2*huge})
+	move(t.Context(), span{at, at + 2*huge}, 0)
 	if got := used(at + huge); got != huge/small/2 {
 		t.Errorf("%d pages of the half that was in use are there, want %d", got, huge/small/2)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/x509"
 	"encoding/gob"
@@ -56,8 +57,11 @@ const (
 	garbageLimit = 3 << 30
 )
 
-// clientSamples is how many samples a client takes, on average, in a quarter of an hour.
-const clientSamples = 500
+// What a client takes in a run, on average: samples, and bytes of garbage.
+const (
+	clientSamples = 500
+	clientGarbage = 128 << 10
+)
 
 // So many first connections, and later ones, a generator has under way at a time. With thousands,
 // each of their steps would wait seconds for the others', and the nodes take them for silent.
@@ -143,7 +147,6 @@ func work(in io.Reader, out io.Writer) error {
 	runtime.GOMAXPROCS(1) // there are more generators than cores
 	debug.SetGCPercent(garbage)
 	debug.SetMemoryLimit(garbageLimit)
-	w.wg.Go(func() { hugepages.Keep(ctx) })
 	decoder, encoder := gob.NewDecoder(in), gob.NewEncoder(out)
 	for {
 		var q request
@@ -167,11 +170,7 @@ func (w *worker) serve(ctx context.Context, q request, r *reply) error {
 	case opOpen:
 		return w.open(ctx, q.Order)
 	case opTidy:
-		debug.SetGCPercent(-1)
-		runtime.GC()
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.samples.reserve(clientSamples * len(w.clients))
+		w.tidy(ctx)
 	case opStart:
 		w.start.Store(time.Now().UnixNano())
 		w.poke()
@@ -207,6 +206,23 @@ func (w *worker) serve(ctx context.Context, q request, r *reply) error {
 		return fmt.Errorf("request %q is not known", q.Op)
 	}
 	return nil
+}
+
+// tidy collects garbage for the last time, and gets the memory of the run from the system. Later
+// each new page would cost time that the nodes need.
+func (w *worker) tidy(ctx context.Context) {
+	debug.SetGCPercent(-1)
+	runtime.GC()
+	w.mu.Lock()
+	w.samples.reserve(clientSamples * len(w.clients))
+	w.mu.Unlock()
+	pieces := make([][]byte, len(w.clients)) // small, to fill the gaps of the heap
+	for i := range pieces {
+		pieces[i] = bytes.Repeat([]byte{1}, clientGarbage)
+	}
+	hugepages.Move(ctx)
+	runtime.KeepAlive(pieces)
+	runtime.GC()
 }
 
 // open makes the clients and starts them.
