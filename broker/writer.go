@@ -35,7 +35,7 @@ func (c *client) wakeClosing() {
 	c.startWriter()
 }
 
-// startWriter allocates nothing, as wg.Go would for each message. The caller holds c.mu.
+// startWriter does without wg.Go, which would allocate for each message. The caller holds c.mu.
 func (c *client) startWriter() {
 	if c.writer == nil {
 		c.writer = c.write

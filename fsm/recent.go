@@ -160,7 +160,7 @@ func (c *collector) sweepSome(db *pebble.DB, l recent) error {
 	return errors.Join(err, b.Close())
 }
 
-// losePassed fills dead with the postings that are, of each filter together and in
+// losePassed appends the dead postings to an empty list, of each filter together and in
 // order.
 func (l recent) losePassed(dead []posting) []posting {
 	for i := range l {

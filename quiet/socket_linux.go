@@ -5,7 +5,6 @@ package quiet
 import (
 	"errors"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"sync"
@@ -58,7 +57,7 @@ func (s *Socket) Write(p []byte) (int, error) {
 // end returns the outcome of c as package net would.
 func (s *Socket) end(c *call, op string, err error) (int, error) {
 	n, errno := c.n, c.errno
-	*c = call{try: c.try}
+	*c = call{try: c.try, uses: c.uses}
 	calls.Put(c)
 	switch {
 	case errno != 0:
@@ -77,6 +76,7 @@ type call struct {
 	p     []byte
 	n     int
 	errno syscall.Errno
+	uses  uint8
 	try   func(fd uintptr) (done bool)
 }
 
@@ -89,7 +89,7 @@ var calls = sync.Pool{New: func() any {
 func newCall(trap uintptr, p []byte) *call {
 	c := calls.Get().(*call)
 	c.trap, c.p = trap, p
-	if rand.N(8) == 0 { // often enough to meet each thread at work within milliseconds
+	if c.uses++; c.uses%8 == 0 { // often enough to meet each thread at work within milliseconds
 		punctual()
 	}
 	return c
