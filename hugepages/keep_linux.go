@@ -93,6 +93,7 @@ func move(ctx context.Context, s span, rest int) {
 		began := time.Now()
 		_ = collapse(at, huge)
 		if took := time.Since(began); took > 100*time.Microsecond { // or else it was there already
+			// A move takes a core, and holds up who touches its memory: messages catch up between two.
 			time.Sleep(min(time.Duration(rest)*took, quiet.Step))
 		}
 	}
