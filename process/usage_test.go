@@ -2,6 +2,7 @@ package process
 
 import (
 	"os"
+	"path/filepath"
 	"runtime"
 	"syscall"
 	"testing"
@@ -11,6 +12,17 @@ import (
 func TestStatusBytes(t *testing.T) {
 	if got := statusBytes([]byte("VmPeak:\t 9 kB\nVmRSS:\t  12 kB\n"), "VmRSS"); got != 12<<10 {
 		t.Errorf("VmRSS %d", got)
+	}
+}
+
+func TestUsageNamesTheProcess(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has /proc")
+	}
+	want := filepath.Base(os.Args[0])
+	want = want[:min(len(want), 15)] // what Linux keeps of a name
+	if u, err := UsageOf(os.Getpid()); err != nil || u.Name != want {
+		t.Errorf("%q, %v; want %q", u.Name, err, want)
 	}
 }
 
