@@ -61,9 +61,6 @@ type listenerState struct {
 	// lenient leaves it to verify whether a client's certificate is valid. Where
 	// crypto/tls looks at it, a client that is refused is told more exactly why.
 	lenient *tls.Config
-	// before are the clients that came under this generation; nil with a CRL, which
-	// looks at the chains themselves.
-	before *verified
 }
 
 // OpenListener reads and checks the files of cfg. Without a CertFile or a
@@ -224,9 +221,6 @@ func (l *Listener) remake(files *listenerFiles) *listenerState {
 	if s.roots == nil && s.own != nil {
 		s.roots = s.own.roots
 	}
-	if files.crls == nil {
-		s.before = new(verified)
-	}
 	s.config = &tls.Config{
 		MinVersion:       version,
 		CipherSuites:     suites,
@@ -256,27 +250,14 @@ func (l *Listener) remake(files *listenerFiles) *listenerState {
 	return s
 }
 
-// chains returns how the client's certificates lead up to the roots; none where that
-// was seen before, and nobody has to look at them.
-func (s *listenerState) chains(state tls.ConnectionState) (chains [][]*x509.Certificate, err error) {
-	chains = state.VerifiedChains
-	verified := !state.DidResume && len(chains) > 0
-	if s.before == nil && verified {
-		return chains, nil
+// chains returns how the client's certificates lead up to the roots. A session brings the chains
+// of its first handshake, which spares its signatures. A CRL needs all chains that there are now.
+func (s *listenerState) chains(state tls.ConnectionState) ([][]*x509.Certificate, error) {
+	known := state.VerifiedChains
+	if len(known) > 0 && (!state.DidResume || s.files.crls == nil && stillTrusted(known[0], s.roots, time.Now())) {
+		return known, nil
 	}
-	key := presented(state.PeerCertificates)
-	if !verified {
-		if s.before != nil && s.before.find(key, time.Now()) {
-			return nil, nil
-		}
-		if chains, err = verifyChain(state.PeerCertificates, s.roots, x509.ExtKeyUsageClientAuth); err != nil {
-			return nil, err
-		}
-	}
-	if s.before != nil {
-		s.before.note(key, chains)
-	}
-	return chains, nil
+	return verifyChain(state.PeerCertificates, s.roots, x509.ExtKeyUsageClientAuth)
 }
 
 // verify judges a client's certificate on every handshake. A resumed session
