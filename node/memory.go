@@ -63,6 +63,7 @@ const (
 	clientGarbage   = 48 << 10
 	trafficMessages = 100
 	trafficLasts    = time.Minute
+	hashMessages    = 20 // that a password hash counts as: it leaves megabytes of garbage
 )
 
 // garbagePercent is GOGC where live bytes of limit are in use, and so many clients have traffic.
@@ -89,8 +90,10 @@ type memory struct {
 	flowed   time.Time
 }
 
-// traffic is told each second how many messages there have been, and how many clients there are.
-func (m *memory) traffic(messages int64, clients int) {
+// traffic is told each second how many messages and password hashes there have been, and how many
+// clients there are.
+func (m *memory) traffic(messages, hashes int64, clients int) {
+	messages += hashes * hashMessages
 	if messages-m.messages >= trafficMessages {
 		m.flowed = time.Now()
 		m.clients.Store(max(m.clients.Load(), uint64(clients))) // who has left will be back in a storm
@@ -148,10 +151,8 @@ func (n *Node) openMemory(context.Context) (err error) {
 	return err
 }
 
-// noteTraffic counts first logins as traffic: each hash leaves megabytes of garbage.
 func (n *Node) noteTraffic(context.Context) {
-	const hashMessages = 20
-	n.heap.traffic(n.broker.Messages()+hashMessages*n.access.Hashed(), int(n.broker.Stats().Connected))
+	n.heap.traffic(n.broker.Messages(), n.access.Hashed(), int(n.broker.Stats().Connected))
 }
 
 // inUse are the runtime's figures that add up to what garbage is not a part of.

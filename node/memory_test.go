@@ -94,17 +94,20 @@ func TestTrafficAllowsMoreGarbage(t *testing.T) {
 			what     string
 			after    time.Duration
 			messages int64
+			hashes   int64
 			limit    uint64
 			want     int
 		}{
-			{"silent clients", time.Second, 10, 8 << 30, leastPercent},
-			{"traffic", time.Second, 1000, 8 << 30, 200},
-			{"a pause", 10 * time.Second, 1000, 8 << 30, 200},
-			{"a small machine", time.Second, 2000, 1 << 30, leastPercent},
-			{"silence", 2 * time.Minute, 2000, 8 << 30, leastPercent},
+			{"silent clients", time.Second, 10, 0, 8 << 30, leastPercent},
+			{"traffic", time.Second, 1000, 0, 8 << 30, 200},
+			{"a pause", 10 * time.Second, 1000, 0, 8 << 30, 200},
+			{"a small machine", time.Second, 2000, 0, 1 << 30, leastPercent},
+			{"silence", 2 * time.Minute, 2000, 0, 8 << 30, leastPercent},
+			{"one login", time.Second, 2000, 1, 8 << 30, leastPercent},
+			{"the first logins of a fleet", time.Second, 2000, 11, 8 << 30, 200},
 		} {
 			time.Sleep(tt.after) // moves the bubble's clock, by which traffic ends
-			m.traffic(tt.messages, 16<<10)
+			m.traffic(tt.messages, tt.hashes, 16<<10)
 			if got := garbagePercent(384<<20, tt.limit, m.clients.Load()); got != tt.want {
 				t.Errorf("%s: %d %%, want %d", tt.what, got, tt.want)
 			}
