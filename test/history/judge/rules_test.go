@@ -78,6 +78,14 @@ func TestCheckShared(t *testing.T) {
 			got("s", 1, 1, 1, false).got("u", 1, 1, 1, false), nil, Options{}},
 		{"to another after the first one's node stopped unheard, whose bytes come last", two(1).pub("p", 1, 1, 1).fault("c").noted(history.Stopping, "c").pass(10*time.Second).
 			got("s", 1, 1, 1, false).mended("c").pass(hour).got("u", 1, 1, 1, false), nil, Options{}},
+		{"to another after a node sent the first away unheard, whose bytes come last", two(1).pub("p", 1, 1, 1).fault("c").pass(10*time.Second).
+			got("s", 1, 1, 1, false).mended("c").got("u", 1, 1, 1, false).lost("u", 1, 0), nil, Options{FaultGrace: time.Second}},
+		{"to another while the first is cut off, and stays", two(1).pub("p", 1, 1, 1).fault("c").pass(10*time.Second).
+			got("s", 1, 1, 1, false).mended("c").got("u", 1, 1, 1, false).pass(time.Minute).lost("u", 1, 0), []string{RuleShared}, Options{FaultGrace: time.Second}},
+		{"to one that is cut off only then, and sent away", two(1).pub("p", 1, 1, 1).got("s", 1, 1, 1, false).fault("c").pass(10*time.Second).
+			mended("c").got("u", 1, 1, 1, false).lost("u", 1, 0), []string{RuleShared}, Options{FaultGrace: time.Second}},
+		{"QoS 2 stays with one that is sent away unheard", two(2).pub("p", 1, 1, 2).fault("c").pass(10*time.Second).
+			got("s", 1, 1, 2, false).mended("c").got("u", 1, 1, 2, false).lost("u", 1, 0), []string{RuleShared}, Options{FaultGrace: time.Second}},
 		{"to one at a node that dies only then, whose bytes come later", two(1).pub("p", 1, 1, 1).got("s", 1, 1, 1, false).noted(history.Killed, "c").
 			pass(10*time.Second).got("u", 1, 1, 1, false), []string{RuleShared}, Options{}},
 		{"to another after a node died, and from its next life", two(1).pub("p", 1, 1, 1).noted(history.Killed, "c").pass(10*time.Second).

@@ -119,6 +119,7 @@ func (c *check) judgeSecond(g *shared, m *message, got []history.Event) {
 		before := got[i-1]
 		shows := []history.Event{m.first(), before, e}
 		switch why := c.gone(g, before, c.sentBy(e)); {
+		case c.overtaken(e, before):
 		case before.QoS == 2:
 			c.violate(RuleShared, shows, "a second member of %s received %q, which %s had received with QoS 2", g.filter, m.id, before.Client)
 		case why == "":
@@ -129,6 +130,18 @@ func (c *check) judgeSecond(g *shared, m *message, got []history.Event) {
 			c.violate(RuleShared, shows, "two members of %s received %q, and %s", g.filter, m.id, why)
 		}
 	}
+}
+
+// overtaken reports whether a QoS 1 delivery may have been the first, though another came before
+// it. Its node was disturbed then, and had ended the connection: the end came right behind it.
+func (c *check) overtaken(e, by history.Event) bool {
+	cn := c.byKey[connKey{e.History, e.Conn}]
+	if e.QoS != 1 || cn.up.At > by.At || cn.end == nil || cn.end.Kind != history.Lost || cn.end.At > e.At+expirySlack {
+		return false
+	}
+	return slices.ContainsFunc(c.windows, func(w window) bool {
+		return !w.killed && w.node == cn.node() && w.from <= by.At && e.At <= w.to
+	})
 }
 
 // gone tells why a member that received a message need not have lost it to
