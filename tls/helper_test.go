@@ -200,6 +200,9 @@ func fixture(t testing.TB, dir, name string) string {
 // selfSigned makes a certificate outside of any CA.
 func selfSigned(t testing.TB, template *x509.Certificate, key crypto.Signer) *x509.Certificate {
 	t.Helper()
-	der := must(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))
-	return must(x509.ParseCertificate(der))
+	return signedBy(template, key, template, key)
+}
+
+func signedBy(template *x509.Certificate, key crypto.Signer, issuer *x509.Certificate, issuerKey crypto.Signer) *x509.Certificate {
+	return must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), issuerKey))))
 }

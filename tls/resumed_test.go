@@ -1,13 +1,9 @@
 package mtls
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"math/big"
 	"os"
 	"path/filepath"
@@ -37,7 +33,7 @@ func TestTicketIsJudgedByTheTrustOfNow(t *testing.T) {
 			for how, postdated := range map[string]bool{"strict": false, "postdated": true} {
 				t.Run(name+"/"+tls.VersionName(version)+"/"+how, func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
-						rootKey, midKey, key := newP256(), newP256(), newP256()
+						rootKey, midKey, key := must(newKey(ECDSAP256)), must(newKey(ECDSAP256)), must(newKey(ECDSAP256))
 						root := selfSigned(t, authorityFor("root", day), rootKey)
 						mid := signedBy(authorityFor("intermediate", time.Hour), midKey, root, rootKey)
 						leaf := signedBy(&x509.Certificate{SerialNumber: big.NewInt(2), DNSNames: []string{"device.park.example"},
@@ -91,7 +87,7 @@ func TestCRLRefusesATicket(t *testing.T) {
 func trusting(t *testing.T, ca *CA, root *x509.Certificate, postdated bool) *tls.Config {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "root.pem")
-	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Raw}), 0o600); err != nil {
+	if err := os.WriteFile(file, MarshalCertificates(root), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	l := must(OpenListener(ListenerConfig{RequireClientCert: true, ClientCAFile: file, Postdated: func() bool { return postdated }}, newIdentity(t, ca, "n1")))
@@ -99,13 +95,7 @@ func trusting(t *testing.T, ca *CA, root *x509.Certificate, postdated bool) *tls
 	return l.Config()
 }
 
-func newP256() *ecdsa.PrivateKey { return must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
-
 func authorityFor(name string, lasts time.Duration) *x509.Certificate {
 	return &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(lasts)}
-}
-
-func signedBy(template *x509.Certificate, key *ecdsa.PrivateKey, issuer *x509.Certificate, issuerKey *ecdsa.PrivateKey) *x509.Certificate {
-	return must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), issuerKey))))
 }
