@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // gatedTransport makes a short CommitTimeout affordable. Raft repeats an empty append every
@@ -30,6 +31,7 @@ type gatedTransport struct {
 	peers     map[raft.ServerID]told
 	hurried   chan struct{} // closed when heartbeats are wanted at once
 	hurriedAt time.Duration
+	stepped   chan struct{} // a heartbeat has waited for its tick
 	announced point
 
 	opened  atomic.Int32 // handovers under way
@@ -52,7 +54,7 @@ type told struct {
 func newGatedTransport(ctx context.Context, t *raft.NetworkTransport, store *guardedStore, silence time.Duration, now func() time.Duration) *gatedTransport {
 	return &gatedTransport{
 		NetworkTransport: t, ctx: ctx, store: store, calls: make(chan raft.RPC), woken: make(chan struct{}), peers: map[raft.ServerID]told{},
-		silence: silence, hurried: make(chan struct{}), contacts: newContacts(now),
+		silence: silence, hurried: make(chan struct{}), stepped: make(chan struct{}, 1), contacts: newContacts(now),
 	}
 }
 
@@ -121,7 +123,7 @@ func (t *gatedTransport) needless(id raft.ServerID, req *raft.AppendEntriesReque
 		select {
 		case <-woken:
 			known, _ = t.knows(id, req)
-		case <-time.After(2 * t.silence):
+		case <-time.After(t.silence + quiet.Next(t.silence)):
 			return false
 		case <-t.ctx.Done():
 			return false

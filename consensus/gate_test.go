@@ -143,6 +143,36 @@ func TestNeedlessAppends(t *testing.T) {
 	}
 }
 
+// Only a heartbeat that has waited for its tick prompts the next: the others would never pause.
+func TestHeartbeatsKeepStep(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tt := range []struct {
+		name            string
+		answered, hurry bool
+		held            time.Duration
+		prompts         int
+	}{
+		{"the follower answers", true, false, 70 * ms, 1},
+		{"it does not", false, false, 0, 0},
+		{"a lease is asked for", true, true, 10 * ms, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			g := newGatedTransport(t.Context(), nil, nil, 500*ms, func() time.Duration { return time.Since(began) })
+			beat := &raft.AppendEntriesRequest{Term: 2}
+			g.note("f", beat, &raft.AppendEntriesResponse{Term: 2, Success: tt.answered}, 0)
+			time.Sleep(30 * ms) // of synctest
+			if tt.hurry {
+				time.AfterFunc(tt.held, g.hurry)
+			}
+			g.keepStep("f", beat)
+			if held := time.Since(began) - 30*ms; held != tt.held || len(g.stepped) != tt.prompts {
+				t.Errorf("%s: held for %v with %d prompts, want %v and %d", tt.name, held, len(g.stepped), tt.held, tt.prompts)
+			}
+		})
+	}
+}
+
 // A leader that hands over while entries are on their way has raft send one more append, and waits
 // for it. It may have nothing to tell, and must not be held back.
 func TestHandOverIsNotHeldBack(t *testing.T) {

@@ -45,8 +45,22 @@ func (t *gatedTransport) keepStep(id raft.ServerID, req *raft.AppendEntriesReque
 	}
 	select {
 	case <-time.After(wait):
+		signal(t.stepped)
 	case <-hurried:
 	case <-t.ctx.Done():
+	}
+}
+
+// promptHeartbeats has raft begin the next heartbeats as soon as those of a tick have gone. They
+// wait in keepStep all the same, and raft's own timers would wake the process in between.
+func (c *Consensus) promptHeartbeats() {
+	for {
+		select {
+		case <-c.ctx.Done():
+			return
+		case <-c.trans.stepped:
+			_ = c.raft.VerifyLeader().Error() // waited for, so that none pile up behind a slow disk
+		}
 	}
 }
 
