@@ -44,7 +44,7 @@ const (
 	// soon by chance, but not that often in a row.
 	hasty = 16
 	// enoughItems end the pause: more would save little.
-	enoughItems = 32
+	enoughItems = 24
 )
 
 func newGatherer(pause time.Duration) *gatherer { return &gatherer{pause: pause, apart: 2 * pause} }
