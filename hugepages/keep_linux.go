@@ -22,15 +22,17 @@ const (
 	// someFaults is how many new pages are worth another look.
 	someFaults = 1024
 	interval   = 10 * quiet.Step
-	// gently is how many times as long as a move took Keep rests after it.
-	gently = 10
+	// A move takes a core, and holds up who touches its memory. Keep then rests so many times as
+	// long, and while messages flow so long that fewer than one in a hundred meet a move.
+	restIdle = 10
+	restBusy = 200
 
 	madvCollapse = 25 // Linux 6.1
 )
 
 // Keep moves memory as the process grows, until ctx ends. It returns at once where huge pages
-// are switched off or cannot be had.
-func Keep(ctx context.Context) {
+// are switched off or cannot be had. messages counts those of the process.
+func Keep(ctx context.Context, messages func() int64) {
 	if !available() {
 		return
 	}
@@ -42,8 +44,20 @@ func Keep(ctx context.Context) {
 		}
 		seen = u
 		for _, m := range mappings() {
-			move(ctx, m, gently)
+			move(ctx, m, func(took time.Duration) { rest(ctx, took, messages) })
 		}
+	}
+}
+
+// rest lets messages catch up after a move that took so long.
+func rest(ctx context.Context, took time.Duration, messages func() int64) {
+	end, pause := time.Now().Add(min(restBusy*took, interval)), min(restIdle*took, quiet.Step)
+	for pause > 0 && ctx.Err() == nil {
+		before := messages()
+		if time.Sleep(pause); messages() == before {
+			return
+		}
+		pause = min(time.Until(end), quiet.Step)
 	}
 }
 
@@ -53,7 +67,7 @@ func Move(ctx context.Context) {
 		return
 	}
 	for _, m := range mappings() {
-		move(ctx, m, 0)
+		move(ctx, m, func(time.Duration) {})
 	}
 }
 
@@ -84,8 +98,9 @@ func mappings() (all []span) {
 	return all
 }
 
-// move moves the full pages of s. What fails stays as it is, until the next look.
-func move(ctx context.Context, s span, rest int) {
+// move moves the full pages of s, and calls moved after each. What fails stays as it is, until
+// the next look.
+func move(ctx context.Context, s span, moved func(took time.Duration)) {
 	for at := (s.from + huge - 1) / huge * huge; at+huge <= s.to && ctx.Err() == nil; at += huge {
 		if used(at) < full {
 			continue
@@ -93,8 +108,7 @@ func move(ctx context.Context, s span, rest int) {
 		began := time.Now()
 		_ = collapse(at, huge)
 		if took := time.Since(began); took > 100*time.Microsecond { // or else it was there already
-			// A move takes a core, and holds up who touches its memory: messages catch up between two.
-			time.Sleep(min(time.Duration(rest)*took, quiet.Step))
+			moved(took)
 		}
 	}
 }

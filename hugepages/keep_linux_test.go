@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestWanted(t *testing.T) {
@@ -56,7 +58,7 @@ func TestOnlyFullPagesMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := reflect.ValueOf(two).Pointer()
-	move(t.Context(), span{at, at + 2*huge}, 0)
+	move(t.Context(), span{at, at + 2*huge}, func(time.Duration) {})
 	if got := used(at + huge); got != huge/small/2 {
 		t.Errorf("%d pages of the half that was in use are there, want %d", got, huge/small/2)
 	}
@@ -66,6 +68,27 @@ func TestOnlyFullPagesMove(t *testing.T) {
 	// The system may have no huge page to give.
 	if got := hugeKiB(t, at); got != huge>>10 && collapse(at, huge) == 0 {
 		t.Errorf("%d KiB are on huge pages, want %d", got, huge>>10)
+	}
+}
+
+func TestMovesAreRareWhileMessagesFlow(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tt := range []struct {
+		name              string
+		took, flows, want time.Duration
+	}{
+		{"no messages", 3 * ms, 0, 30 * ms},
+		{"messages", 3 * ms, time.Hour, 600 * ms},
+		{"they end", 3 * ms, 100 * ms, 430 * ms},
+		{"a move that was held up", time.Second, time.Hour, interval},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			rest(t.Context(), tt.took, func() int64 { return int64(min(time.Since(began), tt.flows)) })
+			if got := time.Since(began); got != tt.want {
+				t.Errorf("%s: a rest of %v, want %v", tt.name, got, tt.want)
+			}
+		})
 	}
 }
 

@@ -5,7 +5,7 @@ package hugepages
 import "context"
 
 // Keep does nothing here.
-func Keep(context.Context) {}
+func Keep(context.Context, func() int64) {}
 
 // Move does nothing here.
 func Move(context.Context) {}

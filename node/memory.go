@@ -15,7 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mqcluster/mqcluster/hugepages"
 	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -146,7 +145,6 @@ func openMemory(limit uint64, log *slog.Logger, reg prometheus.Registerer) (*mem
 func (n *Node) openMemory(context.Context) (err error) {
 	if n.heap, err = openMemory(uint64(n.Config().Limits.Memory), n.log, n.reg); err == nil {
 		n.wg.Go(func() { n.heap.watch(n.ctx) })
-		n.wg.Go(func() { hugepages.Keep(n.ctx) })
 	}
 	return err
 }
