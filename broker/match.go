@@ -349,4 +349,5 @@ func (b *Broker) detach(c *client) {
 	})
 	c.subs = nil
 	b.subVersion.Add(1)
+	b.n.detached.Add(1)
 }

@@ -98,6 +98,7 @@ func (c *client) converse() {
 // over ends what began with Serve.
 func (c *client) over() {
 	c.finish()
+	c.in.topics = matches{} // a stale match that holds c must not hold its subscribers, too
 	c.b.accounts.close(c)
 	c.unhook()
 	c.b.mu.Lock()

@@ -7,6 +7,7 @@ type counters struct {
 	sockets, connects, refused, kicked, takenOver atomic.Int64
 	connected, peak                               atomic.Int64
 	subscriptions, sharedSubscriptions            atomic.Int64
+	detached                                      atomic.Int64    // connections that had subscriptions
 	in, out                                       [3]atomic.Int64 // messages by QoS
 	bytesIn, bytesOut, retained                   atomic.Int64
 	logged                                        atomic.Int64 // messages of the log, with or without a receiver here
@@ -42,6 +43,10 @@ func (b *Broker) Stats() Stats {
 	}
 	return s
 }
+
+// SubscribersGone counts the connections with subscriptions that have ended. What was put aside
+// for a topic holds their memory until its next message, or until the topic is forgotten.
+func (b *Broker) SubscribersGone() int64 { return b.n.detached.Load() }
 
 // Messages counts PUBLISH packets from clients and to them, and the messages that this
 // node applies, which those of other nodes wait for.

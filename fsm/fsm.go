@@ -29,6 +29,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/routing"
 	"github.com/mqcluster/mqcluster/session"
 )
 
@@ -217,6 +218,13 @@ func (s *Store) Locked(f func(at session.Pos, view func() View)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(session.At(s.state.applied+1, 0)-1, s.View)
+}
+
+// ForgetTopics lets go of what is remembered of topics, and so of each Event.Aside.
+func (s *Store) ForgetTopics() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state.topics = routing.Topics[matching]{Places: topicPlaces}
 }
 
 // generation is one Pebble database; a restored snapshot makes a new one. It is

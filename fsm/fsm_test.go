@@ -208,7 +208,7 @@ func equal[T comparable](t testing.TB, what string, got, want []T) {
 }
 
 // What an observer puts aside for a topic is there with its next message, of a will
-// too.
+// too, until the topics are forgotten.
 func TestAsideStaysWithTheTopic(t *testing.T) {
 	r := newTape(t)
 	_, e := r.connect("a", &logpb.Claim{Client: "pub", CleanStart: true, Will: &logpb.Will{Topic: "x", Payload: []byte("will")}})
@@ -228,7 +228,11 @@ func TestAsideStaysWithTheTopic(t *testing.T) {
 	}
 	r.down("a")
 	look()
-	equal(t, "aside", seen, []any{nil, nil, "x", "x"})
+	r.store.ForgetTopics()
+	_, e = r.connect("b", &logpb.Claim{Client: "pub", CleanStart: true})
+	r.publish("b", "pub", e, "x", "m", 1)
+	look()
+	equal(t, "aside", seen, []any{nil, nil, "x", "x", nil})
 }
 
 func TestQueueOfAnOfflineSession(t *testing.T) {

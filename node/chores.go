@@ -33,6 +33,7 @@ func (n *Node) openChores(context.Context) error {
 		{operate.AlarmStep, n.operator.WatchAlarms},
 		{5 * time.Second, n.publishSys},
 		{10 * time.Second, n.releaseGhosts},
+		{time.Second, n.forgetTopics},
 		{trimEvery, n.trimQueues},
 		{retainedEvery, n.measureRetained},
 	} {
@@ -89,6 +90,19 @@ func (n *Node) releaseGhosts(context.Context) {
 		}
 	}
 	n.ghosts = ghosts
+}
+
+// manyGone is how many ended connections are worth matching all topics anew.
+const manyGone = 1000
+
+// forgetTopics frees the memory of subscribers that have gone. The match of a topic holds it
+// until the next message, and a topic for replies has none.
+func (n *Node) forgetTopics(context.Context) {
+	if gone := n.broker.SubscribersGone(); gone-n.forgotAt >= manyGone {
+		n.forgotAt = gone
+		n.store.ForgetTopics()
+		n.routes.ForgetTopics()
+	}
 }
 
 // tellDigest lets the peers check by gossip whether their copy of this node's

@@ -105,6 +105,7 @@ type Forwarder struct {
 	index    atomic.Uint64 // told by Advance
 	held     atomic.Int64
 	advanced chan struct{} // capacity 1
+	forgot   atomic.Uint64 // counts ForgetTopics
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -357,6 +358,10 @@ func (f *Forwarder) Advance(index uint64) {
 		nudge(f.advanced)
 	}
 }
+
+// ForgetTopics has each stream let go of what it remembers of topics, and so of each
+// Delivery.Aside, before its next message.
+func (f *Forwarder) ForgetTopics() { f.forgot.Add(1) }
 
 func (f *Forwarder) applied() uint64 { return max(f.index.Load(), f.deps.Applied()) }
 

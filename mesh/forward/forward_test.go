@@ -42,6 +42,26 @@ func TestForwardReachesThoseThatWantItInOrder(t *testing.T) {
 	})
 }
 
+func TestStreamsForgetTopics(t *testing.T) {
+	trio(t, Config{}, func(t *testing.T, _ *wires, a, b, _ *end) {
+		b.Add("#")
+		synctest.Wait()
+		aside := func() *any {
+			a.send(messages("reply/1", "pub", 0, 1), 0, 0)
+			synctest.Wait()
+			all := b.deliveries()
+			return all[len(all)-1].Aside
+		}
+		*aside() = "kept"
+		if got := *aside(); got != "kept" {
+			t.Errorf("aside is %v", got)
+		}
+		if b.ForgetTopics(); *aside() != nil {
+			t.Error("aside is there still")
+		}
+	})
+}
+
 func TestForwardCarriesTheWholeMessage(t *testing.T) {
 	trio(t, Config{}, func(t *testing.T, _ *wires, a, b, _ *end) {
 		b.Add("#")

@@ -90,6 +90,7 @@ type incoming struct {
 	c        net.Conn
 	frames   *frames
 	dec      decoder
+	forgot   uint64 // as in Forwarder, when dec did
 	batch    []Delivery
 	answered time.Time
 	sender   uint64 // the incarnation of the peer's route log
@@ -156,6 +157,9 @@ func (in *incoming) answer(b []byte) error {
 // messages delivers a frame, and those that are there behind it, as one batch.
 func (in *incoming) messages(k kind, body []byte) error {
 	f := in.p.f
+	if n := f.forgot.Load(); n != in.forgot {
+		in.dec, in.forgot = decoder{}, n
+	}
 	var err error
 	if in.batch, err = in.dec.messages(in.batch, k, body); err != nil {
 		in.batch = in.batch[:0]
