@@ -73,6 +73,9 @@ func (c *client) flush() {
 		if len(c.in.buf) <= smallBuf {
 			*bt = batch{index: bt.index} // a quiet client keeps none
 		}
+		if era := c.b.MatchEra(); era != c.in.era {
+			c.in.topics, c.in.era = matches{}, era
+		}
 	}
 	if c.in.marks {
 		c.in.marks = false

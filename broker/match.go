@@ -133,6 +133,13 @@ func (b *Broker) matchVersion() uint64 {
 	return b.subVersion.Load() + b.deps.Routes.Version() + b.deps.Auth.Version()
 }
 
+// manyGone is how many subscribers that have gone are worth matching all topics anew.
+const manyGone = 1000
+
+// MatchEra changes when whoever remembers topics should forget them. A match holds the memory of
+// its subscribers until the topic's next message, and a topic for one reply has none.
+func (b *Broker) MatchEra() int64 { return b.n.detached.Load() / manyGone }
+
 // match brings t up to date.
 func (b *Broker) match(t *matched) []target { return b.matchTopic(&t.Value, t.Name) }
 

@@ -27,6 +27,7 @@ type incoming struct {
 	aliased int  // bytes of them
 	core    bool // see takeCore
 	topics  matches
+	era     int64 // of topics; see MatchEra
 	batch   batch
 	zeroLog bool // QoS 0 messages may be under way in the log
 	marks   bool // PUBRECs of this batch wait to be logged; under client.mu

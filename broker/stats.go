@@ -44,10 +44,6 @@ func (b *Broker) Stats() Stats {
 	return s
 }
 
-// SubscribersGone counts the connections with subscriptions that have ended. What was put aside
-// for a topic holds their memory until its next message, or until the topic is forgotten.
-func (b *Broker) SubscribersGone() int64 { return b.n.detached.Load() }
-
 // Messages counts PUBLISH packets from clients and to them, and the messages that this
 // node applies, which those of other nodes wait for.
 func (b *Broker) Messages() (n int64) {

@@ -92,14 +92,10 @@ func (n *Node) releaseGhosts(context.Context) {
 	n.ghosts = ghosts
 }
 
-// manyGone is how many ended connections are worth matching all topics anew.
-const manyGone = 1000
-
-// forgetTopics frees the memory of subscribers that have gone. The match of a topic holds it
-// until the next message, and a topic for replies has none.
+// forgetTopics frees the memory of subscribers that have gone.
 func (n *Node) forgetTopics(context.Context) {
-	if gone := n.broker.SubscribersGone(); gone-n.forgotAt >= manyGone {
-		n.forgotAt = gone
+	if era := n.broker.MatchEra(); era != n.matchEra {
+		n.matchEra = era
 		n.store.ForgetTopics()
 		n.routes.ForgetTopics()
 	}

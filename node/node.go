@@ -84,7 +84,7 @@ type Node struct {
 	secrets     authority.Secrets
 	problems    *problems.Book
 	ghosts      map[string]session.Pos // of releaseGhosts alone
-	forgotAt    int64                  // of forgetTopics alone
+	matchEra    int64                  // of forgetTopics alone
 	ports       ports
 	doors       []*door // of openAdmin
 	tls         listenersTLS
