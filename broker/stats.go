@@ -7,7 +7,7 @@ type counters struct {
 	sockets, connects, refused, kicked, takenOver atomic.Int64
 	connected, peak                               atomic.Int64
 	subscriptions, sharedSubscriptions            atomic.Int64
-	detached                                      atomic.Int64    // connections that had subscriptions
+	detached                                      atomic.Int64    // ended connections that had subscriptions
 	in, out                                       [3]atomic.Int64 // messages by QoS
 	bytesIn, bytesOut, retained                   atomic.Int64
 	logged                                        atomic.Int64 // messages of the log, with or without a receiver here

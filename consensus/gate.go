@@ -123,7 +123,7 @@ func (t *gatedTransport) needless(id raft.ServerID, req *raft.AppendEntriesReque
 		select {
 		case <-woken:
 			known, _ = t.knows(id, req)
-		case <-time.After(t.silence + quiet.Next(t.silence)):
+		case <-time.After(t.silence + quiet.Next(t.silence)): // on a tick, when the process wakes anyway
 			return false
 		case <-t.ctx.Done():
 			return false

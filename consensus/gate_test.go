@@ -161,7 +161,7 @@ func TestHeartbeatsKeepStep(t *testing.T) {
 			g := newGatedTransport(t.Context(), nil, nil, 500*ms, func() time.Duration { return time.Since(began) })
 			beat := &raft.AppendEntriesRequest{Term: 2}
 			g.note("f", beat, &raft.AppendEntriesResponse{Term: 2, Success: tt.answered}, 0)
-			time.Sleep(30 * ms) // of synctest
+			time.Sleep(30 * ms) // moves the bubble's clock between two ticks
 			if tt.hurry {
 				time.AfterFunc(tt.held, g.hurry)
 			}

@@ -54,7 +54,8 @@ func rest(ctx context.Context, took time.Duration, messages func() int64) {
 	end, pause := time.Now().Add(min(restBusy*took, interval)), min(restIdle*took, quiet.Step)
 	for pause > 0 && ctx.Err() == nil {
 		before := messages()
-		if time.Sleep(pause); messages() == before {
+		time.Sleep(pause) // in pieces, to notice when messages end or the node stops
+		if messages() == before {
 			return
 		}
 		pause = min(time.Until(end), quiet.Step)
