@@ -107,7 +107,7 @@ func (c *collector) collectSome(db *pebble.DB, f *filter) (int, error) {
 		gone.subtract(c.adopted.stored)
 		f.swept = dead[len(dead)-1]
 	}
-	return len(dead), err
+	return len(dead), errors.Join(err, b.Close())
 }
 
 // message deletes the message at p unless a filter but this one still has a

@@ -61,16 +61,16 @@ func (b *builder) put(k, v []byte) error {
 	if b.batch.Len() < buildBatch {
 		return nil
 	}
-	err := b.commit()
-	b.batch = b.db.NewBatch()
-	return err
+	return b.commit()
 }
 
+// commit empties the batch and does not close it: Pebble gives a closed one to its next caller.
 func (b *builder) commit() error {
+	defer b.batch.Reset()
 	if !b.room(uint64(b.batch.Len())) {
 		return ErrNoRoom
 	}
-	return errors.Join(b.batch.Commit(pebble.NoSync), b.batch.Close())
+	return b.batch.Commit(pebble.NoSync)
 }
 
 // Founding is how a state becomes that of a new cluster.
