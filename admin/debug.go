@@ -6,8 +6,7 @@ type DebugRequest struct {
 	Seconds int    `json:"seconds,omitempty" query:"seconds" doc:"how long the CPU is watched; 0: 5"`
 }
 
-// DebugFile is the file, compressed with gzip: of many clients, goroutines.txt alone can
-// have 64 MiB.
+// DebugFile is the file, compressed with gzip.
 type DebugFile struct {
 	Gzip []byte `json:"gzip"`
 }

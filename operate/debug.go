@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"runtime"
 	"runtime/debug"
 	"runtime/pprof"
 	"time"
@@ -25,7 +26,7 @@ func (op *Operator) Debug(ctx context.Context, r admin.DebugRequest) (admin.Debu
 func inspect(ctx context.Context, r admin.DebugRequest, w io.Writer) error {
 	switch r.What {
 	case "goroutines.txt":
-		return pprof.Lookup("goroutine").WriteTo(w, 2) // each with how long it waits
+		return goroutines(w)
 	case "heap.pprof":
 		return pprof.Lookup("heap").WriteTo(w, 0)
 	case "cpu.pprof":
@@ -36,6 +37,18 @@ func inspect(ctx context.Context, r admin.DebugRequest, w io.Writer) error {
 		return err
 	}
 	return fault.Errorf(fault.NotFound, "there is no %.40q: ask for goroutines.txt, build.txt, heap.pprof or cpu.pprof", r.What)
+}
+
+// fewGoroutines may be listed one by one. Go stops the process for that: with 15,000 clients
+// for seconds, so that the node loses the lead and the balancer drops its clients.
+const fewGoroutines = 1000
+
+func goroutines(w io.Writer) error {
+	const grouped, each = 1, 2 // by where they stand; with how long it waits
+	if runtime.NumGoroutine() > fewGoroutines {
+		return pprof.Lookup("goroutine").WriteTo(w, grouped)
+	}
+	return pprof.Lookup("goroutine").WriteTo(w, each)
 }
 
 func watchCPU(ctx context.Context, seconds int, w io.Writer) error {

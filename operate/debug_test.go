@@ -5,6 +5,8 @@ import (
 	"compress/gzip"
 	"errors"
 	"io"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/admin"
@@ -33,5 +35,23 @@ func TestDebug(t *testing.T) {
 	}
 	if _, err := new(Operator).Debug(t.Context(), admin.DebugRequest{What: "cpu.pprof", Seconds: 3600}); err == nil {
 		t.Error("the CPU is watched for an hour")
+	}
+}
+
+// TestDebugOfManyGoroutines: Go makes the grouped list while the process runs on.
+func TestDebugOfManyGoroutines(t *testing.T) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	end := make(chan struct{})
+	defer close(end)
+	for range 2 * fewGoroutines {
+		wg.Go(func() { <-end })
+	}
+	var text strings.Builder
+	if err := inspect(t.Context(), admin.DebugRequest{What: "goroutines.txt"}, &text); err != nil {
+		t.Fatal(err)
+	}
+	if n := strings.Count(text.String(), t.Name()); n == 0 || n > 10 {
+		t.Errorf("the test's goroutines are named %d times, want them in a few groups", n)
 	}
 }
