@@ -144,15 +144,16 @@ func (b *Broker) deliverPicks(picks []fsm.Pick, m *session.Message) {
 	}
 }
 
-// forward gives the batch to peers. fanOut has matched its topics.
+// forward gives the batch to peers.
 func (b *Broker) forward(bt *batch, asOf uint64) {
 	for i := range bt.runs {
 		r := &bt.runs[i]
-		if r.t.Value.wanted == 0 {
+		peers := b.peers(&r.t.Value, r.t.Name)
+		if peers == 0 {
 			continue
 		}
 		for j := r.from; j < r.to; j++ {
-			bt.wanted, bt.peers = append(bt.wanted, &bt.msgs[j]), append(bt.peers, r.t.Value.wanted)
+			bt.wanted, bt.peers = append(bt.wanted, &bt.msgs[j]), append(bt.peers, peers)
 		}
 	}
 	if len(bt.wanted) > 0 {

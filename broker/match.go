@@ -100,7 +100,7 @@ type (
 )
 
 // topicMatch is the result of matching one topic: with the text of a topic that is not
-// long it fills two lines of a processor's cache.
+// long it fills about two lines of a processor's cache.
 type topicMatch struct {
 	version uint64 // as of Broker.matchVersion
 	// may and rights remember MayPublish for a publisher.
@@ -114,6 +114,7 @@ type topicMatch struct {
 	one    [1]target
 	more   *[]target // instead of one
 	wanted uint64    // peers, as Routes.Wants says
+	routes uint64    // the Routes.Version of wanted
 }
 
 func (m *topicMatch) targets() []target {
@@ -126,11 +127,17 @@ func (m *topicMatch) targets() []target {
 	return nil
 }
 
-// matchVersion changes whenever a match may be out of date: with the subscriptions
-// here, with those on other nodes, with the policy. None of the three versions ever
-// falls, so their sum tells of all.
-func (b *Broker) matchVersion() uint64 {
-	return b.subVersion.Load() + b.deps.Routes.Version() + b.deps.Auth.Version()
+// matchVersion changes whenever the targets of a match may be out of date: with the
+// subscriptions here, with the policy. Neither version ever falls, so their sum tells of both.
+func (b *Broker) matchVersion() uint64 { return b.subVersion.Load() + b.deps.Auth.Version() }
+
+// peers returns the other nodes that want a topic, and keeps them in m, its match. Most messages
+// of the log do not ask, so clients that come and go elsewhere cost them nothing.
+func (b *Broker) peers(m *topicMatch, topic string) uint64 {
+	if v := b.deps.Routes.Version(); m.routes != v {
+		m.routes, m.wanted = v, b.deps.Routes.Wants(topic)
+	}
+	return m.wanted
 }
 
 // manyGone is how many subscribers that have gone are worth matching all topics anew.
@@ -140,10 +147,10 @@ const manyGone = 1000
 // its subscribers until the topic's next message, and a topic for one reply has none.
 func (b *Broker) MatchEra() int64 { return b.n.detached.Load() / manyGone }
 
-// match brings t up to date.
+// match brings the targets of t up to date.
 func (b *Broker) match(t *matched) []target { return b.matchTopic(&t.Value, t.Name) }
 
-// matchTopic brings m, the match of a topic, up to date.
+// matchTopic brings the targets of m, the match of a topic, up to date.
 func (b *Broker) matchTopic(m *topicMatch, topic string) []target {
 	v := b.matchVersion()
 	if m.version == v {
@@ -171,7 +178,6 @@ func (b *Broker) matchTopic(m *topicMatch, topic string) []target {
 		b.collect(m.one[:0], entries)
 	}
 	b.subMu.Unlock()
-	m.wanted = b.deps.Routes.Wants(topic)
 	ts := m.targets()
 	for i := range ts {
 		to := &ts[i]

@@ -131,7 +131,7 @@ func (b *Broker) nobody(topic string) bool {
 	if m == nil || b.delivered.topic != topic {
 		m = new(topicMatch)
 	}
-	return len(b.matchTopic(m, topic)) == 0 && m.wanted == 0
+	return len(b.matchTopic(m, topic)) == 0 && b.peers(m, topic) == 0
 }
 
 // zeroDone notes that a QoS 0 message came through the log, or was lost.
