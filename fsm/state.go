@@ -63,7 +63,7 @@ type state struct {
 }
 
 // topicPlaces are those of the topics that a state remembers the matches of: of 196,608
-// topics, which take about 45 MB, with what the observer keeps beside them.
+// topics, which take about 50 MB, with what the observer keeps beside them.
 const topicPlaces = 1 << 18
 
 // matching is what a topic matched, in two versions of the tries. With the text of a

@@ -44,7 +44,7 @@ type remembered struct {
 
 const (
 	// topicPlaces are those of the topics of one stream: of 196,608 topics, which take
-	// about 45 MB with what is kept beside them.
+	// about 50 MB with what is kept beside them.
 	topicPlaces = 1 << 18
 
 	maxNames   = 2048
