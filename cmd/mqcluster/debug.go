@@ -30,11 +30,11 @@ and cpu.pprof, which go tool pprof reads; and build.txt, the version. They hold 
 messages and no passwords. It changes nothing, and works where the node hangs as long
 as its admin socket answers.
 
-More than 1,000 goroutines are grouped by where they stand, without the times: to list
-each would stop a large node for seconds.
-
 Where that does not answer either, kill -QUIT has the process write its goroutines to
-its log; it ends then.`,
+its log; it ends then.
+
+More than 1,000 goroutines are grouped by where they stand, without the times: to list
+each would stop a large node for seconds.`,
 		Example: `  mqcluster debug
   mqcluster debug node-a.tar.gz --cpu 30s
   mqcluster debug ./node-a`,
