@@ -286,7 +286,7 @@ func TestResumedIDsAreKept(t *testing.T) {
 			cl := c.nodes[0].broker.find("s")
 			cl.mu.Lock()
 			cl.out.lastID = 1
-			delete(cl.out.flights, 2)
+			cl.out.flights.remove(2)
 			cl.mu.Unlock()
 		}
 		s.expect(packets.Publish)

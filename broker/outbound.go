@@ -68,7 +68,7 @@ type outgoing struct {
 	taken map[uint16]session.Pos
 
 	lastID  uint16
-	flights map[uint16]flight
+	flights flights
 	pending pending
 	marking []uint64                 // numbers in pending of the messages whose states are to be put into the log
 	marks   []*logpb.Out             // later states that are to be put into the log
@@ -148,23 +148,6 @@ type message struct {
 	after  uint32 // unless 0: it waits until zeroTaken is that
 	topic  *owedTopic
 	mark   int64 // when it was queued, if it is timed
-}
-
-// flight is a message that was sent and not acknowledged.
-type flight struct {
-	pos      session.Pos
-	qos      byte
-	received bool // PUBREC came
-	owed     bool
-	logged   bool
-	topic    *owedTopic // of QoS 1
-	watched  *watched   // nil for nearly all
-}
-
-// watched is what is kept of a flight that is traced or timed.
-type watched struct {
-	m      *session.Message // nil if it is not traced
-	sentAt int64            // 0 if it is not timed
 }
 
 // drop forgets all that is queued.
@@ -278,7 +261,7 @@ func (o *outgoing) nextID() uint16 {
 		if o.lastID == 0 {
 			continue
 		}
-		if _, used := o.flights[o.lastID]; used {
+		if _, used := o.flights.get(o.lastID); used {
 			continue
 		}
 		if _, used := o.taken[o.lastID]; used {
@@ -288,22 +271,15 @@ func (o *outgoing) nextID() uint16 {
 	}
 }
 
-func (o *outgoing) fly(id uint16, f flight) {
-	if o.flights == nil {
-		o.flights = map[uint16]flight{}
-	}
-	o.flights[id] = f
-}
-
 // puback handles a PUBACK of the client.
 func (c *client) puback(id uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f, ok := c.out.flights[id]
+	f, ok := c.out.flights.get(id)
 	if !ok || f.qos != 1 {
 		return // a late one; harmless
 	}
-	delete(c.out.flights, id)
+	c.out.flights.remove(id)
 	c.tellAcked(id, &f)
 	if f.owed {
 		c.settle(f.pos)
@@ -318,7 +294,7 @@ func (c *client) puback(id uint16) {
 // leave out.
 func (o *outgoing) inflight() []*logpb.Inflight {
 	var list []*logpb.Inflight
-	for id, f := range o.flights {
+	for id, f := range o.flights.all() {
 		if f.qos == 1 && (f.owed || f.topic != nil) {
 			list = append(list, &logpb.Inflight{Pos: uint64(f.pos), PacketId: uint32(id)})
 		}

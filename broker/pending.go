@@ -37,7 +37,7 @@ func (p *pending) pop() pendingMessage {
 func (o *outgoing) dropPending() {
 	for i := range o.pending.q.len() {
 		if m := o.pending.q.at(i); m.qos == 1 && !m.dup {
-			delete(o.flights, m.id)
+			o.flights.remove(m.id)
 		}
 	}
 	o.pending = pending{}

@@ -61,7 +61,7 @@ func (c *client) marked(r fsm.Result, rels []uint16, sending []uint64) {
 			// The queue was over its limit and has given it up meanwhile.
 			m.gone = true
 			c.tellMessage(StepDropped, &m.message, "its session's queue gave it up")
-			delete(o.flights, m.id)
+			o.flights.remove(m.id)
 			c.settle(m.pos)
 			continue
 		}
@@ -80,7 +80,7 @@ func (c *client) pubrec(id uint16, reason byte) {
 	if o.closing {
 		return
 	}
-	f, ok := o.flights[id]
+	f, ok := o.flights.get(id)
 	switch {
 	case !ok || f.qos != 2:
 		if reason < 0x80 {
@@ -93,13 +93,13 @@ func (c *client) pubrec(id uint16, reason byte) {
 		c.endQoS2(id, f)
 	case f.logged && !f.received:
 		f.received = true
-		o.flights[id] = f
+		o.flights.put(id, f)
 		o.marks = append(o.marks, f.mark(id, session.OutReceived))
 		o.rels = append(o.rels, id)
 		c.in.marks = true
 	default:
 		f.received = true
-		o.flights[id] = f
+		o.flights.put(id, f)
 		o.control = codec.AppendAck(o.control, c.version, codec.TypePubrel, id, 0)
 		c.wake()
 	}
@@ -109,7 +109,7 @@ func (c *client) pubrec(id uint16, reason byte) {
 func (c *client) pubcomp(id uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f, ok := c.out.flights[id]; ok && f.qos == 2 && !c.out.closing {
+	if f, ok := c.out.flights.get(id); ok && f.qos == 2 && !c.out.closing {
 		c.tellAcked(id, &f)
 		c.endQoS2(id, f)
 	}
@@ -118,7 +118,7 @@ func (c *client) pubcomp(id uint16) {
 // endQoS2 ends the delivery of a QoS 2 message.
 func (c *client) endQoS2(id uint16, f flight) {
 	o := &c.out
-	delete(o.flights, id)
+	o.flights.remove(id)
 	if f.logged {
 		o.marks = append(o.marks, f.mark(id, session.OutDone))
 		c.b.progress.add(c)

@@ -89,7 +89,7 @@ func (c *client) resumeOut(out session.Out) {
 	}
 	switch out.State {
 	case session.OutReceived:
-		o.fly(out.PacketID, flight{pos: out.Pos, qos: 2, received: true, owed: !own, logged: true})
+		o.flights.put(out.PacketID, flight{pos: out.Pos, qos: 2, received: true, owed: !own, logged: true})
 		o.control = codec.AppendAck(o.control, c.version, codec.TypePubrel, out.PacketID, 0)
 		if !own {
 			o.owed.add(out.Pos)

@@ -200,7 +200,7 @@ func (c *client) fill(b []byte) []byte {
 		}
 	}
 	leased := false
-	for o.queue.len() > 0 && len(b) < bufSize && len(o.flights) < c.window {
+	for o.queue.len() > 0 && len(b) < bufSize && o.flights.len() < c.window {
 		if o.queue.at(0).waitsForZero(o) {
 			b = c.takeZero(b, &sent[0])
 			continue
@@ -257,7 +257,7 @@ func (c *client) takeZero(b []byte, sent *int) []byte {
 func (c *client) sent(m *message) {
 	c.b.stages.passed(c.b.stages.deliver, m.mark)
 	c.tellMessage(StepDelivered, m, "")
-	if f, ok := c.out.flights[m.id]; (m.mark != 0 || m.traced) && ok && m.qos > 0 {
+	if f, ok := c.out.flights.get(m.id); (m.mark != 0 || m.traced) && ok && m.qos > 0 {
 		f.watched = &watched{}
 		if m.mark != 0 {
 			f.watched.sentAt = c.b.stages.now()
@@ -265,7 +265,7 @@ func (c *client) sent(m *message) {
 		if m.traced {
 			f.watched.m = m.m
 		}
-		c.out.flights[m.id] = f
+		c.out.flights.put(m.id, f)
 	}
 	if m.qos == 0 && m.owed {
 		c.settle(m.pos)
@@ -293,7 +293,7 @@ func (c *client) launch(m *message) bool {
 			m.id = o.nextID()
 		}
 		delete(o.taken, m.id)
-		o.fly(m.id, flight{pos: m.pos, qos: m.qos, owed: m.owed, logged: m.logged, topic: m.topic})
+		o.flights.put(m.id, flight{pos: m.pos, qos: m.qos, owed: m.owed, logged: m.logged, topic: m.topic})
 	}
 	waits := m.logged && !resumed
 	if !waits && o.pending.q.len() == 0 {

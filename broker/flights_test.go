@@ -1,0 +1,34 @@
+package broker
+
+import (
+	"maps"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/mqcluster/mqcluster/session"
+)
+
+func TestFlightsAreAMap(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	var s flights
+	want := map[uint16]flight{}
+	for step := range 10_000 {
+		// A client may acknowledge packet id 0, which nothing has.
+		if id := uint16(r.IntN(5)); id != 0 && r.IntN(3) == 0 {
+			want[id] = flight{pos: session.Pos(step)}
+			s.put(id, want[id])
+		} else {
+			delete(want, id)
+			s.remove(id)
+		}
+		if got := maps.Collect(s.all()); s.len() != len(want) || !maps.Equal(got, want) {
+			t.Fatalf("step %d: %d flights %v, want %v", step, s.len(), got, want)
+		}
+		for id := range uint16(5) {
+			f, ok := s.get(id)
+			if wanted, has := want[id]; ok != has || f != wanted {
+				t.Fatalf("step %d: id %d has %v, %v; want %v, %v", step, id, f, ok, wanted, has)
+			}
+		}
+	}
+}
