@@ -26,7 +26,6 @@ func (n *Node) openChores(context.Context) error {
 		{time.Second, n.watchDisk},
 		{time.Second, n.lead},
 		{time.Second, n.noteTraffic},
-		{time.Second, n.watchProcessors()},
 		{shortPortPause, n.retryPorts},
 		{time.Second, n.members.Contact},
 		{2 * time.Second, n.access.ProbeSources},
