@@ -32,3 +32,34 @@ func TestFlightsAreAMap(t *testing.T) {
 		}
 	}
 }
+
+// BenchmarkFlights sends one message to one of many clients and takes its acknowledgement, beside
+// the plain map that flights stands in for.
+func BenchmarkFlights(b *testing.B) {
+	const clients = 100_000
+	order := rand.New(rand.NewPCG(1, 2)).Perm(clients)
+	b.Run("flights", func(b *testing.B) {
+		all := make([]flights, clients)
+		for i := 0; b.Loop(); i++ {
+			s, id := &all[order[i%clients]], uint16(i)|1
+			s.put(id, flight{qos: 1})
+			if f, _ := s.get(id); f.qos == 1 {
+				s.remove(id)
+			}
+		}
+	})
+	b.Run("map", func(b *testing.B) {
+		all := make([]map[uint16]flight, clients)
+		for i := range all {
+			all[i] = map[uint16]flight{0: {}} // so that it has its memory
+			clear(all[i])
+		}
+		for i := 0; b.Loop(); i++ {
+			s, id := all[order[i%clients]], uint16(i)|1
+			s[id] = flight{qos: 1}
+			if s[id].qos == 1 {
+				delete(s, id)
+			}
+		}
+	})
+}
