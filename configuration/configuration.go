@@ -157,7 +157,7 @@ type Raft struct {
 	Heartbeat         time.Duration `yaml:"heartbeat" default:"500ms" bounds:"50ms.." help:"silence of the leader after which a voter becomes a candidate"`
 	Election          time.Duration `yaml:"election" default:"500ms" help:"time a candidate waits for votes"`
 	Commit            time.Duration `yaml:"commit" default:"1ms" help:"longest time a quiet leader keeps a commit to itself"`
-	Gather            time.Duration `yaml:"gather" default:"7ms" bounds:"0s..50ms" help:"how long a message may wait to share a write with others, while many clients publish one by one; 0: it never does, at several times the CPU"`
+	Gather            time.Duration `yaml:"gather" default:"7ms" bounds:"0s..50ms" help:"how long a message may wait to share a write with others, while many clients publish one by one; three times as long while the machine is busy; 0: it never does, at several times the CPU"`
 	Lease             time.Duration `yaml:"lease" default:"5s" help:"how long a node may serve on the leader's last word"`
 	SnapshotInterval  time.Duration `yaml:"snapshot_interval" default:"30s" bounds:"100ms.." help:"how often it is looked at whether a snapshot is due"`
 	SnapshotThreshold int           `yaml:"snapshot_threshold" default:"100000" bounds:"64.." help:"entries after which a snapshot is taken"`

@@ -9,7 +9,7 @@ import (
 // convoy has the gathered packs of several nodes go into the log together, in one write and one
 // round to the followers. The first waits a moment for the nodes that have sent such packs lately.
 type convoy struct {
-	pause time.Duration // of gatherer
+	pause func() time.Duration // of gatherer
 
 	mu      sync.Mutex
 	seen    map[string]time.Time // when a node's last came
@@ -20,16 +20,16 @@ type convoy struct {
 // lately is for how many pauses a node is waited for after its last pack.
 const lately = 3
 
-func newConvoy(pause time.Duration) *convoy {
+func newConvoy(pause func() time.Duration) *convoy {
 	return &convoy{pause: pause, seen: map[string]time.Time{}, left: make(chan struct{})}
 }
 
 // join returns when propose has run, perhaps on the goroutine of another node's pack: raft takes
 // together only what comes without a break.
 func (c *convoy) join(node string, propose func()) {
-	now := time.Now()
+	now, pause := time.Now(), c.pause()
 	c.mu.Lock()
-	maps.DeleteFunc(c.seen, func(_ string, at time.Time) bool { return now.Sub(at) > lately*c.pause })
+	maps.DeleteFunc(c.seen, func(_ string, at time.Time) bool { return now.Sub(at) > lately*pause })
 	c.seen[node] = now
 	c.waiting = append(c.waiting, propose)
 	left, whole := c.left, len(c.waiting) >= len(c.seen)
@@ -38,7 +38,7 @@ func (c *convoy) join(node string, propose func()) {
 		select {
 		case <-left:
 			return
-		case <-time.After(c.pause / 4):
+		case <-time.After(pause / 4):
 		}
 	}
 	c.leave(left)

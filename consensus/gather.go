@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -12,6 +13,7 @@ import (
 // another message is likely to come meanwhile, and nobody in it is in a hurry (DESIGN.md).
 type gatherer struct {
 	pause time.Duration // the most between a pack's apply and the sending of the next; 0: none waits
+	busy  atomic.Bool   // see SetBusy
 
 	apart   time.Duration // between items, lately
 	sent    time.Time     // when the last pack left
@@ -22,6 +24,7 @@ type gatherer struct {
 	others time.Time // when the last batch without any was
 
 	calm   float64 // the share of the items, lately, whose clients had been silent before
+	slow   float64 // the same, for busyTimes as long
 	client string  // who published last
 	last   *publisher
 	recent [1024]publisher
@@ -45,23 +48,50 @@ const (
 	hasty = 16
 	// enoughItems end the pause: more would save little.
 	enoughItems = 24
+	// busyTimes is how many times as long the pause is, and for as many more items, on a busy machine.
+	busyTimes = 3
 )
 
 func newGatherer(pause time.Duration) *gatherer { return &gatherer{pause: pause, apart: 2 * pause} }
 
+// SetBusy tells whether the machine has little CPU to spare. Packs then gather for longer: fewer
+// of them leave room for what else the machine has to do, and messages would wait for that anyway.
+func (c *Consensus) SetBusy(busy bool) { c.proposer.gatherer.busy.Store(busy) }
+
+// longest is how long a pause may be now. It alone may be called without the proposer's lock.
+func (g *gatherer) longest() time.Duration {
+	if g.busy.Load() {
+		return busyTimes * g.pause
+	}
+	return g.pause
+}
+
+// limits are how long this node's packs wait, and for how many items. Clients that may be
+// waiting for the longer pause to end do not get it.
+func (g *gatherer) limits() (pause time.Duration, items int) {
+	if g.busy.Load() && g.slow > 0.5 {
+		return busyTimes * g.pause, busyTimes * enoughItems
+	}
+	return g.pause, enoughItems
+}
+
 // add notes that item has joined pk.
 func (g *gatherer) add(pk *pack, item *logpb.Item) {
-	calm := 0.0
+	calm, slow := 0.0, 0.0
 	switch kind := item.Kind.(type) {
 	case *logpb.Item_Progress: // nobody waits for it
 		return
 	case *logpb.Item_Claim, *logpb.Item_Release, *logpb.Item_Subscribe: // once in a connection
 	case *logpb.Item_Publish:
 		p := g.publisher(kind.Publish.GetClient(), pk.born)
-		if pk.born.Sub(p.at) < soon*g.pause {
+		silent := pk.born.Sub(p.at)
+		if silent < soon*g.pause {
 			p.haste = min(p.haste+1, 2*hasty)
 		} else {
 			p.haste, calm = p.haste/2, 1
+		}
+		if silent >= soon*busyTimes*g.pause {
+			slow = 1
 		}
 		g.regulars.back(p)
 		if p.haste >= hasty && !p.at.Equal(pk.born) && len(pk.dones) < enoughItems {
@@ -72,6 +102,7 @@ func (g *gatherer) add(pk *pack, item *logpb.Item) {
 		pk.hurried = true
 	}
 	g.calm = max(g.calm+(calm-g.calm)/16, 0.01) // subnormal numbers are slow
+	g.slow = max(g.slow+(slow-g.slow)/16, 0.01)
 }
 
 // publisher finds a client's place. It takes another's, unless that one is in a hurry.
@@ -95,11 +126,11 @@ func (g *gatherer) gathers(pk *pack) bool {
 
 // waits returns until when pk waits for more; the zero time if it does not.
 func (g *gatherer) waits(pk *pack) time.Time {
-	switch {
-	case len(pk.dones) >= enoughItems || pk.full():
+	switch _, enough := g.limits(); {
+	case len(pk.dones) >= enough || pk.full():
 	case g.gathers(pk):
 		return g.resumes
-	case g.regulars.awaited():
+	case g.regulars.awaited() && len(pk.dones) < enoughItems:
 		return g.regulars.by
 	}
 	return time.Time{}
@@ -120,7 +151,8 @@ func (g *gatherer) committed(pk *pack, now time.Time) {
 // applied notes that the last pack is done. A slow commit has gathered some by itself. Not all of
 // it counts: a node that was early, and waited for the convoy, would then stay early.
 func (g *gatherer) applied(now time.Time) {
-	g.rest = g.pause - now.Sub(g.sent)*2/3
+	pause, _ := g.limits()
+	g.rest = pause - now.Sub(g.sent)*2/3
 	g.resumes = now.Add(g.rest)
 	g.own++
 }
@@ -128,12 +160,12 @@ func (g *gatherer) applied(now time.Time) {
 // keepStep notes that a batch of so many entries is applied. All nodes see that at about the same
 // time, so those that count from the same batch send together. Nothing that waits is held longer.
 func (g *gatherer) keepStep(entries int, waiting bool, now time.Time) {
-	switch {
+	switch pause, _ := g.limits(); {
 	case g.own == 0:
 		if g.others = now; !waiting {
 			g.resumes = now.Add(g.rest)
 		}
-	case g.own >= entries && now.Sub(g.others) < g.pause: // this node's pack went alone
+	case g.own >= entries && now.Sub(g.others) < pause: // this node's pack went alone
 		g.resumes = g.others.Add(g.rest)
 	}
 	g.own = 0

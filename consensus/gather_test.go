@@ -70,6 +70,46 @@ func TestHurryInACrowd(t *testing.T) {
 	}
 }
 
+// On a busy machine devices wait longer. Clients that may wait for each acknowledgement do not,
+// and gather as on any other.
+func TestBusyMachineGathersLonger(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		busy    bool
+		clients int // each publishes again after so many milliseconds
+		times   int
+	}{
+		{"devices, time to spare", false, 1000, 1},
+		{"devices", true, 1000, busyTimes},
+		{"clients that are back after a long pause and a commit", true, 15, 1},
+	} {
+		g, now := newGatherer(testPause), time.Now()
+		g.busy.Store(tt.busy)
+		var pk *pack
+		for i := range 200 + tt.times*enoughItems {
+			if now = now.Add(time.Millisecond); i <= 200 {
+				pk = &pack{}
+			}
+			pk.born = now
+			if err := pk.add(publishOf(i), nil); err != nil {
+				t.Fatal(err)
+			}
+			if g.add(pk, publishOf(i%tt.clients)); i < 200 {
+				g.send(pk, now)
+				g.applied(now)
+				continue
+			}
+			waits := !g.waits(pk).IsZero()
+			if want := len(pk.dones) < tt.times*enoughItems; waits != want {
+				t.Fatalf("%s: a pack of %d waits: %v", tt.name, len(pk.dones), waits)
+			}
+		}
+		if got, want := g.resumes.Sub(g.sent), time.Duration(tt.times)*testPause; got != want {
+			t.Errorf("%s: the pause is %v, want %v", tt.name, got, want)
+		}
+	}
+}
+
 func TestSlowCommitNeedsNoPause(t *testing.T) {
 	for took, want := range map[time.Duration]time.Duration{0: testPause, 3 * time.Millisecond: testPause / 2, 20 * time.Millisecond: 0} {
 		g := newGatherer(testPause)
@@ -118,7 +158,7 @@ func TestNodesFallInStep(t *testing.T) {
 
 func TestConvoy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newConvoy(testPause)
+		c := newConvoy(newGatherer(testPause).longest)
 		// round has the nodes come 100 µs apart, and wants all to go at the same time.
 		round := func(want time.Duration, nodes ...string) {
 			began := time.Now()

@@ -74,6 +74,9 @@ func (m *metrics) watch(c *Consensus) error {
 	})
 	m.Add(newLag(c))
 	m.GaugeFunc("lease_remaining_seconds", "Time that the lease has left.", func() float64 { return c.leaseLeft().Seconds() })
+	m.GaugeFunc("gather_seconds", "How long a message may wait to share a write: raft.gather, or more while the machine is busy.", func() float64 {
+		return c.proposer.gatherer.longest().Seconds()
+	})
 	m.GaugeFunc("packs_in_flight", "Packs sent and not yet applied here.", func() float64 { return float64(c.proposer.load().InFlight) })
 	m.GaugeFunc("items_queued", "Items not yet sent.", func() float64 { return float64(c.proposer.load().Items) })
 	m.GaugeFunc("queued_bytes", "Bytes of items not yet sent.", func() float64 { return float64(c.proposer.load().Bytes) })

@@ -240,6 +240,7 @@ func (a *applier) item(from owner, it *logpb.Item, topic *routing.Topic[matching
 	case *logpb.Item_Publish:
 		a.publishItem(k.Publish, topic, &r)
 	case *logpb.Item_Claim:
+		a.claims++
 		a.claim(from, k.Claim, &r)
 	case *logpb.Item_Release:
 		a.release(k.Release, &r)

@@ -168,6 +168,13 @@ func (s *Store) Counts() Counts {
 	}
 }
 
+// Claims is how many connections to any node this store has seen begin since it was opened or restored.
+func (s *Store) Claims() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state.claims
+}
+
 // Owned returns the epoch of every session whose connection is on the node, by
 // client id.
 func (s *Store) Owned(node string) map[string]session.Pos {

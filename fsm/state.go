@@ -49,6 +49,8 @@ type state struct {
 	// to no client.
 	keepers, connected, here, subscriptions int
 
+	claims int64 // for Claims; not stored
+
 	handing map[string]struct{} // texts of groups in which something may have to be handed on
 
 	topics routing.Topics[matching] // of late

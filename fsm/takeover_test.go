@@ -138,3 +138,16 @@ func TestSessionWithoutUser(t *testing.T) {
 		}
 	}
 }
+
+// A storm shows in the claims even where as many clients are connected after it as before.
+func TestClaimsAreCounted(t *testing.T) {
+	r := newTape(t)
+	r.up("a")
+	r.up("b")
+	for i, node := range []string{"a", "b", "a"} {
+		r.connect(node, &logpb.Claim{Client: "c", CleanStart: true})
+		if got := r.store.Claims(); got != int64(i+1) {
+			t.Fatalf("%d claims after %d", got, i+1)
+		}
+	}
+}

@@ -26,6 +26,7 @@ func (n *Node) openChores(context.Context) error {
 		{time.Second, n.watchDisk},
 		{time.Second, n.lead},
 		{time.Second, n.noteTraffic},
+		{processorsEvery, n.watchProcessors()},
 		{shortPortPause, n.retryPorts},
 		{time.Second, n.members.Contact},
 		{2 * time.Second, n.access.ProbeSources},
