@@ -17,8 +17,10 @@ const (
 )
 
 const (
-	// processorsEvery is longer than most collections take.
 	processorsEvery = 2 * time.Second
+	// busyLooks in a row make the machine busy. A collection is over sooner, and so is the start
+	// of a storm, which takes CPU before its first connections are in the log.
+	busyLooks = 3
 	// stormClaims are so many new connections between two looks as make a storm.
 	stormClaims = 100
 )
@@ -27,6 +29,7 @@ const (
 type processors struct {
 	messages, claims int64
 	seen             cpuTime // zero without traffic
+	tight            int     // looks in a row with little to spare and no storm
 	busy             bool
 }
 
@@ -52,12 +55,15 @@ func (p *processors) look(messages, claims int64, read func() cpuTime) bool {
 	before, storm := p.seen, claims-p.claims >= stormClaims
 	p.messages, p.claims, p.seen = messages, claims, now
 	if before.all == 0 || now.all <= before.all {
-		p.busy = false
+		p.tight, p.busy = 0, false
 		return false
 	}
 	// Linux may count the wait for disks backwards.
 	spare := (float64(now.spare) - float64(before.spare)) / float64(now.all-before.all)
-	p.busy = spare < busyBelow && !storm || p.busy && spare <= calmAbove
+	if p.tight++; storm || spare >= busyBelow {
+		p.tight = 0
+	}
+	p.busy = p.tight >= busyLooks || p.busy && spare <= calmAbove
 	return p.busy
 }
 

@@ -17,16 +17,24 @@ func TestBusyMachine(t *testing.T) {
 	}{
 		{1000, 0, 0, false}, // the time before the traffic may have been spent on logins
 		{1000, 0, 25, false},
-		{1000, 500, 0, false}, // a storm alone
+		{1000, 0, 0, false}, // a storm begins
+		{1000, 50, 0, false},
+		{1000, 500, 0, false},
+		{1000, 500, 0, false},
+		{1000, 10, 15, false},
+		{1000, 10, 15, false},
 		{1000, 10, 15, true},
 		{1000, 500, 0, true}, // a storm on a machine that was busy
 		{1000, 0, 30, true},
 		{1000, 0, 40, false},
+		{1000, 0, 0, false},
 		{1000, 0, 25, false},
+		{1000, 0, 0, false},
+		{1000, 0, 0, false},
 		{1000, 0, 0, true},
 		{10, 0, 0, false},
 		{1000, 0, 0, false},
-		{1000, 0, 0, true},
+		{1000, 0, 0, false},
 	} {
 		messages, claims, now = messages+look.messages, claims+look.claims, cpuTime{now.spare + look.spare, now.all + 100}
 		got := p.look(messages, claims, func() cpuTime {
