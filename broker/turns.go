@@ -13,6 +13,9 @@ const (
 	largeItem  = 2 << 10
 	largeUnder = 256 << 10 // bytes of a user's large items that may be under way, or one item
 	largePause = 3         // times as long as the item took
+	// slowTurn is the most that counts for each largeUnder bytes. An item that took longer has
+	// waited for something else, such as an election.
+	slowTurn = 100 * time.Millisecond
 	// groupSize is what each group of a shared subscription adds to a message: the log has
 	// to choose a member for each.
 	groupSize = 128
@@ -87,7 +90,8 @@ func (c *client) turn(bytes int) (done func()) {
 			t.end(bytes)
 			return
 		}
-		time.AfterFunc(largePause*time.Since(began), func() { t.end(bytes) })
+		took := min(time.Since(began), slowTurn*time.Duration(1+bytes/largeUnder))
+		time.AfterFunc(largePause*took, func() { t.end(bytes) })
 	}
 }
 

@@ -38,6 +38,24 @@ func TestTurns(t *testing.T) {
 	})
 }
 
+// The pause after a large item follows what it took, but an outage does not go on in it.
+func TestPauseAfterATurn(t *testing.T) {
+	for took, want := range map[time.Duration]time.Duration{10 * time.Millisecond: 30 * time.Millisecond, 10 * time.Second: 600 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			c := &client{b: new(Broker), account: &account{turns: newTurns()}}
+			c.b.shared.Store(1)
+			done := c.turn(largeUnder)
+			time.Sleep(took) // on its way into the log
+			done()
+			ended := time.Now()
+			c.turn(largeUnder)
+			if got := time.Since(ended); got != want {
+				t.Errorf("after %v the next turn came in %v, want %v", took, got, want)
+			}
+		})
+	}
+}
+
 // Large messages of one client are all acknowledged, in order, however many are sent.
 func TestLargeMessagesTakeTurns(t *testing.T) {
 	c := newCluster(t, 1, Config{})
