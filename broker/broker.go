@@ -89,6 +89,7 @@ type Broker struct {
 	largePackets *largePackets
 	lingering    *rate.Limiter           // see linger
 	feeding      atomic.Int32            // clients that retained messages are read for
+	looks        looks                   // of those, the ones whose reads take long
 	user         atomic.Pointer[account] // the user who put something into the log last
 	shared       atomic.Int64            // tick at which user last changed; 0: never
 	backlog      atomic.Int64            // about how many bytes wait for all clients here, see client.weigh

@@ -148,6 +148,11 @@ func (c *client) awaitRoom(p *replay) bool {
 // readRetained reads at most limit messages, and about chunkBytes. It may block
 // on the store. more reports whether there may be others.
 func (c *client) readRetained(p *replay, limit int) (got []retained, more bool, err error) {
+	wanted, done := c.awaitLook(p)
+	defer done()
+	if !wanted {
+		return nil, true, nil // awaitRoom ends the feed
+	}
 	v := c.b.deps.Log.View()
 	bytes, began := 0, time.Now()
 	err = v.Retained(p.Filter, p.after, p.at, func(pos session.Pos, m *session.Message) bool {
@@ -166,16 +171,10 @@ func (c *client) readRetained(p *replay, limit int) (got []retained, more bool, 
 	return got, more, nil
 }
 
-const (
-	// shortLook is how long one read of retained messages may take without a pause after it.
-	shortLook = time.Millisecond
-	// manyFeeds is for how many clients at once each may have the whole rate.
-	manyFeeds = 8
-)
+// manyFeeds is for how many clients at once each may have the whole rate.
+const manyFeeds = 8
 
-// pace sets when more retained messages may be read, after n that took so long to find: a
-// filter may match few of many, and many clients may subscribe at once. Together they leave
-// a core to the others.
+// pace sets when more retained messages may be read, after n that took so long to find.
 func (c *client) pace(n int, took time.Duration) {
 	r := c.cfg.RetainedRate
 	if r <= 0 {
@@ -183,12 +182,14 @@ func (c *client) pace(n int, took time.Duration) {
 	}
 	feeding := time.Duration(c.b.feeding.Load())
 	wait := time.Duration(n) * time.Second / time.Duration(r) * max(feeding, manyFeeds) / manyFeeds
+	var due time.Duration
 	if took > shortLook {
-		wait = max(wait, took*feeding)
+		// Those whose reads cost less go first, but not for ever.
+		wait, due = max(wait, took), time.Since(c.b.start)+took*feeding
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.out.nextFeed = time.Now().Add(wait)
+	c.out.nextFeed, c.out.lookDue = time.Now().Add(wait), due
 }
 
 // feedMessage queues one retained message. It reports false when nothing more is

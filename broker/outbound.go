@@ -58,7 +58,8 @@ type outgoing struct {
 	// replays are of the feeds that the session is owed; replayed: some moved.
 	replays  []*replay
 	replayed bool
-	nextFeed time.Time // no retained messages before
+	nextFeed time.Time     // no retained messages before
+	lookDue  time.Duration // of the next read in Broker.looks; 0: it needs no turn
 
 	// resumed are messages that an earlier connection sent, by position; again are
 	// retained ones.
