@@ -116,7 +116,8 @@ func (g *guard) judged(c broker.Credentials, user string, err error) error {
 	flaps, limits := len(c.ClientID) <= maxFlapping && g.flaps.Add(c.ClientID, now), g.limits
 	g.mu.Unlock()
 	if flaps {
-		g.ban(auth.BanClient, c.ClientID, fmt.Sprintf("connected %d times within %s", limits.FlapLimit, limits.Window))
+		g.ban(auth.BanClient, c.ClientID, fmt.Sprintf("connected %d times within %s", limits.FlapLimit, limits.Window),
+			func() bool { _, banned := g.a.store.Bans().Client(c.ClientID); return banned })
 	}
 	return nil
 }
@@ -154,15 +155,17 @@ func (g *guard) misbehaved(remote netip.AddrPort) {
 	if source.Is6() {
 		network = netip.PrefixFrom(source, 64)
 	}
-	g.ban(auth.BanAddress, network.String(), fmt.Sprintf("failed %d times within %s and never got in", limits.ScanLimit, limits.Window))
+	g.ban(auth.BanAddress, network.String(), fmt.Sprintf("failed %d times within %s and never got in", limits.ScanLimit, limits.Window),
+		func() bool { return g.a.Banned(remote.Addr()) })
 }
 
-// ban has the cluster keep somebody out for a while. It does not wait.
-func (g *guard) ban(kind, value, reason string) {
+// ban has the cluster keep somebody out for a while. It does not wait. inForce looks the ban up:
+// connections that are still open fail after it, and each would renew it.
+func (g *guard) ban(kind, value, reason string, inForce func() bool) {
 	key := kind + "\x00" + value
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.banning[key] || len(g.banning) >= 100 || g.a.ctx.Err() != nil || !g.a.cluster.Reached(fsm.LevelIdentity) {
+	if g.banning[key] || inForce() || len(g.banning) >= 100 || g.a.ctx.Err() != nil || !g.a.cluster.Reached(fsm.LevelIdentity) {
 		return
 	}
 	g.banning[key] = true

@@ -137,15 +137,16 @@ func TestBans(t *testing.T) {
 		}
 	})
 	t.Run("a scanner", func(t *testing.T) {
-		for i := range 40 {
+		var open []net.Conn // most of them fail when it is banned already
+		for range 200 {
 			conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP("127.0.7.7")}}).DialContext(t.Context(), "tcp", n.Plain)
-			if errors.Is(err, syscall.ECONNRESET) {
-				break // it is banned by now
-			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, _ = conn.Write(append([]byte{0x10, byte(i), 0, 4, 'X', 'X', 'X', 'X'}, make([]byte, 44)...))
+			open = append(open, conn)
+		}
+		for i, conn := range open {
+			_, _ = conn.Write(append([]byte{0x10, byte(i % 40), 0, 4, 'X', 'X', 'X', 'X'}, make([]byte, 44)...))
 			_, _ = silent(t, conn, patience)
 			conn.Close()
 		}
@@ -156,6 +157,9 @@ func TestBans(t *testing.T) {
 		is("no answer", ack, "the scanner")
 		if out := n.CLI("audit", "list", "--operation", "ban"); !strings.Contains(out, "127.0.7.7/32") {
 			t.Errorf("the audit does not have it:\n%s", out)
+		}
+		if v := n.Metric(`mqcluster_node_automatic_bans_total{kind="address"}`); v > 1 {
+			t.Errorf("it was banned %v times", v)
 		}
 	})
 }
