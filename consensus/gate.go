@@ -37,8 +37,10 @@ type gatedTransport struct {
 	opened  atomic.Int32 // handovers under way
 	notices sync.WaitGroup
 
-	beats      sync.RWMutex // held for reading while raft handles a heartbeat
-	beatsEnded bool
+	// beats are the heartbeats that raft handles. They may wait for the disk, so no lock is held
+	// meanwhile: a simulated clock stands still while anything waits for one.
+	beats      sync.WaitGroup
+	beatsEnded bool // under mu
 
 	*contacts
 }

@@ -80,6 +80,23 @@ func TestCloseWaitsForHeartbeats(t *testing.T) {
 	<-sent
 }
 
+// Time passes in a simulation while the last heartbeat is waited for, and none begins after it.
+func TestEndOfHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const fsync = 2 * time.Millisecond
+		began := time.Now()
+		g := newGatedTransport(t.Context(), nil, nil, time.Second, func() time.Duration { return time.Since(began) })
+		if !g.beginHeartbeat() {
+			t.Fatal("the first heartbeat is refused")
+		}
+		time.AfterFunc(fsync, g.beats.Done)
+		g.endHeartbeats()
+		if waited, more := time.Since(began), g.beginHeartbeat(); waited != fsync || more {
+			t.Errorf("it waited for %v, want %v; another heartbeat begins: %v", waited, fsync, more)
+		}
+	})
+}
+
 // An append tells a follower of no commit beyond the entries that it carries or
 // names as previous: what the follower has behind those may be another leader's.
 func TestVouch(t *testing.T) {

@@ -12,20 +12,30 @@ import (
 // it cannot, and waits for none of that when it stops.
 func (t *gatedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		t.beats.RLock()
-		defer t.beats.RUnlock()
-		if !t.beatsEnded {
+		if t.beginHeartbeat() {
+			defer t.beats.Done()
 			handle(rpc)
 		}
 	})
 }
 
+// beginHeartbeat adds one to beats, unless they have ended.
+func (t *gatedTransport) beginHeartbeat() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.beatsEnded {
+		t.beats.Add(1)
+	}
+	return !t.beatsEnded
+}
+
 // endHeartbeats blocks until raft handles no heartbeat any more; later ones get no
 // answer.
 func (t *gatedTransport) endHeartbeats() {
-	t.beats.Lock()
-	defer t.beats.Unlock()
+	t.mu.Lock()
 	t.beatsEnded = true
+	t.mu.Unlock()
+	t.beats.Wait()
 }
 
 // keepStep holds a heartbeat until the process's next tick, so that one wake-up serves all
