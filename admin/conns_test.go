@@ -219,6 +219,23 @@ func TestLargeHeaders(t *testing.T) {
 	}
 }
 
+// A page is whole for who asks alone, and smaller for each request that is under way beside it.
+func TestPagesShrink(t *testing.T) {
+	for beside, want := range map[int]int{0: 1 << 20, 2: 1 << 18, maxRequests - 1: leastPage} {
+		s := openSecured(t)
+		for i := range beside {
+			s.server.requests.Take(fmt.Sprint(i))
+		}
+		token, _ := s.tokens.add("a", RoleAdmin)
+		status := s.status(ask{method: "GET", path: "/v1/retained", token: token})
+		s.cluster.mu.Lock()
+		if got := s.cluster.pageBytes; status != http.StatusOK || got != want {
+			t.Errorf("beside %d: status %d and %d bytes, want %d", beside, status, got, want)
+		}
+		s.cluster.mu.Unlock()
+	}
+}
+
 // One principal has half of the requests under way at most.
 func TestPlacesOfPrincipals(t *testing.T) {
 	s := openBounded(t, Config{}, prometheus.NewRegistry())

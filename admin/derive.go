@@ -137,11 +137,13 @@ func (o *Messages) deleteRetained(ctx context.Context, topic string) (Published,
 
 // Bounds of one listing of retained messages.
 const (
-	retainedLimit = 1000
-	retainedMost  = 100_000
+	retainedLimit    = 1000
+	retainedMost     = 100_000
+	retainedPayloads = 8 << 20
+	retainedNames    = 32 << 20 // topics and publishers
 )
 
-// listRetained returns two pages at most, of which each has some megabytes.
+// listRetained joins pages until it has reached a bound.
 func (o *Messages) listRetained(ctx context.Context, r RetainedRequest) ([]RetainedMessage, error) {
 	if r.Limit <= 0 {
 		r.Limit = retainedLimit
@@ -150,11 +152,15 @@ func (o *Messages) listRetained(ctx context.Context, r RetainedRequest) ([]Retai
 	if r.After != "" {
 		q.Cursor = base64.RawURLEncoding.EncodeToString(routing.AppendTopicKey(nil, r.After))
 	}
-	first, err := o.Retained(ctx, q)
-	if err != nil || first.Next == "" || len(first.Items) >= q.Limit {
-		return first.Items, err
+	all, payloads, names := []RetainedMessage{}, 0, 0
+	for {
+		page, err := o.Retained(ctx, q)
+		for _, m := range page.Items {
+			all, payloads, names = append(all, m), payloads+len(m.Payload), names+len(m.Topic)+len(m.Publisher)
+		}
+		q.Cursor, q.Limit = page.Next, q.Limit-len(page.Items)
+		if err != nil || q.Cursor == "" || q.Limit <= 0 || payloads > retainedPayloads || names > retainedNames {
+			return all, err
+		}
 	}
-	q.Cursor, q.Limit = first.Next, q.Limit-len(first.Items)
-	second, err := o.Retained(ctx, q)
-	return append(first.Items, second.Items...), err
 }

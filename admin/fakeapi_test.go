@@ -14,6 +14,7 @@ type fakeCluster struct {
 	mu        sync.Mutex
 	published []Message
 	retained  map[string]Message
+	pageBytes int // what the last page of retained messages might have, of 1 MiB
 }
 
 func (f *fakeCluster) Overview(context.Context) (Overview, error) {
@@ -80,7 +81,10 @@ func (f *fakeCluster) count() int {
 	return len(f.published)
 }
 
-func (f *fakeCluster) Retained(context.Context, RetainedQuery) (Page[RetainedMessage], error) {
+func (f *fakeCluster) Retained(ctx context.Context, _ RetainedQuery) (Page[RetainedMessage], error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.pageBytes = PageBytes(ctx, 1<<20)
 	return Page[RetainedMessage]{Items: []RetainedMessage{{Topic: "t", Payload: []byte("x")}}}, nil
 }
 func (f *fakeCluster) RetainedAt(_ context.Context, topic string) (RetainedMessage, error) {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"reflect"
 	"slices"
@@ -29,6 +30,19 @@ const (
 	pageDefault = 100
 	pageMost    = 1000
 )
+
+// besideKey is for how many other requests were under way when one began.
+type besideKey struct{}
+
+// leastPage is in bytes.
+const leastPage = 64 << 10
+
+// PageBytes is after how many bytes a page ends that may have most. Each other request under way
+// halves it: a page is in memory several times over until its client has read it.
+func PageBytes(ctx context.Context, most int) int {
+	beside, _ := ctx.Value(besideKey{}).(int)
+	return max(most>>beside, leastPage)
+}
 
 // pageLimit checks the length of a page that was asked for.
 func pageLimit(limit reflect.Value) error {

@@ -132,6 +132,7 @@ func (s *secureAPI) serveRoute(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer room.Leave(p.key())
+	beside := room.Taken() - 1
 	select {
 	case <-time.After(room.Stagger(p.key(), longPage)):
 	case <-r.Context().Done():
@@ -140,7 +141,7 @@ func (s *secureAPI) serveRoute(w http.ResponseWriter, r *http.Request) {
 	body := &boundedBody{ReadCloser: r.Body, ctx: r.Context(), by: p.key(), s: s}
 	defer body.leave()
 	r.Body = http.MaxBytesReader(w, body, maxAsk)
-	ctx := context.WithValue(r.Context(), principalKey{}, p)
+	ctx := context.WithValue(context.WithValue(r.Context(), principalKey{}, p), besideKey{}, beside)
 	if endless {
 		ctx = context.WithValue(ctx, stillKey{}, func() bool { return s.stillIs(p, role, r) })
 	}

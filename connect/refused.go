@@ -51,7 +51,7 @@ func NoSuch(name string) error {
 const pageBytes = 4 << 20
 
 // Refused is an operation.
-func (m *Manager) Refused(_ context.Context, q connector.RefusedQuery) (page admin.Page[connector.Refused], err error) {
+func (m *Manager) Refused(ctx context.Context, q connector.RefusedQuery) (page admin.Page[connector.Refused], err error) {
 	client := fsm.RefusedClient(q.Name)
 	if m.Store.Connectors()[q.Name] == nil {
 		return page, NoSuch(q.Name)
@@ -69,7 +69,7 @@ func (m *Manager) Refused(_ context.Context, q connector.RefusedQuery) (page adm
 		if err != nil || len(next) == 0 {
 			return page, err
 		}
-		if len(page.Items) >= q.Limit || bytes >= pageBytes {
+		if len(page.Items) >= q.Limit || bytes >= admin.PageBytes(ctx, pageBytes) {
 			page.Next = strconv.FormatUint(after, 10)
 			return page, nil
 		}

@@ -23,7 +23,7 @@ func holds(text, part string) bool {
 	return part == "" || strings.Contains(strings.ToLower(text), part)
 }
 
-// listBytes is how many bytes of names a page of clients or sessions has at most, and one
+// listBytes is how many bytes of names a page has at most, and one
 // name more: each may have 65,535.
 const listBytes = 1 << 20
 
@@ -43,7 +43,7 @@ func waited[T any](ctx context.Context, yield func(T) bool) func(T) bool {
 
 // pageOf returns a page of the sessions that keep wants, by client id, each as it makes it.
 func pageOf[T any](ctx context.Context, op *Operator, cursor string, limit int, keep func(fsm.SessionBrief) (T, bool)) (admin.Page[T], error) {
-	page, last, total, size := admin.Page[T]{Items: []T{}}, "", 0, 0
+	page, last, total, room := admin.Page[T]{Items: []T{}}, "", 0, admin.PageBytes(ctx, listBytes)
 	op.store.EachSession(waited(ctx, func(s fsm.SessionBrief) bool {
 		item, wanted := keep(s)
 		if !wanted {
@@ -52,8 +52,8 @@ func pageOf[T any](ctx context.Context, op *Operator, cursor string, limit int, 
 		total++
 		switch {
 		case cursor != "" && s.Client <= cursor:
-		case len(page.Items) < limit && size < listBytes:
-			size += len(s.Client) + len(s.User)
+		case len(page.Items) < limit && room > 0:
+			room -= len(s.Client) + len(s.User)
 			last = s.Client
 			page.Items = append(page.Items, item)
 		default:
@@ -131,7 +131,7 @@ func (op *Operator) SessionPage(ctx context.Context, q admin.SessionQuery) (admi
 		return state, (q.State == "" || state.State == q.State) && (q.User == "" || s.User == q.User) && (holds(s.Client, part) || holds(s.User, part))
 	}
 	if q.Sort != "" {
-		return op.byQueue(ctx, q, func(s fsm.SessionBrief) bool { _, ok := keep(s); return ok })
+		return op.byQueue(ctx, q, admin.PageBytes(ctx, listBytes), func(s fsm.SessionBrief) bool { _, ok := keep(s); return ok })
 	}
 	page, err := pageOf(ctx, op, q.Cursor, q.Limit, keep)
 	if err != nil {

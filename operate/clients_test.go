@@ -118,6 +118,43 @@ func TestLongNames(t *testing.T) {
 	}
 }
 
+// The same holds for the topics of retained messages.
+func TestLongRetainedTopics(t *testing.T) {
+	const many, long = 60, 60_000
+	var items []*logpb.Item
+	for i := range many {
+		items = append(items, publishItem(admin.Message{Topic: fmt.Sprintf("%02d%s", i, strings.Repeat("x", long)), Payload: []byte("x"), Retain: true}))
+	}
+	op := &Operator{store: storeWith(t, items...)}
+	all := 0
+	for q := (admin.RetainedQuery{Limit: 1000}); all <= many; {
+		p, err := op.Retained(t.Context(), q)
+		if err != nil || len(p.Items)*long > listBytes+long {
+			t.Fatalf("a page has %d: %v", len(p.Items), err)
+		}
+		all += len(p.Items)
+		if q.Cursor = p.Next; p.Next == "" {
+			break
+		}
+	}
+	if all != many {
+		t.Errorf("the pages have %d of %d", all, many)
+	}
+}
+
+// And for the filters of routes.
+func TestFirstRoutes(t *testing.T) {
+	all := []admin.Route{{Filter: "aa"}, {Filter: "bb"}, {Filter: "cc"}}
+	for _, tt := range []struct {
+		limit, room, items int
+		next               string
+	}{{3, 100, 3, ""}, {2, 100, 2, "bb"}, {3, 4, 2, "bb"}, {3, 1, 1, "aa"}} {
+		if p := firstRoutes(all, tt.limit, tt.room); len(p.Items) != tt.items || p.Next != tt.next {
+			t.Errorf("%+v: %d routes, next %q", tt, len(p.Items), p.Next)
+		}
+	}
+}
+
 // TestSessionsByQueue: a list says what waits for each session, and begins with the longest
 // queue if it is to, in pages too.
 func TestSessionsByQueue(t *testing.T) {

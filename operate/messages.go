@@ -72,12 +72,12 @@ func (op *Operator) Retained(ctx context.Context, q admin.RetainedQuery) (page a
 	if err != nil {
 		return page, fault.Errorf(fault.Invalid, "the cursor is not one of this list: begin without one")
 	}
-	size, full := 0, false
+	payloads, names, full := admin.PageBytes(ctx, pageBytes), admin.PageBytes(ctx, listBytes), false
 	err = op.eachRetained(ctx, cmp.Or(q.Filter, "#"), after, func(m *session.Message) bool {
-		if full = len(page.Items) == q.Limit || size > pageBytes; full {
+		if full = len(page.Items) == q.Limit || payloads < 0 || names <= 0; full {
 			return false
 		}
-		size += len(m.Payload)
+		payloads, names = payloads-len(m.Payload), names-len(m.Topic)-len(m.Publisher)
 		page.Items = append(page.Items, op.retainedMessage(m))
 		return true
 	})
@@ -209,10 +209,9 @@ func (op *Operator) Topics(ctx context.Context, q admin.TopicQuery) (list admin.
 	return list, err
 }
 
-func (op *Operator) Routes(_ context.Context, q admin.RouteQuery) (page admin.Page[admin.Route], err error) {
-	page.Items = []admin.Route{}
+func (op *Operator) Routes(ctx context.Context, q admin.RouteQuery) (admin.Page[admin.Route], error) {
 	part, total := strings.ToLower(q.Search), 0
-	var found []admin.Route
+	found := []admin.Route{}
 	for filter, nodes := range op.routes.Wanted() {
 		if holds(filter, part) && (q.Node == "" || slices.Contains(nodes, q.Node)) {
 			total++
@@ -223,10 +222,19 @@ func (op *Operator) Routes(_ context.Context, q admin.RouteQuery) (page admin.Pa
 		}
 	}
 	slices.SortFunc(found, func(a, b admin.Route) int { return cmp.Compare(a.Filter, b.Filter) })
-	page.Items = append(page.Items, found[:min(q.Limit, len(found))]...)
-	if len(found) > q.Limit {
-		page.Next = page.Items[q.Limit-1].Filter
-	}
+	page := firstRoutes(found, q.Limit, admin.PageBytes(ctx, listBytes))
 	page.Total = &total
 	return page, nil
+}
+
+// firstRoutes is the page that all begin with, of so many routes and about so many bytes at most.
+func firstRoutes(all []admin.Route, limit, room int) admin.Page[admin.Route] {
+	last := ""
+	for i, route := range all {
+		if i == limit || room <= 0 {
+			return admin.Page[admin.Route]{Items: all[:i], Next: last}
+		}
+		last, room = route.Filter, room-len(route.Filter)
+	}
+	return admin.Page[admin.Route]{Items: all}
 }

@@ -50,8 +50,9 @@ func (op *Operator) fillQueues(ctx context.Context, page []admin.SessionState) e
 	return nil
 }
 
-// byQueue returns a page of the sessions that keep wants, in an order of their queues.
-func (op *Operator) byQueue(ctx context.Context, q admin.SessionQuery, keep func(fsm.SessionBrief) bool) (page admin.Page[admin.SessionState], err error) {
+// byQueue returns a page of the sessions that keep wants, in an order of their queues. room is
+// the bytes for their names.
+func (op *Operator) byQueue(ctx context.Context, q admin.SessionQuery, room int, keep func(fsm.SessionBrief) bool) (page admin.Page[admin.SessionState], err error) {
 	order := fsm.QueueOrder(q.Sort)
 	if !order.Valid() {
 		return page, fault.Errorf(fault.Invalid, "sort is %q: write queue, bytes or oldest", q.Sort)
@@ -72,15 +73,14 @@ func (op *Operator) byQueue(ctx context.Context, q admin.SessionQuery, keep func
 	if err != nil {
 		return page, err
 	}
-	size := 0
 	names = names[:0]
 	for _, b := range all {
-		if len(names) == q.Limit || size >= listBytes {
+		if len(names) == q.Limit || room <= 0 {
 			page.Next = order.Cursor(all[len(names)-1])
 			break
 		}
 		names = append(names, b.Client)
-		size += len(b.Client)
+		room -= len(b.Client)
 	}
 	page.Items, page.Total = []admin.SessionState{}, &total
 	for _, s := range op.store.Briefs(names) {

@@ -125,7 +125,8 @@ func (op *Operator) ListSessions(ctx context.Context, r admin.SessionRequest) ([
 	var err error
 	if r.Sort != "" {
 		var page admin.Page[admin.SessionState]
-		page, err = op.byQueue(ctx, admin.SessionQuery{Sort: r.Sort, Limit: r.Limit}, func(s fsm.SessionBrief) bool { return strings.HasPrefix(s.Client, r.Prefix) })
+		// The answer has no cursor, so other requests must not make it shorter.
+		page, err = op.byQueue(ctx, admin.SessionQuery{Sort: r.Sort, Limit: r.Limit}, listBytes, func(s fsm.SessionBrief) bool { return strings.HasPrefix(s.Client, r.Prefix) })
 		list = page.Items
 	} else {
 		size := 0
