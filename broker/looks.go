@@ -13,8 +13,8 @@ const shortLook = time.Millisecond
 // looks is the line of the clients whose last read of retained messages took long: a filter may
 // match few of many. They read one at a time, so that together they take one core at most.
 //
-// How long a read took only sets a client's place. On a busy machine most of that time is spent
-// waiting for a core, so a pause for all the others' sake would be far too long.
+// A client pauses for as long as its read took, and that time sets its place. On a busy machine
+// most of it is spent waiting for a core, so a pause for each of the others too would be far too long.
 type looks struct {
 	mu   sync.Mutex
 	line []look // the first has the turn; the others by due

@@ -60,7 +60,7 @@ func TestLongLooksTakeTurns(t *testing.T) {
 			return len(l.line) == want
 		}, fmt.Sprint("the line does not come to ", want))
 	}
-	long := func() { time.Sleep(2 * shortLook) }
+	long := func() { time.Sleep(2 * shortLook) } // so that the next look needs a turn
 	subscriber := func(id string, second *func()) *peer {
 		first := func() { long(); n.viewed.Store(second) }
 		n.viewed.Store(&first)
