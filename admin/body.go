@@ -30,7 +30,7 @@ type boundedBody struct {
 
 // Read implements io.Reader.
 func (b *boundedBody) Read(p []byte) (int, error) {
-	if b.n > largeBody && !b.large {
+	if b.n > largeBody {
 		if err := b.enter(); err != nil {
 			return 0, err
 		}
@@ -44,8 +44,23 @@ func (b *boundedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// enter waits for a place.
+// bodyKey is for the *boundedBody of a request that came over the network.
+type bodyKey struct{}
+
+// awaitLarge waits until a request may have a large answer. That takes the place of a large
+// body, until the client has read it.
+func awaitLarge(ctx context.Context) error {
+	if b, ok := ctx.Value(bodyKey{}).(*boundedBody); ok {
+		return b.enter()
+	}
+	return nil
+}
+
+// enter waits for a place, unless it has one.
 func (b *boundedBody) enter() error {
+	if b.large {
+		return nil
+	}
 	tick := time.NewTicker(bodyLook)
 	defer tick.Stop()
 	for b.s.bodies.Take(b.by) != "" {

@@ -137,30 +137,39 @@ func (o *Messages) deleteRetained(ctx context.Context, topic string) (Published,
 
 // Bounds of one listing of retained messages.
 const (
-	retainedLimit    = 1000
-	retainedMost     = 100_000
-	retainedPayloads = 8 << 20
-	retainedNames    = 32 << 20 // topics and publishers
+	retainedLimit = 1000
+	retainedMost  = 100_000
+	retainedBytes = 8 << 20 // of topics and payloads, and again of publishers
 )
 
-// listRetained joins pages until it has reached a bound.
+// listRetained joins pages until it has reached a bound. Its answer has no cursor, so other
+// requests must not make it shorter: a long one waits for its turn instead.
 func (o *Messages) listRetained(ctx context.Context, r RetainedRequest) ([]RetainedMessage, error) {
 	if r.Limit <= 0 {
 		r.Limit = retainedLimit
 	}
-	q := RetainedQuery{Filter: r.Filter, Limit: min(r.Limit, retainedMost)}
+	q, limit := RetainedQuery{Filter: r.Filter}, min(r.Limit, retainedMost)
 	if r.After != "" {
 		q.Cursor = base64.RawURLEncoding.EncodeToString(routing.AppendTopicKey(nil, r.After))
 	}
-	all, payloads, names := []RetainedMessage{}, 0, 0
+	all, bytes, publishers := []RetainedMessage{}, 0, 0
 	for {
+		q.Limit = min(limit-len(all), pageMost)
 		page, err := o.Retained(ctx, q)
-		for _, m := range page.Items {
-			all, payloads, names = append(all, m), payloads+len(m.Payload), names+len(m.Topic)+len(m.Publisher)
+		if err != nil {
+			return nil, err
 		}
-		q.Cursor, q.Limit = page.Next, q.Limit-len(page.Items)
-		if err != nil || q.Cursor == "" || q.Limit <= 0 || payloads > retainedPayloads || names > retainedNames {
-			return all, err
+		for _, m := range page.Items {
+			all, bytes, publishers = append(all, m), bytes+len(m.Topic)+len(m.Payload), publishers+len(m.Publisher)
+			if len(all) == limit || max(bytes, publishers) >= retainedBytes {
+				return all, nil
+			}
+		}
+		if q.Cursor = page.Next; q.Cursor == "" {
+			return all, nil
+		}
+		if err := awaitLarge(ctx); err != nil {
+			return nil, err
 		}
 	}
 }

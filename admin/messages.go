@@ -141,7 +141,7 @@ type RetainedMessage struct {
 }
 
 // RetainedRequest asks for the messages whose topics match Filter. Limit 0 is 1000;
-// an answer has at most 8 MiB of payloads.
+// an answer ends with the message that fills 8 MiB.
 type RetainedRequest struct {
 	Filter string `json:"filter"`
 	// After leaves out the topics up to this one, the last of an earlier answer.

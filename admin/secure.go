@@ -142,6 +142,7 @@ func (s *secureAPI) serveRoute(w http.ResponseWriter, r *http.Request) {
 	defer body.leave()
 	r.Body = http.MaxBytesReader(w, body, maxAsk)
 	ctx := context.WithValue(context.WithValue(r.Context(), principalKey{}, p), besideKey{}, beside)
+	ctx = context.WithValue(ctx, bodyKey{}, body)
 	if endless {
 		ctx = context.WithValue(ctx, stillKey{}, func() bool { return s.stillIs(p, role, r) })
 	}

@@ -44,6 +44,23 @@ func listsFast(ctx context.Context, p *greedyPeer) error {
 	return nil
 }
 
+// listingsNotRead asks for the longest listing of retained messages on many connections.
+func listingsNotRead(ctx context.Context, p *greedyPeer) error {
+	raw, err := p.connect(ctx, clean("greedy-retains"))
+	if err != nil {
+		return err
+	}
+	p.publishAll(ctx, raw, 100, func(i int) rawmqtt.Publish {
+		return rawmqtt.Publish{Topic: fmt.Sprint("greedy/listed/", i), QoS: 1, Retain: true, Payload: megabyte[:100_000]}
+	})
+	p.each(ctx, 32, func(int) {
+		if conn, err := p.dialTLS(ctx, p.API); err == nil {
+			_, _ = conn.Write(p.request("POST", "/v1/retained/list", `{"filter":"greedy/listed/#"}`))
+		}
+	})
+	return nil
+}
+
 // wrongTokens asks with a token that nobody has.
 func wrongTokens(ctx context.Context, p *greedyPeer) error {
 	p.Token = p.Token[:len(p.Token)/2] + "wrong"

@@ -66,6 +66,7 @@ func greedyRows() []greedyRow {
 		{name: "wills published again and again", run: willsAtOnce},
 		{name: "pings whose answers are not read", run: pingsNotRead},
 		{name: "messages read and never acknowledged", run: neverAcknowledged},
+		{name: "long listings of the API not read", run: listingsNotRead},
 	}
 }
 
