@@ -79,6 +79,10 @@ func (do *Do[Q, A]) connect(c *Client, r *route) {
 	}
 }
 
+// maxAnswer is the largest answer that is read, in bytes. JSON can make the longest listing
+// several times as long as its names, and a message of the largest size may end it.
+const maxAnswer = 128 << 20
+
 // exchange sends a request and decodes the answer.
 func (c *Client) exchange(ctx context.Context, r *route, q, answer any) error {
 	response, err := c.open(ctx, r, q)
@@ -86,9 +90,12 @@ func (c *Client) exchange(ctx context.Context, r *route, q, answer any) error {
 		return err
 	}
 	defer response.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
+	text, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
 	if err != nil {
 		return c.explain(ctx, err)
+	}
+	if len(text) > maxAnswer {
+		return fmt.Errorf("the answer of the node is larger than %d MiB: ask for less at a time", maxAnswer>>20)
 	}
 	if err := json.Unmarshal(text, answer); err != nil {
 		return errAnswer(err)

@@ -31,6 +31,10 @@ const (
 	pageMost    = 1000
 )
 
+// ListBytes is how many bytes of names a page has at most, and one name more: each may
+// have 65,535.
+const ListBytes = 1 << 20
+
 // besideKey is for how many other requests were under way when one began.
 type besideKey struct{}
 

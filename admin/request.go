@@ -23,8 +23,7 @@ import (
 // has the tag path is also what the request is about, for the audit. doc:"…" is what the
 // OpenAPI document says of such a field.
 
-// maxBody is the largest request and response of the mqcluster program, in bytes: a very
-// long ACL, or some 100,000 users.
+// maxBody is the largest request of the mqcluster program, in bytes: a very long ACL.
 const maxBody = 16 << 20
 
 // named is a request that is one name.

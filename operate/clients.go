@@ -23,10 +23,6 @@ func holds(text, part string) bool {
 	return part == "" || strings.Contains(strings.ToLower(text), part)
 }
 
-// listBytes is how many bytes of names a page has at most, and one
-// name more: each may have 65,535.
-const listBytes = 1 << 20
-
 // waitedEvery is after how many items a list looks whether somebody waits for it.
 const waitedEvery = 256
 
@@ -43,7 +39,7 @@ func waited[T any](ctx context.Context, yield func(T) bool) func(T) bool {
 
 // pageOf returns a page of the sessions that keep wants, by client id, each as it makes it.
 func pageOf[T any](ctx context.Context, op *Operator, cursor string, limit int, keep func(fsm.SessionBrief) (T, bool)) (admin.Page[T], error) {
-	page, last, total, room := admin.Page[T]{Items: []T{}}, "", 0, admin.PageBytes(ctx, listBytes)
+	page, last, total, room := admin.Page[T]{Items: []T{}}, "", 0, admin.PageBytes(ctx, admin.ListBytes)
 	op.store.EachSession(waited(ctx, func(s fsm.SessionBrief) bool {
 		item, wanted := keep(s)
 		if !wanted {
@@ -131,7 +127,7 @@ func (op *Operator) SessionPage(ctx context.Context, q admin.SessionQuery) (admi
 		return state, (q.State == "" || state.State == q.State) && (q.User == "" || s.User == q.User) && (holds(s.Client, part) || holds(s.User, part))
 	}
 	if q.Sort != "" {
-		return op.byQueue(ctx, q, admin.PageBytes(ctx, listBytes), func(s fsm.SessionBrief) bool { _, ok := keep(s); return ok })
+		return op.byQueue(ctx, q, admin.PageBytes(ctx, admin.ListBytes), func(s fsm.SessionBrief) bool { _, ok := keep(s); return ok })
 	}
 	page, err := pageOf(ctx, op, q.Cursor, q.Limit, keep)
 	if err != nil {

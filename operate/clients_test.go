@@ -97,7 +97,7 @@ func TestLongNames(t *testing.T) {
 	all, q := 0, admin.SessionQuery{Limit: 1000}
 	for pages := 0; ; pages++ {
 		p, err := op.SessionPage(t.Context(), q)
-		if err != nil || len(p.Items)*60_000 > listBytes+60_000 || *p.Total != many {
+		if err != nil || len(p.Items)*60_000 > admin.ListBytes+60_000 || *p.Total != many {
 			t.Fatalf("page %d has %d of %d: %v", pages, len(p.Items), *p.Total, err)
 		}
 		all += len(p.Items)
@@ -129,7 +129,7 @@ func TestLongRetainedTopics(t *testing.T) {
 	all := 0
 	for q := (admin.RetainedQuery{Limit: 1000}); all <= many; {
 		p, err := op.Retained(t.Context(), q)
-		if err != nil || len(p.Items)*long > listBytes+long {
+		if err != nil || len(p.Items)*long > admin.ListBytes+long {
 			t.Fatalf("a page has %d: %v", len(p.Items), err)
 		}
 		all += len(p.Items)

@@ -72,7 +72,7 @@ func (op *Operator) Retained(ctx context.Context, q admin.RetainedQuery) (page a
 	if err != nil {
 		return page, fault.Errorf(fault.Invalid, "the cursor is not one of this list: begin without one")
 	}
-	payloads, names, full := admin.PageBytes(ctx, pageBytes), admin.PageBytes(ctx, listBytes), false
+	payloads, names, full := admin.PageBytes(ctx, pageBytes), admin.PageBytes(ctx, admin.ListBytes), false
 	err = op.eachRetained(ctx, cmp.Or(q.Filter, "#"), after, func(m *session.Message) bool {
 		if full = len(page.Items) == q.Limit || payloads < 0 || names <= 0; full {
 			return false
@@ -222,7 +222,7 @@ func (op *Operator) Routes(ctx context.Context, q admin.RouteQuery) (admin.Page[
 		}
 	}
 	slices.SortFunc(found, func(a, b admin.Route) int { return cmp.Compare(a.Filter, b.Filter) })
-	page := firstRoutes(found, q.Limit, admin.PageBytes(ctx, listBytes))
+	page := firstRoutes(found, q.Limit, admin.PageBytes(ctx, admin.ListBytes))
 	page.Total = &total
 	return page, nil
 }

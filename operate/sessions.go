@@ -126,7 +126,7 @@ func (op *Operator) ListSessions(ctx context.Context, r admin.SessionRequest) ([
 	if r.Sort != "" {
 		var page admin.Page[admin.SessionState]
 		// The answer has no cursor, so other requests must not make it shorter.
-		page, err = op.byQueue(ctx, admin.SessionQuery{Sort: r.Sort, Limit: r.Limit}, listBytes, func(s fsm.SessionBrief) bool { return strings.HasPrefix(s.Client, r.Prefix) })
+		page, err = op.byQueue(ctx, admin.SessionQuery{Sort: r.Sort, Limit: r.Limit}, admin.ListBytes, func(s fsm.SessionBrief) bool { return strings.HasPrefix(s.Client, r.Prefix) })
 		list = page.Items
 	} else {
 		size := 0
@@ -136,7 +136,7 @@ func (op *Operator) ListSessions(ctx context.Context, r admin.SessionRequest) ([
 			}
 			list = append(list, op.sessionState(s))
 			size += len(s.Client) + len(s.User)
-			return len(list) < r.Limit && size < listBytes
+			return len(list) < r.Limit && size < admin.ListBytes
 		}))
 		err = op.fillQueues(ctx, list)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -22,8 +23,11 @@ func (a *App) retainedCommand() *cobra.Command {
 		retainedGetCommand, retainedSetCommand, retainedClearCommand)
 }
 
+// retainedListed is how many are printed unless more are asked for.
+const retainedListed = 1000
+
 func retainedGetCommand(r *verb.Remote) *cobra.Command {
-	request := admin.RetainedRequest{Limit: 1000}
+	var request admin.RetainedRequest
 	raw := false
 	cmd := &cobra.Command{
 		Use:   "get FILTER",
@@ -35,7 +39,8 @@ prints the payload of one topic as it is and nothing else.`,
   mqcluster retained get plant/image --raw > image.png`,
 		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
 			request.Filter = args[0]
-			found, err := c.ListRetained(ctx, request)
+			request.Limit = cmp.Or(max(request.Limit, 0), retainedListed)
+			found, err := listRetained(ctx, c, request)
 			if err != nil {
 				return err
 			}
@@ -55,10 +60,24 @@ prints the payload of one topic as it is and nothing else.`,
 			return err
 		}),
 	}
-	cmd.Flags().IntVar(&request.Limit, "limit", 1000, "print no more than this")
+	cmd.Flags().IntVar(&request.Limit, "limit", retainedListed, "print no more than this")
 	cmd.Flags().StringVar(&request.After, "after", "", "leave out the topics up to this one")
 	cmd.Flags().BoolVar(&raw, "raw", false, "print the payload of one topic as it is")
 	return cmd
+}
+
+// listRetained asks until it has r.Limit messages or all: a node ends an answer that grows
+// large, and does not say so.
+func listRetained(ctx context.Context, c *admin.Client, r admin.RetainedRequest) (all []admin.RetainedMessage, err error) {
+	for r.Limit > 0 {
+		some, err := c.ListRetained(ctx, r)
+		if err != nil || len(some) == 0 {
+			return all, err
+		}
+		all = append(all, some...)
+		r.After, r.Limit = some[len(some)-1].Topic, r.Limit-len(some)
+	}
+	return all, nil
 }
 
 // payloadText is a payload for people, cut off where it is long.

@@ -39,7 +39,11 @@ that wait for each, their bytes, and for how long the oldest has waited.`,
 				oldest, state := queueState(s.Queue)
 				return []any{s.Client, s.User, s.Node, s.Address, s.Protocol, s.Subscriptions, s.Queued, s.QueuedBytes, oldest, state}
 			})
-			r.More(len(sessions), cmp.Or(max(request.Limit, 0), sessionsListed), "--limit, or --prefix")
+			if request.Sort != "" && fillsAnswer(sessions) {
+				fmt.Fprintln(r.Err, "There may be more: these client ids fill a sorted list. Use --prefix, or leave out --sort.")
+			} else {
+				r.More(len(sessions), cmp.Or(max(request.Limit, 0), sessionsListed), "--limit, or --prefix")
+			}
 			return err
 		}),
 	}
@@ -84,6 +88,15 @@ func listSessions(ctx context.Context, c *admin.Client, r admin.SessionRequest) 
 		r.After = some[len(some)-1].Client
 	}
 	return all, nil
+}
+
+// fillsAnswer tells whether a node ends a list with so many bytes of client ids.
+func fillsAnswer(sessions []admin.Session) bool {
+	bytes := 0
+	for _, s := range sessions {
+		bytes += len(s.Client)
+	}
+	return bytes >= admin.ListBytes
 }
 
 func sessionEndCommand(r *verb.Remote) *cobra.Command {
