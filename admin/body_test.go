@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -46,6 +47,41 @@ func TestBodiesTakeTurns(t *testing.T) {
 		}
 		if took := time.Since(began); took < 6*time.Second || took > 12*time.Second {
 			t.Errorf("%d MiB took %v", 4*maxAsk>>20, took)
+		}
+	})
+}
+
+// A listing waits while the places of large bodies are taken; a page does not.
+func TestListingsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &secureAPI{bodies: bounded.NewPlaces[string](largeBodies)}
+		users := Do[string, []User](func(context.Context, string) ([]User, error) { return nil, nil })
+		routes := routesOf(&users, "security", `get:"user/list" pages:"/v1/users"`)
+		listing, page := routes[1], routes[2]
+		ask := func(by string, r *route) (*boundedBody, error) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			b := &boundedBody{ctx: ctx, by: by, s: s}
+			request := httptest.NewRequestWithContext(context.WithValue(ctx, bodyKey{}, b), r.method, r.path, nil)
+			_, err := users.answer(&Server{}, r, httptest.NewRecorder(), request)
+			return b, err
+		}
+		first, err := ask("a", listing)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, tt := range []struct {
+			by    string
+			route *route
+			waits bool
+		}{{"a", listing, false}, {"a", listing, true}, {"a", page, false}, {"b", listing, false}} {
+			if _, err := ask(tt.by, tt.route); (err != nil) != tt.waits {
+				t.Errorf("request %d, of %s at %s: %v", i, tt.by, tt.route.path, err)
+			}
+		}
+		first.leave()
+		if _, err := ask("a", listing); err != nil {
+			t.Errorf("after an answer was read: %v", err)
 		}
 	})
 }

@@ -143,33 +143,30 @@ const (
 )
 
 // listRetained joins pages until it has reached a bound. Its answer has no cursor, so other
-// requests must not make it shorter: a long one waits for its turn instead.
+// requests must not make it shorter.
 func (o *Messages) listRetained(ctx context.Context, r RetainedRequest) ([]RetainedMessage, error) {
 	if r.Limit <= 0 {
 		r.Limit = retainedLimit
 	}
-	q, limit := RetainedQuery{Filter: r.Filter}, min(r.Limit, retainedMost)
+	q := RetainedQuery{Filter: r.Filter, Limit: min(r.Limit, retainedMost)}
 	if r.After != "" {
 		q.Cursor = base64.RawURLEncoding.EncodeToString(routing.AppendTopicKey(nil, r.After))
 	}
 	all, bytes, publishers := []RetainedMessage{}, 0, 0
 	for {
-		q.Limit = min(limit-len(all), pageMost)
 		page, err := o.Retained(ctx, q)
 		if err != nil {
 			return nil, err
 		}
 		for _, m := range page.Items {
 			all, bytes, publishers = append(all, m), bytes+len(m.Topic)+len(m.Payload), publishers+len(m.Publisher)
-			if len(all) == limit || max(bytes, publishers) >= retainedBytes {
+			if max(bytes, publishers) >= retainedBytes {
 				return all, nil
 			}
 		}
-		if q.Cursor = page.Next; q.Cursor == "" {
+		q.Cursor, q.Limit = page.Next, q.Limit-len(page.Items)
+		if q.Cursor == "" || q.Limit <= 0 {
 			return all, nil
-		}
-		if err := awaitLarge(ctx); err != nil {
-			return nil, err
 		}
 	}
 }

@@ -57,6 +57,9 @@ type route struct {
 
 func (r *route) pattern() string { return r.method + " " + r.path }
 
+// listing reports whether the answer is a list that does not come in pages.
+func (r *route) listing() bool { return r.plain && strings.HasSuffix(r.path, "/list") }
+
 // kind is the media type of the answer.
 func (r *route) kind() string {
 	switch _, answer, endless := r.types(); {
@@ -178,6 +181,12 @@ func (do Do[Q, A]) answer(s *Server, r *route, w http.ResponseWriter, req *http.
 	// the context of a drain at a slow pace. A connection that has none needs none taken
 	// away.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
+	// Its size is known only when it is in memory.
+	if r.listing() {
+		if err := awaitLarge(req.Context()); err != nil {
+			return nil, err
+		}
+	}
 	if list, is := any(&q).(interface{ whole() }); is && r.pages {
 		list.whole()
 	}
