@@ -50,6 +50,9 @@ func (c *client) shut(s shutdown) {
 	if s.lost {
 		c.out.lost = true
 	}
+	if c.out.broken {
+		c.out.broken, c.out.end = false, s
+	}
 	if c.out.closing || c.out.closed {
 		return
 	}
@@ -174,7 +177,7 @@ func (c *client) finish() {
 	if !c.in.disconnect {
 		rel.Will = true
 		switch {
-		case o.closing:
+		case o.closing && !o.broken:
 			rel.Will, rel.Grace = o.end.will, o.end.grace
 		case b.leaving.Load():
 			rel.Grace = b.Config().DrainGrace // a balancer may have cut it, which knows that the node goes

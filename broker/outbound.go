@@ -22,6 +22,7 @@ type outgoing struct {
 	writing bool // a writer runs
 	closing bool // nothing but control is written any more, then the socket is closed
 	hung    bool // the last writer has ended the stream, or failed
+	broken  bool // closing because a write failed: what the client has sent is still read
 	parting bool // closing, and the goodbye waits for the session's release
 	freed   bool // the session's release was submitted
 	cut     bool // the socket is being closed without waiting for anything

@@ -168,6 +168,7 @@ func (c *client) waitFor(ok func() bool) {
 	for !ok() && !c.out.closing {
 		c.cond.Wait()
 	}
+	c.out.broken = false // or the rest would be read past the bound that it waited for
 }
 
 // waits notes that the reader waits for something other than the client, until done.

@@ -138,7 +138,7 @@ func gone(err error) bool {
 func (c *client) stopped() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.out.closing
+	return c.out.closing && !c.out.broken
 }
 
 // receive reads what has come: at least one byte, but that none may come when the

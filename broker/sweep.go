@@ -75,7 +75,7 @@ func (c *client) cutOff() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.out.closed && !c.out.cut {
-		c.out.cut = true
+		c.out.cut, c.out.broken = true, false
 		c.b.wg.Go(c.abort)
 	}
 }

@@ -117,13 +117,22 @@ func (c *client) send(b []byte) bool {
 		return true
 	}
 	c.mu.Lock()
-	c.out.closing = true
-	c.out.drop()
-	c.out.control = nil
-	c.out.writing, c.out.hung = false, true
+	o := &c.out
+	// The reader comes to the end by itself, and may find a DISCONNECT before it.
+	broken := !o.closing && c.door == nil
+	if !o.closing {
+		o.end = shutdown{will: true}
+	}
+	o.closing, o.broken = true, broken
+	o.drop()
+	o.control = nil
+	o.writing, o.hung = false, true
+	c.closeBy.CompareAndSwap(0, c.b.tick.Load()+int64(closeGrace))
 	c.cond.Broadcast()
 	c.mu.Unlock()
-	c.abort()
+	if !broken {
+		c.abort()
+	}
 	return false
 }
 

@@ -1,0 +1,61 @@
+package broker
+
+import (
+	"net"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// resetConn is a socket whose writer learns first that the client is gone.
+type resetConn struct {
+	net.Conn
+	reset  atomic.Bool
+	failed chan struct{}
+}
+
+func (c *resetConn) Write(p []byte) (int, error) {
+	if !c.reset.Load() {
+		return c.Conn.Write(p)
+	}
+	close(c.failed)
+	return 0, syscall.ECONNRESET
+}
+
+func (c *resetConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p[:min(len(p), 1)])
+	if c.reset.Load() {
+		<-c.failed
+		time.Sleep(10 * time.Millisecond) // a reader that waits for a core
+	}
+	return n, err
+}
+
+// TestWillAfterFailedWrite: what the client sent last decides about its will, also when it is
+// a write that finds the connection dead.
+func TestWillAfterFailedWrite(t *testing.T) {
+	for _, leaves := range []bool{false, true} {
+		c := newCluster(t, 1, Config{})
+		n := c.nodes[0]
+		watch := connect(t, n, 5, "watch")
+		watch.subscribe(sub("w", 1))
+		conn := &resetConn{failed: make(chan struct{})}
+		n.wrap.Store(new(func(c net.Conn) net.Conn { conn.Conn = c; return conn }))
+		d := connect(t, n, 4, "d", withWill("w", "gone", 1, false))
+		d.subscribe(sub("command", 0))
+		conn.reset.Store(true)
+		if leaves {
+			d.write([]byte{0xe0, 0})
+		}
+		d.conn.Close()
+		watch.publish("command", "x", 0, false)
+		for n.store.Holder("d").Node != "" {
+			time.Sleep(time.Millisecond)
+		}
+		if c.settle(); !leaves {
+			watch.wantMessages("w", "gone")
+		}
+		watch.quiet()
+	}
+}
