@@ -8,12 +8,14 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/authority"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/configuration"
 	"github.com/mqcluster/mqcluster/datadir"
 	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/membership"
 	"github.com/mqcluster/mqcluster/mesh"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -84,7 +86,13 @@ func askToJoin(ctx context.Context, address string, token mtls.Token, req member
 			DisableKeepAlives: true,
 		},
 	}
-	out, err := cluster.Post[membership.JoinAnswer](ctx, c, "http://cluster/v1/join", req)
+	const url = "http://cluster/v1/join"
+	req.Level = fsm.Level
+	out, err := cluster.Post[membership.JoinAnswer](ctx, c, url, req)
+	if err != nil && strings.Contains(err.Error(), `unknown field "level"`) {
+		req.Level = 0 // an older member has refused the request unread
+		out, err = cluster.Post[membership.JoinAnswer](ctx, c, url, req)
+	}
 	if err != nil && fault.KindOf(err) == "" {
 		return out, fmt.Errorf("reach the cluster at %s: %s; give the address of a node's mesh port (7883 unless configured) and a token of this cluster", address, mtls.Describe(err))
 	}

@@ -214,6 +214,9 @@ func (a *applier) memberPut(c *logpb.MemberPut) {
 	}
 	rec := proto.CloneOf(m.rec)
 	rec.Store, rec.Address, rec.Voter, rec.ServingOnly = c.Store, c.Address, c.Voter, c.ServingOnly
+	if c.Level != 0 && rec.Incarnation == 0 {
+		rec.Level = c.Level
+	}
 	a.putMember(m, rec)
 }
 

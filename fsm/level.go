@@ -7,7 +7,7 @@ import (
 
 // Level is the feature level of this binary: the newest command or setting that
 // it knows.
-const Level = LevelConnectors
+const Level = LevelJoining
 
 // Levels: 1 is the first version.
 const (
@@ -36,6 +36,9 @@ const (
 	// LevelConnectors: ConnectorPut, ConnectorRemove, ConnectorNote, Claim.connector, the setting
 	// presence, UserLearn, Enrol and TokenPut.enrolment.
 	LevelConnectors = 10
+	// LevelJoining: MemberPut.level. Without it the cluster is at level 0 from a join until
+	// that node is up.
+	LevelJoining = 11
 )
 
 // LevelOf returns the feature level that an item needs before it may be proposed, and
@@ -61,6 +64,9 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		}
 		return 1, ""
 	case *logpb.Item_MemberPut:
+		if k.MemberPut.GetLevel() != 0 {
+			return LevelJoining, "the level of a node that joins"
+		}
 		if k.MemberPut.GetServingOnly() {
 			return LevelServing, "a node that serves only"
 		}

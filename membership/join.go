@@ -23,6 +23,18 @@ type JoinRequest struct {
 	// ServingOnly: it never votes.
 	ServingOnly bool   `json:"serving_only,omitempty"`
 	CSR         []byte `json:"csr"` // DER
+	// Level is its program's feature level. A member below fsm.LevelJoining refuses the field.
+	Level uint32 `json:"level,omitempty"`
+}
+
+// memberOf is the member that a request makes. It has its level where all members can take
+// that: a member without one has the cluster behave as its first version did.
+func (g *Register) memberOf(req JoinRequest) *logpb.MemberPut {
+	put := &logpb.MemberPut{Node: req.Node, Store: req.Store, Address: req.Address, ServingOnly: req.ServingOnly, Level: req.Level}
+	if g.cluster.Allows(&logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: put}}) != nil {
+		put.Level = 0
+	}
+	return put
 }
 
 type JoinAnswer struct {
@@ -50,8 +62,7 @@ func (g *Register) admit(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 	if _, _, err := net.SplitHostPort(req.Address); err != nil || req.Store == "" || req.Node == "" {
 		return JoinAnswer{}, fault.Errorf(fault.Invalid, "the node id, store id or mesh address %q is missing or no host:port: set node.id and mesh.advertise", req.Address)
 	}
-	put := &logpb.MemberPut{Node: req.Node, Store: req.Store, Address: req.Address, ServingOnly: req.ServingOnly}
-	if err := g.cluster.Allows(&logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: put}}); err != nil {
+	if err := g.cluster.Allows(&logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: g.memberOf(req)}}); err != nil {
 		return JoinAnswer{}, err
 	}
 	by := g.cluster.By("token "+token.ID(), "join", req.Node, "at "+req.Address)
@@ -91,7 +102,8 @@ func (g *Register) admitWith(ctx context.Context, req JoinRequest, spend *logpb.
 	if err != nil {
 		return JoinAnswer{}, err
 	}
-	put := &logpb.MemberPut{Node: req.Node, Store: req.Store, Address: req.Address, Voter: g.votesNow(req.Node, req.Store), ServingOnly: req.ServingOnly}
+	put := g.memberOf(req)
+	put.Voter = g.votesNow(req.Node, req.Store)
 	if err := g.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: put}, By: by}); err != nil {
 		return JoinAnswer{}, err
 	}

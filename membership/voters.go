@@ -334,7 +334,7 @@ func (g *Register) replace(ctx context.Context, req JoinRequest) error {
 		return nil // its record becomes the new one's
 	}
 	// The new one first: an attempt that ends between the two can be made again.
-	put := &logpb.MemberPut{Node: req.Node, Store: req.Store, Address: req.Address, ServingOnly: req.ServingOnly}
+	put := g.memberOf(req)
 	if err := g.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: put}}); err != nil {
 		return err
 	}

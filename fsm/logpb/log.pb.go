@@ -3384,6 +3384,7 @@ type MemberPut struct {
 	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"` // of the mesh port, host:port
 	Voter         bool                   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
 	ServingOnly   bool                   `protobuf:"varint,5,opt,name=serving_only,json=servingOnly,proto3" json:"serving_only,omitempty"` // it never votes
+	Level         uint32                 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`                                // of a node that joins, until its NodeUp tells; 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3451,6 +3452,13 @@ func (x *MemberPut) GetServingOnly() bool {
 		return x.ServingOnly
 	}
 	return false
+}
+
+func (x *MemberPut) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 type MemberRemove struct {
@@ -6295,13 +6303,14 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\bkey_hash\x18\x03 \x01(\fR\akeyHash\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\"\x1d\n" +
 	"\vTokenRevoke\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\x88\x01\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\x9e\x01\n" +
 	"\tMemberPut\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05voter\x18\x04 \x01(\bR\x05voter\x12!\n" +
-	"\fserving_only\x18\x05 \x01(\bR\vservingOnly\"8\n" +
+	"\fserving_only\x18\x05 \x01(\bR\vservingOnly\x12\x14\n" +
+	"\x05level\x18\x06 \x01(\rR\x05level\"8\n" +
 	"\fMemberRemove\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\"\xa5\x01\n" +

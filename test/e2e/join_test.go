@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
 // TestJoinRules has nodes try to get in that must not.
@@ -210,5 +212,31 @@ func TestLeave(t *testing.T) {
 				t.Errorf("status after the node that left was started: %+v %v", s, err)
 			}
 		})
+	}
+}
+
+// TestJoinKeepsTheLevel: a node that has joined and is not up yet changes nothing for the
+// clients of the others. One that leaves in order and is back elsewhere at once fires no will.
+func TestJoinKeepsTheLevel(t *testing.T) {
+	t.Parallel()
+	c := NewCluster(t, Options{})
+	if err := c.Join(c.add(), c.Leader().token(1)); err != nil {
+		t.Fatal(err)
+	}
+	watcher := c.Nodes[2].Connect(clean("watcher"))
+	watcher.Sub(rawmqtt.Sub("state", 1))
+	device := clean("device")
+	device.Will = &rawmqtt.Will{Topic: "state", Payload: []byte("offline"), QoS: 1}
+	// While its node hangs, the next CONNECT is sure to be ahead of the DISCONNECT.
+	former, next := c.Followers()[0], c.Leader()
+	leaves := former.Connect(device)
+	former.Pause()
+	if err := leaves.Disconnect(0); err != nil {
+		t.Fatal(err)
+	}
+	defer time.AfterFunc(300*time.Millisecond, former.Resume).Stop()
+	next.Connect(device).Pub("state", 1, false, "online")
+	if got := watcher.Messages(1, patience)[0]; string(got.Payload) != "online" {
+		t.Errorf("after a DISCONNECT came %q", got.Payload)
 	}
 }
