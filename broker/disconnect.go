@@ -41,6 +41,14 @@ type shutdown struct {
 	text  string
 }
 
+// loss is the end of a connection that broke, whether a read or a write found that.
+func (b *Broker) loss() shutdown {
+	if b.leaving.Load() { // a balancer may have cut it, which knows that the node goes
+		return shutdown{will: true, grace: b.Config().DrainGrace}
+	}
+	return shutdown{will: true}
+}
+
 // shut ends the connection: a version 5 client is sent a DISCONNECT, and then the socket is
 // closed. It does not block. Only the first call counts, except that a lost session is
 // always noted.
@@ -175,13 +183,11 @@ func (c *client) finish() {
 	c.mu.Lock()
 	o := &c.out
 	if !c.in.disconnect {
-		rel.Will = true
-		switch {
-		case o.closing && !o.broken:
-			rel.Will, rel.Grace = o.end.will, o.end.grace
-		case b.leaving.Load():
-			rel.Grace = b.Config().DrainGrace // a balancer may have cut it, which knows that the node goes
+		end := o.end
+		if !o.closing {
+			end = b.loss()
 		}
+		rel.Will, rel.Grace = end.will, end.grace
 	}
 	// The writer still has to write DISCONNECT, and nothing else.
 	if !o.closing {

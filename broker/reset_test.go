@@ -50,12 +50,50 @@ func TestWillAfterFailedWrite(t *testing.T) {
 		}
 		d.conn.Close()
 		watch.publish("command", "x", 0, false)
-		for n.store.Holder("d").Node != "" {
-			time.Sleep(time.Millisecond)
-		}
+		until(t, func() bool { return n.store.Holder("d").Node == "" }, "the connection does not end")
 		if c.settle(); !leaves {
 			watch.wantMessages("w", "gone")
 		}
 		watch.quiet()
+	}
+}
+
+// muteConn is a socket whose writes fail while its reads go on.
+type muteConn struct {
+	net.Conn
+	mute atomic.Bool
+}
+
+func (c *muteConn) Write(p []byte) (int, error) {
+	if c.mute.Load() {
+		return 0, syscall.EPIPE
+	}
+	return c.Conn.Write(p)
+}
+
+// TestFailedWriteAlone: a connection ends although its reader finds nothing wrong. Its will is
+// that of any lost connection, so a node that drains keeps it back.
+func TestFailedWriteAlone(t *testing.T) {
+	for name, drains := range map[string]bool{"serves": false, "drains": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, 2, Config{})
+			n := c.nodes[0]
+			watch := connect(t, c.nodes[1], 5, "watch")
+			watch.subscribe(sub("w", 1))
+			conn := &muteConn{}
+			n.wrap.Store(new(func(c net.Conn) net.Conn { conn.Conn = c; return conn }))
+			d := connect(t, n, 4, "d", persistent, withWill("w", "gone", 1, false))
+			if drains {
+				n.broker.Announce(false)
+			}
+			conn.mute.Store(true)
+			d.write([]byte{0xc0, 0})
+			until(t, func() bool { return n.store.Holder("d").Node == "" }, "the connection does not end")
+			if c.settle(); !drains {
+				watch.wantMessages("w", "gone")
+			}
+			watch.quiet()
+		})
 	}
 }

@@ -121,7 +121,7 @@ func (c *client) send(b []byte) bool {
 	// The reader comes to the end by itself, and may find a DISCONNECT before it.
 	broken := !o.closing && c.door == nil
 	if !o.closing {
-		o.end = shutdown{will: true}
+		o.end = c.b.loss()
 	}
 	o.closing, o.broken = true, broken
 	o.drop()
