@@ -79,6 +79,7 @@ type memory struct {
 	outside uint64 // bytes of this process that Go's runtime does not know of
 	soft    uint64 // the runtime's limit as it was set last
 	spare   uint64 // counts as used, so that there is leastRoom
+	gaps    gaps
 	short   atomic.Bool
 	used    atomic.Uint64
 	log     *slog.Logger
@@ -216,6 +217,7 @@ func (m *memory) sample() {
 	runtimes := m.samples[parts].Value.Uint64() - m.samples[parts+1].Value.Uint64()
 	m.bound(max(own, runtimes) - runtimes)
 	used += m.outside
+	m.gaps.look(m.limit / gapsShare)
 	m.judge(used)
 	m.pace(used)
 }
@@ -233,7 +235,9 @@ func (m *memory) pace(used uint64) {
 }
 
 // share is how full the memory is, from 0 to 1.
-func (m *memory) share() float64 { return float64(m.used.Load()+m.spare) / float64(m.limit) }
+func (m *memory) share() float64 {
+	return float64(m.used.Load()+m.spare+m.gaps.bytes.Load()) / float64(m.limit)
+}
 
 // room is how much is in use, and of how much; 0 is no limit.
 func (m *memory) room() (used, limit uint64) {

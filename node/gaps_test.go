@@ -1,0 +1,39 @@
+package node
+
+import (
+	"log/slog"
+	"runtime"
+	"testing"
+)
+
+func TestGapsThatAreFilledDoNotCount(t *testing.T) {
+	var g gaps
+	for i, step := range []struct{ round, free, want uint64 }{
+		{1, 50, 0}, {1, 3, 0}, {2, 50, 3}, {2, 40, 3}, {3, 45, 40}, {3, 2, 40}, {5, 30, 2},
+	} {
+		if g.note(step.round, step.free); g.bytes.Load() != step.want {
+			t.Errorf("step %d: %d bytes count, want %d", i, g.bytes.Load(), step.want)
+		}
+	}
+}
+
+// A heap in which every other object is gone makes memory short sooner.
+func TestGapsMakeMemoryShort(t *testing.T) {
+	const limit, size, made = 400 << 20, 1 << 10, 64 << 20
+	objects := make([]*[size]byte, made/size)
+	for i := range objects {
+		objects[i] = new([size]byte)
+	}
+	for i := 0; i < len(objects); i += 2 {
+		objects[i] = nil
+	}
+	m := &memory{limit: limit, log: slog.New(slog.DiscardHandler)}
+	for _, short := range []bool{false, true} { // the gaps have to outlast a round
+		runtime.GC()
+		m.gaps.look(limit / gapsShare)
+		if m.judge(limit*shortAbove - made/4); m.short.Load() != short {
+			t.Errorf("with %d bytes of gaps short is %v", m.gaps.bytes.Load(), !short)
+		}
+	}
+	runtime.KeepAlive(objects)
+}
