@@ -10,10 +10,6 @@ import (
 	"testing"
 )
 
-// released is the API as a program finds it that was written against commit c8092ea: a
-// line for each method and path, with all that must go on.
-const released = "testdata/c8092ea.txt"
-
 // TestReleasedAPI: whoever wrote a program against the released API finds all of it:
 // paths, methods, ids, roles, names in the audit, parameters, and the fields of requests
 // and answers with their types.
@@ -32,7 +28,15 @@ func TestReleasedAPI(t *testing.T) {
 			now[k] = append(now[k], "audit="+r.audit)
 		}
 	}
-	old, err := os.ReadFile(released)
+	for _, release := range []string{"c8092ea", "799edd5"} {
+		t.Run(release, func(t *testing.T) { checkPromises(t, release, now) })
+	}
+}
+
+// checkPromises compares the API with a release's file, which has a line for each method and path.
+func checkPromises(t *testing.T, release string, now map[string][]string) {
+	t.Helper()
+	old, err := os.ReadFile("testdata/" + release + ".txt")
 	if err != nil {
 		t.Fatal(err)
 	}

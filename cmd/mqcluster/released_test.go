@@ -7,9 +7,16 @@ import (
 	"testing"
 )
 
-// Scripts were written against the verbs and flags of c8092ea.
+// Scripts were written against the commands and flags of each release.
 func TestReleasedVerbs(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("testdata", "c8092ea.txt"))
+	for _, release := range []string{"c8092ea", "799edd5"} {
+		t.Run(release, func(t *testing.T) { checkCommands(t, release) })
+	}
+}
+
+func checkCommands(t *testing.T, release string) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("testdata", release+".txt"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -117,13 +117,15 @@ func TestSeriesExist(t *testing.T) {
 			t.Error("a client id is a label")
 		}
 	}
-	released, err := os.ReadFile(filepath.Join("testdata", "metrics-c8092ea.txt"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name := range strings.FieldsSeq(string(released)) {
-		if !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "# TYPE "+name+" ") }) {
-			t.Errorf("c8092ea had the metric %s, and no node has it", name)
+	for _, release := range []string{"c8092ea", "799edd5"} {
+		released, err := os.ReadFile(filepath.Join("testdata", "metrics-"+release+".txt"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name := range strings.FieldsSeq(string(released)) {
+			if !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "# TYPE "+name+" ") }) {
+				t.Errorf("%s had the metric %s, and no node has it", release, name)
+			}
 		}
 	}
 }
