@@ -244,7 +244,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Consensus, error) {
 	c.wg.Go(c.lessee.run)
 	c.wg.Go(c.granter.run)
 	c.wg.Go(c.watchRoom)
-	c.wg.Go(c.promptHeartbeats)
+	c.wg.Go(c.answerHeartbeats)
 	return c, nil
 }
 

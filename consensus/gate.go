@@ -29,18 +29,10 @@ type gatedTransport struct {
 	lastAt    time.Time
 	alone     bool // it came after a lull
 	peers     map[raft.ServerID]told
-	hurried   chan struct{} // closed when heartbeats are wanted at once
-	hurriedAt time.Duration
-	stepped   chan struct{} // a heartbeat has waited for its tick
 	announced point
 
 	opened  atomic.Int32 // handovers under way
 	notices sync.WaitGroup
-
-	// beats are the heartbeats that raft handles. They may wait for the disk, so no lock is held
-	// meanwhile: a simulated clock stands still while anything waits for one.
-	beats      sync.WaitGroup
-	beatsEnded bool // under mu
 
 	*contacts
 }
@@ -56,7 +48,7 @@ type told struct {
 func newGatedTransport(ctx context.Context, t *raft.NetworkTransport, store *guardedStore, silence time.Duration, now func() time.Duration) *gatedTransport {
 	return &gatedTransport{
 		NetworkTransport: t, ctx: ctx, store: store, calls: make(chan raft.RPC), woken: make(chan struct{}), peers: map[raft.ServerID]told{},
-		silence: silence, hurried: make(chan struct{}), stepped: make(chan struct{}, 1), contacts: newContacts(now),
+		silence: silence, contacts: newContacts(now),
 	}
 }
 
@@ -91,7 +83,6 @@ func (t *gatedTransport) open() (shut func()) {
 func (t *gatedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	vouch(req)
 	t.ahead(id, req)
-	t.keepStep(id, req)
 	if t.needless(id, req) {
 		*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, LastLog: req.PrevLogEntry, Success: true}
 		return nil

@@ -39,7 +39,7 @@ func (h *heldTerm) Close() error {
 }
 
 // A leader that stops hands over, and the heartbeat of its successor makes it store
-// the new term, on a goroutine that raft does not wait for.
+// the new term. The log stays open until that is done.
 func TestCloseWaitsForHeartbeats(t *testing.T) {
 	held := &heldTerm{entered: make(chan struct{}), release: make(chan struct{}), closed: make(chan struct{})}
 	c := newClusterWith(t, 3, nil, func(node string, d *Deps) {
@@ -78,23 +78,6 @@ func TestCloseWaitsForHeartbeats(t *testing.T) {
 	close(held.release)
 	<-stopped
 	<-sent
-}
-
-// Time passes in a simulation while the last heartbeat is waited for, and none begins after it.
-func TestEndOfHeartbeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const fsync = 2 * time.Millisecond
-		began := time.Now()
-		g := newGatedTransport(t.Context(), nil, nil, time.Second, func() time.Duration { return time.Since(began) })
-		if !g.beginHeartbeat() {
-			t.Fatal("the first heartbeat is refused")
-		}
-		time.AfterFunc(fsync, g.beats.Done)
-		g.endHeartbeats()
-		if waited, more := time.Since(began), g.beginHeartbeat(); waited != fsync || more {
-			t.Errorf("it waited for %v, want %v; another heartbeat begins: %v", waited, fsync, more)
-		}
-	})
 }
 
 // An append tells a follower of no commit beyond the entries that it carries or
@@ -155,36 +138,6 @@ func TestNeedlessAppends(t *testing.T) {
 			}
 			if g.since(id, 2, 1) {
 				t.Errorf("%s: it counts for a lease", tt.name)
-			}
-		})
-	}
-}
-
-// Only a heartbeat that has waited for its tick prompts the next: the others would never pause.
-func TestHeartbeatsKeepStep(t *testing.T) {
-	const ms = time.Millisecond
-	for _, tt := range []struct {
-		name            string
-		answered, hurry bool
-		held            time.Duration
-		prompts         int
-	}{
-		{"the follower answers", true, false, 70 * ms, 1},
-		{"it does not", false, false, 0, 0},
-		{"a lease is asked for", true, true, 10 * ms, 0},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			began := time.Now()
-			g := newGatedTransport(t.Context(), nil, nil, 500*ms, func() time.Duration { return time.Since(began) })
-			beat := &raft.AppendEntriesRequest{Term: 2}
-			g.note("f", beat, &raft.AppendEntriesResponse{Term: 2, Success: tt.answered}, 0)
-			time.Sleep(30 * ms) // moves the bubble's clock between two ticks
-			if tt.hurry {
-				time.AfterFunc(tt.held, g.hurry)
-			}
-			g.keepStep("f", beat)
-			if held := time.Since(began) - 30*ms; held != tt.held || len(g.stepped) != tt.prompts {
-				t.Errorf("%s: held for %v with %d prompts, want %v and %d", tt.name, held, len(g.stepped), tt.held, tt.prompts)
 			}
 		})
 	}

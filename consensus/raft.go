@@ -28,8 +28,8 @@ func raftConfig(cfg *Config) *raft.Config {
 
 	// A follower notices a dead leader after one to two heartbeat timeouts since
 	// it last looked, and with pre-vote a majority has to notice: 0.5 to 1.5 s.
-	// Heartbeats are sent ten times as often and do not pass the disk or the main
-	// loop, so ten in a row must be late, at a majority, for a false election.
+	// Heartbeats are sent ten times as often and are answered without the
+	// disk, so ten in a row must be late, at a majority, for a false election.
 	rc.HeartbeatTimeout = cfg.HeartbeatTimeout
 	rc.ElectionTimeout = cfg.ElectionTimeout
 	rc.LeaderLeaseTimeout = cfg.LeaderLease
@@ -209,9 +209,6 @@ func (c *Consensus) closeRaft() error {
 	// Calls to dead peers must not hold it up.
 	c.trans.CloseStreams()
 	err := errors.Join(c.layer.Close(), done.Error(), c.trans.Close())
-	// The log is open until then: a leader that stops hands over, and hears at once
-	// of its successor's term.
-	c.trans.endHeartbeats()
 	c.trans.notices.Wait()
 	return errors.Join(err, c.store.Close())
 }

@@ -84,7 +84,6 @@ func (c *Consensus) confirm(ctx context.Context, lead *leading) error {
 		if c.confirmed(lead.term, began) {
 			return nil
 		}
-		c.trans.hurry()
 		// It sends a heartbeat to everybody, and knows sooner than we that this node
 		// has stepped down.
 		if err := leaderError(c.raft.VerifyLeader().Error()); err != nil {

@@ -1,0 +1,135 @@
+package consensus
+
+import (
+	"bytes"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// campaign makes n the leader without waiting for a timeout.
+func (n *testNode) campaign(t *testing.T) {
+	t.Helper()
+	if err := elect(n.trans, serverID(n.name, n.cfg.Store), n.layer.self); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, n.name+" leads", n.IsLeader)
+}
+
+// hearFrom delivers a heartbeat to n, even while n is cut off.
+func (n *testNode) hearFrom(t *testing.T, sender *testNode, term uint64) (resp raft.AppendEntriesResponse) {
+	t.Helper()
+	beat := &raft.AppendEntriesRequest{Term: term, RPCHeader: raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(serverID(sender.name, sender.cfg.Store)), Addr: []byte(sender.layer.self),
+	}}
+	if err := n.trans.NetworkTransport.AppendEntries(serverID(n.name, n.cfg.Store), n.layer.self, beat, &resp); err != nil {
+		t.Fatal(err)
+	}
+	return resp
+}
+
+// A leader that was cut off gets its successor's heartbeat, and then a delayed proposal. It must
+// not store that under the successor's term. With -tags plant_fast_path it does.
+func TestLateHeartbeat(t *testing.T) {
+	c := newCluster(t, 3, func(cfg *Config) { // no timer wakes the old leader's main loop
+		cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLease, cfg.Lease = time.Minute, time.Minute, time.Minute, time.Hour
+	})
+	old, successor := c.nodes[0], c.nodes[1]
+	allApplied := func(leader *testNode) {
+		eventually(t, "all nodes have applied the log", func() bool {
+			return min(old.raft.AppliedIndex(), successor.raft.AppliedIndex(), c.nodes[2].raft.AppliedIndex()) == leader.raft.LastIndex()
+		})
+	}
+	old.campaign(t)
+	c.leased()
+	allApplied(old)
+	c.w.isolate(old.name, true)
+	successor.campaign(t)
+
+	old.hearFrom(t, successor, successor.raft.CurrentTerm())
+	late, err := proto.Marshal(&logpb.Entry{Stamp: 1, Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if old.raft.Apply(late, 0).Error() == nil {
+		t.Error("the old leader committed an entry")
+	}
+
+	c.w.isolate(old.name, false)
+	allApplied(successor)
+	for i := uint64(1); i <= old.raft.AppliedIndex(); i++ {
+		var a, b raft.Log
+		if old.store.GetLog(i, &a) != nil || successor.store.GetLog(i, &b) != nil || a.Type != b.Type || !bytes.Equal(a.Data, b.Data) {
+			t.Errorf("the logs differ at applied entry %d: %v of term %d, and %v of term %d", i, a.Type, a.Term, b.Type, b.Term)
+		}
+	}
+}
+
+// A heartbeat of an earlier term is refused, also from the node that leads now.
+func TestHeartbeatOfEarlierTerm(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.leased()
+	leader, follower := c.leader(), c.followers()[0]
+	term := follower.raft.CurrentTerm()
+	if resp := follower.hearFrom(t, leader, term-1); resp.Success || resp.Term < term {
+		t.Errorf("the answer in term %d is %+v", term, resp)
+	}
+}
+
+// pausableLog is a log whose appends wait while pause is locked.
+type pausableLog struct {
+	LogStore
+	pause sync.RWMutex
+}
+
+func (l *pausableLog) StoreLogs(logs []*raft.Log) error {
+	l.pause.RLock()
+	defer l.pause.RUnlock()
+	return l.LogStore.StoreLogs(logs)
+}
+
+// Both followers' disks stall for several heartbeat timeouts, and the leader stays.
+func TestSlowFollowerDisksCauseNoElection(t *testing.T) {
+	const timeout = time.Second
+	logs := map[string]*pausableLog{}
+	dirs := map[string]string{}
+	c := newClusterWith(t, 3, func(cfg *Config) {
+		cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLease, cfg.Lease = timeout, timeout, timeout, 10*timeout
+		dirs[cfg.Node] = cfg.Dir
+	}, func(node string, d *Deps) {
+		log, err := openLog(dirs[node], 256<<10)
+		if err != nil {
+			t.Fatal(err)
+		}
+		logs[node] = &pausableLog{LogStore: log}
+		d.Storage = &Storage{Log: logs[node], Snapshots: raft.NewInmemSnapshotStore()}
+	})
+	c.leased()
+	leader, followers := c.leader(), c.followers()
+	term := leader.raft.CurrentTerm()
+	for _, n := range followers {
+		logs[n.name].pause.Lock()
+	}
+	done := make(chan error, 1)
+	leader.Submit(publish("during", 0), func(r fsm.Result) { done <- r.Err })
+	time.Sleep(3 * timeout) // the length of the stall
+	if len(done) > 0 {
+		t.Error("a publish ended while no follower could store it")
+	}
+	for _, n := range followers {
+		logs[n.name].pause.Unlock()
+	}
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+	for _, n := range c.nodes {
+		if n.ack(t, "after-"+n.name, 0); n.raft.CurrentTerm() != term {
+			t.Errorf("%s is in term %d, want %d", n.name, n.raft.CurrentTerm(), term)
+		}
+	}
+}

@@ -1,0 +1,5 @@
+//go:build !plant_fast_path
+
+package consensus
+
+const plantedFastPath = false
