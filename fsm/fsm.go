@@ -355,23 +355,7 @@ func (s *Store) removeOthers(keep string) error {
 }
 
 func (s *Store) openGeneration(name string) (*generation, *state, error) {
-	// Pebble takes the memtables, one that is flushed among them, out of the cache:
-	// with less there is no room for blocks, and every read comes from a file.
-	cache := pebble.NewCache(s.cfg.CacheBytes + 2*s.cfg.MemTableBytes)
-	defer cache.Unref()
-	options := &pebble.Options{
-		FS:                          s.cfg.FS,
-		Cache:                       cache,
-		DisableWAL:                  true,
-		MemTableSize:                uint64(s.cfg.MemTableBytes),
-		MemTableStopWritesThreshold: 4,
-		L0CompactionThreshold:       4,
-		FormatMajorVersion:          stateFormats()[0].format,
-		Logger:                      pebbleLogger{s.deps.Logger, s.halt},
-		EventListener:               s.pebbleEvents(),
-	}
-	options.Experimental.CompactionScheduler = newCompactions()
-	db, err := pebble.Open(filepath.Join(s.cfg.Dir, name), options)
+	db, err := pebble.Open(filepath.Join(s.cfg.Dir, name), s.pebbleOptions())
 	if err != nil {
 		return nil, nil, fmt.Errorf("open the state: %w", err)
 	}
