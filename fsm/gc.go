@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -20,9 +21,10 @@ type collector struct {
 	store   *Store
 	wake    chan struct{}
 	filling chan struct{} // ends widePause, before the messages of late run out of room
-	quit    chan struct{}
+	deleted chan struct{} // a round has ended: there may be space to reclaim
+	ctx     context.Context
+	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	once    sync.Once
 	room    int // messages of late
 
 	mu  sync.Mutex
@@ -69,17 +71,20 @@ const recentRoom = 1 << 16
 const lookBatch = 4096
 
 func newCollector(s *Store) *collector {
-	return &collector{store: s, wake: make(chan struct{}, 1), filling: make(chan struct{}), quit: make(chan struct{}), room: recentRoom}
+	c := &collector{store: s, wake: make(chan struct{}, 1), filling: make(chan struct{}), deleted: make(chan struct{}, 1), room: recentRoom}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	return c
 }
 
 func startCollector(s *Store) *collector {
 	c := newCollector(s)
 	c.wg.Go(c.run)
+	c.wg.Go(c.runReclaim)
 	return c
 }
 
 func (c *collector) stop() {
-	c.once.Do(func() { close(c.quit) })
+	c.cancel()
 	c.wg.Wait()
 }
 
@@ -135,8 +140,9 @@ func (c *collector) run() {
 			c.store.deps.Halt(err)
 			return
 		}
+		nudge(c.deleted)
 		select {
-		case <-c.quit:
+		case <-c.ctx.Done():
 			return
 		case <-c.wake:
 		}
@@ -146,15 +152,47 @@ func (c *collector) run() {
 	}
 }
 
+// reclaimPause is the time from a deletion to the check for space to reclaim.
+const reclaimPause = 5 * time.Second
+
+// runReclaim has its own goroutine, so that collecting does not wait for compactions.
+func (c *collector) runReclaim() {
+	for {
+		select {
+		case <-c.ctx.Done():
+		case <-c.deleted:
+		}
+		select {
+		case <-c.ctx.Done():
+			return
+		case <-time.After(reclaimPause):
+		}
+		var count *stored
+		gen := c.acquire(func(st *state) { count = st.stored })
+		if gen == nil {
+			return
+		}
+		left, err := c.store.reclaim(c.ctx, gen.db, count)
+		gen.release()
+		if err != nil && !c.stopping() {
+			c.store.halt("compact the state", err)
+			return
+		}
+		if left {
+			nudge(c.deleted)
+		}
+	}
+}
+
 // pause waits for the next round, and reports false if there is none.
 func (c *collector) pause() bool {
 	select {
-	case <-c.quit:
+	case <-c.ctx.Done():
 	case <-time.NewTimer(collectPause).C:
 	}
 	if c.wide {
 		select {
-		case <-c.quit:
+		case <-c.ctx.Done():
 		case <-c.filling:
 		case <-time.NewTimer(widePause).C:
 		}
@@ -187,14 +225,7 @@ func (c *collector) round() error {
 	return c.collectLoose(gen.db, loose)
 }
 
-func (c *collector) stopping() bool {
-	select {
-	case <-c.quit:
-		return true
-	default:
-		return false
-	}
-}
+func (c *collector) stopping() bool { return c.ctx.Err() != nil }
 
 // acquire pins the store in force; at runs in it between two entries. It returns
 // nil where there is none any more.
