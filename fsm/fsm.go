@@ -14,6 +14,7 @@
 package fsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,8 @@ type Config struct {
 	Node string
 	// CacheBytes and MemTableBytes size Pebble; 0 means 32 MiB and 16 MiB.
 	CacheBytes, MemTableBytes int64
+	// TopicPlaces bounds the cache of matches by topic, a power of two; 0 means 262,144.
+	TopicPlaces int
 	// FS is the file system, for tests; nil means the real one.
 	FS vfs.FS
 	// Deadline (10 s) is how long one write or sync may take: the disk hangs, and
@@ -162,6 +165,7 @@ func Open(_ context.Context, cfg Config, deps Deps) (_ *Store, err error) {
 
 // install makes gen and st the state. The caller holds mu or is alone.
 func (s *Store) install(gen *generation, st *state) {
+	st.topics.Places = cmp.Or(s.cfg.TopicPlaces, topicPlaces)
 	s.state = st
 	s.db.Store(gen)
 	s.publish()
@@ -224,7 +228,7 @@ func (s *Store) Locked(f func(at session.Pos, view func() View)) {
 func (s *Store) ForgetTopics() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state.topics = routing.Topics[matching]{Places: topicPlaces}
+	s.state.topics = routing.Topics[matching]{Places: s.state.topics.Places}
 }
 
 // generation is one Pebble database; a restored snapshot makes a new one. It is

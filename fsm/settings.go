@@ -97,7 +97,7 @@ func SettingKeys() []SettingKey {
 			}
 			return nil
 		}},
-		{"queue.total_bytes", "32GiB", "bytes that a node stores for all sessions; the oldest go first", 1, func(l *Limits, v string) error { return parseSize(&l.TotalBytes, v) }},
+		{settingTotalBytes, "32GiB", "bytes that a node stores for all sessions; the oldest go first. On small volumes the default is lower: a third of the volume above storage.low", 1, func(l *Limits, v string) error { return parseSize(&l.TotalBytes, v) }},
 		{"queue.total_messages", "50000000", "messages that a node stores for all sessions; the oldest go first", 1, func(l *Limits, v string) error { return parseCount(&l.TotalMessages, v) }},
 		{"retained.max_bytes", "32GiB", "bytes of retained messages on the disk of a node, beyond which no new topic gets one", 1, func(l *Limits, v string) error { return parseSize(&l.RetainedBytes, v) }},
 	}
@@ -127,7 +127,7 @@ func limitsOf(settings map[string]string) (Limits, error) {
 	for _, k := range SettingKeys() {
 		v, ok := settings[k.Key]
 		if !ok {
-			v = k.Default
+			v = k.DefaultIn(settings)
 		}
 		err := k.put(&l, v)
 		if err == nil {
@@ -136,9 +136,7 @@ func limitsOf(settings map[string]string) (Limits, error) {
 		if first == nil {
 			first = fmt.Errorf("%s: %q %w", k.Key, v, err)
 		}
-		if ok {
-			_ = k.put(&l, k.Default) // the defaults are right
-		}
+		_ = k.put(&l, k.Default) // the defaults are right
 	}
 	return l, first
 }

@@ -1,0 +1,42 @@
+package fsm
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestFitQueues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const mib, large, unfitted = 1 << 20, 1 << 40, 32 << 30
+		r, fill := backlogTape(t, nil)
+		fits := func(when string, want uint64, usable ...uint64) {
+			t.Helper()
+			time.Sleep(time.Second) // for the collector
+			if put := r.store.FitQueues(usable); put != nil {
+				r.set(put.Key, put.Value)
+			}
+			if got, again := r.store.Limits().TotalBytes, r.store.FitQueues(usable); got != want || again != nil {
+				t.Fatalf("%s: the limit is %d, want %d; next change: %v", when, got, want, again)
+			}
+			if trims, _ := r.plan(r.store.NewTrimmer()); trims != 0 {
+				t.Fatalf("%s: messages were dropped", when)
+			}
+		}
+		fits("one small node of three", unfitted, large, 6*mib, large)
+		fits("one small node of two", unfitted, 6*mib, large)
+		fill(96, "one")
+		fits("upgraded with a backlog above the fit", unfitted, 6*mib)
+		fits("with a backlog near the fit", unfitted, 12*mib)
+		r.purge("one")
+		fits("backlog gone", 2*mib, 6*mib, large, 6*mib)
+		r.set(settingTotalBytes, "1GiB")
+		fill(96, "one")
+		fits("set by the operator", 1<<30, 6*mib)
+		r.set(settingTotalBytes, "")
+		fits("unset with a backlog", unfitted, 6*mib)
+		fits("volumes grown", 40*mib, 120*mib)
+		fits("volumes replaced by smaller ones", 40*mib, 6*mib)
+		fits("large volumes", unfitted, large)
+	})
+}
