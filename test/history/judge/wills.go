@@ -163,7 +163,7 @@ func (c *check) fateOf(cn *conn) fate {
 		// The node may not have heard it, or somebody may have been quicker.
 		_, deaf := c.disturbed(cn.node(), cn.end.At-time.Second, cn.end.At+c.options.FaultGrace)
 		raced := next != nil && next.asked.At < cn.end.At+time.Second && next.asked.At > cn.up.At && next.asked.History != cn.asked.History
-		return fate{never: !deaf && !unclear && !raced && !drained && !unasked(next), why: "its client had left with DISCONNECT"}
+		return fate{never: !deaf && !unclear && !raced && !drained && !c.unasked(cn, next), why: "its client had left with DISCONNECT"}
 	}
 	return c.fateOfLost(cn, next, unclear)
 }
@@ -171,10 +171,19 @@ func (c *check) fateOf(cn *conn) fate {
 // asking is how long a node waits for the word of the client's former connection.
 const asking = time.Second
 
-// unasked reports whether the former connection's node may not have been reached in time.
-// Its release was not in the log either, so that the claim has taken the session over: the
-// will fires before the CONNACK.
-func unasked(next *conn) bool { return next != nil && next.up.At-next.asked.At >= asking }
+// unasked reports whether a fault may have hidden the DISCONNECT of cn from the next connection,
+// whose claim then takes the session over and fires the will. A slow CONNACK alone is no excuse:
+// a fault must have kept the release out of the log, and the former node must have been
+// unreachable when it was asked. A broken link is recorded at either of its ends.
+func (c *check) unasked(cn, next *conn) bool {
+	if next == nil || next.up.At-next.asked.At < asking || c.overlap(cn.end.At, cn.end.At+asking) == 0 {
+		return false
+	}
+	_, unreachable := c.disturbed(cn.node(), next.asked.At, next.up.At)
+	return unreachable || slices.ContainsFunc(c.windows, func(w window) bool {
+		return w.node == next.node() && !w.killed && w.from <= next.asked.At+asking && w.to >= next.asked.At
+	})
+}
 
 // fateOfLost is that of a connection that ended without a DISCONNECT of its
 // client, or with one that asks for the will.

@@ -50,12 +50,21 @@ func TestCheckWills(t *testing.T) {
 	const second = time.Second
 	cut := history.Event{Kind: history.Cut}
 	broken := []string{RuleWill}
+	// slowlyBack has b wait a second for its CONNACK at node c, and its former will fire.
+	slowlyBack := func(s *script) *script {
+		return s.add("b", 2, history.Event{Kind: history.ConnectSent, Version: 5, Clean: true, Node: "c", Message: "b/will-2", Topic: "w", QoS: 1}).
+			pass(second).add("b", 2, history.Event{Kind: history.Connected, Node: "c"}).sees("b/will-1").last()
+	}
 	rule(t, []ruling{
 		{"DISCONNECT", begun(0, 0).left("b", 1, 0).last(), nil, Options{}},
 		{"DISCONNECT, and fired", begun(0, 0).left("b", 1, 0).sees("b/will-1").last(), broken, Options{}},
 		{"DISCONNECT, and fired, the client is back at once", begun(0, 0).left("b", 1, 0).bears("c", "b", 2, 0, 0, false).sees("b/will-1").last(), broken, Options{}},
-		{"DISCONNECT, and nobody could be asked about it", begun(0, 0).left("b", 1, 0).add("b", 2, history.Event{Kind: history.ConnectSent, Version: 5, Clean: true, Node: "c", Message: "b/will-2", Topic: "w", QoS: 1}).
-			pass(second).add("b", 2, history.Event{Kind: history.Connected, Node: "c"}).sees("b/will-1").last(), nil, Options{}},
+		{"DISCONNECT, a slow CONNACK without a fault", slowlyBack(begun(0, 0).left("b", 1, 0)), broken, Options{}},
+		{"DISCONNECT, a slow CONNACK and a fault of a third node", slowlyBack(begun(0, 0).fault("b").left("b", 1, 0)), broken, Options{}},
+		{"DISCONNECT, a slow CONNACK at a restarted node", slowlyBack(begun(0, 0).noted(history.Killed, "c").noted(history.Restarted, "c").left("b", 1, 0)), broken, Options{}},
+		{"DISCONNECT long before its node was cut off", slowlyBack(begun(0, 0).left("b", 1, 0).pass(time.Minute).fault("a")), broken, Options{}},
+		{"DISCONNECT during a fault, then its node is cut off", slowlyBack(begun(0, 0).fault("b").left("b", 1, 0).mended("b").pass(6 * second).fault("a")), nil, Options{}},
+		{"DISCONNECT while the link to the next node is cut", slowlyBack(begun(0, 0).fault("c").left("b", 1, 0)), nil, Options{}},
 		{"DISCONNECT that a dying node may not have heard", begun(0, 0).left("b", 1, 0).noted(history.Killed, "a").sees("b/will-1").last(), nil, Options{}},
 		{"DISCONNECT at a node, another one dies", begun(0, 0).left("b", 1, 0).noted(history.Killed, "c").sees("b/will-1").last(), broken, Options{}},
 		{"DISCONNECT at a node, both others die", begun(0, 0).left("b", 1, 0).noted(history.Killed, "c").noted(history.Killed, "b").sees("b/will-1").last(), nil, Options{}},
