@@ -53,7 +53,7 @@ func examinePages(path string) error {
 		m := make([]byte, boltSummed+8)
 		if _, err := f.ReadAt(m, n*b.page+boltHeader); err != nil {
 			if errors.Is(err, io.EOF) && n == 0 {
-				return nil // made and never written
+				return damaged("%s is empty or truncated", path)
 			}
 			return damaged("meta page %d: %w", n, err)
 		}

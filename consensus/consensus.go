@@ -78,7 +78,8 @@ type Config struct {
 	// Gather is how long a pack may wait for more messages. See gatherer.
 	Gather time.Duration
 	// A snapshot is taken when SnapshotThreshold entries came since the last, looked
-	// at every SnapshotInterval; TrailingLogs entries stay behind it.
+	// at every SnapshotInterval; TrailingLogs entries stay behind it. The log is bounded
+	// in bytes as well, see budget.
 	SnapshotInterval                time.Duration
 	SnapshotThreshold, TrailingLogs uint64
 	// Lease is how long a grant lasts. It is asked for five times as often, and the
@@ -93,7 +94,7 @@ type Config struct {
 	// StoreDeadline (10 s): a log write that takes longer ends the process.
 	StoreDeadline time.Duration
 	// JournalBytes (8 MiB) is the size of each of the two files through which
-	// entries go to raft.db, at least 64 KiB in pages of 4; it counts where they are made.
+	// entries go to raft.db, at least 64 KiB in pages of 4; files of another size are damaged.
 	JournalBytes int64
 	// GiveUp (5 s) is how long the node may be without leader or lease before what
 	// it has not sent ends with ErrNotProposed; three times as long before what
@@ -160,6 +161,10 @@ type Deps struct {
 	// Room returns what the disk has left; nil: always enough. It is asked before
 	// every write of entries, and must be cheap.
 	Room func() Room
+	// Space sizes the log. Nil: as on a large disk, but no entries are held for followers.
+	Space func() Space
+	// Tables lets snapshots be checkpoints of FSM. Nil: they are archives.
+	Tables Tables
 }
 
 // Consensus is this node's part of the raft group.
@@ -174,8 +179,10 @@ type Consensus struct {
 	layer   *streamLayer
 	store   *guardedStore
 	newest  atomic.Pointer[point] // the last entry of the newest snapshot
-	snaps   raft.SnapshotStore
+	snaps   *snapshots
 	metrics *metrics
+
+	compactor *compactor
 
 	proposer *proposer
 	lessee   *lessee
@@ -239,6 +246,8 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Consensus, error) {
 	}
 	c.wg.Go(c.watchLeadership)
 	c.wg.Go(c.watchLeader)
+	c.compactor.wg.Go(func() { c.compactor.run(c.ctx) })
+	c.wg.Go(func() { c.snaps.verify(c.ctx) })
 	c.wg.Go(c.proposer.run)
 	c.wg.Go(c.proposer.watch)
 	c.wg.Go(c.lessee.run)

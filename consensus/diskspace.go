@@ -2,8 +2,6 @@ package consensus
 
 import (
 	"errors"
-	"fmt"
-	"io"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -146,55 +144,4 @@ func (t *gatedTransport) fit() error {
 	return nil
 }
 
-// roomySnapshots refuses snapshots that would eat into the reserve: raft tries
-// again later.
-type roomySnapshots struct {
-	raft.SnapshotStore
-	room func() Room
-	made func(point) // is told of every snapshot that is whole
-}
-
-// Create implements raft.SnapshotStore.
-func (s roomySnapshots) Create(v raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
-	if s.room() == RoomNone {
-		return nil, fmt.Errorf("make a snapshot: %w", errNoRoom)
-	}
-	sink, err := s.SnapshotStore.Create(v, index, term, conf, confIndex, t)
-	if err != nil {
-		return nil, err
-	}
-	return &roomySink{SnapshotSink: sink, room: s.room, made: func() { s.made(point{index, term}) }}, nil
-}
-
-// roomySink looks at the room every megabyte.
-type roomySink struct {
-	raft.SnapshotSink
-	room func() Room
-	made func()
-	left int
-}
-
-// Close implements io.Closer.
-func (s *roomySink) Close() error {
-	err := s.SnapshotSink.Close()
-	if err == nil {
-		s.made()
-	}
-	return err
-}
-
-// Write implements io.Writer.
-func (s *roomySink) Write(p []byte) (int, error) {
-	if s.left -= len(p); s.left <= 0 {
-		s.left = 1 << 20
-		if s.room() == RoomNone {
-			return 0, fmt.Errorf("write a snapshot: %w", errNoRoom)
-		}
-	}
-	return s.SnapshotSink.Write(p)
-}
-
-var (
-	_ io.Writer        = (*roomySink)(nil)
-	_ raft.WithPreVote = (*gatedTransport)(nil)
-)
+var _ raft.WithPreVote = (*gatedTransport)(nil)

@@ -320,3 +320,23 @@ func hasJournal(dir string) (bool, error) {
 	}
 	return false, nil
 }
+
+// examineJournal detects a journal that was truncated or wiped, which would read as a
+// shorter log. Every version has made its files with the same size. last is the last
+// index in raft.db: only the entry of Bootstrap gets there before the journal has a record.
+func examineJournal(dir string, size int64, last uint64) error {
+	for n := range 2 {
+		info, err := os.Stat(journalPath(dir, n))
+		if err != nil {
+			return damaged("read the journal: %w", err)
+		}
+		if info.Size() != size {
+			return damaged("journal-%d has %d bytes instead of %d", n, info.Size(), size)
+		}
+	}
+	used, err := hasJournal(dir)
+	if err == nil && !used && last > 1 {
+		return damaged("the journal has no records")
+	}
+	return err
+}

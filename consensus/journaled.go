@@ -58,7 +58,7 @@ type journaledStore struct {
 }
 
 // openLog opens the log in dir and brings raft.db up to its journal. size is that
-// of each file of a journal that is not there yet.
+// of each file of the journal.
 func openLog(dir string, size int64) (_ *journaledStore, err error) {
 	path := filepath.Join(dir, "raft.db")
 	if err := lostLog(dir, path); err != nil {
@@ -149,8 +149,12 @@ func lostLog(dir, path string) error {
 // ensureJournal returns the id of the journal, and makes one where there is none.
 func (s *journaledStore) ensureJournal(dir string, size int64) (uint64, error) {
 	id, err := number(s.sealedStore, keyJournal)
-	if err != nil || id != 0 {
-		return id, err
+	if err != nil {
+		return 0, err
+	}
+	if id != 0 {
+		last, err := s.sealedStore.LastIndex()
+		return id, errors.Join(err, examineJournal(dir, size, last))
 	}
 	if err := makeJournal(dir, size); err != nil {
 		return 0, err

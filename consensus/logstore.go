@@ -4,15 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/prometheus/client_golang/prometheus"
-	"go.etcd.io/bbolt"
 )
 
 // LogStore holds the log and the vote. What a write of it returned for survives a
@@ -37,20 +36,12 @@ func openBolt(dir string) (*sealedStore, error) {
 	if err := examine(path); err != nil {
 		return nil, err
 	}
-	db, err := raftboltdb.New(raftboltdb.Options{
-		Path: path,
-		BoltOptions: &bbolt.Options{
-			// Another process on the same directory is an error, not a wait.
-			Timeout: time.Second,
-			// After a truncation tens of thousands of pages are free; writing their
-			// list with every entry would cost more than the entry. It is rebuilt by
-			// a scan when the file is opened.
-			NoFreelistSync: true,
-			FreelistType:   bbolt.FreelistMapType,
-		},
-	})
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, err)
+	if err := os.RemoveAll(path + boltDraft); err != nil {
+		return nil, fmt.Errorf("remove an unfinished copy of raft.db: %w", err)
+	}
+	db := &boltFile{path: path}
+	if err := db.open(false); err != nil {
+		return nil, err
 	}
 	return &sealedStore{db}, nil
 }
@@ -105,9 +96,11 @@ func (s *guardedStore) GetLog(index uint64, l *raft.Log) error {
 func (s *guardedStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 func (s *guardedStore) StoreLogs(logs []*raft.Log) error {
-	cut := s.cut.Swap(false)
+	// A leader adopts a new configuration even if storing it failed, so that must not be
+	// refused. It always stores one by itself.
+	required := s.cut.Swap(false) || len(logs) == 1 && logs[0].Type == raft.LogConfiguration
 	err := s.write("append to the log", func() error {
-		if !cut && s.room() == RoomNone {
+		if !required && s.room() == RoomNone {
 			return errNoRoom
 		}
 		return s.LogStore.StoreLogs(logs)
@@ -119,15 +112,12 @@ func (s *guardedStore) StoreLogs(logs []*raft.Log) error {
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
-func (s *guardedStore) IsMonotonic() bool {
-	m, ok := s.LogStore.(raft.MonotonicLogStore)
-	return ok && m.IsMonotonic()
-}
+func (s *guardedStore) IsMonotonic() bool { return isMonotonic(s.LogStore) }
 
 // DeleteRange implements raft.LogStore. Raft deletes the beginning of the log
 // behind a snapshot, and its end to put other entries there.
 func (s *guardedStore) DeleteRange(first, last uint64) error {
-	end, err := s.LastIndex()
+	begin, end, err := bounds(s)
 	switch {
 	case err != nil:
 		return s.fail(fmt.Errorf("truncate the log: %w", err))
@@ -135,7 +125,8 @@ func (s *guardedStore) DeleteRange(first, last uint64) error {
 		return s.deleteBeginning(first, last)
 	}
 	return s.write("truncate the log", func() error {
-		if s.room() == RoomNone {
+		// The whole log goes after a snapshot was installed, and raft does not try again.
+		if first > begin && s.room() == RoomNone {
 			return errNoRoom
 		}
 		s.cut.Store(true)

@@ -23,6 +23,8 @@ type metrics struct {
 	leaderChanges prometheus.Counter
 	failed        *prometheus.CounterVec
 	nodesDown     prometheus.Counter
+
+	snapshotsDamaged prometheus.Counter
 }
 
 const metricPrefix = "mqcluster_consensus_"
@@ -43,6 +45,8 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		leaderChanges: s.Counter("leader_changes_total", "Leaders that this node has seen come."),
 		nodesDown:     s.Counter("nodes_down_total", "Incarnations that this node ended as leader."),
 		failed:        s.CounterVec("items_failed_total", "Items that ended without a result, by reason.", "reason"),
+
+		snapshotsDamaged: s.Counter("snapshots_damaged_total", "Snapshots of this node that failed verification."),
 	}, s.Err()
 }
 
@@ -54,11 +58,10 @@ func (m *metrics) watch(c *Consensus) error {
 	m.GaugeFunc("applied_index", "Index of the last entry applied.", func() float64 { return float64(c.deps.State.AppliedIndex()) })
 	m.GaugeFunc("last_index", "Index of the newest entry in this node's log.", func() float64 { return float64(c.raft.LastIndex()) })
 	m.GaugeFunc("snapshot_index", "Index of the last entry in the newest snapshot of this node, 0 without one.", func() float64 {
-		if p := c.newest.Load(); p != nil {
-			return float64(p.index)
-		}
-		return 0
+		return float64(c.snapshotIndex())
 	})
+	m.GaugeFunc("log_bytes", "Size of the entries in this node's log.", func() float64 { return float64(c.compactor.log.bytesFrom(0)) })
+	m.GaugeFunc("log_file_bytes", "Size of raft.db, including its free pages.", func() float64 { return float64(c.compactor.fileBytes()) })
 	m.GaugeFunc("voters", "Nodes that vote.", func() float64 {
 		n := 0
 		for _, s := range c.Servers() {

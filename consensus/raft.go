@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -40,20 +40,16 @@ func raftConfig(cfg *Config) *raft.Config {
 	// per follower each time; gatedTransport holds back those that say nothing.
 	rc.CommitTimeout = cfg.CommitTimeout
 
-	// Entries are packs of up to 64 KiB, so a request is at most 4 MiB, save for
-	// single large messages. The same figure bounds group commit and the batches
+	// Entries are packs of up to 64 KiB, or single large messages; catchUpTransport
+	// splits a request above 4 MiB. The same figure bounds group commit and the batches
 	// that apply gets; raft buffers as many proposals, so that those which come
 	// during an fsync share the next.
 	rc.MaxAppendEntries = 64
 	rc.BatchApplyCh = true
 
-	// At 2,500 packs a second a snapshot every half minute leaves 75,000 entries
-	// to read again after a crash, which takes a second or two; a snapshot copies
-	// the state, so it must not come for a handful of entries. What stays behind
-	// it lets a follower that was away for some seconds catch up without one.
+	// The compactor decides when to take a snapshot and what to truncate.
 	rc.SnapshotInterval = cfg.SnapshotInterval
-	rc.SnapshotThreshold = cfg.SnapshotThreshold
-	rc.TrailingLogs = cfg.TrailingLogs
+	rc.SnapshotThreshold, rc.TrailingLogs = math.MaxUint64, math.MaxUint64
 	return rc
 }
 
@@ -63,7 +59,8 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 	rc := raftConfig(&c.cfg)
 	rc.Logger = hclogTo(c.log)
 	rc.NotifyCh = c.notify
-	storage, err := c.openStorage(rc.Logger)
+	c.snaps = &snapshots{c: c}
+	storage, err := c.openStorage()
 	if err != nil {
 		return err
 	}
@@ -72,6 +69,44 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 			err = errors.Join(err, storage.Log.Close())
 		}
 	}()
+	if err := c.prepareLog(ctx, storage); err != nil {
+		return err
+	}
+	self := serverAddress(c.cfg.Node, c.cfg.Store, c.cfg.Address)
+	c.layer = newStreamLayer(c, self)
+	c.trans = newGatedTransport(c.ctx, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: c.layer, Logger: rc.Logger, MaxPool: 3, Timeout: rpcTimeout,
+		// More than one wedges a follower for ever after a short store error
+		// (raft's issue #612).
+		MaxRPCsInFlight: 1,
+	}), c.store, c.cfg.HeartbeatTimeout, c.now)
+	c.trans.ahead = c.commitAhead
+	logs := &staleTail{LogStore: c.compactor.log, snapshotIndex: c.snapshotIndex}
+	trans := catchUpTransport{c.trans, c.compactor.followers}
+	c.raft, err = raft.NewRaft(rc, c.proposer.following(c.metrics.timed(c.deps.FSM)), logs, c.store, c.snaps, trans)
+	if err != nil {
+		return errors.Join(fmt.Errorf("start raft: %w", err), c.trans.Close())
+	}
+	s := staleRequests{
+		newest:  c.newest.Load,
+		applied: func() uint64 { return max(c.raft.AppliedIndex(), c.deps.State.AppliedIndex()) },
+		term:    func() (uint64, error) { return number(c.store, keyTerm) },
+		log:     c.store,
+		stalled: func() { _ = c.layer.disconnect() }, // raft does not say which it is
+	}
+	calls := c.trans.NetworkTransport.Consumer()
+	c.wg.Go(func() { s.serve(calls, c.trans.calls, c.ctx.Done()) })
+	if c.aloneVoter() {
+		if err := elect(c.trans, rc.LocalID, self); err != nil {
+			// The heartbeat timeout does the same, later.
+			c.log.Debug("lone voter", "err", err)
+		}
+	}
+	return nil
+}
+
+// prepareLog makes the log, the newest snapshot and the state agree before raft starts.
+func (c *Consensus) prepareLog(ctx context.Context, storage *Storage) error {
 	list, err := storage.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("list the snapshots: %w", err)
@@ -79,7 +114,7 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 	if len(list) > 0 {
 		c.newest.Store(&point{list[0].Index, list[0].Term})
 	}
-	c.snaps = roomySnapshots{storage.Snapshots, c.deps.Room, func(p point) { c.newest.Store(&p) }}
+	c.snaps.SnapshotStore = storage.Snapshots
 	c.store = &guardedStore{
 		LogStore: storage.Log, deadline: c.cfg.StoreDeadline, fatal: c.deps.Fatal, latency: c.metrics.store,
 		stored: func(last uint64) { c.trans.stored(last) }, room: c.deps.Room, start: time.Now(),
@@ -94,39 +129,17 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 	if err := dropBehind(storage.Log, storage.Snapshots); err != nil {
 		return err
 	}
-	self := serverAddress(c.cfg.Node, c.cfg.Store, c.cfg.Address)
-	c.layer = newStreamLayer(c, self)
-	c.trans = newGatedTransport(c.ctx, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: c.layer, Logger: rc.Logger, MaxPool: 3, Timeout: rpcTimeout,
-		// More than one wedges a follower for ever after a short store error
-		// (raft's issue #612).
-		MaxRPCsInFlight: 1,
-	}), c.store, c.cfg.HeartbeatTimeout, c.now)
-	c.trans.ahead = c.commitAhead
-	c.raft, err = raft.NewRaft(rc, c.proposer.following(c.metrics.timed(c.deps.FSM)), logs, c.store, c.snaps, c.trans)
-	if err != nil {
-		return errors.Join(fmt.Errorf("start raft: %w", err), c.trans.Close())
+	if c.compactor, err = newCompactor(c, logs, storage); err != nil {
+		return err
 	}
-	s := staleRequests{
-		newest:  c.newest.Load,
-		applied: func() uint64 { return max(c.raft.AppliedIndex(), c.deps.State.AppliedIndex()) },
-		term:    func() (uint64, error) { return number(c.store, keyTerm) },
-		log:     c.store,
-	}
-	calls := c.trans.NetworkTransport.Consumer()
-	c.wg.Go(func() { s.serve(calls, c.trans.calls, c.ctx.Done()) })
-	if c.aloneVoter() {
-		if err := elect(c.trans, rc.LocalID, self); err != nil {
-			// The heartbeat timeout does the same, later.
-			c.log.Debug("lone voter", "err", err)
-		}
-	}
+	c.deps.Room, c.store.room = c.compactor.Room, c.compactor.Room
+	c.compactor.beforeRaft()
 	return nil
 }
 
 // openStorage opens the log and the snapshots in the directory, unless the storage
 // was given.
-func (c *Consensus) openStorage(logger hclog.Logger) (*Storage, error) {
+func (c *Consensus) openStorage() (*Storage, error) {
 	if c.deps.Storage != nil {
 		return c.deps.Storage, nil
 	}
@@ -137,11 +150,10 @@ func (c *Consensus) openStorage(logger hclog.Logger) (*Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(c.cfg.Dir, 2, logger)
-	if err != nil {
+	if err := c.snaps.openDisk(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the snapshots: %w", err), db.Close())
 	}
-	return &Storage{Log: db, Snapshots: snaps}, nil
+	return &Storage{Log: db, Snapshots: c.snaps.disk}, nil
 }
 
 // restoreNewest brings a state that is older than the newest snapshot up to it:
@@ -152,9 +164,6 @@ func (c *Consensus) restoreNewest(ctx context.Context) error {
 		return fmt.Errorf("list the snapshots: %w", err)
 	}
 	if c.deps.Storage == nil {
-		if err := examineSnapshots(c.cfg.Dir, list); err != nil {
-			return err
-		}
 		if err := c.examineEnd(list); err != nil {
 			return err
 		}
@@ -165,15 +174,7 @@ func (c *Consensus) restoreNewest(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	_, rd, err := c.snaps.Open(list[0].ID)
-	if err != nil {
-		return fmt.Errorf("%w (open snapshot %s: %w)", ErrDamaged, list[0].ID, err)
-	}
-	defer rd.Close()
-	if err := c.deps.FSM.Restore(rd); err != nil {
-		return fmt.Errorf("restore snapshot %s: %w", list[0].ID, err)
-	}
-	return nil
+	return c.restore(list[0].ID)
 }
 
 // examineEnd checks that the log reaches as far as the state: what is applied was in
@@ -210,6 +211,7 @@ func (c *Consensus) closeRaft() error {
 	c.trans.CloseStreams()
 	err := errors.Join(c.layer.Close(), done.Error(), c.trans.Close())
 	c.trans.notices.Wait()
+	c.compactor.wg.Wait()
 	return errors.Join(err, c.store.Close())
 }
 
@@ -282,13 +284,7 @@ func (c *Consensus) transferTo(s Server) error {
 
 // Snapshot takes a snapshot now and truncates the log behind it; nothing new
 // since the last one is no error. It blocks until the snapshot is on disk.
-func (c *Consensus) Snapshot() error {
-	err := c.raft.Snapshot().Error()
-	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return fmt.Errorf("take a snapshot: %w", err)
-	}
-	return nil
-}
+func (c *Consensus) Snapshot() error { return c.compactor.compact(true, c.compactor.snapshot) }
 
 func leaderError(err error) error {
 	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||

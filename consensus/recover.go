@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/snapshot"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -117,23 +118,13 @@ func inspect(db LogStore, dir string) (in Inspection, err error) {
 
 // fromSnapshot begins with what the newest snapshot says.
 func (in *Inspection) fromSnapshot(dir string) (raft.Configuration, error) {
-	if _, err := os.Stat(filepath.Join(dir, "snapshots")); errors.Is(err, os.ErrNotExist) {
-		return raft.Configuration{}, nil
+	m, err := snapshot.Newest(dir)
+	if m == nil {
+		return raft.Configuration{}, snapshotError(err)
 	}
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, 2, hclogDiscard())
-	if err != nil {
-		return raft.Configuration{}, fmt.Errorf("open the snapshots: %w", err)
-	}
-	list, err := snaps.List()
-	if err != nil {
-		return raft.Configuration{}, fmt.Errorf("list the snapshots: %w", err)
-	}
-	if len(list) == 0 {
-		return raft.Configuration{}, nil
-	}
-	in.SnapshotIndex, in.snapshotTerm = list[0].Index, list[0].Term
-	in.LastIndex, in.LastTerm = list[0].Index, list[0].Term
-	return list[0].Configuration, nil
+	in.SnapshotIndex, in.snapshotTerm = m.Index, m.Term
+	in.LastIndex, in.LastTerm = m.Index, m.Term
+	return m.Configuration, nil
 }
 
 // stampOf is the log time of an entry, 0 if it cannot be read: people want to

@@ -7,13 +7,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
-	"path/filepath"
 	"runtime/debug"
-	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
 )
 
 // ErrDamaged: what was read from the disk is not what was written.
@@ -23,7 +20,7 @@ var ErrDamaged = errors.New("the log on disk is damaged: replace this node's dat
 // has them on its two meta pages only, and would serve what a failing disk made
 // of the rest. Entries and numbers without one, of an older version, are taken as
 // they are.
-type sealedStore struct{ *raftboltdb.BoltStore }
+type sealedStore struct{ *boltFile }
 
 // sealMark begins a checksum.
 const sealMark = "#1"
@@ -62,12 +59,12 @@ func (s *sealedStore) StoreLogs(logs []*raft.Log) error {
 		copies[i].Extensions = sealOf(l)
 		all[i] = &copies[i]
 	}
-	return s.BoltStore.StoreLogs(all)
+	return s.boltFile.StoreLogs(all)
 }
 
 // GetLog implements raft.LogStore.
 func (s *sealedStore) GetLog(index uint64, l *raft.Log) error {
-	err := s.BoltStore.GetLog(index, l)
+	err := s.boltFile.GetLog(index, l)
 	if err != nil {
 		if !errors.Is(err, raft.ErrLogNotFound) {
 			err = fmt.Errorf("%w (entry %d: %w)", ErrDamaged, index, err)
@@ -84,12 +81,12 @@ func (s *sealedStore) GetLog(index uint64, l *raft.Log) error {
 // Set implements raft.StableStore.
 func (s *sealedStore) Set(k, v []byte) error {
 	b := append(append([]byte(nil), v...), sealMark...)
-	return s.BoltStore.Set(k, binary.BigEndian.AppendUint32(b, castagnoli(k, v)))
+	return s.boltFile.Set(k, binary.BigEndian.AppendUint32(b, castagnoli(k, v)))
 }
 
 // Get implements raft.StableStore.
 func (s *sealedStore) Get(k []byte) ([]byte, error) {
-	b, err := s.BoltStore.Get(k)
+	b, err := s.boltFile.Get(k)
 	if err != nil {
 		return nil, err
 	}
@@ -150,11 +147,13 @@ func examine(path string) (err error) {
 
 // openReadOnly leaves the file as it is, and needs no list of its free pages.
 func openReadOnly(path string) (*sealedStore, error) {
-	db, err := raftboltdb.New(raftboltdb.Options{
-		Path: path, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: time.Second, FreelistType: bbolt.FreelistMapType},
-	})
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, err)
+	// bbolt would try to initialize it.
+	if info, err := os.Stat(path); err == nil && info.Size() == 0 {
+		return nil, damaged("%s is empty", path)
+	}
+	db := &boltFile{path: path}
+	if err := db.open(true); err != nil {
+		return nil, err
 	}
 	return &sealedStore{db}, nil
 }
@@ -182,33 +181,6 @@ func (s *sealedStore) examineAll() error {
 		}
 		if err != nil {
 			return err
-		}
-	}
-	return nil
-}
-
-// examineSnapshots checks that the newest snapshot is there with what raft needs
-// of it: raft would pass over one whose description it cannot read, and go on
-// with an older one or none.
-func examineSnapshots(dir string, list []*raft.SnapshotMeta) error {
-	entries, err := os.ReadDir(filepath.Join(dir, "snapshots"))
-	if err != nil {
-		return fmt.Errorf("list the snapshots: %w", err)
-	}
-	for _, e := range entries {
-		var term, index uint64
-		var millis int64
-		if _, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &term, &index, &millis); err != nil || filepath.Ext(e.Name()) == ".tmp" {
-			continue
-		}
-		if len(list) == 0 || term > list[0].Term || term == list[0].Term && index > list[0].Index {
-			return fmt.Errorf("%w (snapshot %s cannot be read)", ErrDamaged, e.Name())
-		}
-	}
-	for _, m := range list {
-		var term, index uint64
-		if _, err := fmt.Sscanf(m.ID, "%d-%d-", &term, &index); err != nil || term != m.Term || index != m.Index {
-			return fmt.Errorf("%w (snapshot %s says that it is of entry %d in term %d)", ErrDamaged, m.ID, m.Index, m.Term)
 		}
 	}
 	return nil

@@ -151,7 +151,7 @@ func TestDamagedEntryAtRunTimeIsFatal(t *testing.T) {
 	}
 	l.Data = append([]byte("x"), l.Data...)
 	l.Extensions = append([]byte(sealMark), 1, 2, 3, 4)
-	if err := s.BoltStore.StoreLog(&l); err != nil {
+	if err := s.db.StoreLog(&l); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.store.GetLog(2, &raft.Log{}); !errors.Is(err, ErrDamaged) || n.fatal.Load() == nil {

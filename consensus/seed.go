@@ -4,9 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/mqcluster/mqcluster/snapshot"
 )
 
 // seedTerm is the term of a snapshot that no log led to. The first leader's is
@@ -30,7 +31,7 @@ func Seed(cfg Config, servers []Server, index uint64, write func(raft.SnapshotSi
 		if term != 0 || len(list) > 0 {
 			return ErrBootstrapped
 		}
-		sink, err := snaps.Create(raft.SnapshotVersionMax, index, seedTerm, configurationOf(servers), index, encoder{})
+		sink, err := snaps.Create(raft.SnapshotVersionMax, index, seedTerm, configurationOf(servers), index, nil)
 		if err != nil {
 			return fmt.Errorf("begin the snapshot: %w", err)
 		}
@@ -74,19 +75,12 @@ func found(cfg *Config, begin func(*sealedStore, raft.SnapshotStore) error) (err
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	snaps, err := raft.NewFileSnapshotStoreWithLogger(filepath.Clean(cfg.Dir), 2, hclogDiscard())
+	snaps, err := snapshot.Open(cfg.Dir, snapshot.Deps{})
 	if err != nil {
 		return fmt.Errorf("open the snapshots: %w", err)
 	}
 	return begin(db, snaps)
 }
-
-// encoder is what a snapshot store wants of a transport: how it writes addresses
-// for versions of raft before 1.0.
-type encoder struct{ raft.Transport }
-
-// EncodePeer implements raft.Transport.
-func (encoder) EncodePeer(_ raft.ServerID, at raft.ServerAddress) []byte { return []byte(at) }
 
 func configurationOf(servers []Server) (conf raft.Configuration) {
 	for _, s := range servers {

@@ -1,8 +1,8 @@
 package consensus
 
 import (
+	"archive/tar"
 	"errors"
-	"io"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -20,8 +20,8 @@ func TestSeed(t *testing.T) {
 		t.Errorf("a snapshot that cannot be written: %v", err)
 	}
 	write := func(sink raft.SnapshotSink) error {
-		_, err := io.WriteString(sink, "state")
-		return errors.Join(err, sink.Close())
+		w := tar.NewWriter(sink)
+		return errors.Join(w.WriteHeader(&tar.Header{Name: "state"}), w.Close(), sink.Close())
 	}
 	if err := Seed(cfg, self, 7, write); err != nil {
 		t.Fatal(err)

@@ -1,33 +1,78 @@
 package consensus
 
 import (
+	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
 
-// dropBehind deletes a log that ends before the newest snapshot: the process ended
-// when it had a snapshot of the leader's and not deleted the log yet. What raft
-// stores next comes after the snapshot, and would follow with a gap. It is durable
-// on return.
+// dropBehind deletes a log that ends before the newest snapshot or conflicts with it: the
+// process ended after it had received the snapshot and before it had deleted the log. It
+// is durable on return.
 func dropBehind(log raft.LogStore, snaps raft.SnapshotStore) error {
 	list, err := snaps.List()
 	if err != nil {
 		return fmt.Errorf("list the snapshots: %w", err)
 	}
-	last, err := log.LastIndex()
-	if err != nil {
-		return fmt.Errorf("read the log: %w", err)
+	first, last, err := bounds(log)
+	if err != nil || len(list) == 0 || last == 0 || first > list[0].Index {
+		return err
 	}
-	if len(list) == 0 || last == 0 || last >= list[0].Index {
-		return nil
-	}
-	first, err := log.FirstIndex()
-	if err != nil {
-		return fmt.Errorf("read the log: %w", err)
+	if last >= list[0].Index {
+		var l raft.Log
+		if err := log.GetLog(list[0].Index, &l); err != nil || l.Term == list[0].Term {
+			return err
+		}
 	}
 	if err := log.DeleteRange(first, last); err != nil {
 		return fmt.Errorf("delete the log behind snapshot %s: %w", list[0].ID, err)
 	}
 	return nil
+}
+
+// staleTail works around hashicorp/raft issue 697. After installing a snapshot raft deletes
+// the whole log but remembers its last index. If that lies beyond the snapshot, raft looks
+// up each new entry, finds none, and rejects the append for ever. So the deleted entries
+// read as entries of term 0, which conflict with any leader's and are replaced.
+//
+// They are never applied, because an append commits nothing beyond its own entries (vouch).
+type staleTail struct {
+	raft.LogStore
+	snapshotIndex func() uint64
+	last          atomic.Uint64 // as raft remembers it; 0 once an entry was stored
+}
+
+// IsMonotonic implements raft.MonotonicLogStore.
+func (s *staleTail) IsMonotonic() bool { return isMonotonic(s.LogStore) }
+
+// DeleteRange implements raft.LogStore.
+func (s *staleTail) DeleteRange(first, last uint64) error {
+	if first <= s.snapshotIndex() {
+		s.last.Store(max(s.last.Load(), last))
+	}
+	return s.LogStore.DeleteRange(first, last)
+}
+
+// GetLog implements raft.LogStore.
+func (s *staleTail) GetLog(index uint64, l *raft.Log) error {
+	err := s.LogStore.GetLog(index, l)
+	if errors.Is(err, raft.ErrLogNotFound) && index <= s.last.Load() && index > s.snapshotIndex() {
+		*l = raft.Log{Index: index, Type: raft.LogNoop}
+		return nil
+	}
+	return err
+}
+
+// StoreLog implements raft.LogStore.
+func (s *staleTail) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+
+// StoreLogs implements raft.LogStore.
+func (s *staleTail) StoreLogs(logs []*raft.Log) error {
+	err := s.LogStore.StoreLogs(logs)
+	if err == nil {
+		s.last.Store(0)
+	}
+	return err
 }

@@ -34,18 +34,21 @@ func TestStartAfterSnapshotOfLeader(t *testing.T) {
 	c.leased()
 }
 
-// TestDropBehind: a log that ends before the newest snapshot is deleted, any other
-// one stays.
+// TestDropBehind: a log that ends before the newest snapshot or conflicts with it is
+// deleted. Any other one stays.
 func TestDropBehind(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		snapshot uint64 // 0: none
+		term     uint64
 		want     uint64 // last index of the log after
 	}{
-		{"no snapshot", 0, 20},
-		{"within the log", 15, 20},
-		{"at its end", 20, 20},
-		{"beyond its end", 21, 0},
+		{"no snapshot", 0, 1, 20},
+		{"within the log", 15, 1, 20},
+		{"at its end", 20, 1, 20},
+		{"before its start", 9, 1, 20},
+		{"in conflict with it", 15, 2, 0},
+		{"beyond its end", 21, 1, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			log := raft.NewInmemStore()
@@ -59,7 +62,7 @@ func TestDropBehind(t *testing.T) {
 				t.Fatal(err)
 			}
 			if tt.snapshot > 0 {
-				sink, err := snaps.Create(1, tt.snapshot, 1, raft.Configuration{}, 1, nil)
+				sink, err := snaps.Create(1, tt.snapshot, tt.term, raft.Configuration{}, 1, nil)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -74,5 +77,34 @@ func TestDropBehind(t *testing.T) {
 				t.Errorf("the log ends at %d, not %d (%v)", got, tt.want, err)
 			}
 		})
+	}
+}
+
+// A former leader has uncommitted entries that reach beyond the snapshot it is sent
+// (hashicorp/raft issue 697).
+func TestSnapshotOverConflictingLog(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0 })
+	c.leased()
+	old := c.leader()
+	old.halt(false)
+	log, err := openLog(old.dir, old.cfg.JournalBytes)
+	noError(t, err)
+	var last raft.Log
+	noError(t, log.GetLog(log.end, &last))
+	var stale []*raft.Log
+	for i := range uint64(5000) {
+		stale = append(stale, &raft.Log{Index: last.Index + 1 + i, Term: last.Term, Type: raft.LogNoop})
+	}
+	noError(t, log.StoreLogs(stale), log.Close())
+	for i := range 20 {
+		c.leader().ack(t, "pub", i)
+	}
+	noError(t, c.leader().Snapshot(), c.followers()[0].Snapshot())
+	c.leader().ack(t, "after", 0)
+	c.restart(old, true)
+	eventually(t, "it applies an entry after the snapshot", func() bool { return counts(old.fsm.items())["after 000000"] > 0 })
+	if old.snapshotIndex() == 0 {
+		t.Error("it was sent no snapshot")
 	}
 }

@@ -31,6 +31,7 @@ type staleRequests struct {
 	newest  func() *point // snapshot on disk, nil for none
 	applied func() uint64
 	term    func() (uint64, error)
+	stalled func() // ends the connection of a snapshot that has stopped arriving
 	log     interface {
 		GetLog(index uint64, l *raft.Log) error
 	}
@@ -43,6 +44,9 @@ func (s staleRequests) serve(in <-chan raft.RPC, out chan<- raft.RPC, done <-cha
 		case <-done:
 			return
 		case rpc := <-in:
+			if rpc.Reader != nil {
+				rpc.Reader = watchStall(rpc.Reader, s.stalled)
+			}
 			if s.answered(rpc) {
 				continue
 			}

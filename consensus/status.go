@@ -25,6 +25,8 @@ type Status struct {
 	Scarce bool
 	// SlowSync is how long synced writes of the log take here, if that is too long.
 	SlowSync time.Duration
+	// SnapshotDamage is what was wrong with a snapshot of this node within the last day.
+	SnapshotDamage error
 	// Unheard is why the other nodes do not listen to this one, which has no lease; an
 	// ErrNotListened, nil if they do or do not answer.
 	Unheard error
@@ -57,6 +59,7 @@ func (c *Consensus) Status() Status {
 		Incarnation: uint64(c.Incarnation()), Leased: c.Leased(), LeaseLeft: c.leaseLeft(),
 		PacksInFlight: b.InFlight, ItemsQueued: b.Items, Servers: c.Servers(),
 		Room: c.deps.Room(), Scarce: c.Scarce(), SlowSync: c.metrics.store.slow(time.Now()),
+		SnapshotDamage: c.snaps.recentDamage(),
 	}
 	if !s.Leased {
 		s.Unheard = c.refusals.unheard()

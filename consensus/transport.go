@@ -109,7 +109,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}
-	return s.track(c)
+	return s.track(&sendingConn{Conn: c})
 }
 
 func (s *streamLayer) track(c net.Conn) (net.Conn, error) {
@@ -127,6 +127,11 @@ func (s *streamLayer) track(c net.Conn) (net.Conn, error) {
 // raft waits for a dead peer.
 func (s *streamLayer) Close() error {
 	s.cancel()
+	return s.disconnect()
+}
+
+// disconnect closes the connections that are open now.
+func (s *streamLayer) disconnect() error {
 	s.mu.Lock()
 	conns := s.conns
 	s.conns = map[*trackedConn]struct{}{}

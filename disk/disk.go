@@ -32,7 +32,7 @@ var ErrNoFigure = errors.New("the free space of the data directory is not known 
 // marks are the low mark and the reserve on a volume of total bytes. Nothing set
 // means a default; small volumes get what fits them.
 func marks(c configuration.Storage, total uint64) (low, reserve uint64) {
-	low, reserve = max(1<<30, total/20), 256<<20
+	low, reserve = max(512<<20, min(1<<30, total/4), total/20), 256<<20
 	if c.Low > 0 {
 		low = uint64(c.Low)
 	}
@@ -172,4 +172,20 @@ func (d *Volume) Marks() (low, reserve uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.low, d.reserve
+}
+
+// Figures returns the free space and the marks, by which consensus sizes the log. While
+// the disk is low, the low mark is the one at which that state ends.
+func (d *Volume) Figures() consensus.Space {
+	free, total := d.Space()
+	if total == 0 {
+		return consensus.AmpleSpace()
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	s := consensus.Space{Free: free, Low: d.low, Reserve: d.reserve}
+	if d.room != consensus.RoomEnough {
+		s.Low += s.Low / 8
+	}
+	return s
 }

@@ -21,6 +21,7 @@ func TestMarks(t *testing.T) {
 	}{
 		{"1 TiB", configuration.Storage{}, 1 << 40, 1 << 40 / 20, 256 << 20},
 		{"10 GiB", configuration.Storage{}, 10 << 30, 1 << 30, 256 << 20},
+		{"2 GiB", configuration.Storage{}, 2 << 30, 512 << 20, 256 << 20},
 		{"1 GiB", configuration.Storage{}, 1 << 30, 512 << 20, 256 << 20},
 		{"64 MiB", configuration.Storage{}, 64 << 20, 32 << 20, 16 << 20},
 		{"set", configuration.Storage{Low: 2 * configuration.GiB, Reserve: configuration.GiB}, 1 << 40, 2 << 30, 1 << 30},

@@ -15,7 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/session"
 )
 
-// A snapshot that does not fit beside the reserve is not begun, or given up, and
+// An archive that does not fit beside the reserve is not begun, or given up, and
 // the state stays what it was.
 func TestNoRoomForASnapshot(t *testing.T) {
 	c := newScript(t)
@@ -30,7 +30,12 @@ func TestNoRoomForASnapshot(t *testing.T) {
 	s.ApplyBatch(c.logs[:10])
 	before := dump(t, s)
 	full = true
-	if _, err := s.Snapshot(); !errors.Is(err, ErrNoRoom) {
+	snap, err := s.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer snap.Release()
+	if err := snap.Persist(&memSink{}); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("a snapshot on a full disk: %v", err)
 	}
 	if err := s.Restore(io.NopCloser(bytes.NewReader(c.install))); !errors.Is(err, ErrNoRoom) {

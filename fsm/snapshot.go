@@ -21,10 +21,6 @@ func (s *Store) Snapshot() (raft.FSMSnapshot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	gen := s.db.Load()
-	// The checkpoint shares the state's files; the archive of it does not.
-	if !s.deps.Room(gen.db.Metrics().DiskSpaceUsage()) {
-		return nil, fmt.Errorf("take a snapshot: %w", ErrNoRoom)
-	}
 	if err := flush(gen.db); err != nil {
 		return nil, fmt.Errorf("flush the state: %w", err)
 	}
@@ -35,31 +31,42 @@ func (s *Store) Snapshot() (raft.FSMSnapshot, error) {
 	if err := gen.db.Checkpoint(dir); err != nil {
 		return nil, fmt.Errorf("checkpoint the state: %w", err)
 	}
-	return &snapshot{fs: s.cfg.FS, dir: dir, warn: func(err error) {
-		s.deps.Logger.Warn("remove a snapshot", "err", err)
-	}}, nil
+	return &snapshot{store: s, fs: s.cfg.FS, dir: dir, bytes: gen.db.Metrics().DiskSpaceUsage()}, nil
 }
 
 // snapshot is a checkpoint directory. It goes over the wire as a tar archive.
 type snapshot struct {
-	fs   vfs.FS
-	dir  string
-	warn func(error)
+	store *Store
+	fs    vfs.FS
+	dir   string
+	bytes uint64
 }
 
-// Persist implements raft.FSMSnapshot.
+// Persist implements raft.FSMSnapshot. It copies no table if sink is a LinkingSink.
 func (p *snapshot) Persist(sink raft.SnapshotSink) error {
-	w := bufio.NewWriterSize(sink, 256<<10)
-	t := tar.NewWriter(w)
-	err := p.write(t)
-	err = errors.Join(err, t.Close())
-	if err == nil {
-		err = w.Flush()
+	err := errors.ErrUnsupported
+	if l, ok := sink.(LinkingSink); ok {
+		err = l.Link(p.dir, p.store.validateTable)
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		err = p.archive(sink)
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("write the snapshot: %w", err), sink.Cancel())
 	}
 	return sink.Close()
+}
+
+func (p *snapshot) archive(sink io.Writer) error {
+	if !p.store.deps.Room(p.bytes) {
+		return ErrNoRoom
+	}
+	w := bufio.NewWriterSize(sink, 256<<10)
+	t := tar.NewWriter(w)
+	if err := p.write(t); err != nil {
+		return err
+	}
+	return errors.Join(t.Close(), w.Flush())
 }
 
 func (p *snapshot) write(t *tar.Writer) error {
@@ -98,7 +105,7 @@ func (p *snapshot) writeFile(t *tar.Writer, name string) error {
 // Release implements raft.FSMSnapshot.
 func (p *snapshot) Release() {
 	if err := p.fs.RemoveAll(p.dir); err != nil {
-		p.warn(err)
+		p.store.deps.Logger.Warn("remove a snapshot", "err", err)
 	}
 }
 
@@ -110,7 +117,7 @@ func (s *Store) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
-	if err := s.unpack(r, name); err != nil {
+	if err := s.fill(r, name); err != nil {
 		return errors.Join(fmt.Errorf("unpack the snapshot: %w", err), s.cfg.FS.RemoveAll(filepath.Join(s.cfg.Dir, name)))
 	}
 	gen, st, err := s.openGeneration(name)

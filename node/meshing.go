@@ -174,7 +174,7 @@ func (n *Node) openConsensus(ctx context.Context) error {
 	c, err := consensus.Open(ctx, founding.ConsensusConfig(*n.Config(), m, n.deps.Version), consensus.Deps{
 		FSM: n.store, State: n.store, Network: n.mesh, Fatal: n.deps.Fatal,
 		Logger: n.log, Registerer: n.reg, Due: n.store.Due, Follow: n.followsWall, Ahead: n.store.Ahead,
-		Learn: n.book.learn, OnSecrets: n.secrets.Receive, Room: n.disk.Room,
+		Learn: n.book.learn, OnSecrets: n.secrets.Receive, Room: n.disk.Room, Space: n.disk.Figures, Tables: n.store,
 	})
 	if err != nil {
 		return err

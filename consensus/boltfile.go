@@ -1,0 +1,150 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
+
+	"github.com/mqcluster/mqcluster/durable"
+)
+
+// boltFile is raft.db. bbolt reuses free pages but never shrinks a file, so shrink
+// replaces the file while it is open.
+type boltFile struct {
+	path string
+	mu   sync.RWMutex // held exclusively while the file is replaced
+	db   *raftboltdb.BoltStore
+}
+
+// boltDraft is the suffix of a raft.db that is being written.
+const boltDraft = ".new"
+
+// errNotShrunk means that shrink failed and the old file is still in use.
+var errNotShrunk = errors.New("raft.db was not shrunk")
+
+func boltOptions(readOnly bool) *bbolt.Options {
+	return &bbolt.Options{
+		ReadOnly: readOnly,
+		// Another process on the same directory is an error, not a wait.
+		Timeout: time.Second,
+		// After a truncation tens of thousands of pages are free; writing their
+		// list with every entry would cost more than the entry. It is rebuilt by
+		// a scan when the file is opened.
+		NoFreelistSync: true,
+		FreelistType:   bbolt.FreelistMapType,
+	}
+}
+
+func (b *boltFile) open(readOnly bool) error {
+	db, err := raftboltdb.New(raftboltdb.Options{Path: b.path, BoltOptions: boltOptions(readOnly)})
+	if err != nil {
+		return fmt.Errorf("open %s: %w", b.path, err)
+	}
+	b.db = db
+	return nil
+}
+
+// size is 0 if it is not known.
+func (b *boltFile) size() uint64 {
+	info, err := os.Stat(b.path)
+	if err != nil {
+		return 0
+	}
+	return uint64(info.Size())
+}
+
+// shrink replaces the file by a copy without its free pages. A crash leaves one of the
+// two. All other calls wait, so the log should be short.
+func (b *boltFile) shrink() error {
+	// Freeing gigabytes is slow. This descriptor delays it until the lock is released.
+	old, err := os.Open(b.path)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errNotShrunk, err)
+	}
+	defer old.Close()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err := b.db.Close(); err != nil {
+		return err
+	}
+	draft := b.path + boltDraft
+	if err = copyBolt(draft, b.path); err == nil {
+		err = os.Rename(draft, b.path)
+	}
+	if err != nil {
+		err = fmt.Errorf("%w: %w", errNotShrunk, errors.Join(err, os.RemoveAll(draft)))
+	}
+	if err := errors.Join(durable.SyncDir(filepath.Dir(b.path)), b.open(false)); err != nil {
+		return err
+	}
+	return err
+}
+
+func copyBolt(to, from string) error {
+	src, err := bbolt.Open(from, 0o600, boltOptions(true))
+	if err != nil {
+		return err
+	}
+	defer src.Close()
+	dst, err := bbolt.Open(to, 0o600, boltOptions(false))
+	if err != nil {
+		return err
+	}
+	const transactionBytes = 8 << 20
+	return errors.Join(bbolt.Compact(dst, src, transactionBytes), dst.Close())
+}
+
+func (b *boltFile) FirstIndex() (uint64, error) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.db.FirstIndex()
+}
+
+func (b *boltFile) LastIndex() (uint64, error) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.db.LastIndex()
+}
+
+func (b *boltFile) GetLog(index uint64, l *raft.Log) error {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.db.GetLog(index, l)
+}
+
+func (b *boltFile) StoreLogs(logs []*raft.Log) error {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.db.StoreLogs(logs)
+}
+
+func (b *boltFile) DeleteRange(first, last uint64) error {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.db.DeleteRange(first, last)
+}
+
+func (b *boltFile) Get(k []byte) ([]byte, error) {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.db.Get(k)
+}
+
+func (b *boltFile) Set(k, v []byte) error {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.db.Set(k, v)
+}
+
+func (b *boltFile) Close() error {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return b.db.Close()
+}

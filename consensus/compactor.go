@@ -1,0 +1,222 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/mqcluster/mqcluster/quiet"
+)
+
+// compactRetry is the pause after a failed snapshot or truncation.
+const compactRetry = 2 * time.Second
+
+// compactor takes snapshots, truncates the log and shrinks raft.db. Raft's own schedule is
+// turned off: it counts entries only, and knows neither the disk nor the followers.
+type compactor struct {
+	c         *Consensus
+	log       *sizedLog
+	file      *boltFile // nil with Deps.Storage
+	followers *progress
+	room      func() Room // of the volume, see Room
+
+	step atomic.Uint64 // of the last budget
+	wake chan struct{}
+	// busy is a lock. It is a channel because a simulated clock stops for a mutex.
+	busy chan struct{}
+	// wg is waited for after raft has stopped, because a snapshot waits for raft.
+	wg sync.WaitGroup
+}
+
+func newCompactor(c *Consensus, logs raft.LogStore, storage *Storage) (*compactor, error) {
+	log, err := newSizedLog(logs)
+	if err != nil {
+		return nil, err
+	}
+	k := &compactor{
+		c: c, log: log, followers: newProgress(c.now, 2*c.cfg.HeartbeatTimeout), room: c.deps.Room,
+		wake: make(chan struct{}, 1), busy: make(chan struct{}, 1),
+	}
+	if j, ok := storage.Log.(*journaledStore); ok {
+		k.file = j.boltFile
+	}
+	k.budget()
+	log.grown = func() {
+		if k.uncovered() >= k.step.Load() {
+			signal(k.wake)
+		}
+	}
+	return k, nil
+}
+
+// Room is that of the volume, except that a log which filled the disk may use part of the
+// reserve. The node must store an entry to learn what is committed, and can only then
+// truncate.
+func (k *compactor) Room() Room {
+	room := k.room()
+	if room == RoomNone && k.uncovered() > 2*usualStep {
+		if s := k.c.space(); s.Free > s.Reserve/2 {
+			return RoomLow
+		}
+	}
+	return room
+}
+
+func (c *Consensus) space() Space {
+	if c.deps.Space == nil {
+		return AmpleSpace()
+	}
+	return c.deps.Space()
+}
+
+func (k *compactor) fileBytes() uint64 {
+	if k.file == nil {
+		return 0
+	}
+	return k.file.size()
+}
+
+// budget also reports whether raft.db is to be shrunk, for which the log is kept short.
+func (k *compactor) budget() (b budget, shrink bool) {
+	size := k.fileBytes()
+	b = budgetFor(k.c.space(), size, k.c.snaps.info())
+	if k.c.deps.Space == nil {
+		b.held = 0
+	}
+	k.step.Store(b.step)
+	if shrink = b.bloated(size, k.log.bytesFrom(0)); shrink {
+		b.step = min(b.step, shrinkBytes/4)
+	}
+	return b, shrink
+}
+
+// uncovered is the size of the entries after the newest snapshot.
+func (k *compactor) uncovered() uint64 { return k.log.bytesFrom(k.c.snapshotIndex() + 1) }
+
+func (k *compactor) run(ctx context.Context) {
+	interval := k.c.cfg.SnapshotInterval
+	next := time.Now().Add(interval)
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-k.wake:
+		case <-time.After(quiet.Next(min(interval, time.Second))):
+		}
+		periodic := !time.Now().Before(next)
+		if periodic {
+			next = time.Now().Add(jitter(interval))
+		}
+		if err := k.compact(k.due(periodic), k.snapshot); err != nil && ctx.Err() == nil {
+			k.c.log.Warn("the log was not compacted; trying again", "err", err)
+			wait(ctx, compactRetry)
+		}
+	}
+}
+
+// due reports whether to take a snapshot. periodic is true once per SnapshotInterval.
+func (k *compactor) due(periodic bool) bool {
+	c := k.c
+	applied := c.deps.State.AppliedIndex()
+	// After a restart the state is ahead of raft, which would give the snapshot an
+	// earlier index than its content has.
+	if c.raft.AppliedIndex() < applied || c.space().exhausted() {
+		return false
+	}
+	b, _ := k.budget()
+	pinned := c.snaps.pinned()
+	if k.coverable() >= b.step || pinned >= b.step || c.snaps.replaceable() {
+		return true
+	}
+	return periodic && (minus(applied, c.snapshotIndex()) >= c.cfg.SnapshotThreshold || pinned >= leastStep)
+}
+
+// coverable is the size of the entries that a snapshot would add.
+func (k *compactor) coverable() uint64 {
+	return minus(k.uncovered(), k.log.bytesFrom(k.c.deps.State.AppliedIndex()+1))
+}
+
+// snapshot has raft take one, which it also does twice for the same entry.
+func (k *compactor) snapshot() error {
+	if t := k.c.deps.Tables; t != nil {
+		if err := t.Flush(); err != nil {
+			return err
+		}
+	}
+	if err := k.c.raft.Snapshot().Error(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return err
+	}
+	return nil
+}
+
+// compact takes a snapshot if one is due, and frees the space that the budget asks for.
+func (k *compactor) compact(due bool, snapshot func() error) error {
+	k.busy <- struct{}{}
+	defer func() { <-k.busy }()
+	if due {
+		if err := snapshot(); err != nil {
+			return fmt.Errorf("take a snapshot: %w", err)
+		}
+	}
+	if k.c.space().exhausted() {
+		return nil
+	}
+	// Without a snapshot, the log is too long after a follower caught up or the disk filled.
+	if b, _ := k.budget(); due || k.log.bytesFrom(0) > 3*b.step {
+		if err := k.truncate(b); err != nil {
+			return err
+		}
+	}
+	if b, shrink := k.budget(); shrink {
+		return k.shrink(b)
+	}
+	return nil
+}
+
+func (k *compactor) truncate(b budget) error {
+	first, last, err := bounds(k.log)
+	if err != nil {
+		return err
+	}
+	keep := max(minus(last+1, k.c.cfg.TrailingLogs), k.log.tail(b.step))
+	keep = min(keep, k.followers.oldest(k.log.tail(b.held)))
+	// The snapshot's last entry stays: the first append after a snapshot names its term.
+	// A received snapshot counts once it is restored.
+	keep = min(keep, k.c.snapshotIndex(), k.c.deps.State.AppliedIndex(), last)
+	if first == 0 || keep <= first {
+		return nil
+	}
+	return k.log.DeleteRange(first, keep-1)
+}
+
+func (k *compactor) shrink(b budget) error {
+	if err := k.truncate(b); err != nil {
+		return err
+	}
+	if size := k.log.bytesFrom(0); size > shrinkBytes || 2*size > k.c.space().Free {
+		return nil
+	}
+	before := k.file.size()
+	err := k.file.shrink()
+	if err == nil {
+		k.c.log.Info("raft.db was shrunk", "bytes_before", before, "bytes", k.file.size())
+	} else if !errors.Is(err, errNotShrunk) {
+		return k.c.store.fail(fmt.Errorf("shrink raft.db: %w", err))
+	}
+	return err
+}
+
+// beforeRaft compacts at the start. Raft takes no snapshot until a leader has committed
+// something, and nodes with full disks elect none.
+func (k *compactor) beforeRaft() {
+	b, _ := k.budget()
+	due := (k.coverable() >= b.step || k.c.snaps.replaceable()) && !k.c.space().exhausted()
+	if err := k.compact(due, k.c.snapshotApplied); err != nil {
+		k.c.log.Warn("the log was not compacted; trying again", "err", err)
+	}
+}

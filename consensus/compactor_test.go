@@ -1,0 +1,190 @@
+package consensus
+
+import (
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/hashicorp/raft"
+
+	"github.com/mqcluster/mqcluster/snapshot"
+)
+
+const mib = 1 << 20
+
+func noError(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestBudget(t *testing.T) {
+	for _, tt := range []struct {
+		name              string
+		free, file, state uint64 // in MiB, with the low mark at 500
+		archive           bool
+		step, held        uint64
+	}{
+		{"large disk", 100_000, 0, 0, false, 64, 1024},
+		{"large state", 100_000, 0, 3200, false, 200, 13824},
+		{"full copies", 100_000, 0, 3200, true, 3200, 13824},
+		{"small disk", 2000, 0, 0, false, 64, 500},
+		{"nearly low", 740, 0, 3200, false, 30, 80},
+		{"raft.db counts as free", 640, 100, 3200, false, 30, 80},
+		{"low", 499, 1000, 0, false, 4, 32},
+	} {
+		got := budgetFor(Space{Free: tt.free * mib, Low: 500 * mib}, tt.file*mib, snapshot.Info{Size: tt.state * mib, Archive: tt.archive})
+		if want := (budget{tt.step * mib, tt.held * mib}); got != want {
+			t.Errorf("%s: %+v, want %+v", tt.name, got, want)
+		}
+	}
+}
+
+func TestSizedLogMatchesItsStore(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	store := raft.NewInmemStore()
+	s, err := newSizedLog(store)
+	noError(t, err)
+	for step := range 3000 {
+		first, last, _ := bounds(store)
+		at := first + r.Uint64N(last-first+1)
+		switch n := r.IntN(20); {
+		case last == 0:
+			err = s.StoreLog(&raft.Log{Index: 1 + r.Uint64N(100)})
+		case n == 0:
+			err = s.DeleteRange(first, at)
+		case n == 1:
+			err = s.DeleteRange(at, last)
+		case n == 2:
+			s, err = newSizedLog(store)
+		default:
+			err = s.StoreLog(&raft.Log{Index: last + 1, Data: make([]byte, r.IntN(1000))})
+		}
+		noError(t, err)
+		_, last, _ = bounds(store)
+		var l raft.Log
+		sum := uint64(0)
+		for i := last; store.GetLog(i, &l) == nil; i-- {
+			if sum += entryOverhead + uint64(len(l.Data)); s.bytesFrom(i) != sum || s.tail(sum) != i || s.tail(sum-1) != i+1 {
+				t.Fatalf("step %d, entry %d: %d bytes, want %d; tail %d", step, i, s.bytesFrom(i), sum, s.tail(sum))
+			}
+		}
+		if s.bytesFrom(0) != sum {
+			t.Fatalf("step %d: %d bytes in all, want %d", step, s.bytesFrom(0), sum)
+		}
+	}
+}
+
+// fillLog appends entries of 1 MiB to the log of a stopped node.
+func fillLog(t *testing.T, cfg Config, count int) (last uint64) {
+	log, err := openLog(cfg.Dir, cfg.JournalBytes)
+	noError(t, err)
+	var l raft.Log
+	noError(t, log.GetLog(log.end, &l))
+	logs, data := make([]*raft.Log, count), make([]byte, mib)
+	for i := range logs {
+		logs[i] = &raft.Log{Index: l.Index + 1 + uint64(i), Term: l.Term, Type: raft.LogBarrier, Data: data}
+	}
+	noError(t, log.StoreLogs(logs), log.Close())
+	return l.Index + uint64(count)
+}
+
+// A node starts with a log that has filled its disk beyond the reserve.
+func TestFilledLogIsReturned(t *testing.T) {
+	for name, tt := range map[string]struct {
+		entries int
+		applied bool
+	}{"after a stop": {60, true}, "after a crash that lost the applied index": {130, false}} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 1, nil)
+			c.leased()
+			n := c.nodes[0]
+			n.ack(t, "before", 0)
+			n.halt(true)
+			if last := fillLog(t, n.cfg, tt.entries); tt.applied {
+				n.fsm.Applied = last
+			}
+			file := &boltFile{path: filepath.Join(n.dir, "raft.db")}
+			volume := file.size() + 90*mib
+			c.give = func(_ string, d *Deps) {
+				d.Space = func() Space { return Space{volume - file.size(), 120 * mib, 100 * mib} }
+				d.Room = func() Room {
+					if volume-file.size() < 100*mib {
+						return RoomNone
+					}
+					return RoomEnough
+				}
+			}
+			c.restart(n, true)
+			eventually(t, "raft.db shrinks", func() bool { return file.size() <= 16*mib })
+			c.leased()
+			n.ack(t, "after", 0)
+			n.halt(true)
+			c.restart(n, false)
+			eventually(t, "snapshot and log hold both items", func() bool { return len(counts(n.fsm.items())) == 2 })
+		})
+	}
+}
+
+func TestShrinkKeepsEverything(t *testing.T) {
+	dir := t.TempDir()
+	want := makeLog(t, dir)
+	draft := filepath.Join(dir, "raft.db"+boltDraft)
+	noError(t, os.WriteFile(draft, []byte("left by a crash"), 0o600))
+	s, err := openBolt(dir)
+	noError(t, err)
+	noError(t, s.shrink(), os.Mkdir(draft, 0o700))
+	if err := s.shrink(); !errors.Is(err, errNotShrunk) {
+		t.Errorf("a copy that cannot be written: %v", err)
+	}
+	got, err := contents(s)
+	noError(t, err, s.Close(), examine(s.path))
+	if !cmp.Equal(want, got) {
+		t.Error("the log or the vote changed")
+	}
+}
+
+func TestTruncatedFilesAreDamage(t *testing.T) {
+	for name, tt := range map[string]struct {
+		files []string
+		sizes []int64
+	}{
+		"one journal file":   {[]string{"journal-0"}, []int64{0}},
+		"both journal files": {[]string{"journal-0", "journal-1"}, []int64{journalPage}},
+		"a wiped journal":    {[]string{"journal-0", "journal-1"}, []int64{0, testJournal}},
+		"an empty raft.db":   {[]string{"raft.db"}, []int64{0}},
+	} {
+		dir := t.TempDir()
+		log, err := openLog(dir, testJournal)
+		noError(t, err)
+		noError(t, log.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}}), log.Close())
+		for _, file := range tt.files {
+			for _, size := range tt.sizes {
+				noError(t, os.Truncate(filepath.Join(dir, file), size))
+			}
+		}
+		if _, err := openLog(dir, testJournal); !errors.Is(err, ErrDamaged) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// The members that a leader counts are those in its log, even if its disk is full.
+func TestMembershipChangeOnAFullDisk(t *testing.T) {
+	t.Parallel()
+	c, d := newRoomCluster(t, 2)
+	l, f := c.leader(), c.followers()[0]
+	l.ack(t, "before", 0)
+	d.set(l, RoomNone)
+	removal := l.Remove(f.name, f.cfg.Store)
+	l.closing.Do(func() { _ = l.stop() })
+	stored, err := Inspect(l.dir)
+	noError(t, err)
+	if diff := cmp.Diff(stored.Servers, l.Servers()); diff != "" {
+		t.Errorf("Remove returned %v; stored and counted members differ:\n%s", removal, diff)
+	}
+}
