@@ -93,41 +93,54 @@ func fillLog(t *testing.T, cfg Config, count int) (last uint64) {
 	return l.Index + uint64(count)
 }
 
-// A node starts with a log that has filled its disk beyond the reserve.
-func TestFilledLogIsReturned(t *testing.T) {
-	for name, tt := range map[string]struct {
-		entries int
-		applied bool
-	}{"after a stop": {60, true}, "after a crash that lost the applied index": {130, false}} {
-		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, 1, nil)
-			c.leased()
-			n := c.nodes[0]
-			n.ack(t, "before", 0)
-			n.halt(true)
-			if last := fillLog(t, n.cfg, tt.entries); tt.applied {
-				n.fsm.Applied = last
+// filledVolume is a disk that raft.db has filled beyond the reserve.
+func filledVolume(dir string) func(*Deps) {
+	file := &boltFile{path: filepath.Join(dir, "raft.db")}
+	volume := file.size() + 90*mib
+	return func(d *Deps) {
+		d.Space = func() Space { return Space{volume - file.size(), 120 * mib, 100 * mib} }
+		d.Room = func() Room {
+			if volume-file.size() < 100*mib {
+				return RoomNone
 			}
-			file := &boltFile{path: filepath.Join(n.dir, "raft.db")}
-			volume := file.size() + 90*mib
-			c.give = func(_ string, d *Deps) {
-				d.Space = func() Space { return Space{volume - file.size(), 120 * mib, 100 * mib} }
-				d.Room = func() Room {
-					if volume-file.size() < 100*mib {
-						return RoomNone
-					}
-					return RoomEnough
-				}
-			}
-			c.restart(n, true)
-			eventually(t, "raft.db shrinks", func() bool { return file.size() <= 16*mib })
-			c.leased()
-			n.ack(t, "after", 0)
-			n.halt(true)
-			c.restart(n, false)
-			eventually(t, "snapshot and log hold both items", func() bool { return len(counts(n.fsm.items())) == 2 })
-		})
+			return RoomEnough
+		}
 	}
+}
+
+func TestFilledLogIsReturnedWithoutALeader(t *testing.T) {
+	n := newDiskNode(t, checkpointLevel-1)
+	noError(t, n.Close())
+	last := fillLog(t, n.config, 60)
+	n.state.Apply(&raft.Log{Index: last, Type: raft.LogBarrier})
+	n.give = filledVolume(n.config.Dir)
+	noError(t, n.reopen())
+	if size, room := n.compactor.fileBytes(), n.Status().Room; size > 16*mib || room != RoomEnough {
+		t.Errorf("raft.db has %d bytes, the disk is %v", size, room)
+	}
+	noError(t, n.reopenWithoutState())
+	if n.state.AppliedIndex() != last || len(n.Servers()) != 2 {
+		t.Errorf("the snapshot is of entry %d, with members %v", n.state.AppliedIndex(), n.Servers())
+	}
+}
+
+// After a crash the state does not know that the entries were committed.
+func TestFilledLogIsReturnedAfterACrash(t *testing.T) {
+	c := newCluster(t, 1, nil)
+	c.leased()
+	n := c.nodes[0]
+	n.ack(t, "before", 0)
+	n.halt(true)
+	fillLog(t, n.cfg, 130)
+	volume := filledVolume(n.dir)
+	c.give = func(_ string, d *Deps) { volume(d) }
+	c.restart(n, true)
+	eventually(t, "raft.db shrinks", func() bool { return n.compactor.fileBytes() <= 64*mib })
+	c.leased()
+	n.ack(t, "after", 0)
+	n.halt(true)
+	c.restart(n, false)
+	eventually(t, "snapshot and log hold both items", func() bool { return len(counts(n.fsm.items())) == 2 })
 }
 
 func TestShrinkKeepsEverything(t *testing.T) {

@@ -442,7 +442,7 @@ func TestMembership(t *testing.T) {
 	}
 }
 
-// With no trailing logs a snapshot leaves the log empty.
+// With no trailing logs a snapshot leaves only its own last entry in the log.
 func TestSnapshotRestoredWhereStateIsOlder(t *testing.T) {
 	for _, trailing := range []uint64{0, 1} {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.TrailingLogs = trailing })
@@ -458,7 +458,7 @@ func TestSnapshotRestoredWhereStateIsOlder(t *testing.T) {
 		if err := n.Snapshot(); err != nil {
 			t.Fatal(err)
 		}
-		if first, err := n.store.FirstIndex(); err != nil || first != 0 && trailing == 0 {
+		if first, err := n.store.FirstIndex(); err != nil || first != n.snapshotIndex() {
 			t.Errorf("the log begins at %d: %v", first, err)
 		}
 		n.halt(true)

@@ -20,6 +20,7 @@ type diskNode struct {
 	state    *fsm.Store
 	level    uint32
 	halted   error
+	give     func(*Deps)
 }
 
 type tablesAt struct {
@@ -30,7 +31,7 @@ type tablesAt struct {
 func (t tablesAt) Reached() uint32 { return t.level }
 
 func newDiskNode(t *testing.T, level uint32) *diskNode {
-	n := &diskNode{t: t, config: testConfig(t.TempDir(), "n1"), stateDir: t.TempDir(), level: level}
+	n := &diskNode{t: t, config: testConfig(t.TempDir(), "n1"), stateDir: t.TempDir(), level: level, give: func(*Deps) {}}
 	noError(t, Bootstrap(n.config, []Server{{"n1", n.config.Store, n.config.Address, true}, {"n2", "s", "a", true}}), n.reopen())
 	t.Cleanup(n.close)
 	n.state.Apply(&raft.Log{Index: 1, Type: raft.LogConfiguration})
@@ -50,9 +51,11 @@ func (n *diskNode) reopen() (err error) {
 	n.close()
 	n.state, err = fsm.Open(n.t.Context(), fsm.Config{Dir: n.stateDir, KeepDead: true}, fsm.Deps{Halt: func(err error) { n.halted = err }})
 	noError(n.t, err)
-	n.Consensus, err = Open(n.t.Context(), n.config, Deps{
+	deps := Deps{
 		FSM: n.state, State: n.state, Tables: tablesAt{n.state, n.level}, Network: dialer{newWire(), "n1"}, Fatal: func(err error) { n.t.Error(err) },
-	})
+	}
+	n.give(&deps)
+	n.Consensus, err = Open(n.t.Context(), n.config, deps)
 	return err
 }
 
