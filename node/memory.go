@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -10,8 +9,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -26,7 +23,7 @@ import (
 const (
 	shortAbove  = 0.8
 	enoughBelow = 0.75
-	// leastRoom is what should lie above the first mark. Packets and caches are as large on
+	// leastRoom is what should lie above the first mark. Packets are as large on
 	// small nodes as on others, so there the marks are up to a tenth of the limit lower: with
 	// less room the collector cannot keep up, and memory grows past the limit.
 	leastRoom   = 160 << 20
@@ -112,7 +109,7 @@ func openMemory(limit uint64, log *slog.Logger, reg prometheus.Registerer) (*mem
 		if set := debug.SetMemoryLimit(-1); set != math.MaxInt64 {
 			m.limit = uint64(set) // GOMEMLIMIT
 		} else {
-			m.limit = available() / 4 * 3
+			m.limit = available(os.DirFS("/")) / 4 * 3
 		}
 	}
 	if m.limit == 0 {
@@ -274,34 +271,4 @@ func resident() uint64 {
 		return 0
 	}
 	return (all - min(shared, all)) * uint64(os.Getpagesize())
-}
-
-// available is the memory that this process may use: the container's limit, or
-// the machine's memory; 0 if neither can be read.
-func available() uint64 {
-	most := uint64(math.MaxUint64)
-	for _, path := range []string{"/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"} {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			continue // another version of cgroups, or none
-		}
-		if v, err := strconv.ParseUint(string(bytes.TrimSpace(data)), 10, 64); err == nil {
-			most = min(most, v)
-		}
-	}
-	data, err := os.ReadFile("/proc/meminfo")
-	if err != nil {
-		data = nil // not Linux
-	}
-	for line := range strings.Lines(string(data)) {
-		if rest, ok := strings.CutPrefix(line, "MemTotal:"); ok {
-			if kib, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64); err == nil {
-				most = min(most, kib<<10)
-			}
-		}
-	}
-	if most >= 1<<62 { // "no limit" of the older cgroups is a number, too
-		return 0
-	}
-	return most
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"log/slog"
+	"os"
 	"runtime/debug"
 	"strings"
 	"testing"
@@ -45,7 +46,7 @@ func TestMemoryInUse(t *testing.T) {
 			t.Errorf("the runtime does not know %s", s.Name)
 		}
 	}
-	if available() == 0 {
+	if available(os.DirFS("/")) == 0 {
 		t.Error("nothing is known of the memory there is")
 	}
 }

@@ -259,7 +259,7 @@ func (n *Node) openIdentity(context.Context) error {
 }
 
 func (n *Node) openStore(ctx context.Context) error {
-	s, err := fsm.Open(ctx, fsm.Config{Dir: n.dir.State(), Node: n.Config().Node.ID}, fsm.Deps{
+	s, err := fsm.Open(ctx, n.storeConfig(), fsm.Deps{
 		Logger: n.log, Observe: n.events.Observe, Halt: n.deps.Fatal, Room: n.disk.Holds,
 	})
 	if err != nil {

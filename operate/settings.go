@@ -17,7 +17,7 @@ func (op *Operator) ListSettings(_ context.Context, key string) ([]admin.Setting
 		if key != "" && key != k.Key {
 			continue
 		}
-		s := admin.Setting{Key: k.Key, Value: k.Default, Default: k.Default, Help: k.Help}
+		s := admin.Setting{Key: k.Key, Value: k.DefaultIn(set), Default: k.DefaultIn(set), Help: k.Help}
 		if v, ok := set[k.Key]; ok {
 			s.Value, s.Changed = v, true
 		}

@@ -122,7 +122,6 @@ func (d *decoder) subscription(c *cursor) (session.Subscription, bool) {
 
 // topic returns what is remembered of the topic b; ok is false where it is no UTF-8.
 func (d *decoder) topic(b []byte) (t *routing.Topic[remembered], ok bool) {
-	d.topics.Places = topicPlaces
 	t = d.topics.GetBytes(b)
 	t.Value.valid = t.Value.valid || utf8.Valid(b)
 	return t, t.Value.valid

@@ -49,11 +49,14 @@ type Config struct {
 	LogChanges int
 	// HoldMessages bounds what waits for the log to be applied, per peer; 10,000.
 	HoldMessages int
+	// TopicPlaces bounds the topic cache of each peer, a power of two; 262,144.
+	TopicPlaces int
 }
 
 func (c *Config) setDefaults() {
 	c.QueueMessages = cmp.Or(c.QueueMessages, 65536)
 	c.QueueBytes = cmp.Or(c.QueueBytes, 16<<20)
+	c.TopicPlaces = cmp.Or(c.TopicPlaces, topicPlaces)
 	c.MaxFrame = cmp.Or(c.MaxFrame, 20<<20)
 	c.MaxRoutes = cmp.Or(c.MaxRoutes, 4_000_000)
 	c.LogChanges = cmp.Or(c.LogChanges, 65536)

@@ -160,6 +160,7 @@ func (in *incoming) messages(k kind, body []byte) error {
 	if n := f.forgot.Load(); n != in.forgot {
 		in.dec, in.forgot = decoder{}, n
 	}
+	in.dec.topics.Places = f.cfg.TopicPlaces
 	var err error
 	if in.batch, err = in.dec.messages(in.batch, k, body); err != nil {
 		in.batch = in.batch[:0]

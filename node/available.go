@@ -1,0 +1,67 @@
+package node
+
+import (
+	"io/fs"
+	"math"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// available is the memory that this process may use: the lowest limit of its cgroups, or
+// the machine's memory; 0 if neither can be read. root is the root directory.
+func available(root fs.FS) uint64 {
+	most := uint64(math.MaxUint64)
+	for _, file := range cgroupLimitFiles(fileText(root, "proc/self/cgroup")) {
+		if v, err := strconv.ParseUint(fileText(root, file), 10, 64); err == nil {
+			most = min(most, v)
+		}
+	}
+	for line := range strings.Lines(fileText(root, "proc/meminfo")) {
+		if rest, ok := strings.CutPrefix(line, "MemTotal:"); ok {
+			if kib, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimSpace(rest), " kB"), 10, 64); err == nil {
+				most = min(most, kib<<10)
+			}
+		}
+	}
+	if most >= 1<<62 { // cgroup v1 writes "no limit" as a number
+		return 0
+	}
+	return most
+}
+
+// cgroupLimitFiles names the files that may limit a process, given its /proc/self/cgroup.
+// systemd puts MemoryMax on the service's cgroup or on a slice above it. A container has
+// its limit at the root of the mount, whatever path the process is told.
+func cgroupLimitFiles(membership string) (files []string) {
+	v1, v2 := "/", "/"
+	for line := range strings.Lines(membership) {
+		switch f := strings.SplitN(strings.TrimSpace(line), ":", 3); {
+		case len(f) < 3 || !path.IsAbs(f[2]):
+		case f[1] == "":
+			v2 = f[2]
+		case slices.Contains(strings.Split(f[1], ","), "memory"):
+			v1 = f[2]
+		}
+	}
+	for _, h := range []struct{ mount, group, file string }{
+		{"sys/fs/cgroup", v2, "memory.max"},
+		{"sys/fs/cgroup/memory", v1, "memory.limit_in_bytes"},
+	} {
+		for dir := path.Clean(h.group); dir != "/"; dir = path.Dir(dir) {
+			files = append(files, path.Join(h.mount, dir, h.file))
+		}
+		files = append(files, path.Join(h.mount, h.file))
+	}
+	return files
+}
+
+// fileText is empty for a file that this system does not have.
+func fileText(root fs.FS, name string) string {
+	data, err := fs.ReadFile(root, name)
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(data))
+}
