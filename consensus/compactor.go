@@ -59,7 +59,7 @@ func newCompactor(c *Consensus, logs raft.LogStore, storage *Storage) (*compacto
 // truncate.
 func (k *compactor) Room() Room {
 	room := k.room()
-	if room == RoomNone && k.uncovered() > 2*usualStep {
+	if room == RoomNone && k.uncovered() > shrinkBytes {
 		if s := k.c.space(); s.Free > s.Reserve/2 {
 			return RoomLow
 		}
@@ -128,12 +128,13 @@ func (k *compactor) due(periodic bool) bool {
 	if c.raft.AppliedIndex() < applied || c.space().exhausted() {
 		return false
 	}
+	return k.urgent() || periodic && (minus(applied, c.snapshotIndex()) >= c.cfg.SnapshotThreshold || c.snaps.pinned() >= leastStep)
+}
+
+// urgent reports whether a snapshot should not wait for SnapshotInterval.
+func (k *compactor) urgent() bool {
 	b, _ := k.budget()
-	pinned := c.snaps.pinned()
-	if k.coverable() >= b.step || pinned >= b.step || c.snaps.replaceable() {
-		return true
-	}
-	return periodic && (minus(applied, c.snapshotIndex()) >= c.cfg.SnapshotThreshold || pinned >= leastStep)
+	return k.coverable() >= b.step || k.c.snaps.pinned() >= b.step || k.c.snaps.replaceable()
 }
 
 // coverable is the size of the entries that a snapshot would add.
@@ -214,8 +215,7 @@ func (k *compactor) shrink(b budget) error {
 // beforeRaft compacts at the start. Raft takes no snapshot until a leader has committed
 // something, and nodes with full disks elect none.
 func (k *compactor) beforeRaft() {
-	b, _ := k.budget()
-	due := (k.coverable() >= b.step || k.c.snaps.replaceable()) && !k.c.space().exhausted()
+	due := k.urgent() && !k.c.space().exhausted()
 	if err := k.compact(due, k.c.snapshotApplied); err != nil {
 		k.c.log.Warn("the log was not compacted; trying again", "err", err)
 	}

@@ -131,11 +131,11 @@ func TestFilledLogIsReturnedAfterACrash(t *testing.T) {
 	n := c.nodes[0]
 	n.ack(t, "before", 0)
 	n.halt(true)
-	fillLog(t, n.cfg, 130)
+	fillLog(t, n.cfg, 60)
 	volume := filledVolume(n.dir)
 	c.give = func(_ string, d *Deps) { volume(d) }
 	c.restart(n, true)
-	eventually(t, "raft.db shrinks", func() bool { return n.compactor.fileBytes() <= 64*mib })
+	eventually(t, "raft.db shrinks", func() bool { return n.compactor.fileBytes() < 48*mib })
 	c.leased()
 	n.ack(t, "after", 0)
 	n.halt(true)

@@ -185,14 +185,18 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 	return s.SnapshotSink.Write(p)
 }
 
-// Close implements io.Closer. A local snapshot may finish after a newer, received one.
+// Close implements io.Closer. A local snapshot may finish after a newer, received one. That
+// is an error, or raft would take it for its newest.
 func (s *snapshotSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err
 	}
 	for {
 		p := s.c.newest.Load()
-		if p != nil && p.index >= s.last.index || s.c.newest.CompareAndSwap(p, new(s.last)) {
+		if p != nil && p.index > s.last.index {
+			return fmt.Errorf("there is a newer snapshot, of entry %d", p.index)
+		}
+		if s.c.newest.CompareAndSwap(p, new(s.last)) {
 			return nil
 		}
 	}

@@ -120,3 +120,13 @@ func TestDamagedTableHaltsTheState(t *testing.T) {
 		}
 	})
 }
+
+func TestOvertakenSnapshotFails(t *testing.T) {
+	s := &snapshots{SnapshotStore: raft.NewDiscardSnapshotStore(), c: &Consensus{}}
+	local, errLocal := s.Create(1, 5, 1, raft.Configuration{}, 1, nil)
+	received, err := s.Create(1, 9, 1, raft.Configuration{}, 1, nil)
+	noError(t, errLocal, err, received.Close(), received.Close())
+	if err := local.Close(); err == nil || s.c.snapshotIndex() != 9 {
+		t.Errorf("closed with %v; the newest is of entry %d", err, s.c.snapshotIndex())
+	}
+}
