@@ -36,6 +36,7 @@ func (s *Store) ApplyBatch(logs []*raft.Log) []any {
 				s.deps.Halt(fmt.Errorf("apply log entry %d: %w", l.Index, err))
 			}
 			a.handOn()
+			a.digestEntry(l.Index, l.Data)
 		}
 		s.state.applied = l.Index
 		if a.cuts != nil {
@@ -106,6 +107,7 @@ type applier struct {
 func (a *applier) commit() {
 	a.set([]byte(metaApplied), uint64Value(a.applied))
 	a.set([]byte(metaStamp), uint64Value(uint64(a.stamp)))
+	a.storeDigest()
 	if a.err == nil {
 		a.err = a.writes.commit()
 	}

@@ -17,7 +17,7 @@ import (
 // Facts about the disk that a node and its operator act on.
 var (
 	// ErrCorrupt: what was read from the disk is not what was written.
-	ErrCorrupt = errors.New("the state on disk is damaged: replace this node's data directory (mqcluster join --replace) and look for a failing disk")
+	ErrCorrupt = errors.New("the state on disk is damaged: mqcluster run rebuilds it; look for a failing disk")
 	// ErrNoRoom: there is no room for a snapshot beside the state.
 	ErrNoRoom = errors.New("the disk has no room for a snapshot: make room")
 
@@ -36,6 +36,15 @@ func remedy(err error) error {
 		return fmt.Errorf("%w (%w)", errFull, err)
 	}
 	return err
+}
+
+// unreadable classifies a failure to open the state. Pebble does not mark a short or missing table
+// as corruption, so everything counts as damage but a system error such as a lack of permission.
+func unreadable(err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && errno != syscall.ENOENT {
+		return err
+	}
+	return fmt.Errorf("%w (%w)", ErrCorrupt, err)
 }
 
 // halt ends the process for an error of the disk.

@@ -361,13 +361,13 @@ func (s *Store) removeOthers(keep string) error {
 func (s *Store) openGeneration(name string) (*generation, *state, error) {
 	db, err := pebble.Open(filepath.Join(s.cfg.Dir, name), s.pebbleOptions())
 	if err != nil {
-		return nil, nil, fmt.Errorf("open the state: %w", err)
+		return nil, nil, fmt.Errorf("open the state: %w", unreadable(err))
 	}
 	gen := &generation{db: db, name: name, done: s.closeGeneration}
 	gen.refs.Store(1)
 	st, err := load(db, s.cfg.Node)
 	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("read the state: %w", err), db.Close())
+		return nil, nil, errors.Join(fmt.Errorf("read the state: %w", unreadable(err)), db.Close())
 	}
 	if err := raiseFormat(db, stateFormats(), st.reached); err != nil {
 		return nil, nil, errors.Join(err, db.Close())

@@ -40,6 +40,7 @@ const (
 	keySecret       = 'Y' // name
 	keyConnector    = 'C' // name
 	keyWall         = 'W' // ms
+	keyDigest       = 'D' // of what
 	keyMeta         = 'M' // one of these:
 
 	metaApplied = "Mapplied" // raft index
@@ -138,6 +139,9 @@ func kindOf(key byte) kind {
 		return kind{name: "wall time from log time", tail: 8, read: numberIn, load: func(st *state, k string, v any) {
 			st.setWalls(append(st.walls, wallMark{int64(binary.BigEndian.Uint64([]byte(k))), int64(v.(uint64))}))
 		}}
+	case keyDigest:
+		return kind{name: "digest of", own: true, read: numberIn,
+			load: func(st *state, _ string, v any) { st.digests.record(st.applied, v.(uint64)) }, part: true}
 	case keyMeta:
 		return kind{name: "count", read: numberIn, load: func(st *state, k string, v any) { st.loadMeta(k, v.(uint64)) }}
 	}

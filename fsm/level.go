@@ -7,7 +7,7 @@ import (
 
 // Level is the feature level of this binary: the newest command or setting that
 // it knows.
-const Level = LevelJoining
+const Level = LevelSelfCheck
 
 // Levels: 1 is the first version.
 const (
@@ -39,6 +39,8 @@ const (
 	// LevelJoining: MemberPut.level. Without it the cluster is at level 0 from a join until
 	// that node is up.
 	LevelJoining = 11
+	// LevelSelfCheck: the state has a digest of the applied commands, and nodes compare it.
+	LevelSelfCheck = 12
 )
 
 // LevelOf returns the feature level that an item needs before it may be proposed, and

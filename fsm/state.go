@@ -20,6 +20,7 @@ type state struct {
 	applied    uint64
 	stamp      int64
 	lastFilter uint64
+	digests    entryDigests
 
 	sessions  map[string]*sess
 	formers   map[formerKey]*logpb.Former
