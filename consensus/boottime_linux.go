@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -11,8 +10,7 @@ import (
 // a lease must not outlive a closed lid.
 func boottime() time.Duration {
 	var ts unix.Timespec
-	// unix.ClockGettime is announced to the scheduler: see quiet.Socket.
-	if _, _, err := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&ts)), 0); err != 0 { //nolint:gosec // the kernel fills ts
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
 		// It cannot fail on a kernel that Go supports.
 		panic(err)
 	}

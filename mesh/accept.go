@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // accept runs until the listener is closed. An error of the listener itself
@@ -75,7 +74,7 @@ func (m *Mesh) admit(raw net.Conn, slot *slot) (*Conn, Handler, error) {
 		return nil, nil, fmt.Errorf("set the handshake deadline: %w", err)
 	}
 	greeted := false
-	tc := tls.Server(quiet.Conn(raw), &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	tc := tls.Server(raw, &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		greeted = true
 		return m.serverConfig(hello)
 	}})

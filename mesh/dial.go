@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // Dial opens a connection to a member for a protocol. It blocks for at most
@@ -52,7 +51,7 @@ func (m *Mesh) dial(ctx context.Context, addr, peer, proto string) (*Conn, error
 	if err != nil {
 		return nil, err
 	}
-	tc := tls.Client(quiet.Conn(raw), cfg)
+	tc := tls.Client(raw, cfg)
 	if err := tc.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("handshake: %w", err)

@@ -8,7 +8,6 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/gossip"
-	"github.com/mqcluster/mqcluster/hugepages"
 	"github.com/mqcluster/mqcluster/operate"
 	"github.com/mqcluster/mqcluster/operate/samples"
 	"github.com/mqcluster/mqcluster/quiet"
@@ -41,7 +40,6 @@ func (n *Node) openChores(context.Context) error {
 		n.wg.Go(func() { quiet.Every(n.ctx, chore.every, chore.do) })
 	}
 	n.wg.Go(func() { n.authority.Tend(n.ctx) })
-	n.wg.Go(func() { hugepages.Keep(n.ctx, n.broker.Messages) })
 	return nil
 }
 

@@ -22,7 +22,6 @@ func Ticks(ctx context.Context, d time.Duration) iter.Seq[time.Time] {
 			select {
 			case <-ctx.Done():
 			case last = <-timer.C:
-				punctual()
 				if !yield(last) {
 					return
 				}

@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// aims are what this project wants to reach, in the form of -bound.
+// aims are what this project wants to reach, in the form of -bound. The CPU bounds include
+// the cost of an untuned runtime (ADR 13).
 var aims = []string{
-	"O1k:three:5", "O1kspread:three:6", "O5k:three:2.5", "O1k:one:2", "O5k:one:1.5",
-	"O1k:three:12ms", "O5k:three:12ms", "rest.CPU:three:25",
+	"O1k:three:6.25", "O1kspread:three:7.5", "O5k:three:3.1", "O1k:one:2.5", "O5k:one:1.9",
+	"O1k:three:12ms", "O5k:three:12ms", "rest.CPU:three:75",
 	"S1:one:0.25", "S1:one:1.1*nats", "S2:one:0.25", "S2:one:1.5*nats", "S1:three:3us",
 	"S3:one:0.6", "S4:one:0.6", "S3:three:60000/s", "S4:three:20000/s", "S8:three:10ms",
-	"handshake:one:1.05", "idle.memory:one:10", "idleTLS.memory:one:36",
+	"handshake:one:1.25", "idle.memory:one:10", "idleTLS.memory:one:36",
 	"filters.spread:three:1", "filters.gossip after:three:1.25", "subscriptions.memory:one:572",
 	"wildcost.10,000 wildcards:one:3", "wildcost1.10,000 wildcards:one:3",
 	"S3:watched:1.03",

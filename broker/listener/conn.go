@@ -11,14 +11,13 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/problems"
-	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // tcpConn is a client's socket. It counts what is read until the client has
 // authenticated. It embeds no mere net.Conn, because net.Buffers
 // writes in one system call only to a connection that has the methods of *net.TCPConn.
 type tcpConn struct {
-	*quiet.Socket
+	*net.TCPConn
 	slot   atomic.Pointer[slot] // nil once the client has authenticated
 	remote netip.AddrPort
 	// ahead is what came in one read with the PROXY header; only the reader
@@ -58,7 +57,7 @@ func (c *tcpConn) hasten() {
 // Close closes the socket.
 func (c *tcpConn) Close() error {
 	c.hasten()
-	return c.Socket.Close()
+	return c.TCPConn.Close()
 }
 
 // SetReadDeadline bounds Read; one of the past ends its waiting, too.
@@ -66,7 +65,7 @@ func (c *tcpConn) SetReadDeadline(t time.Time) error {
 	if !t.IsZero() && time.Until(t) <= 0 {
 		c.hasten()
 	}
-	return c.Socket.SetReadDeadline(t)
+	return c.TCPConn.SetReadDeadline(t)
 }
 
 func (c *tcpConn) Read(p []byte) (int, error) {
@@ -81,7 +80,7 @@ func (c *tcpConn) Read(p []byte) (int, error) {
 	if c.turn != nil {
 		c.turn.giveBack()
 	}
-	n, err := c.Socket.Read(p)
+	n, err := c.TCPConn.Read(p)
 	if c.turn != nil && n > 0 {
 		c.last.add(p[:n])
 	}

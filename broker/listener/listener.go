@@ -20,7 +20,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/problems"
-	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // Info is what the listener knows of a connection that it hands over.
@@ -238,7 +237,7 @@ func (l *Listener) run() {
 
 // admit gives an accepted connection its place or closes it.
 func (l *Listener) admit(tc *net.TCPConn) {
-	c := &client{l: l, set: l.now.Load(), accepted: time.Now(), raw: &tcpConn{Socket: quiet.NewSocket(tc), remote: remoteOf(tc), ends: l.deps.Admission.ends}}
+	c := &client{l: l, set: l.now.Load(), accepted: time.Now(), raw: &tcpConn{TCPConn: tc, remote: remoteOf(tc), ends: l.deps.Admission.ends}}
 	if l.banned(c) && !c.set.trusts(c.raw.remote.Addr()) {
 		c.shut(reasonBanned)
 		return

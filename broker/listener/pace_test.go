@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mqcluster/mqcluster/quiet"
 )
 
 // busyPace is one of a node whose messages flow; late is what its goroutines run.
@@ -183,7 +182,7 @@ func TestPacedEndIsHastened(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			ours, theirs := tcpPair(t)
-			c := &tcpConn{Socket: quiet.NewSocket(ours), ends: slowed().ends}
+			c := &tcpConn{TCPConn: ours, ends: slowed().ends}
 			if hasten == nil {
 				_ = c.SetReadDeadline(time.Unix(1, 0))
 				_ = c.SetReadDeadline(time.Time{})

@@ -13,7 +13,6 @@ import (
 	"github.com/mqcluster/mqcluster/founding"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/node"
-	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/spf13/cobra"
 )
 
@@ -35,7 +34,6 @@ func wire(app *App) {
 		return founding.Restore(ctx, config, in, options, terse)
 	}
 	app.Open = func(ctx context.Context, config *configuration.Loaded, logger *slog.Logger, level *slog.LevelVar) (Node, error) {
-		quiet.CalmMonitor()
 		return node.Open(ctx, config.Config, node.Deps{
 			Logger: logger, Level: level, Version: app.Build.Version, Reread: config.Again,
 			Fatal: func(err error) {

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/arrivals"
-	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -137,7 +136,7 @@ func (c *client) connect(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("dial: %w", err)
 	}
-	conn := tls.Client(quiet.Conn(plain), c.tls)
+	conn := tls.Client(plain, c.tls)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		plain.Close()
 		return fmt.Errorf("TLS: %w", err)

@@ -22,7 +22,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/mqcluster/mqcluster/arrivals"
-	"github.com/mqcluster/mqcluster/hugepages"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -170,7 +169,7 @@ func (w *worker) serve(ctx context.Context, q request, r *reply) error {
 	case opOpen:
 		return w.open(ctx, q.Order)
 	case opTidy:
-		w.tidy(ctx)
+		w.tidy()
 	case opStart:
 		w.start.Store(time.Now().UnixNano())
 		w.poke()
@@ -210,7 +209,7 @@ func (w *worker) serve(ctx context.Context, q request, r *reply) error {
 
 // tidy collects garbage for the last time, and gets the memory of the run from the system. Later
 // each new page would cost time that the nodes need.
-func (w *worker) tidy(ctx context.Context) {
+func (w *worker) tidy() {
 	debug.SetGCPercent(-1)
 	runtime.GC()
 	w.mu.Lock()
@@ -220,7 +219,6 @@ func (w *worker) tidy(ctx context.Context) {
 	for i := range pieces {
 		pieces[i] = bytes.Repeat([]byte{1}, clientGarbage)
 	}
-	hugepages.Move(ctx)
 	runtime.KeepAlive(pieces)
 	runtime.GC()
 }

@@ -1,8 +1,0 @@
-//go:build !linux
-
-package quiet
-
-// CalmMonitor does nothing here.
-func CalmMonitor() {}
-
-func punctual() {}
