@@ -3,6 +3,8 @@ package membership
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -31,12 +33,14 @@ const (
 	// and every fifth after it have it go to the others: an election ends by itself.
 	contactFirst, contactEvery = 2, 5
 	contactTime                = 3 * time.Second
+	warnEvery                  = time.Minute
 )
 
 // contacting belongs to Contact alone.
 type contacting struct {
-	looks  int       // in a row that found something
-	warned time.Time // that the others do not find this node
+	looks int // in a row that found something
+	// Each warning is logged at most once in warnEvery.
+	refused, unreachable time.Time
 }
 
 // Contact has a node that the others do not find, or do not listen to, go to them.
@@ -59,39 +63,73 @@ func (g *Register) Contact(ctx context.Context) {
 		return
 	}
 	servers := g.consensus.Servers()
-	errs := make([]error, len(servers))
+	greeted, told := make([]error, len(servers)), make([]error, len(servers))
 	var wg sync.WaitGroup
 	for i, s := range servers {
 		if s.Node == g.cluster.Node() {
 			continue
 		}
 		wg.Go(func() {
-			if errs[i] = g.greet(ctx, s.Node); errs[i] == nil && !settled {
-				_, errs[i] = g.askMoved.Node(ctx, s.Node, word)
+			if greeted[i] = g.greet(ctx, s.Node); greeted[i] == nil && !settled {
+				_, told[i] = g.askMoved.Node(ctx, s.Node, word)
 			}
 		})
 	}
 	wg.Wait()
-	err := errors.Join(errs...)
-	if errors.Is(err, fault.ErrConflict) && time.Since(g.contact.warned) > time.Minute {
-		g.log.Warn("the other nodes do not take this one's address", "err", err)
-		g.contact.warned = time.Now()
-	} else if err != nil {
-		g.log.Debug("no contact with every other node", "err", err)
+	if !errors.Is(ctx.Err(), context.Canceled) { // else the node is stopping
+		g.contact.report(g.log, errors.Join(greeted...), errors.Join(told...))
 	}
 }
 
-// greet reaches a member where it was last known, or else where mesh.peers says.
+// report logs why members were not reached, or did not accept this node's address. The first
+// round raises no warning about reach: it also fails during an ordinary election or start.
+func (c *contacting) report(log *slog.Logger, greeted, told error) {
+	switch {
+	case errors.Is(told, fault.ErrConflict) && time.Since(c.refused) > warnEvery:
+		log.Warn("the other nodes do not take this one's address", "err", told)
+		c.refused = time.Now()
+	case greeted != nil && c.looks > contactFirst && time.Since(c.unreachable) > warnEvery:
+		log.Warn("other nodes cannot be reached: check that they run, and set mesh.peers if their addresses have changed", "err", greeted)
+		c.unreachable = time.Now()
+	case greeted != nil || told != nil:
+		log.Debug("no contact with every other node", "err", errors.Join(greeted, told))
+	}
+}
+
+// greet reaches a member at its last known address or at the one in mesh.peers. Both are tried
+// concurrently, because an address that drops packets uses up the whole deadline.
 func (g *Register) greet(ctx context.Context, node string) error {
-	err := g.consensus.Greet(ctx, node)
+	known := func(ctx context.Context) error { return g.consensus.Greet(ctx, node) }
 	address := g.cfg().Mesh.Peer(node)
-	if err == nil || address == "" || errors.Is(err, consensus.ErrNotListened) {
-		return err
+	if address == "" {
+		return known(ctx)
 	}
-	if err := g.look(ctx, node, address); err != nil {
-		return err
+	return firstAnswer(ctx, known, func(ctx context.Context) error {
+		if err := g.look(ctx, node, address); err != nil {
+			return fmt.Errorf("mesh.peers: %w", err)
+		}
+		return known(ctx)
+	})
+}
+
+// firstAnswer runs the greetings concurrently and cancels the rest when one succeeds. If none
+// does, it returns all their errors.
+func firstAnswer(ctx context.Context, greetings ...func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	errs := make([]error, len(greetings))
+	var wg sync.WaitGroup
+	for i, greet := range greetings {
+		wg.Go(func() {
+			if errs[i] = greet(ctx); errs[i] == nil {
+				cancel()
+			}
+		})
 	}
-	return g.consensus.Greet(ctx, node)
+	if wg.Wait(); slices.Contains(errs, nil) {
+		return nil
+	}
+	return errors.Join(errs...)
 }
 
 // look finds a node at an address, by its certificate.
