@@ -47,14 +47,20 @@ const lateClaim = 3 * time.Second
 // the claim takes the session whichever connection has it. A claim that was itself held up for
 // lateClaim gives way instead: its client has probably given up, and is the one who has come since.
 func (c *client) claimBehind(cl *logpb.Claim) (r fsm.Result) {
-	ctx, cancel := context.WithTimeout(c.b.ctx, handOverTime)
-	defer cancel()
+	var deadline time.Time
 	got := make(chan fsm.Result, 1)
-	for {
+	for round := 0; ; round++ {
+		// The second round gets its own time: the first claim may have waited for an election,
+		// and only its result has shown which node to ask.
+		if round < 2 {
+			deadline = time.Now().Add(handOverTime)
+		}
+		ctx, cancel := context.WithDeadline(c.b.ctx, deadline)
 		epoch, ended := c.former(ctx)
 		if cl.Former, cl.Ended = &epoch, ended; ctx.Err() != nil {
 			cl.Former = nil
 		}
+		cancel()
 		submitted := time.Now()
 		c.b.deps.Log.Submit(&logpb.Item{Kind: &logpb.Item_Claim{Claim: cl}}, func(r fsm.Result) {
 			if r.Err == nil {

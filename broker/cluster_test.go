@@ -151,7 +151,7 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 
 func (c *cluster) handOver(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error) {
 	for _, n := range c.nodes {
-		if n.id == node && !n.dead.Load() {
+		if n.id == node && !n.dead.Load() && ctx.Err() == nil {
 			if r, err := n.broker.HandOver(ctx, client, user, epoch); !c.losesAnswer.Swap(false) {
 				return r, err
 			}

@@ -183,6 +183,27 @@ func TestEndIsToldWithoutTheLog(t *testing.T) {
 	}
 }
 
+// TestDelayedClaimStillAsks: a claim that waited for the log, as in an election, and only then
+// learns of the former connection still asks how it ended. No will fires after its DISCONNECT.
+func TestDelayedClaimStillAsks(t *testing.T) {
+	c := newCluster(t, 2, Config{})
+	watch := connect(t, c.nodes[0], 5, "watch")
+	watch.subscribe(sub("w", 1))
+	hangs := make(chan struct{}, 1)
+	c.nodes[1].hold(func(*logpb.Item) bool { hangs <- struct{}{}; return true })
+	next := connectRaw(t, c.nodes[1], 5, "d")
+	<-hangs
+	former := connect(t, c.nodes[0], 5, "d", withWill("w", "gone", 1, false))
+	c.nodes[0].hold(func(*logpb.Item) bool { return true })
+	former.write([]byte{0xe0, 0})
+	<-time.After(handOverTime)
+	c.nodes[1].letGo()
+	next.expect(packets.Connack)
+	c.nodes[0].letGo()
+	c.settle()
+	watch.quiet()
+}
+
 // TestStatesKeepTheirOrder: retained messages of QoS 0 and 1 that a node applies in one go reach
 // a subscriber as the log has them, also while it is still being sent older ones.
 func TestStatesKeepTheirOrder(t *testing.T) {

@@ -91,6 +91,10 @@ func connect(ctx context.Context, s *spec.Postgres) (*Table, error) {
 			f.TLSConfig.RootCAs, f.TLSConfig.Certificates = settings.RootCAs, settings.Certificates
 		}
 	}
+	if deadline, ok := ctx.Deadline(); ok && len(cfg.Fallbacks) > 0 {
+		// Each host gets a share, or one that hangs would leave no time for the next.
+		cfg.ConnectTimeout = time.Until(deadline) / time.Duration(1+len(cfg.Fallbacks))
+	}
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
 	if err != nil {
 		return nil, cmp.Or(errors.Unwrap(err), err)
