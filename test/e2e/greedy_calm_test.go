@@ -76,7 +76,7 @@ type newcomer struct {
 
 const calmTopic = "calm/news"
 
-// calmWait is how long messages are waited for in the end; what comes later counts as lost.
+// calmWait is how long a probe or the last message may take before it counts as lost.
 const calmWait = 10 * time.Second
 
 func (n *greedyNode) startCalm(patience time.Duration) *calm {
@@ -153,11 +153,7 @@ func (c *calm) welcome(ctx context.Context) {
 			}
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			took := time.Since(start)
-			if err != nil {
-				took = max(took, 2*greedyNewcomer) // one that is refused at once has not got in
-			}
-			c.newcomers = append(c.newcomers, newcomer{took, err})
+			c.newcomers = append(c.newcomers, newcomer{time.Since(start), err})
 		})
 	}
 }
@@ -183,7 +179,7 @@ func (c *calm) visit(id string) error {
 	return raw.Disconnect(0)
 }
 
-// stop returns how late the messages were and how the new clients fared, the worst last.
+// stop returns how late the messages were and how the new clients fared, the slowest last.
 // A message that has not come is as late as it is by now.
 func (c *calm) stop() ([]time.Duration, []newcomer) {
 	c.endVisits()
@@ -225,7 +221,7 @@ func (n *greedyNode) wellbeing() (faults []string) {
 	if !n.Running() {
 		return []string{"the node has ended"}
 	}
-	probe := &http.Client{Timeout: greedyAnswer, Transport: &http.Transport{DisableKeepAlives: true}}
+	probe := &http.Client{Timeout: calmWait, Transport: &http.Transport{DisableKeepAlives: true}}
 	if _, err := fetched(probe, "http://"+n.Health+"/readyz"); err != nil {
 		faults = append(faults, fmt.Sprintf("/readyz: %v", err))
 	}
@@ -238,7 +234,7 @@ func (n *greedyNode) wellbeing() (faults []string) {
 			faults = append(faults, fmt.Sprintf("%s is %s", name, value))
 		}
 	}
-	operator := &http.Client{Timeout: greedyAnswer, Transport: &http.Transport{
+	operator := &http.Client{Timeout: calmWait, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", n.path("admin.sock"))

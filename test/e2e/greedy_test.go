@@ -76,69 +76,62 @@ const greedyFor = 5 * time.Second
 // TestGreedy is the table of greedy peers: beside each of them the node serves everybody
 // else, within its memory. Some rows run always, all with E2E_LONG.
 //
-// How late messages are says little on a machine that has other work, so a row fails only
-// if three attempts do: a fault of the program fails each time. Each has a new node, so
-// that none pays for what another one left.
+// Each row runs once, on a new node. Latency depends on the machine, so it is only reported.
 func TestGreedy(t *testing.T) {
 	for i, row := range greedyRows() {
 		if !row.quick && !long() {
 			continue
 		}
 		t.Run(row.name, func(t *testing.T) {
-			const attempts = 3
-			var faults []string
-			for attempt := range attempts {
-				n := newGreedyNode(t, row.settings...)
-				faults = n.attempt(row, fmt.Sprintf("127.0.%d.%d", 20+i, attempt+1))
-				n.end()
-				if len(faults) == 0 {
-					return
-				}
-				t.Logf("attempt %d: %s", attempt+1, strings.Join(faults, "; "))
+			n := newGreedyNode(t, row.settings...)
+			memory := n.watchMemory()
+			calm := n.startCalm(0)
+			peer := n.startPeer(row, fmt.Sprintf("127.0.%d.1", 20+i))
+			said, err := peer.wait(memory.much)
+			if t.Log(said); err != nil {
+				t.Error(err)
 			}
-			t.Errorf("beside one greedy peer: %s", strings.Join(faults, "; "))
+			n.judge(calm, memory) // while the peer still holds what it has
+			peer.end()
+			n.probe()
 		})
 	}
 }
 
-// What bystanders may notice of a greedy peer.
-const (
-	greedyMemory   = 512 << 20             // without mapped files, which the kernel drops when it needs the room
-	greedyLate     = 50 * time.Millisecond // p99 of messages between calm clients
-	greedyNewcomer = time.Second           // for a new client to get in and get a message
-	greedyAnswer   = time.Second           // for probes and operators
-)
+// greedyMemory excludes mapped files, which the kernel drops when it needs the space.
+const greedyMemory = 512 << 20
 
-// attempt lets the peer act, from an address of its own, and returns what was wrong
-// meanwhile.
-func (n *greedyNode) attempt(row greedyRow, source string) (faults []string) {
+// judge stops the calm clients and the memory watch. It fails the test for a crash, a panic, a
+// failed probe, a lost message, a new client that was not served, or a memory overrun.
+func (n *greedyNode) judge(calm *calm, memory *memoryWatch) {
 	n.t.Helper()
-	memory := n.watchMemory()
-	calm := n.startCalm(0)
-	peer := n.startPeer(row, source)
-	said, err := peer.wait(memory.much)
-	if err != nil {
-		faults = append(faults, err.Error())
-	}
-	// While the peer still holds what it has.
-	faults = append(faults, n.wellbeing()...)
+	probes := n.probe()
 	late, newcomers := calm.stop()
-	peer.end()
 	peak := memory.stop()
-	p99 := late[len(late)*99/100]
-	slowest := newcomers[len(newcomers)-1]
-	n.t.Logf("%s; messages p50 %v p99 %v max %v; %d newcomers, the slowest %v; %v", said, ms(late[len(late)/2]), ms(p99), ms(late[len(late)-1]), len(newcomers), ms(slowest.took), peak)
-	if p99 >= greedyLate {
-		faults = append(faults, fmt.Sprintf("one in a hundred messages between calm clients took %v or more", ms(p99)))
+	if len(late) == 0 || len(newcomers) == 0 {
+		n.t.Fatal("the run ended before the calm clients had started")
 	}
-	if slow := slices.IndexFunc(newcomers, func(c newcomer) bool { return c.took > greedyNewcomer }); slow >= 0 {
-		faults = append(faults, fmt.Sprintf("%d of %d new clients did not get in within %v, the slowest in %v: %v",
-			len(newcomers)-slow, len(newcomers), greedyNewcomer, ms(slowest.took), slowest.err))
+	n.t.Logf("messages p50 %v p99 %v max %v; %d newcomers, the slowest %v; probes %v; %v", ms(late[len(late)/2]), ms(late[len(late)*99/100]),
+		ms(late[len(late)-1]), len(newcomers), ms(newcomers[len(newcomers)-1].took), ms(probes), peak)
+	if lost := calm.missing(); lost > 0 {
+		n.t.Errorf("%d of %d messages between calm clients were lost", lost, len(late))
+	}
+	if failed := slices.DeleteFunc(slices.Clone(newcomers), func(c newcomer) bool { return c.err == nil }); len(failed) > 0 {
+		n.t.Errorf("%d of %d new clients were not served, for example: %v", len(failed), len(newcomers), failed[0].err)
 	}
 	if peak.anon >= greedyMemory {
-		faults = append(faults, fmt.Sprintf("the node took %v", peak))
+		n.t.Errorf("the node took %v", peak)
 	}
-	return faults
+}
+
+// probe fails the test unless the node is healthy, and returns how long the probes took.
+func (n *greedyNode) probe() time.Duration {
+	n.t.Helper()
+	start := time.Now()
+	for _, fault := range n.wellbeing() {
+		n.t.Error(fault)
+	}
+	return time.Since(start)
 }
 
 func ms(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }

@@ -3,8 +3,9 @@
 // own (sensors that publish, devices that wait for commands, dashboards that watch
 // an area each) in several generator processes. It kills the leader, starts it
 // again, has a third of the clients reconnect at once, several times, accounts for
-// every message from its payload, and prints a verdict for each bar. Its exit code is 1
-// where a bar is missed.
+// every message from its payload, and prints a verdict for each check. It exits with 1 if a
+// message is lost, misrouted or out of order, or if a client does not come back. Latency
+// depends on the machine and is only reported.
 //
 // Nodes, balancers and generators share the machine's processors, so what a generator
 // computes is taken from the nodes and measured as if it were their doing. Those that storm

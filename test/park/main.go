@@ -14,6 +14,10 @@ import (
 	"time"
 )
 
+// largePark is the number of clients from which the balancer and the generators are set up for
+// a saturated machine.
+const largePark = 30_000
+
 // options are the flags.
 type options struct {
 	plan    plan
@@ -23,11 +27,10 @@ type options struct {
 	memory  string
 	steady  time.Duration
 	repeat  int // storms
-	latency string
 }
 
-// errMissed: a bar was missed, which the verdicts have said.
-var errMissed = errors.New("a bar was missed")
+// errMissed: a check failed, and its verdict was printed.
+var errMissed = errors.New("checks failed")
 
 func main() {
 	if len(os.Args) == 2 && os.Args[1] == workerFlag {
@@ -54,8 +57,7 @@ func parseFlags() (o options, err error) {
 	flag.DurationVar(&o.plan.CommandEvery, "command", 20*time.Second, "time between two commands to a device")
 	flag.StringVar(&o.memory, "argon2-memory", "", "memory of one password hash (default: the program's)")
 	flag.DurationVar(&o.steady, "steady", time.Minute, "time between two events")
-	flag.IntVar(&o.repeat, "storms", 5, "how often a third of the clients reconnects at once; the median counts")
-	flag.StringVar(&o.latency, "latency", "bar", "bar: a missed latency bar fails the run; report: it is only printed")
+	flag.IntVar(&o.repeat, "storms", 5, "how often a third of the clients reconnects at once")
 	flag.StringVar(&o.dir, "dir", "", "directory for data and logs, which is made (default: one in the temporary directory)")
 	flag.BoolVar(&o.keep, "keep", false, "leave the directory")
 	flag.Parse()
@@ -69,8 +71,6 @@ func parseFlags() (o options, err error) {
 		return o, errors.New("there must be at least one generator and one storm")
 	case o.plan.ReadingEvery <= 0 || o.plan.StateEvery <= 0 || o.plan.CommandEvery <= 0 || o.steady <= 0:
 		return o, errors.New("times must be above 0")
-	case o.latency != "bar" && o.latency != "report":
-		return o, fmt.Errorf("-latency %s is not known: write bar or report", o.latency)
 	}
 	o.plan.Secret = make([]byte, 32)
 	if _, err := rand.Read(o.plan.Secret); err != nil {

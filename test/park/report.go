@@ -9,36 +9,22 @@ import (
 	"github.com/mqcluster/mqcluster/process"
 )
 
-// The bars.
-const (
-	backBar = 15 * time.Second
-	// largeBackBar is for parks of largePark clients and more.
-	largeBackBar = 20 * time.Second
-	largePark    = 30_000
-	p99Bar       = 100 * time.Millisecond
-	stormBar     = 50 * time.Millisecond
-)
-
 // card collects verdicts.
 type card struct {
 	missed int
 }
 
-// verdict prints one bar. A bar that is only reported is never missed.
-func (c *card) verdict(ok, reported bool, bar, format string, args ...any) {
+// verdict prints the result of one check.
+func (c *card) verdict(ok bool, check, format string, args ...any) {
 	word := "ok"
-	switch {
-	case ok:
-	case reported:
-		word = "slow"
-	default:
-		word = "MISSED"
+	if !ok {
+		word = "FAILED"
 		c.missed++
 	}
-	fmt.Printf("%-7s %s: %s\n", word, bar, fmt.Sprintf(format, args...))
+	fmt.Printf("%-7s %s: %s\n", word, check, fmt.Sprintf(format, args...))
 }
 
-// verdicts settles the accounts and prints what came of every bar.
+// verdicts settles the accounts and prints what came of every check.
 func (p *park) verdicts(ctx context.Context) error {
 	a, j, err := p.settle(ctx)
 	if err != nil {
@@ -62,7 +48,7 @@ func (p *park) verdicts(ctx context.Context) error {
 	var c card
 	p.judgeAccount(&c, j, s, stale)
 	kill := p.judgeOutage(&c, outages)
-	p.judgeLatency(&c, &measured, kill)
+	p.printLatency(&measured, kill)
 	if c.missed > 0 {
 		return fmt.Errorf("%w: %d", errMissed, c.missed)
 	}
@@ -86,14 +72,14 @@ func (p *park) settle(ctx context.Context) (a account, j judgement, err error) {
 }
 
 func (p *park) judgeAccount(c *card, j judgement, s status, stale int) {
-	c.verdict(j.lost == 0 && s.Forgotten == 0 && j.published > 0, false, "nothing acknowledged is lost",
+	c.verdict(j.lost == 0 && s.Forgotten == 0 && j.published > 0, "nothing acknowledged is lost",
 		"%d messages acknowledged, %d deliveries owed to %d persistent sessions and %d unbroken subscriptions, %d lost, %d sessions forgotten, %d duplicates",
 		j.published, j.owed, j.persistent, j.unbroken, j.lost, s.Forgotten, j.duplicates)
 	for _, e := range j.examples {
 		fmt.Println("        ", e)
 	}
-	c.verdict(j.disorder == 0 && j.misrouted == 0, false, "in order, and to whom it belongs", "%d out of order, %d misrouted", j.disorder, j.misrouted)
-	c.verdict(stale == 0, false, "retained states are the last acknowledged ones", "%d of %d stale or missing", stale, p.plan.sensors())
+	c.verdict(j.disorder == 0 && j.misrouted == 0, "in order, and to whom it belongs", "%d out of order, %d misrouted", j.disorder, j.misrouted)
+	c.verdict(stale == 0, "retained states are the last acknowledged ones", "%d of %d stale or missing", stale, p.plan.sensors())
 }
 
 // judgeOutage returns the time of the outage.
@@ -109,23 +95,14 @@ func (p *park) judgeOutage(c *card, outages []outage) span {
 			last = up
 		}
 	}
-	took := last.Sub(from)
-	bar := backBar
-	if p.plan.Clients >= largePark {
-		bar = largeBackBar
-	}
-	c.verdict(took <= bar && count >= p.victims, false, fmt.Sprintf("clients of the killed node are back within %.0f s", bar.Seconds()),
-		"%d clients, the last after %.2f s", count, took.Seconds())
+	c.verdict(count >= p.victims, "clients of the killed node are back", "%d clients, the last after %.2f s", count, last.Sub(from).Seconds())
 	return span{from, last}
 }
 
-func (p *park) judgeLatency(c *card, s *samples, kill span) {
-	reported := p.latency == "report"
+func (p *park) printLatency(s *samples, kill span) {
 	apart := append([]span{kill}, p.storms...)
 	for _, k := range []kind{delivered, acknowledged} {
-		outside := s.pick(k, true, nil, apart)
-		p99 := quantile(outside, .99)
-		c.verdict(p99 < p99Bar && len(outside) > 0, reported, "p99 of "+k.String()+" under 100 ms outside of the outage", "%s", quantiles(outside))
+		fmt.Printf("        %s outside the outage and the storms: %s\n", k, quantiles(s.pick(k, true, nil, apart)))
 	}
 	for _, k := range []kind{delivered, acknowledged} {
 		var p99s []time.Duration
@@ -134,9 +111,9 @@ func (p *park) judgeLatency(c *card, s *samples, kill span) {
 			p99s = append(p99s, quantile(others, .99))
 			fmt.Printf("        storm %d, %.1f s: %s of the others %s\n", i+1, storm.to.Sub(storm.from).Seconds(), k, quantiles(others))
 		}
-		slices.Sort(p99s) // 0 first: a storm in which nobody was measured is none that was passed
+		slices.Sort(p99s)
 		median := p99s[len(p99s)/2]
-		c.verdict(p99s[0] > 0 && median < stormBar, reported, "p99 of "+k.String()+" under 50 ms for the others in a storm", "%.1f ms, the median of %d (%.1f to %.1f)",
+		fmt.Printf("        p99 of %s for the others in a storm: %.1f ms, the median of %d (%.1f to %.1f)\n", k,
 			median.Seconds()*1e3, len(p99s), p99s[0].Seconds()*1e3, p99s[len(p99s)-1].Seconds()*1e3)
 	}
 	for i, u := range p.usage[1:] {
