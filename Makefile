@@ -152,6 +152,11 @@ smoke: build ## a few of the tests with real processes
 race: ## unit tests under the race detector (needs a C compiler); PKGS, RUN
 	CGO_ENABLED=1 $(call gotest,-race -timeout 15m $(test_flags) $(units),race)
 
+.PHONY: precompile
+precompile: ## fill the build cache for the tests, with and without the race detector; runs nothing
+	$(GO) list -export -test $(PKGS) >/dev/null
+	CGO_ENABLED=1 $(GO) list -race -export -test $(units) >/dev/null
+
 .PHONY: e2e
 e2e: build ## all tests with real processes; RUN, E2E_LONG=1, E2E_PARALLEL
 	$(e2e) $(call gotest,-count=1 -timeout 45m -parallel $(E2E_PARALLEL) $(test_flags) ./test/e2e/...,e2e)

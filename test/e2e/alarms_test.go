@@ -285,6 +285,8 @@ func machineFaults(t *testing.T, c *Cluster, n *Node, disks bool) {
 			says: []string{"The disk of " + victim.ID + " is full", "it serves nobody", "make room"}, doctor: []string{"the disk of node " + victim.ID + " is full", "make room"}})
 		victim.Disk.Empty()
 		victim.WaitReady(patience)
+	} else {
+		skipPart(t, "disk faults", mayMount())
 	}
 	run(operatorFault{name: "a drained node", make: func(*testing.T) { victim.CLI("drain") },
 		says: []string{"Node " + victim.ID + " is drained", "until it serves again"}})

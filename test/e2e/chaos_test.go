@@ -25,10 +25,7 @@ func TestChaosPlan(t *testing.T) {
 	seed := chaosSeed(t)
 	plans := chaosSetting(t, "CHAOS_PLANS", 2, strconv.Atoi)
 	duration := chaosSetting(t, "CHAOS_DURATION", 25*time.Second, time.ParseDuration)
-	have, missing := abilities(t)
-	for _, m := range missing {
-		t.Logf("left out: %s", m)
-	}
+	have := abilities(t)
 	kinds := able(faultKinds(), have, chaosSetting(t, "CHAOS_KINDS", regexp.MustCompile(""), regexp.Compile))
 	var rows []string
 	befell := map[string]int{}
@@ -61,27 +58,33 @@ func row(p plan, r *judge.Report, failed bool) string {
 	return fmt.Sprintf("%20d %6d %8d %8d %4.0f%% %8s %10d%s", p.seed, len(p.faults), s.Offered, s.OfferedAcked, 100*s.Share(), s.Silence.Round(10*time.Millisecond), len(r.Violations), verdict)
 }
 
-// abilities tells what this machine and program are able to, and why not.
-func abilities(t *testing.T) (have ability, missing []string) {
+// abilities tells which faults this machine and program allow. Each one that is unavailable
+// shows as a skipped subtest.
+func abilities(t *testing.T) (have ability) {
 	if why := mayMount(); why == "" {
 		have |= needDisks
 	} else {
-		missing = append(missing, "slow, hung and full disks: "+why)
+		skipPart(t, "disk faults", why)
 	}
 	if os.Getenv("CHAOS_CLOCK") != "" {
 		withShiftedClock(t)
 		have |= needWall
 	} else {
-		missing = append(missing, "steps of the clock: CHAOS_CLOCK is not set")
+		skipPart(t, "clock steps", "CHAOS_CLOCK is not set")
 	}
 	if keys, err := command("", "config", "keys"); err != nil {
 		t.Fatal(err)
 	} else if strings.Contains(keys, "storage.reserve") {
 		have |= needReserve
 	} else {
-		missing = append(missing, "full disks: the program has no storage.reserve")
+		skipPart(t, "full disks", "the program has no storage.reserve")
 	}
-	return have, missing
+	return have
+}
+
+// skipPart records that a test runs without one of its parts, so that CI sees the omission.
+func skipPart(t *testing.T, name, why string) {
+	t.Run(name, func(t *testing.T) { t.Skip(why) })
 }
 
 // able are the kinds that are wanted and need no more than there is.

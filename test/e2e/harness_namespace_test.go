@@ -53,7 +53,7 @@ func inOwnNetwork(t *testing.T) bool {
 		t.Skipf("no network namespace can be made (run as root): %v", err)
 	case err != nil:
 		t.Fatalf("no network namespace can be made: %v", err)
-	case strings.Contains(string(out), "\n--- SKIP: "):
+	case strings.Contains(string(out), "--- SKIP: "): // of a subtest, too
 		t.Skipf("%s", out)
 	case !strings.Contains(string(out), "\n--- PASS: "+t.Name()+" "):
 		t.Errorf("the process in a network of its own did not run the test:\n%s", out)

@@ -2,7 +2,7 @@
 // the output of every test that failed, the names of those that were skipped and
 // why, and a closing line "N passed, N failed, N skipped". A test that ran in
 // several files counts once, by its worst run. It exits with 1 if anything
-// failed, did not build, or if no test ran.
+// failed, did not build, or if no test ran; with -skips also for a skip that is not listed.
 package main
 
 import (
@@ -15,6 +15,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -23,8 +24,16 @@ func main() {
 	details := flag.Bool("details", true, "print what failed and what was skipped")
 	closing := flag.Bool("closing", true, "print the closing line")
 	slowest := flag.Int("slowest", 0, "print how long so many of the slowest tests took")
+	skips := flag.String("skips", "", "file that lists the allowed skips; any other skip counts as a failure")
 	flag.Parse()
 	s := newSummary()
+	if *skips != "" {
+		var err error
+		if s.allowed, err = readSkips(*skips); err != nil {
+			fmt.Fprintln(os.Stderr, "counts:", err)
+			os.Exit(1)
+		}
+	}
 	for _, path := range flag.Args() {
 		if err := s.readFile(path); err != nil {
 			fmt.Fprintln(os.Stderr, "counts:", err)
@@ -72,6 +81,8 @@ type summary struct {
 	builds   map[string][]string
 	broken   []string // packages that failed without a failed test
 	elapsed  map[id]float64
+	allowed  *skipList // nil allows every skip
+	phase    string    // of the file that is being read: its extension
 }
 
 func newSummary() *summary {
@@ -84,6 +95,7 @@ func (s *summary) readFile(path string) error {
 		return fmt.Errorf("the report of a run is missing: %w", err)
 	}
 	defer f.Close()
+	s.phase = strings.TrimPrefix(filepath.Ext(path), ".")
 	if err := s.read(f); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -133,7 +145,7 @@ func (r *run) take(e event) {
 	case "pass":
 		r.finish(key, passed)
 	case "skip":
-		r.finish(key, skipped)
+		r.skip(key)
 	case "fail":
 		if e.Test == "" {
 			r.abandon(e.Package)

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+)
+
+const module = "github.com/mqcluster/mqcluster/"
+
+// skipList holds the tests that may be skipped, each in one phase.
+type skipList struct {
+	path  string
+	skips map[skip]bool
+}
+
+type skip struct{ phase, pkg, test string }
+
+// readSkips reads lines of the form "PHASE PACKAGE TEST REASON".
+func readSkips(path string) (*skipList, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the allowed skips: %w", err)
+	}
+	list := &skipList{path, map[skip]bool{}}
+	for i, line := range strings.Split(string(text), "\n") {
+		switch f := strings.Fields(line); {
+		case len(f) == 0 || strings.HasPrefix(f[0], "#"):
+		case len(f) < 4:
+			return nil, fmt.Errorf("%s:%d is incomplete: write PHASE PACKAGE TEST REASON", path, i+1)
+		default:
+			list.skips[skip{f[0], f[1], f[2]}] = true
+		}
+	}
+	return list, nil
+}
+
+// skip ends a skipped test, as a failure unless it is listed. An event without a test name is
+// a package that has no test files.
+func (r *run) skip(key id) {
+	s := skip{r.phase, strings.TrimPrefix(key.pkg, module), key.test}
+	if r.allowed == nil || key.test == "" || r.allowed.skips[s] {
+		r.finish(key, skipped)
+		return
+	}
+	r.output[key] = append(r.output[key],
+		fmt.Sprintf("unexpected skip: provide what the test needs, or add \"%s %s %s REASON\" to %s\n", s.phase, s.pkg, s.test, r.allowed.path))
+	r.finish(key, failed)
+}
