@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/internal/setup"
@@ -30,6 +31,7 @@ type network struct {
 	t         *testing.T
 	listeners []net.Listener
 	nodes     []*Node
+	delay     atomic.Pointer[func(s *meshStream, request bool, size int)]
 
 	mu      sync.Mutex
 	cut     map[link]bool
@@ -42,6 +44,44 @@ type network struct {
 
 // link is one direction between two nodes.
 type link struct{ from, to string }
+
+// meshStream is what the proxy knows of one encrypted connection.
+type meshStream struct {
+	link // from the node that dialled
+
+	mu       sync.Mutex
+	hello    string // the TLS ClientHello names the protocol in clear text
+	turns    int    // requests that followed an answer
+	answered bool
+}
+
+func (s *meshStream) note(request bool, data []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.hello == "" {
+		s.hello = string(data)
+	}
+	if request && s.answered {
+		s.turns++
+	}
+	s.answered = !request
+}
+
+func (s *meshStream) speaks(proto string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return strings.Contains(s.hello, proto)
+}
+
+// greeted reports whether the TLS handshake and the greeting are over.
+func (s *meshStream) greeted() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.turns > 1
+}
+
+// Delay calls f before anything is carried. While f blocks, one direction of one connection waits.
+func (w *network) Delay(f func(s *meshStream, request bool, size int)) { w.delay.Store(&f) }
 
 func newNetwork(t *testing.T) *network {
 	w := &network{t: t, cut: map[link]bool{}, carried: map[link]int64{}, changed: make(chan struct{}), conns: map[net.Conn]bool{}}
@@ -159,17 +199,22 @@ func (w *network) serve(in net.Conn, n *Node) {
 	}
 	defer w.drop(out)
 	var both sync.WaitGroup
-	both.Go(func() { w.carry(out, in, link{from, n.ID}) })
-	both.Go(func() { w.carry(in, out, link{n.ID, from}) })
+	s := &meshStream{link: link{from, n.ID}}
+	both.Go(func() { w.carry(out, in, s.link, s) })
+	both.Go(func() { w.carry(in, out, link{n.ID, from}, s) })
 	both.Wait()
 }
 
 // carry copies one direction, as long as and whenever the link is whole. The end
 // of the connection travels the link as well.
-func (w *network) carry(to, from net.Conn, l link) {
+func (w *network) carry(to, from net.Conn, l link, s *meshStream) {
 	buf := make([]byte, 64<<10)
 	for {
 		k, err := from.Read(buf)
+		s.note(l == s.link, buf[:k])
+		if delay := w.delay.Load(); delay != nil {
+			(*delay)(s, l == s.link, k)
+		}
 		if !w.open(l) {
 			return
 		}
