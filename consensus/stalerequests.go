@@ -47,6 +47,9 @@ func (s staleRequests) serve(in <-chan raft.RPC, out chan<- raft.RPC, done <-cha
 			if rpc.Reader != nil {
 				rpc.Reader = watchStall(rpc.Reader, s.stalled)
 			}
+			if _, install := rpc.Command.(*raft.InstallSnapshotRequest); install && !awaitMainLoop(out, done) {
+				return
+			}
 			if s.answered(rpc) {
 				continue
 			}
@@ -56,6 +59,18 @@ func (s staleRequests) serve(in <-chan raft.RPC, out chan<- raft.RPC, done <-cha
 				return
 			}
 		}
+	}
+}
+
+// awaitMainLoop returns true when raft has finished the earlier requests: an append in progress
+// may store the entries that make a snapshot obsolete. Raft takes one request at a time from out,
+// which has no buffer, and rejects an empty one without any effect.
+func awaitMainLoop(out chan<- raft.RPC, done <-chan struct{}) bool {
+	select {
+	case out <- raft.RPC{RespChan: make(chan raft.RPCResponse, 1)}:
+		return true
+	case <-done:
+		return false
 	}
 }
 
@@ -77,7 +92,7 @@ func (s staleRequests) answered(rpc raft.RPC) bool {
 // asks for none; the first entry left follows the snapshot.
 func (p *point) cut(req *raft.AppendEntriesRequest) {
 	switch {
-	case req.PrevLogEntry == 0 || req.PrevLogEntry > p.index:
+	case req.PrevLogEntry > p.index:
 		return
 	case req.PrevLogEntry == p.index && req.PrevLogTerm != p.term:
 		return // not of a leader that may be

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
@@ -28,6 +29,7 @@ func TestCutToWhatFollowsTheSnapshot(t *testing.T) {
 		{"right behind it, nothing", 16, 2, nil, 0, nil},
 		{"across it", 14, 2, entries(15, 18), 0, entries(17, 18)},
 		{"before it", 10, 2, entries(11, 13), 0, []*raft.Log{}},
+		{"from the first entry", 0, 0, entries(1, 18), 0, entries(17, 18)},
 		{"a heartbeat", 0, 0, nil, 0, nil},
 		{"of another history", 16, 3, entries(17, 17), 16, entries(17, 17)},
 	} {
@@ -85,4 +87,32 @@ func TestKnownSnapshot(t *testing.T) {
 	if r := <-answer; r.Error == nil {
 		t.Error("confirmed without knowing the term")
 	}
+}
+
+// A delayed snapshot arrives while raft is storing entries that reach beyond it. Installing it
+// would delete them after they were confirmed.
+func TestSnapshotBehindAnAppendInProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := raft.NewInmemStore()
+		s := staleRequests{
+			newest: func() *point { return nil }, applied: func() uint64 { return 16 },
+			term: func() (uint64, error) { return 2, nil }, log: log,
+		}
+		in, out, answer := make(chan raft.RPC), make(chan raft.RPC), make(chan raft.RPCResponse, 1)
+		go s.serve(in, out, t.Context().Done())
+		entries := []*raft.Log{{Index: 17, Term: 2}, {Index: 18, Term: 2}}
+		in <- raft.RPC{Command: &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 16, PrevLogTerm: 2, Entries: entries}}
+		<-out
+		in <- raft.RPC{Command: &raft.InstallSnapshotRequest{Term: 2, LastLogIndex: 17, LastLogTerm: 2}, Reader: strings.NewReader(""), RespChan: answer}
+		synctest.Wait()
+		if err := log.StoreLogs(entries); err != nil {
+			t.Fatal(err)
+		}
+		if _, install := (<-out).Command.(*raft.InstallSnapshotRequest); install {
+			t.Fatal("raft was given the snapshot")
+		}
+		if r := <-answer; r.Error != nil {
+			t.Error(r.Error)
+		}
+	})
 }
