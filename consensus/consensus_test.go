@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/hashicorp/raft"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
@@ -582,40 +581,4 @@ func TestOpenRefuses(t *testing.T) {
 	if err == nil {
 		t.Error("opened a broken database")
 	}
-}
-
-// A leader whose handing over waits for an answer of a peer that is gone, and who
-// leads again meanwhile, takes up its office when raft lets it.
-func TestElectedWhileHandingOver(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	c.leased()
-	leader, other, gone := c.leader(), c.followers()[0], c.followers()[1]
-	leader.ack(t, "before", 0)
-	eventually(t, "all have everything", func() bool {
-		return gone.raft.LastIndex() == leader.raft.LastIndex() && other.raft.LastIndex() == leader.raft.LastIndex()
-	})
-	hears := make(chan struct{})
-	hear := sync.OnceFunc(func() { close(hears) })
-	defer hear()
-	gone.deaf.Store(&hears)
-	term := leader.raft.CurrentTerm()
-	server := func(n *testNode) Server { return Server{Node: n.name, Store: n.cfg.Store, Address: n.cfg.Address} }
-	if err := leader.transferTo(server(gone)); err == nil {
-		t.Fatal("the transfer to a node that hears nothing succeeded")
-	}
-	if err := elect(other.trans, serverID(other.name, other.cfg.Store), other.layer.self); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "another leads", func() bool { return other.raft.State() == raft.Leader })
-	_ = other.transferTo(server(leader))
-	eventually(t, "the first leads again", func() bool { return leader.raft.State() == raft.Leader && leader.raft.CurrentTerm() > term })
-	if err := leader.raft.Barrier(0).Error(); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		t.Fatalf("raft has forgotten the transfer: %v", err)
-	}
-	c.w.hiccup(gone.name)
-	gone.deaf.Store(nil)
-	hear()
-	eventually(t, "somebody leads, and says so", func() bool { return leader.IsLeader() || other.IsLeader() || gone.IsLeader() })
-	c.leased()
-	leader.ack(t, "after", 0)
 }

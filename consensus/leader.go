@@ -2,7 +2,7 @@ package consensus
 
 import (
 	"context"
-	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -27,6 +27,7 @@ type leading struct {
 	ctx    context.Context
 	clock  *Clock // under proposeMu
 	convoy *convoy
+	paused atomic.Bool // proposals are refused: leadership is being transferred
 	// looked: log time was compared with the voters' clocks, once, and belongs to
 	// the granter's goroutine.
 	looked bool
@@ -65,24 +66,11 @@ func (c *Consensus) watchLeadership() {
 	}
 }
 
-// barrierPause is between two tries of a fresh leader that raft refuses.
-const barrierPause = 20 * time.Millisecond
-
 // assume makes a fresh leader ready: its stamps must continue those of entries
 // that it holds and has not applied yet.
 func (c *Consensus) assume(ctx context.Context) {
 	term := c.raft.CurrentTerm()
-	err := c.raft.Barrier(0).Error()
-	// A leader that was elected again while an earlier handing over of its waits for a
-	// peer that does not answer, up to rpcTimeout: raft refuses everything until then.
-	for ; errors.Is(err, raft.ErrLeadershipTransferInProgress); err = c.raft.Barrier(0).Error() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(barrierPause):
-		}
-	}
-	if err != nil {
+	if err := c.raft.Barrier(0).Error(); err != nil {
 		c.log.Debug("lost leadership before it began", "err", err)
 		return
 	}
@@ -191,6 +179,9 @@ func (c *Consensus) propose(lead *leading, encode func(stamp int64) ([]byte, err
 	defer c.proposeMu.Unlock()
 	if lead == nil || c.lead.Load() != lead {
 		return nil, ErrNotLeader
+	}
+	if lead.paused.Load() {
+		return pausedFuture{}, nil
 	}
 	data, err := encode(lead.clock.Stamp(c.now(), time.Now().Add(c.granter.offset())))
 	if err != nil {

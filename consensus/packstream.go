@@ -105,7 +105,7 @@ func (p *proposer) pause(ctx context.Context) {
 	}
 }
 
-// hold waits a little where the last route did not last: raft refuses whatever
+// hold waits a little where the last route did not last: a leader refuses whatever
 // comes while it hands over leadership, and to ask it again at once would keep it
 // from doing so. News of the leader end the wait.
 func (p *proposer) hold(ctx context.Context) {
@@ -385,6 +385,17 @@ func (s *streamSet) enter(conn net.Conn) (leave func(), ok bool) {
 		_ = conn.Close()
 		s.wg.Done()
 	}, true
+}
+
+// call has close wait for a caller that waits for raft, as it does for a stream.
+func (s *streamSet) call() (leave func(), ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return nil, false
+	}
+	s.wg.Add(1)
+	return s.wg.Done, true
 }
 
 // close ends the streams and waits for their goroutines.

@@ -82,8 +82,9 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 	}), c.store, c.cfg.HeartbeatTimeout, c.now)
 	c.trans.ahead = c.commitAhead
 	logs := &staleTail{LogStore: c.compactor.log, snapshotIndex: c.snapshotIndex}
-	trans := catchUpTransport{c.trans, c.compactor.followers}
-	c.raft, err = raft.NewRaft(rc, c.proposer.following(c.metrics.timed(c.deps.FSM)), logs, c.store, c.snaps, trans)
+	votes := &orderedVotes{StableStore: c.store}
+	trans := fencedTransport{catchUpTransport{c.trans, c.compactor.followers}, votes}
+	c.raft, err = raft.NewRaft(rc, c.proposer.following(c.metrics.timed(c.deps.FSM)), logs, votes, c.snaps, trans)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), c.trans.Close())
 	}
@@ -266,29 +267,12 @@ func (c *Consensus) changed(verb string, id raft.ServerID, f raft.Future) error 
 	return nil
 }
 
-// TransferLeadership hands leadership to the voter that is furthest. It blocks
-// for at most about an election timeout. Leader only.
-func (c *Consensus) TransferLeadership() error {
-	defer c.trans.open()()
-	if err := leaderError(c.raft.LeadershipTransfer().Error()); err != nil {
-		return fmt.Errorf("hand over leadership: %w", err)
-	}
-	return nil
-}
-
-// transferTo is TransferLeadership to one server.
-func (c *Consensus) transferTo(s Server) error {
-	defer c.trans.open()()
-	return leaderError(c.raft.LeadershipTransferToServer(serverID(s.Node, s.Store), serverAddress(s.Node, s.Store, s.Address)).Error())
-}
-
 // Snapshot takes a snapshot now and truncates the log behind it; nothing new
 // since the last one is no error. It blocks until the snapshot is on disk.
 func (c *Consensus) Snapshot() error { return c.compactor.compact(true, c.compactor.snapshot) }
 
 func leaderError(err error) error {
-	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||
-		errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) {
 		return ErrNotLeader
 	}
 	if errors.Is(err, raft.ErrRaftShutdown) {

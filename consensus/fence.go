@@ -1,0 +1,27 @@
+package consensus
+
+import "github.com/hashicorp/raft"
+
+// fullTransport has the optional methods that raft looks for.
+type fullTransport interface {
+	raft.Transport
+	raft.WithPreVote
+	raft.WithClose
+}
+
+// fencedTransport sends no entries for a term that is over on this node. Raft does not wait for
+// replication when it steps down, so one more request can be read from a log that the successor is
+// rewriting. It could join the successor's entries to a replaced one, and a follower that is still
+// in the old term would accept that. The term changes before the log does.
+type fencedTransport struct {
+	fullTransport
+	votes *orderedVotes
+}
+
+// AppendEntries implements raft.Transport.
+func (t fencedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if len(req.Entries) > 0 && req.Term < t.votes.current.Load() {
+		return raft.ErrLeadershipLost
+	}
+	return t.fullTransport.AppendEntries(id, target, req, resp)
+}
