@@ -2,6 +2,7 @@
 # Shows that chaos finds what it is there for: builds the program with each planted
 # fault and runs plans, of those kinds of faults that matter for it, until the
 # checker complains of a rule that the fault breaks; five plans at most.
+# plant_fast_path is left to the simulation, with 200 schedules at most.
 #
 #   test/e2e/chaos-planted.sh [TAG...]
 #
@@ -45,4 +46,15 @@ while IFS= read -r line; do
   [ -n "$found" ] || { missed=1; plan='-'; found='NOT FOUND'; }
   printf '%-28s %5s  %s\n' "$tag" "$plan" "$found"
 done <<<"$faults"
+# This fault needs single connections to be delayed, which the simulation does.
+tag=plant_fast_path
+if [ $# -eq 0 ] || [[ " $* " == *" $tag "* ]]; then
+  go test -c -tags "$tag" -o "$dir/sim" ./test/sim
+  for plan in $(seq 200); do
+    SIM_FAULTS=jam SIM_SCHEDULES=1 SIM_SEED=$((${E2E_SEED:-1} + plan - 1)) "$dir/sim" -test.run '^TestSchedules$' >"$dir/$tag" 2>&1 || true
+    found=$(grep -m1 -o 'the logs diverge.*' "$dir/$tag") && break
+  done
+  [ -n "$found" ] || { missed=1; plan='-'; found='NOT FOUND'; }
+  printf '%-28s %5s  %s\n' "$tag" "$plan" "$found"
+fi
 exit "$missed"

@@ -187,9 +187,6 @@ func (c *cluster) bring(name string) {
 	if d == nil {
 		return
 	}
-	if c.plan.fsync > 0 {
-		d.log.sync = func() { time.Sleep(c.plan.fsync) }
-	}
 	p, err := c.start(name, d)
 	if err != nil {
 		c.fail("%v", err)

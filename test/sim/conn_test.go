@@ -15,6 +15,7 @@ type end struct {
 	net           *network
 	local, remote string
 	in, out       *half
+	dialled       string // the protocol, at the end that dialled
 }
 
 // half is one direction of a connection.
@@ -28,6 +29,7 @@ type half struct {
 	chunks   []chunk
 	last     time.Time // when the newest chunk arrives
 	deadline time.Time // of reads
+	held     int       // by so many jams: nothing arrives
 	finished bool      // the writer has closed
 	closed   bool      // the reader has closed
 	silent   bool      // the reader lost its power: nobody tells the writer
@@ -40,13 +42,18 @@ type chunk struct {
 	data []byte
 }
 
-func newPair(n *network, from, to string) (near, far *end) {
+func newPair(n *network, from, to, proto string) (near, far *end) {
 	there, back := newHalf(n.wire(from, to)), newHalf(n.wire(to, from))
-	near = &end{net: n, local: from, remote: to, in: back, out: there}
+	near = &end{net: n, local: from, remote: to, in: back, out: there, dialled: proto}
 	far = &end{net: n, local: to, remote: from, in: there, out: back}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.ends[near], n.ends[far] = struct{}{}, struct{}{}
+	for j := range n.jams {
+		if from != clientHost && (j.node == from || j.node == to) {
+			j.hold(there, 0.5)
+		}
+	}
 	return near, far
 }
 
@@ -61,6 +68,28 @@ func (h *half) signal() {
 	case h.wake <- struct{}{}:
 	default:
 	}
+}
+
+// hold adds a jam that holds h, or with -1 takes one away.
+func (h *half) hold(jams int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.held += jams
+	h.signal()
+}
+
+// jammed tells whether a jam holds h.
+func (h *half) jammed() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.held > 0
+}
+
+// waiting tells whether anything is on its way.
+func (h *half) waiting() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.chunks) > 0
 }
 
 // Read implements net.Conn. One goroutine at a time may read.
@@ -104,7 +133,7 @@ func (h *half) take(p []byte) (n int, mended <-chan struct{}, err error) {
 	if !h.deadline.IsZero() {
 		h.ringAt(h.deadline, now)
 	}
-	if len(h.chunks) == 0 {
+	if len(h.chunks) == 0 || h.held > 0 {
 		return 0, nil, nil
 	}
 	c := &h.chunks[0]

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
@@ -25,7 +26,7 @@ type disk struct {
 }
 
 func newDisk() *disk {
-	return &disk{fs: crashfs.New(), log: newMemLog(), snaps: &memSnapshots{}}
+	return &disk{fs: crashfs.New(), log: newMemLog(), snaps: &memSnapshots{stored: make(chan struct{})}}
 }
 
 // errCrashed is what a disk says to a node that is dead.
@@ -109,7 +110,13 @@ func (m *memLog) GetLog(index uint64, l *raft.Log) error {
 
 func (m *memLog) StoreLog(l *raft.Log) error { return m.StoreLogs([]*raft.Log{l}) }
 
+// IsMonotonic makes raft delete the log when it installs a snapshot, as it does with the real store.
+func (m *memLog) IsMonotonic() bool { return true }
+
 func (m *memLog) StoreLogs(logs []*raft.Log) error {
+	if last, _ := m.LastIndex(); last != 0 && logs[0].Index != last+1 {
+		return fmt.Errorf("entry %d does not follow entry %d", logs[0].Index, last)
+	}
 	return m.write(func() {
 		for _, l := range logs {
 			m.logs[l.Index] = *l
@@ -123,6 +130,10 @@ func (m *memLog) StoreLogs(logs []*raft.Log) error {
 
 func (m *memLog) DeleteRange(low, high uint64) error {
 	return m.write(func() {
+		low, high = max(low, m.first), min(high, m.last)
+		if high == 0 || low > high {
+			return
+		}
 		for i := low; i <= high; i++ {
 			delete(m.logs, i)
 		}
@@ -173,6 +184,8 @@ func (m *memLog) Close() error { return nil }
 // memSnapshots keeps the two newest snapshots, as the file store does. One is
 // there when its sink was closed, whole, and not before.
 type memSnapshots struct {
+	stored chan struct{} // tells a fault that waits for it of a new snapshot
+
 	mu     sync.Mutex
 	kept   []*memSnapshot // newest first
 	made   int
@@ -188,7 +201,7 @@ func (m *memSnapshots) freeze() *memSnapshots {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.frozen = true
-	return &memSnapshots{kept: append([]*memSnapshot(nil), m.kept...), made: m.made}
+	return &memSnapshots{kept: append([]*memSnapshot(nil), m.kept...), made: m.made, stored: make(chan struct{})}
 }
 
 func (m *memSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
@@ -244,6 +257,16 @@ func (s *memSink) Cancel() error {
 }
 
 func (s *memSink) Close() error {
+	err := s.keep()
+	select {
+	case s.store.stored <- struct{}{}:
+		time.Sleep(time.Millisecond) // in which the fault may strike
+	default:
+	}
+	return err
+}
+
+func (s *memSink) keep() error {
 	m := s.store
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -15,7 +15,8 @@ type kind struct {
 func kinds() []kind {
 	return []kind{
 		{4, staleLeader}, {3, killOne}, {1, killMany}, {1, restart}, {2, isolate}, {2, mute}, {2, split}, {1, bridge},
-		{1, resets}, {1, slowWires}, {1, transfer}, {1, snapshot}, {2, cutClients},
+		{1, resets}, {1, slowWires}, {2, transfer}, {1, snapshot}, {2, cutClients},
+		{3, delayConnections}, {3, jamLeader}, {2, slowDisks}, {2, powerAtSnapshot},
 	}
 }
 
@@ -150,17 +151,33 @@ func (c *cluster) apart(a, b []string, cut bool) {
 // during breaks something that touches some nodes, mends it after a while, and
 // tells the history of both.
 func (c *cluster) during(d time.Duration, what string, touched []string, set func(broken bool)) {
+	end := c.begin(what, touched)
+	set(true)
+	c.later(d, func() {
+		set(false)
+		end()
+	})
+}
+
+// while runs a fault in the background that is over when it returns.
+func (c *cluster) while(what string, touched []string, fault func()) {
+	end := c.begin(what, touched)
+	c.later(0, func() {
+		fault()
+		c.note("over: %s", what)
+		end()
+	})
+}
+
+// begin tells the history of a fault.
+func (c *cluster) begin(what string, touched []string) (end func()) {
 	c.note("%s", what)
 	c.mu.Lock()
 	c.count++
 	name := fmt.Sprintf("%s (%d)", what, c.count)
 	c.mu.Unlock()
 	c.rec.FaultBegin(name, touched...)
-	set(true)
-	c.later(d, func() {
-		set(false)
-		c.rec.FaultEnd(name)
-	})
+	return func() { c.rec.FaultEnd(name) }
 }
 
 func others(but string) []string {
@@ -287,11 +304,18 @@ func restart(r *rand.Rand) step {
 	}}
 }
 
+// transfer tries up to three times, as a drain and the stop after it do.
 func transfer(*rand.Rand) step {
 	return step{text: "hand over leadership", do: func(c *cluster) {
 		if p := c.node(c.leader()); p != nil {
 			c.note("%s hands over leadership", p.name)
-			c.later(0, func() { _ = p.consensus.TransferLeadership() }) // it may fail
+			c.later(0, func() {
+				for range 3 {
+					if p.consensus.TransferLeadership() == nil {
+						return
+					}
+				}
+			})
 		}
 	}}
 }

@@ -23,6 +23,7 @@ type network struct {
 	hosts map[string]*host
 	wires map[[2]string]*wire
 	ends  map[*end]struct{}
+	jams  map[*jam]struct{}
 }
 
 // host is a machine that may run a node.
@@ -34,7 +35,7 @@ type host struct {
 func newNetwork(seed uint64) *network {
 	return &network{
 		rng:   rand.New(rand.NewPCG(seed, 1)),
-		hosts: map[string]*host{}, wires: map[[2]string]*wire{}, ends: map[*end]struct{}{},
+		hosts: map[string]*host{}, wires: map[[2]string]*wire{}, ends: map[*end]struct{}{}, jams: map[*jam]struct{}{},
 	}
 }
 
@@ -110,10 +111,15 @@ func (w *wire) latency() time.Duration {
 // cut cuts or mends the wire from one host to another, in this direction only.
 func (n *network) cut(from, to string, cut bool) { n.wire(from, to).setCut(cut) }
 
-// whole tells whether no wire from or to a host is cut.
+// whole tells whether no wire from or to a host is cut, and none of its connections is held.
 func (n *network) whole(name string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	for e := range n.ends {
+		if e.local == name && (e.in.jammed() || e.out.jammed()) {
+			return false
+		}
+	}
 	for k, w := range n.wires {
 		if k[0] != name && k[1] != name {
 			continue
@@ -204,7 +210,7 @@ func (n *network) dial(ctx context.Context, from, to, proto string) (net.Conn, e
 	if h.accept == nil {
 		return nil, fmt.Errorf("dial %s: %w", to, syscall.ECONNREFUSED)
 	}
-	near, far := newPair(n, from, to)
+	near, far := newPair(n, from, to, proto)
 	h.accept(from, proto, far)
 	return near, nil
 }

@@ -37,7 +37,8 @@ type process struct {
 	events    handle.Gate
 	fsm       tracedFSM
 	dead      atomic.Bool
-	acceptMu  sync.Mutex // so that nothing is accepted by the dead
+	slowWrite atomic.Int64 // how much longer a write to the log takes, in ns
+	acceptMu  sync.Mutex   // so that nothing is accepted by the dead
 	ghosts    map[string]session.Pos
 
 	ctx    context.Context
@@ -49,6 +50,7 @@ type process struct {
 func (c *cluster) start(name string, d *disk) (*process, error) {
 	p := &process{c: c, name: name, disk: d}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	d.log.sync = p.sync
 	var err error
 	p.store, err = fsm.Open(p.ctx, fsm.Config{
 		Dir: stateDir, Node: name, FS: d.fs, CacheBytes: 1 << 20, MemTableBytes: int64(c.plan.memtable), KeepDead: c.plan.keepDead,
@@ -56,12 +58,13 @@ func (c *cluster) start(name string, d *disk) (*process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
-	p.fsm = tracedFSM{p: p}
+	p.fsm = tracedFSM{p: p, last: p.store.AppliedIndex()}
 	log := c.logger(name)
 	p.consensus, err = consensus.Open(p.ctx, c.plan.consensus(name), consensus.Deps{
 		FSM: &p.fsm, State: p.store, Network: port{p}, Fatal: p.fatal, Logger: log,
 		Registerer: prometheus.NewRegistry(), Due: p.store.Due,
 		Storage: &consensus.Storage{Log: d.log, Snapshots: d.snaps}, Now: c.clock(name),
+		Tables: p.store, Space: c.plan.space(),
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start %s: %w", name, err), p.store.Close())

@@ -20,6 +20,7 @@ type plan struct {
 	seed      uint64
 	keepDead  bool // no garbage collection: states can be compared whole
 	snapshots bool // a snapshot every few entries
+	small     bool // the volumes are: see withSmallVolumes
 	// fsync is how long raft's log takes. Proposals that come meanwhile must not fill
 	// raft's queue: who waits there holds a mutex, and while anybody waits for a mutex
 	// the simulated clock stands still. So it is short, and 0 where packs are many.
@@ -50,10 +51,14 @@ func newPlan(seed uint64) *plan {
 	}
 	for range 3 + r.IntN(4) {
 		f := drawFault(r)
-		if os.Getenv("SIM_FAULTS") == "stale" {
+		switch os.Getenv("SIM_FAULTS") {
+		case "stale":
 			f = staleLeader(r)
+		case "jam":
+			f = jamLeader(r)
+			f.after = time.Second // the one before has cleared
 		}
-		f.after = time.Duration(50+r.IntN(700)) * time.Millisecond
+		f.after += time.Duration(50+r.IntN(700)) * time.Millisecond
 		p.steps = append(p.steps, f)
 	}
 	p.load = drawLoad(r)
@@ -64,6 +69,9 @@ func newPlan(seed uint64) *plan {
 	if r.IntN(3) == 0 {
 		p.serving = 2
 	}
+	if r.IntN(2) == 0 {
+		p.withSmallVolumes()
+	}
 	p.withDevices()
 	return p
 }
@@ -73,7 +81,7 @@ func (p *plan) votes(i int) bool { return i < len(nodes())-p.serving }
 
 func (p *plan) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d, %d nodes without a vote, garbage collection %v, snapshots %v, fsync %v\n%s", p.seed, p.serving, !p.keepDead, p.snapshots, p.fsync, p.load)
+	fmt.Fprintf(&b, "seed %d, %d nodes without a vote, garbage collection %v, snapshots %v, small volumes %v, fsync %v\n%s", p.seed, p.serving, !p.keepDead, p.snapshots, p.small, p.fsync, p.load)
 	for _, s := range p.steps {
 		fmt.Fprintf(&b, "  after %v: %s\n", s.after, s.text)
 	}

@@ -32,6 +32,7 @@ const stuckAfter = 2 * time.Minute
 type outcome struct {
 	acked, delivered, connections int
 	faults, entries, leaders      int
+	snapshots                     int           // taken or received
 	sent                          int64         // writes to the network
 	took                          time.Duration // simulated
 }
@@ -39,12 +40,12 @@ type outcome struct {
 func (o *outcome) add(p outcome) {
 	o.acked, o.delivered, o.connections = o.acked+p.acked, o.delivered+p.delivered, o.connections+p.connections
 	o.faults, o.entries, o.leaders = o.faults+p.faults, o.entries+p.entries, o.leaders+p.leaders
-	o.sent, o.took = o.sent+p.sent, o.took+p.took
+	o.snapshots, o.sent, o.took = o.snapshots+p.snapshots, o.sent+p.sent, o.took+p.took
 }
 
 func (o outcome) String() string {
-	return fmt.Sprintf("%d faults, %d terms, %d connections, %d messages acknowledged, %d delivered, %d entries, %d writes to the network in %v of theirs",
-		o.faults, o.leaders, o.connections, o.acked, o.delivered, o.entries, o.sent, o.took.Round(time.Millisecond))
+	return fmt.Sprintf("%d faults, %d terms, %d connections, %d messages acknowledged, %d delivered, %d entries, %d snapshots, %d writes to the network in %v of theirs",
+		o.faults, o.leaders, o.connections, o.acked, o.delivered, o.entries, o.snapshots, o.sent, o.took.Round(time.Millisecond))
 }
 
 // TestSchedules plays schedules and judges each.
@@ -118,6 +119,9 @@ func play(t *testing.T, p *plan) (o outcome) {
 	o.acked, o.delivered, o.connections = report.Stats.Acked, report.Stats.Delivered, report.Stats.Connections
 	o.faults, o.sent = len(p.steps), c.net.sent.Load()
 	o.entries, o.leaders = c.trace.extent()
+	for _, d := range c.disks {
+		o.snapshots += d.snaps.made
+	}
 	if err := c.verdict(); err != nil {
 		t.Errorf("%v\nthe plan was: %swhat happened:\n  %s\n%s", err, p, strings.Join(c.notes, "\n  "), c.trace.show())
 	}

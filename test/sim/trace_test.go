@@ -31,7 +31,7 @@ const nothing = raft.LogNoop
 func newTrace() *trace { return &trace{entries: map[uint64]applied{}} }
 
 // record notes that a node applies logs after those up to last, and returns what
-// is wrong with that. last is 0 where that is not known.
+// is wrong with that. last is 0 for an empty state.
 func (t *trace) record(node string, last uint64, logs []*raft.Log) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,7 +122,8 @@ func (f *tracedFSM) Snapshot() (raft.FSMSnapshot, error) { return f.p.store.Snap
 
 // Restore implements raft.FSM.
 func (f *tracedFSM) Restore(r io.ReadCloser) error {
-	f.last = 0
 	f.p.c.note("%s restores a snapshot", f.p.name)
-	return f.p.store.Restore(r)
+	err := f.p.store.Restore(r)
+	f.last = f.p.store.AppliedIndex()
+	return err
 }
