@@ -49,7 +49,6 @@ var layers = []layer{
 	{dir: "problems", pure: true},
 	{dir: "durable", pure: true},
 	{dir: "quiet", pure: true},
-	{dir: "hugepages", pure: true, uses: []string{"quiet"}},
 	{dir: "outbound", pure: true},
 	{dir: "metricset", pure: true, also: []string{"github.com/prometheus/client_golang"}},
 	{dir: "fsm", uses: domain},
@@ -78,7 +77,7 @@ var layers = []layer{
 	{dir: "connect", uses: append([]string{"outbound", "cluster", "broker", "admin"}, core...)},
 	{dir: "syslog", uses: append([]string{"admin", "escape"}, core...)},
 	{dir: "operate", uses: append([]string{"connect", "enrol", "alarm", "syslog", "access", "founding", "membership", "disk", "authority", "datadir", "configuration", "cluster", "broker", "consensus", "mesh", "admin", "tls", "backup", "escape"}, core...)},
-	{dir: "node", uses: append([]string{"hugepages", "operate", "connect", "enrol", "access", "founding", "membership", "disk", "authority", "datadir", "configuration", "cluster", "broker", "consensus", "mesh", "gossip", "admin", "tls", "backup", "identity", "mosquitto", "escape", "textfile"}, core...)},
+	{dir: "node", uses: append([]string{"operate", "connect", "enrol", "access", "founding", "membership", "disk", "authority", "datadir", "configuration", "cluster", "broker", "consensus", "mesh", "gossip", "admin", "tls", "backup", "identity", "mosquitto", "escape", "textfile"}, core...)},
 	// Programs that are started on this machine, and clusters of nodes among them.
 	{dir: "process", pure: true},
 	{dir: "nodes", uses: []string{"process"}},
@@ -100,7 +99,7 @@ var layers = []layer{
 	{dir: "test/sim", uses: append([]string{"broker", "cluster", "consensus", "mesh", "test"}, core...)},
 	// The park is an operator and 15,000 clients: it knows the program's verbs and
 	// ports, and of its packages what makes certificates.
-	{dir: "test/park", uses: []string{"test", "arrivals", "process", "nodes", "quiet", "hugepages", "tls"}},
+	{dir: "test/park", uses: []string{"test", "arrivals", "process", "nodes", "tls"}},
 	{dir: "test", uses: []string{"process"}},
 	{dir: "deploy"},
 }

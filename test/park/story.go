@@ -19,7 +19,7 @@ import (
 
 const (
 	// backLimit is how long the run waits for clients to come back before it gives
-	// up; the bar is stricter.
+	// up.
 	backLimit = 2 * time.Minute
 	// settleLimit is how long the last messages may be on their way.
 	settleLimit = time.Minute

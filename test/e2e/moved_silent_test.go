@@ -1,0 +1,44 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+)
+
+// TestPeersBehindSilentAddresses moves all nodes while their old addresses neither answer nor
+// refuse. mesh.peers with the new address of one node brings the cluster back.
+func TestPeersBehindSilentAddresses(t *testing.T) {
+	t.Parallel()
+	c := NewCluster(t, Options{})
+	first := c.Nodes[0]
+	first.Connect(clean("pub")).Pub("moved", 1, true, "kept")
+	for _, n := range c.Nodes {
+		n.Stop() // which stores the old addresses: an unknown address would fail immediately
+		// Nothing accepts, so every handshake waits until its deadline.
+		silent, err := net.Listen("tcp", n.Mesh)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { silent.Close() })
+		n.move()
+	}
+	for _, n := range c.Nodes[1:] {
+		n.configure(func(text string) string {
+			return strings.Replace(text, "mesh:\n", fmt.Sprintf("mesh:\n  peers: [%s=%s]\n", first.ID, first.Mesh), 1)
+		})
+	}
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	for _, n := range c.Nodes {
+		n.WaitReady(2 * patience)
+	}
+	c.awaitAddresses()
+	if got := retained(t, c.Nodes[2], "#"); got["moved"] != "kept" {
+		t.Errorf("retained: %v", got)
+	}
+}
