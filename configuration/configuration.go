@@ -159,14 +159,14 @@ type Raft struct {
 	Commit            time.Duration `yaml:"commit" default:"1ms" help:"longest time a quiet leader keeps a commit to itself"`
 	Gather            time.Duration `yaml:"gather" default:"7ms" bounds:"0s..50ms" help:"how long a message may wait to share a write with others, while many clients publish one by one; three times as long while the machine is busy; 0: it never does, at several times the CPU"`
 	Lease             time.Duration `yaml:"lease" default:"5s" help:"how long a node may serve on the leader's last word"`
-	SnapshotInterval  time.Duration `yaml:"snapshot_interval" default:"30s" bounds:"100ms.." help:"how often it is looked at whether a snapshot is due"`
-	SnapshotThreshold int           `yaml:"snapshot_threshold" default:"100000" bounds:"64.." help:"entries after which a snapshot is taken"`
-	TrailingLogs      int           `yaml:"trailing_logs" default:"50000" bounds:"0.." help:"entries kept behind a snapshot for slow followers"`
+	SnapshotInterval  time.Duration `yaml:"snapshot_interval" default:"30s" bounds:"100ms.." help:"how often raft.snapshot_threshold is checked"`
+	SnapshotThreshold int           `yaml:"snapshot_threshold" default:"100000" bounds:"64.." help:"entries after which a snapshot is taken; large entries or a low disk cause one sooner"`
+	TrailingLogs      int           `yaml:"trailing_logs" default:"50000" bounds:"0.." help:"entries kept after a snapshot for followers that were away; fewer if they are large, more while a follower catches up"`
 }
 
 // Storage is how much of its volume the node leaves free.
 type Storage struct {
-	Low     Size `yaml:"low" live:"at once" help:"free space below which the node does not lead, and durable publishes are refused where the cluster needs its disk; 0: 1GiB or 5% of the volume, whichever is more; half of the volume at most"`
+	Low     Size `yaml:"low" live:"at once" help:"free space below which the node does not lead, and durable publishes are refused where the cluster needs its disk; 0: 1GiB or 5% of the volume, whichever is more, but on a volume below 4GiB a quarter of it or 512MiB, whichever is more; half of the volume at most"`
 	Reserve Size `yaml:"reserve" live:"at once" help:"free space below which the node stores no more and serves nobody; 0: 256MiB; a quarter of the volume at most"`
 }
 

@@ -147,6 +147,8 @@ tests:
       - {series: 'mqcluster_node_memory_limit_bytes{instance="a"}', values: '100x30'}
       - {series: 'mqcluster_node_memory_used_bytes{instance="b"}', values: '50x30'}
       - {series: 'mqcluster_node_memory_limit_bytes{instance="b"}', values: '100x30'}
+      - {series: 'mqcluster_consensus_snapshots_damaged_total{instance="a"}', values: '1x30'}
+      - {series: 'mqcluster_consensus_snapshots_damaged_total{instance="b"}', values: '0x30'}
       - {series: 'mqcluster_broker_panics_total{instance="a"}', values: '0x10 1x20'}
       - {series: 'mqcluster_broker_panics_total{instance="b"}', values: '3x30'}
       - {series: 'mqcluster_broker_connections{instance="a"}', values: '95x30'}
@@ -166,6 +168,7 @@ tests:
           - {labels: '{alertname="MqclusterMessagesDropped",instance="a",reason="queue_full"}', value: 1}
           - {labels: '{alertname="MqclusterMemoryHigh",instance="a"}', value: 1}
           - {labels: '{alertname="MqclusterPanics",instance="a"}', value: 1}
+          - {labels: '{alertname="MqclusterSnapshotDamaged",instance="a"}', value: 1}
           - {labels: '{alertname="MqclusterConnectionsNearLimit",instance="a"}', value: 1}
           - {labels: '{alertname="MqclusterMemberLags",instance="a",member="c"}', value: 1}
           - {labels: '{alertname="MqclusterClockOff",member="c"}', value: 1}

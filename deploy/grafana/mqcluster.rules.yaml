@@ -121,6 +121,15 @@ groups:
           summary: 'the disk of {{ $labels.instance }} is full up to its reserve'
           description: 'The node stores nothing more and serves nobody.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterdiskfull
+      - alert: MqclusterSnapshotDamaged
+        expr: 'mqcluster_consensus_snapshots_damaged_total > 0 unless mqcluster_consensus_snapshots_damaged_total == mqcluster_consensus_snapshots_damaged_total offset 1d'
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'a snapshot of {{ $labels.instance }} was damaged'
+          description: 'The node replaces it. Check its disk.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclustersnapshotdamaged
       - alert: MqclusterPublishesRefused
         expr: 'max(mqcluster_node_storage_refusing) == 1'
         for: 0m

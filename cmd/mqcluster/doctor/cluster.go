@@ -15,6 +15,10 @@ import (
 
 // examineCluster judges what status says.
 func (f *findings) examineCluster(s admin.Status) {
+	if !slices.ContainsFunc(s.Members, func(m admin.Member) bool { return m.Votes() }) {
+		f.fail("members", "this node has not received the cluster's state yet", "wait while it catches up; if it does not, run mqcluster doctor on another node and check the links between the nodes")
+		return
+	}
 	if back := ToBringBack(s); back != "" {
 		f.fail("quorum", "too few voters are up: nothing is accepted", "bring back "+back+"; if that is lost for good, mqcluster recover on the best survivor")
 	} else if !s.Quorum {
@@ -109,7 +113,7 @@ func ToBringBack(s admin.Status) string {
 	}
 	names := strings.Join(down, ", ")
 	switch need := (up+len(down))/2 + 1 - up; {
-	case need <= 0:
+	case need <= 0, len(down) == 0: // a node that is joining knows no voters
 		return ""
 	case len(down) == 1:
 		return "node " + names
