@@ -28,7 +28,7 @@ func (s slowRestore) Restore(r io.ReadCloser) error {
 // The leader takes more snapshots while a follower restores one. The follower then
 // continues from the log, in appends that have to be split.
 func TestCatchUpNeedsOneSnapshot(t *testing.T) {
-	c := newClusterWith(t, 1, func(cfg *Config) { cfg.TrailingLogs = 0 }, func(_ string, d *Deps) { d.Space = AmpleSpace })
+	c := newCluster(t, 1, func(cfg *Config) { cfg.TrailingLogs = 0 })
 	c.leased()
 	l := c.leader()
 	// Raft allows 5 s for each 256 KiB of a snapshot.

@@ -85,9 +85,6 @@ func (k *compactor) fileBytes() uint64 {
 func (k *compactor) budget() (b budget, shrink bool) {
 	size := k.fileBytes()
 	b = budgetFor(k.c.space(), size, k.c.snaps.info())
-	if k.c.deps.Space == nil {
-		b.held = 0
-	}
 	k.step.Store(b.step)
 	if shrink = b.bloated(size, k.log.bytesFrom(0)); shrink {
 		b.step = min(b.step, shrinkBytes/4)

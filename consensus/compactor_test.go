@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/snapshot"
 )
 
@@ -109,7 +110,7 @@ func filledVolume(dir string) func(*Deps) {
 }
 
 func TestFilledLogIsReturnedWithoutALeader(t *testing.T) {
-	n := newDiskNode(t, checkpointLevel-1)
+	n := newDiskNode(t, fsm.LevelSelfCheck-1)
 	noError(t, n.Close())
 	last := fillLog(t, n.config, 60)
 	n.state.Apply(&raft.Log{Index: last, Type: raft.LogBarrier})
@@ -141,6 +142,17 @@ func TestFilledLogIsReturnedAfterACrash(t *testing.T) {
 	n.halt(true)
 	c.restart(n, false)
 	eventually(t, "snapshot and log hold both items", func() bool { return len(counts(n.fsm.items())) == 2 })
+}
+
+// A truncation can come after raft has deleted the whole log for a received snapshot.
+func TestLateTruncation(t *testing.T) {
+	n := newDiskNode(t, fsm.LevelSelfCheck)
+	log := n.compactor.log
+	noError(t, log.StoreLog(&raft.Log{Index: 2}), log.DeleteRange(1, 2))
+	noError(t, log.DeleteRange(1, 1), log.StoreLog(&raft.Log{Index: 100}), log.DeleteRange(1, 1))
+	if first, last, err := bounds(log); first != 100 || last != 100 || log.bytesFrom(0) != entryOverhead {
+		t.Errorf("entries %d to %d, %d bytes: %v", first, last, log.bytesFrom(0), err)
+	}
 }
 
 func TestShrinkKeepsEverything(t *testing.T) {

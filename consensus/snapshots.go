@@ -25,9 +25,6 @@ type Tables interface {
 	HaltIfShared(path string, damage error)
 }
 
-// checkpointLevel is the feature level from which every member opens a checkpoint.
-const checkpointLevel = 12
-
 const (
 	// The first verification comes early, or a node that restarts daily would never do one.
 	verifySnapshotFirst = 10 * time.Minute
@@ -77,7 +74,7 @@ func (s *snapshots) wantArchive() bool {
 	if t == nil {
 		return true
 	}
-	if t.Reached() >= checkpointLevel || s.c.deps.State.AppliedIndex() == 0 || s.info().Files != nil {
+	if t.Reached() >= fsm.LevelSelfCheck || s.c.deps.State.AppliedIndex() == 0 || s.info().Files != nil {
 		return false
 	}
 	_, bytes, _ := t.Files()

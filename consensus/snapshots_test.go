@@ -74,7 +74,7 @@ func onlyFile(t *testing.T, dir, pattern string) string {
 }
 
 func TestArchiveUntilAllMembersAreUpgraded(t *testing.T) {
-	n := newDiskNode(t, checkpointLevel-1)
+	n := newDiskNode(t, fsm.LevelSelfCheck-1)
 	noError(t, n.snapshotApplied(), n.reopenWithoutState())
 	archive := onlyFile(t, n.config.Dir, "snapshots/*/state.bin")
 	n.level++
@@ -90,7 +90,7 @@ func TestArchiveUntilAllMembersAreUpgraded(t *testing.T) {
 }
 
 func TestDamagedMetadataIsReplacedAtStart(t *testing.T) {
-	n := newDiskNode(t, checkpointLevel)
+	n := newDiskNode(t, fsm.LevelSelfCheck)
 	noError(t, n.snapshotApplied())
 	noError(t, replace(onlyFile(t, n.config.Dir, "snapshots/*/checkpoint.json"), `"Suffrage":0`, `"Suffrage":1`), n.reopen())
 	noError(t, n.snaps.disk.Verify(t.Context(), mib), n.halted)
@@ -101,7 +101,7 @@ func TestDamagedMetadataIsReplacedAtStart(t *testing.T) {
 
 func TestDamagedTableHaltsTheState(t *testing.T) {
 	t.Run("in the snapshot", func(t *testing.T) {
-		n := newDiskNode(t, checkpointLevel)
+		n := newDiskNode(t, fsm.LevelSelfCheck)
 		noError(t, n.snapshotApplied())
 		noError(t, flip(onlyFile(t, n.config.Dir, "snapshots/*/files/*.sst"), 10))
 		if err := n.snaps.disk.Verify(t.Context(), mib); err == nil || !errors.Is(n.halted, fsm.ErrCorrupt) {
@@ -112,7 +112,7 @@ func TestDamagedTableHaltsTheState(t *testing.T) {
 		}
 	})
 	t.Run("before its first snapshot", func(t *testing.T) {
-		n := newDiskNode(t, checkpointLevel)
+		n := newDiskNode(t, fsm.LevelSelfCheck)
 		noError(t, n.state.Flush())
 		noError(t, flip(onlyFile(t, n.stateDir, "*/*.sst"), 10))
 		if err := n.snapshotApplied(); err == nil || !errors.Is(n.halted, fsm.ErrCorrupt) || n.snapshotIndex() != 0 {
