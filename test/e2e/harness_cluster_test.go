@@ -26,6 +26,8 @@ const (
 type Options struct {
 	// Nodes is how many there are; 0 means 3.
 	Nodes int
+	// Program is the first Node.Program of every node.
+	Program string
 	// Proxy puts a proxy of the test before each mesh port, so that links can be
 	// cut.
 	Proxy bool
@@ -79,7 +81,7 @@ func NewCluster(t *testing.T, o Options) *Cluster {
 	}
 	start := time.Now()
 	first := c.add()
-	out, err := command("", append([]string{"init"}, first.flags(o.Flags)...)...)
+	out, err := first.command("", append([]string{"init"}, first.flags(o.Flags)...)...)
 	if err != nil {
 		t.Fatalf("init: %v", err)
 	}
@@ -130,7 +132,7 @@ func (c *Cluster) trust() {
 func (c *Cluster) add() *Node {
 	c.t.Helper()
 	id := fmt.Sprintf("n%d", len(c.Nodes)+1)
-	n := &Node{ID: id, Dir: filepath.Join(c.dir, id), t: c.t, cluster: c, log: filepath.Join(c.dir, id+".log"),
+	n := &Node{ID: id, Program: c.options.Program, Dir: filepath.Join(c.dir, id), t: c.t, cluster: c, log: filepath.Join(c.dir, id+".log"),
 		TLS: freeAddress(c.t), Plain: freeAddress(c.t), Mesh: freeAddress(c.t), Health: freeAddress(c.t)}
 	if c.options.Disks {
 		c.newDisk(n)
@@ -154,7 +156,7 @@ func (c *Cluster) Join(n *Node, token string) error {
 	c.t.Helper()
 	for _, other := range c.Nodes {
 		if other != n && other.Running() {
-			_, err := command("", append([]string{"join", other.Advertise, "--token", token}, n.flags(c.options.Flags)...)...)
+			_, err := n.command("", append([]string{"join", other.Advertise, "--token", token}, n.flags(c.options.Flags)...)...)
 			return err
 		}
 	}

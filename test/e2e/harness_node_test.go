@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -29,6 +30,8 @@ type Node struct {
 	// listens for the others and Advertise where they look for it.
 	TLS, Plain, Mesh, Advertise, Health string
 	Disk                                *disk // with Options.Disks
+	// Program runs the node and its commands; empty: the one under test.
+	Program string
 
 	t       *testing.T
 	cluster *Cluster
@@ -64,7 +67,7 @@ func (n *Node) Start() {
 	if n.wall != "" {
 		env = append(env, wallVariable+"="+n.wall)
 	}
-	p, err := process.Start(n.log, env, program, "run", "--data-dir", n.Dir)
+	p, err := process.Start(n.log, env, cmp.Or(n.Program, program), "run", "--data-dir", n.Dir)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -254,7 +257,12 @@ func (n *Node) CLI(args ...string) string {
 // TryCLI runs a verb and returns what it printed; the error has what it
 // complained about.
 func (n *Node) TryCLI(stdin string, args ...string) (string, error) {
-	return command(stdin, append(args, "--data-dir", n.Dir)...)
+	return n.command(stdin, append(args, "--data-dir", n.Dir)...)
+}
+
+// command runs the node's program.
+func (n *Node) command(stdin string, args ...string) (string, error) {
+	return runProgram(context.Background(), cmp.Or(n.Program, program), stdin, args...)
 }
 
 // command runs the program, for at most patience.
@@ -274,6 +282,10 @@ func commandBoth(args ...string) (string, error) {
 }
 
 func commandContext(ctx context.Context, stdin string, args ...string) (string, error) {
+	return runProgram(ctx, program, stdin, args...)
+}
+
+func runProgram(ctx context.Context, program, stdin string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)

@@ -3,13 +3,10 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -29,14 +26,14 @@ const (
 	longestAway = 3 * time.Second
 )
 
-// TestTerraformChanges upgrades a site node by node from the previous build, and then
+// TestTerraformChanges upgrades a site node by node from the last release, and then
 // kills, drains and replaces nodes of it, while clients with persistent sessions send
 // 2,000 messages a second through the balancer: nothing acknowledged is lost, no client is
 // away for more than three seconds, and in the end every node has its share of them. Of a
 // node that is drained or replaced each client is sent away once, and none is put back on
 // it.
 func TestTerraformChanges(t *testing.T) {
-	s := newSite(t, previousBuild(t))
+	s := newSite(t, buildOf(t, cmp.Or(os.Getenv("E2E_PREVIOUS"), lastRelease)))
 	s.apply()
 	s.admit()
 	s.judgeVersion(true)
@@ -96,10 +93,6 @@ func TestTerraformChanges(t *testing.T) {
 // between is for how long there is load only, after a change.
 func between() time.Duration { return time.Duration(scaled(1)) * time.Second }
 
-// previous is the version of the build that the nodes are upgraded from, whatever it is
-// made of.
-const previous = "v0.0.1-previous"
-
 // judgeVersion fails unless every node is of the previous build, or none.
 func (s *site) judgeVersion(old bool) {
 	s.t.Helper()
@@ -112,47 +105,6 @@ func (s *site) judgeVersion(old bool) {
 			s.t.Errorf("node %s is of version %q", m.Node, m.Version)
 		}
 	}
-}
-
-// previousBuild is the program to upgrade from: of the revision that E2E_PREVIOUS names,
-// else of the last released version before this one, else of the commit before. A clone
-// that has none of them, or no git, gets this source with another version in it, and the
-// test says so.
-func previousBuild(t *testing.T) string {
-	t.Helper()
-	git := func(args ...string) (string, error) {
-		out, err := exec.Command("git", append([]string{"-C", "../.."}, args...)...).Output()
-		return strings.TrimSpace(string(out)), err
-	}
-	revision, err := os.Getenv("E2E_PREVIOUS"), error(nil)
-	if revision == "" {
-		revision, err = git("describe", "--tags", "--abbrev=0", "--match", "v*", "HEAD^")
-	}
-	if err != nil {
-		revision, err = git("rev-parse", "--verify", "HEAD^")
-	}
-	source, dir := "../..", t.TempDir()
-	if err == nil {
-		source = filepath.Join(dir, "source")
-		archive := filepath.Join(dir, "source.tar")
-		if _, err = git("archive", "-o", archive, revision); err == nil {
-			err = errors.Join(os.Mkdir(source, 0o700), exec.Command("tar", "-x", "-C", source, "-f", archive).Run())
-		}
-		if err != nil {
-			t.Fatalf("the source of %s: %v", revision, err)
-		}
-		t.Logf("the previous build is of %s", revision)
-	} else {
-		t.Logf("this clone has no earlier commit: the previous build is of this source, with another version")
-	}
-	path := filepath.Join(dir, "mqcluster")
-	build := exec.Command("go", "build", "-ldflags", "-s -w -X main.version="+previous, "-o", path, "./cmd/mqcluster")
-	build.Dir = source
-	build.Stdout, build.Stderr = os.Stdout, os.Stderr
-	if err := build.Run(); err != nil {
-		t.Fatal(err)
-	}
-	return path
 }
 
 // evenly is how many clients more than another one a node may have: those of a

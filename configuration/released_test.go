@@ -1,0 +1,29 @@
+package configuration
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// Configuration files, unit files and scripts were written against the released keys.
+func TestReleasedKeys(t *testing.T) {
+	have := map[string]bool{}
+	for _, k := range Keys() {
+		have["node "+k.Name+" --"+k.Flag+" "+k.Env] = true
+	}
+	for _, k := range ListenerKeys() {
+		have["listener "+k.Name] = true
+	}
+	for _, release := range []string{"c8092ea", "799edd5"} {
+		text, err := os.ReadFile("testdata/keys-" + release + ".txt")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for key := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
+			if !have[key] {
+				t.Errorf("%s had %q, which is gone", release, key)
+			}
+		}
+	}
+}

@@ -1,0 +1,53 @@
+//go:build linux
+
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The commits that were released.
+const (
+	firstRelease = "c8092eab03b58df59a32720dd01690b1c05c7c77"
+	lastRelease  = "799edd53837f82a2ce3fcd2b24a9e6c0fa6060f4"
+)
+
+// previous is the version that every build of an earlier commit reports.
+const previous = "v0.0.1-previous"
+
+// buildOf returns the program of a revision. It is built from the git history once, and
+// kept in bin/releases. Call it before t.Parallel, so that the compiler does not starve
+// other tests.
+func buildOf(t *testing.T, revision string) string {
+	t.Helper()
+	root := absolute(t, "../..")
+	out, err := exec.Command("git", "-C", root, "rev-parse", "--verify", revision+"^{commit}").Output()
+	if err != nil {
+		t.Fatalf("revision %s is not in this clone (%v): compatibility tests need the history, so run git fetch --unshallow", revision, err)
+	}
+	commit := strings.TrimSpace(string(out))
+	path := filepath.Join(root, "bin", "releases", commit, "mqcluster")
+	if _, err := os.Stat(path); err == nil {
+		return path
+	}
+	source := t.TempDir()
+	for _, args := range [][]string{
+		{"git", "-C", root, "archive", "-o", filepath.Join(source, "source.tar"), commit},
+		{"tar", "-xf", "source.tar"},
+		{"go", "build", "-trimpath", "-ldflags", "-s -w -X main.version=" + previous, "-o", path + ".new", "./cmd/mqcluster"},
+	} {
+		cmd := exec.Command(args[0], args[1:]...)
+		cmd.Dir = source
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("build %s: %v: %v\n%s", revision, args, err, out)
+		}
+	}
+	if err := os.Rename(path+".new", path); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}

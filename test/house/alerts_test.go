@@ -1,0 +1,18 @@
+package house
+
+import (
+	"strings"
+	"testing"
+)
+
+// Routes and silences in Alertmanager name the released alerts.
+func TestReleasedAlerts(t *testing.T) {
+	rules := read(t, "deploy/grafana/mqcluster.rules.yaml")
+	for _, release := range []string{"c8092ea", "799edd5"} {
+		for name := range strings.SplitSeq(strings.TrimSpace(read(t, "test/house/testdata/alerts-"+release+".txt")), "\n") {
+			if !strings.Contains(rules, "- alert: "+name+"\n") {
+				t.Errorf("%s had the alert %q, which is gone", release, name)
+			}
+		}
+	}
+}
