@@ -324,28 +324,31 @@ func (l *loader) resolvePaths(dir, source string) error {
 	if err != nil {
 		return fmt.Errorf("the working directory is unknown: %w", err)
 	}
-	absolute := func(path *string) {
+	absolute := func(key string, path *string) {
+		if err := CheckPath(*path); err != nil {
+			l.problem("%s %v", key, err)
+		}
 		if *path != "" && !filepath.IsAbs(*path) {
 			*path = filepath.Join(dir, *path)
 		}
 	}
 	for _, key := range l.keys {
 		if key.path && strings.HasPrefix(l.loaded.Source(key.Name), source) {
-			absolute(l.value(key).Addr().Interface().(*string))
+			absolute(key.Name, l.value(key).Addr().Interface().(*string))
 		}
 	}
 	if strings.HasPrefix(l.loaded.Source(ListenersKey), source) {
 		for i := range l.loaded.Listeners {
 			for field, value := range reflect.ValueOf(&l.loaded.Listeners[i].TLS).Elem().Fields() {
 				if isPath(field) {
-					absolute(value.Addr().Interface().(*string))
+					absolute(fmt.Sprintf("listeners[%d].tls.%s", i, yamlName(field)), value.Addr().Interface().(*string))
 				}
 			}
 		}
 	}
 	if strings.HasPrefix(l.loaded.Source("audit.syslog"), source) {
 		if socket, is := strings.CutPrefix(l.loaded.Audit.Syslog, "unix:"); is {
-			absolute(&socket)
+			absolute("audit.syslog", &socket)
 			l.loaded.Audit.Syslog = "unix:" + socket
 		}
 	}

@@ -223,7 +223,7 @@ func (c *Config) checkBackup(v *validator) {
 
 // warnings are about what works and may not be meant.
 func (c *Config) warnings() []string {
-	var warnings []string
+	warnings := c.pathWarnings()
 	for _, l := range c.Listeners {
 		if !l.Secure() {
 			warnings = append(warnings, fmt.Sprintf("listener %s on %s is not encrypted: passwords and messages can be read on the way", l.Name, l.Address))

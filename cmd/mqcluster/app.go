@@ -81,6 +81,8 @@ other verbs talk to the node of this machine through its admin socket.`,
   mqcluster status`,
 		Args: verb.GroupArgs,
 		RunE: verb.ShowHelp,
+
+		PersistentPreRunE: verb.RefuseURLs,
 	}
 	root.SetGlobalNormalizationFunc(verb.NormalizeFlag)
 	for _, g := range a.groups() {

@@ -1,0 +1,35 @@
+package verb
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/mqcluster/mqcluster/configuration"
+)
+
+// RefuseURLs refuses a URL in the flags and arguments that name a file or directory. It
+// knows them by name, so that a new command is covered. Configuration keys are checked by
+// configuration.Load.
+func RefuseURLs(cmd *cobra.Command, args []string) (err error) {
+	check := func(name, value string) {
+		if problem := configuration.CheckPath(value); problem != nil {
+			err = Usagef("%s %w", name, problem)
+		}
+	}
+	pathFlag := regexp.MustCompile(`(^|-)(file|dir|out)$|^(cafile|cert|key|csr|config|root|rules|users|markdown)$`)
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if _, marked := f.Annotations[cobra.BashCompFilenameExt]; marked || pathFlag.MatchString(f.Name) {
+			check("--"+f.Name, f.Value.String())
+		}
+	})
+	pathArg := regexp.MustCompile(`FILE|FOLDER|DIR`)
+	for i, word := range strings.Fields(cmd.Use)[1:] {
+		if name := pathArg.FindString(word); name != "" && i < len(args) {
+			check(name, args[i])
+		}
+	}
+	return err
+}

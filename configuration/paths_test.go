@@ -1,0 +1,32 @@
+package configuration
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestURLIsNoPath(t *testing.T) {
+	const url = "s3://user:hush@bucket/x"
+	refused := func(key string, in Input) {
+		t.Helper()
+		if _, err := Load(in); err == nil || !strings.Contains(err.Error(), key+" is a URL") || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%s: %v", key, err)
+		}
+	}
+	for _, key := range Keys() {
+		if key.path || strings.HasSuffix(key.Name, "_file") {
+			refused(key.Name, Input{Flags: map[string][]string{key.Name: {url}}})
+			refused(key.Name, Input{Env: []string{key.Env + "=" + url}})
+		}
+	}
+	refused("backup.directory", Input{File: "a.yaml", Text: []byte("backup: {directory: '" + url + "'}")})
+	refused("tls.crl_file", Input{File: "a.yaml", Text: []byte("listeners: [{kind: tls, address: ':1', tls: {crl_file: '" + url + "'}}]")})
+	for _, path := range []string{"", "-", "backups", "12:00/x", "./s3://x", "/mnt/a:b"} {
+		if err := CheckPath(path); err != nil {
+			t.Errorf("%q %v", path, err)
+		}
+	}
+	if c := (Config{Backup: Backup{Directory: "/srv/s3:/bucket"}}); len(c.warnings()) != 1 {
+		t.Errorf("a URL that was made absolute: %q", c.warnings())
+	}
+}
