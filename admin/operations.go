@@ -94,6 +94,9 @@ type Cluster struct {
 
 	// Backup writes the state as one stream. What it wrote before an error is no backup.
 	Backup Download `post:"backup" does:"The whole state as a stream."`
+	// ListBackupJobs has the schedules of all nodes, and the external jobs that have reported.
+	ListBackupJobs Ask[BackupJobs]          `rest:"GET /v1/backup-jobs" does:"List the backup schedules and their last results."`
+	ReportBackup   Do[BackupReport, Change] `rest:"PUT /v1/backup-jobs/{name}" audit:"backup/report" does:"Report the result of an external backup job."`
 	// Import changes nothing that is here already unless the batch says so, and the same
 	// batch twice is as good as once. After an error some of it may have been taken.
 	Import Do[ImportBatch, ImportResult] `post:"import" does:"Take over what another broker had, or parts of a backup."`

@@ -15,6 +15,8 @@ import (
 type Facts struct {
 	Nodes []Node    // in the order of the overview's
 	Certs []CertEnd // client certificates that end soon, the first one first
+
+	Backups []admin.BackupJob
 }
 
 // Node is what a member tells of itself. One of an older version leaves it empty.
@@ -89,7 +91,7 @@ func Of(o *admin.Overview, f Facts) []admin.Alarm {
 	clockAlarms(add, o, f.Nodes)
 	clusterAlarms(add, o)
 	certAlarms(add, o.At, f.Certs)
-	all = append(all, slices.Concat(troubles(f.Nodes), connectorAlarms(o), sourceAlarms(o, f.Nodes))...)
+	all = append(all, slices.Concat(troubles(f.Nodes), connectorAlarms(o), sourceAlarms(o, f.Nodes), backupAlarms(o, f.Backups))...)
 	for i := range all {
 		since(&all[i], f.Nodes)
 	}

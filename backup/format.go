@@ -54,6 +54,8 @@ type Header struct {
 type CA struct {
 	Cert []byte `json:"cert"`
 	Key  []byte `json:"key"`
+	// Other is the second CA of a rotation in progress; the first signs node certificates.
+	Other *CA `json:"other,omitempty"`
 }
 
 // ErrDamaged: what the stream holds is no backup, or not a whole one.

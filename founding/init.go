@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
@@ -73,12 +74,13 @@ func found(ctx context.Context, cfg configuration.Config, m datadir.Record, whol
 	if whole != nil && m.ClusterName == configuration.Defaults().Cluster.Name {
 		m.ClusterName = whole.ClusterName
 	}
-	ca, err := firstCA(whole)
+	cas, err := firstCAs(whole)
 	if err != nil {
 		return InitResult{}, err
 	}
+	ca := cas[0]
 	m.ClusterID = ca.ClusterID()
-	cert, err := makeIdentity(dir, ca, cfg)
+	cert, err := makeIdentity(dir, ca, cfg, cas[1:]...)
 	if err != nil {
 		return InitResult{}, err
 	}
@@ -93,7 +95,7 @@ func found(ctx context.Context, cfg configuration.Config, m datadir.Record, whol
 		if whole != nil {
 			until = tokenEnd(store, whole)
 		}
-		items := firstItems(cfg, m, token, until, ca, cert)
+		items := append(firstSettings(store.Settings(), cas), firstItems(cfg, m, token, until, cert)...)
 		if whole == nil {
 			// Nothing is allowed by default but what a client is told about itself.
 			items = append(items, &logpb.Item{Kind: &logpb.Item_AclPut{AclPut: &logpb.AclPut{Subject: auth.Everyone, Rules: fsm.RuleRecords(DefaultRules())}}})
@@ -113,23 +115,47 @@ func found(ctx context.Context, cfg configuration.Config, m datadir.Record, whol
 	}, nil
 }
 
-// firstCA is that of the backup, if it brings one, or a new one.
-func firstCA(whole *backup.Whole) (*mtls.CA, error) {
+// firstCAs are those of the backup, if it has any, or a new one. The first signs node
+// certificates.
+func firstCAs(whole *backup.Whole) (all []*mtls.CA, err error) {
 	if whole == nil || whole.CA == nil {
-		return mtls.NewCA(datadir.NewID(), time.Now())
+		ca, err := mtls.NewCA(datadir.NewID(), time.Now())
+		return []*mtls.CA{ca}, err
 	}
-	ca, err := mtls.ParseCA(whole.CA.Cert, whole.CA.Key)
-	if err != nil {
-		return nil, fmt.Errorf("read the CA of the backup: %w", err)
+	for saved := whole.CA; saved != nil; saved = saved.Other {
+		ca, err := mtls.ParseCA(saved.Cert, saved.Key)
+		if err != nil {
+			return nil, fmt.Errorf("read the CA of the backup: %w", err)
+		}
+		all = append(all, ca)
 	}
-	return ca, nil
+	return all, nil
+}
+
+// firstSettings turn the settings of a backup, or none, into those of a new cluster.
+func firstSettings(restored map[string]string, cas []*mtls.CA) (items []*logpb.Item) {
+	put := func(key, value string) {
+		items = append(items, &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: key, Value: value}}})
+	}
+	// With both CAs of a rotation the restored record stays, and the rotation continues.
+	if len(cas) == 1 {
+		items = append(items, authority.NewRecord(cas[0]).Item())
+	}
+	if restored[fsm.SettingBackupCAKey] == "" {
+		put(fsm.SettingBackupCAKey, "on")
+	}
+	for key := range restored {
+		if strings.HasPrefix(key, backup.JobSetting) {
+			put(key, "") // a schedule of the old cluster would only become stale
+		}
+	}
+	return items
 }
 
 // firstItems make a node the first member of a cluster whose log is empty or came
 // of a backup.
-func firstItems(cfg configuration.Config, m datadir.Record, token mtls.Token, until time.Time, ca *mtls.CA, cert *mtls.Identity) []*logpb.Item {
+func firstItems(cfg configuration.Config, m datadir.Record, token mtls.Token, until time.Time, cert *mtls.Identity) []*logpb.Item {
 	return []*logpb.Item{
-		authority.NewRecord(ca).Item(), // in the place of the one that a backup may have
 		{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: cluster.SettingID, Value: m.ClusterID}}},
 		{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: cluster.SettingName, Value: m.ClusterName}}},
 		{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: m.Node, Store: m.Store, Address: cfg.Mesh.Advertise, Voter: true}}},
@@ -145,8 +171,9 @@ func firstItems(cfg configuration.Config, m datadir.Record, token mtls.Token, un
 // all the same, so that acl get shows where to begin.
 func DefaultRules() []auth.Rule { return []auth.Rule{{Action: auth.Both, Filter: "#"}} }
 
-// makeIdentity makes the first node's certificate and saves it with the CA.
-func makeIdentity(dir datadir.Dir, ca *mtls.CA, cfg configuration.Config) (*mtls.Identity, error) {
+// makeIdentity makes the first node's certificate and saves it with the CA that signs it,
+// and the other one of a rotation.
+func makeIdentity(dir datadir.Dir, ca *mtls.CA, cfg configuration.Config, others ...*mtls.CA) (*mtls.Identity, error) {
 	for _, part := range []string{dir.CA(), dir.NextCA(), dir.TLS()} {
 		if err := os.RemoveAll(part); err != nil {
 			return nil, fmt.Errorf("remove what an unfinished init left: %w", err)
@@ -160,11 +187,15 @@ func makeIdentity(dir datadir.Dir, ca *mtls.CA, cfg configuration.Config) (*mtls
 	if err != nil {
 		return nil, err
 	}
-	id, err := mtls.CreateIdentity(dir.TLS(), ca.ClusterID(), mtls.Material{Cert: cert, Key: keyPEM, CA: ca.CertPEM()})
-	if err != nil {
-		return nil, err
+	var trusted []byte
+	keyring := authority.NewKeyring(dir, cfg.Passphrase)
+	for _, ca := range append([]*mtls.CA{ca}, others...) {
+		trusted = append(trusted, ca.CertPEM()...)
+		if err := keyring.Save(ca); err != nil {
+			return nil, err
+		}
 	}
-	return id, authority.NewKeyring(dir, cfg.Passphrase).Save(ca)
+	return mtls.CreateIdentity(dir.TLS(), ca.ClusterID(), mtls.Material{Cert: cert, Key: keyPEM, CA: trusted})
 }
 
 func proposeEach(ctx context.Context, c *consensus.Consensus, items []*logpb.Item) error {

@@ -12,6 +12,10 @@ import (
 	"github.com/mqcluster/mqcluster/session"
 )
 
+// SettingBackupCAKey says whether scheduled backups include the CA key. Init and restore
+// turn it on. It is off in older clusters, whose backup key may have been shared widely.
+const SettingBackupCAKey = "backup.ca_key"
+
 // Copy is the state at one log index, for a backup. Nothing waits for it, neither
 // at its making nor while it is read; what it holds is not deleted from the disk
 // until it is closed.

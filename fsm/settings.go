@@ -69,6 +69,12 @@ func SettingKeys() []SettingKey {
 			}
 			return nil
 		}},
+		{SettingBackupCAKey, "off", "whether scheduled backups include the CA key, on or off; without it a restore locks out devices and loses connector secrets; init and restore turn it on", LevelSelfCheck, func(_ *Limits, v string) error {
+			if v != "on" && v != "off" {
+				return errors.New("is neither on nor off")
+			}
+			return nil
+		}},
 		{"clock.after_outage", "hold", "whether the time of an outage of all nodes counts for what expires: hold, it does not, or follow", 1, func(_ *Limits, v string) error {
 			if v != "hold" && v != "follow" {
 				return errors.New("is neither hold nor follow")

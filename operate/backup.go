@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
@@ -16,50 +17,45 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-func (op *Operator) Backup(ctx context.Context, r admin.BackupRequest, w io.Writer) error {
-	_, err := op.writeBackup(ctx, r, w)
-	return err
-}
-
-// writeBackup writes the state at one log index as a stream. Everything that was
+// Backup writes the state at one log index as a stream. Everything that was
 // acknowledged anywhere in the cluster before it was called is in it, unless
 // r.Stale. Apply goes on meanwhile and waits for nothing of it.
-func (op *Operator) writeBackup(ctx context.Context, r admin.BackupRequest, w io.Writer) (backup.Whole, error) {
-	var whole backup.Whole
-	ca, err := op.backupCA(r)
-	if err != nil {
-		return whole, err
-	}
+func (op *Operator) Backup(ctx context.Context, r admin.BackupRequest, w io.Writer) error {
 	if err := op.barrier(ctx); err != nil && !r.Stale {
-		return whole, err
+		return err
 	}
 	state, err := op.store.Copy()
 	if err != nil {
-		return whole, err
+		return err
 	}
 	defer func() {
 		if err := state.Close(); err != nil {
 			op.log.Warn("close the copy of the state that was backed up", "err", err)
 		}
 	}()
-	whole.Header = op.backupHeader(state)
+	var ca *backup.CA
+	if r.CAKey {
+		if ca, err = op.backupCA(state.Settings); err != nil {
+			return err
+		}
+	}
 	buffered := bufio.NewWriterSize(w, 256<<10)
-	out, err := backup.NewWriter(buffered, whole.Header)
+	out, err := backup.NewWriter(buffered, op.backupHeader(state))
 	if err != nil {
-		return whole, err
+		return err
 	}
 	if err := state.Each(op.careful(ctx, out.Put)); err != nil {
-		return whole, fmt.Errorf("write the backup: %w", err)
+		return fmt.Errorf("write the backup: %w", err)
 	}
 	if ca != nil {
 		if err := out.PutCA(*ca); err != nil {
-			return whole, err
+			return err
 		}
 	}
-	if whole.Contents, err = out.End(); err != nil {
-		return whole, err
+	if _, err := out.End(); err != nil {
+		return err
 	}
-	return whole, buffered.Flush()
+	return buffered.Flush()
 }
 
 // barrier returns when this node has applied everything that was acknowledged
@@ -84,15 +80,21 @@ func (op *Operator) backupHeader(state *fsm.Copy) backup.Header {
 	return h
 }
 
-// backupCA is the authority if it is asked for.
-func (op *Operator) backupCA(r admin.BackupRequest) (*backup.CA, error) {
-	if !r.CAKey {
-		return nil, nil
+// backupCA returns the CAs that a state with these settings trusts, with unsealed keys: a
+// restore must not need the passphrase of a machine that is lost.
+func (op *Operator) backupCA(settings map[string]string) (out *backup.CA, err error) {
+	all, err := op.authority.Export(settings)
+	if node := op.cluster.Node(); err != nil && !op.cluster.Member(node).GetVoter() {
+		return nil, fault.Errorf(fault.Conflict, "node %s does not vote, and only voters have the CA key: make backups on a voter", node)
 	}
-	out := new(backup.CA)
-	var err error
-	if out.Cert, out.Key, err = op.authority.Key(); err != nil {
-		return nil, fault.Errorf(fault.Conflict, "this node does not have the key of the CA, or cannot open it (%s): ask a node that votes", err)
+	if err != nil {
+		return nil, fault.Errorf(fault.Conflict, "%s", err)
+	}
+	for _, ca := range slices.Backward(all) {
+		out = &backup.CA{Other: out}
+		if out.Cert, out.Key, err = ca.PEM(); err != nil {
+			return nil, err
+		}
 	}
 	return out, nil
 }

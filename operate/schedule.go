@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
+	"syscall"
 	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
@@ -18,37 +16,66 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// schedule makes backups into a directory. Every node that has one configured makes
-// its own: nobody has to be the leader for it, the copies are on several machines,
-// and an operator chooses which nodes bear the work. Several nodes, and clusters,
-// may share a directory.
-type schedule struct {
-	cfg    configuration.Backup
-	prefix string // of this node's files
-	log    *slog.Logger
-	// make writes a backup to the path and returns its size.
-	make func(ctx context.Context, path string) (int64, error)
+const (
+	// backupStep is how often the schedule reads the wall clock. One long timer would miss
+	// a clock that is set and a machine that was suspended.
+	backupStep = time.Second
+	// backupRetry is the pause after a failure, unless the interval is shorter.
+	backupRetry = 5 * time.Minute
+	// keyPatience is how long a backup waits for a missing CA key: a node that has just
+	// joined is about to get its vote and the key.
+	keyPatience = 30 * time.Second
+	// clockSlack is how far the clock may be set back without causing a backup.
+	clockSlack = time.Minute
+)
 
-	failures       prometheus.Counter
-	newest         prometheus.Gauge
-	size, duration prometheus.Gauge
+// scheduleDeps is what a schedule needs of its node.
+type scheduleDeps struct {
+	// now is the wall clock, without a monotonic reading.
+	now func() time.Time
+	// load returns the replicated state of the job. It fails until the node has caught up.
+	load func(context.Context) (admin.BackupJob, error)
+	// save replicates the state if it has changed.
+	save func(context.Context, admin.BackupJob) error
+	// keys is cheap, openKeys may have to unseal them.
+	keys     func() wantedKeys
+	openKeys func() error
+	// write writes a backup to the path and returns its size.
+	write func(ctx context.Context, path string, withKeys bool) (int64, error)
 }
 
-// backupRetry is how long after a failure the next attempt is, if the interval is
-// not shorter.
-const backupRetry = 5 * time.Minute
+// wantedKeys are the CA keys that belong into a backup.
+type wantedKeys struct {
+	pins string // empty while backup.ca_key is off
+	held bool   // this node has their files
+	// never is set on a node that only serves, which need not wait for them.
+	never bool
+}
 
-// backupTime is the time in the name of a file.
-const backupTime = "20060102T150405Z"
+// schedule makes backups into a directory. Every node that has one configured makes its
+// own, whichever node leads. One goroutine calls step.
+type schedule struct {
+	scheduleDeps
+	cfg configuration.Backup
+	dir backup.Directory
+	log *slog.Logger
 
-const backupSuffix = ".mqb"
+	job     admin.BackupJob
+	resumed bool
+	last    time.Time // of the backup that the interval counts from; zero: one is due
+	failed  time.Time // of the last attempt, if it has to be repeated
+	waited  time.Duration
 
-func newSchedule(cfg configuration.Backup, prefix string, log *slog.Logger, write func(context.Context, string) (int64, error)) *schedule {
+	failures               prometheus.Counter
+	newest, size, duration prometheus.Gauge
+}
+
+func newSchedule(cfg configuration.Backup, prefix string, log *slog.Logger, deps scheduleDeps) *schedule {
 	gauge := func(name, help string) prometheus.Gauge {
 		return prometheus.NewGauge(prometheus.GaugeOpts{Name: "mqcluster_backup_" + name, Help: help})
 	}
 	return &schedule{
-		cfg: cfg, prefix: prefix, log: log, make: write,
+		scheduleDeps: deps, cfg: cfg, dir: backup.Directory{Path: cfg.Directory, Prefix: prefix}, log: log,
 		failures: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "mqcluster_backup_failures_total", Help: "Scheduled backups of this node that failed.",
 		}),
@@ -58,120 +85,145 @@ func newSchedule(cfg configuration.Backup, prefix string, log *slog.Logger, writ
 	}
 }
 
-// run makes backups until ctx ends. What is due goes by the files that are there,
-// so that a restart makes neither one more nor one less.
-func (s *schedule) run(ctx context.Context) {
-	var retry time.Time
-	for {
-		due := retry
-		if due.IsZero() {
-			due = s.due()
-		}
-		timer := time.NewTimer(time.Until(due))
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+// step makes a backup if one is due, and tells the cluster.
+func (s *schedule) step(ctx context.Context) {
+	if !s.resumed {
+		if s.resumed = s.resume(ctx); !s.resumed {
 			return
-		case <-timer.C:
 		}
-		retry = time.Time{}
-		if err := s.once(ctx); err != nil && ctx.Err() == nil {
-			retry = time.Now().Add(min(backupRetry, s.cfg.Interval))
+	}
+	if now := s.now(); now.Sub(s.failed).Abs() >= min(backupRetry, s.cfg.Interval) {
+		if err := s.attempt(ctx, now); err != nil && ctx.Err() == nil {
+			noteFailure(&s.job, now, err.Error()+targetRemedy(err))
 			s.failures.Inc()
-			s.log.Error("the scheduled backup failed; tried again", "directory", s.cfg.Directory, "at", retry, "err", err)
+			s.log.Error("the scheduled backup failed; tried again", "directory", s.dir.Path, "err", s.job.Error)
 		}
 	}
-}
-
-// due is when the next backup is to be made.
-func (s *schedule) due() time.Time {
-	names, err := s.own(backupSuffix)
-	if err != nil || len(names) == 0 {
-		return time.Now() // what is wrong is told by the attempt
+	if err := s.save(ctx, s.job); err != nil {
+		s.log.Debug("the state of the backup schedule was not replicated; tried again", "err", err)
 	}
-	at, _ := s.takenAt(names[len(names)-1])
-	s.newest.Set(float64(at.Unix()))
-	return at.Add(s.cfg.Interval)
 }
 
-// own are this node's files that end with a suffix, the oldest first.
-func (s *schedule) own(suffix string) (out []string, err error) {
-	entries, err := os.ReadDir(s.cfg.Directory)
+// resume continues where the last process stopped. The interval counts from the newest
+// file, so a restart neither adds a backup nor postpones one.
+func (s *schedule) resume(ctx context.Context) bool {
+	job, err := s.load(ctx)
+	s.job = job
+	s.noteNewest(job.LastSuccess)
 	if err != nil {
-		return nil, fmt.Errorf("list the backups: %w", err)
+		return false
 	}
-	for _, e := range entries {
-		if _, ok := s.takenAt(strings.TrimSuffix(e.Name(), suffix) + backupSuffix); ok && strings.HasSuffix(e.Name(), suffix) {
-			out = append(out, e.Name())
+	if job.Since.IsZero() {
+		s.job.Since = s.now()
+	}
+	if job.Directory != s.dir.Path {
+		s.job.Directory, s.job.Mount = s.dir.Path, ""
+	}
+	s.job.Interval = s.cfg.Interval
+	// Before the first access to the directory: if that hangs, the job still becomes stale.
+	if s.save(ctx, s.job) != nil {
+		return false
+	}
+	// After a failure the restart may have been the repair, so try at once.
+	if at := s.newestFile(); job.Error == "" && !at.Before(job.LastSuccess) {
+		s.last = at
+		s.noteNewest(at)
+	}
+	return true
+}
+
+func (s *schedule) noteNewest(at time.Time) {
+	if s.job.LastSuccess = at; !at.IsZero() {
+		s.newest.Set(float64(at.Unix()))
+	}
+}
+
+// newestFile is zero if the directory is empty or unreadable; the attempt reports the latter.
+func (s *schedule) newestFile() time.Time {
+	all, _ := s.dir.List(s.now())
+	if len(all) == 0 {
+		return time.Time{}
+	}
+	return all[len(all)-1].Taken
+}
+
+// attempt makes a backup when the interval is over or the last one lacks a CA key. Without
+// the key it still saves the data, once an interval.
+func (s *schedule) attempt(ctx context.Context, now time.Time) error {
+	age, keys := now.Sub(s.last), s.keys()
+	due := age >= s.cfg.Interval || age < -clockSlack
+	if keys.pins == "" {
+		s.job.NoCAKey = ""
+	}
+	if !due && (keys.pins == "" || keys.pins == s.job.CAKeys) {
+		return nil
+	}
+	entry := backup.Entry{Taken: now}
+	if keys.pins != "" {
+		if !keys.held && !keys.never && s.waited < keyPatience {
+			s.waited += backupStep
+			return nil
+		}
+		if err := s.openKeys(); err != nil {
+			s.job.NoCAKey, entry.Incomplete, keys.pins = err.Error(), true, ""
+			if keys.held {
+				s.failed = now // trying a wrong passphrase is expensive
+			}
+			if !due {
+				return nil
+			}
 		}
 	}
-	slices.Sort(out)
-	return out, nil
-}
-
-// takenAt reads the time in the name of an own file.
-func (s *schedule) takenAt(name string) (time.Time, bool) {
-	text, ok := strings.CutPrefix(name, s.prefix)
-	text, is := strings.CutSuffix(text, backupSuffix)
-	at, err := time.Parse(backupTime, text)
-	return at, ok && is && err == nil
-}
-
-// once makes a backup and removes the oldest ones over cfg.Keep: after a failure
-// none is removed.
-func (s *schedule) once(ctx context.Context) error {
-	start := time.Now()
-	if err := os.MkdirAll(s.cfg.Directory, 0o700); err != nil {
-		return fmt.Errorf("make the directory of the backups: %w; make it, or correct backup.directory", err)
-	}
-	if err := backup.RemovePartial(s.cfg.Directory, s.prefix); err != nil {
+	if err := s.take(ctx, entry, keys.pins); err != nil {
+		s.failed, s.last = s.now(), time.Time{}
 		return err
 	}
-	name := s.prefix + start.UTC().Format(backupTime) + backupSuffix
-	size, err := s.make(ctx, filepath.Join(s.cfg.Directory, name))
+	// No early retry if this fails: more files would only fill the target.
+	return s.dir.Rotate(entry, s.cfg.Keep)
+}
+
+// take writes one backup and records the success.
+func (s *schedule) take(ctx context.Context, entry backup.Entry, pins string) error {
+	start, path := time.Now(), s.dir.File(entry)
+	if err := s.prepare(); err != nil {
+		return err
+	}
+	size, err := s.write(ctx, path, pins != "")
 	if err != nil {
 		return err
 	}
 	took := time.Since(start)
-	s.newest.Set(float64(start.Unix()))
+	s.last = entry.Taken
+	s.noteNewest(entry.Taken)
+	s.job.Error, s.job.FailingSince = "", time.Time{}
+	s.job.CAKeys, s.job.Mount = pins, backup.MountPoint(s.dir.Path)
+	if !entry.Incomplete {
+		s.job.NoCAKey, s.waited = "", 0
+	}
 	s.size.Set(float64(size))
 	s.duration.Set(took.Seconds())
-	s.log.Info("a backup was made", "file", name, "bytes", size, "took", took.Round(time.Millisecond))
-	names, err := s.own(backupSuffix)
-	for ; err == nil && len(names) > s.cfg.Keep; names = names[1:] {
-		err = os.Remove(filepath.Join(s.cfg.Directory, names[0]))
-	}
-	if err != nil {
-		return fmt.Errorf("remove old backups: %w", err)
-	}
+	s.log.Info("a backup was made", "file", filepath.Base(path), "bytes", size, "ca_key", pins != "", "took", took.Round(time.Millisecond))
 	return nil
 }
 
-// ScheduleBackups begins with the backups that are configured.
-func (op *Operator) ScheduleBackups() error {
-	c := op.cfg().Backup
-	if c.Directory == "" {
-		return nil
+// prepare makes the directory ready. Writing below an empty mount point would succeed, and
+// leave the backups on the very machine that they are to outlive.
+func (s *schedule) prepare() error {
+	if m := s.job.Mount; m != "" && backup.MountPoint(m) != m && s.newestFile().Before(s.job.LastSuccess) {
+		return fmt.Errorf("%s is no longer mounted: mount it, or copy the newest backup to %s if the change is intended", m, s.dir.Path)
 	}
-	to, err := backup.Recipient(c.Recipient)
-	if err != nil {
-		return fmt.Errorf("backup.recipient %w", err)
+	if err := os.MkdirAll(s.dir.Path, 0o700); err != nil {
+		return fmt.Errorf("backup.directory cannot be created: %w", err)
 	}
-	s := newSchedule(c, op.identity.ClusterID()+"-"+op.cluster.Node()+"-", op.log, func(ctx context.Context, path string) (int64, error) {
-		return backup.WriteFile(path, func(dst io.Writer) error {
-			sealed, err := backup.Seal(dst, to)
-			if err != nil {
-				return err
-			}
-			_, err = op.writeBackup(ctx, admin.BackupRequest{}, sealed)
-			return errors.Join(err, sealed.Close())
-		})
-	})
-	for _, c := range []prometheus.Collector{s.failures, s.newest, s.size, s.duration} {
-		if err := op.reg.Register(c); err != nil {
-			return err
-		}
+	return backup.RemovePartial(s.dir.Path, s.dir.Prefix)
+}
+
+func targetRemedy(err error) string {
+	switch {
+	case errors.Is(err, syscall.EROFS):
+		return "; under systemd, create the directory, add it to ReadWritePaths= with systemctl edit mqcluster, and restart"
+	case errors.Is(err, os.ErrPermission):
+		return "; let the user of the node write to the directory"
 	}
-	op.wg.Go(func() { s.run(op.ctx) })
-	return nil
+	return ""
 }

@@ -6,88 +6,225 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"sync/atomic"
+	"strings"
+	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	dto "github.com/prometheus/client_model/go"
 
+	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/configuration"
 )
 
-// names are the files of a directory.
-func names(t *testing.T, dir string) (out []string) {
-	t.Helper()
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, e := range entries {
-		out = append(out, e.Name())
-	}
-	return out
+// scheduleRig runs an hourly schedule that keeps two backups, from midnight on.
+type scheduleRig struct {
+	t      *testing.T
+	s      *schedule
+	dir    string
+	now    time.Time
+	stored admin.BackupJob
+	keys   wantedKeys
+
+	writeErr, keyErr, quorumErr error
+	writes, unseals             int
 }
 
-// TestSchedule: one backup at once where there is none, then one an interval, also
-// across a restart; the oldest own ones go, others' files stay; after a failure the
-// next attempt is soon, and nothing is removed.
-func TestSchedule(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		dir := filepath.Join(t.TempDir(), "backups")
-		var broken atomic.Pointer[error]
-		s := newSchedule(configuration.Backup{Directory: dir, Interval: time.Hour, Keep: 2}, "id-a-", slog.New(slog.DiscardHandler),
-			func(_ context.Context, path string) (int64, error) {
-				if err := broken.Load(); err != nil {
-					return 0, *err
-				}
-				return 5, os.WriteFile(path, []byte("whole"), 0o600)
-			})
-		start := func() func() {
-			ctx, cancel := context.WithCancel(t.Context())
-			done := make(chan struct{})
-			go func() { defer close(done); s.run(ctx) }()
-			return func() { cancel(); <-done }
-		}
-		stop := start()
-		synctest.Wait()
-		if got := names(t, dir); len(got) != 1 || got[0] != "id-a-20000101T000000Z.mqb" {
-			t.Fatalf("at the first start: %v", got)
-		}
-		for _, other := range []string{"id-b-19990101T000000Z.mqb", "id-a-notes.mqb", ".id-a-19990101T000000Z.mqb.1.partial"} {
-			if err := os.WriteFile(filepath.Join(dir, other), nil, 0o600); err != nil {
-				t.Fatal(err)
+const rigPrefix = "id-a-20000101T"
+
+func newScheduleRig(t *testing.T) *scheduleRig {
+	r := &scheduleRig{t: t, dir: filepath.Join(t.TempDir(), "backups"), now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}
+	r.restart()
+	return r
+}
+
+func (r *scheduleRig) restart() {
+	r.s = newSchedule(configuration.Backup{Directory: r.dir, Interval: time.Hour, Keep: 2}, "id-a-", slog.New(slog.DiscardHandler), scheduleDeps{
+		now:  func() time.Time { return r.now },
+		load: func(context.Context) (admin.BackupJob, error) { return r.stored, r.quorumErr },
+		save: func(_ context.Context, job admin.BackupJob) error {
+			if r.quorumErr == nil {
+				r.stored = job
 			}
-		}
-		time.Sleep(30 * time.Minute)
-		stop()
-		stop = start() // a restart is no reason for a backup
-		time.Sleep(29 * time.Minute)
-		if got := names(t, dir); len(got) != 4 {
-			t.Errorf("before it is due: %v", got)
-		}
-		time.Sleep(2*time.Hour + 2*time.Minute)
-		want := []string{"id-a-20000101T020000Z.mqb", "id-a-20000101T030000Z.mqb", "id-a-notes.mqb", "id-b-19990101T000000Z.mqb"}
-		if d := cmp.Diff(want, names(t, dir)); d != "" {
-			t.Error(d)
-		}
-		failure := errors.New("broken")
-		broken.Store(&failure)
-		time.Sleep(time.Hour)
-		if d := cmp.Diff(want, names(t, dir)); d != "" {
-			t.Error(d)
-		}
-		var m dto.Metric
-		if err := s.failures.Write(&m); err != nil || m.GetCounter().GetValue() != 1 {
-			t.Errorf("failures are counted as %v, %v", m.GetCounter(), err)
-		}
-		broken.Store(nil)
-		time.Sleep(backupRetry)
-		want = []string{"id-a-20000101T030000Z.mqb", "id-a-20000101T040500Z.mqb", "id-a-notes.mqb", "id-b-19990101T000000Z.mqb"}
-		if d := cmp.Diff(want, names(t, dir)); d != "" {
-			t.Error(d)
-		}
-		stop()
+			return r.quorumErr
+		},
+		keys:     func() wantedKeys { return r.keys },
+		openKeys: func() error { r.unseals++; return r.keyErr },
+		write: func(_ context.Context, path string, withKeys bool) (int64, error) {
+			if withKeys != (r.keys.pins != "" && r.keyErr == nil) {
+				r.t.Errorf("%s is written with keys: %v", path, withKeys)
+			}
+			if err := errors.Join(r.writeErr, r.quorumErr); err != nil {
+				return 0, err
+			}
+			r.writes++
+			return 0, os.WriteFile(path, nil, 0o600)
+		},
 	})
+}
+
+func (r *scheduleRig) pass(d time.Duration) {
+	for range d / backupStep {
+		r.s.step(r.t.Context())
+		r.now = r.now.Add(backupStep)
+	}
+}
+
+// want compares the files, without the parts that all backups have in their names.
+func (r *scheduleRig) want(files string) {
+	r.t.Helper()
+	entries, _ := os.ReadDir(r.dir)
+	var names []string
+	for _, e := range entries {
+		names = append(names, strings.TrimSuffix(strings.TrimPrefix(e.Name(), rigPrefix), ".mqb"))
+	}
+	if got := strings.Join(names, " "); got != files {
+		r.t.Fatalf("at %v: files %q, want %q", r.now, got, files)
+	}
+}
+
+func (r *scheduleRig) wantError(part string) {
+	r.t.Helper()
+	if got := r.stored.Error; !strings.Contains(got, part) || (got == "") != (part == "") {
+		r.t.Fatalf("at %v: error %q, want %q", r.now, got, part)
+	}
+}
+
+func (r *scheduleRig) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func TestScheduleAcrossRestarts(t *testing.T) {
+	r := newScheduleRig(t)
+	r.keys = wantedKeys{pins: "one", held: true}
+	r.pass(time.Minute)
+	r.want("000000Z")
+	for _, other := range []string{"id-b-19990101T000000Z.mqb", "id-a-notes.mqb", ".id-a-19990101T000000Z.mqb.1.partial"} {
+		r.must(os.WriteFile(filepath.Join(r.dir, other), nil, 0o600))
+	}
+	for range 27 {
+		r.restart()
+		r.pass(7 * time.Minute)
+	}
+	r.want("020000Z 030000Z id-a-notes id-b-19990101T000000Z")
+	if r.writes != 4 {
+		t.Errorf("%d backups, want 4", r.writes)
+	}
+}
+
+func TestScheduleFailures(t *testing.T) {
+	r := newScheduleRig(t)
+	r.pass(2 * time.Hour)
+	first := r.now
+	r.writeErr = syscall.EROFS
+	r.pass(3 * time.Hour)
+	var m dto.Metric
+	if r.must(r.s.failures.Write(&m)); m.GetCounter().GetValue() != 36 {
+		t.Errorf("%v failures, want one every five minutes", m.GetCounter())
+	}
+	r.restart()
+	r.pass(time.Minute)
+	r.want("000000Z 010000Z")
+	r.wantError("ReadWritePaths")
+	if !r.stored.FailingSince.Equal(first) || !r.now.After(r.stored.StaleAt()) {
+		t.Errorf("the restart reset the job: %+v", r.stored)
+	}
+	r.writeErr = nil
+	r.pass(backupRetry)
+	r.want("010000Z 050500Z")
+	r.wantError("")
+}
+
+func TestScheduleWithoutQuorum(t *testing.T) {
+	r := newScheduleRig(t)
+	lost := errors.New("no leader")
+	r.quorumErr = lost
+	r.pass(time.Minute)
+	r.quorumErr = nil
+	r.pass(time.Hour)
+	r.want("000100Z")
+	r.quorumErr = lost
+	r.pass(time.Minute)
+	r.quorumErr = nil
+	r.pass(time.Second)
+	r.wantError("no leader")
+}
+
+func TestScheduleClockJumps(t *testing.T) {
+	r := newScheduleRig(t)
+	r.pass(time.Minute)
+	r.now = r.now.Add(20 * time.Hour)
+	r.pass(time.Second)
+	r.want("000000Z 200100Z")
+	r.now = r.now.Add(-20 * time.Hour)
+	r.pass(time.Minute)
+	r.want("000000Z 000101Z 200100Z")
+	r.restart()
+	r.pass(2 * time.Hour)
+	r.want("010101Z 020101Z 200100Z")
+}
+
+func TestScheduleFollowsTheCA(t *testing.T) {
+	r := newScheduleRig(t)
+	r.pass(time.Minute)
+	r.keys = wantedKeys{pins: "one", held: true}
+	r.pass(time.Minute)
+	r.want("000000Z 000100Z")
+	r.keys.pins = "one two"
+	r.pass(time.Minute)
+	r.want("000100Z 000200Z")
+}
+
+func TestScheduleWaitsForTheKey(t *testing.T) {
+	r := newScheduleRig(t)
+	r.keys, r.keyErr = wantedKeys{pins: "one"}, errors.New("no vote")
+	r.pass(keyPatience)
+	r.want("")
+	r.pass(time.Minute)
+	r.want("000030Z.no-ca-key")
+	r.keys.held, r.keyErr = true, nil
+	r.pass(time.Second)
+	r.want("000030Z.no-ca-key 000130Z")
+	if r.stored.NoCAKey != "" {
+		t.Errorf("still incomplete: %+v", r.stored)
+	}
+}
+
+func TestScheduleKeepsCompleteBackups(t *testing.T) {
+	r := newScheduleRig(t)
+	r.keys = wantedKeys{pins: "one", held: true}
+	r.pass(time.Hour)
+	r.keyErr, r.unseals = errors.New("wrong passphrase"), 0
+	r.pass(4 * time.Hour)
+	r.want("000000Z 030000Z.no-ca-key 040000Z.no-ca-key")
+	if r.stored.NoCAKey != "wrong passphrase" || r.unseals != 48 {
+		t.Errorf("after %d attempts to unseal: %+v", r.unseals, r.stored)
+	}
+}
+
+func TestScheduleCannotRotate(t *testing.T) {
+	r := newScheduleRig(t)
+	r.must(os.MkdirAll(filepath.Join(r.dir, "id-a-19990101T000000Z.mqb", "undeletable"), 0o700))
+	r.pass(2 * time.Hour)
+	r.want("id-a-19990101T000000Z 000000Z 010000Z")
+	r.wantError("remove old backups")
+}
+
+func TestScheduleUnmountedTarget(t *testing.T) {
+	r := newScheduleRig(t)
+	r.pass(time.Minute)
+	r.stored.Mount = r.dir
+	r.must(os.Rename(r.dir, r.dir+".share"))
+	r.must(os.Mkdir(r.dir, 0o700))
+	r.restart()
+	r.pass(time.Minute)
+	r.want("")
+	r.wantError("no longer mounted")
+	r.must(os.CopyFS(r.dir, os.DirFS(r.dir+".share")))
+	r.pass(backupRetry)
+	r.want("000000Z 000600Z")
+	r.wantError("")
 }

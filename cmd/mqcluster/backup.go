@@ -38,7 +38,8 @@ can make certificates: keep its key apart. Without it the restored cluster has a
 new CA, and devices need its certificate.
 
 A node makes backups by itself, on a schedule, with the configuration keys
-backup.directory, backup.recipient, backup.interval and backup.keep.`,
+backup.directory, backup.recipient, backup.interval and backup.keep. Those include
+the CA key while the cluster setting backup.ca_key is on, as it is in a new cluster.`,
 		Example: `  mqcluster backup keygen backup.key
   mqcluster backup /mnt/backup/cluster.mqb --recipient age1…
   mqcluster backup - --passphrase-file phrase | ssh vault 'cat > cluster.mqb'`,
@@ -67,7 +68,7 @@ backup.directory, backup.recipient, backup.interval and backup.keep.`,
 		fmt.Fprintf(report, "file         %s, %d bytes, after %s\n", verb.Printable(args[0]), made.Size, time.Since(start).Round(time.Millisecond))
 		return nil
 	}
-	verb.Add(cmd, a.keygenCommand())
+	verb.Add(cmd, a.keygenCommand(), backupReportCommand(r))
 	return cmd
 }
 
@@ -172,7 +173,7 @@ func (c *counter) Write(p []byte) (int, error) {
 // printBackup says what a backup is of and holds.
 func printBackup(w io.Writer, b *backup.Whole) {
 	c := b.Contents
-	ca := "not in it"
+	ca := "not in it: after a restore, devices need new certificates and connectors their secrets"
 	if b.CA != nil {
 		ca = "in it"
 	}

@@ -66,6 +66,7 @@ func examineNode(a *verb.Console, ctx context.Context, r *verb.Remote) (all find
 	all.examinePorts(ctx, config, status)
 	all.examineCheckup(ctx, c)
 	all.examineCAs(ctx, c)
+	all.examineBackups(ctx, c)
 	all.examineSources(ctx, c, origin.SourceTest{})
 	all.examineRights(ctx, c, config)
 	return all

@@ -1,0 +1,68 @@
+package admin
+
+import (
+	"fmt"
+	"time"
+)
+
+// BackupJob is the replicated state of one backup schedule: that of a node, or an external
+// one such as a cron job.
+type BackupJob struct {
+	// Name is that of the node, unless the job is External.
+	Name     string        `json:"name"`
+	External bool          `json:"external,omitempty"`
+	Interval time.Duration `json:"interval_ns"`
+	// Since is when the cluster first heard of the job.
+	Since       time.Time `json:"since"`
+	LastSuccess time.Time `json:"last_success,omitzero"`
+	// Error is that of the last attempt, FailingSince the first failure in a row.
+	Error        string    `json:"error,omitempty"`
+	FailingSince time.Time `json:"failing_since,omitzero"`
+
+	// The rest is for the schedules of nodes. Mount is the mount point that Directory was
+	// under at the last success.
+	Directory string `json:"directory,omitempty"`
+	Mount     string `json:"mount,omitempty"`
+	// CAKeys are the pins of the CA keys in the last backup, separated by spaces. NoCAKey
+	// says why they are missing although the setting backup.ca_key is on.
+	CAKeys  string `json:"ca_keys,omitempty"`
+	NoCAKey string `json:"no_ca_key,omitempty"`
+}
+
+// StaleAt is when the next backup is overdue by half an interval, or by a minute if that
+// is longer. The margin is the time to write it.
+func (j *BackupJob) StaleAt() time.Time {
+	from := j.LastSuccess
+	if from.IsZero() {
+		from = j.Since
+	}
+	return from.Add(j.Interval).Add(max(j.Interval/2, time.Minute))
+}
+
+// Owner is "node NAME" or "job NAME".
+func (j *BackupJob) Owner() string {
+	if j.External {
+		return "job " + j.Name
+	}
+	return "node " + j.Name
+}
+
+// BackupJobs are all backup schedules of a cluster.
+type BackupJobs struct {
+	Jobs []BackupJob `json:"jobs"`
+}
+
+// BackupReport is the result of one run of an external backup job.
+type BackupReport struct {
+	Name string `json:"name"`
+	// Interval is how often the job runs.
+	Interval time.Duration `json:"interval_ns,omitempty"`
+	// Error is empty after a success.
+	Error string `json:"error,omitempty"`
+	// Forget removes the job and its alarms instead.
+	Forget bool `json:"forget,omitempty"`
+}
+
+func (r BackupReport) detail() string {
+	return fmt.Sprintf("job %.64q, failed %v, forget %v", r.Name, r.Error != "", r.Forget)
+}

@@ -1,0 +1,50 @@
+package alarm
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin"
+)
+
+// The kinds of alarms about backups.
+const (
+	backupFailed     = "backup_failed"
+	backupStale      = "backup_stale"
+	backupIncomplete = "backup_incomplete"
+)
+
+func backupAlarms(o *admin.Overview, jobs []admin.BackupJob) (all []admin.Alarm) {
+	covered := slices.ContainsFunc(jobs, func(j admin.BackupJob) bool {
+		return !j.LastSuccess.IsZero() && !o.At.After(j.StaleAt()) && j.NoCAKey == ""
+	})
+	for _, j := range jobs {
+		add := func(level, kind string, since time.Time, format string, args ...any) {
+			a := admin.Alarm{Level: level, Kind: kind, Node: j.Name, Since: since, Text: "The scheduled backup of " + j.Owner() + " " + fmt.Sprintf(format, args...)}
+			if j.External {
+				a.Node, a.About = "", j.Name
+			}
+			all = append(all, a)
+		}
+		if j.Error != "" {
+			add(admin.AlarmWarning, backupFailed, j.FailingSince, "failed: %s. The alarm ends with the next successful backup.", j.Error)
+		}
+		if o.At.After(j.StaleAt()) {
+			level, last := admin.AlarmCritical, "none has succeeded yet"
+			if covered {
+				level = admin.AlarmWarning
+			}
+			if !j.LastSuccess.IsZero() {
+				last = "the last one is from " + j.LastSuccess.UTC().Format(time.RFC3339)
+			}
+			add(level, backupStale, j.StaleAt(), "is stale, %s: check that %s is running and that its target responds.", last, j.Owner())
+		}
+		// A non-voter never has the key. That is harmless while another schedule saves it.
+		votes := slices.ContainsFunc(o.Nodes, func(r admin.NodeReport) bool { return r.Node == j.Name && r.Votes() })
+		if j.NoCAKey != "" && (votes || !covered) {
+			add(admin.AlarmWarning, backupIncomplete, time.Time{}, "lacks the CA key, so a restore would lock out devices: %s.", j.NoCAKey)
+		}
+	}
+	return all
+}

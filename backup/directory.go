@@ -1,0 +1,90 @@
+package backup
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// JobSetting is the prefix of the internal cluster settings that hold the state of the
+// backup schedules. Every version replicates settings that it does not know.
+const JobSetting = "backup.job."
+
+// A scheduled backup is named PREFIX TIME [incompleteMark] suffix.
+const (
+	timeLayout     = "20060102T150405Z"
+	incompleteMark = ".no-ca-key"
+	suffix         = ".mqb"
+)
+
+// Directory holds the scheduled backups of one node, whose names begin with Prefix. Other
+// nodes and clusters may share Path.
+type Directory struct{ Path, Prefix string }
+
+// Entry is a backup in a Directory.
+type Entry struct {
+	Taken time.Time
+	// Incomplete is set if it should hold the CA key and does not.
+	Incomplete bool
+}
+
+// File returns the path of an entry.
+func (d Directory) File(e Entry) string {
+	name := d.Prefix + e.Taken.UTC().Format(timeLayout)
+	if e.Incomplete {
+		name += incompleteMark
+	}
+	return filepath.Join(d.Path, name+suffix)
+}
+
+// List returns the backups taken until now, oldest first. A later one was named by a wrong
+// clock, or the clock is wrong now: it must neither postpone a backup nor be deleted.
+func (d Directory) List(now time.Time) (all []Entry, err error) {
+	files, err := os.ReadDir(d.Path)
+	if err != nil {
+		return nil, fmt.Errorf("list the backups: %w", err)
+	}
+	for _, f := range files {
+		text, own := strings.CutPrefix(f.Name(), d.Prefix)
+		text, finished := strings.CutSuffix(text, suffix)
+		text, incomplete := strings.CutSuffix(text, incompleteMark)
+		if at, err := time.Parse(timeLayout, text); own && finished && err == nil && !at.After(now) {
+			all = append(all, Entry{at, incomplete})
+		}
+	}
+	return all, nil
+}
+
+// Rotate deletes the oldest backups until keep are left, newest among them. An incomplete
+// backup never displaces a complete one.
+func (d Directory) Rotate(newest Entry, keep int) error {
+	older, err := d.List(newest.Taken)
+	older = slices.DeleteFunc(older, func(e Entry) bool {
+		return d.File(e) == d.File(newest) || newest.Incomplete && !e.Incomplete
+	})
+	for ; err == nil && len(older) >= keep; older = older[1:] {
+		err = os.Remove(d.File(older[0]))
+	}
+	if err != nil {
+		return fmt.Errorf("remove old backups: %w", err)
+	}
+	return nil
+}
+
+// MountPoint returns the topmost directory above path, or path itself, that is on the same
+// file system. It returns "" if path cannot be read.
+func MountPoint(path string) string {
+	path, err := filepath.EvalSymlinks(path)
+	var own, parent syscall.Stat_t
+	if err != nil || syscall.Stat(path, &own) != nil {
+		return ""
+	}
+	for up := filepath.Dir(path); up != path && syscall.Stat(up, &parent) == nil && parent.Dev == own.Dev; up = filepath.Dir(up) {
+		path = up
+	}
+	return path
+}

@@ -1,0 +1,44 @@
+package main
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
+)
+
+func backupReportCommand(r *verb.Remote) *cobra.Command {
+	var report admin.BackupReport
+	cmd := &cobra.Command{
+		Use:   "report NAME",
+		Short: "Report the result of an external backup job",
+		Long: `Tells the cluster the result of a backup job that runs outside the nodes, such as a
+script that uploads to an object store. The cluster raises an alarm when the job
+fails, or reports no success for one and a half intervals.`,
+		Example: `  mqcluster backup report offsite --interval 6h
+  mqcluster backup report offsite --interval 6h --failed 'the upload was refused'
+  mqcluster backup report offsite --forget`,
+	}
+	cmd.Flags().Var(verb.DurationFlag(&report.Interval), "interval", "how often the job runs")
+	cmd.Flags().StringVar(&report.Error, "failed", "", "why this run failed")
+	cmd.Flags().BoolVar(&report.Forget, "forget", false, "remove the job and its alarms")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := cmp.Or(verb.Exclusive(cmd, true, "interval", "forget"), verb.Exclusive(cmd, false, "failed", "forget")); err != nil {
+			return err
+		}
+		if report.Name = args[0]; cmd.Flags().Changed("failed") {
+			report.Error = cmp.Or(report.Error, "no cause was given")
+		}
+		return r.Call(cmd, func(ctx context.Context, c *admin.Client) error {
+			change, err := c.ReportBackup(ctx, report)
+			if err != nil || !r.JSON() {
+				return err
+			}
+			return r.Value(change)
+		})
+	}
+	return cmd
+}

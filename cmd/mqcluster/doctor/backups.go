@@ -1,0 +1,38 @@
+package doctor
+
+import (
+	"context"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
+	"github.com/mqcluster/mqcluster/fault"
+)
+
+// examineBackups says whether scheduled backups would restore a working cluster. Failed,
+// stale and incomplete ones are among the alarms.
+func (f *findings) examineBackups(ctx context.Context, c *admin.Client) {
+	var list admin.BackupJobs
+	setting, err := c.ListSettings(ctx, "backup.ca_key")
+	if err == nil {
+		list, err = c.ListBackupJobs(ctx)
+	}
+	if err != nil {
+		if fault.KindOf(err) != fault.NotFound { // a node of an older version
+			f.warn("backup", "the backup schedules were not read: "+err.Error(), "try again")
+		}
+		return
+	}
+	if len(setting) == 1 && setting[0].Value != "on" {
+		f.warn("backup", "scheduled backups do not include the CA key: a restore would lock out devices and lose connector secrets",
+			"run mqcluster setting set backup.ca_key on; anyone who can decrypt a backup can then issue certificates")
+	}
+	if len(list.Jobs) == 0 {
+		f.ok("backup", "no schedule to check; backup.directory and backup.recipient set one up")
+	}
+	for _, j := range list.Jobs {
+		if j.Error == "" && j.NoCAKey == "" && !j.LastSuccess.IsZero() && time.Now().Before(j.StaleAt()) {
+			f.ok("backup", "%s made its last backup at %s", j.Owner(), verb.Stamp(j.LastSuccess))
+		}
+	}
+}

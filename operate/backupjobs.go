@@ -1,0 +1,171 @@
+package operate
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/backup"
+	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/quiet"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// The state of every backup schedule is replicated, so that each node raises the same
+// alarms, also after a restart and while the node that makes the backups is down.
+
+// maxBackupJobs stops a script that reports under a new name each time.
+const maxBackupJobs = 64
+
+// ScheduleBackups starts the configured schedule.
+func (op *Operator) ScheduleBackups() error {
+	op.wg.Go(func() { quiet.Every(op.ctx, AlarmStep, op.forgetEndedJobs) })
+	c := op.cfg().Backup
+	if c.Directory == "" {
+		return nil
+	}
+	to, err := backup.Recipient(c.Recipient)
+	if err != nil {
+		return fmt.Errorf("backup.recipient %w", err)
+	}
+	s := newSchedule(c, op.identity.ClusterID()+"-"+op.cluster.Node()+"-", op.log, scheduleDeps{
+		now: wallSecond, save: op.saveJob, keys: op.wantedKeys,
+		load: func(ctx context.Context) (admin.BackupJob, error) {
+			err := op.barrier(ctx)
+			return op.storedJob(admin.BackupJob{Name: op.cluster.Node()}), err
+		},
+		openKeys: func() error {
+			_, err := op.backupCA(op.store.Settings())
+			return err
+		},
+		write: func(ctx context.Context, path string, withKeys bool) (int64, error) {
+			return backup.WriteFile(path, func(dst io.Writer) error {
+				sealed, err := backup.Seal(dst, to)
+				if err != nil {
+					return err
+				}
+				return errors.Join(op.Backup(ctx, admin.BackupRequest{CAKey: withKeys}, sealed), sealed.Close())
+			})
+		},
+	})
+	for _, c := range []prometheus.Collector{s.failures, s.newest, s.size, s.duration} {
+		if err := op.reg.Register(c); err != nil {
+			return err
+		}
+	}
+	op.wg.Go(func() { quiet.Every(op.ctx, backupStep, s.step) })
+	return nil
+}
+
+// wallSecond is the time as file names have it. Truncate drops the monotonic reading.
+func wallSecond() time.Time { return time.Now().Truncate(time.Second).UTC() }
+
+func (op *Operator) wantedKeys() wantedKeys {
+	if v, _ := op.store.Setting(fsm.SettingBackupCAKey); v != "on" {
+		return wantedKeys{}
+	}
+	pins, held := op.authority.Held()
+	return wantedKeys{pins: strings.Join(pins, " "), held: held, never: op.cluster.Member(op.cluster.Node()).GetServingOnly()}
+}
+
+func (op *Operator) ListBackupJobs(context.Context) (admin.BackupJobs, error) {
+	return admin.BackupJobs{Jobs: op.backupJobs()}, nil
+}
+
+func (op *Operator) ReportBackup(ctx context.Context, r admin.BackupReport) (admin.Change, error) {
+	if !regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`).MatchString(r.Name) {
+		return admin.Change{}, fault.Errorf(fault.Invalid, "%.64q is not a job name: use up to 63 lower-case letters, digits and dashes", r.Name)
+	}
+	job, now := op.storedJob(admin.BackupJob{Name: r.Name, External: true}), wallSecond()
+	switch {
+	case r.Forget:
+		return op.change(ctx, jobItem(job, nil))
+	case r.Interval < time.Minute:
+		return admin.Change{}, fault.Errorf(fault.Invalid, "the interval is %v: say how often the job runs, at least 1m", r.Interval)
+	case job.Since.IsZero() && len(op.backupJobs()) >= maxBackupJobs:
+		return admin.Change{}, fault.Errorf(fault.Conflict, "there are %d backup jobs already: remove one with mqcluster backup report NAME --forget", maxBackupJobs)
+	case job.Since.IsZero():
+		job.Since = now
+	}
+	if job.Interval = r.Interval; r.Error != "" {
+		noteFailure(&job, now, r.Error)
+	} else {
+		job.LastSuccess, job.Error, job.FailingSince = now, "", time.Time{}
+	}
+	text, err := json.Marshal(job)
+	if err != nil {
+		return admin.Change{}, err
+	}
+	return op.change(ctx, jobItem(job, text))
+}
+
+// noteFailure keeps the cause as one line of bounded length.
+func noteFailure(job *admin.BackupJob, now time.Time, cause string) {
+	if job.Error == "" {
+		job.FailingSince = now
+	}
+	job.Error = fmt.Sprintf("%.1000s", strings.ReplaceAll(cause, "\n", "; "))
+}
+
+func jobKey(job admin.BackupJob) string {
+	if job.External {
+		return backup.JobSetting + "external." + job.Name
+	}
+	return backup.JobSetting + "node." + job.Name
+}
+
+// jobItem stores the JSON of a job; nil removes it.
+func jobItem(job admin.BackupJob, text []byte) *logpb.Item {
+	return &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: jobKey(job), Value: string(text)}}}
+}
+
+// storedJob fills in what the cluster knows of a job.
+func (op *Operator) storedJob(job admin.BackupJob) admin.BackupJob {
+	text, _ := op.store.Setting(jobKey(job))
+	_ = json.Unmarshal([]byte(text), &job) // without a record it is a new job
+	return job
+}
+
+func (op *Operator) saveJob(ctx context.Context, job admin.BackupJob) error {
+	text, err := json.Marshal(job)
+	if stored, _ := op.store.Setting(jobKey(job)); err != nil || stored == string(text) {
+		return err
+	}
+	return op.cluster.Propose(ctx, jobItem(job, text))
+}
+
+func (op *Operator) backupJobs() []admin.BackupJob {
+	all, settings := []admin.BackupJob{}, op.store.Settings()
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		var job admin.BackupJob
+		if strings.HasPrefix(key, backup.JobSetting) && json.Unmarshal([]byte(settings[key]), &job) == nil {
+			all = append(all, job)
+		}
+	}
+	return all
+}
+
+// forgetEndedJobs removes this node's job if its schedule was turned off, and on the leader
+// the jobs of former members.
+func (op *Operator) forgetEndedJobs(ctx context.Context) {
+	for _, job := range op.backupJobs() {
+		off := job.Name == op.cluster.Node() && op.cfg().Backup.Directory == ""
+		left := op.cluster.Leads() && op.cluster.Member(job.Name) == nil
+		if job.External || !off && !left {
+			continue
+		}
+		if err := op.cluster.Propose(ctx, jobItem(job, nil)); err != nil {
+			op.log.Debug("a backup schedule that has ended was not removed; tried again", "member", job.Name, "err", err)
+		}
+	}
+}
