@@ -14,6 +14,17 @@ tests:
       - {expr: 'count(ALERTS{alertname="MqclusterBackupFails"})', eval_time: 59h, exp_samples: []}
       - {expr: 'count(ALERTS{alertname="MqclusterBackupFails"})', eval_time: 62h, exp_samples: [{labels: '{}', value: 1}]}
 
+  # The cluster's own backup alarms, which also cover external jobs and nodes that are down.
+  - interval: 4m
+    input_series:
+      - {series: 'mqcluster_cluster_alarms{instance="b",alarm="backup_failed"}', values: '0x5 1x5 0x40'}
+      - {series: 'mqcluster_cluster_alarms{instance="b",alarm="backup_stale"}', values: '0x15 1x5 0x40'}
+      - {series: 'mqcluster_cluster_alarms{instance="b",alarm="backup_incomplete"}', values: '0x25 1x5 0x40'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertname=~"MqclusterBackup.*",alertstate="firing"})', eval_time: 40m, exp_samples: [{labels: '{alertname="MqclusterBackupFails"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertname=~"MqclusterBackup.*",alertstate="firing"})', eval_time: 80m, exp_samples: [{labels: '{alertname="MqclusterBackupStale"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertname=~"MqclusterBackup.*",alertstate="firing"})', eval_time: 120m, exp_samples: [{labels: '{alertname="MqclusterBackupIncomplete"}', value: 1}]}
+
   # One version for all is no news, two for more than a day are.
   - interval: 4m
     input_series:

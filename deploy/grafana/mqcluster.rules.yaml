@@ -302,14 +302,32 @@ groups:
           description: 'That is a bug; the stack is in the log.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterpanics
       - alert: MqclusterBackupFails
-        expr: 'increase(mqcluster_backup_failures_total[6h]) > 0'
+        expr: 'increase(mqcluster_backup_failures_total[6h]) > 0 or on () max(mqcluster_cluster_alarms{alarm="backup_failed"}) > 0'
         for: 0m
         labels:
           severity: warning
         annotations:
-          summary: 'a scheduled backup of {{ $labels.instance }} failed'
+          summary: 'a scheduled backup{{ with $labels.instance }} of {{ . }}{{ end }} failed'
           description: 'It is tried again.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterbackupfails
+      - alert: MqclusterBackupStale
+        expr: 'max(mqcluster_cluster_alarms{alarm="backup_stale"}) > 0'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'a scheduled backup is overdue'
+          description: 'mqcluster status names the schedule.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterbackupstale
+      - alert: MqclusterBackupIncomplete
+        expr: 'max(mqcluster_cluster_alarms{alarm="backup_incomplete"}) > 0'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'scheduled backups lack the CA key'
+          description: 'A restore would lock out devices.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterbackupincomplete
       - alert: MqclusterBackupOld
         expr: 'time() - max(mqcluster_backup_last_success_timestamp_seconds) > 172800'
         for: 10m
