@@ -85,6 +85,8 @@ type Config struct {
 	// Lease is how long a grant lasts. It is asked for five times as often, and the
 	// leader waits a fifth longer before it declares a node down.
 	Lease time.Duration
+	// CacheBytes bounds the newest entries that are kept in memory; 0 means 32 MiB.
+	CacheBytes int
 
 	// What follows is for tests: 0 means the figure in brackets.
 

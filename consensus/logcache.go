@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -22,9 +23,12 @@ type logCache struct {
 	oldest uint64                     // the first of those without a gap up to newest; above it: none
 	newest uint64
 	bytes  int
+	most   int // bytes
 }
 
-func newLogCache(store raft.LogStore) *logCache { return &logCache{LogStore: store, oldest: 1} }
+func newLogCache(store raft.LogStore, bytes int) *logCache {
+	return &logCache{LogStore: store, oldest: 1, most: cmp.Or(bytes, logCacheBytes)}
+}
 
 // GetLog implements raft.LogStore.
 func (c *logCache) GetLog(index uint64, l *raft.Log) error {
@@ -59,7 +63,7 @@ func (c *logCache) StoreLogs(logs []*raft.Log) error {
 		c.ring[l.Index%logCacheEntries] = l
 		c.newest = l.Index
 		c.bytes += len(l.Data)
-		for c.bytes > logCacheBytes {
+		for c.bytes > c.most {
 			c.drop()
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // stored anew, and the cache keeps to its bounds.
 func TestLogCache(t *testing.T) {
 	store := raft.NewInmemStore()
-	c := newLogCache(store)
+	c := newLogCache(store, 0)
 	entries := func(from, to uint64, size int) (list []*raft.Log) {
 		for i := from; i <= to; i++ {
 			list = append(list, &raft.Log{Index: i, Term: uint64(size), Data: bytes.Repeat([]byte{byte(i)}, size)})

@@ -123,7 +123,7 @@ func (c *Consensus) prepareLog(ctx context.Context, storage *Storage) error {
 	if j, ok := storage.Log.(*journaledStore); ok {
 		j.run(c.store.watch, c.metrics.drain)
 	}
-	logs := newLogCache(c.store)
+	logs := newLogCache(c.store, c.cfg.CacheBytes)
 	if err := c.restoreNewest(ctx); err != nil {
 		return err
 	}

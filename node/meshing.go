@@ -134,7 +134,7 @@ func (n *Node) allowPeer(_, serial string) error {
 }
 
 func (n *Node) openRoutes(ctx context.Context) (err error) {
-	n.routes, err = forward.Open(ctx, forward.Config{Node: n.Config().Node.ID}, forward.Deps{
+	n.routes, err = forward.Open(ctx, forward.Config{Node: n.Config().Node.ID, TopicPlaces: cachesFor(n.heap.limit).topics}, forward.Deps{
 		Network: n.mesh, Logger: n.log, Registerer: n.reg,
 		Deliver: n.deliverRemote, Applied: n.delivered.Load,
 		Later: func() bool { return n.store.Level() >= fsm.LevelLeft },
@@ -171,7 +171,9 @@ func (n *Node) openConsensus(ctx context.Context) error {
 		return err
 	}
 	n.storeID, n.joinedName = m.Store, m.ClusterName
-	c, err := consensus.Open(ctx, founding.ConsensusConfig(*n.Config(), m, n.deps.Version), consensus.Deps{
+	cfg := founding.ConsensusConfig(*n.Config(), m, n.deps.Version)
+	cfg.CacheBytes = cachesFor(n.heap.limit).log
+	c, err := consensus.Open(ctx, cfg, consensus.Deps{
 		FSM: n.store, State: n.store, Network: n.mesh, Fatal: n.deps.Fatal,
 		Logger: n.log, Registerer: n.reg, Due: n.store.Due, Follow: n.followsWall, Ahead: n.store.Ahead,
 		Learn: n.book.learn, OnSecrets: n.secrets.Receive, Room: n.disk.Room, Space: n.disk.Figures, Tables: n.store,
