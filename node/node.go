@@ -162,6 +162,7 @@ func Open(ctx context.Context, cfg configuration.Config, deps Deps) (_ *Node, er
 		{"broker", n.openBroker},
 		{"connectors", n.openConnectors},
 		{"shortage", n.openShortage},
+		{"queue default", n.openQueueFit},
 		{"operator", n.openOperator},
 		{"gossip", n.openGossip},
 		{"mesh", n.startMesh},

@@ -1,0 +1,65 @@
+package node
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/configuration"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/quiet"
+)
+
+// fitEvery is how often the leader asks for the sizes of the voters' volumes.
+const fitEvery = 5 * time.Second
+
+// volumeAnswer has the size of a node's volume less storage.low, in bytes.
+type volumeAnswer struct {
+	Usable uint64 `json:"usable"`
+}
+
+// openQueueFit keeps the default of queue.total_bytes fitted to the volumes.
+func (n *Node) openQueueFit(context.Context) error {
+	ask := cluster.Serve(n.cluster, "/v1/volume", n.tellVolume)
+	n.wg.Go(func() { quiet.Every(n.ctx, fitEvery, func(ctx context.Context) { n.fitQueues(ctx, ask) }) })
+	return nil
+}
+
+func (n *Node) tellVolume(context.Context, cluster.None) (volumeAnswer, error) {
+	_, total := n.disk.Space()
+	if total == 0 {
+		return volumeAnswer{math.MaxInt64}, nil // an unknown size limits nothing
+	}
+	low, _ := n.disk.Marks()
+	return volumeAnswer{total - min(low, total)}, nil
+}
+
+func (n *Node) fitQueues(ctx context.Context, ask *cluster.Question[cluster.None, volumeAnswer]) {
+	if !n.cluster.Leads() || !n.leased() || n.store.Level() < fsm.LevelSelfCheck {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, fitEvery)
+	defer cancel()
+	var usable []uint64
+	for _, s := range n.consensus.Servers() {
+		if !s.Voter {
+			continue
+		}
+		v, err := ask.Member(ctx, s.Node, cluster.None{})
+		if err != nil {
+			return // the limit stays as it is while a voter is down
+		}
+		usable = append(usable, v.Usable)
+	}
+	put := n.store.FitQueues(usable)
+	if put == nil {
+		return
+	}
+	if err := n.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: put}}); err != nil {
+		n.log.Debug("the default of queue.total_bytes was not changed; will retry", "err", err)
+		return
+	}
+	n.log.Info("the default of queue.total_bytes changed; it follows the size of the volumes unless it is set", "limit", configuration.Size(n.store.Limits().TotalBytes))
+}
