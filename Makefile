@@ -62,6 +62,11 @@ SCREENSHOTS ?=
 CHAOS_PLANS ?= 20
 CHAOS_DURATION ?= 90s
 GREEDY_FOR ?= 10m
+SOAK_MB ?= 20000
+SOAK_CLIENTS ?= 500000
+SOAK_RESTARTS ?= 16
+BACKLOG_MB ?= 3000
+BACKLOG_PAYLOAD ?= 10000
 SIM_SCHEDULES ?= 300
 SIM_SEED ?=
 
@@ -182,6 +187,16 @@ chaos: build ## real clusters under 20 plans of faults of 90 s; CHAOS_PLANS, CHA
 .PHONY: greedy
 greedy: build ## beside one greedy peer, in each way that is known and in all at random for GREEDY_FOR (10m), a small node serves the others
 	E2E_LONG=1 GREEDY_FOR='$(GREEDY_FOR)' $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestGreedy' ./test/e2e,greedy)
+
+.PHONY: soak
+soak: build ## 20 GB and 500,000 client IDs through three restarting nodes on 2 GiB volumes (root); SOAK_MB, SOAK_CLIENTS, SOAK_RESTARTS
+	SOAK_MB='$(SOAK_MB)' SOAK_CLIENTS='$(SOAK_CLIENTS)' SOAK_RESTARTS='$(SOAK_RESTARTS)' \
+	  $(e2e) $(call gotest,-count=1 -v -timeout 3h -run '^TestSoak$$' ./test/e2e,soak)
+
+.PHONY: backlog
+backlog: build ## disk use and bytes written for a backlog of 3 GB; BACKLOG_MB, BACKLOG_PAYLOAD
+	E2E_LONG=1 BACKLOG_MB='$(BACKLOG_MB)' BACKLOG_PAYLOAD='$(BACKLOG_PAYLOAD)' \
+	  $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestBacklog$$' ./test/e2e,backlog)
 
 .PHONY: connectors
 connectors: build ## bridges, sinks and presence under faults, at length (20 minutes; needs mosquitto, postgresql)
