@@ -163,7 +163,7 @@ type Deps struct {
 	// Room returns what the disk has left; nil: always enough. It is asked before
 	// every write of entries, and must be cheap.
 	Room func() Room
-	// Space sizes the log. Nil: as on a large disk, but no entries are held for followers.
+	// Space sizes the log. Nil: as on a large disk.
 	Space func() Space
 	// Tables lets snapshots be checkpoints of FSM. Nil: they are archives.
 	Tables Tables
