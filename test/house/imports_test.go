@@ -107,11 +107,11 @@ var layers = []layer{
 // homes says which folders may import a library: those that wrap it. The longest
 // path that fits a package counts. Tests may import any.
 var homes = map[string][]string{
-	"github.com/hashicorp/raft":               {"consensus", "fsm"},
+	"github.com/hashicorp/raft":               {"consensus", "fsm", "snapshot"},
 	"github.com/hashicorp/raft-boltdb":        {"consensus"},
 	"filippo.io/age":                          {"backup"},
 	"github.com/hashicorp/memberlist":         {"gossip"},
-	"github.com/cockroachdb/pebble":           {"fsm"},
+	"github.com/cockroachdb/pebble":           {"fsm", "snapshot"},
 	"github.com/mochi-mqtt/server":            {}, // the server: docs/adr/0001
 	"github.com/mochi-mqtt/server/v2/packets": {"broker"},
 	"github.com/coder/websocket":              {"broker/listener"},
