@@ -73,7 +73,21 @@ func newPlan(seed uint64) *plan {
 		p.withSmallVolumes()
 	}
 	p.withDevices()
+	if os.Getenv("SIM_FAULTS") == "jam" {
+		p.withLightLoad()
+	}
 	return p
+}
+
+// withLightLoad leaves two slow publishers and a subscriber. Then the leader often has no client,
+// and stores nothing during a jam that would make its successor truncate its log.
+func (p *plan) withLightLoad() {
+	l := p.load
+	p.load = load{publishers: l.publishers[:2], subscribers: l.subscribers[:1], acts: l.acts[:1], inflight: l.inflight, progress: l.progress}
+	for i := range p.load.publishers {
+		p.load.publishers[i].Size, p.load.publishers[i].Rate = 16, 10
+	}
+	p.snapshots = false
 }
 
 // votes tells whether the i-th of the nodes votes.

@@ -21,8 +21,7 @@ func (p *plan) withSmallVolumes() {
 	}
 }
 
-// space is consensus.Deps.Space. Without it the leader holds no entries for followers that lag,
-// so that these get more snapshots.
+// space is consensus.Deps.Space; nil stands for a large volume.
 func (p *plan) space() func() consensus.Space {
 	if !p.small {
 		return nil
