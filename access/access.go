@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/auth"
@@ -35,8 +34,8 @@ type Deps struct {
 	Secrets *authority.Secrets
 	// Trusts reports whether a certificate is of a CA that the cluster trusts now.
 	Trusts func(*x509.Certificate) bool
-	// Leased reports whether this node may serve clients.
-	Leased func() bool
+	// Memory is the node's memory limit in bytes, which sizes the password cache.
+	Memory uint64
 	// Kick ends the connection of a client for an MQTT 5 reason, and reports whether it had
 	// one.
 	Kick func(client string, reason byte) bool
@@ -52,19 +51,18 @@ type Control struct {
 	cluster *cluster.Cluster
 	store   *fsm.Store
 	trusts  func(*x509.Certificate) bool
-	leased  func() bool
 	kick    func(client string, reason byte) bool
 	log     *slog.Logger
 	reg     prometheus.Registerer
 
-	verifier *auth.Verifier
-	memory   *auth.Memory
-	guard    *guard
-	tokens   *identity.Tokens // nil without
-	keys     *identity.Keys   // of them; nil without
-	rehashes rehashes
-	proofs   proofs
-	shared   chan auth.Entry // verified here, to be told to the others
+	verifier  *auth.Verifier
+	memory    *auth.Memory
+	guard     *guard
+	tokens    *identity.Tokens // nil without
+	keys      *identity.Keys   // of them; nil without
+	rehashes  rehashes
+	proofs    proofs
+	cacheSync *cacheSync
 
 	oldBroker  OldBroker
 	sources    sources
@@ -74,12 +72,7 @@ type Control struct {
 	expelMu   sync.Mutex
 	recheck   chan struct{} // users changed
 	caChanged atomic.Bool   // clients' certificates are to be looked at again
-	recalled  sync.Once
-	remembers atomic.Bool               // recall is over
-	leasedAt  atomic.Pointer[time.Time] // when Settled was first asked
 
-	askRemember *cluster.Question[[]auth.Entry, cluster.None]
-	askRecall   *cluster.Question[remembered, []auth.Entry]
 	askEnforced *cluster.Question[cluster.None, cluster.None]
 
 	ctx    context.Context //nolint:containedctx // it ends with Close
@@ -96,14 +89,17 @@ var (
 // started.
 func Open(ctx context.Context, d Deps) (*Control, error) {
 	a := &Control{
-		cfg: d.Config, cluster: d.Cluster, store: d.Store, trusts: d.Trusts, leased: d.Leased, kick: d.Kick,
-		log: d.Logger, reg: d.Registerer, shared: make(chan auth.Entry, 1024), recheck: make(chan struct{}, 1),
+		cfg: d.Config, cluster: d.Cluster, store: d.Store, trusts: d.Trusts, kick: d.Kick,
+		log: d.Logger, reg: d.Registerer, recheck: make(chan struct{}, 1),
 	}
 	if a.oldBroker = d.OldBroker; a.oldBroker == nil {
 		a.oldBroker = func() (uint64, string, func() (*tls.Config, error)) { return 0, "", nil }
 	}
+	a.ctx, a.cancel = context.WithCancel(context.Background())
+	if err := a.openCache(d.Memory); err != nil {
+		return nil, err
+	}
 	workers := a.Workers()
-	a.memory = auth.NewMemory(auth.MemoryConfig{OnRemember: a.share})
 	a.verifier = auth.NewVerifier(workers, workers*verifyQueue, a.memory, a.renewHash)
 	if err := errors.Join(a.openGuard(), a.Configure(), a.countChecks(), a.openSources()); err != nil {
 		return nil, err
@@ -111,16 +107,10 @@ func Open(ctx context.Context, d Deps) (*Control, error) {
 	if err := a.openTokens(ctx); err != nil {
 		return nil, err
 	}
-	a.askRemember = cluster.Serve(a.cluster, "/v1/remember", a.learn)
-	a.askRecall = cluster.Serve(a.cluster, "/v1/recall", a.tellRemembered)
 	a.askEnforced = cluster.Serve(a.cluster, "/v1/enforced", a.enforce)
-	a.ctx, a.cancel = context.WithCancel(context.Background())
-	a.wg.Go(a.shareLoop)
+	a.wg.Go(a.refreshLoop)
 	a.wg.Go(a.expelLoop)
-	d.Secrets.Use(func(k authority.Keys) {
-		a.memory.SetKey(k.ID, k.Password)
-		a.recalled.Do(func() { a.wg.Go(a.recall) })
-	})
+	d.Secrets.Use(func(k authority.Keys) { a.cacheSync.setKey(k.ID, k.Password) })
 	return a, nil
 }
 
@@ -142,6 +132,7 @@ func (a *Control) Abuse() configuration.Abuse {
 func (a *Control) Close() error {
 	a.cancel()
 	a.wg.Wait()
+	a.cacheSync.wait()
 	if a.keys == nil {
 		return nil
 	}

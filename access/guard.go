@@ -37,8 +37,8 @@ type guard struct {
 	banning map[string]bool // bans on their way into the log
 }
 
-// guestFor is how long an address from which somebody was let in is not banned for
-// what others there do.
+// guestFor is how long an address is not banned for what others there do, after a
+// client was last connected from it.
 const guestFor = time.Hour
 
 func (a *Control) openGuard() error {
@@ -109,10 +109,10 @@ func (g *guard) judged(c broker.Credentials, user string, err error) error {
 	if err != nil {
 		return err
 	}
-	g.throttle.Succeeded(source, user)
+	g.a.proofs.admit(c)
+	g.trust(c.Address.Addr(), user)
 	now := time.Now()
 	g.mu.Lock()
-	g.guests.Add(source, now)
 	flaps, limits := len(c.ClientID) <= maxFlapping && g.flaps.Add(c.ClientID, now), g.limits
 	g.mu.Unlock()
 	if flaps {
@@ -120,6 +120,15 @@ func (g *guard) judged(c broker.Credentials, user string, err error) error {
 			func() bool { _, banned := g.a.store.Bans().Client(c.ClientID); return banned })
 	}
 	return nil
+}
+
+// trust protects a user that has logged in from an address against the failed logins of others.
+func (g *guard) trust(address netip.Addr, user string) {
+	source := problems.Source(address)
+	g.throttle.Succeeded(source, user)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.guests.Add(source, time.Now())
 }
 
 // maxFlapping is the length of the client ids whose connections are counted: thousands are.

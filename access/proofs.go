@@ -35,10 +35,11 @@ type proof struct {
 	client   string                  // empty before CONNECT
 	user     string
 	// version is the user's when the password was verified; 0 where none was.
-	version uint64
-	token   bool        // a token named the user, who need not be known here
-	grant   *auth.Grant // of the token; nil without one
-	expiry  *time.Timer // of the token; nil without one
+	version  uint64
+	admitted bool        // the login succeeded
+	token    bool        // a token named the user, who need not be known here
+	grant    *auth.Grant // of the token; nil without one
+	expiry   *time.Timer // of the token; nil without one
 }
 
 // Connected notes a connection, which came by a listener, until forget is called. It reports
@@ -118,6 +119,33 @@ func (s *proofs) shown(c broker.Credentials, user string, version uint64) {
 	if p := s.all[connKey{c.Listener, c.Address}]; p != nil {
 		p.client, p.user, p.version = c.ClientID, user, version
 	}
+}
+
+// admit notes that the connection's login succeeded.
+func (s *proofs) admit(c broker.Credentials) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p := s.all[connKey{c.Listener, c.Address}]; p != nil {
+		p.admitted = true
+	}
+}
+
+type connectedUser struct {
+	address netip.Addr
+	user    string
+}
+
+// admitted lists the open connections whose login succeeded.
+func (s *proofs) admitted() []connectedUser {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := make([]connectedUser, 0, len(s.all))
+	for key, p := range s.all {
+		if p.admitted {
+			out = append(out, connectedUser{key.remote.Addr(), p.user})
+		}
+	}
+	return out
 }
 
 // broken returns the connections whose proof holds no longer, or that are banned.

@@ -8,9 +8,8 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/binary"
-	"slices"
+	"strings"
 	"sync"
-	"time"
 )
 
 // Entry says that a password was verified, without saying which: Sum is an
@@ -25,29 +24,25 @@ type Entry struct {
 
 // MemoryConfig bounds a Memory.
 type MemoryConfig struct {
-	// TTL is how long an entry counts after it was remembered or learnt; 0 means
-	// an hour.
-	TTL time.Duration
-	// Limit is the number of entries, one per user and key; the least recently
-	// used go first. 0 means 100,000, about 20 MB.
+	// Limit is the number of entries, one per user; the least recently used is
+	// evicted first. 0 means 100,000, about 20 MB.
 	Limit int
-	// Now is the clock; nil means time.Now.
-	Now func() time.Time
 	// OnRemember, if set, is called with each entry that this node found out
 	// itself, to share it with the peers. It must not block.
 	OnRemember func(Entry)
 }
 
-// Memory knows passwords that were verified before, so that a reconnect costs a
-// keyed hash and not 30 ms. It keeps no password. It is safe for concurrent use
-// and, without a key, knows nothing.
+// Memory caches verified passwords, so that a reconnect costs a keyed hash and not
+// 30 ms. Entries do not expire: a password stays right until the user's version
+// changes. It is safe for concurrent use and caches nothing until it has a key.
 type Memory struct {
 	cfg MemoryConfig
 
 	mu      sync.Mutex
-	keys    []memoryKey // at most two, the newest first
-	entries map[memoryID]*list.Element
-	byUse   *list.List // of *remembered, the most recently used first
+	key     memoryKey
+	entries map[string]*remembered
+	slots   []*remembered // in an order that logins do not change, for Page
+	byUse   list.List     // of *remembered, the most recently used first
 }
 
 type memoryKey struct {
@@ -55,68 +50,39 @@ type memoryKey struct {
 	key []byte
 }
 
-type memoryID struct {
-	user string
-	key  uint32
-}
-
 type remembered struct {
 	Entry
-	until time.Time
+	use *list.Element
 }
 
 // NewMemory returns an empty Memory.
 func NewMemory(cfg MemoryConfig) *Memory {
-	cfg.TTL, cfg.Limit = cmp.Or(cfg.TTL, time.Hour), cmp.Or(cfg.Limit, 100_000)
-	if cfg.Now == nil {
-		cfg.Now = time.Now
-	}
-	return &Memory{cfg: cfg, entries: make(map[memoryID]*list.Element), byUse: list.New()}
+	cfg.Limit = cmp.Or(cfg.Limit, 100_000)
+	return &Memory{cfg: cfg}
 }
 
-// SetKey adds a key, at least 32 random bytes. Ids grow: the key of the highest
-// id is used for new entries, the one before it still counts, older ones and
-// their entries are forgotten.
-func (m *Memory) SetKey(id uint32, key []byte) {
+// SetKey sets the key, at least 32 random bytes, and reports whether it is a new one.
+// A new key empties the cache.
+func (m *Memory) SetKey(id uint32, key []byte) (changed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// A new slice, because Known reads the old one without the lock.
-	keys := []memoryKey{{id, bytes.Clone(key)}}
-	for _, k := range m.keys {
-		if k.id != id {
-			keys = append(keys, k)
-		}
+	if id == m.key.id && bytes.Equal(key, m.key.key) {
+		return false
 	}
-	slices.SortFunc(keys, func(a, b memoryKey) int { return cmp.Compare(b.id, a.id) })
-	m.keys = keys[:min(len(keys), 2)]
-	for e := m.byUse.Front(); e != nil; {
-		next := e.Next()
-		if !m.hasKey(e.Value.(*remembered).KeyID) {
-			m.remove(e)
-		}
-		e = next
-	}
-}
-
-func (m *Memory) hasKey(id uint32) bool {
-	return slices.ContainsFunc(m.keys, func(k memoryKey) bool { return k.id == id })
+	m.key, m.entries, m.slots = memoryKey{id, bytes.Clone(key)}, map[string]*remembered{}, nil
+	m.byUse.Init()
+	return true
 }
 
 // Remember records that password is the user's as of version, and calls
 // OnRemember.
 func (m *Memory) Remember(user string, version uint64, password []byte) {
 	m.mu.Lock()
-	if len(m.keys) == 0 {
-		m.mu.Unlock()
-		return
-	}
-	key := m.keys[0]
+	// The name may be a slice of a CONNECT packet, which must not stay in memory.
+	e := Entry{KeyID: m.key.id, User: strings.Clone(user), Version: version, Sum: m.key.sum(user, version, password)}
+	stored := m.store(e)
 	m.mu.Unlock()
-	e := Entry{KeyID: key.id, User: user, Version: version, Sum: key.sum(user, version, password)}
-	m.mu.Lock()
-	m.store(e)
-	m.mu.Unlock()
-	if m.cfg.OnRemember != nil {
+	if stored && m.cfg.OnRemember != nil {
 		m.cfg.OnRemember(e)
 	}
 }
@@ -124,97 +90,96 @@ func (m *Memory) Remember(user string, version uint64, password []byte) {
 // Known reports whether password was verified for the user and version before.
 func (m *Memory) Known(user string, version uint64, password []byte) bool {
 	m.mu.Lock()
-	keys := m.keys
-	var held [2]*remembered
-	now := m.cfg.Now()
-	for i, k := range keys {
-		if e := m.entries[memoryID{user, k.id}]; e != nil {
-			if r := e.Value.(*remembered); r.until.After(now) && r.Version == version {
-				held[i] = r
-			}
-		}
-	}
+	key := m.key
 	m.mu.Unlock()
-	for i, k := range keys {
-		if held[i] == nil {
-			continue
-		}
-		sum := k.sum(user, version, password)
-		if subtle.ConstantTimeCompare(sum[:], held[i].Sum[:]) == 1 {
-			m.touch(memoryID{user, k.id})
-			return true
-		}
+	sum := key.sum(user, version, password)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.entries[user]
+	if r == nil || subtle.ConstantTimeCompare(sum[:], r.Sum[:]) != 1 {
+		return false
 	}
-	return false
+	m.byUse.MoveToFront(r.use)
+	return true
 }
 
-// Learn takes an entry that a peer shared. One that is known already keeps its
-// time to live, so that peers do not keep each other's entries alive; one that
-// contradicts what is known and is not newer, and one of a key that is not here,
-// is ignored.
+// Learn takes an entry from a peer, which counts as a use. It ignores one made with
+// another key, and one that contradicts the cached entry without being newer.
 func (m *Memory) Learn(e Entry) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.hasKey(e.KeyID) || ValidUser(e.User) != nil {
-		return
+	if old := m.entries[e.User]; ValidUser(e.User) == nil && (old == nil || old.Version < e.Version || old.Entry == e) {
+		m.store(e)
 	}
-	if old := m.entries[memoryID{e.User, e.KeyID}]; old != nil {
-		if r := old.Value.(*remembered); r.Version >= e.Version && r.until.After(m.cfg.Now()) {
-			return
-		}
-	}
-	m.store(e)
 }
 
-// Export returns what counts now, the most recently used first.
-func (m *Memory) Export() []Entry {
+// Touch returns the user's entry and makes it the most recently used.
+func (m *Memory) Touch(user string) (Entry, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := m.cfg.Now()
-	out := make([]Entry, 0, len(m.entries))
-	for e := m.byUse.Front(); e != nil; e = e.Next() {
-		if r := e.Value.(*remembered); r.until.After(now) {
-			out = append(out, r.Entry)
-		}
+	r := m.entries[user]
+	if r == nil {
+		return Entry{}, false
 	}
-	return out
+	m.byUse.MoveToFront(r.use)
+	return r.Entry, true
 }
 
-// Len returns the number of entries held, expired ones included.
+// Page returns up to n entries from offset on. Only DeleteFunc moves an entry to
+// another offset.
+func (m *Memory) Page(offset, n int) []Entry {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	rest := m.slots[min(max(offset, 0), len(m.slots)):]
+	page := make([]Entry, min(n, len(rest)))
+	for i := range page {
+		page[i] = rest[i].Entry
+	}
+	return page
+}
+
+// DeleteFunc removes the entries for which outdated is true. Logins go on meanwhile.
+func (m *Memory) DeleteFunc(outdated func(Entry) bool) {
+	for i := m.Len() - 1; i >= 0; i-- {
+		m.mu.Lock()
+		if last := len(m.slots) - 1; i <= last && outdated(m.slots[i].Entry) {
+			delete(m.entries, m.slots[i].User)
+			m.byUse.Remove(m.slots[i].use)
+			m.slots[i] = m.slots[last]
+			m.slots[last], m.slots = nil, m.slots[:last]
+		}
+		m.mu.Unlock()
+	}
+}
+
+// Len returns the number of entries.
 func (m *Memory) Len() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.entries)
 }
 
-// store puts e in place of what is there; m.mu is held. What it replaces is not
-// mutated, because Known reads it without the lock.
-func (m *Memory) store(e Entry) {
-	id := memoryID{e.User, e.KeyID}
-	r := &remembered{Entry: e, until: m.cfg.Now().Add(m.cfg.TTL)}
-	if old := m.entries[id]; old != nil {
-		old.Value = r
-		m.byUse.MoveToFront(old)
-		return
-	}
-	m.entries[id] = m.byUse.PushFront(r)
-	for len(m.entries) > m.cfg.Limit {
-		m.remove(m.byUse.Back())
-	}
-}
+// Limit returns the largest number of entries.
+func (m *Memory) Limit() int { return m.cfg.Limit }
 
-func (m *Memory) touch(id memoryID) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if e := m.entries[id]; e != nil {
-		m.byUse.MoveToFront(e)
+// store caches e if it was made with the current key. The caller holds mu.
+func (m *Memory) store(e Entry) bool {
+	if len(m.key.key) == 0 || e.KeyID != m.key.id {
+		return false
 	}
-}
-
-func (m *Memory) remove(e *list.Element) {
-	r := e.Value.(*remembered)
-	delete(m.entries, memoryID{r.User, r.KeyID})
-	m.byUse.Remove(e)
+	r := m.entries[e.User]
+	switch {
+	case r != nil:
+	case len(m.slots) < m.cfg.Limit:
+		r = new(remembered)
+		r.use, m.slots = m.byUse.PushFront(r), append(m.slots, r)
+	default:
+		r = m.byUse.Back().Value.(*remembered)
+		delete(m.entries, r.User)
+	}
+	r.Entry, m.entries[e.User] = e, r
+	m.byUse.MoveToFront(r.use)
+	return true
 }
 
 // sum takes the lengths in, so that no two inputs are the same bytes.

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"go.uber.org/goleak"
@@ -165,13 +164,8 @@ func TestAuthenticate(t *testing.T) {
 	}
 }
 
-type clock struct{ now time.Time }
-
-func (c *clock) Now() time.Time { return c.now }
-
 func TestMemory(t *testing.T) {
-	c := &clock{time.Unix(1000, 0)}
-	m := auth.NewMemory(auth.MemoryConfig{TTL: time.Minute, Limit: 3, Now: c.Now})
+	m := auth.NewMemory(auth.MemoryConfig{Limit: 3})
 	pw := []byte("secret")
 	known := func(user string, version uint64) bool { return m.Known(user, version, pw) }
 	m.Remember("a", 1, pw)
@@ -191,61 +185,54 @@ func TestMemory(t *testing.T) {
 	if m.Len() != 3 || known("b", 1) || !known("a", 1) || !known("d", 1) {
 		t.Fatal("the least recently used does not go first")
 	}
-	c.now = c.now.Add(59 * time.Second)
-	if !known("d", 1) {
-		t.Fatal("too early")
-	}
-	c.now = c.now.Add(time.Second)
-	if known("d", 1) || len(m.Export()) != 0 {
-		t.Fatal("outlives its time")
-	}
 }
 
 func TestMemoryKeys(t *testing.T) {
 	m := auth.NewMemory(auth.MemoryConfig{})
 	pw := []byte("secret")
-	key := func(id uint32) { m.SetKey(id, fmt.Appendf(nil, "key %d", id)) }
-	key(5)
+	m.SetKey(5, []byte("key"))
 	m.Remember("a", 1, pw)
-	key(7)
-	m.Remember("b", 1, pw)
-	key(4) // too old: ignored
-	if !m.Known("a", 1, pw) || !m.Known("b", 1, pw) {
-		t.Fatal("the key before does not count")
+	old, _ := m.Touch("a")
+	if m.SetKey(5, []byte("key")) || !m.Known("a", 1, pw) {
+		t.Fatal("the same key emptied the cache")
 	}
-	key(6) // between: takes the place of 5
-	if m.Known("a", 1, pw) || !m.Known("b", 1, pw) || m.Len() != 1 {
-		t.Fatal("an old key still counts")
+	changed := m.SetKey(6, []byte("another"))
+	if m.Learn(old); !changed || m.Known("a", 1, pw) || m.Len() != 0 {
+		t.Fatal("an entry of a replaced key is cached")
 	}
-	m.SetKey(7, []byte("another"))
-	if m.Known("b", 1, pw) {
-		t.Fatal("a replaced key still counts")
+}
+
+func TestMemoryPagesDuringLogins(t *testing.T) {
+	m := auth.NewMemory(auth.MemoryConfig{})
+	m.SetKey(1, []byte("key"))
+	for i := range 200 {
+		m.Remember(fmt.Sprint(i), uint64(i%2), nil)
+	}
+	m.DeleteFunc(func(e auth.Entry) bool { return e.Version == 1 })
+	seen := map[string]bool{}
+	for offset := 0; offset < 120; offset += 7 {
+		for _, e := range m.Page(offset, 7) {
+			seen[e.User] = true
+		}
+		m.Known(fmt.Sprint(offset), 0, nil)
+	}
+	for i := range 200 {
+		if user, want := fmt.Sprint(i), i%2 == 0; seen[user] != want || m.Known(user, uint64(i%2), nil) != want {
+			t.Errorf("user %s: listed %v, want %v", user, seen[user], want)
+		}
 	}
 }
 
 func TestMemoryPeers(t *testing.T) {
-	c := &clock{time.Unix(1000, 0)}
 	pw := []byte("secret")
-	b := auth.NewMemory(auth.MemoryConfig{TTL: time.Minute, Now: c.Now})
-	a := auth.NewMemory(auth.MemoryConfig{TTL: time.Minute, Now: c.Now, OnRemember: b.Learn})
+	b := auth.NewMemory(auth.MemoryConfig{})
+	a := auth.NewMemory(auth.MemoryConfig{OnRemember: b.Learn})
 	for _, m := range []*auth.Memory{a, b} {
 		m.SetKey(1, []byte("shared"))
 	}
 	a.Remember("u", 1, pw)
 	if !b.Known("u", 1, pw) {
 		t.Fatal("a peer does not know")
-	}
-	// Passing entries round does not keep them alive.
-	c.now = c.now.Add(50 * time.Second)
-	for _, e := range a.Export() {
-		b.Learn(e)
-	}
-	for _, e := range b.Export() {
-		a.Learn(e)
-	}
-	c.now = c.now.Add(10 * time.Second)
-	if a.Known("u", 1, pw) || b.Known("u", 1, pw) {
-		t.Fatal("alive for ever")
 	}
 	// A false entry neither passes nor replaces a true one; a true one found out
 	// here replaces it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -21,13 +22,15 @@ type Secrets struct {
 
 // Keys are those in force.
 type Keys struct {
-	ID       uint32     `json:"id"` // of the newest password key
+	ID       uint32     `json:"id"` // of the password key
 	Password []byte     `json:"password"`
 	Tickets  [][32]byte `json:"tickets"` // the newest first
 	Made     time.Time  `json:"made"`
 }
 
-// secretLife is how long keys are used for new entries and tickets.
+// secretLife is how long a key is used for new TLS tickets. The key of the password cache is not
+// rotated: it is only ever stored beside the entries, so a new one would protect nothing, and
+// connected clients do not send their passwords again.
 const secretLife = 12 * time.Hour
 
 // Use calls f with the keys in force, if there are any, and with those that follow. It must
@@ -60,11 +63,16 @@ func (s *Secrets) Receive(blob []byte) {
 func (s *Secrets) renew(now time.Time) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.keys.Password) > 0 && now.Sub(s.keys.Made) < secretLife {
+	// Abs: keys made by a clock that was far ahead must rotate too.
+	if len(s.keys.Password) > 0 && now.Sub(s.keys.Made).Abs() < secretLife {
 		return nil
 	}
-	k := Keys{ID: s.keys.ID + 1, Password: make([]byte, 32), Tickets: make([][32]byte, 1), Made: now}
-	_, _ = rand.Read(k.Password) // neither fails
+	k := Keys{ID: s.keys.ID, Password: s.keys.Password, Tickets: make([][32]byte, 1), Made: now}
+	if len(k.Password) == 0 {
+		// The time keeps the id apart from that of a key which only an unreachable node has.
+		k.ID, k.Password = max(k.ID+1, uint32(now.Unix())), make([]byte, 32)
+		_, _ = rand.Read(k.Password) // never fails
+	}
 	_, _ = rand.Read(k.Tickets[0][:])
 	if len(s.keys.Tickets) > 0 {
 		k.Tickets = append(k.Tickets, s.keys.Tickets[0])
@@ -99,21 +107,27 @@ func (s *Secrets) blob() []byte {
 	return s.keys.encode()
 }
 
-// askSecretsTime bounds how long a new leader asks one peer for the secrets.
-const askSecretsTime = 500 * time.Millisecond
-
-// takeSecrets has a leader that was just started take over the secrets that its peers
-// hold: with new ones nobody would know a verified password or a TLS ticket any more.
-func (a *Authority) takeSecrets(ctx context.Context) {
-	for _, peer := range a.cluster.Others() {
-		ctx, cancel := context.WithTimeout(ctx, askSecretsTime)
-		blob, err := a.askSecrets.Node(ctx, peer, cluster.None{})
-		cancel()
-		if err == nil && len(blob) > 0 {
-			a.secrets.Receive(blob)
-			return
+// adopt gives a newly started leader the newest secrets that its peers hold, because new ones
+// would invalidate every cached password and TLS ticket. It reports false if none were found and
+// too few voters answered to conclude that there are none.
+func (s *Secrets) adopt(answers []cluster.Answer[[]byte], isVoter func(node string) bool) bool {
+	var newest Keys
+	answered, silent := 0, 0
+	for _, a := range answers {
+		var k Keys
+		if a.Err == nil && json.Unmarshal(a.Out, &k) == nil && k.Made.After(newest.Made) {
+			newest = k
+		}
+		switch {
+		case !isVoter(a.Node):
+		case errors.Is(a.Err, cluster.ErrSilent):
+			silent++
+		default:
+			answered++
 		}
 	}
+	s.Receive(newest.encode())
+	return len(newest.Password) > 0 || silent == 0 || answered > silent
 }
 
 // handDown has the leader make the secrets in time and give them to all.
@@ -121,8 +135,8 @@ func (a *Authority) handDown(ctx context.Context) {
 	if !a.cluster.Leads() {
 		return
 	}
-	if a.secrets.blob() == nil {
-		a.takeSecrets(ctx)
+	if a.secrets.blob() == nil && !a.secrets.adopt(a.askSecrets.All(ctx, cluster.None{}), a.isVoter) {
+		return
 	}
 	blob := a.secrets.renew(time.Now())
 	if blob == nil && a.consensus.Secrets() == nil {

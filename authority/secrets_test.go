@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/cluster"
 )
 
 // Ticket keys rotate with the one before still opening tickets, and are made anew
@@ -22,9 +24,41 @@ func TestSecretsRotate(t *testing.T) {
 	if len(used) != 3 || len(used[2].Tickets) != 2 || used[2].Tickets[1] != used[1].Tickets[0] || used[2].Tickets[0] == used[1].Tickets[0] {
 		t.Errorf("%+v", used)
 	}
+	if used[2].ID != used[0].ID || !bytes.Equal(used[2].Password, used[0].Password) {
+		t.Error("the rotation replaced the key of the password cache")
+	}
 	s.Receive(s.replace(now.Add(2*secretLife + time.Second)))
 	last := used[len(used)-1]
-	if len(last.Tickets) != 1 || last.Tickets[0] == used[2].Tickets[0] || bytes.Equal(last.Password, used[2].Password) || last.ID != used[2].ID+1 {
+	if len(last.Tickets) != 1 || last.Tickets[0] == used[2].Tickets[0] || bytes.Equal(last.Password, used[2].Password) || last.ID <= used[2].ID {
 		t.Errorf("an old key is left: %+v", last)
+	}
+}
+
+func TestSecretsFromTheFutureRotate(t *testing.T) {
+	s, now := new(Secrets), time.Unix(1e9, 0)
+	s.renew(now.AddDate(1, 0, 0))
+	if s.renew(now) == nil {
+		t.Error("a ticket key made by a wrong clock stays in use for a year")
+	}
+}
+
+func TestNewLeaderAdoptsSecrets(t *testing.T) {
+	type answers = []cluster.Answer[[]byte]
+	peer, now := new(Secrets), time.Unix(1e9, 0)
+	older, newer := peer.renew(now), peer.replace(now.Add(time.Hour))
+	for name, c := range map[string]struct {
+		answers answers
+		decided bool
+		want    []byte
+	}{
+		"the newest wins":  {answers{{}, {Out: older}, {Out: newer}}, true, newer},
+		"one peer is down": {answers{{}, {Err: cluster.ErrSilent}, {Out: older}}, true, older},
+		"cold start":       {answers{{}, {}, {Err: cluster.ErrSilent}}, true, nil},
+		"slow peers":       {answers{{}, {Err: cluster.ErrSilent}, {Err: cluster.ErrSilent}}, false, nil},
+	} {
+		s := new(Secrets)
+		if decided := s.adopt(c.answers, func(string) bool { return true }); decided != c.decided || !bytes.Equal(s.blob(), c.want) {
+			t.Errorf("%s: decided %v with %s", name, decided, s.blob())
+		}
 	}
 }

@@ -214,7 +214,7 @@ func (n *Node) openMembers(context.Context) error {
 func (n *Node) openAccess(ctx context.Context) (err error) {
 	n.problems = problems.New(n.log)
 	n.access, err = access.Open(ctx, access.Deps{
-		Config: n.Config, Cluster: n.cluster, Store: n.store, Secrets: &n.secrets, Trusts: n.identity.Trusts, Leased: n.leased,
+		Config: n.Config, Cluster: n.cluster, Store: n.store, Secrets: &n.secrets, Trusts: n.identity.Trusts, Memory: n.heap.limit,
 		OldBroker: func() (uint64, string, func() (*tls.Config, error)) { return n.connectors.OldBroker() },
 		Kick:      func(client string, reason byte) bool { return n.broker.Kick(client, reason) },
 		Logger:    n.log, Registerer: n.reg,

@@ -1,0 +1,94 @@
+package access
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// refreshEvery is how often an open connection counts as a fresh login. It must be well below
+// guestFor.
+const refreshEvery = 10 * time.Minute
+
+// cacheLimit is the number of cached passwords for a memory limit in bytes. An entry takes
+// about 200 bytes, so a full cache takes about 5% of the limit.
+func cacheLimit(memory uint64) int { return int(min(max(memory/4096, 10_000), 4_000_000)) }
+
+// pageRequest asks for a page of a peer's cache.
+type pageRequest struct {
+	After int `json:"after"`
+}
+
+// openCache creates the password cache and serves it to the peers.
+func (a *Control) openCache(memory uint64) error {
+	a.memory = auth.NewMemory(auth.MemoryConfig{
+		Limit: cacheLimit(memory), OnRemember: func(e auth.Entry) { a.cacheSync.share(e.User) },
+	})
+	push := cluster.Serve(a.cluster, "/v1/remember", func(_ context.Context, batch []auth.Entry) (cluster.None, error) {
+		for _, e := range batch {
+			a.memory.Learn(e)
+		}
+		return cluster.None{}, nil
+	})
+	pull := cluster.Serve(a.cluster, "/v1/recall", func(_ context.Context, r pageRequest) ([]auth.Entry, error) {
+		return a.memory.Page(r.After, pullPage), nil
+	})
+	a.cacheSync = &cacheSync{
+		cache: a.memory, peers: a.cluster.Others, log: a.log, ctx: a.ctx,
+		pull: func(ctx context.Context, peer string, offset int) ([]auth.Entry, error) {
+			return pull.Node(ctx, peer, pageRequest{offset})
+		},
+		push: func(ctx context.Context, peer string, batch []auth.Entry) error {
+			_, err := push.Node(ctx, peer, batch)
+			return err
+		},
+	}
+	return a.reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "mqcluster_node_password_cache_entries", Help: "Users whose verified password is cached on this node.",
+	}, func() float64 { return float64(a.memory.Len()) }))
+}
+
+// Settled reports whether the password cache is ready for clients. A load balancer sends a
+// restarted node most new connections, and each would otherwise cost a hash. Call it only while
+// the node has a lease.
+func (a *Control) Settled() bool { return a.cacheSync.ready() }
+
+func (a *Control) refreshLoop() {
+	for {
+		select {
+		case <-a.ctx.Done():
+			return
+		case <-time.After(refreshEvery):
+		}
+		applied := a.store.AppliedIndex() // before the policy, which is then at least as new
+		a.dropOutdated(applied, a.store.Policy())
+		a.refreshConnected()
+	}
+}
+
+// dropOutdated erases the entries of changed passwords and removed users, which already match no
+// login. An entry from a peer that is further in the log stays.
+func (a *Control) dropOutdated(applied uint64, policy *auth.Policy) {
+	a.memory.DeleteFunc(func(e auth.Entry) bool {
+		u, ok := policy.User(e.User)
+		return (!ok || u.Version != e.Version) && session.Pos(e.Version).Index() < applied
+	})
+}
+
+// refreshConnected renews what a login earns for every client that is still connected. Otherwise
+// the most stable clients would be the first to be forgotten.
+func (a *Control) refreshConnected() {
+	var users []string
+	for _, c := range a.proofs.admitted() {
+		a.guard.trust(c.address, c.user)
+		if _, ok := a.memory.Touch(c.user); ok {
+			users = append(users, c.user)
+		}
+	}
+	a.cacheSync.share(users...)
+}
