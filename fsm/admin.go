@@ -161,6 +161,7 @@ func rulesOf(rules []*logpb.Rule) (out []auth.Rule) {
 }
 
 func (a *applier) tokenPut(c *logpb.TokenPut) {
+	a.dropExpiredTokens()
 	t := &logpb.Token{Id: c.Id, Hash: c.Hash, ExpiresAt: c.ExpiresAt, Uses: c.Uses, CreatedAt: a.stamp, Enrolment: c.Enrolment}
 	a.tokens[c.Id] = t
 	a.setProto(appendString(keyToken, c.Id), t)
@@ -238,6 +239,9 @@ func (a *applier) memberRemove(c *logpb.MemberRemove) error {
 }
 
 func (a *applier) certPut(c *logpb.CertPut) {
+	if c.Kind == "node" && !c.Revoked {
+		a.dropExpiredCerts(c.NotBefore)
+	}
 	rec := &logpb.Cert{
 		Serial: c.Serial, Subject: c.Subject, Kind: c.Kind,
 		NotBefore: c.NotBefore, NotAfter: c.NotAfter, Revoked: c.Revoked,

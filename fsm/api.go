@@ -9,6 +9,7 @@ import (
 const maxAPITokens = 1000
 
 func (a *applier) apiTokenPut(c *logpb.ApiTokenPut) error {
+	a.dropExpiredAPITokens()
 	switch {
 	case a.apiTokens[c.Id] != nil:
 		return refused("there is an API token %q already", c.Id)
@@ -18,11 +19,16 @@ func (a *applier) apiTokenPut(c *logpb.ApiTokenPut) error {
 	t := &logpb.ApiToken{
 		Id: c.Id, Hash: c.Hash, Name: c.Name, Role: c.Role, ExpiresAt: c.ExpiresAt, CreatedAt: a.stamp,
 	}
-	a.apiTokens[c.Id] = t
-	a.table.api.Store(c.Id, t)
+	a.addAPIToken(c.Id, t)
 	a.setProto(appendString(keyAPIToken, c.Id), t)
 	a.flush = true
 	return nil
+}
+
+func (st *state) addAPIToken(id string, t *logpb.ApiToken) {
+	st.apiTokens[id] = t
+	st.table.api.Store(id, t)
+	st.timers.add(t.ExpiresAt, "") // or it would never expire in a cluster that logs nothing
 }
 
 func (a *applier) apiTokenRemove(c *logpb.ApiTokenRemove) error {

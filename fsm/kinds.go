@@ -112,7 +112,7 @@ func kindOf(key byte) kind {
 			load: func(st *state, k string, v any) { st.tokens[k] = v.(*logpb.Token) }}
 	case keyAPIToken:
 		return kind{name: "API token", own: true, read: protoIn[logpb.ApiToken],
-			load: func(st *state, k string, v any) { st.apiTokens[k] = v.(*logpb.ApiToken); st.table.api.Store(k, v) }}
+			load: func(st *state, k string, v any) { st.addAPIToken(k, v.(*logpb.ApiToken)) }}
 	case keyMember:
 		return kind{name: "node", own: true, read: protoIn[logpb.Member],
 			load: func(st *state, k string, v any) { st.members[k] = &member{rec: v.(*logpb.Member)} }}

@@ -1,11 +1,39 @@
 package fsm
 
-import "container/heap"
+import (
+	"container/heap"
+	"slices"
+)
 
 // timers is a heap of moments: a session ends then, or its will fires, or that of a
 // connection that was taken over. Items are never searched for: one whose session ends
 // at another time by now is passed over.
-type timers struct{ h timerHeap }
+// An item without a client only makes the leader advance log time.
+type timers struct {
+	h    timerHeap
+	live int // items after the last dropStaleTimers
+}
+
+// spareTimers keeps a small heap from being rebuilt often.
+const spareTimers = 1024
+
+// dropStaleTimers removes the items that fireDue would pass over, once the heap has doubled. Each
+// disconnect adds one, which would otherwise stay for the whole session expiry interval.
+func (st *state) dropStaleTimers() {
+	t := &st.timers
+	if len(t.h) <= 2*t.live+spareTimers {
+		return
+	}
+	t.h = slices.DeleteFunc(t.h, func(i timer) bool {
+		if i.epoch != 0 || i.client == "" {
+			return false
+		}
+		s := st.sessions[i.client]
+		return s == nil || i.at != s.rec.ExpiresAt && i.at != s.rec.WillAt
+	})
+	heap.Init(&t.h)
+	t.live = len(t.h)
+}
 
 type timer struct {
 	at     int64 // log time, ms

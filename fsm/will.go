@@ -21,6 +21,7 @@ func (a *applier) fireWill(s *sess) {
 
 // fireDue lets everything happen that was due by the log's time.
 func (a *applier) fireDue() {
+	a.dropStaleTimers()
 	for {
 		t, ok := a.timers.pop(a.stamp)
 		if !ok {
