@@ -151,16 +151,6 @@ func (a *Authority) CanSign() error {
 	return err
 }
 
-// Key is the certificate and the key of the CA that devices trust: of the older one, in a
-// rotation.
-func (a *Authority) Key() (cert, key []byte, err error) {
-	ca, err := a.keyring.Get(a.Record().Nodes)
-	if err != nil {
-		return nil, nil, err
-	}
-	return ca.PEM()
-}
-
 // signNode signs a node's certificate and notes it in the log.
 func (a *Authority) signNode(ctx context.Context, ca *mtls.CA, id string, r renewRequest) ([]byte, error) {
 	cert, err := ca.Sign(r.CSR, mtls.Profile{Kind: mtls.KindNode, Name: id, Names: r.Names, ForClients: r.ForClients}, a.wall())
