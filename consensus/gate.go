@@ -3,7 +3,6 @@ package consensus
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,7 +30,6 @@ type gatedTransport struct {
 	peers     map[raft.ServerID]told
 	announced point
 
-	opened  atomic.Int32 // handovers under way
 	notices sync.WaitGroup
 
 	*contacts
@@ -68,15 +66,6 @@ func (t *gatedTransport) stored(last uint64) {
 func (t *gatedTransport) wake() {
 	close(t.woken)
 	t.woken = make(chan struct{})
-}
-
-// open holds nothing back until shut is called. Raft waits for an append before it hands over.
-func (t *gatedTransport) open() (shut func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.opened.Add(1)
-	t.wake()
-	return func() { t.opened.Add(-1) }
 }
 
 // AppendEntries implements raft.Transport.
@@ -132,7 +121,7 @@ func (t *gatedTransport) knows(id raft.ServerID, req *raft.AppendEntriesRequest)
 	defer t.mu.Unlock()
 	p := t.peers[id]
 	known = p.term == req.Term && p.last.index == req.PrevLogEntry && p.commit >= req.LeaderCommitIndex
-	if known && p.commit >= t.last && t.opened.Load() == 0 {
+	if known && p.commit >= t.last {
 		woken = t.woken
 	}
 	return known, woken

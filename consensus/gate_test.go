@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"bytes"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -141,28 +140,4 @@ func TestNeedlessAppends(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A leader that hands over while entries are on their way has raft send one more append, and waits
-// for it. It may have nothing to tell, and must not be held back.
-func TestHandOverIsNotHeldBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		g := newGatedTransport(t.Context(), nil, nil, time.Second, func() time.Duration { return time.Since(began) })
-		confirmed := raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 7, LeaderCommitIndex: 7}
-		g.stored(7)
-		g.told("f", "", &confirmed)
-		var held sync.WaitGroup
-		held.Go(func() { g.needless("f", &confirmed) })
-		synctest.Wait()
-		shut := g.open()
-		held.Wait()
-		if g.needless("f", &confirmed); time.Since(began) > 0 {
-			t.Errorf("it was held for %v", time.Since(began))
-		}
-		shut()
-		if g.needless("f", &confirmed); time.Since(began) == 0 {
-			t.Error("nothing is held back afterwards")
-		}
-	})
 }
