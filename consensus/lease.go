@@ -120,9 +120,7 @@ func (l *lessee) incarnated(incarnation uint64) {
 	l.incarnation = incarnation
 	l.settle()
 	l.mu.Unlock()
-	if incarnation == 0 {
-		l.ask()
-	}
+	l.ask() // for another incarnation, or to tell the leader that this node has caught up
 }
 
 // settle makes until follow from what was granted. mu is held.

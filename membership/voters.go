@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/fault"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/session"
 )
 
 // voters is how many of n members vote, most at most. Both of two do, so that what is
@@ -156,7 +158,7 @@ func (g *Register) seats(d time.Duration) []seat {
 	st := g.consensus.Status()
 	var out []seat
 	for _, m := range g.cluster.Members() {
-		s := seat{node: m.Node, leader: m.Node == g.cluster.Node(), never: m.ServingOnly, joined: m.JoinedAt, behind: st.CommitIndex}
+		s := seat{node: m.Node, leader: m.Node == g.cluster.Node(), never: m.ServingOnly, joined: m.JoinedAt, behind: math.MaxUint64}
 		for _, server := range st.Servers {
 			if server.Node == m.Node && server.Store == m.Store {
 				s.voter = server.Voter
@@ -164,7 +166,9 @@ func (g *Register) seats(d time.Duration) []seat {
 		}
 		s.up = g.consensus.InContact(m.Node, m.Store, d)
 		for _, l := range st.Leases {
-			if l.Node == m.Node && l.Granted && l.Age < g.cfg().Raft.Lease {
+			// In a short log even an empty node is few entries behind, so it must have applied its own start.
+			started := l.Incarnation == m.Incarnation && l.AppliedIndex >= session.Pos(l.Incarnation).Index()
+			if l.Node == m.Node && l.Granted && l.Age < g.cfg().Raft.Lease && started {
 				s.behind = st.CommitIndex - min(l.AppliedIndex, st.CommitIndex)
 			}
 		}
