@@ -27,6 +27,7 @@ type Node struct {
 	SlowSync  time.Duration
 	Listeners []Listener
 	Troubles  []problems.Trouble
+	SelfCheck SelfCheck
 	// SourcesDown says why, by the source's name.
 	SourcesDown map[string]string
 	// Since is when it first saw the alarms that it knows of, by their Key.
@@ -89,6 +90,7 @@ func Of(o *admin.Overview, f Facts) []admin.Alarm {
 		machineAlarms(add, o, o.Nodes[i].Node, &n)
 	}
 	clockAlarms(add, o, f.Nodes)
+	selfCheckAlarms(add, o, f.Nodes)
 	clusterAlarms(add, o)
 	certAlarms(add, o.At, f.Certs)
 	all = append(all, slices.Concat(troubles(f.Nodes), connectorAlarms(o), sourceAlarms(o, f.Nodes), backupAlarms(o, f.Backups))...)

@@ -164,10 +164,12 @@ type Raft struct {
 	TrailingLogs      int           `yaml:"trailing_logs" default:"50000" bounds:"0.." help:"entries kept after a snapshot for followers that were away; fewer if they are large, more while a follower catches up"`
 }
 
-// Storage is how much of its volume the node leaves free.
+// Storage is how much of its volume the node leaves free, and how often its state is checked.
 type Storage struct {
 	Low     Size `yaml:"low" live:"at once" help:"free space below which the node does not lead, and durable publishes are refused where the cluster needs its disk; 0: 1GiB or 5% of the volume, whichever is more, but on a volume below 4GiB a quarter of it or 512MiB, whichever is more; half of the volume at most"`
 	Reserve Size `yaml:"reserve" live:"at once" help:"free space below which the node stores no more and serves nobody; 0: 256MiB; a quarter of the volume at most"`
+
+	VerifyInterval time.Duration `yaml:"verify_interval" default:"24h" bounds:"0s.." live:"at once" help:"time between two comparisons of all nodes' states, which the leader starts; a node that differs from the quorum is rebuilt; 0: never"`
 }
 
 // Drain is how a node lets go of its clients.

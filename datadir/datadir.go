@@ -74,12 +74,14 @@ func (d Dir) Read() (Record, error) {
 }
 
 // Write is durable on return.
-func (d Dir) Write(m Record) error {
-	data, err := json.MarshalIndent(m, "", "  ")
+func (d Dir) Write(m Record) error { return writeJSON(d.record(), m) }
+
+func writeJSON(path string, v any) error {
+	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
 	}
-	return durable.Write(d.record(), 0o600, append(data, '\n'))
+	return durable.Write(path, 0o600, append(data, '\n'))
 }
 
 // Prepare makes the directory, and empties it of what an init or join that did
@@ -91,7 +93,7 @@ func (d Dir) Prepare() error {
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return fmt.Errorf("make the data directory %s: %w; make it, or choose another with --data-dir", d, err)
 	}
-	for _, part := range []string{d.Raft(), d.State()} {
+	for _, part := range []string{d.Raft(), d.State(), d.rebuild(), d.SelfCheck()} {
 		if err := os.RemoveAll(part); err != nil {
 			return fmt.Errorf("remove what an unfinished start left: %w", err)
 		}

@@ -5,8 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -100,15 +98,9 @@ func (q question) ask(ctx context.Context, s consensus.Server) (LiveMember, bool
 			return q.own, nil
 		},
 	}}
-	client := &http.Client{Transport: &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return dialer.DialContext(ctx, "tcp", s.Address)
-		},
-		DisableKeepAlives: true,
-	}}
 	status, err := cluster.Post[struct {
 		Lease int64 `json:"lease_ms"`
-	}](ctx, client, "http://"+s.Node+"/v1/node", cluster.None{})
+	}](ctx, clientFor(dialer, s.Address), "http://"+s.Node+"/v1/node", cluster.None{})
 	m.Serves = err == nil && status.Lease > 0
 	m.Refuses = q.own != nil && errors.Is(consensus.CertificateError(err), consensus.ErrRemoved)
 	return m, lives.Load()

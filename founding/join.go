@@ -77,15 +77,7 @@ func Join(ctx context.Context, cfg configuration.Config, opts JoinOptions, log *
 // askToJoin dials with the pinned CA and makes the one call.
 func askToJoin(ctx context.Context, address string, token mtls.Token, req membership.JoinRequest) (membership.JoinAnswer, error) {
 	dialer := &tls.Dialer{NetDialer: &net.Dialer{Timeout: cluster.Timeout}, Config: mtls.JoinClient(token, mesh.ProtoJoin)}
-	c := &http.Client{
-		Timeout: 3 * cluster.Timeout,
-		Transport: &http.Transport{
-			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return dialer.DialContext(ctx, "tcp", address)
-			},
-			DisableKeepAlives: true,
-		},
-	}
+	c := clientFor(dialer, address)
 	const url = "http://cluster/v1/join"
 	req.Level = fsm.Level
 	out, err := cluster.Post[membership.JoinAnswer](ctx, c, url, req)
@@ -98,3 +90,16 @@ func askToJoin(ctx context.Context, address string, token mtls.Token, req member
 	}
 	return out, err
 }
+
+// clientFor calls the node at address without a mesh. cluster.Post bounds each call.
+func clientFor(dialer *tls.Dialer, address string) *http.Client {
+	return &http.Client{Transport: &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return dialer.DialContext(ctx, "tcp", address)
+		},
+		DisableKeepAlives: true,
+	}}
+}
+
+// Joined reports whether the data directory holds a node, so that Join needs no token.
+func Joined(cfg configuration.Config) bool { return datadir.Dir(cfg.DataDir).Initialised() }

@@ -157,6 +157,9 @@ func Recover(ctx context.Context, cfg configuration.Config, log *slog.Logger) (*
 	if err != nil {
 		return nil, fmt.Errorf("let the lost members go: %w; run mqcluster recover again", err)
 	}
+	if err := dir.CancelRebuild(); err != nil { // this node's data is the cluster's now
+		return nil, err
+	}
 	m.Recovering = false
 	return s, dir.Write(m)
 }

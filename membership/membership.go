@@ -67,5 +67,6 @@ func Open(ctx context.Context, d Deps) *Register {
 	cluster.ServeOn(g.cluster, mesh.ProtoJoin, "/v1/join", g.askJoin.Leader) // any node takes it, the leader decides
 	g.askLeave = cluster.Serve(g.cluster, "/v1/leave", g.expel)
 	g.askMoved = cluster.Serve(g.cluster, "/v1/moved", g.hearMoved)
+	cluster.Serve(g.cluster, RebuildPath, g.rebuild)
 	return g
 }

@@ -71,11 +71,12 @@ func (n *Node) openAPITLS() (*tls.Config, error) {
 // openOperator comes before the mesh is started: it answers the other nodes.
 func (n *Node) openOperator(context.Context) (err error) {
 	d := operate.Deps{
-		Config: n.Config, Version: n.deps.Version, Started: n.started, ClusterName: n.joinedName,
+		Config: n.Config, Version: n.deps.Version, Started: n.started, ClusterName: n.joinedName, StoreID: n.storeID,
 		Node: operate.Node{
 			Serving: n.listening, Closed: n.closedListeners, Admitting: n.admitting.Load, Admit: n.checkLease,
 			FilesWanted: n.filesWanted, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig,
 			Refusing: n.refusing, RefusesAll: n.refusesAll, Memory: n.heap.room, Dropped: n.queues.total.Load, Listeners: n.tls.listeners,
+			Rebuild: func(reason string) { n.restartToRebuild(reason, true) }, LastRebuild: n.lastRebuild,
 			Leave: n.goneFor, Stop: func() { n.stop.Do(func() { close(n.asked) }) },
 		},
 		Cluster: n.cluster, Consensus: n.consensus, Store: n.store, Broker: n.broker, Routes: n.routes, Authority: n.authority,

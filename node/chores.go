@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/gossip"
 	"github.com/mqcluster/mqcluster/operate"
 	"github.com/mqcluster/mqcluster/operate/samples"
+	"github.com/mqcluster/mqcluster/operate/selfcheck"
 	"github.com/mqcluster/mqcluster/quiet"
 	"github.com/mqcluster/mqcluster/session"
 )
@@ -29,6 +30,9 @@ func (n *Node) openChores(context.Context) error {
 		{shortPortPause, n.retryPorts},
 		{time.Second, n.members.Contact},
 		{2 * time.Second, n.access.ProbeSources},
+		{selfcheck.Step, n.operator.Checker().CheckEntries},
+		{selfcheck.Step, n.operator.Checker().CheckState},
+		{time.Second, n.finishRebuild},
 		{samples.Step, n.operator.SampleRates},
 		{operate.AlarmStep, n.operator.WatchAlarms},
 		{5 * time.Second, n.publishSys},

@@ -108,20 +108,21 @@ func TestLiveKeys(t *testing.T) {
 		want  any
 	}
 	effects := map[string]effect{
-		"listeners":            {"[{kind: tls, address: '" + address + "'}]", func(n *Node) any { return n.ports.all[0].open.Addr().String() }, address},
-		"server_names":         {"[x.example]", func(n *Node) any { return n.Config().ServerNames }, []string{"x.example"}},
-		"mesh.peers":           {"['b=127.0.0.1:1']", func(n *Node) any { return n.Config().Mesh.Peer("b") }, "127.0.0.1:1"},
-		"log.level":            {"error", func(n *Node) any { return n.deps.Level.Level() }, slog.LevelError},
-		"auth.argon2_memory":   {"1MiB", hash, "m=1024,t=2,p=1"},
-		"auth.argon2_time":     {"3", hash, "m=19456,t=3,p=1"},
-		"storage.low":          {"64MiB", marks(0), uint64(256 << 20)}, // storage.reserve's default
-		"storage.reserve":      {"1MiB", marks(1), uint64(1 << 20)},
-		"drain.delay":          {"7s", func(n *Node) any { return n.Config().Drain.Delay }, 7 * time.Second},
-		"drain.timeout":        {"7s", func(n *Node) any { return n.Config().Drain.Timeout }, 7 * time.Second},
-		"drain.isolated_after": {"7s", func(n *Node) any { return n.broker.Config().UnservedTimeout }, 7 * time.Second},
-		"drain.grace":          {"7s", func(n *Node) any { return n.broker.Config().DrainGrace }, uint32(7)},
-		"drain.reference":      {"other", func(n *Node) any { return n.broker.Config().ServerReference }, "other"},
-		"auth.reveal_denials":  {"true", func(n *Node) any { return n.broker.Config().RevealDenials }, true},
+		"listeners":               {"[{kind: tls, address: '" + address + "'}]", func(n *Node) any { return n.ports.all[0].open.Addr().String() }, address},
+		"server_names":            {"[x.example]", func(n *Node) any { return n.Config().ServerNames }, []string{"x.example"}},
+		"mesh.peers":              {"['b=127.0.0.1:1']", func(n *Node) any { return n.Config().Mesh.Peer("b") }, "127.0.0.1:1"},
+		"log.level":               {"error", func(n *Node) any { return n.deps.Level.Level() }, slog.LevelError},
+		"auth.argon2_memory":      {"1MiB", hash, "m=1024,t=2,p=1"},
+		"auth.argon2_time":        {"3", hash, "m=19456,t=3,p=1"},
+		"storage.low":             {"64MiB", marks(0), uint64(256 << 20)}, // storage.reserve's default
+		"storage.reserve":         {"1MiB", marks(1), uint64(1 << 20)},
+		"storage.verify_interval": {"7h", func(n *Node) any { return n.Config().Storage.VerifyInterval }, 7 * time.Hour},
+		"drain.delay":             {"7s", func(n *Node) any { return n.Config().Drain.Delay }, 7 * time.Second},
+		"drain.timeout":           {"7s", func(n *Node) any { return n.Config().Drain.Timeout }, 7 * time.Second},
+		"drain.isolated_after":    {"7s", func(n *Node) any { return n.broker.Config().UnservedTimeout }, 7 * time.Second},
+		"drain.grace":             {"7s", func(n *Node) any { return n.broker.Config().DrainGrace }, uint32(7)},
+		"drain.reference":         {"other", func(n *Node) any { return n.broker.Config().ServerReference }, "other"},
+		"auth.reveal_denials":     {"true", func(n *Node) any { return n.broker.Config().RevealDenials }, true},
 
 		"abuse.address_failures": {"7", func(n *Node) any { return n.access.Abuse().AddressFailures }, 7},
 		"abuse.user_failures":    {"7", func(n *Node) any { return n.access.Abuse().UserFailures }, 7},

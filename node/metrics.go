@@ -25,7 +25,7 @@ func (n *Node) openMetrics(context.Context) error {
 		&certDays{n: n, days: prometheus.NewDesc("mqcluster_tls_certificate_days_left",
 			"Days until a certificate ends: of the node, of the CA, of each listener.", []string{"certificate"}, nil)},
 	}
-	for _, g := range n.gauges() {
+	for _, g := range append(n.gauges(), n.selfCheckGauges()...) {
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "mqcluster_" + g.name, Help: g.help, ConstLabels: g.labels}, g.value))
 	}
 	for _, c := range all {

@@ -92,6 +92,7 @@ type Node struct {
 	book        addressBook
 	events      cluster.Gate
 	queues      queues
+	rebuild     rebuilding
 	shortage    shortage
 	retained    retainedRoom
 	loads       sysLoads // of publishSys alone
@@ -149,6 +150,7 @@ func Open(ctx context.Context, cfg configuration.Config, deps Deps) (_ *Node, er
 	}{
 		{"data directory", n.openDir},
 		{"identity", n.openIdentity},
+		{"rebuild", n.openRebuild},
 		{"memory", n.openMemory},
 		{"disk", n.openDisk},
 		{"state", n.openStore},
@@ -173,6 +175,7 @@ func Open(ctx context.Context, cfg configuration.Config, deps Deps) (_ *Node, er
 		{"backups", func(context.Context) error { return n.operator.ScheduleBackups() }},
 	} {
 		if err := step.open(ctx); err != nil {
+			n.rebuildIfDamaged(err)
 			return nil, fmt.Errorf("start node %s: %w", cfg.Node.ID, err)
 		}
 	}
@@ -261,7 +264,7 @@ func (n *Node) openIdentity(context.Context) error {
 
 func (n *Node) openStore(ctx context.Context) error {
 	s, err := fsm.Open(ctx, n.storeConfig(), fsm.Deps{
-		Logger: n.log, Observe: n.events.Observe, Halt: n.deps.Fatal, Room: n.disk.Holds,
+		Logger: n.log, Observe: n.events.Observe, Halt: n.halt, Room: n.disk.Holds,
 	})
 	if err != nil {
 		return err

@@ -22,6 +22,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/membership"
 	"github.com/mqcluster/mqcluster/mesh/forward"
+	"github.com/mqcluster/mqcluster/operate/selfcheck"
 	"github.com/mqcluster/mqcluster/operate/verify"
 	"github.com/mqcluster/mqcluster/problems"
 	"github.com/mqcluster/mqcluster/syslog"
@@ -54,6 +55,10 @@ type Node struct {
 	// wants that.
 	Leave func(why string)
 	Stop  func()
+	// Rebuild ends the node because it differs from the quorum. LastRebuild is nil unless a rebuild
+	// is running or its old files are still there.
+	Rebuild     func(reason string)
+	LastRebuild func() *admin.Rebuild
 }
 
 // Listener is a listener's TLS with what it is for.
@@ -69,6 +74,7 @@ type Deps struct {
 	Started time.Time
 	// ClusterName is that of the cluster when the node came into it.
 	ClusterName string
+	StoreID     string
 	Node        Node
 
 	Cluster    *cluster.Cluster
@@ -119,6 +125,7 @@ type Operator struct {
 	alarms  alarm.Watch
 	led     time.Time // when WatchAlarms last saw a leader
 	verify  *verify.Service
+	checker *selfcheck.Checker
 	tracing tracing
 	judging chan struct{} // taken while rules are tested, for one at a time
 
@@ -154,6 +161,7 @@ func Open(d Deps) (*Operator, error) {
 	op.openRates()
 	op.ask = op.serve(op.cluster)
 	op.verify = verify.Serve(op.ctx, op.cluster, op.store, op.log)
+	op.openSelfCheck(d.StoreID)
 	return op, op.reg.Register(op.alarms.Collector())
 }
 

@@ -42,7 +42,8 @@ func (op *Operator) alarmFacts(told []nodeStatus) alarm.Facts {
 	f := alarm.Facts{Backups: op.backupJobs(), Certs: op.certs.endSoon(op), Nodes: make([]alarm.Node, len(told))}
 	for i, t := range told {
 		f.Nodes[i] = alarm.Node{
-			Clock: t.clock, SlowSync: time.Duration(t.SlowSync) * time.Millisecond, Listeners: t.Listeners, Troubles: t.Troubles, Since: t.Alarms, SourcesDown: t.Sources,
+			SelfCheck: t.SelfCheck,
+			Clock:     t.clock, SlowSync: time.Duration(t.SlowSync) * time.Millisecond, Listeners: t.Listeners, Troubles: t.Troubles, Since: t.Alarms, SourcesDown: t.Sources,
 		}
 	}
 	return f

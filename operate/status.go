@@ -35,6 +35,7 @@ type nodeStatus struct {
 	admin.Capacity
 	Connectors map[string]connector.Run `json:"connectors,omitempty"`
 	// For the alarms.
+	SelfCheck alarm.SelfCheck      `json:"self_check,omitzero"`
 	SlowSync  int64                `json:"slow_sync_ms,omitempty"`
 	Listeners []alarm.Listener     `json:"listeners,omitempty"`
 	Sources   map[string]string    `json:"sources_down,omitempty"` // why
@@ -53,7 +54,7 @@ func (op *Operator) self(context.Context, cluster.None) (nodeStatus, error) {
 		Draining: op.away.phase() != "", Uptime: int64(time.Since(op.started).Seconds()),
 		CertUntil: op.identity.NotAfter(), Counters: op.Counters(), Refusing: op.node.Refusing(), Closed: op.node.Closed(), Capacity: op.capacity(),
 		SlowSync: st.SlowSync.Milliseconds(), Listeners: op.listenersEnding(), Troubles: op.problems.Troubles(), Alarms: op.alarms.Since(),
-		Connectors: op.connectors.Runs(), Sources: op.access.SourcesDown(),
+		Connectors: op.connectors.Runs(), Sources: op.access.SourcesDown(), SelfCheck: op.selfChecked(),
 	}, nil
 }
 

@@ -51,15 +51,17 @@ The token is what mqcluster init or mqcluster token create printed; --token - an
 		if _, _, err := net.SplitHostPort(args[0]); err != nil {
 			return verb.Usagef("address %q is not host:port: write the mesh address of a member, such as 10.0.0.1:7883", args[0])
 		}
-		secret, err := a.readToken(token, tokenFile)
-		if err != nil {
-			return err
-		}
 		config, err := s.LoadNode()
 		if err != nil {
 			return err
 		}
-		options := founding.JoinOptions{Address: args[0], Token: secret, Replace: replace, ServingOnly: serving}
+		options := founding.JoinOptions{Address: args[0], Replace: replace, ServingOnly: serving}
+		// A member needs no token, and cannot read it again when it restarts itself for a rebuild.
+		if !founding.Joined(config.Config) {
+			if options.Token, err = a.readToken(token, tokenFile); err != nil {
+				return err
+			}
+		}
 		result, err := a.Join(cmd.Context(), config.Config, options)
 		if err != nil {
 			return err

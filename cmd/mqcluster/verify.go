@@ -21,10 +21,10 @@ queues, QoS 2 states, retained messages, users, rights, certificates, settings. 
 cluster goes on serving; each node reads all that it has stored, with half of one
 processor at most.
 
-Where the nodes differ, it names each record that differs and the nodes that have it
-otherwise than most. Such a node has a failing disk or memory, or met a bug: take it
-out (mqcluster leave), let it join again with an empty data directory, and verify
-again. The exit code is 1 unless all nodes were compared and agree.
+Where the nodes differ, it names the records and the nodes. A node that differs from a
+quorum of the voters is then rebuilt from its peers, unless storage.verify_interval
+is 0. The cluster also makes this comparison by itself, once per interval. The exit
+code is 1 unless all nodes were compared and agree.
 
 Messages that nobody is owed any more are left out: when they are deleted is each
 node's own affair.`,

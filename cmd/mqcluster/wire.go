@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -36,11 +35,7 @@ func wire(app *App) {
 	app.Open = func(ctx context.Context, config *configuration.Loaded, logger *slog.Logger, level *slog.LevelVar) (Node, error) {
 		return node.Open(ctx, config.Config, node.Deps{
 			Logger: logger, Level: level, Version: app.Build.Version, Reread: config.Again,
-			Fatal: func(err error) {
-				logger.Error("the process ends to keep what it has acknowledged", "err", err)
-				fmt.Fprintln(os.Stderr, "mqcluster:", err)
-				os.Exit(1)
-			},
+			Fatal: func(err error) { fatal(ctx, logger, err) },
 		})
 	}
 	app.Extra = append(app.Extra, func() *cobra.Command { return bench.Command() }, demo.Command)

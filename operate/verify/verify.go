@@ -2,6 +2,7 @@ package verify
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"slices"
@@ -33,6 +34,28 @@ func (svc *Service) Verify(ctx context.Context) (admin.Verification, error) {
 	return out, err
 }
 
+// HashStates returns one sum of the state at index for each member that could compute it.
+func (svc *Service) HashStates(ctx context.Context) (index uint64, sums map[string]string, err error) {
+	v := verification{svc: svc, name: datadir.NewID()}
+	defer v.end()
+	if err := v.hash(ctx); err != nil {
+		return 0, nil, err
+	}
+	sums = map[string]string{}
+	for _, m := range v.members {
+		if m.err != nil {
+			svc.log.Info("a node's state was not checked", "member", m.node, "err", m.err)
+			continue
+		}
+		if len(m.Faults) > 0 {
+			svc.log.Error("a node's state contradicts itself: run mqcluster verify", "member", m.node, "first", m.Faults[0])
+		}
+		sum := sha256.Sum256(m.Parts)
+		index, sums[m.node] = m.Index, hex.EncodeToString(sum[:])
+	}
+	return index, sums, nil
+}
+
 // verification asks all members for one comparison.
 type verification struct {
 	svc     *Service
@@ -59,7 +82,8 @@ func (v *verification) each(f func(m *verified) error) {
 	all.Wait()
 }
 
-func (v *verification) run(ctx context.Context) (admin.Verification, error) {
+// hash has every member hash its state at one log index.
+func (v *verification) hash(ctx context.Context) error {
 	for _, m := range v.svc.store.Members() {
 		v.members = append(v.members, &verified{node: m.Node})
 	}
@@ -68,10 +92,14 @@ func (v *verification) run(ctx context.Context) (admin.Verification, error) {
 		return err
 	})
 	if _, err := v.svc.cluster.ProposeResult(ctx, fsm.CutItem(v.name)); err != nil {
-		return admin.Verification{}, err
+		return err
 	}
 	v.each(func(m *verified) error { return v.poll(ctx, m) })
-	if err := ctx.Err(); err != nil {
+	return ctx.Err()
+}
+
+func (v *verification) run(ctx context.Context) (admin.Verification, error) {
+	if err := v.hash(ctx); err != nil {
 		return admin.Verification{}, err
 	}
 	most, parts := v.compare()

@@ -31,6 +31,8 @@ type Options struct {
 	// Proxy puts a proxy of the test before each mesh port, so that links can be
 	// cut.
 	Proxy bool
+	// Rebuilds allows nodes to rebuild themselves. In any other test that would hide a divergence.
+	Rebuilds bool
 	// Flags are further flags of every node, given to init and join.
 	Flags []string
 	// Disks gives every node a small file system of its own (root only); Wall a
@@ -282,9 +284,13 @@ func (c *Cluster) close() {
 			c.t.Errorf("unmount the disks: %v", err)
 		}
 	}
+	forbidden := []string{"panic:", "fatal error:", "DATA RACE", "a panic ended"}
+	if !c.options.Rebuilds {
+		forbidden = append(forbidden, "restarts to be rebuilt")
+	}
 	for _, n := range c.Nodes {
 		text := n.Log()
-		for _, bad := range []string{"panic:", "fatal error:", "DATA RACE", "a panic ended"} {
+		for _, bad := range forbidden {
 			if i := strings.Index(text, bad); i >= 0 {
 				c.t.Errorf("the log of node %s has %q:\n%s", n.ID, bad, text[i:min(len(text), i+4000)])
 				break

@@ -145,7 +145,7 @@ func TestVerify(t *testing.T) {
 	if long() {
 		count = 1_000_000
 	}
-	c := NewCluster(t, Options{})
+	c := NewCluster(t, Options{Flags: []string{"--storage.verify-interval", "0s"}}) // the differences are to stay
 	first := c.Nodes[0]
 	first.CLI("setting", "set", "queue.max_messages", "100000000")
 	for k := range sessions {

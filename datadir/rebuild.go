@@ -1,0 +1,94 @@
+package datadir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/mqcluster/mqcluster/durable"
+)
+
+// Quarantine holds the files that the last rebuild replaced, until an operator deletes it.
+func (d Dir) Quarantine() string { return filepath.Join(string(d), "quarantine") }
+
+// SelfCheck says when the state was last compared with that of the other nodes.
+func (d Dir) SelfCheck() string { return filepath.Join(string(d), "selfcheck.json") }
+
+func (d Dir) rebuild() string { return filepath.Join(string(d), "rebuild.json") }
+
+// Stage is how far a Rebuild is. Each can be repeated after a crash.
+type Stage string
+
+// The stages, in their order.
+const (
+	Planned  Stage = "planned"  // the node must not serve from its files, which are still in place
+	Moving   Stage = "moving"   // they are being moved into the quarantine
+	Filling  Stage = "filling"  // the node runs and catches up
+	Finished Stage = "finished" // also where it was given up
+)
+
+// Rebuild is the last replacement of a node's damaged or diverged files.
+type Rebuild struct {
+	Stage  Stage     `json:"stage"`
+	Reason string    `json:"reason"`
+	At     time.Time `json:"at"`
+	// Store is the node's new store id where state and log come from its peers. Without one, the
+	// state comes from its own snapshot and log.
+	Store string `json:"store,omitempty"`
+	// InARow counts rebuilds that closely followed each other, this one included.
+	InARow int `json:"in_a_row"`
+}
+
+// ReadRebuild returns a Finished one where there never was any.
+func (d Dir) ReadRebuild() (r Rebuild, err error) {
+	data, err := os.ReadFile(d.rebuild())
+	if errors.Is(err, os.ErrNotExist) {
+		return Rebuild{Stage: Finished}, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(data, &r)
+	}
+	if err != nil {
+		return r, fmt.Errorf("read %s: %w; if it is damaged, replace the node (mqcluster join --replace)", d.rebuild(), err)
+	}
+	return r, nil
+}
+
+// WriteRebuild is durable on return.
+func (d Dir) WriteRebuild(r Rebuild) error { return writeJSON(d.rebuild(), r) }
+
+// CancelRebuild has the node start with the files that it has.
+func (d Dir) CancelRebuild() error {
+	return errors.Join(os.RemoveAll(d.rebuild()), durable.SyncDir(string(d)))
+}
+
+// SetAside moves parts of the directory, such as State, into the quarantine. It skips a part that is
+// not there, and is durable on return.
+func (d Dir) SetAside(parts ...string) error {
+	if err := os.MkdirAll(d.Quarantine(), 0o700); err != nil {
+		return fmt.Errorf("make the quarantine: %w", err)
+	}
+	for _, part := range parts {
+		if err := os.Rename(part, d.aside(part)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("move files into the quarantine: %w", err)
+		}
+	}
+	return errors.Join(durable.SyncDir(d.Quarantine()), durable.SyncDir(string(d)))
+}
+
+// PutBack undoes SetAside for one part, if the quarantine still has it.
+func (d Dir) PutBack(part string) error {
+	if _, err := os.Stat(d.aside(part)); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err := errors.Join(os.RemoveAll(part), os.Rename(d.aside(part), part)); err != nil {
+		return fmt.Errorf("move files out of the quarantine: %w", err)
+	}
+	_ = os.Remove(d.Quarantine()) // only if it is empty
+	return durable.SyncDir(string(d))
+}
+
+func (d Dir) aside(part string) string { return filepath.Join(d.Quarantine(), filepath.Base(part)) }

@@ -1,0 +1,143 @@
+package founding
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mqcluster/mqcluster/configuration"
+	"github.com/mqcluster/mqcluster/consensus"
+	"github.com/mqcluster/mqcluster/datadir"
+	"github.com/mqcluster/mqcluster/membership"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// stoppedNode is the first of some voters, with a file "original" in its state.
+func stoppedNode(t *testing.T, voters ...string) Rebuilder {
+	t.Helper()
+	cfg := configuration.Defaults()
+	cfg.DataDir, cfg.Node.ID, cfg.Mesh.Advertise = t.TempDir(), voters[0], "127.0.0.1:1"
+	dir, own := datadir.Dir(cfg.DataDir), datadir.Record{Node: voters[0], Store: "old"}
+	var servers []consensus.Server
+	for _, node := range voters {
+		servers = append(servers, consensus.Server{Node: node, Store: "old", Address: cfg.Mesh.Advertise, Voter: true})
+	}
+	must(t, errors.Join(dir.Write(own), consensus.Bootstrap(ConsensusConfig(cfg, own, ""), servers),
+		os.Mkdir(dir.State(), 0o700), os.WriteFile(filepath.Join(dir.State(), "original"), nil, 0o600)))
+	return Rebuilder{Dir: dir, Logger: slog.New(slog.DiscardHandler), Ask: func(context.Context, consensus.Server, membership.RebuildRequest) error { return nil }}
+}
+
+// wantFiles checks where the original state and log are, and whether the store is still the old one.
+func wantFiles(t *testing.T, dir datadir.Dir, state, log string, oldStore bool) {
+	t.Helper()
+	for _, path := range []string{state + "/original", log + "/raft.db"} {
+		if _, err := os.Stat(filepath.Join(string(dir), path)); err != nil {
+			t.Error(err)
+		}
+	}
+	if own, err := dir.Read(); err != nil || (own.Store == "old") != oldStore {
+		t.Errorf("the store is %q: %v", own.Store, err)
+	}
+}
+
+func planAndRun(t *testing.T, b Rebuilder, fromPeers bool) (datadir.Rebuild, error) {
+	t.Helper()
+	must(t, PlanRebuild(b.Dir, "a reason", fromPeers))
+	return b.Run(t.Context())
+}
+
+func TestRebuildWaitsForTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := stoppedNode(t, "a", "b", "c")
+		leader, stores := "", map[string]bool{}
+		b.Ask = func(_ context.Context, peer consensus.Server, r membership.RebuildRequest) error {
+			if stores[r.NewStore] = true; peer.Node != leader {
+				return consensus.ErrNotLeader
+			}
+			return nil
+		}
+		must(t, PlanRebuild(b.Dir, "a reason", true))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		if _, err := b.Run(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("without a leader: %v", err)
+		}
+		wantFiles(t, b.Dir, "state", "raft", true)
+
+		leader = "c"
+		r, err := b.Run(t.Context())
+		if err != nil || r.Stage != datadir.Filling || len(stores) != 1 || !stores[r.Store] {
+			t.Fatalf("%+v after asking for %v: %v", r, stores, err)
+		}
+		wantFiles(t, b.Dir, "quarantine/state", "quarantine/raft", false)
+	})
+}
+
+func TestRebuildResumesAfterACrash(t *testing.T) {
+	for moved := range 3 {
+		b := stoppedNode(t, "a", "b", "c")
+		must(t, b.Dir.WriteRebuild(datadir.Rebuild{Stage: datadir.Moving, Store: "new"}))
+		must(t, b.Dir.SetAside([]string{b.Dir.State(), b.Dir.Raft()}[:moved]...))
+		for range 2 {
+			_, err := b.Run(t.Context())
+			must(t, errors.Join(err, os.MkdirAll(b.Dir.State(), 0o700)))
+			wantFiles(t, b.Dir, "quarantine/state", "quarantine/raft", false)
+		}
+	}
+}
+
+// Where the node's own snapshot does not help, the peers do. Without enough of them it keeps its files.
+func TestLocalRebuildFails(t *testing.T) {
+	for _, voters := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c"}} {
+		b := stoppedNode(t, voters...)
+		_, err := planAndRun(t, b, false)
+		must(t, errors.Join(err, os.Mkdir(b.Dir.State(), 0o700)))
+		wantFiles(t, b.Dir, "quarantine/state", "raft", true)
+		if _, err = planAndRun(t, b, false); len(voters) == 3 {
+			must(t, err)
+			wantFiles(t, b.Dir, "quarantine/state", "quarantine/raft", false)
+			continue
+		}
+		if err == nil || !strings.Contains(err.Error(), "restore a backup") {
+			t.Errorf("of %v: %v", voters, err)
+		}
+		wantFiles(t, b.Dir, "state", "raft", true)
+	}
+}
+
+func TestNoRebuildWithoutALog(t *testing.T) {
+	b := stoppedNode(t, "a", "b", "c")
+	must(t, os.RemoveAll(b.Dir.Raft()))
+	if _, err := planAndRun(t, b, false); !errors.Is(err, consensus.ErrNoLog) {
+		t.Errorf("it would start empty as the same voter: %v", err)
+	}
+}
+
+func TestRebuildsDoNotLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := stoppedNode(t, "a")
+		for range maxInARow {
+			r, err := planAndRun(t, b, false)
+			r.Stage = datadir.Finished
+			must(t, errors.Join(err, b.Dir.WriteRebuild(r)))
+		}
+		if _, err := planAndRun(t, b, false); err == nil || !strings.Contains(err.Error(), "replace its disk") {
+			t.Errorf("one more: %v", err)
+		}
+		time.Sleep(rebuildPause)
+		_, err := b.Run(t.Context())
+		must(t, err)
+	})
+}

@@ -1,0 +1,52 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/consensus"
+	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+)
+
+// RebuildPath is where a member asks the leader to exchange its store for an empty one.
+const RebuildPath = "/v1/rebuild"
+
+// RebuildRequest concerns the member that sends it, as its certificate says.
+type RebuildRequest struct {
+	OldStore string `json:"old_store"`
+	NewStore string `json:"new_store"`
+	Address  string `json:"address"`
+	Reason   string `json:"reason"`
+}
+
+// rebuild takes a member's old store out of the Raft configuration and adds the new one as a
+// non-voter. A quorum of the other voters has the whole log once that is committed, so nothing
+// depends on the old store any more. The request may be repeated.
+func (g *Register) rebuild(ctx context.Context, r RebuildRequest) (none cluster.None, err error) {
+	if !g.cluster.Leads() {
+		return none, fault.As(fault.Misdirected, consensus.ErrNotLeader)
+	}
+	g.votersMu.Lock()
+	defer g.votersMu.Unlock()
+	m := g.cluster.Member(cluster.Asker(ctx))
+	if m == nil || m.Store != r.OldStore && m.Store != r.NewStore {
+		return none, fault.As(fault.NotFound, consensus.ErrRemoved)
+	}
+	if m.Store != r.NewStore {
+		if err := g.takeOut(ctx, m); err != nil {
+			return none, err
+		}
+		put := &logpb.MemberPut{Node: m.Node, Store: r.NewStore, Address: r.Address, ServingOnly: m.ServingOnly}
+		by := g.cluster.By("node "+m.Node, "rebuild", m.Node, r.Reason)
+		if err := g.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: put}, By: by}); err != nil {
+			return none, err
+		}
+		g.log.Warn("a node is rebuilt from its peers, and does not vote until it has caught up", "member", m.Node, "reason", r.Reason)
+	}
+	if err := g.consensus.AddNonvoter(m.Node, r.NewStore, r.Address); err != nil {
+		return none, fmt.Errorf("add node %s to the log: %w", m.Node, err)
+	}
+	return none, nil
+}

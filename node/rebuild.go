@@ -1,0 +1,109 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/consensus"
+	"github.com/mqcluster/mqcluster/datadir"
+	"github.com/mqcluster/mqcluster/founding"
+	"github.com/mqcluster/mqcluster/fsm"
+)
+
+// ErrRebuild is in what Deps.Fatal gets when the process is to start again at once: the node is
+// rebuilt while it starts.
+var ErrRebuild = errors.New("this node stops serving and restarts to be rebuilt")
+
+// rebuilding is the node's last rebuild.
+type rebuilding struct {
+	mu   sync.Mutex // held while its file is written, and from the plan of another one until the process ends
+	last atomic.Pointer[datadir.Rebuild]
+}
+
+func (n *Node) openRebuild(ctx context.Context) error {
+	cfg := n.Config().Mesh
+	r, err := founding.Rebuilder{Dir: n.dir, Address: cfg.Advertise, Ask: founding.AskOverMesh(cfg, n.identity), Logger: n.log}.Run(ctx)
+	if err == nil {
+		n.rebuild.last.Store(&r)
+	}
+	return err
+}
+
+// halt ends the process for an error of the state.
+func (n *Node) halt(err error) {
+	n.rebuildIfDamaged(err)
+	n.deps.Fatal(err)
+}
+
+// rebuildIfDamaged does not return if err says that the state is damaged, or the snapshot from which
+// it is being rebuilt.
+func (n *Node) rebuildIfDamaged(err error) {
+	r := n.rebuild.last.Load()
+	if r == nil {
+		return
+	}
+	if errors.Is(err, fsm.ErrCorrupt) || r.Stage == datadir.Filling && errors.Is(err, consensus.ErrDamaged) {
+		n.log.Error("damage on disk", "err", err)
+		n.restartToRebuild("its state on disk is damaged", false)
+	}
+}
+
+// restartToRebuild ends the process without a drain, which would serve from the wrong state for
+// seconds more. To the cluster that is a crash.
+func (n *Node) restartToRebuild(reason string, fromPeers bool) {
+	n.rebuild.mu.Lock()
+	defer n.rebuild.mu.Unlock()
+	if err := founding.PlanRebuild(n.dir, reason, fromPeers); err != nil {
+		n.deps.Fatal(fmt.Errorf("this node stops because %s, and cannot be rebuilt: %w", reason, err))
+	}
+	n.deps.Fatal(fmt.Errorf("%w: %s", ErrRebuild, reason))
+}
+
+// finishRebuild notes that the node has caught up: with a lease it has applied its own start.
+func (n *Node) finishRebuild(context.Context) {
+	n.rebuild.mu.Lock()
+	defer n.rebuild.mu.Unlock()
+	r := *n.rebuild.last.Load()
+	if r.Stage != datadir.Filling || !n.leased() {
+		return
+	}
+	r.Stage = datadir.Finished
+	if err := n.dir.WriteRebuild(r); err != nil {
+		n.log.Warn("the end of the rebuild was not saved", "err", err)
+		return
+	}
+	n.rebuild.last.Store(&r)
+	n.log.Info("the rebuild is complete", "old_files", n.dir.Quarantine())
+}
+
+// lastRebuild is nil once the rebuild is complete and an operator has deleted the old files.
+func (n *Node) lastRebuild() *admin.Rebuild {
+	r := n.rebuild.last.Load()
+	if r.At.IsZero() {
+		return nil
+	}
+	done := r.Stage == datadir.Finished
+	if _, err := os.Stat(n.dir.Quarantine()); err != nil && done {
+		return nil
+	}
+	return &admin.Rebuild{At: r.At, Reason: r.Reason, FromPeers: r.Store != "", Done: done, Quarantine: n.dir.Quarantine()}
+}
+
+func (n *Node) selfCheckGauges() []gauge {
+	status := n.operator.Checker().Status
+	return []gauge{
+		{"node_rebuilt", "1 from the start of this node's rebuild until its quarantine directory is deleted.", nil,
+			func() float64 { return boolMetric(n.lastRebuild() != nil) }},
+		{"node_replicas_differ", "1 while this node's data differs from another's and no quorum agrees.", nil,
+			func() float64 { return boolMetric(status().Disputed) }},
+		{"node_entries_checked_index", "Log index up to which a quorum has applied the same entries as this node.", nil,
+			func() float64 { return float64(status().EntriesChecked) }},
+		{"node_state_checked_timestamp_seconds", "When a quorum last had the same state as this node; 0: never.", nil,
+			func() float64 { return float64(max(0, status().StateChecked.Unix())) }},
+	}
+}

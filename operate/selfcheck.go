@@ -1,0 +1,35 @@
+package operate
+
+import (
+	"context"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/alarm"
+	"github.com/mqcluster/mqcluster/datadir"
+	"github.com/mqcluster/mqcluster/operate/selfcheck"
+)
+
+func (op *Operator) openSelfCheck(storeID string) {
+	op.checker = selfcheck.Open(selfcheck.Deps{
+		Cluster: op.cluster, State: op.store, StoreID: storeID, Servers: op.consensus.Servers, HashStates: op.verify.HashStates,
+		Interval: func() time.Duration { return op.cfg().Storage.VerifyInterval },
+		File:     datadir.Dir(op.cfg().DataDir).SelfCheck(), Rebuild: op.node.Rebuild, Logger: op.log,
+	})
+}
+
+// Checker compares this node with the others.
+func (op *Operator) Checker() *selfcheck.Checker { return op.checker }
+
+// Verify is an operation.
+func (op *Operator) Verify(ctx context.Context) (admin.Verification, error) {
+	v, err := op.verify.Verify(ctx)
+	if err == nil {
+		op.checker.Verified(len(v.Differences) > 0)
+	}
+	return v, err
+}
+
+func (op *Operator) selfChecked() alarm.SelfCheck {
+	return alarm.SelfCheck{Disputed: op.checker.Status().Disputed, Rebuild: op.node.LastRebuild()}
+}

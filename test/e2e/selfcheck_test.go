@@ -1,0 +1,184 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/rawmqtt"
+)
+
+const keptMessages = 150
+
+// keepMessages stores messages that are both retained and queued for an absent session.
+func keepMessages(n *Node) {
+	s := n.Connect(persistent("absent", 3600))
+	s.Sub(rawmqtt.Sub("kept/#", 1))
+	s.Disconnect(0)
+	p := n.Connect(clean("keeper"))
+	for i := range keptMessages {
+		p.Pub(fmt.Sprint("kept/", i), 1, true, fmt.Sprint("value ", i))
+	}
+	p.Disconnect(0)
+}
+
+func wantKeptMessages(t *testing.T, n *Node) {
+	t.Helper()
+	s := n.Connect(clean("reader"))
+	s.Sub(rawmqtt.Sub("kept/#", 1))
+	values := lastByTopic(s, keptMessages)
+	for i, p := range n.Connect(persistent("absent", 3600)).Messages(keptMessages, patience) {
+		if want := fmt.Sprint("value ", i); string(p.Payload) != want || values[p.Topic] != want {
+			t.Errorf("%s: queued %q and retained %q, want %q", p.Topic, p.Payload, values[p.Topic], want)
+		}
+	}
+}
+
+// awaitAlarm waits until the status at n has the text.
+func awaitAlarm(t *testing.T, n *Node, text string) {
+	t.Helper()
+	var status string
+	await(t, 3*patience, func() bool {
+		status, _ = n.TryCLI("", "status", "-o", "json")
+		return strings.Contains(status, text)
+	}, func() string { return fmt.Sprintf("no alarm %q in %s", text, status) })
+}
+
+// stopCaughtUp stops a node that has applied all that was acknowledged.
+func stopCaughtUp(n *Node) {
+	n.Connect(clean("last")).Disconnect(0)
+	n.Stop()
+}
+
+// A difference that is planted on one node of three is reported and repaired, under load and with
+// no operator.
+func TestDifferenceIsRepaired(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ name, record, interval, reason string }{
+		{"entries", "Dentries", "24h", "the log entries that it applied"},
+		{"state", "rkept", "3s", "its state at log index"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			c := NewCluster(t, Options{Rebuilds: true, Flags: []string{"--storage.verify-interval", tt.interval}})
+			bad, good := c.Nodes[0], c.Nodes[1]
+			keepMessages(good)
+			stopCaughtUp(bad)
+			run := c.Record(t)
+			sub := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(c.Nodes[2]), Name: "sub", Expiry: 3600,
+				Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load", 1)}})
+			pub := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(good), Name: "pub", Expiry: 3600, QoS: 1,
+				Topics: []string{"load"}, Rate: 100, Window: 20, Size: 64})
+			bad.flip(t, tt.record)
+			bad.Start()
+
+			awaitAlarm(t, good, "Node "+bad.ID+" was rebuilt from its peers")
+			awaitAlarm(t, good, tt.reason)
+			c.WaitWhole()
+			if err := pub.Stop(t.Context()); err != nil {
+				t.Error(err)
+			}
+			run.Finish(sub)
+			run.Judge(judge.Options{MinOwed: 100})
+			if v, agrees := good.Verify(); !agrees {
+				t.Errorf("after the rebuild: %+v", v)
+			}
+			for _, n := range c.Nodes {
+				if _, err := os.Stat(n.path("quarantine", "raft", "raft.db")); (err == nil) != (n == bad) {
+					t.Errorf("the quarantine of %s: %v", n.ID, err)
+				}
+			}
+			good.Stop() // the rebuilt node's vote is needed now
+			wantKeptMessages(t, bad)
+			if err := os.RemoveAll(bad.path("quarantine")); err != nil || bad.Metric("mqcluster_node_rebuilt") != 0 {
+				t.Errorf("the alarm outlasts the old files: %v", err)
+			}
+		})
+	}
+}
+
+func TestNoQuorumOverwritesNothing(t *testing.T) {
+	t.Parallel()
+	c := NewCluster(t, Options{Nodes: 2, Flags: []string{"--storage.verify-interval", "2s"}})
+	good, bad := c.Nodes[0], c.Nodes[1]
+	keepMessages(good)
+	stopCaughtUp(bad)
+	bad.flip(t, "rkept")
+	bad.Restart()
+	awaitAlarm(t, good, "replicas_differ")
+	if v, _ := good.Verify(); len(v.Differences) != 1 {
+		t.Errorf("each node should have kept its own record: %+v", v)
+	}
+	wantKeptMessages(t, good)
+}
+
+// damageTables damages every table in the directories that match dir.
+func damageTables(t *testing.T, dir string, damage func(path string) error) {
+	t.Helper()
+	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+	if err != nil || len(tables) == 0 {
+		t.Fatalf("no tables: %v", err)
+	}
+	for _, path := range tables {
+		if err := damage(path); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func overwriteBytes(path string) error {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	copy(data[10:], "damage")
+	return os.WriteFile(path, data, 0o600)
+}
+
+// A damaged state is rebuilt from the node's own snapshot and log, or from its peers where the
+// snapshot shares the damaged file.
+func TestDamagedStateIsRebuilt(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name     string
+		nodes    int
+		snapshot bool
+		damage   func(string) error
+		source   string
+	}{
+		{"wrong bytes", 1, false, overwriteBytes, "its own snapshot"},
+		{"short table", 1, false, func(path string) error { return os.Truncate(path, 20) }, "its own snapshot"},
+		{"missing table", 1, true, os.Remove, "its own snapshot"},
+		{"shared with the snapshot", 3, true, overwriteBytes, "its peers"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			o := Options{Nodes: tt.nodes, Rebuilds: true}
+			if tt.snapshot {
+				o.Flags = []string{"--raft.snapshot-threshold", "120", "--raft.snapshot-interval", "100ms", "--raft.trailing-logs", "10"}
+			}
+			c := NewCluster(t, o)
+			n := c.Nodes[tt.nodes-1]
+			keepMessages(n)
+			await(t, patience, func() bool {
+				found, _ := filepath.Glob(n.path("raft", "snapshots", "*[0-9]"))
+				return !tt.snapshot || len(found) > 0
+			}, func() string { return "no snapshot" })
+			n.Stop()
+			damageTables(t, n.path("state", "state-*"), tt.damage)
+			if tt.source == "its peers" { // a compaction may have replaced the shared tables
+				damageTables(t, n.path("raft", "snapshots", "*", "files"), tt.damage)
+			}
+			n.Start()
+			awaitAlarm(t, n, "Node "+n.ID+" was rebuilt from "+tt.source)
+			c.WaitWhole()
+			wantKeptMessages(t, n)
+		})
+	}
+}
