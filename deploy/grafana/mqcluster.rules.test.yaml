@@ -149,6 +149,10 @@ tests:
       - {series: 'mqcluster_node_memory_limit_bytes{instance="b"}', values: '100x30'}
       - {series: 'mqcluster_consensus_snapshots_damaged_total{instance="a"}', values: '1x30'}
       - {series: 'mqcluster_consensus_snapshots_damaged_total{instance="b"}', values: '0x30'}
+      - {series: 'mqcluster_node_rebuilt{instance="a"}', values: '1x30'}
+      - {series: 'mqcluster_node_rebuilt{instance="b"}', values: '0x30'}
+      - {series: 'mqcluster_node_replicas_differ{instance="a"}', values: '1x30'}
+      - {series: 'mqcluster_node_replicas_differ{instance="b"}', values: '0x30'}
       - {series: 'mqcluster_broker_panics_total{instance="a"}', values: '0x10 1x20'}
       - {series: 'mqcluster_broker_panics_total{instance="b"}', values: '3x30'}
       - {series: 'mqcluster_broker_connections{instance="a"}', values: '95x30'}
@@ -167,6 +171,8 @@ tests:
           - {labels: '{alertname="MqclusterPublishesRefused"}', value: 1}
           - {labels: '{alertname="MqclusterMessagesDropped",instance="a",reason="queue_full"}', value: 1}
           - {labels: '{alertname="MqclusterMemoryHigh",instance="a"}', value: 1}
+          - {labels: '{alertname="MqclusterNodeRebuilt",instance="a"}', value: 1}
+          - {labels: '{alertname="MqclusterReplicasDiffer",instance="a"}', value: 1}
           - {labels: '{alertname="MqclusterPanics",instance="a"}', value: 1}
           - {labels: '{alertname="MqclusterSnapshotDamaged",instance="a"}', value: 1}
           - {labels: '{alertname="MqclusterConnectionsNearLimit",instance="a"}', value: 1}

@@ -193,6 +193,24 @@ groups:
           summary: 'gossip of {{ $labels.instance }} misses a node that is up'
           description: 'Digests and loads of that node are old.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclustergossipapart
+      - alert: MqclusterNodeRebuilt
+        expr: 'mqcluster_node_rebuilt == 1'
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} had corrupt or diverged data'
+          description: 'It rebuilds itself. Check its disk and memory.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusternoderebuilt
+      - alert: MqclusterReplicasDiffer
+        expr: 'mqcluster_node_replicas_differ == 1'
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'the data of {{ $labels.instance }} differs from that of another node'
+          description: 'No quorum agrees, so nothing is repaired.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterreplicasdiffer
       - alert: MqclusterClockOff
         expr: 'max by (member) (abs(mqcluster_consensus_member_clock_offset_seconds)) > 5'
         for: 5m
