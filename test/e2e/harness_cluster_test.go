@@ -39,6 +39,8 @@ type Options struct {
 	// wall clock of its own (withShiftedClock only), which is ahead by Ahead at first.
 	Disks, Wall bool
 	Ahead       time.Duration
+	// DiskSize is the size of each of the Disks; 0 means diskSize.
+	DiskSize int64
 	// TLS are further keys of the TLS listeners, Listeners further listeners of a node.
 	TLS       string
 	Listeners func(n *Node) []string

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -21,7 +22,7 @@ type disk struct {
 	frozen bool
 }
 
-// diskSize is that of every image; only what is written takes space.
+// diskSize is the default size of an image; only what is written takes space.
 const diskSize = 512 << 20
 
 // mayMount tells why this process cannot have disks, "" if it can.
@@ -72,7 +73,7 @@ func closeAndWait(in io.Closer, cmd *exec.Cmd) error {
 // newDisk makes and mounts the disk of a node, whose data directory moves there.
 func (c *Cluster) newDisk(n *Node) {
 	c.t.Helper()
-	n.Disk = &disk{t: c.t, mount: c.mountImage(n.ID, diskSize)}
+	n.Disk = &disk{t: c.t, mount: c.mountImage(n.ID, cmp.Or(c.options.DiskSize, diskSize))}
 	n.Dir = filepath.Join(n.Disk.mount, "data")
 }
 

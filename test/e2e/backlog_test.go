@@ -1,0 +1,138 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// backlogFixed is what a node may keep on disk whatever it stores: mostly its log.
+const backlogFixed = 512e6
+
+// TestBacklog compares a backlog with one of a tenth its size; make backlog sets the size.
+func TestBacklog(t *testing.T) {
+	t.Parallel()
+	bytes, size := sizeFromEnv(t, "BACKLOG_MB", 60)*1e6, sizeFromEnv(t, "BACKLOG_PAYLOAD", 10_000)
+	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+	var sessions []string
+	for i := range 10 {
+		sessions = append(sessions, fmt.Sprint("away", i))
+		n.leaveSession(sessions[i])
+	}
+	peak, before, queued := watchPeakDisk(t, n.Dir), settledWrites(n), 0
+	var each [2]float64
+	for i, count := range []int{bytes / size / 10, bytes / size} {
+		n.publishBulk(count-queued, size, sessions...)
+		queued, each[i] = count, float64(settledWrites(n)-before)/float64(count)
+		t.Logf("%d MB queued: %d MB on disk, %.0f bytes written per message of %d", count*size/1e6, allocatedBytes(n.Dir)/1e6, each[i], size)
+	}
+	if got := int(n.Metric("mqcluster_queue_stored_messages")); got != queued {
+		t.Fatalf("%d of %d messages are stored", got, queued)
+	}
+
+	for _, s := range sessions {
+		n.CLI("session", "purge", s)
+	}
+	took := await(t, 4*patience, func() bool { return allocatedBytes(n.path("state")) < 20e6 && allocatedBytes(n.Dir) < backlogFixed }, func() string {
+		return fmt.Sprintf("the purged node keeps %d MB, %d MB of them state", allocatedBytes(n.Dir)/1e6, allocatedBytes(n.path("state"))/1e6)
+	})
+	t.Logf("purged: %d MB on disk after %v", allocatedBytes(n.Dir)/1e6, took.Round(time.Second))
+
+	disk, writes := float64(peak())/float64(bytes), each[1]/each[0]
+	t.Logf("peak disk: %.2f times the backlog; bytes written per message: %.2f times those at a tenth", disk, writes)
+	// In a smaller backlog the log and the memtable decide both ratios.
+	if bytes >= 2*backlogFixed && (disk > 2 || each[0] < float64(size) || writes > 1.5) {
+		t.Error("want at most 2 and 1.5 times, on a file system that counts writes")
+	}
+}
+
+// watchPeakDisk samples a directory until the function it returns is called.
+func watchPeakDisk(t *testing.T, dir string) func() int64 {
+	result := make(chan int64)
+	go func() {
+		for peak := int64(0); ; {
+			peak = max(peak, allocatedBytes(dir))
+			select {
+			case result <- peak:
+				return
+			case <-time.After(100 * time.Millisecond):
+			}
+		}
+	}()
+	stop := sync.OnceValue(func() int64 { return <-result })
+	t.Cleanup(func() { stop() })
+	return stop
+}
+
+// settledWrites is how many bytes the node has written when its compactions have ended.
+func settledWrites(n *Node) (written int64) {
+	n.t.Helper()
+	last, since := int64(0), time.Now()
+	await(n.t, 10*patience, func() bool {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.PID()))
+		if err == nil {
+			_, rest, _ := strings.Cut(string(text), "\nwrite_bytes:")
+			_, err = fmt.Sscan(rest, &written)
+		}
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		if written-last > 1<<20 {
+			last, since = written, time.Now()
+		}
+		return time.Since(since) > whole(200*time.Millisecond, 10*time.Second)
+	}, func() string { return "the idle node keeps writing" })
+	return written
+}
+
+// Caches of a fixed size once filled a small node for good, and it refused even the
+// clients that would have emptied its queues.
+func TestSmallNodeAdmitsAfterBacklog(t *testing.T) {
+	t.Parallel()
+	n := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.memory", "96MiB"}}).Nodes[0]
+	admitted := func() (c *bulkConn) {
+		var err error
+		await(t, patience, func() bool {
+			c, err = dialBulk(n, persistent("away", 86400))
+			return err == nil
+		}, func() string { return fmt.Sprint("a node without clients: ", err) })
+		return c
+	}
+	const count = 10_000
+	admitted().Close()
+	n.leaveSession("away")
+	n.publishBulk(count, 10_000, "away")
+	c := admitted()
+	if err := c.skip(count); err != nil {
+		t.Fatal(err)
+	}
+	c.Close()
+	admitted().Close() // reading has filled the block cache, too
+}
+
+// With default settings an absent session cannot fill a small volume.
+func TestQueueDefaultFitsTheVolume(t *testing.T) {
+	mustMount(t)
+	t.Parallel()
+	n := NewCluster(t, Options{Nodes: 1, Disks: true, DiskSize: whole[int64](diskSize, soakVolume)}).Nodes[0]
+	_, volume := n.Disk.space()
+	var limit int64
+	await(t, patience, func() bool {
+		limit = int64(n.Metric(`mqcluster_queue_limit{limit="total_bytes"}`))
+		return limit > volume/7 && limit <= volume/3
+	}, func() string { return fmt.Sprintf("the limit is %d on a volume of %d", limit, volume) })
+	says(t, n.CLI("setting", "get", "queue.total_bytes"), fmt.Sprintf("%dMiB", limit>>20))
+	n.leaveSession("away")
+	for range whole(12, 60) {
+		n.publishBulk(int(limit/10/100_000), 100_000, "away")
+		await(t, patience, func() bool { return int64(n.Metric("mqcluster_queue_stored_bytes")) <= limit },
+			func() string { return "the queue stays above its limit" })
+	}
+	await(t, patience, func() bool { return strings.Contains(n.Log(), "oldest messages are dropped") },
+		func() string { return "the node does not report dropped messages" })
+}
