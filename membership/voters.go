@@ -166,15 +166,22 @@ func (g *Register) seats(d time.Duration) []seat {
 		}
 		s.up = g.consensus.InContact(m.Node, m.Store, d)
 		for _, l := range st.Leases {
-			// In a short log even an empty node is few entries behind, so it must have applied its own start.
-			started := l.Incarnation == m.Incarnation && l.AppliedIndex >= session.Pos(l.Incarnation).Index()
-			if l.Node == m.Node && l.Granted && l.Age < g.cfg().Raft.Lease && started {
-				s.behind = st.CommitIndex - min(l.AppliedIndex, st.CommitIndex)
+			if l.Node == m.Node && l.Incarnation == m.Incarnation && l.Granted && l.Age < g.cfg().Raft.Lease {
+				s.behind = behind(st.CommitIndex, l.AppliedIndex, session.Pos(l.Incarnation))
 			}
 		}
 		out = append(out, s)
 	}
 	return out
+}
+
+// behind is how many committed entries a node has still to apply. In a short log those are few even
+// for an empty node, so one that has not applied its own start is as far behind as can be.
+func behind(commit, applied uint64, start session.Pos) uint64 {
+	if applied < start.Index() {
+		return math.MaxUint64
+	}
+	return commit - min(applied, commit)
 }
 
 // mostVoters is how many members vote at most.
