@@ -16,6 +16,9 @@ import (
 // compactRetry is the pause after a failed snapshot or truncation.
 const compactRetry = 2 * time.Second
 
+// deleteBytes bounds one deletion, which has the same deadline as an append.
+const deleteBytes = 16 << 20
+
 // compactor takes snapshots, truncates the log and shrinks raft.db. Raft's own schedule is
 // turned off: it counts entries only, and knows neither the disk nor the followers.
 type compactor struct {
@@ -186,10 +189,14 @@ func (k *compactor) truncate(b budget) error {
 	// The snapshot's last entry stays: the first append after a snapshot names its term.
 	// A received snapshot counts once it is restored.
 	keep = min(keep, k.c.snapshotIndex(), k.c.deps.State.AppliedIndex(), last)
-	if first == 0 || keep <= first {
-		return nil
+	for first != 0 && first < keep {
+		next := min(keep, max(first+1, k.log.skip(first, deleteBytes)))
+		if err := k.log.DeleteRange(first, next-1); err != nil {
+			return err
+		}
+		first = next
 	}
-	return k.log.DeleteRange(first, keep-1)
+	return nil
 }
 
 func (k *compactor) shrink(b budget) error {

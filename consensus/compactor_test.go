@@ -70,7 +70,7 @@ func TestSizedLogMatchesItsStore(t *testing.T) {
 		var l raft.Log
 		sum := uint64(0)
 		for i := last; store.GetLog(i, &l) == nil; i-- {
-			if sum += entryOverhead + uint64(len(l.Data)); s.bytesFrom(i) != sum || s.tail(sum) != i || s.tail(sum-1) != i+1 {
+			if sum += entryOverhead + uint64(len(l.Data)); s.bytesFrom(i) != sum || s.tail(sum) != i || s.tail(sum-1) != i+1 || s.skip(i, 1) != i+1 || s.skip(i, sum) != last+1 {
 				t.Fatalf("step %d, entry %d: %d bytes, want %d; tail %d", step, i, s.bytesFrom(i), sum, s.tail(sum))
 			}
 		}

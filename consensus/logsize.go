@@ -122,5 +122,18 @@ func (s *sizedLog) tail(bytes uint64) uint64 {
 	return s.first + uint64(i)
 }
 
+// skip is the first entry that starts at least bytes after entry index, or none if the log
+// ends before index.
+func (s *sizedLog) skip(index, bytes uint64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	from := s.position(index)
+	if from == len(s.starts) {
+		return none
+	}
+	i, _ := slices.BinarySearch(s.starts, s.starts[from]+bytes)
+	return s.first + uint64(i)
+}
+
 // minus is a-b, or 0 if b is greater.
 func minus(a, b uint64) uint64 { return a - min(a, b) }
