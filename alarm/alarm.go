@@ -28,6 +28,8 @@ type Node struct {
 	Listeners []Listener
 	Troubles  []problems.Trouble
 	SelfCheck SelfCheck
+	// SnapshotDamaged is true for a day after one of its snapshots failed verification.
+	SnapshotDamaged bool
 	// SourcesDown says why, by the source's name.
 	SourcesDown map[string]string
 	// Since is when it first saw the alarms that it knows of, by their Key.
@@ -163,6 +165,9 @@ func closedAlarms(add addAlarm, r *admin.NodeReport) {
 func machineAlarms(add addAlarm, o *admin.Overview, node string, n *Node) {
 	if n.SlowSync > 0 {
 		add(admin.AlarmWarning, "disk_slow", node, "The disk of %s takes %v for a synced write, and what is acknowledged waits for it: see what else uses the disk, or give the node a faster one.", node, n.SlowSync.Round(10*time.Millisecond))
+	}
+	if n.SnapshotDamaged {
+		add(admin.AlarmWarning, "snapshot_damaged", node, "A snapshot of %s was damaged: the node replaces it automatically, but check its log and its disk.", node)
 	}
 	for _, l := range n.Listeners {
 		if left := l.Until.Sub(o.At); left > 0 {

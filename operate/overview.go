@@ -44,6 +44,7 @@ func (op *Operator) alarmFacts(told []nodeStatus) alarm.Facts {
 		f.Nodes[i] = alarm.Node{
 			SelfCheck: t.SelfCheck,
 			Clock:     t.clock, SlowSync: time.Duration(t.SlowSync) * time.Millisecond, Listeners: t.Listeners, Troubles: t.Troubles, Since: t.Alarms, SourcesDown: t.Sources,
+			SnapshotDamaged: t.SnapshotDamaged,
 		}
 	}
 	return f

@@ -42,6 +42,8 @@ type nodeStatus struct {
 	Troubles  []problems.Trouble   `json:"troubles,omitempty"`
 	Alarms    map[string]time.Time `json:"alarms,omitempty"` // since when
 
+	SnapshotDamaged bool `json:"snapshot_damaged,omitempty"`
+
 	clock time.Duration // ahead of ours, at least
 }
 
@@ -54,7 +56,7 @@ func (op *Operator) self(context.Context, cluster.None) (nodeStatus, error) {
 		Draining: op.away.phase() != "", Uptime: int64(time.Since(op.started).Seconds()),
 		CertUntil: op.identity.NotAfter(), Counters: op.Counters(), Refusing: op.node.Refusing(), Closed: op.node.Closed(), Capacity: op.capacity(),
 		SlowSync: st.SlowSync.Milliseconds(), Listeners: op.listenersEnding(), Troubles: op.problems.Troubles(), Alarms: op.alarms.Since(),
-		Connectors: op.connectors.Runs(), Sources: op.access.SourcesDown(), SelfCheck: op.selfChecked(),
+		Connectors: op.connectors.Runs(), Sources: op.access.SourcesDown(), SnapshotDamaged: st.SnapshotDamage != nil, SelfCheck: op.selfChecked(),
 	}, nil
 }
 
