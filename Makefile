@@ -188,6 +188,10 @@ chaos: build ## real clusters under 20 plans of faults of 90 s; CHAOS_PLANS, CHA
 greedy: build ## beside one greedy peer, in each way that is known and in all at random for GREEDY_FOR (10m), a small node serves the others
 	E2E_LONG=1 GREEDY_FOR='$(GREEDY_FOR)' $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestGreedy' ./test/e2e,greedy)
 
+.PHONY: ageing
+ageing: build ## 400 days on a virtual clock with devices connected, then a failover
+	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 45m -run '^TestAgeing$$' ./test/e2e,ageing)
+
 .PHONY: soak
 soak: build ## 20 GB and 500,000 client IDs through three restarting nodes on 2 GiB volumes (root); SOAK_MB, SOAK_CLIENTS, SOAK_RESTARTS
 	SOAK_MB='$(SOAK_MB)' SOAK_CLIENTS='$(SOAK_CLIENTS)' SOAK_RESTARTS='$(SOAK_RESTARTS)' \

@@ -10,12 +10,16 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
+	"unsafe"
 )
 
-// wallVariable names the file with a node's shift of the wall clock: seconds, 8
-// bytes, little endian. The process maps it, so it steps at once.
+// wallVariable names the file with a node's clock offsets, two little-endian int64 of
+// seconds: the shift of the wall clock alone, and the time that Advance has skipped. The
+// process maps the file, so a change acts at once.
 const wallVariable = "MQCLUSTER_TEST_WALL"
 
 // shiftGo is added to package time of the program under test.
@@ -29,30 +33,55 @@ import (
 
 var shift = mapShift()
 
-func mapShift() *int64 {
+//go:linkname setSkipped
+func setSkipped(*int64)
+
+func mapShift() *[2]int64 {
 	path, _ := syscall.Getenv("` + wallVariable + `")
 	if path == "" {
-		return new(int64)
+		return new([2]int64)
 	}
 	fd, err := syscall.Open(path, syscall.O_RDONLY, 0)
 	if err != nil {
 		panic("` + wallVariable + `: " + err.Error())
 	}
-	m, err := syscall.Mmap(fd, 0, 8, syscall.PROT_READ, syscall.MAP_SHARED)
+	m, err := syscall.Mmap(fd, 0, 16, syscall.PROT_READ, syscall.MAP_SHARED)
 	if err != nil {
 		panic("` + wallVariable + `: " + err.Error())
 	}
 	syscall.Close(fd)
-	return (*int64)(unsafe.Pointer(&m[0]))
+	offsets := (*[2]int64)(unsafe.Pointer(&m[0]))
+	setSkipped(&offsets[1])
+	return offsets
 }
 
-func shifted() int64 { return atomic.LoadInt64(shift) }
+func shifted(sec int64, nsec int32, mono int64) (int64, int32, int64) {
+	skipped := atomic.LoadInt64(&shift[1])
+	return sec + atomic.LoadInt64(&shift[0]) + skipped, nsec, mono + skipped*1e9
+}
 `
 
-// withShiftedClock has the test run the program as it is but for the standard
-// library's time.Now, whose wall clock can be shifted for each process alone. A
-// time namespace does not shift CLOCK_REALTIME, and a static program that asks
-// the vDSO cannot be told another time from outside.
+// skipGo is added to package runtime, whose clock drives timers and deadlines.
+const skipGo = `package runtime
+
+import (
+	"internal/runtime/atomic"
+	_ "unsafe"
+)
+
+var noSkip int64
+var skippedSeconds = &noSkip
+
+//go:linkname setSkipped time.setSkipped
+func setSkipped(p *int64) { skippedSeconds = p }
+
+//go:nosplit
+func skippedNanos() int64 { return atomic.Loadint64(skippedSeconds) * 1e9 }
+`
+
+// withShiftedClock has the test run the unchanged program on a standard library whose
+// clocks can be moved for each process. A time namespace does not shift CLOCK_REALTIME,
+// and a static program that asks the vDSO cannot be given another time from outside.
 func withShiftedClock(t *testing.T) {
 	t.Helper()
 	dir := t.TempDir()
@@ -60,27 +89,28 @@ func withShiftedClock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	src := filepath.Join(strings.TrimSpace(string(root)), "src", "time")
-	text, err := os.ReadFile(filepath.Join(src, "time.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	const now = "func Now() Time {\n\tsec, nsec, mono := runtimeNow()\n"
-	if strings.Count(string(text), now) != 1 {
-		t.Fatal("this Go's time.Now is written in another way: look at it and adapt withShiftedClock")
+	src := filepath.Join(strings.TrimSpace(string(root)), "src")
+	patched := func(name, old, replacement string) string {
+		text, err := os.ReadFile(filepath.Join(src, name))
+		if err != nil || strings.Count(string(text), old) != 1 {
+			t.Fatalf("this Go's %s does not have %q once (%v): adapt withShiftedClock", name, old, err)
+		}
+		return strings.Replace(string(text), old, replacement, 1)
 	}
 	overlay := map[string]map[string]string{"Replace": {}}
 	for name, content := range map[string]string{
-		"time.go":  strings.Replace(string(text), now, now+"\tsec += shifted()\n", 1),
-		"shift.go": shiftGo,
+		"time/time.go":           patched("time/time.go", ":= runtimeNow()", ":= shifted(runtimeNow())"),
+		"time/shift.go":          shiftGo,
+		"runtime/time_nofake.go": patched("runtime/time_nofake.go", "return nanotime1()", "return nanotime1() + skippedNanos()"),
+		"runtime/skip.go":        skipGo,
 	} {
-		path := filepath.Join(dir, name)
+		path := filepath.Join(dir, filepath.Base(name))
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		overlay["Replace"][filepath.Join(src, name)] = path
 	}
-	text, err = json.Marshal(overlay)
+	text, err := json.Marshal(overlay)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,20 +138,39 @@ func buildProgram(t *testing.T, flags ...string) {
 
 // wallShift is the content of such a file.
 func wallShift(d time.Duration) []byte {
-	return binary.LittleEndian.AppendUint64(nil, uint64(d/time.Second))
+	return append(binary.LittleEndian.AppendUint64(nil, uint64(d/time.Second)), make([]byte, 8)...)
 }
 
 // ShiftWall steps the node's wall clock to so much beside the machine's.
 func (n *Node) ShiftWall(d time.Duration) {
 	n.t.Helper()
-	f, err := os.OpenFile(n.wall, os.O_WRONLY, 0)
+	n.setOffset(0, d)
+}
+
+// Advance moves the wall clock, the monotonic clock and all timers of every node to d
+// ahead of the machine's; d only grows. CLOCK_BOOTTIME, which leases and log time use,
+// does not move.
+func (c *Cluster) Advance(d time.Duration) {
+	c.t.Helper()
+	for _, n := range c.Nodes {
+		n.setOffset(1, d)
+	}
+}
+
+// setOffset stores atomically: a torn write could move the monotonic clock backwards.
+func (n *Node) setOffset(i int, d time.Duration) {
+	n.t.Helper()
+	f, err := os.OpenFile(n.wall, os.O_RDWR, 0)
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	defer f.Close()
-	if _, err := f.WriteAt(wallShift(d), 0); err != nil {
+	m, err := syscall.Mmap(int(f.Fd()), 0, 16, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
+	if err != nil {
 		n.t.Fatal(err)
 	}
+	defer syscall.Munmap(m)
+	atomic.StoreInt64((*int64)(unsafe.Pointer(&m[8*i])), int64(d/time.Second))
 }
 
 // WallShift asks the node what time it is and returns how far that is from the
