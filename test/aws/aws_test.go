@@ -18,7 +18,7 @@ import (
 )
 
 // TestAWS takes a cluster in AWS through its life: made, used, a machine replaced,
-// the first node replaced with an empty volume, backed up, destroyed. Clients send
+// the first node replaced with an empty volume, backed up, restored, destroyed. Clients send
 // all the while, and lose nothing that was acknowledged.
 func TestAWS(t *testing.T) {
 	s := newSite(t)
@@ -31,7 +31,8 @@ func TestAWS(t *testing.T) {
 	if token := s.must(s.shell("token_command")); !strings.HasPrefix(token, "MQ1.") {
 		t.Errorf("token_command printed %.4q…", token)
 	}
-	l := start(t, s.admit())
+	clients := s.admit()
+	l := start(t, clients)
 	l.more(2 * time.Second)
 
 	// Another image is no reason to replace anything; who is replaced gets it.
@@ -53,6 +54,7 @@ func TestAWS(t *testing.T) {
 	l.more(time.Second)
 	s.refuseSecond()
 	s.judgeBackup()
+	s.failBackup()
 	s.judgeNumbers()
 	if os.Getenv("E2E_LONG") != "" { // minutes more
 		s.growAndShrink(l)
@@ -61,6 +63,7 @@ func TestAWS(t *testing.T) {
 	watch()
 	s.noSecrets()
 	s.forget()
+	s.restore(clients)
 }
 
 // judgeMachines: one in each zone, all in one group.
@@ -285,7 +288,7 @@ func (s *site) judgeNumbers() {
 	if put["Quorum"] != 1 || put["VotersUp"] != 3 || put["CertificateDaysLeft a"] < 28 || put["DiskUsedPercent a"] > 50 || put["BackupsPut"] != 1 {
 		s.t.Errorf("the numbers are %v", put)
 	}
-	if want := 3 + 2*3; len(put) != want {
+	if want := 4 + 2*3; len(put) != want {
 		s.t.Errorf("%d numbers, not %d: %v", len(put), want, put)
 	}
 }

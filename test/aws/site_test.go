@@ -23,6 +23,8 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
+
 	"github.com/mqcluster/mqcluster/test/fakeaws"
 )
 
@@ -64,6 +66,8 @@ type site struct {
 	balancer string
 	values   map[string]string
 	env      []string
+
+	backupKey *age.X25519Identity
 }
 
 // newSite is one that is not applied yet. It is destroyed with the test, and nothing
@@ -94,18 +98,18 @@ func newSite(t *testing.T) *site {
 			t.Error(err)
 		}
 	})
+	if s.backupKey, err = age.GenerateX25519Identity(); err != nil {
+		t.Fatal(err)
+	}
 	url, sum := s.servePackage()
 	s.values = map[string]string{
 		"vpc_cidr": fmt.Sprintf("127.%d.0.0/16", network), "package_url": url, "package_sha256": sum, "volume_size": "4", "ssh_command": s.desk(),
-		"backup_recipient": recipient, "destroy_backups": "true", "admin_cidrs": `["198.51.100.0/24"]`,
+		"backup_recipient": s.backupKey.Recipient().String(), "destroy_backups": "true", "admin_cidrs": `["198.51.100.0/24"]`,
 	}
 	s.layOut()
 	t.Cleanup(s.end)
 	return s
 }
-
-// recipient is for whom backups are encrypted; nobody opens these.
-const recipient = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"
 
 // layOut copies the root, with what only a test may say to the provider, and
 // initialises it.

@@ -92,3 +92,20 @@ resource "aws_cloudwatch_metric_alarm" "backup" {
   ok_actions          = var.alarm_actions
   tags                = local.tags
 }
+
+resource "aws_cloudwatch_metric_alarm" "backup_failed" {
+  alarm_name          = "${var.name}-backup-failed"
+  alarm_description   = "A scheduled backup failed or is stale. mqcluster status on any node says why."
+  namespace           = "mqcluster"
+  metric_name         = "BackupAlarms"
+  dimensions          = local.of_cluster
+  statistic           = "Maximum"
+  comparison_operator = "GreaterThanThreshold"
+  threshold           = 0
+  period              = 300
+  evaluation_periods  = 1
+  treat_missing_data  = "missing"
+  alarm_actions       = var.alarm_actions
+  ok_actions          = var.alarm_actions
+  tags                = local.tags
+}

@@ -168,13 +168,18 @@ locals {
     }
   }
 
+  # User data is limited to 16 KiB, so the script travels without the comments that
+  # follow its usage text.
+  script_parts = regex("(?s)^(.*?\nset -)(.*)$", file("${path.module}/node.sh"))
+  script       = "${local.script_parts[0]}${replace(local.script_parts[1], "/(?m)^ *#.*\n/", "")}"
+
   # Nothing of it is secret. It depends on the node alone, so that a cluster that
   # grows has the same for those that are there.
   user_data = {
     for name in local.names : name => templatefile("${path.module}/user-data.sh.tftpl", {
       backup_hours  = var.backup_hours
       configuration = yamlencode(merge(var.settings, local.owned[name]))
-      script        = file("${path.module}/node.sh")
+      script        = local.script
       values = {
         NODE             = name
         FIRST            = local.names[0]
@@ -188,6 +193,7 @@ locals {
         PARAMETERS       = local.parameters
         KMS_KEY          = var.kms_key_arn == null ? "" : var.kms_key_arn
         BUCKET           = aws_s3_bucket.backup.bucket
+        BACKUP_HOURS     = var.backup_hours
         BACKUP_RECIPIENT = var.backup_recipient
         PACKAGE_URL      = var.package_url == null ? "" : var.package_url
         PACKAGE_SHA256   = var.package_sha256 == null ? "" : var.package_sha256

@@ -7,6 +7,8 @@
 #   boot     package, volume, membership, service; at every start of the machine
 #   tick     numbers for the alarms; on the leader join token, CA and members
 #   backup   on the leader: a backup for the bucket
+#   restore FILE KEY_FILE
+#            make this empty node the first one of a restored cluster
 set -euo pipefail
 
 # shellcheck source=/dev/null
@@ -17,6 +19,7 @@ imds=${AWS_EC2_METADATA_SERVICE_ENDPOINT:-http://169.254.169.254}
 disk=/var/lib/mqcluster-disk
 data=/var/lib/mqcluster
 config=/etc/mqcluster/mqcluster.yaml
+backup_stamp=/run/mqcluster-aws-backup
 
 # A token is good for a day and renewed four times in it: one that is read is good
 # for as long as a join may take.
@@ -268,7 +271,7 @@ tick() {
   status=$(mqcluster status 2>&1) || { say "the node does not answer: $status"; status=; }
   ! grep -q '^quorum *yes' <<<"$status" || quorum=1
   up=$(awk 'table && ($2 == "leader" || $2 == "voter") && $3 != "down" { n++ } $1 == "NODE" { table = 1 } END { print n + 0 }' <<<"$status")
-  about=("Quorum=$quorum" "VotersUp=$up")
+  about=("Quorum=$quorum" "VotersUp=$up" "BackupAlarms=$(grep -c 'The scheduled backup of ' <<<"$status" || true)")
   used=$(df --output=pcent "$disk" | tr -dc 0-9) && about+=("DiskUsedPercent@=$used")
   left=$(days "$data/tls/node.crt" "$data/tls/ca.crt") && about+=("CertificateDaysLeft@=$left")
   numbers "${about[@]}" || failed=1
@@ -276,25 +279,65 @@ tick() {
     renew || failed=1
     publish_ca || failed=1
     settle "$status" || failed=1
+    retry_backup "$status" || failed=1
   fi
   return "$failed"
 }
 
+# retry_backup repeats a backup that failed or was missed, also under an earlier leader.
+retry_backup() {
+  grep -q 'scheduled backup of job s3 ' <<<"$1" || return 0
+  [ -n "$(find "$backup_stamp" -mmin -5 2>/dev/null)" ] || systemctl start --no-block mqcluster-aws-backup.service
+}
+
+# report OPTION... tells the cluster the result. An older package cannot.
+report() {
+  mqcluster backup report s3 --interval "${BACKUP_HOURS}h" "$@" || say "the cluster was not told the result of the backup"
+}
+
+backup_failed() {
+  touch "$backup_stamp"
+  report --failed "$1; see journalctl -u mqcluster-aws-backup on node $NODE"
+  fail "$1"
+}
+
 backup() {
-  local work file
+  local work file settings reply
+  local -a how=()
   [ "$(mqcluster status | awk '$1 == "leader" { print $2; exit }')" = "$NODE" ] || return 0
-  work=$(mktemp -d -p /var/tmp)
+  touch "$backup_stamp"
+  trap 'backup_failed "it was stopped or timed out"' TERM
+  work=$(mktemp -d -p /var/tmp) || backup_failed "/var/tmp is not writable"
   # shellcheck disable=SC2064 # as it is now
   trap "rm -rf '$work'" EXIT
   file=$(date -u +%Y-%m-%dT%H-%M-%SZ)-$NODE.mqb
-  mqcluster backup "$work/$file" --recipient "$BACKUP_RECIPIENT" --timeout 1h >/dev/null
-  call s3 "/$BUCKET/backup/$file" -H 'X-Amz-Content-Sha256: UNSIGNED-PAYLOAD' -T "$work/$file" >/dev/null
+  settings=$(mqcluster setting list) || backup_failed "the settings were not read"
+  ! grep -Eq '^backup\.ca_key +on ' <<<"$settings" || how=(--ca-key)
+  mqcluster backup "$work/$file" "${how[@]}" --recipient "$BACKUP_RECIPIENT" --timeout 1h >/dev/null ||
+    backup_failed "the file was not written"
+  # An error of S3 can quote the session token, so only its code is passed on.
+  reply=$(call s3 "/$BUCKET/backup/$file" -H 'X-Amz-Content-Sha256: UNSIGNED-PAYLOAD' -T "$work/$file") ||
+    backup_failed "the upload to $BUCKET did not succeed$(sed -n 's/.*<Code>\([A-Za-z.]*\)<.*/ (\1)/p' <<<"$reply")"
+  report
   numbers BackupsPut=1
+}
+
+restore() {
+  [ $# -eq 2 ] || fail "usage: mqcluster-aws restore FILE KEY_FILE"
+  trap 'rm -f /run/mqcluster-aws.key' EXIT
+  install -m 0400 -o mqcluster "$2" /run/mqcluster-aws.key
+  # Its output has a join token.
+  as_node restore - --key-file /run/mqcluster-aws.key <"$1" >/dev/null
+  rm /run/mqcluster-aws.key
+  systemctl start mqcluster.service
+  put join-token SecureString none
+  tick
 }
 
 case ${1:-} in
   boot) boot ;;
   tick) tick ;;
   backup) backup ;;
+  restore) restore "${@:2}" ;;
   *) sed -n '2,/^set -/{/^#/s/^# \{0,1\}//p}' "$0" >&2 && exit 2 ;;
 esac
