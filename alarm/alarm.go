@@ -13,8 +13,9 @@ import (
 
 // Facts are what the alarms go by beside the overview.
 type Facts struct {
-	Nodes []Node    // in the order of the overview's
-	Certs []CertEnd // client certificates that end soon, the first one first
+	Nodes   []Node    // in the order of the overview's
+	Certs   []CertEnd // client certificates that end soon, the first one first
+	CAUntil time.Time // when the cluster's CA expires
 
 	Backups []admin.BackupJob
 }
@@ -26,6 +27,7 @@ type Node struct {
 	// SlowSync is how long its disk takes for a synced write, if that is too long.
 	SlowSync  time.Duration
 	Listeners []Listener
+	CRLs      []Listener // listeners whose CRL is overdue
 	Troubles  []problems.Trouble
 	SelfCheck SelfCheck
 	// SnapshotDamaged is true for a day after one of its snapshots failed verification.
@@ -95,6 +97,7 @@ func Of(o *admin.Overview, f Facts) []admin.Alarm {
 	selfCheckAlarms(add, o, f.Nodes)
 	clusterAlarms(add, o)
 	certAlarms(add, o.At, f.Certs)
+	expiryAlarms(add, o, f)
 	all = append(all, slices.Concat(troubles(f.Nodes), connectorAlarms(o), sourceAlarms(o, f.Nodes), backupAlarms(o, f.Backups))...)
 	for i := range all {
 		since(&all[i], f.Nodes)

@@ -38,6 +38,7 @@ type nodeStatus struct {
 	SelfCheck alarm.SelfCheck      `json:"self_check,omitzero"`
 	SlowSync  int64                `json:"slow_sync_ms,omitempty"`
 	Listeners []alarm.Listener     `json:"listeners,omitempty"`
+	CRLs      []alarm.Listener     `json:"crls,omitempty"`
 	Sources   map[string]string    `json:"sources_down,omitempty"` // why
 	Troubles  []problems.Trouble   `json:"troubles,omitempty"`
 	Alarms    map[string]time.Time `json:"alarms,omitempty"` // since when
@@ -55,7 +56,7 @@ func (op *Operator) self(context.Context, cluster.None) (nodeStatus, error) {
 		Disk: st.Room.String(), Ready: op.Ready().Ready(), Now: time.Now().UnixMicro(),
 		Draining: op.away.phase() != "", Uptime: int64(time.Since(op.started).Seconds()),
 		CertUntil: op.identity.NotAfter(), Counters: op.Counters(), Refusing: op.node.Refusing(), Closed: op.node.Closed(), Capacity: op.capacity(),
-		SlowSync: st.SlowSync.Milliseconds(), Listeners: op.listenersEnding(), Troubles: op.problems.Troubles(), Alarms: op.alarms.Since(),
+		SlowSync: st.SlowSync.Milliseconds(), Listeners: op.listenersEnding(), CRLs: op.crlsExpiring(), Troubles: op.problems.Troubles(), Alarms: op.alarms.Since(),
 		Connectors: op.connectors.Runs(), Sources: op.access.SourcesDown(), SnapshotDamaged: st.SnapshotDamage != nil, SelfCheck: op.selfChecked(),
 	}, nil
 }

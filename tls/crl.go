@@ -15,6 +15,7 @@ type revocations struct {
 
 type revocationList struct {
 	issuer  *x509.Certificate
+	issued  time.Time
 	next    time.Time // zero: the list does not say
 	serials map[string]bool
 }
@@ -39,7 +40,7 @@ func parseCRLs(source string, data []byte, cas []*x509.Certificate, now time.Tim
 		if issuer == nil {
 			return nil, failf(ErrUntrusted, "a CRL in %s is of %q, which is not one of the client CAs: remove it or add the CA", source, list.Issuer.CommonName)
 		}
-		one := revocationList{issuer: issuer, next: list.NextUpdate, serials: make(map[string]bool, len(list.RevokedCertificateEntries))}
+		one := revocationList{issuer: issuer, issued: list.ThisUpdate, next: list.NextUpdate, serials: make(map[string]bool, len(list.RevokedCertificateEntries))}
 		for _, e := range list.RevokedCertificateEntries {
 			one.serials[e.SerialNumber.Text(16)] = true
 		}
@@ -106,4 +107,20 @@ func (r *revocations) checkChain(chain []*x509.Certificate, now time.Time) error
 		}
 	}
 	return nil
+}
+
+// CRLOverdue reports whether a CRL has expired or is in the last twentieth of its validity, and
+// when the first such CRL expires. The margin is relative because CRLs last from hours to a year.
+func (l *Listener) CRLOverdue(now time.Time) (until time.Time, overdue bool) {
+	r := l.fresh().files.crls
+	if r == nil {
+		return until, false
+	}
+	for _, list := range r.lists {
+		late := !list.next.IsZero() && list.next.Sub(now) < list.next.Sub(list.issued)/20
+		if late && (!overdue || list.next.Before(until)) {
+			until, overdue = list.next, true
+		}
+	}
+	return until, overdue
 }

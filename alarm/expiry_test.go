@@ -1,0 +1,30 @@
+package alarm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin"
+)
+
+func TestExpiryAlarms(t *testing.T) {
+	o := &admin.Overview{At: time.Unix(1e9, 0), Nodes: make([]admin.NodeReport, 1)}
+	in := func(days int) time.Time { return o.At.AddDate(0, 0, days) }
+	for want, f := range map[string]Facts{
+		"":                        {CAUntil: in(181)},
+		"warning ca_certificate":  {CAUntil: in(179)},
+		"critical ca_certificate": {CAUntil: in(13)},
+		"warning listener_crl":    {Nodes: []Node{{CRLs: []Listener{{"tls", in(1)}}}}},
+		"critical listener_crl":   {Nodes: []Node{{CRLs: []Listener{{"tls", in(-1)}}}}},
+	} {
+		got := ""
+		for _, a := range Of(o, f) {
+			if a.Kind == "ca_certificate" || a.Kind == "listener_crl" {
+				got += a.Level + " " + a.Kind
+			}
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
