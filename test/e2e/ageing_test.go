@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	mtls "github.com/mqcluster/mqcluster/tls"
-
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -185,7 +183,7 @@ func (a *ageing) pending(n *Node) error {
 	}
 	defer conn.Close()
 	leaf := conn.ConnectionState().PeerCertificates[0]
-	a.serials[mtls.Serial(leaf)] = true
+	a.serials[leaf.SerialNumber.String()] = true
 	soon := a.now().Add(9 * 24 * time.Hour)
 	if leaf.NotAfter.Before(soon) {
 		return fmt.Errorf("the listener's certificate expires on %v", leaf.NotAfter)
