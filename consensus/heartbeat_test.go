@@ -39,6 +39,9 @@ func TestLateHeartbeat(t *testing.T) {
 	c := newCluster(t, 3, func(cfg *Config) { // no timer wakes the old leader's main loop
 		cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLease, cfg.Lease = time.Minute, time.Minute, time.Minute, time.Hour
 	})
+	for _, n := range c.nodes {
+		defer n.halt(false) // the last leader would wait that minute for a successor
+	}
 	old, successor := c.nodes[0], c.nodes[1]
 	allApplied := func(leader *testNode) {
 		eventually(t, "all nodes have applied the log", func() bool {

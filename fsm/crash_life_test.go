@@ -198,7 +198,14 @@ func (l *life) run() {
 		_ = l.store.Close()
 		l.must()
 		l.feed(0, n) // what it has already counts once
-		same(l.t, "at the end of the life", l.script.want, dump(l.t, l.store))
+		got, err := tryDump(l.store)
+		if errors.Is(err, errorfs.ErrInjected) { // the one fault has hit this test's own read
+			got, err = tryDump(l.store)
+		}
+		if err != nil {
+			l.t.Error(err)
+		}
+		same(l.t, "at the end of the life", l.script.want, got)
 		_ = l.store.Close()
 	}()
 	select {

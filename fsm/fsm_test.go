@@ -167,12 +167,18 @@ func (r *tape) count(kind EventKind) (n int) {
 // dump is the whole content of a store that is the same on all nodes.
 func dump(t testing.TB, s *Store) []string {
 	t.Helper()
-	it, err := s.db.Load().db.NewIter(&pebble.IterOptions{})
+	out, err := tryDump(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer it.Close()
-	var out []string
+	return out
+}
+
+func tryDump(s *Store) (out []string, err error) {
+	it, err := s.db.Load().db.NewIter(&pebble.IterOptions{})
+	if err != nil {
+		return nil, err
+	}
 	for ok := it.First(); ok; ok = it.Next() {
 		v := it.Value()
 		if it.Key()[0] == keyPosting {
@@ -180,7 +186,7 @@ func dump(t testing.TB, s *Store) []string {
 		}
 		out = append(out, fmt.Sprintf("%q = %q", it.Key(), v))
 	}
-	return out
+	return out, it.Close()
 }
 
 func same(t testing.TB, what string, a, b []string) {
