@@ -12,7 +12,7 @@ const expiredKept = 30 * 24 * time.Hour
 // whatever the size of the fleet. Both log time and the signer's clock must agree: a valid
 // certificate without a record could not be revoked. Revocations are kept.
 func (a *applier) dropExpiredCerts(issuedAt int64) {
-	if a.reached < LevelSelfCheck {
+	if a.level < LevelSelfCheck {
 		return
 	}
 	before := min(issuedAt, a.stamp/1000) - int64(expiredKept/time.Second)
@@ -27,7 +27,7 @@ func (a *applier) dropExpiredCerts(issuedAt int64) {
 
 // dropExpiredTokens removes join tokens and enrolment codes.
 func (a *applier) dropExpiredTokens() {
-	if a.reached < LevelSelfCheck {
+	if a.level < LevelSelfCheck {
 		return
 	}
 	for id, t := range a.tokens {
@@ -40,7 +40,7 @@ func (a *applier) dropExpiredTokens() {
 
 // dropExpiredAPITokens does not wait for expiredKept when the table is full.
 func (a *applier) dropExpiredAPITokens() {
-	if a.reached < LevelSelfCheck {
+	if a.level < LevelSelfCheck {
 		return
 	}
 	before := a.stamp
