@@ -165,7 +165,7 @@ func (c *Consensus) restoreNewest(ctx context.Context) error {
 		return fmt.Errorf("list the snapshots: %w", err)
 	}
 	if c.deps.Storage == nil {
-		if err := c.examineEnd(list); err != nil {
+		if err := c.examineEnds(); err != nil {
 			return err
 		}
 	}
@@ -178,16 +178,17 @@ func (c *Consensus) restoreNewest(ctx context.Context) error {
 	return c.restore(list[0].ID)
 }
 
-// examineEnd checks that the log reaches as far as the state: what is applied was in
+// examineEnds checks that the log reaches from the snapshot to the state: what is applied was in
 // the log before. A node that lost its log, and with it its vote, is no voter.
-func (c *Consensus) examineEnd(list []*raft.SnapshotMeta) error {
-	last, err := c.store.LastIndex()
+func (c *Consensus) examineEnds() error {
+	first, last, err := bounds(c.store)
 	if err != nil {
-		return fmt.Errorf("read the log: %w", err)
+		return err
 	}
-	if len(list) > 0 {
-		last = max(last, list[0].Index)
+	if first > c.snapshotIndex()+1 { // raft would panic
+		return &SnapshotError{fmt.Errorf("it is missing, and the log begins at entry %d", first)}
 	}
+	last = max(last, c.snapshotIndex())
 	if applied := c.deps.State.AppliedIndex(); applied > last {
 		return fmt.Errorf("%w (the state is of entry %d, the log ends at %d)", ErrDamaged, applied, last)
 	}

@@ -53,9 +53,16 @@ func (s *snapshots) openDisk() (err error) {
 	return snapshotError(err)
 }
 
+// SnapshotError is an ErrDamaged of the snapshot that a node needs to start. Its log and its vote
+// are whole.
+type SnapshotError struct{ cause error }
+
+func (e *SnapshotError) Error() string   { return "the snapshot cannot be used: " + e.cause.Error() }
+func (e *SnapshotError) Unwrap() []error { return []error{ErrDamaged, e.cause} }
+
 func snapshotError(err error) error {
 	if errors.Is(err, snapshot.ErrDamaged) {
-		return damaged("%w", err)
+		return &SnapshotError{err}
 	}
 	return err
 }
@@ -260,5 +267,5 @@ func (c *Consensus) restore(id string) error {
 		}
 	}
 	// Not wrapped: fsm.ErrCorrupt would ask for a rebuild from this same snapshot.
-	return damaged("restore snapshot %s: %s", id, err.Error())
+	return &SnapshotError{fmt.Errorf("restore %s: %s", id, err.Error())}
 }

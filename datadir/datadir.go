@@ -68,7 +68,7 @@ func (d Dir) Read() (Record, error) {
 		return m, fmt.Errorf("read the node's record: %w", err)
 	}
 	if err := json.Unmarshal(data, &m); err != nil {
-		return m, fmt.Errorf("the node's record %s is damaged: %w", d.record(), err)
+		return m, fmt.Errorf("the node's record %s is damaged (%w): replace the node (mqcluster join --replace), or restore a backup", d.record(), err)
 	}
 	return m, nil
 }

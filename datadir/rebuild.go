@@ -38,8 +38,18 @@ type Rebuild struct {
 	// Store is the node's new store id where state and log come from its peers. Without one, the
 	// state comes from its own snapshot and log.
 	Store string `json:"store,omitempty"`
+	// Members are those of the state, where the Raft configuration was lost with the snapshot.
+	Members []Member `json:"members,omitempty"`
 	// InARow counts rebuilds that closely followed each other, this one included.
 	InARow int `json:"in_a_row"`
+}
+
+// Member is a node of the cluster.
+type Member struct {
+	Node    string `json:"node"`
+	Store   string `json:"store"`
+	Address string `json:"address"`
+	Voter   bool   `json:"voter"`
 }
 
 // ReadRebuild returns a Finished one where there never was any.

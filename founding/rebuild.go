@@ -20,25 +20,35 @@ const (
 	rebuildPause = time.Hour
 )
 
-// PlanRebuild has the next start of a node rebuild it: from its own snapshot and log, or from its
-// peers if fromPeers says so or the last rebuild did not help. It is durable on return.
-func PlanRebuild(dir datadir.Dir, reason string, fromPeers bool) error {
+// Finding is why a node is to be rebuilt.
+type Finding struct {
+	Reason string
+	// FromPeers: its own snapshot and log cannot help.
+	FromPeers bool
+	// Members are given where the Raft log may not name them.
+	Members []datadir.Member
+}
+
+// PlanRebuild has the next start of a node rebuild it. It is durable on return.
+func PlanRebuild(dir datadir.Dir, f Finding) error {
 	last, err := dir.ReadRebuild()
 	if err != nil {
 		return err
 	}
-	if last.Stage == datadir.Filling && last.Store == "" && !fromPeers {
-		// The snapshot is damaged too. The original state is worth more than a part of a copy.
+	if last.Stage == datadir.Filling && last.Store == "" {
+		// The same rebuild goes on with the peers. The original state is worth more than a part of a copy.
 		if err := dir.PutBack(dir.State()); err != nil {
 			return err
 		}
-		reason = last.Reason + ", and so is its snapshot"
+		last.Stage, last.Store = datadir.Planned, datadir.NewID()
+		last.Reason += ", and its own snapshot did not repair it"
+		return dir.WriteRebuild(last)
 	}
-	next := datadir.Rebuild{Stage: datadir.Planned, Reason: reason, At: time.Now(), InARow: 1}
+	next := datadir.Rebuild{Stage: datadir.Planned, Reason: f.Reason, Members: f.Members, At: time.Now(), InARow: 1}
 	if time.Since(last.At).Abs() < rebuildPause {
 		next.InARow += last.InARow
 	}
-	if fromPeers || last.Stage != datadir.Finished {
+	if f.FromPeers || last.Stage != datadir.Finished {
 		next.Store = datadir.NewID()
 	}
 	return dir.WriteRebuild(next)
@@ -76,20 +86,35 @@ func (b Rebuilder) Run(ctx context.Context) (datadir.Rebuild, error) {
 
 func (b Rebuilder) prepare(ctx context.Context, r datadir.Rebuild) error {
 	if r.InARow > maxInARow && time.Since(r.At).Abs() < rebuildPause {
-		return fmt.Errorf("%s, after %d rebuilds in a row: replace its disk or machine (mqcluster join --replace), or start it after %s to try again",
+		return fmt.Errorf("%s, after %d rebuilds in a row: check its disk and memory, and start it after %s to try again",
 			r.Reason, r.InARow-1, r.At.Add(rebuildPause).UTC().Format(time.RFC3339))
 	}
-	// Also for a local rebuild: a node that has lost its log must not start empty as the same voter.
-	log, err := consensus.Inspect(b.Dir.Raft())
+	servers, err := b.servers(r)
 	if err != nil {
-		return fmt.Errorf("%s, and its Raft log cannot be read (%w): replace the node (mqcluster join --replace), or restore a backup", r.Reason, err)
+		return err
 	}
 	if r.Store != "" {
-		if err := b.release(ctx, r, log.Servers); err != nil {
+		if err := b.release(ctx, r, servers); err != nil {
 			return err
 		}
 	}
 	return os.RemoveAll(b.Dir.Quarantine()) // of an earlier rebuild
+}
+
+// servers is the cluster as this node last knew it. A local rebuild needs the error only: a node
+// that has lost its log must not start empty as the same voter.
+func (b Rebuilder) servers(r datadir.Rebuild) (servers []consensus.Server, err error) {
+	for _, m := range r.Members {
+		servers = append(servers, consensus.Server(m))
+	}
+	if servers != nil {
+		return servers, nil
+	}
+	log, err := consensus.Inspect(b.Dir.Raft())
+	if err != nil {
+		return nil, fmt.Errorf("%s, and its Raft log cannot be read (%w): replace the node (mqcluster join --replace), or restore a backup", r.Reason, err)
+	}
+	return log.Servers, nil
 }
 
 // release has the leader exchange this node's store, and notes where the empty node finds its peers.

@@ -54,7 +54,7 @@ func wantFiles(t *testing.T, dir datadir.Dir, state, log string, oldStore bool) 
 
 func planAndRun(t *testing.T, b Rebuilder, fromPeers bool) (datadir.Rebuild, error) {
 	t.Helper()
-	must(t, PlanRebuild(b.Dir, "a reason", fromPeers))
+	must(t, PlanRebuild(b.Dir, Finding{FromPeers: fromPeers}))
 	return b.Run(t.Context())
 }
 
@@ -68,7 +68,7 @@ func TestRebuildWaitsForTheLeader(t *testing.T) {
 			}
 			return nil
 		}
-		must(t, PlanRebuild(b.Dir, "a reason", true))
+		must(t, PlanRebuild(b.Dir, Finding{FromPeers: true}))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		if _, err := b.Run(ctx); !errors.Is(err, context.DeadlineExceeded) {
@@ -105,8 +105,11 @@ func TestLocalRebuildFails(t *testing.T) {
 		_, err := planAndRun(t, b, false)
 		must(t, errors.Join(err, os.Mkdir(b.Dir.State(), 0o700)))
 		wantFiles(t, b.Dir, "quarantine/state", "raft", true)
-		if _, err = planAndRun(t, b, false); len(voters) == 3 {
-			must(t, err)
+		r, err := planAndRun(t, b, false)
+		if len(voters) == 3 {
+			if err != nil || r.InARow != 1 {
+				t.Errorf("one incident counts as %d: %v", r.InARow, err)
+			}
 			wantFiles(t, b.Dir, "quarantine/state", "quarantine/raft", false)
 			continue
 		}
@@ -133,7 +136,7 @@ func TestRebuildsDoNotLoop(t *testing.T) {
 			r.Stage = datadir.Finished
 			must(t, errors.Join(err, b.Dir.WriteRebuild(r)))
 		}
-		if _, err := planAndRun(t, b, false); err == nil || !strings.Contains(err.Error(), "replace its disk") {
+		if _, err := planAndRun(t, b, false); err == nil || !strings.Contains(err.Error(), "rebuilds in a row") {
 			t.Errorf("one more: %v", err)
 		}
 		time.Sleep(rebuildPause)

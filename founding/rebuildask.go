@@ -26,7 +26,7 @@ const (
 // askLeader asks the peers in turn until the one that leads agrees.
 func (b Rebuilder) askLeader(ctx context.Context, peers []consensus.Server, req membership.RebuildRequest) error {
 	var removed error
-	warned := time.Now()
+	var warned time.Time
 	err := cluster.Await(ctx, askEvery, func() bool {
 		var errs []error
 		for _, peer := range peers {

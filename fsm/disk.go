@@ -49,6 +49,9 @@ func unreadable(err error) error {
 
 // halt ends the process for an error of the disk.
 func (s *Store) halt(what string, err error) {
+	if errors.Is(err, syscall.ENOENT) && !errors.Is(err, ErrCorrupt) { // files were deleted while in use
+		err = unreadable(err)
+	}
 	s.deps.Halt(fmt.Errorf("%s: %w", what, remedy(err)))
 }
 

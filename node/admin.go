@@ -76,7 +76,7 @@ func (n *Node) openOperator(context.Context) (err error) {
 			Serving: n.listening, Closed: n.closedListeners, Admitting: n.admitting.Load, Admit: n.checkLease,
 			FilesWanted: n.filesWanted, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig,
 			Refusing: n.refusing, RefusesAll: n.refusesAll, Memory: n.heap.room, Dropped: n.queues.total.Load, Listeners: n.tls.listeners,
-			Rebuild: func(reason string) { n.restartToRebuild(reason, true) }, LastRebuild: n.lastRebuild,
+			Rebuild: n.outvoted, LastRebuild: n.lastRebuild,
 			Leave: n.goneFor, Stop: func() { n.stop.Do(func() { close(n.asked) }) },
 		},
 		Cluster: n.cluster, Consensus: n.consensus, Store: n.store, Broker: n.broker, Routes: n.routes, Authority: n.authority,

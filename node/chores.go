@@ -32,7 +32,6 @@ func (n *Node) openChores(context.Context) error {
 		{2 * time.Second, n.access.ProbeSources},
 		{selfcheck.Step, n.operator.Checker().CheckEntries},
 		{selfcheck.Step, n.operator.Checker().CheckState},
-		{time.Second, n.finishRebuild},
 		{samples.Step, n.operator.SampleRates},
 		{operate.AlarmStep, n.operator.WatchAlarms},
 		{5 * time.Second, n.publishSys},
@@ -62,6 +61,9 @@ func (n *Node) watchLease(ctx context.Context) {
 // checkLease lets the broker and the connectors serve only while this node may.
 func (n *Node) checkLease() {
 	may := n.leased() && n.access.Settled()
+	if may {
+		n.finishRebuild()
+	}
 	// A node that drains holds its lease all the same, and sends its clients away at
 	// its own pace.
 	n.broker.SetServing(may)

@@ -40,42 +40,49 @@ func (n *Node) halt(err error) {
 	n.deps.Fatal(err)
 }
 
-// rebuildIfDamaged does not return if err says that the state is damaged, or the snapshot from which
-// it is being rebuilt.
+// rebuildIfDamaged does not return if err says that the state or the snapshot is damaged.
 func (n *Node) rebuildIfDamaged(err error) {
-	r := n.rebuild.last.Load()
-	if r == nil {
+	_, snapshot := errors.AsType[*consensus.SnapshotError](err)
+	if n.rebuild.last.Load() == nil || !snapshot && !errors.Is(err, fsm.ErrCorrupt) {
 		return
 	}
-	if errors.Is(err, fsm.ErrCorrupt) || r.Stage == datadir.Filling && errors.Is(err, consensus.ErrDamaged) {
-		n.log.Error("damage on disk", "err", err)
-		n.restartToRebuild("its state on disk is damaged", false)
+	n.log.Error("damage on disk", "err", err)
+	f := founding.Finding{Reason: "its state on disk is damaged"}
+	if snapshot {
+		f = founding.Finding{Reason: "its snapshot is damaged or missing", FromPeers: true}
+		for _, m := range n.store.Members() {
+			f.Members = append(f.Members, datadir.Member{Node: m.Node, Store: m.Store, Address: m.Address, Voter: m.Voter})
+		}
 	}
+	n.restartToRebuild(f)
+}
+
+func (n *Node) outvoted(reason string) {
+	n.restartToRebuild(founding.Finding{Reason: reason, FromPeers: true})
 }
 
 // restartToRebuild ends the process without a drain, which would serve from the wrong state for
 // seconds more. To the cluster that is a crash.
-func (n *Node) restartToRebuild(reason string, fromPeers bool) {
+func (n *Node) restartToRebuild(f founding.Finding) {
 	n.rebuild.mu.Lock()
 	defer n.rebuild.mu.Unlock()
-	if err := founding.PlanRebuild(n.dir, reason, fromPeers); err != nil {
-		n.deps.Fatal(fmt.Errorf("this node stops because %s, and cannot be rebuilt: %w", reason, err))
+	if err := founding.PlanRebuild(n.dir, f); err != nil {
+		n.deps.Fatal(fmt.Errorf("this node stops because %s, and cannot be rebuilt: %w", f.Reason, err))
 	}
-	n.deps.Fatal(fmt.Errorf("%w: %s", ErrRebuild, reason))
+	n.deps.Fatal(fmt.Errorf("%w: %s", ErrRebuild, f.Reason))
 }
 
-// finishRebuild notes that the node has caught up: with a lease it has applied its own start.
-func (n *Node) finishRebuild(context.Context) {
+// finishRebuild notes that the node has caught up, before it serves its first client.
+func (n *Node) finishRebuild() {
 	n.rebuild.mu.Lock()
 	defer n.rebuild.mu.Unlock()
 	r := *n.rebuild.last.Load()
-	if r.Stage != datadir.Filling || !n.leased() {
+	if r.Stage != datadir.Filling {
 		return
 	}
 	r.Stage = datadir.Finished
 	if err := n.dir.WriteRebuild(r); err != nil {
 		n.log.Warn("the end of the rebuild was not saved", "err", err)
-		return
 	}
 	n.rebuild.last.Store(&r)
 	n.log.Info("the rebuild is complete", "old_files", n.dir.Quarantine())

@@ -150,6 +150,9 @@ func (svc *Service) run(ctx context.Context, j *job, cut *fsm.Cut) error {
 	p := pace.New(ctx, touch)
 	began := time.Now()
 	d, err := state.Digest(p.Step)
+	if err == nil {
+		err = svc.store.CheckTables(p.Look)
+	}
 	if err != nil {
 		j.put(digestAnswer{Error: err.Error()})
 	} else {

@@ -118,14 +118,14 @@ func TestNoQuorumOverwritesNothing(t *testing.T) {
 	wantKeptMessages(t, good)
 }
 
-// damageTables damages every table in the directories that match dir.
-func damageTables(t *testing.T, dir string, damage func(path string) error) {
+// damageFiles damages every file that matches the pattern.
+func damageFiles(t *testing.T, pattern string, damage func(path string) error) {
 	t.Helper()
-	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
-	if err != nil || len(tables) == 0 {
-		t.Fatalf("no tables: %v", err)
+	paths, err := filepath.Glob(pattern)
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("nothing matches %s: %v", pattern, err)
 	}
-	for _, path := range tables {
+	for _, path := range paths {
 		if err := damage(path); err != nil {
 			t.Fatal(err)
 		}
@@ -145,17 +145,21 @@ func overwriteBytes(path string) error {
 // snapshot shares the damaged file.
 func TestDamagedStateIsRebuilt(t *testing.T) {
 	t.Parallel()
+	const tables, snapshot = "state/state-*/*.sst", "raft/snapshots/*"
 	for _, tt := range []struct {
 		name     string
 		nodes    int
 		snapshot bool
+		files    []string
 		damage   func(string) error
 		source   string
 	}{
-		{"wrong bytes", 1, false, overwriteBytes, "its own snapshot"},
-		{"short table", 1, false, func(path string) error { return os.Truncate(path, 20) }, "its own snapshot"},
-		{"missing table", 1, true, os.Remove, "its own snapshot"},
-		{"shared with the snapshot", 3, true, overwriteBytes, "its peers"},
+		{"wrong bytes", 1, false, []string{tables}, overwriteBytes, "its own snapshot"},
+		{"short table", 1, false, []string{tables}, func(path string) error { return os.Truncate(path, 20) }, "its own snapshot"},
+		{"missing table", 1, true, []string{tables}, os.Remove, "its own snapshot"},
+		{"shared with the snapshot", 3, true, []string{tables, snapshot + "/files/*.sst"}, overwriteBytes, "its peers"},
+		{"missing snapshot", 3, true, []string{snapshot}, os.RemoveAll, "its peers"},
+		{"snapshot metadata", 3, true, []string{snapshot + "/*.json"}, overwriteBytes, "its peers"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -171,9 +175,8 @@ func TestDamagedStateIsRebuilt(t *testing.T) {
 				return !tt.snapshot || len(found) > 0
 			}, func() string { return "no snapshot" })
 			n.Stop()
-			damageTables(t, n.path("state", "state-*"), tt.damage)
-			if tt.source == "its peers" { // a compaction may have replaced the shared tables
-				damageTables(t, n.path("raft", "snapshots", "*", "files"), tt.damage)
+			for _, pattern := range tt.files {
+				damageFiles(t, n.path(pattern), tt.damage)
 			}
 			n.Start()
 			awaitAlarm(t, n, "Node "+n.ID+" was rebuilt from "+tt.source)

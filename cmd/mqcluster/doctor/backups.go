@@ -25,7 +25,7 @@ func (f *findings) examineBackups(ctx context.Context, c *admin.Client) {
 	}
 	if len(setting) == 1 && setting[0].Value != "on" {
 		f.warn("backup", "scheduled backups do not include the CA key: a restore would lock out devices and lose connector secrets",
-			"run mqcluster setting set backup.ca_key on; anyone who can decrypt a backup can then issue certificates")
+			"once every node is upgraded, run mqcluster setting set backup.ca_key on; anyone who can decrypt a backup can then issue certificates")
 	}
 	if len(list.Jobs) == 0 {
 		f.ok("backup", "no schedule to check; backup.directory and backup.recipient set one up")
