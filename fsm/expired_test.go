@@ -11,7 +11,8 @@ const dayMillis = 24 * 3600 * 1000
 
 func tapeAtLevel(t *testing.T, level uint32) *tape {
 	r := newTape(t)
-	r.store.state.setReached(level)
+	r.level = level
+	r.up("b")
 	return r
 }
 
