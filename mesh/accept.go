@@ -11,7 +11,6 @@ import (
 	"runtime/debug"
 	"sync"
 	"time"
-
 )
 
 // accept runs until the listener is closed. An error of the listener itself

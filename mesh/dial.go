@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-
 )
 
 // Dial opens a connection to a member for a protocol. It blocks for at most

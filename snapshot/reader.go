@@ -56,7 +56,7 @@ func (r *reader) Checkpoint() (dir string, err error) {
 func (r *reader) Close() error {
 	r.closing.Do(func() {
 		if r.pipe != nil {
-			r.pipe.CloseWithError(errCancelled)
+			_ = r.pipe.CloseWithError(errCancelled) // always nil
 		}
 		r.wg.Wait()
 		r.store.release(r.snap)

@@ -124,7 +124,7 @@ func (k *sink) Write(b []byte) (int, error) {
 		k.pipe, k.consumed = w, make(chan error, 1)
 		go func() {
 			err := consume(r)
-			r.CloseWithError(err)
+			_ = r.CloseWithError(err) // always nil
 			k.consumed <- err
 		}()
 	}

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
 )
 
 // busyPace is one of a node whose messages flow; late is what its goroutines run.
