@@ -89,8 +89,9 @@ func TestSlowReaderIsBounded(t *testing.T) {
 	flood(t, pub, "elsewhere", 0, total/2, size)
 	flood(t, pub, "elsewhere", 1, total/4, size)
 	sub.Close()
+	// Without mapped files: truncating the log reads raft.db, whose pages the kernel can drop.
 	quick.Wait()
-	before := n.Metric("process_resident_memory_bytes")
+	before := float64(memoryOf(n.PID()).anon)
 	for _, tt := range []struct {
 		qos  byte
 		keep bool
@@ -98,7 +99,7 @@ func TestSlowReaderIsBounded(t *testing.T) {
 		t.Run(fmt.Sprintf("QoS %d, persistent %t", tt.qos, tt.keep), func(t *testing.T) {
 			s := stall(t, n, tt.qos, tt.keep)
 			flood(t, pub, "slow/x", tt.qos, total, size)
-			queued, now := n.Metric("mqcluster_broker_queued_bytes"), n.Metric("process_resident_memory_bytes")
+			queued, now := n.Metric("mqcluster_broker_queued_bytes"), float64(memoryOf(n.PID()).anon)
 			t.Logf("%.1f MB queued in memory, %.1f MB more resident than before", queued/1e6, (now-before)/1e6)
 			if queued > 2.5*(1<<20) {
 				t.Errorf("%.0f bytes are queued in memory, the limit is 2 MiB", queued)
