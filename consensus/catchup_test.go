@@ -124,3 +124,20 @@ func TestTransferStall(t *testing.T) {
 		}
 	})
 }
+
+// truncatePast has the other nodes delete entries that the isolated f lacks, so that it
+// needs a snapshot. The leader keeps them until f has been silent for two heartbeat timeouts.
+func (c *cluster) truncatePast(t *testing.T, f *testNode) {
+	t.Helper()
+	for _, n := range c.nodes {
+		if n == f {
+			continue
+		}
+		eventually(t, n.name+" has truncated its log", func() bool {
+			noError(t, n.Snapshot())
+			first, err := n.store.FirstIndex()
+			noError(t, err)
+			return first > f.raft.LastIndex()+1
+		})
+	}
+}

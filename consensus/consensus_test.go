@@ -488,13 +488,7 @@ func TestFollowerCatchesUpBySnapshotWhileProposing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, n := range c.nodes {
-		if n != f {
-			if err := n.Snapshot(); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+	c.truncatePast(t, f)
 	c.w.isolate(f.name, false)
 	if r := <-ch; !errors.Is(r.Err, fsm.ErrUnknown) {
 		t.Errorf("across a snapshot: %+v", r)

@@ -16,16 +16,10 @@ func TestStartAfterSnapshotOfLeader(t *testing.T) {
 	for i := range 40 {
 		leader.ack(t, "pub", i)
 	}
-	for _, n := range c.nodes {
-		if n != f {
-			if err := n.Snapshot(); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+	c.truncatePast(t, f)
 	c.w.isolate(f.name, false)
 	want := leader.raft.AppliedIndex()
-	eventually(t, "the follower has the snapshot", func() bool { return f.raft.AppliedIndex() >= want })
+	eventually(t, "the follower has the snapshot", func() bool { return f.snapshotIndex() > 0 && f.raft.AppliedIndex() >= want })
 	c.leader().ack(t, "pub", 40)
 	want = c.leader().raft.AppliedIndex()
 	eventually(t, "the follower has an entry behind it", func() bool { return f.raft.AppliedIndex() >= want })
