@@ -115,7 +115,7 @@ func TestTruncationWithoutRoom(t *testing.T) {
 			if when == "before the truncation" {
 				d.set(old, RoomNone)
 			} else {
-				old.store.onCut = func() { d.set(old, RoomNone) }
+				old.store.onCut.Store(new(sync.OnceFunc(func() { d.set(old, RoomNone) })))
 			}
 			c.w.isolate(old.name, false)
 			for i := 1; i < 30; i++ {
@@ -126,7 +126,6 @@ func TestTruncationWithoutRoom(t *testing.T) {
 				eventually(t, "the truncation", func() bool { return Room(d.of(old.name).Load()) == RoomNone })
 			}
 			d.set(old, RoomEnough)
-			old.store.onCut = nil
 			eventually(t, "the node serves again", old.Leased)
 			old.ack(t, "back", 1)
 			sameState(c)

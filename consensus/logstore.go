@@ -69,7 +69,7 @@ type guardedStore struct {
 	// ones are gone until it has stored something, and would refuse every append
 	// from then on.
 	cut   atomic.Bool
-	onCut func() // for tests: entries were deleted, their successors not stored yet
+	onCut atomic.Pointer[func()] // for tests: entries were deleted, their successors not stored yet
 }
 
 const (
@@ -130,8 +130,8 @@ func (s *guardedStore) DeleteRange(first, last uint64) error {
 			return errNoRoom
 		}
 		s.cut.Store(true)
-		if s.onCut != nil {
-			defer s.onCut()
+		if onCut := s.onCut.Load(); onCut != nil {
+			defer (*onCut)()
 		}
 		return s.LogStore.DeleteRange(first, last)
 	})
