@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -65,17 +66,19 @@ func (k *Keyring) pins() []string {
 	return out
 }
 
-// seenCA is the certificate of a slot, and the file that it was read from.
+// seenCA is the certificate of a slot, and the files of certificate and key that were read.
 type seenCA struct {
-	file fs.FileInfo
-	cert *x509.Certificate
-	pin  string
+	file, key fs.FileInfo
+	cert      *x509.Certificate
+	pin       string
 }
 
 // in returns the CA whose key is in a slot. It is asked several times a second, and reads the
-// certificate only when that has changed.
+// files only when they have changed. A truncated key counts as missing, so a voter fetches it again.
 func (k *Keyring) in(slot string) (seenCA, bool) {
-	if _, err := os.Stat(filepath.Join(slot, "ca.key")); err != nil {
+	keyPath := filepath.Join(slot, "ca.key")
+	key, err := os.Stat(keyPath)
+	if err != nil {
 		return seenCA{}, false
 	}
 	path := filepath.Join(slot, "ca.crt")
@@ -84,18 +87,28 @@ func (k *Keyring) in(slot string) (seenCA, bool) {
 		return seenCA{}, false
 	}
 	last, _ := k.seen.Load(slot)
-	if s, ok := last.(seenCA); ok && os.SameFile(s.file, file) && s.file.ModTime().Equal(file.ModTime()) {
+	if s, ok := last.(seenCA); ok && unchanged(s.file, file) && unchanged(s.key, key) {
 		return s, true
+	}
+	// A key that cannot be read may be whole: Get reports why.
+	if text, err := os.ReadFile(keyPath); err == nil {
+		if block, _ := pem.Decode(text); block == nil {
+			return seenCA{}, false
+		}
 	}
 	certs, err := mtls.ReadCertificates(path)
 	if err != nil {
 		return seenCA{}, false
 	}
-	s := seenCA{file, certs[0], mtls.PinOf(certs[0])}
+	s := seenCA{file, key, certs[0], mtls.PinOf(certs[0])}
 	if time.Since(file.ModTime()) > time.Second { // a younger one may change and keep its time
 		k.seen.Store(slot, s)
 	}
 	return s, true
+}
+
+func unchanged(was, is fs.FileInfo) bool {
+	return os.SameFile(was, is) && was.ModTime().Equal(is.ModTime()) && was.Size() == is.Size()
 }
 
 func (k *Keyring) pinIn(slot string) (string, bool) {

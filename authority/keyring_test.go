@@ -44,6 +44,23 @@ func sealedIn(t *testing.T, dir string) bool {
 	return true
 }
 
+func TestTruncatedKeyCountsAsMissing(t *testing.T) {
+	dir, ca := datadir.Dir(t.TempDir()), testCA(t)
+	k := NewKeyring(dir, (&configuration.Config{}).Passphrase)
+	if err := errors.Join(k.Save(ca), os.Truncate(filepath.Join(dir.CA(), "ca.key"), 120)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := k.Get(""); !errors.Is(err, errNoKey) || len(k.pins()) != 0 {
+		t.Errorf("a truncated key is held: %v, %v", k.pins(), err)
+	}
+	if err := k.Save(ca); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := k.Get(ca.Pin()); err != nil {
+		t.Errorf("after it was fetched again: %v", err)
+	}
+}
+
 // A key in clear text is sealed once a passphrase is configured, and opens with that
 // only. Of a rotation there are two, and afterwards the new one alone, where the old
 // one was.
