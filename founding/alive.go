@@ -129,6 +129,8 @@ func (s *Survivor) CheckLost() error {
 	}
 	what := ""
 	switch {
+	case len(names) == 0 && up > voters/2:
+		return errors.New("the cluster is not lost: this node is its only voter; start it with mqcluster run, and if that reports damaged files, keep this directory and restore a backup into a new one")
 	case refuses:
 		what = "refuse this node, which was removed, replaced, or left behind by a recover; empty its data directory and join it again"
 	case serves:
