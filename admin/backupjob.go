@@ -23,6 +23,9 @@ type BackupJob struct {
 	// under at the last success.
 	Directory string `json:"directory,omitempty"`
 	Mount     string `json:"mount,omitempty"`
+	// Recipient and Size are those of the last backup.
+	Recipient string `json:"recipient,omitempty"`
+	Size      int64  `json:"bytes,omitempty"`
 	// CAKeys are the pins of the CA keys in the last backup, separated by spaces. NoCAKey
 	// says why they are missing although the setting backup.ca_key is on.
 	CAKeys  string `json:"ca_keys,omitempty"`

@@ -2,6 +2,7 @@ package configuration
 
 import (
 	"fmt"
+	"path/filepath"
 	"regexp"
 )
 
@@ -15,10 +16,23 @@ func CheckPath(path string) error {
 	return nil
 }
 
-// pathWarnings finds a URL that init of an older version wrote to the file as a local path.
+// pathWarnings finds a backup directory that is not where the operator probably thinks it is.
 func (c *Config) pathWarnings() []string {
-	if !regexp.MustCompile(`/[a-z][a-z0-9]+:/`).MatchString(c.Backup.Directory) {
+	dir, why := c.Backup.Directory, ""
+	inside, err := filepath.Rel(c.DataDir, dir)
+	switch {
+	case dir == "":
+		return nil
+	case regexp.MustCompile(`/[a-z][a-z0-9]+:/`).MatchString(dir): // init of an older version wrote URLs so
+		why = "looks like a URL but is a local directory: nothing is uploaded"
+	case regexp.MustCompile(`(^|/)([^/]+:(/|$)|[^/]+@[^/]+:)`).MatchString(dir):
+		why = "looks like HOST:PATH but is a local directory: mount the share, and give its mount point"
+	case regexp.MustCompile(`(^|/)~(/|$)`).MatchString(dir):
+		why = "has a ~, which is not expanded: write the whole path"
+	case err == nil && filepath.IsLocal(inside):
+		why = "is inside the data directory, so the backups are lost with it: use a share or another disk"
+	default:
 		return nil
 	}
-	return []string{fmt.Sprintf("backup.directory %s looks like a URL but is a local directory: nothing is uploaded", c.Backup.Directory)}
+	return []string{fmt.Sprintf("backup.directory %s %s", dir, why)}
 }

@@ -83,6 +83,10 @@ func (op *Operator) ListBackupJobs(context.Context) (admin.BackupJobs, error) {
 }
 
 func (op *Operator) ReportBackup(ctx context.Context, r admin.BackupReport) (admin.Change, error) {
+	if own := (admin.BackupJob{Name: r.Name}); r.Forget && !op.storedJob(own).Since.IsZero() &&
+		op.storedJob(admin.BackupJob{Name: r.Name, External: true}).Since.IsZero() {
+		return op.change(ctx, jobItem(own, nil)) // a schedule that still runs stores it again
+	}
 	if !regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,62}$`).MatchString(r.Name) {
 		return admin.Change{}, fault.Errorf(fault.Invalid, "%.64q is not a job name: use up to 63 lower-case letters, digits and dashes", r.Name)
 	}
@@ -158,14 +162,26 @@ func (op *Operator) backupJobs() []admin.BackupJob {
 // forgetEndedJobs removes this node's job if its schedule was turned off, and on the leader
 // the jobs of former members.
 func (op *Operator) forgetEndedJobs(ctx context.Context) {
-	for _, job := range op.backupJobs() {
+	ended := func(job admin.BackupJob) bool {
 		off := job.Name == op.cluster.Node() && op.cfg().Backup.Directory == ""
-		left := op.cluster.Leads() && op.cluster.Member(job.Name) == nil
-		if job.External || !off && !left {
+		return !job.External && (off || op.cluster.Member(job.Name) == nil)
+	}
+	for _, job := range replacedJobs(op.backupJobs(), ended, time.Now()) {
+		if job.Name != op.cluster.Node() && !op.cluster.Leads() {
 			continue
 		}
 		if err := op.cluster.Propose(ctx, jobItem(job, nil)); err != nil {
 			op.log.Debug("a backup schedule that has ended was not removed; tried again", "member", job.Name, "err", err)
 		}
 	}
+}
+
+// replacedJobs returns the jobs that have ended, if another one still makes backups. Otherwise they
+// stay and become stale: a node that is replaced loses its configuration, and nobody meant that to
+// end all backups.
+func replacedJobs(jobs []admin.BackupJob, ended func(admin.BackupJob) bool, now time.Time) []admin.BackupJob {
+	if !slices.ContainsFunc(jobs, func(j admin.BackupJob) bool { return !ended(j) && !j.LastSuccess.IsZero() && !now.After(j.StaleAt()) }) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(jobs), func(j admin.BackupJob) bool { return !ended(j) })
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -126,10 +127,20 @@ func (s *schedule) resume(ctx context.Context) bool {
 	}
 	// After a failure the restart may have been the repair, so try at once.
 	if at := s.newestFile(); job.Error == "" && !at.Before(job.LastSuccess) {
-		s.last = at
-		s.noteNewest(at)
+		if s.noteNewest(at); at.After(job.LastSuccess) || s.lastIsUsable() {
+			s.last = at
+		}
 	}
+	s.size.Set(float64(job.Size))
 	return true
+}
+
+// lastIsUsable reports whether the last backup is for today's recipient and still has its size.
+func (s *schedule) lastIsUsable() bool {
+	return s.job.Recipient == s.cfg.Recipient && slices.ContainsFunc([]bool{false, true}, func(incomplete bool) bool {
+		file, err := os.Stat(s.dir.File(backup.Entry{Taken: s.job.LastSuccess, Incomplete: incomplete}))
+		return err == nil && file.Size() == s.job.Size
+	})
 }
 
 func (s *schedule) noteNewest(at time.Time) {
@@ -196,6 +207,7 @@ func (s *schedule) take(ctx context.Context, entry backup.Entry, pins string) er
 	s.last = entry.Taken
 	s.noteNewest(entry.Taken)
 	s.job.Error, s.job.FailingSince = "", time.Time{}
+	s.job.Recipient, s.job.Size = s.cfg.Recipient, size
 	s.job.CAKeys, s.job.Mount = pins, backup.MountPoint(s.dir.Path)
 	if !entry.Incomplete {
 		s.job.NoCAKey, s.waited = "", 0

@@ -25,6 +25,7 @@ type scheduleRig struct {
 	now    time.Time
 	stored admin.BackupJob
 	keys   wantedKeys
+	to     string // the recipient
 
 	writeErr, keyErr, quorumErr error
 	writes, unseals             int
@@ -39,7 +40,7 @@ func newScheduleRig(t *testing.T) *scheduleRig {
 }
 
 func (r *scheduleRig) restart() {
-	r.s = newSchedule(configuration.Backup{Directory: r.dir, Interval: time.Hour, Keep: 2}, "id-a-", slog.New(slog.DiscardHandler), scheduleDeps{
+	r.s = newSchedule(configuration.Backup{Directory: r.dir, Recipient: r.to, Interval: time.Hour, Keep: 2}, "id-a-", slog.New(slog.DiscardHandler), scheduleDeps{
 		now:  func() time.Time { return r.now },
 		load: func(context.Context) (admin.BackupJob, error) { return r.stored, r.quorumErr },
 		save: func(_ context.Context, job admin.BackupJob) error {
@@ -112,6 +113,43 @@ func TestScheduleAcrossRestarts(t *testing.T) {
 	r.want("020000Z 030000Z id-a-notes id-b-19990101T000000Z")
 	if r.writes != 4 {
 		t.Errorf("%d backups, want 4", r.writes)
+	}
+}
+
+func TestScheduleReplacesUnusableBackup(t *testing.T) {
+	r := newScheduleRig(t)
+	r.pass(time.Minute)
+	r.to = "another key"
+	r.restart()
+	r.pass(time.Minute)
+	r.want("000000Z 000100Z")
+	r.restart()
+	r.pass(time.Minute)
+	r.want("000000Z 000100Z")
+	r.must(os.WriteFile(filepath.Join(r.dir, rigPrefix+"000100Z.mqb"), []byte("another size"), 0o600))
+	r.restart()
+	r.pass(time.Minute)
+	r.want("000100Z 000300Z")
+}
+
+func TestLastScheduleIsNotForgotten(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	job := func(name string, age time.Duration) admin.BackupJob {
+		return admin.BackupJob{Name: name, Interval: time.Hour, LastSuccess: now.Add(-age)}
+	}
+	ended := func(j admin.BackupJob) bool { return strings.HasPrefix(j.Name, "ended") }
+	for name, c := range map[string]struct {
+		jobs []admin.BackupJob
+		want int
+	}{
+		"the only one":        {[]admin.BackupJob{job("ended", 0)}, 0},
+		"both have ended":     {[]admin.BackupJob{job("ended", 0), job("ended too", 0)}, 0},
+		"the other is stale":  {[]admin.BackupJob{job("ended", 0), job("b", 2*time.Hour)}, 0},
+		"another one goes on": {[]admin.BackupJob{job("ended", 0), job("b", 0)}, 1},
+	} {
+		if got := replacedJobs(c.jobs, ended, now); len(got) != c.want || c.want == 1 && got[0].Name != "ended" {
+			t.Errorf("%s: %v are forgotten, want %d", name, got, c.want)
+		}
 	}
 }
 

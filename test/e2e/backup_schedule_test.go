@@ -163,6 +163,9 @@ func TestBackupJobs(t *testing.T) {
 	serving.Kill()
 	c.env = append(c.env, "MQCLUSTER_BACKUP_DIRECTORY=")
 	serving.Restart()
+	// It was the only schedule, so the cluster misses it until the operator says otherwise.
+	c.awaitBackupAlarm("backup of node n2 lacks the CA key")
+	n.CLI("backup", "report", "n2", "--forget")
 	c.awaitBackupAlarm("")
 }
 
