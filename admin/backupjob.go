@@ -42,6 +42,11 @@ func (j *BackupJob) StaleAt() time.Time {
 	return from.Add(j.Interval).Add(max(j.Interval/2, time.Minute))
 }
 
+// UpToDate reports whether the job has made a backup and is not stale.
+func (j *BackupJob) UpToDate(now time.Time) bool {
+	return !j.LastSuccess.IsZero() && !now.After(j.StaleAt())
+}
+
 // Owner is "node NAME" or "job NAME".
 func (j *BackupJob) Owner() string {
 	if j.External {

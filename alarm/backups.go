@@ -17,7 +17,7 @@ const (
 
 func backupAlarms(o *admin.Overview, jobs []admin.BackupJob) (all []admin.Alarm) {
 	covered := slices.ContainsFunc(jobs, func(j admin.BackupJob) bool {
-		return !j.LastSuccess.IsZero() && !o.At.After(j.StaleAt()) && j.NoCAKey == ""
+		return j.UpToDate(o.At) && j.NoCAKey == ""
 	})
 	for _, j := range jobs {
 		add := func(level, kind string, since time.Time, format string, args ...any) {

@@ -180,7 +180,7 @@ func (op *Operator) forgetEndedJobs(ctx context.Context) {
 // stay and become stale: a node that is replaced loses its configuration, and nobody meant that to
 // end all backups.
 func replacedJobs(jobs []admin.BackupJob, ended func(admin.BackupJob) bool, now time.Time) []admin.BackupJob {
-	if !slices.ContainsFunc(jobs, func(j admin.BackupJob) bool { return !ended(j) && !j.LastSuccess.IsZero() && !now.After(j.StaleAt()) }) {
+	if !slices.ContainsFunc(jobs, func(j admin.BackupJob) bool { return !ended(j) && j.UpToDate(now) }) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(jobs), func(j admin.BackupJob) bool { return !ended(j) })

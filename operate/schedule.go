@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"time"
 
@@ -126,21 +125,20 @@ func (s *schedule) resume(ctx context.Context) bool {
 		return false
 	}
 	// After a failure the restart may have been the repair, so try at once.
-	if at := s.newestFile(); job.Error == "" && !at.Before(job.LastSuccess) {
-		if s.noteNewest(at); at.After(job.LastSuccess) || s.lastIsUsable() {
-			s.last = at
+	if file := s.newestFile(); job.Error == "" && !file.Taken.Before(job.LastSuccess) {
+		s.noteNewest(file.Taken)
+		if file.Taken.After(job.LastSuccess) || s.usable(file) {
+			s.last = file.Taken
 		}
 	}
 	s.size.Set(float64(job.Size))
 	return true
 }
 
-// lastIsUsable reports whether the last backup is for today's recipient and still has its size.
-func (s *schedule) lastIsUsable() bool {
-	return s.job.Recipient == s.cfg.Recipient && slices.ContainsFunc([]bool{false, true}, func(incomplete bool) bool {
-		file, err := os.Stat(s.dir.File(backup.Entry{Taken: s.job.LastSuccess, Incomplete: incomplete}))
-		return err == nil && file.Size() == s.job.Size
-	})
+// usable reports whether the job's last backup is for today's recipient and still has its size.
+func (s *schedule) usable(last backup.Entry) bool {
+	file, err := os.Stat(s.dir.File(last))
+	return err == nil && file.Size() == s.job.Size && s.job.Recipient == s.cfg.Recipient
 }
 
 func (s *schedule) noteNewest(at time.Time) {
@@ -150,12 +148,12 @@ func (s *schedule) noteNewest(at time.Time) {
 }
 
 // newestFile is zero if the directory is empty or unreadable; the attempt reports the latter.
-func (s *schedule) newestFile() time.Time {
+func (s *schedule) newestFile() backup.Entry {
 	all, _ := s.dir.List(s.now())
 	if len(all) == 0 {
-		return time.Time{}
+		return backup.Entry{}
 	}
-	return all[len(all)-1].Taken
+	return all[len(all)-1]
 }
 
 // attempt makes a backup when the interval is over or the last one lacks a CA key. Without
@@ -221,7 +219,7 @@ func (s *schedule) take(ctx context.Context, entry backup.Entry, pins string) er
 // prepare makes the directory ready. Writing below an empty mount point would succeed, and
 // leave the backups on the very machine that they are to outlive.
 func (s *schedule) prepare() error {
-	if m := s.job.Mount; m != "" && backup.MountPoint(m) != m && s.newestFile().Before(s.job.LastSuccess) {
+	if m := s.job.Mount; m != "" && backup.MountPoint(m) != m && s.newestFile().Taken.Before(s.job.LastSuccess) {
 		return fmt.Errorf("%s is no longer mounted: mount it, or copy the newest backup to %s if the change is intended", m, s.dir.Path)
 	}
 	if err := os.MkdirAll(s.dir.Path, 0o700); err != nil {

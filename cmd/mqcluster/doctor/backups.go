@@ -31,7 +31,7 @@ func (f *findings) examineBackups(ctx context.Context, c *admin.Client) {
 		f.ok("backup", "no schedule to check; backup.directory and backup.recipient set one up")
 	}
 	for _, j := range list.Jobs {
-		if j.Error == "" && j.NoCAKey == "" && !j.LastSuccess.IsZero() && time.Now().Before(j.StaleAt()) {
+		if j.Error == "" && j.NoCAKey == "" && j.UpToDate(time.Now()) {
 			f.ok("backup", "%s made its last backup at %s", j.Owner(), verb.Stamp(j.LastSuccess))
 		}
 	}
