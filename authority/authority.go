@@ -75,12 +75,12 @@ func Open(d Deps) (*Authority, error) {
 		keyring: d.Keyring, secrets: d.Secrets, distrust: d.Distrust, log: d.Logger, issued: newIssued(),
 	}
 	c := d.Cluster
-	a.askKey = cluster.Serve(c, "/v1/ca", a.giveKey)
-	a.askIssue = cluster.Serve(c, "/v1/issue", a.issue)
+	a.askKey = cluster.Serve(c, "/v1/ca", a.giveKey).Slow()
+	a.askIssue = cluster.Serve(c, "/v1/issue", a.issue).Slow()
 	a.askRenew = cluster.Serve(c, "/v1/renew", a.signRenewed)
-	a.askTrust = cluster.Serve(c, "/v1/trust", a.trust)
-	a.askRotate = cluster.Serve(c, "/v1/rotate", a.rotate)
-	a.askRetire = cluster.Serve(c, "/v1/retire", a.retire)
+	a.askTrust = cluster.Serve(c, "/v1/trust", a.trust).Slow()
+	a.askRotate = cluster.Serve(c, "/v1/rotate", a.rotate).Slow()
+	a.askRetire = cluster.Serve(c, "/v1/retire", a.retire).Slow()
 	a.askSeal = cluster.Serve(c, "/v1/seal", a.seal)
 	a.askSecrets = cluster.Serve(c, "/v1/secrets", func(context.Context, cluster.None) ([]byte, error) { return a.secrets.blob(), nil })
 	return a, d.Registerer.Register(a.issued)

@@ -20,8 +20,8 @@ func (a *Authority) isVoter(node string) bool {
 const (
 	// voteEvery is how soon a node that was given a vote asks for the keys: it may lead next.
 	voteEvery = quiet.Step
-	// fetchTime is how long one node is waited for.
-	fetchTime = 10 * time.Second
+	// fetchTime bounds the handover of a key, which includes decrypting and encrypting it.
+	fetchTime = 20 * time.Second
 )
 
 // fetchKeys gets the CA keys, which voters have. It looks at its files once a second.

@@ -172,7 +172,11 @@ func (k *Keyring) Save(ca *mtls.CA) error {
 	if err := ca.Save(tmp, pass); err != nil {
 		return err
 	}
-	delete(k.opened, slot)
+	text, err := os.ReadFile(filepath.Join(tmp, "ca.key"))
+	if err != nil {
+		return fmt.Errorf("save the CA's key: %w", err)
+	}
+	k.opened[slot] = openedCA{sha256.Sum256(text), ca} // decrypting it again would cost as much as encrypting did
 	k.pending[ca.Pin()] = time.Now()
 	if err := errors.Join(os.RemoveAll(slot), os.Rename(tmp, slot), durable.SyncDir(string(k.dir))); err != nil {
 		return fmt.Errorf("save the CA's key: %w", err)
@@ -230,7 +234,8 @@ func (k *Keyring) keep(pins []string) error {
 	if _, err := os.Stat(k.dir.CA()); errors.Is(err, fs.ErrNotExist) {
 		if err := os.Rename(k.dir.NextCA(), k.dir.CA()); err == nil {
 			moved = true
-			clear(k.opened)
+			k.opened[k.dir.CA()] = k.opened[k.dir.NextCA()]
+			delete(k.opened, k.dir.NextCA())
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("move the key of the new CA to its place: %w", err)
 		}

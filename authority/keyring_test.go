@@ -178,3 +178,18 @@ func TestKeyringFollowsCertificates(t *testing.T) {
 		}
 	}
 }
+
+func TestSavedKeyIsNotDecryptedAgain(t *testing.T) {
+	reads := 0
+	k := NewKeyring(datadir.Dir(t.TempDir()), func() ([]byte, error) {
+		reads++
+		return []byte("a passphrase of this test alone"), nil
+	})
+	old, next := testCA(t), testCA(t)
+	if err := errors.Join(k.Save(old), k.Save(next), k.keep([]string{old.Pin(), next.Pin()}), k.keep([]string{next.Pin()})); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := k.Get(""); err != nil || got.Pin() != next.Pin() || reads != 2 {
+		t.Errorf("after a rotation: %v, and the passphrase was read %d times for two keys", err, reads)
+	}
+}

@@ -158,7 +158,7 @@ type trustAnswers = []cluster.Answer[trustAnswer]
 func (a *Authority) standings(ctx context.Context, fetch string) trustAnswers {
 	bound := askTimeout
 	if fetch != "" {
-		bound = everywhereIn // it seals the key, which takes a while by design
+		bound = fetchTime
 	}
 	return a.askTrust.AllWithin(ctx, bound, trustRequest{Fetch: fetch})
 }
@@ -218,7 +218,7 @@ func (a *Authority) rotate(ctx context.Context, r admin.CARequest) (admin.CAResu
 // withoutKey says that too few voters have the key of a CA, nil if they have.
 func (a *Authority) withoutKey(all trustAnswers, pin string, force bool) error {
 	voters, have := 0, 0
-	var lacks string
+	var lacks cluster.Answer[trustAnswer]
 	for _, s := range all {
 		if !a.isVoter(s.Node) {
 			continue
@@ -227,13 +227,16 @@ func (a *Authority) withoutKey(all trustAnswers, pin string, force bool) error {
 		if slices.Contains(s.Out.Held, pin) {
 			have++
 		} else {
-			lacks = s.Node
+			lacks = s
 		}
 	}
 	if have == voters || force && have > voters/2 {
 		return nil
 	}
-	return fault.Errorf(fault.Unavailable, "voter %s did not take the key of the new CA: look into its log, and run this again", lacks)
+	if lacks.Err != nil {
+		return fault.Errorf(fault.Unavailable, "voter %s did not take the key of the new CA (%w): look into its log, and run this again", lacks.Node, lacks.Err)
+	}
+	return fault.Errorf(fault.Unavailable, "voter %s did not take the key of the new CA: look into its log, and run this again", lacks.Node)
 }
 
 // moveTo proposes a record and waits until every member has done what it says.
@@ -250,15 +253,15 @@ func (a *Authority) moveTo(ctx context.Context, rec Record, done func(trustAnswe
 
 // Bounds of what is asked of a member, and waited for from all.
 const (
-	askTimeout   = time.Second
-	everywhereIn = 5 * time.Second
+	askTimeout   = 3 * time.Second
+	everywhereIn = 10 * time.Second
 )
 
 // followEvery is how often a change of the CAs is looked for, and waited for.
 const followEvery = time.Second
 
 // awaitTrust waits until every member's answer is done, and names those that were
-// not in time.
+// not in time. It does not wait for members that the log lists as down.
 func (a *Authority) awaitTrust(ctx context.Context, done func(trustAnswer) bool) (missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, everywhereIn)
 	defer cancel()
@@ -269,7 +272,7 @@ func (a *Authority) awaitTrust(ctx context.Context, done func(trustAnswer) bool)
 				missing = append(missing, s.Node)
 			}
 		}
-		return len(missing) == 0
+		return !slices.ContainsFunc(missing, func(node string) bool { return a.cluster.Member(node).GetIncarnation() != 0 })
 	})
 	return missing
 }

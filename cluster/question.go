@@ -26,6 +26,17 @@ type Question[In, Out any] struct {
 	c           *Cluster
 	proto, path string
 	answer      func(context.Context, In) (Out, error)
+	timeout     time.Duration
+}
+
+// SlowTimeout bounds a slow question. The mesh and the command line give up after 30 seconds.
+const SlowTimeout = 28 * time.Second
+
+// Slow marks a question whose answer needs seconds of CPU on a small or busy machine, such as
+// generating or encrypting a key. It returns q.
+func (q *Question[In, Out]) Slow() *Question[In, Out] {
+	q.timeout = SlowTimeout
+	return q
 }
 
 // None is the question, or the answer, of a call that needs none.
@@ -59,7 +70,7 @@ func ServeOn[In, Out any](c *Cluster, proto, path string, answer func(context.Co
 		}
 		reply(w, http.StatusOK, out)
 	})
-	return &Question[In, Out]{c, proto, path, answer}
+	return &Question[In, Out]{c, proto, path, answer, Timeout}
 }
 
 func reply(w http.ResponseWriter, status int, v any) {
@@ -86,7 +97,7 @@ func (q *Question[In, Out]) Node(ctx context.Context, node string, in In) (Out, 
 	if node == q.c.node {
 		return q.answer(askedBy(ctx, node), in)
 	}
-	out, err := Post[Out](ctx, q.c.net.HTTPClient(node, q.proto), "http://"+node+q.path, in)
+	out, err := post[Out](ctx, q.timeout, q.c.net.HTTPClient(node, q.proto), "http://"+node+q.path, in)
 	if err != nil && fault.KindOf(err) == "" {
 		err = &silence{node, err}
 	}
@@ -186,8 +197,12 @@ const maxAnswer = 16 << 20
 
 // Post asks by a client of one's own, which a machine does that is no member. An error
 // that the other side gave is a *fault.Error.
-func Post[Out any](ctx context.Context, c *http.Client, url string, in any) (out Out, err error) {
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+func Post[Out any](ctx context.Context, c *http.Client, url string, in any) (Out, error) {
+	return post[Out](ctx, Timeout, c, url, in)
+}
+
+func post[Out any](ctx context.Context, timeout time.Duration, c *http.Client, url string, in any) (out Out, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	body, err := json.Marshal(in)
 	if err != nil {
