@@ -140,7 +140,8 @@ func (a *Control) askInTurn(q firstLogin) (v verdict) {
 	}
 	worst := source.ErrDenied
 	for _, s := range a.sourcesFor(u, known) {
-		err := s.Ask(a.ctx, q.Login, false, func(g auth.Grant) error {
+		err := s.Ask(a.ctx, q.Login, false, func(account source.Account) error {
+			g := account.Grant
 			hash, err := a.verifier.Hash(a.ctx, q.Password)
 			if err == nil {
 				v.Version, err = a.keepUser(s.Name, &logpb.UserLearn{Name: q.User, Version: q.Version, Hash: &hash}, g, "a password, "+g.String())
@@ -177,7 +178,8 @@ func (a *Control) recheckUser(s *source.Guarded, u auth.User, q firstLogin) erro
 	silent := s.SilentFor(recheckWait)
 	done := a.logins.DoChan("again "+q.key(), func() (any, error) {
 		learn := &logpb.UserLearn{Name: u.Name, Version: u.Version}
-		err := s.Ask(a.ctx, q.Login, true, func(g auth.Grant) error {
+		err := s.Ask(a.ctx, q.Login, true, func(account source.Account) error {
+			g := account.Grant
 			news := g.String()
 			if news == u.Grant.String() {
 				news = ""

@@ -42,7 +42,7 @@ func (a *Control) sourcesNow() []*source.Guarded {
 	if s.move != move || s.of != c && !reflect.DeepEqual(s.of, c) {
 		s.all = nil
 		for _, name := range c.Order {
-			s.all = append(s.all, source.Guard(name, source.Of(name, c), c.Requests, c.Timeout))
+			s.all = append(s.all, source.Open(name, c))
 		}
 		if move != 0 && !slices.Contains(c.Order, auth.FromBroker) {
 			s.all = append(s.all, source.Guard(auth.FromBroker, source.Broker(url, settings), c.Requests, c.Timeout))
@@ -94,8 +94,8 @@ func (a *Control) TestSources(ctx context.Context, q origin.SourceTest) ([]origi
 	c, all := &a.cfg().Auth.Sources, slices.Clone(a.sourcesNow())
 	inForce := len(all)
 	for _, name := range []string{auth.FromLDAP, auth.FromHTTP, auth.FromBroker} {
-		if check := source.Of(name, c); check != nil && !slices.Contains(c.Order, name) {
-			all = append(all, source.Guard(name, check, 1, c.Timeout))
+		if s := source.Open(name, c); s != nil && !slices.Contains(c.Order, name) {
+			all = append(all, s)
 		}
 	}
 	answers := []origin.SourceAnswer{}
@@ -103,7 +103,7 @@ func (a *Control) TestSources(ctx context.Context, q origin.SourceTest) ([]origi
 		out, began := origin.SourceAnswer{Source: s.Name, InForce: i < inForce, Result: origin.Answers}, time.Now()
 		err := s.Probe(context.WithoutCancel(ctx))
 		if err == nil && q.User != "" {
-			err = s.Ask(ctx, source.Login{User: q.User, Password: q.Password, ClientID: q.ClientID}, true, func(g auth.Grant) error {
+			err = s.Ask(ctx, source.Login{User: q.User, Password: q.Password, ClientID: q.ClientID}, true, func(g source.Account) error {
 				out.Result, out.Roles, out.Rules = origin.Accepts, g.Roles, g.RuleTexts()
 				return nil
 			})

@@ -3,6 +3,7 @@ package auth
 import (
 	"fmt"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -14,6 +15,10 @@ type User struct {
 	// password proves.
 	Hash     string
 	Disabled bool
+	// Expires is when its access ends; zero is never.
+	Expires time.Time
+	// NoPassword says that the operator chose to give it none, so no source may supply one.
+	NoPassword bool
 	// Roles are in the order in which their rules count.
 	Roles []string
 	// Version is the log position of the last change of Hash or Disabled.
@@ -41,7 +46,7 @@ func (u User) Borrowed() bool { return u.Source == FromLDAP || u.Source == FromH
 // MayComeFrom reports whether a source may speak for a user that exists. None takes over
 // another's, or one of the cluster's own; an old broker may tell the password that an import lacked.
 func (u User) MayComeFrom(source string) bool {
-	return u.Borrowed() && u.Source == source || u.Source == "" && u.Hash == "" && source == FromBroker
+	return u.Borrowed() && u.Source == source || u.Source == "" && u.Hash == "" && !u.NoPassword && source == FromBroker
 }
 
 // Quota bounds what the clients of a user may use, beside what every client may.

@@ -18,7 +18,8 @@ type Sources struct {
 	Order    []string      `yaml:"order" live:"for new logins" help:"whom to ask about an unknown user, in this order: ldap, http, broker; one that is not listed is for mqcluster source test only"`
 	Timeout  time.Duration `yaml:"timeout" default:"3s" live:"for new logins" help:"how long a login waits for one source"`
 	Requests int           `yaml:"requests" default:"8" bounds:"1..1000" live:"for new logins" help:"logins that this node asks one source about at a time"`
-	Remember time.Duration `yaml:"remember" default:"1h" live:"for new logins" help:"how long what ldap or http said of a user counts before a login asks again; while it does not answer, longer"`
+	Remember time.Duration `yaml:"remember" default:"1h" live:"for new logins" help:"how long an answer of ldap or http is cached; then it is asked again, about connected users too"`
+	MaxAge   time.Duration `yaml:"max_age" default:"168h" live:"at once" help:"while ldap or http does not answer, how long after its last confirmation a user keeps access; 0: no limit"`
 	LDAP     LDAPSource    `yaml:"ldap"`
 	HTTP     HTTPSource    `yaml:"http"`
 	Broker   BrokerSource  `yaml:"broker"`

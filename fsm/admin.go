@@ -5,6 +5,7 @@ import (
 	"crypto/subtle"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -61,7 +62,9 @@ func (a *applier) adminItem(it *logpb.Item, r *Result) error {
 	case *logpb.Item_MemberRemove:
 		r.Err = a.memberRemove(k.MemberRemove)
 	case *logpb.Item_CertPut:
-		a.certPut(k.CertPut)
+		r.Err = a.certPut(k.CertPut)
+	case *logpb.Item_CertRevoke:
+		a.revokeCertsOf(k.CertRevoke.Subject)
 	case *logpb.Item_SettingPut:
 		a.putSetting(k.SettingPut)
 	case *logpb.Item_Trim:
@@ -109,6 +112,10 @@ func (a *applier) userPut(c *logpb.UserPut, r *Result) error {
 	if c.SetQuota {
 		u.Quota = c.Quota
 	}
+	if c.ExpiresAt != nil {
+		u.ExpiresAt = *c.ExpiresAt
+	}
+	u.NoPassword = (u.NoPassword || c.NoPassword) && u.Hash == ""
 	a.changeUser(u)
 	return nil
 }
@@ -128,6 +135,9 @@ func (a *applier) userRemove(c *logpb.UserRemove) error {
 	if a.users[c.Name] == nil {
 		return refused("there is no user %q", c.Name)
 	}
+	if c.RevokeCerts {
+		a.revokeCertsOf(c.Name)
+	}
 	delete(a.users, c.Name)
 	a.del(appendString(keyUser, c.Name))
 	a.policy = a.policy.WithoutUser(c.Name)
@@ -136,7 +146,10 @@ func (a *applier) userRemove(c *logpb.UserRemove) error {
 }
 
 func userOf(u *logpb.User) auth.User {
-	out := auth.User{Name: u.Name, Hash: u.Hash, Disabled: u.Disabled, Roles: u.Roles, Version: u.Version, Scram: u.Scram}
+	out := auth.User{Name: u.Name, Hash: u.Hash, Disabled: u.Disabled, Roles: u.Roles, Version: u.Version, Scram: u.Scram, NoPassword: u.NoPassword}
+	if u.ExpiresAt != 0 {
+		out.Expires = time.UnixMilli(u.ExpiresAt)
+	}
 	if o := u.Origin; o != nil {
 		out.Source, out.Grant = o.Source, &auth.Grant{Roles: o.Roles, Rules: rulesOf(o.Rules)}
 	}
@@ -236,20 +249,4 @@ func (a *applier) memberRemove(c *logpb.MemberRemove) error {
 	a.reach()
 	a.emit(Event{Kind: EventMembers})
 	return nil
-}
-
-func (a *applier) certPut(c *logpb.CertPut) {
-	if c.Kind == "node" && !c.Revoked {
-		a.dropExpiredCerts(c.NotBefore)
-	}
-	rec := &logpb.Cert{
-		Serial: c.Serial, Subject: c.Subject, Kind: c.Kind,
-		NotBefore: c.NotBefore, NotAfter: c.NotAfter, Revoked: c.Revoked,
-	}
-	a.certs[c.Serial] = rec
-	a.table.certs.Store(c.Serial, rec)
-	a.setProto(appendString(keyCert, c.Serial), rec)
-	if c.Revoked {
-		a.emit(Event{Kind: EventPolicy})
-	}
 }

@@ -175,7 +175,7 @@ func (a *applier) forgetNodes(sameCA bool) {
 			continue
 		}
 		if sameCA {
-			a.certPut(&logpb.CertPut{
+			_ = a.certPut(&logpb.CertPut{
 				Serial: c.Serial, Subject: c.Subject, Kind: c.Kind, NotBefore: c.NotBefore, NotAfter: c.NotAfter, Revoked: true,
 			})
 			continue

@@ -7,7 +7,7 @@ import (
 
 // Level is the feature level of this binary: the newest command or setting that
 // it knows.
-const Level = LevelSelfCheck
+const Level = LevelAccess
 
 // Levels: 1 is the first version.
 const (
@@ -41,6 +41,9 @@ const (
 	LevelJoining = 11
 	// LevelSelfCheck: the state has a digest of the applied commands, and nodes compare it.
 	LevelSelfCheck = 12
+	// LevelAccess: CertRevoke, CertPut.key_hash and renews, UserRemove.revoke_certs, Enrol.replace,
+	// UserPut.expires_at and no_password, and several passwords and names of a user from a source.
+	LevelAccess = 13
 )
 
 // LevelOf returns the feature level that an item needs before it may be proposed, and
@@ -57,8 +60,20 @@ func LevelOf(item *logpb.Item) (level uint32, what string) {
 func levelOfKind(item *logpb.Item) (uint32, string) {
 	switch k := item.Kind.(type) {
 	case *logpb.Item_Publish, *logpb.Item_Release, *logpb.Item_Subscribe, *logpb.Item_Unsubscribe, *logpb.Item_Progress,
-		*logpb.Item_Rel, *logpb.Item_Outbound, *logpb.Item_SessionEnd, *logpb.Item_Trim, *logpb.Item_UserRemove,
-		*logpb.Item_TokenSpend, *logpb.Item_TokenRevoke, *logpb.Item_MemberRemove, *logpb.Item_CertPut:
+		*logpb.Item_Rel, *logpb.Item_Outbound, *logpb.Item_SessionEnd, *logpb.Item_Trim,
+		*logpb.Item_TokenSpend, *logpb.Item_TokenRevoke, *logpb.Item_MemberRemove:
+		return 1, ""
+	case *logpb.Item_UserRemove:
+		if k.UserRemove.GetRevokeCerts() {
+			return LevelAccess, "revoking a user's certificates"
+		}
+		return 1, ""
+	case *logpb.Item_CertRevoke:
+		return LevelAccess, "revoking a user's certificates"
+	case *logpb.Item_CertPut:
+		if len(k.CertPut.GetKeyHash()) > 0 || k.CertPut.GetRenews() != "" {
+			return LevelAccess, "a certificate's key and predecessor"
+		}
 		return 1, ""
 	case *logpb.Item_Claim:
 		if k.Claim.GetWill().GetBearer() != nil {
@@ -78,7 +93,15 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 			return LevelConnectors, "a code for devices"
 		}
 		return 1, ""
-	case *logpb.Item_UserLearn, *logpb.Item_Enrol:
+	case *logpb.Item_UserLearn:
+		if c := k.UserLearn; c.GetAdd() != "" || c.GetConfirm() != 0 || c.GetDrop() != 0 || len(c.GetOrigin().GetAliases()) > 0 {
+			return LevelAccess, "several passwords or names of a user"
+		}
+		return LevelConnectors, "a user from elsewhere"
+	case *logpb.Item_Enrol:
+		if k.Enrol.GetReplace() {
+			return LevelAccess, "an enrolment that replaces certificates"
+		}
 		return LevelConnectors, "a user from elsewhere"
 	case *logpb.Item_UserPut:
 		return levelOfUser(k.UserPut)
@@ -114,6 +137,10 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 
 func levelOfUser(c *logpb.UserPut) (uint32, string) {
 	switch {
+	case c != nil && c.ExpiresAt != nil:
+		return LevelAccess, "a user's expiry date"
+	case c.GetNoPassword():
+		return LevelAccess, "a user that never gets a password from a source"
 	case c.GetSetQuota():
 		return LevelIdentity, "limits of a user"
 	case c.GetScram() != "":

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/configuration"
 )
 
 // Guarded is a source that is asked a few things at a time, and not at all while it is down.
@@ -34,7 +35,7 @@ func Guard(name string, check Check, requests int, timeout time.Duration) *Guard
 // Ask checks a login and passes a yes to keep, which holds the request's place: so the source is
 // asked no faster than its answers can be stored. With patient it waits for a place until ctx
 // ends. The error is ErrDenied, auth.ErrBusy, auth.ErrUnavailable or that of keep.
-func (g *Guarded) Ask(ctx context.Context, l Login, patient bool, keep func(auth.Grant) error) error {
+func (g *Guarded) Ask(ctx context.Context, l Login, patient bool, keep func(Account) error) error {
 	if err := g.Down(); err != nil {
 		return g.unavailable(err)
 	}
@@ -66,11 +67,27 @@ func (g *Guarded) Ask(ctx context.Context, l Login, patient bool, keep func(auth
 	}
 	switch {
 	case err == nil:
-		return keep(grant)
+		return keep(Account{Grant: grant})
 	case errors.Is(err, ErrDenied):
 		return fmt.Errorf("source %s says: %w", g.Name, err)
 	}
 	return g.unavailable(err)
+}
+
+// Lookup returns the account of a user without its password, and waits for a place until ctx ends.
+// The error is ErrAccount, ErrNoLookup, auth.ErrBusy or auth.ErrUnavailable.
+func (g *Guarded) Lookup(context.Context, string) (Account, error) { return Account{}, ErrNoLookup }
+
+// CanLookup reports whether Lookup can succeed with this source's configuration.
+func (g *Guarded) CanLookup() bool { return false }
+
+// Open returns the configured source of that name, nil if it is not set up.
+func Open(name string, c *configuration.Sources) *Guarded {
+	check := Of(name, c)
+	if check == nil {
+		return nil
+	}
+	return Guard(name, check, c.Requests, c.Timeout)
 }
 
 func (g *Guarded) unavailable(err error) error {

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/mqcluster/mqcluster/auth"
@@ -25,6 +26,20 @@ type Login struct {
 // ErrDenied says that the source has answered, and the answer is no. Any other error says
 // nothing of the user.
 var ErrDenied = errors.New("no such user, or another password")
+
+// ErrNoLookup says that a source can answer only with the user's password.
+var ErrNoLookup = errors.New("it cannot look a user up without the password")
+
+// ErrAccount is ErrDenied for a cause other than the password: the account is missing, disabled,
+// expired or filtered out. None of its passwords is valid then.
+var ErrAccount = fmt.Errorf("%w", ErrDenied)
+
+// Account is what a source knows of a user.
+type Account struct {
+	// Name is the source's spelling of the user's name; empty means as the client sent it.
+	Name string
+	auth.Grant
+}
 
 // Check returns what a source gives a user whose password is right. It ends with ctx.
 type Check func(ctx context.Context, l Login) (auth.Grant, error)

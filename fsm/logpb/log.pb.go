@@ -449,6 +449,7 @@ type Item struct {
 	//	*Item_ConnectorNote
 	//	*Item_UserLearn
 	//	*Item_Enrol
+	//	*Item_CertRevoke
 	Kind isItem_Kind `protobuf_oneof:"kind"`
 	// Who had it proposed: kept in the audit with what became of the item.
 	By            *By `protobuf:"bytes,44,opt,name=by,proto3" json:"by,omitempty"`
@@ -799,6 +800,15 @@ func (x *Item) GetEnrol() *Enrol {
 	return nil
 }
 
+func (x *Item) GetCertRevoke() *CertRevoke {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_CertRevoke); ok {
+			return x.CertRevoke
+		}
+	}
+	return nil
+}
+
 func (x *Item) GetBy() *By {
 	if x != nil {
 		return x.By
@@ -946,6 +956,10 @@ type Item_Enrol struct {
 	Enrol *Enrol `protobuf:"bytes,52,opt,name=enrol,proto3,oneof"`
 }
 
+type Item_CertRevoke struct {
+	CertRevoke *CertRevoke `protobuf:"bytes,53,opt,name=cert_revoke,json=certRevoke,proto3,oneof"`
+}
+
 func (*Item_Publish) isItem_Kind() {}
 
 func (*Item_Claim) isItem_Kind() {}
@@ -1013,6 +1027,8 @@ func (*Item_ConnectorNote) isItem_Kind() {}
 func (*Item_UserLearn) isItem_Kind() {}
 
 func (*Item_Enrol) isItem_Kind() {}
+
+func (*Item_CertRevoke) isItem_Kind() {}
 
 type Publish struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2184,8 +2200,11 @@ type UserPut struct {
 	// hash: a new one without it takes the old away.
 	Scram string `protobuf:"bytes,9,opt,name=scram,proto3" json:"scram,omitempty"`
 	// Replaced as a whole where set_quota is true.
-	Quota         *Quota `protobuf:"bytes,10,opt,name=quota,proto3" json:"quota,omitempty"`
-	SetQuota      bool   `protobuf:"varint,11,opt,name=set_quota,json=setQuota,proto3" json:"set_quota,omitempty"`
+	Quota     *Quota `protobuf:"bytes,10,opt,name=quota,proto3" json:"quota,omitempty"`
+	SetQuota  bool   `protobuf:"varint,11,opt,name=set_quota,json=setQuota,proto3" json:"set_quota,omitempty"`
+	ExpiresAt *int64 `protobuf:"varint,12,opt,name=expires_at,json=expiresAt,proto3,oneof" json:"expires_at,omitempty"` // wall time, ms; 0: never
+	// The operator chose to give the user no password, so no source may supply one.
+	NoPassword    bool `protobuf:"varint,13,opt,name=no_password,json=noPassword,proto3" json:"no_password,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2297,6 +2316,20 @@ func (x *UserPut) GetSetQuota() bool {
 	return false
 }
 
+func (x *UserPut) GetExpiresAt() int64 {
+	if x != nil && x.ExpiresAt != nil {
+		return *x.ExpiresAt
+	}
+	return 0
+}
+
+func (x *UserPut) GetNoPassword() bool {
+	if x != nil {
+		return x.NoPassword
+	}
+	return false
+}
+
 // Quota bounds what a user's clients may use; 0 is no limit of the user's own.
 type Quota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2393,11 +2426,15 @@ func (x *Quota) GetTopicLevels() uint32 {
 // UserLearn notes what a source of users has said of one, unless the user has another
 // version by now.
 type UserLearn struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // 0: there is no such user, or it never had a password
-	Hash          *string                `protobuf:"bytes,3,opt,name=hash,proto3,oneof" json:"hash,omitempty"`  // absent: as before; empty: the password counts no longer
-	Origin        *Origin                `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // 0: there is no such user, or it never had a password
+	Hash    *string                `protobuf:"bytes,3,opt,name=hash,proto3,oneof" json:"hash,omitempty"`  // absent: as before; empty: the password counts no longer
+	Origin  *Origin                `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`
+	// The source has accepted another password, with this hash. The earlier ones stay.
+	Add           string `protobuf:"bytes,5,opt,name=add,proto3" json:"add,omitempty"`
+	Confirm       uint64 `protobuf:"varint,6,opt,name=confirm,proto3" json:"confirm,omitempty"` // Password.id of one that the source has accepted again
+	Drop          uint64 `protobuf:"varint,7,opt,name=drop,proto3" json:"drop,omitempty"`       // Password.id of one that the source has refused
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2460,13 +2497,36 @@ func (x *UserLearn) GetOrigin() *Origin {
 	return nil
 }
 
+func (x *UserLearn) GetAdd() string {
+	if x != nil {
+		return x.Add
+	}
+	return ""
+}
+
+func (x *UserLearn) GetConfirm() uint64 {
+	if x != nil {
+		return x.Confirm
+	}
+	return 0
+}
+
+func (x *UserLearn) GetDrop() uint64 {
+	if x != nil {
+		return x.Drop
+	}
+	return 0
+}
+
 // Origin is where a user comes from that no operator has made.
 type Origin struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"` // ldap, http, broker, enrolment
-	Roles         []string               `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
-	Rules         []*Rule                `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
-	Lifetime      int64                  `protobuf:"varint,4,opt,name=lifetime,proto3" json:"lifetime,omitempty"` // of an enrolled device's certificates, ms
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Source   string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"` // ldap, http, broker, enrolment
+	Roles    []string               `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
+	Rules    []*Rule                `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
+	Lifetime int64                  `protobuf:"varint,4,opt,name=lifetime,proto3" json:"lifetime,omitempty"` // of an enrolled device's certificates, ms
+	// Other names under which the user has logged in, in lower case, such as anna@example.org.
+	Aliases       []string `protobuf:"bytes,5,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2529,14 +2589,24 @@ func (x *Origin) GetLifetime() int64 {
 	return 0
 }
 
+func (x *Origin) GetAliases() []string {
+	if x != nil {
+		return x.Aliases
+	}
+	return nil
+}
+
 // Enrol spends one use of a code for a device, and makes its user. The same name and key
 // again are the same use.
 type Enrol struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Hash          []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
-	KeyHash       []byte                 `protobuf:"bytes,3,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"` // of public key and name
-	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Hash    []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	KeyHash []byte                 `protobuf:"bytes,3,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"` // of public key and name
+	Name    string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
+	// The name's earlier certificates are revoked, and an enrolled device that has no
+	// valid certificate left may enrol again.
+	Replace       bool `protobuf:"varint,5,opt,name=replace,proto3" json:"replace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2597,6 +2667,13 @@ func (x *Enrol) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *Enrol) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
 }
 
 // Enrolment makes a token a code for devices. No node can join with it.
@@ -2663,6 +2740,7 @@ func (x *Enrolment) GetLifetime() int64 {
 type UserRemove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	RevokeCerts   bool                   `protobuf:"varint,2,opt,name=revoke_certs,json=revokeCerts,proto3" json:"revoke_certs,omitempty"` // as CertRevoke does, so that no later user inherits them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2702,6 +2780,13 @@ func (x *UserRemove) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *UserRemove) GetRevokeCerts() bool {
+	if x != nil {
+		return x.RevokeCerts
+	}
+	return false
 }
 
 type Rule struct {
@@ -3521,6 +3606,8 @@ type CertPut struct {
 	NotBefore     int64                  `protobuf:"varint,4,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	NotAfter      int64                  `protobuf:"varint,5,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
 	Revoked       bool                   `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	KeyHash       []byte                 `protobuf:"bytes,7,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"` // SHA-256 of the public key
+	Renews        string                 `protobuf:"bytes,8,opt,name=renews,proto3" json:"renews,omitempty"`                  // serial of the certificate that authenticated the request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3597,6 +3684,65 @@ func (x *CertPut) GetRevoked() bool {
 	return false
 }
 
+func (x *CertPut) GetKeyHash() []byte {
+	if x != nil {
+		return x.KeyHash
+	}
+	return nil
+}
+
+func (x *CertPut) GetRenews() string {
+	if x != nil {
+		return x.Renews
+	}
+	return ""
+}
+
+// CertRevoke revokes all client certificates of a name.
+type CertRevoke struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Subject       string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CertRevoke) Reset() {
+	*x = CertRevoke{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CertRevoke) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CertRevoke) ProtoMessage() {}
+
+func (x *CertRevoke) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CertRevoke.ProtoReflect.Descriptor instead.
+func (*CertRevoke) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *CertRevoke) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
 type SettingPut struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -3607,7 +3753,7 @@ type SettingPut struct {
 
 func (x *SettingPut) Reset() {
 	*x = SettingPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[42]
+	mi := &file_fsm_logpb_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3619,7 +3765,7 @@ func (x *SettingPut) String() string {
 func (*SettingPut) ProtoMessage() {}
 
 func (x *SettingPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[42]
+	mi := &file_fsm_logpb_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3632,7 +3778,7 @@ func (x *SettingPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingPut.ProtoReflect.Descriptor instead.
 func (*SettingPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{42}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SettingPut) GetKey() string {
@@ -3659,7 +3805,7 @@ type SessionEnd struct {
 
 func (x *SessionEnd) Reset() {
 	*x = SessionEnd{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[43]
+	mi := &file_fsm_logpb_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3671,7 +3817,7 @@ func (x *SessionEnd) String() string {
 func (*SessionEnd) ProtoMessage() {}
 
 func (x *SessionEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[43]
+	mi := &file_fsm_logpb_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3684,7 +3830,7 @@ func (x *SessionEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnd.ProtoReflect.Descriptor instead.
 func (*SessionEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{43}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SessionEnd) GetClient() string {
@@ -3718,7 +3864,7 @@ type SessionPut struct {
 
 func (x *SessionPut) Reset() {
 	*x = SessionPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[44]
+	mi := &file_fsm_logpb_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3730,7 +3876,7 @@ func (x *SessionPut) String() string {
 func (*SessionPut) ProtoMessage() {}
 
 func (x *SessionPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[44]
+	mi := &file_fsm_logpb_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3743,7 +3889,7 @@ func (x *SessionPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPut.ProtoReflect.Descriptor instead.
 func (*SessionPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{44}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SessionPut) GetClient() string {
@@ -3830,7 +3976,7 @@ type Deposit struct {
 
 func (x *Deposit) Reset() {
 	*x = Deposit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	mi := &file_fsm_logpb_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3842,7 +3988,7 @@ func (x *Deposit) String() string {
 func (*Deposit) ProtoMessage() {}
 
 func (x *Deposit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[45]
+	mi := &file_fsm_logpb_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3855,7 +4001,7 @@ func (x *Deposit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deposit.ProtoReflect.Descriptor instead.
 func (*Deposit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{45}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Deposit) GetTopic() string {
@@ -3943,7 +4089,7 @@ type ApiTokenPut struct {
 
 func (x *ApiTokenPut) Reset() {
 	*x = ApiTokenPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	mi := &file_fsm_logpb_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3955,7 +4101,7 @@ func (x *ApiTokenPut) String() string {
 func (*ApiTokenPut) ProtoMessage() {}
 
 func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[46]
+	mi := &file_fsm_logpb_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3968,7 +4114,7 @@ func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenPut.ProtoReflect.Descriptor instead.
 func (*ApiTokenPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{46}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ApiTokenPut) GetId() string {
@@ -4015,7 +4161,7 @@ type ApiTokenRemove struct {
 
 func (x *ApiTokenRemove) Reset() {
 	*x = ApiTokenRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4173,7 @@ func (x *ApiTokenRemove) String() string {
 func (*ApiTokenRemove) ProtoMessage() {}
 
 func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[47]
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4186,7 @@ func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenRemove.ProtoReflect.Descriptor instead.
 func (*ApiTokenRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{47}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ApiTokenRemove) GetId() string {
@@ -4066,7 +4212,7 @@ type AdminPublish struct {
 
 func (x *AdminPublish) Reset() {
 	*x = AdminPublish{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4078,7 +4224,7 @@ func (x *AdminPublish) String() string {
 func (*AdminPublish) ProtoMessage() {}
 
 func (x *AdminPublish) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4091,7 +4237,7 @@ func (x *AdminPublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminPublish.ProtoReflect.Descriptor instead.
 func (*AdminPublish) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AdminPublish) GetTopic() string {
@@ -4152,7 +4298,7 @@ type ConnectorPut struct {
 
 func (x *ConnectorPut) Reset() {
 	*x = ConnectorPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4164,7 +4310,7 @@ func (x *ConnectorPut) String() string {
 func (*ConnectorPut) ProtoMessage() {}
 
 func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4177,7 +4323,7 @@ func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorPut.ProtoReflect.Descriptor instead.
 func (*ConnectorPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ConnectorPut) GetName() string {
@@ -4224,7 +4370,7 @@ type ConnectorRemove struct {
 
 func (x *ConnectorRemove) Reset() {
 	*x = ConnectorRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4236,7 +4382,7 @@ func (x *ConnectorRemove) String() string {
 func (*ConnectorRemove) ProtoMessage() {}
 
 func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4249,7 +4395,7 @@ func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorRemove.ProtoReflect.Descriptor instead.
 func (*ConnectorRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ConnectorRemove) GetName() string {
@@ -4277,7 +4423,7 @@ type ConnectorNote struct {
 
 func (x *ConnectorNote) Reset() {
 	*x = ConnectorNote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4435,7 @@ func (x *ConnectorNote) String() string {
 func (*ConnectorNote) ProtoMessage() {}
 
 func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4448,7 @@ func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorNote.ProtoReflect.Descriptor instead.
 func (*ConnectorNote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ConnectorNote) GetName() string {
@@ -4358,7 +4504,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4370,7 +4516,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4383,7 +4529,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Remote) GetCluster() string {
@@ -4418,7 +4564,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4430,7 +4576,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4443,7 +4589,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Trim) GetReason() uint32 {
@@ -4486,7 +4632,7 @@ type SessionTrim struct {
 
 func (x *SessionTrim) Reset() {
 	*x = SessionTrim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4498,7 +4644,7 @@ func (x *SessionTrim) String() string {
 func (*SessionTrim) ProtoMessage() {}
 
 func (x *SessionTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4511,7 +4657,7 @@ func (x *SessionTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionTrim.ProtoReflect.Descriptor instead.
 func (*SessionTrim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SessionTrim) GetClient() string {
@@ -4553,7 +4699,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4565,7 +4711,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4578,7 +4724,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Message) GetTopic() string {
@@ -4675,7 +4821,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4687,7 +4833,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4700,7 +4846,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Session) GetClient() string {
@@ -4863,7 +5009,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4875,7 +5021,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4888,7 +5034,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Former) GetClient() string {
@@ -4958,7 +5104,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4970,7 +5116,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4983,7 +5129,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Span) GetFrom() uint64 {
@@ -5014,7 +5160,7 @@ type SessionSubscription struct {
 
 func (x *SessionSubscription) Reset() {
 	*x = SessionSubscription{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5172,7 @@ func (x *SessionSubscription) String() string {
 func (*SessionSubscription) ProtoMessage() {}
 
 func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5185,7 @@ func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSubscription.ProtoReflect.Descriptor instead.
 func (*SessionSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SessionSubscription) GetSubscription() *Subscription {
@@ -5091,7 +5237,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5103,7 +5249,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5116,7 +5262,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Replay) GetAt() uint64 {
@@ -5134,24 +5280,29 @@ func (x *Replay) GetAfter() []byte {
 }
 
 type User struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Hash          string                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
-	Disabled      bool                   `protobuf:"varint,3,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	Roles         []string               `protobuf:"bytes,4,rep,name=roles,proto3" json:"roles,omitempty"`
-	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"` // position of the last change of hash or disabled
-	Scram         string                 `protobuf:"bytes,6,opt,name=scram,proto3" json:"scram,omitempty"`
-	Quota         *Quota                 `protobuf:"bytes,7,opt,name=quota,proto3" json:"quota,omitempty"`
-	Origin        *Origin                `protobuf:"bytes,8,opt,name=origin,proto3" json:"origin,omitempty"`
-	CheckedAt     int64                  `protobuf:"varint,9,opt,name=checked_at,json=checkedAt,proto3" json:"checked_at,omitempty"` // log time at which its source last spoke of it, ms
-	MovedAt       int64                  `protobuf:"varint,10,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`      // of its first connection during a move
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Hash       string                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	Disabled   bool                   `protobuf:"varint,3,opt,name=disabled,proto3" json:"disabled,omitempty"`
+	Roles      []string               `protobuf:"bytes,4,rep,name=roles,proto3" json:"roles,omitempty"`
+	Version    uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"` // position of the last change of hash or disabled
+	Scram      string                 `protobuf:"bytes,6,opt,name=scram,proto3" json:"scram,omitempty"`
+	Quota      *Quota                 `protobuf:"bytes,7,opt,name=quota,proto3" json:"quota,omitempty"`
+	Origin     *Origin                `protobuf:"bytes,8,opt,name=origin,proto3" json:"origin,omitempty"`
+	CheckedAt  int64                  `protobuf:"varint,9,opt,name=checked_at,json=checkedAt,proto3" json:"checked_at,omitempty"`     // log time at which its source last spoke of it, ms
+	MovedAt    int64                  `protobuf:"varint,10,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`          // of its first connection during a move
+	ExpiresAt  int64                  `protobuf:"varint,11,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`    // wall time, ms; 0: never
+	NoPassword bool                   `protobuf:"varint,12,opt,name=no_password,json=noPassword,proto3" json:"no_password,omitempty"` // as in UserPut
+	// Of a user from a source: the passwords that it has accepted, the newest first. hash
+	// is that of the first. Empty in older records, which have only hash.
+	Passwords     []*Password `protobuf:"bytes,13,rep,name=passwords,proto3" json:"passwords,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5163,7 +5314,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5176,7 +5327,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *User) GetName() string {
@@ -5249,6 +5400,87 @@ func (x *User) GetMovedAt() int64 {
 	return 0
 }
 
+func (x *User) GetExpiresAt() int64 {
+	if x != nil {
+		return x.ExpiresAt
+	}
+	return 0
+}
+
+func (x *User) GetNoPassword() bool {
+	if x != nil {
+		return x.NoPassword
+	}
+	return false
+}
+
+func (x *User) GetPasswords() []*Password {
+	if x != nil {
+		return x.Passwords
+	}
+	return nil
+}
+
+type Password struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hash          string                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
+	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`                                // position at which it was added
+	CheckedAt     int64                  `protobuf:"varint,3,opt,name=checked_at,json=checkedAt,proto3" json:"checked_at,omitempty"` // log time at which the source last accepted it, ms
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Password) Reset() {
+	*x = Password{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Password) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Password) ProtoMessage() {}
+
+func (x *Password) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Password.ProtoReflect.Descriptor instead.
+func (*Password) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *Password) GetHash() string {
+	if x != nil {
+		return x.Hash
+	}
+	return ""
+}
+
+func (x *Password) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Password) GetCheckedAt() int64 {
+	if x != nil {
+		return x.CheckedAt
+	}
+	return 0
+}
+
 type Ban struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -5263,7 +5495,7 @@ type Ban struct {
 
 func (x *Ban) Reset() {
 	*x = Ban{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +5507,7 @@ func (x *Ban) String() string {
 func (*Ban) ProtoMessage() {}
 
 func (x *Ban) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +5520,7 @@ func (x *Ban) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ban.ProtoReflect.Descriptor instead.
 func (*Ban) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Ban) GetKind() string {
@@ -5345,7 +5577,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5357,7 +5589,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5370,7 +5602,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Audit) GetPos() uint64 {
@@ -5414,7 +5646,7 @@ type AclVersion struct {
 
 func (x *AclVersion) Reset() {
 	*x = AclVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5658,7 @@ func (x *AclVersion) String() string {
 func (*AclVersion) ProtoMessage() {}
 
 func (x *AclVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5671,7 @@ func (x *AclVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclVersion.ProtoReflect.Descriptor instead.
 func (*AclVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AclVersion) GetVersion() uint64 {
@@ -5481,7 +5713,7 @@ type AclChange struct {
 
 func (x *AclChange) Reset() {
 	*x = AclChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5493,7 +5725,7 @@ func (x *AclChange) String() string {
 func (*AclChange) ProtoMessage() {}
 
 func (x *AclChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5506,7 +5738,7 @@ func (x *AclChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclChange.ProtoReflect.Descriptor instead.
 func (*AclChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *AclChange) GetSubject() string {
@@ -5540,7 +5772,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5552,7 +5784,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5565,7 +5797,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Acl) GetSubject() string {
@@ -5597,7 +5829,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5609,7 +5841,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5622,7 +5854,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Token) GetId() string {
@@ -5688,7 +5920,7 @@ type ApiToken struct {
 
 func (x *ApiToken) Reset() {
 	*x = ApiToken{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5700,7 +5932,7 @@ func (x *ApiToken) String() string {
 func (*ApiToken) ProtoMessage() {}
 
 func (x *ApiToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5713,7 +5945,7 @@ func (x *ApiToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiToken.ProtoReflect.Descriptor instead.
 func (*ApiToken) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ApiToken) GetId() string {
@@ -5777,7 +6009,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5789,7 +6021,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5802,7 +6034,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Member) GetNode() string {
@@ -5890,13 +6122,15 @@ type Cert struct {
 	NotBefore     int64                  `protobuf:"varint,4,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	NotAfter      int64                  `protobuf:"varint,5,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
 	Revoked       bool                   `protobuf:"varint,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	KeyHash       []byte                 `protobuf:"bytes,7,opt,name=key_hash,json=keyHash,proto3" json:"key_hash,omitempty"` // SHA-256 of the public key
+	Renews        string                 `protobuf:"bytes,8,opt,name=renews,proto3" json:"renews,omitempty"`                  // serial of the certificate that authenticated the request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5908,7 +6142,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5921,7 +6155,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Cert) GetSerial() string {
@@ -5966,6 +6200,20 @@ func (x *Cert) GetRevoked() bool {
 	return false
 }
 
+func (x *Cert) GetKeyHash() []byte {
+	if x != nil {
+		return x.KeyHash
+	}
+	return nil
+}
+
+func (x *Cert) GetRenews() string {
+	if x != nil {
+		return x.Renews
+	}
+	return ""
+}
+
 type Connector struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Put           *ConnectorPut          `protobuf:"bytes,1,opt,name=put,proto3" json:"put,omitempty"`
@@ -5978,7 +6226,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5990,7 +6238,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6003,7 +6251,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Connector) GetPut() *ConnectorPut {
@@ -6063,7 +6311,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\"@\n" +
 	"\bNodeDown\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xe5\x10\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xa6\x11\n" +
 	"\x04Item\x125\n" +
 	"\apublish\x18\x01 \x01(\v2\x19.mqcluster.log.v1.PublishH\x00R\apublish\x12/\n" +
 	"\x05claim\x18\x02 \x01(\v2\x17.mqcluster.log.v1.ClaimH\x00R\x05claim\x125\n" +
@@ -6108,7 +6356,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x0econnector_note\x182 \x01(\v2\x1f.mqcluster.log.v1.ConnectorNoteH\x00R\rconnectorNote\x12<\n" +
 	"\n" +
 	"user_learn\x183 \x01(\v2\x1b.mqcluster.log.v1.UserLearnH\x00R\tuserLearn\x12/\n" +
-	"\x05enrol\x184 \x01(\v2\x17.mqcluster.log.v1.EnrolH\x00R\x05enrol\x12$\n" +
+	"\x05enrol\x184 \x01(\v2\x17.mqcluster.log.v1.EnrolH\x00R\x05enrol\x12?\n" +
+	"\vcert_revoke\x185 \x01(\v2\x1c.mqcluster.log.v1.CertRevokeH\x00R\n" +
+	"certRevoke\x12$\n" +
 	"\x02by\x18, \x01(\v2\x14.mqcluster.log.v1.ByR\x02byB\x06\n" +
 	"\x04kind\"\xf6\x01\n" +
 	"\aPublish\x12\x16\n" +
@@ -6209,7 +6459,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\x1b\n" +
 	"\tpacket_id\x18\x02 \x01(\rR\bpacketId\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\rR\x05state\x123\n" +
-	"\amessage\x18\x04 \x01(\v2\x19.mqcluster.log.v1.MessageR\amessage\"\xce\x02\n" +
+	"\amessage\x18\x04 \x01(\v2\x19.mqcluster.log.v1.MessageR\amessage\"\xa2\x03\n" +
 	"\aUserPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\x04hash\x18\x02 \x01(\tH\x00R\x04hash\x88\x01\x01\x12\x1f\n" +
@@ -6222,9 +6472,14 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05scram\x18\t \x01(\tR\x05scram\x12-\n" +
 	"\x05quota\x18\n" +
 	" \x01(\v2\x17.mqcluster.log.v1.QuotaR\x05quota\x12\x1b\n" +
-	"\tset_quota\x18\v \x01(\bR\bsetQuotaB\a\n" +
+	"\tset_quota\x18\v \x01(\bR\bsetQuota\x12\"\n" +
+	"\n" +
+	"expires_at\x18\f \x01(\x03H\x02R\texpiresAt\x88\x01\x01\x12\x1f\n" +
+	"\vno_password\x18\r \x01(\bR\n" +
+	"noPasswordB\a\n" +
 	"\x05_hashB\v\n" +
-	"\t_disabled\"\xef\x01\n" +
+	"\t_disabledB\r\n" +
+	"\v_expires_at\"\xef\x01\n" +
 	"\x05Quota\x12!\n" +
 	"\fmessage_rate\x18\x01 \x01(\rR\vmessageRate\x12\x1b\n" +
 	"\tbyte_rate\x18\x02 \x01(\x04R\bbyteRate\x12 \n" +
@@ -6233,30 +6488,36 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vpacket_size\x18\x05 \x01(\rR\n" +
 	"packetSize\x12\x1a\n" +
 	"\binflight\x18\x06 \x01(\rR\binflight\x12!\n" +
-	"\ftopic_levels\x18\a \x01(\rR\vtopicLevels\"\x8d\x01\n" +
+	"\ftopic_levels\x18\a \x01(\rR\vtopicLevels\"\xcd\x01\n" +
 	"\tUserLearn\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x17\n" +
 	"\x04hash\x18\x03 \x01(\tH\x00R\x04hash\x88\x01\x01\x120\n" +
-	"\x06origin\x18\x04 \x01(\v2\x18.mqcluster.log.v1.OriginR\x06originB\a\n" +
-	"\x05_hash\"\x80\x01\n" +
+	"\x06origin\x18\x04 \x01(\v2\x18.mqcluster.log.v1.OriginR\x06origin\x12\x10\n" +
+	"\x03add\x18\x05 \x01(\tR\x03add\x12\x18\n" +
+	"\aconfirm\x18\x06 \x01(\x04R\aconfirm\x12\x12\n" +
+	"\x04drop\x18\a \x01(\x04R\x04dropB\a\n" +
+	"\x05_hash\"\x9a\x01\n" +
 	"\x06Origin\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12,\n" +
 	"\x05rules\x18\x03 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\x12\x1a\n" +
-	"\blifetime\x18\x04 \x01(\x03R\blifetime\"Z\n" +
+	"\blifetime\x18\x04 \x01(\x03R\blifetime\x12\x18\n" +
+	"\aaliases\x18\x05 \x03(\tR\aaliases\"t\n" +
 	"\x05Enrol\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x19\n" +
 	"\bkey_hash\x18\x03 \x01(\fR\akeyHash\x12\x12\n" +
-	"\x04name\x18\x04 \x01(\tR\x04name\"U\n" +
+	"\x04name\x18\x04 \x01(\tR\x04name\x12\x18\n" +
+	"\areplace\x18\x05 \x01(\bR\areplace\"U\n" +
 	"\tEnrolment\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1a\n" +
-	"\blifetime\x18\x03 \x01(\x03R\blifetime\" \n" +
+	"\blifetime\x18\x03 \x01(\x03R\blifetime\"C\n" +
 	"\n" +
 	"UserRemove\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"L\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
+	"\frevoke_certs\x18\x02 \x01(\bR\vrevokeCerts\"L\n" +
 	"\x04Rule\x12\x14\n" +
 	"\x05allow\x18\x01 \x01(\bR\x05allow\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\rR\x06action\x12\x16\n" +
@@ -6313,7 +6574,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05level\x18\x06 \x01(\rR\x05level\"8\n" +
 	"\fMemberRemove\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05store\x18\x02 \x01(\tR\x05store\"\xa5\x01\n" +
+	"\x05store\x18\x02 \x01(\tR\x05store\"\xd8\x01\n" +
 	"\aCertPut\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
@@ -6321,7 +6582,12 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"not_before\x18\x04 \x01(\x03R\tnotBefore\x12\x1b\n" +
 	"\tnot_after\x18\x05 \x01(\x03R\bnotAfter\x12\x18\n" +
-	"\arevoked\x18\x06 \x01(\bR\arevoked\"4\n" +
+	"\arevoked\x18\x06 \x01(\bR\arevoked\x12\x19\n" +
+	"\bkey_hash\x18\a \x01(\fR\akeyHash\x12\x16\n" +
+	"\x06renews\x18\b \x01(\tR\x06renews\"&\n" +
+	"\n" +
+	"CertRevoke\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\"4\n" +
 	"\n" +
 	"SettingPut\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -6458,7 +6724,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05waits\x18\x05 \x01(\bR\x05waits\".\n" +
 	"\x06Replay\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\fR\x05after\"\xab\x02\n" +
+	"\x05after\x18\x02 \x01(\fR\x05after\"\xa5\x03\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\tR\x04hash\x12\x1a\n" +
@@ -6471,7 +6737,17 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"checked_at\x18\t \x01(\x03R\tcheckedAt\x12\x19\n" +
 	"\bmoved_at\x18\n" +
-	" \x01(\x03R\amovedAt\"\x9a\x01\n" +
+	" \x01(\x03R\amovedAt\x12\x1d\n" +
+	"\n" +
+	"expires_at\x18\v \x01(\x03R\texpiresAt\x12\x1f\n" +
+	"\vno_password\x18\f \x01(\bR\n" +
+	"noPassword\x128\n" +
+	"\tpasswords\x18\r \x03(\v2\x1a.mqcluster.log.v1.PasswordR\tpasswords\"M\n" +
+	"\bPassword\x12\x12\n" +
+	"\x04hash\x18\x01 \x01(\tR\x04hash\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1d\n" +
+	"\n" +
+	"checked_at\x18\x03 \x01(\x03R\tcheckedAt\"\x9a\x01\n" +
 	"\x03Ban\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x14\n" +
@@ -6530,7 +6806,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\tR\aversion\x12\x1b\n" +
 	"\tjoined_at\x18\n" +
 	" \x01(\x03R\bjoinedAt\x12!\n" +
-	"\fserving_only\x18\v \x01(\bR\vservingOnly\"\xa2\x01\n" +
+	"\fserving_only\x18\v \x01(\bR\vservingOnly\"\xd5\x01\n" +
 	"\x04Cert\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
@@ -6538,7 +6814,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"not_before\x18\x04 \x01(\x03R\tnotBefore\x12\x1b\n" +
 	"\tnot_after\x18\x05 \x01(\x03R\bnotAfter\x12\x18\n" +
-	"\arevoked\x18\x06 \x01(\bR\arevoked\"\x9f\x01\n" +
+	"\arevoked\x18\x06 \x01(\bR\arevoked\x12\x19\n" +
+	"\bkey_hash\x18\a \x01(\fR\akeyHash\x12\x16\n" +
+	"\x06renews\x18\b \x01(\tR\x06renews\"\x9f\x01\n" +
 	"\tConnector\x120\n" +
 	"\x03put\x18\x01 \x01(\v2\x1e.mqcluster.log.v1.ConnectorPutR\x03put\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -6557,7 +6835,7 @@ func file_fsm_logpb_log_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_log_proto_rawDescData
 }
 
-var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: mqcluster.log.v1.Entry
 	(*Pack)(nil),                // 1: mqcluster.log.v1.Pack
@@ -6601,36 +6879,38 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*MemberPut)(nil),           // 39: mqcluster.log.v1.MemberPut
 	(*MemberRemove)(nil),        // 40: mqcluster.log.v1.MemberRemove
 	(*CertPut)(nil),             // 41: mqcluster.log.v1.CertPut
-	(*SettingPut)(nil),          // 42: mqcluster.log.v1.SettingPut
-	(*SessionEnd)(nil),          // 43: mqcluster.log.v1.SessionEnd
-	(*SessionPut)(nil),          // 44: mqcluster.log.v1.SessionPut
-	(*Deposit)(nil),             // 45: mqcluster.log.v1.Deposit
-	(*ApiTokenPut)(nil),         // 46: mqcluster.log.v1.ApiTokenPut
-	(*ApiTokenRemove)(nil),      // 47: mqcluster.log.v1.ApiTokenRemove
-	(*AdminPublish)(nil),        // 48: mqcluster.log.v1.AdminPublish
-	(*ConnectorPut)(nil),        // 49: mqcluster.log.v1.ConnectorPut
-	(*ConnectorRemove)(nil),     // 50: mqcluster.log.v1.ConnectorRemove
-	(*ConnectorNote)(nil),       // 51: mqcluster.log.v1.ConnectorNote
-	(*Remote)(nil),              // 52: mqcluster.log.v1.Remote
-	(*Trim)(nil),                // 53: mqcluster.log.v1.Trim
-	(*SessionTrim)(nil),         // 54: mqcluster.log.v1.SessionTrim
-	(*Message)(nil),             // 55: mqcluster.log.v1.Message
-	(*Session)(nil),             // 56: mqcluster.log.v1.Session
-	(*Former)(nil),              // 57: mqcluster.log.v1.Former
-	(*Span)(nil),                // 58: mqcluster.log.v1.Span
-	(*SessionSubscription)(nil), // 59: mqcluster.log.v1.SessionSubscription
-	(*Replay)(nil),              // 60: mqcluster.log.v1.Replay
-	(*User)(nil),                // 61: mqcluster.log.v1.User
-	(*Ban)(nil),                 // 62: mqcluster.log.v1.Ban
-	(*Audit)(nil),               // 63: mqcluster.log.v1.Audit
-	(*AclVersion)(nil),          // 64: mqcluster.log.v1.AclVersion
-	(*AclChange)(nil),           // 65: mqcluster.log.v1.AclChange
-	(*Acl)(nil),                 // 66: mqcluster.log.v1.Acl
-	(*Token)(nil),               // 67: mqcluster.log.v1.Token
-	(*ApiToken)(nil),            // 68: mqcluster.log.v1.ApiToken
-	(*Member)(nil),              // 69: mqcluster.log.v1.Member
-	(*Cert)(nil),                // 70: mqcluster.log.v1.Cert
-	(*Connector)(nil),           // 71: mqcluster.log.v1.Connector
+	(*CertRevoke)(nil),          // 42: mqcluster.log.v1.CertRevoke
+	(*SettingPut)(nil),          // 43: mqcluster.log.v1.SettingPut
+	(*SessionEnd)(nil),          // 44: mqcluster.log.v1.SessionEnd
+	(*SessionPut)(nil),          // 45: mqcluster.log.v1.SessionPut
+	(*Deposit)(nil),             // 46: mqcluster.log.v1.Deposit
+	(*ApiTokenPut)(nil),         // 47: mqcluster.log.v1.ApiTokenPut
+	(*ApiTokenRemove)(nil),      // 48: mqcluster.log.v1.ApiTokenRemove
+	(*AdminPublish)(nil),        // 49: mqcluster.log.v1.AdminPublish
+	(*ConnectorPut)(nil),        // 50: mqcluster.log.v1.ConnectorPut
+	(*ConnectorRemove)(nil),     // 51: mqcluster.log.v1.ConnectorRemove
+	(*ConnectorNote)(nil),       // 52: mqcluster.log.v1.ConnectorNote
+	(*Remote)(nil),              // 53: mqcluster.log.v1.Remote
+	(*Trim)(nil),                // 54: mqcluster.log.v1.Trim
+	(*SessionTrim)(nil),         // 55: mqcluster.log.v1.SessionTrim
+	(*Message)(nil),             // 56: mqcluster.log.v1.Message
+	(*Session)(nil),             // 57: mqcluster.log.v1.Session
+	(*Former)(nil),              // 58: mqcluster.log.v1.Former
+	(*Span)(nil),                // 59: mqcluster.log.v1.Span
+	(*SessionSubscription)(nil), // 60: mqcluster.log.v1.SessionSubscription
+	(*Replay)(nil),              // 61: mqcluster.log.v1.Replay
+	(*User)(nil),                // 62: mqcluster.log.v1.User
+	(*Password)(nil),            // 63: mqcluster.log.v1.Password
+	(*Ban)(nil),                 // 64: mqcluster.log.v1.Ban
+	(*Audit)(nil),               // 65: mqcluster.log.v1.Audit
+	(*AclVersion)(nil),          // 66: mqcluster.log.v1.AclVersion
+	(*AclChange)(nil),           // 67: mqcluster.log.v1.AclChange
+	(*Acl)(nil),                 // 68: mqcluster.log.v1.Acl
+	(*Token)(nil),               // 69: mqcluster.log.v1.Token
+	(*ApiToken)(nil),            // 70: mqcluster.log.v1.ApiToken
+	(*Member)(nil),              // 71: mqcluster.log.v1.Member
+	(*Cert)(nil),                // 72: mqcluster.log.v1.Cert
+	(*Connector)(nil),           // 73: mqcluster.log.v1.Connector
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	1,  // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -6655,71 +6935,73 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	39, // 19: mqcluster.log.v1.Item.member_put:type_name -> mqcluster.log.v1.MemberPut
 	40, // 20: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
 	41, // 21: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
-	42, // 22: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
-	43, // 23: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
-	53, // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
-	44, // 25: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
+	43, // 22: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
+	44, // 23: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
+	54, // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
+	45, // 25: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
 	33, // 26: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
 	34, // 27: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
 	32, // 28: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
 	30, // 29: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
 	35, // 30: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
-	46, // 31: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
-	47, // 32: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
-	48, // 33: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
-	49, // 34: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
-	50, // 35: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
-	51, // 36: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
+	47, // 31: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
+	48, // 32: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
+	49, // 33: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
+	50, // 34: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
+	51, // 35: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
+	52, // 36: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
 	23, // 37: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
 	25, // 38: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
-	31, // 39: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
-	8,  // 40: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
-	28, // 41: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
-	7,  // 42: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
-	10, // 43: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	11, // 44: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	17, // 45: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	12, // 46: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	16, // 47: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	17, // 48: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	20, // 49: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	55, // 50: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	22, // 51: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	24, // 52: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
-	28, // 53: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
-	28, // 54: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	29, // 55: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	31, // 56: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	26, // 57: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	12, // 58: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	45, // 59: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	45, // 60: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	12, // 61: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	52, // 62: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	48, // 63: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	54, // 64: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	7,  // 65: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	59, // 66: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	11, // 67: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	58, // 68: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	7,  // 69: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	12, // 70: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	60, // 71: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	22, // 72: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	24, // 73: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	31, // 74: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	65, // 75: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	28, // 76: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	28, // 77: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	28, // 78: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	26, // 79: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	49, // 80: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	52, // 81: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	82, // [82:82] is the sub-list for method output_type
-	82, // [82:82] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	42, // 39: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
+	31, // 40: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
+	8,  // 41: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
+	28, // 42: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
+	7,  // 43: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
+	10, // 44: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
+	11, // 45: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	17, // 46: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	12, // 47: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	16, // 48: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	17, // 49: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	20, // 50: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	56, // 51: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	22, // 52: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	24, // 53: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	28, // 54: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	28, // 55: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	29, // 56: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	31, // 57: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	26, // 58: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	12, // 59: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	46, // 60: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	46, // 61: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	12, // 62: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	53, // 63: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	49, // 64: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	55, // 65: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	7,  // 66: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	60, // 67: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	11, // 68: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	59, // 69: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	7,  // 70: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	12, // 71: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	61, // 72: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	22, // 73: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	24, // 74: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	63, // 75: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	31, // 76: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	67, // 77: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	28, // 78: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	28, // 79: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	28, // 80: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	26, // 81: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	50, // 82: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	53, // 83: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	84, // [84:84] is the sub-list for method output_type
+	84, // [84:84] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -6769,6 +7051,7 @@ func file_fsm_logpb_log_proto_init() {
 		(*Item_ConnectorNote)(nil),
 		(*Item_UserLearn)(nil),
 		(*Item_Enrol)(nil),
+		(*Item_CertRevoke)(nil),
 	}
 	file_fsm_logpb_log_proto_msgTypes[6].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[7].OneofWrappers = []any{}
@@ -6776,15 +7059,15 @@ func file_fsm_logpb_log_proto_init() {
 	file_fsm_logpb_log_proto_msgTypes[10].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[21].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[23].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[45].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[48].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[46].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[49].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_log_proto_rawDesc), len(file_fsm_logpb_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   72,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,26 @@
+package auth
+
+import (
+	"errors"
+	"time"
+)
+
+// Expired reports whether the user's access has ended by now.
+func (u User) Expired(now time.Time) bool { return !u.Expires.IsZero() && !now.Before(u.Expires) }
+
+// ParseExpiry reads when access ends: "never", which is the zero time, a time with its zone
+// (RFC 3339), or a date, which lasts to the end of that day in zone. The error does not repeat
+// the text, which may be a password in the wrong column of a table.
+func ParseExpiry(text string, zone *time.Location) (time.Time, error) {
+	if text == "never" {
+		return time.Time{}, nil
+	}
+	at, err := time.Parse(time.RFC3339, text)
+	if day, dayErr := time.ParseInLocation(time.DateOnly, text, zone); dayErr == nil {
+		at, err = day.AddDate(0, 0, 1), nil
+	}
+	if err != nil || at.Unix() <= 0 {
+		return time.Time{}, errors.New("the expiry is not a date: write 2027-03-31, 2027-03-31T18:00:00+01:00 or never")
+	}
+	return at, nil
+}
