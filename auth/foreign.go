@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// Foreign reports whether hash is of a form that passwords are brought over in from
-// a mosquitto, and that no new hash has.
+// Foreign reports whether hash is in another broker's format. Such hashes are imported,
+// never made, and are replaced at the user's next login.
 func Foreign(hash string) bool {
-	return strings.HasPrefix(hash, "$6$") || strings.HasPrefix(hash, "$7$")
+	return strings.HasPrefix(hash, "$6$") || strings.HasPrefix(hash, "$7$") || FromEMQX(hash)
 }
 
 // Bounds of foreign hashes: a million iterations take about half a second.
@@ -23,7 +23,7 @@ const (
 	maxForeignIterations = 1_000_000
 )
 
-// sha512Hash is mosquitto's $6$SALT$SUM: SHA-512 of the password with the salt
+// sha512Hash is mosquitto's and VerneMQ's $6$SALT$SUM: SHA-512 of the password with the salt
 // after it. It is not crypt(3)'s, which has the same prefix.
 type sha512Hash struct{ salt, sum []byte }
 

@@ -116,8 +116,12 @@ func parseHash(hash string) (passwordHash, error) {
 		h, err = parseSHA512(rest)
 	case "7":
 		h, err = parsePBKDF2(rest)
+	case "2a", "2b", "2y":
+		h, err = parseBcrypt(hash)
+	case "emqx":
+		h, err = parseEMQX(rest)
 	default:
-		return nil, fmt.Errorf("%w: format %.20q is unknown, possible are argon2id, 6 and 7", ErrHash, format)
+		return nil, fmt.Errorf("%w: format %.20q is unknown, possible are argon2id, 6, 7, 2a, 2b, 2y and emqx", ErrHash, format)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrHash, err)

@@ -1,0 +1,198 @@
+package auth
+
+import (
+	"crypto/md5" //nolint:gosec // verifies imported hashes, makes none
+	"crypto/pbkdf2"
+	"crypto/sha1" //nolint:gosec // likewise
+	"crypto/sha256"
+	"crypto/sha512"
+	"crypto/subtle"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"strconv"
+	"strings"
+
+	"golang.org/x/crypto/bcrypt"
+)
+
+// The formats in this file are those of EMQX's built-in database, as apps/emqx/src/emqx_passwd.erl
+// in github.com/emqx/emqx computes them. No error repeats any part of a hash, which may be a
+// password in the wrong column of a table.
+
+// FromEMQX reports whether hash is bcrypt or one that EMQX.Hash returned. Nodes below feature
+// level 13 cannot verify these.
+func FromEMQX(hash string) bool {
+	for _, prefix := range []string{"$emqx$", "$2a$", "$2b$", "$2y$"} {
+		if strings.HasPrefix(hash, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// Where EMQX puts the salt of a simple digest.
+const (
+	SaltPrefix  = "prefix"
+	SaltSuffix  = "suffix"
+	SaltDisable = "disable"
+)
+
+// EMQX is how an EMQX broker hashed its passwords. Its exports do not say.
+type EMQX struct {
+	// Algorithm is md5, sha, sha224, sha256, sha384 or sha512, or one of these after "pbkdf2-".
+	Algorithm    string
+	SaltPosition string // for simple digests; may be empty if there are no salts
+	Iterations   int    // for PBKDF2
+}
+
+// Validate checks that the settings are complete and belong together.
+func (e EMQX) Validate() error {
+	name, derived := strings.CutPrefix(e.Algorithm, "pbkdf2-")
+	switch {
+	case digestOf(name) == nil:
+		return errors.New("the hash algorithm is unknown: use md5, sha, sha256, sha512, or PBKDF2 with its function, such as pbkdf2-sha256")
+	case derived && (e.Iterations < 1 || e.Iterations > maxForeignIterations):
+		return fmt.Errorf("PBKDF2 needs its iterations, from 1 to %d", maxForeignIterations)
+	case derived && e.SaltPosition != "":
+		return errors.New("PBKDF2 has no salt position")
+	case !derived && e.Iterations != 0:
+		return errors.New("only PBKDF2 has iterations")
+	}
+	switch e.SaltPosition {
+	case "", SaltPrefix, SaltSuffix, SaltDisable:
+		return nil
+	}
+	return errors.New("the salt position is unknown: use prefix, suffix or disable")
+}
+
+// Hash joins the settings, a hexadecimal sum and a salt into a hash that Verify reads:
+// $emqx$ALGORITHM$POSITION-OR-ITERATIONS$SALT$SUM. EMQX uses the salt as text, even where it
+// looks hexadecimal.
+func (e EMQX) Hash(sum, salt string) (string, error) {
+	if err := e.Validate(); err != nil {
+		return "", err
+	}
+	how := e.SaltPosition
+	switch {
+	case e.Iterations > 0:
+		how = strconv.Itoa(e.Iterations)
+	case salt == "" || how == SaltDisable:
+		how, salt = SaltDisable, ""
+	case how == "":
+		return "", errors.New("the hash has a salt, and the salt position is not given")
+	}
+	text := strings.Join([]string{e.Algorithm, how, base64.RawStdEncoding.EncodeToString([]byte(salt)), strings.ToLower(sum)}, "$")
+	if _, err := parseEMQX(text); err != nil {
+		return "", err
+	}
+	return "$emqx$" + text, nil
+}
+
+func digestOf(name string) func() hash.Hash {
+	switch name {
+	case "md5":
+		return md5.New
+	case "sha":
+		return sha1.New
+	case "sha224":
+		return sha256.New224
+	case "sha256":
+		return sha256.New
+	case "sha384":
+		return sha512.New384
+	case "sha512":
+		return sha512.New
+	}
+	return nil
+}
+
+type emqxHash struct {
+	EMQX
+	digest    func() hash.Hash
+	salt, sum []byte
+}
+
+func (h emqxHash) verify(password []byte) bool {
+	if h.Iterations > 0 {
+		sum, err := pbkdf2.Key(h.digest, string(password), h.salt, h.Iterations, len(h.sum))
+		return err == nil && subtle.ConstantTimeCompare(sum, h.sum) == 1
+	}
+	d := h.digest()
+	if h.SaltPosition == SaltPrefix {
+		d.Write(h.salt)
+	}
+	d.Write(password)
+	if h.SaltPosition == SaltSuffix {
+		d.Write(h.salt)
+	}
+	return subtle.ConstantTimeCompare(d.Sum(nil), h.sum) == 1
+}
+
+// String is the form that it was read from.
+func (h emqxHash) String() string {
+	how := h.SaltPosition
+	if h.Iterations > 0 {
+		how = strconv.Itoa(h.Iterations)
+	}
+	return fmt.Sprintf("$emqx$%s$%s$%s$%x", h.Algorithm, how, base64.RawStdEncoding.EncodeToString(h.salt), h.sum)
+}
+
+// parseEMQX reads what follows "$emqx$".
+func parseEMQX(text string) (h emqxHash, err error) {
+	parts := strings.Split(text, "$")
+	if len(parts) != 4 || parts[1] == "" {
+		return h, errors.New("the hash does not consist of an algorithm, its setting, a salt and a sum")
+	}
+	h.Algorithm, h.SaltPosition = parts[0], parts[1]
+	if n, err := strconv.Atoi(parts[1]); err == nil && n > 0 && parts[1] == strconv.Itoa(n) {
+		h.Iterations, h.SaltPosition = n, ""
+	}
+	if err := h.Validate(); err != nil {
+		return h, err
+	}
+	h.digest = digestOf(strings.TrimPrefix(h.Algorithm, "pbkdf2-"))
+	if h.salt, err = decode("salt", parts[2], 0, 2*maxForeignSalt); err != nil {
+		return h, err
+	}
+	if h.sum, err = hex.DecodeString(parts[3]); err != nil || parts[3] != strings.ToLower(parts[3]) {
+		return h, errors.New("the hash is not hexadecimal")
+	}
+	// PBKDF2 runs its iterations once for each block of the sum.
+	size := h.digest().Size()
+	switch blocks := (len(h.sum) + size - 1) / size; {
+	case h.Iterations == 0 && len(h.sum) != size:
+		return h, fmt.Errorf("the hash has %d digits, and %s has %d", 2*len(h.sum), h.Algorithm, 2*size)
+	case len(h.sum) < minSumLen || len(h.sum) > maxSumLen:
+		return h, fmt.Errorf("the hash has %d digits, possible are %d to %d", 2*len(h.sum), 2*minSumLen, 2*maxSumLen)
+	case blocks*h.Iterations > maxForeignIterations:
+		return h, fmt.Errorf("a hash of this length may have at most %d iterations", maxForeignIterations/blocks)
+	}
+	return h, nil
+}
+
+// maxBcryptCost takes about a second, like the other bounds. EMQX allows 5 to 10.
+const maxBcryptCost = 14
+
+// bcryptHash is $2b$COST$ followed by 22 characters of salt and 31 of sum.
+type bcryptHash string
+
+func (h bcryptHash) verify(password []byte) bool {
+	return bcrypt.CompareHashAndPassword([]byte(h), password) == nil
+}
+
+// String is the form that it was read from.
+func (h bcryptHash) String() string { return string(h) }
+
+func parseBcrypt(text string) (bcryptHash, error) {
+	const alphabet = "./ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+	if len(text) != 60 || text[6] != '$' || strings.Trim(text[7:], alphabet) != "" {
+		return "", errors.New("bcrypt has a cost of two digits and 53 characters of salt and sum")
+	}
+	if cost, err := strconv.ParseUint(text[4:6], 10, 8); err != nil || int(cost) < bcrypt.MinCost || cost > maxBcryptCost {
+		return "", fmt.Errorf("the bcrypt cost is out of range: possible are %d to %d", bcrypt.MinCost, maxBcryptCost)
+	}
+	return bcryptHash(text), nil
+}
