@@ -34,6 +34,7 @@ type secureAPI struct {
 	server   *Server
 	node     string
 	access   Access
+	certs    clientCerts
 	mux      *mux
 	web, est http.Handler
 	sessions *sessions
@@ -56,13 +57,13 @@ func (s *Server) openSecure(ctx, base context.Context, config Config, deps Deps,
 	}
 	s.api = listener
 	api := &secureAPI{
-		server: s, node: config.Node, access: deps.Access, mux: mux, web: web.Handler(), est: deps.Enrolment,
+		server: s, node: config.Node, access: deps.Access, certs: clientCerts{deps.TLS}, mux: mux, web: web.Handler(), est: deps.Enrolment,
 		sessions: newSessions(config, deps.Access, s.log), origins: http.NewCrossOriginProtection(),
 		failed: bounded.NewRates[netip.Prefix](rate.Every(failureEvery), failures),
 		asked:  bounded.NewRates[string](perSecond, burst),
 		bytes:  bounded.NewRates[string](bodyBytes, bodyBurst), bodies: bounded.NewPlaces[string](largeBodies),
 	}
-	s.serve(base, tls.NewListener(s.bounds.Listener(listener, "api", cmp.Or(config.APIConns, MaxConns)), deps.TLS), api)
+	s.serve(base, tls.NewListener(s.bounds.Listener(listener, "api", cmp.Or(config.APIConns, MaxConns)), api.certs.handshake()), api)
 	return nil
 }
 
@@ -80,7 +81,16 @@ func (s *secureAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	if s.est != nil && strings.HasPrefix(r.URL.Path, "/.well-known/est/") {
+	est := s.est != nil && strings.HasPrefix(r.URL.Path, "/.well-known/est/")
+	if err := s.certs.verify(r); err != nil {
+		if !est || strings.HasSuffix(r.URL.Path, "/simplereenroll") {
+			h.Set("Connection", "close")
+			s.refuse(w, r, err)
+			return
+		}
+		r = withoutCertificate(r)
+	}
+	if est {
 		s.est.ServeHTTP(w, r)
 		return
 	}

@@ -57,8 +57,10 @@ type Authority struct {
 	issued    *prometheus.GaugeVec
 	postdated atomic.Bool // clients have certificates whose time has not begun
 
+	leftoversRevoked bool // only lead uses it
+
 	askKey     *cluster.Question[keyRequest, keyAnswer]
-	askIssue   *cluster.Question[admin.CertRequest, admin.IssuedCert]
+	askIssue   *cluster.Question[issueRequest, admin.IssuedCert]
 	askRenew   *cluster.Question[renewRequest, []byte]
 	askTrust   *cluster.Question[trustRequest, trustAnswer]
 	askRotate  *cluster.Question[admin.CARequest, admin.CAResult]

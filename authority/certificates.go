@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
@@ -59,7 +60,15 @@ func (a *Authority) giveKey(ctx context.Context, r keyRequest) (keyAnswer, error
 	return k, err
 }
 
-func (a *Authority) issue(ctx context.Context, r admin.CertRequest) (admin.IssuedCert, error) {
+// issueRequest is what the leader is asked to sign.
+type issueRequest struct {
+	admin.CertRequest
+	// Renews is the serial number of the certificate that authenticated the request. A leader
+	// below fsm.LevelAccess refuses the field.
+	Renews string `json:"renews,omitempty"`
+}
+
+func (a *Authority) issue(ctx context.Context, r issueRequest) (admin.IssuedCert, error) {
 	rec := a.Record()
 	kind, signer, p := KindClient, rec.Clients, mtls.Profile{Kind: mtls.KindClient, Name: r.Name, Names: r.ServerNames, Lifetime: r.Lifetime}
 	if len(r.ServerNames) > 0 {
@@ -82,7 +91,7 @@ func (a *Authority) issue(ctx context.Context, r admin.CertRequest) (admin.Issue
 	if err != nil {
 		return out, fault.As(fault.Invalid, err)
 	}
-	c, err := a.noteCert(ctx, out.CertPEM, r.Name, kind)
+	c, err := a.noteCert(ctx, out.CertPEM, &logpb.CertPut{Subject: r.Name, Kind: kind, Renews: r.Renews})
 	if err != nil {
 		return out, err
 	}
@@ -114,7 +123,16 @@ func (a *Authority) IssueCert(ctx context.Context, r admin.CertRequest) (admin.I
 		}
 		r.ServerNames = append(r.ServerNames, a.cfg().ServerNames...)
 	}
-	return a.askIssue.Leader(ctx, r)
+	return a.askIssue.Leader(ctx, issueRequest{CertRequest: r})
+}
+
+// RenewCert issues a client certificate to the holder of the one with this serial number. The
+// log refuses it if that one may not be renewed any more.
+func (a *Authority) RenewCert(ctx context.Context, r admin.CertRequest, serial string) (admin.IssuedCert, error) {
+	if !a.cluster.Reached(fsm.LevelAccess) {
+		serial = ""
+	}
+	return a.askIssue.Leader(ctx, issueRequest{CertRequest: r, Renews: serial})
 }
 
 func (a *Authority) ListCerts(context.Context) ([]admin.Cert, error) {
@@ -161,22 +179,29 @@ func (a *Authority) signNode(ctx context.Context, ca *mtls.CA, id string, r rene
 	if r.ForClients {
 		kind = KindListener
 	}
-	_, err = a.noteCert(ctx, cert, id, kind)
+	_, err = a.noteCert(ctx, cert, &logpb.CertPut{Subject: id, Kind: kind})
 	return cert, err
 }
 
 // noteCert writes an issued certificate into the log, for listings and
-// revocation.
-func (a *Authority) noteCert(ctx context.Context, certPEM []byte, subject, kind string) (*x509.Certificate, error) {
+// revocation. put has what the certificate itself does not say.
+func (a *Authority) noteCert(ctx context.Context, certPEM []byte, put *logpb.CertPut) (*x509.Certificate, error) {
 	certs, err := mtls.ParseCertificates("the issued certificate", certPEM)
 	if err != nil {
 		return nil, err
 	}
 	c := certs[0]
-	return c, a.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_CertPut{CertPut: &logpb.CertPut{
-		Serial: mtls.Serial(c), Subject: subject, Kind: kind,
-		NotBefore: c.NotBefore.Unix(), NotAfter: c.NotAfter.Unix(),
-	}}})
+	put.Serial, put.NotBefore, put.NotAfter = mtls.Serial(c), c.NotBefore.Unix(), c.NotAfter.Unix()
+	if put.Kind == KindClient {
+		if put.KeyHash, err = KeyHash(c.PublicKey); err != nil {
+			return nil, err
+		}
+	}
+	item := &logpb.Item{Kind: &logpb.Item_CertPut{CertPut: put}}
+	if a.cluster.Allows(item) != nil { // a member is older
+		put.KeyHash, put.Renews = nil, ""
+	}
+	return c, a.cluster.Propose(ctx, item)
 }
 
 // Revocation is the item that ends a certificate.

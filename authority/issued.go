@@ -4,17 +4,18 @@ import (
 	"context"
 	"time"
 
+	mtls "github.com/mqcluster/mqcluster/tls"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// expiringIn is how long before its end a client's certificate counts as expiring.
+// expiringIn is how long before its end a client's certificate counts as expiring, at most.
 const expiringIn = 30 * 24 * time.Hour
 
 // newIssued counts the certificates of the cluster's CA that clients have.
 func newIssued() *prometheus.GaugeVec {
 	by := prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "mqcluster_tls_issued_certificates",
-		Help: "Client certificates of the cluster's CA: good, expiring within 30 days, expired or revoked; counted once a minute.",
+		Help: "Client certificates of the cluster's CA: good, expiring within 30 days and in the last third of their life, expired or revoked; counted once a minute.",
 	}, []string{"state"})
 	for _, s := range []string{"good", "expiring", "expired", "revoked"} {
 		by.WithLabelValues(s)
@@ -35,7 +36,7 @@ func (a *Authority) countIssued(context.Context) {
 			by["revoked"]++
 		case until.Before(now):
 			by["expired"]++
-		case until.Before(now.Add(expiringIn)):
+		case until.Before(now.Add(mtls.WarningPeriod(time.Unix(c.NotBefore, 0), until, expiringIn))):
 			by["expiring"]++
 		default:
 			by["good"]++

@@ -54,6 +54,9 @@ func (a *Authority) lead(ctx context.Context) {
 	if err := a.mendCA(ctx); err != nil {
 		a.log.Debug("the CA's certificate is still of the future", "err", err)
 	}
+	if err := a.revokeLeftovers(ctx); err != nil {
+		a.log.Debug("the certificates of removed users are not revoked yet", "err", err)
+	}
 	if a.Record().stage() != admin.CASwitching {
 		return
 	}

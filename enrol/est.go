@@ -1,6 +1,7 @@
 package enrol
 
 import (
+	"context"
 	"crypto/sha256"
 	"crypto/x509"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,11 +28,26 @@ import (
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
+// Cluster is what the Handler needs of a cluster.Cluster.
+type Cluster interface {
+	Allows(item *logpb.Item) error
+	Propose(ctx context.Context, item *logpb.Item) error
+	By(actor, operation, subject, detail string) *logpb.By
+	Audit(ctx context.Context, by *logpb.By, refused error) error
+}
+
+// Authority is what the Handler needs of an authority.Authority.
+type Authority interface {
+	CA(ctx context.Context) (admin.CACerts, error)
+	IssueCert(ctx context.Context, r admin.CertRequest) (admin.IssuedCert, error)
+	RenewCert(ctx context.Context, r admin.CertRequest, serial string) (admin.IssuedCert, error)
+}
+
 // Deps of the Handler.
 type Deps struct {
-	Cluster   *cluster.Cluster
+	Cluster   Cluster
 	Store     *fsm.Store
-	Authority *authority.Authority
+	Authority Authority
 	Problems  *problems.Book
 }
 
@@ -41,10 +58,10 @@ type server struct {
 
 const maxRequest = 16 << 10
 
-// Handler serves /.well-known/est/ on a listener that verifies the certificates of clients.
+// Handler serves /.well-known/est/ . A client certificate in a request must have been verified.
 func Handler(d Deps) http.Handler {
 	s, mux := &server{d, bounded.NewRates[string](rate.Every(10*time.Minute), 5)}, http.NewServeMux()
-	mux.Handle("GET /.well-known/est/cacerts", s.answer(func(*http.Request) ([]byte, error) { return d.Authority.Record().Trusted, nil }))
+	mux.Handle("GET /.well-known/est/cacerts", s.answer(s.caCerts))
 	mux.Handle("POST /.well-known/est/simpleenroll", s.answer(s.enrol))
 	mux.Handle("POST /.well-known/est/simplereenroll", s.answer(s.renew))
 	return mux
@@ -71,10 +88,17 @@ func (s *server) answer(do func(*http.Request) ([]byte, error)) http.HandlerFunc
 			http.Error(w, err.Error(), fault.KindOf(err).Status())
 			return
 		}
+		body = encodeFor(r, body)
+		w.Header().Set("Content-Length", strconv.Itoa(len(body))) // strongSwan cannot read a chunked answer
 		w.Header().Set("Content-Type", "application/pkcs7-mime; smime-type=certs-only")
 		w.Header().Set("Content-Transfer-Encoding", "base64")
 		_, _ = w.Write(body) //nolint:gosec // base64, and called so; a device that is gone asks again
 	}
+}
+
+func (s *server) caCerts(r *http.Request) ([]byte, error) {
+	cas, err := s.Authority.CA(r.Context())
+	return cas.PEM, err
 }
 
 func addressOf(r *http.Request) netip.Addr {
@@ -82,7 +106,14 @@ func addressOf(r *http.Request) netip.Addr {
 	return at.Addr()
 }
 
-func (s *server) read(r *http.Request) (*x509.CertificateRequest, error) {
+// request is a certificate request whose signature is valid.
+type request struct {
+	*x509.CertificateRequest
+	name string
+	key  []byte // authority.KeyHash
+}
+
+func (s *server) read(r *http.Request) (*request, error) {
 	// A page cannot have a browser send this type to another site, with the browser's certificate.
 	if !strings.HasPrefix(r.Header.Get("Content-Type"), "application/pkcs10") {
 		return nil, fault.Errorf(fault.Invalid, "send the request with Content-Type: application/pkcs10")
@@ -98,7 +129,14 @@ func (s *server) read(r *http.Request) (*x509.CertificateRequest, error) {
 	if err := s.Store.Bans().Check(addressOf(r), csr.Subject.CommonName, ""); err != nil {
 		return nil, fault.Errorf(fault.Denied, "the address or the name is banned")
 	}
-	return csr, nil
+	if _, err := mtls.RequestKey(csr.Raw); err != nil {
+		return nil, fault.As(fault.Invalid, err)
+	}
+	key, err := authority.KeyHash(csr.PublicKey)
+	if err != nil {
+		return nil, fault.As(fault.Invalid, err)
+	}
+	return &request{csr, csr.Subject.CommonName, key}, nil
 }
 
 var errAskCode = fault.Errorf(fault.Unauthenticated, "send the code as the password, with any user name")
@@ -108,26 +146,52 @@ func (s *server) enrol(r *http.Request) ([]byte, error) {
 	if !ok {
 		return nil, errAskCode
 	}
-	csr, err := s.read(r)
+	q, err := s.read(r)
 	if err != nil {
 		return nil, err
 	}
-	name := csr.Subject.CommonName
-	use := sha256.Sum256(slices.Concat(csr.RawSubjectPublicKeyInfo, []byte(name)))
-	c := &logpb.Enrol{Name: name, KeyHash: use[:]}
+	use := sha256.Sum256(slices.Concat(q.RawSubjectPublicKeyInfo, []byte(q.name)))
+	c := &logpb.Enrol{Name: q.name, KeyHash: use[:], Replace: true}
 	c.Id, c.Hash = hashOf(code)
-	if err := s.Store.MayEnrol(c); errors.Is(err, fsm.ErrNoCode) {
-		return nil, fault.As(fault.Unauthenticated, cluster.Refusal(err))
-	} else if err != nil {
-		return nil, fault.As(fault.Denied, cluster.Refusal(err))
+	item := &logpb.Item{Kind: &logpb.Item_Enrol{Enrol: c}}
+	if s.Cluster.Allows(item) != nil { // a member is older
+		c.Replace = false
 	}
-	if err := s.maySign(csr); err != nil { // before a use is spent
+	if err := s.mayEnrol(c, q); err != nil {
 		return nil, err
 	}
-	if err := s.Cluster.Propose(r.Context(), &logpb.Item{Kind: &logpb.Item_Enrol{Enrol: c}}); err != nil {
+	if err := s.pace(q); err != nil { // before a use is spent
 		return nil, err
 	}
-	return s.sign(r, csr, "code "+c.Id)
+	if err := s.Cluster.Propose(r.Context(), item); err != nil {
+		return nil, err
+	}
+	issued, err := s.Authority.IssueCert(r.Context(), s.toSign(q))
+	if err != nil {
+		return nil, err
+	}
+	if err := s.audit(r, issued, "code "+c.Id); err != nil {
+		return nil, err
+	}
+	// The user may have been removed before the certificate had a record that could be revoked
+	// with it. The audit came later in the log, so this node would know by now.
+	if err := s.mayEnrol(c, q); err != nil {
+		return nil, errors.Join(err, s.Cluster.Propose(r.Context(), authority.Revocation(&logpb.Cert{
+			Serial: issued.Serial, Subject: issued.Subject, Kind: issued.Kind, NotBefore: issued.NotBefore.Unix(), NotAfter: issued.NotAfter.Unix(),
+		})))
+	}
+	return issued.CertPEM, nil
+}
+
+func (s *server) mayEnrol(c *logpb.Enrol, q *request) error {
+	err := s.Store.MayEnrol(c, q.key, time.Now())
+	switch {
+	case errors.Is(err, fsm.ErrNoCode):
+		return fault.As(fault.Unauthenticated, cluster.Refusal(err))
+	case err != nil:
+		return fault.As(fault.Denied, cluster.Refusal(err))
+	}
+	return nil
 }
 
 func (s *server) renew(r *http.Request) ([]byte, error) {
@@ -135,42 +199,55 @@ func (s *server) renew(r *http.Request) ([]byte, error) {
 		return nil, fault.Errorf(fault.Denied, "connect with the certificate that is to be renewed")
 	}
 	old := r.TLS.PeerCertificates[0]
-	csr, err := s.read(r)
+	q, err := s.read(r)
 	if err != nil {
 		return nil, err
 	}
-	name, err := mtls.ClientName(old, mtls.FromCN)
-	switch u, _ := s.Store.Policy().User(name); {
-	case err != nil || name != csr.Subject.CommonName:
-		return nil, fault.Errorf(fault.Denied, "the request is for another name than the certificate")
-	case s.Store.Revoked(mtls.Serial(old)) || time.Now().After(old.NotAfter) || u.Disabled: // the connection may be older
-		return nil, fault.Errorf(fault.Denied, "the certificate of %q was revoked or has ended, or its user is disabled", name)
-	case u.Source != auth.FromEnrolment:
-		return nil, fault.Errorf(fault.Denied, "%q is no device that has enrolled: an operator renews its certificate, with mqcluster cert renew", name)
-	}
-	if err := s.maySign(csr); err != nil {
+	if err := s.mayRenew(old, q); err != nil {
 		return nil, err
 	}
-	return s.sign(r, csr, "certificate "+mtls.Serial(old))
+	if err := s.pace(q); err != nil {
+		return nil, err
+	}
+	issued, err := s.Authority.RenewCert(r.Context(), s.toSign(q), mtls.Serial(old))
+	if err != nil {
+		return nil, err
+	}
+	return issued.CertPEM, s.audit(r, issued, "certificate "+mtls.Serial(old))
 }
 
-func (s *server) maySign(csr *x509.CertificateRequest) error {
-	if _, err := mtls.RequestKey(csr.Raw); err != nil {
-		return fault.As(fault.Invalid, err)
+func (s *server) mayRenew(old *x509.Certificate, q *request) error {
+	name, err := mtls.ClientName(old, mtls.FromCN)
+	now := time.Now()
+	switch u, _ := s.Store.Policy().User(name); {
+	case err != nil || name != q.name:
+		return fault.Errorf(fault.Denied, "the request is for another name than the certificate")
+	case now.After(old.NotAfter):
+		return fault.Errorf(fault.Denied, "the certificate of %q has expired: enrol with a new code", name)
+	case u.Disabled || u.Expired(now):
+		return fault.Errorf(fault.Denied, "user %q is disabled or has expired", name)
+	case u.Source != auth.FromEnrolment:
+		return fault.Errorf(fault.Denied, "%q is no device that has enrolled: an operator renews its certificate, with mqcluster cert renew", name)
 	}
-	if !s.issued.Allow(csr.Subject.CommonName) {
-		return fault.Errorf(fault.TooMany, "%q has asked for several certificates in a row: wait ten minutes", csr.Subject.CommonName)
+	if err := s.Store.MayRenew(name, mtls.Serial(old), q.key); err != nil {
+		return fault.As(fault.Denied, cluster.Refusal(err))
 	}
 	return nil
 }
 
-func (s *server) sign(r *http.Request, csr *x509.CertificateRequest, actor string) ([]byte, error) {
-	name := csr.Subject.CommonName
-	from := s.Store.User(name).GetOrigin()
-	c, err := s.Authority.IssueCert(r.Context(), admin.CertRequest{Name: name, CSR: csr.Raw, Lifetime: time.Duration(from.GetLifetime()) * time.Millisecond})
-	if err != nil {
-		return nil, err
+func (s *server) pace(q *request) error {
+	if !s.issued.Allow(q.name) {
+		return fault.Errorf(fault.TooMany, "%q has asked for several certificates in a row: wait ten minutes", q.name)
 	}
-	detail := fmt.Sprintf("serial %s, roles %q, from %s", c.Serial, from.GetRoles(), addressOf(r))
-	return c.CertPEM, s.Cluster.Audit(r.Context(), s.Cluster.By(actor, fsm.AuditEnrol, name, detail), nil)
+	return nil
+}
+
+func (s *server) toSign(q *request) admin.CertRequest {
+	lifetime := time.Duration(s.Store.User(q.name).GetOrigin().GetLifetime()) * time.Millisecond
+	return admin.CertRequest{Name: q.name, CSR: q.Raw, Lifetime: lifetime}
+}
+
+func (s *server) audit(r *http.Request, c admin.IssuedCert, actor string) error {
+	detail := fmt.Sprintf("serial %s, roles %q, from %s", c.Serial, s.Store.User(c.Subject).GetOrigin().GetRoles(), addressOf(r))
+	return s.Cluster.Audit(r.Context(), s.Cluster.By(actor, fsm.AuditEnrol, c.Subject, detail), nil)
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/asn1"
 	"encoding/base64"
 	"encoding/pem"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -35,7 +36,7 @@ func parseRequest(body []byte) (*x509.CertificateRequest, error) {
 	return csr, nil
 }
 
-// certsOnly returns certificates as a SignedData without signers [RFC 5272, 4.1], in lines of base64.
+// certsOnly returns certificates as a SignedData without signers [RFC 5272, 4.1], in DER.
 func certsOnly(certs []*x509.Certificate) ([]byte, error) {
 	var b cryptobyte.Builder
 	first, empty := tag.Tag(0).ContextSpecific().Constructed(), func(*cryptobyte.Builder) {}
@@ -57,10 +58,18 @@ func certsOnly(certs []*x509.Certificate) ([]byte, error) {
 			})
 		})
 	})
-	der, err := b.Bytes()
-	var text []byte
+	return b.Bytes()
+}
+
+// encodeFor returns der in base64, in the form that the client of r reads. RFC 8951, 3.1 makes
+// line breaks optional, but OpenSSL and libest need them and strongSwan cannot read them.
+// strongSwan sends neither User-Agent nor Accept.
+func encodeFor(r *http.Request, der []byte) (text []byte) {
+	if r.UserAgent() == "" && r.Header.Get("Accept") == "" {
+		return base64.StdEncoding.AppendEncode(nil, der)
+	}
 	for line := range slices.Chunk(der, 48) {
 		text = append(base64.StdEncoding.AppendEncode(text, line), '\n')
 	}
-	return text, err
+	return text
 }

@@ -1,34 +1,136 @@
 package fsm
 
 import (
-	"maps"
+	"bytes"
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"google.golang.org/protobuf/proto"
 )
 
 func (a *applier) certPut(c *logpb.CertPut) error {
+	if c.Renews != "" {
+		// Checked here too: the signing node may not have seen a revocation yet.
+		if err := a.mayRenew(c.Subject, c.Renews, c.KeyHash); err != nil {
+			return err
+		}
+	}
 	if c.Kind == "node" && !c.Revoked {
 		a.dropExpiredCerts(c.NotBefore)
 	}
 	rec := &logpb.Cert{
 		Serial: c.Serial, Subject: c.Subject, Kind: c.Kind,
-		NotBefore: c.NotBefore, NotAfter: c.NotAfter, Revoked: c.Revoked,
+		NotBefore: c.NotBefore, NotAfter: c.NotAfter, Revoked: c.Revoked, KeyHash: c.KeyHash, Renews: c.Renews,
 	}
-	a.certs[c.Serial] = rec
-	a.table.certs.Store(c.Serial, rec)
-	a.setProto(appendString(keyCert, c.Serial), rec)
+	if old := a.certs[c.Serial]; old != nil { // a revocation does not repeat these
+		rec.KeyHash, rec.Renews = old.KeyHash, old.Renews
+	}
+	a.storeCert(rec)
 	if c.Revoked {
 		a.emit(Event{Kind: EventPolicy})
 	}
 	return nil
 }
 
-// revokeCertsOf revokes all client certificates of a name.
-func (a *applier) revokeCertsOf(subject string) {
-	for _, serial := range slices.Sorted(maps.Keys(a.certs)) {
-		if c := a.certs[serial]; c.Kind == "client" && c.Subject == subject && !c.Revoked {
-			_ = a.certPut(&logpb.CertPut{Serial: c.Serial, Subject: c.Subject, Kind: c.Kind, NotBefore: c.NotBefore, NotAfter: c.NotAfter, Revoked: true})
+func (a *applier) storeCert(rec *logpb.Cert) {
+	a.certs[rec.Serial] = rec
+	a.table.certs.Store(rec.Serial, rec)
+	a.setProto(appendString(keyCert, rec.Serial), rec)
+}
+
+// revokeCertsOf revokes all client certificates of a name, expired ones too: their keys must
+// not be certified again.
+func (a *applier) revokeCertsOf(subject string) { a.revokeCerts(a.certsOf(subject)) }
+
+func (a *applier) revokeCerts(certs []*logpb.Cert) {
+	changed := false
+	for _, c := range certs {
+		if !c.Revoked {
+			c = proto.CloneOf(c)
+			c.Revoked, changed = true, true
+			a.storeCert(c)
 		}
 	}
+	if changed {
+		a.emit(Event{Kind: EventPolicy})
+	}
+}
+
+// CertsOf returns the client certificates of a name, the oldest first. They are read-only.
+func (s *Store) CertsOf(subject string) []*logpb.Cert {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state.certsOf(subject)
+}
+
+func (st *state) certsOf(subject string) (all []*logpb.Cert) {
+	for _, c := range st.certs {
+		if c.Subject == subject && c.Kind == "client" {
+			all = append(all, c)
+		}
+	}
+	slices.SortFunc(all, func(a, b *logpb.Cert) int {
+		return cmp.Or(cmp.Compare(a.NotBefore, b.NotBefore), cmp.Compare(a.Serial, b.Serial))
+	})
+	return all
+}
+
+// validCerts returns the client certificates of a name that are neither revoked nor expired.
+func (st *state) validCerts(subject string, now time.Time) []*logpb.Cert {
+	return slices.DeleteFunc(st.certsOf(subject), func(c *logpb.Cert) bool { return c.Revoked || c.NotAfter < now.Unix() })
+}
+
+// MayRenew says why the certificate with this serial number cannot be renewed for the public
+// key with this hash.
+func (s *Store) MayRenew(subject, serial string, key []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state.mayRenew(subject, serial, key)
+}
+
+// mayRenew keeps a revocation from being undone with an earlier certificate of the same device.
+func (st *state) mayRenew(subject, serial string, key []byte) error {
+	const remedy = "run mqcluster cert revoke --user, then enrol with a new code and a new key"
+	old := st.certs[serial]
+	switch {
+	case old == nil || old.Kind != "client" || old.Subject != subject:
+		return refused("the cluster has no record of certificate %s of %q: enrol with a new code", serial, subject)
+	case old.Revoked:
+		return refused("certificate %s of %q was revoked: enrol with a new code and a new key", serial, subject)
+	}
+	all := st.certsOf(subject)
+	for _, c := range all {
+		if c.Revoked && (st.issuedAfter(c, old) || hasKey(c, old.KeyHash)) {
+			return refused("certificate %s of %q was revoked, and is newer than this one or has its key: %s", c.Serial, subject, remedy)
+		}
+	}
+	return keyRevoked(all, key)
+}
+
+// issuedAfter reports whether c is newer than old. Times are whole seconds, so within one
+// second only the chain of renewals tells. A date in the future is of a clock that was wrong.
+func (st *state) issuedAfter(c, old *logpb.Cert) bool {
+	if c.NotBefore > old.NotBefore && c.NotBefore <= wallOf(st.walls, st.stamp).Unix() {
+		return true
+	}
+	for ; c != nil && c.Renews != ""; c = st.certs[c.Renews] { // it ends: each renews an earlier record
+		if c.Renews == old.Serial {
+			return true
+		}
+	}
+	return false
+}
+
+// hasKey is false for a record from before LevelAccess, whose key is not known.
+func hasKey(c *logpb.Cert, key []byte) bool { return len(key) > 0 && bytes.Equal(c.KeyHash, key) }
+
+func keyRevoked(certs []*logpb.Cert, key []byte) error {
+	for _, c := range certs {
+		if c.Revoked && hasKey(c, key) {
+			return refused("the request has the key of the revoked certificate %s: generate a new key", c.Serial)
+		}
+	}
+	return nil
 }

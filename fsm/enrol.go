@@ -5,42 +5,123 @@ import (
 	"crypto/subtle"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"google.golang.org/protobuf/proto"
 )
 
-// MayEnrol says why the log would refuse c now. A refusal then costs no entry.
-func (s *Store) MayEnrol(c *logpb.Enrol) error {
+// MayEnrol says why the log would refuse c now, or why the public key with this hash must not
+// be certified. A refusal then costs no entry. now is wall time: log time stands still in an
+// idle cluster.
+func (s *Store) MayEnrol(c *logpb.Enrol, key []byte, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, err := s.state.mayEnrol(c)
-	return err
+	again, err := s.state.mayEnrol(c, now)
+	switch {
+	case err != nil || !c.Replace:
+		return err
+	case again:
+		return s.state.mayRepeat(c.Name, key)
+	}
+	return keyRevoked(s.state.certsOf(c.Name), key)
 }
 
 // ErrNoCode says that no code for devices has that secret.
 var ErrNoCode = refused("the code is not known: make one with mqcluster enrolment create")
 
-func (st *state) mayEnrol(c *logpb.Enrol) (again bool, err error) {
+// mayEnrol reports with again that the same name and key have used the code before.
+func (st *state) mayEnrol(c *logpb.Enrol, now time.Time) (again bool, err error) {
 	t, u := st.tokens[c.Id], st.users[c.Name]
 	if t.GetEnrolment() == nil || subtle.ConstantTimeCompare(t.Hash, c.Hash) != 1 {
 		return false, ErrNoCode
 	}
 	again = slices.ContainsFunc(t.KeyHashes, func(h []byte) bool { return bytes.Equal(h, c.KeyHash) })
+	enrolled := u.GetOrigin().GetSource() == auth.FromEnrolment
 	switch {
 	case t.ExpiresAt <= st.stamp:
 		err = refused("the code has expired: make a new one with mqcluster enrolment create")
-	case again && (u.GetOrigin().GetSource() != auth.FromEnrolment || u.Disabled || st.anyRevoked(c.Name)):
-		err = refused("device %q was removed, disabled or revoked since it enrolled with this key", c.Name)
+	case again && (!enrolled || u.Disabled || !c.Replace && st.anyRevoked(c.Name)):
+		err = errShutOut(c.Name)
+	case again && userOf(u).Expired(now):
+		err = refused("user %q has expired", c.Name)
 	case again:
 	case !strings.HasPrefix(c.Name, t.Enrolment.Prefix):
 		err = refused("the code is for names that begin with %q: change the CN of the request", t.Enrolment.Prefix)
+	case u != nil && (!c.Replace || !enrolled):
+		err = errNameTaken(c.Name)
 	case u != nil:
-		err = refused("there is a user %q already: renew with its certificate, or remove it first", c.Name)
-	case len(t.KeyHashes) >= int(t.Uses):
+		err = st.mayReturn(t, u, now)
+	case c.Replace:
+		err = st.nameReserved(t, c.Name, now)
+	}
+	if err == nil && !again && len(t.KeyHashes) >= int(t.Uses) {
 		err = refused("the code is used up: make a new one with mqcluster enrolment create")
 	}
 	return again, err
+}
+
+func errShutOut(name string) error {
+	return refused("device %q was removed, disabled or revoked since it enrolled with this key", name)
+}
+
+func errNameTaken(name string) error {
+	return refused("there is a user %q already: renew with its certificate, or remove it first", name)
+}
+
+// errNeedsOwnCode: a code whose prefix is the whole name is the operator's consent to that name.
+func errNeedsOwnCode(name, why string) error {
+	return refused("%q %s, so it needs a code of its own: run mqcluster enrolment create with the whole name as --prefix", name, why)
+}
+
+// mayReturn says why a code cannot give a certificate to a device that has enrolled before.
+func (st *state) mayReturn(t *logpb.Token, u *logpb.User, now time.Time) error {
+	beyondCode := u.Hash != "" || len(u.Roles) > 0 || st.acls[auth.UserSubject(u.Name)] != nil ||
+		!slices.Equal(u.Origin.Roles, []string{t.Enrolment.Group})
+	switch {
+	case len(st.validCerts(u.Name, now)) > 0:
+		return errNameTaken(u.Name)
+	case u.Disabled || userOf(u).Expired(now):
+		return refused("user %q is disabled or has expired", u.Name)
+	case t.CreatedAt <= u.CheckedAt: // a stolen device may still hold the code that it enrolled with
+		return refused("there is a user %q already, which enrolled after this code was made: make a new code with mqcluster enrolment create", u.Name)
+	case beyondCode && t.Enrolment.Prefix != u.Name:
+		return errNeedsOwnCode(u.Name, "has a password, roles or rules that this code does not grant")
+	}
+	return nil
+}
+
+// nameReserved says why a name that has no user is not free.
+func (st *state) nameReserved(t *logpb.Token, name string, now time.Time) error {
+	// From LevelAccess on, certificates have a key hash and removing a user revokes them. So a
+	// valid one with a hash was issued for a user that is yet to be added.
+	if slices.ContainsFunc(st.validCerts(name, now), func(c *logpb.Cert) bool { return len(c.KeyHash) > 0 }) {
+		return refused("an operator has issued a certificate for %q: choose another name, or run mqcluster cert revoke --user first", name)
+	}
+	if st.table.connectors[MoveConnector] != nil && st.acls[auth.UserSubject(name)] != nil && t.Enrolment.Prefix != name {
+		return errNeedsOwnCode(name, "has rules and may be a device that is still at the old broker")
+	}
+	return nil
+}
+
+// mayRepeat says why a repeated request gets no certificate. It is meant for a lost answer, so
+// the key must be the device's current one.
+func (st *state) mayRepeat(name string, key []byte) error {
+	var own *logpb.Cert
+	all := st.certsOf(name)
+	for _, c := range all {
+		if hasKey(c, key) {
+			own = c
+		}
+	}
+	switch {
+	case own == nil && st.anyRevoked(name), own != nil && st.mayRenew(name, own.Serial, key) != nil:
+		return errShutOut(name)
+	case own != nil && slices.ContainsFunc(all, func(c *logpb.Cert) bool { return !hasKey(c, key) && st.issuedAfter(c, own) }):
+		return refused("device %q has a newer certificate for another key: renew with that", name)
+	}
+	return nil
 }
 
 func (st *state) anyRevoked(subject string) bool {
@@ -53,14 +134,19 @@ func (st *state) anyRevoked(subject string) bool {
 }
 
 func (a *applier) enrol(c *logpb.Enrol) error {
-	if again, err := a.mayEnrol(c); again || err != nil {
+	now := wallOf(a.walls, a.stamp)
+	if again, err := a.mayEnrol(c, now); again || err != nil {
 		return err
 	}
-	t := a.tokens[c.Id]
+	t, u := a.tokens[c.Id], &logpb.User{Name: c.Name}
 	a.spend(t, c.KeyHash)
-	a.changeUser(&logpb.User{
-		Name: c.Name, CheckedAt: a.stamp,
-		Origin: &logpb.Origin{Source: auth.FromEnrolment, Roles: []string{t.Enrolment.Group}, Lifetime: t.Enrolment.Lifetime},
-	})
+	if old := a.users[c.Name]; old != nil {
+		u = proto.CloneOf(old)
+	} else if c.Replace {
+		a.revokeCerts(a.validCerts(c.Name, now)) // of a user that was removed before LevelAccess
+	}
+	u.CheckedAt = a.stamp
+	u.Origin = &logpb.Origin{Source: auth.FromEnrolment, Roles: []string{t.Enrolment.Group}, Lifetime: t.Enrolment.Lifetime}
+	a.changeUser(u)
 	return nil
 }
