@@ -15,6 +15,8 @@ type Change struct {
 	// NotApplied names the leaseholders that had not applied the change when
 	// the call returned; they will, or lose their lease.
 	NotApplied []string `json:"not_applied"`
+	// Warnings describe parts of the change that are unlikely to do what was meant.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Status is the cluster as one node sees it.

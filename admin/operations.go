@@ -155,6 +155,8 @@ type Security struct {
 	// ListUsers lists all users by name, or the one that is named.
 	ListUsers Do[string, []User] `get:"user/list" pages:"/v1/users" does:"List the users."`
 
+	// AddAcl is a Conflict error where the subject has rules.
+	AddAcl Do[Acl, Change] `post:"acl/add" does:"Give rules to a subject that has none."`
 	// SetAcl removes the subject where there are no rules.
 	SetAcl   Do[Acl, Change] `post:"acl/set" rest:"PUT /v1/acls/{subject}" does:"Replace the rules of a subject."`
 	ClearAcl Do[Acl, Change] `of:"SetAcl" rest:"DELETE /v1/acls/{subject}" audit:"acl/set" does:"Remove the rules of a subject."`
@@ -167,8 +169,9 @@ type Security struct {
 	// meanwhile.
 	RollbackAcl Do[AclRollback, AclRolledBack] `post:"acl/rollback" does:"Bring back the rules of an earlier version."`
 
-	// AddBan changes the reason and the end of a ban that is there already.
-	AddBan    Do[BanRequest, Change] `post:"ban/add" rest:"PUT /v1/bans/{kind}/{value}" does:"Ban an address, a user or a client id in the whole cluster, connected ones included."`
+	// AddBan is a Conflict error where it would shorten an operator's ban or change its reason.
+	AddBan    Do[BanRequest, Change] `post:"ban/add" does:"Ban an address, a user or a client id in the whole cluster, connected ones included."`
+	PutBan    Do[BanRequest, Change] `rest:"PUT /v1/bans/{kind}/{value}" audit:"ban/add" does:"Ban an address, a user or a client id, or replace its ban."`
 	RemoveBan Do[BanRequest, Change] `post:"ban/remove" rest:"DELETE /v1/bans/{kind}/{value}" does:"Lift a ban."`
 	ListBans  Ask[[]Ban]             `get:"ban/list" pages:"/v1/bans" does:"List the bans in force."`
 
@@ -188,6 +191,8 @@ type Security struct {
 	ListCerts Ask[[]Cert]                 `get:"cert/list" does:"List the certificates that the cluster issued."`
 	// RevokeCert is given a serial number. Clients that are connected with it are sent away.
 	RevokeCert Do[string, Change] `post:"cert/revoke" does:"Revoke a certificate."`
+	// RevokeUserCerts is given a name, which need not have a user.
+	RevokeUserCerts Do[string, Change] `post:"cert/revoke-user" does:"Revoke all client certificates of a name."`
 	// RenewNode returns the certificates that clients see first.
 	RenewNode Do[NodeCertRequest, []Cert] `post:"cert/renew-node" does:"Renew this node's certificates."`
 	CA        Ask[CACerts]                `get:"cert/ca" does:"The certificates of the cluster's CAs."`

@@ -53,6 +53,8 @@ func (r APITokenRequest) check() error {
 type APIToken struct {
 	APITokenInfo
 	Token string `json:"token"`
+	// URL is that of this node's dashboard; empty where api.listen is not set.
+	URL string `json:"url,omitempty"`
 	Change
 }
 

@@ -194,7 +194,33 @@ func (op *Operator) SetAcl(ctx context.Context, r admin.Acl) (admin.Change, erro
 	if err != nil {
 		return admin.Change{}, fault.As(fault.Invalid, err)
 	}
-	return op.change(ctx, aclItem(a))
+	return op.changeACL(ctx, a, aclItem(a))
+}
+
+// AddAcl sets the rules of a subject that has none.
+func (op *Operator) AddAcl(ctx context.Context, r admin.Acl) (admin.Change, error) {
+	a, err := parseACL(r)
+	if err != nil {
+		return admin.Change{}, fault.As(fault.Invalid, err)
+	}
+	if len(a.Rules) == 0 {
+		return admin.Change{}, fault.Errorf(fault.Invalid, "no rules were given: write at least one")
+	}
+	acls, version := op.store.VersionedACLs()
+	if slices.ContainsFunc(acls, func(have *logpb.Acl) bool { return have.Subject == a.Subject }) {
+		return admin.Change{}, fault.Errorf(fault.Conflict, "%s has rules already: edit those", a.Subject)
+	}
+	// The log refuses this version if somebody has changed the rules since.
+	replace := &logpb.AclReplace{Version: version, Acls: []*logpb.AclPut{aclItem(a).GetAclPut()}}
+	return op.changeACL(ctx, a, &logpb.Item{Kind: &logpb.Item_AclReplace{AclReplace: replace}})
+}
+
+func (op *Operator) changeACL(ctx context.Context, a auth.ACL, item *logpb.Item) (admin.Change, error) {
+	change, err := op.change(ctx, item)
+	if err == nil {
+		change.Warnings = aclWarnings(a)
+	}
+	return change, err
 }
 
 func (op *Operator) ListAcls(_ context.Context, subject string) ([]admin.Acl, error) {

@@ -1,10 +1,13 @@
 package operate
 
 import (
+	"cmp"
 	"context"
+	"net"
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/configuration"
 	"github.com/mqcluster/mqcluster/fault"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
@@ -32,7 +35,20 @@ func (op *Operator) CreateAPIToken(ctx context.Context, r admin.APITokenRequest)
 		return admin.APIToken{}, err
 	}
 	info := admin.APITokenInfo{ID: id, Name: r.Name, Role: r.Role, CreatedAt: op.store.Wall(now), ExpiresAt: op.store.Wall(put.ExpiresAt)}
-	return admin.APIToken{APITokenInfo: info, Token: text, Change: c}, nil
+	return admin.APIToken{APITokenInfo: info, Token: text, URL: dashboardURL(op.cfg()), Change: c}, nil
+}
+
+// dashboardURL is empty where the node serves no dashboard.
+func dashboardURL(c *configuration.Config) string {
+	host, port, err := net.SplitHostPort(c.API.Listen)
+	if err != nil {
+		return ""
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		// The node's certificate has this name, and it reaches this node, not a balancer.
+		host, _, _ = net.SplitHostPort(c.Mesh.Advertise)
+	}
+	return "https://" + net.JoinHostPort(cmp.Or(host, "localhost"), port) + "/"
 }
 
 func (op *Operator) ListAPITokens(context.Context) ([]admin.APITokenInfo, error) {

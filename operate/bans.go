@@ -1,8 +1,10 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
@@ -11,17 +13,53 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
+// AddBan makes or extends a ban. It refuses to take anything away from an operator's ban.
 func (op *Operator) AddBan(ctx context.Context, r admin.BanRequest) (admin.Change, error) {
+	put, err := parseBan(r)
+	if err != nil {
+		return admin.Change{}, err
+	}
+	for _, old := range op.store.ListBans() {
+		if old.Kind != put.Kind || old.Value != put.Value || old.Automatic {
+			continue
+		}
+		put.Reason = cmp.Or(put.Reason, old.Reason)
+		if loss := banLoses(old, put, op.logTime()); loss != "" {
+			return admin.Change{}, fault.Errorf(fault.Conflict, "%s %q is banned already, %s: lift that ban, or use mqcluster ban add --replace", put.Kind, put.Value, loss)
+		}
+	}
+	return op.change(ctx, &logpb.Item{Kind: &logpb.Item_BanPut{BanPut: put}})
+}
+
+// PutBan makes or replaces a ban.
+func (op *Operator) PutBan(ctx context.Context, r admin.BanRequest) (admin.Change, error) {
+	put, err := parseBan(r)
+	if err != nil {
+		return admin.Change{}, err
+	}
+	return op.change(ctx, &logpb.Item{Kind: &logpb.Item_BanPut{BanPut: put}})
+}
+
+func parseBan(r admin.BanRequest) (*logpb.BanPut, error) {
 	ban, err := auth.ParseBan(r.Kind, r.Value)
 	if err == nil && (r.Lifetime < 0 || r.Lifetime > 100*366*24*time.Hour) {
 		err = errors.New("a ban lasts up to 100 years, or, with 0, until it is removed")
 	}
 	if err != nil {
-		return admin.Change{}, fault.As(fault.Invalid, err)
+		return nil, fault.As(fault.Invalid, err)
 	}
-	return op.change(ctx, &logpb.Item{Kind: &logpb.Item_BanPut{BanPut: &logpb.BanPut{
-		Kind: ban.Kind, Value: ban.Value, Lifetime: r.Lifetime.Milliseconds(), Reason: r.Reason,
-	}}})
+	return &logpb.BanPut{Kind: ban.Kind, Value: ban.Value, Lifetime: r.Lifetime.Milliseconds(), Reason: r.Reason}, nil
+}
+
+// banLoses says what put would take away from old, or returns "". now is log time.
+func banLoses(old *logpb.Ban, put *logpb.BanPut, now int64) string {
+	switch {
+	case put.Lifetime > 0 && (old.ExpiresAt == 0 || max(now, old.Since)+put.Lifetime < old.ExpiresAt):
+		return "for longer"
+	case old.Reason != "" && old.Reason != put.Reason:
+		return fmt.Sprintf("with the reason %q", old.Reason)
+	}
+	return ""
 }
 
 func (op *Operator) ListBans(context.Context) ([]admin.Ban, error) {

@@ -27,12 +27,12 @@ func (op *Operator) Operations() admin.Operations {
 		},
 		Security: admin.Security{
 			AddUser: op.AddUser, SetUser: op.SetUser, ImportUsers: op.ImportUsers, RemoveUser: op.RemoveUser, ListUsers: op.ListUsers,
-			SetAcl: op.SetAcl, ListAcls: op.ListAcls, ExplainAcl: op.ExplainAcl, TestAcl: op.TestAcl, ListAclVersions: op.ListAclVersions, RollbackAcl: op.RollbackAcl,
-			AddBan: op.AddBan, RemoveBan: op.RemoveBan, ListBans: op.ListBans,
+			AddAcl: op.AddAcl, SetAcl: op.SetAcl, ListAcls: op.ListAcls, ExplainAcl: op.ExplainAcl, TestAcl: op.TestAcl, ListAclVersions: op.ListAclVersions, RollbackAcl: op.RollbackAcl,
+			AddBan: op.AddBan, PutBan: op.PutBan, RemoveBan: op.RemoveBan, ListBans: op.ListBans,
 			CreateToken: op.CreateToken, ListTokens: op.ListTokens, RevokeToken: op.RevokeToken,
 			TestSources: op.access.TestSources, CreateCode: op.CreateCode, ListCodes: op.ListCodes,
 			CreateAPIToken: op.CreateAPIToken, ListAPITokens: op.ListAPITokens, RemoveAPIToken: op.RemoveAPIToken,
-			IssueCert: op.authority.IssueCert, ListCerts: op.authority.ListCerts, RevokeCert: op.RevokeCert, RenewNode: op.authority.RenewNode,
+			IssueCert: op.authority.IssueCert, ListCerts: op.authority.ListCerts, RevokeCert: op.RevokeCert, RevokeUserCerts: op.RevokeUserCerts, RenewNode: op.authority.RenewNode,
 			CA: op.authority.CA, CAStatus: op.authority.CAStatus, RotateCA: op.authority.RotateCA, RetireCA: op.authority.RetireCA, ListAudit: op.ListAudit,
 		},
 	}

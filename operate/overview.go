@@ -8,7 +8,10 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/alarm"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/authority"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 func (op *Operator) Overview(ctx context.Context) (admin.Overview, error) {
@@ -101,28 +104,32 @@ func (c *certificates) endSoon(op *Operator) []alarm.CertEnd {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.at) > certsAge {
-		c.ends, c.at = op.certEnds(), time.Now()
+		c.ends, c.at = certEnds(op.store.Certs(), op.store.Policy(), time.Now()), time.Now()
 	}
 	return c.ends
 }
 
-// clientCertSoon is how long before its end a client certificate is an alarm.
+// clientCertSoon is how long before its end a client certificate is an alarm, at most.
 const clientCertSoon = 14 * 24 * time.Hour
 
 // certEnds are the client certificates that are in force, end soon and have no
 // successor.
-func (op *Operator) certEnds() []alarm.CertEnd {
-	last := map[string]int64{}
-	for _, c := range op.store.Certs() {
-		if c.Kind == authority.KindClient && !c.Revoked {
-			last[c.Subject] = max(last[c.Subject], c.NotAfter)
+func certEnds(certs []*logpb.Cert, policy *auth.Policy, now time.Time) []alarm.CertEnd {
+	last := map[string]*logpb.Cert{}
+	for _, c := range certs {
+		if c.Kind == authority.KindClient && !c.Revoked && c.NotAfter > last[c.Subject].GetNotAfter() {
+			last[c.Subject] = c
 		}
 	}
 	var ends []alarm.CertEnd
-	for subject, at := range last {
+	for subject, c := range last {
+		at := time.Unix(c.NotAfter, 0)
+		if u, _ := policy.User(subject); u.Expired(at) {
+			continue // its access is meant to end
+		}
 		// One that has ended long ago is of a device that is gone.
-		if left := time.Until(time.Unix(at, 0)); left < clientCertSoon && left > -clientCertSoon {
-			ends = append(ends, alarm.CertEnd{Subject: subject, At: time.Unix(at, 0)})
+		if at.Sub(now).Abs() < mtls.WarningPeriod(time.Unix(c.NotBefore, 0), at, clientCertSoon) {
+			ends = append(ends, alarm.CertEnd{Subject: subject, At: at})
 		}
 	}
 	slices.SortFunc(ends, func(a, b alarm.CertEnd) int { return a.At.Compare(b.At) })

@@ -84,6 +84,7 @@ other verbs talk to the node of this machine through its admin socket.`,
 
 		PersistentPreRunE: verb.RefuseURLs,
 	}
+	a.versionFlag(root)
 	root.SetGlobalNormalizationFunc(verb.NormalizeFlag)
 	for _, g := range a.groups() {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title + ":"})

@@ -39,6 +39,11 @@ that run needs no more than --data-dir. Running it again changes nothing.
 		if err != nil {
 			return err
 		}
+		if tokenOut != "" {
+			if err := verb.PrepareFile(tokenOut); err != nil {
+				return err
+			}
+		}
 		result, err := a.Init(cmd.Context(), config.Config)
 		if err != nil {
 			return err

@@ -55,12 +55,26 @@ func (a *App) versionCommand() *cobra.Command {
 		Long:    "Prints the version, the commit, the Go release and the feature level of this binary.",
 		Example: "  mqcluster version -o json",
 		RunE: func(*cobra.Command, []string) error {
-			return out.Show(a.Build, nil, func() {
-				fmt.Fprintf(a.Out, "mqcluster %s\ncommit        %s\ngo            %s\nfeature level %d\n",
-					cmp.Or(a.Build.Version, "(devel)"), cmp.Or(a.Build.Commit, "unknown"), a.Build.Go, a.Build.Level)
-			})
+			return out.Show(a.Build, nil, a.printVersion)
 		},
 	}
 	out.Flag(a.Console, cmd)
 	return cmd
+}
+
+// versionFlag adds --version. Cobra's own would take -v too, and print by a template.
+func (a *App) versionFlag(root *cobra.Command) {
+	asked, otherwise := root.Flags().Bool("version", false, "print the version"), root.RunE
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if !*asked {
+			return otherwise(cmd, args)
+		}
+		a.printVersion()
+		return nil
+	}
+}
+
+func (a *App) printVersion() {
+	fmt.Fprintf(a.Out, "mqcluster %s\ncommit        %s\ngo            %s\nfeature level %d\n",
+		cmp.Or(a.Build.Version, "(devel)"), cmp.Or(a.Build.Commit, "unknown"), a.Build.Go, a.Build.Level)
 }

@@ -39,7 +39,11 @@ func aclSetCommand(r *verb.Remote) *cobra.Command {
 		Short: "Replace the rules of a subject",
 		Long: `Replaces all rules of a subject by those given as arguments, one each, or in a
 file, one a line; lines that begin with # are comments there. It acts at once, on
-every node and on connected clients.`,
+every node and on connected clients.
+
+It warns about rules that can never match, about placeholders of other brokers such as
+${username}, which are plain text here, and about deny subscribe #. The rules are set
+all the same.`,
 		Example: `  mqcluster acl set user:dev1 'allow publish sensors/%c/#'
   mqcluster acl set role:sensors --file rules.acl
   mqcluster acl get role:sensors | mqcluster acl set role:test --file -

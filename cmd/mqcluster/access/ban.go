@@ -22,22 +22,30 @@ address gets no answer; a banned user or client is told that it is banned (0x8A)
 
 func banAddCommand(r *verb.Remote) *cobra.Command {
 	var request admin.BanRequest
+	var replace bool
 	cmd := &cobra.Command{
 		Use:   "add address|user|client VALUE",
 		Short: "Ban somebody",
 		Long: `Bans an address or a network, a user, or a client id. Without --for it lasts until it
-is removed. Time in which the whole cluster is off does not count.`,
+is removed. Time in which the whole cluster is off does not count.
+
+An existing ban is extended. To shorten it or change its reason, add --replace.`,
 		Example: `  mqcluster ban add address 198.51.100.7 --for 12h --reason 'guesses passwords'
   mqcluster ban add address 2001:db8:7::/48
   mqcluster ban add client sensor-17`,
 		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
 			request.Kind, request.Value = args[0], args[1]
-			change, err := c.AddBan(ctx, request)
+			add := c.AddBan
+			if replace {
+				add = c.PutBan
+			}
+			change, err := add(ctx, request)
 			return r.Changed(change, err, fmt.Sprintf("%s %s is banned", request.Kind, request.Value))
 		}),
 	}
 	cmd.Flags().Var(verb.DurationFlag(&request.Lifetime), "for", "how long")
 	cmd.Flags().StringVar(&request.Reason, "reason", "", "why, for whoever lists the bans")
+	cmd.Flags().BoolVar(&replace, "replace", false, "replace an existing ban")
 	return cmd
 }
 

@@ -26,7 +26,8 @@ func codeCreateCommand(r *verb.Remote) *cobra.Command {
 		Use:   "create GROUP",
 		Short: "Make a code for a group of devices",
 		Long: `Prints a code, this once. Each device that enrols with it takes one use, and gets a
-user with the role GROUP. Its name must be new and begin with the prefix.`,
+user with the role GROUP. Its name must begin with the prefix and be new, or be that of
+an enrolled device whose certificates have all expired or were revoked.`,
 		Example: "  mqcluster enrolment create sensors --uses 500 --ttl 7d --prefix sensor-",
 		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
 			q.Group = args[0]

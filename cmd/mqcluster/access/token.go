@@ -98,7 +98,7 @@ func apiTokenCreateCommand(r *verb.Remote) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Make a token",
-		Long:  "Makes a token. It is shown this once.",
+		Long:  "Makes a token, and prints it with the address of this node's dashboard. It is shown this once.",
 		Example: `  mqcluster api-token create --name anna --role operator
   (umask 077; mqcluster api-token create --name ci --role viewer --ttl 90d --quiet > ci.token)`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -118,6 +118,11 @@ func apiTokenCreateCommand(r *verb.Remote) *cobra.Command {
 				err = r.Show(token, err, func() {
 					fmt.Fprintf(r.Out, "token    %s\nid       %s\nname     %s\nrole     %s\nexpires  %s\n",
 						token.Token, token.ID, verb.Printable(token.Name), token.Role, cmp.Or(verb.Stamp(token.ExpiresAt), "never"))
+					if token.URL != "" {
+						fmt.Fprintf(r.Out, "url      %s\n", verb.Printable(token.URL))
+					} else {
+						fmt.Fprintln(r.Err, "This node reports no dashboard or API address. To turn them on, set api.listen, such as 127.0.0.1:9443, and restart it.")
+					}
 				})
 				if err != nil {
 					return err

@@ -5,11 +5,13 @@ package certs
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,8 +46,8 @@ func certIssueCommand(r *verb.Remote) *cobra.Command {
 		Use:   "issue NAME",
 		Short: "Issue a certificate for a client, or for listeners",
 		Long: `Issues a certificate for the name and writes NAME.pem, NAME.key (mode 0600) and
-ca.pem into a directory. The key is kept nowhere else. Files that exist are only
-replaced with --force.
+ca.pem into a directory, which is created if needed. The key is kept nowhere else.
+Files that exist are only replaced with --force; a ca.pem of this cluster is updated.
 
 With --csr the key stays where it was made: the certificate is for the key of that
 request (PKCS#10), and of the request nothing else counts; no NAME.key is written.
@@ -102,6 +104,14 @@ func issueCert(cmd *cobra.Command, r *verb.Remote, o *issuing) error {
 		return err
 	}
 	return r.Call(cmd, func(ctx context.Context, c *admin.Client) error {
+		if !o.force {
+			if err := mayUpdateCA(ctx, c, filepath.Join(o.dir, caFile)); err != nil {
+				return err
+			}
+		}
+		if err := prepareFiles(files, o.dir); err != nil {
+			return err
+		}
 		issued, err := c.IssueCert(ctx, o.request)
 		if err != nil {
 			return err
@@ -154,10 +164,48 @@ func mayWrite(files []string, force bool) error {
 	return nil
 }
 
+// caFile is written beside each certificate.
+const caFile = "ca.pem"
+
+// prepareFiles checks that writeCert will work.
+func prepareFiles(files []string, dir string) error {
+	for _, file := range append(slices.Clone(files), filepath.Join(dir, caFile)) {
+		if err := verb.PrepareFile(file); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayUpdateCA refuses to replace a file that holds anything but CAs of this cluster, such as
+// the ca.pem of another broker.
+func mayUpdateCA(ctx context.Context, c *admin.Client, file string) error {
+	exists := mayWrite([]string{file}, false)
+	if exists == nil {
+		return nil
+	}
+	current, err := c.CA(ctx)
+	if err != nil {
+		return err
+	}
+	ours, err := mtls.ParseCertificates("the cluster's CA", current.PEM)
+	if err != nil {
+		return err
+	}
+	have, err := mtls.ReadCertificates(file)
+	if err != nil || slices.ContainsFunc(have, func(ca *x509.Certificate) bool {
+		s := mtls.Summarize(ca)
+		return !slices.ContainsFunc(ours, ca.Equal) && (s.Kind != "ca" || s.Cluster != mtls.Summarize(ours[0]).Cluster)
+	}) {
+		return fmt.Errorf("file %s exists and is not this cluster's CA: choose another --dir, or --force to replace it", file)
+	}
+	return nil
+}
+
 // writeCert writes a certificate, the CAs and, where files has a place for it, the
 // key, and says so.
 func writeCert(r *verb.Remote, issued admin.IssuedCert, files []string, dir string) error {
-	ca := filepath.Join(dir, "ca.pem")
+	ca := filepath.Join(dir, caFile)
 	type file struct {
 		path string
 		text []byte
@@ -223,16 +271,33 @@ func certState(c admin.Cert, now time.Time) string {
 }
 
 func certRevokeCommand(r *verb.Remote) *cobra.Command {
-	return &cobra.Command{
-		Use:     "revoke SERIAL",
-		Short:   "Revoke a certificate and send its clients away",
-		Long:    "Revokes a certificate by its serial number, as cert list shows it. Clients that are connected with it are sent away on every node before this returns.",
-		Example: "  mqcluster cert revoke 5c1f0a",
-		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
-			change, err := c.RevokeCert(ctx, args[0])
-			return r.Changed(change, err, "certificate "+args[0]+" is revoked")
-		}),
+	var user string
+	cmd := &cobra.Command{
+		Use:   "revoke {SERIAL|--user NAME}",
+		Short: "Revoke certificates and disconnect their clients",
+		Long: `Revokes a certificate by its serial number, as cert list shows it, or all client
+certificates of a name. Their clients are disconnected on every node before this returns.
+
+Use --user for a stolen device, which may have renewed its certificate. The user and its
+password stay; user rm revokes the certificates too.`,
+		Example: "  mqcluster cert revoke 5c1f0a\n  mqcluster cert revoke --user sensor-17",
+		Args:    verb.ArgCount(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if (user == "") == (len(args) == 0) {
+				return verb.Usagef("give either a serial number or --user NAME: see %s --help", cmd.CommandPath())
+			}
+			return r.Call(cmd, func(ctx context.Context, c *admin.Client) error {
+				if user != "" {
+					change, err := c.RevokeUserCerts(ctx, user)
+					return r.Changed(change, err, "all certificates of "+user+" are revoked")
+				}
+				change, err := c.RevokeCert(ctx, args[0])
+				return r.Changed(change, err, "certificate "+args[0]+" is revoked")
+			})
+		},
 	}
+	cmd.Flags().StringVar(&user, "user", "", "revoke all client certificates of this name")
+	return cmd
 }
 
 func certCACommand(r *verb.Remote) *cobra.Command {

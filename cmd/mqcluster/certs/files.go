@@ -122,7 +122,8 @@ is left and the CA that signed it is not being retired, so that it may run every
 day; --force renews all the same.
 
 The old certificate goes on being accepted until it expires, unless --revoke-old
-ends it, and whoever is connected with it. --new-key makes a new key as well.
+ends it, and whoever is connected with it. --new-key makes a new key as well; a revoked
+certificate is only renewed with it.
 
 With --this-node it renews the certificates of this node at once, which renew themselves in
 good time: after server_names have changed, for example. What clients see keeps its
@@ -202,6 +203,9 @@ func renewCert(cmd *cobra.Command, r *verb.Remote, o *renewal) error {
 		if !due {
 			return notDue(r, old, files[0])
 		}
+		if err := o.check(ctx, c, old, files); err != nil {
+			return err
+		}
 		issued, err := c.IssueCert(ctx, o.request)
 		if err != nil {
 			return err
@@ -216,6 +220,20 @@ func renewCert(cmd *cobra.Command, r *verb.Remote, o *renewal) error {
 		}
 		return verb.NotApplied(change)
 	})
+}
+
+// check comes before the cluster issues anything. A daily run must not undo a revocation.
+func (o *renewal) check(ctx context.Context, c *admin.Client, old *x509.Certificate, files []string) error {
+	if !o.newKey {
+		all, err := c.ListCerts(ctx)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(all, func(c admin.Cert) bool { return c.Revoked && c.Serial == mtls.Serial(old) }) {
+			return fmt.Errorf("the certificate in %s was revoked, so its key is not certified again: add --new-key", files[0])
+		}
+	}
+	return prepareFiles(files, o.dir)
 }
 
 // notDue says that nothing was done.
@@ -340,7 +358,7 @@ func readBundle(dir, base string) (b mtls.Bundle, err error) {
 	for _, f := range []struct {
 		name string
 		dst  *[]byte
-	}{{base + ".pem", &b.Cert}, {base + ".key", &b.Key}, {"ca.pem", &b.CA}} {
+	}{{base + ".pem", &b.Cert}, {base + ".key", &b.Key}, {caFile, &b.CA}} {
 		path := filepath.Join(dir, f.name)
 		if *f.dst, err = os.ReadFile(path); errors.Is(err, os.ErrNotExist) {
 			return b, fmt.Errorf("file %s does not exist: give the directory that mqcluster cert issue wrote to with --dir", path)

@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
 	"github.com/mqcluster/mqcluster/configuration"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // examineCluster judges what status says.
@@ -241,7 +242,7 @@ func (f *findings) examineCAs(ctx context.Context, c *admin.Client) {
 	ending := 0
 	now := time.Now()
 	for _, one := range certs {
-		if one.Kind == "client" && !one.Revoked && now.Before(one.NotAfter) && one.NotAfter.Sub(now) < soon && !renewed(certs, one) {
+		if one.Kind == "client" && !one.Revoked && now.Before(one.NotAfter) && one.NotAfter.Sub(now) < mtls.WarningPeriod(one.NotBefore, one.NotAfter, soon) && !renewed(certs, one) {
 			ending++
 		}
 	}
@@ -274,7 +275,7 @@ func (f *findings) examineRights(ctx context.Context, c *admin.Client, config *c
 	for _, acl := range acls {
 		if why := nobodyUses(acl.Subject, users, open); why != "" {
 			useless++
-			f.warn("rights", why, "remove the rules with mqcluster acl set "+verb.Quoted(acl.Subject)+" and no rule behind it, or correct the name")
+			f.warn("rights", why, "remove the rules with mqcluster acl set "+verb.Quoted(acl.Subject)+" --clear, or correct the name")
 		}
 	}
 	if useless == 0 {

@@ -130,6 +130,9 @@ func (r *Remote) Report(v any, change admin.Change, err error, done string) erro
 	if err := r.Show(v, err, func() { fmt.Fprintln(r.Out, Printable(done)) }); err != nil {
 		return err
 	}
+	for _, warning := range change.Warnings {
+		fmt.Fprintln(r.Err, "warning:", Printable(warning))
+	}
 	return NotApplied(change)
 }
 

@@ -1,0 +1,29 @@
+package verb
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// PrepareFile creates the directory of path, for its owner only, and checks that the file could
+// be written. A command calls it before it does something whose result would otherwise be lost.
+func PrepareFile(path string) error {
+	if info, err := os.Lstat(path); err == nil && info.IsDir() {
+		return fmt.Errorf("file %s cannot be written: it is a directory", path)
+	}
+	var f *os.File
+	err := os.MkdirAll(filepath.Dir(path), 0o700)
+	if err == nil {
+		// The name that durable.Write uses, which may be too long where the final one is not.
+		f, err = os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.partial")
+	}
+	if err == nil {
+		err = errors.Join(f.Close(), os.Remove(f.Name()))
+	}
+	if err != nil {
+		return fmt.Errorf("file %s cannot be written: %w", path, err)
+	}
+	return nil
+}

@@ -1,0 +1,86 @@
+package operate
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/routing"
+)
+
+const (
+	maxACLWarnings = 20
+	// maxACLCompared bounds the search for covered rules, which is quadratic, in bytes of filters.
+	maxACLCompared = 64 << 20
+)
+
+// foreignPlaceholder matches those of other brokers, such as ${username}, ${{clientid}} and {client_id}.
+var foreignPlaceholder = regexp.MustCompile(`(?i)\$\{+[^{}/]*\}+|(?:^|[^%{])(\{+(?:user|client)_?(?:name|id)?\}+)`)
+
+// aclWarnings describes the valid rules that are unlikely to do what their author meant.
+func aclWarnings(a auth.ACL) (all []string) {
+	compared := 0
+	for i, r := range a.Rules {
+		why := ruleWarning(a.Subject, r)
+		if compared += i * (len(r.Filter) + 16); why == "" && compared < maxACLCompared {
+			if by := coveredBy(a.Rules[:i], r); by >= 0 {
+				why = fmt.Sprintf("never matches, because rule %d, %.80q, comes first and covers it: change the order or remove it", by+1, a.Rules[by])
+			}
+		}
+		if why == "" {
+			continue
+		}
+		if len(all) == maxACLWarnings {
+			return append(all, "more rules have warnings")
+		}
+		all = append(all, fmt.Sprintf("rule %d, %.80q, %s", i+1, r, why))
+	}
+	return all
+}
+
+// ruleWarning says what is wrong with a rule by itself, or returns "".
+func ruleWarning(subject string, r auth.Rule) string {
+	foreign := foreignPlaceholder.FindStringSubmatch(r.Filter)
+	switch {
+	case foreign != nil:
+		if foreign[1] != "" {
+			foreign[0] = foreign[1]
+		}
+		return fmt.Sprintf("matches %.40q as plain text: write %%u for the user name and %%c for the client id", foreign[0])
+	case slices.Contains(strings.Split(r.Filter, "/"), "*"):
+		return "matches * as plain text: write + for one level and # for all below"
+	case !r.Allow && r.Filter == "#" && (r.Action == auth.Subscribe || r.Action == auth.Request):
+		return "denies every subscription that no earlier rule allows, not only one to # itself"
+	case r.Action == auth.Publish && auth.Reserved(r.Filter):
+		return "never matches: no rule applies to publishing to a topic that begins with $"
+	case subject == auth.Anonymous && (strings.Contains(r.Filter, "%u") || strings.Contains(r.Filter, "%{user}")):
+		return "never matches: an anonymous client has no user name"
+	}
+	return ""
+}
+
+// coveredBy returns the index of an earlier rule that covers r, if the earlier ones leave r
+// nothing to decide, and otherwise -1.
+func coveredBy(earlier []auth.Rule, r auth.Rule) int {
+	open := decisions(r.Action)
+	for i, e := range earlier {
+		// %{user} and %{client} may stand for several levels, which a + does not cover.
+		if decisions(e.Action)&open == 0 || r.Levelled() && strings.Contains(e.Filter, "+") || !routing.Covers(e.Filter, r.Filter) {
+			continue
+		}
+		if open &^= decisions(e.Action); open == 0 {
+			return i
+		}
+	}
+	return -1
+}
+
+// decisions spells Subscribe as its two halves.
+func decisions(a auth.Action) auth.Action {
+	if a&auth.Subscribe != 0 {
+		return a&^auth.Subscribe | auth.Request | auth.Receive
+	}
+	return a
+}
