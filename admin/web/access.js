@@ -14,12 +14,16 @@ export function show(box, state, parameters) {
   return { users, rules, explain, tokens }[which](body, state, parameters);
 }
 
+/** @type {(user: {expires?: string}) => number} When its access ends, in milliseconds. */
+const expiry = u => u.expires ? Date.parse(u.expires) : Infinity;
+
 function users(box, state, parameters) {
   const admin = state.may('admin');
   const roles = u => [...u.roles || [], ...u.origin?.roles || []];
   const columns = [
     { name: 'User', by: u => u.name, of: u => h('span', { class: 'id' }, u.name) },
-    { name: 'State', phone: 'beside', by: u => String(Boolean(u.disabled)), of: u => u.disabled ? mark('off', 'disabled') : mark('ok', 'enabled') },
+    { name: 'State', phone: 'beside', by: u => String(Boolean(u.disabled)), of: u => u.disabled ? mark('off', 'disabled') : expiry(u) <= Date.now() ? mark('off', 'expired') : mark('ok', 'enabled') },
+    { name: 'Expires', num: true, class: 'date', by: expiry, of: u => u.expires ? day(u.expires) : 'never' },
     { name: 'Password', by: u => String(!u.has_password), of: u => (u.has_password ? 'set' : 'none: needs a certificate') + (u.origin ? ', from ' + u.origin.source : '') },
     { name: 'Roles', phone: 'beneath', by: u => roles(u).join(' '), of: u => roles(u).length ? roles(u).map(r => h('span', { class: 'chip' }, r)) : h('span', { class: 'none' }, 'none') },
     { name: '', label: 'Explain', class: 'do', of: u => [
@@ -47,11 +51,11 @@ function users(box, state, parameters) {
     const name = await dialog('Add a user', [
       h('label', { for: 'user-name' }, 'Name'), h('input', { id: 'user-name', name: 'name', required: true, spellcheck: 'false', autocomplete: 'off' }),
       h('label', { for: 'user-password' }, 'Password (leave it empty for a user that has a certificate)'), h('input', { id: 'user-password', name: 'password', type: 'password', autocomplete: 'new-password' }),
-      h('label', { for: 'user-roles' }, 'Roles, separated by spaces'), h('input', { id: 'user-roles', name: 'roles', spellcheck: 'false' }),
+      h('label', { for: 'user-roles' }, 'Roles, separated by commas or spaces'), h('input', { id: 'user-roles', name: 'roles', spellcheck: 'false' }),
     ], { label: 'Add', run: async v => {
-      const roles = v.get('roles').split(/\s+/).filter(Boolean);
+      const roles = v.get('roles').split(/[\s,，]+/).filter(Boolean);
       const password = v.get('password') ? btoa(String.fromCharCode(...new TextEncoder().encode(v.get('password')))) : undefined;
-      await change(v.get('name'), { password, roles });
+      told(await api('POST', 'user/add', { name: v.get('name'), password, roles }));
       return v.get('name');
     } });
     if (name) { toast(`${name} may connect now. Its rules say what it may do.`); found.reload(); }
@@ -60,7 +64,7 @@ function users(box, state, parameters) {
 }
 
 async function change(name, as) {
-  return told(await api('PUT', 'users/' + encodeURIComponent(name), as));
+  return told(await api('POST', 'user/set', { name, ...as }));
 }
 
 function rules(box, state, parameters) {
@@ -82,8 +86,9 @@ function rules(box, state, parameters) {
       h('textarea', { id: 'acl-rules', name: 'rules', rows: 8, class: 'mono', spellcheck: 'false', value: a.rules.join('\n'), placeholder: 'allow publish sensors/%c/#\nallow subscribe commands/%c/#' }),
       h('p', { class: 'hint' }, 'allow or deny, then publish, subscribe, both, receive or request, then a filter; %u is the user, %c the client id. Without a rule the subject is removed. It acts on connected clients at once.'),
     ], { wide: true, label: 'Set the rules', run: async v => {
-      const subject = a.subject || v.get('subject');
-      return told(await api('PUT', 'acls/' + encodeURIComponent(subject), { rules: v.get('rules').split('\n').map(r => r.trim()).filter(Boolean) }));
+      const lines = v.get('rules').split('\n').map(r => r.trim()).filter(Boolean);
+      return told(await (a.subject ? api('PUT', 'acls/' + encodeURIComponent(a.subject), { rules: lines })
+        : api('POST', 'acl/add', { subject: v.get('subject'), rules: lines })));
     } });
     if (done) { toast('The rules are in force.'); found.reload(); }
   }

@@ -38,7 +38,7 @@ export async function ban(b, done) {
     h('label', { for: 'ban-reason' }, 'Reason'), h('input', { id: 'ban-reason', name: 'reason', autocomplete: 'off' }),
   ], { label: 'Ban', danger: true, run: async v => {
     const whom = { kind: v.get('kind'), value: v.get('value') };
-    told(await api('PUT', path(whom), { lifetime_ns: Math.round(Number(v.get('hours')) * 3600) * 1e9, reason: v.get('reason') }));
+    told(await api('POST', 'ban/add', { ...whom, lifetime_ns: Math.round(Number(v.get('hours')) * 3600) * 1e9, reason: v.get('reason') }));
     return whom;
   } });
   if (!made) return;

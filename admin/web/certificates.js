@@ -47,5 +47,6 @@ export function show(box, state) {
   load();
 }
 
-// soon is what the alarm of the cluster goes by. A node renews its own.
-const soon = c => c.kind === 'client' ? c.left < 14 : c.left < 3;
+// soon is what the alarm of the cluster goes by: the last third of a certificate's life, which
+// begins five minutes before it is issued, and 14 days at most. A node renews its own.
+const soon = c => c.left < (c.kind === 'client' ? Math.min(14, (Date.parse(c.not_after) - Date.parse(c.not_before) - 300e3) / 86400e3 / 3) : 3);

@@ -75,15 +75,19 @@ async function set() {
     return [h('label', { for: 'connector-file-' + i }, 'What ' + name + ' holds'), fields.get(name)];
   }));
   const source = h('textarea', { id: 'connector-text', rows: 10, class: 'mono', spellcheck: 'false', required: true, placeholder: example, oninput: ask });
-  const send = (method, more) => api(method, path(values('^name')[0] || 'unnamed') + more, { text: source.value, files: Object.fromEntries(named().map(name => [name, fields.get(name).value])) });
+  const send = (method, more, options) => api(method, path(values('^name')[0] || 'unnamed') + more, { ...options, text: source.value, files: Object.fromEntries(named().map(name => [name, fields.get(name).value])) });
   const trial = () => {
     text(found, 'Trying …');
     send('POST', '/trial').then(t => text(found, `Node ${t.node} ${t.found}.`), e => text(found, e.message));
   };
   const done = await dialog('Add or change a connector', [
-    h('label', { for: 'connector-text' }, 'Its file. One of the same name is replaced.'), source, files,
+    h('label', { for: 'connector-text' }, 'Its file'), source, files,
+    h('label', { class: 'check' }, h('input', { type: 'checkbox', id: 'connector-replace', name: 'replace' }), 'Replace an existing connector of this name'),
     h('p', {}, h('button', { type: 'button', id: 'connector-try', onclick: trial }, 'Try it first')), found,
-  ], { label: 'Set', wide: true, run: () => send('PUT', '').then(told) });
+  ], { label: 'Set', wide: true, run: async v => {
+    const change = told(await send('PUT', '', { if_absent: !v.has('replace') }));
+    if (!change.index && !v.has('replace')) throw new Error('A connector of this name exists already: choose another name, or tick Replace.');
+  } });
   if (done) toast('The connector is set.');
 }
 

@@ -24,13 +24,15 @@ export function shorten(s, most) {
 
 const whole = new Set(['pre', 'dd', 'textarea']);
 const named = /(^| )(id|mono|link|chip|name)( |$)/;
+const prose = /(^| )words( |$)/;
 
 // fit returns a text as an element shows it. What is cut is whole on hover.
 export function fit(e, s) {
   const tag = e.localName;
-  const name = tag === 'td' || tag === 'th' || named.test(e.getAttribute('class') || '');
+  const classes = e.getAttribute('class') || '';
+  const name = (tag === 'td' || tag === 'th') && !prose.test(classes) || named.test(classes);
   const all = visible(s, name && !whole.has(tag));
-  const some = whole.has(tag) ? all : shorten(all, name ? 120 : tag === 'p' ? 1000 : 400);
+  const some = whole.has(tag) ? all : shorten(all, name ? 120 : tag === 'p' || classes.includes('remedy') ? 1000 : 400);
   if (some !== all && !e.hasAttribute('title')) e.setAttribute('title', all);
   return some;
 }

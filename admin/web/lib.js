@@ -185,7 +185,7 @@ export function decode(base64) {
 // payload shows bytes as text where they are text, else in hex.
 export function payload(raw) {
   try {
-    const s = new TextDecoder('utf-8', { fatal: true }).decode(raw);
+    const s = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(raw);
     // eslint-disable-next-line no-control-regex
     if (!/[\u0000-\u0008\u000b\u000c\u000e-\u001f]/.test(s)) return { text: s, hex: false };
   } catch { /* it is not UTF-8 */ }
@@ -200,9 +200,10 @@ export function toast(message, bad) {
   setTimeout(() => t.remove(), bad ? 15000 : 5000);
 }
 
-// told says which nodes lag behind a change, and returns the change.
+// told shows a change's warnings and the nodes that lag behind it, and returns the change.
 export function told(c) {
   if (c.not_applied && c.not_applied.length) toast(`Not applied yet on ${c.not_applied.join(', ')}: each will, before it serves on.`, true);
+  for (const warning of c.warnings || []) toast('Warning: ' + warning, true);
   return c;
 }
 

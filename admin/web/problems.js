@@ -23,7 +23,7 @@ export function show(box, state, parameters) {
       { name: 'Client', phone: 'beneath', class: 'id', by: p => p.client || null, of: p => !p.client ? h('span', { class: 'none' }, 'not known')
         : inside.has(p.kind) ? h('button', { class: 'link id', 'data-key': 'c' + p.node + p.reason + p.client, onclick: () => detail(p.client) }, p.client) : p.client },
       { name: 'User', class: 'clip', by: p => p.user || null, of: p => p.user || '–' },
-      { name: 'Address', class: 'mono address', by: p => p.source || null, of: p => p.source || '–' },
+      { name: 'Address', class: 'mono address', by: p => p.address || null, of: p => p.address || '–' },
       { name: 'Times', phone: 'beside', num: true, by: p => p.count, of: p => h('span', { title: `${count(p.lately)} since ${day(p.since, true)}` }, count(p.count)) },
       { name: 'Last', phone: 'beneath', num: true, by: p => Date.parse(p.last), of: p => h('time', { datetime: p.last, title: day(p.last, true) }, since(p.last) + ' ago') },
       { name: 'Node', class: 'node', by: p => p.node, of: p => p.node },

@@ -15,13 +15,14 @@ export function show(box, state, parameters) {
   const root = levelBox();
   const open = new Map([['', root]]); // what is shown, by how its topics begin
   fill(tree, root.box);
+  const panel = topicPanel(side, state);
   let selected = parameters.get('topic'), ended = false, timer;
 
   const pick = topic => {
     selected = topic;
     history.replaceState(null, '', '#/topics' + query({ topic }));
     for (const b of tree.querySelectorAll('.level')) b.classList.toggle('on', b.dataset.topic === topic);
-    showTopic(side, topic, state, () => pick(topic));
+    panel.choose(topic);
   };
   // Rows stay what they are, and only what changed in them is changed: there may be
   // thousands, every three seconds.
@@ -66,7 +67,7 @@ export function show(box, state, parameters) {
   };
   const refresh = async () => {
     clearTimeout(timer);
-    await Promise.all([...open.keys()].map(fetchLevel));
+    await Promise.all([panel.refresh(), ...[...open.keys()].map(fetchLevel)]);
     if (ended) return;
     timer = setTimeout(() => document.hidden ? (timer = setTimeout(refresh, 2000)) : refresh(), root.measured_ms < 3000 ? 1000 : 3000);
   };
@@ -149,32 +150,54 @@ function rowOf(t, pick, toggle) {
 // natural puts 9 before 10.
 const natural = new Intl.Collator('en', { numeric: true });
 
-async function showTopic(side, topic, state, again) {
-  const actions = h('div', { class: 'buttons' },
-    h('a', { class: 'button', href: '#/tail' + query({ filter: topic }) }, 'Tail it'),
-    h('a', { class: 'button', href: '#/tail' + query({ filter: topic + '/#' }) }, 'Tail all below'),
-    state.may('operator') && h('button', { onclick: () => publish(state, topic, again) }, 'Publish…'));
-  const head = [h('h2', { class: 'id' }, topic || '(empty)')];
-  let m;
-  try { m = await api('GET', 'retained/' + encodeURIComponent(topic)); } catch (e) {
-    fill(side, head, e.status === 404 ? empty('No retained message', 'Subscribers to this topic get the next message that is published.') : failed(e), actions);
-    return;
-  }
-  const raw = decode(m.payload), p = payload(raw);
-  fill(side, head, h('h3', {}, 'Retained message'), h('pre', { tabindex: '0', 'aria-label': 'Payload' }, pretty(p)),
-    h('dl', { class: 'pairs' }, [
-      ['Size', bytes(raw.length) + (p.hex ? ', shown in hex' : '')], ['QoS', m.qos], ['Published', day(m.at)],
-      ['By', m.publisher || 'an operator'], m.expires && ['Expires', day(m.expires)],
-    ].filter(Boolean).map(([k, v]) => [h('dt', {}, k), h('dd', {}, v)])),
-    actions, state.may('operator') && h('div', { class: 'buttons' }, h('button', { class: 'danger', onclick: () => clear(topic, again) }, 'Clear…')));
+/**
+ * topicPanel shows the retained message of the chosen topic.
+ * @param {HTMLElement} side
+ * @param {{may: (role: string) => boolean}} state
+ * @returns {{choose: (topic: string) => void, refresh: () => Promise<void>}}
+ */
+function topicPanel(side, state) {
+  const body = h('div');
+  let topic = null, clearing, shown, asked = 0;
+  const refresh = async () => {
+    if (topic === null) return;
+    const mine = ++asked;
+    let m, error;
+    try { m = await api('GET', 'retained/' + encodeURIComponent(topic)); } catch (e) { error = e; }
+    // An unchanged message is left alone, so that a selection in it survives.
+    const now = JSON.stringify(m || error.message);
+    if (mine !== asked || now === shown) return;
+    shown = now;
+    fill(body, m ? retained(m) : error.status === 404 ? empty('No retained message', 'Subscribers to this topic get the next message that is published.') : failed(error));
+    fill(clearing, m && state.may('operator') && h('button', { class: 'danger', onclick: () => clear(topic, refresh) }, 'Clear…'));
+  };
+  const choose = chosen => {
+    topic = chosen;
+    shown = null;
+    clearing = h('div', { class: 'buttons' });
+    fill(side, h('h2', { class: 'id' }, topic || '(empty)'), fill(body), h('div', { class: 'buttons' },
+      h('a', { class: 'button', href: '#/tail' + query({ filter: topic }) }, 'Tail it'),
+      h('a', { class: 'button', href: '#/tail' + query({ filter: topic + '/#' }) }, 'Tail all below'),
+      state.may('operator') && h('button', { onclick: () => publish(state, topic, refresh) }, 'Publish…')), clearing);
+    refresh();
+  };
+  return { choose, refresh };
 }
 
-// pretty lays JSON out.
-function pretty(p) {
-  if (!p.hex && /^\s*[[{]/.test(p.text)) {
-    try { return JSON.stringify(JSON.parse(p.text), null, 2); } catch { /* it only looks so */ }
-  }
-  return p.text.slice(0, 20000);
+const mostShown = 20000;
+
+/**
+ * retained shows a payload as it was published: parsing JSON would round its large numbers.
+ * @param {{payload: string, qos: number, at: string, publisher?: string, expires?: string}} m
+ * @returns {HTMLElement[]}
+ */
+function retained(m) {
+  const raw = decode(m.payload), p = payload(raw);
+  return [h('h3', {}, 'Retained message'), h('pre', { tabindex: '0', 'aria-label': 'Payload' }, p.text.slice(0, mostShown)),
+    h('dl', { class: 'pairs' }, [
+      ['Size', bytes(raw.length) + (p.hex ? ', shown in hex' : '') + (p.text.length > mostShown ? ', only the beginning is shown' : '')], ['QoS', m.qos], ['Published', day(m.at)],
+      ['By', m.publisher || 'an operator'], m.expires && ['Expires', day(m.expires)],
+    ].filter(Boolean).map(([k, v]) => [h('dt', {}, k), h('dd', {}, v)]))];
 }
 
 async function clear(topic, again) {

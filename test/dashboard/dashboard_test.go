@@ -190,7 +190,7 @@ func testTopics(b *browser) {
 	b.run("open it by its name", chromedp.Click(`.level[data-topic="plant/7"] .name`))
 	b.until("below", `document.querySelector('.level[data-topic="plant/7/state"]')`)
 	b.run("choose it", chromedp.Click(`.level[data-topic="plant/7/state"] .name`))
-	b.until("its message", says("aside pre", `"line": 7`))
+	b.until("its message", says("aside pre", `"line":7`))
 	b.shot("topics")
 }
 
