@@ -27,14 +27,20 @@ type Sources struct {
 
 // LDAPSource is a directory.
 type LDAPSource struct {
-	URL           string `yaml:"url" live:"for new logins" help:"ldaps://HOST, or ldap://HOST for StartTLS"`
-	CAFile        string `yaml:"ca_file" kind:"path" live:"for new logins" help:"PEM of the directory's CAs (default: the system's)"`
-	BindDN        string `yaml:"bind_dn" live:"for new logins" help:"who searches: an account, or with %u the user itself, as in uid=%u,dc=example,dc=org or %u@example.org; empty: anonymous"`
-	PasswordFile  string `yaml:"password_file" kind:"path" live:"for new logins" help:"file with the password of that account"`
-	BaseDN        string `yaml:"base_dn" live:"for new logins" help:"below which users are searched"`
-	UserAttribute string `yaml:"user_attribute" default:"uid" live:"for new logins" help:"attribute with the user's name; sAMAccountName in Active Directory"`
-	UserFilter    string `yaml:"user_filter" live:"for new logins" help:"what else a user has to match, such as (objectClass=person)"`
-	GroupBaseDN   string `yaml:"group_base_dn" live:"for new logins" help:"below which groups are searched, nested ones too; the cn of each is a role; empty: none"`
+	URL            string        `yaml:"url" live:"for new logins" help:"ldaps://HOST, or ldap://HOST for StartTLS"`
+	FallbackURLs   []string      `yaml:"fallback_urls" live:"for new logins" help:"more servers of the same directory; a node stays with the one that answers"`
+	CAFile         string        `yaml:"ca_file" kind:"path" live:"for new logins" help:"PEM of the directory's CAs (default: the system's)"`
+	BindDN         string        `yaml:"bind_dn" live:"for new logins" help:"who searches: an account, or with %u the user itself, as in uid=%u,dc=example,dc=org or %u@example.org; empty: anonymous"`
+	PasswordFile   string        `yaml:"password_file" kind:"path" live:"for new logins" help:"file with the password of that account"`
+	BaseDN         string        `yaml:"base_dn" live:"for new logins" help:"below which users are searched"`
+	UserAttribute  string        `yaml:"user_attribute" default:"uid" live:"for new logins" help:"attribute with the user's name; sAMAccountName in Active Directory"`
+	UserFilter     string        `yaml:"user_filter" live:"for new logins" help:"what else a user has to match, such as (objectClass=person)"`
+	Domains        []string      `yaml:"domains" live:"for new logins" help:"domains accepted in user@DOMAIN and similar names, besides the directory's own"`
+	GroupBaseDN    string        `yaml:"group_base_dn" live:"for new logins" help:"below which groups are searched, nested and primary ones too; each is a role; empty: none"`
+	GroupFilter    string        `yaml:"group_filter" live:"for new logins" help:"what a group has to match to be a role, such as (cn=mqtt-*)"`
+	GroupAttribute string        `yaml:"group_attribute" live:"for new logins" help:"attribute with a group's role name (default: cn; in Active Directory sAMAccountName, and cn if it is unique)"`
+	MaxFailures    int           `yaml:"max_failures" default:"3" bounds:"0..1000" live:"for new logins" help:"failed binds of one account after which new passwords are not tried for lockout_window; keep it 2 or more below the directory's lockout threshold; 0: no limit"`
+	LockoutWindow  time.Duration `yaml:"lockout_window" default:"30m" live:"for new logins" help:"time after which the directory resets its count of failed binds"`
 }
 
 // HTTPSource is a service.
@@ -43,6 +49,8 @@ type HTTPSource struct {
 	CAFile       string   `yaml:"ca_file" kind:"path" live:"for new logins" help:"PEM of the service's CAs (default: the system's)"`
 	TokenFile    string   `yaml:"token_file" kind:"path" live:"for new logins" help:"file with a token that is sent as Authorization: Bearer"`
 	GoAuth       string   `yaml:"go_auth" live:"for new logins" help:"for a service of mosquitto-go-auth, its http_response_mode: status, text or json"`
+	EMQX         bool     `yaml:"emqx" live:"for new logins" help:"the service answers as for the HTTP authentication of EMQX 5: result allow, deny or ignore"`
+	Method       string   `yaml:"method" default:"POST" live:"for new logins" help:"HTTP method: POST, PUT or GET"`
 	Form         bool     `yaml:"form" live:"for new logins" help:"post a form and not JSON, as http_params_mode form does"`
 	SuperuserURL string   `yaml:"superuser_url" live:"for new logins" help:"with go_auth: where to ask whether the user may do everything"`
 	ACLURL       string   `yaml:"acl_url" live:"for new logins" help:"with go_auth: where to ask about acl_filters"`
@@ -69,26 +77,49 @@ func (s *Sources) check(v *validator) {
 		v.check(!known || address != "", "auth.sources.order has %s, and auth.sources.%[1]s.url is empty: set it", name)
 	}
 	v.check(s.Timeout >= 100*time.Millisecond && s.Timeout <= time.Minute, "auth.sources.timeout is %v: write 100ms to 1m", s.Timeout)
-	if l := &s.LDAP; l.URL != "" {
-		v.check(isURL(l.URL, "ldap", "ldaps"), "auth.sources.ldap.url is not understood: write ldaps://HOST or ldap://HOST")
-		v.check(l.BaseDN != "" && l.UserAttribute != "", "auth.sources.ldap needs base_dn and user_attribute: say where users are, such as ou=people,dc=example,dc=org")
-		v.check((l.BindDN != "" && !strings.Contains(l.BindDN, "%u")) == (l.PasswordFile != ""), "auth.sources.ldap.password_file goes with a bind_dn without %%u: give both or neither")
-		v.check(l.UserFilter == "" || strings.HasPrefix(l.UserFilter, "(") && strings.HasSuffix(l.UserFilter, ")"), "auth.sources.ldap.user_filter needs its brackets, as in (objectClass=person)")
+	s.LDAP.check(v)
+	s.HTTP.check(v)
+	if s.Broker.URL != "" {
+		_, _, err := outbound.BrokerAddress(s.Broker.URL)
+		v.check(err == nil, "auth.sources.broker.url %v", err)
 	}
-	h := &s.HTTP
+}
+
+func (l *LDAPSource) check(v *validator) {
+	if l.URL == "" {
+		v.check(len(l.FallbackURLs) == 0, "auth.sources.ldap.fallback_urls needs url: put the first server there")
+		return
+	}
+	v.check(isURL(l.URL, "ldap", "ldaps"), "auth.sources.ldap.url is not understood: write ldaps://HOST or ldap://HOST, and more servers in fallback_urls")
+	for i, address := range l.FallbackURLs {
+		v.check(isURL(address, "ldap", "ldaps"), "auth.sources.ldap.fallback_urls[%d] is not understood: write ldaps://HOST or ldap://HOST", i)
+	}
+	v.check(l.BaseDN != "" && l.UserAttribute != "", "auth.sources.ldap needs base_dn and user_attribute: say where users are, such as ou=people,dc=example,dc=org")
+	v.check((l.BindDN != "" && !strings.Contains(l.BindDN, "%u")) == (l.PasswordFile != ""), "auth.sources.ldap.password_file goes with a bind_dn without %%u: give both or neither")
+	for _, key := range [][2]string{{"user_filter", l.UserFilter}, {"group_filter", l.GroupFilter}} {
+		v.check(key[1] == "" || strings.HasPrefix(key[1], "(") && strings.HasSuffix(key[1], ")"), "auth.sources.ldap.%s needs its brackets, as in (objectClass=person)", key[0])
+	}
+	v.check(l.GroupBaseDN != "" || l.GroupFilter+l.GroupAttribute == "", "auth.sources.ldap.group_filter and group_attribute need group_base_dn: say where groups are")
+	for _, domain := range l.Domains {
+		v.check(domain != "" && !strings.ContainsAny(domain, `@\`), "auth.sources.ldap.domains has %q: write a domain alone, such as example.org or EXAMPLE", domain)
+	}
+	v.check(l.LockoutWindow >= time.Second, "auth.sources.ldap.lockout_window is %v: write 1s or more, as the directory's lockout policy has it", l.LockoutWindow)
+}
+
+func (h *HTTPSource) check(v *validator) {
 	for _, key := range [][2]string{{"url", h.URL}, {"superuser_url", h.SuperuserURL}, {"acl_url", h.ACLURL}} {
 		v.check(key[1] == "" || isURL(key[1], "http", "https"), "auth.sources.http.%s is not understood: write https://HOST/PATH, without credentials", key[0])
 	}
 	v.check(slices.Contains([]string{"", "status", "text", "json"}, h.GoAuth), "auth.sources.http.go_auth is %q: write status, text or json", h.GoAuth)
+	v.check(h.GoAuth == "" || !h.EMQX, "auth.sources.http has both go_auth and emqx: set the one that the service was written for")
+	method := strings.ToUpper(h.Method)
+	v.check(slices.Contains([]string{"", "POST", "PUT", "GET"}, method), "auth.sources.http.method is %q: write POST, PUT or GET", h.Method)
+	v.check(method != "GET" || !h.Form, "auth.sources.http.form cannot be sent with method GET: remove one of them")
 	v.check(h.GoAuth != "" || h.SuperuserURL+h.ACLURL == "", "auth.sources.http.superuser_url and acl_url are of mosquitto-go-auth: set go_auth")
 	v.check((h.ACLURL == "") == (len(h.ACLFilters) == 0) && len(h.ACLFilters) <= maxACLFilters, "auth.sources.http.acl_url goes with 1 to %d acl_filters: the service is asked at login, not for each message", maxACLFilters)
 	for _, filter := range h.ACLFilters {
 		v.check(routing.ValidFilter(filter) == nil && !strings.Contains(strings.ReplaceAll(filter, "%u", ""), "%"),
 			"auth.sources.http.acl_filters has %q: write a filter with no placeholder but %%u; rules by client id are for mqcluster acl set", filter)
-	}
-	if s.Broker.URL != "" {
-		_, _, err := outbound.BrokerAddress(s.Broker.URL)
-		v.check(err == nil, "auth.sources.broker.url %v", err)
 	}
 }
 

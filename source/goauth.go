@@ -1,11 +1,10 @@
 package source
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"net/http"
+	"fmt"
 	"strings"
 
 	"github.com/mqcluster/mqcluster/auth"
@@ -22,14 +21,14 @@ const (
 )
 
 func (s *service) checkAsGoAuth(ctx context.Context, l Login, login fields) (g auth.Grant, err error) {
-	if ok, err := s.agrees(ctx, s.URL, login); err != nil || !ok {
-		return g, cmp.Or(err, ErrDenied)
+	if err := s.askGoAuth(ctx, s.URL, login); err != nil {
+		return g, err
 	}
 	if s.SuperuserURL != "" {
 		if is, err := s.agrees(ctx, s.SuperuserURL, fields{"username": l.User}); err != nil {
 			return g, err
 		} else if is {
-			return auth.Grant{Rules: []auth.Rule{{Allow: true, Action: auth.Both, Filter: "#"}, {Allow: true, Action: auth.Subscribe, Filter: "$SYS/#"}}}, nil
+			return superuser(), nil
 		}
 	}
 	for _, filter := range s.ACLFilters {
@@ -54,21 +53,37 @@ func (s *service) checkAsGoAuth(ctx context.Context, l Login, login fields) (g a
 }
 
 func (s *service) agrees(ctx context.Context, address string, what fields) (bool, error) {
-	status, body, err := s.post(ctx, address, what)
-	var answer struct{ OK *bool }
+	err := s.askGoAuth(ctx, address, what)
+	if errors.Is(err, ErrDenied) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// askGoAuth returns nil for a yes and ErrDenied for a no, as the plugin's backends/http.go reads them.
+func (s *service) askGoAuth(ctx context.Context, address string, what fields) error {
+	status, body, err := s.send(ctx, address, what)
 	switch {
 	case err != nil:
-		return false, err
-	case status/100 == 4 && status != http.StatusRequestTimeout && status != http.StatusTooManyRequests:
-		return false, nil
-	case status != http.StatusOK:
-		return false, unexpected(status)
-	case s.GoAuth == "text":
-		return strings.TrimSpace(string(body)) == "ok", nil
-	case json.Unmarshal(body, &answer) == nil && answer.OK != nil:
-		return *answer.OK, nil // also where the mode was set wrong
-	case s.GoAuth == "json":
-		return false, errors.New(`its answer is not {"ok":…}: check go_auth`)
+		return err
+	case refuses(status):
+		return refusedWith(status)
+	case status/100 != 2:
+		return unexpected(status)
 	}
-	return true, nil
+	if err := refusalIn(body); err != nil {
+		return err
+	}
+	var answer struct{ OK bool }
+	switch {
+	case s.GoAuth == "text" && strings.TrimSpace(string(body)) != "ok":
+		return fmt.Errorf(`%w (the answer is not "ok")`, ErrDenied)
+	case s.GoAuth != "json":
+		return nil
+	case json.Unmarshal(body, &answer) != nil:
+		return errors.New(`its answer is not {"ok":…}: check go_auth`)
+	case !answer.OK:
+		return fmt.Errorf(`%w (the answer has no "ok":true)`, ErrDenied)
+	}
+	return nil
 }

@@ -8,94 +8,127 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/configuration"
 )
 
-// Guarded is a source that is asked a few things at a time, and not at all while it is down.
-// One login that fails does not make it so, or anybody could who knows a name that it chokes on:
-// a probe has to fail as well.
+const (
+	// proofAge is how long a refused probe vouches for the source's yes.
+	proofAge = time.Minute
+	// idleProbe is how often a source is probed without logins, so that status shows its faults.
+	idleProbe = 5 * time.Minute
+)
+
+// Guarded is a source that is asked a few things at a time, and not at all while it is down or has
+// not recently refused a probe. One login that fails does not make it down, or anybody could who
+// knows a name that it chokes on: a probe has to fail as well.
 type Guarded struct {
 	Name    string
-	check   Check
+	check   func(context.Context, Login) (Account, error)
+	lookup  func(context.Context, string) (Account, error) // nil if the source has none
 	timeout time.Duration
 	places  chan struct{}
+	probing chan struct{} // held during a probe
 
 	mu       sync.Mutex
 	open     int       // requests
 	progress time.Time // when it last answered, or was asked while idle
-	doubted  bool      // a request has failed since the last good probe
+	proved   time.Time // when it last refused a probe
+	doubted  bool      // a request has failed since then
 	down     error
 }
 
 // Guard bounds the requests to a source, and the time that a login waits for it.
 func Guard(name string, check Check, requests int, timeout time.Duration) *Guarded {
-	return &Guarded{Name: name, check: check, timeout: timeout, places: make(chan struct{}, requests)}
+	return guard(name, func(ctx context.Context, l Login) (Account, error) {
+		grant, err := check(ctx, l)
+		return Account{Grant: grant}, err
+	}, requests, timeout)
+}
+
+func guard(name string, check func(context.Context, Login) (Account, error), requests int, timeout time.Duration) *Guarded {
+	return &Guarded{Name: name, check: check, timeout: timeout, places: make(chan struct{}, requests), probing: make(chan struct{}, 1)}
 }
 
 // Ask checks a login and passes a yes to keep, which holds the request's place: so the source is
 // asked no faster than its answers can be stored. With patient it waits for a place until ctx
 // ends. The error is ErrDenied, auth.ErrBusy, auth.ErrUnavailable or that of keep.
 func (g *Guarded) Ask(ctx context.Context, l Login, patient bool, keep func(Account) error) error {
-	if err := g.Down(); err != nil {
-		return g.unavailable(err)
+	return g.ask(ctx, patient, func(ctx context.Context) (Account, error) { return g.check(ctx, l) }, keep)
+}
+
+// Lookup returns the account of a user without its password, and waits for a place until ctx ends.
+// The error is ErrAccount, ErrNoLookup, auth.ErrBusy or auth.ErrUnavailable.
+func (g *Guarded) Lookup(ctx context.Context, user string) (found Account, err error) {
+	if !g.CanLookup() {
+		return found, ErrNoLookup
 	}
+	err = g.ask(ctx, true, func(ctx context.Context) (Account, error) { return g.lookup(ctx, user) }, func(a Account) error {
+		found = a
+		return nil
+	})
+	return found, err
+}
+
+// CanLookup reports whether Lookup can succeed with this source's configuration.
+func (g *Guarded) CanLookup() bool { return g.lookup != nil }
+
+func (g *Guarded) ask(ctx context.Context, patient bool, question func(context.Context) (Account, error), keep func(Account) error) error {
+	if err := g.Down(); err != nil {
+		return g.explain(err)
+	}
+	waited, err := g.enter(ctx, patient)
+	if err != nil {
+		return err
+	}
+	defer func() { <-g.places }()
+	var account Account
+	if err = g.prove(ctx); err == nil {
+		err = g.request(ctx, g.timeout-waited, func(ctx context.Context) (err error) {
+			account, err = question(ctx)
+			return err
+		})
+	}
+	if down := g.Down(); err == nil && errors.Is(down, ErrOpen) {
+		err = down // found out while this request was in flight
+	}
+	if err != nil {
+		return g.explain(err)
+	}
+	return keep(account)
+}
+
+// enter takes a place, and returns how much of the timeout that has used.
+func (g *Guarded) enter(ctx context.Context, patient bool) (time.Duration, error) {
 	began, full := time.Now(), time.After(g.timeout/2)
 	if patient {
 		full = nil
 	}
 	select {
 	case g.places <- struct{}{}:
-		defer func() { <-g.places }()
+		if patient {
+			return 0, nil
+		}
+		return time.Since(began), nil
 	case <-ctx.Done():
-		return auth.ErrBusy
 	case <-full:
 		if g.SilentFor(g.timeout / 3) {
-			return g.unavailable(errors.New("it does not answer"))
+			return 0, g.explain(errors.New("it does not answer"))
 		}
-		return auth.ErrBusy
 	}
-	if patient {
-		began = time.Now()
-	}
-	var grant auth.Grant
-	err := g.Down()
-	if err == nil {
-		err = g.request(ctx, began, func(ctx context.Context) (err error) {
-			grant, err = g.check(ctx, l)
-			return err
-		})
-	}
+	return 0, auth.ErrBusy
+}
+
+func (g *Guarded) explain(err error) error {
 	switch {
-	case err == nil:
-		return keep(Account{Grant: grant})
 	case errors.Is(err, ErrDenied):
 		return fmt.Errorf("source %s says: %w", g.Name, err)
+	case errors.Is(err, auth.ErrBusy):
+		return fmt.Errorf("source %s: %w", g.Name, err)
 	}
-	return g.unavailable(err)
-}
-
-// Lookup returns the account of a user without its password, and waits for a place until ctx ends.
-// The error is ErrAccount, ErrNoLookup, auth.ErrBusy or auth.ErrUnavailable.
-func (g *Guarded) Lookup(context.Context, string) (Account, error) { return Account{}, ErrNoLookup }
-
-// CanLookup reports whether Lookup can succeed with this source's configuration.
-func (g *Guarded) CanLookup() bool { return false }
-
-// Open returns the configured source of that name, nil if it is not set up.
-func Open(name string, c *configuration.Sources) *Guarded {
-	check := Of(name, c)
-	if check == nil {
-		return nil
-	}
-	return Guard(name, check, c.Requests, c.Timeout)
-}
-
-func (g *Guarded) unavailable(err error) error {
 	return fmt.Errorf("%w: source %s: %w", auth.ErrUnavailable, g.Name, err)
 }
 
-func (g *Guarded) request(ctx context.Context, began time.Time, do func(context.Context) error) error {
-	ctx, cancel := context.WithDeadline(ctx, began.Add(g.timeout))
+func (g *Guarded) request(ctx context.Context, limit time.Duration, do func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	g.mu.Lock()
 	if g.open++; g.open == 1 {
@@ -105,8 +138,12 @@ func (g *Guarded) request(ctx context.Context, began time.Time, do func(context.
 	err := do(ctx)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.open--; err == nil || errors.Is(err, ErrDenied) {
+	g.open--
+	switch {
+	case err == nil, errors.Is(err, ErrDenied), errors.Is(err, ErrOpen):
 		g.progress = time.Now()
+		return err
+	case errors.Is(err, auth.ErrBusy): // our own restraint, and no fault of the source
 		return err
 	}
 	if g.doubted = true; ctx.Err() != nil {
@@ -115,20 +152,69 @@ func (g *Guarded) request(ctx context.Context, began time.Time, do func(context.
 	return err
 }
 
-// Probe asks for a user that nobody has, and so finds out whether the source is down.
-func (g *Guarded) Probe(ctx context.Context) error {
-	err := g.request(ctx, time.Now(), g.check.Probe)
+// prove returns nil if the source has refused a probe within proofAge, and probes it if need be.
+// Logins that arrive together share one probe.
+func (g *Guarded) prove(ctx context.Context) error {
+	if known, err := g.proof(); known {
+		return err
+	}
+	if !acquire(ctx, g.probing) {
+		return auth.ErrBusy
+	}
+	defer func() { <-g.probing }()
+	if known, err := g.proof(); known {
+		return err
+	}
+	return g.probe(context.WithoutCancel(ctx)) // a client that leaves must not take the source down
+}
+
+func (g *Guarded) proof() (known bool, down error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.down, g.doubted = err, err != nil
+	return g.down != nil || time.Since(g.proved) < proofAge, g.down
+}
+
+// Probe asks for a user that nobody has, and so finds out whether the source is down, or accepts
+// anybody (ErrOpen).
+func (g *Guarded) Probe(ctx context.Context) error {
+	if !acquire(ctx, g.probing) {
+		return auth.ErrBusy
+	}
+	defer func() { <-g.probing }()
+	return g.probe(ctx)
+}
+
+func (g *Guarded) probe(ctx context.Context) error {
+	err := g.request(ctx, g.timeout, Check(func(ctx context.Context, l Login) (auth.Grant, error) {
+		account, err := g.check(ctx, l)
+		return account.Grant, err
+	}).Probe)
+	if errors.Is(err, auth.ErrBusy) {
+		return err // it was not asked
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.down, g.doubted = err, err != nil; err == nil {
+		g.proved = time.Now()
+	}
 	return err
 }
 
-// Doubted reports whether a Probe is due.
+// acquire takes a lock, which is a channel with room for one, unless ctx ends first.
+func acquire(ctx context.Context, lock chan<- struct{}) bool {
+	select {
+	case lock <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Doubted reports whether a Probe is due: at first, after a failure, and every idleProbe.
 func (g *Guarded) Doubted() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.doubted
+	return g.doubted || time.Since(g.proved) >= idleProbe
 }
 
 // Down returns why the last Probe failed, or nil.

@@ -2,6 +2,7 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,7 +10,9 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/configuration"
@@ -28,32 +31,46 @@ const maxAnswer = 64 << 10
 
 type fields map[string]any
 
-func (s *service) check(ctx context.Context, l Login) (g auth.Grant, err error) {
+func (s *service) check(ctx context.Context, l Login) (a Account, err error) {
 	login := fields{"username": l.User, "password": string(l.Password), "clientid": l.ClientID}
 	if s.GoAuth != "" {
-		return s.checkAsGoAuth(ctx, l, login)
+		a.Grant, err = s.checkAsGoAuth(ctx, l, login)
+		return a, err
 	}
-	status, body, err := s.post(ctx, s.URL, login)
+	status, body, err := s.send(ctx, s.URL, login)
+	switch {
+	case err != nil:
+		return a, err
+	case s.EMQX:
+		return readEMQX(status, body, time.Now())
+	}
+	a.Grant, err = readOwn(status, body, l.User)
+	return a, err
+}
+
+// readOwn reads the answer of a service that was written for mqcluster.
+func readOwn(status int, body []byte, user string) (g auth.Grant, err error) {
 	var answer struct {
 		User         string
 		Roles, Rules []string
 	}
 	switch {
-	case err != nil:
-		return g, err
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
-		return g, ErrDenied
+		return g, refusedWith(status)
 	case status != http.StatusOK:
 		return g, unexpected(status)
 	case json.Unmarshal(body, &answer) != nil || answer.User == "":
-		return g, errors.New(`its answer is not {"user":…,"roles":[…],"rules":[…]}: for a service of mosquitto-go-auth set go_auth`)
-	case answer.User != l.User:
+		return g, errors.New(`its answer is not {"user":…,"roles":[…],"rules":[…]}: for a service of EMQX set emqx, for one of mosquitto-go-auth set go_auth`)
+	case answer.User != user:
 		return g, fmt.Errorf("%w (the service writes the name %.80q)", ErrDenied, answer.User)
+	}
+	if err := refusalIn(body); err != nil {
+		return g, err
 	}
 	for _, text := range answer.Rules {
 		rule, err := auth.ParseRule(text)
 		if err != nil {
-			return g, fmt.Errorf("its answer has a rule that is none: %w", err)
+			return g, fmt.Errorf("its answer has an invalid rule: %w", err)
 		}
 		g.Rules = append(g.Rules, rule)
 	}
@@ -61,11 +78,45 @@ func (s *service) check(ctx context.Context, l Login) (g auth.Grant, err error) 
 	return g, auth.ValidRoles(g.Roles)
 }
 
+// refusalIn returns ErrDenied if a body says no in the convention of any broker. Every mode asks
+// it before a yes, because the mode may be set wrong.
+func refusalIn(body []byte) error {
+	body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff")))
+	words := []string{strings.Trim(string(body), `"`)}
+	var object map[string]any
+	if json.Unmarshal(body, &object) != nil {
+		form, _ := url.ParseQuery(string(body)) // what it can read is enough
+		words = append(words, form["result"]...)
+	}
+	for key, value := range object {
+		if strings.EqualFold(key, "result") || strings.EqualFold(key, "ok") {
+			words = append(words, fmt.Sprint(value))
+		}
+	}
+	for _, word := range words {
+		if word = strings.ToLower(strings.TrimSpace(word)); word == "deny" || word == "ignore" || word == "false" {
+			return fmt.Errorf("%w (the service answered %q)", ErrDenied, word)
+		}
+	}
+	return nil
+}
+
+// refuses reports whether a status is about the login. Two of 4xx are about the service's load.
+func refuses(status int) bool {
+	return status/100 == 4 && status != http.StatusRequestTimeout && status != http.StatusTooManyRequests
+}
+
+func refusedWith(status int) error { return fmt.Errorf("%w (%w)", ErrDenied, unexpected(status)) }
+
+func superuser() auth.Grant {
+	return auth.Grant{Rules: []auth.Rule{{Allow: true, Action: auth.Both, Filter: "#"}, {Allow: true, Action: auth.Subscribe, Filter: "$SYS/#"}}}
+}
+
 func unexpected(status int) error {
 	return fmt.Errorf("it answered %d %s", status, http.StatusText(status))
 }
 
-func (s *service) post(ctx context.Context, address string, what fields) (status int, body []byte, err error) {
+func (s *service) send(ctx context.Context, address string, what fields) (status int, body []byte, err error) {
 	req, err := s.request(ctx, address, what)
 	if err != nil {
 		return 0, nil, err
@@ -83,7 +134,11 @@ func (s *service) post(ctx context.Context, address string, what fields) (status
 	if err != nil {
 		s.client.Store(nil)
 		client.CloseIdleConnections()
-		return 0, nil, errors.Unwrap(err) // without the URL, whose query may be secret
+		err = errors.Unwrap(err) // without the URL, whose query may be secret
+		if advice := certificateAdvice(err); advice != "" {
+			err = fmt.Errorf("%s: %w", advice, err)
+		}
+		return 0, nil, err
 	}
 	defer answer.Body.Close()
 	if body, err = io.ReadAll(io.LimitReader(answer.Body, maxAnswer+1)); len(body) > maxAnswer {
@@ -97,19 +152,29 @@ func (s *service) request(ctx context.Context, address string, what fields) (*ht
 	if err != nil {
 		return nil, err
 	}
-	kind := "application/json"
-	if s.Form {
-		form := url.Values{}
-		for key, value := range what {
-			form.Set(key, fmt.Sprint(value))
-		}
-		kind, body = "application/x-www-form-urlencoded", []byte(form.Encode())
+	method, kind, form := cmp.Or(strings.ToUpper(s.Method), http.MethodPost), "application/json", url.Values{}
+	for key, value := range what {
+		form.Set(key, fmt.Sprint(value))
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
+	// mosquitto-go-auth sends JSON in the body even of a GET, and a form by POST whatever its method.
+	inQuery := method == http.MethodGet && s.GoAuth == ""
+	switch {
+	case inQuery:
+		body = nil
+	case s.Form:
+		if kind, body = "application/x-www-form-urlencoded", []byte(form.Encode()); s.GoAuth != "" {
+			method = http.MethodPost
+		}
+	}
+	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("Content-Type", kind)
+	if inQuery {
+		req.URL.RawQuery = strings.TrimPrefix(req.URL.RawQuery+"&"+form.Encode(), "&")
+	} else {
+		req.Header.Set("Content-Type", kind)
+	}
 	req.Header.Set("User-Agent", "mqcluster")
 	token, err := secretIn(s.TokenFile)
 	if token != "" {

@@ -3,156 +3,198 @@ package source
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"net"
-	"net/url"
-	"slices"
+	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-ldap/ldap/v3"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/configuration"
-	"github.com/mqcluster/mqcluster/outbound"
 )
 
-// directory is an LDAP server. Each login has a connection of its own, because a bind changes
-// whose the connection is.
-type directory struct{ configuration.LDAPSource }
-
-const maxGroups = 1000
-
-func (d directory) check(ctx context.Context, l Login) (g auth.Grant, err error) {
-	if len(l.Password) == 0 {
-		return g, ErrDenied // such a bind succeeds, as nobody [RFC 4513, 5.1.2]
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	conn, err := d.connect(ctx)
-	if err != nil {
-		return g, err
-	}
-	defer conn.Close()
-	itself := strings.Contains(d.BindDN, "%u")
-	if itself {
-		err = bindUser(conn, strings.ReplaceAll(d.BindDN, "%u", ldap.EscapeDN(l.User)), l.Password)
-	} else {
-		err = d.bindAccount(conn)
-	}
-	if err != nil {
-		return g, err
-	}
-	dn, err := d.find(conn, l.User)
-	if err != nil {
-		return g, err
-	}
-	// Also after a bind by name: what was found need not be who was bound.
-	if err := bindUser(conn, dn, l.Password); err != nil || d.GroupBaseDN == "" {
-		return g, err
-	}
-	if err := d.bindAccount(conn); err != nil {
-		return g, err
-	}
-	g.Roles, err = d.groups(conn, dn, l.User)
-	return g, err
+// directory is an LDAP directory with one or more servers. Each login has a connection of its own,
+// because a bind changes whose the connection is.
+type directory struct {
+	configuration.LDAPSource
+	policy  policy
+	memory  *Memory
+	dial    func(ctx context.Context, address string, patience time.Duration) (connection, error)
+	current atomic.Int32 // index of the server to ask first
 }
 
-// connect returns an encrypted connection, which ends with ctx.
-func (d directory) connect(ctx context.Context) (*ldap.Conn, error) {
-	u, err := url.Parse(d.URL)
+// connection is what is used of an *ldap.Conn.
+type connection interface {
+	SimpleBind(*ldap.SimpleBindRequest) (*ldap.SimpleBindResult, error)
+	Search(*ldap.SearchRequest) (*ldap.SearchResult, error)
+	Close() error
+}
+
+func newDirectory(c configuration.LDAPSource, m *Memory) *directory {
+	d := &directory{LDAPSource: c, policy: policy{c.MaxFailures, c.LockoutWindow}, memory: m}
+	d.dial = d.connect
+	return d
+}
+
+func (d *directory) guarded(requests int, timeout time.Duration) *Guarded {
+	g := guard(auth.FromLDAP, d.check, requests, timeout)
+	if d.hasAccount() {
+		g.lookup = d.lookup
+	}
+	return g
+}
+
+func (d *directory) hasAccount() bool { return d.PasswordFile != "" }
+
+func (d *directory) check(ctx context.Context, l Login) (Account, error) {
+	if len(l.Password) == 0 {
+		return Account{}, ErrDenied // such a bind succeeds, as nobody [RFC 4513, 5.1.2]
+	}
+	return d.onAnyServer(ctx, func(c connection) (Account, error) { return d.login(ctx, c, l) })
+}
+
+func (d *directory) login(ctx context.Context, c connection, l Login) (a Account, err error) {
+	name := l.User
+	if strings.Contains(d.BindDN, "%u") {
+		name, err = d.bindByName(ctx, c, l)
+	} else {
+		err = d.bindService(ctx, c)
+	}
 	if err != nil {
-		return nil, err
+		return a, err
 	}
-	settings, err := trusting(d.CAFile)
+	u, err := d.resolve(c, name)
+	if err == nil {
+		err = u.barred(time.Now())
+	}
+	if err == nil && d.hasAccount() {
+		a, err = d.account(c, u) // while the connection is the service account's
+	}
+	if err == nil {
+		// Also after a bind by name: what was found need not be who was bound.
+		err = d.bindEntry(ctx, c, u, l.Password)
+	}
+	if err == nil && !d.hasAccount() {
+		a, err = d.account(c, u)
+	}
+	return a, err
+}
+
+// lookup takes the name as the directory writes it: an alias might lead to somebody else.
+func (d *directory) lookup(ctx context.Context, name string) (Account, error) {
+	return d.onAnyServer(ctx, func(c connection) (Account, error) {
+		if err := d.bindService(ctx, c); err != nil {
+			return Account{}, err
+		}
+		u, err := d.find(c, name)
+		if errors.Is(err, ErrDenied) {
+			return Account{}, because(ErrAccount, "%v", err)
+		} else if err != nil {
+			return Account{}, err
+		}
+		if err := u.barred(time.Now()); err != nil {
+			return Account{}, err
+		}
+		if u.standing().locked {
+			return Account{}, because(ErrAccount, accountLocked)
+		}
+		return d.account(c, u)
+	})
+}
+
+func (d *directory) account(c connection, u user) (Account, error) {
+	roles, err := d.roles(c, u)
+	return Account{Name: u.name, Grant: auth.Grant{Roles: roles}}, err
+}
+
+// bindService binds as bind_dn, if that is an account. These binds run one at a time, so that a
+// password that has just become stale costs one failure, however many logins are in flight.
+func (d *directory) bindService(ctx context.Context, c connection) error {
+	if !d.hasAccount() {
+		return nil
+	}
+	password, err := secretIn(d.PasswordFile)
 	if err != nil {
-		return nil, err
+		return because(errServiceAccount, "password_file cannot be read: %v", err)
 	}
-	settings.ServerName = u.Hostname()
-	first, port := settings, "636"
-	if u.Scheme == "ldap" {
-		first, port = nil, "389"
+	written := "" // so that touching the file retries an account that was unlocked
+	if info, err := os.Stat(d.PasswordFile); err == nil {
+		written = info.ModTime().String()
 	}
-	raw, err := outbound.DialTLS(ctx, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)), first)
-	if err != nil {
-		return nil, err
-	}
-	context.AfterFunc(ctx, func() { _ = raw.Close() })
-	conn := ldap.NewConn(raw, first != nil)
-	if end, ok := ctx.Deadline(); ok {
-		conn.SetTimeout(time.Until(end) + time.Second)
-	}
-	if conn.Start(); first == nil {
-		if err := conn.StartTLS(settings); err != nil {
-			_ = conn.Close()
-			return nil, fmt.Errorf("StartTLS fails, check ca_file: %w", err)
+	return d.memory.with(ctx, serviceAccount, func(r *record) error {
+		return r.tryService(d.policy, d.memory.digest(d.URL, d.BindDN, password, written), func() error { return bind(c, d.BindDN, password) })
+	})
+}
+
+// bindEntry binds as a user whose entry is known. Failures count by DN, whatever name led to it.
+func (d *directory) bindEntry(ctx context.Context, c connection, u user, password []byte) error {
+	dn := strings.ToLower(u.DN)
+	return d.memory.with(ctx, "dn "+dn, func(r *record) error {
+		err := r.try(attempt{
+			policy: d.policy, password: d.memory.digest(d.URL, dn, string(password)),
+			bind: func() error { return bind(c, u.DN, string(password)) },
+			// Read anew: another login of this user may have failed while this one waited.
+			observe: func(again bool) (standing, error) {
+				if again {
+					if err := d.bindService(ctx, c); err != nil {
+						return standing{}, err
+					}
+				}
+				e, err := read(c, u.DN, userAttributes()...)
+				return user{Entry: cmp.Or(e, u.Entry)}.standing(), err
+			},
+		})
+		if r.seen.locked && (errors.Is(err, ErrDenied) || errors.Is(err, auth.ErrBusy)) {
+			return because(ErrAccount, accountLocked)
+		}
+		return err
+	})
+}
+
+// bindByName binds by the template in bind_dn, and returns the name that it succeeded with.
+func (d *directory) bindByName(ctx context.Context, c connection, l Login) (string, error) {
+	err := because(ErrDenied, foreignDomain)
+	for _, n := range d.bindNames(l.User) {
+		err = d.memory.with(ctx, "name "+n.account, func(r *record) error {
+			return r.try(attempt{
+				policy: d.policy, password: d.memory.digest(d.URL, strings.ToLower(n.bind), string(l.Password)),
+				bind:    func() error { return bind(c, n.bind, string(l.Password)) },
+				observe: func(bool) (standing, error) { return standing{}, nil },
+			})
+		})
+		if !errors.Is(err, errWrongPassword) && !errors.Is(err, auth.ErrBusy) {
+			return n.user, err
 		}
 	}
-	return conn, nil
+	return "", err
 }
 
-func (d directory) bindAccount(conn *ldap.Conn) error {
-	password, err := secretIn(d.PasswordFile)
-	if err != nil || d.PasswordFile == "" {
-		return err
-	}
-	if err := conn.Bind(d.BindDN, password); err != nil {
-		return fmt.Errorf("bind_dn cannot log in, check it and password_file: %w", err)
-	}
-	return nil
-}
+// maxEntries bounds a search, and the groups of a user.
+const maxEntries = 1000
 
-func bindUser(conn *ldap.Conn, dn string, password []byte) error {
-	err := conn.Bind(dn, string(password))
-	// Some servers tell of a locked account by one of the latter.
-	if ldap.IsErrorAnyOf(err, ldap.LDAPResultInvalidCredentials, ldap.LDAPResultInappropriateAuthentication, ldap.LDAPResultNoSuchObject,
-		ldap.LDAPResultConstraintViolation, ldap.LDAPResultUnwillingToPerform) {
-		return ErrDenied
-	}
-	return err
-}
-
-func search(conn *ldap.Conn, base, filter, attribute string) ([]*ldap.Entry, error) {
-	r, err := conn.Search(&ldap.SearchRequest{BaseDN: base, Scope: ldap.ScopeWholeSubtree, Filter: filter, Attributes: []string{attribute}, SizeLimit: maxGroups, EnforceSizeLimit: true})
+func search(c connection, base, filter string, attributes ...string) ([]*ldap.Entry, error) {
+	r, err := c.Search(&ldap.SearchRequest{BaseDN: base, Scope: ldap.ScopeWholeSubtree, Filter: filter, Attributes: attributes, SizeLimit: maxEntries, EnforceSizeLimit: true})
 	if err != nil {
 		return nil, fmt.Errorf("search below %s: %w", base, err)
 	}
 	return r.Entries, nil
 }
 
-// find returns the DN of a user. A directory ignores case and blanks, and bans and rules here do
-// not: so only the name as the directory writes it counts.
-func (d directory) find(conn *ldap.Conn, user string) (string, error) {
-	found, err := search(conn, d.BaseDN, fmt.Sprintf("(&(%s=%s)%s)", d.UserAttribute, ldap.EscapeFilter(user), d.UserFilter), d.UserAttribute)
+// read returns the entry of a DN, nil if the directory does not show it.
+func read(c connection, dn string, attributes ...string) (*ldap.Entry, error) {
+	r, err := c.Search(&ldap.SearchRequest{BaseDN: dn, Scope: ldap.ScopeBaseObject, Filter: "(objectClass=*)", Attributes: attributes})
 	switch {
+	case ldap.IsErrorAnyOf(err, ldap.LDAPResultNoSuchObject, ldap.LDAPResultInsufficientAccessRights), err == nil && len(r.Entries) == 0:
+		return nil, nil
 	case err != nil:
-		return "", err
-	case len(found) != 1:
-		return "", fmt.Errorf("%w (%d entries have that name)", ErrDenied, len(found))
-	case !slices.Contains(found[0].GetEqualFoldAttributeValues(d.UserAttribute), user):
-		return "", fmt.Errorf("%w (the directory writes the name %q)", ErrDenied, found[0].GetEqualFoldAttributeValue(d.UserAttribute))
+		return nil, fmt.Errorf("read %q: %w", dn, err)
 	}
-	return found[0].DN, nil
+	return r.Entries[0], nil
 }
 
-// groups returns the names of the user's groups and of the groups that those are in: the nearest
-// first, because the first rule that matches decides. Each level is one search.
-func (d directory) groups(conn *ldap.Conn, dn, user string) (roles []string, err error) {
-	has := func(dn string) string { return fmt.Sprintf("(member=%s)(uniqueMember=%[1]s)", ldap.EscapeFilter(dn)) }
-	seen := map[string]bool{}
-	for next := []string{has(dn), "(memberUid=" + ldap.EscapeFilter(user) + ")"}; len(next) > 0 && len(seen) <= maxGroups; {
-		found, err := search(conn, d.GroupBaseDN, "(|"+strings.Join(next, "")+")", "cn")
-		if err != nil {
-			return nil, err
-		}
-		next = nil
-		before := len(roles)
-		for _, e := range found {
-			if !seen[e.DN] {
-				seen[e.DN], next, roles = true, append(next, has(e.DN)), append(roles, e.GetEqualFoldAttributeValue("cn"))
-			}
-		}
-		slices.Sort(roles[before:])
-	}
-	return roles, auth.ValidRoles(roles)
+func equals(attribute, value string) string {
+	return "(" + attribute + "=" + ldap.EscapeFilter(value) + ")"
 }

@@ -1,5 +1,6 @@
 // Package source asks somebody else who a client is: a directory, an HTTP service or another
-// broker. It remembers nothing of users; package access does.
+// broker. Package access caches the answers; this one remembers only what keeps a directory from
+// locking accounts.
 package source
 
 import (
@@ -9,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/configuration"
@@ -34,28 +36,46 @@ var ErrNoLookup = errors.New("it cannot look a user up without the password")
 // expired or filtered out. None of its passwords is valid then.
 var ErrAccount = fmt.Errorf("%w", ErrDenied)
 
+// reason is an error of some kind in words of its own, which are for the operator.
+type reason struct {
+	kind error
+	text string
+}
+
+func because(kind error, format string, args ...any) error {
+	return &reason{kind, fmt.Sprintf(format, args...)}
+}
+
+func (r *reason) Error() string { return r.text }
+func (r *reason) Unwrap() error { return r.kind }
+
 // Account is what a source knows of a user.
 type Account struct {
 	// Name is the source's spelling of the user's name; empty means as the client sent it.
 	Name string
 	auth.Grant
+	// Expires is when the source's yes ends; zero if it names no time.
+	Expires time.Time
 }
 
 // Check returns what a source gives a user whose password is right. It ends with ctx.
 type Check func(ctx context.Context, l Login) (auth.Grant, error)
 
-// Of returns the source of a name, nil if it is not set up. Its files are read when it is asked,
-// so that one that is replaced, or comes late, needs no restart.
-func Of(name string, c *configuration.Sources) Check {
+// Open is Memory.Open with a memory that ends with the source.
+func Open(name string, c *configuration.Sources) *Guarded { return new(Memory).Open(name, c) }
+
+// Open returns the configured source of that name, nil if it is not set up. Its files are read
+// when it is asked, so that one that is replaced, or comes late, needs no restart.
+func (m *Memory) Open(name string, c *configuration.Sources) *Guarded {
 	switch {
 	case c.URLs()[name] == "":
 		return nil
 	case name == auth.FromLDAP:
-		return directory{c.LDAP}.check
+		return newDirectory(c.LDAP, m).guarded(c.Requests, c.Timeout)
 	case name == auth.FromHTTP:
-		return (&service{HTTPSource: c.HTTP, requests: c.Requests}).check
+		return guard(name, (&service{HTTPSource: c.HTTP, requests: c.Requests}).check, c.Requests, c.Timeout)
 	}
-	return Broker(c.Broker.URL, func() (*tls.Config, error) { return trusting(c.Broker.CAFile) })
+	return Guard(name, Broker(c.Broker.URL, func() (*tls.Config, error) { return trusting(c.Broker.CAFile) }), c.Requests, c.Timeout)
 }
 
 // ErrOpen says that a source takes any password, so that its yes is worth nothing.
@@ -78,6 +98,19 @@ func trusting(caFile string) (c *tls.Config, err error) {
 		c.RootCAs, err = mtls.ReadPool(caFile)
 	}
 	return c, err
+}
+
+// certificateAdvice is the remedy for a server certificate that no ca_file can make acceptable, or
+// "". It goes by the text because the LDAP library's StartTLS does not wrap the error.
+func certificateAdvice(err error) string {
+	says := func(part string) bool { return strings.Contains(err.Error(), part) }
+	switch {
+	case says("legacy Common Name"), says("not valid for any names"), says("any IP SANs"), says("certificate is valid for"):
+		return "the server's certificate has no subjectAltName (SAN) for the host in the URL: give the server a certificate that has one, or use a name that it lists"
+	case says("negative serial number"):
+		return "the server's certificate is malformed: give the server a new one, with a subjectAltName (SAN) for the host in the URL"
+	}
+	return ""
 }
 
 // secretIn returns the line of a file, "" without a file.

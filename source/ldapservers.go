@@ -1,0 +1,113 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/go-ldap/ldap/v3"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/outbound"
+)
+
+// onAnyServer runs a request at the server that answered last, and at the others in turn if that fails.
+func (d *directory) onAnyServer(ctx context.Context, do func(connection) (Account, error)) (Account, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	servers := append([]string{d.URL}, d.FallbackURLs...)
+	first := int(d.current.Load())
+	var failures []string
+	for i := range servers {
+		at := (first + i) % len(servers)
+		a, err := d.onServer(ctx, servers[at], patience(ctx, len(servers)-i), do)
+		if err == nil || errors.Is(err, ErrDenied) || errors.Is(err, auth.ErrBusy) || errors.Is(err, errServiceAccount) || len(servers) == 1 {
+			return a, err
+		}
+		d.current.CompareAndSwap(int32(at), int32((at+1)%len(servers)))
+		if failures = append(failures, servers[at]+": "+err.Error()); ctx.Err() != nil {
+			break
+		}
+	}
+	return Account{}, errors.New(strings.Join(failures, "; "))
+}
+
+// patience is how long a server may take for one step while there are others to try. It stays at
+// a third of the time or more, so that a long list does not rule out a slow server.
+func patience(ctx context.Context, serversLeft int) time.Duration {
+	end, ok := ctx.Deadline()
+	switch {
+	case !ok:
+		return time.Minute
+	case serversLeft == 1:
+		return time.Until(end) + time.Second // ctx ends first
+	}
+	return time.Until(end) / time.Duration(min(serversLeft, 3))
+}
+
+func (d *directory) onServer(ctx context.Context, address string, patience time.Duration, do func(connection) (Account, error)) (Account, error) {
+	c, err := d.dial(ctx, address, patience)
+	if err != nil {
+		return Account{}, err
+	}
+	defer c.Close()
+	return do(c)
+}
+
+// connect returns an encrypted connection, which ends with ctx.
+func (d *directory) connect(ctx context.Context, address string, patience time.Duration) (connection, error) {
+	u, err := url.Parse(address)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := trusting(d.CAFile)
+	if err != nil {
+		return nil, err
+	}
+	settings.ServerName = u.Hostname()
+	startTLS, port := u.Scheme == "ldap", "636"
+	if startTLS {
+		port = "389"
+	}
+	opening, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	raw, err := outbound.Dial(opening, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)))
+	if err != nil {
+		return nil, err
+	}
+	hangUp := func() { _ = raw.Close() }
+	context.AfterFunc(ctx, hangUp)
+	stop := context.AfterFunc(opening, hangUp)
+	conn, err := encrypt(raw, settings, startTLS)
+	if inTime := stop(); err == nil {
+		conn.SetTimeout(patience)
+		return conn, nil
+	} else if !inTime {
+		return nil, errors.New("it does not answer")
+	}
+	return nil, fmt.Errorf("TLS fails, %s: %w", cmp.Or(certificateAdvice(err), "check the port and ca_file"), err)
+}
+
+func encrypt(raw net.Conn, settings *tls.Config, startTLS bool) (*ldap.Conn, error) {
+	if !startTLS {
+		secure := tls.Client(raw, settings)
+		if err := secure.Handshake(); err != nil {
+			return nil, err
+		}
+		raw = secure
+	}
+	conn := ldap.NewConn(raw, !startTLS)
+	if conn.Start(); startTLS {
+		if err := conn.StartTLS(settings); err != nil {
+			_ = conn.Close()
+			return nil, err
+		}
+	}
+	return conn, nil
+}
