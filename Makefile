@@ -210,6 +210,10 @@ connectors: build ## bridges, sinks and presence under faults, at length (20 min
 sources: build ## sources of users under faults, a move of 5,000 devices, 500 enrolments (10 minutes; needs slapd, mosquitto)
 	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 1 -run '^Test(Source|MoveWithoutAStop|Enrolment)' ./test/e2e,sources)
 
+.PHONY: samba
+samba: ## the directory tests against Samba as a domain controller, in a network namespace (root; needs samba-ad-dc, samba-ad-provision, iproute2)
+	$(call gotest,-count=1 -v -timeout 10m -tags samba $(TESTFLAGS) -run '^TestSamba$$' ./source,samba)
+
 .PHONY: rolling
 rolling: build ## terraform's cluster upgraded (PREVIOUS=revision), killed, drained, replaced under 2,000 messages/s, at length
 	E2E_LONG=1 E2E_PREVIOUS='$(PREVIOUS)' $(e2e) $(call gotest,-count=1 -v -timeout 30m -run '^TestTerraformChanges$$' ./test/e2e,rolling)
