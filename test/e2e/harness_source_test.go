@@ -92,12 +92,19 @@ const (
 
 func startSlapd(t *testing.T, c *Cluster) *slapd {
 	t.Helper()
+	return startSlapdWith(t, c, "", campus())
+}
+
+// startSlapdWith is startSlapd with more lines for the database, and other entries.
+func startSlapdWith(t *testing.T, c *Cluster, conf, ldif string) *slapd {
+	t.Helper()
 	need(t, "/usr/sbin/slapd")
 	cert, key, ca := c.serverCertificate()
 	d := &slapd{t: t, plain: freeAddress(t), secure: freeAddress(t), ca: ca, conf: c.file("slapd.conf", fmt.Sprintf(`include /etc/ldap/schema/core.schema
 include /etc/ldap/schema/cosine.schema
 include /etc/ldap/schema/nis.schema
 moduleload back_mdb
+moduleload ppolicy
 TLSCertificateFile %s
 TLSCertificateKeyFile %s
 security tls=1
@@ -110,8 +117,8 @@ rootdn cn=mqcluster,%[4]s
 rootpw secret
 index objectClass,uid,member,uniqueMember,memberUid eq
 access to * by users read by anonymous auth
-`, cert, key, c.files("ldap"), ldapSuffix))}
-	if _, err := shell(t, patience, "/usr/sbin/slapadd", "-q", "-f", d.conf, "-l", c.file("all.ldif", campus())); err != nil {
+`, cert, key, c.files("ldap"), ldapSuffix)+conf)}
+	if _, err := shell(t, patience, "/usr/sbin/slapadd", "-q", "-f", d.conf, "-l", c.file("all.ldif", ldif)); err != nil {
 		t.Fatal(err)
 	}
 	d.start()

@@ -48,7 +48,7 @@ func TestSourceLDAP(t *testing.T) {
 
 	sources["order"] = []string{"ldap"}
 	c.setSources(sources)
-	for _, wrong := range [][2]string{{"user1", "pw-user2"}, {"user1", ""}, {"USER1", "pw-user1"}, {"user9999*", "pw-user9999"}} {
+	for _, wrong := range [][2]string{{"user1", "pw-user2"}, {"user1", ""}, {"user1@other.example", "pw-user1"}, {"user9999*", "pw-user9999"}} {
 		login{n.TLS, c.ClientTLS, wrong[0], wrong[1]}.hears(t, badLogin)
 	}
 	n.as("user4711").must(t, clean("a")).mayPublish(map[string]bool{"site4/a": true, "site5/a": false})
@@ -105,7 +105,7 @@ func (c *Cluster) timeUsers(source string) {
 	c.t.Logf("source %s: logins p50 %v, longest %v; messages p99 %v", source, logins[len(logins)/2], logins[len(logins)-1], messages[len(messages)*99/100])
 }
 
-// userService answers as docs/sources.md asks at /login, and as one of mosquitto-go-auth elsewhere.
+// userService answers as docs/http-auth.md asks at /login, and as one of mosquitto-go-auth elsewhere.
 type userService struct {
 	asked, open, most atomic.Int32
 	changed           sync.Map // passwords by user
@@ -116,10 +116,12 @@ func (s *userService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.most.Store(open)
 	}
 	defer s.open.Add(-1)
-	s.asked.Add(1)
 	time.Sleep(20 * time.Millisecond) // so that requests overlap
 	q := struct{ Username, Password string }{r.FormValue("username"), r.FormValue("password")}
 	_ = json.NewDecoder(r.Body).Decode(&q) // unless it was a form
+	if !strings.HasPrefix(q.Username, "mqcluster-probe-") {
+		s.asked.Add(1)
+	}
 	right, _ := s.changed.LoadOrStore(q.Username, "pw-"+q.Username)
 	yes := map[string]bool{
 		"/login": q.Password == right, "/user": q.Password == right, "/superuser": q.Username == "root",
