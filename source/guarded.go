@@ -140,13 +140,13 @@ func (g *Guarded) request(ctx context.Context, limit time.Duration, do func(cont
 	defer g.mu.Unlock()
 	g.open--
 	switch {
-	case err == nil, errors.Is(err, ErrDenied), errors.Is(err, ErrOpen):
+	case err == nil, errors.Is(err, ErrDenied):
 		g.progress = time.Now()
 		return err
 	case errors.Is(err, auth.ErrBusy): // our own restraint, and no fault of the source
 		return err
 	}
-	if g.doubted = true; ctx.Err() != nil {
+	if g.doubted = true; ctx.Err() != nil && !errors.Is(err, ErrOpen) {
 		return fmt.Errorf("it does not answer within %v", g.timeout)
 	}
 	return err

@@ -112,15 +112,15 @@ type userService struct {
 }
 
 func (s *userService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if open := s.open.Add(1); open > s.most.Load() {
-		s.most.Store(open)
-	}
-	defer s.open.Add(-1)
-	time.Sleep(20 * time.Millisecond) // so that requests overlap
 	q := struct{ Username, Password string }{r.FormValue("username"), r.FormValue("password")}
 	_ = json.NewDecoder(r.Body).Decode(&q) // unless it was a form
 	if !strings.HasPrefix(q.Username, "mqcluster-probe-") {
+		if open := s.open.Add(1); open > s.most.Load() {
+			s.most.Store(open)
+		}
+		defer s.open.Add(-1)
 		s.asked.Add(1)
+		time.Sleep(20 * time.Millisecond) // so that requests overlap
 	}
 	right, _ := s.changed.LoadOrStore(q.Username, "pw-"+q.Username)
 	yes := map[string]bool{
