@@ -46,6 +46,7 @@ type Connectors struct {
 	ShowConnector   Do[string, connector.State]                         `rest:"GET /v1/connectors/{name}" does:"Say how a connector fares."`
 	RefusedMessages Do[connector.RefusedQuery, Page[connector.Refused]] `rest:"GET /v1/connectors/{name}/refused" does:"The messages that a connector could not deliver, with the reason."`
 	Move            Ask[origin.Move]                                    `rest:"GET /v1/move" does:"Say how far a move from another broker is."`
+	ProveMove       Ask[origin.Proof]                                   `rest:"POST /v1/move/proof" audit:"move/prove" does:"Send test messages to the old broker and back over the bridge of a move."`
 }
 
 // Cluster has the operations on the cluster, its nodes and its settings.

@@ -56,6 +56,8 @@ type Deps struct {
 	// cluster's bridge it returns the ones for the CONNACK, and what tells the messages that
 	// reach that cluster by another way; that must not block. It may be nil.
 	Bridge func([]codec.UserProperty) (answer []codec.UserProperty, hasAlready func(*session.Message) bool)
+	// Migration is told of clients that log in while there is one. It may be nil.
+	Migration Migration
 	// Origin says for a trace where a user comes from, "" for the cluster's own. It may be nil.
 	Origin func(user string) string
 	// Problems remembers and logs what is refused and lost; nil does neither.

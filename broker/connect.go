@@ -42,11 +42,12 @@ func (c *client) connect() error {
 	if err := c.roomFor(ack); err != nil {
 		return c.refuseConnect(c.version, err)
 	}
+	present := c.arrive(p, assigned != "", will != nil)
 	claimed, err := c.claim(p, will)
 	if err != nil {
 		return c.refuseConnect(c.version, err)
 	}
-	ack.SessionPresent = claimed.Present && c.version > 3 // 3.1 has no such flag
+	ack.SessionPresent = present(claimed) && c.version > 3 // 3.1 has no such flag
 	if c.info.Authenticated != nil {
 		c.info.Authenticated()
 	}

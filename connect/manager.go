@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin/origin"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/connect/takeover"
 	"github.com/mqcluster/mqcluster/fsm"
 )
 
@@ -46,9 +47,13 @@ type Deps struct {
 type Manager struct {
 	Deps
 	// source tells this log from all others: after a recover a place may be given a second time.
-	source   int64
-	askFlows *cluster.Question[cluster.None, origin.Flows]
-	specs    atomic.Pointer[map[string]parsed]
+	source      int64
+	askFlows    *cluster.Question[cluster.None, origin.Flows]
+	askFlush    *cluster.Question[cluster.None, cluster.None]
+	askProof    *cluster.Question[cluster.None, origin.Proof]
+	askDraining *cluster.Question[cluster.None, []string]
+	takeovers   *takeover.Takeovers
+	specs       atomic.Pointer[map[string]parsed]
 
 	mu      sync.Mutex
 	runners map[string]*runner
@@ -62,7 +67,7 @@ type Manager struct {
 // Open must be called before the mesh is started. It runs nothing before Look.
 func Open(d Deps) (*Manager, error) {
 	m := &Manager{Deps: d, source: int64(xxhash.Sum64String(d.ClusterID+" "+d.Generation) >> 11), runners: map[string]*runner{}}
-	m.askFlows = cluster.Serve(d.Cluster, "/v1/flows", m.tellFlows)
+	m.openMove()
 	m.specs.Store(new(map[string]parsed))
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m, d.Registerer.Register(newCollector(m))
@@ -73,6 +78,7 @@ func (m *Manager) Close() error {
 	m.mu.Lock()
 	m.cancel()
 	m.mu.Unlock()
+	m.takeovers.Close()
 	m.wg.Wait()
 	return nil
 }
@@ -129,6 +135,7 @@ func (m *Manager) rank(name string) (before int) {
 func (m *Manager) start(name string, version uint64) {
 	ctx, cancel := context.WithCancel(m.ctx)
 	r := &runner{m: m, name: name, version: version, cancel: cancel, flows: flows{since: time.Now(), topics: map[string]origin.Flow{}}}
+	r.move = m.moveOf(name)
 	r.status.log = m.Logger.With("connector", name)
 	m.runners[name] = r
 	m.wg.Go(func() {

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"maps"
@@ -13,7 +14,10 @@ import (
 	"github.com/mqcluster/mqcluster/admin/origin"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/connect/bridge"
 	"github.com/mqcluster/mqcluster/connect/spec"
+	"github.com/mqcluster/mqcluster/connect/takeover"
+	"github.com/mqcluster/mqcluster/fault"
 	"github.com/mqcluster/mqcluster/fsm"
 )
 
@@ -30,16 +34,66 @@ func (m *Manager) OldBroker() (version uint64, url string, settings func() (*tls
 	if s == nil || !s.Passwords {
 		return 0, "", nil
 	}
-	return rec.Version, s.Address, func() (*tls.Config, error) {
-		if s.Cert == "" {
-			return s.TLS()
-		}
-		whole, err := m.unsealed(m.Store.Connectors()[fsm.MoveConnector].GetPut())
-		if err != nil {
-			return nil, err
-		}
-		return whole.Login().TLS()
+	return rec.Version, s.Address, func() (*tls.Config, error) { return m.oldTLS(s) }
+}
+
+// oldTLS returns the settings of the move's bridge, with its certificate if it has one.
+func (m *Manager) oldTLS(s *spec.MQTT) (*tls.Config, error) {
+	if s.Cert == "" {
+		return s.TLS()
 	}
+	whole, err := m.unsealed(m.Store.Connectors()[fsm.MoveConnector].GetPut())
+	if err != nil {
+		return nil, err
+	}
+	return whole.Login().TLS()
+}
+
+func (m *Manager) openMove() {
+	m.askFlows = cluster.Serve(m.Cluster, "/v1/flows", m.tellFlows)
+	m.askFlush = cluster.Serve(m.Cluster, "/v1/move/flush", m.flush)
+	m.askProof = cluster.Serve(m.Cluster, "/v1/move/proof", m.prove)
+	m.takeovers = takeover.New(takeover.Deps{Cluster: moveCluster{m}, Old: m.oldSessions, Flush: m.awaitBridge, Logger: m.Logger})
+	m.askDraining = cluster.Serve(m.Cluster, "/v1/move/draining", func(context.Context, cluster.None) ([]string, error) {
+		return m.takeovers.Draining(), nil
+	})
+}
+
+// moveOf returns what the bridge of a move needs, and nil for any other connector.
+func (m *Manager) moveOf(name string) *bridge.Move {
+	if name != fsm.MoveConnector {
+		return nil
+	}
+	return &bridge.Move{Outdated: m.outdated, Retained: m.retained}
+}
+
+// running returns the move if this node runs its bridge, else nil.
+func (m *Manager) running() *bridge.Move {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if r := m.runners[fsm.MoveConnector]; r != nil {
+		return r.move
+	}
+	return nil
+}
+
+func (m *Manager) bridgeNode() string {
+	return m.Store.Holder(fsm.ConnectorClient(fsm.MoveConnector)).Node
+}
+
+// ProveMove is an operation.
+func (m *Manager) ProveMove(ctx context.Context) (origin.Proof, error) {
+	if m.Store.Connectors()[fsm.MoveConnector] == nil {
+		return origin.Proof{}, NoSuch(fsm.MoveConnector)
+	}
+	return m.askProof.Member(ctx, cmp.Or(m.bridgeNode(), m.Cluster.Node()), cluster.None{})
+}
+
+func (m *Manager) prove(ctx context.Context, _ cluster.None) (p origin.Proof, err error) {
+	if p.Tested, p.Untested, err = m.running().Prove(ctx); err != nil {
+		return p, fault.Errorf(fault.Conflict, "%s", oneLine(err.Error()))
+	}
+	return p, nil
 }
 
 // flowBytes bounds the topics that are counted one by one, as the report has them.
@@ -83,8 +137,12 @@ func (m *Manager) tellFlows(context.Context, cluster.None) (origin.Flows, error)
 }
 
 // Move says how far the move is whose bridge this is.
-func (m *Manager) Move(ctx context.Context, bridge connector.State) (out origin.Move, err error) {
-	out = origin.Move{Bridge: bridge, Here: []string{}, Away: []string{}, NotSeen: []string{}}
+func (m *Manager) Move(ctx context.Context, state connector.State) (out origin.Move, err error) {
+	out = origin.Move{Bridge: state, Here: []string{}, Away: []string{}, NotSeen: []string{}, Draining: []string{}}
+	for _, a := range m.askDraining.All(ctx, cluster.None{}) {
+		out.Draining = append(out.Draining, a.Out...) // a node that is down has no clients
+	}
+	slices.Sort(out.Draining)
 	connected := map[string]bool{}
 	m.Store.EachSession(func(s fsm.SessionBrief) bool {
 		connected[s.User] = connected[s.User] || s.Node != ""
@@ -100,8 +158,8 @@ func (m *Manager) Move(ctx context.Context, bridge connector.State) (out origin.
 			out.NotSeen = append(out.NotSeen, u.Name)
 		}
 	}
-	if bridge.Node != "" {
-		out.Flows, err = m.askFlows.Member(ctx, bridge.Node, cluster.None{})
+	if state.Node != "" {
+		out.Flows, err = m.askFlows.Member(ctx, state.Node, cluster.None{})
 	}
 	slices.SortFunc(out.Topics, func(a, b origin.Flow) int { return strings.Compare(a.Topic, b.Topic) })
 	return out, err

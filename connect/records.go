@@ -37,6 +37,9 @@ func (m *Manager) read(q connector.Request) (*spec.Spec, error) {
 	if s.MQTT != nil && s.MQTT.Passwords && s.Name != fsm.MoveConnector {
 		return nil, fault.Errorf(fault.Invalid, "mqtt.passwords is for the connector named %s: see mqcluster move", fsm.MoveConnector)
 	}
+	if s.MQTT != nil && s.MQTT.LeaveSessions && s.Name != fsm.MoveConnector {
+		return nil, fault.Errorf(fault.Invalid, "mqtt.leave_sessions is for the connector named %s: see mqcluster move", fsm.MoveConnector)
+	}
 	return s, m.getsOn(s)
 }
 

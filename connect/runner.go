@@ -38,7 +38,8 @@ type runner struct {
 	version uint64
 	cancel  context.CancelFunc
 	status  status
-	flows   flows // of a move
+	flows   flows        // of a move
+	move    *bridge.Move // nil unless it is one
 
 	bridge *bridge.Bridge // nil for a sink
 	pause  time.Duration
@@ -144,14 +145,19 @@ func (r *runner) opened(problem error) {
 func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 	return &bridge.Bridge{
 		Spec: s.MQTT, Cluster: r.m.name(), Name: s.Name,
-		ClientID: fmt.Sprintf("mqcluster-%s-%08x", s.Name, uint32(xxhash.Sum64String(r.m.ClusterID))),
+		ClientID: r.m.bridgeClient(s.Name),
 		Refuse:   func(ctx context.Context, m *session.Message, reason string) error { return r.refuse(ctx, m, 0, reason) },
-		Carried:  r.carried, Ready: r.opened,
+		Carried:  r.carried, Ready: r.opened, Move: r.move,
 		Known: func() *logpb.Remote { return r.record().GetRemote() },
 		Remember: func(ctx context.Context, remote *logpb.Remote) error {
 			return r.note(ctx, &logpb.ConnectorNote{Remote: remote})
 		},
 	}
+}
+
+// bridgeClient is the client id of a bridge at the other broker, unless its file names one.
+func (m *Manager) bridgeClient(name string) string {
+	return fmt.Sprintf("mqcluster-%s-%08x", name, uint32(xxhash.Sum64String(m.ClusterID)))
 }
 
 func (r *runner) carried(w spec.Way, topic string) {
@@ -187,7 +193,7 @@ func (m *Manager) Try(ctx context.Context, q connector.Request) (t connector.Tri
 	defer cancel()
 	switch t.Node = m.Cluster.Node(); {
 	case s.MQTT != nil:
-		t.Found, err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.name()}).Try(ctx)
+		t.Found, err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.name(), Move: m.moveOf(s.Name)}).Try(ctx)
 	case s.Postgres != nil:
 		t.Found, err = postgres.Try(ctx, s.Postgres)
 	default:

@@ -153,6 +153,7 @@ func (a *applier) claimed(s *sess, present bool) *Claimed {
 
 func (a *applier) setOwner(s *sess, o *owner) {
 	s.owner.Store(o)
+	a.table.wills.note(s)
 	if s.rec.Owner != "" {
 		a.countConnected(s.rec.Owner, -1)
 	}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/session"
@@ -29,6 +30,9 @@ func deposited(n *sub) bool { return n.filter.group != nil && n.filter.text[0] =
 func (a *applier) sessionPut(c *logpb.SessionPut, r *Result) {
 	s := a.sessions[c.Client]
 	switch {
+	case c.Epoch != 0:
+		r.Err = a.depositClaimed(s, c)
+		return
 	case c.From == 0 && s != nil:
 		r.Err = refused("there is a session of client %q already", c.Client)
 		return
@@ -49,6 +53,26 @@ func (a *applier) sessionPut(c *logpb.SessionPut, r *Result) {
 	}
 	a.putSession(s)
 }
+
+// depositClaimed adds to the queue of a session that a client has claimed, during a move.
+func (a *applier) depositClaimed(s *sess, c *logpb.SessionPut) error {
+	if s == nil || s.rec.Epoch != c.Epoch {
+		return ErrStale
+	}
+	for _, d := range c.Deposits {
+		a.deposit(s, d)
+	}
+	s.rec.Deposits += uint32(len(c.Deposits))
+	a.putSession(s)
+	if s.rec.Owner == a.node && len(c.Deposits) > 0 {
+		a.emit(Event{Kind: EventAssigned, Client: s.client, Pos: session.At(a.index, a.n-1)})
+	}
+	return nil
+}
+
+// IsDeposit reports whether a filter of a session only holds deposits, and is not one that its
+// client has subscribed to.
+func IsDeposit(filter string) bool { return strings.HasPrefix(filter, depositPrefix) }
 
 // bringSession makes the session, without a connection.
 func (a *applier) bringSession(c *logpb.SessionPut, p session.Pos) *sess {

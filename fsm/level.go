@@ -43,6 +43,7 @@ const (
 	LevelSelfCheck = 12
 	// LevelAccess: CertRevoke, CertPut.key_hash and renews, UserRemove.revoke_certs, Enrol.replace,
 	// UserPut.expires_at and no_password, and several passwords and names of a user from a source.
+	// Also SessionPut.epoch.
 	LevelAccess = 13
 )
 
@@ -118,6 +119,9 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		}
 		return level, what
 	case *logpb.Item_SessionPut:
+		if k.SessionPut.GetEpoch() != 0 {
+			return LevelAccess, "taking over a queue during a move"
+		}
 		return LevelImport, "an import"
 	case *logpb.Item_BanPut, *logpb.Item_BanRemove:
 		return LevelIdentity, "a ban"

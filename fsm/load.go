@@ -102,6 +102,7 @@ func (st *state) loadSession(client string, r *logpb.Session) {
 	if r.Owner != "" {
 		s.owner.Store(&owner{node: r.Owner, incarnation: r.OwnerIncarnation, epoch: r.Epoch})
 		st.countConnected(r.Owner, 1)
+		st.table.wills.note(s)
 	}
 	st.addSession(s)
 	if r.Owner == "" {

@@ -122,6 +122,7 @@ type table struct {
 	api      *sync.Map         // id -> *logpb.ApiToken
 	limits   Limits
 	stored   *stored
+	wills    *liveWills
 
 	connectors map[string]*logpb.Connector // never changed in place
 	// kept has the sessions of connectors by the filters whose QoS 0 waits for them; nil: none.
@@ -164,6 +165,7 @@ func newState(node string) *state {
 			api:      new(sync.Map),
 			limits:   DefaultLimits(),
 			stored:   count,
+			wills:    &liveWills{count: map[uint64]int32{}},
 		},
 	}
 }
@@ -193,7 +195,8 @@ type sess struct {
 	subs     atomic.Pointer[[]*sub]
 	outs     map[session.Pos]*logpb.Out
 	received received
-	mark     mark // the Trimmer's own
+	mark     mark   // the Trimmer's own
+	will     uint64 // its key in liveWills, 0 for none
 }
 
 func (s *sess) at() session.Pos { return session.Pos(s.cursor.Load()) }

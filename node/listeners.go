@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/broker/listener"
 	"github.com/mqcluster/mqcluster/configuration"
 	"github.com/mqcluster/mqcluster/connect"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/identity"
 	"github.com/mqcluster/mqcluster/session"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -48,7 +49,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		Log: brokerLog{n}, Routes: n.routes, Auth: n.access,
 		Enhanced: map[string]broker.Enhanced{identity.SCRAM: n.access.Scram()}, Problems: n.problems, Misbehaved: n.access.Misbehaved, Origin: n.access.Origin,
 		Logger: n.log, Registerer: n.reg, NodeID: n.Config().Node.ID, Stamp: n.store.Stamp, Scarce: n.consensus.Scarce,
-		HandOver: n.endFormer, NoMemoryFor: n.shortage.heavy, RetainedFull: n.retained.full.Load,
+		Migration: migration{n}, HandOver: n.endFormer, NoMemoryFor: n.shortage.heavy, RetainedFull: n.retained.full.Load,
 		Bridge: func(said []codec.UserProperty) ([]codec.UserProperty, func(*session.Message) bool) {
 			return n.connectors.Greet(said)
 		},
@@ -59,6 +60,13 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 	n.push("broker", n.broker.Close)
 	return nil
 }
+
+// migration passes calls on to the connectors, which are opened after the broker.
+type migration struct{ n *Node }
+
+func (m migration) Moving() bool { return m.n.store.Connectors()[fsm.MoveConnector] != nil }
+
+func (m migration) Arrive(a broker.Arrival) func(*fsm.Claimed) bool { return m.n.connectors.Arrive(a) }
 
 func (n *Node) openConnectors(context.Context) error {
 	m, err := n.dir.Read()

@@ -69,7 +69,16 @@ type Move struct {
 	Here    []string `json:"here"`
 	Away    []string `json:"away"`
 	NotSeen []string `json:"not_seen"`
+	// Draining are the client IDs whose session at the old broker is being taken over.
+	Draining []string `json:"draining"`
 	Flows
+}
+
+// Proof says that a test message has reached the old broker and come back, for each of Tested.
+type Proof struct {
+	Tested []string `json:"tested"`
+	// Untested are filters without a wildcard, which have no spare topic, and one-way rules.
+	Untested []string `json:"untested"`
 }
 
 // Flows are the topics that have crossed the bridge since its node took it.

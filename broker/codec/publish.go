@@ -24,11 +24,22 @@ type PublishPacket struct {
 	// session.Message.Properties has them. They alias the frame where they are
 	// contiguous and are copied where not.
 	Properties []byte
+	// SubscriptionID is the first of those that a server has sent, 0 for none.
+	SubscriptionID uint32
 }
 
 // ParsePublish parses frame, one whole PUBLISH of a client. Whether an alias is
 // known is the caller's to check; with one the topic may be empty.
 func ParsePublish(frame []byte, version byte, p *PublishPacket) error {
+	return p.parse(frame, version, false)
+}
+
+// ParseDelivery is ParsePublish for a PUBLISH of a server, which may have subscription identifiers.
+func ParseDelivery(frame []byte, version byte, p *PublishPacket) error {
+	return p.parse(frame, version, true)
+}
+
+func (p *PublishPacket) parse(frame []byte, version byte, server bool) error {
 	*p = PublishPacket{}
 	b, err := body(frame, version)
 	if err != nil {
@@ -53,7 +64,7 @@ func ParsePublish(frame []byte, version byte, p *PublishPacket) error {
 		p.PacketID = r.packetID()
 	}
 	if version == Version5 {
-		p.readProperties(&r)
+		p.readProperties(&r, server)
 	}
 	if r.err != nil {
 		return r.err
@@ -70,12 +81,13 @@ func ParsePublish(frame []byte, version byte, p *PublishPacket) error {
 
 // readProperties checks the properties and gathers those that travel with the
 // message.
-func (p *PublishPacket) readProperties(r *reader) {
+func (p *PublishPacket) readProperties(r *reader, server bool) {
 	if len(r.b) > 0 && r.b[0] == 0 {
 		r.b = r.b[1:] // none, as in most packets
 		return
 	}
 	ps := r.properties(inPublish)
+	ps.repeat = server
 	whole := ps.b
 	start, end := 0, 0 // the forwardable ones so far, as long as nothing is between them
 	for len(ps.b) > 0 {
@@ -86,7 +98,11 @@ func (p *PublishPacket) readProperties(r *reader) {
 		}
 		switch id {
 		case propSubscriptionID:
-			ps.fail(protocolError("client sent a subscription identifier in PUBLISH")) // [MQTT-3.3.4-6]
+			if !server {
+				ps.fail(protocolError("client sent a subscription identifier in PUBLISH")) // [MQTT-3.3.4-6]
+			} else if p.SubscriptionID == 0 {
+				p.SubscriptionID = v
+			}
 		case propTopicAlias:
 			p.Alias, p.HasAlias = uint16(v), true
 		case propMessageExpiry:

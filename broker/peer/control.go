@@ -20,8 +20,10 @@ var errNoMQTT = errors.New("the answer is not MQTT: check the port, and whether 
 type Hello struct {
 	ClientID, User string
 	Password       []byte
-	// Clean asks for a session that ends with the connection; any other never ends.
-	Clean bool
+	// Clean asks for a session that ends with the connection. Any other ends Expiry seconds after
+	// it in version 5, and never if that is 0.
+	Clean  bool
+	Expiry uint32
 	// Bridge marks a client of version 3.1.1 as a bridge, as Mosquitto knows it.
 	Bridge     bool
 	KeepAlive  time.Duration
@@ -62,7 +64,7 @@ func (c *Conn) Connect(h Hello) (w Welcome, err error) {
 		ProtocolName: []byte("MQTT"), ClientIdentifier: h.ClientID, Clean: h.Clean, Keepalive: uint16(h.KeepAlive / time.Second),
 		Username: []byte(h.User), UsernameFlag: h.User != "", Password: h.Password, PasswordFlag: len(h.Password) > 0,
 	}
-	p.Properties = packets.Properties{ReceiveMaximum: h.Window, User: h.Properties, SessionExpiryInterval: session.Never, SessionExpiryIntervalFlag: !h.Clean}
+	p.Properties = packets.Properties{ReceiveMaximum: h.Window, User: h.Properties, SessionExpiryInterval: cmp.Or(h.Expiry, session.Never), SessionExpiryIntervalFlag: !h.Clean}
 	b, err := codec.AppendPacket(nil, p)
 	if err != nil {
 		return w, err

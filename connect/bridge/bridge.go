@@ -6,7 +6,6 @@ package bridge
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -36,6 +35,8 @@ type Bridge struct {
 	Carried func(w spec.Way, topic string)
 	// Ready is called when messages flow. problem is why some do not, or nil.
 	Ready func(problem error)
+	// Move is nil unless this is the bridge of a move.
+	Move *Move
 
 	suspect suspect
 }
@@ -52,23 +53,41 @@ type link struct {
 	*peer.Conn
 	peer.Welcome
 	cluster string // of the other side, if it is one
+	hello   peer.Hello
 }
 
 // Try logs in under another client id, which leaves the bridge's session alone, and says what it
-// found.
+// found. For a move it also sends test messages.
 func (b *Bridge) Try(ctx context.Context) (string, error) {
-	l, err := b.connect(ctx, visitor())
+	l, err := b.connect(ctx, peer.Stranger())
 	if err != nil {
 		return "", err
 	}
-	_ = l.Disconnect() // it has answered
+	defer b.leave(ctx, l)
+	// A session that is present is the bridge's own, under the user's name: its packet ids are in use.
+	if b.Move != nil && !l.Present {
+		if err := proveOn(ctx, l, b.Spec.Topics); err != nil {
+			return "", err
+		}
+	}
 	if l.Version != codec.Version5 {
 		return "logged in with MQTT 3.1.1", nil
 	}
 	return "logged in with MQTT 5", nil
 }
 
-func visitor() peer.Hello { return peer.Hello{ClientID: "mqcluster" + rand.Text()[:12], Clean: true} }
+// leave ends a connection, and the session too if that login has made it.
+// Errors do not matter: the other broker has answered.
+func (b *Bridge) leave(ctx context.Context, l *link) {
+	if _ = l.Leave(l.Present); l.Present || l.Version == codec.Version5 {
+		return
+	}
+	h := l.hello
+	h.Clean = true
+	if again, err := b.dial(ctx, l.Version, h); err == nil {
+		_ = again.Leave(false)
+	}
+}
 
 func (b *Bridge) clientID() string { return cmp.Or(b.Spec.ClientID, b.ClientID) }
 
@@ -97,7 +116,7 @@ func (b *Bridge) connect(ctx context.Context, h peer.Hello) (l *link, err error)
 		return nil, err
 	}
 	if err := b.suits(l); err != nil {
-		_ = l.Close()
+		b.leave(ctx, l)
 		return nil, err
 	}
 	return l, nil
@@ -108,11 +127,11 @@ func (b *Bridge) connect(ctx context.Context, h peer.Hello) (l *link, err error)
 func (b *Bridge) isCluster(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	l, err := b.dial(ctx, codec.Version5, visitor())
+	l, err := b.dial(ctx, codec.Version5, peer.Stranger())
 	if err != nil {
 		return b.Known != nil && b.Known().GetCluster() != ""
 	}
-	_ = l.Disconnect() // it has answered
+	b.leave(ctx, l)
 	return l.cluster != ""
 }
 
@@ -128,7 +147,7 @@ func (b *Bridge) dial(ctx context.Context, version byte, h peer.Hello) (*link, e
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	h.User, h.Password, h.KeepAlive = b.Spec.User, []byte(b.Spec.Secrets.Password), cmp.Or(b.Spec.KeepAlive, keepAlive)
 	h.Window, h.Properties = uint16(cmp.Or(b.Spec.Window, newWindow)), b.introduction()
-	l := &link{Conn: peer.New(conn, version)}
+	l := &link{Conn: peer.New(conn, version), hello: h}
 	if l.Welcome, err = l.Connect(h); err != nil {
 		_ = conn.Close()
 		if ctx.Err() != nil {

@@ -67,6 +67,13 @@ func (f *flights) adjust() {
 	}
 }
 
+// pending counts the messages that take up the sender's window.
+func (f *flights) pending() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.messages) + len(f.rels)
+}
+
 // releasing notes a PUBREL, and released reports whether a PUBCOMP answers one.
 func (f *flights) releasing(id uint16) {
 	f.mu.Lock()

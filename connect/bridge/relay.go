@@ -27,6 +27,7 @@ type Relay struct {
 	// answers are those of the other broker to what setUp asks.
 	answers chan []byte
 	freed   atomic.Int32 // packet ids, by setUp
+	moving  moving
 }
 
 // side is one end, with the messages that it was sent and has not taken yet.
@@ -37,6 +38,16 @@ type side struct {
 	mark      string   // in messages that have been there
 	maxPacket int
 	flights   flights
+	order     sync.Mutex // see Relay.restore
+}
+
+func (s *side) write(b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+	s.order.Lock()
+	defer s.order.Unlock()
+	return s.Write(b)
 }
 
 // Connect logs in at the other broker. The caller has the connector's session already: who is
@@ -87,13 +98,18 @@ func (r *Relay) tend(ctx context.Context) error {
 		return err
 	}
 	r.remote.flights.open(r.link.Window, r.suspect.alone())
+	if r.Move != nil {
+		r.moving.ended = ctx.Done()
+		r.Move.relay.Store(r)
+		defer r.Move.relay.Store(nil)
+	}
 	r.Ready(problem)
 	for err == nil {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(r.link.KeepAlive / 2):
-			err = r.link.Ping()
+			err = r.ping()
 		}
 	}
 	return err
@@ -108,6 +124,9 @@ func (r *Relay) pump(ctx context.Context, from, to *side) error {
 			return from.broke(err)
 		}
 		switch kind := codec.FrameType(frame); {
+		case r.Move != nil && kind == codec.TypePingresp:
+			out = r.pong(out, packet{frame, from, to})
+		case r.Move != nil && from == &r.remote && r.moving.answersTest(frame):
 		case kind == codec.TypePublish:
 			out, err = r.publish(ctx, out, packet{frame, from, to}, err)
 		case kind >= codec.TypePuback && kind <= codec.TypePubcomp:
@@ -121,7 +140,7 @@ func (r *Relay) pump(ctx context.Context, from, to *side) error {
 			return err
 		}
 		if !from.Ready() || len(out) > 64<<10 {
-			if err := to.Write(out); err != nil {
+			if err := to.write(out); err != nil {
 				return to.broke(err)
 			}
 			out = nil
@@ -143,6 +162,13 @@ func (r *Relay) publish(ctx context.Context, out []byte, k packet, cut error) ([
 	}
 	came := &session.Message{Topic: string(p.Topic), Payload: p.Payload, Properties: p.Properties, QoS: p.QoS}
 	topic, _, wanted := r.Spec.Topics.Map(k.from.way, came.Topic)
+	if r.Move != nil {
+		held, err := r.holdsBack(k, &p, topic)
+		if err != nil {
+			return nil, err
+		}
+		wanted = wanted && !held
+	}
 	properties, fresh := marked(came, k.from.mark, k.to.mark)
 	if !wanted || !fresh {
 		return out, k.from.settle(p.QoS, p.PacketID)

@@ -56,7 +56,7 @@ func (r *Relay) setUp(ctx context.Context) (problem, err error) {
 		}
 	}
 	// A broker that hangs up after this has a reason in what comes next.
-	_, err = r.await(ctx, codec.TypePingresp, r.link.Ping())
+	_, err = r.await(ctx, codec.TypePingresp, r.ping())
 	return problem, err
 }
 
@@ -78,7 +78,7 @@ func (r *Relay) freeIDs(ctx context.Context) error {
 			return err
 		}
 		for int(r.freed.Load()) < id {
-			if _, err := r.await(ctx, codec.TypePingresp, r.link.Ping()); err != nil {
+			if _, err := r.await(ctx, codec.TypePingresp, r.ping()); err != nil {
 				return err
 			}
 		}

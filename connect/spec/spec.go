@@ -47,6 +47,8 @@ type MQTT struct {
 	Topics    Rules         `yaml:"topics" json:"topics"`
 	// Passwords has those of unknown users tried at this broker.
 	Passwords bool `yaml:"passwords,omitempty" json:"passwords,omitempty"`
+	// LeaveSessions keeps a move from taking over the sessions of clients at this broker.
+	LeaveSessions bool `yaml:"leave_sessions,omitempty" json:"leave_sessions,omitempty"`
 }
 
 // Postgres is a table that gets a row for each message.

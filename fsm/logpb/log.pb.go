@@ -3857,7 +3857,10 @@ type SessionPut struct {
 	Deposits []*Deposit `protobuf:"bytes,8,rep,name=deposits,proto3" json:"deposits,omitempty"`
 	// QoS 2 messages from the client whose PUBREL is outstanding: they are published
 	// now, and their packet ids are kept.
-	Incoming      []*Deposit `protobuf:"bytes,9,rep,name=incoming,proto3" json:"incoming,omitempty"`
+	Incoming []*Deposit `protobuf:"bytes,9,rep,name=incoming,proto3" json:"incoming,omitempty"`
+	// If not 0, only client and deposits count: they are added to the session that this
+	// connection claimed, unless another one has claimed it since.
+	Epoch         uint64 `protobuf:"varint,60,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3953,6 +3956,13 @@ func (x *SessionPut) GetIncoming() []*Deposit {
 		return x.Incoming
 	}
 	return nil
+}
+
+func (x *SessionPut) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
 }
 
 // Deposit is one message of a SessionPut.
@@ -6594,7 +6604,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"$\n" +
 	"\n" +
 	"SessionEnd\x12\x16\n" +
-	"\x06client\x18\x01 \x01(\tR\x06client\"\xd2\x02\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\"\xe8\x02\n" +
 	"\n" +
 	"SessionPut\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
@@ -6605,7 +6615,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\rsubscriptions\x18\x06 \x03(\v2\x1e.mqcluster.log.v1.SubscriptionR\rsubscriptions\x12\x12\n" +
 	"\x04from\x18\a \x01(\rR\x04from\x125\n" +
 	"\bdeposits\x18\b \x03(\v2\x19.mqcluster.log.v1.DepositR\bdeposits\x125\n" +
-	"\bincoming\x18\t \x03(\v2\x19.mqcluster.log.v1.DepositR\bincoming\"\xa0\x02\n" +
+	"\bincoming\x18\t \x03(\v2\x19.mqcluster.log.v1.DepositR\bincoming\x12\x14\n" +
+	"\x05epoch\x18< \x01(\x04R\x05epoch\"\xa0\x02\n" +
 	"\aDeposit\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x1e\n" +

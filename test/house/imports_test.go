@@ -90,7 +90,7 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/reference", uses: []string{"cmd/mqcluster/verb", "configuration", "fsm"}},
 	{dir: "cmd/mqcluster/access", uses: []string{"cmd/mqcluster/verb", "admin", "tls"}},
 	{dir: "cmd/mqcluster/certs", uses: []string{"cmd/mqcluster/verb", "admin", "tls", "durable"}},
-	{dir: "cmd/mqcluster/connectors", uses: []string{"cmd/mqcluster/verb", "admin", "connect/spec", "fsm", "auth", "fault", "problems", "textfile"}},
+	{dir: "cmd/mqcluster/connectors", uses: []string{"cmd/mqcluster/verb", "admin", "connect/spec", "fsm", "auth", "routing", "fault", "problems", "textfile"}},
 	{dir: "cmd/mqcluster/migrate", uses: []string{"connect/spec", "fault", "cmd/mqcluster/verb", "configuration", "admin", "mosquitto", "textfile"}},
 	{dir: "cmd/mqcluster/mqttclient", uses: []string{"cmd/mqcluster/verb", "tls"}},
 	{dir: "cmd/mqcluster/doctor", uses: []string{"cmd/mqcluster/verb", "cmd/mqcluster/mqttclient", "configuration", "admin", "fault", "tls"}},

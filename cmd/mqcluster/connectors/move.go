@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,20 +31,27 @@ password of the old one is let in. So devices can be pointed over group by group
 func moveStartCommand(r *verb.Remote) *cobra.Command {
 	var m spec.MQTT
 	var filters []string
+	var sessions bool
 	cmd := &cobra.Command{
 		Use:   "start URL",
 		Short: "Begin a move",
 		Long: `Logs in at the old broker and makes the connector "move", a bridge at QoS 2 in both
-directions. Its user there must be allowed to publish and subscribe to all its topics.
-The password of a user who has none here is tried there at the first login, and kept.`,
+directions. Its user there must be allowed to publish and subscribe to all its topics: a
+test message has to reach the old broker and come back, or the command fails.
+The password of a user who has none here is tried there at the first login, and kept.
+When a client logs in here, its session there is taken over with its credentials.`,
 		Example: "  mqcluster move start tls://old.example.org:8883 --old-ca-file old-ca.pem \\\n    --user bridge --password-file bridge.password",
 		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
-			m.Address = args[0]
+			m.Address, m.LeaveSessions = args[0], !sessions
 			for _, f := range filters {
 				m.Topics = append(m.Topics, spec.Rule{Pattern: f, Way: spec.Both, QoS: 2})
 			}
-			change, err := startMove(ctx, c, &m)
-			return r.Changed(change, err, "the bridge runs: point the first devices here, and watch mqcluster move status")
+			change, proof, err := startMove(ctx, c, &m)
+			done := "the bridge runs: point the first devices here, and watch mqcluster move status"
+			if len(proof.Untested) > 0 {
+				done += "; a filter without a wildcard cannot be tested, so check these yourself: " + some(proof.Untested)
+			}
+			return r.Changed(change, err, done)
 		}),
 	}
 	f := cmd.Flags()
@@ -54,15 +62,16 @@ The password of a user who has none here is tried there at the first login, and 
 	f.StringVar(&m.PasswordFile, "password-file", "", "file with its password")
 	f.StringArrayVar(&filters, "topic", []string{"#"}, "filter of what is to be on both sides (repeatable)")
 	f.BoolVar(&m.Passwords, "passwords", true, "try the passwords of unknown users there")
+	f.BoolVar(&sessions, "sessions", true, "take over the sessions of clients there, with their credentials")
 	return cmd
 }
 
-// startMove returns when the bridge has subscribed there: a device that moved before would miss
-// messages.
-func startMove(ctx context.Context, c *admin.Client, m *spec.MQTT) (change admin.Change, err error) {
+// startMove returns when the bridge has carried a message both ways: a device that moved before
+// would miss messages. The trial sends one too, so that missing permissions change nothing.
+func startMove(ctx context.Context, c *admin.Client, m *spec.MQTT) (change admin.Change, proof origin.Proof, err error) {
 	text, err := (&spec.Spec{Name: fsm.MoveConnector, MQTT: m}).Text()
 	if err != nil {
-		return change, err
+		return change, proof, err
 	}
 	q, err := Request(text, ".")
 	if err == nil {
@@ -77,8 +86,13 @@ func startMove(ctx context.Context, c *admin.Client, m *spec.MQTT) (change admin
 			err = fmt.Errorf("the bridge is set, but %s: mend that, or name other filters with --topic", s.Problem)
 		}
 	}
+	if err == nil {
+		if proof, err = c.ProveMove(ctx); err != nil {
+			err = fmt.Errorf("the bridge is set, but %w", err)
+		}
+	}
 	if err != nil || !m.Passwords {
-		return change, err
+		return change, proof, err
 	}
 	answers, err := c.TestSources(ctx, origin.SourceTest{})
 	for _, a := range answers {
@@ -86,7 +100,7 @@ func startMove(ctx context.Context, c *admin.Client, m *spec.MQTT) (change admin
 			err = fmt.Errorf("the bridge runs, but no password is learnt from that broker (%s): mend that, or start again with --passwords=false", a.Detail)
 		}
 	}
-	return change, err
+	return change, proof, err
 }
 
 func moveStatusCommand(r *verb.Remote) *cobra.Command {
@@ -121,7 +135,8 @@ func moveFinishCommand(r *verb.Remote) *cobra.Command {
 		Use:   "finish",
 		Short: "End a move",
 		Long: `Ends the bridge and the trying of passwords, and says what is left behind. It refuses
-while the bridge is down or behind, or somebody still publishes at the old broker.
+while the bridge is down, is behind or fails a test message, while somebody still publishes
+at the old broker or a queue is being fetched, and while a user of --users has not come.
 Clients that only subscribe there cannot be seen from here.`,
 		Example: "  mqcluster move finish --users all-users.txt",
 		RunE: r.With(func(ctx context.Context, c *admin.Client, _ []string) error {
@@ -129,11 +144,18 @@ Clients that only subscribe there cannot be seen from here.`,
 			if err != nil {
 				return r.Changed(admin.Change{}, err, "", "no move is under way: nothing to do")
 			}
-			if why := report.unfinished(quiet); why != "" && !force {
+			why := report.unfinished(quiet)
+			if why == "" {
+				why = report.unproved(c.ProveMove(ctx))
+			}
+			if users != "" && len(report.NotSeen) > 0 {
+				why = strings.TrimSuffix(fmt.Sprintf("%d users have not come (%s); %s", len(report.NotSeen), some(report.NotSeen), why), "; ")
+			}
+			if why != "" && !force {
 				return fmt.Errorf("%s: see mqcluster move status, or give --force", why)
 			}
 			change, err := c.RemoveConnector(ctx, fsm.MoveConnector)
-			return cmp.Or(r.Show(report, err, func() { report.printLeft(r) }), verb.NotApplied(change))
+			return cmp.Or(r.Show(report, err, func() { report.printLeft(r, why) }), verb.NotApplied(change))
 		}),
 	}
 	usersFlag(cmd, &users)

@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin/origin"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
 	"github.com/mqcluster/mqcluster/problems"
+	"github.com/mqcluster/mqcluster/routing"
 )
 
 // report is how far a move is.
@@ -60,16 +61,42 @@ func (p *report) unfinished(quiet time.Duration) string {
 	switch {
 	case b.State != connector.Running:
 		return "the bridge does not run, and messages may wait at the old broker"
+	case b.Problem != "":
+		return "the bridge has a problem: " + b.Problem
 	case b.Backlog > 0 && time.Since(b.Oldest) > 5*time.Second:
 		return fmt.Sprintf("%d messages have not reached the old broker yet", b.Backlog)
 	case b.Refused > 0:
 		return fmt.Sprintf("the bridge has %d messages that one side refused", b.Refused)
+	case len(p.Draining) > 0:
+		return fmt.Sprintf("the queues of %d clients are still being fetched from the old broker (%s)", len(p.Draining), some(p.Draining))
 	case len(live) > 0:
 		return fmt.Sprintf("%d topics were published at the old broker within the last %v, such as %q", len(live), quiet, live[0])
 	case time.Since(b.Since) < quiet:
 		return fmt.Sprintf("the bridge has run for less than %v, too short to tell whether the old broker is quiet", quiet)
 	}
 	return ""
+}
+
+// unproved says why the old broker's silence proves nothing, "" if it does.
+func (p *report) unproved(proof origin.Proof, err error) string {
+	if err != nil {
+		return "the bridge fails its test, so the old broker may not be as quiet as it seems: " + err.Error()
+	}
+	for _, filter := range proof.Untested {
+		if len(p.topics(func(f origin.Flow) bool { return f.Old > 0 && routing.Match(filter, f.Topic) })) == 0 {
+			return fmt.Sprintf("the filter %s cannot be tested, and no message for it has come from the old broker", filter)
+		}
+	}
+	return ""
+}
+
+// some lists names within a sentence.
+func some(names []string) string {
+	const most = 20
+	if len(names) > most {
+		names = append(slices.Clip(names[:most]), fmt.Sprintf("and %d more", len(names)-most))
+	}
+	return verb.Printable(strings.Join(names, ", "))
 }
 
 // counted prints how many names there are, and the first of them.
@@ -87,6 +114,8 @@ func (p *report) print(r *verb.Remote) {
 	counted(r, "are connected here", p.Here)
 	counted(r, "were here, and are offline or went back", p.Away)
 	counted(r, "have not been seen", p.NotSeen)
+	fmt.Fprintln(r.Out, "\nClients")
+	counted(r, "are having their queue fetched from the old broker", p.Draining)
 	fmt.Fprintf(r.Out, "\nTopics since %s\n", verb.Stamp(p.Since))
 	counted(r, "were published here only", p.topics(func(f origin.Flow) bool { return f.Old == 0 }))
 	counted(r, "on both sides, last here", p.topics(func(f origin.Flow) bool { return f.Old > 0 && f.Moved }))
@@ -106,10 +135,16 @@ func (p *report) print(r *verb.Remote) {
 	}
 }
 
-func (p *report) printLeft(r *verb.Remote) {
+// printLeft is given the objection that --force has overridden, if there was one.
+func (p *report) printLeft(r *verb.Remote, objection string) {
 	fmt.Fprintf(r.Out, "The move has ended; %d users have come. Left behind:\n", len(p.Here)+len(p.Away))
 	counted(r, "users were not seen, and need a password here unless theirs was imported", p.NotSeen)
 	counted(r, "topics were last published at the old broker", p.topics(func(f origin.Flow) bool { return !f.Moved }))
 	fmt.Fprintf(r.Out, "%7d messages were still on their way to it, and %d refused ones are given up\n", p.Bridge.Backlog, p.Bridge.Refused)
-	fmt.Fprintln(r.Out, "The sessions at the old broker stay there with their queues, the bridge's too. It can be switched off.")
+	fmt.Fprintln(r.Out, "Sessions that were not taken over stay at the old broker with their queues, the bridge's too.")
+	if objection != "" {
+		fmt.Fprintln(r.Out, verb.Printable("Check before you switch it off: "+objection+"."))
+		return
+	}
+	fmt.Fprintln(r.Out, "It can be switched off.")
 }

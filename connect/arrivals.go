@@ -1,0 +1,103 @@
+package connect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+
+	"github.com/mqcluster/mqcluster/broker"
+	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/connect/takeover"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/outbound"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// What a move does for a client that logs in here: package takeover fetches its queue, and the
+// bridge keeps the will that it left at the old broker from arriving late.
+
+// Arrive is that of a broker.Migration.
+func (m *Manager) Arrive(a broker.Arrival) func(*fsm.Claimed) bool { return m.takeovers.Arrive(a) }
+
+// oldSessions returns the broker whose sessions are to be taken over, or nil.
+func (m *Manager) oldSessions() *takeover.OldBroker {
+	rec := m.Store.Connectors()[fsm.MoveConnector]
+	if rec == nil {
+		return nil
+	}
+	s := m.specOf(rec).MQTT
+	// A broker that knows the bridge by its certificate alone would take every login for the bridge's.
+	if s == nil || s.LeaveSessions || s.Cert != "" && s.User == "" {
+		return nil
+	}
+	return &takeover.OldBroker{
+		Version: rec.Version, BridgeUser: s.User, BridgeClient: cmp.Or(s.ClientID, m.bridgeClient(fsm.MoveConnector)),
+		Queues: m.Cluster.Reached(fsm.LevelAccess), MaxMessage: m.Broker.Config().MaxPacketSize,
+		Dial: func(ctx context.Context) (net.Conn, error) {
+			settings, err := m.oldTLS(s)
+			if err != nil {
+				return nil, err
+			}
+			return outbound.DialBroker(ctx, s.Address, settings)
+		},
+	}
+}
+
+// awaitBridge returns when the log has what the old broker has published until now. It gives up
+// when ctx ends or the bridge is down: outdated catches a will that comes later.
+func (m *Manager) awaitBridge(ctx context.Context) {
+	if node := m.bridgeNode(); node != "" {
+		if _, err := m.askFlush.Member(ctx, node, cluster.None{}); err != nil {
+			m.Logger.Debug("a login goes on without waiting for the bridge", "err", err)
+		}
+	}
+}
+
+func (m *Manager) flush(ctx context.Context, none cluster.None) (cluster.None, error) {
+	if err := m.running().Flush(ctx); err != nil {
+		return none, err
+	}
+	// This changes nothing, and is applied after all that this node has proposed before.
+	return none, m.Cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{}}})
+}
+
+// outdated reports whether a message is the will of a client that is connected here. A will that
+// several clients share does not say whose it is, and is let through.
+func (m *Manager) outdated(topic string, payload []byte) bool {
+	return m.Store.ConnectedWills(topic, payload) == 1
+}
+
+func (m *Manager) retained(topic string) (found *session.Message) {
+	view := m.Store.View()
+	err := view.Retained(topic, nil, view.Pos(), func(_ session.Pos, msg *session.Message) bool {
+		found = msg
+		return false
+	})
+	if err = errors.Join(err, view.Close()); err != nil {
+		m.Logger.Warn("a retained message cannot be read", "err", err)
+	}
+	return found
+}
+
+// moveCluster is a takeover.Cluster.
+type moveCluster struct{ *Manager }
+
+func (c moveCluster) Session(client string) *logpb.Session { return c.Store.Session(client) }
+
+func (c moveCluster) Deposit(ctx context.Context, put *logpb.SessionPut) error {
+	return c.Cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: put}})
+}
+
+func (c moveCluster) Forwarded(ctx context.Context) error {
+	upTo := c.Store.AppliedIndex()
+	var failed error
+	err := cluster.Await(ctx, takeover.Step, func() bool {
+		view := c.Store.View()
+		oldest, err := view.Queue(nil, fsm.ConnectorClient(fsm.MoveConnector), 0, 1)
+		failed = errors.Join(err, view.Close())
+		return failed != nil || len(oldest) == 0 || oldest[0].Pos.Index() > upTo
+	})
+	return errors.Join(err, failed)
+}

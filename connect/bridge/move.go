@@ -1,0 +1,134 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/connect/spec"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// Move is what the bridge of a move does beyond other bridges: it holds back outdated wills, can be
+// flushed, and proves that it works.
+type Move struct {
+	// Outdated reports whether a message from the old broker is the will of a client that is
+	// connected here.
+	Outdated func(topic string, payload []byte) bool
+	// Retained returns the retained message of a topic here, or nil.
+	Retained func(topic string) *session.Message
+
+	relay atomic.Pointer[Relay] // nil while the bridge is down
+}
+
+// moving is the state of one connection of such a bridge.
+type moving struct {
+	ended <-chan struct{}
+	// pings counts PINGREQs to the old broker, pongs those whose answer has passed the engine here.
+	pings, pongs atomic.Int64
+	received     atomic.Int64  // messages of QoS 1 and 2 from the old broker
+	lastID       atomic.Uint32 // of the newest message to it
+
+	testing sync.Mutex
+	test    atomic.Pointer[liveTest]
+}
+
+var errDown = errors.New("the bridge is not connected to the old broker")
+
+// connected may be called on nil.
+func (m *Move) connected() (*Relay, error) {
+	if m != nil {
+		if r := m.relay.Load(); r != nil {
+			return r, nil
+		}
+	}
+	return nil, errDown
+}
+
+// Flush returns when what the old broker had for the bridge is on its way into the log here. MQTT
+// has no packet for that, but a broker answers PINGREQ after all that its window let it send.
+func (m *Move) Flush(ctx context.Context) error {
+	r, err := m.connected()
+	if err != nil {
+		return err
+	}
+	tick := time.NewTicker(2 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		settled := r.moving.received.Load() - int64(r.local.flights.pending())
+		// Any answer with this number is to a PINGREQ that was written from now on.
+		ticket := r.moving.pings.Add(1)
+		if err := r.link.Ping(); err != nil {
+			return err
+		}
+		for answered := false; !answered; answered = r.moving.pongs.Load() >= ticket {
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-r.moving.ended:
+				return errDown
+			case <-tick.C:
+			}
+		}
+		if r.moving.received.Load()-settled <= int64(r.link.Window/2) {
+			return nil
+		}
+	}
+}
+
+func (r *Relay) ping() error {
+	r.moving.pings.Add(1)
+	return r.link.Ping()
+}
+
+// pong sends the old broker's PINGRESP on through the engine, behind the messages that came before.
+func (r *Relay) pong(out []byte, k packet) []byte {
+	if k.from == &r.local {
+		r.moving.pongs.Add(1)
+		return out
+	}
+	r.answered(k.frame)
+	return append(out, codec.TypePingreq<<4, 0)
+}
+
+// holdsBack reports whether a message is not to cross. topic is its name on the other side.
+func (r *Relay) holdsBack(k packet, p *codec.PublishPacket, topic string) (bool, error) {
+	if k.from == &r.local {
+		if p.QoS > 0 {
+			r.moving.lastID.Store(uint32(p.PacketID))
+		}
+		return false, nil
+	}
+	if p.QoS > 0 {
+		r.moving.received.Add(1)
+	}
+	if isTest(p.Topic) {
+		r.moving.test.Load().tell(k.frame)
+		return true, nil
+	}
+	if !r.Move.Outdated(topic, p.Payload) {
+		return false, nil
+	}
+	return true, r.restore(topic)
+}
+
+// restore sends the retained value of a topic to the old broker, where an outdated will has
+// replaced it. A newer value cannot be written between reading and writing this one.
+func (r *Relay) restore(topic string) error {
+	r.remote.order.Lock()
+	defer r.remote.order.Unlock()
+	here := r.Move.Retained(topic)
+	there, _, wanted := r.Spec.Topics.Map(spec.Out, topic)
+	if here == nil || !wanted {
+		return nil
+	}
+	properties, _ := marked(here, r.local.mark, r.remote.mark)
+	m, o := &session.Message{Topic: there, Payload: here.Payload, Properties: properties}, codec.PublishOptions{Retain: !r.link.NoRetain}
+	if r.remote.fits(m, o) != nil {
+		return nil
+	}
+	return r.remote.Write(codec.AppendPublish(nil, r.remote.Version, m, o))
+}

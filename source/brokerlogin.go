@@ -1,0 +1,33 @@
+package source
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+
+	"github.com/mqcluster/mqcluster/broker/peer"
+	"github.com/mqcluster/mqcluster/outbound"
+)
+
+// tryAt logs in at a broker and leaves its sessions as they were: one that the login has resumed
+// stays with its queue, and one that the login has made is ended.
+func tryAt(ctx context.Context, url string, settings func() (*tls.Config, error), l Login) error {
+	trust, err := settings()
+	if err != nil {
+		return err
+	}
+	h := peer.Stranger()
+	h.User, h.Password = l.User, l.Password
+	v, err := peer.Login(ctx, func(ctx context.Context) (net.Conn, error) { return outbound.DialBroker(ctx, url, trust) }, h)
+	switch {
+	case peer.Denied(err):
+		return ErrDenied
+	case err != nil:
+		return err
+	case v.Present:
+		_ = v.Leave(true) // it has answered
+	default:
+		_ = v.End(ctx) // likewise
+	}
+	return nil
+}
