@@ -92,6 +92,9 @@ func (s *server) answer(do func(*http.Request) ([]byte, error)) http.HandlerFunc
 		w.Header().Set("Content-Length", strconv.Itoa(len(body))) // strongSwan cannot read a chunked answer
 		w.Header().Set("Content-Type", "application/pkcs7-mime; smime-type=certs-only")
 		w.Header().Set("Content-Transfer-Encoding", "base64")
+		// strongSwan needs the rest of an answer in one TLS record. Behind the header, a long body
+		// would be split where net/http's buffer ends.
+		_ = http.NewResponseController(w).Flush()
 		_, _ = w.Write(body) //nolint:gosec // base64, and called so; a device that is gone asks again
 	}
 }
