@@ -93,7 +93,7 @@ func TestCertificatesBelongToTheirUser(t *testing.T) {
 	s.CLI("cert", "revoke", "--user", "s-1")
 	s.run("spare", s.publish(), "exit status")
 	s.run("spare", code+s.curlEnrol, "make a new code")
-	s.run("spare", "CODE="+s.code("--lifetime", "1m")+"\n"+s.curlEnrol, "")
+	s.run("spare", "CODE="+s.code()+"\n"+s.curlEnrol, "")
 	s.run("spare", s.publish(), "")
 	if _, err := s.TryCLI("", "cert", "revoke", "--user", "nobody"); err == nil {
 		t.Error("a mistyped name is reported as revoked")
@@ -109,11 +109,12 @@ func TestCertificatesBelongToTheirUser(t *testing.T) {
 	says(t, fmt.Sprint(err), "add --new-key")
 
 	if os.Getenv("E2E_LONG") != "" { // a certificate from a code lives a minute at least
+		s.run("off", "NAME=s-2 CODE="+s.code("--lifetime", "1m")+"\n"+s.curlEnrol, "")
 		again := "CODE=" + s.code() + "\n" + strings.Replace(request, "curl ", "curl --cert device.pem --key device.key ", 1)
-		s.run("spare", again, "already")
-		await(t, time.Minute+patience, func() bool { time.Sleep(time.Second); return s.try("spare", again) == "" },
+		s.run("off", again, "already")
+		await(t, time.Minute+patience, func() bool { time.Sleep(time.Second); return s.try("off", again) == "" },
 			func() string { return "a device with an expired certificate cannot enrol" })
-		s.run("spare", s.publish(), "")
+		s.run("off", s.publish(), "")
 	}
 }
 
