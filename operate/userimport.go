@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
@@ -24,12 +26,12 @@ func (op *Operator) ImportUsers(ctx context.Context, r admin.UserImport) (admin.
 	if err := checkImport(r); err != nil {
 		return out, fault.As(fault.Invalid, err)
 	}
-	puts, err := op.planImport(ctx, r, &out)
-	if err != nil {
+	if err := op.allowsImport(r); err != nil {
 		return out, err
 	}
-	if len(puts) == 0 {
-		return out, nil
+	puts, err := op.planImport(ctx, r, &out)
+	if err != nil || r.DryRun || len(puts) == 0 {
+		return out, err
 	}
 	out.Index, err = op.proposeAll(ctx, puts)
 	if err != nil {
@@ -39,27 +41,23 @@ func (op *Operator) ImportUsers(ctx context.Context, r admin.UserImport) (admin.
 	return out, err
 }
 
-// checkImport looks at every user before any is changed.
+// checkImport looks at every user before any is changed. Its error goes to the audit log, so
+// it gives positions and quotes nothing: in a misread file, any field may hold a password.
 func checkImport(r admin.UserImport) error {
 	if n := len(r.Users); n > admin.MaxImport {
 		return fmt.Errorf("%d users are too many for one import: send at most %d", n, admin.MaxImport)
 	}
 	var errs []error
-	seen := make(map[string]bool, len(r.Users))
-	for _, e := range r.Users {
-		switch {
-		case auth.ValidUser(e.Name) != nil:
-			errs = append(errs, auth.ValidUser(e.Name))
-		case seen[e.Name]:
-			errs = append(errs, fmt.Errorf("user %q is there twice: keep one", e.Name))
-		case (e.Hash == "") == (len(e.Password) == 0):
-			errs = append(errs, fmt.Errorf("user %q needs a password or the hash of one, and not both", e.Name))
-		case auth.ValidPassword(e.Password) != nil:
-			errs = append(errs, fmt.Errorf("user %q: %w", e.Name, auth.ValidPassword(e.Password)))
-		case e.Hash != "" && auth.ValidHash(e.Hash) != nil:
-			errs = append(errs, fmt.Errorf("user %q: %w", e.Name, auth.ValidHash(e.Hash)))
+	seen := make(map[string]int, len(r.Users))
+	for i, e := range r.Users {
+		err := checkEntry(e)
+		if first := seen[e.Name]; err == nil && first > 0 {
+			err = fmt.Errorf("it has the same name as user %d: keep one", first)
 		}
-		seen[e.Name] = true
+		if err != nil {
+			errs = append(errs, fmt.Errorf("user %d of the import: %w", i+1, err))
+		}
+		seen[e.Name] = i + 1
 	}
 	if r.Roles != nil {
 		errs = append(errs, auth.ValidRoles(*r.Roles))
@@ -67,46 +65,119 @@ func checkImport(r admin.UserImport) error {
 	return errors.Join(errs...)
 }
 
+func checkEntry(e admin.UserEntry) error {
+	password, hash := len(e.Password) > 0, e.Hash != ""
+	switch {
+	case auth.ValidUser(e.Name) != nil:
+		return errors.New("the name must be 1 to 255 bytes of UTF-8 without control characters")
+	case password && hash || e.NoPassword == (password || hash):
+		return errors.New("it needs exactly one of password, hash and no_password")
+	case hash && auth.ValidHash(e.Hash) != nil:
+		return errors.New("the hash is damaged, too costly or of an unsupported kind")
+	case auth.ValidRoles(e.Roles) != nil:
+		return errors.New("it has too many roles, or one that is not 1 to 255 bytes of UTF-8 without control characters")
+	}
+	_, err := entryExpiry(e)
+	return cmp.Or(err, auth.ValidPassword(e.Password))
+}
+
+// entryExpiry returns the entry's expiry as the log stores it, nil if it has none.
+func entryExpiry(e admin.UserEntry) (*int64, error) {
+	if e.Expires == "" {
+		return nil, nil
+	}
+	at, err := auth.ParseExpiry(e.Expires, time.UTC)
+	if at.IsZero() {
+		return new(int64), err
+	}
+	return new(at.UnixMilli()), err
+}
+
+// allowsImport refuses what some member could not apply or verify, before any user is changed.
+// It goes by the request alone, so that a dry run of a few users answers for a whole file.
+func (op *Operator) allowsImport(r admin.UserImport) error {
+	for _, e := range r.Users {
+		if auth.FromEMQX(e.Hash) && !op.cluster.Reached(fsm.LevelAccess) {
+			return fault.Errorf(fault.Conflict, "bcrypt and EMQX password hashes need feature level %d: update every node first", fsm.LevelAccess)
+		}
+		put := &logpb.UserPut{Hash: &e.Hash, NoPassword: e.NoPassword}
+		if at, _ := entryExpiry(e); at != nil && *at != 0 {
+			put.ExpiresAt = at
+		}
+		if err := op.cluster.Allows(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: put}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // planImport returns the changes that the import makes, and counts them. Hashes
 // are computed as many at a time as passwords are checked, so that an import
 // leaves the other cores to the clients.
 func (op *Operator) planImport(ctx context.Context, r admin.UserImport, out *admin.UserImportResult) ([]*logpb.Item, error) {
 	policy := op.store.Policy()
-	hashes, scrams := make([]string, len(r.Users)), make([]string, len(r.Users))
+	puts, outcomes := make([]*logpb.UserPut, len(r.Users)), make([]admin.UserOutcome, len(r.Users))
 	err := inParallel(ctx, len(r.Users), op.access.Workers(), func(_ context.Context, i int) (err error) {
 		e := r.Users[i]
-		if hashes[i] = e.Hash; e.Hash == "" {
-			u, _ := policy.User(e.Name)
-			if hashes[i], err = op.access.HashUnlessSame(u.Hash, e.Password); hashes[i] != u.Hash {
-				put := &logpb.UserPut{Name: e.Name}
-				op.access.SetScram(put, e.Password)
-				scrams[i] = put.Scram
+		u, known := policy.User(e.Name)
+		if len(e.Password) > 0 && (known || !r.DryRun) {
+			if e.Hash, err = op.access.HashUnlessSame(u.Hash, e.Password); err != nil {
+				return err
 			}
 		}
-		return err
+		puts[i], outcomes[i] = planUser(r, e, u, known)
+		if puts[i] != nil && puts[i].Hash != nil && len(e.Password) > 0 && !r.DryRun {
+			op.access.SetScram(puts[i], e.Password)
+		}
+		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	var items []*logpb.Item
-	for i, e := range r.Users {
-		u, known := policy.User(e.Name)
-		put := &logpb.UserPut{Name: e.Name, Hash: &hashes[i], Scram: scrams[i]}
-		if r.Roles != nil {
-			put.Roles, put.SetRoles = *r.Roles, true
+	for i, put := range puts {
+		out.Count(outcomes[i])
+		if put != nil {
+			items = append(items, &logpb.Item{Kind: &logpb.Item_UserPut{UserPut: put}})
 		}
-		switch {
-		case !known:
-			out.Added++
-		case u.Hash == hashes[i] && (r.Roles == nil || slices.Equal(u.Roles, *r.Roles)):
-			out.Unchanged++
-			continue
-		default:
-			out.Changed++
-		}
-		items = append(items, &logpb.Item{Kind: &logpb.Item_UserPut{UserPut: put}})
+	}
+	if r.DryRun || r.KeepExisting {
+		out.Users = outcomes
 	}
 	return items, nil
+}
+
+// planUser returns the change, if any, that turns u into the entry, whose password is hashed by now.
+func planUser(r admin.UserImport, e admin.UserEntry, u auth.User, known bool) (*logpb.UserPut, admin.UserOutcome) {
+	// The log refuses the change if somebody adds or removes the user in the meantime.
+	put := &logpb.UserPut{Name: e.Name, Create: !known && r.KeepExisting, Update: known, NoPassword: e.NoPassword && !known}
+	var differs []string
+	if e.Hash != "" && e.Hash != u.Hash {
+		put.Hash, differs = &e.Hash, append(differs, "password")
+	}
+	roles := r.Roles
+	if len(e.Roles) > 0 {
+		roles = &e.Roles
+	}
+	if roles != nil && !slices.Equal(*roles, u.Roles) {
+		put.Roles, put.SetRoles, differs = *roles, true, append(differs, "roles")
+	}
+	var expires int64
+	if !u.Expires.IsZero() {
+		expires = u.Expires.UnixMilli()
+	}
+	if at, _ := entryExpiry(e); at != nil && *at != expires {
+		put.ExpiresAt, differs = at, append(differs, "expiry")
+	}
+	switch {
+	case !known:
+		return put, admin.UserOutcome{Name: e.Name, Action: admin.UserAdded}
+	case len(differs) == 0:
+		return nil, admin.UserOutcome{Name: e.Name, Action: admin.UserUnchanged}
+	case r.KeepExisting:
+		return nil, admin.UserOutcome{Name: e.Name, Action: admin.UserSkipped, Differs: differs}
+	}
+	return put, admin.UserOutcome{Name: e.Name, Action: admin.UserChanged, Differs: differs}
 }
 
 // proposeAll proposes the items, not in order, and returns the index of the last.

@@ -42,6 +42,7 @@ var core = append([]string{"fsm", "fault", "problems", "metricset", "durable", "
 var layers = []layer{
 	{dir: "routing", pure: true},
 	{dir: "session", pure: true},
+	{dir: "auth/sheet", pure: true, also: []string{"golang.org/x/text"}, uses: []string{"auth", "textfile"}},
 	{dir: "auth", pure: true, also: []string{"golang.org/x/crypto"}, uses: []string{"routing"}},
 	{dir: "escape", pure: true},
 	{dir: "fault", pure: true},
@@ -88,7 +89,7 @@ var layers = []layer{
 	// The command line: what all verbs share, verbs of one subject each, and the program.
 	{dir: "cmd/mqcluster/verb", uses: []string{"configuration", "admin", "fault", "tls", "escape", "textfile"}},
 	{dir: "cmd/mqcluster/reference", uses: []string{"cmd/mqcluster/verb", "configuration", "fsm"}},
-	{dir: "cmd/mqcluster/access", uses: []string{"cmd/mqcluster/verb", "admin", "tls"}},
+	{dir: "cmd/mqcluster/access", uses: []string{"cmd/mqcluster/verb", "admin", "tls", "auth", "durable", "fault"}},
 	{dir: "cmd/mqcluster/certs", uses: []string{"cmd/mqcluster/verb", "admin", "tls", "durable"}},
 	{dir: "cmd/mqcluster/connectors", uses: []string{"cmd/mqcluster/verb", "admin", "connect/spec", "fsm", "auth", "routing", "fault", "problems", "textfile"}},
 	{dir: "cmd/mqcluster/migrate", uses: []string{"connect/spec", "fault", "cmd/mqcluster/verb", "configuration", "admin", "mosquitto", "textfile"}},

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
+	"github.com/mqcluster/mqcluster/auth/sheet"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
 )
 
@@ -32,7 +33,7 @@ func TestBlankBehindPassword(t *testing.T) {
 			t.Fatal(err)
 		}
 		var said bytes.Buffer
-		if _, err := readImport((&verb.Console{Err: &said}), path); err != nil || strings.Contains(said.String(), "a part of them: 1") != warns {
+		if _, err := readImport((&verb.Console{Err: &said}), path, sheet.Options{}); err != nil || strings.Contains(said.String(), "line 1: the password ends with a blank") != warns {
 			t.Errorf("%q: %q, %v", text, said.String(), err)
 		}
 	}
@@ -47,7 +48,6 @@ func TestSavedTexts(t *testing.T) {
 		name, text string
 		read       func() (any, error)
 	}{
-		{"users", "grün:geheim ä\n", func() (any, error) { return readImport(a, path) }},
 		{"password", "geheim ä\n", func() (any, error) { return (&verb.PasswordFlags{File: path}).ReadGiven(a) }},
 		{"rules", "allow both grün/#\n", func() (any, error) { return readRules(a, path) }},
 		{"rule sets", "user:grün:\n  - allow both ä/#\n", func() (any, error) { return readRuleSets(a, path) }},

@@ -1,136 +1,178 @@
 package access
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/auth/sheet"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
 )
-
-// importBatch is how many users go to the node at once: a node that hashes one
-// password after the other takes some seconds for them.
-const importBatch = 100
 
 // maxImport bounds a file of users, in bytes: two million with a hash each.
 const maxImport = 256 << 20
 
-// hashPrefix tells the hash of a password from a password.
-const hashPrefix = "$argon2id$"
+// The values of --existing.
+const (
+	existingKeep   = "keep"
+	existingUpdate = "update"
+)
+
+// importFlags are the flags of user import.
+type importFlags struct {
+	sheet.Options
+	roles            *[]string // nil without --role
+	existing, dir    string
+	dryRun           bool
+	passwords, certs bool
+	noPassword       bool
+	lifetime         time.Duration
+	rsa              int
+}
 
 func userImportCommand(r *verb.Remote) *cobra.Command {
+	o := importFlags{lifetime: 365 * 24 * time.Hour}
 	var roles []string
 	cmd := &cobra.Command{
 		Use:   "import FILE",
-		Short: "Add or change many users from a file",
-		Long: `Adds the users of a file, or gives them the password that it says where they exist
-already. A line is NAME:PASSWORD or NAME:HASH with a hash of the form $argon2id$...;
-a name has no colon, a password may have some. Empty lines and lines that begin with
-# are skipped. Passwords are hashed by the node, 30 ms of a core each; a user who has
-the password already is left alone, and so the same import may be run again. FILE -
-is standard input.`,
-		Example: `  mqcluster user import devices.txt --role device
-  sed 's/,/:/' devices.csv | mqcluster user import - --timeout 1m`,
+		Short: "Add many users from a table or a password file",
+		Long: `Adds the users of a file; - is standard input. The whole file is checked first: if a
+line is faulty or ambiguous, nothing changes. An import can be run again.
+
+A table has a header with the columns name, password, and optionally roles and
+expires, in any order. It is separated by commas, semicolons or tabs, and saved as
+UTF-8, UTF-16 or GBK. Other columns are ignored. A file without a header has lines of
+NAME:PASSWORD or NAME:HASH; empty lines and lines that begin with # are skipped.
+
+Mosquitto's and VerneMQ's hashes, bcrypt and argon2id are recognised. EMQX's table needs
+--hash-algorithm, and --salt-position or --iterations.
+
+An existing user that differs is skipped unless you give --existing update. The
+exception is a file of NAME:PASSWORD lines without another broker's hashes, which
+updates existing users unless you give --existing keep.
+
+Generated passwords and keys are saved in --dir before they are used, and a second
+run with the same directory continues where the first one stopped.`,
+		Example: `  mqcluster user import devices.csv --dry-run
+  mqcluster user import devices.csv --generate-passwords --generate-certs --dir secrets
+  mqcluster user import /etc/mosquitto/passwd --role device
+  mqcluster user import emqx.csv --hash-algorithm sha256 --salt-position suffix`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			users, err := readImport(r.Console, args[0])
-			if err != nil {
+			if cmd.Flags().Changed("role") {
+				o.roles = &roles
+			}
+			if err := o.check(cmd); err != nil {
 				return err
 			}
-			var set *[]string
-			if cmd.Flags().Changed("role") {
-				set = &roles
-			}
-			return importUsers(cmd, r, users, set)
+			return importFile(cmd, r, args[0], o)
 		},
 	}
-	cmd.Flags().StringSliceVar(&roles, "role", nil, "role of the users, in place of those that they have (repeatable)")
+	f := cmd.Flags()
+	f.StringSliceVar(&roles, "role", nil, "role of all users, after those in the table and in place of those that they have (repeatable)")
+	f.StringVar(&o.existing, "existing", "", "keep or update users that exist and differ")
+	f.BoolVar(&o.dryRun, "dry-run", false, "show what would be added, changed and skipped")
+	f.BoolVar(&o.passwords, "generate-passwords", false, "generate the missing passwords into "+passwordsFile+" in --dir")
+	f.BoolVar(&o.certs, "generate-certs", false, "issue a certificate for each user into --dir")
+	f.BoolVar(&o.noPassword, "no-password", false, "accept rows without a password; new users then log in by certificate only")
+	f.StringVar(&o.dir, "dir", "", "directory for generated passwords and certificates; it is created")
+	f.Var(verb.DurationFlag(&o.lifetime), "cert-lifetime", "how long the certificates are valid")
+	f.IntVar(&o.rsa, "cert-rsa", 0, "RSA keys of so many bits in place of ECDSA, for old devices: 2048, 3072 or 4096")
+	f.StringVar(&o.Hashes.Algorithm, "hash-algorithm", "", "EMQX's password hash: plain, md5, sha, sha256, sha512, bcrypt, or pbkdf2-sha256 and the like")
+	f.StringVar(&o.Hashes.SaltPosition, "salt-position", "", "EMQX's salt position: prefix, suffix or disable")
+	f.IntVar(&o.Hashes.Iterations, "iterations", 0, "EMQX's PBKDF2 iterations")
+	f.StringVar(&o.Format, "format", "", "table or lines (default: detected)")
+	f.StringVar(&o.Encoding, "encoding", "", "utf-8 or gbk (default: detected)")
 	return cmd
 }
 
-// importUsers sends the users in batches and prints what came of all.
-func importUsers(cmd *cobra.Command, r *verb.Remote, users []admin.UserEntry, roles *[]string) error {
-	total := admin.UserImportResult{Change: admin.Change{NotApplied: []string{}}}
-	for done := 0; done < len(users); {
-		batch := users[done:min(done+importBatch, len(users))]
-		err := r.Call(cmd, func(ctx context.Context, c *admin.Client) error {
-			result, err := c.ImportUsers(ctx, admin.UserImport{Users: batch, Roles: roles})
-			if err != nil {
-				return err
-			}
-			total.Added += result.Added
-			total.Changed += result.Changed
-			total.Unchanged += result.Unchanged
-			if result.Index > 0 { // nothing was to be changed without
-				total.Change = result.Change
-			}
-			return nil
-		})
-		if err != nil {
-			return fmt.Errorf("%d of %d users are imported: %w", done, len(users), err)
-		}
-		for _, e := range batch {
-			clear(e.Password)
-		}
-		done += len(batch)
+func (o *importFlags) check(cmd *cobra.Command) error {
+	o.PasswordOptional = o.passwords || o.certs || o.noPassword
+	switch generates := o.passwords || o.certs; {
+	case o.existing != "" && o.existing != existingKeep && o.existing != existingUpdate:
+		return verb.Usagef("--existing is %q: write keep or update", o.existing)
+	case generates && o.dir == "":
+		return verb.Usagef("generated passwords and certificates need a directory: add --dir")
+	case !generates && o.dir != "":
+		return verb.Usagef("--dir is for generated files: add --generate-passwords or --generate-certs")
+	case !o.certs && (cmd.Flags().Changed("cert-lifetime") || o.rsa != 0):
+		return verb.Usagef("--cert-lifetime and --cert-rsa need --generate-certs")
+	case !slices.Contains([]int{0, 2048, 3072, 4096}, o.rsa):
+		return verb.Usagef("--cert-rsa is %d: write 2048, 3072 or 4096", o.rsa)
+	case o.lifetime <= 0:
+		return verb.Usagef("--cert-lifetime must be positive, such as 90d")
 	}
-	return r.Report(total, total.Change, nil, fmt.Sprintf("%d users added, %d changed, %d unchanged", total.Added, total.Changed, total.Unchanged))
+	if err := o.Validate(); err != nil {
+		return verb.Usagef("%w", err)
+	}
+	return verb.Exclusive(cmd, false, "generate-passwords", "no-password")
 }
 
-func readImport(a *verb.Console, path string) ([]admin.UserEntry, error) {
-	text, err := a.ReadText(path, maxImport)
+// keepsExisting decides whether existing users are left alone. Scripts rely on a plain
+// NAME:PASSWORD file to change passwords, so only that kind updates without being asked.
+func (o *importFlags) keepsExisting(s *sheet.Sheet) bool {
+	if o.existing != "" {
+		return o.existing == existingKeep
+	}
+	return s.Format != sheet.FormatLines || o.PasswordOptional ||
+		slices.ContainsFunc(s.Users, func(u sheet.User) bool { return auth.Foreign(u.Hash) })
+}
+
+func importFile(cmd *cobra.Command, r *verb.Remote, path string, o importFlags) error {
+	s, err := readImport(r.Console, path, o.Options)
+	if err != nil {
+		return err
+	}
+	run := newImportRun(r, s, o)
+	defer run.close()
+	if o.dir != "" {
+		if run.files, err = openImportDir(o.dir, o.dryRun); err != nil {
+			return err
+		}
+	}
+	// One client serves the whole import, and --timeout bounds each request.
+	err = r.Call(cmd, func(_ context.Context, c *admin.Client) error {
+		defer run.progress.End()
+		run.client = c
+		return run.run(cmd.Context())
+	})
+	if err != nil {
+		return err
+	}
+	return run.report()
+}
+
+// readImport reads the users of a file and warns of what it ignored or assumed.
+func readImport(a *verb.Console, path string, o sheet.Options) (*sheet.Sheet, error) {
+	in := a.In
+	if path != "-" {
+		file, err := os.Open(path)
+		if err != nil {
+			return nil, fmt.Errorf("the file of users cannot be read: %w", err)
+		}
+		defer file.Close()
+		in = file
+	}
+	data, err := io.ReadAll(io.LimitReader(in, maxImport+1))
+	defer clear(data)
 	if err != nil {
 		return nil, fmt.Errorf("the file of users cannot be read: %w", err)
 	}
-	defer clear(text)
-	users, err := parseImport(text)
-	blank := 0
-	for _, u := range users {
-		if verb.EndsBlank(u.Password) {
-			blank++
-		}
+	if len(data) > maxImport {
+		return nil, fmt.Errorf("the file of users is too large: split it into parts of at most %d MiB", maxImport>>20)
 	}
-	if blank > 0 {
-		fmt.Fprintf(a.Err, "warning: passwords with a blank at their end, which is a part of them: %d\n", blank)
+	s, err := sheet.Read(data, o)
+	if err != nil {
+		return nil, fmt.Errorf("nothing is imported:\n%w", err)
 	}
-	return users, err
-}
-
-// parseImport reads the lines of an import. Errors name the line and never what
-// may be a password.
-func parseImport(text []byte) ([]admin.UserEntry, error) {
-	var users []admin.UserEntry
-	n := 0
-	for line := range bytes.Lines(text) {
-		n++
-		line = bytes.TrimSuffix(line, []byte("\n"))
-		if len(bytes.TrimSpace(line)) == 0 || line[0] == '#' {
-			continue
-		}
-		name, secret, found := bytes.Cut(line, []byte(":"))
-		switch {
-		case !found:
-			return nil, fmt.Errorf("line %d of the users has no colon: write NAME:PASSWORD", n)
-		case len(name) == 0:
-			return nil, fmt.Errorf("line %d of the users has no name before its colon: write NAME:PASSWORD", n)
-		case len(secret) == 0:
-			return nil, fmt.Errorf("line %d of the users has no password behind its colon: add users without one with mqcluster user add --no-password", n)
-		case len(secret) > verb.MaxSecret:
-			return nil, fmt.Errorf("line %d of the users has a password longer than the %d bytes that MQTT carries: shorten it", n, verb.MaxSecret)
-		}
-		e := admin.UserEntry{Name: string(name)}
-		if bytes.HasPrefix(secret, []byte(hashPrefix)) {
-			e.Hash = string(bytes.TrimSpace(secret))
-		} else {
-			e.Password = bytes.Clone(secret)
-		}
-		users = append(users, e)
+	for _, note := range s.Notes {
+		fmt.Fprintln(a.Err, "warning:", note)
 	}
-	if len(users) == 0 {
-		return nil, errors.New("there are no users to import: write NAME:PASSWORD on each line")
-	}
-	return users, nil
+	return s, nil
 }

@@ -1,66 +1,293 @@
 package access
 
 import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/auth/sheet"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
+	"github.com/mqcluster/mqcluster/fault"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
-func TestParseImport(t *testing.T) {
-	for _, tt := range []struct {
-		name, text string
-		want       []admin.UserEntry
-		err        string
-	}{
-		{name: "password", text: "a:secret\nb: with : colons \n", want: []admin.UserEntry{
-			{Name: "a", Password: []byte("secret")}, {Name: "b", Password: []byte(" with : colons ")}}},
-		{name: "hash", text: "a:$argon2id$v=19$m=1024,t=1,p=1$c2FsdA$c3Vt", want: []admin.UserEntry{
-			{Name: "a", Hash: "$argon2id$v=19$m=1024,t=1,p=1$c2FsdA$c3Vt"}}},
-		{name: "skipped lines", text: "# devices\n\n \na:p\n", want: []admin.UserEntry{{Name: "a", Password: []byte("p")}}},
-		{name: "no colon", text: "a:p\nhunter2\n", err: "line 2 of the users has no colon"},
-		{name: "no name", text: ":hunter2\n", err: "line 1 of the users has no name"},
-		{name: "no password", text: "a:\n", err: "line 1 of the users has no password"},
-		{name: "long password", text: "a:" + strings.Repeat("x", verb.MaxSecret+1), err: "longer than the 65535 bytes"},
-		{name: "long line", text: "a:p\n" + strings.Repeat("x", 3*verb.MaxSecret), err: "line 2 of the users has no colon"},
-		{name: "nobody", text: "# none\n", err: "there are no users"},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			got, err := parseImport([]byte(tt.text))
-			if tt.err != "" {
-				if err == nil || !strings.Contains(err.Error(), tt.err) || strings.Contains(err.Error(), "hunter2") {
-					t.Fatalf("got error %v, want %q and no password", err, tt.err)
-				}
-				return
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			if diff := cmp.Diff(tt.want, got); diff != "" {
-				t.Error(diff)
-			}
-		})
+// importNode stands in for a node that users are imported into.
+type importNode struct {
+	ca        *mtls.CA
+	passwords map[string]string
+	certs     []admin.Cert
+	requests  []admin.UserImport
+	old       bool // it is below the feature level of expiry dates
+	// loseAnswer counts changes down; the one that reaches 0 is made, and its answer is lost.
+	loseAnswer int
+}
+
+func newImportNode(t *testing.T) *importNode {
+	t.Helper()
+	ca, err := mtls.NewCA("0123456789abcdef", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &importNode{ca: ca, passwords: map[string]string{}}
+}
+
+func (n *importNode) answer() error {
+	if n.loseAnswer--; n.loseAnswer == 0 {
+		return errors.New("interrupted")
+	}
+	return nil
+}
+
+func (n *importNode) importUsers(_ context.Context, r admin.UserImport) (out admin.UserImportResult, err error) {
+	n.requests = append(n.requests, r)
+	for _, e := range r.Users {
+		if n.old && e.Expires != "" {
+			return out, errors.New("update every node first")
+		}
+		o := admin.UserOutcome{Name: e.Name, Action: admin.UserChanged}
+		switch password, known := n.passwords[e.Name]; {
+		case !known:
+			o.Action = admin.UserAdded
+		case password == string(e.Password) || e.NoPassword:
+			o.Action = admin.UserUnchanged
+		case r.KeepExisting:
+			o.Action = admin.UserSkipped
+		}
+		if !r.DryRun && (o.Action == admin.UserAdded || o.Action == admin.UserChanged) {
+			n.passwords[e.Name] = string(e.Password)
+		}
+		out.Count(o)
+		out.Users = append(out.Users, o)
+	}
+	return out, n.answer()
+}
+
+func (n *importNode) issueCert(_ context.Context, r admin.CertRequest) (out admin.IssuedCert, err error) {
+	if out.CertPEM, err = n.ca.Sign(r.CSR, mtls.Profile{Kind: mtls.KindClient, Name: r.Name, Lifetime: r.Lifetime}, time.Now()); err != nil {
+		return out, err
+	}
+	certs, err := mtls.ParseCertificates("issued", out.CertPEM)
+	if err != nil {
+		return out, err
+	}
+	out.CAPEM = n.ca.CertPEM()
+	n.certs = append(n.certs, admin.Cert{Serial: mtls.Serial(certs[0]), Subject: r.Name, NotAfter: certs[0].NotAfter})
+	return out, n.answer()
+}
+
+// load runs an import of text and returns what it printed.
+func (n *importNode) load(text string, o importFlags) (string, error) {
+	var out bytes.Buffer
+	r := &verb.Remote{Timeout: time.Minute}
+	r.Console = &verb.Console{In: strings.NewReader(text), Out: &out, Err: &out}
+	o.PasswordOptional, o.lifetime = o.passwords || o.certs, time.Hour
+	s, err := readImport(r.Console, "-", o.Options)
+	if err != nil {
+		return "", err
+	}
+	run := newImportRun(r, s, o)
+	defer run.close()
+	if o.dir != "" {
+		if run.files, err = openImportDir(o.dir, o.dryRun); err != nil {
+			return "", err
+		}
+	}
+	c := &admin.Client{}
+	c.ImportUsers, c.IssueCert = n.importUsers, n.issueCert
+	c.CA = func(context.Context) (admin.CACerts, error) { return admin.CACerts{PEM: n.ca.CertPEM()}, nil }
+	c.ListCerts = func(context.Context) ([]admin.Cert, error) { return n.certs, nil }
+	c.ListUsers = func(context.Context, string) (users []admin.User, _ error) {
+		for name := range n.passwords {
+			users = append(users, admin.User{Name: name})
+		}
+		return users, nil
+	}
+	run.client = c
+	if err = run.run(context.Background()); err == nil {
+		err = run.report()
+	}
+	return out.String(), err
+}
+
+func (n *importNode) mustLoad(t *testing.T, text string, o importFlags, want ...string) {
+	t.Helper()
+	out, err := n.load(text, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, part := range want {
+		if !strings.Contains(out, part) {
+			t.Errorf("the import printed\n%swant %q", out, part)
+		}
 	}
 }
 
-// What is read is as many users as there are lines for them, each with a name
-// and either a password or a hash.
-func FuzzParseImport(f *testing.F) {
-	for _, seed := range []string{"a:b\n", "a:$argon2id$x\n#c\n\n", "a\n", ":\n", "a:b\nc::d"} {
-		f.Add(seed)
+// importedFiles returns the files of a directory, and checks that only the owner can read them.
+func importedFiles(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		t.Fatal(err)
 	}
-	f.Fuzz(func(t *testing.T, text string) {
-		users, err := parseImport([]byte(text))
-		if err == nil && (len(users) == 0 || len(users) > strings.Count(text, "\n")+1) {
-			t.Errorf("%d users", len(users))
+	files := map[string]string{}
+	for _, e := range entries {
+		info, statErr := e.Info()
+		data, err := os.ReadFile(filepath.Join(dir, e.Name()))
+		if err != nil || statErr != nil || info.Mode().Perm() != 0o600 {
+			t.Fatalf("%s: %v, %v, %v", e.Name(), info, statErr, err)
 		}
-		for _, u := range users {
-			if u.Name == "" || strings.ContainsAny(u.Name, ":\n") || (u.Hash == "") == (len(u.Password) == 0) {
-				t.Errorf("%+v", u)
+		files[e.Name()] = string(data)
+	}
+	return files
+}
+
+func TestImportContinuesAfterInterruption(t *testing.T) {
+	const text = "name\ndev1\n=dev2\n"
+	for step := 1; step <= 3; step++ { // the users, then each certificate
+		n := newImportNode(t)
+		o := importFlags{passwords: true, certs: true, dir: filepath.Join(t.TempDir(), "new", "secrets")}
+		n.loseAnswer = step
+		if _, err := n.load(text, o); err == nil {
+			t.Fatalf("step %d was not interrupted", step)
+		}
+		before := importedFiles(t, o.dir)
+		n.mustLoad(t, text, o, "0 users added, 0 changed, 2 unchanged\n", "0 passwords generated")
+		after := importedFiles(t, o.dir)
+		for name, content := range before {
+			if after[name] != content {
+				t.Errorf("step %d: %s was replaced", step, name)
 			}
 		}
-	})
+		want := passwordsHeader + "dev1," + n.passwords["dev1"] + "\n'=dev2," + n.passwords["=dev2"] + "\n"
+		if after[passwordsFile] != want || len(after) != 6 {
+			t.Errorf("step %d: %d files, passwords %q, want %q", step, len(after), after[passwordsFile], want)
+		}
+		n.mustLoad(t, text+"dev3\n", o, "1 users added", "1 passwords generated", "1 certificates issued")
+		if got := importedFiles(t, o.dir)[passwordsFile]; got != want+"dev3,"+n.passwords["dev3"]+"\n" {
+			t.Errorf("step %d: with one more user: %q", step, got)
+		}
+	}
+}
+
+func TestImportKeepsExistingUsers(t *testing.T) {
+	const bcrypt = "$2b$05$abcdefghijklmnopqrstuuw1copAhc.4AWQbz4gN7TLydc0GVEKLq"
+	for _, tt := range []struct {
+		text, existing, want string
+	}{
+		{"name,password\na,new", "", "old"},
+		{"name,password\na,new", existingUpdate, "new"},
+		{"a:new", "", "new"},
+		{"a:new", existingKeep, "old"},
+		{"a:new\nb:" + bcrypt, "", "old"},
+	} {
+		n := newImportNode(t)
+		n.passwords["a"] = "old"
+		out, err := n.load(tt.text, importFlags{existing: tt.existing})
+		if err != nil || n.passwords["a"] != tt.want || strings.Contains(out, "--existing update") != (tt.want == "old") {
+			t.Errorf("%+v: the password is %q: %s%v", tt, n.passwords["a"], out, err)
+		}
+	}
+	n := newImportNode(t)
+	n.passwords["a"], n.passwords["b"] = "old", "old"
+	o := importFlags{passwords: true, certs: true, dir: t.TempDir()}
+	n.mustLoad(t, "name,password\na,\nb,new", o, "2 skipped", "lines 2, 3: the user exists")
+	if files := importedFiles(t, o.dir); len(files) > 0 {
+		t.Errorf("secrets for skipped users: %v", files)
+	}
+}
+
+// A node of an earlier release refuses fields that it does not know.
+func TestImportOfLinesSendsReleasedFields(t *testing.T) {
+	n := newImportNode(t)
+	n.mustLoad(t, "a:p\n", importFlags{})
+	want := []admin.UserImport{{Users: []admin.UserEntry{{Name: "a", Password: []byte{0}}}}} // wiped by now
+	if diff := cmp.Diff(want, n.requests); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestImportDryRun(t *testing.T) {
+	n := newImportNode(t)
+	n.passwords["b"] = "old"
+	o := importFlags{dryRun: true, passwords: true, certs: true, roles: &[]string{"all"}, dir: filepath.Join(t.TempDir(), "new")}
+	n.mustLoad(t, "name,roles,expires\na,own,2001-01-01T00:00:00Z\nb,,", o, "own,all", "2001-01-01T00:00:00Z", "skip", "line 2: the expiry has passed",
+		"1 users would be added, 0 changed, 0 unchanged, 1 skipped", "1 passwords would be generated", "1 certificates would be issued")
+	if _, err := os.Stat(o.dir); err == nil || len(n.passwords) != 1 || len(n.certs) > 0 {
+		t.Errorf("the dry run changed something: %v, %v, %v", err, n.passwords, n.certs)
+	}
+}
+
+func TestImportChecksBeforeItChanges(t *testing.T) {
+	var many strings.Builder
+	for i := range importBatch {
+		fmt.Fprintf(&many, "many%d,\n", i)
+	}
+	write := func(name string) func(*importNode, string) error {
+		return func(_ *importNode, dir string) error {
+			return os.WriteFile(filepath.Join(dir, name), []byte("mine\n"), 0o600)
+		}
+	}
+	for _, tt := range []struct {
+		rows, want string
+		prepare    func(n *importNode, dir string) error
+	}{
+		{rows: "../x,", want: "line 4 has a name that cannot be a file name"},
+		{rows: "CA,", want: "cannot be a file name"},
+		{rows: "NEW,", want: "lines 3 and 4 differ only in letter case"},
+		{rows: strings.Repeat("x", 65) + ",", want: "too long for a certificate"},
+		{rows: many.String() + "last,2040-01-01", want: "update every node first", prepare: func(n *importNode, _ string) error { n.old = true; return nil }},
+		{want: "dev.pem is expired, revoked", prepare: func(n *importNode, _ string) error { n.certs[0].Revoked = true; return nil }},
+		{want: "new.pem", prepare: write("new.pem")},
+		{want: "new.key", prepare: write("new.key")},
+		{want: "not the cluster's current CA", prepare: write(caFile)},
+		{want: "is not as user import wrote it", prepare: write(passwordsFile)},
+		{want: "another import is writing", prepare: func(_ *importNode, dir string) error {
+			d, err := openImportDir(dir, false)
+			t.Cleanup(d.close)
+			return err
+		}},
+	} {
+		n := newImportNode(t)
+		o := importFlags{passwords: true, certs: true, dir: t.TempDir()}
+		n.mustLoad(t, "name\ndev", o)
+		if tt.prepare != nil {
+			if err := tt.prepare(n, o.dir); err != nil {
+				t.Fatal(err)
+			}
+		}
+		before := importedFiles(t, o.dir)
+		if _, err := n.load("name,expires\ndev,\nnew,\n"+tt.rows, o); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("got %v, want %q", err, tt.want)
+		}
+		if len(n.passwords) != 1 || len(n.certs) != 1 || !cmp.Equal(before, importedFiles(t, o.dir)) {
+			t.Errorf("%s: something was changed", tt.want)
+		}
+	}
+	n := newImportNode(t)
+	if _, err := n.load("name\ndev", importFlags{passwords: true, dir: filepath.Join(os.DevNull, "x")}); err == nil || len(n.requests) > 0 {
+		t.Errorf("a directory that cannot be made: %v, %d requests", err, len(n.requests))
+	}
+}
+
+func TestImportWaitsForTheRateLimit(t *testing.T) {
+	run := newImportRun(&verb.Remote{Timeout: time.Minute, Output: verb.Output{Console: &verb.Console{}}}, &sheet.Sheet{}, importFlags{})
+	calls := 0
+	_, err := within(t.Context(), run, func(context.Context, string) (string, error) {
+		if calls++; calls == 1 {
+			return "", fault.Errorf(fault.TooMany, "ask more slowly")
+		}
+		return "", fault.Errorf(fault.Invalid, "no")
+	}, "")
+	if calls != 2 || fault.KindOf(err) != fault.Invalid {
+		t.Errorf("%d calls, %v", calls, err)
+	}
 }

@@ -1,0 +1,66 @@
+package sheet
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/mqcluster/mqcluster/auth"
+)
+
+const digestPattern = `([[:xdigit:]]{32}|[[:xdigit:]]{40}|[[:xdigit:]]{56}|[[:xdigit:]]{64}|[[:xdigit:]]{96}|[[:xdigit:]]{128}|[A-Za-z0-9+/]{86}==)`
+
+var (
+	// bareDigest matches a value with the length and alphabet of a digest. A random password may too.
+	bareDigest = regexp.MustCompile(`^` + digestPattern + `$`)
+	// hashed matches the ways in which other software writes hashes.
+	hashed = regexp.MustCompile(`(?i)^(` + strings.Join([]string{
+		`\$(\d[a-z]?|g?y|apr1|md5|sha\d*|scrypt|emqx|(argon2|bcrypt|pbkdf2|scram)[\w-]*)\$`, // crypt(3) and PHC
+		`\$[\w-]+\$\S{30,}$`,
+		`\{(s?sha|s?md5|crypt|bcrypt|scrypt|pbkdf2|argon2)[\w.-]*\}`,           // LDAP, Spring
+		`(pbkdf2|argon2|bcrypt|scrypt|scram-sha|sha\d+|md5)[\w-]*[$:]\S{20,}$`, // mosquitto-go-auth, Django, PostgreSQL
+		`\*[[:xdigit:]]{40}$`,                   // MySQL
+		`[a-z0-9+/=]{8,}:\d+:[a-z0-9+/=]{40,}$`, // salt, iterations and sum
+		digestPattern + `"?[,;\t]`,              // a digest and the rest of its row
+	}, "|") + `)`)
+)
+
+// looksHashed also sees a hash in quotes, or locked as in /etc/shadow.
+func looksHashed(text string) bool { return hashed.MatchString(strings.TrimLeft(text, " \t\"'!")) }
+
+const algorithmAdvice = "name the old broker's algorithm with --hash-algorithm, or use --hash-algorithm plain if these are the passwords themselves"
+
+// secret is a password or a hash, as the file has it.
+type secret struct {
+	text, salt string
+	declared   bool // its column is titled as a hash
+}
+
+// readSecret sets the user's password or hash. A hash never becomes a password, since
+// anyone who has seen the file could log in with it.
+func (r *reader) readSecret(s secret, u *User) (err error) {
+	text, algorithm := strings.TrimSpace(s.text), r.Hashes.Algorithm
+	switch {
+	case auth.ValidHash(text) == nil:
+		u.Hash = text
+	case algorithm == Plain && s.salt != "" && r.Hashes.SaltPosition != auth.SaltDisable:
+		return errors.New("has a plain password with a salt: remove the salt from it, and use --salt-position disable")
+	case algorithm == Plain:
+		u.Password = []byte(s.text)
+	case looksHashed(text):
+		return errors.New("has a hash that is damaged, too costly or of an unsupported kind: possible are argon2id, Mosquitto's and VerneMQ's $6$ and $7$, bcrypt, " +
+			"and EMQX's table with its header; if it is the password itself, use --hash-algorithm plain")
+	case algorithm == Bcrypt:
+		return errors.New("has no bcrypt hash")
+	case algorithm != "":
+		if u.Hash, err = r.Hashes.Hash(text, s.salt); err != nil {
+			return fmt.Errorf("does not fit --hash-algorithm, --salt-position and --iterations: %w", err)
+		}
+	case s.declared || s.salt != "":
+		return errors.New("has a hash that does not say how it was made: " + algorithmAdvice)
+	default:
+		u.Password = []byte(s.text)
+	}
+	return nil
+}

@@ -1,0 +1,215 @@
+// Package sheet reads lists of users: tables saved by a spreadsheet or another broker, and
+// NAME:PASSWORD lines. It knows nothing of a cluster.
+//
+// A file that could be read in two ways is refused. Errors and notes give line and column
+// numbers and never the content of a row, because any cell may be a misplaced password.
+package sheet
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/auth"
+)
+
+// Values of Options.Format and Options.Encoding; the empty string detects them.
+const (
+	FormatLines = "lines"
+	FormatTable = "table"
+	UTF8        = "utf-8"
+	GBK         = "gbk"
+)
+
+// Values of Options.Hashes.Algorithm besides those of auth.EMQX.
+const (
+	Plain  = "plain" // values that only resemble a hash are passwords
+	Bcrypt = "bcrypt"
+)
+
+// Options are what a file does not say about itself.
+type Options struct {
+	Format, Encoding string
+	Hashes           auth.EMQX
+	// PasswordOptional accepts rows that have neither a password nor a hash.
+	PasswordOptional bool
+	// Zone is for expiry dates without one; nil is the local zone.
+	Zone *time.Location
+}
+
+// Validate checks the options without a file.
+func (o Options) Validate() error {
+	switch {
+	case o.Format != "" && o.Format != FormatLines && o.Format != FormatTable:
+		return errors.New("the format is unknown: use lines or table")
+	case o.Encoding != "" && o.Encoding != UTF8 && o.Encoding != GBK:
+		return errors.New("the encoding is unknown: use utf-8 or gbk; UTF-16 is detected")
+	}
+	switch h := o.Hashes; h.Algorithm {
+	case "", Bcrypt, Plain:
+		if h.Iterations != 0 || h.SaltPosition != "" && (h.Algorithm != Plain || h.SaltPosition != auth.SaltDisable) {
+			return errors.New("a salt position or iterations need a hash algorithm that has them, such as sha256 or pbkdf2-sha256")
+		}
+		return nil
+	}
+	return o.Hashes.Validate()
+}
+
+// User is one row. An empty cell leaves its field nil or empty.
+type User struct {
+	Line     int
+	Name     string
+	Password []byte
+	Hash     string // as auth.Verify reads it
+	Roles    []string
+	Expires  *time.Time // the zero time is never
+}
+
+// Sheet is the content of a file.
+type Sheet struct {
+	Users []User
+	// Format is FormatLines or FormatTable.
+	Format string
+	// Notes say what was ignored or assumed.
+	Notes []string
+}
+
+// Read returns all users of a file, or an error that lists the lines at fault.
+func Read(data []byte, o Options) (*Sheet, error) {
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	if o.Zone == nil {
+		o.Zone = time.Local
+	}
+	doc, err := decode(data, o.Encoding)
+	if err != nil {
+		return nil, err
+	}
+	r, err := readAny(doc, o)
+	if err != nil {
+		return nil, err
+	}
+	return r.finish()
+}
+
+// readAny chooses between the two formats.
+func readAny(doc document, o Options) (*reader, error) {
+	if o.Format == FormatLines {
+		return readLines(doc, o), nil
+	}
+	h := findHeader(doc.text)
+	if o.Format == FormatTable {
+		if h == nil {
+			return nil, fmt.Errorf("none of the first %d lines is a header: %s", headerWithin, headerAdvice)
+		}
+		return readTable(doc, h, o)
+	}
+	lines := readLines(doc, o)
+	switch {
+	case h == nil:
+		return lines, nil
+	case lines.failed > 0 || len(lines.Users) == 0:
+		return readTable(doc, h, o)
+	case h.fitsNextRow():
+		return nil, fmt.Errorf("line %d is a header, but the file also reads as NAME:PASSWORD lines: choose with --format table or --format lines", h.line)
+	}
+	return lines, nil // the header is a comment, or part of a password
+}
+
+// maxProblems is how many faulty lines an error lists.
+const maxProblems = 10
+
+// reader collects the users and the faults of one file.
+type reader struct {
+	Sheet
+	Options
+	doubtful bool           // the encoding is a guess that nothing confirms
+	lineOf   map[string]int // by user name
+	problems []error
+	failed   int
+	remarks  []remark
+}
+
+// remark is a note that applies to some rows.
+type remark struct {
+	text        string
+	first, rows int
+}
+
+func newReader(doc document, format string, o Options) *reader {
+	r := &reader{Sheet: Sheet{Format: format}, Options: o, doubtful: doc.doubtful, lineOf: map[string]int{}}
+	if doc.guessed {
+		r.Notes = append(r.Notes, "the file is not UTF-8 and is read as GBK")
+	}
+	return r
+}
+
+// add takes the user of a line, or notes why the line has none.
+func (r *reader) add(line int, u User, err error) {
+	if err == nil {
+		err = r.check(u)
+	}
+	if err != nil {
+		if r.failed++; r.failed <= maxProblems {
+			r.problems = append(r.problems, fmt.Errorf("line %d %w", line, err))
+		}
+		return
+	}
+	u.Line, r.lineOf[u.Name] = line, line
+	r.Users = append(r.Users, u)
+}
+
+// check applies the rules that both formats share.
+func (r *reader) check(u User) error {
+	text := u.Name + string(u.Password) + strings.Join(u.Roles, "")
+	switch {
+	case u.Name == "":
+		return errors.New("has no name")
+	case auth.ValidUser(u.Name) != nil:
+		return errors.New("has a name with a control character or of more than 255 bytes")
+	case looksHashed(u.Name):
+		return errors.New("has a password hash where the name belongs")
+	case r.lineOf[u.Name] != 0:
+		return fmt.Errorf("has the same name as line %d: keep one", r.lineOf[u.Name])
+	case auth.ValidPassword(u.Password) != nil:
+		return errors.New("has a password longer than the 65535 bytes that MQTT carries: shorten it")
+	case len(u.Password) == 0 && u.Hash == "" && !r.PasswordOptional:
+		return errors.New("has no password: " + passwordAdvice)
+	case r.doubtful && !isASCII(text):
+		return errors.New("is not UTF-8, and may not be GBK either: save the file as UTF-8, or confirm with --encoding gbk")
+	}
+	return nil
+}
+
+const passwordAdvice = "add one, or use --generate-passwords, --generate-certs or --no-password"
+
+func (r *reader) remark(line int, text string) {
+	for i := range r.remarks {
+		if r.remarks[i].text == text {
+			r.remarks[i].rows++
+			return
+		}
+	}
+	r.remarks = append(r.remarks, remark{text, line, 1})
+}
+
+func (r *reader) finish() (*Sheet, error) {
+	switch {
+	case r.failed > maxProblems:
+		return nil, errors.Join(append(r.problems, fmt.Errorf("and %d more", r.failed-maxProblems))...)
+	case r.failed > 0:
+		return nil, errors.Join(r.problems...)
+	case len(r.Users) == 0:
+		return nil, errors.New("there are no users to import: write NAME:PASSWORD on each line, or a table with a header")
+	}
+	for _, m := range r.remarks {
+		where := fmt.Sprintf("line %d", m.first)
+		if m.rows > 1 {
+			where += fmt.Sprintf(" and %d more", m.rows-1)
+		}
+		r.Notes = append(r.Notes, where+": "+m.text)
+	}
+	return &r.Sheet, nil
+}

@@ -1,0 +1,174 @@
+package access
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/mqcluster/mqcluster/admin"
+	mtls "github.com/mqcluster/mqcluster/tls"
+)
+
+const (
+	caFile = "ca.pem"
+	// maxCertName is the length of a certificate's common name, in characters [RFC 5280, A.1].
+	maxCertName = 64
+	// maxFileName leaves room in 255 bytes for the extension and a temporary name.
+	maxFileName = 220
+)
+
+// checkCerts refuses what would stop the certificates halfway, and finds those of earlier runs.
+func (run *importRun) checkCerts(ctx context.Context) error {
+	lineOf := make(map[string]int, len(run.rows))
+	for _, row := range run.rows {
+		folded := strings.ToLower(row.Name)
+		switch {
+		case strings.HasPrefix(folded, ".") || strings.ContainsAny(folded, `/\`) || folded == "ca":
+			return fmt.Errorf("line %d has a name that cannot be a file name: use one without slashes that does not begin with a dot and is not ca", row.Line)
+		case utf8.RuneCountInString(row.Name) > maxCertName || len(row.Name) > maxFileName:
+			return fmt.Errorf("line %d has a name that is too long for a certificate: use at most %d characters", row.Line, maxCertName)
+		case lineOf[folded] != 0:
+			return fmt.Errorf("the names on lines %d and %d differ only in letter case, and would be one file on some systems: import them into separate directories", lineOf[folded], row.Line)
+		}
+		lineOf[folded] = row.Line
+	}
+	ctx, cancel := context.WithTimeout(ctx, run.remote.Timeout)
+	defer cancel()
+	cas, err := run.client.CA(ctx)
+	if err != nil {
+		return err
+	}
+	if err := run.files.checkCA(cas.PEM); err != nil {
+		return err
+	}
+	certs, err := run.client.ListCerts(ctx)
+	if err != nil {
+		return err
+	}
+	valid := map[string]string{} // user by serial number
+	for _, c := range certs {
+		if !c.Revoked && c.NotAfter.After(time.Now()) {
+			valid[c.Serial] = c.Subject
+		}
+	}
+	for _, row := range run.rows {
+		if row.hasCert, err = run.files.hasCert(row.Name, valid); err != nil {
+			return fmt.Errorf("line %d: %w: move the user's certificate and key away, or choose another --dir", row.Line, err)
+		}
+	}
+	return nil
+}
+
+func (d *importDir) checkCA(current []byte) error {
+	if there, err := d.has(caFile); !there {
+		return err
+	}
+	saved, err := os.ReadFile(d.file(caFile))
+	if err == nil && !bytes.Equal(saved, current) {
+		err = fmt.Errorf("%s is not the cluster's current CA: move it away, or choose another --dir", d.file(caFile))
+	}
+	return err
+}
+
+// hasCert reports whether the directory has a valid certificate and its key for the user. A key
+// alone is from an interrupted run and is used. Anything else is an error, not to be overwritten.
+func (d *importDir) hasCert(name string, valid map[string]string) (bool, error) {
+	certFile, keyFile := d.file(name+".pem"), d.file(name+".key")
+	cert, certErr := d.has(name + ".pem")
+	key, keyErr := d.has(name + ".key")
+	if err := errors.Join(certErr, keyErr); err != nil || !cert && !key {
+		return false, err
+	}
+	if !cert {
+		_, err := mtls.RequestFor(keyFile)
+		return false, err
+	}
+	pair, err := mtls.ReadPair(certFile, keyFile)
+	if err != nil {
+		return false, err
+	}
+	if valid[mtls.Serial(pair.Leaf)] != name {
+		return false, fmt.Errorf("%s is expired, revoked, or not this cluster's certificate for the user", certFile)
+	}
+	return true, nil
+}
+
+// issueCerts issues the missing certificates. A skipped user gets none, since it may be
+// somebody else of the same name.
+func (run *importRun) issueCerts(ctx context.Context) error {
+	var rows []*importRow
+	for _, row := range run.rows {
+		if !row.hasCert && !row.skipped() {
+			rows = append(rows, row)
+		}
+	}
+	if run.result.Certificates = len(rows); run.dryRun {
+		return nil
+	}
+	for done, row := range rows {
+		run.progress.Say("certificates: %d of %d", done, len(rows))
+		if err := run.issueCert(ctx, row.Name); err != nil {
+			return fmt.Errorf("the users are imported, and %d of %d certificates are issued; run the same command again for the rest: %w", done, len(rows), err)
+		}
+	}
+	return nil
+}
+
+// issueCert makes the key here and saves it first, so that no certificate is ever issued for a
+// key that is then lost.
+func (run *importRun) issueCert(ctx context.Context, name string) error {
+	d := run.files
+	err := d.create(name+".key", func() ([]byte, error) { return newClientKey(run.rsa) })
+	if err != nil {
+		return err
+	}
+	request, err := mtls.RequestFor(d.file(name + ".key"))
+	if err != nil {
+		return err
+	}
+	issued, err := within(ctx, run, run.client.IssueCert, admin.CertRequest{Name: name, Lifetime: run.lifetime, CSR: request})
+	if err != nil {
+		return err
+	}
+	if err := d.create(caFile, func() ([]byte, error) { return issued.CAPEM, nil }); err != nil {
+		return err
+	}
+	return d.create(name+".pem", func() ([]byte, error) { return issued.CertPEM, nil })
+}
+
+// create writes a file with mode 0600, unless it exists.
+func (d *importDir) create(name string, content func() ([]byte, error)) error {
+	if there, err := d.has(name); there || err != nil {
+		return err
+	}
+	data, err := content()
+	if err != nil {
+		return err
+	}
+	return mtls.WritePrivate(d.file(name), data)
+}
+
+// newClientKey returns an RSA key of so many bits as PEM, or an ECDSA key for 0.
+func newClientKey(bits int) ([]byte, error) {
+	var key crypto.Signer
+	var err error
+	if bits > 0 {
+		key, err = rsa.GenerateKey(rand.Reader, bits)
+	} else {
+		key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("generating a key: %w", err)
+	}
+	return mtls.MarshalKey(key)
+}
