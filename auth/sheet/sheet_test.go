@@ -12,7 +12,6 @@ import (
 	"unicode/utf16"
 
 	gocmp "github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
 	"golang.org/x/text/encoding/simplifiedchinese"
 
 	"github.com/mqcluster/mqcluster/auth"
@@ -84,7 +83,13 @@ func encode(t *testing.T, text, encoding string) (data []byte) {
 }
 
 func diffUsers(want, got []User) string {
-	return gocmp.Diff(want, got, cmpopts.IgnoreFields(User{}, "Line"), cmpopts.EquateEmpty())
+	if slices.EqualFunc(want, got, func(a, b User) bool {
+		return a.Name == b.Name && string(a.Password) == string(b.Password) && a.Hash == b.Hash && slices.Equal(a.Roles, b.Roles) &&
+			(a.Expires == b.Expires || a.Expires != nil && b.Expires != nil && a.Expires.Equal(*b.Expires))
+	}) {
+		return "" // thousands of tables are compared, and Diff is slow
+	}
+	return gocmp.Diff(want, got)
 }
 
 func TestOneSheetInEveryForm(t *testing.T) {
@@ -254,7 +259,7 @@ func TestRefused(t *testing.T) {
 		{text: h + "a,p", o: hashes("", "prefix", 0), want: "need a hash algorithm"},
 
 		{text: h + "a,hunter2,x", want: "line 2 has 3 cells, and the header on line 1 has 2"},
-		{text: "password,name,hall\np,a,\nx,hunter2,b,", want: "line 3 has 4 cells"},
+		{text: "password,name,hall\nx,hunter2,b,", want: "line 2 has 4 cells"},
 		{text: h + "a;hunter2", want: "line 2 has 1 cells"},
 		{text: h + "a,\"hunter2\nb,p", want: "line 2 has a quote that is never closed"},
 		{text: "name,password,x\na,p,\"1\n2\"\nb,\"x\"hunter2,", want: "line 4 has text after a closing quote"},

@@ -34,7 +34,6 @@ func readTable(doc document, h *header, o Options) (*reader, error) {
 	r.doubtful = r.doubtful && !slices.ContainsFunc(h.titles, func(c cell) bool {
 		return !isASCII(normalTitle(c.text)) && columnOf(c.text) != unknown
 	})
-	cells := 0 // of the first row
 	for rows := h.rows; rows.rest != ""; {
 		line := rows.line
 		record, err := rows.next()
@@ -45,11 +44,8 @@ func readTable(doc document, h *header, o Options) (*reader, error) {
 		if width(record) == 0 {
 			continue
 		}
-		if cells == 0 {
-			cells = len(record)
-		}
 		var u User
-		if err = h.checkShape(record, cells); err == nil {
+		if err = h.checkShape(record); err == nil {
 			u, err = r.row(line, h, record)
 		}
 		r.add(line, u, err)
@@ -57,15 +53,15 @@ func readTable(doc document, h *header, o Options) (*reader, error) {
 	return r, nil
 }
 
-// checkShape refuses a row whose cells may have shifted. Empty cells at the end are accepted
-// where the header or the first row has them too.
-func (h *header) checkShape(record []cell, first int) error {
+// checkShape refuses a row whose cells may have shifted. With three columns or more, even an empty
+// extra cell may be the last column, pushed out by a separator in the password.
+func (h *header) checkShape(record []cell) error {
 	n, titled := len(record), width(h.titles)
 	switch {
 	case n < titled:
 		return fmt.Errorf("has %d cells, and the header on line %d has %d: use the header's separator, and keep empty cells", n, h.line, titled)
-	case width(record) > titled || n > len(h.titles) && n != first:
-		return fmt.Errorf("has %d cells, and the header on line %d has %d: quote cells that contain the separator, and give every column a title", n, h.line, titled)
+	case width(record) > titled || n > len(h.titles) && titled > 2:
+		return fmt.Errorf("has %d cells, and the header on line %d has %d: quote cells that contain the separator, and remove extra cells or give them a title", n, h.line, titled)
 	case columnOf(h.cell(record, h.nameKind()).text).names() && !h.certain(), newHeader(record).certain():
 		return errors.New("is a second header: remove it")
 	}
