@@ -4,12 +4,14 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 
@@ -36,9 +38,9 @@ type Deps struct {
 	Trusts func(*x509.Certificate) bool
 	// Memory is the node's memory limit in bytes, which sizes the password cache.
 	Memory uint64
-	// Kick ends the connection of a client for an MQTT 5 reason, and reports whether it had
-	// one.
-	Kick func(client string, reason byte) bool
+	// Kick ends a client's connection from an address with an MQTT 5 reason, and reports whether
+	// there was one.
+	Kick func(client string, remote netip.AddrPort, reason byte) bool
 	// OldBroker may be nil.
 	OldBroker  OldBroker
 	Logger     *slog.Logger
@@ -51,7 +53,7 @@ type Control struct {
 	cluster *cluster.Cluster
 	store   *fsm.Store
 	trusts  func(*x509.Certificate) bool
-	kick    func(client string, reason byte) bool
+	kick    func(client string, remote netip.AddrPort, reason byte) bool
 	log     *slog.Logger
 	reg     prometheus.Registerer
 
@@ -114,9 +116,10 @@ func Open(ctx context.Context, d Deps) (*Control, error) {
 	return a, nil
 }
 
-// Configure takes over what has changed in the configuration: the limits of abuse, and the
-// cost of passwords.
+// Configure applies what has changed in the configuration: the limits of abuse, the cost of
+// passwords, and which sources there are.
 func (a *Control) Configure() error {
+	a.PolicyChanged()
 	a.guard.configure(a.cfg().Abuse)
 	return a.verifier.SetCost(a.cfg().Auth.HashCost())
 }
@@ -143,68 +146,56 @@ func (a *Control) Close() error {
 // certificate where the listener says so, else that in a token in the place of the
 // password, else user name and password. Where several are there they must agree.
 func (a *Control) Authenticate(ctx context.Context, c broker.Credentials) (string, error) {
-	if err := a.guard.admits(c, c.Username); err != nil {
+	// Failed logins count for the user, however its name is spelt.
+	name := c.Username
+	if u, known := a.store.Policy().Find(name); known {
+		name = u.Name
+	}
+	if err := a.guard.admits(c, name); err != nil {
 		return "", err
 	}
-	user, err := a.prove(ctx, c)
-	return user, a.guard.judged(c, user, err)
+	e, err := a.prove(ctx, c)
+	if err == nil {
+		err = a.admit(ctx, c, e)
+	}
+	name = cmp.Or(e.user, name)
+	return name, a.guard.judged(c, name, err)
 }
 
-// prove returns the user that the credentials prove.
-func (a *Control) prove(ctx context.Context, c broker.Credentials) (string, error) {
+// prove returns what the credentials prove. Whether that gives access is for admit to say.
+func (a *Control) prove(ctx context.Context, c broker.Credentials) (evidence, error) {
 	l := a.proofs.listenerOf(c)
-	policy := a.store.Policy()
 	certName, err := certificateUser(l, c)
-	if err != nil {
-		return "", err
-	}
 	switch {
+	case err != nil:
+		return evidence{}, err
 	case certName != "":
 		if c.HasUsername && c.Username != certName {
-			return "", fmt.Errorf("%w: the certificate is of user %q and the CONNECT of user %q: use one name", auth.ErrUnknownUser, certName, c.Username)
+			return evidence{}, fmt.Errorf("%w: the certificate is of user %q and the CONNECT of user %q: use one name", auth.ErrUnknownUser, certName, c.Username)
 		}
-		a.proofs.shown(c, certName, 0)
-		return certName, admits(policy, certName)
+		return evidence{user: certName}, nil
 	case a.tokens != nil && identity.IsToken(c.Password):
 		return a.proveToken(ctx, c)
 	case !c.HasUsername && l != nil && l.AllowAnonymous:
-		a.proofs.shown(c, "", 0)
-		return "", nil
-	case !c.HasUsername:
-		return "", auth.ErrNoCredentials
+		return evidence{}, nil
+	case c.Username == "" || len(c.Password) == 0:
+		return evidence{}, auth.ErrNoCredentials
 	}
-	return c.Username, a.provePassword(ctx, c)
+	return a.provePassword(ctx, c)
 }
 
-// verifyPassword compares the password with the hash in the log.
-func (a *Control) verifyPassword(ctx context.Context, c broker.Credentials) error {
-	policy := a.store.Policy()
-	// Noted first: a change while the password is being verified is seen too.
-	u, ok := policy.User(c.Username)
-	if ok {
-		a.proofs.shown(c, c.Username, u.Version)
+// admit ends every kind of login: it asks the user's source where that is due, and applies the rule
+// that the connection has to satisfy from then on.
+func (a *Control) admit(ctx context.Context, c broker.Credentials, e evidence) (err error) {
+	if e.confirmed.IsZero() { // else the source has accepted it just now
+		if e.confirmed, err = a.confirm(ctx, e); err != nil {
+			return err
+		}
 	}
-	if err := a.verifier.Authenticate(ctx, policy, c.Username, c.Password); err != nil {
-		return err
+	if s := a.sourceOf(e.user); s == nil || s.CanLookup() {
+		e.login = nil
 	}
-	// A change that came before the note was looked for in vain there.
-	if now, still := a.store.Policy().User(c.Username); !still || now.Disabled || now.Version != u.Version {
-		return auth.ErrWrongPassword
-	}
-	a.keepScram(u, c.Password)
-	return nil
-}
-
-// admits reports whether a user that a certificate proves may connect.
-func admits(p *auth.Policy, name string) error {
-	u, ok := p.User(name)
-	switch {
-	case !ok:
-		return auth.ErrUnknownUser
-	case u.Disabled:
-		return auth.ErrDisabled
-	}
-	return nil
+	return a.proofs.admit(c, e, a.facts)
 }
 
 // certificateUser is the user that the certificate names, empty where the

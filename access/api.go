@@ -23,15 +23,15 @@ func (a *Control) CertUser(leaf *x509.Certificate) (string, admin.Role, error) {
 	if err != nil {
 		return "", "", fault.As(fault.Unauthenticated, err)
 	}
-	// The connection may be older than the revocation.
-	if a.store.Revoked(mtls.Serial(leaf)) {
-		return "", "", fault.Errorf(fault.Unauthenticated, "the certificate of %q was revoked: issue a new one with mqcluster cert issue", name)
+	// Checked for each request: the connection may be older than a revocation or an expiry.
+	p := &proof{cert: leaf, serial: mtls.Serial(leaf), evidence: evidence{user: name}}
+	if _, err = a.confirm(a.ctx, p.evidence); err == nil {
+		_, err = a.facts().valid(p)
 	}
-	policy := a.store.Policy()
-	if err := admits(policy, name); err != nil {
+	if err != nil {
 		return "", "", fault.Errorf(fault.Unauthenticated, "the certificate is of %q: %s", name, err)
 	}
-	u, _ := policy.User(name)
+	u, _ := a.store.Policy().User(name)
 	role := admin.UserRole(u.Roles)
 	if role == "" {
 		return "", "", fault.Errorf(fault.Denied, "user %q has no role here: give it api-viewer, api-operator or api-admin with mqcluster user roles %s", name, name)

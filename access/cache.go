@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -27,7 +28,7 @@ type pageRequest struct {
 // openCache creates the password cache and serves it to the peers.
 func (a *Control) openCache(memory uint64) error {
 	a.memory = auth.NewMemory(auth.MemoryConfig{
-		Limit: cacheLimit(memory), OnRemember: func(e auth.Entry) { a.cacheSync.share(e.User) },
+		Limit: cacheLimit(memory), OnRemember: func(e auth.Entry) { a.cacheSync.share(e.Credential) },
 	})
 	push := cluster.Serve(a.cluster, "/v1/remember", func(_ context.Context, batch []auth.Entry) (cluster.None, error) {
 		for _, e := range batch {
@@ -49,7 +50,7 @@ func (a *Control) openCache(memory uint64) error {
 		},
 	}
 	return a.reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "mqcluster_node_password_cache_entries", Help: "Users whose verified password is cached on this node.",
+		Name: "mqcluster_node_password_cache_entries", Help: "Verified passwords that are cached on this node.",
 	}, func() float64 { return float64(a.memory.Len()) }))
 }
 
@@ -75,20 +76,21 @@ func (a *Control) refreshLoop() {
 // login. An entry from a peer that is further in the log stays.
 func (a *Control) dropOutdated(applied uint64, policy *auth.Policy) {
 	a.memory.DeleteFunc(func(e auth.Entry) bool {
-		u, ok := policy.User(e.User)
-		return (!ok || u.Version != e.Version) && session.Pos(e.Version).Index() < applied
+		u, _ := policy.User(e.User)
+		valid := slices.ContainsFunc(u.ValidPasswords(), func(p auth.Password) bool { return p.ID == e.Version })
+		return !valid && session.Pos(e.Version).Index() < applied
 	})
 }
 
 // refreshConnected renews what a login earns for every client that is still connected. Otherwise
 // the most stable clients would be the first to be forgotten.
 func (a *Control) refreshConnected() {
-	var users []string
+	var passwords []auth.Credential
 	for _, c := range a.proofs.admitted() {
-		a.guard.trust(c.address, c.user)
-		if _, ok := a.memory.Touch(c.user); ok {
-			users = append(users, c.user)
+		a.guard.trust(c.address, c.User)
+		if _, ok := a.memory.Touch(c.Credential); ok {
+			passwords = append(passwords, c.Credential)
 		}
 	}
-	a.cacheSync.share(users...)
+	a.cacheSync.share(passwords...)
 }

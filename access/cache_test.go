@@ -30,7 +30,7 @@ const cacheLatency = time.Second
 func cacheNodes(t *testing.T, limit int) (a, b, c *cacheNode) {
 	nodes := map[string]*cacheNode{"a": {}, "b": {}, "c": {}}
 	for name, n := range nodes {
-		n.memory = auth.NewMemory(auth.MemoryConfig{Limit: limit, OnRemember: func(e auth.Entry) { n.cacheSync.share(e.User) }})
+		n.memory = auth.NewMemory(auth.MemoryConfig{Limit: limit, OnRemember: func(e auth.Entry) { n.cacheSync.share(e.Credential) }})
 		n.guard = &guard{throttle: auth.NewThrottle(auth.ThrottleConfig{PerUser: 1}), guests: auth.NewTally[netip.Addr](1, guestFor)}
 		n.cacheSync = &cacheSync{
 			cache: n.memory, log: slog.New(slog.DiscardHandler), ctx: t.Context(),
@@ -78,10 +78,15 @@ func (n *cacheNode) verified(users int) {
 }
 
 func (n *cacheNode) connect(user, address string) broker.Credentials {
-	c := broker.Credentials{Address: netip.MustParseAddrPort(address)}
+	c := broker.Credentials{Username: user, Address: netip.MustParseAddrPort(address)}
 	n.proofs.open(nil, broker.ConnInfo{Remote: c.Address}, nil)
-	n.proofs.shown(c, user, 1)
 	return c
+}
+
+// admit marks the connection as one that has logged in with the user's first password.
+func (n *cacheNode) admit(c broker.Credentials) {
+	p := n.proofs.all[connKey{c.Listener, c.Address}]
+	p.evidence, p.admitted = evidence{user: c.Username, password: 1, version: 1}, true
 }
 
 func TestCacheReachesPeerAfterPartition(t *testing.T) {
@@ -146,7 +151,7 @@ func TestConnectedUserIsNotEvicted(t *testing.T) {
 		giveKey(a, b, c)
 		a.memory.Remember("connected", 1, nil)
 		a.memory.Remember("gone", 1, nil)
-		a.proofs.admit(a.connect("connected", "192.0.2.1:1"))
+		a.admit(a.connect("connected", "192.0.2.1:1"))
 		for i := range 50 {
 			a.refreshConnected()
 			b.memory.Remember(fmt.Sprint("visitor", i), 1, nil)
@@ -164,7 +169,7 @@ func TestConnectedClientStaysTrusted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, _ := cacheNodes(t, 0)
 		device, guesser := a.connect("device", "192.0.2.1:1"), a.connect("device", "192.0.2.2:1")
-		a.proofs.admit(device)
+		a.admit(device)
 		a.guard.trust(device.Address.Addr(), "device")
 		for range 40 * 24 * time.Hour / refreshEvery {
 			a.refreshConnected()
@@ -187,7 +192,7 @@ func TestOutdatedEntriesAreErased(t *testing.T) {
 	for user, index := range map[string]uint64{"same": 3, "changed": 3, "removed": 3, "ahead": 11} {
 		a.memory.Remember(user, at(index), nil)
 	}
-	a.dropOutdated(10, auth.NewPolicy(1, slices.Values([]auth.User{{Name: "same", Version: at(3)}, {Name: "changed", Version: at(10)}}), nil))
+	a.dropOutdated(10, auth.NewPolicy(1, slices.Values([]auth.User{{Name: "same", Hash: "h", Version: at(3)}, {Name: "changed", Hash: "h", Version: at(10)}}), nil))
 	if a.memory.Len() != 2 || !a.memory.Known("same", at(3), nil) || !a.memory.Known("ahead", at(11), nil) {
 		t.Error(a.memory.Page(0, 10))
 	}

@@ -44,7 +44,7 @@ type cacheSync struct {
 // cacheLink is the state of one peer, guarded by cacheSync.mu.
 type cacheLink struct {
 	peer          string
-	unsent        map[string]struct{} // user names
+	unsent        map[auth.Credential]struct{}
 	tried, pulled bool
 	wake          chan struct{}
 	stop          context.CancelFunc
@@ -79,7 +79,7 @@ func (s *cacheSync) followMembers() {
 	for _, peer := range peers {
 		if s.links[peer] == nil {
 			ctx, stop := context.WithCancel(s.ctx) //nolint:gosec // the link keeps stop
-			l := &cacheLink{peer: peer, unsent: map[string]struct{}{}, wake: make(chan struct{}, 1), stop: stop}
+			l := &cacheLink{peer: peer, unsent: map[auth.Credential]struct{}{}, wake: make(chan struct{}, 1), stop: stop}
 			s.links[peer] = l
 			s.wg.Go(func() { s.run(ctx, l) })
 		}
@@ -114,15 +114,15 @@ func (s *cacheSync) ready() bool {
 	return s.warm
 }
 
-// share queues the entries of users for all peers. It does not block.
-func (s *cacheSync) share(users ...string) {
+// share queues the entries of passwords for all peers. It does not block.
+func (s *cacheSync) share(passwords ...auth.Credential) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.followMembers()
 	for _, l := range s.links {
-		for _, user := range users {
+		for _, p := range passwords {
 			if len(l.unsent) < s.cache.Limit() {
-				l.unsent[user] = struct{}{}
+				l.unsent[p] = struct{}{}
 			}
 		}
 		select {
@@ -190,15 +190,15 @@ func (s *cacheSync) pullAll(ctx context.Context, peer string) error {
 func (s *cacheSync) nextBatch(l *cacheLink) (batch []auth.Entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for user := range l.unsent {
+	for p := range l.unsent {
 		if len(batch) == pushBatch {
 			return batch
 		}
-		delete(l.unsent, user)
-		if e, ok := s.cache.Touch(user); ok {
+		delete(l.unsent, p)
+		if e, ok := s.cache.Touch(p); ok {
 			batch = append(batch, e)
 		}
 	}
-	l.unsent = map[string]struct{}{} // an emptied map keeps its memory
+	l.unsent = map[auth.Credential]struct{}{} // an emptied map keeps its memory
 	return batch
 }

@@ -2,7 +2,7 @@ package access
 
 import (
 	"context"
-	"crypto/x509"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -26,9 +26,8 @@ func (a *Control) Distrust() {
 	a.PolicyChanged()
 }
 
-// expelLoop ends the connections whose user may connect no longer, whose
-// password was changed, whose certificate was revoked, or who are banned. What the others may do,
-// the broker looks up again by itself.
+// expelLoop ends the connections that have lost their access. What the others may do, the broker
+// looks up again by itself.
 func (a *Control) expelLoop() {
 	for {
 		select {
@@ -40,19 +39,36 @@ func (a *Control) expelLoop() {
 	}
 }
 
-// expelBroken ends the connections whose proof holds no longer.
+// ExpelExpired ends the connections whose user, certificate or token has expired. It is a chore.
+func (a *Control) ExpelExpired(context.Context) {
+	if a.proofs.anyExpired(time.Now()) {
+		a.expelBroken()
+	}
+}
+
+// expelBroken ends the connections that have lost their access.
 func (a *Control) expelBroken() {
 	a.expelMu.Lock()
 	defer a.expelMu.Unlock()
-	var trusts func(*x509.Certificate) bool
-	if a.caChanged.Swap(false) {
-		trusts = a.trusts
-	}
-	for _, p := range a.proofs.broken(a.store.Policy(), a.store.Bans(), a.store.Revoked, trusts) {
-		a.log.Info("a client may be connected no longer", "client", p.client)
-		if p.client == "" || !a.kick(p.client, codec.ReasonNotAuthorized) {
-			_ = p.conn.Close() // it has no session yet that could be told
+	for _, lost := range a.proofs.sweep(func() facts {
+		f := a.facts()
+		if a.caChanged.Swap(false) {
+			f.trusts = a.trusts
 		}
+		return f
+	}) {
+		a.expel(lost)
+	}
+}
+
+func (a *Control) expel(l loss) {
+	a.log.Info("a client is disconnected because it has lost its access", "client", l.client, "user", l.user, "why", l.why)
+	reason := codec.ReasonNotAuthorized
+	if errors.Is(l.why, errTokenExpired) {
+		reason = codec.ReasonMaximumConnectTime
+	}
+	if !a.kick(l.client, l.remote, reason) {
+		_ = l.conn.Close() // it has no session yet that could be told
 	}
 }
 

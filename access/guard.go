@@ -94,7 +94,7 @@ func (g *guard) token(c broker.Credentials) bool {
 // whom they proved, or whom the client claims to be.
 func (g *guard) judged(c broker.Credentials, user string, err error) error {
 	source := problems.Source(c.Address.Addr())
-	for _, wrong := range []error{auth.ErrUnknownUser, auth.ErrWrongPassword, auth.ErrNoCredentials, auth.ErrProof} {
+	for _, wrong := range []error{auth.ErrUnknownUser, auth.ErrWrongPassword, auth.ErrNoCredentials, auth.ErrProof, auth.ErrSource} {
 		if errors.Is(err, wrong) {
 			if !g.token(c) {
 				g.throttle.Failed(source, user)
@@ -103,13 +103,9 @@ func (g *guard) judged(c broker.Credentials, user string, err error) error {
 			return err
 		}
 	}
-	if err == nil {
-		err = g.a.store.Bans().Check(c.Address.Addr(), user, c.ClientID)
-	}
 	if err != nil {
 		return err
 	}
-	g.a.proofs.admit(c)
 	g.trust(c.Address.Addr(), user)
 	now := time.Now()
 	g.mu.Lock()

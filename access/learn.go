@@ -1,17 +1,18 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -19,63 +20,42 @@ import (
 	"github.com/mqcluster/mqcluster/source"
 )
 
-// A user that a source vouches for goes into the log, with a hash of our own. From then on it
+// A user that a source accepts goes into the log, with a hash of our own. From then on it
 // logs in like any other, on every node, whether or not the source is up.
 
-// recheckWait is how long the login of a known user waits for its source. A no that comes later
-// ends the connection.
-const recheckWait = 200 * time.Millisecond
+// maxAliases is how many other spellings of its name a user keeps. A login with a forgotten one
+// costs a request to the source.
+const maxAliases = 8
 
-// provePassword is verifyPassword with the sources asked where that is due.
-func (a *Control) provePassword(ctx context.Context, c broker.Credentials) error {
-	u, known := a.store.Policy().User(c.Username)
-	from := a.sourcesFor(u, known)
-	if u.Borrowed() && len(from) == 0 {
-		return fmt.Errorf("%w (it is from %s, which auth.sources.order does not have)", auth.ErrUnknownUser, u.Source)
-	}
-	if len(from) == 0 || u.Disabled || len(c.Password) == 0 || auth.ValidUser(c.Username) != nil {
-		return a.verifyPassword(ctx, c)
-	}
-	q := firstLogin{source.Login{User: c.Username, Password: slices.Clone(c.Password), ClientID: c.ClientID}, u.Version}
-	if u.Hash != "" {
-		if err := a.verifyPassword(ctx, c); err == nil {
-			return a.recheckUser(from[0], u, q)
-		} else if !errors.Is(err, auth.ErrWrongPassword) {
-			return err
-		}
-		a.proofs.shown(c, "", 0) // a new password is not to end this connection
-	}
-	switch err := a.learnUser(ctx, q); {
-	case err == nil:
-		return a.verifyPassword(ctx, c)
-	case u.Hash != "" && !errors.Is(err, auth.ErrBusy):
-		// Also while the source is down: only so does guessing count as a failed login.
-		return fmt.Errorf("%w (%s)", auth.ErrWrongPassword, err.Error())
-	case errors.Is(err, source.ErrDenied):
-		_, _ = a.verifier.Verify(ctx, q.User, 0, "", q.Password) // as slow as the refusal of a known user
-		return fmt.Errorf("%w: %w", auth.ErrProof, err)
-	default:
-		return err
-	}
-}
-
-// firstLogin is one with a password that the cluster does not know, of a user in some version.
+// firstLogin is one with a password that the cluster does not know.
 type firstLogin struct {
 	source.Login
+	// Version is the auth.User.LastChange that the password was compared with.
 	Version uint64 `json:"version"`
+	// Insist has the source asked even if the user has changed since.
+	Insist bool `json:"insist,omitempty"`
 }
 
-func (q firstLogin) key() string { return fmt.Sprint(q.Version, sha256.Sum256(q.Password), q.User) }
+func (q firstLogin) key() string {
+	return fmt.Sprint(q.Version, q.Insist, sha256.Sum256(q.Password), q.User)
+}
 
-// verdict is what became of it. Without Refusal the log has the user in Version; Proved says that
-// it has this password.
+// verdict is what became of it. Without Refusal, the log has changed the user at Version. Proved
+// says that the source has accepted the password, and then Version is its ID.
 type verdict struct {
 	Version uint64 `json:"version,omitempty"`
 	Proved  bool   `json:"proved,omitempty"`
-	Refusal string `json:"refusal,omitempty"`
-	Denied  bool   `json:"denied,omitempty"`
-	Busy    bool   `json:"busy,omitempty"`
+	// User is the name as the source spells it. Nodes before level 13 leave it out.
+	User string `json:"user,omitempty"`
+	// Confirmed is the log position at which a password that was stored earlier got a new alias.
+	Confirmed uint64 `json:"confirmed,omitempty"`
+	Refusal   string `json:"refusal,omitempty"`
+	Denied    bool   `json:"denied,omitempty"`
+	Busy      bool   `json:"busy,omitempty"`
 }
+
+// position is where the log has what the verdict says.
+func (v verdict) position() uint64 { return max(v.Version, v.Confirmed) }
 
 type refusal verdict
 
@@ -92,31 +72,38 @@ func (r refusal) Unwrap() error {
 }
 
 // learnUser has the sources asked, and returns when this node knows the user.
-func (a *Control) learnUser(ctx context.Context, q firstLogin) error {
+func (a *Control) learnUser(ctx context.Context, q firstLogin) (verdict, error) {
 	v, err := a.askSources.Node(ctx, a.homeOf(q.User), q)
 	if err != nil && ctx.Err() == nil {
 		v, err = a.answerFirstLogin(ctx, q)
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: %w", auth.ErrUnavailable, err)
+		return v, fmt.Errorf("%w: %w", auth.ErrUnavailable, err)
 	case v.Refusal != "":
-		return refusal(v)
+		return v, refusal(v)
 	case v.Proved:
-		a.memory.Remember(q.User, v.Version, q.Password)
+		a.memory.Remember(cmp.Or(v.User, q.User), v.Version, q.Password)
 	}
-	return cluster.Await(ctx, 2*time.Millisecond, func() bool { return a.store.AppliedIndex() >= session.Pos(v.Version).Index() })
+	return v, cluster.Await(ctx, 2*time.Millisecond, func() bool { return a.store.AppliedIndex() >= session.Pos(v.position()).Index() })
 }
 
-// homeOf is the node that asks about a user, so that its clients cost one request wherever they come.
+// homeOf is the node that asks about a user, so that its clients cost one request wherever they
+// come, and one node counts its failed logins at the directory.
 func (a *Control) homeOf(user string) string {
 	home, most := a.cluster.Node(), uint64(0)
 	for _, m := range a.cluster.Members() {
-		if weight := xxhash.Sum64String(m.Node + "/" + user); m.Incarnation != 0 && weight >= most {
+		if weight := xxhash.Sum64String(m.Node + "/" + bareName(user)); m.Incarnation != 0 && weight >= most {
 			home, most = m.Node, weight
 		}
 	}
 	return home
+}
+
+// bareName is what anna, Anna@example.org and EXAMPLE\anna have in common.
+func bareName(user string) string {
+	user, _, _ = strings.Cut(user[strings.LastIndexByte(user, '\\')+1:], "@")
+	return strings.ToLower(user)
 }
 
 // answerFirstLogin goes on when the client has left: it will be back, and the source has been asked.
@@ -134,22 +121,25 @@ func (a *Control) answerFirstLogin(ctx context.Context, q firstLogin) (verdict, 
 
 // askInTurn takes the first yes. One source that cannot be asked makes the others' no uncertain.
 func (a *Control) askInTurn(q firstLogin) (v verdict) {
-	u, known := a.store.Policy().User(q.User)
-	if u.Version > q.Version {
-		return verdict{Version: u.Version}
+	u, known := a.store.Policy().Find(q.User)
+	if u.LastChange() > q.Version && !q.Insist {
+		return verdict{Version: u.LastChange()}
 	}
 	worst := source.ErrDenied
 	for _, s := range a.sourcesFor(u, known) {
-		err := s.Ask(a.ctx, q.Login, false, func(account source.Account) error {
-			g := account.Grant
-			hash, err := a.verifier.Hash(a.ctx, q.Password)
-			if err == nil {
-				v.Version, err = a.keepUser(s.Name, &logpb.UserLearn{Name: q.User, Version: q.Version, Hash: &hash}, g, "a password, "+g.String())
+		err := s.Ask(a.ctx, q.Login, false, func(account source.Account) (err error) {
+			name := cmp.Or(account.Name, q.User)
+			if known && strings.EqualFold(name, u.Name) {
+				name = u.Name // its rules and sessions outlast a change of capitals in the directory
 			}
+			v, err = a.keepLogin(s.Name, name, q, account.Grant)
 			return err
 		})
-		if v.Proved = err == nil; v.Proved {
+		if err == nil {
 			return v
+		}
+		if u.Borrowed() && refusesAccount(u, q.User, err) {
+			a.keepRefusal(u, err)
 		}
 		if errors.Is(worst, source.ErrDenied) {
 			worst = err
@@ -158,50 +148,54 @@ func (a *Control) askInTurn(q firstLogin) (v verdict) {
 	return verdict{Refusal: worst.Error(), Denied: errors.Is(worst, source.ErrDenied), Busy: errors.Is(worst, auth.ErrBusy)}
 }
 
-// keepUser puts what a source has said into the log, and into the audit if there is news.
-func (a *Control) keepUser(from string, c *logpb.UserLearn, g auth.Grant, news string) (version uint64, err error) {
-	c.Origin = &logpb.Origin{Source: from, Roles: g.Roles, Rules: fsm.RuleRecords(g.Rules)}
-	item := &logpb.Item{Kind: &logpb.Item_UserLearn{UserLearn: c}}
-	if news != "" {
-		item.By = a.cluster.By("source "+from, fsm.AuditLearn, c.Name, news)
+// keepLogin stores a password that a source has accepted for the user of that name.
+func (a *Control) keepLogin(from, name string, q firstLogin, g auth.Grant) (v verdict, err error) {
+	u, known := a.store.Policy().User(name)
+	several := from != auth.FromBroker && a.cluster.Reached(fsm.LevelAccess)
+	switch {
+	case auth.ValidUser(name) != nil || known && !u.MayComeFrom(from):
+		return v, fmt.Errorf("%w: source %s knows it as %q, which is not that source's user here", source.ErrDenied, from, name)
+	case name != q.User && !several:
+		return v, fmt.Errorf("%w: source %s knows it as %q, and other spellings need every node upgraded", source.ErrDenied, from, name)
 	}
-	r, err := a.cluster.ProposeResult(a.ctx, item)
-	return uint64(r.Pos), err
+	learn := newLearn(u, from, g)
+	learn.Name = name
+	if alias := strings.ToLower(q.User); name != q.User && !slices.Contains(u.Aliases, alias) {
+		learn.Origin.Aliases = slices.Concat([]string{alias}, u.Aliases[:min(len(u.Aliases), maxAliases-1)])
+		// Perhaps only the spelling is new. A second hash of one password would push out another.
+		if id, err := a.verifier.Match(a.ctx, u, q.Password); err == nil {
+			learn.Confirm = id
+			at, err := a.propose(learn, fmt.Sprintf("the name %q, %s", q.User, &g))
+			return verdict{Proved: true, Version: id, User: name, Confirmed: uint64(at)}, err
+		}
+	}
+	hash, err := a.verifier.Hash(a.ctx, q.Password)
+	if err != nil {
+		return v, err
+	}
+	if several {
+		learn.Add = hash
+	} else {
+		learn.Hash = &hash
+	}
+	at, err := a.propose(learn, "a password, "+g.String())
+	return verdict{Proved: true, Version: uint64(at), User: name}, err
 }
 
-// recheckUser asks the source again about a password that was right when it was last asked, if
-// that is long ago.
-func (a *Control) recheckUser(s *source.Guarded, u auth.User, q firstLogin) error {
-	if s.Down() != nil || time.Since(a.store.Wall(a.store.User(u.Name).GetCheckedAt())) < a.cfg().Auth.Sources.Remember {
-		return nil
+// newLearn begins the command that stores what a source gives a user.
+func newLearn(u auth.User, from string, g auth.Grant) *logpb.UserLearn {
+	return &logpb.UserLearn{
+		Name: u.Name, Version: u.Version,
+		Origin: &logpb.Origin{Source: from, Roles: g.Roles, Rules: fsm.RuleRecords(g.Rules), Aliases: u.Aliases},
 	}
-	silent := s.SilentFor(recheckWait)
-	done := a.logins.DoChan("again "+q.key(), func() (any, error) {
-		learn := &logpb.UserLearn{Name: u.Name, Version: u.Version}
-		err := s.Ask(a.ctx, q.Login, true, func(account source.Account) error {
-			g := account.Grant
-			news := g.String()
-			if news == u.Grant.String() {
-				news = ""
-			}
-			_, err := a.keepUser(s.Name, learn, g, news)
-			return err
-		})
-		if errors.Is(err, source.ErrDenied) {
-			learn.Hash = new("")
-			_, _ = a.keepUser(s.Name, learn, auth.Grant{}, "its password counts no longer") // else the next login asks again
-		}
-		return nil, err
-	})
-	if silent {
-		return nil
+}
+
+// propose puts what a source has said into the log, and into the audit if there is news.
+func (a *Control) propose(c *logpb.UserLearn, news string) (session.Pos, error) {
+	item := &logpb.Item{Kind: &logpb.Item_UserLearn{UserLearn: c}}
+	if news != "" {
+		item.By = a.cluster.By("source "+c.Origin.Source, fsm.AuditLearn, c.Name, news)
 	}
-	select {
-	case r := <-done:
-		if errors.Is(r.Err, source.ErrDenied) {
-			return fmt.Errorf("%w: %w", auth.ErrProof, r.Err)
-		}
-	case <-time.After(recheckWait):
-	}
-	return nil
+	r, err := a.cluster.ProposeResult(a.ctx, item)
+	return r.Pos, err
 }

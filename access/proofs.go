@@ -2,6 +2,7 @@ package access
 
 import (
 	"crypto/x509"
+	"errors"
 	"net"
 	"net/netip"
 	"sync"
@@ -10,15 +11,17 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/configuration"
-	"github.com/mqcluster/mqcluster/identity"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
-// proofs remembers by what every connection proved who it is, so that it ends
-// when that no longer holds: the password was changed, the certificate revoked.
+// proofs remembers what admitted each connection, so that it ends when that no longer holds.
+// Logins and sweeps read their facts under mu: a change is then seen by one or the other, and no
+// sweep judges a login by older facts than those that admitted it.
 type proofs struct {
 	mu  sync.Mutex
 	all map[connKey]*proof
+	// expiry is the earliest time at which a connection's access expires; zero is never.
+	expiry time.Time
 }
 
 // connKey names a connection as broker.Credentials does.
@@ -29,18 +32,24 @@ type connKey struct {
 
 type proof struct {
 	conn     net.Conn
+	remote   netip.AddrPort
 	listener *configuration.Listener // as it was when the client came; nil: nobody told
 	cert     *x509.Certificate       // nil without one
 	serial   string                  // of cert
-	client   string                  // empty before CONNECT
-	user     string
-	// version is the user's when the password was verified; 0 where none was.
-	version  uint64
-	admitted bool        // the login succeeded
-	token    bool        // a token named the user, who need not be known here
-	grant    *auth.Grant // of the token; nil without one
-	expiry   *time.Timer // of the token; nil without one
+	client   string                  // empty before the login
+	evidence
+	admitted  bool      // the login succeeded
+	ended     bool      // it has lost its access, and is being disconnected
+	rechecked time.Time // when a recheck at its source last began
 }
+
+// loss is a connection that has lost its access.
+type loss struct {
+	proof
+	why error
+}
+
+var errClosed = errors.New("the connection is closed")
 
 // Connected notes a connection, which came by a listener, until forget is called. It reports
 // false for one that is not to be served.
@@ -56,7 +65,7 @@ func (a *Control) Connected(c net.Conn, ci broker.ConnInfo, l *configuration.Lis
 
 // open notes a connection; the returned func forgets it.
 func (s *proofs) open(c net.Conn, ci broker.ConnInfo, l *configuration.Listener) (forget func()) {
-	key, p := connKey{ci.Listener, ci.Remote}, &proof{conn: c, listener: l}
+	key, p := connKey{ci.Listener, ci.Remote}, &proof{conn: c, remote: ci.Remote, listener: l}
 	if len(ci.Certificates) > 0 {
 		p.cert, p.serial = ci.Certificates[0], mtls.Serial(ci.Certificates[0])
 	}
@@ -69,35 +78,35 @@ func (s *proofs) open(c net.Conn, ci broker.ConnInfo, l *configuration.Listener)
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if p.expiry != nil {
-			p.expiry.Stop()
-		}
 		if s.all[key] == p {
 			delete(s.all, key)
 		}
 	}
 }
 
-// tokened notes that a token proved the user. When it counts no longer, end is
-// called, unless the connection is over.
-func (s *proofs) tokened(c broker.Credentials, t identity.Token, end func(proof)) {
+// admit applies the rule to a login, and keeps the evidence if it passes.
+func (s *proofs) admit(c broker.Credentials, e evidence, read func() facts) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.all[connKey{c.Listener, c.Address}]
-	if p == nil {
-		return
+	if p == nil || p.ended {
+		return errClosed
 	}
-	p.client, p.user, p.token, p.grant = c.ClientID, t.User, true, t.Grant
-	ended := *p
-	p.expiry = time.AfterFunc(time.Until(t.Until), func() { end(ended) })
+	next := *p
+	next.client, next.evidence, next.admitted = c.ClientID, e, true
+	until, err := read().allows(&next)
+	if err == nil {
+		*p, s.expiry = next, earlier(s.expiry, until)
+	}
+	return err
 }
 
 // granted returns what the connection's token grants.
 func (s *proofs) granted(c broker.Credentials) *auth.Grant {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p := s.all[connKey{c.Listener, c.Address}]; p != nil {
-		return p.grant
+	if p := s.all[connKey{c.Listener, c.Address}]; p != nil && p.token != nil {
+		return p.token.Grant
 	}
 	return nil
 }
@@ -112,27 +121,9 @@ func (s *proofs) listenerOf(c broker.Credentials) *configuration.Listener {
 	return nil
 }
 
-// shown notes what a CONNECT proved.
-func (s *proofs) shown(c broker.Credentials, user string, version uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p := s.all[connKey{c.Listener, c.Address}]; p != nil {
-		p.client, p.user, p.version = c.ClientID, user, version
-	}
-}
-
-// admit notes that the connection's login succeeded.
-func (s *proofs) admit(c broker.Credentials) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p := s.all[connKey{c.Listener, c.Address}]; p != nil {
-		p.admitted = true
-	}
-}
-
 type connectedUser struct {
 	address netip.Addr
-	user    string
+	auth.Credential
 }
 
 // admitted lists the open connections whose login succeeded.
@@ -140,26 +131,60 @@ func (s *proofs) admitted() []connectedUser {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := make([]connectedUser, 0, len(s.all))
-	for key, p := range s.all {
+	for _, p := range s.all {
 		if p.admitted {
-			out = append(out, connectedUser{key.remote.Addr(), p.user})
+			out = append(out, connectedUser{p.remote.Addr(), auth.Credential{User: p.user, Version: p.password}})
 		}
 	}
 	return out
 }
 
-// broken returns the connections whose proof holds no longer, or that are banned.
-// trusts is nil unless the CAs have changed.
-func (s *proofs) broken(policy *auth.Policy, bans *auth.Bans, revoked func(serial string) bool, trusts func(*x509.Certificate) bool) (out []proof) {
+// anyExpired reports whether a sweep is due because time has passed.
+func (s *proofs) anyExpired(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, p := range s.all {
-		u, known := policy.User(p.user)
-		gone := p.user != "" && (!known && !p.token || u.Disabled || p.version != 0 && p.version != u.Version)
-		gone = gone || bans.Check(key.remote.Addr(), p.user, p.client) != nil
-		if gone || p.cert != nil && (revoked(p.serial) || trusts != nil && !trusts(p.cert)) {
-			out = append(out, *p)
+	return !s.expiry.IsZero() && !now.Before(s.expiry)
+}
+
+// sweep applies the rule to all connections, and returns those that fail it, each only once.
+func (s *proofs) sweep(read func() facts) (lost []loss) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := read()
+	s.expiry = time.Time{}
+	for _, p := range s.all {
+		if p.ended {
+			continue
+		}
+		until, err := f.allows(p)
+		if p.ended = err != nil; p.ended {
+			lost = append(lost, loss{*p, err})
+		} else {
+			s.expiry = earlier(s.expiry, until)
 		}
 	}
-	return out
+	return lost
+}
+
+// unconfirmed returns the connections that were confirmed before one time and not rechecked since
+// another, with their evidence, and notes that they are being rechecked now.
+func (s *proofs) unconfirmed(before, since, now time.Time) map[*proof]evidence {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	due := map[*proof]evidence{}
+	for _, p := range s.all {
+		if p.admitted && !p.ended && p.confirmed.Before(before) && p.rechecked.Before(since) {
+			p.rechecked, due[p] = now, p.evidence
+		}
+	}
+	return due
+}
+
+// rechecked keeps the result of a recheck, and reports whether the connection has to be ended.
+func (s *proofs) rechecked(p *proof, confirmed time.Time, err error) (_ loss, end bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	end = err != nil && !p.ended
+	p.confirmed, p.ended = confirmed, p.ended || end
+	return loss{*p, err}, end
 }

@@ -82,8 +82,8 @@ type scramExchange struct {
 }
 
 // Next implements broker.Exchange.
-func (e *scramExchange) Next(_ context.Context, data []byte) (reply []byte, user string, done bool, err error) {
-	reply, done, err = e.step(data)
+func (e *scramExchange) Next(ctx context.Context, data []byte) (reply []byte, user string, done bool, err error) {
+	reply, done, err = e.step(ctx, data)
 	if e.conv != nil {
 		user = e.conv.User()
 	}
@@ -93,7 +93,7 @@ func (e *scramExchange) Next(_ context.Context, data []byte) (reply []byte, user
 	return reply, user, done && err == nil, err
 }
 
-func (e *scramExchange) step(data []byte) (reply []byte, done bool, err error) {
+func (e *scramExchange) step(ctx context.Context, data []byte) (reply []byte, done bool, err error) {
 	a := e.a
 	if e.conv == nil {
 		mock := a.store.Secret(secretScram)
@@ -117,11 +117,11 @@ func (e *scramExchange) step(data []byte) (reply []byte, done bool, err error) {
 	if reply, done, err = e.conv.Next(data); err != nil || !done {
 		return nil, false, err
 	}
-	return reply, true, e.proved(e.conv.User())
+	return reply, true, e.proved(ctx, e.conv.User())
 }
 
 // proved judges the user that the client has proved to be.
-func (e *scramExchange) proved(user string) error {
+func (e *scramExchange) proved(ctx context.Context, user string) error {
 	a := e.a
 	if e.c.HasUsername && e.c.Username != "" && e.c.Username != user {
 		return fmt.Errorf("%w: the exchange is of user %q and the CONNECT of user %q: use one name", auth.ErrProof, user, e.c.Username)
@@ -133,15 +133,5 @@ func (e *scramExchange) proved(user string) error {
 	if name != "" && name != user {
 		return fmt.Errorf("%w: the certificate is of user %q and the exchange of user %q: use one name", auth.ErrProof, name, user)
 	}
-	// Noted before the user is looked at again: what changed meanwhile is seen by one
-	// or the other.
-	a.proofs.shown(e.c, user, e.version)
-	u, known := a.store.Policy().User(user)
-	switch {
-	case !known || u.Version != e.version:
-		return fmt.Errorf("%w: user %q was changed meanwhile", auth.ErrProof, user)
-	case u.Disabled:
-		return auth.ErrDisabled
-	}
-	return nil
+	return a.admit(ctx, e.c, evidence{user: user, password: e.version, version: e.version})
 }

@@ -57,6 +57,20 @@ func (a *Control) sourcesFor(u auth.User, known bool) []*source.Guarded {
 	return slices.DeleteFunc(slices.Clone(a.sourcesNow()), func(s *source.Guarded) bool { return known && !u.MayComeFrom(s.Name) })
 }
 
+// sourceOf returns the source that has the last word on a user, nil if there is none.
+func (a *Control) sourceOf(name string) *source.Guarded {
+	u, _ := a.store.Policy().User(name)
+	if !u.Borrowed() {
+		return nil
+	}
+	for _, s := range a.sourcesNow() {
+		if s.Name == u.Source {
+			return s
+		}
+	}
+	return nil
+}
+
 // ProbeSources finds out whether sources that have failed are down, or back. It is a chore.
 func (a *Control) ProbeSources(ctx context.Context) {
 	var all sync.WaitGroup

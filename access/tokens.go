@@ -5,12 +5,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"time"
 	"unicode/utf8"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
-	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/identity"
@@ -37,36 +35,19 @@ func (a *Control) openTokens(ctx context.Context) error {
 	return nil
 }
 
-// proveToken returns the user of the token that came in the password's place. The
-// user need not be known here; one that is, and is disabled, stays out.
-func (a *Control) proveToken(ctx context.Context, c broker.Credentials) (string, error) {
+// proveToken verifies the token that came in the password's place.
+func (a *Control) proveToken(ctx context.Context, c broker.Credentials) (evidence, error) {
 	token, err := a.tokens.Verify(ctx, c.Password)
 	switch {
 	case errors.Is(err, identity.ErrNoKeys):
-		return c.Username, fmt.Errorf("%w: %w", auth.ErrUnavailable, err)
+		return evidence{}, fmt.Errorf("%w: %w", auth.ErrUnavailable, err)
 	case err != nil:
-		return c.Username, err
+		return evidence{}, err
 	case c.Username != "" && c.Username != token.User:
-		return c.Username, fmt.Errorf("%w: the token is of user %q and the CONNECT of user %q: use one name, or none in the CONNECT", auth.ErrProof, token.User, c.Username)
+		return evidence{}, fmt.Errorf("%w: the token is of user %q and the CONNECT of user %q: use one name, or none in the CONNECT", auth.ErrProof, token.User, c.Username)
 	}
-	a.proofs.tokened(c, token, a.tokenEnded)
-	if u, known := a.store.Policy().User(token.User); known && u.Disabled {
-		return token.User, auth.ErrDisabled
-	}
-	return token.User, nil
+	return evidence{user: token.User, token: &token}, nil
 }
-
-// tokenEnded ends the connection whose token counts no longer.
-func (a *Control) tokenEnded(p proof) {
-	a.log.Info("a client's token has expired", "client", p.client, "user", p.user)
-	if p.client == "" || !a.kick(p.client, codec.ReasonMaximumConnectTime) {
-		_ = p.conn.Close() // it has no session yet that could be told
-	}
-	time.AfterFunc(kickGrace, func() { _ = p.conn.Close() }) // should another have had the client id
-}
-
-// kickGrace is how long a client that is sent away may take to hear of it.
-const kickGrace = 5 * time.Second
 
 // Rights returns what a client may do.
 func (a *Control) Rights(c broker.Credentials, user string) broker.Rights {

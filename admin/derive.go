@@ -93,7 +93,7 @@ func (o *Security) putUser(ctx context.Context, r UserSet) (Change, error) {
 	if !errors.Is(err, fault.ErrNotFound) {
 		return c, err
 	}
-	add := UserAdd{Name: r.Name, Password: r.Password}
+	add := UserAdd{Name: r.Name, Password: r.Password, Expires: r.Expires}
 	if r.Roles != nil {
 		add.Roles = *r.Roles
 	}

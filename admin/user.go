@@ -3,8 +3,10 @@ package admin
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/mqcluster/mqcluster/admin/origin"
+	"github.com/mqcluster/mqcluster/auth"
 )
 
 // UserAdd is a new user. Without a password it can only prove itself by a
@@ -13,11 +15,14 @@ type UserAdd struct {
 	Name     string   `json:"name" path:"user"`
 	Password []byte   `json:"password,omitempty"`
 	Roles    []string `json:"roles,omitempty"`
+	Expires  string   `json:"expires,omitempty" doc:"when its access ends: a time (RFC 3339), or a date, which lasts to its end in UTC"`
 }
 
 func (r UserAdd) wipe() { clear(r.Password) }
 
-func (r UserAdd) detail() string { return UserSet{Password: r.Password, Roles: &r.Roles}.detail() }
+func (r UserAdd) detail() string {
+	return UserSet{Password: r.Password, Roles: &r.Roles, Expires: r.Expires}.detail()
+}
 
 // UserSet changes what is not nil of a user.
 type UserSet struct {
@@ -26,6 +31,7 @@ type UserSet struct {
 	Disabled *bool     `json:"disabled,omitempty"`
 	Roles    *[]string `json:"roles,omitempty"`
 	Quota    *Quota    `json:"limits,omitempty"`
+	Expires  string    `json:"expires,omitempty" doc:"when its access ends: a time (RFC 3339), a date, which lasts to its end in UTC, or never"`
 }
 
 func (r UserSet) wipe() { clear(r.Password) }
@@ -43,6 +49,11 @@ func (r UserSet) detail() string {
 	}
 	if r.Quota != nil {
 		parts = append(parts, fmt.Sprintf("limits %+v", *r.Quota))
+	}
+	if at, err := auth.ParseExpiry(r.Expires, time.UTC); err == nil && at.IsZero() {
+		parts = append(parts, "expires never")
+	} else if err == nil {
+		parts = append(parts, "expires "+at.UTC().Format(time.RFC3339))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -62,12 +73,13 @@ type Quota struct {
 
 // User is a user without the password's hash.
 type User struct {
-	Name        string   `json:"name"`
-	Disabled    bool     `json:"disabled"`
-	HasPassword bool     `json:"has_password"`
-	Scram       bool     `json:"scram"` // it may log in by SCRAM-SHA-256, if that is on
-	Roles       []string `json:"roles"`
-	Quota       Quota    `json:"limits,omitzero"`
+	Name        string    `json:"name"`
+	Disabled    bool      `json:"disabled"`
+	HasPassword bool      `json:"has_password"`
+	Scram       bool      `json:"scram"` // it may log in by SCRAM-SHA-256, if that is on
+	Roles       []string  `json:"roles"`
+	Quota       Quota     `json:"limits,omitzero"`
+	Expires     time.Time `json:"expires,omitzero"` // when its access ends
 
 	Origin *origin.Origin `json:"origin,omitempty"`
 }

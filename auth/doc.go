@@ -17,6 +17,11 @@ var (
 	ErrUnknownUser = errors.New("there is no such user: create it with \"mqcluster user add\"")
 	// ErrDisabled: the user exists and may not connect.
 	ErrDisabled = errors.New("the user is disabled: an operator has to enable it again")
+	// ErrExpired: the user's expiry date has passed.
+	ErrExpired = errors.New("the user has expired: set a new date with \"mqcluster user expire\"")
+	// ErrSource: the directory or service that the user is from refuses the password or the
+	// account; wrapped with the reason.
+	ErrSource = errors.New("the user's source refuses the login")
 	// ErrWrongPassword: the password does not match the user's hash, or the user
 	// has no password.
 	ErrWrongPassword = errors.New("the password is wrong: check it, or set a new one with \"mqcluster user passwd\"")

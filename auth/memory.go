@@ -16,15 +16,20 @@ import (
 // HMAC-SHA256 under a key that the nodes share and keep in memory only. It may
 // travel between nodes, never to disk.
 type Entry struct {
-	KeyID   uint32
+	KeyID uint32
+	Credential
+	Sum [sha256.Size]byte
+}
+
+// Credential names one password of one user.
+type Credential struct {
 	User    string
-	Version uint64 // User.Version, so that a changed password ends it
-	Sum     [sha256.Size]byte
+	Version uint64 // Password.ID, so that a changed password has no entry
 }
 
 // MemoryConfig bounds a Memory.
 type MemoryConfig struct {
-	// Limit is the number of entries, one per user; the least recently used is
+	// Limit is the number of entries, one per password; the least recently used is
 	// evicted first. 0 means 100,000, about 20 MB.
 	Limit int
 	// OnRemember, if set, is called with each entry that this node found out
@@ -40,7 +45,7 @@ type Memory struct {
 
 	mu      sync.Mutex
 	key     memoryKey
-	entries map[string]*remembered
+	entries map[Credential]*remembered
 	slots   []*remembered // in an order that logins do not change, for Page
 	byUse   list.List     // of *remembered, the most recently used first
 }
@@ -69,7 +74,7 @@ func (m *Memory) SetKey(id uint32, key []byte) (changed bool) {
 	if id == m.key.id && bytes.Equal(key, m.key.key) {
 		return false
 	}
-	m.key, m.entries, m.slots = memoryKey{id, bytes.Clone(key)}, map[string]*remembered{}, nil
+	m.key, m.entries, m.slots = memoryKey{id, bytes.Clone(key)}, map[Credential]*remembered{}, nil
 	m.byUse.Init()
 	return true
 }
@@ -79,7 +84,7 @@ func (m *Memory) SetKey(id uint32, key []byte) (changed bool) {
 func (m *Memory) Remember(user string, version uint64, password []byte) {
 	m.mu.Lock()
 	// The name may be a slice of a CONNECT packet, which must not stay in memory.
-	e := Entry{KeyID: m.key.id, User: strings.Clone(user), Version: version, Sum: m.key.sum(user, version, password)}
+	e := Entry{KeyID: m.key.id, Credential: Credential{strings.Clone(user), version}, Sum: m.key.sum(user, version, password)}
 	stored := m.store(e)
 	m.mu.Unlock()
 	if stored && m.cfg.OnRemember != nil {
@@ -95,7 +100,7 @@ func (m *Memory) Known(user string, version uint64, password []byte) bool {
 	sum := key.sum(user, version, password)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	r := m.entries[user]
+	r := m.entries[Credential{user, version}]
 	if r == nil || subtle.ConstantTimeCompare(sum[:], r.Sum[:]) != 1 {
 		return false
 	}
@@ -104,20 +109,20 @@ func (m *Memory) Known(user string, version uint64, password []byte) bool {
 }
 
 // Learn takes an entry from a peer, which counts as a use. It ignores one made with
-// another key, and one that contradicts the cached entry without being newer.
+// another key, and one that contradicts the cached entry.
 func (m *Memory) Learn(e Entry) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if old := m.entries[e.User]; ValidUser(e.User) == nil && (old == nil || old.Version < e.Version || old.Entry == e) {
+	if old := m.entries[e.Credential]; ValidUser(e.User) == nil && (old == nil || old.Entry == e) {
 		m.store(e)
 	}
 }
 
-// Touch returns the user's entry and makes it the most recently used.
-func (m *Memory) Touch(user string) (Entry, bool) {
+// Touch returns a password's entry and makes it the most recently used.
+func (m *Memory) Touch(c Credential) (Entry, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	r := m.entries[user]
+	r := m.entries[c]
 	if r == nil {
 		return Entry{}, false
 	}
@@ -143,7 +148,7 @@ func (m *Memory) DeleteFunc(outdated func(Entry) bool) {
 	for i := m.Len() - 1; i >= 0; i-- {
 		m.mu.Lock()
 		if last := len(m.slots) - 1; i <= last && outdated(m.slots[i].Entry) {
-			delete(m.entries, m.slots[i].User)
+			delete(m.entries, m.slots[i].Credential)
 			m.byUse.Remove(m.slots[i].use)
 			m.slots[i] = m.slots[last]
 			m.slots[last], m.slots = nil, m.slots[:last]
@@ -167,7 +172,7 @@ func (m *Memory) store(e Entry) bool {
 	if len(m.key.key) == 0 || e.KeyID != m.key.id {
 		return false
 	}
-	r := m.entries[e.User]
+	r := m.entries[e.Credential]
 	switch {
 	case r != nil:
 	case len(m.slots) < m.cfg.Limit:
@@ -175,9 +180,9 @@ func (m *Memory) store(e Entry) bool {
 		r.use, m.slots = m.byUse.PushFront(r), append(m.slots, r)
 	default:
 		r = m.byUse.Back().Value.(*remembered)
-		delete(m.entries, r.User)
+		delete(m.entries, r.Credential)
 	}
-	r.Entry, m.entries[e.User] = e, r
+	r.Entry, m.entries[e.Credential] = e, r
 	m.byUse.MoveToFront(r.use)
 	return true
 }

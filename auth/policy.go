@@ -2,7 +2,9 @@ package auth
 
 import (
 	"iter"
+	"maps"
 	"slices"
+	"strings"
 )
 
 // Policy is all users and access rules at one time. It is immutable and safe for
@@ -15,6 +17,7 @@ import (
 type Policy struct {
 	version uint64
 	users   shards[*User]
+	aliases shards[string] // to the user's name
 	acls    shards[*ruleset]
 }
 
@@ -23,13 +26,17 @@ type Policy struct {
 // nothing: ValidSubject and ParseRule are for whoever accepts them. version is the first one;
 // in place of an earlier Policy it must be greater than that one's.
 func NewPolicy(version uint64, users iter.Seq[User], acls iter.Seq[ACL]) *Policy {
-	return &Policy{
+	aliases := map[string]string{}
+	p := &Policy{
 		version: version,
 		users: newShards(func(yield func(string, *User) bool) {
 			if users == nil {
 				return
 			}
 			for u := range users {
+				for _, alias := range u.Aliases {
+					aliases[alias] = u.Name
+				}
 				if !yield(u.Name, u.clone()) {
 					return
 				}
@@ -46,6 +53,8 @@ func NewPolicy(version uint64, users iter.Seq[User], acls iter.Seq[ACL]) *Policy
 			}
 		}),
 	}
+	p.aliases = newShards(maps.All(aliases))
+	return p
 }
 
 // Version changes, and only grows, with every change of the policy.
@@ -54,19 +63,34 @@ func (p *Policy) Version() uint64 { return p.version }
 // WithUser returns a policy, one version on, in which u takes the place of any
 // user of that name.
 func (p *Policy) WithUser(u User) *Policy {
-	return &Policy{version: p.version + 1, users: p.users.with(u.Name, u.clone()), acls: p.acls}
+	aliases := p.aliasesWithout(u.Name)
+	for _, alias := range u.Aliases {
+		aliases = aliases.with(alias, u.Name)
+	}
+	return &Policy{version: p.version + 1, users: p.users.with(u.Name, u.clone()), aliases: aliases, acls: p.acls}
 }
 
 // WithoutUser returns a policy, one version on, without that user. Rules whose
 // subject is the user stay.
 func (p *Policy) WithoutUser(name string) *Policy {
-	return &Policy{version: p.version + 1, users: p.users.without(name), acls: p.acls}
+	return &Policy{version: p.version + 1, users: p.users.without(name), aliases: p.aliasesWithout(name), acls: p.acls}
+}
+
+func (p *Policy) aliasesWithout(name string) shards[string] {
+	aliases := p.aliases
+	u, _ := p.User(name)
+	for _, alias := range u.Aliases {
+		if owner, _ := aliases.get(alias); owner == name {
+			aliases = aliases.without(alias)
+		}
+	}
+	return aliases
 }
 
 // WithACL returns a policy, one version on, in which a takes the place of the
 // subject's rules. No rules remove them.
 func (p *Policy) WithACL(a ACL) *Policy {
-	next := &Policy{version: p.version + 1, users: p.users}
+	next := &Policy{version: p.version + 1, users: p.users, aliases: p.aliases}
 	if len(a.Rules) == 0 {
 		next.acls = p.acls.without(a.Subject)
 	} else {
@@ -82,6 +106,18 @@ func (p *Policy) User(name string) (User, bool) {
 		return User{}, false
 	}
 	return *u, true
+}
+
+// Find returns the user that a client means by a name: the one of that name, else the one that has
+// it as an alias.
+func (p *Policy) Find(name string) (User, bool) {
+	if u, ok := p.User(name); ok {
+		return u, true
+	}
+	if owner, ok := p.aliases.get(strings.ToLower(name)); ok {
+		return p.User(owner)
+	}
+	return User{}, false
 }
 
 // ACL returns the subject's rules, which are read-only.

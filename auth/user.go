@@ -21,7 +21,7 @@ type User struct {
 	NoPassword bool
 	// Roles are in the order in which their rules count.
 	Roles []string
-	// Version is the log position of the last change of Hash or Disabled.
+	// Version is the log position of the last change that ends the connections made with a password.
 	Version uint64
 	// Scram is what SCRAM-SHA-256 needs of the password, in the form of package
 	// identity; empty for nothing.
@@ -30,6 +30,12 @@ type User struct {
 	// Source is where it comes from, "" if an operator made it. Grant is what it was given there.
 	Source string
 	Grant  *Grant
+	// Passwords are those that its source has accepted, the newest first; see ValidPasswords.
+	Passwords []Password
+	// Aliases are other names, in lower case, that its source accepts for it.
+	Aliases []string
+	// Refusal is why its source refuses the account, "" while it does not.
+	Refusal string
 }
 
 // Where users come from.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"sync/atomic"
 )
 
@@ -59,7 +60,7 @@ func (v *Verifier) setDummy(p Params) {
 	v.dummy.Store(h)
 }
 
-// Verify reports whether password is the user's. version is User.Version and ties
+// Verify reports whether password is the user's. version is Password.ID and ties
 // what is remembered to this credential. An empty hash, for a user that does not
 // exist or has no password, takes the time of a hash and is false. Verify blocks
 // for a place in the pool, until ctx ends at the latest, and for the hash; with
@@ -139,24 +140,24 @@ func (v *Verifier) foreign(user, hash string, password []byte, ok bool) {
 	}
 }
 
-// Authenticate checks that the password proves the user under p: nil if it
-// does, otherwise ErrNoCredentials, ErrUnknownUser, ErrWrongPassword, ErrDisabled
-// (only if the password is right) or an error of Verify, on which it blocks.
-func (v *Verifier) Authenticate(ctx context.Context, p *Policy, user string, password []byte) error {
-	if user == "" || len(password) == 0 {
-		return ErrNoCredentials
+// Match returns the ID of the user's password that equals password, or ErrWrongPassword, or an
+// error of Verify, on which it blocks. For a user without a password, such as the zero User, it
+// takes the time of one hash.
+func (v *Verifier) Match(ctx context.Context, u User, password []byte) (id uint64, err error) {
+	candidates := u.ValidPasswords()
+	if len(candidates) == 0 {
+		candidates = []Password{{}}
 	}
-	u, known := p.User(user)
-	ok, err := v.Verify(ctx, user, u.Version, u.Hash, password)
-	switch {
-	case err != nil:
-		return err
-	case !known:
-		return ErrUnknownUser
-	case !ok:
-		return ErrWrongPassword
-	case u.Disabled:
-		return ErrDisabled
+	// A cached password must not cost the hashes of the newer ones.
+	if len(candidates) > 1 && v.memory != nil {
+		if i := slices.IndexFunc(candidates, func(p Password) bool { return v.memory.Known(u.Name, p.ID, password) }); i >= 0 {
+			candidates = candidates[i : i+1]
+		}
 	}
-	return nil
+	for _, p := range candidates {
+		if ok, err := v.Verify(ctx, u.Name, p.ID, p.Hash, password); ok || err != nil {
+			return p.ID, err
+		}
+	}
+	return 0, ErrWrongPassword
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -130,36 +129,41 @@ func TestVerifierDummy(t *testing.T) {
 	}
 }
 
-func TestAuthenticate(t *testing.T) {
-	v := auth.NewVerifier(1, 0, nil, nil)
+func TestMatch(t *testing.T) {
+	m := auth.NewMemory(auth.MemoryConfig{})
+	m.SetKey(1, []byte("key"))
+	v := auth.NewVerifier(1, 0, m, nil)
 	if err := v.SetCost(cheap); err != nil {
 		t.Fatal(err)
 	}
-	p := auth.NewPolicy(1, slices.Values([]auth.User{
-		{Name: "ann", Hash: mustHash(t, "secret")},
-		{Name: "bob", Hash: mustHash(t, "secret"), Disabled: true},
-		{Name: "cert"},
-	}), nil)
+	own := auth.User{Name: "own", Hash: mustHash(t, "secret"), Version: 4}
+	several := auth.User{Name: "several", Version: 1, Passwords: []auth.Password{
+		{Hash: mustHash(t, "new"), ID: 9}, {ID: 8}, {Hash: mustHash(t, "old"), ID: 7},
+	}}
 	for _, c := range []struct {
-		user, password string
-		want           error
+		user       auth.User
+		password   string
+		id, hashes uint64
 	}{
-		{"ann", "secret", nil},
-		{"ann", "Secret", auth.ErrWrongPassword},
-		{"ann", "", auth.ErrNoCredentials},
-		{"", "secret", auth.ErrNoCredentials},
-		{"bob", "secret", auth.ErrDisabled},
-		{"bob", "wrong", auth.ErrWrongPassword},
-		{"cert", "secret", auth.ErrWrongPassword},
-		{"eve", "secret", auth.ErrUnknownUser},
+		{own, "Secret", 0, 1},
+		{own, "secret", 4, 1},
+		{own, "secret", 4, 0},
+		{several, "wrong", 0, 2},
+		{several, "old", 7, 2},
+		{several, "new", 9, 1},
+		{several, "old", 7, 0},
+		{auth.User{Name: "certificate only"}, "secret", 0, 1},
+		{auth.User{}, "secret", 0, 1},
 	} {
-		if err := v.Authenticate(t.Context(), p, c.user, []byte(c.password)); !errors.Is(err, c.want) || c.want == nil && err != nil {
-			t.Errorf("%s with %q: %v, want %v", c.user, c.password, err, c.want)
+		before, _ := v.Checks()
+		id, err := v.Match(t.Context(), c.user, []byte(c.password))
+		after, _ := v.Checks()
+		if id != c.id || errors.Is(err, auth.ErrWrongPassword) != (c.id == 0) || after-before != c.hashes {
+			t.Errorf("%q with %q: password %d after %d hashes (%v), want %d after %d", c.user.Name, c.password, id, after-before, err, c.id, c.hashes)
 		}
 	}
-	release := v.Hold()
-	defer release()
-	if err := v.Authenticate(t.Context(), p, "ann", []byte("secret")); !errors.Is(err, auth.ErrBusy) {
+	defer v.Hold()()
+	if _, err := v.Match(t.Context(), own, []byte("another")); !errors.Is(err, auth.ErrBusy) {
 		t.Error(err)
 	}
 }
@@ -192,7 +196,7 @@ func TestMemoryKeys(t *testing.T) {
 	pw := []byte("secret")
 	m.SetKey(5, []byte("key"))
 	m.Remember("a", 1, pw)
-	old, _ := m.Touch("a")
+	old, _ := m.Touch(auth.Credential{User: "a", Version: 1})
 	if m.SetKey(5, []byte("key")) || !m.Known("a", 1, pw) {
 		t.Fatal("the same key emptied the cache")
 	}
@@ -237,19 +241,19 @@ func TestMemoryPeers(t *testing.T) {
 	// A false entry neither passes nor replaces a true one; a true one found out
 	// here replaces it.
 	a.Remember("u", 2, pw)
-	b.Learn(auth.Entry{KeyID: 1, User: "u", Version: 2})
-	b.Learn(auth.Entry{KeyID: 1, User: "u", Version: 1})
+	b.Learn(auth.Entry{KeyID: 1, Credential: auth.Credential{User: "u", Version: 2}})
+	b.Learn(auth.Entry{KeyID: 1, Credential: auth.Credential{User: "u", Version: 1}})
 	if !b.Known("u", 2, pw) || b.Known("u", 2, nil) {
 		t.Fatal("a false entry took the place")
 	}
-	b.Learn(auth.Entry{KeyID: 1, User: "v", Version: 9})
+	b.Learn(auth.Entry{KeyID: 1, Credential: auth.Credential{User: "v", Version: 2}})
 	b.Remember("v", 2, pw)
 	if !b.Known("v", 2, pw) {
 		t.Fatal("a false entry stays")
 	}
-	b.Learn(auth.Entry{KeyID: 2, User: "w"})
-	b.Learn(auth.Entry{KeyID: 1, User: ""})
-	if b.Len() != 2 {
+	b.Learn(auth.Entry{KeyID: 2, Credential: auth.Credential{User: "w"}})
+	b.Learn(auth.Entry{KeyID: 1})
+	if b.Len() != 3 {
 		t.Fatal("keeps entries that can be of no use")
 	}
 }

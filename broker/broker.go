@@ -267,6 +267,17 @@ func (b *Broker) Kick(client string, reason byte) bool {
 	return true
 }
 
+// KickFrom is Kick for the connection from one address, and not another with the same client ID.
+func (b *Broker) KickFrom(client string, remote netip.AddrPort, reason byte) bool {
+	c := b.find(client)
+	if c == nil || c.info.Remote != remote {
+		return false
+	}
+	b.n.kicked.Add(1)
+	c.shut(shutdown{reason: reason, will: true})
+	return true
+}
+
 // ended closes the connection that has lost its session.
 func (b *Broker) ended(ev fsm.Event) {
 	c := b.find(ev.Client)

@@ -74,6 +74,7 @@ func (c *client) refusedLogin(claims string, err error) {
 	}{
 		{auth.ErrUnknownUser, refusedCredentials, problems.UnknownUser}, {auth.ErrWrongPassword, refusedCredentials, problems.WrongPassword},
 		{auth.ErrNoCredentials, refusedCredentials, problems.NoCredentials}, {auth.ErrProof, refusedCredentials, problems.Proof},
+		{auth.ErrSource, refusedCredentials, problems.SourceRefuses}, {auth.ErrExpired, refusedDisabled, problems.Expired},
 		{auth.ErrDisabled, refusedDisabled, ""}, {auth.ErrBanned, refusedBanned, ""}, {auth.ErrThrottled, refusedThrottled, ""}, {auth.ErrBusy, refusedBusy, ""},
 		{context.DeadlineExceeded, refusedBusy, ""}, {os.ErrDeadlineExceeded, refusedLate, ""}, {auth.ErrUnavailable, refusedAuth, problems.Unchecked},
 	} {
@@ -110,10 +111,13 @@ func authRefusal(err error) error {
 		return r
 	case errors.Is(err, auth.ErrBusy):
 		return &refusal{codec.ReasonServerBusy, auth.ErrBusy.Error()}
-	case errors.Is(err, auth.ErrUnknownUser), errors.Is(err, auth.ErrWrongPassword), errors.Is(err, auth.ErrNoCredentials), errors.Is(err, auth.ErrProof):
+	case errors.Is(err, auth.ErrUnknownUser), errors.Is(err, auth.ErrWrongPassword), errors.Is(err, auth.ErrNoCredentials), errors.Is(err, auth.ErrProof),
+		errors.Is(err, auth.ErrSource):
 		return &refusal{codec.ReasonBadUserNameOrPassword, "user name or password is wrong"}
 	case errors.Is(err, auth.ErrDisabled):
 		return &refusal{codec.ReasonBanned, "the user is disabled"}
+	case errors.Is(err, auth.ErrExpired):
+		return &refusal{codec.ReasonBanned, "the user has expired"}
 	case errors.Is(err, auth.ErrBanned):
 		return &refusal{codec.ReasonBanned, "the client is banned"}
 	case errors.Is(err, auth.ErrThrottled):

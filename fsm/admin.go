@@ -98,7 +98,7 @@ func (a *applier) userPut(c *logpb.UserPut, r *Result) error {
 		c = &logpb.UserPut{Name: c.Name}
 	}
 	if c.Hash != nil && *c.Hash != u.Hash {
-		u.Hash, u.Scram, u.Version = *c.Hash, c.Scram, uint64(r.Pos)
+		u.Hash, u.Scram, u.Passwords, u.Version = *c.Hash, c.Scram, nil, uint64(r.Pos)
 		if u.Origin.GetSource() != auth.FromEnrolment {
 			u.Origin = nil // with an operator's password it is the cluster's own
 		}
@@ -152,6 +152,10 @@ func userOf(u *logpb.User) auth.User {
 	}
 	if o := u.Origin; o != nil {
 		out.Source, out.Grant = o.Source, &auth.Grant{Roles: o.Roles, Rules: rulesOf(o.Rules)}
+		out.Aliases, out.Refusal = o.Aliases, o.Refusal
+	}
+	for _, p := range u.Passwords {
+		out.Passwords = append(out.Passwords, auth.Password{Hash: p.Hash, ID: p.Id})
 	}
 	if q := u.Quota; q != nil {
 		out.Quota = auth.Quota{

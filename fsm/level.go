@@ -95,7 +95,7 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		}
 		return 1, ""
 	case *logpb.Item_UserLearn:
-		if c := k.UserLearn; c.GetAdd() != "" || c.GetConfirm() != 0 || c.GetDrop() != 0 || len(c.GetOrigin().GetAliases()) > 0 {
+		if c := k.UserLearn; c.GetAdd() != "" || c.GetConfirm() != 0 || c.GetDrop() != 0 || len(c.GetOrigin().GetAliases()) > 0 || c.GetOrigin().GetRefusal() != "" {
 			return LevelAccess, "several passwords or names of a user"
 		}
 		return LevelConnectors, "a user from elsewhere"

@@ -30,6 +30,8 @@ func (n *Node) openChores(context.Context) error {
 		{shortPortPause, n.retryPorts},
 		{time.Second, n.members.Contact},
 		{2 * time.Second, n.access.ProbeSources},
+		{time.Second, n.access.ExpelExpired},
+		{time.Second, n.access.RecheckUsers},
 		{selfcheck.Step, n.operator.Checker().CheckEntries},
 		{selfcheck.Step, n.operator.Checker().CheckState},
 		{samples.Step, n.operator.SampleRates},

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"maps"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -216,8 +217,10 @@ func (n *Node) openAccess(ctx context.Context) (err error) {
 	n.access, err = access.Open(ctx, access.Deps{
 		Config: n.Config, Cluster: n.cluster, Store: n.store, Secrets: &n.secrets, Trusts: n.identity.Trusts, Memory: n.heap.limit,
 		OldBroker: func() (uint64, string, func() (*tls.Config, error)) { return n.connectors.OldBroker() },
-		Kick:      func(client string, reason byte) bool { return n.broker.Kick(client, reason) },
-		Logger:    n.log, Registerer: n.reg,
+		Kick: func(client string, remote netip.AddrPort, reason byte) bool {
+			return n.broker.KickFrom(client, remote, reason)
+		},
+		Logger: n.log, Registerer: n.reg,
 	})
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ func (op *Operator) originOf(rec *logpb.User) *origin.Origin {
 	if u.Grant == nil {
 		return nil
 	}
-	return &origin.Origin{Source: u.Source, Roles: u.Grant.Roles, Rules: u.Grant.RuleTexts(), CheckedAt: op.store.Wall(rec.CheckedAt)}
+	return &origin.Origin{Source: u.Source, Roles: u.Grant.Roles, Rules: u.Grant.RuleTexts(), CheckedAt: op.store.Wall(rec.CheckedAt), Refusal: u.Refusal}
 }
 
 func (op *Operator) CreateCode(ctx context.Context, q origin.CodeRequest) (origin.Code, error) {

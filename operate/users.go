@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/auth"
@@ -16,6 +17,10 @@ func (op *Operator) AddUser(ctx context.Context, r admin.UserAdd) (admin.Change,
 		return admin.Change{}, fault.As(fault.Invalid, err)
 	}
 	put := &logpb.UserPut{Name: r.Name, Roles: r.Roles, SetRoles: true, Create: true}
+	put.NoPassword = len(r.Password) == 0 && op.cluster.Reached(fsm.LevelAccess)
+	if err := expiryInto(put, r.Expires); err != nil {
+		return admin.Change{}, err
+	}
 	if err := op.access.SetPassword(put, r.Password); err != nil {
 		return admin.Change{}, err
 	}
@@ -27,6 +32,9 @@ func (op *Operator) SetUser(ctx context.Context, r admin.UserSet) (admin.Change,
 	if r.Roles != nil {
 		put.Roles, put.SetRoles = *r.Roles, true
 	}
+	if err := expiryInto(put, r.Expires); err != nil {
+		return admin.Change{}, err
+	}
 	if r.Quota != nil {
 		if err := quotaInto(put, *r.Quota); err != nil {
 			return admin.Change{}, err
@@ -36,6 +44,21 @@ func (op *Operator) SetUser(ctx context.Context, r admin.UserSet) (admin.Change,
 		return admin.Change{}, err
 	}
 	return op.changeUser(ctx, put)
+}
+
+// expiryInto puts a user's expiry, if one is given, into a change.
+func expiryInto(put *logpb.UserPut, text string) error {
+	if text == "" {
+		return nil
+	}
+	at, err := auth.ParseExpiry(text, time.UTC)
+	if err != nil {
+		return fault.As(fault.Invalid, err)
+	}
+	if put.ExpiresAt = new(int64); !at.IsZero() {
+		*put.ExpiresAt = at.UnixMilli()
+	}
+	return nil
 }
 
 // quotaInto puts a user's limits into a change.
@@ -71,7 +94,7 @@ func (op *Operator) changeUser(ctx context.Context, put *logpb.UserPut) (admin.C
 	if err := auth.ValidRoles(put.Roles); err != nil {
 		return admin.Change{}, fault.As(fault.Invalid, err)
 	}
-	if put.Update && op.findUser(put.Name) == nil {
+	if put.Update && op.store.User(put.Name) == nil {
 		return admin.Change{}, noUser(put.Name)
 	}
 	return op.change(ctx, &logpb.Item{Kind: &logpb.Item_UserPut{UserPut: put}})
@@ -81,17 +104,8 @@ func noUser(name string) error {
 	return fault.Errorf(fault.NotFound, "there is no user %q: add it with mqcluster user add %s", name, name)
 }
 
-func (op *Operator) findUser(name string) *logpb.User {
-	for _, u := range op.store.Users() {
-		if u.Name == name {
-			return u
-		}
-	}
-	return nil
-}
-
 func (op *Operator) RemoveUser(ctx context.Context, name string) (admin.Change, error) {
-	if op.findUser(name) == nil {
+	if op.store.User(name) == nil {
 		return admin.Change{}, noUser(name)
 	}
 	return op.change(ctx, &logpb.Item{Kind: &logpb.Item_UserRemove{UserRemove: &logpb.UserRemove{Name: name, RevokeCerts: op.cluster.Reached(fsm.LevelAccess)}}})
@@ -101,9 +115,13 @@ func (op *Operator) ListUsers(_ context.Context, name string) ([]admin.User, err
 	var out []admin.User
 	for _, u := range op.store.Users() {
 		if name == "" || name == u.Name {
-			out = append(out, admin.User{
+			shown := admin.User{
 				Name: u.Name, Disabled: u.Disabled, HasPassword: u.Hash != "", Scram: u.Scram != "", Roles: u.Roles, Quota: quotaOf(u.Quota), Origin: op.originOf(u),
-			})
+			}
+			if u.ExpiresAt != 0 {
+				shown.Expires = time.UnixMilli(u.ExpiresAt).UTC()
+			}
+			out = append(out, shown)
 		}
 	}
 	if name != "" && len(out) == 0 {

@@ -35,6 +35,8 @@ const (
 
 	UnknownUser   = "unknown_user"
 	WrongPassword = "wrong_password"
+	SourceRefuses = "source_refuses" // the password or account of a user from a directory or service
+	Expired       = "user_expired"
 	NoCredentials = "no_credentials"
 	Proof         = "proof"
 	Enrolment     = "enrolment"
@@ -77,6 +79,10 @@ func words(reason string) (kind, what, remedy string) {
 	switch reason {
 	case WrongPassword:
 		return KindLogin, "wrong password", "correct it in the device, or set a new one with mqcluster user passwd"
+	case SourceRefuses:
+		return KindLogin, "the directory or service refuses the password or the account", "see the detail, and correct the password in the device or the account at its source"
+	case Expired:
+		return KindLogin, "the user has expired", "set a new date with mqcluster user expire, if it should have access"
 	case UnknownUser:
 		return KindLogin, "unknown user", "correct the name in the device, or add the user with mqcluster user add"
 	case NoCredentials:

@@ -14,6 +14,7 @@ type Origin struct {
 	Roles     []string  `json:"roles,omitempty"`
 	Rules     []string  `json:"rules,omitempty"`
 	CheckedAt time.Time `json:"checked_at"`
+	Refusal   string    `json:"refusal,omitempty"` // why the source refuses the account
 }
 
 // SourceTest asks the sources about a login, or without a user whether they answer.

@@ -2527,6 +2527,7 @@ type Origin struct {
 	Lifetime int64                  `protobuf:"varint,4,opt,name=lifetime,proto3" json:"lifetime,omitempty"` // of an enrolled device's certificates, ms
 	// Other names under which the user has logged in, in lower case, such as anna@example.org.
 	Aliases       []string `protobuf:"bytes,5,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	Refusal       string   `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"` // why the source refuses the account; empty while it does not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2594,6 +2595,13 @@ func (x *Origin) GetAliases() []string {
 		return x.Aliases
 	}
 	return nil
+}
+
+func (x *Origin) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
 }
 
 // Enrol spends one use of a code for a device, and makes its user. The same name and key
@@ -5304,7 +5312,7 @@ type User struct {
 	ExpiresAt  int64                  `protobuf:"varint,11,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`    // wall time, ms; 0: never
 	NoPassword bool                   `protobuf:"varint,12,opt,name=no_password,json=noPassword,proto3" json:"no_password,omitempty"` // as in UserPut
 	// Of a user from a source: the passwords that it has accepted, the newest first. hash
-	// is that of the first. Empty in older records, which have only hash.
+	// is that of the first valid one. Empty in older records, which have only hash.
 	Passwords     []*Password `protobuf:"bytes,13,rep,name=passwords,proto3" json:"passwords,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5433,7 +5441,7 @@ func (x *User) GetPasswords() []*Password {
 
 type Password struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hash          string                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
+	Hash          string                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`                             // empty: the source has refused it since
 	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`                                // position at which it was added
 	CheckedAt     int64                  `protobuf:"varint,3,opt,name=checked_at,json=checkedAt,proto3" json:"checked_at,omitempty"` // log time at which the source last accepted it, ms
 	unknownFields protoimpl.UnknownFields
@@ -6507,13 +6515,14 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x03add\x18\x05 \x01(\tR\x03add\x12\x18\n" +
 	"\aconfirm\x18\x06 \x01(\x04R\aconfirm\x12\x12\n" +
 	"\x04drop\x18\a \x01(\x04R\x04dropB\a\n" +
-	"\x05_hash\"\x9a\x01\n" +
+	"\x05_hash\"\xb4\x01\n" +
 	"\x06Origin\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12,\n" +
 	"\x05rules\x18\x03 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\x12\x1a\n" +
 	"\blifetime\x18\x04 \x01(\x03R\blifetime\x12\x18\n" +
-	"\aaliases\x18\x05 \x03(\tR\aaliases\"t\n" +
+	"\aaliases\x18\x05 \x03(\tR\aaliases\x12\x18\n" +
+	"\arefusal\x18\x06 \x01(\tR\arefusal\"t\n" +
 	"\x05Enrol\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x19\n" +

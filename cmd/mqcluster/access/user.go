@@ -5,11 +5,14 @@ package access
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
 )
 
@@ -19,7 +22,7 @@ func UserCommand(a *verb.Console) *cobra.Command {
 nothing until an ACL allows it: see mqcluster acl. Every change acts at once, on
 every node and on connected clients.`,
 		"  mqcluster user add dev1\n  mqcluster user list",
-		userAddCommand, userImportCommand, userPasswdCommand, userListCommand, userShowCommand, userDisableCommand, userEnableCommand, userRolesCommand, userLimitsCommand, userRemoveCommand)
+		userAddCommand, userImportCommand, userPasswdCommand, userListCommand, userShowCommand, userDisableCommand, userEnableCommand, userExpireCommand, userRolesCommand, userLimitsCommand, userRemoveCommand)
 }
 
 // userArg takes one user name, and tells who adds a password why not.
@@ -34,6 +37,7 @@ func userAddCommand(r *verb.Remote) *cobra.Command {
 	var password verb.PasswordFlags
 	var roles []string
 	var none bool
+	var expires string
 	cmd := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Add a user",
@@ -42,13 +46,21 @@ input. With --no-password the user can only log in with a certificate, on a
 listener that takes the user name from it.`,
 		Example: `  mqcluster user add dev1
   mqcluster user add dev1 --password-file secret --role sensors
-  mqcluster user add gateway7 --no-password`,
+  mqcluster user add gateway7 --no-password
+  mqcluster user add contractor --expires 7d`,
 		Args: userArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := verb.Exclusive(cmd, false, "no-password", "password-file", "stdin"); err != nil {
 				return err
 			}
 			request := admin.UserAdd{Name: args[0], Roles: roles}
+			if cmd.Flags().Changed("expires") {
+				at, err := parseExpiry(expires, time.Now())
+				if err != nil {
+					return err
+				}
+				request.Expires = expiryText(at)
+			}
 			if !none {
 				secret, err := password.ReadNew(r.Console)
 				if err != nil {
@@ -65,6 +77,7 @@ listener that takes the user name from it.`,
 	}
 	password.Flags(cmd)
 	cmd.Flags().StringSliceVar(&roles, "role", nil, "role of the user (repeatable)")
+	cmd.Flags().StringVar(&expires, "expires", "", "when its access ends, as in mqcluster user expire")
 	cmd.Flags().BoolVar(&none, "no-password", false, "log in by certificate only")
 	return cmd
 }
@@ -74,7 +87,9 @@ func userPasswdCommand(r *verb.Remote) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "passwd NAME",
 		Short: "Change a password",
-		Long:  "Changes a user's password. Clients that are connected with the old one are sent away.",
+		Long: `Changes a user's password. Clients that are connected with the old one are
+disconnected. A user from a directory or service becomes the cluster's own: its
+source is no longer asked about it.`,
 		Example: `  mqcluster user passwd dev1
   pass show mqtt/dev1 | mqcluster user passwd dev1 --stdin`,
 		Args: userArg,
@@ -84,11 +99,27 @@ func userPasswdCommand(r *verb.Remote) *cobra.Command {
 				return err
 			}
 			defer clear(secret)
-			return setUser(cmd, r, admin.UserSet{Name: args[0], Password: secret}, "the password of user "+args[0]+" is changed")
+			return r.Call(cmd, func(ctx context.Context, c *admin.Client) error {
+				from := sourceOf(ctx, c, args[0])
+				change, err := c.SetUser(ctx, admin.UserSet{Name: args[0], Password: secret})
+				if err == nil && from != "" {
+					fmt.Fprintf(r.Err, "warning: the user was from %s and is now the cluster's own, so disabling it there no longer ends its access. To undo this, remove it with mqcluster user rm.\n", from)
+				}
+				return r.Changed(change, err, "the password of user "+args[0]+" is changed")
+			})
 		},
 	}
 	password.Flags(cmd)
 	return cmd
+}
+
+// sourceOf returns the directory or service that a user is from, "" if there is none or it is not known.
+func sourceOf(ctx context.Context, c *admin.Client, name string) string {
+	users, err := c.ListUsers(ctx, name)
+	if err != nil || len(users) != 1 || users[0].Origin == nil || !(auth.User{Source: users[0].Origin.Source}).Borrowed() {
+		return ""
+	}
+	return users[0].Origin.Source
 }
 
 func setUser(cmd *cobra.Command, r *verb.Remote, request admin.UserSet, done string) error {
@@ -123,24 +154,37 @@ func showUsers(cmd *cobra.Command, r *verb.Remote, name string) error {
 		users, err := c.ListUsers(ctx, name)
 		if name != "" && len(users) == 1 && users[0].Origin != nil && !r.JSON() {
 			o := users[0].Origin
+			if o.Refusal != "" {
+				defer fmt.Fprintf(r.Out, "It is refused there: %s\n", verb.Printable(o.Refusal))
+			}
 			defer fmt.Fprintf(r.Out, "\nFrom %s, as of %s, with roles %q and rules %q.\n", o.Source, verb.Stamp(o.CheckedAt), o.Roles, o.Rules)
 		}
-		return verb.List(&r.Output, users, err, "NAME STATE PASSWORD ROLES", func(u admin.User) []any {
-			state, password := "enabled", "yes"
-			if u.Disabled {
-				state = "disabled"
-			}
-			if !u.HasPassword {
-				password = "no"
-			}
-			if o := u.Origin; o != nil {
-				if u.Roles = append(u.Roles, o.Roles...); u.HasPassword {
-					password = o.Source
-				}
-			}
-			return []any{u.Name, state, password, strings.Join(u.Roles, ",")}
-		})
+		if slices.ContainsFunc(users, func(u admin.User) bool { return !u.Expires.IsZero() }) {
+			return verb.List(&r.Output, users, err, "NAME STATE PASSWORD ROLES EXPIRES", func(u admin.User) []any { return append(userRow(u), verb.Stamp(u.Expires)) })
+		}
+		return verb.List(&r.Output, users, err, "NAME STATE PASSWORD ROLES", userRow)
 	})
+}
+
+func userRow(u admin.User) []any {
+	state, password := "enabled", "yes"
+	switch {
+	case u.Disabled:
+		state = "disabled"
+	case auth.User{Expires: u.Expires}.Expired(time.Now()):
+		state = "expired"
+	case u.Origin != nil && u.Origin.Refusal != "":
+		state = "refused"
+	}
+	if !u.HasPassword {
+		password = "no"
+	}
+	if o := u.Origin; o != nil {
+		if u.Roles = append(u.Roles, o.Roles...); u.HasPassword {
+			password = o.Source
+		}
+	}
+	return []any{u.Name, state, password, strings.Join(u.Roles, ",")}
 }
 
 func userDisableCommand(r *verb.Remote) *cobra.Command {
@@ -213,10 +257,16 @@ func userRemoveCommand(r *verb.Remote) *cobra.Command {
 		Use:     "rm NAME",
 		Aliases: []string{"remove"},
 		Short:   "Remove a user",
-		Long:    "Removes a user and sends its clients away. Its ACL stays and can be removed with mqcluster acl set user:NAME --clear.",
+		Long: `Removes a user, disconnects its clients and revokes its certificates. Its ACL stays
+and can be removed with mqcluster acl set user:NAME --clear. A user from a
+directory or service comes back with its next login: disable it instead.`,
 		Example: "  mqcluster user rm dev1",
 		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
+			from := sourceOf(ctx, c, args[0])
 			change, err := c.RemoveUser(ctx, args[0])
+			if err == nil && from != "" {
+				fmt.Fprintf(r.Err, "warning: the user is from %s and comes back with its next login. To keep it out, disable it there, or add it here and disable it.\n", from)
+			}
 			return r.Changed(change, err, "user "+args[0]+" is removed", "there is no user "+args[0]+": nothing to do")
 		}),
 	}

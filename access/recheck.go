@@ -1,0 +1,198 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/configuration"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/source"
+)
+
+// What a source has said is cached for auth.sources.remember. After that it is asked again, at a
+// login and for open connections alike. While it cannot answer, the cache serves up to max_age.
+
+// retryAfter is the pause before a failed recheck of a connection is repeated.
+const retryAfter = 30 * time.Second
+
+// errMustLogIn ends a connection that was admitted while its source could look users up.
+var errMustLogIn = errors.New("its source can no longer be asked without the password")
+
+// cachedFor is how long an answer counts without asking again.
+func cachedFor(c *configuration.Sources) time.Duration {
+	if c.MaxAge > 0 {
+		return min(c.Remember, c.MaxAge)
+	}
+	return c.Remember
+}
+
+// RecheckUsers asks the sources about the connected users whose answer is too old. It is a chore.
+func (a *Control) RecheckUsers(ctx context.Context) {
+	c, now := &a.cfg().Auth.Sources, time.Now()
+	if len(c.Order) == 0 {
+		return
+	}
+	// With a remember of 0, every login asks, but connections do not ask without a pause.
+	pause := min(cachedFor(c), retryAfter)
+	if pause == 0 {
+		pause = retryAfter
+	}
+	var checks errgroup.Group
+	checks.SetLimit(max(1, c.Requests/2)) // the other half is for logins
+	for p, e := range a.proofs.unconfirmed(now.Add(-cachedFor(c)), now.Add(-pause), now) {
+		if ctx.Err() != nil {
+			break
+		}
+		checks.Go(func() error {
+			confirmed, err := a.confirm(ctx, e)
+			if lost, end := a.proofs.rechecked(p, confirmed, err); end && ctx.Err() == nil {
+				a.expel(lost)
+			}
+			return nil
+		})
+	}
+	_ = checks.Wait() // none fails
+}
+
+// confirm asks the user's source about the evidence, unless the cached answer is recent. It returns
+// when the source last accepted it, and an error if the client has no access.
+func (a *Control) confirm(ctx context.Context, e evidence) (time.Time, error) {
+	s, c := a.sourceOf(e.user), &a.cfg().Auth.Sources
+	if s == nil || e.password == 0 && !s.CanLookup() {
+		return time.Now(), nil
+	}
+	record := a.store.User(e.user)
+	asked, vouched := lastAnswers(record, e, a.store.Wall)
+	if time.Since(asked) < cachedFor(c) && record.GetOrigin().GetRefusal() == "" {
+		return asked, nil
+	}
+	if e.login == nil && !s.CanLookup() {
+		return asked, errMustLogIn
+	}
+	err := s.Down()
+	if err == nil {
+		// The request outlasts a login that stops waiting: a late no still ends the connection.
+		answer := a.logins.DoChan(fmt.Sprint("again ", e.login != nil, e.password, " ", e.user), func() (any, error) { return nil, a.askAgain(s, e) })
+		select {
+		case r := <-answer:
+			err = r.Err
+		case <-time.After(c.Timeout):
+			err = fmt.Errorf("it does not answer within %v", c.Timeout)
+		case <-ctx.Done():
+			return asked, context.Cause(ctx)
+		}
+	}
+	switch {
+	case err == nil:
+		return time.Now(), nil
+	case errors.Is(err, source.ErrDenied):
+		return asked, fmt.Errorf("%w: %w", auth.ErrSource, err)
+	case c.MaxAge > 0 && time.Since(vouched) >= c.MaxAge:
+		return asked, fmt.Errorf("%w: source %s has not confirmed the user for longer than auth.sources.max_age (%v): %s", auth.ErrUnavailable, s.Name, c.MaxAge, err.Error())
+	}
+	return asked, nil
+}
+
+// lastAnswers returns when the source last accepted the evidence, and from when max_age counts.
+// For the newest password that is the last confirmation of the account: a client that stays
+// connected for a month is only looked up, and must be able to reconnect during an outage.
+func lastAnswers(u *logpb.User, e evidence, wall func(int64) time.Time) (asked, vouched time.Time) {
+	account := wall(u.GetCheckedAt())
+	asked = account
+	if e.login != nil && len(u.GetPasswords()) > 0 {
+		asked = time.Time{} // for one that has made room for newer ones, only the connection knows
+		if i := slices.IndexFunc(u.Passwords, func(p *logpb.Password) bool { return p.Id == e.password }); i >= 0 {
+			if asked = wall(u.Passwords[i].CheckedAt); i == 0 {
+				vouched = account
+			}
+		}
+	}
+	asked = later(asked, e.confirmed)
+	return asked, later(asked, vouched)
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// askAgain asks the source about a known user, and puts the answer into the log.
+func (a *Control) askAgain(s *source.Guarded, e evidence) (err error) {
+	u, _ := a.store.Policy().User(e.user)
+	keep := func(account source.Account) error {
+		if account.Name != "" && !strings.EqualFold(account.Name, u.Name) {
+			return fmt.Errorf("%w: the name now belongs to %q", source.ErrDenied, account.Name)
+		}
+		learn, news := newLearn(u, s.Name, account.Grant), account.String()
+		if e.login != nil && a.cluster.Reached(fsm.LevelAccess) {
+			learn.Confirm = e.password
+		}
+		if news == u.Grant.String() && u.Refusal == "" {
+			news = ""
+		}
+		_, err := a.propose(learn, news)
+		return err
+	}
+	name := u.Name
+	if e.login != nil {
+		name, err = e.login.User, s.Ask(a.ctx, *e.login, true, keep)
+	} else {
+		var account source.Account
+		if account, err = s.Lookup(a.ctx, name); err == nil {
+			err = keep(account)
+		}
+	}
+	switch {
+	case !errors.Is(err, source.ErrDenied):
+	case e.login == nil || refusesAccount(u, name, err) || !a.cluster.Reached(fsm.LevelAccess):
+		a.keepRefusal(u, err)
+	default:
+		a.dropPassword(s, u, e.password)
+	}
+	return err
+}
+
+// refusesAccount reports whether a source has refused the user, and not just a password or an alias.
+func refusesAccount(u auth.User, askedAs string, err error) bool {
+	return errors.Is(err, source.ErrAccount) && strings.EqualFold(askedAs, u.Name)
+}
+
+// keepRefusal withdraws the passwords, roles and rules of a user whose account is refused. If that
+// does not reach the log, the next login or recheck asks again.
+func (a *Control) keepRefusal(u auth.User, why error) {
+	learn, reason := newLearn(u, u.Source, auth.Grant{}), auth.Shorten(why.Error(), 400)
+	if learn.Hash = new(""); a.cluster.Reached(fsm.LevelAccess) {
+		learn.Origin.Refusal = reason
+	}
+	// A client that keeps trying is not to fill the log.
+	if u.Hash != "" || u.Refusal == "" && learn.Origin.Refusal != "" {
+		_, _ = a.propose(learn, "its access has ended: "+reason)
+	}
+}
+
+// dropPassword withdraws one password. With the last one go the roles and rules, unless a lookup
+// keeps them current.
+func (a *Control) dropPassword(s *source.Guarded, asked auth.User, id uint64) {
+	u, _ := a.store.Policy().User(asked.Name)
+	valid := u.ValidPasswords()
+	if u.Version != asked.Version || !slices.ContainsFunc(valid, func(p auth.Password) bool { return p.ID == id }) {
+		return
+	}
+	grant := *u.Grant
+	if len(valid) == 1 && !s.CanLookup() {
+		grant = auth.Grant{}
+	}
+	learn := newLearn(u, u.Source, grant)
+	learn.Drop = id
+	_, _ = a.propose(learn, "a password is no longer valid") // else the next login asks again
+}

@@ -1,0 +1,119 @@
+package access
+
+import (
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/identity"
+	"github.com/mqcluster/mqcluster/source"
+)
+
+// One rule decides about a login and about an open connection, whatever the login method: a client
+// has access while everything that admitted it still holds.
+
+// evidence is what a login proved.
+type evidence struct {
+	user string // empty for an anonymous client
+	// password is the auth.Password.ID and version the auth.User.Version of a login by password or
+	// SCRAM, else 0.
+	password, version uint64
+	token             *identity.Token // nil without one
+	// login has the password of a user from a source. An open connection keeps it only if the source
+	// cannot be asked without it.
+	login *source.Login
+	// confirmed is when the user's source last accepted this.
+	confirmed time.Time
+}
+
+// facts are what evidence is checked against.
+type facts struct {
+	now     time.Time
+	policy  *auth.Policy
+	bans    *auth.Bans
+	revoked func(serial string) bool
+	// trusts is nil unless the CAs have changed since the handshakes.
+	trusts  func(*x509.Certificate) bool
+	sources []string // auth.sources.order
+}
+
+func (a *Control) facts() facts {
+	return facts{now: time.Now(), policy: a.store.Policy(), bans: a.store.Bans(), revoked: a.store.Revoked, sources: a.cfg().Auth.Sources.Order}
+}
+
+var (
+	errTokenExpired = fmt.Errorf("%w: the token has expired", auth.ErrProof)
+	errCertExpired  = fmt.Errorf("%w: the certificate has expired: issue a new one with mqcluster cert issue", auth.ErrProof)
+	errCertRevoked  = fmt.Errorf("%w: the certificate was revoked: issue a new one with mqcluster cert issue", auth.ErrProof)
+	errCertCA       = fmt.Errorf("%w: the certificate's CA is no longer trusted", auth.ErrProof)
+	errOldPassword  = fmt.Errorf("%w: the password has been changed or withdrawn", auth.ErrProof)
+)
+
+func errNoSource(u auth.User) error {
+	return fmt.Errorf("%w (it is from %s, which auth.sources.order does not have)", auth.ErrUnknownUser, u.Source)
+}
+
+// allows is the rule for an MQTT connection. It returns why the client has no access, or else when
+// that will expire; the zero time is never.
+func (f facts) allows(p *proof) (until time.Time, err error) {
+	if until, err = f.valid(p); err != nil {
+		return until, err
+	}
+	return until, f.bans.Check(p.remote.Addr(), p.user, p.client)
+}
+
+// valid is allows without the bans, which do not apply to the API.
+func (f facts) valid(p *proof) (until time.Time, err error) {
+	if p.cert != nil {
+		switch until = p.cert.NotAfter; {
+		case f.revoked(p.serial):
+			return until, errCertRevoked
+		case f.now.After(until):
+			return until, errCertExpired
+		case f.trusts != nil && !f.trusts(p.cert):
+			return until, errCertCA
+		}
+	}
+	if p.token != nil {
+		if until = earlier(until, p.token.Until); !f.now.Before(p.token.Until) {
+			return until, errTokenExpired
+		}
+	}
+	u, known := f.policy.User(p.user)
+	switch {
+	case !known && (p.user == "" || p.token != nil): // the issuer of a token keeps its own users
+		return until, nil
+	case !known:
+		return until, auth.ErrUnknownUser
+	}
+	return earlier(until, u.Expires), f.validUser(u, p.evidence)
+}
+
+func (f facts) validUser(u auth.User, e evidence) error {
+	asked := slices.Contains(f.sources, u.Source)
+	switch {
+	case u.Disabled:
+		return auth.ErrDisabled
+	case u.Expired(f.now):
+		return auth.ErrExpired
+	case u.Borrowed() && asked && u.Refusal != "":
+		return fmt.Errorf("%w: %s", auth.ErrSource, u.Refusal)
+	case e.password == 0:
+		return nil
+	case u.Borrowed() && !asked:
+		return errNoSource(u)
+	case !u.StillAccepts(e.version, e.password):
+		return errOldPassword
+	}
+	return nil
+}
+
+// earlier returns the earlier of two times, of which the zero time is never.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,59 @@
+package access
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
+	"github.com/mqcluster/mqcluster/configuration"
+)
+
+func userExpireCommand(r *verb.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:   "expire NAME WHEN",
+		Short: "Set when a user's access ends",
+		Long: `Sets when a user's access ends: its clients are then disconnected and cannot log in
+by any method. WHEN is a duration from now, a date (to the end of that day in this
+machine's time zone), a time with its zone, or never.`,
+		Example: `  mqcluster user expire contractor 7d
+  mqcluster user expire contractor 2027-03-31
+  mqcluster user expire contractor never`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			at, err := parseExpiry(args[1], time.Now())
+			if err != nil {
+				return err
+			}
+			done := "user " + args[0] + " expires at " + verb.Stamp(at)
+			if at.IsZero() {
+				done = "user " + args[0] + " never expires"
+			} else if !at.After(time.Now()) {
+				done = "user " + args[0] + " has expired at " + verb.Stamp(at)
+			}
+			return setUser(cmd, r, admin.UserSet{Name: args[0], Expires: expiryText(at)}, done)
+		},
+	}
+}
+
+// parseExpiry is auth.ParseExpiry in now's time zone, and also reads a duration from now.
+func parseExpiry(text string, now time.Time) (time.Time, error) {
+	// A bare 0 could mean now or never.
+	if d, err := configuration.ParseDuration(text); err == nil && d > 0 {
+		return now.Add(d), nil
+	}
+	at, err := auth.ParseExpiry(text, now.Location())
+	if err != nil {
+		return at, verb.Usagef("%w, or a duration such as 7d", err)
+	}
+	return at, nil
+}
+
+// expiryText is an expiry as the API takes it.
+func expiryText(at time.Time) string {
+	if at.IsZero() {
+		return "never"
+	}
+	return at.UTC().Format(time.RFC3339Nano)
+}
