@@ -70,6 +70,10 @@ func (a *Control) confirm(ctx context.Context, e evidence) (time.Time, error) {
 		return time.Now(), nil
 	}
 	record := a.store.User(e.user)
+	if errors.Is(s.Down(), source.ErrOpen) && e.password != 0 && record.GetPasswords() == nil {
+		// Before level 13, a source's yes counted without a probe, so this may be a stranger's password.
+		return e.confirmed, fmt.Errorf("%w: source %s: %w", auth.ErrUnavailable, s.Name, source.ErrOpen)
+	}
 	asked, vouched := lastAnswers(record, e, a.store.Wall)
 	if time.Since(asked) < cachedFor(c) && record.GetOrigin().GetRefusal() == "" {
 		return asked, nil

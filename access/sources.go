@@ -30,6 +30,8 @@ type sources struct {
 	of   *configuration.Sources
 	move uint64
 	all  []*source.Guarded
+	// binds outlasts a change of the configuration, which must not reset the count of failed binds.
+	binds source.Memory
 }
 
 // sourcesNow returns the sources in their order. The broker of a move comes last, unless the
@@ -42,7 +44,7 @@ func (a *Control) sourcesNow() []*source.Guarded {
 	if s.move != move || s.of != c && !reflect.DeepEqual(s.of, c) {
 		s.all = nil
 		for _, name := range c.Order {
-			s.all = append(s.all, source.Open(name, c))
+			s.all = append(s.all, a.sources.binds.Open(name, c))
 		}
 		if move != 0 && !slices.Contains(c.Order, auth.FromBroker) {
 			s.all = append(s.all, source.Guard(auth.FromBroker, source.Broker(url, settings), c.Requests, c.Timeout))
@@ -108,7 +110,7 @@ func (a *Control) TestSources(ctx context.Context, q origin.SourceTest) ([]origi
 	c, all := &a.cfg().Auth.Sources, slices.Clone(a.sourcesNow())
 	inForce := len(all)
 	for _, name := range []string{auth.FromLDAP, auth.FromHTTP, auth.FromBroker} {
-		if s := source.Open(name, c); s != nil && !slices.Contains(c.Order, name) {
+		if s := a.sources.binds.Open(name, c); s != nil && !slices.Contains(c.Order, name) {
 			all = append(all, s)
 		}
 	}

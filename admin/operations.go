@@ -145,8 +145,8 @@ type Messages struct {
 
 // Security has the operations on who may come in, and what they may do.
 type Security struct {
-	AddUser Do[UserAdd, Change] `post:"user/add" newer:"PUT /v1/users/{user}" does:"Add a user."`
-	SetUser Do[UserSet, Change] `post:"user/set" newer:"PUT /v1/users/{user}" does:"Change a user."`
+	AddUser Do[UserAdd, Change] `post:"user/add" does:"Add a user."`
+	SetUser Do[UserSet, Change] `post:"user/set" does:"Change a user."`
 	PutUser Do[UserSet, Change] `of:"SetUser, AddUser" rest:"PUT /v1/users/{user}" audit:"user/set" does:"Make a user, or change one."`
 	// ImportUsers takes up to MaxImport users. Where one of them is not valid, none is
 	// changed; where the cluster fails on the way, some may be, and the same import again

@@ -33,6 +33,19 @@ func userArg(cmd *cobra.Command, args []string) error {
 	return verb.ArgCount(1, 1)(cmd, args)
 }
 
+// splitRoles reads "a, b" as two roles. A role from a directory may contain spaces.
+func splitRoles(args []string) []string {
+	roles := []string{}
+	for _, arg := range args {
+		for role := range strings.SplitSeq(arg, ",") {
+			if role = strings.TrimSpace(role); role != "" {
+				roles = append(roles, role)
+			}
+		}
+	}
+	return roles
+}
+
 func userAddCommand(r *verb.Remote) *cobra.Command {
 	var password verb.PasswordFlags
 	var roles []string
@@ -53,7 +66,7 @@ listener that takes the user name from it.`,
 			if err := verb.Exclusive(cmd, false, "no-password", "password-file", "stdin"); err != nil {
 				return err
 			}
-			request := admin.UserAdd{Name: args[0], Roles: roles}
+			request := admin.UserAdd{Name: args[0], Roles: splitRoles(roles)}
 			if cmd.Flags().Changed("expires") {
 				at, err := parseExpiry(expires, time.Now())
 				if err != nil {
@@ -220,7 +233,7 @@ func userRolesCommand(r *verb.Remote) *cobra.Command {
 		Long:    "Gives a user exactly the roles that are named; none takes all away.",
 		Example: "  mqcluster user roles dev1 sensors heating\n  mqcluster user roles dev1",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			roles := args[1:]
+			roles := splitRoles(args[1:])
 			return setUser(cmd, r, admin.UserSet{Name: args[0], Roles: &roles}, "the roles of user "+args[0]+" are set")
 		},
 	}
