@@ -145,6 +145,8 @@ func levelOfUser(c *logpb.UserPut) (uint32, string) {
 		return LevelAccess, "a user's expiry date"
 	case c.GetNoPassword():
 		return LevelAccess, "a user that never gets a password from a source"
+	case auth.FromEMQX(c.GetHash()):
+		return LevelAccess, "a bcrypt or EMQX password hash"
 	case c.GetSetQuota():
 		return LevelIdentity, "limits of a user"
 	case c.GetScram() != "":
