@@ -166,7 +166,7 @@ func TestSourceHTTP(t *testing.T) {
 
 	s.changed.Store("user2", "new")
 	login{n.TLS, c.ClientTLS, "user2", "new"}.hears(t, 0)
-	n.as("user2").hears(t, badLogin)
+	n.as("user2").hears(t, 0) // a yes to the new password does not withdraw the old one
 	s.changed.Store("user3", "gone")
 	stays := n.as("user3").must(t, clean(""))
 	sources["remember"] = "1ms"
@@ -176,6 +176,8 @@ func TestSourceHTTP(t *testing.T) {
 		t.Errorf("a user whom the service no longer knows stays: %v", err)
 	}
 	n.as("user3").hears(t, badLogin)
+	n.as("user2").hears(t, badLogin) // now that the service is asked again
+	login{n.TLS, c.ClientTLS, "user2", "new"}.hears(t, 0)
 
 	service["url"], service["superuser_url"], service["acl_url"] = server.URL+"/user", server.URL+"/superuser", server.URL+"/acl"
 	service["go_auth"], service["form"], service["acl_filters"] = "status", true, []string{"home/%u/#", "news/#"}
