@@ -207,8 +207,8 @@ connectors: build ## bridges, sinks and presence under faults, at length (20 min
 	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 2 -run '^Test(Connector|Presence)' ./test/e2e,connectors)
 
 .PHONY: sources
-sources: build ## sources of users under faults, a move of 5,000 devices, 500 enrolments (10 minutes; needs slapd, mosquitto)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 1 -run '^Test(Source|MoveWithoutAStop|Enrolment)' ./test/e2e,sources)
+sources: build ## sources of users under faults, a move of 5,000 devices and of 500 sessions, 500 enrolments (10 minutes; needs slapd, mosquitto)
+	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 1 -run '^Test(Source|MoveWithoutAStop|MoveSessions|Enrolment)' ./test/e2e,sources)
 
 .PHONY: samba
 samba: ## the directory tests against Samba as a domain controller, in a network namespace (root; needs samba-ad-dc, samba-ad-provision, iproute2)

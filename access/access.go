@@ -192,7 +192,11 @@ func (a *Control) admit(ctx context.Context, c broker.Credentials, e evidence) (
 			return err
 		}
 	}
-	if s := a.sourceOf(e.user); s == nil || s.CanLookup() {
+	s := a.sourceOf(e.user)
+	if s != nil {
+		e.expires = expiryOf(a.store.User(e.user), e.password)
+	}
+	if s == nil || s.CanLookup() {
 		e.login = nil
 	}
 	return a.proofs.admit(c, e, a.facts)

@@ -52,6 +52,7 @@ type verdict struct {
 	Refusal   string `json:"refusal,omitempty"`
 	Denied    bool   `json:"denied,omitempty"`
 	Busy      bool   `json:"busy,omitempty"`
+	Withheld  bool   `json:"withheld,omitempty"` // a kind of Busy
 }
 
 // position is where the log has what the verdict says.
@@ -65,6 +66,8 @@ func (r refusal) Unwrap() error {
 	switch {
 	case r.Denied:
 		return source.ErrDenied
+	case r.Withheld:
+		return auth.ErrWithheld
 	case r.Busy:
 		return auth.ErrBusy
 	}
@@ -132,7 +135,7 @@ func (a *Control) askInTurn(q firstLogin) (v verdict) {
 			if known && strings.EqualFold(name, u.Name) {
 				name = u.Name // its rules and sessions outlast a change of capitals in the directory
 			}
-			v, err = a.keepLogin(s.Name, name, q, account.Grant)
+			v, err = a.keepLogin(s.Name, name, q, account)
 			return err
 		})
 		if err == nil {
@@ -145,11 +148,15 @@ func (a *Control) askInTurn(q firstLogin) (v verdict) {
 			worst = err
 		}
 	}
-	return verdict{Refusal: worst.Error(), Denied: errors.Is(worst, source.ErrDenied), Busy: errors.Is(worst, auth.ErrBusy)}
+	return verdict{
+		Refusal: worst.Error(), Denied: errors.Is(worst, source.ErrDenied),
+		Busy: errors.Is(worst, auth.ErrBusy), Withheld: errors.Is(worst, auth.ErrWithheld),
+	}
 }
 
 // keepLogin stores a password that a source has accepted for the user of that name.
-func (a *Control) keepLogin(from, name string, q firstLogin, g auth.Grant) (v verdict, err error) {
+func (a *Control) keepLogin(from, name string, q firstLogin, account source.Account) (v verdict, err error) {
+	g := account.Grant
 	u, known := a.store.Policy().User(name)
 	several := from != auth.FromBroker && a.cluster.Reached(fsm.LevelAccess)
 	switch {
@@ -159,7 +166,9 @@ func (a *Control) keepLogin(from, name string, q firstLogin, g auth.Grant) (v ve
 		return v, fmt.Errorf("%w: source %s knows it as %q, and other spellings need every node upgraded", source.ErrDenied, from, name)
 	}
 	learn := newLearn(u, from, g)
-	learn.Name = name
+	if learn.Name = name; several {
+		learn.ExpiresAt = expiresAt(account)
+	}
 	if alias := strings.ToLower(q.User); name != q.User && !slices.Contains(u.Aliases, alias) {
 		learn.Origin.Aliases = slices.Concat([]string{alias}, u.Aliases[:min(len(u.Aliases), maxAliases-1)])
 		// Perhaps only the spelling is new. A second hash of one password would push out another.

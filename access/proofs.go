@@ -143,7 +143,7 @@ func (s *proofs) admitted() []connectedUser {
 func (s *proofs) anyExpired(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.expiry.IsZero() && !now.Before(s.expiry)
+	return passed(s.expiry, now)
 }
 
 // sweep applies the rule to all connections, and returns those that fail it, each only once.

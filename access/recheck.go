@@ -75,7 +75,8 @@ func (a *Control) confirm(ctx context.Context, e evidence) (time.Time, error) {
 		return e.confirmed, fmt.Errorf("%w: source %s: %w", auth.ErrUnavailable, s.Name, source.ErrOpen)
 	}
 	asked, vouched := lastAnswers(record, e, a.store.Wall)
-	if time.Since(asked) < cachedFor(c) && record.GetOrigin().GetRefusal() == "" {
+	lapsed := passed(expiryOf(record, e.password), time.Now())
+	if time.Since(asked) < cachedFor(c) && record.GetOrigin().GetRefusal() == "" && !lapsed {
 		return asked, nil
 	}
 	if e.login == nil && !s.CanLookup() {
@@ -99,6 +100,8 @@ func (a *Control) confirm(ctx context.Context, e evidence) (time.Time, error) {
 		return time.Now(), nil
 	case errors.Is(err, source.ErrDenied):
 		return asked, fmt.Errorf("%w: %w", auth.ErrSource, err)
+	case lapsed:
+		return asked, fmt.Errorf("%w: the last answer of source %s has expired: %s", auth.ErrUnavailable, s.Name, err.Error())
 	case c.MaxAge > 0 && time.Since(vouched) >= c.MaxAge:
 		return asked, fmt.Errorf("%w: source %s has not confirmed the user for longer than auth.sources.max_age (%v): %s", auth.ErrUnavailable, s.Name, c.MaxAge, err.Error())
 	}
@@ -123,6 +126,24 @@ func lastAnswers(u *logpb.User, e evidence, wall func(int64) time.Time) (asked, 
 	return asked, later(asked, vouched)
 }
 
+// expiryOf returns when the source's yes to a password ends, zero if it named no time.
+func expiryOf(u *logpb.User, password uint64) time.Time {
+	for _, p := range u.GetPasswords() {
+		if p.Id == password && p.ExpiresAt != 0 {
+			return time.UnixMilli(p.ExpiresAt)
+		}
+	}
+	return time.Time{}
+}
+
+// expiresAt is an account's expiry as the log has it.
+func expiresAt(account source.Account) int64 {
+	if account.Expires.IsZero() {
+		return 0
+	}
+	return account.Expires.UnixMilli()
+}
+
 func later(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
@@ -139,7 +160,7 @@ func (a *Control) askAgain(s *source.Guarded, e evidence) (err error) {
 		}
 		learn, news := newLearn(u, s.Name, account.Grant), account.String()
 		if e.login != nil && a.cluster.Reached(fsm.LevelAccess) {
-			learn.Confirm = e.password
+			learn.Confirm, learn.ExpiresAt = e.password, expiresAt(account)
 		}
 		if news == u.Grant.String() && u.Refusal == "" {
 			news = ""

@@ -26,6 +26,8 @@ type evidence struct {
 	login *source.Login
 	// confirmed is when the user's source last accepted this.
 	confirmed time.Time
+	// expires is when the source's yes to this login ends; zero if it named no time.
+	expires time.Time
 }
 
 // facts are what evidence is checked against.
@@ -45,6 +47,7 @@ func (a *Control) facts() facts {
 
 var (
 	errTokenExpired = fmt.Errorf("%w: the token has expired", auth.ErrProof)
+	errLoginExpired = fmt.Errorf("%w: the time that it gave this login has passed", auth.ErrSource)
 	errCertExpired  = fmt.Errorf("%w: the certificate has expired: issue a new one with mqcluster cert issue", auth.ErrProof)
 	errCertRevoked  = fmt.Errorf("%w: the certificate was revoked: issue a new one with mqcluster cert issue", auth.ErrProof)
 	errCertCA       = fmt.Errorf("%w: the certificate's CA is no longer trusted", auth.ErrProof)
@@ -81,6 +84,9 @@ func (f facts) valid(p *proof) (until time.Time, err error) {
 			return until, errTokenExpired
 		}
 	}
+	if until = earlier(until, p.expires); passed(p.expires, f.now) {
+		return until, errLoginExpired
+	}
 	u, known := f.policy.User(p.user)
 	switch {
 	case !known && (p.user == "" || p.token != nil): // the issuer of a token keeps its own users
@@ -109,6 +115,9 @@ func (f facts) validUser(u auth.User, e evidence) error {
 	}
 	return nil
 }
+
+// passed reports whether a time has come; the zero time never does.
+func passed(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
 
 // earlier returns the earlier of two times, of which the zero time is never.
 func earlier(a, b time.Time) time.Time {

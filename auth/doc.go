@@ -7,7 +7,10 @@
 // the business of its callers.
 package auth
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // Why a client is refused.
 var (
@@ -37,6 +40,9 @@ var (
 	ErrUnavailable = errors.New("the credentials cannot be checked now")
 	// ErrBusy: too many passwords wait to be verified.
 	ErrBusy = errors.New("too many clients are logging in at once: try again in some seconds")
+	// ErrWithheld is ErrBusy for a password that was not tried at a directory, because another
+	// failure could lock the account.
+	ErrWithheld = fmt.Errorf("%w", ErrBusy)
 	// ErrHash: a stored hash is malformed or of an unknown format, or its cost is
 	// out of bounds; wrapped with the reason.
 	ErrHash = errors.New("unusable password hash")

@@ -75,6 +75,7 @@ func (c *client) refusedLogin(claims string, err error) {
 		{auth.ErrUnknownUser, refusedCredentials, problems.UnknownUser}, {auth.ErrWrongPassword, refusedCredentials, problems.WrongPassword},
 		{auth.ErrNoCredentials, refusedCredentials, problems.NoCredentials}, {auth.ErrProof, refusedCredentials, problems.Proof},
 		{auth.ErrSource, refusedCredentials, problems.SourceRefuses}, {auth.ErrExpired, refusedDisabled, problems.Expired},
+		{auth.ErrWithheld, refusedBusy, problems.Withheld},
 		{auth.ErrDisabled, refusedDisabled, ""}, {auth.ErrBanned, refusedBanned, ""}, {auth.ErrThrottled, refusedThrottled, ""}, {auth.ErrBusy, refusedBusy, ""},
 		{context.DeadlineExceeded, refusedBusy, ""}, {os.ErrDeadlineExceeded, refusedLate, ""}, {auth.ErrUnavailable, refusedAuth, problems.Unchecked},
 	} {

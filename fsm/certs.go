@@ -35,9 +35,32 @@ func (a *applier) certPut(c *logpb.CertPut) error {
 }
 
 func (a *applier) storeCert(rec *logpb.Cert) {
-	a.certs[rec.Serial] = rec
-	a.table.certs.Store(rec.Serial, rec)
+	a.noteCert(rec.Serial, rec)
 	a.setProto(appendString(keyCert, rec.Serial), rec)
+}
+
+func (a *applier) dropCert(serial string) {
+	a.unlistCert(serial)
+	delete(a.certs, serial)
+	a.table.certs.Delete(serial)
+	a.del(appendString(keyCert, serial))
+}
+
+func (st *state) noteCert(serial string, rec *logpb.Cert) {
+	st.unlistCert(serial)
+	st.certs[serial], st.serials[rec.Subject] = rec, append(st.serials[rec.Subject], serial)
+	st.table.certs.Store(serial, rec)
+}
+
+func (st *state) unlistCert(serial string) {
+	c := st.certs[serial]
+	if c == nil {
+		return
+	}
+	st.serials[c.Subject] = slices.DeleteFunc(st.serials[c.Subject], func(s string) bool { return s == serial })
+	if len(st.serials[c.Subject]) == 0 {
+		delete(st.serials, c.Subject)
+	}
 }
 
 // revokeCertsOf revokes all client certificates of a name, expired ones too: their keys must
@@ -66,8 +89,8 @@ func (s *Store) CertsOf(subject string) []*logpb.Cert {
 }
 
 func (st *state) certsOf(subject string) (all []*logpb.Cert) {
-	for _, c := range st.certs {
-		if c.Subject == subject && c.Kind == "client" {
+	for _, serial := range st.serials[subject] {
+		if c := st.certs[serial]; c.Kind == "client" {
 			all = append(all, c)
 		}
 	}

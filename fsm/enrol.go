@@ -125,12 +125,7 @@ func (st *state) mayRepeat(name string, key []byte) error {
 }
 
 func (st *state) anyRevoked(subject string) bool {
-	for _, c := range st.certs {
-		if c.Revoked && c.Subject == subject {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(st.serials[subject], func(serial string) bool { return st.certs[serial].Revoked })
 }
 
 func (a *applier) enrol(c *logpb.Enrol) error {

@@ -18,9 +18,7 @@ func (a *applier) dropExpiredCerts(issuedAt int64) {
 	before := min(issuedAt, a.stamp/1000) - int64(expiredKept/time.Second)
 	for serial, c := range a.certs {
 		if !c.Revoked && c.NotAfter < before {
-			delete(a.certs, serial)
-			a.table.certs.Delete(serial)
-			a.del(appendString(keyCert, serial))
+			a.dropCert(serial)
 		}
 	}
 }

@@ -180,8 +180,6 @@ func (a *applier) forgetNodes(sameCA bool) {
 			})
 			continue
 		}
-		delete(a.certs, serial)
-		a.table.certs.Delete(serial)
-		a.del(appendString(keyCert, serial))
+		a.dropCert(serial)
 	}
 }

@@ -121,7 +121,7 @@ func kindOf(key byte) kind {
 			load: func(st *state, k string, v any) { st.loadPack(k, v.(uint64)) }, part: true}
 	case keyCert:
 		return kind{name: "certificate", read: protoIn[logpb.Cert], count: func(c *Contents) *int { return &c.Certs },
-			load: func(st *state, k string, v any) { st.certs[k] = v.(*logpb.Cert); st.table.certs.Store(k, v) }}
+			load: func(st *state, k string, v any) { st.noteCert(k, v.(*logpb.Cert)) }}
 	case keySetting:
 		return kind{name: "setting", read: textIn, count: func(c *Contents) *int { return &c.Settings },
 			load: func(st *state, k string, v any) { st.settings[k] = v.(string) }}

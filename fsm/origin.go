@@ -64,7 +64,7 @@ func (a *applier) learnPassword(u *logpb.User, c *logpb.UserLearn, at session.Po
 		all = []*logpb.Password{{Hash: u.Hash, Id: u.Version, CheckedAt: u.CheckedAt}}
 	}
 	if c.Add != "" {
-		all = slices.Insert(all, 0, &logpb.Password{Hash: c.Add, Id: uint64(at), CheckedAt: a.stamp})
+		all = slices.Insert(all, 0, &logpb.Password{Hash: c.Add, Id: uint64(at), CheckedAt: a.stamp, ExpiresAt: c.ExpiresAt})
 	}
 	var valid, dropped []*logpb.Password
 	for _, p := range all {
@@ -75,7 +75,7 @@ func (a *applier) learnPassword(u *logpb.User, c *logpb.UserLearn, at session.Po
 			dropped = append(dropped, p)
 		default:
 			if p.Id == c.Confirm {
-				p.CheckedAt = a.stamp
+				p.CheckedAt, p.ExpiresAt = a.stamp, c.ExpiresAt
 			}
 			valid = append(valid, p)
 		}

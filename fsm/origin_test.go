@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"errors"
+	"maps"
+	"slices"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
@@ -72,6 +74,129 @@ func TestCodeIsCounted(t *testing.T) {
 	} {
 		if err := r.enrols(c.id, c.name, c.key); (err == nil) != c.may {
 			t.Errorf("%s: %v", c.why, err)
+		}
+	}
+}
+
+func learnItem(c *logpb.UserLearn) *logpb.Item {
+	return &logpb.Item{Kind: &logpb.Item_UserLearn{UserLearn: c}}
+}
+
+// hear applies what an HTTP source says about anna, and returns the position.
+func (r *tape) hear(c *logpb.UserLearn) uint64 {
+	r.t.Helper()
+	r.stamp += 1000
+	c.Name, c.Version = "anna", r.store.User("anna").GetVersion()
+	if c.Origin == nil {
+		c.Origin = &logpb.Origin{Source: auth.FromHTTP}
+	}
+	res := r.admin("a", learnItem(c))
+	if res.Err != nil {
+		r.t.Fatal(res.Err)
+	}
+	return uint64(res.Pos)
+}
+
+// goldenAccess has what LevelAccess adds.
+func goldenAccess(r *tape) {
+	first, second := r.hear(&logpb.UserLearn{Add: "first"}), r.hear(&logpb.UserLearn{Add: "second", ExpiresAt: 1 << 40})
+	r.hear(&logpb.UserLearn{Drop: first})
+	r.hear(&logpb.UserLearn{Confirm: second, ExpiresAt: 1 << 41, Origin: &logpb.Origin{Source: auth.FromHTTP, Aliases: []string{"anna@example.org"}, Refusal: "disabled"}})
+	r.removeDevice(true)
+	if err := errors.Join(r.enrolDevice("code", "k1"), r.certify("1", "k1", ""), r.certify("2", "k2", "1")); err != nil {
+		r.t.Fatal(err)
+	}
+	r.revokeDevice()
+	r.changeDevice(&logpb.UserPut{ExpiresAt: new(int64(1 << 40)), NoPassword: true})
+	_, epoch := r.connect("a", &logpb.Claim{Client: "moves", Expiry: 1000, Protocol: 5})
+	r.admin("a", depositItem("moves", epoch, "fetched"))
+}
+
+func depositItem(client string, epoch uint64, payload string) *logpb.Item {
+	return &logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{
+		Client: client, Epoch: epoch, Deposits: []*logpb.Deposit{{Topic: "cmd", Payload: []byte(payload), Qos: 1}},
+	}}}
+}
+
+func TestSeveralPasswords(t *testing.T) {
+	r := newTape(t)
+	ids := map[string]uint64{}
+	for _, hash := range []string{"a", "b", "c"} {
+		ids[hash] = r.hear(&logpb.UserLearn{Add: hash})
+	}
+	version := r.store.User("anna").Version
+	want := func(valid, stillAccepted string) {
+		t.Helper()
+		u, _ := r.store.Policy().User("anna")
+		var hashes, accepted string
+		for _, p := range u.ValidPasswords() {
+			hashes += p.Hash
+		}
+		for _, hash := range slices.Sorted(maps.Keys(ids)) {
+			if u.StillAccepts(version, ids[hash]) {
+				accepted += hash
+			}
+		}
+		if hashes != valid || accepted != stillAccepted {
+			t.Errorf("logins with %q and connections with %q, want %q and %q", hashes, accepted, valid, stillAccepted)
+		}
+	}
+	want("cba", "abc")
+	r.hear(&logpb.UserLearn{Confirm: ids["a"]})
+	ids["d"] = r.hear(&logpb.UserLearn{Add: "d"})
+	want("dca", "abcd") // b was unused the longest, and its clients stay
+	r.hear(&logpb.UserLearn{Drop: ids["d"]})
+	want("ca", "abc")
+	r.hear(&logpb.UserLearn{Hash: new("")})
+	want("", "")
+	r.same()
+}
+
+func TestDepositNeedsTheCurrentConnection(t *testing.T) {
+	r := newTape(t)
+	claim := &logpb.Claim{Client: "dev", Expiry: 1000, Protocol: 5}
+	_, first := r.connect("a", claim)
+	if err := r.admin("a", depositItem("dev", first, "in time")).Err; err != nil {
+		t.Fatal(err)
+	}
+	r.connect("a", claim)
+	for _, client := range []string{"dev", "unknown"} {
+		if err := r.admin("a", depositItem(client, first, "late")).Err; !errors.Is(err, ErrStale) {
+			t.Errorf("a late deposit for %s: %v", client, err)
+		}
+	}
+	r.wantQueue("dev", "in time")
+}
+
+func TestWillsOfConnectedClients(t *testing.T) {
+	r := newTape(t)
+	epochs := map[string]uint64{}
+	for id, node := range map[string]string{"stays": "a", "leaves": "a", "lost": "b"} {
+		_, epochs[id] = r.connect(node, &logpb.Claim{Client: id, Expiry: 1000, Protocol: 5, Will: will(id, 60)})
+	}
+	r.connect("a", &logpb.Claim{Client: "stays", Expiry: 1000, Protocol: 5, Will: will("stays", 60)})
+	r.leave("a", "leaves", epochs["leaves"])
+	r.down("b")
+	for s := range r.beforeAndAfterRestart {
+		for id, want := range map[string]int{"stays": 1, "leaves": 0, "lost": 0} {
+			if got := s.ConnectedWills(id, []byte("gone")); got != want || s.ConnectedWills(id, []byte("online")) != 0 {
+				t.Errorf("%d clients have the will of %q, want %d", got, id, want)
+			}
+		}
+	}
+}
+
+func TestCertificatesAreListedByName(t *testing.T) {
+	r := enrolledTape(t)
+	r.up("a")
+	r.up("b") // all members have a level now
+	r.revokeSerial("1")
+	wantRefusal(t, r.certify("2", "k2", ""), "")
+	r.stamp += 2 * expiredKept.Milliseconds()
+	r.issue("of a node", "node", r.stamp/1000, false)
+	for s := range r.beforeAndAfterRestart {
+		if all := s.CertsOf("s-1"); len(all) != 1 || all[0].Serial != "1" {
+			t.Errorf("after the expired one is removed: %v", all)
 		}
 	}
 }

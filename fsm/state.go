@@ -32,6 +32,7 @@ type state struct {
 	tokens    map[string]*logpb.Token
 	apiTokens map[string]*logpb.ApiToken
 	certs     map[string]*logpb.Cert
+	serials   map[string][]string // of certs, by subject
 	settings  map[string]string
 	bans      map[string]*logpb.Ban // by key without its first byte
 	banDue    int64                 // log time at which the first of them ends, 0: none does
@@ -150,6 +151,7 @@ func newState(node string) *state {
 		tokens:    map[string]*logpb.Token{},
 		apiTokens: map[string]*logpb.ApiToken{},
 		certs:     map[string]*logpb.Cert{},
+		serials:   map[string][]string{},
 		settings:  map[string]string{},
 		bans:      map[string]*logpb.Ban{},
 		secrets:   map[string][]byte{},

@@ -37,6 +37,7 @@ const (
 	WrongPassword = "wrong_password"
 	SourceRefuses = "source_refuses" // the password or account of a user from a directory or service
 	Expired       = "user_expired"
+	Withheld      = "lockout_protection" // the password was not tried at the directory
 	NoCredentials = "no_credentials"
 	Proof         = "proof"
 	Enrolment     = "enrolment"
@@ -81,6 +82,8 @@ func words(reason string) (kind, what, remedy string) {
 		return KindLogin, "wrong password", "correct it in the device, or set a new one with mqcluster user passwd"
 	case SourceRefuses:
 		return KindLogin, "the directory or service refuses the password or the account", "see the detail, and correct the password in the device or the account at its source"
+	case Withheld:
+		return KindLogin, "the password was not tried, to protect the directory account from lockout", "find the device that sends wrong passwords for this user; a successful login elsewhere lifts the limit"
 	case Expired:
 		return KindLogin, "the user has expired", "set a new date with mqcluster user expire, if it should have access"
 	case UnknownUser:

@@ -3,34 +3,39 @@ package source
 import (
 	"context"
 	"crypto/tls"
-	"sync"
-	"time"
+	"net"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/broker/peer"
+	"github.com/mqcluster/mqcluster/outbound"
 )
 
-// Broker tries passwords at another broker. What it accepts stays for good, and a broker without
-// authentication accepts everything: so each minute it has to refuse a made-up user first.
+// Broker tries passwords at another broker.
 func Broker(url string, settings func() (*tls.Config, error)) Check {
-	try := Check(func(ctx context.Context, l Login) (auth.Grant, error) {
+	return func(ctx context.Context, l Login) (auth.Grant, error) {
 		return auth.Grant{}, tryAt(ctx, url, settings, l)
-	})
-	var mu sync.Mutex
-	var refused time.Time
-	strict := func(ctx context.Context) (err error) {
-		mu.Lock()
-		defer mu.Unlock()
-		if time.Since(refused) > time.Minute {
-			if err = try.Probe(ctx); err == nil {
-				refused = time.Now()
-			}
-		}
+	}
+}
+
+// tryAt logs in at a broker and leaves its sessions as they were: one that the login has resumed
+// stays with its queue, and one that the login has made is ended.
+func tryAt(ctx context.Context, url string, settings func() (*tls.Config, error), l Login) error {
+	trust, err := settings()
+	if err != nil {
 		return err
 	}
-	return func(ctx context.Context, l Login) (auth.Grant, error) {
-		if err := strict(ctx); err != nil {
-			return auth.Grant{}, err
-		}
-		return try(ctx, l)
+	h := peer.Stranger()
+	h.User, h.Password = l.User, l.Password
+	v, err := peer.Login(ctx, func(ctx context.Context) (net.Conn, error) { return outbound.DialBroker(ctx, url, trust) }, h)
+	switch {
+	case peer.Denied(err):
+		return ErrDenied
+	case err != nil:
+		return err
+	case v.Present:
+		_ = v.Leave(true) // it has answered
+	default:
+		_ = v.End(ctx) // likewise
 	}
+	return nil
 }

@@ -196,7 +196,7 @@ func (r *record) objection(a attempt) error {
 	// The directory's own count includes the failures at other nodes, and those before a restart.
 	for _, count := range []standing{{failures: r.failures, lastFailure: r.last}, r.seen} {
 		if until := count.lastFailure.Add(a.quiet()); a.limit > 0 && count.failures >= a.limit && time.Now().Before(until) {
-			return because(auth.ErrBusy, "the account has %d failed logins: to protect it from lockout, no new password is tried until %s (max_failures, lockout_window)",
+			return because(auth.ErrWithheld, "the account has %d failed logins: to protect it from lockout, no new password is tried until %s (max_failures, lockout_window)",
 				count.failures, until.UTC().Format(time.RFC3339))
 		}
 	}

@@ -398,5 +398,5 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} cannot ask a source of users'
-          description: 'mqcluster source test says why. Users who are known log in as before.'
+          description: 'mqcluster source test says why. Known users log in until auth.sources.max_age has passed.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclustersourcedown

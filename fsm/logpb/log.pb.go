@@ -2432,9 +2432,11 @@ type UserLearn struct {
 	Hash    *string                `protobuf:"bytes,3,opt,name=hash,proto3,oneof" json:"hash,omitempty"`  // absent: as before; empty: the password counts no longer
 	Origin  *Origin                `protobuf:"bytes,4,opt,name=origin,proto3" json:"origin,omitempty"`
 	// The source has accepted another password, with this hash. The earlier ones stay.
-	Add           string `protobuf:"bytes,5,opt,name=add,proto3" json:"add,omitempty"`
-	Confirm       uint64 `protobuf:"varint,6,opt,name=confirm,proto3" json:"confirm,omitempty"` // Password.id of one that the source has accepted again
-	Drop          uint64 `protobuf:"varint,7,opt,name=drop,proto3" json:"drop,omitempty"`       // Password.id of one that the source has refused
+	Add     string `protobuf:"bytes,5,opt,name=add,proto3" json:"add,omitempty"`
+	Confirm uint64 `protobuf:"varint,6,opt,name=confirm,proto3" json:"confirm,omitempty"` // Password.id of one that the source has accepted again
+	Drop    uint64 `protobuf:"varint,7,opt,name=drop,proto3" json:"drop,omitempty"`       // Password.id of one that the source has refused
+	// When the source's yes to the added or confirmed password ends: wall time, ms; 0: it names no time.
+	ExpiresAt     int64 `protobuf:"varint,8,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2514,6 +2516,13 @@ func (x *UserLearn) GetConfirm() uint64 {
 func (x *UserLearn) GetDrop() uint64 {
 	if x != nil {
 		return x.Drop
+	}
+	return 0
+}
+
+func (x *UserLearn) GetExpiresAt() int64 {
+	if x != nil {
+		return x.ExpiresAt
 	}
 	return 0
 }
@@ -5444,6 +5453,7 @@ type Password struct {
 	Hash          string                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`                             // empty: the source has refused it since
 	Id            uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`                                // position at which it was added
 	CheckedAt     int64                  `protobuf:"varint,3,opt,name=checked_at,json=checkedAt,proto3" json:"checked_at,omitempty"` // log time at which the source last accepted it, ms
+	ExpiresAt     int64                  `protobuf:"varint,4,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"` // as in UserLearn
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5495,6 +5505,13 @@ func (x *Password) GetId() uint64 {
 func (x *Password) GetCheckedAt() int64 {
 	if x != nil {
 		return x.CheckedAt
+	}
+	return 0
+}
+
+func (x *Password) GetExpiresAt() int64 {
+	if x != nil {
+		return x.ExpiresAt
 	}
 	return 0
 }
@@ -6506,7 +6523,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vpacket_size\x18\x05 \x01(\rR\n" +
 	"packetSize\x12\x1a\n" +
 	"\binflight\x18\x06 \x01(\rR\binflight\x12!\n" +
-	"\ftopic_levels\x18\a \x01(\rR\vtopicLevels\"\xcd\x01\n" +
+	"\ftopic_levels\x18\a \x01(\rR\vtopicLevels\"\xec\x01\n" +
 	"\tUserLearn\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x17\n" +
@@ -6514,7 +6531,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06origin\x18\x04 \x01(\v2\x18.mqcluster.log.v1.OriginR\x06origin\x12\x10\n" +
 	"\x03add\x18\x05 \x01(\tR\x03add\x12\x18\n" +
 	"\aconfirm\x18\x06 \x01(\x04R\aconfirm\x12\x12\n" +
-	"\x04drop\x18\a \x01(\x04R\x04dropB\a\n" +
+	"\x04drop\x18\a \x01(\x04R\x04drop\x12\x1d\n" +
+	"\n" +
+	"expires_at\x18\b \x01(\x03R\texpiresAtB\a\n" +
 	"\x05_hash\"\xb4\x01\n" +
 	"\x06Origin\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x14\n" +
@@ -6762,12 +6781,14 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"expires_at\x18\v \x01(\x03R\texpiresAt\x12\x1f\n" +
 	"\vno_password\x18\f \x01(\bR\n" +
 	"noPassword\x128\n" +
-	"\tpasswords\x18\r \x03(\v2\x1a.mqcluster.log.v1.PasswordR\tpasswords\"M\n" +
+	"\tpasswords\x18\r \x03(\v2\x1a.mqcluster.log.v1.PasswordR\tpasswords\"l\n" +
 	"\bPassword\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\tR\x04hash\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
-	"checked_at\x18\x03 \x01(\x03R\tcheckedAt\"\x9a\x01\n" +
+	"checked_at\x18\x03 \x01(\x03R\tcheckedAt\x12\x1d\n" +
+	"\n" +
+	"expires_at\x18\x04 \x01(\x03R\texpiresAt\"\x9a\x01\n" +
 	"\x03Ban\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x12\x14\n" +

@@ -1,0 +1,73 @@
+package access
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/source"
+)
+
+func TestLastAnswers(t *testing.T) {
+	u := &logpb.User{CheckedAt: 90, Passwords: []*logpb.Password{{Id: 2, Hash: "new", CheckedAt: 50}, {Id: 1, Hash: "old", CheckedAt: 20}}}
+	login := &source.Login{}
+	for name, c := range map[string]struct {
+		evidence
+		asked, vouched int64
+	}{
+		"a certificate goes by the account":          {evidence{}, 90, 90},
+		"lookups keep the newest password usable":    {evidence{password: 2, login: login}, 50, 90},
+		"but not an older one":                       {evidence{password: 1, login: login}, 20, 20},
+		"a connection may know better":               {evidence{password: 1, login: login, confirmed: time.UnixMilli(70)}, 70, 70},
+		"only it knows a password that has made way": {evidence{password: 9, login: login, confirmed: time.UnixMilli(10)}, 10, 10},
+	} {
+		if asked, vouched := lastAnswers(u, c.evidence, time.UnixMilli); asked.UnixMilli() != c.asked || vouched.UnixMilli() != c.vouched {
+			t.Errorf("%s: %d and %d, want %d and %d", name, asked.UnixMilli(), vouched.UnixMilli(), c.asked, c.vouched)
+		}
+	}
+}
+
+func TestRecheckIsDueOnceForEachPause(t *testing.T) {
+	var s proofs
+	now := time.Now()
+	if err := s.logIn(1, "", func() facts { return factsOf(now) }); err != nil {
+		t.Fatal(err)
+	}
+	due := func(after time.Duration) map[*proof]evidence {
+		at := now.Add(after)
+		return s.unconfirmed(at.Add(-time.Hour), at.Add(-retryAfter), at)
+	}
+	first := due(0)
+	if len(first) != 1 || len(due(retryAfter/2)) != 0 || len(due(2*retryAfter)) != 1 {
+		t.Fatal("a recheck without an answer is not repeated after the pause, or before it")
+	}
+	for p := range first {
+		if _, end := s.rechecked(p, now, nil); end || len(due(time.Hour-time.Second)) != 0 || len(due(time.Hour+time.Second)) != 1 {
+			t.Error("a confirmed connection is not left alone for an hour")
+		}
+		_, end := s.rechecked(p, now, auth.ErrSource)
+		if _, again := s.rechecked(p, now, auth.ErrSource); !end || again || len(due(9*time.Hour)) != 0 {
+			t.Error("a refused connection is not ended exactly once")
+		}
+	}
+}
+
+func TestSpellingsShareAHomeNode(t *testing.T) {
+	for _, name := range []string{"anna", "Anna@example.org", `EXAMPLE\ANNA`} {
+		if got := bareName(name); got != "anna" {
+			t.Errorf("%s counts as %s", name, got)
+		}
+	}
+}
+
+func TestRefusalKeepsItsKindBetweenNodes(t *testing.T) {
+	for want, v := range map[error]verdict{
+		source.ErrDenied: {Denied: true}, auth.ErrBusy: {Busy: true}, auth.ErrWithheld: {Busy: true, Withheld: true}, auth.ErrUnavailable: {},
+	} {
+		if err := refusal(v); !errors.Is(err, want) || errors.Is(err, auth.ErrWithheld) != v.Withheld {
+			t.Errorf("%+v is not %v", v, want)
+		}
+	}
+}

@@ -1,0 +1,134 @@
+package access
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/broker"
+	"github.com/mqcluster/mqcluster/identity"
+)
+
+func factsOf(now time.Time, users ...auth.User) facts {
+	return facts{
+		now: now, policy: auth.NewPolicy(1, slices.Values(users), nil), bans: auth.NewBans(slices.Values([]auth.Ban{{Kind: auth.BanClient, Value: "banned"}})),
+		revoked: func(serial string) bool { return serial == "revoked" }, sources: []string{auth.FromLDAP},
+	}
+}
+
+func TestRule(t *testing.T) {
+	now := time.Unix(1_800_000_000, 0)
+	past, soon, late := now.Add(-time.Second), now.Add(time.Minute), now.Add(time.Hour)
+	cert := func(until time.Time) *x509.Certificate { return &x509.Certificate{NotAfter: until} }
+	passwords := []auth.Password{{Hash: "h", ID: 7}, {ID: 6}}
+	f := factsOf(now,
+		auth.User{Name: "own", Hash: "h", Version: 5},
+		auth.User{Name: "guest", Expires: soon},
+		auth.User{Name: "expired", Expires: now},
+		auth.User{Name: "off", Disabled: true},
+		auth.User{Name: "anna", Source: auth.FromLDAP, Version: 5, Passwords: passwords},
+		auth.User{Name: "left", Source: auth.FromLDAP, Refusal: "the account is disabled"},
+		auth.User{Name: "former", Source: auth.FromHTTP, Version: 5, Passwords: passwords},
+	)
+	for name, c := range map[string]struct {
+		proof
+		until time.Time
+		err   error
+	}{
+		"anonymous":                       {},
+		"a password":                      {proof: proof{evidence: evidence{user: "own", password: 5, version: 5}}},
+		"a password that was changed":     {proof: proof{evidence: evidence{user: "own", password: 4, version: 4}}, err: errOldPassword},
+		"a user that was removed":         {proof: proof{cert: cert(late), evidence: evidence{user: "gone"}}, err: auth.ErrUnknownUser},
+		"a certificate":                   {proof: proof{cert: cert(late), evidence: evidence{user: "own"}}, until: late},
+		"a user that expires first":       {proof: proof{cert: cert(late), evidence: evidence{user: "guest"}}, until: soon},
+		"an expired user":                 {proof: proof{cert: cert(late), evidence: evidence{user: "expired"}}, err: auth.ErrExpired},
+		"an expired certificate":          {proof: proof{cert: cert(past), evidence: evidence{user: "own", password: 5, version: 5}}, err: errCertExpired},
+		"a revoked certificate, no user":  {proof: proof{cert: cert(late), serial: "revoked"}, err: errCertRevoked},
+		"a token without a user":          {proof: proof{evidence: evidence{user: "gone", token: &identity.Token{Until: soon}}}, until: soon},
+		"an expired token":                {proof: proof{evidence: evidence{user: "own", token: &identity.Token{Until: now}}}, err: errTokenExpired},
+		"a token of a disabled user":      {proof: proof{evidence: evidence{user: "off", token: &identity.Token{Until: soon}}}, err: auth.ErrDisabled},
+		"a source's password":             {proof: proof{evidence: evidence{user: "anna", password: 7, version: 5, expires: soon}}, until: soon},
+		"one that it has refused since":   {proof: proof{evidence: evidence{user: "anna", password: 6, version: 5}}, err: errOldPassword},
+		"one whose time has passed":       {proof: proof{evidence: evidence{user: "anna", password: 7, version: 5, expires: now}}, err: errLoginExpired},
+		"a certificate of a leaver":       {proof: proof{cert: cert(late), evidence: evidence{user: "left"}}, err: auth.ErrSource},
+		"a source that is no longer used": {proof: proof{evidence: evidence{user: "former", password: 7, version: 5}}, err: auth.ErrUnknownUser},
+		"a ban":                           {proof: proof{client: "banned"}, err: auth.ErrBanned},
+	} {
+		if until, err := f.allows(&c.proof); !errors.Is(err, c.err) || err == nil && !until.Equal(c.until) {
+			t.Errorf("%s: until %v, %v; want until %v, %v", name, until, err, c.until, c.err)
+		}
+	}
+	f.trusts = func(*x509.Certificate) bool { return false }
+	if _, err := f.allows(&proof{cert: cert(late)}); !errors.Is(err, errCertCA) {
+		t.Errorf("a certificate of a retired CA: %v", err)
+	}
+}
+
+// logIn opens connection number i and applies the rule to it.
+func (s *proofs) logIn(i int, user string, read func() facts) error {
+	remote := netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), uint16(i))
+	s.open(nil, broker.ConnInfo{Remote: remote}, nil)
+	return s.admit(broker.Credentials{Address: remote, ClientID: fmt.Sprint(i)}, evidence{user: user}, read)
+}
+
+func TestLoginsRacingWithALossAreRefusedOrEnded(t *testing.T) {
+	for seed := range uint64(50) {
+		var s proofs
+		var disabled atomic.Bool
+		var admitted, ended atomic.Int64
+		read := func() facts { return factsOf(time.Now(), auth.User{Name: "dev", Disabled: disabled.Load()}) }
+		var all sync.WaitGroup
+		const logins = 40
+		when := rand.New(rand.NewPCG(seed, 0)).IntN(logins)
+		for i := range logins {
+			all.Go(func() {
+				if s.logIn(i, "dev", read) == nil {
+					admitted.Add(1)
+				}
+			})
+			if i == when {
+				all.Go(func() {
+					disabled.Store(true)
+					ended.Add(int64(len(s.sweep(read))))
+				})
+			}
+		}
+		all.Wait()
+		if again := s.sweep(read); admitted.Load() != ended.Load() || len(again) > 0 {
+			t.Fatalf("seed %d: %d were admitted, %d ended, and %d left for a later sweep", seed, admitted.Load(), ended.Load(), len(again))
+		}
+	}
+}
+
+func TestSweepIsDueWhenAccessExpires(t *testing.T) {
+	start := time.Unix(1_800_000_000, 0)
+	now := start
+	read := func() facts {
+		return factsOf(now, auth.User{Name: "0", Expires: start.Add(time.Minute)}, auth.User{Name: "1", Expires: start.Add(time.Hour)}, auth.User{Name: "2"})
+	}
+	var s proofs
+	for _, i := range []int{2, 1, 0} {
+		if err := s.logIn(i, fmt.Sprint(i), read); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i, after := range []time.Duration{time.Minute, time.Hour} {
+		if now = start.Add(after); s.anyExpired(now.Add(-time.Second)) || !s.anyExpired(now) {
+			t.Fatalf("the sweep is due at %v, want %v", s.expiry, now)
+		}
+		if lost := s.sweep(read); len(lost) != 1 || lost[0].user != fmt.Sprint(i) {
+			t.Fatalf("after %v: %+v", after, lost)
+		}
+	}
+	if s.anyExpired(now.AddDate(10, 0, 0)) {
+		t.Error("a sweep is due though nothing expires")
+	}
+}

@@ -1,0 +1,316 @@
+//go:build linux
+
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/test/rawmqtt"
+)
+
+// moveSite is a cluster and the Mosquitto that its devices come from.
+type moveSite struct {
+	*Cluster
+	old *realMosquitto
+	// way leads from the cluster to the old broker.
+	way *wire
+}
+
+func newMoveSite(t *testing.T, nodes int, conf string, users ...string) *moveSite {
+	t.Helper()
+	need(t, "mosquitto_passwd")
+	s := &moveSite{Cluster: NewCluster(t, Options{Nodes: nodes, Flags: cheap})}
+	var lines strings.Builder
+	for _, name := range append([]string{"bridge", "control"}, users...) {
+		fmt.Fprintf(&lines, "%s:pw-%[1]s\n", name)
+	}
+	passwords := s.file("passwords", lines.String())
+	if _, err := shell(t, patience, "mosquitto_passwd", "-U", passwords); err != nil {
+		t.Fatal(err)
+	}
+	s.old = startMosquitto(t, "log_type error\nset_tcp_nodelay true\npassword_file "+passwords+"\n"+conf)
+	s.way = newWire(t, s.old.address)
+	return s
+}
+
+func (s *moveSite) startArgs(flags ...string) []string {
+	return append([]string{"move", "start", "tcp://" + s.way.address, "--user", "bridge", "--password-file", s.file("pw", "pw-bridge")}, flags...)
+}
+
+func (s *moveSite) start(flags ...string) { s.Nodes[0].CLI(s.startArgs(flags...)...) }
+
+// plainly is the login of a user at a listener without TLS.
+func plainly(address, name string) login { return login{address, nil, name, "pw-" + name} }
+
+// awaitTakeovers returns when no node is fetching a queue any more.
+func (s *moveSite) awaitTakeovers() {
+	s.t.Helper()
+	var r struct{ Draining []string }
+	await(s.t, 2*patience, func() bool {
+		s.ask(&r, "move", "status")
+		return len(r.Draining) == 0
+	}, func() string { return fmt.Sprintf("%d sessions are still being taken over", len(r.Draining)) })
+}
+
+// wantStatus reads the retained status of devices at both brokers, once all that was published has crossed.
+func (s *moveSite) wantStatus(devices int, want string) {
+	s.t.Helper()
+	here, there := plainly(s.Nodes[0].Plain, "control").must(s.t, clean("status-here")), plainly(s.old.address, "control").must(s.t, clean("status-there"))
+	for i, way := range [][2]*Client{{there, here}, {here, there}} {
+		topic := fmt.Sprint("marker/", i)
+		way[1].Sub(rawmqtt.Sub(topic, 1))
+		way[0].Pub(topic, 1, false, "")
+		way[1].Messages(1, patience)
+	}
+	for _, c := range []*Client{here, there} {
+		c.Sub(rawmqtt.Sub("status/#", 0))
+		for _, p := range c.Messages(devices, patience) {
+			if string(p.Payload) != want {
+				s.t.Errorf("%s is %q at %s", p.Topic, p.Payload, c.Conn.RemoteAddr())
+			}
+		}
+	}
+}
+
+// appliance has a persistent session with its numbered commands, and a will for its status.
+type appliance struct {
+	name    string
+	version byte
+	conn    *Client
+	got     map[int]bool
+}
+
+func newAppliance(name string, version byte) *appliance {
+	return &appliance{name: name, version: version, got: map[int]bool{}}
+}
+
+func (a *appliance) options() rawmqtt.Connect {
+	o := persistent(a.name, 3600)
+	o.Version, o.KeepAlive = a.version, 0
+	o.Will = &rawmqtt.Will{Topic: "status/" + a.name, Payload: []byte("offline"), QoS: 1, Retain: true}
+	return o
+}
+
+// connect does what a device does when it starts. It leaves an earlier connection open, as a power cut would.
+func (a *appliance) connect(t *testing.T, address, status string) (err error) {
+	t.Helper()
+	if a.conn, err = plainly(address, a.name).insist(t, a.options()); err != nil {
+		return err
+	}
+	if a.conn.Timeout = patience; !a.conn.Present {
+		_, err = a.conn.Subscribe(a.conn.next(), rawmqtt.Sub("cmd/"+a.name, 1))
+	}
+	if err == nil {
+		_, err = a.conn.PublishAcked(rawmqtt.Publish{Topic: "status/" + a.name, QoS: 1, ID: a.conn.next(), Retain: true, Payload: []byte(status)})
+	}
+	return err
+}
+
+// read takes commands until none is waiting and done reports true.
+func (a *appliance) read(limit time.Duration, done func() bool) error {
+	for end := time.Now().Add(limit); time.Now().Before(end); {
+		p, err := a.conn.Read(200 * time.Millisecond)
+		switch {
+		case errors.Is(err, rawmqtt.ErrTimeout):
+			if done() {
+				return nil
+			}
+		case err != nil:
+			return fmt.Errorf("%s: %w", a.name, err)
+		case p.Type == rawmqtt.PUBLISH:
+			number, _ := strconv.Atoi(string(p.Payload)) // anything else leaves a gap
+			a.got[number] = true
+		}
+	}
+	return fmt.Errorf("%s has %d commands after %v: %v", a.name, len(a.got), limit, a.got)
+}
+
+// watchStatus fails the test if a device is reported offline after it has said "moved".
+func (s *moveSite) watchStatus() {
+	o := clean("watcher")
+	o.KeepAlive = 0
+	c, moved := login{address: s.Nodes[0].Plain}.must(s.t, o), map[string]bool{}
+	c.Sub(rawmqtt.Sub("status/#", 1))
+	var reads sync.WaitGroup
+	reads.Go(func() {
+		for p, err := c.Read(time.Hour); err == nil && s.t.Context().Err() == nil; p, err = c.Read(time.Hour) {
+			if moved[p.Topic] && string(p.Payload) != "moved" {
+				s.t.Errorf("%s is %q while the device is connected here", p.Topic, p.Payload)
+			}
+			moved[p.Topic] = moved[p.Topic] || string(p.Payload) == "moved"
+		}
+	})
+	s.t.Cleanup(func() { _ = c.Close(); reads.Wait() })
+}
+
+// TestMoveSessions moves persistent subscribers with wills while commands are published on both sides.
+func TestMoveSessions(t *testing.T) {
+	t.Parallel()
+	const limit = 10 * patience
+	devices, names := make([]*appliance, whole(30, 500)), []string{}
+	for i := range devices {
+		devices[i] = newAppliance(fmt.Sprintf("dev%03d", i), byte(4+i%2))
+		names = append(names, devices[i].name)
+	}
+	s := newMoveSite(t, 3, "", names...)
+	for _, d := range devices {
+		if err := d.connect(t, s.old.address, "online"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.start()
+	s.watchStatus()
+
+	var rounds atomic.Int64 // in each, every device is sent a command
+	var stopped atomic.Bool
+	var all, moving sync.WaitGroup
+	moving.Add(len(devices))
+	for i, d := range devices {
+		all.Go(func() {
+			left := d.conn
+			err := d.read(limit, func() bool { return rounds.Load() > int64(i%5) })
+			if err == nil && i%3 == 0 {
+				err = left.Disconnect(0)
+			}
+			for away := rounds.Load(); rounds.Load() < away+2 && t.Context().Err() == nil; {
+				time.Sleep(50 * time.Millisecond) // commands queue up
+			}
+			if err == nil {
+				err = d.connect(t, s.Nodes[i%3].Plain, "moved")
+			}
+			_ = left.Close() // the old broker notices only now, unless the takeover has told it
+			if moving.Done(); err == nil {
+				err = d.read(limit, func() bool { return stopped.Load() && len(d.got) == int(rounds.Load()) })
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	t.Cleanup(all.Wait)
+	var over atomic.Bool
+	all.Go(func() {
+		defer stopped.Store(true)
+		sides := []*Client{plainly(s.old.address, "control").must(t, clean("control-there")), plainly(s.Nodes[1].Plain, "control").must(t, clean("control-here"))}
+		for last := 3; last > 0 && t.Context().Err() == nil; rounds.Add(1) {
+			began, round := time.Now(), int(rounds.Load())
+			sides[round%2].pubMany(0, len(devices), func(i int) (string, string) { return "cmd/" + names[i], strconv.Itoa(round) })
+			if time.Sleep(500*time.Millisecond - time.Since(began)); over.Load() {
+				last-- // some rounds after the old sessions have ended
+			}
+		}
+	})
+	moving.Wait()
+	s.awaitTakeovers()
+	over.Store(true)
+	all.Wait()
+	s.wantStatus(len(devices), "moved")
+	t.Logf("%d devices have all of %d commands", len(devices), int(rounds.Load())*len(devices))
+	for _, d := range devices {
+		if plainly(s.old.address, d.name).must(t, persistent(d.name, 0)).Present {
+			t.Errorf("%s still has a session at the old broker", d.name)
+		}
+	}
+}
+
+// queued returns a device that is off, with 20 commands waiting at the old broker.
+func (s *moveSite) queued(flags ...string) *appliance {
+	s.t.Helper()
+	d := newAppliance("dev", 4)
+	s.must(errors.Join(d.connect(s.t, s.old.address, "online"), d.conn.Disconnect(0)))
+	s.start(flags...)
+	login{address: s.Nodes[0].Plain}.must(s.t, clean("")).pubMany(0, 20, func(i int) (string, string) { return "cmd/dev", strconv.Itoa(i) })
+	s.drained("move")
+	return d
+}
+
+func (s *moveSite) wantQueue(d *appliance) {
+	s.t.Helper()
+	s.must(d.read(2*patience, func() bool { return len(d.got) == 20 }))
+}
+
+func TestMoveQueueSurvives(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		conf string
+		do   func(*moveSite, *appliance)
+	}{
+		"the password check, where the user name is the client ID": {"use_username_as_clientid true\n", func(s *moveSite, d *appliance) {
+			plainly(s.Nodes[0].Plain, d.name).hears(s.t, 0)
+		}},
+		"a login that is cut, and a crash": {"", func(s *moveSite, d *appliance) {
+			s.must(plainly(s.Nodes[0].Plain, d.name).must(s.t, d.options()).Close())
+			s.Nodes[0].Kill()
+			s.Nodes[0].Restart()
+		}},
+		"an old broker that is unreachable at the login": {"", func(s *moveSite, d *appliance) {
+			s.addUser(d.name, "pw-"+d.name)
+			s.way.down.Store(true)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newMoveSite(t, 1, c.conf, "dev")
+			d := s.queued()
+			c.do(s, d)
+			s.must(d.connect(t, s.Nodes[0].Plain, "moved"))
+			s.way.down.Store(false)
+			s.wantQueue(d)
+		})
+	}
+}
+
+// TestMoveLateWill leaves the old connection alone, as for a device with a certificate.
+func TestMoveLateWill(t *testing.T) {
+	t.Parallel()
+	s, d := newMoveSite(t, 1, "", "dev"), newAppliance("dev", 4)
+	s.start("--sessions=false")
+	s.watchStatus()
+	s.must(d.connect(t, s.old.address, "online"))
+	left, there := d.conn, plainly(s.old.address, "control").must(t, clean("waits"))
+	s.wantStatus(1, "online")
+	s.must(d.connect(t, s.Nodes[0].Plain, "moved"))
+	there.Sub(rawmqtt.Sub("status/dev", 0))
+	s.must(left.Close())
+	for string(there.Messages(1, patience)[0].Payload) != "offline" {
+		continue
+	}
+	s.wantStatus(1, "moved")
+}
+
+func TestMoveChecksBeforeItTrusts(t *testing.T) {
+	t.Parallel()
+	acl := t.TempDir() + "/acl"
+	rules := func(bridge string) string {
+		return "user plc\ntopic readwrite #\nuser bridge\ntopic " + bridge + " #\n"
+	}
+	(&realMosquitto{t: t}).write(acl, rules("write"))
+	s := newMoveSite(t, 1, "acl_file "+acl+"\n", "plc")
+	n := s.Nodes[0]
+	allow := func(bridge string) {
+		s.old.stop()
+		s.old.write(acl, rules(bridge))
+		s.old.start()
+	}
+	_, err := n.TryCLI("", s.startArgs()...)
+	says(t, fmt.Sprint(err), "does not deliver it to the bridge")
+
+	allow("readwrite")
+	s.start()
+	n.CLI("user", "add", "plc", "--no-password")
+	n.as("plc").hears(t, badLogin) // its namesake's password is not its own
+
+	allow("write")
+	await(t, patience, func() bool {
+		_, err = n.TryCLI("", "move", "finish", "--quiet", "0s")
+		return err == nil || strings.Contains(err.Error(), "does not deliver it to the bridge")
+	}, func() string { return fmt.Sprint("move finish says: ", err) })
+	says(t, fmt.Sprint(err), "--force")
+}
