@@ -188,12 +188,10 @@ func TestWillsOfConnectedClients(t *testing.T) {
 
 func TestCertificatesAreListedByName(t *testing.T) {
 	r := enrolledTape(t)
-	r.up("a")
-	r.up("b") // all members have a level now
 	r.revokeSerial("1")
 	wantRefusal(t, r.certify("2", "k2", ""), "")
 	r.stamp += 2 * expiredKept.Milliseconds()
-	r.issue("of a node", "node", r.stamp/1000, false)
+	r.issue("of a node", "node", r.stamp, false)
 	for s := range r.beforeAndAfterRestart {
 		if all := s.CertsOf("s-1"); len(all) != 1 || all[0].Serial != "1" {
 			t.Errorf("after the expired one is removed: %v", all)
