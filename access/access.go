@@ -41,6 +41,8 @@ type Deps struct {
 	// Kick ends a client's connection from an address with an MQTT 5 reason, and reports whether
 	// there was one.
 	Kick func(client string, remote netip.AddrPort, reason byte) bool
+	// BindFile keeps a directory's refusal of the service account across restarts.
+	BindFile string
 	// OldBroker may be nil.
 	OldBroker  OldBroker
 	Logger     *slog.Logger
@@ -97,6 +99,7 @@ func Open(ctx context.Context, d Deps) (*Control, error) {
 	if a.oldBroker = d.OldBroker; a.oldBroker == nil {
 		a.oldBroker = func() (uint64, string, func() (*tls.Config, error)) { return 0, "", nil }
 	}
+	a.sources.binds.File = d.BindFile
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	if err := a.openCache(d.Memory); err != nil {
 		return nil, err
@@ -192,12 +195,8 @@ func (a *Control) admit(ctx context.Context, c broker.Credentials, e evidence) (
 			return err
 		}
 	}
-	s := a.sourceOf(e.user)
-	if s != nil {
+	if e.login != nil {
 		e.expires = expiryOf(a.store.User(e.user), e.password)
-	}
-	if s == nil || s.CanLookup() {
-		e.login = nil
 	}
 	return a.proofs.admit(c, e, a.facts)
 }

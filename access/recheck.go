@@ -23,8 +23,8 @@ import (
 // retryAfter is the pause before a failed recheck of a connection is repeated.
 const retryAfter = 30 * time.Second
 
-// errMustLogIn ends a connection that was admitted while its source could look users up.
-var errMustLogIn = errors.New("its source can no longer be asked without the password")
+// errMustLogIn ends a connection that has not sent a password which its source could be asked about.
+var errMustLogIn = errors.New("its source cannot be asked without the password")
 
 // cachedFor is how long an answer counts without asking again.
 func cachedFor(c *configuration.Sources) time.Duration {
@@ -100,6 +100,8 @@ func (a *Control) confirm(ctx context.Context, e evidence) (time.Time, error) {
 		return time.Now(), nil
 	case errors.Is(err, source.ErrDenied):
 		return asked, fmt.Errorf("%w: %w", auth.ErrSource, err)
+	case s.Name == auth.FromLDAP && e.login != nil && superseded(record, e.password):
+		return asked, fmt.Errorf("%w: the user has a newer password, and source %s cannot confirm this one: %s", auth.ErrUnavailable, s.Name, err.Error())
 	case lapsed:
 		return asked, fmt.Errorf("%w: the last answer of source %s has expired: %s", auth.ErrUnavailable, s.Name, err.Error())
 	case c.MaxAge > 0 && time.Since(vouched) >= c.MaxAge:
@@ -109,8 +111,7 @@ func (a *Control) confirm(ctx context.Context, e evidence) (time.Time, error) {
 }
 
 // lastAnswers returns when the source last accepted the evidence, and from when max_age counts.
-// For the newest password that is the last confirmation of the account: a client that stays
-// connected for a month is only looked up, and must be able to reconnect during an outage.
+// For the newest password that is the last confirmation of the account, whichever client it was for.
 func lastAnswers(u *logpb.User, e evidence, wall func(int64) time.Time) (asked, vouched time.Time) {
 	account := wall(u.GetCheckedAt())
 	asked = account
@@ -124,6 +125,11 @@ func lastAnswers(u *logpb.User, e evidence, wall func(int64) time.Time) (asked, 
 	}
 	asked = later(asked, e.confirmed)
 	return asked, later(asked, vouched)
+}
+
+// superseded reports whether a newer password is valid. In a directory that is a changed one.
+func superseded(u *logpb.User, password uint64) bool {
+	return slices.ContainsFunc(u.GetPasswords(), func(p *logpb.Password) bool { return p.Hash != "" && p.Id > password })
 }
 
 // expiryOf returns when the source's yes to a password ends, zero if it named no time.

@@ -18,7 +18,7 @@ func TestLastAnswers(t *testing.T) {
 		asked, vouched int64
 	}{
 		"a certificate goes by the account":          {evidence{}, 90, 90},
-		"lookups keep the newest password usable":    {evidence{password: 2, login: login}, 50, 90},
+		"the account keeps the newest one usable":    {evidence{password: 2, login: login}, 50, 90},
 		"but not an older one":                       {evidence{password: 1, login: login}, 20, 20},
 		"a connection may know better":               {evidence{password: 1, login: login, confirmed: time.UnixMilli(70)}, 70, 70},
 		"only it knows a password that has made way": {evidence{password: 9, login: login, confirmed: time.UnixMilli(10)}, 10, 10},

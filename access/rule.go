@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"crypto/x509"
 	"fmt"
 	"slices"
@@ -21,8 +22,8 @@ type evidence struct {
 	// SCRAM, else 0.
 	password, version uint64
 	token             *identity.Token // nil without one
-	// login has the password of a user from a source. An open connection keeps it only if the source
-	// cannot be asked without it.
+	// login has the password of a user from a source. An open connection keeps it: only the source
+	// can tell whether it is still valid.
 	login *source.Login
 	// confirmed is when the user's source last accepted this.
 	confirmed time.Time
@@ -64,7 +65,14 @@ func (f facts) allows(p *proof) (until time.Time, err error) {
 	if until, err = f.valid(p); err != nil {
 		return until, err
 	}
-	return until, f.bans.Check(p.remote.Addr(), p.user, p.client)
+	name := p.user
+	if u, _ := f.policy.User(name); u.Borrowed() { // a ban of any spelling counts
+		name = cmp.Or(f.bans.Spelling(name), name)
+		for _, alias := range u.Aliases {
+			name = cmp.Or(f.bans.Spelling(alias), name)
+		}
+	}
+	return until, f.bans.Check(p.remote.Addr(), name, p.client)
 }
 
 // valid is allows without the bans, which do not apply to the API.
@@ -77,6 +85,12 @@ func (f facts) valid(p *proof) (until time.Time, err error) {
 			return until, errCertExpired
 		case f.trusts != nil && !f.trusts(p.cert):
 			return until, errCertCA
+		}
+		// Also where the listener takes the user from a password, and the certificate is another's.
+		if owner, ok := f.policy.User(p.cert.Subject.CommonName); ok {
+			if until = earlier(until, owner.Expires); owner.Name != p.user && f.barred(owner) != nil {
+				return until, fmt.Errorf("the certificate is of %q: %w", owner.Name, f.barred(owner))
+			}
 		}
 	}
 	if p.token != nil {
@@ -94,16 +108,32 @@ func (f facts) valid(p *proof) (until time.Time, err error) {
 	case !known:
 		return until, auth.ErrUnknownUser
 	}
+	if u.Borrowed() {
+		if other, ok := f.policy.Namesake(u.Name); ok && other.Name != u.Name {
+			if until = earlier(until, other.Expires); f.barred(other) != nil {
+				return until, fmt.Errorf("its name is that of %q: %w", other.Name, f.barred(other))
+			}
+		}
+	}
 	return earlier(until, u.Expires), f.validUser(u, p.evidence)
 }
 
-func (f facts) validUser(u auth.User, e evidence) error {
-	asked := slices.Contains(f.sources, u.Source)
+// barred says why an operator keeps a user out, if so.
+func (f facts) barred(u auth.User) error {
 	switch {
 	case u.Disabled:
 		return auth.ErrDisabled
 	case u.Expired(f.now):
 		return auth.ErrExpired
+	}
+	return nil
+}
+
+func (f facts) validUser(u auth.User, e evidence) error {
+	asked := slices.Contains(f.sources, u.Source)
+	switch {
+	case f.barred(u) != nil:
+		return f.barred(u)
 	case u.Borrowed() && asked && u.Refusal != "":
 		return fmt.Errorf("%w: %s", auth.ErrSource, u.Refusal)
 	case e.password == 0:

@@ -2,6 +2,7 @@ package access
 
 import (
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -19,7 +20,7 @@ import (
 
 func factsOf(now time.Time, users ...auth.User) facts {
 	return facts{
-		now: now, policy: auth.NewPolicy(1, slices.Values(users), nil), bans: auth.NewBans(slices.Values([]auth.Ban{{Kind: auth.BanClient, Value: "banned"}})),
+		now: now, policy: auth.NewPolicy(1, slices.Values(users), nil), bans: auth.NewBans(slices.Values([]auth.Ban{{Kind: auth.BanClient, Value: "banned"}, {Kind: auth.BanUser, Value: "Bea"}, {Kind: auth.BanUser, Value: "Jo@example.org"}})),
 		revoked: func(serial string) bool { return serial == "revoked" }, sources: []string{auth.FromLDAP},
 	}
 }
@@ -28,6 +29,9 @@ func TestRule(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	past, soon, late := now.Add(-time.Second), now.Add(time.Minute), now.Add(time.Hour)
 	cert := func(until time.Time) *x509.Certificate { return &x509.Certificate{NotAfter: until} }
+	of := func(name string) *x509.Certificate {
+		return &x509.Certificate{NotAfter: late, Subject: pkix.Name{CommonName: name}}
+	}
 	passwords := []auth.Password{{Hash: "h", ID: 7}, {ID: 6}}
 	f := factsOf(now,
 		auth.User{Name: "own", Hash: "h", Version: 5},
@@ -35,6 +39,11 @@ func TestRule(t *testing.T) {
 		auth.User{Name: "expired", Expires: now},
 		auth.User{Name: "off", Disabled: true},
 		auth.User{Name: "anna", Source: auth.FromLDAP, Version: 5, Passwords: passwords},
+		auth.User{Name: "uwe", Source: auth.FromLDAP, Disabled: true},
+		auth.User{Name: "UWE", Source: auth.FromLDAP},
+		auth.User{Name: "bea", Source: auth.FromLDAP},
+		auth.User{Name: "jo", Source: auth.FromLDAP, Aliases: []string{"jo@example.org"}},
+		auth.User{Name: "BEA"},
 		auth.User{Name: "left", Source: auth.FromLDAP, Refusal: "the account is disabled"},
 		auth.User{Name: "former", Source: auth.FromHTTP, Version: 5, Passwords: passwords},
 	)
@@ -60,6 +69,12 @@ func TestRule(t *testing.T) {
 		"one whose time has passed":       {proof: proof{evidence: evidence{user: "anna", password: 7, version: 5, expires: now}}, err: errLoginExpired},
 		"a certificate of a leaver":       {proof: proof{cert: cert(late), evidence: evidence{user: "left"}}, err: auth.ErrSource},
 		"a source that is no longer used": {proof: proof{evidence: evidence{user: "former", password: 7, version: 5}}, err: auth.ErrUnknownUser},
+		"a disabled user's certificate":   {proof: proof{cert: of("off"), evidence: evidence{user: "own"}}, err: auth.ErrDisabled},
+		"an expiring user's certificate":  {proof: proof{cert: of("guest"), evidence: evidence{user: "own"}}, until: soon},
+		"a disabled user in capitals":     {proof: proof{evidence: evidence{user: "UWE"}}, err: auth.ErrDisabled},
+		"a ban in another case":           {proof: proof{evidence: evidence{user: "bea"}}, err: auth.ErrBanned},
+		"which spares a local user":       {proof: proof{evidence: evidence{user: "BEA"}}},
+		"a ban of an alias":               {proof: proof{evidence: evidence{user: "jo"}}, err: auth.ErrBanned},
 		"a ban":                           {proof: proof{client: "banned"}, err: auth.ErrBanned},
 	} {
 		if until, err := f.allows(&c.proof); !errors.Is(err, c.err) || err == nil && !until.Equal(c.until) {

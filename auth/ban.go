@@ -86,6 +86,7 @@ type Bans struct {
 	networks map[netip.Prefix]Ban
 	lengths  []int // of the prefixes in networks, each once
 	users    map[string]Ban
+	folded   map[string]string // the keys of users, by their lower case
 	clients  map[string]Ban
 }
 
@@ -113,6 +114,10 @@ func (b *Bans) put(one Ban) {
 }
 
 func (b *Bans) measure() {
+	b.folded = make(map[string]string, len(b.users))
+	for name := range b.users {
+		b.folded[strings.ToLower(name)] = name
+	}
 	b.lengths = b.lengths[:0:0]
 	for p := range b.networks {
 		if !slices.Contains(b.lengths, p.Bits()) {
@@ -192,6 +197,9 @@ func (b *Bans) User(name string) (Ban, bool) {
 	one, ok := b.users[name]
 	return one, ok
 }
+
+// Spelling returns a banned user name that differs from name in letter case at most, else "".
+func (b *Bans) Spelling(name string) string { return b.folded[strings.ToLower(name)] }
 
 // Client returns the ban of a client id.
 func (b *Bans) Client(id string) (Ban, bool) {

@@ -22,5 +22,8 @@ func ParseExpiry(text string, zone *time.Location) (time.Time, error) {
 	if err != nil || at.Unix() <= 0 {
 		return time.Time{}, errors.New("the expiry is not a date: write 2027-03-31, 2027-03-31T18:00:00+01:00 or never")
 	}
+	if at.Year() >= 9999 { // as spreadsheets and directories write never; JSON has no later year
+		return time.Time{}, nil
+	}
 	return at, nil
 }

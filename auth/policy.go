@@ -18,6 +18,7 @@ type Policy struct {
 	version uint64
 	users   shards[*User]
 	aliases shards[string] // to the user's name
+	limited shards[string] // names of sources' users that are disabled or expire, by their lower case
 	acls    shards[*ruleset]
 }
 
@@ -26,7 +27,7 @@ type Policy struct {
 // nothing: ValidSubject and ParseRule are for whoever accepts them. version is the first one;
 // in place of an earlier Policy it must be greater than that one's.
 func NewPolicy(version uint64, users iter.Seq[User], acls iter.Seq[ACL]) *Policy {
-	aliases := map[string]string{}
+	aliases, limited := map[string]string{}, map[string]string{}
 	p := &Policy{
 		version: version,
 		users: newShards(func(yield func(string, *User) bool) {
@@ -36,6 +37,9 @@ func NewPolicy(version uint64, users iter.Seq[User], acls iter.Seq[ACL]) *Policy
 			for u := range users {
 				for _, alias := range u.Aliases {
 					aliases[alias] = u.Name
+				}
+				if u.limited() {
+					limited[strings.ToLower(u.Name)] = u.Name
 				}
 				if !yield(u.Name, u.clone()) {
 					return
@@ -53,7 +57,7 @@ func NewPolicy(version uint64, users iter.Seq[User], acls iter.Seq[ACL]) *Policy
 			}
 		}),
 	}
-	p.aliases = newShards(maps.All(aliases))
+	p.aliases, p.limited = newShards(maps.All(aliases)), newShards(maps.All(limited))
 	return p
 }
 
@@ -67,13 +71,36 @@ func (p *Policy) WithUser(u User) *Policy {
 	for _, alias := range u.Aliases {
 		aliases = aliases.with(alias, u.Name)
 	}
-	return &Policy{version: p.version + 1, users: p.users.with(u.Name, u.clone()), aliases: aliases, acls: p.acls}
+	limited := p.limitedWithout(u.Name)
+	if u.limited() {
+		limited = limited.with(strings.ToLower(u.Name), u.Name)
+	}
+	return &Policy{version: p.version + 1, users: p.users.with(u.Name, u.clone()), aliases: aliases, limited: limited, acls: p.acls}
 }
 
 // WithoutUser returns a policy, one version on, without that user. Rules whose
 // subject is the user stay.
 func (p *Policy) WithoutUser(name string) *Policy {
-	return &Policy{version: p.version + 1, users: p.users.without(name), aliases: p.aliasesWithout(name), acls: p.acls}
+	return &Policy{version: p.version + 1, users: p.users.without(name), aliases: p.aliasesWithout(name), limited: p.limitedWithout(name), acls: p.acls}
+}
+
+func (u User) limited() bool { return u.Borrowed() && (u.Disabled || !u.Expires.IsZero()) }
+
+func (p *Policy) limitedWithout(name string) shards[string] {
+	if owner, _ := p.limited.get(strings.ToLower(name)); owner == name {
+		return p.limited.without(strings.ToLower(name))
+	}
+	return p.limited
+}
+
+// Namesake returns a source's user that is disabled or has an expiry date, and whose name differs
+// from this one in letter case at most. A service may take both for one account.
+func (p *Policy) Namesake(name string) (User, bool) {
+	owner, ok := p.limited.get(strings.ToLower(name))
+	if !ok {
+		return User{}, false
+	}
+	return p.User(owner)
 }
 
 func (p *Policy) aliasesWithout(name string) shards[string] {
@@ -90,7 +117,7 @@ func (p *Policy) aliasesWithout(name string) shards[string] {
 // WithACL returns a policy, one version on, in which a takes the place of the
 // subject's rules. No rules remove them.
 func (p *Policy) WithACL(a ACL) *Policy {
-	next := &Policy{version: p.version + 1, users: p.users, aliases: p.aliases}
+	next := &Policy{version: p.version + 1, users: p.users, aliases: p.aliases, limited: p.limited}
 	if len(a.Rules) == 0 {
 		next.acls = p.acls.without(a.Subject)
 	} else {

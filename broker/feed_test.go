@@ -142,10 +142,10 @@ func (c *cluster) settled(s *peer, id string, n *node) {
 		left := len(cl.out.marks) + len(cl.out.rels)
 		waits := cl.out.reported || cl.out.replayed
 		cl.mu.Unlock()
+		cl.submitMarks() // also waits for those that another goroutine has taken and not yet submitted
 		if left == 0 && !waits {
 			break
 		}
-		cl.submitMarks()
 		ping()
 	}
 	c.settle()

@@ -6,7 +6,9 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/session"
 )
 
 // Migration takes over what clients have left at another broker.
@@ -36,6 +38,10 @@ type Arrival struct {
 type Connection interface {
 	// MayReceive reports whether the client could get a message of topic by a subscription here.
 	MayReceive(topic string) bool
+	// Release passes on the old broker's PUBREL for a QoS 2 message that the client received there.
+	// Some libraries hand such a message to the application only then. It may only be called after
+	// the claim.
+	Release(id uint16)
 	// Heard changes when the client sends something.
 	Heard() int64
 	// Done is closed when the connection is over.
@@ -49,6 +55,23 @@ type arrived struct{ c *client }
 func (a arrived) Heard() int64          { return a.c.lastIn.Load() }
 func (a arrived) Done() <-chan struct{} { return a.c.done }
 func (a arrived) Orderly() bool         { return a.c.in.disconnect }
+
+func (a arrived) Release(id uint16) {
+	a.c.reply(func(dst []byte) []byte {
+		o := &a.c.out
+		if _, used := o.flights.get(id); used {
+			return dst
+		}
+		if _, used := o.taken[id]; used {
+			return dst
+		}
+		if o.taken == nil {
+			o.taken = map[uint16]session.Pos{}
+		}
+		o.taken[id] = 0 // so that its PUBCOMP ends no message of ours
+		return codec.AppendAck(dst, a.c.version, codec.TypePubrel, id, 0)
+	})
+}
 
 func (a arrived) MayReceive(topic string) bool {
 	r := a.c.may()

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -63,10 +64,22 @@ func (m *Manager) flush(ctx context.Context, none cluster.None) (cluster.None, e
 	return none, m.Cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{}}})
 }
 
-// outdated reports whether a message is the will of a client that is connected here. A will that
-// several clients share does not say whose it is, and is let through.
+// outdated reports whether a retained message is the will of a client that is connected here and
+// has set the topic's value itself. Anything else may be somebody's command, and must arrive.
 func (m *Manager) outdated(topic string, payload []byte) bool {
-	return m.Store.ConnectedWills(topic, payload) == 1
+	if m.Store.ConnectedWills(topic, payload) == 0 {
+		return false
+	}
+	status := m.retained(topic)
+	if status == nil {
+		return false
+	}
+	s := m.Store.Session(status.Publisher)
+	if will := s.GetWill(); s.GetOwner() == "" || !will.GetRetain() || will.Topic != topic || !bytes.Equal(will.Payload, payload) {
+		return false
+	}
+	m.Logger.Info("a will from the old broker is dropped, because its client is connected here", "client", status.Publisher, "topic", topic)
+	return true
 }
 
 func (m *Manager) retained(topic string) (found *session.Message) {

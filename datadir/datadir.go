@@ -35,6 +35,10 @@ func (d Dir) Rates() string  { return filepath.Join(string(d), "rates") }
 func (d Dir) Logins() string { return filepath.Join(string(d), "logins.json") }
 
 // record is written last by init and join: the directory is complete.
+
+// RefusedBind has when a directory last refused the service account.
+func (d Dir) RefusedBind() string { return filepath.Join(string(d), "refused-bind.json") }
+
 func (d Dir) record() string { return filepath.Join(string(d), "node.json") }
 
 // Initialised reports whether there is a node.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/session"
 	"google.golang.org/protobuf/proto"
@@ -45,6 +46,7 @@ func (a *applier) userLearn(c *logpb.UserLearn, at session.Pos) error {
 		u.Hash, u.Scram, u.Passwords, u.Version = *c.Hash, "", nil, uint64(at)
 	case c.Add != "" || c.Confirm != 0 || c.Drop != 0:
 		a.learnPassword(u, c, at)
+		keepRightsApart(u, c, at)
 	}
 	if u.Origin = c.Origin; c.Drop == 0 { // a refused password says nothing about the account
 		u.CheckedAt = a.stamp
@@ -89,6 +91,23 @@ func (a *applier) learnPassword(u *logpb.User, c *logpb.UserLearn, at session.Po
 	u.Hash, u.Passwords = "", slices.Concat(valid, dropped[:min(len(dropped), maxRefused)])
 	if len(valid) > 0 {
 		u.Hash = valid[0].Hash
+	}
+}
+
+// keepRightsApart withdraws a user's other passwords when a service gives one of them other rights.
+// Rights are the user's, so a read-only password would else gain those of an administrator's.
+func keepRightsApart(u *logpb.User, c *logpb.UserLearn, at session.Pos) {
+	rights := func(o *logpb.Origin) *logpb.Origin { return &logpb.Origin{Roles: o.GetRoles(), Rules: o.GetRules()} }
+	if c.Origin.GetSource() != auth.FromHTTP || c.Drop != 0 || proto.Equal(rights(u.Origin), rights(c.Origin)) {
+		return
+	}
+	id := cmp.Or(c.Confirm, uint64(at))
+	if !slices.ContainsFunc(u.Passwords, func(p *logpb.Password) bool { return p.Id != id && p.Hash != "" }) {
+		return
+	}
+	u.Passwords = slices.DeleteFunc(u.Passwords, func(p *logpb.Password) bool { return p.Id != id })
+	if u.Hash, u.Version = "", uint64(at); len(u.Passwords) > 0 {
+		u.Hash = u.Passwords[0].Hash
 	}
 }
 

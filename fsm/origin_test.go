@@ -198,3 +198,23 @@ func TestCertificatesAreListedByName(t *testing.T) {
 		}
 	}
 }
+
+func TestPasswordGainsNoRightsOfAnother(t *testing.T) {
+	with := func(role string) *logpb.Origin { return &logpb.Origin{Source: auth.FromHTTP, Roles: []string{role}} }
+	for name, raise := range map[string]func(second uint64) *logpb.UserLearn{
+		"a new one":        func(uint64) *logpb.UserLearn { return &logpb.UserLearn{Add: "raised", Origin: with("admin")} },
+		"one is confirmed": func(second uint64) *logpb.UserLearn { return &logpb.UserLearn{Confirm: second, Origin: with("admin")} },
+	} {
+		r := newTape(t)
+		first := r.hear(&logpb.UserLearn{Add: "first", Origin: with("reader")})
+		version := r.store.User("anna").Version
+		second := r.hear(&logpb.UserLearn{Add: "raised", Origin: with("reader")})
+		if u, _ := r.store.Policy().User("anna"); !u.StillAccepts(version, first) {
+			t.Errorf("%s: two passwords with the same rights end each other", name)
+		}
+		r.hear(raise(second))
+		if u, _ := r.store.Policy().User("anna"); u.StillAccepts(version, first) || len(u.ValidPasswords()) != 1 || u.Hash != "raised" {
+			t.Errorf("%s: the reader's password has the role admin: %+v", name, u)
+		}
+	}
+}

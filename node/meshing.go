@@ -216,6 +216,7 @@ func (n *Node) openAccess(ctx context.Context) (err error) {
 	n.problems = problems.New(n.log)
 	n.access, err = access.Open(ctx, access.Deps{
 		Config: n.Config, Cluster: n.cluster, Store: n.store, Secrets: &n.secrets, Trusts: n.identity.Trusts, Memory: n.heap.limit,
+		BindFile:  n.dir.RefusedBind(),
 		OldBroker: func() (uint64, string, func() (*tls.Config, error)) { return n.connectors.OldBroker() },
 		Kick: func(client string, remote netip.AddrPort, reason byte) bool {
 			return n.broker.KickFrom(client, remote, reason)

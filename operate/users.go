@@ -101,7 +101,7 @@ func (op *Operator) changeUser(ctx context.Context, put *logpb.UserPut) (admin.C
 }
 
 func noUser(name string) error {
-	return fault.Errorf(fault.NotFound, "there is no user %q: add it with mqcluster user add %s", name, name)
+	return fault.Errorf(fault.NotFound, "there is no user %q: add it with mqcluster user add %s; one from a source is listed after its first login, and mqcluster ban add user keeps it out before", name, name)
 }
 
 func (op *Operator) RemoveUser(ctx context.Context, name string) (admin.Change, error) {

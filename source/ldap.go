@@ -122,10 +122,10 @@ func (d *directory) bindService(ctx context.Context, c connection) error {
 	}
 	written := "" // so that touching the file retries an account that was unlocked
 	if info, err := os.Stat(d.PasswordFile); err == nil {
-		written = info.ModTime().String()
+		written = info.ModTime().UTC().String()
 	}
 	return d.memory.with(ctx, serviceAccount, func(r *record) error {
-		return r.tryService(d.policy, d.memory.digest(d.URL, d.BindDN, password, written), func() error { return bind(c, d.BindDN, password) })
+		return d.memory.tryService(r, d.policy, d.URL+" "+d.BindDN+" "+written, password, func() error { return bind(c, d.BindDN, password) })
 	})
 }
 

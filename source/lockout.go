@@ -22,6 +22,9 @@ const (
 // Memory is what a node knows of failed binds, by which it keeps a directory from locking
 // accounts. It outlasts changes of the configuration. The zero value is ready for use.
 type Memory struct {
+	// File keeps the last refusal of the service account across restarts; "" keeps none.
+	File string
+
 	mu      sync.Mutex
 	key     []byte
 	records map[string]*record
@@ -40,6 +43,7 @@ type record struct {
 	seen     standing
 	accepted digest
 	refused  []refusal
+	recalled bool // Memory.File has been read
 }
 
 type refusal struct {

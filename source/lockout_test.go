@@ -3,6 +3,8 @@ package source
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -194,6 +196,22 @@ func TestStaleServicePassword(t *testing.T) {
 		if err := g.Probe(t.Context()); err != nil {
 			t.Errorf("with the corrected file: %v", err)
 		}
+	})
+}
+
+func TestRestartsCostTheServiceAccountNothing(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fakeLDAP) {
+		file := filepath.Join(t.TempDir(), "refused")
+		f.set(serviceDN, "userPassword", "rotated")
+		for range 10 {
+			expect(t, f.open(&Memory{File: file}), "anna", "pw-anna", "unknown", "bind_dn")
+		}
+		f.wantFailed(serviceDN, 1)
+		f.writePassword("rotated")
+		if err := os.Chtimes(f.config.PasswordFile, time.Now(), time.Now()); err != nil { // the system's clock is coarse
+			t.Fatal(err)
+		}
+		expect(t, f.open(&Memory{File: file}), "anna", "pw-anna", "yes")
 	})
 }
 

@@ -15,8 +15,8 @@ import (
 // Move is what the bridge of a move does beyond other bridges: it holds back outdated wills, can be
 // flushed, and proves that it works.
 type Move struct {
-	// Outdated reports whether a message from the old broker is the will of a client that is
-	// connected here.
+	// Outdated reports whether a retained message from the old broker is the will of a client that
+	// is connected here.
 	Outdated func(topic string, payload []byte) bool
 	// Retained returns the retained message of a topic here, or nil.
 	Retained func(topic string) *session.Message
@@ -109,7 +109,7 @@ func (r *Relay) holdsBack(k packet, p *codec.PublishPacket, topic string) (bool,
 		r.moving.test.Load().tell(k.frame)
 		return true, nil
 	}
-	if !r.Move.Outdated(topic, p.Payload) {
+	if !p.Retain || !r.Move.Outdated(topic, p.Payload) {
 		return false, nil
 	}
 	return true, r.restore(topic)

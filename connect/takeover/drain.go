@@ -35,6 +35,7 @@ type drain struct {
 
 	batch      []*logpb.Deposit
 	batchSize  int
+	taken      map[uint16]bool // QoS 2 messages that are stored here and not released yet
 	rounds     int
 	mostAtOnce int // a lower bound of the old broker's window
 
@@ -66,9 +67,11 @@ func (d *drain) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if complete && d.unfit == 0 {
+		if complete && d.denied+d.unfit == 0 {
 			d.report("a session was taken over from the old broker")
-			return d.end(ctx)
+			err := d.end(ctx)
+			d.finished = err == nil
+			return err
 		}
 		if complete || gone {
 			break
@@ -173,7 +176,10 @@ func (d *drain) round(ctx context.Context) (n int, err error) {
 		case codec.TypePublish:
 			answer, err = d.take(ctx, frame, err != nil)
 		case codec.TypePubrel:
-			answer, err = peer.ParseAck(frame)
+			if answer, err = peer.ParseAck(frame); err == nil && !d.taken[answer.PacketID] {
+				d.Conn.Release(answer.PacketID) // the client itself has the message, and waits for this
+			}
+			delete(d.taken, answer.PacketID)
 			answer.Type = codec.TypePubcomp
 		case codec.TypeDisconnect:
 			err = peer.Parting(frame)
@@ -193,7 +199,7 @@ func (d *drain) round(ctx context.Context) (n int, err error) {
 }
 
 // take adds a message to the batch, and returns its acknowledgement. There is none at QoS 0, which
-// is not fetched, and for a message that cannot be stored, which so stays at the old broker.
+// is not fetched, and for a message that is denied or cannot be stored, which so stays at the old broker.
 func (d *drain) take(ctx context.Context, frame []byte, cut bool) (ack codec.AckPacket, err error) {
 	var p codec.PublishPacket
 	if err := codec.ParseDelivery(frame, d.old.Version, &p); err != nil || p.QoS == 0 {
@@ -203,11 +209,15 @@ func (d *drain) take(ctx context.Context, frame []byte, cut bool) (ack codec.Ack
 	switch {
 	case !d.Conn.MayReceive(topic):
 		d.denied++
+		return ack, nil
 	case cut || len(frame) > d.maxMessage || routing.ValidTopic(topic) != nil:
 		d.unfit++
 		return ack, nil
 	default:
 		one := &logpb.Deposit{Topic: topic, Payload: p.Payload, Properties: p.Properties, Qos: uint32(p.QoS), Retain: p.Retain, Subscription: p.SubscriptionID}
+		if p.QoS == 2 {
+			d.taken[p.PacketID] = true
+		}
 		if p.HasExpiry {
 			one.Expiry = &p.Expiry
 		}

@@ -36,6 +36,7 @@ type job struct {
 	claimed       chan *fsm.Claimed
 
 	epoch      uint64 // of the client's connection here; 0 before its claim
+	finished   bool   // nothing that could be fetched is left at the old broker
 	subscribed bool   // the session here had subscriptions at the claim
 }
 
@@ -69,6 +70,19 @@ func (j *job) run(ctx context.Context) {
 	}
 }
 
+// leftBehind returns the epoch of a connection that ended with its queue still at the old broker, else 0.
+func (j *job) leftBehind() uint64 {
+	if j.finished || j.CleanStart {
+		return 0
+	}
+	select {
+	case cl := <-j.claimed:
+		return uint64(cl.Epoch)
+	default:
+		return j.epoch
+	}
+}
+
 // sleep reports whether the client is still connected afterwards.
 func (j *job) sleep(ctx context.Context, d time.Duration) bool {
 	select {
@@ -99,7 +113,7 @@ func (j *job) attempt(ctx context.Context) error {
 	v, err := peer.Login(login, old.Dial, peer.Hello{
 		ClientID: j.Client, User: j.Username, Password: j.Password, Clean: j.CleanStart, KeepAlive: keepAlive, Window: window,
 	})
-	if j.t.noteLogin(j, err) {
+	if j.finished = j.t.noteLogin(j, err); j.finished {
 		return nil
 	}
 	if err != nil {
@@ -108,6 +122,7 @@ func (j *job) attempt(ctx context.Context) error {
 	defer v.Close()
 	defer context.AfterFunc(ctx, func() { _ = v.Close() })()
 	if !v.Present {
+		j.finished = true
 		j.absent.Store(true)
 		j.answered.fire()
 		return v.End(login)
@@ -118,7 +133,7 @@ func (j *job) attempt(ctx context.Context) error {
 		_ = v.Leave(true) // the session stays in any case
 		return nil
 	}
-	if err := (&drain{job: j, old: v, maxMessage: old.MaxMessage}).run(ctx); err != nil {
+	if err := (&drain{job: j, old: v, maxMessage: old.MaxMessage, taken: map[uint16]bool{}}).run(ctx); err != nil {
 		return errors.Join(errInterrupted, err)
 	}
 	return nil

@@ -76,11 +76,12 @@ type Takeovers struct {
 	Deps
 	open chan struct{} // one element for each connection to the old broker
 
-	mu       sync.Mutex
-	jobs     map[*job]struct{}
-	refusals map[[sha256.Size]byte]time.Time
-	failed   time.Time // when the old broker last did not answer; zero once it has
-	warned   time.Time
+	mu         sync.Mutex
+	jobs       map[*job]struct{}
+	refusals   map[[sha256.Size]byte]time.Time
+	unfinished map[string]uint64 // the epoch of the login that has not fetched the queue, by client ID
+	failed     time.Time         // when the old broker last did not answer; zero once it has
+	warned     time.Time
 
 	ctx    context.Context //nolint:containedctx // it ends with Close
 	cancel context.CancelFunc
@@ -89,7 +90,7 @@ type Takeovers struct {
 
 // New returns Takeovers that have to be closed.
 func New(d Deps) *Takeovers {
-	t := &Takeovers{Deps: d, open: make(chan struct{}, maxOpen), jobs: map[*job]struct{}{}, refusals: map[[sha256.Size]byte]time.Time{}}
+	t := &Takeovers{Deps: d, open: make(chan struct{}, maxOpen), jobs: map[*job]struct{}{}, refusals: map[[sha256.Size]byte]time.Time{}, unfinished: map[string]uint64{}}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	return t
 }
@@ -109,6 +110,13 @@ func (t *Takeovers) Draining() (clients []string) {
 	for j := range t.jobs {
 		if !j.CleanStart {
 			clients = append(clients, j.Client)
+		}
+	}
+	for client, epoch := range t.unfinished {
+		if t.Cluster.Session(client).GetEpoch() == epoch {
+			clients = append(clients, client)
+		} else {
+			delete(t.unfinished, client) // a later login has taken that on
 		}
 	}
 	return clients
@@ -176,6 +184,9 @@ func (t *Takeovers) start(a broker.Arrival) (j *job, down bool) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		delete(t.jobs, j)
+		if epoch := j.leftBehind(); epoch > t.unfinished[j.Client] && len(t.unfinished) < maxRefusals {
+			t.unfinished[j.Client] = epoch
+		}
 	})
 	return j, time.Since(t.failed) < downTime
 }

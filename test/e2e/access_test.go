@@ -85,6 +85,10 @@ func accessLosses(s *accessSite) []accessLoss {
 				s.must(s.root.Del(ldap.NewDelRequest(h.dn(), nil)))
 			}
 		}},
+		{name: "password-reset", applies: with(ldapUser, byPassword), do: func(h *holder) {
+			_, err := s.root.PasswordModify(ldap.NewPasswordModifyRequest(h.dn(), "", "another"))
+			s.must(err)
+		}},
 		{name: "account-locked", applies: with(ldapUser), do: func(h *holder) {
 			change := ldap.NewModifyRequest(h.dn(), nil)
 			change.Add("pwdAccountLockedTime", []string{"000001010000Z"})

@@ -250,6 +250,13 @@ func TestMoveQueueSurvives(t *testing.T) {
 			s.Nodes[0].Kill()
 			s.Nodes[0].Restart()
 		}},
+		"a rule here that denies them at first": {"", func(s *moveSite, d *appliance) {
+			s.Nodes[0].CLI("acl", "set", "user:dev", "deny subscribe cmd/#")
+			s.must(plainly(s.Nodes[0].Plain, d.name).must(s.t, d.options()).Disconnect(0))
+			_, err := s.Nodes[0].TryCLI("", "move", "finish", "--quiet", "0s")
+			says(s.t, fmt.Sprint(err), "not completely fetched", d.name)
+			s.Nodes[0].CLI("acl", "set", "user:dev", "--clear")
+		}},
 		"an old broker that is unreachable at the login": {"", func(s *moveSite, d *appliance) {
 			s.addUser(d.name, "pw-"+d.name)
 			s.way.down.Store(true)
@@ -283,6 +290,33 @@ func TestMoveLateWill(t *testing.T) {
 		continue
 	}
 	s.wantStatus(1, "moved")
+
+	// The same words from somebody else, and not retained, are a message like any other.
+	here := plainly(s.Nodes[0].Plain, "control").must(t, clean("commanded"))
+	o := clean("valve")
+	o.Will = &rawmqtt.Will{Topic: "valve", Payload: []byte("close")}
+	plainly(s.Nodes[0].Plain, "control").must(t, o)
+	here.Sub(rawmqtt.Sub("valve", 1))
+	there.Pub("valve", 1, false, "close")
+	there.Pub("valve", 1, true, "close")
+	here.Messages(2, patience)
+}
+
+// TestMoveReleasesQoS2 has a device that got a message at the old broker and moves before the PUBREL.
+func TestMoveReleasesQoS2(t *testing.T) {
+	t.Parallel()
+	s := newMoveSite(t, 1, "", "dev")
+	s.start()
+	there := plainly(s.old.address, "dev").must(t, persistent("dev", 3600))
+	there.Sub(rawmqtt.Sub("cmd", 2))
+	there.AutoAck = false
+	plainly(s.old.address, "control").must(t, clean("")).Pub("cmd", 2, false, "once")
+	id := there.Messages(1, patience)[0].ID
+	s.must(there.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREC, id, 0)))
+	_, err := there.Await(rawmqtt.PUBREL, id) // which the device is taken to have missed
+	s.must(errors.Join(err, there.Close()))
+	_, err = plainly(s.Nodes[0].Plain, "dev").must(t, persistent("dev", 3600)).Await(rawmqtt.PUBREL, id)
+	s.must(err)
 }
 
 func TestMoveChecksBeforeItTrusts(t *testing.T) {

@@ -71,7 +71,7 @@ var layers = []layer{
 	{dir: "disk", uses: []string{"configuration", "consensus"}},
 	{dir: "membership", uses: append([]string{"authority", "cluster", "configuration", "consensus", "datadir", "mesh", "admin", "tls"}, core...)},
 	{dir: "founding", uses: append([]string{"membership", "authority", "cluster", "configuration", "consensus", "datadir", "disk", "mesh", "admin", "backup", "tls"}, core...)},
-	{dir: "source", uses: append([]string{"outbound", "configuration", "broker/peer", "broker/codec", "tls", "textfile"}, domain...)},
+	{dir: "source", uses: append([]string{"outbound", "durable", "configuration", "broker/peer", "broker/codec", "tls", "textfile"}, domain...)},
 	{dir: "enrol", uses: append([]string{"authority", "cluster", "admin", "tls"}, core...)},
 	{dir: "access", uses: append([]string{"source", "authority", "cluster", "configuration", "broker", "identity", "admin", "tls"}, core...)},
 	{dir: "connect/spec", uses: append([]string{"outbound"}, domain...)},
@@ -89,7 +89,7 @@ var layers = []layer{
 	// The command line: what all verbs share, verbs of one subject each, and the program.
 	{dir: "cmd/mqcluster/verb", uses: []string{"configuration", "admin", "fault", "tls", "escape", "textfile"}},
 	{dir: "cmd/mqcluster/reference", uses: []string{"cmd/mqcluster/verb", "configuration", "fsm"}},
-	{dir: "cmd/mqcluster/access", uses: []string{"cmd/mqcluster/verb", "admin", "tls", "auth", "durable", "fault"}},
+	{dir: "cmd/mqcluster/access", uses: []string{"cmd/mqcluster/verb", "configuration", "admin", "tls", "auth", "durable", "fault"}},
 	{dir: "cmd/mqcluster/certs", uses: []string{"cmd/mqcluster/verb", "admin", "tls", "durable"}},
 	{dir: "cmd/mqcluster/connectors", uses: []string{"cmd/mqcluster/verb", "admin", "connect/spec", "fsm", "auth", "routing", "fault", "problems", "textfile"}},
 	{dir: "cmd/mqcluster/migrate", uses: []string{"connect/spec", "fault", "cmd/mqcluster/verb", "configuration", "admin", "mosquitto", "textfile"}},

@@ -270,8 +270,9 @@ func userRemoveCommand(r *verb.Remote) *cobra.Command {
 		Use:     "rm NAME",
 		Aliases: []string{"remove"},
 		Short:   "Remove a user",
-		Long: `Removes a user, disconnects its clients and revokes its certificates. Its ACL stays
-and can be removed with mqcluster acl set user:NAME --clear. A user from a
+		Long: `Removes a user, disconnects its clients and revokes its certificates. Its ACL and its
+persistent sessions stay for a later user of that name: remove them with mqcluster
+acl set user:NAME --clear and mqcluster session end. A user from a
 directory or service comes back with its next login: disable it instead.`,
 		Example: "  mqcluster user rm dev1",
 		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {

@@ -46,7 +46,11 @@ When a client logs in here, its session there is taken over with its credentials
 			for _, f := range filters {
 				m.Topics = append(m.Topics, spec.Rule{Pattern: f, Way: spec.Both, QoS: 2})
 			}
+			_, noMove := c.ShowConnector(ctx, fsm.MoveConnector)
 			change, proof, err := startMove(ctx, c, &m)
+			if err == nil && noMove == nil {
+				fmt.Fprintf(r.Err, "warning: a move was under way, and these settings replace its own. Only %s is bridged now.\n", verb.Printable(strings.Join(filters, ", ")))
+			}
 			done := "the bridge runs: point the first devices here, and watch mqcluster move status"
 			if len(proof.Untested) > 0 {
 				done += "; a filter without a wildcard cannot be tested, so check these yourself: " + some(proof.Untested)

@@ -68,7 +68,7 @@ func (p *report) unfinished(quiet time.Duration) string {
 	case b.Refused > 0:
 		return fmt.Sprintf("the bridge has %d messages that one side refused", b.Refused)
 	case len(p.Draining) > 0:
-		return fmt.Sprintf("the queues of %d clients are still being fetched from the old broker (%s)", len(p.Draining), some(p.Draining))
+		return fmt.Sprintf("the queues of %d clients are not completely fetched from the old broker yet (%s)", len(p.Draining), some(p.Draining))
 	case len(live) > 0:
 		return fmt.Sprintf("%d topics were published at the old broker within the last %v, such as %q", len(live), quiet, live[0])
 	case time.Since(b.Since) < quiet:
@@ -115,7 +115,7 @@ func (p *report) print(r *verb.Remote) {
 	counted(r, "were here, and are offline or went back", p.Away)
 	counted(r, "have not been seen", p.NotSeen)
 	fmt.Fprintln(r.Out, "\nClients")
-	counted(r, "are having their queue fetched from the old broker", p.Draining)
+	counted(r, "have come, and their queue is not completely fetched from the old broker", p.Draining)
 	fmt.Fprintf(r.Out, "\nTopics since %s\n", verb.Stamp(p.Since))
 	counted(r, "were published here only", p.topics(func(f origin.Flow) bool { return f.Old == 0 }))
 	counted(r, "on both sides, last here", p.topics(func(f origin.Flow) bool { return f.Old > 0 && f.Moved }))
@@ -146,5 +146,5 @@ func (p *report) printLeft(r *verb.Remote, objection string) {
 		fmt.Fprintln(r.Out, verb.Printable("Check before you switch it off: "+objection+"."))
 		return
 	}
-	fmt.Fprintln(r.Out, "It can be switched off.")
+	fmt.Fprintln(r.Out, "It can be switched off once every client ID has connected here: MQTT cannot list the sessions that are left.")
 }
