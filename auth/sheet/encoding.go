@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/simplifiedchinese"
 
 	"github.com/mqcluster/mqcluster/textfile"
@@ -15,8 +16,10 @@ import (
 // document is a file as UTF-8 with line feeds.
 type document struct {
 	text string
-	// guessed: it was read as GBK because it is not Unicode. doubtful: it does not look Chinese.
-	guessed, doubtful bool
+	// guessed names the encoding of a file that is not Unicode, unless the operator chose it.
+	guessed string
+	// doubtful: it was read as GBK, and does not look Chinese.
+	doubtful bool
 }
 
 func decode(data []byte, encoding string) (document, error) {
@@ -37,6 +40,11 @@ func decode(data []byte, encoding string) (document, error) {
 		}
 		return document{text: string(text)}, nil
 	}
+	if encoding == "" {
+		if text, ok := decodeWestern(data); ok {
+			return document{text: text, guessed: "Windows-1252"}, nil
+		}
+	}
 	text, err := simplifiedchinese.GB18030.NewDecoder().Bytes(data) // a superset of GBK
 	if err == nil {
 		text, err = textfile.Decode(text)
@@ -47,25 +55,53 @@ func decode(data []byte, encoding string) (document, error) {
 	if before, _, bad := bytes.Cut(text, []byte("\ufffd")); bad {
 		return document{}, fmt.Errorf("the file is not UTF-8, and line %d is not GBK either: save it as UTF-8", bytes.Count(before, []byte("\n"))+1)
 	}
-	return document{text: string(text), guessed: encoding == "", doubtful: encoding == "" && !looksChinese(data)}, nil
+	if encoding == GBK {
+		return document{text: string(text)}, nil
+	}
+	return document{text: string(text), guessed: "GBK", doubtful: !looksChinese(data)}, nil
+}
+
+// decodeWestern reads data as Windows-1252 if a title such as "gültig bis" confirms it. Any bytes
+// are valid in that encoding, so the rows alone cannot tell it from another code page.
+func decodeWestern(data []byte) (string, bool) {
+	text, err := charmap.Windows1252.NewDecoder().Bytes(data)
+	if err == nil {
+		text, err = textfile.Decode(text)
+	}
+	if err != nil {
+		return "", false
+	}
+	western := string(text)
+	h := findHeader(western)
+	return western, h != nil && h.confirmsEncoding()
+}
+
+const doubtfulEncoding = "is not UTF-8, and may not be GBK either: save the file as UTF-8 (in Excel, CSV UTF-8), or, if it is Chinese, confirm with --encoding gbk"
+
+// typedInTheWest reports whether a byte is, in Windows-1252, a lower-case letter or another
+// character that Western keyboards have a key for.
+func typedInTheWest(b byte) bool {
+	return b >= 0xdf || strings.ContainsRune("ÄÖÜÅÆØÉÑÇ§°²³´µ£¡¿", rune(b))
 }
 
 // looksChinese tells GBK from Windows-1252 and damaged UTF-8, which often decode as GBK too.
 // Those give rare or isolated characters. Chinese has words, and nearly always stays within
-// GB 2312, where both bytes are 0xA1 or above.
+// GB 2312, where both bytes are 0xA1 or above. A run of umlauts in a password has that shape
+// too, so it does not count as a word.
 func looksChinese(data []byte) bool {
-	run, word := 0, false
+	run, western, word := 0, true, false
 	for i := 0; i < len(data); i++ {
 		if data[i] < utf8.RuneSelf {
-			run = 0
+			run, western = 0, true
 			continue
 		}
 		if data[i] < 0xa1 || data[i] > 0xf7 || i+1 == len(data) || data[i+1] < 0xa1 {
 			return false
 		}
+		western = western && typedInTheWest(data[i]) && typedInTheWest(data[i+1])
 		i++
 		run++
-		word = word || run >= 2
+		word = word || run >= 2 && !western
 	}
 	return word
 }

@@ -2,6 +2,7 @@ package sheet
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 )
@@ -45,7 +46,8 @@ func columnOf(title string) column {
 		return saltColumn
 	case "roles", "role", "rolle", "rollen", "角色":
 		return rolesColumn
-	case "expires", "expiry", "expiration", "expiresat", "expireson", "expirydate", "expirationdate", "validuntil", "validto", "gültigbis",
+	case "expires", "expiry", "expiration", "expiresat", "expireson", "expirydate", "expirationdate", "validuntil", "validto",
+		"gültigbis", "gueltigbis", "ablaufdatum", "verfallsdatum",
 		"有效期", "有效期至", "到期", "到期日", "到期日期", "到期时间", "过期日期", "过期时间":
 		return expiresColumn
 	case "issuperuser", "superuser", "超级用户":
@@ -119,6 +121,27 @@ func (h *header) certain() bool {
 		}
 	}
 	return false
+}
+
+// confirmsEncoding reports whether a title is known that a wrong encoding would have garbled.
+func (h *header) confirmsEncoding() bool {
+	return slices.ContainsFunc(h.titles, func(c cell) bool {
+		return !isASCII(normalTitle(c.text)) && columnOf(c.text) != unknown
+	})
+}
+
+// checkLegible refuses an unknown title that may be a garbled known one. Ignoring its column
+// could drop every expiry date.
+func (h *header) checkLegible(doubtful bool) error {
+	for _, i := range h.at[unknown] {
+		switch title := h.titles[i].text; {
+		case doubtful && !isASCII(title):
+			return fmt.Errorf("line %d is a header whose column %d %s", h.line, i+1, doubtfulEncoding)
+		case strings.ContainsRune(title, unicode.ReplacementChar):
+			return fmt.Errorf("line %d is a header with a damaged character in column %d: type the title again", h.line, i+1)
+		}
+	}
+	return nil
 }
 
 func (h *header) fitsNextRow() bool {

@@ -34,6 +34,9 @@ type Options struct {
 	Hashes           auth.EMQX
 	// PasswordOptional accepts rows that have neither a password nor a hash.
 	PasswordOptional bool
+	// EmptyPasswordCells accepts such rows in a table that has a password column. The caller
+	// refuses those of new users with ErrNoPassword.
+	EmptyPasswordCells bool
 	// Zone is for expiry dates without one; nil is the local zone.
 	Zone *time.Location
 }
@@ -127,6 +130,7 @@ type reader struct {
 	Options
 	doubtful bool           // the encoding is a guess that nothing confirms
 	lineOf   map[string]int // by user name
+	dates    dateOrder      // of the expiry column
 	problems []error
 	failed   int
 	remarks  []remark
@@ -140,8 +144,8 @@ type remark struct {
 
 func newReader(doc document, format string, o Options) *reader {
 	r := &reader{Sheet: Sheet{Format: format}, Options: o, doubtful: doc.doubtful, lineOf: map[string]int{}}
-	if doc.guessed {
-		r.Notes = append(r.Notes, "the file is not UTF-8 and is read as GBK")
+	if doc.guessed != "" {
+		r.Notes = append(r.Notes, "the file is not UTF-8 and is read as "+doc.guessed)
 	}
 	return r
 }
@@ -175,15 +179,18 @@ func (r *reader) check(u User) error {
 		return fmt.Errorf("has the same name as line %d: keep one", r.lineOf[u.Name])
 	case auth.ValidPassword(u.Password) != nil:
 		return errors.New("has a password longer than the 65535 bytes that MQTT carries: shorten it")
-	case len(u.Password) == 0 && u.Hash == "" && !r.PasswordOptional:
-		return errors.New("has no password: " + passwordAdvice)
+	case len(u.Password) == 0 && u.Hash == "" && !r.PasswordOptional && (!r.EmptyPasswordCells || r.Sheet.Format != FormatTable):
+		return ErrNoPassword
 	case r.doubtful && !isASCII(text):
-		return errors.New("is not UTF-8, and may not be GBK either: save the file as UTF-8, or confirm with --encoding gbk")
+		return errors.New(doubtfulEncoding)
 	}
 	return nil
 }
 
 const passwordAdvice = "add one, or use --generate-passwords, --generate-certs or --no-password"
+
+// ErrNoPassword is the fault of a row that needs a password. Its text follows "line N".
+var ErrNoPassword = errors.New("has no password: " + passwordAdvice)
 
 func (r *reader) remark(line int, text string) {
 	for i := range r.remarks {

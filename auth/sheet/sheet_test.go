@@ -267,7 +267,7 @@ func TestRefused(t *testing.T) {
 		{text: h + "a,p\nPassword,Name", want: "line 3 is a second header"},
 		{text: h + "#a,hunter2", want: "line 2 has a name that begins with #"},
 		{text: h + "8.986E+19,hunter2", want: "turned into a number"},
-		{text: h + "a,#NAME?", want: "turned into a number or formula"},
+		{text: h + "a,#NAME?", want: "a password that is a spreadsheet's error value"},
 		{text: h + "a\u200b,hunter2", want: "invisible"},
 		{text: h + "a,", want: "line 2 has no password"},
 		{text: "name,device id,password\na,b,hunter2", want: `column 1 ("name") and column 2 ("device id") mean the same`},
@@ -300,7 +300,7 @@ func TestExpiry(t *testing.T) {
 		"2027-03-01 08:00:00": at(3, 1, 8), "01.03.2027 8:00": at(3, 1, 8), "2027-03-01T00:00:00Z": at(3, 1, 8),
 		"3/1/2027": nil, "01-03-27": nil, "46447": nil, "2027-02-30": nil, "2027-03-01 25:00": nil, "0001-01-01 08:00": nil,
 	} {
-		if got, err := readExpiry(text, zone); !gocmp.Equal(want, got) || (err != nil) != (want == nil) {
+		if got, err := readExpiry(text, 0, zone); !gocmp.Equal(want, got) || (err != nil) != (want == nil) {
 			t.Errorf("%s: %v, %v; want %v", text, got, err, want)
 		}
 	}

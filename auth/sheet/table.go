@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/mqcluster/mqcluster/auth"
@@ -15,25 +14,20 @@ import (
 // separators suggest that a name is several cells run together, a password among them.
 const separators = ",;\t|，；"
 
-var (
-	// mangled matches what a spreadsheet leaves of a long number or of a formula that failed.
-	mangled = regexp.MustCompile(`^(\d[.,]\d+E\+\d+|#(NAME\?|N/A|REF!|VALUE!|DIV/0!|NUM!|NULL!|ERROR!)|Err:5\d\d)$`)
-	// macAddress matches at the start of a text.
-	macAddress = regexp.MustCompile(`^[[:xdigit:]]{2}(:[[:xdigit:]]{2}){5,7}\b`)
-	yearFirst  = regexp.MustCompile(`^(?P<y>\d{4})[-/.年](?P<m>\d\d?)[-/.月](?P<d>\d\d?)日?(?:[ T](?P<t>\d\d?:\d\d(?::\d\d)?))?$`)
-	dayFirst   = regexp.MustCompile(`^(?P<d>\d\d?)\.(?P<m>\d\d?)\.(?P<y>\d{4})(?: (?P<t>\d\d?:\d\d(?::\d\d)?))?$`)
-)
+// macAddress matches at the start of a text.
+var macAddress = regexp.MustCompile(`^[[:xdigit:]]{2}(:[[:xdigit:]]{2}){5,7}\b`)
 
 func readTable(doc document, h *header, o Options) (*reader, error) {
+	doc.doubtful = doc.doubtful && !h.confirmsEncoding()
+	if err := h.checkLegible(doc.doubtful); err != nil {
+		return nil, err
+	}
 	if err := h.check(o); err != nil {
 		return nil, err
 	}
 	r := newReader(doc, FormatTable, o)
 	r.Notes = append(r.Notes, h.notes()...)
-	// A title that is known in Chinese confirms the encoding.
-	r.doubtful = r.doubtful && !slices.ContainsFunc(h.titles, func(c cell) bool {
-		return !isASCII(normalTitle(c.text)) && columnOf(c.text) != unknown
-	})
+	r.dates = h.dateOrder()
 	for rows := h.rows; rows.rest != ""; {
 		line := rows.line
 		record, err := rows.next()
@@ -69,6 +63,9 @@ func (h *header) checkShape(record []cell) error {
 }
 
 func (r *reader) row(line int, h *header, record []cell) (u User, err error) {
+	if err := h.checkMangled(record); err != nil {
+		return u, err
+	}
 	if u.Name, err = readName(h.cell(record, h.nameKind()), h.hasSecret()); err != nil {
 		return u, err
 	}
@@ -78,8 +75,12 @@ func (r *reader) row(line int, h *header, record []cell) (u User, err error) {
 	if u.Roles, err = readRoles(h.cell(record, rolesColumn).text); err != nil {
 		return u, err
 	}
-	if u.Expires, err = readExpiry(h.cell(record, expiresColumn).text, r.Zone); err != nil {
+	expiry := strings.TrimSpace(h.cell(record, expiresColumn).text)
+	if u.Expires, err = readExpiry(expiry, r.dates, r.Zone); err != nil {
 		return u, err
+	}
+	if ordersOf(expiry) == eitherOrder {
+		r.remark(line, "the expiry is read as "+r.dates.String()+", like the other dates of its column")
 	}
 	if super := h.cell(record, superuserColumn).text; super == "1" || strings.EqualFold(super, "true") {
 		r.remark(line, "a superuser is imported as an ordinary user: give it permissions with mqcluster acl set")
@@ -90,8 +91,8 @@ func (r *reader) row(line int, h *header, record []cell) (u User, err error) {
 func readName(c cell, passwordColumn bool) (string, error) {
 	name := strings.TrimSpace(c.text)
 	switch {
-	case mangled.MatchString(name) || strings.HasPrefix(name, `="`):
-		return "", errors.New("has a name that a spreadsheet turned into a number or formula: format the column as text and enter it again")
+	case strings.HasPrefix(name, `="`):
+		return "", errors.New("has a name that " + turnedIntoNumber)
 	case strings.HasPrefix(name, "#") && !c.quoted:
 		return "", errors.New("has a name that begins with #, and tables have no comments: remove the line, or quote the name")
 	case strings.ContainsAny(name, separators) && !c.quoted,
@@ -121,8 +122,6 @@ func (r *reader) rowSecret(line int, h *header, record []cell, u *User) error {
 	switch {
 	case strings.ContainsAny(c.text, "\n\ufffd"):
 		return errors.New("has a line break or a damaged character in the password: type it again")
-	case mangled.MatchString(c.text):
-		return errors.New("has a password that a spreadsheet turned into a number or formula: format the column as text and enter it again")
 	case r.Hashes.Algorithm != Plain && bareDigest.MatchString(c.text):
 		return errors.New("has a password that looks like a hash: " + algorithmAdvice)
 	case c.trimmed:
@@ -144,40 +143,4 @@ func readRoles(text string) (roles []string, err error) {
 		}
 	}
 	return roles, nil
-}
-
-// readExpiry reads what auth.ParseExpiry does, and the forms into which spreadsheets rewrite a
-// date, unless they leave the order of day and month open.
-func readExpiry(text string, zone *time.Location) (*time.Time, error) {
-	text = strings.TrimSpace(text)
-	switch strings.ToLower(text) {
-	case "":
-		return nil, nil
-	case "never", "永久", "长期":
-		return &time.Time{}, nil
-	}
-	for _, form := range []*regexp.Regexp{yearFirst, dayFirst} {
-		m := form.FindStringSubmatch(text)
-		if m == nil {
-			continue
-		}
-		part := func(name string) string { return m[form.SubexpIndex(name)] }
-		text = fmt.Sprintf("%s-%02s-%02s", part("y"), part("m"), part("d"))
-		for _, layout := range []string{time.DateTime, "2006-01-02 15:04"} {
-			if at, err := time.ParseInLocation(layout, text+" "+part("t"), zone); err == nil {
-				return checkedExpiry(at.UTC().Format(time.RFC3339), zone)
-			}
-		}
-		text += part("t") // a time that does not exist must not pass as the whole day
-		break
-	}
-	return checkedExpiry(text, zone)
-}
-
-func checkedExpiry(text string, zone *time.Location) (*time.Time, error) {
-	at, err := auth.ParseExpiry(text, zone)
-	if err != nil {
-		return nil, errors.New("has an expiry that is not a date, or whose day and month could be swapped: write 2027-03-31, 2027-03-31 18:00 or never")
-	}
-	return &at, nil
 }

@@ -1,0 +1,45 @@
+package sheet
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+var (
+	// scientific matches what a spreadsheet leaves of a long number. 1E-01 may be a room.
+	scientific = regexp.MustCompile(`^-?\d+(([.,]\d+)?E\+|[.,]\d+E-)\d+$`)
+	// errorValue matches what a spreadsheet saves for a formula that failed, or for a column that
+	// is too narrow. The words are listed because #SECRET! is a possible password.
+	errorValue = regexp.MustCompile(`^(#{3,}|(Err|Fehler|Erreur|Errore|错误) ?:\d{3}|#(N/?[ABDV]|N\.A\.|Н/Д|GETTING_DATA|DATEN_ABRUFEN|SAKNAS|I/T)!?|#[¡¿]?(` +
+		strings.Join([]string{
+			`NAME|REF|VALUE|DIV/0|NUM|NULL|ERROR|SPILL|CALC|FIELD|BLOCKED|CONNECT|BUSY|UNKNOWN|EXTERNAL|PYTHON|TIMEOUT`,
+			`WERT|BEZUG|ZAHL|ÜBERLAUF|KALK|FELD|BLOCKIERT|VERBINDEN|BELEGT|UNBEKANNT|FEHLER`, // German
+			`NOM|VALEUR|NOMBRE|NUL|EPARS|PROPAGATION|CHAMP`,                                  // French
+			`NOME|VALOR|VALORE|RIF|NULO|NULLO|NÚM|DESBORDAMIENTO|DESPEJAR|ESPANSIONE`,        // Spanish, Portuguese, Italian
+			`NAAM|WAARDE|VERW|GETAL|LEEG|DEEL/0|DELING\.DOOR\.0|OVERLOOP`,                    // Dutch
+			`ИМЯ|ЗНАЧ|ССЫЛКА|ЧИСЛО|ПУСТО|ДЕЛ/0|溢出|名称|值|引用`,
+		}, "|") + `) ?[!?])$`)
+)
+
+const turnedIntoNumber = "a spreadsheet turned into a number or formula: format the column as text and enter it again"
+
+// checkMangled refuses a row in which a spreadsheet has replaced a value that is used. As a
+// password, such a value would be one that anybody can guess.
+func (h *header) checkMangled(record []cell) error {
+	for _, c := range []struct {
+		kind column
+		what string
+	}{
+		{h.nameKind(), "a name"}, {passwordColumn, "a password"}, {hashColumn, "a hash"},
+		{saltColumn, "a salt"}, {rolesColumn, "a role"}, {expiresColumn, "an expiry"},
+	} {
+		switch text := strings.TrimSpace(h.cell(record, c.kind).text); {
+		case errorValue.MatchString(text):
+			return fmt.Errorf("has %s that is a spreadsheet's error value: correct the formula or widen the column, and save the sheet again", c.what)
+		case scientific.MatchString(text):
+			return fmt.Errorf("has %s that %s", c.what, turnedIntoNumber)
+		}
+	}
+	return nil
+}
