@@ -92,8 +92,14 @@ run with the same directory continues where the first one stopped.`,
 	return cmd
 }
 
-func (o *importFlags) check(cmd *cobra.Command) error {
+// allowEmptyPasswords sets the options that say which rows may lack a password.
+func (o *importFlags) allowEmptyPasswords() {
 	o.PasswordOptional = o.passwords || o.certs || o.noPassword
+	o.EmptyPasswordCells = o.existing == existingUpdate
+}
+
+func (o *importFlags) check(cmd *cobra.Command) error {
+	o.allowEmptyPasswords()
 	switch generates := o.passwords || o.certs; {
 	case o.existing != "" && o.existing != existingKeep && o.existing != existingUpdate:
 		return verb.Usagef("--existing is %q: write keep or update", o.existing)

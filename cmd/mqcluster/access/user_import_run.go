@@ -2,8 +2,11 @@ package access
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -35,6 +38,12 @@ type importRow struct {
 	sheet.User
 	outcome admin.UserOutcome
 	hasCert bool // from an earlier run
+	// keepsPassword: the row has none, and updates a user that exists.
+	keepsPassword bool
+	// taken: the row has no password, and names a user that exists and is not to be changed.
+	taken bool
+	// generated: the password is not from the file, so it must never replace one.
+	generated bool
 }
 
 // importResult is what -o json prints.
@@ -74,6 +83,9 @@ func (run *importRun) close() {
 // run makes every check before the first change, and saves each secret before the cluster
 // learns of it.
 func (run *importRun) run(ctx context.Context) error {
+	if err := run.findExisting(ctx); err != nil {
+		return fmt.Errorf("nothing is imported: %w", err)
+	}
 	if run.certs {
 		if err := run.checkCerts(ctx); err != nil {
 			return fmt.Errorf("nothing is imported: %w", err)
@@ -116,6 +128,62 @@ func within[Q, A any](ctx context.Context, run *importRun, do admin.Do[Q, A], re
 
 func (row *importRow) lacksPassword() bool { return len(row.Password) == 0 && row.Hash == "" }
 
+// findExisting marks the rows without a password whose users exist, and refuses the others
+// unless a flag says how they log in.
+func (run *importRun) findExisting(ctx context.Context) error {
+	if run.PasswordOptional && !run.passwords || !slices.ContainsFunc(run.rows, (*importRow).lacksPassword) {
+		return nil
+	}
+	users, err := within(ctx, run, run.client.ListUsers, "")
+	if err != nil {
+		return err
+	}
+	exists := make(map[string]bool, len(users))
+	for _, u := range users {
+		exists[u.Name] = true
+	}
+	var errs []error
+	for _, row := range run.rows {
+		switch {
+		case !row.lacksPassword():
+		case exists[row.Name]:
+			row.taken, row.keepsPassword = run.keep, !run.keep
+		case !run.passwords:
+			errs = append(errs, fmt.Errorf("line %d is a new user and %w", row.Line, sheet.ErrNoPassword))
+		}
+	}
+	if more := len(errs) - mostLines; more > 0 {
+		errs = append(errs[:mostLines], fmt.Errorf("and %d more", more))
+	}
+	return errors.Join(errs...)
+}
+
+// importPosition is how a node names a user in an error.
+var importPosition = regexp.MustCompile(`user (\d+) of the import`)
+
+// lineError is a node's error with lines of the file in place of positions in a request.
+type lineError struct {
+	text  string
+	cause error
+}
+
+func (e lineError) Error() string { return e.text }
+func (e lineError) Unwrap() error { return e.cause }
+
+// request sends an import whose users are these rows.
+func (run *importRun) request(ctx context.Context, r admin.UserImport, rows []*importRow) (admin.UserImportResult, error) {
+	result, err := within(ctx, run, run.client.ImportUsers, r)
+	if err == nil {
+		return result, nil
+	}
+	return result, lineError{cause: err, text: importPosition.ReplaceAllStringFunc(err.Error(), func(position string) string {
+		if n, _ := strconv.Atoi(strings.Fields(position)[1]); n >= 1 && n <= len(rows) {
+			return fmt.Sprintf("line %d", rows[n-1].Line)
+		}
+		return position
+	})}
+}
+
 func (row *importRow) entry() admin.UserEntry {
 	e := admin.UserEntry{Name: row.Name, Password: row.Password, Hash: row.Hash, NoPassword: row.lacksPassword(), Roles: row.Roles}
 	switch {
@@ -137,53 +205,45 @@ func (run *importRun) checkLevel(ctx context.Context) error {
 	type needs struct{ foreign, emqx, expiry, noPassword bool }
 	seen := map[needs]bool{{}: true}
 	request := admin.UserImport{Roles: run.roles, DryRun: true}
+	var tried []*importRow
 	for _, row := range run.rows {
-		n := needs{auth.Foreign(row.Hash), auth.FromEMQX(row.Hash), row.Expires != nil && !row.Expires.IsZero(), row.lacksPassword() && !run.passwords}
+		generates := run.passwords && row.lacksPassword() && !row.keepsPassword
+		n := needs{auth.Foreign(row.Hash), auth.FromEMQX(row.Hash), row.Expires != nil && !row.Expires.IsZero(), row.lacksPassword() && !generates}
 		if !seen[n] {
 			seen[n] = true
 			e := row.entry()
-			if e.NoPassword && run.passwords {
+			if generates {
 				e.NoPassword, e.Password = false, sheet.NewPassword()
 			}
-			request.Users = append(request.Users, e)
+			request.Users, tried = append(request.Users, e), append(tried, row)
 		}
 	}
 	if len(request.Users) == 0 {
 		return nil
 	}
-	_, err := within(ctx, run, run.client.ImportUsers, request)
+	_, err := run.request(ctx, request, tried)
 	return err
 }
 
-// generatePasswords gives each row without a password the one from an earlier run, or a new
-// one. An existing user that is to be kept gets none: the file would list a password that
-// does not work.
+// generatePasswords gives each new user without a password the one from an earlier run, or a
+// new one. An existing user gets none: its password may have been changed since that run.
 func (run *importRun) generatePasswords(ctx context.Context) error {
 	saved, err := run.files.readPasswords()
 	if err != nil {
 		return err
 	}
-	kept := map[string]bool{}
-	if run.keep {
-		users, err := within(ctx, run, run.client.ListUsers, "")
-		if err != nil {
-			return err
-		}
-		for _, u := range users {
-			kept[u.Name] = true
-		}
-	}
 	var fresh []sheet.User
 	for _, row := range run.rows {
 		switch {
-		case !row.lacksPassword():
+		case !row.lacksPassword() || row.keepsPassword:
 		case saved[row.Name] != nil:
-			row.Password = saved[row.Name]
-		case kept[row.Name]:
+			// For a taken name, the node's comparison tells an earlier run's user from somebody else.
+			row.Password, row.generated = saved[row.Name], true
+		case row.taken:
 			row.outcome = admin.UserOutcome{Name: row.Name, Action: admin.UserSkipped, Differs: []string{"password"}}
 			run.result.Count(row.outcome)
 		default:
-			row.Password = sheet.NewPassword()
+			row.Password, row.generated = sheet.NewPassword(), true
 			fresh = append(fresh, row.User)
 		}
 	}
@@ -193,17 +253,33 @@ func (run *importRun) generatePasswords(ctx context.Context) error {
 	return run.files.addPasswords(fresh)
 }
 
+// batches splits the rows into requests. Those with generated passwords go apart from those that
+// update, so that they cannot overwrite a user that somebody has added in the meantime.
+func (run *importRun) batches(rows []*importRow) [][]*importRow {
+	var adding, updating []*importRow
+	for _, row := range rows {
+		if run.onlyAdds(row) {
+			adding = append(adding, row)
+		} else {
+			updating = append(updating, row)
+		}
+	}
+	return slices.AppendSeq(slices.Collect(slices.Chunk(adding, importBatch)), slices.Chunk(updating, importBatch))
+}
+
+func (run *importRun) onlyAdds(row *importRow) bool { return run.keep || row.generated }
+
 // send imports the rows in batches.
 func (run *importRun) send(ctx context.Context) error {
 	rows := slices.DeleteFunc(slices.Clone(run.rows), (*importRow).skipped)
 	total, done := &run.result, 0
-	for batch := range slices.Chunk(rows, importBatch) {
+	for _, batch := range run.batches(rows) {
 		run.progress.Say("users: %d of %d", done, len(rows))
-		request := admin.UserImport{Roles: run.roles, KeepExisting: run.keep, DryRun: run.dryRun}
+		request := admin.UserImport{Roles: run.roles, KeepExisting: run.onlyAdds(batch[0]), DryRun: run.dryRun}
 		for _, row := range batch {
 			request.Users = append(request.Users, row.entry())
 		}
-		result, err := within(ctx, run, run.client.ImportUsers, request)
+		result, err := run.request(ctx, request, batch)
 		switch {
 		case err != nil && run.dryRun:
 			return err
@@ -237,7 +313,10 @@ func (run *importRun) report() error {
 	run.warn("the expiry has passed, so the user cannot log in", func(row *importRow) bool {
 		return row.Expires != nil && !row.skipped() && auth.User{Expires: *row.Expires}.Expired(time.Now())
 	})
-	run.warn("the user exists and differs, and is skipped: --existing update changes it", (*importRow).skipped)
+	run.warn("the user exists and differs, and is skipped: --existing update changes it, except where a cell is empty", (*importRow).skipped)
+	run.warn("the user exists and keeps its password, whatever "+passwordsFile+" lists: mqcluster user passwd changes it", func(row *importRow) bool {
+		return run.passwords && row.keepsPassword
+	})
 	err := r.Show(total, nil, func() {
 		if run.dryRun {
 			run.printPlan()
@@ -250,21 +329,23 @@ func (run *importRun) report() error {
 	return verb.NotApplied(total.Change)
 }
 
+// mostLines is how many lines of the file a warning or an error names.
+const mostLines = 10
+
 // warn names the first lines of which something is true.
 func (run *importRun) warn(text string, applies func(*importRow) bool) {
-	const most = 10
 	var lines []string
 	count := 0
 	for _, row := range run.rows {
 		if applies(row) {
-			if count++; count <= most {
+			if count++; count <= mostLines {
 				lines = append(lines, fmt.Sprint(row.Line))
 			}
 		}
 	}
 	switch where := strings.Join(lines, ", "); {
-	case count > most:
-		fmt.Fprintf(run.remote.Err, "warning: lines %s and %d more: %s\n", where, count-most, text)
+	case count > mostLines:
+		fmt.Fprintf(run.remote.Err, "warning: lines %s and %d more: %s\n", where, count-mostLines, text)
 	case count > 1:
 		fmt.Fprintf(run.remote.Err, "warning: lines %s: %s\n", where, text)
 	case count == 1:

@@ -29,6 +29,8 @@ type importNode struct {
 	old       bool // it is below the feature level of expiry dates
 	// loseAnswer counts changes down; the one that reaches 0 is made, and its answer is lost.
 	loseAnswer int
+	unlisted   string // a user that is added after the users were listed
+	refused    string // a user that the node finds fault with
 }
 
 func newImportNode(t *testing.T) *importNode {
@@ -49,7 +51,10 @@ func (n *importNode) answer() error {
 
 func (n *importNode) importUsers(_ context.Context, r admin.UserImport) (out admin.UserImportResult, err error) {
 	n.requests = append(n.requests, r)
-	for _, e := range r.Users {
+	for i, e := range r.Users {
+		if e.Name == n.refused {
+			return out, fault.Errorf(fault.Invalid, "user %d of the import: it has too many roles", i+1)
+		}
 		if n.old && e.Expires != "" {
 			return out, errors.New("update every node first")
 		}
@@ -89,7 +94,8 @@ func (n *importNode) load(text string, o importFlags) (string, error) {
 	var out bytes.Buffer
 	r := &verb.Remote{Timeout: time.Minute}
 	r.Console = &verb.Console{In: strings.NewReader(text), Out: &out, Err: &out}
-	o.PasswordOptional, o.lifetime = o.passwords || o.certs, time.Hour
+	o.allowEmptyPasswords()
+	o.lifetime = time.Hour
 	s, err := readImport(r.Console, "-", o.Options)
 	if err != nil {
 		return "", err
@@ -107,7 +113,9 @@ func (n *importNode) load(text string, o importFlags) (string, error) {
 	c.ListCerts = func(context.Context) ([]admin.Cert, error) { return n.certs, nil }
 	c.ListUsers = func(context.Context, string) (users []admin.User, _ error) {
 		for name := range n.passwords {
-			users = append(users, admin.User{Name: name})
+			if name != n.unlisted {
+				users = append(users, admin.User{Name: name})
+			}
 		}
 		return users, nil
 	}
@@ -289,5 +297,59 @@ func TestImportWaitsForTheRateLimit(t *testing.T) {
 	}, "")
 	if calls != 2 || fault.KindOf(err) != fault.Invalid {
 		t.Errorf("%d calls, %v", calls, err)
+	}
+}
+
+func TestImportEmptyCellKeepsPassword(t *testing.T) {
+	const text = "name,password\nm1,\nm2,\n"
+	n := newImportNode(t)
+	o := importFlags{passwords: true, dir: t.TempDir()}
+	n.mustLoad(t, text, o, "2 users added")
+	n.passwords["m1"] = "rotated"
+	saved := n.passwords["m2"]
+	delete(n.passwords, "m2") // as if the import had stopped before it
+
+	o.existing = existingUpdate
+	n.mustLoad(t, text, o, "1 users added, 0 changed, 1 unchanged", "line 2: the user exists and keeps its password")
+	o.dir = t.TempDir()
+	n.mustLoad(t, text, o, "2 unchanged", "0 passwords generated")
+	n.unlisted = "m1"
+	n.mustLoad(t, text, o, "0 changed, 1 unchanged, 1 skipped")
+	if diff := cmp.Diff(map[string]string{"m1": "rotated", "m2": saved}, n.passwords); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestImportUpdateAcceptsEmptyCells(t *testing.T) {
+	n := newImportNode(t)
+	n.passwords["a"] = "old"
+	o := importFlags{existing: existingUpdate}
+	for text, want := range map[string]string{
+		"name,password\na,\nb,p\nc,": "line 4 is a new user and has no password",
+		"name,new password\na,p":     "without a password column",
+		"a:":                         "line 1 has no password",
+	} {
+		if _, err := n.load(text, o); err == nil || !strings.Contains(err.Error(), want) || len(n.requests) > 0 {
+			t.Errorf("%q: %v, %d requests; want %q", text, err, len(n.requests), want)
+		}
+	}
+	n.mustLoad(t, "name,password,roles\na,,r\nb,p,", o, "1 users added")
+	if r := n.requests[0]; n.passwords["a"] != "old" || r.KeepExisting || !cmp.Equal(r.Users[0].Roles, []string{"r"}) {
+		t.Errorf("%v after %+v", n.passwords, r)
+	}
+}
+
+func TestImportNamesTheLineThatTheNodeRefuses(t *testing.T) {
+	for _, last := range []string{"bad,p,", "bad,p,2040-01-01"} { // in the second batch, and in the trial request
+		text := []byte("name,password,expires\n")
+		for i := range importBatch {
+			text = fmt.Appendf(text, "u%d,p,\n", i)
+		}
+		n := newImportNode(t)
+		n.refused = "bad"
+		_, err := n.load(string(text)+last, importFlags{})
+		if want := fmt.Sprintf("line %d: it has", importBatch+2); err == nil || !strings.Contains(err.Error(), want) || fault.KindOf(err) != fault.Invalid {
+			t.Errorf("%s: %v, want %q", last, err, want)
+		}
 	}
 }
