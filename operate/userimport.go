@@ -43,6 +43,7 @@ func (op *Operator) ImportUsers(ctx context.Context, r admin.UserImport) (admin.
 
 // checkImport looks at every user before any is changed. Its error goes to the audit log, so
 // it gives positions and quotes nothing: in a misread file, any field may hold a password.
+// The command line replaces "user N of the import" with the line of its file.
 func checkImport(r admin.UserImport) error {
 	if n := len(r.Users); n > admin.MaxImport {
 		return fmt.Errorf("%d users are too many for one import: send at most %d", n, admin.MaxImport)
@@ -87,7 +88,8 @@ func entryExpiry(e admin.UserEntry) (*int64, error) {
 		return nil, nil
 	}
 	at, err := auth.ParseExpiry(e.Expires, time.UTC)
-	if at.IsZero() {
+	// The end of 9999-12-31 means never, and a list of users could not show it in JSON.
+	if at.IsZero() || at.UTC().Year() > 9999 {
 		return new(int64), err
 	}
 	return new(at.UnixMilli()), err

@@ -51,6 +51,7 @@ func TestPlanImportedUser(t *testing.T) {
 		{admin.UserImport{}, admin.UserEntry{NoPassword: true}, old, "none", nil},
 		{admin.UserImport{}, admin.UserEntry{Hash: "new"}, old, "change password", &logpb.UserPut{Update: true, Hash: new("new")}},
 		{admin.UserImport{}, admin.UserEntry{Hash: "old", Expires: "never"}, old, "change expiry", &logpb.UserPut{Update: true, ExpiresAt: new(int64)}},
+		{admin.UserImport{}, admin.UserEntry{NoPassword: true, Expires: "9999-12-31"}, old, "change expiry", &logpb.UserPut{Update: true, ExpiresAt: new(int64)}},
 		{roles, admin.UserEntry{Hash: "old"}, old, "change roles", &logpb.UserPut{Update: true, SetRoles: true, Roles: []string{"all"}}},
 		{roles, admin.UserEntry{Hash: "old", Roles: []string{"r"}}, old, "none", nil},
 	} {
