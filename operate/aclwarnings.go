@@ -16,8 +16,16 @@ const (
 	maxACLCompared = 64 << 20
 )
 
-// foreignPlaceholder matches those of other brokers, such as ${username}, ${{clientid}} and {client_id}.
-var foreignPlaceholder = regexp.MustCompile(`(?i)\$\{+[^{}/]*\}+|(?:^|[^%{])(\{+(?:user|client)_?(?:name|id)?\}+)`)
+var (
+	// foreignPlaceholder matches those of other brokers, such as ${username}, ${{clientid}} and {client_id}.
+	foreignPlaceholder = regexp.MustCompile(`(?i)\$\{+[^{}/]*\}+|(?:^|[^%{])(\{+(?:user|client)_?(?:name|id)?\}+)`)
+	// percentWord matches what may be meant as a placeholder, and a URL escape such as %2F or %C3.
+	percentWord = regexp.MustCompile(`%(?:[0-9A-F]{2}|[A-Za-z])`)
+	// exactMatch matches EMQX's ways to ask for the filter itself and not for what it covers.
+	exactMatch = regexp.MustCompile(`^(?:eq\s|\{\s*eq\s*,)`)
+	// quoted matches a filter that kept the quotes of a shell, a document or another broker's file.
+	quoted = regexp.MustCompile("^[\"'`“”„‘’«].*[\"'`“”‘’»]$")
+)
 
 // aclWarnings describes the valid rules that are unlikely to do what their author meant.
 func aclWarnings(a auth.ACL) (all []string) {
@@ -43,12 +51,19 @@ func aclWarnings(a auth.ACL) (all []string) {
 // ruleWarning says what is wrong with a rule by itself, or returns "".
 func ruleWarning(subject string, r auth.Rule) string {
 	foreign := foreignPlaceholder.FindStringSubmatch(r.Filter)
+	unknown := unknownPlaceholder(r.Filter)
 	switch {
+	case exactMatch.MatchString(r.Filter):
+		return "matches eq as a part of the topic: remove it; a rule applies to all that its filter covers"
+	case quoted.MatchString(r.Filter):
+		return "matches the quotes as a part of the topic: remove them"
 	case foreign != nil:
 		if foreign[1] != "" {
 			foreign[0] = foreign[1]
 		}
-		return fmt.Sprintf("matches %.40q as plain text: write %%u for the user name and %%c for the client id", foreign[0])
+		return fmt.Sprintf("matches %.40q as plain text: %s", foreign[0], placeholderAdvice(foreign[0]))
+	case unknown != "":
+		return fmt.Sprintf("matches %q as plain text: %s", unknown, placeholderAdvice(unknown))
 	case slices.Contains(strings.Split(r.Filter, "/"), "*"):
 		return "matches * as plain text: write + for one level and # for all below"
 	case !r.Allow && r.Filter == "#" && (r.Action == auth.Subscribe || r.Action == auth.Request):
@@ -59,6 +74,31 @@ func ruleWarning(subject string, r auth.Rule) string {
 		return "never matches: an anonymous client has no user name"
 	}
 	return ""
+}
+
+// unknownPlaceholder returns the first % and letter that stands for nothing, or "".
+func unknownPlaceholder(filter string) string {
+	for _, word := range percentWord.FindAllString(filter, -1) {
+		if len(word) == 2 && word != "%u" && word != "%c" {
+			return word
+		}
+	}
+	return ""
+}
+
+// placeholderAdvice says what to write in place of another broker's placeholder.
+func placeholderAdvice(foreign string) string {
+	switch name := strings.ToLower(strings.Trim(foreign, "${}")); {
+	case name == "cert_common_name" || name == "cert.cn" || name == "cn":
+		return "write %{cert.cn} for the common name of the certificate"
+	case foreign == "%C": // EMQX 4
+		return "write %c for the client id, or %{cert.cn} for the common name of the certificate"
+	case foreign == "%d" || strings.HasPrefix(name, "cert"):
+		return "write %{cert.cn}, %{cert.o}, %{cert.ou} or %{cert.san.dns} for a name in the certificate"
+	case foreign == "%a" || name == "peerhost" || name == "ipaddress":
+		return "no placeholder stands for the client's address; write %u for the user name or %c for the client id"
+	}
+	return "write %u for the user name and %c for the client id"
 }
 
 // coveredBy returns the index of an earlier rule that covers r, if the earlier ones leave r
