@@ -32,6 +32,7 @@ func (n *Node) scramDial(t *testing.T, id, first string) (*rawmqtt.Client, *rawm
 	}
 	t.Cleanup(func() { raw.Close() })
 	o := clean(id)
+	o.KeepAlive = 0 // so that nothing but the test ends the connection
 	o.Properties = append(o.Properties, rawmqtt.Text(rawmqtt.AuthMethod, "SCRAM-SHA-256"), rawmqtt.Text(rawmqtt.AuthData, first))
 	if err := raw.Send(o.Packet()); err != nil {
 		t.Fatal(err)
