@@ -68,7 +68,7 @@ func TestCoveredRulesNeverDecide(t *testing.T) {
 		covered++
 		policy := auth.NewPolicy(1, nil, slices.Values([]auth.ACL{{Subject: auth.Everyone, Rules: rules}}))
 		for _, user := range []string{"", "a", "b", "b/c", "$SYS"} {
-			for _, target := range strings.Fields("a b a/b b/b a/b/c $SYS/x a/+ a/# #") {
+			for target := range strings.FieldsSeq("a b a/b b/b a/b/c $SYS/x a/+ a/# #") {
 				for _, action := range []auth.Action{auth.Publish, auth.Request, auth.Receive} {
 					if policy.ExplainTo(auth.Who{User: user}, action, target).Index == 3 {
 						t.Fatalf("%v: the last rule decides whether %q may %v %s", rules, user, action, target)

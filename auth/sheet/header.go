@@ -193,7 +193,7 @@ func (h *header) check(o Options) error {
 		}
 	}
 	if !h.hasSecret() && !o.PasswordOptional {
-		return fmt.Errorf("line %d is a header without a password column: %s", h.line, passwordAdvice)
+		return fmt.Errorf("line %d is a header without a password column: %s", h.line, emptyCellAdvice)
 	}
 	return h.checkAbove()
 }

@@ -187,10 +187,10 @@ func (r *reader) check(u User) error {
 	return nil
 }
 
-const passwordAdvice = "add one, or use --generate-passwords, --generate-certs or --no-password"
+const emptyCellAdvice = "add one, or use --generate-passwords, --generate-certs or --no-password"
 
 // ErrNoPassword is the fault of a row that needs a password. Its text follows "line N".
-var ErrNoPassword = errors.New("has no password: " + passwordAdvice)
+var ErrNoPassword = errors.New("has no password: " + emptyCellAdvice)
 
 func (r *reader) remark(line int, text string) {
 	for i := range r.remarks {
