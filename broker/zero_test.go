@@ -157,6 +157,8 @@ func TestQoS0IsTrimmed(t *testing.T) {
 	c.settle()
 	p := connect(t, c.nodes[0], 5, "p")
 	p.publish("a", "old", 0, false)
+	p.quiet() // nothing acknowledges it, and it has to be applied before s2 subscribes
+	c.settle()
 	s2 := connect(t, c.nodes[0], 5, "s2")
 	s2.subscribe(sub("a", 1))
 	p.publish("a", "mark", 1, false)
