@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/auth"
@@ -78,21 +77,8 @@ func checkEntry(e admin.UserEntry) error {
 	case auth.ValidRoles(e.Roles) != nil:
 		return errors.New("it has too many roles, or one that is not 1 to 255 bytes of UTF-8 without control characters")
 	}
-	_, err := entryExpiry(e)
+	_, err := storedExpiry(e.Expires)
 	return cmp.Or(err, auth.ValidPassword(e.Password))
-}
-
-// entryExpiry returns the entry's expiry as the log stores it, nil if it has none.
-func entryExpiry(e admin.UserEntry) (*int64, error) {
-	if e.Expires == "" {
-		return nil, nil
-	}
-	at, err := auth.ParseExpiry(e.Expires, time.UTC)
-	// The end of 9999-12-31 means never, and a list of users could not show it in JSON.
-	if at.IsZero() || at.UTC().Year() > 9999 {
-		return new(int64), err
-	}
-	return new(at.UnixMilli()), err
 }
 
 // allowsImport refuses what some member could not apply or verify, before any user is changed.
@@ -103,7 +89,7 @@ func (op *Operator) allowsImport(r admin.UserImport) error {
 			return fault.Errorf(fault.Conflict, "bcrypt and EMQX password hashes need feature level %d: update every node first", fsm.LevelAccess)
 		}
 		put := &logpb.UserPut{Hash: &e.Hash, NoPassword: e.NoPassword}
-		if at, _ := entryExpiry(e); at != nil && *at != 0 {
+		if at, _ := storedExpiry(e.Expires); at != nil && *at != 0 {
 			put.ExpiresAt = at
 		}
 		if err := op.cluster.Allows(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: put}}); err != nil {
@@ -168,7 +154,7 @@ func planUser(r admin.UserImport, e admin.UserEntry, u auth.User, known bool) (*
 	if !u.Expires.IsZero() {
 		expires = u.Expires.UnixMilli()
 	}
-	if at, _ := entryExpiry(e); at != nil && *at != expires {
+	if at, _ := storedExpiry(e.Expires); at != nil && *at != expires {
 		put.ExpiresAt, differs = at, append(differs, "expiry")
 	}
 	switch {

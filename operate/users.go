@@ -47,18 +47,21 @@ func (op *Operator) SetUser(ctx context.Context, r admin.UserSet) (admin.Change,
 }
 
 // expiryInto puts a user's expiry, if one is given, into a change.
-func expiryInto(put *logpb.UserPut, text string) error {
+func expiryInto(put *logpb.UserPut, text string) (err error) {
+	put.ExpiresAt, err = storedExpiry(text)
+	return fault.As(fault.Invalid, err)
+}
+
+// storedExpiry returns an expiry as the log stores it: 0 is never, and nil that none is given.
+func storedExpiry(text string) (*int64, error) {
 	if text == "" {
-		return nil
+		return nil, nil
 	}
 	at, err := auth.ParseExpiry(text, time.UTC)
-	if err != nil {
-		return fault.As(fault.Invalid, err)
+	if at.IsZero() {
+		return new(int64), err
 	}
-	if put.ExpiresAt = new(int64); !at.IsZero() {
-		*put.ExpiresAt = at.UnixMilli()
-	}
-	return nil
+	return new(at.UnixMilli()), nil
 }
 
 // quotaInto puts a user's limits into a change.
