@@ -58,7 +58,7 @@ func newSite(t *testing.T, level uint32) *site {
 		t.Fatal(err)
 	}
 	s.store, err = fsm.Open(t.Context(), fsm.Config{Dir: "state", Node: "a", FS: vfs.NewMem()}, fsm.Deps{
-		Halt: func(err error) { panic(err) },
+		Halt: func(err error) { panic(err) }, // the store must not go on, as in a node
 		Observe: func(events []fsm.Event) {
 			for _, e := range events {
 				if e.Kind == fsm.EventResult {

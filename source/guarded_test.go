@@ -87,12 +87,12 @@ func TestNoYesBeforeARefusedProbe(t *testing.T) {
 		if crowd("yes"); probes.Load() != 2 {
 			t.Errorf("%d probes, want 2", probes.Load())
 		}
-		if time.Sleep(idleProbe); !g.Doubted() {
+		if time.Sleep(idleProbe); !g.Doubted() { // of synctest
 			t.Error("no probe is due after an idle time")
 		}
 		expect(t, g, "anna", "pw", "yes")
 		open.Store(true)
-		time.Sleep(proofAge)
+		time.Sleep(proofAge) // the last refused probe no longer counts
 		expect(t, g, "anna", "pw", "unknown", "made-up user")
 	})
 }

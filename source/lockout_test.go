@@ -78,9 +78,9 @@ func TestFirstLoginAfterTheQuietPeriod(t *testing.T) {
 		for i := range 3 {
 			expect(t, g, "anna", fmt.Sprint(i), "no")
 		}
-		time.Sleep(30 * time.Minute)
+		time.Sleep(30 * time.Minute) // of synctest: the lockout window
 		expect(t, g, "anna", "pw-anna", "busy")
-		time.Sleep(3 * time.Minute)
+		time.Sleep(3 * time.Minute) // the tenth that the quiet period adds
 		expect(t, g, "anna", "pw-anna", "yes")
 	})
 }
@@ -94,7 +94,7 @@ func TestNoScheduleLocksAnAccount(t *testing.T) {
 				f.shows, nodes = "badPwdCount", append(nodes, f.node(), f.node(), f.node(), f.node())
 			}
 			for range 100 {
-				time.Sleep(time.Duration(random.IntN(1<<random.IntN(12))) * time.Second)
+				time.Sleep(time.Duration(random.IntN(1<<random.IntN(12))) * time.Second) // of synctest: from bursts to long pauses
 				at := random.IntN(len(nodes))
 				if f.shows != "" && random.IntN(10) == 0 {
 					nodes[at] = f.node()

@@ -122,7 +122,7 @@ is left and the CA that signed it is not being retired, so that it may run every
 day; --force renews all the same.
 
 The old certificate goes on being accepted until it expires, unless --revoke-old
-ends it, and whoever is connected with it. --new-key makes a new key as well; a revoked
+revokes it and disconnects its clients. --new-key makes a new key as well; a revoked
 certificate is only renewed with it.
 
 With --this-node it renews the certificates of this node at once, which renew themselves in
