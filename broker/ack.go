@@ -56,15 +56,20 @@ func (c *client) settleAck(number uint64, reason byte) {
 	}
 }
 
-// free gives quota back for an acknowledgement that ends a delivery.
+// free takes a QoS 2 message out of the count when an acknowledgement ends its exchange.
 func (o *outgoing) free(a *ack) {
-	switch {
-	case a.typ == codec.TypePuback:
-		o.quota = max(o.quota-1, 0)
-	case a.typ == codec.TypePubcomp, a.typ == codec.TypePubrec && a.reason >= 0x80:
-		if _, ok := o.double[a.id]; ok {
-			delete(o.double, a.id)
-			o.quota = max(o.quota-1, 0)
+	if a.typ == codec.TypePubcomp || a.typ == codec.TypePubrec && a.reason >= 0x80 {
+		delete(o.double, a.id)
+	}
+}
+
+// unanswered counts the client's messages whose exchange has not ended.
+func (o *outgoing) unanswered() int {
+	n := len(o.double)
+	for i := range o.acks.len() {
+		if o.acks.at(i).typ == codec.TypePuback {
+			n++
 		}
 	}
+	return n
 }

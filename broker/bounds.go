@@ -115,7 +115,7 @@ func take(l **rate.Limiter, limit, n int, now time.Time) time.Duration {
 type account struct {
 	user  string
 	conns atomic.Int32 // written under accounts.mu
-	turns *turns
+	turns turns
 	cores chan struct{} // taken by clients that send much, see takeCore
 
 	mu              sync.Mutex
@@ -145,7 +145,7 @@ func (s *accounts) open(c *client, most int, former *client) bool {
 	defer s.mu.Unlock()
 	a := s.byUser[c.user]
 	if a == nil {
-		a = &account{user: c.user, turns: newTurns(), cores: make(chan struct{}, max(runtime.GOMAXPROCS(0)-1, 1))}
+		a = &account{user: c.user, cores: make(chan struct{}, runtime.GOMAXPROCS(0))}
 	}
 	if most > 0 && int(a.conns.Load()) >= most && (former == nil || former.account != a || !former.counted) {
 		return false

@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -89,12 +90,12 @@ type Broker struct {
 
 	accounts     accounts
 	largePackets *largePackets
-	lingering    *rate.Limiter           // see linger
-	feeding      atomic.Int32            // clients that retained messages are read for
-	looks        looks                   // of those, the ones whose reads take long
-	user         atomic.Pointer[account] // the user who put something into the log last
-	shared       atomic.Int64            // tick at which user last changed; 0: never
-	backlog      atomic.Int64            // about how many bytes wait for all clients here, see client.weigh
+	lingering    *rate.Limiter // see linger
+	feeding      atomic.Int32  // clients that retained messages are read for
+	looks        looks         // of those, the ones whose reads take long
+	logLoad      logLoad
+	lastLogged   lastLogged
+	backlog      atomic.Int64 // about how many bytes wait for all clients here, see client.weigh
 
 	// subMu guards the local subscriptions: edits of the trie, entries' members, and
 	// the subs of every client. There is no map of the filters beside the trie: for a
@@ -163,6 +164,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 		sys:  map[string]*session.Message{}, start: time.Now(), clientEvents: events[ClientEvent]{most: clientEventsKept},
 	}
 	b.cfg.Store(&cfg)
+	b.lastLogged.seed = maphash.MakeSeed()
 	b.lingering = rate.NewLimiter(lingerRate, lingerRate/64)
 	b.largePackets = newLargePackets(int64(cfg.MaxLargePackets))
 	b.ctx, b.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -350,12 +352,15 @@ func (b *Broker) SetServing(on bool) {
 // noRoutes is Routes of a node without peers.
 type noRoutes struct{}
 
-func (noRoutes) Add(string)                                                        {}
-func (noRoutes) Remove(string)                                                     {}
-func (noRoutes) Forward([]*session.Message, []uint64, uint64, uint64)              {}
-func (noRoutes) ForwardTo(_, _ string, _ *session.Message, _ session.Subscription) {}
-func (noRoutes) Wants(string) uint64                                               { return 0 }
-func (noRoutes) Version() uint64                                                   { return 0 }
+func (noRoutes) Add(string)                                           {}
+func (noRoutes) Remove(string)                                        {}
+func (noRoutes) Forward([]*session.Message, []uint64, uint64, uint64) {}
+func (noRoutes) ForwardTo(_, _ string, _ *session.Message, _ session.Subscription, _ uint64) uint64 {
+	return 0
+}
+func (noRoutes) Flush(uint64)        {}
+func (noRoutes) Wants(string) uint64 { return 0 }
+func (noRoutes) Version() uint64     { return 0 }
 func (noRoutes) Synced() <-chan struct{} {
 	c := make(chan struct{})
 	close(c)

@@ -23,9 +23,7 @@ func (c *client) claim(p *packets.Packet, w *session.Will) (*fsm.Claimed, error)
 	if b, ok := c.may().Rights.(Bearer); ok && cl.Will != nil {
 		cl.Will.Bearer = b.Bearer()
 	}
-	landed := c.turn(proto.Size(cl))
 	r := c.claimBehind(cl)
-	landed()
 	switch {
 	case r.Err == nil:
 		c.in.connected = true
@@ -62,7 +60,9 @@ func (c *client) claimBehind(cl *logpb.Claim) (r fsm.Result) {
 		}
 		cancel()
 		submitted := time.Now()
+		cost := c.awaitShare(proto.Size(cl))
 		c.b.deps.Log.Submit(&logpb.Item{Kind: &logpb.Item_Claim{Claim: cl}}, func(r fsm.Result) {
+			c.endShare(cost)
 			if r.Err == nil {
 				c.own(r.Claim)
 			}

@@ -69,22 +69,25 @@ type client struct {
 	in incoming // of the goroutine that reads
 
 	// What the sweeper reads of every connection lies together.
-	keepAlive  int64        // ns with the half added; 0: none
-	ready      atomic.Bool  // connected: keepAlive counts
-	lastIn     atomic.Int64 // tick of the last read
-	large      atomic.Bool  // the reader holds a pooled buffer
-	choked     atomic.Bool  // more than maxControl waits in out.control
-	unread     atomic.Int64 // size of the reader's buffer while a large packet is in it
-	busy       atomic.Bool  // the reader waits for something other than the client
-	unsure     atomic.Bool  // a shared message waits for the node's lease
-	yields     atomic.Bool  // a newer connection of the client waits for the end of this one
-	underWay   atomic.Int32 // items of the client that are on their way into the log
-	broken     atomic.Bool  // one of them did not get there: nothing that the client sent later may
-	overflow   atomic.Int32 // messages that had no room in the queues in memory, since sweep told of them
-	writeSince atomic.Int64 // tick at which a write began; 0: none
-	closeBy    atomic.Int64 // tick at which the connection is to be cut; 0: none
-	rights     atomic.Pointer[rightsAt]
-	aborted    sync.Once
+	keepAlive   int64         // ns with the half added; 0: none
+	ready       atomic.Bool   // connected: keepAlive counts
+	lastIn      atomic.Int64  // tick of the last read
+	large       atomic.Bool   // the reader holds a pooled buffer
+	choked      atomic.Bool   // more than maxControl waits in out.control
+	unread      atomic.Int64  // size of the reader's buffer while a large packet is in it
+	busy        atomic.Bool   // the reader waits for something other than the client
+	unsure      atomic.Bool   // a message waits for the node's lease, or for zeroPatience
+	yields      atomic.Bool   // a newer connection of the client waits for the end of this one
+	underWay    atomic.Int32  // items of the client that are on their way into the log
+	publishing  atomic.Int32  // those of them that are messages
+	publishedAt atomic.Uint64 // log index of the last message that was applied
+	forwarded   atomic.Uint64 // peers that were sent QoS 0 messages of the client since flushMesh
+	broken      atomic.Bool   // one of them did not get there: nothing that the client sent later may
+	overflow    atomic.Int32  // messages that had no room in the queues in memory, since sweep told of them
+	writeSince  atomic.Int64  // tick at which a write began; 0: none
+	closeBy     atomic.Int64  // tick at which the connection is to be cut; 0: none
+	rights      atomic.Pointer[rightsAt]
+	aborted     sync.Once
 
 	// subs are the local subscriptions; under Broker.subMu.
 	subs        []*subscription

@@ -46,8 +46,9 @@ type cluster struct {
 
 	// slow is a node to which messages of the mesh are under way until let, called by
 	// one test.
-	slow atomic.Pointer[node]
-	way  []func()
+	slow  atomic.Pointer[node]
+	way   []func()
+	flush atomic.Pointer[func()]
 }
 
 type submitted struct {
@@ -429,7 +430,7 @@ func (r *testRoutes) Wants(topic string) (peers uint64) {
 	return peers
 }
 
-func (r *testRoutes) Forward(msgs []*session.Message, peers []uint64, _, asOf uint64) {
+func (r *testRoutes) Forward(msgs []*session.Message, peers []uint64, index, asOf uint64) {
 	for i, n := range r.c.nodes {
 		var own []*session.Message
 		for j, m := range msgs {
@@ -441,7 +442,7 @@ func (r *testRoutes) Forward(msgs []*session.Message, peers []uint64, _, asOf ui
 		}
 		deliver := func() {
 			for _, m := range own {
-				n.broker.DeliverRemote(m, asOf, new(any))
+				n.broker.DeliverRemote(m, Sent{AsOf: asOf, Index: index, Ordered: true}, new(any))
 			}
 		}
 		switch {
@@ -469,11 +470,19 @@ func (c *cluster) let() int {
 	return len(way)
 }
 
-func (r *testRoutes) ForwardTo(to, client string, m *session.Message, sub session.Subscription) {
+func (r *testRoutes) ForwardTo(to, client string, m *session.Message, sub session.Subscription, _ uint64) uint64 {
 	for _, n := range r.c.nodes {
 		if n.id == to {
 			n.broker.DeliverRemoteTo(client, m, sub)
 		}
+	}
+	return 0
+}
+
+// Flush gives up at once, as for a peer that hangs, unless a test has said what it does.
+func (r *testRoutes) Flush(uint64) {
+	if f := r.c.flush.Load(); f != nil {
+		(*f)()
 	}
 }
 

@@ -43,7 +43,7 @@ func (b *Broker) ClientStates(ids []string) []ClientState {
 		}
 		c.mu.Lock()
 		o := &c.out
-		s.InFlight, s.Incoming = o.flights.len(), o.quota
+		s.InFlight, s.Incoming = o.flights.len(), o.unanswered()
 		s.Queued, s.QueuedBytes, s.Behind = o.zeroCount+o.queued(), o.zeroBytes+o.queueBytes, o.behind
 		c.mu.Unlock()
 		b.subMu.Lock()

@@ -42,6 +42,7 @@ func (b *Broker) deliver(ev *fsm.Event) {
 	if len(ts)+len(picks) == 0 {
 		return
 	}
+	b.lastLogged.note(m.Publisher, pos.Index())
 	enc := encodings{m: m, alone: len(ts)+len(picks) == 1}
 	for i := range ts {
 		mg := *ts[i].of(m.Publisher)
@@ -217,12 +218,21 @@ func (c *client) message(mg *merged, enc *encodings) message {
 	return msg
 }
 
-// DeliverRemote gives a QoS 0 message of another node, which had applied the log up to
-// asOf when it sent it, to the clients of this one that subscribe to it. A client whose
-// earlier connection ended after asOf does not get it: it may have got it there. It does not
-// block. aside is a place beside the topic that the caller keeps for the
-// Broker; nothing else may use it meanwhile.
-func (b *Broker) DeliverRemote(m *session.Message, asOf uint64, aside *any) {
+// Sent says where a QoS 0 message of another node stands in the log.
+type Sent struct {
+	// AsOf is the index that its node had applied when it sent the message.
+	AsOf uint64
+	// Index is that of the publisher's last entry before the message.
+	Index uint64
+	// Ordered says that the node keeps the publisher's later messages behind this one.
+	Ordered bool
+}
+
+// DeliverRemote gives a QoS 0 message of another node to the clients of this one that subscribe
+// to it. A client whose earlier connection ended after it was sent does not get it: it may have
+// got it there. It does not block. aside is a place beside the topic that the caller keeps for
+// the Broker; nothing else may use it meanwhile.
+func (b *Broker) DeliverRemote(m *session.Message, sent Sent, aside *any) {
 	m = b.rebase(m)
 	b.tellArrived(m)
 	b.tail(m)
@@ -235,10 +245,10 @@ func (b *Broker) DeliverRemote(m *session.Message, asOf uint64, aside *any) {
 		mg := ts[i].of(m.Publisher)
 		switch {
 		case !mg.any:
-		case ts[i].c.left > asOf:
+		case ts[i].c.left > sent.AsOf:
 			ts[i].c.drop(dropMoved, m, 0)
 		default:
-			ts[i].c.offerZero(mg, &enc)
+			ts[i].c.offerZero(mg, &enc, sent)
 		}
 	}
 }
@@ -251,7 +261,7 @@ func (b *Broker) DeliverRemoteTo(client string, m *session.Message, sub session.
 		mg := merged{denied: !c.may().MayReceive(m.Topic)}
 		mg.add(sub, false)
 		enc := encodings{m: b.rebase(m)}
-		c.offerZero(&mg, &enc)
+		c.offerZero(&mg, &enc, Sent{})
 	}
 }
 
@@ -271,15 +281,20 @@ func (b *Broker) deliverZero(ts []target, m *session.Message) {
 	enc := encodings{m: m}
 	for i := range ts {
 		if mg := ts[i].of(m.Publisher); mg.any {
-			ts[i].c.offerZero(mg, &enc)
+			ts[i].c.offerZero(mg, &enc, Sent{})
 		}
 	}
 }
 
-func (c *client) offerZero(mg *merged, enc *encodings) {
+func (c *client) offerZero(mg *merged, enc *encodings, sent Sent) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.out.closing && !c.out.closed && c.accepts(enc.m, 0, mg) {
+	switch {
+	case c.out.closing || c.out.closed:
+	case sent.Ordered && c.b.lastLogged.after(enc.m.Publisher, max(sent.AsOf, sent.Index)):
+		// Checked under the lock, because the later message may be on its way into the queue.
+		c.drop(dropOvertaken, enc.m, 0)
+	case c.accepts(enc.m, 0, mg):
 		c.pushZero(c.piece(enc.m, mg, enc))
 		c.wake()
 	}

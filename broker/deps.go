@@ -70,8 +70,12 @@ type Routes interface {
 	// block: a peer whose queue is full loses them, counted.
 	// The messages alias memory that is used again when it returns.
 	Forward(msgs []*session.Message, peers []uint64, index, asOf uint64)
-	// ForwardTo sends m to one client on one node (a shared subscription).
-	ForwardTo(node, client string, m *session.Message, sub session.Subscription)
+	// ForwardTo sends m to one client on one node (a shared subscription), and returns that
+	// node as a set of peers. index is as in Forward.
+	ForwardTo(node, client string, m *session.Message, sub session.Subscription, index uint64) (peers uint64)
+	// Flush waits until the peers have delivered what was forwarded to them, or for a fraction
+	// of a second.
+	Flush(peers uint64)
 }
 
 // Credentials are what a client presented.

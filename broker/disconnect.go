@@ -100,6 +100,9 @@ func (c *client) retire(s shutdown) {
 	c.wakeClosing()
 	c.mu.Unlock()
 	c.submitMarks()
+	if s.grace == 0 { // a drain does not wait for each client in turn: their wills are delayed
+		c.flushMesh()
+	}
 	c.b.release(c, rel, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -214,6 +217,7 @@ func (c *client) finish() {
 	case due:
 		// Closing the last marks before the release keeps their order.
 		c.submitMarks()
+		c.flushMesh()
 		b.release(c, rel, nil)
 	case lost:
 		b.forget(connection{c.id, c.epoch})

@@ -21,6 +21,8 @@ type batch struct {
 	// wanted are those of msgs that peers want, peers which; used by forward alone.
 	wanted []*session.Message
 	peers  []uint64
+	// sentTo are the peers that got any of msgs.
+	sentTo uint64
 }
 
 // run is a number of messages to one topic, one after the other.
@@ -67,6 +69,10 @@ func (c *client) flush() {
 		if c.b.fanOut(bt) {
 			bt.msgs = nil // receivers hold them
 		}
+		if bt.sentTo != 0 {
+			c.forwarded.Or(bt.sentTo)
+			bt.sentTo = 0
+		}
 		clear(bt.msgs)
 		clear(bt.runs)
 		bt.msgs, bt.runs, bt.bytes = bt.msgs[:0], bt.runs[:0], 0
@@ -106,7 +112,7 @@ func (b *Broker) fanOut(bt *batch) (kept bool) {
 				break // no member is connected, for the rest of the run either
 			}
 			bt.keep(&kept)
-			b.deliverPicks(picks, &bt.msgs[j])
+			b.deliverPicks(bt, picks, &bt.msgs[j])
 		}
 	}
 	b.forward(bt, asOf)
@@ -134,12 +140,12 @@ func (bt *batch) keep(kept *bool) {
 	bt.msgs = msgs
 }
 
-func (b *Broker) deliverPicks(picks []fsm.Pick, m *session.Message) {
+func (b *Broker) deliverPicks(bt *batch, picks []fsm.Pick, m *session.Message) {
 	for _, p := range picks {
 		if p.Node == b.deps.NodeID {
 			b.DeliverRemoteTo(p.Client, m, p.Subscription)
 		} else if p.Node != "" {
-			b.deps.Routes.ForwardTo(p.Node, p.Client, m, p.Subscription)
+			bt.sentTo |= b.deps.Routes.ForwardTo(p.Node, p.Client, m, p.Subscription, bt.index)
 		}
 	}
 }
@@ -152,6 +158,7 @@ func (b *Broker) forward(bt *batch, asOf uint64) {
 		if peers == 0 {
 			continue
 		}
+		bt.sentTo |= peers
 		for j := r.from; j < r.to; j++ {
 			bt.wanted, bt.peers = append(bt.wanted, &bt.msgs[j]), append(bt.peers, peers)
 		}

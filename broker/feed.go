@@ -226,7 +226,7 @@ func (c *client) feedMessage(p *replay, g retained) bool {
 	if qos == 0 {
 		o.zeroCount++
 		o.zeroBytes += m.Size()
-		o.zero.push(piece{m: m, n: 1, ids: ids, retain: true})
+		o.appendZero(&o.zero, piece{m: m, n: 1, ids: ids, retain: true})
 		c.pass(p, m.Topic, 0)
 	} else {
 		if logged {
@@ -237,7 +237,7 @@ func (c *client) feedMessage(p *replay, g retained) bool {
 			qos = 1
 		}
 		o.queueBytes += m.Size()
-		o.queue.push(message{
+		o.appendMessage(&o.queue, message{
 			m: m, pos: pos, id: out.PacketID, ids: ids, qos: qos, dup: p.again && qos == 1, retain: true,
 			logged: logged, traced: c.b.traced(c.id, m.Publisher, m.Topic), topic: p.owe(m.Topic, pos),
 		})
@@ -259,13 +259,7 @@ func (c *client) endFeed(f *feed) {
 		o.feeds = nil
 		o.forgetAgain()
 	}
-	for i := range f.queue.len() {
-		if m := f.queue.at(i); m.m.Retain {
-			m.after += o.zeroTaken + uint32(o.zero.len()) // it was counted from the start of f.zero
-		}
-	}
-	f.zero.moveTo(&o.zero)
-	f.queue.moveTo(&o.queue)
+	o.appendHeld(&f.zero, &f.queue)
 	c.cond.Broadcast()
 	c.wake()
 }

@@ -38,9 +38,3 @@ func (q *fifo[T]) reset() {
 	}
 	q.items, q.head = q.items[:0], 0
 }
-
-// moveTo appends all of q to dst.
-func (q *fifo[T]) moveTo(dst *fifo[T]) {
-	dst.items = append(dst.items, q.items[q.head:]...)
-	*q = fifo[T]{}
-}

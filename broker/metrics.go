@@ -19,6 +19,7 @@ const (
 	dropUnproposed    = "not_proposed"
 	dropScarce        = "disk_full"
 	dropMoved         = "client_moved"
+	dropOvertaken     = "overtaken"
 )
 
 type metrics struct {
@@ -48,7 +49,7 @@ func newMetrics(reg prometheus.Registerer, b *Broker, more ...prometheus.Collect
 		Name: "mqcluster_broker_dropped_messages_total", Help: "Messages that were not delivered, by reason.",
 	}, []string{"reason"})
 	s.Add(drops)
-	for _, r := range []string{dropQueueFull, dropExpired, dropDenied, dropPublishDenied, dropTooLarge, dropUnproposed, dropScarce, dropMoved} {
+	for _, r := range []string{dropQueueFull, dropExpired, dropDenied, dropPublishDenied, dropTooLarge, dropUnproposed, dropScarce, dropMoved, dropOvertaken} {
 		m.dropsBy[r] = drops.WithLabelValues(r)
 	}
 	refusals := prometheus.NewCounterVec(prometheus.CounterOpts{

@@ -35,7 +35,8 @@ type outgoing struct {
 	zero      fifo[piece]
 	zeroCount int
 	zeroBytes int
-	zeroTaken uint32 // pieces so far
+	zeroSince int64  // tick since which QoS 0 waits for earlier messages; 0: it does not
+	seq       uint32 // of the last piece or message that was queued
 
 	queue      fifo[message]
 	queueBytes int // of queue and pending
@@ -80,10 +81,7 @@ type outgoing struct {
 
 	acks    fifo[ack]
 	ackBase uint64              // number of the first in acks
-	quota   int                 // incoming QoS 1 and 2 that are not acknowledged
-	zeroLog int                 // incoming QoS 0 that are under way in the log
-	zeroAt  uint64              // index of the last of them
-	double  map[uint16]struct{} // incoming QoS 2 ids that quota counts
+	double  map[uint16]struct{} // incoming QoS 2 ids that count against our Receive Maximum
 }
 
 // piece is one or more encoded messages of QoS 0, or one that is yet to be
@@ -94,8 +92,10 @@ type piece struct {
 	m      *session.Message
 	ids    []uint32
 	retain bool
-	own    bool  // no other client has frames, nor the room behind them
-	mark   int64 // when it was queued, if it is timed
+	own    bool // no other client has frames, nor the room behind them
+	seq    uint32
+	after  session.Pos // messages up to this position, which were still in the log, come first
+	mark   int64       // when it was queued, if it is timed
 }
 
 // room returns where to encode m, which no other client gets: behind the last piece, which
@@ -143,11 +143,11 @@ type message struct {
 	qos    byte
 	dup    bool
 	retain bool
-	owed   bool   // by the log's queue, at pos
-	logged bool   // the state of QoS 2 is kept in the log, at pos
-	traced bool   // a trace has its steps
-	shared bool   // a shared subscription chose this client
-	after  uint32 // unless 0: it waits until zeroTaken is that
+	owed   bool // by the log's queue, at pos
+	logged bool // the state of QoS 2 is kept in the log, at pos
+	traced bool // a trace has its steps
+	shared bool // a shared subscription chose this client
+	seq    uint32
 	topic  *owedTopic
 	mark   int64 // when it was queued, if it is timed
 }
@@ -175,14 +175,17 @@ func (c *client) pushZero(p piece) {
 	o.zeroCount += p.n
 	o.zeroBytes += size
 	c.weigh()
-	if n := o.zero.len(); n > 0 && len(o.feeds) == 0 && o.zero.at(n-1).extend(&p) {
-		return
-	}
+	p.after = c.unreadUpTo()
 	if n := len(o.feeds); n > 0 {
-		o.feeds[n-1].zero.push(p)
+		o.appendZero(&o.feeds[n-1].zero, p)
 		return
 	}
-	o.zero.push(p)
+	if n := o.zero.len(); n > 0 {
+		if last := o.zero.at(n - 1); last.seq == o.seq && last.after == p.after && last.extend(&p) {
+			return
+		}
+	}
+	o.appendZero(&o.zero, p)
 }
 
 // full reports whether the queue of QoS 1 and 2 has no room for m.
@@ -208,21 +211,10 @@ func (c *client) pushQueue(m message) {
 	o.queueBytes += m.m.Size()
 	c.weigh()
 	if n := len(o.feeds); n > 0 && !m.owed {
-		m.follow(&o.feeds[n-1].zero, 0)
-		o.feeds[n-1].queue.push(m)
+		o.appendMessage(&o.feeds[n-1].queue, m)
 		return
 	}
-	m.follow(&o.zero, o.zeroTaken)
-	o.queue.push(m)
-}
-
-// follow has a retained m wait for what is in zero, of which taken pieces have gone before. A
-// state must not overtake an older one: "online" at QoS 1, a will at QoS 0.
-func (m *message) follow(zero *fifo[piece], taken uint32) {
-	if n := zero.len(); n > 0 && m.m.Retain {
-		last := zero.at(n - 1)
-		m.after, last.frames = taken+uint32(n), slices.Clip(last.frames) // which then takes no newer one
-	}
+	o.appendMessage(&o.queue, m)
 }
 
 // take notes that the log's message at pos is on its way to the client.

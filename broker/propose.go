@@ -19,7 +19,7 @@ type submission struct {
 	c      *client
 	number uint64 // of the ack; unused at QoS 0
 	traced bool   // what becomes of it is told
-	landed func() // ends its turn
+	cost   int64  // of its user's share
 	mark   int64  // when it was submitted, if it is timed
 }
 
@@ -34,11 +34,15 @@ func newSubmission(b *Broker) *submission {
 // propose puts a message into the log. It may block while the node's queue of
 // proposals is full.
 func (c *client) propose(t *matched, p *codec.PublishPacket, traced bool) {
+	c.leaveCore()
+	if c.forwarded.Load() != 0 {
+		done := c.waits()
+		c.flushMesh()
+		done()
+	}
 	s := c.b.pubs.Get().(*submission)
 	s.c, s.traced = c, traced
-	bytes := len(p.Payload) + len(p.Properties) + len(t.Name) + len(c.id) + c.b.effort(t)
-	s.landed = c.turn(bytes)
-	c.leaveWay(bytes)
+	s.cost = c.awaitShare(len(p.Payload) + len(p.Properties) + len(t.Name) + len(c.id) + c.b.effort(t))
 	s.pub.Client, s.pub.Epoch, s.pub.Topic = c.id, c.epoch, t.Name
 	s.pub.Payload, s.pub.Properties = p.Payload, p.Properties
 	s.pub.Qos, s.pub.Retain, s.pub.PacketId = uint32(p.QoS), p.Retain, 0
@@ -47,20 +51,15 @@ func (c *client) propose(t *matched, p *codec.PublishPacket, traced bool) {
 		s.expiry = p.Expiry
 		s.pub.Expiry = &s.expiry
 	}
-	switch p.QoS {
-	case 0:
-		c.mu.Lock()
-		c.out.zeroLog++
-		c.in.zeroLog = true
-		c.waitFor(func() bool { return c.out.zeroLog <= c.cfg.ReceiveMaximum })
-		c.mu.Unlock()
-	case 2:
+	if p.QoS == 2 {
 		s.pub.PacketId = uint32(p.PacketID)
-		fallthrough
-	default:
+	}
+	if p.QoS > 0 {
 		s.number = c.expectAck(p.QoS, p.PacketID)
 	}
 	s.mark = c.b.stages.mark()
+	c.in.logged = true
+	c.publishing.Add(1)
 	c.underWay.Add(1)
 	c.b.deps.Log.SubmitUnless(&c.broken, &s.item, s.done)
 }
@@ -101,7 +100,8 @@ func (c *client) settled() {
 func (s *submission) finish(r fsm.Result) {
 	c, number, qos, topic, traced := s.c, s.number, s.pub.Qos, s.pub.Topic, s.traced
 	defer c.arrived()
-	s.landed()
+	c.endShare(s.cost)
+	c.published(r.Pos.Index())
 	s.c, s.pub.Payload, s.pub.Properties, s.pub.Expiry = nil, nil, nil, nil
 	s.b.stages.passed(s.b.stages.commit, s.mark)
 	s.b.pubs.Put(s)
@@ -109,7 +109,9 @@ func (s *submission) finish(r fsm.Result) {
 		c.tellOutcome(topic, byte(qos), r)
 	}
 	if qos == 0 {
-		c.zeroDone(r)
+		if r.Err != nil {
+			c.b.m.dropped(dropUnproposed, 1)
+		}
 		return
 	}
 	switch {
@@ -132,20 +134,6 @@ func (b *Broker) nobody(topic string) bool {
 		m = new(topicMatch)
 	}
 	return len(b.matchTopic(m, topic)) == 0 && b.peers(m, topic) == 0
-}
-
-// zeroDone notes that a QoS 0 message came through the log, or was lost.
-func (c *client) zeroDone(r fsm.Result) {
-	if r.Err != nil {
-		c.b.m.dropped(dropUnproposed, 1)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.out.zeroLog--
-	c.out.zeroAt = max(c.out.zeroAt, r.Pos.Index())
-	if c.busy.Load() {
-		c.cond.Broadcast()
-	}
 }
 
 // pubrel handles a PUBREL of the client.

@@ -12,6 +12,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/fsm"
 )
 
@@ -265,7 +266,7 @@ func TestReceiveMaximumOfTheServer(t *testing.T) {
 	}
 	p.write(p.frame("a", "x", codec.PublishOptions{QoS: 2, PacketID: 4}))
 	p.expect(packets.Pubrec)
-	p.write(p.frame("a", "x", codec.PublishOptions{QoS: 1, PacketID: 5}))
+	p.write(p.frame("a", "x", codec.PublishOptions{QoS: 2, PacketID: 5}))
 	p.closed(codec.ReasonReceiveMaximumExceeded)
 	// Clients before version 5 are only read no further.
 	p3 := connect(t, n, 4, "p3")
@@ -547,5 +548,28 @@ func TestMutatedStreams(t *testing.T) {
 	var v float64 = counterValue(t, n.broker.m.panics)
 	if v != 0 {
 		t.Errorf("%v panics", v)
+	}
+}
+
+// MQTT.js ignores the Receive Maximum. Its burst of QoS 1 is slowed down, and never has more in flight.
+func TestBurstBeyondReceiveMaximum(t *testing.T) {
+	n := newCluster(t, 1, Config{ReceiveMaximum: 3}).nodes[0]
+	p := connect(t, n, 5, "p")
+	n.hold(func(it *logpb.Item) bool { return it.GetPublish() != nil })
+	var burst []byte
+	for id := range uint16(500) {
+		burst = append(burst, p.frame("a", "x", codec.PublishOptions{QoS: 1, PacketID: id + 1})...)
+	}
+	p.write(burst)
+	c := n.broker.find("p")
+	until(t, c.busy.Load, "the reader goes on")
+	if got := c.publishing.Load(); got != 3 {
+		t.Errorf("%d messages are in flight, want 3", got)
+	}
+	n.letGo()
+	for id := range uint16(500) {
+		if a := p.expect(packets.Puback); a.PacketID != id+1 || a.ReasonCode >= 0x80 {
+			t.Fatalf("PUBACK %d, 0x%02X; want %d", a.PacketID, a.ReasonCode, id+1)
+		}
 	}
 }

@@ -49,7 +49,9 @@ func (c *client) publish(frame []byte) error {
 		}
 	}
 	traced := c.b.traces.Load() != nil && c.tellPublish(StepAccepted, t.Name, &p, "")
-	if p.QoS == 0 && !p.Retain && (!c.b.deps.Log.Queues(t.Name) || c.b.deps.Scarce()) && !c.zeroUnderWay() {
+	if p.QoS > 0 || p.Retain || c.b.deps.Log.Queues(t.Name) && !c.b.deps.Scarce() {
+		c.in.loggedAt = c.b.tick.Load()
+	} else if !c.followsLog() {
 		c.in.batch.add(c, t, &p)
 		c.taken()
 		if len(c.in.batch.msgs) >= maxBatch {
@@ -69,19 +71,6 @@ func (c *client) taken() {
 		c.b.stages.passed(c.b.stages.receive, c.in.mark)
 		c.in.mark = 0
 	}
-}
-
-// zeroUnderWay reports whether QoS 0 messages of this client are in the log: a
-// later one follows them there, so as not to overtake them.
-func (c *client) zeroUnderWay() bool {
-	if !c.in.zeroLog {
-		return false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.in.zeroLog = c.out.zeroLog > 0
-	c.in.batch.index = max(c.in.batch.index, c.out.zeroAt)
-	return c.in.zeroLog
 }
 
 // aliasBytes is how long topics with an alias may be, on average, and one alone any length.
@@ -129,32 +118,26 @@ func (c *client) checked(t *matched) (*matched, error) {
 	return t, nil
 }
 
-// admitPublish counts a QoS 1 or 2 message against our Receive Maximum
-// [MQTT-3.3.4-7]. Clients before version 5 know none: they are read no further. Nor is a
-// bridge: a Mosquitto that resumes a session sends more than it was told.
+// admitPublish applies our Receive Maximum to a QoS 1 or 2 message [MQTT-3.3.4-7]. A client that
+// exceeds it is read no further until acknowledgements have gone out, as some libraries ignore
+// the limit. That does not work for QoS 2, where the PUBREL that would make room comes behind the
+// burst: a client of version 5 is disconnected, as the conformance suite demands. A bridge is
+// not: a Mosquitto that resumes a session sends more than it was told.
 func (c *client) admitPublish(p *codec.PublishPacket) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := &c.out
-	again := false
-	if p.QoS == 2 {
-		_, again = o.double[p.PacketID]
-	}
-	limit := c.incoming
-	if !again {
-		if c.version == 5 && o.quota >= limit && c.door == nil {
+	if _, again := o.double[p.PacketID]; p.QoS == 2 && !again {
+		if len(o.double) >= c.incoming && c.version == 5 && c.door == nil {
 			c.refused(refusedInflight)
-			return &codec.Error{Reason: codec.ReasonReceiveMaximumExceeded, Text: "more messages are unacknowledged than the Receive Maximum allows"}
+			return &codec.Error{Reason: codec.ReasonReceiveMaximumExceeded, Text: "more QoS 2 messages are in flight than the Receive Maximum allows"}
 		}
-		o.quota++
-		if p.QoS == 2 {
-			if o.double == nil {
-				o.double = map[uint16]struct{}{}
-			}
-			o.double[p.PacketID] = struct{}{}
+		if o.double == nil {
+			o.double = map[uint16]struct{}{}
 		}
+		o.double[p.PacketID] = struct{}{}
 	}
-	c.waitFor(func() bool { return o.acks.len() < limit })
+	c.waitFor(func() bool { return o.acks.len() < c.incoming })
 	return nil
 }
 

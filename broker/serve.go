@@ -23,14 +23,15 @@ type incoming struct {
 	full   bool // the last read filled buf
 	quiet  int  // reads in a row that a small buffer would have held, since buf is larger
 
-	aliases map[uint16]string
-	aliased int  // bytes of them
-	core    bool // see takeCore
-	topics  matches
-	era     int64 // of topics; see MatchEra
-	batch   batch
-	zeroLog bool // QoS 0 messages may be under way in the log
-	marks   bool // PUBRECs of this batch wait to be logged; under client.mu
+	aliases  map[uint16]string
+	aliased  int  // bytes of them
+	core     bool // see takeCore
+	topics   matches
+	era      int64 // of topics; see MatchEra
+	batch    batch
+	logged   bool  // messages went into the log since the last plain one of QoS 0; see followsLog
+	loggedAt int64 // tick of the last one that had a reason of its own to go there
+	marks    bool  // PUBRECs of this batch wait to be logged; under client.mu
 
 	counts [3]int64 // messages by QoS that are not in counters yet
 	mark   int64    // when the last read was, if its first message is to be timed
@@ -250,8 +251,8 @@ const (
 	pingPace  = 10 * time.Microsecond
 )
 
-// pong answers a PINGREQ and those right behind it. A flood of them is read slowly while other
-// users use the node: it would keep reader and writer on a core each.
+// pong answers a PINGREQ and those right behind it. A flood of them is read slowly: it would
+// keep reader and writer on a core each.
 func (c *client) pong(ping []byte) {
 	in, n := &c.in, 1
 	for ; bytes.HasPrefix(in.buf[in.r:in.w], ping); n++ {
@@ -263,10 +264,7 @@ func (c *client) pong(ping []byte) {
 		}
 		return dst
 	})
-	if n < manyPings || c.account == nil {
-		return
-	}
-	if c.uses(); c.b.isShared() {
+	if n >= manyPings {
 		defer c.waits()()
 		time.Sleep(min(time.Duration(n)*pingPace, time.Second)) // leaves the cores to the others
 	}

@@ -33,7 +33,7 @@ func (b *Broker) sweepAt(now int64) {
 		if away {
 			c.shut(b.sendAway())
 		}
-		if leased && c.unsure.Load() && c.unsure.Swap(false) {
+		if c.unsure.Load() && c.unsure.Swap(false) {
 			c.mu.Lock()
 			c.wake()
 			c.mu.Unlock()

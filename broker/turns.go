@@ -3,19 +3,18 @@ package broker
 import (
 	"math"
 	"sync"
-	"time"
+	"sync/atomic"
 )
 
-// All clients of a node share one way into the log, where a large item holds up whatever
-// comes after it. So the large items of one user take turns: only a few are under way at a
-// time.
+// All clients of a node share one path into the log, where each item waits for those before it.
+// The node therefore limits the bytes in flight and divides them between its users: a user may
+// have whatever the others leave unused, and always an equal share. Only the clients of a user
+// who has more than that wait, in the order in which they came.
 const (
-	largeItem  = 2 << 10
-	largeUnder = 256 << 10 // bytes of a user's large items that may be under way, or one item
-	largePause = 3         // times as long as the item took
-	// slowTurn is the most that counts for each largeUnder bytes. An item that took longer has
-	// waited for something else, such as an election.
-	slowTurn = 100 * time.Millisecond
+	// logWindow is what keeps the log busy when nodes are 10 ms apart. More would only add delay.
+	logWindow = 4 << 20
+	// itemCost is what an item costs the log apart from its size, expressed in bytes.
+	itemCost = 512
 	// groupSize is what each group of a shared subscription adds to a message: the log has
 	// to choose a member for each.
 	groupSize = 128
@@ -25,34 +24,98 @@ const (
 	fewSteps = 256
 )
 
-// turns are the large items of one user that are under way into the log.
+// logLoad is what all users of a node have in flight.
+type logLoad struct {
+	bytes atomic.Int64
+	users atomic.Int64
+}
+
+// turns is what one user has in flight, and the clients that wait to add to it.
 type turns struct {
-	mu    sync.Mutex
-	cond  sync.Cond
-	bytes int
+	mu      sync.Mutex
+	bytes   int64
+	waiting fifo[turnWaiter]
 }
 
-func newTurns() *turns {
-	t := new(turns)
-	t.cond.L = &t.mu
-	return t
+type turnWaiter struct {
+	cost  int64
+	ready chan struct{}
 }
 
-// begin waits for the turn of an item of so many bytes.
-func (t *turns) begin(bytes int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for t.bytes > 0 && t.bytes+bytes > largeUnder {
-		t.cond.Wait()
+// share is how much the user may have in flight now. The caller holds t.mu.
+func (t *turns) share(all *logLoad) int64 {
+	return max(logWindow-(all.bytes.Load()-t.bytes), logWindow/max(all.users.Load(), 1), 1)
+}
+
+func (t *turns) add(all *logLoad, cost int64) {
+	if t.bytes == 0 {
+		all.users.Add(1)
 	}
-	t.bytes += bytes
+	t.bytes += cost
+	all.bytes.Add(cost)
 }
 
-func (t *turns) end(bytes int) {
+// begin counts an item as in flight. Unless the result is nil, the item must wait until that
+// channel is closed. An item of any size may start while some of the share is left.
+func (t *turns) begin(all *logLoad, cost int64) <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.bytes -= bytes
-	t.cond.Broadcast()
+	if t.waiting.len() == 0 && t.bytes < t.share(all) {
+		t.add(all, cost)
+		return nil
+	}
+	ready := make(chan struct{})
+	t.waiting.push(turnWaiter{cost, ready})
+	return ready
+}
+
+// end takes an item out of flight. A user with waiting clients has something in flight, so
+// this is the only place that needs to wake them.
+func (t *turns) end(all *logLoad, cost int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all.bytes.Add(-cost)
+	if t.bytes -= cost; t.bytes == 0 {
+		all.users.Add(-1)
+	}
+	if t.waiting.len() == 0 {
+		return
+	}
+	// Waking a client for each single item would cost more than the item.
+	if share := t.share(all); t.bytes > share-share/8 {
+		return
+	}
+	for t.waiting.len() > 0 && t.bytes < t.share(all) {
+		w := t.waiting.pop()
+		t.add(all, w.cost)
+		close(w.ready)
+	}
+}
+
+// awaitShare waits until the client may put an item of so many bytes into the log. The result
+// must be passed to endShare when the item is applied or given up.
+func (c *client) awaitShare(bytes int) (cost int64) {
+	if c.account == nil {
+		return 0
+	}
+	cost = int64(bytes + itemCost)
+	if ready := c.account.turns.begin(&c.b.logLoad, cost); ready != nil {
+		defer c.waits()()
+		<-ready
+	}
+	return cost
+}
+
+func (c *client) endShare(cost int64) {
+	if cost > 0 {
+		c.account.turns.end(&c.b.logLoad, cost)
+	}
+}
+
+// turn is awaitShare for items that are rare enough to afford a closure.
+func (c *client) turn(bytes int) (done func()) {
+	cost := c.awaitShare(bytes)
+	return func() { c.endShare(cost) }
 }
 
 // effort is what it takes to find whom a message of a topic reaches, as if that were bytes
@@ -69,90 +132,19 @@ func (b *Broker) effort(t *matched) int {
 	return bytes
 }
 
-// turn waits until the client may put an item of so many bytes into the log. done must be
-// called when it is there, or is given up. While other users use the log as well, the next
-// turn comes only after a pause: the disk writes each byte several times, and the others
-// wait for its next sync.
-func (c *client) turn(bytes int) (done func()) {
-	if c.account == nil {
-		return func() {}
-	}
-	c.uses()
-	if bytes < largeItem {
-		return func() {}
-	}
-	defer c.waits()()
-	t := c.account.turns
-	t.begin(bytes)
-	began := time.Now()
-	return func() {
-		if !c.b.isShared() {
-			t.end(bytes)
-			return
-		}
-		took := min(time.Since(began), slowTurn*time.Duration(1+bytes/largeUnder))
-		time.AfterFunc(largePause*took, func() { t.end(bytes) })
-	}
-}
-
-// What small items of one user may be under way while other users use the node as well,
-// in bytes: shared by its clients, but enough for each to go on.
-const (
-	smallUnder = 256 << 10
-	leastUnder = 16 << 10
-	smallItem  = 128 // what each item costs besides its bytes
-)
-
-// leaveWay has the reader wait until what its client has sent is in the log, where that is
-// more than its share: everybody's next item comes behind it.
-func (c *client) leaveWay(bytes int) {
-	if c.account == nil || !c.b.isShared() {
-		return
-	}
-	share := max(smallUnder/max(int(c.account.conns.Load()), 1), leastUnder)
-	if int(c.underWay.Load())*(bytes+smallItem) > share {
-		c.settled()
-	}
-}
-
-// uses notes that the client's user puts something into the log, or sends much.
-func (c *client) uses() {
-	if c.b.user.Load() == c.account {
-		return
-	}
-	// A user whose clients had all left comes back with another account.
-	if last := c.b.user.Swap(c.account); last == nil || last.user == c.user {
-		return
-	}
-	if now := c.b.tick.Load(); c.b.shared.Load() != now {
-		c.b.shared.Store(now)
-	}
-}
-
-// isShared reports whether several users use the node now.
-func (b *Broker) isShared() bool {
-	at := b.shared.Load()
-	return at != 0 && b.tick.Load()-at <= int64(time.Second)
-}
-
 // muchRead is how much a client has sent at once that sends as fast as it can.
 const muchRead = 32 << 10
 
-// takeCore has the reader wait for a core when its client has sent much and other users use
-// the node as well: the clients of one user leave one core to the others, who would be
-// served late otherwise.
+// takeCore limits the busy readers of one user to the number of cores. They can still use the
+// whole machine, but another user's client does not queue for a core behind hundreds of them.
 func (c *client) takeCore() {
-	if c.in.w-c.in.r < muchRead || c.account == nil {
-		return
-	}
-	c.uses()
-	if c.b.isShared() {
+	if c.in.w-c.in.r >= muchRead && c.account != nil {
 		c.account.cores <- struct{}{}
 		c.in.core = true
 	}
 }
 
-// leaveCore ends takeCore. So does waits.
+// leaveCore ends takeCore. It comes before anything that may block.
 func (c *client) leaveCore() {
 	if c.in.core {
 		c.in.core = false

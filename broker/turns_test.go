@@ -2,12 +2,10 @@ package broker
 
 import (
 	"fmt"
-	"math"
+	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
@@ -16,43 +14,95 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// Of the large items of a user no more than a few are under way, and one of any size is.
-func TestTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		turns := newTurns()
-		var in atomic.Int32
-		for _, bytes := range []int{largeUnder / 2, largeUnder / 2, largeUnder / 4, 4 * largeUnder} {
-			go func() {
-				turns.begin(bytes)
-				in.Add(1)
-			}()
-			synctest.Wait()
-		}
-		for i, step := range []struct{ back, want int }{{0, 2}, {largeUnder / 2, 3}, {largeUnder / 2, 3}, {largeUnder / 4, 4}, {4 * largeUnder, 4}} {
-			turns.end(step.back)
-			synctest.Wait()
-			if got := int(in.Load()); got != step.want {
-				t.Errorf("step %d: %d have had their turn, want %d", i, got, step.want)
-			}
-		}
-	})
+func started(ready <-chan struct{}) bool {
+	select {
+	case <-ready:
+		return true
+	default:
+		return ready == nil
+	}
 }
 
-// The pause after a large item follows what it took, but an outage does not go on in it.
-func TestPauseAfterATurn(t *testing.T) {
-	for took, want := range map[time.Duration]time.Duration{10 * time.Millisecond: 30 * time.Millisecond, 10 * time.Second: 600 * time.Millisecond} {
-		synctest.Test(t, func(t *testing.T) {
-			c := &client{b: new(Broker), account: &account{turns: newTurns()}}
-			c.b.shared.Store(1)
-			done := c.turn(largeUnder)
-			time.Sleep(took) // on its way into the log
-			done()
-			ended := time.Now()
-			c.turn(largeUnder)
-			if got := time.Since(ended); got != want {
-				t.Errorf("after %v the next turn came in %v, want %v", took, got, want)
+// fill begins items until one has to wait, and returns how many bytes did not.
+func (t *turns) fill(all *logLoad, cost int64) (bytes int64, waiting <-chan struct{}) {
+	for {
+		if ready := t.begin(all, cost); ready != nil {
+			return bytes, ready
+		}
+		bytes += cost
+	}
+}
+
+func TestShareFollowsContention(t *testing.T) {
+	const item = 16 << 10
+	var all logLoad
+	var gateway, idle, rival turns
+	if !started(idle.begin(&all, item)) {
+		t.Fatal("the first item waits")
+	}
+	got, waiting := gateway.fill(&all, item)
+	if got != logWindow-item {
+		t.Errorf("beside a nearly idle user, a gateway has %d bytes in flight, want all that is left: %d", got, logWindow-item)
+	}
+	idle.end(&all, item)
+	if !started(idle.begin(&all, 4*logWindow)) {
+		t.Error("a user with nothing in flight waits behind a full window")
+	}
+	idle.end(&all, 4*logWindow)
+	if got, _ := rival.fill(&all, item); got != logWindow/2 {
+		t.Errorf("a second busy user has %d bytes in flight, want half: %d", got, logWindow/2)
+	}
+	for !started(waiting) {
+		gateway.end(&all, item)
+	}
+	if gateway.bytes > logWindow/2 || gateway.bytes < logWindow*3/8 {
+		t.Errorf("the gateway goes on with %d bytes in flight, want a little under half", gateway.bytes)
+	}
+}
+
+// Whatever users do, everybody gets a turn, the clients of one user in order, and the counts
+// return to zero.
+func TestSharesAtRandom(t *testing.T) {
+	type item struct {
+		user  int
+		cost  int64
+		ready <-chan struct{}
+	}
+	for seed := range uint64(50) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		var all logLoad
+		var users [5]turns
+		var items []item
+		endOne := func() {
+			i := slices.IndexFunc(items, func(it item) bool { return started(it.ready) })
+			if i < 0 {
+				t.Fatalf("seed %d: %d items wait and none is in flight", seed, len(items))
 			}
-		})
+			if slices.ContainsFunc(items[:i], func(it item) bool { return it.user == items[i].user }) {
+				t.Fatalf("seed %d: an item overtook one of the same user", seed)
+			}
+			users[items[i].user].end(&all, items[i].cost)
+			items = slices.Delete(items, i, i+1)
+		}
+		const largest = 1 << 20
+		for range 500 {
+			if len(items) > 0 && random.IntN(5) < 2 {
+				endOne()
+				continue
+			}
+			it := item{user: random.IntN(len(users)), cost: 1 + random.Int64N(largest>>random.IntN(10))}
+			it.ready = users[it.user].begin(&all, it.cost)
+			items = append(items, it)
+			if n := all.bytes.Load(); n > 3*logWindow+int64(len(users))*largest {
+				t.Fatalf("seed %d: %d bytes are in flight", seed, n)
+			}
+		}
+		for len(items) > 0 {
+			endOne()
+		}
+		if all.bytes.Load() != 0 || all.users.Load() != 0 {
+			t.Fatalf("seed %d: %d bytes of %d users are left", seed, all.bytes.Load(), all.users.Load())
+		}
 	}
 }
 
@@ -77,14 +127,7 @@ func TestLargeMessagesTakeTurns(t *testing.T) {
 	for range 10 {
 		s.wantMessages("t", large)
 	}
-	n.broker.accounts.mu.Lock()
-	turns := n.broker.accounts.byUser[""].turns
-	n.broker.accounts.mu.Unlock()
-	until(t, func() bool {
-		turns.mu.Lock()
-		defer turns.mu.Unlock()
-		return turns.bytes == 0
-	}, "a turn does not end")
+	until(t, func() bool { return n.broker.logLoad.bytes.Load() == 0 }, "a turn does not end")
 }
 
 // Messages for which thousands of filters are to be looked through take turns like large
@@ -123,48 +166,34 @@ func TestManyStepsTakeTurns(t *testing.T) {
 	}
 }
 
-// Who sends as fast as he can has no more under way into the log than his share, while
-// others use it too: what they send comes behind that.
+// A client that sends as fast as it can has the whole window in flight and no more. Another
+// user's message does not wait for a turn.
 func TestFastSenderLeavesWay(t *testing.T) {
 	n := newCluster(t, 1, Config{ReceiveMaximum: 1000}).nodes[0]
-	connect(t, n, 5, "calm", withUser("calm", "")).publish("t", "", 1, false)
+	calm := connect(t, n, 5, "calm", withUser("calm", ""))
 	fast := connect(t, n, 5, "fast", withUser("fast", ""))
-	fast.publish("t", "", 1, false)
-	n.broker.shared.Store(math.MaxInt64 / 2) // not only for a second
-	n.hold(func(it *logpb.Item) bool { return it.GetPublish() != nil })
-	const messages, size = 900, 1000
+	n.hold(func(it *logpb.Item) bool { return it.GetPublish().GetClient() == "fast" })
+	const messages, size = 900, 16 << 10
 	go func() {
 		for id := range uint16(messages) {
 			fast.write(fast.frame("t", strings.Repeat("x", size), codec.PublishOptions{QoS: 1, PacketID: id + 1}))
 		}
 	}()
-	waits := func(c *client) bool { return c.id == "fast" && c.busy.Load() }
+	waits := func(c *client) bool {
+		return c.id == "fast" && c.busy.Load() && n.broker.logLoad.bytes.Load() >= logWindow
+	}
 	until(t, func() bool { return slices.ContainsFunc(n.broker.holders(), waits) }, "the reader goes on")
+	calm.publish("t", "", 1, false)
 	n.held.mu.Lock()
 	under := len(n.held.kept)
 	n.held.mu.Unlock()
-	if under == 0 || under > smallUnder/size {
-		t.Errorf("%d messages are under way", under)
+	if most := logWindow / size; under < most*9/10 || under > most {
+		t.Errorf("%d messages are in flight, want about %d", under, most)
 	}
 	n.letGo()
 	for id := range uint16(messages) {
 		if a := fast.expect(packets.Puback); a.PacketID != id+1 {
 			t.Fatalf("PUBACK %d, want %d", a.PacketID, id+1)
 		}
-	}
-}
-
-// A user who is alone at a node is not held back, not even after all its clients had left.
-func TestLoneUserSharesWithNobody(t *testing.T) {
-	n := newCluster(t, 1, Config{}).nodes[0]
-	connect(t, n, 5, "first", withUser("anna", "")).disconnect()
-	until(t, func() bool { return n.broker.find("first") == nil }, "the client does not leave")
-	connect(t, n, 5, "second", withUser("anna", ""))
-	if n.broker.isShared() {
-		t.Error("one user counts as two")
-	}
-	connect(t, n, 5, "third", withUser("bert", ""))
-	if n.broker.shared.Load() == 0 {
-		t.Error("two users count as one")
 	}
 }

@@ -199,39 +199,20 @@ func (c *client) fill(b []byte) []byte {
 		return b
 	}
 	var sent [3]int
-	for o.pending.ready() && len(b) < bufSize {
-		m := o.pending.pop()
-		o.queueBytes -= m.m.Size()
-		if !m.gone {
-			b = c.encode(b, &m.message)
-			c.sent(&m.message)
-			sent[m.qos]++
-		}
-	}
-	leased := false
-	for o.queue.len() > 0 && len(b) < bufSize && o.flights.len() < c.window {
-		if o.queue.at(0).waitsForZero(o) {
+	for leased := false; len(b) < bufSize; {
+		if c.zeroMayGo() {
 			b = c.takeZero(b, &sent[0])
-			continue
-		}
-		if o.queue.at(0).shared && !leased {
-			// Without a lease this node may have been given up, and the message may be
-			// another member's by now. The sweeper looks again.
-			if leased = c.b.deps.Log.Leased(); !leased {
+		} else if o.pending.ready() {
+			m := o.pending.pop()
+			b = c.takeMessage(b, &m.message, m.gone, &sent)
+		} else if !c.mayLaunch(&leased) {
+			if o.zero.len() > 0 {
 				c.unsure.Store(true)
-				break
 			}
+			break
+		} else if m := o.queue.pop(); c.launch(&m) {
+			b = c.takeMessage(b, &m, false, &sent)
 		}
-		m := o.queue.pop()
-		if c.launch(&m) {
-			o.queueBytes -= m.m.Size()
-			b = c.encode(b, &m)
-			c.sent(&m)
-			sent[m.qos]++
-		}
-	}
-	for o.zero.len() > 0 && len(b) < bufSize {
-		b = c.takeZero(b, &sent[0])
 	}
 	for q, n := range sent {
 		if n > 0 {
@@ -245,15 +226,40 @@ func (c *client) fill(b []byte) []byte {
 	return b
 }
 
-func (m *message) waitsForZero(o *outgoing) bool {
-	return m.after != 0 && o.zero.len() > 0 && int32(m.after-o.zeroTaken) > 0
+// mayLaunch reports whether the first message of the queue may be sent. leased remembers
+// that the node was found to have its lease.
+func (c *client) mayLaunch(leased *bool) bool {
+	o := &c.out
+	if o.queue.len() == 0 || o.flights.len() >= c.window {
+		return false
+	}
+	if o.queue.at(0).shared && !*leased {
+		// Without a lease this node may have been given up, and the message may be
+		// another member's by now. The sweeper looks again.
+		if *leased = c.b.deps.Log.Leased(); !*leased {
+			c.unsure.Store(true)
+			return false
+		}
+	}
+	return true
+}
+
+// takeMessage appends m, unless the session's queue has given it up, and counts it.
+func (c *client) takeMessage(b []byte, m *message, gone bool, sent *[3]int) []byte {
+	c.out.queueBytes -= m.m.Size()
+	if gone {
+		return b
+	}
+	b = c.encode(b, m)
+	c.sent(m)
+	sent[m.qos]++
+	return b
 }
 
 // takeZero appends the next piece of QoS 0, and counts its messages.
 func (c *client) takeZero(b []byte, sent *int) []byte {
 	o := &c.out
 	p := o.zero.pop()
-	o.zeroTaken++
 	o.zeroCount -= p.n
 	o.zeroBytes -= p.size()
 	c.b.stages.passed(c.b.stages.deliver, p.mark)

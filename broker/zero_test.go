@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/broker/codec"
@@ -67,15 +66,7 @@ func TestQoS0Waits(t *testing.T) {
 		z.quiet()
 	}
 	for _, o := range []*peer{there, clean} {
-		// QoS 0 and 1 need no order among each other.
-		got := map[string]int{}
-		for range 9 {
-			m := o.message()
-			got[fmt.Sprintf("%d:%s", m.FixedHeader.Qos, m.Payload)]++
-		}
-		if diff := cmp.Diff(map[string]int{"1:live": 1, "0:x": 2, "1:y": 2, "0:z": 2, "1:last": 2}, got); diff != "" {
-			t.Error(diff)
-		}
+		o.wantQoS("1:live", "0:x", "1:y", "0:z", "1:last", "0:x", "1:y", "0:z", "1:last")
 		o.quiet()
 	}
 	early = connect(t, c.nodes[1], 5, "early", persistent)

@@ -7,7 +7,7 @@ import (
 
 // Level is the feature level of this binary: the newest command or setting that
 // it knows.
-const Level = LevelAccess
+const Level = LevelOrder
 
 // Levels: 1 is the first version.
 const (
@@ -45,6 +45,8 @@ const (
 	// UserPut.expires_at and no_password, and several passwords and names of a user from a source.
 	// Also SessionPut.epoch.
 	LevelAccess = 13
+	// LevelOrder: no new command. Streams of QoS 0 messages between nodes have barriers.
+	LevelOrder = 14
 )
 
 // LevelOf returns the feature level that an item needs before it may be proposed, and

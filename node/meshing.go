@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/access"
 	"github.com/mqcluster/mqcluster/authority"
+	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/consensus"
 	"github.com/mqcluster/mqcluster/founding"
@@ -138,7 +139,8 @@ func (n *Node) openRoutes(ctx context.Context) (err error) {
 	n.routes, err = forward.Open(ctx, forward.Config{Node: n.Config().Node.ID, TopicPlaces: cachesFor(n.heap.limit).topics}, forward.Deps{
 		Network: n.mesh, Logger: n.log, Registerer: n.reg,
 		Deliver: n.deliverRemote, Applied: n.delivered.Load,
-		Later: func() bool { return n.store.Level() >= fsm.LevelLeft },
+		Later:    func() bool { return n.store.Level() >= fsm.LevelLeft },
+		Barriers: func() bool { return n.store.Level() >= fsm.LevelOrder },
 	})
 	if err != nil {
 		return err
@@ -151,6 +153,7 @@ func (n *Node) openRoutes(ctx context.Context) (err error) {
 // deliverRemote passes on what a peer forwarded.
 func (n *Node) deliverRemote(_ string, batch []forward.Delivery) {
 	publisher, epoch := "", uint64(0)
+	ordered := n.store.Level() >= fsm.LevelOrder // older nodes let the log overtake the mesh all the time
 	for _, d := range batch {
 		if d.Client != "" {
 			n.broker.DeliverRemoteTo(d.Client, d.Message, d.Subscription)
@@ -162,7 +165,7 @@ func (n *Node) deliverRemote(_ string, batch []forward.Delivery) {
 		if d.Index < epoch {
 			continue // of a connection that was taken over since: newer ones have come
 		}
-		n.broker.DeliverRemote(d.Message, d.AsOf, d.Aside)
+		n.broker.DeliverRemote(d.Message, broker.Sent{AsOf: d.AsOf, Index: d.Index, Ordered: ordered}, d.Aside)
 	}
 }
 

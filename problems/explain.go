@@ -161,7 +161,9 @@ func moreWords(reason string) (kind, what, remedy string) {
 		return KindRoom, "as many connections as may be", "raise max_connections, or add a node"
 	case "listener_budget":
 		return KindRoom, "too many connections that have not logged in", "raise limits.unauthenticated_connections, or see who opens them"
-	case "user_connections", "subscriptions", "shared_groups", "inflight":
+	case "inflight":
+		return KindRoom, "disconnected for more QoS 2 messages in flight than the Receive Maximum", "raise limits.receive_maximum or the user's limit, or have the client keep to it"
+	case "user_connections", "subscriptions", "shared_groups":
 		return KindRoom, "limit of " + strings.ReplaceAll(reason, "_", " ") + " reached", "raise the limit of the user or of the node, or have the client use less"
 	case "message_rate", "byte_rate":
 		return KindRoom, "sends faster than it may, and is slowed down", "raise the rate of the user or of the node, or have the client send less"

@@ -3,8 +3,8 @@
 // them, on one ordered and bounded stream, only the messages that it wants.
 //
 // Nothing here is guaranteed beyond order and bounded memory: what a dead or slow peer
-// does not take is dropped and counted, and nothing waits for it. Messages that must
-// arrive go through the log, not through here.
+// does not take is dropped and counted, and only Flush waits for it, briefly. Messages that
+// must arrive go through the log, not through here.
 package forward
 
 import (
@@ -91,6 +91,8 @@ type Deps struct {
 	// Later tells that every peer reads frames of messages that say what their sender
 	// had applied, which the first versions do not; nil means that they do.
 	Later func() bool
+	// Barriers tells that every peer understands the frames of Flush; nil means that they do.
+	Barriers func() bool
 }
 
 // Forwarder is one node's part of it. It is safe for concurrent use.
@@ -131,6 +133,9 @@ func Open(_ context.Context, cfg Config, deps Deps) (*Forwarder, error) {
 	}
 	if deps.Later == nil {
 		deps.Later = func() bool { return true }
+	}
+	if deps.Barriers == nil {
+		deps.Barriers = func() bool { return true }
 	}
 	met, err := newMetrics(deps.Registerer)
 	if err != nil {
@@ -187,18 +192,20 @@ func (f *Forwarder) Forward(msgs []*session.Message, peers []uint64, index, asOf
 	f.dispatch(b, place{index, asOf, f.deps.Later()})
 }
 
-// ForwardTo sends m to one client on one node. It does not block.
-func (f *Forwarder) ForwardTo(node, client string, m *session.Message, sub session.Subscription) {
+// ForwardTo sends m to one client on one node, which delivers it when it has applied index.
+// It returns that node as a set of peers, and does not block.
+func (f *Forwarder) ForwardTo(node, client string, m *session.Message, sub session.Subscription, index uint64) uint64 {
 	p := f.peer(node)
 	if p == nil {
 		f.metrics.queued(0, 0, 1)
-		return
+		return 0
 	}
 	b := f.batches.Get().(*batch)
 	b.buf = appendTargeted(b.buf, m, client, sub)
 	b.records = append(b.records, record{0, len(b.buf), p.in.routes.bit})
 	b.wanted = p.in.routes.bit
-	f.dispatch(b, place{})
+	f.dispatch(b, place{index: index})
+	return p.in.routes.bit
 }
 
 // dispatch puts b into the outboxes of those that want any of it.
@@ -308,6 +315,7 @@ func (f *Forwarder) start(id string, slot int) *peer {
 		work: make(chan struct{}, 1), kick: make(chan struct{}, 1),
 	}
 	p.in.routes.bit = 1 << slot
+	p.barriers.start()
 	p.in.turn = make(chan struct{}, 1)
 	p.out = outbox{
 		maxBytes: f.cfg.QueueBytes, maxMessages: f.cfg.QueueMessages,

@@ -82,7 +82,7 @@ func TestForwardCarriesTheWholeMessage(t *testing.T) {
 		}
 		for _, d := range want {
 			if d.Client != "" {
-				a.ForwardTo("b", d.Client, d.Message, d.Subscription)
+				a.ForwardTo("b", d.Client, d.Message, d.Subscription, 0)
 			} else {
 				a.send([]*session.Message{d.Message}, 0, 0)
 			}

@@ -7,7 +7,7 @@ import (
 
 // hold keeps the messages of publishers whose last logged message is not
 // applied here yet, so that theirs arrive in order (a QoS 0 message after a
-// retained one).
+// retained one, or one of QoS 1).
 type hold struct {
 	// mu is held while Deps.Deliver runs, so that the stream and the release of held
 	// messages never deliver at the same time.
@@ -22,6 +22,7 @@ type held struct {
 	Delivery
 	index    uint64 // not less than any earlier one of the publisher
 	deadline time.Time
+	barrier  uint64 // the newest that came behind it and before the next; 0: none
 }
 
 type heldPublisher struct {
@@ -43,15 +44,42 @@ func (h *hold) deliver(p *peer, batch []Delivery) {
 	if len(batch) > 0 {
 		p.f.deps.Deliver(p.id, batch)
 	}
-	if len(h.items) > p.f.cfg.HoldMessages {
-		p.f.metrics.holdExpired.Add(float64(len(h.items)))
-		h.release(p, ^uint64(0), time.Time{})
-		return
-	}
 	// What was applied meanwhile has woken none of those that were added just now.
 	if len(h.items) > 0 {
 		nudge(p.f.advanced)
 	}
+}
+
+// overflowTime is how long a stream is not read because too much is held.
+const overflowTime = time.Second
+
+// awaitRoom keeps the stream waiting while too much is held: a fast publisher gets there within
+// the few milliseconds by which this node applies later than its own. If the log does not move,
+// the messages are delivered, because QoS 0 must not depend on it.
+func (h *hold) awaitRoom(p *peer) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for waited := time.Duration(0); len(h.items) > p.f.cfg.HoldMessages; waited += time.Millisecond {
+		if waited >= overflowTime {
+			p.f.metrics.holdExpired.Add(float64(len(h.items)))
+			h.release(p, ^uint64(0), time.Time{})
+			return
+		}
+		h.mu.Unlock()
+		time.Sleep(time.Millisecond)
+		h.mu.Lock()
+	}
+}
+
+// barrier acknowledges barrier n once everything that is held now has been delivered.
+func (h *hold) barrier(p *peer, n uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.items) == 0 {
+		p.acknowledge(n)
+		return
+	}
+	h.items[len(h.items)-1].barrier = n
 }
 
 func exceeds(batch []Delivery, applied uint64) bool {
@@ -86,7 +114,7 @@ func (h *hold) keep(f *Forwarder, batch []Delivery, applied uint64) []Delivery {
 		if len(h.items) == 0 || pub.index < h.least {
 			h.least = pub.index
 		}
-		h.items = append(h.items, held{d, pub.index, deadline})
+		h.items = append(h.items, held{Delivery: d, index: pub.index, deadline: deadline})
 		n++
 	}
 	f.hold(n)
@@ -112,7 +140,7 @@ func (h *hold) release(p *peer, applied uint64, now time.Time) time.Time {
 	var out []Delivery
 	keep := h.items[:0]
 	h.least = ^uint64(0)
-	late := 0
+	late, reached := 0, uint64(0)
 	for _, it := range h.items {
 		ready := it.index <= applied
 		if !ready && now.Before(it.deadline) {
@@ -128,6 +156,13 @@ func (h *hold) release(p *peer, applied uint64, now time.Time) time.Time {
 			delete(h.pubs, it.Message.Publisher)
 		}
 		out = append(out, it.Delivery)
+		switch {
+		case it.barrier == 0:
+		case len(keep) == 0:
+			reached = it.barrier
+		default:
+			keep[len(keep)-1].barrier = it.barrier
+		}
 	}
 	clear(h.items[len(keep):])
 	h.items = keep
@@ -135,6 +170,9 @@ func (h *hold) release(p *peer, applied uint64, now time.Time) time.Time {
 	p.f.metrics.holdExpired.Add(float64(late))
 	if len(out) > 0 {
 		p.f.deps.Deliver(p.id, out)
+	}
+	if reached != 0 {
+		p.acknowledge(reached)
 	}
 	if len(keep) == 0 {
 		h.items = nil

@@ -91,6 +91,7 @@ func TestHoldIsBoundedInNumber(t *testing.T) {
 			t.Errorf("got %q", got)
 		}
 		a.send(messages("t", "p", 3, 5), 9, 0)
+		time.Sleep(overflowTime + time.Millisecond)
 		synctest.Wait()
 		if got := b.payloads(); got != "0 1 2 3 4" {
 			t.Errorf("got %q", got)

@@ -171,9 +171,14 @@ func (in *incoming) messages(k kind, body []byte) error {
 	}
 	f.metrics.received.Add(float64(len(in.batch)))
 	in.p.in.hold.deliver(in.p, in.batch)
+	in.p.in.hold.awaitRoom(in.p)
 	clear(in.batch)
 	in.batch = in.batch[:0]
-	// A peer that only sends messages must hear from us too.
+	return in.keepAlive()
+}
+
+// keepAlive answers now and then: a peer that only sends messages must hear from us too.
+func (in *incoming) keepAlive() error {
 	if time.Since(in.answered) > keepalive/2 {
 		return in.report()
 	}
@@ -198,6 +203,8 @@ func (in *incoming) control(k kind, body []byte) error {
 		if err := numbers(body); err != nil {
 			return err
 		}
+	case kindBarrier, kindPassed:
+		return in.barrier(k, body)
 	case kindDelta:
 		from, changes, err := delta(body)
 		if err != nil {
@@ -241,6 +248,19 @@ func (in *incoming) control(k kind, body []byte) error {
 		return fmt.Errorf("%w: kind %d", errMalformed, k)
 	}
 	return in.report()
+}
+
+func (in *incoming) barrier(k kind, body []byte) error {
+	var n uint64
+	if err := numbers(body, &n); err != nil {
+		return err
+	}
+	if k == kindBarrier {
+		in.p.in.hold.barrier(in.p, n)
+	} else {
+		in.p.barriers.pass(n)
+	}
+	return in.keepAlive()
 }
 
 func (in *incoming) endSnapshot(body []byte) error {

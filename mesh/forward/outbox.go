@@ -142,6 +142,12 @@ func (o *outbox) connected() {
 	o.up, o.open = true, true
 }
 
+func (o *outbox) isUp() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.up
+}
+
 func (o *outbox) lost() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -23,6 +23,8 @@ type peer struct {
 	in     inbound
 	cancel context.CancelFunc
 
+	barriers barriers
+
 	work   chan struct{} // something to send; capacity 1
 	kick   chan struct{} // do not wait before the next dial; capacity 1
 	resync atomic.Bool   // the peer asked for a snapshot
@@ -63,6 +65,7 @@ func (p *peer) run(ctx context.Context) {
 			pause, level = firstPause, slog.LevelWarn
 			err = p.stream(ctx, l)
 			p.out.lost()
+			p.barriers.giveUp()
 			expired.Reset(linger)
 		}
 		if ctx.Err() != nil {
@@ -180,13 +183,24 @@ func (p *peer) send(ctx context.Context, c net.Conn) error {
 	tick := time.NewTicker(keepalive)
 	defer tick.Stop()
 	due := true // removes go with the first adds and at every tick
+	var sentBarrier uint64
 	for {
 		routes, err := p.sendRoutes(c, due)
 		if err != nil {
 			return err
 		}
+		barrier := p.barriers.open() // before take, so that it comes behind its messages
 		pending, since := p.out.take()
 		waited := len(pending) > 0
+		// It is repeated at each tick, because the acknowledgement may be lost with its stream.
+		if barrier != 0 && (barrier != sentBarrier || due) {
+			pending, sentBarrier = appendNumbers(pending, kindBarrier, barrier), barrier
+		}
+		if n := p.barriers.reached.Swap(0); n != 0 {
+			if err := write(c, appendNumbers(nil, kindPassed, n)); err != nil {
+				return err
+			}
+		}
 		if due && !routes && len(pending) == 0 {
 			pending = appendNumbers(nil, kindKeepalive)
 		}

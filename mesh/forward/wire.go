@@ -36,7 +36,9 @@ const (
 	kindDelta     kind = 5 // version before, then per change: op, filter
 	kindMessages  kind = 6 // log index, then messages
 	kindKeepalive kind = 7
-	kindLater     kind = 8 // log index, index that the sender had applied, then messages
+	kindLater     kind = 8  // log index, index that the sender had applied, then messages
+	kindBarrier   kind = 9  // number
+	kindPassed    kind = 10 // number of a barrier in the stream that goes the other way
 )
 
 // From the node that takes them.
