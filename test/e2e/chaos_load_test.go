@@ -94,7 +94,7 @@ func (l *crowd) publishers() {
 		for qos, rate := range []float64{15, 40, 25} {
 			for version := byte(4); version <= 5; version++ {
 				l.pubs = append(l.pubs, l.x.run.Publish(history.PublisherConfig{Endpoint: l.at(i, version),
-					Name: fmt.Sprintf("pub-%d-%d-v%d", i, qos, version), Expiry: 3600, QoS: byte(qos), Rate: rate, Window: 30, Size: 64,
+					Name: fmt.Sprintf("pub-%d-%d-v%d", i, qos, version), Expiry: 3600, QoS: byte(qos), Mixed: i == 2, Rate: rate, Window: 30, Size: 64,
 					Topics: []string{fmt.Sprintf("chaos/%d/%d/a", i, qos), fmt.Sprintf("chaos/%d/%d/b", i, qos)}}))
 			}
 		}

@@ -20,6 +20,8 @@ type PublisherConfig struct {
 	Name, ClientID string
 	Topics         []string // in turn
 	QoS            byte
+	// Mixed has the messages take all levels from 0 to QoS, in runs of changing length.
+	Mixed bool
 	// Count is how many messages to send; 0 means until Stop.
 	Count int
 	// Rate is messages per second; 0 means as fast as Window allows.
@@ -239,7 +241,10 @@ func (p *Publisher) send() (wait time.Duration, err error) {
 		o := &outgoing{seq: p.sent, message: fmt.Sprintf("%s/%d", p.cfg.Name, p.sent)}
 		o.publish = rawmqtt.Publish{Topic: p.cfg.Topics[(p.sent-1)%len(p.cfg.Topics)], QoS: p.cfg.QoS, Retain: p.cfg.Retain,
 			Payload: payload(o.message, p.cfg.Size)}
-		if p.cfg.QoS > 0 {
+		if p.cfg.Mixed {
+			o.publish.QoS = byte(sum([]byte(o.message)) % uint32(p.cfg.QoS+1))
+		}
+		if o.publish.QoS > 0 {
 			o.id = p.freeID()
 			o.publish.ID = o.id
 			p.inFlight = append(p.inFlight, o)

@@ -132,6 +132,7 @@ func (w *crew) publisher(i int) {
 	for range 1 + w.IntN(2) {
 		p.Topics = append(p.Topics, fmt.Sprintf("t/%d", w.IntN(3)))
 	}
+	p.Mixed = i > 0 && w.IntN(2) == 0
 	w.load.publishers = append(w.load.publishers, p)
 }
 

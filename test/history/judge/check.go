@@ -32,6 +32,7 @@ func Check(events []history.Event, o Options) *Report {
 		c.judgeDeliveries(s)
 		c.judgeOwed(s)
 		c.judgeHandover(s)
+		c.judgeSendOrder(s)
 	}
 	c.judgeShared()
 	c.judgeTakeovers()

@@ -60,7 +60,7 @@ func TestCheckHandover(t *testing.T) {
 			add("d", 2, history.Event{Kind: history.ConnectSent, Version: 5, Clean: true, Node: "b", Message: "will-2", Topic: "r", QoS: 1, Retain: true}).
 			device("c", 3).says(3, "online-3", 1).hears("s", 1, "will-1", "online-3", "will-2").last("s"), nil, Options{}},
 		{"a value of QoS 0 comes late", begun().says(1, "value", 0).device("b", 2).lost("d", 1, history.TakenOver).says(2, "online-2", 1).
-			hears("s", 1, "will-1", "online-2").hears("z", 0, "will-1", "online-2", "value").last("z"), late, Options{}},
+			hears("s", 1, "will-1", "online-2").hears("z", 0, "will-1", "online-2", "value").last("z"), []string{RuleHandover, RuleSendOrder}, Options{}},
 		{"a value of QoS 0 is lost with its connection", begun().says(1, "value", 0).add("d", 1, cut).device("b", 2).hears("s", 1, "will-1").last("s"), nil, Options{}},
 	})
 }

@@ -20,6 +20,7 @@ const (
 	RuleTakeover  = "P3 one connection per client id"
 	RuleHandover  = "P3 what a connection did comes before its next one"
 	RuleOrder     = "P6 order"
+	RuleSendOrder = "P6 one client's messages arrive in the order it sent them"
 	RuleShared    = "P7 one member of a shared group"
 	RuleSubscribe = "P8 SUBACK means subscribed"
 	RuleRetained  = "P4 retained messages agree"
