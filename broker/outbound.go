@@ -266,7 +266,7 @@ func (o *outgoing) nextID() uint16 {
 }
 
 // puback handles a PUBACK of the client.
-func (c *client) puback(id uint16) {
+func (c *client) puback(id uint16, reason byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f, ok := c.out.flights.get(id)
@@ -274,7 +274,7 @@ func (c *client) puback(id uint16) {
 		return // a late one; harmless
 	}
 	c.out.flights.remove(id)
-	c.tellAcked(id, &f)
+	c.tellAcked(id, &f, reason)
 	if f.owed {
 		c.settle(f.pos)
 	}

@@ -89,7 +89,7 @@ func (c *client) pubrec(id uint16, reason byte) {
 		}
 	case reason >= 0x80:
 		// The client refuses it: there is no PUBREL [MQTT-4.3.3-4].
-		c.tellFlight(id, &f, "refused by its receiver")
+		c.tellAcked(id, &f, reason)
 		c.endQoS2(id, f)
 	case f.logged && !f.received:
 		f.received = true
@@ -110,7 +110,7 @@ func (c *client) pubcomp(id uint16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if f, ok := c.out.flights.get(id); ok && f.qos == 2 && !c.out.closing {
-		c.tellAcked(id, &f)
+		c.tellAcked(id, &f, codec.ReasonSuccess)
 		c.endQoS2(id, f)
 	}
 }

@@ -273,7 +273,7 @@ func (c *client) pong(ping []byte) {
 func (c *client) handleAck(a *codec.AckPacket) error {
 	switch a.Type {
 	case codec.TypePuback:
-		c.puback(a.PacketID)
+		c.puback(a.PacketID, a.Reason)
 	case codec.TypePubrec:
 		c.pubrec(a.PacketID, a.Reason)
 	case codec.TypePubcomp:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -343,20 +344,22 @@ func (b *Broker) tellArrived(m *session.Message) {
 	}
 }
 
-// tellAcked tells and times that c has acknowledged a message.
-func (c *client) tellAcked(id uint16, f *flight) {
-	if f.watched != nil {
-		c.b.stages.passed(c.b.stages.ack, f.watched.sentAt)
-		c.tellFlight(id, f, "")
+// tellAcked tells and times that c has acknowledged a message, or refused it with a reason
+// code of 0x80 or above.
+func (c *client) tellAcked(id uint16, f *flight, reason byte) {
+	if f.watched == nil {
+		return
 	}
-}
-
-// tellFlight tells that c has acknowledged a message, or refused it.
-func (c *client) tellFlight(id uint16, f *flight, why string) {
-	if f.watched != nil && f.watched.m != nil {
-		m := f.watched.m
-		c.b.Tell(Step{Kind: StepAcked, Client: c.id, Publisher: m.Publisher, Topic: m.Topic, QoS: f.qos, Pos: f.pos, PacketID: id, Why: why})
+	c.b.stages.passed(c.b.stages.ack, f.watched.sentAt)
+	m := f.watched.m
+	if m == nil {
+		return
 	}
+	why := ""
+	if reason >= 0x80 {
+		why = fmt.Sprintf("refused by its receiver (0x%02X)", reason)
+	}
+	c.b.Tell(Step{Kind: StepAcked, Client: c.id, Publisher: m.Publisher, Topic: m.Topic, QoS: f.qos, Pos: f.pos, PacketID: id, Why: why})
 }
 
 // tellOutcome tells what became of a message from c in the log.

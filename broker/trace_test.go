@@ -101,6 +101,27 @@ func TestTraceWay(t *testing.T) {
 	}
 }
 
+func TestTraceShowsRefusalByReceiver(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	tr := trace(t, n, TraceOptions{})
+	s, p := connect(t, n, 5, "valve", persistent), connect(t, n, 5, "scada")
+	s.subscribe(sub("cmd", 2))
+	for _, tt := range []struct {
+		qos, typ, reason byte
+		want             string
+	}{
+		{1, codec.TypePuback, 0x87, "refused by its receiver (0x87)"},
+		{2, codec.TypePubrec, 0x97, "refused by its receiver (0x97)"},
+		{1, codec.TypePuback, 0x10, ""},
+	} {
+		p.publish("cmd", "open", tt.qos, false)
+		s.ack(tt.typ, s.expect(codec.TypePublish).PacketID, tt.reason)
+		if got := tr.await(StepAcked, "valve"); got.Why != tt.want {
+			t.Errorf("QoS %d, reason 0x%02X: the trace says %q, want %q", tt.qos, tt.reason, got.Why, tt.want)
+		}
+	}
+}
+
 // TestTraceDrops: each policy by which the broker drops a message says so, and counts
 // it once.
 func TestTraceDrops(t *testing.T) {
