@@ -68,9 +68,7 @@ func checkFlags(b, version byte) error {
 		return malformed("PUBLISH with QoS 3") // [MQTT-3.3.1-4]
 	case loose:
 	case typ == TypePublish:
-		if flags&0x0E == 0x08 {
-			return malformed("PUBLISH with DUP at QoS 0") // [MQTT-3.3.1-2]
-		}
+		// DUP at QoS 0 breaks [MQTT-3.3.1-2], but it means nothing and Mosquitto accepts it.
 	case typ == TypePubrel, typ == TypeSubscribe, typ == TypeUnsubscribe:
 		if flags != 0x02 {
 			return malformed("reserved flags of the fixed header are not 0010") // [MQTT-3.8.1-1]
