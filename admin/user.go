@@ -58,8 +58,8 @@ func (r UserSet) detail() string {
 	return strings.Join(parts, ", ")
 }
 
-// Quota is what the clients of a user may use, beside what every client may; 0 is no
-// limit of the user's own. The rates and the connections are of all its clients on a
+// Quota is what the clients of a user may use, in place of the node's limits; 0 leaves
+// the node's in force. The rates and the connections are of all its clients on a
 // node, the others of each.
 type Quota struct {
 	MessageRate   int `json:"message_rate,omitempty"` // a second

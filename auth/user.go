@@ -55,8 +55,8 @@ func (u User) MayComeFrom(source string) bool {
 	return u.Borrowed() && u.Source == source || u.Source == "" && u.Hash == "" && !u.NoPassword && source == FromBroker
 }
 
-// Quota bounds what the clients of a user may use, beside what every client may.
-// 0 is no limit of the user's own.
+// Quota bounds what the clients of a user may use, in place of the node's limits.
+// 0 leaves the node's in force.
 type Quota struct {
 	// Of all clients of the user on one node.
 	MessageRate int // PUBLISH packets a second

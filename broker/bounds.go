@@ -1,25 +1,24 @@
 package broker
 
 import (
+	"cmp"
 	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/routing"
 )
 
-// bounds are what one client may use: the configured limits, or those of its user where they
-// are lower. 0 is no limit where a comment says so.
+// bounds are what one client may use: the limits of its user, and the configured ones where the
+// user has none. 0 is no limit where a comment says so.
 type bounds struct {
 	subscriptions int
 	packetSize    int
 	inflight      int // messages towards us
-	outgoing      int // messages towards the client; 0: none of the user's own
+	outgoing      int // messages towards the client
 	levels        int
 	connections   int // of the user; 0: none
 	// Per second, for the client and for all clients of its user here; 0: no limit.
@@ -28,19 +27,29 @@ type bounds struct {
 }
 
 // filterBytes is how long all filters of one session may be together: 1 KiB for each that it
-// may have, but enough for one of any length. Every node has them in memory, more than three
-// times.
-func (b *bounds) filterBytes() int { return max(b.subscriptions<<10, routing.MaxLength) }
+// may have, a quarter of that if they are very many, but enough for one of any length. Every
+// node has them in memory, more than three times.
+func (b *bounds) filterBytes() int {
+	return max(min(b.subscriptions<<10, 16<<20), b.subscriptions<<8, routing.MaxLength)
+}
 
 // rated reports whether the client may send at a certain rate only.
 func (b *bounds) rated() bool { return b.messages|b.bytes|b.userMessages|b.userBytes != 0 }
 
 func (c *Config) bounds(q auth.Quota) bounds {
-	return bounds{
-		subscriptions: less(c.MaxSubscriptions, q.Subscriptions), packetSize: less(c.MaxPacketSize, q.PacketSize),
-		inflight: less(c.ReceiveMaximum, q.Inflight), outgoing: q.Inflight, levels: less(routing.MaxLevels, less(c.TopicLevels, q.TopicLevels)), connections: q.Connections,
-		messages: c.MessageRate, bytes: c.ByteRate, userMessages: q.MessageRate, userBytes: q.ByteRate,
+	b := bounds{
+		subscriptions: cmp.Or(q.Subscriptions, c.MaxSubscriptions), packetSize: cmp.Or(q.PacketSize, c.MaxPacketSize),
+		inflight: cmp.Or(q.Inflight, c.ReceiveMaximum), outgoing: cmp.Or(q.Inflight, c.MaxInflight),
+		levels: less(routing.MaxLevels, cmp.Or(q.TopicLevels, c.TopicLevels)), connections: q.Connections,
+		userMessages: q.MessageRate, userBytes: q.ByteRate,
 	}
+	if q.MessageRate == 0 {
+		b.messages = c.MessageRate
+	}
+	if q.ByteRate == 0 {
+		b.bytes = c.ByteRate
+	}
+	return b
 }
 
 // less is the lower of two limits, of which 0 is none.
@@ -56,61 +65,6 @@ func (c *client) tooDeep(topic string) bool {
 	return strings.Count(topic, "/") >= c.may().bounds.levels
 }
 
-// speed is how fast a client may send. Only its reader uses it.
-type speed struct {
-	messages, bytes *rate.Limiter
-}
-
-// slow keeps a client that has sent a PUBLISH of so many bytes to its rates. While it
-// waits, nothing is read from the connection: TCP holds the client up, and nothing is lost.
-func (c *client) slow(b *bounds, size int) {
-	now := time.Now()
-	wait, why := take(&c.speed.messages, b.messages, 1, now), refusedRate
-	if w := take(&c.speed.bytes, b.bytes, size, now); w > wait {
-		wait, why = w, refusedBytes
-	}
-	if b.userMessages != 0 || b.userBytes != 0 {
-		if w, bytes := c.account.take(b, size, now); w > wait {
-			wait, why = w, refusedRate
-			if bytes {
-				why = refusedBytes
-			}
-		}
-	}
-	if wait <= 0 {
-		return
-	}
-	c.refused(why)
-	c.flush()
-	over := false
-	timer := time.AfterFunc(wait, func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		over = true
-		c.cond.Broadcast()
-	})
-	defer timer.Stop()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.waitFor(func() bool { return over })
-}
-
-// take takes n from a limiter and returns how long to wait for them. It makes the limiter,
-// and adapts it when the limit has changed.
-func take(l **rate.Limiter, limit, n int, now time.Time) time.Duration {
-	if limit == 0 {
-		return 0
-	}
-	if *l == nil {
-		*l = rate.NewLimiter(rate.Limit(limit), limit)
-	} else if (*l).Burst() != limit {
-		(*l).SetLimitAt(now, rate.Limit(limit))
-		(*l).SetBurstAt(now, limit)
-	}
-	// A packet larger than a second's worth takes a whole second's.
-	return (*l).ReserveN(now, min(n, limit)).DelayFrom(now)
-}
-
 // account is what the clients of one user on this node share.
 type account struct {
 	user  string
@@ -118,18 +72,10 @@ type account struct {
 	turns turns
 	cores chan struct{} // taken by clients that send much, see takeCore
 
-	mu              sync.Mutex
-	messages, bytes *rate.Limiter
-}
+	lingers bool // a timer will try to forget it; under accounts.mu
 
-func (a *account) take(b *bounds, size int, now time.Time) (wait time.Duration, bytes bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	wait = take(&a.messages, b.userMessages, 1, now)
-	if w := take(&a.bytes, b.userBytes, size, now); w > wait {
-		return w, true
-	}
-	return wait, false
+	mu    sync.Mutex
+	speed speed
 }
 
 // accounts are those of the users who have clients here.
@@ -167,9 +113,30 @@ func (s *accounts) close(c *client) {
 		return
 	}
 	c.counted = false
-	if c.account.conns.Add(-1) == 0 {
-		delete(s.byUser, c.account.user)
+	c.account.conns.Add(-1)
+	s.forget(c.account, c.b.start)
+}
+
+// forget removes an account that has no connections, once it has no debt: a user must not get
+// rid of that by reconnecting. The caller holds mu.
+func (s *accounts) forget(a *account, start time.Time) {
+	if a.conns.Load() > 0 || a.lingers {
+		return
 	}
+	a.mu.Lock()
+	debt := a.speed.debt(int64(time.Since(start)))
+	a.mu.Unlock()
+	if debt <= 0 {
+		delete(s.byUser, a.user)
+		return
+	}
+	a.lingers = true
+	time.AfterFunc(debt, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		a.lingers = false
+		s.forget(a, start)
+	})
 }
 
 // briefly shortens a name for lists that keep thousands of them.

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"crypto/rand"
+	"math"
 	"strings"
 	"time"
 
@@ -109,7 +110,7 @@ func (c *client) identify(p *packets.Packet) (assigned string) {
 	}
 	c.keepAlive = int64(keep) * int64(time.Second) * 3 / 2 // [MQTT-3.1.2-22]
 	c.problem = true
-	c.window = cfg.MaxInflight
+	c.window = math.MaxUint16 // until the user is known
 	if c.version < 5 {
 		if !p.Connect.Clean {
 			c.expiry = session.Never

@@ -18,8 +18,8 @@ func (c *client) publish(frame []byte) error {
 	}
 	c.in.counts[p.QoS]++
 	r := c.may()
-	if r.bounds.rated() {
-		c.slow(&r.bounds, len(frame))
+	if r.bounds.rated() && !c.slow(&r.bounds, len(frame)) {
+		return errDone
 	}
 	if p.QoS > 0 {
 		c.flush()

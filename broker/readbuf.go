@@ -1,6 +1,10 @@
 package broker
 
-import "time"
+import (
+	"time"
+
+	"github.com/mqcluster/mqcluster/broker/codec"
+)
 
 // smallBuf is what a quiet connection reads into. A client that fills it reads
 // into twice as much, up to ownBuf, and one that fills that, too, into a pooled
@@ -53,7 +57,9 @@ func (c *client) grow(left int) {
 	case left < len(in.buf):
 		return // whole packets are in it
 	default:
-		size = min(size, c.cfg.MaxPacketSize+smallBuf)
+		// One packet fills buf, and its header says how much more it needs.
+		_, need, _ := codec.ScanClient(in.buf, c.version, 0)
+		size = min(size, max(need, len(in.buf))+smallBuf)
 	}
 	if in.connected && size > bufSize && !c.holdLarge(size) {
 		return

@@ -125,7 +125,7 @@ func words(reason string) (kind, what, remedy string) {
 	case Twins:
 		return KindTwins, "two devices with one client id", "give each device an id of its own"
 	case "packet_size":
-		return KindPacket, "packet over the limit", "have the client send less at once, or raise limits.max_packet_size"
+		return KindPacket, "packet over the limit", "have the client send less at once, or raise limits.max_packet_size or the limit of its user"
 	case "listener_too_much":
 		return KindPacket, "a CONNECT that is too large", "look what the client sends before it is let in"
 	}

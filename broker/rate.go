@@ -1,0 +1,110 @@
+package broker
+
+import (
+	"math"
+	"time"
+)
+
+// rateBurst is how far a client may be ahead of its rate.
+const rateBurst = time.Second
+
+// bucket is a token bucket that can go into debt. That of golang.org/x/time/rate refuses
+// anything larger than its burst, and a message may be worth minutes.
+type bucket struct {
+	limit int   // per second, at the last use
+	paid  int64 // ns since Broker.start at which all that was taken is paid for
+}
+
+func (b *bucket) cost(n int) int64 { return int64(n) * int64(time.Second) / int64(b.limit) }
+
+// take takes n and returns how long to wait before using it. The caller waits for earlier
+// debt and for at most one burst of n; the rest of n delays whoever takes next.
+func (b *bucket) take(limit, n int, now int64) time.Duration {
+	owed := max(b.paid-now, 0)
+	if limit == 0 {
+		*b = bucket{}
+		return 0
+	}
+	if limit != b.limit {
+		owed = int64(min(float64(owed)*float64(b.limit)/float64(limit), math.MaxInt64/4))
+		b.limit = limit
+	}
+	cost := b.cost(n)
+	b.paid = now + owed + cost
+	return time.Duration(owed+min(cost, int64(rateBurst))) - rateBurst
+}
+
+// refund undoes take.
+func (b *bucket) refund(n int) {
+	if b.limit != 0 {
+		b.paid -= b.cost(n)
+	}
+}
+
+// speed is how fast a client, or a user, may publish.
+type speed struct {
+	messages, bytes bucket
+}
+
+// take charges a PUBLISH of size bytes, and returns how long it must wait and for which limit.
+func (s *speed) take(messageRate, byteRate, size int, now int64) (wait time.Duration, why string) {
+	wait = s.messages.take(messageRate, 1, now)
+	if w := s.bytes.take(byteRate, size, now); w > wait {
+		return w, refusedBytes
+	}
+	return wait, refusedRate
+}
+
+// debt is how long it takes until all is paid.
+func (s *speed) debt(now int64) time.Duration {
+	return time.Duration(max(s.messages.paid, s.bytes.paid) - now)
+}
+
+// slow holds back a PUBLISH of size bytes until the rates allow it. Nothing is read meanwhile,
+// so TCP holds up the client and nothing is lost. It reports false if the connection ends while
+// much of the wait is left: the message is then neither charged nor to be handled, so that a
+// client gains nothing by reconnecting and does not pay twice for sending it again.
+func (c *client) slow(b *bounds, size int) bool {
+	now, a := int64(time.Since(c.b.start)), c.account
+	wait, why := c.speed.take(b.messages, b.bytes, size, now)
+	shared := b.userMessages != 0 || b.userBytes != 0
+	if shared {
+		a.mu.Lock()
+		w, reason := a.speed.take(b.userMessages, b.userBytes, size, now)
+		a.mu.Unlock()
+		if w > wait {
+			wait, why = w, reason
+		}
+	}
+	if wait <= 0 {
+		return true
+	}
+	c.refused(why)
+	c.flush()
+	if c.pause(wait) <= rateBurst {
+		return true
+	}
+	if shared {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.speed.messages.refund(1)
+		a.speed.bytes.refund(size)
+	}
+	return false
+}
+
+// pause blocks the reader for d or until the connection ends, and returns what is left of d.
+func (c *client) pause(d time.Duration) time.Duration {
+	end, over := time.Now().Add(d), false
+	timer := time.AfterFunc(d, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		over = true
+		c.cond.Broadcast()
+	})
+	defer timer.Stop()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.waitFor(func() bool { return over })
+	return time.Until(end)
+}
