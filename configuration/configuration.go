@@ -86,12 +86,12 @@ type Log struct {
 // Limits bounds what clients may use. Where 0 means no limit, the help
 // says so; every other limit is at least 1.
 type Limits struct {
-	MaxPacketSize              Size          `yaml:"max_packet_size" default:"1MiB" bounds:"1KiB..16MiB" live:"for new connections" help:"largest packet from a client, 16MiB at most"`
+	MaxPacketSize              Size          `yaml:"max_packet_size" bounds:"1KiB..16MiB" zero:"a size that suits the memory" live:"for new connections" help:"largest packet from a client, 16MiB at most; 0: 8MiB, or 1/32 of limits.memory if that is less, but at least 1MiB"`
 	ReceiveMaximum             int           `yaml:"receive_maximum" default:"1024" bounds:"1..65535" live:"for new connections" help:"QoS 1 and 2 messages that a client may have unacknowledged towards the node"`
 	MaxInflight                int           `yaml:"max_inflight" default:"1024" bounds:"1..65535" live:"for new connections" help:"QoS 1 and 2 messages that the node has unacknowledged towards one client"`
 	TopicAliasMaximum          int           `yaml:"topic_alias_maximum" default:"64" bounds:"0..65535" live:"for new connections" help:"topic aliases of one connection; 0: none"`
 	ClientBuffer               Size          `yaml:"client_buffer" default:"4MiB" live:"for new connections" help:"messages held in memory for one slow client"`
-	MaxSubscriptions           int           `yaml:"max_subscriptions" default:"1000" bounds:"1.." live:"for new connections" help:"subscriptions of one session"`
+	MaxSubscriptions           int           `yaml:"max_subscriptions" default:"50000" bounds:"1.." live:"for new connections" help:"subscriptions of one session"`
 	MessageRate                int           `yaml:"message_rate" bounds:"0.." live:"for new connections" help:"messages a second that are read of one client, which waits when it sends more; 0: no limit"`
 	ByteRate                   Size          `yaml:"byte_rate" bounds:"..1TiB" zero:"no limit" live:"for new connections" help:"bytes of messages a second, likewise; 0: no limit"`
 	TopicLevels                int           `yaml:"topic_levels" bounds:"0..65535" live:"for new connections" help:"levels of topics and filters, 128 at most; 0: 128"`

@@ -159,7 +159,7 @@ raft: {heartbeat: 1s}
 		"the port must be a number from 0 to 65535",
 		"listeners[2].identity is cn but ws sees no certificate",
 		`listeners[2].path is "mqtt": begin it with /`,
-		"limits.max_packet_size is 17MiB: write 1KiB to 16MiB",
+		"limits.max_packet_size is 17MiB: write 1KiB to 16MiB, or 0 for a size that suits the memory",
 		"limits.receive_maximum is 0: write a number from 1 to 65535",
 		"limits.persistent_client_expiration is 51000d: write whole seconds, at most 49710d",
 		"drain.grace is 1.5s: write whole seconds",

@@ -85,6 +85,18 @@ func (a *Audit) SyslogAddress() (network, address string, err error) {
 	return "", "", fmt.Errorf("is %q: write local, unix:PATH, udp:HOST:PORT or tcp:HOST:PORT", text)
 }
 
+// DefaultPacketSize is limits.max_packet_size on a node that has enough memory.
+const DefaultPacketSize = 8 * MiB
+
+// PacketSize returns the largest packet from a client on a node whose memory limit is so many
+// bytes. A message is copied about ten times on its way through the log.
+func (l *Limits) PacketSize(memory uint64) Size {
+	if l.MaxPacketSize != 0 {
+		return l.MaxPacketSize
+	}
+	return max(Size(min(memory/32, uint64(DefaultPacketSize))), MiB)
+}
+
 // HashCost is what a password costs to hash.
 func (a *Auth) HashCost() auth.Params {
 	p := auth.DefaultParams()

@@ -38,3 +38,15 @@ func TestSealingCredential(t *testing.T) {
 		t.Errorf("%q %v", pass, err)
 	}
 }
+
+func TestPacketSize(t *testing.T) {
+	for _, tt := range []struct{ set, memory, want Size }{
+		{0, 16 * MiB, MiB}, {0, 192 * MiB, 6 * MiB}, {0, 256 * MiB, 8 * MiB}, {0, 64 * GiB, 8 * MiB},
+		{KiB, 64 * GiB, KiB}, {16 * MiB, 64 * MiB, 16 * MiB},
+	} {
+		l := Limits{MaxPacketSize: tt.set}
+		if got := l.PacketSize(uint64(tt.memory)); got != tt.want {
+			t.Errorf("max_packet_size %s with %s of memory: %s, want %s", tt.set, tt.memory, got, tt.want)
+		}
+	}
+}

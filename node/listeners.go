@@ -34,7 +34,7 @@ const (
 func (n *Node) brokerConfig(c *configuration.Config) broker.Config {
 	l := &c.Limits
 	return broker.Config{
-		MaxPacketSize: int(l.MaxPacketSize), ReceiveMaximum: l.ReceiveMaximum, MaxInflight: l.MaxInflight,
+		MaxPacketSize: int(l.PacketSize(n.heap.limit)), ReceiveMaximum: l.ReceiveMaximum, MaxInflight: l.MaxInflight,
 		MaxSubscriptions: l.MaxSubscriptions, MaxQueuedBytes: int(l.ClientBuffer), TopicAliasMaximum: l.TopicAliasMaximum,
 		MaxLargePackets: int(min(n.heap.limit/largePart, 1<<40)), MaxBacklog: int(min(n.heap.limit/backlogPart, 1<<40)),
 		MaxSessionExpiry: cmp.Or(uint32(l.PersistentClientExpiration/time.Second), session.Never), MaxKeepAlive: uint16(l.MaxKeepAlive / time.Second),

@@ -34,7 +34,7 @@ func TestSettingsReachTheirParts(t *testing.T) {
 		of   func(*parts) any
 		want want
 	}{
-		{"limits.max_packet_size", func(p *parts) any { return p.broker.MaxPacketSize }, want{"1KiB": 1 << 10, "16MiB": 16 << 20}},
+		{"limits.max_packet_size", func(p *parts) any { return p.broker.MaxPacketSize }, want{"0": 8 << 20, "1KiB": 1 << 10, "16MiB": 16 << 20}},
 		{"limits.receive_maximum", func(p *parts) any { return p.broker.ReceiveMaximum }, want{"1": 1, "65535": 65535}},
 		{"limits.max_inflight", func(p *parts) any { return p.broker.MaxInflight }, want{"1": 1, "65535": 65535}},
 		{"limits.topic_alias_maximum", func(p *parts) any { return p.broker.TopicAliasMaximum }, want{"0": 0, "65535": 65535}},

@@ -37,7 +37,7 @@ func (op *Operator) Publish(ctx context.Context, m admin.Message) (admin.Publish
 	if err := checkTopic(m.Topic); err != nil {
 		return admin.Published{}, err
 	}
-	if err := admin.CheckMessage(m, int(op.cfg().Limits.MaxPacketSize)); err != nil {
+	if err := admin.CheckMessage(m, op.broker.Config().MaxPacketSize); err != nil {
 		return admin.Published{}, err
 	}
 	stores := m.QoS > 0 || m.Retain && len(m.Payload) > 0
