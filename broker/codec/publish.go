@@ -143,6 +143,8 @@ type PublishOptions struct {
 	SubscriptionIDs []uint32
 	Alias           uint16
 	OmitTopic       bool
+	// OmitPayload ends the packet before its payload, which the caller sends behind it.
+	OmitPayload bool
 }
 
 // AppendPublish appends m as a PUBLISH to dst. m's own QoS, Retain and expiry
@@ -160,7 +162,11 @@ func AppendPublish(dst []byte, version byte, m *session.Message, o PublishOption
 	if o.Retain {
 		first |= 0x01
 	}
-	dst = slices.Grow(dst, 1+varintSize(uint32(rest))+rest)
+	payload := m.Payload
+	if o.OmitPayload {
+		payload = nil
+	}
+	dst = slices.Grow(dst, 1+varintSize(uint32(rest))+rest-len(m.Payload)+len(payload))
 	dst = append(dst, first)
 	dst = appendVarint(dst, uint32(rest))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(len(topic)))
@@ -184,7 +190,7 @@ func AppendPublish(dst []byte, version byte, m *session.Message, o PublishOption
 		}
 		dst = append(dst, m.Properties...)
 	}
-	return append(dst, m.Payload...)
+	return append(dst, payload...)
 }
 
 // publishSizes returns the property length, without the length of itself, and
