@@ -95,7 +95,7 @@ type Broker struct {
 	looks        looks         // of those, the ones whose reads take long
 	logLoad      logLoad
 	lastLogged   lastLogged
-	backlog      atomic.Int64 // about how many bytes wait for all clients here, see client.weigh
+	backlog      backlog
 
 	// subMu guards the local subscriptions: edits of the trie, entries' members, and
 	// the subs of every client. There is no map of the filters beside the trie: for a
@@ -172,6 +172,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	b.pubs.New = func() any { return newSubmission(b) }
 	b.clock.stamp = deps.Stamp
 	b.progress.kick = make(chan struct{}, 1)
+	b.backlog.short = make(chan struct{}, 1)
 	b.serving.Store(true)
 	b.tick.Store(1)
 	b.subVersion.Store(1)
@@ -184,6 +185,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	}
 	b.m = m
 	b.wg.Go(b.sweep)
+	b.wg.Go(b.relieveLoop)
 	b.wg.Go(b.progressLoop)
 	return b, nil
 }

@@ -22,7 +22,7 @@ const (
 // is behind, has little in memory, and nothing of a SUBSCRIBE is to go first.
 func (c *client) mayRead() bool {
 	o := &c.out
-	return o.behind && !o.closing && o.queue.len() < max(o.chunk/2, 1) && c.mayQueue(o.queueBytes) &&
+	return o.behind && !o.closing && o.queue.len() < max(o.chunk/2, 1) && c.mayPrefetch(o.queueBytes) &&
 		(len(o.feeds) == 0 || !o.feeds[0].reached)
 }
 
@@ -82,7 +82,7 @@ func (c *client) caughtUp(queued []fsm.Queued, at session.Pos, limit int) {
 		o.chunk = max(o.chunk/2, minChunk)
 	}
 	switch {
-	case len(queued) >= limit:
+	case len(queued) >= limit, bytes >= fsm.QueueReadBytes:
 	case barrier != 0:
 		if at >= barrier {
 			c.reached(barrier)
@@ -108,6 +108,7 @@ func (c *client) reached(barrier session.Pos) {
 func (c *client) recall(q *fsm.Queued) {
 	o := &c.out
 	o.read = max(o.read, q.Pos)
+	q.Message = c.b.backlog.reuse(q.Message)
 	msg := message{m: q.Message, pos: q.Pos, owed: true, dup: q.Pos <= c.horizon}
 	if r, ok := o.resumed[q.Pos]; ok {
 		c.resume(q, r)

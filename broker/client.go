@@ -84,8 +84,8 @@ type client struct {
 	forwarded   atomic.Uint64 // peers that were sent QoS 0 messages of the client since flushMesh
 	broken      atomic.Bool   // one of them did not get there: nothing that the client sent later may
 	overflow    atomic.Int32  // messages that had no room in the queues in memory, since sweep told of them
-	writeSince  atomic.Int64  // tick at which a write began; 0: none
 	closeBy     atomic.Int64  // tick at which the connection is to be cut; 0: none
+	flow        flow
 	rights      atomic.Pointer[rightsAt]
 	aborted     sync.Once
 

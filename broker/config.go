@@ -23,7 +23,7 @@ type Config struct {
 	// MaxSubscriptions of one client.
 	MaxSubscriptions int
 	// MaxQueuedBytes bounds what is held in memory for one client, for each of QoS 0
-	// and the rest.
+	// and the rest; 0 leaves that to MaxBacklog, see backlog.go.
 	MaxQueuedBytes int
 	// MaxBacklog is how many bytes may be held so for all clients together; the nearer
 	// they come to it, the fewer each may have.
@@ -54,7 +54,8 @@ type Config struct {
 	MaxKeepAlive uint16
 	// ConnectTimeout is how long a connection may take until its CONNECT is complete.
 	ConnectTimeout time.Duration
-	// StallTimeout is how long a client may leave its socket full.
+	// StallTimeout is how long a client may accept no data before it counts as stalled. It
+	// is then disconnected if it has no keep alive, or holds the most of a short backlog.
 	StallTimeout time.Duration
 	// UnservedTimeout is how long clients stay connected while the node has no lease.
 	UnservedTimeout time.Duration
@@ -113,7 +114,7 @@ func (c *Config) complete() error {
 		{"MaxInflight", c.MaxInflight, 1, math.MaxUint16},
 		{"TopicAliasMaximum", c.TopicAliasMaximum, 0, math.MaxUint16},
 		{"MaxSubscriptions", c.MaxSubscriptions, 1, math.MaxInt},
-		{"MaxQueuedBytes", c.MaxQueuedBytes, 1, math.MaxInt},
+		{"MaxQueuedBytes", c.MaxQueuedBytes, 0, math.MaxInt},
 		{"MaxBacklog", c.MaxBacklog, 1, math.MaxInt},
 		{"MaxLargePackets", c.MaxLargePackets, 1, math.MaxInt},
 		{"ConnectTimeout", int(c.ConnectTimeout), 1, math.MaxInt},

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -115,7 +116,7 @@ func (c *client) endedBy(lost bool) string {
 	case reason == codec.ReasonServerShuttingDown || reason == codec.ReasonUseAnotherServer:
 		return "sent to another node"
 	case reason == codec.ReasonQuotaExceeded:
-		return "its socket stayed full"
+		return cmp.Or(c.out.end.text, "over a quota")
 	case reason != codec.ReasonSuccess && c.out.end.text != "":
 		return "protocol error: " + c.out.end.text
 	case reason != codec.ReasonSuccess:

@@ -145,7 +145,7 @@ func (c *client) offerOwed(pos session.Pos, mg *merged, enc *encodings) {
 		c.tellWaits(pos, mg, enc.m)
 		return
 	}
-	if len(o.feeds) > 0 || c.full(enc.m) {
+	if len(o.feeds) > 0 || !c.takesOwed(enc.m) {
 		o.behind, o.latest = true, pos
 		c.tellWaits(pos, mg, enc.m)
 		return
@@ -166,7 +166,7 @@ func (c *client) offerLive(mg *merged, enc *encodings) {
 	if !c.accepts(enc.m, 1, mg) {
 		return
 	}
-	if c.full(enc.m) {
+	if !c.takesLive(enc.m) {
 		c.drop(dropQueueFull, enc.m, 0)
 		c.overflow.Add(1)
 		return
@@ -191,9 +191,10 @@ func (c *client) accepts(m *session.Message, qos byte, mg *merged) bool {
 	return c.hasAlready == nil || !c.hasAlready(m)
 }
 
-// plain reports whether the client takes the shared encoding of m.
+// plain reports whether the client takes the shared encoding of m. A large message has none:
+// its payload is written from where it is.
 func (c *client) plain(m *session.Message, ids []uint32) bool {
-	return c.version < 5 || (len(ids) == 0 && !c.ownForm && m.ExpiresAt == 0)
+	return len(m.Payload) <= bufSize && (c.version < 5 || (len(ids) == 0 && !c.ownForm && m.ExpiresAt == 0))
 }
 
 // piece is m at QoS 0.
@@ -201,7 +202,7 @@ func (c *client) piece(m *session.Message, mg *merged, enc *encodings) piece {
 	retain := m.Retain && mg.rap
 	if c.plain(m, mg.ids()) && m.ExpiresAt == 0 && !c.b.traced(c.id, m.Publisher, m.Topic) {
 		if enc.alone {
-			return piece{frames: codec.AppendPublish(c.out.room(m), c.version, m, codec.PublishOptions{Retain: retain}), n: 1, own: true}
+			return piece{frames: codec.AppendPublish(c.out.room(len(m.Topic)+len(m.Payload)+len(m.Properties)+16), c.version, m, codec.PublishOptions{Retain: retain}), n: 1, own: true}
 		}
 		return piece{frames: enc.frame(c.version, 0, retain), n: 1}
 	}

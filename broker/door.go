@@ -127,13 +127,19 @@ func (c *client) keepsZero(s *session.Subscription) bool { return c.door != nil 
 func (c *client) appendPublish(dst []byte, m *session.Message, pos session.Pos, o codec.PublishOptions) []byte {
 	c.remaining(m, &o)
 	c.alias(m.Topic, &o)
+	o.OmitPayload = len(m.Payload) > bufSize
 	if c.door == nil || !c.door.origins {
-		return codec.AppendPublish(dst, c.version, m, o)
+		dst = codec.AppendPublish(dst, c.version, m, o)
+	} else {
+		var room [128]byte
+		told := *m
+		told.Properties = append(codec.AppendOrigin(room[:0], codec.Origin{Pos: pos, Stamp: m.Stamp, QoS: m.QoS, Publisher: m.Publisher}), m.Properties...)
+		dst = codec.AppendPublish(dst, c.version, &told, o)
 	}
-	var room [128]byte
-	told := *m
-	told.Properties = append(codec.AppendOrigin(room[:0], codec.Origin{Pos: pos, Stamp: m.Stamp, QoS: m.QoS, Publisher: m.Publisher}), m.Properties...)
-	return codec.AppendPublish(dst, c.version, &told, o)
+	if o.OmitPayload {
+		return c.appendLarge(dst, m.Payload)
+	}
+	return dst
 }
 
 // greetBridge answers the user properties by which a bridge of another cluster introduces itself.

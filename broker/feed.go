@@ -139,10 +139,17 @@ func (c *client) awaitRoom(p *replay) bool {
 		})
 		defer t.Stop()
 	}
-	for !o.closing && !p.stopped && (o.queue.len() >= feedQueue || o.zero.len() >= feedQueue || time.Now().Before(o.nextFeed)) {
+	for !o.closing && !p.stopped && (c.fed() || time.Now().Before(o.nextFeed)) {
 		c.cond.Wait()
 	}
 	return !o.closing && !p.stopped
+}
+
+// fed reports whether enough waits for the writer, in messages or in bytes.
+func (c *client) fed() bool {
+	o := &c.out
+	n := max(o.queue.len(), o.zero.len())
+	return n >= feedQueue || n > 0 && !c.mayPrefetch(o.queueBytes+o.zeroBytes)
 }
 
 // readRetained reads at most limit messages, and about chunkBytes. It may block
@@ -197,7 +204,7 @@ func (c *client) pace(n int, took time.Duration) {
 func (c *client) feedMessage(p *replay, g retained) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o, m, pos := &c.out, g.m, g.pos.OfRetained()
+	o, m, pos := &c.out, c.b.backlog.reuse(g.m), g.pos.OfRetained()
 	out, known := session.Out{}, false
 	if p.again {
 		out, known = o.again[pos]
@@ -242,6 +249,8 @@ func (c *client) feedMessage(p *replay, g retained) bool {
 			logged: logged, traced: c.b.traced(c.id, m.Publisher, m.Topic), topic: p.owe(m.Topic, pos),
 		})
 	}
+	c.share(m.Payload)
+	c.weigh()
 	c.wake()
 	return true
 }

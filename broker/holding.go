@@ -1,11 +1,6 @@
 package broker
 
-import (
-	"cmp"
-	"slices"
-
-	"github.com/mqcluster/mqcluster/broker/codec"
-)
+import "github.com/mqcluster/mqcluster/broker/codec"
 
 // Holdings returns how many bytes of this node's memory the connections of each user hold:
 // messages that wait for them, and packets that have not arrived whole.
@@ -25,27 +20,22 @@ const smallHolding = 128 << 10
 // Relieve ends connections of a user, those first that hold the most, until they have
 // given back so many bytes. It returns how many it ended.
 func (b *Broker) Relieve(user string, bytes int64) (ended int) {
-	type one struct {
-		c *client
-		n int64
-	}
-	var all []one
+	var all []holder
 	for _, c := range b.holders() {
 		if c.user != user {
 			continue
 		}
 		if n := c.holding(); n > smallHolding {
-			all = append(all, one{c, n})
+			all = append(all, holder{c, n})
 		}
 	}
-	slices.SortFunc(all, func(x, y one) int { return cmp.Compare(y.n, x.n) })
-	for _, o := range all {
+	for _, o := range largestFirst(all) {
 		if bytes <= 0 {
 			break
 		}
-		bytes -= o.n
+		bytes -= o.bytes
 		ended++
-		o.c.refused(refusedMemory, "bytes", o.n)
+		o.c.refused(refusedMemory, "bytes", o.bytes)
 		o.c.shut(shutdown{reason: codec.ReasonQuotaExceeded, will: true, text: "the server's memory is short, and the client holds much of it"})
 	}
 	return ended
@@ -56,5 +46,5 @@ func (c *client) holding() int64 {
 	n := c.unread.Load()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return n + int64(c.out.zeroBytes+c.out.queueBytes)
+	return n + int64(c.out.load())
 }

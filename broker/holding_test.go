@@ -163,7 +163,7 @@ func TestBacklog(t *testing.T) {
 	if held < 1<<20 || held > 2<<20+readers*2*smallBacklog {
 		t.Errorf("%d bytes wait", held)
 	}
-	if sum := n.broker.backlog.Load(); sum > held || sum < held-readers*smallBacklog {
+	if sum := n.broker.backlog.bytes.Load(); sum > held || sum < held-readers*smallBacklog {
 		t.Errorf("%d bytes are counted, and %d wait", sum, held)
 	}
 }

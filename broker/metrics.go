@@ -42,7 +42,7 @@ func newMetrics(reg prometheus.Registerer, b *Broker, more ...prometheus.Collect
 		protocolErrors: s.Counter("protocol_errors_total", "Connections closed for what their client sent."),
 		panics:         s.Counter("panics_total", "Connections closed because their goroutine panicked."),
 		authFailed:     s.Counter("refused_credentials_total", "CONNECTs refused for credentials or rights."),
-		stalled:        s.Counter("stalled_total", "Connections closed because their socket stayed full."),
+		stalled:        s.Counter("stalled_total", "Connections closed before their keep alive expired, because their client accepted no data."),
 		silent:         s.Counter("keepalive_timeouts_total", "Connections closed because their client was silent."),
 	}
 	drops := prometheus.NewCounterVec(prometheus.CounterOpts{

@@ -40,7 +40,11 @@ type outgoing struct {
 
 	queue      fifo[message]
 	queueBytes int // of queue and pending
-	weighed    int // of both, as Broker.backlog counts them
+
+	// sending is the large payload or piece that is being written, rest the part of it that
+	// did not fit into the writer's buffer and follows that.
+	sending, rest []byte
+	charge        charge
 
 	// feeds are the subscribes whose retained messages are being read. What the
 	// log publishes after them waits in the last one's held queues, or in the log.
@@ -98,10 +102,9 @@ type piece struct {
 	mark   int64       // when it was queued, if it is timed
 }
 
-// room returns where to encode m, which no other client gets: behind the last piece, which
+// room returns where to put need bytes that no other client gets: behind the last piece, which
 // then grows by it. New room is twice what has just been filled, so that little stays empty.
-func (o *outgoing) room(m *session.Message) []byte {
-	need := len(m.Topic) + len(m.Payload) + len(m.Properties) + 16
+func (o *outgoing) room(need int) []byte {
 	if n := o.zero.len(); n > 0 && len(o.feeds) == 0 && o.zero.at(n-1).own {
 		last := o.zero.at(n - 1).frames
 		if cap(last)-len(last) >= need {
@@ -133,6 +136,27 @@ func (p *piece) size() int {
 	return len(p.frames)
 }
 
+// data returns the memory of p that may be counted for several clients.
+func (p *piece) data() []byte {
+	if p.m != nil {
+		return p.m.Payload
+	}
+	return p.frames
+}
+
+// detach copies a small p, which would keep all that was read together with it in memory.
+func (o *outgoing) detach(p *piece) {
+	switch {
+	case p.own || p.size() > maxPiece:
+	case p.m == nil:
+		p.frames, p.own = append(o.room(len(p.frames)), p.frames...), true
+	default:
+		m := *p.m
+		m.Payload, m.Properties = slices.Clone(m.Payload), slices.Clone(m.Properties)
+		p.m = &m
+	}
+}
+
 // message is one of QoS 1 or 2, or one of QoS 0 that the log kept.
 type message struct {
 	m      *session.Message
@@ -157,14 +181,15 @@ func (o *outgoing) drop() {
 	o.dropPending()
 	o.zero, o.queue = fifo[piece]{}, fifo[message]{}
 	o.zeroCount, o.zeroBytes, o.queueBytes = 0, 0, 0
-	o.rels = nil
+	o.rels, o.sending = nil, nil
+	o.charge.clear()
 }
 
 // pushZero queues messages of QoS 0; those that do not fit are dropped.
 func (c *client) pushZero(p piece) {
 	o := &c.out
 	size := p.size()
-	if o.zeroCount+p.n > c.cfg.MaxQueuedMessages || o.zeroCount > 0 && !c.mayQueue(o.zeroBytes+size) {
+	if !c.takesZero(p.n, size) {
 		c.b.m.dropped(dropQueueFull, p.n)
 		c.overflow.Add(int32(p.n))
 		c.tellPiece(StepDropped, &p, dropQueueFull)
@@ -174,24 +199,39 @@ func (c *client) pushZero(p piece) {
 	p.mark = c.b.stages.mark()
 	o.zeroCount += p.n
 	o.zeroBytes += size
-	c.weigh()
+	if c.blocked() {
+		o.detach(&p)
+	}
 	p.after = c.unreadUpTo()
+	if n := o.zero.len(); n > 0 && len(o.feeds) == 0 {
+		if last := o.zero.at(n - 1); last.seq == o.seq && last.after == p.after && last.extend(&p) {
+			c.weigh()
+			return
+		}
+	}
+	if !p.own {
+		c.share(p.data())
+	}
+	c.weigh()
 	if n := len(o.feeds); n > 0 {
 		o.appendZero(&o.feeds[n-1].zero, p)
 		return
 	}
-	if n := o.zero.len(); n > 0 {
-		if last := o.zero.at(n - 1); last.seq == o.seq && last.after == p.after && last.extend(&p) {
-			return
-		}
-	}
 	o.appendZero(&o.zero, p)
 }
 
-// full reports whether the queue of QoS 1 and 2 has no room for m.
-func (c *client) full(m *session.Message) bool {
-	n := c.out.queued()
-	return n >= c.cfg.MaxQueuedMessages || n > 0 && !c.mayQueue(c.out.queueBytes+m.Size())
+// popZero takes the first piece out of zero. What it shares stays counted.
+func (o *outgoing) popZero() piece {
+	p := o.zero.pop()
+	o.zeroCount -= p.n
+	o.zeroBytes -= p.size()
+	return p
+}
+
+// dequeued ends the counting of m, which has left queue and pending.
+func (o *outgoing) dequeued(m *message) {
+	o.queueBytes -= m.m.Size()
+	o.charge.unshare(m.m.Payload)
 }
 
 func (o *outgoing) queued() int {
@@ -209,6 +249,9 @@ func (c *client) pushQueue(m message) {
 	c.tellMessage(StepQueued, &m, "")
 	m.mark = c.b.stages.mark()
 	o.queueBytes += m.m.Size()
+	if c.share(m.m.Payload) {
+		m.frame = nil // a second copy, which nobody would count
+	}
 	c.weigh()
 	if n := len(o.feeds); n > 0 && !m.owed {
 		o.appendMessage(&o.feeds[n-1].queue, m)

@@ -59,6 +59,7 @@ func (b *Broker) Serve(ctx context.Context, conn net.Conn, info ConnInfo) (rest 
 		c.over()
 		return nil
 	}
+	c.outwaitTCP()
 	return c.converse
 }
 
@@ -157,6 +158,7 @@ func (c *client) receive() error {
 	if c.yields.Load() {
 		c.lookOnce()
 	}
+	c.flow.partial.Store(in.w > in.r)
 	n, err := c.conn.Read(in.buf[in.w:])
 	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) {
 		if in.last {

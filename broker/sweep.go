@@ -3,7 +3,6 @@ package broker
 import (
 	"time"
 
-	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/problems"
 	"github.com/mqcluster/mqcluster/quiet"
 )
@@ -40,6 +39,7 @@ func (b *Broker) sweepAt(now int64) {
 		}
 		c.sweepAt(now)
 	}
+	b.checkBacklog() // who was spared at first may not be any more
 }
 
 func (c *client) sweepAt(now int64) {
@@ -50,23 +50,16 @@ func (c *client) sweepAt(now int64) {
 			c.note(problems.Report{Reason: problems.BufferFull, User: c.user, Count: lost, Line: "messages are dropped, because their client reads too slowly", More: []any{"messages", lost}})
 		})
 	}
-	if by := c.closeBy.Load(); by != 0 && now > by {
-		c.cutOff()
-		return
-	}
-	if w := c.writeSince.Load(); w != 0 && c.door == nil && now-w > int64(c.cfg.StallTimeout) {
-		c.b.m.stalled.Inc()
-		c.shut(shutdown{reason: codec.ReasonQuotaExceeded, will: true})
-		c.cutOff()
+	if by := c.closeBy.Load(); by != 0 {
+		if now > by {
+			c.cutOff()
+		}
 		return
 	}
 	if c.large.Load() && now-c.lastIn.Load() > int64(bufIdle) && !c.busy.Load() {
 		c.nudge()
 	}
-	if c.ready.Load() && c.keepAlive != 0 && now-c.lastIn.Load() > c.keepAlive && !c.busy.Load() {
-		c.b.m.silent.Inc()
-		c.shut(shutdown{reason: codec.ReasonKeepAliveTimeout, will: true}) // [MQTT-3.1.2-24]
-	}
+	c.checkAlive(now)
 }
 
 // cutOff closes the socket without waiting for anything. Closing a TLS socket

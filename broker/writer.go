@@ -61,8 +61,9 @@ func (c *client) write() {
 	b := (*buf)[:0]
 	for {
 		var w work
-		b, w = c.next(b[:0])
-		if len(b) > 0 && !c.send(b) || w == (work{}) && len(b) == 0 {
+		var rest []byte
+		b, rest, w = c.next(b[:0])
+		if len(b) > 0 && (!c.send(b) || !c.sendRest(rest)) || w == (work{}) && len(b) == 0 {
 			break
 		}
 		if w.marks {
@@ -85,17 +86,19 @@ func (c *client) write() {
 // work is what the writer has to do besides writing.
 type work struct{ marks, read, close bool }
 
-// next takes what is to be written now. With nothing to write and no work there
-// is no writer any more.
-func (c *client) next(b []byte) ([]byte, work) {
+// next takes what is to be written now: a buffer, and the rest of its last packet if that is
+// large. With nothing to write and no work there is no writer any more.
+func (c *client) next(b []byte) (_, rest []byte, w work) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.out.charge.unshare(c.out.sending)
+	c.out.sending = nil
 	if c.out.parting {
 		c.out.writing = false
-		return b, work{}
+		return b, nil, w
 	}
 	b = c.fill(b)
-	w := work{close: c.out.closing}
+	rest, c.out.rest, w.close = c.out.rest, nil, c.out.closing
 	if !w.close {
 		w.marks = len(c.out.marking) > 0
 		w.read = len(b) < bufSize && c.mayRead()
@@ -103,15 +106,35 @@ func (c *client) next(b []byte) ([]byte, work) {
 	if w.close || len(b) == 0 && w == (work{}) {
 		c.out.writing, c.out.hung = false, w.close
 	}
-	return b, w
+	return b, rest, w
 }
 
-// send writes b. Nothing bounds the write itself: the sweeper cuts a connection
-// whose socket stays full.
+// appendLarge fills b with the beginning of data and leaves the rest to be written from where
+// it is, or each slow receiver would hold a copy. b is full then, so nothing comes in between.
+func (c *client) appendLarge(b, data []byte) []byte {
+	n := max(bufSize-len(b), 0)
+	c.out.sending, c.out.rest = data, data[n:]
+	c.share(data)
+	return append(b, data[:n]...)
+}
+
+// sendRest writes rest in parts, the end of each of which is progress.
+func (c *client) sendRest(rest []byte) bool {
+	for part := range slices.Chunk(rest, bufSize) {
+		if !c.send(part) {
+			return false
+		}
+	}
+	return true
+}
+
+// send writes b. Nothing bounds the write itself: the sweeper tells a slow client from
+// one that is gone.
 func (c *client) send(b []byte) bool {
-	c.writeSince.Store(c.b.tick.Load())
+	c.flow.writeSince.Store(c.b.tick.Load())
 	n, err := c.conn.Write(b)
-	c.writeSince.Store(0)
+	c.flow.written.Add(int64(n))
+	c.flow.writeSince.Store(0)
 	c.b.n.bytesOut.Add(int64(n))
 	if err == nil {
 		return true
@@ -246,24 +269,22 @@ func (c *client) mayLaunch(leased *bool) bool {
 
 // takeMessage appends m, unless the session's queue has given it up, and counts it.
 func (c *client) takeMessage(b []byte, m *message, gone bool, sent *[3]int) []byte {
-	c.out.queueBytes -= m.m.Size()
-	if gone {
-		return b
+	if !gone {
+		b = c.encode(b, m)
+		c.sent(m)
+		sent[m.qos]++
 	}
-	b = c.encode(b, m)
-	c.sent(m)
-	sent[m.qos]++
+	c.out.dequeued(m)
 	return b
 }
 
 // takeZero appends the next piece of QoS 0, and counts its messages.
 func (c *client) takeZero(b []byte, sent *int) []byte {
 	o := &c.out
-	p := o.zero.pop()
-	o.zeroCount -= p.n
-	o.zeroBytes -= p.size()
+	p := o.popZero()
 	c.b.stages.passed(c.b.stages.deliver, p.mark)
 	b, n := c.appendPiece(b, &p)
+	o.charge.unshare(p.data())
 	*sent += n
 	return b
 }
@@ -299,7 +320,7 @@ func (c *client) launch(m *message) bool {
 		if m.topic != nil {
 			c.settleTopic(m.topic)
 		}
-		o.queueBytes -= m.m.Size()
+		o.dequeued(m)
 		return false
 	}
 	resumed := m.id != 0
@@ -326,6 +347,9 @@ func (c *client) appendPiece(b []byte, p *piece) ([]byte, int) {
 		return b, 0
 	}
 	c.tellPiece(StepDelivered, p, "")
+	if len(p.frames) > bufSize {
+		return c.appendLarge(b, p.frames), p.n
+	}
 	if p.m == nil {
 		return append(b, p.frames...), p.n
 	}

@@ -90,7 +90,7 @@ type Limits struct {
 	ReceiveMaximum             int           `yaml:"receive_maximum" default:"1024" bounds:"1..65535" live:"for new connections" help:"QoS 1 and 2 messages that a client may have unacknowledged towards the node"`
 	MaxInflight                int           `yaml:"max_inflight" default:"1024" bounds:"1..65535" live:"for new connections" help:"QoS 1 and 2 messages that the node has unacknowledged towards one client"`
 	TopicAliasMaximum          int           `yaml:"topic_alias_maximum" default:"64" bounds:"0..65535" live:"for new connections" help:"topic aliases of one connection; 0: none"`
-	ClientBuffer               Size          `yaml:"client_buffer" default:"4MiB" live:"for new connections" help:"messages held in memory for one slow client"`
+	ClientBuffer               Size          `yaml:"client_buffer" default:"0" live:"for new connections" help:"messages held in memory for one slow client; 0: a share of the node's backlog, which is an eighth of limits.memory"`
 	MaxSubscriptions           int           `yaml:"max_subscriptions" default:"50000" bounds:"1.." live:"for new connections" help:"subscriptions of one session"`
 	MessageRate                int           `yaml:"message_rate" bounds:"0.." live:"for new connections" help:"messages a second that are read of one client, which waits when it sends more; 0: no limit"`
 	ByteRate                   Size          `yaml:"byte_rate" bounds:"..1TiB" zero:"no limit" live:"for new connections" help:"bytes of messages a second, likewise; 0: no limit"`
@@ -102,7 +102,7 @@ type Limits struct {
 	PersistentClientExpiration time.Duration `yaml:"persistent_client_expiration" seconds:"49710d" live:"for new connections" help:"longest life of a session without a connection; 0: as the client asks"`
 	UnauthenticatedConnections int           `yaml:"unauthenticated_connections" default:"1000" bounds:"1.." live:"for new connections" help:"connections that have not authenticated yet, in all"`
 	ConnectTimeout             time.Duration `yaml:"connect_timeout" default:"10s" bounds:"100ms..10m" live:"for new connections" help:"time from the connection to a complete CONNECT"`
-	StallTimeout               time.Duration `yaml:"stall_timeout" default:"30s" bounds:"1s.." live:"for new connections" help:"how long a client may leave its socket full"`
+	StallTimeout               time.Duration `yaml:"stall_timeout" default:"30s" bounds:"1s.." live:"for new connections" help:"how long a client may accept no data before it counts as stalled; it is then disconnected if it has no keep alive, or holds the most of a full backlog"`
 }
 
 // Auth is the cost of passwords, and what else proves who a client is.

@@ -169,8 +169,6 @@ func (t *ListenerTLS) check(v *validator, key string) {
 }
 
 func (c *Config) checkLimits(v *validator) {
-	l := &c.Limits
-	v.check(l.ClientBuffer >= l.MaxPacketSize, "limits.client_buffer is %s, less than limits.max_packet_size (%s): raise it", l.ClientBuffer, l.MaxPacketSize)
 	a := &c.Auth
 	v.check(a.Argon2Memory >= auth.MinMemory*KiB && a.Argon2Memory <= auth.MaxMemory*KiB, "auth.argon2_memory is %s: write %s to %s", a.Argon2Memory, auth.MinMemory*KiB, auth.MaxMemory*KiB)
 	a.JWT.check(v)

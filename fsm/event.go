@@ -158,8 +158,8 @@ type View interface {
 	Pos() session.Pos
 	// Queue appends to dst up to limit messages that the client's session is
 	// owed after the given position, in order, each once. Those whose QoS for this
-	// session is 0 are owed in some spans only (Claimed.Zero). It reads the store and
-	// may block on it.
+	// session is 0 are owed in some spans only (Claimed.Zero). It stops early once they
+	// have QueueReadBytes. It reads the store and may block on it.
 	Queue(dst []Queued, client string, after session.Pos, limit int) ([]Queued, error)
 	// Retained calls yield for each retained message whose topic matches filter
 	// and whose position is at or before upTo, in the order of the topics' keys

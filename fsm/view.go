@@ -54,6 +54,9 @@ type owedPosting struct {
 	sub *sub
 }
 
+// QueueReadBytes is the size of messages after which one call of View.Queue reads no more.
+const QueueReadBytes = 4 << 20
+
 // Queue implements View. A chunk costs one seek for each filter of the session
 // that has anything after the position.
 func (v *view) Queue(dst []Queued, client string, after session.Pos, limit int) ([]Queued, error) {
@@ -123,7 +126,7 @@ func (v *view) readQueue(dst []Queued, limit int) (_ []Queued, err error) {
 		return dst, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	for i := 0; i < len(v.postings) && limit > 0; {
+	for i, size := 0, 0; i < len(v.postings) && limit > 0 && size < QueueReadBytes; {
 		q := Queued{Pos: v.postings[i].pos}
 		for ; i < len(v.postings) && v.postings[i].pos == q.Pos; i++ {
 			q.Subscriptions = append(q.Subscriptions, v.postings[i].sub.Subscription)
@@ -141,6 +144,7 @@ func (v *view) readQueue(dst []Queued, limit int) (_ []Queued, err error) {
 		q.Message = messageOf(m)
 		dst = append(dst, q)
 		limit--
+		size += q.Message.Size()
 	}
 	return dst, nil
 }

@@ -36,7 +36,7 @@ func (n *Node) brokerConfig(c *configuration.Config) broker.Config {
 	return broker.Config{
 		MaxPacketSize: int(l.PacketSize(n.heap.limit)), ReceiveMaximum: l.ReceiveMaximum, MaxInflight: l.MaxInflight,
 		MaxSubscriptions: l.MaxSubscriptions, MaxQueuedBytes: int(l.ClientBuffer), TopicAliasMaximum: l.TopicAliasMaximum,
-		MaxLargePackets: int(min(n.heap.limit/largePart, 1<<40)), MaxBacklog: int(min(n.heap.limit/backlogPart, 1<<40)),
+		MaxLargePackets: int(min(n.heap.limit/largePart, 1<<40)), MaxBacklog: max(int(min(n.heap.limit/backlogPart, 1<<40)), 2*int(l.MaxPacketSize)),
 		MaxSessionExpiry: cmp.Or(uint32(l.PersistentClientExpiration/time.Second), session.Never), MaxKeepAlive: uint16(l.MaxKeepAlive / time.Second),
 		RetainedRate: l.RetainedRate, MessageRate: l.MessageRate, ByteRate: int(l.ByteRate), TopicLevels: l.TopicLevels,
 		RevealDenials: c.Auth.RevealDenials, ConnectTimeout: l.ConnectTimeout, UnservedTimeout: c.Drain.IsolatedAfter,

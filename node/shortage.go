@@ -21,7 +21,7 @@ import (
 const (
 	heavyPart   = 8    // a user with such a part of the limit has much
 	largePart   = 16   // of the limit is for large packets that are not whole yet
-	backlogPart = 8    // and this one for what waits for clients that read slowly
+	backlogPart = 8    // and this one for what waits for clients that read slowly, but room for two packets
 	allRefused  = 0.92 // of the limit
 	shortageAge = 5 * time.Second
 )

@@ -27,6 +27,8 @@ const (
 	QueueFull   = "queue_full"   // of a session, in the log
 	QueuesFull  = "queues_full"  // of all sessions together
 	BufferFull  = "buffer_full"  // of a connection, in memory
+	BacklogFull = "backlog_full" // of all connections together, in memory
+	Stalled     = "stalled"      // a client accepts no data
 	HungUp      = "hung_up"      // after the TLS handshake, without a CONNECT
 	ClosedTopic = "closed_topic" // begins with a dollar sign
 	Path        = "path"         // of a WebSocket
@@ -151,7 +153,11 @@ func moreWords(reason string) (kind, what, remedy string) {
 	case QueuesFull:
 		return KindQueue, "all queues together full, oldest messages dropped", "end sessions that nobody needs with mqcluster session end, or raise queue.total_messages and queue.total_bytes"
 	case BufferFull:
-		return KindQueue, "reads too slowly, messages dropped", "see what holds the client up; limits.client_buffer is what waits for it"
+		return KindQueue, "reads too slowly, messages dropped", "see what holds the client up, or give it a persistent session; limits.memory and limits.client_buffer bound what waits for it"
+	case BacklogFull:
+		return KindRoom, "held the most of a full backlog, disconnected", "see what holds the client up, or raise limits.memory, an eighth of which is for waiting messages"
+	case Stalled:
+		return KindProtocol, "stopped reading, disconnected", "see what holds the client up; a device that sleeps needs a keep alive longer than its sleep, and one without any has limits.stall_timeout"
 
 	case "memory", "listener_memory":
 		return KindRoom, "the node's memory is short", "give the node more memory, or raise limits.memory"

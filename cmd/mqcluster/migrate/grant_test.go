@@ -107,7 +107,7 @@ func TestImportPorts(t *testing.T) {
 		"listener 1883\nlistener 9883\n":                    "#  - kind: tcp\n#    address: \"0.0.0.0:9883\"",
 		"listener 1883\nlistener 1883 127.0.0.1\n":          "have the same address 127.0.0.1:1883",
 		"listener 1883 # plant\n":                           "address: \"0.0.0.0:1883\"",
-		"listener 1883\nmessage_size_limit 0\n":             "client_buffer: 16777216",
+		"listener 1883\nmessage_size_limit 0\n":             "max_packet_size: 16777216",
 		"listener 1883\nmax_packet_size 20\n":               "max_packet_size: 1024",
 		"listener 8883\ncertfile /nowhere\nkeyfile /none\n": "# Correct this listener and add it:",
 		"listener 8883\npsk_hint x\n":                       "kind: tls",

@@ -105,8 +105,6 @@ func (p *importPlan) limitsText() string {
 	add(limits.MaxInflight == 0, "max_inflight: %d", 65535)
 	add(limits.MaxKeepAlive > 0, "max_keep_alive: %ds", limits.MaxKeepAlive)
 	add(limits.MaxPacketSize > 0, "max_packet_size: %d", max(limits.MaxPacketSize, minPacket))
-	// One client's memory holds at least one packet.
-	add(limits.MaxPacketSize > int(configuration.Defaults().Limits.ClientBuffer), "client_buffer: %d", limits.MaxPacketSize)
 	add(limits.PersistentExpiration > 0, "persistent_client_expiration: %dh", limits.PersistentExpiration/3600)
 	if len(lines) == 0 {
 		return ""

@@ -1,0 +1,142 @@
+package broker
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/problems"
+)
+
+// flow tells a slow client from one that has stopped. The end of a write says little: the
+// kernel takes megabytes at once, and wakes a writer only when a third of them has gone. So
+// the sweeper asks the socket how much the peer has acknowledged.
+type flow struct {
+	writeSince atomic.Int64  // tick at which a write began; 0: none
+	written    atomic.Int64  // bytes since the socket was last seen to have sent everything
+	looked     atomic.Int64  // tick at which the socket was last asked
+	acked      atomic.Uint64 // bytes by then, plus 1, if more was waiting; otherwise 0
+	moved      atomic.Int64  // tick at which waiting data was last seen to move
+	partial    atomic.Bool   // the reader waits for the rest of a packet
+}
+
+// tcpState is what the kernel knows of a connection.
+type tcpState struct {
+	acked  uint64        // bytes that the peer has acknowledged
+	unsent bool          // data waits for the peer or the network to take it
+	quiet  time.Duration // since data last came
+}
+
+const (
+	// worthALook is how many bytes are written before the socket is asked about them.
+	worthALook = 4 << 10
+	// looksPerTimeout is how often it is asked within the shorter of the two timeouts.
+	looksPerTimeout = 16
+	// tcpPatience is about how long Linux retransmits by default before it gives up.
+	tcpPatience = 15 * time.Minute
+)
+
+// outwaitTCP keeps the kernel from giving up on a sleeping device before its keep alive does.
+func (c *client) outwaitTCP() {
+	if d := time.Duration(c.keepAlive); d > tcpPatience {
+		setUserTimeout(c.conn, d)
+	}
+}
+
+// checkAlive ends the connection of a client that is gone, as its keep alive says, or without
+// one, as StallTimeout says.
+func (c *client) checkAlive(now int64) {
+	var keepAlive int64
+	if c.ready.Load() {
+		keepAlive = c.keepAlive
+	}
+	c.look(now, keepAlive)
+	stalled := c.stalled(now)
+	switch {
+	case keepAlive == 0 && stalled:
+		c.b.m.stalled.Inc()
+		c.evict(problems.Stalled, "the client has accepted no data, and has no keep alive", "timeout", c.cfg.StallTimeout)
+	case keepAlive == 0, !c.lifeless(now, keepAlive):
+	case stalled || !c.busy.Load(): // a reader that waits for a stalled writer waits for the client
+		c.b.m.silent.Inc()
+		if c.flow.writeSince.Load() != 0 || c.flow.acked.Load() != 0 {
+			c.noteEnd(problems.Stalled, "the client has accepted no data, and its keep alive has expired")
+		}
+		c.shut(shutdown{reason: codec.ReasonKeepAliveTimeout, will: true}) // [MQTT-3.1.2-24]
+	}
+}
+
+// look notes whether data that had to wait for the client has moved. Data that never waited
+// proves nothing: a proxy, or the kernel of a hung device, acknowledges it too.
+func (c *client) look(now, keepAlive int64) {
+	f := &c.flow
+	written := f.written.Load()
+	if written < worthALook && f.writeSince.Load() == 0 && f.acked.Load() == 0 {
+		return
+	}
+	timeout := int64(c.cfg.StallTimeout)
+	if keepAlive != 0 {
+		timeout = min(timeout, keepAlive)
+	}
+	if now-f.looked.Load() < timeout/looksPerTimeout {
+		return
+	}
+	f.looked.Store(now)
+	s, known := tcpStateOf(c.conn)
+	if before := f.acked.Load(); known && before != 0 && s.acked >= before {
+		f.moved.Store(now)
+	}
+	if s.unsent {
+		f.acked.Store(s.acked + 1)
+		return
+	}
+	f.acked.Store(0)
+	f.written.Add(-written)
+}
+
+// stalled reports whether the socket is full and the client has accepted nothing for
+// StallTimeout. A connector may take as long as it likes.
+func (c *client) stalled(now int64) bool {
+	since := c.flow.writeSince.Load()
+	return since != 0 && c.door == nil && now-max(since, c.flow.moved.Load()) > int64(c.cfg.StallTimeout)
+}
+
+// blocked reports whether a write has lasted for more than a step of the sweeper.
+func (c *client) blocked() bool {
+	since := c.flow.writeSince.Load()
+	return since != 0 && c.b.tick.Load()-since > int64(sweepInterval)
+}
+
+// lifeless reports whether the client has shown no sign of life for longer than d. A device
+// that is busy with a large message, in either direction, cannot send a PINGREQ.
+func (c *client) lifeless(now, d int64) bool {
+	last := c.lastIn.Load()
+	if now-max(last, c.flow.moved.Load()) <= d {
+		return false
+	}
+	if !c.flow.partial.Load() {
+		return true
+	}
+	// TLS and WebSocket hand out nothing before a record or the buffer is complete.
+	s, known := tcpStateOf(c.conn)
+	if !known || int64(s.quiet) > d {
+		return true
+	}
+	c.lastIn.CompareAndSwap(last, now-int64(s.quiet))
+	return false
+}
+
+// evict disconnects a client for the messages that wait for it, and tells the operator.
+func (c *client) evict(reason, why string, detail ...any) {
+	c.noteEnd(reason, why, detail...)
+	c.shut(shutdown{reason: codec.ReasonQuotaExceeded, will: true, text: why})
+	if c.blocked() {
+		c.cutOff() // DISCONNECT would not get through, and the writer holds memory
+	}
+}
+
+// noteEnd reports why a client is disconnected. The log may block, and the caller must not.
+func (c *client) noteEnd(reason, why string, detail ...any) {
+	r := problems.Report{Reason: reason, User: c.user, Detail: append([]any{"err", why}, detail...), Line: "a client is disconnected, because it does not take its messages"}
+	c.b.wg.Go(func() { c.note(r) })
+}
