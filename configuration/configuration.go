@@ -100,8 +100,8 @@ type Limits struct {
 	Memory                     Size          `yaml:"memory" bounds:"32MiB.." zero:"a share of what there is" help:"memory of the process, near which new clients are refused; 0: three quarters of the machine's or the container's"`
 	MaxKeepAlive               time.Duration `yaml:"max_keep_alive" seconds:"65535s" live:"for new connections" help:"keep alive of clients that ask for a longer one or for none; 0: their choice"`
 	PersistentClientExpiration time.Duration `yaml:"persistent_client_expiration" seconds:"49710d" live:"for new connections" help:"longest life of a session without a connection; 0: as the client asks"`
-	UnauthenticatedConnections int           `yaml:"unauthenticated_connections" default:"1000" bounds:"1.." live:"for new connections" help:"connections that have not authenticated yet, in all"`
-	ConnectTimeout             time.Duration `yaml:"connect_timeout" default:"10s" bounds:"100ms..10m" live:"for new connections" help:"time from the connection to a complete CONNECT"`
+	UnauthenticatedConnections int           `yaml:"unauthenticated_connections" bounds:"0.." live:"for new connections" help:"connections that may be logging in at once, while further ones wait; 0: one for each 512KiB of limits.memory, 250 to 100000"`
+	ConnectTimeout             time.Duration `yaml:"connect_timeout" default:"90s" bounds:"100ms..10m" live:"for new connections" help:"time that a client has for its TLS and WebSocket handshakes, and again for its CONNECT"`
 	StallTimeout               time.Duration `yaml:"stall_timeout" default:"30s" bounds:"1s.." live:"for new connections" help:"how long a client may accept no data before it counts as stalled; it is then disconnected if it has no keep alive, or holds the most of a full backlog"`
 }
 

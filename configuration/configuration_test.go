@@ -31,8 +31,8 @@ func TestDefaultsAreValid(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Defaults()
-	if want.Limits.ConnectTimeout != 10*time.Second {
-		t.Error("a silent connection is to be closed in 10 s")
+	if want.Limits.ConnectTimeout != 90*time.Second {
+		t.Error("a slow modem is to have 90 s for its CONNECT, as with Mosquitto")
 	}
 	want.Mesh.Advertise = l.Mesh.Advertise // of this machine, if it has a route
 	want.Node.ID = "a"

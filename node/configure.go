@@ -111,7 +111,7 @@ func (n *Node) configure(c *configuration.Config) error {
 		}
 		n.deps.Level.Set(level)
 	}
-	n.ports.deps.Budget.SetMaxConns(c.Limits.UnauthenticatedConnections)
+	n.ports.deps.Budget.Resize(loginBudget(n.heap.limit, c.Limits.UnauthenticatedConnections))
 	n.ports.deps.Admission.SetMaxConnections(openFiles(&c.Limits).clients)
 	n.disk.Configure(c.Storage)
 	return n.access.Configure()

@@ -20,15 +20,28 @@ import (
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
+// What connections may hold that have not proved who they are.
 const (
-	// unauthenticatedBytes is how much all connections may have sent that have not proved
-	// who they are; with little memory it is a part of limits.memory, down to what a storm of
-	// handshakes needs. The node holds each byte of a CONNECT three times while that waits
-	// for the log.
-	unauthenticatedBytes = 64 << 20
-	unauthenticatedLeast = 4 << 20
-	unauthenticatedPart  = 32
+	// A place costs up to 64 KiB in a TLS handshake, and as much for those that wait for it. So
+	// a flood takes a quarter of the memory at most.
+	memoryPerPlace = 512 << 10
+	leastPlaces    = 250
+	mostPlaces     = 100_000
+	// What they may have sent. The node holds each byte of a CONNECT three times while that
+	// waits for the log.
+	bytesPerPlace = 16 << 10
+	leastBytes    = 4 << 20
 )
+
+// loginBudget returns the bounds of a listener.Budget for a memory limit, and
+// limits.unauthenticated_connections.
+func loginBudget(memory uint64, configured int) (places int, bytes int64) {
+	affordable := int(min(max(memory/memoryPerPlace, leastPlaces), mostPlaces))
+	places = cmp.Or(configured, affordable)
+	// Places beyond that still need the bytes of a handshake with a client certificate, or
+	// those that are nearly done would be closed.
+	return places, max(int64(affordable)*bytesPerPlace, int64(min(places, mostPlaces))*bytesPerPlace/4, leastBytes)
+}
 
 // brokerConfig is what the broker needs of a configuration.
 func (n *Node) brokerConfig(c *configuration.Config) broker.Config {
@@ -88,7 +101,7 @@ func (n *Node) openListeners(ctx context.Context) error {
 	c := n.Config()
 	n.ports.deps = listener.Deps{
 		Explain: mtls.Describe, Logger: n.log, Registerer: n.reg, Banned: n.access.Banned, Refused: n.access.Refused, Problems: n.problems,
-		Budget:    listener.NewBudget(c.Limits.UnauthenticatedConnections, int64(min(max(n.heap.limit/unauthenticatedPart, unauthenticatedLeast), unauthenticatedBytes))),
+		Budget:    listener.NewBudget(loginBudget(n.heap.limit, c.Limits.UnauthenticatedConnections)),
 		Admission: listener.NewAdmission(listener.AdmissionConfig{MaxConnections: openFiles(&c.Limits).clients, Short: n.refusesAll, Messages: n.broker.Messages, Urgent: n.lostMember}),
 	}
 	if err := n.reg.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

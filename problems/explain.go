@@ -35,6 +35,9 @@ const (
 	Origin      = "origin"       // likewise
 	Subprotocol = "subprotocol"  // likewise
 
+	WaitedForPlace     = "waited_for_place"     // among limits.unauthenticated_connections
+	WaitedForHandshake = "waited_for_handshake" // for a core, or for connected clients to be served
+
 	UnknownUser   = "unknown_user"
 	WrongPassword = "wrong_password"
 	SourceRefuses = "source_refuses" // the password or account of a user from a directory or service
@@ -169,6 +172,10 @@ func moreWords(reason string) (kind, what, remedy string) {
 		return KindRoom, "too many connections that have not logged in", "raise limits.unauthenticated_connections, or see who opens them"
 	case "inflight":
 		return KindRoom, "disconnected for more QoS 2 messages in flight than the Receive Maximum", "raise limits.receive_maximum or the user's limit, or have the client keep to it"
+	case WaitedForPlace:
+		return KindRoom, "had to wait behind other connections that have not logged in", "a reconnect storm ends by itself; else raise limits.unauthenticated_connections, or see who opens them"
+	case WaitedForHandshake:
+		return KindRoom, "had to wait behind other TLS handshakes", "a reconnect storm ends by itself; a node with more cores does more handshakes"
 	case "user_connections", "subscriptions", "shared_groups":
 		return KindRoom, "limit of " + strings.ReplaceAll(reason, "_", " ") + " reached", "raise the limit of the user or of the node, or have the client use less"
 	case "message_rate", "byte_rate":

@@ -1,7 +1,6 @@
 package listener
 
 import (
-	"errors"
 	"runtime"
 	"sync/atomic"
 )
@@ -15,7 +14,7 @@ type Admission struct {
 	short   func() bool
 	open    atomic.Int64
 	waiting atomic.Int64
-	turns   chan struct{}
+	cores   cores
 	begins  *pace // of connections, before their handshakes
 	ends    *pace
 }
@@ -43,7 +42,7 @@ func NewAdmission(c AdmissionConfig) *Admission {
 	if n <= 0 {
 		n = max(1, runtime.GOMAXPROCS(0)/2)
 	}
-	a := &Admission{short: c.Short, turns: make(chan struct{}, n), begins: newPace(c.Messages, 1), ends: newPace(c.Messages, endsForOne)}
+	a := &Admission{short: c.Short, cores: cores{free: n}, begins: newPace(c.Messages, 1), ends: newPace(c.Messages, endsForOne)}
 	a.begins.urgent = c.Urgent
 	a.SetMaxConnections(c.MaxConnections)
 	return a
@@ -62,13 +61,14 @@ func (a *Admission) Open() int { return int(a.open.Load()) }
 // Waiting is how many handshakes wait for a core.
 func (a *Admission) Waiting() int { return int(a.waiting.Load()) }
 
-// enter counts a connection, or says why it may not be.
-func (a *Admission) enter() (reason string) {
+// enter counts a connection, or says why it may not be. With swap it takes the place of one
+// that was closed for it and has yet to leave.
+func (a *Admission) enter(swap bool) (reason string) {
 	most := a.maxOpen.Load()
 	switch {
 	case a.short != nil && a.short():
 		return reasonMemory
-	case a.open.Add(1) > most && most > 0:
+	case a.open.Add(1) > most && most > 0 && !swap:
 		a.open.Add(-1)
 		return reasonNodeMax
 	}
@@ -76,44 +76,3 @@ func (a *Admission) enter() (reason string) {
 }
 
 func (a *Admission) leave() { a.open.Add(-1) }
-
-var errGone = errors.New("connection was closed while its handshake waited for a core")
-
-// turn is a connection's right to compute its handshake. It is given back while
-// the handshake waits for its client, so that a slow one holds up no other, and so
-// that a storm of handshakes leaves the other cores to connected
-// clients. Only the goroutine of the handshake uses it.
-type turn struct {
-	a    *Admission
-	slot *slot
-	gone func() bool
-	// begin waits until the handshake may begin, before the first turn; nil afterwards.
-	begin func()
-	has   bool
-}
-
-// take waits for a turn. The connection counts as one that waits for us, not for
-// its client.
-func (t *turn) take() error {
-	t.slot.busy(true)
-	t.a.waiting.Add(1)
-	if t.begin != nil {
-		t.begin()
-		t.begin = nil
-	}
-	t.a.turns <- struct{}{}
-	t.a.waiting.Add(-1)
-	t.has = true
-	if t.gone() {
-		return errGone
-	}
-	return nil
-}
-
-func (t *turn) giveBack() {
-	if t.has {
-		t.has = false
-		t.slot.busy(false)
-		<-t.a.turns
-	}
-}

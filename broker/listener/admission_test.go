@@ -94,5 +94,9 @@ func TestAdmissionHandshakesTakeTurns(t *testing.T) {
 	if most.Load() != 1 {
 		t.Errorf("%d handshakes computed at once, want 1", most.Load())
 	}
-	eventually(t, "nobody waits", func() bool { return a.Waiting() == 0 && len(a.turns) == 0 })
+	eventually(t, "nobody waits", func() bool {
+		a.cores.mu.Lock()
+		defer a.cores.mu.Unlock()
+		return a.Waiting() == 0 && a.cores.free == 1
+	})
 }

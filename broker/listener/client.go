@@ -39,6 +39,9 @@ func (c *client) run() {
 // greet returns what serves the client from here on, or nil if the connection is
 // over; nc is nil if it was none.
 func (c *client) greet() (nc net.Conn, rest func()) {
+	if !c.seat() {
+		return nil, nil
+	}
 	conn, info, err := c.open()
 	if err != nil {
 		c.fail(err)
@@ -220,8 +223,58 @@ func (c *client) tell(reason string, err error) {
 	c.note(r)
 }
 
-// open reads the PROXY header and shakes hands. All of it together has
-// HandshakeTimeout from accept.
+// seat gets the connection a place in the Budget, or refuses it. The PROXY header comes first,
+// so that the sources behind a balancer are told apart.
+func (c *client) seat() bool {
+	if c.set.trusts(c.raw.remote.Addr()) && !c.identify() {
+		return false
+	}
+	asked := time.Now()
+	s, err := c.l.deps.Budget.acquire(c.l.accepting, c.l.sourceOf(c), c.evict)
+	switch {
+	case errors.Is(err, errEvicted):
+		c.shut(reasonBudget)
+		return false
+	case err != nil:
+		c.shut(reasonShutdown)
+		return false
+	}
+	c.noteWait(problems.WaitedForPlace, time.Since(asked))
+	c.accepted, c.slot = time.Now(), s
+	c.raw.slot.Store(s)
+	return true
+}
+
+// identify reads the PROXY header, and reports whether the client that it names may go on.
+func (c *client) identify() bool {
+	if !c.l.deps.Budget.expect() {
+		c.shut(reasonBudget)
+		return false
+	}
+	defer c.l.deps.Budget.named()
+	timer := time.AfterFunc(c.set.HandshakeTimeout, func() { c.shut(reasonTimeout) })
+	defer timer.Stop()
+	if err := c.raw.readProxy(); err != nil {
+		c.fail(&stageError{reasonProxy, err})
+		return false
+	}
+	if c.l.banned(c) {
+		c.fail(&stageError{reasonBanned, errBanned})
+		return false
+	}
+	return true
+}
+
+// longWait is how long a connection may wait for this node before that is a problem.
+const longWait = 2 * time.Second
+
+func (c *client) noteWait(reason string, waited time.Duration) {
+	if waited >= longWait {
+		c.note(problems.Report{Reason: reason, Line: "a client had to wait", Detail: []any{"waited", waited.Round(100 * time.Millisecond)}})
+	}
+}
+
+// open shakes hands, within HandshakeTimeout.
 func (c *client) open() (net.Conn, Info, error) {
 	timer := time.AfterFunc(time.Until(c.accepted.Add(c.set.HandshakeTimeout)), func() { c.shut(reasonTimeout) })
 	defer timer.Stop()
@@ -237,14 +290,6 @@ func (c *client) open() (net.Conn, Info, error) {
 	}
 
 	var nc net.Conn = c.raw
-	if c.set.trusts(c.raw.remote.Addr()) {
-		if err := c.raw.readProxy(); err != nil {
-			return nil, Info{}, &stageError{reasonProxy, err}
-		}
-		if c.l.banned(c) {
-			return nil, Info{}, &stageError{reasonBanned, errBanned}
-		}
-	}
 	info := Info{
 		Listener: c.set.Name, At: c.l.at, Remote: c.raw.remote, Protocol: c.set.Kind,
 		Greeted: c.slot.greeted, Authenticated: c.authenticated,
@@ -290,6 +335,7 @@ func (c *client) shake(begin func()) (*tls.Conn, error) {
 	c.raw.turn = &turn{a: c.l.deps.Admission, slot: c.slot, gone: c.refused.Load, begin: begin}
 	defer func() {
 		c.raw.turn.giveBack()
+		c.noteWait(problems.WaitedForHandshake, c.raw.turn.waited)
 		c.raw.turn = nil
 	}()
 	tc := tls.Server(c.raw, cfg)

@@ -38,8 +38,8 @@ type Config struct {
 	// one second's worth.
 	ConnectRate  float64
 	ConnectBurst int
-	// HandshakeTimeout is how long a connection has from accept to the end of
-	// its PROXY header, TLS and WebSocket handshakes.
+	// HandshakeTimeout is how long a connection has for its PROXY header, and then, once it
+	// has a place in the Budget, for its TLS and WebSocket handshakes.
 	HandshakeTimeout time.Duration
 	// ProxyFrom are the networks whose connections must open with a PROXY header, version 1 or 2. From all others such a
 	// header is garbage.

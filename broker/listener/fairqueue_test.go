@@ -8,76 +8,66 @@ import (
 	"time"
 )
 
-// Sources take turns, those of one keep their order, and who leaves is not called.
-func TestLine(t *testing.T) {
-	a, b, c := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), netip.Addr{}
-	var l fairQueue
-	type one struct {
-		name string
-		turn chan struct{}
+func callAll(q *fairQueue[string]) (got []string) {
+	for q.n > 0 {
+		got = append(got, q.call())
 	}
-	var all []one
-	join := func(name string, source netip.Addr) chan struct{} {
-		all = append(all, one{name, l.join(source)})
-		return all[len(all)-1].turn
-	}
-	join("a1", a)
-	gone := join("a2", a)
-	join("a3", a)
-	only := join("b1", b)
-	join("c1", c)
-	join("c2", c)
-	if !l.leave(a, gone) || l.leave(a, gone) || !l.leave(b, only) || l.n != 4 {
-		t.Fatalf("%d wait, want 4", l.n)
-	}
-	var got []string
-	for l.n > 0 {
-		l.call()
-		for _, o := range all {
-			select {
-			case <-o.turn:
-				if !slices.Contains(got, o.name) {
-					got = append(got, o.name)
-				}
-			default:
-			}
-		}
-	}
-	if want := []string{"a1", "c1", "a3", "c2"}; !slices.Equal(got, want) {
-		t.Errorf("called %v, want %v", got, want)
-	}
-	if len(l.turns) != 0 || len(l.waiting) != 0 {
-		t.Errorf("left: %v", l)
-	}
+	return got
 }
 
-// Who comes behind a thousand of one source waits for one of them, and not for all.
-func TestBudgetTurns(t *testing.T) {
+// Sources take turns, those of one keep their order, and who leaves is not called.
+func TestLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBudget(2*crowd, 1<<20)
-		many, other := netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("192.0.2.1")
-		take := func(source netip.Addr) {
-			if s, err := b.acquire(t.Context(), source, func(error) {}); err == nil {
-				s.busy(true)
-				s.busy(false)
-			}
+		a, b, c := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2"), netip.Addr{}
+		var q fairQueue[string]
+		q.join(a, "a1")
+		gone := q.join(a, "a2")
+		q.join(a, "a3")
+		only := q.join(b, "b1")
+		q.join(c, "c1")
+		q.join(c, "c2")
+		if !q.leave(gone) || q.leave(gone) || !q.leave(only) || q.n != 4 {
+			t.Fatalf("%d wait, want 4", q.n)
 		}
-		for range 1000 {
-			if b.hasRoom(many) {
-				go take(many)
-			}
+		if got, want := callAll(&q), []string{"a1", "c1", "a3", "c2"}; !slices.Equal(got, want) {
+			t.Errorf("called %v, want %v", got, want)
+		}
+		if q.turns.Len() != 0 || len(q.lines) != 0 {
+			t.Errorf("%d turns and %d lines are left", q.turns.Len(), len(q.lines))
+		}
+	})
+}
+
+func TestOverloadedLineServesBothEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var q fairQueue[string]
+		for _, name := range []string{"1", "2", "3", "4", "5"} {
+			q.join(netip.Addr{}, name)
+			time.Sleep(2 * overdue)
+		}
+		if got, want := callAll(&q), []string{"5", "1", "4", "2", "3"}; !slices.Equal(got, want) {
+			t.Errorf("called %v, want %v", got, want)
+		}
+	})
+}
+
+// Handshakes that have begun get a core first, but cannot starve new ones.
+func TestCoresPreferBegunHandshakes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c cores
+		order := make(chan bool, 2*freshEvery)
+		for i := range cap(order) {
+			go func() {
+				c.take(netip.Addr{}, i > 0)
+				order <- i > 0
+			}()
 			synctest.Wait()
 		}
-		if b.queue.n > inLine*b.maxConns+1 {
-			t.Errorf("%d wait", b.queue.n)
-		}
-		if !b.hasRoom(other) {
-			t.Error("another source may not wait")
-		}
-		began := time.Now()
-		take(other)
-		if took := time.Since(began); took > evictAfter {
-			t.Errorf("it took %v", took)
+		for i := range cap(order) {
+			c.giveBack()
+			if begun := <-order; begun == (i == freshEvery-1) {
+				t.Errorf("call %d: begun is %v", i, begun)
+			}
 		}
 	})
 }

@@ -128,6 +128,14 @@ func (h *harness) refused(reason string) float64 {
 	return h.metric("mqcluster_listener_refused_total", reason)
 }
 
+// noted reports whether the problems have reason for source.
+func (h *harness) noted(reason, source string) (found bool) {
+	for e := range h.problems.Entries {
+		found = found || e.Reason == reason && e.Source == source
+	}
+	return found
+}
+
 func (h *harness) metric(name, reason string) float64 {
 	fs, err := h.reg.Gather()
 	if err != nil {

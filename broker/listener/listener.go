@@ -34,8 +34,8 @@ type Info struct {
 	TLS *tls.ConnectionState
 	// Protocol is Config.Kind: tcp, tls, ws or wss.
 	Protocol string
-	// Accepted is when the connection was accepted: the time that it has to send
-	// CONNECT runs from here.
+	// Accepted is when the connection was accepted, plus the time that it waited for a
+	// place and to begin its handshake.
 	Accepted time.Time
 	// Greeted is to be called when a whole CONNECT came: from then on the
 	// connection is not closed to make room for another that is not
@@ -115,7 +115,10 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Listener, error) {
 	if err := l.Configure(cfg, deps.Service); err != nil {
 		return nil, err
 	}
-	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", cfg.Address)
+	// No TCP keep-alive probes, which Go sends by default. They drain batteries and drop a
+	// sleeping modem, and it is for the MQTT keep alive to say when a client is gone, or with 0
+	// that it never is [MQTT-3.1.2-22].
+	ln, err := (&net.ListenConfig{KeepAlive: -1}).Listen(ctx, "tcp", cfg.Address)
 	if err != nil {
 		return nil, bindError(&cfg, err)
 	}
@@ -224,7 +227,9 @@ func (l *Listener) run() {
 			set := l.now.Load()
 			set.metrics.acceptErrors.Inc()
 			set.log.Warn("cannot accept connections: raise the limit of open files if that is the cause", "err", err, "retry", backoff)
-			if waitFor(l.accepting, nil, backoff) != nil {
+			select {
+			case <-time.After(backoff):
+			case <-l.accepting.Done():
 				return
 			}
 			backoff = min(2*backoff, mostBackoff)
@@ -235,7 +240,7 @@ func (l *Listener) run() {
 	}
 }
 
-// admit gives an accepted connection its place or closes it.
+// admit starts to serve an accepted connection or closes it.
 func (l *Listener) admit(tc *net.TCPConn) {
 	c := &client{l: l, set: l.now.Load(), accepted: time.Now(), raw: &tcpConn{TCPConn: tc, remote: remoteOf(tc), ends: l.deps.Admission.ends}}
 	if l.banned(c) && !c.set.trusts(c.raw.remote.Addr()) {
@@ -246,30 +251,17 @@ func (l *Listener) admit(tc *net.TCPConn) {
 		c.shut(reasonRate)
 		return
 	}
-	if reason := l.enter(c); reason != "" {
+	reason := l.enter(c, false)
+	if reason == reasonNodeMax && l.deps.Budget.displace(l.sourceOf(c)) {
+		reason = l.enter(c, true)
+	}
+	if reason != "" {
 		c.shut(reason)
 		return
 	}
 	c.set.metrics.open.Inc()
-	source := l.sourceOf(c)
-	if !l.deps.Budget.hasRoom(source) {
-		c.shut(reasonBudget)
-		c.finish()
-		return
-	}
 	// Nobody waits where others are accepted: those of one source would keep the rest out.
-	l.clients.Go(func() {
-		s, err := l.deps.Budget.acquire(l.accepting, source, c.evict)
-		if err != nil {
-			c.shut(reasonShutdown)
-			c.finish()
-			return
-		}
-		c.accepted = time.Now()
-		c.slot = s
-		c.raw.slot.Store(s)
-		c.run()
-	})
+	l.clients.Go(c.run)
 }
 
 // banned reports whether the connection's address is.
@@ -278,7 +270,7 @@ func (l *Listener) banned(c *client) bool {
 }
 
 // sourceOf is whose the connection is, as far as the Budget tells sources apart:
-// nobody's where a balancer stands for many.
+// nobody's until a balancer's PROXY header has named the client.
 func (l *Listener) sourceOf(c *client) netip.Addr {
 	if a := c.raw.remote.Addr(); !c.set.trusts(a) {
 		return problems.Source(a)
@@ -287,13 +279,13 @@ func (l *Listener) sourceOf(c *client) netip.Addr {
 }
 
 // enter counts the connection, or says why it may not be.
-func (l *Listener) enter(c *client) (reason string) {
+func (l *Listener) enter(c *client, swap bool) (reason string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if most := c.set.MaxConnections; most > 0 && len(l.conns) >= most {
 		return reasonMax
 	}
-	if reason := l.deps.Admission.enter(); reason != "" {
+	if reason := l.deps.Admission.enter(swap); reason != "" {
 		return reason
 	}
 	l.conns[c] = struct{}{}

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/mqcluster/mqcluster/problems"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -140,28 +142,102 @@ func TestHandshakeBytesAreBounded(t *testing.T) {
 	eventually(t, "refused", func() bool { return web.refused(reasonTooMuch) == 1 })
 }
 
-// A flood of silent connections cannot keep a client out, and holds no more
-// than its places.
+// A flood of silent connections cannot keep a client out, and holds no more than its places.
+// That is also so behind a balancer, and when it takes all connections of the node.
 func TestHandshakeFloodIsBounded(t *testing.T) {
-	server, client := settings(t)
-	var most atomic.Int64
-	h := open(t, Config{Kind: KindTLS}, func(h *harness, d *Deps) {
-		h.budget = NewBudget(10, 1<<20)
-		d.TLS = func() *tls.Config {
-			n, _ := h.budget.Used()
-			most.Store(max(most.Load(), int64(n)))
-			return server
-		}
-	})
-	for range 15 {
-		h.dial(t)
+	const places, flood = 2 * crowd, 3 * crowd
+	for name, tt := range map[string]struct {
+		proxy   []netip.Prefix
+		nodeMax int
+	}{"direct": {}, "balancer": {proxy: networks("127.0.0.0/8")}, "full node": {nodeMax: flood}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server, client := settings(t)
+			var most atomic.Int64
+			a := NewAdmission(AdmissionConfig{MaxConnections: tt.nodeMax})
+			h := open(t, Config{Kind: KindTLS, HandshakeTimeout: time.Hour, ProxyFrom: tt.proxy}, func(h *harness, d *Deps) {
+				h.budget, d.Admission = NewBudget(places, 1<<20), a
+				d.TLS = func() *tls.Config {
+					n, _ := h.budget.Used()
+					most.Store(max(most.Load(), int64(n)))
+					return server
+				}
+			})
+			dial := func(from, behind string) (net.Conn, error) {
+				d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
+				c, err := d.DialContext(t.Context(), "tcp", h.Addr().String())
+				if err != nil {
+					return nil, err
+				}
+				t.Cleanup(func() { _ = c.Close() })
+				if tt.proxy != nil {
+					_, err = fmt.Fprintf(c, "PROXY TCP4 %s 192.0.2.9 1000 8883\r\n", behind)
+				}
+				return c, errors.Join(err, c.SetDeadline(time.Now().Add(10*time.Second)))
+			}
+			for range flood {
+				if _, err := dial("127.0.0.2", "198.51.100.1"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			eventually(t, "the flood is in", func() bool { n, _ := h.budget.Used(); return n == places && a.Open() == flood })
+			from, evicted := "127.0.0.1", "127.0.0.2"
+			if tt.proxy != nil {
+				from, evicted = "127.0.0.2", "198.51.100.1"
+			}
+			// A full node refuses it until the flood has been silent for crowdAfter.
+			eventually(t, "a client is in", func() bool {
+				c, err := dial(from, "192.0.2.1")
+				return err == nil && tls.Client(c, client).Handshake() == nil
+			})
+			eventually(t, "the eviction is a problem", func() bool { return h.noted("listener_budget", evicted) })
+			if most.Load() > places {
+				t.Errorf("%d at once", most.Load())
+			}
+		})
 	}
-	c := tls.Client(h.dial(t), client)
-	echo(t, c, "hello")
-	// One that has made room is counted when its own goroutine has seen it.
-	eventually(t, "one made room", func() bool { return h.refused(reasonBudget) > 0 })
-	if most.Load() > 10 {
-		t.Errorf("%d at once", most.Load())
+}
+
+// A connection that waits long for a place gets in, and its wait is a problem.
+func TestWaitIsNoted(t *testing.T) {
+	t.Parallel()
+	h := open(t, Config{Kind: KindTCP}, func(h *harness, _ *Deps) { h.budget = NewBudget(1, 1<<20) })
+	s, _ := take(t, h.budget)
+	c := h.dial(t)
+	eventually(t, "it waits", func() bool { return waiting(h.budget) == 1 })
+	time.AfterFunc(longWait, s.release)
+	echo(t, c, "in")
+	if !h.noted(problems.WaitedForPlace, "127.0.0.1") {
+		t.Error("the wait is not among the problems")
+	}
+}
+
+// TCP sends no probes of its own, with any kind of listener.
+func TestNoTCPKeepAlive(t *testing.T) {
+	server, _ := settings(t)
+	for _, kind := range []string{KindTCP, KindTLS, KindWS, KindWSS} {
+		h := open(t, Config{Kind: kind, HandshakeTimeout: time.Hour}, withTLS(server))
+		h.dial(t)
+		var raw *tcpConn
+		eventually(t, "accepted", func() bool {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			for c := range h.conns {
+				raw = c.raw
+			}
+			return raw != nil
+		})
+		socket, err := raw.SyscallConn()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := socket.Control(func(fd uintptr) {
+			if on, err := syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_KEEPALIVE); on != 0 || err != nil {
+				t.Errorf("%s: SO_KEEPALIVE is %d, %v", kind, on, err)
+			}
+		}); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

@@ -22,11 +22,11 @@ type pace struct {
 	weight   float64     // how many of what it paces cost as much as one handshake
 
 	mu      sync.Mutex
-	queue   fairQueue // connections that wait
-	tokens  float64   // how many may begin at once
-	rate    float64   // a second
-	least   float64   // of rate, while connections wait; else 0
-	filled  time.Time // when tokens were counted last
+	queue   fairQueue[chan struct{}] // connections that wait
+	tokens  float64                  // how many may begin at once
+	rate    float64                  // a second
+	least   float64                  // of rate, while connections wait; else 0
+	filled  time.Time                // when tokens were counted last
 	running bool
 	rested  time.Time // when none waited any more
 
@@ -89,7 +89,8 @@ func (p *pace) wait(source netip.Addr, done <-chan struct{}) time.Duration {
 		p.mu.Unlock()
 		return 0
 	}
-	turn := p.queue.join(source)
+	turn := make(chan struct{})
+	w := p.queue.join(source, turn)
 	if !p.running {
 		p.running = true
 		if began.Sub(p.rested) > paceRest {
@@ -102,7 +103,7 @@ func (p *pace) wait(source netip.Addr, done <-chan struct{}) time.Duration {
 	case <-turn:
 	case <-done:
 		p.mu.Lock()
-		p.queue.leave(source, turn)
+		p.queue.leave(w)
 		p.mu.Unlock()
 	}
 	return time.Since(began)
@@ -135,10 +136,10 @@ func (p *pace) run() {
 		p.fill(now)
 		for p.queue.n > 0 && p.tokens >= 1 {
 			p.tokens--
-			p.queue.call()
+			close(p.queue.call())
 		}
 		if p.queue.n == 0 {
-			p.running, p.queue, p.rested, p.least = false, fairQueue{}, now, 0
+			p.running, p.rested, p.least = false, now, 0
 			p.mu.Unlock()
 			return
 		}

@@ -40,7 +40,7 @@ func TestLimitsChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := NewBudget(1, 1<<20)
 		_, first := take(t, b)
-		b.SetMaxConns(2)
+		b.Resize(2, 1<<20)
 		start := time.Now()
 		take(t, b)
 		if time.Since(start) > 0 || first.why != nil {

@@ -241,14 +241,14 @@ func TestAnnouncedSize(t *testing.T) {
 }
 
 // TestSilentConnections opens connections that say nothing, or not enough, and
-// expects that each is closed ten seconds after it was opened.
+// expects that each is closed after limits.connect_timeout.
 func TestSilentConnections(t *testing.T) {
 	t.Parallel()
 	var ws, wss string
 	c := newListening(t, 1, func(n *Node) []string {
 		ws, wss = freeAddress(t), freeAddress(t)
 		return []string{"--listener", "tls,address=" + n.TLS, "--listener", "tcp,allow_plaintext=true,address=" + n.Plain,
-			"--listener", "ws,allow_plaintext=true,address=" + ws, "--listener", "wss,address=" + wss}
+			"--listener", "ws,allow_plaintext=true,address=" + ws, "--listener", "wss,address=" + wss, "--limits.connect-timeout", "10s"}
 	})
 	n := c.Nodes[0]
 	connect := rawmqtt.Connect{Version: 5, ClientID: "silent", CleanStart: true}.Packet()
