@@ -97,23 +97,26 @@ func (c *client) noteEnd(up bool) (kicked bool) {
 	return kicked
 }
 
+// begin connects. Only first connections take turns: after an outage all clients come at once.
+func (c *client) begin(ctx context.Context, first bool) error {
+	if first {
+		select {
+		case c.w.openers <- struct{}{}:
+			defer func() { <-c.w.openers }()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if err := c.w.hellos.Wait(ctx); err != nil {
+		return err
+	}
+	return c.connect(ctx)
+}
+
 // connection is one connection from its dial to its end; up tells whether it came
 // to serve. down is when the last one ended.
 func (c *client) connection(ctx context.Context, down time.Time) (up bool, err error) {
-	turns := c.w.returners
-	if down.IsZero() {
-		turns = c.w.openers
-	}
-	select {
-	case turns <- struct{}{}:
-	case <-ctx.Done():
-		return false, ctx.Err()
-	}
-	if err = c.w.hellos.Wait(ctx); err == nil {
-		err = c.connect(ctx)
-	}
-	<-turns
-	if err != nil {
+	if err := c.begin(ctx, down.IsZero()); err != nil {
 		return false, err
 	}
 	c.w.served(c, down)

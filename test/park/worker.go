@@ -62,12 +62,8 @@ const (
 	clientGarbage = 128 << 10
 )
 
-// So many first connections, and later ones, a generator has under way at a time. With thousands,
-// each of their steps would wait seconds for the others', and the nodes take them for silent.
-const (
-	openers   = 16
-	returners = 1000
-)
+// openers is how many first connections a generator has under way at a time.
+const openers = 16
 
 // hellosPerSecond is how many handshakes a generator begins: more than the balancers let in,
 // so that nobody waits for it. All at once would take what thousands of devices compute
@@ -114,13 +110,13 @@ type outage struct {
 
 // worker runs the clients of one generator process.
 type worker struct {
-	order              *order
-	clients            []*client
-	topics             []string // by stream
-	openers, returners chan struct{}
-	hellos             *rate.Limiter
-	spread             func() error // ends crowd
-	wg                 sync.WaitGroup
+	order   *order
+	clients []*client
+	topics  []string // by stream
+	openers chan struct{}
+	hellos  *rate.Limiter
+	spread  func() error // ends crowd
+	wg      sync.WaitGroup
 
 	start                       atomic.Int64 // Unix nanoseconds, 0: not yet
 	halted                      atomic.Bool
@@ -225,7 +221,7 @@ func (w *worker) tidy() {
 
 // open makes the clients and starts them.
 func (w *worker) open(ctx context.Context, o *order) error {
-	w.order, w.openers, w.returners = o, make(chan struct{}, openers), make(chan struct{}, returners)
+	w.order, w.openers = o, make(chan struct{}, openers)
 	w.hellos = rate.NewLimiter(hellosPerSecond, hellosPerSecond/20)
 	roots, err := rootsOf(o.Roots)
 	if err != nil {
