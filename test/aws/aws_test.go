@@ -97,7 +97,7 @@ func (s *site) judgeNetwork() {
 	attributes := s.cloud.Attributes()
 	for key, value := range map[string]string{
 		"load_balancing.cross_zone.enabled": "true", "proxy_protocol_v2.enabled": "true", "preserve_client_ip.enabled": "false",
-		"tcp.idle_timeout.seconds": "3600", "target_health_state.unhealthy.connection_termination.enabled": "false",
+		"tcp.idle_timeout.seconds": "6000", "target_health_state.unhealthy.connection_termination.enabled": "false",
 		"target_health_state.unhealthy.draining_interval_seconds": "60",
 	} {
 		// That of the target group defers to that of the balancer.

@@ -193,7 +193,7 @@ variable "max_keep_alive" {
 variable "idle_timeout" {
   description = "After how many seconds of silence the balancer ends a connection, 6000 at most."
   type        = number
-  default     = 3600
+  default     = 6000
 
   validation {
     condition     = var.idle_timeout >= 60 && var.idle_timeout <= 6000 && floor(var.idle_timeout) == var.idle_timeout

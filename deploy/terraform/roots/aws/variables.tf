@@ -127,7 +127,7 @@ variable "max_keep_alive" {
 variable "idle_timeout" {
   description = "After how many seconds of silence the balancer ends a connection."
   type        = number
-  default     = 3600
+  default     = 6000
 }
 
 variable "settings" {
