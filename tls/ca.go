@@ -284,7 +284,7 @@ func (ca *CA) sign(l leaf, pub crypto.PublicKey, now time.Time) (*x509.Certifica
 		NotBefore:             begin,
 		NotAfter:              end,
 		URIs:                  []*url.URL{l.entity.uri()},
-		DNSNames:              l.dns,
+		DNSNames:              withAddresses(l.dns, l.ips),
 		IPAddresses:           l.ips,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           l.usages,

@@ -168,9 +168,30 @@ func checkHostName(name string) error {
 	return nil
 }
 
+// withAddresses returns the DNS names of a certificate for hosts and ips. Mbed TLS 2 ignores IP
+// entries and compares what was dialled with the DNS names, so addresses are written there too.
+// They come last, for verifiers that stop at a name that they find malformed. No device dials
+// ::1, which would put a colon into every node's names.
+func withAddresses(hosts []string, ips []net.IP) []string {
+	names := slices.Clone(hosts)
+	for _, ip := range ips {
+		if !ip.Equal(net.IPv6loopback) {
+			names = append(names, ip.String())
+		}
+	}
+	return names
+}
+
+// hostsIn are the DNS names in a certificate, without those that repeat one of its addresses.
+func hostsIn(cert *x509.Certificate) []string {
+	return slices.DeleteFunc(append([]string{}, cert.DNSNames...), func(name string) bool {
+		return slices.ContainsFunc(cert.IPAddresses, net.ParseIP(name).Equal)
+	})
+}
+
 // namesIn are the host names and addresses in a certificate.
 func namesIn(cert *x509.Certificate) []string {
-	names := slices.Clone(cert.DNSNames)
+	names := hostsIn(cert)
 	for _, ip := range cert.IPAddresses {
 		names = append(names, ip.String())
 	}

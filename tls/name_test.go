@@ -1,7 +1,9 @@
 package mtls
 
 import (
+	"crypto/x509"
 	"net/url"
+	"slices"
 	"testing"
 	"time"
 
@@ -57,4 +59,32 @@ func FuzzParseEntity(f *testing.F) {
 			t.Errorf("%q is %+v, and written again %+v, %v", s, e, back, err)
 		}
 	})
+}
+
+// Addresses are DNS names too, for Mbed TLS 2. They are listed once, and a renewal from what is
+// listed gives the same names.
+func TestAddressesAreAlsoDNSNames(t *testing.T) {
+	ca := newCA(t, testCluster)
+	names := []string{"192.0.2.7", "mqtt.example.org", "2001:db8::7"}
+	for range 2 {
+		pem, _, err := ca.Issue(Profile{Kind: KindServer, Names: names}, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		cert := parseOne(t, pem)
+		if want := []string{"mqtt.example.org", "192.0.2.7", "2001:db8::7"}; !slices.Equal(cert.DNSNames, want) || !slices.Equal(namesIn(cert), want) {
+			t.Errorf("DNS names %v, listed %v, want %v", cert.DNSNames, namesIn(cert), want)
+		}
+		roots := x509.NewCertPool()
+		roots.AddCert(ca.Certificate())
+		for name, valid := range map[string]bool{"mqtt.example.org": true, "192.0.2.7": true, "2001:db8::7": true, "192.0.2.8": false} {
+			if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); (err == nil) != valid {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		s := Summarize(cert)
+		if names = slices.Concat(s.DNSNames, s.Addresses); len(names) != 3 {
+			t.Errorf("the summary has %v", names)
+		}
+	}
 }

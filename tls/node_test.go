@@ -57,7 +57,7 @@ func TestRequestChoosesNothing(t *testing.T) {
 		got.URIs = append(got.URIs, u.String())
 	}
 	want := summary{
-		CN: "n1", DNS: []string{"localhost", "broker.park.example"}, IPs: []string{"127.0.0.1", "::1", "10.0.0.1"},
+		CN: "n1", DNS: []string{"localhost", "broker.park.example", "127.0.0.1", "10.0.0.1"}, IPs: []string{"127.0.0.1", "::1", "10.0.0.1"},
 		URIs: []string{"mqcluster://park/node/n1"}, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		NotAfter: now.Add(DefaultNodeLifetime).UTC(),
 	}

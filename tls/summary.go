@@ -34,7 +34,7 @@ func Summarize(cert *x509.Certificate) Summary {
 	s := Summary{
 		Subject: cert.Subject.String(), Issuer: cert.Issuer.String(), Serial: Serial(cert),
 		NotBefore: cert.NotBefore, NotAfter: cert.NotAfter,
-		DNSNames: append([]string{}, cert.DNSNames...), Addresses: []string{}, Usages: []string{},
+		DNSNames: hostsIn(cert), Addresses: []string{}, Usages: []string{},
 		Key: keyName(cert),
 	}
 	sum := sha256.Sum256(cert.Raw)

@@ -9,10 +9,12 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // brokerError is a refusal by the broker.
@@ -95,10 +97,8 @@ func (d *Dialer) Explain(err error) error {
 	case errors.As(err, &authority):
 		return fmt.Errorf("the certificate of %s is of an authority that is not trusted: give the cluster's with --cafile (mqcluster cert ca prints it)", address)
 	case errors.As(err, &name):
-		names := append([]string(nil), name.Certificate.DNSNames...)
-		for _, ip := range name.Certificate.IPAddresses {
-			names = append(names, ip.String())
-		}
+		s := mtls.Summarize(name.Certificate)
+		names := slices.Concat(s.DNSNames, s.Addresses)
 		return fmt.Errorf("name %s is not among the certificate's names (%s): connect by one of them, or add it to server_names of the nodes",
 			d.tls.ServerName, strings.Join(names, ", "))
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
