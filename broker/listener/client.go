@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"runtime/debug"
 	"sync/atomic"
@@ -188,9 +189,9 @@ func (c *client) fail(err error) {
 	if !c.refused.Load() {
 		c.tell(reason, err)
 	}
-	if e, ok := errors.AsType[*net.OpError](err); ok && e.Op == "remote error" {
-		// The client ended the handshake by an alert. That is no scan: a whole site does so
-		// while our certificate is not valid.
+	if e, ok := errors.AsType[*net.OpError](err); ok && e.Op != "local error" || gone(err) || errors.Is(err, io.ErrUnexpectedEOF) {
+		// The client gave up, or the link did. That is no scan: a whole site does so while its
+		// link stalls, and by an alert while our certificate is not valid.
 		c.first(reason)
 		return
 	}

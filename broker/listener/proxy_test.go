@@ -105,8 +105,8 @@ func TestBalancerIsToldOf(t *testing.T) {
 	}
 }
 
-// TestClientRefusesUs: a client that does not take our certificate is counted and is no
-// scan, for which its whole site would be banned; one that speaks no TLS is.
+// TestClientRefusesUs: a client that does not take our certificate, or gives up, is counted
+// and is no scan, for which its whole site would be banned; one that speaks no TLS is.
 func TestClientRefusesUs(t *testing.T) {
 	server, _ := settings(t)
 	told := make(chan string, 10)
@@ -119,8 +119,12 @@ func TestClientRefusesUs(t *testing.T) {
 		t.Fatal("the client takes a certificate of nobody")
 	}
 	eventually(t, "the first is counted", func() bool { return h.refused(reasonTLS) == 1 })
-	_, _ = io.WriteString(h.dial(t), "GET / HTTP/1.1\r\n\r\n")
+	tired := h.dial(t)
+	_, _ = tired.Write([]byte{22, 3, 1, 0, 200, 1}) // the start of a ClientHello
+	_ = tired.Close()
 	eventually(t, "the second is counted", func() bool { return h.refused(reasonTLS) == 2 })
+	_, _ = io.WriteString(h.dial(t), "GET / HTTP/1.1\r\n\r\n")
+	eventually(t, "the third is counted", func() bool { return h.refused(reasonTLS) == 3 })
 	if got := <-told; got != reasonTLS || len(told) != 0 {
 		t.Errorf("told of %q and %d more", got, len(told))
 	}
