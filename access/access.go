@@ -4,7 +4,6 @@
 package access
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -23,6 +22,7 @@ import (
 	"github.com/mqcluster/mqcluster/configuration"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/identity"
+	"github.com/mqcluster/mqcluster/problems"
 	mtls "github.com/mqcluster/mqcluster/tls"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/singleflight"
@@ -45,6 +45,7 @@ type Deps struct {
 	BindFile string
 	// OldBroker may be nil.
 	OldBroker  OldBroker
+	Problems   *problems.Book
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -106,7 +107,7 @@ func Open(ctx context.Context, d Deps) (*Control, error) {
 	}
 	workers := a.Workers()
 	a.verifier = auth.NewVerifier(workers, workers*verifyQueue, a.memory, a.renewHash)
-	if err := errors.Join(a.openGuard(), a.Configure(), a.countChecks(), a.openSources()); err != nil {
+	if err := errors.Join(a.openGuard(d.Problems), a.Configure(), a.countChecks(), a.openSources()); err != nil {
 		return nil, err
 	}
 	if err := a.openTokens(ctx); err != nil {
@@ -139,6 +140,7 @@ func (a *Control) Close() error {
 	a.cancel()
 	a.wg.Wait()
 	a.cacheSync.wait()
+	a.guard.sync.wait()
 	if a.keys == nil {
 		return nil
 	}
@@ -149,20 +151,18 @@ func (a *Control) Close() error {
 // certificate where the listener says so, else that in a token in the place of the
 // password, else user name and password. Where several are there they must agree.
 func (a *Control) Authenticate(ctx context.Context, c broker.Credentials) (string, error) {
-	// Failed logins count for the user, however its name is spelt.
-	name := c.Username
-	if u, known := a.store.Policy().Find(name); known {
-		name = u.Name
-	}
-	if err := a.guard.admits(c, name); err != nil {
+	if err := a.guard.admits(c); err != nil {
 		return "", err
 	}
 	e, err := a.prove(ctx, c)
 	if err == nil {
 		err = a.admit(ctx, c, e)
 	}
-	name = cmp.Or(e.user, name)
-	return name, a.guard.judged(c, name, err)
+	if err != nil {
+		return "", err
+	}
+	a.guard.loggedIn(c, e.user)
+	return e.user, nil
 }
 
 // prove returns what the credentials prove. Whether that gives access is for admit to say.
@@ -178,13 +178,17 @@ func (a *Control) prove(ctx context.Context, c broker.Credentials) (evidence, er
 		}
 		return evidence{user: certName}, nil
 	case a.tokens != nil && identity.IsToken(c.Password):
-		return a.proveToken(ctx, c)
+		e, err := a.proveToken(ctx, c)
+		if wrong(err) {
+			a.guard.failedToken(c)
+		}
+		return e, err
 	case !c.HasUsername && l != nil && l.AllowAnonymous:
 		return evidence{}, nil
 	case c.Username == "" || len(c.Password) == 0:
 		return evidence{}, auth.ErrNoCredentials
 	}
-	return a.provePassword(ctx, c)
+	return a.tryPassword(ctx, c)
 }
 
 // admit ends every kind of login: it asks the user's source where that is due, and applies the rule

@@ -9,11 +9,12 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/problems"
 	"github.com/mqcluster/mqcluster/session"
 )
 
 // refreshEvery is how often an open connection counts as a fresh login. It must be well below
-// guestFor.
+// the hour for which an address counts as in use.
 const refreshEvery = 10 * time.Minute
 
 // cacheLimit is the number of cached passwords for a memory limit in bytes. An entry takes
@@ -54,10 +55,13 @@ func (a *Control) openCache(memory uint64) error {
 	}, func() float64 { return float64(a.memory.Len()) }))
 }
 
-// Settled reports whether the password cache is ready for clients. A load balancer sends a
-// restarted node most new connections, and each would otherwise cost a hash. Call it only while
-// the node has a lease.
-func (a *Control) Settled() bool { return a.cacheSync.ready() }
+// Settled reports whether the password cache and the throttle are ready for clients. A load
+// balancer sends a restarted node most new connections, and each would otherwise cost a hash and
+// count as a stranger. Call it only while the node has a lease.
+func (a *Control) Settled() bool {
+	cache, throttle := a.cacheSync.ready(), a.guard.sync.ready() // each begins its copying
+	return cache && throttle
+}
 
 func (a *Control) refreshLoop() {
 	for {
@@ -87,7 +91,7 @@ func (a *Control) dropOutdated(applied uint64, policy *auth.Policy) {
 func (a *Control) refreshConnected() {
 	var passwords []auth.Credential
 	for _, c := range a.proofs.admitted() {
-		a.guard.trust(c.address, c.User)
+		a.guard.throttle.Succeeded(problems.Source(c.address), c.User, c.client)
 		if _, ok := a.memory.Touch(c.Credential); ok {
 			passwords = append(passwords, c.Credential)
 		}

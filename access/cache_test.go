@@ -31,7 +31,7 @@ func cacheNodes(t *testing.T, limit int) (a, b, c *cacheNode) {
 	nodes := map[string]*cacheNode{"a": {}, "b": {}, "c": {}}
 	for name, n := range nodes {
 		n.memory = auth.NewMemory(auth.MemoryConfig{Limit: limit, OnRemember: func(e auth.Entry) { n.cacheSync.share(e.Credential) }})
-		n.guard = &guard{throttle: auth.NewThrottle(auth.ThrottleConfig{PerUser: 1}), guests: auth.NewTally[netip.Addr](1, guestFor)}
+		n.guard = &guard{throttle: auth.NewThrottle(auth.ThrottleConfig{PerUser: 1}), sync: &guardSync{ctx: t.Context(), peers: func() []string { return nil }}}
 		n.cacheSync = &cacheSync{
 			cache: n.memory, log: slog.New(slog.DiscardHandler), ctx: t.Context(),
 			peers: func() []string {
@@ -170,14 +170,18 @@ func TestConnectedClientStaysTrusted(t *testing.T) {
 		a, _, _ := cacheNodes(t, 0)
 		device, guesser := a.connect("device", "192.0.2.1:1"), a.connect("device", "192.0.2.2:1")
 		a.admit(device)
-		a.guard.trust(device.Address.Addr(), "device")
 		for range 40 * 24 * time.Hour / refreshEvery {
 			a.refreshConnected()
 			time.Sleep(refreshEvery)
 		}
-		a.guard.throttle.Failed(guesser.Address.Addr(), "device")
+		trial, err := a.guard.throttle.Begin(t.Context(), auth.Login{Address: guesser.Address.Addr(), User: "device", Secret: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		trial.End(auth.Wrong)
 		for address, want := range map[netip.Addr]bool{device.Address.Addr(): true, guesser.Address.Addr(): false} {
-			allowed, spared := a.guard.throttle.Allow(address, "device") == nil, a.guard.guests.Has(address, time.Now())
+			_, err := a.guard.throttle.Begin(t.Context(), auth.Login{Address: address, User: "device", Secret: 2})
+			allowed, spared := err == nil, a.guard.throttle.InUse(address)
 			if allowed != want || spared != want {
 				t.Errorf("%v: may log in %v, exempt from bans %v, want %v", address, allowed, spared, want)
 			}

@@ -10,12 +10,88 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
+	"github.com/mqcluster/mqcluster/problems"
 	"github.com/mqcluster/mqcluster/source"
 )
 
+// attempt is the check of one password.
+type attempt struct {
+	*auth.Trial
+	stored    string // the user's passwords when it began, see storedOf
+	unmatched bool   // the password is none of those
+}
+
+// storedOf changes when the passwords of a user do.
+func storedOf(u auth.User) string { return fmt.Sprint(u.LastChange(), u.Hash) }
+
+// tryPassword is provePassword within the limits on guessing.
+func (a *Control) tryPassword(ctx context.Context, c broker.Credentials) (evidence, error) {
+	u, _ := a.store.Policy().Find(c.Username)
+	try, passwords := &attempt{stored: storedOf(u)}, u.ValidPasswords()
+	// Guesses count for the user, however its name is spelt. A source may refuse one spelling only.
+	l := auth.Login{
+		Address: problems.Source(c.Address.Addr()), User: cmp.Or(u.Name, c.Username), Client: c.ClientID,
+		Secret: a.memory.Fingerprint(c.Password, c.Username, try.stored),
+	}
+	cached := 0
+	for _, p := range passwords {
+		if a.memory.Has(auth.Credential{User: u.Name, Version: p.ID}) {
+			cached++
+			l.Cached = l.Cached || a.memory.Known(u.Name, p.ID, c.Password)
+		}
+	}
+	var err error
+	if try.Trial, err = a.guard.throttle.Begin(ctx, l); err != nil {
+		return evidence{}, err
+	}
+	outcome := auth.Unchecked
+	defer func() { a.guard.end(c, try.Trial, outcome) }()
+	e, err := a.provePassword(ctx, c, try)
+	// A cached password gets in while the hashes are busy, so "busy" tells a guesser as much as "wrong".
+	switch missed := cached > 0 && !l.Cached; {
+	case err == nil && try.Probe:
+		return evidence{}, auth.ErrThrottled
+	case err == nil:
+		outcome = auth.Right
+	case errors.Is(err, errOldPassword): // it was right a moment ago
+	case wrong(err):
+		outcome = auth.Wrong
+	case try.unmatched || missed && cached == len(passwords):
+		outcome = auth.Unmatched
+	case missed:
+		outcome = auth.Inconclusive
+	}
+	return e, err
+}
+
+// match is Verifier.Match without the hash for a password that has failed it before.
+func (a *Control) match(ctx context.Context, u auth.User, password []byte, try *attempt) (uint64, error) {
+	same := storedOf(u) == try.stored
+	if same && try.Repeat {
+		return 0, auth.ErrWrongPassword
+	}
+	id, err := a.verifier.Match(ctx, u, password)
+	try.unmatched = try.unmatched || same && errors.Is(err, auth.ErrWrongPassword)
+	return id, err
+}
+
+// mayAsk returns an error if the sources have been asked about this password too often.
+func (try *attempt) mayAsk() error {
+	if !try.Repeat {
+		return nil
+	}
+	switch ask, denied := try.AskAgain(); {
+	case ask:
+		return nil
+	case denied:
+		return fmt.Errorf("%w: it has just refused the same password, and was not asked again", auth.ErrSource)
+	}
+	return auth.ErrThrottled
+}
+
 // provePassword compares the password with the hashes in the log, and asks the sources about one
 // that is not there.
-func (a *Control) provePassword(ctx context.Context, c broker.Credentials) (evidence, error) {
+func (a *Control) provePassword(ctx context.Context, c broker.Credentials, try *attempt) (evidence, error) {
 	// Another login may have stored a password while this one was waiting. If that is not this
 	// one, the second round insists on asking.
 	for _, insist := range []bool{false, true} {
@@ -26,7 +102,7 @@ func (a *Control) provePassword(ctx context.Context, c broker.Credentials) (evid
 		}
 		mayAsk := len(from) > 0 && !u.Disabled && !u.Expired(time.Now()) && auth.ValidUser(c.Username) == nil
 		if u.Hash != "" || !mayAsk {
-			id, err := a.verifier.Match(ctx, u, c.Password)
+			id, err := a.match(ctx, u, c.Password, try)
 			switch {
 			case err == nil:
 				return a.matched(u, id, c), nil
@@ -40,9 +116,12 @@ func (a *Control) provePassword(ctx context.Context, c broker.Credentials) (evid
 				return evidence{}, err
 			}
 		}
+		if err := try.mayAsk(); err != nil {
+			return evidence{}, err
+		}
 		v, err := a.learnUser(ctx, firstLogin{Login: *loginOf(c), Version: u.LastChange(), Insist: insist})
 		if err != nil {
-			return evidence{}, a.refusedBySource(ctx, u, c, err)
+			return evidence{}, a.refusedBySource(ctx, u, c, try, err)
 		}
 		if v.Proved {
 			u, _ = a.store.Policy().User(cmp.Or(v.User, c.Username))
@@ -73,7 +152,7 @@ func loginOf(c broker.Credentials) *source.Login {
 }
 
 // refusedBySource is the error of a login with a password that no source has accepted.
-func (a *Control) refusedBySource(ctx context.Context, u auth.User, c broker.Credentials, err error) error {
+func (a *Control) refusedBySource(ctx context.Context, u auth.User, c broker.Credentials, try *attempt, err error) error {
 	switch {
 	case u.Hash != "" && !errors.Is(err, auth.ErrBusy):
 		// Also while the source is down: only so does guessing count as a failed login.
@@ -81,7 +160,9 @@ func (a *Control) refusedBySource(ctx context.Context, u auth.User, c broker.Cre
 	case !errors.Is(err, source.ErrDenied):
 		return err
 	}
-	_, _ = a.verifier.Match(ctx, auth.User{}, c.Password) // as slow as the refusal of a known user
+	if !try.Repeat {
+		_, _ = a.verifier.Match(ctx, auth.User{}, c.Password) // as slow as the refusal of a known user
+	}
 	if u.Borrowed() {
 		return fmt.Errorf("%w: %w", auth.ErrSource, err)
 	}

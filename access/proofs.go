@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/configuration"
+	"github.com/mqcluster/mqcluster/problems"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -121,8 +122,31 @@ func (s *proofs) listenerOf(c broker.Credentials) *configuration.Listener {
 	return nil
 }
 
+// userOf returns the user of a connection, and whether it has logged in.
+func (s *proofs) userOf(c broker.Credentials) (user string, admitted bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p := s.all[connKey{c.Listener, c.Address}]; p != nil {
+		return p.user, p.admitted
+	}
+	return "", false
+}
+
+// anyFrom reports whether a client from an address, as problems.Source has it, is logged in.
+func (s *proofs) anyFrom(source netip.Addr) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, p := range s.all {
+		if problems.Source(key.remote.Addr()) == source && p.admitted {
+			return true
+		}
+	}
+	return false
+}
+
 type connectedUser struct {
 	address netip.Addr
+	client  string
 	auth.Credential
 }
 
@@ -133,7 +157,7 @@ func (s *proofs) admitted() []connectedUser {
 	out := make([]connectedUser, 0, len(s.all))
 	for _, p := range s.all {
 		if p.admitted {
-			out = append(out, connectedUser{p.remote.Addr(), auth.Credential{User: p.user, Version: p.password}})
+			out = append(out, connectedUser{p.remote.Addr(), p.client, auth.Credential{User: p.user, Version: p.password}})
 		}
 	}
 	return out

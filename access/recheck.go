@@ -82,6 +82,9 @@ func (a *Control) confirm(ctx context.Context, e evidence) (time.Time, error) {
 	if e.login == nil && !s.CanLookup() {
 		return asked, errMustLogIn
 	}
+	if why := record.GetOrigin().GetRefusal(); why != "" && !a.guard.throttle.AskAboutRefused(e.user) {
+		return asked, fmt.Errorf("%w: %s", auth.ErrSource, why)
+	}
 	err := s.Down()
 	if err == nil {
 		// The request outlasts a login that stops waiting: a late no still ends the connection.

@@ -4,12 +4,14 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"strconv"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/identity"
+	"github.com/mqcluster/mqcluster/problems"
 )
 
 // secretScram names the secret that what is said to unknown users follows from.
@@ -83,41 +85,69 @@ type scramExchange struct {
 
 // Next implements broker.Exchange.
 func (e *scramExchange) Next(ctx context.Context, data []byte) (reply []byte, user string, done bool, err error) {
-	reply, done, err = e.step(ctx, data)
-	if e.conv != nil {
-		user = e.conv.User()
+	// A connected client that authenticates again is subject to no automatic ban, and as its own
+	// user to no throttle: a failure ends its connection.
+	current, connected := e.a.proofs.userOf(e.c)
+	if e.conv == nil {
+		if reply, err = e.challenge(data); err == nil && !connected {
+			err = e.a.guard.admits(e.c)
+		}
+		return reply, "", false, err
 	}
-	if err != nil || done {
-		err = e.a.guard.judged(e.c, user, err)
+	if user = e.conv.User(); connected && user == current {
+		reply, _, err = e.conv.Next(data)
+	} else {
+		reply, err = e.try(ctx, data)
 	}
-	return reply, user, done && err == nil, err
+	if err == nil {
+		err = e.proved(ctx, user)
+	}
+	if err != nil {
+		return nil, user, false, err
+	}
+	if !connected {
+		e.a.guard.loggedIn(e.c, user)
+	}
+	return reply, user, true, nil
 }
 
-func (e *scramExchange) step(ctx context.Context, data []byte) (reply []byte, done bool, err error) {
+// challenge answers the client's first message.
+func (e *scramExchange) challenge(data []byte) (reply []byte, err error) {
 	a := e.a
-	if e.conv == nil {
-		mock := a.store.Secret(secretScram)
-		if !a.scramOn() || mock == nil {
-			return nil, false, auth.ErrMethod
-		}
-		server := identity.ScramServer{Mock: mock, Keys: func(user string) string {
-			u, _ := a.store.Policy().User(user)
-			e.version = u.Version
-			return u.Scram
-		}}
-		if e.conv, err = server.Begin(); err != nil {
-			return nil, false, err
-		}
-		reply, _, err = e.conv.Next(data)
-		if err == nil {
-			err = a.guard.admits(e.c, e.conv.User())
-		}
-		return reply, false, err
+	mock := a.store.Secret(secretScram)
+	if !a.scramOn() || mock == nil {
+		return nil, auth.ErrMethod
 	}
-	if reply, done, err = e.conv.Next(data); err != nil || !done {
-		return nil, false, err
+	server := identity.ScramServer{Mock: mock, Keys: func(user string) string {
+		u, _ := a.store.Policy().User(user)
+		e.version = u.Version
+		return u.Scram
+	}}
+	if e.conv, err = server.Begin(); err != nil {
+		return nil, err
 	}
-	return reply, true, e.proved(ctx, e.conv.User())
+	if reply, _, err = e.conv.Next(data); err != nil {
+		a.guard.misbehaved(e.c.Address)
+	}
+	return reply, err
+}
+
+// try checks the client's proof within the limits on guessing. They apply here and not to the
+// first message, because any number of exchanges can be open before the first one fails.
+func (e *scramExchange) try(ctx context.Context, data []byte) ([]byte, error) {
+	l := auth.Login{Address: problems.Source(e.c.Address.Addr()), User: e.conv.User(), Client: e.c.ClientID, Opaque: true}
+	l.Secret = e.a.memory.Fingerprint(nil, identity.SCRAM, l.Address.String(), l.User, l.Client, strconv.FormatUint(e.version, 10))
+	trial, err := e.a.guard.throttle.Begin(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	outcome := auth.Wrong
+	defer func() { e.a.guard.end(e.c, trial, outcome) }()
+	reply, _, err := e.conv.Next(data)
+	if err == nil {
+		outcome = auth.Right
+	}
+	return reply, err
 }
 
 // proved judges the user that the client has proved to be.

@@ -29,6 +29,17 @@ type Ban struct {
 	// prefix are 0.
 	Value  string
 	Reason string
+	// Automatic says that a node made it, not an operator.
+	Automatic bool
+}
+
+// Err is ErrBanned with the ban.
+func (b Ban) Err() error {
+	why := ""
+	if b.Reason != "" {
+		why = " (" + b.Reason + ")"
+	}
+	return fmt.Errorf("%w: %s %q%s: see mqcluster ban list", ErrBanned, b.Kind, b.Value, why)
 }
 
 // maxClient is the longest client id, in bytes.
@@ -176,20 +187,22 @@ func (b *Bans) Without(kind, value string) *Bans {
 // Len is how many there are.
 func (b *Bans) Len() int { return len(b.networks) + len(b.users) + len(b.clients) }
 
-// Address returns the ban of a network that a is in.
-func (b *Bans) Address(a netip.Addr) (Ban, bool) {
+// Address returns the ban of a network that a is in, an operator's before an automatic one.
+func (b *Bans) Address(a netip.Addr) (automatic Ban, found bool) {
 	a = a.Unmap().WithZone("")
 	for _, n := range b.lengths {
 		if n > a.BitLen() {
 			continue
 		}
 		if p, err := a.Prefix(n); err == nil {
-			if one, ok := b.networks[p]; ok {
+			if one, ok := b.networks[p]; ok && !one.Automatic {
 				return one, true
+			} else if ok {
+				automatic, found = one, true
 			}
 		}
 	}
-	return Ban{}, false
+	return automatic, found
 }
 
 // User returns the ban of a user; the name "" has none.
@@ -207,26 +220,22 @@ func (b *Bans) Client(id string) (Ban, bool) {
 	return one, ok
 }
 
-// Check returns ErrBanned if any of the three is banned; a may be the zero value.
+// Check returns ErrBanned if an operator has banned any of the three; a may be the zero value.
+// An automatic ban takes no access away, and applies only to new connections.
 func (b *Bans) Check(a netip.Addr, user, client string) error {
 	if b.Len() == 0 {
 		return nil
 	}
-	one, ok := b.User(user)
-	if !ok {
-		one, ok = b.Client(client)
+	if one, ok := b.User(user); ok && !one.Automatic {
+		return one.Err()
 	}
-	if !ok && a.IsValid() {
-		one, ok = b.Address(a)
+	if one, ok := b.Client(client); ok && !one.Automatic {
+		return one.Err()
 	}
-	if !ok {
-		return nil
+	if one, ok := b.Address(a); ok && !one.Automatic {
+		return one.Err()
 	}
-	why := ""
-	if one.Reason != "" {
-		why = " (" + one.Reason + ")"
-	}
-	return fmt.Errorf("%w: %s %q%s: see mqcluster ban list", ErrBanned, one.Kind, one.Value, why)
+	return nil
 }
 
 // Shorten cuts text to at most n bytes, between two characters, and says so.

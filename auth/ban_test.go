@@ -60,3 +60,17 @@ func TestBans(t *testing.T) {
 		t.Error("the zero value bans, or cannot be added to")
 	}
 }
+
+func TestAutomaticBanTakesNoAccessAway(t *testing.T) {
+	scanner := netip.MustParseAddr("192.0.2.7")
+	bans := auth.NewBans(slices.Values([]auth.Ban{
+		{Kind: auth.BanAddress, Value: "192.0.2.7/32", Automatic: true}, {Kind: auth.BanClient, Value: "flapper", Automatic: true},
+	}))
+	if ban, ok := bans.Address(scanner); !ok || !ban.Automatic || bans.Check(scanner, "u", "flapper") != nil {
+		t.Errorf("ban %v, access: %v", ban, bans.Check(scanner, "u", "flapper"))
+	}
+	bans = bans.With(auth.Ban{Kind: auth.BanAddress, Value: "192.0.2.0/24"})
+	if ban, _ := bans.Address(scanner); ban.Automatic || bans.Check(scanner, "u", "flapper") == nil {
+		t.Error("an automatic ban hides an operator's")
+	}
+}

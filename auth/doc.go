@@ -1,7 +1,7 @@
 // Package auth decides who a client is and what it may do: password hashes and
 // their verification ([Verifier]), the memory of verified passwords ([Memory]),
-// and users, roles and access rules compiled into a [Policy]. It is pure: it has
-// no clock but the one it is given, does no I/O and starts no goroutine.
+// and users, roles and access rules compiled into a [Policy]. It is pure: it
+// does no I/O and starts no goroutine.
 //
 // Where users and rules are kept, and how a password reaches this package, is
 // the business of its callers.

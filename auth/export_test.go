@@ -65,9 +65,6 @@ func (p *Policy) Rights(user, clientID string) *Rights {
 	return p.RightsOf(Who{User: user, ClientID: clientID})
 }
 
-// Len is how many keys are remembered.
-func (t *Tally[K]) Len() int { return len(t.counts) }
-
 // Explain is ExplainTo a client without a certificate.
 func (p *Policy) Explain(user, clientID string, action Action, target string) Explanation {
 	return p.ExplainTo(Who{User: user, ClientID: clientID}, action, target)

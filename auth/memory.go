@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/binary"
+	"fmt"
 	"strings"
 	"sync"
 )
@@ -106,6 +107,23 @@ func (m *Memory) Known(user string, version uint64, password []byte) bool {
 	}
 	m.byUse.MoveToFront(r.use)
 	return true
+}
+
+// Has reports whether a password has an entry.
+func (m *Memory) Has(c Credential) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.entries[c] != nil
+}
+
+// Fingerprint recognises a password in a context, on all nodes that have the same key. Like an
+// Entry, it must not be written to disk.
+func (m *Memory) Fingerprint(password []byte, context ...string) uint64 {
+	m.mu.Lock()
+	key := m.key
+	m.mu.Unlock()
+	sum := key.sum(fmt.Sprintf("%q", context), 0, password) // no stored password has version 0
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // Learn takes an entry from a peer, which counts as a use. It ignores one made with

@@ -26,6 +26,9 @@ func (v *Verifier) Checks() (hashed, remembered uint64) {
 	return v.hashed.Load(), v.remembered.Load()
 }
 
+// Busy reports whether passwords are waiting for their hash.
+func (v *Verifier) Busy() bool { return len(v.pending) > cap(v.slots) }
+
 // Renew is asked when a password was verified by a hash of a foreign form. To
 // have it replaced it returns a func, which is then called with a new hash of the
 // password; nil says no, for one that is being replaced already. Neither may

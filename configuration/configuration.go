@@ -134,10 +134,10 @@ type JWT struct {
 // Abuse bounds what clients may do wrong. Behind a balancer it needs PROXY
 // headers (proxy_from) to tell clients apart.
 type Abuse struct {
-	AddressFailures int           `yaml:"address_failures" default:"100" bounds:"0.." live:"at once" help:"logins from one address (IPv6: /64) that may fail within the window; then only users who have logged in there before are looked at; 0: any number"`
-	UserFailures    int           `yaml:"user_failures" default:"20" bounds:"0.." live:"at once" help:"logins of one user that may fail within the window; then it is let in only where it has logged in before; 0: any number"`
-	Window          time.Duration `yaml:"window" default:"1m" bounds:"1s..24h" live:"at once" help:"time within which all of that is forgotten"`
-	ScanLimit       int           `yaml:"scan_limit" default:"300" bounds:"0.." live:"at once" help:"failed handshakes, logins and broken packets within the window for which an address is banned from which nobody got in for an hour; 0: never"`
+	AddressFailures int           `yaml:"address_failures" default:"100" bounds:"0.." live:"at once" help:"different wrong logins from one address (IPv6: /64) that the cluster checks within the window; then only users who have logged in there before, known client ids and retries are checked; 0: any number"`
+	UserFailures    int           `yaml:"user_failures" default:"20" bounds:"0.." live:"at once" help:"different wrong passwords of one user that the cluster checks within the window, and again for each address where it has logged in before; then only known client ids and retries are checked; 0: any number"`
+	Window          time.Duration `yaml:"window" default:"1m" bounds:"1s..24h" live:"at once" help:"time within which these limits refill"`
+	ScanLimit       int           `yaml:"scan_limit" default:"300" bounds:"0.." live:"at once" help:"invalid handshakes, new wrong logins and broken packets within the window for which an address is banned from which nobody got in for an hour; a busy node then accepts few connections from it; 0: never"`
 	FlapLimit       int           `yaml:"flap_limit" bounds:"0.." live:"at once" help:"connections of one client id within the window for which it is banned; 0: never"`
 	BanTime         time.Duration `yaml:"ban_time" default:"10m" bounds:"1s.." live:"at once" help:"how long such a ban lasts, on all nodes"`
 }

@@ -22,7 +22,7 @@ const (
 func banKey(kind, value string) string { return kind + banKeyDivider + value }
 
 func banOf(b *logpb.Ban) auth.Ban {
-	return auth.Ban{Kind: b.Kind, Value: b.Value, Reason: b.Reason}
+	return auth.Ban{Kind: b.Kind, Value: b.Value, Reason: b.Reason, Automatic: b.Automatic}
 }
 
 func (a *applier) banPut(c *logpb.BanPut) error {

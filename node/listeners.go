@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -100,7 +101,7 @@ func (n *Node) openConnectors(context.Context) error {
 func (n *Node) openListeners(ctx context.Context) error {
 	c := n.Config()
 	n.ports.deps = listener.Deps{
-		Explain: mtls.Describe, Logger: n.log, Registerer: n.reg, Banned: n.access.Banned, Refused: n.access.Refused, Problems: n.problems,
+		Explain: mtls.Describe, Logger: n.log, Registerer: n.reg, Banned: n.banned, Refused: n.access.Refused, Problems: n.problems,
 		Budget:    listener.NewBudget(loginBudget(n.heap.limit, c.Limits.UnauthenticatedConnections)),
 		Admission: listener.NewAdmission(listener.AdmissionConfig{MaxConnections: openFiles(&c.Limits).clients, Short: n.refusesAll, Messages: n.broker.Messages, Urgent: n.lostMember}),
 	}
@@ -114,6 +115,11 @@ func (n *Node) openListeners(ctx context.Context) error {
 	n.changePorts(ctx, n.ports.plan(c.Listeners), false)
 	n.serving.Store(true)
 	return nil
+}
+
+// banned reports whether a new connection is to be closed because of a ban.
+func (n *Node) banned(address netip.Addr) bool {
+	return n.access.Banned(address, n.ports.deps.Admission.Waiting() > 0)
 }
 
 // portConfig is what a listener needs of the configuration.

@@ -224,7 +224,7 @@ func (n *Node) openAccess(ctx context.Context) (err error) {
 		Kick: func(client string, remote netip.AddrPort, reason byte) bool {
 			return n.broker.KickFrom(client, remote, reason)
 		},
-		Logger: n.log, Registerer: n.reg,
+		Problems: n.problems, Logger: n.log, Registerer: n.reg,
 	})
 	if err != nil {
 		return err

@@ -34,6 +34,8 @@ const (
 	Path        = "path"         // of a WebSocket
 	Origin      = "origin"       // likewise
 	Subprotocol = "subprotocol"  // likewise
+	Scanner     = "scanner"      // an address got an automatic ban
+	Flapping    = "flapping"     // a client id did
 
 	WaitedForPlace     = "waited_for_place"     // among limits.unauthenticated_connections
 	WaitedForHandshake = "waited_for_handshake" // for a core, or for connected clients to be served
@@ -104,13 +106,17 @@ func words(reason string) (kind, what, remedy string) {
 	case "disabled":
 		return KindLogin, "the user is disabled", "enable it with mqcluster user enable, if that is over"
 	case "throttled":
-		return KindLogin, "too many logins failed", "correct the device whose password is wrong, and wait a minute"
+		return KindLogin, "too many logins failed", "find the source of the wrong passwords with mqcluster problems --kind login, and correct or ban it; other devices get in when they retry"
 	case "busy":
 		return KindRoom, "too many logins at once", "they come in by and by; a node with more cores checks more"
 	case "foreign_session":
 		return KindLogin, "the client id belongs to another user", "give each device an id of its own, or end the old session with mqcluster session end"
 	case "banned", "listener_banned":
 		return KindBan, "banned", "see mqcluster ban list, and lift the ban with mqcluster ban remove"
+	case Scanner:
+		return KindBan, "banned automatically, and rationed while a node is busy", "correct the devices at that address, or keep it out with mqcluster ban add"
+	case Flapping:
+		return KindBan, "banned automatically for connecting too often", "correct the device or raise abuse.flap_limit, and lift the ban with mqcluster ban remove"
 
 	case "listener_tls":
 		return KindTLS, "the TLS handshake failed", "try it as the client does: mqcluster doctor --connect"

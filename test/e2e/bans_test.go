@@ -104,6 +104,11 @@ func TestBans(t *testing.T) {
 		is("no answer", ack, "the user at a new address")
 		ack, _ = from(n, "127.0.6.1", "dev1", "secret", "home")
 		is("0x00", ack, "the user at home, while others guess")
+		ack, _ = from(n, "127.0.6.67", "dev1", "secret", "elsewhere")
+		is("0x00", ack, "the user at a new address, when it retries")
+		ack, _ = from(n, "127.0.6.66", "dev1", "guess0", "guesser")
+		is("0x86", ack, "the same wrong password again")
+		says(t, n.CLI("problems", "--kind", "login"), "too many logins failed", "127.0.6.66")
 		if v := n.Metric(`mqcluster_broker_refusals_total{reason="throttled"}`); v != 2 {
 			t.Errorf("%v refusals are counted as throttled", v)
 		}
@@ -112,23 +117,28 @@ func TestBans(t *testing.T) {
 		}
 	})
 	t.Run("a client that comes and goes", func(t *testing.T) {
-		// One more than the limit: the count runs off with time, and some has passed.
-		for i := range 10 {
+		// The count runs off with time, and the ban takes a moment.
+		var last *rawmqtt.Client
+		connections := 0
+		await(t, patience, func() bool {
 			ack, raw := from(n, "127.0.8.8", user, password, "flapper")
-			if i == 9 && ack == nil {
-				break // the ban came before CONNACK
+			if ack == nil || ack.Reason != 0 {
+				return ack != nil
 			}
-			is("0x00", ack, fmt.Sprint("connection ", i+1))
-			if i < 9 {
-				raw.Disconnect(0)
-			} else if _, err := raw.AwaitClose(patience); err != nil {
-				t.Errorf("it stays connected: %v", err)
-			}
+			last, connections = raw, connections+1
+			return false
+		}, func() string { return "the client is not banned" })
+		if connections < 9 {
+			t.Fatalf("it is refused after %d connections", connections)
 		}
 		for _, node := range c.Nodes {
 			await(t, patience, func() bool { return strings.Contains(node.CLI("ban", "list"), "flapper") }, func() string { return "the client is not banned at " + node.ID })
 			ack, _ := from(node, "127.0.8.8", user, password, "flapper")
 			is("0x8a", ack, "the client at "+node.ID)
+		}
+		n.CLI("ban", "add", "client", "another") // it returns when all nodes have checked their connections
+		if err := last.Ping(); err != nil {
+			t.Errorf("an automatic ban ends the connection: %v", err)
 		}
 		ack, _ := from(n, "127.0.8.8", user, password, "its-neighbour")
 		is("0x00", ack, "another client at its address")
@@ -154,7 +164,8 @@ func TestBans(t *testing.T) {
 			await(t, patience, func() bool { return strings.Contains(node.CLI("ban", "list"), "127.0.7.7/32") }, func() string { return "the scanner is not banned at " + node.ID })
 		}
 		ack, _ := from(c.Nodes[1], "127.0.7.7", user, password, "scanner")
-		is("no answer", ack, "the scanner")
+		is("0x00", ack, "a device at the scanner's address")
+		await(t, patience, func() bool { return strings.Contains(n.CLI("problems", "--kind", "ban"), "rationed") }, func() string { return "problems does not have the ban" })
 		if out := n.CLI("audit", "list", "--operation", "ban"); !strings.Contains(out, "127.0.7.7/32") {
 			t.Errorf("the audit does not have it:\n%s", out)
 		}

@@ -13,9 +13,11 @@ import (
 
 func BanCommand(a *verb.Console) *cobra.Command {
 	return a.RemoteGroup("ban", "Keep addresses, users and clients out of the cluster",
-		`Bans hold on every node and end connections that are there. Nodes make some by
-themselves, for a while, as abuse.scan_limit and abuse.flap_limit say. A banned
-address gets no answer; a banned user or client is told that it is banned (0x8A).`,
+		`Bans hold on every node and end connections that are there. A banned address
+gets no answer; a banned user or client is told that it is banned (0x8A).
+
+Nodes make some by themselves, for a while, as abuse.scan_limit and abuse.flap_limit
+say. Those end no connection, and such an address is only rationed on a busy node.`,
 		"  mqcluster ban add address 198.51.100.0/24 --for 1h\n  mqcluster ban list",
 		banAddCommand, banListCommand, banRemoveCommand)
 }
