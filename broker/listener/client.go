@@ -98,6 +98,7 @@ func (c *client) close(nc net.Conn) {
 	_ = nc.Close()
 	if w, ok := nc.(*webConn); ok {
 		w.closing.Wait()
+		w.pongs.writers.Wait()
 	}
 	_ = c.raw.Close()
 }

@@ -36,9 +36,11 @@ func (c *client) upgrade(below net.Conn) (*webConn, error) {
 		http.Error(w, "MQTT is at "+c.set.Path+" here", http.StatusNotFound)
 		return nil, &webError{problems.Path, fmt.Sprintf("the client asks for %.64q, and MQTT is at %s", req.URL.Path, c.set.Path)}
 	}
+	pongs := &pongs{to: nc}
 	ws, err := websocket.Accept(w, req, &websocket.AcceptOptions{
 		Subprotocols:   []string{"mqtt", "mqttv3.1"},
 		OriginPatterns: c.set.AllowedOrigins,
+		OnPingReceived: pongs.ping,
 	})
 	if w.status == http.StatusForbidden {
 		return nil, &webError{problems.Origin, err.Error()}
@@ -55,9 +57,10 @@ func (c *client) upgrade(below net.Conn) (*webConn, error) {
 	// Packets may span messages and share them [MQTT-6.0.0-2]; a text message
 	// ends the connection [MQTT-6.0.0-1].
 	return &webConn{
-		Conn: websocket.NetConn(context.WithoutCancel(c.l.serving), ws, websocket.MessageBinary),
-		raw:  c.raw,
-		from: nc,
+		Conn:  websocket.NetConn(context.WithoutCancel(c.l.serving), ws, websocket.MessageBinary),
+		raw:   c.raw,
+		from:  nc,
+		pongs: pongs,
 	}, nil
 }
 
@@ -67,8 +70,16 @@ type webConn struct {
 	net.Conn
 	raw     *tcpConn
 	from    *stream
+	pongs   *pongs
 	once    sync.Once
 	closing sync.WaitGroup
+}
+
+// Write sends p as one message.
+func (w *webConn) Write(p []byte) (int, error) {
+	w.pongs.frame.Lock()
+	defer w.pongs.frame.Unlock()
+	return w.Conn.Write(p)
 }
 
 func (w *webConn) Close() error {

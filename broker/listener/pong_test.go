@@ -1,0 +1,53 @@
+package listener
+
+import (
+	"context"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/coder/websocket"
+)
+
+// A ping that comes while the socket is full holds nothing up, and is answered later.
+func TestPingOfASlowReader(t *testing.T) {
+	const size = 32 << 20
+	heard := make(chan error, 1)
+	h := open(t, Config{Kind: KindWS}, func(h *harness, _ *Deps) {
+		h.serve = func(_ context.Context, c net.Conn, info Info) {
+			info.Authenticated()
+			go func() { _, _ = c.Write(make([]byte, size)) }()
+			_, err := c.Read(make([]byte, 1))
+			heard <- err
+			_, _ = io.Copy(io.Discard, c)
+		}
+	})
+	answered := make(chan struct{})
+	c, _, err := h.dialWeb(t, KindWS, &websocket.DialOptions{OnPongReceived: func(context.Context, []byte) { close(answered) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	nc := websocket.NetConn(t.Context(), c, websocket.MessageBinary)
+	if _, err := nc.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+	// Ping returns when it gives up waiting for the pong, so the message follows it.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if err := c.Ping(ctx); err == nil {
+		t.Fatal("a pong came in the middle of a frame")
+	}
+	if _, err := nc.Write([]byte{1}); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-heard; err != nil {
+		t.Fatalf("what follows the ping is not read: %v", err)
+	}
+	go func() { _, _ = io.Copy(io.Discard, nc) }()
+	select {
+	case <-answered:
+	case <-time.After(time.Minute):
+		t.Error("no pong came")
+	}
+}
