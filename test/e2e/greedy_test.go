@@ -67,6 +67,7 @@ func greedyRows() []greedyRow {
 		{name: "pings whose answers are not read", run: pingsNotRead},
 		{name: "messages read and never acknowledged", run: neverAcknowledged},
 		{name: "long listings of the API not read", run: listingsNotRead},
+		{name: "messages of 4 MB for subscribers that do not read", run: imagesNotRead, quick: true},
 	}
 }
 

@@ -249,6 +249,26 @@ func subscribersNotReading(ctx context.Context, p *greedyPeer) error {
 	return nil
 }
 
+// imagesNotRead sends each of many clean sessions large messages of its own, at QoS 0 and 1.
+func imagesNotRead(ctx context.Context, p *greedyPeer) error {
+	const subscribers = 200
+	image := bytes.Repeat(megabyte, 4)
+	p.each(ctx, subscribers, func(i int) {
+		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-sub-", i))); err == nil {
+			_, _ = raw.Subscribe(1, rawmqtt.Sub(fmt.Sprint("greedy/image/", i), 1))
+		}
+	})
+	p.each(ctx, 2, func(qos int) {
+		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-pub-", qos)))
+		for j := 0; err == nil && ctx.Err() == nil; j++ {
+			// Three each, because the kernel takes about one.
+			_, err = raw.PublishAcked(rawmqtt.Publish{Topic: fmt.Sprint("greedy/image/", j/3%subscribers), QoS: byte(qos), ID: 1, Payload: image})
+			p.did("messages of 4 MB")
+		}
+	})
+	return nil
+}
+
 func neverReleased(ctx context.Context, p *greedyPeer) error {
 	if err := p.absent(ctx, "greedy-absent", rawmqtt.Sub("greedy/held", 2)); err != nil {
 		return err
