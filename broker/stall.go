@@ -129,8 +129,9 @@ func (c *client) lifeless(now, d int64) bool {
 // evict disconnects a client for the messages that wait for it, and tells the operator.
 func (c *client) evict(reason, why string, detail ...any) {
 	c.noteEnd(reason, why, detail...)
+	writing := c.flow.writeSince.Load() != 0
 	c.shut(shutdown{reason: codec.ReasonQuotaExceeded, will: true, text: why})
-	if c.blocked() {
+	if writing {
 		c.cutOff() // DISCONNECT would not get through, and the writer holds memory
 	}
 }
