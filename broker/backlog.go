@@ -104,7 +104,7 @@ func (c *client) takesLive(m *session.Message) bool {
 	return n == 0 || (n < c.cfg.MaxQueuedMessages || c.cfg.MaxQueuedBytes == 0) && c.mayQueue(c.out.queueBytes+m.Size())
 }
 
-// weigh counts what waits for the client, when that has changed much. The caller holds mu.
+// weigh counts what waits for the client, when that has shrunk or grown much. The caller holds mu.
 func (c *client) weigh() {
 	o := &c.out
 	held := o.held()
@@ -115,7 +115,7 @@ func (c *client) weigh() {
 		return
 	}
 	h := c.charged()
-	if d := held - h.shared - h.own; d >= smallBacklog/4 || d <= -smallBacklog/4 {
+	if d := held - h.shared - h.own; d >= smallBacklog/4 || d < 0 {
 		h.own += d
 		h.to.bytes.Add(int64(d))
 	}
