@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -30,49 +29,6 @@ type Spec struct {
 	Postgres *Postgres `yaml:"postgres,omitempty" json:"postgres,omitempty"`
 	Kafka    *Kafka    `yaml:"kafka,omitempty" json:"kafka,omitempty"`
 	Webhook  *Webhook  `yaml:"webhook,omitempty" json:"webhook,omitempty"`
-}
-
-// MQTT is a bridge to another broker.
-type MQTT struct {
-	Address  string `yaml:"address" json:"address"`
-	Login    `yaml:",inline"`
-	ClientID string `yaml:"client_id,omitempty" json:"client_id,omitempty"`
-	// Version is "5" or "3.1.1"; empty is the first of them that the other broker takes.
-	Version    string `yaml:"version,omitempty" json:"version,omitempty"`
-	TryPrivate *bool  `yaml:"try_private,omitempty" json:"try_private,omitempty"`
-	// First says whose retained messages count at the start where topics go both ways.
-	First     string        `yaml:"first,omitempty" json:"first,omitempty"`
-	Window    int           `yaml:"window,omitempty" json:"window,omitempty"`
-	KeepAlive time.Duration `yaml:"keep_alive,omitempty" json:"keep_alive,omitempty"`
-	Topics    Rules         `yaml:"topics" json:"topics"`
-	// Passwords has those of unknown users tried at this broker.
-	Passwords bool `yaml:"passwords,omitempty" json:"passwords,omitempty"`
-	// LeaveSessions keeps a move from taking over the sessions of clients at this broker.
-	LeaveSessions bool `yaml:"leave_sessions,omitempty" json:"leave_sessions,omitempty"`
-}
-
-// Postgres is a table that gets a row for each message.
-type Postgres struct {
-	URL     string `yaml:"url" json:"url"`
-	Login   `yaml:",inline"`
-	Table   string            `yaml:"table" json:"table"`
-	Columns map[string]Column `yaml:"columns,omitempty" json:"columns,omitempty"`
-}
-
-// Kafka is a topic that gets a record for each message.
-type Kafka struct {
-	Brokers   []string `yaml:"brokers" json:"brokers"`
-	Login     `yaml:",inline"`
-	SASL      string `yaml:"sasl,omitempty" json:"sasl,omitempty"`
-	Plaintext bool   `yaml:"plaintext,omitempty" json:"plaintext,omitempty"`
-	Topic     string `yaml:"topic" json:"topic"`
-}
-
-// Webhook is an address that gets a POST for each message.
-type Webhook struct {
-	URL     string `yaml:"url" json:"url"`
-	Login   `yaml:",inline"`
-	Timeout time.Duration `yaml:"timeout,omitempty" json:"timeout,omitempty"`
 }
 
 // MaxFile bounds the file of a connector and each file that it names, in bytes.

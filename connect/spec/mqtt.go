@@ -1,0 +1,49 @@
+package spec
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/mqcluster/mqcluster/outbound"
+)
+
+// MQTT is a bridge to another broker.
+type MQTT struct {
+	Address  string `yaml:"address" json:"address"`
+	Login    `yaml:",inline"`
+	ClientID string `yaml:"client_id,omitempty" json:"client_id,omitempty"`
+	// Version is "5" or "3.1.1"; empty is the first of them that the other broker takes.
+	Version    string `yaml:"version,omitempty" json:"version,omitempty"`
+	TryPrivate *bool  `yaml:"try_private,omitempty" json:"try_private,omitempty"`
+	// First says whose retained messages count at the start where topics go both ways.
+	First     string        `yaml:"first,omitempty" json:"first,omitempty"`
+	Window    int           `yaml:"window,omitempty" json:"window,omitempty"`
+	KeepAlive time.Duration `yaml:"keep_alive,omitempty" json:"keep_alive,omitempty"`
+	Topics    Rules         `yaml:"topics" json:"topics"`
+	// Passwords has those of unknown users tried at this broker.
+	Passwords bool `yaml:"passwords,omitempty" json:"passwords,omitempty"`
+	// LeaveSessions keeps a move from taking over the sessions of clients at this broker.
+	LeaveSessions bool `yaml:"leave_sessions,omitempty" json:"leave_sessions,omitempty"`
+}
+
+func (m *MQTT) check() error {
+	_, secure, err := outbound.BrokerAddress(m.Address)
+	switch {
+	case err != nil:
+		return fmt.Errorf("mqtt.address %w", err)
+	case len(m.Topics) == 0:
+		return errors.New("mqtt.topics is missing: add a line such as - plant/# both 1")
+	case !matches(`|5|3\.1\.1`, m.Version):
+		return fmt.Errorf("mqtt.version is %.20q: write 5 or 3.1.1, or leave it out", m.Version)
+	case !matches(`|local|remote`, m.First):
+		return fmt.Errorf("mqtt.first is %.20q: write local or remote", m.First)
+	case m.First == "local" && m.Version == "3.1.1":
+		return errors.New("mqtt.first: local needs version 5: a broker of 3.1.1 always sends what it retains")
+	case m.Window < 0 || m.Window > MaxWindow:
+		return fmt.Errorf("mqtt.window is %d: write 1 to %d", m.Window, MaxWindow)
+	case m.KeepAlive != 0 && (m.KeepAlive < time.Second || m.KeepAlive > 18*time.Hour):
+		return fmt.Errorf("mqtt.keep_alive is %v: write 1s to 18h", m.KeepAlive)
+	}
+	return m.Login.check(secure, m.User)
+}
