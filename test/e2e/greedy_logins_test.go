@@ -33,9 +33,10 @@ type deaf struct{ net.Conn }
 
 func (deaf) Read([]byte) (int, error) { return 0, io.EOF }
 
-// handshakesSilent begins handshakes and leaves the node's answer where it is.
+// handshakesSilent begins handshakes and leaves the node's answer where it is. They are more
+// than the node's 1,024 places and one source's half of the queue.
 func handshakesSilent(ctx context.Context, p *greedyPeer) error {
-	p.again(ctx, 1500, func(int, int) error {
+	p.again(ctx, 5200, func(int, int) error {
 		conn, err := p.dial(ctx, p.TLS)
 		if err != nil {
 			return err
