@@ -188,6 +188,10 @@ chaos: build ## real clusters under 20 plans of faults of 90 s; CHAOS_PLANS, CHA
 greedy: build ## beside one greedy peer, in each way that is known and in all at random for GREEDY_FOR (10m), a small node serves the others
 	E2E_LONG=1 GREEDY_FOR='$(GREEDY_FOR)' $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestGreedy' ./test/e2e,greedy)
 
+.PHONY: storm
+storm: build ## 10,000 slow devices behind four addresses lose their node and all get back in (needs 12,000 open files, mosquitto)
+	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 30m -parallel 1 $(TESTFLAGS) -run '^Test(StormAfterFailover|SlowDevices)$$' ./test/e2e,storm)
+
 .PHONY: ageing
 ageing: build ## 400 days on a virtual clock with devices connected, then a failover
 	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 45m -run '^TestAgeing$$' ./test/e2e,ageing)
