@@ -12,12 +12,15 @@ import (
 
 // examples are those of the manual.
 func examples(t testing.TB) (all [][]byte) {
-	text, err := os.ReadFile("../../docs/connectors.md")
-	for _, m := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(text, -1) {
-		all = append(all, m[1])
-	}
-	if len(all) < 4 {
-		t.Fatalf("%d examples: %v", len(all), err)
+	for _, page := range []string{"bridges", "postgres", "kafka", "webhooks"} {
+		text, err := os.ReadFile("../../docs/" + page + ".md")
+		found := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(text, -1)
+		if len(found) == 0 {
+			t.Fatalf("%s.md has no example: %v", page, err)
+		}
+		for _, m := range found {
+			all = append(all, m[1])
+		}
 	}
 	return all
 }
