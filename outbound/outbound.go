@@ -40,7 +40,12 @@ func allowed(address string) error {
 
 // DialTLS is Dial with a handshake, unless settings is nil.
 func DialTLS(ctx context.Context, address string, settings *tls.Config) (net.Conn, error) {
-	conn, err := Dial(ctx, "tcp", address)
+	return (*Proxy)(nil).DialTLS(ctx, address, settings)
+}
+
+// DialTLS is the function DialTLS by way of the proxy.
+func (p *Proxy) DialTLS(ctx context.Context, address string, settings *tls.Config) (net.Conn, error) {
+	conn, err := p.Dial(ctx, "tcp", address)
 	if err != nil || settings == nil {
 		return conn, err
 	}

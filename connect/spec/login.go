@@ -18,6 +18,10 @@ type Login struct {
 	PasswordFile string `yaml:"password_file,omitempty" json:"-"`
 	TokenFile    string `yaml:"token_file,omitempty" json:"-"`
 
+	// Proxy is a URL without a password: see Via.
+	Proxy             string `yaml:"proxy,omitempty" json:"proxy,omitempty"`
+	ProxyPasswordFile string `yaml:"proxy_password_file,omitempty" json:"-"`
+
 	// What the files hold.
 	CA      string  `yaml:"-" json:"ca,omitempty"`
 	Cert    string  `yaml:"-" json:"cert,omitempty"`
@@ -31,6 +35,8 @@ type Secrets struct {
 	Token    string `json:"token,omitempty"`
 	// Path is what follows the host in a webhook's URL: many services keep their secret there.
 	Path string `json:"path,omitempty"`
+
+	ProxyPassword string `json:"proxy_password,omitempty"`
 }
 
 // Login returns that of the connector's section.
@@ -70,6 +76,7 @@ func (s *Spec) Load(read func(name string) (string, error)) error {
 	}{
 		{"ca_file", l.CAFile, &l.CA, false}, {"cert_file", l.CertFile, &l.Cert, false}, {"key_file", l.KeyFile, &l.Secrets.Key, false},
 		{"password_file", l.PasswordFile, &l.Secrets.Password, true}, {"token_file", l.TokenFile, &l.Secrets.Token, true},
+		{"proxy_password_file", l.ProxyPasswordFile, &l.Secrets.ProxyPassword, true},
 	} {
 		if f.name == "" {
 			continue

@@ -1,0 +1,32 @@
+package spec
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/mqcluster/mqcluster/outbound"
+)
+
+// Via returns the proxy of a connector, or nil, whose methods connect directly.
+func (l *Login) Via() (*outbound.Proxy, error) {
+	p, err := outbound.ParseProxy(l.Proxy, l.Secrets.ProxyPassword)
+	if err != nil {
+		return nil, fmt.Errorf("proxy %w", err)
+	}
+	return p, nil
+}
+
+func (s *Spec) checkProxy() error {
+	switch l := s.Login(); {
+	case l.Proxy == "" && l.ProxyPasswordFile != "":
+		return errors.New("proxy_password_file needs a proxy")
+	case l.Proxy != "" && s.MQTT == nil && s.Webhook == nil:
+		return errors.New("proxy is for a bridge or a webhook: this kind of connector connects directly")
+	default:
+		// The file is read later. Its name tells that there will be a password.
+		if _, err := outbound.ParseProxy(l.Proxy, l.ProxyPasswordFile); err != nil {
+			return fmt.Errorf("proxy %w", err)
+		}
+	}
+	return nil
+}
