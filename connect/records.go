@@ -68,7 +68,13 @@ func (m *Manager) Item(ctx context.Context, q connector.Request) (*logpb.Item, e
 	}
 	put := &logpb.ConnectorPut{Name: s.Name, Qos0: s.QoS0}
 	item := &logpb.Item{Kind: &logpb.Item_ConnectorPut{ConnectorPut: put}}
-	if err := m.Cluster.Allows(item); err != nil {
+	newer := spec.NewerKey([]byte(q.Text))
+	if newer != "" {
+		put.Level = fsm.LevelQueues
+	}
+	if err := m.Cluster.Allows(item); err != nil && newer != "" {
+		return nil, fmt.Errorf("older nodes do not know %s: %w", newer, err)
+	} else if err != nil {
 		return nil, err
 	}
 	for _, sub := range s.Subscriptions() {

@@ -7,7 +7,7 @@ import (
 
 // Level is the feature level of this binary: the newest command or setting that
 // it knows.
-const Level = LevelOrder
+const Level = LevelQueues
 
 // Levels: 1 is the first version.
 const (
@@ -47,6 +47,8 @@ const (
 	LevelAccess = 13
 	// LevelOrder: no new command. Streams of QoS 0 messages between nodes have barriers.
 	LevelOrder = 14
+	// LevelQueues: ConnectorPut.level, for files with keys that older nodes would ignore.
+	LevelQueues = 15
 )
 
 // LevelOf returns the feature level that an item needs before it may be proposed, and
@@ -135,7 +137,12 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		return LevelAPI, "a token of the API"
 	case *logpb.Item_AdminPublish:
 		return LevelAPI, "a message of the API"
-	case *logpb.Item_ConnectorPut, *logpb.Item_ConnectorRemove, *logpb.Item_ConnectorNote:
+	case *logpb.Item_ConnectorPut:
+		if level := k.ConnectorPut.GetLevel(); level > LevelConnectors {
+			return level, "this connector"
+		}
+		return LevelConnectors, "a connector"
+	case *logpb.Item_ConnectorRemove, *logpb.Item_ConnectorNote:
 		return LevelConnectors, "a connector"
 	}
 	return Level, "this command" // a new one: a test asks for a case above

@@ -51,8 +51,8 @@ func (f *Feed) Run(door *broker.Door) error {
 		}
 		for rest := batch; len(rest) > 0; {
 			n, err := f.write(ctx, rest)
-			if err == nil {
-				err = local.Write(acks(rest[:n]))
+			if n > 0 {
+				err = errors.Join(err, local.Write(acks(rest[:n])))
 			}
 			if err != nil {
 				return err
@@ -87,9 +87,12 @@ func (f *Feed) write(ctx context.Context, all []Message) (n int, err error) {
 	defer cancel()
 	n = min(f.size, len(all))
 	err = f.Target.Write(ctx, all[:n])
+	if each, is := errors.AsType[Outcomes](err); is {
+		return f.settle(ctx, all[:n], each)
+	}
 	switch unfit, is := errors.AsType[*Unfit](err); {
 	case is && n == 1:
-		return 1, f.Refuse(ctx, &all[0].Message, all[0].At, unfit.Reason)
+		return f.settle(ctx, all[:1], Outcomes{unfit})
 	case is:
 		f.size = n / 2
 		return 0, nil
@@ -105,6 +108,25 @@ func (f *Feed) write(ctx context.Context, all []Message) (n int, err error) {
 	}
 	f.Written(n, unqueued)
 	return n, nil
+}
+
+// settle is done with the messages before the first that is still to do.
+func (f *Feed) settle(ctx context.Context, batch []Message, each Outcomes) (n int, err error) {
+	for i, outcome := range each {
+		switch unfit, is := errors.AsType[*Unfit](outcome); {
+		case is:
+			if err := f.Refuse(ctx, &batch[i].Message, batch[i].At, unfit.Reason); err != nil {
+				return i, err
+			}
+		case outcome != nil:
+			return i, each.failure()
+		case batch[i].At == 0:
+			f.Written(1, 1)
+		default:
+			f.Written(1, 0)
+		}
+	}
+	return len(each), nil
 }
 
 func acks(done []Message) []byte {

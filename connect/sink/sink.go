@@ -3,7 +3,9 @@
 package sink
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/mqcluster/mqcluster/session"
@@ -17,6 +19,9 @@ type Message struct {
 	At session.Pos
 	// Time is when the cluster took it.
 	Time time.Time
+	// Redelivered marks a message that was rejected before and comes again with its original At and
+	// Time. Its At may be lower than that of messages written since, also within one batch.
+	Redelivered bool
 
 	id uint16 // of its packet
 }
@@ -25,8 +30,9 @@ type Message struct {
 type Target interface {
 	// Batch is how many messages Write takes at most.
 	Batch() int
-	// Write returns nil when the target has all of the messages for good. After an error that is
-	// no Unfit the target is closed, and they come again by another connection.
+	// Write returns nil when the target has all of the messages for good, an *Unfit when it took
+	// none because of one of them, or Outcomes when it knows what became of each. After any other
+	// error the target is closed, and the messages come again by another connection.
 	Write(ctx context.Context, batch []Message) error
 	Close()
 }
@@ -35,6 +41,28 @@ type Target interface {
 type Unfit struct{ Reason string }
 
 func (e *Unfit) Error() string { return e.Reason }
+
+// Outcomes is the error of a Write whose messages fared differently. It has one element for each
+// message of the batch: nil if it is delivered, an *Unfit if it is rejected, and any other error if
+// it is still to do. If any is still to do, the target is closed and the first such error other
+// than ErrNotTried is the connector's problem.
+type Outcomes []error
+
+// ErrNotTried is the outcome of a message that was held back, such as behind a failed one of its
+// topic. If nothing else in the batch is still to do, it is passed to Write again at once.
+var ErrNotTried = errors.New("the message was not tried")
+
+func (o Outcomes) Error() string { return cmp.Or(o.failure(), cmp.Or(o...), ErrNotTried).Error() }
+
+// failure returns the first error that is the target's and not a message's.
+func (o Outcomes) failure() error {
+	for _, err := range o {
+		if _, unfit := errors.AsType[*Unfit](err); err != nil && !unfit && !errors.Is(err, ErrNotTried) {
+			return err
+		}
+	}
+	return nil
+}
 
 // Busy says that the target wants to be left alone for a while.
 type Busy struct {

@@ -4318,7 +4318,9 @@ type ConnectorPut struct {
 	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"` // the secrets
 	Subscriptions []*Subscription        `protobuf:"bytes,4,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
 	// Filters whose messages of QoS 0 go through the log and wait for the connector.
-	Qos0          []string `protobuf:"bytes,5,rep,name=qos0,proto3" json:"qos0,omitempty"`
+	Qos0 []string `protobuf:"bytes,5,rep,name=qos0,proto3" json:"qos0,omitempty"`
+	// The feature level that a node needs to run it; 0: any that knows connectors.
+	Level         uint32 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4386,6 +4388,13 @@ func (x *ConnectorPut) GetQos0() []string {
 		return x.Qos0
 	}
 	return nil
+}
+
+func (x *ConnectorPut) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 type ConnectorRemove struct {
@@ -6678,13 +6687,14 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"properties\x18\x05 \x01(\fR\n" +
 	"properties\x12\x1b\n" +
 	"\x06expiry\x18\x06 \x01(\rH\x00R\x06expiry\x88\x01\x01B\t\n" +
-	"\a_expiry\"\xa8\x01\n" +
+	"\a_expiry\"\xbe\x01\n" +
 	"\fConnectorPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x16\n" +
 	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12D\n" +
 	"\rsubscriptions\x18\x04 \x03(\v2\x1e.mqcluster.log.v1.SubscriptionR\rsubscriptions\x12\x12\n" +
-	"\x04qos0\x18\x05 \x03(\tR\x04qos0\"%\n" +
+	"\x04qos0\x18\x05 \x03(\tR\x04qos0\x12\x14\n" +
+	"\x05level\x18\x06 \x01(\rR\x05level\"%\n" +
 	"\x0fConnectorRemove\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\xe0\x01\n" +
 	"\rConnectorNote\x12\x12\n" +
