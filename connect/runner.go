@@ -8,7 +8,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/mqcluster/mqcluster/admin/connector"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/connect/bridge"
 	"github.com/mqcluster/mqcluster/connect/kafka"
@@ -16,7 +15,6 @@ import (
 	"github.com/mqcluster/mqcluster/connect/sink"
 	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/connect/webhook"
-	"github.com/mqcluster/mqcluster/fault"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/session"
@@ -128,6 +126,9 @@ func (r *runner) open(ctx context.Context) (link, error) {
 		return r.bridge.Connect(ctx)
 	}
 	target, err := r.m.openSink(ctx, s)
+	if err == nil {
+		target, err = r.withMapping(s, target)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -183,19 +184,15 @@ func (m *Manager) openSink(ctx context.Context, s *spec.Spec) (sink.Target, erro
 	return nil, errors.New("this version does not know the connector's kind: update the node")
 }
 
-// Try is an operation: it logs in at a connector's target and changes nothing, here or there.
-func (m *Manager) Try(ctx context.Context, q connector.Request) (t connector.Trial, err error) {
-	s, err := m.read(q)
-	if err != nil {
-		return t, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, openTime)
-	defer cancel()
-	switch t.Node = m.Cluster.Node(); {
+// tryTarget is the dry run of each kind of connector. sink.Trial says what it does with the samples.
+func (m *Manager) tryTarget(ctx context.Context, s *spec.Spec, samples []sink.Message) (t sink.Trial, err error) {
+	switch {
 	case s.MQTT != nil:
 		t.Found, err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.name(), Move: m.moveOf(s.Name)}).Try(ctx)
+
 	case s.Postgres != nil:
 		t.Found, err = postgres.Try(ctx, s.Postgres)
+
 	default:
 		var target sink.Target
 		if target, err = m.openSink(ctx, s); err == nil {
@@ -205,8 +202,5 @@ func (m *Manager) Try(ctx context.Context, q connector.Request) (t connector.Tri
 			t.Found = "reached the server and sent no request"
 		}
 	}
-	if err != nil {
-		return t, fault.Errorf(fault.Conflict, "connector %s would not run on node %s: %s", s.Name, t.Node, oneLine(err.Error()))
-	}
-	return t, nil
+	return t, err
 }

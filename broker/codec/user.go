@@ -33,13 +33,21 @@ func Users(all []byte) iter.Seq2[[]byte, []byte] {
 }
 
 // ContentType returns the one among the properties of a message, "" if there is none.
-func ContentType(all []byte) string {
+func ContentType(all []byte) string { return string(propertyData(all, propContentType)) }
+
+// ResponseTopic returns the one among the properties of a message, "" if there is none.
+func ResponseTopic(all []byte) string { return string(propertyData(all, propResponseTopic)) }
+
+// CorrelationData returns that among the properties of a message, nil if there is none.
+func CorrelationData(all []byte) []byte { return propertyData(all, propCorrelationData) }
+
+func propertyData(all []byte, want byte) []byte {
 	for ps := (properties{reader: reader{b: all}, where: inPublish}); len(ps.b) > 0 && ps.err == nil; {
-		if id, _, data := ps.next(); id == propContentType {
-			return string(data)
+		if id, _, data := ps.next(); id == want {
+			return data
 		}
 	}
-	return ""
+	return nil
 }
 
 // Origin is what the engine knows of a message beyond what MQTT tells. A connector gets it as

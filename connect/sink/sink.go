@@ -8,6 +8,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/mqcluster/mqcluster/connect/mapping"
 	"github.com/mqcluster/mqcluster/session"
 )
 
@@ -22,6 +23,10 @@ type Message struct {
 	// Redelivered marks a message that was rejected before and comes again with its original At and
 	// Time. Its At may be lower than that of messages written since, also within one batch.
 	Redelivered bool
+	// Rows are what the connector's mapping made of the message: the same ones in the same order each
+	// time it comes. They are nil if the mapping has no fields. A message without a row is not passed
+	// to the target.
+	Rows []mapping.Row
 
 	id uint16 // of its packet
 }

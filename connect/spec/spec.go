@@ -13,6 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/mqcluster/mqcluster/connect/mapping"
 	"github.com/mqcluster/mqcluster/session"
 )
 
@@ -24,6 +25,8 @@ type Spec struct {
 	// QoS 0 are queued as well: all, unless the file says otherwise.
 	From []string `yaml:"from,omitempty" json:"from,omitempty"`
 	QoS0 []string `yaml:"qos0,omitempty" json:"qos0,omitempty"`
+	// Map turns the messages of a sink into rows.
+	Map *mapping.Config `yaml:"map,omitempty" json:"map,omitempty"`
 
 	MQTT     *MQTT     `yaml:"mqtt,omitempty" json:"mqtt,omitempty"`
 	Postgres *Postgres `yaml:"postgres,omitempty" json:"postgres,omitempty"`
