@@ -3,7 +3,6 @@
 package outbound
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -11,9 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"net/url"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 )
@@ -70,29 +66,4 @@ func HTTPClient(settings *tls.Config, connections int) *http.Client {
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-}
-
-// DialBroker connects to the URL of an MQTT broker, with the settings if that asks for TLS.
-func DialBroker(ctx context.Context, url string, settings *tls.Config) (net.Conn, error) {
-	address, secure, err := BrokerAddress(url)
-	if err != nil {
-		return nil, fmt.Errorf("the address %w", err)
-	}
-	if !secure {
-		settings = nil
-	}
-	return DialTLS(ctx, address, settings)
-}
-
-// BrokerAddress reads the URL of an MQTT broker. Its error reads on behind the name of a key.
-func BrokerAddress(text string) (address string, secure bool, err error) {
-	ports := map[string]string{"tls": "8883", "ssl": "8883", "mqtts": "8883", "tcp": "1883", "mqtt": "1883"}
-	u, err := url.Parse(text)
-	if err == nil && ports[u.Scheme] != "" && u.Hostname() != "" && u.User == nil && strings.Trim(u.Path, "/")+u.RawQuery == "" {
-		port := cmp.Or(u.Port(), ports[u.Scheme])
-		if n, err := strconv.ParseUint(port, 10, 16); err == nil && n > 0 {
-			return net.JoinHostPort(u.Hostname(), port), ports[u.Scheme] == "8883", nil
-		}
-	}
-	return "", false, errors.New("is not understood: write tls://HOST:PORT, or tcp://HOST:PORT for no encryption")
 }

@@ -16,7 +16,8 @@ func TestAllowed(t *testing.T) {
 
 func TestBrokerAddress(t *testing.T) {
 	for text, want := range map[string]string{
-		"tls://h": "h:8883", "mqtt://h/": "h:1883", "tcp://[::1]:7": "[::1]:7", "h:1883": "", "ws://h": "", "tls://u:p@h": "", "tls://h:70000": "",
+		"tls://h": "h:8883", "mqtt://h/": "h:1883", "tcp://[::1]:7": "[::1]:7", "h:1883": "", "ws://h": "h:80", "tls://u:p@h": "", "tls://h:70000": "",
+		"wss://h/$iothub/websocket": "h:443", "wss://h:8884/mqtt": "h:8884", "wss://h/?token=x": "", "tls://h/mqtt": "", "wsx://h:1": "", "https://h": "",
 	} {
 		if got, _, err := BrokerAddress(text); got != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q, %v", text, got, err)

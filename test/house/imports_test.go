@@ -117,7 +117,7 @@ var homes = map[string][]string{
 	"github.com/cockroachdb/pebble":           {"fsm", "snapshot"},
 	"github.com/mochi-mqtt/server":            {}, // the server: docs/adr/0001
 	"github.com/mochi-mqtt/server/v2/packets": {"broker"},
-	"github.com/coder/websocket":              {"broker/listener"},
+	"github.com/coder/websocket":              {"broker/listener", "outbound"},
 	"github.com/pires/go-proxyproto":          {"broker/listener", "admin", "demo"},
 	"software.sslmate.com/src/go-pkcs12":      {"tls"},
 	"github.com/spf13/cobra":                  {"cmd", "bench", "demo"},
