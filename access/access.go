@@ -5,11 +5,11 @@ package access
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -98,7 +98,7 @@ func Open(ctx context.Context, d Deps) (*Control, error) {
 		log: d.Logger, reg: d.Registerer, recheck: make(chan struct{}, 1),
 	}
 	if a.oldBroker = d.OldBroker; a.oldBroker == nil {
-		a.oldBroker = func() (uint64, string, func() (*tls.Config, error)) { return 0, "", nil }
+		a.oldBroker = func() (uint64, func(context.Context) (net.Conn, error)) { return 0, nil }
 	}
 	a.sources.binds.File = d.BindFile
 	a.ctx, a.cancel = context.WithCancel(context.Background())

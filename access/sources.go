@@ -2,9 +2,9 @@ package access
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"reflect"
 	"slices"
 	"sync"
@@ -20,9 +20,9 @@ import (
 	"github.com/mqcluster/mqcluster/source"
 )
 
-// OldBroker returns the broker of a move: a version that changes with it, 0 for none, its URL, and
-// how it is trusted. It does not block.
-type OldBroker func() (version uint64, url string, settings func() (*tls.Config, error))
+// OldBroker returns the broker of a move: a version that changes with it, 0 for none, and how to
+// connect to it. It does not block.
+type OldBroker func() (version uint64, dial func(context.Context) (net.Conn, error))
 
 // sources are those in force, and what they were made of.
 type sources struct {
@@ -38,7 +38,7 @@ type sources struct {
 // configuration has one.
 func (a *Control) sourcesNow() []*source.Guarded {
 	c, s := &a.cfg().Auth.Sources, &a.sources
-	move, url, settings := a.oldBroker()
+	move, dial := a.oldBroker()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.move != move || s.of != c && !reflect.DeepEqual(s.of, c) {
@@ -47,7 +47,7 @@ func (a *Control) sourcesNow() []*source.Guarded {
 			s.all = append(s.all, a.sources.binds.Open(name, c))
 		}
 		if move != 0 && !slices.Contains(c.Order, auth.FromBroker) {
-			s.all = append(s.all, source.Guard(auth.FromBroker, source.Broker(url, settings), c.Requests, c.Timeout))
+			s.all = append(s.all, source.Guard(auth.FromBroker, source.BrokerBy(dial), c.Requests, c.Timeout))
 		}
 	}
 	s.of, s.move = c, move

@@ -5,14 +5,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net"
 
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connect/takeover"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/outbound"
 	"github.com/mqcluster/mqcluster/session"
 )
 
@@ -36,13 +34,7 @@ func (m *Manager) oldSessions() *takeover.OldBroker {
 	return &takeover.OldBroker{
 		Version: rec.Version, BridgeUser: s.User, BridgeClient: cmp.Or(s.ClientID, m.bridgeClient(fsm.MoveConnector)),
 		Queues: m.Cluster.Reached(fsm.LevelAccess), MaxMessage: m.Broker.Config().MaxPacketSize,
-		Dial: func(ctx context.Context) (net.Conn, error) {
-			settings, err := m.oldTLS(s)
-			if err != nil {
-				return nil, err
-			}
-			return outbound.DialBroker(ctx, s.Address, settings)
-		},
+		Dial: m.oldDialer(s),
 	}
 }
 

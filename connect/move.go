@@ -3,8 +3,8 @@ package connect
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -25,28 +25,32 @@ import (
 // asked for passwords.
 
 // OldBroker is an access.OldBroker.
-func (m *Manager) OldBroker() (version uint64, url string, settings func() (*tls.Config, error)) {
+func (m *Manager) OldBroker() (version uint64, dial func(context.Context) (net.Conn, error)) {
 	rec := m.Store.Connectors()[fsm.MoveConnector]
 	if rec == nil {
-		return 0, "", nil
+		return 0, nil
 	}
 	s := m.specOf(rec).MQTT
 	if s == nil || !s.Passwords {
-		return 0, "", nil
+		return 0, nil
 	}
-	return rec.Version, s.Address, func() (*tls.Config, error) { return m.oldTLS(s) }
+	return rec.Version, m.oldDialer(s)
 }
 
-// oldTLS returns the settings of the move's bridge, with its certificate if it has one.
-func (m *Manager) oldTLS(s *spec.MQTT) (*tls.Config, error) {
-	if s.Cert == "" {
-		return s.TLS()
+// oldDialer connects as the move's bridge does: with its certificate, and through its proxy.
+func (m *Manager) oldDialer(s *spec.MQTT) func(context.Context) (net.Conn, error) {
+	return func(ctx context.Context) (net.Conn, error) {
+		if s.Cert == "" && !strings.Contains(s.Proxy, "@") {
+			return bridge.Dial(ctx, s) // no secret is needed, so a node without a vote can do it too
+		}
+		whole, err := m.unsealed(m.Store.Connectors()[fsm.MoveConnector].GetPut())
+		if err != nil {
+			return nil, err
+		}
+		with := *s
+		with.Secrets = whole.Login().Secrets
+		return bridge.Dial(ctx, &with)
 	}
-	whole, err := m.unsealed(m.Store.Connectors()[fsm.MoveConnector].GetPut())
-	if err != nil {
-		return nil, err
-	}
-	return whole.Login().TLS()
 }
 
 func (m *Manager) openMove() {

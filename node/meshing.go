@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"maps"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
@@ -220,7 +221,7 @@ func (n *Node) openAccess(ctx context.Context) (err error) {
 	n.access, err = access.Open(ctx, access.Deps{
 		Config: n.Config, Cluster: n.cluster, Store: n.store, Secrets: &n.secrets, Trusts: n.identity.Trusts, Memory: n.heap.limit,
 		BindFile:  n.dir.RefusedBind(),
-		OldBroker: func() (uint64, string, func() (*tls.Config, error)) { return n.connectors.OldBroker() },
+		OldBroker: func() (uint64, func(context.Context) (net.Conn, error)) { return n.connectors.OldBroker() },
 		Kick: func(client string, remote netip.AddrPort, reason byte) bool {
 			return n.broker.KickFrom(client, remote, reason)
 		},

@@ -12,21 +12,28 @@ import (
 
 // Broker tries passwords at another broker.
 func Broker(url string, settings func() (*tls.Config, error)) Check {
+	return BrokerBy(func(ctx context.Context) (net.Conn, error) {
+		trust, err := settings()
+		if err != nil {
+			return nil, err
+		}
+		return outbound.DialBroker(ctx, url, trust)
+	})
+}
+
+// BrokerBy is Broker for one that dial connects to.
+func BrokerBy(dial peer.Dialer) Check {
 	return func(ctx context.Context, l Login) (auth.Grant, error) {
-		return auth.Grant{}, tryAt(ctx, url, settings, l)
+		return auth.Grant{}, tryAt(ctx, dial, l)
 	}
 }
 
 // tryAt logs in at a broker and leaves its sessions as they were: one that the login has resumed
 // stays with its queue, and one that the login has made is ended.
-func tryAt(ctx context.Context, url string, settings func() (*tls.Config, error), l Login) error {
-	trust, err := settings()
-	if err != nil {
-		return err
-	}
+func tryAt(ctx context.Context, dial peer.Dialer, l Login) error {
 	h := peer.Stranger()
 	h.User, h.Password = l.User, l.Password
-	v, err := peer.Login(ctx, func(ctx context.Context) (net.Conn, error) { return outbound.DialBroker(ctx, url, trust) }, h)
+	v, err := peer.Login(ctx, dial, h)
 	switch {
 	case peer.Denied(err):
 		return ErrDenied

@@ -9,13 +9,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"time"
 
 	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/broker/peer"
 	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/outbound"
 	"github.com/mqcluster/mqcluster/session"
 )
 
@@ -96,10 +96,10 @@ func (b *Bridge) clientID() string { return cmp.Or(b.Spec.ClientID, b.ClientID) 
 func (b *Bridge) connect(ctx context.Context, h peer.Hello) (l *link, err error) {
 	const older = peer.Reason(codec.ReasonUnsupportedVersion)
 	if err = older; b.Spec.Version != "3.1.1" || b.isCluster(ctx) {
-		l, err = b.dial(ctx, codec.Version5, h)
+		l, err = b.dialVersion5(ctx, h)
 	}
 	if b.Spec.Version != "5" {
-		if h.Bridge = b.Spec.TryPrivate == nil || *b.Spec.TryPrivate; h.Bridge && errors.Is(err, older) {
+		if h.Bridge = enabled(b.Spec.TryPrivate); h.Bridge && errors.Is(err, older) {
 			l, err = b.dial(ctx, codec.Version311, h)
 		}
 		if h.Bridge = false; errors.Is(err, older) {
@@ -110,7 +110,7 @@ func (b *Bridge) connect(ctx context.Context, h peer.Hello) (l *link, err error)
 		return nil, fmt.Errorf("the other broker refuses the login: %w", err)
 	}
 	if errors.Is(err, io.EOF) {
-		return nil, errors.New("the other broker hangs up without an answer: it is not ready, wants TLS, or needs version: 3.1.1 and try_private: false")
+		return nil, errors.New("the other broker hangs up without an answer: it is not ready, wants TLS, does not allow the client_id, or needs connect_properties: false, or version: 3.1.1 and try_private: false")
 	}
 	if err != nil {
 		return nil, err
@@ -122,31 +122,68 @@ func (b *Bridge) connect(ctx context.Context, h peer.Hello) (l *link, err error)
 	return l, nil
 }
 
+// dialVersion5 introduces the bridge by user properties, and tries without them where a broker such
+// as Azure Event Grid rejects the packet. An mqcluster always gets them, because they end loops.
+func (b *Bridge) dialVersion5(ctx context.Context, h peer.Hello) (*link, error) {
+	introduced := h
+	if enabled(b.Spec.ConnectProperties) {
+		introduced.Properties = b.introduction()
+	}
+	l, err := b.dial(ctx, codec.Version5, introduced)
+	// From Unspecified error to Implementation specific error: none of them is about the credentials.
+	if r, _ := errors.AsType[peer.Reason](err); r >= 0x80 && r <= 0x83 && b.Spec.ConnectProperties == nil && !b.knownCluster() {
+		return b.dial(ctx, codec.Version5, h)
+	}
+	return l, err
+}
+
+// enabled reads a switch that is on by default.
+func enabled(b *bool) bool { return b == nil || *b }
+
+func (b *Bridge) knownCluster() bool { return b.Known != nil && b.Known().GetCluster() != "" }
+
 // isCluster reports whether the other side is an mqcluster. That one gets version 5 whatever the
 // file says, because 3.1.1 has no room for the marks that end a loop.
 func (b *Bridge) isCluster(ctx context.Context) bool {
+	if !enabled(b.Spec.ConnectProperties) {
+		return false
+	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	l, err := b.dial(ctx, codec.Version5, peer.Stranger())
+	h := peer.Stranger()
+	h.Properties = b.introduction()
+	l, err := b.dial(ctx, codec.Version5, h)
 	if err != nil {
-		return b.Known != nil && b.Known().GetCluster() != ""
+		return b.knownCluster()
 	}
 	b.leave(ctx, l)
 	return l.cluster != ""
 }
 
-func (b *Bridge) dial(ctx context.Context, version byte, h peer.Hello) (*link, error) {
-	settings, err := b.Spec.TLS()
+// Dial opens a connection to the broker of m, which must have its secrets, and does not log in.
+func Dial(ctx context.Context, m *spec.MQTT) (net.Conn, error) {
+	settings, err := m.TLS()
 	if err != nil {
 		return nil, err
 	}
-	conn, err := outbound.DialBroker(ctx, b.Spec.Address, settings)
+	if m.ALPN != "" {
+		settings.NextProtos = []string{m.ALPN}
+	}
+	proxy, err := m.Via()
+	if err != nil {
+		return nil, err
+	}
+	return proxy.DialBroker(ctx, m.Address, settings)
+}
+
+func (b *Bridge) dial(ctx context.Context, version byte, h peer.Hello) (*link, error) {
+	conn, err := Dial(ctx, b.Spec)
 	if err != nil {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	h.User, h.Password, h.KeepAlive = b.Spec.User, []byte(b.Spec.Secrets.Password), cmp.Or(b.Spec.KeepAlive, keepAlive)
-	h.Window, h.Properties = uint16(cmp.Or(b.Spec.Window, newWindow)), b.introduction()
+	h.Window = uint16(cmp.Or(b.Spec.Window, newWindow))
 	l := &link{Conn: peer.New(conn, version), hello: h}
 	if l.Welcome, err = l.Connect(h); err != nil {
 		_ = conn.Close()
@@ -158,7 +195,7 @@ func (b *Bridge) dial(ctx context.Context, version byte, h peer.Hello) (*link, e
 	if l.Window = min(l.Window, int(h.Window)); version != codec.Version5 {
 		l.Window = cmp.Or(b.Spec.Window, oldWindow)
 	}
-	l.cluster = clusterIn(l.Properties)
+	l.cluster, l.NoRetain = clusterIn(l.Properties), l.NoRetain || !enabled(b.Spec.Retain)
 	return l, nil
 }
 

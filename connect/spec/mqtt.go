@@ -16,6 +16,12 @@ type MQTT struct {
 	// Version is "5" or "3.1.1"; empty is the first of them that the other broker takes.
 	Version    string `yaml:"version,omitempty" json:"version,omitempty"`
 	TryPrivate *bool  `yaml:"try_private,omitempty" json:"try_private,omitempty"`
+	// ALPN is the protocol name that the TLS handshake offers.
+	ALPN string `yaml:"alpn,omitempty" json:"alpn,omitempty"`
+	// Retain false clears the retain flag of outgoing messages.
+	Retain *bool `yaml:"retain,omitempty" json:"retain,omitempty"`
+	// ConnectProperties says whether CONNECT has user properties; nil is yes, unless that is refused.
+	ConnectProperties *bool `yaml:"connect_properties,omitempty" json:"connect_properties,omitempty"`
 	// First says whose retained messages count at the start where topics go both ways.
 	First     string        `yaml:"first,omitempty" json:"first,omitempty"`
 	Window    int           `yaml:"window,omitempty" json:"window,omitempty"`
@@ -40,6 +46,10 @@ func (m *MQTT) check() error {
 		return fmt.Errorf("mqtt.first is %.20q: write local or remote", m.First)
 	case m.First == "local" && m.Version == "3.1.1":
 		return errors.New("mqtt.first: local needs version 5: a broker of 3.1.1 always sends what it retains")
+	case m.ALPN != "" && !secure:
+		return errors.New("mqtt.alpn is part of TLS: use an address with tls:// or wss://, or leave it out")
+	case !matches(`[!-+\--~]{0,255}`, m.ALPN):
+		return fmt.Errorf("mqtt.alpn is %.80q: write one protocol name, such as x-amzn-mqtt-ca", m.ALPN)
 	case m.Window < 0 || m.Window > MaxWindow:
 		return fmt.Errorf("mqtt.window is %d: write 1 to %d", m.Window, MaxWindow)
 	case m.KeepAlive != 0 && (m.KeepAlive < time.Second || m.KeepAlive > 18*time.Hour):

@@ -32,7 +32,8 @@ func setCommand(r *verb.Remote) *cobra.Command {
 names are read here, relative to it; secrets are sealed in the log. Messages wait for
 the connector from now on. The file has a name and one of these sections:
 
-  mqtt      address, topics; client_id, version, try_private, first, window, keep_alive
+  mqtt      address, topics; client_id, version, try_private, first, window, keep_alive,
+            alpn, proxy, proxy_password_file, retain, connect_properties
   postgres  url, table; columns
   kafka     brokers, topic; sasl, plaintext
   webhook   url; token_file, timeout
