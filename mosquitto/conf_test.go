@@ -110,6 +110,23 @@ func TestParseConfig(t *testing.T) {
 	}
 }
 
+func TestBridgeOptions(t *testing.T) {
+	for lines, want := range map[string]Bridge{
+		"bridge_protocol_version mqttv311\nbridge_outgoing_retain false\nbridge_alpn x-amzn-mqtt-ca": {Version311: true, NoRetain: true, ALPN: "x-amzn-mqtt-ca"},
+		"bridge_protocol_version mqttv31 # a comment":                                                {Version311: true},
+		"bridge_protocol_version mqttv50\nbridge_outgoing_retain true":                               {},
+	} {
+		cfg, _, err := ParseConfig("m", tree{"m": "connection b\n" + lines})
+		if err != nil {
+			t.Fatal(err)
+		}
+		want.File, want.Line, want.Name = "m", 1, "b"
+		if diff := cmp.Diff([]Bridge{want}, cfg.Bridges); diff != "" {
+			t.Errorf("%s: %s", lines, diff)
+		}
+	}
+}
+
 // TestListeners: which listeners there are, and who may connect to them without a
 // name.
 func TestListeners(t *testing.T) {

@@ -79,6 +79,15 @@ func specOf(b *mosquitto.Bridge) (*spec.Spec, error) {
 	if b.Plain {
 		m.TryPrivate = new(false)
 	}
+	if b.Version311 {
+		m.Version = "3.1.1"
+	}
+	if b.NoRetain {
+		m.Retain = new(false)
+	}
+	if scheme == "tls" { // Mosquitto ignores it otherwise
+		m.ALPN = b.ALPN
+	}
 	for i, line := range b.Topics {
 		if err := m.Topics[i].UnmarshalText([]byte(line)); err != nil {
 			return nil, err
