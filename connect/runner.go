@@ -175,7 +175,7 @@ func (r *runner) note(ctx context.Context, n *logpb.ConnectorNote) error {
 func (m *Manager) openSink(ctx context.Context, s *spec.Spec) (sink.Target, error) {
 	switch {
 	case s.Postgres != nil:
-		return postgres.Open(ctx, s.Postgres, m.source)
+		return postgres.Open(ctx, s, postgres.Origin{Log: m.source, Connector: s.Name, Upgraded: func() bool { return m.Store.Reached() >= fsm.LevelQueues }})
 	case s.Kafka != nil:
 		return kafka.Open(ctx, s.Kafka, m.source)
 	case s.Webhook != nil:
@@ -191,7 +191,7 @@ func (m *Manager) tryTarget(ctx context.Context, s *spec.Spec, samples []sink.Me
 		t.Found, err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.name(), Move: m.moveOf(s.Name)}).Try(ctx)
 
 	case s.Postgres != nil:
-		t.Found, err = postgres.Try(ctx, s.Postgres)
+		return postgres.Try(ctx, s, m.source, samples)
 
 	default:
 		var target sink.Target

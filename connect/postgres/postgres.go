@@ -1,172 +1,146 @@
-// Package postgres writes each message as one row of a table, once: a row has the message's
-// place in the log, and a unique key refuses a second one.
+// Package postgres writes messages as rows of a table, exactly once. A row names its connector and
+// its message's position in the log, and a message that may have been written is looked up first.
+// Each batch is one transaction that relies on nothing from an earlier one but how far the rows go.
 package postgres
 
 import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"net/url"
-	"slices"
-	"strconv"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mqcluster/mqcluster/connect/sink"
 	"github.com/mqcluster/mqcluster/connect/spec"
-	"github.com/mqcluster/mqcluster/outbound"
-	"github.com/mqcluster/mqcluster/session"
 )
 
 // Table is a sink.Target.
 type Table struct {
-	conn   *pgconn.PgConn
-	name   string // quoted
-	source int64
-	rows   *rows
-	copy   string // the statement
-	// written is the last place that the table had when it was opened.
-	written session.Pos
-	buf     []byte
+	conn       *connection
+	spec       *spec.Postgres
+	origin     Origin
+	wanted     []column
+	name       string // quoted
+	searchTime time.Duration
+
+	// These are renewed when the table is altered.
+	layout   layout
+	rows     *rows
+	progress progress
+
+	buf []byte
 }
 
-// Open connects, and makes the table if it is not there. source tells the places of this log
-// from those of another.
-func Open(ctx context.Context, s *spec.Postgres, source int64) (_ *Table, err error) {
-	t, err := connect(ctx, s)
+// Open connects, creates the table if it does not exist, and checks that it can be written to.
+func Open(ctx context.Context, s *spec.Spec, origin Origin) (*Table, error) {
+	t, err := newTable(ctx, s, origin)
 	if err != nil {
 		return nil, err
 	}
-	t.source = source
-	if err = t.prepare(ctx, s); err != nil {
+	created, err := t.prepare(ctx)
+	if err == nil && created {
+		err = t.commit(ctx)
+	} else if err == nil {
+		err = t.rollback(ctx)
+	}
+	if err != nil {
 		t.Close()
 		return nil, err
 	}
 	return t, nil
 }
 
-// Try logs in, changes nothing, and says what it found.
-func Try(ctx context.Context, s *spec.Postgres) (string, error) {
-	t, err := connect(ctx, s)
-	if err != nil {
-		return "", err
-	}
-	defer t.Close()
-	found := "logged in to PostgreSQL " + t.conn.ParameterStatus("server_version") + "; table " + s.Table
-	types, err := t.columnTypes(ctx)
-	if err != nil || len(types) == 0 {
-		return found + " is not there and will be made", err
-	}
-	return found + " fits", t.fit(ctx, s, types)
+func newTable(ctx context.Context, s *spec.Spec, origin Origin) (*Table, error) {
+	conn, err := connect(ctx, s.Postgres)
+	return &Table{conn: conn, spec: s.Postgres, origin: origin, wanted: columnsOf(s), searchTime: searchTime}, err
 }
 
-func connect(ctx context.Context, s *spec.Postgres) (*Table, error) {
-	u, err := url.Parse(s.URL)
-	if err != nil {
-		return nil, err
+// prepare leaves a transaction open in which the table exists and fits. A COPY of no rows finds
+// what stands in the way of all rows, such as a missing privilege or row-level security.
+func (t *Table) prepare(ctx context.Context) (created bool, err error) {
+	if _, err := t.conn.exec(ctx, begin, settings); err != nil {
+		return false, err
 	}
-	q := u.Query()
-	q.Set("sslmode", cmp.Or(q.Get("sslmode"), "verify-full"))
-	if q.Get("sslmode") == "require" && s.CA != "" {
-		q.Set("sslmode", "verify-ca") // as libpq does
+	if created, err = t.locate(ctx); err != nil {
+		return false, err
 	}
-	q.Set("application_name", cmp.Or(q.Get("application_name"), "mqcluster"))
-	q.Set("client_encoding", "UTF8")
-	u.RawQuery = q.Encode()
-	cfg, err := pgconn.ParseConfig(u.String())
-	if err != nil {
-		return nil, err
+	results, err := t.conn.exec(ctx, t.describe()...)
+	if err == nil {
+		err = t.adopt(results)
 	}
-	settings, err := s.TLS()
-	if err != nil {
-		return nil, err
+	if err == nil {
+		source, at := t.key()
+		_, err = t.conn.exec(ctx, "SELECT "+source+", "+at+" FROM ONLY "+t.name+" LIMIT 0")
 	}
-	// Whatever the library found in the node's home or environment is not the connector's.
-	cfg.User, cfg.Password, cfg.DialFunc = cmp.Or(s.User, cfg.User), s.Secrets.Password, outbound.Dial
-	for _, f := range append(slices.Clone(cfg.Fallbacks), &pgconn.FallbackConfig{TLSConfig: cfg.TLSConfig}) {
-		if f.TLSConfig != nil {
-			f.TLSConfig.RootCAs, f.TLSConfig.Certificates = settings.RootCAs, settings.Certificates
-		}
+	if err == nil {
+		err = t.copy(ctx, nil)
 	}
-	if deadline, ok := ctx.Deadline(); ok && len(cfg.Fallbacks) > 0 {
-		// Each host gets a share, or one that hangs would leave no time for the next.
-		cfg.ConnectTimeout = time.Until(deadline) / time.Duration(1+len(cfg.Fallbacks))
-	}
-	conn, err := pgconn.ConnectConfig(ctx, cfg)
-	if err != nil {
-		return nil, cmp.Or(errors.Unwrap(err), err)
-	}
-	return &Table{conn: conn, name: quoteTable(s.Table)}, nil
+	return created, t.explain(err)
 }
 
 // Batch implements sink.Target.
 func (*Table) Batch() int { return 5000 }
 
 // Close implements sink.Target.
-func (t *Table) Close() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	_ = t.conn.Close(ctx) // what was written is committed
+func (t *Table) Close() { t.conn.close() }
+
+// Write implements sink.Target. COPY is several times as fast as INSERT but knows no ON CONFLICT.
+// If the key refuses a row, which a node that woke up late may have written, the batch is looked
+// up and tried again for as long as that makes it smaller.
+func (t *Table) Write(ctx context.Context, batch []sink.Message) error {
+	var refusal error
+	for most := len(batch) + 1; ; {
+		todo, err := t.pending(ctx, batch, refusal != nil)
+		switch {
+		case err != nil:
+			return t.explain(err) // the table's, whatever its SQLSTATE
+		case len(todo) < most:
+			refusal = t.store(ctx, todo)
+		}
+		if refusal == nil {
+			return nil
+		}
+		if err := t.rollback(ctx); err != nil || !hasCode(refusal, uniqueViolation) || len(todo) >= most {
+			return cmp.Or(err, t.blame(refusal))
+		}
+		most = len(todo)
+	}
 }
 
-const uniqueViolation = "23505"
-
-// Write implements sink.Target. COPY is several times as fast as INSERT and knows no ON CONFLICT,
-// so rows that may be there are looked for first: those that an earlier connection can have
-// written, and, when the key refuses one, those of a node that woke up late.
-func (t *Table) Write(ctx context.Context, batch []sink.Message) (err error) {
-	if slices.ContainsFunc(batch, func(m sink.Message) bool { return m.At != 0 && m.At <= t.written }) {
-		if batch, err = t.missing(ctx, batch); err != nil {
-			return err
-		}
+// pending begins a transaction and returns the messages that are still to be written.
+func (t *Table) pending(ctx context.Context, batch []sink.Message, lookUp bool) ([]sink.Message, error) {
+	err := t.begin(ctx)
+	if err == nil && !t.progress.known {
+		err = t.readProgress(ctx)
 	}
-	for len(batch) > 0 {
-		if t.buf, err = t.rows.appendAll(t.buf[:0], batch); err != nil {
-			return err
-		}
-		_, err := t.conn.CopyFrom(ctx, bytes.NewReader(t.buf), t.copy)
-		refusal, is := errors.AsType[*pgconn.PgError](err)
-		if !is || !ofRow(refusal.Code) {
-			return err
-		}
-		before := len(batch)
-		if refusal.Code == uniqueViolation {
-			if batch, err = t.missing(ctx, batch); err != nil {
-				return err
-			}
-		}
-		if len(batch) == before {
-			return &sink.Unfit{Reason: refusal.Message + " (SQLSTATE " + refusal.Code + ")"}
-		}
+	if err != nil || !lookUp && !t.progress.mayHave(batch) {
+		return batch, err
 	}
-	return nil
+	todo, err := t.missing(ctx, batch)
+	if err == nil && len(todo) < len(batch) {
+		err = t.confirm(ctx)
+	}
+	return todo, err
 }
 
-// ofRow reports whether an SQLSTATE blames the data: a bad value, a constraint, a value too large
-// for an index or too deep, or a trigger that raises an exception.
-func ofRow(code string) bool {
-	return len(code) == 5 && slices.Contains([]string{"22", "23", "54"}, code[:2]) || code == "P0001"
+// store writes the messages and commits.
+func (t *Table) store(ctx context.Context, todo []sink.Message) error {
+	if err := t.insert(ctx, todo); err != nil {
+		return err
+	}
+	for i := range todo {
+		t.progress.last = max(t.progress.last, todo[i].At)
+	}
+	return t.commit(ctx)
 }
 
-// missing returns the messages that have no row yet. Their time does not count: what the cluster
-// takes for the wall time of a message can be corrected after an outage.
-func (t *Table) missing(ctx context.Context, batch []sink.Message) ([]sink.Message, error) {
-	var first, last session.Pos
-	for i := range batch {
-		first, last = cmp.Or(first, batch[i].At), max(last, batch[i].At)
+func (t *Table) insert(ctx context.Context, todo []sink.Message) (err error) {
+	if t.buf, err = t.rows.appendAll(t.buf[:0], todo, t.origin.current()); err != nil || len(t.buf) == 0 {
+		return err
 	}
-	found, err := t.query(ctx, fmt.Sprintf("SELECT at FROM %s WHERE source = %d AND at BETWEEN %d AND %d", t.name, t.source, first, last))
-	there := make(map[string]bool, len(found))
-	for _, row := range found {
-		there[string(row[0])] = true
-	}
-	return slices.DeleteFunc(slices.Clone(batch), func(m sink.Message) bool { return there[strconv.FormatUint(uint64(m.At), 10)] }), err
+	return t.copy(ctx, t.buf)
 }
 
-func (t *Table) query(ctx context.Context, sql string, args ...[]byte) ([][][]byte, error) {
-	r := t.conn.ExecParams(ctx, sql, args, nil, nil, nil).Read()
-	return r.Rows, r.Err
+func (t *Table) copy(ctx context.Context, rows []byte) error {
+	_, err := t.conn.CopyFrom(ctx, bytes.NewReader(rows), "COPY "+t.name+" ("+t.rows.names()+") FROM STDIN")
+	return err
 }

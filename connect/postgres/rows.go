@@ -2,32 +2,22 @@ package postgres
 
 import (
 	"encoding/hex"
-	"encoding/json"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/tidwall/gjson"
-
+	"github.com/mqcluster/mqcluster/connect/mapping"
 	"github.com/mqcluster/mqcluster/connect/sink"
-	"github.com/mqcluster/mqcluster/connect/spec"
 )
 
-type column struct {
-	name string
-	spec.Column
-	optional bool   // a table may do without it
-	path     string // Path, as gjson takes it
-}
-
-// rows writes messages in the text format of COPY. The database converts the values, and says
-// which it cannot.
+// rows writes messages in the text format of COPY.
 type rows struct {
 	columns []column
-	source  string
-	// json: a column is of a value in the payload; whole: one has all of the payload.
-	json, whole bool
+	// keepsPayload says that a column has all of the payload.
+	keepsPayload bool
+	// dayFirst says that the server reads 03.04.2026 as its writer means it.
+	dayFirst bool
 
 	time     time.Time // of the last message, which most share with the next
 	timeText []byte
@@ -35,46 +25,72 @@ type rows struct {
 
 const null = `\N`
 
-func newRows(columns []column, source int64) *rows {
-	r := &rows{columns: slices.Clone(columns), source: strconv.FormatInt(source, 10)}
-	for i, c := range columns {
-		var keys []string
-		for _, key := range c.Path {
-			keys = append(keys, gjson.Escape(key))
-		}
-		r.columns[i].path = strings.Join(keys, ".")
-		r.json, r.whole = r.json || len(keys) > 0, r.whole || c.From == "payload"
+func newRows(columns []column, dateStyle string) *rows {
+	return &rows{
+		columns: columns, dayFirst: strings.Contains(dateStyle, "DMY"),
+		keepsPayload: slices.ContainsFunc(columns, func(c column) bool { return c.from == "payload" }),
 	}
-	return r
 }
 
-func (r *rows) appendAll(b []byte, batch []sink.Message) ([]byte, error) {
+// names returns the list of columns for COPY.
+func (r *rows) names() string {
+	var names []string
+	for _, c := range r.columns {
+		names = append(names, quote(c.target.name))
+	}
+	return strings.Join(names, ", ")
+}
+
+// appendAll appends the rows of all messages. Its error is a *sink.Unfit.
+func (r *rows) appendAll(b []byte, batch []sink.Message, source int64) (_ []byte, err error) {
 	for i := range batch {
-		m, document := &batch[i], ""
-		switch {
-		case !r.json:
-		case json.Valid(m.Payload): // unlike gjson's own it bounds the depth
-			document = string(m.Payload)
-		case !r.whole:
-			return b, &sink.Unfit{Reason: "the payload is not JSON, and the table has no column that would keep it"}
+		for n, row := range rowsOf(&batch[i]) {
+			if b, err = r.appendRow(b, &batch[i], row, source+int64(n)); err != nil {
+				return b, &sink.Unfit{Reason: err.Error()}
+			}
 		}
-		for j := range r.columns {
-			b = append(r.appendValue(b, &r.columns[j], m, document), '\t')
-		}
-		b[len(b)-1] = '\n'
 	}
 	return b, nil
 }
 
-func (r *rows) appendValue(b []byte, c *column, m *sink.Message, document string) []byte {
-	switch c.From {
+// rowsOf returns one row without cells for a message that is not mapped.
+func rowsOf(m *sink.Message) []mapping.Row {
+	if m.Rows == nil {
+		return []mapping.Row{nil}
+	}
+	return m.Rows
+}
+
+func (r *rows) appendRow(b []byte, m *sink.Message, row mapping.Row, source int64) (_ []byte, err error) {
+	for i := range r.columns {
+		switch c := &r.columns[i]; {
+		case c.cell == noCell:
+			b = r.appendStandard(b, c, m, source)
+		case c.strict:
+			b, err = r.appendStrict(b, c, m, &row[c.cell])
+		case c.name == mapping.TimeField && row[c.cell].Kind() == mapping.Null && isTime(c.target.kind):
+			b = appendTime(b, m.Time)
+		default:
+			b, err = appendCell(b, c, &row[c.cell])
+		}
+		if err != nil {
+			return b, err
+		}
+		b = append(b, '\t')
+	}
+	b[len(b)-1] = '\n'
+	return b, nil
+}
+
+func (r *rows) appendStandard(b []byte, c *column, m *sink.Message, source int64) []byte {
+	switch c.from {
 	case "time":
 		if !m.Time.Equal(r.time) {
-			r.time, r.timeText = m.Time, m.Time.UTC().AppendFormat(r.timeText[:0], "2006-01-02 15:04:05.000+00")
+			r.time, r.timeText = m.Time, appendTime(r.timeText[:0], m.Time)
 		}
 		return append(b, r.timeText...)
 	case "source":
-		return append(b, r.source...)
+		return strconv.AppendInt(b, source, 10)
 	case "at":
 		if m.At == 0 {
 			return append(b, null...)
@@ -88,35 +104,39 @@ func (r *rows) appendValue(b []byte, c *column, m *sink.Message, document string
 		return append(b, '0'+m.QoS)
 	case "retain":
 		return strconv.AppendBool(b, m.Retain)
-	case "payload":
+	default:
 		return appendText(b, c, m.Payload)
 	}
-	if text, ok := c.part(m.Topic, document); ok {
-		return appendText(b, c, text)
-	}
-	return append(b, null...)
 }
 
-// part returns the level of the topic or the value in the document that c is of.
-func (c *column) part(topic, document string) (text string, ok bool) {
-	if c.Level > 0 {
-		n := 0
-		for level := range strings.SplitSeq(topic, "/") {
-			if n++; n == c.Level {
-				return level, true
-			}
+// span returns a time column of the table's key, and the range that the first rows of the messages
+// have in it. A partitioned table has the column by which it is divided in each of its keys.
+func (r *rows) span(batch []sink.Message) (name string, first, last time.Time, ok bool) {
+	i := slices.IndexFunc(r.columns, func(c column) bool { return c.target.inKey && isTime(c.target.kind) })
+	if i < 0 {
+		return "", first, last, false
+	}
+	c, times := &r.columns[i], make([]time.Time, len(batch))
+	for j := range batch {
+		if times[j] = batch[j].Time; c.cell == noCell {
+			continue
 		}
-		return "", false
+		cell := batch[j].Rows[0][c.cell] // a copy, so that nothing is counted as unreadable
+		if v, _ := cell.AsTimeIn(time.UTC); v.Kind() == mapping.Time {
+			times[j] = v.Time()
+		} else if c.name != mapping.TimeField {
+			return "", first, last, false
+		}
 	}
-	v := gjson.Get(document, c.path)
-	if v.Type == gjson.String && !strings.HasPrefix(c.Type, "json") {
-		return v.Str, true
-	}
-	return v.Raw, v.Type != gjson.Null
+	return c.target.name, slices.MinFunc(times, time.Time.Compare), slices.MaxFunc(times, time.Time.Compare), true
+}
+
+func appendTime(b []byte, t time.Time) []byte {
+	return t.UTC().AppendFormat(b, "2006-01-02 15:04:05.000+00")
 }
 
 func appendText[T string | []byte](b []byte, c *column, text T) []byte {
-	if c.Type == "bytea" {
+	if c.target.kind == "bytea" {
 		return hex.AppendEncode(append(b, `\\x`...), []byte(text))
 	}
 	for i := range len(text) {

@@ -3,114 +3,154 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/mqcluster/mqcluster/connect/spec"
-	"github.com/mqcluster/mqcluster/session"
 )
 
-// key has the time in it because a table that is partitioned by time, as Timescale's are, takes
-// no unique key without.
-const key = "UNIQUE (source, at, time)"
-
-func quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
-
-func quoteTable(name string) string { return strings.Replace(quote(name), ".", `"."`, 1) }
-
-// prepare makes the table where it is missing, and finds out how to write to it.
-func (t *Table) prepare(ctx context.Context, s *spec.Postgres) error {
-	// A commit that the database may forget would be an acknowledged message that is lost.
-	if _, err := t.query(ctx, "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'"); err != nil {
-		return err
-	}
-	types, err := t.columnTypes(ctx)
-	if err == nil && len(types) == 0 {
-		if _, err := t.query(ctx, t.definition(s)); err != nil {
-			return fmt.Errorf("table %s cannot be made: %w", s.Table, err)
-		}
-		types, err = t.columnTypes(ctx)
-	}
-	if err == nil {
-		err = t.fit(ctx, s, types)
-	}
-	if err != nil {
-		return err
-	}
-	found, err := t.query(ctx, fmt.Sprintf("SELECT coalesce(max(at), 0) FROM %s WHERE source = %d", t.name, t.source))
-	if err != nil {
-		return err
-	}
-	last, err := strconv.ParseUint(string(found[0][0]), 10, 64)
-	t.written = session.Pos(last)
-	return err
+// layout is what the catalog says about the table.
+type layout struct {
+	oid      string
+	unlogged bool
+	columns  []attribute
+	// keyed says that a unique index has both columns that identify a row.
+	keyed bool
 }
 
-func (t *Table) definition(s *spec.Postgres) string {
+// attribute is a column as the table has it.
+type attribute struct {
+	number int // from 1; it stays when the column is renamed or an earlier one is dropped
+	name   string
+	// kind is the type without its modifiers, and of a domain the type that it is based on.
+	kind       string
+	hasDefault bool
+	notNull    bool
+	inKey      bool
+}
+
+func (l *layout) find(name string) (attribute, bool) {
+	if i := slices.IndexFunc(l.columns, func(a attribute) bool { return a.name == name }); i >= 0 {
+		return l.columns[i], true
+	}
+	return attribute{}, false
+}
+
+func (l *layout) has(name string) bool {
+	_, has := l.find(name)
+	return has
+}
+
+// spellings returns the quoted names that the file's table may have, in the order in which they
+// are tried: with its case kept, and folded to lower case as SQL would. First of all comes a name
+// that contains the file's quotes, because earlier versions created such tables. The second name
+// is the one to create.
+func spellings(s *spec.Postgres) []string {
+	var kept, folded []string
+	for _, part := range s.TableParts() {
+		name, quoted := spec.Unquote(part)
+		if kept = append(kept, quote(name)); !quoted {
+			name = fold(name)
+		}
+		folded = append(folded, quote(name))
+	}
+	return []string{strings.Replace(quote(s.Table), ".", `"."`, 1), strings.Join(kept, "."), strings.Join(folded, ".")}
+}
+
+// fold is what PostgreSQL does to a name without quotes. It leaves Ä alone.
+func fold(name string) string {
+	return strings.Map(func(r rune) rune {
+		if 'A' <= r && r <= 'Z' {
+			r += 'a' - 'A'
+		}
+		return r
+	}, name)
+}
+
+// locate sets t.name, and creates the table if there is none.
+func (t *Table) locate(ctx context.Context) (created bool, err error) {
+	names := spellings(t.spec)
+	for _, t.name = range names {
+		found, err := t.conn.query(ctx, "SELECT to_regclass("+literal(t.name)+") IS NOT NULL")
+		if err != nil || isTrue(found[0][0]) {
+			return false, t.explain(err)
+		}
+	}
+	t.name = names[1]
+	if _, err := t.conn.exec(ctx, t.definition()); err != nil {
+		return false, fmt.Errorf("table %s does not exist and cannot be created: %w", t.spec.Table, err)
+	}
+	return true, nil
+}
+
+// key returns the quoted names of the two columns that identify a row.
+func (t *Table) key() (source, at string) {
+	source, at = t.spec.Key()
+	return quote(source), quote(at)
+}
+
+// uniqueKey has the time in it because a table that is partitioned by time, as TimescaleDB's are,
+// takes no unique key without.
+func (t *Table) uniqueKey(timed bool) string {
+	names := []string{"source", "at"}
+	if t.spec.SourceColumn+t.spec.AtColumn != "" {
+		names[0], names[1] = t.key()
+	}
+	if timed {
+		names = append(names, "time")
+	}
+	return "UNIQUE (" + strings.Join(names, ", ") + ")"
+}
+
+func (t *Table) definition() string {
 	var parts []string
-	for _, c := range columnsOf(s) {
-		parts = append(parts, quote(c.name)+" "+c.Type)
-	}
-	return fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (%s, %s)", t.name, strings.Join(parts, ", "), key)
-}
-
-// columnsOf returns the columns that every message has, and those of the file, which may take
-// their place.
-func columnsOf(s *spec.Postgres) (all []column) {
-	for i, c := range [][2]string{
-		{"time", "timestamptz NOT NULL"}, {"source", "bigint NOT NULL"}, {"at", "bigint"},
-		{"topic", "text"}, {"client", "text"}, {"qos", "smallint"}, {"retain", "boolean"}, {"payload", "bytea"},
-	} {
-		if _, replaced := s.Columns[c[0]]; !replaced {
-			all = append(all, column{name: c[0], Column: spec.Column{From: c[0], Type: c[1]}, optional: i > 2})
+	for _, c := range t.wanted {
+		if c.create != "" {
+			parts = append(parts, quote(c.name)+" "+c.create)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.Columns)) {
-		all = append(all, column{name: name, Column: s.Columns[name]})
-	}
-	return all
+	return fmt.Sprintf("CREATE TABLE IF NOT EXISTS %s (%s, %s)", t.name, strings.Join(parts, ", "), t.uniqueKey(true))
 }
 
-// columnTypes returns none for a table that is not there.
-func (t *Table) columnTypes(ctx context.Context) (map[string]string, error) {
-	found, err := t.query(ctx, "SELECT attname, format_type(atttypid, NULL) FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped", []byte(t.name))
-	types := map[string]string{}
-	for _, row := range found {
-		types[string(row[0])] = string(row[1])
+// describe returns the statements whose results adopt takes. The first locks the table against
+// ALTER TABLE. Unlike LOCK TABLE it works for a user who has privileges on single columns.
+func (t *Table) describe() []string {
+	source, at := t.spec.Key()
+	oid := literal(t.name) + "::regclass"
+	return []string{
+		"SELECT FROM ONLY " + t.name + " LIMIT 0",
+		"SELECT oid, relpersistence <> 'p' FROM pg_class WHERE oid = " + oid,
+		fmt.Sprintf(`SELECT unnest(indkey) FROM pg_index WHERE indrelid = %s AND indisunique AND 2 =
+			(SELECT count(*) FROM pg_attribute WHERE attrelid = indrelid AND attnum = ANY (indkey) AND attname IN (%s, %s))`, oid, literal(source), literal(at)),
+		`WITH RECURSIVE c AS (
+			SELECT attnum, attname, atttypid AS kind, atthasdef OR attidentity <> '' AS filled, attnotnull FROM pg_attribute
+			WHERE attrelid = ` + oid + ` AND attnum > 0 AND NOT attisdropped
+			UNION ALL SELECT attnum, attname, (SELECT nullif(typbasetype, 0) FROM pg_type WHERE oid = kind), filled, attnotnull FROM c WHERE kind IS NOT NULL)
+		SELECT attnum, attname, format_type(kind, NULL), filled, attnotnull FROM c WHERE (SELECT typbasetype = 0 FROM pg_type WHERE oid = kind) ORDER BY attnum`,
 	}
-	return types, err
 }
 
-// fit chooses the columns to write, or says what the table lacks.
-func (t *Table) fit(ctx context.Context, s *spec.Postgres, types map[string]string) error {
-	var columns []column
-	var names []string
-	for _, c := range columnsOf(s) {
-		kind, has := types[c.name]
-		switch want := strings.TrimSuffix(c.Type, " NOT NULL"); {
-		case !has && c.optional:
-			continue
-		case !has:
-			return fmt.Errorf("table %s lacks a column: run ALTER TABLE %s ADD %s %s", s.Table, t.name, quote(c.name), want)
-		case (c.name == "source" || c.name == "at") && kind != want:
-			return fmt.Errorf("column %s of table %s is %s: it has to be %s", c.name, s.Table, kind, want)
-		}
-		c.Type = kind
-		columns, names = append(columns, c), append(names, quote(c.name))
+// adopt fits the connector to the table again if that has changed since the last transaction.
+func (t *Table) adopt(results []*pgconn.Result) error {
+	class, key, columns := results[1].Rows[0], results[2].Rows, results[3].Rows
+	now := layout{oid: string(class[0]), unlogged: isTrue(class[1]), keyed: len(key) > 0}
+	for _, row := range columns {
+		number, _ := strconv.Atoi(string(row[0])) // it is a smallint
+		now.columns = append(now.columns, attribute{
+			number: number, name: string(row[1]), kind: string(row[2]), hasDefault: isTrue(row[3]), notNull: isTrue(row[4]),
+			inKey: slices.ContainsFunc(key, func(k [][]byte) bool { return string(k[0]) == string(row[0]) }),
+		})
 	}
-	found, err := t.query(ctx, `SELECT has_any_column_privilege($1::text, 'INSERT') AND has_column_privilege($1::text, 'at', 'SELECT'), EXISTS (
-		SELECT FROM pg_index, LATERAL (SELECT array_agg(attname::text) AS names FROM pg_attribute WHERE attrelid = indrelid AND attnum = ANY (indkey)) k
-		WHERE indrelid = to_regclass($1::text) AND indisunique AND names @> '{source,at}')`, []byte(t.name))
-	switch {
-	case err != nil:
-		return err
-	case string(found[0][0]) != "t":
-		return fmt.Errorf("the user may not read and write table %s: GRANT SELECT, INSERT ON %s to it", s.Table, t.name)
-	case string(found[0][1]) != "t":
-		return fmt.Errorf("table %s could get a message twice: run ALTER TABLE %s ADD %s", s.Table, t.name, key)
+	if reflect.DeepEqual(now, t.layout) {
+		return nil
 	}
-	t.rows, t.copy = newRows(columns, t.source), fmt.Sprintf("COPY %s (%s) FROM STDIN", t.name, strings.Join(names, ", "))
-	return nil
+	fitted, err := t.fit(&now)
+	if err == nil {
+		t.layout, t.rows, t.progress = now, newRows(fitted, t.conn.ParameterStatus("DateStyle")), progress{}
+	}
+	return err
 }

@@ -43,7 +43,7 @@ func (s *Spec) check() error {
 	if s.Login().TokenFile != "" && s.Webhook == nil {
 		return errors.New("token_file is for a webhook: use user and password_file")
 	}
-	return cmp.Or(s.checkFilters(), s.checkMap(), s.checkProxy(), kinds[0]())
+	return cmp.Or(s.checkFilters(), s.checkProxy(), kinds[0](), s.checkMap())
 }
 
 func (s *Spec) checkFilters() error {

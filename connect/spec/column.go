@@ -2,18 +2,20 @@ package spec
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
-	"strconv"
+	"maps"
+	"slices"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/connect/mapping"
 )
 
 // Column says what a column of a table gets: "topic.2", "payload" or "payload.a.b", and behind a
 // blank the type that it has if the connector makes the table.
 type Column struct {
-	From  string
-	Level int      // of the topic, from 1; 0: it is of the payload
-	Path  []string // keys and indexes into JSON; none: the whole payload
-	Type  string
+	From string
+	Type string
 }
 
 // columnTypes go into CREATE TABLE as they are.
@@ -27,15 +29,43 @@ func (c *Column) UnmarshalText(text []byte) error {
 		return fmt.Errorf("column %.80q: write topic.N for a level from 1, payload, or payload.KEY for a value in JSON", text)
 	}
 	if !matches(columnTypes, c.Type) {
-		return fmt.Errorf("column %.80q: the types are %s; for another one make the table yourself", text, strings.ReplaceAll(columnTypes, "|", ", "))
-	}
-	if parts := strings.Split(from, "."); parts[0] == "topic" {
-		c.Level, _ = strconv.Atoi(parts[1]) // they are digits
-	} else {
-		c.Path = parts[1:]
+		return fmt.Errorf("column %.80q: the types are %s; for another one create the table yourself, and for a key with a blank use map", text, strings.ReplaceAll(columnTypes, "|", ", "))
 	}
 	return nil
 }
 
 // MarshalText is the reverse of UnmarshalText.
 func (c Column) MarshalText() ([]byte, error) { return []byte(c.From + " " + c.Type), nil }
+
+// withColumns returns the section map, which may be nil, with a field for each of p.Columns. The
+// fields have no type, because the table's counts.
+func (p *Postgres) withColumns(section *mapping.Config) *mapping.Config {
+	c := *cmp.Or(section, new(mapping.Config))
+	c.Fields, c.KeepsPayload = nil, true // the sink knows whether the table does
+	for _, name := range slices.Sorted(maps.Keys(p.Columns)) {
+		from := p.Columns[name].From
+		if path, is := strings.CutPrefix(from, "payload."); is {
+			from = mapping.PayloadPath(strings.Split(path, ".")...)
+		}
+		c.Fields = append(c.Fields, mapping.Field{Name: name, From: from})
+	}
+	return &c
+}
+
+// checkFields checks that the fields of the section map can be columns.
+func (p *Postgres) checkFields(section *mapping.Config) error {
+	fields := section.Columns()
+	if len(p.Columns) > 0 && section != nil && (len(fields) > 0 || section.Each != "") {
+		return errors.New("postgres.columns and map both say what a row holds: move the columns to map.fields")
+	}
+	source, at := p.Key()
+	for _, f := range fields {
+		switch {
+		case f.Name == source || f.Name == at:
+			return fmt.Errorf("field %s has the name of a column that identifies a row: rename it, or set postgres.source_column and at_column", f.Name)
+		case badName(f.Name):
+			return fmt.Errorf("field %.80q cannot be a column: a name has 1 to 63 bytes", f.Name)
+		}
+	}
+	return nil
+}

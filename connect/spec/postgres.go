@@ -1,10 +1,12 @@
 package spec
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -15,6 +17,34 @@ type Postgres struct {
 	Login   `yaml:",inline"`
 	Table   string            `yaml:"table" json:"table"`
 	Columns map[string]Column `yaml:"columns,omitempty" json:"columns,omitempty"`
+	// SourceColumn and AtColumn rename the two columns that identify a row.
+	SourceColumn string `yaml:"source_column,omitempty" json:"source_column,omitempty"`
+	AtColumn     string `yaml:"at_column,omitempty" json:"at_column,omitempty"`
+}
+
+// Key returns the names of the two columns that identify a row.
+func (p *Postgres) Key() (source, at string) {
+	return cmp.Or(p.SourceColumn, "source"), cmp.Or(p.AtColumn, "at")
+}
+
+// TableParts returns the schema, if Table names one, and the table. A part may stand in double
+// quotes as in SQL, and keeps them here. It returns nil if Table is malformed.
+func (p *Postgres) TableParts() []string {
+	const part = `("(?:[^"]|"")+"|[^.]+)`
+	for _, pattern := range []string{`^("(?:[^"]|"")+")$`, "^" + part + `(?:\.` + part + ")?$"} {
+		if found := regexp.MustCompile(pattern).FindStringSubmatch(p.Table); found != nil {
+			return slices.DeleteFunc(found[1:], func(s string) bool { return s == "" })
+		}
+	}
+	return nil
+}
+
+// Unquote returns the name that a part of TableParts stands for.
+func Unquote(part string) (name string, quoted bool) {
+	if !matches(`"([^"]|"")+"`, part) {
+		return part, false
+	}
+	return strings.ReplaceAll(part[1:len(part)-1], `""`, `"`), true
 }
 
 func (p *Postgres) check() error {
@@ -35,15 +65,24 @@ func (p *Postgres) check() error {
 	if !matches(`|verify-full|verify-ca|require|disable`, mode) {
 		return fmt.Errorf("postgres.url has sslmode=%.20s: write verify-full, verify-ca, require or disable", mode)
 	}
-	if parts := strings.Split(p.Table, "."); len(parts) > 2 || slices.ContainsFunc(parts, badName) {
+	return cmp.Or(p.checkNames(), p.Login.check(mode != "disable", u.User.Username()+p.User))
+}
+
+func (p *Postgres) checkNames() error {
+	bad := func(part string) bool { name, _ := Unquote(part); return badName(name) }
+	if parts := p.TableParts(); parts == nil || slices.ContainsFunc(parts, bad) {
 		return fmt.Errorf("postgres.table is %.80q: write TABLE or SCHEMA.TABLE, each of up to 63 bytes", p.Table)
 	}
+	source, at := p.Key()
+	if badName(source) || badName(at) || source == at || source == "time" || at == "time" {
+		return errors.New("postgres.source_column and at_column are two different names of up to 63 bytes, other than time")
+	}
 	for _, name := range slices.Sorted(maps.Keys(p.Columns)) {
-		if badName(name) || matches(`time|source|at`, name) || p.Columns[name].From == "" {
-			return fmt.Errorf("postgres.columns has %.80q: a column has a name of up to 63 bytes other than time, source and at, and a value such as topic.2", name)
+		if badName(name) || name == "time" || name == source || name == at || p.Columns[name].From == "" {
+			return fmt.Errorf("postgres.columns has %.80q: a column has a name of up to 63 bytes other than time, %s and %s, and a value such as topic.2", name, source, at)
 		}
 	}
-	return p.Login.check(mode != "disable", u.User.Username()+p.User)
+	return nil
 }
 
 // badName reports whether PostgreSQL would refuse or cut a name, even in quotes.

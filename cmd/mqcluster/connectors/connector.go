@@ -34,7 +34,7 @@ the connector from now on. The file has a name and one of these sections:
 
   mqtt      address, topics; client_id, version, try_private, first, window, keep_alive,
             alpn, proxy, proxy_password_file, retain, connect_properties
-  postgres  url, table; columns
+  postgres  url, table; columns, source_column, at_column
   kafka     brokers, topic; sasl, plaintext
   webhook   url; token_file, timeout
 
