@@ -179,7 +179,7 @@ func (m *Manager) openSink(ctx context.Context, s *spec.Spec) (sink.Target, erro
 	case s.Kafka != nil:
 		return kafka.Open(ctx, s.Kafka, m.source)
 	case s.Webhook != nil:
-		return webhook.Open(ctx, s.Webhook, m.source)
+		return webhook.Open(ctx, s, m.source)
 	}
 	return nil, errors.New("this version does not know the connector's kind: update the node")
 }
@@ -193,14 +193,11 @@ func (m *Manager) tryTarget(ctx context.Context, s *spec.Spec, samples []sink.Me
 	case s.Postgres != nil:
 		return postgres.Try(ctx, s, m.source, samples)
 
+	case s.Kafka != nil:
+		return kafka.Try(ctx, s.Kafka, m.source, samples, false)
+
 	default:
-		var target sink.Target
-		if target, err = m.openSink(ctx, s); err == nil {
-			target.Close()
-		}
-		if t.Found = "logged in and found the topic"; s.Webhook != nil {
-			t.Found = "reached the server and sent no request"
-		}
+		return webhook.Try(ctx, s, m.source, samples, false)
 	}
 	return t, err
 }

@@ -1,11 +1,12 @@
-// Package kafka writes each message as a record of one Kafka topic, at least once. The key is the
-// MQTT topic, so that its messages share a partition and keep their order.
+// Package kafka writes each message, or each of its mapped rows, as a record of one Kafka topic, at
+// least once. The key is the MQTT topic, so that its messages share a partition and keep their order.
 package kafka
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -15,23 +16,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/mqcluster/mqcluster/broker/codec"
-	"github.com/mqcluster/mqcluster/connect/sink"
+	"github.com/mqcluster/mqcluster/connect/bearer"
 	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/outbound"
 )
 
 // Topic is a sink.Target.
 type Topic struct {
-	client *kgo.Client
-	source []byte
+	client      *kgo.Client
+	source      []byte
+	compression string
+	// readOnly is what Kafka said of the permissions. Only a dry run goes by it: a write finds out.
+	readOnly bool
 }
-
-// maxRecord is a little less than the library's and Kafka's default for a batch, in bytes.
-const maxRecord = 999_000
 
 // Open logs in and sees that the topic is there. source tells the places of this log from those
 // of another.
@@ -43,9 +44,21 @@ func Open(ctx context.Context, s *spec.Kafka, source int64) (*Topic, error) {
 	if s.Plaintext {
 		settings = nil
 	}
-	client, err := kgo.NewClient(
-		kgo.SeedBrokers(s.Brokers...), kgo.ClientID("mqcluster"), kgo.DefaultProduceTopic(s.Topic), kgo.SASL(mechanisms(s)...),
+	logins, err := mechanisms(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	t := &Topic{source: strconv.AppendInt(nil, source, 10), compression: cmp.Or(s.Compression, "snappy")}
+	codec := map[string]kgo.CompressionCodec{
+		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+	}[t.compression]
+	t.client, err = kgo.NewClient(
+		kgo.SeedBrokers(s.Brokers...), kgo.ClientID("mqcluster"), kgo.DefaultProduceTopic(s.Topic), kgo.SASL(logins...),
 		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.RecordRetries(5), kgo.RequestRetries(len(s.Brokers)), kgo.DisableClientMetrics(),
+		kgo.ProducerBatchCompression(codec),
+		// A failure takes all later records of its partition with it, if they are buffered by then.
+		// So nothing is sent before all of a write is buffered, and none overtakes a failed one.
+		kgo.ManualFlushing(), kgo.MaxBufferedRecords(math.MaxInt32),
 		kgo.Dialer(func(ctx context.Context, _, address string) (net.Conn, error) {
 			return outbound.DialTLS(ctx, address, settings)
 		}),
@@ -53,26 +66,50 @@ func Open(ctx context.Context, s *spec.Kafka, source int64) (*Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	ask := kmsg.NewPtrMetadataRequest()
-	ask.Topics = []kmsg.MetadataRequestTopic{{Topic: &s.Topic}}
-	answer, err := ask.RequestWith(ctx, client)
-	if err == nil && len(answer.Topics) > 0 && answer.Topics[0].ErrorCode != 0 {
-		err = fmt.Errorf("make topic %s and let the user write to it: %w", s.Topic, kerr.ErrorForCode(answer.Topics[0].ErrorCode))
-	}
-	if err != nil {
-		client.Close()
+	if err := t.find(ctx, s.Topic); err != nil {
+		t.Close()
 		return nil, err
 	}
-	return &Topic{client, strconv.AppendInt(nil, source, 10)}, nil
+	return t, nil
+}
+
+// find sees that the topic exists, and that the user may write to it if Kafka tells.
+func (t *Topic) find(ctx context.Context, name string) error {
+	ask := kmsg.NewPtrMetadataRequest()
+	ask.Topics, ask.IncludeTopicAuthorizedOperations = []kmsg.MetadataRequestTopic{{Topic: &name}}, true
+	answer, err := ask.RequestWith(ctx, t.client)
+	if err != nil || len(answer.Topics) == 0 {
+		return err
+	}
+	found := answer.Topics[0]
+	if found.ErrorCode != 0 {
+		return fmt.Errorf("make topic %s and let the user write to it: %w", name, kerr.ErrorForCode(found.ErrorCode))
+	}
+	t.readOnly = found.AuthorizedOperations > 0 && found.AuthorizedOperations&(1<<kmsg.ACLOperationWrite|1<<kmsg.ACLOperationAll) == 0
+	return nil
 }
 
 // mechanisms are those to choose from, the best first.
-func mechanisms(s *spec.Kafka) []sasl.Mechanism {
+func mechanisms(ctx context.Context, s *spec.Kafka) ([]sasl.Mechanism, error) {
+	if s.SASL == spec.OAuthBearer {
+		tokens, err := bearer.New(&s.Login)
+		if err != nil {
+			return nil, err
+		}
+		// Now, so that a refusal is not repeated for each broker.
+		if _, err := tokens.Token(ctx); err != nil {
+			return nil, err
+		}
+		return []sasl.Mechanism{oauth.Oauth(func(ctx context.Context) (oauth.Auth, error) {
+			token, err := tokens.Token(ctx)
+			return oauth.Auth{Token: token, Extensions: s.SASLExtensions}, err
+		})}, nil
+	}
 	proof := scram.Auth{User: s.User, Pass: s.Secrets.Password}
 	all := []sasl.Mechanism{proof.AsSha512Mechanism(), proof.AsSha256Mechanism(), plain.Auth{User: s.User, Pass: s.Secrets.Password}.AsMechanism()}
 	return slices.DeleteFunc(all, func(m sasl.Mechanism) bool {
 		return s.User == "" || s.SASL != "" && !strings.EqualFold(m.Name(), s.SASL)
-	})
+	}), nil
 }
 
 // Batch implements sink.Target.
@@ -80,46 +117,3 @@ func (*Topic) Batch() int { return 1000 }
 
 // Close implements sink.Target.
 func (t *Topic) Close() { t.client.Close() }
-
-// Write implements sink.Target.
-func (t *Topic) Write(ctx context.Context, batch []sink.Message) error {
-	records := make([]*kgo.Record, len(batch))
-	for i := range batch {
-		m := &batch[i]
-		// Before anything is sent: the others of the batch would come twice.
-		if size := m.Size() + len(m.Publisher); size > maxRecord {
-			return &sink.Unfit{Reason: fmt.Sprintf("the message has %d bytes, and a record may have %d", size, maxRecord)}
-		}
-		records[i] = t.record(m)
-	}
-	// The library does not give up a request whose outcome it does not know.
-	defer context.AfterFunc(ctx, t.client.Close)()
-	err := t.client.ProduceSync(ctx, records...).FirstErr()
-	for _, unfit := range []error{kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp} {
-		if errors.Is(err, unfit) {
-			return &sink.Unfit{Reason: err.Error()}
-		}
-	}
-	if err != nil && ctx.Err() != nil {
-		return errors.New("no acknowledgement came from Kafka in time")
-	}
-	return err
-}
-
-func (t *Topic) record(m *sink.Message) *kgo.Record {
-	r := &kgo.Record{Key: []byte(m.Topic), Value: m.Payload, Timestamp: m.Time}
-	header := func(key string, value []byte) {
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: key, Value: value})
-	}
-	for key, value := range codec.Users(m.Properties) {
-		if key := string(key); !strings.HasPrefix(key, "mqcluster-") { // no publisher speaks for the cluster
-			header(key, value)
-		}
-	}
-	header("mqcluster-client", []byte(m.Publisher))
-	header("mqcluster-source", t.source)
-	if m.At != 0 {
-		header("mqcluster-at", strconv.AppendUint(nil, uint64(m.At), 10))
-	}
-	return r
-}

@@ -35,15 +35,12 @@ func (s *Spec) check() error {
 		kinds = append(kinds, s.Kafka.check)
 	}
 	if s.Webhook != nil {
-		kinds = append(kinds, s.Webhook.check)
+		kinds = append(kinds, s.checkWebhook)
 	}
 	if len(kinds) != 1 {
 		return errors.New("a connector has exactly one of the sections mqtt, postgres, kafka and webhook")
 	}
-	if s.Login().TokenFile != "" && s.Webhook == nil {
-		return errors.New("token_file is for a webhook: use user and password_file")
-	}
-	return cmp.Or(s.checkFilters(), s.checkProxy(), kinds[0](), s.checkMap())
+	return cmp.Or(s.checkToken(), s.checkFilters(), s.checkProxy(), kinds[0](), s.checkMap())
 }
 
 func (s *Spec) checkFilters() error {

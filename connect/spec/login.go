@@ -1,11 +1,11 @@
 package spec
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
 )
 
@@ -17,6 +17,7 @@ type Login struct {
 	User         string `yaml:"user,omitempty" json:"user,omitempty"`
 	PasswordFile string `yaml:"password_file,omitempty" json:"-"`
 	TokenFile    string `yaml:"token_file,omitempty" json:"-"`
+	OAuth        *OAuth `yaml:"oauth,omitempty" json:"oauth,omitempty"`
 
 	// Proxy is a URL without a password: see Via.
 	Proxy             string `yaml:"proxy,omitempty" json:"proxy,omitempty"`
@@ -36,7 +37,11 @@ type Secrets struct {
 	// Path is what follows the host in a webhook's URL: many services keep their secret there.
 	Path string `json:"path,omitempty"`
 
+	// Headers are a webhook's own, one NAME: VALUE to a line.
+	Headers string `json:"headers,omitempty"`
+
 	ProxyPassword string `json:"proxy_password,omitempty"`
+	ClientSecret  string `json:"client_secret,omitempty"`
 }
 
 // Login returns that of the connector's section.
@@ -66,38 +71,51 @@ func (l *Login) check(secure bool, user string) error {
 	return nil
 }
 
+// namedFile is a file that a key names, and where its content goes.
+type namedFile struct {
+	key, name string
+	to        *string
+	line      bool // it has only one
+}
+
+func (f namedFile) load(read func(name string) (string, error)) error {
+	if f.name == "" {
+		return nil
+	}
+	text, err := read(f.name)
+	if err != nil {
+		return fmt.Errorf("%s: %w", f.key, err)
+	}
+	switch *f.to = strings.TrimRight(text, "\r\n"); {
+	case *f.to == "":
+		return fmt.Errorf("%s: %s is empty", f.key, f.name)
+	case len(text) > MaxFile || f.line && strings.ContainsAny(*f.to, "\r\n"):
+		return fmt.Errorf("%s: %s has more than belongs there: is it the right file?", f.key, f.name)
+	}
+	return nil
+}
+
 // Load takes in the files that s names, and sets its secrets apart. It is called once.
 func (s *Spec) Load(read func(name string) (string, error)) error {
 	l := s.Login()
-	for _, f := range []struct {
-		key, name string
-		to        *string
-		line      bool
-	}{
+	o := cmp.Or(l.OAuth, new(OAuth))
+	for _, f := range []namedFile{
 		{"ca_file", l.CAFile, &l.CA, false}, {"cert_file", l.CertFile, &l.Cert, false}, {"key_file", l.KeyFile, &l.Secrets.Key, false},
 		{"password_file", l.PasswordFile, &l.Secrets.Password, true}, {"token_file", l.TokenFile, &l.Secrets.Token, true},
 		{"proxy_password_file", l.ProxyPasswordFile, &l.Secrets.ProxyPassword, true},
+		{"oauth.client_secret_file", o.ClientSecretFile, &l.Secrets.ClientSecret, true}, {"oauth.ca_file", o.CAFile, &o.CA, false},
 	} {
-		if f.name == "" {
-			continue
-		}
-		text, err := read(f.name)
-		if err != nil {
-			return fmt.Errorf("%s: %w", f.key, err)
-		}
-		switch *f.to = strings.TrimRight(text, "\r\n"); {
-		case *f.to == "":
-			return fmt.Errorf("%s: %s is empty", f.key, f.name)
-		case len(text) > MaxFile || f.line && strings.ContainsAny(*f.to, "\r\n"):
-			return fmt.Errorf("%s: %s has more than belongs there: is it the right file?", f.key, f.name)
+		if err := f.load(read); err != nil {
+			return err
 		}
 	}
 	if s.Webhook != nil {
-		u, err := url.Parse(s.Webhook.URL)
-		if err != nil {
+		if err := s.Webhook.load(read); err != nil {
 			return err
 		}
-		s.Webhook.URL, l.Secrets.Path = u.Scheme+"://"+u.Host, u.RequestURI()
+	}
+	if _, err := (&Login{CA: o.CA}).TLS(); err != nil {
+		return fmt.Errorf("oauth.%w", err)
 	}
 	_, err := l.TLS()
 	return err

@@ -85,7 +85,7 @@ func plainly(err error) error {
 	}
 	text := e.Errors[0]
 	for _, r := range [][2]string{
-		{`field (password|token|proxy_password) not found.*`, "secrets do not stand in this file: name another one with ${1}_file"},
+		{`field (password|token|proxy_password|client_secret) not found.*`, "secrets do not stand in this file: name another one with ${1}_file"},
 		{`field (.*) not found.*`, "there is no key $1 here: see mqcluster connector set --help"},
 		{`cannot unmarshal .* into (\[\].*|spec.Rules)`, "a list belongs here, such as [a, b]"},
 		{`cannot unmarshal .* into time.Duration`, "a duration belongs here, such as 30s"},

@@ -36,8 +36,8 @@ func TestExamples(t *testing.T) {
 			t.Fatal(err)
 		}
 		public, _ := json.Marshal(s)
-		if secrets := s.Login().Secrets; strings.Contains(string(public), "hush") || secrets.Password+secrets.Token != "hush" {
-			t.Errorf("%s with secrets %+v", public, secrets)
+		if sealed, _ := json.Marshal(s.Login().Secrets); strings.Contains(string(public), "hush") || len(regexp.MustCompile(`"hush"|: hush\\n`).FindAll(sealed, -1)) != 1 {
+			t.Errorf("%s with secrets %s", public, sealed)
 		}
 	}
 }

@@ -1,30 +1,77 @@
 package spec
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"time"
 )
 
-// Webhook is an address that gets a POST for each message.
+// Webhook is an address that gets messages by HTTP. With none of the optional keys it gets one POST
+// for each message, one at a time.
 type Webhook struct {
 	URL     string `yaml:"url" json:"url"`
 	Login   `yaml:",inline"`
 	Timeout time.Duration `yaml:"timeout,omitempty" json:"timeout,omitempty"`
+	Method  string        `yaml:"method,omitempty" json:"method,omitempty"`
+
+	// Load seals the values of both, because a key may have been written into Headers. Only
+	// Content-Type stays public.
+	Headers        map[string]string `yaml:"headers,omitempty" json:"-"`
+	HeaderFiles    map[string]string `yaml:"header_files,omitempty" json:"-"`
+	ContentType    string            `yaml:"-" json:"content_type,omitempty"`
+	UserProperties bool              `yaml:"user_properties,omitempty" json:"user_properties,omitempty"`
+
+	// Format is read by Spec.WebhookFormat, and Body by Spec.WebhookTemplate.
+	Format string `yaml:"format,omitempty" json:"format,omitempty"`
+	Body   string `yaml:"body,omitempty" json:"body,omitempty"`
+	Influx Influx `yaml:"influx,omitempty" json:"influx,omitzero"`
+
+	// Batch is the most messages in a request, and Parallel the most requests in flight. 0 is 1.
+	Batch    int `yaml:"batch,omitempty" json:"batch,omitempty"`
+	Parallel int `yaml:"parallel,omitempty" json:"parallel,omitempty"`
+	// Reject are further statuses by which this server refuses a message for good.
+	Reject []int `yaml:"reject,omitempty" json:"reject,omitempty"`
 }
 
-func (w *Webhook) check() error {
+// Bounds of a webhook.
+const (
+	maxBatch    = 5000
+	maxParallel = 256
+)
+
+func (s *Spec) checkWebhook() error {
+	w := s.Webhook
 	u, err := url.Parse(w.URL)
 	switch {
 	case err != nil || !matches(`https?`, u.Scheme) || u.Hostname() == "":
 		return errors.New("webhook.url is not understood: write https://HOST/PATH")
 	case u.User != nil:
 		return errors.New("webhook.url has credentials: use user and password_file")
-	case w.User != "" && w.TokenFile != "":
-		return errors.New("a webhook has a user or a token_file, not both")
 	case w.Timeout < 0 || w.Timeout > time.Minute:
 		return fmt.Errorf("webhook.timeout is %v: write up to 1m", w.Timeout)
+	case !matches(`|POST|PUT|PATCH`, w.Method):
+		return fmt.Errorf("webhook.method is %.20q: write POST, PUT or PATCH", w.Method)
+	case w.Batch < 0 || w.Batch > maxBatch:
+		return fmt.Errorf("webhook.batch is %d: write 1 to %d messages", w.Batch, maxBatch)
+	case w.Parallel < 0 || w.Parallel > maxParallel:
+		return fmt.Errorf("webhook.parallel is %d: write 1 to %d requests", w.Parallel, maxParallel)
+	case slices.ContainsFunc(w.Reject, func(status int) bool { return status < 400 || status > 599 }):
+		return errors.New("webhook.reject lists HTTP statuses from 400 to 599, such as [409]")
+	case w.UserProperties && w.Batch > 1:
+		return errors.New("webhook.user_properties makes headers, which a batch cannot have for each message: format json has them in the body")
 	}
-	return w.Login.check(u.Scheme == "https", w.User)
+	return cmp.Or(w.Login.check(u.Scheme == "https", w.User), w.checkHeaders(), s.checkWebhookBody())
+}
+
+// load sets the path and the headers apart as secrets.
+func (w *Webhook) load(read func(name string) (string, error)) error {
+	u, err := url.Parse(w.URL)
+	if err != nil {
+		return err
+	}
+	w.URL, w.Secrets.Path = u.Scheme+"://"+u.Host, u.RequestURI()
+	return w.loadHeaders(read)
 }

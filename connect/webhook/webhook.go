@@ -1,23 +1,21 @@
-// Package webhook posts each message to an HTTP server: one at a time, in order, at least once.
+// Package webhook sends messages to an HTTP server, at least once. Messages of one topic arrive in
+// order, and so do all messages unless the file asks for parallel requests.
 package webhook
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
-	"mime"
 	"net"
 	"net/http"
 	"net/url"
-	"strconv"
-	"strings"
+	"sync/atomic"
 	"time"
 
-	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/connect/bearer"
 	"github.com/mqcluster/mqcluster/connect/sink"
 	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/outbound"
@@ -25,50 +23,88 @@ import (
 
 // Hook is a sink.Target.
 type Hook struct {
-	spec   *spec.Webhook
-	client *http.Client
-	source int64
+	spec    *spec.Webhook
+	source  int64
+	encoder *encoder
+	headers http.Header // of the file
+	tokens  *bearer.Source
+	client  *http.Client
+
+	batch, parallel int
+	turn            time.Duration
+	onlyProxy       bool // Open has not reached the server itself
+	// accepted is the Content-Type of the last request that the server took.
+	accepted atomic.Pointer[string]
 }
 
 // Open sees that the server can be reached, and sends it nothing. source tells the places of this
 // log from those of another.
-func Open(ctx context.Context, s *spec.Webhook, source int64) (*Hook, error) {
-	settings, err := s.TLS()
+func Open(ctx context.Context, s *spec.Spec, source int64) (*Hook, error) {
+	w := s.Webhook
+	h := &Hook{spec: w, source: source, headers: w.SecretHeaders(), batch: max(w.Batch, 1), parallel: max(w.Parallel, 1), turn: turn}
+	settings, err := w.TLS()
 	if err != nil {
 		return nil, err
 	}
-	u, err := url.Parse(s.URL)
+	proxy, err := w.Via()
 	if err != nil {
 		return nil, err
+	}
+	if h.encoder, err = newEncoder(s, source); err != nil {
+		return nil, err
+	}
+	if h.tokens, err = bearer.New(&w.Login); err != nil {
+		return nil, err
+	}
+	h.client = proxy.HTTPClient(settings, h.parallel)
+	h.client.Timeout = cmp.Or(w.Timeout, 10*time.Second)
+	if err := h.reach(ctx, proxy, settings); err != nil {
+		return nil, err
+	}
+	if _, err := h.tokens.Token(ctx); err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+// reach connects as far as it can without a request.
+func (h *Hook) reach(ctx context.Context, proxy *outbound.Proxy, settings *tls.Config) error {
+	u, err := url.Parse(h.spec.URL)
+	if err != nil {
+		return err
 	}
 	port := "443"
 	if u.Scheme == "http" {
 		settings, port = nil, "80"
+		// An HTTP proxy gets such requests as they are, and may well refuse a tunnel.
+		if via, err := url.Parse(h.spec.Proxy); err == nil && via.Scheme == "http" {
+			u, proxy, h.onlyProxy = via, nil, true
+		}
 	}
-	conn, err := outbound.DialTLS(ctx, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)), settings)
-	if err != nil {
-		return nil, err
+	conn, err := proxy.DialTLS(ctx, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)), settings)
+	if err == nil {
+		_ = conn.Close()
 	}
-	_ = conn.Close()
-	h := &Hook{s, outbound.HTTPClient(settings, 1), source}
-	h.client.Timeout = cmp.Or(s.Timeout, 10*time.Second)
-	return h, nil
+	return err
 }
 
-// Batch implements sink.Target.
-func (*Hook) Batch() int { return 1 }
+// Batch implements sink.Target. Parallel requests need a long look ahead to find enough topics.
+func (h *Hook) Batch() int {
+	if h.parallel == 1 {
+		return h.batch
+	}
+	return min(max(2*h.parallel*h.batch, 1000), 10_000)
+}
 
 // Close implements sink.Target.
 func (h *Hook) Close() { h.client.CloseIdleConnections() }
 
-// Write implements sink.Target.
-func (h *Hook) Write(ctx context.Context, batch []sink.Message) error {
-	m := &batch[0]
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, h.spec.URL+h.spec.Secrets.Path, bytes.NewReader(m.Payload))
+// post makes one request. It returns a *sink.Unfit if one of the messages is to blame.
+func (h *Hook) post(ctx context.Context, messages []*sink.Message) error {
+	req, err := h.request(ctx, messages)
 	if err != nil {
 		return err
 	}
-	h.describe(req, m)
 	answer, err := h.client.Do(req)
 	if e, is := errors.AsType[*url.Error](err); is && e.Timeout() {
 		return fmt.Errorf("the server did not answer within %v", h.client.Timeout)
@@ -79,62 +115,5 @@ func (h *Hook) Write(ctx context.Context, batch []sink.Message) error {
 	}
 	defer answer.Body.Close()
 	said, _ := io.ReadAll(io.LimitReader(answer.Body, 64<<10)) // the status is what counts
-	return judge(answer, said)
-}
-
-func (h *Hook) describe(req *http.Request, m *sink.Message) {
-	set := req.Header.Set
-	set("User-Agent", "mqcluster")
-	set("Content-Type", contentType(m))
-	set("Mqtt-Topic", strings.ReplaceAll(url.PathEscape(m.Topic), "%2F", "/"))
-	set("Mqtt-Client", url.PathEscape(m.Publisher))
-	set("Mqtt-Qos", strconv.Itoa(int(m.QoS)))
-	set("Mqtt-Retain", strconv.FormatBool(m.Retain))
-	set("Mqcluster-Time", m.Time.UTC().Format(time.RFC3339Nano))
-	if m.At != 0 {
-		set("Mqcluster-At", strconv.FormatUint(uint64(m.At), 10))
-		set("Idempotency-Key", fmt.Sprintf(`"%d-%d"`, h.source, m.At))
-	}
-	if secrets := h.spec.Secrets; secrets.Token != "" {
-		set("Authorization", "Bearer "+secrets.Token)
-	} else if h.spec.User != "" {
-		req.SetBasicAuth(h.spec.User, secrets.Password)
-	}
-}
-
-// contentType is the publisher's, written anew so that it is a valid header, or else a guess.
-func contentType(m *sink.Message) string {
-	if kind, parameters, err := mime.ParseMediaType(codec.ContentType(m.Properties)); err == nil && strings.Contains(kind, "/") {
-		return mime.FormatMediaType(kind, parameters)
-	}
-	if json.Valid(m.Payload) {
-		return "application/json"
-	}
-	return "application/octet-stream"
-}
-
-// judge says what an answer means. A token that has ended or a service that is being deployed
-// would refuse every message: such answers are waited out like a server's own errors.
-func judge(answer *http.Response, said []byte) error {
-	code := answer.StatusCode
-	reason := fmt.Sprintf("the server answered %d %s", code, http.StatusText(code))
-	switch code {
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusGone:
-		return errors.New(reason + ": check the URL and the credentials")
-	case http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests:
-	default:
-		if code/100 == 2 {
-			return nil
-		}
-		if code/100 == 4 {
-			return &sink.Unfit{Reason: strings.TrimSuffix(fmt.Sprintf("%s: %.200s", reason, bytes.TrimSpace(said)), ": ")}
-		}
-	}
-	busy, after := &sink.Busy{Reason: reason}, answer.Header.Get("Retry-After")
-	if seconds, err := strconv.ParseUint(after, 10, 31); err == nil {
-		busy.For = time.Duration(seconds) * time.Second
-	} else if at, err := http.ParseTime(after); err == nil {
-		busy.For = time.Until(at)
-	}
-	return busy
+	return h.judge(req, answer, said)
 }

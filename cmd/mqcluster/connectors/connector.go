@@ -35,8 +35,11 @@ the connector from now on. The file has a name and one of these sections:
   mqtt      address, topics; client_id, version, try_private, first, window, keep_alive,
             alpn, proxy, proxy_password_file, retain, connect_properties
   postgres  url, table; columns, source_column, at_column
-  kafka     brokers, topic; sasl, plaintext
-  webhook   url; token_file, timeout
+  kafka     brokers, topic; sasl, plaintext, compression, oauth, token_file,
+            sasl_extensions
+  webhook   url; method, timeout, token_file, oauth, headers, header_files,
+            user_properties, format, body, influx, batch, parallel, reject, proxy,
+            proxy_password_file
 
 Each section takes ca_file, cert_file, key_file, user and password_file. All but mqtt
 need from, a list of filters, and may have qos0. For example:

@@ -1,0 +1,57 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/mqcluster/mqcluster/connect/sink"
+	"github.com/mqcluster/mqcluster/connect/spec"
+)
+
+// Try is the dry run that sink.Trial describes. A record cannot be undone, and most consumers read
+// even those of an aborted transaction. So the samples are written only with send.
+func Try(ctx context.Context, s *spec.Kafka, source int64, samples []sink.Message, send bool) (trial sink.Trial, err error) {
+	t, err := Open(ctx, s, source)
+	if err != nil {
+		return trial, err
+	}
+	defer t.Close()
+	if t.readOnly {
+		return trial, fmt.Errorf("the user may not write to topic %s: grant it the operation Write", s.Topic)
+	}
+	entries, outcomes := t.entries(samples)
+	for _, e := range entries {
+		trial.Written = append(trial.Written, show(&e.record))
+	}
+	trial.Found = "logged in and found the topic"
+	if send && len(entries) > 0 {
+		trial.Found += fmt.Sprintf(", and sent %d record(s)", len(entries))
+		err = t.Write(ctx, samples)
+	} else if cmp.Or(outcomes...) != nil {
+		err = outcomes
+	}
+	// Even a sample that is sent may be too small to be compressed.
+	if t.compression != "none" {
+		trial.Found += fmt.Sprintf("; it cannot tell whether the broker takes %s (Azure Event Hubs needs compression: none)", t.compression)
+	}
+	return trial, err
+}
+
+func show(r *kgo.Record) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "key: %s\n", r.Key)
+	for _, h := range r.Headers {
+		fmt.Fprintf(&b, "%s: %s\n", h.Key, h.Value)
+	}
+	if utf8.Valid(r.Value) {
+		fmt.Fprintf(&b, "\n%s", r.Value)
+	} else {
+		fmt.Fprintf(&b, "\n%q", r.Value)
+	}
+	return b.String()
+}

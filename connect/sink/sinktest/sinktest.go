@@ -1,0 +1,96 @@
+// Package sinktest makes what the test of a sink needs: a connector from the text of its file, and
+// messages as the sink gets them.
+package sinktest
+
+import (
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/connect/mapping"
+	"github.com/mqcluster/mqcluster/connect/sink"
+	"github.com/mqcluster/mqcluster/connect/spec"
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// Files are those that a connector's file names.
+type Files map[string]string
+
+// Spec returns the sink "test" as a node has it after reading it from the log.
+func Spec(t testing.TB, files Files, format string, args ...any) *spec.Spec {
+	t.Helper()
+	s, err := spec.Parse(fmt.Appendf([]byte("name: test\nfrom: ['#']\n"), format, args...))
+	if err == nil {
+		err = s.Load(func(name string) (string, error) { return files[name], nil })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	stored := new(spec.Spec)
+	public, err := json.Marshal(s)
+	if err = errors.Join(err, json.Unmarshal(public, stored)); err != nil {
+		t.Fatal(err)
+	}
+	stored.Login().Secrets = s.Login().Secrets
+	return stored
+}
+
+// Messages takes topics and payloads in turn, and maps them as s says. The first is at position 1,
+// and all were received at 2026-04-03T10:00:00Z.
+func Messages(t testing.TB, s *spec.Spec, pairs ...string) []sink.Message {
+	t.Helper()
+	batch := make([]sink.Message, len(pairs)/2)
+	for i := range batch {
+		batch[i] = sink.Message{
+			Message: session.Message{Topic: pairs[2*i], Payload: []byte(pairs[2*i+1]), QoS: 1, Publisher: "dev"},
+			At:      session.Pos(i + 1), Time: time.Date(2026, 4, 3, 10, 0, 0, 0, time.UTC),
+		}
+	}
+	if s.Mapping() == nil {
+		return batch
+	}
+	mapper, err := mapping.Compile(s.Mapping())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range batch {
+		out, rejected := mapper.Map(mapping.Input{Message: &batch[i].Message, Received: batch[i].Time})
+		if rejected != nil {
+			t.Fatal(rejected)
+		}
+		batch[i].Rows = out.Rows
+	}
+	return batch
+}
+
+// Fates has a letter for each of n messages after a Write that returned err: d for delivered, r for
+// rejected, f for failed, and - for not tried.
+func Fates(err error, n int) string {
+	each, is := errors.AsType[sink.Outcomes](err)
+	letters := make([]byte, n)
+	for i := range letters {
+		if is {
+			err = each[i]
+		}
+		switch _, unfit := errors.AsType[*sink.Unfit](err); {
+		case err == nil:
+			letters[i] = 'd'
+		case unfit:
+			letters[i] = 'r'
+		case errors.Is(err, sink.ErrNotTried):
+			letters[i] = '-'
+		default:
+			letters[i] = 'f'
+		}
+	}
+	return string(letters)
+}
+
+// CA returns the content of a ca_file that trusts a server with TLS.
+func CA(s *httptest.Server) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw}))
+}

@@ -1,0 +1,146 @@
+package spec
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/mqcluster/mqcluster/connect/body"
+	"github.com/mqcluster/mqcluster/connect/mapping"
+)
+
+// The formats of a webhook's body. A file chooses FormatTemplate by having a body.
+const (
+	FormatPayload  = "payload"
+	FormatJSON     = "json"
+	FormatNDJSON   = "ndjson"
+	FormatInflux   = "influx"
+	FormatTemplate = "template"
+)
+
+// Influx says how a row becomes a point of InfluxDB's line protocol.
+type Influx struct {
+	// Measurement is the connector's name if empty.
+	Measurement string `yaml:"measurement,omitempty" json:"measurement,omitempty"`
+	// Tags are names of fields. Without any, the MQTT topic is the tag TopicTag.
+	Tags []string `yaml:"tags,omitempty" json:"tags,omitempty"`
+}
+
+// TopicTag keeps devices from overwriting each other's points where the file names no tags.
+const TopicTag = "topic"
+
+// WebhookFormat returns the format of the body, also where the file names none.
+func (s *Spec) WebhookFormat() string {
+	switch w := s.Webhook; {
+	case w.Body != "":
+		return FormatTemplate
+	case w.Format != "":
+		return w.Format
+	case w.Batch > 1 || len(s.FieldNames()) > 0:
+		return FormatJSON
+	}
+	return FormatPayload
+}
+
+// FieldNames are those of every mapped row, in order.
+func (s *Spec) FieldNames() (names []string) {
+	for _, f := range s.Mapping().Columns() {
+		names = append(names, f.Name)
+	}
+	return names
+}
+
+// ManyRows reports whether one message may give more than one row.
+func (s *Spec) ManyRows() bool { return s.Map != nil && s.Map.Each != "" }
+
+func (s *Spec) checkWebhookBody() error {
+	switch w, format := s.Webhook, s.WebhookFormat(); {
+	case !matches(`|payload|json|ndjson|influx`, w.Format):
+		return fmt.Errorf("webhook.format is %.20q: write payload, json, ndjson or influx", w.Format)
+	case w.Format != "" && w.Body != "":
+		return errors.New("a webhook has a format or a body, not both: the header Content-Type says how a body is escaped")
+	case format != FormatInflux && (w.Influx.Measurement != "" || len(w.Influx.Tags) > 0):
+		return errors.New("webhook.influx needs format: influx")
+	case format == FormatPayload && (w.Batch > 1 || len(s.FieldNames()) > 0):
+		return errors.New("format payload sends one payload as it is: use json or ndjson with a batch or with map.fields")
+	case format == FormatInflux:
+		return s.checkInflux()
+	case format == FormatTemplate:
+		_, err := s.WebhookTemplate()
+		return err
+	}
+	return nil
+}
+
+func (s *Spec) checkInflux() error {
+	in, fields := s.Webhook.Influx, s.FieldNames()
+	tags := in.Tags
+	if len(tags) == 0 {
+		tags = []string{TopicTag}
+	}
+	for i, tag := range in.Tags {
+		if !slices.Contains(fields, tag) || tag == mapping.TimeField || slices.Contains(in.Tags[:i], tag) {
+			return fmt.Errorf("webhook.influx.tags has %.80q: name each tag once, by a field of map.fields other than time", tag)
+		}
+	}
+	if !slices.ContainsFunc(fields, func(name string) bool { return name != mapping.TimeField && !slices.Contains(tags, name) }) {
+		return errors.New("format influx needs a value that is neither a tag nor the time: add one to map.fields, such as value: payload float")
+	}
+	// The versions of InfluxDB read a backslash differently, and a line that begins with # is a comment.
+	for _, name := range append(fields, in.Measurement) {
+		if strings.ContainsAny(name, `\"`) || strings.ContainsFunc(name, unicode.IsControl) || strings.HasPrefix(name, "#") {
+			return fmt.Errorf("line protocol cannot have the name %.80q: leave out backslashes, quotes, control characters and a leading #", name)
+		}
+	}
+	if u, err := url.Parse(s.Webhook.URL); err == nil && !matches(`|n|ns|nanosecond`, u.Query().Get("precision")) {
+		return errors.New("format influx writes times in nanoseconds: take precision out of webhook.url")
+	}
+	return nil
+}
+
+// WebhookTemplate compiles the body of a webhook.
+func (s *Spec) WebhookTemplate() (*body.Template, error) {
+	const ofMessage = "Topic Client QoS Retain Time ID Payload JSON Base64 Properties Row"
+	fields, used := s.FieldNames(), map[string]bool{}
+	t, err := body.Parse(s.Webhook.Body, cmp.Or(s.Webhook.ContentType, "application/json"), func(names []string) error {
+		for i, name := range names {
+			switch {
+			case name == "Properties":
+				used[name] = true
+				return nil // publishers choose the names below it
+			case slices.Contains(fields, name) && i > 0:
+				return nil
+			case i > 0 && names[i-1] == "Row":
+				return fmt.Errorf("map.fields has no field %.80q", name)
+			case !slices.Contains(fields, name) && !slices.Contains(strings.Fields(ofMessage+" Rows Messages"), name):
+				return fmt.Errorf("there is no .%.80s: a message has %s and Rows, and values from its payload come by map.fields", name, ofMessage)
+			}
+			used[name] = true
+		}
+		return nil
+	})
+	uses := func(names ...string) bool { return slices.ContainsFunc(names, func(n string) bool { return used[n] }) }
+	ownNames := slices.DeleteFunc(strings.Fields(ofMessage), func(n string) bool { return slices.Contains(fields, n) })
+	otherFields := slices.DeleteFunc(slices.Clone(fields), func(n string) bool { return slices.Contains(strings.Fields(ofMessage), n) })
+	switch batched := s.Webhook.Batch > 1; {
+	case err != nil:
+	case uses("Row", "Rows") && len(fields) == 0:
+		err = errors.New(".Row and .Rows need map.fields")
+	case uses("Row") && s.ManyRows():
+		err = errors.New("a message may have several rows: use range .Rows")
+	case uses(otherFields...) && !uses("Row", "Rows"):
+		err = errors.New("a mapped field is written as .Row.NAME")
+	case batched && uses(ownNames...) && !uses("Messages"):
+		err = errors.New("the body of a batch has several messages: use range .Messages")
+	case !batched && uses("Messages"):
+		err = errors.New(".Messages needs a batch of more than 1")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("webhook.body: %w", err)
+	}
+	return t, nil
+}

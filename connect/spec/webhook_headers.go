@@ -1,0 +1,92 @@
+package spec
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"mime"
+	"net/http"
+	"slices"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+)
+
+const (
+	contentType = "Content-Type"
+	maxHeader   = 16 << 10 // bytes of a value
+	// ownHeaders belong to the connection, or tell the server which message it has.
+	ownHeaders = `Host|Connection|Keep-Alive|Content-Length|Content-Encoding|Transfer-Encoding|Te|Trailer|Upgrade|Expect|Proxy-.*|Idempotency-Key|Mqtt-.*|Mqcluster-.*`
+)
+
+// checkHeaders never repeats a value, nor a name that is no name: it may be a whole header line.
+func (w *Webhook) checkHeaders() error {
+	seen := map[string]bool{}
+	for _, given := range slices.Concat(slices.Sorted(maps.Keys(w.Headers)), slices.Sorted(maps.Keys(w.HeaderFiles))) {
+		name := http.CanonicalHeaderKey(given)
+		value, inline := w.Headers[given]
+		switch {
+		case !httpguts.ValidHeaderFieldName(name):
+			return errors.New("a header of the webhook has an invalid name: write NAME: VALUE, with letters, digits and dashes in the name")
+		case seen[name]:
+			return fmt.Errorf("the webhook has the header %s twice: keep one", name)
+		case matches(ownHeaders, name):
+			return fmt.Errorf("the header %s is set by the connector: leave it out", name)
+		case name == "Authorization" && (w.User != "" || w.TokenFile != "" || w.OAuth != nil):
+			return fmt.Errorf("user, token_file and oauth set the header %s: keep one way to log in", name)
+		case !inline && name == contentType:
+			return fmt.Errorf("%s is no secret: move it to webhook.headers", name)
+		case !inline && w.HeaderFiles[given] == "":
+			return fmt.Errorf("webhook.header_files names no file for %s", name)
+		case inline:
+			if err := checkHeader(name, value); err != nil {
+				return err
+			}
+		}
+		if seen[name] = true; name == contentType {
+			w.ContentType = value
+		}
+	}
+	return nil
+}
+
+func checkHeader(name, value string) error {
+	if strings.TrimSpace(value) == "" || len(value) > maxHeader || !httpguts.ValidHeaderFieldValue(value) {
+		return fmt.Errorf("the value of the header %s cannot be sent: write one line of 1 to %d bytes without control characters", name, maxHeader)
+	}
+	if kind, _, err := mime.ParseMediaType(value); name == contentType && (err != nil || !strings.Contains(kind, "/")) {
+		return fmt.Errorf("%s is %.80q: write a media type, such as application/json", name, value)
+	}
+	return nil
+}
+
+func (w *Webhook) loadHeaders(read func(name string) (string, error)) error {
+	values := map[string]string{}
+	maps.Copy(values, w.Headers)
+	for _, name := range slices.Sorted(maps.Keys(w.HeaderFiles)) {
+		var value string
+		if err := (namedFile{"header_files." + name, w.HeaderFiles[name], &value, true}).load(read); err != nil {
+			return err
+		}
+		if err := checkHeader(name, value); err != nil {
+			return err
+		}
+		values[name] = value
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if !strings.EqualFold(name, contentType) {
+			w.Secrets.Headers += name + ": " + strings.Trim(values[name], " \t") + "\n"
+		}
+	}
+	return nil
+}
+
+// SecretHeaders are those of a loaded or unsealed file, without Content-Type.
+func (w *Webhook) SecretHeaders() http.Header {
+	h := http.Header{}
+	for line := range strings.Lines(w.Secrets.Headers) {
+		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ": ")
+		h.Set(name, value)
+	}
+	return h
+}

@@ -1,0 +1,167 @@
+package webhook
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/mqcluster/mqcluster/connect/mapping"
+	"github.com/mqcluster/mqcluster/connect/sink"
+	"github.com/mqcluster/mqcluster/connect/spec"
+)
+
+// points writes rows in InfluxDB's line protocol.
+type points struct {
+	measurement string   // escaped
+	tags        []string // sorted, as InfluxDB prefers them
+	topicTag    bool     // the one tag is the MQTT topic, and no field
+	// integers are the fields of the type int. Any other number is a float: the first point fixes
+	// the type of a field, and a sensor that sends 21 sends 21.5 next.
+	integers map[string]bool
+	unqueued atomic.Int64
+
+	escapeKey, escapeString *strings.Replacer
+	// ambiguous finds a backslash that InfluxDB would take for an escape, however it is written.
+	ambiguous *regexp.Regexp
+}
+
+func newPoints(s *spec.Spec) *points {
+	in := s.Webhook.Influx
+	p := &points{
+		measurement: strings.NewReplacer(",", `\,`, " ", `\ `).Replace(cmp.Or(in.Measurement, s.Name)),
+		tags:        slices.Sorted(slices.Values(in.Tags)),
+		integers:    map[string]bool{},
+		// The protocol has no escape for a line break, which would begin another point.
+		escapeKey:    strings.NewReplacer(",", `\,`, " ", `\ `, "=", `\=`, "\n", `\n`, "\r", `\r`),
+		escapeString: strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\\n`, "\r", `\\r`),
+		ambiguous:    regexp.MustCompile(`\\([, =]|$)`),
+	}
+	if len(p.tags) == 0 {
+		p.tags, p.topicTag = []string{spec.TopicTag}, !slices.Contains(s.FieldNames(), spec.TopicTag)
+	}
+	for _, f := range s.Mapping().Columns() {
+		p.integers[f.Name] = f.Type == mapping.Int
+	}
+	return p
+}
+
+// append adds a line for each row of m that has a value.
+func (p *points) append(b []byte, m *sink.Message) ([]byte, error) {
+	before := len(b)
+	for i, row := range m.Rows {
+		line, err := p.appendTags(append(b, p.measurement...), m, row)
+		if err != nil {
+			return nil, err
+		}
+		series := len(line)
+		if line, err = p.appendFields(line, row); err != nil {
+			return nil, err
+		}
+		if len(line) == series {
+			continue
+		}
+		at := row.Time(p.received(m, i))
+		if !time.Unix(0, at.UnixNano()).Equal(at) {
+			return nil, fmt.Errorf("the time %s is outside the years 1678 to 2261, which InfluxDB can store", at.UTC().Format(time.RFC3339))
+		}
+		b = append(strconv.AppendInt(append(line, ' '), at.UnixNano(), 10), '\n')
+	}
+	if len(b) > before {
+		return b, nil
+	}
+	for _, row := range m.Rows {
+		for i := range row {
+			if problem := row[i].Problem(); problem != nil {
+				return nil, fmt.Errorf("no field has a value for InfluxDB: %w", problem)
+			}
+		}
+	}
+	return nil, errors.New("no field has a value for InfluxDB")
+}
+
+// received is the time of a row without one of its own. Points of one series and one time overwrite
+// each other, and the cluster's clock counts milliseconds. So the digits below come from the place
+// in the log, which also makes a repeat overwrite its first copy.
+func (p *points) received(m *sink.Message, row int) time.Time {
+	const (
+		perEntry = 10_000
+		perRow   = 1009 // a prime, so that the rows of a message all differ
+	)
+	n := int64(m.At.Index()%100)*perEntry + int64(m.At.Item()) + int64(row)*perRow
+	if m.At == 0 {
+		n = p.unqueued.Add(1)
+	}
+	return m.Time.Truncate(time.Millisecond).Add(time.Duration(n) % time.Millisecond)
+}
+
+func (p *points) appendTags(b []byte, m *sink.Message, row mapping.Row) ([]byte, error) {
+	for _, name := range p.tags {
+		text := m.Topic
+		if !p.topicTag {
+			// Without its tag a point would join another series, so an unreadable one is not left out.
+			c := row.Get(name)
+			v, _ := c.As(mapping.String)
+			if problem := c.Problem(); problem != nil {
+				return nil, fmt.Errorf("the tag %w", problem)
+			}
+			text = v.Text()
+		}
+		if p.ambiguous.MatchString(text) {
+			return nil, fmt.Errorf("the tag %s is %.80q: line protocol cannot have a backslash at the end, or before a comma, a blank or =", name, text)
+		}
+		if text != "" {
+			b = fmt.Appendf(b, ",%s=%s", p.escapeKey.Replace(name), p.escapeKey.Replace(text))
+		}
+	}
+	return b, nil
+}
+
+func (p *points) appendFields(b []byte, row mapping.Row) ([]byte, error) {
+	separator := ' '
+	for i := range row {
+		c := &row[i]
+		if c.Name == mapping.TimeField || slices.Contains(p.tags, c.Name) {
+			continue
+		}
+		value, err := p.value(c)
+		if err != nil {
+			return nil, err
+		}
+		if value != "" {
+			b, separator = fmt.Appendf(b, "%c%s=%s", separator, p.escapeKey.Replace(c.Name), value), ','
+		}
+	}
+	return b, nil
+}
+
+// value returns "" for a cell that is left out.
+func (p *points) value(c *mapping.Cell) (string, error) {
+	switch kind := c.Kind(); {
+	case kind == mapping.Null:
+		return "", nil
+	case kind == mapping.Bool:
+		return c.Text(), nil
+	case kind == mapping.Int && p.integers[c.Name]:
+		return c.Text() + "i", nil
+	case kind == mapping.Int, kind == mapping.Float, kind == mapping.Decimal:
+		v, err := c.As(mapping.Float)
+		if v.Kind() == mapping.Null {
+			return "", err
+		}
+		if f := v.Float(); math.IsNaN(f) || math.IsInf(f, 0) {
+			return "", c.Discard(errors.New("InfluxDB stores only finite numbers"))
+		}
+		return strconv.FormatFloat(v.Float(), 'g', -1, 64), nil
+	case kind == mapping.Bytes:
+		return `"` + base64.StdEncoding.EncodeToString([]byte(c.Text())) + `"`, nil
+	}
+	return `"` + p.escapeString.Replace(c.Text()) + `"`, nil
+}

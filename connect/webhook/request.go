@@ -1,0 +1,88 @@
+package webhook
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/connect/sink"
+)
+
+// request returns a *sink.Unfit if the messages make no body.
+func (h *Hook) request(ctx context.Context, messages []*sink.Message) (*http.Request, error) {
+	content, kind, err := h.encoder.encode(messages)
+	if err != nil {
+		return nil, &sink.Unfit{Reason: err.Error()}
+	}
+	req, err := http.NewRequestWithContext(ctx, cmp.Or(h.spec.Method, http.MethodPost), h.spec.URL+h.spec.Secrets.Path, bytes.NewReader(content))
+	if err != nil {
+		return nil, errors.New("webhook.url is not understood") // err has the secret path
+	}
+	req.Header.Set("User-Agent", "mqcluster")
+	req.Header.Set("Content-Type", cmp.Or(h.spec.ContentType, kind))
+	if h.batch == 1 {
+		h.describe(req.Header, messages[0])
+	}
+	if key := h.idempotencyKey(messages); key != "" {
+		req.Header.Set("Idempotency-Key", key)
+	}
+	maps.Copy(req.Header, h.headers)
+	switch token, err := h.tokens.Token(ctx); {
+	case err != nil:
+		return nil, err
+	case token != "":
+		req.Header.Set("Authorization", "Bearer "+token)
+	case h.spec.User != "":
+		req.SetBasicAuth(h.spec.User, h.spec.Secrets.Password)
+	}
+	return req, nil
+}
+
+func (h *Hook) describe(header http.Header, m *sink.Message) {
+	header.Set("Mqtt-Topic", strings.ReplaceAll(url.PathEscape(m.Topic), "%2F", "/"))
+	header.Set("Mqtt-Client", url.PathEscape(m.Publisher))
+	header.Set("Mqtt-Qos", strconv.Itoa(int(m.QoS)))
+	header.Set("Mqtt-Retain", strconv.FormatBool(m.Retain))
+	header.Set("Mqcluster-Time", m.Time.UTC().Format(time.RFC3339Nano))
+	if m.At != 0 {
+		header.Set("Mqcluster-At", strconv.FormatUint(uint64(m.At), 10))
+	}
+	if h.spec.UserProperties {
+		// One name for all: a publisher must not choose the name of a header.
+		for name, value := range codec.Users(m.Properties) {
+			header.Add("Mqtt-User-Property", percentEncode(name)+"="+percentEncode(value))
+		}
+	}
+}
+
+func percentEncode(b []byte) string {
+	return strings.ReplaceAll(url.QueryEscape(string(b)), "+", "%20")
+}
+
+// idempotencyKey is the same only for the very same messages, and "" if one of them has no place.
+func (h *Hook) idempotencyKey(messages []*sink.Message) string {
+	var places []byte
+	for _, m := range messages {
+		if m.At == 0 {
+			return ""
+		}
+		places = binary.BigEndian.AppendUint64(places, uint64(m.At))
+	}
+	id := messageView{messages[0], h.source}.ID()
+	if len(messages) > 1 {
+		sum := sha256.Sum256(places)
+		id += fmt.Sprintf("-%x", sum[:12])
+	}
+	return `"` + id + `"`
+}

@@ -1,0 +1,119 @@
+package webhook
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+	"unicode/utf8"
+
+	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/connect/body"
+	"github.com/mqcluster/mqcluster/connect/mapping"
+	"github.com/mqcluster/mqcluster/connect/sink"
+)
+
+// messageView is a message as a template sees it. spec.WebhookTemplate lists the methods, and
+// docs/webhooks.md describes them.
+type messageView struct {
+	m      *sink.Message
+	source int64
+}
+
+func (v messageView) Topic() string   { return v.m.Topic }
+func (v messageView) Client() string  { return v.m.Publisher }
+func (v messageView) QoS() int        { return int(v.m.QoS) }
+func (v messageView) Retain() bool    { return v.m.Retain }
+func (v messageView) Time() time.Time { return v.m.Time.UTC() }
+func (v messageView) Payload() string { return string(v.m.Payload) }
+func (v messageView) Base64() string  { return base64.StdEncoding.EncodeToString(v.m.Payload) }
+
+// ID is the same each time the message comes, and "" if it was not queued.
+func (v messageView) ID() string {
+	if v.m.At == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d-%d", v.source, v.m.At)
+}
+
+func (v messageView) JSON() (json.RawMessage, error) {
+	if !json.Valid(v.m.Payload) || !utf8.Valid(v.m.Payload) {
+		return nil, errors.New("the payload is not JSON")
+	}
+	return v.m.Payload, nil
+}
+
+// Properties has the first user property of each name, as the mapping does.
+func (v messageView) Properties() map[string]any {
+	all := map[string]any{}
+	for name, value := range codec.Users(v.m.Properties) {
+		if all[string(name)] == nil {
+			all[string(name)] = string(value)
+		}
+	}
+	return all
+}
+
+func (v messageView) Row() map[string]any { return rowView(v.m.Rows[0]) }
+
+func (v messageView) Rows() (all []map[string]any) {
+	for _, row := range v.m.Rows {
+		all = append(all, rowView(row))
+	}
+	return all
+}
+
+// MarshalJSON is the object of the formats json and ndjson. The key of the payload tells its
+// encoding, so that the text ON differs from the JSON string "ON".
+func (v messageView) MarshalJSON() ([]byte, error) {
+	object := struct {
+		ID         string          `json:"id,omitempty"`
+		Time       time.Time       `json:"time"`
+		Topic      string          `json:"topic"`
+		Client     string          `json:"client"`
+		QoS        int             `json:"qos"`
+		Retain     bool            `json:"retain"`
+		Properties map[string]any  `json:"properties,omitempty"`
+		JSON       json.RawMessage `json:"payload,omitempty"`
+		Text       *string         `json:"payload_text,omitempty"`
+		Binary     []byte          `json:"payload_base64,omitempty"`
+	}{ID: v.ID(), Time: v.Time(), Topic: v.Topic(), Client: v.Client(), QoS: v.QoS(), Retain: v.Retain(), Properties: v.Properties()}
+	switch document, err := v.JSON(); {
+	case err == nil:
+		object.JSON = document
+	case utf8.Valid(v.m.Payload):
+		object.Text = new(v.Payload())
+	default:
+		object.Binary = v.m.Payload
+	}
+	return body.JSON(object)
+}
+
+// rowView has the values as the format json has them: times in UTC, and null for NaN.
+func rowView(row mapping.Row) map[string]any {
+	values := make(map[string]any, len(row))
+	for i := range row {
+		switch c := &row[i]; {
+		case c.Kind() == mapping.Time:
+			values[c.Name] = c.Time().UTC()
+		case (c.Kind() == mapping.Float || c.Kind() == mapping.Decimal) && string(c.AppendJSON(nil)) == "null":
+			values[c.Name] = nil
+		default:
+			values[c.Name] = c.Any()
+		}
+	}
+	return values
+}
+
+// batchView is a batch as a template sees it.
+type batchView struct {
+	Messages []messageView `json:"messages"`
+}
+
+func (b batchView) Rows() (all []map[string]any) {
+	for _, m := range b.Messages {
+		all = append(all, m.Rows()...)
+	}
+	return all
+}
