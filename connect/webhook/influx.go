@@ -53,26 +53,43 @@ func newPoints(s *spec.Spec) *points {
 	return p
 }
 
+// field is one of a point, as line protocol has it.
+type field struct{ name, value string }
+
+// slot is where InfluxDB keeps one value.
+type slot struct {
+	series, field string
+	at            int64
+}
+
 // append adds a line for each row of m that has a value.
 func (p *points) append(b []byte, m *sink.Message) ([]byte, error) {
-	before := len(b)
+	before, taken := len(b), map[slot]string{}
 	for i, row := range m.Rows {
-		line, err := p.appendTags(append(b, p.measurement...), m, row)
+		fields, err := p.fields(row)
 		if err != nil {
 			return nil, err
-		}
-		series := len(line)
-		if line, err = p.appendFields(line, row); err != nil {
-			return nil, err
-		}
-		if len(line) == series {
+		} else if len(fields) == 0 {
 			continue
+		}
+		series, err := p.series(m, row)
+		if err != nil {
+			return nil, err
 		}
 		at := row.Time(p.received(m, i))
 		if !time.Unix(0, at.UnixNano()).Equal(at) {
 			return nil, fmt.Errorf("the time %s is outside the years 1678 to 2261, which InfluxDB can store", at.UTC().Format(time.RFC3339))
 		}
-		b = append(strconv.AppendInt(append(line, ' '), at.UnixNano(), 10), '\n')
+		separator := ' '
+		b = append(b, series...)
+		for _, f := range fields {
+			s := slot{series, f.name, at.UnixNano()}
+			if earlier, is := taken[s]; is && earlier != f.value {
+				return nil, fmt.Errorf("two rows have the same tags and time, so one %s would overwrite the other: add the field that tells them apart to influx.tags", f.name)
+			}
+			taken[s], b, separator = f.value, fmt.Appendf(b, "%c%s=%s", separator, f.name, f.value), ','
+		}
+		b = fmt.Appendf(b, " %d\n", at.UnixNano())
 	}
 	if len(b) > before {
 		return b, nil
@@ -102,7 +119,9 @@ func (p *points) received(m *sink.Message, row int) time.Time {
 	return m.Time.Truncate(time.Millisecond).Add(time.Duration(n) % time.Millisecond)
 }
 
-func (p *points) appendTags(b []byte, m *sink.Message, row mapping.Row) ([]byte, error) {
+// series is the measurement with the tags.
+func (p *points) series(m *sink.Message, row mapping.Row) (string, error) {
+	series := p.measurement
 	for _, name := range p.tags {
 		text := m.Topic
 		if !p.topicTag {
@@ -110,22 +129,21 @@ func (p *points) appendTags(b []byte, m *sink.Message, row mapping.Row) ([]byte,
 			c := row.Get(name)
 			v, _ := c.As(mapping.String)
 			if problem := c.Problem(); problem != nil {
-				return nil, fmt.Errorf("the tag %w", problem)
+				return "", fmt.Errorf("the tag %w", problem)
 			}
 			text = v.Text()
 		}
 		if p.ambiguous.MatchString(text) {
-			return nil, fmt.Errorf("the tag %s is %.80q: line protocol cannot have a backslash at the end, or before a comma, a blank or =", name, text)
+			return "", fmt.Errorf("the tag %s is %.80q: line protocol cannot have a backslash at the end, or before a comma, a blank or =", name, text)
 		}
 		if text != "" {
-			b = fmt.Appendf(b, ",%s=%s", p.escapeKey.Replace(name), p.escapeKey.Replace(text))
+			series += "," + p.escapeKey.Replace(name) + "=" + p.escapeKey.Replace(text)
 		}
 	}
-	return b, nil
+	return series, nil
 }
 
-func (p *points) appendFields(b []byte, row mapping.Row) ([]byte, error) {
-	separator := ' '
+func (p *points) fields(row mapping.Row) (all []field, err error) {
 	for i := range row {
 		c := &row[i]
 		if c.Name == mapping.TimeField || slices.Contains(p.tags, c.Name) {
@@ -136,10 +154,10 @@ func (p *points) appendFields(b []byte, row mapping.Row) ([]byte, error) {
 			return nil, err
 		}
 		if value != "" {
-			b, separator = fmt.Appendf(b, "%c%s=%s", separator, p.escapeKey.Replace(c.Name), value), ','
+			all = append(all, field{p.escapeKey.Replace(c.Name), value})
 		}
 	}
-	return b, nil
+	return all, nil
 }
 
 // value returns "" for a cell that is left out.

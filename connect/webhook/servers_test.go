@@ -108,6 +108,12 @@ func TestInfluxDB(t *testing.T) {
 	t.Run("rows of one message", func(t *testing.T) {
 		_ = check(t, "{each: payload, fields: {t: item.t}}", "{measurement: each}", "d", []string{"a", `[{"t":1},{},{"t":2}]`}, "SELECT count(t), sum(t) FROM each", `["1970-01-01T00:00:00Z",2,3]`)
 	})
+	t.Run("rows that would overwrite each other", func(t *testing.T) {
+		const mapping = "{each: payload, fields: {time: {from: item.ts, unit: s}, name: item.name, v: item.v}}"
+		pairs := []string{"a", `[{"ts":1766822400,"name":"x","v":1},{"ts":1766822400,"name":"y","v":2}]`}
+		_ = check(t, mapping, "{measurement: twins}", "r", pairs, "SELECT v FROM twins")
+		_ = check(t, mapping, "{measurement: twins, tags: [name]}", "d", pairs, "SELECT sum(v) FROM twins", `["1970-01-01T00:00:00Z",3]`)
+	})
 	t.Run("types and device time", func(t *testing.T) {
 		_ = check(t, "{fields: {time: {from: payload.ts, unit: s}, n: payload.n int, run: payload.run bool, t: payload.t float, doc: payload.doc}}", "{measurement: types}", "ddrr", []string{
 			"a", `{"ts":1766822400,"n":9007199254740993,"run":"ON","t":"21,5","doc":{"a":"b"}}`, "a", `{"ts":1766822401,"n":3.0,"t":NaN}`,
