@@ -55,8 +55,8 @@ func TestSpaceReturnsWithoutTraffic(t *testing.T) {
 		settles("queued", 39, 41)
 		r.purge("two")
 		settles("three messages in four purged", 10, 11)
-		if n := len(r.queue("one", 0)); n != 320 {
-			t.Fatalf("%d of 320 messages are left for the other session", n)
+		if n, _, err := r.store.Waiting("one", 1000); err != nil || n != 320 {
+			t.Fatalf("%d of 320 messages are left for the other session (%v)", n, err)
 		}
 		full.Store(true)
 		r.purge("one")
