@@ -127,6 +127,7 @@ func (c *client) recall(q *fsm.Queued) {
 	}
 	msg.qos = mg.qosOf(q.Message)
 	if !mg.any || msg.qos == 0 && !o.waited(q.Pos) || !c.accepts(q.Message, msg.qos, &mg) {
+		c.noteExpired(q.Message, q.Pos)
 		c.settle(q.Pos)
 		return
 	}

@@ -152,6 +152,7 @@ func (c *client) offerOwed(pos session.Pos, mg *merged, enc *encodings) {
 	}
 	c.take(pos)
 	if !c.accepts(enc.m, 1, mg) {
+		c.noteExpired(enc.m, pos)
 		c.settle(pos)
 		return
 	}

@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"net"
+	"slices"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
@@ -118,6 +119,11 @@ func (c *client) complete(rel *logpb.Release) {
 	rel.Client, rel.Epoch = c.id, c.epoch
 	rel.Cursor, rel.Inflight = uint64(o.position()), o.inflight()
 	rel.Replayed = o.takeReplayed(true)
+	if c.door != nil {
+		// One beyond the cursor is left to the next connection, or it would count as delivered.
+		rel.Expired = c.expiredUpTo(o.position())
+		rel.Inflight = slices.DeleteFunc(rel.Inflight, func(f *logpb.Inflight) bool { return slices.Contains(c.door.expired, f.Pos) })
+	}
 }
 
 // abort cuts the connection at once. It may block for as long as closing a

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
@@ -20,9 +21,13 @@ type Door struct {
 	net.Conn
 	// SpareID is a packet id that no message has before SetWindow.
 	SpareID uint16
+	// Cursor returns the session's cursor in the log. If it is set before SetWindow, messages that
+	// the queue gave up after they were read into memory are not sent.
+	Cursor func() session.Pos
 
 	c        *client
 	origins  bool
+	expired  []uint64        // positions that the log has not counted yet; under client.mu
 	received []uint16        // as the claim found them
 	ctx      context.Context //nolint:containedctx // it ends with the connection
 	end      context.CancelFunc
@@ -95,6 +100,54 @@ func (d *Door) SetWindow(n int) {
 	defer d.c.mu.Unlock()
 	d.c.window = n
 	d.c.wake()
+}
+
+// Epoch identifies the connection in the log.
+func (d *Door) Epoch() uint64 { return d.c.epoch }
+
+// Queued returns the position of the unacknowledged message with a packet id, 0 if it is not from
+// the session's queue.
+func (d *Door) Queued(id uint16) session.Pos {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	if f, ok := d.c.out.flights.get(id); ok && f.owed {
+		return f.pos
+	}
+	return 0
+}
+
+// Expired returns the positions of messages that expired unsent, for whoever moves the cursor there.
+func (d *Door) Expired(upTo session.Pos) []uint64 {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	return d.c.expiredUpTo(upTo)
+}
+
+// expiredUpTo is Door.Expired for any client. The caller holds mu.
+func (c *client) expiredUpTo(p session.Pos) []uint64 {
+	if c.door == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.door.expired), func(at uint64) bool { return at > uint64(p) })
+}
+
+// noteExpired is called, with mu held, for an owed message that is settled without being sent.
+func (c *client) noteExpired(m *session.Message, pos session.Pos) {
+	if c.door != nil && m.ExpiresAt != 0 && m.ExpiresAt <= c.b.clock.millis() {
+		c.door.expired = append(c.door.expired, uint64(pos))
+	}
+}
+
+// counted forgets the expired messages that a cursor in the log has passed.
+func (d *Door) counted(cursor uint64) {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	d.expired = slices.DeleteFunc(d.expired, func(at uint64) bool { return at <= cursor })
+}
+
+// gaveUp reports whether the queue has dropped m. A QoS 2 delivery that has begun is completed.
+func (d *Door) gaveUp(m *message) bool {
+	return m.owed && (m.id == 0 || m.qos == 1) && d.Cursor != nil && m.pos <= d.Cursor()
 }
 
 // ReleaseIDs frees the packet ids of the QoS 2 messages that earlier connections brought and

@@ -115,6 +115,8 @@ func (b *Broker) reportOf(moved map[*client]struct{}) {
 		for i, c := range of {
 			if r.Err != nil {
 				c.unreport(list[i])
+			} else if c.door != nil {
+				c.door.counted(list[i].Cursor)
 			}
 			c.replayedReported(list[i].Replayed, r)
 		}
@@ -132,7 +134,7 @@ func (c *client) advance() *logpb.SessionProgress {
 	if o.closed || o.lost || p <= o.cursor && !o.replayed {
 		return nil
 	}
-	r := &logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Cursor: uint64(p)}
+	r := &logpb.SessionProgress{Client: c.id, Epoch: c.epoch, Cursor: uint64(p), Expired: c.expiredUpTo(p)}
 	if o.replayed {
 		r.Replayed = o.takeReplayed(false)
 	}

@@ -312,9 +312,16 @@ func (c *client) sent(m *message) {
 // the flights. It reports false when m is not to be written now, or not at all.
 func (c *client) launch(m *message) bool {
 	o := &c.out
+	if c.door != nil && c.door.gaveUp(m) {
+		delete(o.taken, m.id)
+		c.settle(m.pos)
+		o.dequeued(m)
+		return false
+	}
 	if m.m.ExpiresAt != 0 && m.m.ExpiresAt <= c.b.clock.millis() && m.id == 0 {
 		c.drop(dropExpired, m.m, m.pos)
 		if m.owed {
+			c.noteExpired(m.m, m.pos)
 			c.settle(m.pos)
 		}
 		if m.topic != nil {

@@ -66,6 +66,7 @@ type scratch struct {
 	decoder
 	events []Event
 	owed   []*filter // to whom a message is posted
+	routed []destination
 }
 
 // reuse forgets what the batch held, and lets go of what an unusual one needed.
@@ -108,6 +109,7 @@ func (a *applier) commit() {
 	a.set([]byte(metaApplied), uint64Value(a.applied))
 	a.set([]byte(metaStamp), uint64Value(uint64(a.stamp)))
 	a.storeDigest()
+	a.storeLedgers()
 	if a.err == nil {
 		a.err = a.writes.commit()
 	}

@@ -22,7 +22,7 @@ type Backlog struct {
 	Filters         int         // that something waits for
 	Oldest          session.Pos // of what waits; 0: nothing
 	More            bool        // not all was looked at
-	Unlimited       bool        // it is a connector's, for which the limits of a session do not hold
+	Unlimited       bool        // it is a connector's, which has other limits than a session
 }
 
 // Full reports whether a queue is at one of its limits: then the oldest messages have gone,
@@ -99,7 +99,8 @@ func (v *view) behind(client string) (oldest session.Pos, ok bool) {
 
 // measure takes the tally of the first posting that waits from the newest of its filter.
 func (v *view) measure(it *pebble.Iterator, b *Backlog, seeks *int) (err error) {
-	_, b.Unlimited = v.table.connectorOf(b.Client)
+	of, _ := v.table.connectorOf(b.Client)
+	b.Unlimited = of != nil
 	v.pending(b.Client, func(f *filter, from session.Pos) {
 		if *seeks <= 0 {
 			b.More = true

@@ -108,6 +108,9 @@ func (a *applier) reach() {
 	}
 	a.setReached(a.level)
 	a.set([]byte(metaLevel), uint64Value(uint64(a.level)))
+	for _, name := range sortedKeys(a.table.connectors) {
+		a.openLedger(name)
+	}
 }
 
 func (st *state) setReached(level uint32) {

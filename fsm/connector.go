@@ -13,7 +13,8 @@ import (
 
 // A connector is a record and two sessions: one keeps what it has yet to deliver, the other
 // what could not be delivered. Apply makes both and subscribes for them, so that messages
-// wait from the put on, whether or not a node runs the connector.
+// wait from the put on, whether or not a node runs the connector. routes.go says where they
+// wait, and ledger.go how they are counted.
 
 const (
 	// ConnectorUser is the user of the sessions of connectors.
@@ -88,15 +89,46 @@ func (a *applier) connectorPut(c *logpb.ConnectorPut, at session.Pos) error {
 	case a.sessions[client] != nil || a.sessions[RefusedClient(c.Name)] != nil:
 		return refused("a client has the id %q or %q: choose another name", client, RefusedClient(c.Name))
 	}
-	rec := &logpb.Connector{Put: c, Version: uint64(at), Stamp: a.stamp}
+	rec := &logpb.Connector{Put: c, Version: uint64(at), Stamp: a.stamp, Paused: old.GetPaused(), Formers: a.formerSpecs(old, c, at)}
 	if was := old.GetRemote(); was != nil {
 		rec.Remote = &logpb.Remote{Filters: was.Filters} // it may lead to another cluster now
 	}
 	a.putConnector(rec)
-	own := &logpb.Subscription{Filter: client, Qos: 1, RetainAsPublished: true, RetainHandling: 2}
-	a.furnish(client, append(slices.Clone(c.Subscriptions), own), at)
+	a.furnish(client, append(slices.Clone(c.Subscriptions), a.ownSubscriptions(client)...), at)
 	a.furnish(RefusedClient(c.Name), []*logpb.Subscription{{Filter: RefusedTopic(c.Name) + "/#", Qos: 1, RetainHandling: 2}}, at)
+	a.openLedger(c.Name)
+	a.reroute(a.sessions[client])
 	return nil
+}
+
+// maxFormerSpecs bounds the earlier versions that a connector remembers.
+const maxFormerSpecs = 8
+
+// formerSpecs returns the earlier versions that waiting messages may need: a bridge maps a topic by
+// the rule that matched it.
+func (a *applier) formerSpecs(old *logpb.Connector, c *logpb.ConnectorPut, at session.Pos) []*logpb.FormerSpec {
+	s := a.sessions[ConnectorClient(c.Name)]
+	if old == nil || s.ledger == nil || !s.owed() {
+		return nil
+	}
+	all := slices.DeleteFunc(slices.Clone(old.Formers), func(f *logpb.FormerSpec) bool { return session.Pos(f.Until) <= s.at() })
+	if slices.ContainsFunc(old.Put.Subscriptions, func(n *logpb.Subscription) bool { return !subscribes(c.Subscriptions, n.Filter) }) {
+		all = append(all, &logpb.FormerSpec{Spec: old.Put.Spec, Until: uint64(at)})
+	}
+	return all[max(len(all)-maxFormerSpecs, 0):]
+}
+
+func subscribes(subs []*logpb.Subscription, filter string) bool {
+	return slices.ContainsFunc(subs, func(n *logpb.Subscription) bool { return n.Filter == filter })
+}
+
+// interrupt ends the connection of a connector, which has to claim its session anew.
+func (a *applier) interrupt(s *sess, at session.Pos) {
+	if s.rec.Owner != "" {
+		a.ended(s, EndByOperator)
+		s.rec.Horizon = uint64(at)
+		a.disconnected(s, disconnect{})
+	}
 }
 
 // furnish gives a session of a connector exactly these subscriptions. What waits for one
@@ -106,15 +138,11 @@ func (a *applier) furnish(client string, subs []*logpb.Subscription, at session.
 	if s == nil {
 		s = a.newSession(&logpb.Session{Client: client, Incarnation: uint64(at), User: ConnectorUser, Expiry: session.Never, Protocol: 5, Since: a.stamp})
 	}
-	if s.rec.Owner != "" {
-		a.ended(s, EndByOperator)
-		s.rec.Horizon = uint64(at)
-		a.disconnected(s, disconnect{})
-	}
+	a.interrupt(s, at)
 	a.forgetZero(s)
 	var gone []string
 	for _, n := range s.list() {
-		if !slices.ContainsFunc(subs, func(want *logpb.Subscription) bool { return want.Filter == n.Filter }) {
+		if !subscribes(subs, n.Filter) {
 			gone = append(gone, n.Filter)
 		}
 	}
@@ -128,6 +156,7 @@ func (a *applier) connectorRemove(c *logpb.ConnectorRemove) error {
 	if a.table.connectors[c.Name] == nil {
 		return refused("there is no connector %q", c.Name)
 	}
+	a.closeLedger(c.Name)
 	for _, client := range []string{ConnectorClient(c.Name), RefusedClient(c.Name)} {
 		if s := a.sessions[client]; s != nil {
 			a.ended(s, EndByOperator)
@@ -144,15 +173,28 @@ func (a *applier) connectorNote(c *logpb.ConnectorNote, r *Result) error {
 	if rec == nil || rec.Version != c.Version {
 		return refused("connector %q was changed meanwhile", c.Name)
 	}
-	if c.Refused != nil {
+	switch s := a.sessions[ConnectorClient(c.Name)]; {
+	case c.Refused != nil:
 		// A sink works in the order of the log, so it is done with all before the message, too.
-		if s, at := a.sessions[ConnectorClient(c.Name)], session.Pos(c.RefusedAt); at == 0 || at > s.at() {
+		if at := session.Pos(c.RefusedAt); at == 0 || at > s.at() {
+			a.countRejected(s, at)
 			a.advance(s, at)
 			a.adminPublish(c.Refused, r)
 		}
 		return nil
+	case c.Settlement == nil && len(c.Retries) == 0:
+	case s.ledger == nil:
+		return refused("connector %q is not counted yet: update every node first", c.Name)
+	case c.Settlement != nil:
+		return a.settle(s, c.Settlement, r.Pos)
+	default:
+		a.retry(s.ledger, c.Retries)
+		return nil
 	}
 	rec = proto.CloneOf(rec)
+	if c.Paused != nil {
+		rec.Paused = *c.Paused
+	}
 	if len(c.Sealed) > 0 {
 		rec.Put.Sealed = c.Sealed
 	}
@@ -172,7 +214,7 @@ func (a *applier) fenceConnector(c *logpb.Claim, s *sess) error {
 		return nil
 	case c.Connector == 0:
 		return ErrForeignSession
-	case !delivers || rec.Version != c.Connector || s == nil || s.rec.Owner != "":
+	case !delivers || rec.Version != c.Connector || rec.Paused || s == nil || s.rec.Owner != "":
 		return ErrHeld
 	}
 	return nil
@@ -186,6 +228,9 @@ func (a *applier) keepZero(m *session.Message, owed []*filter, picks []Pick) ([]
 			s := a.sessions[client]
 			if n := s.find(client); !slices.Contains(owed, n.filter) {
 				owed = append(owed, n.filter)
+				if s.ledger != nil {
+					a.change(s.ledger).Queued++
+				}
 				picks = append(picks, Pick{Client: client, Node: s.rec.Owner, Subscription: n.Subscription})
 			}
 		}

@@ -13,6 +13,7 @@ func (a *applier) progress(p *logpb.SessionProgress) {
 		a.cutHere(p.Client)
 		return
 	}
+	a.countExpired(s, p.Expired, session.Pos(p.Cursor))
 	a.advance(s, session.Pos(p.Cursor))
 	a.replayed(s, p.Replayed)
 }
@@ -42,6 +43,10 @@ func (a *applier) moveCursor(s *sess, to session.Pos) {
 		if n.waits() {
 			a.touched = append(a.touched, n.filter)
 		}
+	}
+	if l := s.ledger; l != nil && s == l.queue && l.Legacy != 0 && uint64(to) >= l.Legacy {
+		a.change(l).Legacy = 0
+		a.reroute(s)
 	}
 }
 

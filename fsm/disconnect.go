@@ -23,6 +23,7 @@ func (a *applier) release(c *logpb.Release, r *Result) {
 	if c.Expiry != nil {
 		s.rec.Expiry = *c.Expiry
 	}
+	a.countExpired(s, c.Expired, session.Pos(c.Cursor))
 	a.advance(s, session.Pos(c.Cursor))
 	a.replayed(s, c.Replayed)
 	s.rec.Inflight = s.owedInflight(c.Inflight)

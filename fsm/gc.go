@@ -37,6 +37,7 @@ type collector struct {
 	recent  recent
 	dead    []posting // room for sweepSome
 	wide    bool      // the last round
+	looked  uint64    // the log index at which the round took the touched filters
 }
 
 // news are what a batch of entries did that the collector has to know.
@@ -222,6 +223,7 @@ func (c *collector) round() error {
 	if err := c.sweep(gen.db); err != nil {
 		return err
 	}
+	defer c.adopted.stored.collected.Store(c.looked)
 	return c.collectLoose(gen.db, loose)
 }
 
@@ -255,7 +257,7 @@ func (c *collector) look() (gen *generation, dirty []*filter, loose []session.Po
 			}
 			loose = append(loose, c.take()...)
 			if first {
-				dirty = c.takeTouched()
+				dirty, c.looked = c.takeTouched(), st.applied
 			}
 			for n := 0; next < len(dirty) && n < lookBatch; next++ {
 				dirty[next].low = lowest(dirty[next], st)

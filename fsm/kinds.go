@@ -39,6 +39,7 @@ const (
 	keyAudit        = 'J' // pos
 	keySecret       = 'Y' // name
 	keyConnector    = 'C' // name
+	keyLedger       = 'L' // name of the connector
 	keyWall         = 'W' // ms
 	keyDigest       = 'D' // of what
 	keyMeta         = 'M' // one of these:
@@ -135,6 +136,9 @@ func kindOf(key byte) kind {
 		return kind{name: "secret", read: textIn, load: func(st *state, k string, v any) { st.setSecret(k, []byte(v.(string))) }}
 	case keyConnector:
 		return kind{name: "connector", read: protoIn[logpb.Connector], load: func(st *state, k string, v any) { st.setConnector(k, v.(*logpb.Connector)) }}
+	case keyLedger:
+		return kind{name: "counts of connector", read: protoIn[logpb.Ledger],
+			load: func(st *state, k string, v any) { st.setLedger(k, v.(*logpb.Ledger)) }, part: true}
 	case keyWall:
 		return kind{name: "wall time from log time", tail: 8, read: numberIn, load: func(st *state, k string, v any) {
 			st.setWalls(append(st.walls, wallMark{int64(binary.BigEndian.Uint64([]byte(k))), int64(v.(uint64))}))

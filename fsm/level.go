@@ -47,7 +47,9 @@ const (
 	LevelAccess = 13
 	// LevelOrder: no new command. Streams of QoS 0 messages between nodes have barriers.
 	LevelOrder = 14
-	// LevelQueues: ConnectorPut.level, for files with keys that older nodes would ignore.
+	// LevelQueues: ConnectorPut.level, for files with keys that older nodes would ignore, and its
+	// limits; ConnectorNote.paused, settlement and retries. Each connector has a ledger, and its
+	// messages wait on filters of its own.
 	LevelQueues = 15
 )
 
@@ -142,7 +144,12 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 			return level, "this connector"
 		}
 		return LevelConnectors, "a connector"
-	case *logpb.Item_ConnectorRemove, *logpb.Item_ConnectorNote:
+	case *logpb.Item_ConnectorNote:
+		if n := k.ConnectorNote; n != nil && (n.Paused != nil || n.Settlement != nil || len(n.Retries) > 0) {
+			return LevelQueues, "managing a connector's queue"
+		}
+		return LevelConnectors, "a connector"
+	case *logpb.Item_ConnectorRemove:
 		return LevelConnectors, "a connector"
 	}
 	return Level, "this command" // a new one: a test asks for a case above

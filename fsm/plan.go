@@ -48,7 +48,7 @@ type Trimmer struct {
 	more   bool // some were left for later
 
 	all  session.Pos // given up by all sessions
-	wait int
+	wait int         // Plans that may still wait for the collector
 
 	dropped map[string]uint64 // by client, of the last Plan
 }
@@ -69,7 +69,7 @@ type mark struct {
 // Plan returns what is to be proposed. Now is log time, which goes on where the
 // log is quiet. It may block on the store.
 func (t *Trimmer) Plan(now int64) ([]*logpb.Trim, error) {
-	t.dropped = nil
+	t.dropped = map[string]uint64{}
 	v := t.store.view()
 	p := planner{t: t, v: v, now: max(now, v.stamp), limits: v.table.limits, seeks: planSeeks}
 	out, err := p.plan()
@@ -98,19 +98,19 @@ func (p *planner) close() error {
 func (p *planner) plan() ([]*logpb.Trim, error) {
 	if c := p.v.table.stored; c != p.t.of {
 		// Another state: what was known of the old one is void.
-		*p.t = Trimmer{store: p.t.store, of: c}
+		*p.t = Trimmer{store: p.t.store, of: c, dropped: p.t.dropped}
 	}
-	all, err := p.old()
-	if all == nil && err == nil {
-		all, err = p.total()
-	}
-	if all != nil || err != nil {
-		if all != nil {
-			p.t.all, p.t.wait = session.Pos(all.All), planPatience
+	for _, step := range []func() ([]*logpb.Trim, error){p.old, p.total} {
+		if trims, err := step(); len(trims) > 0 || err != nil {
+			return trims, err
 		}
-		return slices.DeleteFunc([]*logpb.Trim{all}, func(c *logpb.Trim) bool { return c == nil }), err
 	}
-	return p.sessions()
+	own, err := p.connectors()
+	if err != nil {
+		return nil, err
+	}
+	trims, err := p.sessions()
+	return append(own, trims...), err
 }
 
 // walk calls f for the stored messages from a position on until it returns
@@ -137,7 +137,7 @@ func (p *planner) walk(from session.Pos, f func(session.Pos, outline) bool) erro
 }
 
 // old plans for the messages at the head that are too old or have expired.
-func (p *planner) old() (*logpb.Trim, error) {
+func (p *planner) old() ([]*logpb.Trim, error) {
 	age := p.limits.MaxAge.Milliseconds()
 	now := p.now
 	trim := &logpb.Trim{Reason: TrimAge}
@@ -164,43 +164,8 @@ func (p *planner) old() (*logpb.Trim, error) {
 	if err != nil || !overdue && expired < minExpired {
 		return nil, err
 	}
-	return trim, nil
-}
-
-// total plans for the limits of all sessions together.
-func (p *planner) total() (*logpb.Trim, error) {
-	messages, bytes, known := p.t.store.Stored()
-	l := p.limits
-	trim := &logpb.Trim{Reason: TrimTotalMessages}
-	switch {
-	case !known:
-		return nil, nil
-	case uint64(max(messages, 0)) > l.TotalMessages:
-	case uint64(max(bytes, 0)) > l.TotalBytes:
-		trim.Reason = TrimTotalBytes
-	default:
-		return nil, nil
-	}
-	excess := messages - int64(lowered(l.TotalMessages))
-	excessBytes := bytes - int64(lowered(l.TotalBytes))
-	busy := false
-	err := p.walk(0, func(at session.Pos, o outline) bool {
-		if at <= p.t.all && p.t.wait > 0 {
-			p.t.wait--
-			busy = true // the collector is on its way to where that was
-			return false
-		}
-		excess--
-		excessBytes -= int64(o.size)
-		if at > p.t.all {
-			trim.All, trim.Dropped = uint64(at), trim.Dropped+1
-		}
-		return (excess > 0 || excessBytes > 0) && trim.Dropped < planWalk
-	})
-	if err != nil || busy || trim.All == 0 {
-		return nil, err
-	}
-	return trim, nil
+	p.t.all = session.Pos(trim.All)
+	return []*logpb.Trim{trim}, nil
 }
 
 // lowered is what a queue at its limit is trimmed to.
@@ -226,8 +191,8 @@ func (p *planner) sessions() ([]*logpb.Trim, error) {
 	var found []over
 	p.v.table.sessions.Range(func(_, x any) bool {
 		s := x.(*sess)
-		if _, delivers := p.v.table.connectorOf(s.client); delivers {
-			return true // it stands for many clients, and has the limits of all sessions only
+		if of, _ := p.v.table.connectorOf(s.client); of != nil {
+			return true // it stands for many clients, and has limits of its own
 		}
 		if o := t.look(s, limit); o.by > 0 {
 			found = append(found, o)
@@ -300,9 +265,6 @@ func (p *planner) trims(found []over, limit [2]uint64) ([]*logpb.Trim, error) {
 		}
 		item.Sessions = append(item.Sessions, st)
 		item.Dropped += dropped
-		if p.t.dropped == nil {
-			p.t.dropped = map[string]uint64{}
-		}
 		p.t.dropped[st.Client] = dropped
 	}
 	if trimmed > 0 {

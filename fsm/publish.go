@@ -55,6 +55,9 @@ func (a *applier) publishTo(topic *routing.Topic[matching], p session.Pos, m *se
 	zero := false
 	bridged := len(a.table.connectors) > 0 && strings.HasPrefix(m.Publisher, ConnectorUser)
 	for _, f := range plain {
+		if len(f.routes) > 0 && m.QoS > 0 {
+			a.routed = route(a.routed, f, m)
+		}
 		if bridged && a.echoes(f, m.Publisher) {
 			continue
 		}
@@ -86,6 +89,9 @@ func (a *applier) publishTo(topic *routing.Topic[matching], p session.Pos, m *se
 	}
 	if m.QoS == 0 && a.table.kept != nil {
 		owed, picks = a.keepZero(m, owed, picks)
+	}
+	if len(a.routed) > 0 {
+		owed = a.enqueueRouted(owed)
 	}
 	a.owed = owed
 	if len(owed) > 0 {

@@ -19,11 +19,11 @@ import (
 const maxSpans = 16
 
 // waits reports whether messages wait for n as they do for a session's queue.
-func (n *sub) waits() bool { return n.QoS > 0 || n.zero }
+func (n *sub) waits() bool { return (n.QoS > 0 || n.zero) && n.since != routed }
 
 // wantsZero reports whether a subscription of QoS 0 is to have messages wait.
 func (a *applier) wantsZero(s *sess, n *sub) bool {
-	return a.limits.QueueQoS0 && n.QoS == 0 && n.filter.group == nil && s.rec.Expiry > 0
+	return a.limits.QueueQoS0 && n.QoS == 0 && n.filter.group == nil && s.rec.Expiry > 0 && s.ledger == nil
 }
 
 // away reports whether messages of QoS 0 wait for s as they come.
@@ -34,7 +34,7 @@ func (s *sess) away() bool {
 
 // leave begins a span: s has no connection from here on.
 func (a *applier) leave(s *sess) {
-	if !a.limits.QueueQoS0 || s.rec.Expiry == 0 || s.away() {
+	if !a.limits.QueueQoS0 || s.rec.Expiry == 0 || s.away() || s.ledger != nil {
 		return
 	}
 	at := uint64(s.at())

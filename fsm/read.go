@@ -117,7 +117,7 @@ func (s *Store) Absent(e Event, f func(client string, qos byte)) {
 	m := e.Message
 	for _, at := range s.state.table.plain.Load().Match(nil, m.Topic) {
 		for o, n := range at.subs {
-			waits := m.QoS > 0 && n.waits() || s.state.limits.QueueQoS0 && n.waits()
+			waits := m.QoS > 0 && (n.waits() || n.since == routed) || s.state.limits.QueueQoS0 && n.waits()
 			if waits && o.owner.Load() == nil && !(n.NoLocal && m.Publisher == o.client) {
 				f(o.client, min(m.QoS, n.QoS))
 			}

@@ -103,8 +103,8 @@ func SettingKeys() []SettingKey {
 			}
 			return nil
 		}},
-		{settingTotalBytes, "32GiB", "bytes that a node stores for all sessions; the oldest go first. On small volumes the default is lower: a third of the volume above storage.low", 1, func(l *Limits, v string) error { return parseSize(&l.TotalBytes, v) }},
-		{"queue.total_messages", "50000000", "messages that a node stores for all sessions; the oldest go first", 1, func(l *Limits, v string) error { return parseCount(&l.TotalMessages, v) }},
+		{settingTotalBytes, "32GiB", "bytes that a node stores for all sessions; the largest backlog is trimmed first. On small volumes the default is lower: a third of the volume above storage.low", 1, func(l *Limits, v string) error { return parseSize(&l.TotalBytes, v) }},
+		{"queue.total_messages", "50000000", "messages that a node stores for all sessions; the largest backlog is trimmed first", 1, func(l *Limits, v string) error { return parseCount(&l.TotalMessages, v) }},
 		{"retained.max_bytes", "32GiB", "bytes of retained messages on the disk of a node, beyond which no new topic gets one", 1, func(l *Limits, v string) error { return parseSize(&l.RetainedBytes, v) }},
 	}
 }

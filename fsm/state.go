@@ -57,6 +57,8 @@ type state struct {
 
 	topics routing.Topics[matching] // of late
 
+	unsaved []*ledger // changed by the batch under way
+
 	timers timers
 	// expiry is at or before the earliest log time at which a retained message
 	// expires, 0 if none does.
@@ -199,6 +201,8 @@ type sess struct {
 	received received
 	mark     mark   // the Trimmer's own
 	will     uint64 // its key in liveWills, 0 for none
+	// ledger is shared by the two sessions of a connector; nil for clients, and below LevelQueues.
+	ledger *ledger
 }
 
 func (s *sess) at() session.Pos { return session.Pos(s.cursor.Load()) }
@@ -273,6 +277,8 @@ type filter struct {
 	// queueing counts the subscriptions with QoS 1 or 2.
 	queueing int
 	zeros    int // subscriptions of QoS 0 that messages wait for
+	// routes are the subscriptions of connectors with QoS 1 or 2.
+	routes []groupMember
 	// away counts the subscriptions of sessions that messages of QoS 0 wait for.
 	away atomic.Int64
 	last atomic.Uint64 // position of the newest posting
@@ -291,17 +297,22 @@ func (f *filter) add(s *sess, n *sub) {
 	f.remove(s)
 	f.subs[s] = n
 	f.count(n, 1)
+	if s.routes(n) {
+		f.routes = append(f.routes, groupMember{s, n})
+	}
 }
 
 func (f *filter) remove(s *sess) {
 	if old := f.subs[s]; old != nil {
 		delete(f.subs, s)
 		f.count(old, -1)
+		f.routes = slices.DeleteFunc(f.routes, func(m groupMember) bool { return m.sess == s })
 	}
 }
 
 func (f *filter) count(n *sub, by int) {
 	switch {
+	case !n.waits():
 	case n.QoS > 0:
 		f.queueing += by
 	case n.zero:

@@ -94,6 +94,9 @@ type stored struct {
 	known           atomic.Bool
 	// posted and postedBytes count postings since the start and never fall.
 	posted, postedBytes atomic.Uint64
+	// trimmed is the log index of the last Trim for the limits of all sessions, collected the index
+	// up to which the collector is done. While the first is ahead, the figures are too high.
+	trimmed, collected atomic.Uint64
 }
 
 func (c *stored) post(size uint64, filters int) {

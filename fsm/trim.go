@@ -23,31 +23,32 @@ func (a *applier) trim(c *logpb.Trim) {
 		// In no order: each session has keys of its own.
 		for _, s := range a.sessions {
 			if s.owed() {
-				a.giveUp(s, all)
+				a.giveUp(s, all, c.Reason)
 			}
 		}
 	}
 	for _, t := range c.Sessions {
 		if s := a.sessions[t.Client]; s != nil && s.rec.Incarnation == t.Incarnation {
-			a.giveUp(s, min(session.Pos(t.To), before))
+			a.giveUp(s, min(session.Pos(t.To), before), c.Reason)
 		}
+	}
+	if (c.Reason == TrimTotalMessages || c.Reason == TrimTotalBytes) && len(a.touched) > 0 {
+		a.stored.trimmed.Store(a.index)
 	}
 }
 
 // owed reports whether anything waits for s after its cursor. That is the same on
 // nodes that have collected more and on nodes that have collected less.
-func (s *sess) owed() bool {
-	at := s.at()
-	return slices.ContainsFunc(s.list(), func(n *sub) bool {
-		return n.waits() && session.Pos(n.filter.last.Load()) > max(at, n.since)
-	})
-}
+func (s *sess) owed() bool { return slices.ContainsFunc(s.list(), s.awaits) }
 
 // giveUp moves the cursor of s over messages that were not acknowledged.
-func (a *applier) giveUp(s *sess, to session.Pos) {
+func (a *applier) giveUp(s *sess, to session.Pos, reason uint32) {
 	was := s.at()
 	if to <= was {
 		return
+	}
+	if s.ledger != nil {
+		a.countTrimmed(s, to, reason)
 	}
 	for p, o := range s.outs {
 		if p > was && p <= to {

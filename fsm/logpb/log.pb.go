@@ -1459,7 +1459,8 @@ type Release struct {
 	// Seconds that will and session wait at least (a drain: the client is sent to
 	// another node and comes back).
 	Grace         uint32      `protobuf:"varint,7,opt,name=grace,proto3" json:"grace,omitempty"`
-	Replayed      []*Replayed `protobuf:"bytes,8,rep,name=replayed,proto3" json:"replayed,omitempty"` // as in SessionProgress
+	Replayed      []*Replayed `protobuf:"bytes,8,rep,name=replayed,proto3" json:"replayed,omitempty"`       // as in SessionProgress
+	Expired       []uint64    `protobuf:"varint,9,rep,packed,name=expired,proto3" json:"expired,omitempty"` // likewise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1546,6 +1547,13 @@ func (x *Release) GetGrace() uint32 {
 func (x *Release) GetReplayed() []*Replayed {
 	if x != nil {
 		return x.Replayed
+	}
+	return nil
+}
+
+func (x *Release) GetExpired() []uint64 {
+	if x != nil {
+		return x.Expired
 	}
 	return nil
 }
@@ -1857,8 +1865,10 @@ type SessionProgress struct {
 	Epoch  uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Every message owed to the session at or before this position has been
 	// acknowledged.
-	Cursor        uint64      `protobuf:"varint,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	Replayed      []*Replayed `protobuf:"bytes,4,rep,name=replayed,proto3" json:"replayed,omitempty"`
+	Cursor   uint64      `protobuf:"varint,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Replayed []*Replayed `protobuf:"bytes,4,rep,name=replayed,proto3" json:"replayed,omitempty"`
+	// Of a connector: the messages at or before the cursor that expired and were not sent.
+	Expired       []uint64 `protobuf:"varint,5,rep,packed,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1917,6 +1927,13 @@ func (x *SessionProgress) GetCursor() uint64 {
 func (x *SessionProgress) GetReplayed() []*Replayed {
 	if x != nil {
 		return x.Replayed
+	}
+	return nil
+}
+
+func (x *SessionProgress) GetExpired() []uint64 {
+	if x != nil {
+		return x.Expired
 	}
 	return nil
 }
@@ -4320,7 +4337,10 @@ type ConnectorPut struct {
 	// Filters whose messages of QoS 0 go through the log and wait for the connector.
 	Qos0 []string `protobuf:"bytes,5,rep,name=qos0,proto3" json:"qos0,omitempty"`
 	// The feature level that a node needs to run it; 0: any that knows connectors.
-	Level         uint32 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint32 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
+	// Limits of its queue, and of its refused messages; 0: only those of the cluster.
+	MaxMessages   uint64 `protobuf:"varint,7,opt,name=max_messages,json=maxMessages,proto3" json:"max_messages,omitempty"`
+	MaxBytes      uint64 `protobuf:"varint,8,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4397,6 +4417,20 @@ func (x *ConnectorPut) GetLevel() uint32 {
 	return 0
 }
 
+func (x *ConnectorPut) GetMaxMessages() uint64 {
+	if x != nil {
+		return x.MaxMessages
+	}
+	return 0
+}
+
+func (x *ConnectorPut) GetMaxBytes() uint64 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
 type ConnectorRemove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4453,6 +4487,9 @@ type ConnectorNote struct {
 	// that comes again after a failover is not published again.
 	Refused       *AdminPublish `protobuf:"bytes,5,opt,name=refused,proto3" json:"refused,omitempty"`
 	RefusedAt     uint64        `protobuf:"varint,6,opt,name=refused_at,json=refusedAt,proto3" json:"refused_at,omitempty"`
+	Paused        *bool         `protobuf:"varint,7,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	Settlement    *Settlement   `protobuf:"bytes,8,opt,name=settlement,proto3" json:"settlement,omitempty"`
+	Retries       []*Retry      `protobuf:"bytes,9,rep,name=retries,proto3" json:"retries,omitempty"` // in the order of the refused queue
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4529,6 +4566,230 @@ func (x *ConnectorNote) GetRefusedAt() uint64 {
 	return 0
 }
 
+func (x *ConnectorNote) GetPaused() bool {
+	if x != nil && x.Paused != nil {
+		return *x.Paused
+	}
+	return false
+}
+
+func (x *ConnectorNote) GetSettlement() *Settlement {
+	if x != nil {
+		return x.Settlement
+	}
+	return nil
+}
+
+func (x *ConnectorNote) GetRetries() []*Retry {
+	if x != nil {
+		return x.Retries
+	}
+	return nil
+}
+
+// Settlement says what became of messages of a connector, by their positions in its queue.
+type Settlement struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The connection that reports. With 0 it is an operator, and the connection is ended.
+	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The cursor moves here. Messages on the way that no list names were delivered.
+	UpTo     uint64       `protobuf:"varint,2,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
+	Rejected []*Rejection `protobuf:"bytes,3,rep,name=rejected,proto3" json:"rejected,omitempty"`
+	Expired  []uint64     `protobuf:"varint,4,rep,packed,name=expired,proto3" json:"expired,omitempty"`
+	Filtered []uint64     `protobuf:"varint,5,rep,packed,name=filtered,proto3" json:"filtered,omitempty"`
+	// Needed only for messages that a Trim may have given up while they were being written.
+	Delivered     []uint64 `protobuf:"varint,6,rep,packed,name=delivered,proto3" json:"delivered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Settlement) Reset() {
+	*x = Settlement{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Settlement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Settlement) ProtoMessage() {}
+
+func (x *Settlement) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
+func (*Settlement) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *Settlement) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Settlement) GetUpTo() uint64 {
+	if x != nil {
+		return x.UpTo
+	}
+	return 0
+}
+
+func (x *Settlement) GetRejected() []*Rejection {
+	if x != nil {
+		return x.Rejected
+	}
+	return nil
+}
+
+func (x *Settlement) GetExpired() []uint64 {
+	if x != nil {
+		return x.Expired
+	}
+	return nil
+}
+
+func (x *Settlement) GetFiltered() []uint64 {
+	if x != nil {
+		return x.Filtered
+	}
+	return nil
+}
+
+func (x *Settlement) GetDelivered() []uint64 {
+	if x != nil {
+		return x.Delivered
+	}
+	return nil
+}
+
+type Rejection struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	At    uint64                 `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"` // 0: the message is not in the queue
+	// What is published and kept; absent: the message is dropped.
+	Refused       *AdminPublish `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Rejection) Reset() {
+	*x = Rejection{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Rejection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Rejection) ProtoMessage() {}
+
+func (x *Rejection) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
+func (*Rejection) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *Rejection) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Rejection) GetRefused() *AdminPublish {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
+// Retry takes one message off the refused queue, unless it is gone.
+type Retry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	At    uint64                 `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"` // in the refused queue
+	// What is appended to the connector's queue or, with stays, to the refused queue.
+	Message       *Deposit `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Stays         bool     `protobuf:"varint,3,opt,name=stays,proto3" json:"stays,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retry) Reset() {
+	*x = Retry{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retry) ProtoMessage() {}
+
+func (x *Retry) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retry.ProtoReflect.Descriptor instead.
+func (*Retry) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *Retry) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Retry) GetMessage() *Deposit {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+func (x *Retry) GetStays() bool {
+	if x != nil {
+		return x.Stays
+	}
+	return false
+}
+
 // Remote is what a bridge has to remember of the other broker.
 type Remote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4540,7 +4801,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4552,7 +4813,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4565,7 +4826,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Remote) GetCluster() string {
@@ -4600,7 +4861,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4612,7 +4873,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4625,7 +4886,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Trim) GetReason() uint32 {
@@ -4668,7 +4929,7 @@ type SessionTrim struct {
 
 func (x *SessionTrim) Reset() {
 	*x = SessionTrim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4680,7 +4941,7 @@ func (x *SessionTrim) String() string {
 func (*SessionTrim) ProtoMessage() {}
 
 func (x *SessionTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4693,7 +4954,7 @@ func (x *SessionTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionTrim.ProtoReflect.Descriptor instead.
 func (*SessionTrim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SessionTrim) GetClient() string {
@@ -4735,7 +4996,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4747,7 +5008,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4760,7 +5021,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Message) GetTopic() string {
@@ -4857,7 +5118,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4869,7 +5130,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4882,7 +5143,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Session) GetClient() string {
@@ -5045,7 +5306,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5057,7 +5318,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5070,7 +5331,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Former) GetClient() string {
@@ -5140,7 +5401,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5152,7 +5413,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5165,7 +5426,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Span) GetFrom() uint64 {
@@ -5196,7 +5457,7 @@ type SessionSubscription struct {
 
 func (x *SessionSubscription) Reset() {
 	*x = SessionSubscription{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5208,7 +5469,7 @@ func (x *SessionSubscription) String() string {
 func (*SessionSubscription) ProtoMessage() {}
 
 func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5221,7 +5482,7 @@ func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSubscription.ProtoReflect.Descriptor instead.
 func (*SessionSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SessionSubscription) GetSubscription() *Subscription {
@@ -5273,7 +5534,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5285,7 +5546,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5298,7 +5559,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Replay) GetAt() uint64 {
@@ -5338,7 +5599,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5350,7 +5611,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5363,7 +5624,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *User) GetName() string {
@@ -5469,7 +5730,7 @@ type Password struct {
 
 func (x *Password) Reset() {
 	*x = Password{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5481,7 +5742,7 @@ func (x *Password) String() string {
 func (*Password) ProtoMessage() {}
 
 func (x *Password) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5494,7 +5755,7 @@ func (x *Password) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Password.ProtoReflect.Descriptor instead.
 func (*Password) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Password) GetHash() string {
@@ -5539,7 +5800,7 @@ type Ban struct {
 
 func (x *Ban) Reset() {
 	*x = Ban{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5551,7 +5812,7 @@ func (x *Ban) String() string {
 func (*Ban) ProtoMessage() {}
 
 func (x *Ban) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5564,7 +5825,7 @@ func (x *Ban) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ban.ProtoReflect.Descriptor instead.
 func (*Ban) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Ban) GetKind() string {
@@ -5621,7 +5882,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5633,7 +5894,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5646,7 +5907,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Audit) GetPos() uint64 {
@@ -5690,7 +5951,7 @@ type AclVersion struct {
 
 func (x *AclVersion) Reset() {
 	*x = AclVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5702,7 +5963,7 @@ func (x *AclVersion) String() string {
 func (*AclVersion) ProtoMessage() {}
 
 func (x *AclVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5715,7 +5976,7 @@ func (x *AclVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclVersion.ProtoReflect.Descriptor instead.
 func (*AclVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *AclVersion) GetVersion() uint64 {
@@ -5757,7 +6018,7 @@ type AclChange struct {
 
 func (x *AclChange) Reset() {
 	*x = AclChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5769,7 +6030,7 @@ func (x *AclChange) String() string {
 func (*AclChange) ProtoMessage() {}
 
 func (x *AclChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5782,7 +6043,7 @@ func (x *AclChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclChange.ProtoReflect.Descriptor instead.
 func (*AclChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *AclChange) GetSubject() string {
@@ -5816,7 +6077,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5828,7 +6089,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5841,7 +6102,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Acl) GetSubject() string {
@@ -5873,7 +6134,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5885,7 +6146,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5898,7 +6159,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Token) GetId() string {
@@ -5964,7 +6225,7 @@ type ApiToken struct {
 
 func (x *ApiToken) Reset() {
 	*x = ApiToken{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5976,7 +6237,7 @@ func (x *ApiToken) String() string {
 func (*ApiToken) ProtoMessage() {}
 
 func (x *ApiToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5989,7 +6250,7 @@ func (x *ApiToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiToken.ProtoReflect.Descriptor instead.
 func (*ApiToken) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ApiToken) GetId() string {
@@ -6053,7 +6314,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6065,7 +6326,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6078,7 +6339,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Member) GetNode() string {
@@ -6174,7 +6435,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6186,7 +6447,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6199,7 +6460,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Cert) GetSerial() string {
@@ -6259,18 +6520,21 @@ func (x *Cert) GetRenews() string {
 }
 
 type Connector struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Put           *ConnectorPut          `protobuf:"bytes,1,opt,name=put,proto3" json:"put,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // position of the put
-	Stamp         int64                  `protobuf:"varint,3,opt,name=stamp,proto3" json:"stamp,omitempty"`     // its log time, ms
-	Remote        *Remote                `protobuf:"bytes,4,opt,name=remote,proto3" json:"remote,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Put     *ConnectorPut          `protobuf:"bytes,1,opt,name=put,proto3" json:"put,omitempty"`
+	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // position of the put
+	Stamp   int64                  `protobuf:"varint,3,opt,name=stamp,proto3" json:"stamp,omitempty"`     // its log time, ms
+	Remote  *Remote                `protobuf:"bytes,4,opt,name=remote,proto3" json:"remote,omitempty"`
+	Paused  bool                   `protobuf:"varint,5,opt,name=paused,proto3" json:"paused,omitempty"`
+	// Earlier versions with other filters, whose messages may still wait; the oldest first.
+	Formers       []*FormerSpec `protobuf:"bytes,6,rep,name=formers,proto3" json:"formers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6282,7 +6546,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6295,7 +6559,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Connector) GetPut() *ConnectorPut {
@@ -6324,6 +6588,218 @@ func (x *Connector) GetRemote() *Remote {
 		return x.Remote
 	}
 	return nil
+}
+
+func (x *Connector) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *Connector) GetFormers() []*FormerSpec {
+	if x != nil {
+		return x.Formers
+	}
+	return nil
+}
+
+type FormerSpec struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Spec          []byte                 `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
+	Until         uint64                 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"` // position of the put that replaced it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormerSpec) Reset() {
+	*x = FormerSpec{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormerSpec) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormerSpec) ProtoMessage() {}
+
+func (x *FormerSpec) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormerSpec.ProtoReflect.Descriptor instead.
+func (*FormerSpec) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *FormerSpec) GetSpec() []byte {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *FormerSpec) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+// Ledger counts the messages of a connector, from level 15 on. Waiting and refused messages
+// are measured in their queues, and delivered ones are queued - waiting - undelivered.
+type Ledger struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	From  uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`   // position after which messages are counted
+	Stamp int64                  `protobuf:"varint,2,opt,name=stamp,proto3" json:"stamp,omitempty"` // its log time, ms
+	// While the cursor is before this position, messages from before the ledger wait
+	// on the filters that the connector subscribes to.
+	Legacy      uint64 `protobuf:"varint,3,opt,name=legacy,proto3" json:"legacy,omitempty"`
+	Queued      uint64 `protobuf:"varint,4,opt,name=queued,proto3" json:"queued,omitempty"`           // postings to the connector's own filters, retries included
+	Undelivered uint64 `protobuf:"varint,5,opt,name=undelivered,proto3" json:"undelivered,omitempty"` // those of them that were rejected, expired or dropped
+	Expired     uint64 `protobuf:"varint,6,opt,name=expired,proto3" json:"expired,omitempty"`
+	Dropped     uint64 `protobuf:"varint,7,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Filtered    uint64 `protobuf:"varint,8,opt,name=filtered,proto3" json:"filtered,omitempty"` // among the delivered
+	// The last Trim that took messages: how far it went, when, and whether for their age.
+	Trimmed    uint64 `protobuf:"varint,9,opt,name=trimmed,proto3" json:"trimmed,omitempty"`
+	TrimmedAt  int64  `protobuf:"varint,10,opt,name=trimmed_at,json=trimmedAt,proto3" json:"trimmed_at,omitempty"`
+	TrimmedOld bool   `protobuf:"varint,11,opt,name=trimmed_old,json=trimmedOld,proto3" json:"trimmed_old,omitempty"`
+	// Positions beyond the cursor that are among the refused messages already.
+	Aside         []uint64 `protobuf:"varint,12,rep,packed,name=aside,proto3" json:"aside,omitempty"`
+	DroppedAt     int64    `protobuf:"varint,13,opt,name=dropped_at,json=droppedAt,proto3" json:"dropped_at,omitempty"` // log time at which a limit of messages or bytes last dropped some
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ledger) Reset() {
+	*x = Ledger{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ledger) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ledger) ProtoMessage() {}
+
+func (x *Ledger) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
+func (*Ledger) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *Ledger) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *Ledger) GetStamp() int64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *Ledger) GetLegacy() uint64 {
+	if x != nil {
+		return x.Legacy
+	}
+	return 0
+}
+
+func (x *Ledger) GetQueued() uint64 {
+	if x != nil {
+		return x.Queued
+	}
+	return 0
+}
+
+func (x *Ledger) GetUndelivered() uint64 {
+	if x != nil {
+		return x.Undelivered
+	}
+	return 0
+}
+
+func (x *Ledger) GetExpired() uint64 {
+	if x != nil {
+		return x.Expired
+	}
+	return 0
+}
+
+func (x *Ledger) GetDropped() uint64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
+}
+
+func (x *Ledger) GetFiltered() uint64 {
+	if x != nil {
+		return x.Filtered
+	}
+	return 0
+}
+
+func (x *Ledger) GetTrimmed() uint64 {
+	if x != nil {
+		return x.Trimmed
+	}
+	return 0
+}
+
+func (x *Ledger) GetTrimmedAt() int64 {
+	if x != nil {
+		return x.TrimmedAt
+	}
+	return 0
+}
+
+func (x *Ledger) GetTrimmedOld() bool {
+	if x != nil {
+		return x.TrimmedOld
+	}
+	return false
+}
+
+func (x *Ledger) GetAside() []uint64 {
+	if x != nil {
+		return x.Aside
+	}
+	return nil
+}
+
+func (x *Ledger) GetDroppedAt() int64 {
+	if x != nil {
+		return x.DroppedAt
+	}
+	return 0
 }
 
 var File_fsm_logpb_log_proto protoreflect.FileDescriptor
@@ -6450,7 +6926,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05ended\x18\t \x01(\v2\x19.mqcluster.log.v1.ReleaseR\x05ended\x12\x1c\n" +
 	"\tconnector\x18\n" +
 	" \x01(\x04R\tconnectorB\t\n" +
-	"\a_former\"\x91\x02\n" +
+	"\a_former\"\xab\x02\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -6459,7 +6935,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06cursor\x18\x05 \x01(\x04R\x06cursor\x126\n" +
 	"\binflight\x18\x06 \x03(\v2\x1a.mqcluster.log.v1.InflightR\binflight\x12\x14\n" +
 	"\x05grace\x18\a \x01(\rR\x05grace\x126\n" +
-	"\breplayed\x18\b \x03(\v2\x1a.mqcluster.log.v1.ReplayedR\breplayedB\t\n" +
+	"\breplayed\x18\b \x03(\v2\x1a.mqcluster.log.v1.ReplayedR\breplayed\x12\x18\n" +
+	"\aexpired\x18\t \x03(\x04R\aexpiredB\t\n" +
 	"\a_expiry\"9\n" +
 	"\bInflight\x12\x10\n" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\x1b\n" +
@@ -6480,12 +6957,13 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\afilters\x18\x03 \x03(\tR\afilters\"I\n" +
 	"\bProgress\x12=\n" +
-	"\bsessions\x18\x01 \x03(\v2!.mqcluster.log.v1.SessionProgressR\bsessions\"\x8f\x01\n" +
+	"\bsessions\x18\x01 \x03(\v2!.mqcluster.log.v1.SessionProgressR\bsessions\"\xa9\x01\n" +
 	"\x0fSessionProgress\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06cursor\x18\x03 \x01(\x04R\x06cursor\x126\n" +
-	"\breplayed\x18\x04 \x03(\v2\x1a.mqcluster.log.v1.ReplayedR\breplayed\"\\\n" +
+	"\breplayed\x18\x04 \x03(\v2\x1a.mqcluster.log.v1.ReplayedR\breplayed\x12\x18\n" +
+	"\aexpired\x18\x05 \x03(\x04R\aexpired\"\\\n" +
 	"\bReplayed\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x14\n" +
@@ -6687,16 +7165,18 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"properties\x18\x05 \x01(\fR\n" +
 	"properties\x12\x1b\n" +
 	"\x06expiry\x18\x06 \x01(\rH\x00R\x06expiry\x88\x01\x01B\t\n" +
-	"\a_expiry\"\xbe\x01\n" +
+	"\a_expiry\"\xfe\x01\n" +
 	"\fConnectorPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x16\n" +
 	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12D\n" +
 	"\rsubscriptions\x18\x04 \x03(\v2\x1e.mqcluster.log.v1.SubscriptionR\rsubscriptions\x12\x12\n" +
 	"\x04qos0\x18\x05 \x03(\tR\x04qos0\x12\x14\n" +
-	"\x05level\x18\x06 \x01(\rR\x05level\"%\n" +
+	"\x05level\x18\x06 \x01(\rR\x05level\x12!\n" +
+	"\fmax_messages\x18\a \x01(\x04R\vmaxMessages\x12\x1b\n" +
+	"\tmax_bytes\x18\b \x01(\x04R\bmaxBytes\"%\n" +
 	"\x0fConnectorRemove\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xe0\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xf9\x02\n" +
 	"\rConnectorNote\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -6704,7 +7184,28 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06remote\x18\x04 \x01(\v2\x18.mqcluster.log.v1.RemoteR\x06remote\x128\n" +
 	"\arefused\x18\x05 \x01(\v2\x1e.mqcluster.log.v1.AdminPublishR\arefused\x12\x1d\n" +
 	"\n" +
-	"refused_at\x18\x06 \x01(\x04R\trefusedAt\"<\n" +
+	"refused_at\x18\x06 \x01(\x04R\trefusedAt\x12\x1b\n" +
+	"\x06paused\x18\a \x01(\bH\x00R\x06paused\x88\x01\x01\x12<\n" +
+	"\n" +
+	"settlement\x18\b \x01(\v2\x1c.mqcluster.log.v1.SettlementR\n" +
+	"settlement\x121\n" +
+	"\aretries\x18\t \x03(\v2\x17.mqcluster.log.v1.RetryR\aretriesB\t\n" +
+	"\a_paused\"\xc4\x01\n" +
+	"\n" +
+	"Settlement\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x13\n" +
+	"\x05up_to\x18\x02 \x01(\x04R\x04upTo\x127\n" +
+	"\brejected\x18\x03 \x03(\v2\x1b.mqcluster.log.v1.RejectionR\brejected\x12\x18\n" +
+	"\aexpired\x18\x04 \x03(\x04R\aexpired\x12\x1a\n" +
+	"\bfiltered\x18\x05 \x03(\x04R\bfiltered\x12\x1c\n" +
+	"\tdelivered\x18\x06 \x03(\x04R\tdelivered\"U\n" +
+	"\tRejection\x12\x0e\n" +
+	"\x02at\x18\x01 \x01(\x04R\x02at\x128\n" +
+	"\arefused\x18\x02 \x01(\v2\x1e.mqcluster.log.v1.AdminPublishR\arefused\"b\n" +
+	"\x05Retry\x12\x0e\n" +
+	"\x02at\x18\x01 \x01(\x04R\x02at\x123\n" +
+	"\amessage\x18\x02 \x01(\v2\x19.mqcluster.log.v1.DepositR\amessage\x12\x14\n" +
+	"\x05stays\x18\x03 \x01(\bR\x05stays\"<\n" +
 	"\x06Remote\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
 	"\afilters\x18\x02 \x03(\tR\afilters\"\x85\x01\n" +
@@ -6867,12 +7368,36 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\tnot_after\x18\x05 \x01(\x03R\bnotAfter\x12\x18\n" +
 	"\arevoked\x18\x06 \x01(\bR\arevoked\x12\x19\n" +
 	"\bkey_hash\x18\a \x01(\fR\akeyHash\x12\x16\n" +
-	"\x06renews\x18\b \x01(\tR\x06renews\"\x9f\x01\n" +
+	"\x06renews\x18\b \x01(\tR\x06renews\"\xef\x01\n" +
 	"\tConnector\x120\n" +
 	"\x03put\x18\x01 \x01(\v2\x1e.mqcluster.log.v1.ConnectorPutR\x03put\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05stamp\x18\x03 \x01(\x03R\x05stamp\x120\n" +
-	"\x06remote\x18\x04 \x01(\v2\x18.mqcluster.log.v1.RemoteR\x06remoteB*Z(github.com/mqcluster/mqcluster/fsm/logpbb\x06proto3"
+	"\x06remote\x18\x04 \x01(\v2\x18.mqcluster.log.v1.RemoteR\x06remote\x12\x16\n" +
+	"\x06paused\x18\x05 \x01(\bR\x06paused\x126\n" +
+	"\aformers\x18\x06 \x03(\v2\x1c.mqcluster.log.v1.FormerSpecR\aformers\"6\n" +
+	"\n" +
+	"FormerSpec\x12\x12\n" +
+	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x14\n" +
+	"\x05until\x18\x02 \x01(\x04R\x05until\"\xe3\x02\n" +
+	"\x06Ledger\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x14\n" +
+	"\x05stamp\x18\x02 \x01(\x03R\x05stamp\x12\x16\n" +
+	"\x06legacy\x18\x03 \x01(\x04R\x06legacy\x12\x16\n" +
+	"\x06queued\x18\x04 \x01(\x04R\x06queued\x12 \n" +
+	"\vundelivered\x18\x05 \x01(\x04R\vundelivered\x12\x18\n" +
+	"\aexpired\x18\x06 \x01(\x04R\aexpired\x12\x18\n" +
+	"\adropped\x18\a \x01(\x04R\adropped\x12\x1a\n" +
+	"\bfiltered\x18\b \x01(\x04R\bfiltered\x12\x18\n" +
+	"\atrimmed\x18\t \x01(\x04R\atrimmed\x12\x1d\n" +
+	"\n" +
+	"trimmed_at\x18\n" +
+	" \x01(\x03R\ttrimmedAt\x12\x1f\n" +
+	"\vtrimmed_old\x18\v \x01(\bR\n" +
+	"trimmedOld\x12\x14\n" +
+	"\x05aside\x18\f \x03(\x04R\x05aside\x12\x1d\n" +
+	"\n" +
+	"dropped_at\x18\r \x01(\x03R\tdroppedAtB*Z(github.com/mqcluster/mqcluster/fsm/logpbb\x06proto3"
 
 var (
 	file_fsm_logpb_log_proto_rawDescOnce sync.Once
@@ -6886,7 +7411,7 @@ func file_fsm_logpb_log_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_log_proto_rawDescData
 }
 
-var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 79)
 var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: mqcluster.log.v1.Entry
 	(*Pack)(nil),                // 1: mqcluster.log.v1.Pack
@@ -6941,27 +7466,32 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*ConnectorPut)(nil),        // 50: mqcluster.log.v1.ConnectorPut
 	(*ConnectorRemove)(nil),     // 51: mqcluster.log.v1.ConnectorRemove
 	(*ConnectorNote)(nil),       // 52: mqcluster.log.v1.ConnectorNote
-	(*Remote)(nil),              // 53: mqcluster.log.v1.Remote
-	(*Trim)(nil),                // 54: mqcluster.log.v1.Trim
-	(*SessionTrim)(nil),         // 55: mqcluster.log.v1.SessionTrim
-	(*Message)(nil),             // 56: mqcluster.log.v1.Message
-	(*Session)(nil),             // 57: mqcluster.log.v1.Session
-	(*Former)(nil),              // 58: mqcluster.log.v1.Former
-	(*Span)(nil),                // 59: mqcluster.log.v1.Span
-	(*SessionSubscription)(nil), // 60: mqcluster.log.v1.SessionSubscription
-	(*Replay)(nil),              // 61: mqcluster.log.v1.Replay
-	(*User)(nil),                // 62: mqcluster.log.v1.User
-	(*Password)(nil),            // 63: mqcluster.log.v1.Password
-	(*Ban)(nil),                 // 64: mqcluster.log.v1.Ban
-	(*Audit)(nil),               // 65: mqcluster.log.v1.Audit
-	(*AclVersion)(nil),          // 66: mqcluster.log.v1.AclVersion
-	(*AclChange)(nil),           // 67: mqcluster.log.v1.AclChange
-	(*Acl)(nil),                 // 68: mqcluster.log.v1.Acl
-	(*Token)(nil),               // 69: mqcluster.log.v1.Token
-	(*ApiToken)(nil),            // 70: mqcluster.log.v1.ApiToken
-	(*Member)(nil),              // 71: mqcluster.log.v1.Member
-	(*Cert)(nil),                // 72: mqcluster.log.v1.Cert
-	(*Connector)(nil),           // 73: mqcluster.log.v1.Connector
+	(*Settlement)(nil),          // 53: mqcluster.log.v1.Settlement
+	(*Rejection)(nil),           // 54: mqcluster.log.v1.Rejection
+	(*Retry)(nil),               // 55: mqcluster.log.v1.Retry
+	(*Remote)(nil),              // 56: mqcluster.log.v1.Remote
+	(*Trim)(nil),                // 57: mqcluster.log.v1.Trim
+	(*SessionTrim)(nil),         // 58: mqcluster.log.v1.SessionTrim
+	(*Message)(nil),             // 59: mqcluster.log.v1.Message
+	(*Session)(nil),             // 60: mqcluster.log.v1.Session
+	(*Former)(nil),              // 61: mqcluster.log.v1.Former
+	(*Span)(nil),                // 62: mqcluster.log.v1.Span
+	(*SessionSubscription)(nil), // 63: mqcluster.log.v1.SessionSubscription
+	(*Replay)(nil),              // 64: mqcluster.log.v1.Replay
+	(*User)(nil),                // 65: mqcluster.log.v1.User
+	(*Password)(nil),            // 66: mqcluster.log.v1.Password
+	(*Ban)(nil),                 // 67: mqcluster.log.v1.Ban
+	(*Audit)(nil),               // 68: mqcluster.log.v1.Audit
+	(*AclVersion)(nil),          // 69: mqcluster.log.v1.AclVersion
+	(*AclChange)(nil),           // 70: mqcluster.log.v1.AclChange
+	(*Acl)(nil),                 // 71: mqcluster.log.v1.Acl
+	(*Token)(nil),               // 72: mqcluster.log.v1.Token
+	(*ApiToken)(nil),            // 73: mqcluster.log.v1.ApiToken
+	(*Member)(nil),              // 74: mqcluster.log.v1.Member
+	(*Cert)(nil),                // 75: mqcluster.log.v1.Cert
+	(*Connector)(nil),           // 76: mqcluster.log.v1.Connector
+	(*FormerSpec)(nil),          // 77: mqcluster.log.v1.FormerSpec
+	(*Ledger)(nil),              // 78: mqcluster.log.v1.Ledger
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	1,  // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -6988,7 +7518,7 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	41, // 21: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
 	43, // 22: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
 	44, // 23: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
-	54, // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
+	57, // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
 	45, // 25: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
 	33, // 26: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
 	34, // 27: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
@@ -7015,7 +7545,7 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	16, // 48: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
 	17, // 49: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
 	20, // 50: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	56, // 51: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	59, // 51: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
 	22, // 52: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
 	24, // 53: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
 	28, // 54: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
@@ -7027,32 +7557,38 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	46, // 60: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
 	46, // 61: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
 	12, // 62: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	53, // 63: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	56, // 63: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
 	49, // 64: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	55, // 65: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	7,  // 66: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	60, // 67: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	11, // 68: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	59, // 69: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	7,  // 70: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	12, // 71: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	61, // 72: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	22, // 73: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	24, // 74: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	63, // 75: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
-	31, // 76: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	67, // 77: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	28, // 78: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	28, // 79: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	28, // 80: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	26, // 81: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	50, // 82: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	53, // 83: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	84, // [84:84] is the sub-list for method output_type
-	84, // [84:84] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	53, // 65: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
+	55, // 66: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
+	54, // 67: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
+	49, // 68: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
+	46, // 69: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
+	58, // 70: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	7,  // 71: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	63, // 72: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	11, // 73: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	62, // 74: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	7,  // 75: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	12, // 76: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	64, // 77: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	22, // 78: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	24, // 79: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	66, // 80: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	31, // 81: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	70, // 82: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	28, // 83: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	28, // 84: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	28, // 85: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	26, // 86: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	50, // 87: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	56, // 88: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	77, // 89: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
+	90, // [90:90] is the sub-list for method output_type
+	90, // [90:90] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -7112,13 +7648,14 @@ func file_fsm_logpb_log_proto_init() {
 	file_fsm_logpb_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[46].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[49].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[52].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_log_proto_rawDesc), len(file_fsm_logpb_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   74,
+			NumMessages:   79,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
