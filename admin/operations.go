@@ -45,6 +45,10 @@ type Connectors struct {
 	ListConnectors  Ask[connector.List]                                 `rest:"GET /v1/connectors" does:"List the connectors and how they fare."`
 	ShowConnector   Do[string, connector.State]                         `rest:"GET /v1/connectors/{name}" does:"Say how a connector fares."`
 	RefusedMessages Do[connector.RefusedQuery, Page[connector.Refused]] `rest:"GET /v1/connectors/{name}/refused" does:"The messages that a connector could not deliver, with the reason."`
+	RetryMessages   Do[connector.Retry, connector.Moved]                `rest:"POST /v1/connectors/{name}/retry" audit:"connector/retry" does:"Queue the refused messages again, with their original time and position."`
+	SkipMessages    Do[connector.Skip, connector.Moved]                 `rest:"POST /v1/connectors/{name}/skip" audit:"connector/skip" does:"Move the oldest waiting messages to the refused ones."`
+	PauseConnector  Do[string, Change]                                  `rest:"PUT /v1/connectors/{name}/pause" audit:"connector/pause" does:"Stop a connector; its messages wait."`
+	ResumeConnector Do[string, Change]                                  `rest:"DELETE /v1/connectors/{name}/pause" audit:"connector/resume" does:"Let a paused connector deliver again."`
 	Move            Ask[origin.Move]                                    `rest:"GET /v1/move" does:"Say how far a move from another broker is."`
 	ProveMove       Ask[origin.Proof]                                   `rest:"POST /v1/move/proof" audit:"move/prove" does:"Send test messages to the old broker and back over the bridge of a move."`
 }

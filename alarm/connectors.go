@@ -13,6 +13,8 @@ const (
 	// the oldest message may be that waits for it.
 	connectorAway   = 5 * time.Second
 	connectorBehind = 5 * time.Minute
+	// connectorDrops is for how long a drop is reported.
+	connectorDrops = 15 * time.Minute
 )
 
 func connectorAlarms(o *admin.Overview) (all []admin.Alarm) {
@@ -29,6 +31,10 @@ func connectorAlarms(o *admin.Overview) (all []admin.Alarm) {
 			}
 		}
 		switch {
+		case c.State == connector.Paused:
+			add(admin.AlarmWarning, "connector_paused", "is paused. %s. Start it with mqcluster connector resume %s.", waits, c.Name)
+		case c.Rejecting:
+			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Repair the target, or set bad messages aside with mqcluster connector skip %s.", c.Target, c.Problem, waits, c.Name)
 		case c.State == connector.Waiting && o.At.Sub(c.Since) > connectorAway:
 			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Mend that; it is tried again by itself.", c.Target, c.Problem, waits)
 		case level == admin.AlarmCritical:
@@ -37,7 +43,10 @@ func connectorAlarms(o *admin.Overview) (all []admin.Alarm) {
 			add(level, "connector_partial", "runs in part: %s. Mend that, then run mqcluster session kick '$connect/%s'.", c.Problem, c.Name)
 		}
 		if c.Refused > 0 {
-			add(admin.AlarmWarning, "connector_refused", "could not deliver %s: mqcluster connector refused %s says why, and with --clear gives them up.", plural(c.Refused, "message", "messages"), c.Name)
+			add(admin.AlarmWarning, "connector_refused", "could not deliver %s: mqcluster connector refused %s says why; --retry delivers them again, and --clear drops them.", plural(c.Refused, "message", "messages"), c.Name)
+		}
+		if n := c.Counts; n != nil && !n.LastDrop.IsZero() && o.At.Sub(n.LastDrop) < connectorDrops {
+			add(admin.AlarmCritical, "connector_dropping", "has reached a queue limit and lost its oldest messages, %d in all. Get it to deliver, or raise the limit.", n.Dropped)
 		}
 	}
 	return all

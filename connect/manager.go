@@ -104,11 +104,13 @@ func (m *Manager) Look() {
 	for name, r := range m.runners {
 		if r.status.sample(now); !may || all[name].GetVersion() != r.version {
 			r.cancel()
+		} else if all[name].Paused {
+			r.halt()
 		}
 	}
 	free := map[string]time.Time{}
 	for name, rec := range all {
-		if !may || m.runners[name] != nil || m.Store.Holder(fsm.ConnectorClient(name)).Node != "" {
+		if !may || rec.Paused || m.runners[name] != nil || m.Store.Holder(fsm.ConnectorClient(name)).Node != "" {
 			continue
 		}
 		// Not at the first look: its node lets go for a moment after each failure of the target.
@@ -135,7 +137,8 @@ func (m *Manager) rank(name string) (before int) {
 func (m *Manager) start(name string, version uint64) {
 	ctx, cancel := context.WithCancel(m.ctx)
 	r := &runner{m: m, name: name, version: version, cancel: cancel, flows: flows{since: time.Now(), topics: map[string]origin.Flow{}}}
-	r.move = m.moveOf(name)
+	r.move, r.client = m.moveOf(name), fsm.ConnectorClient(name)
+	r.stopping, r.stop = context.WithCancel(ctx)
 	r.status.log = m.Logger.With("connector", name)
 	m.runners[name] = r
 	m.wg.Go(func() {

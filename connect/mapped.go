@@ -39,6 +39,8 @@ func (t *mapped) Write(ctx context.Context, batch []sink.Message) error {
 			each[i] = &sink.Unfit{Reason: rejected.Error()}
 		} else if m.Rows = out.Rows; !out.Filtered {
 			passed, places = append(passed, m), append(places, i)
+		} else {
+			each[i] = sink.ErrFiltered
 		}
 	}
 	if len(passed) == 0 {

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -13,6 +14,7 @@ import (
 type collector struct {
 	m                                        *Manager
 	running, backlog, age, refused, messages *prometheus.Desc
+	paused, rejecting, limit, outcomes       *prometheus.Desc
 }
 
 func newCollector(m *Manager) collector {
@@ -20,18 +22,22 @@ func newCollector(m *Manager) collector {
 		return prometheus.NewDesc("mqcluster_connector_"+name, help, append([]string{"connector"}, labels...), nil)
 	}
 	return collector{
-		m:        m,
-		running:  desc("running", "1 while this node runs the connector and nothing is wrong with its target."),
-		backlog:  desc("backlog_messages", "Messages that wait for the connector."),
-		age:      desc("backlog_age_seconds", "Age of the oldest of them."),
-		refused:  desc("refused_messages", "Messages that the connector could not deliver and that are kept."),
-		messages: desc("messages_total", "Messages delivered since this node took the connector, out of the cluster and into it.", "direction"),
+		m:         m,
+		running:   desc("running", "1 while this node runs the connector and nothing is wrong with its target."),
+		backlog:   desc("backlog_messages", "Messages that wait for the connector."),
+		age:       desc("backlog_age_seconds", "Age of the oldest of them."),
+		refused:   desc("refused_messages", "Messages that the connector could not deliver and that are kept."),
+		paused:    desc("paused", "1 while the connector is paused."),
+		rejecting: desc("rejecting", "1 while this node runs the connector and its target rejects every message."),
+		limit:     desc("limit_messages", "Messages that may wait for the connector."),
+		outcomes:  desc("outcome_messages", "Messages of the connector that were delivered, expired or dropped, the same on every node. Those filtered are among the delivered.", "outcome"),
+		messages:  desc("messages_total", "Messages delivered since this node took the connector, out of the cluster and into it.", "direction"),
 	}
 }
 
 // Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.running, c.backlog, c.age, c.refused, c.messages} {
+	for _, d := range []*prometheus.Desc{c.running, c.backlog, c.age, c.refused, c.messages, c.paused, c.rejecting, c.limit, c.outcomes} {
 		ch <- d
 	}
 }
@@ -43,9 +49,17 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.NewInvalidMetric(c.backlog, err)
 	}
 	for _, s := range all {
-		gauges := map[*prometheus.Desc]float64{c.running: 0, c.backlog: float64(s.Backlog), c.age: 0, c.refused: float64(s.Refused)}
-		if s.State == connector.Running && s.Problem == "" {
-			gauges[c.running] = 1
+		gauges := map[*prometheus.Desc]float64{c.backlog: float64(s.Backlog), c.age: 0, c.refused: float64(s.Refused)}
+		gauges[c.limit] = float64(s.MaxMessages)
+		for desc, is := range map[*prometheus.Desc]bool{c.running: s.State == connector.Running && s.Problem == "", c.paused: s.State == connector.Paused, c.rejecting: s.Rejecting} {
+			if gauges[desc] = 0; is {
+				gauges[desc] = 1
+			}
+		}
+		// Gauges: a message that is dropped while it is being written moves back to the delivered.
+		n := cmp.Or(s.Counts, new(connector.Counts))
+		for outcome, value := range map[string]int64{"delivered": n.Delivered, "expired": n.Expired, "dropped": n.Dropped, "filtered": n.Filtered} {
+			ch <- prometheus.MustNewConstMetric(c.outcomes, prometheus.GaugeValue, float64(value), s.Name, outcome)
 		}
 		if !s.Oldest.IsZero() {
 			gauges[c.age] = max(time.Since(s.Oldest).Seconds(), 0)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/mqcluster/mqcluster/admin/connector"
 	"github.com/mqcluster/mqcluster/broker/codec"
@@ -80,6 +81,13 @@ func (m *Manager) Item(ctx context.Context, q connector.Request) (*logpb.Item, e
 	for _, sub := range s.Subscriptions() {
 		put.Subscriptions = append(put.Subscriptions, fsm.SubscriptionRecord(sub))
 	}
+	if !q.Force && m.Store.EditLoses(put) {
+		return nil, fault.Errorf(fault.Conflict, "messages that were queued before every node was upgraded wait on a filter that this file removes: "+
+			"keep the filter until connector %s has delivered them, or give --force to lose them", s.Name)
+	}
+	if put.MaxMessages, put.MaxBytes, err = s.Queue.Limits(); err != nil {
+		return nil, err
+	}
 	if put.Spec, err = json.Marshal(s); err != nil || s.Login().Secrets == (spec.Secrets{}) {
 		return item, err
 	}
@@ -122,6 +130,16 @@ func (m *Manager) specOf(rec *logpb.Connector) *spec.Spec {
 	maps.DeleteFunc(next, func(name string, _ parsed) bool { return m.Store.Connectors()[name] == nil })
 	m.specs.Store(&next)
 	return s
+}
+
+// formerRules returns the rules of a bridge's earlier versions, the newest first.
+func formerRules(rec *logpb.Connector) (all []spec.Rules) {
+	for _, former := range slices.Backward(rec.GetFormers()) {
+		if s := new(spec.Spec); json.Unmarshal(former.Spec, s) == nil && s.MQTT != nil {
+			all = append(all, s.MQTT.Topics)
+		}
+	}
+	return all
 }
 
 // Greet is broker.Deps.Bridge. Where two clusters have a bridge to each other, a message would

@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/admin/connector"
 	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/connect/sink"
 	"github.com/mqcluster/mqcluster/fault"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -17,29 +18,83 @@ import (
 	"github.com/mqcluster/mqcluster/session"
 )
 
-// The first two user properties of a refused message. Its own follow.
+// The user properties of a refused message. keyTopic is the last, and the message's own follow.
+// Earlier releases wrote only keyReason and keyTopic, and take the one before keyTopic for the reason.
 const (
-	keyReason = "mqcluster-reason"
-	keyTopic  = "mqcluster-topic"
+	keyAt      = "mqcluster-at"
+	keyStamp   = "mqcluster-stamp"
+	keyClient  = "mqcluster-client"
+	keyQoS     = "mqcluster-qos"
+	keyRetain  = "mqcluster-retain"
+	keyInbound = "mqcluster-inbound"
+	keyReason  = "mqcluster-reason"
+	keyTopic   = "mqcluster-topic"
 )
 
-// refuse publishes a message that cannot be delivered, with the reason, to where a session of the
-// connector keeps it. at is its place in the queue of a sink, or 0.
-func (r *runner) refuse(ctx context.Context, m *session.Message, at session.Pos, reason string) error {
-	if strings.HasPrefix(m.Topic, fsm.RefusedTopic("")) {
-		return nil // it is kept already, and would come round again
+// refusal is a message that a connector could not deliver, as it was first published.
+type refusal struct {
+	sink.Message
+	reason  string
+	inbound bool // a bridge was to bring it into the cluster
+}
+
+// rejection returns what keeps the message among the refused ones. pos is its place in the queue, or 0.
+func (r *refusal) rejection(name string, pos session.Pos) *logpb.Rejection {
+	if strings.HasPrefix(r.Topic, fsm.RefusedTopic("")) {
+		return &logpb.Rejection{At: uint64(pos)} // it is kept already, and would come round again
 	}
-	topic := fsm.RefusedTopic(r.name) + "/" + m.Topic
+	topic := fsm.RefusedTopic(name) + "/" + r.Topic
 	if routing.ValidTopic(topic) != nil {
-		topic = fsm.RefusedTopic(r.name)
+		topic = fsm.RefusedTopic(name)
 	}
-	properties := codec.AppendUser(codec.AppendUser(nil, keyReason, oneLine(reason)), keyTopic, m.Topic)
-	publish := &logpb.AdminPublish{Topic: topic, Payload: m.Payload, Qos: 1, Properties: append(properties, m.Properties...)}
-	if err := r.note(ctx, &logpb.ConnectorNote{Refused: publish, RefusedAt: uint64(at)}); err != nil {
-		return err
+	var properties []byte
+	for _, p := range [][2]string{
+		{keyAt, strconv.FormatUint(uint64(r.At), 10)},
+		{keyStamp, strconv.FormatInt(r.Stamp, 10)},
+		{keyClient, r.Publisher},
+		{keyQoS, strconv.Itoa(int(r.QoS))},
+		{keyRetain, strconv.FormatBool(r.Retain)},
+		{keyInbound, strconv.FormatBool(r.inbound)},
+		{keyReason, oneLine(r.reason)},
+		{keyTopic, r.Topic},
+	} {
+		properties = codec.AppendUser(properties, p[0], p[1])
 	}
-	r.status.setAside()
-	return nil
+	return &logpb.Rejection{At: uint64(pos), Refused: &logpb.AdminPublish{Topic: topic, Payload: r.Payload, Qos: 1, Properties: append(properties, r.Properties...)}}
+}
+
+// readRefusal undoes rejection. Where the original position or time is not known, that of the refusal
+// stands in: it is as unique, and as stable.
+func readRefusal(q fsm.Queued) refusal {
+	r := refusal{Message: sink.Message{Message: session.Message{Payload: q.Message.Payload, QoS: 1}}}
+	size := 0
+	for k, v := range codec.Users(q.Message.Properties) {
+		size += len(codec.AppendUser(nil, "", "")) + len(k) + len(v)
+		number, _ := strconv.ParseUint(string(v), 10, 63) // 0 for those that are none
+		switch value := string(v); string(k) {
+		case keyAt:
+			r.At = session.Pos(number)
+		case keyStamp:
+			r.Stamp = int64(number)
+		case keyClient:
+			r.Publisher = value
+		case keyQoS:
+			r.QoS = byte(min(number, 2))
+		case keyRetain:
+			r.Retain = value == "true"
+		case keyInbound:
+			r.inbound = value == "true"
+		case keyReason:
+			r.reason = value
+		case keyTopic:
+			r.Topic, r.Properties = value, q.Message.Properties[size:]
+		}
+		if string(k) == keyTopic {
+			break
+		}
+	}
+	r.At, r.Stamp = cmp.Or(r.At, q.Pos), cmp.Or(r.Stamp, q.Message.Stamp)
+	return r
 }
 
 // NoSuch says that there is no connector of a name.
@@ -60,7 +115,6 @@ func (m *Manager) Refused(ctx context.Context, q connector.RefusedQuery) (page a
 	if err != nil {
 		return page, fault.Errorf(fault.Invalid, "the cursor is not the next of a page")
 	}
-	after = max(after, m.Store.Session(client).GetCursor())
 	view := m.Store.View()
 	defer func() { err = errors.Join(err, view.Close()) }()
 	page.Items = []connector.Refused{}
@@ -73,15 +127,11 @@ func (m *Manager) Refused(ctx context.Context, q connector.RefusedQuery) (page a
 			page.Next = strconv.FormatUint(after, 10)
 			return page, nil
 		}
-		msg := next[0].Message
-		one := connector.Refused{At: m.Store.Wall(msg.Stamp), Payload: msg.Payload}
-		for key, value := range codec.Users(msg.Properties) {
-			if string(key) == keyTopic {
-				one.Topic = string(value)
-				break
-			}
-			one.Reason = string(value)
-		}
-		page.Items, bytes, after = append(page.Items, one), bytes+msg.Size(), uint64(next[0].Pos)
+		msg, r := next[0].Message, readRefusal(next[0])
+		page.Items = append(page.Items, connector.Refused{
+			At: m.Store.Wall(msg.Stamp), Topic: r.Topic, Reason: r.reason, Payload: r.Payload,
+			Time: m.Store.Wall(r.Stamp), Position: uint64(r.At), Client: r.Publisher, QoS: r.QoS, Retain: r.Retain, Inbound: r.inbound,
+		})
+		bytes, after = bytes+msg.Size(), uint64(next[0].Pos)
 	}
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/mqcluster/mqcluster/connect/webhook"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/session"
 )
 
 // The pause before the next try doubles from the first to the longest. A target that asks for a
@@ -27,6 +26,7 @@ const (
 	longestPause = 30 * time.Second
 	longestAsked = 10 * time.Minute
 	openTime     = 20 * time.Second
+	stopTime     = 5 * time.Second
 )
 
 // runner runs one version of a connector for as long as this node gets its session.
@@ -34,14 +34,20 @@ type runner struct {
 	m       *Manager
 	name    string
 	version uint64
+	client  string // of its session
 	cancel  context.CancelFunc
-	status  status
-	flows   flows        // of a move
-	move    *bridge.Move // nil unless it is one
+	// stopping ends when the connector is paused. It then has stopTime to finish its write.
+	stopping context.Context //nolint:containedctx // it ends with the runner
+	stop     context.CancelFunc
+	status   status
+	flows    flows        // of a move
+	move     *bridge.Move // nil unless it is one
 
-	bridge *bridge.Bridge // nil for a sink
-	pause  time.Duration
-	next   time.Time // of the next try
+	bridge  *bridge.Bridge // nil for a sink
+	door    *broker.Door   // of the connection at hand
+	careful bool           // see sink.Feed
+	pause   time.Duration
+	next    time.Time // of the next try
 }
 
 // link is a connection to a target. Run closes it and the door.
@@ -53,12 +59,13 @@ func (r *runner) record() *logpb.Connector { return r.m.Store.Connectors()[r.nam
 // was not acknowledged.
 func (r *runner) run(ctx context.Context) {
 	isSink := r.m.specOf(r.record()).MQTT == nil
-	for ctx.Err() == nil {
+	for r.stopping.Err() == nil {
 		door, err := r.m.Broker.OpenDoor(ctx, r.name, r.version, isSink)
 		if err != nil {
 			r.status.log.Debug("a connector is left to another node", "err", err)
 			return
 		}
+		r.door, door.Cursor = door, r.Cursor
 		r.status.claimed(r.m.Cluster.Node())
 		l := r.reach(door.Context())
 		if l == nil || !r.m.Leased() { // it may have slept, and another node has the session
@@ -69,8 +76,11 @@ func (r *runner) run(ctx context.Context) {
 		}
 		began, before := time.Now(), r.status.done()
 		err = l.Run(door)
-		if door.SentAway() || ctx.Err() != nil {
+		if door.SentAway() || r.stopping.Err() != nil {
 			return
+		}
+		if errors.Is(err, bridge.ErrResend) {
+			continue
 		}
 		if r.status.done() > before || time.Since(began) > 2*time.Minute || errors.Is(err, bridge.ErrSuspect) {
 			r.pause = 0
@@ -81,8 +91,23 @@ func (r *runner) run(ctx context.Context) {
 	}
 }
 
+// halt ends the runner of a paused connector. A sink finishes its write first.
+func (r *runner) halt() {
+	if r.stopping.Err() != nil {
+		return
+	}
+	if r.stop(); r.m.specOf(r.record()).MQTT != nil {
+		r.cancel()
+	} else {
+		time.AfterFunc(stopTime, r.cancel)
+	}
+}
+
 // reach tries the target until it answers. It returns nil when ctx ends first.
 func (r *runner) reach(ctx context.Context) link {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.stopping, cancel)()
 	for {
 		select {
 		case <-ctx.Done():
@@ -133,7 +158,7 @@ func (r *runner) open(ctx context.Context) (link, error) {
 		return nil, err
 	}
 	r.opened(nil)
-	return &sink.Feed{Target: target, Wall: r.m.Store.Wall, Refuse: r.refuse, Written: r.status.written}, nil
+	return r.newFeed(target), nil
 }
 
 // opened notes that the target has let the connector in. With messages waiting that proves little:
@@ -147,8 +172,8 @@ func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 	return &bridge.Bridge{
 		Spec: s.MQTT, Cluster: r.m.name(), Name: s.Name,
 		ClientID: r.m.bridgeClient(s.Name),
-		Refuse:   func(ctx context.Context, m *session.Message, reason string) error { return r.refuse(ctx, m, 0, reason) },
-		Carried:  r.carried, Ready: r.opened, Move: r.move,
+		Refuse:   r.refuse, Rejecting: r.status.rejecting, Formers: formerRules(r.record()),
+		Carried: r.carried, Ready: r.opened, Move: r.move,
 		Known: func() *logpb.Remote { return r.record().GetRemote() },
 		Remember: func(ctx context.Context, remote *logpb.Remote) error {
 			return r.note(ctx, &logpb.ConnectorNote{Remote: remote})

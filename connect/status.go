@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/session"
 )
 
@@ -53,6 +54,7 @@ func (s *status) opened(problem error, idle bool) {
 		if s.partial, s.run.NextTry = "", (time.Time{}); problem != nil {
 			s.partial = oneLine(problem.Error())
 		}
+		s.run.Rejecting = s.run.Rejecting && !idle
 		if idle || s.run.State != connector.Waiting {
 			s.works()
 		}
@@ -61,6 +63,9 @@ func (s *status) opened(problem error, idle bool) {
 
 // works is called with mu held.
 func (s *status) works() {
+	if s.run.Rejecting {
+		return // unqueued or filtered messages prove nothing
+	}
 	if s.told {
 		s.told = false
 		s.log.Info("a connector delivers again")
@@ -72,14 +77,30 @@ func (s *status) works() {
 
 func (s *status) failed(err error, next time.Time) {
 	s.with(func() {
-		if s.run.Problem, s.run.NextTry = oneLine(err.Error()), next; s.run.State != connector.Waiting {
-			s.run.State, s.run.Since = connector.Waiting, time.Now()
-		}
-		if !s.told && time.Since(s.logged) > time.Minute {
-			s.told, s.logged = true, time.Now()
-			s.log.Warn("a connector cannot deliver; its messages wait, and it is tried again", "err", s.run.Problem)
-		}
+		s.run.Rejecting = false
+		s.waits(err.Error(), next)
 	})
+}
+
+// rejecting notes that the target rejects every message, or with no reason that this is over.
+func (s *status) rejecting(reason string, next time.Time) {
+	s.with(func() {
+		if s.run.Rejecting, s.run.NextTry = reason != "", next; s.run.Rejecting {
+			s.waits("every message is rejected: "+reason, next)
+		}
+		s.works()
+	})
+}
+
+// waits is called with mu held.
+func (s *status) waits(problem string, next time.Time) {
+	if s.run.Problem, s.run.NextTry = oneLine(problem), next; s.run.State != connector.Waiting {
+		s.run.State, s.run.Since = connector.Waiting, time.Now()
+	}
+	if !s.told && time.Since(s.logged) > time.Minute {
+		s.told, s.logged = true, time.Now()
+		s.log.Warn("a connector cannot deliver; its messages wait, and it is tried again", "err", s.run.Problem)
+	}
 }
 
 func (s *status) written(all, unqueued int) {
@@ -98,7 +119,7 @@ func (s *status) carried(w spec.Way) {
 	s.with(func() { s.run.In++ })
 }
 
-func (s *status) setAside() { s.with(func() { s.refused++; s.works() }) }
+func (s *status) setAside(n int) { s.with(func() { s.refused += int64(n); s.works() }) }
 
 // done counts the messages that need nothing more.
 func (s *status) done() (n int64) {
@@ -140,21 +161,41 @@ func (m *Manager) Runs() map[string]connector.Run {
 func (m *Manager) States(runs map[string]connector.Run) ([]connector.State, error) {
 	all, states := m.Store.Connectors(), []connector.State{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		queues, err := m.Store.Backlogs([]string{fsm.ConnectorClient(name), fsm.RefusedClient(name)})
+		state, err := m.state(all[name], runs[name])
 		if err != nil {
 			return nil, err
 		}
-		waits, s := queues[0], m.specOf(all[name])
-		moments, err := m.Store.Moments([]session.Pos{waits.Oldest})
-		if err != nil {
-			return nil, err
-		}
-		state := connector.State{
-			Name: name, Topics: s.Topics(), QoS0: s.QoS0, Run: cmp.Or(runs[name], connector.Run{State: connector.Starting}),
-			Backlog: int64(waits.Messages), BacklogBytes: int64(waits.Bytes), Oldest: m.Store.Wall(moments[waits.Oldest]), Refused: int64(queues[1].Messages),
-		}
-		state.Kind, state.Target = s.Target()
 		states = append(states, state)
 	}
 	return states, nil
+}
+
+func (m *Manager) state(rec *logpb.Connector, run connector.Run) (connector.State, error) {
+	name, s, limits := rec.Put.Name, m.specOf(rec), m.Store.Limits()
+	if run.State = cmp.Or(run.State, connector.Starting); rec.Paused {
+		run = connector.Run{State: connector.Paused}
+	}
+	state := connector.State{
+		Name: name, Topics: s.Topics(), QoS0: s.QoS0, Run: run,
+		MaxMessages: int64(min(cmp.Or(rec.Put.MaxMessages, limits.TotalMessages), limits.TotalMessages)),
+		MaxBytes:    int64(min(cmp.Or(rec.Put.MaxBytes, limits.TotalBytes), limits.TotalBytes)),
+	}
+	state.Kind, state.Target = s.Target()
+	a, err := m.Store.Account(name)
+	if err != nil {
+		return state, err
+	}
+	if state.Backlog, state.Refused = int64(a.Waiting), int64(a.Rejected); a.Since != 0 {
+		state.Counts = &connector.Counts{
+			Since: m.Store.Wall(a.Since), Delivered: int64(a.Delivered), Waiting: state.Backlog, Rejected: state.Refused,
+			Expired: int64(a.Expired), Dropped: int64(a.Dropped), Filtered: int64(a.Filtered), LastDrop: m.Store.Wall(a.DroppedAt),
+		}
+	}
+	waits, err := m.Store.Backlogs([]string{fsm.ConnectorClient(name)})
+	if err != nil {
+		return state, err
+	}
+	moments, err := m.Store.Moments([]session.Pos{waits[0].Oldest})
+	state.BacklogBytes, state.Oldest = int64(waits[0].Bytes), m.Store.Wall(moments[waits[0].Oldest])
+	return state, err
 }

@@ -4,11 +4,16 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"time"
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/admin/connector"
+	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connect"
+	"github.com/mqcluster/mqcluster/fault"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/session"
 )
 
 func (op *Operator) SetConnector(ctx context.Context, q connector.Request) (admin.Change, error) {
@@ -27,6 +32,87 @@ func (op *Operator) RemoveConnector(ctx context.Context, name string) (admin.Cha
 		return admin.Change{}, connect.NoSuch(name)
 	}
 	return op.change(ctx, &logpb.Item{Kind: &logpb.Item_ConnectorRemove{ConnectorRemove: &logpb.ConnectorRemove{Name: name}}})
+}
+
+// pauseTime is how long a pause waits for the connector to let go of its target.
+const pauseTime = 8 * time.Second
+
+func (op *Operator) PauseConnector(ctx context.Context, name string) (admin.Change, error) {
+	change, err := op.setPaused(ctx, name, true)
+	if err != nil {
+		return change, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, pauseTime)
+	defer cancel()
+	if cluster.Await(ctx, askAgain, func() bool { return op.store.Holder(fsm.ConnectorClient(name)).Node == "" }) != nil {
+		change.Warnings = append(change.Warnings, "its node has not confirmed the pause yet, so one more write may arrive")
+	}
+	return change, nil
+}
+
+func (op *Operator) ResumeConnector(ctx context.Context, name string) (admin.Change, error) {
+	return op.setPaused(ctx, name, false)
+}
+
+func (op *Operator) setPaused(ctx context.Context, name string, paused bool) (admin.Change, error) {
+	rec := op.store.Connectors()[name]
+	if rec == nil {
+		return admin.Change{}, connect.NoSuch(name)
+	}
+	return op.change(ctx, connect.PauseItem(rec, paused))
+}
+
+func (op *Operator) SkipMessages(ctx context.Context, q connector.Skip) (connector.Moved, error) {
+	if q.Count < 0 {
+		return connector.Moved{}, fault.Errorf(fault.Invalid, "count is %d: write 1 or more", q.Count)
+	}
+	return op.moveMessages(ctx, q.Name, q.UpTo, func(rec *logpb.Connector, moved int, upTo session.Pos) (connect.Step, error) {
+		if left := max(q.Count, 1) - moved; left > 0 {
+			return op.connectors.Skip(rec, left, upTo)
+		}
+		return connect.Step{}, nil
+	})
+}
+
+func (op *Operator) RetryMessages(ctx context.Context, q connector.Retry) (connector.Moved, error) {
+	return op.moveMessages(ctx, q.Name, q.UpTo, func(rec *logpb.Connector, _ int, upTo session.Pos) (connect.Step, error) {
+		return op.connectors.Retry(rec, upTo)
+	})
+}
+
+// moveTime is after how long a request that moves messages answers that there are more.
+const moveTime = 3 * time.Second
+
+type nextStep func(rec *logpb.Connector, moved int, upTo session.Pos) (connect.Step, error)
+
+// moveMessages proposes steps until none is left. Messages after the log index upTo are left alone, or
+// those that are rejected again would go round for ever.
+func (op *Operator) moveMessages(ctx context.Context, name string, upTo uint64, next nextStep) (out connector.Moved, err error) {
+	applied := op.store.AppliedIndex()
+	out.UpTo = min(cmp.Or(upTo, applied), applied)
+	for began, steps := time.Now(), 0; ; steps++ {
+		rec := op.store.Connectors()[name]
+		if rec == nil {
+			return out, connect.NoSuch(name)
+		}
+		step, err := next(rec, out.Messages, session.At(out.UpTo+1, 0)-1)
+		if err != nil {
+			return out, err
+		}
+		if out.More = step.Item != nil; !out.More || steps > 0 && time.Since(began) > moveTime {
+			_, err := op.everywhere(ctx, op.store.AppliedIndex())
+			return out, err
+		}
+		if steps == 0 {
+			_, err = op.change(ctx, step.Item) // the audit gets one entry
+		} else {
+			err = op.cluster.Propose(ctx, step.Item)
+		}
+		if err != nil {
+			return out, err
+		}
+		out.Messages, out.Kept = out.Messages+step.Moved, out.Kept+step.Kept
+	}
 }
 
 func (op *Operator) ListConnectors(ctx context.Context) (l connector.List, err error) {

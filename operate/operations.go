@@ -24,7 +24,8 @@ func (op *Operator) Operations() admin.Operations {
 		Connectors: admin.Connectors{
 			SetConnector: op.SetConnector, TryConnector: op.connectors.Try, RemoveConnector: op.RemoveConnector,
 			ListConnectors: op.ListConnectors, ShowConnector: op.ShowConnector, RefusedMessages: op.connectors.Refused, Move: op.Move,
-			ProveMove: op.connectors.ProveMove,
+			ProveMove: op.connectors.ProveMove, RetryMessages: op.RetryMessages, SkipMessages: op.SkipMessages,
+			PauseConnector: op.PauseConnector, ResumeConnector: op.ResumeConnector,
 		},
 		Security: admin.Security{
 			AddUser: op.AddUser, SetUser: op.SetUser, ImportUsers: op.ImportUsers, RemoveUser: op.RemoveUser, ListUsers: op.ListUsers,

@@ -11,6 +11,7 @@ type Request struct {
 	Files map[string]string `json:"files,omitempty"`
 	// IfAbsent leaves a connector of that name as it is.
 	IfAbsent bool `json:"if_absent,omitempty"`
+	Force    bool `json:"force,omitempty" doc:"remove a filter although messages from before an upgrade wait on it"`
 }
 
 // Trial is what a node found when it logged in at a connector's target.
@@ -26,6 +27,8 @@ const (
 	Waiting = "waiting"
 	// Starting: no node has it yet, or the first try is under way.
 	Starting = "starting"
+	// Paused: an operator has stopped it, and its messages wait.
+	Paused = "paused"
 )
 
 // Run is what the node that runs a connector knows of it.
@@ -34,8 +37,9 @@ type Run struct {
 	State string    `json:"state"`
 	Since time.Time `json:"since,omitzero"` // in this state
 	// Problem is the last error, or, while it runs, why a part of it does not.
-	Problem string    `json:"problem,omitempty"`
-	NextTry time.Time `json:"next_try,omitzero"`
+	Problem   string    `json:"problem,omitempty"`
+	NextTry   time.Time `json:"next_try,omitzero"`
+	Rejecting bool      `json:"rejecting,omitempty" doc:"it waits because the target rejects every message"`
 	// Out and In count the messages since the node took the connector. Unqueued are those among Out
 	// that a sink would have missed while it did not run: of QoS 0, and outside its list qos0.
 	Out      int64   `json:"messages_out"`
@@ -56,6 +60,43 @@ type State struct {
 	BacklogBytes int64     `json:"backlog_bytes"`
 	Oldest       time.Time `json:"oldest,omitzero"`
 	Refused      int64     `json:"refused"` // messages that are kept
+	MaxMessages  int64     `json:"max_messages" doc:"limit of its queue: its own, or the cluster's"`
+	MaxBytes     int64     `json:"max_bytes"`
+	Counts       *Counts   `json:"counts,omitempty" doc:"absent until every node is upgraded"`
+}
+
+// Counts say where the messages of a connector are. Each is in exactly one of the first five. They are
+// part of the replicated state.
+type Counts struct {
+	Delivered int64     `json:"delivered"`
+	Waiting   int64     `json:"waiting"`
+	Rejected  int64     `json:"rejected" doc:"set aside and kept"`
+	Expired   int64     `json:"expired" doc:"past their message expiry or queue.max_age"`
+	Dropped   int64     `json:"dropped" doc:"by a queue limit or an operator"`
+	Filtered  int64     `json:"filtered" doc:"among the delivered: left out by the mapping"`
+	Since     time.Time `json:"since"`
+	LastDrop  time.Time `json:"last_drop,omitzero" doc:"when a queue limit last dropped messages"`
+}
+
+// Skip asks to set the oldest waiting messages aside.
+type Skip struct {
+	Name  string `json:"name" path:"name"`
+	Count int    `json:"count,omitempty" doc:"1 if left out"`
+	UpTo  uint64 `json:"up_to,omitempty" doc:"that of the answer before, if it had more"`
+}
+
+// Retry asks to deliver the refused messages again.
+type Retry struct {
+	Name string `json:"name" path:"name"`
+	UpTo uint64 `json:"up_to,omitempty" doc:"that of the answer before, if it had more"`
+}
+
+// Moved answers a Skip or a Retry.
+type Moved struct {
+	Messages int    `json:"messages"`
+	Kept     int    `json:"kept" doc:"refused messages that cannot be retried"`
+	More     bool   `json:"more" doc:"time ran out: repeat the request with up_to"`
+	UpTo     uint64 `json:"up_to" doc:"log index after which messages were left alone"`
 }
 
 // List is all connectors, by name.
@@ -72,8 +113,14 @@ type RefusedQuery struct {
 
 // Refused is one of them.
 type Refused struct {
-	At      time.Time `json:"at"`
-	Topic   string    `json:"topic"`
-	Reason  string    `json:"reason"`
-	Payload []byte    `json:"payload"`
+	At       time.Time `json:"at"`
+	Topic    string    `json:"topic"`
+	Reason   string    `json:"reason"`
+	Payload  []byte    `json:"payload"`
+	Time     time.Time `json:"time" doc:"when it was published; at is when it was refused"`
+	Position uint64    `json:"position" doc:"its place in the log: the column at of a table"`
+	Client   string    `json:"client,omitempty"`
+	QoS      byte      `json:"qos"`
+	Retain   bool      `json:"retain"`
+	Inbound  bool      `json:"inbound,omitempty" doc:"a bridge could not bring it into the cluster"`
 }

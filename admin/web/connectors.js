@@ -11,7 +11,7 @@ postgres:
   password_file: history.password
   table: messages`;
 
-const stateOf = c => mark(c.state === 'starting' ? 'notice' : c.state === 'running' && !c.problem ? 'ok' : 'warning', c.state);
+const stateOf = c => mark(c.state === 'starting' || c.state === 'paused' ? 'notice' : c.state === 'running' && !c.problem ? 'ok' : 'warning', c.state);
 
 export function show(box, state) {
   const body = h('div', { class: 'body' }, h('p', { class: 'wait' }, 'Loading …'));
@@ -20,7 +20,7 @@ export function show(box, state) {
     h('p', { class: 'hint' }, 'Bridges to other brokers, and sinks to PostgreSQL, Kafka and HTTP. While a target is away its messages wait.'),
     h('div', { class: 'lists' }, admin && h('div', { class: 'tools' }, h('button', { onclick: set }, 'Add or change…')), body));
   const columns = [
-    { name: 'Connector', by: c => c.name, of: c => h('button', { class: 'link id', 'data-key': 's' + c.name, onclick: () => detail(c) }, c.name) },
+    { name: 'Connector', by: c => c.name, of: c => h('button', { class: 'link id', 'data-key': 's' + c.name, onclick: () => detail(c, admin) }, c.name) },
     { name: 'State', phone: 'beside', by: c => c.state, of: stateOf },
     { name: 'Target', class: 'words', by: c => c.target, of: c => [c.kind + ' ' + c.target, c.problem && h('span', { class: 'under' }, c.problem)] },
     { name: 'Node', class: 'node', by: c => c.node || null, of: c => c.node || '–' },
@@ -28,6 +28,7 @@ export function show(box, state) {
     { name: 'Oldest', phone: 'beneath', num: true, by: c => c.oldest ? -Date.parse(c.oldest) : null, of: c => c.oldest ? since(c.oldest) : '–' },
     { name: 'Messages/s', num: true, by: c => c.messages_per_s, of: c => rate(c.messages_per_s) },
     { name: 'Refused', phone: 'beneath', num: true, by: c => c.refused, of: c => count(c.refused) },
+    { name: '', label: 'Pause', class: 'do', of: c => admin && h('button', { 'data-key': 'p' + c.name, 'aria-label': `${pauseLabel(c)} ${c.name}`, onclick: () => pause(c) }, pauseLabel(c) + '…') },
     { name: '', label: 'Remove', class: 'do', of: c => admin && h('button', { 'data-key': 'r' + c.name, 'aria-label': 'Remove ' + c.name, onclick: () => remove(c) }, 'Remove…') },
   ];
   const order = new Order(columns, () => paint());
@@ -43,7 +44,7 @@ export function show(box, state) {
   paint();
 }
 
-async function detail(c) {
+async function detail(c, admin) {
   const refused = await api('GET', path(c.name) + '/refused?limit=20').then(page => page.items.length ? table('Refused messages', [
     { name: 'Topic', class: 'mono', of: m => m.topic },
     { name: 'At', class: 'date', of: m => day(m.at, true) },
@@ -53,14 +54,33 @@ async function detail(c) {
   await dialog(c.name, [
     h('dl', { class: 'pairs' }, [
       ['Target', c.kind + ' ' + c.target], ['Topics', c.topics.join(', ')],
-      ['State', c.node ? `${c.state} on ${c.node} since ${day(c.since, true)}` : 'no node has it yet'],
+      ['State', c.node ? `${c.state} on ${c.node} since ${day(c.since, true)}` : c.state === 'paused' ? 'paused' : 'no node has it yet'],
       c.problem && ['Problem', c.problem + (c.next_try ? '; next try at ' + clock(c.next_try) : '')],
       ['Waiting', plural(c.backlog, 'message', 'messages') + (c.oldest ? `, ${bytes(c.backlog_bytes)}, the oldest for ${since(c.oldest)}` : '')],
+      c.counts && ['Messages', ['delivered', 'waiting', 'rejected', 'expired', 'dropped'].map(k => `${count(c.counts[k])} ${k}`).join(', ')],
       c.kind === 'mqtt' ? ['Carried', `${count(c.messages_out)} out, ${count(c.messages_in)} in`]
         : ['Written', `${count(c.messages_out)}, of which ${count(c.unqueued)} were of QoS 0 and not queued`],
     ].filter(Boolean).map(([k, v]) => [h('dt', {}, k), h('dd', {}, v)])),
     h('h3', {}, c.refused > 20 ? `The oldest 20 of ${count(c.refused)} refused messages` : 'Refused messages'), refused,
-  ], { cancel: 'Close', wide: true });
+  ], { cancel: 'Close', wide: true, ...admin && c.refused > 0 && { label: 'Retry refused messages', run: () => retry(c) } });
+}
+
+async function retry(c) {
+  let moved = { more: true }, messages = 0;
+  while (moved.more) {
+    moved = await api('POST', path(c.name) + '/retry', { up_to: moved.up_to });
+    messages += moved.messages;
+  }
+  toast(`${plural(messages, 'message is', 'messages are')} queued again.`);
+}
+
+const pauseLabel = c => c.state === 'paused' ? 'Resume' : 'Pause';
+
+async function pause(c) {
+  const paused = c.state === 'paused';
+  const done = await dialog(`${pauseLabel(c)} ${c.name}`, [h('p', {}, paused ? 'It delivers the waiting messages first.' : 'Its messages wait until it is resumed, within its queue limit.')],
+    { label: pauseLabel(c), run: () => api(paused ? 'DELETE' : 'PUT', path(c.name) + '/pause') });
+  if (done) toast(`${c.name} is ${paused ? 'resumed' : 'paused'}.`);
 }
 
 // set takes the text of a connector's file, and asks for each file that it names.

@@ -16,7 +16,6 @@ import (
 	"github.com/mqcluster/mqcluster/broker/peer"
 	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/session"
 )
 
 // Bridge is what stays the same from one connection to the next. It has one at a time.
@@ -30,7 +29,12 @@ type Bridge struct {
 	Known    func() *logpb.Remote
 	Remember func(context.Context, *logpb.Remote) error
 	// Refuse returns when the log has the message among the refused ones.
-	Refuse func(ctx context.Context, m *session.Message, reason string) error
+	Refuse func(context.Context, Rejection) error
+	// Rejecting is told the reason and the time of the next try while the other broker rejects every
+	// message, and "" when that is over.
+	Rejecting func(reason string, next time.Time)
+	// Formers are the rules of earlier versions whose messages may still wait, the newest first.
+	Formers []spec.Rules
 	// Carried counts a message that the other side has.
 	Carried func(w spec.Way, topic string)
 	// Ready is called when messages flow. problem is why some do not, or nil.
@@ -39,6 +43,7 @@ type Bridge struct {
 	Move *Move
 
 	suspect suspect
+	doubt   doubt
 }
 
 const (

@@ -21,6 +21,7 @@ type flights struct {
 	first        *session.Message // of the connection, until any is answered
 	answered     bool
 	most, window int
+	held         int  // rejected messages that the sender still counts
 	alone        bool // the first message has to be answered before another is sent
 }
 
@@ -61,10 +62,17 @@ func (f *flights) adjust() {
 	if f.bytes > flightBytes || f.alone && !f.answered {
 		window = min(window, 1)
 	}
-	if window != f.window && f.setWindow != nil {
+	if window += f.held; window != f.window && f.setWindow != nil {
 		f.window = window
 		f.setWindow(window)
 	}
+}
+
+func (f *flights) hold(n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.held = n
+	f.adjust()
 }
 
 // pending counts the messages that take up the sender's window.

@@ -66,6 +66,7 @@ func (r *Relay) Run(door *broker.Door) error {
 	ctx, cancel := context.WithCancelCause(door.Context())
 	defer cancel(nil)
 	r.door = door
+	r.beginDoubt()
 	r.local = side{Conn: peer.New(door, codec.Version5), way: spec.Out, name: "this cluster", mark: r.Cluster, maxPacket: door.MaxPacket()}
 	r.remote = side{Conn: r.link.Conn, way: spec.In, name: "the other broker", mark: r.markOf(r.link), maxPacket: r.link.MaxPacket}
 	r.remote.flights.setWindow = door.SetWindow
@@ -80,6 +81,7 @@ func (r *Relay) Run(door *broker.Door) error {
 		parts.Go(func() { cancel(r.pump(ctx, &r.local, &r.remote)) })
 		parts.Go(func() { cancel(r.pump(ctx, &r.remote, &r.local)) })
 		parts.Go(func() { cancel(r.tend(ctx)) })
+		parts.Go(func() { cancel(r.watchRejections(ctx)) })
 	}
 	<-ctx.Done()
 	_, _ = door.Close(), r.link.Close()
@@ -160,8 +162,11 @@ func (r *Relay) publish(ctx context.Context, out []byte, k packet, cut error) ([
 	if err := codec.ParsePublish(k.frame, k.from.Version, &p); err != nil {
 		return nil, fmt.Errorf("%s sent a broken message: %w", k.from.name, err)
 	}
-	came := &session.Message{Topic: string(p.Topic), Payload: p.Payload, Properties: p.Properties, QoS: p.QoS}
+	came := &session.Message{Topic: string(p.Topic), Payload: p.Payload, Properties: p.Properties, QoS: p.QoS, Retain: p.Retain}
 	topic, _, wanted := r.Spec.Topics.Map(k.from.way, came.Topic)
+	if !wanted && k.from == &r.local {
+		topic, wanted = r.outTopic(came.Topic, p.PacketID)
+	}
 	if r.Move != nil {
 		held, err := r.holdsBack(k, &p, topic)
 		if err != nil {
@@ -182,7 +187,7 @@ func (r *Relay) publish(ctx context.Context, out []byte, k packet, cut error) ([
 	}
 	switch {
 	case unfit != nil:
-		if err := r.Refuse(ctx, came, unfit.Error()); err != nil {
+		if err := r.Refuse(ctx, r.rejection(came, k.from.way, p.PacketID, unfit.Error())); err != nil {
 			return nil, err
 		}
 		return out, k.from.settle(p.QoS, p.PacketID)
@@ -240,8 +245,14 @@ func (r *Relay) ack(ctx context.Context, out []byte, k packet) ([]byte, error) {
 		case a.Reason == codec.ReasonQuotaExceeded:
 			return nil, fmt.Errorf("%s has no room for a message: %w", k.from.name, reason)
 		case a.Reason >= 0x80:
-			err = r.Refuse(ctx, m, fmt.Sprintf("%s answered: %v", k.from.name, reason))
+			rejection := r.rejection(m, k.to.way, a.PacketID, fmt.Sprintf("%s answered: %v", k.from.name, reason))
+			if held, err := r.rejected(ctx, rejection, a.Type, a.PacketID); held || err != nil {
+				return out, err
+			}
 		default:
+			if k.from == &r.remote {
+				err = r.accepted(ctx)
+			}
 			r.Carried(k.to.way, m.Topic)
 		}
 	}

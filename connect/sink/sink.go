@@ -28,7 +28,11 @@ type Message struct {
 	// to the target.
 	Rows []mapping.Row
 
-	id uint16 // of its packet
+	id      uint16      // of its packet
+	pos     session.Pos // in the queue
+	fate    fate
+	reason  string // for which it was rejected
+	retried bool   // the target has taken another message since
 }
 
 // Target is a connection to where messages go. One goroutine uses it.
@@ -42,14 +46,14 @@ type Target interface {
 	Close()
 }
 
-// Unfit says that the target will never take one of the messages.
+// Unfit says that the target rejects one of the messages, and would do so again as things are.
 type Unfit struct{ Reason string }
 
 func (e *Unfit) Error() string { return e.Reason }
 
 // Outcomes is the error of a Write whose messages fared differently. It has one element for each
-// message of the batch: nil if it is delivered, an *Unfit if it is rejected, and any other error if
-// it is still to do. If any is still to do, the target is closed and the first such error other
+// message of the batch: nil if it is delivered, an *Unfit if it is rejected, ErrFiltered, and any other
+// error if it is still to do. If any is still to do, the target is closed and the first such error other
 // than ErrNotTried is the connector's problem.
 type Outcomes []error
 
@@ -57,12 +61,15 @@ type Outcomes []error
 // topic. If nothing else in the batch is still to do, it is passed to Write again at once.
 var ErrNotTried = errors.New("the message was not tried")
 
+// ErrFiltered is the outcome of a message that the mapping leaves out. It counts as delivered.
+var ErrFiltered = errors.New("the message was filtered out")
+
 func (o Outcomes) Error() string { return cmp.Or(o.failure(), cmp.Or(o...), ErrNotTried).Error() }
 
 // failure returns the first error that is the target's and not a message's.
 func (o Outcomes) failure() error {
 	for _, err := range o {
-		if _, unfit := errors.AsType[*Unfit](err); err != nil && !unfit && !errors.Is(err, ErrNotTried) {
+		if _, unfit := errors.AsType[*Unfit](err); err != nil && !unfit && !errors.Is(err, ErrNotTried) && !errors.Is(err, ErrFiltered) {
 			return err
 		}
 	}

@@ -40,7 +40,7 @@ func (s *Spec) check() error {
 	if len(kinds) != 1 {
 		return errors.New("a connector has exactly one of the sections mqtt, postgres, kafka and webhook")
 	}
-	return cmp.Or(s.checkToken(), s.checkFilters(), s.checkProxy(), kinds[0](), s.checkMap())
+	return cmp.Or(s.checkToken(), s.checkFilters(), s.checkProxy(), s.Queue.check(), kinds[0](), s.checkMap())
 }
 
 func (s *Spec) checkFilters() error {

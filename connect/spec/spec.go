@@ -27,6 +27,8 @@ type Spec struct {
 	QoS0 []string `yaml:"qos0,omitempty" json:"qos0,omitempty"`
 	// Map turns the messages of a sink into rows.
 	Map *mapping.Config `yaml:"map,omitempty" json:"map,omitempty"`
+	// Queue limits the messages that wait.
+	Queue *Queue `yaml:"queue,omitempty" json:"queue,omitempty"`
 
 	MQTT     *MQTT     `yaml:"mqtt,omitempty" json:"mqtt,omitempty"`
 	Postgres *Postgres `yaml:"postgres,omitempty" json:"postgres,omitempty"`

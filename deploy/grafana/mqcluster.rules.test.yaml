@@ -218,10 +218,15 @@ tests:
       - {series: 'mqcluster_connector_running{instance="b",connector="well"}', values: '1x12'}
       - {series: 'mqcluster_connector_backlog_age_seconds{instance="a",connector="away"}', values: '0 0+60x11'}
       - {series: 'mqcluster_connector_refused_messages{instance="a",connector="away"}', values: '0x5 3x6'}
+      - {series: 'mqcluster_connector_running{instance="a",connector="paused"}', values: '0x12'}
+      - {series: 'mqcluster_connector_paused{instance="a",connector="paused"}', values: '1x12'}
+      - {series: 'mqcluster_connector_outcome_messages{instance="a",connector="away",outcome="dropped"}', values: '0x5 9x6'}
+      - {series: 'mqcluster_connector_outcome_messages{instance="a",connector="well",outcome="delivered"}', values: '0+5x12'}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertname=~"MqclusterConnector.*",alertstate="firing"})', eval_time: 3m, exp_samples: []}
       - {expr: 'count(ALERTS{alertname="MqclusterConnectorDown",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
       - {expr: 'count(ALERTS{alertname="MqclusterConnectorBehind",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: 'count(ALERTS{alertname="MqclusterConnectorLoses",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
       - {expr: 'count(ALERTS{alertname="MqclusterConnectorRefuses",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
 
   # One node cannot ask a source for a minute, another from then on.

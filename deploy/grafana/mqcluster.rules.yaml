@@ -365,7 +365,7 @@ groups:
           description: 'New features wait until all have the new one.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterversionsdiffer
       - alert: MqclusterConnectorDown
-        expr: 'max by (connector) (mqcluster_connector_running) == 0'
+        expr: 'max by (connector) (mqcluster_connector_running) == 0 unless max by (connector) (mqcluster_connector_paused) == 1'
         for: 2m
         labels:
           severity: warning
@@ -389,8 +389,17 @@ groups:
           severity: warning
         annotations:
           summary: 'connector {{ $labels.connector }} could not deliver some messages'
-          description: 'mqcluster connector refused says which, and why.'
+          description: 'mqcluster connector refused says which, and why; --retry delivers them again.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterconnectorrefuses
+      - alert: MqclusterConnectorLoses
+        expr: 'max by (connector) (delta(mqcluster_connector_outcome_messages{outcome=~"dropped|expired"}[15m])) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'messages of connector {{ $labels.connector }} were dropped or expired'
+          description: 'mqcluster connector show has the counts and the queue limit.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterconnectorloses
       - alert: MqclusterSourceDown
         expr: 'mqcluster_node_sources_down > 0'
         for: 2m

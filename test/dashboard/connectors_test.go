@@ -44,7 +44,13 @@ func testConnector(b *browser) {
 func testConnectorRemoved(b *browser) {
 	b.goTo("connectors")
 	b.until("the connector", says("tbody tr", "hook"))
-	b.press("tbody td.do button")
+	b.press("tbody button[data-key=phook]")
+	b.run("pause it", chromedp.WaitVisible("dialog .primary"), chromedp.Click("dialog .primary"))
+	b.until("that it is paused", says("tbody tr", "paused")+` && !document.querySelector("dialog")`)
+	b.press("tbody th button")
+	b.run("retry", chromedp.WaitVisible("dialog .primary"), chromedp.Click("dialog .primary"))
+	b.until("that none is refused", says("td[data-label=Refused]", "0")+` && !document.querySelector("dialog")`)
+	b.press("tbody button[data-key=rhook]")
 	b.run("yes", chromedp.WaitVisible("dialog .danger"), chromedp.Click("dialog .danger"))
 	b.until("none", says(".empty", "There is no connector"))
 }

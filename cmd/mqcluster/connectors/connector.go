@@ -20,17 +20,19 @@ func Command(a *verb.Console) *cobra.Command {
 		`A connector runs on one node and moves to another when that one dies. What it has yet
 to deliver waits on the disks of a majority.`,
 		"  mqcluster connector set history.yaml\n  mqcluster connector show history",
-		setCommand, listCommand, showCommand, refusedCommand, removeCommand)
+		setCommand, listCommand, showCommand, pauseCommand, resumeCommand, skipCommand, refusedCommand, removeCommand)
 }
 
 func setCommand(r *verb.Remote) *cobra.Command {
 	var dry bool
+	var force bool
 	cmd := &cobra.Command{
 		Use:   "set FILE",
 		Short: "Make a connector, or change it",
 		Long: `Reads one connector from a file of YAML, or with - from standard input. Files that it
 names are read here, relative to it; secrets are sealed in the log. Messages wait for
-the connector from now on. The file has a name and one of these sections:
+the connector from now on, and an edit keeps those that wait. The optional section queue
+has max_messages and max_bytes. The file has a name and one of these sections:
 
   mqtt      address, topics; client_id, version, try_private, first, window, keep_alive,
             alpn, proxy, proxy_password_file, retain, connect_properties
@@ -64,11 +66,13 @@ need from, a list of filters, and may have qos0. For example:
 				t, err := c.TryConnector(ctx, q)
 				return r.Show(t, err, func() { fmt.Fprintf(r.Out, "Node %s %s. Nothing was changed.\n", t.Node, verb.Printable(t.Found)) })
 			}
+			q.Force = force
 			change, err := c.SetConnector(ctx, q)
 			return r.Changed(change, err, fmt.Sprintf("connector %s is set: mqcluster connector show %s says how it fares", q.Name, q.Name))
 		}),
 	}
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "log in at the other side and change nothing")
+	cmd.Flags().BoolVar(&force, "force", false, "remove a filter although messages from before an upgrade wait on it")
 	return cmd
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/admin/connector"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
-	"github.com/mqcluster/mqcluster/fsm"
 )
 
 func listCommand(r *verb.Remote) *cobra.Command {
@@ -48,8 +47,8 @@ func showCommand(r *verb.Remote) *cobra.Command {
 	return &cobra.Command{
 		Use:   "show NAME",
 		Short: "Show how a connector fares",
-		Long: `Shows where a connector runs, its last error, what waits for it, and what it has
-delivered since that node took it.`,
+		Long: `Shows where a connector runs, its last error and its backlog. Every message that was
+queued for it is counted as delivered, waiting, rejected, expired or dropped.`,
 		Example: "  mqcluster connector show history",
 		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
 			s, err := c.ShowConnector(ctx, args[0])
@@ -64,9 +63,12 @@ func describe(r *verb.Remote, s *connector.State) {
 	}
 	line(s.Name, "%s %s", s.Kind, s.Target)
 	line("topics", "%s", strings.Join(s.Topics, ", "))
-	if s.Node == "" {
+	switch {
+	case s.State == connector.Paused:
+		line("state", "paused: mqcluster connector resume %s starts it", s.Name)
+	case s.Node == "":
 		line("state", "%s: no node has it yet", s.State)
-	} else {
+	default:
 		line("state", "%s on node %s since %s", s.State, s.Node, verb.Stamp(s.Since))
 	}
 	if wait := time.Until(s.NextTry).Round(time.Second); wait > 0 {
@@ -79,6 +81,14 @@ func describe(r *verb.Remote, s *connector.State) {
 	} else {
 		line("behind", "%d messages, %d bytes, the oldest %s", s.Backlog, s.BacklogBytes, age(s.Oldest))
 	}
+	line("limit", "%d messages, %d bytes", s.MaxMessages, s.MaxBytes)
+	if c := s.Counts; c != nil {
+		line("messages", "%d delivered, %d waiting, %d rejected, %d expired, %d dropped since %s",
+			c.Delivered, c.Waiting, c.Rejected, c.Expired, c.Dropped, verb.Stamp(c.Since))
+		if c.Filtered > 0 {
+			line("filtered", "%d of the delivered", c.Filtered)
+		}
+	}
 	if s.Kind == "mqtt" {
 		line("carried", "%d out, %d in; %.0f a second", s.Out, s.In, s.Rate)
 	} else {
@@ -90,44 +100,5 @@ func describe(r *verb.Remote, s *connector.State) {
 		line("refused", "nothing")
 	} else {
 		line("refused", "%d: see mqcluster connector refused %s", s.Refused, s.Name)
-	}
-}
-
-func refusedCommand(r *verb.Remote) *cobra.Command {
-	var limit int
-	var giveUp bool
-	cmd := &cobra.Command{
-		Use:   "refused NAME",
-		Short: "List the messages that a connector could not deliver",
-		Long: `Lists them with the reason, the oldest first; -o json has the payloads as well. They
-are kept within the limits of a session's queue, until --clear gives them up.`,
-		Example: "  mqcluster connector refused history\n  mqcluster connector refused history --clear",
-		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
-			if limit < 1 {
-				return verb.Usagef("--limit is %d: write 1 or more", limit)
-			}
-			all, err := refused(ctx, c, args[0], limit)
-			if giveUp && err == nil {
-				purged, err := c.PurgeSession(ctx, fsm.RefusedClient(args[0]))
-				return r.Report(purged, purged.Change, err, "the refused messages of connector "+args[0]+" are given up")
-			}
-			defer r.More(len(all), limit, "raise --limit")
-			return verb.List(&r.Output, all, err, "AT TOPIC BYTES REASON", func(m connector.Refused) []any {
-				return []any{verb.Stamp(m.At), m.Topic, len(m.Payload), m.Reason}
-			})
-		}),
-	}
-	cmd.Flags().IntVar(&limit, "limit", 100, "how many to list at most")
-	cmd.Flags().BoolVar(&giveUp, "clear", false, "give them all up")
-	return cmd
-}
-
-func refused(ctx context.Context, c *admin.Client, name string, limit int) (all []connector.Refused, err error) {
-	for q := (connector.RefusedQuery{Name: name}); ; {
-		q.Limit = min(limit-len(all), 1000)
-		page, err := c.RefusedMessages(ctx, q)
-		if all, q.Cursor = append(all, page.Items...), page.Next; err != nil || page.Next == "" || len(all) >= limit {
-			return all, err
-		}
 	}
 }

@@ -1,0 +1,149 @@
+package connectors
+
+import (
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/admin/connector"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
+	"github.com/mqcluster/mqcluster/fsm"
+)
+
+func pauseCommand(r *verb.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:   "pause NAME",
+		Short: "Stop a connector and keep its messages",
+		Long: `Disconnects a connector from its target after the write that is under way. Messages keep
+waiting for it, within its queue limit. It stays paused through edits and restarts.`,
+		Example: "  mqcluster connector pause history",
+		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
+			change, err := c.PauseConnector(ctx, args[0])
+			return r.Changed(change, err, "connector "+args[0]+" is paused; its messages wait")
+		}),
+	}
+}
+
+func resumeCommand(r *verb.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:     "resume NAME",
+		Short:   "Let a paused connector deliver again",
+		Long:    "Starts a paused connector. It delivers the waiting messages first.",
+		Example: "  mqcluster connector resume history",
+		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
+			change, err := c.ResumeConnector(ctx, args[0])
+			return r.Changed(change, err, "connector "+args[0]+" is resumed")
+		}),
+	}
+}
+
+func skipCommand(r *verb.Remote) *cobra.Command {
+	var count int
+	var all bool
+	cmd := &cobra.Command{
+		Use:   "skip NAME",
+		Short: "Set aside the message that blocks a connector",
+		Long: `Moves the oldest waiting message to the refused ones, and the connector goes on with the
+next. Nothing is lost: mqcluster connector refused NAME --retry delivers it later.`,
+		Example: "  mqcluster connector skip history\n  mqcluster connector skip history --count 50",
+		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
+			if all {
+				count = math.MaxInt32
+			} else if count < 1 {
+				return verb.Usagef("--count is %d: write 1 or more", count)
+			}
+			sum, err := inSteps(func(sum connector.Moved) (connector.Moved, error) {
+				return c.SkipMessages(ctx, connector.Skip{Name: args[0], Count: count - sum.Messages, UpTo: sum.UpTo})
+			})
+			return r.Show(sum, err, func() {
+				fmt.Fprintf(r.Out, "%s of connector %s set aside\n", messages(sum.Messages), args[0])
+			})
+		}),
+	}
+	cmd.Flags().IntVar(&count, "count", 1, "how many of the oldest messages to set aside")
+	cmd.Flags().BoolVar(&all, "all", false, "set aside all messages that wait now")
+	cmd.MarkFlagsMutuallyExclusive("count", "all")
+	return cmd
+}
+
+// inSteps repeats a request until it has moved all its messages.
+func inSteps(step func(sum connector.Moved) (connector.Moved, error)) (sum connector.Moved, err error) {
+	for {
+		next, err := step(sum)
+		if err != nil && sum.Messages > 0 {
+			return sum, fmt.Errorf("after %s: %w", messages(sum.Messages), err)
+		}
+		next.Messages, next.Kept = next.Messages+sum.Messages, next.Kept+sum.Kept
+		if sum = next; err != nil || !sum.More {
+			return sum, err
+		}
+	}
+}
+
+func messages(n int) string {
+	if n == 1 {
+		return "1 message"
+	}
+	return fmt.Sprintf("%d messages", n)
+}
+
+func refusedCommand(r *verb.Remote) *cobra.Command {
+	var limit int
+	var giveUp, retry bool
+	cmd := &cobra.Command{
+		Use:   "refused NAME",
+		Short: "List or retry the messages that a connector could not deliver",
+		Long: `Lists them with the reason, the oldest first; -o json adds payload, client and original
+time. --retry puts them back at the end of the queue, with their original time and
+position; other subscribers do not get them again. --clear drops them.`,
+		Example: "  mqcluster connector refused history\n  mqcluster connector refused history --retry",
+		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
+			if limit < 1 {
+				return verb.Usagef("--limit is %d: write 1 or more", limit)
+			}
+			if retry {
+				return retryRefused(ctx, r, c, args[0])
+			}
+			all, err := refused(ctx, c, args[0], limit)
+			if giveUp && err == nil {
+				purged, err := c.PurgeSession(ctx, fsm.RefusedClient(args[0]))
+				return r.Report(purged, purged.Change, err, "the refused messages of connector "+args[0]+" are given up")
+			}
+			defer r.More(len(all), limit, "raise --limit")
+			return verb.List(&r.Output, all, err, "AT TOPIC BYTES REASON", func(m connector.Refused) []any {
+				return []any{verb.Stamp(m.At), m.Topic, len(m.Payload), m.Reason}
+			})
+		}),
+	}
+	cmd.Flags().IntVar(&limit, "limit", 100, "how many to list at most")
+	cmd.Flags().BoolVar(&giveUp, "clear", false, "give them all up")
+	cmd.Flags().BoolVar(&retry, "retry", false, "deliver them all again")
+	cmd.MarkFlagsMutuallyExclusive("clear", "retry")
+	cmd.MarkFlagsMutuallyExclusive("limit", "retry")
+	return cmd
+}
+
+func retryRefused(ctx context.Context, r *verb.Remote, c *admin.Client, name string) error {
+	sum, err := inSteps(func(sum connector.Moved) (connector.Moved, error) {
+		return c.RetryMessages(ctx, connector.Retry{Name: name, UpTo: sum.UpTo})
+	})
+	return r.Show(sum, err, func() {
+		fmt.Fprintf(r.Out, "%s of connector %s queued again\n", messages(sum.Messages), name)
+		if sum.Kept > 0 {
+			fmt.Fprintf(r.Out, "%s not queued: only those that a rule carries out of the cluster can be retried\n", messages(sum.Kept))
+		}
+	})
+}
+
+func refused(ctx context.Context, c *admin.Client, name string, limit int) (all []connector.Refused, err error) {
+	for q := (connector.RefusedQuery{Name: name}); ; {
+		q.Limit = min(limit-len(all), 1000)
+		page, err := c.RefusedMessages(ctx, q)
+		if all, q.Cursor = append(all, page.Items...), page.Next; err != nil || page.Next == "" || len(all) >= limit {
+			return all, err
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package connect
+
+import (
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin/connector"
+	"github.com/mqcluster/mqcluster/connect/sink"
+)
+
+func TestStatus(t *testing.T) {
+	s := &status{log: slog.New(slog.DiscardHandler)}
+	for i, step := range []struct {
+		do             func()
+		state, problem string
+	}{
+		{func() { s.claimed("a") }, connector.Starting, ""},
+		{func() { s.failed(errors.New("no\nroute"), time.Now()) }, connector.Waiting, "no route"},
+		{func() { s.opened(nil, false) }, connector.Waiting, "no route"}, // it may fail at each message
+		{func() { s.written(1, 0) }, connector.Running, ""},
+		{func() { s.rejecting("denied", time.Now()) }, connector.Waiting, "every message is rejected: denied"},
+		{func() { s.written(1, 1); s.setAside(1); s.opened(nil, false) }, connector.Waiting, "every message is rejected: denied"},
+		{func() { s.rejecting("", time.Time{}) }, connector.Running, ""},
+		{func() { s.rejecting("denied", time.Now()); s.opened(nil, true) }, connector.Running, ""}, // it was purged
+	} {
+		if step.do(); s.run.State != step.state || s.run.Problem != step.problem {
+			t.Fatalf("step %d: %+v", i, s.run)
+		}
+	}
+}
+
+func TestBackOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &runner{status: status{log: slog.New(slog.DiscardHandler)}}
+		for _, want := range []time.Duration{250, 500, 1000, 2000, 4000, 8000, 16_000, 30_000, 30_000} {
+			if r.failed(errors.New("down")); time.Until(r.next) != want*time.Millisecond {
+				t.Fatalf("the next try is in %v, want %d ms", time.Until(r.next), want)
+			}
+		}
+		for asked, want := range map[time.Duration]time.Duration{time.Second: longestPause, time.Minute: time.Minute, time.Hour: longestAsked} {
+			if r.failed(errors.Join(&sink.Busy{For: asked})); time.Until(r.next) != want {
+				t.Errorf("asked for %v, the next try is in %v", asked, time.Until(r.next))
+			}
+		}
+	})
+}
