@@ -94,6 +94,7 @@ func (a *applier) connectorPut(c *logpb.ConnectorPut, at session.Pos) error {
 		rec.Remote = &logpb.Remote{Filters: was.Filters} // it may lead to another cluster now
 	}
 	a.putConnector(rec)
+	a.reviseBirths(c.Name, c, at)
 	a.furnish(client, append(slices.Clone(c.Subscriptions), a.ownSubscriptions(client)...), at)
 	a.furnish(RefusedClient(c.Name), []*logpb.Subscription{{Filter: RefusedTopic(c.Name) + "/#", Qos: 1, RetainHandling: 2}}, at)
 	a.openLedger(c.Name)
@@ -163,6 +164,7 @@ func (a *applier) connectorRemove(c *logpb.ConnectorRemove) error {
 			a.endSession(s)
 		}
 	}
+	a.reviseBirths(c.Name, nil, 0)
 	a.setConnector(c.Name, nil)
 	a.del(appendString(keyConnector, c.Name))
 	return nil

@@ -353,6 +353,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenOrigins(r)
 	goldenAccess(r)
 	goldenQueues(r)
+	goldenBirths(r)
 	ahead := int64(90_000)
 	r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{Ahead: &ahead, Since: r.stamp - 1000}}})
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "joins", Store: "store-j", Address: "j:1", Level: LevelJoining}}})

@@ -40,6 +40,7 @@ const (
 	keySecret       = 'Y' // name
 	keyConnector    = 'C' // name
 	keyLedger       = 'L' // name of the connector
+	keyBirth        = 'G' // name of the connector, 0, topic, 0, pos
 	keyWall         = 'W' // ms
 	keyDigest       = 'D' // of what
 	keyMeta         = 'M' // one of these:
@@ -139,6 +140,9 @@ func kindOf(key byte) kind {
 	case keyLedger:
 		return kind{name: "counts of connector", read: protoIn[logpb.Ledger],
 			load: func(st *state, k string, v any) { st.setLedger(k, v.(*logpb.Ledger)) }, part: true}
+	case keyBirth:
+		return kind{name: "Sparkplug birth of connector", read: func(v []byte) (any, error) { return len(v), nil },
+			load: func(st *state, k string, v any) { st.loadBirth(k, v.(int)) }}
 	case keyWall:
 		return kind{name: "wall time from log time", tail: 8, read: numberIn, load: func(st *state, k string, v any) {
 			st.setWalls(append(st.walls, wallMark{int64(binary.BigEndian.Uint64([]byte(k))), int64(v.(uint64))}))
@@ -220,6 +224,9 @@ func nameIn(key byte, k []byte) string {
 		return client + ", " + describePos([]byte(tail))
 	case keyReceived:
 		return fmt.Sprintf("%s, %d", client, binary.BigEndian.Uint16([]byte(tail)))
+	case keyBirth:
+		connector, topic, at, _ := cutBirthKey(string(k))
+		return fmt.Sprintf("%s, %s, log index %d", connector, topic, at.Index())
 	case keyExpiry:
 		topic = k[8:]
 		fallthrough

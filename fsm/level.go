@@ -140,6 +140,9 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 	case *logpb.Item_AdminPublish:
 		return LevelAPI, "a message of the API"
 	case *logpb.Item_ConnectorPut:
+		if k.ConnectorPut.GetBirths() && k.ConnectorPut.GetLevel() < LevelQueues {
+			return LevelQueues, "this connector"
+		}
 		if level := k.ConnectorPut.GetLevel(); level > LevelConnectors {
 			return level, "this connector"
 		}

@@ -50,6 +50,7 @@ func (a *applier) publishTo(topic *routing.Topic[matching], p session.Pos, m *se
 	if m.Retain {
 		a.retain(p, m)
 	}
+	a.noteBirth(p, m)
 	plain, shared := a.match(topic)
 	owed := a.owed[:0]
 	zero := false

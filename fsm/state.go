@@ -59,6 +59,8 @@ type state struct {
 
 	unsaved []*ledger // changed by the batch under way
 
+	births map[string]*births // by connector
+
 	timers timers
 	// expiry is at or before the earliest log time at which a retained message
 	// expires, 0 if none does.

@@ -4339,8 +4339,10 @@ type ConnectorPut struct {
 	// The feature level that a node needs to run it; 0: any that knows connectors.
 	Level uint32 `protobuf:"varint,6,opt,name=level,proto3" json:"level,omitempty"`
 	// Limits of its queue, and of its refused messages; 0: only those of the cluster.
-	MaxMessages   uint64 `protobuf:"varint,7,opt,name=max_messages,json=maxMessages,proto3" json:"max_messages,omitempty"`
-	MaxBytes      uint64 `protobuf:"varint,8,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	MaxMessages uint64 `protobuf:"varint,7,opt,name=max_messages,json=maxMessages,proto3" json:"max_messages,omitempty"`
+	MaxBytes    uint64 `protobuf:"varint,8,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// Apply keeps the Sparkplug births that match its subscriptions (level 15).
+	Births        bool `protobuf:"varint,40,opt,name=births,proto3" json:"births,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4429,6 +4431,13 @@ func (x *ConnectorPut) GetMaxBytes() uint64 {
 		return x.MaxBytes
 	}
 	return 0
+}
+
+func (x *ConnectorPut) GetBirths() bool {
+	if x != nil {
+		return x.Births
+	}
+	return false
 }
 
 type ConnectorRemove struct {
@@ -7165,7 +7174,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"properties\x18\x05 \x01(\fR\n" +
 	"properties\x12\x1b\n" +
 	"\x06expiry\x18\x06 \x01(\rH\x00R\x06expiry\x88\x01\x01B\t\n" +
-	"\a_expiry\"\xfe\x01\n" +
+	"\a_expiry\"\x96\x02\n" +
 	"\fConnectorPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x16\n" +
@@ -7174,7 +7183,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04qos0\x18\x05 \x03(\tR\x04qos0\x12\x14\n" +
 	"\x05level\x18\x06 \x01(\rR\x05level\x12!\n" +
 	"\fmax_messages\x18\a \x01(\x04R\vmaxMessages\x12\x1b\n" +
-	"\tmax_bytes\x18\b \x01(\x04R\bmaxBytes\"%\n" +
+	"\tmax_bytes\x18\b \x01(\x04R\bmaxBytes\x12\x16\n" +
+	"\x06births\x18( \x01(\bR\x06births\"%\n" +
 	"\x0fConnectorRemove\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\xf9\x02\n" +
 	"\rConnectorNote\x12\x12\n" +
