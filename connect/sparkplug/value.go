@@ -1,0 +1,227 @@
+package sparkplug
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"math"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+type dataType uint64
+
+// The data types that need a name here.
+const (
+	unknownType dataType = iota
+	int8Type
+	int16Type
+	int32Type
+	int64Type
+	uint8Type
+	uint16Type
+	uint32Type
+	uint64Type
+	floatType
+	doubleType
+	booleanType
+	stringType
+	dateTimeType
+
+	// The array of a type up to dateTimeType has a number that is this much higher.
+	arrayOffset = 21
+)
+
+func (t dataType) name() string {
+	names := [...]string{
+		"", "Int8", "Int16", "Int32", "Int64", "UInt8", "UInt16", "UInt32", "UInt64", "Float", "Double", "Boolean", "String", "DateTime",
+		"Text", "UUID", "DataSet", "Bytes", "File", "Template", "PropertySet", "PropertySetList",
+	}
+	switch {
+	case t <= arrayOffset:
+		return names[t]
+	case t <= arrayOffset+dateTimeType:
+		return names[t-arrayOffset] + "Array"
+	}
+	return ""
+}
+
+// width is the size of a number of the type, in bytes, and 0 for any other type.
+func (t dataType) width() int {
+	if t > dateTimeType {
+		return 0
+	}
+	return [...]int{0, 1, 2, 4, 8, 1, 2, 4, 8, 4, 8, 0, 0, 8}[t]
+}
+
+var errNoType = errors.New("the sign of the integer depends on a type that neither the message nor a birth gives: request a rebirth")
+
+func (w *writer) value(v value, kind dataType) error {
+	switch v.slot {
+	case noValue:
+		w.b = append(w.b, "null"...)
+	case intValue, longValue:
+		return w.integer(v, kind)
+	case floatValue:
+		w.float(float64(math.Float32frombits(uint32(v.n))), 32)
+	case doubleValue:
+		w.float(math.Float64frombits(v.n), 64)
+	case booleanValue:
+		w.b = strconv.AppendBool(w.b, v.n != 0)
+	case stringValue:
+		w.quote(string(v.bytes))
+	case dataSetValue:
+		return w.dataSet(v.bytes)
+	case bytesValue:
+		if kind > arrayOffset && kind <= arrayOffset+dateTimeType {
+			return w.array(v.bytes, kind-arrayOffset)
+		}
+		w.quote(base64.StdEncoding.EncodeToString(v.bytes))
+	}
+	return nil
+}
+
+// integer reads a signed type from its own low bits: senders differ in whether they extend the sign.
+func (w *writer) integer(v value, kind dataType) error {
+	if v.slot == intValue {
+		v.n = uint64(uint32(v.n))
+	}
+	switch {
+	case kind >= int8Type && kind <= int64Type:
+		bits := 8 * kind.width()
+		if v.slot == intValue {
+			bits = min(bits, 32)
+		}
+		w.b = strconv.AppendInt(w.b, int64(v.n)<<(64-bits)>>(64-bits), 10)
+	case kind == dateTimeType:
+		w.quote(time.UnixMilli(int64(v.n)).UTC().Format(time.RFC3339Nano))
+	case kind == unknownType && signUnknown(v):
+		return errNoType
+	default:
+		w.b = strconv.AppendUint(w.b, v.n, 10)
+	}
+	return nil
+}
+
+// signUnknown reports whether some signed type would read an integer as negative.
+func signUnknown(v value) bool {
+	if v.slot == longValue {
+		return v.n>>63 == 1
+	}
+	return v.n>>7 == 1 || v.n>>15 == 1 || v.n>>31 == 1
+}
+
+// float always has a point or an exponent, so that it is not taken for an integer.
+func (w *writer) float(f float64, bits int) {
+	start := len(w.b)
+	switch {
+	case math.IsInf(f, 1):
+		w.b = append(w.b, "Infinity"...)
+	case math.IsInf(f, -1):
+		w.b = append(w.b, "-Infinity"...)
+	default:
+		if w.b = strconv.AppendFloat(w.b, f, 'g', -1, bits); !bytes.ContainsAny(w.b[start:], ".eN") {
+			w.b = append(w.b, ".0"...)
+		}
+	}
+}
+
+// array reads the packed form of Sparkplug 3.0.
+func (w *writer) array(packed []byte, kind dataType) error {
+	w.b = append(w.b, '[')
+	switch width := kind.width(); {
+	case len(packed) == 0:
+	case kind == stringType:
+		for text := range bytes.SplitSeq(bytes.TrimSuffix(packed, []byte{0}), []byte{0}) {
+			w.next()
+			w.quote(string(text))
+		}
+	case kind == booleanType:
+		if len(packed) < 4 || uint64(binary.LittleEndian.Uint32(packed)) > 8*uint64(len(packed)-4) {
+			return errMalformed
+		}
+		for i := 0; i < int(binary.LittleEndian.Uint32(packed)) && len(w.b) <= maxSize; i++ {
+			w.next()
+			w.b = strconv.AppendBool(w.b, packed[4+i/8]&(0x80>>(i%8)) != 0)
+		}
+	case len(packed)%width != 0:
+		return errMalformed
+	default:
+		for ; len(packed) > 0 && len(w.b) <= maxSize; packed = packed[width:] {
+			var number [8]byte
+			copy(number[:], packed[:width])
+			v := value{slot: longValue, field: field{n: binary.LittleEndian.Uint64(number[:])}}
+			if kind == floatType {
+				v.slot = floatValue
+			} else if kind == doubleType {
+				v.slot = doubleValue
+			}
+			w.next()
+			if err := w.value(v, kind); err != nil {
+				return err
+			}
+		}
+	}
+	if w.b = append(w.b, ']'); len(w.b) > maxSize {
+		return errTooLarge
+	}
+	return nil
+}
+
+// dataSet writes an array with an object for each row.
+func (w *writer) dataSet(set []byte) error {
+	var columns []string
+	var types []dataType
+	var rows [][]byte
+	err := walk(set, func(f field) error {
+		switch {
+		case f.number == 2:
+			columns = append(columns, string(f.bytes))
+		case f.number == 3 && f.wire == protowire.VarintType:
+			types = append(types, dataType(f.n))
+		case f.number == 3: // packed, and each type fits in a byte
+			for _, t := range f.bytes {
+				types = append(types, dataType(t))
+			}
+		case f.number == 4:
+			rows = append(rows, f.bytes)
+		}
+		return nil
+	})
+	if err != nil || len(columns) != len(types) {
+		return errMalformed
+	}
+	w.b = append(w.b, '[')
+	for _, row := range rows {
+		if err := w.dataRow(row, columns, types); err != nil {
+			return err
+		}
+	}
+	w.b = append(w.b, ']')
+	return nil
+}
+
+func (w *writer) dataRow(row []byte, columns []string, types []dataType) error {
+	w.next()
+	w.b = append(w.b, '{')
+	i := 0
+	err := walk(row, func(element field) error {
+		v := value{slot: noValue}
+		switch {
+		case element.number != 1:
+			return nil
+		case len(w.b) > maxSize:
+			return errTooLarge
+		case i == len(columns), walk(element.bytes, func(f field) error { return v.take(f, 1, stringValue) }) != nil:
+			return errMalformed
+		}
+		w.key(columns[i])
+		i++
+		return w.value(v, types[i-1])
+	})
+	w.b = append(w.b, '}')
+	return err
+}
