@@ -40,7 +40,7 @@ type Operations struct {
 // Connectors has the operations on bridges and sinks.
 type Connectors struct {
 	SetConnector    Do[connector.Request, Change]                       `rest:"PUT /v1/connectors/{name}" audit:"connector/set" does:"Make a connector, or change it."`
-	TryConnector    Do[connector.Request, connector.Trial]              `rest:"POST /v1/connectors/{name}/trial" audit:"connector/try" does:"Log in at the target of a connector, and change nothing."`
+	TryConnector    Do[connector.TrialRequest, connector.Trial]         `rest:"POST /v1/connectors/{name}/trial" audit:"connector/try" does:"Log in at the target of a connector, try a message if one is asked for, and change nothing."`
 	RemoveConnector Do[string, Change]                                  `rest:"DELETE /v1/connectors/{name}" audit:"connector/remove" does:"Remove a connector with all messages that it still has."`
 	ListConnectors  Ask[connector.List]                                 `rest:"GET /v1/connectors" does:"List the connectors and how they fare."`
 	ShowConnector   Do[string, connector.State]                         `rest:"GET /v1/connectors/{name}" does:"Say how a connector fares."`

@@ -35,9 +35,10 @@ type Step struct {
 	Why string
 
 	// Only of StepPublished: the beginning of the payload, and the size of all of it.
-	Payload []byte
-	Size    int
-	Retain  bool
+	Payload    []byte
+	Properties []byte
+	Size       int
+	Retain     bool
 
 	trim *logpb.Trim // only of stepTrimmed
 }
@@ -301,7 +302,7 @@ func (b *Broker) tail(m *session.Message) {
 		t.steps.add(Step{
 			At: time.UnixMilli(at), Kind: StepPublished, Publisher: m.Publisher,
 			Topic: strings.Clone(m.Topic), QoS: m.QoS, Retain: m.Retain, // the topic may be a part of something large
-			Payload: bytes.Clone(m.Payload[:min(len(m.Payload), t.Payload)]), Size: len(m.Payload),
+			Payload: bytes.Clone(m.Payload[:min(len(m.Payload), t.Payload)]), Size: len(m.Payload), Properties: bytes.Clone(m.Properties),
 		})
 	}
 }

@@ -15,6 +15,7 @@ type collector struct {
 	m                                        *Manager
 	running, backlog, age, refused, messages *prometheus.Desc
 	paused, rejecting, limit, outcomes       *prometheus.Desc
+	unreadable                               *prometheus.Desc
 }
 
 func newCollector(m *Manager) collector {
@@ -22,22 +23,23 @@ func newCollector(m *Manager) collector {
 		return prometheus.NewDesc("mqcluster_connector_"+name, help, append([]string{"connector"}, labels...), nil)
 	}
 	return collector{
-		m:         m,
-		running:   desc("running", "1 while this node runs the connector and nothing is wrong with its target."),
-		backlog:   desc("backlog_messages", "Messages that wait for the connector."),
-		age:       desc("backlog_age_seconds", "Age of the oldest of them."),
-		refused:   desc("refused_messages", "Messages that the connector could not deliver and that are kept."),
-		paused:    desc("paused", "1 while the connector is paused."),
-		rejecting: desc("rejecting", "1 while this node runs the connector and its target rejects every message."),
-		limit:     desc("limit_messages", "Messages that may wait for the connector."),
-		outcomes:  desc("outcome_messages", "Messages of the connector that were delivered, expired or dropped, the same on every node. Those filtered are among the delivered.", "outcome"),
-		messages:  desc("messages_total", "Messages delivered since this node took the connector, out of the cluster and into it.", "direction"),
+		m:          m,
+		running:    desc("running", "1 while this node runs the connector and nothing is wrong with its target."),
+		backlog:    desc("backlog_messages", "Messages that wait for the connector."),
+		age:        desc("backlog_age_seconds", "Age of the oldest of them."),
+		refused:    desc("refused_messages", "Messages that the connector could not deliver and that are kept."),
+		paused:     desc("paused", "1 while the connector is paused."),
+		rejecting:  desc("rejecting", "1 while this node runs the connector and its target rejects every message."),
+		limit:      desc("limit_messages", "Messages that may wait for the connector."),
+		outcomes:   desc("outcome_messages", "Messages of the connector that were delivered, expired or dropped, the same on every node. Those filtered are among the delivered.", "outcome"),
+		unreadable: desc("unreadable_values_total", "Values that the mapping could not read since this node took the connector."),
+		messages:   desc("messages_total", "Messages delivered since this node took the connector, out of the cluster and into it.", "direction"),
 	}
 }
 
 // Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.running, c.backlog, c.age, c.refused, c.messages, c.paused, c.rejecting, c.limit, c.outcomes} {
+	for _, d := range []*prometheus.Desc{c.running, c.backlog, c.age, c.refused, c.messages, c.paused, c.rejecting, c.limit, c.outcomes, c.unreadable} {
 		ch <- d
 	}
 }
@@ -69,5 +71,10 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		ch <- prometheus.MustNewConstMetric(c.messages, prometheus.CounterValue, float64(s.Out), s.Name, "out")
 		ch <- prometheus.MustNewConstMetric(c.messages, prometheus.CounterValue, float64(s.In), s.Name, "in")
+		var unreadable int64
+		for _, u := range s.Unreadable {
+			unreadable += u.Count
+		}
+		ch <- prometheus.MustNewConstMetric(c.unreadable, prometheus.CounterValue, float64(unreadable), s.Name)
 	}
 }

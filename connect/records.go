@@ -67,7 +67,7 @@ func (m *Manager) Item(ctx context.Context, q connector.Request) (*logpb.Item, e
 	if err != nil {
 		return nil, err
 	}
-	put := &logpb.ConnectorPut{Name: s.Name, Qos0: s.QoS0}
+	put := &logpb.ConnectorPut{Name: s.Name, Qos0: s.QoS0, Births: s.Map != nil && s.Map.Sparkplug}
 	item := &logpb.Item{Kind: &logpb.Item_ConnectorPut{ConnectorPut: put}}
 	newer := spec.NewerKey([]byte(q.Text))
 	if newer != "" {

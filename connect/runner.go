@@ -44,6 +44,7 @@ type runner struct {
 	move     *bridge.Move // nil unless it is one
 
 	bridge  *bridge.Bridge // nil for a sink
+	step    *step          // nil without a mapping
 	door    *broker.Door   // of the connection at hand
 	careful bool           // see sink.Feed
 	pause   time.Duration
@@ -210,7 +211,7 @@ func (m *Manager) openSink(ctx context.Context, s *spec.Spec) (sink.Target, erro
 }
 
 // tryTarget is the dry run of each kind of connector. sink.Trial says what it does with the samples.
-func (m *Manager) tryTarget(ctx context.Context, s *spec.Spec, samples []sink.Message) (t sink.Trial, err error) {
+func (m *Manager) tryTarget(ctx context.Context, s *spec.Spec, samples []sink.Message, send bool) (t sink.Trial, err error) {
 	switch {
 	case s.MQTT != nil:
 		t.Found, err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.name(), Move: m.moveOf(s.Name)}).Try(ctx)
@@ -219,10 +220,10 @@ func (m *Manager) tryTarget(ctx context.Context, s *spec.Spec, samples []sink.Me
 		return postgres.Try(ctx, s, m.source, samples)
 
 	case s.Kafka != nil:
-		return kafka.Try(ctx, s.Kafka, m.source, samples, false)
+		return kafka.Try(ctx, s.Kafka, m.source, samples, send)
 
 	default:
-		return webhook.Try(ctx, s, m.source, samples, false)
+		return webhook.Try(ctx, s, m.source, samples, send)
 	}
 	return t, err
 }

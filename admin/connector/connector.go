@@ -14,12 +14,6 @@ type Request struct {
 	Force    bool `json:"force,omitempty" doc:"remove a filter although messages from before an upgrade wait on it"`
 }
 
-// Trial is what a node found when it logged in at a connector's target.
-type Trial struct {
-	Node  string `json:"node"`
-	Found string `json:"found"`
-}
-
 // The states of a connector.
 const (
 	Running = "running"
@@ -46,6 +40,8 @@ type Run struct {
 	In       int64   `json:"messages_in"`
 	Unqueued int64   `json:"unqueued"`
 	Rate     float64 `json:"messages_per_s"`
+	// Unreadable has the values that the mapping could not read since the node took the connector.
+	Unreadable []Unreadable `json:"unreadable,omitempty"`
 }
 
 // State is a connector, without its secrets.

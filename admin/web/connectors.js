@@ -60,6 +60,7 @@ async function detail(c, admin) {
       c.counts && ['Messages', ['delivered', 'waiting', 'rejected', 'expired', 'dropped'].map(k => `${count(c.counts[k])} ${k}`).join(', ')],
       c.kind === 'mqtt' ? ['Carried', `${count(c.messages_out)} out, ${count(c.messages_in)} in`]
         : ['Written', `${count(c.messages_out)}, of which ${count(c.unqueued)} were of QoS 0 and not queued`],
+      ...(c.unreadable ?? []).map(u => ['Unreadable', `${count(u.count)} of ${u.field}, last ${u.example ?? ''} on ${u.topic}: ${u.reason}`]),
     ].filter(Boolean).map(([k, v]) => [h('dt', {}, k), h('dd', {}, v)])),
     h('h3', {}, c.refused > 20 ? `The oldest 20 of ${count(c.refused)} refused messages` : 'Refused messages'), refused,
   ], { cancel: 'Close', wide: true, ...admin && c.refused > 0 && { label: 'Retry refused messages', run: () => retry(c) } });

@@ -20,6 +20,11 @@ func AppendUser(dst []byte, key, value string) []byte {
 	return append(binary.BigEndian.AppendUint16(dst, uint16(len(value))), value...)
 }
 
+// AppendContentType appends one to the properties of a message. It is UTF-8 of 65,535 bytes at most.
+func AppendContentType(dst []byte, contentType string) []byte {
+	return append(binary.BigEndian.AppendUint16(append(dst, propContentType), uint16(len(contentType))), contentType...)
+}
+
 // Users yields the user properties among the properties of a message.
 func Users(all []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {

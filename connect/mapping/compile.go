@@ -19,28 +19,24 @@ type field struct {
 	name string
 	source
 	reading
-	want     Kind
-	required bool
+	expression *expression // in place of a source
+	want       Kind
+	required   bool
+	// perItem is false if all rows of a message have the same value.
+	perItem bool
 }
 
 // Compile checks a Config. Its errors are for the author of the file.
 func Compile(c *Config) (*Mapper, error) {
-	m, columns := &Mapper{keepsPayload: c.KeepsPayload}, c.Columns()
+	m, columns := &Mapper{keepsPayload: c.KeepsPayload, sparkplug: c.Sparkplug}, c.Columns()
 	switch {
 	case len(columns) > maxFields:
 		return nil, fmt.Errorf("map.fields has more than %d fields", maxFields)
-	case len(columns) == 0:
+	case len(columns) == 0 && (c.When == "" || c.Each != ""):
 		return nil, errors.New("map.fields is missing: name at least one, such as temperature: payload.t float")
 	}
-	if c.Each != "" {
-		each, err := parseSource(c.Each)
-		if err != nil {
-			return nil, fmt.Errorf("map.each: %w", err)
-		}
-		if each.origin != fromPayload {
-			return nil, errors.New("map.each names an array or an object in the payload, such as payload.readings")
-		}
-		m.each = &each
+	if err := m.compileRows(c); err != nil {
+		return nil, err
 	}
 	for _, column := range columns {
 		f, err := m.compile(column)
@@ -53,6 +49,36 @@ func Compile(c *Config) (*Mapper, error) {
 	return m, nil
 }
 
+// compileRows reads the keys that say which rows there are.
+func (m *Mapper) compileRows(c *Config) (err error) {
+	switch {
+	case c.Sparkplug && c.Each != "":
+		return errors.New("map.each does not go with map.sparkplug, which makes a row for each metric")
+	case c.Sparkplug:
+		m.each = &source{origin: fromPayload, path: "metrics"}
+	case c.Each != "":
+		each, err := parseSource(c.Each)
+		if err != nil {
+			return fmt.Errorf("map.each: %w", err)
+		}
+		if m.each = &each; each.origin != fromPayload {
+			return errors.New("map.each names an array or an object in the payload, such as payload.readings")
+		}
+	}
+	if c.When == "" {
+		return nil
+	}
+	if m.when, err = compileExpression(c.When, true); err == nil && m.when.perItem() && m.each == nil {
+		err = errNoEach
+	}
+	if err != nil {
+		return fmt.Errorf("map.when: %w", err)
+	}
+	return nil
+}
+
+var errNoEach = errors.New("item, index and key need map.each")
+
 func (m *Mapper) compile(c Field) (f field, err error) {
 	f = field{name: c.Name, want: c.Type, required: c.Name == TimeField}
 	if c.Required != nil {
@@ -63,14 +89,19 @@ func (m *Mapper) compile(c Field) (f field, err error) {
 		return f, fmt.Errorf("a name has 1 to %d bytes and no control characters", maxName)
 	case slices.ContainsFunc(m.fields, func(other field) bool { return other.name == c.Name }):
 		return f, errors.New("the name is used twice")
-	case c.From == "":
-		return f, errors.New("it has no source: write one such as payload.t")
+	case (c.From == "") == (c.Expr == ""):
+		return f, errors.New("it needs either from, such as payload.t, or expr")
+	case c.Expr != "":
+		f.expression, err = compileExpression(c.Expr, false)
+	default:
+		f.source, err = parseSource(c.From)
 	}
-	if f.source, err = parseSource(c.From); err != nil {
+	if err != nil {
 		return f, err
 	}
-	if m.each == nil && (f.origin == fromItem || f.origin == fromIndex || f.origin == fromKey) {
-		return f, errors.New("item, index and key need map.each")
+	f.perItem = f.origin == fromItem || f.origin == fromIndex || f.origin == fromKey || f.expression != nil && f.expression.perItem()
+	if f.perItem && m.each == nil {
+		return f, errNoEach
 	}
 	f.reading, err = compileReading(c)
 	return f, err

@@ -11,6 +11,10 @@ import (
 
 // Config is the section "map" of a connector's file. Its JSON is kept in the log.
 type Config struct {
+	// When is the condition of a message, or of a row if it uses item, index or key.
+	When string `yaml:"when,omitempty" json:"when,omitempty"`
+	// Sparkplug decodes payloads of Sparkplug B, whose metrics are then the items.
+	Sparkplug bool `yaml:"sparkplug,omitempty" json:"sparkplug,omitempty"`
 	// Each is the array or object that has an item for each row.
 	Each   string `yaml:"each,omitempty" json:"each,omitempty"`
 	Fields Fields `yaml:"fields,omitempty" json:"fields,omitempty"`
@@ -27,6 +31,7 @@ type Fields []Field
 type Field struct {
 	Name string `yaml:"-" json:"name"`
 	From string `yaml:"from,omitempty" json:"from,omitempty"`
+	Expr string `yaml:"expr,omitempty" json:"expr,omitempty"`
 	// Type is Null if the value keeps the type that it has in the message.
 	Type    Kind   `yaml:"type,omitempty" json:"type,omitempty"`
 	Decimal string `yaml:"decimal,omitempty" json:"decimal,omitempty"`
@@ -45,6 +50,17 @@ func (c *Config) Columns() []Field {
 		return nil
 	}
 	all := slices.Clone(c.Fields)
+	if c.Sparkplug && len(all) == 0 {
+		return []Field{
+			{Name: TimeField, From: "item.timestamp", Type: Time, Unit: "ms", Required: new(false)},
+			{Name: "group_id", From: "topic.2", Type: String},
+			{Name: "edge_node", From: "topic.4", Type: String},
+			{Name: "device", From: "topic.5", Type: String},
+			{Name: "metric", From: "item.name", Type: String},
+			{Name: "value", From: "item.number", Type: Float},
+			{Name: "text", From: "item.text", Type: String},
+		}
+	}
 	for i, f := range all {
 		switch s, _ := parseSource(f.From); { // Compile reports the error
 		case f.Type != Null:
@@ -58,6 +74,9 @@ func (c *Config) Columns() []Field {
 	}
 	return all
 }
+
+// ManyRows reports whether one message may give more than one row. c may be nil.
+func (c *Config) ManyRows() bool { return c != nil && (c.Each != "" || c.Sparkplug) }
 
 // UnmarshalYAML implements yaml.Unmarshaler.
 func (all *Fields) UnmarshalYAML(n *yaml.Node) error {
@@ -81,7 +100,7 @@ func (f *Field) read(n *yaml.Node) error {
 	if n.Kind == yaml.ScalarNode {
 		return f.readShort(n.Value)
 	}
-	const keys = "from, type, decimal, unit, format, zone, required"
+	const keys = "from, expr, type, decimal, unit, format, zone, required"
 	if n.Kind != yaml.MappingNode {
 		return errors.New("write a source such as payload.t, or a map with the keys " + keys)
 	}

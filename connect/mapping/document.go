@@ -16,8 +16,39 @@ var ErrNotJSON = errors.New("not JSON")
 // document is JSON as devices send it.
 type document struct {
 	text string
-	// lax says that text has a bare NaN or Infinity, which gjson reads and JSON does not allow.
+	// lax says that the device wrote a bare NaN or Infinity, for which text has a stand-in.
 	lax bool
+}
+
+// The stand-ins are valid JSON, and far beyond any float.
+const (
+	standInNaN      = "1e9999901"
+	standInInfinity = "1e9999902"
+)
+
+// standIn returns the stand-in for a word that needs one, or the word.
+func standIn(word string) string {
+	switch name := nonFinite(word); name {
+	case "":
+		return word
+	case "NaN":
+		return standInNaN
+	default:
+		return strings.TrimSuffix(name, "Infinity") + standInInfinity
+	}
+}
+
+// stoodFor is the reverse of standIn.
+func stoodFor(word string) string {
+	switch word {
+	case standInNaN:
+		return "NaN"
+	case standInInfinity:
+		return "Infinity"
+	case "-" + standInInfinity:
+		return "-Infinity"
+	}
+	return word
 }
 
 // parseDocument validates with encoding/json, which unlike gjson bounds the depth.
@@ -25,14 +56,18 @@ func parseDocument(text string) (doc document, ok bool) {
 	if text = trim(text); json.Valid([]byte(text)) {
 		return document{text: text}, true
 	}
-	if !json.Valid([]byte(replaceNonFinite(text, true))) {
-		return doc, false
-	}
-	return document{text: replaceNonFinite(text, false), lax: true}, true
+	doc = laxDocument(text)
+	return doc, doc.lax && json.Valid([]byte(doc.text))
 }
 
-// replaceNonFinite writes NaN and the infinities outside strings as null, or in one spelling.
-func replaceNonFinite(text string, null bool) string {
+// laxDocument takes text that is JSON but for NaN and the infinities.
+func laxDocument(text string) document {
+	replaced := replaceWords(text, standIn)
+	return document{text: replaced, lax: replaced != text}
+}
+
+// replaceWords replaces what stands between the strings and the punctuation of JSON.
+func replaceWords(text string, replace func(word string) string) string {
 	var b strings.Builder
 	for text != "" {
 		n := 1
@@ -42,14 +77,7 @@ func replaceNonFinite(text string, null bool) string {
 			n = len(text)
 		}
 		n = max(n, 1)
-		switch name := nonFinite(text[:n]); {
-		case name == "":
-			b.WriteString(text[:n])
-		case null:
-			b.WriteString("null")
-		default:
-			b.WriteString(name)
-		}
+		b.WriteString(replace(text[:n]))
 		text = text[n:]
 	}
 	return b.String()
@@ -74,7 +102,12 @@ func (d document) raw(part string) (Value, error) {
 		return Value{}, errNotText
 	}
 	if d.lax {
-		part = replaceNonFinite(part, true)
+		part = replaceWords(part, func(word string) string {
+			if stoodFor(word) != word {
+				return "null"
+			}
+			return word
+		})
 	}
 	return JSONValue(part), nil
 }
@@ -85,7 +118,7 @@ func (d document) value(r gjson.Result) (Value, error) {
 	case gjson.True, gjson.False:
 		return BoolValue(r.Type == gjson.True), nil
 	case gjson.Number:
-		return numberValue(r.Raw), nil
+		return numberValue(stoodFor(r.Raw)), nil
 	case gjson.String:
 		return textValue(r.Str)
 	case gjson.JSON:

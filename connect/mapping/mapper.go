@@ -10,13 +10,13 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/connect/sparkplug"
 	"github.com/mqcluster/mqcluster/session"
 )
 
 // Bounds of the rows of one message.
 const (
-	maxRows = 10_000
+	MaxRows = 30_000
 	MaxSize = 32 << 20
 	// cellSize is about what a Cell takes in memory without its text.
 	cellSize = 96
@@ -24,8 +24,10 @@ const (
 
 // Mapper is a compiled Config. It is safe for concurrent use.
 type Mapper struct {
+	when         *expression
 	each         *source
 	fields       []field
+	sparkplug    bool
 	keepsPayload bool
 }
 
@@ -33,10 +35,13 @@ type Mapper struct {
 type Input struct {
 	*session.Message
 	Received time.Time
+	// Birth is the last one before a data message of Sparkplug, or nil.
+	Birth *sparkplug.Birth
 }
 
 // Output is what became of a message. The same Input always gives the same Output.
 type Output struct {
+	// Rows are nil if the Config has no fields.
 	Rows []Row
 	// Filtered says that there is nothing to write.
 	Filtered bool
@@ -44,23 +49,27 @@ type Output struct {
 	Size int
 }
 
-// scope is a message while it is mapped.
-type scope struct {
-	Input
-	payload        string
-	doc            document
-	parsed, isJSON bool
-
-	item, key gjson.Result
-	index     int
-}
-
 // Map returns the rows of a message, or the reason why it is rejected.
 func (m *Mapper) Map(in Input) (out Output, rejected *Unreadable) {
 	s := &scope{Input: in, payload: string(in.Payload)}
-	if m.each == nil {
+	// What the topic alone excludes need not be readable.
+	early := m.when != nil && !m.when.perItem() && (!m.sparkplug || !m.when.uses["payload"])
+	pass := !m.sparkplug || sparkplug.HasMetrics(in.Topic)
+	if s.allow(); pass && early {
+		pass, rejected = s.holds(m.when)
+	}
+	if pass && m.sparkplug {
+		if rejected = s.decodeSparkplug(); rejected == nil && m.when != nil && !early && !m.when.perItem() {
+			pass, rejected = s.holds(m.when)
+		}
+	}
+	switch {
+	case rejected != nil, !pass:
+	case len(m.fields) == 0:
+		return out, nil
+	case m.each == nil:
 		rejected = m.add(&out, s)
-	} else {
+	default:
 		rejected = m.addEach(&out, s)
 	}
 	if rejected != nil {
@@ -68,6 +77,31 @@ func (m *Mapper) Map(in Input) (out Output, rejected *Unreadable) {
 	}
 	out.Filtered = len(out.Rows) == 0
 	return out, nil
+}
+
+// allow gives the expressions their steps.
+func (s *scope) allow() { s.steps = baseSteps + stepsPerByte*len(s.payload) }
+
+// decodeSparkplug puts the JSON form of the payload in its place.
+func (s *scope) decodeSparkplug() *Unreadable {
+	text, err := sparkplug.JSON(s.Topic, s.Payload, s.Birth)
+	if err != nil {
+		return &Unreadable{Field: "sparkplug", Reason: err, final: true}
+	}
+	s.payload, s.doc, s.parsed, s.isJSON = text, laxDocument(text), true, true
+	s.allow()
+	return nil
+}
+
+func (s *scope) holds(when *expression) (bool, *Unreadable) {
+	v, err := s.evaluate(when)
+	if err == nil && v.kind != Bool && v.kind != Null {
+		err = errNotCondition
+	}
+	if err != nil {
+		return false, unreadable("when", s.subject(when), err)
+	}
+	return v.Bool(), nil
 }
 
 func (m *Mapper) addEach(out *Output, s *scope) (rejected *Unreadable) {
@@ -79,9 +113,13 @@ func (m *Mapper) addEach(out *Output, s *scope) (rejected *Unreadable) {
 		return unreadable("each", s.payload, errors.New("the payload has no array or object there"))
 	}
 	items.ForEach(func(key, item gjson.Result) bool {
-		if s.key, s.item = key, item; s.index == maxRows {
-			rejected = unreadable("each", items.Raw, fmt.Errorf("more than %d items", maxRows))
-		} else {
+		pass := true
+		if s.key, s.item = key, item; m.when != nil && m.when.perItem() {
+			pass, rejected = s.holds(m.when)
+		}
+		if pass && len(out.Rows) == MaxRows {
+			rejected = unreadable("each", items.Raw, fmt.Errorf("more than %d rows", MaxRows))
+		} else if pass {
 			rejected = m.add(out, s)
 		}
 		s.index++
@@ -93,9 +131,10 @@ func (m *Mapper) addEach(out *Output, s *scope) (rejected *Unreadable) {
 func (m *Mapper) add(out *Output, s *scope) *Unreadable {
 	row := make(Row, len(m.fields))
 	for i := range m.fields {
-		c := &row[i]
-		c.Name, c.field = m.fields[i].name, &m.fields[i]
-		if err := s.fill(c); err != nil {
+		c, f := &row[i], &m.fields[i]
+		if c.Name, c.field = f.name, f; !f.perItem && len(out.Rows) > 0 {
+			*c = out.Rows[0][i] // to search the payload for each row would take quadratic time
+		} else if err := s.fill(c); err != nil || s.steps < 0 {
 			return c.problem
 		}
 		if c.problem != nil && !m.keepsPayload && errors.Is(c.problem, ErrNotJSON) {
@@ -107,130 +146,4 @@ func (m *Mapper) add(out *Output, s *scope) *Unreadable {
 	}
 	out.Rows = append(out.Rows, row)
 	return nil
-}
-
-// fill gives a cell its value. It returns an error if the field is required and has none.
-func (s *scope) fill(c *Cell) error {
-	f := c.field
-	v, text, err := s.read(f)
-	if err != nil {
-		return c.fail(text, err)
-	}
-	if v.kind == Null && f.required {
-		return c.fail("", errMissing)
-	}
-	if c.Value, err = f.convert(v, f.want); err != nil {
-		c.Value = Value{}
-		return c.fail(v.Text(), err)
-	}
-	if f.origin == fromPayload && f.path == "" && f.want == Null {
-		c.payload = s.payload
-	}
-	return nil
-}
-
-// read returns a value before its conversion, or an error and the text that caused it.
-func (s *scope) read(f *field) (v Value, text string, err error) {
-	switch {
-	case f.origin == fromPayload && f.path == "":
-		return s.whole(f), "", nil
-	case f.origin != fromPayload && f.origin != fromItem:
-		return s.attribute(&f.source), "", nil
-	}
-	found, err := s.find(&f.source)
-	if err != nil {
-		return v, s.payload, err
-	}
-	v, err = s.doc.value(found)
-	return v, found.Raw, err
-}
-
-// whole returns the payload as the most specific value that it is.
-func (s *scope) whole(f *field) Value {
-	raw := Value{kind: Bytes, s: s.payload}
-	if f.want == Bytes || f.want == String || f.want == JSON {
-		return raw
-	}
-	// A bare 1.234 is the device's own notation, unlike a number within JSON.
-	if found, err := s.find(&f.source); err == nil && (found.Type != gjson.Number || f.decimal != ',') {
-		if v, err := s.doc.value(found); err == nil {
-			return v
-		}
-	}
-	if v, err := textValue(s.payload); err == nil {
-		return v
-	}
-	return raw
-}
-
-// find follows a path into the payload or the item.
-func (s *scope) find(from *source) (gjson.Result, error) {
-	if from.origin == fromItem && from.path == "" {
-		return s.item, nil
-	} else if from.origin == fromItem {
-		return within(s.item.Raw, from.path), nil
-	}
-	if !s.parsed {
-		s.doc, s.isJSON = parseDocument(s.payload)
-		s.parsed = true
-	}
-	switch {
-	case !s.isJSON:
-		return gjson.Result{}, ErrNotJSON
-	case from.path == "":
-		return gjson.Parse(s.doc.text), nil
-	}
-	return within(s.doc.text, from.path), nil
-}
-
-// within keeps gjson from taking a brace inside a string for the beginning of the document.
-func within(text, path string) gjson.Result {
-	if text == "" || text[0] != '{' && text[0] != '[' {
-		return gjson.Result{}
-	}
-	return gjson.Get(text, path)
-}
-
-// attribute returns a value from outside the payload.
-func (s *scope) attribute(from *source) Value {
-	text, ok := "", false
-	switch from.origin {
-	case fromTopic:
-		if text, ok = s.Topic, true; from.level != 0 {
-			text, ok = topicLevel(s.Topic, from.level)
-		}
-	case fromIndex:
-		return IntValue(int64(s.index))
-	case fromKey:
-		if s.key.Type == gjson.String {
-			return Value{kind: Bytes, s: s.key.Str} // the conversion checks its encoding
-		}
-	case fromClient:
-		text, ok = s.Publisher, true
-	case fromQoS:
-		return IntValue(int64(s.QoS))
-	case fromRetain:
-		return BoolValue(s.Retain)
-	case fromReceived:
-		return TimeValue(s.Received.UTC())
-	case fromProperty:
-		for key, value := range codec.Users(s.Properties) {
-			if string(key) == from.path {
-				return StringValue(string(value))
-			}
-		}
-	case fromContentType:
-		text = codec.ContentType(s.Properties)
-	case fromResponseTopic:
-		text = codec.ResponseTopic(s.Properties)
-	case fromCorrelationData:
-		if data := codec.CorrelationData(s.Properties); data != nil {
-			return BytesValue(data)
-		}
-	default:
-	}
-	if !ok && text == "" {
-		return Value{}
-	}
-	return StringValue(text)
 }

@@ -29,6 +29,8 @@ type Unreadable struct {
 	// Example is the beginning of the value, quoted. It is empty if the value is missing.
 	Example string
 	Reason  error
+
+	final bool
 }
 
 func (u *Unreadable) Error() string {
@@ -39,6 +41,12 @@ func (u *Unreadable) Error() string {
 }
 
 func (u *Unreadable) Unwrap() error { return u.Reason }
+
+// Final reports whether the fault lies in the message alone. Waiting for the file to be corrected
+// would then hold up the queue for nothing.
+func (u *Unreadable) Final() bool {
+	return u.final || errors.Is(u.Reason, errRepeated)
+}
 
 func unreadable(name, text string, reason error) *Unreadable {
 	const most = 80

@@ -276,7 +276,7 @@ func (f *Feed) note(first, n int, each Outcomes) (taken, passed int) {
 		case errors.Is(outcome, ErrFiltered):
 			m.fate, passed = filtered, passed+1
 		case is:
-			f.reject(m, unfit.Reason, works)
+			f.reject(m, unfit.Reason, works || unfit.Final)
 			continue
 		default:
 			continue

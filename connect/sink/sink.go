@@ -47,7 +47,12 @@ type Target interface {
 }
 
 // Unfit says that the target rejects one of the messages, and would do so again as things are.
-type Unfit struct{ Reason string }
+type Unfit struct {
+	Reason string
+	// Final says that no repair of the target or the file would help, so the message is set aside
+	// however many before it were rejected.
+	Final bool
+}
 
 func (e *Unfit) Error() string { return e.Reason }
 

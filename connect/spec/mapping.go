@@ -2,8 +2,12 @@ package spec
 
 import (
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/connect/mapping"
+	"github.com/mqcluster/mqcluster/routing"
 )
 
 // Mapping returns what turns the messages of a sink into rows, or nil if they go as they are.
@@ -27,5 +31,29 @@ func (s *Spec) checkMap() error {
 		return nil
 	}
 	_, err := mapping.Compile(s.Mapping())
+	if err == nil && s.Mapping().Sparkplug {
+		err = s.checkBirths()
+	}
 	return err
+}
+
+// checkBirths refuses filters by which data would come without its births. Sparkplug publishes
+// both at QoS 0, and only the log keeps them in order.
+func (s *Spec) checkBirths() error {
+	for _, filter := range s.From {
+		birth := strings.Split(filter, "/")
+		if len(birth) > 2 && (birth[2] == "NDATA" || birth[2] == "DDATA") {
+			birth[2] = birth[2][:1] + "BIRTH"
+		}
+		for _, need := range []string{filter, strings.Join(birth, "/")} {
+			covers := func(other string) bool { return routing.Covers(other, need) }
+			if !slices.ContainsFunc(s.From, covers) {
+				return fmt.Errorf("map.sparkplug needs the births to resolve aliases: add %.80q to from", need)
+			}
+			if !slices.ContainsFunc(s.QoS0, covers) {
+				return fmt.Errorf("map.sparkplug needs the QoS 0 messages of %.80q queued: remove qos0", need)
+			}
+		}
+	}
+	return nil
 }

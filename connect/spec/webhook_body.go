@@ -55,7 +55,7 @@ func (s *Spec) FieldNames() (names []string) {
 }
 
 // ManyRows reports whether one message may give more than one row.
-func (s *Spec) ManyRows() bool { return s.Map != nil && s.Map.Each != "" }
+func (s *Spec) ManyRows() bool { return s.Map.ManyRows() }
 
 func (s *Spec) checkWebhookBody() error {
 	switch w, format := s.Webhook, s.WebhookFormat(); {

@@ -24,7 +24,7 @@ to deliver waits on the disks of a majority.`,
 }
 
 func setCommand(r *verb.Remote) *cobra.Command {
-	var dry bool
+	var dry dryRun
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "set FILE",
@@ -44,7 +44,8 @@ has max_messages and max_bytes. The file has a name and one of these sections:
             proxy_password_file
 
 Each section takes ca_file, cert_file, key_file, user and password_file. All but mqtt
-need from, a list of filters, and may have qos0. For example:
+need from, a list of filters, and may have qos0 and map. The section map turns
+messages into rows, with the keys when, each, fields and sparkplug. For example:
 
   name: history
   from: [plant/#]
@@ -52,7 +53,7 @@ need from, a list of filters, and may have qos0. For example:
     url: postgres://mqcluster@db.example.org/plant
     password_file: history.password
     table: messages`,
-		Example: "  mqcluster connector set history.yaml --dry-run\n  mqcluster connector set history.yaml",
+		Example: "  mqcluster connector set history.yaml --dry-run\n  mqcluster connector set history.yaml --dry-run --live\n  mqcluster connector set history.yaml",
 		RunE: r.With(func(ctx context.Context, c *admin.Client, args []string) error {
 			text, err := r.ReadText(args[0], spec.MaxFile)
 			if err != nil {
@@ -62,16 +63,15 @@ need from, a list of filters, and may have qos0. For example:
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			if dry {
-				t, err := c.TryConnector(ctx, q)
-				return r.Show(t, err, func() { fmt.Fprintf(r.Out, "Node %s %s. Nothing was changed.\n", t.Node, verb.Printable(t.Found)) })
+			if dry.on {
+				return dry.run(ctx, r, c, q)
 			}
 			q.Force = force
 			change, err := c.SetConnector(ctx, q)
 			return r.Changed(change, err, fmt.Sprintf("connector %s is set: mqcluster connector show %s says how it fares", q.Name, q.Name))
 		}),
 	}
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "log in at the other side and change nothing")
+	dry.flags(r, cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "remove a filter although messages from before an upgrade wait on it")
 	return cmd
 }

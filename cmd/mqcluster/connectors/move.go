@@ -79,7 +79,7 @@ func startMove(ctx context.Context, c *admin.Client, m *spec.MQTT) (change admin
 	}
 	q, err := Request(text, ".")
 	if err == nil {
-		_, err = c.TryConnector(ctx, q)
+		_, err = c.TryConnector(ctx, connector.TrialRequest{Name: q.Name, Request: q})
 	}
 	if err == nil {
 		change, err = c.SetConnector(ctx, q)

@@ -96,6 +96,9 @@ func describe(r *verb.Remote, s *connector.State) {
 		line("QoS 0", "queued for %s; %.1f%% of what was written was not, and would be lost in an outage",
 			cmp.Or(strings.Join(s.QoS0, ", "), "no topic"), 100*float64(s.Unqueued)/float64(max(s.Out, 1)))
 	}
+	for _, u := range s.Unreadable {
+		line("unreadable", "%s", describeUnreadable(u))
+	}
 	if s.Refused == 0 {
 		line("refused", "nothing")
 	} else {

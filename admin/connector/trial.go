@@ -1,0 +1,61 @@
+package connector
+
+import (
+	"encoding/json"
+	"time"
+)
+
+// TrialRequest asks for a dry run of a connector.
+type TrialRequest struct {
+	Name string `json:"name" path:"name"`
+	Request
+	Sample *Sample `json:"sample,omitempty" doc:"a message to take through the mapping and the target of a sink"`
+	// LiveSeconds is how long to wait for such a message.
+	LiveSeconds int  `json:"live_s,omitempty" doc:"in place of a sample, wait up to so many seconds for a published message; 300 at most"`
+	Send        bool `json:"send,omitempty" doc:"really send the message to a webhook or to Kafka, which cannot be undone"`
+}
+
+// Bounds of a dry run.
+const (
+	MaxSample      = 4 << 20 // bytes of a payload
+	MaxLiveSeconds = 300
+)
+
+// Sample is the message of a dry run.
+type Sample struct {
+	Topic       string      `json:"topic"`
+	Payload     []byte      `json:"payload,omitempty"`
+	Client      string      `json:"client,omitempty"`
+	ContentType string      `json:"content_type,omitempty"`
+	Properties  [][2]string `json:"properties,omitempty" doc:"user properties, as pairs of name and value"`
+	Birth       []byte      `json:"birth,omitempty" doc:"Sparkplug B: the payload of the birth that came before this data message"`
+}
+
+// Trial is what a node found when it logged in at a connector's target.
+type Trial struct {
+	Node  string `json:"node"`
+	Found string `json:"found"`
+
+	// The rest is about the message, if one was asked for.
+	Sample   *Sample `json:"sample,omitempty"`
+	Filtered bool    `json:"filtered,omitempty"`
+	// Rows are the first rows of the mapping, as objects. RowCount counts them all.
+	Rows       []json.RawMessage `json:"rows,omitempty"`
+	RowCount   int               `json:"row_count,omitempty"`
+	Unreadable []Unreadable      `json:"unreadable,omitempty"`
+	// Written are the first rows that the target stored before the rollback, or requests or records.
+	Written []string `json:"written,omitempty"`
+	// Rejected says why the message would be set aside, and Problem why the connector would not run.
+	Rejected string `json:"rejected,omitempty"`
+	Problem  string `json:"problem,omitempty"`
+}
+
+// Unreadable counts the values of one field that a mapping could not read, and describes the last.
+type Unreadable struct {
+	Field   string    `json:"field"`
+	Count   int64     `json:"count"`
+	Reason  string    `json:"reason"`
+	Example string    `json:"example,omitempty"` // quoted and cut short; empty if the value was missing
+	Topic   string    `json:"topic"`
+	At      time.Time `json:"at"`
+}

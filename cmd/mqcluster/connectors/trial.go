@@ -1,0 +1,161 @@
+package connectors
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/admin/connector"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/verb"
+)
+
+// dryRun has the flags of connector set --dry-run.
+type dryRun struct {
+	on, live, send       bool
+	wait                 time.Duration
+	sample               connector.Sample
+	message, messageFile string
+	birthFile            string
+	properties           []string
+}
+
+func (d *dryRun) flags(r *verb.Remote, cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.BoolVar(&d.on, "dry-run", false, "log in at the other side and change nothing")
+	f.StringVar(&d.sample.Topic, "topic", "", "with --dry-run: try a message to this `TOPIC` and show its rows")
+	f.StringVar(&d.message, "message", "", "with --topic: the payload, as `TEXT`")
+	f.StringVar(&d.messageFile, "message-file", "", "with --topic: the `FILE` that holds the payload")
+	f.StringVar(&d.birthFile, "birth-file", "", "with --topic: the `FILE` that holds the Sparkplug birth before the message")
+	f.StringVar(&d.sample.Client, "client", "", "with --topic: the publisher's client `ID`")
+	f.StringVar(&d.sample.ContentType, "content-type", "", "with --topic: the content `TYPE`")
+	f.StringArrayVar(&d.properties, "property", nil, "with --topic: a user property as `NAME=VALUE`; may be repeated")
+	f.BoolVar(&d.live, "live", false, "with --dry-run: try the next message that is published")
+	f.DurationVar(&d.wait, "wait", time.Minute, "with --live: how long to wait for it")
+	f.BoolVar(&d.send, "send", false, "with --topic or --live: really send the message to the webhook or to Kafka")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if d.live {
+			r.Timeout += d.wait
+		}
+		return d.check(cmd)
+	}
+}
+
+func (d *dryRun) check(cmd *cobra.Command) error {
+	given := cmd.Flags().Changed
+	for _, pair := range [][2]string{
+		{"message", "topic"}, {"message-file", "topic"}, {"birth-file", "topic"},
+		{"client", "topic"}, {"content-type", "topic"}, {"property", "topic"}, {"wait", "live"},
+	} {
+		if given(pair[0]) && !given(pair[1]) {
+			return verb.Usagef("--%s needs --%s", pair[0], pair[1])
+		}
+	}
+	switch {
+	case !d.on && (given("topic") || d.live || d.send):
+		return verb.Usagef("--topic, --live and --send need --dry-run")
+	case given("topic") && d.sample.Topic == "":
+		return verb.Usagef("--topic is empty: write the topic of the message")
+	case d.wait < time.Second || d.wait > connector.MaxLiveSeconds*time.Second:
+		return verb.Usagef("--wait is %v: write a time from 1s to 5m", d.wait)
+	}
+	for _, property := range d.properties {
+		name, value, ok := strings.Cut(property, "=")
+		if !ok {
+			return verb.Usagef("--property is %.80q: write NAME=VALUE", property)
+		}
+		d.sample.Properties = append(d.sample.Properties, [2]string{name, value})
+	}
+	if err := verb.Exclusive(cmd, false, "topic", "live"); err != nil {
+		return err
+	}
+	return verb.Exclusive(cmd, false, "message", "message-file")
+}
+
+func (d *dryRun) run(ctx context.Context, r *verb.Remote, c *admin.Client, file connector.Request) (err error) {
+	q := connector.TrialRequest{Name: file.Name, Request: file, Send: d.send}
+	if d.live {
+		q.LiveSeconds = int(d.wait / time.Second)
+	} else if d.sample.Topic != "" {
+		q.Sample = &d.sample
+		if q.Sample.Payload, err = readPayload(d.messageFile, []byte(d.message)); err != nil {
+			return err
+		}
+		if q.Sample.Birth, err = readPayload(d.birthFile, nil); err != nil {
+			return err
+		}
+	}
+	t, err := c.TryConnector(ctx, q)
+	switch err := r.Show(t, err, func() { d.print(r.Out, &t) }); {
+	case err != nil:
+		return err
+	case t.Problem != "":
+		return fmt.Errorf("connector %s would not run on node %s: %s", q.Name, t.Node, t.Problem)
+	case t.Rejected != "":
+		return fmt.Errorf("the message would be rejected: %s", t.Rejected)
+	}
+	return nil
+}
+
+// readPayload reads a file as bytes: a byte order mark or a NUL in it may be what is to be tried.
+func readPayload(path string, otherwise []byte) ([]byte, error) {
+	if path == "" {
+		return otherwise, nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, connector.MaxSample+1)) // the node says if it is too much
+}
+
+func (d *dryRun) print(out io.Writer, t *connector.Trial) {
+	line := func(label, format string, args ...any) {
+		fmt.Fprintf(out, "%-10s %s\n", label, verb.Printable(fmt.Sprintf(format, args...)))
+	}
+	if m := t.Sample; m != nil && utf8.Valid(m.Payload) {
+		line("message", "%s %s", m.Topic, verb.Shorten(string(m.Payload), 400))
+	} else if m != nil {
+		line("message", "%s (%d bytes)", m.Topic, len(m.Payload))
+	}
+	if t.Filtered {
+		line("filtered", "the mapping makes no row of it, so nothing would be written")
+	}
+	for _, row := range t.Rows {
+		line("row", "%s", row)
+	}
+	if more := t.RowCount - len(t.Rows); more > 0 {
+		line("", "and %d more", more)
+	}
+	for _, u := range t.Unreadable {
+		line("unreadable", "%s", describeUnreadable(u))
+	}
+	for _, written := range t.Written {
+		label := "written"
+		for text := range strings.Lines(written) {
+			line(label, "%s", strings.TrimSuffix(text, "\n"))
+			label = ""
+		}
+	}
+	switch {
+	case t.Problem != "":
+	case d.send && len(t.Written) > 0:
+		fmt.Fprintf(out, "Node %s %s. The connector was not set.\n", t.Node, verb.Printable(t.Found))
+	default:
+		fmt.Fprintf(out, "Node %s %s. Nothing was changed.\n", t.Node, verb.Printable(t.Found))
+	}
+}
+
+func describeUnreadable(u connector.Unreadable) string {
+	if u.Example == "" {
+		return fmt.Sprintf("%d of %s, last on %s: %s", u.Count, u.Field, u.Topic, u.Reason)
+	}
+	return fmt.Sprintf("%d of %s, such as %s on %s: %s", u.Count, u.Field, u.Example, u.Topic, u.Reason)
+}
