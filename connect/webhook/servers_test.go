@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
-	"net/http"
-	"net/url"
 	"strings"
 	"testing"
 
@@ -40,48 +38,9 @@ func TestTinyproxy(t *testing.T) {
 	}
 }
 
-const influxConfiguration = `reporting-disabled = true
-reporting-enabled = false
-bind-address = "SPARE"
-[meta]
-dir = "DIR/meta"
-[data]
-dir = "DIR/data"
-wal-dir = "DIR/wal"
-[monitor]
-store-enabled = false
-[http]
-bind-address = "ADDRESS"
-`
-
-// query returns the rows of an answer, each as JSON.
-func query(t *testing.T, address, q string) (rows []string) {
-	t.Helper()
-	answer, err := http.PostForm("http://"+address+"/query?db=plant", url.Values{"q": {q}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer answer.Body.Close()
-	var said struct {
-		Results []struct {
-			Error  string
-			Series []struct{ Values []json.RawMessage }
-		}
-	}
-	if err := json.NewDecoder(answer.Body).Decode(&said); err != nil || len(said.Results) != 1 || said.Results[0].Error != "" {
-		t.Fatalf("%s: %+v, %v", q, said, err)
-	}
-	for _, series := range said.Results[0].Series {
-		for _, row := range series.Values {
-			rows = append(rows, string(row))
-		}
-	}
-	return rows
-}
-
 func TestInfluxDB(t *testing.T) {
 	t.Parallel()
-	address := daemon.Start(t, "influxd", influxConfiguration, "run", "-config")
+	address := daemon.InfluxDB(t)
 	check := func(t *testing.T, mapping, influx, fates string, pairs []string, q string, want ...string) error {
 		t.Helper()
 		s := sinktest.Spec(t, nil, "map: %s\nwebhook: {url: 'http://%s/write?db=plant', timeout: 1m, format: influx, batch: 100, influx: %s}", mapping, address, influx)
@@ -89,7 +48,7 @@ func TestInfluxDB(t *testing.T) {
 		if q == "" {
 			return err
 		}
-		if diff := cmp.Diff(want, query(t, address, q)); diff != "" {
+		if diff := cmp.Diff(want, daemon.InfluxQL(t, address, q)); diff != "" {
 			t.Error(diff)
 		}
 		return err
@@ -97,7 +56,7 @@ func TestInfluxDB(t *testing.T) {
 	if err := check(t, "{fields: {v: payload}}", "{}", "f", []string{"a", "1"}, ""); !strings.Contains(err.Error(), "database not found") {
 		t.Errorf("without the database: %v", err)
 	}
-	query(t, address, "CREATE DATABASE plant")
+	daemon.InfluxQL(t, address, "CREATE DATABASE plant")
 
 	t.Run("readings of one millisecond, sent twice", func(t *testing.T) {
 		for range 2 {
@@ -139,7 +98,7 @@ func TestInfluxDB(t *testing.T) {
 			want = append(want, fmt.Sprintf(`["2026-04-03T10:00:00.%sZ",null,%s]`, strings.TrimRight(fmt.Sprintf("%09d", 2*i+2), "0"), stored))
 		}
 		_ = check(t, "{fields: {'a tag': payload.tag, 'x,y=z': payload.text}}", "{measurement: 'odd, name', tags: [a tag]}", "ddddddddddrdrd", pairs, `SELECT "a tag", "x,y=z" FROM "odd, name"`, want...)
-		if got := query(t, address, "SHOW MEASUREMENTS WITH MEASUREMENT =~ /other/"); got != nil {
+		if got := daemon.InfluxQL(t, address, "SHOW MEASUREMENTS WITH MEASUREMENT =~ /other/"); got != nil {
 			t.Errorf("a value became a point: %v", got)
 		}
 	})
