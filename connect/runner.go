@@ -212,6 +212,8 @@ func (m *Manager) openSink(ctx context.Context, s *spec.Spec) (sink.Target, erro
 
 // tryTarget is the dry run of each kind of connector. sink.Trial says what it does with the samples.
 func (m *Manager) tryTarget(ctx context.Context, s *spec.Spec, samples []sink.Message, send bool) (t sink.Trial, err error) {
+	// All samples have the same place, and a receiver must not take one that is sent for a repeat.
+	ownSource := time.Now().UnixMicro()
 	switch {
 	case s.MQTT != nil:
 		t.Found, err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.name(), Move: m.moveOf(s.Name)}).Try(ctx)
@@ -220,10 +222,10 @@ func (m *Manager) tryTarget(ctx context.Context, s *spec.Spec, samples []sink.Me
 		return postgres.Try(ctx, s, m.source, samples)
 
 	case s.Kafka != nil:
-		return kafka.Try(ctx, s.Kafka, m.source, samples, send)
+		return kafka.Try(ctx, s.Kafka, ownSource, samples, send)
 
 	default:
-		return webhook.Try(ctx, s, m.source, samples, send)
+		return webhook.Try(ctx, s, ownSource, samples, send)
 	}
 	return t, err
 }
