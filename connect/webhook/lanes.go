@@ -41,7 +41,7 @@ func (h *Hook) Write(ctx context.Context, batch []sink.Message) error {
 	ready, replies := h.lanes(batch), make(chan reply)
 	began, failed, settled, flying := time.Now(), len(batch), false, 0
 	for {
-		for flying < h.parallel && len(ready) > 0 && ready[0].todo[0] < failed && (!settled || time.Since(began) < h.turn) {
+		for flying < h.width && len(ready) > 0 && ready[0].todo[0] < failed && (!settled || time.Since(began) < h.turn) {
 			l := ready[0]
 			ready, flying = ready[1:], flying+1
 			messages := l.next(batch)
@@ -65,7 +65,7 @@ func (h *Hook) Write(ctx context.Context, batch []sink.Message) error {
 				failed = min(failed, l.todo[0])
 				continue
 			}
-			settled, l.todo = true, l.todo[r.n:]
+			settled, h.width, l.todo = true, h.parallel, l.todo[r.n:]
 			if r.err == nil {
 				l.size = min(2*l.size, h.batch)
 			}

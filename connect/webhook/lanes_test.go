@@ -37,7 +37,10 @@ func TestRequestsAreParallel(t *testing.T) {
 			if n := flying.Add(1); n > parallel {
 				t.Errorf("%d requests at once", n)
 			}
-			if arrived.Add(1) == parallel {
+			switch arrived.Add(1) {
+			case 1:
+				return // the first goes alone
+			case 1 + parallel:
 				close(all)
 			}
 			select {
@@ -130,6 +133,7 @@ func TestPoisonComesFirst(t *testing.T) {
 	for _, keys := range []string{"batch: 6", "parallel: 2", "batch: 3, parallel: 2"} {
 		_ = write(t, sinktest.Spec(t, nil, "webhook: {url: '%s', %s}", srv.URL, keys), "ddddf-", pairs...)
 	}
+	_ = write(t, sinktest.Spec(t, nil, "webhook: {url: '%s', parallel: 2}", srv.URL), "f-", "a", "poison", "b", "1")
 }
 
 func TestBatchEndsAtItsSize(t *testing.T) {

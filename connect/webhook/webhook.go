@@ -33,6 +33,9 @@ type Hook struct {
 	batch, parallel int
 	turn            time.Duration
 	onlyProxy       bool // Open has not reached the server itself
+	// width is how many requests may be in flight: one until the oldest message is through. So a
+	// retry does not swamp a server that is down, nor pass for progress while that message blocks.
+	width int
 	// accepted is the Content-Type of the last request that the server took.
 	accepted atomic.Pointer[string]
 }
@@ -41,7 +44,7 @@ type Hook struct {
 // log from those of another.
 func Open(ctx context.Context, s *spec.Spec, source int64) (*Hook, error) {
 	w := s.Webhook
-	h := &Hook{spec: w, source: source, headers: w.SecretHeaders(), batch: max(w.Batch, 1), parallel: max(w.Parallel, 1), turn: turn}
+	h := &Hook{spec: w, source: source, headers: w.SecretHeaders(), batch: max(w.Batch, 1), parallel: max(w.Parallel, 1), width: 1, turn: turn}
 	settings, err := w.TLS()
 	if err != nil {
 		return nil, err
