@@ -121,7 +121,7 @@ func (p *points) received(m *sink.Message, row int) time.Time {
 
 // series is the measurement with the tags.
 func (p *points) series(m *sink.Message, row mapping.Row) (string, error) {
-	series := p.measurement
+	series := []byte(p.measurement)
 	for _, name := range p.tags {
 		text := m.Topic
 		if !p.topicTag {
@@ -137,10 +137,10 @@ func (p *points) series(m *sink.Message, row mapping.Row) (string, error) {
 			return "", fmt.Errorf("the tag %s is %.80q: line protocol cannot have a backslash at the end, or before a comma, a blank or =", name, text)
 		}
 		if text != "" {
-			series += "," + p.escapeKey.Replace(name) + "=" + p.escapeKey.Replace(text)
+			series = fmt.Appendf(series, ",%s=%s", p.escapeKey.Replace(name), p.escapeKey.Replace(text))
 		}
 	}
-	return series, nil
+	return string(series), nil
 }
 
 func (p *points) fields(row mapping.Row) (all []field, err error) {
