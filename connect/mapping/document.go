@@ -70,7 +70,7 @@ func laxDocument(text string) document {
 func replaceWords(text string, replace func(word string) string) string {
 	var b strings.Builder
 	for text != "" {
-		n := 1
+		var n int
 		if text[0] == '"' {
 			n = quotedLength(text)
 		} else if n = strings.IndexAny(text, "\"{}[],: \t\r\n"); n < 0 {

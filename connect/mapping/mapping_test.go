@@ -111,6 +111,8 @@ func TestRows(t *testing.T) {
 		{`{each: payload.v, fields: {v: item}}`, `{"v":3}`, `rejected: each: "{\"v\":3}": the payload has no array or object there`},
 
 		{`{when: payload.h != payload.h, fields: {i: {expr: payload.i < 0}}}`, `{"h":NaN,"i":-Infinity}`, `{"i":true}`},
+		{`when: payload != "" && any(payload.alarms, .level >= 2)`, ``, `filtered`},
+		{`when: payload != "" && any(payload.alarms, .level >= 2)`, `{"alarms":[{"level":1},{"level":2}]}`, `passed`},
 		{`when: payload.t > 20`, `{"t":21}`, `passed`},
 		{`when: payload.t > 20`, `{"t":19.5}`, `filtered`},
 		{`when: (payload.t ?? 0) > 20`, `{}`, `filtered`},
@@ -203,6 +205,18 @@ func TestASinkConvertsToItsOwnTypes(t *testing.T) {
 	}
 	if _, err := row.Get("time").As(Bool); err == nil {
 		t.Error("a required value that cannot be converted does not reject the message")
+	}
+}
+
+func TestPayloadPathTakesAnyKey(t *testing.T) {
+	for _, key := range []string{"a b", "v[0]", "@this", "#", "#(a)", "*", `a\`, `"`, "a|b", "{a}", "!true", "温度"} {
+		m, err := Compile(&Config{Fields: Fields{{Name: "v", From: PayloadPath("o", key)}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := result(m, fmt.Sprintf(`{"o":{"other":2,%q:1}}`, key)); got != `{"v":1}` {
+			t.Errorf("the key %s gives %s", key, got)
+		}
 	}
 }
 

@@ -127,11 +127,11 @@ func parsePath(text string) (string, error) {
 
 // PayloadPath returns the From of the value that is found by following keys, whatever they contain.
 func PayloadPath(keys ...string) string {
-	from := "payload"
+	parts := []string{"payload"}
 	for _, key := range keys {
-		from += "." + gjson.Escape(key)
+		parts = append(parts, gjson.Escape(key))
 	}
-	return from
+	return strings.Join(parts, ".")
 }
 
 // topicLevel counts from 1, or from -1 at the end.

@@ -40,13 +40,14 @@ func (t dataType) name() string {
 		"", "Int8", "Int16", "Int32", "Int64", "UInt8", "UInt16", "UInt32", "UInt64", "Float", "Double", "Boolean", "String", "DateTime",
 		"Text", "UUID", "DataSet", "Bytes", "File", "Template", "PropertySet", "PropertySetList",
 	}
-	switch {
-	case t <= arrayOffset:
-		return names[t]
-	case t <= arrayOffset+dateTimeType:
-		return names[t-arrayOffset] + "Array"
+	suffix := ""
+	if t > arrayOffset && t <= arrayOffset+dateTimeType {
+		t, suffix = t-arrayOffset, "Array"
 	}
-	return ""
+	if t >= dataType(len(names)) {
+		return ""
+	}
+	return names[t] + suffix
 }
 
 // width is the size of a number of the type, in bytes, and 0 for any other type.
