@@ -1,8 +1,13 @@
 package spec
 
 import (
+	"os"
+	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/connect/mapping"
+	"github.com/mqcluster/mqcluster/session"
 )
 
 func TestMapInAFile(t *testing.T) {
@@ -21,5 +26,25 @@ func TestMapInAFile(t *testing.T) {
 		if _, err := Parse([]byte(text)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
+	}
+}
+
+func TestTheManualsMessageGivesItsRow(t *testing.T) {
+	page, err := os.ReadFile("../../docs/mapping.md")
+	found := regexp.MustCompile("(?s)```yaml\n(.*?)```.*?--topic (\\S+).*?--message '(.*?)'.*?\n    row +(\\S+)").FindSubmatch(page)
+	if found == nil {
+		t.Fatalf("the page has no example: %v", err)
+	}
+	s, err := Parse(found[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, _ := mapping.Compile(s.Mapping()) // Parse has done so
+	out, rejected := m.Map(mapping.Input{Message: &session.Message{Topic: string(found[2]), Payload: found[3]}})
+	if len(out.Rows) != 1 {
+		t.Fatalf("got %d rows, %v", len(out.Rows), rejected)
+	}
+	if got := string(out.Rows[0].AppendJSON(nil)); got != string(found[4]) {
+		t.Errorf("got %s, want %s", got, found[4])
 	}
 }

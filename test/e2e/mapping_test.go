@@ -89,6 +89,7 @@ func TestMappingDryRun(t *testing.T) {
 	table, fresh := c.file("table.yaml", head+d.section(d.address, "r")), c.file("fresh.yaml", head+d.section(d.address, "fresh"))
 	down, web := c.file("down.yaml", head+d.section(freeAddress(t), "r")), c.file("web.yaml", head+"webhook: {url: "+hook.URL+"}")
 	spark := c.file("spark.yaml", "name: x\nfrom: [spBv1.0/#]\nmap: {sparkplug: true}\n"+d.section(d.address, "fresh"))
+	influx := c.file("influx.yaml", "name: x\nfrom: [spBv1.0/#]\nmap: {sparkplug: true}\nwebhook: {url: "+hook.URL+", format: influx, influx: {measurement: m, tags: [group_id, edge_node, device, metric]}}")
 	data := c.file("data.bin", string(sp.Payload(1766822400123, sp.Metric(sp.Alias(1), sp.Double(21.5)))))
 	birth := c.file("birth.bin", string(sp.Payload(1, sp.Metric(sp.Name("oven"), sp.Alias(1), sp.Type(10)))))
 	for _, tt := range []struct {
@@ -111,6 +112,7 @@ func TestMappingDryRun(t *testing.T) {
 		{web + ` --topic plant/a --message {"t":2} --send`, true, []string{"answered 200"}},
 		{spark + ` --topic spBv1.0/g/NDATA/n --message-file ` + data, false, []string{"alias 1 is unknown"}},
 		{spark + ` --topic spBv1.0/g/NDATA/n --message-file ` + data + " --birth-file " + birth, true, []string{`"metric":"oven","value":21.5`}},
+		{influx + ` --topic spBv1.0/g/NDATA/n --message-file ` + data + " --birth-file " + birth, true, []string{"metric=oven value=21.5 1766822400123000000"}},
 	} {
 		out, err := n.TryCLI("", append([]string{"connector", "set", "--dry-run"}, strings.Fields(tt.args)...)...)
 		for _, want := range tt.want {
