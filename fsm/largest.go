@@ -65,6 +65,17 @@ func (p *planner) total() ([]*logpb.Trim, error) {
 	if err != nil || !sure {
 		return nil, err
 	}
+	if p.seeks > 0 {
+		// All backlogs are measured. What is stored beyond them is acknowledged, and about to be collected.
+		owed := uint64(0)
+		for _, size := range p.longest {
+			owed += size
+		}
+		limit := lowered([2]uint64{p.limits.TotalMessages, p.limits.TotalBytes}[unit])
+		if excess = min(excess, owed-min(owed, limit)); excess == 0 {
+			return nil, nil
+		}
+	}
 	if level, ok := waterline(piles, excess); ok {
 		return p.lower(piles, level, unit, reason)
 	}
@@ -86,6 +97,7 @@ type pile []queued
 // many to measure and one of the others may be larger; the next Plan knows more.
 func (p *planner) piles(unit int) (all []pile, sure bool, err error) {
 	var bounds []queued
+	p.longest = map[*filter]uint64{}
 	p.v.table.sessions.Range(func(_, x any) bool {
 		if s := x.(*sess); s.owed() {
 			list := s.subs.Load()
@@ -128,6 +140,7 @@ func (p *planner) weigh(q *queued, unit int) (most *filter, err error) {
 			return nil, err
 		}
 		size := newest - min(newest, passed[unit])
+		p.longest[n.filter] = max(p.longest[n.filter], size)
 		if q.size += size; size > largest {
 			most, largest = n.filter, size
 		}
@@ -138,7 +151,7 @@ func (p *planner) weigh(q *queued, unit int) (most *filter, err error) {
 }
 
 // waterline returns the size to which the largest piles are cut so that they give up the excess. There
-// is none if the excess is spread over very many piles of about the same size.
+// is none if the excess is spread over very many backlogs of about the same size.
 func waterline(piles []pile, excess uint64) (level uint64, ok bool) {
 	sum := uint64(0)
 	for i, h := range piles {
@@ -153,8 +166,7 @@ func waterline(piles []pile, excess uint64) (level uint64, ok bool) {
 			return next, freed >= excess/2
 		}
 	}
-	// The rest of the excess is acknowledged already, and about to be collected.
-	return math.MaxUint64, true
+	return 0, false
 }
 
 // lower cuts every backlog that is above a level.
@@ -168,7 +180,7 @@ func (p *planner) lower(piles []pile, level uint64, unit int, reason uint32) (ou
 			return nil, err
 		}
 		for _, q := range h {
-			if q.s.at() >= to {
+			if q.size <= level || q.s.at() >= to {
 				continue
 			}
 			end, err := p.passed(q.subs, to)

@@ -284,6 +284,43 @@ func TestManyEqualBacklogs(t *testing.T) {
 	r.wantQueue("c399", "x")
 }
 
+// Sessions that share most of their backlog also hold messages of their own, which count.
+func TestSharedBacklogsWithOwnParts(t *testing.T) {
+	r := newSinkTape(t, Level)
+	for i := range 100 {
+		r.away(fmt.Sprint("c", i), "all", fmt.Sprint("t", i))
+		r.send(fmt.Sprint("t", i), 1, "1", "2")
+	}
+	r.send("all", 1, "1", "2", "3")
+	r.set("queue.total_messages", "100")
+	r.store.gc = newCollector(r.store)
+	for trims, trimmer := 1, r.store.NewTrimmer(); trims > 0; trims, _ = r.plan(trimmer) {
+		if err := r.store.gc.round(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if messages, _, _ := r.store.Stored(); messages > 100 || messages < 90 {
+		t.Errorf("%d messages are left", messages)
+	}
+}
+
+// Messages that are acknowledged and not yet collected push out nothing.
+func TestGarbageIsNoBacklog(t *testing.T) {
+	r := newSinkTape(t, Level)
+	r.set("queue.total_messages", "10")
+	r.away("valve", "cmd")
+	r.admin("a", sinkOf("k", "a"))
+	r.send("cmd", 1, "open")
+	at := r.send("a", 1, slices.Repeat([]string{"reading"}, 20)...)
+	if err := newCollector(r.store).adopt(); err != nil {
+		t.Fatal(err)
+	}
+	r.acknowledge(r.run(), at[19])
+	if trims, _ := r.plan(r.store.NewTrimmer()); trims > 0 {
+		t.Error("the valve loses its command")
+	}
+}
+
 // The counts follow a model through any order of edits, trims, settlements, retries and lost nodes,
 // on a store that collects and on one that does not.
 func TestLedgerFollowsAModel(t *testing.T) {

@@ -86,6 +86,8 @@ type planner struct {
 	// cuts are the positions to trim to of sessions with one filter: they are the
 	// same for all that are over.
 	cuts map[*filter]session.Pos
+	// longest is the size of the longest backlog on each filter, as far as piles has measured.
+	longest map[*filter]uint64
 }
 
 func (p *planner) close() error {
