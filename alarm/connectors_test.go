@@ -1,0 +1,36 @@
+package alarm
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/admin/connector"
+)
+
+func TestConnectorAlarms(t *testing.T) {
+	now := time.Now()
+	running := connector.Run{State: connector.Running}
+	for name, c := range map[string]struct {
+		state connector.State
+		want  []string
+	}{
+		"well":         {connector.State{Run: running, Counts: &connector.Counts{Dropped: 5}}, nil},
+		"briefly down": {connector.State{Run: connector.Run{State: connector.Waiting, Since: now}}, nil},
+		"rejecting":    {connector.State{Run: connector.Run{State: connector.Waiting, Since: now, Rejecting: true}}, []string{"warning connector_waiting"}},
+		"paused":       {connector.State{Run: connector.Run{State: connector.Paused}, Backlog: 1, Oldest: now.Add(-time.Hour)}, []string{"warning connector_paused"}},
+		"dropping":     {connector.State{Run: running, Refused: 1, Counts: &connector.Counts{LastDrop: now}}, []string{"warning connector_refused", "critical connector_dropping"}},
+		"dropped once": {connector.State{Run: running, Counts: &connector.Counts{LastDrop: now.Add(-connectorDrops)}}, nil},
+	} {
+		var got []string
+		o := &admin.Overview{At: now}
+		o.Connectors = []connector.State{c.state}
+		for _, a := range connectorAlarms(o) {
+			got = append(got, a.Level+" "+a.Kind)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
