@@ -88,7 +88,9 @@ func TestConnectorQueueEdits(t *testing.T) {
 	p.pubMany(200, 300, queueNumbers("plant/a/temp"))
 	d.start()
 	c.editQueueConnector("h", "from: [plant/b, plant/+]\n%s", d.section(d.address, "h"))
-	c.awaitConnector("h", func(s connectorState) bool { return s.State == "waiting" && strings.Contains(s.Problem, "no partition") })
+	c.awaitConnector("h", func(s connectorState) bool {
+		return s.State == "waiting" && strings.Contains(s.Problem, "no partition")
+	})
 	d.psql("CREATE TABLE h1 PARTITION OF h (CONSTRAINT wrong CHECK (client = 'nobody')) FOR VALUES FROM (MINVALUE) TO (MAXVALUE)")
 	c.awaitQueueRejecting("h")
 	says(t, n.CLI("status"), "every message is rejected", "wrong", "300 messages wait", "connector skip h")
