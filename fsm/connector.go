@@ -91,7 +91,10 @@ func (a *applier) connectorPut(c *logpb.ConnectorPut, at session.Pos) error {
 	}
 	rec := &logpb.Connector{Put: c, Version: uint64(at), Stamp: a.stamp, Paused: old.GetPaused(), Formers: a.formerSpecs(old, c, at)}
 	if was := old.GetRemote(); was != nil {
-		rec.Remote = &logpb.Remote{Filters: was.Filters} // it may lead to another cluster now
+		rec.Remote = &logpb.Remote{Filters: was.Filters, Restore: was.Restore} // it may lead to another cluster now
+		if slices.EqualFunc(old.Put.Subscriptions, c.Subscriptions, func(a, b *logpb.Subscription) bool { return proto.Equal(a, b) }) {
+			rec.Remote.RetainedUpTo = was.RetainedUpTo
+		}
 	}
 	a.putConnector(rec)
 	a.reviseBirths(c.Name, c, at)

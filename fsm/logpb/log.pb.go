@@ -4801,9 +4801,12 @@ func (x *Retry) GetStays() bool {
 
 // Remote is what a bridge has to remember of the other broker.
 type Remote struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // its name, if it is an mqcluster
-	Filters       []string               `protobuf:"bytes,2,rep,name=filters,proto3" json:"filters,omitempty"` // that were subscribed to there
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Cluster string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"` // its name, if it is an mqcluster
+	Filters []string               `protobuf:"bytes,2,rep,name=filters,proto3" json:"filters,omitempty"` // that were subscribed to there
+	// From feature level 15. It has the retained messages of QoS 0 up to this position.
+	RetainedUpTo  uint64 `protobuf:"varint,50,opt,name=retained_up_to,json=retainedUpTo,proto3" json:"retained_up_to,omitempty"`
+	Restore       bool   `protobuf:"varint,51,opt,name=restore,proto3" json:"restore,omitempty"` // it has lost its session, and is owed all retained messages
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4850,6 +4853,20 @@ func (x *Remote) GetFilters() []string {
 		return x.Filters
 	}
 	return nil
+}
+
+func (x *Remote) GetRetainedUpTo() uint64 {
+	if x != nil {
+		return x.RetainedUpTo
+	}
+	return 0
+}
+
+func (x *Remote) GetRestore() bool {
+	if x != nil {
+		return x.Restore
+	}
+	return false
 }
 
 // Trim gives up the oldest messages of queues that are over a limit. The leader
@@ -7215,10 +7232,12 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05Retry\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x123\n" +
 	"\amessage\x18\x02 \x01(\v2\x19.mqcluster.log.v1.DepositR\amessage\x12\x14\n" +
-	"\x05stays\x18\x03 \x01(\bR\x05stays\"<\n" +
+	"\x05stays\x18\x03 \x01(\bR\x05stays\"|\n" +
 	"\x06Remote\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
-	"\afilters\x18\x02 \x03(\tR\afilters\"\x85\x01\n" +
+	"\afilters\x18\x02 \x03(\tR\afilters\x12$\n" +
+	"\x0eretained_up_to\x182 \x01(\x04R\fretainedUpTo\x12\x18\n" +
+	"\arestore\x183 \x01(\bR\arestore\"\x85\x01\n" +
 	"\x04Trim\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\rR\x06reason\x129\n" +
 	"\bsessions\x18\x02 \x03(\v2\x1d.mqcluster.log.v1.SessionTrimR\bsessions\x12\x10\n" +
