@@ -19,8 +19,6 @@ import (
 // packets unread for as long as it likes. It is sent no message of QoS 1 or 2 before SetWindow.
 type Door struct {
 	net.Conn
-	// SpareID is a packet id that no message has before SetWindow.
-	SpareID uint16
 	// Cursor returns the session's cursor in the log. If it is set before SetWindow, messages that
 	// the queue gave up after they were read into memory are not sent.
 	Cursor func() session.Pos
@@ -58,9 +56,6 @@ func (b *Broker) OpenDoor(ctx context.Context, name string, version uint64, orig
 		d.received = r.Claim.Received
 	})
 	if c.in.connected = err == nil; c.in.connected {
-		c.mu.Lock()
-		d.SpareID = c.out.nextID()
-		c.mu.Unlock()
 		err = c.start(nil)
 	}
 	if err != nil {
@@ -89,6 +84,17 @@ func (d *Door) SentAway() bool {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
 	return d.c.out.end.reason != 0
+}
+
+// SpareIDs returns packet ids that no message has before SetWindow.
+func (d *Door) SpareIDs(n int) []uint16 {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	ids := make([]uint16, n)
+	for i := range ids {
+		ids[i] = d.c.out.nextID()
+	}
+	return ids
 }
 
 // MaxPacket is the size of the largest packet that may be written.

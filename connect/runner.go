@@ -17,6 +17,7 @@ import (
 	"github.com/mqcluster/mqcluster/connect/webhook"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/session"
 )
 
 // The pause before the next try doubles from the first to the longest. A target that asks for a
@@ -61,7 +62,7 @@ func (r *runner) record() *logpb.Connector { return r.m.Store.Connectors()[r.nam
 func (r *runner) run(ctx context.Context) {
 	isSink := r.m.specOf(r.record()).MQTT == nil
 	for r.stopping.Err() == nil {
-		door, err := r.m.Broker.OpenDoor(ctx, r.name, r.version, isSink)
+		door, err := r.m.Broker.OpenDoor(ctx, r.name, r.version, true)
 		if err != nil {
 			r.status.log.Debug("a connector is left to another node", "err", err)
 			return
@@ -175,7 +176,9 @@ func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 		ClientID: r.m.bridgeClient(s.Name),
 		Refuse:   r.refuse, Rejecting: r.status.rejecting, Formers: formerRules(r.record()),
 		Carried: r.carried, Ready: r.opened, Move: r.move,
-		Known: func() *logpb.Remote { return r.record().GetRemote() },
+		Store: r.m.Store, SetAt: session.Pos(r.version), Lost: r.status.sessionLost,
+		KeepsProgress: func() bool { return r.m.Cluster.Reached(fsm.LevelQueues) },
+		Known:         func() *logpb.Remote { return r.record().GetRemote() },
 		Remember: func(ctx context.Context, remote *logpb.Remote) error {
 			return r.note(ctx, &logpb.ConnectorNote{Remote: remote})
 		},
@@ -216,7 +219,7 @@ func (m *Manager) tryTarget(ctx context.Context, s *spec.Spec, samples []sink.Me
 	ownSource := time.Now().UnixMicro()
 	switch {
 	case s.MQTT != nil:
-		t.Found, err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.name(), Move: m.moveOf(s.Name)}).Try(ctx)
+		t.Found, err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.name(), ClientID: m.bridgeClient(s.Name), Move: m.moveOf(s.Name)}).Try(ctx)
 
 	case s.Postgres != nil:
 		return postgres.Try(ctx, s, m.source, samples)

@@ -119,6 +119,16 @@ func (s *status) carried(w spec.Way) {
 	s.with(func() { s.run.In++ })
 }
 
+// sessionLost notes that the other broker of a bridge had no session for it any more.
+func (s *status) sessionLost() {
+	s.with(func() {
+		if time.Since(s.run.SessionLost) > time.Minute {
+			s.log.Warn("the other broker has lost the bridge's session and the messages that waited in it; retained messages are sent to it again")
+		}
+		s.run.SessionLost = time.Now()
+	})
+}
+
 func (s *status) setAside(n int) { s.with(func() { s.refused += int64(n); s.works() }) }
 
 // done counts the messages that need nothing more.

@@ -31,9 +31,10 @@ type Run struct {
 	State string    `json:"state"`
 	Since time.Time `json:"since,omitzero"` // in this state
 	// Problem is the last error, or, while it runs, why a part of it does not.
-	Problem   string    `json:"problem,omitempty"`
-	NextTry   time.Time `json:"next_try,omitzero"`
-	Rejecting bool      `json:"rejecting,omitempty" doc:"it waits because the target rejects every message"`
+	Problem     string    `json:"problem,omitempty"`
+	NextTry     time.Time `json:"next_try,omitzero"`
+	Rejecting   bool      `json:"rejecting,omitempty" doc:"it waits because the target rejects every message"`
+	SessionLost time.Time `json:"session_lost,omitzero" doc:"when a bridge last found that the other broker had lost its session"`
 	// Out and In count the messages since the node took the connector. Unqueued are those among Out
 	// that a sink would have missed while it did not run: of QoS 0, and outside its list qos0.
 	Out      int64   `json:"messages_out"`

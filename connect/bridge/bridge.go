@@ -10,12 +10,14 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/broker/peer"
 	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/session"
 )
 
 // Bridge is what stays the same from one connection to the next. It has one at a time.
@@ -42,8 +44,21 @@ type Bridge struct {
 	// Move is nil unless this is the bridge of a move.
 	Move *Move
 
-	suspect suspect
-	doubt   doubt
+	Store Store
+	// SetAt is where the log has this version of the connector.
+	SetAt session.Pos
+	// KeepsProgress reports whether all nodes know the fields of a Remote about retained values.
+	KeepsProgress func() bool
+	// Lost is called when the other broker has forgotten the bridge's session.
+	Lost func()
+
+	dialer     peer.Dialer // of a test; nil is Dial
+	suspect    suspect
+	doubt      doubt
+	relStrikes int // connections in a row that ended with an unanswered PUBREL
+	backlog    backlog
+	progress   progress
+	stalled    atomic.Bool // the last connection was stuck, and nothing was acknowledged since
 }
 
 const (
@@ -53,32 +68,17 @@ const (
 	newWindow = 200
 )
 
+var (
+	errLogin     = errors.New("the other broker refuses the login")
+	errNoConnack = errors.New("the other broker hangs up without an answer")
+)
+
 // link is a connection that the other broker has accepted.
 type link struct {
 	*peer.Conn
 	peer.Welcome
 	cluster string // of the other side, if it is one
 	hello   peer.Hello
-}
-
-// Try logs in under another client id, which leaves the bridge's session alone, and says what it
-// found. For a move it also sends test messages.
-func (b *Bridge) Try(ctx context.Context) (string, error) {
-	l, err := b.connect(ctx, peer.Stranger())
-	if err != nil {
-		return "", err
-	}
-	defer b.leave(ctx, l)
-	// A session that is present is the bridge's own, under the user's name: its packet ids are in use.
-	if b.Move != nil && !l.Present {
-		if err := proveOn(ctx, l, b.Spec.Topics); err != nil {
-			return "", err
-		}
-	}
-	if l.Version != codec.Version5 {
-		return "logged in with MQTT 3.1.1", nil
-	}
-	return "logged in with MQTT 5", nil
 }
 
 // leave ends a connection, and the session too if that login has made it.
@@ -112,10 +112,10 @@ func (b *Bridge) connect(ctx context.Context, h peer.Hello) (l *link, err error)
 		}
 	}
 	if _, refused := errors.AsType[peer.Reason](err); refused {
-		return nil, fmt.Errorf("the other broker refuses the login: %w", err)
+		return nil, fmt.Errorf("%w: %w", errLogin, err)
 	}
 	if errors.Is(err, io.EOF) {
-		return nil, errors.New("the other broker hangs up without an answer: it is not ready, wants TLS, does not allow the client_id, or needs connect_properties: false, or version: 3.1.1 and try_private: false")
+		return nil, fmt.Errorf("%w: it is not ready, wants TLS, does not allow the client_id, or needs connect_properties: false, or version: 3.1.1 and try_private: false", errNoConnack)
 	}
 	if err != nil {
 		return nil, err
@@ -182,7 +182,11 @@ func Dial(ctx context.Context, m *spec.MQTT) (net.Conn, error) {
 }
 
 func (b *Bridge) dial(ctx context.Context, version byte, h peer.Hello) (*link, error) {
-	conn, err := Dial(ctx, b.Spec)
+	dial := b.dialer
+	if dial == nil {
+		dial = func(ctx context.Context) (net.Conn, error) { return Dial(ctx, b.Spec) }
+	}
+	conn, err := dial(ctx)
 	if err != nil {
 		return nil, err
 	}

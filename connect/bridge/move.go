@@ -27,10 +27,10 @@ type Move struct {
 // moving is the state of one connection of such a bridge.
 type moving struct {
 	ended <-chan struct{}
-	// pings counts PINGREQs to the old broker, pongs those whose answer has passed the engine here.
-	pings, pongs atomic.Int64
-	received     atomic.Int64  // messages of QoS 1 and 2 from the old broker
-	lastID       atomic.Uint32 // of the newest message to it
+	// pongs counts the PINGREQs to the old broker whose answer has passed the engine here.
+	pongs    atomic.Int64
+	received atomic.Int64  // messages of QoS 1 and 2 from the old broker
+	lastID   atomic.Uint32 // of the newest message to it
 
 	testing sync.Mutex
 	test    atomic.Pointer[liveTest]
@@ -59,9 +59,8 @@ func (m *Move) Flush(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		settled := r.moving.received.Load() - int64(r.local.flights.pending())
-		// Any answer with this number is to a PINGREQ that was written from now on.
-		ticket := r.moving.pings.Add(1)
-		if err := r.link.Ping(); err != nil {
+		ticket, err := r.ping()
+		if err != nil {
 			return err
 		}
 		for answered := false; !answered; answered = r.moving.pongs.Load() >= ticket {
@@ -77,11 +76,6 @@ func (m *Move) Flush(ctx context.Context) error {
 			return nil
 		}
 	}
-}
-
-func (r *Relay) ping() error {
-	r.moving.pings.Add(1)
-	return r.link.Ping()
 }
 
 // pong sends the old broker's PINGRESP on through the engine, behind the messages that came before.

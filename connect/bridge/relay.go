@@ -5,14 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/broker/peer"
+	"github.com/mqcluster/mqcluster/connect/sink"
 	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/routing"
 	"github.com/mqcluster/mqcluster/session"
@@ -22,12 +24,44 @@ import (
 type Relay struct {
 	*Bridge
 	link          *link
-	door          *broker.Door
+	door          door
 	local, remote side
-	// answers are those of the other broker to what setUp asks.
-	answers chan []byte
-	freed   atomic.Int32 // packet ids, by setUp
-	moving  moving
+	outs          []session.Subscription // of the connector's session here
+	moving        moving
+
+	// Of setUp. spare are packet ids that are free until it returns.
+	spare            []uint16
+	filters          []string // that are or may be subscribed to at the other broker
+	problem          error
+	drained, flooded bool // flooded: its queue did not come to an end
+	step             atomic.Pointer[string]
+	ended            func() error
+	open             atomic.Bool // it has returned
+
+	// What the other broker sends, for setUp.
+	answers      chan []byte
+	resent       chan codec.AckPacket
+	ponged       chan struct{}
+	pings, pongs atomic.Int64
+	heard        atomic.Int64 // packets that take a place in its window
+	freed        atomic.Int32 // packet ids
+
+	resendsUpTo atomic.Uint64 // values of QoS 0 up to this position are left to resend
+	replay      replay
+	zero        zeroMark
+	copied      map[session.Pos]bool // see copiedBefore
+	downgrades  sync.Once
+}
+
+// door is what a relay needs of a broker.Door, whose messages begin with a codec.Origin.
+type door interface {
+	net.Conn
+	Context() context.Context
+	MaxPacket() int
+	SetWindow(int)
+	ReleaseIDs() error
+	SpareIDs(n int) []uint16
+	Queued(id uint16) session.Pos
 }
 
 // side is one end, with the messages that it was sent and has not taken yet.
@@ -57,16 +91,23 @@ func (b *Bridge) Connect(ctx context.Context) (*Relay, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Relay{Bridge: b, link: l, answers: make(chan []byte, 1)}, nil
+	return &Relay{
+		Bridge: b, link: l, outs: b.Spec.Subscriptions(spec.Out), copied: map[session.Pos]bool{}, zero: zeroMark{moved: make(chan struct{}, 1)},
+		answers: make(chan []byte, 1), resent: make(chan codec.AckPacket, l.Window), ponged: make(chan struct{}, 1),
+	}, nil
 }
 
 // Run relays until either side ends, and closes both. What was under way comes again from both
 // sessions with the next connection.
-func (r *Relay) Run(door *broker.Door) error {
+func (r *Relay) Run(door *broker.Door) error { return r.run(door) }
+
+func (r *Relay) run(door door) error {
 	ctx, cancel := context.WithCancelCause(door.Context())
 	defer cancel(nil)
 	r.door = door
 	r.beginDoubt()
+	r.resendsUpTo.Store(math.MaxUint64)
+	r.spare, r.ended = r.door.SpareIDs(r.link.Window), ctx.Err
 	r.local = side{Conn: peer.New(door, codec.Version5), way: spec.Out, name: "this cluster", mark: r.Cluster, maxPacket: door.MaxPacket()}
 	r.remote = side{Conn: r.link.Conn, way: spec.In, name: "the other broker", mark: r.markOf(r.link), maxPacket: r.link.MaxPacket}
 	r.remote.flights.setWindow = door.SetWindow
@@ -82,39 +123,50 @@ func (r *Relay) Run(door *broker.Door) error {
 		parts.Go(func() { cancel(r.pump(ctx, &r.remote, &r.local)) })
 		parts.Go(func() { cancel(r.tend(ctx)) })
 		parts.Go(func() { cancel(r.watchRejections(ctx)) })
+		parts.Go(func() { cancel(r.watch(ctx)) })
 	}
 	<-ctx.Done()
 	_, _ = door.Close(), r.link.Close()
 	parts.Wait()
-	err := context.Cause(ctx)
-	if r.suspect.ended(&r.remote.flights, err) {
-		return fmt.Errorf("%w: %w", ErrSuspect, err)
-	}
-	return err
+	return r.explain(context.Cause(ctx))
 }
 
-// tend sets the connection up and keeps it alive.
-func (r *Relay) tend(ctx context.Context) error {
-	problem, err := r.setUp(ctx)
-	if err != nil {
+// explain notes why a connection has ended, and adds what it was doing then.
+func (r *Relay) explain(err error) error {
+	if (errors.Is(err, errHungUp) || errors.Is(err, errStalled)) && r.remote.flights.awaitsPubcomp() {
+		r.relStrikes++
+	} else if r.relStrikes < strikesAlone {
+		r.relStrikes = 0
+	}
+	if step := r.step.Load(); step != nil && errors.Is(err, errHungUp) {
+		return fmt.Errorf("%w when it %s", err, *step)
+	}
+	if errors.Is(err, errStalled) {
+		r.stalled.Store(true)
+	}
+	if !r.suspect.ended(&r.remote.flights, err) {
 		return err
 	}
-	r.remote.flights.open(r.link.Window, r.suspect.alone())
+	if r.suspect.blamesBroker() {
+		return fmt.Errorf("%w on each of the last %d messages: check the permissions there, and try retain: false", err, sink.Streak)
+	}
+	return fmt.Errorf("%w: %w", ErrSuspect, err)
+}
+
+// tend sets the connection up and lets the queue flow.
+func (r *Relay) tend(ctx context.Context) error {
+	if err := r.setUp(ctx); err != nil {
+		return err
+	}
 	if r.Move != nil {
 		r.moving.ended = ctx.Done()
 		r.Move.relay.Store(r)
 		defer r.Move.relay.Store(nil)
 	}
-	r.Ready(problem)
-	for err == nil {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(r.link.KeepAlive / 2):
-			err = r.ping()
-		}
-	}
-	return err
+	r.Ready(r.problem)
+	r.remote.flights.open(r.link.Window, r.suspect.alone())
+	r.open.Store(true)
+	return r.confirmZeros(ctx)
 }
 
 // pump passes on what one side sends. What has come together goes as one write.
@@ -145,7 +197,9 @@ func (r *Relay) pump(ctx context.Context, from, to *side) error {
 			if err := to.write(out); err != nil {
 				return to.broke(err)
 			}
-			out = nil
+			if out = nil; from == &r.local {
+				r.zero.flushed()
+			}
 		}
 	}
 }
@@ -162,28 +216,32 @@ func (r *Relay) publish(ctx context.Context, out []byte, k packet, cut error) ([
 	if err := codec.ParsePublish(k.frame, k.from.Version, &p); err != nil {
 		return nil, fmt.Errorf("%s sent a broken message: %w", k.from.name, err)
 	}
-	came := &session.Message{Topic: string(p.Topic), Payload: p.Payload, Properties: p.Properties, QoS: p.QoS, Retain: p.Retain}
-	topic, _, wanted := r.Spec.Topics.Map(k.from.way, came.Topic)
-	if !wanted && k.from == &r.local {
-		topic, wanted = r.outTopic(came.Topic, p.PacketID)
-	}
-	if r.Move != nil {
-		held, err := r.holdsBack(k, &p, topic)
-		if err != nil {
+	var origin codec.Origin
+	if k.from == &r.local {
+		var err error
+		if origin, p.Properties, err = codec.CutOrigin(p.Properties); err != nil {
 			return nil, err
 		}
-		wanted = wanted && !held
+	} else if p.QoS > 0 {
+		r.heard.Add(1)
 	}
-	properties, fresh := marked(came, k.from.mark, k.to.mark)
-	if !wanted || !fresh {
+	came := &session.Message{Topic: string(p.Topic), Payload: p.Payload, Properties: p.Properties, QoS: p.QoS, Retain: p.Retain, Publisher: origin.Publisher}
+	m, err := r.crossing(k, &p, came, origin)
+	if err != nil {
+		return nil, err
+	}
+	if m == nil {
 		return out, k.from.settle(p.QoS, p.PacketID)
 	}
-	m := &session.Message{Topic: topic, Payload: p.Payload, Properties: properties}
-	o := codec.PublishOptions{QoS: p.QoS, Dup: p.Dup, Retain: p.Retain, PacketID: p.PacketID, Expiry: p.Expiry, HasExpiry: p.HasExpiry}
+	o := codec.PublishOptions{QoS: p.QoS, Dup: p.Dup, Retain: m.Retain, PacketID: p.PacketID, Expiry: p.Expiry, HasExpiry: p.HasExpiry}
+	if o.QoS == 2 && k.to == &r.remote && r.lowered(came.Topic) {
+		o.QoS = 1
+	}
 	unfit := cmp.Or(cut, k.to.fits(m, o))
-	if k.to == &r.remote {
-		o.Retain = o.Retain && !r.link.NoRetain
-		unfit = cmp.Or(unfit, r.suspect.convicts(came))
+	if unfit == nil && k.to == &r.remote {
+		if unfit = r.suspect.convictsQueued(came); unfit != nil && p.QoS == 2 {
+			r.remote.flights.end(p.PacketID) // it may be QoS 2 that the broker hangs up on
+		}
 	}
 	switch {
 	case unfit != nil:
@@ -191,12 +249,40 @@ func (r *Relay) publish(ctx context.Context, out []byte, k packet, cut error) ([
 			return nil, err
 		}
 		return out, k.from.settle(p.QoS, p.PacketID)
-	case p.QoS == 0:
+	case p.QoS > 0:
+		k.to.flights.add(p.PacketID, flight{Message: came, pos: origin.Pos, qos: o.QoS})
+	case k.to == &r.local || !r.stalled.Load(): // a write proves nothing about a stuck broker
 		r.Carried(k.from.way, came.Topic)
-	default:
-		k.to.flights.add(p.PacketID, came)
 	}
 	return codec.AppendPublish(out, k.to.Version, m, o), nil
+}
+
+// crossing returns a message as the other side is to get it, or nil if it stays on its side.
+func (r *Relay) crossing(k packet, p *codec.PublishPacket, came *session.Message, origin codec.Origin) (_ *session.Message, err error) {
+	topic, _, wanted := r.Spec.Topics.Map(k.from.way, came.Topic)
+	if !wanted && k.from == &r.local {
+		topic, wanted = r.outTopic(came.Topic, p.PacketID)
+	}
+	if r.Move != nil {
+		held, err := r.holdsBack(k, p, topic)
+		if err != nil {
+			return nil, err
+		}
+		wanted = wanted && !held
+	}
+	properties, fresh := marked(came, k.from.mark, k.to.mark)
+	v := passes
+	switch {
+	case !wanted || !p.Retain:
+	case k.from == &r.remote:
+		v, err = r.judgeIncoming(came, topic, !fresh)
+	case fresh:
+		v, err = r.judgeOutgoing(came, origin)
+	}
+	if err != nil || !wanted || !fresh || v == stays {
+		return nil, err
+	}
+	return &session.Message{Topic: topic, Payload: p.Payload, Properties: properties, Retain: p.Retain && v == passes}, nil
 }
 
 // fits says why a side would not take a message.
@@ -230,31 +316,56 @@ func (r *Relay) ack(ctx context.Context, out []byte, k packet) ([]byte, error) {
 		return nil, err
 	}
 	if a.Type == codec.TypePubrel {
-		k.to.flights.releasing(a.PacketID)
+		if k.from == &r.remote {
+			r.heard.Add(1)
+		}
+		if k.to == &r.remote && r.shunsPubrel() || !k.to.flights.releasing(a.PacketID) {
+			return out, k.from.Write(codec.AppendAck(nil, k.from.Version, codec.TypePubcomp, a.PacketID, 0))
+		}
 	}
 	if a.Type == codec.TypePubcomp && !k.from.flights.released(a.PacketID) {
 		r.freed.Add(1) // it answers setUp, and must not end a message that has the id by now
 		return out, nil
 	}
-	if a.Type == codec.TypePuback || a.Type == codec.TypePubrec {
-		switch m, reason := k.from.flights.remove(a.PacketID), peer.Reason(a.Reason); {
-		case m == nil:
-			// Mosquitto repeats PUBREC when it resumes a session. The message itself comes again
-			// as well, and is answered then.
-			return out, nil
-		case a.Reason == codec.ReasonQuotaExceeded:
-			return nil, fmt.Errorf("%s has no room for a message: %w", k.from.name, reason)
-		case a.Reason >= 0x80:
-			rejection := r.rejection(m, k.to.way, a.PacketID, fmt.Sprintf("%s answered: %v", k.from.name, reason))
-			if held, err := r.rejected(ctx, rejection, a.Type, a.PacketID); held || err != nil {
-				return out, err
-			}
-		default:
-			if k.from == &r.remote {
-				err = r.accepted(ctx)
-			}
-			r.Carried(k.to.way, m.Topic)
+	if a.Type != codec.TypePuback && a.Type != codec.TypePubrec {
+		return codec.AppendAck(out, k.to.Version, a.Type, a.PacketID, 0), nil
+	}
+	switch m, reason := k.from.flights.remove(a.PacketID), peer.Reason(a.Reason); {
+	case m.Message == nil:
+		// Mosquitto repeats PUBREC when it resumes a session. The message itself comes again
+		// as well, and is answered then.
+		return out, nil
+	case a.Reason == codec.ReasonQuotaExceeded:
+		return nil, fmt.Errorf("%s has no room for a message: %w", k.from.name, reason)
+	case m.resent:
+		offer(r.resent, a)
+		return out, nil
+	case a.Reason >= 0x80:
+		rejection := r.rejection(m.Message, k.to.way, a.PacketID, fmt.Sprintf("%s answered: %v", k.from.name, reason))
+		if held, err := r.rejected(ctx, rejection, a.Type, a.PacketID); held || err != nil {
+			return out, err
 		}
+	case k.from == &r.remote:
+		err = r.accepted(ctx)
+		a.Type = r.delivered(m, a)
+	default:
+		r.Carried(spec.In, m.Topic)
 	}
 	return codec.AppendAck(out, k.to.Version, a.Type, a.PacketID, 0), err
+}
+
+// delivered notes that the other broker has a message, and returns the packet that tells the engine.
+func (r *Relay) delivered(m flight, a codec.AckPacket) (kind byte) {
+	r.backlog.answered(m.pos)
+	r.stalled.Store(false)
+	if m.QoS == 2 && a.Type == codec.TypePuback {
+		r.remote.flights.end(a.PacketID)
+	}
+	if m.qos == 2 && a.Type == codec.TypePuback { // as RabbitMQ 3 does
+		r.downgrades.Do(func() {
+			r.Ready(errors.New("the other broker treats QoS 2 as QoS 1, so a message may arrive twice: write QoS 1 in the lines with out or both"))
+		})
+	}
+	r.Carried(spec.Out, m.Topic)
+	return codec.TypePuback + m.QoS - 1
 }

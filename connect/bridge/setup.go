@@ -1,10 +1,10 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -17,96 +17,253 @@ import (
 	"github.com/mqcluster/mqcluster/session"
 )
 
-// setUp brings the session at the other broker in line with the rules, before any message of
-// QoS 1 or 2 goes there. problem is what it refused; the rest works all the same.
-func (r *Relay) setUp(ctx context.Context) (problem, err error) {
-	was, subs := r.Known(), r.Spec.Subscriptions(spec.In)
-	now := &logpb.Remote{Cluster: r.link.cluster}
-	for _, s := range subs {
-		now.Filters = append(now.Filters, s.Filter)
+const (
+	answerTime = time.Minute
+	// ignoredTime is how long a broker that answers pings may take for a SUBSCRIBE of QoS 2 before it
+	// counts as one that ignores those, as AWS IoT does.
+	ignoredTime = 10 * time.Second
+	// drainTime bounds how long outgoing messages wait for incoming ones.
+	drainTime = 30 * time.Second
+)
+
+var errNoAnswer = errors.New("the other broker does not answer")
+
+// setUp brings the session at the other broker in line with the rules, before any queued message
+// goes there. What that broker refuses becomes r.problem; the rest works all the same.
+func (r *Relay) setUp(ctx context.Context) error {
+	was := r.Known()
+	lost := was != nil && !r.link.Present
+	if r.filters, r.drained = slices.Clone(was.GetFilters()), !r.link.Present; lost {
+		r.Lost()
+	}
+	r.progress.begin(was, lost)
+	if err := r.probeQoS2(ctx); err != nil {
+		return err
 	}
 	if was == nil && r.link.Present {
 		if err := r.freeIDs(ctx); err != nil {
-			return nil, err
-		}
-	}
-	for _, filter := range was.GetFilters() {
-		if slices.Contains(now.Filters, filter) {
-			continue
-		}
-		if _, err := r.await(ctx, codec.TypeUnsuback, r.link.Unsubscribe(r.door.SpareID, filter)); err != nil {
-			return nil, err
-		}
-	}
-	if was == nil || !proto.Equal(was, now) {
-		if err := r.Remember(ctx, now); err != nil {
-			return nil, err
-		}
-	}
-	// Each time: a session that is present may be one that was cut off before its SUBSCRIBE.
-	for _, s := range subs {
-		answer, err := r.await(ctx, codec.TypeSuback, r.link.Subscribe(r.door.SpareID, s))
-		if err != nil {
-			return nil, err
-		}
-		if qos, err := peer.Granted(answer); err != nil {
-			problem = fmt.Errorf("the other broker does not let it subscribe to %s: %w", s.Filter, err)
-		} else if qos < s.QoS {
-			problem = fmt.Errorf("the other broker grants QoS %d for %s, not %d", qos, s.Filter, s.QoS)
-		}
-	}
-	// A broker that hangs up after this has a reason in what comes next.
-	_, err = r.await(ctx, codec.TypePingresp, r.ping())
-	return problem, err
-}
-
-// freeIDs releases every packet id in a session that another bridge has left, such as an imported
-// or a removed one. An id that is still in use there would swallow a new message of QoS 2, and a
-// clean start would lose what waits.
-func (r *Relay) freeIDs(ctx context.Context) error {
-	if !slices.ContainsFunc(r.Spec.Subscriptions(spec.Out), func(s session.Subscription) bool { return s.QoS == 2 }) {
-		return nil
-	}
-	const step = 255 // brokers bound the answers that wait for a client
-	for id := 0; id < math.MaxUint16; {
-		var b []byte
-		for range step {
-			id++
-			b = codec.AppendAck(b, r.link.Version, codec.TypePubrel, uint16(id), 0)
-		}
-		if err := r.link.Write(b); err != nil {
 			return err
 		}
-		for int(r.freed.Load()) < id {
-			if _, err := r.await(ctx, codec.TypePingresp, r.ping()); err != nil {
-				return err
-			}
+	}
+	if err := r.subscribeAll(ctx, was); err != nil {
+		return err
+	}
+	if err := r.resend(ctx); err != nil {
+		return err
+	}
+	// A broker that hangs up after this has a reason in what comes next.
+	return r.roundTrip(ctx)
+}
+
+// remember puts the state of the other broker into the log, if it has changed.
+func (r *Relay) remember(ctx context.Context) error {
+	now := &logpb.Remote{Cluster: r.link.cluster, Filters: slices.Clone(r.filters)}
+	if r.KeepsProgress() {
+		now.RetainedUpTo, now.Restore = r.progress.upTo.Load(), r.progress.owesAll()
+	}
+	if was := r.Known(); was != nil && proto.Equal(was, now) {
+		return nil
+	}
+	return r.Remember(ctx, now)
+}
+
+// subscribeAll subscribes with each connection: a session that is present may be one whose first
+// connection was cut before its SUBSCRIBE. Old filters go last, so that an edit leaves no gap.
+func (r *Relay) subscribeAll(ctx context.Context, was *logpb.Remote) error {
+	groups := disjoint(r.Spec.Subscriptions(spec.In))
+	r.replay.known, r.replay.fresh = was != nil, was == nil || !r.link.Present
+	wanted, granted, err := r.subscribeGroups(ctx, groups, was.GetFilters())
+	if err != nil {
+		return err
+	}
+	for _, filter := range r.filters {
+		if slices.Contains(wanted, filter) {
+			continue
+		}
+		if _, err := r.await(ctx, codec.TypeUnsuback, answerTime, r.link.Unsubscribe(r.spare[0], filter)); err != nil {
+			return err
+		}
+	}
+	if r.filters = wanted; granted == 0 && len(r.outs) == 0 {
+		return r.problem // nothing could cross
+	}
+	if r.replay.expected() {
+		if _, err := r.drain(ctx); err != nil {
+			return err
+		}
+		r.replay.end()
+	}
+	return r.remember(ctx)
+}
+
+// subscribeGroups returns the filters that it asked for, and how many of them were granted.
+func (r *Relay) subscribeGroups(ctx context.Context, groups []group, had []string) (asked []string, granted int, err error) {
+	// The log has a filter before the other broker does, or it could be left behind there.
+	for _, g := range groups {
+		if asked = append(asked, g.Filter); !slices.Contains(r.filters, g.Filter) {
+			r.filters = append(r.filters, g.Filter)
+		}
+	}
+	if err := r.remember(ctx); err != nil {
+		return nil, 0, err
+	}
+	for _, g := range groups {
+		refusal, err := r.subscribe(ctx, g.Subscription, slices.Contains(had, g.Filter))
+		if err != nil {
+			return nil, 0, err
+		}
+		if refusal == nil {
+			granted++
+			continue
+		}
+		if r.problem = fmt.Errorf("the other broker does not let it subscribe to %s: %w", g.Filter, refusal); !g.isLine() {
+			r.problem = fmt.Errorf("%w; that filter joins overlapping lines, whose messages may now arrive twice", r.problem)
+		}
+		more, n, err := r.subscribeGroups(ctx, g.instead(), had)
+		if err != nil {
+			return nil, 0, err
+		}
+		asked, granted = append(asked, more...), granted+n
+	}
+	return asked, granted, nil
+}
+
+func (r *Relay) subscribe(ctx context.Context, s session.Subscription, had bool) (refusal, err error) {
+	old := r.link.Version != codec.Version5
+	had = had && r.link.Present
+	if had && s.QoS == 0 {
+		s.RetainHandling = 0 // nothing has waited for this subscription, so changes are fetched this way
+	}
+	if old || s.WantsRetained(had) {
+		if err := r.expectReplay(ctx, s.Filter); err != nil {
+			return nil, err
+		}
+	}
+	defer r.doing("was sent a subscription to " + s.Filter + ": check the permissions there, and the QoS")()
+	want, patience := s.QoS, answerTime
+	if s.QoS = min(s.QoS, r.link.MaxQoS); old && s.QoS == 2 {
+		patience = ignoredTime
+	}
+	answer, err := r.await(ctx, codec.TypeSuback, patience, r.link.Subscribe(r.spare[0], s))
+	if errors.Is(err, errNoAnswer) && patience == ignoredTime {
+		if err = r.roundTrip(ctx); err == nil && len(r.answers) == 0 {
+			s.QoS = 1
+			err = r.link.Subscribe(r.spare[0], s)
+		}
+		answer, err = r.await(ctx, codec.TypeSuback, answerTime, err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("subscribing to %s: %w", s.Filter, err)
+	}
+	qos, refusal := peer.Granted(answer)
+	if qos = min(qos, s.QoS); refusal == nil && qos < want {
+		r.problem = fmt.Errorf("the other broker grants QoS %d for %s, not %d", qos, s.Filter, want)
+	}
+	return refusal, nil
+}
+
+// expectReplay prepares for the retained messages that a SUBSCRIBE brings. They look like those that
+// have waited in the session, so those have to arrive first.
+func (r *Relay) expectReplay(ctx context.Context, filter string) error {
+	if err := r.drainOnce(ctx); err != nil {
+		return err
+	}
+	if !r.flooded {
+		r.replay.expect(filter)
+	}
+	return nil
+}
+
+func (r *Relay) drainOnce(ctx context.Context) error {
+	if r.drained {
+		return nil
+	}
+	empty, err := r.drain(ctx)
+	r.drained, r.flooded = true, !empty
+	return err
+}
+
+// drain waits until the other broker's queue for the bridge is empty, or drainTime is over. MQTT has
+// no packet for that, but a broker answers PINGREQ after all that its window let it send. A busy link
+// is never silent, so after a second it is enough that the window is far from full.
+func (r *Relay) drain(ctx context.Context) (empty bool, err error) {
+	// Two rounds, because the ping of one may overtake the acknowledgements that make room.
+	for began, calm := time.Now(), 0; calm < 2; {
+		if time.Since(began) > drainTime {
+			return false, nil
+		}
+		settled := r.heard.Load() - int64(r.local.flights.pending())
+		if err := r.roundTrip(ctx); err != nil {
+			return false, err
+		}
+		if n := r.heard.Load() - settled; n == 0 || time.Since(began) > time.Second && n <= int64(r.link.Window/2) {
+			calm++
+		} else {
+			calm = 0
+		}
+		time.Sleep(2 * time.Millisecond)
+	}
+	return true, nil
+}
+
+// doing names a step, for the error if the other broker hangs up before done is called.
+func (r *Relay) doing(step string) (done func()) {
+	r.step.Store(&step)
+	return func() {
+		if r.ended() == nil {
+			r.step.Store(nil)
+		}
+	}
+}
+
+// roundTrip returns when the other broker has answered a ping that was sent after the call.
+func (r *Relay) roundTrip(ctx context.Context) error {
+	ticket, err := r.ping()
+	if err != nil {
+		return r.remote.broke(err)
+	}
+	for late := time.After(answerTime); r.pongs.Load() < ticket; {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-late:
+			return errNoAnswer
+		case <-r.ponged:
 		}
 	}
 	return nil
 }
 
 // await returns the answer to a packet, unless sending it has failed.
-func (r *Relay) await(ctx context.Context, kind byte, sent error) ([]byte, error) {
-	for sent == nil {
+func (r *Relay) await(ctx context.Context, kind byte, patience time.Duration, sent error) ([]byte, error) {
+	for late := time.After(patience); sent == nil; {
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-time.After(time.Minute):
-			return nil, errors.New("the other broker does not answer")
+		case <-late:
+			return nil, errNoAnswer
 		case frame := <-r.answers:
 			if codec.FrameType(frame) == kind {
 				return frame, nil
 			}
 		}
 	}
-	return nil, r.remote.broke(sent)
+	return nil, cmp.Or(context.Cause(ctx), r.remote.broke(sent))
 }
 
-// answered passes a packet to setUp, which asks one thing at a time. Later ones are PINGRESP.
+// answered passes a packet to setUp, which asks one thing at a time.
 func (r *Relay) answered(frame []byte) {
+	if codec.FrameType(frame) == codec.TypePingresp {
+		r.pongs.Add(1)
+		offer(r.ponged, struct{}{})
+	} else {
+		offer(r.answers, frame)
+	}
+}
+
+func offer[T any](c chan<- T, v T) {
 	select {
-	case r.answers <- frame:
+	case c <- v:
 	default:
 	}
 }

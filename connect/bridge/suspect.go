@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/broker/codec"
 	"github.com/mqcluster/mqcluster/broker/peer"
+	"github.com/mqcluster/mqcluster/connect/sink"
 	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/session"
 )
@@ -46,12 +47,16 @@ type suspect struct {
 	mu      sync.Mutex
 	m       *session.Message
 	strikes int
+	streak  int // queued messages that were refused since the last acknowledgement
 }
 
 // ended notes how a connection ended, and reports whether it counts against a message.
 func (s *suspect) ended(f *flights, err error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if f.answered {
+		s.streak = 0
+	}
 	if f.answered || f.first != nil && !s.is(f.first) {
 		s.m, s.strikes = f.first, 0
 	}
@@ -72,6 +77,27 @@ func (s *suspect) alone() bool {
 	return s.strikes >= strikesAlone
 }
 
+// blamesBroker reports whether so many messages in a row were refused that the rest are to wait.
+func (s *suspect) blamesBroker() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.streak >= sink.Streak
+}
+
+// convictsQueued is convicts for a message that can wait.
+func (s *suspect) convictsQueued(m *session.Message) error {
+	if s.blamesBroker() {
+		return nil
+	}
+	err := s.convicts(m)
+	if err != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.streak++
+	}
+	return err
+}
+
 // convicts returns why m is not to be sent again, once.
 func (s *suspect) convicts(m *session.Message) error {
 	s.mu.Lock()
@@ -80,5 +106,9 @@ func (s *suspect) convicts(m *session.Message) error {
 		return nil
 	}
 	s.m, s.strikes = nil, 0
-	return fmt.Errorf("the other broker hung up each of %d times that it was sent this message: it may be too large, or not allowed", strikesRefused)
+	hint := ""
+	if m.Retain {
+		hint = "; if that broker retains nothing, set retain: false"
+	}
+	return fmt.Errorf("the other broker hung up each of %d times that it was sent this message: it may be too large, or not allowed%s", strikesRefused, hint)
 }

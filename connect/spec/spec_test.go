@@ -31,6 +31,9 @@ func TestExamples(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
+		if s.Login().CertFile != "" {
+			continue // its only secret is a key, and "hush" is none
+		}
 		s.Login().CAFile = ""
 		if err := s.Load(func(string) (string, error) { return "hush\n", nil }); err != nil {
 			t.Fatal(err)

@@ -76,6 +76,9 @@ func describe(r *verb.Remote, s *connector.State) {
 	} else if s.Problem != "" {
 		line("problem", "%s", s.Problem)
 	}
+	if !s.SessionLost.IsZero() {
+		line("session", "lost at the other broker, found %s: the messages that waited there are gone", verb.Stamp(s.SessionLost))
+	}
 	if s.Backlog == 0 {
 		line("behind", "nothing")
 	} else {
