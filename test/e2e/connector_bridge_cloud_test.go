@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -166,4 +167,38 @@ func TestConnectorBridgeWithoutQoS2(t *testing.T) {
 	})
 	c.setConnector("b", "mqtt: {%s[a/# both 1]}", keys)
 	far.wants("a/1=kept")
+}
+
+// TestConnectorBridgeStuck: a message that is never acknowledged is named, and can be set aside and retried.
+func TestConnectorBridgeStuck(t *testing.T) {
+	t.Parallel()
+	var mended atomic.Bool
+	deaf := bridgeServer(t, func(conn net.Conn) {
+		c := rawmqtt.New(conn, 5)
+		for p, err := c.Read(time.Minute); err == nil; p, err = c.Read(time.Minute) {
+			switch {
+			case p.Type == rawmqtt.CONNECT:
+				_ = c.Send(rawmqtt.ConnackPacket(5, true, 0))
+			case p.Type == rawmqtt.PINGREQ:
+				_ = c.Send(rawmqtt.Frame(rawmqtt.PINGRESP<<4, nil))
+			case p.Topic != "a/ignored" || mended.Load():
+				_ = c.Ack(p)
+			}
+		}
+	})
+	c := NewCluster(t, Options{Nodes: 1})
+	n := c.Nodes[0]
+	c.setConnector("b", "mqtt: {address: 'tcp://%s', window: 1, topics: [a/# out 1]}", deaf)
+	p := speaker(t, n.Plain)
+	p.Pub("a/ignored", 1, false, "1")
+	p.Pub("a/behind", 1, false, "2")
+	if long() { // it takes 15 s; package bridge tests it on a fake clock
+		c.awaitConnector("b", func(s connectorState) bool { return s.State == "waiting" && strings.Contains(s.Problem, "a/ignored") })
+	}
+	n.CLI("connector", "skip", "b")
+	c.wantQueueCounts("b", queueCounts{Delivered: 1, Rejected: 1})
+	mended.Store(true)
+	n.CLI("connector", "refused", "b", "--retry")
+	c.wantQueueCounts("b", queueCounts{Delivered: 2})
+	c.drained("b")
 }
