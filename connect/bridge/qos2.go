@@ -21,11 +21,11 @@ const noQoS2 = "was asked whether it supports QoS 2: if that repeats, write QoS 
 
 // probeQoS2 sends a PUBREL that releases nothing. A broker of 3.1.1 cannot say that it lacks QoS 2, and
 // hangs up on such a packet. Without this it would hang up on each message, and each would be refused.
-func (r *Relay) probeQoS2(ctx context.Context) error {
+func (r *Relay) probeQoS2(ctx context.Context) (err error) {
 	if r.link.Version == codec.Version5 || !sendsQoS2(r.Spec) {
 		return nil
 	}
-	defer r.doing(noQoS2)()
+	defer r.doing(noQoS2)(&err)
 	if err := r.link.Write(codec.AppendAck(nil, r.link.Version, codec.TypePubrel, r.spare[0], 0)); err != nil {
 		return r.remote.broke(err)
 	}

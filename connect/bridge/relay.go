@@ -35,7 +35,6 @@ type Relay struct {
 	problem          error
 	drained, flooded bool // flooded: its queue did not come to an end
 	step             atomic.Pointer[string]
-	ended            func() error
 	open             atomic.Bool // it has returned
 
 	// What the other broker sends, for setUp.
@@ -107,7 +106,7 @@ func (r *Relay) run(door door) error {
 	r.door = door
 	r.beginDoubt()
 	r.resendsUpTo.Store(math.MaxUint64)
-	r.spare, r.ended = r.door.SpareIDs(r.link.Window), ctx.Err
+	r.spare = r.door.SpareIDs(r.link.Window)
 	r.local = side{Conn: peer.New(door, codec.Version5), way: spec.Out, name: "this cluster", mark: r.Cluster, maxPacket: door.MaxPacket()}
 	r.remote = side{Conn: r.link.Conn, way: spec.In, name: "the other broker", mark: r.markOf(r.link), maxPacket: r.link.MaxPacket}
 	r.remote.flights.setWindow = door.SetWindow

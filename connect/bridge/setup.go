@@ -139,7 +139,7 @@ func (r *Relay) subscribe(ctx context.Context, s session.Subscription, had bool)
 			return nil, err
 		}
 	}
-	defer r.doing("was sent a subscription to " + s.Filter + ": check the permissions there, and the QoS")()
+	defer r.doing("was sent a subscription to " + s.Filter + ": check the permissions there, and the QoS")(&err)
 	want, patience := s.QoS, answerTime
 	if s.QoS = min(s.QoS, r.link.MaxQoS); old && s.QoS == 2 {
 		patience = ignoredTime
@@ -206,11 +206,11 @@ func (r *Relay) drain(ctx context.Context) (empty bool, err error) {
 	return true, nil
 }
 
-// doing names a step, for the error if the other broker hangs up before done is called.
-func (r *Relay) doing(step string) (done func()) {
+// doing names a step, for the error if the other broker hangs up. done forgets it if it has succeeded.
+func (r *Relay) doing(step string) (done func(*error)) {
 	r.step.Store(&step)
-	return func() {
-		if r.ended() == nil {
+	return func(err *error) {
+		if *err == nil {
 			r.step.Store(nil)
 		}
 	}
