@@ -103,7 +103,8 @@ type siteBroker struct {
 
 func newSiteCluster(t *testing.T) (*Cluster, siteBroker) {
 	t.Helper()
-	c := NewCluster(t, Options{Flags: cheap})
+	// The test waits for stalled handshakes to time out.
+	c := NewCluster(t, Options{Flags: append([]string{"--limits.connect-timeout", "10s"}, cheap...)})
 	for _, name := range siteUsers() {
 		c.addUser(name, sitePassword)
 	}
@@ -122,7 +123,7 @@ func newSiteMosquitto(t *testing.T, c *Cluster) siteBroker {
 	return siteBroker{[3]string{m.address, m.address, m.address}, secure}
 }
 
-// TestSitesAreServed has misconfigured devices beside correct ones, under the default limits.
+// TestSitesAreServed has misconfigured devices beside correct ones, under the default abuse limits.
 func TestSitesAreServed(t *testing.T) {
 	t.Parallel()
 	c, cluster := newSiteCluster(t)
