@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
@@ -132,9 +134,59 @@ func TestLargePackets(t *testing.T) {
 	room := n.broker.largePackets
 	room.mu.Lock()
 	defer room.mu.Unlock()
-	if room.used > room.most {
+	if room.used > room.most+int64(len(whole)+smallBuf) { // the oldest packet may exceed it
 		t.Errorf("%d bytes are held", room.used)
 	}
+}
+
+// trickle writes a packet in parts of a size, a part every 50 ms, until the connection ends.
+func (c *peer) trickle(frame []byte, size int) {
+	tick := time.NewTicker(50 * time.Millisecond)
+	defer tick.Stop()
+	for part := range slices.Chunk(frame, size) {
+		if _, err := c.conn.Write(part); err != nil {
+			return
+		}
+		<-tick.C
+	}
+}
+
+// Uploads that are slow and together larger than the room all arrive, whether the devices
+// share a user or not.
+func TestSlowUploadsWaitForEachOther(t *testing.T) {
+	for name, users := range map[string]int{"one user": 1, "a user each": 4} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := newCluster(t, 1, Config{MaxLargePackets: 1 << 20}).nodes[0]
+			var cameras []*peer
+			for i := range 4 {
+				p := connect(t, n, 5, fmt.Sprint("camera", i), withUser(fmt.Sprint("u", i%users), ""))
+				go p.trickle(p.frame("t", strings.Repeat("x", 900_000), codec.PublishOptions{QoS: 1, PacketID: 1}), 15_000)
+				cameras = append(cameras, p)
+			}
+			for _, p := range cameras {
+				p.expect(packets.Puback)
+			}
+		})
+	}
+}
+
+// A user cannot keep the room from others by sending a byte now and then.
+func TestTricklingUserMakesRoom(t *testing.T) {
+	t.Parallel()
+	n := newCluster(t, 1, Config{MaxLargePackets: 2 << 20}).nodes[0]
+	payload := strings.Repeat("x", 900_000)
+	for i := range 8 {
+		p := connect(t, n, 5, fmt.Sprint("greedy", i), withUser("greedy", ""))
+		whole := p.frame("t", payload, codec.PublishOptions{})
+		go func() {
+			if _, err := p.conn.Write(whole[:600_000]); err == nil {
+				p.trickle(whole[600_000:], 1)
+			}
+		}()
+	}
+	until(t, func() bool { return n.broker.Holdings()["greedy"] > 3<<19 }, "the room fills")
+	connect(t, n, 5, "calm", withUser("calm", "")).publish("t", payload, 1, false)
 }
 
 // What waits for clients that do not read is bounded for all of them together, and each

@@ -21,8 +21,8 @@ const quietReads = 16
 // makeRoom gives buf room for the next read, and its size the traffic's.
 func (c *client) makeRoom() {
 	in := &c.in
-	left := in.w - in.r
-	if in.r > 0 {
+	left, between := in.w-in.r, in.r > 0
+	if between {
 		copy(in.buf, in.buf[in.r:in.w])
 		in.r, in.w = 0, left
 	}
@@ -34,6 +34,10 @@ func (c *client) makeRoom() {
 		c.handled()
 	case left == 0 && (len(in.buf) > bufSize || in.connected && in.pooled == nil && len(in.buf) > ownBuf):
 		in.buf = in.small[:]
+		c.handled()
+	case between && len(in.buf) > bufSize && left < bufSize && c.b.largePackets.waiters.Load() > 0:
+		// A client that sends one large packet after the other would never give its room back.
+		in.buf = append(make([]byte, 0, bufSize), in.buf[:left]...)[:bufSize]
 		c.handled()
 	case in.full:
 		c.grow(left)
