@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -79,13 +78,15 @@ func (a *applier) bringSession(c *logpb.SessionPut, p session.Pos) *sess {
 	s := a.newSession(&logpb.Session{
 		Client: c.Client, Incarnation: uint64(p), User: c.User, Expiry: c.Expiry, Protocol: c.Protocol, Since: a.stamp,
 	})
+	edit := a.editSubs(s)
 	for _, want := range c.Subscriptions {
 		n := &sub{Subscription: subscriptionOf(want), since: p}
 		n.filter = a.freshFilter(n.Filter)
 		n.zero = a.wantsZero(s, n)
-		a.attach(s, n)
+		edit.attach(n)
 		a.putSubscription(s, n)
 	}
+	edit.commit()
 	a.leave(s)
 	if c.Expiry != session.Never {
 		s.rec.ExpiresAt = a.stamp + max(int64(c.Remaining), 1)*1000
@@ -127,18 +128,19 @@ func (a *applier) forgetDeposits(s *sess) {
 	if s.rec.Deposits == 0 {
 		return
 	}
-	left := false
-	for _, n := range slices.Clone(s.list()) {
+	left, edit := false, a.editSubs(s)
+	for _, n := range s.list() {
 		switch {
 		case !deposited(n):
 		case session.Pos(n.filter.last.Load()) > s.at():
 			left = true
 		default:
-			a.detach(s, n)
+			edit.detach(n)
 			a.del(subscriptionKey(s.client, n.Filter))
 			a.touched = append(a.touched, n.filter)
 		}
 	}
+	edit.commit()
 	if !left {
 		s.rec.Deposits = 0
 	}

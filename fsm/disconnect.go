@@ -78,8 +78,9 @@ func (a *applier) endSession(s *sess) {
 	}
 	subs := s.list()
 	a.setOwner(s, nil)
+	a.setSubs(s, nil)
 	for _, n := range subs {
-		a.detach(s, n)
+		a.unlink(s, n)
 		a.touched = append(a.touched, n.filter)
 	}
 	a.redistribute(s, subs, true)

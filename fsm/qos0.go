@@ -81,14 +81,16 @@ func (a *applier) queueZero() {
 	p := session.At(a.index, a.n) - 1
 	// In no order: each session has keys of its own.
 	for _, s := range a.sessions {
+		edit := a.editSubs(s)
 		for _, n := range s.list() {
 			if a.wantsZero(s, n) && !n.zero {
 				m := *n
 				m.zero, m.since = true, p
-				a.attach(s, &m)
+				edit.attach(&m)
 				a.putSubscription(s, &m)
 			}
 		}
+		edit.commit()
 		if s.rec.Owner == "" {
 			a.leave(s)
 			a.putSession(s)
@@ -105,15 +107,17 @@ func (a *applier) dropZero() {
 			a.forgetZero(s)
 			a.putSession(s)
 		}
+		edit := a.editSubs(s)
 		for _, n := range s.list() {
 			if n.zero {
 				m := *n
 				m.zero = false
-				a.attach(s, &m)
+				edit.attach(&m)
 				a.putSubscription(s, &m)
 				a.touched = append(a.touched, n.filter)
 			}
 		}
+		edit.commit()
 	}
 }
 

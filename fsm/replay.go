@@ -21,8 +21,9 @@ func (a *applier) replayed(s *sess, list []*logpb.Replayed) {
 	if len(list) == 0 {
 		return
 	}
+	edit := a.editSubs(s)
 	for _, p := range list {
-		old := s.find(p.Filter)
+		old := edit.find(p.Filter)
 		if old == nil || old.replay == nil || old.replay.At != p.At {
 			continue // subscribed anew since
 		}
@@ -34,9 +35,10 @@ func (a *applier) replayed(s *sess, list []*logpb.Replayed) {
 			}
 			n.replay = &logpb.Replay{At: p.At, After: p.After}
 		}
-		a.attach(s, &n)
+		edit.attach(&n)
 		a.putSubscription(s, &n)
 	}
+	edit.commit()
 	a.forgetReplayed(s)
 }
 

@@ -218,30 +218,6 @@ func (s *sess) find(filter string) *sub {
 	return nil
 }
 
-// put adds or replaces a subscription, and reports whether it is a new one.
-func (s *sess) put(n *sub) (added bool) {
-	l := s.list()
-	i, ok := searchSub(l, n.Filter)
-	l = slices.Clone(l)
-	if ok {
-		l[i] = n
-	} else {
-		l = slices.Insert(l, i, n)
-	}
-	s.subs.Store(&l)
-	return !ok
-}
-
-func (s *sess) drop(filter string) (dropped bool) {
-	l := s.list()
-	i, ok := searchSub(l, filter)
-	if ok {
-		l = slices.Delete(slices.Clone(l), i, i+1)
-		s.subs.Store(&l)
-	}
-	return ok
-}
-
 func searchSub(l []*sub, filter string) (int, bool) {
 	return slices.BinarySearchFunc(l, filter, func(s *sub, f string) int {
 		switch {
@@ -350,12 +326,9 @@ func (g *group) remove(s *sess) {
 	g.members.Store(&l)
 }
 
-// attach puts a subscription, new or changed, in all the places where it is
-// looked up. Its filter must have been chosen.
-func (st *state) attach(s *sess, n *sub) {
-	if s.put(n) && !s.keeps() {
-		st.subscriptions++
-	}
+// link enters a subscription, new or changed, in its filter or group. Its filter must have
+// been chosen.
+func (st *state) link(s *sess, n *sub) {
 	n.filter.add(s, n)
 	if g := n.filter.group; g != nil {
 		if len(g.list()) == 0 {
@@ -372,11 +345,8 @@ func (st *state) attach(s *sess, n *sub) {
 	}
 }
 
-// detach is attach undone; the filter goes with its last subscription.
-func (st *state) detach(s *sess, n *sub) {
-	if s.drop(n.Filter) && !s.keeps() {
-		st.subscriptions--
-	}
+// unlink is link undone; the filter goes with its last subscription.
+func (st *state) unlink(s *sess, n *sub) {
 	n.filter.remove(s)
 	if g := n.filter.group; g != nil {
 		g.remove(s)

@@ -18,9 +18,10 @@ func (a *applier) subscribe(c *logpb.Subscribe, r *Result) {
 }
 
 func (a *applier) addSubscriptions(s *sess, subs []*logpb.Subscription, r *Result) {
+	edit := a.editSubs(s)
 	for _, want := range subs {
 		n := &sub{Subscription: subscriptionOf(want), since: r.Pos}
-		old := s.find(n.Filter)
+		old := edit.find(n.Filter)
 		r.Existed = append(r.Existed, old != nil)
 		if old != nil {
 			n.filter = old.filter
@@ -39,9 +40,10 @@ func (a *applier) addSubscriptions(s *sess, subs []*logpb.Subscription, r *Resul
 		case old != nil:
 			n.replay = old.replay
 		}
-		a.attach(s, n)
+		edit.attach(n)
 		a.putSubscription(s, n)
 	}
+	edit.commit()
 	a.offerAll(s)
 	a.forgetReplayed(s)
 }
@@ -53,17 +55,19 @@ func (a *applier) unsubscribe(c *logpb.Unsubscribe, r *Result) {
 }
 
 func (a *applier) removeSubscriptions(s *sess, filters []string, r *Result) {
+	edit := a.editSubs(s)
 	for _, f := range filters {
-		old := s.find(f)
+		old := edit.find(f)
 		r.Found = append(r.Found, old != nil)
 		if old == nil {
 			continue
 		}
-		a.detach(s, old)
+		edit.detach(old)
 		a.del(subscriptionKey(s.client, f))
 		a.touched = append(a.touched, old.filter)
 		a.redistribute(s, []*sub{old}, true)
 	}
+	edit.commit()
 	a.forgetReplayed(s)
 }
 

@@ -1,0 +1,50 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/mqcluster/mqcluster/session"
+)
+
+// Whatever the edits, the list has the newest subscription of each filter in order, and a list
+// that a reader has taken never changes.
+func TestSubsEdit(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		st, s, want := newState("a"), &sess{client: "c"}, map[string]*sub{}
+		made := func() *sub {
+			text := rapid.StringMatching("[a-e]{1,2}").Draw(t, "filter")
+			return &sub{Subscription: session.Subscription{Filter: text}, filter: st.fresh(text, 1)}
+		}
+		var taken, copies [][]*sub
+		for range rapid.IntRange(1, 8).Draw(t, "edits") {
+			e := st.editSubs(s)
+			for range rapid.IntRange(0, 20).Draw(t, "changes") {
+				n := made()
+				if old := e.find(n.Filter); old != want[n.Filter] {
+					t.Fatalf("find(%q) = %v", n.Filter, old)
+				} else if old != nil && rapid.Bool().Draw(t, "remove") {
+					e.detach(old)
+					delete(want, n.Filter)
+				} else {
+					e.attach(n)
+					want[n.Filter] = n
+				}
+			}
+			e.commit()
+			taken, copies = append(taken, s.list()), append(copies, slices.Clone(s.list()))
+			n := made()
+			st.attach(s, n)
+			want[n.Filter] = n
+			if !slices.EqualFunc(s.list(), slices.Sorted(maps.Keys(want)), func(n *sub, f string) bool { return n == want[f] }) || st.subscriptions != len(want) {
+				t.Fatalf("the list has %d and the count is %d, want %v", len(s.list()), st.subscriptions, want)
+			}
+		}
+		if !slices.EqualFunc(taken, copies, slices.Equal) {
+			t.Fatal("a list was changed in place")
+		}
+	})
+}
