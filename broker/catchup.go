@@ -70,7 +70,7 @@ func (c *client) caughtUp(queued []fsm.Queued, at session.Pos, limit int) {
 	bytes := 0
 	for i := range queued {
 		if barrier != 0 && queued[i].Pos > barrier {
-			c.reached(barrier)
+			c.reached(queued[i].Pos - 1)
 			return
 		}
 		bytes += queued[i].Message.Size()
@@ -85,7 +85,7 @@ func (c *client) caughtUp(queued []fsm.Queued, at session.Pos, limit int) {
 	case len(queued) >= limit, bytes >= fsm.QueueReadBytes:
 	case barrier != 0:
 		if at >= barrier {
-			c.reached(barrier)
+			c.reached(at)
 		}
 	default:
 		o.read = max(o.read, at)
@@ -97,10 +97,16 @@ func (c *client) caughtUp(queued []fsm.Queued, at session.Pos, limit int) {
 	}
 }
 
-// reached lets the first feed begin.
-func (c *client) reached(barrier session.Pos) {
-	c.out.read = max(c.out.read, barrier)
-	c.out.feeds[0].reached = true
+// reached lets the feeds begin that were made up to pos, before which the log's queue has nothing
+// more. Each would otherwise cost a read that looks at all subscriptions of the session.
+func (c *client) reached(pos session.Pos) {
+	o := &c.out
+	for _, f := range o.feeds {
+		if f.at > pos {
+			break
+		}
+		o.read, f.reached = max(o.read, f.at), true
+	}
 	c.cond.Broadcast()
 }
 

@@ -91,7 +91,8 @@ type client struct {
 
 	// subs are the local subscriptions; under Broker.subMu.
 	subs        []*subscription
-	filterBytes int // of subs
+	sharedSubs  map[string]*subscription // those of subs that are in no trie
+	filterBytes int                      // of subs
 	detached    bool
 
 	wg     sync.WaitGroup

@@ -78,6 +78,7 @@ type node struct {
 	denied    atomic.Pointer[func(publish bool, topic string) bool]
 	quota     atomic.Pointer[auth.Quota]
 	version   atomic.Uint64
+	synced    atomic.Pointer[chan struct{}]           // what Routes.Synced returns; nil: a closed one
 	views     atomic.Int64                            // open
 	viewed    atomic.Pointer[func()]                  // called once, before the next view is closed
 	greeted   atomic.Int32                            // clients that have said who they are
@@ -406,6 +407,9 @@ type testRoutes node
 func (r *testRoutes) Add(string)    {}
 func (r *testRoutes) Remove(string) {}
 func (r *testRoutes) Synced() <-chan struct{} {
+	if c := r.synced.Load(); c != nil {
+		return *c
+	}
 	c := make(chan struct{})
 	close(c)
 	return c

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
@@ -161,12 +160,7 @@ func (c *client) start(ack []byte) error {
 	o.open = true
 	o.control = append(ack, o.control...)
 	c.wake()
-	if feeds := slices.Clone(o.feeds); len(feeds) > 0 {
-		c.wg.Go(func() {
-			defer c.recovered()
-			c.runFeeds(feeds)
-		})
-	}
+	c.startFeeder()
 	return nil
 }
 

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/broker/codec"
@@ -9,13 +10,14 @@ import (
 	"github.com/mqcluster/mqcluster/session"
 )
 
-// feed is the retained messages that one SUBSCRIBE asked for. They are read in
+// feed is the retained messages that one burst of SUBSCRIBEs asked for. They are read in
 // chunks, each in a view of its own, so that a slow client pins nothing: what was
 // replaced after at comes by itself, what was cleared is not owed.
 type feed struct {
-	at      session.Pos // where the subscriptions became active
-	parts   []*replay
-	reached bool // all before at is queued
+	at       session.Pos // where the subscriptions became active
+	parts    []*replay
+	reached  bool // all before at is queued
+	answered bool // SUBACK is queued
 	// What came after at and is in no log: it goes after the retained messages.
 	zero  fifo[piece]
 	queue fifo[message]
@@ -48,32 +50,48 @@ func (c *client) begin(feeds []*feed, reqs []*request, at session.Pos) []*feed {
 		if !r.wantsRetained() {
 			continue
 		}
-		o.stopReplays(r.Filter)
 		p := &replay{Subscription: r.Subscription, at: at, logged: r.logged && r.QoS > 0 && c.expiry > 0}
 		f.parts = append(f.parts, p)
-		if p.logged {
-			o.replays = append(o.replays, p)
-		}
+		o.addReplay(p)
 	}
 	if len(f.parts) == 0 {
 		return feeds
 	}
 	f.reached = !o.behind
 	o.feeds = append(o.feeds, f)
+	o.compactFeeds()
 	return append(feeds, f)
 }
 
-// runFeeds sends the retained messages of feeds, each when it is its turn.
-func (c *client) runFeeds(feeds []*feed) {
-	if len(feeds) == 0 {
+// compactFeeds removes stopped replays once they outnumber the others, or a client that keeps
+// subscribing while its first feed waits for acknowledgements would pile them up without bound.
+// The first feed is the feeder's and stays as it is.
+func (o *outgoing) compactFeeds() {
+	if o.stopped <= len(o.replays)+burstFilters {
 		return
 	}
+	o.stopped = 0
+	rest := slices.DeleteFunc(o.feeds[1:], func(f *feed) bool {
+		f.parts = slices.Clone(slices.DeleteFunc(f.parts, func(p *replay) bool { return p.stopped }))
+		return len(f.parts)+f.zero.len()+f.queue.len() == 0
+	})
+	o.feeds = o.feeds[:1+len(rest)]
+}
+
+// startFeeder starts the client's one feeder if it has work and does not run. The caller holds mu.
+func (c *client) startFeeder() {
+	if o := &c.out; !o.feeder && len(o.feeds) > 0 {
+		o.feeder = true
+		c.wg.Go(c.runFeeds)
+	}
+}
+
+// runFeeds is the feeder: it sends the retained messages of the feeds in order.
+func (c *client) runFeeds() {
+	defer c.recovered()
 	c.b.feeding.Add(1)
 	defer c.b.feeding.Add(-1)
-	for _, f := range feeds {
-		if !c.awaitTurn(f) {
-			return
-		}
+	for f := c.awaitFeed(); f != nil; f = c.awaitFeed() {
 		for _, p := range f.parts {
 			if err := c.feedPart(p); err != nil {
 				c.b.log.Error("retained messages cannot be read; the client is sent away", "client", c.id, "err", err)
@@ -86,20 +104,24 @@ func (c *client) runFeeds(feeds []*feed) {
 	}
 }
 
-// awaitTurn reports false when the connection ends first.
-func (c *client) awaitTurn(f *feed) bool {
+// awaitFeed returns the first feed once all that came before it is queued. nil ends the feeder.
+func (c *client) awaitFeed() *feed {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := &c.out
-	for !o.closing && (o.feeds[0] != f || !f.reached) {
+	for !o.closing && len(o.feeds) > 0 && o.feeds[0].answered {
+		if o.feeds[0].reached {
+			return o.feeds[0]
+		}
 		// The writer is to read up to here. Where it may not yet, the client's
 		// acknowledgements wake it: a writer with nothing to do would wake this one.
-		if o.feeds[0] == f && c.mayRead() {
+		if c.mayRead() {
 			c.wake()
 		}
 		c.cond.Wait()
 	}
-	return !o.closing
+	o.feeder = false
+	return nil
 }
 
 func (c *client) feedPart(p *replay) error {
@@ -181,6 +203,10 @@ func (c *client) readRetained(p *replay, limit int) (got []retained, more bool, 
 // manyFeeds is for how many clients at once each may have the whole rate.
 const manyFeeds = 8
 
+// paceCredit is how far reads may run ahead of the rate. A timer for each of thousands of
+// filters with one message would take many times as long as the rate demands.
+const paceCredit = 5 * time.Millisecond
+
 // pace sets when more retained messages may be read, after n that took so long to find.
 func (c *client) pace(n int, took time.Duration) {
 	r := c.cfg.RetainedRate
@@ -196,7 +222,14 @@ func (c *client) pace(n int, took time.Duration) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.out.nextFeed, c.out.lookDue = time.Now().Add(wait), due
+	o, from := &c.out, time.Now()
+	if took <= shortLook {
+		from = from.Add(-paceCredit)
+	}
+	if o.nextFeed.After(from) {
+		from = o.nextFeed
+	}
+	o.nextFeed, o.lookDue = from.Add(wait), due
 }
 
 // feedMessage queues one retained message. It reports false when nothing more is
@@ -263,9 +296,10 @@ func (c *client) endFeed(f *feed) {
 	if o.closing {
 		return
 	}
-	o.feeds = o.feeds[1:]
+	o.feeds[0], o.feeds = nil, o.feeds[1:]
+	o.feedsHold -= f.queue.len()
 	if len(o.feeds) == 0 {
-		o.feeds = nil
+		o.feeds, o.stopped = nil, 0
 		o.forgetAgain()
 	}
 	o.appendHeld(&f.zero, &f.queue)

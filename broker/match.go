@@ -226,19 +226,20 @@ func (c *client) subscription(in interface {
 	Get(filter string) (*entry, bool)
 }, filter string,
 ) *subscription {
-	if !isShared(filter) {
-		e, ok := in.Get(filter)
-		if !ok {
-			return nil
-		}
-		if len(e.subs) < len(c.subs) {
-			for _, s := range e.subs {
-				if s.c == c {
-					return s
-				}
+	if isShared(filter) {
+		return c.sharedSubs[filter]
+	}
+	e, ok := in.Get(filter)
+	if !ok {
+		return nil
+	}
+	if len(e.subs) < len(c.subs) {
+		for _, s := range e.subs {
+			if s.c == c {
+				return s
 			}
-			return nil
 		}
+		return nil
 	}
 	for _, s := range c.subs {
 		if s.Filter == filter {
@@ -276,7 +277,11 @@ func (b *Broker) put(tx *routing.Tx[*entry], c *client, s session.Subscription, 
 	b.n.subscriptions.Add(1)
 	c.filterBytes += len(s.Filter)
 	if isShared(s.Filter) {
-		c.subs = append(c.subs, &subscription{Subscription: s, c: c, logged: logged})
+		if c.sharedSubs == nil {
+			c.sharedSubs = map[string]*subscription{}
+		}
+		n := &subscription{Subscription: s, c: c, logged: logged}
+		c.subs, c.sharedSubs[s.Filter] = append(c.subs, n), n
 		b.n.sharedSubscriptions.Add(1)
 		return false
 	}
@@ -307,6 +312,7 @@ func (b *Broker) displace(c *client, filter string) (existed bool) {
 	}
 	b.trie.Update(func(tx *routing.Tx[*entry]) { b.cut(tx, s) })
 	c.filterBytes -= len(filter)
+	delete(c.sharedSubs, filter)
 	i, last := slices.Index(c.subs, s), len(c.subs)-1
 	c.subs[i], c.subs[last] = c.subs[last], nil
 	c.subs = c.subs[:last]
@@ -360,7 +366,7 @@ func (b *Broker) detach(c *client) {
 			b.cut(tx, s)
 		}
 	})
-	c.subs = nil
+	c.subs, c.sharedSubs = nil, nil
 	b.subVersion.Add(1)
 	b.n.detached.Add(1)
 }

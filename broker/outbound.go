@@ -48,7 +48,10 @@ type outgoing struct {
 
 	// feeds are the subscribes whose retained messages are being read. What the
 	// log publishes after them waits in the last one's held queues, or in the log.
-	feeds []*feed
+	feeds     []*feed
+	feedsHold int        // messages in the queues of feeds
+	feeder    bool       // one runs
+	answers   []response // to SUBSCRIBE and UNSUBSCRIBE, which wait for other nodes
 
 	// behind: owed messages are read from the log after read. latest is the
 	// newest owed one that was not queued because of that.
@@ -61,8 +64,9 @@ type outgoing struct {
 
 	cursor   session.Pos // as last reported
 	reported bool        // waits in Broker.progress
-	// replays are of the feeds that the session is owed; replayed: some moved.
-	replays  []*replay
+	// replays are those that are not over, by filter; replayed: some moved.
+	replays  map[string]*replay
+	stopped  int // replays since the feeds were compacted
 	replayed bool
 	nextFeed time.Time     // no retained messages before
 	lookDue  time.Duration // of the next read in Broker.looks; 0: it needs no turn
@@ -234,13 +238,7 @@ func (o *outgoing) dequeued(m *message) {
 	o.charge.unshare(m.m.Payload)
 }
 
-func (o *outgoing) queued() int {
-	n := o.queue.len()
-	for _, f := range o.feeds {
-		n += f.queue.len()
-	}
-	return n
-}
+func (o *outgoing) queued() int { return o.queue.len() + o.feedsHold }
 
 // pushQueue queues a message of QoS 1 or 2.
 func (c *client) pushQueue(m message) {
@@ -255,6 +253,7 @@ func (c *client) pushQueue(m message) {
 	c.weigh()
 	if n := len(o.feeds); n > 0 && !m.owed {
 		o.appendMessage(&o.feeds[n-1].queue, m)
+		o.feedsHold++
 		return
 	}
 	o.appendMessage(&o.queue, m)

@@ -1,6 +1,9 @@
 package broker
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/routing"
@@ -44,28 +47,40 @@ func (c *client) resumeReplays(list []session.Replay) {
 	for _, r := range list {
 		n := len(o.feeds)
 		if n == 0 || o.feeds[n-1].at != r.At {
-			o.feeds = append(o.feeds, &feed{at: r.At})
+			o.feeds = append(o.feeds, &feed{at: r.At, answered: true})
 			n++
 		}
 		p := &replay{Subscription: r.Subscription, at: r.At, after: r.After, acked: r.After, again: true, logged: true}
 		o.feeds[n-1].parts = append(o.feeds[n-1].parts, p)
-		o.replays = append(o.replays, p)
+		o.addReplay(p)
 	}
 }
 
-// stopReplays ends what is still to be sent for a filter. The caller holds the
-// client's mu.
-func (o *outgoing) stopReplays(filter string) {
-	for _, f := range o.feeds {
-		for _, p := range f.parts {
-			p.stopped = p.stopped || p.Filter == filter
-		}
+// addReplay makes p the replay of its filter. The caller holds the client's mu.
+func (o *outgoing) addReplay(p *replay) {
+	o.stopReplay(p.Filter)
+	if o.replays == nil {
+		o.replays = map[string]*replay{}
 	}
-	for i, p := range o.replays {
-		if p.Filter == filter {
-			o.replays = append(o.replays[:i:i], o.replays[i+1:]...)
-			return
-		}
+	o.replays[p.Filter] = p
+}
+
+// stopReplay ends what is still to be sent for a filter, and reports whether there was
+// anything. The caller holds the client's mu.
+func (o *outgoing) stopReplay(filter string) bool {
+	p := o.replays[filter]
+	if p == nil {
+		return false
+	}
+	p.stopped = true
+	o.stopped++
+	o.removeReplay(p)
+	return true
+}
+
+func (o *outgoing) removeReplay(p *replay) {
+	if delete(o.replays, p.Filter); len(o.replays) == 0 {
+		o.replays = nil // a map never shrinks
 	}
 }
 
@@ -104,7 +119,11 @@ func (c *client) settleTopic(t *owedTopic) {
 func (c *client) endPart(p *replay) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.out.closing || p.stopped || !p.logged {
+	if c.out.closing || p.stopped {
+		return
+	}
+	if !p.logged {
+		c.out.removeReplay(p)
 		return
 	}
 	p.read, p.moved = true, true
@@ -128,6 +147,7 @@ func (o *outgoing) takeReplayed(all bool) (list []*logpb.Replayed) {
 			list = append(list, p.record())
 		}
 	}
+	slices.SortFunc(list, func(a, b *logpb.Replayed) int { return strings.Compare(a.Filter, b.Filter) })
 	return list
 }
 
@@ -139,20 +159,15 @@ func (c *client) replayedReported(list []*logpb.Replayed, r fsm.Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := &c.out
-	left := o.replays[:0:0]
-	for _, p := range o.replays {
-		over := false
-		for _, l := range list {
-			if l.Filter == p.Filter && l.At == uint64(p.at) {
-				p.moved = p.moved || r.Err != nil
-				over = r.Err == nil && l.Done
-			}
-		}
-		if !over {
-			left = append(left, p)
+	for _, l := range list {
+		switch p := o.replays[l.Filter]; {
+		case p == nil || l.At != uint64(p.at):
+		case r.Err != nil:
+			p.moved = true
+		case l.Done:
+			o.removeReplay(p)
 		}
 	}
-	o.replays = left
 	if r.Err != nil {
 		o.replayed = true
 		c.moved()

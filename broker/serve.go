@@ -234,10 +234,10 @@ func (c *client) handle(frame []byte) error {
 	switch typ {
 	case codec.TypeSubscribe:
 		c.flush()
-		return c.subscribe(p)
+		return c.subscribe(c.burst(p))
 	case codec.TypeUnsubscribe:
 		c.flush()
-		return c.unsubscribe(p)
+		return c.unsubscribe(c.burst(p))
 	case codec.TypeDisconnect:
 		return c.disconnect(p)
 	case codec.TypeAuth:

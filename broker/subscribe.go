@@ -34,11 +34,35 @@ func (r *request) wantsRetained() bool {
 	return r.reason < 0x80 && !r.shared && r.WantsRetained(r.existed)
 }
 
-// subscribe handles SUBSCRIBE. The reader waits until the subscriptions are
-// active here, so that what the client publishes next reaches it; the rest is
-// done by a goroutine of its own.
-func (c *client) subscribe(p *packets.Packet) error {
-	reqs := c.requests(p)
+// burstFilters is how many filters are handled in one step, unless one packet has more, and how
+// many go into one item of the log.
+const burstFilters = 1000
+
+// burst returns first and the packets of its type that follow it in the buffer, so that they
+// share one edit of the trie and one round trip through the log.
+func (c *client) burst(first *packets.Packet) []*packets.Packet {
+	in, all := &c.in, []*packets.Packet{first}
+	for filters := len(first.Filters); filters < burstFilters && in.r < in.w; {
+		rest := in.buf[in.r:in.w]
+		n, _, err := codec.ScanClient(rest, c.version, c.packetMax)
+		if err != nil || n == 0 || codec.FrameType(rest) != first.FixedHeader.Type {
+			break
+		}
+		p, err := codec.Decode(rest[:n], c.version)
+		if err != nil {
+			break // handleAll finds the error again, after the packets before it are answered
+		}
+		in.r += n
+		all, filters = append(all, p), filters+len(p.Filters)
+	}
+	return all
+}
+
+// subscribe handles a burst of SUBSCRIBEs. The reader waits until the subscriptions are
+// active here, so that what the client publishes next reaches it. SUBACK waits for the other
+// nodes (answers.go), and the retained messages for SUBACK (feed.go).
+func (c *client) subscribe(burst []*packets.Packet) error {
+	reqs := c.requests(burst)
 	var logged, live []*request
 	for i := range reqs {
 		r := &reqs[i]
@@ -60,41 +84,48 @@ func (c *client) subscribe(p *packets.Packet) error {
 			feeds = c.begin(feeds, live, at)
 		})
 	}
-	if len(logged) > 0 {
-		more, err := c.subscribeLogged(logged)
+	for part := range slices.Chunk(logged, burstFilters) {
+		more, err := c.subscribeLogged(part)
 		if err != nil {
 			return err
 		}
 		feeds = append(feeds, more...)
 	}
-	synced := c.b.deps.Routes.Synced()
-	c.wg.Go(func() {
-		defer c.recovered()
-		select {
-		case <-synced:
-		case <-c.b.ctx.Done():
+	reasons := make([]byte, len(reqs))
+	for i := range reqs {
+		if reasons[i] = reqs[i].reason; reasons[i] >= 0x80 && c.version < 5 {
+			reasons[i] = 0x80
 		}
-		c.suback(p.PacketID, reqs)
-		c.runFeeds(feeds)
-	})
+	}
+	c.answer(response{packets: c.acks(burst, packets.Suback, reasons), synced: c.b.deps.Routes.Synced(), feeds: feeds})
 	return nil
 }
 
-// requests decides what is to become of each filter.
-func (c *client) requests(p *packets.Packet) []request {
-	var id uint32
-	if ids := p.Properties.SubscriptionIdentifier; len(ids) > 0 {
-		id = uint32(ids[0])
+// filtersOf returns the filters of all packets, each with the identifier of its packet.
+func filtersOf(burst []*packets.Packet) (all packets.Subscriptions) {
+	for _, p := range burst {
+		for _, f := range p.Filters {
+			if ids := p.Properties.SubscriptionIdentifier; len(ids) > 0 {
+				f.Identifier = ids[0]
+			}
+			all = append(all, f)
+		}
 	}
-	known, have, bytes := c.known(p.Filters)
+	return all
+}
+
+// requests decides what is to become of each filter.
+func (c *client) requests(burst []*packets.Packet) []request {
+	filters := filtersOf(burst)
+	known, have, bytes := c.known(filters)
 	rights := c.may()
 	refuse := c.refuser()
-	reqs := make([]request, 0, len(p.Filters))
-	for _, f := range p.Filters {
+	reqs := make([]request, 0, len(filters))
+	for _, f := range filters {
 		r := request{Subscription: session.Subscription{
 			Filter: strings.Clone(f.Filter), // and not the whole packet with it
 			QoS:    f.Qos, NoLocal: f.NoLocal,
-			RetainAsPublished: f.RetainAsPublished, RetainHandling: f.RetainHandling, ID: id,
+			RetainAsPublished: f.RetainAsPublished, RetainHandling: f.RetainHandling, ID: uint32(f.Identifier),
 		}}
 		_, inner, shared := routing.SplitShared(f.Filter)
 		if !shared {
@@ -193,7 +224,7 @@ func (c *client) subscribeLogged(reqs []*request) ([]*feed, error) {
 	for _, r := range reqs {
 		s.Subscriptions = append(s.Subscriptions, fsm.SubscriptionRecord(r.Subscription))
 	}
-	defer c.turn(proto.Size(s))()
+	defer c.turn(proto.Size(s) + c.listBytes())()
 	var feeds []*feed
 	err := c.await(&logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: s}}, func(res fsm.Result) {
 		c.b.place(c, subscriptions(reqs), true)
@@ -203,6 +234,14 @@ func (c *client) subscribeLogged(reqs []*request) ([]*feed, error) {
 		feeds = c.begin(feeds, reqs, res.Pos)
 	})
 	return feeds, err
+}
+
+// listBytes is the size of the session's list of subscriptions, which every node copies for each
+// change of it.
+func (c *client) listBytes() int {
+	c.b.subMu.Lock()
+	defer c.b.subMu.Unlock()
+	return 8 * len(c.subs)
 }
 
 // await submits item and waits for what becomes of it. applied runs where it is
@@ -222,36 +261,13 @@ func (c *client) await(item *logpb.Item, applied func(fsm.Result)) error {
 	return err
 }
 
-func (c *client) suback(id uint16, reqs []request) {
-	p := &packets.Packet{
-		FixedHeader: packets.FixedHeader{Type: packets.Suback}, ProtocolVersion: c.version, PacketID: id,
-	}
-	for i := range reqs {
-		reason := reqs[i].reason
-		if reason >= 0x80 && c.version < 5 {
-			reason = 0x80
-		}
-		p.ReasonCodes = append(p.ReasonCodes, reason)
-	}
-	c.replyPacket(p)
-}
-
-func (c *client) replyPacket(p *packets.Packet) {
-	p.Mods.MaxSize = uint32(c.maxPacket)
-	b, err := codec.AppendPacket(nil, p)
-	if err != nil {
-		c.shut(shutdown{reason: codec.ReasonPacketTooLarge, will: true})
-		return
-	}
-	c.reply(func(dst []byte) []byte { return append(dst, b...) })
-}
-
-// unsubscribe handles UNSUBSCRIBE.
-func (c *client) unsubscribe(p *packets.Packet) error {
-	reasons := make([]byte, len(p.Filters))
+// unsubscribe handles a burst of UNSUBSCRIBEs.
+func (c *client) unsubscribe(burst []*packets.Packet) error {
+	filters := filtersOf(burst)
+	reasons := make([]byte, len(filters))
 	u := &logpb.Unsubscribe{Client: c.id, Epoch: c.epoch}
 	var at []int // of u's filters in reasons
-	for i, f := range p.Filters {
+	for i, f := range filters {
 		c.b.subMu.Lock()
 		s := c.subscription(c.b.trie.Load(), f.Filter)
 		logged := s != nil && s.logged
@@ -273,6 +289,7 @@ func (c *client) unsubscribe(p *packets.Packet) error {
 		c.b.reportOf(map[*client]struct{}{c: {}})
 	}
 	if len(u.Filters) > 0 {
+		defer c.turn(proto.Size(u) + c.listBytes())()
 		err := c.await(&logpb.Item{Kind: &logpb.Item_Unsubscribe{Unsubscribe: u}}, func(r fsm.Result) {
 			for i, f := range u.Filters {
 				c.b.displace(c, f)
@@ -291,10 +308,7 @@ func (c *client) unsubscribe(p *packets.Packet) error {
 			return err
 		}
 	}
-	c.replyPacket(&packets.Packet{
-		FixedHeader: packets.FixedHeader{Type: packets.Unsuback}, ProtocolVersion: c.version,
-		PacketID: p.PacketID, ReasonCodes: reasons,
-	})
+	c.answer(response{packets: c.acks(burst, packets.Unsuback, reasons)})
 	return nil
 }
 
@@ -302,8 +316,7 @@ func (c *client) unsubscribe(p *packets.Packet) error {
 func (c *client) stopFeeding(filter string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.out.feeds) > 0 || len(c.out.replays) > 0 {
-		c.out.stopReplays(filter)
+	if c.out.stopReplay(filter) {
 		c.cond.Broadcast()
 	}
 }

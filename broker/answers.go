@@ -1,0 +1,101 @@
+package broker
+
+import (
+	"github.com/mochi-mqtt/server/v2/packets"
+
+	"github.com/mqcluster/mqcluster/broker/codec"
+)
+
+// response is the SUBACKs or UNSUBACKs for one burst. Answers go out in the order of their bursts.
+type response struct {
+	packets []byte
+	synced  <-chan struct{} // closed when the other nodes know the filters; nil: no need to wait
+	feeds   []*feed         // may begin afterwards
+}
+
+// maxAnswers is how many answers may wait for other nodes before the client is read no further.
+const maxAnswers = 256
+
+// acks encodes one packet of a type for each of burst. reasons has a code for each filter.
+func (c *client) acks(burst []*packets.Packet, typ byte, reasons []byte) (out []byte) {
+	for _, p := range burst {
+		n := len(p.Filters)
+		ack := &packets.Packet{FixedHeader: packets.FixedHeader{Type: typ}, ProtocolVersion: c.version, PacketID: p.PacketID, ReasonCodes: reasons[:n]}
+		ack.Mods.MaxSize = uint32(c.maxPacket)
+		var err error
+		if out, err = codec.AppendPacket(out, ack); err != nil {
+			c.shut(shutdown{reason: codec.ReasonPacketTooLarge, will: true})
+			return nil
+		}
+		reasons = reasons[n:]
+	}
+	return out
+}
+
+// answer has a sent after all earlier answers. It is called by the reader.
+func (c *client) answer(a response) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	o := &c.out
+	c.waitFor(func() bool { return len(o.answers) < maxAnswers })
+	if len(o.answers) == 0 && a.due() {
+		c.sendAnswer(a)
+		return
+	}
+	if o.answers = append(o.answers, a); len(o.answers) == 1 {
+		c.wg.Go(func() { c.runAnswers(a) })
+	}
+}
+
+func (a *response) due() bool {
+	select {
+	case <-a.synced:
+		return true
+	default:
+		return a.synced == nil
+	}
+}
+
+// runAnswers sends the answers that wait, of which a is the first. It is not the feeder's job: a
+// client may wait for a SUBACK before it acknowledges the retained messages of an earlier one.
+func (c *client) runAnswers(a response) {
+	defer c.recovered()
+	for more := true; more; a, more = c.popAnswer() {
+		if a.synced != nil {
+			select {
+			case <-a.synced:
+			case <-c.b.ctx.Done():
+			}
+		}
+	}
+}
+
+// popAnswer sends the first answer and returns the next one.
+func (c *client) popAnswer() (next response, more bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	o := &c.out
+	c.sendAnswer(o.answers[0])
+	if len(o.answers) >= maxAnswers {
+		c.cond.Broadcast()
+	}
+	if o.answers = o.answers[1:]; len(o.answers) == 0 {
+		o.answers = nil
+		return response{}, false
+	}
+	return o.answers[0], true
+}
+
+// sendAnswer gives a to the writer. The caller holds mu.
+func (c *client) sendAnswer(a response) {
+	o := &c.out
+	if o.closing || o.closed {
+		return
+	}
+	o.control = append(o.control, a.packets...)
+	c.wake()
+	for _, f := range a.feeds {
+		f.answered = true
+	}
+	c.startFeeder()
+}
