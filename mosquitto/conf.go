@@ -41,7 +41,8 @@ type Limits struct {
 	MaxInflight, MaxKeepAlive, MaxPacketSize int // messages, seconds, bytes
 	MaxQueuedMessages, MaxQueuedBytes        int // 0: none
 	QueueQoS0                                bool
-	PersistentExpiration                     int // seconds
+	PacketSizeCut                            bool // mosquitto accepts more than MaxPacketSize, the most that a node can
+	PersistentExpiration                     int  // seconds
 }
 
 // Security is who may connect and do what.

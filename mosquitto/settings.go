@@ -59,7 +59,7 @@ func (p *confParser) maxPacketSize(value string) (Verdict, string) {
 
 func (p *confParser) packetSize(n int) (Verdict, string) {
 	if n > maxPacket {
-		p.cfg.Limits.MaxPacketSize = maxPacket
+		p.cfg.Limits.MaxPacketSize, p.cfg.Limits.PacketSizeCut = maxPacket, true
 		return NotSupported, "packets have 16 MiB at most, which limits.max_packet_size is set to: split larger ones"
 	}
 	p.cfg.Limits.MaxPacketSize = max(n, p.cfg.Limits.MaxPacketSize)
@@ -72,6 +72,7 @@ func (p *confParser) messageSizeLimit(value string) (Verdict, string) {
 		return badNumber(0, 268435455)
 	}
 	if n == 0 {
+		p.cfg.Limits.PacketSizeCut = true
 		return p.packetSize(maxPacket)
 	}
 	// A topic and the properties come on top.

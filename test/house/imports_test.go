@@ -92,7 +92,7 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/access", uses: []string{"cmd/mqcluster/verb", "configuration", "admin", "tls", "auth", "durable", "fault"}},
 	{dir: "cmd/mqcluster/certs", uses: []string{"cmd/mqcluster/verb", "admin", "tls", "durable"}},
 	{dir: "cmd/mqcluster/connectors", uses: []string{"cmd/mqcluster/verb", "admin", "connect/spec", "fsm", "auth", "routing", "fault", "problems", "textfile"}},
-	{dir: "cmd/mqcluster/migrate", uses: []string{"connect/spec", "fault", "cmd/mqcluster/verb", "configuration", "admin", "mosquitto", "textfile"}},
+	{dir: "cmd/mqcluster/migrate", uses: []string{"connect/spec", "fault", "cmd/mqcluster/verb", "configuration", "admin", "mosquitto", "textfile", "fsm", "routing"}},
 	{dir: "cmd/mqcluster/mqttclient", uses: []string{"cmd/mqcluster/verb", "tls"}},
 	{dir: "cmd/mqcluster/doctor", uses: []string{"cmd/mqcluster/verb", "cmd/mqcluster/mqttclient", "configuration", "admin", "fault", "tls"}},
 	{dir: "cmd", uses: []string{"node", "quiet", "problems", "founding", "configuration", "admin", "tls", "backup", "bench", "demo", "mosquitto", "fsm", "fault", "escape", "textfile", "durable"}},

@@ -75,7 +75,7 @@ func (o *importOptions) run(a *verb.Console, r *verb.Remote, cmd *cobra.Command)
 	if err != nil {
 		return err
 	}
-	report := importReport{Fragment: p.fragment(), Settings: p.settings(), DryRun: o.dry}
+	report := importReport{Fragment: p.fragment(), Settings: p.settings(), Stricter: p.stricter(), DryRun: o.dry}
 	if !o.dry {
 		err := r.Call(cmd, func(_ context.Context, c *admin.Client) error {
 			// The timeout of the verb is for each batch.

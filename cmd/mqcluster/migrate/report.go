@@ -13,6 +13,7 @@ type importReport struct {
 	Lines    []mosquitto.Note `json:"lines"`
 	Fragment string           `json:"mqcluster_yaml"`
 	Settings []string         `json:"commands,omitempty"` // to set what the cluster keeps
+	Stricter []stricterLimit  `json:"stricter_limits"`
 	DryRun   bool             `json:"dry_run"`
 	Taken    map[string]int   `json:"taken,omitempty"` // new things by kind
 }
@@ -26,6 +27,10 @@ func (i *importReport) print(r *verb.Remote) error {
 	for _, n := range i.Lines {
 		counts[n.Verdict]++
 		fmt.Fprintln(w, verb.Printable(n.String()))
+	}
+	fmt.Fprintln(w, "\nLimits that are stricter here (all are in docs/limits.md):")
+	for _, l := range i.Stricter {
+		fmt.Fprintf(w, "  %s: %s (mosquitto: %s)\n", l.Limit, l.Here, l.Mosquitto)
 	}
 	fmt.Fprintf(w, "\n# Suggested part of mqcluster.yaml on each node:\n%s", i.Fragment)
 	for _, s := range i.Settings {

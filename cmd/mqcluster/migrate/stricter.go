@@ -1,0 +1,62 @@
+package migrate
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/mqcluster/mqcluster/configuration"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/routing"
+)
+
+// stricterLimit is a limit of a cluster with the suggested configuration that clients did not meet
+// at the imported Mosquitto.
+type stricterLimit struct {
+	Limit     string `json:"limit"`
+	Here      string `json:"here"`
+	Mosquitto string `json:"mosquitto"`
+}
+
+const noLimit = "no limit"
+
+// stricter lists those limits. docs/limits.md has them all.
+func (p *importPlan) stricter() (all []stricterLimit) {
+	add := func(is bool, limit, here, there string) {
+		if is {
+			all = append(all, stricterLimit{limit, here, there})
+		}
+	}
+	theirs, ours := p.cfg.Limits, configuration.Defaults().Limits
+	add(theirs.MaxPacketSize < 0, "limits.max_packet_size", configuration.DefaultPacketSize.String()+", less on nodes with little memory", noLimit)
+	add(theirs.PacketSizeCut, "limits.max_packet_size", configuration.Size(theirs.MaxPacketSize).String()+", the most that can be set", "more")
+	add(true, "limits.max_subscriptions", fmt.Sprint(ours.MaxSubscriptions, " for each session"), noLimit)
+	add(true, "limits.topic_levels", fmt.Sprint(routing.MaxLevels), "200")
+	add(true, "limits.retained_rate", fmt.Sprint(ours.RetainedRate, " retained messages a second for each client"), noLimit)
+	add(theirs.MaxInflight == 0 || theirs.MaxInflight > ours.ReceiveMaximum, "limits.receive_maximum", fmt.Sprint(ours.ReceiveMaximum), "as max_inflight_messages")
+	all = append(all, stricterKeys("limits.connect_timeout", "abuse.user_failures", "abuse.address_failures", "abuse.scan_limit")...)
+	for _, k := range fsm.SettingKeys() {
+		switch k.Key {
+		case "queue.max_messages":
+			add(theirs.MaxQueuedMessages == 0, k.Key, k.Default, noLimit)
+		case "queue.max_bytes":
+			add(theirs.MaxQueuedBytes <= 0, k.Key, k.Default, noLimit)
+		case "queue.total_messages", "queue.total_bytes", "retained.max_bytes":
+			add(true, k.Key, k.Default, noLimit)
+		}
+	}
+	add(true, "a full queue", "loses its oldest messages", "loses the newest")
+	add(true, "shared subscriptions", "1000 groups for each filter", noLimit)
+	add(true, "reserved topics", "clients cannot publish below $presence, $refused, $connect, $history, $alarms and $CONTROL", "ordinary topics, except $CONTROL")
+	add(len(p.users) > 0, "a client ID that has another user's persistent session", "refused until mqcluster session end ends that session", "the client takes the session")
+	return all
+}
+
+// stricterKeys describes keys of the configuration that Mosquitto has no setting for.
+func stricterKeys(names ...string) (all []stricterLimit) {
+	for _, k := range configuration.Keys() {
+		if slices.Contains(names, k.Name) {
+			all = append(all, stricterLimit{k.Name, k.Default, "no such setting"})
+		}
+	}
+	return all
+}
