@@ -13,7 +13,3 @@ func StateOf(topic string) (clientID string, ok bool) {
 	}
 	return strings.CutSuffix(rest, "/state")
 }
-
-// Reserved reports whether topic is the server's: "$SYS" and whatever else begins with
-// a dollar sign. Of these a client may publish to its own state alone.
-func Reserved(topic string) bool { return topic != "" && topic[0] == '$' }

@@ -68,7 +68,7 @@ func (p *Policy) ExplainTo(w Who, action Action, target string) Explanation {
 		return e
 	}
 	if action == Publish && Reserved(target) {
-		e.Why = fmt.Sprintf("%q is closed: topics that begin with $ are the server's own, and no rule lets a client publish there", target)
+		e.Why = fmt.Sprintf("%q is closed: its prefix is reserved for the server, and no rule lets a client publish there", target)
 		return e
 	}
 	sets, disabled := p.chain(&w)
@@ -153,7 +153,7 @@ func (x *explainer) find(sets []*ruleset, e *Explanation) (found bool) {
 			filter, never := expand(r.Filter, x.who)
 			switch {
 			case found:
-				if never == "" && r.Allow != e.Allowed && routing.Covers(filter, x.inner) {
+				if never == "" && r.Allow != e.Allowed && Covers(filter, x.inner) {
 					x.passed = fmt.Sprintf("it comes before rule %d of %s, %q, which would decide otherwise", i+1, s.acl.Subject, r)
 					return true
 				}
@@ -161,7 +161,7 @@ func (x *explainer) find(sets []*ruleset, e *Explanation) (found bool) {
 				if x.skipped.room() {
 					x.skipped.text = append(x.skipped.text, fmt.Sprintf("rule %d of %s, %q, is skipped: %s", i+1, s.acl.Subject, r, never))
 				}
-			case routing.Covers(filter, x.inner):
+			case Covers(filter, x.inner):
 				decides := *r // the caller may do with it what it likes
 				e.Allowed, e.Subject, e.Rule, e.Index = r.Allow, s.acl.Subject, &decides, i
 				if filter != r.Filter {

@@ -122,7 +122,7 @@ func TestExplain(t *testing.T) {
 		{"eve", "c1", auth.Publish, "x", `denied: user "eve" as client "c1" may not publish "x": no rule of * matches, and what no rule allows is denied; there is no such user, so it has no roles`, -1},
 		{"off", "c1", auth.Publish, "x", `denied: user "off" is disabled and may do nothing`, -1},
 		{"bob", "c1", auth.Publish, "$SYS/broker/connection/c1/state", `allowed: client "c1" may say there whether it is connected, as bridges do, without a rule`, -1},
-		{"bob", "c1", auth.Publish, "$SYS/broker/connection/c2/state", `denied: "$SYS/broker/connection/c2/state" is closed: topics that begin with $ are the server's own, and no rule lets a client publish there`, -1},
+		{"bob", "c1", auth.Publish, "$SYS/broker/connection/c2/state", `denied: "$SYS/broker/connection/c2/state" is closed: its prefix is reserved for the server, and no rule lets a client publish there`, -1},
 		{"bob", "c1", auth.Publish, "a/+", `denied: "a/+" cannot be asked about: the topic contains a wildcard, which only filters may`, -1},
 		{"bob", "c1", 9, "a", `denied: "a" cannot be asked about: the action(9) is unknown: ask about publish, subscribe or both`, -1},
 	} {

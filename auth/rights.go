@@ -72,6 +72,18 @@ func (p *Policy) RightsOf(w Who) *Rights {
 // MayPublish reports whether the client may publish to topic, its will included.
 func (r *Rights) MayPublish(topic string) bool { return mayTopic(r.publish, topic) }
 
+// MayPublishByName is MayPublish as members decide who do not know rules with $+.
+func (r *Rights) MayPublishByName(topic string) bool {
+	for _, list := range r.publish {
+		for i := range list {
+			if !list[i].anyDollar && list[i].match(topic) {
+				return list[i].allow
+			}
+		}
+	}
+	return false
+}
+
 // MayReceive reports whether a message of topic may be delivered to the client. A
 // deny rule inside a filter that the client may subscribe to holds by it.
 func (r *Rights) MayReceive(topic string) bool { return mayTopic(r.receive, topic) }
@@ -85,7 +97,7 @@ func (r *Rights) MaySubscribe(filter string) bool {
 	}
 	for _, list := range r.subscribe {
 		for i := range list {
-			if routing.Covers(list[i].filter, inner) {
+			if Covers(list[i].filter, inner) {
 				return list[i].allow
 			}
 		}
@@ -141,6 +153,7 @@ type check struct {
 	// only routing.Match knows.
 	base        string
 	tree, loose bool
+	anyDollar   bool
 	allow       bool
 }
 
@@ -171,13 +184,16 @@ func compile(rules []Rule, w *Who) (out checks) {
 }
 
 func newCheck(filter string, allow bool) check {
-	c := check{filter: filter, allow: allow, base: filter}
+	c := check{filter: filter, allow: allow, base: filter, anyDollar: hasAnyDollar(filter)}
 	c.base, c.tree = strings.CutSuffix(filter, "/#")
 	c.loose = strings.ContainsAny(c.base, "+#")
 	return c
 }
 
 func (c *check) match(topic string) bool {
+	if c.anyDollar {
+		return Covers(c.filter, topic)
+	}
 	if c.loose {
 		return routing.Match(c.filter, topic)
 	}

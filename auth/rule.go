@@ -59,7 +59,8 @@ func ParseAction(word string) (Action, error) {
 // Rule allows or denies an action on what Filter matches. In Filter, %u stands
 // for the user name and %c for the client id, %{user} and %{client} for the same also
 // where they have a /, %{cert.cn}, %{cert.o}, %{cert.ou} and %{cert.san.dns} for names in
-// the client's certificate; a rule whose placeholder stands for nothing matches nothing.
+// the client's certificate; a rule whose placeholder stands for nothing matches nothing. A first
+// level of $+ stands for any that begins with $ and is not reserved.
 type Rule struct {
 	Allow  bool
 	Action Action
@@ -77,7 +78,11 @@ func (r Rule) Validate() error {
 	if group, inner, shared := routing.SplitShared(r.Filter); shared {
 		return fmt.Errorf("filter %.40q is of a shared subscription of group %.20q: rules are about topics, write %.40q", r.Filter, group, inner)
 	}
-	if err := routing.ValidFilter(r.Filter); err != nil {
+	filter := r.Filter
+	if r.AnyDollar() {
+		filter = filter[1:]
+	}
+	if err := routing.ValidFilter(filter); err != nil {
 		return fmt.Errorf("filter %.40q is not valid: the %w", r.Filter, err)
 	}
 	return nil

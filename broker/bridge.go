@@ -10,8 +10,8 @@ import (
 // these versions have no options. Without the first each message that it brings would go
 // back to it; without the second the retained ones would not be retained on its side.
 
-// mayPublish reports whether the client may publish to topic. Of the topics that begin with a
-// dollar sign it may use one, which says whether its own connection is up.
+// mayPublish reports whether the client may publish to topic. Of the reserved topics
+// it may use one, which says whether its own connection is up.
 func (c *client) mayPublish(r Rights, topic string) bool {
 	if auth.Reserved(topic) {
 		id, ok := auth.StateOf(topic)

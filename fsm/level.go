@@ -46,6 +46,7 @@ const (
 	// Also SessionPut.epoch.
 	LevelAccess = 13
 	// LevelOrder: no new command. Streams of QoS 0 messages between nodes have barriers.
+	// A rule may begin with $+.
 	LevelOrder = 14
 )
 
@@ -189,6 +190,9 @@ func levelOfACL(c *logpb.AclPut) (level uint32, what string) {
 		}
 		if r.Levelled() {
 			need(LevelHandover, "a rule with %{user} or %{client}")
+		}
+		if r.AnyDollar() {
+			need(LevelOrder, "a rule with $+")
 		}
 	}
 	return level, what

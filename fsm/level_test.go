@@ -73,6 +73,7 @@ func TestLevelOfContents(t *testing.T) {
 		{acl(rules("anonymous", wide)), LevelImport, "the subject anonymous"},
 		{acl(rules("*", wide, &logpb.Rule{Action: 4, Filter: "a"})), LevelImport, "a rule about receive"},
 		{acl(rules("*", &logpb.Rule{Action: 4, Filter: "%{cert.cn}"})), LevelIdentity, "a rule about certificates"},
+		{acl(rules("*", levelled, &logpb.Rule{Allow: true, Action: 3, Filter: "$+/#"})), LevelOrder, "a rule with $+"},
 		{acl(rules("anonymous", levelled, wide)), LevelHandover, "a rule with %{user} or %{client}"},
 		{&logpb.Item{Kind: &logpb.Item_AclReplace{AclReplace: &logpb.AclReplace{Acls: []*logpb.AclPut{rules("*", wide), rules("*", levelled)}}}}, LevelHandover, "a rule with %{user} or %{client}"},
 		{setting("queue.max_age", "1h"), 1, ""},

@@ -49,7 +49,11 @@ func (a *applier) fireDue() {
 func (a *applier) sendWill(client, user string, w *logpb.Will) {
 	of, state := auth.StateOf(w.Topic)
 	own := state && of == client && a.level >= LevelHandover
-	if !own && !a.policy.RightsOf(whoOf(user, client, w.Bearer)).MayPublish(w.Topic) {
+	may := (*auth.Rights).MayPublish
+	if a.level < LevelOrder {
+		may = (*auth.Rights).MayPublishByName // a token can bring a rule with $+ at any level
+	}
+	if !own && !may(a.policy.RightsOf(whoOf(user, client, w.Bearer)), w.Topic) {
 		return
 	}
 	if planted == lateWill && a.postpone(client, user, w) {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/routing"
 )
 
 const (
@@ -69,7 +68,11 @@ func ruleWarning(subject string, r auth.Rule) string {
 	case !r.Allow && r.Filter == "#" && (r.Action == auth.Subscribe || r.Action == auth.Request):
 		return "denies every subscription that no earlier rule allows, not only one to # itself"
 	case r.Action == auth.Publish && auth.Reserved(r.Filter):
-		return "never matches: no rule applies to publishing to a topic that begins with $"
+		return "never matches: its prefix is reserved, and no client can publish there"
+	case r.Allow && r.Action == auth.Both && auth.Reserved(r.Filter):
+		return "allows subscribing only: its prefix is reserved, and no client can publish there"
+	case r.Allow && strings.HasPrefix(r.Filter, "$queue/"):
+		return "is about ordinary topics: $queue does not share a subscription here; subscribe to $share/GROUP/FILTER and write the rule for FILTER"
 	case subject == auth.Anonymous && (strings.Contains(r.Filter, "%u") || strings.Contains(r.Filter, "%{user}")):
 		return "never matches: an anonymous client has no user name"
 	}
@@ -107,7 +110,7 @@ func coveredBy(earlier []auth.Rule, r auth.Rule) int {
 	open := decisions(r.Action)
 	for i, e := range earlier {
 		// %{user} and %{client} may stand for several levels, which a + does not cover.
-		if decisions(e.Action)&open == 0 || r.Levelled() && strings.Contains(e.Filter, "+") || !routing.Covers(e.Filter, r.Filter) {
+		if decisions(e.Action)&open == 0 || r.Levelled() && strings.Contains(e.Filter, "+") || !auth.Covers(e.Filter, r.Filter) {
 			continue
 		}
 		if open &^= decisions(e.Action); open == 0 {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/fault"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -21,8 +22,8 @@ func checkTopic(topic string) error {
 	if err := routing.ValidTopic(topic); err != nil {
 		return fault.Errorf(fault.Invalid, "topic %.80q cannot be used: the %w", topic, err)
 	}
-	if strings.HasPrefix(topic, "$") {
-		return fault.Errorf(fault.Invalid, "topic %.80q begins with $, which the nodes keep for themselves: use another one", topic)
+	if auth.Reserved(topic) {
+		return fault.Errorf(fault.Invalid, "topic %.80q has a prefix that the nodes keep for themselves: use another one", topic)
 	}
 	return nil
 }

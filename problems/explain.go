@@ -30,7 +30,7 @@ const (
 	BacklogFull = "backlog_full" // of all connections together, in memory
 	Stalled     = "stalled"      // a client accepts no data
 	HungUp      = "hung_up"      // after the TLS handshake, without a CONNECT
-	ClosedTopic = "closed_topic" // begins with a dollar sign
+	ClosedTopic = "closed_topic" // has a reserved prefix
 	Path        = "path"         // of a WebSocket
 	Origin      = "origin"       // likewise
 	Subprotocol = "subprotocol"  // likewise
@@ -153,7 +153,7 @@ func moreWords(reason string) (kind, what, remedy string) {
 	case "will":
 		return KindRight, "may not leave its will", "allow the topic of the will with mqcluster acl set, or correct it in the device"
 	case ClosedTopic:
-		return KindRight, "closed topic", "use a topic that does not begin with a dollar sign: those are the server's"
+		return KindRight, "closed topic", "use another topic: prefixes such as $SYS and $presence are reserved for the server"
 	case "topic_levels":
 		return KindRight, "too many topic levels", "use shorter topics, or raise limits.topic_levels"
 

@@ -200,7 +200,7 @@ func (s *side) fits(m *session.Message, o codec.PublishOptions) error {
 		return fmt.Errorf("its topic cannot be mapped: the %w", err)
 	}
 	if s.way == spec.Out && auth.Reserved(m.Topic) {
-		return errors.New("topics that begin with $ are this cluster's own")
+		return errors.New("its prefix is reserved in this cluster")
 	}
 	if size := codec.PublishSize(s.Version, m, o); size > s.maxPacket {
 		return fmt.Errorf("the packet has %d bytes, and %s takes %d", size, s.name, s.maxPacket)

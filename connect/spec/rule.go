@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/routing"
 	"github.com/mqcluster/mqcluster/session"
 )
@@ -62,8 +63,8 @@ func (r *Rule) read(line string) error {
 		return errors.New("a prefix has no wildcards")
 	case strings.Contains(r.Pattern+r.Local+r.Remote, `"`):
 		return errors.New("quotes stand around whole words")
-	case r.Way&In != 0 && strings.HasPrefix(r.Filter(Out), "$"):
-		return errors.New("topics that begin with $ are this cluster's own: give them a local prefix, such as office/")
+	case r.Way&In != 0 && auth.Reserved(r.Filter(Out)):
+		return errors.New("the prefix of these topics is reserved in this cluster: give them a local prefix, such as office/")
 	}
 	return cmp.Or(checkFilter(r.Filter(Out)), checkFilter(r.Filter(In)))
 }

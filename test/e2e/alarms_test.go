@@ -221,7 +221,7 @@ func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
 			for range 3 {
 				_, _ = p.PublishAcked(rawmqtt.Publish{Topic: "$SYS/mine", QoS: 1, ID: p.next(), Payload: []byte("x")})
 			}
-		}, says: []string{"1 device is refused, closed topic", "bridge", "dollar sign"}},
+		}, says: []string{"1 device is refused, closed topic", "bridge", "reserved"}},
 		{name: "a WebSocket with a wrong path", make: func(t *testing.T) { web(t, "ws://"+at["ws"]+"/wrong", nil) },
 			says: []string{"1 address is refused, WebSocket path", "127.0.0.1", "correct the URL"}},
 		{name: "a page of another origin", make: func(t *testing.T) {

@@ -27,11 +27,11 @@ var rightsUsers = []struct{ user, client string }{
 var rightsTopics = []string{
 	"a", "a/b", "a/b/c", "a/secret", "b/1", "b/2", "own/ann/x", "own/bob/x", "own/dev/7/x", "own/dev/7", "own/dev/x", "own/x/y",
 	"at/c1/in", "at/c2/in", "at/site/7/in", "at/site/8/a/in", "at/ann/in", "at/7/in", "at/dev/7/in", "at/c5/in",
-	"both/ann/c1", "both/dev/7/c3", "news", "locked/ann", "locked/dev/7", "else/where",
+	"both/ann/c1", "both/dev/7/c3", "news", "locked/ann", "locked/dev/7", "else/where", "$aws/things/c1", "$aws/things/c2",
 }
 
 // rightsFilters are only subscribed to.
-var rightsFilters = []string{"#", "+/b", "a/#", "a/+", "at/c1/#", "at/+/in", "$SYS/#", "$SYS/broker/version", "+/broker/version"}
+var rightsFilters = []string{"#", "+/b", "a/#", "a/+", "at/c1/#", "at/+/in", "$SYS/#", "$SYS/broker/version", "+/broker/version", "$aws/#"}
 
 const rightsACL = `# As people write them.
 topic read news
@@ -40,6 +40,7 @@ topic readwrite a/+
 
 user root
 topic readwrite #
+topic readwrite $aws/#
 user ann
 topic read a/#
 topic deny a/secret
@@ -61,6 +62,7 @@ pattern readwrite both/%u/%c
 pattern deny locked/%u
 pattern read locked/#
 pattern read news
+pattern readwrite $aws/things/%c
 `
 
 // rightsRole has what dynamic security knows of 2.0.
@@ -236,7 +238,8 @@ func (m *realMosquitto) dynsec(t *testing.T) string {
 	return `{"defaultACLAccess": {"publishClientSend": false, "publishClientReceive": false, "subscribe": false, "unsubscribe": true},
 		"clients": [` + strings.Join(clients, ", ") + `],
 		"groups": [{"groupname": "nobody", "roles": [{"rolename": "r"}]}], "anonymousGroup": "nobody",
-		"roles": [{"rolename": "r", "acls": ` + rightsRole() + `}, {"rolename": "all", "acls": [{"acltype": "publishClientSend", "topic": "#", "allow": true}]}]}`
+		"roles": [{"rolename": "r", "acls": ` + rightsRole() + `}, {"rolename": "all", "acls": [{"acltype": "publishClientSend", "topic": "#", "allow": true},
+			{"acltype": "publishClientSend", "topic": "$aws/#", "allow": true}]}]}`
 }
 
 func dynsecModule(t *testing.T) string {

@@ -81,10 +81,10 @@ func TestForwardedProperties(t *testing.T) {
 		same(t, "will", sub.Messages(1, patience)[0], props)
 	})
 	t.Run("dollar topics", func(t *testing.T) {
-		// What begins with $ is the server's; no rule lets a client write there
-		// [MQTT-4.7.2-1]. TestCLI has what # and $SYS/# show.
-		c.Nodes[0].CLI("acl", "set", "*", "allow both #", "allow both $own/#", "allow both $SYS/#")
-		for _, topic := range []string{"$own/x", "$SYS/broker/version", "$share/g/x"} {
+		// No rule lets a client write below a reserved prefix, and # opens no other that begins
+		// with $ [MQTT-4.7.2-1]. TestCLI has what # and $SYS/# show.
+		c.Nodes[0].CLI("acl", "set", "*", "allow both #", "allow both $history/#", "allow both $alarms/#", "allow both $SYS/#")
+		for _, topic := range []string{"$own/x", "$history/x", "$alarms/x", "$SYS/broker/version", "$share/g/x"} {
 			p, err := pub.PublishAcked(rawmqtt.Publish{Topic: topic, QoS: 1, ID: pub.next(), Payload: []byte("x")})
 			if err != nil || p.Reason != 0x87 {
 				t.Errorf("publish to %s: %v %v", topic, p, err)

@@ -53,6 +53,7 @@ func (p *importPlan) dynsecRights(file string, d *mosquitto.Dynsec) (out []admin
 			if x.action != "publish" {
 				last = append(last, "allow "+x.action+" $SYS/#")
 			}
+			last = append(last, "allow "+x.action+" $+/#")
 		}
 	}
 	if len(last) > 0 {
@@ -83,27 +84,24 @@ func (p *importPlan) dynsecRules(file string, d *mosquitto.Dynsec, role mosquitt
 				continue
 			}
 			out = append(out, word+" request "+filterText(a.Topic))
-			if below := belowSys(a.Topic); a.Type == mosquitto.SubscribePattern && !d.Named && below != "" {
-				out = append(out, word+" request "+filterText(below))
+			if rest, wild := belowWildcard(a.Topic); a.Type == mosquitto.SubscribePattern && !d.Named && wild {
+				out = append(out, word+" request "+filterText("$SYS"+rest), word+" request "+filterText("$+"+rest))
 			}
 		}
 	}
 	if role.NoWildcards {
-		out = append(out, "deny request #", "deny request $SYS/#")
+		out = append(out, "deny request #", "deny request $SYS/#", "deny request $+/#")
 	}
 	return out
 }
 
-// belowSys is what a filter covers below $SYS for dynamic security of 2.0, to which a
-// wildcard is one there too, or "".
-func belowSys(filter string) string {
+// belowWildcard returns what follows the first level of a filter that begins with a wildcard. For
+// dynamic security of 2.0 that matches levels which begin with $ too.
+func belowWildcard(filter string) (rest string, wild bool) {
 	if filter == "#" {
-		return "$SYS/#"
+		return "/#", true
 	}
-	if rest, ok := strings.CutPrefix(filter, "+"); ok {
-		return "$SYS" + rest
-	}
-	return ""
+	return strings.CutPrefix(filter, "+")
 }
 
 // strangeName says why a rule with a % would mean something else here, or "".

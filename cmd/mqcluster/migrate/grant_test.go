@@ -12,14 +12,14 @@ import (
 	"github.com/mqcluster/mqcluster/mosquitto"
 )
 
-const everything = "*: allow both #; allow subscribe $SYS/#\n"
+const everything = "*: allow both #; allow subscribe $SYS/#; allow both $+/#\n"
 
 // TestImportGrants: everybody may do everything only where mosquitto allowed it, and the
 // report says what it did.
 func TestImportGrants(t *testing.T) {
 	const open = "listener 1883\nallow_anonymous true\n"
 	acl := memoryFiles{"a": "topic read a/b\n"}
-	onlyFile := "anonymous: allow receive a/b\n*: allow request #; allow request $SYS/#\n"
+	onlyFile := "anonymous: allow receive a/b\n*: allow request #; allow request $SYS/#; allow request $+/#\n"
 	for name, tt := range map[string]struct {
 		conf  string
 		files memoryFiles
@@ -73,9 +73,9 @@ func TestImportDynsecNames(t *testing.T) {
 			{"acltype": "subscribePattern", "topic": "#", "allow": true}]}]}`
 	}
 	for more, want := range map[string]string{
-		"":                             "allow request a/b; allow request #; allow request $SYS/#",
+		"":                             "allow request a/b; allow request #; allow request $SYS/#; allow request $+/#",
 		`, "allowwildcardsubs": true`:  "allow publish dev/%c/#; allow request a/b; allow request #",
-		`, "allowwildcardsubs": false`: "allow publish dev/%c/#; allow request a/b; deny request #; deny request $SYS/#",
+		`, "allowwildcardsubs": false`: "allow publish dev/%c/#; allow request a/b; deny request #; deny request $SYS/#; deny request $+/#",
 	} {
 		p := plan(t, memoryFiles{"m.conf": "listener 1883\nplugin mosquitto_dynamic_security.so\nplugin_opt_config_file d\n", "d": role(more)})
 		got := strings.Split(strings.TrimPrefix(rules(p.acls), "role:r: "), "; ")

@@ -68,24 +68,24 @@ func TestImportRights(t *testing.T) {
 		want  string
 		users int
 	}{
-		"nothing": {memoryFiles{"m.conf": "listener 1883\nallow_anonymous true\n"}, "*: allow both #; allow subscribe $SYS/#\n", 0},
+		"nothing": {memoryFiles{"m.conf": "listener 1883\nallow_anonymous true\n"}, "*: allow both #; allow subscribe $SYS/#; allow both $+/#\n", 0},
 		"an ACL file": {memoryFiles{
 			"m.conf": "listener 1883\npassword_file p\nacl_file a\n", "p": "ann" + hash + "a/b" + hash + "x+" + hash,
 			"a": "topic read free\nuser ann\ntopic write w\ntopic deny w/no\ntopic $SYS/broker/#\ntopic x/%u\npattern read r/%u/%c\npattern deny d/%u\n",
 		}, `user:ann: deny publish w/no; deny receive w/no; allow publish w; allow receive $SYS/broker/#
-user:x+: deny publish #; deny receive #; deny publish $SYS/#; deny receive $SYS/#
+user:x+: deny publish #; deny receive #; deny publish $SYS/#; deny receive $SYS/#; deny publish $+/#; deny receive $+/#
 anonymous: allow receive free
-*: deny publish d/%{user}; deny receive d/%{user}; allow receive r/%{user}/%{client}; allow request #; allow request $SYS/#
+*: deny publish d/%{user}; deny receive d/%{user}; allow receive r/%{user}/%{client}; allow request #; allow request $SYS/#; allow request $+/#
 `, 3},
 		"certificates": {memoryFiles{"m.conf": "listener 8883\nuse_identity_as_username true\nacl_file a\n", "a": "user dev1\ntopic a\n"},
-			"user:dev1: allow publish a; allow receive a\n*: allow request #; allow request $SYS/#\n", 1},
+			"user:dev1: allow publish a; allow receive a\n*: allow request #; allow request $SYS/#; allow request $+/#\n", 1},
 		"dynamic security": {memoryFiles{
 			"m.conf": "listener 1883\nplugin /usr/lib/mosquitto_dynamic_security.so\nplugin_opt_config_file d\n", "d": string(dynsec),
-		}, `role:admin: allow publish $CONTROL/dynamic-security/#; allow receive $CONTROL/dynamic-security/#; allow receive $SYS/#; allow receive #; allow request $CONTROL/dynamic-security/#; allow request $SYS/#; allow request #; allow request $SYS/#
+		}, `role:admin: allow publish $CONTROL/dynamic-security/#; allow receive $CONTROL/dynamic-security/#; allow receive $SYS/#; allow receive #; allow request $CONTROL/dynamic-security/#; allow request $SYS/#; allow request #; allow request $SYS/#; allow request $+/#
 role:r1: allow request c/+; deny publish a/no; allow publish a/#; deny receive b/secret; allow request b/#
 role:r2: allow publish a/no
 anonymous: allow request c/+; deny publish a/no; allow publish a/#; deny receive b/secret; allow request b/#
-*: allow receive #; allow receive $SYS/#
+*: allow receive #; allow receive $SYS/#; allow receive $+/#
 `, 3},
 	} {
 		p := plan(t, tt.files)

@@ -16,7 +16,7 @@ const (
 
 // anyRequest are the last rules of * for a mosquitto with an ACL file, where every
 // SUBSCRIBE is allowed and each delivery is decided by itself.
-var anyRequest = []string{"allow request #", "allow request $SYS/#"}
+var anyRequest = []string{"allow request #", "allow request $SYS/#", "allow request $+/#"}
 
 func (p *importPlan) readACL(file string) {
 	data, err := p.files.ReadFile(file)
@@ -53,7 +53,7 @@ func (p *importPlan) fileRights(file string, acl *mosquitto.ACL) (out []admin.Ac
 		rules := own[name]
 		if strings.ContainsAny(name, "+#") {
 			// No pattern grants such a user anything.
-			rules = append(rules, "deny publish #", "deny receive #", "deny publish $SYS/#", "deny receive $SYS/#")
+			rules = append(rules, "deny publish #", "deny receive #", "deny publish $SYS/#", "deny receive $SYS/#", "deny publish $+/#", "deny receive $+/#")
 		}
 		if len(rules) > 0 {
 			out = append(out, admin.Acl{Subject: "user:" + name, Rules: rules})

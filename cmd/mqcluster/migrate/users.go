@@ -60,7 +60,7 @@ func (p *importPlan) readRights() {
 	case p.cfg.Unread:
 		p.say(mosquitto.NotSupported, "no acl_file", "a file that is included could not be read and may name one, so nothing is allowed: make it readable and import again, or write rules with mqcluster acl set")
 	case entered:
-		p.acls = append(p.acls, admin.Acl{Subject: everyone, Rules: []string{"allow both #", "allow subscribe $SYS/#"}})
+		p.acls = append(p.acls, admin.Acl{Subject: everyone, Rules: []string{"allow both #", "allow subscribe $SYS/#", "allow both $+/#"}})
 		p.notes = append(p.notes, mosquitto.Note{
 			File: p.file, Text: "no acl_file", Verdict: mosquitto.Taken, Thing: mosquitto.RulesOf(everyone),
 			Why: "everybody may do everything, by the rules of *: write narrower ones with mqcluster acl set",
