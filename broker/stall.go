@@ -51,6 +51,9 @@ func (c *client) checkAlive(now int64) {
 		keepAlive = c.keepAlive
 	}
 	c.look(now, keepAlive)
+	if c.unread.Load() > 0 {
+		c.hear(now) // a large packet that has stopped may lose its room to others
+	}
 	stalled := c.stalled(now)
 	switch {
 	case keepAlive == 0 && stalled:
@@ -110,20 +113,23 @@ func (c *client) blocked() bool {
 // lifeless reports whether the client has shown no sign of life for longer than d. A device
 // that is busy with a large message, in either direction, cannot send a PINGREQ.
 func (c *client) lifeless(now, d int64) bool {
-	last := c.lastIn.Load()
-	if now-max(last, c.flow.moved.Load()) <= d {
+	if now-max(c.lastIn.Load(), c.flow.moved.Load()) <= d {
 		return false
 	}
-	if !c.flow.partial.Load() {
-		return true
+	c.hear(now)
+	return now-c.lastIn.Load() > d
+}
+
+// hear brings lastIn up to date within a packet: TLS and WebSocket hand out nothing before a
+// record or the buffer is complete.
+func (c *client) hear(now int64) {
+	last := c.lastIn.Load()
+	if !c.flow.partial.Load() || now-last <= int64(sweepInterval) {
+		return
 	}
-	// TLS and WebSocket hand out nothing before a record or the buffer is complete.
-	s, known := tcpStateOf(c.conn)
-	if !known || int64(s.quiet) > d {
-		return true
+	if s, known := tcpStateOf(c.conn); known {
+		c.lastIn.CompareAndSwap(last, max(last, now-int64(s.quiet)))
 	}
-	c.lastIn.CompareAndSwap(last, now-int64(s.quiet))
-	return false
 }
 
 // evict disconnects a client for the messages that wait for it, and tells the operator.

@@ -159,8 +159,11 @@ func TestSlowUpload(t *testing.T) {
 	wrap := func(c net.Conn) net.Conn { return wholeReads{c} }
 	n.wrap.Store(&wrap)
 	d := newDevice(t, n, "device", 60)
-	d.write(d.frame("up", strings.Repeat("x", 100_000), codec.PublishOptions{})[:10_000])
-	until(t, func() bool { return d.server.large.Load() && d.server.flow.partial.Load() }, "the packet has not begun")
+	d.write(d.frame("up", strings.Repeat("x", 500_000), codec.PublishOptions{})[:100_000])
+	until(t, func() bool { return d.server.unread.Load() > 0 }, "the packet has not begun")
+	if d.survives(30 * time.Second); d.now-d.server.lastIn.Load() > int64(20*time.Second) {
+		t.Error("a large packet that is still arriving counts as stopped")
+	}
 	if !d.survives(2 * time.Minute) { // for the kernel, its last bytes have just come
 		t.Error("disconnected within an upload")
 	}
