@@ -80,6 +80,7 @@ type node struct {
 	version   atomic.Uint64
 	synced    atomic.Pointer[chan struct{}]           // what Routes.Synced returns; nil: a closed one
 	views     atomic.Int64                            // open
+	looked    atomic.Pointer[func()]                  // called once, after the next read of retained messages
 	viewed    atomic.Pointer[func()]                  // called once, before the next view is closed
 	greeted   atomic.Int32                            // clients that have said who they are
 	wrap      atomic.Pointer[func(net.Conn) net.Conn] // what clients come over; nil: TCP
@@ -392,6 +393,14 @@ func (n *node) GroupsOf(filter string) int                    { return n.store.G
 type countedView struct {
 	fsm.View
 	n *node
+}
+
+func (v countedView) Retained(filter string, after []byte, upTo session.Pos, yield func(session.Pos, *session.Message) bool) error {
+	err := v.View.Retained(filter, after, upTo, yield)
+	if f := v.n.looked.Swap(nil); f != nil {
+		(*f)()
+	}
+	return err
 }
 
 func (v countedView) Close() error {

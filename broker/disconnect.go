@@ -242,7 +242,8 @@ func (c *client) endUnconnected() {
 		c.discard()
 	}
 	c.wg.Wait()
-	c.giveBack() // or the sweeper's nudge would cut the lingering short
+	o.pinned.release() // closing is set, so nothing changes the field
+	c.giveBack()       // or the sweeper's nudge would cut the lingering short
 	c.linger()
 	c.mu.Lock()
 	o.closed = true

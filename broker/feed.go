@@ -6,18 +6,20 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/broker/codec"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/routing"
 	"github.com/mqcluster/mqcluster/session"
 )
 
 // feed is the retained messages that one burst of SUBSCRIBEs asked for. They are read in
-// chunks, each in a view of its own, so that a slow client pins nothing: what was
-// replaced after at comes by itself, what was cleared is not owed.
+// chunks, after pinTime each in a view of its own, so that a slow client pins nothing: what was
+// replaced after at then comes by itself, and what was cleared is not owed.
 type feed struct {
 	at       session.Pos // where the subscriptions became active
 	parts    []*replay
-	reached  bool // all before at is queued
-	answered bool // SUBACK is queued
+	pinned   *pinnedView // nil if the feed had to wait for another
+	reached  bool        // all before at is queued
+	answered bool        // SUBACK is queued
 	// What came after at and is in no log: it goes after the retained messages.
 	zero  fifo[piece]
 	queue fifo[message]
@@ -58,6 +60,10 @@ func (c *client) begin(feeds []*feed, reqs []*request, at session.Pos) []*feed {
 		return feeds
 	}
 	f.reached = !o.behind
+	if len(o.feeds) == 0 {
+		f.pinned = pin(c.b.deps.Log.View(), at)
+		o.pinned = f.pinned
+	}
 	o.feeds = append(o.feeds, f)
 	o.compactFeeds()
 	return append(feeds, f)
@@ -93,13 +99,14 @@ func (c *client) runFeeds() {
 	defer c.b.feeding.Add(-1)
 	for f := c.awaitFeed(); f != nil; f = c.awaitFeed() {
 		for _, p := range f.parts {
-			if err := c.feedPart(p); err != nil {
+			if err := c.feedPart(p, f.pinned); err != nil {
 				c.b.log.Error("retained messages cannot be read; the client is sent away", "client", c.id, "err", err)
 				c.shut(shutdown{reason: codec.ReasonUnspecifiedError, will: true})
 				return
 			}
 			c.endPart(p)
 		}
+		f.pinned.release()
 		c.endFeed(f)
 	}
 }
@@ -124,13 +131,13 @@ func (c *client) awaitFeed() *feed {
 	return nil
 }
 
-func (c *client) feedPart(p *replay) error {
+func (c *client) feedPart(p *replay, pinned *pinnedView) error {
 	limit := feedQueue
 	if r := c.cfg.RetainedRate; r > 0 {
 		limit = min(max(r/feedsPerSecond, 1), feedQueue)
 	}
 	for c.awaitRoom(p) {
-		got, more, err := c.readRetained(p, limit)
+		got, more, err := c.readRetained(p, pinned, limit)
 		if err != nil {
 			return err
 		}
@@ -176,21 +183,27 @@ func (c *client) fed() bool {
 
 // readRetained reads at most limit messages, and about chunkBytes. It may block
 // on the store. more reports whether there may be others.
-func (c *client) readRetained(p *replay, limit int) (got []retained, more bool, err error) {
+func (c *client) readRetained(p *replay, pinned *pinnedView, limit int) (got []retained, more bool, err error) {
 	wanted, done := c.awaitLook(p)
 	defer done()
 	if !wanted {
 		return nil, true, nil // awaitRoom ends the feed
 	}
-	v := c.b.deps.Log.View()
 	bytes, began := 0, time.Now()
-	err = v.Retained(p.Filter, p.after, p.at, func(pos session.Pos, m *session.Message) bool {
-		got = append(got, retained{pos, m})
-		bytes += m.Size()
-		more = len(got) == limit || bytes >= chunkBytes
-		return !more
-	})
-	if err = errors.Join(err, v.Close()); err != nil {
+	read := func(v fsm.View) {
+		err = v.Retained(p.Filter, p.after, p.at, func(pos session.Pos, m *session.Message) bool {
+			got = append(got, retained{pos, m})
+			bytes += m.Size()
+			more = len(got) == limit || bytes >= chunkBytes
+			return !more
+		})
+	}
+	if !pinned.read(read) {
+		v := c.b.deps.Log.View()
+		read(v)
+		err = errors.Join(err, v.Close())
+	}
+	if err != nil {
 		return nil, false, err
 	}
 	if n := len(got); n > 0 {
@@ -299,7 +312,7 @@ func (c *client) endFeed(f *feed) {
 	o.feeds[0], o.feeds = nil, o.feeds[1:]
 	o.feedsHold -= f.queue.len()
 	if len(o.feeds) == 0 {
-		o.feeds, o.stopped = nil, 0
+		o.feeds, o.stopped, o.pinned = nil, 0, nil
 		o.forgetAgain()
 	}
 	o.appendHeld(&f.zero, &f.queue)

@@ -206,7 +206,28 @@ func TestRetainedOfOverlappingFilters(t *testing.T) {
 	}
 }
 
-// A client that is slow to take its retained messages pins no view.
+// A retained message that is replaced while the SUBACK waits for other nodes still comes first.
+func TestRetainedIsReplacedBeforeSuback(t *testing.T) {
+	for qos := range byte(2) {
+		n := newCluster(t, 1, Config{}).nodes[0]
+		keeper, s := keepTopics(t, n, 1, 1), connect(t, n, 5, "s")
+		synced := make(chan struct{})
+		n.synced.Store(&synced)
+		s.write(s.appendRequest(nil, packets.Subscribe, 1, "r/#", qos))
+		s.quiet()
+		keeper.publish("r/0000", "new", 1, true)
+		close(synced)
+		s.expect(packets.Suback)
+		for _, want := range []string{"0 true", "new false"} {
+			m := s.message()
+			if got := fmt.Sprint(string(m.Payload), " ", m.FixedHeader.Retain); got != want {
+				t.Fatalf("QoS %d: payload and retain flag are %s, want %s", qos, got, want)
+			}
+		}
+	}
+}
+
+// A client that is slow to take its retained messages pins no view for long.
 func TestSlowFeed(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	n := c.nodes[0]

@@ -14,7 +14,7 @@ func TestHeldUpLook(t *testing.T) {
 	p := keepTopics(t, n, 1, 1)
 	n.broker.feeding.Add(100_000)
 	stand := func() { time.Sleep(20 * shortLook) } // as a busy machine does
-	n.viewed.Store(&stand)
+	n.looked.Store(&stand)
 	s := connect(t, n, 5, "s")
 	s.subscribe(sub("live/+", 1), sub("other/+", 1))
 	p.publish("live/1", "new", 1, false)
@@ -62,8 +62,8 @@ func TestLongLooksTakeTurns(t *testing.T) {
 	}
 	long := func() { time.Sleep(2 * shortLook) } // so that the next look needs a turn
 	subscriber := func(id string, second *func()) *peer {
-		first := func() { long(); n.viewed.Store(second) }
-		n.viewed.Store(&first)
+		first := func() { long(); n.looked.Store(second) }
+		n.looked.Store(&first)
 		s := connect(t, n, 5, id)
 		s.subscribe(sub("none/+", 1), sub("r/+", 1))
 		return s

@@ -49,9 +49,10 @@ type outgoing struct {
 	// feeds are the subscribes whose retained messages are being read. What the
 	// log publishes after them waits in the last one's held queues, or in the log.
 	feeds     []*feed
-	feedsHold int        // messages in the queues of feeds
-	feeder    bool       // one runs
-	answers   []response // to SUBSCRIBE and UNSUBSCRIBE, which wait for other nodes
+	pinned    *pinnedView // of the first of feeds
+	feedsHold int         // messages in the queues of feeds
+	feeder    bool        // one runs
+	answers   []response  // to SUBSCRIBE and UNSUBSCRIBE, which wait for other nodes
 
 	// behind: owed messages are read from the log after read. latest is the
 	// newest owed one that was not queued because of that.

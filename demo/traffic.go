@@ -212,7 +212,8 @@ func (t *traffic) retained(ctx context.Context, n *node) (uint64, error) {
 		_ = conn.Disconnect(&paho.Disconnect{}) // it has served
 		<-conn.Done()
 	}()
-	filter := &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: stateTopic, QoS: 1}}}
+	// QoS 0 needs no entry in the log, so no new state can be committed together with the subscription.
+	filter := &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: stateTopic}}}
 	if _, err := conn.Subscribe(ctx, filter); err != nil {
 		return 0, fmt.Errorf("node %s: %w", n.Name, err)
 	}
