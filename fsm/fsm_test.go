@@ -144,13 +144,18 @@ func (r *tape) queue(client string, after session.Pos) []string {
 	r.t.Helper()
 	v := r.store.View()
 	defer v.Close()
-	q, err := v.Queue(nil, client, after, 1000)
-	if err != nil {
-		r.t.Fatal(err)
-	}
 	out := []string{}
-	for _, m := range q {
-		out = append(out, string(m.Message.Payload))
+	for len(out) < 1000 {
+		q, err := v.Queue(nil, client, after, 1000-len(out)) // it stops at QueueReadBytes
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		if len(q) == 0 {
+			break
+		}
+		for _, m := range q {
+			out, after = append(out, string(m.Message.Payload)), m.Pos
+		}
 	}
 	return out
 }
