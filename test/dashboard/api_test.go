@@ -123,7 +123,8 @@ func TestAPI(t *testing.T) {
 		viewer.want(404, n2, "GET", "retained/plant%2F%2Fa", "")
 		operator.want(400, n1, "POST", "publish", `{"topic":"$SYS/x","text":"x"}`)
 		operator.want(400, n1, "POST", "publish", `{"topic":"a/+","text":"x"}`)
-		operator.want(400, n1, "POST", "publish", `{"topic":"a","text":"`+strings.Repeat("x", 2<<20)+`"}`)
+		operator.want(200, n1, "POST", "publish", `{"topic":"a","text":"`+strings.Repeat("x", 4<<20)+`"}`)
+		operator.want(400, n1, "POST", "publish", `{"topic":"a","text":"`+strings.Repeat("x", 9<<20)+`"}`)
 	})
 	t.Run("watch", func(t *testing.T) {
 		// The stream is at one node, the client and the message at others.
