@@ -354,12 +354,13 @@ func (b *Broker) SetServing(on bool) {
 // noRoutes is Routes of a node without peers.
 type noRoutes struct{}
 
-func (noRoutes) Add(string)                                           {}
-func (noRoutes) Remove(string)                                        {}
-func (noRoutes) Forward([]*session.Message, []uint64, uint64, uint64) {}
-func (noRoutes) ForwardTo(_, _ string, _ *session.Message, _ session.Subscription, _ uint64) uint64 {
+func (noRoutes) Add(string)                                                   {}
+func (noRoutes) Remove(string)                                                {}
+func (noRoutes) Forward(Sender, []*session.Message, []uint64, uint64, uint64) {}
+func (noRoutes) ForwardTo(_ Sender, _, _ string, _ *session.Message, _ session.Subscription, _ uint64) uint64 {
 	return 0
 }
+func (noRoutes) Late() bool          { return false }
 func (noRoutes) Flush(uint64)        {}
 func (noRoutes) Wants(string) uint64 { return 0 }
 func (noRoutes) Version() uint64     { return 0 }

@@ -84,10 +84,14 @@ type client struct {
 	forwarded   atomic.Uint64 // peers that were sent QoS 0 messages of the client since flushMesh
 	broken      atomic.Bool   // one of them did not get there: nothing that the client sent later may
 	overflow    atomic.Int32  // messages that had no room in the queues in memory, since sweep told of them
+	unforwarded atomic.Int32  // likewise, its own that had no room on the way to a peer
+	overtaken   atomic.Int32  // likewise, those that it did not get because they came too late
 	closeBy     atomic.Int64  // tick at which the connection is to be cut; 0: none
 	flow        flow
 	rights      atomic.Pointer[rightsAt]
 	aborted     sync.Once
+
+	assigned bool // its ID is the server's choice
 
 	// subs are the local subscriptions; under Broker.subMu.
 	subs        []*subscription
@@ -129,7 +133,7 @@ func (c *client) may() *rightsAt {
 
 // credentials are what the client presented, but for the password.
 func (c *client) credentials() Credentials {
-	return Credentials{ClientID: c.id, Certificates: c.info.Certificates, Listener: c.info.Listener, Address: c.info.Remote}
+	return Credentials{ClientID: c.id, Assigned: c.assigned, Certificates: c.info.Certificates, Listener: c.info.Listener, Address: c.info.Remote}
 }
 
 func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {

@@ -80,6 +80,7 @@ type node struct {
 	version   atomic.Uint64
 	synced    atomic.Pointer[chan struct{}]           // what Routes.Synced returns; nil: a closed one
 	views     atomic.Int64                            // open
+	late      atomic.Bool                             // what Routes.Late returns
 	looked    atomic.Pointer[func()]                  // called once, after the next read of retained messages
 	viewed    atomic.Pointer[func()]                  // called once, before the next view is closed
 	greeted   atomic.Int32                            // clients that have said who they are
@@ -443,7 +444,7 @@ func (r *testRoutes) Wants(topic string) (peers uint64) {
 	return peers
 }
 
-func (r *testRoutes) Forward(msgs []*session.Message, peers []uint64, index, asOf uint64) {
+func (r *testRoutes) Forward(_ Sender, msgs []*session.Message, peers []uint64, index, asOf uint64) {
 	for i, n := range r.c.nodes {
 		var own []*session.Message
 		for j, m := range msgs {
@@ -483,7 +484,7 @@ func (c *cluster) let() int {
 	return len(way)
 }
 
-func (r *testRoutes) ForwardTo(to, client string, m *session.Message, sub session.Subscription, _ uint64) uint64 {
+func (r *testRoutes) ForwardTo(_ Sender, to, client string, m *session.Message, sub session.Subscription, _ uint64) uint64 {
 	for _, n := range r.c.nodes {
 		if n.id == to {
 			n.broker.DeliverRemoteTo(client, m, sub)
@@ -493,6 +494,8 @@ func (r *testRoutes) ForwardTo(to, client string, m *session.Message, sub sessio
 }
 
 // Flush gives up at once, as for a peer that hangs, unless a test has said what it does.
+func (r *testRoutes) Late() bool { return r.late.Load() }
+
 func (r *testRoutes) Flush(uint64) {
 	if f := r.c.flush.Load(); f != nil {
 		(*f)()

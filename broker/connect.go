@@ -102,7 +102,7 @@ func (c *client) identify(p *packets.Packet) (assigned string) {
 	if c.id == "" {
 		// 130 bits: no other client has it.
 		c.id = "auto-" + rand.Text()
-		assigned = c.id
+		assigned, c.assigned = c.id, true
 	}
 	keep := p.Connect.Keepalive
 	if cfg.MaxKeepAlive != 0 && (keep == 0 || keep > cfg.MaxKeepAlive) && c.version == 5 {

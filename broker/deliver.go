@@ -295,6 +295,7 @@ func (c *client) offerZero(mg *merged, enc *encodings, sent Sent) {
 	case sent.Ordered && c.b.lastLogged.after(enc.m.Publisher, max(sent.AsOf, sent.Index)):
 		// Checked under the lock, because the later message may be on its way into the queue.
 		c.drop(dropOvertaken, enc.m, 0)
+		c.overtaken.Add(1)
 	case c.accepts(enc.m, 0, mg):
 		c.pushZero(c.piece(enc.m, mg, enc))
 		c.wake()

@@ -66,21 +66,30 @@ type Routes interface {
 	Version() uint64
 	// Forward sends each of the messages, in order, to its set of peers. index is the
 	// log index that the receiver must have applied before it delivers them, asOf
-	// what this node had applied when it began to deliver them here. It does not
-	// block: a peer whose queue is full loses them, counted.
+	// what this node had applied when it began to deliver them here. It waits
+	// a short time for a peer whose queue is full; after that the peer loses them.
 	// The messages alias memory that is used again when it returns.
-	Forward(msgs []*session.Message, peers []uint64, index, asOf uint64)
+	Forward(from Sender, msgs []*session.Message, peers []uint64, index, asOf uint64)
 	// ForwardTo sends m to one client on one node (a shared subscription), and returns that
 	// node as a set of peers. index is as in Forward.
-	ForwardTo(node, client string, m *session.Message, sub session.Subscription, index uint64) (peers uint64)
+	ForwardTo(from Sender, node, client string, m *session.Message, sub session.Subscription, index uint64) (peers uint64)
 	// Flush waits until the peers have delivered what was forwarded to them, or for a fraction
 	// of a second.
 	Flush(peers uint64)
+	// Late reports whether a connected peer is so far behind that Flush does not wait for it.
+	Late() bool
+}
+
+// Sender is what Routes needs of a publisher: Held, while it waits for a peer, and Lost.
+type Sender = interface {
+	Held() (resume func())
+	Lost(messages int)
 }
 
 // Credentials are what a client presented.
 type Credentials struct {
 	ClientID     string
+	Assigned     bool // the client sent no ID, and got ClientID from the server
 	Username     string
 	HasUsername  bool
 	Password     []byte

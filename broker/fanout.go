@@ -66,7 +66,7 @@ func (c *client) flush() {
 	}
 	c.in.counts = [3]int64{}
 	if bt := &c.in.batch; len(bt.msgs) > 0 {
-		if c.b.fanOut(bt) {
+		if c.b.fanOut(c, bt) {
 			bt.msgs = nil // receivers hold them
 		}
 		if bt.sentTo != 0 {
@@ -91,7 +91,7 @@ func (c *client) flush() {
 
 // fanOut delivers a batch here, to the members that shared subscriptions choose,
 // and to peers. It reports whether the messages were kept for any of them.
-func (b *Broker) fanOut(bt *batch) (kept bool) {
+func (b *Broker) fanOut(from Sender, bt *batch) (kept bool) {
 	asOf := b.index.Load() // before any client gets any of it
 	arenas := arenas{left: bt.bytes}
 	if b.traces.Load() != nil {
@@ -112,10 +112,10 @@ func (b *Broker) fanOut(bt *batch) (kept bool) {
 				break // no member is connected, for the rest of the run either
 			}
 			bt.keep(&kept)
-			b.deliverPicks(bt, picks, &bt.msgs[j])
+			b.deliverPicks(from, bt, picks, &bt.msgs[j])
 		}
 	}
-	b.forward(bt, asOf)
+	b.forward(from, bt, asOf)
 	return kept
 }
 
@@ -140,18 +140,18 @@ func (bt *batch) keep(kept *bool) {
 	bt.msgs = msgs
 }
 
-func (b *Broker) deliverPicks(bt *batch, picks []fsm.Pick, m *session.Message) {
+func (b *Broker) deliverPicks(from Sender, bt *batch, picks []fsm.Pick, m *session.Message) {
 	for _, p := range picks {
 		if p.Node == b.deps.NodeID {
 			b.DeliverRemoteTo(p.Client, m, p.Subscription)
 		} else if p.Node != "" {
-			bt.sentTo |= b.deps.Routes.ForwardTo(p.Node, p.Client, m, p.Subscription, bt.index)
+			bt.sentTo |= b.deps.Routes.ForwardTo(from, p.Node, p.Client, m, p.Subscription, bt.index)
 		}
 	}
 }
 
 // forward gives the batch to peers.
-func (b *Broker) forward(bt *batch, asOf uint64) {
+func (b *Broker) forward(from Sender, bt *batch, asOf uint64) {
 	for i := range bt.runs {
 		r := &bt.runs[i]
 		peers := b.peers(&r.t.Value, r.t.Name)
@@ -169,11 +169,17 @@ func (b *Broker) forward(bt *batch, asOf uint64) {
 				b.Tell(Step{Kind: StepForwarded, Client: m.Publisher, Publisher: m.Publisher, Topic: m.Topic})
 			}
 		}
-		b.deps.Routes.Forward(bt.wanted, bt.peers, bt.index, asOf)
+		b.deps.Routes.Forward(from, bt.wanted, bt.peers, bt.index, asOf)
 		clear(bt.wanted)
 		bt.wanted, bt.peers = bt.wanted[:0], bt.peers[:0]
 	}
 }
+
+// Held implements Sender.
+func (c *client) Held() (resume func()) { return c.waits() }
+
+// Lost implements Sender.
+func (c *client) Lost(messages int) { c.unforwarded.Add(int32(messages)) }
 
 // frames are the packets of a run, for one kind of receiver.
 type frames struct {

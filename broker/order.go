@@ -14,9 +14,16 @@ import (
 // A steady stream would never leave it otherwise, because each follows the one before.
 const followTime = time.Second
 
+// mixedTime is how long after such a message a client is expected to send another.
+const mixedTime = 10 * time.Second
+
 // followsLog reports whether a plain QoS 0 message must go through the log, because it would
-// overtake earlier messages of the client that are on their way there.
+// overtake earlier messages of the client that are on their way there, or because a late peer
+// would get the client's next message from the log first and drop this one.
 func (c *client) followsLog() bool {
+	if c.in.mixes && c.b.deps.Routes.Late() && c.b.tick.Load()-c.in.loggedAt < int64(mixedTime) && c.b.deps.Log.Leased() {
+		return true
+	}
 	if !c.in.logged {
 		return false
 	}

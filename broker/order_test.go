@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -135,6 +136,25 @@ func TestQoS0StopsFollowing(t *testing.T) {
 	}
 }
 
+// While a peer is late, the QoS 0 messages of a client that mixes take the log, and no others do.
+func TestMixedClientAvoidsALatePeer(t *testing.T) {
+	c := newCluster(t, 2, Config{})
+	s := connect(t, c.nodes[1], 5, "s")
+	s.subscribe(sub("t", 1))
+	p, plain := connect(t, c.nodes[0], 5, "p"), connect(t, c.nodes[0], 5, "plain")
+	c.slow.Store(c.nodes[1])
+	c.nodes[0].late.Store(true)
+	plain.publish("t", "plain", 0, false)
+	plain.quiet()
+	p.publish("t", "first", 1, false)
+	c.settle()
+	p.publish("t", "data", 0, false)
+	p.publish("t", "last", 1, false)
+	s.wantQoS("1:first", "0:data", "1:last")
+	c.let()
+	s.wantQoS("0:plain")
+}
+
 // A peer that was too slow to wait for drops what the log has overtaken, and nothing else.
 func TestOvertakenQoS0IsDropped(t *testing.T) {
 	c := newCluster(t, 2, Config{})
@@ -163,4 +183,5 @@ func TestOvertakenQoS0IsDropped(t *testing.T) {
 	if n := counterValue(t, c.nodes[1].broker.m.dropsBy[dropOvertaken]); n != 1 {
 		t.Errorf("%v drops are counted, want 1", n)
 	}
+	until(t, func() bool { return strings.Contains(c.nodes[1].told.String(), "overtaken") }, "the loss is not reported")
 }

@@ -50,7 +50,7 @@ func (c *client) publish(frame []byte) error {
 	}
 	traced := c.b.traces.Load() != nil && c.tellPublish(StepAccepted, t.Name, &p, "")
 	if p.QoS > 0 || p.Retain || c.b.deps.Log.Queues(t.Name) && !c.b.deps.Scarce() {
-		c.in.loggedAt = c.b.tick.Load()
+		c.in.mixes, c.in.loggedAt = true, c.b.tick.Load()
 	} else if !c.followsLog() {
 		c.in.batch.add(c, t, &p)
 		c.taken()

@@ -55,6 +55,11 @@ func (s *speed) take(messageRate, byteRate, size int, now int64) (wait time.Dura
 	return wait, refusedRate
 }
 
+func (s *speed) refund(size int) {
+	s.messages.refund(1)
+	s.bytes.refund(size)
+}
+
 // debt is how long it takes until all is paid.
 func (s *speed) debt(now int64) time.Duration {
 	return time.Duration(max(s.messages.paid, s.bytes.paid) - now)
@@ -65,37 +70,63 @@ func (s *speed) debt(now int64) time.Duration {
 // much of the wait is left: the message is then neither charged nor to be handled, so that a
 // client gains nothing by reconnecting and does not pay twice for sending it again.
 func (c *client) slow(b *bounds, size int) bool {
+	for b.rated() {
+		wait, why := c.charge(b, size)
+		if wait <= 0 {
+			break
+		}
+		c.refused(why)
+		c.flush()
+		if c.pause(wait, b) <= rateBurst {
+			break
+		}
+		c.refund(b, size)
+		if c.ending() {
+			return false
+		}
+		b = &c.may().bounds // an operator has changed them
+	}
+	return true
+}
+
+// charge takes a PUBLISH from the rates of the client and of its user.
+func (c *client) charge(b *bounds, size int) (wait time.Duration, why string) {
 	now, a := int64(time.Since(c.b.start)), c.account
-	wait, why := c.speed.take(b.messages, b.bytes, size, now)
-	shared := b.userMessages != 0 || b.userBytes != 0
-	if shared {
+	wait, why = c.speed.take(b.messages, b.bytes, size, now)
+	if b.userMessages != 0 || b.userBytes != 0 {
 		a.mu.Lock()
-		w, reason := a.speed.take(b.userMessages, b.userBytes, size, now)
-		a.mu.Unlock()
-		if w > wait {
+		defer a.mu.Unlock()
+		if w, reason := a.speed.take(b.userMessages, b.userBytes, size, now); w > wait {
 			wait, why = w, reason
 		}
 	}
-	if wait <= 0 {
-		return true
-	}
-	c.refused(why)
-	c.flush()
-	if c.pause(wait) <= rateBurst {
-		return true
-	}
-	if shared {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.speed.messages.refund(1)
-		a.speed.bytes.refund(size)
-	}
-	return false
+	return wait, why
 }
 
-// pause blocks the reader for d or until the connection ends, and returns what is left of d.
-func (c *client) pause(d time.Duration) time.Duration {
-	end, over := time.Now().Add(d), false
+// refund undoes charge.
+func (c *client) refund(b *bounds, size int) {
+	c.speed.refund(size)
+	if b.userMessages != 0 || b.userBytes != 0 {
+		c.account.mu.Lock()
+		defer c.account.mu.Unlock()
+		c.account.speed.refund(size)
+	}
+}
+
+// pause blocks the reader for d, or until the connection ends or its bounds are no longer b.
+// It returns what is left of d.
+func (c *client) pause(d time.Duration, b *bounds) time.Duration {
+	for end := time.Now().Add(d); ; {
+		c.doze(min(d, rateBurst))
+		if d = time.Until(end); d <= 0 || c.ending() || d > rateBurst && c.may().bounds != *b {
+			return d
+		}
+	}
+}
+
+// doze blocks the reader for d or until the connection ends.
+func (c *client) doze(d time.Duration) {
+	over := false
 	timer := time.AfterFunc(d, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -106,5 +137,10 @@ func (c *client) pause(d time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.waitFor(func() bool { return over })
-	return time.Until(end)
+}
+
+func (c *client) ending() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.out.closing
 }

@@ -60,6 +60,19 @@ func TestDebtIsNotSilence(t *testing.T) {
 	}
 }
 
+func TestChangedRateReleasesWaitingClients(t *testing.T) {
+	for _, next := range []auth.Quota{{}, {ByteRate: 1 << 30}} {
+		n := newCluster(t, 1, Config{}).nodes[0]
+		n.limit(auth.Quota{ByteRate: 100})
+		p := connect(t, n, 5, "camera", withUser("u", ""))
+		p.publish("a", strings.Repeat("x", 100_000), 1, false)
+		p.write(p.frame("a", "next", codec.PublishOptions{QoS: 1, PacketID: 9}))
+		until(t, func() bool { return n.refusals(refusedBytes) > 0 }, "the client does not wait")
+		n.limit(next)
+		p.expect(packets.Puback)
+	}
+}
+
 func TestUserDebtOutlivesItsConnections(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	n.limit(auth.Quota{ByteRate: 100})

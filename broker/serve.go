@@ -30,7 +30,8 @@ type incoming struct {
 	era      int64 // of topics; see MatchEra
 	batch    batch
 	logged   bool  // messages went into the log since the last plain one of QoS 0; see followsLog
-	loggedAt int64 // tick of the last one that had a reason of its own to go there
+	mixes    bool  // any message has had a reason of its own to go there
+	loggedAt int64 // tick of the last such message
 	marks    bool  // PUBRECs of this batch wait to be logged; under client.mu
 
 	counts [3]int64 // messages by QoS that are not in counters yet
@@ -101,6 +102,7 @@ func (c *client) converse() {
 // over ends what began with Serve.
 func (c *client) over() {
 	c.finish()
+	c.noteLosses()          // a client may be gone before the sweeper comes to it
 	c.in.topics = matches{} // a stale match that holds c must not hold its subscribers, too
 	c.b.accounts.close(c)
 	c.unhook()

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/mqcluster/mqcluster/problems"
@@ -42,14 +43,27 @@ func (b *Broker) sweepAt(now int64) {
 	b.checkBacklog() // who was spared at first may not be any more
 }
 
-func (c *client) sweepAt(now int64) {
-	if c.overflow.Load() > 0 {
-		lost := int(c.overflow.Swap(0))
-		// The log may block, and whoever publishes does not wait for this.
-		c.b.wg.Go(func() {
-			c.note(problems.Report{Reason: problems.BufferFull, User: c.user, Count: lost, Line: "messages are dropped, because their client reads too slowly", More: []any{"messages", lost}})
-		})
+// noteLost reports the messages that were counted in n since the last call.
+func (c *client) noteLost(n *atomic.Int32, reason, line string) {
+	if n.Load() == 0 {
+		return
 	}
+	lost := int(n.Swap(0))
+	// The log may block, and whoever publishes does not wait for this.
+	c.b.wg.Go(func() {
+		c.note(problems.Report{Reason: reason, User: c.user, Count: lost, Line: line, More: []any{"messages", lost}})
+	})
+}
+
+// noteLosses reports all messages that were dropped since the last call.
+func (c *client) noteLosses() {
+	c.noteLost(&c.overflow, problems.BufferFull, "messages are dropped, because their client reads too slowly")
+	c.noteLost(&c.unforwarded, problems.ForwardFull, "QoS 0 messages are dropped, because another node does not keep up")
+	c.noteLost(&c.overtaken, problems.Overtaken, "QoS 0 messages are dropped, because later ones of their publisher were delivered first")
+}
+
+func (c *client) sweepAt(now int64) {
+	c.noteLosses()
 	if by := c.closeBy.Load(); by != 0 {
 		if now > by {
 			c.cutOff()

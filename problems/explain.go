@@ -28,6 +28,8 @@ const (
 	QueuesFull  = "queues_full"  // of all sessions together
 	BufferFull  = "buffer_full"  // of a connection, in memory
 	BacklogFull = "backlog_full" // of all connections together, in memory
+	ForwardFull = "forward_full" // the queue of QoS 0 messages to another node
+	Overtaken   = "overtaken"    // QoS 0 from another node, by a later message of its publisher
 	Stalled     = "stalled"      // a client accepts no data
 	HungUp      = "hung_up"      // after the TLS handshake, without a CONNECT
 	ClosedTopic = "closed_topic" // has a reserved prefix
@@ -163,6 +165,10 @@ func moreWords(reason string) (kind, what, remedy string) {
 		return KindQueue, "all queues together full, oldest messages dropped", "end sessions that nobody needs with mqcluster session end, or raise queue.total_messages and queue.total_bytes"
 	case BufferFull:
 		return KindQueue, "reads too slowly, messages dropped", "see what holds the client up, or give it a persistent session; limits.memory and limits.client_buffer bound what waits for it"
+	case ForwardFull:
+		return KindQueue, "QoS 0 messages dropped on the way to another node", "check the load of the nodes and the network between them, or publish with QoS 1"
+	case Overtaken:
+		return KindQueue, "QoS 0 messages dropped because they arrived after later ones", "find out why this node paused or fell behind, or publish with QoS 1"
 	case BacklogFull:
 		return KindRoom, "held the most of a full backlog, disconnected", "see what holds the client up, or raise limits.memory, an eighth of which is for waiting messages"
 	case Stalled:

@@ -128,8 +128,24 @@ func (p *peer) await(n uint64, deadline time.Time) {
 		case <-time.After(time.Until(deadline)):
 			if p.barriers.giveUp() {
 				p.f.metrics.flushTimeouts.Inc()
+				p.noteLate()
 			}
 		}
+	}
+}
+
+// Late reports whether a connected peer is so far behind that Flush does not wait for it.
+func (f *Forwarder) Late() bool { return f.late.Load() != 0 }
+
+// noteLate brings the peer's share in Late up to date.
+func (p *peer) noteLate() {
+	b := &p.barriers
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.late && p.out.isUp() {
+		p.f.late.Or(p.in.routes.bit)
+	} else {
+		p.f.late.And(^p.in.routes.bit)
 	}
 }
 

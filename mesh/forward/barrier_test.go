@@ -54,8 +54,12 @@ func TestHungPeerDelaysOneFlush(t *testing.T) {
 		if n := value(t, a.metrics.flushTimeouts); n != 1 {
 			t.Errorf("%v timeouts are counted, want 1", n)
 		}
+		was := a.Late()
 		close(b.gap)
 		synctest.Wait()
+		if !was || a.Late() {
+			t.Errorf("the peer is late while it hangs: %v, and afterwards: %v", was, a.Late())
+		}
 		b.gap = make(chan struct{})
 		a.send(messages("t", "p", 1, 2), 0, 0)
 		done := a.flushing()

@@ -109,6 +109,7 @@ type Forwarder struct {
 	slots    atomic.Pointer[[maxPeers]*peer]
 	index    atomic.Uint64 // told by Advance
 	held     atomic.Int64
+	late     atomic.Uint64 // slots of connected peers that Flush does not wait for
 	advanced chan struct{} // capacity 1
 	forgot   atomic.Uint64 // counts ForgetTopics
 
@@ -179,22 +180,31 @@ func (f *Forwarder) Wants(topic string) (peers uint64) {
 // Version tells when Wants has other answers.
 func (f *Forwarder) Version() uint64 { return f.table.trie.Load().Version() }
 
+// Sender is the client whose messages are forwarded. It is an alias, so that callers can
+// name the type without importing this package.
+type Sender = interface {
+	// Held says that it has to wait for a peer, until resume is called.
+	Held() (resume func())
+	// Lost says that a peer had no room for some of its messages.
+	Lost(messages int)
+}
+
 // Forward sends each of the messages, in order, to its set of peers; the peers
 // deliver them when they have applied index, and learn that this node had applied
-// asOf. It does not block, and keeps none of the messages.
-func (f *Forwarder) Forward(msgs []*session.Message, peers []uint64, index, asOf uint64) {
+// asOf. It blocks only while a peer's outbox is full, and keeps none of the messages.
+func (f *Forwarder) Forward(from Sender, msgs []*session.Message, peers []uint64, index, asOf uint64) {
 	b := f.batches.Get().(*batch)
 	for i, m := range msgs {
 		if peers[i] != 0 {
 			b.add(m, peers[i])
 		}
 	}
-	f.dispatch(b, place{index, asOf, f.deps.Later()})
+	f.dispatch(from, b, place{index, asOf, f.deps.Later()})
 }
 
 // ForwardTo sends m to one client on one node, which delivers it when it has applied index.
-// It returns that node as a set of peers, and does not block.
-func (f *Forwarder) ForwardTo(node, client string, m *session.Message, sub session.Subscription, index uint64) uint64 {
+// It returns that node as a set of peers, and blocks like Forward.
+func (f *Forwarder) ForwardTo(from Sender, node, client string, m *session.Message, sub session.Subscription, index uint64) uint64 {
 	p := f.peer(node)
 	if p == nil {
 		f.metrics.queued(0, 0, 1)
@@ -204,17 +214,17 @@ func (f *Forwarder) ForwardTo(node, client string, m *session.Message, sub sessi
 	b.buf = appendTargeted(b.buf, m, client, sub)
 	b.records = append(b.records, record{0, len(b.buf), p.in.routes.bit})
 	b.wanted = p.in.routes.bit
-	f.dispatch(b, place{index: index})
+	f.dispatch(from, b, place{index: index})
 	return p.in.routes.bit
 }
 
 // dispatch puts b into the outboxes of those that want any of it.
-func (f *Forwarder) dispatch(b *batch, at place) {
+func (f *Forwarder) dispatch(from Sender, b *batch, at place) {
 	slots := f.slots.Load()
 	for wanted := b.wanted; wanted != 0; wanted &= wanted - 1 {
 		bit := wanted & -wanted
-		if p := slots[slotOf(bit)]; p != nil && p.out.put(b, bit, at) {
-			p.wake()
+		if p := slots[slotOf(bit)]; p != nil {
+			p.enqueue(from, b, bit, at)
 		}
 	}
 	b.reset()

@@ -82,7 +82,7 @@ func TestForwardCarriesTheWholeMessage(t *testing.T) {
 		}
 		for _, d := range want {
 			if d.Client != "" {
-				a.ForwardTo("b", d.Client, d.Message, d.Subscription, 0)
+				a.ForwardTo(&a.sender, "b", d.Client, d.Message, d.Subscription, 0)
 			} else {
 				a.send([]*session.Message{d.Message}, 0, 0)
 			}
@@ -242,10 +242,32 @@ func TestFullQueueDropsTheNewest(t *testing.T) {
 		if n := value(t, a.metrics.full); n != 90 {
 			t.Errorf("%v dropped", n)
 		}
+		if held, lost := a.sender.held.Load(), a.sender.lost.Load(); held != 1 || lost != 90 {
+			t.Errorf("the publisher waited %d times and is told of %d losses, want 1 and 90", held, lost)
+		}
 		close(b.gap)
 		synctest.Wait()
 		if got := b.payloads(); got != "0 1 2 3 4 5 6 7 8 9 10 11" {
 			t.Errorf("not the oldest, or not in order: %v", got)
+		}
+	})
+}
+
+// The honest twin: a peer that only pauses loses nothing of a burst, also after an earlier jam.
+func TestBurstWaitsForRoom(t *testing.T) {
+	trio(t, Config{QueueMessages: 10}, func(t *testing.T, _ *wires, a, b, _ *end) {
+		b.Add("x")
+		synctest.Wait()
+		for _, pause := range []time.Duration{roomTimeout / 2, 3 * roomTimeout / 2, roomTimeout / 2} {
+			gap := make(chan struct{})
+			b.gap = gap
+			time.AfterFunc(pause, func() { close(gap) })
+			a.send(messages("x", "p", 0, 500), 0, 0)
+			time.Sleep(2 * pause)
+			synctest.Wait()
+			if got := len(b.deliveries()); (got == 500) != (pause < roomTimeout) {
+				t.Errorf("after a pause of %v, %d of 500 messages arrived", pause, got)
+			}
 		}
 	})
 }

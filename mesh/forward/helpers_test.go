@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -27,12 +28,19 @@ type wires struct {
 	wg    sync.WaitGroup
 }
 
+// sender counts what a publisher is told.
+type sender struct{ held, lost atomic.Int64 }
+
+func (s *sender) Held() func() { s.held.Add(1); return func() {} }
+func (s *sender) Lost(n int)   { s.lost.Add(int64(n)) }
+
 // end is a node of a test and what it was given.
 type end struct {
 	*Forwarder
-	mu  sync.Mutex
-	got []Delivery
-	gap chan struct{} // if not nil, Deliver waits for it
+	sender sender
+	mu     sync.Mutex
+	got    []Delivery
+	gap    chan struct{} // if not nil, Deliver waits for it
 }
 
 type dialer struct {
@@ -137,7 +145,7 @@ func (e *end) send(msgs []*session.Message, index, asOf uint64) {
 	for i, m := range msgs {
 		peers[i] = e.Wants(m.Topic)
 	}
-	e.Forward(msgs, peers, index, asOf)
+	e.Forward(&e.sender, msgs, peers, index, asOf)
 }
 
 func (e *end) deliveries() []Delivery {

@@ -259,6 +259,7 @@ func (in *incoming) barrier(k kind, body []byte) error {
 		in.p.in.hold.barrier(in.p, n)
 	} else {
 		in.p.barriers.pass(n)
+		in.p.noteLate()
 	}
 	return in.keepAlive()
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/mqcluster/mqcluster/session"
 )
 
-// outbox holds the frames that wait for a peer's stream. It is bounded; when it
-// is full the newest messages are dropped, so that those in it keep their order
-// and their age is bounded by what the stream can carry.
+// outbox holds the frames that wait for a peer's stream. It is bounded. When it is full,
+// publishers wait for the stream. If that does not help, the newest messages are dropped, so that
+// those in it keep their order and their age is bounded by what the stream can carry.
 type outbox struct {
 	maxBytes, maxMessages int
 	maxRecord             int // bytes of a message that the peer takes
@@ -26,7 +26,13 @@ type outbox struct {
 	messages int
 	since    time.Time // when the first of buf came
 	spare    []byte    // the buffer that is not being filled
+	// jammed says that a publisher has waited in vain. Nobody waits until the stream keeps up again.
+	jammed bool
+	room   chan struct{} // closed when waiting may be over; nil while nobody waits
 }
+
+// roomTimeout is how long a publisher waits for a stream to take what is in its outbox.
+const roomTimeout = 2 * time.Second
 
 // frameRoom is what a frame of messages has besides them, at most.
 const frameRoom = 32
@@ -79,28 +85,89 @@ func (p place) append(dst []byte) []byte {
 	return binary.AppendUvarint(dst, p.asOf)
 }
 
-// put appends the records for the slots in bit, as frames of messages of that
-// place. It reports whether the outbox was empty before.
-func (o *outbox) put(b *batch, bit uint64, at place) (first bool) {
+// enqueue puts the records that the peer wants into its outbox, and waits for room where it may.
+func (p *peer) enqueue(from Sender, b *batch, bit uint64, at place) {
+	for rest := b.records; len(rest) > 0; {
+		done := p.out.put(b.buf, rest, bit, at)
+		if done.first {
+			p.wake()
+		}
+		if done.lost > 0 {
+			from.Lost(done.lost)
+		}
+		if rest = rest[done.records:]; done.room != nil {
+			resume := from.Held()
+			select {
+			case <-done.room:
+			case <-time.After(roomTimeout):
+				p.out.jam(done.room)
+			}
+			resume()
+		}
+	}
+}
+
+// progress is what became of a put.
+type progress struct {
+	records int             // that are dealt with
+	lost    int             // of them, for lack of room
+	first   bool            // the outbox was empty, and is no longer
+	room    <-chan struct{} // to wait on before the other records
+}
+
+// fits reports whether there is room for a record. An empty outbox takes one of any size.
+func (o *outbox) fits(size int) bool {
+	return o.messages == 0 || o.messages < o.maxMessages && len(o.buf)+size <= o.maxBytes
+}
+
+// jam ends all waiting, unless room was made meanwhile.
+func (o *outbox) jam(room <-chan struct{}) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	first = len(o.buf) == 0
-	var closed, full, sent int
+	if o.room == room {
+		o.jammed = true
+		o.release()
+	}
+}
+
+func (o *outbox) release() {
+	if o.room != nil {
+		close(o.room)
+		o.room = nil
+	}
+}
+
+// put appends the records of buf for the slots in bit, as frames of messages of that
+// place, up to the first that has to wait.
+func (o *outbox) put(buf []byte, records []record, bit uint64, at place) (done progress) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	first := len(o.buf) == 0
+	var closed, sent int
 	frame := -1 // start of the frame under way
-	for _, r := range b.records {
+	for _, r := range records {
+		size := r.end - r.start
+		if r.mask&bit != 0 && !o.fits(size) && o.up && !o.jammed {
+			if o.room == nil {
+				o.room = make(chan struct{})
+			}
+			done.room = o.room
+			break
+		}
+		done.records++
 		switch {
 		case r.mask&bit == 0:
 			continue
 		case !o.open:
 			closed++
-			o.lose(whyDown, b.buf[r.start:r.end])
+			o.lose(whyDown, buf[r.start:r.end])
 			continue
-		case o.messages >= o.maxMessages || len(o.buf)+r.end-r.start > o.maxBytes || r.end-r.start > o.maxRecord:
-			full++
-			o.lose(whyFull, b.buf[r.start:r.end])
+		case !o.fits(size) || size > o.maxRecord:
+			done.lost++
+			o.lose(whyFull, buf[r.start:r.end])
 			continue
 		}
-		if frame >= 0 && len(o.buf)-frame+r.end-r.start > frameTarget {
+		if frame >= 0 && len(o.buf)-frame+size > frameTarget {
 			endFrame(o.buf, frame)
 			frame = -1
 		}
@@ -108,18 +175,18 @@ func (o *outbox) put(b *batch, bit uint64, at place) (first bool) {
 			frame = len(o.buf)
 			o.buf = at.append(o.buf)
 		}
-		o.buf = append(o.buf, b.buf[r.start:r.end]...)
+		o.buf = append(o.buf, buf[r.start:r.end]...)
 		o.messages++
 		sent++
 	}
 	if frame >= 0 {
 		endFrame(o.buf, frame)
 	}
-	o.metrics.queued(sent, full, closed)
-	if first && sent > 0 {
+	o.metrics.queued(sent, done.lost, closed)
+	if done.first = first && sent > 0; done.first {
 		o.since = time.Now()
 	}
-	return first && sent > 0
+	return done
 }
 
 // take returns all that waits, and since when; it is the caller's until the next take.
@@ -130,6 +197,8 @@ func (o *outbox) take() ([]byte, time.Time) {
 		o.spare = nil
 	}
 	full := o.buf
+	o.jammed = o.jammed && (len(full) > o.maxBytes/4 || o.messages > o.maxMessages/4)
+	o.release()
 	o.buf, o.spare, o.messages = o.spare[:0], full, 0
 	return full, o.since
 }
@@ -152,6 +221,7 @@ func (o *outbox) lost() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.up = false
+	o.release()
 }
 
 func (o *outbox) expire() {
@@ -173,4 +243,5 @@ func (o *outbox) drop() {
 	o.loseFrames(whyDown, o.buf)
 	o.buf, o.spare, o.messages = nil, nil, 0
 	o.up, o.open = false, false
+	o.release()
 }

@@ -66,6 +66,7 @@ func (p *peer) run(ctx context.Context) {
 			err = p.stream(ctx, l)
 			p.out.lost()
 			p.barriers.giveUp()
+			p.noteLate()
 			expired.Reset(linger)
 		}
 		if ctx.Err() != nil {
