@@ -24,13 +24,21 @@ type attempt struct {
 // storedOf changes when the passwords of a user do.
 func storedOf(u auth.User) string { return fmt.Sprint(u.LastChange(), u.Hash) }
 
+// sentID is the client ID by which a retry is recognised. One that the server assigns is new each time.
+func sentID(c broker.Credentials) string {
+	if c.Assigned {
+		return ""
+	}
+	return c.ClientID
+}
+
 // tryPassword is provePassword within the limits on guessing.
 func (a *Control) tryPassword(ctx context.Context, c broker.Credentials) (evidence, error) {
 	u, _ := a.store.Policy().Find(c.Username)
 	try, passwords := &attempt{stored: storedOf(u)}, u.ValidPasswords()
 	// Guesses count for the user, however its name is spelt. A source may refuse one spelling only.
 	l := auth.Login{
-		Address: problems.Source(c.Address.Addr()), User: cmp.Or(u.Name, c.Username), Client: c.ClientID,
+		Address: problems.Source(c.Address.Addr()), User: cmp.Or(u.Name, c.Username), Client: sentID(c),
 		Secret: a.memory.Fingerprint(c.Password, c.Username, try.stored),
 	}
 	cached := 0

@@ -135,7 +135,7 @@ func (e *scramExchange) challenge(data []byte) (reply []byte, err error) {
 // try checks the client's proof within the limits on guessing. They apply here and not to the
 // first message, because any number of exchanges can be open before the first one fails.
 func (e *scramExchange) try(ctx context.Context, data []byte) ([]byte, error) {
-	l := auth.Login{Address: problems.Source(e.c.Address.Addr()), User: e.conv.User(), Client: e.c.ClientID, Opaque: true}
+	l := auth.Login{Address: problems.Source(e.c.Address.Addr()), User: e.conv.User(), Client: sentID(e.c), Opaque: true}
 	l.Secret = e.a.memory.Fingerprint(nil, identity.SCRAM, l.Address.String(), l.User, l.Client, strconv.FormatUint(e.version, 10))
 	trial, err := e.a.guard.throttle.Begin(ctx, l)
 	if err != nil {

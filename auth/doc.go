@@ -32,7 +32,7 @@ var (
 	ErrProof = errors.New("the client did not prove who it is")
 	// ErrThrottled: too many logins of this user, or from this address, have failed
 	// of late.
-	ErrThrottled = errors.New("too many logins failed, of this user or from this address: find out who tries, and wait")
+	ErrThrottled = errors.New("this user or address has sent too many wrong passwords: find out who tries, and wait")
 	// ErrMethod: the method of enhanced authentication is not to be had.
 	ErrMethod = errors.New("the authentication method is not switched on: see the setting auth.scram")
 	// ErrUnavailable: what is needed to judge the client is not there now; wrapped

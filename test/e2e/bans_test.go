@@ -115,6 +115,12 @@ func TestBans(t *testing.T) {
 		if k := strings.Count(n.Log(), "reason=credentials source=127.0.6.66"); k != 1 {
 			t.Errorf("five guesses make %d lines of log", k)
 		}
+		ack, _ = from(n, "127.0.6.68", "dev1", "broken", "neighbour")
+		is("no answer", ack, "a broken device at a new address")
+		ack, _ = from(n, "127.0.6.68", "dev1", "secret", "")
+		is("no answer", ack, "its neighbour without a client ID")
+		ack, _ = from(n, "127.0.6.68", "dev1", "secret", "")
+		is("0x00", ack, "its neighbour without a client ID, when it retries")
 	})
 	t.Run("a client that comes and goes", func(t *testing.T) {
 		// The count runs off with time, and the ban takes a moment.
