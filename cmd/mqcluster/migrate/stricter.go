@@ -46,8 +46,9 @@ func (p *importPlan) stricter() (all []stricterLimit) {
 	}
 	add(true, "a full queue", "loses its oldest messages", "loses the newest")
 	add(true, "shared subscriptions", "1000 groups for each filter", noLimit)
-	add(true, "reserved topics", "clients cannot publish below $presence, $refused, $connect, $history, $alarms and $CONTROL", "ordinary topics, except $CONTROL")
-	add(len(p.users) > 0, "a client ID that has another user's persistent session", "refused until mqcluster session end ends that session", "the client takes the session")
+	add(true, "reserved topics", "clients cannot publish below $presence, $refused, $connect, $history, $alarms and $CONTROL, whatever the ACL says", "ordinary topics, except $CONTROL")
+	add(len(p.users) > 0, "a client ID that another user is connected with, or has a session for", "refused until mqcluster session end ends that session", "the client takes the session")
+	add(true, "a will on a topic where the client may not publish", "the connection is refused", "the client connects, and its will is not published")
 	return all
 }
 
