@@ -101,6 +101,9 @@ func TestConfigApply(t *testing.T) {
 	login{moved, nil, user, password}.must(t, clean("goes"))
 	at := login{added, c.ClientTLS, user, password}.must(t, clean("added"))
 	at.Pub("t", 1, false, "m")
+	if err := at.Send([]byte{0, 0}); err != nil { // a packet of no type is logged at level debug
+		t.Fatal(err)
+	}
 	await(t, patience, func() bool { return strings.Contains(n.Log(), "level=DEBUG") }, func() string { return "the log has nothing at level debug" })
 	// SIGHUP does the same.
 	n.edit(func(c map[string]any) { c["log"] = map[string]any{"level": "info"} })

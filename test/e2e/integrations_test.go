@@ -26,6 +26,7 @@ func TestIntegrationsNeedNoTuning(t *testing.T) {
 		"Home Assistant":             homeAssistant(clean("ha"), 0),
 		"Home Assistant, persistent": homeAssistant(persistent("ha-persistent", 3600), 1),
 		"firmware":                   firmwareUpdate,
+		"cameras":                    cameras,
 		"AWS topics":                 awsTopics,
 	} {
 		t.Run(name+" on mosquitto", func(t *testing.T) {
@@ -104,6 +105,21 @@ func firmwareUpdate(t *testing.T, pub, sub func(rawmqtt.Connect) *Client) {
 	late := sub(clean("late"))
 	late.Sub(rawmqtt.Sub("ota/image", 1))
 	gets(late, 1)
+}
+
+// cameras send more at QoS 0 at one moment than the stream between two nodes holds.
+func cameras(t *testing.T, pub, sub func(rawmqtt.Connect) *Client) {
+	const count = 10
+	recorder, image := sub(clean("recorder")), []byte(firmwareImage())
+	recorder.Sub(rawmqtt.Sub("camera/#", 0))
+	var all []*Client
+	for i := range count {
+		all = append(all, pub(clean(fmt.Sprint("camera", i))))
+	}
+	for _, camera := range all {
+		go func() { _ = camera.Publish(rawmqtt.Publish{Topic: "camera/image", Payload: image}) }() // a failure shows as a missing image
+	}
+	recorder.Messages(count, patience)
 }
 
 // awsTopics is a device that was written for AWS IoT.
@@ -197,19 +213,22 @@ func TestLargestPacketsOnASmallNode(t *testing.T) {
 	const cameras = 16
 	var all []*Client
 	for i := range cameras {
-		p := n.Connect(clean(fmt.Sprint("camera", i)))
+		all = append(all, n.Connect(clean(fmt.Sprint("camera", i))))
+	}
+	for i, p := range all {
 		go func() {
 			_ = p.Publish(rawmqtt.Publish{Topic: fmt.Sprint("big/", i), QoS: 1, ID: 1, Retain: true, Payload: payload})
 		}()
-		all = append(all, p)
 	}
 	for i, p := range all {
 		if ack, err := p.Read(patience); err != nil || ack.Type != rawmqtt.PUBACK || ack.Reason >= 0x80 {
 			t.Fatalf("camera %d: %v %v", i, ack, err)
 		}
 	}
-	n.Connect(persistent("away", 3600)).Messages(cameras, patience)
+	// While its memory is short the node may refuse new clients, but that has to end.
+	await(t, patience, func() bool { return n.Metric("mqcluster_node_refusing_clients") == 0 }, func() string { return "the node refuses new clients" })
 	late := n.Connect(clean("late"))
+	n.Connect(persistent("away", 3600)).Messages(cameras, patience)
 	late.Sub(rawmqtt.Sub("big/#", 0))
 	late.Messages(cameras, patience)
 	peak := memory.stop()
