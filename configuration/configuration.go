@@ -86,7 +86,7 @@ type Log struct {
 // Limits bounds what clients may use. Where 0 means no limit, the help
 // says so; every other limit is at least 1.
 type Limits struct {
-	MaxPacketSize              Size          `yaml:"max_packet_size" bounds:"1KiB..16MiB" zero:"a size that suits the memory" live:"for new connections" help:"largest packet from a client, 16MiB at most; 0: 8MiB, or 1/32 of limits.memory if that is less, but at least 1MiB"`
+	MaxPacketSize              Size          `yaml:"max_packet_size" bounds:"1KiB..16MiB" zero:"a size that suits the memory" live:"for new connections" help:"largest packet from a client, 16MiB at most; 0: 8MiB, or 1/64 of limits.memory if that is less, but at least 1MiB"`
 	ReceiveMaximum             int           `yaml:"receive_maximum" default:"1024" bounds:"1..65535" live:"for new connections" help:"QoS 1 and 2 messages that a client may have unacknowledged towards the node"`
 	MaxInflight                int           `yaml:"max_inflight" default:"1024" bounds:"1..65535" live:"for new connections" help:"QoS 1 and 2 messages that the node has unacknowledged towards one client"`
 	TopicAliasMaximum          int           `yaml:"topic_alias_maximum" default:"64" bounds:"0..65535" live:"for new connections" help:"topic aliases of one connection; 0: none"`

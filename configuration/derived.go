@@ -89,12 +89,13 @@ func (a *Audit) SyslogAddress() (network, address string, err error) {
 const DefaultPacketSize = 8 * MiB
 
 // PacketSize returns the largest packet from a client on a node whose memory limit is so many
-// bytes. A message is copied about ten times on its way through the log.
+// bytes. A message is copied about ten times on its way through the log: with 1/32, a flood of
+// them took a third more memory than the limit.
 func (l *Limits) PacketSize(memory uint64) Size {
 	if l.MaxPacketSize != 0 {
 		return l.MaxPacketSize
 	}
-	return max(Size(min(memory/32, uint64(DefaultPacketSize))), MiB)
+	return max(Size(min(memory/64, uint64(DefaultPacketSize))), MiB)
 }
 
 // HashCost is what a password costs to hash.

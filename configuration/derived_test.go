@@ -41,7 +41,7 @@ func TestSealingCredential(t *testing.T) {
 
 func TestPacketSize(t *testing.T) {
 	for _, tt := range []struct{ set, memory, want Size }{
-		{0, 16 * MiB, MiB}, {0, 192 * MiB, 6 * MiB}, {0, 256 * MiB, 8 * MiB}, {0, 64 * GiB, 8 * MiB},
+		{0, 16 * MiB, MiB}, {0, 192 * MiB, 3 * MiB}, {0, 512 * MiB, 8 * MiB}, {0, 64 * GiB, 8 * MiB},
 		{KiB, 64 * GiB, KiB}, {16 * MiB, 64 * MiB, 16 * MiB},
 	} {
 		l := Limits{MaxPacketSize: tt.set}

@@ -209,8 +209,8 @@ func TestLargestPacketsOnASmallNode(t *testing.T) {
 	away.Sub(rawmqtt.Sub("big/#", 1))
 	away.Disconnect(0)
 	memory := (&greedyNode{Node: n}).watchMemory()
-	payload := []byte(strings.Repeat(firmwareImage(), 2)[:limit/32-100])
-	const cameras = 16
+	payload := []byte(firmwareImage()[:limit/64-100])
+	const cameras = 24
 	var all []*Client
 	for i := range cameras {
 		all = append(all, n.Connect(clean(fmt.Sprint("camera", i))))
