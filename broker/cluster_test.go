@@ -78,7 +78,10 @@ type node struct {
 	denied    atomic.Pointer[func(publish bool, topic string) bool]
 	quota     atomic.Pointer[auth.Quota]
 	version   atomic.Uint64
+	synced    atomic.Pointer[chan struct{}]           // what Routes.Synced returns; nil: a closed one
 	views     atomic.Int64                            // open
+	late      atomic.Bool                             // what Routes.Late returns
+	looked    atomic.Pointer[func()]                  // called once, after the next read of retained messages
 	viewed    atomic.Pointer[func()]                  // called once, before the next view is closed
 	greeted   atomic.Int32                            // clients that have said who they are
 	wrap      atomic.Pointer[func(net.Conn) net.Conn] // what clients come over; nil: TCP
@@ -393,6 +396,14 @@ type countedView struct {
 	n *node
 }
 
+func (v countedView) Retained(filter string, after []byte, upTo session.Pos, yield func(session.Pos, *session.Message) bool) error {
+	err := v.View.Retained(filter, after, upTo, yield)
+	if f := v.n.looked.Swap(nil); f != nil {
+		(*f)()
+	}
+	return err
+}
+
 func (v countedView) Close() error {
 	if f := v.n.viewed.Swap(nil); f != nil {
 		(*f)()
@@ -406,6 +417,9 @@ type testRoutes node
 func (r *testRoutes) Add(string)    {}
 func (r *testRoutes) Remove(string) {}
 func (r *testRoutes) Synced() <-chan struct{} {
+	if c := r.synced.Load(); c != nil {
+		return *c
+	}
 	c := make(chan struct{})
 	close(c)
 	return c
@@ -430,7 +444,7 @@ func (r *testRoutes) Wants(topic string) (peers uint64) {
 	return peers
 }
 
-func (r *testRoutes) Forward(msgs []*session.Message, peers []uint64, index, asOf uint64) {
+func (r *testRoutes) Forward(_ Sender, msgs []*session.Message, peers []uint64, index, asOf uint64) {
 	for i, n := range r.c.nodes {
 		var own []*session.Message
 		for j, m := range msgs {
@@ -470,7 +484,7 @@ func (c *cluster) let() int {
 	return len(way)
 }
 
-func (r *testRoutes) ForwardTo(to, client string, m *session.Message, sub session.Subscription, _ uint64) uint64 {
+func (r *testRoutes) ForwardTo(_ Sender, to, client string, m *session.Message, sub session.Subscription, _ uint64) uint64 {
 	for _, n := range r.c.nodes {
 		if n.id == to {
 			n.broker.DeliverRemoteTo(client, m, sub)
@@ -480,6 +494,8 @@ func (r *testRoutes) ForwardTo(to, client string, m *session.Message, sub sessio
 }
 
 // Flush gives up at once, as for a peer that hangs, unless a test has said what it does.
+func (r *testRoutes) Late() bool { return r.late.Load() }
+
 func (r *testRoutes) Flush(uint64) {
 	if f := r.c.flush.Load(); f != nil {
 		(*f)()

@@ -46,6 +46,7 @@ const (
 	// Also SessionPut.epoch.
 	LevelAccess = 13
 	// LevelOrder: no new command. Streams of QoS 0 messages between nodes have barriers.
+	// A rule may begin with $+.
 	LevelOrder = 14
 	// LevelQueues: ConnectorPut.level, for files with keys that older nodes would ignore, and its
 	// limits; ConnectorNote.paused, settlement and retries. Each connector has a ledger, and its
@@ -206,6 +207,9 @@ func levelOfACL(c *logpb.AclPut) (level uint32, what string) {
 		}
 		if r.Levelled() {
 			need(LevelHandover, "a rule with %{user} or %{client}")
+		}
+		if r.AnyDollar() {
+			need(LevelOrder, "a rule with $+")
 		}
 	}
 	return level, what
