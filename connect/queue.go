@@ -22,10 +22,10 @@ type feed struct {
 	r *runner
 }
 
-func (r *runner) newFeed(target sink.Target) link {
+func (r *runner) newFeed(target sink.Target, strict bool) link {
 	return &feed{r: r, Feed: sink.Feed{
 		Target: target, Queue: r, Retrier: fsm.RefusedClient(r.name), Wall: r.m.Store.Wall,
-		Written: r.status.written, Rejecting: r.status.rejecting, Stop: r.stopping.Done(), Careful: r.careful,
+		Written: r.status.written, Rejecting: r.status.rejecting, Stop: r.stopping.Done(), Careful: r.careful, Strict: strict,
 	}}
 }
 

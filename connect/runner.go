@@ -160,7 +160,7 @@ func (r *runner) open(ctx context.Context) (link, error) {
 		return nil, err
 	}
 	r.opened(nil)
-	return r.newFeed(target), nil
+	return r.newFeed(target, s.Webhook != nil && s.Webhook.Parallel <= 1), nil
 }
 
 // opened notes that the target has let the connector in. With messages waiting that proves little:

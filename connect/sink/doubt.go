@@ -51,6 +51,7 @@ func (f *Feed) reject(m *Message, reason string, works bool) {
 
 // acquit ends a run of rejections, since the target has taken a message. After a long run that may be
 // because it was repaired just now, so those messages are tried once more, and acquit reports true.
+// A strict feed sets those aside that the taken message has overtaken.
 func (f *Feed) acquit(first int) (again bool) {
 	if f.doubt.streak == 0 {
 		return false
@@ -58,7 +59,7 @@ func (f *Feed) acquit(first int) (again bool) {
 	for i := range f.open {
 		switch m := &f.open[i]; {
 		case m.fate != suspected:
-		case f.doubt.stalled():
+		case f.doubt.stalled() && (!f.Strict || i > first):
 			m.fate, m.retried, again = toDo, true, again || i < first
 		default:
 			m.fate = rejected
@@ -91,7 +92,7 @@ func (f *Feed) schedule() {
 }
 
 // reconsider sets a short run aside. Of a long one it tries the oldest message again and, since that
-// one may really be bad, one of the others in turn.
+// one may really be bad, one of the others in turn; a strict feed tries the next few in order.
 func (f *Feed) reconsider(ctx context.Context) error {
 	f.dropGivenUp(0)
 	var held []int
@@ -107,7 +108,11 @@ func (f *Feed) reconsider(ctx context.Context) error {
 		return nil
 	}
 	f.doubt.turn++
-	for _, i := range []int{held[0], held[f.doubt.turn%len(held)]} {
+	probes := []int{held[0], held[f.doubt.turn%len(held)]}
+	if f.Strict {
+		probes = held[:min(len(held), Streak)]
+	}
+	for _, i := range probes {
 		f.open[i].fate = toDo
 		if _, err := f.write(ctx, i, 1); err != nil || !f.doubt.stalled() {
 			return err

@@ -62,6 +62,8 @@ type Feed struct {
 	// Careful starts with one message instead of a full batch, so that a message that makes every
 	// batch fail ends up first in the queue. Run sets it if the next Feed should do so.
 	Careful bool
+	// Strict says that the target must never get a message after it has taken a later one.
+	Strict bool
 
 	local *peer.Conn
 	open  []Message // read and not yet acknowledged, in order

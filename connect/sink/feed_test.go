@@ -268,6 +268,27 @@ func TestRepairIsNoticedBehindABadMessage(t *testing.T) {
 	})
 }
 
+// Whenever the repair comes, a strict feed keeps the order, and what it cannot deliver so is set aside.
+func TestStrictFeedKeepsTheOrder(t *testing.T) {
+	all := append([]string{"bad"}, numbered("m", 30)...)
+	for _, tt := range []struct{ rejections, aside int }{{20, 20}, {len(all), 1}, {len(all) + Streak, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			writes := 0
+			r := newRig(t, 1, func(batch []Message) error {
+				if writes++; writes <= tt.rejections {
+					return takesNothing(batch)
+				}
+				return takesGood(batch)
+			})
+			r.feed.Strict = true
+			r.publish(all...)
+			r.run()
+			time.Sleep(3 * longestProbe)
+			r.want(all[tt.aside:], all[:tt.aside], len(all))
+		})
+	}
+}
+
 func TestPurgeEndsTheAlarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, 100, takesNothing)
