@@ -108,6 +108,13 @@ func (d *Door) SetWindow(n int) {
 	d.c.wake()
 }
 
+// Unfinished counts the messages that take up the window.
+func (d *Door) Unfinished() int {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	return d.c.out.flights.len()
+}
+
 // Epoch identifies the connection in the log.
 func (d *Door) Epoch() uint64 { return d.c.epoch }
 

@@ -93,16 +93,13 @@ func (r *runner) run(ctx context.Context) {
 	}
 }
 
-// halt ends the runner of a paused connector. A sink finishes its write first.
+// halt ends the runner of a paused connector. It finishes what is under way first.
 func (r *runner) halt() {
 	if r.stopping.Err() != nil {
 		return
 	}
-	if r.stop(); r.m.specOf(r.record()).MQTT != nil {
-		r.cancel()
-	} else {
-		time.AfterFunc(stopTime, r.cancel)
-	}
+	r.stop()
+	time.AfterFunc(stopTime, r.cancel)
 }
 
 // reach tries the target until it answers. It returns nil when ctx ends first.
@@ -175,7 +172,7 @@ func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 		Spec: s.MQTT, Cluster: r.m.name(), Name: s.Name,
 		ClientID: r.m.bridgeClient(s.Name),
 		Refuse:   r.refuse, Rejecting: r.status.rejecting, Formers: formerRules(r.record()),
-		Carried: r.carried, Ready: r.opened, Move: r.move,
+		Carried: r.carried, Ready: r.opened, Move: r.move, Stop: r.stopping.Done(),
 		Store: r.m.Store, SetAt: session.Pos(r.version), Lost: r.status.sessionLost,
 		KeepsProgress: func() bool { return r.m.Cluster.Reached(fsm.LevelQueues) },
 		Known:         func() *logpb.Remote { return r.record().GetRemote() },
@@ -184,6 +181,9 @@ func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 		},
 	}
 }
+
+// IsBridge tells a bridge from a sink.
+func (m *Manager) IsBridge(rec *logpb.Connector) bool { return m.specOf(rec).MQTT != nil }
 
 // bridgeClient is the client id of a bridge at the other broker, unless its file names one.
 func (m *Manager) bridgeClient(name string) string {

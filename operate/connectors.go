@@ -3,6 +3,7 @@ package operate
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"time"
 
@@ -62,9 +63,17 @@ func (op *Operator) setPaused(ctx context.Context, name string, paused bool) (ad
 	return op.change(ctx, connect.PauseItem(rec, paused))
 }
 
-func (op *Operator) SkipMessages(ctx context.Context, q connector.Skip) (connector.Moved, error) {
+func (op *Operator) SkipMessages(ctx context.Context, q connector.Skip) (_ connector.Moved, err error) {
 	if q.Count < 0 {
 		return connector.Moved{}, fault.Errorf(fault.Invalid, "count is %d: write 1 or more", q.Count)
+	}
+	q.UpTo = cmp.Or(q.UpTo, op.store.AppliedIndex())
+	// The oldest messages of a running bridge are under way. Set aside, they would arrive and be retried too.
+	if rec := op.store.Connectors()[q.Name]; rec != nil && !rec.Paused && op.connectors.IsBridge(rec) {
+		defer func() { err = cmp.Or(op.resumeAfterSkip(ctx, q.Name), err) }()
+		if _, err := op.PauseConnector(ctx, q.Name); err != nil {
+			return connector.Moved{}, err
+		}
 	}
 	return op.moveMessages(ctx, q.Name, q.UpTo, func(rec *logpb.Connector, moved int, upTo session.Pos) (connect.Step, error) {
 		if left := max(q.Count, 1) - moved; left > 0 {
@@ -72,6 +81,19 @@ func (op *Operator) SkipMessages(ctx context.Context, q connector.Skip) (connect
 		}
 		return connect.Step{}, nil
 	})
+}
+
+// resumeAfterSkip runs even if the caller has gone.
+func (op *Operator) resumeAfterSkip(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pauseTime)
+	defer cancel()
+	if op.store.Reached() < fsm.LevelQueues {
+		return nil // the pause was refused
+	}
+	if _, err := op.ResumeConnector(ctx, name); err != nil {
+		return fmt.Errorf("the bridge may still be paused, see mqcluster connector show %s: %w", name, err)
+	}
+	return nil
 }
 
 func (op *Operator) RetryMessages(ctx context.Context, q connector.Retry) (connector.Moved, error) {

@@ -41,6 +41,8 @@ type Bridge struct {
 	Carried func(w spec.Way, topic string)
 	// Ready is called when messages flow. problem is why some do not, or nil.
 	Ready func(problem error)
+	// Stop is closed when the bridge is to finish the messages under way and disconnect.
+	Stop <-chan struct{}
 	// Move is nil unless this is the bridge of a move.
 	Move *Move
 

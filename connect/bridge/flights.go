@@ -1,7 +1,10 @@
 package bridge
 
 import (
+	"context"
+	"errors"
 	"sync"
+	"time"
 
 	"github.com/mqcluster/mqcluster/session"
 )
@@ -40,6 +43,7 @@ type flights struct {
 	most, window int
 	held         int  // rejected messages that the sender still counts
 	alone        bool // the first message has to be answered before another is sent
+	closed       bool // the sender is to begin no more messages
 }
 
 // open lets the sender begin. What resend has sent before says nothing about the sender's messages.
@@ -84,7 +88,10 @@ func (f *flights) adjust() {
 	if f.bytes > flightBytes || f.alone && !f.answered {
 		window = min(window, 1)
 	}
-	if window += f.held; window != f.window && f.setWindow != nil {
+	if window += f.held; f.closed {
+		window = 0
+	}
+	if window != f.window && f.setWindow != nil {
 		f.window = window
 		f.setWindow(window)
 	}
@@ -95,6 +102,35 @@ func (f *flights) hold(n int) {
 	defer f.mu.Unlock()
 	f.held = n
 	f.adjust()
+}
+
+// close stops the sender, and returns how many of its messages are held and so will not be answered.
+func (f *flights) close() (held int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.closed = true
+	f.adjust()
+	return f.held
+}
+
+var errStopped = errors.New("the bridge was stopped")
+
+// finish ends the connection after Stop, once the outgoing messages under way are complete. Otherwise
+// the queue would keep messages that the other broker has. The caller of Run bounds the wait.
+func (r *Relay) finish(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-r.Stop:
+	}
+	for held := r.remote.flights.close(); r.door.Unfinished() > held; held = r.remote.flights.close() {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+	return errStopped
 }
 
 // pending counts the messages that take up the sender's window.

@@ -279,6 +279,17 @@ func (fakeDoor) MaxPacket() int               { return 1 << 20 }
 func (fakeDoor) ReleaseIDs() error            { return nil }
 func (fakeDoor) Queued(id uint16) session.Pos { return session.Pos(id) }
 
+func (d fakeDoor) Unfinished() (n int) {
+	d.r.with(func() {
+		for _, q := range d.r.queue {
+			if d.r.flying[uint16(q.Pos)] {
+				n++
+			}
+		}
+	})
+	return n
+}
+
 func (fakeDoor) SpareIDs(n int) (ids []uint16) {
 	for i := range n {
 		ids = append(ids, uint16(60_000+i))

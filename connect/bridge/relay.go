@@ -58,6 +58,7 @@ type door interface {
 	Context() context.Context
 	MaxPacket() int
 	SetWindow(int)
+	Unfinished() int
 	ReleaseIDs() error
 	SpareIDs(n int) []uint16
 	Queued(id uint16) session.Pos
@@ -123,6 +124,7 @@ func (r *Relay) run(door door) error {
 		parts.Go(func() { cancel(r.tend(ctx)) })
 		parts.Go(func() { cancel(r.watchRejections(ctx)) })
 		parts.Go(func() { cancel(r.watch(ctx)) })
+		parts.Go(func() { cancel(r.finish(ctx)) })
 	}
 	<-ctx.Done()
 	_, _ = door.Close(), r.link.Close()

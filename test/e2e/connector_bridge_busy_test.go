@@ -1,0 +1,101 @@
+//go:build linux
+
+package e2e
+
+import (
+	"net"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/test/rawmqtt"
+)
+
+// bridgeFarAway returns an address that leads to another over a link with a delay.
+func bridgeFarAway(t *testing.T, address string) string {
+	t.Helper()
+	carry := func(to, from net.Conn) {
+		defer to.Close()
+		for buf := make([]byte, 64<<10); ; {
+			n, err := from.Read(buf)
+			time.Sleep(20 * time.Millisecond)
+			if _, failed := to.Write(buf[:n]); err != nil || failed != nil {
+				return
+			}
+		}
+	}
+	return bridgeServer(t, func(near net.Conn) {
+		if far, err := net.DialTimeout("tcp", address, patience); err == nil {
+			go carry(far, near)
+			carry(near, far)
+		}
+	})
+}
+
+// bridgeStream publishes numbers at QoS 2 for as long as f runs, and returns how many.
+func bridgeStream(t *testing.T, address, topic string, f func()) int {
+	t.Helper()
+	c, stop, count := speaker(t, address), make(chan struct{}), make(chan int, 1)
+	go func() {
+		n := 0
+		defer func() { count <- n }()
+		for {
+			select {
+			case <-stop:
+				return
+			case <-time.After(10 * time.Millisecond):
+			}
+			err := c.Publish(rawmqtt.Publish{Topic: topic, QoS: 2, ID: 1, Payload: []byte(strconv.Itoa(n))})
+			for p := new(rawmqtt.Packet); err == nil && p.Type != rawmqtt.PUBCOMP; {
+				p, err = c.Read(patience)
+			}
+			if err != nil {
+				return // the count tells
+			}
+			n++
+		}
+	}()
+	func() {
+		defer close(stop)
+		f()
+	}()
+	return <-count
+}
+
+// wantsEachOnce reads the numbers below n, in any order.
+func (c *Client) wantsEachOnce(topic string, n int) {
+	c.t.Helper()
+	if n == 0 {
+		c.t.Fatal("nothing was published")
+	}
+	var want []string
+	for i := range n {
+		want = append(want, topic+"="+strconv.Itoa(i))
+	}
+	c.wants(want...)
+}
+
+// TestConnectorBridgeSkipWhileBusy: no message is both delivered and set aside.
+func TestConnectorBridgeSkipWhileBusy(t *testing.T) {
+	t.Parallel()
+	c, m := NewCluster(t, Options{Nodes: 1}), startMosquitto(t, "set_tcp_nodelay true\nmax_queued_messages 0\n")
+	c.setConnector("b", "mqtt: {address: 'tcp://%s', topics: [x/# out 2]}", bridgeFarAway(t, m.address))
+	n, far := c.Nodes[0], listen(t, m.address, "x/#")
+	sent := bridgeStream(t, n.Plain, "x/x", func() {
+		delivered := 0
+		for _, paused := range []bool{false, true, false} {
+			delivered = c.awaitQueueCounts("b", "more delivered", func(q queueCounts) bool { return q.Delivered > delivered+30 }).Delivered
+			if paused {
+				n.CLI("connector", "pause", "b")
+			}
+			n.CLI("connector", "skip", "b", "--count", "5")
+			if paused {
+				says(t, n.CLI("connector", "show", "b"), "paused")
+				n.CLI("connector", "resume", "b")
+			}
+		}
+	})
+	n.CLI("connector", "refused", "b", "--retry")
+	c.wantQueueCounts("b", queueCounts{Delivered: sent})
+	far.wantsEachOnce("x/x", sent)
+}
