@@ -38,6 +38,8 @@ type Step struct {
 	Item *logpb.Item // nil: there are none
 	// Moved counts those that change queues, Kept those that stay refused.
 	Moved, Kept int
+	// Full says why the next message does not fit where it is to go.
+	Full string
 }
 
 // head returns the first messages of a session's queue, as many as fit into one item.
@@ -51,30 +53,45 @@ func (m *Manager) head(client string, most int, upTo session.Pos) ([]fsm.Queued,
 	return all[:n], errors.Join(err, view.Close())
 }
 
-// Skip sets the oldest waiting messages aside, at most so many.
-func (m *Manager) Skip(rec *logpb.Connector, most int, upTo session.Pos) (Step, error) {
+// Skip sets the oldest waiting messages aside, at most so many, and only those that fit.
+func (m *Manager) Skip(rec *logpb.Connector, most int, upTo session.Pos) (step Step, err error) {
 	name := rec.Put.Name
 	all, err := m.head(fsm.ConnectorClient(name), most, upTo)
 	if err != nil || len(all) == 0 {
 		return Step{}, err
 	}
-	s := &logpb.Settlement{UpTo: uint64(all[len(all)-1].Pos)}
+	free, err := m.roomIn(rec, fsm.RefusedClient(name))
+	if err != nil {
+		return step, err
+	}
+	s := new(logpb.Settlement)
 	for _, q := range all {
 		one := refusal{Message: sink.Queued(q.Pos, q.Message, fsm.RefusedClient(name)), reason: skipReason}
 		if m.specOf(rec).MQTT != nil {
 			one.QoS = min(one.QoS, q.Subscriptions[0].QoS)
 		}
-		s.Rejected = append(s.Rejected, one.rejection(name, q.Pos))
+		r := one.rejection(name, q.Pos)
+		if step.Full = free.take(r.Refused.GetTopic(), r.Refused.GetPayload(), r.Refused.GetProperties()); step.Full != "" {
+			break
+		}
+		s.UpTo, s.Rejected = uint64(q.Pos), append(s.Rejected, r)
 	}
-	return Step{Item: noteItem(rec, &logpb.ConnectorNote{Settlement: s}), Moved: len(all)}, nil
+	if step.Moved = len(s.Rejected); step.Moved > 0 {
+		step.Item = noteItem(rec, &logpb.ConnectorNote{Settlement: s})
+	}
+	return step, nil
 }
 
-// Retry moves the oldest refused messages to the end of the connector's queue. Those that a bridge
-// could not bring into the cluster stay.
+// Retry moves the oldest refused messages to the end of the connector's queue, as many as fit. Those
+// that a bridge could not bring into the cluster stay.
 func (m *Manager) Retry(rec *logpb.Connector, upTo session.Pos) (step Step, err error) {
 	retrier := fsm.RefusedClient(rec.Put.Name)
 	all, err := m.head(retrier, stepMessages, upTo)
 	if err != nil || len(all) == 0 {
+		return step, err
+	}
+	free, err := m.roomIn(rec, fsm.ConnectorClient(rec.Put.Name))
+	if err != nil {
 		return step, err
 	}
 	note, bridge := new(logpb.ConnectorNote), m.specOf(rec).MQTT
@@ -91,9 +108,16 @@ func (m *Manager) Retry(rec *logpb.Connector, upTo session.Pos) (step Step, err 
 		default:
 			again.Properties = sink.Redelivery(&r.Message)
 		}
+		if !stays {
+			if step.Full = free.take(again.Topic, again.Payload, again.Properties); step.Full != "" {
+				break
+			}
+		}
 		note.Retries = append(note.Retries, &logpb.Retry{At: uint64(q.Pos), Message: again, Stays: stays})
 	}
-	step.Item, step.Moved = noteItem(rec, note), len(all)-step.Kept
+	if len(note.Retries) > 0 {
+		step.Item, step.Moved = noteItem(rec, note), len(note.Retries)-step.Kept
+	}
 	return step, nil
 }
 

@@ -81,9 +81,10 @@ func (m *Manager) Item(ctx context.Context, q connector.Request) (*logpb.Item, e
 	for _, sub := range s.Subscriptions() {
 		put.Subscriptions = append(put.Subscriptions, fsm.SubscriptionRecord(sub))
 	}
-	if !q.Force && m.Store.EditLoses(put) {
-		return nil, fault.Errorf(fault.Conflict, "messages that were queued before every node was upgraded wait on a filter that this file removes: "+
-			"keep the filter until connector %s has delivered them, or give --force to lose them", s.Name)
+	if loss, err := m.editLoses(s); err != nil {
+		return nil, err
+	} else if loss != "" && !q.Force {
+		return nil, fault.Errorf(fault.Conflict, "%s, or give --force to lose them", loss)
 	}
 	if put.MaxMessages, put.MaxBytes, err = s.Queue.Limits(); err != nil {
 		return nil, err

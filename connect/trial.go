@@ -38,6 +38,9 @@ func (m *Manager) Try(ctx context.Context, q connector.TrialRequest) (t connecto
 	if err := checkTrial(s, &q); err != nil {
 		return t, fault.As(fault.Invalid, err)
 	}
+	if t.Loses, err = m.editLoses(s); err != nil {
+		return t, err
+	}
 	step, err := m.newStep(s)
 	if err != nil {
 		return t, err

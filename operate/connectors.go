@@ -75,12 +75,18 @@ func (op *Operator) SkipMessages(ctx context.Context, q connector.Skip) (_ conne
 			return connector.Moved{}, err
 		}
 	}
-	return op.moveMessages(ctx, q.Name, q.UpTo, func(rec *logpb.Connector, moved int, upTo session.Pos) (connect.Step, error) {
+	out, err := op.moveMessages(ctx, q.Name, q.UpTo, func(rec *logpb.Connector, moved int, upTo session.Pos) (connect.Step, error) {
 		if left := max(q.Count, 1) - moved; left > 0 {
 			return op.connectors.Skip(rec, left, upTo)
 		}
 		return connect.Step{}, nil
 	})
+	if err != nil || out.Full == "" {
+		return out, err
+	}
+	a, err := op.store.Account(q.Name)
+	out.Left = min(int(a.Waiting), max(q.Count, 1)-out.Messages)
+	return out, err
 }
 
 // resumeAfterSkip runs even if the caller has gone.
@@ -97,9 +103,15 @@ func (op *Operator) resumeAfterSkip(ctx context.Context, name string) error {
 }
 
 func (op *Operator) RetryMessages(ctx context.Context, q connector.Retry) (connector.Moved, error) {
-	return op.moveMessages(ctx, q.Name, q.UpTo, func(rec *logpb.Connector, _ int, upTo session.Pos) (connect.Step, error) {
+	out, err := op.moveMessages(ctx, q.Name, q.UpTo, func(rec *logpb.Connector, _ int, upTo session.Pos) (connect.Step, error) {
 		return op.connectors.Retry(rec, upTo)
 	})
+	if err != nil || out.Full == "" {
+		return out, err
+	}
+	a, err := op.store.Account(q.Name)
+	out.Left = int(a.Rejected)
+	return out, err
 }
 
 // moveTime is after how long a request that moves messages answers that there are more.
@@ -107,7 +119,7 @@ const moveTime = 3 * time.Second
 
 type nextStep func(rec *logpb.Connector, moved int, upTo session.Pos) (connect.Step, error)
 
-// moveMessages proposes steps until none is left. Messages after the log index upTo are left alone, or
+// moveMessages proposes steps until none is left or fits. Messages after the log index upTo are left alone, or
 // those that are rejected again would go round for ever.
 func (op *Operator) moveMessages(ctx context.Context, name string, upTo uint64, next nextStep) (out connector.Moved, err error) {
 	applied := op.store.AppliedIndex()
@@ -120,6 +132,9 @@ func (op *Operator) moveMessages(ctx context.Context, name string, upTo uint64, 
 		step, err := next(rec, out.Messages, session.At(out.UpTo+1, 0)-1)
 		if err != nil {
 			return out, err
+		}
+		if step.Item == nil {
+			out.Full = step.Full
 		}
 		if out.More = step.Item != nil; !out.More || steps > 0 && time.Since(began) > moveTime {
 			_, err := op.everywhere(ctx, op.store.AppliedIndex())

@@ -11,7 +11,7 @@ type Request struct {
 	Files map[string]string `json:"files,omitempty"`
 	// IfAbsent leaves a connector of that name as it is.
 	IfAbsent bool `json:"if_absent,omitempty"`
-	Force    bool `json:"force,omitempty" doc:"remove a filter although messages from before an upgrade wait on it"`
+	Force    bool `json:"force,omitempty" doc:"edit although messages are lost, to a lower queue limit or with a filter from before an upgrade"`
 }
 
 // The states of a connector.
@@ -94,6 +94,8 @@ type Moved struct {
 	Kept     int    `json:"kept" doc:"refused messages that cannot be retried"`
 	More     bool   `json:"more" doc:"time ran out: repeat the request with up_to"`
 	UpTo     uint64 `json:"up_to" doc:"log index after which messages were left alone"`
+	Left     int    `json:"left,omitempty" doc:"messages that were not moved, because a queue limit would have dropped others"`
+	Full     string `json:"full,omitempty" doc:"which limit that is, and what to do"`
 }
 
 // List is all connectors, by name.

@@ -35,6 +35,7 @@ type Sample struct {
 type Trial struct {
 	Node  string `json:"node"`
 	Found string `json:"found"`
+	Loses string `json:"loses,omitempty" doc:"which messages the edit would lose, so that it needs force"`
 
 	// The rest is about the message, if one was asked for.
 	Sample   *Sample `json:"sample,omitempty"`

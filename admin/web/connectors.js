@@ -72,7 +72,7 @@ async function retry(c) {
     moved = await api('POST', path(c.name) + '/retry', { up_to: moved.up_to });
     messages += moved.messages;
   }
-  toast(`${plural(messages, 'message is', 'messages are')} queued again.`);
+  toast(`${plural(messages, 'message is', 'messages are')} queued again.` + (moved.full ? ` ${count(moved.left)} still rejected, because ${moved.full}.` : ''));
 }
 
 const pauseLabel = c => c.state === 'paused' ? 'Resume' : 'Pause';

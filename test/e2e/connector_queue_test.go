@@ -223,6 +223,34 @@ func TestConnectorQueueCommands(t *testing.T) {
 	says(t, c.Nodes[0].CLI("connector", "show", "hook"), "paused", "3 of the delivered")
 }
 
+func TestConnectorQueueCommandsKeepToTheLimit(t *testing.T) {
+	t.Parallel()
+	c, h := NewCluster(t, Options{Nodes: 1}), startQueueHook(t)
+	n, p := c.Nodes[0], speaker(t, c.Nodes[0].Plain)
+	const file = "from: [plant/#]\nqueue: {max_messages: %d}\nwebhook: {url: '%s'}"
+	c.setConnector("hook", file, 10, h.url)
+	n.CLI("connector", "pause", "hook")
+	p.pubMany(0, 8, queueNumbers("plant/x"))
+	n.CLI("connector", "skip", "hook", "--all")
+	p.pubMany(0, 8, queueNumbers("plant/x"))
+	lower := "name: hook\n" + fmt.Sprintf(file, 5, h.url)
+	for _, tt := range [][2]string{
+		{"refused hook --retry", "7 messages still rejected"}, {"skip hook --all", "6 messages still waiting"},
+		{"set - --dry-run", "oldest of 6 waiting"}, {"set -", "oldest of 10 rejected"},
+	} {
+		out, err := n.TryCLI(lower, strings.Fields("connector "+tt[0])...)
+		if err == nil {
+			t.Errorf("%s succeeds", tt[0])
+		}
+		says(t, fmt.Sprint(out, err), tt[1], "queue.max_messages")
+	}
+	c.wantQueueCounts("hook", queueCounts{Waiting: 6, Rejected: 10})
+	if out, err := n.TryCLI(lower, "connector", "set", "-", "--force"); err != nil {
+		t.Fatal(out, err)
+	}
+	c.awaitQueueCounts("hook", "the forced loss", func(q queueCounts) bool { return q.Dropped > 0 })
+}
+
 // TestConnectorQueueSparesOtherSessions: at the cluster's limit a connector whose target is down loses its own
 // messages, and not the commands that wait for a valve.
 func TestConnectorQueueSparesOtherSessions(t *testing.T) {

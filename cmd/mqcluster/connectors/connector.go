@@ -63,16 +63,15 @@ messages into rows, with the keys when, each, fields and sparkplug. For example:
 			if err != nil {
 				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			if dry.on {
+			if q.Force = force; dry.on {
 				return dry.run(ctx, r, c, q)
 			}
-			q.Force = force
 			change, err := c.SetConnector(ctx, q)
 			return r.Changed(change, err, fmt.Sprintf("connector %s is set: mqcluster connector show %s says how it fares", q.Name, q.Name))
 		}),
 	}
 	dry.flags(r, cmd)
-	cmd.Flags().BoolVar(&force, "force", false, "remove a filter although messages from before an upgrade wait on it")
+	cmd.Flags().BoolVar(&force, "force", false, "edit although messages are lost, to a lower queue limit or with a filter from before an upgrade")
 	return cmd
 }
 

@@ -58,7 +58,7 @@ next. Nothing is lost: mqcluster connector refused NAME --retry delivers it late
 			sum, err := inSteps(func(sum connector.Moved) (connector.Moved, error) {
 				return c.SkipMessages(ctx, connector.Skip{Name: args[0], Count: count - sum.Messages, UpTo: sum.UpTo})
 			})
-			return r.Show(sum, err, func() {
+			return showMoved(r, sum, err, "still waiting", func() {
 				fmt.Fprintf(r.Out, "%s of connector %s set aside\n", messages(sum.Messages), args[0])
 			})
 		}),
@@ -81,6 +81,14 @@ func inSteps(step func(sum connector.Moved) (connector.Moved, error)) (sum conne
 			return sum, err
 		}
 	}
+}
+
+// showMoved fails if a limit kept messages where they were, so that a script does not go on.
+func showMoved(r *verb.Remote, sum connector.Moved, err error, where string, text func()) error {
+	if err := r.Show(sum, err, text); err != nil || sum.Full == "" {
+		return err
+	}
+	return fmt.Errorf("%s %s, because %s", messages(sum.Left), where, sum.Full)
 }
 
 func messages(n int) string {
@@ -130,7 +138,7 @@ func retryRefused(ctx context.Context, r *verb.Remote, c *admin.Client, name str
 	sum, err := inSteps(func(sum connector.Moved) (connector.Moved, error) {
 		return c.RetryMessages(ctx, connector.Retry{Name: name, UpTo: sum.UpTo})
 	})
-	return r.Show(sum, err, func() {
+	return showMoved(r, sum, err, "still rejected", func() {
 		fmt.Fprintf(r.Out, "%s of connector %s queued again\n", messages(sum.Messages), name)
 		if sum.Kept > 0 {
 			fmt.Fprintf(r.Out, "%s not queued: only those that a rule carries out of the cluster can be retried\n", messages(sum.Kept))

@@ -2,6 +2,7 @@ package connectors
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -99,6 +100,8 @@ func (d *dryRun) run(ctx context.Context, r *verb.Remote, c *admin.Client, file 
 		return fmt.Errorf("connector %s would not run on node %s: %s", q.Name, t.Node, t.Problem)
 	case t.Rejected != "":
 		return fmt.Errorf("the message would be rejected: %s", t.Rejected)
+	case t.Loses != "" && !file.Force:
+		return errors.New("the edit would lose messages, and is refused without --force")
 	}
 	return nil
 }
@@ -143,6 +146,9 @@ func (d *dryRun) print(out io.Writer, t *connector.Trial) {
 			line(label, "%s", strings.TrimSuffix(text, "\n"))
 			label = ""
 		}
+	}
+	if t.Loses != "" {
+		line("loses", "%s", t.Loses)
 	}
 	switch {
 	case t.Problem != "":
