@@ -117,8 +117,8 @@ func compileReading(c Field) (how reading, err error) {
 		return how, errors.New("unit is that of an epoch time: s, ms, us or ns")
 	case c.Unit != "" && c.Format != "":
 		return how, errors.New("a time has either a unit or a format")
-	case c.Format+c.Zone != "" && c.Type != Time:
-		return how, errors.New("format and zone are for the type time")
+	case c.Format+c.Zone != "" && c.Type != Time && c.Type != JSON:
+		return how, errors.New("format and zone are for the type time, or json for an array of times")
 	}
 	if c.Decimal != "" {
 		how.decimal = c.Decimal[0]

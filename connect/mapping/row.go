@@ -1,10 +1,14 @@
 package mapping
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
 	"time"
+
+	"github.com/tidwall/gjson"
 )
 
 // TimeField is the name of the field that has the time of a row.
@@ -124,6 +128,31 @@ func (c *Cell) as(k Kind, how reading) (Value, error) {
 		return Value{}, c.Discard(err)
 	}
 	return v, nil
+}
+
+// Items returns those of a JSON array, each with the type that it has there.
+func (c *Cell) Items() (all []Value, ok bool) {
+	array := gjson.Parse(c.s)
+	if c.kind != JSON && (c.kind != String || !json.Valid([]byte(c.s))) || !array.IsArray() {
+		return nil, false
+	}
+	for _, item := range array.Array() {
+		v, err := document{}.value(item)
+		if err != nil {
+			return nil, false
+		}
+		all = append(all, v)
+	}
+	return all, true
+}
+
+// Part gives use a cell of the same field for a part of the value, such as an item. If the part is
+// unreadable, that counts for the whole.
+func (c *Cell) Part(v Value, use func(*Cell) error) error {
+	part := Cell{Name: c.Name, Value: v, field: c.field}
+	err := use(&part)
+	c.problem = cmp.Or(part.problem, c.problem)
+	return err
 }
 
 // Discard counts the value as unreadable for a reason of the target's own, such as the range of a

@@ -24,8 +24,10 @@ type column struct {
 	optional bool
 
 	// These are set when the column is fitted to the table.
-	target attribute
-	kind   mapping.Kind
+	target     attribute
+	kind       mapping.Kind
+	part       *column // of an array or a range
+	moneyPoint string
 }
 
 const noCell = -1
@@ -78,7 +80,8 @@ func (t *Table) fit(l *layout) (fitted []column, err error) {
 		if c.target, has = l.find(c.name); !has {
 			c.target, has = l.find(fold(c.name))
 		}
-		c.kind = kindOf(c.target.kind)
+		c.kind, c.moneyPoint = kindOf(c.target.kind), l.moneyPoint
+		c.part = partsOf(&c)
 		taken := has && fills(fitted, c.target.name)
 		switch want := strings.TrimSuffix(c.create, " NOT NULL"); {
 		case c.optional && (!has || taken):

@@ -66,12 +66,10 @@ func (r *rows) appendRow(b []byte, m *sink.Message, row mapping.Row, source int6
 		switch c := &r.columns[i]; {
 		case c.cell == noCell:
 			b = r.appendStandard(b, c, m, source)
-		case c.strict:
-			b, err = r.appendStrict(b, c, m, &row[c.cell])
-		case c.name == mapping.TimeField && row[c.cell].Kind() == mapping.Null && isTime(c.target.kind):
+		case !c.strict && c.name == mapping.TimeField && row[c.cell].Kind() == mapping.Null && isTime(c.target.kind):
 			b = appendTime(b, m.Time)
 		default:
-			b, err = appendCell(b, c, &row[c.cell])
+			b, err = r.appendField(b, c, m, &row[c.cell])
 		}
 		if err != nil {
 			return b, err

@@ -20,13 +20,16 @@ type layout struct {
 	columns  []attribute
 	// keyed says that a unique index has both columns that identify a row.
 	keyed bool
+	// moneyPoint is the decimal sign of the type money.
+	moneyPoint string
 }
 
 // attribute is a column as the table has it.
 type attribute struct {
 	number int // from 1; it stays when the column is renamed or an earlier one is dropped
 	name   string
-	// kind is the type without its modifiers, and of a domain the type that it is based on.
+	// kind is the type without its modifiers, and of a domain the type that it is based on. That of
+	// an array or a range is the kind of its parts, followed by arrayOf or rangeOf.
 	kind       string
 	hasDefault bool
 	notNull    bool
@@ -123,21 +126,27 @@ func (t *Table) describe() []string {
 	oid := literal(t.name) + "::regclass"
 	return []string{
 		"SELECT FROM ONLY " + t.name + " LIMIT 0",
-		"SELECT oid, relpersistence <> 'p' FROM pg_class WHERE oid = " + oid,
+		"SELECT oid, relpersistence <> 'p', 1.5::money::text FROM pg_class WHERE oid = " + oid,
 		fmt.Sprintf(`SELECT unnest(indkey) FROM pg_index WHERE indrelid = %s AND indisunique AND 2 =
 			(SELECT count(*) FROM pg_attribute WHERE attrelid = indrelid AND attnum = ANY (indkey) AND attname IN (%s, %s))`, oid, literal(source), literal(at)),
+		// Each step goes from a domain, an array or a range to the type within. Before version 14
+		// pg_range has no column rngmultitypid.
 		`WITH RECURSIVE c AS (
-			SELECT attnum, attname, atttypid AS kind, atthasdef OR attidentity <> '' AS filled, attnotnull FROM pg_attribute
+			SELECT attnum, attname, atttypid AS kind, ''::text AS ending, 0 AS depth, atthasdef OR attidentity <> '' AS filled, attnotnull FROM pg_attribute
 			WHERE attrelid = ` + oid + ` AND attnum > 0 AND NOT attisdropped
-			UNION ALL SELECT attnum, attname, (SELECT nullif(typbasetype, 0) FROM pg_type WHERE oid = kind), filled, attnotnull FROM c WHERE kind IS NOT NULL)
-		SELECT attnum, attname, format_type(kind, NULL), filled, attnotnull FROM c WHERE (SELECT typbasetype = 0 FROM pg_type WHERE oid = kind) ORDER BY attnum`,
+			UNION ALL SELECT attnum, attname, (SELECT CASE WHEN typtype = 'd' THEN typbasetype
+				WHEN typtype IN ('r', 'm') THEN (SELECT rngsubtype FROM pg_range r WHERE rngtypid = kind OR to_jsonb(r) ->> 'rngmultitypid' = kind::text)
+				WHEN format_type(kind, NULL) LIKE '%[]' THEN typelem END FROM pg_type WHERE oid = kind),
+			(SELECT CASE WHEN typtype = 'd' THEN '' WHEN typtype IN ('r', 'm') THEN '` + rangeOf + `' ELSE '` + arrayOf + `' END FROM pg_type WHERE oid = kind) || ending,
+			depth + 1, filled, attnotnull FROM c WHERE kind IS NOT NULL)
+		SELECT DISTINCT ON (attnum) attnum, attname, format_type(kind, NULL) || ending, filled, attnotnull FROM c WHERE kind IS NOT NULL ORDER BY attnum, depth DESC`,
 	}
 }
 
 // adopt fits the connector to the table again if that has changed since the last transaction.
 func (t *Table) adopt(results []*pgconn.Result) error {
 	class, key, columns := results[1].Rows[0], results[2].Rows, results[3].Rows
-	now := layout{oid: string(class[0]), unlogged: isTrue(class[1]), keyed: len(key) > 0}
+	now := layout{oid: string(class[0]), unlogged: isTrue(class[1]), keyed: len(key) > 0, moneyPoint: moneyPoint(string(class[2]))}
 	for _, row := range columns {
 		number, _ := strconv.Atoi(string(row[0])) // it is a smallint
 		now.columns = append(now.columns, attribute{

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -25,7 +24,7 @@ func kindOf(sqlType string) mapping.Kind {
 		return mapping.Int
 	case sqlType == "real", sqlType == "double precision":
 		return mapping.Float
-	case sqlType == "numeric":
+	case sqlType == "numeric", sqlType == money:
 		return mapping.Decimal
 	case sqlType == "json", sqlType == "jsonb":
 		return mapping.JSON
@@ -47,6 +46,17 @@ func typeFor(k mapping.Kind) string {
 		mapping.Null: "text", mapping.Bool: "boolean", mapping.Int: "bigint", mapping.Float: "double precision", mapping.Decimal: "numeric",
 		mapping.String: "text", mapping.Time: "timestamptz", mapping.JSON: "jsonb", mapping.Bytes: "bytea",
 	}[k]
+}
+
+// appendField appends the value of a field, or with no message a part of one.
+func (r *rows) appendField(b []byte, c *column, m *sink.Message, cell *mapping.Cell) ([]byte, error) {
+	switch {
+	case c.strict:
+		return r.appendStrict(b, c, m, cell)
+	case c.part != nil:
+		return r.appendCompound(b, c, cell)
+	}
+	return appendCell(b, c, cell)
 }
 
 // appendCell appends a value in the type of its column. One that does not fit is NULL and counts as
@@ -71,10 +81,12 @@ func appendCell(b []byte, c *column, cell *mapping.Cell) (_ []byte, err error) {
 		return v.Time().UTC().AppendFormat(b, time.RFC3339Nano), nil
 	case c.kind == mapping.Float && (v.Float() == 0 || c.target.kind == "real" && float32(v.Float()) == 0):
 		return append(b, '0'), nil // the server refuses a number that it would have to round to 0
-	case cell.Kind() == mapping.JSON && strings.HasSuffix(c.target.kind, "[]"):
-		return appendText(b, c, arrayText(v.Text())), nil
 	}
-	return appendText(b, c, v.Text()), nil
+	text, reason := notation(c, v)
+	if reason != nil {
+		return append(b, null...), cell.Discard(reason)
+	}
+	return appendText(b, c, text), nil
 }
 
 func outOfRange(sqlType string, v mapping.Value) error {
@@ -89,25 +101,6 @@ func outOfRange(sqlType string, v mapping.Value) error {
 	return nil
 }
 
-// arrayText returns a JSON array in the notation of PostgreSQL. Each item becomes one element.
-func arrayText(document string) string {
-	var items []json.RawMessage
-	if json.Unmarshal([]byte(document), &items) != nil {
-		return document
-	}
-	texts := make([]string, len(items))
-	for i, item := range items {
-		text := string(item)
-		if text == "null" {
-			texts[i] = "NULL"
-			continue
-		}
-		_ = json.Unmarshal(item, &text) // a string loses its quotes, and anything else stays
-		texts[i] = `"` + strings.ReplaceAll(strings.ReplaceAll(text, `\`, `\\`), `"`, `\"`) + `"`
-	}
-	return "{" + strings.Join(texts, ",") + "}"
-}
-
 // appendStrict is appendCell for the key "columns". Text that the connector cannot convert goes to
 // the server, which knows more notations and otherwise rejects the message.
 func (r *rows) appendStrict(b []byte, c *column, m *sink.Message, cell *mapping.Cell) ([]byte, error) {
@@ -118,12 +111,12 @@ func (r *rows) appendStrict(b []byte, c *column, m *sink.Message, cell *mapping.
 			return b, errors.New("the payload is not JSON, and the table has no column that would keep it")
 		}
 	}
+	if c.part != nil {
+		return r.appendCompound(b, c, cell)
+	}
 	text := cell.Text()
 	if c.kind == mapping.Time && (strings.ContainsAny(text, "-/:") || strings.Count(text, ".") > 1) {
-		if r.ambiguous(text) {
-			return b, fmt.Errorf("%s: %.80q: day and month could be either way round: read it with map and a format", c.name, text)
-		}
-		return appendText(b, c, text), nil
+		return appendText(b, c, text), r.checkDate(c, text)
 	}
 	if text == "" && c.kind != mapping.String && c.kind != mapping.JSON {
 		return appendCell(b, c, cell) // a device has no reading
@@ -132,10 +125,20 @@ func (r *rows) appendStrict(b []byte, c *column, m *sink.Message, cell *mapping.
 	if converted, err := appendCell(b, c, &trial); err == nil && trial.Problem() == cell.Problem() {
 		return converted, nil
 	}
+	if reason := misread(c, text); reason != nil {
+		return discard(b, c, cell, reason)
+	}
 	if c.from == "payload" {
 		return appendText(b, c, m.Payload), nil
 	}
 	return appendText(b, c, text), nil
+}
+
+func (r *rows) checkDate(c *column, text string) error {
+	if r.ambiguous(text) {
+		return fmt.Errorf("%s: %.80q: day and month could be either way round: read it with map and a format", c.name, text)
+	}
+	return nil
 }
 
 var numericDate = regexp.MustCompile(`(?:^|[^\d./:-])0?([1-9]|1[0-2])([./-])0?([1-9]|1[0-2])[./-]\d\d`)

@@ -11,6 +11,11 @@ import (
 )
 
 func TestValues(t *testing.T) {
+	for sample, want := range map[string]string{"$1.50": "21.5", "1,50 €": "21,5", "￥2": ""} {
+		if got, err := moneyText("21.5", moneyPoint(sample)); got != want || (err != nil) != (want == "") {
+			t.Errorf("a server that writes %s gets %q, %v", sample, got, err)
+		}
+	}
 	subtests(t, map[string]func(*testing.T, *connector){
 		"fields":         testFieldsTakeTheColumnsType,
 		"columns":        testColumnsTakeTheColumnsType,
@@ -57,6 +62,25 @@ func commonConversions() []conversion {
 		{"uuid", `"00000000-0000-0000-0000-00000000000A"`, "00000000-0000-0000-0000-00000000000a"},
 		{"uuid", `"none"`, rejected},
 		{"real[]", `[1.5, null, 3]`, "{1.5,NULL,3}"},
+		{"real[]", `["21,5", 3]`, "{21.5,3}"},
+		{"real[]", `"{1,5}"`, "{1,5}"},
+		{"real[]", `[]`, "{}"},
+		{"amounts", `["21,5"]`, "{21.5}"},
+		{"moment[]", `[1766822400]`, `{"2025-12-27 08:00:00+00"}`},
+		{"bytea[]", `["A"]`, `{"\\x41"}`},
+		{"jsonb[]", `["x", 1]`, `{"\"x\"",1}`},
+		{"text[]", `["NULL", "", "\\N", "a\tb", null]`, "{\"NULL\",\"\",\"\\\\N\",\"a\tb\",NULL}"},
+		{"money", `"21,5"`, "$21.50"},
+		{"money", `-1.5e2`, "-$150.00"},
+		{"money[]", `["21,5"]`, "{$21.50}"},
+		{"interval", `"1.5 hours"`, "01:30:00"},
+		{"time", `"10:00"`, "10:00:00"},
+		{"timetz", `"10:00:00+02"`, "10:00:00+02"},
+		{"int4range", `[1, 5]`, "[1,6)"},
+		{"int4range", `"empty"`, "empty"},
+		{"daterange", `"[2026-04-03,)"`, "[2026-04-03,)"},
+		{"daterange[]", `["[2026-04-03,infinity)"]`, `{"[2026-04-03,infinity)"}`},
+		{"nummultirange", `"{[1,\"2,5\"), [3,4]}"`, "{[1,2.5),[3,4]}"},
 		{"text[]", `["a\"b\\", "c,d", {"e":1}]`, `{"a\"b\\","c,d","{\"e\":1}"}`},
 	}
 }
@@ -73,7 +97,23 @@ func testFieldsTakeTheColumnsType(_ *testing.T, c *connector) {
 		{"timestamptz", `"03.04.2026 10:00:00"`, unreadable},
 		{"timestamptz", `"2026-04-03 10:00:00"`, unreadable},
 		{"timestamp", `"2026-04-03T10:00:00+02:00"`, "2026-04-03 08:00:00"},
+		{"timestamptz[]", `["03.04.2026 10:00"]`, unreadable + "{NULL}"},
+		{"timestamptz[]", `"{03.04.2026 10:00}"`, unreadable},
+		{"moment[]", `["2026-04-03 10:00:00"]`, unreadable + "{NULL}"},
+		{"real[]", `["1,234", 3]`, unreadable + "{NULL,3}"},
+		{"daterange", `"[03.04.2026,05.04.2026)"`, unreadable},
+		{"datemultirange", `"{[03.04.2026,)}"`, unreadable},
+		{"money", `"1,234"`, unreadable},
+		{"money", `"NaN"`, unreadable},
+		{"interval", `"1,5 hours"`, unreadable},
+		{"interval", `90`, unreadable},
+		{"time", `"10:00:00+02"`, unreadable},
+		{"timetz", `"10:00:00"`, unreadable},
 	}...))
+	c.more = `map: {fields: {v: {from: payload.v, type: json, format: "02.01.2006 15:04", zone: UTC, required: true}}}`
+	c.converts([]conversion{{"timestamptz[]", `["03.04.2026 10:00"]`, `{"2026-04-03 10:00:00+00"}`}, {"timestamptz[]", `["x"]`, rejected}})
+	c.more = `map: {fields: {v: {expr: string(payload.v) + " seconds"}}}`
+	c.converts([]conversion{{"interval", `90`, "00:01:30"}})
 }
 
 // What the server took before it still takes, and what it rejected is not turned into NULL.
@@ -92,6 +132,13 @@ func testColumnsTakeTheColumnsType(_ *testing.T, c *connector) {
 		{"timestamp", `"2026-04-03T10:00:00+02:00"`, "2026-04-03 10:00:00"},
 		{"date", `"2026/04/03"`, "2026-04-03"},
 		{"date", `20260403`, "2026-04-03"},
+		{"timestamptz[]", `["03.04.2026 10:00"]`, rejected},
+		{"date[]", `"{2026-04-03,03.04.2026}"`, rejected},
+		{"daterange", `"[03.04.2026,05.04.2026)"`, rejected},
+		{"money", `"$1,234.50"`, "$1,234.50"},
+		{"money", `"$21,5"`, rejected},
+		{"interval", `"1,5 hours"`, rejected},
+		{"interval", `90`, "00:01:30"},
 	}...))
 	c.SQL("CREATE USER berlin SUPERUSER PASSWORD 'secret'; ALTER USER berlin SET DateStyle = German")
 	c.user = "berlin"
@@ -102,9 +149,11 @@ func testColumnsTakeTheColumnsType(_ *testing.T, c *connector) {
 func (c *connector) converts(all []conversion) {
 	c.t.Helper()
 	c.SQL(fmt.Sprintf("DROP TABLE IF EXISTS %s; CREATE TABLE %[1]s (v text, %s)", c.table, keyColumns))
+	c.SQL(fmt.Sprintf("DROP DOMAIN IF EXISTS %[1]s_amounts, %[1]s_moment; CREATE DOMAIN %[1]s_amounts AS real[]; CREATE DOMAIN %[1]s_moment AS timestamptz", c.table))
+	domains := strings.NewReplacer("amounts", c.table+"_amounts", "moment", c.table+"_moment")
 	table, admin := c.open(), c.open().conn
 	for i, tt := range all {
-		if _, err := admin.exec(c.t.Context(), "SET TimeZone = UTC", "SET DateStyle = ISO", "DELETE FROM "+c.table, "ALTER TABLE "+c.table+" DROP v, ADD v "+tt.kind); err != nil {
+		if _, err := admin.exec(c.t.Context(), "SET TimeZone = UTC", "SET DateStyle = ISO", "SET lc_monetary = 'C'", "DELETE FROM "+c.table, "ALTER TABLE "+c.table+" DROP v, ADD v "+domains.Replace(tt.kind)); err != nil {
 			c.t.Fatal(err)
 		}
 		batch := c.mapped(message(i+1, `{"v":`+tt.value+`}`))
