@@ -104,6 +104,9 @@ func (m *Mapper) compile(c Field) (f field, err error) {
 		return f, errNoEach
 	}
 	f.reading, err = compileReading(c)
+	if m.sparkplug && f.path == "timestamp" && c.Unit+c.Format == "" {
+		f.unit, f.likely = time.Millisecond, true
+	}
 	return f, err
 }
 

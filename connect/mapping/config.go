@@ -52,7 +52,7 @@ func (c *Config) Columns() []Field {
 	all := slices.Clone(c.Fields)
 	if c.Sparkplug && len(all) == 0 {
 		return []Field{
-			{Name: TimeField, From: "item.timestamp", Type: Time, Unit: "ms", Required: new(false)},
+			{Name: TimeField, From: "item.timestamp", Type: Time, Required: new(false)},
 			{Name: "group_id", From: "topic.2", Type: String},
 			{Name: "edge_node", From: "topic.4", Type: String},
 			{Name: "device", From: "topic.5", Type: String},

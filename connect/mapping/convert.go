@@ -12,6 +12,7 @@ import (
 type reading struct {
 	decimal byte          // '.', ',' or 0
 	unit    time.Duration // of an epoch time
+	likely  bool          // the unit is a standard's and not the file's, so the time must be a likely one
 	format  string
 	zone    *time.Location
 }

@@ -82,17 +82,6 @@ func (m *Mapper) Map(in Input) (out Output, rejected *Unreadable) {
 // allow gives the expressions their steps.
 func (s *scope) allow() { s.steps = baseSteps + stepsPerByte*len(s.payload) }
 
-// decodeSparkplug puts the JSON form of the payload in its place.
-func (s *scope) decodeSparkplug() *Unreadable {
-	text, err := sparkplug.JSON(s.Topic, s.Payload, s.Birth)
-	if err != nil {
-		return &Unreadable{Field: "sparkplug", Reason: err, final: true}
-	}
-	s.payload, s.doc, s.parsed, s.isJSON = text, laxDocument(text), true, true
-	s.allow()
-	return nil
-}
-
 func (s *scope) holds(when *expression) (bool, *Unreadable) {
 	v, err := s.evaluate(when)
 	if err == nil && v.kind != Bool && v.kind != Null {

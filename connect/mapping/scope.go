@@ -16,6 +16,7 @@ type scope struct {
 
 	item, key gjson.Result
 	index     int
+	flawed    bool // a metric of Sparkplug has an unreadable value
 
 	// Of expressions:
 	machine     *vm.VM
@@ -28,6 +29,9 @@ type scope struct {
 func (s *scope) fill(c *Cell) error {
 	f := c.field
 	v, text, err := s.read(f)
+	if err == nil && v.kind == Null && s.flawed {
+		text, err = s.flaw(f)
+	}
 	if err != nil {
 		return c.fail(text, err)
 	}

@@ -13,6 +13,7 @@ var (
 	errNotTime   = errors.New("neither ISO 8601 nor an epoch time: set format")
 	errNoZone    = errors.New("the time has no offset: set zone")
 	errNoUnit    = errors.New("no unit puts this epoch time between 2000 and 2100: set unit")
+	errNotMillis = errors.New("in milliseconds this time is not between 2000 and 2100: check the clock of the edge node, or set unit")
 	errTimeRange = errors.New("the time is outside the years 1 to 9999")
 	errRepeated  = errors.New("this local time occurs twice, because the clocks go back")
 	errSkipped   = errors.New("this local time does not exist, because the clocks go forward")
@@ -106,6 +107,8 @@ func (how reading) epoch(numeral string) (time.Time, error) {
 	perSecond, part := int64(time.Second/unit), int64(0)
 	if seconds := n / perSecond; seconds > 1e12 || seconds < -1e12 {
 		return time.Time{}, errTimeRange
+	} else if how.likely && (seconds < firstLikely || seconds >= lastLikely) {
+		return time.Time{}, errNotMillis
 	}
 	if fraction != "" {
 		part, _ = strconv.ParseInt((fraction + "00000000")[:9], 10, 64) // they are digits

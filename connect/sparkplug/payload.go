@@ -1,6 +1,7 @@
 package sparkplug
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -95,7 +96,8 @@ func (w *writer) metric(m *metric) error {
 	}
 	w.key("value")
 	start := len(w.b)
-	if err := w.value(m.value, m.kind); err != nil {
+	reason, err := w.orNull(m.value, m.kind)
+	if err != nil {
 		return err
 	}
 	w.numberAndText(string(w.b[start:]))
@@ -103,14 +105,40 @@ func (w *writer) metric(m *metric) error {
 	w.b = strconv.AppendBool(w.b, m.historical)
 	w.key("transient")
 	w.b = strconv.AppendBool(w.b, m.transient)
+	var ofProperty error
 	if m.properties != nil {
 		w.key("properties")
-		if err := w.properties(m.properties); err != nil {
+		if ofProperty, err = w.properties(m.properties); err != nil {
 			return err
 		}
 	}
+	w.unreadable(m, reason, ofProperty)
 	w.b = append(w.b, '}')
 	return nil
+}
+
+// Unreadable is the key of a metric that has, for each key with an unreadable value, the reason.
+const Unreadable = "unreadable"
+
+func (w *writer) unreadable(m *metric, ofValue, ofProperty error) {
+	if ofValue == nil && ofProperty == nil {
+		return
+	}
+	add := func(key string, reason error) {
+		if reason != nil {
+			w.key(key)
+			w.quote(reason.Error())
+		}
+	}
+	w.key(Unreadable)
+	w.b = append(w.b, '{')
+	if add("value", ofValue); m.slot == intValue || m.slot == longValue {
+		add("number", ofValue)
+	} else {
+		add("text", ofValue)
+	}
+	add("properties", ofProperty)
+	w.b = append(w.b, '}')
 }
 
 // numberAndText repeats a value under the key that suits a table with one column for each.
@@ -136,11 +164,11 @@ func (w *writer) numberAndText(value string) {
 	}
 }
 
-// properties writes a PropertySet as an object. A set within it is null.
-func (w *writer) properties(set []byte) error {
+// properties writes a PropertySet as an object. A set within it is null, and so is an unreadable value.
+func (w *writer) properties(set []byte) (reason, err error) {
 	var keys []string
 	var values [][]byte
-	err := walk(set, func(f field) error {
+	err = walk(set, func(f field) error {
 		if f.number == 1 {
 			keys = append(keys, string(f.bytes))
 		} else if f.number == 2 {
@@ -149,7 +177,7 @@ func (w *writer) properties(set []byte) error {
 		return nil
 	})
 	if err != nil || len(keys) != len(values) {
-		return errMalformed
+		return nil, errMalformed
 	}
 	w.b = append(w.b, '{')
 	for i, key := range keys {
@@ -163,12 +191,14 @@ func (w *writer) properties(set []byte) error {
 		if w.key(key); null {
 			v.slot = noValue
 		}
-		if err := errors.Join(err, w.value(v, kind)); err != nil {
-			return err
+		bad, failed := w.orNull(v, kind)
+		if err := errors.Join(err, failed); err != nil {
+			return nil, err
 		}
+		reason = cmp.Or(reason, bad)
 	}
 	w.b = append(w.b, '}')
-	return nil
+	return reason, nil
 }
 
 // next writes the comma before an element or a key, unless it is the first.

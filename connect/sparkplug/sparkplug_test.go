@@ -1,6 +1,7 @@
 package sparkplug
 
 import (
+	"bytes"
 	"encoding/json"
 	"math"
 	"slices"
@@ -36,6 +37,16 @@ func TestValues(t *testing.T) {
 		{1, sp.Int(0xe9), "Int8 -23 -23 "},
 		{1, sp.Int(0xffffffe9), "Int8 -23 -23 "},
 		{2, sp.Int(0x8000), "Int16 -32768 -32768 "},
+		{2, sp.Int(0xffff8000), "Int16 -32768 -32768 "},
+		{2, sp.Long(math.MaxUint64), "Int16 -1 -1 "},
+		{2, sp.Int(70000), "Int16 null  "},
+		{2, sp.Int(0xffff7fff), "Int16 null  "},
+		{3, sp.Long(1 << 32), "Int32 null  "},
+		{5, sp.Int(255), "UInt8 255 255 "},
+		{5, sp.Int(300), "UInt8 null  "},
+		{32, sp.Text(16, "\x03\x00\x00\x00\x01"), "BooleanArray null  "},
+		{32, sp.Text(16, "\x08\x00\x00\x00\x00\x01"), "BooleanArray null  "},
+		{16, sp.Nested(17, sp.Text(2, "a"), sp.Varint(3, 1), sp.Nested(4, sp.Nested(1, sp.Varint(1, 300)))), "DataSet null  "},
 		{3, sp.Long(math.MaxUint64), "Int32 -1 -1 "},
 		{4, sp.Long(math.MaxUint64), "Int64 -1 -1 "},
 		{7, sp.Int(math.MaxUint32), "UInt32 4294967295 4294967295 "},
@@ -64,7 +75,7 @@ func TestValues(t *testing.T) {
 			text, err := JSON(data, sp.Payload(5, sp.Metric(named, tt.value)), birth)
 			m := gjson.Get(text, "metrics.0")
 			got := strings.Join([]string{m.Get("type").Str, m.Get("value").Raw, m.Get("number").Raw, m.Get("text").Raw}, " ")
-			if err != nil || got != tt.want || m.Get("name").Str != "m" {
+			if err != nil || got != tt.want || m.Get("name").Str != "m" || m.Get(Unreadable).Exists() != (strings.Contains(got, " null ") && !bytes.HasPrefix(tt.value, sp.Varint(7, 1))) {
 				t.Errorf("got %s, %v, want %s", text, err, tt.want)
 			}
 		}

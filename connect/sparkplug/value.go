@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 	"strconv"
 	"time"
@@ -60,6 +61,22 @@ func (t dataType) width() int {
 
 var errNoType = errors.New("the sign of the integer depends on a type that neither the message nor a birth gives: request a rebirth")
 
+// badValue is the reason why one value is unreadable, in a payload that is otherwise in order.
+type badValue struct{ error }
+
+var errPadding = errors.New("the BooleanArray has padding bits set: the edge node may pack the lowest bit first")
+
+// orNull writes null in place of an unreadable value, and returns the reason.
+func (w *writer) orNull(v value, kind dataType) (reason, err error) {
+	start := len(w.b)
+	err = w.value(v, kind)
+	if bad, is := errors.AsType[badValue](err); is {
+		w.b = append(w.b[:start], "null"...)
+		return bad, nil
+	}
+	return nil, err
+}
+
 func (w *writer) value(v value, kind dataType) error {
 	switch v.slot {
 	case noValue:
@@ -87,6 +104,9 @@ func (w *writer) value(v value, kind dataType) error {
 
 // integer reads a signed type from its own low bits: senders differ in whether they extend the sign.
 func (w *writer) integer(v value, kind dataType) error {
+	if !fits(v, kind) {
+		return badValue{fmt.Errorf("%d is out of range for %s", int64(v.n), kind.name())}
+	}
 	if v.slot == intValue {
 		v.n = uint64(uint32(v.n))
 	}
@@ -105,6 +125,31 @@ func (w *writer) integer(v value, kind dataType) error {
 		w.b = strconv.AppendUint(w.b, v.n, 10)
 	}
 	return nil
+}
+
+// fits reports whether an integer has no bits beyond its type and its slot, other than a sign that is
+// extended to 32 or 64 bits.
+func fits(v value, kind dataType) bool {
+	if kind < int8Type || kind > uint64Type {
+		return true
+	}
+	bits := 8 * kind.width()
+	if v.slot == intValue {
+		bits = min(bits, 32)
+	}
+	if v.n>>bits == 0 {
+		return true
+	}
+	if kind >= uint8Type {
+		return kind == uint32Type && v.slot == intValue && int64(v.n)>>31 == -1 // from a language without unsigned types
+	}
+	return int64(v.n)>>(bits-1) == -1 || v.n>>32 == 0 && int32(v.n)>>(bits-1) == -1
+}
+
+// padded reports whether a bit is set after the first n.
+func padded(bits []byte, n uint32) bool {
+	rest := bits[n/8:]
+	return len(rest) > 0 && (rest[0]<<(n%8) != 0 || len(bytes.TrimLeft(rest[1:], "\x00")) > 0)
 }
 
 // signUnknown reports whether some signed type would read an integer as negative.
@@ -143,6 +188,9 @@ func (w *writer) array(packed []byte, kind dataType) error {
 	case kind == booleanType:
 		if len(packed) < 4 || uint64(binary.LittleEndian.Uint32(packed)) > 8*uint64(len(packed)-4) {
 			return errMalformed
+		}
+		if padded(packed[4:], binary.LittleEndian.Uint32(packed)) {
+			return badValue{errPadding}
 		}
 		for i := 0; i < int(binary.LittleEndian.Uint32(packed)) && len(w.b) <= maxSize; i++ {
 			w.next()
