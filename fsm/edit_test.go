@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/session"
 )
 
@@ -14,7 +15,7 @@ import (
 // that a reader has taken never changes.
 func TestSubsEdit(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		st, s, want := newState("a"), &sess{client: "c"}, map[string]*sub{}
+		st, s, want := newState("a"), &sess{client: "c", rec: new(logpb.Session)}, map[string]*sub{}
 		made := func() *sub {
 			text := rapid.StringMatching("[a-e]{1,2}").Draw(t, "filter")
 			return &sub{Subscription: session.Subscription{Filter: text}, filter: st.fresh(text, 1)}
