@@ -28,7 +28,7 @@ type field struct {
 
 // Compile checks a Config. Its errors are for the author of the file.
 func Compile(c *Config) (*Mapper, error) {
-	m, columns := &Mapper{keepsPayload: c.KeepsPayload, sparkplug: c.Sparkplug}, c.Columns()
+	m, columns := &Mapper{keepsPayload: c.KeepsPayload, sparkplug: c.Sparkplug, points: c.Sparkplug && c.Points, tags: c.Tags}, c.Columns()
 	switch {
 	case len(columns) > maxFields:
 		return nil, fmt.Errorf("map.fields has more than %d fields", maxFields)

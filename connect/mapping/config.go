@@ -22,6 +22,10 @@ type Config struct {
 	// KeepsPayload is for a sink that stores the payload beside the fields. A payload that is not
 	// JSON then gives a row whose cells have the Problem ErrNotJSON, and is not rejected.
 	KeepsPayload bool `yaml:"-" json:"-"`
+	// Points is for a sink that stores no null and one value for each time, such as InfluxDB. Tags are
+	// the fields that it does not store as values. Both matter only with Sparkplug.
+	Points bool     `yaml:"-" json:"-"`
+	Tags   []string `yaml:"-" json:"-"`
 }
 
 // Fields is a map in the file, and keeps its order.

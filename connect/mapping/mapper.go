@@ -29,6 +29,8 @@ type Mapper struct {
 	fields       []field
 	sparkplug    bool
 	keepsPayload bool
+	points       bool
+	tags         []string
 }
 
 // Input is a message to map.
@@ -74,6 +76,9 @@ func (m *Mapper) Map(in Input) (out Output, rejected *Unreadable) {
 	}
 	if rejected != nil {
 		return Output{}, rejected
+	}
+	if m.points && !s.points.filled {
+		out = Output{}
 	}
 	out.Filtered = len(out.Rows) == 0
 	return out, nil
@@ -132,6 +137,9 @@ func (m *Mapper) add(out *Output, s *scope) *Unreadable {
 		if out.Size += cellSize + len(c.s); out.Size > MaxSize {
 			return unreadable("payload", s.payload, fmt.Errorf("its rows have more than %d MiB", MaxSize>>20))
 		}
+	}
+	if m.points {
+		s.points.add(row, s.item, m.tags)
 	}
 	out.Rows = append(out.Rows, row)
 	return nil

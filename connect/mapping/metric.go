@@ -2,7 +2,11 @@ package mapping
 
 import (
 	"errors"
+	"slices"
 	"strings"
+	"time"
+
+	"github.com/tidwall/gjson"
 
 	"github.com/mqcluster/mqcluster/connect/sparkplug"
 )
@@ -32,4 +36,44 @@ func (s *scope) flaw(f *field) (name string, reason error) {
 		return s.item.Get("name").Str, errors.New(found.Str)
 	}
 	return "", nil
+}
+
+// points fits the metrics of one message to a sink with Config.Points.
+type points struct {
+	// filled is false while every metric says that it is null, and gives no other value. A null
+	// that comes from a wrong source in the file does not count, so that the sink rejects it.
+	filled bool
+	last   map[moment]repeat
+}
+
+type moment struct {
+	metric string
+	at     int64
+}
+
+type repeat struct {
+	value string
+	delay time.Duration
+}
+
+// add delays each further value that a metric has in one millisecond by another nanosecond. The
+// values keep their order, and none overwrites another.
+func (p *points) add(row Row, metric gjson.Result, tags []string) {
+	value := metric.Get("value").Raw
+	p.filled = p.filled || value != "null" || slices.ContainsFunc(row, func(c Cell) bool {
+		return c.Name != TimeField && !slices.Contains(tags, c.Name) && (c.kind != Null || c.problem != nil)
+	})
+	c := row.Get(TimeField)
+	if c == nil || c.kind != Time {
+		return // the sink gives each row a time of its own
+	}
+	if p.last == nil {
+		p.last = map[moment]repeat{}
+	}
+	key := moment{metric.Get("name").Str, c.Time().UnixNano()}
+	r, seen := p.last[key]
+	if seen && r.value != value {
+		r.delay++
+	}
+	p.last[key], c.Value = repeat{value, r.delay}, TimeValue(c.Time().Add(r.delay))
 }

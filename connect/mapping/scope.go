@@ -16,6 +16,7 @@ type scope struct {
 
 	item, key gjson.Result
 	index     int
+	points    points
 	flawed    bool // a metric of Sparkplug has an unreadable value
 
 	// Of expressions:

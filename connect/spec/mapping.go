@@ -15,6 +15,11 @@ func (s *Spec) Mapping() *mapping.Config {
 	if s.Postgres != nil && len(s.Postgres.Columns) > 0 {
 		return s.Postgres.withColumns(s.Map)
 	}
+	if s.Map != nil && s.Webhook != nil && s.Webhook.Format == FormatInflux {
+		points := *s.Map
+		points.Points, points.Tags = true, s.Webhook.Influx.Tags
+		return &points
+	}
 	return s.Map
 }
 

@@ -26,7 +26,9 @@ type points struct {
 	// integers are the fields of the type int. Any other number is a float: the first point fixes
 	// the type of a field, and a sensor that sends 21 sends 21.5 next.
 	integers map[string]bool
-	unqueued atomic.Int64
+	// sparkplug sends only what has changed, so one broken sensor gives a run of messages without a value.
+	sparkplug bool
+	unqueued  atomic.Int64
 
 	escapeKey, escapeString *strings.Replacer
 	// ambiguous finds a backslash that InfluxDB would take for an escape, however it is written.
@@ -38,6 +40,7 @@ func newPoints(s *spec.Spec) *points {
 	p := &points{
 		measurement: strings.NewReplacer(",", `\,`, " ", `\ `).Replace(cmp.Or(in.Measurement, s.Name)),
 		tags:        slices.Sorted(slices.Values(in.Tags)),
+		sparkplug:   s.Map != nil && s.Map.Sparkplug,
 		integers:    map[string]bool{},
 		// The protocol has no escape for a line break, which would begin another point.
 		escapeKey:    strings.NewReplacer(",", `\,`, " ", `\ `, "=", `\=`, "\n", `\n`, "\r", `\r`),
@@ -97,7 +100,7 @@ func (p *points) append(b []byte, m *sink.Message) ([]byte, error) {
 	for _, row := range m.Rows {
 		for i := range row {
 			if problem := row[i].Problem(); problem != nil {
-				return nil, fmt.Errorf("no field has a value for InfluxDB: %w", problem)
+				return nil, &sink.Unfit{Reason: "no field has a value for InfluxDB: " + problem.Error(), Final: p.sparkplug}
 			}
 		}
 	}

@@ -22,7 +22,9 @@ import (
 // request returns a *sink.Unfit if the messages make no body.
 func (h *Hook) request(ctx context.Context, messages []*sink.Message) (*http.Request, error) {
 	content, kind, err := h.encoder.encode(messages)
-	if err != nil {
+	if unfit, is := errors.AsType[*sink.Unfit](err); is {
+		return nil, unfit
+	} else if err != nil {
 		return nil, &sink.Unfit{Reason: err.Error()}
 	}
 	req, err := http.NewRequestWithContext(ctx, cmp.Or(h.spec.Method, http.MethodPost), h.spec.URL+h.spec.Secrets.Path, bytes.NewReader(content))

@@ -4,6 +4,7 @@ package webhook
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -11,8 +12,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/connect/sink"
 	"github.com/mqcluster/mqcluster/connect/sink/sinktest"
 	"github.com/mqcluster/mqcluster/test/daemon"
+	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
 )
 
 func TestTinyproxy(t *testing.T) {
@@ -72,6 +75,32 @@ func TestInfluxDB(t *testing.T) {
 		pairs := []string{"a", `[{"ts":1766822400,"name":"x","v":1},{"ts":1766822400,"name":"y","v":2}]`}
 		_ = check(t, mapping, "{measurement: twins}", "r", pairs, "SELECT v FROM twins")
 		_ = check(t, mapping, "{measurement: twins, tags: [name]}", "d", pairs, "SELECT sum(v) FROM twins", `["1970-01-01T00:00:00Z",3]`)
+	})
+	t.Run("metrics of Sparkplug", func(t *testing.T) {
+		const topic, tags = "spBv1.0/g/NDATA/n", "tags: [group_id, edge_node, device, metric]"
+		metric := func(name string, value []byte) []byte { return sp.Metric(sp.Name(name), sp.Type(3), value) }
+		pairs := []string{topic, string(sp.Payload(1766822400000, metric("a", sp.Int(7)), metric("b", sp.Int(5)), metric("a", sp.Int(8)), metric("a", sp.Int(8)), metric("a", sp.Int(7))))}
+		for range 2 {
+			_ = check(t, "{sparkplug: true}", "{measurement: twice, "+tags+"}", "d", pairs, "SELECT metric, value FROM twice WHERE metric = 'a'",
+				`["2025-12-27T08:00:00Z","a",7]`, `["2025-12-27T08:00:00.000000001Z","a",8]`, `["2025-12-27T08:00:00.000000002Z","a",7]`)
+		}
+		_ = check(t, "{sparkplug: true}", "{measurement: twice, "+tags+"}", "d", pairs, "SELECT value FROM twice WHERE metric = 'b'", `["2025-12-27T08:00:00Z",5]`)
+		_ = check(t, "{sparkplug: true}", "{measurement: untagged}", "r", pairs, "")
+		_ = check(t, "{sparkplug: true, fields: {v: item.misspelt}}", "{measurement: misspelt}", "r", pairs, "")
+		err := check(t, "{sparkplug: true}", "{"+tags+"}", "r", []string{topic, string(sp.Payload(1766822400000, metric("a", sp.Long(1<<40))))}, "")
+		if each, _ := errors.AsType[sink.Outcomes](err); len(each) != 1 {
+			t.Error(err)
+		} else if unfit, is := errors.AsType[*sink.Unfit](each[0]); !is || !unfit.Final {
+			t.Errorf("a broken sensor could stop the connector: %v", err)
+		}
+
+		null := []string{topic, string(sp.Payload(1766822400000, metric("a", sp.Varint(7, 1))))}
+		for config, want := range map[string]int{"{sparkplug: true}": 0, "{sparkplug: true, fields: {group_id: topic.2, edge_node: topic.4, device: topic.5, metric: item.name, type: item.type}}": 1} {
+			s := sinktest.Spec(t, nil, "map: %s\nwebhook: {url: 'http://%s/write', format: influx, influx: {%s}}", config, address, tags)
+			if rows := sinktest.Messages(t, s, null...)[0].Rows; len(rows) != want {
+				t.Errorf("%s: a null metric gives %d rows", config, len(rows))
+			}
+		}
 	})
 	t.Run("types and device time", func(t *testing.T) {
 		_ = check(t, "{fields: {time: {from: payload.ts, unit: s}, n: payload.n int, run: payload.run bool, t: payload.t float, doc: payload.doc}}", "{measurement: types}", "ddrr", []string{

@@ -79,7 +79,7 @@ var layers = []layer{
 	{dir: "connect/body", pure: true},
 	{dir: "connect/spec", uses: append([]string{"connect/body", "connect/mapping", "outbound"}, domain...)},
 	{dir: "connect/postgres", uses: []string{"connect/mapping", "connect/sink", "connect/spec", "outbound", "session", "test/pgtest"}},
-	{dir: "connect/webhook", uses: []string{"connect", "outbound", "broker/codec", "test/daemon"}},
+	{dir: "connect/webhook", uses: []string{"connect", "outbound", "broker/codec", "test/daemon", "test/sparkplugtest"}},
 	{dir: "connect", uses: append([]string{"outbound", "test/rawmqtt", "cluster", "broker", "admin", "test/sparkplugtest"}, core...)},
 	{dir: "syslog", uses: append([]string{"admin", "escape"}, core...)},
 	{dir: "operate", uses: append([]string{"connect", "enrol", "alarm", "syslog", "access", "founding", "membership", "disk", "authority", "datadir", "configuration", "cluster", "broker", "consensus", "mesh", "admin", "tls", "backup", "escape"}, core...)},
