@@ -60,6 +60,7 @@ type Bridge struct {
 	relStrikes int // connections in a row that ended with an unanswered PUBREL
 	backlog    backlog
 	progress   progress
+	history    history
 	stalled    atomic.Bool // the last connection was stuck, and nothing was acknowledged since
 }
 

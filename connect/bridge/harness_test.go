@@ -82,6 +82,8 @@ type rig struct {
 	t *testing.T
 	// quirk reports whether it has dealt with a packet for the other broker. It runs with mu held.
 	quirk func(*end, *rawmqtt.Packet) bool
+	// private stands for try_private, which the scripted broker cannot parse.
+	private bool
 
 	mu      sync.Mutex
 	present bool
@@ -166,6 +168,7 @@ func (r *rig) connect() error {
 	if err != nil {
 		return err
 	}
+	relay.link.hello.Bridge = r.private
 	ours, theirs := net.Pipe()
 	r.with(func() {
 		r.ended, r.window, r.flying = nil, 0, map[uint16]bool{}

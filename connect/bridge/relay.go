@@ -47,6 +47,7 @@ type Relay struct {
 
 	resendsUpTo atomic.Uint64 // values of QoS 0 up to this position are left to resend
 	replay      replay
+	sample      sample
 	zero        zeroMark
 	copied      map[session.Pos]bool // see copiedBefore
 	downgrades  sync.Once
@@ -274,6 +275,8 @@ func (r *Relay) crossing(k packet, p *codec.PublishPacket, came *session.Message
 	properties, fresh := marked(came, k.from.mark, k.to.mark)
 	v := passes
 	switch {
+	case p.Retain && k.from == &r.remote && r.answersSample(came, !fresh):
+		v = stays
 	case !wanted || !p.Retain:
 	case k.from == &r.remote:
 		v, err = r.judgeIncoming(came, topic, !fresh)
@@ -351,6 +354,7 @@ func (r *Relay) ack(ctx context.Context, out []byte, k packet) ([]byte, error) {
 		a.Type = r.delivered(m, a)
 	default:
 		r.Carried(spec.In, m.Topic)
+		err = r.arrived(m.Message)
 	}
 	return codec.AppendAck(out, k.to.Version, a.Type, a.PacketID, 0), err
 }

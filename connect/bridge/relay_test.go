@@ -257,6 +257,7 @@ func TestCrossingValues(t *testing.T) {
 
 func TestValuesOfQoS0(t *testing.T) {
 	rigged(t, "topics: [a/# out 1]", func(r *rig) {
+		r.retains()
 		r.mustConnect()
 		r.publish("a/live", "1", 0, true)
 		r.saw("out a/live=1 retained")

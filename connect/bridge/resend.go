@@ -37,6 +37,15 @@ type progress struct {
 	restore bool             // the next pass sends all values
 	pass    *pass            // nil unless one is under way
 	unfit   map[string]unfit // by topic
+	// had are the filters at the other broker when this run began.
+	had atomic.Pointer[[]string]
+
+	// Of checkSample.
+	behind     atomic.Bool // until the restore is over, values that were set here win
+	wrong      []value     // that showed it
+	unreadable session.Pos // values up to here prove nothing
+	readable   bool        // the other broker has answered with a value
+	strikes    int
 }
 
 // unfit is a value that the other broker cannot take.
@@ -57,6 +66,7 @@ func (p *progress) begin(was *logpb.Remote, lost bool) {
 	if !p.loaded {
 		p.loaded, p.restore, p.unfit = true, was.GetRestore(), map[string]unfit{}
 		p.upTo.Store(was.GetRetainedUpTo())
+		p.had.Store(new(was.GetFilters()))
 	}
 	p.restore = p.restore || lost
 }
@@ -87,6 +97,12 @@ func (r *Relay) resend(ctx context.Context) error {
 			p.upTo.Store(uint64(p.pass.began))
 			p.pass = nil
 		}
+	}
+	if err == nil {
+		err = r.resendDeletions(ctx)
+	}
+	if err == nil {
+		err = r.recheckSample(ctx)
 	}
 	if err != nil {
 		return err
@@ -120,6 +136,17 @@ func (r *Relay) resendChunk(ctx context.Context, p *pass) error {
 	if drainFirst {
 		return r.drainOnce(ctx) // what waits there may replace these values
 	}
+	if err := r.awaitChunk(ctx, c, sent, func(v value) { p.after = routing.AppendTopicKey(nil, v.Topic) }); err != nil {
+		return err
+	}
+	if p.after = c.last; c.last == nil {
+		p.filter++
+	}
+	return context.Cause(ctx)
+}
+
+// awaitChunk waits for the acknowledgements, and calls done in the order of the values.
+func (r *Relay) awaitChunk(ctx context.Context, c chunk, sent map[uint16]int, done func(value)) error {
 	for next := 0; len(sent) > 0; {
 		select {
 		case <-ctx.Done():
@@ -136,20 +163,82 @@ func (r *Relay) resendChunk(ctx context.Context, p *pass) error {
 			if _, open := sent[r.spare[next]]; open {
 				break
 			}
-			p.after = routing.AppendTopicKey(nil, c.values[next].Topic)
+			done(c.values[next])
 		}
 	}
-	if p.after = c.last; c.last == nil {
-		p.filter++
+	return nil
+}
+
+// resendDeletions deletes the values there that are gone here without a message in the queue.
+func (r *Relay) resendDeletions(ctx context.Context) error {
+	if r.link.NoRetain || r.Move != nil {
+		return nil
 	}
-	return context.Cause(ctx)
+	if r.progress.behind.Load() {
+		for _, topic := range r.history.lastRemovals(maxRemovals) {
+			if !r.twoWay(topic) { // of the others, the replay has told
+				r.history.suspect(topic)
+			}
+		}
+	}
+	gone, err := r.deleted(r.history.topics())
+	if err == nil && len(gone) > 0 && len(r.filters) > 0 {
+		err = r.drainOnce(ctx) // what waits there may set them again
+	}
+	if err != nil || r.flooded {
+		return err
+	}
+	slices.Sort(gone)
+	for topics := range slices.Chunk(gone, r.chunkSize()) {
+		var c chunk
+		r.remote.order.Lock()
+		topics, err := r.deleted(topics)
+		for _, topic := range topics {
+			c.values = append(c.values, value{Message: &session.Message{Topic: topic}})
+		}
+		sent, failed := r.writeChunk(c)
+		r.remote.order.Unlock()
+		if err = cmp.Or(err, failed); err == nil {
+			err = r.awaitChunk(ctx, c, sent, func(value) {})
+		}
+		if err != nil {
+			for _, i := range sent {
+				r.history.suspect(c.values[i].Topic) // the next connection tries again
+			}
+			return err
+		}
+	}
+	return nil
+}
+
+// deleted returns the topics that have a value only at the other broker, and no message that waits.
+func (r *Relay) deleted(topics []string) (gone []string, err error) {
+	for _, topic := range topics {
+		here, err := r.valueOf(topic)
+		if err != nil {
+			return nil, err
+		}
+		if _, _, out := r.Spec.Topics.Map(spec.Out, topic); here.Message != nil || !out || !r.history.shares(topic) {
+			continue
+		}
+		if waits, err := r.waits(topic); err != nil {
+			return nil, err
+		} else if !waits {
+			gone = append(gone, topic)
+		}
+	}
+	return gone, nil
+}
+
+func (r *Relay) chunkSize() int {
+	if r.suspect.alone() {
+		return 1
+	}
+	return len(r.spare)
 }
 
 func (r *Relay) readChunk(p *pass) (c chunk, err error) {
-	most := len(r.spare)
-	if r.suspect.alone() {
-		most = 1
-	}
+	most := r.chunkSize()
 	looked, size := 0, 0
 	var failed error
 	err = r.read(func(view fsm.View) error {
@@ -201,6 +290,7 @@ func (r *Relay) writeChunk(c chunk) (sent map[uint16]int, err error) {
 			r.notResent(v, why)
 			continue
 		}
+		r.history.crossed(v.Topic, v.Payload, len(v.Payload) > 0 && v.ExpiresAt == 0)
 		if out = codec.AppendPublish(out, r.remote.Version, m, o); m.QoS > 0 {
 			r.remote.flights.add(o.PacketID, flight{Message: m, qos: m.QoS, resent: true})
 			sent[o.PacketID] = i
@@ -214,4 +304,5 @@ func (r *Relay) writeChunk(c chunk) (sent map[uint16]int, err error) {
 
 func (r *Relay) notResent(v value, why error) {
 	r.progress.unfit[v.Topic] = unfit{v.pos, why}
+	r.history.crossed(v.Topic, v.Payload, false) // a deletion is not tried again
 }

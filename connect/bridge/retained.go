@@ -51,6 +51,9 @@ func (b *Bridge) valueOf(topic string) (v value, err error) {
 
 func (v value) is(payload []byte) bool { return v.Message != nil && bytes.Equal(v.Payload, payload) }
 
+// lasts reports whether v has this payload and can only go away by a message.
+func (v value) lasts(payload []byte) bool { return v.is(payload) && v.ExpiresAt == 0 }
+
 // twoWay reports whether both sides write the retained value of a local topic.
 func (r *Relay) twoWay(topic string) bool {
 	there, _, out := r.Spec.Topics.Map(spec.Out, topic)
@@ -72,10 +75,18 @@ func (r *Relay) missed(v value) bool {
 		return false
 	}
 	upTo := session.Pos(r.progress.upTo.Load())
-	if upTo == 0 && r.Spec.First != "local" && r.twoWay(v.Topic) {
+	if upTo == 0 && r.Spec.First != "local" && r.twoWay(v.Topic) && !r.bridgedBefore(v.Topic) {
 		upTo = r.SetAt // of older values, those of the other side count
 	}
 	return v.pos > upTo
+}
+
+// bridgedBefore reports whether a local topic had a line before this run. An edit of that line
+// clears progress.upTo, but does not make it a new line.
+func (r *Relay) bridgedBefore(topic string) bool {
+	there, _, _ := r.Spec.Topics.Map(spec.Out, topic)
+	had := r.progress.had.Load()
+	return had != nil && slices.ContainsFunc(*had, func(f string) bool { return routing.Match(f, there) })
 }
 
 // backlog knows the topics whose retained messages the other broker has yet to acknowledge. It reads
@@ -231,11 +242,23 @@ func (r *Relay) judgeIncoming(m *session.Message, topic string, echo bool) (v ve
 	if !r.replay.brings(m.Topic, topic) {
 		if ours {
 			v = passesUnretained
+		} else if twoWay && !echo {
+			r.history.crossed(topic, m.Payload, false)
 		}
 		return v, nil
 	}
 	here, err := r.valueOf(topic)
-	ours = ours || echo || twoWay && (r.missed(here) || here.Message != nil && r.replay.fresh && r.Spec.First == "local")
+	if twoWay && !ours {
+		former, last := r.history.knows(topic, m.Payload)
+		behind := r.progress.behind.Load()
+		if here.Message == nil {
+			ours = last || behind && (former || echo) // it was deleted here
+		} else {
+			ours = r.missed(here) || r.replay.fresh && r.Spec.First == "local" || behind && here.Publisher != r.client()
+		}
+		r.history.crossed(topic, m.Payload, ours && here.Message == nil || here.lasts(m.Payload))
+	}
+	ours = ours || echo
 	r.replay.note(topic, !ours || here.is(m.Payload))
 	// Nobody has published this just now, so an outdated or known value is no news to subscribers.
 	if ours || r.replay.known && here.is(m.Payload) {
@@ -244,8 +267,24 @@ func (r *Relay) judgeIncoming(m *session.Message, topic string, echo bool) (v ve
 	return v, err
 }
 
+// arrived notes a message of the other broker that this cluster has acknowledged.
+func (r *Relay) arrived(m *session.Message) error {
+	if !m.Retain {
+		return nil
+	}
+	topic, _, _ := r.Spec.Topics.Map(spec.In, m.Topic)
+	if !r.twoWay(topic) {
+		return nil
+	}
+	here, err := r.valueOf(topic)
+	if here.lasts(m.Payload) {
+		r.history.crossed(topic, m.Payload, true)
+	}
+	return err
+}
+
 // judgeOutgoing decides on a retained message of this cluster. It runs on the pump that reads those.
-func (r *Relay) judgeOutgoing(m *session.Message, from codec.Origin) (verdict, error) {
+func (r *Relay) judgeOutgoing(m *session.Message, from codec.Origin) (v verdict, err error) {
 	pos := from.Pos
 	if pos.Retained() && r.copiedBefore(m.Topic, pos) {
 		return stays, nil
@@ -254,6 +293,14 @@ func (r *Relay) judgeOutgoing(m *session.Message, from codec.Origin) (verdict, e
 		return passesUnretained, nil
 	}
 	now, err := r.valueOf(m.Topic)
+	defer func() {
+		if v == passes {
+			r.history.crossed(m.Topic, m.Payload, now.lasts(m.Payload))
+			if len(m.Payload) == 0 {
+				r.history.removed(m.Topic)
+			}
+		}
+	}()
 	if err != nil || now.Message == nil || now.Stamp < from.Stamp || m.QoS > 0 && now.pos <= pos.Message() {
 		return passes, err
 	}

@@ -45,6 +45,9 @@ func (r *Relay) setUp(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := r.checkSample(ctx, was != nil && !lost); err != nil {
+		return err
+	}
 	if err := r.subscribeAll(ctx, was); err != nil {
 		return err
 	}
@@ -131,8 +134,8 @@ func (r *Relay) subscribeGroups(ctx context.Context, groups []group, had []strin
 func (r *Relay) subscribe(ctx context.Context, s session.Subscription, had bool) (refusal, err error) {
 	old := r.link.Version != codec.Version5
 	had = had && r.link.Present
-	if had && s.QoS == 0 {
-		s.RetainHandling = 0 // nothing has waited for this subscription, so changes are fetched this way
+	if had && s.QoS == 0 || r.progress.behind.Load() {
+		s.RetainHandling = 0 // no waiting message tells what has changed, so the values are fetched
 	}
 	if old || s.WantsRetained(had) {
 		if err := r.expectReplay(ctx, s.Filter); err != nil {

@@ -5,6 +5,8 @@ package e2e
 import (
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -175,5 +177,47 @@ func TestConnectorBridgeOverlap(t *testing.T) {
 		near.wants("plant/orders/1=1", "plant/a=1", "hall/1/temp=1", "hall/2/temp=1", "hall/1/door=1")
 		here.Pub("up/a/b", 2, false, "2")
 		far.wants("up/a/b=2")
+	})
+}
+
+// TestConnectorBridgeOlderSave: a broker that comes back with the bridge's session but with older values
+// gets the newer ones again, and does not roll this cluster back.
+func TestConnectorBridgeOlderSave(t *testing.T) {
+	t.Parallel()
+	bridgeVersions(t, func(t *testing.T, version string) {
+		dir := t.TempDir()
+		b := newBridgePair(t, "persistence true\npersistence_location "+dir+"/\n")
+		b.set(version + "topics: [up/# out 1, plant/# both 1]")
+		here, file := speaker(t, b.Nodes[0].Plain), filepath.Join(dir, "mosquitto.db")
+		publish := func(values map[string]string) {
+			for topic, payload := range values {
+				here.Pub(topic, 1, true, payload)
+			}
+			maps.DeleteFunc(values, func(_, payload string) bool { return payload == "" })
+			b.agree(t, values)
+		}
+		publish(map[string]string{"up/set": "old", "up/gone": "old", "plant/set": "old", "plant/gone": "old"})
+		var save []byte
+		var err error
+		b.outage(func() {
+			b.far.stop()
+			if save, err = os.ReadFile(file); err != nil {
+				t.Fatal(err)
+			}
+			b.far.start()
+		})
+		want := map[string]string{"up/set": "new", "up/gone": "", "up/added": "new", "plant/set": "new", "plant/gone": "", "plant/added": "new"}
+		publish(want)
+		b.outage(func() {
+			b.far.stop()
+			if err := os.WriteFile(file, save, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			b.far.start()
+		})
+		b.agree(t, want)
+		if shown := b.Nodes[0].CLI("connector", "show", "b"); strings.Contains(shown, "lost at the other broker") {
+			t.Errorf("the save should have had the session:\n%s", shown)
+		}
 	})
 }
