@@ -123,9 +123,11 @@ func (c *Conn) send(p *packets.Packet) error {
 }
 
 // Subscribe sends SUBSCRIBE. The answer comes by Next.
-func (c *Conn) Subscribe(id uint16, s session.Subscription) error {
+func (c *Conn) Subscribe(id uint16, subs ...session.Subscription) error {
 	p := c.packet(packets.Subscribe, id)
-	p.Filters = packets.Subscriptions{{Filter: s.Filter, Qos: s.QoS, NoLocal: s.NoLocal, RetainAsPublished: s.RetainAsPublished, RetainHandling: s.RetainHandling}}
+	for _, s := range subs {
+		p.Filters = append(p.Filters, packets.Subscription{Filter: s.Filter, Qos: s.QoS, NoLocal: s.NoLocal, RetainAsPublished: s.RetainAsPublished, RetainHandling: s.RetainHandling})
+	}
 	return c.send(p)
 }
 

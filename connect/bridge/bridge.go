@@ -57,7 +57,8 @@ type Bridge struct {
 	dialer     peer.Dialer // of a test; nil is Dial
 	suspect    suspect
 	doubt      doubt
-	relStrikes int // connections in a row that ended with an unanswered PUBREL
+	relStrikes int  // connections in a row that ended with an unanswered PUBREL
+	handedOver bool // see handOver
 	backlog    backlog
 	progress   progress
 	history    history

@@ -48,6 +48,7 @@ type Relay struct {
 	resendsUpTo atomic.Uint64 // values of QoS 0 up to this position are left to resend
 	replay      replay
 	sample      sample
+	twins       twins
 	zero        zeroMark
 	copied      map[session.Pos]bool // see copiedBefore
 	downgrades  sync.Once
@@ -179,7 +180,15 @@ func (r *Relay) pump(ctx context.Context, from, to *side) error {
 		if err != nil && !errors.Is(err, peer.ErrCut) {
 			return from.broke(err)
 		}
+		var taken bool
+		if from == &r.remote {
+			var failed error
+			if out, taken, failed = r.sift(ctx, out, frame, err == nil); failed != nil {
+				return failed
+			}
+		}
 		switch kind := codec.FrameType(frame); {
+		case taken:
 		case r.Move != nil && kind == codec.TypePingresp:
 			out = r.pong(out, packet{frame, from, to})
 		case r.Move != nil && from == &r.remote && r.moving.answersTest(frame):

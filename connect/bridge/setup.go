@@ -75,6 +75,9 @@ func (r *Relay) remember(ctx context.Context) error {
 func (r *Relay) subscribeAll(ctx context.Context, was *logpb.Remote) error {
 	groups := disjoint(r.Spec.Subscriptions(spec.In))
 	r.replay.known, r.replay.fresh = was != nil, was == nil || !r.link.Present
+	if err := r.handOver(ctx, groups); err != nil {
+		return err
+	}
 	wanted, granted, err := r.subscribeGroups(ctx, groups, was.GetFilters())
 	if err != nil {
 		return err
@@ -87,6 +90,7 @@ func (r *Relay) subscribeAll(ctx context.Context, was *logpb.Remote) error {
 			return err
 		}
 	}
+	r.twins.expected.Store(nil)
 	if r.filters = wanted; granted == 0 && len(r.outs) == 0 {
 		return r.problem // nothing could cross
 	}

@@ -99,3 +99,18 @@ func TestConnectorBridgeSkipWhileBusy(t *testing.T) {
 	c.wantQueueCounts("b", queueCounts{Delivered: sent})
 	far.wantsEachOnce("x/x", sent)
 }
+
+// TestConnectorBridgeEditWhileBusy: a message that matches the old and the new filter comes in once.
+func TestConnectorBridgeEditWhileBusy(t *testing.T) {
+	t.Parallel()
+	c, m := NewCluster(t, Options{Nodes: 1}), startMosquitto(t, "set_tcp_nodelay true\nmax_queued_messages 0\n")
+	const file = "mqtt: {address: 'tcp://%s', topics: [%s in 2]}"
+	address, near := bridgeFarAway(t, m.address), listen(t, c.Nodes[0].Plain, "x/#")
+	c.setConnector("b", file, address, "x/#")
+	sent := bridgeStream(t, m.address, "x/x", func() {
+		for _, filter := range []string{"x/+", "x/x", "x/#"} {
+			c.setConnector("b", file, address, filter)
+		}
+	})
+	near.wantsEachOnce("x/x", sent)
+}
