@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin/origin"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/connect/bridge"
 	"github.com/mqcluster/mqcluster/connect/takeover"
 	"github.com/mqcluster/mqcluster/fsm"
 )
@@ -58,6 +60,8 @@ type Manager struct {
 	mu      sync.Mutex
 	runners map[string]*runner
 	free    map[string]time.Time // since when nobody has a connector
+	// histories outlast a runner, which a pause, a skip or an edit ends.
+	histories map[string]*bridge.History
 
 	ctx    context.Context //nolint:containedctx // it ends with Close
 	cancel context.CancelFunc
@@ -66,7 +70,7 @@ type Manager struct {
 
 // Open must be called before the mesh is started. It runs nothing before Look.
 func Open(d Deps) (*Manager, error) {
-	m := &Manager{Deps: d, source: int64(xxhash.Sum64String(d.ClusterID+" "+d.Generation) >> 11), runners: map[string]*runner{}}
+	m := &Manager{Deps: d, source: int64(xxhash.Sum64String(d.ClusterID+" "+d.Generation) >> 11), runners: map[string]*runner{}, histories: map[string]*bridge.History{}}
 	m.openMove()
 	m.specs.Store(new(map[string]parsed))
 	m.ctx, m.cancel = context.WithCancel(context.Background())
@@ -96,6 +100,7 @@ func (m *Manager) Look() {
 	all := m.Store.Connectors()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	maps.DeleteFunc(m.histories, func(name string, _ *bridge.History) bool { return all[name] == nil })
 	if len(all)+len(m.runners) == 0 || m.ctx.Err() != nil {
 		return
 	}

@@ -173,7 +173,7 @@ func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 		ClientID: r.m.bridgeClient(s.Name),
 		Refuse:   r.refuse, Rejecting: r.status.rejecting, Formers: formerRules(r.record()),
 		Carried: r.carried, Ready: r.opened, Move: r.move, Stop: r.stopping.Done(),
-		Store: r.m.Store, SetAt: session.Pos(r.version), Lost: r.status.sessionLost,
+		Store: r.m.Store, History: r.history(s.MQTT), SetAt: session.Pos(r.version), Lost: r.status.sessionLost,
 		KeepsProgress: func() bool { return r.m.Cluster.Reached(fsm.LevelQueues) },
 		Known:         func() *logpb.Remote { return r.record().GetRemote() },
 		Remember: func(ctx context.Context, remote *logpb.Remote) error {
@@ -184,6 +184,16 @@ func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 
 // IsBridge tells a bridge from a sink.
 func (m *Manager) IsBridge(rec *logpb.Connector) bool { return m.specOf(rec).MQTT != nil }
+
+func (r *runner) history(s *spec.MQTT) *bridge.History {
+	r.m.mu.Lock()
+	defer r.m.mu.Unlock()
+	if r.record().GetRemote() == nil { // a new connector, whatever had its name before
+		delete(r.m.histories, r.name)
+	}
+	r.m.histories[r.name] = r.m.histories[r.name].For(s)
+	return r.m.histories[r.name]
+}
 
 // bridgeClient is the client id of a bridge at the other broker, unless its file names one.
 func (m *Manager) bridgeClient(name string) string {

@@ -46,7 +46,8 @@ type Bridge struct {
 	// Move is nil unless this is the bridge of a move.
 	Move *Move
 
-	Store Store
+	Store   Store
+	History *History
 	// SetAt is where the log has this version of the connector.
 	SetAt session.Pos
 	// KeepsProgress reports whether all nodes know the fields of a Remote about retained values.
@@ -61,7 +62,6 @@ type Bridge struct {
 	handedOver bool // see handOver
 	backlog    backlog
 	progress   progress
-	history    history
 	stalled    atomic.Bool // the last connection was stuck, and nothing was acknowledged since
 }
 

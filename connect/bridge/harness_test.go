@@ -111,7 +111,7 @@ func rigged(t *testing.T, keys string, test func(r *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t, values: map[string]value{}, pos: 100}
 		r.Bridge = &Bridge{
-			Spec: s.MQTT, Cluster: "here", Name: "b", ClientID: "bridge", Store: r, SetAt: r.pos, dialer: r.dial,
+			Spec: s.MQTT, Cluster: "here", Name: "b", ClientID: "bridge", Store: r, SetAt: r.pos, dialer: r.dial, History: new(History),
 			Known:    func() (remote *logpb.Remote) { r.with(func() { remote = r.remote }); return remote },
 			Remember: func(_ context.Context, remote *logpb.Remote) error { r.with(func() { r.remote = remote }); return nil },
 			Refuse: func(_ context.Context, m Rejection) error {

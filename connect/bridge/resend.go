@@ -175,13 +175,13 @@ func (r *Relay) resendDeletions(ctx context.Context) error {
 		return nil
 	}
 	if r.progress.behind.Load() {
-		for _, topic := range r.history.lastRemovals(maxRemovals) {
+		for _, topic := range r.History.lastRemovals(maxRemovals) {
 			if !r.twoWay(topic) { // of the others, the replay has told
-				r.history.suspect(topic)
+				r.History.suspect(topic)
 			}
 		}
 	}
-	gone, err := r.deleted(r.history.topics())
+	gone, err := r.deleted(r.History.topics())
 	if err == nil && len(gone) > 0 && len(r.filters) > 0 {
 		err = r.drainOnce(ctx) // what waits there may set them again
 	}
@@ -203,7 +203,7 @@ func (r *Relay) resendDeletions(ctx context.Context) error {
 		}
 		if err != nil {
 			for _, i := range sent {
-				r.history.suspect(c.values[i].Topic) // the next connection tries again
+				r.History.suspect(c.values[i].Topic) // the next connection tries again
 			}
 			return err
 		}
@@ -218,7 +218,7 @@ func (r *Relay) deleted(topics []string) (gone []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if _, _, out := r.Spec.Topics.Map(spec.Out, topic); here.Message != nil || !out || !r.history.shares(topic) {
+		if _, _, out := r.Spec.Topics.Map(spec.Out, topic); here.Message != nil || !out || !r.History.shares(topic) {
 			continue
 		}
 		if waits, err := r.waits(topic); err != nil {
@@ -290,7 +290,7 @@ func (r *Relay) writeChunk(c chunk) (sent map[uint16]int, err error) {
 			r.notResent(v, why)
 			continue
 		}
-		r.history.crossed(v.Topic, v.Payload, len(v.Payload) > 0 && v.ExpiresAt == 0)
+		r.History.crossed(v.Topic, v.Payload, len(v.Payload) > 0 && v.ExpiresAt == 0)
 		if out = codec.AppendPublish(out, r.remote.Version, m, o); m.QoS > 0 {
 			r.remote.flights.add(o.PacketID, flight{Message: m, qos: m.QoS, resent: true})
 			sent[o.PacketID] = i
@@ -304,5 +304,5 @@ func (r *Relay) writeChunk(c chunk) (sent map[uint16]int, err error) {
 
 func (r *Relay) notResent(v value, why error) {
 	r.progress.unfit[v.Topic] = unfit{v.pos, why}
-	r.history.crossed(v.Topic, v.Payload, false) // a deletion is not tried again
+	r.History.crossed(v.Topic, v.Payload, false) // a deletion is not tried again
 }

@@ -243,20 +243,20 @@ func (r *Relay) judgeIncoming(m *session.Message, topic string, echo bool) (v ve
 		if ours {
 			v = passesUnretained
 		} else if twoWay && !echo {
-			r.history.crossed(topic, m.Payload, false)
+			r.History.crossed(topic, m.Payload, false)
 		}
 		return v, nil
 	}
 	here, err := r.valueOf(topic)
 	if twoWay && !ours {
-		former, last := r.history.knows(topic, m.Payload)
+		former, last := r.History.knows(topic, m.Payload)
 		behind := r.progress.behind.Load()
 		if here.Message == nil {
 			ours = last || behind && (former || echo) // it was deleted here
 		} else {
 			ours = r.missed(here) || r.replay.fresh && r.Spec.First == "local" || behind && here.Publisher != r.client()
 		}
-		r.history.crossed(topic, m.Payload, ours && here.Message == nil || here.lasts(m.Payload))
+		r.History.crossed(topic, m.Payload, ours && here.Message == nil || here.lasts(m.Payload))
 	}
 	ours = ours || echo
 	r.replay.note(topic, !ours || here.is(m.Payload))
@@ -278,7 +278,7 @@ func (r *Relay) arrived(m *session.Message) error {
 	}
 	here, err := r.valueOf(topic)
 	if here.lasts(m.Payload) {
-		r.history.crossed(topic, m.Payload, true)
+		r.History.crossed(topic, m.Payload, true)
 	}
 	return err
 }
@@ -295,9 +295,9 @@ func (r *Relay) judgeOutgoing(m *session.Message, from codec.Origin) (v verdict,
 	now, err := r.valueOf(m.Topic)
 	defer func() {
 		if v == passes {
-			r.history.crossed(m.Topic, m.Payload, now.lasts(m.Payload))
+			r.History.crossed(m.Topic, m.Payload, now.lasts(m.Payload))
 			if len(m.Payload) == 0 {
-				r.history.removed(m.Topic)
+				r.History.removed(m.Topic)
 			}
 		}
 	}()

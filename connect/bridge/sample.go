@@ -100,7 +100,7 @@ func (r *Relay) pickSample() (newest []value, err error) {
 			return nil, err
 		}
 	}
-	for _, topic := range r.history.lastRemovals(sampleSize / 2) {
+	for _, topic := range r.History.lastRemovals(sampleSize / 2) {
 		here, err := r.valueOf(topic)
 		waits, failed := r.waits(topic)
 		if err = cmp.Or(err, failed); err != nil {
@@ -131,13 +131,16 @@ func (r *Relay) telling(v value) bool {
 	if r.link.cluster != "" && !r.unconfirmed(v) {
 		return false // an mqcluster keeps what it has acknowledged
 	}
-	crossed, _ := r.history.knows(v.Topic, v.Payload)
+	crossed, _ := r.History.knows(v.Topic, v.Payload)
 	upTo := session.Pos(r.progress.upTo.Load())
 	return crossed || v.pos > r.SetAt || upTo != 0 && v.pos > upTo // older ones may never have been due
 }
 
 // unconfirmed reports whether nothing shows that the other broker has ever had a value.
 func (r *Relay) unconfirmed(v value) bool {
+	if _, last := r.History.knows(v.Topic, v.Payload); last {
+		return false
+	}
 	r.backlog.mu.Lock()
 	defer r.backlog.mu.Unlock()
 	return v.pos > max(r.backlog.done, session.Pos(r.progress.upTo.Load()))
@@ -230,7 +233,7 @@ func (r *Relay) answersSample(m *session.Message, echo bool) bool {
 	// An unknown value on a line of both ways was set there at QoS 0, and is news. So may a known one
 	// be, where live messages come without the retain flag.
 	twoWay := r.twoWay(s.Topic)
-	former, _ := r.history.knows(s.Topic, m.Payload)
+	former, _ := r.History.knows(s.Topic, m.Payload)
 	former = former && (!twoWay || r.link.Version == codec.Version5 || r.link.hello.Bridge)
 	s.outdated = echo || former || len(s.Payload) > 0 && (!twoWay || r.unconfirmed(s.value))
 	return s.outdated || r.link.Version != codec.Version5 // with 3.1.1 the replay brings it

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/connect/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/routing"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
@@ -79,7 +80,7 @@ func TestBrokerStartsFromOlderSave(t *testing.T) {
 		}
 		r.cut()
 		r.with(func() { clear(there) })
-		r.progress, r.backlog, r.history = progress{}, backlog{}, history{} // another node takes over
+		r.progress, r.backlog, r.History = progress{}, backlog{}, new(History) // another node takes over
 		r.mustConnect()
 		r.agrees(there, map[string]string{"a/set": "new"})
 	})
@@ -129,7 +130,7 @@ func TestEditKeepsValueOfQoS0(t *testing.T) {
 		r.cut()
 		r.publish("a/set", "new", 0, true)
 		r.SetAt, r.remote = r.pos+1, &logpb.Remote{Filters: []string{"a/+"}}
-		r.progress, r.backlog, r.history = progress{}, backlog{}, history{}
+		r.progress, r.backlog, r.History = progress{}, backlog{}, new(History)
 		r.mustConnect()
 		r.agrees(there, map[string]string{"a/set": "new"})
 	})
@@ -153,4 +154,17 @@ func TestBrokerThatCannotBeRead(t *testing.T) {
 		r.mustConnect()
 		r.saw()
 	})
+}
+
+func TestHistoryHoldsForTheSameTopics(t *testing.T) {
+	h := (*History)(nil).For(&spec.MQTT{Address: "a", Topics: spec.Rules{{Pattern: "#", QoS: 1}}})
+	for m, kept := range map[*spec.MQTT]bool{
+		{Address: "a", Topics: spec.Rules{{Pattern: "#", QoS: 2}}, Window: 5}:    true,
+		{Address: "b", Topics: spec.Rules{{Pattern: "#", QoS: 1}}}:               false,
+		{Address: "a", Topics: spec.Rules{{Pattern: "#", QoS: 1, Remote: "x/"}}}: false,
+	} {
+		if (h.For(m) == h) != kept {
+			t.Errorf("%+v: want kept %v", m, kept)
+		}
+	}
 }

@@ -221,3 +221,20 @@ func TestConnectorBridgeOlderSave(t *testing.T) {
 		}
 	})
 }
+
+// TestConnectorBridgeSkipsValues: changes that an operator sets aside do not bring the old values back.
+func TestConnectorBridgeSkipsValues(t *testing.T) {
+	t.Parallel()
+	b := newBridgePair(t, "")
+	b.set("version: 3.1.1, topics: [plant/# both 1]")
+	here := speaker(t, b.Nodes[0].Plain)
+	here.Pub("plant/set", 1, true, "old")
+	here.Pub("plant/gone", 1, true, "old")
+	b.agree(t, map[string]string{"plant/set": "old", "plant/gone": "old"})
+	b.outage(func() {
+		here.Pub("plant/set", 1, true, "new")
+		here.Pub("plant/gone", 1, true, "")
+		b.Nodes[0].CLI("connector", "skip", "b", "--all")
+	})
+	b.agree(t, map[string]string{"plant/set": "new"})
+}
