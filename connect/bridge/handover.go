@@ -28,7 +28,11 @@ func (r *Relay) handOver(ctx context.Context, groups []group) error {
 	if err := r.drainOnce(ctx); err != nil {
 		return err
 	}
-	for _, s := range subs {
+	for i := range subs {
+		s := &subs[i]
+		if r.progress.behind.Load() {
+			s.RetainHandling = 2 // the usual SUBSCRIBE fetches the values then
+		}
 		had := slices.Contains(r.filters, s.Filter)
 		if !had {
 			r.filters = append(r.filters, s.Filter)

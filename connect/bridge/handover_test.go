@@ -41,6 +41,18 @@ func TestHandoverDiscardsOnlySecondCopies(t *testing.T) {
 	})
 }
 
+func TestHandoverFetchesValuesOnce(t *testing.T) {
+	rigged(t, "topics: [a/+ in 2]", func(r *rig) {
+		r.progress.loaded = true
+		r.progress.behind.Store(true)
+		handling := byte(0)
+		r.edited("a/#", func(e *end, p *rawmqtt.Packet) { handling = p.Subscriptions[0].Options >> 4; e.answer(p) })
+		if r.mustConnect(); handling != 2 {
+			r.t.Errorf("the handover has Retain Handling %d", handling)
+		}
+	})
+}
+
 func TestHandoverIsTriedOnce(t *testing.T) {
 	rigged(t, "topics: [a/+ in 2]", func(r *rig) {
 		r.edited("a/#", func(e *end, _ *rawmqtt.Packet) { e.hangUp() })

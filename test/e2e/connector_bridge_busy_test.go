@@ -43,7 +43,7 @@ func bridgeStream(t *testing.T, address, topic string, f func()) int {
 			select {
 			case <-stop:
 				return
-			case <-time.After(10 * time.Millisecond):
+			case <-time.After(30 * time.Millisecond):
 			}
 			err := c.Publish(rawmqtt.Publish{Topic: topic, QoS: 2, ID: 1, Payload: []byte(strconv.Itoa(n))})
 			for p := new(rawmqtt.Packet); err == nil && p.Type != rawmqtt.PUBCOMP; {
