@@ -216,6 +216,23 @@ func TestLargestUserLoses(t *testing.T) {
 	calm.wantMessages("calm", sent...)
 }
 
+// Clients that are spared for now, each for one recent message, still count for their user.
+func TestSparedHoldersCountForTheirUser(t *testing.T) {
+	n := sharing(t, Config{MaxBacklog: 64 << 20})
+	p := connect(t, n, 5, "p")
+	lagging(t, n, "calm", "calm", withUser("calm", ""))
+	p.publishNumbered("calm", 8, 50_000)
+	for i := range 20 {
+		lagging(t, n, fmt.Sprint("hog", i), fmt.Sprint("hog", i), withUser("greedy", ""))
+		p.publishNumbered(fmt.Sprint("hog", i), 3, 50_000)
+	}
+	for _, h := range n.broker.largestHolders() {
+		if h.c.user != "greedy" {
+			t.Errorf("%s would lose messages", h.c.id)
+		}
+	}
+}
+
 // A stalled client is disconnected only when the backlog is short and it holds the most.
 func TestStalledHolderIsDisconnected(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 6 << 20, StallTimeout: time.Millisecond})

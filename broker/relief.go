@@ -75,17 +75,20 @@ func (b *Broker) largestHolders() []holder {
 	for _, c := range b.holders() {
 		c.mu.Lock()
 		h := &c.out.charge
-		held, load := c.out.held(), c.out.load()
-		if h.to != nil && !overrun && now-h.since < int64(keepsUp) {
+		held, load, charged := c.out.held(), c.out.load(), h.to != nil
+		if charged && !overrun && now-h.since < int64(keepsUp) {
 			rest := max(held-h.largest, 0)
 			held, load = rest, int(int64(load)*int64(rest)/int64(max(held, 1)))
 		}
 		c.mu.Unlock()
-		if held <= smallBacklog || c.door != nil {
+		if c.door != nil || !charged && held <= smallBacklog {
 			continue
 		}
-		byUser[c.user] = append(byUser[c.user], holder{c, int64(load)})
-		if sum[c.user] += int64(load); len(byUser[most]) == 0 || sum[c.user] > sum[most] {
+		// One that is spared counts for its user all the same, or a smaller user would lose instead.
+		if held > smallBacklog {
+			byUser[c.user] = append(byUser[c.user], holder{c, int64(load)})
+		}
+		if sum[c.user] += int64(load); sum[c.user] > sum[most] {
 			most = c.user
 		}
 	}
