@@ -245,9 +245,7 @@ func (b *Broker) Apply(ev fsm.Event) {
 	case fsm.EventEnded:
 		b.onSessionLost(ev)
 	case fsm.EventAssigned:
-		if c := b.findClient(ev.Client); c != nil {
-			c.markBehind(ev.Pos)
-		}
+		b.deliverAssigned(&ev)
 	case fsm.EventRestored:
 		b.onSnapshotRestored()
 	}

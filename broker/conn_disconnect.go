@@ -127,6 +127,9 @@ func (c *client) addSessionProgress(rel *logpb.Release) {
 	rel.Cursor, rel.Inflight = uint64(o.currentCursor()), o.inflightRecords()
 	rel.Replayed, rel.Playbacks = o.takeScanProgress(true), o.replays.takeCursors(true)
 	rel.Receipts = c.finalReceiptReport()
+	if o.member != nil {
+		rel.Unsent = o.member.unsent
+	}
 	if c.inProcess != nil {
 		// Expired messages beyond the cursor are left to the next connection, or they would count as
 		// delivered.

@@ -106,7 +106,7 @@ func (b *Broker) mergePicks(picks []fsm.Pick, c *client, mg *mergedSubs) []fsm.P
 			rest = append(rest, p)
 		} else if p.Node == b.deps.NodeID {
 			mg.add(p.Subscription, true)
-			mg.forceQoS1 = c.acksQoS0(&p.Subscription)
+			mg.forceQoS1, mg.busy = c.acksQoS0(&p.Subscription), p.Busy
 		}
 	}
 	return rest
@@ -143,6 +143,9 @@ func (c *client) offer(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 // connection is marked as behind and reads it from the store later. The caller holds mu.
 func (c *client) offerDurable(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 	o := &c.out
+	if mg.shared {
+		o.markMember(mg.busy)
+	}
 	if pos <= o.readPos && !o.behind {
 		return // The writer has already read it from the store.
 	}

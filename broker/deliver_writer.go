@@ -242,7 +242,7 @@ func (c *client) fillBuffer(b []byte) []byte {
 		}
 	}
 	c.updateBacklog()
-	if len(o.retained) > 0 {
+	if len(o.retained) > 0 || o.member != nil && o.member.draining {
 		c.cond.Broadcast()
 	}
 	return b

@@ -129,6 +129,9 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 	o.readPos = max(o.readPos, q.Pos)
 	q.Message = c.b.backlog.dedupPayload(q.Message)
 	msg := outMessage{m: q.Message, pos: q.Pos, durable: true, dup: q.Pos <= c.dupHorizon}
+	if f := q.Subscriptions[0].Filter; isSharedFilter(f) && !fsm.IsDeposit(f) {
+		o.markMember(true)
+	}
 	if r, ok := o.resumed[q.Pos]; ok {
 		c.enqueueResumed(q, r)
 		return

@@ -63,13 +63,15 @@ type outgoing struct {
 	qos0Spans  []session.Span // ranges in which QoS 0 messages were queued while the client was offline
 	chunkSize  int            // how many messages are read from the store at once
 
+	member *memberState // nil until a share group gives the client a message
+
 	receipts      *pendingReceipts // nil until there is something to report
 	cursor        session.Pos      // the cursor that was last reported
 	reportPending bool             // the client is in Broker.progress
 	// scans are the unfinished retained scans, by filter.
 	scans        map[string]*retainedScan
 	stoppedScans int // scans stopped since the last compactRetained
-	// progressed is set when a retained scan or a history replay has progress to report.
+	// progressed is set when there is other progress to report than the cursor's.
 	progressed bool
 	nextScanAt time.Time     // no retained messages are read before this time
 	scanDue    time.Duration // priority of the next read in the scan queue; 0 if it need not wait
@@ -277,6 +279,10 @@ func (c *client) trackUnacked(pos session.Pos) {
 // settle records that the stored message at pos was acknowledged or skipped, so the cursor may pass it.
 func (c *client) settle(pos session.Pos) {
 	c.out.unacked.settle(pos)
+	if c.out.member != nil {
+		c.reportRoom(pos)
+		return
+	}
 	c.scheduleProgress()
 }
 

@@ -31,10 +31,15 @@ const earlyReportBytes = 1 << 20
 func (p *progressQueue) countLargePayload(m *session.Message) {
 	if size := len(m.Payload); size >= fsm.LargePayload && m.QoS > 0 && p.largeBytes.Add(int64(size)) >= earlyReportBytes {
 		p.largeBytes.Store(0)
-		select {
-		case p.early <- struct{}{}:
-		default:
-		}
+		p.skipInterval()
+	}
+}
+
+// skipInterval makes progressLoop submit its next report without waiting for ProgressInterval. It does not block.
+func (p *progressQueue) skipInterval() {
+	select {
+	case p.early <- struct{}{}:
+	default:
 	}
 }
 
@@ -180,6 +185,7 @@ func (c *client) takeProgress(urgent bool) *logpb.SessionProgress {
 	if o.progressed {
 		r.Replayed, r.Playbacks = o.takeScanProgress(false), o.replays.takeCursors(false)
 	}
+	c.addMemberProgress(r)
 	if due {
 		r.Receipts = o.receiptReport()
 		o.receipts.reports++
@@ -192,8 +198,12 @@ func (c *client) takeProgress(urgent bool) *logpb.SessionProgress {
 func (c *client) retryCursorReport(p *logpb.SessionProgress) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if uint64(c.out.cursor) == p.Cursor && !c.out.closed {
-		c.out.cursor = c.prevCursor
-		c.scheduleProgress()
+	o := &c.out
+	if len(p.Acknowledged) > 0 {
+		o.member.acknowledged, o.progressed = append(o.member.acknowledged, p.Acknowledged...), true
 	}
+	if uint64(o.cursor) == p.Cursor && !o.closed {
+		o.cursor = c.prevCursor
+	}
+	c.scheduleProgress()
 }

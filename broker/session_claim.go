@@ -19,7 +19,7 @@ import (
 func (c *client) claimSession(p *packets.Packet, w *session.Will) (*fsm.Claimed, error) {
 	cl := &logpb.Claim{
 		Client: c.id, User: c.user, CleanStart: p.Connect.Clean, Expiry: c.expiry,
-		Protocol: uint32(c.version), Will: willRecord(w), Address: c.info.Remote.String(),
+		Protocol: uint32(c.version), Will: willRecord(w), Address: c.info.Remote.String(), Window: uint32(c.window),
 	}
 	if b, ok := c.permissions().Rights.(Bearer); ok && cl.Will != nil {
 		cl.Will.Bearer = b.Bearer()

@@ -33,11 +33,15 @@ func (p *pendingQueue) pop() pendingMessage {
 }
 
 // dropPending empties the pendingQueue. QoS 1 messages that were never sent stop counting as in flight, so
-// the next connection sends them as new.
+// the next connection sends them as new. The same holds for QoS 2 messages of a share group.
 func (o *outgoing) dropPending() {
 	for i := range o.pending.q.len() {
-		if m := o.pending.q.at(i); m.qos == 1 && !m.dup {
+		switch m := o.pending.q.at(i); {
+		case m.dup:
+		case m.qos == 1:
 			o.inflight.remove(m.id)
+		case m.qos == 2 && m.shared && o.member != nil:
+			o.member.unsent = append(o.member.unsent, uint64(m.pos))
 		}
 	}
 	o.pending = pendingQueue{}

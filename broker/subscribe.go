@@ -305,7 +305,8 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 	if err := c.unsubscribeListed(listed); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(u.Filters, isSharedFilter) {
+	leavesGroup := slices.ContainsFunc(u.Filters, isSharedFilter)
+	if leavesGroup {
 		// Report the cursor first, or acknowledged messages would be passed to other members of the group.
 		c.b.reportProgress(map[*client]struct{}{c: {}}, true)
 	}
@@ -329,6 +330,9 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 		case err != nil:
 			return err
 		}
+	}
+	if leavesGroup {
+		c.awaitSharedWrites()
 	}
 	c.queueSubAcks(subAcks{packets: c.encodeSubAcks(burst, packets.Unsuback, reasons)})
 	return nil

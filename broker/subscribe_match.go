@@ -42,6 +42,7 @@ type mergedSubs struct {
 	durable, transient byte
 	keepRetain         bool
 	shared             bool // one of them is a shared subscription
+	busy               bool // see fsm.Pick.Busy
 	forceQoS1          bool // the receiver is a connector, which acknowledges even QoS 0 messages
 	// idList holds the subscription identifiers, which few clients use. It is never modified in place.
 	idList *[]uint32

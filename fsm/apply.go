@@ -82,6 +82,7 @@ type scratch struct {
 	decoder
 	events []Event
 	postTo []*filter // the filters for which the current message is queued
+	shared []*group  // the share groups that it matches
 	routed []routeTarget
 	body   []byte // of a recorded message
 }
@@ -122,6 +123,8 @@ type applier struct {
 	deferPolicy bool
 	index       uint64
 	posOffset   int // the next free offset within the entry at index
+	// deferred counts the messages that the current entry has put into the queues of share groups.
+	deferred reassignBudget
 }
 
 // commit writes the current batch to Pebble, together with the applied index and the cluster time.

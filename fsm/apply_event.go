@@ -84,8 +84,8 @@ const (
 	EventPolicy
 	// EventMembers reports that a member was added, changed, came up or went down.
 	EventMembers
-	// EventAssigned (Client, Pos) reports that an older message of a share group was redistributed to the
-	// client, whose queue must be read again.
+	// EventAssigned (Client, Pos) reports that an older message was added to the client's queue. It has Message
+	// and one of Picks if that comes from a share group. Otherwise the queue must be read again.
 	EventAssigned
 	// EventPackGap (Number) reports that a command batch of this node's current incarnation arrived out of
 	// order and was refused. Number is the batch that apply expects next.
@@ -114,6 +114,9 @@ type Pick struct {
 	Client       string
 	Node         string // of its connection, empty if it has none
 	Subscription session.Subscription
+	// Busy is set if messages may have to wait for room in the member's window, so that its node should report
+	// its acknowledgements without delay.
+	Busy bool
 }
 
 // Event is an effect of apply on which this node may have to act. Deps.Observe receives events in Raft log

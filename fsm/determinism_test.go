@@ -48,7 +48,7 @@ func (w *world) item() *logpb.Item {
 	}
 	switch w.small("kind", 12) {
 	case 0, 1:
-		claim := &logpb.Claim{Client: c, CleanStart: rapid.Bool().Draw(w.T, "clean"), Expiry: w.small("expiry", 3) * 10}
+		claim := &logpb.Claim{Client: c, CleanStart: rapid.Bool().Draw(w.T, "clean"), Expiry: w.small("expiry", 3) * 10, Window: w.small("window", 2)}
 		if rapid.Bool().Draw(w.T, "will") {
 			claim.Will = will(w.topic(), w.small("delay", 20))
 			claim.Will.Retain = rapid.Bool().Draw(w.T, "retain")
@@ -86,7 +86,9 @@ func (w *world) item() *logpb.Item {
 // trim draws a trim of a session or of all, a setting, or a history command.
 func (w *world) trim(c string) *logpb.Item {
 	t := &logpb.Trim{Reason: 1 + w.small("reason", 4)}
-	switch w.small("trim", 8) {
+	switch w.small("trim", 9) {
+	case 9:
+		return sharePut("g", rapid.SampledFrom(ShareStrategies()).Draw(w.T, "strategy"))
 	case 7, 8:
 		return w.historyItem()
 	case 6:

@@ -57,6 +57,7 @@ const (
 	// certificates of which the cluster has no record. It adds AdminPublish.publisher, By.frequent, the setting
 	// backup.history and the connector key webhook.expect. Item.condition, ObjectChange.version,
 	// Apply.base_version and Apply.file make changes conditional. Audit records store error codes, not sentences.
+	// Share groups have strategies, and give a member no more messages than its window.
 	LevelRevocation = 20
 )
 
@@ -95,6 +96,8 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 			return LevelRevocation, "revoking a certificate of which the cluster has no record"
 		}
 		return LevelAccess, "revoking a user's certificates"
+	case *logpb.Item_SharePut:
+		return LevelRevocation, "a strategy for a share group"
 	case *logpb.Item_Resume:
 		return LevelRevocation, "recording a restore or a recovery"
 	case *logpb.Item_CertPut:
@@ -205,7 +208,7 @@ func levelOfApply(c *logpb.Apply) uint32 {
 		if change.Kind == KindHistory {
 			level = max(level, LevelHistory) // even without a command: an older node does not know the kind
 		}
-		if change.Version != "" {
+		if change.Version != "" || change.Kind == KindShare {
 			level = max(level, LevelRevocation)
 		}
 		for _, item := range change.Items {

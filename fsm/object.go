@@ -13,7 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
-// Object identifies a setting, ACL, user, connector, history or ban that an operator stores in the cluster.
+// Object identifies something that an operator stores in the cluster, such as a setting, an ACL or a user.
 type Object struct{ Kind, Name string }
 
 // These are the values of Object.Kind. They are stored, so they must not change.
@@ -23,12 +23,13 @@ const (
 	KindUser      = "user"
 	KindConnector = "connector"
 	KindHistory   = "history"
+	KindShare     = "share"
 	// KindBan cannot be declared in a file.
 	KindBan = "ban"
 )
 
-// objectRecords is the part of the state that holds an operator's objects. Connectors and histories are not
-// in it, because the publish path reads them.
+// objectRecords is the part of the state that holds an operator's objects. Connectors, histories and share
+// strategies are not in it, because the publish path reads them.
 type objectRecords struct {
 	settings map[string]string
 	acls     map[string]*logpb.Acl
@@ -66,6 +67,8 @@ func (a *applier) applyObjectCommand(it *logpb.Item, r *Result) error {
 		r.Err = a.applyHistoryPut(k.HistoryPut, r.Pos)
 	case *logpb.Item_HistoryRemove:
 		r.Err = a.applyHistoryRemove(k.HistoryRemove)
+	case *logpb.Item_SharePut:
+		a.applySharePut(k.SharePut)
 	case *logpb.Item_BanPut:
 		r.Err = a.applyBanPut(k.BanPut)
 	case *logpb.Item_BanRemove:
@@ -80,6 +83,7 @@ func (a *applier) applyObjectCommand(it *logpb.Item, r *Result) error {
 // exist. Apply compares these texts, so all nodes must compute the same: changing one needs a feature level.
 var objectVersions = map[string]func(all Objects, name string) string{
 	KindSetting: func(all Objects, key string) string { return all.Settings[key] },
+	KindShare:   func(all Objects, name string) string { return string(all.Shares[name]) },
 	KindUser:    func(all Objects, name string) string { return UserVersion(all.Users[name]) },
 	KindACL: func(all Objects, subject string) string {
 		var text []byte
@@ -136,6 +140,7 @@ type Objects struct {
 	ACLs       map[string]*logpb.Acl
 	Users      map[string]*logpb.User
 	Connectors map[string]*logpb.Connector
+	Shares     map[string]ShareStrategy // by group name
 	Catalogue  *Catalogue
 	Owners     map[Object]string
 	Policy     *auth.Policy
@@ -152,7 +157,7 @@ func (st *state) objects() Objects {
 	return Objects{
 		Settings: st.settings, ACLs: st.acls, Users: st.users, Connectors: st.visible.connectors,
 		Catalogue: st.visible.catalogue, Owners: st.owners, Policy: st.policy, ACLVersion: st.latestACLVersion(),
-		Applies: st.applies, bans: st.bans, histories: st.histories,
+		Shares: st.visible.shareStrategies, Applies: st.applies, bans: st.bans, histories: st.histories,
 	}
 }
 

@@ -69,25 +69,12 @@ func (a *applier) publishMessage(topic *topics.Topic[topicMatch], p session.Pos,
 		}
 	}
 	var picks []Pick
-	for _, groups := range shared {
-		for _, g := range groups {
-			to, ok := chooseMember(g.memberList(), uint64(p), nil)
-			if !ok {
-				continue
-			}
-			if planted == localMember {
-				to = preferLocalMember(g.memberList(), a.node, to)
-			}
-			pick := Pick{Client: to.sess.rec.Client, Node: to.sess.rec.Owner, Subscription: to.sub.Subscription}
-			if m.QoS > 0 && to.sub.QoS > 0 {
-				f, waits := a.selectSharedQueue(g, to, p)
-				if waits {
-					pick.Client, pick.Node = "", ""
-				}
-				filters = append(filters, f)
-			}
-			picks = append(picks, pick)
-		}
+	switch {
+	case len(shared) == 0:
+	case a.hasShareWindows():
+		picks, filters = a.pickMembers(shared, p, m, plain, filters)
+	default:
+		picks, filters = a.legacyPickMembers(shared, p, m, filters)
 	}
 	e := Event{Kind: EventMessage, Pos: p, Message: m, Picks: picks, Zero: atQoS0, Aside: &topic.Value.observerSlot}
 	if len(a.histories) > 0 {

@@ -24,6 +24,7 @@ func (a *applier) applyProgress(p *logpb.SessionProgress) {
 	}
 	a.countExpired(s, p.Expired, session.Pos(p.Cursor))
 	a.acknowledgeUpTo(s, session.Pos(p.Cursor))
+	a.applyMemberProgress(s, p)
 	a.advanceRetained(s, p.Replayed)
 	a.advanceHistoryReplays(s, p.Playbacks)
 }

@@ -12,13 +12,21 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// takesMessages reports whether m is a client that is subscribed, and not a placeholder or a client that is leaving.
+func (m groupMember) takesMessages() bool { return !m.sess.isPlaceholder() && !m.sub.leaving }
+
+// pick returns m as the choice for a message. The caller holds the apply lock.
+func (m groupMember) pick() Pick {
+	return Pick{Client: m.sess.client, Node: m.sess.rec.Owner, Subscription: m.sub.Subscription}
+}
+
 // chooseMember picks a member of a share group other than except: an online one if there is any, or else one
 // with QoS 1 or 2. The choice depends only on the state and the seed, so that all nodes make the same one.
 func chooseMember(members []groupMember, seed uint64, except *sess) (groupMember, bool) {
 	connected, waiting := 0, 0
 	for _, m := range members {
 		switch {
-		case m.sess == except, m.sess.isPlaceholder():
+		case m.sess == except, !m.takesMessages():
 		case m.sess.owner.Load() != nil:
 			connected++
 		case m.sub.QoS > 0:
@@ -35,7 +43,7 @@ func chooseMember(members []groupMember, seed uint64, except *sess) (groupMember
 	i := int(mixBits(seed) % uint64(n))
 	for _, m := range members {
 		online := m.sess.owner.Load() != nil
-		if m.sess == except || m.sess.isPlaceholder() || (connected > 0 && !online) || (connected == 0 && m.sub.QoS == 0) {
+		if m.sess == except || !m.takesMessages() || (connected > 0 && !online) || (connected == 0 && m.sub.QoS == 0) {
 			continue
 		}
 		if i == 0 {
@@ -88,6 +96,7 @@ func (s *Store) GroupsOf(filter string) int {
 // Shared picks one online member of each share group that matches topic, to receive a QoS 0 message. It is safe
 // for concurrent use and does not block.
 func (s *Store) Shared(topic string) []Pick {
+	publisher := ""
 	t := s.visible.Load()
 	trie := t.shared.Load()
 	if trie.Len() == 0 {
@@ -96,7 +105,7 @@ func (s *Store) Shared(topic string) []Pick {
 	var picks []Pick
 	for _, groups := range trie.Match(nil, topic) {
 		for _, g := range groups {
-			to, ok := chooseMember(g.memberList(), s.pickSeed.Add(1), nil)
+			to, ok := t.strategyOf(g).choose(g.memberList(), topic, publisher, s.pickSeed.Add(1))
 			if !ok {
 				continue
 			}
@@ -107,77 +116,6 @@ func (s *Store) Shared(topic string) []Pick {
 		}
 	}
 	return picks
-}
-
-// redistributeShared passes the unacknowledged messages of the shared subscriptions in subs to other members.
-// ended says that s has left their groups, and has not just disconnected.
-func (a *applier) redistributeShared(s *sess, subs []*sub, ended bool) {
-	for _, n := range subs {
-		g := n.filter.group
-		switch {
-		case g == nil:
-		case ended && g.isAbandoned():
-			// The last member has left, so end the placeholders and drop their messages.
-			for l := g.memberList(); len(l) > 0; l = g.memberList() {
-				a.endSession(l[0].sess)
-			}
-		case a.level < LevelHandover:
-			a.legacyReassign(s, n, ended)
-		default:
-			if ended {
-				a.moveToPlaceholder(s, n)
-			}
-			a.scheduleReassign(g)
-		}
-	}
-}
-
-// legacyReassign is redistributeShared below LevelHandover. It moves the whole backlog of n at once, to online
-// members or, if ended, to any. A QoS 2 message whose delivery has begun stays [MQTT-4.8.2-5]. The others get
-// new positions, because the receiver's cursor may be past the old ones.
-func (a *applier) legacyReassign(s *sess, n *sub, ended bool) {
-	if n.QoS == 0 {
-		return
-	}
-	var stays session.Pos // the last message that stays
-	all := reassignBudget{math.MaxInt, math.MaxInt}
-	list, _ := a.readSharedBacklog(n, s.cursorPos(), &all, func(session.Pos) bool { return true })
-	for _, w := range list {
-		if s.outbound[w.pos] != nil || !a.legacyReassignOne(s, n, w, ended) {
-			stays = w.pos
-		}
-	}
-	if !ended {
-		// Match what a restarted node would load, now that the later postings are deleted.
-		n.filter.lastPos.Store(uint64(stays))
-	}
-}
-
-// legacyReassignOne moves one shared message from s to another member, and reports whether it found one.
-func (a *applier) legacyReassignOne(s *sess, n *sub, w postedMessage, ended bool) bool {
-	p := session.At(a.index, a.posOffset)
-	to, ok := chooseMember(n.filter.group.memberList(), uint64(p), s)
-	if !ok || (!ended && to.sess.owner.Load() == nil) {
-		return false
-	}
-	a.posOffset++
-	if !ended {
-		a.deletePosting(n.filter, w)
-		s.rec.Inflight = withoutPos(s.rec.Inflight, uint64(w.pos))
-	}
-	if to.sub.QoS > 0 {
-		a.enqueue(p, messageOf(w.msg), []*filter{to.sub.filter})
-		var given receiptMoves
-		if ended {
-			s = nil // the end of its subscription or session is already recorded
-		}
-		a.collectMove(&given, w, s, to, p)
-		a.appendMoveReceipts(&given)
-	}
-	if to.sess.rec.Owner == a.node {
-		a.emit(Event{Kind: EventAssigned, Client: to.sess.rec.Client, Pos: p})
-	}
-	return true
 }
 
 // deletePosting removes w from the queue of f, and deletes the message too if it was queued on no other filter.

@@ -21,9 +21,11 @@ type crew struct {
 }
 
 // newCrew has persistent members, in the order in which they subscribed, all connected
-// to node a.
+// to node a. The cluster is at the last level without windows.
 func newCrew(t testing.TB, qos uint32, members ...string) *crew {
 	c := &crew{tape: newTape(t), epochs: map[string]uint64{}}
+	c.level = LevelLarge
+	c.up("b")
 	c.begin(qos, members...)
 	return c
 }

@@ -57,6 +57,9 @@ func (a *applier) dropQueuedUpTo(s *sess, to session.Pos, reason uint32) {
 	}
 	a.receiptsBeforeTrim(s, to)
 	a.moveCursor(s, to)
+	if a.hasShareWindows() {
+		a.scheduleGroupsOf(s)
+	}
 	if left := s.inflightAfterCursor(s.rec.Inflight); len(left) < len(s.rec.Inflight) {
 		s.rec.Inflight = left
 		a.putSession(s)

@@ -23,7 +23,8 @@ const (
 // ReceiptEventsTopic returns the receipts topic for a client's subscription, connection and queue events.
 func ReceiptEventsTopic(client string) string { return client + "\x00e" }
 
-// ReceiptMovesTopic returns the receipts stream topic for shared messages reassigned to or from a client.
+// ReceiptMovesTopic returns the receipts stream topic for shared messages reassigned to or from a client. With an
+// empty client ID, it is the topic for messages that moved from one queue of a share group to another.
 func ReceiptMovesTopic(client string) string { return client + "\x00m" }
 
 // Outcome is the result that a node reports for one delivery to a client. The numbers are stored.
@@ -214,7 +215,8 @@ func (s *Store) ReceiptState(client string) ReceiptState {
 	st := s.state
 	rs := ReceiptState{
 		Pos: session.At(st.applied+1, 0) - 1, Stamp: st.now, Now: new(logpb.ReceiptEvent),
-		Filters: st.visible.receipts, Catalogue: s.Catalogue(), Queues: st.visible.queueSessions(client), View: s.View(),
+		Filters: st.visible.receipts, Catalogue: s.Catalogue(), View: s.View(),
+		Queues: st.visible.withPlaceholders(client, func(*group) bool { return true }),
 	}
 	if o := st.sessions[client]; o != nil {
 		rs.Now = st.describeForReceipts(o, o.rec.Owner != "")

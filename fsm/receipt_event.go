@@ -269,8 +269,12 @@ func (a *applier) collectMove(all *receiptMoves, w postedMessage, from *sess, to
 	if f == nil {
 		return
 	}
-	if a.hasReceipts(to.sess) {
-		all.add(f.Stream, to.sess.client, &logpb.ReceiptMove{Filter: to.sub.Filter, Pos: w.msg.Receipt, Queued: uint64(p)})
+	arrival := &logpb.ReceiptMove{Filter: to.sub.Filter, Pos: w.msg.Receipt, Queued: uint64(p)}
+	switch {
+	case to.sess.isPlaceholder():
+		all.add(f.Stream, "", arrival)
+	case a.hasReceipts(to.sess):
+		all.add(f.Stream, to.sess.client, arrival)
 	}
 	if from != nil && a.hasReceipts(from) {
 		all.add(f.Stream, from.client, &logpb.ReceiptMove{Filter: to.sub.Filter, Pos: w.msg.Receipt, Queued: uint64(w.pos), To: to.sess.client})

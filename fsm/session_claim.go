@@ -43,7 +43,6 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	if present {
 		a.removeDrainedImports(s)
 		a.closeOfflineSpan(s, r.Pos)
-		a.scheduleGroupsOf(s)
 	} else {
 		s = a.newSession(&logpb.Session{Client: c.Client, Incarnation: uint64(r.Pos)})
 	}
@@ -57,6 +56,9 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	rec.Will = c.Will
 	rec.Protocol, rec.Address = c.Protocol, c.Address
 	rec.Since = a.now
+	if a.hasShareWindows() {
+		rec.Window = c.Window
+	}
 	from.epoch = rec.Epoch
 	a.setOwner(s, &from)
 	r.Claim = a.newClaimResult(s, present)
@@ -100,7 +102,9 @@ func (a *applier) newClaimResult(s *sess, present bool) *Claimed {
 		Playbacks:   s.historyReplays(),
 	}
 	for _, n := range s.subList() {
-		c.Subscriptions = append(c.Subscriptions, n.Subscription)
+		if !n.leaving {
+			c.Subscriptions = append(c.Subscriptions, n.Subscription)
+		}
 		if r := n.retained; r != nil {
 			c.Replays = append(c.Replays, session.Replay{Subscription: n.Subscription, At: session.Pos(r.At), After: r.After})
 		}
@@ -117,9 +121,13 @@ func (a *applier) newClaimResult(s *sess, present bool) *Claimed {
 	return c
 }
 
-// setOwner sets the connection that holds s, nil for none, and updates the counts of connections and wills.
+// setOwner sets the connection that holds s, nil for none. It updates the counts of connections and wills, and
+// the session's share groups.
 func (a *applier) setOwner(s *sess, o *owner) {
 	s.owner.Store(o)
+	if !s.isPlaceholder() {
+		a.scheduleGroupsOf(s)
+	}
 	a.visible.wills.update(s)
 	if s.rec.Owner != "" {
 		a.countConnected(s.rec.Owner, -1)

@@ -31,6 +31,7 @@ func (a *applier) applyRelease(c *logpb.Release, r *Result) {
 		s.rec.Expiry = *c.Expiry
 	}
 	s.rec.Inflight = s.inflightAfterCursor(c.Inflight)
+	a.forgetUnsent(s, c.Unsent)
 	a.recordDisconnect(s, disconnectReasonOf(c), c)
 	a.setOffline(s, disconnectOptions{fireWill: c.Will, grace: c.Grace})
 }

@@ -34,6 +34,8 @@ type sess struct {
 	willKey   uint64     // its key in connectedWills, 0 for none
 	// ledger is shared by the two sessions of a connector; nil for clients, and below LevelQueues.
 	ledger *ledger
+	// pickedAt is the position of the last message that a share group queued for the session when it was published.
+	pickedAt session.Pos
 }
 
 func (s *sess) cursorPos() session.Pos { return session.Pos(s.cursor.Load()) }
@@ -65,6 +67,8 @@ type sub struct {
 	began      session.Pos   // where its current options began; 0 unless it has receipts
 	retained   *logpb.Replay // progress of retained delivery, or nil; never changed in place
 	queuesQoS0 bool          // messages are queued for it although its QoS is 0
+	// leaving marks a shared subscription that was removed while it had unacknowledged messages. It gets no more.
+	leaving bool
 	// playback is the cursor of a subscription to $history, nil for others. It is never changed in place.
 	playback *logpb.Playback
 }
@@ -76,6 +80,7 @@ type filter struct {
 	text  string // without $share and group
 	group *group // nil unless it belongs to a shared subscription
 	subs  map[*sess]*sub
+	held  *heldMessages // for a shared subscription; nil until applier.heldBy has read it
 	// These count the subscriptions for which messages are queued: those of QoS 1 or 2, and those of QoS 0.
 	reliableSubs int
 	qos0Subs     int
@@ -126,6 +131,7 @@ func (f *filter) adjustCounts(n *sub, delta int) {
 type group struct {
 	text  string // $share/name/filter
 	inner string
+	plan  *dispatchPlan // nil until applier.planOf has computed it
 	// members is sorted by filter ID and never changed in place.
 	members atomic.Pointer[[]groupMember]
 }
@@ -148,6 +154,7 @@ func (g *group) isAbandoned() bool {
 }
 
 func (g *group) put(s *sess, n *sub) {
+	g.plan = nil
 	l := slices.Clone(g.memberList())
 	if i := slices.IndexFunc(l, func(m groupMember) bool { return m.sess == s }); i >= 0 {
 		l[i].sub = n
@@ -159,6 +166,7 @@ func (g *group) put(s *sess, n *sub) {
 }
 
 func (g *group) remove(s *sess) {
+	g.plan = nil
 	l := slices.DeleteFunc(slices.Clone(g.memberList()), func(m groupMember) bool { return m.sess == s })
 	g.members.Store(&l)
 }

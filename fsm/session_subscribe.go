@@ -54,18 +54,30 @@ func (a *applier) removeSubscriptions(s *sess, filters []string, r *Result) {
 	edit := a.editSubs(s)
 	for _, f := range filters {
 		old := edit.find(f)
-		r.Found = append(r.Found, old != nil)
-		if old == nil {
-			continue
+		r.Found = append(r.Found, old != nil && !old.leaving)
+		switch {
+		case old == nil:
+		case a.holdsSharedMessages(groupMember{s, old}):
+			// The client may be working on them, so they must not go to another member as well.
+			n := *old
+			n.leaving = true
+			edit.put(&n)
+			a.putSubscription(s, &n)
+			a.scheduleReassign(n.filter.group)
+		default:
+			a.removeSubscription(edit, old)
 		}
-		a.receiptsOnUnsubscribe(s, old)
-		edit.remove(old)
-		a.del(subscriptionKey(s.client, f))
-		a.touched = append(a.touched, old.filter)
-		a.redistributeShared(s, []*sub{old}, true)
 	}
 	edit.commit()
 	a.dropDoneRetainedOuts(s)
+}
+
+func (a *applier) removeSubscription(edit *subsEdit, n *sub) {
+	a.receiptsOnUnsubscribe(edit.s, n)
+	edit.remove(n)
+	a.del(subscriptionKey(edit.s.client, n.Filter))
+	a.touched = append(a.touched, n.filter)
+	a.redistributeShared(edit.s, []*sub{n}, true)
 }
 
 func (a *applier) putSubscription(s *sess, n *sub) {
@@ -76,7 +88,7 @@ func (n *sub) toProto() *logpb.SessionSubscription {
 	return &logpb.SessionSubscription{
 		Subscription: SubscriptionRecord(n.Subscription),
 		FilterId:     n.filter.id, Since: uint64(n.since), Began: uint64(n.began),
-		Replay: n.retained, Waits: n.queuesQoS0, Playback: n.playback,
+		Replay: n.retained, Waits: n.queuesQoS0, Playback: n.playback, Leaving: n.leaving,
 	}
 }
 

@@ -72,8 +72,8 @@ func (st *state) nextDue() int64 {
 	if at := st.nextDeviceEviction(); at != 0 && (due == 0 || at < due) {
 		due = at
 	}
-	if len(st.pendingGroups) > 0 && st.level >= LevelHandover {
-		due = st.now
+	if at := st.nextReassign(); at != 0 && (due == 0 || at < due) {
+		due = at
 	}
 	return due
 }

@@ -50,7 +50,9 @@ type state struct {
 
 	revokedNames int // the size of visible.revocations
 
-	pendingGroups map[string]struct{} // share groups that may have messages to redistribute, by text
+	// pendingGroups has the share groups that may have messages to reassign, by text. The value is the cluster
+	// time from which they may, or 0 for now.
+	pendingGroups map[string]int64
 
 	topicCache topics.Topics[topicMatch] // the matches of recently used topics
 
@@ -137,6 +139,8 @@ type visibleState struct {
 	// connectorQoS0 maps a filter to the connector sessions that queue its QoS 0 messages; nil if none do.
 	connectorQoS0 *topics.Snapshot[[]string]
 
+	shareStrategies map[string]ShareStrategy // by group name; never changed in place
+
 	catalogue *Catalogue
 	receipts  ReceiptFilters
 	alarms    Alarms
@@ -155,6 +159,7 @@ func newState(node string) *state {
 	count := new(queueTotals)
 	return &state{
 		objectRecords: newObjectRecords(),
+		pendingGroups: map[string]int64{},
 
 		node:        node,
 		sessions:    map[string]*sess{},
@@ -196,6 +201,7 @@ type member struct {
 // refreshMembers recomputes the cluster's feature level and the sorted member list that readers see.
 func (st *state) refreshMembers() {
 	var members []*logpb.Member
+	hadWindows := st.hasShareWindows()
 	st.level = 0
 	for i, name := range sortedKeys(st.members) {
 		rec := st.members[name].rec
@@ -205,4 +211,7 @@ func (st *state) refreshMembers() {
 		}
 	}
 	st.updateVisible(func(t *visibleState) { t.members, t.level = members, st.level })
+	if st.hasShareWindows() != hadWindows {
+		st.resetGroups()
+	}
 }

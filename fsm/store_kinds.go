@@ -35,6 +35,7 @@ const (
 	keyCert         = 'k' // serial
 	keyRevocation   = 'R' // name
 	keySetting      = 'x' // key
+	keyShare        = 'Q' // name of the share group
 	keyBan          = 'B' // kind, 0, value
 	keyACLVersion   = 'H' // number
 	keyAudit        = 'J' // pos
@@ -151,6 +152,9 @@ func kindOf(prefix byte) recordKind {
 	case keySetting:
 		return recordKind{name: "setting", decode: decodeText, count: func(c *Contents) *int { return &c.Settings },
 			load: func(st *state, k string, v any) { st.settings[k] = v.(string) }}
+	case keyShare:
+		return recordKind{name: "strategy of share group", decode: decodeText,
+			load: func(st *state, k string, v any) { st.setShareStrategy(k, ShareStrategy(v.(string))) }}
 	case keyBan:
 		return recordKind{name: "ban of", decode: decodeProto[logpb.Ban], count: func(c *Contents) *int { return &c.Bans },
 			load: func(st *state, k string, v any) { st.bans[k] = v.(*logpb.Ban) }}

@@ -39,7 +39,7 @@ func loadState(db *pebble.DB, node string) (*state, error) {
 	if err := st.finishLoadingStreams(db); err != nil {
 		return nil, err
 	}
-	st.scheduleBackloggedGroups()
+	st.resetGroups()
 	var err error
 	st.retainedDue, err = nextRetainedExpiry(db)
 	return st, err
@@ -139,7 +139,7 @@ func (st *state) loadSubscription(k string, r *logpb.SessionSubscription) {
 		return
 	}
 	n := &sub{Subscription: subscriptionOf(r.Subscription), since: session.Pos(r.Since), began: session.Pos(r.Began)}
-	n.retained, n.queuesQoS0, n.playback = r.Replay, r.Waits, r.Playback
+	n.retained, n.queuesQoS0, n.playback, n.leaving = r.Replay, r.Waits, r.Playback, r.Leaving
 	n.filter = st.filterFor(n.Filter, r.FilterId)
 	st.attachSub(s, n)
 	if s.hasOpenSpan() && n.filter.group == nil {

@@ -103,7 +103,9 @@ func (s *Store) Session(client string) *logpb.Session {
 	rec := proto.CloneOf(o.rec)
 	rec.Cursor = o.cursor.Load()
 	for _, n := range o.subList() {
-		rec.Subscriptions = append(rec.Subscriptions, n.toProto())
+		if !n.leaving {
+			rec.Subscriptions = append(rec.Subscriptions, n.toProto())
+		}
 	}
 	return rec
 }

@@ -89,6 +89,9 @@ func (v *view) Queue(dst []Queued, client string, after session.Pos, limit int) 
 	have := len(dst)
 	dst, err := v.readMessages(dst, limit)
 	for i := have; len(qos0) > 0 && i < len(dst); i++ {
+		if v.visible.level >= LevelRevocation && strings.HasPrefix(dst[i].Subscriptions[0].Filter, "$share/") {
+			continue // A shared subscription has a copy of its own.
+		}
 		// One copy names all subscriptions that match [MQTT-3.3.4-3].
 		for _, n := range qos0 {
 			if n.since < dst[i].Pos && !dst[i].hasFilter(n.Filter) && topics.Match(n.Filter, dst[i].Message.Topic) {

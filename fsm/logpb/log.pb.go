@@ -450,6 +450,7 @@ type Item struct {
 	//	*Item_CertRevoke
 	//	*Item_Apply
 	//	*Item_Resume
+	//	*Item_SharePut
 	//	*Item_HistoryPut
 	//	*Item_HistoryRemove
 	//	*Item_HistorySeal
@@ -839,6 +840,15 @@ func (x *Item) GetResume() *Resume {
 	return nil
 }
 
+func (x *Item) GetSharePut() *SharePut {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_SharePut); ok {
+			return x.SharePut
+		}
+	}
+	return nil
+}
+
 func (x *Item) GetHistoryPut() *HistoryPut {
 	if x != nil {
 		if x, ok := x.Kind.(*Item_HistoryPut); ok {
@@ -1095,6 +1105,10 @@ type Item_Resume struct {
 	Resume *Resume `protobuf:"bytes,55,opt,name=resume,proto3,oneof"`
 }
 
+type Item_SharePut struct {
+	SharePut *SharePut `protobuf:"bytes,60,opt,name=share_put,json=sharePut,proto3,oneof"`
+}
+
 type Item_HistoryPut struct {
 	HistoryPut *HistoryPut `protobuf:"bytes,100,opt,name=history_put,json=historyPut,proto3,oneof"`
 }
@@ -1208,6 +1222,8 @@ func (*Item_CertRevoke) isItem_Kind() {}
 func (*Item_Apply) isItem_Kind() {}
 
 func (*Item_Resume) isItem_Kind() {}
+
+func (*Item_SharePut) isItem_Kind() {}
 
 func (*Item_HistoryPut) isItem_Kind() {}
 
@@ -1601,7 +1617,9 @@ type Claim struct {
 	// harmless if that node also proposes the same Release.
 	Ended *Release `protobuf:"bytes,9,opt,name=ended,proto3" json:"ended,omitempty"`
 	// For a connector: the version that the node will run. Such a claim never takes over a connection.
-	Connector     uint64 `protobuf:"varint,10,opt,name=connector,proto3" json:"connector,omitempty"`
+	Connector uint64 `protobuf:"varint,10,opt,name=connector,proto3" json:"connector,omitempty"`
+	// How many unacknowledged messages the connection takes, or 0 if that is unknown. It is stored from level 20.
+	Window        uint32 `protobuf:"varint,11,opt,name=window,proto3" json:"window,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1706,6 +1724,13 @@ func (x *Claim) GetConnector() uint64 {
 	return 0
 }
 
+func (x *Claim) GetWindow() uint32 {
+	if x != nil {
+		return x.Window
+	}
+	return 0
+}
+
 // Release records that a connection has ended.
 type Release struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -1716,9 +1741,11 @@ type Release struct {
 	Cursor   uint64                 `protobuf:"varint,5,opt,name=cursor,proto3" json:"cursor,omitempty"`       // as in SessionProgress
 	Inflight []*Inflight            `protobuf:"bytes,6,rep,name=inflight,proto3" json:"inflight,omitempty"`
 	// Seconds by which the will and the session's end are delayed at least, so that a drained client can reconnect.
-	Grace     uint32              `protobuf:"varint,7,opt,name=grace,proto3" json:"grace,omitempty"`
-	Replayed  []*Replayed         `protobuf:"bytes,8,rep,name=replayed,proto3" json:"replayed,omitempty"`       // as in SessionProgress
-	Expired   []uint64            `protobuf:"varint,9,rep,packed,name=expired,proto3" json:"expired,omitempty"` // likewise
+	Grace    uint32      `protobuf:"varint,7,opt,name=grace,proto3" json:"grace,omitempty"`
+	Replayed []*Replayed `protobuf:"bytes,8,rep,name=replayed,proto3" json:"replayed,omitempty"`       // as in SessionProgress
+	Expired  []uint64    `protobuf:"varint,9,rep,packed,name=expired,proto3" json:"expired,omitempty"` // likewise
+	// From level 20: the QoS 2 messages of shared subscriptions that may have the state "sent" but were never written.
+	Unsent    []uint64            `protobuf:"varint,10,rep,packed,name=unsent,proto3" json:"unsent,omitempty"`
 	Playbacks []*PlaybackProgress `protobuf:"bytes,130,rep,name=playbacks,proto3" json:"playbacks,omitempty"`
 	// From level 17: why the connection ended (an fsm.DisconnectReason), a human-readable detail, and how long
 	// before the end the client's last packet arrived.
@@ -1819,6 +1846,13 @@ func (x *Release) GetReplayed() []*Replayed {
 func (x *Release) GetExpired() []uint64 {
 	if x != nil {
 		return x.Expired
+	}
+	return nil
+}
+
+func (x *Release) GetUnsent() []uint64 {
+	if x != nil {
+		return x.Unsent
 	}
 	return nil
 }
@@ -2185,7 +2219,11 @@ type SessionProgress struct {
 	Cursor   uint64      `protobuf:"varint,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Replayed []*Replayed `protobuf:"bytes,4,rep,name=replayed,proto3" json:"replayed,omitempty"`
 	// For a connector: the messages up to the cursor that expired and were not sent.
-	Expired       []uint64            `protobuf:"varint,5,rep,packed,name=expired,proto3" json:"expired,omitempty"`
+	Expired []uint64 `protobuf:"varint,5,rep,packed,name=expired,proto3" json:"expired,omitempty"`
+	// For a member of a share group, from level 20: the messages beyond the cursor that are acknowledged, and the
+	// window as in Claim, for a connection that is older than that level.
+	Acknowledged  []uint64            `protobuf:"varint,6,rep,packed,name=acknowledged,proto3" json:"acknowledged,omitempty"`
+	Window        uint32              `protobuf:"varint,7,opt,name=window,proto3" json:"window,omitempty"`
 	Playbacks     []*PlaybackProgress `protobuf:"bytes,130,rep,name=playbacks,proto3" json:"playbacks,omitempty"`
 	Receipts      *ReceiptReport      `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"`
 	Note          *ReceiptNote        `protobuf:"bytes,171,opt,name=note,proto3" json:"note,omitempty"`
@@ -2256,6 +2294,20 @@ func (x *SessionProgress) GetExpired() []uint64 {
 		return x.Expired
 	}
 	return nil
+}
+
+func (x *SessionProgress) GetAcknowledged() []uint64 {
+	if x != nil {
+		return x.Acknowledged
+	}
+	return nil
+}
+
+func (x *SessionProgress) GetWindow() uint32 {
+	if x != nil {
+		return x.Window
+	}
+	return 0
 }
 
 func (x *SessionProgress) GetPlaybacks() []*PlaybackProgress {
@@ -4591,6 +4643,59 @@ func (x *SettingPut) GetValue() string {
 	return ""
 }
 
+// SharePut sets how the shared subscriptions $share/NAME/... distribute their messages (level 20).
+type SharePut struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Strategy      string                 `protobuf:"bytes,2,opt,name=strategy,proto3" json:"strategy,omitempty"` // an fsm.ShareStrategy; empty: the default
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SharePut) Reset() {
+	*x = SharePut{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SharePut) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SharePut) ProtoMessage() {}
+
+func (x *SharePut) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SharePut.ProtoReflect.Descriptor instead.
+func (*SharePut) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *SharePut) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SharePut) GetStrategy() string {
+	if x != nil {
+		return x.Strategy
+	}
+	return ""
+}
+
 // SessionEnd deletes a session at an operator's request.
 type SessionEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4601,7 +4706,7 @@ type SessionEnd struct {
 
 func (x *SessionEnd) Reset() {
 	*x = SessionEnd{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4613,7 +4718,7 @@ func (x *SessionEnd) String() string {
 func (*SessionEnd) ProtoMessage() {}
 
 func (x *SessionEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4626,7 +4731,7 @@ func (x *SessionEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnd.ProtoReflect.Descriptor instead.
 func (*SessionEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SessionEnd) GetClient() string {
@@ -4662,7 +4767,7 @@ type SessionPut struct {
 
 func (x *SessionPut) Reset() {
 	*x = SessionPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4674,7 +4779,7 @@ func (x *SessionPut) String() string {
 func (*SessionPut) ProtoMessage() {}
 
 func (x *SessionPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4687,7 +4792,7 @@ func (x *SessionPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPut.ProtoReflect.Descriptor instead.
 func (*SessionPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SessionPut) GetClient() string {
@@ -4780,7 +4885,7 @@ type Deposit struct {
 
 func (x *Deposit) Reset() {
 	*x = Deposit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4792,7 +4897,7 @@ func (x *Deposit) String() string {
 func (*Deposit) ProtoMessage() {}
 
 func (x *Deposit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4805,7 +4910,7 @@ func (x *Deposit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deposit.ProtoReflect.Descriptor instead.
 func (*Deposit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Deposit) GetTopic() string {
@@ -4893,7 +4998,7 @@ type ApiTokenPut struct {
 
 func (x *ApiTokenPut) Reset() {
 	*x = ApiTokenPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4905,7 +5010,7 @@ func (x *ApiTokenPut) String() string {
 func (*ApiTokenPut) ProtoMessage() {}
 
 func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4918,7 +5023,7 @@ func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenPut.ProtoReflect.Descriptor instead.
 func (*ApiTokenPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ApiTokenPut) GetId() string {
@@ -4972,7 +5077,7 @@ type ApiTokenRemove struct {
 
 func (x *ApiTokenRemove) Reset() {
 	*x = ApiTokenRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4984,7 +5089,7 @@ func (x *ApiTokenRemove) String() string {
 func (*ApiTokenRemove) ProtoMessage() {}
 
 func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4997,7 +5102,7 @@ func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenRemove.ProtoReflect.Descriptor instead.
 func (*ApiTokenRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ApiTokenRemove) GetId() string {
@@ -5022,7 +5127,7 @@ type Login struct {
 
 func (x *Login) Reset() {
 	*x = Login{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5034,7 +5139,7 @@ func (x *Login) String() string {
 func (*Login) ProtoMessage() {}
 
 func (x *Login) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5047,7 +5152,7 @@ func (x *Login) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Login.ProtoReflect.Descriptor instead.
 func (*Login) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Login) GetVia() string {
@@ -5103,7 +5208,7 @@ type LoginRenew struct {
 
 func (x *LoginRenew) Reset() {
 	*x = LoginRenew{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5115,7 +5220,7 @@ func (x *LoginRenew) String() string {
 func (*LoginRenew) ProtoMessage() {}
 
 func (x *LoginRenew) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5128,7 +5233,7 @@ func (x *LoginRenew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRenew.ProtoReflect.Descriptor instead.
 func (*LoginRenew) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LoginRenew) GetId() string {
@@ -5161,7 +5266,7 @@ type AdminPublish struct {
 
 func (x *AdminPublish) Reset() {
 	*x = AdminPublish{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5173,7 +5278,7 @@ func (x *AdminPublish) String() string {
 func (*AdminPublish) ProtoMessage() {}
 
 func (x *AdminPublish) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5186,7 +5291,7 @@ func (x *AdminPublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminPublish.ProtoReflect.Descriptor instead.
 func (*AdminPublish) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AdminPublish) GetTopic() string {
@@ -5263,7 +5368,7 @@ type ConnectorPut struct {
 
 func (x *ConnectorPut) Reset() {
 	*x = ConnectorPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +5380,7 @@ func (x *ConnectorPut) String() string {
 func (*ConnectorPut) ProtoMessage() {}
 
 func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +5393,7 @@ func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorPut.ProtoReflect.Descriptor instead.
 func (*ConnectorPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ConnectorPut) GetName() string {
@@ -5370,7 +5475,7 @@ type ConnectorRemove struct {
 
 func (x *ConnectorRemove) Reset() {
 	*x = ConnectorRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5382,7 +5487,7 @@ func (x *ConnectorRemove) String() string {
 func (*ConnectorRemove) ProtoMessage() {}
 
 func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5395,7 +5500,7 @@ func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorRemove.ProtoReflect.Descriptor instead.
 func (*ConnectorRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ConnectorRemove) GetName() string {
@@ -5426,7 +5531,7 @@ type ConnectorNote struct {
 
 func (x *ConnectorNote) Reset() {
 	*x = ConnectorNote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5438,7 +5543,7 @@ func (x *ConnectorNote) String() string {
 func (*ConnectorNote) ProtoMessage() {}
 
 func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5451,7 +5556,7 @@ func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorNote.ProtoReflect.Descriptor instead.
 func (*ConnectorNote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ConnectorNote) GetName() string {
@@ -5537,7 +5642,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5549,7 +5654,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5562,7 +5667,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Settlement) GetEpoch() uint64 {
@@ -5625,7 +5730,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5637,7 +5742,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5650,7 +5755,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Rejection) GetAt() uint64 {
@@ -5680,7 +5785,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5692,7 +5797,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5705,7 +5810,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Retry) GetAt() uint64 {
@@ -5743,7 +5848,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5755,7 +5860,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5768,7 +5873,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Remote) GetCluster() string {
@@ -5815,7 +5920,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5827,7 +5932,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5840,7 +5945,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Trim) GetReason() uint32 {
@@ -5883,7 +5988,7 @@ type SessionTrim struct {
 
 func (x *SessionTrim) Reset() {
 	*x = SessionTrim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5895,7 +6000,7 @@ func (x *SessionTrim) String() string {
 func (*SessionTrim) ProtoMessage() {}
 
 func (x *SessionTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5908,7 +6013,7 @@ func (x *SessionTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionTrim.ProtoReflect.Descriptor instead.
 func (*SessionTrim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SessionTrim) GetClient() string {
@@ -5951,7 +6056,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5963,7 +6068,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5976,7 +6081,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Message) GetTopic() string {
@@ -6074,6 +6179,7 @@ type Session struct {
 	Zero          []*Span            `protobuf:"bytes,18,rep,name=zero,proto3" json:"zero,omitempty"`
 	Deposits      uint32             `protobuf:"varint,19,opt,name=deposits,proto3" json:"deposits,omitempty"` // the number of messages that SessionPut imported
 	Left          uint64             `protobuf:"varint,20,opt,name=left,proto3" json:"left,omitempty"`         // log index at which the last connection ended, 0 if none has
+	Window        uint32             `protobuf:"varint,21,opt,name=window,proto3" json:"window,omitempty"`     // Claim.window of the last connection
 	Receipts      *ReceiptConnection `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6081,7 +6187,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6093,7 +6199,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6106,7 +6212,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Session) GetClient() string {
@@ -6249,6 +6355,13 @@ func (x *Session) GetLeft() uint64 {
 	return 0
 }
 
+func (x *Session) GetWindow() uint32 {
+	if x != nil {
+		return x.Window
+	}
+	return 0
+}
+
 func (x *Session) GetReceipts() *ReceiptConnection {
 	if x != nil {
 		return x.Receipts
@@ -6275,7 +6388,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6287,7 +6400,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6300,7 +6413,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Former) GetClient() string {
@@ -6370,7 +6483,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6382,7 +6495,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6395,7 +6508,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Span) GetFrom() uint64 {
@@ -6419,7 +6532,9 @@ type SessionSubscription struct {
 	Since        uint64                 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"` // position from which it is active
 	Replay       *Replay                `protobuf:"bytes,4,opt,name=replay,proto3" json:"replay,omitempty"`
 	// For a QoS 0 subscription: messages are queued while the client is offline (setting queue.qos0).
-	Waits    bool      `protobuf:"varint,5,opt,name=waits,proto3" json:"waits,omitempty"`
+	Waits bool `protobuf:"varint,5,opt,name=waits,proto3" json:"waits,omitempty"`
+	// For a shared subscription: the client has unsubscribed, and has yet to acknowledge messages that it was given.
+	Leaving  bool      `protobuf:"varint,6,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	Playback *Playback `protobuf:"bytes,130,opt,name=playback,proto3" json:"playback,omitempty"`
 	// For receipts: the position from which it has had its options, if since was set later.
 	Began         uint64 `protobuf:"varint,170,opt,name=began,proto3" json:"began,omitempty"`
@@ -6429,7 +6544,7 @@ type SessionSubscription struct {
 
 func (x *SessionSubscription) Reset() {
 	*x = SessionSubscription{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6556,7 @@ func (x *SessionSubscription) String() string {
 func (*SessionSubscription) ProtoMessage() {}
 
 func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6569,7 @@ func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSubscription.ProtoReflect.Descriptor instead.
 func (*SessionSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SessionSubscription) GetSubscription() *Subscription {
@@ -6492,6 +6607,13 @@ func (x *SessionSubscription) GetWaits() bool {
 	return false
 }
 
+func (x *SessionSubscription) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
+}
+
 func (x *SessionSubscription) GetPlayback() *Playback {
 	if x != nil {
 		return x.Playback
@@ -6519,7 +6641,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6531,7 +6653,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6544,7 +6666,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Replay) GetAt() uint64 {
@@ -6587,7 +6709,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6599,7 +6721,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6612,7 +6734,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *User) GetName() string {
@@ -6725,7 +6847,7 @@ type Password struct {
 
 func (x *Password) Reset() {
 	*x = Password{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6737,7 +6859,7 @@ func (x *Password) String() string {
 func (*Password) ProtoMessage() {}
 
 func (x *Password) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6750,7 +6872,7 @@ func (x *Password) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Password.ProtoReflect.Descriptor instead.
 func (*Password) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Password) GetHash() string {
@@ -6795,7 +6917,7 @@ type Ban struct {
 
 func (x *Ban) Reset() {
 	*x = Ban{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6807,7 +6929,7 @@ func (x *Ban) String() string {
 func (*Ban) ProtoMessage() {}
 
 func (x *Ban) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6820,7 +6942,7 @@ func (x *Ban) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ban.ProtoReflect.Descriptor instead.
 func (*Ban) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Ban) GetKind() string {
@@ -6881,7 +7003,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6893,7 +7015,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6906,7 +7028,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Audit) GetPos() uint64 {
@@ -6964,7 +7086,7 @@ type AclVersion struct {
 
 func (x *AclVersion) Reset() {
 	*x = AclVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6976,7 +7098,7 @@ func (x *AclVersion) String() string {
 func (*AclVersion) ProtoMessage() {}
 
 func (x *AclVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6989,7 +7111,7 @@ func (x *AclVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclVersion.ProtoReflect.Descriptor instead.
 func (*AclVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *AclVersion) GetVersion() uint64 {
@@ -7031,7 +7153,7 @@ type AclChange struct {
 
 func (x *AclChange) Reset() {
 	*x = AclChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7043,7 +7165,7 @@ func (x *AclChange) String() string {
 func (*AclChange) ProtoMessage() {}
 
 func (x *AclChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7056,7 +7178,7 @@ func (x *AclChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclChange.ProtoReflect.Descriptor instead.
 func (*AclChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *AclChange) GetSubject() string {
@@ -7090,7 +7212,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7102,7 +7224,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7115,7 +7237,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Acl) GetSubject() string {
@@ -7147,7 +7269,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7159,7 +7281,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7172,7 +7294,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Token) GetId() string {
@@ -7239,7 +7361,7 @@ type ApiToken struct {
 
 func (x *ApiToken) Reset() {
 	*x = ApiToken{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7251,7 +7373,7 @@ func (x *ApiToken) String() string {
 func (*ApiToken) ProtoMessage() {}
 
 func (x *ApiToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7264,7 +7386,7 @@ func (x *ApiToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiToken.ProtoReflect.Descriptor instead.
 func (*ApiToken) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ApiToken) GetId() string {
@@ -7335,7 +7457,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7347,7 +7469,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7360,7 +7482,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Member) GetNode() string {
@@ -7456,7 +7578,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7468,7 +7590,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7481,7 +7603,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Cert) GetSerial() string {
@@ -7552,7 +7674,7 @@ type NameRevocation struct {
 
 func (x *NameRevocation) Reset() {
 	*x = NameRevocation{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7564,7 +7686,7 @@ func (x *NameRevocation) String() string {
 func (*NameRevocation) ProtoMessage() {}
 
 func (x *NameRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7577,7 +7699,7 @@ func (x *NameRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameRevocation.ProtoReflect.Descriptor instead.
 func (*NameRevocation) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *NameRevocation) GetAt() int64 {
@@ -7610,7 +7732,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7622,7 +7744,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7635,7 +7757,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Connector) GetPut() *ConnectorPut {
@@ -7697,7 +7819,7 @@ type FormerSpec struct {
 
 func (x *FormerSpec) Reset() {
 	*x = FormerSpec{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7709,7 +7831,7 @@ func (x *FormerSpec) String() string {
 func (*FormerSpec) ProtoMessage() {}
 
 func (x *FormerSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7722,7 +7844,7 @@ func (x *FormerSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerSpec.ProtoReflect.Descriptor instead.
 func (*FormerSpec) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FormerSpec) GetSpec() []byte {
@@ -7766,7 +7888,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7778,7 +7900,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7791,7 +7913,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Ledger) GetFrom() uint64 {
@@ -7914,7 +8036,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\"@\n" +
 	"\bNodeDown\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xe8\x17\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xa3\x18\n" +
 	"\x04Item\x125\n" +
 	"\apublish\x18\x01 \x01(\v2\x19.mqcluster.log.v1.PublishH\x00R\apublish\x12/\n" +
 	"\x05claim\x18\x02 \x01(\v2\x17.mqcluster.log.v1.ClaimH\x00R\x05claim\x125\n" +
@@ -7963,7 +8085,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vcert_revoke\x185 \x01(\v2\x1c.mqcluster.log.v1.CertRevokeH\x00R\n" +
 	"certRevoke\x12/\n" +
 	"\x05apply\x186 \x01(\v2\x17.mqcluster.log.v1.ApplyH\x00R\x05apply\x122\n" +
-	"\x06resume\x187 \x01(\v2\x18.mqcluster.log.v1.ResumeH\x00R\x06resume\x12?\n" +
+	"\x06resume\x187 \x01(\v2\x18.mqcluster.log.v1.ResumeH\x00R\x06resume\x129\n" +
+	"\tshare_put\x18< \x01(\v2\x1a.mqcluster.log.v1.SharePutH\x00R\bsharePut\x12?\n" +
 	"\vhistory_put\x18d \x01(\v2\x1c.mqcluster.log.v1.HistoryPutH\x00R\n" +
 	"historyPut\x12H\n" +
 	"\x0ehistory_remove\x18e \x01(\v2\x1f.mqcluster.log.v1.HistoryRemoveH\x00R\rhistoryRemove\x12B\n" +
@@ -8015,7 +8138,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x02ou\x18\x03 \x01(\tR\x02ou\x12\x10\n" +
 	"\x03dns\x18\x04 \x01(\tR\x03dns\x12\x14\n" +
 	"\x05roles\x18\x05 \x03(\tR\x05roles\x12,\n" +
-	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xc5\x02\n" +
+	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xdd\x02\n" +
 	"\x05Claim\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1f\n" +
@@ -8028,8 +8151,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06former\x18\b \x01(\x04H\x00R\x06former\x88\x01\x01\x12/\n" +
 	"\x05ended\x18\t \x01(\v2\x19.mqcluster.log.v1.ReleaseR\x05ended\x12\x1c\n" +
 	"\tconnector\x18\n" +
-	" \x01(\x04R\tconnectorB\t\n" +
-	"\a_former\"\xfa\x03\n" +
+	" \x01(\x04R\tconnector\x12\x16\n" +
+	"\x06window\x18\v \x01(\rR\x06windowB\t\n" +
+	"\a_former\"\x92\x04\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -8039,7 +8163,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\binflight\x18\x06 \x03(\v2\x1a.mqcluster.log.v1.InflightR\binflight\x12\x14\n" +
 	"\x05grace\x18\a \x01(\rR\x05grace\x126\n" +
 	"\breplayed\x18\b \x03(\v2\x1a.mqcluster.log.v1.ReplayedR\breplayed\x12\x18\n" +
-	"\aexpired\x18\t \x03(\x04R\aexpired\x12A\n" +
+	"\aexpired\x18\t \x03(\x04R\aexpired\x12\x16\n" +
+	"\x06unsent\x18\n" +
+	" \x03(\x04R\x06unsent\x12A\n" +
 	"\tplaybacks\x18\x82\x01 \x03(\v2\".mqcluster.log.v1.PlaybackProgressR\tplaybacks\x12\x17\n" +
 	"\x06reason\x18\x96\x01 \x01(\rR\x06reason\x12\x17\n" +
 	"\x06detail\x18\x97\x01 \x01(\tR\x06detail\x12\x1a\n" +
@@ -8067,13 +8193,15 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\afilters\x18\x03 \x03(\tR\afilters\"h\n" +
 	"\bProgress\x12=\n" +
 	"\bsessions\x18\x01 \x03(\v2!.mqcluster.log.v1.SessionProgressR\bsessions\x12\x1d\n" +
-	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xde\x02\n" +
+	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\x9a\x03\n" +
 	"\x0fSessionProgress\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06cursor\x18\x03 \x01(\x04R\x06cursor\x126\n" +
 	"\breplayed\x18\x04 \x03(\v2\x1a.mqcluster.log.v1.ReplayedR\breplayed\x12\x18\n" +
-	"\aexpired\x18\x05 \x03(\x04R\aexpired\x12A\n" +
+	"\aexpired\x18\x05 \x03(\x04R\aexpired\x12\"\n" +
+	"\facknowledged\x18\x06 \x03(\x04R\facknowledged\x12\x16\n" +
+	"\x06window\x18\a \x01(\rR\x06window\x12A\n" +
 	"\tplaybacks\x18\x82\x01 \x03(\v2\".mqcluster.log.v1.PlaybackProgressR\tplaybacks\x12<\n" +
 	"\breceipts\x18\xaa\x01 \x01(\v2\x1f.mqcluster.log.v1.ReceiptReportR\breceipts\x122\n" +
 	"\x04note\x18\xab\x01 \x01(\v2\x1d.mqcluster.log.v1.ReceiptNoteR\x04note\"\\\n" +
@@ -8265,7 +8393,10 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"SettingPut\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"$\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\":\n" +
+	"\bSharePut\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bstrategy\x18\x02 \x01(\tR\bstrategy\"$\n" +
 	"\n" +
 	"SessionEnd\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\"\xe8\x02\n" +
@@ -8401,7 +8532,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"expires_at\x18\b \x01(\x03R\texpiresAt\x12\x18\n" +
 	"\afilters\x18\t \x03(\x04R\afilters\x12\x18\n" +
 	"\areceipt\x18\n" +
-	" \x01(\x04R\areceipt\"\xcd\x05\n" +
+	" \x01(\x04R\areceipt\"\xe5\x05\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -8424,7 +8555,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05since\x18\x11 \x01(\x03R\x05since\x12*\n" +
 	"\x04zero\x18\x12 \x03(\v2\x16.mqcluster.log.v1.SpanR\x04zero\x12\x1a\n" +
 	"\bdeposits\x18\x13 \x01(\rR\bdeposits\x12\x12\n" +
-	"\x04left\x18\x14 \x01(\x04R\x04left\x12@\n" +
+	"\x04left\x18\x14 \x01(\x04R\x04left\x12\x16\n" +
+	"\x06window\x18\x15 \x01(\rR\x06window\x12@\n" +
 	"\breceipts\x18\xaa\x01 \x01(\v2#.mqcluster.log.v1.ReceiptConnectionR\breceipts\"\xe5\x01\n" +
 	"\x06Former\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
@@ -8437,13 +8569,14 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\bforgiven\x18\b \x01(\bR\bforgiven\"*\n" +
 	"\x04Span\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xa4\x02\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xbe\x02\n" +
 	"\x13SessionSubscription\x12B\n" +
 	"\fsubscription\x18\x01 \x01(\v2\x1e.mqcluster.log.v1.SubscriptionR\fsubscription\x12\x1b\n" +
 	"\tfilter_id\x18\x02 \x01(\x04R\bfilterId\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\x04R\x05since\x120\n" +
 	"\x06replay\x18\x04 \x01(\v2\x18.mqcluster.log.v1.ReplayR\x06replay\x12\x14\n" +
-	"\x05waits\x18\x05 \x01(\bR\x05waits\x127\n" +
+	"\x05waits\x18\x05 \x01(\bR\x05waits\x12\x18\n" +
+	"\aleaving\x18\x06 \x01(\bR\aleaving\x127\n" +
 	"\bplayback\x18\x82\x01 \x01(\v2\x1a.mqcluster.log.v1.PlaybackR\bplayback\x12\x15\n" +
 	"\x05began\x18\xaa\x01 \x01(\x04R\x05began\".\n" +
 	"\x06Replay\x12\x0e\n" +
@@ -8596,7 +8729,7 @@ func file_fsm_logpb_log_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_log_proto_rawDescData
 }
 
-var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 91)
+var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: mqcluster.log.v1.Entry
 	(*Pack)(nil),                // 1: mqcluster.log.v1.Pack
@@ -8649,62 +8782,63 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*CertRevoke)(nil),          // 48: mqcluster.log.v1.CertRevoke
 	(*Resume)(nil),              // 49: mqcluster.log.v1.Resume
 	(*SettingPut)(nil),          // 50: mqcluster.log.v1.SettingPut
-	(*SessionEnd)(nil),          // 51: mqcluster.log.v1.SessionEnd
-	(*SessionPut)(nil),          // 52: mqcluster.log.v1.SessionPut
-	(*Deposit)(nil),             // 53: mqcluster.log.v1.Deposit
-	(*ApiTokenPut)(nil),         // 54: mqcluster.log.v1.ApiTokenPut
-	(*ApiTokenRemove)(nil),      // 55: mqcluster.log.v1.ApiTokenRemove
-	(*Login)(nil),               // 56: mqcluster.log.v1.Login
-	(*LoginRenew)(nil),          // 57: mqcluster.log.v1.LoginRenew
-	(*AdminPublish)(nil),        // 58: mqcluster.log.v1.AdminPublish
-	(*ConnectorPut)(nil),        // 59: mqcluster.log.v1.ConnectorPut
-	(*ConnectorRemove)(nil),     // 60: mqcluster.log.v1.ConnectorRemove
-	(*ConnectorNote)(nil),       // 61: mqcluster.log.v1.ConnectorNote
-	(*Settlement)(nil),          // 62: mqcluster.log.v1.Settlement
-	(*Rejection)(nil),           // 63: mqcluster.log.v1.Rejection
-	(*Retry)(nil),               // 64: mqcluster.log.v1.Retry
-	(*Remote)(nil),              // 65: mqcluster.log.v1.Remote
-	(*Trim)(nil),                // 66: mqcluster.log.v1.Trim
-	(*SessionTrim)(nil),         // 67: mqcluster.log.v1.SessionTrim
-	(*Message)(nil),             // 68: mqcluster.log.v1.Message
-	(*Session)(nil),             // 69: mqcluster.log.v1.Session
-	(*Former)(nil),              // 70: mqcluster.log.v1.Former
-	(*Span)(nil),                // 71: mqcluster.log.v1.Span
-	(*SessionSubscription)(nil), // 72: mqcluster.log.v1.SessionSubscription
-	(*Replay)(nil),              // 73: mqcluster.log.v1.Replay
-	(*User)(nil),                // 74: mqcluster.log.v1.User
-	(*Password)(nil),            // 75: mqcluster.log.v1.Password
-	(*Ban)(nil),                 // 76: mqcluster.log.v1.Ban
-	(*Audit)(nil),               // 77: mqcluster.log.v1.Audit
-	(*AclVersion)(nil),          // 78: mqcluster.log.v1.AclVersion
-	(*AclChange)(nil),           // 79: mqcluster.log.v1.AclChange
-	(*Acl)(nil),                 // 80: mqcluster.log.v1.Acl
-	(*Token)(nil),               // 81: mqcluster.log.v1.Token
-	(*ApiToken)(nil),            // 82: mqcluster.log.v1.ApiToken
-	(*Member)(nil),              // 83: mqcluster.log.v1.Member
-	(*Cert)(nil),                // 84: mqcluster.log.v1.Cert
-	(*NameRevocation)(nil),      // 85: mqcluster.log.v1.NameRevocation
-	(*Connector)(nil),           // 86: mqcluster.log.v1.Connector
-	(*FormerSpec)(nil),          // 87: mqcluster.log.v1.FormerSpec
-	(*Ledger)(nil),              // 88: mqcluster.log.v1.Ledger
-	nil,                         // 89: mqcluster.log.v1.AuditPut.ArgsEntry
-	nil,                         // 90: mqcluster.log.v1.Audit.ArgsEntry
-	(*HistoryPut)(nil),          // 91: mqcluster.log.v1.HistoryPut
-	(*HistoryRemove)(nil),       // 92: mqcluster.log.v1.HistoryRemove
-	(*HistorySeal)(nil),         // 93: mqcluster.log.v1.HistorySeal
-	(*HistoryTrim)(nil),         // 94: mqcluster.log.v1.HistoryTrim
-	(*HistoryGap)(nil),          // 95: mqcluster.log.v1.HistoryGap
-	(*DeviceForget)(nil),        // 96: mqcluster.log.v1.DeviceForget
-	(*AlarmPut)(nil),            // 97: mqcluster.log.v1.AlarmPut
-	(*AlarmAck)(nil),            // 98: mqcluster.log.v1.AlarmAck
-	(*AlarmNotified)(nil),       // 99: mqcluster.log.v1.AlarmNotified
-	(*PlaybackProgress)(nil),    // 100: mqcluster.log.v1.PlaybackProgress
-	(*ReceiptReport)(nil),       // 101: mqcluster.log.v1.ReceiptReport
-	(*Playback)(nil),            // 102: mqcluster.log.v1.Playback
-	(*ReceiptNote)(nil),         // 103: mqcluster.log.v1.ReceiptNote
-	(*Alarm)(nil),               // 104: mqcluster.log.v1.Alarm
-	(*Backfill)(nil),            // 105: mqcluster.log.v1.Backfill
-	(*ReceiptConnection)(nil),   // 106: mqcluster.log.v1.ReceiptConnection
+	(*SharePut)(nil),            // 51: mqcluster.log.v1.SharePut
+	(*SessionEnd)(nil),          // 52: mqcluster.log.v1.SessionEnd
+	(*SessionPut)(nil),          // 53: mqcluster.log.v1.SessionPut
+	(*Deposit)(nil),             // 54: mqcluster.log.v1.Deposit
+	(*ApiTokenPut)(nil),         // 55: mqcluster.log.v1.ApiTokenPut
+	(*ApiTokenRemove)(nil),      // 56: mqcluster.log.v1.ApiTokenRemove
+	(*Login)(nil),               // 57: mqcluster.log.v1.Login
+	(*LoginRenew)(nil),          // 58: mqcluster.log.v1.LoginRenew
+	(*AdminPublish)(nil),        // 59: mqcluster.log.v1.AdminPublish
+	(*ConnectorPut)(nil),        // 60: mqcluster.log.v1.ConnectorPut
+	(*ConnectorRemove)(nil),     // 61: mqcluster.log.v1.ConnectorRemove
+	(*ConnectorNote)(nil),       // 62: mqcluster.log.v1.ConnectorNote
+	(*Settlement)(nil),          // 63: mqcluster.log.v1.Settlement
+	(*Rejection)(nil),           // 64: mqcluster.log.v1.Rejection
+	(*Retry)(nil),               // 65: mqcluster.log.v1.Retry
+	(*Remote)(nil),              // 66: mqcluster.log.v1.Remote
+	(*Trim)(nil),                // 67: mqcluster.log.v1.Trim
+	(*SessionTrim)(nil),         // 68: mqcluster.log.v1.SessionTrim
+	(*Message)(nil),             // 69: mqcluster.log.v1.Message
+	(*Session)(nil),             // 70: mqcluster.log.v1.Session
+	(*Former)(nil),              // 71: mqcluster.log.v1.Former
+	(*Span)(nil),                // 72: mqcluster.log.v1.Span
+	(*SessionSubscription)(nil), // 73: mqcluster.log.v1.SessionSubscription
+	(*Replay)(nil),              // 74: mqcluster.log.v1.Replay
+	(*User)(nil),                // 75: mqcluster.log.v1.User
+	(*Password)(nil),            // 76: mqcluster.log.v1.Password
+	(*Ban)(nil),                 // 77: mqcluster.log.v1.Ban
+	(*Audit)(nil),               // 78: mqcluster.log.v1.Audit
+	(*AclVersion)(nil),          // 79: mqcluster.log.v1.AclVersion
+	(*AclChange)(nil),           // 80: mqcluster.log.v1.AclChange
+	(*Acl)(nil),                 // 81: mqcluster.log.v1.Acl
+	(*Token)(nil),               // 82: mqcluster.log.v1.Token
+	(*ApiToken)(nil),            // 83: mqcluster.log.v1.ApiToken
+	(*Member)(nil),              // 84: mqcluster.log.v1.Member
+	(*Cert)(nil),                // 85: mqcluster.log.v1.Cert
+	(*NameRevocation)(nil),      // 86: mqcluster.log.v1.NameRevocation
+	(*Connector)(nil),           // 87: mqcluster.log.v1.Connector
+	(*FormerSpec)(nil),          // 88: mqcluster.log.v1.FormerSpec
+	(*Ledger)(nil),              // 89: mqcluster.log.v1.Ledger
+	nil,                         // 90: mqcluster.log.v1.AuditPut.ArgsEntry
+	nil,                         // 91: mqcluster.log.v1.Audit.ArgsEntry
+	(*HistoryPut)(nil),          // 92: mqcluster.log.v1.HistoryPut
+	(*HistoryRemove)(nil),       // 93: mqcluster.log.v1.HistoryRemove
+	(*HistorySeal)(nil),         // 94: mqcluster.log.v1.HistorySeal
+	(*HistoryTrim)(nil),         // 95: mqcluster.log.v1.HistoryTrim
+	(*HistoryGap)(nil),          // 96: mqcluster.log.v1.HistoryGap
+	(*DeviceForget)(nil),        // 97: mqcluster.log.v1.DeviceForget
+	(*AlarmPut)(nil),            // 98: mqcluster.log.v1.AlarmPut
+	(*AlarmAck)(nil),            // 99: mqcluster.log.v1.AlarmAck
+	(*AlarmNotified)(nil),       // 100: mqcluster.log.v1.AlarmNotified
+	(*PlaybackProgress)(nil),    // 101: mqcluster.log.v1.PlaybackProgress
+	(*ReceiptReport)(nil),       // 102: mqcluster.log.v1.ReceiptReport
+	(*Playback)(nil),            // 103: mqcluster.log.v1.Playback
+	(*ReceiptNote)(nil),         // 104: mqcluster.log.v1.ReceiptNote
+	(*Alarm)(nil),               // 105: mqcluster.log.v1.Alarm
+	(*Backfill)(nil),            // 106: mqcluster.log.v1.Backfill
+	(*ReceiptConnection)(nil),   // 107: mqcluster.log.v1.ReceiptConnection
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	1,   // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -8730,111 +8864,112 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	46,  // 20: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
 	47,  // 21: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
 	50,  // 22: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
-	51,  // 23: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
-	66,  // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
-	52,  // 25: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
+	52,  // 23: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
+	67,  // 24: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
+	53,  // 25: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
 	39,  // 26: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
 	40,  // 27: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
 	38,  // 28: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
 	31,  // 29: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
 	41,  // 30: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
-	54,  // 31: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
-	55,  // 32: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
-	58,  // 33: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
-	59,  // 34: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
-	60,  // 35: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
-	61,  // 36: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
+	55,  // 31: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
+	56,  // 32: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
+	59,  // 33: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
+	60,  // 34: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
+	61,  // 35: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
+	62,  // 36: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
 	24,  // 37: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
 	26,  // 38: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
 	48,  // 39: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
 	32,  // 40: mqcluster.log.v1.Item.apply:type_name -> mqcluster.log.v1.Apply
 	49,  // 41: mqcluster.log.v1.Item.resume:type_name -> mqcluster.log.v1.Resume
-	91,  // 42: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
-	92,  // 43: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
-	93,  // 44: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
-	94,  // 45: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
-	95,  // 46: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
-	96,  // 47: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
-	97,  // 48: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
-	98,  // 49: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
-	99,  // 50: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
-	57,  // 51: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
-	37,  // 52: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
-	6,   // 53: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
-	9,   // 54: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
-	29,  // 55: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
-	8,   // 56: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
-	11,  // 57: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	12,  // 58: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	18,  // 59: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	100, // 60: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	101, // 61: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	102, // 62: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
-	13,  // 63: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	17,  // 64: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	18,  // 65: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	100, // 66: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	101, // 67: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	103, // 68: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
-	21,  // 69: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	68,  // 70: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	23,  // 71: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	25,  // 72: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
-	29,  // 73: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
-	29,  // 74: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	30,  // 75: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	36,  // 76: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
-	35,  // 77: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
-	34,  // 78: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
-	35,  // 79: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
-	5,   // 80: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
-	37,  // 81: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	89,  // 82: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
-	27,  // 83: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	104, // 84: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
-	13,  // 85: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	53,  // 86: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	53,  // 87: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	56,  // 88: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
-	13,  // 89: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	65,  // 90: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	58,  // 91: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	62,  // 92: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
-	64,  // 93: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
-	63,  // 94: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
-	105, // 95: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
-	58,  // 96: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
-	53,  // 97: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
-	67,  // 98: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	8,   // 99: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	72,  // 100: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	12,  // 101: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	71,  // 102: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	106, // 103: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
-	8,   // 104: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	13,  // 105: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	73,  // 106: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	102, // 107: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
-	23,  // 108: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	25,  // 109: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	75,  // 110: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
-	37,  // 111: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	90,  // 112: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
-	79,  // 113: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	29,  // 114: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	29,  // 115: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	29,  // 116: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	27,  // 117: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	56,  // 118: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
-	59,  // 119: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	65,  // 120: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	87,  // 121: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
-	105, // 122: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
-	123, // [123:123] is the sub-list for method output_type
-	123, // [123:123] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	51,  // 42: mqcluster.log.v1.Item.share_put:type_name -> mqcluster.log.v1.SharePut
+	92,  // 43: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
+	93,  // 44: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
+	94,  // 45: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
+	95,  // 46: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
+	96,  // 47: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
+	97,  // 48: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
+	98,  // 49: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
+	99,  // 50: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
+	100, // 51: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
+	58,  // 52: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
+	37,  // 53: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
+	6,   // 54: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
+	9,   // 55: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
+	29,  // 56: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
+	8,   // 57: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
+	11,  // 58: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
+	12,  // 59: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	18,  // 60: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	101, // 61: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	102, // 62: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	103, // 63: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
+	13,  // 64: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	17,  // 65: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	18,  // 66: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	101, // 67: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	102, // 68: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	104, // 69: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
+	21,  // 70: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	69,  // 71: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	23,  // 72: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	25,  // 73: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	29,  // 74: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	29,  // 75: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	30,  // 76: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	36,  // 77: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
+	35,  // 78: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
+	34,  // 79: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
+	35,  // 80: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
+	5,   // 81: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
+	37,  // 82: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	90,  // 83: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
+	27,  // 84: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	105, // 85: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
+	13,  // 86: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	54,  // 87: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	54,  // 88: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	57,  // 89: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
+	13,  // 90: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	66,  // 91: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	59,  // 92: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	63,  // 93: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
+	65,  // 94: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
+	64,  // 95: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
+	106, // 96: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
+	59,  // 97: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
+	54,  // 98: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
+	68,  // 99: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	8,   // 100: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	73,  // 101: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	12,  // 102: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	72,  // 103: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	107, // 104: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
+	8,   // 105: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	13,  // 106: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	74,  // 107: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	103, // 108: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
+	23,  // 109: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	25,  // 110: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	76,  // 111: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	37,  // 112: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	91,  // 113: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
+	80,  // 114: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	29,  // 115: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	29,  // 116: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	29,  // 117: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	27,  // 118: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	57,  // 119: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
+	60,  // 120: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	66,  // 121: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	88,  // 122: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
+	106, // 123: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
+	124, // [124:124] is the sub-list for method output_type
+	124, // [124:124] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -8892,6 +9027,7 @@ func file_fsm_logpb_log_proto_init() {
 		(*Item_CertRevoke)(nil),
 		(*Item_Apply)(nil),
 		(*Item_Resume)(nil),
+		(*Item_SharePut)(nil),
 		(*Item_HistoryPut)(nil),
 		(*Item_HistoryRemove)(nil),
 		(*Item_HistorySeal)(nil),
@@ -8910,17 +9046,17 @@ func file_fsm_logpb_log_proto_init() {
 	file_fsm_logpb_log_proto_msgTypes[22].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[24].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[32].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[53].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[58].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[54].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[59].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[61].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[60].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[62].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_log_proto_rawDesc), len(file_fsm_logpb_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   91,
+			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

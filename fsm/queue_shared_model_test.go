@@ -1,0 +1,196 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"pgregory.net/rapid"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+)
+
+// poolModel drives a share group with random workers, and checks what they hold after every entry.
+type poolModel struct {
+	*pool
+	rt       *rapid.T
+	strategy ShareStrategy
+	changes  bool // the strategy changes on the way, so the order is not checked
+	online   map[string]bool
+	senders  map[string]uint64 // the publishers' epochs
+	keys     []string          // of each message, by its number
+	done     map[int]bool
+}
+
+var modelWorkers = []string{"m1", "m2", "m3", "m4"}
+
+func number(q Queued) int {
+	n, _ := strconv.Atoi(string(q.Message.Payload)) // The model publishes only numbers.
+	return n
+}
+
+func (m *poolModel) publishItem() *logpb.Item {
+	sender := rapid.SampledFrom([]string{"p1", "p2", "p3"}).Draw(m.rt, "sender")
+	topic := fmt.Sprint("job/", rapid.IntRange(0, 5).Draw(m.rt, "topic"))
+	payload := []byte(strconv.Itoa(len(m.keys)))
+	m.keys = append(m.keys, map[ShareStrategy]string{ShareTopic: topic, ShareClient: sender}[m.strategy])
+	return &logpb.Item{Kind: &logpb.Item_Publish{Publish: &logpb.Publish{
+		Client: sender, Epoch: m.senders[sender], Topic: topic, Payload: payload, Qos: 1,
+	}}}
+}
+
+// acknowledge returns a report in which a worker finishes some of its messages, not always the oldest.
+func (m *poolModel) acknowledge(worker string) *logpb.Item {
+	r, inOrder := &logpb.SessionProgress{Client: worker, Epoch: m.epochs[worker]}, true
+	for _, q := range m.held(worker) {
+		switch {
+		case !m.online[worker] || rapid.IntRange(0, 3).Draw(m.rt, "skip") == 0:
+			inOrder = false
+			continue
+		case inOrder:
+			r.Cursor = uint64(q.Pos)
+		default:
+			r.Acknowledged = append(r.Acknowledged, uint64(q.Pos))
+		}
+		m.markDone(number(q))
+	}
+	return &logpb.Item{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{Sessions: []*logpb.SessionProgress{r}}}}
+}
+
+func (m *poolModel) markDone(n int) {
+	if m.done[n] {
+		m.rt.Fatalf("message %d was done twice", n)
+	}
+	m.done[n] = true
+}
+
+// step applies one entry, in which publishes surround the command of a worker.
+func (m *poolModel) step() {
+	m.stamp += int64(rapid.SampledFrom([]int{0, 10, 3000}).Draw(m.rt, "ms"))
+	var items []*logpb.Item
+	publish := func() {
+		for range rapid.IntRange(0, 4).Draw(m.rt, "messages") {
+			items = append(items, m.publishItem())
+		}
+	}
+	publish()
+	w := rapid.SampledFrom(modelWorkers).Draw(m.rt, "worker")
+	switch action := rapid.IntRange(0, 9).Draw(m.rt, "action"); {
+	case !m.online[w] && action < 6:
+		m.online[w] = true
+		expiry := rapid.SampledFrom([]uint32{0, 5, session.Never}).Draw(m.rt, "expiry")
+		m.apply(m.pack("a", append(items, &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: w, Expiry: expiry, Window: m.window}}})...))
+		m.epochs[w], items = m.store.Session(w).Epoch, nil
+		fallthrough
+	case action == 0:
+		items = append(items, &logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: &logpb.Subscribe{
+			Client: w, Epoch: m.epochs[w], Subscriptions: []*logpb.Subscription{{Filter: jobs, Qos: 1}},
+		}}})
+	case action == 1:
+		items = append(items, &logpb.Item{Kind: &logpb.Item_Unsubscribe{Unsubscribe: &logpb.Unsubscribe{Client: w, Epoch: m.epochs[w], Filters: []string{jobs}}}})
+	case action <= 3:
+		m.online[w] = false
+		items = append(items, &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: w, Epoch: m.epochs[w]}}})
+	case action == 4 && m.changes:
+		items = append(items, sharePut("g", rapid.SampledFrom(ShareStrategies()).Draw(m.rt, "strategy")))
+	default:
+		items = append(items, m.acknowledge(w))
+	}
+	publish()
+	m.apply(m.pack("a", items...))
+	m.check()
+}
+
+// check requires that a worker holds a message only if all earlier ones of its key are done, or precede it in that
+// worker's queue. With ShareSpread it requires the window instead.
+func (m *poolModel) check() {
+	for _, w := range modelWorkers {
+		list := m.held(w)
+		if m.changes || !m.online[w] {
+			continue
+		}
+		if m.strategy == ShareSpread {
+			if len(list) > int(m.window) {
+				m.rt.Fatalf("%s holds %d messages", w, len(list))
+			}
+			continue
+		}
+		for i, q := range list {
+			for earlier := range number(q) {
+				precedes := slices.ContainsFunc(list[:i], func(o Queued) bool { return number(o) == earlier })
+				if m.keys[earlier] == m.keys[number(q)] && !m.done[earlier] && !precedes {
+					m.rt.Fatalf("%s has message %d, but %d of the same key is not done", w, number(q), earlier)
+				}
+			}
+		}
+	}
+}
+
+// drain connects all workers, and requires that they finish every message without further entries from the leader.
+func (m *poolModel) drain() {
+	m.goes(modelWorkers...)
+	m.join(append(slices.Clone(modelWorkers), "anchor")...)
+	for _, payloads := range m.finishAll(append(slices.Clone(modelWorkers), "anchor")...) {
+		for _, p := range payloads {
+			m.markDone(number(Queued{Message: &session.Message{Payload: []byte(p)}}))
+		}
+	}
+	if len(m.done) != len(m.keys) {
+		m.rt.Fatalf("%d of %d messages were done: %+v", len(m.done), len(m.keys), m.status())
+	}
+}
+
+// Under every strategy each message is done once and keys stay in order, and a node that is restarted on the way,
+// and groups the entries differently, has the same state.
+func TestShareGroupFollowsAModel(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		m := &poolModel{
+			rt: rt, strategy: rapid.SampledFrom(ShareStrategies()).Draw(rt, "strategy"), changes: rapid.IntRange(0, 3).Draw(rt, "changes") == 0,
+			online: map[string]bool{}, senders: map[string]uint64{}, done: map[int]bool{},
+		}
+		// The anchor is offline until the end, and keeps the group from ending.
+		m.pool = newPool(t, m.strategy, 1, rapid.SampledFrom([]uint32{1, 3, 20}).Draw(rt, "window"), "anchor")
+		m.goes("anchor")
+		for _, sender := range []string{"p1", "p2", "p3"} {
+			_, m.senders[sender] = m.connect("a", &logpb.Claim{Client: sender})
+		}
+		for range rapid.IntRange(10, 60).Draw(rt, "steps") {
+			m.step()
+		}
+		m.drain()
+
+		fs := vfs.NewMem()
+		other := m.openCollecting(fs)
+		for rest := m.logs; len(rest) > 0; {
+			n := rapid.IntRange(1, min(len(rest), 20)).Draw(rt, "batch")
+			other.ApplyBatch(rest[:n])
+			rest = rest[n:]
+			collectAll(t, other)
+			if rapid.Bool().Draw(rt, "restart") {
+				closeStore(t, other)
+				other = m.openCollecting(fs)
+			}
+		}
+		if got, want := digestOf(t, other), digestOf(t, m.store); !slices.Equal(got.Parts, want.Parts) || len(got.Faults) > 0 {
+			same(t, "after restarts", outlook(t, m.store), outlook(t, other))
+			rt.Fatalf("the digests differ; faults: %v", got.Faults)
+		}
+		collectAll(t, other)
+		tallied(t, other)
+		if messages, _, _ := other.Stored(); messages != 0 {
+			rt.Fatalf("%d messages are still stored", messages)
+		}
+		closeStore(t, other)
+		closeStore(t, m.store)
+	})
+}
+
+func closeStore(t testing.TB, s *Store) {
+	t.Helper()
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+}

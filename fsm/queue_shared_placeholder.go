@@ -1,0 +1,133 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+)
+
+// Messages that wait for a member of a share group are queued on a placeholder session. No client can claim it,
+// because its ID starts with NUL [MQTT-1.5.4-2], but limits, backups and comparisons treat it like any other.
+// After the NUL, the ID is one of these:
+//
+//	$share/NAME/FILTER              the group's main queue
+//	STRATEGY/N/$share/NAME/FILTER   partition N of a group whose strategy keeps messages in order
+//	a filter ID                     what a member had not acknowledged when its session or subscription ended
+
+// isPlaceholder reports whether s is not a client's session, but holds messages for a share group.
+func (s *sess) isPlaceholder() bool { return s.client != "" && s.client[0] == 0 }
+
+// mainPlaceholder returns the main queue of g, or nil.
+func (g *group) mainPlaceholder() *groupMember {
+	l := g.memberList()
+	for i := range l {
+		if s := l[i].sess; s.isPlaceholder() && s.client[1:] == g.text {
+			return &l[i]
+		}
+	}
+	return nil
+}
+
+// WaitsWith returns the IDs of the sessions that hold a client's queued messages, for a Trim or View.Queue: its
+// own, and the placeholder sessions of its share groups that have no member online. It does not block.
+func (s *Store) WaitsWith(client string) []string { return s.visible.Load().queueSessions(client) }
+
+// queueSessions implements Store.WaitsWith: it returns client and the placeholders of its offline share groups.
+func (t *visibleState) queueSessions(client string) []string {
+	return t.withPlaceholders(client, func(g *group) bool { return len(g.availableMembers()) == 0 })
+}
+
+// withPlaceholders returns client and the placeholders of those of its share groups that accept returns true for.
+func (t *visibleState) withPlaceholders(client string, accept func(*group) bool) []string {
+	names := []string{client}
+	found, ok := t.sessions.Load(client)
+	if !ok {
+		return names
+	}
+	for _, n := range found.(*sess).subList() {
+		if g := n.filter.group; g != nil && n.QoS > 0 && accept(g) {
+			for _, m := range g.memberList() {
+				if m.sess.isPlaceholder() {
+					names = append(names, m.sess.client)
+				}
+			}
+		}
+	}
+	return names
+}
+
+// eachOfflineMember calls f for the QoS 1 and 2 members of a share group, but only if all of them are offline.
+func (st *state) eachOfflineMember(text string, f func(client string, qos byte)) {
+	g := st.groups[text]
+	if g == nil || len(g.availableMembers()) > 0 {
+		return
+	}
+	for _, m := range g.memberList() {
+		if m.sub.QoS > 0 && m.takesMessages() {
+			f(m.sess.client, m.sub.QoS)
+		}
+	}
+}
+
+// availableMembers returns the members that are online and subscribe at QoS 1 or 2.
+func (g *group) availableMembers() []groupMember {
+	return slices.DeleteFunc(slices.Clone(g.memberList()), func(m groupMember) bool {
+		return m.sub.QoS == 0 || m.sub.leaving || m.sess.owner.Load() == nil
+	})
+}
+
+// newGroupQueue creates a queue of g for the messages after a position. prefix names a partition, or is empty for
+// the main queue.
+func (a *applier) newGroupQueue(g *group, prefix string, after session.Pos) groupMember {
+	rec := &logpb.Session{Client: "\x00" + prefix + g.text, Incarnation: uint64(after)}
+	return a.newPlaceholder(g, rec, a.getOrCreateFilter(g.text))
+}
+
+// newPlaceholder creates a placeholder session in g, which holds the messages on f after rec.Incarnation.
+func (a *applier) newPlaceholder(g *group, rec *logpb.Session, f *filter) groupMember {
+	rec.Since = a.now
+	s := a.newSession(rec)
+	a.putSession(s)
+	n := &sub{Subscription: session.Subscription{Filter: g.text, QoS: 2}, filter: f, since: session.Pos(rec.Incarnation)}
+	a.attachSub(s, n)
+	a.putSubscription(s, n)
+	return groupMember{s, n}
+}
+
+// moveToPlaceholder hands the backlog of a shared subscription that has ended to a new placeholder session of
+// its group. Messages that s has acknowledged, or has begun to receive at QoS 2, are marked as done.
+func (a *applier) moveToPlaceholder(s *sess, n *sub) {
+	from := max(s.cursorPos(), n.since)
+	if n.QoS == 0 || s.isPlaceholder() || session.Pos(n.filter.lastPos.Load()) <= from {
+		return
+	}
+	rec := &logpb.Session{Client: "\x00" + strconv.FormatUint(n.filter.id, 10), Incarnation: uint64(from)}
+	for p := range s.outbound {
+		if p > from && !p.Retained() {
+			rec.Inflight = append(rec.Inflight, &logpb.Inflight{Pos: uint64(p)})
+		}
+	}
+	for p := range s.ackedOutOfOrder() {
+		if s.outbound[p] == nil {
+			rec.Inflight = append(rec.Inflight, &logpb.Inflight{Pos: uint64(p)})
+		}
+	}
+	slices.SortFunc(rec.Inflight, func(x, y *logpb.Inflight) int { return cmp.Compare(int64(x.Pos-y.Pos), 0) })
+	a.newPlaceholder(n.filter.group, rec, n.filter)
+}
+
+// ackedOutOfOrder returns the positions after the cursor that the last disconnect record lists as acknowledged.
+func (s *sess) ackedOutOfOrder() (all map[session.Pos]struct{}) {
+	for _, f := range s.rec.Inflight {
+		if f.PacketId == 0 {
+			if all == nil {
+				all = map[session.Pos]struct{}{}
+			}
+			all[session.Pos(f.Pos)] = struct{}{}
+		}
+	}
+	return all
+}

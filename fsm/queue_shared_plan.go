@@ -1,0 +1,207 @@
+package fsm
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/mqcluster/mqcluster/mqtt/session"
+)
+
+// When a pool of workers restarts, the first to return would fill its window from the backlog, and a window is
+// often larger than that. So while members are offline and none has been online for restartPeriod (in ms of
+// cluster time), each holds at most restartWindow messages of the backlog.
+const (
+	restartPeriod = 5000
+	restartWindow = 4
+)
+
+// qos2ReturnTimeout is how long, in ms of cluster time, the partitions of an offline member wait for it to finish
+// its QoS 2 messages. Those cannot go to another member [MQTT-4.8.2-5], so later messages would overtake them.
+const qos2ReturnTimeout = 15_000
+
+// dispatchPlan sorts the members of a share group by their part in distributing messages. It is computed from the
+// replicated state alone, and must be discarded whenever that changes, or nodes would diverge after a restart.
+type dispatchPlan struct {
+	strategy ShareStrategy
+	expires  int64 // the cluster time at which the plan is outdated, or 0
+
+	subscriber *sub // of a member for which messages are queued, online or not; nil if there is none
+	hasQoS0    bool // an online member subscribes at QoS 0
+	maxWindow  int  // limits what a member gets from the backlog
+
+	workers []groupMember // online members for which messages are queued
+	leaving []groupMember
+	// absent are the offline members and ended subscriptions whose messages go to the workers now. awaited are the
+	// offline members that keep theirs until qos2ReturnTimeout.
+	absent, awaited []groupMember
+
+	main groupMember // the main queue; its sess is nil if it does not exist
+	// unsorted are the partitions of an earlier strategy, followed by the main queue, whose messages are newer.
+	unsorted []groupMember
+
+	// The rest is only for strategies that keep the order.
+	partitions []sharePartition
+	// blocked marks the partitions of which another member than the owner holds messages. It is nil until
+	// applier.isBlocked has computed it.
+	blocked *[sharePartitions]bool
+}
+
+// sharePartition is the queue and the owner of a partition. The sess of either is nil until it is needed.
+type sharePartition struct{ queue, owner groupMember }
+
+// partitionPrefix returns the part of the ID of a partition's placeholder that precedes the text of its group.
+func partitionPrefix(s ShareStrategy, partition int) string {
+	return string(s) + "/" + strconv.Itoa(partition) + "/"
+}
+
+// hasQueued reports whether m exists and has messages after its cursor.
+func (m groupMember) hasQueued() bool { return m.sess != nil && m.sess.hasBacklogOn(m.sub) }
+
+// planOf returns the current plan of g.
+func (a *applier) planOf(g *group) *dispatchPlan {
+	if p := g.plan; p != nil && (p.expires == 0 || a.now < p.expires) {
+		return p
+	}
+	p := &dispatchPlan{strategy: a.visible.strategyOf(g), maxWindow: math.MaxInt}
+	p.partitions = make([]sharePartition, p.strategy.partitionCount())
+	firstOnline, someOffline := int64(math.MaxInt64), false
+	for _, m := range g.memberList() {
+		if prefix, isQueue := strings.CutSuffix(m.sess.client, g.text); isQueue && m.sess.isPlaceholder() {
+			p.addQueue(m, prefix[1:])
+			continue
+		}
+		p.addMember(m, a.now)
+		switch {
+		case m.sub.QoS == 0 || !m.takesMessages():
+		case m.sess.rec.Owner == "":
+			someOffline = true
+		default:
+			firstOnline = min(firstOnline, m.sess.rec.Since)
+		}
+	}
+	if p.main.sess != nil {
+		p.unsorted = append(p.unsorted, p.main)
+	}
+	if someOffline && len(p.workers) > 0 && p.expireAt(firstOnline+restartPeriod, a.now) {
+		p.maxWindow = restartWindow
+	}
+	g.plan = p
+	return p
+}
+
+// expireAt makes the plan expire at a cluster time, and reports whether that is later than now.
+func (p *dispatchPlan) expireAt(at, now int64) bool {
+	if at > now && (p.expires == 0 || at < p.expires) {
+		p.expires = at
+	}
+	return at > now
+}
+
+// addQueue adds a queue of the group to the plan. prefix is from partitionPrefix, or empty for the main queue.
+func (p *dispatchPlan) addQueue(q groupMember, prefix string) {
+	strategy, number, _ := strings.Cut(strings.TrimSuffix(prefix, "/"), "/")
+	switch n, err := strconv.ParseUint(number, 10, 8); {
+	case prefix == "":
+		p.main = q
+	case err == nil && ShareStrategy(strategy) == p.strategy && int(n) < len(p.partitions):
+		p.partitions[n].queue = q
+	default:
+		p.unsorted = append(p.unsorted, q)
+	}
+}
+
+// addMember adds a client to the plan, or the placeholder of a subscription that has ended.
+func (p *dispatchPlan) addMember(m groupMember, now int64) {
+	online := m.sess.rec.Owner != ""
+	if m.sub.QoS == 0 {
+		p.hasQoS0 = p.hasQoS0 || online
+		return
+	}
+	if m.sub.leaving {
+		p.leaving = append(p.leaving, m)
+	}
+	if p.subscriber == nil && m.takesMessages() {
+		p.subscriber = m.sub
+	}
+	switch {
+	case online && !m.sub.leaving:
+		p.workers = append(p.workers, m)
+	case online, !m.hasQueued() && !m.sess.isPlaceholder():
+	case p.strategy != ShareSpread && m.sess.hasUnfinishedQoS2() && p.expireAt(m.sess.rec.Since+qos2ReturnTimeout, now):
+		p.awaited = append(p.awaited, m)
+	default:
+		p.absent = append(p.absent, m)
+	}
+}
+
+func (s *sess) hasUnfinishedQoS2() bool {
+	for _, o := range s.outbound {
+		if session.OutState(o.State) != session.OutDone {
+			return true
+		}
+	}
+	return false
+}
+
+// ownerOf returns the worker that gets the messages of a partition. The plan must have a worker.
+func (p *dispatchPlan) ownerOf(partition int) groupMember {
+	at := &p.partitions[partition]
+	if at.owner.sess == nil {
+		at.owner, _ = p.strategy.ownerOf(p.workers, partition)
+	}
+	return at.owner
+}
+
+// isBlocked reports whether a partition must wait, because another member than its owner has not finished the
+// earlier messages of it. The plan must have a worker.
+func (a *applier) isBlocked(p *dispatchPlan, partition int) bool {
+	if p.blocked != nil {
+		return p.blocked[partition]
+	}
+	p.blocked = new([sharePartitions]bool)
+	block := func(m groupMember, counts func(session.Pos) bool) {
+		for _, held := range a.heldBy(m).list {
+			if p.ownerOf(int(held.partition)).sess != m.sess && counts(held.pos) {
+				p.blocked[held.partition] = true
+			}
+		}
+	}
+	for _, m := range slices.Concat(p.workers, p.leaving) {
+		if m.sess.rec.Owner != "" {
+			block(m, anyPos)
+		}
+	}
+	for _, m := range p.awaited {
+		block(m, anyPos)
+	}
+	for _, m := range p.absent {
+		block(m, m.sess.canReassign())
+	}
+	return p.blocked[partition]
+}
+
+// roomOf returns how many more messages a worker can take, if it holds no more than maxWindow.
+func (a *applier) roomOf(m groupMember, maxWindow int) int {
+	h := a.heldBy(m)
+	if h.strategy != ShareSpread && h.bytes >= maxHeldBytes {
+		return 0
+	}
+	return max(min(m.sess.window(), maxWindow)-len(h.list), 0)
+}
+
+// leastLoaded returns the worker with the fewest unacknowledged messages among those that have room. Of several,
+// it returns the one that has gone longest without a message, so that idle workers take turns.
+func (a *applier) leastLoaded(workers []groupMember, maxWindow int) (best groupMember, found bool) {
+	var bestLoad int
+	var bestLast session.Pos
+	for _, m := range workers {
+		h := a.heldBy(m)
+		load, last := len(h.list), max(h.lastPos(), m.sess.cursorPos())
+		if load < min(m.sess.window(), maxWindow) && (!found || load < bestLoad || load == bestLoad && last < bestLast) {
+			best, bestLoad, bestLast, found = m, load, last, true
+		}
+	}
+	return best, found
+}

@@ -1,0 +1,131 @@
+package fsm
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+)
+
+// hasShareWindows reports whether share groups limit each member to its window, and keep the rest in their queues.
+func (st *state) hasShareWindows() bool { return st.level >= LevelRevocation }
+
+// defaultWindow is the window of a connection that has not stated one. It is the default of limits.max_inflight.
+const defaultWindow = 1024
+
+// maxHeldBytes is the size of its unacknowledged messages at which a member gets no more, if its group keeps the
+// order. When such a member goes offline, they all move in one Raft entry.
+const maxHeldBytes = 16 << 20
+
+// window returns how many unacknowledged messages a share group may give to s.
+func (s *sess) window() int { return int(cmp.Or(s.rec.Window, defaultWindow)) }
+
+// heldMessages lists the messages that a share group has given to one member, and that are not acknowledged. It
+// is a cache of the member's postings after its cursor.
+type heldMessages struct {
+	strategy ShareStrategy // for which the partitions were computed
+	list     []heldMessage // by position
+	bytes    int
+}
+
+type heldMessage struct {
+	pos             session.Pos
+	size, partition int32
+}
+
+func (h *heldMessages) add(p session.Pos, m *session.Message) {
+	h.list = append(h.list, heldMessage{p, int32(m.Size()), int32(h.strategy.partitionOf(m.Topic, m.Publisher))})
+	h.bytes += m.Size()
+}
+
+// lastPos returns the position of the newest message, or 0.
+func (h *heldMessages) lastPos() session.Pos {
+	if len(h.list) == 0 {
+		return 0
+	}
+	return h.list[len(h.list)-1].pos
+}
+
+// heldBy returns the unacknowledged messages of a member. It reads them from the store if they are not cached.
+func (a *applier) heldBy(m groupMember) *heldMessages {
+	f, done := m.sub.filter, max(m.sess.cursorPos(), m.sub.since)
+	if f.held == nil {
+		f.held = &heldMessages{strategy: a.visible.strategyOf(f.group)}
+		for all := false; !all && a.err == nil; {
+			var part []postedMessage
+			budget := reassignBudget{maxReassignMessages, maxReassignBytes}
+			part, all = a.readSharedBacklog(m.sub, max(done, f.held.lastPos()), &budget, anyPos)
+			for _, w := range part {
+				f.held.add(w.pos, messageOf(w.msg))
+			}
+		}
+	}
+	h := f.held
+	for len(h.list) > 0 && h.list[0].pos <= done {
+		h.bytes, h.list = h.bytes-int(h.list[0].size), h.list[1:]
+	}
+	return h
+}
+
+func anyPos(session.Pos) bool { return true }
+
+// hasWindow reports whether n is a shared subscription whose messages count towards a window.
+func (a *applier) hasWindow(n *sub) bool {
+	return n.filter.group != nil && n.QoS > 0 && a.hasShareWindows() && !isImportSub(n)
+}
+
+// holdsSharedMessages reports whether m is a member of a share group, and has unacknowledged messages in its window.
+func (a *applier) holdsSharedMessages(m groupMember) bool {
+	return a.hasWindow(m.sub) && len(a.heldBy(m).list) > 0
+}
+
+// applyMemberProgress makes room in the windows of s for what it has acknowledged. Its cursor has already moved.
+func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
+	for _, n := range s.subList() {
+		if !a.hasWindow(n) {
+			continue
+		}
+		if p.Window != 0 && p.Window != s.rec.Window {
+			s.rec.Window = p.Window
+			a.putSession(s)
+		}
+		for _, at := range p.Acknowledged {
+			a.removeHeld(groupMember{s, n}, session.Pos(at))
+		}
+		g := n.filter.group
+		if g.plan != nil {
+			g.plan.blocked = nil
+		}
+		a.scheduleReassign(g)
+	}
+}
+
+// removeHeld deletes a message that m has acknowledged before an older one, so that one slow job does not use up
+// its whole window. It ignores a position that m does not hold.
+func (a *applier) removeHeld(m groupMember, p session.Pos) {
+	h := a.heldBy(m)
+	i, found := slices.BinarySearchFunc(h.list, p, func(o heldMessage, p session.Pos) int { return cmp.Compare(o.pos, p) })
+	if !found {
+		return
+	}
+	stored, _ := a.readSharedBacklog(m.sub, p-1, &reassignBudget{1, math.MaxInt}, anyPos)
+	for _, w := range stored {
+		a.deletePosting(m.sub.filter, w)
+	}
+	h.bytes -= int(h.list[i].size)
+	h.list = slices.Delete(h.list, i, i+1)
+	// Match what a restarted node would load, now that the newest posting may be deleted.
+	m.sub.filter.lastPos.Store(uint64(h.lastPos()))
+}
+
+// forgetUnsent deletes the QoS 2 states of shared messages that a connection never wrote to its client. Their
+// delivery has not begun, so they can go to another member instead of being lost with the session.
+func (a *applier) forgetUnsent(s *sess, positions []uint64) {
+	for _, p := range positions {
+		if o := s.outbound[session.Pos(p)]; a.hasShareWindows() && session.OutState(o.GetState()) == session.OutSent {
+			a.deleteOutState(s, session.Pos(p))
+		}
+	}
+}
