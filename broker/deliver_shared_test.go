@@ -1,0 +1,82 @@
+package broker
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/mochi-mqtt/server/v2/packets"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/codec"
+)
+
+// publishJobs publishes the numbers from 0 to count-1 on topic a.
+func publishJobs(t *testing.T, n *node, count int, qos byte) {
+	p := connect(t, n, 5, "publisher")
+	for i := range count {
+		p.publish("a", strconv.Itoa(i), qos, false)
+	}
+}
+
+// With an interval of an hour, a member gets its next job only if the acknowledgement is reported early.
+func TestBusyMemberReportsWithoutDelay(t *testing.T) {
+	c := newCluster(t, 2, Config{ProgressInterval: time.Hour})
+	s := connect(t, c.nodes[0], 5, "s", receiveMaximum(2))
+	s.subscribe(sub("$share/g/a", 1))
+	publishJobs(t, c.nodes[1], 6, 1)
+	s.skipTo(packets.Publish) // The first job is never finished, and takes only its own place in the window.
+	s.wantMessages("a", "1", "2", "3", "4", "5")
+}
+
+func TestMemberGetsItsJobsBeforeUnsuback(t *testing.T) {
+	c := newCluster(t, 2, Config{})
+	n := c.nodes[0]
+	s := connect(t, n, 5, "leaves", receiveMaximum(2))
+	s.subscribe(sub("$share/g/a", 2))
+	n.hold(isMark) // The jobs cannot be written until their QoS 2 states are applied.
+	publishJobs(t, c.nodes[1], 4, 2)
+	other := connect(t, c.nodes[1], 5, "stays")
+	other.subscribe(sub("$share/g/a", 2))
+	other.wantMessages("a", "2", "3")
+	s.send(&packets.Packet{
+		FixedHeader: packets.FixedHeader{Type: packets.Unsubscribe, Qos: 1}, PacketID: 9, Filters: packets.Subscriptions{{Filter: "$share/g/a"}},
+	})
+	for len(n.store.Session("leaves").GetSubscriptions()) > 0 {
+		time.Sleep(time.Millisecond) // Nothing tells the client that the Unsubscribe is applied.
+	}
+	n.letGo()
+	jobs := []*packets.Packet{s.expect(packets.Publish), s.expect(packets.Publish)}
+	s.expect(packets.Unsuback)
+	for _, job := range jobs {
+		s.ack(codec.TypePubrec, job.PacketID, 0)
+		s.expect(packets.Pubrel)
+		s.ack(codec.TypePubcomp, job.PacketID, 0)
+	}
+	s.disconnect()
+	other.quiet()
+}
+
+// A clean session takes its begun QoS 2 messages with it, but a message that was never written has not begun.
+func TestUnwrittenQoS2JobSurvivesItsMember(t *testing.T) {
+	c := newCluster(t, 2, Config{})
+	n := c.nodes[0]
+	s := connect(t, n, 5, "leaves")
+	s.subscribe(sub("$share/g/a", 2))
+	submitted := make(chan struct{}, 2)
+	n.hold(func(it *logpb.Item) bool {
+		keep := isMark(it) || it.GetRelease() != nil
+		if keep {
+			submitted <- struct{}{}
+		}
+		return keep
+	})
+	publishJobs(t, c.nodes[1], 1, 2)
+	other := connect(t, c.nodes[1], 5, "stays")
+	other.subscribe(sub("$share/g/a", 2))
+	<-submitted
+	s.disconnect()
+	<-submitted
+	n.letGo()
+	other.wantMessages("a", "0")
+}
