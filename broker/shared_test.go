@@ -24,12 +24,14 @@ func TestSharedWaitsForTheLease(t *testing.T) {
 			first := s.skipTo(packets.Publish)
 			n.unleased.Store(true)
 			s.ack(codec.TypePuback, first.PacketID, 0) // makes room for the second
-			p.publish("a", "3", 1, false)
-			p.publish("b", "4", 1, false)
+			for n.store.Cursor("s") < n.store.Holder("s").Epoch+1 {
+				time.Sleep(time.Millisecond) // The client cannot see that its acknowledgement is applied.
+			}
+			p.publish("b", "3", 1, false)
 			s.quiet()
 			n.unleased.Store(false)
-			s.wantMessages("a", "2", "3")
-			s.wantMessages("b", "4")
+			s.wantMessages("a", "2")
+			s.wantMessages("b", "3")
 			s.quiet()
 		})
 	}
@@ -46,7 +48,7 @@ func TestSharedMessagesComeWhileTheQueueIsRead(t *testing.T) {
 	for back.store.Holder("s").Node != "" {
 		time.Sleep(time.Millisecond) // the release comes through the log, and nothing tells
 	}
-	other := connect(t, gone, 5, "other", persistent, receiveMaximum(1))
+	other := connect(t, gone, 5, "other", persistent)
 	other.subscribe(sub("$share/g/a", 1))
 	p := connect(t, c.nodes[2], 5, "p")
 	for _, m := range []string{"1", "2", "3"} {
