@@ -10,6 +10,8 @@ import (
 const (
 	FromCN  = "cn"
 	FromSAN = "san"
+	// FromFirstCN is like FromCN, but takes the first of several common names, as Mosquitto does.
+	FromFirstCN = "first cn"
 )
 
 // ClientName returns the user name in a client certificate that the caller has verified. from selects the
@@ -21,8 +23,8 @@ func ClientName(cert *x509.Certificate, from string) (string, error) {
 	}
 	var name string
 	switch from {
-	case FromCN:
-		name, err = soleCommonName(cert)
+	case FromCN, FromFirstCN:
+		name, err = commonName(cert, from == FromFirstCN)
 	case FromSAN:
 		name, err = userNameFromSAN(cert, e)
 	default:
@@ -46,19 +48,21 @@ func clientEntity(cert *x509.Certificate) (entity, error) {
 	return e, nil
 }
 
-// soleCommonName returns the subject's common name, or an error unless there is exactly one.
-func soleCommonName(cert *x509.Certificate) (string, error) {
+// commonName returns the subject's first common name. More than one is an error unless allowSeveral is set.
+func commonName(cert *x509.Certificate, allowSeveral bool) (string, error) {
 	oid := asn1.ObjectIdentifier{2, 5, 4, 3}
-	found := 0
+	var names []string
 	for _, atv := range cert.Subject.Names {
 		if atv.Type.Equal(oid) {
-			found++
+			name, _ := atv.Value.(string) // x509 parses only strings here, and ClientName rejects an empty name
+			names = append(names, name)
 		}
 	}
-	if found != 1 {
-		return "", failf(ErrWrongName, "the certificate has %d common names, so the user name cannot be determined: issue a certificate with exactly one", found)
+	if len(names) == 0 || len(names) > 1 && !allowSeveral {
+		return "", failf(ErrWrongName, "the certificate has %d common names, so the user name cannot be determined: "+
+			"issue a certificate with exactly one", len(names))
 	}
-	return cert.Subject.CommonName, nil
+	return names[0], nil
 }
 
 // userNameFromSAN returns the name in a cluster client certificate's URI. Any other certificate must have

@@ -110,6 +110,7 @@ func TestClientName(t *testing.T) {
 		"node, san":            {node, FromSAN, "", ErrWrongKind},
 		"ca":                   {ca.Certificate(), FromCN, "", ErrWrongKind},
 		"two common names":     {self(x509.Certificate{Subject: cn("a", "b")}), FromCN, "", ErrWrongName},
+		"the first of two":     {self(x509.Certificate{Subject: cn("a", "b")}), FromFirstCN, "a", nil},
 		"no common name":       {self(x509.Certificate{}), FromCN, "", ErrWrongName},
 		"empty common name":    {self(x509.Certificate{Subject: cn("")}), FromCN, "", ErrWrongName},
 		"control in name":      {self(x509.Certificate{Subject: cn("a\x00b")}), FromCN, "", ErrWrongName},
