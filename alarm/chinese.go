@@ -187,6 +187,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"wrong password": "密码错误",
 	"the authentication backend rejected the password or the account":           "认证后端拒绝了该密码或账号",
 	"the password was not tried, to protect the directory account from lockout": "为避免目录账号被锁定，未尝试该密码",
+	"the user name does not match the certificate":                              "用户名与证书不符",
 	"the user has expired":                  "用户已过期",
 	"unknown user":                          "用户不存在",
 	"no user name and password":             "未提供用户名和密码",

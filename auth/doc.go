@@ -28,6 +28,8 @@ var (
 	ErrWrongPassword = errors.New("the password is wrong: check it, or set a new one with \"mqcluster user passwd\"")
 	// ErrProof means that a credential such as a JWT or a SCRAM proof is invalid. It is wrapped with the reason.
 	ErrProof = errors.New("the client failed to prove its identity")
+	// ErrUsernameMismatch means that the client sent another user name than its certificate has. It wraps ErrProof.
+	ErrUsernameMismatch = fmt.Errorf("%w", ErrProof)
 	// ErrThrottled means that too many recent logins for this user, or from this address, have failed.
 	ErrThrottled = errors.New("too many failed logins for this user or address: find out who is making the attempts, and wait before retrying")
 	// ErrMethod means that the requested MQTT 5 enhanced authentication method is not enabled.

@@ -20,6 +20,10 @@ type ConnInfo struct {
 	Certificates []*x509.Certificate
 	// UserFromCert is the user name that the listener took from the certificate, if any.
 	UserFromCert string
+	// IgnoreUsername makes UserFromCert, if there is one, replace a user name that the client sends.
+	IgnoreUsername bool
+	// UsernameAsClientID replaces the client ID with the user name, and refuses clients that have none.
+	UsernameAsClientID bool
 	// AllowAnonymous admits clients without credentials. They have no user name, and get only the permissions
 	// that apply to everyone.
 	AllowAnonymous bool

@@ -90,6 +90,7 @@ type node struct {
 	viewed    atomic.Pointer[func()]                  // called once, before the next view is closed
 	greeted   atomic.Int32                            // clients that have said who they are
 	wrap      atomic.Pointer[func(net.Conn) net.Conn] // what clients come over; nil: TCP
+	login     atomic.Pointer[ConnInfo]                // the certificate and user name settings of new connections
 	serverLog lines
 	told      lines // of refusals
 	history   testHistory
@@ -575,6 +576,11 @@ func (n *node) listen() {
 			}
 			if wrap := n.wrap.Load(); wrap != nil {
 				conn = (*wrap)(conn)
+			}
+			info := info
+			if l := n.login.Load(); l != nil {
+				info.Certificates, info.UserFromCert = l.Certificates, l.UserFromCert
+				info.IgnoreUsername, info.UsernameAsClientID = l.IgnoreUsername, l.UsernameAsClientID
 			}
 			n.wg.Go(func() {
 				if rest := n.broker.Serve(context.Background(), conn, info); rest != nil {

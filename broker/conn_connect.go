@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"math"
 	"strings"
 	"time"
@@ -44,7 +46,7 @@ func (c *client) handleConnect() error {
 	if err := c.checkConnackFits(ack); err != nil {
 		return c.refuseConnect(c.version, err)
 	}
-	present := c.notifyMigration(p, assigned != "", will != nil)
+	present := c.notifyMigration(p, will != nil)
 	claimed, err := c.claimSession(p, will)
 	if err != nil {
 		return c.refuseConnect(c.version, err)
@@ -100,14 +102,19 @@ func (c *client) readHandshakePacket() ([]byte, error) {
 }
 
 // applyConnectOptions sets the client ID, keep alive, session expiry and limits of c from its CONNECT. It
-// returns the client ID if the server assigned one.
+// returns the client ID if the client sent none.
 func (c *client) applyConnectOptions(p *packets.Packet) (assigned string) {
 	cfg := c.cfg
 	c.id = strings.Clone(p.Connect.ClientIdentifier) // so as not to keep the whole packet alive
+	if c.info.UsernameAsClientID {
+		c.id = cmp.Or(c.claimedUser(p), c.id) // admit refuses a client without a user name
+	}
 	if c.id == "" {
 		// 130 random bits make the ID unique.
-		c.id = fsm.AssignedIDPrefix + rand.Text()
-		assigned, c.idAssigned = c.id, true
+		c.id, c.idAssigned = fsm.AssignedIDPrefix+rand.Text(), true
+	}
+	if p.Connect.ClientIdentifier == "" { // only such a client is told its ID [MQTT-3.2.2-16]
+		assigned = c.id
 	}
 	keep := p.Connect.Keepalive
 	if cfg.MaxKeepAlive != 0 && (keep == 0 || keep > cfg.MaxKeepAlive) && c.version == 5 {
@@ -136,6 +143,18 @@ func (c *client) applyConnectOptions(p *packets.Packet) (assigned string) {
 	return assigned
 }
 
+// claimedUser returns the user name that the client logs in with, which is not verified yet. An empty one counts
+// as absent, because tools send one when their form field is left blank.
+func (c *client) claimedUser(p *packets.Packet) string {
+	if c.info.IgnoreUsername && c.info.UserFromCert != "" {
+		return c.info.UserFromCert
+	}
+	return cmp.Or(string(p.Connect.Username), c.info.UserFromCert)
+}
+
+var errNoUsername = &refusal{codec.ReasonNotAuthorized,
+	"the listener uses the user name as the client ID, but CONNECT has none: configure one in the client"}
+
 // admit authenticates the client, authorizes its will and checks the user's limits. It returns the will to
 // store, or an error that refuses the connection.
 func (c *client) admit(p *packets.Packet, will *session.Will) (*session.Will, error) {
@@ -151,10 +170,10 @@ func (c *client) admit(p *packets.Packet, will *session.Will) (*session.Will, er
 	ctx, cancel := context.WithTimeout(b.ctx, c.cfg.ConnectTimeout)
 	defer cancel()
 	cred := c.credentials()
-	// An empty user name counts as absent, because tools send one when their form field is left blank.
-	cred.Username, cred.HasUsername, cred.Password = string(p.Connect.Username), len(p.Connect.Username) > 0, p.Connect.Password
-	if c.info.UserFromCert != "" {
-		cred.Username, cred.HasUsername, cred.Password = c.info.UserFromCert, true, nil
+	cred.Username = c.claimedUser(p)
+	cred.HasUsername = cred.Username != ""
+	if c.info.UserFromCert == "" {
+		cred.Password = p.Connect.Password
 	}
 	var err error
 	switch {
@@ -163,6 +182,10 @@ func (c *client) admit(p *packets.Packet, will *session.Will) (*session.Will, er
 	case !cred.HasUsername && len(cred.Certificates) == 0 && c.info.AllowAnonymous:
 	default:
 		c.user, err = b.deps.Auth.Authenticate(ctx, cred)
+	}
+	// This comes after authentication, whose error says why a certificate yields no user name.
+	if c.info.UsernameAsClientID && !cred.HasUsername && (err == nil || errors.Is(err, auth.ErrNoCredentials)) {
+		err = errNoUsername
 	}
 	if err != nil {
 		b.m.authFailed.Inc()

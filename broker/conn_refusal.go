@@ -3,6 +3,8 @@ package broker
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"os"
 
@@ -70,6 +72,7 @@ func (c *client) recordLoginFailure(claimedUser string, err error) {
 		is            error
 		reason, cause string
 	}{
+		{auth.ErrUsernameMismatch, refusedCredentials, problems.WrongUsername},
 		{auth.ErrUnknownUser, refusedCredentials, problems.UnknownUser}, {auth.ErrWrongPassword, refusedCredentials, problems.WrongPassword},
 		{auth.ErrNoCredentials, refusedCredentials, problems.NoCredentials}, {auth.ErrProof, refusedCredentials, problems.InvalidProof},
 		{auth.ErrSource, refusedCredentials, problems.BackendRefused}, {auth.ErrExpired, refusedDisabled, problems.Expired},
@@ -94,13 +97,23 @@ func (c *client) reportRefusal(r problems.Report) {
 	c.reportProblem(r)
 }
 
-// reportProblem adds the client's ID and address to r, and sends it to traces and to Deps.Problems. That
-// writes to the server log, so it may block.
+// reportProblem adds the client's ID and address to r, and during the login its certificate's subject. It sends
+// r to traces and to Deps.Problems, which writes to the server log, so it may block.
 func (c *client) reportProblem(r problems.Report) {
 	r.Client, r.Source = c.id, problems.Source(c.info.Remote.Addr()).String()
 	r.More = append([]any{"client", c.id, "user", r.User}, r.More...)
+	if len(c.info.Certificates) > 0 && !c.accepted.Load() {
+		r.Detail = append([]any{"certificate", subjectOf(c.info.Certificates[0])}, r.Detail...)
+	}
 	c.traceRefusal(&r)
 	c.b.deps.Problems.Record(r)
+}
+
+// subjectOf returns a certificate's subject, short enough to leave room for the reason in a problem's detail.
+func subjectOf(cert *x509.Certificate) string {
+	const maxLen = 200
+	subject := pkix.Name{ExtraNames: cert.Subject.Names} // cert.Subject would print only the last common name
+	return cmp.Or(auth.Shorten(subject.String(), maxLen), "without a subject")
 }
 
 // authRefusal maps an authentication error to a CONNACK refusal. It does not reveal whether the user name or

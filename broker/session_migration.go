@@ -83,14 +83,15 @@ func (a migratingConn) MayReceive(topic string) bool {
 
 // notifyMigration reports the client to a running migration, if there is one. It returns the function that
 // computes the Session Present flag from the result of the claim.
-func (c *client) notifyMigration(p *packets.Packet, idAssigned, hasWill bool) func(*fsm.Claimed) bool {
+func (c *client) notifyMigration(p *packets.Packet, hasWill bool) func(*fsm.Claimed) bool {
 	m := c.b.deps.Migration
 	if m == nil || !m.InProgress() {
 		return func(cl *fsm.Claimed) bool { return cl.Present }
 	}
-	byPassword := len(p.Connect.Password) > 0 && c.info.UserFromCert == ""
+	// A user name that the listener ignored may be another user's, whose session this client must not get.
+	byPassword := len(p.Connect.Password) > 0 && (!c.info.IgnoreUsername || string(p.Connect.Username) == c.user)
 	return m.Arrive(Arrival{
-		Client: c.id, User: c.user, Repeatable: !idAssigned && c.auth == nil && (byPassword || c.user == ""),
+		Client: c.id, User: c.user, Repeatable: !c.idAssigned && c.auth == nil && (byPassword || c.user == ""),
 		Username: string(p.Connect.Username), Password: slices.Clone(p.Connect.Password),
 		CleanStart: p.Connect.Clean, Persistent: c.expiry > 0, HasWill: hasWill, Conn: migratingConn{c},
 	})

@@ -49,7 +49,8 @@ const (
 
 	UnknownUser    = "unknown_user"
 	WrongPassword  = "wrong_password"
-	BackendRefused = "source_refuses" // an authentication backend rejected the password or the account
+	WrongUsername  = "username_mismatch" // the user name differs from the one in the certificate
+	BackendRefused = "source_refuses"    // an authentication backend rejected the password or the account
 	Expired        = "user_expired"
 	LockoutGuard   = "lockout_protection" // the password was not tried at the LDAP directory
 	NoCredentials  = "no_credentials"
@@ -102,6 +103,9 @@ func describeReason(reason string) (kind, what, remedy string) {
 		return KindLogin, "the user has expired", "if the user should still have access, set a new date with mqcluster user expire"
 	case UnknownUser:
 		return KindLogin, "unknown user", "correct the user name on the device, or add the user with mqcluster user add"
+	case WrongUsername:
+		return KindLogin, "the user name does not match the certificate",
+			"correct the user name on the device, or set ignore_username on the listener"
 	case NoCredentials:
 		return KindLogin, "no user name and password", "configure credentials on the device, or set allow_anonymous on the listener"
 	case InvalidProof, "credentials", "authentication":

@@ -22,6 +22,7 @@ const problemReasons = {
   lockout_protection: ['为防止目录账户被锁定，未尝试该密码', '找出为该用户发送错误密码的设备；在别处成功登录一次即可解除限制'],
   user_expired: ['用户已过期', '如果该用户仍应有权访问，用 mqcluster user expire 设置新的日期'],
   unknown_user: ['用户不存在', '更正设备上的用户名，或用 mqcluster user add 添加该用户'],
+  username_mismatch: ['用户名与证书不符', '更正设备上的用户名，或在监听器上设置 ignore_username'],
   no_credentials: ['未提供用户名和密码', '在设备上配置凭据，或在监听器上设置 allow_anonymous'],
   proof: ['凭据无效', checkCredentials],
   credentials: ['凭据无效', checkCredentials],
