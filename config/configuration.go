@@ -224,6 +224,9 @@ type Listener struct {
 	AllowPlaintext bool           `yaml:"allow_plaintext" help:"required for tcp and ws, which send passwords and messages unencrypted"`
 	TLS            ListenerTLS    `yaml:"tls"`
 	Identity       string         `yaml:"identity" choice:"none cn san" help:"client certificate field used as the user name: none, cn or san"`
+	AllowUnknown   bool           `yaml:"allow_unknown_users" help:"with identity: accept a certificate whose name has no user"`
+	IgnoreUsername bool           `yaml:"ignore_username" help:"with identity: ignore the user name sent with a certificate"`
+	UsernameAsID   bool           `yaml:"username_as_client_id" help:"replace each client's ID with its user name"`
 	AllowAnonymous bool           `yaml:"allow_anonymous" help:"accept clients without a user name"`
 	ProxyFrom      []netip.Prefix `yaml:"proxy_from" help:"source networks, in CIDR notation, that must send a PROXY protocol header"`
 	MaxConnections int            `yaml:"max_connections" bounds:"0.." help:"maximum number of connections on this listener; 0: no per-listener limit"`

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 )
 
@@ -80,4 +81,9 @@ func FormatListener(l Listener) string {
 	}
 	add(reflect.ValueOf(l))
 	return strings.Join(parts, ",")
+}
+
+// AllowsUnknownUsers reports whether any listener accepts certificates whose names have no user.
+func (c *Config) AllowsUnknownUsers() bool {
+	return slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.AllowUnknown })
 }

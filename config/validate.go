@@ -143,6 +143,7 @@ func (l *Listener) validate(v *validator, key string) {
 		v.check(l.Path == "", "%s.path is set but %s has no path: remove it or use ws or wss", key, l.Kind)
 		v.check(len(l.AllowedOrigins) == 0, "%s.allowed_origins is set but %s has no origins: remove it", key, l.Kind)
 	}
+	l.validateLogin(v, key)
 	if l.Secure() {
 		l.TLS.validate(v, key+".tls")
 		return
@@ -154,6 +155,16 @@ func (l *Listener) validate(v *validator, key string) {
 		"%s: %s sends passwords and messages in clear text: use tls or wss, or set allow_plaintext: true to accept this", key, l.Kind)
 	v.check(reflect.ValueOf(l.TLS).IsZero(), "%s.tls is set but %s has no TLS: use tls or wss, or remove it", key, l.Kind)
 	v.check(l.Identity == IdentityNone, "%s.identity is %s but %s has no client certificates: use tls or wss", key, l.Identity, l.Kind)
+}
+
+// validateLogin refuses login options that would have no effect, or that contradict each other.
+func (l *Listener) validateLogin(v *validator, key string) {
+	const needsIdentity = "%s.%s is set but user names are not taken from client certificates: " +
+		"set identity to cn or san on a tls or wss listener, or remove it"
+	v.check(!l.AllowUnknown || l.Identity != IdentityNone, needsIdentity, key, "allow_unknown_users")
+	v.check(!l.IgnoreUsername || l.Identity != IdentityNone, needsIdentity, key, "ignore_username")
+	v.check(!l.UsernameAsID || !l.AllowAnonymous,
+		"%s has both username_as_client_id and allow_anonymous, but an anonymous client has no user name: keep only one", key)
 }
 
 func (t *ListenerTLS) validate(v *validator, key string) {

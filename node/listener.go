@@ -20,6 +20,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/ca"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/node/login"
 	"github.com/mqcluster/mqcluster/node/ops"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
@@ -232,10 +233,9 @@ func (s *listenerSet) connHandler(l *config.Listener) func(context.Context, net.
 		if info.TLS != nil {
 			ci.Certificates = info.TLS.PeerCertificates
 		}
-		forget, ok := s.n.access.TrackConn(c, ci, l)
-		if !ok {
-			return nil
-		}
+		ci.UserFromCert, _ = login.CertificateUser(l, ci.Certificates) // the login reports the error
+		ci.IgnoreUsername, ci.UsernameAsClientID = l.IgnoreUsername, l.UsernameAsID
+		forget := s.n.access.TrackConn(c, ci, l)
 		serve := s.n.broker.Serve(ctx, c, ci)
 		if serve == nil {
 			forget()

@@ -18,6 +18,8 @@ import (
 // authResult records which user a login proved, and with what credentials.
 type authResult struct {
 	user string // empty for an anonymous client
+	// byCertificate means that the certificate alone proved the user, on an MQTT listener.
+	byCertificate bool
 	// These are the auth.Password.ID and auth.User.Version of a login by password or SCRAM, otherwise 0.
 	passwordID, version uint64
 	token               *mechanism.Token // nil without a JWT
@@ -56,6 +58,8 @@ var (
 	errCertRevoked   = fmt.Errorf("%w: the certificate was revoked: issue a new one with mqcluster cert issue", auth.ErrProof)
 	errCertUntrusted = fmt.Errorf("%w: the certificate's CA is no longer trusted", auth.ErrProof)
 	errOldPassword   = fmt.Errorf("%w: the password has been changed or withdrawn", auth.ErrProof)
+
+	errUnknownCertUser = fmt.Errorf("%w, or set allow_unknown_users on the listener", auth.ErrUnknownUser)
 )
 
 func errBackendNotListed(u auth.User) error {
@@ -108,6 +112,10 @@ func (f accessState) checkIdentity(p *connRecord) (until time.Time, err error) {
 	switch {
 	case !known && (p.user == "" || p.token != nil): // a JWT's issuer keeps its own users
 		return until, nil
+	case !known && p.byCertificate && p.listener.AllowUnknown:
+		return until, nil
+	case !known && p.byCertificate:
+		return until, errUnknownCertUser
 	case !known:
 		return until, auth.ErrUnknownUser
 	}
@@ -189,7 +197,8 @@ func (a *Authenticator) PreviewAccess(policy *auth.Policy, revoked map[string]bo
 	return all
 }
 
-// AdmitsUnknownUsers reports whether a user that the cluster does not store could log in, by JWT or a backend.
+// AdmitsUnknownUsers reports whether a user that the cluster does not store could log in: by JWT, by
+// certificate or through a backend.
 func (a *Authenticator) AdmitsUnknownUsers() bool {
-	return a.jwtVerifier != nil || len(a.Backends.candidatesFor(auth.User{}, false)) > 0
+	return a.jwtVerifier != nil || a.cfg().AllowsUnknownUsers() || len(a.Backends.candidatesFor(auth.User{}, false)) > 0
 }

@@ -171,15 +171,16 @@ func (a *Authenticator) Authenticate(ctx context.Context, c broker.Credentials) 
 // verifyCredentials checks the certificate name, JWT or password. completeLogin then decides about access.
 func (a *Authenticator) verifyCredentials(ctx context.Context, c broker.Credentials) (authResult, error) {
 	l := a.conns.listenerOf(c)
-	certName, err := certificateUser(l, c)
+	certName, err := CertificateUser(l, c.Certificates)
 	switch {
 	case err != nil:
 		return authResult{}, err
 	case certName != "":
 		if c.HasUsername && c.Username != certName {
-			return authResult{}, fmt.Errorf("%w: the certificate is for user %q but the CONNECT is for user %q: use the same name in both", auth.ErrUnknownUser, certName, c.Username)
+			return authResult{}, fmt.Errorf("%w: the certificate is for user %q but the CONNECT is for user %.80q",
+				auth.ErrUsernameMismatch, certName, c.Username)
 		}
-		return authResult{user: certName}, nil
+		return authResult{user: certName, byCertificate: true}, nil
 	case a.jwtVerifier != nil && mechanism.IsToken(c.Password):
 		e, err := a.verifyJWT(ctx, c)
 		if isBadCredentials(err) {
@@ -211,13 +212,21 @@ func (a *Authenticator) completeLogin(ctx context.Context, c broker.Credentials,
 	return a.conns.admit(c, e, a.accessState)
 }
 
-// certificateUser returns the user name in the client's certificate. It returns "" if there is no
-// certificate, or if the listener does not take user names from certificates.
-func certificateUser(l *config.Listener, c broker.Credentials) (string, error) {
-	if l == nil || l.Identity == config.IdentityNone || l.Identity == "" || len(c.Certificates) == 0 {
+// CertificateUser returns the user name in a client's verified certificate chain. It returns "" if there is no
+// certificate, if the listener does not take user names from certificates, and with an error.
+func CertificateUser(l *config.Listener, chain []*x509.Certificate) (string, error) {
+	if l == nil || l.Identity == config.IdentityNone || l.Identity == "" || len(chain) == 0 {
 		return "", nil
 	}
-	return mtls.ClientName(c.Certificates[0], l.Identity)
+	from := l.Identity
+	if from == config.IdentityCN && (l.AllowUnknown || l.IgnoreUsername) {
+		from = mtls.FromFirstCN // these options are for devices that were set up for Mosquitto
+	}
+	name, err := mtls.ClientName(chain[0], from)
+	if err != nil {
+		return "", err
+	}
+	return name, nil
 }
 
 // Quota returns the user's own limits, which override the configured ones.

@@ -54,16 +54,10 @@ type revokedConn struct {
 
 var errConnClosed = errors.New("the connection is closed")
 
-// TrackConn registers a connection that listener l has accepted; call forget when it closes. It returns false
-// if the client's certificate is revoked, in which case the connection must not be served.
-func (a *Authenticator) TrackConn(c net.Conn, ci broker.ConnInfo, l *config.Listener) (forget func(), ok bool) {
-	forget = a.conns.add(c, ci, l)
-	if len(ci.Certificates) > 0 && a.store.Revoked(mtls.Serial(ci.Certificates[0])) {
-		// It was revoked after the handshake, but before a sweep could see this connection.
-		forget()
-		return nil, false
-	}
-	return forget, true
+// TrackConn registers a connection that listener l has accepted; call forget when it closes. If its certificate
+// was revoked since the TLS handshake, the login refuses it and reports why.
+func (a *Authenticator) TrackConn(c net.Conn, ci broker.ConnInfo, l *config.Listener) (forget func()) {
+	return a.conns.add(c, ci, l)
 }
 
 // add registers a connection, and returns a function that unregisters it.

@@ -155,15 +155,15 @@ func (e *scramExchange) verifyProofThrottled(ctx context.Context, data []byte) (
 // completeLogin checks that the CONNECT and the certificate name the user that SCRAM proved, and admits it.
 func (e *scramExchange) completeLogin(ctx context.Context, user string) error {
 	a := e.a
-	if e.c.HasUsername && e.c.Username != "" && e.c.Username != user {
-		return fmt.Errorf("%w: the SCRAM exchange is for user %q but the CONNECT is for user %q: use the same name in both", auth.ErrProof, user, e.c.Username)
-	}
-	name, err := certificateUser(a.conns.listenerOf(e.c), e.c)
+	name, err := CertificateUser(a.conns.listenerOf(e.c), e.c.Certificates)
 	if err != nil {
 		return err
 	}
 	if name != "" && name != user {
 		return fmt.Errorf("%w: the certificate is for user %q but the SCRAM exchange is for user %q: use the same name in both", auth.ErrProof, name, user)
+	}
+	if e.c.HasUsername && e.c.Username != "" && e.c.Username != user {
+		return fmt.Errorf("%w: the SCRAM exchange is for user %q but the CONNECT is for user %q: use the same name in both", auth.ErrProof, user, e.c.Username)
 	}
 	return a.completeLogin(ctx, e.c, authResult{user: user, passwordID: e.version, version: e.version})
 }

@@ -256,7 +256,8 @@ persistent sessions are kept, and a later user with the same name inherits them.
 remove them, run mqcluster acl set user:NAME --clear and mqcluster session end.
 
 A user from a directory or authentication service is recreated at its next login, so
-disable it instead.`,
+disable it instead. Do the same if a listener has allow_unknown_users and the user's
+certificate is from your own CA.`,
 		Example: "  mqcluster user rm dev1",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			from := externalBackendOf(ctx, c, args[0])

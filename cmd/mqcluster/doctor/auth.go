@@ -59,6 +59,9 @@ func (f *findings) checkUnusedACLs(ctx context.Context, c *api.Client, cfg *conf
 	open := slices.ContainsFunc(cfg.Listeners, func(l config.Listener) bool { return l.AllowAnonymous })
 	unused := 0
 	for _, acl := range acls {
+		if cfg.AllowsUnknownUsers() && strings.HasPrefix(acl.Subject, "user:") {
+			continue // a certificate can have that name
+		}
 		if why := whyUnused(acl.Subject, users, open); why != "" {
 			unused++
 			f.warn("rights", why, "remove the rules with mqcluster acl set "+cli.ShellQuote(acl.Subject)+" --clear, or correct the name")

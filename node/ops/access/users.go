@@ -150,6 +150,10 @@ func (s *Service) RemoveUser(ctx context.Context, name string) (api.Change, erro
 	if fault.KindOf(err) == fault.NotFound {
 		return change, cmp.Or(s.revokeLostUserCerts(ctx, name), err)
 	}
+	if s.Config().AllowsUnknownUsers() {
+		warnings = append(warnings, "a listener has allow_unknown_users, so a certificate with this name that is not "+
+			"revoked still logs in, without the user's roles and limits: to block it, add the user again and disable it")
+	}
 	change.Warnings = warnings
 	return change, err
 }
