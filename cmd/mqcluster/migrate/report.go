@@ -102,7 +102,8 @@ func (p *importPlan) stricterLimits() (all []stricterLimit) {
 	add(true, "a full queue", "drops its oldest messages", "drops the newest messages")
 	add(true, "shared subscriptions", "1000 groups per filter", noLimit)
 	add(true, "reserved topics", "clients cannot publish under $presence, $refused, $connect, $history, $alarms and $CONTROL, regardless of ACL rules", "ordinary topics, except $CONTROL")
-	add(len(p.users) > 0, "a client ID that is in use by another user's connection or session", "refused until that session is removed with mqcluster session end", "the client takes over the session")
+	add(len(p.users) > 0 || p.usesCertIdentity(), "a client ID that is in use by another user's connection or session",
+		"refused until that session is removed with mqcluster session end", "the client takes over the session")
 	add(true, "a last will on a topic that the client may not publish to", "the connection is refused", "the client connects, but its last will is not published")
 	return all
 }

@@ -23,6 +23,37 @@ func (p *importPlan) usesCertIdentity() bool {
 	return slices.ContainsFunc(p.cfg.Listeners, func(l mosquitto.Listener) bool { return l.IdentityAsUser || l.SubjectAsUser })
 }
 
+// logsInByCertificate reports whether Mosquitto admitted clients of l under a name from their certificates.
+func logsInByCertificate(l *mosquitto.Listener) bool {
+	return (l.IdentityAsUser || l.SubjectAsUser) && l.CertFile != "" && l.RequireCert
+}
+
+// whyUsersAreNeeded returns why a listener with use_identity_as_username must not get allow_unknown_users, or "".
+// In each case, a device without a user could get access that Mosquitto did not give it.
+func (p *importPlan) whyUsersAreNeeded(l *mosquitto.Listener) string {
+	s := &l.Security
+	switch {
+	case !logsInByCertificate(l):
+		return "without certfile and require_certificate, mosquitto admits no client by its certificate"
+	case dynsecFile(s) != "" || unknownPlugin(s) != "":
+		return "a plugin decided what its devices may do, and the rules of * may allow more"
+	case s.ACLFile != "" && s.ACLFile != p.listenerValues(aclFile)[0]:
+		return "its acl_file is not imported, and the rules of * may allow more"
+	}
+	return ""
+}
+
+// reportListenersThatNeedUsers adds a report line for each listener for which whyUsersAreNeeded has a reason.
+func (p *importPlan) reportListenersThatNeedUsers() {
+	for i := range p.cfg.Listeners {
+		l := &p.cfg.Listeners[i]
+		if why := p.whyUsersAreNeeded(l); l.IdentityAsUser && why != "" {
+			p.addNote(mosquitto.NotSupported, "listener "+strconv.Itoa(l.Port)+" does not get allow_unknown_users",
+				why+": each common name needs a user; add missing ones with mqcluster user add NAME --no-password")
+		}
+	}
+}
+
 // planAccess adds the users and ACL rules to the plan. It grants full access only where Mosquitto did; a file
 // that cannot be read or understood grants nothing.
 func (p *importPlan) planAccess() {
@@ -30,7 +61,8 @@ func (p *importPlan) planAccess() {
 	for _, file := range passwords {
 		p.planPasswordFile(file)
 	}
-	acls := p.listenerValues(func(s *mosquitto.Security) string { return s.ACLFile })
+	p.reportListenersThatNeedUsers()
+	acls := p.listenerValues(aclFile)
 	dynsec := p.listenerValues(dynsecFile)
 	modules := p.listenerValues(unknownPlugin)
 	for _, more := range skipFirst(acls, 1) {
@@ -72,6 +104,8 @@ func (p *importPlan) planAccess() {
 		})
 	}
 }
+
+func aclFile(s *mosquitto.Security) string { return s.ACLFile }
 
 func dynsecFile(s *mosquitto.Security) string {
 	for _, p := range s.Plugins {

@@ -56,11 +56,20 @@ func (p *importPlan) listenerYAML(l *mosquitto.Listener) string {
 	if !secure {
 		line("    allow_plaintext: true # passwords and messages are not encrypted: prefer kind tls")
 	}
-	if l.Security.AllowAnonymous {
+	if l.Security.AllowAnonymous && !l.UserAsClientID { // Mosquitto then refuses anonymous clients too
 		line("    allow_anonymous: true")
 	}
 	if secure && (l.IdentityAsUser || l.SubjectAsUser) {
 		line("    identity: cn")
+	}
+	if logsInByCertificate(l) {
+		line("    ignore_username: true")
+	}
+	if l.IdentityAsUser && p.whyUsersAreNeeded(l) == "" {
+		line("    allow_unknown_users: true")
+	}
+	if l.UserAsClientID {
+		line("    username_as_client_id: true")
 	}
 	if l.MaxConnections > 0 {
 		line("    max_connections: %d", l.MaxConnections)

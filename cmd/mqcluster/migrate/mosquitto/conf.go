@@ -72,6 +72,7 @@ type Listener struct {
 	RequireCert    bool
 	IdentityAsUser bool
 	SubjectAsUser  bool
+	UserAsClientID bool
 	PSK            bool
 	MinTLS         string // 1.2 or 1.3
 	Ciphers        []string

@@ -107,7 +107,8 @@ var identityOptions = map[string]option{
 		"a user name or client ID that contains + or # is never substituted for a placeholder in a rule"),
 	"check_retain_source": fixed(NotNeeded, "permissions are checked when a message is published and on every delivery, including retained messages"),
 	"use_username_as_clientid": boolOpt(fixed(NotNeeded, isDefault),
-		fixed(NotSupported, "a client keeps the ID that it sends, and a session belongs to its user, so other users cannot take it over: configure each client to send its user name as its client ID"), nil),
+		fixed(Taken, "username_as_client_id of the listener; clients without a user name are refused, as in mosquitto"),
+		func(p *confParser, on bool) { p.current.UserAsClientID = on }),
 }
 
 var persistence = boolOpt(fixed(NotNeeded, "sessions and messages are always persisted"),
@@ -209,10 +210,12 @@ var tlsOptions = map[string]option{
 	"require_certificate": boolOpt(fixed(Taken, "tls.require_client_cert of the listener"), fixed(Taken, "tls.require_client_cert of the listener"),
 		func(p *confParser, on bool) { p.current.RequireCert = on }),
 	"use_identity_as_username": boolOpt(fixed(NotNeeded, isDefault),
-		fixed(Taken, "identity cn of the listener; each common name needs a user: create any that are not in the imported files with mqcluster user add NAME --no-password"),
+		fixed(Taken, "identity cn, ignore_username and allow_unknown_users of the listener: a certificate of the CA logs in "+
+			"under its first common name, without a user, unless the report has a line about this listener"),
 		func(p *confParser, on bool) { p.current.IdentityAsUser = on }),
 	"use_subject_as_username": boolOpt(fixed(NotNeeded, isDefault),
-		fixed(NotSupported, "a full certificate subject cannot be used as a user name: the listener is set to identity cn, so use the common name for users and ACL rules"),
+		fixed(NotSupported, "a full certificate subject cannot be used as a user name, so the listener is set to identity cn: "+
+			"add a user for each common name, rewrite the ACL rules for those names, and end the imported sessions"),
 		func(p *confParser, on bool) { p.current.SubjectAsUser = on }),
 	"psk_hint":              handler((*confParser).handlePSKHint),
 	"tls_engine":            fixed(NotSupported, noEngine),
