@@ -154,12 +154,12 @@ locals {
         listen    = "${aws_network_interface.node[name].private_ip}:${local.mesh_port}"
         advertise = "${aws_network_interface.node[name].private_ip}:${local.mesh_port}"
       }
-      listeners = [{
+      listeners = [merge(var.listener, {
         kind       = "tls"
         address    = "${aws_network_interface.node[name].private_ip}:${local.client_port}"
         proxy_from = distinct(data.aws_subnet.balancer[*].cidr_block)
-        tls        = { require_client_cert = var.require_client_cert }
-      }]
+        tls        = merge(try(var.listener.tls, {}), { require_client_cert = var.require_client_cert })
+      })]
       health       = { listen = "${aws_network_interface.node[name].private_ip}:${local.health_port}" }
       cluster      = { name = var.name }
       server_names = distinct(concat([aws_lb.clients.dns_name], var.server_names))

@@ -179,6 +179,12 @@ variable "require_client_cert" {
   default     = false
 }
 
+variable "listener" {
+  description = "More keys of the clients' listener, such as { identity = \"cn\", allow_unknown_users = true }. What the module sets itself stays as it is."
+  type        = any
+  default     = {}
+}
+
 variable "max_keep_alive" {
   description = "Keep alive of clients that ask for a longer one, in seconds."
   type        = number

@@ -107,6 +107,7 @@ module "cluster" {
   volume_size         = var.volume_size
   server_names        = var.server_names
   require_client_cert = var.require_client_cert
+  listener            = var.listener
   max_keep_alive      = var.max_keep_alive
   idle_timeout        = var.idle_timeout
   settings            = var.settings

@@ -118,6 +118,12 @@ variable "require_client_cert" {
   default     = false
 }
 
+variable "listener" {
+  description = "More keys of the clients' listener."
+  type        = any
+  default     = {}
+}
+
 variable "max_keep_alive" {
   description = "Keep alive of clients that ask for a longer one, in seconds."
   type        = number

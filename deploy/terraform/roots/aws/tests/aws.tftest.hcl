@@ -265,3 +265,23 @@ run "a_name_that_is_too_long_is_refused" {
   }
   expect_failures = [var.name]
 }
+
+run "more_keys_of_the_listener" {
+  command = plan
+  module { source = "../../modules/aws" }
+  variables {
+    vpc_id     = "vpc-1"
+    subnet_ids = ["subnet-1", "subnet-2", "subnet-3"]
+    ami        = "ami-1"
+    listener   = { kind = "tcp", identity = "cn", tls = { min_version = "1.3" } }
+  }
+
+  assert {
+    condition     = alltrue([for l in local.owned["a"].listeners : l.identity == "cn" && l.tls.min_version == "1.3"])
+    error_message = "The listener lacks the added keys."
+  }
+  assert {
+    condition     = alltrue([for l in local.owned["a"].listeners : l.kind == "tls" && !l.tls.require_client_cert])
+    error_message = "The listener has lost what the module sets."
+  }
+}
