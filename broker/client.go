@@ -16,6 +16,8 @@ type ConnInfo struct {
 	// Listener and Addr are the name and address of the listener. Only the name can change on a reload.
 	Listener, Addr string
 	Remote         netip.AddrPort
+	// Number is unique among the node's connections. Remote is not, if proxies gave it.
+	Number uint64
 	// Certificates is the client's verified chain, leaf first.
 	Certificates []*x509.Certificate
 	// UserFromCert is the user name that the listener took from the certificate, if any.
@@ -134,7 +136,8 @@ func (c *client) permissions() *cachedPermissions {
 
 // credentials returns the client's ID, certificates and address, without user name and password.
 func (c *client) credentials() Credentials {
-	return Credentials{ClientID: c.id, Assigned: c.idAssigned, Certificates: c.info.Certificates, Listener: c.info.Listener, Address: c.info.Remote}
+	return Credentials{ClientID: c.id, Assigned: c.idAssigned, Certificates: c.info.Certificates,
+		Listener: c.info.Listener, Address: c.info.Remote, Conn: c.info.Number}
 }
 
 func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {

@@ -89,6 +89,7 @@ type Credentials struct {
 	Certificates []*x509.Certificate // verified chain, leaf first; may be nil
 	Listener     string
 	Address      netip.AddrPort
+	Conn         uint64 // ConnInfo.Number
 }
 
 // Rights holds the ACL permissions of one client. It is immutable and safe for concurrent use.

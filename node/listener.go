@@ -31,6 +31,7 @@ type listenerSet struct {
 	mu       sync.Mutex // serialises changes to the listeners
 	all      []*clientListener
 	deps     listener.Deps
+	lastConn atomic.Uint64 // the latest ConnInfo.Number
 	closed   bool
 	status   atomic.Pointer[listenerStatus]
 	retrying []*retryingListener // the API and health listeners
@@ -228,7 +229,8 @@ func (s *listenerSet) configFor(c *config.Listener) listener.Config {
 // returns a function that serves the connection until it ends, or nil if the client was refused.
 func (s *listenerSet) connHandler(l *config.Listener) func(context.Context, net.Conn, listener.Info) func() {
 	return func(ctx context.Context, c net.Conn, info listener.Info) (run func()) {
-		ci := broker.ConnInfo{Listener: info.Listener, Addr: info.Addr, Remote: info.Remote, OnCredentials: info.OnCredentials, OnAuthenticated: info.OnAuthenticated}
+		ci := broker.ConnInfo{Listener: info.Listener, Addr: info.Addr, Remote: info.Remote, Number: s.lastConn.Add(1),
+			OnCredentials: info.OnCredentials, OnAuthenticated: info.OnAuthenticated}
 		if info.TLS != nil {
 			ci.Certificates = info.TLS.PeerCertificates
 		}

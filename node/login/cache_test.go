@@ -85,7 +85,7 @@ func (n *cacheNode) connect(user, address string) broker.Credentials {
 
 // admit marks the connection as one that has logged in with the user's first password.
 func (n *cacheNode) admit(c broker.Credentials) {
-	p := n.conns.all[connKey{c.Listener, c.Address}]
+	p := n.conns.all[connKey{c.Listener, c.Address, c.Conn}]
 	p.authResult, p.admitted = authResult{user: c.Username, passwordID: 1, version: 1}, true
 }
 

@@ -30,6 +30,7 @@ type connRegistry struct {
 type connKey struct {
 	listener string
 	remote   netip.AddrPort
+	number   uint64
 }
 
 // connRecord is an open connection with its credentials. It is guarded by connRegistry.mu.
@@ -68,7 +69,7 @@ func (a *Authenticator) TrackConn(c net.Conn, ci broker.ConnInfo, l *config.List
 
 // add registers a connection, and returns a function that unregisters it.
 func (s *connRegistry) add(c net.Conn, ci broker.ConnInfo, l *config.Listener) (forget func()) {
-	key, p := connKey{ci.Listener, ci.Remote}, &connRecord{conn: c, remote: ci.Remote, listener: l}
+	key, p := connKey{ci.Listener, ci.Remote, ci.Number}, &connRecord{conn: c, remote: ci.Remote, listener: l}
 	if len(ci.Certificates) > 0 {
 		p.cert, p.serial = ci.Certificates[0], mtls.Serial(ci.Certificates[0])
 	}
@@ -91,7 +92,7 @@ func (s *connRegistry) add(c net.Conn, ci broker.ConnInfo, l *config.Listener) (
 func (s *connRegistry) admit(c broker.Credentials, e authResult, state func() accessState) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	p := s.all[connKey{c.Listener, c.Address}]
+	p := s.all[connKey{c.Listener, c.Address, c.Conn}]
 	if p == nil || p.revoked {
 		return errConnClosed
 	}
@@ -107,7 +108,7 @@ func (s *connRegistry) admit(c broker.Credentials, e authResult, state func() ac
 func (s *connRegistry) jwtGrant(c broker.Credentials) *auth.Grant {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p := s.all[connKey{c.Listener, c.Address}]; p != nil && p.token != nil {
+	if p := s.all[connKey{c.Listener, c.Address, c.Conn}]; p != nil && p.token != nil {
 		return p.token.Grant
 	}
 	return nil
@@ -116,7 +117,7 @@ func (s *connRegistry) jwtGrant(c broker.Credentials) *auth.Grant {
 func (s *connRegistry) listenerOf(c broker.Credentials) *config.Listener {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p := s.all[connKey{c.Listener, c.Address}]; p != nil {
+	if p := s.all[connKey{c.Listener, c.Address, c.Conn}]; p != nil {
 		return p.listener
 	}
 	return nil
@@ -125,7 +126,7 @@ func (s *connRegistry) listenerOf(c broker.Credentials) *config.Listener {
 func (s *connRegistry) userOf(c broker.Credentials) (user string, admitted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p := s.all[connKey{c.Listener, c.Address}]; p != nil {
+	if p := s.all[connKey{c.Listener, c.Address, c.Conn}]; p != nil {
 		return p.user, p.admitted
 	}
 	return "", false
