@@ -137,7 +137,7 @@ type JWT struct {
 }
 
 // Abuse configures the limits on failed logins and misbehaving clients, and automatic bans. Behind a load
-// balancer, it needs PROXY protocol headers (proxy_from) to distinguish clients.
+// balancer, it needs the listener's proxy_from to distinguish clients.
 type Abuse struct {
 	AddressFailures int           `yaml:"address_failures" default:"100" bounds:"0.." live:"at once" help:"maximum number of distinct failed logins from one address (IPv6: /64) that the cluster checks within the window; beyond it, only users who have logged in from that address before, known client IDs and retries are checked; 0: unlimited"`
 	UserFailures    int           `yaml:"user_failures" default:"20" bounds:"0.." live:"at once" help:"maximum number of distinct wrong passwords for one user that the cluster checks within the window, with a separate allowance for each address from which the user has logged in before; beyond it, only known client IDs and retries are checked; 0: unlimited"`
@@ -225,11 +225,11 @@ type Listener struct {
 	TLS            ListenerTLS    `yaml:"tls"`
 	Identity       string         `yaml:"identity" choice:"none cn san" help:"client certificate field used as the user name: none, cn or san"`
 	AllowAnonymous bool           `yaml:"allow_anonymous" help:"accept clients without a user name"`
-	ProxyFrom      []netip.Prefix `yaml:"proxy_from" help:"source networks, in CIDR notation, that must send a PROXY protocol header"`
+	ProxyFrom      []netip.Prefix `yaml:"proxy_from" help:"source networks, in CIDR notation, that must send a PROXY protocol header or, for ws and wss, X-Forwarded-For"`
 	MaxConnections int            `yaml:"max_connections" bounds:"0.." help:"maximum number of connections on this listener; 0: no per-listener limit"`
 	ConnectRate    int            `yaml:"connect_rate" bounds:"0.." help:"maximum new connections per second; 0: unlimited"`
 	Path           string         `yaml:"path" help:"URL path for ws and wss (default /mqtt, which clients may omit)"`
-	AllowedOrigins []string       `yaml:"allowed_origins" help:"origins allowed for ws and wss in addition to the listener's own host; * allows any"`
+	AllowedOrigins []string       `yaml:"allowed_origins" help:"origins allowed for ws and wss in addition to the listener's own host, including file:// and null; * allows any"`
 }
 
 // ListenerTLS configures TLS for a tls or wss listener. Without CertFile, the listener presents the node's

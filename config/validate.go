@@ -136,8 +136,9 @@ func (l *Listener) validate(v *validator, key string) {
 		v.check(strings.HasPrefix(l.Path, "/"), "%s.path is %q: it must start with /", key, l.Path)
 		for _, origin := range l.AllowedOrigins {
 			u, err := url.Parse(origin)
-			v.check(origin == "*" || err == nil && u.Scheme != "" && u.Host != "",
-				"%s.allowed_origins contains %q: use a scheme and host, such as https://app.example.org, or *", key, origin)
+			v.check(origin == "*" || origin == "file://" || origin == "null" || err == nil && u.Scheme != "" && u.Host != "",
+				`%s.allowed_origins contains %q: use a scheme and host, such as https://app.example.org, `+
+					`or "file://", "null" or "*", with the quotes`, key, origin)
 		}
 	} else if l.Kind == KindTLS || l.Kind == KindTCP {
 		v.check(l.Path == "", "%s.path is set but %s has no path: remove it or use ws or wss", key, l.Kind)

@@ -158,18 +158,36 @@ func (b *Budget) grantFreeSlots() {
 // grant counts s as a silent connection that holds a slot, and wakes it if it is waiting. The caller holds
 // mu.
 func (b *Budget) grant(s *slot) {
+	s.since = time.Now()
+	s.addToSilent()
+	b.conns++
+	if s.granted != nil {
+		close(s.granted)
+	}
+}
+
+// addToSilent puts s in the lists of connections that have not sent CONNECT. The caller holds the lock.
+func (s *slot) addToSilent() {
+	b := s.budget
 	own := b.sources[s.source]
 	if own == nil {
 		own = list.New()
 		b.sources[s.source] = own
 	}
-	s.since, s.inAll, s.inSource = time.Now(), b.silent.PushBack(s), own.PushBack(s)
+	s.inAll, s.inSource = b.silent.PushBack(s), own.PushBack(s)
 	if own.Len() > heavyThreshold {
 		b.heavy[s.source] = own
 	}
-	b.conns++
-	if s.granted != nil {
-		close(s.granted)
+}
+
+// setSource counts a proxy's connection as one of source, once the HTTP request has named the client.
+func (s *slot) setSource(source netip.Addr) {
+	s.budget.mu.Lock()
+	defer s.budget.mu.Unlock()
+	if s.freedErr == nil {
+		s.removeFromSilent()
+		s.source = source
+		s.addToSilent()
 	}
 }
 

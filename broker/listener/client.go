@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pires/go-proxyproto"
+
 	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
@@ -23,6 +25,7 @@ type client struct {
 	accepted  time.Time
 	refused   atomic.Bool
 	handedOff bool // Serve owns the connection; under l.mu
+	forwarded bool // the peer is a listed proxy that sent no PROXY header, so X-Forwarded-For is required
 }
 
 // run establishes the connection and then serves it on a new goroutine. The handshakes and CONNECT have grown
@@ -116,6 +119,8 @@ func (c *client) releaseResources() {
 
 // refuse resets the connection. The first time, it also counts and reports the reason.
 func (c *client) refuse(reason string) {
+	c.raw.remoteMu.Lock()
+	defer c.raw.remoteMu.Unlock()
 	if c.countAndNotifyRefusal(reason) {
 		c.reportProblem(problems.Report{Reason: "listener_" + reason})
 	}
@@ -246,7 +251,7 @@ func (c *client) acquireSlot() bool {
 	return true
 }
 
-// checkProxyHeader reads the PROXY header. It returns false if that fails or the client's address is banned.
+// checkProxyHeader reads the PROXY header. It returns false if a required one is invalid or names a banned address.
 func (c *client) checkProxyHeader() bool {
 	if !c.l.deps.Budget.beginProxyWait() {
 		c.refuse(reasonBudget)
@@ -255,7 +260,12 @@ func (c *client) checkProxyHeader() bool {
 	defer c.l.deps.Budget.endProxyWait()
 	timer := time.AfterFunc(c.cfg.HandshakeTimeout, func() { c.refuse(reasonTimeout) })
 	defer timer.Stop()
-	if err := c.raw.readProxy(); err != nil {
+	err := c.raw.readProxy()
+	if c.cfg.isWebSocket() && errors.Is(err, proxyproto.ErrNoProxyProtocol) && len(c.raw.buffered) > 0 {
+		c.forwarded = true
+		return true
+	}
+	if err != nil {
 		c.recordHandshakeFailure(&stageError{reasonProxy, err})
 		return false
 	}
@@ -292,7 +302,7 @@ func (c *client) handshake() (net.Conn, Info, error) {
 
 	var nc net.Conn = c.raw
 	info := Info{
-		Listener: c.cfg.Name, Addr: c.l.addr, Remote: c.raw.remote, Protocol: c.cfg.Kind,
+		Listener: c.cfg.Name, Addr: c.l.addr, Protocol: c.cfg.Kind,
 		OnCredentials: c.slot.markConnectReceived, OnAuthenticated: c.onAuthenticated,
 	}
 	if c.cfg.isTLS() {
@@ -309,13 +319,16 @@ func (c *client) handshake() (net.Conn, Info, error) {
 	}
 	if c.cfg.isWebSocket() {
 		w, err := c.upgradeWebSocket(nc)
+		if staged, ok := errors.AsType[*stageError](err); ok {
+			return nil, Info{}, staged
+		}
 		if err != nil {
 			return nil, Info{}, &stageError{reasonWebSocket, err}
 		}
 		nc = w
 	}
 	c.slot.markHandshakeDone()
-	info.Accepted = c.accepted
+	info.Accepted, info.Remote = c.accepted, c.raw.remote
 	return nc, info, nil
 }
 

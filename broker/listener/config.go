@@ -39,13 +39,14 @@ type Config struct {
 	// HandshakeTimeout is how long a connection has for its PROXY header and then, once it has a slot in the
 	// Budget, for its TLS and WebSocket handshakes.
 	HandshakeTimeout time.Duration
-	// ProxyFrom lists the networks whose connections must start with a PROXY header, version 1 or 2. From any
-	// other address, such a header is invalid input.
+	// ProxyFrom lists the networks whose connections must start with a PROXY header, version 1 or 2, or else
+	// have X-Forwarded-For in their WebSocket request. From any other address, the former is invalid input
+	// and the latter is ignored.
 	ProxyFrom []netip.Prefix
 	// Path is the WebSocket path. If it is /mqtt, clients may omit it.
 	Path string
 	// AllowedOrigins are the origins, besides the listener's own host, whose
-	// pages may connect over WebSocket: host patterns, or scheme://host.
+	// pages may connect over WebSocket: host patterns, scheme://host, file:// or null.
 	AllowedOrigins []string
 	// MaxRecordSize limits the plaintext of each TLS record sent, for devices with small buffers: 512 to
 	// 16384 bytes, or 0 for the TLS maximum. It does not split handshake messages.

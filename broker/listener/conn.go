@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -19,7 +20,9 @@ type tcpConn struct {
 	*net.TCPConn
 	slot   atomic.Pointer[slot] // nil once the client has authenticated
 	remote netip.AddrPort
-	// buffered is data that was read together with the PROXY header. Only the reader uses it.
+	// remoteMu guards remote against a refusal on another goroutine while the handshake may still change it.
+	remoteMu sync.Mutex
+	// buffered is data that was read in search of the PROXY header. Only the reader uses it.
 	buffered []byte
 	core     *corePermit   // set during the TLS handshake; only the reader uses it
 	tail     handshakeTail // the last bytes received in that handshake; likewise
@@ -69,18 +72,10 @@ func (c *tcpConn) SetReadDeadline(t time.Time) error {
 // Read reads from the socket and charges the Budget. During a TLS handshake it gives up its core while it
 // waits. If the client has closed the connection, it waits for the close pacer before it returns the error.
 func (c *tcpConn) Read(p []byte) (int, error) {
-	if len(c.buffered) > 0 {
-		n := copy(p, c.buffered)
-		c.buffered = c.buffered[n:]
-		if len(c.buffered) == 0 {
-			c.buffered = nil
-		}
-		return n, nil
-	}
 	if c.core != nil {
 		c.core.release()
 	}
-	n, err := c.TCPConn.Read(p)
+	n, err := c.readBufferedFirst(p)
 	if c.core != nil && n > 0 {
 		c.tail.add(p[:n])
 	}
@@ -95,6 +90,17 @@ func (c *tcpConn) Read(p []byte) (int, error) {
 		c.awaitClosePacer()
 	}
 	return n, err
+}
+
+func (c *tcpConn) readBufferedFirst(p []byte) (int, error) {
+	if len(c.buffered) == 0 {
+		return c.TCPConn.Read(p)
+	}
+	n := copy(p, c.buffered)
+	if c.buffered = c.buffered[n:]; len(c.buffered) == 0 {
+		c.buffered = nil
+	}
+	return n, nil
 }
 
 // handshakeTail keeps the last 7 bytes received in a TLS handshake, the size of an unencrypted alert.
@@ -135,8 +141,14 @@ func (c *tcpConn) WriteTo(w io.Writer) (int64, error) {
 	return io.Copy(w, struct{ io.Reader }{c})
 }
 
-// RemoteAddr returns the client's address, from the PROXY header if there was one.
+// RemoteAddr returns the client's address, which a proxy may have given.
 func (c *tcpConn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remote) }
+
+func (c *tcpConn) setRemote(remote netip.AddrPort) {
+	c.remoteMu.Lock()
+	defer c.remoteMu.Unlock()
+	c.remote = remote
+}
 
 // reset closes the socket at once with a TCP reset, and discards unsent data.
 func (c *tcpConn) reset() {

@@ -26,7 +26,7 @@ import (
 type Info struct {
 	// Listener is Config.Name. At is the listening address, which is unique among open listeners.
 	Listener, Addr string
-	// Remote is the client's address, from the PROXY header if there was one, or else from the socket.
+	// Remote is the client's address, as a proxy in ProxyFrom gave it, or else from the socket.
 	Remote netip.AddrPort
 	// TLS is nil without TLS.
 	TLS *tls.ConnectionState
@@ -63,7 +63,7 @@ type Deps struct {
 	// Explain describes a failed handshake in one sentence. With nil, the error's text is used.
 	Explain func(error) string
 	// Banned reports whether a client address is banned. It is called for every connection, with the address
-	// from the PROXY header if there is one. It may be nil.
+	// that a proxy gave, if there is one. It may be nil.
 	Banned func(netip.Addr) bool
 	// Refused is called for refused connections, with the metric's reason label. If only a load balancer's
 	// address is known, it is called only for lack of capacity, because the rest may be health checks. It may
@@ -249,7 +249,7 @@ func (l *Listener) isBanned(c *client) bool {
 }
 
 // sourceOf returns the source address by which the connection is queued and evicted. For a load balancer's
-// connection it is the zero address until the PROXY header has named the client.
+// connection it is the zero address until the PROXY header or X-Forwarded-For has named the client.
 func (l *Listener) sourceOf(c *client) netip.Addr {
 	if a := c.raw.remote.Addr(); !c.cfg.isTrustedProxy(a) {
 		return problems.Source(a)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,18 +32,25 @@ func (c *client) upgradeWebSocket(below net.Conn) (*webSocketConn, error) {
 		return nil, fmt.Errorf("read HTTP request: %w", err)
 	}
 	w := &upgradeResponse{conn: nc, br: br, header: http.Header{}}
+	if c.forwarded {
+		if err := c.useForwardedFor(w, req); err != nil {
+			return nil, err
+		}
+	}
 	if !c.cfg.matchesPath(req.URL.Path) {
 		http.Error(w, "MQTT is served at "+c.cfg.Path+" on this listener", http.StatusNotFound)
 		return nil, &upgradeError{problems.WrongPath, fmt.Sprintf("the client requested %.64q, but MQTT is served at %s", req.URL.Path, c.cfg.Path)}
 	}
-	pongs := &pongWriter{to: nc}
+	pongs, origin := &pongWriter{to: nc}, req.Header.Get("Origin")
 	ws, err := websocket.Accept(w, req, &websocket.AcceptOptions{
 		Subprotocols:   []string{"mqtt", "mqttv3.1"},
 		OriginPatterns: c.cfg.AllowedOrigins,
 		OnPingReceived: pongs.handlePing,
+		// The library's patterns cannot match the origin null, or the brackets of an IPv6 address.
+		InsecureSkipVerify: slices.Contains(c.cfg.AllowedOrigins, origin),
 	})
 	if w.status == http.StatusForbidden {
-		return nil, &upgradeError{problems.WrongOrigin, err.Error()}
+		return nil, &upgradeError{problems.WrongOrigin, fmt.Sprintf("origin %.128q, Host %.128q", origin, req.Host)}
 	}
 	if err != nil {
 		return nil, err

@@ -132,13 +132,16 @@ func describeReason(reason string) (kind, what, remedy string) {
 	case WrongPath:
 		return KindWebSocket, "wrong WebSocket path", "correct the URL that the client uses, or the listener's path"
 	case WrongOrigin:
-		return KindWebSocket, "WebSocket origin not allowed", "if the page is yours, add its origin to the listener's allowed_origins"
+		return KindWebSocket, "WebSocket origin not allowed", "if the page is yours, add its origin to the listener's allowed_origins, " +
+			"or have a proxy that also serves the page keep its Host (nginx: proxy_set_header Host $http_host)"
 	case WrongProtocol:
 		return KindWebSocket, "wrong WebSocket subprotocol", "set the subprotocol to mqtt in the client"
 	case "listener_websocket":
 		return KindWebSocket, "not a WebSocket request", "use a client that supports MQTT over WebSocket, or connect to another port"
 	case "listener_proxy":
-		return KindProtocol, "no PROXY header from a load balancer", "configure the load balancer to send the header, including on health checks (HAProxy: send-proxy-v2, check-send-proxy), or remove it from the listener's proxy_from"
+		return KindProtocol, "no PROXY header from a load balancer", "configure the load balancer to send the header, " +
+			"including on health checks (HAProxy: send-proxy-v2, check-send-proxy), or X-Forwarded-For with WebSocket " +
+			"(nginx: proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for), or remove it from the listener's proxy_from"
 
 	case DuplicateID:
 		return KindDuplicateID, "two devices share a client ID", "give each device a unique client ID"
