@@ -59,6 +59,7 @@ func planImport(file string, files importFiles, now time.Time) (*importPlan, err
 	}
 	p.planAccess()
 	p.planBridges()
+	p.planOrigins()
 	if p.cfg.Persistence {
 		if err := p.planDatabase(); err != nil {
 			return nil, err

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"net"
 	"os"
@@ -53,6 +54,10 @@ func (p *importPlan) listenerYAML(l *mosquitto.Listener) string {
 	host := cmp.Or(l.Host, map[bool]string{true: "127.0.0.1", false: "0.0.0.0"}[l.Local])
 	line("  - kind: %s", kind)
 	line("    address: %s", strconv.Quote(net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(l.Port))))
+	if l.WebSocket && len(l.Origins) > 0 {
+		origins, _ := json.Marshal(l.Origins) // cannot fail for strings
+		line("    allowed_origins: %s", origins)
+	}
 	if !secure {
 		line("    allow_plaintext: true # passwords and messages are not encrypted: prefer kind tls")
 	}

@@ -75,6 +75,8 @@ type Listener struct {
 	PSK            bool
 	MinTLS         string // 1.2 or 1.3
 	Ciphers        []string
+	Origins        []string
+	OriginsSet     bool // websockets_origin is set; otherwise Mosquitto allows any origin
 	MaxConnections int
 	Security       Security
 }

@@ -58,6 +58,16 @@ func (p *confParser) setSocketDomain(value string) (Verdict, string) {
 	return NotSupported, "a listener on [::] also accepts IPv4: set address to the machine's IPv6 address"
 }
 
+// addOrigin handles websockets_origin of Mosquitto 2.1, which has no wildcards.
+func (p *confParser) addOrigin(value string) (Verdict, string) {
+	p.current.OriginsSet = true
+	if strings.ContainsAny(value, "*?") {
+		return NotNeeded, "mosquitto compares this text literally, so it matches no page"
+	}
+	p.current.Origins = append(p.current.Origins, value)
+	return Taken, "allowed_origins of the listener"
+}
+
 func (p *confParser) setProtocol(value string) (Verdict, string) {
 	switch firstWord(value) {
 	case "mqtt":

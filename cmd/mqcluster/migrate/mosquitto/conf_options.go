@@ -186,7 +186,7 @@ var listenerOptions = map[string]option{
 	"http_dir":                      fixed(NotSupported, "static files are not served: run a web server in front of or alongside the WebSocket port"),
 	"mount_point":                   fixed(NotSupported, "topics are not rewritten: give the clients of this listener their own topic prefix, and permissions for that prefix only"),
 	"websockets_headers_size":       fixed(NotNeeded, "the size of HTTP headers is already limited"),
-	"websockets_origin":             fixed(NotSupported, "set allowed_origins of the listener"),
+	"websockets_origin":             handler((*confParser).addOrigin),
 	"enable_proxy_protocol":         fixed(NotSupported, "set proxy_from of the listener to the addresses of the load balancer"),
 	"proxy_protocol_v2_require_tls": fixed(NotSupported, "set proxy_from of the listener to the addresses of the load balancer, which is trusted to enforce this"),
 	"disable_client_cert_date_checks": fixed(NotSupported,
