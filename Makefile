@@ -18,6 +18,8 @@ PROGRAM := $(BIN)/mqcluster
 RACE_PROGRAM := $(BIN)/race/mqcluster
 LOCAL_ROOT := deploy/terraform/roots/local
 MQTTJS := test/interop/clients/node_modules/.package-lock.json
+TRAEFIK_VERSION := 3.7.1
+TRAEFIK := $(BIN)/traefik-$(TRAEFIK_VERSION)/bin/traefik
 OIDC_PROVIDER := test/dashboard/provider/node_modules/.package-lock.json
 WEB_TOOLS := tools/dashboard/node_modules/.package-lock.json
 
@@ -224,8 +226,11 @@ race-planted: ## check that e2e-race fails when a node has a data race
 
 .PHONY: interop beside
 beside: interop ## alias for interop
-interop: build $(MQTTJS) ## compare how Mosquitto, one node and three nodes answer the same packets and clients; RUN (needs mosquitto, npm)
-	$(e2e) $(call gotest,-count=1 -timeout 10m -parallel 32 $(test_flags) ./test/interop,interop)
+interop: build $(MQTTJS) $(TRAEFIK) ## compare how Mosquitto, one node and three nodes answer the same packets and clients; RUN (needs mosquitto, nginx, npm, micromamba)
+	$(e2e) TRAEFIK_BIN=$(abspath $(TRAEFIK)) $(call gotest,-count=1 -timeout 10m -parallel 32 $(test_flags) ./test/interop,interop)
+
+$(TRAEFIK):
+	micromamba create --yes --quiet --prefix $(abspath $(@D)/..) --override-channels --channel conda-forge traefik==$(TRAEFIK_VERSION)
 
 # npm writes this file last.
 $(MQTTJS): test/interop/clients/package-lock.json

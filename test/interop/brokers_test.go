@@ -28,7 +28,7 @@ type broker struct {
 type node struct {
 	t       *testing.T
 	tcp     string // address for clients
-	ws, wss string // for those that come over WebSocket, which Debian's mosquitto has not
+	ws, wss string // for those that come over WebSocket, which startMosquitto does not set up
 
 	ours      *localcluster.Node // nil for mosquitto, which has the fields below
 	dir       string
