@@ -7,7 +7,7 @@ import (
 )
 
 // CertFields are the fields of a client certificate that ACL placeholders can refer to. If a field occurs
-// more than once, the first value is used.
+// more than once, the last common name is used, and the first value of the other fields.
 type CertFields struct {
 	CN  string // common name
 	O   string // organization
