@@ -1,4 +1,4 @@
-// Package ratelimit limits rates per key, such as an address or a token, in bounded memory.
+// Package ratelimit limits rates: per key, such as an address or a token, in bounded memory, or by pacing.
 package ratelimit
 
 import (
