@@ -5,15 +5,17 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // InProcessClient is the in-process MQTT 5 connection of a connector. It starts with its session claimed, and sends no
-// CONNECT. It may publish and receive on any topic, has no rate limit, and is never disconnected for reading
+// CONNECT. It may publish and receive on any topic, has no client limits, and is never disconnected for reading
 // slowly. It gets no QoS 1 or 2 message until SetWindow is called.
 type InProcessClient struct {
 	net.Conn
@@ -23,6 +25,8 @@ type InProcessClient struct {
 
 	c        *client
 	origins  bool
+	pacer    *ratelimit.Pacer
+	wake     *time.Timer     // wakes the writer when pacer allows the next message
 	expired  []uint64        // positions of expired messages not yet reported; under client.mu
 	received []uint16        // incoming QoS 2 IDs that earlier connections did not release
 	ctx      context.Context //nolint:containedctx // it ends with the connection
@@ -34,11 +38,12 @@ var ErrUnavailable = errors.New("this node has no lease or is draining")
 
 // OpenInProcess opens an in-process connection that claims the session of the named connector, at the given
 // version of its definition. With origins, the properties of each message begin with a codec.Origin. It
-// returns fsm.ErrHeld if a node already owns the session. The connection closes when ctx ends.
-func (b *Broker) OpenInProcess(ctx context.Context, name string, version uint64, origins bool) (*InProcessClient, error) {
+// returns fsm.ErrHeld if a node already owns the session. The connection closes when ctx ends. pacer, which
+// may be nil, spaces the messages to the connector.
+func (b *Broker) OpenInProcess(ctx context.Context, name string, version uint64, origins bool, pacer *ratelimit.Pacer) (*InProcessClient, error) {
 	near, far := net.Pipe()
 	c := newClient(b, far, ConnInfo{Listener: "connector"})
-	d := &InProcessClient{Conn: near, c: c, origins: origins}
+	d := &InProcessClient{Conn: near, c: c, origins: origins, pacer: pacer}
 	c.id, c.user, c.version, c.expiry = fsm.ConnectorClient(name), fsm.ConnectorUser, 5, session.Never
 	c.inProcess, c.ownEncoding, c.in.buf = d, origins, c.in.small[:]
 	d.ctx, d.cancel = context.WithCancel(ctx)
@@ -104,6 +109,31 @@ func (d *InProcessClient) SetWindow(n int) {
 	defer d.c.mu.Unlock()
 	d.c.window = n
 	d.c.wakeWriter()
+}
+
+// isHeldByPacer reports whether the writer must leave the queued messages for later, and then has it woken in
+// time. Pacing here, and not in the connector, lets acknowledgements pass and keeps waiting messages out of
+// flight. The caller holds mu.
+func (d *InProcessClient) isHeldByPacer() bool {
+	c, o := d.c, &d.c.out
+	if d.pacer == nil || o.qos0.len()+o.queue.len()+o.pending.q.len() == 0 {
+		return false
+	}
+	o.qos0Since = 0 // QoS 0 must not overtake a backlog, or it could use up the whole rate.
+	// Only one QoS 2 message at a time is prepared. While the window is closed, the pacer is the connector's.
+	if !o.pending.canPop() && (o.pending.q.len() > 0 || c.window == 0) {
+		return true
+	}
+	wait := d.pacer.Delay(0)
+	if wait > 0 && d.wake == nil {
+		d.wake = time.AfterFunc(wait, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			d.wake = nil
+			c.wakeWriter()
+		})
+	}
+	return wait > 0
 }
 
 // InFlight returns the number of messages in flight to the connector.
@@ -198,6 +228,9 @@ func (c *client) appendPublish(dst []byte, m *session.Message, pos session.Pos, 
 	c.setRemainingExpiry(m, &o)
 	c.setTopicAlias(m.Topic, &o)
 	o.OmitPayload = len(m.Payload) > bufSize
+	if c.inProcess != nil {
+		c.inProcess.pacer.Record()
+	}
 	if c.inProcess == nil || !c.inProcess.origins {
 		dst = codec.AppendPublish(dst, c.version, m, o)
 	} else {

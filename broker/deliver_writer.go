@@ -221,7 +221,7 @@ func (c *client) fillBuffer(b []byte) []byte {
 		return b
 	}
 	var sent [3]int
-	for leased := false; len(b) < bufSize; {
+	for leased := false; len(b) < bufSize && (c.inProcess == nil || !c.inProcess.isHeldByPacer()); {
 		if c.canSendQoS0() {
 			b = c.appendNextQoS0(b, &sent[0])
 		} else if o.pending.canPop() {
