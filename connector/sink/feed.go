@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
@@ -68,6 +69,8 @@ type Feed struct {
 	StrictOrder bool
 	// ReadBackfill returns the next page of history to deliver before the session's messages. It may be nil.
 	ReadBackfill func(context.Context) (playback.Page, error)
+	// Pacer is the one with which Target spaces its requests, or nil.
+	Pacer *ratelimit.Pacer
 
 	local     *client.Conn
 	unacked   []Message // in the order of reading
@@ -118,7 +121,7 @@ func (f *Feed) Run(conn SessionConn) error {
 		}
 		err := f.awaitWork(ctx, buf)
 		if err == nil {
-			err = f.writePending(ctx)
+			err = f.writePending(ctx, buf)
 		}
 		if err != nil {
 			return errors.Join(err, f.ackBeforeClose(ctx))
@@ -173,13 +176,20 @@ func (f *Feed) awaitWork(ctx context.Context, buf *readBuffer) (err error) {
 }
 
 // writePending writes all pending messages to the target in batches, and acknowledges the completed ones.
-func (f *Feed) writePending(ctx context.Context) error {
+func (f *Feed) writePending(ctx context.Context, buf *readBuffer) error {
 	for from, settled := 0, time.Now(); ; {
 		f.markDropped(from)
 		first, n := f.nextBatch(from)
 		if n == 0 {
 			defer f.scheduleProbe()
 			return f.settle(ctx)
+		}
+		if f.Pacer.Delay(0) > 0 {
+			if err := f.awaitPacer(ctx, buf, n); err != nil {
+				return err
+			}
+			from = 0
+			continue
 		}
 		select {
 		case <-f.Stop:
@@ -200,6 +210,26 @@ func (f *Feed) writePending(ctx context.Context) error {
 			from, settled = max(from-(before-len(f.unacked)), 0), time.Now()
 		}
 	}
+}
+
+// awaitPacer acknowledges what is complete and waits until the target may send. If the next batch, of n
+// messages, has room, it then adds those that have arrived meanwhile.
+func (f *Feed) awaitPacer(ctx context.Context, buf *readBuffer, n int) error {
+	err := f.settle(ctx)
+	if err != nil {
+		return err
+	}
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-f.Stop:
+		return ErrStopped
+	case <-time.After(f.Pacer.Delay(0)):
+	}
+	if n < f.batchSize && !f.run.isStalled() {
+		f.unacked, err = buf.takeAll(f.unacked)
+	}
+	return err
 }
 
 // markDropped marks messages in f.unacked[from:] that a limit or an operator has removed from the queue.
@@ -231,8 +261,11 @@ func (f *Feed) nextBatch(from int) (first, n int) {
 // A rejection halves the batch size until the bad message is found. The size grows again only after a
 // success, so that a thousand bad messages cost a thousand single writes and not a thousand searches.
 func (f *Feed) writeBatch(ctx context.Context, first, n int) (again bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
+	if f.Pacer == nil { // A paced write may take any time. Each of its requests has a timeout.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, writeTimeout)
+		defer cancel()
+	}
 	batch, done := f.unacked[first:first+n:first+n], func(m Message) bool { return m.state != pending }
 	if slices.ContainsFunc(batch, done) {
 		batch = slices.DeleteFunc(slices.Clone(f.unacked[first:]), done)[:n]

@@ -41,7 +41,8 @@ func (h *Hook) Write(ctx context.Context, batch []sink.Message) error {
 	ready, results := h.splitIntoLanes(batch), make(chan requestResult)
 	began, failed, settled, inFlight := time.Now(), len(batch), false, 0
 	for {
-		for inFlight < h.maxInFlight && len(ready) > 0 && ready[0].todo[0] < failed && (!settled || time.Since(began) < h.sendPeriod) {
+		for inFlight < h.maxInFlight && len(ready) > 0 && ready[0].todo[0] < failed &&
+			(!settled && inFlight == 0 || time.Since(began)+h.Pacer.Delay(inFlight) < h.sendPeriod) {
 			l := ready[0]
 			ready, inFlight = ready[1:], inFlight+1
 			messages := l.nextMessages(batch)

@@ -25,11 +25,15 @@ import (
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/internal/dial"
 	"github.com/mqcluster/mqcluster/internal/httpreply"
+	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
 // Hook is a sink.Target that sends messages to one HTTP endpoint.
 type Hook struct {
+	// Pacer spaces all requests, including repeated ones. It may be nil.
+	Pacer *ratelimit.Pacer
+
 	spec    *spec.Webhook
 	source  int64
 	encoder *encoder
@@ -117,6 +121,9 @@ func (h *Hook) Close() { h.client.CloseIdleConnections() }
 func (h *Hook) send(ctx context.Context, messages []*sink.Message) error {
 	req, err := h.newRequest(ctx, messages)
 	if err != nil {
+		return err
+	}
+	if err := h.Pacer.Take(ctx); err != nil {
 		return err
 	}
 	resp, err := h.client.Do(req)
