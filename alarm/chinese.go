@@ -100,6 +100,8 @@ var chinese = map[string]string{
 		"无法投递到 %s：%s。%s。请排除故障原因，投递会自动重试。",
 	"is falling behind. %s. If the backlog does not shrink, speed up the target or split the topics across more connectors.": "" +
 		"出现积压。%s。如果积压没有减少，请提高目标系统的处理速度，或将主题分给更多的连接器。",
+	"is falling behind at its rate of %s. %s. If the backlog does not shrink, raise the rate or send fewer messages.": "" +
+		"在 %s 的速率限制下出现积压。%s。如果积压没有减少，请提高 rate 或减少消息。",
 	"is only partly working: %s. Fix the cause, then run mqcluster session kick '$connect/%s'.": "" +
 		"只有部分功能正常：%s。排除原因后，请运行 mqcluster session kick '$connect/%s'。",
 	"could not deliver %s: mqcluster connector refused %s shows why; --retry delivers them again, and --clear drops them.": "" +

@@ -35,6 +35,8 @@ func connectorAlarms(o *api.Overview) (all []api.Alarm) {
 			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Fix the target, or skip the bad messages with mqcluster connector skip %s.", c.Target, c.Problem, queue, c.Name)
 		case c.State == connector.Waiting && o.At.Sub(c.Since) > connectorFailureDelay:
 			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Fix the cause; delivery is retried automatically.", c.Target, c.Problem, queue)
+		case level == api.AlarmCritical && c.Throttled:
+			add(level, "connector_behind", "is falling behind at its rate of %s. %s. If the backlog does not shrink, raise the rate or send fewer messages.", c.RateLimit, queue)
 		case level == api.AlarmCritical:
 			add(level, "connector_behind", "is falling behind. %s. If the backlog does not shrink, speed up the target or split the topics across more connectors.", queue)
 		case c.State == connector.Running && c.Problem != "":

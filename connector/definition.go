@@ -104,6 +104,9 @@ func (m *Manager) buildPut(ctx context.Context, s *spec.Spec, q connector.Reques
 	if s.Webhook != nil && !s.Webhook.Expect.IsZero() {
 		put.Level, newer = fsm.LevelRevocation, "webhook.expect"
 	}
+	if s.Rate() != "" {
+		put.Level, newer = fsm.LevelRevocation, "rate"
+	}
 	if err := m.Cluster.CheckLevel(item); err != nil && newer != "" {
 		return nil, fmt.Errorf("older nodes do not support %s: %w", newer, err)
 	} else if err != nil {

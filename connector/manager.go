@@ -20,8 +20,10 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connector/bridge"
+	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/connector/takeover"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 )
 
@@ -121,7 +123,7 @@ func (m *Manager) Reconcile() {
 		}
 		// Never claim on the first poll: the owner briefly releases the session after each target failure.
 		if free[name] = cmp.Or(m.unownedSince[name], now); now.Sub(free[name]) > time.Duration(m.claimRank(name))*claimDelayPerRank {
-			m.startRunner(name, rec.Version)
+			m.startRunner(name, rec.Version, m.specOf(rec).Rate())
 		}
 	}
 	m.unownedSince = free
@@ -140,10 +142,11 @@ func (m *Manager) claimRank(name string) (before int) {
 }
 
 // startRunner starts a goroutine that tries to claim and run a connector. The caller holds mu.
-func (m *Manager) startRunner(name string, version uint64) {
+func (m *Manager) startRunner(name string, version uint64, rate spec.Rate) {
 	ctx, cancel := context.WithCancel(m.ctx)
 	r := &runner{m: m, name: name, version: version, cancel: cancel, flows: flowCounter{since: time.Now(), topics: map[string]api.Flow{}}}
 	r.migration, r.client = m.newMigration(name), fsm.ConnectorClient(name)
+	r.pacer = ratelimit.NewPacer(rate.Limit())
 	r.stopping, r.stop = context.WithCancel(ctx)
 	r.status.log = m.Logger.With("connector", name)
 	m.runners[name] = r

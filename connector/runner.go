@@ -19,6 +19,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -44,6 +45,7 @@ type runner struct {
 	status    runStatus
 	flows     flowCounter       // used only for a migration
 	migration *bridge.Migration // nil for other connectors
+	pacer     *ratelimit.Pacer  // nil without a rate
 
 	bridge      *bridge.Bridge          // nil for a sink
 	transformer *transformer            // nil without a mapping
@@ -65,8 +67,12 @@ func (r *runner) storedConnector() *logpb.Connector { return r.m.Store.Connector
 // failure of the target, so that the broker resends the unacknowledged messages.
 func (r *runner) run(ctx context.Context) {
 	isSink := r.m.specOf(r.storedConnector()).MQTT == nil
+	sessionPacer := r.pacer
+	if isSink {
+		sessionPacer = nil // A webhook's rate counts requests, not messages.
+	}
 	for r.stopping.Err() == nil {
-		local, err := r.m.Broker.OpenInProcess(ctx, r.name, r.version, true)
+		local, err := r.m.Broker.OpenInProcess(ctx, r.name, r.version, true, sessionPacer)
 		if err != nil {
 			r.status.log.Debug("leaving a connector to another node", "err", err)
 			return
@@ -149,7 +155,7 @@ func (r *runner) connectTarget(ctx context.Context) (link, error) {
 		}
 		return r.bridge.Connect(ctx)
 	}
-	target, err := r.m.openSink(ctx, s)
+	target, err := r.m.openSink(ctx, s, r.pacer)
 	if err == nil {
 		target, err = r.withMapping(s, target)
 	}
@@ -169,8 +175,8 @@ func (r *runner) reportConnected(problem error) {
 func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 	return &bridge.Bridge{
 		Spec: s.MQTT, Cluster: r.m.clusterName(), Name: s.Name,
-		ClientID: r.m.bridgeClientID(s.Name),
-		Reject:   r.rejectForBridge, OnRejecting: r.status.setRejecting, PreviousRules: previousRules(r.storedConnector()),
+		ClientID: r.m.bridgeClientID(s.Name), Pacer: r.pacer,
+		Reject: r.rejectForBridge, OnRejecting: r.status.setRejecting, PreviousRules: previousRules(r.storedConnector()),
 		OnForwarded: r.countForwarded, OnReady: r.reportConnected, Migration: r.migration, Stop: r.stopping.Done(),
 		Store: r.m.Store, History: r.reuseRetainedHistory(s.MQTT), DefinedAt: session.Pos(r.version), OnSessionLost: r.status.recordSessionLost,
 		CanSaveProgress: func() bool { return r.m.Cluster.HasLevel(fsm.LevelQueues) },
@@ -210,14 +216,18 @@ func (r *runner) proposeNote(ctx context.Context, n *logpb.ConnectorNote) error 
 	return r.m.Cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_ConnectorNote{ConnectorNote: n}})
 }
 
-func (m *Manager) openSink(ctx context.Context, s *spec.Spec) (sink.Target, error) {
+func (m *Manager) openSink(ctx context.Context, s *spec.Spec, pacer *ratelimit.Pacer) (sink.Target, error) {
 	switch {
 	case s.Postgres != nil:
 		return postgres.Open(ctx, s, postgres.Origin{LogID: m.logID, Connector: s.Name, Upgraded: func() bool { return m.Store.Reached() >= fsm.LevelQueues }})
 	case s.Kafka != nil:
 		return kafka.Open(ctx, s.Kafka, m.logID)
 	case s.Webhook != nil:
-		return webhook.Open(ctx, s, m.logID)
+		h, err := webhook.Open(ctx, s, m.logID)
+		if err == nil {
+			h.Pacer = pacer
+		}
+		return h, err
 	}
 	return nil, errors.New("this version does not support the connector's kind: upgrade the node")
 }

@@ -26,7 +26,7 @@ func (r *runner) newSinkLink(target sink.Target, strict bool) link {
 	return &sinkLink{r: r, Feed: sink.Feed{
 		Target: target, Queue: r, RetryClientID: fsm.RefusedClient(r.name), WallTime: r.m.Store.Wall,
 		OnWritten: r.status.countWritten, OnRejecting: r.status.setRejecting, Stop: r.stopping.Done(), StartSingle: r.startSingle, StrictOrder: strict,
-		ReadBackfill: r.backfillReader(),
+		ReadBackfill: r.backfillReader(), Pacer: r.pacer,
 	}}
 }
 

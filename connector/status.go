@@ -160,6 +160,7 @@ func (m *Manager) LocalRuns() map[string]connector.Run {
 	for name, r := range m.runners {
 		r.status.withLock(func() {
 			if r.status.run.Node != "" && r.version == r.storedConnector().GetVersion() {
+				r.status.run.Throttled = r.pacer.IsDelaying()
 				all[name] = r.status.run
 			}
 		})
@@ -186,7 +187,7 @@ func (m *Manager) connectorState(rec *logpb.Connector, run connector.Run) (conne
 		run = connector.Run{State: connector.Paused}
 	}
 	state := connector.State{
-		Name: name, Topics: s.Topics(), QoS0: s.QoS0, Run: run,
+		Name: name, Topics: s.Topics(), QoS0: s.QoS0, Run: run, RateLimit: string(s.Rate()),
 		MaxMessages: int64(min(cmp.Or(rec.Put.MaxMessages, limits.TotalMessages), limits.TotalMessages)),
 		MaxBytes:    int64(min(cmp.Or(rec.Put.MaxBytes, limits.TotalBytes), limits.TotalBytes)),
 	}

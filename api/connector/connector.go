@@ -36,8 +36,9 @@ type Run struct {
 	Out         int64     `json:"messages_out"` // messages sent to the target since it started on this node
 	In          int64     `json:"messages_in"`  // messages received from the target since then
 	// How many of messages_out were QoS 0 and not queued, so that an outage would have lost them.
-	Unqueued int64   `json:"unqueued"`
-	Rate     float64 `json:"messages_per_s"` // messages per second
+	Unqueued  int64   `json:"unqueued"`
+	Rate      float64 `json:"messages_per_s"`      // messages per second
+	Throttled bool    `json:"throttled,omitempty"` // messages are waiting because of rate_limit
 	// The values that the mapping could not read since it started on this node.
 	Unreadable []Unreadable `json:"unreadable,omitempty"`
 }
@@ -49,6 +50,8 @@ type State struct {
 	Target string   `json:"target"`         // where it delivers to, in words
 	Topics []string `json:"topics"`         // the topics that it forwards
 	QoS0   []string `json:"qos0,omitempty"` // the topic filters whose QoS 0 messages it queues too
+	// The rate in its definition, such as 20/m, if it has one.
+	RateLimit string `json:"rate_limit,omitempty"`
 	Run
 	Backlog      int64     `json:"backlog"`            // the number of queued messages
 	BacklogBytes int64     `json:"backlog_bytes"`      // their size

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -42,6 +43,8 @@ type Bridge struct {
 	OnReady func(problem error)
 	// Closing Stop makes the bridge complete its in-flight messages and disconnect.
 	Stop <-chan struct{}
+	// Pacer is nil without a rate. It paces setUp's retained messages, and the local broker uses it afterwards.
+	Pacer *ratelimit.Pacer
 	// Migration is nil unless this bridge serves a live migration.
 	Migration *Migration
 

@@ -95,7 +95,8 @@ func (r *Relay) checkStall(s *stallState) (err error) {
 	case h.topic == "":
 		return fmt.Errorf("%w: no PUBCOMP within %v; use QoS 1 in the topic lines with out or both", errStalled, stallTimeout)
 	default:
-		return fmt.Errorf("%w with QoS %d on %s within %v: check that it supports this QoS, and check its limits and permissions", errStalled, h.qos, h.topic, stallTimeout)
+		return fmt.Errorf("%w with QoS %d on %s within %v: check that it supports this QoS, and check its limits and "+
+			"permissions; if it has a quota of messages, set mqtt.rate below that", errStalled, h.qos, h.topic, stallTimeout)
 	}
 	return nil
 }

@@ -211,6 +211,9 @@ func (r *Relay) forwardLoop(ctx context.Context, from, to *side) error {
 		default:
 			r.dispatchResponse(frame)
 		}
+		if _, refused := errors.AsType[client.Reason](err); refused && from == &r.remote {
+			_ = to.write(out) // Without these acknowledgements, the next connection would send duplicates.
+		}
 		if err != nil {
 			return err
 		}
@@ -358,9 +361,15 @@ func (r *Relay) relayAck(ctx context.Context, out []byte, k packet) ([]byte, err
 	case m.Message == nil:
 		// Mosquitto repeats PUBREC when it resumes a session. The message is resent too, and acknowledged then.
 		return out, nil
+	case a.Reason == codec.ReasonQuotaExceeded && k.from == &r.remote:
+		// Later messages may have been accepted. Only a new connection resends those too, so that they end up last.
+		return out, fmt.Errorf("the remote broker has no capacity for a message: %w: set mqtt.rate below its quota", reason)
 	case a.Reason == codec.ReasonQuotaExceeded:
 		return nil, fmt.Errorf("%s has no capacity for a message: %w", k.from.name, reason)
 	case m.resent:
+		if r.Pacer != nil && a.Reason < 0x80 {
+			r.OnForwarded(spec.Out, m.Topic) // A paced resend can take long, and must not look like an outage.
+		}
 		trySend(r.resendAcks, a)
 		return out, nil
 	case a.Reason >= 0x80:

@@ -128,8 +128,9 @@ func (r *Relay) resendChunk(ctx context.Context, p *resendPass) error {
 	r.remote.writeMu.Lock()
 	c, err := r.readChunk(p)
 	drainFirst := !r.drained && slices.ContainsFunc(c.values, func(v retainedValue) bool { return r.isTwoWay(v.Topic) })
+	tooSoon := len(c.values) > 0 && r.Pacer.Delay(0) > 0
 	var sent map[uint16]int
-	if err == nil && !drainFirst {
+	if err == nil && !drainFirst && !tooSoon {
 		sent, err = r.writeChunk(c)
 	}
 	r.remote.writeMu.Unlock()
@@ -138,6 +139,9 @@ func (r *Relay) resendChunk(ctx context.Context, p *resendPass) error {
 	}
 	if drainFirst {
 		return r.drainOnce(ctx) // Messages in the remote queue may replace these.
+	}
+	if tooSoon {
+		return r.Pacer.Wait(ctx) // Waiting under writeMu would hold up acknowledgements.
 	}
 	if err := r.awaitChunk(ctx, c, sent, func(v retainedValue) { p.after = topics.AppendTopicKey(nil, v.Topic) }); err != nil {
 		return err
@@ -193,6 +197,9 @@ func (r *Relay) resendDeletions(ctx context.Context) error {
 	}
 	slices.Sort(gone)
 	for topics := range slices.Chunk(gone, r.chunkSize()) {
+		if err := r.Pacer.Wait(ctx); err != nil {
+			return err
+		}
 		var c retainedChunk
 		r.remote.writeMu.Lock()
 		topics, err := r.filterDeleted(topics)
@@ -234,7 +241,7 @@ func (r *Relay) filterDeleted(topics []string) (gone []string, err error) {
 }
 
 func (r *Relay) chunkSize() int {
-	if r.suspect.shouldIsolate() {
+	if r.Pacer != nil || r.suspect.shouldIsolate() {
 		return 1
 	}
 	return len(r.spareIDs)
@@ -294,6 +301,7 @@ func (r *Relay) writeChunk(c retainedChunk) (sent map[uint16]int, err error) {
 			r.recordUnsendable(v, why)
 			continue
 		}
+		r.Pacer.Record()
 		r.History.record(v.Topic, v.Payload, len(v.Payload) > 0 && v.ExpiresAt == 0)
 		if out = codec.AppendPublish(out, r.remote.Version, m, o); m.QoS > 0 {
 			r.remote.inflight.add(o.PacketID, inflightMessage{Message: m, qos: m.QoS, resent: true})

@@ -44,12 +44,15 @@ func (s *Spec) check() error {
 	if len(kinds) != 1 {
 		return errors.New("a connector must have exactly one of the sections mqtt, postgres, kafka and webhook")
 	}
-	return cmp.Or(s.checkToken(), s.checkFilters(), s.checkSince(), s.checkProxy(), s.Queue.check(), kinds[0](), s.checkMap())
+	return cmp.Or(s.checkToken(), s.checkFilters(), s.checkSince(), s.checkProxy(), s.Queue.check(), s.Rate().check(), kinds[0](), s.checkMap())
 }
 
-// CheckMoveKeys refuses the keys of a migration in any connector but the one with the given name.
+// CheckMoveKeys refuses the keys of a migration in any connector but the one with the given name, and a
+// rate in that one, whose test messages and corrections of wills cannot wait.
 func (s *Spec) CheckMoveKeys(name string) error {
 	switch {
+	case s.Name == name && s.Rate() != "":
+		return fmt.Errorf("the connector named %s serves mqcluster move, and cannot have a rate: remove it", name)
 	case s.MQTT == nil || s.Name == name:
 	case s.MQTT.Passwords:
 		return fmt.Errorf("mqtt.passwords applies only to the connector named %s: see mqcluster move", name)

@@ -33,6 +33,7 @@ type MQTT struct {
 	First     string   `yaml:"first,omitempty" json:"first,omitempty"`
 	Window    int      `yaml:"window,omitempty" json:"window,omitempty"`
 	KeepAlive Duration `yaml:"keep_alive,omitempty" json:"keep_alive,omitempty"`
+	Rate      Rate     `yaml:"rate,omitempty" json:"rate,omitempty"`
 	Topics    Rules    `yaml:"topics" json:"topics"`
 	// Passwords verifies the passwords of unknown users against the other broker, during a live migration.
 	Passwords bool `yaml:"passwords,omitempty" json:"passwords,omitempty"`

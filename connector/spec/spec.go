@@ -94,6 +94,7 @@ func rewordYAMLError(err error) error {
 	text := e.Errors[0]
 	for _, r := range [][2]string{
 		{`field (password|token|proxy_password|client_secret) not found.*`, "secrets are not allowed in this file: put the secret in a separate file and set ${1}_file"},
+		{`field rate not found.*`, "only bridges and webhooks have a rate: set it as mqtt.rate or webhook.rate, or remove it"},
 		{`field (.*) not found.*`, "unknown key $1: see mqcluster connector set --help"},
 		{`cannot unmarshal .* into (\[\].*|spec.Rules)`, "expected a list, such as [a, b]"},
 		{`cannot unmarshal .* into time.Duration`, "expected a duration, such as 30s"},

@@ -27,7 +27,7 @@ func examples(t testing.TB) (all [][]byte) {
 
 func TestExamples(t *testing.T) {
 	for _, text := range examples(t) {
-		s, err := Parse(text)
+		s, err := Parse([]byte(strings.Replace(string(text), "key=KEY", "key=hush", 1)))
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
@@ -39,7 +39,7 @@ func TestExamples(t *testing.T) {
 			t.Fatal(err)
 		}
 		public, _ := json.Marshal(s)
-		if sealed, _ := json.Marshal(s.Login().Secrets); strings.Contains(string(public), "hush") || len(regexp.MustCompile(`"hush"|: hush\\n`).FindAll(sealed, -1)) != 1 {
+		if sealed, _ := json.Marshal(s.Login().Secrets); strings.Contains(string(public), "hush") || len(regexp.MustCompile(`["=]hush"|: hush\\n`).FindAll(sealed, -1)) != 1 {
 			t.Errorf("%s with secrets %s", public, sealed)
 		}
 	}

@@ -37,8 +37,9 @@ type Webhook struct {
 	Influx Influx `yaml:"influx,omitempty" json:"influx,omitzero"`
 
 	// Batch limits the messages per request, and Parallel the requests in flight. 0 means 1.
-	Batch    int `yaml:"batch,omitempty" json:"batch,omitempty"`
-	Parallel int `yaml:"parallel,omitempty" json:"parallel,omitempty"`
+	Batch    int  `yaml:"batch,omitempty" json:"batch,omitempty"`
+	Parallel int  `yaml:"parallel,omitempty" json:"parallel,omitempty"`
+	Rate     Rate `yaml:"rate,omitempty" json:"rate,omitempty"`
 	// Reject lists additional HTTP statuses with which this server permanently rejects a message.
 	Reject []int `yaml:"reject,omitempty" json:"reject,omitempty"`
 	// Expect describes a successful response, in place of the default checks.

@@ -37,6 +37,7 @@ const status = c => [
     [t('Target'), name(`${c.kind} ${c.target}`)],
     [t('Topic filters'), chips(c.topics)],
     c.node && [t('Node'), c.node],
+    c.rate_limit && [t('Rate limit'), c.throttled ? t('{rate}, which is holding messages back', { rate: c.rate_limit }) : c.rate_limit],
     c.oldest && [t('Oldest message'), time(c.oldest)],
     [t('Since it started on this node'), c.kind === 'mqtt'
       ? t('{out} sent, {in} received', { out: count(c.messages_out), in: count(c.messages_in) })

@@ -184,6 +184,8 @@ export const { t, tn, tx } = catalogue({
   'Next attempt': '下次尝试',
   'Target': '目标',
   'Topic filters': '主题过滤器',
+  'Rate limit': '速率限制',
+  '{rate}, which is holding messages back': '{rate}，消息正因此排队',
   'Oldest message': '最早的消息',
   'Since it started on this node': '在此节点启动以来',
   '{out} sent, {in} received': '发送 {out} 条，接收 {in} 条',

@@ -37,12 +37,12 @@ set, and an update keeps the queued messages. The optional queue section accepts
 max_messages and max_bytes. The definition must have a name and one of these sections:
 
   mqtt      address, topics; client_id, version, try_private, first, window, keep_alive,
-            alpn, proxy, proxy_password_file, retain, connect_properties
+            rate, alpn, proxy, proxy_password_file, retain, connect_properties
   postgres  url, table; columns, source_column, at_column
   kafka     brokers, topic; sasl, plaintext, compression, oauth, token_file,
             sasl_extensions
   webhook   url; method, timeout, token_file, oauth, headers, header_files,
-            user_properties, format, body, influx, batch, parallel, reject, proxy,
+            user_properties, format, body, influx, batch, parallel, rate, reject, proxy,
             proxy_password_file
 
 Each section accepts ca_file, cert_file, key_file, user and password_file. Every

@@ -101,6 +101,11 @@ func printConnector(r *cli.Remote, s *connector.State) {
 	} else {
 		line("behind", "%d messages, %d bytes, oldest queued %s ago", s.Backlog, s.BacklogBytes, formatAge(s.Oldest))
 	}
+	if s.Throttled {
+		line("rate", "at most %s, which is holding messages back", s.RateLimit)
+	} else if s.RateLimit != "" {
+		line("rate", "at most %s", s.RateLimit)
+	}
 	line("limit", "%d messages, %d bytes", s.MaxMessages, s.MaxBytes)
 	if c := s.Counts; c != nil {
 		line("messages", "%d delivered, %d waiting, %d rejected, %d expired, %d dropped since %s",
