@@ -344,6 +344,7 @@ func TestConnectorQueueThroughAnUpgrade(t *testing.T) {
 			refuses("upgrade every node first", "pause", "hook")
 			refuses("upgrade every node first", "refused", "hook", "--retry")
 			refuses("--force", "set", wider)
+			refuses("feature level 20", "set", c.file("rate.yaml", fmt.Sprintf("name: paced\nfrom: [a]\nwebhook: {url: '%s', rate: 1/s}", h.url)))
 		}
 	}
 	speaker(t, c.Nodes[0].Plain).Pub("plant/x", 1, false, "new")
