@@ -36,6 +36,9 @@ func (p *Policy) ExplainTo(w Who, action Action, target string) Explanation {
 	if _, inner, _ := topics.SplitShared(target); action&Publish == 0 && playback.HasHistoryPrefix(inner) && topics.ValidFilter(target) == nil {
 		return p.explainReplay(w, action, target)
 	}
+	if action == Receive && p.IsSparkplugCertificate(target) {
+		return p.explainCertificate(w, target)
+	}
 	return p.explainRules(w, action, target)
 }
 
@@ -103,7 +106,7 @@ func (p *Policy) explainRules(w Who, action Action, target string) Explanation {
 		e.Allowed, e.Why = true, fmt.Sprintf("client %q may publish its connection state to this topic without a rule, as bridges do", of)
 		return e
 	}
-	if action == Publish && Reserved(target) {
+	if action == Publish && (Reserved(target) || p.IsSparkplugCertificate(target)) {
 		e.Why = fmt.Sprintf("%q has a prefix that is reserved for the server: no rule can allow a client to publish to it", target)
 		return e
 	}

@@ -14,6 +14,7 @@ type Rights struct {
 	publish   [][]compiledRule // one list per subject, in evaluation order
 	subscribe [][]compiledRule
 	receive   [][]compiledRule
+	sparkplugAware
 }
 
 // Who holds the attributes of a client on which its ACL permissions depend.
@@ -50,6 +51,7 @@ func (p *Policy) RightsOf(w Who) *Rights {
 		subscribe: make([][]compiledRule, 0, len(sets)),
 		receive:   make([][]compiledRule, 0, len(sets)),
 	}
+	r.sparkplugAware = p.sparkplugAware
 	for _, s := range sets {
 		c := s.compiledRules
 		if s.hasPlaceholders {
@@ -69,7 +71,9 @@ func (p *Policy) RightsOf(w Who) *Rights {
 }
 
 // MayPublish reports whether the ACLs let the client publish to topic. It applies to will messages too.
-func (r *Rights) MayPublish(topic string) bool { return allowsTopic(r.publish, topic) }
+func (r *Rights) MayPublish(topic string) bool {
+	return allowsTopic(r.publish, topic) && !r.IsSparkplugCertificate(topic)
+}
 
 // MayPublishByName is like MayPublish, but ignores rules with the $+ wildcard, as nodes of older releases do.
 func (r *Rights) MayPublishByName(topic string) bool {
@@ -85,7 +89,14 @@ func (r *Rights) MayPublishByName(topic string) bool {
 
 // MayReceive reports whether a message with this topic may be delivered to the client. This enforces a deny
 // rule that covers only a part of a filter that the client was allowed to subscribe to.
-func (r *Rights) MayReceive(topic string) bool { return allowsTopic(r.receive, topic) }
+func (r *Rights) MayReceive(topic string) bool {
+	if r.IsSparkplugCertificate(topic) {
+		// Both permissions count, because imported rules may allow all deliveries and restrict only subscriptions.
+		birth := topic[len(SparkplugCertificates):]
+		return allowsTopic(r.receive, topic) && r.MaySubscribe(birth) && allowsTopic(r.receive, birth)
+	}
+	return allowsTopic(r.receive, topic)
+}
 
 // MaySubscribe reports whether the client may subscribe to filter, ignoring a $share/GROUP/ prefix. The first
 // rule that covers the whole filter decides.

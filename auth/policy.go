@@ -19,6 +19,7 @@ type Policy struct {
 	aliases    shards[string] // maps an alias to the user's name
 	restricted shards[string] // backend users that are disabled or have an expiry: lower-case name to name
 	acls       shards[*ruleset]
+	sparkplugAware
 }
 
 // NewPolicy builds a policy from users and ACLs, either of which may be nil. If a name occurs twice, the
@@ -72,12 +73,17 @@ func (p *Policy) WithUser(u User) *Policy {
 	if u.isRestrictedBackendUser() {
 		restricted = restricted.with(strings.ToLower(u.Name), u.Name)
 	}
-	return &Policy{version: p.version + 1, users: p.users.with(u.Name, u.clone()), aliases: aliases, restricted: restricted, acls: p.acls}
+	next := *p
+	next.version, next.users, next.aliases, next.restricted = p.version+1, p.users.with(u.Name, u.clone()), aliases, restricted
+	return &next
 }
 
 // WithoutUser returns the next version of the policy, without that user. The user's ACL rules are kept.
 func (p *Policy) WithoutUser(name string) *Policy {
-	return &Policy{version: p.version + 1, users: p.users.without(name), aliases: p.aliasesWithout(name), restricted: p.restrictedWithout(name), acls: p.acls}
+	next := *p
+	next.version, next.users = p.version+1, p.users.without(name)
+	next.aliases, next.restricted = p.aliasesWithout(name), p.restrictedWithout(name)
+	return &next
 }
 
 // isRestrictedBackendUser reports whether u is from LDAP or HTTP, and is disabled or has an expiry date.
@@ -118,7 +124,7 @@ func (p *Policy) aliasesWithout(name string) shards[string] {
 // WithACL returns the next version of the policy, in which a replaces its subject's rules. An ACL without
 // rules removes the subject.
 func (p *Policy) WithACL(a ACL) *Policy {
-	next := &Policy{version: p.version + 1, users: p.users, aliases: p.aliases, restricted: p.restricted}
+	next := &Policy{version: p.version + 1, users: p.users, aliases: p.aliases, restricted: p.restricted, sparkplugAware: p.sparkplugAware}
 	if len(a.Rules) == 0 {
 		next.acls = p.acls.without(a.Subject)
 	} else {
