@@ -118,6 +118,8 @@ type applier struct {
 	// needsFlush is set if the node must have this batch after a crash, even before a leader reports what is
 	// committed. Operators need their tokens most when there is no leader.
 	needsFlush bool
+	// needsSplit is set after a range of retained messages was deleted, which later entries must see in Pebble.
+	needsSplit bool
 	// deferPolicy is set during a bulk change, after which the policy of users and ACLs is rebuilt once.
 	deferPolicy bool
 	index       uint64
@@ -145,7 +147,7 @@ func (a *applier) splitBatch() {
 	}
 	a.commit()
 	a.beginBatch(a.db)
-	a.uncommitted, a.removedPostings, a.expiries = nil, nil, nil
+	a.uncommitted, a.removedPostings, a.expiries, a.needsSplit = nil, nil, nil, false
 }
 
 func (a *applier) set(k, v []byte) {
@@ -203,7 +205,7 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 		return fmt.Errorf("it cannot be decoded: %w", err)
 	}
 	a.index, a.posOffset = index, 0
-	if a.isRetainedExpiryDue(e.Stamp) || a.shouldEvictDevices(e.Stamp) || containsTrim(e) {
+	if a.isRetainedExpiryDue(e.Stamp) || a.shouldEvictDevices(e.Stamp) || containsTrim(e) || a.needsSplit {
 		a.splitBatch()
 	}
 	if e.Stamp > a.now {

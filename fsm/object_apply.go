@@ -70,6 +70,7 @@ func (a *applier) applyDeclaredFile(actor string, c *logpb.Apply, r *Result) err
 	a.recordACLVersion(actor, a.setACLs(acls...))
 	if a.deferPolicy {
 		a.policy, a.deferPolicy = auth.NewPolicy(a.policy.Version()+1, mapValues(a.users, userOf), mapValues(a.acls, aclOf)), false
+		a.policy = a.policy.WithSparkplugAware(a.limits.SparkplugAware)
 	}
 	a.emit(Event{Kind: EventPolicy})
 	return nil

@@ -29,6 +29,8 @@ type Limits struct {
 	QueueQoS0 bool
 	// Scram enables SCRAM-SHA-256 logins, and the storage of the password verifiers that they need.
 	Scram bool
+	// SparkplugAware enables the retained copies of Sparkplug birth messages.
+	SparkplugAware bool
 	// Presence says whether connects and disconnects are published: "off", "on" or "retained".
 	Presence string
 	// DeviceMaxAge (0: none) and DeviceMaxBytes limit the device events, MaxDevices the device records.
@@ -107,6 +109,8 @@ func settingKeys(l *Limits) []SettingKey {
 			"maximum messages that a node stores for all sessions; the largest backlog is trimmed first"},
 		{"retained.max_bytes", "32GiB", 1, sizeSetting(&l.RetainedBytes, 1),
 			"maximum bytes of retained messages on a node's disk; beyond this limit, messages for new topics are not retained"},
+		{"sparkplug.aware", "off", LevelRevocation, switchSetting(&l.SparkplugAware),
+			"whether Sparkplug birth messages are retained under $sparkplug/certificates/: on or off; off deletes them"},
 	}
 }
 
@@ -211,7 +215,7 @@ func ageSetting(to *time.Duration, storesDays bool) settingParser {
 
 // applySettingPut changes a cluster setting. An empty value restores the default.
 func (a *applier) applySettingPut(c *logpb.SettingPut) {
-	was, presence := a.limits.QueueQoS0, a.limits.Presence
+	was, presence, aware := a.limits.QueueQoS0, a.limits.Presence, a.limits.SparkplugAware
 	if c.Value == "" {
 		delete(a.settings, c.Key)
 		a.del(namedKey(keySetting, c.Key))
@@ -223,6 +227,7 @@ func (a *applier) applySettingPut(c *logpb.SettingPut) {
 	a.reloadLimits()
 	a.enforceStreamSize(a.streams.byID[DeviceStream])
 	a.syncRetainedPresence(presence)
+	a.syncSparkplugAware(aware)
 	switch on := a.limits.QueueQoS0; {
 	case on && !was:
 		a.enableQoS0Queues()

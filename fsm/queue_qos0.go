@@ -125,11 +125,11 @@ func (s *sess) closedOfflineSpans() (l []session.Span) {
 	return l
 }
 
-// Queues reports whether a QoS 0 message on topic must go through the Raft log, because a history records it or
-// it is queued for a connector or an offline session. It is safe for concurrent use and does not block.
+// Queues reports whether a QoS 0 message on topic must go through the Raft log, because it is recorded, retained as a
+// Sparkplug certificate, or queued for a connector or an offline session. It is safe for concurrent use and does not block.
 func (s *Store) Queues(topic string) bool {
 	t := s.visible.Load()
-	if matchHistory(t.catalogue.recordedQoS0, topic) != nil {
+	if matchHistory(t.catalogue.recordedQoS0, topic) != nil || t.limits.needsCertificate(topic) {
 		return true
 	}
 	if t.connectorQoS0 != nil && len(t.connectorQoS0.Match(make([][]string, 0, 4), topic)) > 0 {

@@ -33,6 +33,7 @@ func loadState(db *pebble.DB, node string) (*state, error) {
 	st.reloadLimits()
 	st.setBans(auth.NewBans(mapValues(st.bans, banOf)))
 	st.policy = auth.NewPolicy(uint64(session.At(st.applied, 0)), mapValues(st.users, userOf), mapValues(st.acls, aclOf))
+	st.policy = st.policy.WithSparkplugAware(st.limits.SparkplugAware)
 	if err := st.loadLastPostings(db); err != nil {
 		return nil, err
 	}
