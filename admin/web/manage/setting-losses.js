@@ -40,6 +40,7 @@ const losses = {
   'queue.qos0': { deletes: (from, to) => from !== to && to === 'off', words: t('The QoS 0 messages that are queued for offline clients are deleted.') },
   'queue.total_bytes': { deletes: lower, words: largestQueues },
   'queue.total_messages': { deletes: lower, words: largestQueues },
+  'sparkplug.aware': { deletes: (from, to) => from !== to && to === 'off', words: t('The retained messages under $sparkplug/certificates/ are deleted.') },
 };
 
 /**

@@ -21,4 +21,5 @@ export const settingsInChinese = {
   'queue.total_bytes': '每个节点为所有会话保存的最大字节数；积压最多的队列最先被裁剪。存储卷较小时默认值更低，为 storage.low 以上空间的三分之一。',
   'queue.total_messages': '每个节点为所有会话保存的最大消息条数；积压最多的队列最先被裁剪。',
   'retained.max_bytes': '每个节点磁盘上保留消息的最大字节数；超出后，新主题的消息不再保留。',
+  'sparkplug.aware': '是否将 Sparkplug 的 birth 消息保留在 $sparkplug/certificates/ 下：on 或 off。关闭后这些保留消息将被删除。',
 };

@@ -70,6 +70,9 @@ func (s *Service) checkMessage(m *api.Message) error {
 	if err := checkPublishTopic(m.Topic); err != nil {
 		return err
 	}
+	if len(m.Payload) > 0 && s.Store.Policy().IsSparkplugCertificate(m.Topic) {
+		return fault.Errorf(fault.Invalid, "topic %.80q is reserved while sparkplug.aware is on: publish the birth itself", m.Topic)
+	}
 	if err := api.CheckMessage(*m, s.Broker.Config().MaxPacketSize); err != nil {
 		return err
 	}

@@ -74,6 +74,8 @@ func (p *confParser) addPlugin(name, file string) (Plugin, Verdict, string) {
 		return plugin, NotSupported, "retained messages, sessions and queues in the plugin's SQLite database are not imported: publish the retained messages again, and have clients subscribe again"
 	case strings.Contains(plugin.Path, "go-auth"):
 		return plugin, NotSupported, "mosquitto plugins cannot be loaded: configure auth.sources to query the same directory or service, or use mqcluster move to import passwords from the plugin's database as users log in"
+	case plugin.isModule("sparkplug_aware"):
+		return plugin, NotSupported, "mosquitto plugins cannot be loaded: run mqcluster setting set sparkplug.aware on"
 	case !plugin.IsUnknown():
 		return plugin, NotSupported, "mosquitto plugins cannot be loaded: this one does not affect permissions"
 	}
