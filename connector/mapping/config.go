@@ -64,6 +64,7 @@ func (c *Config) Columns() []Field {
 			{Name: "metric", From: "item.name", Type: String},
 			{Name: "value", From: "item.number", Type: Float},
 			{Name: "text", From: "item.text", Type: String},
+			{Name: QualityField, From: "item.quality", Type: Int},
 		}
 	}
 	for i, f := range all {
@@ -173,6 +174,7 @@ func Compile(c *Config) (*Mapper, error) {
 	case len(columns) == 0 && (c.When == "" || c.Each != ""):
 		return nil, errors.New("map.fields is missing: define at least one field, such as temperature: payload.t float")
 	}
+	m.skipsTransient = c.Sparkplug && !c.usesTransient()
 	if err := m.compileEachAndWhen(c); err != nil {
 		return nil, err
 	}

@@ -23,13 +23,14 @@ const (
 
 // Mapper converts messages to rows according to a compiled Config. It is safe for concurrent use.
 type Mapper struct {
-	when         *expression
-	each         *source
-	fields       []field
-	sparkplug    bool
-	keepsPayload bool
-	points       bool
-	tags         []string
+	when           *expression
+	each           *source
+	fields         []field
+	sparkplug      bool
+	skipsTransient bool
+	keepsPayload   bool
+	points         bool
+	tags           []string
 }
 
 // Input is a message to map, with the time at which the cluster received it.
@@ -48,6 +49,8 @@ type Output struct {
 	Filtered bool
 	// Size is the approximate size of the rows in memory, in bytes.
 	Size int
+	// Transient is the number of Sparkplug metrics that have no row because they are transient.
+	Transient int
 }
 
 // Map returns the rows of a message, or the reason why it is rejected.
@@ -77,7 +80,7 @@ func (m *Mapper) Map(in Input) (out Output, rejected *Unreadable) {
 		return Output{}, rejected
 	}
 	if m.points && !s.points.hasValue {
-		out = Output{}
+		out = Output{Transient: out.Transient}
 	}
 	out.Filtered = len(out.Rows) == 0
 	return out, nil
@@ -108,7 +111,10 @@ func (m *Mapper) addItemRows(out *Output, s *scope) (rejected *Unreadable) {
 	}
 	items.ForEach(func(key, item gjson.Result) bool {
 		pass := true
-		if s.key, s.item = key, item; m.when != nil && m.when.isPerItem() {
+		if s.key, s.item = key, item; m.skipsTransient && item.Get("transient").Bool() {
+			pass = false
+			out.Transient++
+		} else if m.when != nil && m.when.isPerItem() {
 			pass, rejected = s.evalCondition(m.when)
 		}
 		if pass && len(out.Rows) == MaxRows {

@@ -227,7 +227,7 @@ func TestSparkplug(t *testing.T) {
 	}
 	payload := sp.Payload(1766822400123, sp.Metric(sp.Alias(1), sp.Double(math.NaN())), sp.Metric(sp.Name("mode"), sp.Text(15, "auto")))
 	for _, tt := range []struct{ config, topic, want string }{
-		{`sparkplug: true`, "spBv1.0/g/DDATA/n/d", "2025-12-27T08:00:00.123Z|g|n|d|t|NaN|| 2025-12-27T08:00:00.123Z|g|n|d|mode||auto| "},
+		{`sparkplug: true`, "spBv1.0/g/DDATA/n/d", "2025-12-27T08:00:00.123Z|g|n|d|t|NaN||192| 2025-12-27T08:00:00.123Z|g|n|d|mode||auto|192| "},
 		{`sparkplug: true`, "spBv1.0/g/DCMD/n/d", ""},
 		{`{sparkplug: true, when: item.name == "t", fields: {type: item.type, sent: payload.timestamp}}`, "spBv1.0/g/NDATA/n", "Double|1766822400123| "},
 		{`{sparkplug: true, when: len(payload.metrics) == 2, fields: {v: item.value}}`, "spBv1.0/g/NDATA/n", "NaN| auto| "},

@@ -11,6 +11,16 @@ import (
 	"github.com/mqcluster/mqcluster/connector/sparkplug"
 )
 
+// QualityField is the name of the default field that holds the quality code of a Sparkplug metric.
+const QualityField = "quality"
+
+// usesTransient reports whether the connector file refers to item.transient, and so decides for itself what
+// becomes of transient metrics.
+func (c *Config) usesTransient() bool {
+	return strings.Contains(c.When, "item.transient") ||
+		slices.ContainsFunc(c.Fields, func(f Field) bool { return strings.Contains(f.From+f.Expr, "item.transient") })
+}
+
 // decodeSparkplug replaces the Sparkplug payload with its JSON form, and resets the step budget.
 func (s *scope) decodeSparkplug() *Unreadable {
 	text, err := sparkplug.JSON(s.Topic, s.Payload, s.Birth)
@@ -52,7 +62,7 @@ type pointKey struct {
 	at     int64
 }
 
-// lastPoint is the latest value for a pointKey, and the delay that was added to its timestamp.
+// lastPoint is the latest value and quality for a pointKey, and the delay that was added to its timestamp.
 type lastPoint struct {
 	value string
 	delay time.Duration
@@ -73,6 +83,7 @@ func (p *pointTracker) addRow(row Row, metric gjson.Result, tags []string) {
 		p.last = map[pointKey]lastPoint{}
 	}
 	key := pointKey{metric.Get("name").Str, c.Time().UnixNano()}
+	value += " " + metric.Get("quality").Raw
 	r, seen := p.last[key]
 	if seen && r.value != value {
 		r.delay++

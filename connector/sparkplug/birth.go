@@ -46,18 +46,19 @@ func BirthTopic(topic string) string {
 	return strings.Join(all, "/")
 }
 
-// Birth holds the metric names, aliases and types from the birth message of an edge node or a device.
+// Birth holds the metric names, aliases, types and transient flags from the birth message of an edge node or a device.
 type Birth struct {
 	// names maps each alias to its metric's name, or to "" if two metrics have that alias.
-	names map[uint64]string
-	types map[string]dataType
-	size  int
+	names     map[uint64]string
+	types     map[string]dataType
+	transient map[string]bool
+	size      int
 }
 
 // ParseBirth decodes the payload of an NBIRTH or DBIRTH message.
 func ParseBirth(payload []byte) (*Birth, error) {
-	b := &Birth{names: map[uint64]string{}, types: map[string]dataType{}}
-	if err := b.addMetrics(payload, "", maxDepth); err != nil {
+	b := &Birth{names: map[uint64]string{}, types: map[string]dataType{}, transient: map[string]bool{}}
+	if err := b.addMetrics(payload, "", false, maxDepth); err != nil {
 		return nil, err
 	}
 	return b, nil
@@ -66,8 +67,8 @@ func ParseBirth(payload []byte) (*Birth, error) {
 // Size returns the approximate size of b in memory, in bytes.
 func (b *Birth) Size() int { return b.size }
 
-// addMetrics records the aliases and types in a payload or template, down to depth nested templates.
-func (b *Birth) addMetrics(message []byte, prefix string, depth int) error {
+// addMetrics records the metrics of a payload or template, down to depth nested templates.
+func (b *Birth) addMetrics(message []byte, prefix string, transient bool, depth int) error {
 	return eachMetric(message, func(m metric) error {
 		if m.name == "" || m.variant == templateValue && isDefinition(m.bytes) {
 			return nil
@@ -77,6 +78,9 @@ func (b *Birth) addMetrics(message []byte, prefix string, depth int) error {
 			return errTooLarge
 		}
 		b.types[name] = m.kind
+		if transient || m.transient {
+			b.transient[name] = true
+		}
 		if other, taken := b.names[m.alias]; m.hasAlias && taken && other != name {
 			b.names[m.alias] = ""
 		} else if m.hasAlias {
@@ -88,13 +92,13 @@ func (b *Birth) addMetrics(message []byte, prefix string, depth int) error {
 		case depth == 0:
 			return errTooDeep
 		}
-		return b.addMetrics(m.bytes, name+"/", depth-1)
+		return b.addMetrics(m.bytes, name+"/", b.transient[name], depth-1)
 	})
 }
 
 var errTooDeep = fmt.Errorf("templates are nested more than %d deep", maxDepth)
 
-// resolve sets m's full name, from its alias if necessary, and fills in a missing type. b may be nil.
+// resolve sets m's full name, from its alias if necessary, and adds its type and transient flag. b may be nil.
 func (b *Birth) resolve(m *metric, prefix string) error {
 	switch {
 	case m.name != "":
@@ -115,6 +119,7 @@ func (b *Birth) resolve(m *metric, prefix string) error {
 	if m.kind == unknownType && b != nil {
 		m.kind = b.types[m.name]
 	}
+	m.transient = m.transient || b != nil && b.transient[m.name]
 	return nil
 }
 

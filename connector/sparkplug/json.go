@@ -55,7 +55,7 @@ func payloadToJSON(topic string, payload []byte, w writer) (string, error) {
 }
 
 // writeMetrics writes the metrics of a payload or template. A template's members are flattened into separate
-// metrics, and inherit its name as a prefix, its flags and, by default, its timestamp.
+// metrics, and inherit its name as a prefix, its flags and, by default, its timestamp and quality.
 func (w *writer) writeMetrics(message []byte, parent *metric, depth int) error {
 	return eachMetric(message, func(m metric) error {
 		if err := w.birth.resolve(&m, parent.name); err != nil && !(w.lenient && m.hasAlias) {
@@ -64,6 +64,7 @@ func (w *writer) writeMetrics(message []byte, parent *metric, depth int) error {
 		if m.historical, m.transient = m.historical || parent.historical, m.transient || parent.transient; m.timestamp == 0 {
 			m.timestamp = parent.timestamp
 		}
+		m.quality = parent.quality
 		switch {
 		case len(w.b) > maxSize:
 			return errTooLarge
@@ -80,6 +81,7 @@ func (w *writer) writeMetrics(message []byte, parent *metric, depth int) error {
 			return errors.New("a template name is longer than 1024 bytes")
 		}
 		m.name += "/"
+		_, _ = new(writer).writeProperties(&m) // Only the quality is needed, so other faults do not matter.
 		return w.writeMetrics(m.bytes, &m, depth-1)
 	})
 }
@@ -105,7 +107,8 @@ func (w *writer) writeMetric(m *metric) error {
 	if err != nil {
 		return err
 	}
-	w.writeNumberAndText(string(w.b[start:]))
+	value := string(w.b[start:])
+	w.writeNumberAndText(value)
 	w.writeKey("historical")
 	w.b = strconv.AppendBool(w.b, m.historical)
 	w.writeKey("transient")
@@ -113,14 +116,23 @@ func (w *writer) writeMetric(m *metric) error {
 	var propertyErr error
 	if m.properties != nil {
 		w.writeKey("properties")
-		if propertyErr, err = w.writeProperties(m.properties); err != nil {
+		if propertyErr, err = w.writeProperties(m); err != nil {
 			return err
 		}
 	}
+	if m.quality == "" && value != "null" {
+		m.quality = strconv.Itoa(QualityGood)
+	}
+	w.writeKey("quality")
+	w.b = append(w.b, cmp.Or(m.quality, "null")...)
 	w.writeErrors(m, reason, propertyErr)
 	w.b = append(w.b, '}')
 	return nil
 }
+
+// QualityGood is the quality code of a value that has no property Quality, even if its birth had another.
+// Sparkplug 3.0 requires the property whenever the quality is not good.
+const QualityGood = 192
 
 // UnreadableKey is the key of a JSON object in a metric, which maps each of its unreadable keys to the reason.
 const UnreadableKey = "unreadable"
@@ -143,7 +155,9 @@ func (w *writer) writeErrors(m *metric, valueErr, propertyErr error) {
 	} else {
 		add("text", valueErr)
 	}
-	add("properties", propertyErr)
+	if add("properties", propertyErr); m.quality == "null" {
+		add("quality", propertyErr)
+	}
 	w.b = append(w.b, '}')
 }
 
@@ -170,12 +184,12 @@ func (w *writer) writeNumberAndText(value string) {
 	}
 }
 
-// writeProperties writes a PropertySet as an object, with null for a nested set or an unreadable value.
-// reason explains the first unreadable value, and err is fatal for the payload.
-func (w *writer) writeProperties(set []byte) (reason, err error) {
+// writeProperties writes the PropertySet of m as an object, with null for a nested set or an unreadable value.
+// It sets m.quality. reason explains the first unreadable value, and err is fatal for the payload.
+func (w *writer) writeProperties(m *metric) (reason, err error) {
 	var keys []string
 	var values [][]byte
-	err = eachField(set, func(f field) error {
+	err = eachField(m.properties, func(f field) error {
 		if f.number == 1 {
 			keys = append(keys, string(f.bytes))
 		} else if f.number == 2 {
@@ -198,11 +212,14 @@ func (w *writer) writeProperties(set []byte) (reason, err error) {
 		if w.writeKey(key); null {
 			v.variant = noValue
 		}
+		start := len(w.b)
 		bad, failed := w.writeValueOrNull(v, kind)
 		if err := errors.Join(err, failed); err != nil {
 			return nil, err
 		}
-		reason = cmp.Or(reason, bad)
+		if reason = cmp.Or(reason, bad); key == "Quality" {
+			m.quality = string(w.b[start:])
+		}
 	}
 	w.b = append(w.b, '}')
 	return reason, nil

@@ -102,7 +102,7 @@ func TestTemplatesBecomeTheirMembers(t *testing.T) {
 		t.Errorf("the birth gives %s, %v", text, err)
 	}
 	update := sp.Metric(sp.Alias(1), sp.Varint(3, 9), sp.Varint(5, 1), template(sp.Metric(sp.Name("speed"), sp.Int(math.MaxUint32))))
-	const want = `{"timestamp":5,"seq":3,"metrics":[{"name":"m1/speed","timestamp":9,"type":"Int32","value":-1,"number":-1,"historical":true,"transient":false}]}`
+	const want = `{"timestamp":5,"seq":3,"metrics":[{"name":"m1/speed","timestamp":9,"type":"Int32","value":-1,"number":-1,"historical":true,"transient":false,"quality":192}]}`
 	if text, err := JSON(data, append(sp.Payload(5, update), sp.Varint(3, 3)...), birth); err != nil || text != want {
 		t.Errorf("the data gives %s, %v", text, err)
 	}

@@ -108,6 +108,7 @@ type metric struct {
 	kind                  dataType
 	historical, transient bool
 	properties            []byte
+	quality               string // the JSON value of the property Quality, or ""
 	value
 }
 

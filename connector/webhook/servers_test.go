@@ -104,6 +104,13 @@ func TestInfluxDB(t *testing.T) {
 			t.Errorf("a broken sensor could stop the connector: %v", err)
 		}
 
+		bad := sp.Quality(0)
+		pairs = []string{topic, string(sp.Payload(1766822400000, metric("a", sp.Int(7)), metric("a", append(sp.Int(7), bad...)),
+			metric("b", append(sp.Varint(7, 1), bad...)), metric("c", append(sp.Int(1), sp.Transient()...))))}
+		_ = check(t, "{sparkplug: true}", "{measurement: graded, "+tags+"}", "d", pairs, "SELECT metric, value, quality FROM graded WHERE metric != 'b'",
+			`["2025-12-27T08:00:00Z","a",7,192]`, `["2025-12-27T08:00:00.000000001Z","a",7,0]`)
+		_ = check(t, "{sparkplug: true}", "{measurement: graded, "+tags+"}", "d", pairs, "SELECT quality FROM graded WHERE metric = 'b'", `["2025-12-27T08:00:00Z",0]`)
+
 		null := []string{topic, string(sp.Payload(1766822400000, metric("a", sp.Varint(7, 1))))}
 		for config, want := range map[string]int{"{sparkplug: true}": 0, "{sparkplug: true, fields: {group_id: topic.2, edge_node: topic.4, device: topic.5, metric: item.name, type: item.type}}": 1} {
 			s := sinktest.Spec(t, nil, "map: %s\nwebhook: {url: 'http://%s/write', format: influx, influx: {%s}}", config, address, tags)

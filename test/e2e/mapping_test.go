@@ -112,7 +112,7 @@ func TestMappingDryRun(t *testing.T) {
 		{web + ` --topic plant/a --message {"t":2} --send`, true, []string{"returned 200"}},
 		{spark + ` --topic spBv1.0/g/NDATA/n --message-file ` + data, false, []string{"alias 1 is unknown"}},
 		{spark + ` --topic spBv1.0/g/NDATA/n --message-file ` + data + " --birth-file " + birth, true, []string{`"metric":"oven","value":21.5`}},
-		{influx + ` --topic spBv1.0/g/NDATA/n --message-file ` + data + " --birth-file " + birth, true, []string{"metric=oven value=21.5 1766822400123000000"}},
+		{influx + ` --topic spBv1.0/g/NDATA/n --message-file ` + data + " --birth-file " + birth, true, []string{"metric=oven value=21.5,quality=192i 1766822400123000000"}},
 	} {
 		out, err := n.TryCLI("", append([]string{"connector", "set", "--dry-run"}, strings.Fields(tt.args)...)...)
 		for _, want := range tt.want {

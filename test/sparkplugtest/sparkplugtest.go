@@ -53,3 +53,11 @@ func Float(f float32) []byte {
 func Double(f float64) []byte {
 	return protowire.AppendFixed64(protowire.AppendTag(nil, 13, protowire.Fixed64Type), math.Float64bits(f))
 }
+
+// Quality is a metric's property set with only the property Quality, an Int32.
+func Quality(code uint32) []byte {
+	return Nested(9, Text(1, "Quality"), Nested(2, Varint(1, 3), Varint(3, uint64(code))))
+}
+
+// Transient is a metric's flag is_transient.
+func Transient() []byte { return Varint(6, 1) }
