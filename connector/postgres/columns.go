@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/mqcluster/mqcluster/connector/mapping"
+	"github.com/mqcluster/mqcluster/connector/sink"
+	"github.com/mqcluster/mqcluster/connector/sparkplug"
 	"github.com/mqcluster/mqcluster/connector/spec"
 )
 
@@ -59,6 +61,7 @@ func wantedColumns(s *spec.Spec) []column {
 	}
 	for i, f := range fields {
 		c := column{name: f.Name, from: f.From, cell: i, strict: strict, sqlType: typeFor(f.Type)}
+		c.optional = f.Name == mapping.QualityField && !strict && len(s.Map.Fields) == 0 // See checkQualityColumn.
 		if strict {
 			c.sqlType = s.Postgres.Columns[f.Name].Type
 		}
@@ -138,4 +141,26 @@ func (t *Table) findRenamed(l *layout, fitted []column) (name, instead string) {
 // writesTo reports whether one of columns is written to the table column with the given name.
 func writesTo(columns []column, name string) bool {
 	return slices.ContainsFunc(columns, func(c column) bool { return c.target.name == name })
+}
+
+// checkQualityColumn returns an error with the remedy if the table has no column for the default Sparkplug
+// field quality. Earlier releases created such tables, and the connector's user may be unable to alter them.
+func (t *Table) checkQualityColumn() error {
+	const name = mapping.QualityField
+	if t.layout.has(name) || !slices.ContainsFunc(t.wanted, func(c column) bool { return c.optional && c.name == name }) {
+		return nil
+	}
+	return fmt.Errorf("the Sparkplug quality is not stored: run ALTER TABLE %s ADD %s bigint", t.name, name)
+}
+
+// markLostQuality counts each quality other than good as unreadable, if the table has no column for it.
+func (t *Table) markLostQuality(batch []sink.Message) {
+	missing := t.checkQualityColumn()
+	for i := 0; missing != nil && i < len(batch); i++ {
+		for _, row := range batch[i].Rows {
+			if c := row.Get(mapping.QualityField); c != nil && c.Kind() == mapping.Int && c.Int() != sparkplug.QualityGood {
+				_ = c.MarkUnreadable(missing) // Only a required field gives an error.
+			}
+		}
+	}
 }

@@ -38,6 +38,9 @@ func DryRun(ctx context.Context, s *spec.Spec, logID int64, samples []sink.Messa
 	default:
 		trial.Found += " is compatible"
 	}
+	if missing := t.checkQualityColumn(); missing != nil {
+		trial.Found += "; " + missing.Error()
+	}
 	if len(samples) == 0 {
 		result, err := t.writeTestRow(ctx, len(s.Mapping().Columns()))
 		trial.Found += "; " + result

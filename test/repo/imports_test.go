@@ -111,7 +111,7 @@ var layers = []layer{
 	{dir: "connector/mapping", uses: []string{"connector/sparkplug", "mqtt/codec", "mqtt/session", "test/sparkplugtest"}},
 	{dir: "connector/body", pure: true},
 	{dir: "connector/spec", uses: append([]string{"connector/body", "connector/mapping", "internal/dial", "internal/httpreply"}, domain...)},
-	{dir: "connector/postgres", uses: []string{"connector/mapping", "connector/sink", "connector/spec", "internal/dial", "mqtt/session", "test/pgtest"}},
+	{dir: "connector/postgres", uses: []string{"connector/mapping", "connector/sink", "connector/sparkplug", "connector/spec", "internal/dial", "mqtt/session", "test/pgtest", "test/sparkplugtest"}},
 	{dir: "connector/webhook", uses: []string{"connector", "connector/body", "connector/mapping", "connector/sparkplug", "connector/spec", "internal/dial", "internal/httpreply", "mqtt/codec", "test/daemon", "test/sparkplugtest"}},
 	{dir: "connector", uses: slices.Concat(connectorParts, []string{"internal/dutycycle", "mqtt/codec", "mqtt/client", "internal/dial", "test/rawmqtt", "cluster", "broker", "api", "test/sparkplugtest"}, core)},
 	{dir: "admin/syslog", uses: append([]string{"api", "internal/escape", "internal/process"}, core...)},
