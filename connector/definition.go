@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/connector/bridge"
+	"github.com/mqcluster/mqcluster/connector/mapping"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -103,6 +105,10 @@ func (m *Manager) buildPut(ctx context.Context, s *spec.Spec, q connector.Reques
 	}
 	if s.Webhook != nil && !s.Webhook.Expect.IsZero() {
 		put.Level, newer = fsm.LevelRevocation, "webhook.expect"
+	}
+	// The field can be named in fields, expressions, tags and templates, so any mention counts.
+	if put.Births && strings.Contains(q.Text, mapping.QualityField) {
+		put.Level, newer = fsm.LevelRevocation, "the Sparkplug field quality"
 	}
 	if err := m.Cluster.CheckLevel(item); err != nil && newer != "" {
 		return nil, fmt.Errorf("older nodes do not support %s: %w", newer, err)

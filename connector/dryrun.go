@@ -55,7 +55,7 @@ func (m *Manager) DryRun(ctx context.Context, q connector.TrialRequest) (t conne
 		if err != nil {
 			return t, err
 		}
-		if t.Sample, t.Filtered = toAPISample(&sample), out.Filtered; rejected != nil {
+		if t.Sample, t.Filtered, t.Transient = toAPISample(&sample), out.Filtered, out.Transient; rejected != nil {
 			t.Rejected = oneLine(rejected.Error())
 		} else if !out.Filtered {
 			sample.At = samplePos

@@ -78,10 +78,11 @@ const mapBatchTimeout = time.Second
 
 // mappedBatch is the result of mapping a batch. passed holds the messages to write to the target.
 type mappedBatch struct {
-	outcomes sink.Outcomes
-	passed   []sink.Message
-	indexes  []int // of each passed message in the batch
-	rejected map[int]*mapping.Unreadable
+	outcomes  sink.Outcomes
+	passed    []sink.Message
+	indexes   []int // of each passed message in the batch
+	rejected  map[int]*mapping.Unreadable
+	transient []int // for each message, the number of Sparkplug metrics that were left out
 }
 
 // Write maps the batch and writes the messages that pass. It counts a message's unreadable values only once
@@ -106,6 +107,9 @@ func (t *mappingTarget) Write(ctx context.Context, batch []sink.Message) error {
 				t.transformer.lastRejected = max(t.transformer.lastRejected, m.At)
 				unread.add(m, u)
 			}
+			if b.outcomes[i] == nil || errors.Is(b.outcomes[i], sink.ErrFiltered) {
+				t.status.run.Transient += int64(b.transient[i])
+			}
 		}
 		for i := range b.passed {
 			if b.outcomes[b.indexes[i]] == nil {
@@ -122,7 +126,7 @@ func (t *mappingTarget) Write(ctx context.Context, batch []sink.Message) error {
 
 func (t *mappingTarget) mapBatch(batch []sink.Message) (b mappedBatch, err error) {
 	b.outcomes, b.rejected = make(sink.Outcomes, len(batch)), map[int]*mapping.Unreadable{}
-	b.passed, b.indexes = make([]sink.Message, 0, len(batch)), make([]int, 0, len(batch))
+	b.passed, b.indexes, b.transient = make([]sink.Message, 0, len(batch)), make([]int, 0, len(batch)), make([]int, len(batch))
 	size, began := 0, time.Now()
 	for i := range batch {
 		if i > 0 && (size >= mapping.MaxSize || time.Since(began) > mapBatchTimeout) {
@@ -130,6 +134,7 @@ func (t *mappingTarget) mapBatch(batch []sink.Message) (b mappedBatch, err error
 			continue
 		}
 		out, rejected, err := t.transformer.transform(&batch[i])
+		b.transient[i] = out.Transient
 		switch size += out.Size; {
 		case err != nil:
 			return b, err

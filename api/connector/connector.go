@@ -40,6 +40,7 @@ type Run struct {
 	Rate     float64 `json:"messages_per_s"` // messages per second
 	// The values that the mapping could not read since it started on this node.
 	Unreadable []Unreadable `json:"unreadable,omitempty"`
+	Transient  int64        `json:"transient_metrics,omitempty"` // transient Sparkplug metrics left out since then
 }
 
 // State is the status of a connector, without its secrets.

@@ -43,8 +43,9 @@ type Trial struct {
 	Filtered bool    `json:"filtered,omitempty"` // the mapping filtered that message out
 	// The first rows of the mapping, each an object and never a string.
 	Rows       []json.RawMessage `json:"rows,omitempty"`
-	RowCount   int               `json:"row_count,omitempty"`  // the number of all rows
-	Unreadable []Unreadable      `json:"unreadable,omitempty"` // the values that the mapping could not read
+	RowCount   int               `json:"row_count,omitempty"`         // the number of all rows
+	Unreadable []Unreadable      `json:"unreadable,omitempty"`        // the values that the mapping could not read
+	Transient  int               `json:"transient_metrics,omitempty"` // transient Sparkplug metrics, which give no row
 	// The first rows that the target stored before the rollback, or the first requests or records.
 	Written  []string `json:"written,omitempty"`
 	Rejected string   `json:"rejected,omitempty"` // why the message would be refused

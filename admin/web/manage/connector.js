@@ -42,6 +42,7 @@ const status = c => [
       ? t('{out} sent, {in} received', { out: count(c.messages_out), in: count(c.messages_in) })
       : t('{out} written, of which {unqueued} were QoS 0 and not queued', { out: count(c.messages_out), unqueued: count(c.unqueued) })],
     c.backfill && [t('Backfill'), t('{state}; messages: {n}', { state: backfillStates[c.backfill.state] ?? c.backfill.state, n: count(c.backfill.messages) })],
+    c.transient_metrics && [t('Transient metrics left out'), count(c.transient_metrics)],
     ...(c.unreadable ?? []).map(u => [t('Unreadable values'), t('{n} in {field}, last on {topic}: {reason}', { n: count(u.count), field: u.field, topic: u.topic, reason: `${u.example ?? ''} ${u.reason}` })]),
   ])),
 ];

@@ -137,6 +137,9 @@ func (d *dryRun) print(out io.Writer, t *connector.Trial) {
 	if more := t.RowCount - len(t.Rows); more > 0 {
 		line("", "and %d more", more)
 	}
+	if t.Transient > 0 {
+		line("transient", "%d Sparkplug metrics would be left out", t.Transient)
+	}
 	for _, u := range t.Unreadable {
 		line("unreadable", "%s", describeUnreadable(u))
 	}

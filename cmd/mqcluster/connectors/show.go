@@ -116,6 +116,9 @@ func printConnector(r *cli.Remote, s *connector.State) {
 		line("QoS 0", "queued for %s; %.1f%% of written messages were not queued and would be lost in an outage",
 			cmp.Or(strings.Join(s.QoS0, ", "), "no topic"), 100*float64(s.Unqueued)/float64(max(s.Out, 1)))
 	}
+	if s.Transient > 0 {
+		line("transient", "%d Sparkplug metrics were left out", s.Transient)
+	}
 	for _, u := range s.Unreadable {
 		line("unreadable", "%s", describeUnreadable(u))
 	}
