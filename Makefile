@@ -18,6 +18,7 @@ PROGRAM := $(BIN)/mqcluster
 RACE_PROGRAM := $(BIN)/race/mqcluster
 LOCAL_ROOT := deploy/terraform/roots/local
 MQTTJS := test/interop/clients/node_modules/.package-lock.json
+SPARKPLUG := test/interop/sparkplug/node_modules/.package-lock.json
 OIDC_PROVIDER := test/dashboard/provider/node_modules/.package-lock.json
 WEB_TOOLS := tools/dashboard/node_modules/.package-lock.json
 
@@ -230,6 +231,10 @@ interop: build $(MQTTJS) ## compare how Mosquitto, one node and three nodes answ
 # npm writes this file last.
 $(MQTTJS): test/interop/clients/package-lock.json
 	npm ci --prefix test/interop/clients --ignore-scripts --loglevel=error
+
+interop: $(SPARKPLUG)
+$(SPARKPLUG): test/interop/sparkplug/package-lock.json
+	npm ci --prefix test/interop/sparkplug --ignore-scripts --loglevel=error
 
 .PHONY: sim
 sim: ## run fault schedules on simulated clusters; SIM_SCHEDULES, SIM_SEED, SIM_TAGS
@@ -455,7 +460,7 @@ vuln: $(TOOLS)/govulncheck ## check the compiled code for known vulnerabilities 
 
 .PHONY: clean
 clean: ## remove the files that make built
-	rm -rf $(BIN) dist demo-data $(dir $(MQTTJS) $(WEB_TOOLS))
+	rm -rf $(BIN) dist demo-data $(dir $(MQTTJS) $(SPARKPLUG) $(WEB_TOOLS))
 
 # The tools are pinned in a separate module, tools/go.mod, so that mqcluster does not
 # inherit their dependencies.

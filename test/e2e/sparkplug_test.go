@@ -1,0 +1,126 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+)
+
+// TestSparkplugCertificates: who may read, write and delete the copies of births, and what the limit and the
+// setting do to them.
+func TestSparkplugCertificates(t *testing.T) {
+	t.Parallel()
+	const prefix, open, secret = "$sparkplug/certificates/", "spBv1.0/open/NBIRTH/n", "spBv1.0/a-secret/NBIRTH/n"
+	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+	n.CLI("acl", "set", "user:"+user, "allow both $sparkplug/#", "deny subscribe spBv1.0/a-secret/#")
+	edge, live := n.Connect(clean("edge")), n.Connect(clean("live"))
+	live.Sub(rawmqtt.Sub("$sparkplug/#", 1))
+	// The messages that must not arrive are sent first, and their topic also sorts first.
+	wantNext := func(c *Client, topic, payload string) {
+		t.Helper()
+		if m := c.Messages(1, patience)[0]; m.Topic != topic || string(m.Payload) != payload {
+			t.Fatalf("got %v, want %q on %s", m, payload, topic)
+		}
+	}
+	edge.Pub(open, 1, false, "not copied")
+	edge.Pub(prefix+secret, 1, false, "ordinary")
+	wantNext(live, prefix+secret, "ordinary")
+
+	n.CLI("setting", "set", "sparkplug.aware", "on")
+	if ack, err := edge.PublishAcked(rawmqtt.Publish{Topic: prefix + secret, QoS: 1, ID: 99, Payload: []byte("x")}); err != nil || ack.Reason != 0x87 {
+		t.Errorf("a client publishes a certificate: %v %v", ack, err)
+	}
+	if out, err := n.TryCLI("", "retained", "set", prefix+open, "x"); !strings.Contains(fmt.Sprint(out, err), "sparkplug.aware") {
+		t.Errorf("an operator publishes a certificate: %s %v", out, err)
+	}
+	withWill := clean("will")
+	withWill.Will = &rawmqtt.Will{Topic: prefix + open, Payload: []byte("x")}
+	if _, ack, err := n.TryConnect(withWill); err != nil || ack.Reason != 0x87 {
+		t.Errorf("a will is a certificate: %v %v", ack, err)
+	}
+
+	edge.Pub(secret, 0, false, "hidden")
+	edge.Pub(open, 0, false, "born")
+	wantNext(live, prefix+open, "born")
+	late := n.Connect(clean("late"))
+	late.Sub(rawmqtt.Sub(prefix+"spBv1.0/+/NBIRTH/+", 1))
+	wantNext(late, prefix+open, "born")
+
+	// Only flushed messages count towards the limit, and a restart flushes them.
+	n.CLI("setting", "set", "retained.max_bytes", "1")
+	n.Stop()
+	n.Restart()
+	edge, live = n.Connect(clean("edge")), n.Connect(clean("live"))
+	var tries uint16
+	await(t, patience, func() bool {
+		tries++
+		ack, err := edge.PublishAcked(rawmqtt.Publish{Topic: fmt.Sprint("new/", tries), QoS: 1, ID: tries, Retain: true, Payload: []byte("x")})
+		return err == nil && ack.Reason == 0x97
+	}, func() string { return "retained messages do not reach their limit" })
+	const another = "spBv1.0/open/DBIRTH/n/d"
+	edge.Pub(another, 1, false, "despite the limit")
+	live.Sub(rawmqtt.Sub(prefix+another, 1))
+	wantNext(live, prefix+another, "despite the limit")
+
+	wantStored := func(want ...bool) {
+		t.Helper()
+		list := n.CLI("retained", "list", "$sparkplug/#")
+		if strings.Contains(list, open) != want[0] || strings.Contains(list, secret) != want[1] {
+			t.Errorf("want %v for %s and %s in\n%s", want, open, secret, list)
+		}
+	}
+	wantStored(true, true)
+	n.CLI("retained", "clear", prefix+"spBv1.0/open/#")
+	wantStored(false, true)
+	n.CLI("setting", "set", "sparkplug.aware", "off")
+	wantStored(false, false)
+}
+
+// TestSparkplugAfterUpgrade: a connector of the last release goes on writing to its table, and what older nodes
+// would misread is refused until the last of them is upgraded.
+func TestSparkplugAfterUpgrade(t *testing.T) {
+	old := buildOf(t, thirdRelease)
+	t.Parallel()
+	c := NewCluster(t, Options{Program: old})
+	d, first := startPostgres(t, c), c.Nodes[0]
+	c.setConnector("spb", "from: [spBv1.0/#]\nmap: {sparkplug: true}\n%s", d.section(d.address, "metrics"))
+	publish := func(value float64) {
+		first.Connect(clean("edge")).Pub("spBv1.0/g/NDATA/n", 1, false, string(sp.Payload(1766822400000,
+			sp.Metric(sp.Name("bad"), sp.Double(value), sp.Quality(0)), sp.Metric(sp.Name("brief"), sp.Double(value), sp.Transient()))))
+		c.drained("spb")
+	}
+	publish(1)
+
+	tagged := c.file("tagged.yaml", "name: x\nfrom: [spBv1.0/#]\nmap: {sparkplug: true}\n"+
+		"webhook: {url: 'http://"+freeAddress(t)+"', format: influx, influx: {tags: [metric, quality]}}")
+	for _, n := range c.Nodes {
+		n.Stop()
+		n.Program = ""
+		n.Restart()
+		c.WaitWhole()
+		if n != first {
+			continue
+		}
+		for want, args := range map[string][]string{
+			"sparkplug.aware": {"setting", "set", "sparkplug.aware", "on"}, "field quality": {"connector", "set", tagged},
+		} {
+			if _, err := n.TryCLI("", args...); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "level") {
+				t.Errorf("%q beside older nodes: %v", args, err)
+			}
+		}
+	}
+	publish(2)
+	const remedy = `ALTER TABLE "metrics" ADD quality bigint`
+	if shown := first.CLI("connector", "show", "spb"); !strings.Contains(shown, remedy) || !strings.Contains(shown, "1 Sparkplug metrics were left out") {
+		t.Errorf("want the remedy and the transient metric in\n%s", shown)
+	}
+	d.psql(remedy)
+	publish(3)
+	d.wants("SELECT metric, value, quality FROM metrics ORDER BY at, source", "bad|1|\nbrief|1|\nbad|2|\nbad|3|0")
+	first.CLI("setting", "set", "sparkplug.aware", "on")
+}
