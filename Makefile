@@ -20,6 +20,7 @@ LOCAL_ROOT := deploy/terraform/roots/local
 MQTTJS := test/interop/clients/node_modules/.package-lock.json
 TRAEFIK_VERSION := 3.7.1
 TRAEFIK := $(BIN)/traefik-$(TRAEFIK_VERSION)/bin/traefik
+SPARKPLUG := test/interop/sparkplug/node_modules/.package-lock.json
 OIDC_PROVIDER := test/dashboard/provider/node_modules/.package-lock.json
 WEB_TOOLS := tools/dashboard/node_modules/.package-lock.json
 
@@ -235,6 +236,10 @@ $(TRAEFIK):
 # npm writes this file last.
 $(MQTTJS): test/interop/clients/package-lock.json
 	npm ci --prefix test/interop/clients --ignore-scripts --loglevel=error
+
+interop: $(SPARKPLUG)
+$(SPARKPLUG): test/interop/sparkplug/package-lock.json
+	npm ci --prefix test/interop/sparkplug --ignore-scripts --loglevel=error
 
 .PHONY: sim
 sim: ## run fault schedules on simulated clusters; SIM_SCHEDULES, SIM_SEED, SIM_TAGS
@@ -460,7 +465,7 @@ vuln: $(TOOLS)/govulncheck ## check the compiled code for known vulnerabilities 
 
 .PHONY: clean
 clean: ## remove the files that make built
-	rm -rf $(BIN) dist demo-data $(dir $(MQTTJS) $(WEB_TOOLS))
+	rm -rf $(BIN) dist demo-data $(dir $(MQTTJS) $(SPARKPLUG) $(WEB_TOOLS))
 
 # The tools are pinned in a separate module, tools/go.mod, so that mqcluster does not
 # inherit their dependencies.

@@ -58,6 +58,7 @@ const (
 	// backup.history and the connector key webhook.expect. Item.condition, ObjectChange.version,
 	// Apply.base_version and Apply.file make changes conditional. Audit records store error codes, not sentences.
 	// Share groups have strategies, and give a member no more messages than its window.
+	// It also adds SharePut, the setting sparkplug.aware, the Sparkplug field quality and a connector's rate.
 	LevelRevocation = 20
 )
 

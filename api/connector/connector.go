@@ -41,6 +41,7 @@ type Run struct {
 	Throttled bool    `json:"throttled,omitempty"` // messages are waiting because of rate_limit
 	// The values that the mapping could not read since it started on this node.
 	Unreadable []Unreadable `json:"unreadable,omitempty"`
+	Transient  int64        `json:"transient_metrics,omitempty"` // transient Sparkplug metrics left out since then
 }
 
 // State is the status of a connector, without its secrets.
