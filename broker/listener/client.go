@@ -343,7 +343,11 @@ func (c *client) handshakeTLS(awaitPacer func()) (*tls.Conn, error) {
 	}()
 	tc := tls.Server(c.raw, cfg)
 	if err := tc.HandshakeContext(context.WithoutCancel(c.l.serving)); err != nil {
-		return nil, fmt.Errorf("TLS handshake: %w", c.raw.tail.recoverAlert(err))
+		err = c.raw.tail.recoverAlert(err)
+		if certs := tc.ConnectionState().PeerCertificates; len(certs) > 0 { // so that Explain can name the subject
+			err = &tls.CertificateVerificationError{UnverifiedCertificates: certs, Err: err}
+		}
+		return nil, fmt.Errorf("TLS handshake: %w", err)
 	}
 	c.cfg.metrics.countTLSHandshake(tc.ConnectionState())
 	return tc, nil
