@@ -22,7 +22,8 @@ import (
 
 // issuedSerial matches what mtls.PlainSerial makes of the random 20 octets that the cluster's CA uses.
 // A shorter number is a mistake, and blocking it could lock out a certificate of another CA.
-var issuedSerial = regexp.MustCompile(`^[0-9a-f]{24,40}$`)
+// Only another CA uses negative numbers, and long ones can be blocked like its positive ones.
+var issuedSerial = regexp.MustCompile(`^-?[0-9a-f]{24,40}$`)
 
 // RevokeCert revokes a certificate. Without a record of it, it blocks the serial number and warns.
 func (s *Service) RevokeCert(ctx context.Context, serial string) (api.Change, error) {
