@@ -2,6 +2,9 @@ module github.com/mqcluster/mqcluster
 
 go 1.26.0
 
+// Certificates with a negative serial number are installed in devices, and OpenSSL accepts them.
+godebug x509negativeserial=1
+
 require (
 	filippo.io/age v1.3.2
 	github.com/MicahParks/jwkset v0.11.4

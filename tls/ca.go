@@ -234,13 +234,17 @@ func KeyHash(pub crypto.PublicKey) []byte {
 }
 
 // Serial returns a certificate's serial number in the form used throughout the program: lower-case
-// hexadecimal without leading zeros.
+// hexadecimal without leading zeros, and with a minus sign if it is negative.
 func Serial(cert *x509.Certificate) string { return cert.SerialNumber.Text(16) }
 
 // PlainSerial normalises a serial number to the form that Serial returns. It accepts upper case, colons and
 // leading zeros, as openssl and browsers print them.
 func PlainSerial(text string) string {
-	return strings.TrimLeft(strings.ToLower(strings.ReplaceAll(text, ":", "")), "0")
+	digits := strings.TrimLeft(strings.ToLower(strings.ReplaceAll(text, ":", "")), "-0")
+	if strings.HasPrefix(text, "-") {
+		return "-" + digits
+	}
+	return digits
 }
 
 // leafSpec holds the fields that differ between the leaf certificates that the CA signs.

@@ -3,7 +3,9 @@ package mtls
 import (
 	"bytes"
 	"crypto/x509"
+	"encoding/asn1"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -31,13 +33,13 @@ func parseCRLs(source string, data []byte, cas []*x509.Certificate, now time.Tim
 		if block.Type != pemCRL {
 			continue
 		}
-		list, err := x509.ParseRevocationList(block.Bytes)
+		list, err := parseCRL(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("a CRL in %s cannot be read (%w): generate a version 2 CRL with openssl ca -gencrl", source, err)
+			return nil, fmt.Errorf("a CRL in %s cannot be read (%w): get a new one from its CA", source, err)
 		}
-		issuer := findCRLIssuer(list, cas)
-		if issuer == nil {
-			return nil, failf(ErrUntrusted, "a CRL in %s was issued by %q, which is not one of the client CAs: remove it or add the CA", source, list.Issuer.CommonName)
+		issuer, err := findCRLIssuer(source, list, cas)
+		if err != nil {
+			return nil, err
 		}
 		one := parsedCRL{
 			issuer: issuer, thisUpdate: list.ThisUpdate, nextUpdate: list.NextUpdate,
@@ -57,13 +59,37 @@ func parseCRLs(source string, data []byte, cas []*x509.Certificate, now time.Tim
 	return r, nil
 }
 
-func findCRLIssuer(list *x509.RevocationList, cas []*x509.Certificate) *x509.Certificate {
-	for _, ca := range cas {
-		if bytes.Equal(ca.RawSubject, list.RawIssuer) && list.CheckSignatureFrom(ca) == nil {
-			return ca
-		}
+// parseCRL parses a CRL of version 1 or 2. crypto/x509 reads only version 2, which adds a version field and
+// optional extensions. So a version 1 CRL is parsed with that field inserted.
+func parseCRL(der []byte) (*x509.RevocationList, error) {
+	var crl struct{ Signed, Algorithm, Signature asn1.RawValue }
+	if unmarshalDER(der, &crl) != nil || bytes.HasPrefix(crl.Signed.Bytes, []byte{asn1.TagInteger}) {
+		return x509.ParseRevocationList(der)
 	}
-	return nil
+	signed, version2 := crl.Signed.FullBytes, []byte{asn1.TagInteger, 1, 1}
+	crl.Signed.FullBytes, crl.Signed.Bytes = nil, slices.Concat(version2, crl.Signed.Bytes)
+	der, _ = asn1.Marshal(crl) // Raw values always encode.
+	list, err := x509.ParseRevocationList(der)
+	if err == nil {
+		list.RawTBSRevocationList = signed // The signature covers the original bytes.
+	}
+	return list, err
+}
+
+// findCRLIssuer returns the one of cas whose signature is on the CRL.
+func findCRLIssuer(source string, list *x509.RevocationList, cas []*x509.Certificate) (*x509.Certificate, error) {
+	problem := "has an issuer that is not one of the client CAs: remove it or add the CA"
+	for _, ca := range cas {
+		if !bytes.Equal(ca.RawSubject, list.RawIssuer) {
+			continue
+		}
+		err := list.CheckSignatureFrom(ca)
+		if err == nil {
+			return ca, nil
+		}
+		problem = explainSignature(list.SignatureAlgorithm, err, "cRLSign")
+	}
+	return nil, failf(ErrUntrusted, "the CRL of %q in %s %s", list.Issuer.CommonName, source, problem)
 }
 
 // checkNotExpired rejects an expired CRL. This fails closed, since any certificate may have been revoked since.
@@ -99,14 +125,16 @@ func (r *crlSet) checkChain(chain []*x509.Certificate, now time.Time) error {
 			}
 			found = true
 			if err := l.checkNotExpired(r.source, now); err != nil {
-				return err
+				return failf(ErrExpired, "%s cannot be checked, because %v", describeInChain(cert, chain[0]), err)
 			}
 			if l.serials[Serial(cert)] {
-				return failf(ErrRevoked, "the certificate of %s (serial %s) was revoked by its CA: issue a new one", displayName(cert), Serial(cert))
+				return failf(ErrRevoked, "%s (serial %s) was revoked by its CA: issue a new one",
+					describeInChain(cert, chain[0]), Serial(cert))
 			}
 		}
 		if !found {
-			return failf(ErrRevoked, "there is no CRL of %q in %s, so the certificate of %s cannot be checked: add that CA's CRL", chain[i+1].Subject.CommonName, r.source, displayName(cert))
+			return failf(ErrRevoked, "there is no CRL of %q in %s, so %s cannot be checked: add that CA's CRL",
+				chain[i+1].Subject.CommonName, r.source, describeInChain(cert, chain[0]))
 		}
 	}
 	return nil

@@ -28,57 +28,9 @@ func verifyChain(certs []*x509.Certificate, roots *x509.CertPool, usage x509.Ext
 		KeyUsages:     []x509.ExtKeyUsage{usage},
 	})
 	if err != nil {
-		return nil, explainVerifyError(err)
+		return nil, explainVerifyError(certs[0], err)
 	}
 	return chains, nil
-}
-
-// displayName names a certificate in messages: by its quoted common name, or else by its serial number.
-func displayName(cert *x509.Certificate) string {
-	if cert.Subject.CommonName != "" {
-		return fmt.Sprintf("%q", cert.Subject.CommonName)
-	}
-	return "serial " + Serial(cert)
-}
-
-// explainVerifyError rewrites an x509 verification error as a message with a remedy. It returns this
-// package's errors and unknown ones unchanged.
-func explainVerifyError(err error) error {
-	var known *kindError
-	var invalid x509.CertificateInvalidError
-	var unknown x509.UnknownAuthorityError
-	switch {
-	case errors.As(err, &known):
-		return err
-	case errors.As(err, &invalid):
-		return explainInvalidCert(invalid)
-	case errors.As(err, &unknown):
-		who, issuer := "the certificate", "(name unavailable)"
-		if unknown.Cert != nil {
-			who = "the certificate of " + displayName(unknown.Cert)
-			issuer = fmt.Sprintf("%q", unknown.Cert.Issuer.CommonName)
-		}
-		return &kindError{ErrUntrusted, err, fmt.Sprintf("%s was signed by unknown authority %s: issue a certificate from a CA that is trusted here", who, issuer)}
-	}
-	return err
-}
-
-func explainInvalidCert(e x509.CertificateInvalidError) error {
-	if e.Cert == nil {
-		return e
-	}
-	who := "the certificate of " + displayName(e.Cert)
-	switch e.Reason {
-	case x509.Expired:
-		if err := checkValidity(e.Cert, displayName(e.Cert), time.Now()); err != nil {
-			return err
-		}
-	case x509.IncompatibleUsage:
-		return &kindError{ErrWrongKind, e, who + " is not valid for this purpose: issue one with the correct extended key usage (client or server authentication)"}
-	case x509.NotAuthorizedToSign, x509.TooManyIntermediates:
-		return &kindError{ErrUntrusted, e, who + " was signed by a certificate that is not a CA: issue one directly from the CA"}
-	}
-	return e
 }
 
 // Describe returns one sentence for the server log that explains a failed TLS handshake or, under TLS 1.3, a
@@ -97,15 +49,15 @@ func Describe(err error) string {
 		return describePlaintext(plain)
 	case errors.As(err, &op) && op.Op == "remote error":
 		return describeAlert(op.Err)
-	case errors.As(err, &bad):
-		return explainVerifyError(bad.Err).Error()
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
 		return "the peer did not complete the TLS handshake in time"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, net.ErrClosed),
 		errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		return "the peer closed the connection during the TLS handshake (load balancer health checks do this)"
+	case errors.As(err, &bad) && len(bad.UnverifiedCertificates) > 0:
+		return explainVerifyError(bad.UnverifiedCertificates[0], bad.Err).Error()
 	}
-	return describeErrorText(explainVerifyError(err).Error())
+	return describeErrorText(err.Error())
 }
 
 // describePlaintext names the protocol that a peer spoke without TLS on a TLS port, from its first bytes.
@@ -151,6 +103,12 @@ func describeAlert(alert error) string {
 // describeErrorText rewords those errors of crypto/tls that can be recognised only by their text. The result
 // is for display, and no code depends on it.
 func describeErrorText(text string) string {
+	// crypto/tls discards a certificate that it cannot parse, so its subject is not available.
+	if _, fault, ok := strings.Cut(text, "failed to parse client certificate: "); ok {
+		fault, _, _ = strings.Cut(strings.TrimPrefix(fault, "x509: "), ": ")
+		return fmt.Sprintf("a certificate of the client cannot be read (%.80s): %s; "+
+			"mqcluster cert show --file names its subject", fault, reissueRemedy)
+	}
 	for _, t := range []struct{ part, meaning string }{
 		{"client didn't provide a certificate", "client sent no certificate, or has none from a CA that is trusted here"},
 		{"offered only unsupported versions", "no TLS protocol version in common: the peer is too old; configure it to use TLS 1.2 or 1.3"},

@@ -153,12 +153,26 @@ func (cfg ListenerConfig) parseFiles(raw *rawFiles) (*listenerFiles, error) {
 	}
 	f.roots = x509.NewCertPool()
 	for _, ca := range cas {
+		adaptClientCA(ca)
 		f.roots.AddCert(ca)
 	}
 	if cfg.CRLFile != "" {
 		f.crls, err = parseCRLs(cfg.CRLFile, raw.crl, cas, time.Now())
 	}
 	return f, err
+}
+
+// adaptClientCA changes how crypto/x509 treats a certificate from the client CA file.
+func adaptClientCA(ca *x509.Certificate) {
+	// OpenSSL accepts a root without basicConstraints if its key usage allows it to sign certificates.
+	if !ca.BasicConstraintsValid && ca.KeyUsage&x509.KeyUsageCertSign != 0 && bytes.Equal(ca.RawSubject, ca.RawIssuer) {
+		ca.BasicConstraintsValid, ca.IsCA, ca.MaxPathLen = true, true, -1
+	}
+	// crypto/x509 skips a CA whose key it could not parse, and would report an unknown authority. With any
+	// other value, it reports the unsupported algorithm.
+	if ca.PublicKey == nil {
+		ca.PublicKey = ca.RawSubjectPublicKeyInfo
+	}
 }
 
 func (cfg ListenerConfig) parseKeyPair(raw *rawFiles) (*tls.Certificate, error) {

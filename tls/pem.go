@@ -8,6 +8,8 @@ import (
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -113,7 +115,11 @@ func ParseCertificates(source string, data []byte) ([]*x509.Certificate, error) 
 			continue
 		}
 		if err != nil {
-			return nil, fmt.Errorf("certificate %d of %s cannot be read (%w): convert it with openssl x509 -in %s", len(certs)+1, source, err, source)
+			remedy := "copy the complete file again"
+			if subject, ok := readSubject(block.Bytes); ok {
+				remedy = fmt.Sprintf("it belongs to %q; %s", subject, reissueRemedy)
+			}
+			return nil, fmt.Errorf("certificate %d of %s cannot be read (%w): %s", len(certs)+1, source, err, remedy)
 		}
 		certs = append(certs, cert)
 	}
@@ -121,6 +127,19 @@ func ParseCertificates(source string, data []byte) ([]*x509.Certificate, error) 
 		return nil, failf(ErrNoCertificate, "file %s has no certificate: %s", source, suggestRemedy(source, all, pemCertificate))
 	}
 	return certs, nil
+}
+
+// readSubject returns the subject of a certificate whose other fields crypto/x509 may reject.
+func readSubject(der []byte) (subject string, ok bool) {
+	var cert struct {
+		Signed struct {
+			Version                             int `asn1:"optional,explicit,tag:0"`
+			Serial, Algorithm, Issuer, Validity asn1.RawValue
+			Subject                             pkix.RDNSequence
+		}
+	}
+	_, err := asn1.Unmarshal(der, &cert)
+	return cert.Signed.Subject.String(), err == nil
 }
 
 // parseCertBlock parses a PEM block as a certificate. It returns nil, nil for a block of another type.

@@ -105,7 +105,7 @@ func derBlocks(data []byte) []*pem.Block {
 	case is(asn1.TagOID):
 		kind = derPKCS7
 	default:
-		if _, err := x509.ParseRevocationList(data); err == nil {
+		if _, err := parseCRL(data); err == nil {
 			kind = pemCRL
 		} else if _, err := x509.ParseCertificateRequest(data); err == nil {
 			kind = pemRequest

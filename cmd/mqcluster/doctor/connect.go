@@ -193,6 +193,9 @@ func certificateRemedy(err error, h *tlsResult) string {
 	if now := time.Now(); now.After(h.cert.NotAfter) || now.Before(h.cert.NotBefore) {
 		return "it is not currently valid according to this machine's clock: renew it"
 	}
+	if named && strings.Contains(err.Error(), "unknown certificate authority") {
+		return "the server knows a CA of that name, but rejects the signature: mqcluster problems gives the reason"
+	}
 	if strings.Contains(err.Error(), "bad certificate") {
 		return "it is probably revoked, or the server's CRL is out of date: check mqcluster cert show SERIAL and the server log"
 	}

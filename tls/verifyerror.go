@@ -1,0 +1,96 @@
+package mtls
+
+import (
+	"cmp"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// The messages in this file have the form "cause: remedy". mqcluster problems splits them at the first colon,
+// and keeps 256 bytes.
+
+const reissueRemedy = "have its CA reissue it without that fault, such as a space in a URI"
+
+// displayName names a certificate in messages: by its common name, its subject, or else its serial number.
+func displayName(cert *x509.Certificate) string {
+	if name := cmp.Or(cert.Subject.CommonName, cert.Subject.String()); name != "" {
+		return fmt.Sprintf("%q", name)
+	}
+	return "serial " + Serial(cert)
+}
+
+// describeInChain names cert, which is leaf or a CA above it, so that a message always identifies the peer.
+func describeInChain(cert, leaf *x509.Certificate) string {
+	if cert.Equal(leaf) {
+		return "the certificate of " + displayName(leaf)
+	}
+	return fmt.Sprintf("CA %s in the chain of %s", displayName(cert), displayName(leaf))
+}
+
+// explainVerifyError rewrites the error with which crypto/x509 or crypto/tls refused leaf as a message with
+// its subject and a remedy.
+func explainVerifyError(leaf *x509.Certificate, err error) error {
+	cert, kind, problem := leaf, ErrUntrusted, ""
+	var invalid x509.CertificateInvalidError
+	var unknown x509.UnknownAuthorityError
+	switch text := err.Error(); {
+	case errors.As(err, &invalid) && invalid.Cert != nil:
+		cert = invalid.Cert
+		if invalid.Reason == x509.Expired {
+			return cmp.Or(checkValidity(cert, describeInChain(cert, leaf), time.Now()), err)
+		}
+		kind, problem = explainInvalidCert(invalid)
+	case errors.As(err, &unknown) && unknown.Cert != nil:
+		cert = unknown.Cert
+		problem = fmt.Sprintf("was signed by unknown authority %q: issue a certificate from a CA that is trusted here, "+
+			"or add the CA to a listener's client_ca_file", cmp.Or(cert.Issuer.CommonName, cert.Issuer.String()))
+		// crypto/x509 returns the same error if it has the CA but rejects the signature. Only the text differs.
+		if strings.Contains(text, "possibly because of") {
+			problem = explainSignature(cert.SignatureAlgorithm, err, "keyCertSign")
+		}
+	case errors.As(err, new(x509.UnhandledCriticalExtension)):
+		problem = "or its CA has an unsupported critical extension: reissue it with that extension not marked critical"
+	case strings.Contains(text, "keys are insecure"), strings.Contains(text, "unsupported public key"):
+		problem = "has an unsupported key: issue one with an ECDSA P-256 key, or an RSA key of at least 2048 bits"
+	default:
+		problem = "was refused: " + describeErrorText(text)
+	}
+	return &kindError{kind, err, describeInChain(cert, leaf) + " " + problem}
+}
+
+// explainInvalidCert returns the kind of error, and the rest of a sentence that begins with e.Cert.
+func explainInvalidCert(e x509.CertificateInvalidError) (kind error, problem string) {
+	switch e.Reason {
+	case x509.IncompatibleUsage:
+		return ErrWrongKind, "is not valid for this purpose: issue one whose extended key usage, and that of its CAs, " +
+			"includes clientAuth for a client or serverAuth for a server"
+	case x509.NotAuthorizedToSign:
+		return ErrUntrusted, "is not marked as a CA: reissue it with basicConstraints CA:TRUE"
+	case x509.TooManyIntermediates:
+		return ErrUntrusted, "allows fewer intermediate CAs than the chain has: issue a certificate directly from it"
+	}
+	return ErrUntrusted, "violates a constraint of its CA: issue one that complies (" + e.Error() + ")"
+}
+
+// explainSignature returns the rest of a sentence that says why the signature of a known CA on a certificate or
+// CRL was rejected. usage is the key usage that the CA needs. It matches on the text of err, because
+// x509.UnknownAuthorityError does not wrap its cause.
+func explainSignature(algorithm x509.SignatureAlgorithm, err error, usage string) string {
+	switch text := err.Error(); {
+	case strings.Contains(text, x509.ConstraintViolationError{}.Error()):
+		return "has an issuer that may not sign it: reissue the CA's certificate with the same key, " +
+			"basicConstraints CA:TRUE and the key usage " + usage
+	case strings.Contains(text, "insecure algorithm"):
+		return fmt.Sprintf("is signed with %s, which is insecure: have its CA reissue it with SHA-256", algorithm)
+	case algorithm == x509.UnknownSignatureAlgorithm:
+		return "has an unsupported signature, such as RSA-PSS with a salt that is not as long as the hash: " +
+			"reissue it with SHA-256, for RSA-PSS with openssl's -sigopt rsa_pss_saltlen:digest"
+	case strings.Contains(text, x509.ErrUnsupportedAlgorithm.Error()):
+		return "has a CA with an unsupported key, such as one only for RSA-PSS: use a CA with an RSA, ECDSA or Ed25519 key"
+	}
+	return "was not signed by the key of the CA with its issuer's name: " +
+		"if the CA was created again, trust both of its certificates, or reissue it"
+}
