@@ -56,7 +56,7 @@ func explainVerifyError(leaf *x509.Certificate, err error) error {
 	case strings.Contains(text, "keys are insecure"), strings.Contains(text, "unsupported public key"):
 		problem = "has an unsupported key: issue one with an ECDSA P-256 key, or an RSA key of at least 2048 bits"
 	default:
-		problem = "was refused: " + describeErrorText(text)
+		problem = "was refused, because " + describeErrorText(text)
 	}
 	return &kindError{kind, err, describeInChain(cert, leaf) + " " + problem}
 }
