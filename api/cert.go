@@ -74,6 +74,8 @@ type CARequest struct {
 	// For a rotation: the type of the new CA's key, one of: ecdsa (P-256), ed25519, rsa (3072 bits), rsa-2048, rsa-3072
 	// or rsa-4096.
 	Algorithm string `json:"algorithm,omitempty"`
+	// For a rotation: the new CA does not cross-sign the old one. Set it if the old CA's key may be stolen.
+	NoCrossSign bool `json:"no_cross_sign,omitempty"`
 }
 
 // The stages of a rotation.
@@ -88,6 +90,8 @@ type CAResult struct {
 	Change
 	Stage   string `json:"stage"`             // the stage after this step, one of: settled, overlap or switching
 	Already bool   `json:"already,omitempty"` // the step had already been taken
+	// The rotation that this step began is cross-signed: the new CA alone verifies the nodes.
+	CrossSigned bool `json:"cross_signed,omitempty"`
 }
 
 // CAStatus describes the cluster's CAs.
@@ -98,6 +102,8 @@ type CAStatus struct {
 	CAs        []CAInfo `json:"cas"`         // the trusted CAs, oldest first
 	Nodes      []CANode `json:"nodes"`       // the state of each node
 	OldClients []Cert   `json:"old_clients"` // the valid client certificates that end with the old CA
+	// A cross-signed rotation is in progress: the new CA alone verifies the nodes.
+	CrossSigned bool `json:"cross_signed,omitempty"`
 }
 
 // CAInfo is a certificate authority of the cluster.
