@@ -84,15 +84,20 @@ func makeCA(clusterID string, alg KeyAlgorithm, notBefore, now time.Time) (*CA, 
 
 // selfSign returns a CA with the same key and a new self-signed certificate made from template.
 func (ca *CA) selfSign(template *x509.Certificate) (*CA, error) {
-	der, err := x509.CreateCertificate(rand.Reader, template, template, ca.key.Public(), ca.key)
+	cert, err := ca.sign(template, template, ca.key.Public())
 	if err != nil {
-		return nil, fmt.Errorf("mtls: create CA certificate: %w", err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		return nil, fmt.Errorf("mtls: create CA certificate: %w", err)
+		return nil, err
 	}
 	return &CA{cert: cert, key: ca.key, clusterID: ca.clusterID}, nil
+}
+
+// sign creates a certificate for pub from template, with the CA's key and the name of issuer.
+func (ca *CA) sign(template, issuer *x509.Certificate, pub crypto.PublicKey) (*x509.Certificate, error) {
+	der, err := x509.CreateCertificate(rand.Reader, template, issuer, pub, ca.key)
+	if err != nil {
+		return nil, fmt.Errorf("mtls: sign the certificate of %q: %w", template.Subject, err)
+	}
+	return x509.ParseCertificate(der)
 }
 
 // Earlier returns the CA with its certificate reissued to be valid from now. It repairs a CA that was created
@@ -293,15 +298,7 @@ func (ca *CA) signLeaf(l leafSpec, pub crypto.PublicKey, now time.Time) (*x509.C
 	if utf8.RuneCountInString(l.entity.name) <= maxCommonName {
 		template.Subject.CommonName = l.entity.name
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, ca.cert, pub, ca.key)
-	if err != nil {
-		return nil, fmt.Errorf("mtls: sign certificate of %s: %w", l.entity.uri(), err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		return nil, fmt.Errorf("mtls: sign certificate of %s: %w", l.entity.uri(), err)
-	}
-	return cert, nil
+	return ca.sign(template, ca.cert, pub)
 }
 
 // checkValidity returns an error if cert is not yet valid or has expired. label names it in the message.

@@ -46,6 +46,7 @@ type credentials struct {
 	serverCerts []tls.Certificate // the contents of server.pem
 	served      []tls.Certificate // what MQTT clients get: serverCerts, or meshCert if those are unusable
 	servedCAPin string            // the pin of the CA that signed served; "" if that is meshCert
+	cross       *x509.Certificate // see SetCrossCertificate; usually nil
 }
 
 // CreateIdentity validates a node's certificate, key and CAs, writes them durably to dir, and opens them.
@@ -160,7 +161,10 @@ func parseMaterial(m Material, clusterID string) (*credentials, string, error) {
 	}
 	c := &credentials{material: m, leaf: own, cas: cas, roots: x509.NewCertPool()}
 	for _, ca := range cas {
-		c.roots.AddCert(ignoreNotBefore(ca))
+		// Nodes accept no intermediate CA, or a cross-certificate would keep a retired CA trusted.
+		root := *ignoreNotBefore(ca)
+		root.MaxPathLen = 0
+		c.roots.AddCert(&root)
 	}
 	chains, err := verifyChain([]*x509.Certificate{own}, c.roots, x509.ExtKeyUsageServerAuth)
 	if err != nil {
@@ -274,6 +278,7 @@ func (i *Identity) Replace(certPEM, keyPEM, caPEM []byte) error {
 	if err := m.save(i.dir); err != nil {
 		return err
 	}
+	c.cross = i.current.Load().cross
 	_ = c.setServerCerts(i.current.Load().serverCerts) // on failure, clients get the node's certificate
 	i.current.Store(c)
 	return nil

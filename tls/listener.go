@@ -223,7 +223,7 @@ func (l *Listener) reloadIfChanged() (changed bool, err error) {
 // puts it in use. The caller holds mu.
 func (l *Listener) rebuildState(files *listenerFiles) *listenerState {
 	s := &listenerState{files: files, identity: l.nodeCredentials(), roots: files.roots}
-	s.served = files.servedCerts(s.identity)
+	s.served = s.identity.withCrossCertificate(files.servedCerts(s.identity))
 	// Both were validated by OpenListener.
 	version, _ := parseMinVersion(l.cfg.MinVersion)
 	suites, _ := parseCiphers(l.cfg.Ciphers)

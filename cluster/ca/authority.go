@@ -148,11 +148,7 @@ func (a *Authority) reissuePostdatedCA(ctx context.Context) error {
 	if err != nil || !clock.Known || rec.stage() != api.CASettled {
 		return nil // during a rotation, unrenewedClientCerts depends on the new CA's NotBefore
 	}
-	certs, err := mtls.ParseCertificates("the list of trusted CAs", rec.Trusted)
-	if err != nil {
-		return err
-	}
-	reissued := false
+	certs, reissued := rec.certs(), false
 	for i, c := range certs {
 		if !clock.Wall.Before(c.NotBefore) {
 			continue
@@ -184,6 +180,9 @@ func (a *Authority) runLeaderTasks(ctx context.Context) {
 	}
 	if err := a.reissuePostdatedCA(ctx); err != nil {
 		a.log.Debug("the CA certificate is still not yet valid", "err", err)
+	}
+	if err := a.renewCrossCertificate(ctx); err != nil {
+		a.log.Debug("failed to renew the cross-certificate; will retry", "err", err)
 	}
 	if err := a.revokeOrphanedCerts(ctx); err != nil {
 		a.log.Debug("the certificates of removed users have not been revoked yet", "err", err)

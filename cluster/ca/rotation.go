@@ -3,14 +3,15 @@ package ca
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -20,7 +21,7 @@ import (
 //
 //  1. Overlap: every node trusts both CAs, and the new one signs client certificates. Nodes and listeners
 //     keep certificates of the old CA, because clients trust no other yet. The operator distributes both
-//     CA certificates and renews the client certificates.
+//     CA certificates and renews the client certificates. With a cross-certificate, either CA alone is enough.
 //  2. Switching: nodes automatically get certificates from the new CA.
 //  3. Settled: the old CA is no longer trusted, and its key is deleted.
 //
@@ -32,11 +33,16 @@ const settingCA = "cluster.ca"
 
 // TrustConfig is the replicated list of trusted CAs, and says by pin (public key hash) which CA signs what.
 type TrustConfig struct {
-	Trusted []byte `json:"trusted"` // PEM, the oldest first
+	// Trusted is the PEM that clients are given. Some read only the first certificate, so that one must verify
+	// the nodes: it is the new CA if there is a cross-certificate, and otherwise the old one.
+	Trusted []byte `json:"trusted"`
 	Nodes   string `json:"nodes"`   // pin of the CA that signs node and listener certificates
 	Clients string `json:"clients"` // pin of the CA that signs client certificates
 	// Abandon lets a rotation finish without the nodes that do not respond.
 	Abandon bool `json:"abandon,omitempty"`
+	// Cross is the old CA's cross-certificate from the new one, in PEM. It stays after the rotation, for
+	// listeners whose cert_file has not been renewed yet.
+	Cross []byte `json:"cross,omitempty"`
 }
 
 // NewTrustConfig returns the TrustConfig of a cluster that has a single CA.
@@ -61,14 +67,15 @@ func (r TrustConfig) stage() string {
 	return api.CAOverlap
 }
 
+// certs returns the certificates in Trusted, which this package wrote or the node's identity has validated.
+func (r TrustConfig) certs() []*x509.Certificate {
+	certs, _ := mtls.ParseCertificates("the list of trusted CAs", r.Trusted)
+	return certs
+}
+
 // pins returns the public key hashes of the trusted CAs.
-func (r TrustConfig) pins() []string {
-	certs, err := mtls.ParseCertificates("the list of trusted CAs", r.Trusted)
-	if err != nil {
-		return nil
-	}
-	var out []string
-	for _, c := range certs {
+func (r TrustConfig) pins() (out []string) {
+	for _, c := range r.certs() {
 		out = append(out, mtls.PinOf(c))
 	}
 	return out
@@ -76,13 +83,9 @@ func (r TrustConfig) pins() []string {
 
 // withOnly returns a TrustConfig in which the trusted CA with this pin is the only one, and signs everything.
 func (r TrustConfig) withOnly(pin string) (TrustConfig, error) {
-	certs, err := mtls.ParseCertificates("the list of trusted CAs", r.Trusted)
-	if err != nil {
-		return r, err
-	}
-	for _, c := range certs {
+	for _, c := range r.certs() {
 		if mtls.PinOf(c) == pin {
-			return TrustConfig{Trusted: mtls.MarshalCertificates(c), Nodes: pin, Clients: pin}, nil
+			return TrustConfig{Trusted: mtls.MarshalCertificates(c), Nodes: pin, Clients: pin, Cross: r.Cross}, nil
 		}
 	}
 	return r, errors.New("the list of trusted CAs does not include the signing CA")
@@ -102,6 +105,7 @@ func (a *Authority) TrustConfig() TrustConfig {
 // applyTrustConfig updates this node's trusted CAs, own certificates and CA keys to match the TrustConfig.
 func (a *Authority) applyTrustConfig(ctx context.Context) {
 	r := a.TrustConfig()
+	a.identity.SetCrossCertificate(r.crossCertificate(time.Now()))
 	if !isSamePEM(r.Trusted, a.identity.Material().CA) {
 		if err := a.identity.Replace(nil, nil, r.Trusted); err != nil {
 			a.log.Warn("failed to load the cluster's current trusted CAs; will retry", "err", err)
@@ -202,6 +206,11 @@ func (a *Authority) handleRotate(ctx context.Context, r api.CARequest) (api.CARe
 	if err != nil {
 		return api.CAResult{}, err
 	}
+	// An older node would not send the cross-certificate.
+	crossSign := !r.NoCrossSign && a.cluster.HasLevel(fsm.LevelRevocation)
+	if next, err = rec.addCA(next, crossSign, a.wallTime()); err != nil {
+		return api.CAResult{}, err
+	}
 	if err := a.keyring.Save(next); err != nil {
 		return api.CAResult{}, err
 	}
@@ -209,8 +218,6 @@ func (a *Authority) handleRotate(ctx context.Context, r api.CARequest) (api.CARe
 	if err := a.checkKeyQuorum(a.queryTrust(ctx, next.Pin()), next.Pin(), r.Force); err != nil {
 		return api.CAResult{}, err
 	}
-	rec.Trusted = append(rec.Trusted, next.CertPEM()...)
-	rec.Clients, rec.Abandon = next.Pin(), false
 	out, err := a.commitTrust(ctx, rec, func(a trustStatus) bool { return slices.Contains(a.Trusted, next.Pin()) })
 	if err == nil {
 		a.log.Info("the cluster has a second CA: both are trusted until mqcluster ca retire", "authority", next.Certificate().Subject.CommonName)
@@ -249,7 +256,7 @@ func (a *Authority) commitTrust(ctx context.Context, rec TrustConfig, done func(
 		return api.CAResult{}, err
 	}
 	a.applyTrustConfig(ctx)
-	out := api.CAResult{Change: api.Change{Index: res.Pos.Index()}, Stage: rec.stage()}
+	out := api.CAResult{Change: api.Change{Index: res.Pos.Index()}, Stage: rec.stage(), CrossSigned: rec.isCrossSigned()}
 	out.NotApplied = a.awaitTrust(ctx, done)
 	return out, nil
 }
@@ -364,12 +371,8 @@ func (a *Authority) finishRotation(ctx context.Context) error {
 // unrenewedClientCerts returns the valid client certificates that predate the new CA of a rotation, and whose
 // subject has received no certificate since.
 func (a *Authority) unrenewedClientCerts(rec TrustConfig) (out []*logpb.Cert) {
-	certs, err := mtls.ParseCertificates("the list of trusted CAs", rec.Trusted)
-	if err != nil {
-		return nil
-	}
 	var since int64
-	for _, c := range certs {
+	for _, c := range rec.certs() {
 		if mtls.PinOf(c) == rec.Clients {
 			since = c.NotBefore.Unix()
 		}
@@ -391,10 +394,10 @@ func (a *Authority) unrenewedClientCerts(rec TrustConfig) (out []*logpb.Cert) {
 // CAStatus returns the trusted CAs, the rotation stage, each node's progress and the unrenewed clients.
 func (a *Authority) CAStatus(ctx context.Context) (api.CAStatus, error) {
 	rec := a.TrustConfig()
-	out := api.CAStatus{Stage: rec.stage(), OldClients: []api.Cert{}}
-	certs, err := mtls.ParseCertificates("the list of trusted CAs", rec.Trusted)
-	if err != nil {
-		return out, fmt.Errorf("read the list of trusted CAs: %w", err)
+	out := api.CAStatus{Stage: rec.stage(), CrossSigned: rec.isCrossSigned(), OldClients: []api.Cert{}}
+	certs := rec.certs()
+	if out.CrossSigned {
+		slices.Reverse(certs) // the oldest first
 	}
 	for _, c := range certs {
 		pin, s := mtls.PinOf(c), mtls.Summarize(c)
@@ -422,6 +425,9 @@ func (a *Authority) CAStatus(ctx context.Context) (api.CAStatus, error) {
 func (a *Authority) RotateCA(ctx context.Context, r api.CARequest) (api.CAResult, error) {
 	if r.Algorithm != "" && !a.canSignListenerCerts() {
 		return api.CAResult{}, errOldLeader
+	}
+	if leader, ok := a.cluster.Leader(); ok && a.cluster.Member(leader).GetLevel() < fsm.LevelRevocation {
+		r.NoCrossSign = false // an older leader would refuse the field, and never cross-signs
 	}
 	return a.rotateRPC.CallLeader(ctx, r)
 }

@@ -325,7 +325,7 @@ func TestCARotation(t *testing.T) {
 	newDir := c.files("new")
 	n.CLI("cert", "issue", user, "--dir", newDir)
 	_, _, newPair := c.loadCertificate(filepath.Join(newDir, user+".pem"), filepath.Join(newDir, user+".key"))
-	if newPair.Leaf.CheckSignatureFrom(certs[1]) != nil {
+	if newPair.Leaf.CheckSignatureFrom(certs[0]) != nil {
 		t.Error("a client certificate of the overlap is not of the new CA")
 	}
 	for _, node := range c.Nodes {
@@ -336,7 +336,7 @@ func TestCARotation(t *testing.T) {
 		t.Errorf("the client of a certificate that was revoked is still there: %v", err)
 	}
 	_, _, renewed := c.loadCertificate(certFile, strings.TrimSuffix(certFile, ".pem")+".key")
-	if renewed.Leaf.CheckSignatureFrom(certs[1]) != nil || renewed.Leaf.Equal(oldPair.Leaf) {
+	if renewed.Leaf.CheckSignatureFrom(certs[0]) != nil || renewed.Leaf.Equal(oldPair.Leaf) {
 		t.Errorf("cert renew did not take the new CA: %s", out)
 	}
 	if out := n.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile)); !strings.Contains(out, "not due yet") {
@@ -455,6 +455,7 @@ func TestLeaveCompromised(t *testing.T) {
 		}
 		return ok
 	}, func() string { return fmt.Sprintf("no rotation is under way: %+v", a) })
+	says(t, rest[1].CLI("ca", "status"), "not cross-signed") // or the stolen key would outlast ca retire
 	// What was stolen opens the mesh no more.
 	_, _, stolen := c.loadCertificate(filepath.Join(kept, "node.crt"), filepath.Join(kept, "node.key"))
 	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"mqc-control/1"}, Certificates: []tls.Certificate{stolen}}

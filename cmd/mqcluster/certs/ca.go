@@ -45,6 +45,9 @@ when the old CA is retired.`,
 	}
 }
 
+const notCrossSigned = "this rotation is not cross-signed, so clients need both CAs in ca.pem: " +
+	"add each one separately where only the first certificate of a file is read, as with keytool"
+
 func printCAs(out *cli.Output, s api.CAStatus) {
 	fmt.Fprintf(out.Out, "stage  %s\n\n", s.Stage)
 	names := map[string]string{}
@@ -76,6 +79,9 @@ func printCAs(out *cli.Output, s api.CAStatus) {
 		t.Row(n.Node, len(n.Trusted), cmp.Or(names[n.Signer], n.Signer), cli.TimeText(n.NotAfter), keys, n.Error)
 	}
 	t.Flush()
+	if s.Stage != api.CASettled && !s.CrossSigned {
+		fmt.Fprintf(out.Out, "\n%s\n", notCrossSigned)
+	}
 	if len(s.OldClients) > 0 {
 		fmt.Fprintf(out.Out, "\n%d client certificates will become invalid when the old CA is retired:\n", len(s.OldClients))
 		for _, c := range s.OldClients {
@@ -100,6 +106,9 @@ Every node must be reachable, because a node that misses the rotation would trus
 the old CA. --force continues without unreachable nodes, which must then join the cluster
 again.
 
+The new CA cross-signs the old one, so that a client needs only one of the two. Use
+--no-cross-sign if the old CA's key may be stolen, or if devices use wolfSSL.
+
 Use --rsa for devices that verify certificates but support only RSA signatures.`,
 		Example: "  mqcluster ca rotate\n  mqcluster ca rotate --rsa 3072",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
@@ -111,12 +120,15 @@ Use --rsa for devices that verify certificates but support only RSA signatures.`
 				done := "the new CA is now trusted: distribute the output of mqcluster cert ca to clients, renew their certificates, then run mqcluster ca retire"
 				if out.Already {
 					done = "a rotation is already in progress (" + out.Stage + "): see mqcluster ca status"
+				} else if !out.CrossSigned {
+					done += "\n" + notCrossSigned
 				}
 				return printRotationResult(r, out, err, done)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&request.Force, "force", false, "continue without unreachable nodes")
+	cmd.Flags().BoolVar(&request.NoCrossSign, "no-cross-sign", false, "do not cross-sign the old CA; clients then need both")
 	cmd.Flags().IntVar(&rsa, "rsa", 0, "generate an RSA key of this size: 2048, 3072 or 4096 (default: ECDSA P-256)")
 	return cmd
 }

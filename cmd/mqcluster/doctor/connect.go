@@ -121,7 +121,10 @@ func (v *testClient) checkServerCert(all *findings, certs []*x509.Certificate, c
 		chain.AddCert(c)
 	}
 	// The validity period was checked above, so verify the chain at a time within it.
-	options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: chain, CurrentTime: leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 2)}
+	options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: chain, CurrentTime: now}
+	if now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
+		options.CurrentTime = leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 2)
+	}
 	if _, err := leaf.Verify(options); err != nil {
 		all.fail("authority", fmt.Sprintf("the server's certificate was issued by %q, which is not trusted (%v)", leaf.Issuer.CommonName, err),
 			"pass the issuing CA with --cafile (mqcluster cert ca prints the cluster CA), and make sure that the server sends any intermediate certificates")

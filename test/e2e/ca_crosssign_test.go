@@ -1,0 +1,133 @@
+//go:build linux
+
+package e2e
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
+)
+
+// firstCA is what a client has kept of the output of cert ca, if it reads only the first certificate.
+type firstCA struct {
+	file, keystore string
+	pool           *x509.CertPool
+}
+
+func (n *Node) firstCA(t *testing.T) firstCA {
+	t.Helper()
+	dir := t.TempDir()
+	f := firstCA{filepath.Join(dir, "ca.pem"), filepath.Join(dir, "trust.p12"), x509.NewCertPool()}
+	all := []byte(n.CLI("cert", "ca"))
+	setup.Must(t, os.WriteFile(f.file, all, 0o600))
+	_, err := shell(t, 4*patience, "keytool", "-importcert", "-noprompt", "-file", f.file, "-keystore", f.keystore, "-storepass", "secret")
+	setup.Must(t, err)
+	block, _ := pem.Decode(all)
+	setup.Must(t, os.WriteFile(f.file, pem.EncodeToMemory(block), 0o600))
+	f.pool.AppendCertsFromPEM(pem.EncodeToMemory(block))
+	return f
+}
+
+func (f firstCA) dial(n *Node) error {
+	conn, err := tls.Dial("tcp", n.TLS, &tls.Config{RootCAs: f.pool})
+	if err == nil {
+		conn.Close()
+	}
+	return err
+}
+
+// check connects with Go, OpenSSL, Node.js and Java, which must all succeed or all fail.
+func (f firstCA) check(t *testing.T, step string, n *Node, want bool) {
+	t.Helper()
+	host, port, _ := net.SplitHostPort(n.TLS)
+	results := map[string]error{"go": f.dial(n)}
+	for _, args := range [][]string{
+		{"mosquitto_sub", "-h", host, "-p", port, "--cafile", f.file, "-u", user, "-P", password, "-t", "t", "-E"},
+		{"node", "-e", `const [, host, port, ca] = process.argv;
+			tls.connect({ host, port, ca: fs.readFileSync(ca) }, () => process.exit(0))`, host, port, f.file},
+		{"java", "-XX:TieredStopAtLevel=1", "-Djavax.net.ssl.trustStore=" + f.keystore,
+			"-Djavax.net.ssl.trustStorePassword=secret", "testdata/Handshake.java", host, port},
+	} {
+		_, results[args[0]] = shell(t, 4*patience, args[0], args[1:]...)
+	}
+	for client, err := range results {
+		if (err == nil) != want {
+			t.Errorf("%s: %s connects: %t (%v)", step, client, err == nil, err)
+		}
+	}
+}
+
+// TestRotationForClientsThatReadOneCA follows the guide with clients that keep the first certificate of ca.pem.
+func TestRotationForClientsThatReadOneCA(t *testing.T) {
+	need(t, "java", "keytool", "node", "mosquitto_sub")
+	t.Parallel()
+	c := NewCluster(t, Options{Nodes: 1})
+	n := c.Nodes[0]
+	old := n.firstCA(t)
+	n.CLI("ca", "rotate")
+	next := n.firstCA(t)
+	old.check(t, "the old file, during the overlap", n, true)
+	next.check(t, "the new file, during the overlap", n, true)
+
+	certFile, _, _ := c.certificate(user)
+	for _, path := range []string{n.path("tls", "ca.crt"), filepath.Join(filepath.Dir(certFile), "ca.pem")} {
+		if text, err := os.ReadFile(path); err != nil || string(text) != n.CLI("cert", "ca") {
+			t.Errorf("%s differs from the output of cert ca: %v", path, err)
+		}
+	}
+	n.Stop()
+	n.Start()
+	c.WaitWhole()
+	joined := c.add()
+	setup.Must(t, c.Join(joined, c.Token)) // a token that pins the old CA
+	joined.Start()
+	c.WaitWhole()
+	for _, n := range c.Nodes {
+		await(t, patience, func() bool { return next.dial(n) == nil }, func() string { return n.ID + ": " + next.dial(n).Error() })
+	}
+
+	n.CLI("ca", "retire")
+	next.check(t, "the new file, after ca retire", n, true)
+	old.check(t, "the old file, after ca retire", n, false)
+}
+
+// TestRotationWithoutCrossSigning checks that the old CA stays first, and that the commands warn, if the
+// operator opts out or a node of the last release takes part.
+func TestRotationWithoutCrossSigning(t *testing.T) {
+	release := buildOf(t, lastRelease)
+	t.Parallel()
+	c := NewCluster(t, Options{Nodes: 1, Program: release})
+	n := c.Nodes[0]
+	check := func(out string) {
+		t.Helper()
+		says(t, out, "not cross-signed")
+		_, cas := n.bundle()
+		setup.Must(t, served(t, n.TLS, nil).CheckSignatureFrom(cas[0]))
+	}
+	upgraded := c.add()
+	upgraded.Program = ""
+	setup.Must(t, c.Join(upgraded, c.Token))
+	upgraded.Start()
+	c.WaitWhole()
+	check(upgraded.CLI("ca", "rotate"))
+	says(t, upgraded.CLI("ca", "rotate", "--no-cross-sign"), "already in progress") // the old leader accepts the request
+
+	n.Stop()
+	n.Program = ""
+	n.Start()
+	c.WaitWhole()
+	check(n.CLI("ca", "status"))
+	n.CLI("ca", "retire")
+	check(n.CLI("ca", "rotate", "--no-cross-sign"))
+	n.CLI("ca", "retire")
+	if out := n.CLI("ca", "rotate"); strings.Contains(out, "not cross-signed") {
+		t.Errorf("after the upgrade: %s", out)
+	}
+}
