@@ -111,7 +111,7 @@ func (op *Operator) Leave(ctx context.Context, r api.LeaveRequest) (_ api.Change
 
 // rotateCAAfterRemoval starts a CA rotation, because the compromised node removed at index had the CA key.
 func (op *Operator) rotateCAAfterRemoval(ctx context.Context, node string, index uint64) (api.Change, error) {
-	out, err := op.Authority.RotateCA(ctx, api.CARequest{Force: true})
+	out, err := op.Authority.RotateCA(ctx, api.CARequest{Force: true, NoCrossSign: true})
 	if err != nil {
 		return api.Change{Index: index, NotApplied: []string{}}, fmt.Errorf("node %s was removed, but the CA whose key it held was not rotated: run mqcluster ca rotate (%w)", node, err)
 	}
