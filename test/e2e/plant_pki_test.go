@@ -87,6 +87,7 @@ func TestPlantPKI(t *testing.T) {
 		}
 	}
 	refused("of-pss", `"of-pss" has a CA with an unsupported key`)
-	n.CLI("cert", "revoke", "--", longSerial)
+	_, err = command("", "cert", "revoke", "--data-dir", n.path(), "--", longSerial)
+	setup.Must(t, err)
 	refused("negative", `"negative" (serial -a0102030405060708090a0b0c0d0e0f) was revoked`)
 }
