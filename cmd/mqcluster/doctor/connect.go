@@ -121,7 +121,10 @@ func (v *testClient) checkServerCert(all *findings, certs []*x509.Certificate, c
 		chain.AddCert(c)
 	}
 	// The validity period was checked above, so verify the chain at a time within it.
-	options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: chain, CurrentTime: leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 2)}
+	options := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: chain, CurrentTime: now}
+	if now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
+		options.CurrentTime = leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 2)
+	}
 	if _, err := leaf.Verify(options); err != nil {
 		all.fail("authority", fmt.Sprintf("the server's certificate was issued by %q, which is not trusted (%v)", leaf.Issuer.CommonName, err),
 			"pass the issuing CA with --cafile (mqcluster cert ca prints the cluster CA), and make sure that the server sends any intermediate certificates")
@@ -192,6 +195,9 @@ func certificateRemedy(err error, h *tlsResult) string {
 	}
 	if now := time.Now(); now.After(h.cert.NotAfter) || now.Before(h.cert.NotBefore) {
 		return "it is not currently valid according to this machine's clock: renew it"
+	}
+	if named && strings.Contains(err.Error(), "unknown certificate authority") {
+		return "the server knows a CA of that name, but rejects the signature: mqcluster problems gives the reason"
 	}
 	if strings.Contains(err.Error(), "bad certificate") {
 		return "it is probably revoked, or the server's CRL is out of date: check mqcluster cert show SERIAL and the server log"
