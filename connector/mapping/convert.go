@@ -17,6 +17,8 @@ type converter struct {
 	assumedUnit bool          // unit is Sparkplug's default, so the time must be between 2000 and 2100
 	format      string
 	zone        *time.Location
+	// arrival is when the message was received. It is set only for the time of a row, which is usually close to it.
+	arrival time.Time
 }
 
 var (
@@ -39,6 +41,8 @@ func (how converter) convert(v Value, k Kind) (Value, error) {
 		t, err := how.toTime(v)
 		if year := t.UTC().Year(); err == nil && (year < 1 || year > 9999) {
 			err = errTimeRange
+		} else if err == nil && !how.isPlausible(t) {
+			err = errImplausibleTime
 		}
 		return TimeValue(t), err
 	case String:

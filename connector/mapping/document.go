@@ -61,12 +61,12 @@ func parseDocument(text string) (doc document, ok bool) {
 
 // documentWithPlaceholders replaces each bare NaN or Infinity in JSON text. It does not validate the text.
 func documentWithPlaceholders(text string) document {
-	replaced := replaceTokens(text, toPlaceholder)
+	replaced := ReplaceTokens(text, toPlaceholder)
 	return document{text: replaced, hasNonFinite: replaced != text}
 }
 
-// replaceTokens splits JSON text into strings, punctuation and bare words, and applies replace to each.
-func replaceTokens(text string, replace func(word string) string) string {
+// ReplaceTokens splits JSON text into strings, punctuation and bare words, and applies replace to each.
+func ReplaceTokens(text string, replace func(word string) string) string {
 	var b strings.Builder
 	for text != "" {
 		var n int
@@ -101,7 +101,7 @@ func (d document) jsonValue(part string) (Value, error) {
 		return Value{}, errNotText
 	}
 	if d.hasNonFinite {
-		part = replaceTokens(part, func(word string) string {
+		part = ReplaceTokens(part, func(word string) string {
 			if fromPlaceholder(word) != word {
 				return "null"
 			}

@@ -182,6 +182,8 @@ func decodeJSON(r gjson.Result, depth int) (decoded any, err error) {
 	case r.Type == gjson.Number:
 		if n, err := strconv.Atoi(r.Raw); err == nil {
 			return n, nil
+		} else if _, digits := cutSign(r.Raw); allDigits(digits) && len(digits) <= maxNumberLen {
+			return json.Number(r.Raw), nil // It can be passed on exactly. Arithmetic fails, and does not round.
 		}
 		f, _ := strconv.ParseFloat(fromPlaceholder(r.Raw), 64) // infinite if it is out of range
 		return f, nil
@@ -221,6 +223,8 @@ func resultValue(result any) (Value, error) {
 		return IntValue(int64(v)), nil
 	case float64:
 		return FloatValue(v), nil
+	case json.Number:
+		return numberValue(string(v)), nil
 	case string:
 		return textValue(v)
 	case []byte:

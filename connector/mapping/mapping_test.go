@@ -189,7 +189,7 @@ func TestConversions(t *testing.T) {
 
 func TestASinkConvertsToItsOwnTypes(t *testing.T) {
 	out, _ := mustCompile(t, `fields: {all: payload, n: payload.n, day: payload.day, time: {from: payload.ts, unit: ms}}`).
-		Map(input(`{"n":"x","day":"2026-04-03","ts":1500}` + "\x00"))
+		Map(input(`{"n":"x","day":"2026-04-03","ts":1766822401500}` + "\x00"))
 	row := out.Rows[0]
 	if v, err := row.Get("all").As(Bytes); err != nil || !strings.HasSuffix(v.Text(), "}\x00") {
 		t.Errorf("the payload is not kept as it was: %q, %v", v.Text(), err)
@@ -200,7 +200,7 @@ func TestASinkConvertsToItsOwnTypes(t *testing.T) {
 	if v, err := row.Get("day").AsTimeIn(time.UTC); err != nil || v.Text() != "2026-04-03T00:00:00Z" {
 		t.Errorf("a date gives %s, %v", v.Text(), err)
 	}
-	if v, err := row.Get("time").As(Int); err != nil || v.Int() != 1500 || row.Time(received).UnixMilli() != 1500 {
+	if v, err := row.Get("time").As(Int); err != nil || v.Int() != 1766822401500 || row.Time(received).UnixMilli() != 1766822401500 {
 		t.Errorf("a time gives %v, %v", v, err)
 	}
 	if _, err := row.Get("time").As(Bool); err == nil {

@@ -157,6 +157,9 @@ func (c *Cell) WithPart(v Value, use func(*Cell) error) error {
 // column. The sink writes null instead. For a required field it gets an error, and rejects the message.
 func (c *Cell) MarkUnreadable(reason error) error { return c.recordProblem(c.Text(), reason) }
 
+// MarkAltered records that the sink has stored a changed value. It is counted, but never rejects the message.
+func (c *Cell) MarkAltered(reason error) { c.problem = newUnreadable(c.Name, c.Text(), reason) }
+
 // recordProblem records why the value is unreadable. It returns an error only if the field is required.
 func (c *Cell) recordProblem(text string, reason error) error {
 	if c.problem = newUnreadable(c.Name, text, reason); c.field != nil && c.field.required {

@@ -39,7 +39,11 @@ func (s *scope) fillCell(c *Cell) error {
 	if v.kind == Null && f.required {
 		return c.recordProblem("", errMissing)
 	}
-	if c.Value, err = f.convert(v, f.wantKind); err != nil {
+	how := f.converter
+	if f.name == TimeField {
+		how.arrival = s.Received
+	}
+	if c.Value, err = how.convert(v, f.wantKind); err != nil {
 		c.Value = Value{}
 		return c.recordProblem(v.Text(), err)
 	}
@@ -73,7 +77,7 @@ func (s *scope) readField(f *field) (v Value, text string, err error) {
 // errorExample returns the input to quote when e fails: the current item if e uses it, or else the payload.
 func (s *scope) errorExample(e *expression) string {
 	if e.isPerItem() {
-		return replaceTokens(s.item.Raw, fromPlaceholder)
+		return ReplaceTokens(s.item.Raw, fromPlaceholder)
 	}
 	return s.payload
 }

@@ -17,6 +17,8 @@ var (
 	errTimeRange     = errors.New("the time is outside the years 1 to 9999")
 	errAmbiguousTime = errors.New("this local time occurs twice, because the clocks go back")
 	errSkippedTime   = errors.New("this local time does not exist, because the clocks go forward")
+
+	errImplausibleTime = errors.New("the time is before 2001, or over a year after its arrival: check the device's clock")
 )
 
 func (how converter) toTime(v Value) (time.Time, error) {
@@ -29,9 +31,9 @@ func (how converter) toTime(v Value) (time.Time, error) {
 		case hasOffset(how.format):
 			return t, nil
 		}
-		return resolveLocalTime(t, how.zone)
+		return how.resolveLocalTime(t)
 	}
-	if len(text) >= len(time.DateOnly) && text[4] == '-' && text[7] == '-' {
+	if len(text) >= len(time.DateOnly) && text[4] == '-' && text[7] == '-' || len(text) > 8 && text[8] == 'T' {
 		return how.parseISO(text)
 	}
 	if _, word := parseBoolWord(text); !word {
@@ -49,9 +51,9 @@ func (how converter) parseISO(text string) (time.Time, error) {
 	if text = strings.ToUpper(text); len(text) > 10 && text[10] == ' ' {
 		text = text[:10] + "T" + text[11:]
 	}
-	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
+	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly, "20060102T150405", "20060102T1504"} {
 		if t, err := time.Parse(layout, text); err == nil {
-			return resolveLocalTime(t, how.zone)
+			return how.resolveLocalTime(t)
 		}
 		for _, offset := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " UTC", " GMT"} {
 			if t, err := time.ParseInLocation(layout+offset, text, time.UTC); err == nil {
@@ -62,25 +64,42 @@ func (how converter) parseISO(text string) (time.Time, error) {
 	return time.Time{}, errNotTime
 }
 
-// resolveLocalTime returns the instant at which clocks in zone show the date and time that wall has in UTC.
-// Unlike time.Date, it returns an error if a clock change repeats or skips that local time.
-func resolveLocalTime(wall time.Time, zone *time.Location) (found time.Time, err error) {
-	if zone == nil {
-		return found, errNoZone
+// maxClockLead is how far a device's clock may be ahead when the time of arrival decides a local time.
+const maxClockLead = 10 * time.Minute
+
+// resolveLocalTime returns the instant at which clocks in how.zone show the date and time that wall has in UTC.
+// If a clock change repeats or skips that local time, the offsets before and after it give two instants. It
+// then returns the one that shortly precedes how.arrival, or an error if neither does.
+func (how converter) resolveLocalTime(wall time.Time) (time.Time, error) {
+	if how.zone == nil {
+		return time.Time{}, errNoZone
 	}
-	err = errSkippedTime
-	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {
-		_, offset := wall.Add(near).In(zone).Zone()
-		t := wall.Add(-time.Duration(offset) * time.Second).In(zone)
-		if _, actual := t.Zone(); actual != offset {
-			continue
-		}
-		if err == nil && !t.Equal(found) {
-			return found, errAmbiguousTime
-		}
-		found, err = t, nil
+	var instants [2]time.Time
+	var valid [2]bool
+	for i, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {
+		_, offset := wall.Add(near).In(how.zone).Zone()
+		instants[i] = wall.Add(-time.Duration(offset) * time.Second).In(how.zone)
+		_, actual := instants[i].Zone()
+		valid[i] = actual == offset
 	}
-	return found, err
+	shift := instants[0].Sub(instants[1]).Abs()
+	for i, t := range instants {
+		delay := how.arrival.Add(maxClockLead).Sub(t)
+		if valid[i] && (shift == 0 || !valid[1-i]) || valid[0] == valid[1] && delay >= 0 && delay < shift {
+			return t, nil
+		}
+	}
+	if valid[0] {
+		return time.Time{}, errAmbiguousTime
+	}
+	return time.Time{}, errSkippedTime
+}
+
+// isPlausible reports whether t can be the time of a row. Clocks that were never set start in 1970, 1980 or
+// 2000, and forecasts lie in the near future. If the time of arrival is unknown or wrong itself, any t can.
+func (how converter) isPlausible(t time.Time) bool {
+	const firstYear = 2001
+	return how.arrival.Year() < firstYear || t.Year() >= firstYear && t.Before(how.arrival.AddDate(1, 0, 0))
 }
 
 // The years 2000 and 2100 in Unix seconds. Units differ 1,000-fold, so at most one puts a number in range.

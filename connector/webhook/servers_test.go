@@ -113,9 +113,9 @@ func TestInfluxDB(t *testing.T) {
 		}
 	})
 	t.Run("types and device time", func(t *testing.T) {
-		_ = check(t, "{fields: {time: {from: payload.ts, unit: s}, n: payload.n int, run: payload.run bool, t: payload.t float, doc: payload.doc}}", "{measurement: types}", "ddrr", []string{
+		_ = check(t, "{fields: {time: {from: payload.ts, unit: s}, n: payload.n int, run: payload.run bool, t: payload.t float, doc: payload.doc}}", "{measurement: types}", "ddr", []string{
 			"a", `{"ts":1766822400,"n":9007199254740993,"run":"ON","t":"21,5","doc":{"a":"b"}}`, "a", `{"ts":1766822401,"n":3.0,"t":NaN}`,
-			"a", `{"ts":1766822402,"t":NaN}`, "a", `{"ts":9999999999,"n":1}`,
+			"a", `{"ts":1766822402,"t":NaN}`,
 		}, "SELECT n, run, t, doc FROM types", `["2025-12-27T08:00:00Z",9007199254740993,true,21.5,"{\"a\":\"b\"}"]`, `["2025-12-27T08:00:01Z",3,null,null,null]`)
 	})
 	t.Run("a conflict of types rejects one message", func(t *testing.T) {
