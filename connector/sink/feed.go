@@ -64,7 +64,9 @@ type Feed struct {
 	// StartSingle makes the first batch a single message, so that a message that makes every batch fail ends up
 	// first in the queue. Run sets it if the next Feed should start that way.
 	StartSingle bool
-	// StrictOrder means that the target must never get a message after it has accepted a later one.
+	// Failures counts the ambiguous failures since the last delivery. Pass it on to the next Feed.
+	Failures int
+	// StrictOrder means that a rejected message is not retried after the target has accepted a later one.
 	StrictOrder bool
 	// ReadBackfill returns the next page of history to deliver before the session's messages. It may be nil.
 	ReadBackfill func(context.Context) (playback.Page, error)
@@ -72,7 +74,10 @@ type Feed struct {
 	local     *client.Conn
 	unacked   []Message // in the order of reading
 	batchSize int       // of the next write
+	window    int
 	run       rejectionRun
+	// hasBadMessages means that the last ambiguous failure was caused by a message, so the next probably is too.
+	hasBadMessages bool
 }
 
 // deliveryState is the outcome so far of a message that has been read and not yet acknowledged.
@@ -111,18 +116,26 @@ func (f *Feed) Run(conn SessionConn) error {
 	}
 	buf := newReadBuffer(max(f.Target.MaxBatch(), 64))
 	reader.Go(func() { buf.fill(ctx, f.prependBackfill(ctx, f.readMessage)) })
-	for window := 0; ; {
-		if want := min(2*buf.limit+len(f.unacked), maxWindow); want != window {
-			window = want
-			conn.SetWindow(window)
-		}
+	for {
+		f.resizeWindow(conn, buf)
 		err := f.awaitWork(ctx, buf)
 		if err == nil {
 			err = f.writePending(ctx)
 		}
+		if isAmbiguous(err) {
+			err = f.isolate(conn, buf, err)
+		}
 		if err != nil {
 			return errors.Join(err, f.ackBeforeClose(ctx))
 		}
+	}
+}
+
+// resizeWindow lets the broker send enough to fill buf, in addition to the messages that are held.
+func (f *Feed) resizeWindow(conn SessionConn, buf *readBuffer) {
+	if want := min(2*buf.limit+len(f.unacked), maxWindow); want != f.window {
+		f.window = want
+		conn.SetWindow(want)
 	}
 }
 
@@ -181,11 +194,6 @@ func (f *Feed) writePending(ctx context.Context) error {
 			defer f.scheduleProbe()
 			return f.settle(ctx)
 		}
-		select {
-		case <-f.Stop:
-			return ErrStopped
-		default:
-		}
 		again, err := f.writeBatch(ctx, first, n)
 		if from = first; err != nil {
 			return err
@@ -231,6 +239,11 @@ func (f *Feed) nextBatch(from int) (first, n int) {
 // A rejection halves the batch size until the bad message is found. The size grows again only after a
 // success, so that a thousand bad messages cost a thousand single writes and not a thousand searches.
 func (f *Feed) writeBatch(ctx context.Context, first, n int) (again bool, err error) {
+	select {
+	case <-f.Stop:
+		return false, ErrStopped
+	default:
+	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	batch, done := f.unacked[first:first+n:first+n], func(m Message) bool { return m.state != pending }
@@ -244,7 +257,7 @@ func (f *Feed) writeBatch(ctx context.Context, first, n int) (again bool, err er
 		return false, errors.New("the target did not report an outcome for every message in a batch")
 	case hasEach:
 		err = each.targetError()
-	case unfit && n > 1:
+	case n > 1 && (unfit || isAmbiguous(err)):
 		f.batchSize = n / 2
 		return false, nil
 	case unfit:
@@ -279,7 +292,7 @@ func (f *Feed) recordOutcomes(first, n int, each Outcomes) (taken, passed int) {
 		k++
 		switch unfit, is := errors.AsType[*RejectedError](outcome); {
 		case outcome == nil:
-			m.state, taken = delivered, taken+1
+			m.state, taken, f.Failures = delivered, taken+1, 0
 		case errors.Is(outcome, ErrFiltered):
 			m.state, passed = filtered, passed+1
 		case is:

@@ -34,6 +34,9 @@ type Message struct {
 	state    deliveryState
 	reason   string // why it was rejected
 	retried  bool   // It is being retried after a stall, so another rejection is final.
+	failed   bool   // A probe with it has ended in an *AmbiguousError.
+	probed   bool   // It was delivered as a probe, possibly ahead of older messages.
+	strikes  int
 }
 
 // Target is a connection to the system that a sink writes to. One goroutine uses it.
@@ -41,8 +44,8 @@ type Target interface {
 	// MaxBatch returns the maximum number of messages for one Write.
 	MaxBatch() int
 	// Write returns nil if the target has durably stored all messages, a *RejectedError if it stored none
-	// because of one of them, or Outcomes if it knows the result for each. After any other error the target is
-	// closed, and the messages are written again on a new connection.
+	// because of one of them, or Outcomes if it knows the result for each. After any other error the messages
+	// are written again, on a new connection unless it is an *AmbiguousError.
 	Write(ctx context.Context, batch []Message) error
 	Close()
 }
@@ -56,6 +59,13 @@ type RejectedError struct {
 }
 
 func (e *RejectedError) Error() string { return e.Reason }
+
+// AmbiguousError is a failure that may be caused by the target or by one of the messages, such as HTTP status
+// 500. The target must remain usable, so that the feed can find out by writing other messages.
+type AmbiguousError struct{ Err error }
+
+func (e *AmbiguousError) Error() string { return e.Err.Error() }
+func (e *AmbiguousError) Unwrap() error { return e.Err }
 
 // Outcomes is the error of a Write with mixed results. It has one element per message of the batch: nil if
 // delivered, a *RejectedError, ErrFiltered, or any other error if the message must be written again. The
