@@ -54,7 +54,7 @@ func (h *Hook) Write(ctx context.Context, batch []sink.Message) error {
 		inFlight--
 		l := r.lane
 		_, rejected := errors.AsType[*sink.RejectedError](r.err)
-		_, serverErr := errors.AsType[serverError](r.err)
+		_, serverErr := errors.AsType[*sink.AmbiguousError](r.err)
 		if r.n > 1 && (rejected || serverErr) {
 			l.size = r.n / 2 // Bisect until the offending message is alone.
 		} else {

@@ -12,12 +12,6 @@ import (
 	"github.com/mqcluster/mqcluster/internal/httpreply"
 )
 
-// serverError is a status 500, or an error in the body of a 2xx response. It is retried, but a batch is split
-// first, because a single message may be the cause.
-type serverError struct{ *sink.BusyError }
-
-func (c serverError) Unwrap() error { return c.BusyError }
-
 // checkResponse returns nil for a success, and a *sink.RejectedError if the status rejects the content. Any
 // other failure may affect all messages, so it returns a *sink.BusyError, and the connector retries later.
 func (h *Hook) checkResponse(req *http.Request, resp *http.Response) error {
@@ -37,8 +31,8 @@ func (h *Hook) checkResponse(req *http.Request, resp *http.Response) error {
 		return &sink.RejectedError{Reason: reason}
 	}
 	busy := &sink.BusyError{Reason: reason + remedyFor(failure.Kind, code, mediaType), RetryAfter: dial.RetryAfter(resp)}
-	if (code == http.StatusInternalServerError || inBody) && busy.RetryAfter <= 0 {
-		return serverError{busy}
+	if (code == http.StatusInternalServerError || code == http.StatusConflict || inBody) && busy.RetryAfter <= 0 {
+		return &sink.AmbiguousError{Err: busy} // A single message may be the cause.
 	}
 	return busy
 }

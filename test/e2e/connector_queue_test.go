@@ -121,7 +121,7 @@ func TestConnectorQueueEdits(t *testing.T) {
 	other.wants("plant/b=last")
 }
 
-// queueHook answers 500 to the payload "poison" and 400 to "bad", until it is cured.
+// queueHook answers 503 to the payload "poison", which blocks the queue, and 400 to "bad", until it is cured.
 type queueHook struct {
 	url   string
 	cured atomic.Bool
@@ -134,7 +134,7 @@ func startQueueHook(t *testing.T) *queueHook {
 	h := new(queueHook)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		if status := map[string]int{"poison": 500, "bad": 400}[string(body)]; status != 0 && !h.cured.Load() {
+		if status := map[string]int{"poison": 503, "bad": 400}[string(body)]; status != 0 && !h.cured.Load() {
 			w.WriteHeader(status)
 			return
 		}

@@ -86,7 +86,7 @@ func TestWebhookKeepsUp(t *testing.T) {
 	})
 }
 
-// TestWebhookPoison: with parallel requests, a message that always gets a 500 is the one that skip
+// TestWebhookPoison: with parallel requests, a message that always gets a 503 is the one that skip
 // sets aside. Neither the retries nor a topic that outlasts one write make another come twice.
 func TestWebhookPoison(t *testing.T) {
 	t.Parallel()
@@ -96,7 +96,7 @@ func TestWebhookPoison(t *testing.T) {
 			time.Sleep(100 * time.Millisecond) // the server's work
 		}
 		if topic == "plant/poison" {
-			w.WriteHeader(http.StatusInternalServerError)
+			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 		return topic == "plant/poison"
 	})
@@ -110,7 +110,7 @@ func TestWebhookPoison(t *testing.T) {
 	p.pubMany(300, 400, tenTopics)
 	n.CLI("connector", "resume", "hook")
 	got.await(300)
-	c.awaitConnector("hook", func(s connectorState) bool { return strings.Contains(s.Problem, "returned 500") && s.Backlog <= 101 })
+	c.awaitConnector("hook", func(s connectorState) bool { return strings.Contains(s.Problem, "returned 503") && s.Backlog <= 101 })
 	got.mu.Lock()
 	before := got.again
 	got.mu.Unlock()
