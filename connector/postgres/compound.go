@@ -89,7 +89,7 @@ func (r *rowEncoder) appendArrayLiteral(b []byte, c *column, cell *mapping.Cell,
 	case item.part != nil, item.kind == mapping.Time, isLenientType(item.target.kind):
 		return appendUnreadable(b, c, cell, errors.New("not a JSON array"))
 	}
-	return appendText(b, c, text), nil
+	return appendRepaired(b, c, cell, text), nil
 }
 
 var (

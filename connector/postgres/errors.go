@@ -28,21 +28,26 @@ func hasCode(err error, code string) bool {
 }
 
 // classifyError returns a *sink.RejectedError if a write failed because of a message: a bad value, a
-// constraint, a value too large for an index, or a trigger's exception. Some faults of the table have the
-// same SQLSTATEs. These stay ordinary errors, so the connector waits until the table is repaired.
+// constraint, a value too large for an index, or a trigger's exception. Most other errors can be faults of
+// the table or depend on the row, since a trigger can raise any SQLSTATE. For these it returns a
+// *sink.AmbiguousError, so the connector waits until the table is repaired unless other rows are accepted.
 func (t *Table) classifyError(err error) error {
 	e, is := errors.AsType[*pgconn.PgError](err)
 	switch {
-	case !is, e.Code == sequenceExhausted:
-		return err
+	case !is, e.Code == sequenceExhausted, hasClass(e, "08", "40", "53", "55", "57"):
+		return err // The classes are lost connections, deadlocks, lack of resources, locks and timeouts.
 	case isMissingPartition(err):
-		return fmt.Errorf("%s (SQLSTATE %s): create the partition, or a default partition. %s", e.Message, e.Code, e.Detail)
+		err = fmt.Errorf("%s (SQLSTATE %s): create the partition, or a default partition. %s", e.Message, e.Code, e.Detail)
 	case e.Code == notNullViolation && e.ColumnName != "" && t.layout.has(e.ColumnName) && !writesTo(t.encoder.columns, e.ColumnName):
-		return t.notNullError(e.ColumnName)
-	case e.Code == raisedByTrigger, len(e.Code) == 5 && slices.Contains([]string{"22", "23", "54"}, e.Code[:2]):
+		err = t.notNullError(e.ColumnName)
+	case e.Code == raisedByTrigger, hasClass(e, "22", "23", "54"):
 		return &sink.RejectedError{Reason: e.Message + " (SQLSTATE " + e.Code + ")"}
 	}
-	return t.addPrivilegeHint(err)
+	return &sink.AmbiguousError{Err: t.addPrivilegeHint(err)}
+}
+
+func hasClass(e *pgconn.PgError, classes ...string) bool {
+	return len(e.Code) == 5 && slices.Contains(classes, e.Code[:2])
 }
 
 // isMissingPartition reports whether no partition accepts a row. A CHECK constraint has the same SQLSTATE.

@@ -9,12 +9,16 @@ import (
 	"context"
 	"time"
 
+	"github.com/mqcluster/mqcluster/connector/mapping"
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
 )
 
 // Table is a sink.Target that writes to one PostgreSQL table over one connection.
 type Table struct {
+	// OnRepaired, if set, is called for each stored row whose standard column payload had to be changed.
+	OnRepaired func(*sink.Message, *mapping.Unreadable)
+
 	conn          *connection
 	spec          *spec.Postgres
 	origin        Origin
@@ -130,7 +134,13 @@ func (t *Table) insertAndCommit(ctx context.Context, todo []sink.Message) error 
 	for i := range todo {
 		t.progress.last = max(t.progress.last, todo[i].At)
 	}
-	return t.commit(ctx)
+	if err := t.commit(ctx); err != nil || t.OnRepaired == nil {
+		return err
+	}
+	for _, m := range t.encoder.repaired {
+		t.OnRepaired(m, &mapping.Unreadable{Field: "payload", Reason: errRepaired})
+	}
+	return nil
 }
 
 func (t *Table) insert(ctx context.Context, todo []sink.Message) (err error) {

@@ -18,6 +18,8 @@ type rowEncoder struct {
 	keepsPayload bool
 	// dayFirst means that the server's DateStyle is DMY, so it reads 03.04.2026 as 3 April.
 	dayFirst bool
+	// repaired holds the messages of the last batch whose standard column payload had to be changed.
+	repaired []*sink.Message
 
 	time     time.Time // the last message's time, whose text is cached because it often repeats
 	timeText []byte
@@ -43,6 +45,7 @@ func (r *rowEncoder) columnList() string {
 
 // appendAll appends the rows of all messages. Its error is a *sink.RejectedError.
 func (r *rowEncoder) appendAll(b []byte, batch []sink.Message, source int64) (_ []byte, err error) {
+	r.repaired = nil
 	for i := range batch {
 		for n, row := range rowsOf(&batch[i]) {
 			if b, err = r.appendRow(b, &batch[i], row, source+int64(n)); err != nil {
@@ -103,9 +106,15 @@ func (r *rowEncoder) appendStandard(b []byte, c *column, m *sink.Message, source
 		return append(b, '0'+m.QoS)
 	case "retain":
 		return strconv.AppendBool(b, m.Retain)
-	default:
+	}
+	if c.kind == mapping.Bytes {
 		return appendText(b, c, m.Payload)
 	}
+	text := repairText(c.target.kind, string(m.Payload))
+	if text != string(m.Payload) {
+		r.repaired = append(r.repaired, m)
+	}
+	return appendText(b, c, text)
 }
 
 // timeRange returns a time column of the table's unique key, and the range of its values in the messages'

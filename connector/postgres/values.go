@@ -87,17 +87,18 @@ func appendCell(b []byte, c *column, cell *mapping.Cell) (_ []byte, err error) {
 	if reason != nil {
 		return append(b, copyNull...), cell.MarkUnreadable(reason)
 	}
-	return appendText(b, c, text), nil
+	return appendRepaired(b, c, cell, text), nil
 }
 
-// checkStorable returns an error if v is out of range for the SQL type, or is text that contains a NUL.
+// checkStorable returns an error if v is out of range for the SQL type, or has a NUL that cannot be replaced.
 func checkStorable(sqlType string, v mapping.Value) error {
 	switch {
 	case sqlType == "smallint" && (v.Int() < math.MinInt16 || v.Int() > math.MaxInt16),
 		sqlType == "integer" && (v.Int() < math.MinInt32 || v.Int() > math.MaxInt32),
+		sqlType == "numeric" && exceedsNumeric(v.Text()),
 		sqlType == "real" && math.IsInf(float64(float32(v.Float())), 0) && !math.IsInf(v.Float(), 0):
 		return errors.New("out of range for " + sqlType)
-	case v.Kind() == mapping.String && strings.IndexByte(v.Text(), 0) >= 0:
+	case v.Kind() == mapping.String && strings.Contains(v.Text(), "\x00") && repairText(sqlType, v.Text()) == v.Text():
 		return errNUL
 	}
 	return nil
@@ -124,16 +125,18 @@ func (r *rowEncoder) appendStrict(b []byte, c *column, m *sink.Message, cell *ma
 		return appendCell(b, c, cell) // An empty string means that the device has no reading.
 	}
 	scratch := *cell
-	if converted, err := appendCell(b, c, &scratch); err == nil && scratch.Problem() == cell.Problem() {
+	converted, err := appendCell(b, c, &scratch)
+	if err == nil && (scratch.Problem() == cell.Problem() || errors.Is(scratch.Problem(), errRepaired)) {
+		*cell = scratch
 		return converted, nil
 	}
 	if reason := checkRawText(c, text); reason != nil {
 		return appendUnreadable(b, c, cell, reason)
 	}
 	if c.from == "payload" {
-		return appendText(b, c, m.Payload), nil
+		text = string(m.Payload)
 	}
-	return appendText(b, c, text), nil
+	return appendRepaired(b, c, cell, text), nil
 }
 
 // checkDate returns an error if the order of day and month in text is ambiguous.
