@@ -98,8 +98,7 @@ func (t *mappingTarget) Write(ctx context.Context, batch []sink.Message) error {
 	for i, outcome := range theirs {
 		b.outcomes[b.indexes[i]] = outcome
 	}
-	t.status.withLock(func() {
-		unread := unreadableFields(slices.Clone(t.status.run.Unreadable)) // Readers of the status may hold the old slice.
+	t.status.updateUnreadable(func(unread *unreadableFields) {
 		for i := range batch {
 			// Count a rejected message only once, although it is retried while the target accepts nothing.
 			if m, u := &batch[i], b.rejected[i]; u != nil && (m.At == 0 || m.Redelivered || m.At > t.transformer.lastRejected) {
@@ -112,7 +111,6 @@ func (t *mappingTarget) Write(ctx context.Context, batch []sink.Message) error {
 				unread.addRows(&b.passed[i])
 			}
 		}
-		t.status.run.Unreadable = unread
 	})
 	if !is && len(b.passed) == len(batch) {
 		return nil
@@ -142,6 +140,18 @@ func (t *mappingTarget) mapBatch(batch []sink.Message) (b mappedBatch, err error
 		}
 	}
 	return b, nil
+}
+
+func (s *runStatus) countUnreadable(m *sink.Message, u *mapping.Unreadable) {
+	s.updateUnreadable(func(unread *unreadableFields) { unread.add(m, u) })
+}
+
+func (s *runStatus) updateUnreadable(update func(*unreadableFields)) {
+	s.withLock(func() {
+		unread := unreadableFields(slices.Clone(s.run.Unreadable)) // Readers of the status may hold the old slice.
+		update(&unread)
+		s.run.Unreadable = unread
+	})
 }
 
 // unreadableFields counts, for each field of a mapping, the values that could not be read.

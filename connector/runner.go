@@ -51,6 +51,8 @@ type runner struct {
 	startSingle bool                    // passes sink.Feed.StartSingle to the next feed
 	failures    int
 	retryAt     time.Time
+
+	ambiguousFailures int // passes sink.Feed.Failures to the next feed
 }
 
 // link is an open connection to a sink's target or a bridge's remote broker. Run transfers messages between
@@ -151,6 +153,9 @@ func (r *runner) connectTarget(ctx context.Context) (link, error) {
 	}
 	target, err := r.m.openSink(ctx, s)
 	if err == nil {
+		if table, is := target.(*postgres.Table); is {
+			table.OnRepaired = r.status.countUnreadable
+		}
 		target, err = r.withMapping(s, target)
 	}
 	if err != nil {

@@ -26,12 +26,12 @@ func (r *runner) newSinkLink(target sink.Target, strict bool) link {
 	return &sinkLink{r: r, Feed: sink.Feed{
 		Target: target, Queue: r, RetryClientID: fsm.RefusedClient(r.name), WallTime: r.m.Store.Wall,
 		OnWritten: r.status.countWritten, OnRejecting: r.status.setRejecting, Stop: r.stopping.Done(), StartSingle: r.startSingle, StrictOrder: strict,
-		ReadBackfill: r.backfillReader(),
+		ReadBackfill: r.backfillReader(), Failures: r.ambiguousFailures,
 	}}
 }
 
 func (f *sinkLink) Run(local *broker.InProcessClient) error {
-	defer func() { f.r.startSingle = f.StartSingle }()
+	defer func() { f.r.startSingle, f.r.ambiguousFailures = f.StartSingle, f.Failures }()
 	return f.Feed.Run(local)
 }
 
