@@ -5,7 +5,9 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"math"
 	"net"
 	"slices"
@@ -37,16 +39,28 @@ type Topic struct {
 // Open logs in to Kafka and checks that the topic exists. source identifies this cluster's Raft log in record
 // headers, because the same positions occur in other Raft logs.
 func Open(ctx context.Context, s *spec.Kafka, source int64) (*Topic, error) {
+	logins, err := saslMechanisms(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	t, err := openWith(ctx, s, source, logins)
+	if len(logins) > 1 && (errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, io.EOF)) {
+		// A broker may offer SCRAM-SHA-512 although this user has only SCRAM-SHA-256. PLAIN is not tried after a
+		// refusal, because it reveals the password.
+		if t, err := openWith(ctx, s, source, logins[1:2]); !errors.Is(err, kerr.UnsupportedSaslMechanism) {
+			return t, err
+		}
+	}
+	return t, err
+}
+
+func openWith(ctx context.Context, s *spec.Kafka, source int64, logins []sasl.Mechanism) (*Topic, error) {
 	settings, err := s.TLS()
 	if err != nil {
 		return nil, err
 	}
 	if s.Plaintext {
 		settings = nil
-	}
-	logins, err := saslMechanisms(ctx, s)
-	if err != nil {
-		return nil, err
 	}
 	t := &Topic{source: strconv.AppendInt(nil, source, 10), compression: cmp.Or(s.Compression, "snappy")}
 	codec := map[string]kgo.CompressionCodec{

@@ -43,7 +43,7 @@ func (t *Topic) Write(ctx context.Context, batch []sink.Message) error {
 			case err == nil:
 			case isRecordError(err) && n == 1:
 				outcomes[e.message] = &sink.RejectedError{Reason: err.Error()}
-			case isRecordError(err):
+			case isRecordError(err), isAmbiguous(err) && n > 1:
 				again = append(again, e)
 			default:
 				again, failure = append(again, e), cmp.Or(failure, t.explainError(ctx, err))
@@ -90,10 +90,19 @@ func isRecordError(err error) bool {
 		func(unfit error) bool { return errors.Is(err, unfit) })
 }
 
+// isAmbiguous reports whether an error can be caused by one record as well as by the broker.
+func isAmbiguous(err error) bool {
+	return errors.Is(err, kerr.UnknownServerError) || errors.Is(err, kerr.CorruptMessage) || errors.Is(err, kerr.PolicyViolation)
+}
+
 func (t *Topic) explainError(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		return errors.New("the Kafka broker did not acknowledge the write in time")
+	case isAmbiguous(err):
+		return &sink.AmbiguousError{Err: err}
+	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		return fmt.Errorf("grant the user IdempotentWrite on the cluster, which Kafka requires before version 2.8: %w", err)
 	case t.compression != "none" && (errors.Is(err, kerr.UnsupportedForMessageFormat) || errors.Is(err, kerr.UnsupportedCompressionType)):
 		return fmt.Errorf("the broker may not support %s; set compression: none: %w", t.compression, err)
 	}
@@ -152,6 +161,9 @@ func DryRun(ctx context.Context, s *spec.Kafka, source int64, samples []sink.Mes
 	defer t.Close()
 	if t.readOnly {
 		return trial, fmt.Errorf("the user may not write to topic %s: grant it the Write operation", s.Topic)
+	}
+	if _, _, err := t.client.ProducerID(ctx); errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		return trial, t.explainError(ctx, err)
 	}
 	entries, outcomes := t.buildEntries(samples)
 	for _, e := range entries {
