@@ -93,7 +93,10 @@ func discoverProvider(ctx context.Context, o *config.OIDCLogin) (_ *provider, er
 		Transport: safeTransport{&http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, DisableKeepAlives: true}},
 	}}
 	p.Provider, err = oidc.NewProvider(oidc.ClientContext(ctx, p.http), o.Issuer)
-	if other, is := errors.AsType[*oidc.IssuerMismatchError](err); is {
+	if other, is := errors.AsType[*oidc.IssuerMismatchError](err); is && strings.Contains(other.Discovered, "{tenantid}") {
+		return nil, fmt.Errorf("%q serves many tenants: set api.login.oidc.issuer to %.200q, with your tenant's ID in place of {tenantid}",
+			o.Issuer, other.Discovered)
+	} else if is {
 		return nil, fmt.Errorf("the provider's issuer is %.200q, not %q: set api.login.oidc.issuer to exactly that value", other.Discovered, o.Issuer)
 	}
 	if err == nil {
