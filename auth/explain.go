@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,13 +31,21 @@ func (e Explanation) String() string {
 }
 
 // ExplainTo reports whether the ACLs let client w perform action on target, and why. The decision is the
-// same as that of Rights. target is a topic for Publish and Receive (a delivery), and a filter for Subscribe.
-// Both requires Publish and Subscribe to be allowed, and explains the one that is denied.
+// same as that of Rights. target is a topic for Publish and Receive (a delivery), a filter for Subscribe, and
+// a group for Join. Both requires Publish and Subscribe to be allowed, and explains the one that is denied.
 func (p *Policy) ExplainTo(w Who, action Action, target string) Explanation {
 	if _, inner, _ := topics.SplitShared(target); action&Publish == 0 && playback.HasHistoryPrefix(inner) && topics.ValidFilter(target) == nil {
 		return p.explainReplay(w, action, target)
 	}
-	return p.explainRules(w, action, target)
+	e := p.explainRules(w, action, target)
+	if group, _, shared := topics.SplitShared(target); shared && e.Allowed && action&subscribeActions != 0 {
+		if join := p.explainRules(w, Join, group); !join.Allowed {
+			return join
+		} else if join.Rule != nil {
+			e.Why += "; " + join.Why
+		}
+	}
+	return e
 }
 
 // explainReplay explains the ACL decision for a $history replay. As in the broker, the rules must allow both
@@ -92,6 +101,10 @@ func (p *Policy) explainRules(w Who, action Action, target string) Explanation {
 	case Subscribe, Request, Receive:
 		err = topics.ValidFilter(target)
 		_, inner, _ = topics.SplitShared(target)
+	case Join:
+		if !isGroupName(target) {
+			err = errors.New("name of a group cannot be empty or contain /, + or #")
+		}
 	default:
 		err = fmt.Errorf("%v is unknown: use publish, subscribe or both", action)
 	}
@@ -116,6 +129,9 @@ func (p *Policy) explainRules(w Who, action Action, target string) Explanation {
 	doing := fmt.Sprintf("%s may not %s %q", who, action, target)
 	if !x.findDecidingRule(sets, &e) {
 		e.Why = doing + ": " + x.explainNoMatch(p, sets, user)
+		if e.Allowed = action == Join; e.Allowed {
+			e.Why = fmt.Sprintf("%s may join %q, because no join rule denies it%s", who, target, x.formatRemarks())
+		}
 		return e
 	}
 	if e.Allowed {
@@ -178,7 +194,10 @@ func (n *remarks) String() string {
 // findDecidingRule stores the first rule that covers the target in e, and reports whether there is one. It
 // then scans on for a later rule that would give the opposite result, and records that in x.
 func (x *explainer) findDecidingRule(sets []*ruleset, e *Explanation) (found bool) {
-	relevant := x.relevantActions()
+	relevant, covers := x.relevantActions(), Covers
+	if x.action == Join {
+		covers = coversGroup
+	}
 	for _, s := range sets {
 		for i := range s.acl.Rules {
 			r := &s.acl.Rules[i]
@@ -188,7 +207,7 @@ func (x *explainer) findDecidingRule(sets []*ruleset, e *Explanation) (found boo
 			filter, skipReason := expandFilter(r.Filter, x.who)
 			switch {
 			case found:
-				if skipReason == "" && r.Allow != e.Allowed && Covers(filter, x.target) {
+				if skipReason == "" && r.Allow != e.Allowed && covers(filter, x.target) {
 					x.overridden = fmt.Sprintf("it takes precedence over rule %d of %s, %q, which would give the opposite result", i+1, s.acl.Subject, r)
 					return true
 				}
@@ -196,7 +215,7 @@ func (x *explainer) findDecidingRule(sets []*ruleset, e *Explanation) (found boo
 				if x.skipped.tryReserve() {
 					x.skipped.text = append(x.skipped.text, fmt.Sprintf("rule %d of %s, %q, is skipped: %s", i+1, s.acl.Subject, r, skipReason))
 				}
-			case Covers(filter, x.target):
+			case covers(filter, x.target):
 				decides := *r // a copy, which the caller may modify
 				e.Allowed, e.Subject, e.Rule, e.Index = r.Allow, s.acl.Subject, &decides, i
 				if filter != r.Filter {

@@ -14,6 +14,7 @@ type Rights struct {
 	publish   [][]compiledRule // one list per subject, in evaluation order
 	subscribe [][]compiledRule
 	receive   [][]compiledRule
+	join      [][]compiledRule
 }
 
 // Who holds the attributes of a client on which its ACL permissions depend.
@@ -64,6 +65,9 @@ func (p *Policy) RightsOf(w Who) *Rights {
 		if len(c.receive) > 0 {
 			r.receive = append(r.receive, c.receive)
 		}
+		if len(c.join) > 0 {
+			r.join = append(r.join, c.join)
+		}
 	}
 	return r
 }
@@ -87,11 +91,24 @@ func (r *Rights) MayPublishByName(topic string) bool {
 // rule that covers only a part of a filter that the client was allowed to subscribe to.
 func (r *Rights) MayReceive(topic string) bool { return allowsTopic(r.receive, topic) }
 
-// MaySubscribe reports whether the client may subscribe to filter, ignoring a $share/GROUP/ prefix. The first
-// rule that covers the whole filter decides.
+// MayJoin reports whether the client may be a member of the shared subscriptions of a group. It may if no rule
+// matches, so that groups are open to all who can read their topics until an operator restricts them.
+func (r *Rights) MayJoin(group string) bool {
+	for _, list := range r.join {
+		for i := range list {
+			if coversGroup(list[i].filter, group) {
+				return list[i].allow
+			}
+		}
+	}
+	return true
+}
+
+// MaySubscribe reports whether the client may subscribe to filter. The first rule that covers the whole filter
+// decides. $share/GROUP/FILTER needs that permission for FILTER, and MayJoin for GROUP.
 func (r *Rights) MaySubscribe(filter string) bool {
-	_, inner, _ := topics.SplitShared(filter)
-	if inner == "" {
+	group, inner, shared := topics.SplitShared(filter)
+	if inner == "" || shared && !r.MayJoin(group) {
 		return false
 	}
 	for _, list := range r.subscribe {
@@ -131,7 +148,7 @@ type ruleset struct {
 
 // compiledRules holds the rules of one subject, grouped by the operation that they decide.
 type compiledRules struct {
-	publish, subscribe, receive []compiledRule
+	publish, subscribe, receive, join []compiledRule
 }
 
 func newRuleset(a ACL) *ruleset {
@@ -172,6 +189,9 @@ func compileRules(rules []Rule, w *Who) (out compiledRules) {
 		}
 		if r.Action&subscribeActions != 0 {
 			out.subscribe = append(out.subscribe, c)
+		}
+		if r.Action == Join {
+			out.join = append(out.join, c)
 		}
 		if split && r.Action&deliveryActions != 0 {
 			out.receive = append(out.receive, c)

@@ -12,7 +12,7 @@ import (
 //
 // Rules are evaluated in this order: the user's own, its token's, those of its roles, those granted by its
 // authentication backend, those of the token's roles, and those of "*". The first match decides, and access
-// is denied if nothing matches.
+// is denied if nothing matches, except for Join.
 type Policy struct {
 	version    uint64
 	users      shards[*User]

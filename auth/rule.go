@@ -17,13 +17,15 @@ type Action byte
 
 // Subscribe applies both to subscriptions and to deliveries. Request applies to subscriptions only, and
 // Receive to deliveries only. They express ACLs like Mosquitto's, where a client may subscribe to # and then
-// receives only what it may read.
+// receives only what it may read. Join applies to the group of a shared subscription: its filter is a group's
+// name, or # for all groups. Unlike the others, it is allowed if no rule matches.
 const (
 	Publish   Action = 1
 	Subscribe Action = 2
 	Both      Action = Publish | Subscribe
 	Receive   Action = 4
 	Request   Action = 8
+	Join      Action = 16
 )
 
 // These are the actions of the rules that decide a SUBSCRIBE, and of those that decide a delivery.
@@ -36,7 +38,9 @@ const (
 func (a Action) Wide() bool { return a >= Publish && a <= Both }
 
 // actionWords maps each action to its keyword in the text form of a rule.
-var actionWords = map[Action]string{Publish: "publish", Subscribe: "subscribe", Both: "both", Receive: "receive", Request: "request"}
+var actionWords = map[Action]string{
+	Publish: "publish", Subscribe: "subscribe", Both: "both", Receive: "receive", Request: "request", Join: "join",
+}
 
 // String returns the action's keyword in the text form of a rule, such as "publish".
 func (a Action) String() string {
@@ -68,14 +72,18 @@ type Rule struct {
 
 // Validate checks that the action is known and that the filter is a valid, non-shared topic filter.
 func (r Rule) Validate() error {
-	if !r.Action.Wide() && r.Action != Receive && r.Action != Request {
-		return fmt.Errorf("unknown action %v: use publish, subscribe, both, receive or request", r.Action)
+	if actionWords[r.Action] == "" {
+		return fmt.Errorf("unknown action %v: use publish, subscribe, both, receive, request or join", r.Action)
 	}
 	if !utf8.ValidString(r.Filter) {
 		return fmt.Errorf("filter %.40q is not valid UTF-8", r.Filter)
 	}
+	if r.Action == Join && r.Filter != "#" && !isGroupName(r.Filter) {
+		return fmt.Errorf("%.40q is not a group: give only the GROUP of $share/GROUP/FILTER, or # for all groups", r.Filter)
+	}
 	if group, inner, shared := topics.SplitShared(r.Filter); shared {
-		return fmt.Errorf("filter %.40q is a shared subscription of group %.20q: rules apply to topics, so use %.40q", r.Filter, group, inner)
+		return fmt.Errorf("filter %.40q is a shared subscription of group %.20q: rules apply to topics, so use %.40q, "+
+			"and the action join for the group", r.Filter, group, inner)
 	}
 	filter := r.Filter
 	if r.AnyDollar() {
@@ -86,6 +94,11 @@ func (r Rule) Validate() error {
 	}
 	return nil
 }
+
+func isGroupName(name string) bool { return name != "" && !strings.ContainsAny(name, "/+#") }
+
+// coversGroup reports whether the filter of a Join rule matches a group, even one whose name begins with $.
+func coversGroup(filter, group string) bool { return filter == "#" || filter == group }
 
 // String returns the text form, such as "allow publish sensors/%c/#". The filter is quoted as in Go if
 // ParseRule could not read it back otherwise.

@@ -57,6 +57,7 @@ const (
 	// certificates of which the cluster has no record. It adds AdminPublish.publisher, By.frequent, the setting
 	// backup.history and the connector key webhook.expect. Item.condition, ObjectChange.version,
 	// Apply.base_version and Apply.file make changes conditional. Audit records store error codes, not sentences.
+	// ACL rules can have the action join.
 	LevelRevocation = 20
 )
 
@@ -124,6 +125,9 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		}
 		return 1, ""
 	case *logpb.Item_UserLearn:
+		if level, what := levelOfACL(&logpb.AclPut{Rules: k.UserLearn.GetOrigin().GetRules()}); level >= LevelRevocation {
+			return level, what // An older node would ignore a backend's rule that denies joining a group.
+		}
 		if c := k.UserLearn; c.GetAdd() != "" || c.GetConfirm() != 0 || c.GetDrop() != 0 ||
 			len(c.GetOrigin().GetAliases()) > 0 || c.GetOrigin().GetRefusal() != "" {
 			return LevelAccess, "a user with multiple passwords or names"
@@ -260,6 +264,9 @@ func levelOfACL(c *logpb.AclPut) (level uint32, what string) {
 	for _, r := range rulesOf(c.GetRules()) {
 		if !r.Action.Wide() {
 			need(LevelImport, "a rule with the action "+r.Action.String())
+		}
+		if r.Action == auth.Join {
+			need(LevelRevocation, "a rule with the action join")
 		}
 		if r.Named() {
 			need(LevelIdentity, "a rule with a certificate placeholder")

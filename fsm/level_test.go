@@ -54,6 +54,7 @@ func TestLevelOfContents(t *testing.T) {
 		return &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: key, Value: value}}}
 	}
 	own, foreign := "$argon2id$v=19$", "$7$101$"
+	join := &logpb.Rule{Action: 16, Filter: "pool"}
 	wide, levelled := &logpb.Rule{Action: 3, Filter: "a/%u"}, &logpb.Rule{Action: 8, Filter: "%{cert.cn}/%{user}"}
 	for _, c := range []struct {
 		item  *logpb.Item
@@ -77,6 +78,8 @@ func TestLevelOfContents(t *testing.T) {
 		{&logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{Epoch: 1}}}, LevelAccess, "importing a queue during a migration"},
 		{loginItem("s", "anna", 1, 1), LevelDashboard, "a personal dashboard login"},
 		{acl(rules("*", wide)), 1, ""},
+		{acl(rules("*", wide, join)), LevelRevocation, "a rule with the action join"},
+		{learnItem(&logpb.UserLearn{Add: own, Origin: &logpb.Origin{Rules: []*logpb.Rule{join}}}), LevelRevocation, "a rule with the action join"},
 		{acl(rules("anonymous", wide)), LevelImport, "the subject anonymous"},
 		{acl(rules("*", wide, &logpb.Rule{Action: 4, Filter: "a"})), LevelImport, "a rule with the action receive"},
 		{acl(rules("*", &logpb.Rule{Action: 4, Filter: "%{cert.cn}"})), LevelIdentity, "a rule with a certificate placeholder"},
