@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // A barrier is a numbered frame that a peer acknowledges when it has delivered every message before it. Only
@@ -117,20 +119,47 @@ func (f *Forwarder) Flush(peers uint64) {
 	}
 	deadline := time.Now().Add(flushTimeout)
 	for _, w := range waits {
-		w.p.awaitBarrier(w.n, deadline)
+		if !w.p.awaitBarrier(w.n, deadline) && w.p.barriers.markLate() {
+			f.metrics.flushTimeouts.Inc()
+			w.p.updateLatePeers()
+		}
 	}
 }
 
-// awaitBarrier blocks until the peer acknowledges barrier n. At the deadline, it marks the peer as late.
-func (p *peer) awaitBarrier(n uint64, deadline time.Time) {
+// awaitBarrier blocks until the peer acknowledges barrier n or is late. It returns false at the deadline.
+func (p *peer) awaitBarrier(n uint64, deadline time.Time) bool {
 	for change := p.barriers.waitChan(n); change != nil; change = p.barriers.waitChan(n) {
 		select {
 		case <-change:
 		case <-time.After(time.Until(deadline)):
-			if p.barriers.markLate() {
-				p.f.metrics.flushTimeouts.Inc()
-				p.updateLatePeers()
-			}
+			return false
+		}
+	}
+	return true
+}
+
+// AwaitApplied waits until the connected peers have applied the Raft log up to index, for syncTimeout at most.
+// Like Flush, it skips a peer that is late. It sends each peer a message for no client, which the peer holds until
+// it has applied index, and then a barrier. Older versions therefore need no new frame.
+func (f *Forwarder) AwaitApplied(index uint64) {
+	if !f.deps.CanFlush() {
+		return
+	}
+	const nobody = "\x00" // No client has this ID [MQTT-1.5.4-2].
+	probe := appendTargeted(nil, &session.Message{Topic: nobody, Publisher: nobody}, nobody, session.Subscription{})
+	barriers := map[*peer]uint64{}
+	for _, p := range f.slots.Load() {
+		if p != nil && p.out.isUp() {
+			p.out.put(probe, []record{{0, len(probe), p.in.routes.bit}}, p.in.routes.bit, raftIndexes{index: index})
+			barriers[p] = p.barriers.request()
+			p.wakeWriter()
+		}
+	}
+	deadline := time.Now().Add(syncTimeout)
+	for p, n := range barriers {
+		if !p.awaitBarrier(n, deadline) {
+			f.metrics.syncTimeouts.Inc()
+			return
 		}
 	}
 }

@@ -67,7 +67,7 @@ const (
 	dialTimeout       = 5 * time.Second        // for the dial and the handshake
 	reconnectTimeout  = 5 * time.Second        // how long messages stay queued while a stream is down
 	holdTimeout       = 5 * time.Second        // how long received messages wait for the Raft log to be applied
-	syncTimeout       = 300 * time.Millisecond // how long Synced waits for peers
+	syncTimeout       = 300 * time.Millisecond // how long Synced and AwaitApplied wait for peers
 	routeLagTimeout   = 5 * time.Second        // how long a peer's routes may lag its digest before a resync
 )
 
@@ -168,6 +168,12 @@ func (f *Forwarder) MatchPeers(topic string) (peers uint64) {
 		peers |= mask
 	}
 	return peers
+}
+
+// Reachable reports whether node is this one, or a peer to which the stream is connected. It takes no lock.
+func (f *Forwarder) Reachable(node string) bool {
+	return node == f.cfg.Node ||
+		slices.ContainsFunc(f.slots.Load()[:], func(p *peer) bool { return p != nil && p.id == node && p.out.isUp() })
 }
 
 // Version returns a counter that grows whenever the peers' filters change, which invalidates cached matches.

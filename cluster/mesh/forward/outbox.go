@@ -19,8 +19,8 @@ type outbox struct {
 	tracer                *atomic.Pointer[DropTracer]
 
 	mu        sync.Mutex
-	up        bool // the stream is connected
-	accepting bool // the stream is connected, or is expected to connect soon
+	up        atomic.Bool // the stream is connected; written under mu
+	accepting bool        // the stream is connected, or is expected to connect soon
 	buf       []byte
 	messages  int
 	since     time.Time // when the oldest message in buf was queued
@@ -149,7 +149,7 @@ func (o *outbox) put(buf []byte, records []record, bit uint64, at raftIndexes) (
 	frame := -1 // offset of the unfinished frame
 	for _, r := range records {
 		size := r.end - r.start
-		if r.mask&bit != 0 && !o.fits(size) && o.up && !o.stalled {
+		if r.mask&bit != 0 && !o.fits(size) && o.up.Load() && !o.stalled {
 			if o.space == nil {
 				o.space = make(chan struct{})
 			}
@@ -210,27 +210,24 @@ func (o *outbox) takeAll() ([]byte, time.Time) {
 func (o *outbox) markUp() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.up, o.accepting = true, true
+	o.up.Store(true)
+	o.accepting = true
 }
 
-func (o *outbox) isUp() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.up
-}
+func (o *outbox) isUp() bool { return o.up.Load() }
 
 // markDown records that the stream broke, and wakes blocked publishers. Messages stay until dropIfDown.
 func (o *outbox) markDown() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.up = false
+	o.up.Store(false)
 	o.wakePublishers()
 }
 
 func (o *outbox) dropIfDown() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.up {
+	if !o.up.Load() {
 		o.dropAll()
 	}
 }
@@ -246,6 +243,7 @@ func (o *outbox) dropAll() {
 	o.metrics.countMessages(0, 0, o.messages)
 	o.traceDroppedFrames(reasonDown, o.buf)
 	o.buf, o.spare, o.messages = nil, nil, 0
-	o.up, o.accepting = false, false
+	o.up.Store(false)
+	o.accepting = false
 	o.wakePublishers()
 }
