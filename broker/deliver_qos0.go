@@ -114,7 +114,7 @@ func (b *Broker) fanOut(from Sender, bt *qos0Batch) (copied bool) {
 		}
 		arenas.left -= r.bytes
 		for j := r.from; j < r.to; j++ {
-			picks := b.deps.Log.Shared(r.t.Name)
+			picks := b.deps.Log.Shared(r.t.Name, bt.msgs[j].Publisher, b.reachable)
 			if len(picks) == 0 {
 				break // No member is connected, which also holds for the rest of the run.
 			}

@@ -86,8 +86,9 @@ func (s *Store) GroupsOf(filter string) int {
 }
 
 // Shared picks one online member of each share group that matches topic, to receive a QoS 0 message. It is safe
-// for concurrent use and does not block.
-func (s *Store) Shared(topic string) []Pick {
+// for concurrent use and does not block. It picks a member on a node that is not reachable only if the group has
+// no other, because the mesh keeps messages for a while in case the stream returns.
+func (s *Store) Shared(topic, publisher string, reachable func(node string) bool) []Pick {
 	t := s.visible.Load()
 	trie := t.shared.Load()
 	if trie.Len() == 0 {
@@ -96,9 +97,15 @@ func (s *Store) Shared(topic string) []Pick {
 	var picks []Pick
 	for _, groups := range trie.Match(nil, topic) {
 		for _, g := range groups {
-			to, ok := chooseMember(g.memberList(), s.pickSeed.Add(1), nil)
+			members, seed := g.memberList(), s.pickSeed.Add(1)
+			to, ok := chooseMember(members, seed, nil)
 			if !ok {
 				continue
+			}
+			for i := 0; i < len(members) && !to.isReachable(reachable); i++ {
+				if m := members[(seed+uint64(i))%uint64(len(members))]; m.isReachable(reachable) {
+					to = m
+				}
 			}
 			// An offline member is chosen only if none is online, and gets no QoS 0 message.
 			if o := to.sess.owner.Load(); o != nil {
@@ -107,6 +114,11 @@ func (s *Store) Shared(topic string) []Pick {
 		}
 	}
 	return picks
+}
+
+func (m groupMember) isReachable(reachable func(node string) bool) bool {
+	o := m.sess.owner.Load()
+	return o != nil && reachable(o.node)
 }
 
 // redistributeShared passes the unacknowledged messages of the shared subscriptions in subs to other members.

@@ -305,7 +305,6 @@ func (p *process) SubmitUnless(broken *atomic.Bool, item *logpb.Item, done func(
 func (p *process) View() fsm.View                                { return p.store.View() }
 func (p *process) Holder(client string) fsm.Holder               { return p.store.Holder(client) }
 func (p *process) Leased() bool                                  { return p.consensus.HasLease() }
-func (p *process) Shared(topic string) []fsm.Pick                { return p.store.Shared(topic) }
 func (p *process) Queues(topic string) bool                      { return p.store.Queues(topic) }
 func (p *process) Groups(topic string, last *fsm.GroupCount) int { return p.store.Groups(topic, last) }
 func (p *process) GroupsOf(filter string) int                    { return p.store.GroupsOf(filter) }
@@ -326,3 +325,7 @@ func (p *process) Rights(c broker.Credentials, user string) broker.Rights {
 func (p *process) Quota(string) auth.Quota { return auth.Quota{} }
 
 func (p *process) Version() uint64 { return p.store.Policy().Version() }
+
+func (p *process) Shared(topic, publisher string, reachable func(string) bool) []fsm.Pick {
+	return p.store.Shared(topic, publisher, reachable)
+}
