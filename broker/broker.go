@@ -81,6 +81,8 @@ type Broker struct {
 	m       *metrics
 	n       counters
 	latency stageLatency
+	// reachable is Routes.Reachable, whose method value would otherwise be allocated for each message.
+	reachable func(node string) bool
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -169,7 +171,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 		deps.Logger = slog.New(slog.DiscardHandler)
 	}
 	b := &Broker{
-		deps: deps, log: deps.Logger,
+		deps: deps, log: deps.Logger, reachable: deps.Routes.Reachable,
 		clients: map[string]*client{}, disconnects: map[connKey]*pendingDisconnect{},
 		trie: topics.NewTrie[*filterEntry](),
 		sys:  map[string]*session.Message{}, start: time.Now(), clientEvents: eventRing[ClientEvent]{capacity: maxClientEvents},
@@ -384,6 +386,8 @@ func (noRoutes) ForwardTo(_ Sender, _, _ string, _ *session.Message, _ session.S
 	return 0
 }
 func (noRoutes) HasLatePeer() bool        { return false }
+func (noRoutes) Reachable(string) bool    { return true }
+func (noRoutes) AwaitApplied(uint64)      {}
 func (noRoutes) Flush(uint64)             {}
 func (noRoutes) MatchPeers(string) uint64 { return 0 }
 func (noRoutes) Version() uint64          { return 0 }

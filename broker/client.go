@@ -88,6 +88,7 @@ type client struct {
 	closeDeadline    atomic.Int64  // tick at which the socket is closed by force; 0 if none
 	flow             socketProgress
 	perms            atomic.Pointer[cachedPermissions]
+	groupPerms       atomic.Pointer[cachedPermissions] // what its groups were checked against; nil without any
 	closeOnce        sync.Once
 
 	idAssigned bool // the server chose the client ID

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -69,7 +70,8 @@ type node struct {
 	ln     net.Listener
 	wg     sync.WaitGroup
 
-	beforeEvent atomic.Pointer[func(fsm.Event)]
+	beforeEvent  atomic.Pointer[func(fsm.Event)]
+	awaitApplied atomic.Pointer[func(index uint64)] // what Routes.AwaitApplied does
 
 	inc, pack uint64
 	pending   []func(fsm.Result) // of the pack that is being applied
@@ -398,10 +400,13 @@ func (n *node) Locked(f func(session.Pos, func() fsm.View))   { n.store.Locked(f
 func (n *node) View() fsm.View                                { n.views.Add(1); return countedView{n.store.View(), n} }
 func (n *node) Holder(client string) fsm.Holder               { return n.store.Holder(client) }
 func (n *node) Leased() bool                                  { return !n.unleased.Load() }
-func (n *node) Shared(topic string) []fsm.Pick                { return n.store.Shared(topic) }
 func (n *node) Queues(topic string) bool                      { return n.store.Queues(topic) }
 func (n *node) Groups(topic string, last *fsm.GroupCount) int { return n.store.Groups(topic, last) }
 func (n *node) GroupsOf(filter string) int                    { return n.store.GroupsOf(filter) }
+
+func (n *node) Shared(topic, publisher string, reachable func(string) bool) []fsm.Pick {
+	return n.store.Shared(topic, publisher, reachable)
+}
 
 // countedView tells how many views are open.
 type countedView struct {
@@ -436,6 +441,16 @@ func (r *testRoutes) Synced() <-chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
+}
+
+func (r *testRoutes) AwaitApplied(index uint64) {
+	if f := r.awaitApplied.Load(); f != nil {
+		(*f)(index)
+	}
+}
+
+func (r *testRoutes) Reachable(id string) bool {
+	return !slices.ContainsFunc(r.c.nodes, func(n *node) bool { return n.id == id && n.dead.Load() })
 }
 
 // Version is of the edits on all other nodes.
@@ -548,6 +563,7 @@ type testRights struct{ denied func(bool, string) bool }
 
 func (r testRights) MayPublish(t string) bool   { return !r.denied(true, t) }
 func (r testRights) MaySubscribe(f string) bool { return !r.denied(false, f) }
+func (r testRights) MayJoin(g string) bool      { return !r.denied(false, "join "+g) }
 func (r testRights) MayReceive(t string) bool   { return !r.denied(false, t) }
 
 // deny changes the policy of a node.

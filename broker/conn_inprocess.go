@@ -184,6 +184,7 @@ type connectorPermissions struct{}
 
 func (connectorPermissions) MayPublish(string) bool   { return true }
 func (connectorPermissions) MaySubscribe(string) bool { return false }
+func (connectorPermissions) MayJoin(string) bool      { return true }
 func (connectorPermissions) MayReceive(string) bool   { return true }
 
 // acksQoS0 reports whether s is a connector's own subscription, whose messages must be acknowledged even if

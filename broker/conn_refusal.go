@@ -34,6 +34,7 @@ const (
 	refusedProtocol    = "protocol"
 	refusedPublish     = "publish_denied"
 	refusedSubscribe   = "subscribe_denied"
+	refusedJoin        = "join_denied"
 	refusedWill        = "will"
 	refusedForeign     = "foreign_session"
 	refusedConnections = "user_connections"
@@ -52,7 +53,7 @@ func refusedReasons() []string {
 	return []string{
 		refusedCredentials, refusedDisabled, refusedBanned, refusedThrottled, refusedBusy, refusedAuth, refusedUnavailable, refusedTimeout, refusedProtocol,
 		refusedPublish, refusedSubscribe, refusedWill, refusedForeign, refusedConnections, refusedSubscribes, refusedGroups, refusedLevels,
-		refusedSize, refusedInflight, refusedRate, refusedBytes, refusedMemory,
+		refusedJoin, refusedSize, refusedInflight, refusedRate, refusedBytes, refusedMemory,
 		refusedHistoryFilter, refusedNotRecorded, refusedNotUpgraded, refusedUnreadable, refusedReplayLimit,
 	}
 }

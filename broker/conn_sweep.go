@@ -69,7 +69,7 @@ func (c *client) reportDrops() {
 	c.reportDropCount(&c.droppedOvertaken, problems.OutOfOrder, "dropping QoS 0 messages because later messages from the same publisher were delivered first")
 }
 
-// sweepAt reports the client's drops, and enforces its close deadline, idle buffer timeout and keep alive.
+// sweepAt reports the client's drops, and enforces its close deadline, idle buffer timeout, join rules and keep alive.
 func (c *client) sweepAt(now int64) {
 	c.reportDrops()
 	if by := c.closeDeadline.Load(); by != 0 {
@@ -81,6 +81,7 @@ func (c *client) sweepAt(now int64) {
 	if c.hasPooledBuf.Load() && now-c.lastRead.Load() > int64(pooledBufTimeout) && !c.readerBlocked.Load() {
 		c.interruptRead()
 	}
+	c.enforceJoinRules()
 	c.checkAlive(now)
 }
 

@@ -33,8 +33,9 @@ type Log interface {
 	Holder(client string) fsm.Holder
 	// Leased reports whether this node holds its lease, and so may accept clients and acknowledge messages.
 	Leased() bool
-	// Shared chooses a member of each shared subscription group that matches a QoS 0 message to topic.
-	Shared(topic string) []fsm.Pick
+	// Shared chooses a member of each shared subscription group that matches a QoS 0 message to topic. It
+	// prefers members on reachable nodes.
+	Shared(topic, publisher string, reachable func(node string) bool) []fsm.Pick
 	// Groups estimates how many shared subscription groups match topic, and caches the result in last. It
 	// does not block.
 	Groups(topic string, last *fsm.GroupCount) int
@@ -54,6 +55,10 @@ type Routes interface {
 	// Synced returns a channel that is closed when all connected peers know of every earlier AddFilter, or after
 	// 300 ms.
 	Synced() <-chan struct{}
+	// AwaitApplied waits until all connected peers have applied the Raft log up to index, for 300 ms at most.
+	AwaitApplied(index uint64)
+	// Reachable reports whether node is this one or a connected peer. It does not block.
+	Reachable(node string) bool
 	// MatchPeers returns the bit set of peers that want messages to topic. Version increases whenever an earlier
 	// result may be out of date. Neither blocks.
 	MatchPeers(topic string) (peers uint64)
@@ -95,6 +100,7 @@ type Credentials struct {
 type Rights interface {
 	MayPublish(topic string) bool
 	MaySubscribe(filter string) bool
+	MayJoin(group string) bool
 	// MayReceive is checked at delivery, with the topic of the message.
 	MayReceive(topic string) bool
 }

@@ -28,7 +28,7 @@ func (c *client) claimSession(p *packets.Packet, w *session.Will) (*fsm.Claimed,
 	switch {
 	case r.Err == nil:
 		c.in.connected = true
-		return r.Claim, nil
+		return r.Claim, c.resumeGroups(r.Claim.Subscriptions)
 	case errors.Is(r.Err, fsm.ErrForeignSession):
 		c.recordRefusal(refusedForeign)
 		return nil, &refusal{codec.ReasonClientIDNotValid, "the client ID belongs to another user's session: use a different client ID"}

@@ -63,8 +63,8 @@ func (c *client) readBurst(first *packets.Packet) []*packets.Packet {
 }
 
 // handleSubscribe handles consecutive SUBSCRIBE packets. It blocks the reader until the subscriptions are
-// active on this node, so that they match what the client publishes next. SUBACK is sent once the other nodes
-// know the filters, and the retained messages after SUBACK.
+// active on this node, so that they match what the client publishes next, and shared ones on all nodes. SUBACK
+// is sent once the other nodes know the filters, and the retained messages after SUBACK.
 func (c *client) handleSubscribe(burst []*packets.Packet) error {
 	reqs := c.checkFilters(burst)
 	var durable, transient []*filterRequest
@@ -99,7 +99,11 @@ func (c *client) handleSubscribe(burst []*packets.Packet) error {
 		}
 	}
 	acks := c.encodeSubAcks(burst, packets.Suback, reasons)
-	c.queueSubAcks(subAcks{packets: acks, synced: c.b.deps.Routes.Synced(), retained: retained, historyFilters: grantedReplayFilters(reqs)})
+	synced := c.b.deps.Routes.Synced() // This comes first, so that the two timeouts do not add up.
+	if slices.ContainsFunc(durable, func(r *filterRequest) bool { return r.shared }) {
+		c.awaitGroupChange()
+	}
+	c.queueSubAcks(subAcks{packets: acks, synced: synced, retained: retained, historyFilters: grantedReplayFilters(reqs)})
 	return nil
 }
 
@@ -130,7 +134,7 @@ func (c *client) checkFilters(burst []*packets.Packet) []filterRequest {
 			QoS:    f.Qos, NoLocal: f.NoLocal,
 			RetainAsPublished: f.RetainAsPublished, RetainHandling: f.RetainHandling, ID: uint32(f.Identifier),
 		}}
-		_, inner, shared := topics.SplitShared(f.Filter)
+		group, inner, shared := topics.SplitShared(f.Filter)
 		if !shared {
 			inner = f.Filter
 		}
@@ -151,6 +155,9 @@ func (c *client) checkFilters(burst []*packets.Packet) []filterRequest {
 		case !r.history && !perms.MaySubscribe(inner):
 			r.reason = c.deniedReasonCode()
 			refuse(refusedSubscribe, f.Filter)
+		case shared && !perms.MayJoin(group):
+			r.reason = c.deniedReasonCode()
+			refuse(refusedJoin, f.Filter)
 		case !known[f.Filter] && (have >= perms.limits.subscriptions || bytes+len(f.Filter) > perms.limits.maxFilterBytes()):
 			r.reason = codec.ReasonQuotaExceeded
 			refuse(refusedSubscribes, f.Filter)

@@ -157,6 +157,9 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindPermission, "not authorised to publish", "if this should be allowed, add a rule with mqcluster acl set; mqcluster acl explain shows the deciding rule"
 	case "subscribe_denied":
 		return KindPermission, "not authorised to subscribe", "if this should be allowed, add a rule with mqcluster acl set; mqcluster acl explain shows the deciding rule"
+	case "join_denied":
+		return KindPermission, "not authorised to join the group of a shared subscription",
+			"if this should be allowed, add an allow join rule; mqcluster acl explain USER join GROUP shows the deciding rule"
 	case "will":
 		return KindPermission, "not authorised to publish its last will", "allow the last will topic with mqcluster acl set, or correct it on the device"
 	case ReservedTopic:

@@ -48,6 +48,7 @@ const problemReasons = {
   listener_too_much: ['CONNECT 报文过大', '检查客户端在认证之前发送的内容'],
   publish_denied: ['无权发布', addRule],
   subscribe_denied: ['无权订阅', addRule],
+  join_denied: ['无权加入共享订阅的组', addRule],
   will: ['无权发布遗嘱消息', '用 mqcluster acl set 允许遗嘱主题，或在设备上更正它'],
   closed_topic: ['系统保留的主题', '改用其他主题：$SYS、$presence 等前缀仅供服务器使用'],
   history_filter: ['$history 过滤器无效', '在客户端更正过滤器：格式为 $history/FROM/+/FILTER，例如 $history/2h/+/plant/#'],
