@@ -335,6 +335,8 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 			}
 		case err != nil:
 			return err
+		case slices.ContainsFunc(u.Filters, isSharedFilter):
+			c.awaitGroupChange()
 		}
 	}
 	c.queueSubAcks(subAcks{packets: c.encodeSubAcks(burst, packets.Unsuback, reasons)})
