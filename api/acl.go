@@ -34,9 +34,9 @@ func (a Acl) Matches(text string) bool { return contains(a.Subject, text) }
 type AclQuestion struct {
 	User   string `json:"user"`   // the user name; default: an anonymous client
 	Client string `json:"client"` // the client ID, for rules that contain %c
-	// Required. One of: publish, subscribe, both, request (only the SUBSCRIBE) or receive (only the delivery).
+	// Required. One of: publish, subscribe, both, request (only the SUBSCRIBE), receive (only the delivery) or join.
 	Action string `json:"action"`
-	// The topic to publish to, or the filter to subscribe to; never allowed if it is missing or invalid.
+	// The topic to publish to, the filter to subscribe to, or the group to join; never allowed if it is missing or invalid.
 	Topic string   `json:"topic"`
 	Cert  AclCert  `json:"cert,omitzero"`   // the client's certificate, for rules that refer to it
 	Roles []string `json:"roles,omitempty"` // further roles, such as those in a JWT

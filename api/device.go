@@ -123,7 +123,7 @@ type DeviceAccess struct {
 type AppliedRule struct {
 	Subject string `json:"subject"`
 	Allow   bool   `json:"allow"`  // the rule allows the action; otherwise it denies it
-	Action  string `json:"action"` // one of: publish, subscribe, both, receive or request
+	Action  string `json:"action"` // one of: publish, subscribe, both, receive, request or join
 	Filter  string `json:"filter"` // the topic filter as written in the rule
 	// The filter with its placeholders replaced; absent if the rule is skipped or depends on the client's certificate.
 	Topics  string `json:"topics,omitempty"`

@@ -75,7 +75,7 @@ var (
 	RuleNoFilter = declare(Invalid, "rule_no_filter",
 		"rule %.60q has no filter: add one after %s, such as sensors/%%c/#", "rule", "word")
 	ActionInvalid = declare(Invalid, "action_invalid", "unknown action %.40q: use publish, subscribe or both, "+
-		"or use request (SUBSCRIBE only) or receive (delivery only)", "action")
+		"or use request (SUBSCRIBE only) or receive (delivery only), or join for a group", "action")
 	FilterInvalid = declare(Invalid, "filter_invalid", "filter %.40q is not valid: the %s", "filter", "reason")
 )
 

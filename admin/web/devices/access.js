@@ -10,7 +10,10 @@ import { t } from './zh.js';
 /** @typedef {Schema<'DeviceAccess'>} Access */
 
 /** @type {Record<string, string>} */
-const actions = { publish: t('Publish'), subscribe: t('Subscribe'), both: t('Publish and subscribe'), receive: t('Receive only'), request: t('SUBSCRIBE only') };
+const actions = {
+  publish: t('Publish'), subscribe: t('Subscribe'), both: t('Publish and subscribe'),
+  receive: t('Receive only'), request: t('SUBSCRIBE only'), join: t('Join a group'),
+};
 
 /** @param {Schema<'AppliedRule'>} r @returns {Child} */
 function topicsOf(r) {

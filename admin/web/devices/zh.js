@@ -185,6 +185,7 @@ export const { t, tn, tx } = catalogue({
   'Subscribe': '订阅',
   'Publish and subscribe': '发布和订阅',
   'Receive only': '仅接收',
+  'Join a group': '加入组',
   'SUBSCRIBE only': '仅 SUBSCRIBE',
   'Skipped: it cannot match for this client ID or user.': '已跳过：对该客户端 ID 或用户无法匹配。',
   'Depends on the certificate of the connection.': '取决于连接使用的证书。',

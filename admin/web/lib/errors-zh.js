@@ -37,7 +37,7 @@ export const chinese = {
   rule_no_effect: '规则“{rule}”以“{word}”开头，应以 allow 或 deny 开头。',
   rule_no_action: '规则“{rule}”缺少操作。请在 {word} 之后加上 publish、subscribe 或 both。',
   rule_no_filter: '规则“{rule}”缺少主题过滤器。请在 {word} 之后加上，例如 sensors/%c/#。',
-  action_invalid: '未知的操作“{action}”。请使用 publish、subscribe、both、request（仅订阅请求）或 receive（仅投递）。',
+  action_invalid: '未知的操作“{action}”。请使用 publish、subscribe、both、request（仅订阅请求）、receive（仅投递）或 join（加入组）。',
   filter_invalid: '主题过滤器“{filter}”无效：{reason}',
   member_not_found: '节点 {node} 不是集群成员。',
   token_not_found: '令牌 {id} 不存在。',

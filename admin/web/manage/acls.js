@@ -58,6 +58,7 @@ async function edit({ subject, rules }) {
     field(t('Rules, one per line'),
       textarea('rules', { rows: 7, class: 'mono', value: before.join('\n'), required: !subject, placeholder: 'allow publish sensors/%c/#\nallow subscribe commands/%c/#' }),
       [t('Each rule is allow or deny, then publish, subscribe, both, receive or request, then a topic filter. %u is the user name and %c the client ID. An empty list removes the subject.'),
+        ' ', t('The action join takes the group of a shared subscription, or # for all groups. Joining is allowed unless a rule denies it.'),
         ' ', t('Lines that begin with # are comments, and are not saved.')]),
   ], {
     label: t('Preview'), wide: true,

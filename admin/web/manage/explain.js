@@ -22,7 +22,7 @@ export function show(box, page) {
   const question = form(h('div', { class: 'side-by-side' },
     field(t('User'), input('user', { class: 'mono', value: query.get('user'), placeholder: t('Empty: anonymous') })),
     field(t('Client ID'), input('client', { class: 'mono', value: query.get('client') })),
-    field(t('Action'), select('action', [['publish', t('Publish')], ['subscribe', t('Subscribe')]], query.get('action'))),
+    field(t('Action'), select('action', [['publish', t('Publish')], ['subscribe', t('Subscribe')], ['join', t('Join a group')]], query.get('action'))),
     field(t('Topic or filter'), input('topic', { class: 'mono', value: query.get('topic'), required: true, placeholder: 'plant/dev1/temperature' }))),
   t('Check'), async data => {
     const body = { user: valueOf(data, 'user'), client: valueOf(data, 'client'), action: valueOf(data, 'action'), topic: valueOf(data, 'topic') };

@@ -219,6 +219,8 @@ export const { t, tn, tx } = catalogue({
   'Action': '动作',
   'Publish': '发布',
   'Subscribe': '订阅',
+  'Join a group': '加入组',
+  'The action join takes the group of a shared subscription, or # for all groups. Joining is allowed unless a rule denies it.': '操作 join 后面写共享订阅的组名，# 表示所有组。除非有规则拒绝，否则允许加入。',
   'Topic or filter': '主题或过滤器',
   'Check': '检查',
   'Runs the same authorisation check that is used for clients, and shows the deciding rule.': '执行与客户端完全相同的授权检查，并显示起作用的规则。',

@@ -17,6 +17,7 @@ func AclCommand(a *cli.Console) *cobra.Command {
 user name) or * (all clients). A rule has the form
 
   allow|deny publish|subscribe|both|receive|request FILTER
+  allow|deny join GROUP
 
 In the filter, %u is replaced by the user name and %c by the client ID. %{cert.cn},
 %{cert.o}, %{cert.ou} and %{cert.san.dns} are replaced by the first value of that field
@@ -25,7 +26,8 @@ in the client's certificate. A rule matches nothing if the value is missing or c
 
 The first matching rule decides. The user's own rules are checked first, in order, then
 the rules in its JWT, then the rules of its roles in order, and finally the rules of *.
-Anything that no rule allows is denied.
+Anything that no rule allows is denied, except that a client may join the GROUP of
+$share/GROUP/FILTER unless a join rule denies it. In such a rule, # stands for all groups.
 
 A subscribe rule controls both the subscription and the delivery of its messages;
 request controls SUBSCRIBE only, and receive controls delivery only. Roles are called
@@ -131,17 +133,17 @@ format that acl set --file reads.`,
 func aclExplainCommand(r *cli.Remote) *cobra.Command {
 	var client, cert string
 	cmd := &cobra.Command{
-		Use:   "explain USER publish|subscribe TOPIC",
+		Use:   "explain USER publish|subscribe|join TOPIC",
 		Short: "Check whether a user has a permission, and show the deciding rule",
-		Long: `Checks whether a user, connected with a given client ID, may publish to a topic or
-subscribe to a filter. Shows the rule that decides, and the first later rule that would have
-given the opposite result. Use '' as USER for an anonymous client.`,
+		Long: `Checks whether a user, connected with a given client ID, may publish to a topic, subscribe
+to a filter or join a group. Shows the rule that decides, and the first later rule that would
+have given the opposite result. Use '' as USER for an anonymous client.`,
 		Example: `  mqcluster acl explain dev1 publish sensors/dev1/t --client dev1
   mqcluster acl explain dev1 publish plant/7/t --client dev1 --cert dev1.pem
   mqcluster acl explain dev1 subscribe 'sensors/#' -o json`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[1] != "publish" && args[1] != "subscribe" {
-				return cli.Usagef("unknown action %q: use publish or subscribe", args[1])
+			if args[1] != "publish" && args[1] != "subscribe" && args[1] != "join" {
+				return cli.Usagef("unknown action %q: use publish, subscribe or join", args[1])
 			}
 			question := api.AclQuestion{User: args[0], Client: client, Action: args[1], Topic: args[2]}
 			if cert != "" {

@@ -199,7 +199,7 @@ func (s *Service) aclWarnings(a auth.ACL) []string {
 	if len(a.Rules) == 0 {
 		return nil
 	}
-	return append(s.subjectWarnings(a.Subject), ACLWarnings(a)...)
+	return slices.Concat(s.subjectWarnings(a.Subject), ACLWarnings(a), joinWarnings(s.Store.Policy(), a))
 }
 
 func (s *Service) subjectWarnings(subject string) []string {
@@ -277,8 +277,9 @@ func (s *Service) PreviewAcl(ctx context.Context, e api.AclEdit) (api.AclPreview
 	change := &logpb.ObjectChange{Kind: fsm.KindACL, Name: a.Subject, Items: []*logpb.Item{item}}
 	losses, unasked := s.PreviewLosses(ctx, &logpb.Apply{Changes: []*logpb.ObjectChange{change}})
 	return api.AclPreview{
-		After: ruleTexts(item.GetAclPut().Rules), Users: countUsersOfSubject(now.Policy, a.Subject), Warnings: ACLWarnings(a),
+		After: ruleTexts(item.GetAclPut().Rules), Users: countUsersOfSubject(now.Policy, a.Subject),
 		Owner: now.Owners[object], Losses: sortAndLimitLosses(losses.First), Affected: losses.Count, Unasked: unasked,
+		Warnings: append(ACLWarnings(a), joinWarnings(now.Policy.WithACL(a), a)...),
 	}, nil
 }
 

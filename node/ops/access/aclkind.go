@@ -79,7 +79,7 @@ func readRules(r *manifest.Reader, entry manifest.Pair, what string) (rules []au
 
 func adjustACLSchema(t reflect.Type, s manifest.Object) manifest.Object {
 	if t == reflect.TypeFor[auth.Rule]() {
-		return manifest.Object{"type": "string", "pattern": `^\s*(allow|deny)\s+(publish|subscribe|both|receive|request)\s+\S`}
+		return manifest.Object{"type": "string", "pattern": `^\s*(allow|deny)\s+(publish|subscribe|both|receive|request|join)\s+\S`}
 	}
 	if t.Kind() == reflect.Map {
 		s["propertyNames"] = manifest.Object{"pattern": `^(user:.+|role:.+|anonymous|\*)$`}

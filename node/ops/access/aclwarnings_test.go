@@ -29,6 +29,9 @@ func TestACLWarnings(t *testing.T) {
 		"deny subscribe $history/plant/secret/#":                       "write $history/+/+/",
 		"deny subscribe $history/+/plant/#":                            "write $history/+/+/",
 		"deny subscribe $history/+/+/a; allow subscribe $history/2h/#": "",
+		"deny join pool-*":                                             "use # for all groups",
+		"deny join #; allow join pool":                                 "rule 2",
+		"deny both #; allow join pool; deny join #":                    "",
 		"allow both dev/*":                                             "use +",
 		"deny subscribe #":                                             "every subscription",
 		"allow subscribe a/#; deny both #":                             "",
@@ -87,5 +90,17 @@ func TestCoveredRulesNeverDecide(t *testing.T) {
 	}
 	if covered < 50 {
 		t.Errorf("only %d rules were covered", covered)
+	}
+}
+
+func TestAllowJoinAloneIsWarnedOf(t *testing.T) {
+	allow := auth.ACL{Subject: "role:workers", Rules: []auth.Rule{{Allow: true, Action: auth.Join, Filter: "pool"}}}
+	p := auth.NewPolicy(1, nil, nil).WithACL(allow)
+	if got := joinWarnings(p, allow); len(got) != 1 {
+		t.Errorf("without a deny rule: %q", got)
+	}
+	p = p.WithACL(auth.ACL{Subject: auth.Everyone, Rules: []auth.Rule{{Action: auth.Join, Filter: "pool"}}})
+	if got := joinWarnings(p, allow); len(got) != 0 {
+		t.Errorf("with a deny rule: %q", got)
 	}
 }

@@ -130,7 +130,8 @@ func (s *Service) accessLossOf(client login.AccessPreview, now, next *auth.Polic
 		if _, inner, err := playback.Split(sub.Filter); err == nil {
 			needs = append(needs, inner)
 		}
-		if slices.ContainsFunc(needs, func(f string) bool { return before.MaySubscribe(f) && !after.MaySubscribe(f) }) {
+		isLost := func(f string) bool { return !fsm.IsDeposit(f) && before.MaySubscribe(f) && !after.MaySubscribe(f) }
+		if isLost(sub.Filter) || slices.ContainsFunc(needs, isLost) {
 			loss.Subscribe = append(loss.Subscribe, sub.Filter)
 			continue
 		}

@@ -66,6 +66,8 @@ func ruleWarning(subject string, r auth.Rule) string {
 		return fmt.Sprintf("matches %.40q as plain text: %s", foreign[0], placeholderAdvice(foreign[0]))
 	case unknown != "":
 		return fmt.Sprintf("matches %q as plain text: %s", unknown, placeholderAdvice(unknown))
+	case r.Action == auth.Join && strings.Contains(r.Filter, "*"):
+		return "matches * as plain text: name one group, or use # for all groups"
 	case slices.Contains(strings.Split(r.Filter, "/"), "*"):
 		return "matches * as plain text: use + for one level and # for all remaining levels"
 	case !r.Allow && r.Filter == "#" && (r.Action == auth.Subscribe || r.Action == auth.Request):
@@ -82,6 +84,20 @@ func ruleWarning(subject string, r auth.Rule) string {
 		return "never matches: an anonymous client has no user name"
 	}
 	return ""
+}
+
+// joinWarnings warns if a allows joining a group while no rule of p denies joining any. p already includes a.
+func joinWarnings(p *auth.Policy, a auth.ACL) []string {
+	if !slices.ContainsFunc(a.Rules, func(r auth.Rule) bool { return r.Action == auth.Join }) {
+		return nil
+	}
+	for subject := range p.EachSubject {
+		acl, _ := p.ACL(subject)
+		if slices.ContainsFunc(acl.Rules, func(r auth.Rule) bool { return r.Action == auth.Join && !r.Allow }) {
+			return nil
+		}
+	}
+	return []string{"allow join restricts no one by itself: to close the group to others, add deny join GROUP to the rules of *"}
 }
 
 // canMatchReplay reports whether a filter below $history can match a replayed topic.

@@ -31,7 +31,8 @@ func (a DynsecACL) translate(placeholders bool) (DynsecACL, Verdict, string) {
 	a.Topic = inner
 	v, why := a.checkSupport(placeholders)
 	if v == Taken {
-		why += "; rules in mqcluster apply to topics, so it applies to subscriptions to " + inner + " in any group or in none"
+		why += "; rules in mqcluster apply to topics, so it applies to subscriptions to " + inner +
+			" in any group or in none: to restrict the group, add join rules with mqcluster acl set"
 	}
 	return a, v, why
 }
