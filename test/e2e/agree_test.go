@@ -108,6 +108,7 @@ func lastByTopic(c *Client, want int) map[string]string {
 // flow on all of them: whatever is published after a SUBACK arrives.
 func TestSubackMeansSubscribed(t *testing.T) {
 	t.Parallel()
+	t.Run("shared", testGroupIsActiveOnAllNodes)
 	for qos := range byte(3) {
 		t.Run(fmt.Sprintf("QoS %d", qos), func(t *testing.T) {
 			c := NewCluster(t, Options{})
