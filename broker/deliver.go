@@ -116,6 +116,9 @@ func (b *Broker) mergePicks(picks []fsm.Pick, c *client, mg *mergedSubs) []fsm.P
 // stays in the stored queue and any other is dropped. mg combines c's matching subscriptions.
 func (c *client) offer(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 	m := enc.m
+	if mg.shared {
+		c.enforceGroupRules()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := &c.out

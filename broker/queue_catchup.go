@@ -62,6 +62,7 @@ func (c *client) catchUp() {
 		time.Sleep(time.Millisecond) // The event that closes the connection is about to arrive.
 		return
 	}
+	c.enforceGroupRules()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.enqueueChunk(queued, at, limit)

@@ -12,8 +12,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// takesMessages reports whether m is a client that is subscribed, and not a placeholder or a client that is leaving.
-func (m groupMember) takesMessages() bool { return !m.sess.isPlaceholder() && !m.sub.leaving }
+// isSubscribed reports whether m is a client, and has not unsubscribed.
+func (m groupMember) isSubscribed() bool { return !m.sess.isPlaceholder() && !m.sub.leaving }
+
+// takesMessages reports whether the group may choose m for a message.
+func (m groupMember) takesMessages() bool { return m.isSubscribed() && !m.sub.suspended }
 
 // pick returns m as the choice for a message. The caller holds the apply lock.
 func (m groupMember) pick() Pick {
@@ -93,21 +96,39 @@ func (s *Store) GroupsOf(filter string) int {
 	return len(groups)
 }
 
-// Shared picks one online member of each share group that matches topic, to receive a QoS 0 message. It is safe
-// for concurrent use and does not block.
+// Shared is PickMembers for an unknown publisher, with all nodes reachable.
+//
+// Deprecated: Use PickMembers.
 func (s *Store) Shared(topic string) []Pick {
-	publisher := ""
+	return s.PickMembers(topic, "", func(string) bool { return true })
+}
+
+// PickMembers picks one online member of each share group that matches topic, to receive a QoS 0 message. It is
+// safe for concurrent use and does not block. It picks a member on a node that is not reachable only if the group
+// has no other, because the mesh keeps messages for a while in case the stream returns.
+func (s *Store) PickMembers(topic, publisher string, reachable func(node string) bool) []Pick {
 	t := s.visible.Load()
 	trie := t.shared.Load()
 	if trie.Len() == 0 {
 		return nil
 	}
+	isCutOff := func(m groupMember) bool {
+		o := m.sess.owner.Load()
+		return o == nil || !reachable(o.node)
+	}
 	var picks []Pick
 	for _, groups := range trie.Match(nil, topic) {
 		for _, g := range groups {
-			to, ok := t.strategyOf(g).choose(g.memberList(), topic, publisher, s.pickSeed.Add(1))
+			strategy, seed := t.strategyOf(g), s.pickSeed.Add(1)
+			to, ok := strategy.choose(g.memberList(), topic, publisher, seed)
 			if !ok {
 				continue
+			}
+			if to.sess.owner.Load() != nil && isCutOff(to) {
+				others := slices.DeleteFunc(slices.Clone(g.memberList()), isCutOff)
+				if other, found := strategy.choose(others, topic, publisher, seed); found {
+					to = other
+				}
 			}
 			// An offline member is chosen only if none is online, and gets no QoS 0 message.
 			if o := to.sess.owner.Load(); o != nil {

@@ -231,7 +231,7 @@ func TestOnlyTheKeysOfAChangedMemberMove(t *testing.T) {
 			t.Errorf("key %s went to %s, %s and %s", key, before[key], m, left[key])
 		}
 		// QoS 0 messages bypass the Raft log, and must reach the same member.
-		if picks := p.store.Shared("job/" + key); picks[0].Client != left[key] {
+		if picks := p.store.PickMembers("job/"+key, "pub", func(string) bool { return true }); picks[0].Client != left[key] {
 			t.Errorf("key %s belongs to %s, but goes to %s at QoS 0", key, left[key], picks[0].Client)
 		}
 	}

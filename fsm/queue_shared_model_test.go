@@ -84,6 +84,10 @@ func (m *poolModel) step() {
 		expiry := rapid.SampledFrom([]uint32{0, 5, session.Never}).Draw(m.rt, "expiry")
 		m.apply(m.pack("a", append(items, &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: w, Expiry: expiry, Window: m.window}}})...))
 		m.epochs[w], items = m.store.Session(w).Epoch, nil
+		if action == 5 {
+			m.report(&logpb.SessionProgress{Client: w, Suspend: []string{jobs}})
+			break
+		}
 		fallthrough
 	case action == 0:
 		items = append(items, &logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: &logpb.Subscribe{

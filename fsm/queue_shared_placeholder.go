@@ -75,7 +75,7 @@ func (st *state) eachOfflineMember(text string, f func(client string, qos byte))
 // availableMembers returns the members that are online and subscribe at QoS 1 or 2.
 func (g *group) availableMembers() []groupMember {
 	return slices.DeleteFunc(slices.Clone(g.memberList()), func(m groupMember) bool {
-		return m.sub.QoS == 0 || m.sub.leaving || m.sess.owner.Load() == nil
+		return m.sub.QoS == 0 || !m.takesMessages() || m.sess.owner.Load() == nil
 	})
 }
 

@@ -122,11 +122,11 @@ func (p *dispatchPlan) addMember(m groupMember, now int64) {
 	if m.sub.leaving {
 		p.leaving = append(p.leaving, m)
 	}
-	if p.subscriber == nil && m.takesMessages() {
+	if p.subscriber == nil && m.isSubscribed() {
 		p.subscriber = m.sub
 	}
 	switch {
-	case online && !m.sub.leaving:
+	case online && m.takesMessages():
 		p.workers = append(p.workers, m)
 	case online, !m.hasQueued() && !m.sess.isPlaceholder():
 	case p.strategy != ShareSpread && m.sess.hasUnfinishedQoS2() && p.expireAt(m.sess.rec.Since+qos2ReturnTimeout, now):

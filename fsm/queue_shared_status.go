@@ -32,6 +32,7 @@ type ShareMember struct {
 	// Partitions is how many partitions it owns, under a strategy that keeps the order. ShareFirst has only one.
 	Partitions int
 	Leaving    bool // it has unsubscribed, and is finishing its messages
+	Suspended  bool // the ACL rules deny its subscription
 }
 
 // ShareFilters returns the sorted filters of all share groups, each in the form $share/NAME/FILTER.
@@ -88,6 +89,7 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []string, o
 			continue
 		}
 		member := ShareMember{Client: m.sess.client, Node: m.sess.rec.Owner, QoS: m.sub.QoS, Partitions: owned[m.sess], Leaving: m.sub.leaving}
+		member.Suspended = m.sub.suspended
 		if a.hasWindow(m.sub) {
 			member.Window = m.sess.window()
 		}

@@ -83,6 +83,11 @@ func (a *applier) holdsSharedMessages(m groupMember) bool {
 
 // applyMemberProgress makes room in the windows of s for what it has acknowledged. Its cursor has already moved.
 func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
+	for _, filter := range p.Suspend {
+		if n := s.findSub(filter); n != nil && n.filter.group != nil && a.hasShareWindows() {
+			a.suspendMember(s, n)
+		}
+	}
 	for _, n := range s.subList() {
 		if !a.hasWindow(n) {
 			continue
@@ -99,6 +104,29 @@ func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 			g.plan.blocked = nil
 		}
 		a.scheduleReassign(g)
+	}
+}
+
+// suspendMember stops the messages of a shared subscription, and returns those that it holds to its group.
+func (a *applier) suspendMember(s *sess, old *sub) {
+	a.receiptsOnUnsubscribe(s, old)
+	n := &sub{Subscription: old.Subscription, filter: a.getOrCreateFilter(old.Filter), since: session.Pos(a.precedingPos()), suspended: true}
+	old.filter.remove(s)
+	a.touched = append(a.touched, old.filter)
+	a.attachSub(s, n)
+	a.putSubscription(s, n)
+	a.redistributeShared(s, []*sub{old}, true)
+}
+
+// resumeSuspended undoes suspendMember for a new connection, which checks the ACL rules again.
+func (a *applier) resumeSuspended(s *sess) {
+	for _, old := range s.subList() {
+		if old.suspended {
+			n := *old
+			n.suspended = false
+			a.attachSub(s, &n)
+			a.putSubscription(s, &n)
+		}
 	}
 }
 

@@ -42,6 +42,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	present := s != nil
 	if present {
 		a.removeDrainedImports(s)
+		a.resumeSuspended(s)
 		a.closeOfflineSpan(s, r.Pos)
 	} else {
 		s = a.newSession(&logpb.Session{Client: c.Client, Incarnation: uint64(r.Pos)})

@@ -69,6 +69,9 @@ type sub struct {
 	queuesQoS0 bool          // messages are queued for it although its QoS is 0
 	// leaving marks a shared subscription that was removed while it had unacknowledged messages. It gets no more.
 	leaving bool
+	// suspended marks a shared subscription that the ACL rules deny to the current connection. It gets no messages,
+	// but keeps its group and the backlog in existence.
+	suspended bool
 	// playback is the cursor of a subscription to $history, nil for others. It is never changed in place.
 	playback *logpb.Playback
 }
@@ -160,8 +163,8 @@ func (g *group) put(s *sess, n *sub) {
 		l[i].sub = n
 	} else {
 		l = append(l, groupMember{s, n})
-		slices.SortFunc(l, func(a, b groupMember) int { return cmp.Compare(a.sub.filter.id, b.sub.filter.id) })
 	}
+	slices.SortFunc(l, func(a, b groupMember) int { return cmp.Compare(a.sub.filter.id, b.sub.filter.id) })
 	g.members.Store(&l)
 }
 

@@ -88,7 +88,7 @@ func (n *sub) toProto() *logpb.SessionSubscription {
 	return &logpb.SessionSubscription{
 		Subscription: SubscriptionRecord(n.Subscription),
 		FilterId:     n.filter.id, Since: uint64(n.since), Began: uint64(n.began),
-		Replay: n.retained, Waits: n.queuesQoS0, Playback: n.playback, Leaving: n.leaving,
+		Replay: n.retained, Waits: n.queuesQoS0, Playback: n.playback, Leaving: n.leaving, Suspended: n.suspended,
 	}
 }
 

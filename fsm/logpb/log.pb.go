@@ -2222,8 +2222,11 @@ type SessionProgress struct {
 	Expired []uint64 `protobuf:"varint,5,rep,packed,name=expired,proto3" json:"expired,omitempty"`
 	// For a member of a share group, from level 20: the messages beyond the cursor that are acknowledged, and the
 	// window as in Claim, for a connection that is older than that level.
-	Acknowledged  []uint64            `protobuf:"varint,6,rep,packed,name=acknowledged,proto3" json:"acknowledged,omitempty"`
-	Window        uint32              `protobuf:"varint,7,opt,name=window,proto3" json:"window,omitempty"`
+	Acknowledged []uint64 `protobuf:"varint,6,rep,packed,name=acknowledged,proto3" json:"acknowledged,omitempty"`
+	Window       uint32   `protobuf:"varint,7,opt,name=window,proto3" json:"window,omitempty"`
+	// From level 20: shared subscriptions that get no messages until the next claim, because the ACL rules deny them.
+	// The connection has sent none of their messages.
+	Suspend       []string            `protobuf:"bytes,8,rep,name=suspend,proto3" json:"suspend,omitempty"`
 	Playbacks     []*PlaybackProgress `protobuf:"bytes,130,rep,name=playbacks,proto3" json:"playbacks,omitempty"`
 	Receipts      *ReceiptReport      `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"`
 	Note          *ReceiptNote        `protobuf:"bytes,171,opt,name=note,proto3" json:"note,omitempty"`
@@ -2308,6 +2311,13 @@ func (x *SessionProgress) GetWindow() uint32 {
 		return x.Window
 	}
 	return 0
+}
+
+func (x *SessionProgress) GetSuspend() []string {
+	if x != nil {
+		return x.Suspend
+	}
+	return nil
 }
 
 func (x *SessionProgress) GetPlaybacks() []*PlaybackProgress {
@@ -6534,8 +6544,9 @@ type SessionSubscription struct {
 	// For a QoS 0 subscription: messages are queued while the client is offline (setting queue.qos0).
 	Waits bool `protobuf:"varint,5,opt,name=waits,proto3" json:"waits,omitempty"`
 	// For a shared subscription: the client has unsubscribed, and has yet to acknowledge messages that it was given.
-	Leaving  bool      `protobuf:"varint,6,opt,name=leaving,proto3" json:"leaving,omitempty"`
-	Playback *Playback `protobuf:"bytes,130,opt,name=playback,proto3" json:"playback,omitempty"`
+	Leaving   bool      `protobuf:"varint,6,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	Suspended bool      `protobuf:"varint,7,opt,name=suspended,proto3" json:"suspended,omitempty"` // see SessionProgress.suspend
+	Playback  *Playback `protobuf:"bytes,130,opt,name=playback,proto3" json:"playback,omitempty"`
 	// For receipts: the position from which it has had its options, if since was set later.
 	Began         uint64 `protobuf:"varint,170,opt,name=began,proto3" json:"began,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6610,6 +6621,13 @@ func (x *SessionSubscription) GetWaits() bool {
 func (x *SessionSubscription) GetLeaving() bool {
 	if x != nil {
 		return x.Leaving
+	}
+	return false
+}
+
+func (x *SessionSubscription) GetSuspended() bool {
+	if x != nil {
+		return x.Suspended
 	}
 	return false
 }
@@ -8193,7 +8211,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\afilters\x18\x03 \x03(\tR\afilters\"h\n" +
 	"\bProgress\x12=\n" +
 	"\bsessions\x18\x01 \x03(\v2!.mqcluster.log.v1.SessionProgressR\bsessions\x12\x1d\n" +
-	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\x9a\x03\n" +
+	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xb4\x03\n" +
 	"\x0fSessionProgress\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -8201,7 +8219,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\breplayed\x18\x04 \x03(\v2\x1a.mqcluster.log.v1.ReplayedR\breplayed\x12\x18\n" +
 	"\aexpired\x18\x05 \x03(\x04R\aexpired\x12\"\n" +
 	"\facknowledged\x18\x06 \x03(\x04R\facknowledged\x12\x16\n" +
-	"\x06window\x18\a \x01(\rR\x06window\x12A\n" +
+	"\x06window\x18\a \x01(\rR\x06window\x12\x18\n" +
+	"\asuspend\x18\b \x03(\tR\asuspend\x12A\n" +
 	"\tplaybacks\x18\x82\x01 \x03(\v2\".mqcluster.log.v1.PlaybackProgressR\tplaybacks\x12<\n" +
 	"\breceipts\x18\xaa\x01 \x01(\v2\x1f.mqcluster.log.v1.ReceiptReportR\breceipts\x122\n" +
 	"\x04note\x18\xab\x01 \x01(\v2\x1d.mqcluster.log.v1.ReceiptNoteR\x04note\"\\\n" +
@@ -8569,14 +8588,15 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\bforgiven\x18\b \x01(\bR\bforgiven\"*\n" +
 	"\x04Span\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xbe\x02\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xdc\x02\n" +
 	"\x13SessionSubscription\x12B\n" +
 	"\fsubscription\x18\x01 \x01(\v2\x1e.mqcluster.log.v1.SubscriptionR\fsubscription\x12\x1b\n" +
 	"\tfilter_id\x18\x02 \x01(\x04R\bfilterId\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\x04R\x05since\x120\n" +
 	"\x06replay\x18\x04 \x01(\v2\x18.mqcluster.log.v1.ReplayR\x06replay\x12\x14\n" +
 	"\x05waits\x18\x05 \x01(\bR\x05waits\x12\x18\n" +
-	"\aleaving\x18\x06 \x01(\bR\aleaving\x127\n" +
+	"\aleaving\x18\x06 \x01(\bR\aleaving\x12\x1c\n" +
+	"\tsuspended\x18\a \x01(\bR\tsuspended\x127\n" +
 	"\bplayback\x18\x82\x01 \x01(\v2\x1a.mqcluster.log.v1.PlaybackR\bplayback\x12\x15\n" +
 	"\x05began\x18\xaa\x01 \x01(\x04R\x05began\".\n" +
 	"\x06Replay\x12\x0e\n" +
