@@ -178,8 +178,8 @@ func TestParsePublish(t *testing.T) {
 				Properties: []byte(user + user + format + ctype)}},
 		{name: "alias instead of topic", version: 5, frame: frame(0x30, text(""), props(alias)),
 			want: PublishPacket{Topic: []byte{}, Payload: []byte{}, Alias: 7, HasAlias: true}},
-		{name: "expiry 0 is one", version: 5, frame: frame(0x30, text("a"), props("\x02\x00\x00\x00\x00")),
-			want: PublishPacket{Topic: []byte("a"), Payload: []byte{}, HasExpiry: true}},
+		{name: "expiry 0 is none", version: 5, frame: frame(0x30, text("a"), props("\x02\x00\x00\x00\x00")),
+			want: PublishPacket{Topic: []byte("a"), Payload: []byte{}}},
 
 		{name: "[MQTT-2.2.1-3] id 0", version: 4, frame: frame(0x32, text("a"), "\x00\x00"), reason: 0x81},
 		{name: "id missing", version: 4, frame: frame(0x32, text("a"), "\x00"), reason: 0x81},

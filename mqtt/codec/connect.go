@@ -191,7 +191,7 @@ func readWillProperties(r *reader, w *session.Will) {
 		case id == propWillDelay:
 			w.Delay = v
 		case id == propMessageExpiry:
-			w.Expiry, w.HasExpiry = v, true
+			w.Expiry, w.HasExpiry = v, v != 0 // as in PublishPacket
 		default:
 			w.Message.Properties = append(w.Message.Properties, rest[:len(rest)-len(ps.b)]...)
 		}

@@ -16,7 +16,8 @@ type PublishPacket struct {
 	Payload     []byte
 	Alias       uint16
 	HasAlias    bool
-	// Expiry is the message expiry interval in seconds.
+	// Expiry is the message expiry interval in seconds. An interval of 0 counts as none, as in Mosquitto, because
+	// the message would otherwise be acknowledged and reach nobody.
 	Expiry    uint32
 	HasExpiry bool
 	// Properties are those that are forwarded to subscribers, in the form of session.Message.Properties. They
@@ -104,7 +105,7 @@ func (p *PublishPacket) readProperties(r *reader, fromServer bool) {
 		case propTopicAlias:
 			p.Alias, p.HasAlias = uint16(v), true
 		case propMessageExpiry:
-			p.Expiry, p.HasExpiry = v, true
+			p.Expiry, p.HasExpiry = v, v != 0
 		default:
 			now := len(whole) - len(ps.b)
 			switch {

@@ -205,8 +205,8 @@ func TestDecodeConnectFields(t *testing.T) {
 func TestWill(t *testing.T) {
 	user := "\x26" + text("k") + text("v")
 	f := connect(5, 0x2E, props("\x21\x00\x01"), text("id"),
-		props(user, "\x02\x00\x00\x00\x00", "\x01\x01", "\x18\x00\x00\x00\x05", user), text("w"), text("gone"))
-	want := &session.Will{Delay: 5, HasExpiry: true,
+		props(user, "\x02\x00\x00\x00\x09", "\x01\x01", "\x18\x00\x00\x00\x05", user), text("w"), text("gone"))
+	want := &session.Will{Delay: 5, Expiry: 9, HasExpiry: true,
 		Message: session.Message{Topic: "w", Payload: []byte("gone"), Properties: []byte(user + "\x01\x01" + user), QoS: 1, Retain: true}}
 	if got := ParseWill(f); !cmp.Equal(want, got) {
 		t.Error(cmp.Diff(want, got))

@@ -154,6 +154,10 @@ func (c *conn) connect(s *command) rawmqtt.Connect {
 		if s.has("will-delay-interval") {
 			o.Will.Properties = []rawmqtt.Property{rawmqtt.Int(rawmqtt.WillDelay, uint32(s.number("will-delay-interval", 0)))}
 		}
+		if s.has("will-message-expiry-interval") {
+			expiry := rawmqtt.Int(rawmqtt.MessageExpiry, uint32(s.number("will-message-expiry-interval", 0)))
+			o.Will.Properties = append(o.Will.Properties, expiry)
+		}
 	}
 	o.Properties = s.properties()
 	return o

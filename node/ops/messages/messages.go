@@ -119,6 +119,9 @@ func (s *Service) publisherID(ctx context.Context) string {
 
 // PublishItem returns the Raft log command that publishes m on behalf of the server or an operator.
 func PublishItem(m api.Message) *logpb.Item {
+	if m.Expiry != nil && *m.Expiry == 0 {
+		m.Expiry = nil // As in a client's PUBLISH, 0 means that the message does not expire.
+	}
 	return &logpb.Item{Kind: &logpb.Item_AdminPublish{AdminPublish: &logpb.AdminPublish{
 		Topic: m.Topic, Payload: m.Payload, Qos: uint32(m.QoS), Retain: m.Retain, Expiry: m.Expiry, Properties: encodeProperties(m.Properties),
 	}}}
@@ -260,9 +263,6 @@ func firstRoutePage(all []api.Route, limit, maxBytes int) api.Page[api.Route] {
 func (s *Service) PublishReport(ctx context.Context, m api.Message) (api.PublishReport, error) {
 	if err := s.checkMessage(&m); err != nil {
 		return api.PublishReport{}, err
-	}
-	if m.Expiry != nil && *m.Expiry == 0 {
-		return api.PublishReport{}, fault.Errorf(fault.Invalid, "with expiry_s 0 the message expires before anybody gets it: leave it out, or use 1 or more")
 	}
 	return s.Explorer.Report(ctx, m, func() (fsm.Result, error) { return s.proposeMessage(ctx, m) })
 }
