@@ -185,7 +185,7 @@ func subscriptionOf(r *logpb.Subscription) session.Subscription {
 
 func outboundQoS2Of(r *logpb.Out) session.Out {
 	return session.Out{
-		Pos: session.Pos(r.Pos), PacketID: uint16(r.PacketId),
+		Pos: session.Pos(r.Pos), Copy: session.Copy(r.Copy), PacketID: uint16(r.PacketId),
 		State: session.OutState(r.State), Message: messageOf(r.Message),
 	}
 }

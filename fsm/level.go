@@ -57,6 +57,7 @@ const (
 	// certificates of which the cluster has no record. It adds AdminPublish.publisher, By.frequent, the setting
 	// backup.history and the connector key webhook.expect. Item.condition, ObjectChange.version,
 	// Apply.base_version and Apply.file make changes conditional. Audit records store error codes, not sentences.
+	// It adds the setting subscriptions.overlap, with Out.copy and Inflight.copy.
 	LevelRevocation = 20
 )
 

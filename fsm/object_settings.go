@@ -37,6 +37,8 @@ type Limits struct {
 	// OfflineAfter and OfflineRoles define the alarm about offline devices: see OfflineAlarmRoles.
 	OfflineAfter time.Duration
 	OfflineRoles string
+	// Overlap is the value of SettingOverlap.
+	Overlap string
 }
 
 // DefaultLimits returns the limits of a cluster in which no setting was changed.
@@ -107,6 +109,10 @@ func settingKeys(l *Limits) []SettingKey {
 			"maximum messages that a node stores for all sessions; the largest backlog is trimmed first"},
 		{"retained.max_bytes", "32GiB", 1, sizeSetting(&l.RetainedBytes, 1),
 			"maximum bytes of retained messages on a node's disk; beyond this limit, messages for new topics are not retained"},
+		{SettingOverlap, "single", LevelRevocation,
+			choiceSetting(&l.Overlap, "must be separate or single", OverlapSeparate, "single"),
+			"what a client gets if subscriptions with identifiers overlap: separate (one copy for each identifier, which " +
+				"Node-RED needs) or single (one copy with all identifiers); a new cluster's default is separate"},
 	}
 }
 
@@ -255,3 +261,14 @@ const SettingBackupCAKey = "backup.ca_key"
 // SettingBackupHistory says whether backups include the history segments. Its default is on
 // after init and restore. It is off in older clusters, whose backup targets may be too small.
 const SettingBackupHistory = "backup.history"
+
+// SettingOverlap says how many copies of a message a client gets if subscriptions with identifiers overlap. Its
+// default is OverlapSeparate in a new cluster. Older clusters keep the single copy that their clients expect.
+const SettingOverlap, OverlapSeparate = "subscriptions.overlap", "separate"
+
+// SeparateCopies reports whether clients get one copy for each subscription identifier. It is false while any
+// member is too old to store the states of such copies. It does not block.
+func (s *Store) SeparateCopies() bool {
+	t := s.visible.Load()
+	return t.limits.Overlap == OverlapSeparate && t.level >= LevelRevocation
+}

@@ -77,7 +77,7 @@ func (a *applier) preserveOutState(s *sess, o *logpb.Out) {
 			a.err = err
 		}
 		if m != nil {
-			a.putOutState(s, &logpb.Out{Pos: o.Pos, PacketId: o.PacketId, State: o.State, Message: m})
+			a.putOutState(s, &logpb.Out{Pos: o.Pos, PacketId: o.PacketId, State: o.State, Message: m, Copies: o.Copies})
 		}
 	}
 }
@@ -115,7 +115,7 @@ func (a *applier) acceptTrimmedOutState(s *sess, m *logpb.Out) bool {
 		return true
 	}
 	old := s.outbound[session.Pos(m.Pos)]
-	if old == nil {
+	if old == nil || m.Copy != 0 { // The record may be that of another copy.
 		return false
 	}
 	if m.Message == nil {

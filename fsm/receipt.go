@@ -46,6 +46,9 @@ const (
 	OutcomeIncomplete
 	// OutcomeSentQoS0 means that the message was written at QoS 0, whatever QoS it was published at.
 	OutcomeSentQoS0
+	// OutcomeExtraCopy means that the client gets one more copy, for another subscription identifier. Another
+	// outcome follows.
+	OutcomeExtraCopy
 
 	// Outcomes is one more than the last Outcome.
 	Outcomes
@@ -54,7 +57,7 @@ const (
 // String returns the outcome's label in metrics.
 func (o Outcome) String() string {
 	return enumName(o, "acknowledged", "refused", "sent", "expired", "denied", "too_large", "queue_full",
-		"other_route", "retained_copy", "incomplete", "sent_qos0")
+		"other_route", "retained_copy", "incomplete", "sent_qos0", "extra_copy")
 }
 
 // ReceiptFilter is a topic filter of a history that records delivery receipts.

@@ -107,11 +107,19 @@ func (a *applier) newClaimResult(s *sess, present bool) *Claimed {
 	}
 	slices.SortStableFunc(c.Replays, func(x, y session.Replay) int { return cmp.Compare(x.At, y.At) })
 	for _, o := range s.outbound {
-		c.Outbound = append(c.Outbound, outboundQoS2Of(o))
+		for _, state := range copyStates(o) {
+			out := outboundQoS2Of(state)
+			if state != o && out.State == session.OutSent {
+				out.Message = messageOf(o.Message)
+			}
+			c.Outbound = append(c.Outbound, out)
+		}
 	}
-	slices.SortFunc(c.Outbound, func(x, y session.Out) int { return cmp.Compare(x.Pos, y.Pos) })
+	slices.SortStableFunc(c.Outbound, func(x, y session.Out) int { return cmp.Compare(x.Pos, y.Pos) })
 	for _, f := range s.rec.Inflight {
-		c.Inflight = append(c.Inflight, session.Inflight{Pos: session.Pos(f.Pos), PacketID: uint16(f.PacketId)})
+		c.Inflight = append(c.Inflight, session.Inflight{
+			Pos: session.Pos(f.Pos), Copy: session.Copy(f.Copy), PacketID: uint16(f.PacketId),
+		})
 	}
 	c.Received = slices.Sorted(maps.Keys(s.received))
 	return c

@@ -90,12 +90,39 @@ func (a *applier) applyOutbound(c *logpb.Outbound, r *Result) {
 			continue
 		}
 		r.Found[i] = true
+		if m.Copy != 0 {
+			m = withCopyState(s.outbound[p], m)
+		}
 		if session.OutState(m.State) == session.OutDone && p <= s.cursorPos() {
 			a.deleteOutState(s, p)
 			continue
 		}
 		a.putOutState(s, m)
 	}
+}
+
+// withCopyState returns the record of a message that is sent in separate copies, after one of them has reached
+// state m. old may be nil. The record has the lowest state of its copies, so it lasts until all are complete.
+func withCopyState(old, m *logpb.Out) *logpb.Out {
+	rec := &logpb.Out{Pos: m.Pos, State: m.State}
+	for _, other := range old.GetCopies() {
+		if other.Copy != m.Copy {
+			rec.Copies, rec.State = append(rec.Copies, other), min(rec.State, other.State)
+		}
+	}
+	rec.Copies = append(rec.Copies, m)
+	if session.OutState(rec.State) == session.OutSent {
+		rec.Message = old.GetMessage()
+	}
+	return rec
+}
+
+// copyStates returns the outbound QoS 2 state of each copy in a stored record.
+func copyStates(rec *logpb.Out) []*logpb.Out {
+	if len(rec.Copies) == 0 {
+		return []*logpb.Out{rec}
+	}
+	return rec.Copies
 }
 
 // setOutState records the state of an outbound QoS 2 message in memory only.

@@ -27,7 +27,7 @@ const (
 // DefaultIn returns the default of the setting in a cluster with the given Settings.
 func (k SettingKey) DefaultIn(settings map[string]string) string {
 	// Older nodes ignore such a record for any other setting, and all nodes must apply the same Limits.
-	if k.Key != settingTotalBytes && k.Key != SettingBackupCAKey && k.Key != SettingBackupHistory {
+	if k.Key != settingTotalBytes && k.Key != SettingBackupCAKey && k.Key != SettingBackupHistory && k.Key != SettingOverlap {
 		return k.Default
 	}
 	return cmp.Or(settings[k.Key+DefaultSuffix], k.Default)

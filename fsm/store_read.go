@@ -140,8 +140,10 @@ func (s *Store) UnderWay(client string) (sending, receiving int) {
 		return 0, 0
 	}
 	for _, out := range o.outbound {
-		if session.OutState(out.State) != session.OutDone {
-			sending++
+		for _, state := range copyStates(out) {
+			if session.OutState(state.State) != session.OutDone {
+				sending++
+			}
 		}
 	}
 	return sending, len(o.received)

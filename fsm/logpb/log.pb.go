@@ -1862,6 +1862,7 @@ type Inflight struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pos           uint64                 `protobuf:"varint,1,opt,name=pos,proto3" json:"pos,omitempty"`
 	PacketId      uint32                 `protobuf:"varint,2,opt,name=packet_id,json=packetId,proto3" json:"packet_id,omitempty"`
+	Copy          uint32                 `protobuf:"varint,3,opt,name=copy,proto3" json:"copy,omitempty"` // as in Out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1906,6 +1907,13 @@ func (x *Inflight) GetPos() uint64 {
 func (x *Inflight) GetPacketId() uint32 {
 	if x != nil {
 		return x.PacketId
+	}
+	return 0
+}
+
+func (x *Inflight) GetCopy() uint32 {
+	if x != nil {
+		return x.Copy
 	}
 	return 0
 }
@@ -2476,7 +2484,11 @@ type Out struct {
 	PacketId uint32                 `protobuf:"varint,2,opt,name=packet_id,json=packetId,proto3" json:"packet_id,omitempty"`
 	State    uint32                 `protobuf:"varint,3,opt,name=state,proto3" json:"state,omitempty"` // 1 sent, 2 received, 3 done
 	// Set if the queue does not hold the message, as for a retained one that is sent on subscribe.
-	Message       *Message `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Message *Message `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// If the session gets one copy of the message for each subscription identifier: that identifier plus 1 (level 20).
+	Copy uint32 `protobuf:"varint,5,opt,name=copy,proto3" json:"copy,omitempty"`
+	// Only in the stored record of such a message: the states of its copies. state is then the lowest of them.
+	Copies        []*Out `protobuf:"bytes,6,rep,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2535,6 +2547,20 @@ func (x *Out) GetState() uint32 {
 func (x *Out) GetMessage() *Message {
 	if x != nil {
 		return x.Message
+	}
+	return nil
+}
+
+func (x *Out) GetCopy() uint32 {
+	if x != nil {
+		return x.Copy
+	}
+	return 0
+}
+
+func (x *Out) GetCopies() []*Out {
+	if x != nil {
+		return x.Copies
 	}
 	return nil
 }
@@ -8045,10 +8071,11 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06detail\x18\x97\x01 \x01(\tR\x06detail\x12\x1a\n" +
 	"\bquiet_ms\x18\x98\x01 \x01(\x04R\aquietMs\x12<\n" +
 	"\breceipts\x18\xaa\x01 \x01(\v2\x1f.mqcluster.log.v1.ReceiptReportR\breceiptsB\t\n" +
-	"\a_expiry\"9\n" +
+	"\a_expiry\"M\n" +
 	"\bInflight\x12\x10\n" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\x1b\n" +
-	"\tpacket_id\x18\x02 \x01(\rR\bpacketId\"\xef\x01\n" +
+	"\tpacket_id\x18\x02 \x01(\rR\bpacketId\x12\x12\n" +
+	"\x04copy\x18\x03 \x01(\rR\x04copy\"\xef\x01\n" +
 	"\fSubscription\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x12\x10\n" +
 	"\x03qos\x18\x02 \x01(\rR\x03qos\x12\x19\n" +
@@ -8089,12 +8116,14 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\bOutbound\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12+\n" +
-	"\x05marks\x18\x03 \x03(\v2\x15.mqcluster.log.v1.OutR\x05marks\"\x7f\n" +
+	"\x05marks\x18\x03 \x03(\v2\x15.mqcluster.log.v1.OutR\x05marks\"\xc2\x01\n" +
 	"\x03Out\x12\x10\n" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\x1b\n" +
 	"\tpacket_id\x18\x02 \x01(\rR\bpacketId\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\rR\x05state\x123\n" +
-	"\amessage\x18\x04 \x01(\v2\x19.mqcluster.log.v1.MessageR\amessage\"\xbe\x03\n" +
+	"\amessage\x18\x04 \x01(\v2\x19.mqcluster.log.v1.MessageR\amessage\x12\x12\n" +
+	"\x04copy\x18\x05 \x01(\rR\x04copy\x12-\n" +
+	"\x06copies\x18\x06 \x03(\v2\x15.mqcluster.log.v1.OutR\x06copies\"\xbe\x03\n" +
 	"\aUserPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\x04hash\x18\x02 \x01(\tH\x00R\x04hash\x88\x01\x01\x12\x1f\n" +
@@ -8778,63 +8807,64 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	103, // 68: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
 	21,  // 69: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
 	68,  // 70: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	23,  // 71: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	25,  // 72: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
-	29,  // 73: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
-	29,  // 74: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	30,  // 75: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	36,  // 76: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
-	35,  // 77: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
-	34,  // 78: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
-	35,  // 79: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
-	5,   // 80: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
-	37,  // 81: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	89,  // 82: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
-	27,  // 83: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	104, // 84: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
-	13,  // 85: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	53,  // 86: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	53,  // 87: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	56,  // 88: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
-	13,  // 89: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	65,  // 90: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	58,  // 91: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	62,  // 92: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
-	64,  // 93: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
-	63,  // 94: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
-	105, // 95: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
-	58,  // 96: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
-	53,  // 97: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
-	67,  // 98: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	8,   // 99: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	72,  // 100: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	12,  // 101: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	71,  // 102: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	106, // 103: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
-	8,   // 104: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	13,  // 105: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	73,  // 106: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	102, // 107: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
-	23,  // 108: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	25,  // 109: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	75,  // 110: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
-	37,  // 111: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	90,  // 112: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
-	79,  // 113: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	29,  // 114: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	29,  // 115: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	29,  // 116: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	27,  // 117: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	56,  // 118: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
-	59,  // 119: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	65,  // 120: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	87,  // 121: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
-	105, // 122: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
-	123, // [123:123] is the sub-list for method output_type
-	123, // [123:123] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	21,  // 71: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
+	23,  // 72: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	25,  // 73: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	29,  // 74: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	29,  // 75: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	30,  // 76: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	36,  // 77: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
+	35,  // 78: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
+	34,  // 79: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
+	35,  // 80: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
+	5,   // 81: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
+	37,  // 82: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	89,  // 83: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
+	27,  // 84: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	104, // 85: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
+	13,  // 86: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	53,  // 87: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	53,  // 88: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	56,  // 89: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
+	13,  // 90: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	65,  // 91: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	58,  // 92: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	62,  // 93: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
+	64,  // 94: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
+	63,  // 95: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
+	105, // 96: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
+	58,  // 97: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
+	53,  // 98: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
+	67,  // 99: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	8,   // 100: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	72,  // 101: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	12,  // 102: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	71,  // 103: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	106, // 104: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
+	8,   // 105: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	13,  // 106: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	73,  // 107: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	102, // 108: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
+	23,  // 109: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	25,  // 110: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	75,  // 111: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	37,  // 112: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	90,  // 113: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
+	79,  // 114: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	29,  // 115: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	29,  // 116: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	29,  // 117: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	27,  // 118: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	56,  // 119: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
+	59,  // 120: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	65,  // 121: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	87,  // 122: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
+	105, // 123: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
+	124, // [124:124] is the sub-list for method output_type
+	124, // [124:124] is the sub-list for method input_type
+	124, // [124:124] is the sub-list for extension type_name
+	124, // [124:124] is the sub-list for extension extendee
+	0,   // [0:124] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }

@@ -113,10 +113,15 @@ const (
 	OutDone     OutState = 3 // PUBCOMP was received; kept until all earlier messages are acknowledged
 )
 
+// Copy distinguishes the copies of one message that a session gets, one for each subscription identifier. It is
+// the identifier plus 1, which makes it 1 for the subscriptions without one. It is 0 for a single copy.
+type Copy uint32
+
 // Out is the state of an outbound QoS 2 message that has been assigned a packet ID.
 type Out struct {
 	// Pos is the position of the message, with the OfRetained flag for a retained delivery.
 	Pos      Pos
+	Copy     Copy
 	PacketID uint16
 	State    OutState
 	// Message is nil if the store holds the message at Pos.
@@ -132,5 +137,6 @@ func (s Span) Holds(p Pos) bool { return s.From < p && p < s.To }
 // Inflight is an outbound QoS 1 message that was sent but unacknowledged when its connection closed cleanly.
 type Inflight struct {
 	Pos      Pos // as in Out
+	Copy     Copy
 	PacketID uint16
 }

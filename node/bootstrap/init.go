@@ -154,6 +154,8 @@ func (f creator) initFirstNode(ctx context.Context, cfg config.Config, m datadir
 		if whole == nil {
 			// A new cluster denies access to all topics by default.
 			items = append(items, &logpb.Item{Kind: &logpb.Item_AclPut{AclPut: &logpb.AclPut{Subject: auth.Everyone, Rules: fsm.RuleRecords(DefaultRules())}}})
+			overlap := &logpb.SettingPut{Key: fsm.SettingOverlap + fsm.DefaultSuffix, Value: fsm.OverlapSeparate}
+			items = append(items, &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: overlap}})
 		} else {
 			items = append(items, restoredCommand(whole.CompleteUntil(), time.Now()))
 			if move := store.Connectors()[fsm.MoveConnector]; move != nil {

@@ -173,6 +173,7 @@ func testReleasedData(t *testing.T, release, old string) {
 		early.check(n)
 		late.check(n)
 		says(t, n.CLI("setting", "get", "queue.max_messages"), "4321")
+		says(t, n.CLI("setting", "get", "subscriptions.overlap"), "single")
 	}
 
 	says(t, restored.CLI("setting", "get", "backup.ca_key"), "on")

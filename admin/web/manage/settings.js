@@ -23,6 +23,7 @@ const onOff = ['on', 'off'];
  */
 const choices = {
   'auth.scram': onOff, 'backup.ca_key': onOff, 'backup.history': onOff, 'queue.qos0': onOff, 'clock.after_outage': ['hold', 'follow'], 'cluster.voters': ['3', '5'], presence: ['off', 'on', 'retained'],
+  'subscriptions.overlap': ['separate', 'single'],
 };
 
 /** @param {Setting} s */
