@@ -224,6 +224,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"cluster-wide queue limit reached, oldest messages dropped":                    "已达到集群的队列总上限，最早的消息被丢弃",
 	"slow consumer, messages dropped":                                              "订阅端消费过慢，消息被丢弃",
 	"QoS 0 messages dropped while being forwarded to another node":                 "QoS 0 消息在转发到其他节点时被丢弃",
+	"sent one copy for several subscription identifiers, which Node-RED discards":  "多个订阅标识符合用一份消息，Node-RED 会丢弃这样的消息",
 	"QoS 0 messages dropped because they arrived out of order":                     "QoS 0 消息因乱序到达被丢弃",
 	"disconnected for holding the largest share of a full backlog":                 "积压已满，该客户端占用最多，已被断开",
 	"stopped reading, disconnected":                                                "客户端停止读取，已被断开",

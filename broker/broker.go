@@ -61,6 +61,9 @@ type Deps struct {
 	Bridge func([]codec.UserProperty) (answer []codec.UserProperty, hasAlready func(*session.Message) bool)
 	// Receipts returns the filters whose messages have delivery receipts. It may be nil, and must be cheap.
 	Receipts func() fsm.ReceiptFilters
+	// SeparateCopies reports whether a client gets one copy of a message for each subscription identifier. It may
+	// be nil, and must be cheap.
+	SeparateCopies func() bool
 	// Migration is notified of clients that log in during a migration from another broker. It may be nil.
 	Migration Migration
 	// DescribeUser describes for traces which authentication backend a user is from, or returns "". It may be nil.
@@ -161,6 +164,9 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	}
 	if deps.Receipts == nil {
 		deps.Receipts = func() fsm.ReceiptFilters { return nil }
+	}
+	if deps.SeparateCopies == nil {
+		deps.SeparateCopies = func() bool { return false }
 	}
 	if deps.Routes == nil {
 		deps.Routes = noRoutes{}

@@ -197,6 +197,9 @@ func (c *client) acksQoS0(s *session.Subscription) bool {
 func (c *client) appendPublish(dst []byte, m *session.Message, pos session.Pos, o codec.PublishOptions) []byte {
 	c.setRemainingExpiry(m, &o)
 	c.setTopicAlias(m.Topic, &o)
+	if len(o.SubscriptionIDs) > 1 && c.version == 5 && c.inProcess == nil && !c.b.deps.SeparateCopies() {
+		c.singleCopies.Add(1)
+	}
 	o.OmitPayload = len(m.Payload) > bufSize
 	if c.inProcess == nil || !c.inProcess.origins {
 		dst = codec.AppendPublish(dst, c.version, m, o)

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -52,7 +54,9 @@ func (b *Broker) deliver(ev *fsm.Event) {
 	for i := range ts {
 		mg := *ts[i].subsFor(m.Publisher)
 		if len(picks) > 0 {
-			picks = b.mergePicks(picks, ts[i].c, &mg)
+			// This comes before skipStored, which would otherwise pass a message that a share group has queued.
+			ts[i].c.offerPicks(pos, picks, &mg, &enc)
+			picks = withoutClient(picks, ts[i].c.id)
 		}
 		if mg.matched {
 			ts[i].c.offer(pos, &mg, &enc)
@@ -75,8 +79,10 @@ func (b *Broker) deliver(ev *fsm.Event) {
 			continue
 		}
 		mg := mergedSubs{denied: !c.permissions().MayReceive(m.Topic)}
-		picks = b.mergePicks(picks, c, &mg)
-		c.offer(pos, &mg, &enc)
+		if c.offerPicks(pos, picks, &mg, &enc); mg.matched {
+			c.offer(pos, &mg, &enc)
+		}
+		picks = withoutClient(picks, c.id)
 	}
 }
 
@@ -90,26 +96,40 @@ func cachedMatch(slot *any) *topicMatch {
 	return m
 }
 
-// mergePicks adds to mg the shared subscriptions that chose c, and returns the picks of other clients. The
-// client thus gets one copy of the message, as it does when it reads its stored queue.
-func (b *Broker) mergePicks(picks []fsm.Pick, c *client, mg *mergedSubs) []fsm.Pick {
-	mine := false
+// offerPicks offers c one copy of the message for each shared subscription that chose it [MQTT-4.8.2]. plain
+// combines c's other subscriptions, and the caller offers that copy afterwards.
+//
+// Durable copies at one position are merged, as they are in the stored queue. That happens only below
+// fsm.LevelRevocation, from which apply gives each its own position. A connector always gets a single copy.
+func (c *client) offerPicks(pos session.Pos, picks []fsm.Pick, plain *mergedSubs, enc *packetCache) {
+	stored := &mergedSubs{denied: plain.denied}
+	if c.inProcess != nil || plain.durable > 1 {
+		stored = plain
+	}
 	for i := range picks {
-		mine = mine || picks[i].Client == c.id
-	}
-	if !mine {
-		return picks
-	}
-	rest := make([]fsm.Pick, 0, len(picks))
-	for _, p := range picks {
-		if p.Client != c.id {
-			rest = append(rest, p)
-		} else if p.Node == b.deps.NodeID {
-			mg.add(p.Subscription, true)
-			mg.forceQoS1 = c.acksQoS0(&p.Subscription)
+		switch p := &picks[i]; {
+		case p.Client != c.id || p.Node != c.b.deps.NodeID:
+		case c.inProcess != nil || enc.m.QoS > 0 && p.Subscription.QoS > 0:
+			stored.add(p.Subscription, true)
+			stored.forceQoS1 = c.acksQoS0(&p.Subscription)
+		default:
+			own := mergedSubs{denied: plain.denied}
+			own.add(p.Subscription, false)
+			c.offer(pos, &own, enc)
 		}
 	}
-	return rest
+	if stored != plain && stored.matched {
+		c.offer(pos, stored, enc)
+	}
+}
+
+// withoutClient returns the picks of other clients. It does not modify picks, which belongs to the event.
+func withoutClient(picks []fsm.Pick, client string) []fsm.Pick {
+	isClient := func(p fsm.Pick) bool { return p.Client == client }
+	if !slices.ContainsFunc(picks, isClient) {
+		return picks
+	}
+	return slices.DeleteFunc(slices.Clone(picks), isClient)
 }
 
 // offer adds the message at pos in the Raft log to c's send queue. If c cannot take it now, a durable message
@@ -118,52 +138,62 @@ func (c *client) offer(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 	m := enc.m
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o := &c.out
-	if o.closing || o.closed {
+	if c.out.closing || c.out.closed {
 		return
 	}
-	qos := mg.deliveryQoS(m)
-	if qos == 0 {
-		if c.checkDeliverable(m, 0, mg) {
-			c.pushQoS0(c.newQoS0Entry(m, mg, enc))
-			c.wakeWriter()
+	durable := mg.durable > 1 && mg.deliveryQoS(m) > 0
+	inStore := durable && c.leaveInStore(pos, mg, m)
+	var buf [2]mergedSubs
+	copies, extra := c.appendCopies(buf[:0], mg), inStore
+	for i := range copies {
+		one := &copies[i]
+		qos := one.deliveryQoS(m)
+		if qos > 0 && inStore {
+			continue
 		}
-		return
-	}
-	if mg.durable > 1 {
-		c.offerDurable(pos, mg, enc)
-	}
-	if mg.durable <= 1 || (o.behind && mg.transient > 1) {
-		c.offerTransient(mg, enc)
+		if extra {
+			c.recordReceipt(m, fsm.OutcomeExtraCopy)
+		}
+		extra = true
+		switch {
+		case qos > 0 && durable:
+			c.offerDurable(pos, one, enc)
+		case qos > 0:
+			c.offerTransient(one, enc)
+		case c.checkDeliverable(m, 0, one):
+			c.pushQoS0(c.newQoS0Entry(m, one, enc))
+		}
 	}
 	c.wakeWriter()
 }
 
-// offerDurable queues a message that is also in the session's stored queue. If it cannot be queued now, the
-// connection is marked as behind and reads it from the store later. The caller holds mu.
-func (c *client) offerDurable(pos session.Pos, mg *mergedSubs, enc *packetCache) {
-	o := &c.out
-	if pos <= o.readPos && !o.behind {
-		return // The writer has already read it from the store.
-	}
-	if o.behind {
+// leaveInStore reports whether the durable message at pos is read from the stored queue instead of being queued
+// now, and marks the connection as behind if necessary. The caller holds mu.
+func (c *client) leaveInStore(pos session.Pos, mg *mergedSubs, m *session.Message) bool {
+	switch o := &c.out; {
+	case o.behind:
 		o.lastUnread = max(o.lastUnread, pos)
-		c.traceLeftInStore(pos, mg, enc.m)
-		return
-	}
-	if len(o.retained) > 0 || !c.canQueueDurable(enc.m) {
+	case pos <= o.readPos:
+		return true // The writer has already read it from the store.
+	case len(o.retained) > 0 || !c.canQueueDurable(m):
 		o.behind, o.lastUnread = true, pos
-		c.traceLeftInStore(pos, mg, enc.m)
-		return
+	default:
+		return false
 	}
-	c.trackUnacked(pos)
+	c.traceLeftInStore(pos, mg, m)
+	return true
+}
+
+// offerDurable queues a copy of a message that is also in the session's stored queue. The caller holds mu.
+func (c *client) offerDurable(pos session.Pos, mg *mergedSubs, enc *packetCache) {
+	c.trackUnacked(pos, mg.copyID())
 	if !c.checkDeliverable(enc.m, 1, mg) {
 		c.recordIfExpired(enc.m, pos)
-		c.settle(pos)
+		c.settle(pos, mg.copyID())
 		return
 	}
 	msg := c.newOutMessage(mg, enc)
-	msg.pos, msg.durable = pos, true
+	msg.pos, msg.copyID, msg.durable = pos, mg.copyID(), true
 	msg.qos2Logged = msg.qos == 2
 	c.pushMessage(msg)
 }
@@ -309,8 +339,14 @@ func (c *client) offerQoS0(mg *mergedSubs, enc *packetCache, sent RemoteOrder) {
 		// This is checked under the lock, because the later message may be about to be queued.
 		c.countDrop(dropOvertaken, enc.m, 0)
 		c.droppedOvertaken.Add(1)
-	case c.checkDeliverable(enc.m, 0, mg):
-		c.pushQoS0(c.newQoS0Entry(enc.m, mg, enc))
+	default:
+		var buf [2]mergedSubs
+		copies := c.appendCopies(buf[:0], mg)
+		for i := range copies {
+			if c.checkDeliverable(enc.m, 0, &copies[i]) {
+				c.pushQoS0(c.newQoS0Entry(enc.m, &copies[i], enc))
+			}
+		}
 		c.wakeWriter()
 	}
 }

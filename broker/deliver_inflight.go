@@ -9,6 +9,7 @@ import (
 // inflightMessage is an outbound QoS 1 or 2 message that has a packet ID and is not yet acknowledged.
 type inflightMessage struct {
 	pos         session.Pos
+	copyID      session.Copy
 	qos         byte
 	received    bool // PUBREC has arrived
 	pubrelWaits bool // PUBREL waits until the Raft log has recorded the PUBREC

@@ -272,9 +272,13 @@ func (c *client) offerEach(msgs []session.Message, mg *mergedSubs) {
 	if c.out.closing || c.out.closed {
 		return
 	}
+	var buf [2]mergedSubs
+	copies := c.appendCopies(buf[:0], mg)
 	for i := range msgs {
-		if c.checkDeliverable(&msgs[i], 0, mg) {
-			c.pushQoS0(qos0Entry{m: &msgs[i], n: 1, ids: mg.subIDs()})
+		for j := range copies {
+			if c.checkDeliverable(&msgs[i], 0, &copies[j]) {
+				c.pushQoS0(qos0Entry{m: &msgs[i], n: 1, ids: copies[j].subIDs()})
+			}
 		}
 	}
 	c.wakeWriter()

@@ -16,7 +16,13 @@ type Recipient struct {
 func (b *Broker) Recipients(ev *fsm.Event, yield func(Recipient)) {
 	m, picks := ev.Message, ev.Picks
 	report := func(c *client, mg mergedSubs) {
-		if picks = b.mergePicks(picks, c, &mg); !mg.matched {
+		for _, p := range picks {
+			if p.Client == c.id && p.Node == b.deps.NodeID {
+				mg.add(p.Subscription, true)
+				mg.forceQoS1 = c.acksQoS0(&p.Subscription)
+			}
+		}
+		if picks = withoutClient(picks, c.id); !mg.matched {
 			return
 		}
 		r := Recipient{Client: c.id, QoS: mg.deliveryQoS(m)}

@@ -315,7 +315,7 @@ func (c *client) afterWrite(m *outMessage) {
 		c.recordWritten(m)
 	}
 	if m.qos == 0 && m.durable {
-		c.settle(m.pos)
+		c.settle(m.pos, m.copyID)
 	}
 	if m.qos == 0 && m.replayed != nil {
 		c.settleReplayed(m.replayed)
@@ -328,7 +328,7 @@ func (c *client) beginDelivery(m *outMessage) bool {
 	o := &c.out
 	if c.inProcess != nil && c.inProcess.wasDropped(m) {
 		delete(o.reservedIDs, m.id)
-		c.settle(m.pos)
+		c.settle(m.pos, m.copyID)
 		o.releaseBytes(m)
 		return false
 	}
@@ -336,7 +336,7 @@ func (c *client) beginDelivery(m *outMessage) bool {
 		c.countDrop(dropExpired, m.m, m.pos)
 		if m.durable {
 			c.recordIfExpired(m.m, m.pos)
-			c.settle(m.pos)
+			c.settle(m.pos, m.copyID)
 		}
 		if m.retained != nil {
 			c.settleRetained(m.retained)
@@ -351,7 +351,7 @@ func (c *client) beginDelivery(m *outMessage) bool {
 		}
 		delete(o.reservedIDs, m.id)
 		o.inflight.put(m.id, inflightMessage{
-			pos: m.pos, qos: m.qos, durable: m.durable, qos2Logged: m.qos2Logged,
+			pos: m.pos, copyID: m.copyID, qos: m.qos, durable: m.durable, qos2Logged: m.qos2Logged,
 			retained: m.retained, replayed: m.replayed, tracking: c.newReceiptTracking(m.m),
 		})
 	}

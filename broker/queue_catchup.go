@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -122,39 +121,84 @@ func (c *client) unblockRetained(pos session.Pos) {
 	c.cond.Broadcast()
 }
 
-// enqueueStored adds a message from the session's stored queue to the send queue, or settles it unsent if
-// the client must not get it (No Local, permissions, expiry, size). The caller holds mu.
+// enqueueStored adds the copies of a message from the session's stored queue to the send queue, or settles those
+// that the client must not get (No Local, permissions, expiry, size). The caller holds mu.
 func (c *client) enqueueStored(q *fsm.Queued) {
 	o := &c.out
 	o.readPos = max(o.readPos, q.Pos)
 	q.Message = c.b.backlog.dedupPayload(q.Message)
-	msg := outMessage{m: q.Message, pos: q.Pos, durable: true, dup: q.Pos <= c.dupHorizon}
-	if r, ok := o.resumed[q.Pos]; ok {
-		c.enqueueResumed(q, r)
-		return
-	}
-	if o.unacked.has(q.Pos) {
+	resumed := o.resumed[q.Pos]
+	if resumed == nil && o.unacked.has(q.Pos) {
 		return // It is already queued or in flight.
 	}
-	c.trackUnacked(q.Pos)
+	delete(o.resumed, q.Pos)
+	var buf [2]mergedSubs
+	copies, extra := c.appendStoredCopies(buf[:0], q, resumed), false
+	// All copies are tracked before any is settled, so that the next connection learns of the settled ones.
+	for i := range copies {
+		c.trackUnacked(q.Pos, copies[i].copyID())
+	}
+	for i := range copies {
+		mg := &copies[i]
+		msg := outMessage{
+			m: q.Message, pos: q.Pos, copyID: mg.copyID(), qos: mg.deliveryQoS(q.Message), durable: true,
+			retain: q.Message.Retain && mg.keepRetain, ids: mg.subIDs(), shared: mg.shared,
+		}
+		msg.dup = q.Pos <= c.dupHorizon && msg.qos > 0
+		due := mg.matched && (msg.qos > 0 || o.isQueuedQoS0(q.Pos))
+		if at := slices.IndexFunc(resumed, func(r session.Out) bool { return r.Copy == msg.copyID }); at >= 0 {
+			// An earlier connection sent it, so it keeps its packet ID [MQTT-4.4.0-1].
+			msg.id, msg.qos, msg.dup, due = resumed[at].PacketID, 1, true, resumed[at].State != session.OutDone
+			if resumed[at].State == session.OutSent {
+				msg.qos = 2
+			}
+		}
+		if due && extra {
+			c.recordReceipt(q.Message, fsm.OutcomeExtraCopy)
+		}
+		extra = extra || due
+		if due && (msg.id != 0 || c.checkDeliverable(q.Message, msg.qos, mg)) {
+			msg.qos2Logged = msg.qos == 2
+			c.pushMessage(msg)
+			continue
+		}
+		if len(resumed) == 0 {
+			c.recordIfExpired(q.Message, q.Pos)
+		}
+		c.settle(q.Pos, msg.copyID)
+	}
+}
+
+// appendStoredCopies appends to the empty dst the copies of q, except those that only wait for PUBCOMP. resumed
+// has the states of those that an earlier connection sent. They decide between separate copies and a single one,
+// so that a change of the setting or of the subscriptions cannot lose or repeat any.
+func (c *client) appendStoredCopies(dst []mergedSubs, q *fsm.Queued, resumed []session.Out) []mergedSubs {
 	mg := mergedSubs{denied: !c.permissions().MayReceive(q.Message.Topic)}
+	shared := slices.ContainsFunc(q.Subscriptions, func(s session.Subscription) bool { return isSharedFilter(s.Filter) })
 	for _, s := range q.Subscriptions {
-		if !s.NoLocal || q.Message.Publisher != c.id {
+		// The copy of a shared subscription is not for the others at QoS 0, which got theirs when it was published.
+		if (!s.NoLocal || q.Message.Publisher != c.id) && (!shared || s.QoS > 0) {
 			mg.add(s, true)
 			mg.forceQoS1 = mg.forceQoS1 || c.acksQoS0(&s)
 		}
 	}
-	msg.qos = mg.deliveryQoS(q.Message)
-	if !mg.matched || msg.qos == 0 && !o.isQueuedQoS0(q.Pos) || !c.checkDeliverable(q.Message, msg.qos, &mg) {
-		c.recordIfExpired(q.Message, q.Pos)
-		c.settle(q.Pos)
-		return
+	switch {
+	case len(resumed) == 0:
+		return c.appendCopies(dst, &mg)
+	case resumed[0].Copy == 0:
+		dst = append(dst, mg)
+	default:
+		dst = mg.split(dst)
 	}
-	msg.dup = msg.dup && msg.qos > 0
-	msg.qos2Logged, msg.shared = msg.qos == 2, mg.shared
-	msg.retain = q.Message.Retain && mg.keepRetain
-	msg.ids = mg.subIDs()
-	c.pushMessage(msg)
+	for _, r := range resumed {
+		isCopy := func(m mergedSubs) bool { return m.copyID() == r.Copy }
+		if r.State == session.OutReceived {
+			dst = slices.DeleteFunc(dst, isCopy)
+		} else if !slices.ContainsFunc(dst, isCopy) {
+			dst = append(dst, subsOfCopy(r.Copy))
+		}
+	}
+	return dst
 }
 
 // isQueuedQoS0 reports whether the stored QoS 0 message at pos was queued while the client was offline, and
@@ -169,49 +213,25 @@ func (c *client) skipStored(pos session.Pos) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if o := &c.out; !o.behind && len(o.retained) == 0 && pos > o.readPos {
-		c.trackUnacked(pos)
-		c.settle(pos)
+		c.trackUnacked(pos, 0)
+		c.settle(pos, 0)
 	}
-}
-
-// enqueueResumed queues a message that an earlier connection sent, under its old packet ID [MQTT-4.4.0-1].
-// r is its saved state. A message that the client has already received is skipped.
-func (c *client) enqueueResumed(q *fsm.Queued, r session.Out) {
-	o := &c.out
-	delete(o.resumed, q.Pos)
-	switch r.State {
-	case session.OutReceived:
-		return
-	case session.OutDone:
-		// It is tracked as settled, because the next connection must not send it either.
-		c.trackUnacked(q.Pos)
-		c.settle(q.Pos)
-		return
-	}
-	c.trackUnacked(q.Pos)
-	var mg mergedSubs
-	for _, s := range q.Subscriptions {
-		mg.add(s, true)
-	}
-	msg := outMessage{
-		m: q.Message, pos: q.Pos, id: r.PacketID, qos: 1, dup: true,
-		retain: q.Message.Retain && mg.keepRetain, ids: mg.subIDs(), durable: true, shared: mg.shared,
-	}
-	if r.State == session.OutSent {
-		msg.qos, msg.qos2Logged = 2, true
-	}
-	c.pushMessage(msg)
 }
 
 // discardResumed frees the packet IDs of messages that an earlier connection sent and that have since left the
 // session's stored queue. It is called when the connection has caught up.
 func (c *client) discardResumed() {
 	o := &c.out
-	for pos, r := range o.resumed {
-		delete(o.reservedIDs, r.PacketID)
-		if r.State == session.OutSent {
-			o.qos2States = append(o.qos2States, &logpb.Out{Pos: uint64(pos), PacketId: uint32(r.PacketID), State: uint32(session.OutDone)})
-			c.b.progress.add(c)
+	for pos, states := range o.resumed {
+		for _, r := range states {
+			if r.State != session.OutDone { // The ID of a completed one may be in use again.
+				delete(o.reservedIDs, r.PacketID)
+			}
+			if r.State == session.OutSent {
+				f := inflightMessage{pos: pos, copyID: r.Copy}
+				o.qos2States = append(o.qos2States, f.qos2State(r.PacketID, session.OutDone))
+				c.b.progress.add(c)
+			}
 		}
 	}
 	o.resumed = nil

@@ -2,7 +2,7 @@ package broker
 
 import (
 	"cmp"
-	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -76,11 +76,12 @@ type outgoing struct {
 
 	replays *clientReplays // nil until the client subscribes to $history
 
-	// resumed and resumedRetained are the messages that an earlier connection sent, by position.
-	resumed, resumedRetained map[session.Pos]session.Out
+	// resumed and resumedRetained are the copies of messages that an earlier connection sent, by position.
+	resumed         map[session.Pos][]session.Out
+	resumedRetained map[session.Pos]session.Out
 	// reservedIDs are the packet IDs that an earlier connection assigned and this one has not resent yet.
-	// The value is the position of a QoS 1 message, and 0 for QoS 2.
-	reservedIDs map[uint16]session.Pos
+	// The value identifies a QoS 1 message, and is zero for QoS 2.
+	reservedIDs map[uint16]session.Inflight
 
 	lastID         uint16
 	inflight       inflightTable
@@ -180,6 +181,7 @@ type outMessage struct {
 	traced     bool // a trace is following it
 	shared     bool // a shared subscription chose this client
 	seq        uint32
+	copyID     session.Copy
 	retained   *retainedAck
 	replayed   *replayAck // nil unless it comes from a history
 	queuedAt   int64      // 0 unless it is sampled for latency metrics
@@ -268,15 +270,15 @@ func (c *client) pushMessage(m outMessage) {
 	o.appendMessage(&o.queue, m)
 }
 
-// trackUnacked records that the stored message at pos was read. The cursor cannot pass it until settle.
-func (c *client) trackUnacked(pos session.Pos) {
-	c.out.unacked.add(pos)
+// trackUnacked records that a copy of the stored message at pos is due. The cursor cannot pass it until settle.
+func (c *client) trackUnacked(pos session.Pos, copyID session.Copy) {
+	c.out.unacked.add(pos, copyID)
 	c.out.readPos = max(c.out.readPos, pos)
 }
 
-// settle records that the stored message at pos was acknowledged or skipped, so the cursor may pass it.
-func (c *client) settle(pos session.Pos) {
-	c.out.unacked.settle(pos)
+// settle records that a copy of the stored message at pos was acknowledged or skipped, so the cursor may pass it.
+func (c *client) settle(pos session.Pos, copyID session.Copy) {
+	c.out.unacked.settle(pos, copyID)
 	c.scheduleProgress()
 }
 
@@ -327,7 +329,7 @@ func (c *client) handlePuback(id uint16, reason byte) {
 	c.traceAck(id, &f, reason)
 	c.recordAck(&f, reason)
 	if f.durable {
-		c.settle(f.pos)
+		c.settle(f.pos, f.copyID)
 	}
 	if f.retained != nil {
 		c.settleRetained(f.retained)
@@ -342,49 +344,44 @@ func (c *client) handlePuback(id uint16, reason byte) {
 // with their packet IDs, and with packet ID 0 the settled messages beyond the cursor, which it must skip.
 func (o *outgoing) inflightRecords() []*logpb.Inflight {
 	var list []*logpb.Inflight
+	add := func(pos session.Pos, copyID session.Copy, id uint16) {
+		list = append(list, &logpb.Inflight{Pos: uint64(pos), Copy: uint32(copyID), PacketId: uint32(id)})
+	}
 	for id, f := range o.inflight.all() {
 		if f.qos == 1 && (f.durable || f.retained != nil) {
-			list = append(list, &logpb.Inflight{Pos: uint64(f.pos), PacketId: uint32(id)})
+			add(f.pos, f.copyID, id)
 		}
 	}
 	// These were sent by an earlier connection, and not yet again by this one.
-	for id, pos := range o.reservedIDs {
-		if pos != 0 {
-			list = append(list, &logpb.Inflight{Pos: uint64(pos), PacketId: uint32(id)})
+	for id, f := range o.reservedIDs {
+		if f.Pos != 0 {
+			add(f.Pos, f.Copy, id)
 		}
 	}
-	for pos, r := range concatMaps(o.resumed, o.resumedRetained) {
+	resumed := slices.Collect(maps.Values(o.resumedRetained))
+	for _, states := range o.resumed {
+		resumed = append(resumed, states...)
+	}
+	for _, r := range resumed {
 		if r.State == session.OutDone && r.PacketID == 0 {
-			list = append(list, &logpb.Inflight{Pos: uint64(pos)})
+			add(r.Pos, r.Copy, 0)
 		}
 	}
 	// A message that was settled before an older one is still beyond the cursor.
 	for _, at := range o.unacked.items[o.unacked.head:] {
 		if at.settled {
-			list = append(list, &logpb.Inflight{Pos: uint64(at.pos)})
+			add(at.pos, at.copyID, 0)
 		}
 	}
 	for _, p := range o.scans {
 		for i := range p.unacked.len() {
 			if t := *p.unacked.at(i); t.done && t.pos != 0 {
-				list = append(list, &logpb.Inflight{Pos: uint64(t.pos)})
+				add(t.pos, 0, 0)
 			}
 		}
 	}
 	slices.SortFunc(list, func(a, b *logpb.Inflight) int { return cmp.Compare(a.Pos, b.Pos) })
 	return list
-}
-
-func concatMaps[K comparable, V any](all ...map[K]V) iter.Seq2[K, V] {
-	return func(yield func(K, V) bool) {
-		for _, m := range all {
-			for k, v := range m {
-				if !yield(k, v) {
-					return
-				}
-			}
-		}
-	}
 }
 
 // appendEncoded appends m's PUBLISH packet to dst. A shared encoding gets its packet ID and DUP flag patched.

@@ -54,15 +54,15 @@ func (c *client) restoreOutgoing(cl *fsm.Claimed) {
 	o.behind = cl.Present
 	o.qos0Spans = cl.Zero
 	if n := len(cl.Inflight) + len(cl.Outbound); n > 0 {
-		o.resumed, o.resumedRetained = map[session.Pos]session.Out{}, map[session.Pos]session.Out{}
-		o.reservedIDs = make(map[uint16]session.Pos, n)
+		o.resumed, o.resumedRetained = map[session.Pos][]session.Out{}, map[session.Pos]session.Out{}
+		o.reservedIDs = make(map[uint16]session.Inflight, n)
 	}
 	for _, f := range cl.Inflight {
-		out := session.Out{Pos: f.Pos, PacketID: f.PacketID}
+		out := session.Out{Pos: f.Pos, Copy: f.Copy, PacketID: f.PacketID}
 		if f.PacketID == 0 {
 			out.State = session.OutDone
 		} else {
-			o.reservedIDs[f.PacketID] = f.Pos
+			o.reservedIDs[f.PacketID] = f
 		}
 		o.addResumed(out)
 	}
@@ -83,7 +83,8 @@ func (o *outgoing) addResumed(out session.Out) {
 	if out.Pos.Retained() {
 		o.resumedRetained[out.Pos] = out
 	} else {
-		o.resumed[out.Pos] = out
+		others := slices.DeleteFunc(o.resumed[out.Pos], func(r session.Out) bool { return r.Copy == out.Copy })
+		o.resumed[out.Pos] = append(others, out)
 	}
 }
 
@@ -92,8 +93,11 @@ func (c *client) resumeQoS2(out session.Out) {
 	o := &c.out
 	if out.Message != nil && !out.Pos.Retained() {
 		// The stored queue dropped the message while it was in flight, so the QoS 2 state carries it.
-		o.reservedIDs[out.PacketID] = 0
-		c.pushMessage(outMessage{m: out.Message, pos: out.Pos, id: out.PacketID, qos: 2, dup: true, qos2Logged: true})
+		o.reservedIDs[out.PacketID] = session.Inflight{}
+		mg := subsOfCopy(out.Copy)
+		c.pushMessage(outMessage{
+			m: out.Message, pos: out.Pos, copyID: out.Copy, ids: mg.subIDs(), id: out.PacketID, qos: 2, dup: true, qos2Logged: true,
+		})
 		return
 	}
 	retained := out.Pos.Retained()
@@ -103,13 +107,15 @@ func (c *client) resumeQoS2(out session.Out) {
 	}
 	switch out.State {
 	case session.OutReceived:
-		o.inflight.put(out.PacketID, inflightMessage{pos: out.Pos, qos: 2, received: true, durable: !retained, qos2Logged: true})
+		o.inflight.put(out.PacketID, inflightMessage{
+			pos: out.Pos, copyID: out.Copy, qos: 2, received: true, durable: !retained, qos2Logged: true,
+		})
 		o.control = codec.AppendAck(o.control, c.version, codec.TypePubrel, out.PacketID, 0)
 		if !retained {
-			o.unacked.add(out.Pos)
+			o.unacked.add(out.Pos, out.Copy)
 		}
 	case session.OutSent:
-		o.reservedIDs[out.PacketID] = 0
+		o.reservedIDs[out.PacketID] = session.Inflight{}
 		if retained {
 			// The QoS 2 state carries the message, because the topic may have another retained one by now.
 			c.pushMessage(outMessage{

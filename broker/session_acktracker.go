@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -13,17 +14,18 @@ type ackTracker struct {
 	head  int
 }
 
-// trackedPos is a message's Raft log position, and whether the message has been acknowledged or dropped.
+// trackedPos is a copy of the message at a Raft log position, and whether it has been acknowledged or dropped.
 type trackedPos struct {
 	pos     session.Pos
+	copyID  session.Copy
 	settled bool
 }
 
-// search returns the index in items at which pos is, or would be inserted, and whether it is present.
-func (l *ackTracker) search(pos session.Pos) (int, bool) {
+// search returns the index in items at which a copy is, or would be inserted, and whether it is present.
+func (l *ackTracker) search(pos session.Pos, copyID session.Copy) (int, bool) {
 	// Usually the first position is being settled, or a new last one is being added.
 	if l.head < len(l.items) {
-		if l.items[l.head].pos == pos {
+		if first := l.items[l.head]; first.pos == pos && first.copyID == copyID {
 			return l.head, true
 		}
 		if l.items[len(l.items)-1].pos < pos {
@@ -31,37 +33,34 @@ func (l *ackTracker) search(pos session.Pos) (int, bool) {
 		}
 	}
 	i, ok := slices.BinarySearchFunc(l.items[l.head:], pos, func(o trackedPos, p session.Pos) int {
-		switch {
-		case o.pos < p:
-			return -1
-		case o.pos > p:
-			return 1
-		}
-		return 0
+		return cmp.Or(cmp.Compare(o.pos, p), cmp.Compare(o.copyID, copyID))
 	})
 	return i + l.head, ok
 }
 
+// has reports whether any copy of the message at pos is tracked.
 func (l *ackTracker) has(pos session.Pos) bool {
-	_, ok := l.search(pos)
-	return ok
+	i, _ := l.search(pos, 0)
+	return i < len(l.items) && l.items[i].pos == pos
 }
 
-func (l *ackTracker) add(pos session.Pos) {
-	if i, ok := l.search(pos); !ok {
-		l.items = slices.Insert(l.items, i, trackedPos{pos: pos})
+func (l *ackTracker) add(pos session.Pos, copyID session.Copy) {
+	if i, ok := l.search(pos, copyID); !ok {
+		l.items = slices.Insert(l.items, i, trackedPos{pos: pos, copyID: copyID})
 	}
 }
 
-// settle marks pos as acknowledged or dropped, and discards the settled positions at the front.
-func (l *ackTracker) settle(pos session.Pos) {
-	i, ok := l.search(pos)
+// settle marks a copy as acknowledged or dropped, and discards the positions at the front whose copies all are.
+func (l *ackTracker) settle(pos session.Pos, copyID session.Copy) {
+	i, ok := l.search(pos, copyID)
 	if !ok {
 		return
 	}
 	l.items[i].settled = true
-	for l.head < len(l.items) && l.items[l.head].settled {
-		l.head++
+	for j := l.head; j < len(l.items) && l.items[j].settled; j++ {
+		if j+1 == len(l.items) || l.items[j+1].pos != l.items[j].pos {
+			l.head = j + 1
+		}
 	}
 	switch {
 	case l.head == len(l.items):

@@ -69,9 +69,9 @@ func (a migratingConn) SendPubrel(id uint16) {
 			return dst
 		}
 		if o.reservedIDs == nil {
-			o.reservedIDs = map[uint16]session.Pos{}
+			o.reservedIDs = map[uint16]session.Inflight{}
 		}
-		o.reservedIDs[id] = 0 // reserved, so that its PUBCOMP cannot complete one of our messages
+		o.reservedIDs[id] = session.Inflight{} // reserved, so that its PUBCOMP cannot complete one of our messages
 		return codec.AppendAck(dst, a.c.version, codec.TypePubrel, id, 0)
 	})
 }

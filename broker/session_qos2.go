@@ -20,7 +20,7 @@ func (c *client) submitQoS2States() {
 	o.qos2States, o.pubrels, o.unloggedSends, o.completedIDs = nil, nil, nil, nil
 	for _, n := range sending {
 		m := o.pending.at(n)
-		state := &logpb.Out{Pos: uint64(m.pos), PacketId: uint32(m.id), State: uint32(session.OutSent)}
+		state := &logpb.Out{Pos: uint64(m.pos), Copy: uint32(m.copyID), PacketId: uint32(m.id), State: uint32(session.OutSent)}
 		if !m.durable {
 			state.Message = fsm.MessageRecord(m.m)
 		}
@@ -65,7 +65,7 @@ func (c *client) onQoS2StatesApplied(r fsm.Result, rels []uint16, sending []uint
 			m.dropped = true
 			c.traceMessage(StepDropped, &m.outMessage, "dropped from the session's queue")
 			o.inflight.remove(m.id)
-			c.settle(m.pos)
+			c.settle(m.pos, m.copyID)
 			continue
 		}
 		if m.retained != nil {
@@ -145,12 +145,12 @@ func (c *client) endQoS2(id uint16, f inflightMessage) {
 		}
 	}
 	if f.durable {
-		c.settle(f.pos)
+		c.settle(f.pos, f.copyID)
 	}
 	c.wakeIfSendable()
 }
 
 // qos2State returns the Raft log record that puts this outgoing QoS 2 message into state s.
 func (f *inflightMessage) qos2State(id uint16, s session.OutState) *logpb.Out {
-	return &logpb.Out{Pos: uint64(f.pos), PacketId: uint32(id), State: uint32(s)}
+	return &logpb.Out{Pos: uint64(f.pos), Copy: uint32(f.copyID), PacketId: uint32(id), State: uint32(s)}
 }

@@ -32,8 +32,8 @@ type entryWithSub struct {
 	list [1]*subscription
 }
 
-// mergedSubs combines all the subscriptions of one client that match a topic, so that the client gets a single
-// copy of the message at the highest QoS [MQTT-3.3.4-2].
+// mergedSubs combines all the subscriptions of one client that match a topic, for a single copy of the message
+// at the highest QoS [MQTT-3.3.4-2]. appendCopies may divide it by subscription identifier.
 type mergedSubs struct {
 	matched bool
 	denied  bool // the client may not receive the topic
@@ -43,18 +43,34 @@ type mergedSubs struct {
 	keepRetain         bool
 	shared             bool // one of them is a shared subscription
 	forceQoS1          bool // the receiver is a connector, which acknowledges even QoS 0 messages
+	separate           bool // it is one of the copies for each subscription identifier
 	// idList holds the subscription identifiers, which few clients use. It is never modified in place.
-	idList *[]uint32
+	idList *subIDList
 }
 
 func (m *mergedSubs) subIDs() []uint32 {
 	if m.idList == nil {
 		return nil
 	}
-	return *m.idList
+	return m.idList.ids
 }
 
 func (m *mergedSubs) add(s session.Subscription, durable bool) {
+	if s.ID != 0 || m.idList != nil {
+		l := &subIDList{ids: m.subIDs()}
+		if s.ID != 0 {
+			l.ids = append(slices.Clip(l.ids), s.ID)
+		}
+		if m.matched {
+			l.copies = m.copiesWith(s, durable)
+		}
+		m.idList = l
+	}
+	m.addOptions(s, durable)
+}
+
+// addOptions is add without the subscription identifier.
+func (m *mergedSubs) addOptions(s session.Subscription, durable bool) {
 	m.matched = true
 	if durable {
 		m.durable = max(m.durable, s.QoS+1)
@@ -63,10 +79,6 @@ func (m *mergedSubs) add(s session.Subscription, durable bool) {
 	}
 	m.keepRetain = m.keepRetain || s.RetainAsPublished
 	m.shared = m.shared || isSharedFilter(s.Filter)
-	if s.ID != 0 {
-		l := append(slices.Clip(m.subIDs()), s.ID)
-		m.idList = &l
-	}
 }
 
 // deliveryQoS returns the lower of msg's QoS and the subscriptions' highest, or 1 if forceQoS1 is set.

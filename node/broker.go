@@ -40,6 +40,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		Migration: migration{n}, EndForTakeover: n.takeover.endRemote, NoMemoryFor: n.pressure.isHeavyUser, RetainedFull: n.retained.full.Load,
 		RecordsReasons: func() bool { return n.store.Reached() >= fsm.LevelHistory },
 		Receipts:       n.store.ReceiptFilters,
+		SeparateCopies: n.store.SeparateCopies,
 		Bridge: func(props []codec.UserProperty) ([]codec.UserProperty, func(*session.Message) bool) {
 			return n.connectors.AcceptBridge(props)
 		},

@@ -35,6 +35,7 @@ const (
 	BacklogFull   = "backlog_full" // the limit for all connections' buffers is reached
 	ForwardFull   = "forward_full" // the queue of QoS 0 messages to another node is full
 	OutOfOrder    = "overtaken"    // a forwarded QoS 0 message came after a later one of its publisher
+	SingleCopy    = "single_copy"  // one PUBLISH carried several subscription identifiers
 	Stalled       = "stalled"      // a client has stopped reading
 	NoConnect     = "hung_up"      // a client closed the connection after the TLS handshake, before CONNECT
 	ReservedTopic = "closed_topic" // the topic has a reserved prefix
@@ -184,6 +185,9 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindQueue, "QoS 0 messages dropped while being forwarded to another node", "check the load of the nodes and the network between them, or publish with QoS 1"
 	case OutOfOrder:
 		return KindQueue, "QoS 0 messages dropped because they arrived out of order", "find out why this node paused or fell behind, or publish with QoS 1"
+	case SingleCopy:
+		return KindProtocol, "sent one copy for several subscription identifiers, which Node-RED discards",
+			"if the client misses messages, run mqcluster setting set subscriptions.overlap separate once all nodes are upgraded"
 	case BacklogFull:
 		return KindLimit, "disconnected for holding the largest share of a full backlog", "find out why the client is slow, or raise limits.memory, an eighth of which is used to buffer messages"
 	case Stalled:

@@ -61,6 +61,7 @@ const problemReasons = {
   buffer_full: ['消费过慢，消息被丢弃', '查明客户端缓慢的原因，或让它使用持久会话；limits.memory 和 limits.client_buffer 限制为它缓冲的消息'],
   forward_full: ['QoS 0 消息在转发到其他节点时被丢弃', '检查各节点的负载和节点之间的网络，或改用 QoS 1 发布'],
   overtaken: ['QoS 0 消息因乱序到达被丢弃', '查明该节点暂停或落后的原因，或改用 QoS 1 发布'],
+  single_copy: ['多个订阅标识符合用一份消息，Node-RED 会丢弃这样的消息', '如果客户端收不到消息，请在所有节点升级后运行 mqcluster setting set subscriptions.overlap separate'],
   backlog_full: ['积压已满，该客户端因占用最多被断开', '查明客户端缓慢的原因，或提高 limits.memory（其中八分之一用于缓冲消息）'],
   stalled: ['停止读取，已被断开', '查明客户端停止读取的原因；休眠设备的心跳间隔必须长于休眠时间，没有心跳的客户端适用 limits.stall_timeout'],
   memory: ['节点内存不足', moreMemory],

@@ -47,6 +47,10 @@ func run(ctx context.Context, c *localcluster.Cluster, count int) error {
 	if _, err := c.Nodes[0].RunCommand(ctx, "", "acl", "set", "*", "deny subscribe test/nosubscribe", "allow both #"); err != nil {
 		return err
 	}
+	// Paho's test of subscription identifiers expects one PUBLISH with all of them.
+	if _, err := c.Nodes[0].RunCommand(ctx, "", "setting", "set", "subscriptions.overlap", "single"); err != nil {
+		return err
+	}
 	out := json.NewEncoder(os.Stdout)
 	err = out.Encode(addresses)
 	for in := bufio.NewScanner(os.Stdin); err == nil && in.Scan(); {
