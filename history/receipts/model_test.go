@@ -219,7 +219,7 @@ func (c *conn) unsubscribe(filter string) {
 	}
 }
 
-// offer takes the copy that does not go through the session's queue.
+// offer takes the copies that do not go through the session's queue.
 func (c *conn) offer(e fsm.Event) {
 	best := -1
 	for f, qos := range c.live {
@@ -234,8 +234,8 @@ func (c *conn) offer(e fsm.Event) {
 		}
 	}
 	for _, p := range e.Picks {
-		if p.Client == c.client {
-			logged = max(logged, int(min(p.Subscription.QoS, e.Message.QoS)))
+		if p.Client == c.client && min(p.Subscription.QoS, e.Message.QoS) == 0 {
+			c.memory = append(c.memory, held{receipt: e.Message.Receipt})
 		}
 	}
 	if logged == 0 {

@@ -27,6 +27,11 @@ func withReceipts(t *testing.T) *world {
 func TestAnswers(t *testing.T) {
 	const persistent, clean, both = 1, 2, 3
 	drop := func(kind fsm.Outcome) func(*conn) { return func(c *conn) { c.fetch(9).finish(false, kind).report() } }
+	twice := func(c *conn) *conn { // writes one copy for each of two subscription identifiers
+		c.fetch(9).record(c.memory[0], fsm.OutcomeExtraCopy)
+		c.memory = append(c.memory, c.memory[0])
+		return c.write().write()
+	}
 	for name, tt := range map[string]struct {
 		sessions int
 		then     func(c *conn)
@@ -42,6 +47,16 @@ func TestAnswers(t *testing.T) {
 		"too large":     {both, drop(fsm.OutcomeTooLarge), No, TooLarge},
 		"queue full":    {clean, drop(fsm.OutcomeQueueFull), No, QueueFull},
 		"another route": {both, drop(fsm.OutcomeOtherRoute), Unknown, OtherRoute},
+
+		"one of two copies refused": {both, func(c *conn) {
+			twice(c).finish(true, fsm.OutcomeRefused).report()
+		}, Queued, Delivering},
+		"both copies refused": {both, func(c *conn) {
+			twice(c).finish(true, fsm.OutcomeRefused).finish(true, fsm.OutcomeRefused).report()
+		}, No, Refused},
+		"second copy acknowledged": {both, func(c *conn) {
+			twice(c).finish(true, fsm.OutcomeRefused).report().finish(true, fsm.OutcomeAcknowledged).report()
+		}, Yes, Acknowledged},
 
 		"offline":             {persistent, (*conn).release, Queued, AwaitsClient},
 		"left before":         {clean, (*conn).release, No, Disconnected},

@@ -142,7 +142,7 @@ func (e *evidence) findRoutes(ctx context.Context, m *message, since session.Pos
 	return pl, nil
 }
 
-// addOwnRoute adds the route through the client's non-shared subscriptions, which all get one copy together.
+// addOwnRoute adds the route through the client's non-shared subscriptions, which all share one route.
 func (pl *routeSet) addOwnRoute(m *message, client string) {
 	subscribed, kind := false, routeDirect
 	pl.first.eachMatchingSub(m, func(s *logpb.ReceiptSubscription, shared bool) {
@@ -249,11 +249,11 @@ func (e *evidence) followRoute(ctx context.Context, m *message, r *route) error 
 }
 
 // countCopies returns how many copies of the message the connection of p could have been given.
-// Routes of one kind and position share a copy.
+// Queued routes of one kind and position share a copy.
 func (pl *routeSet) countCopies(p *period) int {
 	var counted []*route
 	for _, r := range pl.routes {
-		same := func(c *route) bool { return c.pos == r.pos && c.kind == r.kind }
+		same := func(c *route) bool { return c.pos == r.pos && c.kind == r.kind && r.kind != routeDirect }
 		if slices.Contains(r.senders, p) && !slices.ContainsFunc(counted, same) {
 			counted = append(counted, r)
 		}

@@ -91,7 +91,8 @@ func (e *evidence) hasAllOutcomes(m *message, pl *routeSet) bool {
 	case len(pl.routes) == 0:
 		return true
 	case pl.routes[0].kind == routeDirect:
-		return len(e.outcomes[m.pos]) > 0
+		extra, finished, sent := e.countOutcomes(m, pl.first, false)
+		return finished+sent > extra
 	}
 	return e.cursor >= pl.routes[0].pos
 }
@@ -151,12 +152,12 @@ func (s *pendingCopies) addUnreported(e *evidence, p *period) {
 }
 
 // countOutcomes counts the outcomes that the connection of p reported for the retained copies of m, or for
-// the other copies. read counts the copies that it loaded from the retained messages.
+// the other copies. read counts the copies that it announced: retained ones, or extra ones for identifiers.
 func (e *evidence) countOutcomes(m *message, p *period, retained bool) (read, finished, sent int) {
 	for _, o := range e.outcomes[m.pos] {
 		switch {
 		case o.epoch != p.Epoch || o.Retained != retained:
-		case o.is(fsm.OutcomeRetained):
+		case o.is(fsm.OutcomeRetained), o.is(fsm.OutcomeExtraCopy):
 			read++
 		case o.is(fsm.OutcomeSent), o.is(fsm.OutcomeSentQoS0):
 			sent++
@@ -172,8 +173,8 @@ func (e *evidence) findPendingCopies(m *message, pl *routeSet) (s pendingCopies)
 		// A disconnect record makes the next connection skip the finished messages beyond the cursor.
 		skipped := false
 		for _, p := range r.senders {
-			_, finished, sent := e.countOutcomes(m, p, false)
-			copies := pl.countCopies(p)
+			extra, finished, sent := e.countOutcomes(m, p, false)
+			copies := pl.countCopies(p) + extra
 			if !skipped && finished+sent < copies && (r.kind == routeDirect || p.Cursor < uint64(r.pos)) {
 				s.addUnreported(e, p)
 			}
