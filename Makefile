@@ -18,6 +18,7 @@ PROGRAM := $(BIN)/mqcluster
 RACE_PROGRAM := $(BIN)/race/mqcluster
 LOCAL_ROOT := deploy/terraform/roots/local
 MQTTJS := test/interop/clients/node_modules/.package-lock.json
+NODE_RED := test/interop/nodered/node_modules/.package-lock.json
 OIDC_PROVIDER := test/dashboard/provider/node_modules/.package-lock.json
 WEB_TOOLS := tools/dashboard/node_modules/.package-lock.json
 
@@ -224,12 +225,15 @@ race-planted: ## check that e2e-race fails when a node has a data race
 
 .PHONY: interop beside
 beside: interop ## alias for interop
-interop: build $(MQTTJS) ## compare how Mosquitto, one node and three nodes answer the same packets and clients; RUN (needs mosquitto, npm)
+interop: build $(MQTTJS) $(NODE_RED) ## compare how Mosquitto, one node and three nodes answer the same packets and clients; RUN (needs mosquitto, npm)
 	$(e2e) $(call gotest,-count=1 -timeout 10m -parallel 32 $(test_flags) ./test/interop,interop)
 
 # npm writes this file last.
 $(MQTTJS): test/interop/clients/package-lock.json
 	npm ci --prefix test/interop/clients --ignore-scripts --loglevel=error
+
+$(NODE_RED): test/interop/nodered/package-lock.json
+	npm ci --prefix test/interop/nodered --ignore-scripts --omit=optional --loglevel=error
 
 .PHONY: sim
 sim: ## run fault schedules on simulated clusters; SIM_SCHEDULES, SIM_SEED, SIM_TAGS
@@ -455,7 +459,7 @@ vuln: $(TOOLS)/govulncheck ## check the compiled code for known vulnerabilities 
 
 .PHONY: clean
 clean: ## remove the files that make built
-	rm -rf $(BIN) dist demo-data $(dir $(MQTTJS) $(WEB_TOOLS))
+	rm -rf $(BIN) dist demo-data $(dir $(MQTTJS) $(NODE_RED) $(WEB_TOOLS))
 
 # The tools are pinned in a separate module, tools/go.mod, so that mqcluster does not
 # inherit their dependencies.
