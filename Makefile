@@ -21,6 +21,7 @@ MQTTJS := test/interop/clients/node_modules/.package-lock.json
 TRAEFIK_VERSION := 3.7.1
 TRAEFIK := $(BIN)/traefik-$(TRAEFIK_VERSION)/bin/traefik
 SPARKPLUG := test/interop/sparkplug/node_modules/.package-lock.json
+NODE_RED := test/interop/nodered/node_modules/.package-lock.json
 OIDC_PROVIDER := test/dashboard/provider/node_modules/.package-lock.json
 WEB_TOOLS := tools/dashboard/node_modules/.package-lock.json
 
@@ -227,7 +228,7 @@ race-planted: ## check that e2e-race fails when a node has a data race
 
 .PHONY: interop beside
 beside: interop ## alias for interop
-interop: build $(MQTTJS) $(TRAEFIK) ## compare how Mosquitto, one node and three nodes answer the same packets and clients; RUN (needs mosquitto, nginx, npm, micromamba)
+interop: build $(MQTTJS) $(NODE_RED) $(SPARKPLUG) $(TRAEFIK) ## compare how Mosquitto, one node and three nodes answer the same packets and clients; RUN (needs mosquitto, nginx, npm, micromamba)
 	$(e2e) TRAEFIK_BIN=$(abspath $(TRAEFIK)) $(call gotest,-count=1 -timeout 10m -parallel 32 $(test_flags) ./test/interop,interop)
 
 $(TRAEFIK):
@@ -237,9 +238,11 @@ $(TRAEFIK):
 $(MQTTJS): test/interop/clients/package-lock.json
 	npm ci --prefix test/interop/clients --ignore-scripts --loglevel=error
 
-interop: $(SPARKPLUG)
 $(SPARKPLUG): test/interop/sparkplug/package-lock.json
 	npm ci --prefix test/interop/sparkplug --ignore-scripts --loglevel=error
+
+$(NODE_RED): test/interop/nodered/package-lock.json
+	npm ci --prefix test/interop/nodered --ignore-scripts --omit=optional --loglevel=error
 
 .PHONY: sim
 sim: ## run fault schedules on simulated clusters; SIM_SCHEDULES, SIM_SEED, SIM_TAGS
@@ -465,7 +468,7 @@ vuln: $(TOOLS)/govulncheck ## check the compiled code for known vulnerabilities 
 
 .PHONY: clean
 clean: ## remove the files that make built
-	rm -rf $(BIN) dist demo-data $(dir $(MQTTJS) $(SPARKPLUG) $(WEB_TOOLS))
+	rm -rf $(BIN) dist demo-data $(dir $(MQTTJS) $(NODE_RED) $(SPARKPLUG) $(WEB_TOOLS))
 
 # The tools are pinned in a separate module, tools/go.mod, so that mqcluster does not
 # inherit their dependencies.

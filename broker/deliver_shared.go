@@ -32,8 +32,8 @@ func (b *Broker) deliverAssigned(ev *fsm.Event) {
 	default:
 		ev.Keep()
 		b.progress.countLargePayload(ev.Message)
-		mg := mergedSubs{denied: !c.permissions().MayReceive(ev.Message.Topic)}
-		b.mergePicks(ev.Picks, c, &mg)
+		mg := mergedSubs{denied: !c.permissions().MayReceive(ev.Message.Topic), busy: true}
+		mg.add(ev.Picks[0].Subscription, true)
 		c.offer(ev.Pos, &mg, &packetCache{m: ev.Message, oneReceiver: true})
 	}
 }

@@ -58,7 +58,8 @@ const (
 	// backup.history and the connector key webhook.expect. Item.condition, ObjectChange.version,
 	// Apply.base_version and Apply.file make changes conditional. Audit records store error codes, not sentences.
 	// Share groups give a member no more messages than its window. It also adds SharePut, the ACL action join,
-	// the settings sparkplug.aware and subscriptions.overlap, the Sparkplug field quality and a connector's rate.
+	// the settings sparkplug.aware and subscriptions.overlap (with Out.copy and Inflight.copy), the Sparkplug field
+	// quality and a connector's rate.
 	LevelRevocation = 20
 )
 

@@ -197,12 +197,14 @@ func TestEachSharedCopyHasItsOwnPosition(t *testing.T) {
 	for _, q := range p.held("m") {
 		var filters []string
 		for _, s := range q.Subscriptions {
-			filters = append(filters, s.Filter)
+			if s.QoS > 0 {
+				filters = append(filters, s.Filter)
+			}
 		}
 		got = append(got, strings.Join(filters, " "))
 	}
 	slices.Sort(got)
-	equal(t, "copies", got, []string{jobs, "$share/h/job/+", "job/1 #"})
+	equal(t, "copies", got, []string{jobs, "$share/h/job/+", "job/1"})
 }
 
 // owners publishes one message for each of many keys, and returns which member gets each.

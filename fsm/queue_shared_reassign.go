@@ -190,8 +190,6 @@ func (a *applier) reassignMessage(w postedMessage, from *sess, to groupMember, m
 	a.enqueue(p, m, []*filter{to.sub.filter})
 	a.collectMove(moves, w, from, to, p)
 	if to.sess.rec.Owner == a.node {
-		pick := to.pick()
-		pick.Busy = true
-		a.emit(Event{Kind: EventAssigned, Client: pick.Client, Pos: p, Message: m, Picks: []Pick{pick}})
+		a.emit(Event{Kind: EventAssigned, Client: to.sess.client, Pos: p, Message: m, Picks: []Pick{to.pick()}})
 	}
 }

@@ -22,4 +22,5 @@ export const settingsInChinese = {
   'queue.total_messages': '每个节点为所有会话保存的最大消息条数；积压最多的队列最先被裁剪。',
   'retained.max_bytes': '每个节点磁盘上保留消息的最大字节数；超出后，新主题的消息不再保留。',
   'sparkplug.aware': '是否将 Sparkplug 的 birth 消息保留在 $sparkplug/certificates/ 下：on 或 off。关闭后这些保留消息将被删除。',
+  'subscriptions.overlap': '带标识符的订阅相互重叠时客户端收到几份消息：separate（每个标识符一份，Node-RED 需要此值）或 single（一份，带有全部标识符）。新集群默认为 separate。',
 };
