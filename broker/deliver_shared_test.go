@@ -42,9 +42,7 @@ func TestMemberGetsItsJobsBeforeUnsuback(t *testing.T) {
 	s.send(&packets.Packet{
 		FixedHeader: packets.FixedHeader{Type: packets.Unsubscribe, Qos: 1}, PacketID: 9, Filters: packets.Subscriptions{{Filter: "$share/g/a"}},
 	})
-	for len(n.store.Session("leaves").GetSubscriptions()) > 0 {
-		time.Sleep(time.Millisecond) // Nothing tells the client that the Unsubscribe is applied.
-	}
+	until(t, func() bool { return len(n.store.Session("leaves").GetSubscriptions()) == 0 }, "the subscription has ended")
 	n.letGo()
 	jobs := []*packets.Packet{s.expect(packets.Publish), s.expect(packets.Publish)}
 	s.expect(packets.Unsuback)

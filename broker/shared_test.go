@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
-
-	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
 // A node without a lease may have been given up, and its members' messages given to
@@ -16,21 +14,16 @@ func TestSharedWaitsForTheLease(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			n := c.nodes[0]
-			s := connect(t, n, 5, "s", append(opts, receiveMaximum(1))...)
+			s := connect(t, n, 5, "s", opts...)
 			s.subscribe(sub("$share/g/a", 1), sub("b", 1))
 			p := connect(t, c.nodes[1], 5, "p")
+			n.unleased.Store(true)
 			p.publish("a", "1", 1, false)
 			p.publish("a", "2", 1, false)
-			first := s.skipTo(packets.Publish)
-			n.unleased.Store(true)
-			s.ack(codec.TypePuback, first.PacketID, 0) // makes room for the second
-			for n.store.Cursor("s") < n.store.Holder("s").Epoch+1 {
-				time.Sleep(time.Millisecond) // The client cannot see that its acknowledgement is applied.
-			}
 			p.publish("b", "3", 1, false)
 			s.quiet()
 			n.unleased.Store(false)
-			s.wantMessages("a", "2")
+			s.wantMessages("a", "1", "2")
 			s.wantMessages("b", "3")
 			s.quiet()
 		})
