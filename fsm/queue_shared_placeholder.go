@@ -48,7 +48,7 @@ func (t *visibleState) withPlaceholders(client string, accept func(*group) bool)
 		return names
 	}
 	for _, n := range found.(*sess).subList() {
-		if g := n.filter.group; g != nil && n.QoS > 0 && accept(g) {
+		if g := n.filter.group; g != nil && n.QoS > 0 && !n.leaving && accept(g) {
 			for _, m := range g.memberList() {
 				if m.sess.isPlaceholder() {
 					names = append(names, m.sess.client)
