@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -71,7 +72,7 @@ type backloggedClient struct {
 
 // eachBackloggedFilter calls f for each filter with messages queued for the client, and the position after which
 // they start. It reads only memory.
-func (v *view) eachBackloggedFilter(client string, f func(*filter, session.Pos)) {
+func (v *view) eachBackloggedFilter(client string, f func(*sess, *filter, session.Pos)) {
 	for _, name := range v.visible.queueSessions(client) {
 		o := v.visible.session(name)
 		if o == nil {
@@ -79,7 +80,7 @@ func (v *view) eachBackloggedFilter(client string, f func(*filter, session.Pos))
 		}
 		for _, n := range o.subList() {
 			if from := max(n.since, o.cursorPos()); n.hasQueue() && session.Pos(n.filter.lastPos.Load()) > from {
-				f(n.filter, from)
+				f(o, n.filter, from)
 			}
 		}
 	}
@@ -87,7 +88,7 @@ func (v *view) eachBackloggedFilter(client string, f func(*filter, session.Pos))
 
 // backlogStart returns the position after which a client's queued messages start. ok is false if it has none.
 func (v *view) backlogStart(client string) (oldest session.Pos, ok bool) {
-	v.eachBackloggedFilter(client, func(_ *filter, from session.Pos) {
+	v.eachBackloggedFilter(client, func(_ *sess, _ *filter, from session.Pos) {
 		if !ok || from < oldest {
 			oldest, ok = from, true
 		}
@@ -95,44 +96,57 @@ func (v *view) backlogStart(client string) (oldest session.Pos, ok bool) {
 	return oldest, ok
 }
 
-// measureBacklog fills in b from the difference between the running totals of each filter's newest posting and
-// its first unacknowledged one.
+// measureBacklog fills in b with the sum of the queues of its client.
 func (v *view) measureBacklog(it *pebble.Iterator, b *Backlog, seeksLeft *int) (err error) {
 	of, _ := v.visible.connectorForClient(b.Client)
 	b.Unlimited = of != nil
-	v.eachBackloggedFilter(b.Client, func(f *filter, from session.Pos) {
+	v.eachBackloggedFilter(b.Client, func(s *sess, f *filter, from session.Pos) {
 		if *seeksLeft <= 0 {
 			b.More = true
-			return
-		}
-		*seeksLeft--
-		newest, newestBytes := f.posted.Load(), f.bytes.Load()
-		if err != nil || !it.SeekGE(postingKey(f.id, from+1)) {
-			return
-		}
-		id, p, bad := parsePostingKey(it.Key())
-		if bad != nil || id != f.id {
-			err = bad
-			return
-		}
-		number, sum, bad := parseTally(it.Value())
-		size := parseExclusiveSize(it.Value())
-		if bad == nil && size == 0 {
-			var m messageSummary
-			m, bad = v.readMessageSummary(p)
-			size = m.size
-		}
-		if err = bad; err != nil {
-			return
-		}
-		b.Filters++
-		b.Messages += newest + 1 - min(number, newest)
-		b.Bytes += newestBytes + size - min(sum, newestBytes)
-		if b.Oldest == 0 || p < b.Oldest {
-			b.Oldest = p
+		} else if err == nil {
+			*seeksLeft--
+			err = v.measureFilter(it, b, s, f, from)
 		}
 	})
-	return errors.Join(err, it.Error())
+	return err
+}
+
+// measureFilter adds to b the messages that f has queued for s after a position. It takes the difference between
+// the running totals of the newest posting and the first unacknowledged one.
+func (v *view) measureFilter(it *pebble.Iterator, b *Backlog, s *sess, f *filter, from session.Pos) error {
+	newest, newestBytes := f.posted.Load(), f.bytes.Load()
+	if !it.SeekGE(postingKey(f.id, from+1)) {
+		return it.Error()
+	}
+	id, p, err := parsePostingKey(it.Key())
+	if err != nil || id != f.id {
+		return err
+	}
+	number, sum, err := parseTally(it.Value())
+	size := parseExclusiveSize(it.Value())
+	if err == nil && size == 0 {
+		var m messageSummary
+		m, err = v.readMessageSummary(p)
+		size = m.size
+	}
+	if err != nil {
+		return err
+	}
+	messages, queuedBytes := newest+1-min(number, newest), newestBytes+size-min(sum, newestBytes)
+	if f.group != nil && !IsDeposit(f.group.text) && !s.isPlaceholder() && v.visible.level >= LevelRevocation {
+		// The totals include what a member has acknowledged out of order. So its postings are counted, which its
+		// window keeps few, and their size is estimated.
+		held, end := uint64(1), postingKey(f.id+1, 0)
+		for held < messages && it.Next() && bytes.Compare(it.Key(), end) < 0 {
+			held++
+		}
+		if held < messages {
+			messages, queuedBytes = held, queuedBytes/messages*held
+		}
+	}
+	b.Filters, b.Messages, b.Bytes = b.Filters+1, b.Messages+messages, b.Bytes+queuedBytes
+	b.Oldest = min(cmp.Or(b.Oldest, p), p)
+	return it.Error()
 }
 
 // readMessageSummary returns the size and times of the stored message at p, or zeros if it has been deleted.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -19,6 +21,7 @@ type ShareGroup struct {
 	// Oldest is the cluster time in ms at which the oldest unacknowledged message was published, or 0. That may
 	// be a message that a member holds.
 	Oldest int64
+	Full   bool // one of its queues is at a limit
 }
 
 // ShareMember is a member of a ShareGroup.
@@ -27,7 +30,7 @@ type ShareMember struct {
 	Node   string // of its connection, empty if it has none
 	QoS    byte
 	// Held is the number of messages that it was given and has not acknowledged. Window is the most that it gets,
-	// or 0 if there is no such limit.
+	// or 0 if there is no such limit: at QoS 0, and below LevelRevocation, where members hold the whole backlog.
 	Held, Window int
 	// Partitions is how many partitions it owns, under a strategy that keeps the order. ShareFirst has only one.
 	Partitions int
@@ -47,59 +50,94 @@ func (s *Store) ShareFilters() []string {
 // ShareGroup describes the share group with a filter from ShareFilters, or returns nil if there is none. It takes
 // the apply lock, and may block on the disk.
 func (s *Store) ShareGroup(filter string) (*ShareGroup, error) {
-	out, queues, oldest, err := s.shareMembers(filter)
-	if out == nil || err != nil {
-		return nil, err
+	out, queues, v := s.shareMembers(filter)
+	if out == nil {
+		return nil, nil
 	}
-	backlogs, err := s.Backlogs(queues)
-	for _, b := range backlogs {
-		out.Waiting, out.WaitingBytes, oldest = out.Waiting+b.Messages, out.WaitingBytes+b.Bytes, append(oldest, b.Oldest)
-	}
-	slices.Sort(oldest) // Moments may not read them all.
-	published, err2 := s.Moments(oldest)
-	for _, at := range published {
-		out.Oldest = min(cmp.Or(out.Oldest, at), at)
-	}
+	err := v.measureShareGroup(out, queues)
 	slices.SortFunc(out.Members, func(x, y ShareMember) int { return strings.Compare(x.Client, y.Client) })
-	return out, errors.Join(err, err2)
+	return out, errors.Join(err, v.Close())
 }
 
-// shareMembers returns a share group without its backlog, the IDs of its placeholders that have messages, and the
-// position of each member's oldest message.
-func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []string, oldest []session.Pos, err error) {
+// shareQueue is a member or a placeholder that has messages after a position.
+type shareQueue struct {
+	groupMember
+	from  session.Pos
+	index int // in ShareGroup.Members, unless it is a placeholder
+}
+
+// shareMembers returns a share group without its backlog, and its queues with a view that the caller must close.
+func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueue, v *view) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.state.groups[filter]
 	if g == nil || s.closed {
-		return nil, nil, nil, nil
+		return nil, nil, nil
 	}
-	a := &applier{state: s.state, db: s.gen.Load().db} // It only reads.
-	out = &ShareGroup{Strategy: a.visible.strategyOf(g)}
+	out = &ShareGroup{Strategy: s.state.visible.strategyOf(g)}
 	owned := map[*sess]int{}
 	for i := range out.Strategy.partitionCount() {
 		owner, _ := out.Strategy.ownerOf(g.memberList(), i)
 		owned[owner.sess]++
 	}
 	for _, m := range g.memberList() {
+		if m.hasQueued() {
+			queues = append(queues, shareQueue{m, max(m.sess.cursorPos(), m.sub.since), len(out.Members)})
+		}
 		if m.sess.isPlaceholder() {
-			if m.hasQueued() {
-				queues = append(queues, m.sess.client)
-			}
 			continue
 		}
-		member := ShareMember{Client: m.sess.client, Node: m.sess.rec.Owner, QoS: m.sub.QoS, Partitions: owned[m.sess], Leaving: m.sub.leaving}
-		if a.hasWindow(m.sub) {
+		member := ShareMember{
+			Client: m.sess.client, Node: m.sess.rec.Owner, QoS: m.sub.QoS, Partitions: owned[m.sess], Leaving: m.sub.leaving,
+		}
+		if m.sub.QoS > 0 && s.state.hasShareWindows() {
 			member.Window = m.sess.window()
-		}
-		if a.holdsSharedMessages(m) {
-			held := a.heldBy(m).list
-			member.Held, oldest = len(held), append(oldest, held[0].pos)
-		}
-		if a.err != nil {
-			m.sub.filter.held = nil // It is incomplete, and apply must not use it.
-			return nil, nil, nil, a.err
 		}
 		out.Members = append(out.Members, member)
 	}
-	return out, queues, oldest, nil
+	return out, queues, s.view()
+}
+
+// measureShareGroup fills in the backlog of g, and what its members hold.
+func (v *view) measureShareGroup(g *ShareGroup, queues []shareQueue) (err error) {
+	it, err := v.snap.NewIter(&pebble.IterOptions{LowerBound: []byte{keyPosting}, UpperBound: []byte{keyPosting + 1}})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	for _, q := range queues {
+		var b Backlog
+		if err := v.measureFilter(it, &b, q.sess, q.sub.filter, q.from); err != nil {
+			return err
+		}
+		if q.sess.isPlaceholder() {
+			g.Waiting, g.WaitingBytes = g.Waiting+b.Messages, g.WaitingBytes+b.Bytes
+		} else {
+			g.Members[q.index].Held = int(b.Messages)
+		}
+		g.Full = g.Full || b.Full(v.visible.limits)
+		// A message gets a new position when it moves, so only the times tell which queue has the oldest.
+		first, err := v.readMessageSummary(b.Oldest)
+		if err != nil {
+			return err
+		}
+		if first.stamp != 0 {
+			g.Oldest = min(cmp.Or(g.Oldest, first.stamp), first.stamp)
+		}
+	}
+	return nil
+}
+
+// ShareFilterOf returns the filter of the share group whose queue has this session ID, as a Trim names it. It
+// returns "" for the session of a client, and does not block.
+func (s *Store) ShareFilterOf(id string) string {
+	if !strings.HasPrefix(id, "\x00") {
+		return ""
+	}
+	if o := s.visible.Load().session(id); o != nil {
+		for _, n := range o.subList() {
+			return n.Filter
+		}
+	}
+	return "$share" // The queue has been deleted meanwhile.
 }

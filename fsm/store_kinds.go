@@ -286,7 +286,10 @@ func describeName(prefix byte, k []byte) string {
 	case keyACLVersion, keyWallOffset, keyStream, keyAlarm:
 		return fmt.Sprint(binary.BigEndian.Uint64(k))
 	case keySubscription:
-		return tail + " of client " + strings.TrimPrefix(client, "\x00")
+		if queue, isPlaceholder := strings.CutPrefix(client, "\x00"); isPlaceholder {
+			return tail + " of the group's queue " + queue
+		}
+		return tail + " of client " + client
 	case keyOutbound, keyParkedWill:
 		return client + ", " + describePos([]byte(tail))
 	case keyReceived:

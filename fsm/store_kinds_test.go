@@ -65,7 +65,7 @@ func TestDescribeKey(t *testing.T) {
 		"Yscram.mock":                              "secret scram.mock",
 		"y12ab":                                    "API token 12ab",
 		"s\x00$share/g/x":                          "session $share/g/x",
-		"b\x00$share/g/x\x00$share/g/x":            "subscription $share/g/x of client $share/g/x",
+		"b\x00$share/g/x\x00$share/g/x":            "subscription $share/g/x of the group's queue $share/g/x",
 		"bdev\x00a/#":                              "subscription a/# of client dev",
 		"qdev\x00\x01\x02":                         "QoS 2 packet id from client dev, 258",
 		"odev\x00\x00\x00\x00\x00\x00\x00\x00\x01": "QoS 2 state to client dev, log index 0 item 1",
