@@ -14,7 +14,7 @@ func (r Reason) text() string {
 		QoS0:           "published at QoS 0, so no acknowledgement is possible",
 		Delivering:     "the client is connected but has not acknowledged it yet",
 		AwaitsClient:   "queued until the client connects",
-		AwaitsMembers:  "queued until a member of the shared subscription connects",
+		AwaitsMembers:  "queued until a member of the shared subscription can take it",
 
 		Refused:       "refused by the client",
 		Expired:       "expired",
@@ -53,6 +53,8 @@ func (r *Receipt) Describe() string {
 		s += fmt.Sprintf(" with reason code 0x%02X", r.Code)
 	case r.Member != "":
 		s += " (" + r.Member + ")"
+	case r.Reason == OtherMember:
+		s += ", unless it was dropped from the group's queue" // Such a drop is not recorded.
 	case r.MaybeSent && r.Reason != Delivering:
 		s += "; it may have been sent already"
 	}

@@ -28,6 +28,9 @@ type evidence struct {
 
 	moveLog *topicReader
 	moves   map[session.Pos][]sharedMove
+	// requeueLog has the moves between the queues of share groups, and requeued a message's positions in those.
+	requeueLog *topicReader
+	requeued   map[session.Pos][]session.Pos
 
 	restores    *topicReader
 	lastRestore session.Pos // when the cluster was last restored or recovered
@@ -79,6 +82,8 @@ func (e *evidence) addMessage(pos session.Pos) {
 		e.events = newTopicReader(stream, fsm.ReceiptEventsTopic(e.Client), pos, e.addEvent)
 		e.reports = newTopicReader(stream, e.Client, pos, e.addReport)
 		e.moveLog = newTopicReader(stream, fsm.ReceiptMovesTopic(e.Client), pos, e.addMoves)
+		e.requeued = map[session.Pos][]session.Pos{}
+		e.requeueLog = newTopicReader(stream, fsm.ReceiptMovesTopic(""), pos, e.addRequeued)
 		e.restores = newTopicReader(stream, fsm.ReceiptRestoresTopic, pos, func(rec fsm.StreamRecord) error {
 			e.lastRestore = rec.Offset.Pos
 			return nil
@@ -122,13 +127,24 @@ func (e *evidence) addReport(rec fsm.StreamRecord) error {
 }
 
 func (e *evidence) addMoves(rec fsm.StreamRecord) error {
+	return e.eachMove(rec, func(pos session.Pos, m sharedMove) { e.moves[pos] = append(e.moves[pos], m) })
+}
+
+func (e *evidence) addRequeued(rec fsm.StreamRecord) error {
+	return e.eachMove(rec, func(pos session.Pos, m sharedMove) {
+		e.requeued[pos] = append(e.requeued[pos], session.Pos(m.Queued))
+	})
+}
+
+// eachMove calls f for the moves in a record that concern a message of the page.
+func (e *evidence) eachMove(rec fsm.StreamRecord, f func(session.Pos, sharedMove)) error {
 	ev := new(logpb.ReceiptEvent)
 	if err := decodeBody(rec, ev); err != nil {
 		return err
 	}
 	for _, m := range ev.Moves {
 		if _, wanted := e.outcomes[session.Pos(m.Pos)]; wanted {
-			e.moves[session.Pos(m.Pos)] = append(e.moves[session.Pos(m.Pos)], sharedMove{m, ev.At, rec.Time})
+			f(session.Pos(m.Pos), sharedMove{m, ev.At, rec.Time})
 		}
 	}
 	return nil

@@ -44,7 +44,7 @@ const (
 
 	Delivering    Reason = "delivering"     // the client is connected
 	AwaitsClient  Reason = "awaits_client"  // its session has it
-	AwaitsMembers Reason = "awaits_members" // all members of its shared subscription are offline
+	AwaitsMembers Reason = "awaits_members" // its share group has it, until a member has room
 )
 
 // The reasons for No.

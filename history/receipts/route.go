@@ -125,6 +125,14 @@ func (e *evidence) findRoutes(ctx context.Context, m *message, since session.Pos
 		if err := e.followRoute(ctx, m, r); err != nil {
 			return nil, err
 		}
+		if r.open && r.shared != "" {
+			// A member's queue loses a message that it has finished, even if its cursor has not passed that.
+			why, err := e.lookUpInQueue(e.Client, r.pos, AwaitsClient, "")
+			if err != nil {
+				return nil, err
+			}
+			r.open = why != ""
+		}
 		pl.until = max(pl.until, session.Pos(r.last.At))
 	}
 	if pl.downgraded {

@@ -53,8 +53,7 @@ func (e *evidence) evaluate(ctx context.Context, m *message) (Verdict, error) {
 	f := e.Filters.Of(m.Topic)
 	covered := f != nil && f.Stream == e.history.Receipts && f.Since < m.pos
 	var pl *routeSet
-	// Most messages are acknowledged immediately, and then need no other evidence.
-	if err := e.reports.readUntil(ctx, e.request, func() bool { return e.reports.readTo > m.pos }); err != nil {
+	if err := e.readFirstReports(ctx, m); err != nil {
 		return Verdict{}, err
 	}
 	if covered && e.findOutcome(m, fsm.OutcomeAcknowledged) == nil {
@@ -79,6 +78,26 @@ func (e *evidence) evaluate(ctx context.Context, m *message) (Verdict, error) {
 		return Verdict{}, err
 	}
 	return e.unackedVerdict(ctx, m, pl)
+}
+
+// readFirstReports reads the delivery reports from just after the client was given m. Most messages are acknowledged
+// in those, and then need no other evidence, of which a busy member of a share group has more than a page may read.
+func (e *evidence) readFirstReports(ctx context.Context, m *message) error {
+	given := m.pos
+	isRead := func() bool { return e.reports.readTo > given }
+	if err := e.reports.readUntil(ctx, e.request, isRead); err != nil {
+		return err
+	}
+	waited := slices.ContainsFunc(m.Picks, func(p fsm.Pick) bool { return p.Client == "" })
+	if !waited || e.findOutcome(m, fsm.OutcomeAcknowledged) != nil {
+		return nil
+	}
+	hasMoved := func() bool { return len(e.moves[m.pos]) > 0 }
+	if err := e.moveLog.readUntil(ctx, e.request, hasMoved); err != nil || !hasMoved() {
+		return err
+	}
+	given = session.Pos(e.moves[m.pos][0].Queued)
+	return e.reports.readUntil(ctx, e.request, isRead)
 }
 
 // hasAllOutcomes reports whether enough delivery reports have been read to know all outcomes of the message.
@@ -110,7 +129,7 @@ func (e *evidence) unackedVerdict(ctx context.Context, m *message, pl *routeSet)
 		}
 		return refused.verdict(No, Refused), nil
 	}
-	why, err := e.queuedReason(m, pl, s, sent != nil)
+	why, err := e.queuedReason(ctx, m, pl, s, sent != nil)
 	switch {
 	case err != nil:
 		return Verdict{}, err
@@ -221,7 +240,7 @@ func (e *evidence) missingEvidence(m *message, pl *routeSet, s pendingCopies) Ve
 
 // queuedReason returns why the message is still queued, or "". It returns Expired for a message that
 // is in the queue of an offline client but will not be sent.
-func (e *evidence) queuedReason(m *message, pl *routeSet, s pendingCopies, sent bool) (Reason, error) {
+func (e *evidence) queuedReason(ctx context.Context, m *message, pl *routeSet, s pendingCopies, sent bool) (Reason, error) {
 	switch {
 	case s.connected, s.inQueue && e.Now.Epoch != 0:
 		return Delivering, nil
@@ -230,9 +249,20 @@ func (e *evidence) queuedReason(m *message, pl *routeSet, s pendingCopies, sent 
 	case s.inQueue:
 		i := slices.IndexFunc(pl.routes, func(r *route) bool { return r.open })
 		return e.lookUpInQueue(e.Client, pl.routes[i].pos, AwaitsClient, AwaitsClient)
-	case len(m.Picks) > 0:
-		for _, group := range e.Queues[1:] {
-			if why, err := e.lookUpInQueue(group, m.pos, AwaitsMembers, ""); why != "" || err != nil {
+	case len(m.Picks) > 0 && len(e.Queues) > 1:
+		return e.lookUpInGroups(ctx, m)
+	}
+	return "", nil
+}
+
+// lookUpInGroups returns AwaitsMembers or Expired if m is in a queue of one of the client's share groups, or "".
+func (e *evidence) lookUpInGroups(ctx context.Context, m *message) (Reason, error) {
+	if err := e.requeueLog.readUntil(ctx, e.request, toEnd); err != nil {
+		return "", err
+	}
+	for _, pos := range append([]session.Pos{m.pos}, e.requeued[m.pos]...) {
+		for _, queue := range e.Queues[1:] {
+			if why, err := e.lookUpInQueue(queue, pos, AwaitsMembers, ""); why != "" || err != nil {
 				return why, err
 			}
 		}

@@ -72,7 +72,7 @@ export const receiptReasons = {
   subscribed_qos0: t('Subscribed at QoS 0, so no acknowledgement is possible'),
   delivering: t('The client is connected but has not acknowledged it yet'),
   awaits_client: t('Queued until the client connects'),
-  awaits_members: t('Queued until a member of the shared subscription connects'),
+  awaits_members: t('Queued until a member of the shared subscription can take it'),
   refused: t('Refused by the client'),
   expired: t('Expired before it was sent'),
   denied: t('Denied by an ACL rule'),
