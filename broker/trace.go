@@ -194,7 +194,8 @@ func (t *Trace) expandTrims(steps []Step) []Step {
 		key := storedKey{s.Client, s.Pos.Message()}
 		switch s.Kind {
 		case StepWaits:
-			if len(t.stored) < maxTraceStored {
+			// A share group's message is delivered at another position, so it would never be removed from stored.
+			if _, _, isGroup := topics.SplitShared(s.Client); !isGroup && len(t.stored) < maxTraceStored {
 				t.stored[key] = s
 			}
 		case StepDelivered:
