@@ -170,6 +170,7 @@ var chinese = map[string]string{
 	"The nodes have different bootstrap secrets (%s): give every node the same bootstrap.secret_file. Until then, each of these secrets admits new nodes, and a node that loses its disk may be unable to rejoin.": "" +
 		"各节点的引导密钥不同（%s）：请为所有节点提供相同的 bootstrap.secret_file。在此之前，其中任何一个密钥都能让新节点加入，而丢失磁盘的节点可能无法重新加入。",
 	"%s: %s. See mqcluster problems.": "%s。%s，或运行 mqcluster problems。",
+	"share groups":                    "个共享订阅组",
 	"devices":                         "台设备",
 	"addresses":                       "个地址",
 	"%s dropped for %s: %s%s":         "%[2]s的 %[1]s被丢弃：%[3]s%[4]s",
@@ -221,6 +222,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"limit of 100 $history subscriptions per session reached":                      "已达到每个会话 100 个 $history 订阅的上限",
 	"too many topic levels":                                                        "主题层级过多",
 	"queue full, oldest messages dropped":                                          "队列已满，最早的消息被丢弃",
+	"backlog of a share group full, oldest messages dropped":                       "共享订阅组的积压已满，最早的消息被丢弃",
 	"cluster-wide queue limit reached, oldest messages dropped":                    "已达到集群的队列总上限，最早的消息被丢弃",
 	"slow consumer, messages dropped":                                              "订阅端消费过慢，消息被丢弃",
 	"QoS 0 messages dropped while being forwarded to another node":                 "QoS 0 消息在转发到其他节点时被丢弃",

@@ -43,6 +43,8 @@ func checkTrouble(add func(level, kind, format string, args ...any), t *problems
 	affected := plural(len(t.Whom), "device", "devices")
 	if t.Addresses {
 		affected = plural(len(t.Whom), "address", "addresses")
+	} else if t.Reason == problems.ShareFull {
+		affected = plural(len(t.Whom), "share group", "share groups")
 	}
 	level, what, names := api.AlarmWarning, causeOf(t), affectedNames(t)
 	if t.Reason == problems.NoConnect || t.Kind == problems.KindProtocol && t.Reason != "listener_proxy" {

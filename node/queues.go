@@ -104,9 +104,13 @@ func (q *queueLimiter) recordTrim(t *logpb.Trim) {
 	}
 	for _, s := range t.Sessions {
 		dropped := int(q.trimmer.Dropped(s.Client))
+		reason, key, name := problems.QueueFull, "client", s.Client
+		if filter := q.n.store.ShareFilterOf(s.Client); filter != "" {
+			reason, key, name = problems.ShareFull, "group", filter
+		}
 		q.n.problems.Record(problems.Report{
-			Reason: problems.QueueFull, Client: s.Client, User: q.n.store.Session(s.Client).GetUser(), Count: dropped, Detail: limit,
-			More: []any{"client", s.Client, "messages", dropped}, Line: line,
+			Reason: reason, Client: name, User: q.n.store.Session(s.Client).GetUser(), Count: dropped, Detail: limit,
+			More: []any{key, name, "messages", dropped}, Line: line,
 		})
 	}
 }

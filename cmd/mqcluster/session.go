@@ -253,7 +253,10 @@ func sessionPurgeCommand(r *cli.Remote) *cobra.Command {
 		Use:   "purge CLIENT",
 		Short: "Discard the queued messages of a session",
 		Long: `Permanently discards a session's queued messages. Its subscriptions and connection are
-unaffected, and messages already in flight to the client are not recalled.`,
+unaffected, and messages already in flight to the client are not recalled.
+
+If the client is a member of a share group whose members are all offline, the group's
+backlog is discarded too.`,
 		Example: "  mqcluster session purge dev1",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			purged, err := c.PurgeSession(ctx, args[0])

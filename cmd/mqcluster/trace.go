@@ -24,9 +24,9 @@ func (a *App) traceCommand() *cobra.Command {
 		Long: `Traces the messages that a client publishes or receives, or whose topics match a
 filter, on all nodes until you interrupt it. The steps are: accepted, committed (on
 disk on a quorum of nodes), forwarded and arrived (QoS 0, between nodes), queued,
-waits (held in the Raft log for an offline or slow client), delivered, acknowledged,
-and dropped (with the reason). A client trace also shows rejected requests, including
-logins, with the reason.
+waits (held in the Raft log for an offline or slow client, or a share group), delivered,
+acknowledged, and dropped (with the reason). A client trace also shows rejected requests,
+including logins, with the reason.
 
 An argument that contains /, + or # is treated as a topic filter, and any other as a
 client ID. Use --client or --filter to be explicit, or both to trace only messages

@@ -30,6 +30,7 @@ func Kinds() []string {
 const (
 	DuplicateID   = "client_id_taken_over"
 	QueueFull     = "queue_full"   // a session's queue in the replicated state is full
+	ShareFull     = "share_full"   // a queue of a share group is full
 	QueuesFull    = "queues_full"  // the limit for all sessions' queues is reached
 	BufferFull    = "buffer_full"  // a connection's memory buffer is full
 	BacklogFull   = "backlog_full" // the limit for all connections' buffers is reached
@@ -176,6 +177,9 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 
 	case QueueFull:
 		return KindQueue, "queue full, oldest messages dropped", "find out why the client is offline or slow; if it is expected to be offline this long, raise queue.max_messages or queue.max_bytes with mqcluster setting set"
+	case ShareFull:
+		return KindQueue, "backlog of a share group full, oldest messages dropped", "find slow or offline members with " +
+			"mqcluster share show, and add workers; or raise queue.max_messages or queue.max_bytes with mqcluster setting set"
 	case QueuesFull:
 		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, or raise queue.total_messages and queue.total_bytes"
 	case BufferFull:

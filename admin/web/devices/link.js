@@ -9,3 +9,6 @@ export const deviceLink = (client, tab) => link(deviceHref(client, tab), name(cl
 
 /** A message that was sent through the API names its sender, which has no page. @param {string} publisher */
 export const publisherLink = publisher => publisher.startsWith('$api/') ? name(publisher) : deviceLink(publisher);
+
+/** A share group is named by its filter, and has no page. @param {string} receiver */
+export const receiverLink = receiver => receiver.startsWith('$share/') ? name(receiver) : deviceLink(receiver);

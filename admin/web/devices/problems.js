@@ -5,7 +5,7 @@ import { compare, count, dateTime, time } from '../lib/format.js';
 import { list } from '../lib/list.js';
 import { problemKinds } from './codes.js';
 import { dateOf, faint } from './columns.js';
-import { deviceLink } from './link.js';
+import { receiverLink } from './link.js';
 import { problemWords } from './problemwords.js';
 import { t, tn } from './zh.js';
 
@@ -34,7 +34,7 @@ const columns = [
     name: t('Problem'), class: 'words', sort: 'problem', value: p => problemWords(p).what,
     cell: p => [h('strong', {}, sentence(problemWords(p).what)), p.kind !== 'ban' && h('span', { class: 'under' }, problemKinds[p.kind] ?? p.kind)],
   },
-  { name: t('Client ID'), class: 'id', phone: 'beneath', sort: 'client', value: p => p.client, cell: p => p.client ? deviceLink(p.client) : faint(t('unknown')) },
+  { name: t('Client ID'), class: 'id', phone: 'beneath', sort: 'client', value: p => p.client, cell: p => p.client ? receiverLink(p.client) : faint(t('unknown')) },
   { name: t('User'), class: 'id', sort: 'user', value: p => p.user, cell: p => p.user ? name(p.user) : '–' },
   { name: t('Address'), class: 'nowrap', sort: 'address', value: p => p.address, cell: p => p.address ? name(p.address) : '–' },
   {

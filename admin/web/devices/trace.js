@@ -4,7 +4,7 @@ import { button, empty, failed, fill, h, mark, name, text } from '../lib/dom.js'
 import { clock, listOf } from '../lib/format.js';
 import { table } from '../lib/table.js';
 import { receiptReasons, traceSteps } from './codes.js';
-import { deviceLink, publisherLink } from './link.js';
+import { publisherLink, receiverLink } from './link.js';
 import { t, tn } from './zh.js';
 
 /** @typedef {Schema<'TraceStep'>} Step */
@@ -21,6 +21,7 @@ const explanations = {
   client_moved: t('The client has moved to another node'),
   overtaken: t('It arrived out of order'),
   'the client is offline': t('The client is offline'),
+  'no member can take it yet': t('No member of the share group can take it yet'),
   'the connection is behind': t('The connection is behind'),
   'nobody waits for it in the log': t('No persistent session subscribes to it'),
 };
@@ -37,7 +38,7 @@ const columns = [
   { name: t('Step'), phone: 'beside', cell: stepOf },
   { name: t('Topic'), class: 'id', phone: 'beneath', cell: s => s.topic ? name(s.topic) : '–' },
   { name: 'QoS', num: true, cell: s => s.topic ? s.qos : '–' },
-  { name: t('Client ID'), class: 'id', cell: s => s.client ? deviceLink(s.client) : '–' },
+  { name: t('Client ID'), class: 'id', cell: s => s.client ? receiverLink(s.client) : '–' },
   { name: t('Publisher'), class: 'id', cell: s => s.publisher ? publisherLink(s.publisher) : '–' },
   { name: t('Node'), class: 'nowrap', cell: s => s.node },
   { name: t('Details'), class: 'words', cell: s => s.why ? explanations[s.why] ?? s.why : '' },

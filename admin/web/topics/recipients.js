@@ -36,11 +36,13 @@ function outcome(r) {
  * @param {Schema<'PublishReport'>} report
  * @param {boolean} retained
  */
-function verdict({ connected, queued, dropped, matched, unreachable }, retained) {
+function verdict({ connected, queued, dropped, matched, unreachable, recipients }, retained) {
   const complete = !unreachable?.length, reached = connected + queued > 0;
   const sentences = [
     connected > 0 && tn(connected, 'Passed to {n} connected subscriber.', 'Passed to {n} connected subscribers.'),
-    queued > 0 && tn(queued, 'Queued for {n} offline subscriber.', 'Queued for {n} offline subscribers.'),
+    // A message also waits for a share group whose members are connected, but busy.
+    queued > 0 && (recipients?.some(r => r.shared) ? tn(queued, 'Queued for {n} subscriber.', 'Queued for {n} subscribers.')
+      : tn(queued, 'Queued for {n} offline subscriber.', 'Queued for {n} offline subscribers.')),
     !reached && (complete ? t('Nobody received this message.') : t('No recipient is known.')),
     dropped > 0 && tn(dropped, 'Dropped for {n} subscriber.', 'Dropped for {n} subscribers.'),
     !reached && !dropped && complete && (matched

@@ -116,6 +116,7 @@ export const { t, tn, tx } = catalogue({
   'Dropped': '已丢弃',
   'Passed to {n} connected subscribers.': '已交给 {n} 个在线订阅者。',
   'Queued for {n} offline subscribers.': '已为 {n} 个离线订阅者入队。',
+  'Queued for {n} subscribers.': '已为 {n} 个订阅者入队。',
   'Nobody received this message.': '没有订阅者收到这条消息。',
   'No recipient is known.': '未发现接收者。',
   'Dropped for {n} subscribers.': '发给 {n} 个订阅者的消息被丢弃。',

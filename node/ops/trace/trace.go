@@ -62,18 +62,24 @@ func (s *Service) traceForwardDrop(peer, why string, m *session.Message) {
 	})
 }
 
-// TraceOfflineSessions adds a trace step for each offline session for which the message is queued. All nodes
-// know these sessions, so only the leader reports them. It runs on the apply goroutine.
+// TraceOfflineSessions adds a trace step for each offline session and each share group for which the message is
+// queued. All nodes know these, so only the leader reports them. It runs on the apply goroutine.
 func (s *Service) TraceOfflineSessions(e fsm.Event) {
-	if !s.Broker.IsTopicTraced(e.Message.Topic) || !s.Cluster.IsLeader() {
+	m := e.Message
+	if !s.Broker.IsTopicTraced(m.Topic) || !s.Cluster.IsLeader() {
 		return
 	}
-	s.Store.Absent(e, func(client string, qos byte) {
+	waits := func(client string, qos byte, why string) {
 		s.Broker.TraceStep(broker.Step{
-			Kind: broker.StepWaits, Client: client, Publisher: e.Message.Publisher, Topic: e.Message.Topic, QoS: qos, Pos: e.Pos,
-			Why: "the client is offline",
+			Kind: broker.StepWaits, Client: client, Publisher: m.Publisher, Topic: m.Topic, QoS: qos, Pos: e.Pos, Why: why,
 		})
-	})
+	}
+	s.Store.Absent(e, func(client string, qos byte) { waits(client, qos, "the client is offline") })
+	for _, p := range e.Picks {
+		if p.Client == "" {
+			waits(p.Subscription.Filter, min(m.QoS, p.Subscription.QoS), "no member can take it yet")
+		}
+	}
 }
 
 // rpcRequest is the argument of the RPCs that begin, read and end a trace on a member.
