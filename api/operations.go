@@ -32,6 +32,7 @@ type Operations struct {
 	Security
 	Connectors
 	Histories
+	Shares
 	Management
 	Explorer
 	Alarms
@@ -94,8 +95,8 @@ type Cluster struct {
 	// With a name, only the setting with that key is returned.
 	ListSettings Do[string, []Setting]           `get:"setting/list" defaults:"" does:"List the cluster's settings."`
 	SetSetting   Do[SettingChange, Change]       `post:"setting/set" does:"Change a cluster setting."`
-	Export       Ask[Exported]                   `rest:"GET /v1/export" role:"operator" does:"Export users, ACLs, settings, connectors and histories as YAML, without secrets."`
-	Apply        Watch[ApplyRequest, ApplyEvent] `rest:"POST /v1/apply" event:"apply" audit:"apply" limit:"24MiB" does:"Apply a file of users, ACLs, settings, connectors and histories. The last event has the result, or is a problem."`
+	Export       Ask[Exported]                   `rest:"GET /v1/export" role:"operator" does:"Export users, ACLs, settings, connectors, histories and share strategies as YAML, without secrets."`
+	Apply        Watch[ApplyRequest, ApplyEvent] `rest:"POST /v1/apply" event:"apply" audit:"apply" limit:"24MiB" does:"Apply a file of users, ACLs, settings, connectors, histories and share strategies. The last event has the result, or is a problem."`
 	// It needs an admin, because it reveals whether a password is right. The last event has the result, or is a
 	// problem.
 	PlanApply Watch[ApplyRequest, ApplyEvent] `rest:"POST /v1/apply/plan" event:"apply" limit:"24MiB" does:"Preview what applying a file would change, and which connected clients would lose access."`

@@ -120,7 +120,10 @@ func (a *App) helpGroups() []helpGroup {
 			a.statusCommand(), alarms.Command(c), a.healthCommand(), a.problemsCommand(), doctor.Command(c), a.topCommand(), a.traceCommand(), a.verifyCommand(), access.AuditCommand(c), a.debugCommand(),
 		}},
 		{"Node maintenance", []*cobra.Command{a.drainCommand(), a.balanceCommand(), a.leaveCommand(), a.recoverCommand(), a.upgradeCommand(), access.JoinTokenCommand(c)}},
-		{"Clients and messages", []*cobra.Command{devices.Command(c), a.sessionCommand(), a.retainedCommand(), history.Command(c), history.ReceiptCommand(c), connectors.Command(c), mqttclient.PubCommand(c), mqttclient.SubCommand(c)}},
+		{"Clients and messages", []*cobra.Command{
+			devices.Command(c), a.sessionCommand(), a.shareCommand(), a.retainedCommand(), history.Command(c),
+			history.ReceiptCommand(c), connectors.Command(c), mqttclient.PubCommand(c), mqttclient.SubCommand(c),
+		}},
 		{"Authentication and permissions", []*cobra.Command{
 			access.UserCommand(c), access.AclCommand(c), access.BanCommand(c), access.APITokenCommand(c), certs.CertCommand(c), certs.CACommand(c),
 			access.SourceCommand(c), access.EnrolmentCommand(c), access.LoginCommand(c),

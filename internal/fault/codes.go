@@ -127,6 +127,8 @@ var (
 		"a client has the id %q or %q: choose another name", "client", "refused_client")
 	ConnectorUncounted = declare(Conflict, "connector_uncounted",
 		"connector %q is not counted yet: update every node first", "name")
+	ShareNotFound = declare(NotFound, "share_not_found",
+		"share group %.80q has no members and no strategy: see mqcluster share list", "name")
 	HistoryNameInvalid = declare(Invalid, "history_name_invalid", "%.80q is not a valid history name: "+
 		"use up to 63 lower-case letters, digits, hyphens and underscores, starting with a letter or digit", "name")
 	HistoryNotFound = declare(NotFound, "history_not_found",

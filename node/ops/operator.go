@@ -45,6 +45,7 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/messages"
 	"github.com/mqcluster/mqcluster/node/ops/selfcheck"
 	"github.com/mqcluster/mqcluster/node/ops/settings"
+	"github.com/mqcluster/mqcluster/node/ops/shares"
 	"github.com/mqcluster/mqcluster/node/ops/stats"
 	"github.com/mqcluster/mqcluster/node/ops/tokens"
 	"github.com/mqcluster/mqcluster/node/ops/trace"
@@ -253,8 +254,9 @@ func (op *Operator) openManagementServices(o *api.Operations) error {
 		Logger: log, Registerer: reg, Changes: changes, Losses: op.access.PreviewLosses,
 		ExternalLogins: op.Auth.AdmitsUnknownUsers, Kinds: kinds.All(op.Connectors, op.freeSpace),
 	}
+	groups := &shares.Service{Store: store, Changes: changes, Registerer: reg}
 	// These also register metrics, which can fail.
-	return errors.Join(recording.Register(o), op.Alarms.Register(o), op.Apply.Register(o))
+	return errors.Join(recording.Register(o), groups.Register(o), op.Alarms.Register(o), op.Apply.Register(o))
 }
 
 func registerAll(o *api.Operations, services ...interface{ Register(*api.Operations) }) {

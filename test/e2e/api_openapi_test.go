@@ -70,7 +70,7 @@ func (s *specSite) connector() string {
 var sampleValues = keys{
 	"name": "probe", "user": "probe", "client": "probe", "group": "probe", "subject": "role:probe", "id": "999999",
 	"topic": "probe/a", "filter": "probe/#", "action": "publish", "role": "viewer", "key": "queue.max_age",
-	"kind": "user", "value": "127.9.9.9", "what": "build.txt", "position": "1.0", "before": "1h",
+	"kind": "user", "value": "127.9.9.9", "what": "build.txt", "position": "1.0", "before": "1h", "strategy": "topic",
 	"rules": []string{"allow both probe/#"}, "after": []string{"allow both probe/#"}, "text": "users: {}",
 	"uses": 1, "ttl_ns": time.Hour, "lifetime_ns": time.Hour, "expiry_s": 3600, "file": []byte("sheet:secret\n"),
 }

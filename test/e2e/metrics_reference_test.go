@@ -24,6 +24,7 @@ func TestMetricsReference(t *testing.T) {
 	t.Parallel()
 	c := NewCluster(t, Options{Flags: []string{"--backup.directory", t.TempDir(), "--backup.recipient", newVault(t).recipient}})
 	c.Nodes[0].CLI("connector", "set", c.file("hook.yaml", "name: hook\nfrom: [x]\nwebhook: {url: 'http://"+freeAddress(t)+"'}"))
+	c.Nodes[0].CLI("share", "set", "workers", "--strategy", "topic")
 	text, err := os.ReadFile(metricsPage)
 	if err != nil {
 		t.Fatal(err)

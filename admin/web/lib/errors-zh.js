@@ -65,6 +65,7 @@ export const chinese = {
   connector_uncounted: '连接器“{name}”尚未开始计数。请先升级所有节点。',
   history_name_invalid: '历史记录名称“{name}”无效。请使用最多 63 个小写字母、数字、连字符或下划线，并以字母或数字开头。',
   history_not_found: '历史记录“{name}”不存在。',
+  share_not_found: '共享订阅组“{name}”没有成员，也没有设置分配策略。',
   history_changed: '另一个请求同时修改了历史记录“{name}”，请重试。',
   history_removed: '该历史记录已被删除。',
   history_limit: '一个集群最多有 {limit} 个历史记录。请将过滤器加入现有的历史记录，或先删除一个。',
@@ -128,5 +129,5 @@ export const chinese = {
 /** The values of the argument "kind". */
 export const kinds = new Map([
   ['user', '用户'], ['role', '角色'], ['client', '客户端'], ['address', '地址'], ['acl', 'ACL 规则'],
-  ['setting', '设置'], ['connector', '连接器'], ['history', '历史记录'],
+  ['setting', '设置'], ['connector', '连接器'], ['history', '历史记录'], ['share', '共享订阅组'],
 ]);

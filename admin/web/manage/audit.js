@@ -9,7 +9,7 @@ import { t, tn } from './zh.js';
 // The prefixes of operation names.
 const groups = [
   'acl', 'alarm', 'api-token', 'apply', 'backup', 'ban', 'ca', 'cert', 'config', 'connector', 'device', 'drain', 'enrolment', 'history',
-  'import', 'join', 'leave', 'login', 'retained', 'session', 'setting', 'token', 'user',
+  'import', 'join', 'leave', 'login', 'retained', 'session', 'setting', 'share', 'token', 'user',
 ];
 
 /** @param {Schema<'AuditRecord'>} r */

@@ -19,10 +19,10 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/kinds"
 )
 
-const applyHelp = `Makes the cluster's settings, ACLs, users, connectors and histories match a YAML file.
-An invalid file changes nothing, and its errors are reported by line. If the cluster already
-matches, nothing is written. An interrupted apply is safe to repeat. mqcluster export
-prints a file to start from. For example:
+const applyHelp = `Makes the cluster's settings, ACLs, users, connectors, histories and share strategies match
+a YAML file. An invalid file changes nothing, and its errors are reported by line. If the
+cluster already matches, nothing is written. An interrupted apply is safe to repeat.
+mqcluster export prints a file to start from. For example:
 
   owner: plant
   settings:

@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/node/ops/access"
 	"github.com/mqcluster/mqcluster/node/ops/settings"
+	"github.com/mqcluster/mqcluster/node/ops/shares"
 )
 
 func (s *site) drift(text string, prune bool) (drift *api.Drift) {
@@ -31,7 +32,7 @@ func TestDrift(t *testing.T) {
 	const (
 		acls  = "acls: {role:sensors: [allow publish s]}\n"
 		users = "users: {dev1: {roles: [sensors, extra]}, dev2: {}}\n"
-		whole = acls + users + "settings: {}\nconnectors: {}\nhistories: {}\n"
+		whole = acls + users + "settings: {}\nconnectors: {}\nhistories: {}\nshares: {}\n"
 	)
 	acl := func(subject string) *logpb.Item {
 		return access.ACLItem(auth.ACL{Subject: subject, Rules: []auth.Rule{{Allow: true, Action: 1, Filter: "#"}}})
@@ -64,6 +65,7 @@ func TestDrift(t *testing.T) {
 		"rules without a section":    {acl("role:x"), users, true, "false []"},
 		"a setting":                  {settings.PutCommand("presence", "on"), whole, true, "true [{setting presence unowned}]"},
 		"a history":                  {history, whole, true, "true [{history h unowned}]"},
+		"a strategy":                 {shares.Kind.Put("g", &shares.Definition{Strategy: "first"}), whole, true, "true [{share g unowned}]"},
 		"a user of a backend":        {external(auth.FromLDAP), whole, true, "false []"},
 		"an enrolled user":           {external(auth.FromEnrolment), whole, true, "false []"},
 		"prunable":                   {nil, strings.Replace(whole, ", dev2: {}", "", 1), false, "true [{user dev2 prunable}]"},

@@ -33,6 +33,8 @@ connectors:
 		{fmt.Sprintf(bridge, ", passwords: true"), "f:2: connector \"x\": mqtt.passwords applies only"},
 		{fmt.Sprintf(bridge, "") + "  y: {mqtt: {address: 'tls://127.0.0.1:2', topics: [a in]}}", "f:3: connector \"y\": together with connector x"},
 		{"histories:\n  a: {filters: [a/#]}\n  b: {filters: [+/b]}", `f:3: the filter "+/b" of history "b" overlaps`},
+		{"shares:\n  g: {strategy: first}", ""},
+		{"shares:\n  g: {strategy: sticky}", `f:2: "sticky" is not a strategy`},
 		{many("histories", "  h%d: {filters: [t%[1]d]}", fsm.MaxHistories+1), "f:18: a cluster can have at most"},
 		{many("connectors", "  c%d: {from: [a], webhook: {url_env: URL}}", fsm.MaxConnectors+1), "would have 201 connectors"},
 	} {

@@ -14,12 +14,15 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/histories"
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 	"github.com/mqcluster/mqcluster/node/ops/settings"
+	"github.com/mqcluster/mqcluster/node/ops/shares"
 )
 
 // All returns every kind, in the order of an export, in which their changes are applied too. Reading and
 // checking a file need neither argument.
 func All(m *connector.Manager, freeSpace func(context.Context) []histories.NodeSpace) []resource.AnyKind {
-	return []resource.AnyKind{settings.Kind, access.ACLKind, access.UserKind, connectors.Kind(m), histories.Kind(freeSpace)}
+	return []resource.AnyKind{
+		settings.Kind, access.ACLKind, access.UserKind, connectors.Kind(m), histories.Kind(freeSpace), shares.Kind,
+	}
 }
 
 // Parse reads a file and its secrets without a cluster.

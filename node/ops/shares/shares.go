@@ -1,0 +1,148 @@
+// Package shares implements the operations and the metrics of share groups.
+package shares
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/node/ops/change"
+	"github.com/mqcluster/mqcluster/node/ops/listing"
+	"github.com/mqcluster/mqcluster/node/ops/resource"
+)
+
+// Service describes share groups and sets their strategies.
+type Service struct {
+	Store      *fsm.Store
+	Changes    *change.Service
+	Registerer prometheus.Registerer
+}
+
+// Register adds the operations to o, and registers the metrics.
+func (s *Service) Register(o *api.Operations) error {
+	o.SetShare, o.ListShares, o.ShowShare = s.SetShare, s.ListShares, s.ShowShare
+	return s.Registerer.Register(collector{s})
+}
+
+// SetShare sets the strategy of a share group.
+func (s *Service) SetShare(ctx context.Context, r api.ShareRequest) (api.Change, error) {
+	out, err := Kind.Set(ctx, s.Changes, resource.Request{Name: r.Name, IfVersion: r.IfVersion},
+		func(fsm.Objects) (Definition, error) {
+			return Definition{r.Strategy}, s.Changes.Cluster.CheckLevel(Kind.Remove(r.Name))
+		})
+	if err == nil && len(s.filtersByName()[r.Name]) == 0 {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("no member has joined share group %q: "+
+			"check that the name is as in the workers' filter, $share/NAME/FILTER", r.Name))
+	}
+	return out, err
+}
+
+func (s *Service) objects() fsm.Objects { return s.Store.ObjectsFor(Kind.Object("")) }
+
+// filtersByName returns the filters of each group that has members or a strategy.
+func (s *Service) filtersByName() map[string][]string {
+	all := map[string][]string{}
+	for name := range s.objects().Shares {
+		all[name] = nil
+	}
+	for _, filter := range s.Store.ShareFilters() {
+		name, _, _ := topics.SplitShared(filter)
+		all[name] = append(all[name], filter)
+	}
+	return all
+}
+
+// ListShares returns a page of the share groups. It measures only the backlogs of that page.
+func (s *Service) ListShares(ctx context.Context, q api.ShareQuery) (api.Page[api.ShareGroup], error) {
+	all, search := s.filtersByName(), strings.ToLower(q.Search)
+	maps.DeleteFunc(all, func(name string, _ []string) bool { return !listing.ContainsFold(name, search) })
+	page := api.Page[api.ShareGroup]{Items: []api.ShareGroup{}, Total: new(len(all))}
+	bytesLeft := api.PageBytes(ctx, api.ListBytes)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if name <= q.Cursor {
+			continue
+		}
+		if len(page.Items) == cmp.Or(q.Limit, api.DefaultPageSize) || bytesLeft <= 0 {
+			page.Next = page.Items[len(page.Items)-1].Name
+			break
+		}
+		g, err := s.describe(ctx, name, all[name])
+		if err != nil {
+			return page, err
+		}
+		page.Items = append(page.Items, g)
+		for _, f := range g.Filters {
+			bytesLeft -= len(f.Filter)
+			for _, m := range f.Members {
+				bytesLeft -= len(m.Client)
+			}
+		}
+	}
+	return page, nil
+}
+
+// ShowShare returns the strategy, members and backlog of one share group.
+func (s *Service) ShowShare(ctx context.Context, name string) (api.ShareGroup, error) {
+	filters, found := s.filtersByName()[name]
+	if !found {
+		return api.ShareGroup{}, cmp.Or[error](api.CheckShareName(name), fault.ShareNotFound.New(name))
+	}
+	return s.describe(ctx, name, filters)
+}
+
+func (s *Service) describe(ctx context.Context, name string, filters []string) (api.ShareGroup, error) {
+	now := s.objects()
+	out := api.ShareGroup{
+		Name: name, Strategy: strategyOf(now, name), Version: cmp.Or(now.Version(Kind.Object(name)), "0"),
+		Filters: []api.ShareFilter{},
+	}
+	for _, filter := range filters {
+		g, err := s.Store.ShareGroup(filter)
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return out, err
+		}
+		if g == nil {
+			continue // Its last member has just left.
+		}
+		f := api.ShareFilter{Filter: filter, Members: []api.ShareMember{}}
+		f.Backlog, f.Waiting, f.Oldest, f.Full = int64(g.Waiting), int64(g.Waiting), s.Store.Wall(g.Oldest), g.Full
+		for _, m := range g.Members {
+			f.Members, f.Backlog = append(f.Members, toAPIMember(m, g.Strategy)), f.Backlog+int64(m.Held)
+		}
+		out.Filters = append(out.Filters, f)
+		out.Backlog, out.Waiting, out.Full = out.Backlog+f.Backlog, out.Waiting+f.Waiting, out.Full || f.Full
+		if out.Oldest.IsZero() || g.Oldest != 0 && f.Oldest.Before(out.Oldest) {
+			out.Oldest = f.Oldest
+		}
+	}
+	return out, nil
+}
+
+func toAPIMember(m fsm.ShareMember, strategy fsm.ShareStrategy) api.ShareMember {
+	out := api.ShareMember{Client: m.Client, Node: m.Node, QoS: int(m.QoS), Held: m.Held, Window: m.Window}
+	switch {
+	case m.Leaving:
+		out.State = "leaving"
+	case m.Node == "":
+		out.State = "offline"
+	case strategy != fsm.ShareFirst:
+		out.State = "online"
+	case m.Partitions > 0:
+		out.State = "active"
+	default:
+		out.State = "standby"
+	}
+	if strategy == fsm.ShareTopic || strategy == fsm.ShareClient {
+		out.Partitions = &m.Partitions
+	}
+	return out
+}

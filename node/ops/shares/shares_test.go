@@ -1,0 +1,167 @@
+package shares
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/opstest"
+)
+
+func newService(t *testing.T, level uint32) (*Service, *opstest.Node) {
+	n := opstest.NewNode(t, level)
+	return &Service{Store: n.Store, Changes: n.Changes}, n
+}
+
+// join connects a member with a window of two.
+func join(t *testing.T, n *opstest.Node, client, filter string) {
+	t.Helper()
+	claim := &logpb.Claim{Client: client, Expiry: 3600, Window: 2}
+	r, err := n.Propose(t.Context(), &logpb.Item{Kind: &logpb.Item_Claim{Claim: claim}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.MustPropose(&logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: &logpb.Subscribe{
+		Client: client, Epoch: uint64(r.Claim.Epoch), Subscriptions: []*logpb.Subscription{{Filter: filter, Qos: 1}},
+	}}})
+}
+
+func TestSetShare(t *testing.T) {
+	s, n := newService(t, fsm.Level)
+	for _, step := range []struct {
+		strategy, ifVersion string
+		stored              fsm.ShareStrategy
+		writes              bool
+		refused             fault.Kind
+	}{
+		{"spread", "", "", false, ""},
+		{"topic", "0", "topic", true, ""},
+		{"topic", "", "topic", false, ""},
+		{"first", "0", "topic", false, fault.Conflict},
+		{"first", "client", "topic", false, fault.Conflict},
+		{"first", "topic", "first", true, ""},
+		{"First", "", "first", false, fault.Invalid},
+		{"", "", "first", false, fault.Invalid},
+		{"spread", "", "", true, ""},
+	} {
+		before := n.Index
+		got, err := s.SetShare(t.Context(), api.ShareRequest{Name: "g", Strategy: step.strategy, IfVersion: step.ifVersion})
+		if fault.KindOf(err) != step.refused || n.Store.Objects().Shares["g"] != step.stored ||
+			(n.Index > before) != step.writes || (len(got.Warnings) == 1) != (err == nil) {
+			t.Errorf("%+v: %+v, %v", step, got, err)
+		}
+	}
+	join(t, n, "m", "$share/g/a")
+	if got, err := s.SetShare(t.Context(), api.ShareRequest{Name: "g", Strategy: "topic"}); err != nil || got.Warnings != nil {
+		t.Errorf("with a member: %+v, %v", got, err)
+	}
+}
+
+func TestBadNames(t *testing.T) {
+	s, _ := newService(t, fsm.Level)
+	const notAName = "is not the name of a share group"
+	for name, want := range map[string]string{
+		"": notAName, "a/b": notAName, "+": notAName, "a#": notAName, "a\x00": notAName, "\xff": notAName, "$share//x": notAName,
+		"$share/g/x": `use only the name of its group, "g"`, strings.Repeat("n", maxNameBytes+1): "use at most 256",
+	} {
+		_, err := s.SetShare(t.Context(), api.ShareRequest{Name: name, Strategy: "topic"})
+		if fault.KindOf(err) != fault.Invalid || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", name, err)
+		}
+	}
+	if _, err := s.ShowShare(t.Context(), "g"); fault.From(err).Code != fault.ShareNotFound {
+		t.Errorf("an unknown group: %v", err)
+	}
+}
+
+func TestMixedVersions(t *testing.T) {
+	s, n := newService(t, fsm.LevelLarge)
+	for _, strategy := range []string{"topic", "spread"} {
+		_, err := s.SetShare(t.Context(), api.ShareRequest{Name: "g", Strategy: strategy})
+		if err == nil || fault.From(err).Code != fault.UpgradeRequired {
+			t.Errorf("%s: %v", strategy, err)
+		}
+	}
+	join(t, n, "m", "$share/g/a")
+	n.Publish("a", 7, time.Now())
+	if g, err := s.ShowShare(t.Context(), "g"); err != nil || g.Backlog != 7 || g.Oldest.IsZero() {
+		t.Errorf("%+v, %v", g, err)
+	}
+}
+
+func TestShowSumsTheFilters(t *testing.T) {
+	s, n := newService(t, fsm.Level)
+	n.MustPropose(putCommand("g", "first"))
+	join(t, n, "m2", "$share/g/a")
+	join(t, n, "m1", "$share/g/a")
+	join(t, n, "m3", "$share/g/b")
+	join(t, n, "m4", "$share/g/c")
+	older := time.UnixMilli(1_800_000_000_000)
+	n.Publish("b", 1, older)
+	n.Publish("a", 5, older.Add(time.Minute))
+	g, err := s.ShowShare(t.Context(), "g")
+	if err != nil || g.Version != "first" || g.Backlog != 6 || g.Waiting != 3 || !g.Oldest.Equal(older) || len(g.Filters) != 3 {
+		t.Fatalf("%+v, %v", g, err)
+	}
+	want := []api.ShareMember{
+		{Client: "m1", Node: "a", State: "standby", QoS: 1, Window: 2},
+		{Client: "m2", Node: "a", State: "active", QoS: 1, Held: 2, Window: 2},
+	}
+	if diff := cmp.Diff(want, g.Filters[0].Members); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestListInPages(t *testing.T) {
+	s, n := newService(t, fsm.Level)
+	join(t, n, "m1", "$share/pool-b/x")
+	join(t, n, "m2", "$share/pool-b/y")
+	join(t, n, "m3", "$share/other/x")
+	n.MustPropose(putCommand("pool-a", "topic"))
+	n.MustPropose(putCommand("pool-c", "client"))
+	var got []string
+	q := api.ShareQuery{Search: "POOL", Limit: 2}
+	for range 2 {
+		page, err := s.ListShares(t.Context(), q)
+		if err != nil || *page.Total != 3 {
+			t.Fatalf("%+v, %v", page, err)
+		}
+		for _, g := range page.Items {
+			got = append(got, fmt.Sprint(g.Name, " ", g.Strategy, " ", len(g.Filters)))
+		}
+		q.Cursor = page.Next
+	}
+	if want := []string{"pool-a topic 0", "pool-b spread 2", "pool-c client 0"}; !cmp.Equal(got, want) || q.Cursor != "" {
+		t.Errorf("got %q, then the cursor %q", got, q.Cursor)
+	}
+}
+
+func TestMetricsAreBounded(t *testing.T) {
+	s, n := newService(t, fsm.Level)
+	reg := prometheus.NewRegistry()
+	s.Registerer = reg
+	if err := s.Register(new(api.Operations)); err != nil {
+		t.Fatal(err)
+	}
+	join(t, n, "m", "$share/a/x")
+	n.Publish("x", 5, time.Now().Add(-time.Hour))
+	for i := range maxMeasuredFilters {
+		n.MustPropose(putCommand(fmt.Sprint("g", i), "topic"))
+	}
+	all, err := reg.Gather()
+	if err != nil || len(all) != 2 {
+		t.Fatalf("%d metrics, %v", len(all), err)
+	}
+	age, backlog := all[0].Metric, all[1].Metric
+	if len(backlog) != maxMeasuredFilters || backlog[0].Gauge.GetValue() != 5 || age[0].Gauge.GetValue() < 3599 {
+		t.Errorf("%d series, the first %v and %v", len(backlog), backlog[0], age[0])
+	}
+}
