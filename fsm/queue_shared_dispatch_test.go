@@ -147,6 +147,24 @@ func TestSlowJobTakesOnePlaceInTheWindow(t *testing.T) {
 	}
 }
 
+func TestQueueLimitSparesASlowJob(t *testing.T) {
+	p := newPool(t, ShareSpread, 1, 2, "m")
+	p.admin("a", deviceSetting("queue.max_messages", "5"))
+	p.send(1, 1)
+	for range 10 {
+		p.send(1, 1)
+		p.report(&logpb.SessionProgress{Client: "m", Acknowledged: []uint64{uint64(p.held("m")[1].Pos)}})
+	}
+	trimmer := p.store.NewTrimmer()
+	if trims, err := trimmer.Plan(p.stamp); len(trims) > 0 || err != nil {
+		t.Fatalf("planned %v, %v", trims, err)
+	}
+	p.send(8, 1) // One goes to the member, and the backlog has two too many.
+	if trims, err := trimmer.Plan(p.stamp); len(trims) != 1 || trims[0].Dropped != 2 || err != nil {
+		t.Fatalf("planned %v, %v", trims, err)
+	}
+}
+
 func TestLeavingMemberKeepsWhatItHolds(t *testing.T) {
 	for _, finishes := range []bool{true, false} {
 		p := newPool(t, ShareSpread, 2, 2, "leaves")

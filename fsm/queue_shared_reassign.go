@@ -57,9 +57,9 @@ func (st *state) scheduleReassign(g *group) {
 // scheduleGroupsOf schedules a reassignment in the share groups of s, whose members or queues have changed.
 func (st *state) scheduleGroupsOf(s *sess) {
 	for _, n := range s.subList() {
-		if g := n.filter.group; g != nil && !isImportSub(n) {
-			g.plan = nil
-			st.scheduleReassign(g)
+		if n.isShared() {
+			n.filter.group.plan = nil
+			st.scheduleReassign(n.filter.group)
 		}
 	}
 }

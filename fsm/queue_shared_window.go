@@ -71,10 +71,11 @@ func (a *applier) heldBy(m groupMember) *heldMessages {
 
 func anyPos(session.Pos) bool { return true }
 
+// isShared reports whether n is a shared subscription, and not the private one of an imported queue.
+func (n *sub) isShared() bool { return n.filter.group != nil && !isImportSub(n) }
+
 // hasWindow reports whether n is a shared subscription whose messages count towards a window.
-func (a *applier) hasWindow(n *sub) bool {
-	return n.filter.group != nil && n.QoS > 0 && a.hasShareWindows() && !isImportSub(n)
-}
+func (a *applier) hasWindow(n *sub) bool { return n.isShared() && n.QoS > 0 && a.hasShareWindows() }
 
 // holdsSharedMessages reports whether m is a member of a share group, and has unacknowledged messages in its window.
 func (a *applier) holdsSharedMessages(m groupMember) bool {
@@ -84,7 +85,7 @@ func (a *applier) holdsSharedMessages(m groupMember) bool {
 // applyMemberProgress makes room in the windows of s for what it has acknowledged. Its cursor has already moved.
 func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 	for _, filter := range p.Suspend {
-		if n := s.findSub(filter); n != nil && n.filter.group != nil && a.hasShareWindows() {
+		if n := s.findSub(filter); n != nil && n.isShared() && a.hasShareWindows() {
 			a.suspendMember(s, n)
 		}
 	}

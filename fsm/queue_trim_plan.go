@@ -204,6 +204,11 @@ func (p *trimPlanner) planCandidates(found []trimCandidate, limit [2]uint64) ([]
 			p.t.rescan = true
 			break
 		}
+		if p.v.visible.level >= LevelRevocation && o.s.owner.Load() != nil {
+			// A member's window limits its shared messages. Their totals would also count those that it has
+			// acknowledged out of order, and so drop a slow job that enough others have passed.
+			o.subs = slices.DeleteFunc(slices.Clone(o.subs), (*sub).isShared)
+		}
 		st, reason, dropped, err := p.planSessionTrim(o, limit)
 		if err != nil {
 			return nil, err
@@ -243,7 +248,9 @@ func (p *trimPlanner) planSessionTrim(o trimCandidate, limit [2]uint64) (_ *logp
 	case newest[1]-min(begin[1], newest[1]) > limit[1]:
 		reason = TrimBytes
 	default:
-		p.t.estimateExcess(o.s, limit)
+		for i := range limit {
+			p.t.slack[i] = min(p.t.slack[i], limit[i]-(newest[i]-min(begin[i], newest[i]))+1)
+		}
 		return nil, 0, 0, nil
 	}
 	f := soleQueueFilter(o.subs)
