@@ -76,7 +76,8 @@ type ShareFilter struct {
 type ShareMember struct {
 	Client string `json:"client"`
 	Node   string `json:"node,omitempty"` // the node that it is connected to
-	// One of: online, active (with the strategy first), standby (likewise), leaving (it has unsubscribed) or offline.
+	// One of: online, active (with the strategy first), standby (likewise), leaving (it has unsubscribed),
+	// denied (by the ACL rules) or offline.
 	State string `json:"state"`
 	QoS   int    `json:"qos"`  // the QoS of its subscription
 	Held  int    `json:"held"` // the number of messages that it was given and has not acknowledged

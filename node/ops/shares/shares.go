@@ -132,6 +132,8 @@ func toAPIMember(m fsm.ShareMember, strategy fsm.ShareStrategy) api.ShareMember 
 	switch {
 	case m.Leaving:
 		out.State = "leaving"
+	case m.Suspended:
+		out.State = "denied"
 	case m.Node == "":
 		out.State = "offline"
 	case strategy != fsm.ShareFirst:
