@@ -41,6 +41,8 @@ const (
 	// Drained: whoever runs the test says that by now everything owed must have
 	// arrived. What a client did not receive before it counts as not delivered.
 	Drained Kind = "drained"
+	// StrategySet: the share groups that Filter names have the strategy in Note.
+	StrategySet Kind = "strategy set"
 	// Killed, Restarted and Mark are of no client: what was done to Node.
 	Killed    Kind = "killed"
 	Restarted Kind = "restarted"

@@ -25,6 +25,8 @@ type SubscriberConfig struct {
 	// ByOffset makes a reader of $history that has no session continue after the last offset that it
 	// received. Subscriptions must be that one filter.
 	ByOffset bool
+	// Work, if set, makes it a worker. It needs Up and Away, and Subscriptions must be one shared filter.
+	Work *Work
 }
 
 // Subscriber is a recorded client that subscribes and acknowledges what it gets.
@@ -45,6 +47,7 @@ type Subscriber struct {
 
 	subscribed bool   // the session has the subscriptions; the goroutine's
 	offset     Offset // of the last replayed message; the goroutine's
+	acts       int    // how many of Work.Acts it has begun; the goroutine's
 
 	cancel context.CancelFunc // of the goroutine; nil while away
 	done   chan struct{}
@@ -192,8 +195,12 @@ func (s *Subscriber) run(ctx context.Context) {
 			return
 		}
 		s.change(func() { s.ready = false })
-		if errors.Is(err, errAway) {
-			s.client.leave()
+		if errors.Is(err, errAway) || errors.Is(err, errCrash) {
+			if errors.Is(err, errCrash) {
+				s.client.cut()
+			} else {
+				s.client.leave()
+			}
 			pause(ctx, s.client.about(s.cfg.Away), s.stay)
 			continue
 		}
@@ -229,6 +236,9 @@ func (s *Subscriber) serve(ctx context.Context, present bool) error {
 		}
 	} else {
 		s.becomeReady()
+	}
+	if s.cfg.Work != nil {
+		return s.work(ctx)
 	}
 	ping := time.NewTicker(pingEvery)
 	defer ping.Stop()

@@ -24,6 +24,7 @@ func Check(events []history.Event, o Options) *Report {
 		c.events = slices.Clone(events)
 		slices.SortStableFunc(c.events, byTime)
 	}
+	c.strategies = map[string]string{}
 	c.collectWindows()
 	c.collectMessages()
 	c.collectSessions()
@@ -67,6 +68,8 @@ type check struct {
 	resets   map[string][]time.Duration // likewise
 	marks    []time.Duration            // when anything was done to the cluster that has no window
 	matching map[[2]string]bool         // filter and topic: asked before
+
+	strategies map[string]string // by group name
 
 	ledger    ledger
 	stretches []*stretch
@@ -139,6 +142,8 @@ func (c *check) collectMessages() {
 			}
 			m.acked = e
 			st.Acked++
+		case history.StrategySet:
+			c.strategies[e.Filter] = e.Note
 		case history.PublishUnknown:
 			st.Unknown++
 		}

@@ -161,8 +161,10 @@ func (c *check) overtook(a, b history.Event) bool {
 // that it matches.
 func (c *check) copies(s *session, m *message) int {
 	n := 0
-	for _, b := range s.subs {
-		if c.matches(b.plain, m.first().Topic) {
+	for i, b := range s.subs {
+		// A member that leaves its group and joins it again still gets one copy.
+		rejoined := b.group != "" && slices.ContainsFunc(s.subs[:i], func(o *sub) bool { return o.filter == b.filter })
+		if !rejoined && c.matches(b.plain, m.first().Topic) {
 			n++
 		}
 	}

@@ -46,6 +46,11 @@ type Options struct {
 	// MinStored, MinReplayed, MinYes, MinNo and MinTimelines are the least values of the Stats with
 	// those names, so that a run cannot pass because nothing was recorded or asked.
 	MinStored, MinReplayed, MinYes, MinNo, MinTimelines int
+	// MaxInflight is the broker's limits.max_inflight; 0 means 1,024.
+	MaxInflight int
+	// MaxIdle, if not 0, is how long a member of a group with the recorded strategy spread may have nothing to do
+	// while a message waits and nothing is wrong.
+	MaxIdle time.Duration
 	// Faultless says that no node or link failed, so that no receipt may be unknown.
 	Faultless bool
 }
@@ -58,5 +63,6 @@ func (o Options) withDefaults() Options {
 	o.WillLate = cmp.Or(o.WillLate, 20*time.Second)
 	o.ExpiryMargin = cmp.Or(o.ExpiryMargin, 2*time.Second)
 	o.JudgeTime = cmp.Or(o.JudgeTime, 10*time.Second)
+	o.MaxInflight = cmp.Or(o.MaxInflight, 1024)
 	return o
 }

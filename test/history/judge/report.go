@@ -22,6 +22,10 @@ const (
 	RuleOrder     = "P6 order"
 	RuleSendOrder = "P6 one client's messages arrive in the order it sent them"
 	RuleShared    = "P7 one member of a shared group"
+	RuleKeyOrder  = "P7 the messages of a key arrive in order"
+	RuleKeyOwner  = "P7 one member at a time works on a key"
+	RuleLeaving   = "P7 leaving in an orderly way delivers nothing twice"
+	RuleIdle      = "P7 no message waits while a member is idle"
 	RuleSubscribe = "P8 SUBACK means subscribed"
 	RuleRetained  = "P4 retained messages agree"
 	RuleWill      = "P5 a will fires exactly once"
@@ -67,6 +71,9 @@ type Stats struct {
 	RetainedReads, UserReads int
 	// WillsDue had to fire, WillsFired did, WillsUnjudged might or might not.
 	WillsDue, WillsFired, WillsUnjudged int
+	// OrderlyLeaves counts the members of share groups whose leaving was judged, KeyMoves how often a key went to
+	// another member, and LostWithSession the QoS 2 messages that may have been on their way to a session that ended.
+	OrderlyLeaves, KeyMoves, LostWithSession int
 	// Recorded counts the different offsets that were seen. RecordsUnjudged are acknowledged messages
 	// that may have been trimmed before anybody read them.
 	Recorded, RecordsUnjudged int

@@ -67,7 +67,7 @@ func TestCheckShared(t *testing.T) {
 	}
 	rule(t, []ruling{
 		{"to another after an UNSUBSCRIBE", two(1).pub("p", 1, 1, 1).got("s", 1, 1, 1, false).
-			add("s", 1, history.Event{Kind: history.UnsubscribeSent, Filter: "$share/g/t"}).got("u", 1, 1, 1, false), nil, Options{}},
+			add("s", 1, history.Event{Kind: history.UnsubscribeSent, Filter: "$share/g/t"}).got("u", 1, 1, 1, false), []string{RuleShared}, Options{}},
 		{"to another after a cut", two(1).pub("p", 1, 1, 1).got("u", 1, 1, 1, false).add("u", 1, history.Event{Kind: history.Cut}).got("s", 1, 1, 1, false), nil, Options{}},
 		{"to another, long before the first went", two(1).pub("p", 1, 1, 1).got("u", 1, 1, 1, false).got("s", 1, 1, 1, false).pass(hour).
 			lost("u", 1, 0), []string{RuleShared}, Options{}},

@@ -12,6 +12,12 @@ import (
 type shared struct {
 	filter  string
 	members []member
+	// strategy is empty if none was recorded.
+	strategy string
+	// conns are the connections of the members that have no other subscription, and jobs their deliveries by time.
+	conns  []*conn
+	jobs   []*job
+	jobsOf map[*conn][]*job
 }
 
 // member is a session's subscription in a group.
@@ -28,12 +34,13 @@ func (c *check) judgeShared() {
 	var filters []string
 	for _, s := range c.sessions {
 		for _, b := range s.subs {
-			if b.group == "" || b.since == forever {
+			// A member may get messages although its SUBACK never arrives.
+			if b.group == "" || b.since == forever && b.until != forever {
 				continue
 			}
 			g := c.groups[b.filter]
 			if g == nil {
-				g = &shared{filter: b.filter}
+				g = &shared{filter: b.filter, strategy: c.strategies[b.group]}
 				c.groups[b.filter] = g
 				filters = append(filters, b.filter)
 			}
@@ -41,12 +48,23 @@ func (c *check) judgeShared() {
 		}
 	}
 	for _, f := range filters {
-		c.judgeGroup(c.groups[f])
+		g := c.groups[f]
+		c.collectJobs(g)
+		c.judgeGroup(g)
+		c.judgeWindows(g)
+		c.judgeLeaving(g)
+		if g.keepsOrder() {
+			c.judgeKeyOwners(g)
+			c.judgeKeyOrder(g)
+		} else if g.strategy != "" && c.options.MaxIdle > 0 {
+			c.judgeIdle(g)
+		}
 	}
 }
 
 func (c *check) judgeGroup(g *shared) {
 	_, plain := history.SharedGroup(g.filter)
+	allowances := c.lossAllowances(g)
 	for _, m := range c.order {
 		sent := m.first()
 		if m.will || sent.Clear || !c.matches(plain, sent.Topic) {
@@ -58,6 +76,8 @@ func (c *check) judgeGroup(g *shared) {
 			c.report.Stats.Owed++
 		case len(got) == 0 && owed && unsure:
 			c.report.Stats.Unjudged++
+		case len(got) == 0 && owed && excuseLoss(allowances, m):
+			c.report.Stats.LostWithSession++
 		case len(got) == 0 && owed:
 			c.report.Stats.Owed++
 			c.violate(RuleShared, []history.Event{sent, *m.acked}, "no member of %s received %q", g.filter, m.id)
@@ -118,7 +138,7 @@ func (c *check) judgeSecond(g *shared, m *message, got []history.Event) {
 		e := got[i]
 		before := got[i-1]
 		shows := []history.Event{m.first(), before, e}
-		switch why := c.gone(g, before, c.sentBy(e)); {
+		switch why := c.gone(before, c.sentBy(e)); {
 		case c.overtaken(e, before):
 		case before.QoS == 2:
 			c.violate(RuleShared, shows, "a second member of %s received %q, which %s had received with QoS 2", g.filter, m.id, before.Client)
@@ -146,7 +166,7 @@ func (c *check) overtaken(e, by history.Event) bool {
 
 // gone tells why a member that received a message need not have lost it to
 // another one; empty if it went away, or may have, without acknowledging it.
-func (c *check) gone(g *shared, first history.Event, by time.Duration) (why string) {
+func (c *check) gone(first history.Event, by time.Duration) (why string) {
 	cn := c.byKey[connKey{first.History, first.Conn}]
 	if first.QoS == 0 {
 		return "QoS 0 has one receiver"
@@ -155,12 +175,7 @@ func (c *check) gone(g *shared, first history.Event, by time.Duration) (why stri
 		return ""
 	}
 	left := cn.endAt()
-	for _, b := range g.members {
-		if b.session == cn.session {
-			left = min(left, b.sub.until)
-		}
-	}
-	if cn.end != nil && cn.end.Kind == history.Lost && left == cn.end.At {
+	if cn.end != nil && cn.end.Kind == history.Lost {
 		// The client hears of an end that the node makes only afterwards.
 		left -= expirySlack
 	}
@@ -186,8 +201,8 @@ func (c *conn) acked(received history.Event) *history.Event {
 
 // groupOwed reports whether a member must have received a message: one was
 // subscribed before it was sent and is connected at the end. It is unsure if the
-// message may wait for a member that is away at the end, or if one ended that may
-// have had it with QoS 2.
+// message may wait for a member that is away at the end. What may be lost with a session
+// that ended is left to lossAllowances.
 func (c *check) groupOwed(g *shared, m *message) (owed, unsure bool) {
 	sent := m.first()
 	if sent.QoS == 0 || m.acked == nil {
@@ -202,8 +217,7 @@ func (c *check) groupOwed(g *shared, m *message) (owed, unsure bool) {
 			owed = true
 		case b.sub.until < sent.At:
 		case b.sub.until != forever && min(b.sub.qos, sent.QoS) < 2:
-		case s.over && min(b.sub.qos, sent.QoS) < 2:
-		case s.over && s.last().endAt() < sent.At:
+		case s.over:
 		case s.last().live(s.drained) && s.drained > m.acked.At:
 		default:
 			unsure = true
