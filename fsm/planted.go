@@ -25,6 +25,8 @@ const (
 	localMember
 	// lateWill fires every will slightly late, even if its client has reconnected by then.
 	lateWill
+	// neverBlocked gives a partition to its new owner while the previous one still holds messages of it.
+	neverBlocked
 )
 
 // lateWillDelay is how long the planted fault lateWill delays a will, in ms of cluster time.

@@ -157,6 +157,9 @@ func (p *dispatchPlan) ownerOf(partition int) groupMember {
 // isBlocked reports whether a partition must wait, because another member than its owner has not finished the
 // earlier messages of it. The plan must have a worker.
 func (a *applier) isBlocked(p *dispatchPlan, partition int) bool {
+	if planted == neverBlocked {
+		return false
+	}
 	if p.blocked != nil {
 		return p.blocked[partition]
 	}

@@ -1,0 +1,5 @@
+//go:build plant_shared_never_blocked
+
+package fsm
+
+const planted = neverBlocked
