@@ -20,6 +20,7 @@ const clientHost = "clients"
 // load is who is there and what they do.
 type load struct {
 	publishers  []history.PublisherConfig
+	opening     []history.PublisherConfig // these finish before the others begin
 	subscribers []history.SubscriberConfig
 	acts        []act // of the subscriber with the same number
 	writers     []history.RetainedWriterConfig
@@ -50,6 +51,9 @@ func (l load) String() string {
 	}
 	for i, s := range l.subscribers {
 		fmt.Fprintf(&b, "  %s: v%d to %s, expiry %d, %v\n", s.Name, s.Version, filters(s.Subscriptions), s.Expiry, l.acts[i])
+		if s.Work != nil {
+			fmt.Fprintf(&b, "    window %d, up %v, away %v, %+v\n", min(int(s.ReceiveMaximum), l.inflight), s.Up, s.Away, *s.Work)
+		}
 	}
 	for _, w := range l.writers {
 		fmt.Fprintf(&b, "  %s: v%d writes retained messages with QoS %d\n", w.Name, w.Version, w.QoS)
@@ -260,6 +264,9 @@ func (c *cluster) gather() (*crowd, error) {
 		case taken:
 			w.acts.Go(func() { w.takeOver(run, i, cfg) })
 		}
+	}
+	if err := c.openPool(); err != nil {
+		c.fail("the pool gets no jobs: %v", err)
 	}
 	w.work(l)
 	return w, nil

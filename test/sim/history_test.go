@@ -26,7 +26,7 @@ const (
 )
 
 // recordedFilters leave out r/#, because a message that clears a retained one has no name in its payload.
-func recordedFilters() []string { return []string{"t/#", "will/#", "device/#"} }
+func recordedFilters() []string { return []string{"t/#", "will/#", "device/#", "jobs/#"} }
 
 // withHistory adds a history with receipts, and its readers. The limit is so small that segments are
 // sealed and trimmed within seconds.

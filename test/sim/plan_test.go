@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/broker"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/test/history"
 )
@@ -38,6 +39,8 @@ type plan struct {
 
 	historyBytes uint64 // the limit of the message history; 0: there is none
 	faultless    bool
+
+	strategy fsm.ShareStrategy // of the pool of workers; empty: there is none
 }
 
 // step is a fault and when it comes, counted from the one before.
@@ -83,8 +86,11 @@ func newPlan(seed uint64) *plan {
 		p.snapshots = false
 	} else if diskKinds()[only] != nil {
 		p.withLightLoad()
-	} else if r := rand.New(rand.NewPCG(seed, 4)); r.IntN(4) > 0 {
-		p.withHistory(r) // from its own source, so that a seed keeps the rest of its plan
+	} else {
+		if r := rand.New(rand.NewPCG(seed, 4)); r.IntN(4) > 0 {
+			p.withHistory(r) // from its own source, so that a seed keeps the rest of its plan
+		}
+		p.withPool()
 	}
 	p.withDiskFaults()
 	return p
@@ -107,7 +113,7 @@ func (p *plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d, %d nodes without a vote, garbage collection %v, snapshots %v, small volumes %v, ",
 		p.seed, p.serving, !p.keepDead, p.snapshots, p.small)
-	fmt.Fprintf(&b, "fsync %v, journal of %d bytes, history of %d bytes\n%s", p.fsync, p.journalBytes, p.historyBytes, p.load)
+	fmt.Fprintf(&b, "fsync %v, journal of %d bytes, history of %d bytes, pool %q\n%s", p.fsync, p.journalBytes, p.historyBytes, p.strategy, p.load)
 	for _, s := range p.steps {
 		fmt.Fprintf(&b, "  after %v: %s\n", s.after, s.text)
 	}

@@ -37,7 +37,7 @@ type outcome struct {
 	snapshots                     int           // taken or received
 	sent                          int64         // writes to the network
 	took                          time.Duration // simulated
-	history                       judge.Stats   // only its figures of the history are summed and shown
+	history                       judge.Stats   // only its figures of the history and of share groups are summed and shown
 }
 
 func (o *outcome) add(p outcome) {
@@ -48,14 +48,16 @@ func (o *outcome) add(p outcome) {
 	h, add := &o.history, p.history
 	h.Recorded, h.Trimmed, h.Replayed, h.Gaps = h.Recorded+add.Recorded, h.Trimmed+add.Trimmed, h.Replayed+add.Replayed, h.Gaps+add.Gaps
 	h.Yes, h.No, h.ReceiptsUnknown = h.Yes+add.Yes, h.No+add.No, h.ReceiptsUnknown+add.ReceiptsUnknown
+	h.OrderlyLeaves, h.KeyMoves, h.LostWithSession = h.OrderlyLeaves+add.OrderlyLeaves, h.KeyMoves+add.KeyMoves, h.LostWithSession+add.LostWithSession
 }
 
 func (o outcome) String() string {
 	h := o.history
 	return fmt.Sprintf("%d faults, %d terms, %d connections, %d messages acknowledged, %d delivered, %d entries, %d snapshots, %d writes to the network in %v of theirs; "+
-		"%v; %d recorded, %d histories trimmed, %d replayed, %d gaps, receipts: %d yes, %d no, %d unknown",
+		"%v; %d recorded, %d histories trimmed, %d replayed, %d gaps, receipts: %d yes, %d no, %d unknown; "+
+		"workers: %d orderly leaves, %d moves of keys, %d jobs lost with sessions",
 		o.faults, o.leaders, o.connections, o.acked, o.delivered, o.entries, o.snapshots, o.sent, o.took.Round(time.Millisecond),
-		o.disks, h.Recorded, h.Trimmed/len(nodes()), h.Replayed, h.Gaps, h.Yes, h.No, h.ReceiptsUnknown)
+		o.disks, h.Recorded, h.Trimmed/len(nodes()), h.Replayed, h.Gaps, h.Yes, h.No, h.ReceiptsUnknown, h.OrderlyLeaves, h.KeyMoves, h.LostWithSession)
 }
 
 // TestSchedules plays schedules and judges each.
@@ -146,6 +148,8 @@ func (c *cluster) run() {
 		c.fail("a new cluster does not come up: %v", err)
 	} else if err := c.defineHistory(); err != nil {
 		c.fail("the history cannot be defined: %v", err)
+	} else if err := c.setStrategy(); err != nil {
+		c.fail("the strategy cannot be set: %v", err)
 	} else if w, err := c.gather(); err != nil {
 		c.fail("the clients do not come in: %v", err)
 	} else {
@@ -203,7 +207,7 @@ func (c *cluster) judge() *judge.Report {
 		c.fail("%v", err)
 	}
 	report := judge.Check(c.rec.Events(), c.plan.demandHistory(judge.Options{MinAcked: 10, MinOwed: 10, FaultGrace: faultGrace,
-		WillLate: willLate, DrainGrace: drainGrace}))
+		WillLate: willLate, DrainGrace: drainGrace, MaxInflight: c.plan.load.inflight, MaxIdle: maxIdle}))
 	if !report.OK() {
 		c.fail("the clients complain: %s", report)
 	}
