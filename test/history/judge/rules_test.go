@@ -154,7 +154,13 @@ func TestCheckSentAway(t *testing.T) {
 }
 
 func TestCheckExpiry(t *testing.T) {
+	away := func(d time.Duration) *script {
+		return (&script{}).up("p", 1, history.Never, false).up("s", 1, 5, false).sub("s", 1, "t", 1).left("s", 1, 5).pass(d)
+	}
 	rule(t, []ruling{
+		{"replaced by a CONNECT without an answer", away(6*time.Second).ask("s", 2, 5).up("s", 3, 5, true).pub("p", 1, 1, 1), nil, Options{}},
+		{"too early to be replaced", away(time.Second).ask("s", 2, 5).up("s", 3, 5, true).pub("p", 1, 1, 1), []string{RuleSubscribe}, Options{}},
+		{"nothing can have replaced it", away(6*time.Second).up("s", 2, 5, true).pub("p", 1, 1, 1), []string{RuleSubscribe}, Options{}},
 		{"gone in time", (&script{}).up("s", 1, 5, false).left("s", 1, 5).pass(10*time.Second).up("s", 2, 5, false), nil, Options{}},
 		{"outlived", (&script{}).up("s", 1, 5, false).left("s", 1, 5).pass(10*time.Second).up("s", 2, 5, true), []string{RuleExpiry}, Options{}},
 		{"within the margin", (&script{}).up("s", 1, 5, false).left("s", 1, 5).pass(7*time.Second).up("s", 2, 5, true), nil, Options{}},

@@ -185,7 +185,7 @@ func (c *check) attach(st *clientState, cn *conn) {
 		}
 		c.violate(RulePresent, append(shows, cn.asked, *cn.up), "the session of %s was lost", cn.asked.Client)
 	}
-	if !present || old == nil || old.over {
+	if !present || old == nil || old.over || st.mayBeReplaced(cn) {
 		if old != nil {
 			old.over = true
 		}
@@ -238,6 +238,18 @@ func (st *clientState) unclear(cn *conn) bool {
 	return slices.ContainsFunc(st.conns, func(o *conn) bool {
 		return o != cn && !o.refused && (o.up == nil && st.after(o) || o.up != nil && o.up.At > cn.asked.At)
 	})
+}
+
+// mayBeReplaced reports whether cn may have resumed another session than the client knows: that one may have expired,
+// and a CONNECT without an answer may then have begun an empty one.
+func (st *clientState) mayBeReplaced(cn *conn) bool {
+	s := st.session
+	if s.expiry == history.Never || s.last().end == nil {
+		return false
+	}
+	away := cn.up.At - s.last().end.At
+	return away+away/logHaste+expirySlack >= time.Duration(s.expiry)*time.Second &&
+		slices.ContainsFunc(st.conns, func(o *conn) bool { return o.up == nil && !o.refused && st.after(o) })
 }
 
 // expired reports whether the session before a connection must have ended: the
