@@ -267,8 +267,10 @@ func (c *check) judgeIdleTime(g *shared, cn *conn, from, to time.Duration) {
 	}
 }
 
-// hasMark reports whether anything that has no window of faults was done to the cluster within a time.
+// hasMark reports whether anything that has no window of faults was done to the cluster within a time. The
+// start of the nodes, before the first client, does not count.
 func (c *check) hasMark(from, to time.Duration) bool {
+	from = max(from, c.conns[0].asked.At)
 	return slices.ContainsFunc(c.marks, func(at time.Duration) bool { return from <= at && at <= to })
 }
 

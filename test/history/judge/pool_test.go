@@ -143,6 +143,7 @@ func TestCheckIdleWorkers(t *testing.T) {
 		{"not for long", hung(poolOf("spread", 1), time.Second/2), nil, o},
 		{"for its key", hung(poolOf("topic", 1), 2*time.Second), nil, o},
 		{"during a fault", hung(poolOf("spread", 1).fault("a"), 2*time.Second), nil, o},
+		{"after a change of leader", hung(poolOf("spread", 1).noted(history.Mark, ""), 2*time.Second), nil, o},
 		{"all are busy", hung(poolOf("spread", 1).pub("p", 1, 3, 1).got("s", 1, 3, 1, false), 2*time.Second), nil, o},
 		{"the other has left", hung(poolOf("spread", 1).unsubscribes("s"), 2*time.Second), nil, o},
 		{"more than the broker's window", poolOf("spread", 1).jobs(2, 1).got("s", 1, 1, 1, false).got("s", 1, 2, 1, false), []string{RuleQuota}, Options{MaxInflight: 1}},
