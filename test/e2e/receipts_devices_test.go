@@ -180,6 +180,7 @@ func (d *loggingDevice) awaitQueued(n int) *loggingDevice {
 // sharedDevices has one member leave with its messages unacknowledged, so that they pass to the other.
 func (f *receiptFleet) sharedDevices(window rawmqtt.Property) {
 	first := f.device("member1", "sent/unconfirmed", "no/other_member").connect(true, window)
+	first.flags = []string{"--topic", "cmd/jobs/#"} // Only its window is ever queued for it.
 	first.conn.Sub(rawmqtt.Sub("$share/g/cmd/jobs/#", 1))
 	f.send("jobs", nil)
 	second := f.device("member2", "yes/acknowledged").connect(false)
