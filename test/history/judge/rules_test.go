@@ -67,7 +67,7 @@ func TestCheckShared(t *testing.T) {
 	}
 	rule(t, []ruling{
 		{"to another after an UNSUBSCRIBE", two(1).pub("p", 1, 1, 1).got("s", 1, 1, 1, false).
-			add("s", 1, history.Event{Kind: history.UnsubscribeSent, Filter: "$share/g/t"}).got("u", 1, 1, 1, false), nil, Options{}},
+			add("s", 1, history.Event{Kind: history.UnsubscribeSent, Filter: "$share/g/t"}).got("u", 1, 1, 1, false), []string{RuleShared}, Options{}},
 		{"to another after a cut", two(1).pub("p", 1, 1, 1).got("u", 1, 1, 1, false).add("u", 1, history.Event{Kind: history.Cut}).got("s", 1, 1, 1, false), nil, Options{}},
 		{"to another, long before the first went", two(1).pub("p", 1, 1, 1).got("u", 1, 1, 1, false).got("s", 1, 1, 1, false).pass(hour).
 			lost("u", 1, 0), []string{RuleShared}, Options{}},
@@ -154,7 +154,13 @@ func TestCheckSentAway(t *testing.T) {
 }
 
 func TestCheckExpiry(t *testing.T) {
+	away := func(d time.Duration) *script {
+		return (&script{}).up("p", 1, history.Never, false).up("s", 1, 5, false).sub("s", 1, "t", 1).left("s", 1, 5).pass(d)
+	}
 	rule(t, []ruling{
+		{"replaced by a CONNECT without an answer", away(6*time.Second).ask("s", 2, 5).up("s", 3, 5, true).pub("p", 1, 1, 1), nil, Options{}},
+		{"too early to be replaced", away(time.Second).ask("s", 2, 5).up("s", 3, 5, true).pub("p", 1, 1, 1), []string{RuleSubscribe}, Options{}},
+		{"nothing can have replaced it", away(6*time.Second).up("s", 2, 5, true).pub("p", 1, 1, 1), []string{RuleSubscribe}, Options{}},
 		{"gone in time", (&script{}).up("s", 1, 5, false).left("s", 1, 5).pass(10*time.Second).up("s", 2, 5, false), nil, Options{}},
 		{"outlived", (&script{}).up("s", 1, 5, false).left("s", 1, 5).pass(10*time.Second).up("s", 2, 5, true), []string{RuleExpiry}, Options{}},
 		{"within the margin", (&script{}).up("s", 1, 5, false).left("s", 1, 5).pass(7*time.Second).up("s", 2, 5, true), nil, Options{}},
