@@ -1,7 +1,7 @@
 version: v2
 modules:
   - path: .
-    excludes: [bin, tools]
+    excludes: [bin, test, tools]
 lint:
   use: [STANDARD]
   except:

@@ -54,7 +54,7 @@ func (a *applier) routeShared(g *group, p session.Pos, m *session.Message, plain
 		held, pick := a.heldBy(to), to.pick()
 		held.add(p, m)
 		to.sess.pickedAt = p
-		pick.Busy = 2*len(held.list) >= to.sess.window() || 2*held.bytes >= maxHeldBytes
+		pick.Busy = 2*a.loadOf(to.sess) >= to.sess.window() || 2*held.bytes >= maxHeldBytes
 		return pick, to.sub.filter
 	}
 	queue := plan.main
@@ -125,8 +125,12 @@ func (a *applier) dispatchScheduled(budget *reassignBudget) {
 // dispatch gives the waiting messages of g to its workers, as far as their windows and the budget allow. It also
 // removes the members that have finished leaving.
 func (a *applier) dispatch(g *group, budget *reassignBudget) {
-	for _, m := range a.planOf(g).absent {
-		a.takeOverFrom(g, m, budget)
+	switch plan := a.planOf(g); {
+	case len(plan.workers) == 0 || len(plan.absent) == 0:
+	case plan.strategy == ShareSpread:
+		a.takeOverAnywhere(plan, budget)
+	case a.setAside(g, budget):
+		a.takeOverInOrder(a.planOf(g), budget)
 	}
 	for _, m := range a.planOf(g).leaving {
 		if !a.holdsSharedMessages(m) {
@@ -138,29 +142,6 @@ func (a *applier) dispatch(g *group, budget *reassignBudget) {
 	a.dispatchPartitions(g, budget)
 	if a.dispatchUnsorted(g, budget) {
 		a.dispatchPartitions(g, budget)
-	}
-}
-
-// takeOverFrom gives the unacknowledged messages of an absent member to the workers.
-func (a *applier) takeOverFrom(g *group, m groupMember, budget *reassignBudget) {
-	plan := a.planOf(g)
-	if len(plan.workers) == 0 || budget.isSpent() {
-		return
-	}
-	allowed, choose := a.spreadOver(plan, budget)
-	if plan.strategy != ShareSpread {
-		// They all move at once, whatever room their owners have. If the member returned in between, it would get
-		// the later ones while another member works on the earlier ones.
-		allowed = reassignBudget{maxBulkMessages, maxBulkBytes}
-		choose = func(msg *logpb.Message) groupMember {
-			return plan.ownerOf(plan.strategy.partitionOf(msg.Topic, msg.Publisher))
-		}
-	}
-	if !allowed.isSpent() {
-		a.reassignFrom(m, &allowed, func(msg *logpb.Message) groupMember {
-			budget.spend(msg)
-			return choose(msg)
-		})
 	}
 }
 

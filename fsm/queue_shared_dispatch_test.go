@@ -123,6 +123,24 @@ func TestHungMemberHoldsOnlyItsWindow(t *testing.T) {
 	}
 }
 
+func TestWindowCoversAllGroupsOfAMember(t *testing.T) {
+	p := newPool(t, ShareSpread, 1, 1, "m")
+	p.subscribe("a", "m", p.epochs["m"], 1, "$share/h/job/1")
+	p.send(20, 1)
+	count := map[string]int{}
+	for range 20 {
+		list := p.held("m")
+		if len(list) != 1 {
+			t.Fatalf("the member holds %d messages", len(list))
+		}
+		count[list[0].Subscriptions[0].Filter]++
+		p.finish("m")
+	}
+	if min(count[jobs], count["$share/h/job/1"]) < 5 {
+		t.Errorf("one group is starved: %v", count)
+	}
+}
+
 func TestIdleMembersTakeTurns(t *testing.T) {
 	members := []string{"m1", "m2", "m3"}
 	p := newPool(t, ShareSpread, 1, 100, members...)

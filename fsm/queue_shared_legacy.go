@@ -117,7 +117,7 @@ func (a *applier) legacyReassignGroup(g *group, budget *reassignBudget) (done bo
 		return to[mixBits(uint64(session.At(a.index, a.posOffset)))%uint64(len(to))]
 	}
 	for _, m := range from {
-		if !a.reassignFrom(m, budget, random) {
+		if !a.reassignFrom(m, anyPos, budget, random) {
 			return false
 		}
 	}

@@ -109,17 +109,14 @@ func (m *poolModel) step() {
 }
 
 // check requires that a worker holds a message only if all earlier ones of its key are done, or precede it in that
-// worker's queue. With ShareSpread it requires the window instead.
+// worker's queue. No worker may hold more than its window.
 func (m *poolModel) check() {
 	for _, w := range modelWorkers {
 		list := m.held(w)
-		if m.changes || !m.online[w] {
-			continue
+		if m.online[w] && len(list) > int(m.window) {
+			m.rt.Fatalf("%s holds %d messages", w, len(list))
 		}
-		if m.strategy == ShareSpread {
-			if len(list) > int(m.window) {
-				m.rt.Fatalf("%s holds %d messages", w, len(list))
-			}
+		if m.changes || !m.online[w] || m.strategy == ShareSpread {
 			continue
 		}
 		for i, q := range list {

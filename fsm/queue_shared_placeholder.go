@@ -15,7 +15,7 @@ import (
 //
 //	$share/NAME/FILTER              the group's main queue
 //	STRATEGY/N/$share/NAME/FILTER   partition N of a group whose strategy keeps messages in order
-//	a filter ID                     what a member had not acknowledged when its session or subscription ended
+//	a filter ID                     what a member had not acknowledged when it went
 
 // isPlaceholder reports whether s is not a client's session, but holds messages for a share group.
 func (s *sess) isPlaceholder() bool { return s.client != "" && s.client[0] == 0 }
@@ -97,6 +97,9 @@ func (a *applier) newPlaceholder(g *group, rec *logpb.Session, f *filter) groupM
 	return groupMember{s, n}
 }
 
+// placeholderOf returns the ID of the placeholder that holds the messages which a member has left on f.
+func placeholderOf(f *filter) string { return "\x00" + strconv.FormatUint(f.id, 10) }
+
 // moveToPlaceholder hands the backlog of a shared subscription that has ended to a new placeholder session of
 // its group. Messages that s has acknowledged, or has begun to receive at QoS 2, are marked as done.
 func (a *applier) moveToPlaceholder(s *sess, n *sub) {
@@ -104,7 +107,7 @@ func (a *applier) moveToPlaceholder(s *sess, n *sub) {
 	if n.QoS == 0 || s.isPlaceholder() || session.Pos(n.filter.lastPos.Load()) <= from {
 		return
 	}
-	rec := &logpb.Session{Client: "\x00" + strconv.FormatUint(n.filter.id, 10), Incarnation: uint64(from)}
+	rec := &logpb.Session{Client: placeholderOf(n.filter), Incarnation: uint64(from)}
 	for p := range s.outbound {
 		if p > from && !p.Retained() {
 			rec.Inflight = append(rec.Inflight, &logpb.Inflight{Pos: uint64(p)})

@@ -45,8 +45,10 @@ type dispatchPlan struct {
 	partitions []sharePartition
 	// blocked marks the partitions of which another member than the owner holds messages. It is nil until
 	// applier.isBlocked has computed it.
-	blocked *[sharePartitions]bool
+	blocked *partitionSet
 }
+
+type partitionSet [sharePartitions]bool
 
 // sharePartition is the queue and the owner of a partition. The sess of either is nil until it is needed.
 type sharePartition struct{ queue, owner groupMember }
@@ -160,29 +162,36 @@ func (a *applier) isBlocked(p *dispatchPlan, partition int) bool {
 	if planted == neverBlocked {
 		return false
 	}
-	if p.blocked != nil {
-		return p.blocked[partition]
-	}
-	p.blocked = new([sharePartitions]bool)
-	block := func(m groupMember, counts func(session.Pos) bool) {
-		for _, held := range a.heldBy(m).list {
-			if p.ownerOf(int(held.partition)).sess != m.sess && counts(held.pos) {
-				p.blocked[held.partition] = true
-			}
+	if p.blocked == nil {
+		p.blocked = a.heldByOthers(p)
+		for _, m := range p.absent {
+			a.markPartitions(p.blocked, p, m, m.sess.canReassign())
 		}
 	}
+	return p.blocked[partition]
+}
+
+// heldByOthers returns the partitions of which another member than the owner holds messages that it may still finish.
+func (a *applier) heldByOthers(p *dispatchPlan) *partitionSet {
+	held := new(partitionSet)
 	for _, m := range slices.Concat(p.workers, p.leaving) {
 		if m.sess.rec.Owner != "" {
-			block(m, anyPos)
+			a.markPartitions(held, p, m, anyPos)
 		}
 	}
 	for _, m := range p.awaited {
-		block(m, anyPos)
+		a.markPartitions(held, p, m, anyPos)
 	}
-	for _, m := range p.absent {
-		block(m, m.sess.canReassign())
+	return held
+}
+
+// markPartitions adds to set the partitions that m does not own, and of which it holds a message that counts.
+func (a *applier) markPartitions(set *partitionSet, p *dispatchPlan, m groupMember, counts func(session.Pos) bool) {
+	for _, held := range a.heldBy(m).list {
+		if p.ownerOf(int(held.partition)).sess != m.sess && counts(held.pos) {
+			set[held.partition] = true
+		}
 	}
-	return p.blocked[partition]
 }
 
 // roomOf returns how many more messages a worker can take, if it holds no more than maxWindow.
@@ -191,7 +200,7 @@ func (a *applier) roomOf(m groupMember, maxWindow int) int {
 	if h.strategy != ShareSpread && h.bytes >= maxHeldBytes {
 		return 0
 	}
-	return max(min(m.sess.window(), maxWindow)-len(h.list), 0)
+	return max(min(m.sess.window(), maxWindow)-a.loadOf(m.sess), 0)
 }
 
 // leastLoaded returns the worker with the fewest unacknowledged messages among those that have room. Of several,
@@ -200,8 +209,7 @@ func (a *applier) leastLoaded(workers []groupMember, maxWindow int) (best groupM
 	var bestLoad int
 	var bestLast session.Pos
 	for _, m := range workers {
-		h := a.heldBy(m)
-		load, last := len(h.list), max(h.lastPos(), m.sess.cursorPos())
+		load, last := a.loadOf(m.sess), max(a.heldBy(m).lastPos(), m.sess.cursorPos())
 		if load < min(m.sess.window(), maxWindow) && (!found || load < bestLoad || load == bestLoad && last < bestLast) {
 			best, bestLoad, bestLast, found = m, load, last, true
 		}

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"cmp"
+
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -130,20 +132,18 @@ func (s *sess) canReassign() func(session.Pos) bool {
 	}
 }
 
-// reassignFrom moves the messages of m, which is offline, to other members. It returns false if the budget ran out.
-func (a *applier) reassignFrom(m groupMember, budget *reassignBudget, choose memberChooser) (done bool) {
+// reassignFrom moves those messages of m, which is offline, that are ready. It returns false if the budget ran out.
+func (a *applier) reassignFrom(m groupMember, ready func(session.Pos) bool, budget *reassignBudget, choose memberChooser) (done bool) {
 	s, f := m.sess, m.sub.filter
 	canReassign := s.canReassign()
 	var first, last, passed session.Pos // the first and last that stay, and the last one moved before first
 	list, done := a.readSharedBacklog(m.sub, s.cursorPos(), budget, func(p session.Pos) bool {
-		if canReassign(p) {
+		movable := canReassign(p)
+		if movable && ready(p) {
 			return true
 		}
-		if !s.isPlaceholder() {
-			if first == 0 {
-				first = p
-			}
-			last = p
+		if last = p; movable || !s.isPlaceholder() { // On a placeholder, the others are done.
+			first = cmp.Or(first, p)
 		}
 		return false
 	})
@@ -155,12 +155,12 @@ func (a *applier) reassignFrom(m groupMember, budget *reassignBudget, choose mem
 		} else {
 			a.deletePosting(f, w)
 		}
+		if f.group.plan = nil; f.held != nil {
+			f.held.remove(w.pos)
+		}
 	}
 	a.appendMoveReceipts(&given)
-	if len(list) > 0 {
-		f.held, f.group.plan = nil, nil
-	}
-	if done && s.isPlaceholder() {
+	if done && first == 0 && s.isPlaceholder() {
 		a.endSession(s)
 		return true
 	}

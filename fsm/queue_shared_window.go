@@ -19,7 +19,7 @@ const defaultWindow = 1024
 // order. When such a member goes offline, they all move in one Raft entry.
 const maxHeldBytes = 16 << 20
 
-// window returns how many unacknowledged messages a share group may give to s.
+// window returns how many unacknowledged messages s may hold from all its share groups together.
 func (s *sess) window() int { return int(cmp.Or(s.rec.Window, defaultWindow)) }
 
 // heldMessages lists the messages that a share group has given to one member, and that are not acknowledged. It
@@ -38,6 +38,20 @@ type heldMessage struct {
 func (h *heldMessages) add(p session.Pos, m *session.Message) {
 	h.list = append(h.list, heldMessage{p, int32(m.Size()), int32(h.strategy.partitionOf(m.Topic, m.Publisher))})
 	h.bytes += m.Size()
+}
+
+// remove deletes the message at p from the list, and reports whether it was there.
+func (h *heldMessages) remove(p session.Pos) bool {
+	i, found := slices.BinarySearchFunc(h.list, p, func(o heldMessage, p session.Pos) int { return cmp.Compare(o.pos, p) })
+	if !found {
+		return false
+	}
+	if h.bytes -= int(h.list[i].size); i == 0 {
+		h.list = h.list[1:]
+	} else {
+		h.list = slices.Delete(h.list, i, i+1)
+	}
+	return true
 }
 
 // lastPos returns the position of the newest message, or 0.
@@ -64,9 +78,21 @@ func (a *applier) heldBy(m groupMember) *heldMessages {
 	}
 	h := f.held
 	for len(h.list) > 0 && h.list[0].pos <= done {
-		h.bytes, h.list = h.bytes-int(h.list[0].size), h.list[1:]
+		h.remove(h.list[0].pos)
 	}
 	return h
+}
+
+// loadOf returns how many unacknowledged messages s holds from all its share groups.
+func (a *applier) loadOf(s *sess) (load int) {
+	subs := s.subList()
+	// The shared subscriptions are adjacent, and a client can have thousands of others.
+	for i, _ := searchSub(subs, "$share/"); i < len(subs) && subs[i].filter.group != nil; i++ {
+		if a.hasWindow(subs[i]) {
+			load += len(a.heldBy(groupMember{s, subs[i]}).list)
+		}
+	}
+	return load
 }
 
 func anyPos(session.Pos) bool { return true }
@@ -135,16 +161,13 @@ func (a *applier) resumeSuspended(s *sess) {
 // its whole window. It ignores a position that m does not hold.
 func (a *applier) removeHeld(m groupMember, p session.Pos) {
 	h := a.heldBy(m)
-	i, found := slices.BinarySearchFunc(h.list, p, func(o heldMessage, p session.Pos) int { return cmp.Compare(o.pos, p) })
-	if !found {
+	if !h.remove(p) {
 		return
 	}
 	stored, _ := a.readSharedBacklog(m.sub, p-1, &reassignBudget{1, math.MaxInt}, anyPos)
 	for _, w := range stored {
 		a.deletePosting(m.sub.filter, w)
 	}
-	h.bytes -= int(h.list[i].size)
-	h.list = slices.Delete(h.list, i, i+1)
 	// Match what a restarted node would load, now that the newest posting may be deleted.
 	m.sub.filter.lastPos.Store(uint64(h.lastPos()))
 }

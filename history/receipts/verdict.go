@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -334,6 +335,8 @@ func (e *evidence) explainRouteEnd(ctx context.Context, m *message, r *route) (V
 		return noVerdict(Disconnected, p.time), nil
 	case r.kind == routeDirect:
 		return noVerdict(Offline, 0), nil
+	case r.movedOut != nil && strings.HasPrefix(r.movedOut.To, "\x00"): // It went back to a queue of the group.
+		return noVerdict(OtherMember, r.movedOut.time), nil
 	case r.movedOut != nil:
 		return Verdict{Answer: No, Reason: OtherMember, When: r.movedOut.time, Member: r.movedOut.To}, nil
 	}

@@ -95,21 +95,11 @@ func (cn *conn) unsubscribed(g *shared) (last *sub) {
 	return last
 }
 
-// hasAllAtUnsuback reports whether a connection left g, and must have had all its messages by UNSUBACK. Only a
-// strategy that keeps the order gives a member more than its window, and those wait while the window is full.
-func (c *check) hasAllAtUnsuback(g *shared, cn *conn) bool {
-	jobs, judged := g.jobsOf[cn]
-	b := cn.unsubscribed(g)
-	if !judged || b == nil {
-		return false
-	}
-	held := 0
-	for _, j := range jobs {
-		if j.At < b.gone && j.done > b.until {
-			held++
-		}
-	}
-	return !g.keepsOrder() || held < c.window(cn)
+// hasAllAtUnsuback reports whether a connection left g, and must have had all its messages by UNSUBACK. That holds
+// for a member without other subscriptions.
+func (g *shared) hasAllAtUnsuback(cn *conn) bool {
+	_, judged := g.jobsOf[cn]
+	return judged && cn.unsubscribed(g) != nil
 }
 
 // judgeLeaving judges the members that unsubscribed: their messages arrive before UNSUBACK, and if they finished
@@ -121,7 +111,7 @@ func (c *check) judgeLeaving(g *shared) {
 		if b == nil {
 			continue
 		}
-		if late := slices.IndexFunc(jobs, func(j *job) bool { return j.At > b.gone && j.message != nil }); late >= 0 && c.hasAllAtUnsuback(g, cn) {
+		if late := slices.IndexFunc(jobs, func(j *job) bool { return j.At > b.gone && j.message != nil }); late >= 0 {
 			c.violate(RuleLeaving, []history.Event{*jobs[late].Event}, "%s received %q after its UNSUBACK", cn.asked.Client, jobs[late].Message)
 		}
 		if cn.end == nil || cn.end.Kind != history.Disconnected || c.mayHaveLostNode(cn, b.until, cn.end.At+expirySlack) {
@@ -314,7 +304,7 @@ type lossAllowance struct {
 func (c *check) lossAllowances(g *shared) (all []lossAllowance) {
 	for _, b := range g.members {
 		s, cn := b.session, b.session.last()
-		if !s.over || b.sub.qos < 2 || cn.live(s.drained) || c.hasAllAtUnsuback(g, cn) {
+		if !s.over || b.sub.qos < 2 || cn.live(s.drained) || g.hasAllAtUnsuback(cn) {
 			continue
 		}
 		a := lossAllowance{min(c.knownEnd(cn), b.sub.gone), c.window(cn)}
