@@ -112,7 +112,7 @@ func TestCheckLeaving(t *testing.T) {
 		{"finished while another node failed", leaving().fault("a").acks("u", 1, 1).left("u", 1, 0).does("s", 1, 1, 1), broken, Options{}},
 		{"a message after UNSUBACK", poolOf("topic", 1).jobs(1, 1).unsubscribes("u").got("u", 1, 1, 1, false), broken, Options{}},
 		{"more than the window with spread", full("spread"), broken, Options{}},
-		{"more than the window, taken over", full("topic"), nil, Options{}},
+		{"more than the window with topic", full("topic"), broken, Options{}},
 		{"QoS 2 again after joining again", poolOf("spread", 2).jobs(1, 2).does("s", 1, 1, 2).unsubscribes("s").sub("s", 1, poolFilter, 2).does("s", 1, 1, 2),
 			[]string{RuleOnce}, Options{}},
 	})
