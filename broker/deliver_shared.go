@@ -61,7 +61,7 @@ func (c *client) reportRoom(pos session.Pos) {
 // addMemberProgress adds a member's window and its acknowledgements beyond the cursor to r. The caller holds mu.
 func (c *client) addMemberProgress(r *logpb.SessionProgress) {
 	if m := c.out.member; m != nil {
-		r.Window = uint32(c.window)
+		r.Window, r.Busy = uint32(c.window), m.busy
 		r.Acknowledged = slices.DeleteFunc(m.acknowledged, func(p uint64) bool { return p <= r.Cursor })
 		m.acknowledged = nil
 	}

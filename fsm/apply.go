@@ -107,7 +107,7 @@ type applier struct {
 	*scratch
 	err error // the first storage error, which halts the node
 	// uncommitted are this batch's postings for share groups, which reads from Pebble do not see yet.
-	uncommitted map[*filter][]postedMessage
+	uncommitted map[*filter][]uncommittedMessage
 	// removedPostings are those that this batch deletes, which reads from Pebble still see.
 	removedPostings map[posting]struct{}
 	// expiries are the expiry times of the retained messages that this batch sets, by key, with 0 for none.

@@ -142,12 +142,11 @@ func (s *Store) PickMembers(topic, publisher string, reachable func(node string)
 // deletePosting removes w from the queue of f, and deletes the message too if it was queued on no other filter.
 func (a *applier) deletePosting(f *filter, w postedMessage) {
 	a.singleDelete(postingKey(f.id, w.pos))
-	whole := len(w.msg.Filters) == 1
-	if whole {
+	if w.alone {
 		a.singleDelete(messageKey(w.pos))
 		a.state.stored.removeMessage(messageSize(w.msg))
 	}
-	a.removed = append(a.removed, removedPosting{posting{f.id, w.pos}, whole})
+	a.removed = append(a.removed, removedPosting{posting{f.id, w.pos}, w.alone})
 	if a.removedPostings == nil {
 		a.removedPostings = map[posting]struct{}{}
 	}
@@ -182,7 +181,7 @@ func (a *applier) readSharedBacklog(n *sub, after session.Pos, budget *reassignB
 	})
 	for _, u := range a.uncommitted[n.filter] {
 		if u.pos > after && len(out) <= budget.messages && here(u.pos) {
-			out = append(out, u)
+			out = append(out, postedMessage{u.pos, MessageRecord(u.msg), u.alone})
 		}
 	}
 	count, err2 := loadMessages(a.db, out, budget)
@@ -213,6 +212,7 @@ func loadMessages(db pebble.Reader, list []postedMessage, budget *reassignBudget
 			if err := proto.Unmarshal(it.Value(), w.msg); err != nil {
 				return i, err
 			}
+			w.alone = len(w.msg.Filters) == 1
 		}
 		budget.spend(w.msg)
 	}
@@ -221,26 +221,28 @@ func loadMessages(db pebble.Reader, list []postedMessage, budget *reassignBudget
 
 // postedMessage is a message that is queued for a member of a shared subscription, with its position.
 type postedMessage struct {
-	pos session.Pos
-	msg *logpb.Message
+	pos   session.Pos
+	msg   *logpb.Message
+	alone bool // it is queued on no other filter
+}
+
+// uncommittedMessage is a postedMessage of the open Pebble batch. Few are ever read, so it is not converted yet.
+type uncommittedMessage struct {
+	pos   session.Pos
+	msg   *session.Message
+	alone bool
 }
 
 // cacheSharedMessage keeps a message that is queued for shared subscriptions in memory until the current Pebble
 // batch commits, because a reassignment to another member could not read it from the store before then.
 func (a *applier) cacheSharedMessage(p session.Pos, m *session.Message, filters []*filter) {
-	if !slices.ContainsFunc(filters, func(f *filter) bool { return f.group != nil }) {
-		return
-	}
-	rec := MessageRecord(m)
 	for _, f := range filters {
-		rec.Filters = append(rec.Filters, f.id)
-	}
-	if a.uncommitted == nil {
-		a.uncommitted = map[*filter][]postedMessage{}
-	}
-	for _, f := range filters {
-		if f.group != nil {
-			a.uncommitted[f] = append(a.uncommitted[f], postedMessage{p, rec})
+		if f.group == nil {
+			continue
 		}
+		if a.uncommitted == nil {
+			a.uncommitted = map[*filter][]uncommittedMessage{}
+		}
+		a.uncommitted[f] = append(a.uncommitted[f], uncommittedMessage{p, m, len(filters) == 1})
 	}
 }

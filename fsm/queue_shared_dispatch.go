@@ -15,6 +15,10 @@ import (
 // A share group gives a new message to a member at once if that has room, and no older message waits. Otherwise the
 // message goes into a queue of the group. After each Raft entry, waiting messages go to the members that have room.
 
+// A member is busy from one busyShare-th of its window on. Under load, several entries of messages are applied
+// before its report is, and the rest of the window has to take those.
+const busyShare = 8
+
 // pickMembers chooses a member of each share group for the message at p, and appends the filters on which it is to
 // be queued. plain are the other filters that match it.
 func (a *applier) pickMembers(shared [][]*group, p session.Pos, m *session.Message, plain, filters []*filter) ([]Pick, []*filter) {
@@ -54,7 +58,7 @@ func (a *applier) routeShared(g *group, p session.Pos, m *session.Message, plain
 		held, pick := a.heldBy(to), to.pick()
 		held.add(p, m)
 		to.sess.pickedAt = p
-		pick.Busy = 2*a.loadOf(to.sess) >= to.sess.window() || 2*held.bytes >= maxHeldBytes
+		pick.Busy = busyShare*a.loadOf(to.sess, held) >= to.sess.window() || busyShare*held.bytes >= maxHeldBytes
 		return pick, to.sub.filter
 	}
 	queue := plan.main

@@ -200,7 +200,7 @@ func (a *applier) roomOf(m groupMember, maxWindow int) int {
 	if h.strategy != ShareSpread && h.bytes >= maxHeldBytes {
 		return 0
 	}
-	return max(min(m.sess.window(), maxWindow)-a.loadOf(m.sess), 0)
+	return max(min(m.sess.window(), maxWindow)-a.loadOf(m.sess, h), 0)
 }
 
 // leastLoaded returns the worker with the fewest unacknowledged messages among those that have room. Of several,
@@ -209,7 +209,8 @@ func (a *applier) leastLoaded(workers []groupMember, maxWindow int) (best groupM
 	var bestLoad int
 	var bestLast session.Pos
 	for _, m := range workers {
-		load, last := a.loadOf(m.sess), max(a.heldBy(m).lastPos(), m.sess.cursorPos())
+		h := a.heldBy(m)
+		load, last := a.loadOf(m.sess, h), max(h.lastPos(), m.sess.cursorPos())
 		if load < min(m.sess.window(), maxWindow) && (!found || load < bestLoad || load == bestLoad && last < bestLast) {
 			best, bestLoad, bestLast, found = m, load, last, true
 		}

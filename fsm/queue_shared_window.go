@@ -83,9 +83,12 @@ func (a *applier) heldBy(m groupMember) *heldMessages {
 	return h
 }
 
-// loadOf returns how many unacknowledged messages s holds from all its share groups.
-func (a *applier) loadOf(s *sess) (load int) {
+// loadOf returns how many unacknowledged messages s holds from all its share groups. held is what it has from one.
+func (a *applier) loadOf(s *sess, held *heldMessages) (load int) {
 	subs := s.subList()
+	if len(subs) == 1 {
+		return len(held.list)
+	}
 	// The shared subscriptions are adjacent, and a client can have thousands of others.
 	for i, _ := searchSub(subs, "$share/"); i < len(subs) && subs[i].filter.group != nil; i++ {
 		if a.hasWindow(subs[i]) {

@@ -91,7 +91,11 @@ func (g *lingerPolicy) limits() (delay time.Duration, commands int) {
 func (g *lingerPolicy) recordCommand(b *batch, item *logpb.Item) {
 	idle, longIdle := 0.0, 0.0
 	switch kind := item.Kind.(type) {
-	case *logpb.Item_Progress: // no client waits for it
+	case *logpb.Item_Progress:
+		// No client waits for it, but a member of a share group gets no more messages while its window seems full.
+		if slices.ContainsFunc(kind.Progress.GetSessions(), (*logpb.SessionProgress).GetBusy) {
+			b.urgent, b.qos2 = true, true
+		}
 		return
 	case *logpb.Item_Claim, *logpb.Item_Release, *logpb.Item_Subscribe: // once per connection
 	case *logpb.Item_Outbound:

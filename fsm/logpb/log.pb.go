@@ -2235,6 +2235,7 @@ type SessionProgress struct {
 	// From level 20: shared subscriptions that get no messages until the next claim, because the ACL rules deny them.
 	// The connection has sent none of their messages.
 	Suspend       []string            `protobuf:"bytes,8,rep,name=suspend,proto3" json:"suspend,omitempty"`
+	Busy          bool                `protobuf:"varint,9,opt,name=busy,proto3" json:"busy,omitempty"` // messages may be waiting for this report, so it is sent without delay; apply ignores it
 	Playbacks     []*PlaybackProgress `protobuf:"bytes,130,rep,name=playbacks,proto3" json:"playbacks,omitempty"`
 	Receipts      *ReceiptReport      `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"`
 	Note          *ReceiptNote        `protobuf:"bytes,171,opt,name=note,proto3" json:"note,omitempty"`
@@ -2326,6 +2327,13 @@ func (x *SessionProgress) GetSuspend() []string {
 		return x.Suspend
 	}
 	return nil
+}
+
+func (x *SessionProgress) GetBusy() bool {
+	if x != nil {
+		return x.Busy
+	}
+	return false
 }
 
 func (x *SessionProgress) GetPlaybacks() []*PlaybackProgress {
@@ -8238,7 +8246,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\afilters\x18\x03 \x03(\tR\afilters\"h\n" +
 	"\bProgress\x12=\n" +
 	"\bsessions\x18\x01 \x03(\v2!.mqcluster.log.v1.SessionProgressR\bsessions\x12\x1d\n" +
-	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xb4\x03\n" +
+	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xc8\x03\n" +
 	"\x0fSessionProgress\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -8247,7 +8255,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\aexpired\x18\x05 \x03(\x04R\aexpired\x12\"\n" +
 	"\facknowledged\x18\x06 \x03(\x04R\facknowledged\x12\x16\n" +
 	"\x06window\x18\a \x01(\rR\x06window\x12\x18\n" +
-	"\asuspend\x18\b \x03(\tR\asuspend\x12A\n" +
+	"\asuspend\x18\b \x03(\tR\asuspend\x12\x12\n" +
+	"\x04busy\x18\t \x01(\bR\x04busy\x12A\n" +
 	"\tplaybacks\x18\x82\x01 \x03(\v2\".mqcluster.log.v1.PlaybackProgressR\tplaybacks\x12<\n" +
 	"\breceipts\x18\xaa\x01 \x01(\v2\x1f.mqcluster.log.v1.ReceiptReportR\breceipts\x122\n" +
 	"\x04note\x18\xab\x01 \x01(\v2\x1d.mqcluster.log.v1.ReceiptNoteR\x04note\"\\\n" +
