@@ -62,6 +62,7 @@ func (c *client) reportRoom(pos session.Pos) {
 func (c *client) addMemberProgress(r *logpb.SessionProgress) {
 	if m := c.out.member; m != nil {
 		r.Window, r.Busy = uint32(c.window), m.busy
+		r.Suspend = c.suspended // Apply has ignored this if the cluster was not yet upgraded at the time of connecting.
 		r.Acknowledged = slices.DeleteFunc(m.acknowledged, func(p uint64) bool { return p <= r.Cursor })
 		m.acknowledged = nil
 	}

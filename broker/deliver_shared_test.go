@@ -78,3 +78,20 @@ func TestUnwrittenQoS2JobSurvivesItsMember(t *testing.T) {
 	n.letGo()
 	other.wantMessages("a", "0")
 }
+
+// A closing connection ignores new messages, so its cursor must not pass them.
+func TestClosingConnectionSkipsNothing(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	connect(t, n, 5, "s", persistent)
+	c := n.broker.findClient("s")
+	c.mu.Lock()
+	before := c.out.currentCursor()
+	c.out.closing = true
+	c.mu.Unlock()
+	c.skipStored(before + 2)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.out.closing = false; c.out.currentCursor() != before {
+		t.Errorf("the cursor moved from %d to %d", before, c.out.currentCursor())
+	}
+}

@@ -212,11 +212,12 @@ func (o *outgoing) isQueuedQoS0(pos session.Pos) bool {
 }
 
 // skipStored lets the cursor pass a message in the session's stored queue that is not to be sent from there.
-// It does nothing if the connection will come to the message while it catches up.
+// It does nothing if the connection will come to the message while it catches up, or is closing and so may have
+// ignored an earlier one.
 func (c *client) skipStored(pos session.Pos) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if o := &c.out; !o.behind && len(o.retained) == 0 && pos > o.readPos {
+	if o := &c.out; !o.behind && !o.closing && len(o.retained) == 0 && pos > o.readPos {
 		c.trackUnacked(pos, 0)
 		c.settle(pos, 0)
 	}

@@ -55,10 +55,10 @@ func (a *applier) routeShared(g *group, p session.Pos, m *session.Message, plain
 	// copy goes through the queue, which gives it a position of its own.
 	to, found := a.workerWithRoom(plan, partition)
 	if found && !behindUnsorted && to.sess.pickedAt != p && !slices.ContainsFunc(plain, func(f *filter) bool { return f.subs[to.sess] != nil }) {
-		held, pick := a.heldBy(to), to.pick()
-		held.add(p, m)
+		a.addHeld(to, p, m)
+		pick := to.pick()
 		to.sess.pickedAt = p
-		pick.Busy = busyShare*a.loadOf(to.sess, held) >= to.sess.window() || busyShare*held.bytes >= maxHeldBytes
+		pick.Busy = busyShare*a.loadOf(to.sess) >= to.sess.window() || busyShare*a.heldBy(to).bytes >= maxHeldBytes
 		return pick, to.sub.filter
 	}
 	queue := plan.main

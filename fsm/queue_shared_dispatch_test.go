@@ -173,13 +173,41 @@ func TestQueueLimitSparesASlowJob(t *testing.T) {
 		p.send(1, 1)
 		p.report(&logpb.SessionProgress{Client: "m", Acknowledged: []uint64{uint64(p.held("m")[1].Pos)}})
 	}
+	p.goes("m")
 	trimmer := p.store.NewTrimmer()
 	if trims, err := trimmer.Plan(p.stamp); len(trims) > 0 || err != nil {
 		t.Fatalf("planned %v, %v", trims, err)
 	}
-	p.send(8, 1) // One goes to the member, and the backlog has two too many.
+	p.send(7, 1) // The backlog has two too many.
 	if trims, err := trimmer.Plan(p.stamp); len(trims) != 1 || trims[0].Dropped != 2 || err != nil {
 		t.Fatalf("planned %v, %v", trims, err)
+	}
+}
+
+func TestTrimOfAnotherSubscriptionSparesJobs(t *testing.T) {
+	p := newPool(t, ShareSpread, 1, 2, "m")
+	p.subscribe("a", "m", p.epochs["m"], 1, "news")
+	p.admin("a", deviceSetting("queue.max_messages", "1"))
+	p.send(1, 1)
+	p.publish("b", "pub", p.publisher, "news", "old", 1)
+	p.publish("b", "pub", p.publisher, "news", "new", 1)
+	trims, err := p.store.NewTrimmer().Plan(p.stamp)
+	if len(trims) != 1 || err != nil {
+		t.Fatalf("planned %v, %v", trims, err)
+	}
+	p.trim(trims[0])
+	p.has("m", "new", "0")
+}
+
+// A recovery takes all sessions offline at once, and then publishes their wills one by one.
+func TestWillForAGroupDuringARecovery(t *testing.T) {
+	p := newPool(t, ShareTopic, 1, 2, "worker")
+	p.connect("a", &logpb.Claim{Client: "device", Will: &logpb.Will{Topic: "job/1", Qos: 1}})
+	if err := p.store.Found(Founding{}); err != nil {
+		t.Fatal(err)
+	}
+	if g := p.status(); g.Waiting != 1 {
+		t.Errorf("status: %+v", g)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -19,6 +20,9 @@ import (
 
 // isPlaceholder reports whether s is not a client's session, but holds messages for a share group.
 func (s *sess) isPlaceholder() bool { return s.client != "" && s.client[0] == 0 }
+
+// isGroupQueue reports whether s is the main queue or a partition of a share group.
+func (s *sess) isGroupQueue() bool { return s.isPlaceholder() && strings.Contains(s.client, "$share/") }
 
 // mainPlaceholder returns the main queue of g, or nil.
 func (g *group) mainPlaceholder() *groupMember {

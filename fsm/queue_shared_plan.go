@@ -58,6 +58,8 @@ func partitionPrefix(s ShareStrategy, partition int) string {
 	return string(s) + "/" + strconv.Itoa(partition) + "/"
 }
 
+func (m groupMember) isOnline() bool { return m.sess.owner.Load() != nil }
+
 // hasQueued reports whether m exists and has messages after its cursor.
 func (m groupMember) hasQueued() bool { return m.sess != nil && m.sess.hasBacklogOn(m.sub) }
 
@@ -70,14 +72,14 @@ func (a *applier) planOf(g *group) *dispatchPlan {
 	p.partitions = make([]sharePartition, p.strategy.partitionCount())
 	firstOnline, someOffline := int64(math.MaxInt64), false
 	for _, m := range g.memberList() {
-		if prefix, isQueue := strings.CutSuffix(m.sess.client, g.text); isQueue && m.sess.isPlaceholder() {
-			p.addQueue(m, prefix[1:])
+		if m.sess.isGroupQueue() {
+			p.addQueue(m, strings.TrimSuffix(m.sess.client[1:], g.text))
 			continue
 		}
-		p.addMember(m, a.now)
+		a.addToPlan(p, m)
 		switch {
 		case m.sub.QoS == 0 || !m.takesMessages():
-		case m.sess.rec.Owner == "":
+		case !m.isOnline():
 			someOffline = true
 		default:
 			firstOnline = min(firstOnline, m.sess.rec.Since)
@@ -114,9 +116,9 @@ func (p *dispatchPlan) addQueue(q groupMember, prefix string) {
 	}
 }
 
-// addMember adds a client to the plan, or the placeholder of a subscription that has ended.
-func (p *dispatchPlan) addMember(m groupMember, now int64) {
-	online := m.sess.rec.Owner != ""
+// addToPlan adds a client to a plan, or the placeholder for what a member has left.
+func (a *applier) addToPlan(p *dispatchPlan, m groupMember) {
+	online := m.isOnline()
 	if m.sub.QoS == 0 {
 		p.hasQoS0 = p.hasQoS0 || online
 		return
@@ -131,11 +133,17 @@ func (p *dispatchPlan) addMember(m groupMember, now int64) {
 	case online && m.takesMessages():
 		p.workers = append(p.workers, m)
 	case online, !m.hasQueued() && !m.sess.isPlaceholder():
-	case p.strategy != ShareSpread && m.sess.hasUnfinishedQoS2() && p.expireAt(m.sess.rec.Since+qos2ReturnTimeout, now):
+	case p.strategy != ShareSpread && m.sess.hasUnfinishedQoS2() && p.expireAt(m.sess.rec.Since+qos2ReturnTimeout, a.now):
 		p.awaited = append(p.awaited, m)
-	default:
+	case m.sess.isPlaceholder() || a.holdsReassignable(m):
 		p.absent = append(p.absent, m)
 	}
+}
+
+// holdsReassignable reports whether an offline member has messages that may go to another one.
+func (a *applier) holdsReassignable(m groupMember) bool {
+	canReassign := m.sess.canReassign()
+	return slices.ContainsFunc(a.heldBy(m).list, func(h heldMessage) bool { return canReassign(h.pos) })
 }
 
 func (s *sess) hasUnfinishedQoS2() bool {
@@ -175,7 +183,7 @@ func (a *applier) isBlocked(p *dispatchPlan, partition int) bool {
 func (a *applier) heldByOthers(p *dispatchPlan) *partitionSet {
 	held := new(partitionSet)
 	for _, m := range slices.Concat(p.workers, p.leaving) {
-		if m.sess.rec.Owner != "" {
+		if m.isOnline() {
 			a.markPartitions(held, p, m, anyPos)
 		}
 	}
@@ -200,7 +208,7 @@ func (a *applier) roomOf(m groupMember, maxWindow int) int {
 	if h.strategy != ShareSpread && h.bytes >= maxHeldBytes {
 		return 0
 	}
-	return max(min(m.sess.window(), maxWindow)-a.loadOf(m.sess, h), 0)
+	return max(min(m.sess.window(), maxWindow)-a.loadOf(m.sess), 0)
 }
 
 // leastLoaded returns the worker with the fewest unacknowledged messages among those that have room. Of several,
@@ -209,9 +217,11 @@ func (a *applier) leastLoaded(workers []groupMember, maxWindow int) (best groupM
 	var bestLoad int
 	var bestLast session.Pos
 	for _, m := range workers {
-		h := a.heldBy(m)
-		load, last := a.loadOf(m.sess, h), max(h.lastPos(), m.sess.cursorPos())
-		if load < min(m.sess.window(), maxWindow) && (!found || load < bestLoad || load == bestLoad && last < bestLast) {
+		load := a.loadOf(m.sess)
+		if load >= min(m.sess.window(), maxWindow) || found && load > bestLoad {
+			continue
+		}
+		if last := max(a.heldBy(m).lastPos(), m.sess.cursorPos()); !found || load < bestLoad || last < bestLast {
 			best, bestLoad, bestLast, found = m, load, last, true
 		}
 	}

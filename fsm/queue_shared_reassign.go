@@ -58,6 +58,7 @@ func (st *state) scheduleReassign(g *group) {
 
 // scheduleGroupsOf schedules a reassignment in the share groups of s, whose members or queues have changed.
 func (st *state) scheduleGroupsOf(s *sess) {
+	s.isLoadKnown = false
 	for _, n := range s.subList() {
 		if n.isShared() {
 			n.filter.group.plan = nil
@@ -69,7 +70,7 @@ func (st *state) scheduleGroupsOf(s *sess) {
 // resetGroup discards all that is cached about g, and schedules a reassignment.
 func (st *state) resetGroup(g *group) {
 	for _, m := range g.memberList() {
-		m.sub.filter.held = nil
+		m.sub.filter.held, m.sess.isLoadKnown = nil, false
 	}
 	g.plan = nil
 	st.scheduleReassign(g)
@@ -122,7 +123,7 @@ func (a *applier) reassignScheduled() {
 // memberChooser returns the member of a share group, or the queue, to which a waiting message moves.
 type memberChooser func(*logpb.Message) groupMember
 
-// canReassign returns a predicate for the queued messages of s, which is offline, that may go to another member.
+// canReassign returns a predicate for the queued messages of s that may go to another member.
 // Acknowledged messages may not, nor may QoS 2 messages whose delivery has begun [MQTT-4.8.2-5].
 func (s *sess) canReassign() func(session.Pos) bool {
 	acked := s.ackedOutOfOrder()
@@ -132,7 +133,7 @@ func (s *sess) canReassign() func(session.Pos) bool {
 	}
 }
 
-// reassignFrom moves those messages of m, which is offline, that are ready. It returns false if the budget ran out.
+// reassignFrom moves those messages of m that are ready and can be reassigned. It returns false if the budget ran out.
 func (a *applier) reassignFrom(m groupMember, ready func(session.Pos) bool, budget *reassignBudget, choose memberChooser) (done bool) {
 	s, f := m.sess, m.sub.filter
 	canReassign := s.canReassign()
@@ -155,7 +156,7 @@ func (a *applier) reassignFrom(m groupMember, ready func(session.Pos) bool, budg
 		} else {
 			a.deletePosting(f, w)
 		}
-		if f.group.plan = nil; f.held != nil {
+		if f.group.plan, s.isLoadKnown = nil, false; f.held != nil {
 			f.held.remove(w.pos)
 		}
 	}
@@ -185,7 +186,7 @@ func (a *applier) reassignFrom(m groupMember, ready func(session.Pos) bool, budg
 func (a *applier) reassignMessage(w postedMessage, from *sess, to groupMember, moves *receiptMoves) {
 	p, m := a.takePos(), messageOf(w.msg)
 	if a.hasShareWindows() && !to.sess.isPlaceholder() {
-		a.heldBy(to).add(p, m)
+		a.addHeld(to, p, m)
 	}
 	a.enqueue(p, m, []*filter{to.sub.filter})
 	a.collectMove(moves, w, from, to, p)

@@ -13,10 +13,12 @@ import (
 
 // takeOverAnywhere gives the messages of the absent members to any workers that have room.
 func (a *applier) takeOverAnywhere(plan *dispatchPlan, budget *reassignBudget) {
+	allowed, choose := a.spreadOver(plan, budget)
 	for _, m := range plan.absent {
-		if allowed, choose := a.spreadOver(plan, budget); !allowed.isSpent() {
-			a.reassignFrom(m, anyPos, &allowed, budget.charging(choose))
+		if allowed.isSpent() {
+			return
 		}
+		a.reassignFrom(m, anyPos, &allowed, budget.charging(choose))
 	}
 }
 
@@ -33,19 +35,34 @@ func (l *reassignBudget) charging(choose memberChooser) memberChooser {
 // if the budget ran out.
 func (a *applier) setAside(g *group, budget *reassignBudget) bool {
 	for _, m := range a.planOf(g).absent {
-		if m.sess.isPlaceholder() || budget.isSpent() {
-			continue
+		if !m.sess.isPlaceholder() && !budget.isSpent() {
+			a.returnToGroup(m, anyPos, budget)
 		}
-		var to groupMember
-		a.reassignFrom(m, anyPos, &reassignBudget{maxBulkMessages, maxBulkBytes}, budget.charging(func(*logpb.Message) groupMember {
-			if to.sess == nil {
-				f := a.getOrCreateFilter(g.text)
-				to = a.newPlaceholder(g, &logpb.Session{Client: placeholderOf(f), Incarnation: a.precedingPos()}, f)
-			}
-			return to
-		}))
 	}
 	return !budget.isSpent()
+}
+
+// returnToGroup moves the messages of m that are ready to a new placeholder. It may overdraw the budget.
+func (a *applier) returnToGroup(m groupMember, ready func(session.Pos) bool, budget *reassignBudget) {
+	var to groupMember
+	g := m.sub.filter.group
+	a.reassignFrom(m, ready, &reassignBudget{maxBulkMessages, maxBulkBytes}, budget.charging(func(*logpb.Message) groupMember {
+		if to.sess == nil {
+			f := a.getOrCreateFilter(g.text)
+			to = a.newPlaceholder(g, &logpb.Session{Client: placeholderOf(f), Incarnation: a.precedingPos()}, f)
+		}
+		return to
+	}))
+}
+
+// spareSharedMessages returns the shared messages of s up to a position to their groups. A trim for the limits of
+// its other subscriptions is about to move its cursor past them.
+func (a *applier) spareSharedMessages(s *sess, upTo session.Pos) {
+	for _, n := range s.subList() {
+		if a.hasWindow(n) && !s.isPlaceholder() {
+			a.returnToGroup(groupMember{s, n}, func(p session.Pos) bool { return p <= upTo }, new(reassignBudget))
+		}
+	}
 }
 
 // takeOverInOrder gives the messages that gone members have left on placeholders to the owners of their partitions.
@@ -56,6 +73,9 @@ func (a *applier) takeOverInOrder(plan *dispatchPlan, budget *reassignBudget) {
 	slices.SortStableFunc(from, func(x, y groupMember) int { return cmp.Compare(a.heldBy(y).lastPos(), a.heldBy(x).lastPos()) })
 	waiting := a.heldByOthers(plan)
 	for _, m := range from {
+		if budget.isSpent() {
+			return
+		}
 		canReassign, ready, given := m.sess.canReassign(), map[session.Pos]bool{}, map[*sess]int{}
 		keepsSome := false
 		for _, held := range a.heldBy(m).list {
@@ -68,7 +88,7 @@ func (a *applier) takeOverInOrder(plan *dispatchPlan, budget *reassignBudget) {
 				given[to.sess]++
 			}
 		}
-		if !budget.isSpent() && (len(ready) > 0 || !keepsSome) {
+		if len(ready) > 0 || !keepsSome {
 			a.reassignFrom(m, func(p session.Pos) bool { return ready[p] }, budget, func(msg *logpb.Message) groupMember {
 				return plan.ownerOf(plan.strategy.partitionOf(msg.Topic, msg.Publisher))
 			})

@@ -83,19 +83,23 @@ func (a *applier) heldBy(m groupMember) *heldMessages {
 	return h
 }
 
-// loadOf returns how many unacknowledged messages s holds from all its share groups. held is what it has from one.
-func (a *applier) loadOf(s *sess, held *heldMessages) (load int) {
-	subs := s.subList()
-	if len(subs) == 1 {
-		return len(held.list)
-	}
-	// The shared subscriptions are adjacent, and a client can have thousands of others.
-	for i, _ := searchSub(subs, "$share/"); i < len(subs) && subs[i].filter.group != nil; i++ {
-		if a.hasWindow(subs[i]) {
-			load += len(a.heldBy(groupMember{s, subs[i]}).list)
+// loadOf returns how many unacknowledged messages s holds from all its share groups.
+func (a *applier) loadOf(s *sess) int {
+	if !s.isLoadKnown {
+		s.load, s.isLoadKnown = 0, true
+		for _, n := range s.subList() {
+			if a.hasWindow(n) {
+				s.load += int32(len(a.heldBy(groupMember{s, n}).list))
+			}
 		}
 	}
-	return load
+	return int(s.load)
+}
+
+// addHeld records that a member is given the message at p. The caller queues it afterwards.
+func (a *applier) addHeld(to groupMember, p session.Pos, m *session.Message) {
+	a.heldBy(to).add(p, m)
+	to.sess.load++
 }
 
 func anyPos(session.Pos) bool { return true }
@@ -114,7 +118,7 @@ func (a *applier) holdsSharedMessages(m groupMember) bool {
 // applyMemberProgress makes room in the windows of s for what it has acknowledged. Its cursor has already moved.
 func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 	for _, filter := range p.Suspend {
-		if n := s.findSub(filter); n != nil && n.isShared() && a.hasShareWindows() {
+		if n := s.findSub(filter); n != nil && n.isShared() && !n.suspended && a.hasShareWindows() {
 			a.suspendMember(s, n)
 		}
 	}
@@ -129,6 +133,7 @@ func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 		for _, at := range p.Acknowledged {
 			a.removeHeld(groupMember{s, n}, session.Pos(at))
 		}
+		s.isLoadKnown = false
 		g := n.filter.group
 		if g.plan != nil {
 			g.plan.blocked = nil

@@ -30,8 +30,11 @@ func (a *applier) applyTrim(c *logpb.Trim) {
 	}
 	for _, t := range c.Sessions {
 		if s := a.sessions[t.Client]; s != nil && s.rec.Incarnation == t.Incarnation {
-			from := s.cursorPos()
-			a.dropQueuedUpTo(s, min(session.Pos(t.To), before), c.Reason)
+			from, to := s.cursorPos(), min(session.Pos(t.To), before)
+			if to > from && (c.Reason == TrimMessages || c.Reason == TrimBytes) {
+				a.spareSharedMessages(s, to)
+			}
+			a.dropQueuedUpTo(s, to, c.Reason)
 			a.recordTrim(s, from, c.Reason)
 			a.receiptsAfterTrim(s, from, c.Reason)
 		}

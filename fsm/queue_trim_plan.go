@@ -204,7 +204,7 @@ func (p *trimPlanner) planCandidates(found []trimCandidate, limit [2]uint64) ([]
 			p.t.rescan = true
 			break
 		}
-		if p.v.visible.level >= LevelRevocation && o.s.owner.Load() != nil {
+		if p.v.visible.level >= LevelRevocation && !o.s.isGroupQueue() {
 			// A member's window limits its shared messages. Their totals would also count those that it has
 			// acknowledged out of order, and so drop a slow job that enough others have passed.
 			o.subs = slices.DeleteFunc(slices.Clone(o.subs), (*sub).isShared)

@@ -36,6 +36,9 @@ type sess struct {
 	ledger *ledger
 	// pickedAt is the position of the last message that a share group queued for the session when it was published.
 	pickedAt session.Pos
+	// load caches the result of applier.loadOf, while isLoadKnown is set.
+	load        int32
+	isLoadKnown bool
 }
 
 func (s *sess) cursorPos() session.Pos { return session.Pos(s.cursor.Load()) }
@@ -301,6 +304,7 @@ func (st *state) setSubs(s *sess, l []*sub) {
 		st.subscriptions += len(l) - len(s.subList())
 	}
 	s.subs.Store(&l)
+	s.isLoadKnown = false
 }
 
 // attachSub adds or replaces one subscription in memory, in the session's list and in the index for matching.
