@@ -111,6 +111,7 @@ func (s *Store) Found(f Founding) error {
 	// All go offline first, so that no message of a shared subscription is reassigned to one of them.
 	for _, o := range lost {
 		o.owner.Store(nil)
+		st.scheduleGroupsOf(o)
 	}
 	for first := true; first || len(lost) > 0; first = false {
 		n := min(len(lost), maxRestoreBatchSessions)
