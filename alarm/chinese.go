@@ -225,6 +225,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"limit of 100 $history subscriptions per session reached":                      "已达到每个会话 100 个 $history 订阅的上限",
 	"too many topic levels":                                                        "主题层级过多",
 	"queue full, oldest messages dropped":                                          "队列已满，最早的消息被丢弃",
+	"messages of a share group deleted with a subscription or session":             "共享订阅组的消息随订阅或会话一起被删除",
 	"backlog of a share group full, oldest messages dropped":                       "共享订阅组的积压已满，最早的消息被丢弃",
 	"cluster-wide queue limit reached, oldest messages dropped":                    "已达到集群的队列总上限，最早的消息被丢弃",
 	"slow consumer, messages dropped":                                              "订阅端消费过慢，消息被丢弃",

@@ -43,7 +43,7 @@ func checkTrouble(add func(level, kind, format string, args ...any), t *problems
 	affected := plural(len(t.Whom), "device", "devices")
 	if t.Addresses {
 		affected = plural(len(t.Whom), "address", "addresses")
-	} else if t.Reason == problems.ShareFull {
+	} else if t.Reason == problems.ShareFull || t.Reason == problems.ShareEnded {
 		affected = plural(len(t.Whom), "share group", "share groups")
 	}
 	level, what, names := api.AlarmWarning, causeOf(t), affectedNames(t)

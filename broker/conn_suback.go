@@ -10,7 +10,7 @@ import (
 // subAcks holds the encoded SUBACKs or UNSUBACKs for one batch of requests. Batches are answered in order.
 type subAcks struct {
 	packets        []byte
-	synced         <-chan struct{}     // closed when the other nodes know the filters; nil if there is no need to wait
+	synced         <-chan struct{}     // closed when they may be sent; nil if there is no need to wait
 	retained       []*retainedDelivery // retained deliveries that may start after the SUBACK
 	historyFilters []string            // history replays that may start after it
 }

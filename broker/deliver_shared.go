@@ -2,6 +2,7 @@ package broker
 
 import (
 	"slices"
+	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -17,8 +18,8 @@ type memberState struct {
 	acknowledged []uint64
 	// unsent lists the QoS 2 messages that had a packet ID when the connection ended, but were never written.
 	unsent []uint64
-	// draining is set while the reader waits in awaitSharedWrites.
-	draining bool
+	// waiters counts the UNSUBACKs that wait in sharedHandedOver, which the writer must wake.
+	waiters int
 }
 
 // deliverAssigned queues a message that was added to a session's queue some time after it was published. It runs on
@@ -68,19 +69,58 @@ func (c *client) addMemberProgress(r *logpb.SessionProgress) {
 	}
 }
 
-// awaitSharedWrites blocks the reader until the queued messages are written, or the client's window is full. A
-// worker that has left its group then has all its messages before UNSUBACK, and can finish them and disconnect.
-func (c *client) awaitSharedWrites() {
+// leaveTimeout is how long the UNSUBACK of a shared subscription waits for acknowledgements, because the client may
+// be waiting for the UNSUBACK before it sends them.
+const leaveTimeout = 2 * time.Second
+
+// sharedHandedOver returns a channel that is closed when the client has all the shared messages up to a position,
+// or nil if it has them already. A worker that has left its group can then finish what it has and disconnect.
+func (c *client) sharedHandedOver(upTo session.Pos) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := &c.out
-	// A bridge's window and a retained delivery can hold messages back until the reader sees acknowledgements.
-	if o.member == nil || c.bridge {
-		return
+	if o.member == nil || c.isHandedOver(upTo, false) {
+		return nil
 	}
-	o.member.draining = true
-	c.blockReaderUntil(func() bool {
-		return len(o.retained) > 0 || o.pending.q.len() == 0 && (o.inflight.len() >= c.window || o.queue.len() == 0 && !o.behind)
+	done, late := make(chan struct{}), false
+	timer := time.AfterFunc(leaveTimeout, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		late = true
+		c.cond.Broadcast()
 	})
-	o.member.draining = false
+	o.member.waiters++
+	c.wg.Go(func() {
+		defer close(done)
+		defer timer.Stop()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		for !o.closing && !c.isHandedOver(upTo, late) {
+			c.cond.Wait()
+		}
+		o.member.waiters--
+	})
+	return done
+}
+
+// isHandedOver reports whether the shared messages up to a position are written, and at QoS 2 also their PUBRELs, at
+// which most clients pass a message to the application. If late, it ignores what only waits for the client. The
+// caller holds mu.
+func (c *client) isHandedOver(upTo session.Pos, late bool) bool {
+	o := &c.out
+	for _, f := range o.inflight.all() {
+		if f.qos == 2 && f.durable && f.pos <= upTo && (f.pubrelWaits || !f.received && !late) {
+			return false
+		}
+	}
+	for i := range o.pending.q.len() {
+		if m := o.pending.q.at(i); m.shared && m.pos <= upTo {
+			return false
+		}
+	}
+	unsent := o.behind && o.readPos < upTo
+	for i := 0; i < o.queue.len() && !unsent; i++ {
+		unsent = o.queue.at(i).shared && o.queue.at(i).pos <= upTo
+	}
+	return !unsent || late && (o.inflight.len() >= c.window || len(o.retained) > 0 || c.bridge)
 }

@@ -45,7 +45,7 @@ func TestMemberGetsItsJobsBeforeUnsuback(t *testing.T) {
 	until(t, func() bool { return len(n.store.Session("leaves").GetSubscriptions()) == 0 }, "the subscription has ended")
 	n.letGo()
 	jobs := []*packets.Packet{s.expect(packets.Publish), s.expect(packets.Publish)}
-	s.expect(packets.Unsuback)
+	s.expect(packets.Unsuback) // The client sends no PUBREC until then.
 	for _, job := range jobs {
 		s.ack(codec.TypePubrec, job.PacketID, 0)
 		s.expect(packets.Pubrel)
@@ -53,6 +53,24 @@ func TestMemberGetsItsJobsBeforeUnsuback(t *testing.T) {
 	}
 	s.disconnect()
 	other.quiet()
+}
+
+// Most clients pass a QoS 2 message to the application at PUBREL, so that must come before UNSUBACK too.
+func TestPubrelComesBeforeUnsuback(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 5, "leaves", persistent)
+	s.subscribe(sub("$share/g/a", 2))
+	publishJobs(t, n, 1, 2)
+	job := s.expect(packets.Publish)
+	n.hold(isMark)
+	s.ack(codec.TypePubrec, job.PacketID, 0)
+	s.send(&packets.Packet{
+		FixedHeader: packets.FixedHeader{Type: packets.Unsubscribe, Qos: 1}, PacketID: 9, Filters: packets.Subscriptions{{Filter: "$share/g/a"}},
+	})
+	s.quiet()
+	n.letGo()
+	s.expect(packets.Pubrel)
+	s.expect(packets.Unsuback)
 }
 
 // A clean session takes its begun QoS 2 messages with it, but a message that was never written has not begun.

@@ -242,7 +242,7 @@ func (c *client) fillBuffer(b []byte) []byte {
 		}
 	}
 	c.updateBacklog()
-	if len(o.retained) > 0 || o.member != nil && o.member.draining {
+	if len(o.retained) > 0 || o.member != nil && o.member.waiters > 0 {
 		c.cond.Broadcast()
 	}
 	return b

@@ -317,9 +317,12 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 		// Report the cursor first, or acknowledged messages would be passed to other members of the group.
 		c.b.reportProgress(map[*client]struct{}{c: {}}, true)
 	}
+	var handedOver <-chan struct{}
 	if len(u.Filters) > 0 {
 		defer c.holdQuota(proto.Size(u) + c.subListBytes())()
+		var removedAt session.Pos
 		err := c.submitAndWait(&logpb.Item{Kind: &logpb.Item_Unsubscribe{Unsubscribe: u}}, func(r fsm.Result) {
+			removedAt = r.Pos
 			for i, f := range u.Filters {
 				c.b.removeSubscription(c, f)
 				c.stopRetained(f)
@@ -337,13 +340,11 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 		case err != nil:
 			return err
 		case leavesGroup:
+			handedOver = c.sharedHandedOver(removedAt)
 			c.awaitGroupChange()
 		}
 	}
-	if leavesGroup {
-		c.awaitSharedWrites()
-	}
-	c.queueSubAcks(subAcks{packets: c.encodeSubAcks(burst, packets.Unsuback, reasons)})
+	c.queueSubAcks(subAcks{packets: c.encodeSubAcks(burst, packets.Unsuback, reasons), synced: handedOver})
 	return nil
 }
 

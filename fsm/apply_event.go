@@ -96,6 +96,9 @@ const (
 	EventNode
 	// EventHistoryRemoved (Pos) reports that a history was removed.
 	EventHistoryRemoved
+	// EventShareDropped (Client, Number) reports that messages of a share group were deleted with a subscription or
+	// a session. Client is the group's filter.
+	EventShareDropped
 )
 
 // EndReason says why a connection lost its session.

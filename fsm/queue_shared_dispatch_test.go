@@ -211,6 +211,24 @@ func TestWillForAGroupDuringARecovery(t *testing.T) {
 	}
 }
 
+func TestDeletedMessagesAreReported(t *testing.T) {
+	p := newPool(t, ShareSpread, 2, 2, "m1", "m2")
+	p.send(10, 2)
+	p.markSent("m1", p.held("m1")[0].Pos)
+	// The first member takes its unconfirmed message with it, and the last one all the others.
+	for i, want := range []uint64{1, 9} {
+		p.admin("a", &logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: fmt.Sprint("m", i+1)}}})
+		for _, e := range p.events {
+			if e.Kind == EventShareDropped && e.Client == jobs {
+				want -= e.Number
+			}
+		}
+		if want != 0 {
+			t.Errorf("member %d: the report is off by %d", i+1, int64(want))
+		}
+	}
+}
+
 func TestLeavingMemberKeepsWhatItHolds(t *testing.T) {
 	for _, finishes := range []bool{true, false} {
 		p := newPool(t, ShareSpread, 2, 2, "leaves")

@@ -12,6 +12,9 @@ import (
 func (a *applier) redistributeShared(s *sess, subs []*sub, ended bool) {
 	for _, n := range subs {
 		g := n.filter.group
+		if ended && a.hasWindow(n) {
+			a.reportDropped(groupMember{s, n})
+		}
 		switch {
 		case g == nil:
 		case ended && g.isAbandoned():
@@ -22,7 +25,7 @@ func (a *applier) redistributeShared(s *sess, subs []*sub, ended bool) {
 		case a.level < LevelHandover:
 			a.legacyReassign(s, n, ended)
 		default:
-			if ended {
+			if ended && !s.isPlaceholder() && (!a.hasWindow(n) || a.holdsReassignable(groupMember{s, n})) {
 				a.moveToPlaceholder(s, n)
 			}
 			a.scheduleReassign(g)

@@ -143,3 +143,42 @@ func (s *Store) ShareFilterOf(id string) string {
 	}
 	return "$share" // The queue has been deleted meanwhile.
 }
+
+// reportDropped emits an EventShareDropped for the messages that are lost with m, which has just left its group.
+// Those are its QoS 2 messages that the client has not confirmed, and all that wait if the group has ended.
+func (a *applier) reportDropped(m groupMember) {
+	g, count := m.sub.filter.group, uint64(0)
+	switch {
+	case !m.hasQueued(), m.sess.isPlaceholder() && !g.isAbandoned():
+	case m.sess.isGroupQueue():
+		count = a.countQueued(m)
+	default:
+		canReassign := m.sess.canReassign()
+		// A clean session expects to lose what it holds, as with its other subscriptions.
+		losesAll := m.sess.isPlaceholder() || m.sess.rec.Expiry > 0 && g.isAbandoned()
+		for _, held := range a.heldBy(m).list {
+			if session.OutState(m.sess.outbound[held.pos].GetState()) == session.OutSent || losesAll && canReassign(held.pos) {
+				count++
+			}
+		}
+	}
+	if count > 0 {
+		a.emit(Event{Kind: EventShareDropped, Client: g.text, Number: count})
+	}
+}
+
+// countQueued returns the length of a group's queue from its running totals, without reading all its postings.
+func (a *applier) countQueued(q groupMember) (count uint64) {
+	f, after := q.sub.filter, max(q.sess.cursorPos(), q.sub.since)
+	for _, u := range a.uncommitted[f] {
+		if u.pos > after {
+			count++
+		}
+	}
+	a.err = cmp.Or(a.err, eachPosting(a.db, f.id, after, func(_ session.Pos, tally []byte) (bool, error) {
+		first, _, err := parseTally(tally)
+		count = f.posted.Load() + 1 - first
+		return false, err
+	}))
+	return count
+}

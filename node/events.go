@@ -21,6 +21,8 @@ func (n *Node) dispatchEvents(events []fsm.Event) {
 			n.operator.Traces.TraceOfflineSessions(e)
 			n.operator.Explorer.RecordRecipients(e)
 			n.broker.Apply(e)
+		case fsm.EventShareDropped:
+			n.queues.countShareDrop(e.Client, int(e.Number))
 		default:
 			n.broker.Apply(e)
 		}

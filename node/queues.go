@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,9 @@ import (
 // queueLimiter keeps the sessions' message queues within the cluster's limits. Every node counts what it
 // stores, but only the leader decides which messages to drop, and proposes that through the Raft log.
 type queueLimiter struct {
+	mu         sync.Mutex
+	shareDrops []problems.Report // under mu
+
 	n       *Node
 	trimmer *fsm.Trimmer // used only by trim
 	dropped *prometheus.CounterVec
@@ -44,13 +48,14 @@ func (q *queueLimiter) open(context.Context) error {
 		Name: "mqcluster_queue_dropped_total",
 		Help: "Queued messages that this node dropped as leader because a limit was reached, by limit: per session (messages, " +
 			"bytes), by age (including expired messages), or cluster-wide (total_messages, total_bytes; each message counted " +
-			"once).",
+			"once). share_ended counts those of share groups that were deleted with a subscription or session.",
 	}, []string{"reason"})
 	for _, reason := range trimReasons {
 		if reason != "" {
 			q.dropped.WithLabelValues(reason)
 		}
 	}
+	q.dropped.WithLabelValues(problems.ShareEnded)
 	stored := func(name, help string, of func(messages, bytes int64) int64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "mqcluster_queue_stored_" + name, Help: help}, func() float64 {
 			messages, bytes, _ := q.n.store.Stored()
@@ -69,8 +74,34 @@ func (q *queueLimiter) open(context.Context) error {
 	return nil
 }
 
+// countShareDrop notes, on the leader, that messages of a share group were deleted. It runs on the apply goroutine,
+// which must not write to the server log, so reportShareDrops does that later.
+func (q *queueLimiter) countShareDrop(filter string, count int) {
+	if q.n.consensus.IsLeader() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.shareDrops = append(q.shareDrops, problems.Report{
+			Reason: problems.ShareEnded, Client: filter, Count: count, More: []any{"group", filter, "messages", count},
+			Line: "messages of a share group were deleted with a subscription or session",
+		})
+	}
+}
+
+func (q *queueLimiter) reportShareDrops() {
+	q.mu.Lock()
+	reports := q.shareDrops
+	q.shareDrops = nil
+	q.mu.Unlock()
+	for _, r := range reports {
+		q.total.Add(int64(r.Count))
+		q.dropped.WithLabelValues(problems.ShareEnded).Add(float64(r.Count))
+		q.n.problems.Record(r)
+	}
+}
+
 // trim proposes to drop the oldest messages of the queues that exceed a limit. It acts only on the leader.
 func (q *queueLimiter) trim(ctx context.Context) {
+	q.reportShareDrops()
 	if !q.n.cluster.IsLeader() || !q.n.consensus.HasLease() {
 		return
 	}

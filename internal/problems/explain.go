@@ -31,6 +31,7 @@ const (
 	DuplicateID   = "client_id_taken_over"
 	QueueFull     = "queue_full"   // a session's queue in the replicated state is full
 	ShareFull     = "share_full"   // a queue of a share group is full
+	ShareEnded    = "share_ended"  // messages of a share group were deleted with a member
 	QueuesFull    = "queues_full"  // the limit for all sessions' queues is reached
 	BufferFull    = "buffer_full"  // a connection's memory buffer is full
 	BacklogFull   = "backlog_full" // the limit for all connections' buffers is reached
@@ -191,6 +192,9 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 	case ShareFull:
 		return KindQueue, "backlog of a share group full, oldest messages dropped", "find slow or offline members with " +
 			"mqcluster share show, and add workers; or raise queue.max_messages or queue.max_bytes with mqcluster setting set"
+	case ShareEnded:
+		return KindQueue, "messages of a share group deleted with a subscription or session", "give the workers persistent " +
+			"sessions, and restart them without unsubscribing; the backlog ends with the group's last member"
 	case QueuesFull:
 		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, or raise queue.total_messages and queue.total_bytes"
 	case BufferFull:

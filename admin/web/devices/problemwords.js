@@ -59,6 +59,7 @@ const problemReasons = {
   history_subscriptions: ['已达到每个会话 100 个 $history 订阅的上限', '取消客户端不再需要的订阅，或使用通配符'],
   topic_levels: ['主题层级过多', '使用更短的主题，或提高 limits.topic_levels'],
   queue_full: ['队列已满，最早的消息被丢弃', '查明客户端离线或缓慢的原因；如果离线这么久属于正常情况，用 mqcluster setting set 提高 queue.max_messages 或 queue.max_bytes'],
+  share_ended: ['共享订阅组的消息随订阅或会话一起被删除', '为成员使用持久会话，重启时不要取消订阅；最后一个成员离开后，积压即被删除'],
   share_full: ['共享订阅组的积压已满，最早的消息被丢弃', '用 mqcluster share show 查找缓慢或离线的成员，并增加成员；或用 mqcluster setting set 提高 queue.max_messages 或 queue.max_bytes'],
   queues_full: ['已达到集群的队列总上限，最早的消息被丢弃', '用 mqcluster session end 结束不再使用的会话，或提高 queue.total_messages 和 queue.total_bytes'],
   buffer_full: ['消费过慢，消息被丢弃', '查明客户端缓慢的原因，或让它使用持久会话；limits.memory 和 limits.client_buffer 限制为它缓冲的消息'],
