@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -225,6 +226,10 @@ func TestReverseProxy(t *testing.T) {
 			if !logInAsPage(first, "first", "secret") {
 				t.Fatalf("the page cannot log in; status %d", status)
 			}
+			// The recipe serves no files, so the proxy must answer with its own 404 page.
+			if body := fetchThrough(t, proxy, "/mqtt.min.js"); !strings.Contains(body, "nginx") && body != "404 page not found\n" {
+				t.Errorf("a script of the page reaches the node: %q", body)
+			}
 			second, _ := open("127.0.0.3", proxiedOrigin)
 			forger, _ := webPage{from: "127.0.0.4", origin: proxiedOrigin, forged: "127.0.0.77"}.open(t, direct, "ws://app.example.org:8443/mqtt")
 			if !logInAsPage(second, "second", "secret") || !logInAsPage(forger, "forger", "secret") {
@@ -260,6 +265,22 @@ func TestReverseProxy(t *testing.T) {
 			}
 		})
 	}
+}
+
+// fetchThrough returns the body of the proxy's response to a plain GET.
+func fetchThrough(t *testing.T, proxy, path string) string {
+	t.Helper()
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // the proxy's certificate is not under test
+	defer transport.CloseIdleConnections()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+proxy+path, nil)
+	setup.Must(t, err)
+	request.Host = strings.TrimPrefix(proxiedOrigin, "https://")
+	response, err := transport.RoundTrip(request)
+	setup.Must(t, err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	setup.Must(t, err)
+	return string(body)
 }
 
 // TestNginxMistakes checks that each usual deviation from the recipe is reported with the line that fixes it.
