@@ -24,6 +24,18 @@ const importFilterPrefix = "$share/deposit/\x00"
 // isImportSub reports whether n is a private subscription that queues messages imported from another broker.
 func isImportSub(n *sub) bool { return n.filter.group != nil && n.filter.text[0] == 0 }
 
+func (s *sess) countImportSubs() (count int) {
+	if s.rec.Deposits == 0 {
+		return 0
+	}
+	for _, n := range s.subList() {
+		if isImportSub(n) {
+			count++
+		}
+	}
+	return count
+}
+
 // applySessionPut imports a session from another broker, or the next part of its queue.
 func (a *applier) applySessionPut(c *logpb.SessionPut, r *Result) {
 	s := a.sessions[c.Client]

@@ -243,6 +243,7 @@ type SessionBrief struct {
 	ExpiresAt     int64  // cluster time, ms; 0 if no expiry is scheduled
 	WillAt        int64  // cluster time, ms; 0 if no will is scheduled
 	Subscriptions int
+	Deposits      int // how many of Subscriptions are internal; see IsDeposit
 }
 
 // maxBriefsPerLock is how many sessions a listing reads each time that it takes the apply lock.
@@ -289,6 +290,7 @@ func (s *Store) appendBriefs(dst []SessionBrief, names []string) []SessionBrief 
 		dst = append(dst, SessionBrief{
 			Client: name, User: o.rec.User, Node: o.rec.Owner, Address: o.rec.Address, Protocol: o.rec.Protocol,
 			Expiry: o.rec.Expiry, Since: o.rec.Since, ExpiresAt: o.rec.ExpiresAt, WillAt: o.rec.WillAt, Subscriptions: len(o.subList()),
+			Deposits: o.countImportSubs(),
 		})
 	}
 	return dst

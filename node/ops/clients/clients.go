@@ -86,7 +86,7 @@ func (s *Service) Connections(ctx context.Context, q api.ConnectionQuery) (api.P
 	page, err := pageSessions(ctx, s, q.Cursor, q.Limit, func(sess fsm.SessionBrief) (api.Connection, bool) {
 		return api.Connection{
 				Client: sess.Client, User: sess.User, Node: sess.Node, Address: sess.Address, Protocol: int(sess.Protocol),
-				Since: s.Store.Wall(sess.Since), Subscriptions: sess.Subscriptions, Persistent: sess.Expiry > 0,
+				Since: s.Store.Wall(sess.Since), Subscriptions: sess.Subscriptions - sess.Deposits, Persistent: sess.Expiry > 0,
 			}, sess.Node != "" && (q.Node == "" || sess.Node == q.Node) && (q.User == "" || sess.User == q.User) &&
 				(listing.ContainsFold(sess.Client, part) || listing.ContainsFold(sess.User, part) || listing.ContainsFold(sess.Address, part))
 	})
@@ -129,7 +129,11 @@ func (s *Service) FillTraffic(ctx context.Context, all []api.Connection) {
 }
 
 func (s *Service) handleClientStates(_ context.Context, r clientsRequest) ([]broker.ClientState, error) {
-	return s.Broker.ClientStates(r.Clients), nil
+	all := s.Broker.ClientStates(r.Clients)
+	for i, state := range all {
+		all[i].Subscriptions = len(s.clientSubscriptions(state.Client))
+	}
+	return all, nil
 }
 
 func toAPITraffic(s broker.ClientState) api.Traffic {

@@ -37,7 +37,9 @@ func (s *Service) ShowSession(ctx context.Context, client string) (out api.Sessi
 	}
 	out.Subs = []api.SessionSubscription{}
 	for _, stored := range sess.Subscriptions {
-		out.Subs = append(out.Subs, toAPISubscription(stored))
+		if !fsm.IsDeposit(stored.Subscription.Filter) {
+			out.Subs = append(out.Subs, toAPISubscription(stored))
+		}
 	}
 	if sess.Owner != "" && sess.Expiry == 0 {
 		// Of a clean session's subscriptions, only the shared ones are replicated, so its node is asked.
@@ -71,7 +73,7 @@ func toAPISubscription(stored *logpb.SessionSubscription) api.SessionSubscriptio
 // handleSubscriptions returns the subscriptions of a client that is connected to this node.
 func (s *Service) handleSubscriptions(_ context.Context, client string) ([]api.SessionSubscription, error) {
 	out, cursors := []api.SessionSubscription{}, s.Broker.ReplayCursors(client)
-	for _, sub := range s.Broker.Subscriptions(client) {
+	for _, sub := range s.clientSubscriptions(client) {
 		out = append(out, api.SessionSubscription{
 			Filter: sub.Filter, QoS: int(sub.QoS), NoLocal: sub.NoLocal, RetainAsPublished: sub.RetainAsPublished, ID: sub.ID,
 		})
@@ -80,6 +82,11 @@ func (s *Service) handleSubscriptions(_ context.Context, client string) ([]api.S
 		}
 	}
 	return out, nil
+}
+
+// clientSubscriptions returns the subscriptions of a client on this node, without those of an imported queue.
+func (s *Service) clientSubscriptions(client string) []session.Subscription {
+	return slices.DeleteFunc(s.Broker.Subscriptions(client), func(sub session.Subscription) bool { return fsm.IsDeposit(sub.Filter) })
 }
 
 // requireAdminIfInternal returns an error if the session belongs to a connector or an import and the
@@ -228,7 +235,7 @@ func (s *Service) SessionState(sess fsm.SessionBrief) api.SessionState {
 	out := api.SessionState{
 		Session: api.Session{
 			Client: sess.Client, User: sess.User, Node: sess.Node, Address: sess.Address, Protocol: int(sess.Protocol),
-			Subscriptions: sess.Subscriptions, Expiry: sess.Expiry,
+			Subscriptions: sess.Subscriptions - sess.Deposits, Expiry: sess.Expiry,
 		},
 		State: api.SessionAway, Since: s.Store.Wall(sess.Since), Ends: s.Store.Wall(sess.ExpiresAt),
 	}

@@ -63,7 +63,7 @@ func (s *Service) sessionRow(sess fsm.SessionBrief, record *logpb.Device) device
 	row := deviceRow{
 		noRecord: record == nil,
 		internal: clients.IsInternal(sess),
-		session:  &api.DeviceSession{Subscriptions: sess.Subscriptions, Expiry: sess.Expiry, Ends: s.Clients.SessionState(sess).Ends},
+		session:  &api.DeviceSession{Subscriptions: sess.Subscriptions - sess.Deposits, Expiry: sess.Expiry, Ends: s.Clients.SessionState(sess).Ends},
 	}
 	if record == nil {
 		record = &logpb.Device{User: sess.User, Address: sess.Address, Node: sess.Node, Protocol: sess.Protocol}

@@ -1,0 +1,28 @@
+package clients
+
+import (
+	"testing"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/opstest"
+)
+
+func TestImportedQueueIsNotASubscription(t *testing.T) {
+	svc := &Service{Store: opstest.StoreWith(t, &logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{
+		Client: "dev", Protocol: 5, Expiry: 3600, Remaining: 3600,
+		Subscriptions: []*logpb.Subscription{{Filter: "down", Qos: 1}},
+		Deposits:      []*logpb.Deposit{{Topic: "down", Qos: 1}, {Topic: "down", Qos: 1, Subscription: 7}},
+	}}})}
+	if stored := svc.Store.Session("dev").GetSubscriptions(); len(stored) != 3 {
+		t.Fatalf("the stored subscriptions are %v", stored)
+	}
+	shown, err := svc.ShowSession(t.Context(), "dev")
+	if err != nil || shown.Subscriptions != 1 || len(shown.Subs) != 1 || shown.Subs[0].Filter != "down" || shown.Queued != 2 {
+		t.Errorf("session show: %+v, %v", shown, err)
+	}
+	list, err := svc.ListSessions(t.Context(), api.SessionRequest{})
+	if err != nil || len(list) != 1 || list[0].Subscriptions != 1 {
+		t.Errorf("session list: %+v, %v", list, err)
+	}
+}
