@@ -107,7 +107,7 @@ func describeErrorText(text string) string {
 	if _, fault, ok := strings.Cut(text, "failed to parse client certificate: "); ok {
 		fault, _, _ = strings.Cut(strings.TrimPrefix(fault, "x509: "), ": ")
 		return fmt.Sprintf("a certificate of the client cannot be read (%.80s): %s; "+
-			"mqcluster cert show --file names its subject", fault, reissueRemedy)
+			"mqcluster cert show --file names its subject", fault, reissueRemedy(fault))
 	}
 	for _, t := range []struct{ part, meaning string }{
 		{"client didn't provide a certificate", "client sent no certificate, or has none from a CA that is trusted here"},

@@ -117,7 +117,7 @@ func ParseCertificates(source string, data []byte) ([]*x509.Certificate, error) 
 		if err != nil {
 			remedy := "copy the complete file again"
 			if subject, ok := readSubject(block.Bytes); ok {
-				remedy = fmt.Sprintf("it belongs to %q; %s", subject, reissueRemedy)
+				remedy = fmt.Sprintf("it belongs to %q; %s", subject, reissueRemedy(err.Error()))
 			}
 			return nil, fmt.Errorf("certificate %d of %s cannot be read (%w): %s", len(certs)+1, source, err, remedy)
 		}

@@ -1,6 +1,7 @@
 package mtls
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/x509"
 	"errors"
@@ -12,7 +13,13 @@ import (
 // The messages in this file have the form "cause: remedy". mqcluster problems splits them at the first colon,
 // and keeps 256 bytes.
 
-const reissueRemedy = "have its CA reissue it without that fault, such as a space in a URI"
+// reissueRemedy returns the remedy for a certificate that crypto/x509 cannot parse, given the error's text.
+func reissueRemedy(fault string) string {
+	if strings.Contains(fault, "elliptic curve") || strings.Contains(fault, "ECDSA parameters") {
+		return "reissue it with a key on the named curve P-256, P-384 or P-521, or an RSA or Ed25519 key"
+	}
+	return "have its CA reissue it without that fault, such as a space in a URI"
+}
 
 // displayName names a certificate in messages: by its common name, its subject, or else its serial number.
 func displayName(cert *x509.Certificate) string {
@@ -45,11 +52,14 @@ func explainVerifyError(leaf *x509.Certificate, err error) error {
 		kind, problem = explainInvalidCert(invalid)
 	case errors.As(err, &unknown) && unknown.Cert != nil:
 		cert = unknown.Cert
-		problem = fmt.Sprintf("was signed by unknown authority %q: issue a certificate from a CA that is trusted here, "+
-			"or add the CA to a listener's client_ca_file", cmp.Or(cert.Issuer.CommonName, cert.Issuer.String()))
+		problem = fmt.Sprintf("was signed by unknown authority %q, which is not trusted or was retired: "+
+			"issue a certificate from a trusted CA, or add the CA to a listener's client_ca_file",
+			cmp.Or(cert.Issuer.CommonName, cert.Issuer.String()))
 		// crypto/x509 returns the same error if it has the CA but rejects the signature. Only the text differs.
 		if strings.Contains(text, "possibly because of") {
 			problem = explainSignature(cert.SignatureAlgorithm, err, "keyCertSign")
+		} else if bytes.Equal(cert.RawSubject, cert.RawIssuer) {
+			cert = leaf // the peer sent its root too, which is the unknown authority
 		}
 	case errors.As(err, new(x509.UnhandledCriticalExtension)):
 		problem = "or its CA has an unsupported critical extension: reissue it with that extension not marked critical"

@@ -147,8 +147,9 @@ func (v *testClient) reportTLSError(all *findings, check string, err error, h *t
 	case h != nil && h.request != nil && h.cert == nil && isTLSAlert(err):
 		all.fail("certificate", "no client certificate was provided, but the server requires one"+issuedBy(h.request), "specify one with --cert and --key (create one with mqcluster cert issue)")
 	case h != nil && h.request != nil && isTLSAlert(err):
-		all.fail("certificate", fmt.Sprintf("the server refused the client certificate of %q, serial %s, valid until %s: %s", h.cert.Subject.CommonName, mtls.Serial(h.cert), cli.TimeText(h.cert.NotAfter), found),
-			certificateRemedy(err, h))
+		// The alert is quoted as it is, because the advice in found is for a server whose certificate was refused.
+		all.fail("certificate", fmt.Sprintf("the server refused the client certificate of %q, serial %s, valid until %s (%v)",
+			h.cert.Subject.CommonName, mtls.Serial(h.cert), cli.TimeText(h.cert.NotAfter), err), certificateRemedy(err, h))
 	case strings.Contains(found, "version"):
 		all.fail(check, found, "upgrade the older side: the minimum is TLS 1.2, and a listener may require TLS 1.3")
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
@@ -200,7 +201,7 @@ func certificateRemedy(err error, h *tlsResult) string {
 		return "the server knows a CA of that name, but rejects the signature: mqcluster problems gives the reason"
 	}
 	if strings.Contains(err.Error(), "bad certificate") {
-		return "it is probably revoked, or the server's CRL is out of date: check mqcluster cert show SERIAL and the server log"
+		return "it is probably revoked, or the server's CRL is out of date: mqcluster problems --kind tls gives the reason"
 	}
 	return "check the server log for the cause"
 }

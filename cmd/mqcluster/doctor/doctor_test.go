@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"io"
 	"math/big"
 	"net"
@@ -125,6 +126,10 @@ func TestDoctorConnect(t *testing.T) {
 		return config
 	}
 	demands := func(c *tls.Config) { c.ClientAuth = tls.RequireAndVerifyClientCert }
+	revokes := func(c *tls.Config) {
+		demands(c)
+		c.VerifyConnection = func(tls.ConnectionState) error { return errors.New("revoked") }
+	}
 	accepts, refuses := []byte{0x20, 3, 0, 0, 0}, []byte{0x20, 3, 0, 0x86, 0}
 	past := &x509.Certificate{IPAddresses: local, NotBefore: time.Now().Add(-48 * time.Hour), NotAfter: time.Now().Add(-24 * time.Hour)}
 	future := &x509.Certificate{IPAddresses: local, NotBefore: time.Now().Add(24 * time.Hour), NotAfter: time.Now().Add(48 * time.Hour)}
@@ -148,6 +153,8 @@ func TestDoctorConnect(t *testing.T) {
 		{"no client certificate", listen(t, with(good, demands), accepts), nil, true, []string{"no client certificate was provided, but the server requires one issued by \"Park CA\""}},
 		{"no client certificate, TLS 1.2", listen(t, with(good, func(c *tls.Config) { demands(c); c.MaxVersion = tls.VersionTLS12 }), accepts), nil, true, []string{"no client certificate was provided, but the server requires one issued by \"Park CA\""}},
 		{"client certificate of another CA", listen(t, with(good, demands), accepts), []string{"--cert", strayCert, "--key", strayKey}, true, []string{"refused the client certificate of \"dev1\"", `issued by "Other CA", but the server only accepts certificates issued by "Park CA": use one`}},
+		{"revoked client certificate", listen(t, with(good, revokes), accepts), []string{"--cert", clientCert, "--key", clientKey}, true,
+			[]string{"(remote error: tls: bad certificate)", "probably revoked"}},
 		{"too old", listen(t, with(good, func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS10, tls.VersionTLS11 }), accepts), nil, true, []string{"version", "upgrade the older side"}},
 		{"wrong password", listen(t, with(good, nil), refuses), nil, true, []string{"wrong user name or password", "mqcluster user passwd"}},
 		{"a key that others can read", "127.0.0.1:1", []string{"--cert", clientCert, "--key", caFile}, true, []string{"own files"}},
@@ -163,6 +170,9 @@ func TestDoctorConnect(t *testing.T) {
 			code := app.Run(t.Context(), func() *cobra.Command { return Command(app) }, args)
 			if (code != 0) != tt.fails {
 				t.Errorf("exit code %d: %s", code, complaint.String())
+			}
+			if strings.Contains(out.String(), "configure it with the CA certificate") {
+				t.Errorf("it gives the advice for a server:\n%s", out.String())
 			}
 			for _, want := range tt.want {
 				if !strings.Contains(out.String(), want) {
