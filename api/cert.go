@@ -126,4 +126,6 @@ type CANode struct {
 	NotAfter time.Time `json:"not_after"`
 	Holds    []string  `json:"holds"`  // the pins of the CAs whose keys it has
 	Sealed   bool      `json:"sealed"` // those keys are encrypted on its disk
+	// During a rotation, the number of its clients that are connected with a certificate of the old CA.
+	OldConnections int `json:"old_connections,omitempty"`
 }

@@ -215,7 +215,7 @@ type Security struct {
 	// The name is the serial number. Clients that are connected with the certificate are disconnected.
 	RevokeCert Do[string, Change] `post:"cert/revoke" does:"Revoke a certificate."`
 	// The name need not be that of an existing user.
-	RevokeUserCerts Do[string, Change] `post:"cert/revoke-user" does:"Revoke all client certificates of a name."`
+	RevokeUserCerts Do[string, Change] `post:"cert/revoke-user" does:"Revoke all client certificates that the cluster's CA issued to a name."`
 	// The response begins with the certificates that clients see.
 	RenewNode Do[NodeCertRequest, []Cert] `post:"cert/renew-node" defaults:"" does:"Renew this node's certificates."`
 	CA        Ask[CACerts]                `get:"cert/ca" does:"Get the cluster's CA certificates."`

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"slices"
 	"sync"
@@ -34,6 +35,14 @@ func (s *tlsListeners) list() []ops.Listener {
 	return slices.Concat(s.clients, s.api)
 }
 
+// isRevokedByCRL reports whether the CRLs of the listener at c's address revoke a client's chain. It goes by
+// the address because a reload replaces the listener's TLS settings, and may rename it.
+func (s *tlsListeners) isRevokedByCRL(c *config.Listener, chain []*x509.Certificate) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.clients, func(l ops.Listener) bool { return l.Address == c.Address && l.IsRevokedByCRL(chain) })
+}
+
 func (s *tlsListeners) setAPI(l *mtls.Listener, address string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,6 +66,7 @@ func (s *tlsListeners) add(l ops.Listener) (remove func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.clients = append(s.clients, l)
+	s.n.access.PolicyChanged() // a reconfigured listener has connections, and may have another CRL
 	if s.tickets != nil {
 		l.SetTicketKeys(s.tickets)
 	}
@@ -105,6 +115,6 @@ func (s *tlsListeners) openForClients(c *config.Listener) (*mtls.Listener, error
 	settings.RequireClientCert, settings.RequestClientCert = c.TLS.RequireClientCert, c.Identity == config.IdentityCN || c.Identity == config.IdentitySAN
 	settings.MinVersion, settings.Ciphers = c.TLS.MinVersion, c.TLS.Ciphers
 	settings.Revoked, settings.Postdated = s.n.store.Revoked, s.n.authority.HasPostdatedCerts
-	settings.CheckUnrecorded = s.n.authority.CheckUnrecorded
+	settings.CheckUnrecorded, settings.OnReload = s.n.authority.CheckUnrecorded, s.n.access.PolicyChanged
 	return mtls.OpenListener(settings, s.n.identity)
 }

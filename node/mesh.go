@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"maps"
 	"net"
@@ -210,6 +211,7 @@ func (n *Node) openCA(context.Context) (err error) {
 	n.authority, err = ca.Open(ca.Deps{
 		Config: n.Config, Cluster: n.cluster, Consensus: n.consensus, Store: n.store, Identity: n.identity, Keyring: n.keyring, Secrets: &n.secrets,
 		OnTrustChange: func() { n.access.TrustedCAsChanged() },
+		CountClients:  func(issuer *x509.Certificate) int { return n.access.CountClientsOf(issuer) },
 		Logger:        n.log, Registerer: n.reg,
 	})
 	return err
@@ -220,6 +222,7 @@ func (n *Node) openAuthentication(ctx context.Context) (err error) {
 	n.access, err = login.Open(ctx, login.Deps{
 		Config: n.Config, Cluster: n.cluster, Store: n.store, Secrets: &n.secrets, IsTrusted: n.identity.Trusts, MemoryLimit: n.mem.limit,
 		CheckUnrecorded: n.authority.CheckUnrecorded,
+		IsRevokedByCRL:  n.tls.isRevokedByCRL,
 		BindFile:        n.dir.RefusedBind(),
 		OldBroker:       func() (uint64, func(context.Context) (net.Conn, error)) { return n.connectors.OldBroker() },
 		Kick: func(client string, remote netip.AddrPort, why broker.KickReason) bool {

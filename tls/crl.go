@@ -140,6 +140,25 @@ func (r *crlSet) checkChain(chain []*x509.Certificate, now time.Time) error {
 	return nil
 }
 
+// IsRevokedByCRL reports whether a CRL revokes the chain that a connected client sent. Unlike a handshake, it
+// does not fail for a CRL that is missing or has expired, because that would disconnect all clients of the CA.
+func (l *Listener) IsRevokedByCRL(certs []*x509.Certificate) bool {
+	files := l.state.Load().files
+	if files.crls == nil || !slices.ContainsFunc(certs, files.crls.isListed) {
+		return false
+	}
+	// Two CAs can share a name, and a client can have a second chain, so the signatures decide.
+	chains, err := verifyChain(certs, files.roots, x509.ExtKeyUsageClientAuth)
+	return err != nil || files.crls.check(chains, time.Time{}) != nil // no CRL has expired at the zero time
+}
+
+// isListed reports whether a CRL has the certificate's issuer name and serial number. It checks no signature.
+func (r *crlSet) isListed(cert *x509.Certificate) bool {
+	return slices.ContainsFunc(r.lists, func(l parsedCRL) bool {
+		return bytes.Equal(l.issuer.RawSubject, cert.RawIssuer) && l.serials[Serial(cert)]
+	})
+}
+
 // CRLOverdue reports whether a CRL has expired or is in the last twentieth of its validity, and
 // when the first such CRL expires. The margin is relative because CRLs last from hours to a year.
 func (l *Listener) CRLOverdue(now time.Time) (until time.Time, overdue bool) {

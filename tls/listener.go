@@ -38,6 +38,8 @@ type ListenerConfig struct {
 	// Postdated reports whether the cluster CA has issued client certificates whose NotBefore is still in the
 	// future, because a clock was ahead. The listener then accepts those. It may be nil, and must not block.
 	Postdated func() bool
+	// OnReload is called whenever the files have been loaded and are in use. It may be nil, and must not block.
+	OnReload func()
 }
 
 // Listener holds the reloadable TLS configuration of one client listener; it opens no socket. It is safe for
@@ -177,6 +179,9 @@ func (l *Listener) Reload() error {
 		}
 	}
 	l.rebuildState(files)
+	if l.cfg.OnReload != nil {
+		l.cfg.OnReload()
+	}
 	return nil
 }
 

@@ -5,6 +5,7 @@ package ca
 
 import (
 	"context"
+	"crypto/x509"
 	"log/slog"
 	"net"
 	"os"
@@ -35,8 +36,10 @@ type Deps struct {
 	Secrets   *Secrets
 	// OnTrustChange is called after the set of trusted CAs has changed.
 	OnTrustChange func()
-	Logger        *slog.Logger
-	Registerer    prometheus.Registerer
+	// CountClients returns how many of this node's clients are connected with a certificate of the issuer.
+	CountClients func(issuer *x509.Certificate) int
+	Logger       *slog.Logger
+	Registerer   prometheus.Registerer
 }
 
 // Authority is the CA service of one node. It forwards signing and rotation requests to the Raft leader.
@@ -49,6 +52,7 @@ type Authority struct {
 	keyring       *Keyring
 	secrets       *Secrets
 	onTrustChange func()
+	countClients  func(issuer *x509.Certificate) int
 	log           *slog.Logger
 
 	renewal      renewBackoff
@@ -76,6 +80,7 @@ func Open(d Deps) (*Authority, error) {
 	a := &Authority{
 		cfg: d.Config, cluster: d.Cluster, consensus: d.Consensus, store: d.Store, identity: d.Identity,
 		keyring: d.Keyring, secrets: d.Secrets, onTrustChange: d.OnTrustChange, log: d.Logger, certGauge: newCertGauge(),
+		countClients: d.CountClients,
 	}
 	c := d.Cluster
 	a.keyRPC = cluster.Serve(c, "/v1/ca", a.handleKeyRequest).WithSlowTimeout()

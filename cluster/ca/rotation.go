@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -139,6 +140,9 @@ type trustStatus struct {
 	Until   time.Time `json:"until"`
 	Held    []string  `json:"held"` // the CAs whose keys it has; Sealed is set if those are encrypted
 	Sealed  bool      `json:"sealed"`
+	// Older nodes send neither of the following.
+	OldConnections int  `json:"old_connections,omitempty"` // see api.CANode
+	OtherCAs       bool `json:"other_cas,omitempty"`       // one of its listeners has a client_ca_file
 }
 
 // handleTrust returns this node's trustStatus. Only the leader may request that it fetch a CA key first.
@@ -153,10 +157,23 @@ func (a *Authority) handleTrust(ctx context.Context, r trustRequest) (trustStatu
 		}
 	}
 	t := trustStatus{Signer: a.identity.Pin(), Until: a.identity.NotAfter(), Held: a.keyring.pins(), Sealed: a.keyring.IsEncrypted()}
+	t.OtherCAs = slices.ContainsFunc(a.cfg().Listeners, func(l config.Listener) bool { return l.TLS.ClientCAFile != "" })
+	rec := a.TrustConfig()
 	for _, ca := range a.identity.CAs() {
 		t.Trusted = append(t.Trusted, mtls.PinOf(ca))
+		if rec.stage() != api.CASettled && mtls.PinOf(ca) != rec.Clients {
+			t.OldConnections += a.countClients(ca)
+		}
 	}
 	return t, nil
+}
+
+// TrustsOtherCAs reports whether a listener has its own client CAs, on any node that is up and can tell.
+func (a *Authority) TrustsOtherCAs(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, trustCallTimeout)
+	defer cancel()
+	all := a.trustRPC.CallAllUp(ctx, trustRequest{})
+	return slices.ContainsFunc(all, func(s cluster.Response[trustStatus]) bool { return s.Out.OtherCAs })
 }
 
 type trustStatuses = []cluster.Response[trustStatus]
@@ -317,11 +334,18 @@ func (a *Authority) handleRetire(ctx context.Context, r api.CARequest) (api.CARe
 // set, it fails if retiring the old CA would lock out a member or a client. The caller holds rotateMu.
 func (a *Authority) beginSwitch(ctx context.Context, rec TrustConfig, r api.CARequest) error {
 	if !r.Force {
-		if err := checkAllResponded(a.queryTrust(ctx, "")); err != nil {
+		all := a.queryTrust(ctx, "")
+		if err := checkAllResponded(all); err != nil {
 			return err
 		}
 		if old := a.unrenewedClientCerts(rec); len(old) > 0 {
 			return fault.Errorf(fault.Conflict, "%d client certificates from the CA being retired are still valid (the first belongs to %q): renew them with mqcluster cert renew, revoke them, or invalidate them all with --force", len(old), old[0].Subject)
+		}
+		for _, s := range all {
+			if n := s.Out.OldConnections; n > 0 {
+				return fault.Errorf(fault.Conflict, "%d clients on node %s are connected with a certificate of the CA being retired: "+
+					"install their renewed certificates and reconnect them, or disconnect them with --force", n, s.Node)
+			}
 		}
 	}
 	if rec.Nodes == rec.Clients && (rec.Abandon || !r.Force) {
@@ -408,6 +432,7 @@ func (a *Authority) CAStatus(ctx context.Context) (api.CAStatus, error) {
 	}
 	for _, s := range a.queryTrust(ctx, "") {
 		node := api.CANode{Node: s.Node, Trusted: s.Out.Trusted, Signer: s.Out.Signer, Holds: s.Out.Held, Sealed: s.Out.Sealed, NotAfter: s.Out.Until}
+		node.OldConnections = s.Out.OldConnections
 		if s.Err != nil {
 			node.Error = s.Err.Error()
 		}

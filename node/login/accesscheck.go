@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/auth/mechanism"
+	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/node/login/backend"
 )
 
@@ -39,6 +40,8 @@ type accessState struct {
 	isRevoked func(serial string) bool
 	// checkUnrecorded is Deps.CheckUnrecorded, and may be nil.
 	checkUnrecorded func(serial string, cert *x509.Certificate) bool
+	// isRevokedByCRL is Deps.IsRevokedByCRL, and may be nil.
+	isRevokedByCRL func(*config.Listener, []*x509.Certificate) bool
 	// isTrusted is nil unless the trusted CAs have changed since the TLS handshakes.
 	isTrusted func(*x509.Certificate) bool
 	backends  []string // auth.sources.order
@@ -47,7 +50,7 @@ type accessState struct {
 func (a *Authenticator) accessState() accessState {
 	return accessState{
 		now: time.Now(), policy: a.store.Policy(), bans: a.store.Bans(), backends: a.cfg().Auth.Sources.Order,
-		isRevoked: a.store.Revoked, checkUnrecorded: a.checkUnrecorded,
+		isRevoked: a.store.Revoked, checkUnrecorded: a.checkUnrecorded, isRevokedByCRL: a.isRevokedByCRL,
 	}
 }
 
@@ -56,6 +59,7 @@ var (
 	errLoginExpired  = fmt.Errorf("%w: the expiry time that the backend set for this login has passed", auth.ErrSource)
 	errCertExpired   = fmt.Errorf("%w: the certificate has expired: issue a new one with mqcluster cert issue", auth.ErrProof)
 	errCertRevoked   = fmt.Errorf("%w: the certificate was revoked: issue a new one with mqcluster cert issue", auth.ErrProof)
+	errCertInCRL     = fmt.Errorf("%w: the certificate was revoked by its CA: issue a new one", auth.ErrProof)
 	errCertUntrusted = fmt.Errorf("%w: the certificate's CA is no longer trusted", auth.ErrProof)
 	errOldPassword   = fmt.Errorf("%w: the password has been changed or withdrawn", auth.ErrProof)
 
@@ -88,6 +92,8 @@ func (f accessState) checkIdentity(p *connRecord) (until time.Time, err error) {
 		switch until = p.cert.NotAfter; {
 		case f.checkUnrecorded != nil && f.checkUnrecorded(p.serial, p.cert), f.isRevoked(p.serial):
 			return until, errCertRevoked
+		case f.isRevokedByCRL != nil && p.listener != nil && f.isRevokedByCRL(p.listener, p.chain):
+			return until, errCertInCRL
 		case f.now.After(until):
 			return until, errCertExpired
 		case f.isTrusted != nil && !f.isTrusted(p.cert):

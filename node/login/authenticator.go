@@ -39,6 +39,8 @@ type Deps struct {
 	IsTrusted func(*x509.Certificate) bool
 	// CheckUnrecorded reports whether a certificate of which the store has no record is revoked.
 	CheckUnrecorded func(serial string, cert *x509.Certificate) bool
+	// IsRevokedByCRL reports whether the listener's current CRLs revoke a client's chain. It must not block.
+	IsRevokedByCRL func(*config.Listener, []*x509.Certificate) bool
 	// MemoryLimit is the node's memory limit in bytes, which sizes the password cache.
 	MemoryLimit uint64
 	// Kick disconnects the client if it is connected from remote, and reports whether it was.
@@ -75,6 +77,7 @@ type Authenticator struct {
 	reg       prometheus.Registerer
 
 	checkUnrecorded func(serial string, cert *x509.Certificate) bool
+	isRevokedByCRL  func(*config.Listener, []*x509.Certificate) bool
 
 	jwtVerifier *mechanism.TokenVerifier // nil unless auth.jwt is configured
 	jwtKeys     *mechanism.KeySet        // likewise
@@ -102,7 +105,8 @@ var (
 func Open(ctx context.Context, d Deps) (*Authenticator, error) {
 	a := &Authenticator{
 		shared:    shared{cfg: d.Config, cluster: d.Cluster, store: d.Store, log: d.Logger},
-		isTrusted: d.IsTrusted, kick: d.Kick, reg: d.Registerer, sweepNeeded: make(chan struct{}, 1), checkUnrecorded: d.CheckUnrecorded,
+		isTrusted: d.IsTrusted, kick: d.Kick, reg: d.Registerer, sweepNeeded: make(chan struct{}, 1),
+		checkUnrecorded: d.CheckUnrecorded, isRevokedByCRL: d.IsRevokedByCRL,
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	if err := a.openCache(d.MemoryLimit); err != nil {

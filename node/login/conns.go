@@ -1,6 +1,7 @@
 package login
 
 import (
+	"bytes"
 	"crypto/x509"
 	"errors"
 	"net"
@@ -37,10 +38,11 @@ type connKey struct {
 type connRecord struct {
 	conn     net.Conn
 	remote   netip.AddrPort
-	listener *config.Listener  // the settings when the client connected; nil if unknown
-	cert     *x509.Certificate // nil without one
-	serial   string            // of cert
-	client   string            // empty before the login
+	listener *config.Listener    // the settings when the client connected; nil if unknown
+	cert     *x509.Certificate   // nil without one
+	chain    []*x509.Certificate // as the client sent it, beginning with cert
+	serial   string              // of cert
+	client   string              // empty before the login
 	authResult
 	admitted  bool      // the login succeeded
 	revoked   bool      // it has lost its access, and is being disconnected
@@ -65,7 +67,7 @@ func (a *Authenticator) TrackConn(c net.Conn, ci broker.ConnInfo, l *config.List
 func (s *connRegistry) add(c net.Conn, ci broker.ConnInfo, l *config.Listener) (forget func()) {
 	key, p := connKey{ci.Listener, ci.Remote, ci.Number}, &connRecord{conn: c, remote: ci.Remote, listener: l}
 	if len(ci.Certificates) > 0 {
-		p.cert, p.serial = ci.Certificates[0], mtls.Serial(ci.Certificates[0])
+		p.cert, p.chain, p.serial = ci.Certificates[0], ci.Certificates, mtls.Serial(ci.Certificates[0])
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,6 +138,18 @@ func (s *connRegistry) hasLoginFrom(source netip.Addr) bool {
 		}
 	}
 	return false
+}
+
+// CountClientsOf returns how many clients are logged in with a certificate that names issuer as its CA.
+func (a *Authenticator) CountClientsOf(issuer *x509.Certificate) (n int) {
+	a.conns.mu.Lock()
+	defer a.conns.mu.Unlock()
+	for _, p := range a.conns.all {
+		if p.admitted && !p.revoked && p.cert != nil && bytes.Equal(p.cert.RawIssuer, issuer.RawSubject) {
+			n++
+		}
+	}
+	return n
 }
 
 type connectedUser struct {

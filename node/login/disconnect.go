@@ -15,7 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
-// PolicyChanged schedules an access check of all connections after users or bans changed. It does not block.
+// PolicyChanged schedules an access check of all connections after users, bans or CRLs changed. It does not block.
 func (a *Authenticator) PolicyChanged() {
 	select {
 	case a.sweepNeeded <- struct{}{}:

@@ -66,7 +66,7 @@ func TestCertificatesIssuedAfterTheBackup(t *testing.T) {
 		t.Errorf("the client stays connected: %v", err)
 	}
 
-	says(t, n.CLI("cert", "revoke", "--user", "by-name"), "all certificates of by-name are revoked")
+	says(t, n.CLI("cert", "revoke", "--user", "by-name"), "all certificates that the cluster's CA issued to by-name are revoked")
 	_, err = n.TryCLI("", "cert", "renew", "by-name", "--dir", dir, "--force")
 	says(t, fmt.Sprint(err), "add --new-key")
 	says(t, n.CLI("cert", "revoke", strings.ToUpper(serial("by-serial"))), "no certificate with serial number")

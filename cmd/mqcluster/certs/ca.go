@@ -36,7 +36,7 @@ func caStatusCommand(r *cli.Remote) *cobra.Command {
 		Long: `Shows which CAs are trusted, which certificates each one signs, and which CA signed each
 node's certificate. It also shows which nodes hold CA keys and whether the keys are
 encrypted. During a rotation, it lists the client certificates that will become invalid
-when the old CA is retired.`,
+when the old CA is retired, and counts the clients that are connected with one.`,
 		Example: "  mqcluster ca status -o json",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
 			s, err := c.CAStatus(ctx)
@@ -81,6 +81,11 @@ func printCAs(out *cli.Output, s api.CAStatus) {
 	t.Flush()
 	if s.Stage != api.CASettled && !s.CrossSigned {
 		fmt.Fprintf(out.Out, "\n%s\n", notCrossSigned)
+	}
+	for _, n := range s.Nodes {
+		if n.OldConnections > 0 {
+			fmt.Fprintf(out.Out, "\n%d clients on node %s are connected with a certificate of the old CA\n", n.OldConnections, n.Node)
+		}
 	}
 	if len(s.OldClients) > 0 {
 		fmt.Fprintf(out.Out, "\n%d client certificates will become invalid when the old CA is retired:\n", len(s.OldClients))
@@ -143,8 +148,8 @@ From then on, certificates issued by the old CA are rejected, and clients that a
 connected with one are disconnected. The old CA's key is removed from the voters. It is
 safe to run the command again.
 
-Without --force, the command refuses to run while valid client certificates from the old
-CA exist or while a node is unreachable.`,
+Without --force, the command refuses to run while a valid client certificate from the old
+CA has not been renewed, a client is connected with one, or a node is unreachable.`,
 		Example: "  mqcluster ca retire\n  mqcluster ca retire --force",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
 			out, err := c.RetireCA(ctx, request)

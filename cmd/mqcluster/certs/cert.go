@@ -279,10 +279,14 @@ func certRevokeCommand(r *cli.Remote) *cobra.Command {
 		Use:   "revoke {SERIAL|--user NAME}",
 		Short: "Revoke certificates and disconnect their clients",
 		Long: `Revokes one certificate by its serial number, as shown by cert list, or all client
-certificates of a user. Clients that use them are disconnected on every node before the
-command returns. Use --user for a stolen device, because it may have renewed its
-certificate. The user and its password are kept. user rm also revokes a user's
-certificates.
+certificates that the cluster's CA issued to a user. Clients that use them are
+disconnected on every node before the command returns. Use --user for a stolen device
+with such a certificate, because it may have renewed it. The user and its password are
+kept. user rm also revokes these certificates.
+
+--user does not affect certificates of your own CA (client_ca_file). Lock such a device
+out with user disable, ban add user, or a CRL. Its serial number can be blocked only if
+it has 24 to 40 hexadecimal digits.
 
 After a restore or a recovery, the cluster may have no record of a certificate that
 still works. --user revokes such certificates too. A serial number without a record is
@@ -297,9 +301,9 @@ blocked, with a warning, because the cluster cannot check that you typed it corr
 				if user != "" {
 					change, err := c.RevokeUserCerts(ctx, user)
 					if len(change.Warnings) > 0 {
-						return r.ShowChange(change, err, "the listed certificates of "+user+" are revoked")
+						return r.ShowChange(change, err, "the listed certificates that the cluster's CA issued to "+user+" are revoked")
 					}
-					return r.ShowChange(change, err, "all certificates of "+user+" are revoked")
+					return r.ShowChange(change, err, "all certificates that the cluster's CA issued to "+user+" are revoked")
 				}
 				change, err := c.RevokeCert(ctx, args[0])
 				if len(change.Warnings) > 0 {
@@ -309,7 +313,7 @@ blocked, with a warning, because the cluster cannot check that you typed it corr
 			})
 		},
 	}
-	cmd.Flags().StringVar(&user, "user", "", "revoke all client certificates of this user")
+	cmd.Flags().StringVar(&user, "user", "", "revoke all client certificates that the cluster's CA issued to this user")
 	return cmd
 }
 

@@ -25,25 +25,36 @@ import (
 // Only another CA uses negative numbers, and long ones can be blocked like its positive ones.
 var issuedSerial = regexp.MustCompile(`^-?[0-9a-f]{24,40}$`)
 
+// otherCARemedy names what locks out a device whose certificate the cluster's CA did not issue.
+const otherCARemedy = "to lock out a device with a certificate of another CA, use mqcluster user disable, " +
+	"mqcluster ban add user, or a CRL in the listener's crl_file"
+
 // RevokeCert revokes a certificate. Without a record of it, it blocks the serial number and warns.
 func (s *Service) RevokeCert(ctx context.Context, serial string) (api.Change, error) {
 	serial = mtls.PlainSerial(serial)
 	if c := s.Store.Cert(serial); c != nil {
 		return s.Changes.Commit(ctx, ca.RevokeCommand(c))
 	}
+	const unknown = "there is no certificate with this serial number in mqcluster cert list, and %s; " + otherCARemedy
 	if !issuedSerial.MatchString(serial) {
-		return api.Change{}, fault.Errorf(fault.NotFound, "there is no certificate with this serial number: see mqcluster cert list")
+		return api.Change{}, fault.Errorf(fault.NotFound, unknown, "only a number of 24 to 40 hexadecimal digits can be blocked")
 	}
 	item := &logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Serial: serial}}}
 	if err := s.Cluster.CheckLevel(item); err != nil {
-		return api.Change{}, fault.Errorf(fault.NotFound, "there is no certificate with this serial number in mqcluster cert list, and %s", err)
+		return api.Change{}, fault.Errorf(fault.NotFound, unknown, err)
 	}
 	change, err := s.Changes.Commit(ctx, item)
-	if err == nil && s.Store.Cert(serial) == nil {
-		change.Warnings = append(change.Warnings, "the cluster has no record of a certificate with this serial number, which is expected only after a restore or a recovery. "+
-			"If the number is mistyped, the certificate still works: compare it with mqcluster cert show --file, or use mqcluster cert revoke --user")
+	if err != nil || s.Store.Cert(serial) != nil {
+		return change, err
 	}
-	return change, err
+	expected, remedy := "only after a restore or a recovery", ", or use mqcluster cert revoke --user"
+	if s.Authority.TrustsOtherCAs(ctx) {
+		expected, remedy = "if another CA issued it", ""
+	}
+	change.Warnings = append(change.Warnings, "the cluster has no record of a certificate with this serial number, "+
+		"which is expected "+expected+". If the number is mistyped, the certificate still works: "+
+		"compare it with mqcluster cert show --file"+remedy)
+	return change, nil
 }
 
 // unlistedCertWarnings warns if revoking by user name would miss certificates whose records a restore or
@@ -65,13 +76,19 @@ func (s *Service) revokeLostUserCerts(ctx context.Context, name string) error {
 	return s.Cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Subject: name}}})
 }
 
-// RevokeUserCerts revokes all client certificates of a name, whether or not it has a user.
+// RevokeUserCerts revokes the client certificates that the cluster's CA issued to a name, whether or not it has
+// a user. It warns if certificates of other CAs can log in, because it does not affect those.
 func (s *Service) RevokeUserCerts(ctx context.Context, name string) (api.Change, error) {
 	if len(s.Store.CertsOf(name)) == 0 && s.Store.User(name) == nil {
-		return api.Change{}, fault.Errorf(fault.NotFound, "%q has no user and no client certificate: see mqcluster cert list; if a restore has lost both, add the user first", name)
+		return api.Change{}, fault.Errorf(fault.NotFound, "%q has no user and no client certificate: see mqcluster cert list; "+
+			"if a restore has lost both, add the user first; %s", name, otherCARemedy)
 	}
 	warnings := s.unlistedCertWarnings()
 	change, err := s.revokeCertsOf(ctx, name)
+	if err == nil && s.Authority.TrustsOtherCAs(ctx) {
+		warnings = append(warnings, fmt.Sprintf("this covers the %d listed certificates of %q. A listener trusts another CA "+
+			"(client_ca_file), whose certificates are not affected: %s", len(s.Store.CertsOf(name)), name, otherCARemedy))
+	}
 	change.Warnings = warnings
 	return change, err
 }
