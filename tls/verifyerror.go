@@ -49,7 +49,9 @@ func explainVerifyError(leaf *x509.Certificate, err error) error {
 		if invalid.Reason == x509.Expired {
 			return cmp.Or(checkValidity(cert, describeInChain(cert, leaf), time.Now()), err)
 		}
-		kind, problem = explainInvalidCert(invalid)
+		if problem = explainInvalidCert(invalid); invalid.Reason == x509.IncompatibleUsage {
+			kind = ErrWrongKind
+		}
 	case errors.As(err, &unknown) && unknown.Cert != nil:
 		cert = unknown.Cert
 		problem = fmt.Sprintf("was signed by unknown authority %q, which is not trusted or was retired: "+
@@ -71,18 +73,18 @@ func explainVerifyError(leaf *x509.Certificate, err error) error {
 	return &kindError{kind, err, describeInChain(cert, leaf) + " " + problem}
 }
 
-// explainInvalidCert returns the kind of error, and the rest of a sentence that begins with e.Cert.
-func explainInvalidCert(e x509.CertificateInvalidError) (kind error, problem string) {
+// explainInvalidCert returns the rest of a sentence that begins with e.Cert.
+func explainInvalidCert(e x509.CertificateInvalidError) string {
 	switch e.Reason {
 	case x509.IncompatibleUsage:
-		return ErrWrongKind, "is not valid for this purpose: issue one whose extended key usage, and that of its CAs, " +
+		return "is not valid for this purpose: issue one whose extended key usage, and that of its CAs, " +
 			"includes clientAuth for a client or serverAuth for a server"
 	case x509.NotAuthorizedToSign:
-		return ErrUntrusted, "is not marked as a CA: reissue it with basicConstraints CA:TRUE"
+		return "is not marked as a CA: reissue it with basicConstraints CA:TRUE"
 	case x509.TooManyIntermediates:
-		return ErrUntrusted, "allows fewer intermediate CAs than the chain has: issue a certificate directly from it"
+		return "allows fewer intermediate CAs than the chain has: issue a certificate directly from it"
 	}
-	return ErrUntrusted, "violates a constraint of its CA: issue one that complies (" + e.Error() + ")"
+	return "violates a constraint of its CA: issue one that complies (" + e.Error() + ")"
 }
 
 // explainSignature returns the rest of a sentence that says why the signature of a known CA on a certificate or
