@@ -40,6 +40,7 @@ func (m *Manager) DryRun(ctx context.Context, q connector.TrialRequest) (t conne
 	if t.Loses, err = m.describeEditLoss(s); err != nil {
 		return t, err
 	}
+	t.Warnings = s.Map.Warnings()
 	tr, err := m.newTransformer(s)
 	if err != nil {
 		return t, err

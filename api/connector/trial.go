@@ -38,6 +38,8 @@ type Trial struct {
 	Node  string `json:"node"`            // the node that ran it
 	Found string `json:"found"`           // what the node found at the target, in words
 	Loses string `json:"loses,omitempty"` // the messages that the edit would lose; if set, the edit requires force
+	// Parts of the definition that are unlikely to do what was intended.
+	Warnings []string `json:"warnings,omitempty"`
 
 	Sample   *Sample `json:"sample,omitempty"`   // the message that was tried, if one was requested
 	Filtered bool    `json:"filtered,omitempty"` // the mapping filtered that message out

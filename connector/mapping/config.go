@@ -174,7 +174,7 @@ func Compile(c *Config) (*Mapper, error) {
 	case len(columns) == 0 && (c.When == "" || c.Each != ""):
 		return nil, errors.New("map.fields is missing: define at least one field, such as temperature: payload.t float")
 	}
-	m.skipsTransient = c.Sparkplug && !c.usesTransient()
+	m.skipsTransient = c.Sparkplug && !c.refersTo("item.transient")
 	if err := m.compileEachAndWhen(c); err != nil {
 		return nil, err
 	}

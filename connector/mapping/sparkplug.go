@@ -14,11 +14,19 @@ import (
 // QualityField is the name of the default field that holds the quality code of a Sparkplug metric.
 const QualityField = "quality"
 
-// usesTransient reports whether the connector file refers to item.transient, and so decides for itself what
-// becomes of transient metrics.
-func (c *Config) usesTransient() bool {
-	return strings.Contains(c.When, "item.transient") ||
-		slices.ContainsFunc(c.Fields, func(f Field) bool { return strings.Contains(f.From+f.Expr, "item.transient") })
+// refersTo reports whether the condition or a field contains path.
+func (c *Config) refersTo(path string) bool {
+	return strings.Contains(c.When, path) ||
+		slices.ContainsFunc(c.Columns(), func(f Field) bool { return strings.Contains(f.From+f.Expr, path) })
+}
+
+// Warnings describes the parts of c that are unlikely to do what was intended. c may be nil.
+func (c *Config) Warnings() []string {
+	if c == nil || !c.Sparkplug || c.refersTo("item.quality") || c.refersTo("item.properties.Quality") {
+		return nil
+	}
+	return []string{"map.fields does not read item.quality, so bad and stale Sparkplug values are stored like good ones: " +
+		"add the field quality: item.quality, and its column to an existing table"}
 }
 
 // decodeSparkplug replaces the Sparkplug payload with its JSON form, and resets the step budget.

@@ -58,3 +58,24 @@ func TestQualityAndTransientMetrics(t *testing.T) {
 		}
 	}
 }
+
+func TestWarningForFieldsWithoutQuality(t *testing.T) {
+	value := Field{Name: "v", From: "item.number"}
+	for i, tt := range []struct {
+		config *Config
+		want   int
+	}{
+		{nil, 0},
+		{&Config{Fields: Fields{value}}, 0},
+		{&Config{Sparkplug: true}, 0},
+		{&Config{Sparkplug: true, Fields: Fields{value}}, 1},
+		{&Config{Sparkplug: true, Fields: Fields{value, {Name: "quality", From: "item.properties.quality"}}}, 1},
+		{&Config{Sparkplug: true, Fields: Fields{value, {Name: "q", From: "item.properties.Quality"}}}, 0},
+		{&Config{Sparkplug: true, Fields: Fields{value, {Name: "ok", Expr: "item.quality == 192"}}}, 0},
+		{&Config{Sparkplug: true, Fields: Fields{value}, When: "item.quality == 192"}, 0},
+	} {
+		if got := tt.config.Warnings(); len(got) != tt.want {
+			t.Errorf("case %d: %q", i, got)
+		}
+	}
+}

@@ -150,6 +150,9 @@ func (d *dryRun) print(out io.Writer, t *connector.Trial) {
 			label = ""
 		}
 	}
+	for _, warning := range t.Warnings {
+		line("warning", "%s", warning)
+	}
 	if t.Loses != "" {
 		line("loses", "%s", t.Loses)
 	}

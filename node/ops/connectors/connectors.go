@@ -11,6 +11,7 @@ import (
 	connectorapi "github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connector"
+	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -54,6 +55,9 @@ func (s *Service) SetConnector(ctx context.Context, q connectorapi.Request) (api
 		}
 		return item, err
 	})
+	if def, invalid := spec.Parse([]byte(q.Text)); invalid == nil && err == nil {
+		warnings = append(warnings, def.Map.Warnings()...)
+	}
 	change.Warnings = warnings
 	return change, err
 }
