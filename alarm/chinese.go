@@ -96,6 +96,13 @@ var chinese = map[string]string{
 		"已暂停。%s。可用 mqcluster connector resume %s 恢复。",
 	"cannot deliver to %s: %s. %s. Fix the target, or skip the bad messages with mqcluster connector skip %s.": "" +
 		"无法投递到 %s：%s。%s。请修复目标系统，或用 mqcluster connector skip %s 跳过有问题的消息。",
+	"keeps failing to deliver its oldest message to %s: %s. The target has accepted %s. " +
+		"The oldest is set aside after a few more are accepted; mqcluster connector skip %s skips it now.": "" +
+		"最早的消息一直无法投递到 %s：%s。目标系统已接受 %s。再接受几条后，最早的消息会转为被拒消息；也可用 mqcluster connector skip %s 立即跳过。",
+	"later messages": "条后续消息",
+	"cannot deliver to %s: %s. %s. It is checking whether one message is the cause. " +
+		"Fix the target, or skip the oldest message with mqcluster connector skip %s.": "" +
+		"无法投递到 %s：%s。%s。正在检查是否由某一条消息引起。请修复目标系统，或用 mqcluster connector skip %s 跳过最早的消息。",
 	"cannot deliver to %s: %s. %s. Fix the cause; delivery is retried automatically.": "" +
 		"无法投递到 %s：%s。%s。请排除故障原因，投递会自动重试。",
 	"is falling behind. %s. If the backlog does not shrink, speed up the target or split the topics across more connectors.": "" +

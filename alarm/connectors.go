@@ -28,12 +28,20 @@ func connectorAlarms(o *api.Overview) (all []api.Alarm) {
 				level = api.AlarmCritical
 			}
 		}
+		failing := c.State == connector.Waiting && o.At.Sub(c.Since) > connectorFailureDelay
 		switch {
 		case c.State == connector.Paused:
 			add(api.AlarmWarning, "connector_paused", "is paused. %s. Resume it with mqcluster connector resume %s.", queue, c.Name)
 		case c.Rejecting:
 			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Fix the target, or skip the bad messages with mqcluster connector skip %s.", c.Target, c.Problem, queue, c.Name)
-		case c.State == connector.Waiting && o.At.Sub(c.Since) > connectorFailureDelay:
+		case failing && c.AcceptedAhead > 0:
+			add(level, "connector_waiting", "keeps failing to deliver its oldest message to %s: %s. The target has accepted %s. "+
+				"The oldest is set aside after a few more are accepted; mqcluster connector skip %s skips it now.",
+				c.Target, c.Problem, plural(c.AcceptedAhead, "later message", "later messages"), c.Name)
+		case failing && c.Checking:
+			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. It is checking whether one message is the cause. "+
+				"Fix the target, or skip the oldest message with mqcluster connector skip %s.", c.Target, c.Problem, queue, c.Name)
+		case failing:
 			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Fix the cause; delivery is retried automatically.", c.Target, c.Problem, queue)
 		case level == api.AlarmCritical && c.Throttled:
 			add(level, "connector_behind", "is falling behind at its rate of %s. %s. If the backlog does not shrink, raise the rate or send fewer messages.", c.RateLimit, queue)

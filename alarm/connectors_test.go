@@ -2,6 +2,7 @@ package alarm
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,6 +32,21 @@ func TestConnectorAlarms(t *testing.T) {
 		}
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestConnectorAlarmForOneFailingMessage(t *testing.T) {
+	for ahead, want := range map[int]string{0: "checking whether one message is the cause", 2: "has accepted 2 later messages"} {
+		o := &api.Overview{At: time.Now()}
+		o.Connectors = []connector.State{{Name: "robot", Run: connector.Run{
+			State: connector.Waiting, Since: o.At.Add(-time.Minute), Problem: "errcode 40058", Checking: true, AcceptedAhead: ahead,
+		}}}
+		all := connectorAlarms(o)
+		for _, part := range []string{want, "errcode 40058", "connector skip robot"} {
+			if len(all) != 1 || !strings.Contains(all[0].Text, part) {
+				t.Errorf("%+v does not say %q", all, part)
+			}
 		}
 	}
 }

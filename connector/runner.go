@@ -158,6 +158,7 @@ func (r *runner) connectTarget(ctx context.Context) (link, error) {
 		return r.bridge.Connect(ctx)
 	}
 	target, err := r.m.openSink(ctx, s, r.pacer)
+	hook, isHook := target.(*webhook.Hook)
 	if err == nil {
 		if table, is := target.(*postgres.Table); is {
 			table.OnRepaired = r.status.countUnreadable
@@ -168,7 +169,11 @@ func (r *runner) connectTarget(ctx context.Context) (link, error) {
 		return nil, err
 	}
 	r.reportConnected(nil)
-	return r.newSinkLink(target, s.Webhook != nil && s.Webhook.Parallel <= 1), nil
+	l := r.newSinkLink(target, isHook && s.Webhook.Parallel <= 1)
+	if isHook {
+		hook.OnBisect = l.ReportBisection
+	}
+	return l, nil
 }
 
 // reportConnected updates the status after a login at the target. problem is a partial failure, or nil.

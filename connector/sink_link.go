@@ -22,11 +22,11 @@ type sinkLink struct {
 	r *runner
 }
 
-func (r *runner) newSinkLink(target sink.Target, strict bool) link {
+func (r *runner) newSinkLink(target sink.Target, strict bool) *sinkLink {
 	return &sinkLink{r: r, Feed: sink.Feed{
 		Target: target, Queue: r, RetryClientID: fsm.RefusedClient(r.name), WallTime: r.m.Store.Wall,
 		OnWritten: r.status.countWritten, OnRejecting: r.status.setRejecting, Stop: r.stopping.Done(), StartSingle: r.startSingle, StrictOrder: strict,
-		ReadBackfill: r.backfillReader(), Failures: r.ambiguousFailures, Pacer: r.pacer,
+		ReadBackfill: r.backfillReader(), Failures: r.ambiguousFailures, Pacer: r.pacer, OnChecking: r.status.setChecking,
 	}}
 }
 

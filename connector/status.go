@@ -2,6 +2,7 @@ package connector
 
 import (
 	"cmp"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -54,7 +56,7 @@ func (s *runStatus) setConnected(problem error, idle bool) {
 		if s.partialProblem, s.run.NextTry = "", (time.Time{}); problem != nil {
 			s.partialProblem = oneLine(problem.Error())
 		}
-		s.run.Rejecting = s.run.Rejecting && !idle
+		s.run.Rejecting, s.run.Checking = s.run.Rejecting && !idle, s.run.Checking && !idle
 		if idle || s.run.State != connector.Waiting {
 			s.setRunningLocked()
 		}
@@ -62,8 +64,8 @@ func (s *runStatus) setConnected(problem error, idle bool) {
 }
 
 func (s *runStatus) setRunningLocked() {
-	if s.run.Rejecting {
-		return // Unqueued or filtered messages do not show that the target has recovered.
+	if s.run.Rejecting || s.run.Checking {
+		return // Probes and unqueued or filtered messages do not show that the target has recovered.
 	}
 	if s.warned {
 		s.warned = false
@@ -76,7 +78,8 @@ func (s *runStatus) setRunningLocked() {
 
 func (s *runStatus) setFailed(err error, next time.Time) {
 	s.withLock(func() {
-		s.run.Rejecting = false
+		_, ambiguous := errors.AsType[*sink.AmbiguousError](err)
+		s.run.Rejecting, s.run.Checking, s.run.AcceptedAhead = false, s.run.Checking && ambiguous, 0
 		s.setWaitingLocked(err.Error(), next)
 	})
 }
@@ -88,6 +91,19 @@ func (s *runStatus) setRejecting(reason string, next time.Time) {
 			s.setWaitingLocked("every message is rejected: "+reason, next)
 		}
 		s.setRunningLocked()
+	})
+}
+
+// setChecking implements sink.Feed.OnChecking.
+func (s *runStatus) setChecking(failure error, ahead int, next time.Time) {
+	s.withLock(func() {
+		if s.run.AcceptedAhead = ahead; failure != nil {
+			s.run.Checking = true
+			s.setWaitingLocked(failure.Error(), next)
+		} else if s.run.Checking {
+			s.run.Checking, s.run.NextTry = false, next
+			s.setRunningLocked()
+		}
 	})
 }
 

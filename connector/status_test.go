@@ -13,6 +13,7 @@ import (
 
 func TestStatus(t *testing.T) {
 	s := &runStatus{log: slog.New(slog.DiscardHandler)}
+	ambiguous := &sink.AmbiguousError{Err: errors.New("500")}
 	for i, step := range []struct {
 		do             func()
 		state, problem string
@@ -24,9 +25,15 @@ func TestStatus(t *testing.T) {
 		{func() { s.setRejecting("denied", time.Now()) }, connector.Waiting, "every message is rejected: denied"},
 		{func() { s.countWritten(1, 1); s.countRejected(1); s.setConnected(nil, false) }, connector.Waiting, "every message is rejected: denied"},
 		{func() { s.setRejecting("", time.Time{}) }, connector.Running, ""},
-		{func() { s.setRejecting("denied", time.Now()); s.setConnected(nil, true) }, connector.Running, ""}, // it was purged
+		{func() { s.setRejecting("denied", time.Now()); s.setConnected(nil, true) }, connector.Running, ""},  // it was purged
+		{func() { s.setChecking(ambiguous, 1, time.Now()); s.countWritten(1, 0) }, connector.Waiting, "500"}, // a probe
+		{func() { s.setFailed(ambiguous, time.Now()); s.setConnected(nil, false); s.countWritten(1, 0) }, connector.Waiting, "500"},
+		{func() { s.setChecking(nil, 0, time.Time{}) }, connector.Running, ""},
+		{func() { s.setChecking(ambiguous, 0, time.Now()); s.setConnected(nil, true) }, connector.Running, ""},
+		{func() { s.setChecking(ambiguous, 1, time.Now()); s.setFailed(errors.New("down"), time.Now()) }, connector.Waiting, "down"},
+		{func() { s.setChecking(nil, 0, time.Time{}) }, connector.Waiting, "down"},
 	} {
-		if step.do(); s.run.State != step.state || s.run.Problem != step.problem {
+		if step.do(); s.run.State != step.state || s.run.Problem != step.problem || s.run.Checking != (step.problem == "500") {
 			t.Fatalf("step %d: %+v", i, s.run)
 		}
 	}

@@ -31,6 +31,9 @@ type Run struct {
 	Problem   string    `json:"problem,omitempty"`   // the last error, or why a part of a running connector does not work
 	NextTry   time.Time `json:"next_try,omitzero"`   // when it next tries to reach its target
 	Rejecting bool      `json:"rejecting,omitempty"` // delivery is blocked, because the target rejects every message
+	Checking  bool      `json:"checking,omitempty"`  // a sink is checking whether one message is the cause of the problem
+	// Later messages that the target has accepted while the oldest keeps failing. They still count as waiting.
+	AcceptedAhead int `json:"accepted_ahead,omitempty"`
 	// When a bridge last detected that the remote broker had lost its session.
 	SessionLost time.Time `json:"session_lost,omitzero"`
 	Out         int64     `json:"messages_out"` // messages sent to the target since it started on this node

@@ -60,6 +60,9 @@ type Feed struct {
 	// OnRejecting receives the reason and the time of the next attempt while the target rejects every message,
 	// and "" once it no longer does.
 	OnRejecting func(reason string, next time.Time)
+	// OnChecking receives the target's error while the feed checks whether one message is its cause, and nil at
+	// other times. ahead counts the later messages that the target has accepted while the oldest keeps failing.
+	OnChecking func(failure error, ahead int, next time.Time)
 	// Closing Stop ends Run after the write in progress.
 	Stop <-chan struct{}
 	// StartSingle makes the first batch a single message, so that a message that makes every batch fail ends up
@@ -81,6 +84,7 @@ type Feed struct {
 	run       rejectionRun
 	// hasBadMessages means that the last ambiguous failure was caused by a message, so the next probably is too.
 	hasBadMessages bool
+	bisected       bool // The last batch was split after an ambiguous failure.
 }
 
 // deliveryState is the outcome so far of a message that has been read and not yet acknowledged.
@@ -131,6 +135,7 @@ func (f *Feed) Run(conn SessionConn) error {
 		if err != nil {
 			return errors.Join(err, f.ackBeforeClose(ctx))
 		}
+		f.OnChecking(nil, 0, time.Time{})
 	}
 }
 
@@ -204,11 +209,15 @@ func (f *Feed) writePending(ctx context.Context, buf *readBuffer) error {
 			from = 0
 			continue
 		}
+		f.bisected = false
 		again, err := f.writeBatch(ctx, first, n)
 		if from = first; err != nil {
 			return err
 		} else if again {
 			from = 0
+		}
+		if !f.bisected {
+			f.OnChecking(nil, 0, time.Time{})
 		}
 		if before := len(f.unacked); f.unacked[0].state == delivered && f.unacked[first].state == delivered &&
 			f.unacked[0].backfill == nil || time.Since(settled) > settleInterval {
@@ -292,6 +301,7 @@ func (f *Feed) writeBatch(ctx context.Context, first, n int) (again bool, err er
 		err = each.targetError()
 	case n > 1 && (unfit || isAmbiguous(err)):
 		f.batchSize = n / 2
+		f.ReportBisection(err)
 		return false, nil
 	case unfit:
 		each, err = Outcomes{err}, nil

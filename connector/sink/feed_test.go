@@ -47,6 +47,8 @@ type rig struct {
 	cursor   session.Pos
 	trimming bool
 	reason   string
+	checking error
+	ahead    int
 }
 
 func newRig(t *testing.T, batch int, answer func([]Message) error) *rig {
@@ -58,6 +60,7 @@ func newRig(t *testing.T, batch int, answer func([]Message) error) *rig {
 	r.feed = &Feed{
 		Target: rigTarget{r}, Queue: r, RetryClientID: retrier, WallTime: time.UnixMilli, Stop: r.stop, OnWritten: func(int, int) {},
 		OnRejecting: func(reason string, _ time.Time) { r.with(func() { r.reason = reason }) },
+		OnChecking:  func(failure error, ahead int, _ time.Time) { r.with(func() { r.checking, r.ahead = failure, ahead }) },
 	}
 	return r
 }

@@ -23,10 +23,20 @@ const (
 	maxStrikes = 5
 )
 
+// ReportBisection reports that a batch is being split after failure. A Target that splits batches itself calls
+// it during Write, which can take minutes at a low rate.
+func (f *Feed) ReportBisection(failure error) {
+	if isAmbiguous(failure) {
+		f.bisected = true
+		f.OnChecking(failure, 0, time.Time{})
+	}
+}
+
 // isolate determines whether failure, an *AmbiguousError, is caused by the oldest pending messages. It returns
 // failure if the target accepts nothing, and nil once those messages are delivered or rejected.
 func (f *Feed) isolate(conn SessionConn, buf *readBuffer, failure error) error {
 	if f.Failures++; f.Failures < minFailures && !f.hasBadMessages {
+		f.OnChecking(failure, 0, time.Time{})
 		return failure
 	}
 	ctx, result := conn.Context(), failure
@@ -35,9 +45,7 @@ func (f *Feed) isolate(conn SessionConn, buf *readBuffer, failure error) error {
 		if !accepted && (idle > 0 || !f.hasBadMessages) {
 			wait = backoff.Policy{First: minProbeDelay, Max: maxProbeDelay}.Delay(idle)
 		}
-		if idle >= minFailures {
-			f.OnRejecting(failure.Error(), time.Now().Add(wait))
-		}
+		f.OnChecking(failure, f.countAhead(), time.Now().Add(wait))
 		err := f.readAhead(conn, buf, wait)
 		if err == nil {
 			accepted, err = f.probe(ctx, accepted)
@@ -48,17 +56,23 @@ func (f *Feed) isolate(conn SessionConn, buf *readBuffer, failure error) error {
 		if err != nil {
 			return err
 		}
-		_, overtaken := f.listPending()
-		if idle >= minFailures && (accepted || overtaken == 0) {
-			f.OnRejecting("", time.Time{})
-		}
 		if idle++; accepted {
 			idle, result = 0, nil
 		}
-		if overtaken == 0 {
+		if _, overtaken := f.listPending(); overtaken == 0 {
 			return result
 		}
 	}
+}
+
+// countAhead returns the number of accepted probes that cannot be acknowledged before an older message is.
+func (f *Feed) countAhead() (n int) {
+	for i := range f.unacked {
+		if m := &f.unacked[i]; m.state == delivered && m.probed {
+			n++
+		}
+	}
+	return n
 }
 
 // readAhead appends the messages that arrive within wait to f.unacked, up to the limit on held messages.

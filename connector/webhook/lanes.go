@@ -58,6 +58,9 @@ func (h *Hook) Write(ctx context.Context, batch []sink.Message) error {
 		_, serverErr := errors.AsType[*sink.AmbiguousError](r.err)
 		if r.n > 1 && (rejected || serverErr) {
 			l.size = r.n / 2 // Bisect until the offending message is alone.
+			if h.OnBisect != nil {
+				h.OnBisect(r.err)
+			}
 		} else {
 			for _, i := range l.todo[:r.n] {
 				outcomes[i] = r.err

@@ -104,3 +104,26 @@ func writeOnce(t *testing.T, h *Hook, todo []sink.Message) (left []sink.Message)
 	}
 	return append(left, todo[n:]...)
 }
+
+func TestBisectionIsReported(t *testing.T) {
+	s := sinktest.Spec(t, nil, "webhook: {url: '%s', batch: 4}", serve(t, nil).URL)
+	h, reports := open(t, s), 0
+	h.client.Transport = refusingRobot{}
+	h.OnBisect = func(err error) {
+		if reports++; !strings.Contains(err.Error(), "40058") {
+			t.Errorf("the report is %v", err)
+		}
+	}
+	err := h.Write(t.Context(), sinktest.Messages(t, s, "t", "1", "t", "2", "t", "3", "t", "4"))
+	if err == nil || reports != 2 {
+		t.Errorf("got %v after %d reports, want an error after 2", err, reports)
+	}
+}
+
+type refusingRobot struct{}
+
+func (refusingRobot) RoundTrip(req *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	fmt.Fprint(w, `{"errcode":40058}`)
+	return w.Result(), req.Body.Close()
+}

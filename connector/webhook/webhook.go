@@ -33,6 +33,8 @@ import (
 type Hook struct {
 	// Pacer spaces all requests, including repeated ones. It may be nil.
 	Pacer *ratelimit.Pacer
+	// OnBisect receives the error of each request that Write splits. It may be nil.
+	OnBisect func(error)
 
 	spec    *spec.Webhook
 	source  int64

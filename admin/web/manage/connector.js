@@ -33,6 +33,9 @@ const status = c => [
   card('', pairs([
     [t('Status'), mark(...stateOf(c))],
     c.since && [t('Since'), time(c.since)],
+    c.checking && [t('Diagnosis'), c.accepted_ahead
+      ? t('The oldest message keeps failing; later messages accepted: {n}', { n: count(c.accepted_ahead) })
+      : t('Checking whether one message is the cause')],
     c.next_try && [t('Next attempt'), time(c.next_try)],
     [t('Target'), name(`${c.kind} ${c.target}`)],
     [t('Topic filters'), chips(c.topics)],

@@ -90,6 +90,12 @@ func printConnector(r *cli.Remote, s *connector.State) {
 	} else if s.Problem != "" {
 		line("problem", "%s", s.Problem)
 	}
+	if s.AcceptedAhead > 0 {
+		line("checking", "the oldest message keeps failing; the target has accepted %d behind it, still counted as waiting", s.AcceptedAhead)
+		line("", "it is set aside after a few more are accepted; mqcluster connector skip %s skips it now", s.Name)
+	} else if s.Checking {
+		line("checking", "whether one message is the cause; mqcluster connector skip %s skips the oldest", s.Name)
+	}
 	if !s.SessionLost.IsZero() {
 		line("session", "lost on the remote broker, detected %s: the messages that were queued there are lost", cli.TimeText(s.SessionLost))
 	}
