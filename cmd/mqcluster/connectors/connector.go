@@ -42,8 +42,8 @@ max_messages and max_bytes. The definition must have a name and one of these sec
   kafka     brokers, topic; sasl, plaintext, compression, oauth, token_file,
             sasl_extensions
   webhook   url; method, timeout, token_file, oauth, headers, header_files,
-            user_properties, format, body, influx, batch, parallel, rate, reject, proxy,
-            proxy_password_file
+            user_properties, format, body, influx, batch, parallel, rate, reject, expect,
+            proxy, proxy_password_file
 
 Each section accepts ca_file, cert_file, key_file, user and password_file. Every
 connector except mqtt requires from, a list of topic filters, and may have qos0, map
