@@ -223,6 +223,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"CONNECT packet too large":                                                     "CONNECT 报文过大",
 	"not authorised to publish":                                                    "没有发布权限",
 	"not authorised to subscribe":                                                  "没有订阅权限",
+	"not authorised to join the group of a shared subscription":                    "无权加入共享订阅的组",
 	"not authorised to publish its last will":                                      "没有发布遗嘱消息的权限",
 	"reserved topic":                                                               "该主题由服务器保留",
 	"invalid $history filter":                                                      "$history 过滤器无效",
