@@ -137,6 +137,8 @@ type Section[T any] struct {
 	Help string // for the schema
 	// Default has the values of omitted fields. An export omits fields that have these values.
 	Default T
+	// OmitEmpty leaves an empty section out of an export, so that releases which do not know it accept the file.
+	OmitEmpty bool
 
 	CheckName func(name string) error
 	// Validate checks an object whose fields were read without an error, and may normalise it.
@@ -206,6 +208,9 @@ func (s *Section[T]) ParseEntry(name, text string, resolve Resolver) (object T, 
 
 func (s *Section[T]) writeSection(b *bytes.Buffer, f *File) {
 	all := Entries[T](f, s.Kind)
+	if len(all) == 0 && s.OmitEmpty {
+		return
+	}
 	slices.SortFunc(all, func(a, b Entry[T]) int { return cmp.Compare(a.Name, b.Name) })
 	if b.WriteString(s.Key + ":"); len(all) == 0 {
 		b.WriteString(" {}")

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm"
@@ -18,6 +19,9 @@ func TestApplyShares(t *testing.T) {
 	s.writes(1, "shares:\n  billing: {strategy: spread}\n", "", "remove share billing")
 	if now := s.Store.Objects(); len(now.Shares)+len(now.Owners) > 0 {
 		t.Errorf("the strategies %v and the owners %v remain", now.Shares, now.Owners)
+	}
+	if text := s.text(); strings.Contains(text, "shares") {
+		t.Errorf("older releases would reject the export:\n%s", text)
 	}
 
 	for entry, want := range map[string]string{

@@ -25,7 +25,7 @@ const maxNameBytes = 256
 // Kind describes strategies as stored objects. The default is not stored, so setting it removes the object.
 var Kind = &resource.Kind[Definition]{
 	Section: manifest.Section[Definition]{
-		Kind: fsm.KindShare, Key: "shares", Help: "Share groups by name, each as for mqcluster share set.",
+		Kind: fsm.KindShare, Key: "shares", Help: "Share groups by name, each as for mqcluster share set.", OmitEmpty: true,
 		CheckName: func(name string) error {
 			if len(name) > maxNameBytes {
 				return fmt.Errorf("the name of the share group has %d bytes: use at most %d", len(name), maxNameBytes)
