@@ -330,7 +330,7 @@ func TestTestCommand(t *testing.T) {
 	}
 	publish("gat/open", "1", "Nobody received this message. No connected client")
 	publish("gate-away", "0", "Nobody received this message. A stored session subscribes")
-	publish("gate/open", "2", "Passed to 2 connected subscribers. Queued for 2 offline subscribers.")
+	publish("gate/open", "2", "Passed to 2 connected subscribers. Queued for 2 subscribers.")
 	var got []string
 	for _, r := range b.rows(".publish-result") {
 		got = append(got, strings.Join([]string{r["Subscriber"], r["When published"], r["Node"], r["QoS"], r["Receipt"]}, "|"))
