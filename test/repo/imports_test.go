@@ -151,6 +151,7 @@ var layers = []layer{
 	// The park is an operator and 15,000 clients: it knows the program's verbs and
 	// ports, and of its packages what makes certificates.
 	{dir: "test/fleet", uses: []string{"test", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
+	{dir: "test/memnet"},
 	{dir: "test/internal/openapi", uses: []string{"api"}},
 	{dir: "test/helm", uses: []string{"test", "internal/seqcheck", "internal/poll"}},
 	{dir: "test", uses: []string{"internal/process", "internal/localcluster"}},
@@ -294,8 +295,8 @@ func (l *layer) refuses(s source, path string) string {
 		if dir == "api" && s.dir == "test/e2e" {
 			return "" // It has no server code, and the tests of tenants must call every operation in its table.
 		}
-		if dir == "internal/poll" && (s.test || below(s.dir, "test")) {
-			return "" // every test may wait
+		if (dir == "internal/poll" || dir == "test/memnet") && (s.test || below(s.dir, "test")) {
+			return "" // Every test may wait, and use the network in memory.
 		}
 		to := layerOf(dir)
 		if to == l || to != nil && slices.ContainsFunc(l.uses, func(u string) bool { return below(dir, u) && below(u, to.dir) }) {
