@@ -98,7 +98,7 @@ func cachedMatch(slot *any) *topicMatch {
 // combines c's other subscriptions, and the caller offers that copy afterwards.
 //
 // Durable copies at one position are merged, as they are in the stored queue. That happens only below
-// fsm.LevelRevocation, from which apply gives each its own position. A connector always gets a single copy.
+// fsm.LevelV040, from which apply gives each its own position. A connector always gets a single copy.
 func (c *client) offerPicks(pos session.Pos, picks []fsm.Pick, plain *mergedSubs, enc *packetCache) {
 	stored := &mergedSubs{denied: plain.denied}
 	if c.inProcess != nil || plain.durable > 1 {

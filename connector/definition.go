@@ -104,14 +104,14 @@ func (m *Manager) buildPut(ctx context.Context, s *spec.Spec, q connector.Reques
 		newer = "since"
 	}
 	if s.Webhook != nil && !s.Webhook.Expect.IsZero() {
-		put.Level, newer = fsm.LevelRevocation, "webhook.expect"
+		put.Level, newer = fsm.LevelV040, "webhook.expect"
 	}
 	if s.Rate() != "" {
-		put.Level, newer = fsm.LevelRevocation, "rate"
+		put.Level, newer = fsm.LevelV040, "rate"
 	}
 	// The field can be named in fields, expressions, tags and templates, so any mention counts.
 	if put.Births && strings.Contains(q.Text, mapping.QualityField) {
-		put.Level, newer = fsm.LevelRevocation, "the Sparkplug field quality"
+		put.Level, newer = fsm.LevelV040, "the Sparkplug field quality"
 	}
 	if err := m.Cluster.CheckLevel(item); err != nil && newer != "" {
 		return nil, fmt.Errorf("older nodes do not support %s: %w", newer, err)

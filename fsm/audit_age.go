@@ -33,7 +33,7 @@ func (l *Limits) parseAuditMaxAge(v string) (string, error) {
 
 // auditCapacity returns the length from which a list loses its oldest record, however young that is.
 func (st *state) auditCapacity() int {
-	if st.limits.AuditMaxAge == 0 || st.level < LevelRevocation {
+	if st.limits.AuditMaxAge == 0 || st.level < LevelV040 {
 		return maxAuditRecords
 	}
 	return maxAgedAuditRecords
@@ -48,7 +48,7 @@ func (a *applier) trimAudit(list *[]auditRef) {
 		}
 		a.del(auditKey(oldest.pos))
 		*list = (*list)[1:]
-		if a.level < LevelRevocation {
+		if a.level < LevelV040 {
 			return // An older member deletes exactly one.
 		}
 	}

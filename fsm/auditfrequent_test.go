@@ -66,7 +66,7 @@ func TestSendersWaitForEveryMember(t *testing.T) {
 		{Kind: &logpb.Item_AdminPublish{AdminPublish: &logpb.AdminPublish{Publisher: "$api/user anna"}}},
 		{Kind: &logpb.Item_AuditPut{AuditPut: &logpb.AuditPut{By: frequent}}},
 	} {
-		if level, _ := LevelOf(item); level != LevelRevocation {
+		if level, _ := LevelOf(item); level != LevelV040 {
 			t.Errorf("%v needs level %d", item, level)
 		}
 	}

@@ -88,7 +88,7 @@ func (a *applier) recordPresentedCert(c *logpb.CertPut) {
 
 // revokeUnrecordedCerts revokes the certificates of a name whose records a restore or a recovery has lost.
 func (a *applier) revokeUnrecordedCerts(name string) {
-	if a.reached < LevelRevocation || name == allNames {
+	if a.reached < LevelV040 || name == allNames {
 		return
 	}
 	a.storeRevocation(name, &logpb.NameRevocation{At: toWallTime(a.wallOffsets, a.now).Unix()})

@@ -197,7 +197,7 @@ func (st *state) isDelayedPermitted(d *logpb.Delayed) bool {
 }
 
 // CanDelay reports whether all current members support delayed messages. It does not block.
-func (s *Store) CanDelay() bool { return s.visible.Load().level >= LevelRevocation }
+func (s *Store) CanDelay() bool { return s.visible.Load().level >= LevelV040 }
 
 // EachDelayed calls f for the delayed messages after the one with this due time and position, in that order, until f
 // returns false. It does not block apply.

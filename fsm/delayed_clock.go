@@ -39,7 +39,7 @@ func (st *state) minWallOffset() int64 {
 // nextRelease returns the cluster time at which the first delayed message is due, or 0. None is due while a member is
 // too old to release it too.
 func (st *state) nextRelease() int64 {
-	if len(st.delayed.queue.h) == 0 || st.level < LevelRevocation {
+	if len(st.delayed.queue.h) == 0 || st.level < LevelV040 {
 		return 0
 	}
 	var previous, last wallOffset
@@ -56,7 +56,7 @@ func (st *state) nextRelease() int64 {
 // correctDueTimes is called before the wall time offset of c is recorded. If that replaces a recent and very different one
 // of the same leader, that came from a wrong clock, and so did the due times of the messages that were accepted since.
 func (a *applier) correctDueTimes(c *logpb.Tick) {
-	if len(a.wallOffsets) == 0 || a.level < LevelRevocation {
+	if len(a.wallOffsets) == 0 || a.level < LevelV040 {
 		return
 	}
 	wrong := a.wallOffsets[len(a.wallOffsets)-1]

@@ -207,7 +207,7 @@ func (a *applier) deleteUserLastConnect(user string) {
 
 func (a *applier) applyDeviceForget(c *logpb.DeviceForget) error {
 	user, isUser := strings.CutPrefix(c.Client, UserDevicePrefix)
-	userOnline := isUser && a.level >= LevelRevocation && a.devices.userConnections[user] > 0
+	userOnline := isUser && a.level >= LevelV040 && a.devices.userConnections[user] > 0
 	if s := a.sessions[c.Client]; s != nil && s.rec.Owner != "" || userOnline {
 		return refused(fault.DeviceOnline, c.Client)
 	}

@@ -116,7 +116,7 @@ func (a *applier) deviceIDOf(s *sess) (id string, has bool) {
 	if !s.countsForUser {
 		return s.client, a.tenants.HasDeviceRecord(s.client)
 	}
-	if a.level < LevelRevocation {
+	if a.level < LevelV040 {
 		return "", false
 	}
 	u, _ := a.policy.User(s.rec.User)

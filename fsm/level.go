@@ -7,7 +7,7 @@ import (
 )
 
 // Level is the highest feature level that this binary supports.
-const Level = LevelRevocation
+const Level = LevelV050
 
 // A feature level names the commands and behaviour that a cluster may use once every member supports them.
 // The first version is level 1, and each comment lists what its level adds.
@@ -54,7 +54,8 @@ const (
 	LevelDashboard = 18
 	// LevelLarge lets a node keep the data of large Raft log entries in segment files. It adds no command.
 	LevelLarge = 19
-	// LevelRevocation adds CertPut.presented, CertRevoke.serial and Resume, and revoking a name also covers
+	// LevelV040 is the level of release 0.4.0.
+	// It adds CertPut.presented, CertRevoke.serial and Resume, and revoking a name also covers
 	// certificates of which the cluster has no record. It adds AdminPublish.publisher, By.frequent, the setting
 	// backup.history and the connector key webhook.expect. Item.condition, ObjectChange.version,
 	// Apply.base_version and Apply.file make changes conditional. Audit records store error codes, not sentences.
@@ -65,24 +66,31 @@ const (
 	// audit.max_age. MemberPlace adds zones and witnesses.
 	// For alarms it adds AlarmOptionsEdit, DeviceKeep, HistoryForget, HistoryPut.expect_every, the roles of a JWT in
 	// device records, the records of users, and the setting alarms.offline_thresholds. Idle connections have no receipts.
-	LevelRevocation = 20
+	LevelV040 = 20
+	// LevelV050 is the level of release 0.5.0. It adds no command yet.
+	LevelV050 = 21
 )
+
+// LevelRevocation is the name that LevelV040 had in release 0.4.0.
+//
+// Deprecated: Use LevelV040.
+const LevelRevocation = LevelV040
 
 // LevelOf returns the feature level that all members need before a command may be proposed, because an older
 // one would halt or diverge. what names the feature for a refusal, such as "a ban", and is empty for level 1.
 func LevelOf(item *logpb.Item) (level uint32, what string) {
 	level, what = levelOfKind(item)
 	if item.Tenant != "" || item.By.GetTenant() != "" || item.GetAuditPut().GetBy().GetTenant() != "" {
-		return LevelRevocation, "a tenant"
+		return LevelV040, "a tenant"
 	}
 	if item.By.GetFrequent() || item.GetAuditPut().GetBy().GetFrequent() || item.GetAdminPublish().GetPublisher() != "" {
-		return LevelRevocation, "recording the sender of a message or of a denied request"
+		return LevelV040, "recording the sender of a message or of a denied request"
 	}
 	if item.GetAuditPut().GetCode() != "" {
-		return LevelRevocation, "recording the code of an error"
+		return LevelV040, "recording the code of an error"
 	}
 	if item.Condition != nil {
-		return max(level, LevelRevocation), "a conditional edit"
+		return max(level, LevelV040), "a conditional edit"
 	}
 	if item.By != nil && level < LevelIdentity {
 		return LevelIdentity, "an audit log entry"
@@ -103,20 +111,20 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		return 1, ""
 	case *logpb.Item_CertRevoke:
 		if k.CertRevoke.GetSerial() != "" {
-			return LevelRevocation, "revoking a certificate of which the cluster has no record"
+			return LevelV040, "revoking a certificate of which the cluster has no record"
 		}
 		return LevelAccess, "revoking a user's certificates"
 	case *logpb.Item_MemberPlace:
-		return LevelRevocation, "a zone or a witness"
+		return LevelV040, "a zone or a witness"
 	case *logpb.Item_SharePut:
-		return LevelRevocation, "a strategy for a share group"
+		return LevelV040, "a strategy for a share group"
 	case *logpb.Item_TenantPut, *logpb.Item_TenantSuspend, *logpb.Item_TenantRemove, *logpb.Item_TenantMove, *logpb.Item_TenantUsage:
-		return LevelRevocation, "a tenant"
+		return LevelV040, "a tenant"
 	case *logpb.Item_Resume:
-		return LevelRevocation, "recording a restore or a recovery"
+		return LevelV040, "recording a restore or a recovery"
 	case *logpb.Item_CertPut:
 		if k.CertPut.GetPresented() {
-			return LevelRevocation, "using a certificate of which the cluster has no record"
+			return LevelV040, "using a certificate of which the cluster has no record"
 		}
 		if len(k.CertPut.GetKeyHash()) > 0 || k.CertPut.GetRenews() != "" {
 			return LevelAccess, "a certificate's key and predecessor"
@@ -141,7 +149,7 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		}
 		return 1, ""
 	case *logpb.Item_UserLearn:
-		if level, what := levelOfACL(&logpb.AclPut{Rules: k.UserLearn.GetOrigin().GetRules()}); level >= LevelRevocation {
+		if level, what := levelOfACL(&logpb.AclPut{Rules: k.UserLearn.GetOrigin().GetRules()}); level >= LevelV040 {
 			return level, what // An older node would ignore a backend's rule that denies joining a group.
 		}
 		if c := k.UserLearn; c.GetAdd() != "" || c.GetConfirm() != 0 || c.GetDrop() != 0 ||
@@ -177,15 +185,15 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		return levelOfApply(k.Apply), "applying a file"
 	case *logpb.Item_HistoryPut:
 		if k.HistoryPut.GetExpectEvery() != 0 {
-			return LevelRevocation, "watching for silent topics"
+			return LevelV040, "watching for silent topics"
 		}
 		return LevelHistory, "message history"
 	case *logpb.Item_HistoryForget:
-		return LevelRevocation, "watching for silent topics"
+		return LevelV040, "watching for silent topics"
 	case *logpb.Item_DeviceKeep:
-		return LevelRevocation, "keeping the record of a watched device"
+		return LevelV040, "keeping the record of a watched device"
 	case *logpb.Item_AlarmOptionsEdit:
-		return LevelRevocation, "a silence or an alarm webhook for the cluster"
+		return LevelV040, "a silence or an alarm webhook for the cluster"
 	case *logpb.Item_HistoryRemove, *logpb.Item_HistorySeal, *logpb.Item_HistoryTrim, *logpb.Item_HistoryGap:
 		return LevelHistory, "message history"
 	case *logpb.Item_DeviceForget:
@@ -207,14 +215,14 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		return LevelDashboard, "a personal dashboard login"
 	case *logpb.Item_AdminPublish:
 		if k.AdminPublish.GetUnlessRetainedAfter() != 0 {
-			return LevelRevocation, "tenants"
+			return LevelV040, "tenants"
 		}
 		if k.AdminPublish.GetDeadline() != 0 {
-			return LevelRevocation, "a request that waits for a reply"
+			return LevelV040, "a request that waits for a reply"
 		}
 		return LevelAPI, "publishing through the API"
 	case *logpb.Item_DelayedPut, *logpb.Item_DelayedCancel:
-		return LevelRevocation, "a delayed message"
+		return LevelV040, "a delayed message"
 	case *logpb.Item_ConnectorPut:
 		if k.ConnectorPut.GetBirths() && k.ConnectorPut.GetLevel() < LevelQueues {
 			return LevelQueues, "this connector"
@@ -238,14 +246,14 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 func levelOfApply(c *logpb.Apply) uint32 {
 	level := uint32(LevelApply)
 	if c != nil && (c.BaseVersion != nil || c.File != nil) {
-		level = LevelRevocation
+		level = LevelV040
 	}
 	for _, change := range c.GetChanges() {
 		if change.Kind == KindHistory {
 			level = max(level, LevelHistory) // even without a command: an older node does not know the kind
 		}
 		if change.Version != "" || change.Kind == KindShare || change.Kind == KindTenant {
-			level = max(level, LevelRevocation)
+			level = max(level, LevelV040)
 		}
 		for _, item := range change.Items {
 			l, _ := LevelOf(item)
@@ -258,7 +266,7 @@ func levelOfApply(c *logpb.Apply) uint32 {
 func levelOfUser(c *logpb.UserPut) (uint32, string) {
 	switch {
 	case auth.IsFastHash(c.GetHash()):
-		return LevelRevocation, "the fast hash of a generated password"
+		return LevelV040, "the fast hash of a generated password"
 	case c.GetDeclared():
 		return LevelApply, "a password hash from a file"
 	case c != nil && c.ExpiresAt != nil:
@@ -296,7 +304,7 @@ func levelOfACL(c *logpb.AclPut) (level uint32, what string) {
 		}
 	}
 	if tenant, _ := tenancy.SplitSubject(c.GetSubject()); tenant != "" {
-		need(LevelRevocation, "a tenant")
+		need(LevelV040, "a tenant")
 	}
 	if c.GetSubject() == auth.Anonymous {
 		need(LevelImport, "the subject anonymous")
@@ -306,7 +314,7 @@ func levelOfACL(c *logpb.AclPut) (level uint32, what string) {
 			need(LevelImport, "a rule with the action "+r.Action.String())
 		}
 		if r.Action == auth.Join {
-			need(LevelRevocation, "a rule with the action join")
+			need(LevelV040, "a rule with the action join")
 		}
 		if r.Named() {
 			need(LevelIdentity, "a rule with a certificate placeholder")

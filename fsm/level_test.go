@@ -20,14 +20,14 @@ func TestLevelOfEveryKind(t *testing.T) {
 		"connector_put": LevelConnectors, "connector_remove": LevelConnectors, "connector_note": LevelConnectors,
 		"user_learn": LevelConnectors, "enrol": LevelConnectors, "cert_revoke": LevelAccess, "apply": LevelApply,
 		"history_put": LevelHistory, "history_remove": LevelHistory, "history_seal": LevelHistory, "history_trim": LevelHistory, "history_gap": LevelHistory,
-		"device_forget": LevelHistory, "resume": LevelRevocation, "share_put": LevelRevocation, "member_place": LevelRevocation,
-		"delayed_put": LevelRevocation, "delayed_cancel": LevelRevocation,
-		"tenant_put": LevelRevocation, "tenant_suspend": LevelRevocation, "tenant_remove": LevelRevocation,
-		"tenant_move": LevelRevocation, "tenant_usage": LevelRevocation,
+		"device_forget": LevelHistory, "resume": LevelV040, "share_put": LevelV040, "member_place": LevelV040,
+		"delayed_put": LevelV040, "delayed_cancel": LevelV040,
+		"tenant_put": LevelV040, "tenant_suspend": LevelV040, "tenant_remove": LevelV040,
+		"tenant_move": LevelV040, "tenant_usage": LevelV040,
 
 		"alarm_put": LevelDashboard, "alarm_ack": LevelDashboard, "alarm_notified": LevelDashboard,
 
-		"alarm_options_edit": LevelRevocation, "device_keep": LevelRevocation, "history_forget": LevelRevocation,
+		"alarm_options_edit": LevelV040, "device_keep": LevelV040, "history_forget": LevelV040,
 	}
 	kinds := new(logpb.Item).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
@@ -77,14 +77,14 @@ func TestLevelOfContents(t *testing.T) {
 		{learnItem(&logpb.UserLearn{Origin: &logpb.Origin{Refusal: "disabled"}}), LevelAccess, "a user with multiple passwords or names"},
 		{&logpb.Item{Kind: &logpb.Item_UserRemove{UserRemove: &logpb.UserRemove{RevokeCerts: true}}}, LevelAccess, "revoking a user's certificates"},
 		{&logpb.Item{Kind: &logpb.Item_CertPut{CertPut: &logpb.CertPut{Renews: "1"}}}, LevelAccess, "a certificate's key and predecessor"},
-		{&logpb.Item{Kind: &logpb.Item_CertPut{CertPut: &logpb.CertPut{Presented: true}}}, LevelRevocation, "using a certificate of which the cluster has no record"},
-		{&logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Serial: "1"}}}, LevelRevocation, "revoking a certificate of which the cluster has no record"},
+		{&logpb.Item{Kind: &logpb.Item_CertPut{CertPut: &logpb.CertPut{Presented: true}}}, LevelV040, "using a certificate of which the cluster has no record"},
+		{&logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Serial: "1"}}}, LevelV040, "revoking a certificate of which the cluster has no record"},
 		{&logpb.Item{Kind: &logpb.Item_Enrol{Enrol: &logpb.Enrol{Replace: true}}}, LevelAccess, "an enrolment that replaces certificates"},
 		{&logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{Epoch: 1}}}, LevelAccess, "importing a queue during a migration"},
 		{loginItem("s", "anna", 1, 1), LevelDashboard, "a personal dashboard login"},
 		{acl(rules("*", wide)), 1, ""},
-		{acl(rules("*", wide, join)), LevelRevocation, "a rule with the action join"},
-		{learnItem(&logpb.UserLearn{Add: own, Origin: &logpb.Origin{Rules: []*logpb.Rule{join}}}), LevelRevocation, "a rule with the action join"},
+		{acl(rules("*", wide, join)), LevelV040, "a rule with the action join"},
+		{learnItem(&logpb.UserLearn{Add: own, Origin: &logpb.Origin{Rules: []*logpb.Rule{join}}}), LevelV040, "a rule with the action join"},
 		{acl(rules("anonymous", wide)), LevelImport, "the subject anonymous"},
 		{acl(rules("*", wide, &logpb.Rule{Action: 4, Filter: "a"})), LevelImport, "a rule with the action receive"},
 		{acl(rules("*", &logpb.Rule{Action: 4, Filter: "%{cert.cn}"})), LevelIdentity, "a rule with a certificate placeholder"},

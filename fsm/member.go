@@ -109,7 +109,7 @@ func (a *applier) endIncarnation(m *member) {
 	}
 }
 
-// disconnectAllOf disconnects all sessions of one run of a node, as an entry below LevelRevocation does.
+// disconnectAllOf disconnects all sessions of one run of a node, as an entry below LevelV040 does.
 func (a *applier) disconnectAllOf(node string, incarnation uint64) {
 	var lost []string
 	for client, s := range scan(a.state, a.sessions) {

@@ -170,7 +170,7 @@ func (a *applier) checkApplyVersion(c *logpb.Apply) error {
 	return nil
 }
 
-// recordApply increments the version that orders declarative files. It ignores c below LevelRevocation.
+// recordApply increments the version that orders declarative files. It ignores c below LevelV040.
 func (a *applier) recordApply(c *logpb.Apply) {
 	if c.BaseVersion == nil {
 		return

@@ -82,9 +82,9 @@ func settingKeys(l *Limits) []SettingKey {
 			"how long a device of alarms.offline_roles can be offline before it raises an alarm, such as 90s or 2d"},
 		{"alarms.offline_roles", noOfflineRoles, LevelDashboard, l.parseOfflineRoles,
 			"comma-separated roles whose devices raise an alarm when they stay offline, or none"},
-		{"alarms.offline_thresholds", noOfflineRoles, LevelRevocation, l.parseOfflineThresholds,
+		{"alarms.offline_thresholds", noOfflineRoles, LevelV040, l.parseOfflineThresholds,
 			"further roles whose devices raise an alarm, each after its own time offline, such as valve=5m,meter=26h, or none"},
-		{"audit.max_age", "0", LevelRevocation, l.parseAuditMaxAge,
+		{"audit.max_age", "0", LevelV040, l.parseAuditMaxAge,
 			"age up to which the audit log keeps changes and logins beyond the newest 10,000: at least 180d, or 0 to keep only those"},
 		{"auth.scram", "off", LevelIdentity, switchSetting(&l.Scram),
 			"whether clients may log in with SCRAM-SHA-256: on or off; when on, a second hash of each password is stored, " +
@@ -92,18 +92,18 @@ func settingKeys(l *Limits) []SettingKey {
 		{SettingBackupCAKey, "off", LevelSelfCheck, switchSetting(new(bool)),
 			"whether scheduled backups include the CA key: on or off; without the key, a restore locks out devices and loses " +
 				"connector secrets; init and restore turn this on"},
-		{SettingBackupHistory, "off", LevelRevocation, switchSetting(new(bool)),
+		{SettingBackupHistory, "off", LevelV040, switchSetting(new(bool)),
 			"whether backups include the history segments: on or off; without them, a restore loses all but the newest " +
 				"recorded messages; init and restore turn this on"},
 		{"clock.after_outage", "hold", 1, choiceSetting(new(string), "must be hold or follow", "hold", "follow"),
 			"whether the time during which all nodes are down counts towards expiry: hold (it does not) or follow (it does)"},
 		{SettingVoters, "5", LevelServing, choiceSetting(new(string), oddVoters, "3", "5"),
 			"maximum number of voters: 3 or 5; additional nodes are non-voting"},
-		{"delayed.max_bytes", "256MiB", LevelRevocation, sizeSetting(&l.DelayedBytes, 1),
+		{"delayed.max_bytes", "256MiB", LevelV040, sizeSetting(&l.DelayedBytes, 1),
 			"maximum bytes of delayed messages that wait; further ones are refused"},
-		{"delayed.max_late", "5m", LevelRevocation, ageSetting(&l.DelayedMaxLate, true),
+		{"delayed.max_late", "5m", LevelV040, ageSetting(&l.DelayedMaxLate, true),
 			"how long after its due time a delayed message is still published, for example after an outage; 0 means no limit"},
-		{"delayed.max_messages", "100000", LevelRevocation, countSetting(&l.DelayedMessages, "message count"),
+		{"delayed.max_messages", "100000", LevelV040, countSetting(&l.DelayedMessages, "message count"),
 			"maximum number of delayed messages that wait; further ones are refused"},
 		{"devices.max", "250000", LevelHistory, countSetting(&l.MaxDevices, "number of devices"),
 			"maximum number of device records; devices that connected only once are dropped first"},
@@ -112,9 +112,9 @@ func settingKeys(l *Limits) []SettingKey {
 				"dropped, such as 90d; 0 means never"},
 		{"devices.max_bytes", "1GiB", LevelHistory, sizeSetting(&l.DeviceMaxBytes, MinHistoryBytes),
 			"maximum bytes of device events on each node; the oldest events are dropped first"},
-		{settingPasswordMaxAge, "0", LevelRevocation, ageSetting(&l.PasswordMaxAge, true),
+		{settingPasswordMaxAge, "0", LevelV040, ageSetting(&l.PasswordMaxAge, true),
 			"age at which a user with an api-* role must change its password to log in to the dashboard, such as 90d; 0 means never"},
-		{SettingPasswordMinLength, "0", LevelRevocation, l.parsePasswordMinLength,
+		{SettingPasswordMinLength, "0", LevelV040, l.parsePasswordMinLength,
 			"minimum number of characters in the password of a user with an api-* role; it never applies to devices"},
 		{"presence", presenceOff, LevelConnectors,
 			choiceSetting(&l.Presence, "must be off, on or retained", presenceOff, presenceOn, presenceRetained),
@@ -134,9 +134,9 @@ func settingKeys(l *Limits) []SettingKey {
 			"maximum messages that a node stores for all sessions; the largest backlog is trimmed first"},
 		{"retained.max_bytes", "32GiB", 1, sizeSetting(&l.RetainedBytes, 1),
 			"maximum bytes of retained messages on a node's disk; beyond this limit, messages for new topics are not retained"},
-		{"sparkplug.aware", "off", LevelRevocation, switchSetting(&l.SparkplugAware),
+		{"sparkplug.aware", "off", LevelV040, switchSetting(&l.SparkplugAware),
 			"whether Sparkplug birth messages are retained under $sparkplug/certificates/: on or off; off deletes them"},
-		{SettingOverlap, "single", LevelRevocation,
+		{SettingOverlap, "single", LevelV040,
 			choiceSetting(&l.Overlap, "must be separate or single", OverlapSeparate, "single"),
 			"what a client gets if subscriptions with identifiers overlap: separate (one copy for each identifier, which " +
 				"Node-RED needs) or single (one copy with all identifiers); a new cluster's default is separate"},
@@ -302,5 +302,5 @@ const SettingOverlap, OverlapSeparate = "subscriptions.overlap", "separate"
 // member is too old to store the states of such copies. It does not block.
 func (s *Store) SeparateCopies() bool {
 	t := s.visible.Load()
-	return t.limits.Overlap == OverlapSeparate && t.level >= LevelRevocation
+	return t.limits.Overlap == OverlapSeparate && t.level >= LevelV040
 }

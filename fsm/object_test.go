@@ -117,7 +117,7 @@ func TestConditionsNeedTheirLevel(t *testing.T) {
 		conditional(objectPuts(0)[o], o, ""),
 		applyItem("team", &logpb.ObjectChange{Kind: o.Kind, Name: o.Name, Exists: true, Version: "1"}),
 	} {
-		if level, _ := LevelOf(item); level != LevelRevocation {
+		if level, _ := LevelOf(item); level != LevelV040 {
 			t.Errorf("%v needs level %d", item, level)
 		}
 	}

@@ -39,7 +39,7 @@ func (a *applier) applyUserPut(tenant string, c *logpb.UserPut, r *Result) error
 	}
 	if c.Hash != nil && *c.Hash != u.Hash {
 		u.Hash, u.Scram, u.Passwords, u.Version = *c.Hash, c.Scram, nil, uint64(r.Pos)
-		if a.level >= LevelRevocation { // An older member would keep the field.
+		if a.level >= LevelV040 { // An older member would keep the field.
 			u.PasswordSetAt = 0
 		}
 		if u.DeclaredHash = nil; c.Declared {

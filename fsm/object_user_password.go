@@ -29,7 +29,7 @@ func (l *Limits) parsePasswordMinLength(v string) (string, error) {
 
 // lacksPasswordAge reports whether u is a person whose password has no recorded age, and can get one now.
 func (st *state) lacksPasswordAge(u *logpb.User) bool {
-	return st.level >= LevelRevocation && u.PasswordSetAt == 0 && u.Hash != "" && len(apiRolesOf(u)) > 0
+	return st.level >= LevelV040 && u.PasswordSetAt == 0 && u.Hash != "" && len(apiRolesOf(u)) > 0
 }
 
 // startPasswordAges lets the age of the passwords that an earlier version stored count from now.
@@ -47,7 +47,7 @@ func (a *applier) startPasswordAges() {
 // false while a member is too old to record the age of a new password.
 func (s *Store) IsPasswordExpired(name string, now time.Time) bool {
 	t := s.visible.Load()
-	if t.limits.PasswordMaxAge == 0 || t.level < LevelRevocation {
+	if t.limits.PasswordMaxAge == 0 || t.level < LevelV040 {
 		return false
 	}
 	setAt := s.User(name).GetPasswordSetAt()

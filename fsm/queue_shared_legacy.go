@@ -8,11 +8,11 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// Below LevelRevocation a share group has no windows and no strategies. Each message is queued for a random
+// Below LevelV040 a share group has no windows and no strategies. Each message is queued for a random
 // member, however much that has waiting. This is still needed for old Raft logs and for clusters with an older
 // member.
 
-// legacyPickMembers is pickMembers below LevelRevocation.
+// legacyPickMembers is pickMembers below LevelV040.
 func (a *applier) legacyPickMembers(shared [][]*group, p session.Pos, m *session.Message, filters []*filter) ([]Pick, []*filter) {
 	var picks []Pick
 	for _, groups := range shared {

@@ -30,7 +30,7 @@ type ShareMember struct {
 	Node   string // of its connection, empty if it has none
 	QoS    byte
 	// Held is the number of messages that it was given and has not acknowledged. Window is the most that it gets,
-	// or 0 if there is no such limit: at QoS 0, and below LevelRevocation, where members hold the whole backlog.
+	// or 0 if there is no such limit: at QoS 0, and below LevelV040, where members hold the whole backlog.
 	Held, Window int
 	// Partitions is how many partitions it owns, under a strategy that keeps the order. ShareFirst has only one.
 	Partitions int

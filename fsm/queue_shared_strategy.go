@@ -28,9 +28,9 @@ const (
 // so that a slow member does not delay the others. The number and the hashes are part of the Raft log's format.
 const sharePartitions = 256
 
-// strategyOf returns the strategy of g. Below LevelRevocation, that is always ShareSpread.
+// strategyOf returns the strategy of g. Below LevelV040, that is always ShareSpread.
 func (t *visibleState) strategyOf(g *group) ShareStrategy {
-	if len(t.shareStrategies) == 0 || t.level < LevelRevocation {
+	if len(t.shareStrategies) == 0 || t.level < LevelV040 {
 		return ShareSpread
 	}
 	name, _, _ := topics.SplitShared(g.text)

@@ -10,7 +10,7 @@ import (
 )
 
 // hasShareWindows reports whether share groups limit each member to its window, and keep the rest in their queues.
-func (st *state) hasShareWindows() bool { return st.level >= LevelRevocation }
+func (st *state) hasShareWindows() bool { return st.level >= LevelV040 }
 
 // defaultWindow is the window of a connection that has not stated one. It is the default of limits.max_inflight.
 const defaultWindow = 1024

@@ -133,7 +133,7 @@ const maxIdleFilterBytes = 1024
 // connection's, as if it had been offline. The subscriptions of a clean session are lost with it, so the device record
 // keeps their filters, by which a query finds the messages that the device missed while it slept.
 func (a *applier) omitIdleConnection(s *sess, e *logpb.ReceiptEvent) bool {
-	if a.level < LevelRevocation || s.rec.Receipts.GetTrimmedTo() != 0 {
+	if a.level < LevelV040 || s.rec.Receipts.GetTrimmedTo() != 0 {
 		return false
 	}
 	var filters []string

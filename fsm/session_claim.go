@@ -67,7 +67,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	if a.hasShareWindows() {
 		rec.Window = c.Window
 	}
-	if a.level >= LevelRevocation {
+	if a.level >= LevelV040 {
 		rec.TokenRoles = c.TokenRoles
 	}
 	from.epoch, from.address = rec.Epoch, rec.Address

@@ -6,7 +6,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// A connection is lost if the incarnation of its node has ended. From LevelRevocation on, one entry records only a
+// A connection is lost if the incarnation of its node has ended. From LevelV040 on, one entry records only a
 // limited number of such disconnects, and the leader adds Ticks for the rest. Until its turn, a session's record still
 // names the connection, but sess.owner is nil: its commands are refused, and nothing is routed to it.
 
@@ -20,7 +20,7 @@ const (
 )
 
 // worksInSteps reports whether all members limit the disconnects and timers of one entry.
-func (st *state) worksInSteps() bool { return st.level >= LevelRevocation }
+func (st *state) worksInSteps() bool { return st.level >= LevelV040 }
 
 // isLost reports whether the connection of s is lost, and its disconnect is not recorded yet.
 func (s *sess) isLost() bool { return s.rec.Owner != "" && s.owner.Load() == nil }
@@ -104,7 +104,7 @@ func (a *applier) catchUpSession(it *logpb.Item) {
 	case *logpb.Item_DeviceForget:
 		s = a.sessions[k.DeviceForget.Client]
 	}
-	if s == nil || a.reached < LevelRevocation {
+	if s == nil || a.reached < LevelV040 {
 		return
 	}
 	if s.isLost() {

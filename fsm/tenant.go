@@ -75,7 +75,7 @@ func (ts Tenants) HasDeviceRecord(client string) bool {
 // CheckNodeLevel returns an error if a node of this feature level must not join or serve clients. One that does not know
 // tenants would let any client use their client IDs.
 func (s *Store) CheckNodeLevel(level uint32) error {
-	if level < LevelRevocation && s.Tenants().Any() {
+	if level < LevelV040 && s.Tenants().Any() {
 		return fault.Errorf(fault.Conflict, "the cluster has tenants, which the node's version does not support: upgrade the node")
 	}
 	return nil

@@ -224,7 +224,7 @@ func (a *Authority) handleRotate(ctx context.Context, r api.CARequest) (api.CARe
 		return api.CAResult{}, err
 	}
 	// An older node would not send the cross-certificate.
-	crossSign := !r.NoCrossSign && a.cluster.HasLevel(fsm.LevelRevocation)
+	crossSign := !r.NoCrossSign && a.cluster.HasLevel(fsm.LevelV040)
 	if next, err = rec.addCA(next, crossSign, a.wallTime()); err != nil {
 		return api.CAResult{}, err
 	}
@@ -451,7 +451,7 @@ func (a *Authority) RotateCA(ctx context.Context, r api.CARequest) (api.CAResult
 	if r.Algorithm != "" && !a.canSignListenerCerts() {
 		return api.CAResult{}, errOldLeader
 	}
-	if leader, ok := a.cluster.Leader(); ok && a.cluster.Member(leader).GetLevel() < fsm.LevelRevocation {
+	if leader, ok := a.cluster.Leader(); ok && a.cluster.Member(leader).GetLevel() < fsm.LevelV040 {
 		r.NoCrossSign = false // an older leader would refuse the field, and never cross-signs
 	}
 	return a.rotateRPC.CallLeader(ctx, r)

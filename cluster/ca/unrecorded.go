@@ -71,7 +71,7 @@ func (a *Authority) CheckUnrecorded(serial string, cert *x509.Certificate) (revo
 
 // recordPresentedCerts is the periodic task that proposes records for what CheckUnrecorded has queued.
 func (a *Authority) recordPresentedCerts(ctx context.Context) {
-	if !a.cluster.HasLevel(fsm.LevelRevocation) {
+	if !a.cluster.HasLevel(fsm.LevelV040) {
 		return
 	}
 	group, ctx := errgroup.WithContext(ctx)

@@ -90,7 +90,7 @@ func (c *Consensus) proposeBatch(lead *leadership, buf []byte) (raft.ApplyFuture
 // proposeGroup passes batches to raft as one entry. While a member could not read that, they become entries
 // that arrive back to back, which raft still writes and sends together.
 func (c *Consensus) proposeGroup(lead *leadership, batches [][]byte) (futures []raft.ApplyFuture, err error) {
-	if len(batches) > 1 && c.deps.State.Level() >= fsm.LevelRevocation {
+	if len(batches) > 1 && c.deps.State.Level() >= fsm.LevelV040 {
 		f, err := c.propose(lead, func(stamp int64) ([]byte, error) { return joinInEntry(batches, stamp), nil })
 		if err != nil {
 			return nil, err

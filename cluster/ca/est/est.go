@@ -231,7 +231,7 @@ func (s *server) handleRenew(r *http.Request) ([]byte, error) {
 }
 
 // recordIfMissing stores the record of a certificate if a restore or a recovery has lost it. Below
-// fsm.LevelRevocation it does nothing, and checkRenew refuses the certificate.
+// fsm.LevelV040 it does nothing, and checkRenew refuses the certificate.
 func (s *server) recordIfMissing(ctx context.Context, cert *x509.Certificate) error {
 	if s.Store.Cert(mtls.Serial(cert)) != nil {
 		return nil

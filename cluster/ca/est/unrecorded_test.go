@@ -30,9 +30,9 @@ func TestRenewalWithoutARecord(t *testing.T) {
 		revoked bool
 		refusal string
 	}{
-		"is accepted":                  {level: fsm.LevelRevocation},
-		"cannot undo a revocation":     {level: fsm.LevelRevocation, revoked: true, refusal: "was revoked"},
-		"is refused with older member": {level: fsm.LevelRevocation - 1, refusal: "no record"},
+		"is accepted":                  {level: fsm.LevelV040},
+		"cannot undo a revocation":     {level: fsm.LevelV040, revoked: true, refusal: "was revoked"},
+		"is refused with older member": {level: fsm.LevelV040 - 1, refusal: "no record"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t, c.level)

@@ -17,9 +17,9 @@ func TestImportSendsFastHash(t *testing.T) {
 		repeat bool
 		want   bool
 	}{
-		{"generated now", fsm.LevelRevocation, false, true},
+		{"generated now", fsm.LevelV040, false, true},
 		{"an older member", fsm.LevelLarge, false, false},
-		{"read back from the file", fsm.LevelRevocation, true, false},
+		{"read back from the file", fsm.LevelV040, true, false},
 	} {
 		n, flags := newImportNode(t), importFlags{passwords: true, dir: t.TempDir()}
 		n.members = []api.Member{{Level: fsm.Level}, {Level: tt.level}}

@@ -232,7 +232,7 @@ func (run *importRun) generatePasswords(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fastHash := !slices.ContainsFunc(status.Members, func(m api.Member) bool { return m.Level < fsm.LevelRevocation })
+	fastHash := !slices.ContainsFunc(status.Members, func(m api.Member) bool { return m.Level < fsm.LevelV040 })
 	minLength, err := run.minPasswordLength(ctx)
 	if err != nil {
 		return err

@@ -61,17 +61,17 @@ func (s *Service) RevokeCert(ctx context.Context, serial string) (api.Change, er
 // unlistedCertWarnings warns if revoking by user name would miss certificates whose records a restore or
 // recovery has lost. Call it before the revocation: the cluster may reach the feature level afterwards.
 func (s *Service) unlistedCertWarnings() []string {
-	if s.Generation == "" || s.Cluster.HasLevel(fsm.LevelRevocation) {
+	if s.Generation == "" || s.Cluster.HasLevel(fsm.LevelV040) {
 		return nil
 	}
 	return []string{fmt.Sprintf("this cluster was restored or recovered, and certificates that mqcluster cert list does not show still work: "+
-		"upgrade every node to feature level %d, then run mqcluster cert revoke --user", fsm.LevelRevocation)}
+		"upgrade every node to feature level %d, then run mqcluster cert revoke --user", fsm.LevelV040)}
 }
 
 // revokeLostUserCerts revokes the certificates of a name that has no user, if a restore or a recovery may
 // have lost that user. They would work again for a new user with the name.
 func (s *Service) revokeLostUserCerts(ctx context.Context, name string) error {
-	if s.Generation == "" || auth.ValidUser(name) != nil || !s.Cluster.HasLevel(fsm.LevelRevocation) {
+	if s.Generation == "" || auth.ValidUser(name) != nil || !s.Cluster.HasLevel(fsm.LevelV040) {
 		return nil
 	}
 	return s.Cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Subject: name}}})

@@ -26,7 +26,7 @@ func TestPasswordMayComeWithItsFastHashOnly(t *testing.T) {
 
 func TestFastHashNeedsItsFeatureLevel(t *testing.T) {
 	put := &logpb.UserPut{Name: "u", Hash: new(auth.FastHash(nil)), Declared: true}
-	if level, _ := fsm.LevelOf(UserItem(put)); level != fsm.LevelRevocation {
+	if level, _ := fsm.LevelOf(UserItem(put)); level != fsm.LevelV040 {
 		t.Errorf("level %d", level)
 	}
 }

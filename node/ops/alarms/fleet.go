@@ -47,7 +47,7 @@ func (s *Service) countFleet(ctx context.Context) {
 		return
 	}
 	w.count.Store(count)
-	if len(count.Keep) > 0 && s.Cluster.HasLevel(fsm.LevelRevocation) {
+	if len(count.Keep) > 0 && s.Cluster.HasLevel(fsm.LevelV040) {
 		keep := &logpb.Item{Kind: &logpb.Item_DeviceKeep{DeviceKeep: &logpb.DeviceKeep{Clients: count.Keep}}}
 		if err := s.Cluster.Propose(ctx, keep); err != nil {
 			s.Logger.Debug("failed to keep the records of offline devices; retrying", "err", err)

@@ -100,7 +100,7 @@ func explainPartialApply(err error, done, steps int) error {
 // stepCommand returns the Raft log command for the changes of a step. Steps are counted from 0.
 func (p *applyPlan) stepCommand(step int, changes []*logpb.ObjectChange) *logpb.Item {
 	c := &logpb.Apply{Owner: p.owner, Changes: changes, File: p.fileRecord}
-	if p.Cluster.HasLevel(fsm.LevelRevocation) {
+	if p.Cluster.HasLevel(fsm.LevelV040) {
 		c.BaseVersion = new(p.now.Applies.GetVersion() + uint64(step))
 	}
 	return &logpb.Item{Kind: &logpb.Item_Apply{Apply: c}}

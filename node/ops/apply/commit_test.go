@@ -132,7 +132,7 @@ func TestRejectionAfterAStepSaysSo(t *testing.T) {
 }
 
 func TestApplyBelowLevel20HasNoVersion(t *testing.T) {
-	s := newSite(t, fsm.LevelRevocation-1)
+	s := newSite(t, fsm.LevelV040-1)
 	if s.writes(1, "users: {a: {}}", ""); s.Store.Applies() != nil {
 		t.Errorf("the state has a record that older nodes lack: %v", s.Store.Applies())
 	}

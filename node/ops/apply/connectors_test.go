@@ -15,7 +15,7 @@ import (
 func TestWebhookExpectNeedsItsLevel(t *testing.T) {
 	const file = "connectors:\n  h: {from: [a], webhook: {url: 'http://127.0.0.1:2', expect: {status: [303], body: saved}}}\n"
 	newSite(t, fsm.LevelLarge).rejects(file, "", "webhook.expect")
-	s := newSite(t, fsm.LevelRevocation)
+	s := newSite(t, fsm.LevelV040)
 	s.writes(1, file, "")
 	s.writes(0, s.text(), "")
 }

@@ -103,7 +103,7 @@ func (s *Service) WatchApplyFile(ctx context.Context) {
 		}
 		return
 	}
-	term, ordered := s.Term(), s.Cluster.HasLevel(fsm.LevelRevocation)
+	term, ordered := s.Term(), s.Cluster.HasLevel(fsm.LevelV040)
 	if term != w.term || ordered != w.checksOrder || w.files.anyChanged() {
 		w.failures = 0
 	} else if w.failures == 0 || time.Now().Before(w.retryAt) {

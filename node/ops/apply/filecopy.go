@@ -135,7 +135,7 @@ func fingerprint(text []byte, secrets map[string]string) string {
 // Clocks cannot order copies, and neither can contents, because a revert repeats an old one. But if a
 // node once applied the file in effect and now has another, that other one is newer.
 func (p *applyPlan) checkFileOrder(ctx context.Context, own string, appliedInTerm bool) error {
-	if !p.Cluster.HasLevel(fsm.LevelRevocation) {
+	if !p.Cluster.HasLevel(fsm.LevelV040) {
 		return nil
 	}
 	self, current := p.Cluster.Node(), p.now.Applies.GetFile()

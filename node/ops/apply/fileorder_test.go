@@ -176,7 +176,7 @@ func TestApplyFileOrder(t *testing.T) {
 				members: map[string]*Service{}, handlers: map[string]http.Handler{},
 			}
 			if strings.Contains(script, "upgrade") {
-				v.level = fsm.LevelRevocation - 1
+				v.level = fsm.LevelV040 - 1
 			}
 			for i, step := range strings.Split("file abc v1; secret abc p1; start abc; lead a; = v1 p1; "+script, "; ") {
 				want, isCheck := strings.CutPrefix(step, "= ")

@@ -22,7 +22,7 @@ func (s *Service) Requester(ctx context.Context) *logpb.By {
 	}
 	by := s.Cluster.AuditInfo(a.Actor, a.Operation, a.Subject, a.Detail)
 	switch {
-	case by != nil && s.Cluster.HasLevel(fsm.LevelRevocation):
+	case by != nil && s.Cluster.HasLevel(fsm.LevelV040):
 		by.Tenant = a.Tenant
 		by.Frequent = a.Frequent || a.Operation == "retained/set"
 	case a.Frequent:

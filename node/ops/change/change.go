@@ -268,7 +268,7 @@ func (s *Service) EditLatest(ctx context.Context, o fsm.Object,
 }
 
 // HasConditions reports whether every node checks the conditions of commands.
-func (s *Service) HasConditions() bool { return s.Cluster.HasLevel(fsm.LevelRevocation) }
+func (s *Service) HasConditions() bool { return s.Cluster.HasLevel(fsm.LevelV040) }
 
 // Condition returns a command's precondition that the object still has the version that it has in now.
 func Condition(now fsm.Objects, o fsm.Object) *logpb.Condition {

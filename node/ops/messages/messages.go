@@ -134,7 +134,7 @@ func (s *Service) proposeAudited(ctx context.Context, item *logpb.Item) (fsm.Res
 // empty until the cluster's feature level supports the field.
 func (s *Service) publisherID(ctx context.Context) string {
 	by := s.Changes.Requester(ctx)
-	if by == nil || !s.Cluster.HasLevel(fsm.LevelRevocation) {
+	if by == nil || !s.Cluster.HasLevel(fsm.LevelV040) {
 		return ""
 	}
 	return fsm.APIPublisherPrefix + by.Actor

@@ -17,7 +17,7 @@ import (
 
 // During an upgrade, a publish must still work and must not displace the records of changes.
 func TestSenderIsRecordedOnceEveryMemberCan(t *testing.T) {
-	for level, want := range map[uint32]string{fsm.LevelLarge: "", fsm.LevelRevocation: "$api/token erp"} {
+	for level, want := range map[uint32]string{fsm.LevelLarge: "", fsm.LevelV040: "$api/token erp"} {
 		s := opstest.NewNode(t, level)
 		svc := &Service{Cluster: s.Cluster, Store: s.Store, Changes: s.Changes}
 		ctx := api.WithAsked(t.Context(), &api.Asked{Actor: "token erp", Operation: "retained/set", Frequent: true})
