@@ -5,11 +5,11 @@ import (
 	"encoding/base64"
 	"errors"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
@@ -53,7 +53,7 @@ const overviewInterval = time.Second
 
 // cacheOverview wraps get so that all callers share one result for half of overviewInterval.
 func cacheOverview(get api.Ask[api.Overview]) api.Ask[api.Overview] {
-	var mu sync.Mutex
+	var mu iolock.Mutex
 	var last api.Overview
 	var failed error
 	var at time.Time

@@ -29,6 +29,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin/httplimit"
 	"github.com/mqcluster/mqcluster/admin/logins"
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 // Config has the addresses and limits of a Server. An empty address disables its listener.
@@ -127,7 +128,7 @@ func Open(ctx context.Context, config Config, deps Deps) (*Server, error) {
 	s.memory.fits = deps.MemoryFits
 	if deps.Listen == nil {
 		deps.Listen = func(ctx context.Context, address string) (net.Listener, error) {
-			return new(net.ListenConfig).Listen(ctx, "tcp", address)
+			return sockets.Listen(ctx, net.ListenConfig{}, "tcp", address)
 		}
 	}
 	var err error
@@ -221,6 +222,9 @@ func (s *Server) serve(base context.Context, listener net.Listener, handler http
 
 // listenUnix listens on a Unix socket that only its owner may open, and replaces a stale one.
 func listenUnix(ctx context.Context, path string) (net.Listener, error) {
+	if stack := sockets.StackOf(ctx); stack != nil {
+		return stack.Listen(ctx, "unix", path) // It has no file.
+	}
 	if conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "unix", path); err == nil {
 		_ = conn.Close()
 		return nil, fmt.Errorf("another node is listening on %s: stop it, or give this node its own data directory", path)

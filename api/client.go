@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 // ErrNoNode means that nothing listens on the socket.
@@ -44,6 +45,7 @@ type Client struct {
 func NewRemoteClient(base, token string, settings *tls.Config) *Client {
 	return bindOperations(&Client{socket: base, base: base, token: token, http: &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: settings, TLSHandshakeTimeout: 10 * time.Second, Proxy: http.ProxyFromEnvironment,
+		DialContext: sockets.Dial,
 	}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}})
 }
 
@@ -52,7 +54,7 @@ func NewClient(socket string) *Client {
 	return bindOperations(&Client{socket: socket, base: "http://node", http: &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", socket)
+			return sockets.Dial(ctx, "unix", socket)
 		},
 	}}})
 }

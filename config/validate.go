@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/auth/mechanism"
@@ -62,7 +63,7 @@ func (c *Config) findProblems() Problems {
 	v.check(c.DataDir != "", "data_dir is empty: specify the directory in which the node stores its data")
 	v.check(ValidNodeID(c.Node.ID),
 		"node.id is %q: use 1 to 63 lower-case letters, digits and dashes, beginning and ending with a letter or digit", c.Node.ID)
-	v.check(regexp.MustCompile(`^[\pL\pN._-]{0,63}$`).MatchString(c.Node.Zone),
+	v.check(zonePattern.MatchString(c.Node.Zone) && utf8.RuneCountInString(c.Node.Zone) <= 63,
 		"node.zone is %q: use at most 63 letters, digits, dots, dashes and underscores", c.Node.Zone)
 	v.check(len(c.Cluster.Name) <= 63, "cluster.name is longer than 63 bytes: shorten it")
 	v.checkAddress("mesh.listen", c.Mesh.Listen)
@@ -111,9 +112,15 @@ func (c *Config) findProblems() Problems {
 // maxSocketPath is the size of sun_path on Linux, without its final zero byte.
 const maxSocketPath = 107
 
+// These patterns do not limit the length, because counted repetitions take milliseconds to compile.
+var (
+	nodeIDPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
+	zonePattern   = regexp.MustCompile(`^[\pL\pN._-]*$`)
+)
+
 // ValidNodeID reports whether id is a valid node ID. It must be a DNS label, because certificates contain it.
 func ValidNodeID(id string) bool {
-	return regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`).MatchString(id)
+	return nodeIDPattern.MatchString(id) && len(id) <= 63
 }
 
 func isIP(text string) bool {

@@ -73,11 +73,11 @@ type Manager struct {
 }
 
 // Open returns a Manager. Call it before the mesh starts. No connector runs until Reconcile is called.
-func Open(d Deps) (*Manager, error) {
+func Open(ctx context.Context, d Deps) (*Manager, error) {
 	m := &Manager{Deps: d, logID: int64(xxhash.Sum64String(d.ClusterID+" "+d.Generation) >> 11)}
 	m.runners, m.histories = map[string]*runner{}, map[string]*bridge.RetainedHistory{}
 	m.initMigration()
-	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.ctx, m.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	return m, d.Registerer.Register(newCollector(m))
 }
 

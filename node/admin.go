@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/ca/est"
 	"github.com/mqcluster/mqcluster/cluster/mesh"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/node/ops"
 )
 
@@ -31,7 +32,7 @@ func (n *Node) openAdmin(ctx context.Context) (err error) {
 				}
 				apiTLS.Store(t)
 			}
-			return new(net.ListenConfig).Listen(ctx, "tcp", address)
+			return sockets.Listen(ctx, net.ListenConfig{}, "tcp", address)
 		}), nil
 	}
 	n.admin, err = admin.Open(ctx, admin.Config{
@@ -56,7 +57,7 @@ func (n *Node) openAdmin(ctx context.Context) (err error) {
 
 // openOperator creates the service that implements the admin operations. It must run before startMesh,
 // because it registers RPC handlers.
-func (n *Node) openOperator(context.Context) (err error) {
+func (n *Node) openOperator(ctx context.Context) (err error) {
 	d := ops.Deps{
 		Config: n.Config, Version: n.deps.Version, Started: n.started, JoinedName: n.joinedName, StoreID: n.storeID, Generation: n.generation,
 		LoginFile: n.dir.Logins(),
@@ -73,7 +74,7 @@ func (n *Node) openOperator(context.Context) (err error) {
 		History: n.history, Recorded: n.recorded, ProblemLog: n.problems, Logger: n.log, Registerer: n.reg,
 	}
 	n.takeover.rpc = cluster.ServeOn(n.cluster, mesh.ProtoHandOver, "/v1/handover", n.takeover.handleRequest)
-	if n.operator, err = ops.Open(d); err != nil {
+	if n.operator, err = ops.Open(ctx, d); err != nil {
 		return err
 	}
 	n.haltOperator.Store(n.operator)

@@ -193,6 +193,7 @@ func (n *Node) openConsensus(ctx context.Context) error {
 		FSM: n.store, State: n.store, Network: n.mesh, Fatal: n.rebuild.halt,
 		Logger: n.log, Registerer: n.reg, NextDue: n.store.Due, ShouldStepClock: n.shouldStepClockAfterOutage, WallOffset: n.store.Ahead,
 		OnAddress: n.addresses.addHint, OnSecrets: n.secrets.Receive, DiskState: n.disk.State, Space: n.disk.SpaceAndThresholds, Tables: n.store,
+		Now: n.deps.Now, Storage: n.deps.Storage,
 	})
 	if err != nil {
 		return err

@@ -53,6 +53,10 @@ type Deps struct {
 	// Attend runs wait, a step of Open that can block indefinitely, and meanwhile answers health checks with
 	// the reasons that wait reports. It is optional.
 	Attend func(wait func(report func(reasons []string)) error) error
+	// Now and Storage are those of consensus.Deps, for tests that run a node on virtual time. Such tests replace
+	// the network through the context of Open; see package sockets.
+	Now     func() time.Duration
+	Storage *consensus.Storage
 }
 
 // Node is one running member of the cluster, with all of its components.
@@ -160,7 +164,7 @@ func openOnce(ctx context.Context, cfg config.Config, deps Deps, damage *bootstr
 	n.listeners.n, n.tls.n, n.rebuild.n, n.pressure.n, n.queues.n = n, n, n, n, n
 	n.reload.n, n.forming.n, n.takeover.n, n.retained.n, n.orphans.n = n, n, n, n, n
 	n.rebuild.damage = damage
-	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.Close())
@@ -221,10 +225,15 @@ func (n *Node) Asked() <-chan struct{} { return n.stopAsked }
 
 // Close drains and stops the node. It transfers leadership, disconnects the clients after Config.Drain.Delay,
 // and completes or fails the operations in flight. It is idempotent.
-func (n *Node) Close() error {
+func (n *Node) Close() error { return n.stop(true) }
+
+// Abort is Close without the drain. A test uses it to end the goroutines of a node whose crash it simulates.
+func (n *Node) Abort() error { return n.stop(false) }
+
+func (n *Node) stop(drain bool) error {
 	n.closeOnce.Do(func() {
 		switch {
-		case !n.serving.Load() || n.broker == nil:
+		case !drain || !n.serving.Load() || n.broker == nil:
 		case n.hasLeft():
 			n.broker.AnnounceDrain(true) // for the remaining clients, whose sessions stay in the cluster
 		case n.consensus.HasLease():

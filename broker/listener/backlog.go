@@ -46,7 +46,7 @@ type backlogState struct {
 }
 
 // awaitCapacity blocks until the node can serve c. It returns false if c's client has given up in the backlog.
-func (l *Listener) awaitCapacity(c *net.TCPConn) bool {
+func (l *Listener) awaitCapacity(c net.Conn) bool {
 	a, b := l.deps.Admission, &l.backlog
 	if time.Since(b.heldAt) > maxBacklogWait {
 		l.setShortBacklog(false)
@@ -74,7 +74,7 @@ func (l *Listener) setShortBacklog(short bool) {
 	if l.backlog.short = short; short {
 		length = shortBacklog
 	}
-	if raw, err := l.ln.SyscallConn(); err == nil {
+	if raw, err := rawSocket(l.ln); err == nil {
 		_ = raw.Control(func(fd uintptr) { _ = syscall.Listen(int(fd), length) }) // on failure the length stays
 	}
 }

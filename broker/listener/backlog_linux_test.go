@@ -13,7 +13,7 @@ import (
 // backlogLength asks the kernel, which reports it in place of the selective acknowledgements of a listening socket.
 func (h *harness) backlogLength(t *testing.T) (length uint32) {
 	t.Helper()
-	raw, err := h.ln.SyscallConn()
+	raw, err := rawSocket(h.ln)
 	if err == nil {
 		err = raw.Control(func(fd uintptr) {
 			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {

@@ -14,10 +14,9 @@ import (
 	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
-// tcpConn is a client's socket. It charges reads to the Budget until the client has authenticated. It embeds
-// *net.TCPConn, not net.Conn, because only then does net.Buffers write with a single system call.
+// tcpConn is a client's socket. It charges reads to the Budget until the client has authenticated.
 type tcpConn struct {
-	*net.TCPConn
+	net.Conn
 	slot   atomic.Pointer[slot] // nil once the client has authenticated
 	closed atomic.Bool          // this process has begun to close the connection
 	remote netip.AddrPort
@@ -60,7 +59,7 @@ func (c *tcpConn) skipClosePacing() {
 func (c *tcpConn) Close() error {
 	c.closed.Store(true)
 	c.skipClosePacing()
-	return c.TCPConn.Close()
+	return c.Conn.Close()
 }
 
 // SetReadDeadline sets the deadline of Read. A deadline in the past also ends a wait for the close pacer.
@@ -68,7 +67,7 @@ func (c *tcpConn) SetReadDeadline(t time.Time) error {
 	if !t.IsZero() && time.Until(t) <= 0 {
 		c.skipClosePacing()
 	}
-	return c.TCPConn.SetReadDeadline(t)
+	return c.Conn.SetReadDeadline(t)
 }
 
 // Read reads from the socket and charges the Budget. During a TLS handshake it gives up its core while it
@@ -96,7 +95,7 @@ func (c *tcpConn) Read(p []byte) (int, error) {
 
 func (c *tcpConn) readBufferedFirst(p []byte) (int, error) {
 	if len(c.buffered) == 0 {
-		return c.TCPConn.Read(p)
+		return c.Conn.Read(p)
 	}
 	n := copy(p, c.buffered)
 	if c.buffered = c.buffered[n:]; len(c.buffered) == 0 {
@@ -138,9 +137,23 @@ func isPeerClosed(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// WriteTo hides the method of *net.TCPConn, with which io.Copy would bypass Read.
-func (c *tcpConn) WriteTo(w io.Writer) (int64, error) {
-	return io.Copy(w, struct{ io.Reader }{c})
+// SyscallConn implements syscall.Conn, so that the broker can inspect the kernel's state of the socket.
+func (c *tcpConn) SyscallConn() (syscall.RawConn, error) { return rawSocket(c.Conn) }
+
+// CloseWrite shuts down the sending direction.
+func (c *tcpConn) CloseWrite() error {
+	if socket, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return socket.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
+// rawSocket returns the kernel's socket of a connection or a listener. Those of a sockets.Stack have none.
+func rawSocket(s any) (syscall.RawConn, error) {
+	if socket, ok := s.(syscall.Conn); ok {
+		return socket.SyscallConn()
+	}
+	return nil, errors.ErrUnsupported
 }
 
 // RemoteAddr returns the client's address, which a proxy may have given.
@@ -155,7 +168,9 @@ func (c *tcpConn) setRemote(remote netip.AddrPort) {
 // reset closes the socket at once with a TCP reset, and discards unsent data.
 func (c *tcpConn) reset() {
 	// An error from either call means that the socket is already closed.
-	_ = c.SetLinger(0)
+	if socket, ok := c.Conn.(*net.TCPConn); ok {
+		_ = socket.SetLinger(0)
+	}
 	_ = c.Close()
 }
 
@@ -177,7 +192,7 @@ func (c *recordConn) Write(p []byte) (written int, err error) {
 }
 
 // remoteOf returns the address of the socket's other end.
-func remoteOf(c *net.TCPConn) netip.AddrPort {
+func remoteOf(c net.Conn) netip.AddrPort {
 	a, ok := c.RemoteAddr().(*net.TCPAddr)
 	if !ok {
 		return netip.AddrPort{}

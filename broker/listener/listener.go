@@ -21,6 +21,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 // Info describes a connection that the listener passes to Serve.
@@ -85,9 +86,9 @@ type Deps struct {
 type Listener struct {
 	current atomic.Pointer[connConfig] // applies to new connections
 	deps    Deps
-	ln      *net.TCPListener
+	ln      net.Listener
 	addr    string
-	accept  func() (*net.TCPConn, error)
+	accept  func() (net.Conn, error)
 	backlog backlogState
 
 	// accepting ends with Close, and serving when Drain finishes or times out.
@@ -113,20 +114,20 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Listener, error) {
 	}
 	// Turn off Go's default TCP keep-alive probes, which drain batteries and drop sleeping modems. Only the
 	// MQTT keep alive decides when a client is gone, and with 0 it never is [MQTT-3.1.2-22].
-	ln, err := (&net.ListenConfig{KeepAlive: -1}).Listen(ctx, "tcp", cfg.Address)
+	ln, err := sockets.Listen(ctx, net.ListenConfig{KeepAlive: -1}, "tcp", cfg.Address)
 	if err != nil {
 		return nil, bindError(&cfg, err)
 	}
-	l.ln = ln.(*net.TCPListener)
+	l.ln = ln
 	l.addr = ln.Addr().String()
-	l.accept = l.ln.AcceptTCP
+	l.accept = ln.Accept
 	l.start(context.WithoutCancel(ctx))
 	return l, nil
 }
 
 // CheckBind checks that cfg.Address can be bound, and releases it again.
 func CheckBind(ctx context.Context, cfg Config) error {
-	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", cfg.Address)
+	ln, err := sockets.Listen(ctx, net.ListenConfig{}, "tcp", cfg.Address)
 	if err != nil {
 		return bindError(&cfg, err)
 	}
@@ -240,8 +241,8 @@ func (l *Listener) acceptLoop() {
 }
 
 // admit checks an accepted connection against bans and limits, and starts its goroutine or refuses it.
-func (l *Listener) admit(tc *net.TCPConn) {
-	c := &client{l: l, cfg: l.current.Load(), accepted: time.Now(), raw: &tcpConn{TCPConn: tc, remote: remoteOf(tc), closePacer: l.deps.Admission.closePacer}}
+func (l *Listener) admit(tc net.Conn) {
+	c := &client{l: l, cfg: l.current.Load(), accepted: time.Now(), raw: &tcpConn{Conn: tc, remote: remoteOf(tc), closePacer: l.deps.Admission.closePacer}}
 	if l.isBanned(c) && !c.cfg.isTrustedProxy(c.raw.remote.Addr()) {
 		c.refuse(reasonBanned)
 		return

@@ -42,17 +42,14 @@ func TestTCP(t *testing.T) {
 	eventually(t, "connection gone", func() bool { return h.metric("mqcluster_listener_connections", "") == 0 })
 }
 
-// A connection to plain TCP writes several buffers in one system call, which it
-// does only if it has the methods of *net.TCPConn.
-func TestTCPWritesVectors(t *testing.T) {
+// The broker reads the kernel's state of a connection through its socket.
+func TestTCPExposesItsSocket(t *testing.T) {
 	h := open(t, Config{Kind: KindTCP}, func(h *harness, _ *Deps) {
 		h.serve = func(_ context.Context, c net.Conn, _ Info) {
-			if _, ok := c.(interface {
-				SyscallConn() (syscall.RawConn, error)
-			}); !ok {
-				t.Error("the connection hides its socket")
+			if _, err := rawSocket(c); err != nil {
+				t.Errorf("the connection hides its socket: %v", err)
 			}
-			_, _ = (&net.Buffers{[]byte("a"), []byte("b")}).WriteTo(c)
+			_, _ = c.Write([]byte("ab"))
 		}
 	})
 	if got, err := io.ReadAll(h.dial(t)); string(got) != "ab" {
@@ -325,7 +322,7 @@ func TestAcceptErrorsBackOff(t *testing.T) {
 		if err := l.Configure(Config{Name: "test", Address: ":0", Kind: KindTCP, HandshakeTimeout: time.Second}, Service{Serve: func(context.Context, net.Conn, Info) func() { return nil }}); err != nil {
 			t.Fatal(err)
 		}
-		l.accept = func() (*net.TCPConn, error) { tries.Add(1); return nil, syscall.EMFILE }
+		l.accept = func() (net.Conn, error) { tries.Add(1); return nil, syscall.EMFILE }
 		l.start(t.Context())
 		time.Sleep(10 * time.Second) // the bubble's clock
 		l.stopAccept()

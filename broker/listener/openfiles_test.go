@@ -36,7 +36,7 @@ func TestFailedAcceptIsAProblem(t *testing.T) {
 			if err := l.Configure(Config{Name: "test", Address: ":0", Kind: KindTCP, HandshakeTimeout: time.Second}, service); err != nil {
 				t.Fatal(err)
 			}
-			l.accept = func() (*net.TCPConn, error) {
+			l.accept = func() (net.Conn, error) {
 				return nil, &net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", errno)}
 			}
 			l.start(t.Context())

@@ -181,7 +181,7 @@ func TestPacedEndIsHastened(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			ours, theirs := tcpPair(t)
-			c := &tcpConn{TCPConn: ours, closePacer: slowed().closePacer}
+			c := &tcpConn{Conn: ours, closePacer: slowed().closePacer}
 			if hasten == nil {
 				_ = c.SetReadDeadline(time.Unix(1, 0))
 				_ = c.SetReadDeadline(time.Time{})

@@ -21,6 +21,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
@@ -56,9 +57,9 @@ type Authority struct {
 	log           *slog.Logger
 
 	renewal      renewBackoff
-	lastKeyCheck time.Time  // when fetchMissingKey last checked the key files
-	rotateMu     sync.Mutex // serialises changes to the TrustConfig
-	secretsMu    sync.Mutex // serialises RefreshSecrets
+	lastKeyCheck time.Time    // when fetchMissingKey last checked the key files
+	rotateMu     iolock.Mutex // serialises changes to the TrustConfig
+	secretsMu    sync.Mutex   // serialises RefreshSecrets
 	certGauge    *prometheus.GaugeVec
 	postdated    atomic.Bool // see HasPostdatedCerts
 

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
@@ -14,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -24,7 +24,7 @@ import (
 // renewBackoff serialises this node's certificate renewals, and delays them while the new certificates are
 // unusable. Each renewal adds a Raft log entry, and retrying does not fix a wrong clock or a bad disk.
 type renewBackoff struct {
-	mu          sync.Mutex
+	mu          iolock.Mutex
 	failures    int       // consecutive unusable certificates
 	retryAt     time.Time // the end of the delay after the last failure
 	lastAttempt time.Time // only renewIfDue uses it, without mu

@@ -6,7 +6,6 @@ package membership
 import (
 	"context"
 	"log/slog"
-	"sync"
 
 	"golang.org/x/time/rate"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/datadir"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 )
 
 // Deps are the dependencies of a Manager.
@@ -56,7 +56,7 @@ type Manager struct {
 	log          *slog.Logger
 
 	ctx         context.Context //nolint:containedctx // the node's context: a voter change outlives its request
-	votersMu    sync.Mutex      // serialises changes to the members and the Raft configuration
+	votersMu    iolock.Mutex    // serialises changes to the members and the Raft configuration
 	contact     contactState
 	membersFile membersFileState
 	secret      secretJoins

@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
@@ -78,7 +79,7 @@ type secretJoins struct {
 	refusals *ratelimit.Keyed[string]
 
 	// lastRemoved is the last node confirmed as removed. It asks through every peer, but is audited only once.
-	removedMu   sync.Mutex
+	removedMu   iolock.Mutex
 	lastRemoved MemberCheckRequest
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/mesh"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -67,12 +68,9 @@ const dialTimeout = 5 * time.Second
 
 // DialUnverified opens a TLS connection to a mesh port. It presents no certificate and verifies none.
 func DialUnverified(ctx context.Context, address string) (*tls.Conn, error) {
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}, Config: mtls.SecretClient(mesh.ProtoJoin)}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, err
-	}
-	return conn.(*tls.Conn), nil
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	return sockets.DialTLS(ctx, address, mtls.SecretClient(mesh.ProtoJoin))
 }
 
 // UnverifiedIdentity returns the node and cluster IDs in the certificate at an address, without verifying it.

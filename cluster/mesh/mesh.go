@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 // These are the ALPN names of the mesh protocols. ProtoPack carries batches of proposals to the leader.
@@ -136,10 +138,15 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Mesh, error) {
 	}
 	keepAlive := net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 3 * time.Second, Count: 3}
 	if deps.Dial == nil {
-		deps.Dial = (&net.Dialer{KeepAliveConfig: keepAlive}).DialContext
+		stack := sockets.StackOf(ctx) // The contexts of Raft's dials do not carry it.
+		deps.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			return sockets.DialWith(sockets.WithStack(ctx, stack), net.Dialer{KeepAliveConfig: keepAlive}, network, addr)
+		}
 	}
 	if deps.Listen == nil {
-		deps.Listen = (&net.ListenConfig{KeepAliveConfig: keepAlive}).Listen
+		deps.Listen = func(ctx context.Context, network, addr string) (net.Listener, error) {
+			return sockets.Listen(ctx, net.ListenConfig{KeepAliveConfig: keepAlive}, network, addr)
+		}
 	}
 	met, err := newMetrics(deps.Registerer)
 	if err != nil {

@@ -8,13 +8,13 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
 
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 )
 
 const requestTimeout = 10 * time.Second
@@ -26,7 +26,7 @@ type Source struct {
 	grant  *clientcredentials.Config // nil with a fixed token
 	client *http.Client
 
-	mu    sync.Mutex
+	mu    iolock.Mutex
 	token *oauth2.Token
 }
 

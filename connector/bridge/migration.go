@@ -3,13 +3,13 @@ package bridge
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -39,7 +39,7 @@ type migrationConn struct {
 	received atomic.Int64  // QoS 1 and 2 messages from the old broker
 	lastID   atomic.Uint32 // packet ID of the last message sent to it
 
-	testMu sync.Mutex
+	testMu iolock.Mutex
 	test   atomic.Pointer[liveTest]
 
 	check    atomic.Pointer[api.Retained]

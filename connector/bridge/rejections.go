@@ -3,12 +3,12 @@ package bridge
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -36,7 +36,7 @@ type Rejection struct {
 
 // rejectionRun tracks consecutive rejections by the remote broker, across connections.
 type rejectionRun struct {
-	mu      sync.Mutex
+	mu      iolock.Mutex
 	length  int
 	resends int
 	// retriedUpTo is the queue position up to which messages have been resent, so that a rejection is final.

@@ -12,6 +12,8 @@ import (
 	"net/netip"
 	"syscall"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 const dialTimeout = 10 * time.Second
@@ -19,7 +21,7 @@ const dialTimeout = 10 * time.Second
 // Dial connects to address, unless it is, or resolves to, a link-local or cloud metadata address.
 func Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	d := net.Dialer{Timeout: dialTimeout, Control: func(_, address string, _ syscall.RawConn) error { return checkAddress(address) }}
-	return d.DialContext(ctx, network, address)
+	return sockets.DialWith(ctx, d, network, address)
 }
 
 // checkAddress returns an error if address (ip:port) is link-local or in the IPv6 range of AWS metadata.

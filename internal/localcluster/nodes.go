@@ -1,5 +1,5 @@
 // Package localcluster runs mqcluster clusters on this machine, with one process per node, for the demo, the
-// benchmarks and the tests. Like an operator, it uses only the program's commands, ports and metrics.
+// benchmarks and the tests. Like an operator, it uses only the program's commands, ports and admin socket.
 package localcluster
 
 import (
@@ -32,9 +32,17 @@ type Cluster struct {
 	Env     []string // additional environment variables for all nodes and commands
 	// FreeAddress chooses the nodes' addresses; nil means process.FreeAddresses.
 	FreeAddress func() string
+	// Runner, if not nil, runs the nodes and commands instead of child processes.
+	Runner Runner
 
 	Nodes []*Node
 	Token string // the join token that init printed
+}
+
+// Runner runs mqcluster inside this process. Its methods are like process.Start and process.Output.
+type Runner interface {
+	Start(n *Node, env []string, args ...string) (*process.Process, error)
+	Output(ctx context.Context, env []string, stdin string, args ...string) (string, error)
 }
 
 // Node is one node of a local Cluster, running or not. Its fields may be changed only while it is stopped.
@@ -119,8 +127,12 @@ func (n *Node) RunCommand(ctx context.Context, stdin string, args ...string) (st
 	return n.cluster.runProgram(ctx, cmp.Or(n.Program, n.cluster.Program), stdin, append(slices.Clip(args), "--data-dir", n.Dir))
 }
 
-func (c *Cluster) runProgram(ctx context.Context, program, stdin string, args []string) (string, error) {
-	text, err := process.Output(ctx, append(cleanEnvironment(), c.Env...), stdin, program, args...)
+func (c *Cluster) runProgram(ctx context.Context, program, stdin string, args []string) (text string, err error) {
+	if env := append(cleanEnvironment(), c.Env...); c.Runner != nil {
+		text, err = c.Runner.Output(ctx, env, stdin, args...)
+	} else {
+		text, err = process.Output(ctx, env, stdin, program, args...)
+	}
 	if err != nil {
 		return "", fmt.Errorf("%s failed: %w", args[0], err)
 	}
@@ -170,8 +182,13 @@ func cleanEnvironment() (out []string) {
 func (n *Node) Start() error { return n.StartWith("run", "--data-dir", n.Dir) }
 
 // StartWith starts the node's process with the given arguments instead of the run command.
-func (n *Node) StartWith(args ...string) error {
-	p, err := process.Start(n.LogFile, slices.Concat(cleanEnvironment(), n.cluster.Env, n.Env), cmp.Or(n.Program, n.cluster.Program), args...)
+func (n *Node) StartWith(args ...string) (err error) {
+	var p *process.Process
+	if env := slices.Concat(cleanEnvironment(), n.cluster.Env, n.Env); n.cluster.Runner != nil {
+		p, err = n.cluster.Runner.Start(n, env, args...)
+	} else {
+		p, err = process.Start(n.LogFile, env, cmp.Or(n.Program, n.cluster.Program), args...)
+	}
 	if err != nil {
 		return fmt.Errorf("node %s cannot be started: %w", n.Name, err)
 	}

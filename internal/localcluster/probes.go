@@ -8,38 +8,40 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 // probeClient keeps no idle connections open.
-var probeClient = &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+var probeClient = &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: sockets.Dial}}
 
-// getHealthPath returns the body of GET path on the node's health listener. It fails unless that is a 200.
-func (n *Node) getHealthPath(ctx context.Context, path string) (string, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Health+path, nil)
+// get returns the body of the node's response to a GET request. It fails unless that is a 200.
+func (n *Node) get(ctx context.Context, client *http.Client, url string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", err
 	}
-	response, err := probeClient.Do(request)
+	response, err := client.Do(request)
 	if err != nil {
 		return "", err
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s of node %s answers %s", path, n.Name, response.Status)
+		err = fmt.Errorf("%s of node %s answers %s", request.URL.Path, n.Name, response.Status)
 	}
 	return string(text), err
 }
 
 // Ready reports whether the node's /readyz succeeds, that is, whether it accepts clients.
 func (n *Node) Ready(ctx context.Context) bool {
-	_, err := n.getHealthPath(ctx, "/readyz")
+	_, err := n.get(ctx, probeClient, "http://"+n.Health+"/readyz")
 	return err == nil
 }
 
 // Metrics scrapes the node's /metrics and returns the values as ParseMetrics does.
 func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
-	text, err := n.getHealthPath(ctx, "/metrics")
+	text, err := n.get(ctx, probeClient, "http://"+n.Health+"/metrics")
 	if err != nil {
 		return nil, err
 	}

@@ -4,8 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net"
+	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 // Status is the part of status -o json that tests and tools read.
@@ -46,14 +51,25 @@ func (s Status) Voters() (count int) {
 
 // Status returns the cluster as the node sees it.
 func (n *Node) Status(ctx context.Context) (s Status, err error) {
-	text, err := n.RunCommand(ctx, "", "status", "-o", "json")
+	err = n.DecodeStatus(ctx, &s)
+	return s, err
+}
+
+// DecodeStatus decodes what status -o json prints. It asks the admin socket, because polling with the command
+// would take more CPU time than the nodes do.
+func (n *Node) DecodeStatus(ctx context.Context, into any) error {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return sockets.Dial(ctx, "unix", filepath.Join(n.Dir, "admin.sock"))
+	}
+	client := &http.Client{Timeout: commandTimeout, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
+	text, err := n.get(ctx, client, "http://node/v1/status")
 	if err != nil {
-		return s, err
+		return err
 	}
-	if err := json.Unmarshal([]byte(text), &s); err != nil {
-		return s, fmt.Errorf("status -o json of %s: %w in %q", n.Name, err, text)
+	if err := json.Unmarshal([]byte(text), into); err != nil {
+		return fmt.Errorf("the status of node %s: %w in %q", n.Name, err, text)
 	}
-	return s, nil
+	return nil
 }
 
 // Leader returns the running node that all the given nodes name as their leader.

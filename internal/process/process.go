@@ -20,9 +20,25 @@ import (
 
 // Process is a child process that was started. A nil Process counts as not running.
 type Process struct {
-	logFile string
-	cmd     *exec.Cmd
-	exited  chan struct{}
+	name, logFile string
+	pid           int
+	signal        func(syscall.Signal) error
+	exited        chan struct{}
+	// These are set before exited is closed.
+	exitCode int
+	state    string
+}
+
+// Simulate returns a Process without a PID for a program that runs inside this process. The program has
+// ended when run returns its exit code, which is -1 if it was killed.
+func Simulate(name, logFile string, signal func(syscall.Signal) error, run func() int) *Process {
+	p := &Process{name: name, logFile: logFile, signal: signal, exited: make(chan struct{})}
+	go func() {
+		defer close(p.exited)
+		p.exitCode = run()
+		p.state = fmt.Sprintf("exit status %d", p.exitCode)
+	}()
+	return p
 }
 
 // Start starts a program with the environment env, or with that of this process if env is nil. Its output is
@@ -33,19 +49,24 @@ func Start(logFile string, env []string, program string, args ...string) (*Proce
 		return nil, err
 	}
 	defer out.Close()
-	p := &Process{logFile: logFile, cmd: exec.Command(program, args...), exited: make(chan struct{})}
-	p.cmd.Stdout, p.cmd.Stderr, p.cmd.Env, p.cmd.SysProcAttr = out, out, env, attributes()
+	cmd := exec.Command(program, args...)
+	p := &Process{name: cmd.Path, logFile: logFile, exited: make(chan struct{})}
+	p.signal = func(s syscall.Signal) error { return cmd.Process.Signal(s) }
+	cmd.Stdout, cmd.Stderr, cmd.Env, cmd.SysProcAttr = out, out, env, attributes()
 	started := make(chan error, 1)
 	go func() {
 		// Linux sends Pdeathsig when the thread that started the child exits, so that thread must outlive it.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		defer close(p.exited)
-		err := p.cmd.Start()
-		started <- err
-		if err == nil {
-			_ = p.cmd.Wait() // State returns the exit status
+		if err := cmd.Start(); err != nil {
+			started <- err
+			return
 		}
+		p.pid = cmd.Process.Pid
+		started <- nil
+		_ = cmd.Wait() // Its error repeats the exit status.
+		p.exitCode, p.state = cmd.ProcessState.ExitCode(), cmd.ProcessState.String()
 	}()
 	return p, <-started
 }
@@ -55,18 +76,22 @@ func (p *Process) PID() int {
 	if !p.Running() {
 		return 0
 	}
-	return p.cmd.Process.Pid
+	return p.pid
 }
 
 // Exited returns a channel that is closed when the process has exited.
 func (p *Process) Exited() <-chan struct{} { return p.exited }
 
-// State returns the exit status, or nil while the process is running.
-func (p *Process) State() *os.ProcessState {
-	if p.Running() {
-		return nil
-	}
-	return p.cmd.ProcessState
+// State waits until the process has exited, and describes how, such as "exit status 1".
+func (p *Process) State() string {
+	<-p.exited
+	return p.state
+}
+
+// ExitCode waits until the process has exited, and returns its exit code, or -1 if a signal ended it.
+func (p *Process) ExitCode() int {
+	<-p.exited
+	return p.exitCode
 }
 
 // Running reports whether the process has not exited. One that is paused by a signal counts as running.
@@ -93,12 +118,12 @@ func (p *Process) ExitError() error {
 }
 
 // Signal sends s to the process.
-func (p *Process) Signal(s syscall.Signal) error { return p.cmd.Process.Signal(s) }
+func (p *Process) Signal(s syscall.Signal) error { return p.signal(s) }
 
 // Kill sends SIGKILL if the process is running, and waits until it has exited.
 func (p *Process) Kill() {
 	if p.Running() {
-		_ = p.cmd.Process.Kill() // it may end at the same time
+		_ = p.signal(syscall.SIGKILL) // it may end at the same time
 		<-p.exited
 	}
 }
@@ -123,7 +148,7 @@ func Stop(timeout time.Duration, all ...*Process) error {
 		case <-p.exited:
 		case <-ctx.Done():
 			p.Kill()
-			errs = append(errs, fmt.Errorf("%s did not end in %v and was killed: see %s", p.cmd.Path, timeout, p.logFile))
+			errs = append(errs, fmt.Errorf("%s did not end in %v and was killed: see %s", p.name, timeout, p.logFile))
 		}
 	}
 	return errors.Join(errs...)

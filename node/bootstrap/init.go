@@ -298,8 +298,11 @@ func runOffline(ctx context.Context, cfg config.Config, m datadir.Record, log *s
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close(), context.Cause(ctx)) }()
+	start := time.Now()
 	c, err := consensus.Open(ctx, ConsensusConfig(cfg, m, ""), consensus.Deps{
 		FSM: store, State: store, Network: noNetwork{}, Fatal: halt, Logger: log, NextDue: store.Due,
+		// No client is served, so the lease can follow the same clock as the timers.
+		Now: func() time.Duration { return time.Hour + time.Since(start) },
 	})
 	if err != nil {
 		return err

@@ -22,6 +22,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -127,8 +128,7 @@ func joinWith(cfg config.Config, log *slog.Logger, send func(membership.JoinRequ
 
 // sendJoin sends a join request over TLS, and trusts only the CA that the token pins.
 func sendJoin(ctx context.Context, address string, token mtls.Token, req membership.JoinRequest) (membership.JoinResponse, error) {
-	dialer := &tls.Dialer{NetDialer: &net.Dialer{Timeout: cluster.Timeout}, Config: mtls.JoinClient(token, mesh.ProtoJoin)}
-	c := newDirectClient(dialer, address)
+	c := newDirectClient(address, mtls.JoinClient(token, mesh.ProtoJoin), cluster.Timeout)
 	const url = "http://cluster/v1/join"
 	req.Level = fsm.Level
 	out, err := cluster.Post[membership.JoinResponse](ctx, c, url, req)
@@ -145,11 +145,18 @@ func sendJoin(ctx context.Context, address string, token mtls.Token, req members
 	return out, err
 }
 
-// newDirectClient returns an HTTP client that always dials address. cluster.Post sets each call's timeout.
-func newDirectClient(dialer *tls.Dialer, address string) *http.Client {
+// newDirectClient returns an HTTP client that always dials address, and allows dialTimeout for the connection and
+// its TLS handshake. cluster.Post sets each call's timeout.
+func newDirectClient(address string, settings *tls.Config, dialTimeout time.Duration) *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return dialer.DialContext(ctx, "tcp", address)
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			defer cancel()
+			conn, err := sockets.DialTLS(ctx, address, settings)
+			if err != nil {
+				return nil, err
+			}
+			return conn, nil
 		},
 		DisableKeepAlives: true,
 	}}

@@ -3,12 +3,10 @@ package bootstrap
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -315,8 +313,8 @@ func NewMeshSender(id *mtls.Identity) func(context.Context, consensus.Server, me
 				return err
 			}
 		}
-		dialer := &tls.Dialer{NetDialer: &net.Dialer{Timeout: probeTimeout}, Config: id.MeshClient(peer.Node, mesh.ProtoControl)}
-		_, err = cluster.Post[cluster.None](ctx, newDirectClient(dialer, peer.Address), "http://"+peer.Node+membership.RebuildPath, req)
+		client := newDirectClient(peer.Address, id.MeshClient(peer.Node, mesh.ProtoControl), probeTimeout)
+		_, err = cluster.Post[cluster.None](ctx, client, "http://"+peer.Node+membership.RebuildPath, req)
 		return consensus.ExplainCertError(err)
 	}
 }

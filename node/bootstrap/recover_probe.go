@@ -78,7 +78,7 @@ type prober struct {
 func (q prober) probe(ctx context.Context, s consensus.Server) (LiveMember, bool) {
 	m := LiveMember{Node: s.Node, Address: s.Address, Voter: s.Voter}
 	var alive atomic.Bool
-	dialer := &tls.Dialer{Config: &tls.Config{
+	settings := &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{mesh.ProtoControl},
 		InsecureSkipVerify: true, //nolint:gosec // the name alone is enough, as explained above
 		VerifyConnection: func(state tls.ConnectionState) error {
@@ -95,10 +95,10 @@ func (q prober) probe(ctx context.Context, s consensus.Server) (LiveMember, bool
 			}
 			return q.cert, nil
 		},
-	}}
+	}
 	status, err := cluster.Post[struct {
 		Lease int64 `json:"lease_ms"`
-	}](ctx, newDirectClient(dialer, s.Address), "http://"+s.Node+"/v1/node", cluster.None{})
+	}](ctx, newDirectClient(s.Address, settings, probeTimeout), "http://"+s.Node+"/v1/node", cluster.None{})
 	m.Serves = err == nil && status.Lease > 0
 	m.Refuses = q.cert != nil && errors.Is(consensus.ExplainCertError(err), consensus.ErrRemoved)
 	return m, alive.Load()

@@ -108,7 +108,7 @@ func Open(ctx context.Context, d Deps) (*Authenticator, error) {
 		isTrusted: d.IsTrusted, kick: d.Kick, reg: d.Registerer, sweepNeeded: make(chan struct{}, 1),
 		checkUnrecorded: d.CheckUnrecorded, isRevokedByCRL: d.IsRevokedByCRL,
 	}
-	a.ctx, a.cancel = context.WithCancel(context.Background())
+	a.ctx, a.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	if err := a.openCache(d.MemoryLimit); err != nil {
 		return nil, err
 	}

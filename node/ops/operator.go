@@ -163,9 +163,9 @@ type Operator struct {
 }
 
 // Open creates the services and registers their RPCs. It must be called before the mesh is started.
-func Open(d Deps) (*Operator, error) {
+func Open(ctx context.Context, d Deps) (*Operator, error) {
 	op := &Operator{Deps: d}
-	op.ctx, op.cancel = context.WithCancel(context.Background())
+	op.ctx, op.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	op.Changes = &change.Service{
 		Cluster: d.Cluster, Store: d.Store, Logger: d.Logger,
 		WaitApplied: d.Consensus.WaitApplied, AwaitEnforced: d.Auth.AwaitEnforced, LeaderApplied: op.leaderAppliedIndex,

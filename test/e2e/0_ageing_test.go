@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"crypto/tls"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -67,7 +66,7 @@ func TestAgeing(t *testing.T) {
 	if got, want := a.hashed(), len(a.names)+1; got != want {
 		t.Errorf("%d passwords were hashed for %d users", got, want)
 	}
-	if out, err := command("", "restore", a.backupsOf(a.Nodes[0])[backupsKept-1], "--key-file", v.key, "--dry-run"); err != nil {
+	if out, err := command(t, "", "restore", a.backupsOf(a.Nodes[0])[backupsKept-1], "--key-file", v.key, "--dry-run"); err != nil {
 		t.Errorf("the newest backup: %v\n%s", err, out)
 	}
 	var records []struct{}
@@ -180,7 +179,7 @@ func (a *ageing) pending(n *Node) error {
 	if files := a.backupsOf(n); a.now().Sub(newest) > time.Hour || len(files) != min(1+a.day, backupsKept) {
 		return fmt.Errorf("the newest backup is of %v, the files are %v", newest, files)
 	}
-	conn, err := tls.Dial("tcp", n.TLS, a.ClientTLS)
+	conn, err := dialTLS(a.t, n.TLS, a.ClientTLS)
 	if err != nil {
 		return err
 	}

@@ -56,7 +56,7 @@ func TestClockWasAhead(t *testing.T) {
 			roots, _ := n.bundle()
 			config = &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{device}}
 			var conn *tls.Conn
-			if conn, err = tls.Dial("tcp", n.TLS, config); err == nil {
+			if conn, err = dialTLS(t, n.TLS, config); err == nil {
 				conn.Close()
 			}
 			return err == nil

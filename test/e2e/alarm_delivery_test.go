@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -94,8 +94,7 @@ func publishedAlarms(n *Node, pager *Client) (events []alarmEvent) {
 // newAlarmCluster has a webhook on every node, and a history of $alarms/.
 func newAlarmCluster(t *testing.T, o Options) (c *Cluster, hook *alarmHook, setURL func(path string)) {
 	hook = &alarmHook{t: t}
-	server := httptest.NewServer(hook)
-	t.Cleanup(server.Close)
+	server := startHTTPServer(t, hook)
 	file := filepath.Join(t.TempDir(), "url")
 	setURL = func(path string) {
 		if err := os.WriteFile(file, []byte(server.URL+path+"\n"), 0o600); err != nil {
@@ -111,88 +110,90 @@ func newAlarmCluster(t *testing.T, o Options) (c *Cluster, hook *alarmHook, setU
 
 // TestOneAlarmForOneDeadNode kills the leader, so that a new one has to notice.
 func TestOneAlarmForOneDeadNode(t *testing.T) {
-	t.Parallel()
-	c, hook, setURL := newAlarmCluster(t, Options{})
-	victim, others := c.Leader(), c.Followers()
-	n, key := others[0], "node_down/"+victim.ID
+	inprocess.Test(t, func(t *testing.T) {
+		c, hook, setURL := newAlarmCluster(t, Options{})
+		victim, others := c.Leader(), c.Followers()
+		n, key := others[0], "node_down/"+victim.ID
 
-	outsider := n.Connect(clean("outsider"))
-	if ack, err := outsider.Subscribe(1, rawmqtt.Sub("$alarms/#", 1)); err != nil || ack.Reasons[0] < 0x80 {
-		t.Errorf("a rule for # allows $alarms/#: %v, %v", ack, err)
-	}
-	n.CLI("acl", "set", "*", "allow both $alarms/#")
-	forger := n.Connect(clean("forger"))
-	if ack, err := forger.PublishAcked(rawmqtt.Publish{Topic: "$alarms/critical/node_down", QoS: 1, ID: 1, Payload: []byte("{}")}); err != nil || ack.Reason < 0x80 {
-		t.Errorf("a client published an alarm: %v, %v", ack, err)
-	}
-	pager := n.Connect(persistent("pager", 3600))
-	pager.Sub(rawmqtt.Sub("$alarms/#", 1))
-	pager.Disconnect(0)
+		outsider := n.Connect(clean("outsider"))
+		if ack, err := outsider.Subscribe(1, rawmqtt.Sub("$alarms/#", 1)); err != nil || ack.Reasons[0] < 0x80 {
+			t.Errorf("a rule for # allows $alarms/#: %v, %v", ack, err)
+		}
+		n.CLI("acl", "set", "*", "allow both $alarms/#")
+		forger := n.Connect(clean("forger"))
+		if ack, err := forger.PublishAcked(rawmqtt.Publish{Topic: "$alarms/critical/node_down", QoS: 1, ID: 1, Payload: []byte("{}")}); err != nil || ack.Reason < 0x80 {
+			t.Errorf("a client published an alarm: %v, %v", ack, err)
+		}
+		pager := n.Connect(persistent("pager", 3600))
+		pager.Sub(rawmqtt.Sub("$alarms/#", 1))
+		pager.Disconnect(0)
 
-	victim.Kill()
-	start := hook.await("started", key)
-	if start.Direct || start.TitleZH != "节点 "+victim.ID+" 无法访问" || !strings.HasSuffix(start.Runbook, "/runbook.md#node_down") {
-		t.Errorf("the start is %+v", start)
-	}
-	n.CLI("alarm", "ack", start.ID, "--note", "rebooting it")
-	says(t, others[1].CLI("alarm", "list"), "Node "+victim.ID+" is unreachable", "acknowledged by uid", "rebooting it", start.Runbook)
-	says(t, others[1].CLI("status"), "Runbook: "+start.Runbook)
-	says(t, others[1].CLI("audit", "list"), "alarm/ack")
+		victim.Kill()
+		start := hook.await("started", key)
+		if start.Direct || start.TitleZH != "节点 "+victim.ID+" 无法访问" || !strings.HasSuffix(start.Runbook, "/runbook.md#node_down") {
+			t.Errorf("the start is %+v", start)
+		}
+		n.CLI("alarm", "ack", start.ID, "--note", "rebooting it")
+		says(t, others[1].CLI("alarm", "list"), "Node "+victim.ID+" is unreachable", "acknowledged by uid", "rebooting it", start.Runbook)
+		says(t, others[1].CLI("status"), "Runbook: "+start.Runbook)
+		says(t, others[1].CLI("audit", "list"), "alarm/ack")
 
-	victim.Restart()
-	if end := hook.await("ended", key); end.ID != start.ID || end.Ended == "" || end.Acknowledged.Note != "rebooting it" {
-		t.Errorf("the end is %+v", end)
-	}
-	want := []string{"started " + key, "ended " + key}
-	if got := alarmLines(publishedAlarms(n, victim.Connect(persistent("pager", 3600)))); !slices.Equal(got, want) {
-		t.Errorf("published %q, want %q", got, want)
-	}
-	if got := alarmLines(hook.all()); !slices.Equal(got, want) {
-		t.Errorf("the webhook got %q, want %q", got, want)
-	}
-	for _, node := range c.Nodes {
-		hook.await("test", "test/"+node.ID)
-	}
-	says(t, victim.CLI("alarm", "history", "--language", "zh"), "node_down", "无法访问")
-	says(t, victim.CLI("history", "read", "$alarms/#"), "$alarms/critical/node_down")
+		victim.Restart()
+		if end := hook.await("ended", key); end.ID != start.ID || end.Ended == "" || end.Acknowledged.Note != "rebooting it" {
+			t.Errorf("the end is %+v", end)
+		}
+		want := []string{"started " + key, "ended " + key}
+		if got := alarmLines(publishedAlarms(n, victim.Connect(persistent("pager", 3600)))); !slices.Equal(got, want) {
+			t.Errorf("published %q, want %q", got, want)
+		}
+		if got := alarmLines(hook.all()); !slices.Equal(got, want) {
+			t.Errorf("the webhook got %q, want %q", got, want)
+		}
+		for _, node := range c.Nodes {
+			hook.await("test", "test/"+node.ID)
+		}
+		says(t, victim.CLI("alarm", "history", "--language", "zh"), "node_down", "无法访问")
+		says(t, victim.CLI("history", "read", "$alarms/#"), "$alarms/critical/node_down")
 
-	setURL("/wrong-" + alarmSecret)
-	out, err := commandBoth("alarm", "test", "--data-dir", n.Dir)
-	if err == nil || strings.Count(out, "404 Not Found") != 3 || strings.Contains(out+n.Log(), alarmSecret) {
-		t.Errorf("the test of a wrong URL must fail on every node, and not reveal it: %s, %v", out, err)
-	}
+		setURL("/wrong-" + alarmSecret)
+		out, err := commandBoth(t, "alarm", "test", "--data-dir", n.Dir)
+		if err == nil || strings.Count(out, "404 Not Found") != 3 || strings.Contains(out+n.Log(), alarmSecret) {
+			t.Errorf("the test of a wrong URL must fail on every node, and not reveal it: %s, %v", out, err)
+		}
+	})
 }
 
 func TestAlarmWebhookWithoutQuorum(t *testing.T) {
-	t.Parallel()
-	c, hook, _ := newAlarmCluster(t, Options{})
-	survivor, victims := c.Followers()[0], []*Node{c.Leader(), c.Followers()[1]}
-	key := "no_leader/" + survivor.ID
-	survivor.CLI("acl", "set", "*", "allow subscribe $alarms/#")
-	pager := survivor.Connect(persistent("pager", 3600))
-	pager.Sub(rawmqtt.Sub("$alarms/#", 1))
-	pager.Disconnect(0)
+	inprocess.Test(t, func(t *testing.T) {
+		c, hook, _ := newAlarmCluster(t, Options{})
+		survivor, victims := c.Followers()[0], []*Node{c.Leader(), c.Followers()[1]}
+		key := "no_leader/" + survivor.ID
+		survivor.CLI("acl", "set", "*", "allow subscribe $alarms/#")
+		pager := survivor.Connect(persistent("pager", 3600))
+		pager.Sub(rawmqtt.Sub("$alarms/#", 1))
+		pager.Disconnect(0)
 
-	for _, n := range victims {
-		n.Kill()
-	}
-	start := hook.await("started", key)
-	if _, unreachable, _ := strings.Cut(start.Text, "it cannot reach "); !start.Direct || !strings.Contains(unreachable, victims[0].ID) || !strings.Contains(unreachable, victims[1].ID) {
-		t.Errorf("the start is %+v", start)
-	}
-	for _, n := range victims {
-		n.Start()
-	}
-	c.WaitWhole()
-	hook.await("ended", key)
-
-	// The nodes may have returned far enough apart for an alarm about one of them.
-	want := []string{"started " + key, "ended " + key}
-	for where, events := range map[string][]alarmEvent{"the webhook": hook.all(), "a subscriber": publishedAlarms(survivor, survivor.Connect(persistent("pager", 3600)))} {
-		if got := slices.DeleteFunc(alarmLines(events), func(line string) bool { return !strings.Contains(line, " no_leader/") }); !slices.Equal(got, want) {
-			t.Errorf("%s got %q, want %q", where, got, want)
+		for _, n := range victims {
+			n.Kill()
 		}
-	}
+		start := hook.await("started", key)
+		if _, unreachable, _ := strings.Cut(start.Text, "it cannot reach "); !start.Direct || !strings.Contains(unreachable, victims[0].ID) || !strings.Contains(unreachable, victims[1].ID) {
+			t.Errorf("the start is %+v", start)
+		}
+		for _, n := range victims {
+			n.Start()
+		}
+		c.WaitWhole()
+		hook.await("ended", key)
+
+		// The nodes may have returned far enough apart for an alarm about one of them.
+		want := []string{"started " + key, "ended " + key}
+		for where, events := range map[string][]alarmEvent{"the webhook": hook.all(), "a subscriber": publishedAlarms(survivor, survivor.Connect(persistent("pager", 3600)))} {
+			if got := slices.DeleteFunc(alarmLines(events), func(line string) bool { return !strings.Contains(line, " no_leader/") }); !slices.Equal(got, want) {
+				t.Errorf("%s got %q, want %q", where, got, want)
+			}
+		}
+	})
 }
 
 // TestAlarmWebhookOfHungDisk has a single node, so no other can report the failure.

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -26,6 +25,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -82,10 +82,7 @@ func (n *Node) named(t *testing.T, f *operatorFault, since time.Time) {
 // alarms are those of the overview, a line each.
 func (n *Node) alarms(t *testing.T) string {
 	t.Helper()
-	h := &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", n.path("admin.sock"))
-	}}}
-	resp, err := h.Get("http://node/v1/overview")
+	resp, err := n.socketClient().Get("http://node/v1/overview")
 	if err != nil {
 		return err.Error()
 	}
@@ -182,7 +179,7 @@ func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
 			says: []string{"5 devices are being refused, unknown user", "lamp-", "mqcluster user add"}},
 		{name: "a device without the CA", make: func(t *testing.T) {
 			for range 3 {
-				if _, err := rawmqtt.Dial(t.Context(), n.TLS, &tls.Config{RootCAs: x509.NewCertPool()}, 5); err == nil {
+				if _, err := rawmqtt.Dial(inprocess.Context(t), n.TLS, &tls.Config{RootCAs: x509.NewCertPool()}, 5); err == nil {
 					t.Error("a certificate that is not trusted is taken")
 				}
 			}
@@ -229,7 +226,7 @@ func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
 		}, says: []string{"1 address is being refused, WebSocket origin", "127.0.0.1", "allowed_origins"}},
 		{name: "a balancer without PROXY", make: func(t *testing.T) {
 			for range 3 {
-				conn, err := net.Dial("tcp", at["balanced"])
+				conn, err := dialTCP(t, at["balanced"])
 				if err != nil {
 					t.Fatal(err)
 				}

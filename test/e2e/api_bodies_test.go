@@ -184,7 +184,7 @@ func TestRequestBodies(t *testing.T) {
 	t.Parallel()
 	address := freeAddress(t)
 	c := NewCluster(t, Options{Nodes: 1, Flags: append([]string{"--limits.memory", "256MiB", "--api.listen", address}, cheap...)})
-	s := &bodySite{Cluster: c, node: c.Nodes[0], url: "https://" + address, http: httpClient(c.ClientTLS)}
+	s := &bodySite{Cluster: c, node: c.Nodes[0], url: "https://" + address, http: httpClient(t, c.ClientTLS)}
 	s.node.CLI("acl", "set", "role:scratch", "allow publish plant/#")
 	s.node.CLI("retained", "set", "scratch", "kept")
 	// A new node replaces its mesh key in its first seconds, which adds a certificate to the list.

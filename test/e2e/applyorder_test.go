@@ -6,31 +6,33 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // TestDriftExitCode: a dry run names rules and a member of a role that were added by hand.
 func TestDriftExitCode(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1, Flags: cheap})
-	n := c.Nodes[0]
-	file := c.file("plant.yaml", "owner: plant\nadopt_unowned: true\n"+n.CLI("export"))
-	n.CLI("apply", "-f", file, "--prune")
-	n.CLI("apply", "-f", file, "--prune", "--dry-run", "--exit-code")
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1, Flags: cheap})
+		n := c.Nodes[0]
+		file := c.file("plant.yaml", "owner: plant\nadopt_unowned: true\n"+n.CLI("export"))
+		n.CLI("apply", "-f", file, "--prune")
+		n.CLI("apply", "-f", file, "--prune", "--dry-run", "--exit-code")
 
-	file = c.file("sensors.yaml", "owner: sensors\nacls: {role:sensors: [allow publish s]}\nusers: {dev1: {roles: [sensors]}}\n")
-	n.CLI("apply", "-f", file, "--prune")
-	n.CLI("acl", "set", "user:dev1", "allow both #")
-	n.CLI("user", "add", "stranger", "--no-password", "--role", "sensors")
-	says(t, n.CLI("apply", "-f", file, "--prune", "--dry-run"), "acl user:dev1", "user stranger")
-	out, err := n.TryCLI("", "apply", "-f", file, "--dry-run", "--exit-code", "-o", "json")
-	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 3 {
-		t.Errorf("want exit code 3, got %v", err)
-	}
-	says(t, out, `"found": true`, `"unlisted_count": 2`, `"reason": "rules"`, `"reason": "role"`)
+		file = c.file("sensors.yaml", "owner: sensors\nacls: {role:sensors: [allow publish s]}\nusers: {dev1: {roles: [sensors]}}\n")
+		n.CLI("apply", "-f", file, "--prune")
+		n.CLI("acl", "set", "user:dev1", "allow both #")
+		n.CLI("user", "add", "stranger", "--no-password", "--role", "sensors")
+		says(t, n.CLI("apply", "-f", file, "--prune", "--dry-run"), "acl user:dev1", "user stranger")
+		out, err := n.TryCLI("", "apply", "-f", file, "--dry-run", "--exit-code", "-o", "json")
+		if exit, ok := errors.AsType[inprocess.ExitError](err); !ok || exit.ExitCode() != 3 {
+			t.Errorf("want exit code 3, got %v", err)
+		}
+		says(t, out, `"found": true`, `"unlisted_count": 2`, `"reason": "rules"`, `"reason": "role"`)
+	})
 }
 
 // TestOlderApplyFileRevokesNothing: the leader's successor holds its older copy back, and says so.

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // recordSegments has the history plant record messages 0 to 12, in three segments and the head.
@@ -26,40 +28,41 @@ func (v *vault) wantWholeHistory(file string) {
 }
 
 func TestNewClusterBacksUpHistory(t *testing.T) {
-	t.Parallel()
-	c, v := NewCluster(t, Options{Nodes: 1}), newVault(t)
-	n := c.Nodes[0]
-	var settings []struct {
-		Key, Value, Default string
-		Changed             bool
-	}
-	if err := json.Unmarshal([]byte(n.CLI("setting", "list", "-o", "json")), &settings); err != nil || len(settings) == 0 {
-		t.Fatalf("%d settings: %v", len(settings), err)
-	}
-	for _, s := range settings {
-		if s.Changed || s.Value != s.Default {
-			t.Errorf("a new cluster has the modified setting %+v", s)
+	inprocess.Test(t, func(t *testing.T) {
+		c, v := NewCluster(t, Options{Nodes: 1}), newVault(t)
+		n := c.Nodes[0]
+		var settings []struct {
+			Key, Value, Default string
+			Changed             bool
 		}
-	}
-	for _, key := range []string{"backup.ca_key", "backup.history"} {
-		n.CLI("setting", "unset", key)
-		says(t, n.CLI("setting", "get", key), "on")
-	}
-	recordSegments(t, n)
+		if err := json.Unmarshal([]byte(n.CLI("setting", "list", "-o", "json")), &settings); err != nil || len(settings) == 0 {
+			t.Fatalf("%d settings: %v", len(settings), err)
+		}
+		for _, s := range settings {
+			if s.Changed || s.Value != s.Default {
+				t.Errorf("a new cluster has the modified setting %+v", s)
+			}
+		}
+		for _, key := range []string{"backup.ca_key", "backup.history"} {
+			n.CLI("setting", "unset", key)
+			says(t, n.CLI("setting", "get", key), "on")
+		}
+		recordSegments(t, n)
 
-	file, _ := v.take(n, "manual.mqb")
-	v.wantWholeHistory(file)
-	warning, err := commandBoth("backup", file, "--history", "", "--recipient", v.recipient, "--data-dir", n.Dir)
-	if says(t, warning, "leaves out 3 history segments"); err != nil {
-		t.Error(err)
-	}
+		file, _ := v.take(n, "manual.mqb")
+		v.wantWholeHistory(file)
+		warning, err := commandBoth(t, "backup", file, "--history", "", "--recipient", v.recipient, "--data-dir", n.Dir)
+		if says(t, warning, "leaves out 3 history segments"); err != nil {
+			t.Error(err)
+		}
 
-	// A job that does not ask for the segments may not know of their directory.
-	n.CLI("backup", "report", "offsite", "--interval=1h")
-	c.awaitBackupAlarm("backups of job offsite leave out the history")
-	v.take(n, "manual.mqb", "--history", filepath.Join(v.dir, "segments"))
-	n.CLI("backup", "report", "offsite", "--interval=1h")
-	c.awaitBackupAlarm("")
+		// A job that does not ask for the segments may not know of their directory.
+		n.CLI("backup", "report", "offsite", "--interval=1h")
+		c.awaitBackupAlarm("backups of job offsite leave out the history")
+		v.take(n, "manual.mqb", "--history", filepath.Join(v.dir, "segments"))
+		n.CLI("backup", "report", "offsite", "--interval=1h")
+		c.awaitBackupAlarm("")
+	})
 }
 
 func TestUpgradedClusterWarnsOfOmittedHistory(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -118,52 +119,54 @@ func sums(t *testing.T, n *Node, sessions, each, topics int) (out []string) {
 // TestBackupLarge backs up and restores many retained and queued messages, a million
 // of each in the long form, and compares them client by client.
 func TestBackupLarge(t *testing.T) {
-	const sessions = 100
-	count := 20_000
-	if long() {
-		count = 1_000_000
-	}
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.retained-rate", "0"}})
-	v, n := newVault(t), c.Nodes[0]
-	n.CLI("setting", "set", "queue.max_messages", "10000000")
-	for k := range sessions {
-		s := n.Connect(persistent(fmt.Sprint("session-", k), 360_000))
-		s.Sub(rawmqtt.Sub(fmt.Sprintf("queue/%d/#", k), 1))
-		s.Disconnect(0)
-	}
-	start := time.Now()
-	pad := fmt.Sprintf("%064d", 7)
-	publishAll(t, n, count, func(i int) rawmqtt.Publish {
-		return rawmqtt.Publish{Topic: fmt.Sprintf("kept/%d/%d", i%1000, i), Retain: true, Payload: fmt.Appendf(nil, "%d %s", i, pad)}
-	})
-	publishAll(t, n, count, func(i int) rawmqtt.Publish {
-		return rawmqtt.Publish{Topic: fmt.Sprintf("queue/%d/x", i%sessions), Payload: fmt.Appendf(nil, "%d %s", i, pad)}
-	})
-	t.Logf("%d retained and %d queued messages after %v", count, count, time.Since(start).Round(time.Millisecond))
-	measured(n, "before", func() { time.Sleep(whole(500*time.Millisecond, 2*time.Second)) }) // the baseline
-	var path string
-	var made Backup
-	measured(n, "backup", func() { path, made = v.take(n, "large.mqb") })
-	t.Logf("the file has %d MiB: %+v", made.Size>>20, made.Contents)
-	if made.Contents.Retained < count || made.Contents.Messages < count {
-		t.Errorf("the backup holds %+v", made.Contents)
-	}
-	start = time.Now()
-	if out, err := command("", "restore", path, "--key-file", v.key, "--dry-run"); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	t.Logf("dry run: %v", time.Since(start).Round(time.Millisecond))
-	start = time.Now()
-	again := v.restore(path, "--limits.retained-rate", "0")
-	t.Logf("restored and ready: %v", time.Since(start).Round(time.Millisecond))
-	before := sums(t, n, sessions, count/sessions, count)
-	after := sums(t, again.Nodes[0], sessions, count/sessions, count)
-	for i := range before {
-		if before[i] != after[i] {
-			t.Errorf("%s is %s after the restore", before[i], after[i])
+	inprocess.Test(t, func(t *testing.T) {
+		const sessions = 100
+		count := 20_000
+		if long() {
+			count = 1_000_000
 		}
-	}
-	if info, err := os.Stat(filepath.Join(v.dir, "large.mqb")); err != nil || info.Size() != made.Size {
-		t.Errorf("the file: %v %v", info, err)
-	}
+		c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.retained-rate", "0"}})
+		v, n := newVault(t), c.Nodes[0]
+		n.CLI("setting", "set", "queue.max_messages", "10000000")
+		for k := range sessions {
+			s := n.Connect(persistent(fmt.Sprint("session-", k), 360_000))
+			s.Sub(rawmqtt.Sub(fmt.Sprintf("queue/%d/#", k), 1))
+			s.Disconnect(0)
+		}
+		start := time.Now()
+		pad := fmt.Sprintf("%064d", 7)
+		publishAll(t, n, count, func(i int) rawmqtt.Publish {
+			return rawmqtt.Publish{Topic: fmt.Sprintf("kept/%d/%d", i%1000, i), Retain: true, Payload: fmt.Appendf(nil, "%d %s", i, pad)}
+		})
+		publishAll(t, n, count, func(i int) rawmqtt.Publish {
+			return rawmqtt.Publish{Topic: fmt.Sprintf("queue/%d/x", i%sessions), Payload: fmt.Appendf(nil, "%d %s", i, pad)}
+		})
+		t.Logf("%d retained and %d queued messages after %v", count, count, time.Since(start).Round(time.Millisecond))
+		measured(n, "before", func() { time.Sleep(whole(500*time.Millisecond, 2*time.Second)) }) // the baseline
+		var path string
+		var made Backup
+		measured(n, "backup", func() { path, made = v.take(n, "large.mqb") })
+		t.Logf("the file has %d MiB: %+v", made.Size>>20, made.Contents)
+		if made.Contents.Retained < count || made.Contents.Messages < count {
+			t.Errorf("the backup holds %+v", made.Contents)
+		}
+		start = time.Now()
+		if out, err := command(t, "", "restore", path, "--key-file", v.key, "--dry-run"); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		t.Logf("dry run: %v", time.Since(start).Round(time.Millisecond))
+		start = time.Now()
+		again := v.restore(path, "--limits.retained-rate", "0")
+		t.Logf("restored and ready: %v", time.Since(start).Round(time.Millisecond))
+		before := sums(t, n, sessions, count/sessions, count)
+		after := sums(t, again.Nodes[0], sessions, count/sessions, count)
+		for i := range before {
+			if before[i] != after[i] {
+				t.Errorf("%s is %s after the restore", before[i], after[i])
+			}
+		}
+		if info, err := os.Stat(filepath.Join(v.dir, "large.mqb")); err != nil || info.Size() != made.Size {
+			t.Errorf("the file: %v %v", info, err)
+		}
+	})
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log"
 	"net/http"
-	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"slices"
@@ -35,13 +34,12 @@ func newS3Site(t *testing.T) *s3Site {
 	setup.Must(t, err)
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
-	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	front := startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("partNumber") == "2" && s.diesInUpload.Swap(false) {
 			s.server.Kill()
 		}
 		proxy.ServeHTTP(w, r)
 	}))
-	t.Cleanup(front.Close)
 	c := emptyCluster(t, Options{})
 	s.flags = []string{"--backup.s3.endpoint", front.URL, "--backup.s3.credentials-file", c.file("credentials", s3test.Credentials)}
 	c.launch(1, func(n *Node) []string {

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // schedule returns the flags of a node that backs up into dir.
@@ -35,7 +37,7 @@ func (c *Cluster) joinWith(flags ...string) *Node {
 	c.t.Helper()
 	first, n := c.Nodes[0], c.add()
 	token := strings.TrimSpace(first.CLI("token", "create", "--quiet"))
-	if _, err := command("", append([]string{"join", first.Advertise, "--token", token}, n.flags(flags)...)...); err != nil {
+	if _, err := command(c.t, "", append([]string{"join", first.Advertise, "--token", token}, n.flags(flags)...)...); err != nil {
 		c.t.Fatal(err)
 	}
 	n.Restart()
@@ -63,46 +65,47 @@ func (c *Cluster) awaitBackupAlarm(words string) {
 // and in the middle of a CA rotation. Devices and connectors of both CAs work after the
 // restore, and again after a restore of the restored cluster.
 func TestScheduledBackupRestores(t *testing.T) {
-	t.Parallel()
-	c, v := NewCluster(t, Options{Nodes: 2}), newVault(t)
-	devices, hooks := map[string]*tls.Config{}, map[string]*counted{}
-	equip := func(name string) {
-		c.addUser(name, password)
-		_, _, pair := c.certificate(name)
-		devices[name] = &tls.Config{RootCAs: c.ClientTLS.RootCAs, Certificates: []tls.Certificate{pair}}
-		var url string
-		url, hooks[name] = startHook(t, func(_ http.ResponseWriter, r *http.Request) bool {
-			return r.Header.Get("Authorization") != "Bearer secret-of-"+name
-		})
-		c.setConnector(name, "from: [%s/#]\nwebhook: {url: '%s', token_file: %s}", name, url, c.file(name+".token", "secret-of-"+name))
-	}
-	equip("old-ca")
-	c.Nodes[0].CLI("ca", "rotate")
-	equip("new-ca")
-	c.joinWith(append(v.schedule(v.dir), "--ca.pass-file", c.file("pass", "a passphrase that is lost with the machine"))...)
-	c.WaitWhole()
-	path := v.awaitFile("*-n3-*.mqb")
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c, v := NewCluster(t, Options{Nodes: 2}), newVault(t)
+		devices, hooks := map[string]*tls.Config{}, map[string]*counted{}
+		equip := func(name string) {
+			c.addUser(name, password)
+			_, _, pair := c.certificate(name)
+			devices[name] = &tls.Config{RootCAs: c.ClientTLS.RootCAs, Certificates: []tls.Certificate{pair}}
+			var url string
+			url, hooks[name] = startHook(t, func(_ http.ResponseWriter, r *http.Request) bool {
+				return r.Header.Get("Authorization") != "Bearer secret-of-"+name
+			})
+			c.setConnector(name, "from: [%s/#]\nwebhook: {url: '%s', token_file: %s}", name, url, c.file(name+".token", "secret-of-"+name))
+		}
+		equip("old-ca")
+		c.Nodes[0].CLI("ca", "rotate")
+		equip("new-ca")
+		c.joinWith(append(v.schedule(v.dir), "--ca.pass-file", c.file("pass", "a passphrase that is lost with the machine"))...)
+		c.WaitWhole()
+		path := v.awaitFile("*-n3-*.mqb")
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
 
-	for round := range 2 {
-		address, next := freeAddress(t), fmt.Sprint("round", round)
-		c = v.restore(path, append(v.schedule(filepath.Join(v.dir, next)), "--listener", "tls,require_client_cert=true,identity=cn,address="+address)...)
-		path = v.awaitFile(next + "/*.mqb")
-		for name, config := range devices {
-			login{address: address, tls: config}.must(t, clean(name)).Pub(name+"/"+next, 1, false, "0")
-			hooks[name].await(round + 1)
+		for round := range 2 {
+			address, next := freeAddress(t), fmt.Sprint("round", round)
+			c = v.restore(path, append(v.schedule(filepath.Join(v.dir, next)), "--listener", "tls,require_client_cert=true,identity=cn,address="+address)...)
+			path = v.awaitFile(next + "/*.mqb")
+			for name, config := range devices {
+				login{address: address, tls: config}.must(t, clean(name)).Pub(name+"/"+next, 1, false, "0")
+				hooks[name].await(round + 1)
+			}
+			if round == 0 {
+				c.Nodes[0].Kill()
+			}
 		}
-		if round == 0 {
-			c.Nodes[0].Kill()
-		}
-	}
-	n := c.joinWith()
-	c.WaitWhole()
-	n.CLI("ca", "retire", "--force")
-	await(t, patience, func() bool { return n.authorities().Stage == "settled" }, func() string { return "the rotation does not finish" })
-	c.awaitBackupAlarm("")
+		n := c.joinWith()
+		c.WaitWhole()
+		n.CLI("ca", "retire", "--force")
+		await(t, patience, func() bool { return n.authorities().Stage == "settled" }, func() string { return "the rotation does not finish" })
+		c.awaitBackupAlarm("")
+	})
 }
 
 // TestBackupAlarms unmounts the target of a schedule. Every node reports that, also while
@@ -171,24 +174,25 @@ func TestBackupJobs(t *testing.T) {
 
 // TestRestoreKeepsEarlierBackups restores a node with its old name and schedule, which keeps one file.
 func TestRestoreKeepsEarlierBackups(t *testing.T) {
-	t.Parallel()
-	v := newVault(t)
-	flags := append(v.schedule(v.dir), "--backup.keep=1")
-	old := NewCluster(t, Options{Nodes: 1, Flags: flags}).Nodes[0]
-	path := v.awaitFile("*.mqb")
-	old.Kill()
+	inprocess.Test(t, func(t *testing.T) {
+		v := newVault(t)
+		flags := append(v.schedule(v.dir), "--backup.keep=1")
+		old := NewCluster(t, Options{Nodes: 1, Flags: flags}).Nodes[0]
+		path := v.awaitFile("*.mqb")
+		old.Kill()
 
-	n := emptyCluster(t, Options{}).add()
-	n.rename(old.ID)
-	if out, err := command("", append([]string{"restore", path, "--key-file", v.key}, n.flags(flags)...)...); err != nil {
-		t.Fatalf("restore: %v\n%s", err, out)
-	}
-	n.Restart()
-	v.awaitFile("*-g*-" + n.ID + "-*.mqb")
-	n.Stop() // waits for the rotation
-	if files, err := filepath.Glob(path); len(files) != 1 {
-		t.Errorf("the restored backup is gone: %v", err)
-	}
+		n := emptyCluster(t, Options{}).add()
+		n.rename(old.ID)
+		if out, err := command(t, "", append([]string{"restore", path, "--key-file", v.key}, n.flags(flags)...)...); err != nil {
+			t.Fatalf("restore: %v\n%s", err, out)
+		}
+		n.Restart()
+		v.awaitFile("*-g*-" + n.ID + "-*.mqb")
+		n.Stop() // waits for the rotation
+		if files, err := filepath.Glob(path); len(files) != 1 {
+			t.Errorf("the restored backup is gone: %v", err)
+		}
+	})
 }
 
 // TestOldBackup restores a scheduled backup of 40 days ago, whose node certificates have all

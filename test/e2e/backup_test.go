@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -44,7 +45,7 @@ func newVault(t *testing.T) *vault {
 	t.Helper()
 	v := &vault{t: t, dir: t.TempDir()}
 	v.key = filepath.Join(v.dir, "key")
-	out, err := command("", "backup", "keygen", v.key)
+	out, err := command(t, "", "backup", "keygen", v.key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +71,7 @@ func (v *vault) restore(path string, flags ...string) *Cluster {
 	n := c.add()
 	n.rename("r1") // no node of the old cluster
 	args := append([]string{"restore", path, "--key-file", v.key}, n.flags(flags)...)
-	if out, err := command("", args...); err != nil {
+	if out, err := command(v.t, "", args...); err != nil {
 		v.t.Fatalf("restore: %v\n%s", err, out)
 	}
 	n.Restart()
@@ -98,108 +99,109 @@ func queued(t *testing.T, n *Node, client string, want int) (out []string) {
 // there, client by client; what was acknowledged before it began is in it; nothing
 // of the old cluster's nodes is. Damaged files are refused and leave nothing.
 func TestBackup(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	v := newVault(t)
-	const clients, each = 5, 200
-	p := c.Nodes[0].Connect(clean("pub"))
-	want := map[string][]string{}
-	for i := range clients {
-		name := fmt.Sprint("queue-", i)
-		s := c.Nodes[i%3].Connect(persistent(name, 3600))
-		s.Sub(rawmqtt.Sub("queue/"+fmt.Sprint(i)+"/#", byte(1+i%2)), rawmqtt.Sub("queue/all", 1))
-		s.Disconnect(0)
-	}
-	for k := range each {
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		v := newVault(t)
+		const clients, each = 5, 200
+		p := c.Nodes[0].Connect(clean("pub"))
+		want := map[string][]string{}
 		for i := range clients {
-			text := fmt.Sprint(i, "-", k)
-			p.Pub(fmt.Sprintf("queue/%d/x", i), byte(1+k%2), false, text)
-			want[fmt.Sprint("queue-", i)] = append(want[fmt.Sprint("queue-", i)], text)
+			name := fmt.Sprint("queue-", i)
+			s := c.Nodes[i%3].Connect(persistent(name, 3600))
+			s.Sub(rawmqtt.Sub("queue/"+fmt.Sprint(i)+"/#", byte(1+i%2)), rawmqtt.Sub("queue/all", 1))
+			s.Disconnect(0)
 		}
-		p.Pub(fmt.Sprint("kept/", k), 1, true, fmt.Sprint("value ", k))
-	}
-	kept := retained(t, c.Nodes[1], "kept/#")
-
-	// A client that is connected and has a QoS 2 message it has not released, and one
-	// that it published and not released.
-	live := willed("live", 0, 3600)
-	holder := c.Nodes[2].Connect(live)
-	holder.AutoAck = false
-	holder.Sub(rawmqtt.Sub("live", 2))
-	p.Pub("live", 2, false, "half")
-	half := holder.Messages(1, patience)[0]
-	if err := holder.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREC, half.ID, 0)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := holder.Await(rawmqtt.PUBREL, half.ID); err != nil {
-		t.Fatal(err)
-	}
-	if err := holder.Publish(rawmqtt.Publish{Topic: "kept/two", QoS: 2, ID: 77, Retain: true, Payload: []byte("once")}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := holder.Await(rawmqtt.PUBREC, 77); err != nil {
-		t.Fatal(err)
-	}
-	kept["kept/two"] = "once"
-
-	// Load while the backup runs, none of which may be held up by it.
-	run := c.Record(t)
-	keep := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(c.Nodes[0]), Name: "keep", Expiry: 3600,
-		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load/#", 1)}})
-	load := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(c.Nodes[1]), Name: "load", Expiry: 3600, QoS: 1,
-		Topics: []string{"load/a", "load/b"}, Rate: 500, Window: 50, Size: 128})
-	awaitAcked(t, load, 500, patience)
-	// Acknowledged by another node just before: it is in the backup of this one.
-	last := c.Nodes[1].Connect(clean("last"))
-	last.Pub("kept/last", 1, true, "acknowledged")
-	kept["kept/last"] = "acknowledged"
-	path, made := v.take(c.Nodes[0], "cluster.mqb")
-	t.Logf("%+v", made)
-	awaitAcked(t, load, load.Acked()+500, patience)
-	if err := load.Stop(t.Context()); err != nil {
-		t.Error(err)
-	}
-	run.Finish(keep)
-	run.Judge(judge.Options{MinAcked: 1000, MinOwed: 1000})
-	if made.Contents.Connected < 2 || made.Contents.Sending == 0 || made.Contents.Receiving == 0 || made.Contents.Retained < len(kept) || made.Contents.Messages < clients*each {
-		t.Errorf("the backup holds %+v", made.Contents)
-	}
-	v.damaged(path)
-
-	n := v.restore(path).Nodes[0]
-	if d := cmp.Diff(kept, retained(t, n, "kept/#")); d != "" {
-		t.Errorf("retained: %s", d)
-	}
-	for name, texts := range want {
-		if d := cmp.Diff(texts, queued(t, n, name, each)); d != "" {
-			t.Errorf("%s: %s", name, d)
+		for k := range each {
+			for i := range clients {
+				text := fmt.Sprint(i, "-", k)
+				p.Pub(fmt.Sprintf("queue/%d/x", i), byte(1+k%2), false, text)
+				want[fmt.Sprint("queue-", i)] = append(want[fmt.Sprint("queue-", i)], text)
+			}
+			p.Pub(fmt.Sprint("kept/", k), 1, true, fmt.Sprint("value ", k))
 		}
-	}
-	st, err := n.Status()
-	if err != nil || len(st.Members) != 1 || st.Members[0].Node != n.ID {
-		t.Errorf("members of the new cluster: %+v %v", st, err)
-	}
-	if tokens := n.CLI("token", "list", "-o", "json"); strings.Count(tokens, `"id"`) != 1 {
-		t.Errorf("tokens of the new cluster: %s", tokens)
-	}
-	// The client that was connected goes on where it was.
-	back := n.Connect(live)
-	back.AutoAck = false
-	if !back.Present {
-		t.Error("the session of the connected client is gone")
-	}
-	if _, err := back.Await(rawmqtt.PUBREL, half.ID); err != nil {
-		t.Errorf("the QoS 2 message under way is not released again: %v", err)
-	}
-	if err := back.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREL, 77, 0)); err != nil {
-		t.Fatal(err)
-	}
-	if ack, err := back.Await(rawmqtt.PUBCOMP, 77); err != nil || ack.Reason != 0 {
-		t.Errorf("the packet id of the QoS 2 publish is not known: %v %v", ack, err)
-	}
-	if out, err := n.TryCLI("", "restore", path, "--key-file", v.key); err == nil || !strings.Contains(err.Error(), "already contains a node") {
-		t.Errorf("a restore over a node: %v\n%s", err, out)
-	}
+		kept := retained(t, c.Nodes[1], "kept/#")
+
+		// A client that is connected and has a QoS 2 message it has not released, and one
+		// that it published and not released.
+		live := willed("live", 0, 3600)
+		holder := c.Nodes[2].Connect(live)
+		holder.AutoAck = false
+		holder.Sub(rawmqtt.Sub("live", 2))
+		p.Pub("live", 2, false, "half")
+		half := holder.Messages(1, patience)[0]
+		if err := holder.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREC, half.ID, 0)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := holder.Await(rawmqtt.PUBREL, half.ID); err != nil {
+			t.Fatal(err)
+		}
+		if err := holder.Publish(rawmqtt.Publish{Topic: "kept/two", QoS: 2, ID: 77, Retain: true, Payload: []byte("once")}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := holder.Await(rawmqtt.PUBREC, 77); err != nil {
+			t.Fatal(err)
+		}
+		kept["kept/two"] = "once"
+
+		// Load while the backup runs, none of which may be held up by it.
+		run := c.Record(t)
+		keep := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(c.Nodes[0]), Name: "keep", Expiry: 3600,
+			Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load/#", 1)}})
+		load := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(c.Nodes[1]), Name: "load", Expiry: 3600, QoS: 1,
+			Topics: []string{"load/a", "load/b"}, Rate: 500, Window: 50, Size: 128})
+		awaitAcked(t, load, 500, patience)
+		// Acknowledged by another node just before: it is in the backup of this one.
+		last := c.Nodes[1].Connect(clean("last"))
+		last.Pub("kept/last", 1, true, "acknowledged")
+		kept["kept/last"] = "acknowledged"
+		path, made := v.take(c.Nodes[0], "cluster.mqb")
+		t.Logf("%+v", made)
+		awaitAcked(t, load, load.Acked()+500, patience)
+		if err := load.Stop(inprocess.Context(t)); err != nil {
+			t.Error(err)
+		}
+		run.Finish(keep)
+		run.Judge(judge.Options{MinAcked: 1000, MinOwed: 1000})
+		if made.Contents.Connected < 2 || made.Contents.Sending == 0 || made.Contents.Receiving == 0 || made.Contents.Retained < len(kept) || made.Contents.Messages < clients*each {
+			t.Errorf("the backup holds %+v", made.Contents)
+		}
+		v.damaged(path)
+
+		n := v.restore(path).Nodes[0]
+		if d := cmp.Diff(kept, retained(t, n, "kept/#")); d != "" {
+			t.Errorf("retained: %s", d)
+		}
+		for name, texts := range want {
+			if d := cmp.Diff(texts, queued(t, n, name, each)); d != "" {
+				t.Errorf("%s: %s", name, d)
+			}
+		}
+		st, err := n.Status()
+		if err != nil || len(st.Members) != 1 || st.Members[0].Node != n.ID {
+			t.Errorf("members of the new cluster: %+v %v", st, err)
+		}
+		if tokens := n.CLI("token", "list", "-o", "json"); strings.Count(tokens, `"id"`) != 1 {
+			t.Errorf("tokens of the new cluster: %s", tokens)
+		}
+		// The client that was connected goes on where it was.
+		back := n.Connect(live)
+		back.AutoAck = false
+		if !back.Present {
+			t.Error("the session of the connected client is gone")
+		}
+		if _, err := back.Await(rawmqtt.PUBREL, half.ID); err != nil {
+			t.Errorf("the QoS 2 message under way is not released again: %v", err)
+		}
+		if err := back.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREL, 77, 0)); err != nil {
+			t.Fatal(err)
+		}
+		if ack, err := back.Await(rawmqtt.PUBCOMP, 77); err != nil || ack.Reason != 0 {
+			t.Errorf("the packet id of the QoS 2 publish is not known: %v %v", ack, err)
+		}
+		if out, err := n.TryCLI("", "restore", path, "--key-file", v.key); err == nil || !strings.Contains(err.Error(), "already contains a node") {
+			t.Errorf("a restore over a node: %v\n%s", err, out)
+		}
+	})
 }
 
 // damaged checks that files that are not whole are refused and make no node.
@@ -209,7 +211,7 @@ func (v *vault) damaged(path string) {
 	if err != nil {
 		v.t.Fatal(err)
 	}
-	if out, err := command("", "restore", path, "--key-file", v.key, "--dry-run"); err != nil || !strings.Contains(out, "is intact") {
+	if out, err := command(v.t, "", "restore", path, "--key-file", v.key, "--dry-run"); err != nil || !strings.Contains(out, "is intact") {
 		v.t.Errorf("--dry-run: %v\n%s", err, out)
 	}
 	bad, dir := filepath.Join(v.dir, "bad.mqb"), filepath.Join(v.dir, "data")
@@ -226,7 +228,7 @@ func (v *vault) damaged(path string) {
 			v.t.Fatal(err)
 		}
 		for _, flags := range [][]string{{"--dry-run"}, {"--data-dir", dir, "--node", "x", "--mesh.advertise", "127.0.0.1:1"}} {
-			out, err := command("", append([]string{"restore", bad, "--key-file", v.key}, flags...)...)
+			out, err := command(v.t, "", append([]string{"restore", bad, "--key-file", v.key}, flags...)...)
 			if err == nil {
 				v.t.Errorf("%s was taken (%v):\n%s", name, flags, out)
 			}
@@ -241,70 +243,72 @@ func (v *vault) damaged(path string) {
 // the one that comes back does not fire, that of the other does, once, at the end of
 // the grace; and the CA of the old cluster goes on where it was asked for.
 func TestRestoredWills(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
-	v := newVault(t)
-	for _, name := range []string{"back", "away"} {
-		c.Nodes[0].Connect(willed(name, 0, 3600))
-	}
-	path, made := v.take(c.Nodes[0], "cluster.mqb", "--ca-key")
-	c.Nodes[0].Kill()
-	const grace = 15 * time.Second
-	again := v.restore(path, "--will-grace", grace.String())
-	started := time.Now()
-	n := again.Nodes[0]
-	if st, err := n.Status(); err != nil || st.ClusterID != made.ClusterID {
-		t.Errorf("with the CA the cluster is another one: %+v, before %s, %v", st, made.ClusterID, err)
-	}
-	// Clients that trust the old cluster trust this one.
-	again.ClientTLS = c.ClientTLS
-	w := n.Connect(clean("watch"))
-	w.Sub(rawmqtt.Sub("will/#", 1))
-	n.Connect(willed("back", 0, 3600))
-	m := w.Messages(1, patience)[0]
-	// The clock of the cluster began with the restore, not after its start.
-	if took := time.Since(started); m.Topic != "will/away" || took < grace-10*time.Second {
-		t.Errorf("%v fired after %v", m, took)
-	}
-	w.Quiet(3 * time.Second)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1})
+		v := newVault(t)
+		for _, name := range []string{"back", "away"} {
+			c.Nodes[0].Connect(willed(name, 0, 3600))
+		}
+		path, made := v.take(c.Nodes[0], "cluster.mqb", "--ca-key")
+		c.Nodes[0].Kill()
+		const grace = 15 * time.Second
+		again := v.restore(path, "--will-grace", grace.String())
+		started := time.Now()
+		n := again.Nodes[0]
+		if st, err := n.Status(); err != nil || st.ClusterID != made.ClusterID {
+			t.Errorf("with the CA the cluster is another one: %+v, before %s, %v", st, made.ClusterID, err)
+		}
+		// Clients that trust the old cluster trust this one.
+		again.ClientTLS = c.ClientTLS
+		w := n.Connect(clean("watch"))
+		w.Sub(rawmqtt.Sub("will/#", 1))
+		n.Connect(willed("back", 0, 3600))
+		m := w.Messages(1, patience)[0]
+		// The clock of the cluster began with the restore, not after its start.
+		if took := time.Since(started); m.Topic != "will/away" || took < grace-10*time.Second {
+			t.Errorf("%v fired after %v", m, took)
+		}
+		w.Quiet(3 * time.Second)
+	})
 }
 
 // TestScheduledBackup: a node makes backups by itself, keeps some, and tells of
 // those that fail.
 func TestScheduledBackup(t *testing.T) {
-	t.Parallel()
-	v := newVault(t)
-	dir := filepath.Join(v.dir, "scheduled")
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--backup.directory", dir, "--backup.recipient", v.recipient, "--backup.interval", "1m", "--backup.keep", "1"}})
-	n := c.Nodes[0]
-	files := func() (out []string) {
-		entries, _ := os.ReadDir(dir) // it is made with the first one
-		for _, e := range entries {
-			if !strings.HasSuffix(e.Name(), "-history") {
-				out = append(out, e.Name())
+	inprocess.Test(t, func(t *testing.T) {
+		v := newVault(t)
+		dir := filepath.Join(v.dir, "scheduled")
+		c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--backup.directory", dir, "--backup.recipient", v.recipient, "--backup.interval", "1m", "--backup.keep", "1"}})
+		n := c.Nodes[0]
+		files := func() (out []string) {
+			entries, _ := os.ReadDir(dir) // it is made with the first one
+			for _, e := range entries {
+				if !strings.HasSuffix(e.Name(), "-history") {
+					out = append(out, e.Name())
+				}
 			}
+			return out
 		}
-		return out
-	}
-	await(t, patience, func() bool { return len(files()) == 1 && strings.HasSuffix(files()[0], ".mqb") },
-		func() string { return fmt.Sprintf("there is no backup: %v", files()) })
-	if out, err := command("", "restore", filepath.Join(dir, files()[0]), "--key-file", v.key, "--dry-run"); err != nil {
-		t.Errorf("the scheduled backup: %v\n%s", err, out)
-	}
-	if got := n.Metric("mqcluster_backup_last_success_timestamp_seconds"); time.Since(time.Unix(int64(got), 0)) > time.Minute {
-		t.Errorf("the metric says %v", got)
-	}
-	// Where it cannot write, it says so and goes on.
-	n.Stop()
-	if err := os.RemoveAll(dir); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(dir, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	n.Restart()
-	await(t, patience, func() bool { return n.Metric("mqcluster_backup_failures_total") > 0 }, func() string { return "the failure is not counted" })
-	awaitLog(t, n, "the scheduled backup failed")
+		await(t, patience, func() bool { return len(files()) == 1 && strings.HasSuffix(files()[0], ".mqb") },
+			func() string { return fmt.Sprintf("there is no backup: %v", files()) })
+		if out, err := command(t, "", "restore", filepath.Join(dir, files()[0]), "--key-file", v.key, "--dry-run"); err != nil {
+			t.Errorf("the scheduled backup: %v\n%s", err, out)
+		}
+		if got := n.Metric("mqcluster_backup_last_success_timestamp_seconds"); time.Since(time.Unix(int64(got), 0)) > time.Minute {
+			t.Errorf("the metric says %v", got)
+		}
+		// Where it cannot write, it says so and goes on.
+		n.Stop()
+		if err := os.RemoveAll(dir); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(dir, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		n.Restart()
+		await(t, patience, func() bool { return n.Metric("mqcluster_backup_failures_total") > 0 }, func() string { return "the failure is not counted" })
+		awaitLog(t, n, "the scheduled backup failed")
+	})
 }
 
 // TestBackupDiskFull backs up to a disk that fills: nothing is left of it, the error

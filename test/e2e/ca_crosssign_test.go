@@ -36,7 +36,7 @@ func (n *Node) firstCA(t *testing.T) firstCA {
 }
 
 func (f firstCA) dial(n *Node) error {
-	conn, err := tls.Dial("tcp", n.TLS, &tls.Config{RootCAs: f.pool})
+	conn, err := dialTLS(n.t, n.TLS, &tls.Config{RootCAs: f.pool})
 	if err == nil {
 		conn.Close()
 	}

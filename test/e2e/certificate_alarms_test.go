@@ -9,42 +9,45 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // The API and a listener share a certificate that expires soon, and its renewal is unusable.
 func TestCertificateAlarms(t *testing.T) {
-	t.Parallel()
-	dir, own := t.TempDir(), freeAddress(t)
-	cert, _ := endingCertificate(t, dir, time.Now().Add(time.Hour))
-	c := NewCluster(t, Options{
-		Nodes: 1, Flags: []string{"--api.listen", freeAddress(t), "--api.cert-file", cert, "--api.key-file", cert},
-		Listeners: func(*Node) []string {
-			return []string{"tls,name=own,cert_file=" + cert + ",key_file=" + cert + ",address=" + own}
-		},
-	})
-	n := c.Nodes[0]
-	awaitMetric := func(prefix string) {
-		t.Helper()
-		await(t, patience, func() bool {
-			text, _ := n.scrape()
-			return slices.ContainsFunc(strings.Split(text, "\n"), func(line string) bool { return strings.HasPrefix(line, prefix) })
-		}, func() string { return "there is no metric " + prefix })
-	}
-	awaitMetric(`mqcluster_tls_certificate_days_left{certificate="listener:api.listen"} 0.0`)
-	says(t, n.CLI("status"), "certificate of listener api.listen of "+n.ID+" expires")
-	says(t, fmt.Sprint(n.doctor()), "certificate of listener api.listen expires")
-
-	if err := os.Chmod(cert, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	awaitMetric(`mqcluster_cluster_alarms{alarm="certificate_rejected"} 2`)
-	for _, name := range []string{"own", "api.listen"} {
-		says(t, n.CLI("status"), "Listener "+name+" of "+n.ID+" cannot use its changed certificate files")
-		if all := n.doctor(); !found(all, "failure", "listener", name) {
-			t.Errorf("doctor does not report the files of %s: %+v", name, all)
+	inprocess.Test(t, func(t *testing.T) {
+		dir, own := t.TempDir(), freeAddress(t)
+		cert, _ := endingCertificate(t, dir, time.Now().Add(time.Hour))
+		c := NewCluster(t, Options{
+			Nodes: 1, Flags: []string{"--api.listen", freeAddress(t), "--api.cert-file", cert, "--api.key-file", cert},
+			Listeners: func(*Node) []string {
+				return []string{"tls,name=own,cert_file=" + cert + ",key_file=" + cert + ",address=" + own}
+			},
+		})
+		n := c.Nodes[0]
+		awaitMetric := func(prefix string) {
+			t.Helper()
+			await(t, patience, func() bool {
+				text, _ := n.scrape()
+				return slices.ContainsFunc(strings.Split(text, "\n"), func(line string) bool { return strings.HasPrefix(line, prefix) })
+			}, func() string { return "there is no metric " + prefix })
 		}
-	}
+		awaitMetric(`mqcluster_tls_certificate_days_left{certificate="listener:api.listen"} 0.0`)
+		says(t, n.CLI("status"), "certificate of listener api.listen of "+n.ID+" expires")
+		says(t, fmt.Sprint(n.doctor()), "certificate of listener api.listen expires")
 
-	endingCertificate(t, dir, time.Now().Add(time.Hour))
-	awaitMetric(`mqcluster_cluster_alarms{alarm="certificate_rejected"} 0`)
+		if err := os.Chmod(cert, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		awaitMetric(`mqcluster_cluster_alarms{alarm="certificate_rejected"} 2`)
+		for _, name := range []string{"own", "api.listen"} {
+			says(t, n.CLI("status"), "Listener "+name+" of "+n.ID+" cannot use its changed certificate files")
+			if all := n.doctor(); !found(all, "failure", "listener", name) {
+				t.Errorf("doctor does not report the files of %s: %+v", name, all)
+			}
+		}
+
+		endingCertificate(t, dir, time.Now().Add(time.Hour))
+		awaitMetric(`mqcluster_cluster_alarms{alarm="certificate_rejected"} 0`)
+	})
 }

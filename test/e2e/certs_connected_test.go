@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
@@ -33,7 +34,7 @@ func TestRevokeDeviceOfOwnCA(t *testing.T) {
 	}
 	kept, stolen := connect("kept"), connect("stolen")
 	revoke := func(args ...string) (string, error) {
-		return commandBoth(append([]string{"cert", "revoke", "--data-dir", c.Nodes[0].Dir}, args...)...)
+		return commandBoth(t, append([]string{"cert", "revoke", "--data-dir", c.Nodes[0].Dir}, args...)...)
 	}
 
 	out, err := revoke("--user", user)
@@ -57,29 +58,30 @@ func TestRevokeDeviceOfOwnCA(t *testing.T) {
 }
 
 func TestRetireWaitsForConnectedClients(t *testing.T) {
-	t.Parallel()
-	c := newListening(t, 2, func(n *Node) []string { return []string{"--listener", "tls,identity=cn,address=" + n.TLS} })
-	first, second := c.Nodes[0], c.Nodes[1]
-	certFile, keyFile, pair := c.certificate(user)
-	connect := func(pair tls.Certificate) *Client {
-		roots, _ := first.bundle()
-		config := &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}}
-		return login{address: second.TLS, tls: config}.must(t, clean("device"))
-	}
-	device := connect(pair)
-	first.CLI("ca", "rotate")
-	first.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile))
+	inprocess.Test(t, func(t *testing.T) {
+		c := newListening(t, 2, func(n *Node) []string { return []string{"--listener", "tls,identity=cn,address=" + n.TLS} })
+		first, second := c.Nodes[0], c.Nodes[1]
+		certFile, keyFile, pair := c.certificate(user)
+		connect := func(pair tls.Certificate) *Client {
+			roots, _ := first.bundle()
+			config := &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}}
+			return login{address: second.TLS, tls: config}.must(t, clean("device"))
+		}
+		device := connect(pair)
+		first.CLI("ca", "rotate")
+		first.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile))
 
-	counted := "1 clients on node " + second.ID + " are connected"
-	says(t, first.CLI("ca", "status"), counted)
-	_, err := first.TryCLI("", "ca", "retire")
-	says(t, fmt.Sprint(err), counted, "--force")
-	setup.Must(t, device.Ping())
+		counted := "1 clients on node " + second.ID + " are connected"
+		says(t, first.CLI("ca", "status"), counted)
+		_, err := first.TryCLI("", "ca", "retire")
+		says(t, fmt.Sprint(err), counted, "--force")
+		setup.Must(t, device.Ping())
 
-	_, _, pair = c.loadCertificate(certFile, keyFile)
-	device = connect(pair)
-	await(t, patience, func() bool { return !strings.Contains(first.CLI("ca", "status"), "are connected") },
-		func() string { return first.CLI("ca", "status") })
-	first.CLI("ca", "retire")
-	setup.Must(t, device.Ping())
+		_, _, pair = c.loadCertificate(certFile, keyFile)
+		device = connect(pair)
+		await(t, patience, func() bool { return !strings.Contains(first.CLI("ca", "status"), "are connected") },
+			func() string { return first.CLI("ca", "status") })
+		first.CLI("ca", "retire")
+		setup.Must(t, device.Ping())
+	})
 }

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -28,7 +29,7 @@ func served(t *testing.T, address string, config *tls.Config) *x509.Certificate 
 	if config != nil {
 		lax.Certificates = config.Certificates
 	}
-	conn, err := tls.Dial("tcp", address, lax)
+	conn, err := dialTLS(t, address, lax)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -379,7 +380,7 @@ func TestCARotation(t *testing.T) {
 	c.trust()
 	token := strings.TrimSpace(n.CLI("token", "create", "--quiet"))
 	fourth := c.add()
-	if _, err := command("", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.bare("--listener", "tls,address="+fourth.TLS)...)...); err != nil {
+	if _, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.bare("--listener", "tls,address="+fourth.TLS)...)...); err != nil {
 		t.Fatal(err)
 	}
 	fourth.Start()
@@ -432,41 +433,42 @@ func (c *Cluster) keysOutsideTheLog(passFile string) {
 // TestLeaveCompromised takes a voter out that somebody else may have: it is out at
 // once, up or not, and the CA whose key it held is being replaced.
 func TestLeaveCompromised(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	victim := c.Leader() // the worst one
-	rest := c.Followers()
-	pair := c.startPair(t, rest[0], rest[1], 100)
-	kept := c.files("stolen")
-	if err := os.CopyFS(kept, os.DirFS(victim.path("tls"))); err != nil {
-		t.Fatal(err)
-	}
-	out := rest[0].CLI("leave", victim.ID, "--compromised")
-	if !strings.Contains(out, "ca retire") {
-		t.Errorf("it does not say what to do next: %s", out)
-	}
-	victim.WaitReadyz(http.StatusServiceUnavailable, patience) // nobody has to tell it
-	var a authorities
-	await(t, patience, func() bool {
-		a = rest[1].authorities()
-		ok := a.Stage == "overlap" && len(a.Nodes) == 2
-		for _, n := range a.Nodes {
-			ok = ok && len(n.Trusted) == 2
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		victim := c.Leader() // the worst one
+		rest := c.Followers()
+		pair := c.startPair(t, rest[0], rest[1], 100)
+		kept := c.files("stolen")
+		if err := os.CopyFS(kept, os.DirFS(victim.path("tls"))); err != nil {
+			t.Fatal(err)
 		}
-		return ok
-	}, func() string { return fmt.Sprintf("no rotation is under way: %+v", a) })
-	says(t, rest[1].CLI("ca", "status"), "not cross-signed") // or the stolen key would outlast ca retire
-	// What was stolen opens the mesh no more.
-	_, _, stolen := c.loadCertificate(filepath.Join(kept, "node.crt"), filepath.Join(kept, "node.key"))
-	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"mqc-control/1"}, Certificates: []tls.Certificate{stolen}}
-	if said := knock(t, rest[0].Mesh, config, []byte("POST /v1/ca HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")); len(said) > 0 {
-		t.Errorf("the mesh answers the certificate that was stolen: %q", said)
-	}
-	rest[0].CLI("ca", "retire")
-	if a := rest[0].authorities(); a.Stage != "settled" {
-		t.Errorf("after ca retire: %+v", a)
-	}
-	pair.finish(200)
+		out := rest[0].CLI("leave", victim.ID, "--compromised")
+		if !strings.Contains(out, "ca retire") {
+			t.Errorf("it does not say what to do next: %s", out)
+		}
+		victim.WaitReadyz(http.StatusServiceUnavailable, patience) // nobody has to tell it
+		var a authorities
+		await(t, patience, func() bool {
+			a = rest[1].authorities()
+			ok := a.Stage == "overlap" && len(a.Nodes) == 2
+			for _, n := range a.Nodes {
+				ok = ok && len(n.Trusted) == 2
+			}
+			return ok
+		}, func() string { return fmt.Sprintf("no rotation is under way: %+v", a) })
+		says(t, rest[1].CLI("ca", "status"), "not cross-signed") // or the stolen key would outlast ca retire
+		// What was stolen opens the mesh no more.
+		_, _, stolen := c.loadCertificate(filepath.Join(kept, "node.crt"), filepath.Join(kept, "node.key"))
+		config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"mqc-control/1"}, Certificates: []tls.Certificate{stolen}}
+		if said := knock(t, rest[0].Mesh, config, []byte("POST /v1/ca HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")); len(said) > 0 {
+			t.Errorf("the mesh answers the certificate that was stolen: %q", said)
+		}
+		rest[0].CLI("ca", "retire")
+		if a := rest[0].authorities(); a.Stage != "settled" {
+			t.Errorf("after ca retire: %+v", a)
+		}
+		pair.finish(200)
+	})
 }
 
 // firstTicket is a TLS session cache that keeps offering the first ticket that it was given.
@@ -482,30 +484,31 @@ func (f *firstTicket) Put(_ string, state *tls.ClientSessionState) {
 
 // A compromised node knows the keys of the TLS session tickets, and could forge one for any client certificate.
 func TestCompromisedTicketKeysAreReplaced(t *testing.T) {
-	t.Parallel()
-	c := newListening(t, 3, func(n *Node) []string { return []string{"--listener", "tls,address=" + n.TLS} })
-	leader, victim, follower := c.Leader(), c.Followers()[0], c.Followers()[1]
-	config := c.ClientTLS.Clone()
-	// With TLS 1.2, the ticket arrives during the handshake.
-	config.MaxVersion, config.ClientSessionCache = tls.VersionTLS12, new(firstTicket)
-	resumes := func(n *Node) bool {
-		conn, err := (&tls.Dialer{Config: config}).DialContext(t.Context(), "tcp", n.TLS)
-		if err != nil {
-			t.Fatal(err)
+	inprocess.Test(t, func(t *testing.T) {
+		c := newListening(t, 3, func(n *Node) []string { return []string{"--listener", "tls,address=" + n.TLS} })
+		leader, victim, follower := c.Leader(), c.Followers()[0], c.Followers()[1]
+		config := c.ClientTLS.Clone()
+		// With TLS 1.2, the ticket arrives during the handshake.
+		config.MaxVersion, config.ClientSessionCache = tls.VersionTLS12, new(firstTicket)
+		resumes := func(n *Node) bool {
+			conn, err := (&tls.Dialer{Config: config}).DialContext(inprocess.Context(t), "tcp", n.TLS)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			return conn.(*tls.Conn).ConnectionState().DidResume
 		}
-		defer conn.Close()
-		return conn.(*tls.Conn).ConnectionState().DidResume
-	}
-	await(t, patience, func() bool {
-		config.ClientSessionCache = new(firstTicket)
-		return !resumes(victim) && resumes(leader) && resumes(follower)
-	}, func() string { return "the nodes do not share their ticket keys" })
+		await(t, patience, func() bool {
+			config.ClientSessionCache = new(firstTicket)
+			return !resumes(victim) && resumes(leader) && resumes(follower)
+		}, func() string { return "the nodes do not share their ticket keys" })
 
-	leader.CLI("leave", victim.ID, "--compromised")
-	if resumes(leader) {
-		t.Error("the leader accepts a ticket of the compromised node")
-	}
-	await(t, patience, func() bool { return !resumes(follower) }, func() string { return "a follower accepts a ticket of the compromised node" })
+		leader.CLI("leave", victim.ID, "--compromised")
+		if resumes(leader) {
+			t.Error("the leader accepts a ticket of the compromised node")
+		}
+		await(t, patience, func() bool { return !resumes(follower) }, func() string { return "a follower accepts a ticket of the compromised node" })
+	})
 }
 
 // TestListenerTLSIsModern looks at a listener as a scan of it would: nothing below TLS
@@ -518,7 +521,7 @@ func TestListenerTLSIsModern(t *testing.T) {
 	n := c.Nodes[0]
 	try := func(config *tls.Config) (tls.ConnectionState, error) {
 		config.RootCAs = c.ClientTLS.RootCAs
-		conn, err := tls.Dial("tcp", n.TLS, config)
+		conn, err := dialTLS(t, n.TLS, config)
 		if err != nil {
 			return tls.ConnectionState{}, err
 		}
@@ -611,7 +614,7 @@ func TestChangesAreEverywhere(t *testing.T) {
 				clients[n] = login{n.TLS, c.ClientTLS, who, secret}.must(t, clean(who+"-"+n.ID))
 				clients[n].Sub(rawmqtt.Sub("everywhere/"+who, 1))
 			}
-			c.Net.Isolate(cut)
+			c.Links.Isolate(cut)
 			start := time.Now()
 			_, err := at.TryCLI(tt.stdin, tt.change(who)...)
 			took := time.Since(start)
@@ -632,7 +635,7 @@ func TestChangesAreEverywhere(t *testing.T) {
 			}
 			constrained(leader)
 			constrained(at)
-			c.Net.Heal()
+			c.Links.Heal()
 			cut.WaitReady(patience)
 			c.WaitWhole()
 			if tt.denies {
@@ -673,20 +676,21 @@ func TestChangesAreEverywhere(t *testing.T) {
 
 // TestLeaderFetchesTheKey: a node that leads without the CA's key gets it from another voter.
 func TestLeaderFetchesTheKey(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	holds := func(n *Node) {
-		await(t, patience, func() bool {
-			_, err := os.Stat(n.path("ca", "ca.key"))
-			return err == nil
-		}, func() string { return "node " + n.ID + " has no key of the CA" })
-	}
-	for _, n := range c.Nodes {
-		holds(n)
-	}
-	leader := c.Leader()
-	if err := os.Rename(leader.path("ca"), leader.path("gone")); err != nil {
-		t.Fatal(err)
-	}
-	holds(leader)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		holds := func(n *Node) {
+			await(t, patience, func() bool {
+				_, err := os.Stat(n.path("ca", "ca.key"))
+				return err == nil
+			}, func() string { return "node " + n.ID + " has no key of the CA" })
+		}
+		for _, n := range c.Nodes {
+			holds(n)
+		}
+		leader := c.Leader()
+		if err := os.Rename(leader.path("ca"), leader.path("gone")); err != nil {
+			t.Fatal(err)
+		}
+		holds(leader)
+	})
 }

@@ -160,7 +160,7 @@ func (x *chaos) rolling(fault) {
 func (x *chaos) isolate(f fault, victims ...*Node) {
 	x.begin(victims...)
 	for _, n := range victims {
-		x.Net.Isolate(n)
+		x.Links.Isolate(n)
 	}
 	x.apart(f, victims...)
 }
@@ -172,9 +172,9 @@ func (x *chaos) oneWay(f fault, deaf bool) {
 		switch {
 		case other == n:
 		case deaf:
-			x.Net.Mute(other, n)
+			x.Links.CutOneWay(other, n)
 		default:
-			x.Net.Mute(n, other)
+			x.Links.CutOneWay(n, other)
 		}
 	}
 	x.apart(f, n)
@@ -184,13 +184,13 @@ func (x *chaos) oneLink(f fault) {
 	all := x.Running()
 	from, to := f.pick%3, (f.pick+1+f.pick/3%2)%3
 	x.begin(all[from], all[to])
-	x.Net.Mute(all[from], all[to])
+	x.Links.CutOneWay(all[from], all[to])
 	x.apart(f)
 }
 
 func (x *chaos) bridge(f fault, ends ...*Node) {
 	x.begin(ends[:2]...)
-	x.Net.Cut(ends[0], ends[1])
+	x.Links.Cut(ends[0], ends[1])
 	x.apart(f)
 }
 
@@ -199,7 +199,7 @@ func (x *chaos) bridge(f fault, ends ...*Node) {
 func (x *chaos) apart(f fault, off ...*Node) {
 	const settle = 100 * time.Millisecond // what was on its way may still arrive
 	time.Sleep(settle)
-	before, cut := x.Net.Carried()
+	before, cut := x.proxy.Carried()
 	links := 0
 	time.Sleep(f.lasts - settle)
 	for _, n := range off {
@@ -209,7 +209,7 @@ func (x *chaos) apart(f fault, off ...*Node) {
 			x.t.Errorf("%v: %s is cut off for longer than a lease and /readyz says %d (%s)", f, n.ID, code, body)
 		}
 	}
-	after, _ := x.Net.Carried()
+	after, _ := x.proxy.Carried()
 	for l, is := range cut {
 		if !is {
 			continue
@@ -226,7 +226,7 @@ func (x *chaos) apart(f fault, off ...*Node) {
 	if links == 0 || !carried {
 		x.t.Errorf("%v took no effect: %d links are cut, of %d that carried something", f, links, len(before))
 	}
-	x.Net.Heal()
+	x.Links.Heal()
 }
 
 // stepClocks shifts wall clocks by an hour and later back.

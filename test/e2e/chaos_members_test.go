@@ -95,7 +95,7 @@ func (x *chaos) replace(f fault) {
 	var err error
 	took := await(x.t, patience, func() bool {
 		// Refused while the dead one may hold a lease.
-		_, err = command("", args...)
+		_, err = command(x.t, "", args...)
 		return err == nil
 	}, func() string { return err.Error() })
 	x.say("admitted after %v", took.Round(100*time.Millisecond))

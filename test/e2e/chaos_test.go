@@ -72,7 +72,7 @@ func abilities(t *testing.T) (have ability) {
 	} else {
 		skipPart(t, "clock steps", "CHAOS_CLOCK is not set")
 	}
-	if keys, err := command("", "config", "keys"); err != nil {
+	if keys, err := command(t, "", "config", "keys"); err != nil {
 		t.Fatal(err)
 	} else if strings.Contains(keys, "storage.reserve") {
 		have |= needReserve
@@ -149,7 +149,7 @@ func runPlan(t *testing.T, p plan, have ability, befell map[string]int) (report 
 
 // repair ends the fault of a run that failed meanwhile.
 func (x *chaos) repair() {
-	x.Net.Heal()
+	x.Links.Heal()
 	for _, n := range x.Nodes {
 		if n.Disk != nil {
 			n.Disk.Thaw()

@@ -80,7 +80,7 @@ func TestNoClearText(t *testing.T) {
 		func() string { return "the leader took no snapshot" })
 	token := strings.TrimSpace(c.Nodes[2].CLI("token", "create", "--quiet"))
 	fourth := c.add()
-	if out, err := command("", append([]string{"join", c.Nodes[1].Mesh, "--token", token}, fourth.bare(tlsOnly(fourth)...)...)...); err != nil {
+	if out, err := command(t, "", append([]string{"join", c.Nodes[1].Mesh, "--token", token}, fourth.bare(tlsOnly(fourth)...)...)...); err != nil {
 		t.Fatal(err, out)
 	}
 	fourth.Start()

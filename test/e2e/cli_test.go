@@ -5,7 +5,6 @@ package e2e
 import (
 	"encoding/json"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -152,7 +151,7 @@ func TestCLI(t *testing.T) {
 		}
 		// What passes the check must not keep a node from starting.
 		for _, memory := range []string{"64KiB", "1GiB"} {
-			if _, err := command("", "config", "check", "--data-dir", a.Dir, "--auth.argon2-memory", memory); err == nil {
+			if _, err := command(t, "", "config", "check", "--data-dir", a.Dir, "--auth.argon2-memory", memory); err == nil {
 				t.Errorf("config check accepts auth.argon2_memory %s, and a node does not start with it", memory)
 			}
 		}
@@ -160,14 +159,14 @@ func TestCLI(t *testing.T) {
 		if err := os.WriteFile(file, []byte("limits:\n  max_packet_sice: 1MiB\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := command("", "config", "check", "--config", file); err == nil || !strings.Contains(err.Error(), "max_packet_size") {
+		if _, err := command(t, "", "config", "check", "--config", file); err == nil || !strings.Contains(err.Error(), "max_packet_size") {
 			t.Errorf("an unknown key: %v", err)
 		}
 	})
 	t.Run("$SYS", func(t *testing.T) { sysValues(t, c) })
 	t.Run("health", func(t *testing.T) {
 		for path, want := range map[string]string{"/livez": "", "/readyz": `"ready":true`, "/metrics": "mqcluster_broker_connections"} {
-			r, err := http.Get("http://" + a.Health + path)
+			r, err := httpClient(t, nil).Get("http://" + a.Health + path)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -6,39 +6,40 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // TestConnectorTDengine: the mock answers 500 as taosAdapter does, both during an outage and to a request with
 // a line that is older than KEEP. Only that line is set aside.
 func TestConnectorTDengine(t *testing.T) {
-	t.Parallel()
-	var requests, stored atomic.Int32
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
-		if requests.Add(1) <= 3 || strings.Contains(string(body), " 1262304000000000000\n") {
-			http.Error(w, `{"code":"internal error","message":"Timestamp data out of range"}`, http.StatusInternalServerError)
-			return
+	inprocess.Test(t, func(t *testing.T) {
+		var requests, stored atomic.Int32
+		s := startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			if requests.Add(1) <= 3 || strings.Contains(string(body), " 1262304000000000000\n") {
+				http.Error(w, `{"code":"internal error","message":"Timestamp data out of range"}`, http.StatusInternalServerError)
+				return
+			}
+			stored.Add(int32(strings.Count(string(body), "\n")))
+			w.WriteHeader(http.StatusNoContent)
+		}))
+		c := NewCluster(t, Options{Nodes: 1})
+		c.setConnector("td", "from: [tele/#]\nmap: {fields: {time: payload.ts, p: payload.p float}}\n"+
+			"webhook: {url: '%s/influxdb/v1/write?db=plant', format: influx, batch: 1000}", s.URL)
+		p, now := speaker(t, c.Nodes[0].Plain), time.Now().Unix()
+		p.Pub("tele/old", 1, false, `{"ts":1262304000,"p":1}`)
+		p.pubMany(0, 100, func(i int) (string, string) { return "tele/" + strconv.Itoa(i), fmt.Sprintf(`{"ts":%d,"p":1}`, now) })
+		c.drained("td")
+		if r := c.refused("td"); len(r) != 1 || r[0].Topic != "tele/old" || !strings.Contains(r[0].Reason, "out of range") || stored.Load() != 100 {
+			t.Errorf("%d lines are stored, and these are rejected: %+v", stored.Load(), r)
 		}
-		stored.Add(int32(strings.Count(string(body), "\n")))
-		w.WriteHeader(http.StatusNoContent)
-	}))
-	defer s.Close()
-	c := NewCluster(t, Options{Nodes: 1})
-	c.setConnector("td", "from: [tele/#]\nmap: {fields: {time: payload.ts, p: payload.p float}}\n"+
-		"webhook: {url: '%s/influxdb/v1/write?db=plant', format: influx, batch: 1000}", s.URL)
-	p, now := speaker(t, c.Nodes[0].Plain), time.Now().Unix()
-	p.Pub("tele/old", 1, false, `{"ts":1262304000,"p":1}`)
-	p.pubMany(0, 100, func(i int) (string, string) { return "tele/" + strconv.Itoa(i), fmt.Sprintf(`{"ts":%d,"p":1}`, now) })
-	c.drained("td")
-	if r := c.refused("td"); len(r) != 1 || r[0].Topic != "tele/old" || !strings.Contains(r[0].Reason, "out of range") || stored.Load() != 100 {
-		t.Errorf("%d lines are stored, and these are rejected: %+v", stored.Load(), r)
-	}
+	})
 }
 
 // TestConnectorPostgresBadReadings: an unset clock and a NUL lose no row and are counted, and a row without a

@@ -25,7 +25,7 @@ func bridgeFarAway(t *testing.T, address string) string {
 		}
 	}
 	return bridgeServer(t, func(near net.Conn) {
-		if far, err := net.DialTimeout("tcp", address, patience); err == nil {
+		if far, err := dialTCP(t, address); err == nil {
 			go carry(far, near)
 			carry(near, far)
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/daemon"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -56,7 +57,7 @@ func TestConnectorBridgeTransports(t *testing.T) {
 		if near.Handshake() != nil || near.ConnectionState().NegotiatedProtocol == "" {
 			return
 		}
-		if far, err := net.Dial("tcp", m.address); err == nil {
+		if far, err := dialTCP(t, m.address); err == nil {
 			go new(wire).carry(near, far)
 			new(wire).carry(far, near)
 		}
@@ -97,38 +98,39 @@ func TestConnectorBridgeTransports(t *testing.T) {
 // TestConnectorBridgeEventGrid uses a stand-in with two documented limits of Azure Event Grid: a CONNECT
 // with user properties fails, and a retained message ends the connection.
 func TestConnectorBridgeEventGrid(t *testing.T) {
-	t.Parallel()
-	var got, refusals sync.Map
-	grid := bridgeServer(t, func(conn net.Conn) {
-		for c := rawmqtt.New(conn, 5); ; {
-			p, err := c.Read(time.Minute)
-			switch {
-			case err != nil || p.Retain:
-				return
-			case p.Type == rawmqtt.CONNECT:
-				if _, has := rawmqtt.Find(p.Connect.Properties, rawmqtt.UserProperty); has {
-					refusals.Store(p.Connect.ClientID, true)
-					_ = c.Send(rawmqtt.ConnackPacket(5, false, 0x83))
+	inprocess.Test(t, func(t *testing.T) {
+		var got, refusals sync.Map
+		grid := bridgeServer(t, func(conn net.Conn) {
+			for c := rawmqtt.New(conn, 5); ; {
+				p, err := c.Read(time.Minute)
+				switch {
+				case err != nil || p.Retain:
 					return
+				case p.Type == rawmqtt.CONNECT:
+					if _, has := rawmqtt.Find(p.Connect.Properties, rawmqtt.UserProperty); has {
+						refusals.Store(p.Connect.ClientID, true)
+						_ = c.Send(rawmqtt.ConnackPacket(5, false, 0x83))
+						return
+					}
+					_ = c.Send(rawmqtt.ConnackPacket(c.Version, false, 0, rawmqtt.Int(rawmqtt.MaximumQoS, 1), rawmqtt.Int(rawmqtt.RetainAvailable, 0)))
+				case p.Type == rawmqtt.PINGREQ:
+					_ = c.Send(rawmqtt.Frame(rawmqtt.PINGRESP<<4, nil))
+				case p.Type == rawmqtt.PUBLISH:
+					got.Store(p.Topic, true)
+					_ = c.Ack(p)
 				}
-				_ = c.Send(rawmqtt.ConnackPacket(c.Version, false, 0, rawmqtt.Int(rawmqtt.MaximumQoS, 1), rawmqtt.Int(rawmqtt.RetainAvailable, 0)))
-			case p.Type == rawmqtt.PINGREQ:
-				_ = c.Send(rawmqtt.Frame(rawmqtt.PINGRESP<<4, nil))
-			case p.Type == rawmqtt.PUBLISH:
-				got.Store(p.Topic, true)
-				_ = c.Ack(p)
+			}
+		})
+		c := NewCluster(t, Options{Nodes: 1})
+		for name, keys := range map[string]string{"default": "", "plain": "connect_properties: false, ", "old": "version: 3.1.1, try_private: false, retain: false, "} {
+			c.setConnector(name, "mqtt: {address: 'tcp://%s', client_id: %s, %stopics: [%[2]s/# out 1]}", grid, name, keys)
+			speaker(t, c.Nodes[0].Plain).Pub(name+"/1", 1, true, "21.5")
+			await(t, patience, func() bool { _, ok := got.Load(name + "/1"); return ok }, func() string { return name + ": nothing arrives" })
+			if _, refused := refusals.Load(name); refused != (name == "default") || c.drained(name).Refused != 0 {
+				t.Errorf("%s: a CONNECT was refused: %v; %+v", name, refused, c.drained(name))
 			}
 		}
 	})
-	c := NewCluster(t, Options{Nodes: 1})
-	for name, keys := range map[string]string{"default": "", "plain": "connect_properties: false, ", "old": "version: 3.1.1, try_private: false, retain: false, "} {
-		c.setConnector(name, "mqtt: {address: 'tcp://%s', client_id: %s, %stopics: [%[2]s/# out 1]}", grid, name, keys)
-		speaker(t, c.Nodes[0].Plain).Pub(name+"/1", 1, true, "21.5")
-		await(t, patience, func() bool { _, ok := got.Load(name + "/1"); return ok }, func() string { return name + ": nothing arrives" })
-		if _, refused := refusals.Load(name); refused != (name == "default") || c.drained(name).Refused != 0 {
-			t.Errorf("%s: a CONNECT was refused: %v; %+v", name, refused, c.drained(name))
-		}
-	}
 }
 
 // TestConnectorBridgeTrialByID: where logins go by client id, the dry run uses the bridge's.
@@ -171,34 +173,35 @@ func TestConnectorBridgeWithoutQoS2(t *testing.T) {
 
 // TestConnectorBridgeStuck: a message that is never acknowledged is named, and can be set aside and retried.
 func TestConnectorBridgeStuck(t *testing.T) {
-	t.Parallel()
-	var mended atomic.Bool
-	deaf := bridgeServer(t, func(conn net.Conn) {
-		c := rawmqtt.New(conn, 5)
-		for p, err := c.Read(time.Minute); err == nil; p, err = c.Read(time.Minute) {
-			switch {
-			case p.Type == rawmqtt.CONNECT:
-				_ = c.Send(rawmqtt.ConnackPacket(5, true, 0))
-			case p.Type == rawmqtt.PINGREQ:
-				_ = c.Send(rawmqtt.Frame(rawmqtt.PINGRESP<<4, nil))
-			case p.Topic != "a/ignored" || mended.Load():
-				_ = c.Ack(p)
+	inprocess.Test(t, func(t *testing.T) {
+		var mended atomic.Bool
+		deaf := bridgeServer(t, func(conn net.Conn) {
+			c := rawmqtt.New(conn, 5)
+			for p, err := c.Read(time.Minute); err == nil; p, err = c.Read(time.Minute) {
+				switch {
+				case p.Type == rawmqtt.CONNECT:
+					_ = c.Send(rawmqtt.ConnackPacket(5, true, 0))
+				case p.Type == rawmqtt.PINGREQ:
+					_ = c.Send(rawmqtt.Frame(rawmqtt.PINGRESP<<4, nil))
+				case p.Topic != "a/ignored" || mended.Load():
+					_ = c.Ack(p)
+				}
 			}
+		})
+		c := NewCluster(t, Options{Nodes: 1})
+		n := c.Nodes[0]
+		c.setConnector("b", "mqtt: {address: 'tcp://%s', window: 1, topics: [a/# out 1]}", deaf)
+		p := speaker(t, n.Plain)
+		p.Pub("a/ignored", 1, false, "1")
+		p.Pub("a/behind", 1, false, "2")
+		if long() { // it takes 15 s; package bridge tests it on a fake clock
+			c.awaitConnector("b", func(s connectorState) bool { return s.State == "waiting" && strings.Contains(s.Problem, "a/ignored") })
 		}
+		n.CLI("connector", "skip", "b")
+		c.wantQueueCounts("b", queueCounts{Delivered: 1, Rejected: 1})
+		mended.Store(true)
+		n.CLI("connector", "refused", "b", "--retry")
+		c.wantQueueCounts("b", queueCounts{Delivered: 2})
+		c.drained("b")
 	})
-	c := NewCluster(t, Options{Nodes: 1})
-	n := c.Nodes[0]
-	c.setConnector("b", "mqtt: {address: 'tcp://%s', window: 1, topics: [a/# out 1]}", deaf)
-	p := speaker(t, n.Plain)
-	p.Pub("a/ignored", 1, false, "1")
-	p.Pub("a/behind", 1, false, "2")
-	if long() { // it takes 15 s; package bridge tests it on a fake clock
-		c.awaitConnector("b", func(s connectorState) bool { return s.State == "waiting" && strings.Contains(s.Problem, "a/ignored") })
-	}
-	n.CLI("connector", "skip", "b")
-	c.wantQueueCounts("b", queueCounts{Delivered: 1, Rejected: 1})
-	mended.Store(true)
-	n.CLI("connector", "refused", "b", "--retry")
-	c.wantQueueCounts("b", queueCounts{Delivered: 2})
-	c.drained("b")
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -210,27 +211,28 @@ func TestConnectorTakesOverSession(t *testing.T) {
 
 // TestConnectorTwoClusters: with a connector on each side every message is once on each side.
 func TestConnectorTwoClusters(t *testing.T) {
-	t.Parallel()
-	sides := []*Cluster{NewCluster(t, Options{Nodes: 1}), NewCluster(t, Options{Nodes: 1})}
-	for _, how := range []string{"topics: [t/# both 2]", "topics: [t/# out 2]", "topics: [t/# in 2]", "version: 3.1.1, topics: [t/# both 2]"} {
-		var want []string
-		var readers []*Client
-		for i, c := range sides {
-			c.setConnector("other", "mqtt: {address: 'tcp://%s', %s}", sides[1-i].Nodes[0].Plain, how)
-			readers = append(readers, listen(t, c.Nodes[0].Plain, "t/#"))
-		}
-		for i, c := range sides {
-			p := speaker(t, c.Nodes[0].Plain)
-			for k := range 90 {
-				p.Pub(fmt.Sprint("t/", i), byte(k%3), false, strconv.Itoa(k/2))
-				want = append(want, fmt.Sprint("t/", i, "=", k/2))
+	inprocess.Test(t, func(t *testing.T) {
+		sides := []*Cluster{NewCluster(t, Options{Nodes: 1}), NewCluster(t, Options{Nodes: 1})}
+		for _, how := range []string{"topics: [t/# both 2]", "topics: [t/# out 2]", "topics: [t/# in 2]", "version: 3.1.1, topics: [t/# both 2]"} {
+			var want []string
+			var readers []*Client
+			for i, c := range sides {
+				c.setConnector("other", "mqtt: {address: 'tcp://%s', %s}", sides[1-i].Nodes[0].Plain, how)
+				readers = append(readers, listen(t, c.Nodes[0].Plain, "t/#"))
+			}
+			for i, c := range sides {
+				p := speaker(t, c.Nodes[0].Plain)
+				for k := range 90 {
+					p.Pub(fmt.Sprint("t/", i), byte(k%3), false, strconv.Itoa(k/2))
+					want = append(want, fmt.Sprint("t/", i, "=", k/2))
+				}
+			}
+			t.Log(how)
+			for i, r := range readers {
+				r.wants(want...)
+				sides[i].drained("other")
+				_ = r.Disconnect(0)
 			}
 		}
-		t.Log(how)
-		for i, r := range readers {
-			r.wants(want...)
-			sides[i].drained("other")
-			_ = r.Disconnect(0)
-		}
-	}
+	})
 }

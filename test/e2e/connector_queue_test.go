@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -132,7 +132,7 @@ type queueHook struct {
 
 func startQueueHook(t *testing.T) *queueHook {
 	h := new(queueHook)
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if status := map[string]int{"poison": 503, "bad": 400}[string(body)]; status != 0 && !h.cured.Load() {
 			w.WriteHeader(status)
@@ -142,7 +142,6 @@ func startQueueHook(t *testing.T) *queueHook {
 		defer h.mu.Unlock()
 		h.got = append(h.got, string(body))
 	}))
-	t.Cleanup(s.Close)
 	h.url = s.URL
 	return h
 }
@@ -160,115 +159,118 @@ func (h *queueHook) wants(t *testing.T, want ...string) {
 // TestConnectorQueueCommands: skip, pause, a limit, an expiry and --clear each show in their count, which
 // outlasts a restart and a restore.
 func TestConnectorQueueCommands(t *testing.T) {
-	t.Parallel()
-	c, h := NewCluster(t, Options{Nodes: 1}), startQueueHook(t)
-	n := c.Nodes[0]
-	c.setConnector("hook", "from: [plant/#]\nqueue: {max_messages: 10}\nwebhook: {url: '%s'}", h.url)
-	p := speaker(t, n.Plain)
-	for _, payload := range []string{"a", "poison", "b"} {
-		p.Pub("plant/x", 1, false, payload)
-	}
-	c.wantQueueCounts("hook", queueCounts{Delivered: 1, Waiting: 2})
-	says(t, n.CLI("connector", "skip", "hook"), "1 message of connector hook set aside")
-	c.wantQueueCounts("hook", queueCounts{Delivered: 2, Rejected: 1})
-	says(t, n.CLI("connector", "refused", "hook"), "set aside by an operator")
-	says(t, n.CLI("connector", "skip", "hook", "--all"), "0 messages")
-	h.wants(t, "a", "b")
-
-	n.CLI("connector", "pause", "hook")
-	p.pubMany(0, 30, queueNumbers("plant/x"))
-	kept := c.awaitQueueCounts("hook", "at most 10 that wait", func(q queueCounts) bool { return q.sum() == 33 && q.Waiting <= 10 }).Waiting
-	says(t, n.CLI("status"), "Connector hook is paused", "has reached a queue limit")
-	n.Stop()
-	n.Restart()
-	c.editQueueConnector("hook", "from: [plant/+]\nwebhook: {url: '%s'}", h.url)
-	speaker(t, n.Plain).pubQueueExpiring("plant/x", "late")
-	time.Sleep(queueLifetime)
-	says(t, n.CLI("connector", "show", "hook"), "paused", fmt.Sprintf("2 delivered, %d waiting, 1 rejected, 0 expired, %d dropped", kept+1, 30-kept))
-	h.wants(t)
-	n.CLI("connector", "resume", "hook")
-	want := queueCounts{Delivered: 2 + kept, Rejected: 1, Expired: 1, Dropped: 30 - kept}
-	c.wantQueueCounts("hook", want)
-	h.wants(t, strings.Fields("20 21 22 23 24 25 26 27 28 29")[10-kept:]...)
-
-	h.cured.Store(true)
-	n.CLI("connector", "refused", "hook", "--retry")
-	want.Delivered, want.Rejected = want.Delivered+1, 0
-	c.wantQueueCounts("hook", want)
-	h.wants(t, "poison")
-	h.cured.Store(false)
-	speaker(t, n.Plain).Pub("plant/x", 1, false, "bad")
-	c.awaitQueueCounts("hook", "a rejected one", func(q queueCounts) bool { return q.Rejected == 1 })
-	n.CLI("connector", "refused", "hook", "--clear")
-	want.Dropped++
-	if c.wantQueueCounts("hook", want); n.Metric(`mqcluster_connector_outcome_messages{connector="hook",outcome="dropped"}`) != float64(want.Dropped) {
-		t.Error("the metric differs")
-	}
-	for _, args := range [][]string{{"pause", "none"}, {"skip", "none"}, {"refused", "none", "--retry"}, {"skip", "hook", "--count", "0"}, {"refused", "hook", "--retry", "--clear"}} {
-		if out, err := n.TryCLI("", append([]string{"connector"}, args...)...); err == nil {
-			t.Errorf("%s: %s", args, out)
+	inprocess.Test(t, func(t *testing.T) {
+		c, h := NewCluster(t, Options{Nodes: 1}), startQueueHook(t)
+		n := c.Nodes[0]
+		c.setConnector("hook", "from: [plant/#]\nqueue: {max_messages: 10}\nwebhook: {url: '%s'}", h.url)
+		p := speaker(t, n.Plain)
+		for _, payload := range []string{"a", "poison", "b"} {
+			p.Pub("plant/x", 1, false, payload)
 		}
-	}
+		c.wantQueueCounts("hook", queueCounts{Delivered: 1, Waiting: 2})
+		says(t, n.CLI("connector", "skip", "hook"), "1 message of connector hook set aside")
+		c.wantQueueCounts("hook", queueCounts{Delivered: 2, Rejected: 1})
+		says(t, n.CLI("connector", "refused", "hook"), "set aside by an operator")
+		says(t, n.CLI("connector", "skip", "hook", "--all"), "0 messages")
+		h.wants(t, "a", "b")
 
-	c.editQueueConnector("hook", "from: [plant/+]\nmap: {when: 'topic != \"plant/noise\"'}\nwebhook: {url: '%s'}", h.url)
-	speaker(t, n.Plain).pubMany(0, 3, queueNumbers("plant/noise"))
-	want.Delivered += 3
-	c.wantQueueCounts("hook", want)
-	n.CLI("connector", "pause", "hook")
-	v := newVault(t)
-	path, _ := v.take(n, "counts.mqb", "--ca-key")
-	n.Kill()
-	c = v.restore(path)
-	c.wantQueueCounts("hook", want)
-	says(t, c.Nodes[0].CLI("connector", "show", "hook"), "paused", "3 of the delivered")
+		n.CLI("connector", "pause", "hook")
+		p.pubMany(0, 30, queueNumbers("plant/x"))
+		kept := c.awaitQueueCounts("hook", "at most 10 that wait", func(q queueCounts) bool { return q.sum() == 33 && q.Waiting <= 10 }).Waiting
+		says(t, n.CLI("status"), "Connector hook is paused", "has reached a queue limit")
+		n.Stop()
+		n.Restart()
+		c.editQueueConnector("hook", "from: [plant/+]\nwebhook: {url: '%s'}", h.url)
+		speaker(t, n.Plain).pubQueueExpiring("plant/x", "late")
+		time.Sleep(queueLifetime)
+		says(t, n.CLI("connector", "show", "hook"), "paused", fmt.Sprintf("2 delivered, %d waiting, 1 rejected, 0 expired, %d dropped", kept+1, 30-kept))
+		h.wants(t)
+		n.CLI("connector", "resume", "hook")
+		want := queueCounts{Delivered: 2 + kept, Rejected: 1, Expired: 1, Dropped: 30 - kept}
+		c.wantQueueCounts("hook", want)
+		h.wants(t, strings.Fields("20 21 22 23 24 25 26 27 28 29")[10-kept:]...)
+
+		h.cured.Store(true)
+		n.CLI("connector", "refused", "hook", "--retry")
+		want.Delivered, want.Rejected = want.Delivered+1, 0
+		c.wantQueueCounts("hook", want)
+		h.wants(t, "poison")
+		h.cured.Store(false)
+		speaker(t, n.Plain).Pub("plant/x", 1, false, "bad")
+		c.awaitQueueCounts("hook", "a rejected one", func(q queueCounts) bool { return q.Rejected == 1 })
+		n.CLI("connector", "refused", "hook", "--clear")
+		want.Dropped++
+		if c.wantQueueCounts("hook", want); n.Metric(`mqcluster_connector_outcome_messages{connector="hook",outcome="dropped"}`) != float64(want.Dropped) {
+			t.Error("the metric differs")
+		}
+		for _, args := range [][]string{{"pause", "none"}, {"skip", "none"}, {"refused", "none", "--retry"}, {"skip", "hook", "--count", "0"}, {"refused", "hook", "--retry", "--clear"}} {
+			if out, err := n.TryCLI("", append([]string{"connector"}, args...)...); err == nil {
+				t.Errorf("%s: %s", args, out)
+			}
+		}
+
+		c.editQueueConnector("hook", "from: [plant/+]\nmap: {when: 'topic != \"plant/noise\"'}\nwebhook: {url: '%s'}", h.url)
+		speaker(t, n.Plain).pubMany(0, 3, queueNumbers("plant/noise"))
+		want.Delivered += 3
+		c.wantQueueCounts("hook", want)
+		n.CLI("connector", "pause", "hook")
+		v := newVault(t)
+		path, _ := v.take(n, "counts.mqb", "--ca-key")
+		n.Kill()
+		c = v.restore(path)
+		c.wantQueueCounts("hook", want)
+		says(t, c.Nodes[0].CLI("connector", "show", "hook"), "paused", "3 of the delivered")
+	})
 }
 
 func TestConnectorQueueCommandsKeepToTheLimit(t *testing.T) {
-	t.Parallel()
-	c, h := NewCluster(t, Options{Nodes: 1}), startQueueHook(t)
-	n, p := c.Nodes[0], speaker(t, c.Nodes[0].Plain)
-	const file = "from: [plant/#]\nqueue: {max_messages: %d}\nwebhook: {url: '%s'}"
-	c.setConnector("hook", file, 10, h.url)
-	n.CLI("connector", "pause", "hook")
-	p.pubMany(0, 8, queueNumbers("plant/x"))
-	n.CLI("connector", "skip", "hook", "--all")
-	p.pubMany(0, 8, queueNumbers("plant/x"))
-	lower := "name: hook\n" + fmt.Sprintf(file, 5, h.url)
-	for _, tt := range [][2]string{
-		{"refused hook --retry", "7 messages still rejected"}, {"skip hook --all", "6 messages still waiting"},
-		{"set - --dry-run", "oldest of 6 waiting"}, {"set -", "oldest of 10 rejected"},
-	} {
-		out, err := n.TryCLI(lower, strings.Fields("connector "+tt[0])...)
-		if err == nil {
-			t.Errorf("%s succeeds", tt[0])
+	inprocess.Test(t, func(t *testing.T) {
+		c, h := NewCluster(t, Options{Nodes: 1}), startQueueHook(t)
+		n, p := c.Nodes[0], speaker(t, c.Nodes[0].Plain)
+		const file = "from: [plant/#]\nqueue: {max_messages: %d}\nwebhook: {url: '%s'}"
+		c.setConnector("hook", file, 10, h.url)
+		n.CLI("connector", "pause", "hook")
+		p.pubMany(0, 8, queueNumbers("plant/x"))
+		n.CLI("connector", "skip", "hook", "--all")
+		p.pubMany(0, 8, queueNumbers("plant/x"))
+		lower := "name: hook\n" + fmt.Sprintf(file, 5, h.url)
+		for _, tt := range [][2]string{
+			{"refused hook --retry", "7 messages still rejected"}, {"skip hook --all", "6 messages still waiting"},
+			{"set - --dry-run", "oldest of 6 waiting"}, {"set -", "oldest of 10 rejected"},
+		} {
+			out, err := n.TryCLI(lower, strings.Fields("connector "+tt[0])...)
+			if err == nil {
+				t.Errorf("%s succeeds", tt[0])
+			}
+			says(t, fmt.Sprint(out, err), tt[1], "queue.max_messages")
 		}
-		says(t, fmt.Sprint(out, err), tt[1], "queue.max_messages")
-	}
-	c.wantQueueCounts("hook", queueCounts{Waiting: 6, Rejected: 10})
-	if out, err := n.TryCLI(lower, "connector", "set", "-", "--force"); err != nil {
-		t.Fatal(out, err)
-	}
-	c.awaitQueueCounts("hook", "the forced loss", func(q queueCounts) bool { return q.Dropped > 0 })
+		c.wantQueueCounts("hook", queueCounts{Waiting: 6, Rejected: 10})
+		if out, err := n.TryCLI(lower, "connector", "set", "-", "--force"); err != nil {
+			t.Fatal(out, err)
+		}
+		c.awaitQueueCounts("hook", "the forced loss", func(q queueCounts) bool { return q.Dropped > 0 })
+	})
 }
 
 // TestConnectorQueueSparesOtherSessions: at the cluster's limit a connector whose target is down loses its own
 // messages, and not the commands that wait for a valve.
 func TestConnectorQueueSparesOtherSessions(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
-	n := c.Nodes[0]
-	n.CLI("setting", "set", "queue.total_messages", "2000")
-	c.editQueueConnector("h", "from: [plant/#]\nwebhook: {url: 'http://%s'}", freeAddress(t))
-	valve, p := n.Connect(persistent("valve", 3600)), speaker(t, n.Plain)
-	valve.Sub(rawmqtt.Sub("cmd/valve", 1))
-	valve.AutoAck = false
-	p.pubMany(0, 5, queueNumbers("cmd/valve"))
-	valve.Close()
-	for i := range 3000 {
-		p.Pub("plant/a", 0, false, strconv.Itoa(i))
-	}
-	c.awaitQueueCounts("h", "3000, of which 2000 wait at most", func(q queueCounts) bool { return q.sum() == 3000 && q.Waiting <= 2000 && q.Waiting > 1800 })
-	n.Connect(persistent("valve", 3600)).Messages(5, patience)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1})
+		n := c.Nodes[0]
+		n.CLI("setting", "set", "queue.total_messages", "2000")
+		c.editQueueConnector("h", "from: [plant/#]\nwebhook: {url: 'http://%s'}", freeAddress(t))
+		valve, p := n.Connect(persistent("valve", 3600)), speaker(t, n.Plain)
+		valve.Sub(rawmqtt.Sub("cmd/valve", 1))
+		valve.AutoAck = false
+		p.pubMany(0, 5, queueNumbers("cmd/valve"))
+		valve.Close()
+		for i := range 3000 {
+			p.Pub("plant/a", 0, false, strconv.Itoa(i))
+		}
+		c.awaitQueueCounts("h", "3000, of which 2000 wait at most", func(q queueCounts) bool { return q.sum() == 3000 && q.Waiting <= 2000 && q.Waiting > 1800 })
+		n.Connect(persistent("valve", 3600)).Messages(5, patience)
+	})
 }
 
 // TestConnectorQueueOfABridge: an edit of the rules and a wrong permission at the other broker lose nothing.

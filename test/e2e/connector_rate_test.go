@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -66,33 +67,34 @@ func (c *Cluster) awaitThrottled(name string) {
 
 // TestConnectorRateOfTheAWSRecipe delivers a backlog to three brokers that enforce a quota in different ways.
 func TestConnectorRateOfTheAWSRecipe(t *testing.T) {
-	t.Parallel()
-	page, err := os.ReadFile("../../docs/guides/bridges.md")
-	recipe := regexp.MustCompile("name: aws\n[^`]*(rate: \\S+)").FindSubmatch(page)
-	if recipe == nil {
-		t.Fatalf("the AWS recipe has no rate: %v", err)
-	}
-	c := NewCluster(t, Options{Nodes: 1})
-	brokers := map[string]*quotaBroker{
-		"drops": {version: "3.1.1", burst: 500}, "strict": {version: "3.1.1", burst: 100}, "answers": {version: "5", burst: 500, answers: true},
-	}
-	for name, b := range brokers {
-		c.setConnector(name, "mqtt: {address: 'tcp://%s', version: '%s', try_private: false, connect_properties: false, %s, topics: [plant/# out 1]}",
-			bridgeServer(t, b.serve), b.version, recipe[1])
-	}
-	var want []string
-	speaker(t, c.Nodes[0].Plain).pubMany(0, 800, func(i int) (topic, payload string) {
-		want = append(want, strconv.Itoa(i))
-		return "plant/a", want[i]
-	})
-	for name, b := range brokers {
-		c.drained(name)
-		b.mu.Lock()
-		if !slices.Equal(b.got, want) || b.discarded != 0 || b.connections != 1 {
-			t.Errorf("%s: %d discarded, %d connections, got %v", name, b.discarded, b.connections, b.got)
+	inprocess.Test(t, func(t *testing.T) {
+		page, err := os.ReadFile("../../docs/guides/bridges.md")
+		recipe := regexp.MustCompile("name: aws\n[^`]*(rate: \\S+)").FindSubmatch(page)
+		if recipe == nil {
+			t.Fatalf("the AWS recipe has no rate: %v", err)
 		}
-		b.mu.Unlock()
-	}
+		c := NewCluster(t, Options{Nodes: 1})
+		brokers := map[string]*quotaBroker{
+			"drops": {version: "3.1.1", burst: 500}, "strict": {version: "3.1.1", burst: 100}, "answers": {version: "5", burst: 500, answers: true},
+		}
+		for name, b := range brokers {
+			c.setConnector(name, "mqtt: {address: 'tcp://%s', version: '%s', try_private: false, connect_properties: false, %s, topics: [plant/# out 1]}",
+				bridgeServer(t, b.serve), b.version, recipe[1])
+		}
+		var want []string
+		speaker(t, c.Nodes[0].Plain).pubMany(0, 800, func(i int) (topic, payload string) {
+			want = append(want, strconv.Itoa(i))
+			return "plant/a", want[i]
+		})
+		for name, b := range brokers {
+			c.drained(name)
+			b.mu.Lock()
+			if !slices.Equal(b.got, want) || b.discarded != 0 || b.connections != 1 {
+				t.Errorf("%s: %d discarded, %d connections, got %v", name, b.discarded, b.connections, b.got)
+			}
+			b.mu.Unlock()
+		}
+	})
 }
 
 // TestConnectorRateHoldsOnlyOutgoingMessages: at one message an hour, incoming messages pass, excess QoS 0
@@ -139,14 +141,15 @@ func TestConnectorRateHoldsOnlyOutgoingMessages(t *testing.T) {
 
 // TestConnectorRateOfAWebhook: a webhook waits for its rate, and an edit releases its backlog.
 func TestConnectorRateOfAWebhook(t *testing.T) {
-	t.Parallel()
-	c, h := NewCluster(t, Options{Nodes: 1}), startQueueHook(t)
-	const file = "from: [plant/#]\nwebhook: {url: '%s', rate: %s}"
-	c.setConnector("hook", file, h.url, "1/h")
-	speaker(t, c.Nodes[0].Plain).pubMany(0, 3, func(i int) (topic, payload string) { return "plant/a", strconv.Itoa(i) })
-	c.awaitThrottled("hook")
-	h.wants(t)
-	c.setConnector("hook", file, h.url, "10")
-	c.drained("hook")
-	h.wants(t, "0", "1", "2")
+	inprocess.Test(t, func(t *testing.T) {
+		c, h := NewCluster(t, Options{Nodes: 1}), startQueueHook(t)
+		const file = "from: [plant/#]\nwebhook: {url: '%s', rate: %s}"
+		c.setConnector("hook", file, h.url, "1/h")
+		speaker(t, c.Nodes[0].Plain).pubMany(0, 3, func(i int) (topic, payload string) { return "plant/a", strconv.Itoa(i) })
+		c.awaitThrottled("hook")
+		h.wants(t)
+		c.setConnector("hook", file, h.url, "10")
+		c.drained("hook")
+		h.wants(t, "0", "1", "2")
+	})
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -67,154 +67,156 @@ func tenTopics(i int) (topic, payload string) {
 // startHook takes what fails does not answer itself.
 func startHook(t *testing.T, fails func(http.ResponseWriter, *http.Request) bool) (url string, got *counted) {
 	got = &counted{t: t, next: map[string]int{}}
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, err := io.ReadAll(r.Body); err == nil && !fails(w, r) {
 			got.take(r.Header.Get("Mqtt-Topic"), body)
 		}
 	}))
-	t.Cleanup(s.Close)
 	return s.URL, got
 }
 
 // TestConnectorWebhook: a server that fails, hangs, drops the connection and answers 429 gets
 // everything.
 func TestConnectorWebhook(t *testing.T) {
-	t.Parallel()
-	var posts atomic.Int32
-	var quietUntil atomic.Int64
-	url, got := startHook(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if r.URL.RequestURI() != "/in?key=hush" || r.Header.Get("Idempotency-Key") == "" || time.Now().UnixNano() < quietUntil.Load() {
-			t.Errorf("a wrong or an early request: %v %v", r.URL, r.Header)
+	inprocess.Test(t, func(t *testing.T) {
+		var posts atomic.Int32
+		var quietUntil atomic.Int64
+		url, got := startHook(t, func(w http.ResponseWriter, r *http.Request) bool {
+			if r.URL.RequestURI() != "/in?key=hush" || r.Header.Get("Idempotency-Key") == "" || time.Now().UnixNano() < quietUntil.Load() {
+				t.Errorf("a wrong or an early request: %v %v", r.URL, r.Header)
+			}
+			switch n := posts.Add(1); {
+			case r.Header.Get("Mqtt-Topic") == "plant/b%C3%A4d%0D%0A":
+				http.Error(w, "no such\x00\ndevice", http.StatusBadRequest)
+			case n == 100, n == 101:
+				w.WriteHeader(http.StatusInternalServerError)
+			case n == 200:
+				<-r.Context().Done()
+			case n == 300:
+				quietUntil.Store(time.Now().Add(time.Second).UnixNano())
+				w.Header().Set("Retry-After", "1")
+				w.WriteHeader(http.StatusTooManyRequests)
+			case n == 400:
+				panic(http.ErrAbortHandler)
+			case n == 500:
+				http.Redirect(w, r, "/elsewhere", http.StatusFound)
+			case n == 600:
+				w.WriteHeader(http.StatusUnauthorized)
+			default:
+				return false
+			}
+			return true
+		})
+		c := NewCluster(t, Options{})
+		c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s/in?key=hush', timeout: 2s}", url)
+		p := speaker(t, c.Nodes[0].Plain)
+		p.Pub("plant/bäd\r\n", 1, false, "x")
+		p.pubMany(0, 1000, tenTopics)
+		got.await(1000)
+		if r := c.refused("hook"); len(r) != 1 || r[0].Reason != "the server returned 400 Bad Request: no such device" {
+			t.Errorf("refused: %+v", r)
 		}
-		switch n := posts.Add(1); {
-		case r.Header.Get("Mqtt-Topic") == "plant/b%C3%A4d%0D%0A":
-			http.Error(w, "no such\x00\ndevice", http.StatusBadRequest)
-		case n == 100, n == 101:
-			w.WriteHeader(http.StatusInternalServerError)
-		case n == 200:
-			<-r.Context().Done()
-		case n == 300:
-			quietUntil.Store(time.Now().Add(time.Second).UnixNano())
-			w.Header().Set("Retry-After", "1")
-			w.WriteHeader(http.StatusTooManyRequests)
-		case n == 400:
-			panic(http.ErrAbortHandler)
-		case n == 500:
-			http.Redirect(w, r, "/elsewhere", http.StatusFound)
-		case n == 600:
-			w.WriteHeader(http.StatusUnauthorized)
-		default:
-			return false
+		if out := c.Nodes[0].CLI("status"); strings.Contains(out, "hush") || !strings.Contains(out, "could not deliver 1 message") {
+			t.Errorf("status:\n%s", out)
 		}
-		return true
+		if _, err := c.Nodes[0].TryCLI("", "connector", "rm", "hook"); err == nil {
+			t.Error("it was removed with a refused message")
+		}
+		c.Nodes[0].CLI("connector", "refused", "hook", "--clear")
+		if c.drained("hook"); len(c.refused("hook")) > 0 {
+			t.Error("the refused message stays")
+		}
+		if _, ack, err := c.Nodes[0].TryConnect(clean("$connect/hook")); err != nil || ack.Reason != 0x85 {
+			t.Errorf("a client with the connector's id: %v %v", ack, err)
+		}
+		c.Nodes[0].CLI("verify")
+		c.Nodes[0].CLI("connector", "rm", "hook")
+		c.Nodes[0].CLI("connector", "rm", "hook")
 	})
-	c := NewCluster(t, Options{})
-	c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s/in?key=hush', timeout: 2s}", url)
-	p := speaker(t, c.Nodes[0].Plain)
-	p.Pub("plant/bäd\r\n", 1, false, "x")
-	p.pubMany(0, 1000, tenTopics)
-	got.await(1000)
-	if r := c.refused("hook"); len(r) != 1 || r[0].Reason != "the server returned 400 Bad Request: no such device" {
-		t.Errorf("refused: %+v", r)
-	}
-	if out := c.Nodes[0].CLI("status"); strings.Contains(out, "hush") || !strings.Contains(out, "could not deliver 1 message") {
-		t.Errorf("status:\n%s", out)
-	}
-	if _, err := c.Nodes[0].TryCLI("", "connector", "rm", "hook"); err == nil {
-		t.Error("it was removed with a refused message")
-	}
-	c.Nodes[0].CLI("connector", "refused", "hook", "--clear")
-	if c.drained("hook"); len(c.refused("hook")) > 0 {
-		t.Error("the refused message stays")
-	}
-	if _, ack, err := c.Nodes[0].TryConnect(clean("$connect/hook")); err != nil || ack.Reason != 0x85 {
-		t.Errorf("a client with the connector's id: %v %v", ack, err)
-	}
-	c.Nodes[0].CLI("verify")
-	c.Nodes[0].CLI("connector", "rm", "hook")
-	c.Nodes[0].CLI("connector", "rm", "hook")
 }
 
 // TestConnectorMoves tells for how long a target gets nothing when the connector's node stops,
 // dies or hangs. The bounds hold on a quiet machine, and so count with E2E_LONG only.
 func TestConnectorMoves(t *testing.T) {
-	if !long() {
-		t.Parallel()
-	}
-	var last, gap atomic.Int64
-	url, got := startHook(t, func(http.ResponseWriter, *http.Request) bool {
-		now := time.Now().UnixNano()
-		gap.Store(max(gap.Load(), now-last.Swap(now)))
-		time.Sleep(10 * time.Millisecond) // so that the backlog lasts
-		return false
-	})
-	c := NewCluster(t, Options{})
-	c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s'}", url)
-	speaker(t, c.Nodes[0].Plain).pubMany(0, 20_000, tenTopics)
-	for i := range whole(2, 9) {
-		fault := []struct {
-			name     string
-			do, undo func(*Node)
-			bound    time.Duration
-		}{{"stop", (*Node).Stop, (*Node).Start, 2 * time.Second}, {"freeze", (*Node).Pause, (*Node).Resume, 8 * time.Second}, {"kill -9", (*Node).Kill, (*Node).Start, 8 * time.Second}}[i%3]
-		got.await(got.count() + 5)
-		n := c.owner("hook")
-		led := n == c.Leader()
-		gap.Store(0)
-		fault.do(n)
-		got.await(got.count() + 5)
-		took := time.Duration(gap.Load())
-		if t.Logf("%s, leader %t: a gap of %v", fault.name, led, ms(took)); long() && took > fault.bound {
-			t.Errorf("want %v at most", fault.bound)
+	inprocess.Test(t, func(t *testing.T) {
+		if !long() {
 		}
-		fault.undo(n)
-		c.WaitWhole()
-	}
+		var last, gap atomic.Int64
+		url, got := startHook(t, func(http.ResponseWriter, *http.Request) bool {
+			now := time.Now().UnixNano()
+			gap.Store(max(gap.Load(), now-last.Swap(now)))
+			time.Sleep(10 * time.Millisecond) // so that the backlog lasts
+			return false
+		})
+		c := NewCluster(t, Options{})
+		c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s'}", url)
+		speaker(t, c.Nodes[0].Plain).pubMany(0, 20_000, tenTopics)
+		for i := range whole(2, 9) {
+			fault := []struct {
+				name     string
+				do, undo func(*Node)
+				bound    time.Duration
+			}{{"stop", (*Node).Stop, (*Node).Start, 2 * time.Second}, {"freeze", (*Node).Pause, (*Node).Resume, 8 * time.Second}, {"kill -9", (*Node).Kill, (*Node).Start, 8 * time.Second}}[i%3]
+			got.await(got.count() + 5)
+			n := c.owner("hook")
+			led := n == c.Leader()
+			gap.Store(0)
+			fault.do(n)
+			got.await(got.count() + 5)
+			took := time.Duration(gap.Load())
+			if t.Logf("%s, leader %t: a gap of %v", fault.name, led, ms(took)); long() && took > fault.bound {
+				t.Errorf("want %v at most", fault.bound)
+			}
+			fault.undo(n)
+			c.WaitWhole()
+		}
+	})
 }
 
 // TestConnectorTargetAway: while a target is away its messages wait beyond the limit of a session,
 // an alarm says so, and nobody else loses anything.
 func TestConnectorTargetAway(t *testing.T) {
-	t.Parallel()
-	var away atomic.Bool
-	url, got := startHook(t, func(w http.ResponseWriter, _ *http.Request) bool {
-		down := away.Load()
-		if down {
-			w.WriteHeader(http.StatusServiceUnavailable)
+	inprocess.Test(t, func(t *testing.T) {
+		var away atomic.Bool
+		url, got := startHook(t, func(w http.ResponseWriter, _ *http.Request) bool {
+			down := away.Load()
+			if down {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+			return down
+		})
+		c := NewCluster(t, Options{Nodes: whole(1, 3)})
+		n := c.Nodes[0]
+		n.CLI("setting", "set", "queue.max_messages", "1000")
+		c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s'}", url)
+		other, p := n.Connect(persistent("other", 3600)), speaker(t, n.Plain)
+		other.Sub(rawmqtt.Sub("plant/#", 1))
+		others := &counted{t: t, next: map[string]int{}}
+		away.Store(true)
+		length, sent := whole(7*time.Second, 10*time.Minute), 0
+		tick := time.NewTicker(200 * time.Millisecond)
+		defer tick.Stop()
+		for ; sent <= 500*int(length/time.Second); sent += 100 {
+			p.pubMany(sent, sent+100, tenTopics)
+			for _, m := range other.Messages(100, patience) {
+				others.take(m.Topic, m.Payload)
+			}
+			<-tick.C
 		}
-		return down
+		doctor, _ := commandBoth(t, "doctor", "--data-dir", n.Dir)
+		for _, out := range []string{n.CLI("status"), doctor} {
+			if !strings.Contains(out, fmt.Sprintf("503 Service Unavailable. %d messages are queued", sent)) {
+				t.Errorf("no alarm in\n%s", out)
+			}
+		}
+		age := n.Metric("mqcluster_connector_backlog_age_seconds")
+		if age < length.Seconds()-2 || others.count() != sent {
+			t.Errorf("the oldest message is %v s old; another session got %d of %d", age, others.count(), sent)
+		}
+		away.Store(false)
+		got.await(sent)
+		t.Logf("%d messages waited for up to %.0f s and arrived", sent, age)
 	})
-	c := NewCluster(t, Options{Nodes: whole(1, 3)})
-	n := c.Nodes[0]
-	n.CLI("setting", "set", "queue.max_messages", "1000")
-	c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s'}", url)
-	other, p := n.Connect(persistent("other", 3600)), speaker(t, n.Plain)
-	other.Sub(rawmqtt.Sub("plant/#", 1))
-	others := &counted{t: t, next: map[string]int{}}
-	away.Store(true)
-	length, sent := whole(7*time.Second, 10*time.Minute), 0
-	tick := time.NewTicker(200 * time.Millisecond)
-	defer tick.Stop()
-	for ; sent <= 500*int(length/time.Second); sent += 100 {
-		p.pubMany(sent, sent+100, tenTopics)
-		for _, m := range other.Messages(100, patience) {
-			others.take(m.Topic, m.Payload)
-		}
-		<-tick.C
-	}
-	doctor, _ := commandBoth("doctor", "--data-dir", n.Dir)
-	for _, out := range []string{n.CLI("status"), doctor} {
-		if !strings.Contains(out, fmt.Sprintf("503 Service Unavailable. %d messages are queued", sent)) {
-			t.Errorf("no alarm in\n%s", out)
-		}
-	}
-	age := n.Metric("mqcluster_connector_backlog_age_seconds")
-	if age < length.Seconds()-2 || others.count() != sent {
-		t.Errorf("the oldest message is %v s old; another session got %d of %d", age, others.count(), sent)
-	}
-	away.Store(false)
-	got.await(sent)
-	t.Logf("%d messages waited for up to %.0f s and arrived", sent, age)
 }
 
 // TestConnectorKafka: everything arrives in the order of its topic, by TLS and SCRAM, although Kafka

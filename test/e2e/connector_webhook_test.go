@@ -20,106 +20,109 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/mqcluster/mqcluster/test/daemon"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // TestWebhookKeepsUp: a server with TLS and an API key that takes 50 ms gets each message of 100
 // topics once and in order. Statuses that are its own fault reject nothing, and the key stays secret.
 func TestWebhookKeepsUp(t *testing.T) {
-	t.Parallel()
-	const key = "hush-4f1c9a7e"
-	c := NewCluster(t, Options{Nodes: 1})
-	n := c.Nodes[0]
-	got := &counted{t: t, next: map[string]int{}}
-	var status, flying, most atomic.Int32
-	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		most.Store(max(most.Load(), flying.Add(1)))
-		defer flying.Add(-1)
-		time.Sleep(50 * time.Millisecond) // the server's work
-		switch body, err := io.ReadAll(r.Body); {
-		case r.Header.Get("X-Api-Key") != key:
-			t.Errorf("no key in %v", r.Header)
-		case status.Load() != 0:
-			w.WriteHeader(int(status.Load()))
-		case err == nil:
-			got.take(r.Header.Get("Mqtt-Topic"), body)
-			w.WriteHeader(http.StatusSeeOther)
-		}
-	}))
-	certFile, keyFile, ca := c.serverCertificate()
-	_, _, pair := c.loadCertificate(certFile, keyFile)
-	s.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
-	s.StartTLS()
-	defer s.Close()
-	c.file("api.key", key+"\n")
-	c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s', ca_file: %s, timeout: 1m, header_files: {X-Api-Key: api.key}, parallel: 64, expect: {status: [303]}}", s.URL, ca)
-
-	p, total := speaker(t, n.Plain), whole(2000, 20_000)
-	reading := func(i int) (topic, payload string) { return fmt.Sprint("plant/", i%100), strconv.Itoa(i / 100) }
-	began := time.Now()
-	p.pubMany(0, total, reading)
-	got.await(total)
-	t.Logf("%.0f messages/s, %d requests at once", float64(total)/time.Since(began).Seconds(), most.Load())
-
-	status.Store(http.StatusConflict)
-	p.pubMany(total, total+300, reading)
-	for _, code := range []int32{http.StatusConflict, http.StatusUnsupportedMediaType, http.StatusProxyAuthRequired} {
-		status.Store(code)
-		c.awaitConnector("hook", func(s connectorState) bool { return strings.Contains(s.Problem, fmt.Sprint("returned ", code)) })
-	}
-	shown := n.CLI("connector", "show", "hook") + n.CLI("connector", "show", "hook", "-o", "json") + n.CLI("status")
-	status.Store(0)
-	got.await(total + 300)
-	if state := c.drained("hook"); state.Refused != 0 || most.Load() < 2 || got.again != 0 {
-		t.Errorf("%+v after %d requests at once and %d repeats", state, most.Load(), got.again)
-	}
-
-	if strings.Contains(shown, key) {
-		t.Errorf("the key is shown:\n%s", shown)
-	}
-	_ = filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.Type().IsRegular() {
-			if content, _ := os.ReadFile(path); strings.Contains(string(content), key) {
-				t.Errorf("the key is in %s", path)
+	inprocess.Test(t, func(t *testing.T) {
+		const key = "hush-4f1c9a7e"
+		c := NewCluster(t, Options{Nodes: 1})
+		n := c.Nodes[0]
+		got := &counted{t: t, next: map[string]int{}}
+		var status, flying, most atomic.Int32
+		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			most.Store(max(most.Load(), flying.Add(1)))
+			defer flying.Add(-1)
+			time.Sleep(50 * time.Millisecond) // the server's work
+			switch body, err := io.ReadAll(r.Body); {
+			case r.Header.Get("X-Api-Key") != key:
+				t.Errorf("no key in %v", r.Header)
+			case status.Load() != 0:
+				w.WriteHeader(int(status.Load()))
+			case err == nil:
+				got.take(r.Header.Get("Mqtt-Topic"), body)
+				w.WriteHeader(http.StatusSeeOther)
 			}
+		}))
+		certFile, keyFile, ca := c.serverCertificate()
+		_, _, pair := c.loadCertificate(certFile, keyFile)
+		s.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+		s.StartTLS()
+		defer s.Close()
+		c.file("api.key", key+"\n")
+		c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s', ca_file: %s, timeout: 1m, header_files: {X-Api-Key: api.key}, parallel: 64, expect: {status: [303]}}", s.URL, ca)
+
+		p, total := speaker(t, n.Plain), whole(2000, 20_000)
+		reading := func(i int) (topic, payload string) { return fmt.Sprint("plant/", i%100), strconv.Itoa(i / 100) }
+		began := time.Now()
+		p.pubMany(0, total, reading)
+		got.await(total)
+		t.Logf("%.0f messages/s, %d requests at once", float64(total)/time.Since(began).Seconds(), most.Load())
+
+		status.Store(http.StatusConflict)
+		p.pubMany(total, total+300, reading)
+		for _, code := range []int32{http.StatusConflict, http.StatusUnsupportedMediaType, http.StatusProxyAuthRequired} {
+			status.Store(code)
+			c.awaitConnector("hook", func(s connectorState) bool { return strings.Contains(s.Problem, fmt.Sprint("returned ", code)) })
 		}
-		return nil
+		shown := n.CLI("connector", "show", "hook") + n.CLI("connector", "show", "hook", "-o", "json") + n.CLI("status")
+		status.Store(0)
+		got.await(total + 300)
+		if state := c.drained("hook"); state.Refused != 0 || most.Load() < 2 || got.again != 0 {
+			t.Errorf("%+v after %d requests at once and %d repeats", state, most.Load(), got.again)
+		}
+
+		if strings.Contains(shown, key) {
+			t.Errorf("the key is shown:\n%s", shown)
+		}
+		_ = filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
+			if err == nil && d.Type().IsRegular() {
+				if content, _ := os.ReadFile(path); strings.Contains(string(content), key) {
+					t.Errorf("the key is in %s", path)
+				}
+			}
+			return nil
+		})
 	})
 }
 
 // TestWebhookPoison: with parallel requests, a message that always gets a 503 is the one that skip
 // sets aside. Neither the retries nor a topic that outlasts one write make another come twice.
 func TestWebhookPoison(t *testing.T) {
-	t.Parallel()
-	url, got := startHook(t, func(w http.ResponseWriter, r *http.Request) bool {
-		topic := r.Header.Get("Mqtt-Topic")
-		if topic == "plant/0/telemetry" {
-			time.Sleep(100 * time.Millisecond) // the server's work
+	inprocess.Test(t, func(t *testing.T) {
+		url, got := startHook(t, func(w http.ResponseWriter, r *http.Request) bool {
+			topic := r.Header.Get("Mqtt-Topic")
+			if topic == "plant/0/telemetry" {
+				time.Sleep(100 * time.Millisecond) // the server's work
+			}
+			if topic == "plant/poison" {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+			return topic == "plant/poison"
+		})
+		c := NewCluster(t, Options{Nodes: 1})
+		n := c.Nodes[0]
+		c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s', timeout: 1m, parallel: 4}", url)
+		n.CLI("connector", "pause", "hook")
+		p := speaker(t, n.Plain)
+		p.pubMany(0, 300, tenTopics)
+		p.Pub("plant/poison", 1, false, "x")
+		p.pubMany(300, 400, tenTopics)
+		n.CLI("connector", "resume", "hook")
+		got.await(300)
+		c.awaitConnector("hook", func(s connectorState) bool { return strings.Contains(s.Problem, "returned 503") && s.Backlog <= 101 })
+		got.mu.Lock()
+		before := got.again
+		got.mu.Unlock()
+		n.CLI("connector", "skip", "hook") // which restarts the connector: messages that overtook this one come again
+		got.await(400)
+		c.drained("hook")
+		if r := c.refused("hook"); len(r) != 1 || r[0].Topic != "plant/poison" || before != 0 || got.again > 100 {
+			t.Errorf("refused %+v, with %d repeats before the skip and %d in all", r, before, got.again)
 		}
-		if topic == "plant/poison" {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-		return topic == "plant/poison"
 	})
-	c := NewCluster(t, Options{Nodes: 1})
-	n := c.Nodes[0]
-	c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s', timeout: 1m, parallel: 4}", url)
-	n.CLI("connector", "pause", "hook")
-	p := speaker(t, n.Plain)
-	p.pubMany(0, 300, tenTopics)
-	p.Pub("plant/poison", 1, false, "x")
-	p.pubMany(300, 400, tenTopics)
-	n.CLI("connector", "resume", "hook")
-	got.await(300)
-	c.awaitConnector("hook", func(s connectorState) bool { return strings.Contains(s.Problem, "returned 503") && s.Backlog <= 101 })
-	got.mu.Lock()
-	before := got.again
-	got.mu.Unlock()
-	n.CLI("connector", "skip", "hook") // which restarts the connector: messages that overtook this one come again
-	got.await(400)
-	c.drained("hook")
-	if r := c.refused("hook"); len(r) != 1 || r[0].Topic != "plant/poison" || before != 0 || got.again > 100 {
-		t.Errorf("refused %+v, with %d repeats before the skip and %d in all", r, before, got.again)
-	}
 }
 
 // TestWebhookAndKafkaGetRows: a dry run shows what would be sent and sends it only when asked, and

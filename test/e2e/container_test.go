@@ -19,6 +19,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // applyFSGroup changes the modes of a volume as the kubelet does at every mount.
@@ -43,20 +45,21 @@ func applyFSGroup(t *testing.T, dir string) {
 }
 
 func TestFSGroupRestart(t *testing.T) {
-	t.Parallel()
-	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
-	n.Kill()
-	applyFSGroup(t, n.Dir)
-	n.Restart()
-	for _, name := range []string{"tls/node.key", "ca/ca.key", "raft", "state"} {
-		if info, err := os.Stat(n.path(name)); err != nil || info.Mode().Perm()&0o077 != 0 {
-			t.Errorf("%s: %+v, %v", name, info, err)
+	inprocess.Test(t, func(t *testing.T) {
+		n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+		n.Kill()
+		applyFSGroup(t, n.Dir)
+		n.Restart()
+		for _, name := range []string{"tls/node.key", "ca/ca.key", "raft", "state"} {
+			if info, err := os.Stat(n.path(name)); err != nil || info.Mode().Perm()&0o077 != 0 {
+				t.Errorf("%s: %+v, %v", name, info, err)
+			}
 		}
-	}
-	if all := n.doctor(); !found(all, "ok", "secrets", "") {
-		t.Errorf("doctor: %+v", all)
-	}
-	n.Connect(clean("after")).Pub("fsgroup", 1, false, "x")
+		if all := n.doctor(); !found(all, "ok", "secrets", "") {
+			t.Errorf("doctor: %+v", all)
+		}
+		n.Connect(clean("after")).Pub("fsgroup", 1, false, "x")
+	})
 }
 
 // archived returns the files of a tar archive by name.
@@ -79,115 +82,117 @@ func archived(t *testing.T, in io.Reader) map[string][]byte {
 
 // TestWithoutAShell uses only standard input, standard output and exit codes, like kubectl exec.
 func TestWithoutAShell(t *testing.T) {
-	t.Parallel()
-	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
-	files := archived(t, strings.NewReader(n.CLI("cert", "issue", "dev1", "--dir", "-")))
-	pair, err := tls.X509KeyPair(files["dev1.pem"], files["dev1.key"])
-	if err != nil || string(files["ca.pem"]) != n.CLI("cert", "ca") {
-		t.Fatalf("cert issue: %v, files %v", err, slices.Sorted(maps.Keys(files)))
-	}
-	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, pair.PrivateKey)
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := n.TryCLI(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})), "cert", "issue", "dev2", "--csr", "-", "--dir", "-")
-	if names := slices.Sorted(maps.Keys(archived(t, strings.NewReader(out)))); err != nil || !slices.Equal(names, []string{"ca.pem", "dev2.pem"}) {
-		t.Errorf("cert issue --csr: %v, files %v", err, names)
-	}
-
-	z, err := gzip.NewReader(strings.NewReader(n.CLI("debug", "-", "--cpu", "1s")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	says(t, string(archived(t, z)["mqcluster-debug/goroutines.txt"]), "goroutine")
-	if _, err := io.ReadAll(z); err != nil {
-		t.Errorf("something follows the archive: %v", err)
-	}
-
-	n.WaitReady(patience)
-	says(t, n.CLI("health"), "ready")
-	v := newVault(t)
-	backup, _ := v.take(n, "backup")
-	for flags, want := range map[string]string{
-		"--mesh.peers n1=" + n.Mesh:              "a cluster is already running",
-		"--if-empty --bootstrap.peers " + n.Mesh: "set bootstrap.restore_file",
-	} {
-		beside := []string{"restore", backup, "--key-file", v.key, "--data-dir", n.Dir + "b", "--node", "b", "--mesh.advertise", freeAddress(t)}
-		if _, err := command("", append(beside, strings.Fields(flags)...)...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("restore %s: %v", flags, err)
+	inprocess.Test(t, func(t *testing.T) {
+		n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+		files := archived(t, strings.NewReader(n.CLI("cert", "issue", "dev1", "--dir", "-")))
+		pair, err := tls.X509KeyPair(files["dev1.pem"], files["dev1.key"])
+		if err != nil || string(files["ca.pem"]) != n.CLI("cert", "ca") {
+			t.Fatalf("cert issue: %v, files %v", err, slices.Sorted(maps.Keys(files)))
 		}
-	}
-	n.CLI("drain")
-	if _, err := n.TryCLI("", "health"); err == nil || !strings.Contains(err.Error(), "the node is draining") {
-		t.Errorf("health of a drained node: %v", err)
-	}
-	says(t, n.CLI("health", "--live"), "live")
-	n.Kill()
-	if _, err := n.TryCLI("", "health", "--live"); err == nil || !strings.Contains(err.Error(), "not responding") {
-		t.Errorf("health of a dead node: %v", err)
-	}
-
-	n.wipe()
-	for _, want := range []string{"new cluster", "Nothing was changed"} {
-		out, err := command("", append([]string{"restore", backup, "--key-file", v.key, "--if-empty"}, n.flags(nil)...)...)
+		csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, pair.PrivateKey)
 		if err != nil {
 			t.Fatal(err)
 		}
-		says(t, out, want)
-		_ = os.Remove(backup) // later starts do not need it
-	}
-	n.Restart()
-	says(t, n.CLI("user", "list"), user)
+		out, err := n.TryCLI(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})), "cert", "issue", "dev2", "--csr", "-", "--dir", "-")
+		if names := slices.Sorted(maps.Keys(archived(t, strings.NewReader(out)))); err != nil || !slices.Equal(names, []string{"ca.pem", "dev2.pem"}) {
+			t.Errorf("cert issue --csr: %v, files %v", err, names)
+		}
+
+		z, err := gzip.NewReader(strings.NewReader(n.CLI("debug", "-", "--cpu", "1s")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		says(t, string(archived(t, z)["mqcluster-debug/goroutines.txt"]), "goroutine")
+		if _, err := io.ReadAll(z); err != nil {
+			t.Errorf("something follows the archive: %v", err)
+		}
+
+		n.WaitReady(patience)
+		says(t, n.CLI("health"), "ready")
+		v := newVault(t)
+		backup, _ := v.take(n, "backup")
+		for flags, want := range map[string]string{
+			"--mesh.peers n1=" + n.Mesh:              "a cluster is already running",
+			"--if-empty --bootstrap.peers " + n.Mesh: "set bootstrap.restore_file",
+		} {
+			beside := []string{"restore", backup, "--key-file", v.key, "--data-dir", n.Dir + "b", "--node", "b", "--mesh.advertise", freeAddress(t)}
+			if _, err := command(t, "", append(beside, strings.Fields(flags)...)...); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("restore %s: %v", flags, err)
+			}
+		}
+		n.CLI("drain")
+		if _, err := n.TryCLI("", "health"); err == nil || !strings.Contains(err.Error(), "the node is draining") {
+			t.Errorf("health of a drained node: %v", err)
+		}
+		says(t, n.CLI("health", "--live"), "live")
+		n.Kill()
+		if _, err := n.TryCLI("", "health", "--live"); err == nil || !strings.Contains(err.Error(), "not responding") {
+			t.Errorf("health of a dead node: %v", err)
+		}
+
+		n.wipe()
+		for _, want := range []string{"new cluster", "Nothing was changed"} {
+			out, err := command(t, "", append([]string{"restore", backup, "--key-file", v.key, "--if-empty"}, n.flags(nil)...)...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			says(t, out, want)
+			_ = os.Remove(backup) // later starts do not need it
+		}
+		n.Restart()
+		says(t, n.CLI("user", "list"), user)
+	})
 }
 
 // TestRecoverByTicket runs recover as an init container does: on any node, before any start.
 func TestRecoverByTicket(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 2})
-	n, other := c.Nodes[0], c.Nodes[1]
-	ticket := func() string {
-		var s struct{ Ticket string }
-		if err := json.Unmarshal([]byte(n.CLI("recover", "--inspect", "-o", "json")), &s); err != nil {
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 2})
+		n, other := c.Nodes[0], c.Nodes[1]
+		ticket := func() string {
+			var s struct{ Ticket string }
+			if err := json.Unmarshal([]byte(n.CLI("recover", "--inspect", "-o", "json")), &s); err != nil {
+				t.Fatal(err)
+			}
+			return s.Ticket
+		}
+		skips := func(n *Node, ticket, why string) {
+			t.Helper()
+			out := n.CLI("recover", "--ticket="+ticket)
+			says(t, out, "Nothing was changed")
+			says(t, out, why)
+		}
+		n.Kill()
+		old := ticket()
+		skips(n, old, "the cluster is not lost")
+		n.Restart()
+		n.Connect(clean("pub")).Pub("kept", 1, true, "value")
+
+		other.Kill()
+		await(t, patience, func() bool { s, err := n.Status(); return err == nil && s.Leader == "" }, func() string { return "a minority has a leader" })
+		current := ticket()
+		if _, err := n.TryCLI("", "recover", "--yes"); err == nil || !strings.Contains(err.Error(), "is running") {
+			t.Errorf("recover on a running node: %v", err)
+		}
+		n.Stop()
+		applyFSGroup(t, n.Dir)
+		skips(n, "", "no recovery ticket")
+		skips(n, n.ID, "is not a recovery ticket")
+		skips(n, old, "has changed since")
+		skips(other, current, "the ticket is for node n1")
+		other.wipe()
+		says(t, other.CLI("recover", "--ticket", current, "--mesh.advertise", other.Advertise), "contains no node")
+
+		says(t, n.CLI("recover", "--ticket", current), "is now the only member")
+		n.Restart()
+		if got := retained(t, n, "#"); got["kept"] != "value" {
+			t.Errorf("retained: %v", got)
+		}
+		// A later outage looks the same, and the ticket is still set.
+		if err := c.Join(other, n.token(1)); err != nil {
 			t.Fatal(err)
 		}
-		return s.Ticket
-	}
-	skips := func(n *Node, ticket, why string) {
-		t.Helper()
-		out := n.CLI("recover", "--ticket="+ticket)
-		says(t, out, "Nothing was changed")
-		says(t, out, why)
-	}
-	n.Kill()
-	old := ticket()
-	skips(n, old, "the cluster is not lost")
-	n.Restart()
-	n.Connect(clean("pub")).Pub("kept", 1, true, "value")
-
-	other.Kill()
-	await(t, patience, func() bool { s, err := n.Status(); return err == nil && s.Leader == "" }, func() string { return "a minority has a leader" })
-	current := ticket()
-	if _, err := n.TryCLI("", "recover", "--yes"); err == nil || !strings.Contains(err.Error(), "is running") {
-		t.Errorf("recover on a running node: %v", err)
-	}
-	n.Stop()
-	applyFSGroup(t, n.Dir)
-	skips(n, "", "no recovery ticket")
-	skips(n, n.ID, "is not a recovery ticket")
-	skips(n, old, "has changed since")
-	skips(other, current, "the ticket is for node n1")
-	other.wipe()
-	says(t, other.CLI("recover", "--ticket", current, "--mesh.advertise", other.Advertise), "contains no node")
-
-	says(t, n.CLI("recover", "--ticket", current), "is now the only member")
-	n.Restart()
-	if got := retained(t, n, "#"); got["kept"] != "value" {
-		t.Errorf("retained: %v", got)
-	}
-	// A later outage looks the same, and the ticket is still set.
-	if err := c.Join(other, n.token(1)); err != nil {
-		t.Fatal(err)
-	}
-	n.Kill()
-	skips(n, current, "already been used")
+		n.Kill()
+		skips(n, current, "already been used")
+	})
 }

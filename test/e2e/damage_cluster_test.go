@@ -3,10 +3,7 @@
 package e2e
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -14,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
@@ -73,22 +71,9 @@ type alarmStatus struct {
 	Alarms []statusAlarm
 }
 
-// socketStatus asks the admin socket for what status -o json prints. Polling with the command would
-// take more CPU time than the nodes do.
 func (n *Node) socketStatus() (status alarmStatus, err error) {
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", n.path("admin.sock"))
-	}
-	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
-	response, err := client.Get("http://127.0.0.1/v1/status")
-	if err != nil {
-		return status, fmt.Errorf("status of node %s: %w", n.ID, err)
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return status, fmt.Errorf("status of node %s: %s", n.ID, response.Status)
-	}
-	return status, json.NewDecoder(response.Body).Decode(&status)
+	err = n.DecodeStatus(inprocess.Context(n.t), &status)
+	return status, err
 }
 
 // checkAllVote passes if every node that has been added is ready and votes.

@@ -154,7 +154,7 @@ func (d *damagedNode) wantExplainedExit() {
 	d.t.Helper()
 	log := "\n" + d.Log()
 	start := strings.LastIndex(log, "\nmqcluster: ")
-	if state := d.Process().State(); start < 0 || state.ExitCode() <= 0 {
+	if state := d.Process().State(); start < 0 || d.Process().ExitCode() <= 0 {
 		d.t.Fatalf("the node ended with %v and without an error message", state)
 	}
 	message := strings.TrimSpace(log[start:])

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -44,7 +45,7 @@ func TestExportAndApply(t *testing.T) {
 	c.WaitWhole()
 	remote := func(role string, args ...string) (string, error) {
 		token := c.file(role, n.CLI("api-token", "create", "--name", role, "--role", role, "--quiet"))
-		return commandBoth(append(args, "--api", "https://"+api, "--ca-file", n.path("tls", "ca.crt"), "--token-file", token)...)
+		return commandBoth(t, append(args, "--api", "https://"+api, "--ca-file", n.path("tls", "ca.crt"), "--token-file", token)...)
 	}
 	c.file("dev.password", "first-secret\r\n")
 	text := fmt.Sprintf(plantFile, freeAddress(t))
@@ -103,57 +104,58 @@ func TestExportAndApply(t *testing.T) {
 
 // TestApplyFile: the leader follows its file and the secrets in it, and raises an alarm for a bad one.
 func TestApplyFile(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	write := func(name, text string) {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
-			t.Fatal(err)
+	inprocess.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		write := func(name, text string) {
+			path := filepath.Join(dir, name)
+			if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.Rename(path+".new", path); err != nil {
+				t.Fatal(err)
+			}
 		}
-		if err := os.Rename(path+".new", path); err != nil {
-			t.Fatal(err)
+		const file = "users:\n  stays: {password_file: password}\n"
+		write("password", "first")
+		write("apply.yaml", file+"  goes: {}\n")
+		c := NewCluster(t, Options{Flags: append([]string{"--apply.file", filepath.Join(dir, "apply.yaml")}, cheap...)})
+		n := c.Followers()[0]
+		until := func(is bool, text string, args ...string) {
+			t.Helper()
+			var out string
+			await(t, patience, func() bool {
+				out, _ = n.TryCLI("", append(args, "-o", "json")...)
+				return out != "" && strings.Contains(out, text) == is
+			}, func() string { return fmt.Sprintf("%q should be in this: %t\n%s", text, is, out) })
 		}
-	}
-	const file = "users:\n  stays: {password_file: password}\n"
-	write("password", "first")
-	write("apply.yaml", file+"  goes: {}\n")
-	c := NewCluster(t, Options{Flags: append([]string{"--apply.file", filepath.Join(dir, "apply.yaml")}, cheap...)})
-	n := c.Followers()[0]
-	until := func(is bool, text string, args ...string) {
-		t.Helper()
-		var out string
-		await(t, patience, func() bool {
-			out, _ = n.TryCLI("", append(args, "-o", "json")...)
-			return out != "" && strings.Contains(out, text) == is
-		}, func() string { return fmt.Sprintf("%q should be in this: %t\n%s", text, is, out) })
-	}
-	until(true, "goes", "user", "list")
-	write("password", "second")
-	until(true, "change user stays", "audit", "list")
-	login{n.TLS, c.ClientTLS, "stays", "second"}.must(t, clean("device"))
+		until(true, "goes", "user", "list")
+		write("password", "second")
+		until(true, "change user stays", "audit", "list")
+		login{n.TLS, c.ClientTLS, "stays", "second"}.must(t, clean("device"))
 
-	write("apply.yaml", "users:\n  stays:\n")
-	until(true, "apply_failed", "status")
-	says(t, n.CLI("status"), "apply.yaml:2")
-	says(t, n.CLI("user", "list"), "goes")
-	leader := c.Leader()
-	says(t, leader.CLI("health"), "ready")
-	if _, err := leader.TryCLI("", "health", "--strict"); err == nil || !strings.Contains(err.Error(), "apply_failed") {
-		t.Errorf("health --strict does not report the failure: %v", err)
-	}
-	if got := leader.Metric("mqcluster_apply_file_failed"); got != 1 {
-		t.Errorf("the metric is %v during the failure", got)
-	}
-	write("apply.yaml", file)
-	until(false, "apply_failed", "status")
-	says(t, leader.CLI("health", "--strict"), "ready")
-	if got := leader.Metric("mqcluster_apply_file_failed"); got != 0 {
-		t.Errorf("the metric is %v after the repair", got)
-	}
-	until(false, "goes", "user", "list")
+		write("apply.yaml", "users:\n  stays:\n")
+		until(true, "apply_failed", "status")
+		says(t, n.CLI("status"), "apply.yaml:2")
+		says(t, n.CLI("user", "list"), "goes")
+		leader := c.Leader()
+		says(t, leader.CLI("health"), "ready")
+		if _, err := leader.TryCLI("", "health", "--strict"); err == nil || !strings.Contains(err.Error(), "apply_failed") {
+			t.Errorf("health --strict does not report the failure: %v", err)
+		}
+		if got := leader.Metric("mqcluster_apply_file_failed"); got != 1 {
+			t.Errorf("the metric is %v during the failure", got)
+		}
+		write("apply.yaml", file)
+		until(false, "apply_failed", "status")
+		says(t, leader.CLI("health", "--strict"), "ready")
+		if got := leader.Metric("mqcluster_apply_file_failed"); got != 0 {
+			t.Errorf("the metric is %v after the repair", got)
+		}
+		until(false, "goes", "user", "list")
 
-	n.CLI("user", "roles", "stays", "by-hand")
-	c.Leader().Stop()
-	until(false, "by-hand", "user", "list")
-	says(t, n.CLI("user", "list"), user)
+		n.CLI("user", "roles", "stays", "by-hand")
+		c.Leader().Stop()
+		until(false, "by-hand", "user", "list")
+		says(t, n.CLI("user", "list"), user)
+	})
 }

@@ -70,7 +70,7 @@ func (term *terminal) logIn(link string) int {
 func openLink(t *testing.T, config *tls.Config, link string) int {
 	t.Helper()
 	base, token, _ := strings.Cut(link, "/#token=")
-	client := httpClient(config)
+	client := httpClient(t, config)
 	defer client.CloseIdleConnections()
 	answer, err := client.Post(base+"/v1/session", "application/json", strings.NewReader(`{"token":"`+token+`"}`))
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -98,7 +99,7 @@ func disconnectInEveryWay(t *testing.T, c *Cluster) {
 	if _, err := shell(t, patience, "mosquitto_pub", mosquittoArgs(b, "disconnect", "-m", "1")...); err != nil {
 		t.Fatal(err)
 	}
-	conn, err := net.Dial("tcp", b.Plain)
+	conn, err := dialTCP(t, b.Plain)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,63 +194,64 @@ func TestDeviceRecordsReasons(t *testing.T) {
 }
 
 func TestDeviceRecordsCommands(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
-	n := c.Nodes[0]
-	c.addUser("spare", password)
-	const valve = "hall/2+#\u202e"
-	away := n.Connect(persistent(valve, 3600))
-	away.Sub(rawmqtt.Sub("cmd/#", 1))
-	c.must(away.Disconnect(0))
-	for range 6 {
-		conn := n.Connect(clean("dev10")) // each takes the previous connection over
-		t.Cleanup(func() { _ = conn.Close() })
-	}
-	sender := n.Connect(clean("dev9"))
-	n.awaitDevices([]string{"dev9", "dev10", valve})
-	n.awaitDevices([]string{valve}, "--offline-for", "0s")
-	n.awaitDevices(nil, "--offline-for", "3d")
-	n.awaitDevices([]string{"dev10"}, "--state", "flapping")
-	n.awaitDevices([]string{"dev10"}, "--sort", "reconnects", "--limit", "1")
-	n.awaitDevices([]string{"spare"}, "--never-connected")
-	for _, payload := range []string{"open", "shut\x1b[2J", "open again"} {
-		sender.Pub("cmd/valve", 1, false, payload)
-	}
-
-	var online deviceRecord
-	if n.decodeCLI(&online, "device", "show", "dev9"); online.State != "online" || online.Approximate || online.User != user {
-		t.Errorf("a connected device: %+v", online)
-	}
-	queue := n.CLI("session", "show", valve, "--messages", "--limit", "2")
-	if !strings.Contains(queue, "cmd/valve") || !strings.Contains(queue, "shut") || strings.Contains(queue, "open again") || strings.ContainsAny(queue, "\x1b\u202e") {
-		t.Errorf("the first two queued messages:\n%q", queue)
-	}
-	var sessions []struct{ Client string }
-	if n.decodeCLI(&sessions, "session", "list", "--state", "offline"); len(sessions) != 1 || sessions[0].Client != valve {
-		t.Errorf("offline sessions: %q", sessions)
-	}
-	n.CLI("session", "purge", valve)
-	shown := n.CLI("device", "show", valve)
-	if !strings.Contains(shown, "cmd/# (QoS 1)") || !strings.Contains(shown, "purged") || strings.Contains(shown, "\u202e") {
-		t.Errorf("the timeline:\n%q", shown)
-	}
-	t.Log("\n" + queue + "\n" + shown)
-	for _, args := range [][]string{{"forget", "dev9"}, {"show", "nobody"}, {"show", "dev9", "--since", "soon"}, {"list", "--sort", "size"}} {
-		if out, err := n.TryCLI("", append([]string{"device"}, args...)...); err == nil {
-			t.Errorf("device %q was accepted: %s", args, out)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1})
+		n := c.Nodes[0]
+		c.addUser("spare", password)
+		const valve = "hall/2+#\u202e"
+		away := n.Connect(persistent(valve, 3600))
+		away.Sub(rawmqtt.Sub("cmd/#", 1))
+		c.must(away.Disconnect(0))
+		for range 6 {
+			conn := n.Connect(clean("dev10")) // each takes the previous connection over
+			t.Cleanup(func() { _ = conn.Close() })
 		}
-	}
+		sender := n.Connect(clean("dev9"))
+		n.awaitDevices([]string{"dev9", "dev10", valve})
+		n.awaitDevices([]string{valve}, "--offline-for", "0s")
+		n.awaitDevices(nil, "--offline-for", "3d")
+		n.awaitDevices([]string{"dev10"}, "--state", "flapping")
+		n.awaitDevices([]string{"dev10"}, "--sort", "reconnects", "--limit", "1")
+		n.awaitDevices([]string{"spare"}, "--never-connected")
+		for _, payload := range []string{"open", "shut\x1b[2J", "open again"} {
+			sender.Pub("cmd/valve", 1, false, payload)
+		}
 
-	n.CLI("device", "forget", valve)
-	if out, err := n.TryCLI("", "device", "show", valve); err == nil || !strings.Contains(n.CLI("audit", "list"), "device/forget") {
-		t.Errorf("after device forget: %s\n%s", out, n.CLI("audit", "list"))
-	}
-	// No client causes a later entry, so the leader has to add the one that evicts.
-	c.must(sender.Disconnect(0))
-	n.awaitDevices([]string{"dev9"}, "--state", "offline")
-	n.CLI("setting", "set", "devices.max", "1")
-	n.awaitDevices([]string{"dev10"})
-	if got := n.Metric(`mqcluster_cluster_devices{state="online"}`); got != 1 {
-		t.Errorf("the metric counts %v online devices", got)
-	}
+		var online deviceRecord
+		if n.decodeCLI(&online, "device", "show", "dev9"); online.State != "online" || online.Approximate || online.User != user {
+			t.Errorf("a connected device: %+v", online)
+		}
+		queue := n.CLI("session", "show", valve, "--messages", "--limit", "2")
+		if !strings.Contains(queue, "cmd/valve") || !strings.Contains(queue, "shut") || strings.Contains(queue, "open again") || strings.ContainsAny(queue, "\x1b\u202e") {
+			t.Errorf("the first two queued messages:\n%q", queue)
+		}
+		var sessions []struct{ Client string }
+		if n.decodeCLI(&sessions, "session", "list", "--state", "offline"); len(sessions) != 1 || sessions[0].Client != valve {
+			t.Errorf("offline sessions: %q", sessions)
+		}
+		n.CLI("session", "purge", valve)
+		shown := n.CLI("device", "show", valve)
+		if !strings.Contains(shown, "cmd/# (QoS 1)") || !strings.Contains(shown, "purged") || strings.Contains(shown, "\u202e") {
+			t.Errorf("the timeline:\n%q", shown)
+		}
+		t.Log("\n" + queue + "\n" + shown)
+		for _, args := range [][]string{{"forget", "dev9"}, {"show", "nobody"}, {"show", "dev9", "--since", "soon"}, {"list", "--sort", "size"}} {
+			if out, err := n.TryCLI("", append([]string{"device"}, args...)...); err == nil {
+				t.Errorf("device %q was accepted: %s", args, out)
+			}
+		}
+
+		n.CLI("device", "forget", valve)
+		if out, err := n.TryCLI("", "device", "show", valve); err == nil || !strings.Contains(n.CLI("audit", "list"), "device/forget") {
+			t.Errorf("after device forget: %s\n%s", out, n.CLI("audit", "list"))
+		}
+		// No client causes a later entry, so the leader has to add the one that evicts.
+		c.must(sender.Disconnect(0))
+		n.awaitDevices([]string{"dev9"}, "--state", "offline")
+		n.CLI("setting", "set", "devices.max", "1")
+		n.awaitDevices([]string{"dev10"})
+		if got := n.Metric(`mqcluster_cluster_devices{state="online"}`); got != 1 {
+			t.Errorf("the metric counts %v online devices", got)
+		}
+	})
 }

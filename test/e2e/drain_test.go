@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -106,7 +107,7 @@ func TestDrainNotice(t *testing.T) {
 		ends   bool
 	}{
 		{"drain", func(n *Node) error {
-			out, err := commandBoth("drain", "--data-dir", n.Dir)
+			out, err := commandBoth(t, "drain", "--data-dir", n.Dir)
 			for _, want := range []string{"still serving until load balancers notice", "clients disconnected"} {
 				if err == nil && !strings.Contains(out, want) {
 					err = fmt.Errorf("drain does not say %q: %s", want, out)
@@ -175,24 +176,25 @@ func TestDrainNotice(t *testing.T) {
 // TestDrainTakenBack takes a drain back while balancers have time to notice: nobody is
 // sent away, and the node serves.
 func TestDrainTakenBack(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Flags: []string{"--drain.delay", "20s"}}) // a node alone does not wait
-	n := c.Nodes[0]
-	k := n.Connect(clean("stays"))
-	done := make(chan error, 1)
-	go func() {
-		out, err := n.TryCLI("", "drain")
-		if err == nil && !strings.Contains(out, "0 clients disconnected, 1 still connected") {
-			err = fmt.Errorf("drain says %q", out)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Flags: []string{"--drain.delay", "20s"}}) // a node alone does not wait
+		n := c.Nodes[0]
+		k := n.Connect(clean("stays"))
+		done := make(chan error, 1)
+		go func() {
+			out, err := n.TryCLI("", "drain")
+			if err == nil && !strings.Contains(out, "0 clients disconnected, 1 still connected") {
+				err = fmt.Errorf("drain says %q", out)
+			}
+			done <- err
+		}()
+		n.WaitReadyz(http.StatusServiceUnavailable, patience)
+		n.CLI("drain", "--off")
+		if err := <-done; err != nil {
+			t.Error(err)
 		}
-		done <- err
-	}()
-	n.WaitReadyz(http.StatusServiceUnavailable, patience)
-	n.CLI("drain", "--off")
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	n.WaitReady(patience)
-	k.Pub("stays/a", 1, false, "x")
-	n.Connect(clean("comes")).Disconnect(0)
+		n.WaitReady(patience)
+		k.Pub("stays/a", 1, false, "x")
+		n.Connect(clean("comes")).Disconnect(0)
+	})
 }

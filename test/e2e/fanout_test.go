@@ -9,92 +9,95 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
 // TestSameFilterEverywhere subscribes to one filter on every node and publishes on
 // every node: each subscriber gets each message once.
 func TestSameFilterEverywhere(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for qos := range byte(3) {
-		t.Run(fmt.Sprintf("QoS %d", qos), func(t *testing.T) {
-			c.In(t)
-			var subs []*Client
-			for i, n := range c.Nodes {
-				s := n.Connect(clean(fmt.Sprintf("same-%d-%d", qos, i)))
-				s.Sub(rawmqtt.Sub(fmt.Sprintf("same/%d/#", qos), qos))
-				subs = append(subs, s)
-			}
-			count := scaled(200)
-			sent := publishEverywhere(t, c, fmt.Sprintf("same/%d", qos), qos, count)
-			for i, s := range subs {
-				exactlyOnce(t, fmt.Sprintf("the subscriber of %s", c.Nodes[i].ID), sent, collect(s, len(sent)))
-				s.Close()
-			}
-			t.Logf("%d messages came once to each of %d subscribers", len(sent), len(subs))
-		})
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for qos := range byte(3) {
+			inprocess.Run(t, fmt.Sprintf("QoS %d", qos), func(t *testing.T) {
+				c.In(t)
+				var subs []*Client
+				for i, n := range c.Nodes {
+					s := n.Connect(clean(fmt.Sprintf("same-%d-%d", qos, i)))
+					s.Sub(rawmqtt.Sub(fmt.Sprintf("same/%d/#", qos), qos))
+					subs = append(subs, s)
+				}
+				count := scaled(200)
+				sent := publishEverywhere(t, c, fmt.Sprintf("same/%d", qos), qos, count)
+				for i, s := range subs {
+					exactlyOnce(t, fmt.Sprintf("the subscriber of %s", c.Nodes[i].ID), sent, collect(s, len(sent)))
+					s.Close()
+				}
+				t.Logf("%d messages came once to each of %d subscribers", len(sent), len(subs))
+			})
+		}
+	})
 }
 
 // TestSharedGroup spreads a shared group over the nodes, with plain subscribers of
 // the same topic beside it: the group gets each message once, every plain
 // subscriber too.
 func TestSharedGroup(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, tt := range []struct {
-		name       string
-		members    []int // node of each
-		publishers []int
-		persistent bool
-	}{
-		{"over three nodes", []int{0, 1, 2}, []int{0, 1, 2}, false},
-		{"over three nodes, persistent", []int{0, 1, 2}, []int{0, 1, 2}, true},
-		{"on the others", []int{1, 2, 1}, []int{0}, false},
-		{"on the others, persistent", []int{1, 2, 1}, []int{0}, true},
-		{"on one other", []int{2, 2}, []int{0, 1}, false},
-		{"on the publisher's", []int{0, 0}, []int{0}, false},
-	} {
-		for qos := range byte(3) {
-			t.Run(fmt.Sprintf("%s, QoS %d", tt.name, qos), func(t *testing.T) {
-				c.In(t)
-				topic := fmt.Sprintf("shared/%d", time.Now().UnixNano())
-				connect := func(n *Node, id string) *Client {
-					o := clean(id)
-					if tt.persistent {
-						o = persistent(id, 3600)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, tt := range []struct {
+			name       string
+			members    []int // node of each
+			publishers []int
+			persistent bool
+		}{
+			{"over three nodes", []int{0, 1, 2}, []int{0, 1, 2}, false},
+			{"over three nodes, persistent", []int{0, 1, 2}, []int{0, 1, 2}, true},
+			{"on the others", []int{1, 2, 1}, []int{0}, false},
+			{"on the others, persistent", []int{1, 2, 1}, []int{0}, true},
+			{"on one other", []int{2, 2}, []int{0, 1}, false},
+			{"on the publisher's", []int{0, 0}, []int{0}, false},
+		} {
+			for qos := range byte(3) {
+				inprocess.Run(t, fmt.Sprintf("%s, QoS %d", tt.name, qos), func(t *testing.T) {
+					c.In(t)
+					topic := fmt.Sprintf("shared/%d", time.Now().UnixNano())
+					connect := func(n *Node, id string) *Client {
+						o := clean(id)
+						if tt.persistent {
+							o = persistent(id, 3600)
+						}
+						return n.Connect(o)
 					}
-					return n.Connect(o)
-				}
-				var members, plain []*Client
-				for i, n := range tt.members {
-					m := connect(c.Nodes[n], fmt.Sprintf("%s-member-%d", topic, i))
-					m.Sub(rawmqtt.Sub("$share/group/"+topic+"/#", qos))
-					members = append(members, m)
-				}
-				for i, n := range c.Nodes {
-					p := connect(n, fmt.Sprintf("%s-plain-%d", topic, i))
-					p.Sub(rawmqtt.Sub(topic+"/+", qos))
-					plain = append(plain, p)
-				}
-				var nodes []*Node
-				for _, i := range tt.publishers {
-					nodes = append(nodes, c.Nodes[i])
-				}
-				sent := publishOn(t, nodes, topic, qos, scaled(60))
-				for i, p := range plain {
-					exactlyOnce(t, fmt.Sprintf("plain subscriber %d", i), sent, collect(p, len(sent)))
-				}
-				got, shares := collectAll(members, len(sent))
-				exactlyOnce(t, "the group", sent, got)
-				t.Logf("%d messages, shares %v", len(sent), shares)
-				for _, s := range append(members, plain...) {
-					s.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
-				}
-			})
+					var members, plain []*Client
+					for i, n := range tt.members {
+						m := connect(c.Nodes[n], fmt.Sprintf("%s-member-%d", topic, i))
+						m.Sub(rawmqtt.Sub("$share/group/"+topic+"/#", qos))
+						members = append(members, m)
+					}
+					for i, n := range c.Nodes {
+						p := connect(n, fmt.Sprintf("%s-plain-%d", topic, i))
+						p.Sub(rawmqtt.Sub(topic+"/+", qos))
+						plain = append(plain, p)
+					}
+					var nodes []*Node
+					for _, i := range tt.publishers {
+						nodes = append(nodes, c.Nodes[i])
+					}
+					sent := publishOn(t, nodes, topic, qos, scaled(60))
+					for i, p := range plain {
+						exactlyOnce(t, fmt.Sprintf("plain subscriber %d", i), sent, collect(p, len(sent)))
+					}
+					got, shares := collectAll(members, len(sent))
+					exactlyOnce(t, "the group", sent, got)
+					t.Logf("%d messages, shares %v", len(sent), shares)
+					for _, s := range append(members, plain...) {
+						s.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
+					}
+				})
+			}
 		}
-	}
+	})
 }
 
 // publishEverywhere publishes count messages on each node at the same time.

@@ -198,7 +198,7 @@ func haproxy(t *testing.T, c *Cluster, section, server string, config *tls.Confi
 		}
 	})
 	await(t, patience, func() bool {
-		conn, err := tls.Dial("tcp", front, config)
+		conn, err := dialTLS(t, front, config)
 		if err == nil {
 			conn.Close()
 		}
@@ -320,13 +320,13 @@ func (c *Cluster) guideRefusals(t *testing.T, p, foreign *park, secret string, o
 			if tt.cert != "" {
 				doctor = append(doctor, "--cert", tt.cert, "--key", tt.key)
 			}
-			out, err := command(tt.pass+"\n", doctor...)
+			out, err := command(t, tt.pass+"\n", doctor...)
 			if err == nil || !strings.Contains(out+err.Error(), tt.doctor) {
 				t.Errorf("doctor does not say %q: %v\n%s", tt.doctor, err, out)
 			}
 		})
 	}
-	out, err := command(secret+"\n", "doctor", "--connect", n.TLS, "--cafile", ca, "--cert", device, "--key", deviceKey, "-u", "plc", "--password-file", "-")
+	out, err := command(t, secret+"\n", "doctor", "--connect", n.TLS, "--cafile", ca, "--cert", device, "--key", deviceKey, "-u", "plc", "--password-file", "-")
 	if err != nil || !strings.Contains(out, "CONNECT as plc was accepted") {
 		t.Errorf("doctor of who may come in: %v\n%s", err, out)
 	}

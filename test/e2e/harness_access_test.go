@@ -58,8 +58,7 @@ func newAccessSite(t *testing.T) *accessSite {
 	s.must(err)
 	t.Cleanup(func() { _ = s.root.Close() })
 	s.must(s.root.Bind("cn=mqcluster,"+ldapSuffix, "secret"))
-	s.service = httptest.NewServer(s)
-	t.Cleanup(s.service.Close)
+	s.service = startHTTPServer(t, s)
 	s.configure("max_age", "1h")
 	return s
 }

@@ -35,7 +35,7 @@ type bulkConn struct {
 }
 
 func dialBulk(n *Node, o rawmqtt.Connect) (*bulkConn, error) {
-	conn, err := net.DialTimeout("tcp", n.Plain, patience)
+	conn, err := dialTCP(n.t, n.Plain)
 	if err != nil {
 		return nil, err
 	}

@@ -10,8 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -25,7 +27,7 @@ type Client struct {
 
 // Dial opens a TLS connection to a node and sends nothing.
 func (n *Node) Dial(version byte) (*rawmqtt.Client, error) {
-	return rawmqtt.Dial(context.Background(), n.TLS, n.cluster.ClientTLS, version)
+	return rawmqtt.Dial(inprocess.Context(n.t), n.TLS, n.cluster.ClientTLS, version)
 }
 
 // Connect connects as the user; o.Version 0 means 5.
@@ -142,7 +144,8 @@ func payloads(got []*rawmqtt.Packet) string {
 
 // Endpoint is where a recorded client connects: first to the given nodes.
 func (c *Cluster) Endpoint(first ...*Node) history.Endpoint {
-	return history.Endpoint{Addresses: c.Addresses(first...), TLS: c.ClientTLS, Version: 5, Username: user, Password: password}
+	return history.Endpoint{Addresses: c.Addresses(first...), TLS: c.ClientTLS, Version: 5, Username: user, Password: password,
+		Stack: sockets.StackOf(inprocess.Context(c.t))}
 }
 
 // Run is a recorded run over a cluster.

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/localcluster"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
@@ -28,8 +28,8 @@ type Options struct {
 	Nodes int
 	// Program is the first Node.Program of every node.
 	Program string
-	// Proxy puts a proxy of the test before each mesh port, so that links can be
-	// cut.
+	// Proxy puts a proxy before the mesh port of each real process, so that links can be cut. Nodes inside
+	// the test need none.
 	Proxy bool
 	// Rebuilds allows nodes to rebuild themselves. In any other test that would hide a divergence.
 	Rebuilds bool
@@ -53,13 +53,14 @@ type Cluster struct {
 	Token string
 	// ClientTLS trusts the cluster's CA.
 	ClientTLS *tls.Config
-	// Net cuts links between the nodes; nil without Options.Proxy.
-	Net *network
+	// Links cuts links between the nodes. Real processes need Options.Proxy for that.
+	Links links
 
 	t       *testing.T
 	local   *localcluster.Cluster
 	dir     string
 	options Options
+	proxy   *meshProxy   // with Options.Proxy
 	unmount func() error // of Options.Disks
 }
 
@@ -85,17 +86,25 @@ func emptyCluster(t *testing.T, o Options) *Cluster {
 	if !o.Rebuilds {
 		forbidden = []string{"restarting to be rebuilt"}
 	}
-	local := setup.Cluster(t, program, forbidden...)
-	c := &Cluster{t: t, local: local, dir: local.Dir, options: o}
+	c := &Cluster{t: t, options: o}
+	if bubble := inprocess.Of(t); bubble != nil {
+		c.local = setup.ClusterIn(t, setup.MemoryDir(), "", forbidden...)
+		c.local.Runner, c.local.FreeAddress = bubble, bubble.FreeAddress
+		c.Links = links{c, func(l link, cut bool) { bubble.Network.Link(l.from, l.to).SetCut(cut) }}
+	} else {
+		c.local = setup.Cluster(t, program, forbidden...)
+	}
+	c.dir = c.local.Dir
 	if o.Proxy {
-		c.Net = newNetwork(t) // ends after the nodes, whose last words it would be else
+		c.proxy = newMeshProxy(t) // It ends after the nodes, so that they log no errors about it.
+		c.Links = links{c, c.proxy.setCut}
 	}
 	t.Cleanup(c.close)
 	if o.Disks {
 		c.janitor()
 	}
 	if o.Wall {
-		local.Program = shiftedProgram(t)
+		c.local.Program = shiftedProgram(t)
 		c.shiftCommands(o.Ahead)
 	}
 	return c
@@ -154,8 +163,8 @@ func (c *Cluster) add() *Node {
 		n.wall = filepath.Join(c.dir, n.ID+".wall")
 		n.Env = wallClock(c.t, n.wall, c.options.Ahead)
 	}
-	if c.Net != nil {
-		n.Advertise = c.Net.before(n)
+	if c.proxy != nil {
+		n.Advertise = c.proxy.before(n)
 	}
 	c.Nodes = append(c.Nodes, n)
 	return n
@@ -218,7 +227,7 @@ func (c *Cluster) Leader() *Node {
 		for _, n := range c.Running() {
 			ask = append(ask, n.Node)
 		}
-		leader, err = c.local.Leader(context.Background(), ask...)
+		leader, err = c.local.Leader(inprocess.Context(c.t), ask...)
 		return err == nil
 	}, func() string { return err.Error() })
 	return c.Node(leader.Name)
@@ -287,4 +296,9 @@ func (c *Cluster) close() {
 }
 
 // freeAddress returns an address of 127.0.0.1 that is the test's until it ends.
-func freeAddress(t *testing.T) string { return setup.FreeAddress(t) }
+func freeAddress(t *testing.T) string {
+	if bubble := inprocess.Of(t); bubble != nil {
+		return bubble.FreeAddress()
+	}
+	return setup.FreeAddress(t)
+}

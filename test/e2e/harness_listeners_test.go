@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -103,7 +103,7 @@ func (l login) connect(t *testing.T, o rawmqtt.Connect) (*Client, *rawmqtt.Packe
 	if o.Version == 0 {
 		o.Version = 5
 	}
-	raw, err := rawmqtt.Dial(t.Context(), l.address, l.tls, o.Version)
+	raw, err := rawmqtt.Dial(inprocess.Context(t), l.address, l.tls, o.Version)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -206,9 +206,4 @@ func shell(t *testing.T, limit time.Duration, name string, args ...string) (stri
 		err = fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(string(out)))
 	}
 	return string(out), err
-}
-
-// httpClient is one for https with the cluster's CA.
-func httpClient(config *tls.Config) *http.Client {
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: patience}
 }

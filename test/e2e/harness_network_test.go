@@ -3,277 +3,96 @@
 package e2e
 
 import (
-	"errors"
-	"fmt"
-	"io"
-	"maps"
+	"context"
+	"crypto/tls"
 	"net"
-	"os"
-	"path/filepath"
-	"strings"
-	"sync"
-	"sync/atomic"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/internal/sockets"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
-// network is a proxy before every node's mesh port, by which links between nodes
-// can be cut without root. Which node dials it finds in /proc, by the process
-// that has the other end, so that each direction of each pair is a link of its
-// own; what is no node (mqcluster join) is never cut.
-//
-// A cut link loses no connection: like a cable that is out, it carries nothing,
-// until it is healed or one side gives up. New connections are accepted, as by a
-// kernel whose process hangs, and carry nothing either.
-type network struct {
-	t         *testing.T
-	listeners []net.Listener
-	nodes     []*Node
-	delay     atomic.Pointer[func(s *meshStream, request bool, size int)]
-
-	mu      sync.Mutex
-	cut     map[link]bool
-	carried map[link]int64 // bytes
-	changed chan struct{}  // closed and replaced when cut changes
-	conns   map[net.Conn]bool
-	closed  bool
-	wg      sync.WaitGroup
-}
+// The functions of this file use the test's network: the one in memory under inprocess.Test, and otherwise the real one.
 
 // link is one direction between two nodes.
 type link struct{ from, to string }
 
-// meshStream is what the proxy knows of one encrypted connection.
-type meshStream struct {
-	link // from the node that dialled
-
-	mu       sync.Mutex
-	hello    string // the TLS ClientHello names the protocol in clear text
-	turns    int    // requests that followed an answer
-	answered bool
+// links cuts and restores the links between the nodes of a cluster. A cut link carries nothing and resets nothing.
+type links struct {
+	cluster *Cluster
+	setCut  func(l link, cut bool)
 }
 
-func (s *meshStream) note(request bool, data []byte) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.hello == "" {
-		s.hello = string(data)
-	}
-	if request && s.answered {
-		s.turns++
-	}
-	s.answered = !request
+// Isolate cuts a node off from all others, in both directions.
+func (s links) Isolate(n *Node) {
+	s.set(true, func(l link) bool { return l.from == n.ID || l.to == n.ID })
 }
 
-func (s *meshStream) speaks(proto string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return strings.Contains(s.hello, proto)
+// Cut cuts the link between two nodes in both directions.
+func (s links) Cut(a, b *Node) {
+	s.CutOneWay(a, b)
+	s.CutOneWay(b, a)
 }
 
-// greeted reports whether the TLS handshake and the greeting are over.
-func (s *meshStream) greeted() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.turns > 1
-}
+// CutOneWay keeps what one node sends from reaching another.
+func (s links) CutOneWay(from, to *Node) { s.setCut(link{from.ID, to.ID}, true) }
 
-// Delay calls f before anything is carried. While f blocks, one direction of one connection waits.
-func (w *network) Delay(f func(s *meshStream, request bool, size int)) { w.delay.Store(&f) }
+// Heal restores all links.
+func (s links) Heal() { s.set(false, func(link) bool { return true }) }
 
-func newNetwork(t *testing.T) *network {
-	w := &network{t: t, cut: map[link]bool{}, carried: map[link]int64{}, changed: make(chan struct{}), conns: map[net.Conn]bool{}}
-	t.Cleanup(w.close)
-	return w
-}
-
-// before starts the proxy of a node and returns its address.
-func (w *network) before(n *Node) string {
-	w.t.Helper()
-	l := setup.FreeListener(w.t)
-	w.listeners, w.nodes = append(w.listeners, l), append(w.nodes, n)
-	w.wg.Go(func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			if !w.own(conn) {
-				return
-			}
-			w.wg.Go(func() { w.serve(conn, n) })
-		}
-	})
-	return l.Addr().String()
-}
-
-// Isolate cuts a node from all others, both ways.
-func (w *network) Isolate(n *Node) {
-	w.set(true, func(l link) bool { return l.from == n.ID || l.to == n.ID })
-}
-
-// Cut cuts the link between two nodes, both ways.
-func (w *network) Cut(a, b *Node) {
-	w.set(true, func(l link) bool { return l == link{a.ID, b.ID} || l == link{b.ID, a.ID} })
-}
-
-// Mute cuts the link between two nodes one way: nothing that a says reaches b.
-func (w *network) Mute(a, b *Node) {
-	w.set(true, func(l link) bool { return l == link{a.ID, b.ID} })
-}
-
-// Heal makes every link whole.
-func (w *network) Heal() { w.set(false, func(link) bool { return true }) }
-
-func (w *network) set(cut bool, which func(link) bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, a := range w.nodes {
-		for _, b := range w.nodes {
-			if l := (link{a.ID, b.ID}); a != b && which(l) {
-				w.cut[l] = cut
+func (s links) set(cut bool, selected func(link) bool) {
+	for _, a := range s.cluster.Nodes {
+		for _, b := range s.cluster.Nodes {
+			if l := (link{a.ID, b.ID}); a != b && selected(l) {
+				s.setCut(l, cut)
 			}
 		}
 	}
-	close(w.changed)
-	w.changed = make(chan struct{})
 }
 
-func (w *network) count(l link, bytes int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.carried[l] += int64(bytes)
+// onNetworkOf returns ctx with the network of t.
+func onNetworkOf(ctx context.Context, t *testing.T) context.Context {
+	return sockets.WithStack(ctx, sockets.StackOf(inprocess.Context(t)))
 }
 
-// Carried is how many bytes went over each link so far, and which are cut.
-func (w *network) Carried() (bytes map[link]int64, cut map[link]bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return maps.Clone(w.carried), maps.Clone(w.cut)
+func dialTCP(t *testing.T, address string) (net.Conn, error) {
+	return sockets.DialWith(inprocess.Context(t), net.Dialer{Timeout: patience}, "tcp", address)
 }
 
-// open waits until a link is whole; false means that the test is over.
-func (w *network) open(l link) bool {
-	for {
-		w.mu.Lock()
-		cut, changed, closed := w.cut[l], w.changed, w.closed
-		w.mu.Unlock()
-		if closed || !cut {
-			return !closed
-		}
-		<-changed
-	}
+// dialFrom connects from an IP address of 127.0.0.0/8.
+func dialFrom(t *testing.T, source, address string) (net.Conn, error) {
+	return inprocess.DialFrom(t, netip.MustParseAddr(source), address)
 }
 
-// own notes a connection, to be closed with the network.
-func (w *network) own(c net.Conn) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.closed {
-		c.Close()
-		return false
-	}
-	w.conns[c] = true
-	return true
+func dialTLS(t *testing.T, address string, config *tls.Config) (*tls.Conn, error) {
+	ctx, cancel := context.WithTimeout(inprocess.Context(t), patience)
+	defer cancel()
+	return sockets.DialTLS(ctx, address, config)
 }
 
-func (w *network) drop(c net.Conn) {
-	c.Close()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.conns, c)
+// httpClient returns a client that uses config for https.
+func httpClient(t *testing.T, config *tls.Config) *http.Client {
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		return sockets.Dial(onNetworkOf(ctx, t), network, address)
+	}
+	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, DialContext: dial, DisableKeepAlives: true}, Timeout: patience}
 }
 
-// serve carries what is said between a dialling node and n.
-func (w *network) serve(in net.Conn, n *Node) {
-	defer w.drop(in)
-	from := w.dialler(in)
-	if !w.open(link{from, n.ID}) {
-		return
+// socketClient returns a client that sends every request to the node's admin socket.
+func (n *Node) socketClient() *http.Client {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return sockets.Dial(onNetworkOf(ctx, n.t), "unix", n.path("admin.sock"))
 	}
-	out, err := net.Dial("tcp", n.Mesh)
-	if err != nil || !w.own(out) {
-		return
-	}
-	defer w.drop(out)
-	var both sync.WaitGroup
-	s := &meshStream{link: link{from, n.ID}}
-	both.Go(func() { w.carry(out, in, s.link, s) })
-	both.Go(func() { w.carry(in, out, link{n.ID, from}, s) })
-	both.Wait()
+	return &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: patience}
 }
 
-// carry copies one direction, as long as and whenever the link is whole. The end
-// of the connection travels the link as well.
-func (w *network) carry(to, from net.Conn, l link, s *meshStream) {
-	buf := make([]byte, 64<<10)
-	for {
-		k, err := from.Read(buf)
-		s.note(l == s.link, buf[:k])
-		if delay := w.delay.Load(); delay != nil {
-			(*delay)(s, l == s.link, k)
-		}
-		if !w.open(l) {
-			return
-		}
-		if k > 0 {
-			w.count(l, k)
-			if _, werr := to.Write(buf[:k]); werr != nil {
-				err = errors.Join(err, werr)
-			}
-		}
-		if err != nil {
-			if errors.Is(err, io.EOF) {
-				_ = to.(*net.TCPConn).CloseWrite() // the other direction may go on
-				return
-			}
-			to.Close()
-			from.Close()
-			return
-		}
-	}
-}
-
-// dialler is the id of the node whose process has the other end, "" if none has.
-func (w *network) dialler(conn net.Conn) string {
-	inode, err := socketInode(conn.RemoteAddr().(*net.TCPAddr), conn.LocalAddr().(*net.TCPAddr))
-	if err != nil {
-		w.t.Errorf("find the process that dialled: %v", err)
-	}
-	if inode == 0 {
-		return ""
-	}
-	socket := fmt.Sprintf("socket:[%d]", inode)
-	for _, n := range w.nodes {
-		pid := n.PID()
-		if pid == 0 {
-			continue
-		}
-		fds, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
-		if err != nil {
-			continue
-		}
-		for _, fd := range fds {
-			if target, err := os.Readlink(fd); err == nil && target == socket {
-				return n.ID
-			}
-		}
-	}
-	return ""
-}
-
-func (w *network) close() {
-	for _, l := range w.listeners {
-		l.Close()
-	}
-	w.mu.Lock()
-	w.closed = true
-	for c := range w.conns {
-		c.Close()
-	}
-	close(w.changed)
-	w.changed = make(chan struct{})
-	w.mu.Unlock()
-	w.wg.Wait()
+// startHTTPServer starts a server that ends with the test.
+func startHTTPServer(t *testing.T, handler http.Handler) *httptest.Server {
+	server := inprocess.NewServer(t, handler)
+	server.Start()
+	t.Cleanup(server.Close)
+	return server
 }

@@ -3,14 +3,10 @@
 package e2e
 
 import (
-	"bytes"
-	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,10 +16,11 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
-// Node is one process of a Cluster, or its remains.
+// Node is one node of a Cluster, running or not. Under inprocess.Test its process is simulated.
 type Node struct {
 	*localcluster.Node
 	ID         string // its Name; change both with rename
@@ -110,8 +107,8 @@ func (n *Node) AwaitExit(limit time.Duration) {
 	case <-time.After(limit):
 		n.t.Fatalf("node %s did not end within %v", n.ID, limit)
 	}
-	if state := n.Process().State(); state.ExitCode() != 0 {
-		n.t.Errorf("node %s ended with %v", n.ID, state)
+	if n.Process().ExitCode() != 0 {
+		n.t.Errorf("node %s ended with %s", n.ID, n.Process().State())
 	}
 	n.forget()
 }
@@ -167,7 +164,8 @@ func (n *Node) get(path string) int {
 }
 
 func (n *Node) ask(path string) (code int, body string) {
-	client := http.Client{Timeout: time.Second}
+	client := httpClient(n.t, nil)
+	client.Timeout = time.Second
 	r, err := client.Get("http://" + n.Health + path)
 	if err != nil {
 		return 0, err.Error()
@@ -201,7 +199,7 @@ func (n *Node) WaitReadyz(code int, limit time.Duration) time.Duration {
 // Metric returns the value of a metric without labels, or the sum over labels.
 func (n *Node) Metric(name string) float64 {
 	n.t.Helper()
-	r, err := http.Get("http://" + n.Health + "/metrics")
+	r, err := httpClient(n.t, nil).Get("http://" + n.Health + "/metrics")
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -213,7 +211,7 @@ func (n *Node) Metric(name string) float64 {
 	return localcluster.ParseMetrics(string(text))[name]
 }
 
-// CLI runs a verb of the program for this node and fails the test if it fails.
+// CLI runs a command for this node and fails the test if it fails.
 func (n *Node) CLI(args ...string) string {
 	n.t.Helper()
 	out, err := n.TryCLI("", args...)
@@ -223,49 +221,9 @@ func (n *Node) CLI(args ...string) string {
 	return out
 }
 
-// TryCLI runs a verb and returns what it printed; the error has what it
-// complained about.
+// TryCLI runs a command and returns its standard output. The error has its standard error.
 func (n *Node) TryCLI(stdin string, args ...string) (string, error) {
 	return n.command(stdin, append(args, "--data-dir", n.Dir)...)
-}
-
-// command runs the node's program.
-func (n *Node) command(stdin string, args ...string) (string, error) {
-	return runProgram(context.Background(), cmp.Or(n.Program, n.cluster.local.Program), n.cluster.local.Env, stdin, args...)
-}
-
-// command runs the program, for at most patience.
-func command(stdin string, args ...string) (string, error) {
-	return commandContext(context.Background(), stdin, args...)
-}
-
-// commandBoth runs the program and returns what it printed and what it complained about.
-func commandBoth(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("%w: %s", err, out)
-	}
-	return string(out), err
-}
-
-func commandContext(ctx context.Context, stdin string, args ...string) (string, error) {
-	return runProgram(ctx, program, nil, stdin, args...)
-}
-
-// runProgram keeps the exit status and all of standard error, which tests examine.
-func runProgram(ctx context.Context, program string, env []string, stdin string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = append(os.Environ(), env...)
-	var out, complaint bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &out, &complaint
-	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Errorf("%w: %s", err, strings.TrimSpace(complaint.String()))
-	}
-	return out.String(), nil
 }
 
 // Status and Member are the part of status -o json that the tests read.
@@ -276,9 +234,7 @@ type (
 
 // Status asks the node for the cluster as it sees it.
 func (n *Node) Status() (Status, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	return n.Node.Status(ctx)
+	return n.Node.Status(inprocess.Context(n.t))
 }
 
 // tail is the end of the log, for the report of a failed test.

@@ -266,7 +266,7 @@ func (s *site) kill(node string) {
 // status asks a node for the cluster.
 func (s *site) status(node string) (Status, error) {
 	var status Status
-	out, err := command("", "status", "-o", "json", "--data-dir", s.disk(node))
+	out, err := command(s.t, "", "status", "-o", "json", "--data-dir", s.disk(node))
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &status)
 	}
@@ -293,8 +293,8 @@ func (s *site) awaitWell() {
 // admit makes the user of the tests, and the configuration to connect with.
 func (s *site) admit() {
 	s.t.Helper()
-	s.must(command(password+"\n", "user", "add", user, "--stdin", "--data-dir", s.disk("n1")))
-	s.must(command("", "acl", "set", "*", "allow both #", "--data-dir", s.disk("n1")))
+	s.must(command(s.t, password+"\n", "user", "add", user, "--stdin", "--data-dir", s.disk("n1")))
+	s.must(command(s.t, "", "acl", "set", "*", "allow both #", "--data-dir", s.disk("n1")))
 	out := s.must(s.terraform("output", "-raw", "ca_command"))
 	pem := s.must(s.run("bash", "-c", out))
 	pool := x509.NewCertPool()

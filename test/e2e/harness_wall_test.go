@@ -65,7 +65,7 @@ func (c *Cluster) Advance(d time.Duration) {
 // machine's.
 func (n *Node) WallShift() time.Duration {
 	n.t.Helper()
-	r, err := http.Get("http://" + n.Health + "/livez")
+	r, err := httpClient(n.t, nil).Get("http://" + n.Health + "/livez")
 	if err != nil {
 		n.t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -26,104 +27,105 @@ func (c *Client) replayed() (offset, topic string, number int) {
 
 // TestHistoryReplay covers what subscribers and operators see of one history on a real cluster.
 func TestHistoryReplay(t *testing.T) {
-	t.Parallel()
-	const total = 3000
-	c := NewCluster(t, Options{})
-	first := c.Nodes[0]
-	first.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
-	rules := func(more ...string) { first.CLI(append([]string{"acl", "set", "user:" + user}, more...)...) }
-	speaker(t, first.Plain).pubMany(0, total, func(i int) (string, string) { return fmt.Sprint("plant/d", i%3), fmt.Sprintf("%-60d", i) })
+	inprocess.Test(t, func(t *testing.T) {
+		const total = 3000
+		c := NewCluster(t, Options{})
+		first := c.Nodes[0]
+		first.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
+		rules := func(more ...string) { first.CLI(append([]string{"acl", "set", "user:" + user}, more...)...) }
+		speaker(t, first.Plain).pubMany(0, total, func(i int) (string, string) { return fmt.Sprint("plant/d", i%3), fmt.Sprintf("%-60d", i) })
 
-	t.Run("refusals", func(t *testing.T) {
-		c.In(t)
-		r := first.Connect(clean("refused"))
-		defer r.Close()
-		refused := func(filter, explanation string) {
-			t.Helper()
-			if ack, err := r.Subscribe(r.next(), rawmqtt.Sub(filter, 1)); err != nil || ack.Reasons[0] < 0x80 {
-				t.Fatalf("%s: %v %v", filter, ack, err)
-			}
-			if out := first.CLI("problems", "-o", "json"); !strings.Contains(out, explanation) {
-				t.Errorf("problems does not say %q:\n%s", explanation, out)
-			}
-		}
-		refused("$history/earliest/+/plant/#", "$history/#") // the rule for # does not cover it
-		rules("allow subscribe $history/#")
-		refused("$history/yesterday/+/plant/#", "is not a valid start")
-		refused("$history/earliest/+/office/#", "no history records")
-	})
-
-	t.Run("command", func(t *testing.T) {
-		c.In(t)
-		rows, err := csv.NewReader(strings.NewReader(c.Nodes[1].CLI("history", "read", "plant/#", "--since", "1h", "-o", "csv"))).ReadAll()
-		if err != nil || len(rows) != 1+total {
-			t.Fatalf("%d rows, %v", len(rows), err)
-		}
-		for i, row := range rows[1:] {
-			if row[2] != "false" || row[9] != fmt.Sprintf("%-60d", i) {
-				t.Fatalf("row %d is %q", i, row)
-			}
-		}
-		if out := first.CLI("history", "read", "plant/d1", "--last", "2"); strings.Count(out, "\n") != 3 || !strings.Contains(out, "2995") || !strings.Contains(out, "2998") {
-			t.Errorf("--last 2:\n%s", out)
-		}
-		if out := first.CLI("history", "read", "#", "--since", rows[total-1][1], "-o", "json"); strings.Count(out, "\n") != 1 || !strings.Contains(out, rows[total][1]) {
-			t.Errorf("--since OFFSET:\n%s", out)
-		}
-		if _, err := first.TryCLI("", "history", "read", "office/#"); err == nil || !strings.Contains(err.Error(), "no history records") {
-			t.Errorf("a filter without a history: %v", err)
-		}
-	})
-
-	t.Run("permissions", func(t *testing.T) {
-		c.In(t)
-		rules("deny subscribe plant/d1", "allow subscribe $history/#")
-		o := clean("restricted")
-		o.Properties = []rawmqtt.Property{rawmqtt.Int(rawmqtt.ReceiveMaximum, 1)}
-		r := c.Nodes[1].Connect(o)
-		defer r.Close()
-		r.Sub(rawmqtt.Sub("$history/earliest/+/plant/#", 1))
-		for n, withdrawn := 0, false; n < total-3; {
-			var topic string
-			if _, topic, n = r.replayed(); topic == "plant/d1" || withdrawn && topic == "plant/d2" {
-				t.Fatalf("message %d of %s was delivered", n, topic)
-			}
-			if n == 902 { // the next one, which may be in flight already, is of plant/d0
-				rules("deny subscribe plant/d1", "deny subscribe plant/d2", "allow subscribe $history/#")
-				withdrawn = true
-			}
-		}
-		rules("allow subscribe $history/#")
-	})
-
-	t.Run("failover", func(t *testing.T) {
-		c.In(t)
-		o, seen := persistent("reader", 3600), map[int]string{}
-		o.Properties = append(o.Properties, rawmqtt.Int(rawmqtt.ReceiveMaximum, 20))
-		read := func(n *Node, upTo int) (from int) {
-			r := n.Connect(o)
-			// Messages resume before the SUBACK, which is therefore not awaited.
-			c.must(r.Send(rawmqtt.SubscribePacket(5, 1, nil, rawmqtt.Sub("$history/earliest/+/plant/#", 1))))
-			for i, next := 0, 0; next < upTo; i++ {
-				offset, _, number := r.replayed()
-				if i == 0 && number <= len(seen) {
-					from, next = number, number
+		inprocess.Run(t, "refusals", func(t *testing.T) {
+			c.In(t)
+			r := first.Connect(clean("refused"))
+			defer r.Close()
+			refused := func(filter, explanation string) {
+				t.Helper()
+				if ack, err := r.Subscribe(r.next(), rawmqtt.Sub(filter, 1)); err != nil || ack.Reasons[0] < 0x80 {
+					t.Fatalf("%s: %v %v", filter, ack, err)
 				}
-				if was, again := seen[number]; number != next || again && was != offset || strings.HasSuffix(offset, "-gap") {
-					t.Fatalf("got %d at %s, want %d (earlier at %q)", number, offset, next, was)
+				if out := first.CLI("problems", "-o", "json"); !strings.Contains(out, explanation) {
+					t.Errorf("problems does not say %q:\n%s", explanation, out)
 				}
-				seen[number], next = offset, next+1
 			}
-			return from
-		}
-		read(first, total/3)
-		leader := c.Leader()
-		second := read(leader, total*2/3)
-		leader.Kill()
-		c.Leader().WaitReady(patience)
-		if third := read(c.Leader(), total); second == 0 || third < second {
-			t.Errorf("the replay continued at %d after a takeover, and at %d after the kill", second, third)
-		}
+			refused("$history/earliest/+/plant/#", "$history/#") // the rule for # does not cover it
+			rules("allow subscribe $history/#")
+			refused("$history/yesterday/+/plant/#", "is not a valid start")
+			refused("$history/earliest/+/office/#", "no history records")
+		})
+
+		inprocess.Run(t, "command", func(t *testing.T) {
+			c.In(t)
+			rows, err := csv.NewReader(strings.NewReader(c.Nodes[1].CLI("history", "read", "plant/#", "--since", "1h", "-o", "csv"))).ReadAll()
+			if err != nil || len(rows) != 1+total {
+				t.Fatalf("%d rows, %v", len(rows), err)
+			}
+			for i, row := range rows[1:] {
+				if row[2] != "false" || row[9] != fmt.Sprintf("%-60d", i) {
+					t.Fatalf("row %d is %q", i, row)
+				}
+			}
+			if out := first.CLI("history", "read", "plant/d1", "--last", "2"); strings.Count(out, "\n") != 3 || !strings.Contains(out, "2995") || !strings.Contains(out, "2998") {
+				t.Errorf("--last 2:\n%s", out)
+			}
+			if out := first.CLI("history", "read", "#", "--since", rows[total-1][1], "-o", "json"); strings.Count(out, "\n") != 1 || !strings.Contains(out, rows[total][1]) {
+				t.Errorf("--since OFFSET:\n%s", out)
+			}
+			if _, err := first.TryCLI("", "history", "read", "office/#"); err == nil || !strings.Contains(err.Error(), "no history records") {
+				t.Errorf("a filter without a history: %v", err)
+			}
+		})
+
+		inprocess.Run(t, "permissions", func(t *testing.T) {
+			c.In(t)
+			rules("deny subscribe plant/d1", "allow subscribe $history/#")
+			o := clean("restricted")
+			o.Properties = []rawmqtt.Property{rawmqtt.Int(rawmqtt.ReceiveMaximum, 1)}
+			r := c.Nodes[1].Connect(o)
+			defer r.Close()
+			r.Sub(rawmqtt.Sub("$history/earliest/+/plant/#", 1))
+			for n, withdrawn := 0, false; n < total-3; {
+				var topic string
+				if _, topic, n = r.replayed(); topic == "plant/d1" || withdrawn && topic == "plant/d2" {
+					t.Fatalf("message %d of %s was delivered", n, topic)
+				}
+				if n == 902 { // the next one, which may be in flight already, is of plant/d0
+					rules("deny subscribe plant/d1", "deny subscribe plant/d2", "allow subscribe $history/#")
+					withdrawn = true
+				}
+			}
+			rules("allow subscribe $history/#")
+		})
+
+		inprocess.Run(t, "failover", func(t *testing.T) {
+			c.In(t)
+			o, seen := persistent("reader", 3600), map[int]string{}
+			o.Properties = append(o.Properties, rawmqtt.Int(rawmqtt.ReceiveMaximum, 20))
+			read := func(n *Node, upTo int) (from int) {
+				r := n.Connect(o)
+				// Messages resume before the SUBACK, which is therefore not awaited.
+				c.must(r.Send(rawmqtt.SubscribePacket(5, 1, nil, rawmqtt.Sub("$history/earliest/+/plant/#", 1))))
+				for i, next := 0, 0; next < upTo; i++ {
+					offset, _, number := r.replayed()
+					if i == 0 && number <= len(seen) {
+						from, next = number, number
+					}
+					if was, again := seen[number]; number != next || again && was != offset || strings.HasSuffix(offset, "-gap") {
+						t.Fatalf("got %d at %s, want %d (earlier at %q)", number, offset, next, was)
+					}
+					seen[number], next = offset, next+1
+				}
+				return from
+			}
+			read(first, total/3)
+			leader := c.Leader()
+			second := read(leader, total*2/3)
+			leader.Kill()
+			c.Leader().WaitReady(patience)
+			if third := read(c.Leader(), total); second == 0 || third < second {
+				t.Errorf("the replay continued at %d after a takeover, and at %d after the kill", second, third)
+			}
+		})
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -89,136 +90,139 @@ func bytesBelow(dir string) (total int64) {
 // TestHistorySegments follows the files of a history of 8 MB, or of 2 GB with E2E_LONG, through repair,
 // verification, backup and restore.
 func TestHistorySegments(t *testing.T) {
-	t.Parallel()
-	c, v := NewCluster(t, Options{}), newVault(t)
-	a, absent := c.Leader(), c.Followers()[0]
-	segments, perSegment := whole(8, 32), whole(64, 4080) // a 16th of the limit, or 64 MiB
-	a.CLI("history", "set", "plant", "plant/#", "--max-bytes", whole("16MiB", "40GiB"))
-	allowReplay(a)
-	p, sent := a.Connect(clean("pub")), 0
-	fill := func(count int) {
-		publishBulk(p, sent, count*perSegment+perSegment/4)
-		sent = count*perSegment + perSegment/4
-	}
-	fetched := func(when string, want int) {
-		t.Helper()
-		await(t, patience, func() bool { return int(absent.Metric("mqcluster_history_segments_fetched_total")) == want },
-			func() string { return fmt.Sprintf("%s: the node has not fetched exactly %d files", when, want) })
-	}
-
-	fill(segments - 3)
-	awaitSegments(t, segments-3, c.Nodes...)
-	absent.Kill()
-	fill(segments)
-	awaitSegments(t, segments, c.Running()...)
-	absent.Restart()
-	awaitSegments(t, segments, absent)
-	fetched("after missing three segments", 3)
-
-	damaged := segmentFiles(absent)[0]
-	if err := os.Truncate(damaged, 1000); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := a.TryCLI("", "verify", "--history"); err == nil || !strings.Contains(out, "node "+absent.ID+": history/"+filepath.Base(damaged)) {
-		t.Errorf("verify with a damaged file: %v\n%s", err, out)
-	}
-	t.Log(a.CLI("verify", "--history"))
-	fetched("after one file was damaged", 4)
-	says(t, a.CLI("status"), "A history segment of "+absent.ID+" was damaged")
-
-	dir := filepath.Join(v.dir, "segments")
-	var file string
-	for _, copied := range []int{segments, 0} {
-		var made struct {
-			Size    int64
-			History struct{ Copied, Present int }
+	inprocess.Test(t, func(t *testing.T) {
+		c, v := NewCluster(t, Options{}), newVault(t)
+		a, absent := c.Leader(), c.Followers()[0]
+		segments, perSegment := whole(8, 32), whole(64, 4080) // a 16th of the limit, or 64 MiB
+		a.CLI("history", "set", "plant", "plant/#", "--max-bytes", whole("16MiB", "40GiB"))
+		allowReplay(a)
+		p, sent := a.Connect(clean("pub")), 0
+		fill := func(count int) {
+			publishBulk(p, sent, count*perSegment+perSegment/4)
+			sent = count*perSegment + perSegment/4
 		}
-		file = filepath.Join(v.dir, "cluster.mqb")
-		if err := json.Unmarshal([]byte(a.CLI("backup", file, "--history", dir, "--recipient", v.recipient, "-o", "json")), &made); err != nil {
+		fetched := func(when string, want int) {
+			t.Helper()
+			await(t, patience, func() bool { return int(absent.Metric("mqcluster_history_segments_fetched_total")) == want },
+				func() string { return fmt.Sprintf("%s: the node has not fetched exactly %d files", when, want) })
+		}
+
+		fill(segments - 3)
+		awaitSegments(t, segments-3, c.Nodes...)
+		absent.Kill()
+		fill(segments)
+		awaitSegments(t, segments, c.Running()...)
+		absent.Restart()
+		awaitSegments(t, segments, absent)
+		fetched("after missing three segments", 3)
+
+		damaged := segmentFiles(absent)[0]
+		if err := os.Truncate(damaged, 1000); err != nil {
 			t.Fatal(err)
 		}
-		if made.History.Copied != copied || made.History.Present != segments-copied || made.Size > int64(perSegment*bulkSize) {
-			t.Errorf("the backup is %+v, want %d segments copied and only the head in the file", made, copied)
+		if out, err := a.TryCLI("", "verify", "--history"); err == nil || !strings.Contains(out, "node "+absent.ID+": history/"+filepath.Base(damaged)) {
+			t.Errorf("verify with a damaged file: %v\n%s", err, out)
 		}
-	}
-	state, snapshots := bytesBelow(a.path("state")), bytesBelow(a.path("raft", "snapshots"))
-	t.Logf("history %d MB, state %d MB, snapshots %d MB, backup file %d MB", bytesBelow(a.path("history"))>>20, state>>20, snapshots>>20, bytesBelow(file)>>20)
-	if max(state, snapshots) > 300e6 {
-		t.Error("the state or its snapshots exceed 300 MB")
-	}
+		t.Log(a.CLI("verify", "--history"))
+		fetched("after one file was damaged", 4)
+		says(t, a.CLI("status"), "A history segment of "+absent.ID+" was damaged")
 
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-	out, err := command("", "restore", file, "--key-file", v.key, "--history", dir, "--dry-run")
-	if says(t, out, fmt.Sprintf("%d of %d", segments, segments)); err != nil {
-		t.Error(err)
-	}
-	if first, gaps := replayBulk(v.restore(file, "--history", dir).Nodes[0], sent-1); first != 0 || gaps != 0 {
-		t.Errorf("restored with the segments: the replay starts at %d and has %d gaps", first, gaps)
-	}
-	if first, gaps := replayBulk(v.restore(file).Nodes[0], sent-1); first == 0 || gaps != 1 {
-		t.Errorf("restored without them: the replay starts at %d and has %d gaps", first, gaps)
-	}
+		dir := filepath.Join(v.dir, "segments")
+		var file string
+		for _, copied := range []int{segments, 0} {
+			var made struct {
+				Size    int64
+				History struct{ Copied, Present int }
+			}
+			file = filepath.Join(v.dir, "cluster.mqb")
+			if err := json.Unmarshal([]byte(a.CLI("backup", file, "--history", dir, "--recipient", v.recipient, "-o", "json")), &made); err != nil {
+				t.Fatal(err)
+			}
+			if made.History.Copied != copied || made.History.Present != segments-copied || made.Size > int64(perSegment*bulkSize) {
+				t.Errorf("the backup is %+v, want %d segments copied and only the head in the file", made, copied)
+			}
+		}
+		state, snapshots := bytesBelow(a.path("state")), bytesBelow(a.path("raft", "snapshots"))
+		t.Logf("history %d MB, state %d MB, snapshots %d MB, backup file %d MB", bytesBelow(a.path("history"))>>20, state>>20, snapshots>>20, bytesBelow(file)>>20)
+		if max(state, snapshots) > 300e6 {
+			t.Error("the state or its snapshots exceed 300 MB")
+		}
+
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		out, err := command(t, "", "restore", file, "--key-file", v.key, "--history", dir, "--dry-run")
+		if says(t, out, fmt.Sprintf("%d of %d", segments, segments)); err != nil {
+			t.Error(err)
+		}
+		if first, gaps := replayBulk(v.restore(file, "--history", dir).Nodes[0], sent-1); first != 0 || gaps != 0 {
+			t.Errorf("restored with the segments: the replay starts at %d and has %d gaps", first, gaps)
+		}
+		if first, gaps := replayBulk(v.restore(file).Nodes[0], sent-1); first == 0 || gaps != 1 {
+			t.Errorf("restored without them: the replay starts at %d and has %d gaps", first, gaps)
+		}
+	})
 }
 
 // TestHistoryLastCopy removes a node that is down and has the only copy of a segment.
 func TestHistoryLastCopy(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	a, holder := c.Leader(), c.Followers()[0]
-	a.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
-	allowReplay(a)
-	publishBulk(a.Connect(clean("pub")), 0, 13)
-	awaitSegments(t, 3, c.Nodes...)
-	holder.Kill()
-	name := filepath.Base(segmentFiles(a)[1])
-	for _, n := range c.Running() {
-		if err := os.Remove(n.path("history", name)); err != nil {
-			t.Fatal(err)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		a, holder := c.Leader(), c.Followers()[0]
+		a.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
+		allowReplay(a)
+		publishBulk(a.Connect(clean("pub")), 0, 13)
+		awaitSegments(t, 3, c.Nodes...)
+		holder.Kill()
+		name := filepath.Base(segmentFiles(a)[1])
+		for _, n := range c.Running() {
+			if err := os.Remove(n.path("history", name)); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if _, err := a.TryCLI("", "leave", holder.ID, "--force"); err == nil || !strings.Contains(err.Error(), "last copy of 1 history segment") {
-		t.Fatalf("leave: %v", err)
-	}
-	a.CLI("leave", holder.ID, "--force", "--lose-history")
-	if _, gaps := replayBulk(a, 12); gaps != 1 {
-		t.Errorf("the replay has %d gaps, want 1", gaps)
-	}
-	await(t, patience, func() bool { return strings.Contains(a.CLI("status"), "Recorded history was lost") }, func() string { return "there is no alarm" })
+		if _, err := a.TryCLI("", "leave", holder.ID, "--force"); err == nil || !strings.Contains(err.Error(), "last copy of 1 history segment") {
+			t.Fatalf("leave: %v", err)
+		}
+		a.CLI("leave", holder.ID, "--force", "--lose-history")
+		if _, gaps := replayBulk(a, 12); gaps != 1 {
+			t.Errorf("the replay has %d gaps, want 1", gaps)
+		}
+		await(t, patience, func() bool { return strings.Contains(a.CLI("status"), "Recorded history was lost") }, func() string { return "there is no alarm" })
+	})
 }
 
 // TestHistoryKills kills nodes while heads are closed, sealed and trimmed many times a second.
 // TestHistoryCrashes in history also drops unsynced data.
 func TestHistoryKills(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	c.Nodes[0].CLI("history", "set", "plant", "plant/#", "--max-bytes", "4MiB")
-	allowReplay(c.Nodes[0])
-	const perRound = 120
-	sent := 0
-	for round := range whole(3, 30) {
-		p := c.Leader().Connect(clean("pub"))
-		publishBulk(p, sent, sent+perRound)
-		sent += perRound
-		victims := [][]*Node{{c.Leader()}, c.Followers()[:1], c.Nodes}[round%3]
-		time.Sleep(rand.N(100 * time.Millisecond)) // somewhere between closing and sealing
-		for _, n := range victims {
-			n.Kill()
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		c.Nodes[0].CLI("history", "set", "plant", "plant/#", "--max-bytes", "4MiB")
+		allowReplay(c.Nodes[0])
+		const perRound = 120
+		sent := 0
+		for round := range whole(3, 30) {
+			p := c.Leader().Connect(clean("pub"))
+			publishBulk(p, sent, sent+perRound)
+			sent += perRound
+			victims := [][]*Node{{c.Leader()}, c.Followers()[:1], c.Nodes}[round%3]
+			time.Sleep(rand.N(100 * time.Millisecond)) // somewhere between closing and sealing
+			for _, n := range victims {
+				n.Kill()
+			}
+			for _, n := range victims {
+				n.Start()
+			}
+			c.WaitWhole()
 		}
-		for _, n := range victims {
-			n.Start()
+		c.Nodes[0].CLI("verify", "--history")
+		for _, n := range c.Nodes {
+			reader := n.Connect(clean("replay"))
+			reader.Sub(rawmqtt.Sub("$history/last200/+/plant/#", 1))
+			if _, gaps := readBulk(reader, sent-201, sent-1); gaps != 0 {
+				t.Errorf("node %s: %d gaps", n.ID, gaps)
+			}
 		}
-		c.WaitWhole()
-	}
-	c.Nodes[0].CLI("verify", "--history")
-	for _, n := range c.Nodes {
-		reader := n.Connect(clean("replay"))
-		reader.Sub(rawmqtt.Sub("$history/last200/+/plant/#", 1))
-		if _, gaps := readBulk(reader, sent-201, sent-1); gaps != 0 {
-			t.Errorf("node %s: %d gaps", n.ID, gaps)
-		}
-	}
+	})
 }
 
 // TestHistoryLargerThanTheDisk records more than fits on the disk while messages are queued for one
@@ -274,29 +278,30 @@ func TestHistoryLargerThanTheDisk(t *testing.T) {
 }
 
 func TestHistoryScheduledBackup(t *testing.T) {
-	t.Parallel()
-	v := newVault(t)
-	dir := filepath.Join(v.dir, "scheduled")
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--backup.directory", dir, "--backup.recipient", v.recipient, "--backup.history=true"}})
-	n := c.Nodes[0]
-	find := func(pattern string, count int) (files []string) {
-		await(t, patience, func() bool { files, _ = filepath.Glob(filepath.Join(dir, pattern)); return len(files) == count },
-			func() string { return fmt.Sprintf("%s matches %v, want %d files", pattern, files, count) })
-		return files
-	}
-	find("*history/*.segments", 1)
-	n.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
-	allowReplay(n)
-	publishBulk(n.Connect(clean("pub")), 0, 13)
-	awaitSegments(t, 3, n)
-	n.Stop()
-	if err := os.Remove(find("*.mqb", 1)[0]); err != nil { // makes the next backup due
-		t.Fatal(err)
-	}
-	n.Restart()
-	find("*history/*/*.sst.age", 3)
-	restored := v.restore(find("*.mqb", 1)[0], "--history", find("*history", 1)[0])
-	if first, gaps := replayBulk(restored.Nodes[0], 12); first != 0 || gaps != 0 {
-		t.Errorf("the replay starts at %d and has %d gaps", first, gaps)
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		v := newVault(t)
+		dir := filepath.Join(v.dir, "scheduled")
+		c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--backup.directory", dir, "--backup.recipient", v.recipient, "--backup.history=true"}})
+		n := c.Nodes[0]
+		find := func(pattern string, count int) (files []string) {
+			await(t, patience, func() bool { files, _ = filepath.Glob(filepath.Join(dir, pattern)); return len(files) == count },
+				func() string { return fmt.Sprintf("%s matches %v, want %d files", pattern, files, count) })
+			return files
+		}
+		find("*history/*.segments", 1)
+		n.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
+		allowReplay(n)
+		publishBulk(n.Connect(clean("pub")), 0, 13)
+		awaitSegments(t, 3, n)
+		n.Stop()
+		if err := os.Remove(find("*.mqb", 1)[0]); err != nil { // makes the next backup due
+			t.Fatal(err)
+		}
+		n.Restart()
+		find("*history/*/*.sst.age", 3)
+		restored := v.restore(find("*.mqb", 1)[0], "--history", find("*history", 1)[0])
+		if first, gaps := replayBulk(restored.Nodes[0], 12); first != 0 || gaps != 0 {
+			t.Errorf("the replay starts at %d and has %d gaps", first, gaps)
+		}
+	})
 }

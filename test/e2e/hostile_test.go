@@ -181,7 +181,7 @@ func (h *hostiles) joins() []attack {
 func (h *hostiles) admin() []attack {
 	get := func(method, path string) func(*testing.T) string {
 		return func(t *testing.T) string {
-			conn, err := net.Dial("tcp", h.n.Health)
+			conn, err := dialTCP(h.t, h.n.Health)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -21,7 +22,7 @@ func (n *Node) connectIdleDevices(t *testing.T, count int) {
 	devices.SetLimit(200)
 	for i := range count {
 		devices.Go(func() error {
-			c, err := rawmqtt.Dial(t.Context(), n.Plain, nil, 5)
+			c, err := rawmqtt.Dial(inprocess.Context(t), n.Plain, nil, 5)
 			if err != nil {
 				return err
 			}
@@ -73,15 +74,17 @@ func visitsAtRest(t *testing.T, devices int) (visits [2]float64) {
 // Periodic work, including scrapes and the overview, visits about as many connections and sessions with 10,000 idle
 // devices as with 1,000. The test is not parallel, because it needs more than half of a process's open files.
 func TestIdleDevicesAreNotScanned(t *testing.T) {
-	var few, many [2]float64
-	var both sync.WaitGroup
-	both.Go(func() { t.Run("few", func(t *testing.T) { few = visitsAtRest(t, 1000) }) })
-	both.Go(func() { t.Run("many", func(t *testing.T) { many = visitsAtRest(t, 10_000) }) })
-	both.Wait()
-	for i, what := range []string{"connections", "sessions"} {
-		t.Logf("%s visited: %.0f with 1,000 devices, %.0f with 10,000", what, few[i], many[i])
-		if many[i] > few[i]+100 { // A single scan would add 9,000.
-			t.Errorf("the number of %s visited grows with the number of idle devices", what)
+	inprocess.Test(t, func(t *testing.T) {
+		var few, many [2]float64
+		var both sync.WaitGroup
+		both.Go(func() { inprocess.Run(t, "few", func(t *testing.T) { few = visitsAtRest(t, 1000) }) })
+		both.Go(func() { inprocess.Run(t, "many", func(t *testing.T) { many = visitsAtRest(t, 10_000) }) })
+		both.Wait()
+		for i, what := range []string{"connections", "sessions"} {
+			t.Logf("%s visited: %.0f with 1,000 devices, %.0f with 10,000", what, few[i], many[i])
+			if many[i] > few[i]+100 { // A single scan would add 9,000.
+				t.Errorf("the number of %s visited grows with the number of idle devices", what)
+			}
 		}
-	}
+	})
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -78,7 +79,7 @@ func TestImportMosquitto(t *testing.T) {
 	want := observeAll(t, m.address)
 	m.stop()
 
-	out, err := command("", "import", "mosquitto", "--config", conf, "--dry-run")
+	out, err := command(t, "", "import", "mosquitto", "--config", conf, "--dry-run")
 	if err != nil || !strings.Contains(out, "Nothing was changed") || !strings.Contains(out, fmt.Sprint(importUsers*importRetained+len(importTopics), " retained messages")) {
 		t.Fatalf("%v: %.2000s", err, out)
 	}
@@ -371,7 +372,7 @@ func (m *realMosquitto) start() {
 		m.t.Fatal(err)
 	}
 	await(m.t, patience, func() bool {
-		c, err := rawmqtt.Dial(m.t.Context(), m.address, nil, 4)
+		c, err := rawmqtt.Dial(inprocess.Context(m.t), m.address, nil, 4)
 		return err == nil && c.Close() == nil
 	}, func() string { return "mosquitto does not listen" })
 }

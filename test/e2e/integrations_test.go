@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -180,23 +181,24 @@ func TestIntegrationsBesideSecondRelease(t *testing.T) {
 }
 
 func TestDollarTopicsAreBackedUp(t *testing.T) {
-	t.Parallel()
-	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
-	n.CLI("acl", "set", "*", "allow both $+/#")
-	away := n.Connect(persistent("shadows", 3600))
-	away.Sub(rawmqtt.Sub("$aws/#", 1))
-	away.Disconnect(0)
-	n.Connect(clean("pump")).Pub("$aws/pump", 1, true, "by MQTT")
-	n.CLI("retained", "set", "$aws/valve", "by API")
-	v := newVault(t)
-	path, _ := v.take(n, "dollar.mqb")
-	n = v.restore(path).Nodes[0]
-	if diff := cmp.Diff(map[string]string{"$aws/pump": "by MQTT", "$aws/valve": "by API"}, retained(t, n, "$aws/#")); diff != "" {
-		t.Error(diff)
-	}
-	if got := n.Connect(persistent("shadows", 3600)).Messages(1, patience); payloads(got) != "by MQTT" {
-		t.Errorf("the session has %v", got)
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+		n.CLI("acl", "set", "*", "allow both $+/#")
+		away := n.Connect(persistent("shadows", 3600))
+		away.Sub(rawmqtt.Sub("$aws/#", 1))
+		away.Disconnect(0)
+		n.Connect(clean("pump")).Pub("$aws/pump", 1, true, "by MQTT")
+		n.CLI("retained", "set", "$aws/valve", "by API")
+		v := newVault(t)
+		path, _ := v.take(n, "dollar.mqb")
+		n = v.restore(path).Nodes[0]
+		if diff := cmp.Diff(map[string]string{"$aws/pump": "by MQTT", "$aws/valve": "by API"}, retained(t, n, "$aws/#")); diff != "" {
+			t.Error(diff)
+		}
+		if got := n.Connect(persistent("shadows", 3600)).Messages(1, patience); payloads(got) != "by MQTT" {
+			t.Errorf("the session has %v", got)
+		}
+	})
 }
 
 // TestLargestPacketsOnASmallNode: many clients send packets of the default size as fast as they
@@ -247,12 +249,13 @@ func TestLargestPacketsOnASmallNode(t *testing.T) {
 }
 
 func TestUserLimitsNameWhatTheyRemove(t *testing.T) {
-	t.Parallel()
-	n := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.max-subscriptions", "1"}}).Nodes[0]
-	n.CLI("user", "limits", user, "--connections", "9", "--inflight", "5", "--topic-levels", "7")
-	out, err := commandBoth("user", "limits", user, "--subscriptions", "2", "--topic-levels", "0", "--data-dir", n.Dir)
-	if err != nil || !strings.Contains(out, "have been removed: --connections 9 --inflight 5. ") {
-		t.Errorf("%v: %s", err, out)
-	}
-	n.Connect(clean("ha")).Sub(rawmqtt.Sub("a", 0), rawmqtt.Sub("b", 0))
+	inprocess.Test(t, func(t *testing.T) {
+		n := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.max-subscriptions", "1"}}).Nodes[0]
+		n.CLI("user", "limits", user, "--connections", "9", "--inflight", "5", "--topic-levels", "7")
+		out, err := commandBoth(t, "user", "limits", user, "--subscriptions", "2", "--topic-levels", "0", "--data-dir", n.Dir)
+		if err != nil || !strings.Contains(out, "have been removed: --connections 9 --inflight 5. ") {
+			t.Errorf("%v: %s", err, out)
+		}
+		n.Connect(clean("ha")).Sub(rawmqtt.Sub("a", 0), rawmqtt.Sub("b", 0))
+	})
 }

@@ -76,7 +76,7 @@ func (j *jam) clear() (heard bool) {
 }
 
 // heartbeatSize is the most frequent size of a raft request in an idle cluster.
-func heartbeatSize(t *testing.T, w *network) int {
+func heartbeatSize(t *testing.T, w *meshProxy) int {
 	var mu sync.Mutex
 	var found atomic.Int64
 	seen := map[int]int{}
@@ -97,9 +97,9 @@ func heartbeatSize(t *testing.T, w *network) int {
 func connectDuringJam(t *testing.T, c *Cluster, round int) (devices []*Client, heard bool) {
 	leader, followers := c.Leader(), c.Followers()
 	last := leader.Connect(clean(fmt.Sprint("last-", round)))
-	j := &jam{leader: leader.ID, heartbeat: heartbeatSize(t, c.Net),
+	j := &jam{leader: leader.ID, heartbeat: heartbeatSize(t, c.proxy),
 		answer: make(chan struct{}, 6), heard: make(chan struct{}, 1), packs: make(chan struct{}), over: make(chan struct{})}
-	c.Net.Delay(j.delay)
+	c.proxy.Delay(j.delay)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		// It only puts more answers in flight.

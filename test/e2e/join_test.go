@@ -40,7 +40,7 @@ func TestJoinRules(t *testing.T) {
 	t.Run("without a token", func(t *testing.T) {
 		c.In(t)
 		n := c.outsider("without")
-		_, err := command("", append([]string{"join", c.Nodes[0].Advertise}, n.flags(nil)...)...)
+		_, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise}, n.flags(nil)...)...)
 		refused(t, err, "token")
 	})
 	t.Run("with a made-up secret", func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestJoinRules(t *testing.T) {
 			if verb == "join" {
 				args = append(args, c.Nodes[0].Advertise, "--token", token)
 			}
-			if out, err := commandBoth(args...); err != nil || strings.Contains(out, "warning:") {
+			if out, err := commandBoth(t, args...); err != nil || strings.Contains(out, "warning:") {
 				t.Errorf("%s runs again: %v\n%s", verb, err, out)
 			}
 		}

@@ -6,53 +6,56 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // TestLongListings asks for more than fits into one answer of a node. A verb prints all of it,
 // or says that there may be more.
 func TestLongListings(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.max-packet-size", "16MiB", "--limits.client-buffer", "16MiB"}})
-	n := c.Nodes[0]
-	list := func(t *testing.T, args ...string) string {
-		t.Helper()
-		out, err := commandBoth(append(args, "--data-dir", n.Dir)...)
-		if err != nil {
-			t.Fatalf("%.300s", err)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.max-packet-size", "16MiB", "--limits.client-buffer", "16MiB"}})
+		n := c.Nodes[0]
+		list := func(t *testing.T, args ...string) string {
+			t.Helper()
+			out, err := commandBoth(t, append(args, "--data-dir", n.Dir)...)
+			if err != nil {
+				t.Fatalf("%.300s", err)
+			}
+			return out
 		}
-		return out
-	}
 
-	t.Run("retained messages of 20 MB in all", func(t *testing.T) {
-		c.In(t)
-		publisher := n.Connect(clean("camera"))
-		for i := range 20 {
-			publisher.Pub(fmt.Sprint("image/", i), 1, true, string(megabyte))
-		}
-		if out := list(t, "retained", "get", "image/#"); strings.Count(out, "image/") != 20 || strings.Contains(out, "may be more") {
-			t.Errorf("all of them:\n%s", out)
-		}
-		if out := list(t, "retained", "get", "image/#", "--limit", "15"); strings.Count(out, "camera") != 15 || !strings.Contains(out, "may be more") {
-			t.Errorf("15 of them:\n%s", out)
-		}
-	})
+		inprocess.Run(t, "retained messages of 20 MB in all", func(t *testing.T) {
+			c.In(t)
+			publisher := n.Connect(clean("camera"))
+			for i := range 20 {
+				publisher.Pub(fmt.Sprint("image/", i), 1, true, string(megabyte))
+			}
+			if out := list(t, "retained", "get", "image/#"); strings.Count(out, "image/") != 20 || strings.Contains(out, "may be more") {
+				t.Errorf("all of them:\n%s", out)
+			}
+			if out := list(t, "retained", "get", "image/#", "--limit", "15"); strings.Count(out, "camera") != 15 || !strings.Contains(out, "may be more") {
+				t.Errorf("15 of them:\n%s", out)
+			}
+		})
 
-	t.Run("one of 15 MB", func(t *testing.T) {
-		c.In(t)
-		firmware := strings.Repeat("f", 15_000_000)
-		n.Connect(clean("builder")).Pub("firmware", 1, true, firmware)
-		if got := list(t, "retained", "get", "firmware", "--raw"); got != firmware {
-			t.Errorf("%d bytes of %d", len(got), len(firmware))
-		}
-	})
+		inprocess.Run(t, "one of 15 MB", func(t *testing.T) {
+			c.In(t)
+			firmware := strings.Repeat("f", 15_000_000)
+			n.Connect(clean("builder")).Pub("firmware", 1, true, firmware)
+			if got := list(t, "retained", "get", "firmware", "--raw"); got != firmware {
+				t.Errorf("%d bytes of %d", len(got), len(firmware))
+			}
+		})
 
-	t.Run("sorted sessions with long ids", func(t *testing.T) {
-		c.In(t)
-		for i := range 20 {
-			n.Connect(clean(fmt.Sprint("long", i, strings.Repeat("x", 60_000))))
-		}
-		if out := list(t, "session", "list", "--sort", "queue", "--prefix", "long"); !strings.Contains(out, "may be more") {
-			t.Errorf("%d of 20 and no word of the rest", strings.Count(out, "long"))
-		}
+		inprocess.Run(t, "sorted sessions with long ids", func(t *testing.T) {
+			c.In(t)
+			for i := range 20 {
+				n.Connect(clean(fmt.Sprint("long", i, strings.Repeat("x", 60_000))))
+			}
+			if out := list(t, "session", "list", "--sort", "queue", "--prefix", "long"); !strings.Contains(out, "may be more") {
+				t.Errorf("%d of 20 and no word of the rest", strings.Count(out, "long"))
+			}
+		})
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -187,129 +188,132 @@ func mutate(rnd *rand.Rand, seeds [][][]byte) []byte {
 // what it allocates in the same time anyhow. Those that announce what is still
 // allowed and send a part are held to what they sent.
 func TestAnnouncedSize(t *testing.T) {
-	const conns = 20
-	c := NewCluster(t, Options{Nodes: 1})
-	n := c.Nodes[0]
-	announce := func(head ...byte) func(int) []byte { return func(int) []byte { return head } }
-	for _, tt := range []struct {
-		name string
-		send func(i int) []byte
-	}{
-		{"CONNECT of 256 MB", announce(0x10, 0xff, 0xff, 0xff, 0x7f)},
-		{"PUBLISH of 256 MB before CONNECT", announce(0x32, 0xff, 0xff, 0xff, 0x7f)},
-		{"CONNECT of 256 MB, its head sent", announce(append([]byte{0x10, 0xff, 0xff, 0xff, 0x7f}, "\x00\x04MQTT\x05\x02\x00\x3c"...)...)},
-		{"CONNECT of 1 MB", announce(0x10, 0x80, 0x80, 0x40)},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			held := func() []net.Conn {
-				var all []net.Conn
-				for i := range conns {
-					conn, err := net.Dial("tcp", n.Plain)
-					if err != nil {
-						t.Fatal(err)
+	inprocess.Test(t, func(t *testing.T) {
+		const conns = 20
+		c := NewCluster(t, Options{Nodes: 1})
+		n := c.Nodes[0]
+		announce := func(head ...byte) func(int) []byte { return func(int) []byte { return head } }
+		for _, tt := range []struct {
+			name string
+			send func(i int) []byte
+		}{
+			{"CONNECT of 256 MB", announce(0x10, 0xff, 0xff, 0xff, 0x7f)},
+			{"PUBLISH of 256 MB before CONNECT", announce(0x32, 0xff, 0xff, 0xff, 0x7f)},
+			{"CONNECT of 256 MB, its head sent", announce(append([]byte{0x10, 0xff, 0xff, 0xff, 0x7f}, "\x00\x04MQTT\x05\x02\x00\x3c"...)...)},
+			{"CONNECT of 1 MB", announce(0x10, 0x80, 0x80, 0x40)},
+		} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				held := func() []net.Conn {
+					var all []net.Conn
+					for i := range conns {
+						conn, err := dialTCP(t, n.Plain)
+						if err != nil {
+							t.Fatal(err)
+						}
+						_, _ = conn.Write(tt.send(i))
+						all = append(all, conn)
 					}
-					_, _ = conn.Write(tt.send(i))
-					all = append(all, conn)
+					return all
 				}
-				return all
-			}
-			pause := func() { <-time.After(400 * time.Millisecond) } // both measurements last this long
-			allocated := func() float64 { return n.Metric("go_memstats_alloc_bytes_total") }
-			for _, conn := range held() { // what is made once
-				conn.Close()
-			}
-			var cost []float64
-			for range 5 {
-				a := allocated()
-				pause()
-				b := allocated()
-				all := held()
-				pause()
-				cost = append(cost, allocated()-b-(b-a))
-				for _, conn := range all {
+				pause := func() { <-time.After(400 * time.Millisecond) } // both measurements last this long
+				allocated := func() float64 { return n.Metric("go_memstats_alloc_bytes_total") }
+				for _, conn := range held() { // what is made once
 					conn.Close()
 				}
-			}
-			slices.Sort(cost)
-			used := cost[len(cost)/2]
-			t.Logf("%d connections made the node allocate %.0f bytes, %.0f each; all measurements: %.0f", conns, used, used/conns, cost)
-			if used > 1e6 {
-				t.Errorf("%d connections cost %.0f bytes, 1 MB is the bar", conns, used)
-			}
-		})
-	}
+				var cost []float64
+				for range 5 {
+					a := allocated()
+					pause()
+					b := allocated()
+					all := held()
+					pause()
+					cost = append(cost, allocated()-b-(b-a))
+					for _, conn := range all {
+						conn.Close()
+					}
+				}
+				slices.Sort(cost)
+				used := cost[len(cost)/2]
+				t.Logf("%d connections made the node allocate %.0f bytes, %.0f each; all measurements: %.0f", conns, used, used/conns, cost)
+				if used > 1e6 {
+					t.Errorf("%d connections cost %.0f bytes, 1 MB is the bar", conns, used)
+				}
+			})
+		}
+	})
 }
 
 // TestSilentConnections opens connections that say nothing, or not enough, and
 // expects that each is closed after limits.connect_timeout.
 func TestSilentConnections(t *testing.T) {
-	t.Parallel()
-	var ws, wss string
-	c := newListening(t, 1, func(n *Node) []string {
-		ws, wss = freeAddress(t), freeAddress(t)
-		return []string{"--listener", "tls,address=" + n.TLS, "--listener", "tcp,allow_plaintext=true,address=" + n.Plain,
-			"--listener", "ws,allow_plaintext=true,address=" + ws, "--listener", "wss,address=" + wss, "--limits.connect-timeout", "10s"}
-	})
-	n := c.Nodes[0]
-	connect := rawmqtt.Connect{Version: 5, ClientID: "silent", CleanStart: true}.Packet()
-	upgrade := "GET /mqtt HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +
-		"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n"
-	var all sync.WaitGroup
-	var mu sync.Mutex
-	results := map[string]func(*testing.T){}
-	for _, tt := range []struct {
-		name, address string
-		tls           bool
-		text          string
-		slowly        bool // one byte a second
-	}{
-		{name: "tcp, nothing", address: n.Plain},
-		{name: "tcp, half a CONNECT", address: n.Plain, text: string(connect[:len(connect)/2])},
-		{name: "tcp, one byte", address: n.Plain, text: string(connect[:1])},
-		{name: "tcp, a CONNECT byte by byte", address: n.Plain, text: string(connect), slowly: true},
-		{name: "tls, nothing", address: n.TLS},
-		{name: "tls, half a hello", address: n.TLS, text: "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"},
-		{name: "tls, hands shaken", address: n.TLS, tls: true},
-		{name: "tls, half a CONNECT", address: n.TLS, tls: true, text: string(connect[:len(connect)/2])},
-		{name: "ws, nothing", address: ws},
-		{name: "ws, half a request", address: ws, text: upgrade[:40]},
-		{name: "ws, a request byte by byte", address: ws, text: upgrade, slowly: true},
-		{name: "ws, hands shaken", address: ws, text: upgrade},
-		{name: "wss, nothing", address: wss},
-		{name: "wss, TLS only", address: wss, tls: true},
-		{name: "wss, hands shaken", address: wss, tls: true, text: upgrade},
-		{name: "health, nothing", address: n.Health},
-		{name: "health, half a request", address: n.Health, text: "GET /readyz HT"},
-	} {
-		// Not parallel subtests: of those only as many run as there are cores.
-		all.Go(func() {
-			after, err := c.patienceWith(tt.address, tt.tls, tt.slowly, tt.text)
-			mu.Lock()
-			defer mu.Unlock()
-			results[tt.name] = func(t *testing.T) {
-				if err != nil {
-					t.Fatal(err)
-				}
-				t.Logf("closed after %v", after.Round(time.Millisecond))
-				if after > 12*time.Second {
-					t.Errorf("closed after %v, 10 s are the bar", after)
-				}
-				if after < 3*time.Second {
-					t.Errorf("closed after %v: a slow client would have no chance", after)
-				}
-			}
+	inprocess.Test(t, func(t *testing.T) {
+		var ws, wss string
+		c := newListening(t, 1, func(n *Node) []string {
+			ws, wss = freeAddress(t), freeAddress(t)
+			return []string{"--listener", "tls,address=" + n.TLS, "--listener", "tcp,allow_plaintext=true,address=" + n.Plain,
+				"--listener", "ws,allow_plaintext=true,address=" + ws, "--listener", "wss,address=" + wss, "--limits.connect-timeout", "10s"}
 		})
-	}
-	all.Wait()
-	for name, judge := range results {
-		t.Run(name, judge)
-	}
+		n := c.Nodes[0]
+		connect := rawmqtt.Connect{Version: 5, ClientID: "silent", CleanStart: true}.Packet()
+		upgrade := "GET /mqtt HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +
+			"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n"
+		var all sync.WaitGroup
+		var mu sync.Mutex
+		results := map[string]func(*testing.T){}
+		for _, tt := range []struct {
+			name, address string
+			tls           bool
+			text          string
+			slowly        bool // one byte a second
+		}{
+			{name: "tcp, nothing", address: n.Plain},
+			{name: "tcp, half a CONNECT", address: n.Plain, text: string(connect[:len(connect)/2])},
+			{name: "tcp, one byte", address: n.Plain, text: string(connect[:1])},
+			{name: "tcp, a CONNECT byte by byte", address: n.Plain, text: string(connect), slowly: true},
+			{name: "tls, nothing", address: n.TLS},
+			{name: "tls, half a hello", address: n.TLS, text: "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"},
+			{name: "tls, hands shaken", address: n.TLS, tls: true},
+			{name: "tls, half a CONNECT", address: n.TLS, tls: true, text: string(connect[:len(connect)/2])},
+			{name: "ws, nothing", address: ws},
+			{name: "ws, half a request", address: ws, text: upgrade[:40]},
+			{name: "ws, a request byte by byte", address: ws, text: upgrade, slowly: true},
+			{name: "ws, hands shaken", address: ws, text: upgrade},
+			{name: "wss, nothing", address: wss},
+			{name: "wss, TLS only", address: wss, tls: true},
+			{name: "wss, hands shaken", address: wss, tls: true, text: upgrade},
+			{name: "health, nothing", address: n.Health},
+			{name: "health, half a request", address: n.Health, text: "GET /readyz HT"},
+		} {
+			// Not parallel subtests: of those only as many run as there are cores.
+			all.Go(func() {
+				after, err := c.patienceWith(tt.address, tt.tls, tt.slowly, tt.text)
+				mu.Lock()
+				defer mu.Unlock()
+				results[tt.name] = func(t *testing.T) {
+					if err != nil {
+						t.Fatal(err)
+					}
+					t.Logf("closed after %v", after.Round(time.Millisecond))
+					if after > 12*time.Second {
+						t.Errorf("closed after %v, 10 s are the bar", after)
+					}
+					if after < 3*time.Second {
+						t.Errorf("closed after %v: a slow client would have no chance", after)
+					}
+				}
+			})
+		}
+		all.Wait()
+		for name, judge := range results {
+			inprocess.Run(t, name, judge)
+		}
+	})
 }
 
 // patienceWith tells how long a node keeps a connection that says only text.
 func (c *Cluster) patienceWith(address string, secure, slowly bool, text string) (time.Duration, error) {
 	start := time.Now()
-	conn, err := net.Dial("tcp", address)
+	conn, err := dialTCP(c.t, address)
 	if err != nil {
 		return 0, err
 	}

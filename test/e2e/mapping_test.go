@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -80,11 +79,10 @@ func TestMappingDryRun(t *testing.T) {
 	d, n := startPostgres(t, c), c.Nodes[0]
 	d.psql("CREATE TABLE r (time timestamptz, source bigint, at bigint, t numeric(4,1) CHECK (t < 100), unit text, UNIQUE (source, at, time))")
 	bodies := make(chan string, 10)
-	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	hook := startHTTPServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		bodies <- string(body)
 	}))
-	defer hook.Close()
 	const head = "name: x\nfrom: [plant/#]\nmap:\n  when: level(2) != 'test'\n  fields: {t: payload.t float, unit: properties.unit}\n"
 	table, fresh := c.file("table.yaml", head+d.section(d.address, "r")), c.file("fresh.yaml", head+d.section(d.address, "fresh"))
 	down, web := c.file("down.yaml", head+d.section(freeAddress(t), "r")), c.file("web.yaml", head+"webhook: {url: "+hook.URL+"}")

@@ -43,7 +43,7 @@ func TestMbedTLSVerifiesAddress(t *testing.T) {
 	n.CLI("cert", "renew", host, "--dir", dir, "--force")
 	startMosquitto(t, listenerLine(address)+fmt.Sprintf("certfile %[1]s.pem\nkeyfile %[1]s.key\n", filepath.Join(dir, host)))
 	await(t, patience, func() bool {
-		conn, err := net.Dial("tcp", address)
+		conn, err := dialTCP(t, address)
 		return err == nil && conn.Close() == nil
 	}, func() string { return "mosquitto does not listen for TLS" })
 	verifies("mosquitto", address)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -74,174 +75,179 @@ func (c *Cluster) underLoad(t *testing.T, stays *Node, change func(run *Run)) {
 // TestGrowAndShrink goes from one node to two, three, five, and down to one, under load:
 // as many vote in the end as should, and no step stops the cluster.
 func TestGrowAndShrink(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
-	first := c.Nodes[0]
-	c.underLoad(t, first, func(*Run) {
-		one := c.grow(1)
-		one[0].WaitReady(patience)
-		c.awaitVoters(2, 2)
-		c.grow(1)
-		c.awaitVoters(3, 3)
-		c.grow(2)
-		c.awaitVoters(5, 5)
-		for i, step := range []struct{ voting, members int }{{3, 4}, {3, 3}, {2, 2}, {1, 1}} {
-			// The leader goes second; the node with the clients stays.
-			n := c.Nodes[len(c.Nodes)-1-i]
-			if leader := c.Leader(); i == 1 && leader != first {
-				n = leader
-			}
-			if !n.Running() || n == first {
-				for _, other := range c.Running() {
-					if other != first {
-						n = other
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1})
+		first := c.Nodes[0]
+		c.underLoad(t, first, func(*Run) {
+			one := c.grow(1)
+			one[0].WaitReady(patience)
+			c.awaitVoters(2, 2)
+			c.grow(1)
+			c.awaitVoters(3, 3)
+			c.grow(2)
+			c.awaitVoters(5, 5)
+			for i, step := range []struct{ voting, members int }{{3, 4}, {3, 3}, {2, 2}, {1, 1}} {
+				// The leader goes second; the node with the clients stays.
+				n := c.Nodes[len(c.Nodes)-1-i]
+				if leader := c.Leader(); i == 1 && leader != first {
+					n = leader
+				}
+				if !n.Running() || n == first {
+					for _, other := range c.Running() {
+						if other != first {
+							n = other
+						}
 					}
 				}
+				n.CLI("leave")
+				n.AwaitExit(patience)
+				c.awaitVoters(step.voting, step.members)
 			}
-			n.CLI("leave")
-			n.AwaitExit(patience)
-			c.awaitVoters(step.voting, step.members)
-		}
+		})
 	})
 }
 
 // TestLeaderOfTwoLeaves: the other one takes over with all data, and accepts alone.
 func TestLeaderOfTwoLeaves(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 2})
-	leader := c.Leader()
-	other := c.Followers()[0]
-	leader.Connect(clean("pub")).Pub("two/a", 1, true, "kept")
-	leader.CLI("leave")
-	leader.AwaitExit(patience)
-	c.awaitVoters(1, 1)
-	other.WaitReady(patience)
-	if got := retained(t, other, "#"); got["two/a"] != "kept" {
-		t.Errorf("retained: %v", got)
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 2})
+		leader := c.Leader()
+		other := c.Followers()[0]
+		leader.Connect(clean("pub")).Pub("two/a", 1, true, "kept")
+		leader.CLI("leave")
+		leader.AwaitExit(patience)
+		c.awaitVoters(1, 1)
+		other.WaitReady(patience)
+		if got := retained(t, other, "#"); got["two/a"] != "kept" {
+			t.Errorf("retained: %v", got)
+		}
+	})
 }
 
 // TestLeaveWhileOneIsDown: with one of three down the others are both needed, so
 // neither may go.
 func TestLeaveWhileOneIsDown(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	followers := c.Followers()
-	followers[0].Kill()
-	out, err := followers[1].TryCLI("", "leave")
-	if err == nil || !strings.Contains(err.Error(), "because "+followers[0].ID+" is down") {
-		t.Errorf("leave: %q, %v", out, err)
-	}
-	t.Log(err)
-	c.Leader().Connect(clean("pub")).Pub("down/a", 1, false, "x")
-	followers[0].Restart()
-	c.WaitWhole()
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		followers := c.Followers()
+		followers[0].Kill()
+		out, err := followers[1].TryCLI("", "leave")
+		if err == nil || !strings.Contains(err.Error(), "because "+followers[0].ID+" is down") {
+			t.Errorf("leave: %q, %v", out, err)
+		}
+		t.Log(err)
+		c.Leader().Connect(clean("pub")).Pub("down/a", 1, false, "x")
+		followers[0].Restart()
+		c.WaitWhole()
+	})
 }
 
 // TestReplace gives a dead node's place to a new one, by the same name and by
 // another, under load.
 func TestReplace(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, tt := range []struct {
-		name string
-		same bool
-	}{{"same name, empty disk", true}, {"another name", false}} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.In(t)
-			followers := c.Followers()
-			dead, stays := followers[0], followers[1]
-			c.underLoad(t, stays, func(run *Run) {
-				token := stays.token(3)
-				fresh := dead
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, tt := range []struct {
+			name string
+			same bool
+		}{{"same name, empty disk", true}, {"another name", false}} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				c.In(t)
+				followers := c.Followers()
+				dead, stays := followers[0], followers[1]
+				c.underLoad(t, stays, func(run *Run) {
+					token := stays.token(3)
+					fresh := dead
+					if !tt.same {
+						fresh = c.add()
+					}
+					join := func(extra ...string) error {
+						args := append([]string{"join", stays.Advertise, "--token", token}, fresh.flags(nil)...)
+						_, err := command(t, "", append(args, extra...)...)
+						return err
+					}
+					if !tt.same {
+						if err := join("--replace", dead.ID); err == nil || !strings.Contains(err.Error(), "is up") {
+							t.Fatalf("a node that is up was replaced: %v", err)
+						}
+						if err := join("--replace", "nobody"); err == nil || !strings.Contains(err.Error(), "no member nobody") {
+							t.Fatalf("nobody was replaced: %v", err)
+						}
+					}
+					run.Kill(dead.TLS)
+					dead.Kill()
+					if tt.same {
+						if err := os.Rename(dead.Dir, dead.Dir+".old"); err != nil {
+							t.Fatal(err)
+						}
+						if out, err := dead.TryCLI("", "run"); err == nil || !strings.Contains(err.Error(), "is not initialised") {
+							t.Fatalf("a node without its disk runs: %q %v", out, err)
+						}
+						if err := join(); err == nil || !strings.Contains(err.Error(), "--replace "+dead.ID) {
+							t.Fatalf("a node without its disk joins as if it were new: %v", err)
+						}
+					}
+					await(t, patience, func() bool { return join("--replace", dead.ID) == nil },
+						func() string { return fmt.Sprintf("the dead node is not replaced: %v", join("--replace", dead.ID)) })
+					if err := join("--replace", dead.ID); err != nil {
+						t.Errorf("run again: %v", err)
+					}
+					fresh.Start()
+					c.awaitVoters(3, 3)
+					fresh.WaitReady(patience)
+					if tt.same {
+						return
+					}
+					// The one that was replaced comes back: nobody hears it.
+					dead.Start()
+					awaitLog(t, dead, "was removed, replaced")
+					if code, _ := dead.Ready(); code == 200 {
+						t.Error("a replaced node is ready")
+					}
+					dead.Kill()
+					c.awaitVoters(3, 3)
+				})
 				if !tt.same {
-					fresh = c.add()
-				}
-				join := func(extra ...string) error {
-					args := append([]string{"join", stays.Advertise, "--token", token}, fresh.flags(nil)...)
-					_, err := command("", append(args, extra...)...)
-					return err
-				}
-				if !tt.same {
-					if err := join("--replace", dead.ID); err == nil || !strings.Contains(err.Error(), "is up") {
-						t.Fatalf("a node that is up was replaced: %v", err)
-					}
-					if err := join("--replace", "nobody"); err == nil || !strings.Contains(err.Error(), "no member nobody") {
-						t.Fatalf("nobody was replaced: %v", err)
+					for i, n := range c.Nodes {
+						if n == dead {
+							c.Nodes = append(c.Nodes[:i:i], c.Nodes[i+1:]...)
+						}
 					}
 				}
-				run.Kill(dead.TLS)
-				dead.Kill()
-				if tt.same {
-					if err := os.Rename(dead.Dir, dead.Dir+".old"); err != nil {
-						t.Fatal(err)
-					}
-					if out, err := dead.TryCLI("", "run"); err == nil || !strings.Contains(err.Error(), "is not initialised") {
-						t.Fatalf("a node without its disk runs: %q %v", out, err)
-					}
-					if err := join(); err == nil || !strings.Contains(err.Error(), "--replace "+dead.ID) {
-						t.Fatalf("a node without its disk joins as if it were new: %v", err)
-					}
-				}
-				await(t, patience, func() bool { return join("--replace", dead.ID) == nil },
-					func() string { return fmt.Sprintf("the dead node is not replaced: %v", join("--replace", dead.ID)) })
-				if err := join("--replace", dead.ID); err != nil {
-					t.Errorf("run again: %v", err)
-				}
-				fresh.Start()
-				c.awaitVoters(3, 3)
-				fresh.WaitReady(patience)
-				if tt.same {
-					return
-				}
-				// The one that was replaced comes back: nobody hears it.
-				dead.Start()
-				awaitLog(t, dead, "was removed, replaced")
-				if code, _ := dead.Ready(); code == 200 {
-					t.Error("a replaced node is ready")
-				}
-				dead.Kill()
-				c.awaitVoters(3, 3)
+				c.WaitWhole()
 			})
-			if !tt.same {
-				for i, n := range c.Nodes {
-					if n == dead {
-						c.Nodes = append(c.Nodes[:i:i], c.Nodes[i+1:]...)
-					}
-				}
-			}
-			c.WaitWhole()
-		})
-	}
+		}
+	})
 }
 
 // TestJoinBehindTheOwnLeave: a node that left and joins again, with a new disk, is
 // caught up from before its leave, when it was a member still, and stays.
 func TestJoinBehindTheOwnLeave(t *testing.T) {
-	t.Parallel()
-	// One snapshot, of the leader, before the leave, and none until the node is back.
-	c := NewCluster(t, Options{Flags: []string{"--raft.snapshot-interval", "500ms", "--raft.snapshot-threshold", "3000", "--raft.trailing-logs", "10"}})
-	leader, n := c.Leader(), c.Followers()[0]
-	pub := leader.Connect(clean("pub"))
-	for i := range 3000 { // each waits for its acknowledgement, so it is an entry of its own
-		pub.Pub("own/leave", 1, false, fmt.Sprint(i))
-	}
-	await(t, patience, func() bool {
-		all, err := os.ReadDir(filepath.Join(leader.Dir, "raft", "snapshots"))
-		return err == nil && len(all) > 0
-	}, func() string { return "the leader has no snapshot" })
-	// Under load, so that what it is told of the leave comes in several pieces.
-	c.underLoad(t, leader, func(*Run) {
-		n.CLI("leave")
-		n.AwaitExit(patience)
-		if err := os.Rename(n.Dir, n.Dir+".old"); err != nil {
-			t.Fatal(err)
+	inprocess.Test(t, func(t *testing.T) {
+		// One snapshot, of the leader, before the leave, and none until the node is back.
+		c := NewCluster(t, Options{Flags: []string{"--raft.snapshot-interval", "500ms", "--raft.snapshot-threshold", "3000", "--raft.trailing-logs", "10"}})
+		leader, n := c.Leader(), c.Followers()[0]
+		pub := leader.Connect(clean("pub"))
+		for i := range 3000 { // each waits for its acknowledgement, so it is an entry of its own
+			pub.Pub("own/leave", 1, false, fmt.Sprint(i))
 		}
-		if err := c.Join(n, leader.token(1)); err != nil {
-			t.Fatal(err)
-		}
-		n.Start()
-		n.WaitReady(patience)
+		await(t, patience, func() bool {
+			all, err := os.ReadDir(filepath.Join(leader.Dir, "raft", "snapshots"))
+			return err == nil && len(all) > 0
+		}, func() string { return "the leader has no snapshot" })
+		// Under load, so that what it is told of the leave comes in several pieces.
+		c.underLoad(t, leader, func(*Run) {
+			n.CLI("leave")
+			n.AwaitExit(patience)
+			if err := os.Rename(n.Dir, n.Dir+".old"); err != nil {
+				t.Fatal(err)
+			}
+			if err := c.Join(n, leader.token(1)); err != nil {
+				t.Fatal(err)
+			}
+			n.Start()
+			n.WaitReady(patience)
+		})
+		c.WaitWhole()
 	})
-	c.WaitWhole()
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -21,66 +22,67 @@ const metricsPage = "../../docs/reference/metrics.md"
 // TestMetricsReference compares the reference page with the metrics and $SYS topics of a
 // running cluster. With UPDATE=1 it writes the table of metrics.
 func TestMetricsReference(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Flags: []string{"--backup.directory", t.TempDir(), "--backup.recipient", newVault(t).recipient}})
-	c.Nodes[0].CLI("connector", "set", c.file("hook.yaml", "name: hook\nfrom: [x]\nwebhook: {url: 'http://"+freeAddress(t)+"'}"))
-	c.Nodes[0].CLI("share", "set", "workers", "--strategy", "topic")
-	c.Nodes[0].CLI("tenant", "set", "acme")
-	text, err := os.ReadFile(metricsPage)
-	if err != nil {
-		t.Fatal(err)
-	}
-	page := string(text)
-
-	c.Nodes[0].CLI("acl", "set", "*", "allow subscribe $SYS/#")
-	s := c.Nodes[0].Connect(clean("sys")) // before the scrape, so that a TLS handshake is counted
-	var scrapes string
-	for _, n := range c.Nodes {
-		scrape, _ := n.scrape()
-		scrapes += scrape
-	}
-	const marker = "<!-- The rest of this page is generated: UPDATE=1 make e2e RUN=TestMetricsReference -->\n"
-	prose, table, found := strings.Cut(page, marker)
-	if !found {
-		t.Fatalf("%s lacks the line %q", metricsPage, marker)
-	}
-	want := metricsTable(scrapes, prose)
-	if os.Getenv("UPDATE") != "" {
-		if err := os.WriteFile(metricsPage, []byte(prose+marker+want), 0o600); err != nil {
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Flags: []string{"--backup.directory", t.TempDir(), "--backup.recipient", newVault(t).recipient}})
+		c.Nodes[0].CLI("connector", "set", c.file("hook.yaml", "name: hook\nfrom: [x]\nwebhook: {url: 'http://"+freeAddress(t)+"'}"))
+		c.Nodes[0].CLI("share", "set", "workers", "--strategy", "topic")
+		c.Nodes[0].CLI("tenant", "set", "acme")
+		text, err := os.ReadFile(metricsPage)
+		if err != nil {
 			t.Fatal(err)
 		}
-	} else if diff := cmp.Diff(want, table); diff != "" {
-		t.Errorf("metrics of the cluster (-) and of %s (+); write them with UPDATE=1:\n%s", metricsPage, diff)
-	}
+		page := string(text)
 
-	var documented []string
-	for _, row := range regexp.MustCompile("(?m)^\\| (`\\$SYS/.*?) \\|").FindAllStringSubmatch(prose, -1) {
-		for topic := range strings.SplitSeq(strings.ReplaceAll(row[1], "`", ""), ", ") {
-			switch {
-			case strings.Contains(topic, "NODE"):
-				for _, n := range c.Nodes {
-					documented = append(documented, strings.Replace(topic, "NODE", n.ID, 1))
+		c.Nodes[0].CLI("acl", "set", "*", "allow subscribe $SYS/#")
+		s := c.Nodes[0].Connect(clean("sys")) // before the scrape, so that a TLS handshake is counted
+		var scrapes string
+		for _, n := range c.Nodes {
+			scrape, _ := n.scrape()
+			scrapes += scrape
+		}
+		const marker = "<!-- The rest of this page is generated: UPDATE=1 make e2e RUN=TestMetricsReference -->\n"
+		prose, table, found := strings.Cut(page, marker)
+		if !found {
+			t.Fatalf("%s lacks the line %q", metricsPage, marker)
+		}
+		want := metricsTable(scrapes, prose)
+		if os.Getenv("UPDATE") != "" {
+			if err := os.WriteFile(metricsPage, []byte(prose+marker+want), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		} else if diff := cmp.Diff(want, table); diff != "" {
+			t.Errorf("metrics of the cluster (-) and of %s (+); write them with UPDATE=1:\n%s", metricsPage, diff)
+		}
+
+		var documented []string
+		for _, row := range regexp.MustCompile("(?m)^\\| (`\\$SYS/.*?) \\|").FindAllStringSubmatch(prose, -1) {
+			for topic := range strings.SplitSeq(strings.ReplaceAll(row[1], "`", ""), ", ") {
+				switch {
+				case strings.Contains(topic, "NODE"):
+					for _, n := range c.Nodes {
+						documented = append(documented, strings.Replace(topic, "NODE", n.ID, 1))
+					}
+				case strings.Contains(topic, "PERIOD"):
+					for _, period := range []string{"1min", "5min", "15min"} {
+						documented = append(documented, strings.Replace(topic, "PERIOD", period, 1))
+					}
+				default:
+					documented = append(documented, topic)
 				}
-			case strings.Contains(topic, "PERIOD"):
-				for _, period := range []string{"1min", "5min", "15min"} {
-					documented = append(documented, strings.Replace(topic, "PERIOD", period, 1))
-				}
-			default:
-				documented = append(documented, topic)
 			}
 		}
-	}
-	slices.Sort(documented)
-	s.Sub(rawmqtt.Sub("$SYS/#", 0))
-	// A node publishes every topic in each round, so this many messages span a whole round
-	// even if the page lacks some.
-	published := map[string]bool{}
-	for _, m := range s.Messages(3*len(documented), patience) {
-		published[m.Topic] = true
-	}
-	if diff := cmp.Diff(slices.Sorted(maps.Keys(published)), documented); diff != "" {
-		t.Errorf("$SYS topics of a node (-) and of %s (+):\n%s", metricsPage, diff)
-	}
+		slices.Sort(documented)
+		s.Sub(rawmqtt.Sub("$SYS/#", 0))
+		// A node publishes every topic in each round, so this many messages span a whole round
+		// even if the page lacks some.
+		published := map[string]bool{}
+		for _, m := range s.Messages(3*len(documented), patience) {
+			published[m.Topic] = true
+		}
+		if diff := cmp.Diff(slices.Sorted(maps.Keys(published)), documented); diff != "" {
+			t.Errorf("$SYS topics of a node (-) and of %s (+):\n%s", metricsPage, diff)
+		}
+	})
 }
 
 // metricsTable returns a Markdown table of the mqcluster_ metrics in the given scrapes.

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -22,7 +23,7 @@ import (
 func (n *Node) scrape() (text string, took time.Duration) {
 	n.t.Helper()
 	start := time.Now()
-	r, err := http.Get("http://" + n.Health + "/metrics")
+	r, err := httpClient(n.t, nil).Get("http://" + n.Health + "/metrics")
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -85,110 +86,113 @@ func has(text, want string) bool {
 // TestSeriesExist: every series that the alerts and the dashboard name is there on a
 // cluster that runs. Those of the leader are on one node, others on each.
 func TestSeriesExist(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Flags: []string{"--backup.directory", t.TempDir(), "--backup.recipient", newVault(t).recipient}})
-	// A message of each road, so that what is counted by reason or stage has come to be.
-	s := c.Nodes[0].Connect(clean("sub"))
-	s.Sub(rawmqtt.Sub("#", 1))
-	p := c.Nodes[1].Connect(clean("pub"))
-	p.Pub("x", 1, false, "x")
-	p.Pub("x", 0, false, "x")
-	s.Messages(2, patience)
-	c.Nodes[0].CLI("connector", "set", c.file("hook.yaml", "name: hook\nfrom: [x]\nwebhook: {url: 'http://"+freeAddress(t)+"'}"))
-	var texts []string
-	for _, n := range c.Nodes {
-		text, _ := n.scrape()
-		texts = append(texts, text)
-	}
-	for _, file := range []string{"mqcluster.rules.yaml", "mqcluster.json"} {
-		series := wanted(t, file)
-		if len(series) < 20 {
-			t.Errorf("%s names only %d series", file, len(series))
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Flags: []string{"--backup.directory", t.TempDir(), "--backup.recipient", newVault(t).recipient}})
+		// A message of each road, so that what is counted by reason or stage has come to be.
+		s := c.Nodes[0].Connect(clean("sub"))
+		s.Sub(rawmqtt.Sub("#", 1))
+		p := c.Nodes[1].Connect(clean("pub"))
+		p.Pub("x", 1, false, "x")
+		p.Pub("x", 0, false, "x")
+		s.Messages(2, patience)
+		c.Nodes[0].CLI("connector", "set", c.file("hook.yaml", "name: hook\nfrom: [x]\nwebhook: {url: 'http://"+freeAddress(t)+"'}"))
+		var texts []string
+		for _, n := range c.Nodes {
+			text, _ := n.scrape()
+			texts = append(texts, text)
 		}
-		for _, want := range series {
-			if !slices.ContainsFunc(texts, func(text string) bool { return has(text, want) }) {
-				t.Errorf("%s names %s, which no node has", file, want)
+		for _, file := range []string{"mqcluster.rules.yaml", "mqcluster.json"} {
+			series := wanted(t, file)
+			if len(series) < 20 {
+				t.Errorf("%s names only %d series", file, len(series))
+			}
+			for _, want := range series {
+				if !slices.ContainsFunc(texts, func(text string) bool { return has(text, want) }) {
+					t.Errorf("%s names %s, which no node has", file, want)
+				}
 			}
 		}
-	}
-	// Nothing that a client chooses is a label.
-	for _, text := range texts {
-		if strings.Contains(text, `"sub"`) || strings.Contains(text, `"pub"`) {
-			t.Error("a client id is a label")
-		}
-	}
-	for _, release := range []string{"c8092ea", "799edd5", "b515b8a"} {
-		released, err := os.ReadFile(filepath.Join("testdata", "metrics-"+release+".txt"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for name := range strings.FieldsSeq(string(released)) {
-			if !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "# TYPE "+name+" ") }) {
-				t.Errorf("%s had the metric %s, and no node has it", release, name)
+		// Nothing that a client chooses is a label.
+		for _, text := range texts {
+			if strings.Contains(text, `"sub"`) || strings.Contains(text, `"pub"`) {
+				t.Error("a client id is a label")
 			}
 		}
-	}
+		for _, release := range []string{"c8092ea", "799edd5", "b515b8a"} {
+			released, err := os.ReadFile(filepath.Join("testdata", "metrics-"+release+".txt"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for name := range strings.FieldsSeq(string(released)) {
+				if !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "# TYPE "+name+" ") }) {
+					t.Errorf("%s had the metric %s, and no node has it", release, name)
+				}
+			}
+		}
+	})
 }
 
 // TestMetricsOfManyClients: with 10,000 clients (1,000 in the short form) on a node a
 // scrape takes less than 100 ms and 500 KB.
 func TestMetricsOfManyClients(t *testing.T) {
-	clients := 1000
-	if long() {
-		clients = 10_000
-	}
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.connect-timeout", "60s"}})
-	n := c.Nodes[0]
-	var all sync.WaitGroup
-	var mu sync.Mutex
-	var open []*rawmqtt.Client
-	next := make(chan int)
-	for range 50 {
-		all.Go(func() {
-			for i := range next {
-				// The port without TLS, where nobody needs a password: it is the metrics that
-				// are measured, and not handshakes.
-				raw, err := rawmqtt.Dial(t.Context(), n.Plain, nil, 5)
-				if err != nil {
-					t.Error(err)
-					return
-				}
-				ack, err := raw.Connect(rawmqtt.Connect{Version: 5, ClientID: fmt.Sprintf("many-%d", i), KeepAlive: 600, CleanStart: true})
-				if err == nil && ack.Reason == 0 {
-					_, err = raw.Subscribe(1, rawmqtt.Sub(fmt.Sprintf("many/%d/#", i), 1))
-				}
-				if err != nil || ack.Reason != 0 {
-					t.Errorf("client %d: %v %v", i, ack, err)
-					return
-				}
-				mu.Lock()
-				open = append(open, raw)
-				mu.Unlock()
-			}
-		})
-	}
-	for i := range clients {
-		next <- i
-	}
-	close(next)
-	all.Wait()
-	defer func() {
-		for _, raw := range open {
-			raw.Close()
+	inprocess.Test(t, func(t *testing.T) {
+		clients := 1000
+		if long() {
+			clients = 10_000
 		}
-	}()
-	if got := n.Metric("mqcluster_broker_connections"); int(got) < clients {
-		t.Fatalf("%v clients are connected, not %d", got, clients)
-	}
-	var times []time.Duration
-	size := 0
-	for range 20 {
-		text, took := n.scrape()
-		times, size = append(times, took), len(text)
-	}
-	slices.Sort(times)
-	t.Logf("%d clients: %d bytes; a scrape took %v in the median and %v at most", clients, size, times[10], times[19])
-	if size > 500_000 || times[10] > 100*time.Millisecond {
-		t.Errorf("a scrape has %d bytes and takes %v", size, times[10])
-	}
+		c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.connect-timeout", "60s"}})
+		n := c.Nodes[0]
+		var all sync.WaitGroup
+		var mu sync.Mutex
+		var open []*rawmqtt.Client
+		next := make(chan int)
+		for range 50 {
+			all.Go(func() {
+				for i := range next {
+					// The port without TLS, where nobody needs a password: it is the metrics that
+					// are measured, and not handshakes.
+					raw, err := rawmqtt.Dial(inprocess.Context(t), n.Plain, nil, 5)
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					ack, err := raw.Connect(rawmqtt.Connect{Version: 5, ClientID: fmt.Sprintf("many-%d", i), KeepAlive: 600, CleanStart: true})
+					if err == nil && ack.Reason == 0 {
+						_, err = raw.Subscribe(1, rawmqtt.Sub(fmt.Sprintf("many/%d/#", i), 1))
+					}
+					if err != nil || ack.Reason != 0 {
+						t.Errorf("client %d: %v %v", i, ack, err)
+						return
+					}
+					mu.Lock()
+					open = append(open, raw)
+					mu.Unlock()
+				}
+			})
+		}
+		for i := range clients {
+			next <- i
+		}
+		close(next)
+		all.Wait()
+		defer func() {
+			for _, raw := range open {
+				raw.Close()
+			}
+		}()
+		if got := n.Metric("mqcluster_broker_connections"); int(got) < clients {
+			t.Fatalf("%v clients are connected, not %d", got, clients)
+		}
+		var times []time.Duration
+		size := 0
+		for range 20 {
+			text, took := n.scrape()
+			times, size = append(times, took), len(text)
+		}
+		slices.Sort(times)
+		t.Logf("%d clients: %d bytes; a scrape took %v in the median and %v at most", clients, size, times[10], times[19])
+		if size > 500_000 || times[10] > 100*time.Millisecond {
+			t.Errorf("a scrape has %d bytes and takes %v", size, times[10])
+		}
+	})
 }

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // move gives a node that does not run another address, by which its old one is dead.
@@ -55,51 +57,52 @@ func (c *Cluster) awaitAddresses() {
 // TestMoved has nodes come back under other addresses: one that is alone, a follower, a
 // leader, and then all at once, which are told where one of them is.
 func TestMoved(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
-	again := func(n *Node) {
-		t.Helper()
-		n.Stop()
-		n.move()
-		n.Restart()
-		c.awaitAddresses()
-	}
-	again(c.Nodes[0])
-	for range 2 {
-		c.grow(1)
-		c.awaitVoters(len(c.Nodes), len(c.Nodes))
-	}
-	again(c.Followers()[0])
-	again(c.Leader())
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1})
+		again := func(n *Node) {
+			t.Helper()
+			n.Stop()
+			n.move()
+			n.Restart()
+			c.awaitAddresses()
+		}
+		again(c.Nodes[0])
+		for range 2 {
+			c.grow(1)
+			c.awaitVoters(len(c.Nodes), len(c.Nodes))
+		}
+		again(c.Followers()[0])
+		again(c.Leader())
 
-	// An address at which nobody finds it is not learnt.
-	astray := c.Followers()[0]
-	astray.Stop()
-	astray.configure(func(text string) string {
-		return strings.Replace(text, "advertise: "+astray.Mesh, "advertise: "+freeAddress(t), 1)
-	})
-	astray.Restart()
-	awaitLog(t, astray, "correct mesh.advertise on the unreachable node")
-	c.awaitAddresses()
-
-	c.Nodes[0].Connect(clean("pub")).Pub("moved", 1, true, "kept")
-	for _, n := range c.Nodes {
-		n.Kill()
-		n.move()
-	}
-	for _, n := range c.Nodes[1:] {
-		n.configure(func(text string) string {
-			return strings.Replace(text, "mesh:\n", fmt.Sprintf("mesh:\n  peers: [%s=%s]\n", c.Nodes[0].ID, c.Nodes[0].Mesh), 1)
+		// An address at which nobody finds it is not learnt.
+		astray := c.Followers()[0]
+		astray.Stop()
+		astray.configure(func(text string) string {
+			return strings.Replace(text, "advertise: "+astray.Mesh, "advertise: "+freeAddress(t), 1)
 		})
-	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
-	for _, n := range c.Nodes {
-		n.WaitReady(patience)
-	}
-	c.awaitAddresses()
-	if got := retained(t, c.Nodes[2], "#"); got["moved"] != "kept" {
-		t.Errorf("retained: %v", got)
-	}
+		astray.Restart()
+		awaitLog(t, astray, "correct mesh.advertise on the unreachable node")
+		c.awaitAddresses()
+
+		c.Nodes[0].Connect(clean("pub")).Pub("moved", 1, true, "kept")
+		for _, n := range c.Nodes {
+			n.Kill()
+			n.move()
+		}
+		for _, n := range c.Nodes[1:] {
+			n.configure(func(text string) string {
+				return strings.Replace(text, "mesh:\n", fmt.Sprintf("mesh:\n  peers: [%s=%s]\n", c.Nodes[0].ID, c.Nodes[0].Mesh), 1)
+			})
+		}
+		for _, n := range c.Nodes {
+			n.Start()
+		}
+		for _, n := range c.Nodes {
+			n.WaitReady(patience)
+		}
+		c.awaitAddresses()
+		if got := retained(t, c.Nodes[2], "#"); got["moved"] != "kept" {
+			t.Errorf("retained: %v", got)
+		}
+	})
 }

@@ -54,7 +54,7 @@ type visitor struct {
 }
 
 func (s *peopleSite) visitor() visitor {
-	v := visitor{s, httpClient(s.ClientTLS)}
+	v := visitor{s, httpClient(s.t, s.ClientTLS)}
 	v.http.Transport.(*http.Transport).DisableKeepAlives = true
 	v.http.Jar, _ = cookiejar.New(nil)
 	return v
@@ -269,7 +269,7 @@ func (s *peopleSite) testLockout(t *testing.T) {
 	password := s.file("old.password", "pw-old")
 	for _, n := range s.Nodes {
 		for _, command := range [][]string{{"login", "test", "old"}, {"source", "test", "old", "--password-file", password}} {
-			out, _ := commandBoth(append(command, "--data-dir", n.Dir)...) // the exit code is 1
+			out, _ := commandBoth(t, append(command, "--data-dir", n.Dir)...) // the exit code is 1
 			says(t, out, "refuses", "no new password is tried until", "max_failures to 0 on node")
 		}
 	}
@@ -323,7 +323,7 @@ func (s *peopleSite) testOutage(t *testing.T) {
 		list, _ := other.TryCLI("", "login", "list")
 		return strings.Contains(list, "finn")
 	}, func() string { return "the session of one node is not listed on another" })
-	out, err := commandBoth("login", "end", "finn", "--data-dir", other.Dir)
+	out, err := commandBoth(t, "login", "end", "finn", "--data-dir", other.Dir)
 	s.must(err)
 	says(t, out, "finn is logged out", "node "+s.Nodes[2].ID+" did not answer")
 	says(t, late.ask(n, "GET", "session", nil), "status 401")

@@ -87,7 +87,7 @@ func TestPlantPKI(t *testing.T) {
 		}
 	}
 	refused("of-pss", `"of-pss" has a CA with an unsupported key`)
-	_, err = command("", "cert", "revoke", "--data-dir", n.path(), "--", longSerial)
+	_, err = command(t, "", "cert", "revoke", "--data-dir", n.path(), "--", longSerial)
 	setup.Must(t, err)
 	refused("negative", `"negative" (serial -a0102030405060708090a0b0c0d0e0f) was revoked`)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -28,56 +29,57 @@ func inParallel(n, workers int, f func(i int)) {
 // TestPresence: each client of a node that is killed is offline once, before it is online again:
 // those that are back at once, and those that come when the node counts as down.
 func TestPresence(t *testing.T) {
-	t.Parallel()
-	clients := whole(400, 10_000)
-	c := NewCluster(t, Options{})
-	dies, stays := c.Followers()[0], c.Leader()
-	watcher := stays.Connect(persistent("watcher", 3600))
-	if ack, err := watcher.Subscribe(1, rawmqtt.Sub("$presence/#", 1)); err != nil || ack.Reasons[0] < 0x80 {
-		t.Fatalf("without a rule: %v %v", ack, err)
-	}
-	stays.CLI("acl", "set", "user:"+user, "allow subscribe $presence/#")
-	stays.CLI("setting", "set", "presence", "retained")
-	watcher.Sub(rawmqtt.Sub("$presence/#", 1))
-	conns := make([]*Client, clients)
-	connect := func(n *Node, from, to int) {
-		inParallel(to-from, 32, func(i int) {
-			if i += from; conns[i] != nil {
-				_ = conns[i].Close()
-			}
-			var err error
-			if conns[i], _, err = (login{address: n.Plain}).connect(t, rawmqtt.Connect{Version: 4, ClientID: fmt.Sprint("dev/", i), CleanStart: i%2 == 0}); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	told := map[string]string{}
-	read := func(n int) {
-		for _, m := range watcher.Messages(n, 2*patience) {
-			var p struct {
-				Node   string
-				Online bool
-			}
-			if err := json.Unmarshal(m.Payload, &p); err != nil {
-				t.Fatal(err)
-			}
-			told[m.Topic] += fmt.Sprintf("%s %t,", p.Node, p.Online)
+	inprocess.Test(t, func(t *testing.T) {
+		clients := whole(400, 10_000)
+		c := NewCluster(t, Options{})
+		dies, stays := c.Followers()[0], c.Leader()
+		watcher := stays.Connect(persistent("watcher", 3600))
+		if ack, err := watcher.Subscribe(1, rawmqtt.Sub("$presence/#", 1)); err != nil || ack.Reasons[0] < 0x80 {
+			t.Fatalf("without a rule: %v %v", ack, err)
 		}
-	}
-	connect(dies, 0, clients)
-	read(clients + 1)
-	dies.Kill()
-	connect(stays, 0, clients/2)
-	read(clients + clients/2)
-	connect(stays, clients/2, clients)
-	read(clients / 2)
-	watcher.Quiet(500 * time.Millisecond)
-	watcher.Sub(rawmqtt.Sub("$presence/+", 0))
-	read(clients + 1)
-	for i := range clients {
-		if got, want := told[fmt.Sprint("$presence/dev%2F", i)], fmt.Sprintf("%s true,%[1]s false,%s true,%[2]s true,", dies.ID, stays.ID); got != want {
-			t.Fatalf("client %d: %s want %s (the last is retained)", i, got, want)
+		stays.CLI("acl", "set", "user:"+user, "allow subscribe $presence/#")
+		stays.CLI("setting", "set", "presence", "retained")
+		watcher.Sub(rawmqtt.Sub("$presence/#", 1))
+		conns := make([]*Client, clients)
+		connect := func(n *Node, from, to int) {
+			inParallel(to-from, 32, func(i int) {
+				if i += from; conns[i] != nil {
+					_ = conns[i].Close()
+				}
+				var err error
+				if conns[i], _, err = (login{address: n.Plain}).connect(t, rawmqtt.Connect{Version: 4, ClientID: fmt.Sprint("dev/", i), CleanStart: i%2 == 0}); err != nil {
+					t.Error(err)
+				}
+			})
 		}
-	}
-	t.Logf("%d clients were online, offline and online", clients)
+		told := map[string]string{}
+		read := func(n int) {
+			for _, m := range watcher.Messages(n, 2*patience) {
+				var p struct {
+					Node   string
+					Online bool
+				}
+				if err := json.Unmarshal(m.Payload, &p); err != nil {
+					t.Fatal(err)
+				}
+				told[m.Topic] += fmt.Sprintf("%s %t,", p.Node, p.Online)
+			}
+		}
+		connect(dies, 0, clients)
+		read(clients + 1)
+		dies.Kill()
+		connect(stays, 0, clients/2)
+		read(clients + clients/2)
+		connect(stays, clients/2, clients)
+		read(clients / 2)
+		watcher.Quiet(500 * time.Millisecond)
+		watcher.Sub(rawmqtt.Sub("$presence/+", 0))
+		read(clients + 1)
+		for i := range clients {
+			if got, want := told[fmt.Sprint("$presence/dev%2F", i)], fmt.Sprintf("%s true,%[1]s false,%s true,%[2]s true,", dies.ID, stays.ID); got != want {
+				t.Fatalf("client %d: %s want %s (the last is retained)", i, got, want)
+			}
+		}
+		t.Logf("%d clients were online, offline and online", clients)
+	})
 }

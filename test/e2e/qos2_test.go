@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -300,34 +301,35 @@ func (c *case2) finish() {
 // between any two of their packets, in both directions. The clients resume on
 // another node and finish: everything came exactly once, and the ids are free.
 func TestQoS2KillNode(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Flags: []string{"--limits.max-inflight", "65535", "--limits.receive-maximum", "65535"}})
-	for _, tt := range []struct {
-		name   string
-		victim func(leader, own, other *Node) *Node
-	}{
-		{"leader", func(l, _, _ *Node) *Node { return l }},
-		{"own", func(_, o, _ *Node) *Node { return o }},
-		{"other", func(_, _, o *Node) *Node { return o }},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.In(t)
-			start := time.Now()
-			leader, followers := c.Leader(), c.Followers()
-			own, other := followers[0], followers[1]
-			victim := tt.victim(leader, own, other)
-			var left []*Node
-			for _, n := range []*Node{other, leader, own} {
-				if n != victim {
-					left = append(left, n)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Flags: []string{"--limits.max-inflight", "65535", "--limits.receive-maximum", "65535"}})
+		for _, tt := range []struct {
+			name   string
+			victim func(leader, own, other *Node) *Node
+		}{
+			{"leader", func(l, _, _ *Node) *Node { return l }},
+			{"own", func(_, o, _ *Node) *Node { return o }},
+			{"other", func(_, _, o *Node) *Node { return o }},
+		} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				c.In(t)
+				start := time.Now()
+				leader, followers := c.Leader(), c.Followers()
+				own, other := followers[0], followers[1]
+				victim := tt.victim(leader, own, other)
+				var left []*Node
+				for _, n := range []*Node{other, leader, own} {
+					if n != victim {
+						left = append(left, n)
+					}
 				}
-			}
-			sessions := killQoS2(t, tt.name, own, victim, left)
-			t.Logf("%d sessions in %v", sessions, time.Since(start).Round(time.Millisecond))
-			victim.Restart()
-			c.WaitWhole()
-		})
-	}
+				sessions := killQoS2(t, tt.name, own, victim, left)
+				t.Logf("%d sessions in %v", sessions, time.Since(start).Round(time.Millisecond))
+				victim.Restart()
+				c.WaitWhole()
+			})
+		}
+	})
 }
 
 // killQoS2 is one round: sessions on own, a victim, and the nodes that are left.
@@ -393,16 +395,17 @@ func killQoS2(t *testing.T, round string, own, victim *Node, left []*Node) int {
 // handshake, sometimes with its old connection still open: everything comes
 // exactly once.
 func TestQoS2Roams(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, version := range []byte{4, 5} {
-		for _, takeover := range []bool{false, true} {
-			t.Run(fmt.Sprintf("version %d, takeover %v", version, takeover), func(t *testing.T) {
-				c.In(t)
-				roamQoS2(t, c, version, takeover)
-			})
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, version := range []byte{4, 5} {
+			for _, takeover := range []bool{false, true} {
+				inprocess.Run(t, fmt.Sprintf("version %d, takeover %v", version, takeover), func(t *testing.T) {
+					c.In(t)
+					roamQoS2(t, c, version, takeover)
+				})
+			}
 		}
-	}
+	})
 }
 
 func roamQoS2(t *testing.T, c *Cluster, version byte, takeover bool) {
@@ -458,33 +461,34 @@ func roamQoS2(t *testing.T, c *Cluster, version byte, takeover bool) {
 // while its node is killed: it begins its packet ids anew in a session that still has
 // them. What it sends then is new, and once more once only, on whatever node.
 func TestQoS2AfterLossOfState(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	witness := newEndpoint2(t, "witness", 5, 0)
-	witness.start(c.Nodes[0])
-	witness.c.Sub(rawmqtt.Sub("in", 2))
-	var want []string
-	for _, version := range []byte{4, 5} {
-		name := fmt.Sprint("device-", version)
-		before, after := name+" before", name+" after"
-		want = append(want, before, after)
-		e := newEndpoint2(t, name, version, 0)
-		e.start(c.Nodes[1])
-		e.stop = gotPublish
-		e.publish(1, "in", before)
-		e.until("it is received", func() bool { return e.out[1] == gotPubrec })
-		c.Nodes[1].Kill()
-		clear(e.out)
-		clear(e.sent)
-		e.resume(c.Nodes[2])
-		e.publish(1, "in", after)
-		e.resume(c.Nodes[0]) // and sends it again, with DUP
-		e.stop = gotPubcomp
-		e.until("it is complete", func() bool { return len(e.out) == 0 })
-		c.Nodes[1].Restart()
-		c.WaitWhole()
-	}
-	witness.until("the witness has all", func() bool { return len(witness.seen) == len(want) && len(witness.open) == 0 })
-	witness.rest()
-	witness.exactly(want)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		witness := newEndpoint2(t, "witness", 5, 0)
+		witness.start(c.Nodes[0])
+		witness.c.Sub(rawmqtt.Sub("in", 2))
+		var want []string
+		for _, version := range []byte{4, 5} {
+			name := fmt.Sprint("device-", version)
+			before, after := name+" before", name+" after"
+			want = append(want, before, after)
+			e := newEndpoint2(t, name, version, 0)
+			e.start(c.Nodes[1])
+			e.stop = gotPublish
+			e.publish(1, "in", before)
+			e.until("it is received", func() bool { return e.out[1] == gotPubrec })
+			c.Nodes[1].Kill()
+			clear(e.out)
+			clear(e.sent)
+			e.resume(c.Nodes[2])
+			e.publish(1, "in", after)
+			e.resume(c.Nodes[0]) // and sends it again, with DUP
+			e.stop = gotPubcomp
+			e.until("it is complete", func() bool { return len(e.out) == 0 })
+			c.Nodes[1].Restart()
+			c.WaitWhole()
+		}
+		witness.until("the witness has all", func() bool { return len(witness.seen) == len(want) && len(witness.open) == 0 })
+		witness.rest()
+		witness.exactly(want)
+	})
 }

@@ -9,34 +9,36 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
 // TestQueueSurvives queues messages for a session that is away, kills a node and
 // resumes the session on another: everything is there, in order.
 func TestQueueSurvives(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, tt := range []struct {
-		name   string
-		victim func(leader, last, other *Node) *Node
-	}{
-		{"leader", func(l, _, _ *Node) *Node { return l }},
-		{"the session's last node", func(_, s, _ *Node) *Node { return s }},
-		{"another follower", func(_, _, o *Node) *Node { return o }},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.In(t)
-			leader, followers := c.Leader(), c.Followers()
-			last, other := followers[0], followers[1]
-			victim := tt.victim(leader, last, other)
-			resumeOn := leader
-			if victim == leader {
-				resumeOn = other
-			}
-			queueAndKill(t, c, victim, last, resumeOn, other)
-		})
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, tt := range []struct {
+			name   string
+			victim func(leader, last, other *Node) *Node
+		}{
+			{"leader", func(l, _, _ *Node) *Node { return l }},
+			{"the session's last node", func(_, s, _ *Node) *Node { return s }},
+			{"another follower", func(_, _, o *Node) *Node { return o }},
+		} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				c.In(t)
+				leader, followers := c.Leader(), c.Followers()
+				last, other := followers[0], followers[1]
+				victim := tt.victim(leader, last, other)
+				resumeOn := leader
+				if victim == leader {
+					resumeOn = other
+				}
+				queueAndKill(t, c, victim, last, resumeOn, other)
+			})
+		}
+	})
 }
 
 func queueAndKill(t *testing.T, c *Cluster, victim, last, resumeOn, publishOn *Node) {
@@ -75,11 +77,12 @@ func queueAndKill(t *testing.T, c *Cluster, victim, last, resumeOn, publishOn *N
 
 // What a session with No Local publishes to its own filter does not stay in its queue.
 func TestOwnMessagesLeaveTheQueue(t *testing.T) {
-	t.Parallel()
-	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
-	c := n.Connect(persistent("edge", 3600))
-	const noLocal = 0x04
-	c.Sub(rawmqtt.Subscription{Filter: "plant/#", Options: 1 | noLocal})
-	c.pubMany(0, 1000, tenTopics)
-	await(t, patience, func() bool { return n.Metric("mqcluster_queue_stored_messages") == 0 }, func() string { return "they are kept" })
+	inprocess.Test(t, func(t *testing.T) {
+		n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+		c := n.Connect(persistent("edge", 3600))
+		const noLocal = 0x04
+		c.Sub(rawmqtt.Subscription{Filter: "plant/#", Options: 1 | noLocal})
+		c.pubMany(0, 1000, tenTopics)
+		await(t, patience, func() bool { return n.Metric("mqcluster_queue_stored_messages") == 0 }, func() string { return "they are kept" })
+	})
 }

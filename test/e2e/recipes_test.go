@@ -75,7 +75,7 @@ func (c *Cluster) startPebble() (url, caFile string, roots *x509.CertPool) {
 	c.t.Cleanup(pebble.Kill)
 	roots = x509.NewCertPool()
 	await(c.t, 2*patience, func() bool {
-		response, err := httpClient(c.ClientTLS).Get("https://" + management + "/roots/0")
+		response, err := httpClient(c.t, c.ClientTLS).Get("https://" + management + "/roots/0")
 		if err != nil {
 			return false
 		}
@@ -108,7 +108,7 @@ func TestPublicCertificateRecipe(t *testing.T) {
 	n.WaitReady(patience)
 	n.TLS, c.ClientTLS = "127.0.0.1:8883", &tls.Config{RootCAs: roots, ServerName: "mqtt.example.org"}
 	serial := func(address string) string {
-		conn, err := tls.Dial("tcp", address, c.ClientTLS)
+		conn, err := dialTLS(t, address, c.ClientTLS)
 		setup.Must(t, err)
 		defer conn.Close()
 		return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()

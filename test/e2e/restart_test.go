@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -73,19 +74,20 @@ func TestAllKilled(t *testing.T) {
 // acknowledges nothing, accepts nobody, sends its clients away and comes back
 // without an operator.
 func TestPartition(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		name   string
-		victim func(c *Cluster) *Node
-	}{
-		{"follower", func(c *Cluster) *Node { return c.Followers()[0] }},
-		{"leader", func(c *Cluster) *Node { return c.Leader() }},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c := NewCluster(t, Options{Proxy: true, Flags: []string{"--drain.isolated-after", "3s"}})
-			partition(t, c, tt.victim(c))
-		})
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		for _, tt := range []struct {
+			name   string
+			victim func(c *Cluster) *Node
+		}{
+			{"follower", func(c *Cluster) *Node { return c.Followers()[0] }},
+			{"leader", func(c *Cluster) *Node { return c.Leader() }},
+		} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				c := NewCluster(t, Options{Flags: []string{"--drain.isolated-after", "3s"}})
+				partition(t, c, tt.victim(c))
+			})
+		}
+	})
 }
 
 func partition(t *testing.T, c *Cluster, victim *Node) {
@@ -108,7 +110,7 @@ func partition(t *testing.T, c *Cluster, victim *Node) {
 
 	run.Mark("isolate " + victim.ID)
 	start := time.Now()
-	c.Net.Isolate(victim)
+	c.Links.Isolate(victim)
 	t.Logf("%s is isolated; /readyz says 503 after %v", victim.ID, victim.WaitReadyz(http.StatusServiceUnavailable, 10*time.Second).Round(time.Millisecond))
 	if _, ack, err := victim.TryConnect(clean("refused")); !errors.Is(err, io.EOF) {
 		t.Errorf("an isolated node answers a CONNECT with %v, %v; want the connection closed", ack, err)
@@ -125,7 +127,7 @@ func partition(t *testing.T, c *Cluster, victim *Node) {
 
 	run.Mark("heal")
 	start = time.Now()
-	c.Net.Heal()
+	c.Links.Heal()
 	t.Logf("ready %v after the link is whole", victim.WaitReadyz(http.StatusOK, patience).Round(time.Millisecond))
 	c.WaitWhole()
 	t.Logf("the cluster is whole after %v", time.Since(start).Round(time.Millisecond))
@@ -146,39 +148,40 @@ func partition(t *testing.T, c *Cluster, victim *Node) {
 
 // TestRollingRestart restarts one node after the other in good order under load.
 func TestRollingRestart(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	run := c.Record(t)
-	var subs []*history.Subscriber
-	var pubs []*history.Publisher
-	for i, n := range c.Nodes {
-		subs = append(subs, run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("sub-%d", i), Expiry: 3600,
-			Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("rolling/#", byte(1+i%2))}}))
-		pubs = append(pubs, run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("pub-%d", i), Expiry: 3600, QoS: byte(1 + i%2),
-			Topics: []string{fmt.Sprintf("rolling/%d", i)}, Rate: 200, Window: 50, Size: 128}))
-	}
-	for range scaled(1) {
-		for _, n := range c.Nodes {
-			for _, p := range pubs {
-				awaitAcked(t, p, p.Acked()+400, patience)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		run := c.Record(t)
+		var subs []*history.Subscriber
+		var pubs []*history.Publisher
+		for i, n := range c.Nodes {
+			subs = append(subs, run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("sub-%d", i), Expiry: 3600,
+				Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("rolling/#", byte(1+i%2))}}))
+			pubs = append(pubs, run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("pub-%d", i), Expiry: 3600, QoS: byte(1 + i%2),
+				Topics: []string{fmt.Sprintf("rolling/%d", i)}, Rate: 200, Window: 50, Size: 128}))
+		}
+		for range scaled(1) {
+			for _, n := range c.Nodes {
+				for _, p := range pubs {
+					awaitAcked(t, p, p.Acked()+400, patience)
+				}
+				run.Mark("stop " + n.ID)
+				start := time.Now()
+				n.Stop()
+				stopped := time.Since(start)
+				run.Restart(n.TLS)
+				n.Restart()
+				t.Logf("%s stopped in %v, ready again after %v, cluster whole after %v", n.ID, stopped.Round(time.Millisecond),
+					(time.Since(start) - stopped).Round(time.Millisecond), c.WaitWhole().Round(time.Millisecond))
 			}
-			run.Mark("stop " + n.ID)
-			start := time.Now()
-			n.Stop()
-			stopped := time.Since(start)
-			run.Restart(n.TLS)
-			n.Restart()
-			t.Logf("%s stopped in %v, ready again after %v, cluster whole after %v", n.ID, stopped.Round(time.Millisecond),
-				(time.Since(start) - stopped).Round(time.Millisecond), c.WaitWhole().Round(time.Millisecond))
 		}
-	}
-	for _, p := range pubs {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		if err := p.Stop(ctx); err != nil {
-			t.Error(err)
+		for _, p := range pubs {
+			ctx, cancel := context.WithTimeout(inprocess.Context(t), patience)
+			if err := p.Stop(ctx); err != nil {
+				t.Error(err)
+			}
+			cancel()
 		}
-		cancel()
-	}
-	run.Finish(subs...)
-	run.Judge(judge.Options{MinAcked: 3000, MinOwed: 9000, MaxSilence: 3 * time.Second})
+		run.Finish(subs...)
+		run.Judge(judge.Options{MinAcked: 3000, MinOwed: 9000, MaxSilence: 3 * time.Second})
+	})
 }

@@ -8,68 +8,71 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // TestScaleByMembersFile scales 3-5-3-5 under load. Every node has its own copy of the list, and
 // some copies lag.
 func TestScaleByMembersFile(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	flags := func(id string) []string {
-		return []string{"--raft.lease", "3s", "--mesh.members-file", filepath.Join(dir, id)}
-	}
-	list := func(members, copies string) {
-		for id := range strings.FieldsSeq(copies) {
-			if err := os.WriteFile(filepath.Join(dir, id), []byte(strings.ReplaceAll(members, " ", "\n")), 0o600); err != nil {
+	inprocess.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		flags := func(id string) []string {
+			return []string{"--raft.lease", "3s", "--mesh.members-file", filepath.Join(dir, id)}
+		}
+		list := func(members, copies string) {
+			for id := range strings.FieldsSeq(copies) {
+				if err := os.WriteFile(filepath.Join(dir, id), []byte(strings.ReplaceAll(members, " ", "\n")), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		const three, five = "n1 n2 n3", "n1 n2 n3 n4 n5"
+		list(three, three)
+		c := NewCluster(t, Options{Nodes: 1, Flags: flags("n1")})
+		first, token := c.Nodes[0], c.Token
+		join := func(n *Node) *Node {
+			c.options.Flags = flags(n.ID)
+			if err := c.Join(n, token); err != nil {
 				t.Fatal(err)
 			}
+			return n
 		}
-	}
-	const three, five = "n1 n2 n3", "n1 n2 n3 n4 n5"
-	list(three, three)
-	c := NewCluster(t, Options{Nodes: 1, Flags: flags("n1")})
-	first, token := c.Nodes[0], c.Token
-	join := func(n *Node) *Node {
-		c.options.Flags = flags(n.ID)
-		if err := c.Join(n, token); err != nil {
-			t.Fatal(err)
-		}
-		return n
-	}
-	join(c.add()).Start()
-	join(c.add()).Start()
-	c.awaitVoters(3, 3)
-	c.underLoad(t, first, func(*Run) {
-		list(five, five)
-		n4, n5 := join(c.add()), join(c.add())
-		n4.Start()
-		n5.Start()
-		c.awaitVoters(5, 5)
-		c.WaitWhole()
-		// No list names this one yet, and it has been down for longer than the two that stop.
-		n6 := join(c.add())
-		n4.Stop()
-		n5.Kill()
+		join(c.add()).Start()
+		join(c.add()).Start()
+		c.awaitVoters(3, 3)
+		c.underLoad(t, first, func(*Run) {
+			list(five, five)
+			n4, n5 := join(c.add()), join(c.add())
+			n4.Start()
+			n5.Start()
+			c.awaitVoters(5, 5)
+			c.WaitWhole()
+			// No list names this one yet, and it has been down for longer than the two that stop.
+			n6 := join(c.add())
+			n4.Stop()
+			n5.Kill()
 
-		stale := c.Node("n3")
-		list(three, "n1 n2")
-		await(t, 2*patience, func() bool {
-			if c.Leader() == stale { // it has no reason to ask the others
-				stale.CLI("drain")
-				stale.CLI("drain", "--off")
-			}
-			return slices.ContainsFunc(c.Running(), func(n *Node) bool { return strings.Contains(n.Log(), "node n3 still lists it") })
-		}, func() string { return "the leader does not ask for the stale copy" })
-		c.awaitVoters(5, 6)
+			stale := c.Node("n3")
+			list(three, "n1 n2")
+			await(t, 2*patience, func() bool {
+				if c.Leader() == stale { // it has no reason to ask the others
+					stale.CLI("drain")
+					stale.CLI("drain", "--off")
+				}
+				return slices.ContainsFunc(c.Running(), func(n *Node) bool { return strings.Contains(n.Log(), "node n3 still lists it") })
+			}, func() string { return "the leader does not ask for the stale copy" })
+			c.awaitVoters(5, 6)
 
-		list(three, stale.ID)
-		c.awaitVoters(3, 4)
-		says(t, first.CLI("audit", "list", "-o", "json"), "not listed in mesh.members_file")
+			list(three, stale.ID)
+			c.awaitVoters(3, 4)
+			says(t, first.CLI("audit", "list", "-o", "json"), "not listed in mesh.members_file")
 
-		list("n1 n2 n3 n4 n6", five+" n6")
-		n4.wipe()
-		join(n4).Start()
-		n6.Start()
-		c.awaitVoters(5, 5)
+			list("n1 n2 n3 n4 n6", five+" n6")
+			n4.wipe()
+			join(n4).Start()
+			n6.Start()
+			c.awaitVoters(5, 5)
+		})
 	})
 }

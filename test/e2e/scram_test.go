@@ -11,6 +11,7 @@ import (
 
 	"github.com/xdg-go/scram"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -77,142 +78,143 @@ func (n *Node) scramLogin(t *testing.T, id, name, secret string) (raw *rawmqtt.C
 // TestScram logs in by SCRAM-SHA-256 on all nodes, with clients of its own and with
 // mqcluster's, and tries what must not work.
 func TestScram(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Flags: cheap})
-	n := c.Nodes[0]
-	// Before it is on nobody has keys, and the method is not known.
-	if _, p, _, _, _ := n.scramLogin(t, "early", user, password); p.Type != rawmqtt.CONNACK || p.Reason != 0x8c {
-		t.Errorf("while it is off: %v", p)
-	}
-	n.CLI("setting", "set", "auth.scram", "on")
-	c.addUser("dev1", "secret")
-	for _, at := range c.Nodes {
-		raw, p, _, _, believes := at.scramLogin(t, "dev1-"+at.ID, "dev1", "secret")
-		if p.Type != rawmqtt.CONNACK || p.Reason != 0 || !believes {
-			t.Fatalf("at %s: %v, the client believes the server: %v", at.ID, p, believes)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Flags: cheap})
+		n := c.Nodes[0]
+		// Before it is on nobody has keys, and the method is not known.
+		if _, p, _, _, _ := n.scramLogin(t, "early", user, password); p.Type != rawmqtt.CONNACK || p.Reason != 0x8c {
+			t.Errorf("while it is off: %v", p)
 		}
-		if err := raw.Ping(); err != nil {
-			t.Error(err)
-		}
-	}
-	t.Run("a user of before, after one login by password", func(t *testing.T) {
-		if _, p, _, _, _ := n.scramLogin(t, "before", user, password); p.Reason != 0x86 {
-			t.Errorf("without keys: %v", p)
-		}
-		n.Connect(clean("by-password"))
-		await(t, patience, func() bool {
-			_, p, _, _, ok := c.Nodes[1].scramLogin(t, "after", user, password)
-			return p.Reason == 0 && ok
-		}, func() string { return "after a login by password the user cannot log in by SCRAM" })
-	})
-	t.Run("wrong password and unknown user are refused alike", func(t *testing.T) {
-		_, wrong, _, _, _ := n.scramLogin(t, "wrong", "dev1", "wrong")
-		_, unknown, _, _, _ := n.scramLogin(t, "unknown", "nobody", "secret")
-		if wrong.Reason != 0x86 || unknown.Reason != 0x86 || string(wrong.Raw) != string(unknown.Raw) {
-			t.Errorf("wrong password: %v, unknown user: %v", wrong, unknown)
-		}
-		salt := func(at *Node, name string) string {
-			_, p := at.scramDial(t, "salt", "n,,n="+name+",r=nonce")
-			text, _ := p.Text(rawmqtt.AuthData)
-			parts := strings.Split(text, ",")
-			if len(parts) != 3 || parts[2] != "i=15000" {
-				t.Fatalf("the challenge of %s is %q", name, text)
+		n.CLI("setting", "set", "auth.scram", "on")
+		c.addUser("dev1", "secret")
+		for _, at := range c.Nodes {
+			raw, p, _, _, believes := at.scramLogin(t, "dev1-"+at.ID, "dev1", "secret")
+			if p.Type != rawmqtt.CONNACK || p.Reason != 0 || !believes {
+				t.Fatalf("at %s: %v, the client believes the server: %v", at.ID, p, believes)
 			}
-			return parts[1]
+			if err := raw.Ping(); err != nil {
+				t.Error(err)
+			}
 		}
-		if a, b, k := salt(n, "nobody"), salt(c.Nodes[2], "nobody"), salt(n, "dev1"); a != b || len(a) != len(k) {
-			t.Errorf("an unknown user's salt is %s and %s, a known one's %s", a, b, k)
-		}
-	})
-	t.Run("a recorded exchange is worth nothing", func(t *testing.T) {
-		_, p, first, final, _ := n.scramLogin(t, "recorded", "dev1", "secret")
-		if p.Reason != 0 {
-			t.Fatal(p)
-		}
-		raw, _ := n.scramDial(t, "replayed", first)
-		if err := raw.Send(authPacket(0x18, final)); err != nil {
-			t.Fatal(err)
-		}
-		if p, err := raw.Read(patience); err != nil || p.Type != rawmqtt.CONNACK || p.Reason != 0x86 {
-			t.Errorf("the replay is answered %v %v", p, err)
-		}
-	})
-	t.Run("again on a connection", func(t *testing.T) {
-		again := func(name, secret string) (*rawmqtt.Client, *rawmqtt.Packet) {
-			raw, p, _, _, _ := n.scramLogin(t, "again", "dev1", "secret")
+		inprocess.Run(t, "a user of before, after one login by password", func(t *testing.T) {
+			if _, p, _, _, _ := n.scramLogin(t, "before", user, password); p.Reason != 0x86 {
+				t.Errorf("without keys: %v", p)
+			}
+			n.Connect(clean("by-password"))
+			await(t, patience, func() bool {
+				_, p, _, _, ok := c.Nodes[1].scramLogin(t, "after", user, password)
+				return p.Reason == 0 && ok
+			}, func() string { return "after a login by password the user cannot log in by SCRAM" })
+		})
+		inprocess.Run(t, "wrong password and unknown user are refused alike", func(t *testing.T) {
+			_, wrong, _, _, _ := n.scramLogin(t, "wrong", "dev1", "wrong")
+			_, unknown, _, _, _ := n.scramLogin(t, "unknown", "nobody", "secret")
+			if wrong.Reason != 0x86 || unknown.Reason != 0x86 || string(wrong.Raw) != string(unknown.Raw) {
+				t.Errorf("wrong password: %v, unknown user: %v", wrong, unknown)
+			}
+			salt := func(at *Node, name string) string {
+				_, p := at.scramDial(t, "salt", "n,,n="+name+",r=nonce")
+				text, _ := p.Text(rawmqtt.AuthData)
+				parts := strings.Split(text, ",")
+				if len(parts) != 3 || parts[2] != "i=15000" {
+					t.Fatalf("the challenge of %s is %q", name, text)
+				}
+				return parts[1]
+			}
+			if a, b, k := salt(n, "nobody"), salt(c.Nodes[2], "nobody"), salt(n, "dev1"); a != b || len(a) != len(k) {
+				t.Errorf("an unknown user's salt is %s and %s, a known one's %s", a, b, k)
+			}
+		})
+		inprocess.Run(t, "a recorded exchange is worth nothing", func(t *testing.T) {
+			_, p, first, final, _ := n.scramLogin(t, "recorded", "dev1", "secret")
 			if p.Reason != 0 {
 				t.Fatal(p)
 			}
-			client, err := scram.SHA256.NewClient(name, secret, "")
-			if err != nil {
+			raw, _ := n.scramDial(t, "replayed", first)
+			if err := raw.Send(authPacket(0x18, final)); err != nil {
 				t.Fatal(err)
 			}
-			conv := client.NewConversation()
-			text, _ := conv.Step("")
-			for _, reason := range []byte{0x19, 0x18} {
-				if err := raw.Send(authPacket(reason, text)); err != nil {
+			if p, err := raw.Read(patience); err != nil || p.Type != rawmqtt.CONNACK || p.Reason != 0x86 {
+				t.Errorf("the replay is answered %v %v", p, err)
+			}
+		})
+		inprocess.Run(t, "again on a connection", func(t *testing.T) {
+			again := func(name, secret string) (*rawmqtt.Client, *rawmqtt.Packet) {
+				raw, p, _, _, _ := n.scramLogin(t, "again", "dev1", "secret")
+				if p.Reason != 0 {
+					t.Fatal(p)
+				}
+				client, err := scram.SHA256.NewClient(name, secret, "")
+				if err != nil {
 					t.Fatal(err)
 				}
-				if p, err = raw.Read(patience); err != nil {
-					t.Fatal(err)
+				conv := client.NewConversation()
+				text, _ := conv.Step("")
+				for _, reason := range []byte{0x19, 0x18} {
+					if err := raw.Send(authPacket(reason, text)); err != nil {
+						t.Fatal(err)
+					}
+					if p, err = raw.Read(patience); err != nil {
+						t.Fatal(err)
+					}
+					if p.Type != rawmqtt.AUTH || p.Reason == 0 {
+						break
+					}
+					challenge, _ := p.Text(rawmqtt.AuthData)
+					if text, err = conv.Step(challenge); err != nil {
+						t.Fatal(err)
+					}
 				}
-				if p.Type != rawmqtt.AUTH || p.Reason == 0 {
-					break
-				}
-				challenge, _ := p.Text(rawmqtt.AuthData)
-				if text, err = conv.Step(challenge); err != nil {
-					t.Fatal(err)
-				}
+				return raw, p
 			}
-			return raw, p
-		}
-		raw, p := again("dev1", "secret")
-		if p.Type != rawmqtt.AUTH || p.Reason != 0 || raw.Ping() != nil {
-			t.Errorf("re-authentication is answered %v", p)
-		}
-		if _, p := again("dev1", "wrong"); p.Type != rawmqtt.DISCONNECT || p.Reason != 0x87 {
-			t.Errorf("re-authentication with a wrong password is answered %v", p)
-		}
-		if _, p := again(user, password); p.Type != rawmqtt.DISCONNECT || p.Reason != 0x87 {
-			t.Errorf("re-authentication as somebody else is answered %v", p)
-		}
-	})
-	t.Run("a changed password", func(t *testing.T) {
-		raw, p, _, _, _ := c.Nodes[1].scramLogin(t, "changed", "dev1", "secret")
-		if p.Reason != 0 {
-			t.Fatal(p)
-		}
-		if _, err := n.TryCLI("new\n", "user", "passwd", "dev1", "--stdin"); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := raw.AwaitClose(patience); err != nil {
-			t.Errorf("who came with the old one stays: %v", err)
-		}
-		for _, at := range c.Nodes {
-			if _, p, _, _, _ := at.scramLogin(t, "old", "dev1", "secret"); p.Reason != 0x86 {
-				t.Errorf("%s takes the old password: %v", at.ID, p)
+			raw, p := again("dev1", "secret")
+			if p.Type != rawmqtt.AUTH || p.Reason != 0 || raw.Ping() != nil {
+				t.Errorf("re-authentication is answered %v", p)
 			}
-			if _, p, _, _, ok := at.scramLogin(t, "new", "dev1", "new"); p.Reason != 0 || !ok {
-				t.Errorf("%s does not take the new password: %v", at.ID, p)
+			if _, p := again("dev1", "wrong"); p.Type != rawmqtt.DISCONNECT || p.Reason != 0x87 {
+				t.Errorf("re-authentication with a wrong password is answered %v", p)
 			}
-		}
-		n.CLI("user", "disable", "dev1")
-		if _, p, _, _, _ := n.scramLogin(t, "off", "dev1", "new"); p.Reason != 0x8a {
-			t.Errorf("a disabled user: %v", p)
-		}
-	})
-	t.Run("mqcluster pub", func(t *testing.T) {
-		host, port, _ := net.SplitHostPort(n.TLS)
-		file := filepath.Join(c.files("scram"), "password")
-		flags := []string{"pub", "-h", host, "-p", port, "--cafile", n.path("tls", "ca.crt"), "-u", user, "--password-file", file,
-			"-t", "scram/x", "-m", "hello", "-q", "1", "--auth-method", "SCRAM-SHA-256"}
-		for secret, ok := range map[string]bool{password: true, "wrong": false} {
-			if err := os.WriteFile(file, []byte(secret), 0o600); err != nil {
+			if _, p := again(user, password); p.Type != rawmqtt.DISCONNECT || p.Reason != 0x87 {
+				t.Errorf("re-authentication as somebody else is answered %v", p)
+			}
+		})
+		inprocess.Run(t, "a changed password", func(t *testing.T) {
+			raw, p, _, _, _ := c.Nodes[1].scramLogin(t, "changed", "dev1", "secret")
+			if p.Reason != 0 {
+				t.Fatal(p)
+			}
+			if _, err := n.TryCLI("new\n", "user", "passwd", "dev1", "--stdin"); err != nil {
 				t.Fatal(err)
 			}
-			if out, err := command("", flags...); (err == nil) != ok {
-				t.Errorf("with %q: %q %v", secret, out, err)
+			if _, err := raw.AwaitClose(patience); err != nil {
+				t.Errorf("who came with the old one stays: %v", err)
 			}
-		}
+			for _, at := range c.Nodes {
+				if _, p, _, _, _ := at.scramLogin(t, "old", "dev1", "secret"); p.Reason != 0x86 {
+					t.Errorf("%s takes the old password: %v", at.ID, p)
+				}
+				if _, p, _, _, ok := at.scramLogin(t, "new", "dev1", "new"); p.Reason != 0 || !ok {
+					t.Errorf("%s does not take the new password: %v", at.ID, p)
+				}
+			}
+			n.CLI("user", "disable", "dev1")
+			if _, p, _, _, _ := n.scramLogin(t, "off", "dev1", "new"); p.Reason != 0x8a {
+				t.Errorf("a disabled user: %v", p)
+			}
+		})
+		inprocess.Run(t, "mqcluster pub", func(t *testing.T) {
+			host, port, _ := net.SplitHostPort(n.TLS)
+			file := filepath.Join(c.files("scram"), "password")
+			flags := []string{"pub", "-h", host, "-p", port, "--cafile", n.path("tls", "ca.crt"), "-u", user, "--password-file", file,
+				"-t", "scram/x", "-m", "hello", "-q", "1", "--auth-method", "SCRAM-SHA-256"}
+			for secret, ok := range map[string]bool{password: true, "wrong": false} {
+				if err := os.WriteFile(file, []byte(secret), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				if out, err := command(t, "", flags...); (err == nil) != ok {
+					t.Errorf("with %q: %q %v", secret, out, err)
+				}
+			}
+		})
 	})
 }

@@ -32,7 +32,7 @@ func markedSecrets(s *peopleSite, n *Node) []markedSecret {
 	n.decodeCLI(&code, "enrolment", "create", "sensors")
 	s.addPerson("dora", "api-viewer")
 	cookie := s.logIn("dora", "pw-dora", "viewer").http.Jar.Cookies(&url.URL{Scheme: "https", Host: s.web[n]})[0].Value
-	bootstrap, err := command("", "secret")
+	bootstrap, err := command(n.t, "", "secret")
 	s.must(err)
 	bootstrap = strings.TrimSpace(bootstrap)
 	token, key, signature, password := n.newAPIToken("marked", "admin"), "k"+rand.Text(), rand.Text(), "p"+rand.Text()
@@ -238,10 +238,7 @@ func TestNoSecretIsRecorded(t *testing.T) {
 	viewer := n.newAPIToken("guest", "viewer")
 	var doc apiDocument
 	s.must(json.Unmarshal([]byte(strings.TrimPrefix(s.askAs("", "GET", "openapi.json", nil), "status 200: ")), &doc))
-	socket := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", n.path("admin.sock"))
-	}}}
-	defer socket.CloseIdleConnections()
+	socket := n.socketClient()
 	arbitrary := markedSecret{"any-pass-" + rand.Text()[:12], ""}
 	arbitrary.mark = arbitrary.text[9:]
 	secrets := append(markedSecrets(s, n), arbitrary, markedSecret{mark: base64.StdEncoding.EncodeToString([]byte(arbitrary.text))[12:]})

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -75,22 +76,23 @@ func mosquittoClients(t *testing.T) func(rawmqtt.Connect) *Client {
 // TestSendOrder: in 1,000 rounds, one client's messages and its will reach subscribers on every
 // node in the order in which they were sent.
 func TestSendOrder(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	var subs []*Client
-	for i, o := range []rawmqtt.Connect{clean("host-0"), persistent("host-1", 60), clean("host-2")} {
-		o.Properties = append(o.Properties, rawmqtt.Int(rawmqtt.ReceiveMaximum, []uint32{2, 20, 1000}[i]))
-		o.KeepAlive = 0 // the QoS 0 subscriber sends nothing, however long the rounds take
-		s := c.Nodes[i].Connect(o)
-		s.Sub(rawmqtt.Sub("o/#", []byte{1, 2, 0}[i]))
-		subs = append(subs, s)
-	}
-	for round := range 1000 {
-		want := orderRound(t, c.Nodes[round%3].Connect, round, 2)
-		for _, s := range subs {
-			wantInOrder(t, s, want)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		var subs []*Client
+		for i, o := range []rawmqtt.Connect{clean("host-0"), persistent("host-1", 60), clean("host-2")} {
+			o.Properties = append(o.Properties, rawmqtt.Int(rawmqtt.ReceiveMaximum, []uint32{2, 20, 1000}[i]))
+			o.KeepAlive = 0 // the QoS 0 subscriber sends nothing, however long the rounds take
+			s := c.Nodes[i].Connect(o)
+			s.Sub(rawmqtt.Sub("o/#", []byte{1, 2, 0}[i]))
+			subs = append(subs, s)
 		}
-	}
+		for round := range 1000 {
+			want := orderRound(t, c.Nodes[round%3].Connect, round, 2)
+			for _, s := range subs {
+				wantInOrder(t, s, want)
+			}
+		}
+	})
 }
 
 // TestSendOrderOfMosquitto is the control. Mosquitto passes a QoS 2 message on only at its

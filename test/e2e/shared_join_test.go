@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -54,32 +55,33 @@ func testGroupIsActiveOnAllNodes(t *testing.T) {
 }
 
 func TestACLRestrictsGroups(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
-	n := c.Nodes[0]
-	c.addUser("worker", "a long secret")
-	n.CLI("acl", "set", "user:worker", "allow join pool", "allow both #")
-	worker := login{n.Plain, nil, "worker", "a long secret"}.must(t, clean("worker"))
-	guest := n.Connect(persistent("guest", 60))
-	guest.Sub(rawmqtt.Sub("$share/pool/jobs", 1))
-	worker.Pub("jobs", 1, false, "unacknowledged")
-	worker.Sub(rawmqtt.Sub("$share/pool/jobs", 1))
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1})
+		n := c.Nodes[0]
+		c.addUser("worker", "a long secret")
+		n.CLI("acl", "set", "user:worker", "allow join pool", "allow both #")
+		worker := login{n.Plain, nil, "worker", "a long secret"}.must(t, clean("worker"))
+		guest := n.Connect(persistent("guest", 60))
+		guest.Sub(rawmqtt.Sub("$share/pool/jobs", 1))
+		worker.Pub("jobs", 1, false, "unacknowledged")
+		worker.Sub(rawmqtt.Sub("$share/pool/jobs", 1))
 
-	n.CLI("acl", "set", "*", "deny join pool", "allow both #")
-	worker.Messages(1, patience)
-	guest = n.Connect(persistent("guest", 60))
-	ack, err := guest.Subscribe(guest.next(), rawmqtt.Sub("$share/pool/jobs", 1), rawmqtt.Sub("$share/own/jobs", 1))
-	if err != nil || ack.Reasons[0] != 0x80 || ack.Reasons[1] != 1 {
-		t.Fatalf("SUBACK: %v, %v", ack, err)
-	}
-	explained, _ := n.TryCLI("", "acl", "explain", "", "join", "pool")
-	for got, want := range map[string]string{
-		explained:         `may not join "pool" by rule 1 of *`,
-		n.CLI("problems"): "not authorised to join",
-		n.CLI("export"):   "deny join pool",
-	} {
-		if !strings.Contains(got, want) {
-			t.Errorf("%q is missing from:\n%s", want, got)
+		n.CLI("acl", "set", "*", "deny join pool", "allow both #")
+		worker.Messages(1, patience)
+		guest = n.Connect(persistent("guest", 60))
+		ack, err := guest.Subscribe(guest.next(), rawmqtt.Sub("$share/pool/jobs", 1), rawmqtt.Sub("$share/own/jobs", 1))
+		if err != nil || ack.Reasons[0] != 0x80 || ack.Reasons[1] != 1 {
+			t.Fatalf("SUBACK: %v, %v", ack, err)
 		}
-	}
+		explained, _ := n.TryCLI("", "acl", "explain", "", "join", "pool")
+		for got, want := range map[string]string{
+			explained:         `may not join "pool" by rule 1 of *`,
+			n.CLI("problems"): "not authorised to join",
+			n.CLI("export"):   "deny join pool",
+		} {
+			if !strings.Contains(got, want) {
+				t.Errorf("%q is missing from:\n%s", want, got)
+			}
+		}
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -216,51 +217,52 @@ func TestSharedMemberGoes(t *testing.T) {
 // own: whoever comes back first, wherever, gets all that was published meanwhile, in its
 // order, also if it is much and the leader dies before. The others get nothing of it.
 func TestSharedAllAway(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, tt := range []struct {
-		qos   byte
-		count int
-		kill  bool
-	}{{1, 10, false}, {2, 10, false}, {1, 1500, false}, {1, 10, true}} {
-		t.Run(fmt.Sprintf("%d of QoS %d, leader killed: %v", tt.count, tt.qos, tt.kill), func(t *testing.T) {
-			c.In(t)
-			name := fmt.Sprintf("away-%d-%d-%v", tt.qos, tt.count, tt.kill)
-			member := func(i int) rawmqtt.Connect { return persistent(fmt.Sprint(name, "-", i), 3600) }
-			for i, n := range c.Nodes {
-				m := n.Connect(member(i))
-				m.Sub(rawmqtt.Sub("$share/g/"+name, tt.qos))
-				m.Disconnect(0)
-			}
-			p := c.Nodes[0].Connect(clean(name + "-publisher"))
-			want := make([]string, tt.count)
-			for i := range want {
-				want[i] = fmt.Sprint(i)
-				p.Pub(name, tt.qos, false, want[i])
-			}
-			p.Disconnect(0)
-			if tt.kill {
-				leader := c.Leader()
-				leader.Kill()
-				defer func() {
-					leader.Restart()
-					c.WaitWhole()
-				}()
-			}
-			nodes := c.Running()
-			first := nodes[0].Connect(member(1))
-			for i, m := range first.Messages(len(want), patience) {
-				if string(m.Payload) != want[i] {
-					t.Fatalf("message %d is %q, want %q", i, m.Payload, want[i])
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, tt := range []struct {
+			qos   byte
+			count int
+			kill  bool
+		}{{1, 10, false}, {2, 10, false}, {1, 1500, false}, {1, 10, true}} {
+			inprocess.Run(t, fmt.Sprintf("%d of QoS %d, leader killed: %v", tt.count, tt.qos, tt.kill), func(t *testing.T) {
+				c.In(t)
+				name := fmt.Sprintf("away-%d-%d-%v", tt.qos, tt.count, tt.kill)
+				member := func(i int) rawmqtt.Connect { return persistent(fmt.Sprint(name, "-", i), 3600) }
+				for i, n := range c.Nodes {
+					m := n.Connect(member(i))
+					m.Sub(rawmqtt.Sub("$share/g/"+name, tt.qos))
+					m.Disconnect(0)
 				}
-			}
-			for _, i := range []int{0, 2} {
-				m := nodes[1].Connect(member(i))
-				m.Quiet(quiet)
-				m.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
-			}
-			first.Quiet(quiet)
-			first.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
-		})
-	}
+				p := c.Nodes[0].Connect(clean(name + "-publisher"))
+				want := make([]string, tt.count)
+				for i := range want {
+					want[i] = fmt.Sprint(i)
+					p.Pub(name, tt.qos, false, want[i])
+				}
+				p.Disconnect(0)
+				if tt.kill {
+					leader := c.Leader()
+					leader.Kill()
+					defer func() {
+						leader.Restart()
+						c.WaitWhole()
+					}()
+				}
+				nodes := c.Running()
+				first := nodes[0].Connect(member(1))
+				for i, m := range first.Messages(len(want), patience) {
+					if string(m.Payload) != want[i] {
+						t.Fatalf("message %d is %q, want %q", i, m.Payload, want[i])
+					}
+				}
+				for _, i := range []int{0, 2} {
+					m := nodes[1].Connect(member(i))
+					m.Quiet(quiet)
+					m.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
+				}
+				first.Quiet(quiet)
+				first.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
+			})
+		}
+	})
 }

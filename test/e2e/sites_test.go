@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -31,7 +32,7 @@ type siteDevice struct{ address, id, user, password string }
 
 func (d siteDevice) dial(t *testing.T, to string) net.Conn {
 	t.Helper()
-	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(d.address)}, Timeout: patience}).DialContext(t.Context(), "tcp", to)
+	conn, err := dialFrom(t, d.address, to)
 	if err != nil {
 		return nil
 	}
@@ -217,78 +218,80 @@ func (b siteBroker) manyWrong(t *testing.T) {
 
 // TestGuessingAcrossNodes: the nodes share one budget, and what they know outlasts each of them.
 func TestGuessingAcrossNodes(t *testing.T) {
-	t.Parallel()
-	// So long a window that no budget refills, however slowly the test runs.
-	c := NewCluster(t, Options{Flags: append([]string{"--abuse.window", "24h"}, cheap...)})
-	c.addUser("target", sitePassword)
-	first, second := c.Nodes[0], c.Nodes[1]
-	home, stale := siteDevice{"127.24.1.1", "home", "target", sitePassword}, siteDevice{"127.24.1.2", "stale", "target", "old"}
-	home.enters(t, first.Plain, 1)
-	stale.isRefused(t, first.Plain, 1)
+	inprocess.Test(t, func(t *testing.T) {
+		// So long a window that no budget refills, however slowly the test runs.
+		c := NewCluster(t, Options{Flags: append([]string{"--abuse.window", "24h"}, cheap...)})
+		c.addUser("target", sitePassword)
+		first, second := c.Nodes[0], c.Nodes[1]
+		home, stale := siteDevice{"127.24.1.1", "home", "target", sitePassword}, siteDevice{"127.24.1.2", "stale", "target", "old"}
+		home.enters(t, first.Plain, 1)
+		stale.isRefused(t, first.Plain, 1)
 
-	var guessers sync.WaitGroup
-	var checked atomic.Int64
-	for g := range 6 {
-		guessers.Go(func() {
-			for i := range 50 {
-				if reason, _ := (siteDevice{"127.24.6.6", fmt.Sprint("guesser", g), "target", fmt.Sprint(g, "-", i)}).connect(t, c.Nodes[g%3].Plain); reason != unanswered {
-					checked.Add(1)
+		var guessers sync.WaitGroup
+		var checked atomic.Int64
+		for g := range 6 {
+			guessers.Go(func() {
+				for i := range 50 {
+					if reason, _ := (siteDevice{"127.24.6.6", fmt.Sprint("guesser", g), "target", fmt.Sprint(g, "-", i)}).connect(t, c.Nodes[g%3].Plain); reason != unanswered {
+						checked.Add(1)
+					}
 				}
-			}
-		})
-	}
-	guessers.Wait()
-	// A budget for each node would make 59.
-	if n := checked.Load(); n < 19 || n > 50 {
-		t.Errorf("%d guesses were checked against a budget of 20", n)
-	}
-	t.Logf("%d guesses were checked", checked.Load())
+			})
+		}
+		guessers.Wait()
+		// A budget for each node would make 59.
+		if n := checked.Load(); n < 19 || n > 50 {
+			t.Errorf("%d guesses were checked against a budget of 20", n)
+		}
+		t.Logf("%d guesses were checked", checked.Load())
 
-	first.Kill()
-	first.Start()
-	first.WaitReady(patience)
-	c.WaitWhole()
-	for _, n := range []*Node{first, second} {
-		hashed := n.Metric(hashedChecks)
-		if reason, _ := (siteDevice{"127.24.6.6", "last", "target", sitePassword}).connect(t, n.Plain); reason != unanswered {
-			t.Errorf("%s answers the right guess with %#x", n.ID, reason)
+		first.Kill()
+		first.Start()
+		first.WaitReady(patience)
+		c.WaitWhole()
+		for _, n := range []*Node{first, second} {
+			hashed := n.Metric(hashedChecks)
+			if reason, _ := (siteDevice{"127.24.6.6", "last", "target", sitePassword}).connect(t, n.Plain); reason != unanswered {
+				t.Errorf("%s answers the right guess with %#x", n.ID, reason)
+			}
+			stale.isRefused(t, n.Plain, 1)
+			home.id = "new-at-" + n.ID
+			home.enters(t, n.Plain, 1)
+			if more := n.Metric(hashedChecks) - hashed; more > 0 {
+				t.Errorf("%s computed %v hashes for passwords that the cluster knows", n.ID, more)
+			}
 		}
-		stale.isRefused(t, n.Plain, 1)
-		home.id = "new-at-" + n.ID
-		home.enters(t, n.Plain, 1)
-		if more := n.Metric(hashedChecks) - hashed; more > 0 {
-			t.Errorf("%s computed %v hashes for passwords that the cluster knows", n.ID, more)
-		}
-	}
+	})
 }
 
 // TestScramGuessesAreBounded opens all exchanges before it ends the first.
 func TestScramGuessesAreBounded(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1, Flags: append([]string{"--abuse.user-failures", "3", "--abuse.window", "24h"}, cheap...)})
-	n := c.Nodes[0]
-	n.CLI("setting", "set", "auth.scram", "on")
-	c.addUser("target", sitePassword)
-	await(t, patience, func() bool {
-		_, ack, _, _, _ := n.scramLogin(t, "device", "target", sitePassword)
-		return ack.Reason == 0
-	}, func() string { return "SCRAM does not work" })
-	open := map[*rawmqtt.Client]string{}
-	for i := range 10 {
-		raw, p := n.scramDial(t, fmt.Sprint("guesser", i), "n,,n=target,r=nonce")
-		challenge, _ := p.Text(rawmqtt.AuthData)
-		open[raw], _, _ = strings.Cut(challenge, ",")
-	}
-	checked := 0
-	for raw, nonce := range open {
-		c.must(raw.Send(authPacket(0x18, "c=biws,"+nonce+",p="+strings.Repeat("A", 43)+"=")))
-		if _, err := raw.Read(patience); err == nil {
-			checked++
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1, Flags: append([]string{"--abuse.user-failures", "3", "--abuse.window", "24h"}, cheap...)})
+		n := c.Nodes[0]
+		n.CLI("setting", "set", "auth.scram", "on")
+		c.addUser("target", sitePassword)
+		await(t, patience, func() bool {
+			_, ack, _, _, _ := n.scramLogin(t, "device", "target", sitePassword)
+			return ack.Reason == 0
+		}, func() string { return "SCRAM does not work" })
+		open := map[*rawmqtt.Client]string{}
+		for i := range 10 {
+			raw, p := n.scramDial(t, fmt.Sprint("guesser", i), "n,,n=target,r=nonce")
+			challenge, _ := p.Text(rawmqtt.AuthData)
+			open[raw], _, _ = strings.Cut(challenge, ",")
 		}
-	}
-	if _, ack, _, _, _ := n.scramLogin(t, "device", "target", sitePassword); checked != 3 || ack.Reason != 0 {
-		t.Errorf("%d proofs were checked against a budget of 3; the device is answered %v", checked, ack)
-	}
+		checked := 0
+		for raw, nonce := range open {
+			c.must(raw.Send(authPacket(0x18, "c=biws,"+nonce+",p="+strings.Repeat("A", 43)+"=")))
+			if _, err := raw.Read(patience); err == nil {
+				checked++
+			}
+		}
+		if _, ack, _, _, _ := n.scramLogin(t, "device", "target", sitePassword); checked != 3 || ack.Reason != 0 {
+			t.Errorf("%d proofs were checked against a budget of 3; the device is answered %v", checked, ack)
+		}
+	})
 }
 
 // TestNoAutomaticBanBesideRelease: a released node would disconnect the clients at a banned address.

@@ -36,7 +36,7 @@ func (n *Node) pinned() (out [2]string) {
 	n.t.Helper()
 	for i, config := range []*tls.Config{{}, {MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256}}} {
 		config.InsecureSkipVerify = true
-		conn, err := tls.Dial("tcp", n.TLS, config)
+		conn, err := dialTLS(n.t, n.TLS, config)
 		if err != nil {
 			continue // it has no such key yet
 		}

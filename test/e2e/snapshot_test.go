@@ -126,7 +126,7 @@ func TestSnapshotsOfABacklog(t *testing.T) {
 		return leader.Metric("mqcluster_consensus_snapshots_damaged_total") > 0
 	}, func() string { return "the damage was not found" })
 	away.WaitReady(2 * patience)
-	if out, _ := commandBoth("status", "--data-dir", away.Dir); !strings.Contains(out, "A snapshot of "+leader.ID+" was damaged") {
+	if out, _ := commandBoth(t, "status", "--data-dir", away.Dir); !strings.Contains(out, "A snapshot of "+leader.ID+" was damaged") {
 		t.Errorf("status has no alarm:\n%s", out)
 	}
 	leader.CLI("verify")

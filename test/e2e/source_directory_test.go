@@ -58,7 +58,7 @@ func TestSourceDirectoryClient(t *testing.T) {
 		}
 	}
 	test := func(user, password string) string {
-		text, _ := commandBoth("source", "test", user, "--password-file", c.file("pw", password), "-o", "wide", "--data-dir", n.Dir)
+		text, _ := commandBoth(t, "source", "test", user, "--password-file", c.file("pw", password), "-o", "wide", "--data-dir", n.Dir)
 		return text
 	}
 	hanging, err := net.Listen("tcp", "127.0.0.1:0")

@@ -6,76 +6,77 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // TestSourceRefusesEverybody has each node serve one device, so no node can decide alone.
 func TestSourceRefusesEverybody(t *testing.T) {
-	t.Parallel()
-	var gone, revoked atomic.Bool
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var q struct{ Username, Password string }
-		_ = json.NewDecoder(r.Body).Decode(&q) // an empty one is refused
-		if revoked.Load() && strings.HasPrefix(q.Username, "dev") || gone.Load() || q.Password != "pw-"+q.Username {
-			http.NotFound(w, r)
-		} else {
-			w.WriteHeader(http.StatusNoContent)
+	inprocess.Test(t, func(t *testing.T) {
+		var gone, revoked atomic.Bool
+		server := startHTTPServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var q struct{ Username, Password string }
+			_ = json.NewDecoder(r.Body).Decode(&q) // an empty one is refused
+			if revoked.Load() && strings.HasPrefix(q.Username, "dev") || gone.Load() || q.Password != "pw-"+q.Username {
+				http.NotFound(w, r)
+			} else {
+				w.WriteHeader(http.StatusNoContent)
+			}
+		}))
+		c := NewCluster(t, Options{})
+		c.setSources(keys{"order": []string{"http"}, "remember": "1s", "timeout": "20s", "http": keys{"url": server.URL, "emqx": true}})
+		n := c.Nodes[0]
+		var devices []*Client
+		for i, node := range c.Nodes {
+			devices = append(devices, node.as(fmt.Sprint("dev", i)).must(t, clean("")))
 		}
-	}))
-	defer server.Close()
-	c := NewCluster(t, Options{})
-	c.setSources(keys{"order": []string{"http"}, "remember": "1s", "timeout": "20s", "http": keys{"url": server.URL, "emqx": true}})
-	n := c.Nodes[0]
-	var devices []*Client
-	for i, node := range c.Nodes {
-		devices = append(devices, node.as(fmt.Sprint("dev", i)).must(t, clean("")))
-	}
-	awaitDown := func(want float64) {
-		t.Helper()
-		for _, node := range c.Nodes {
-			await(t, patience, func() bool { return node.Metric("mqcluster_node_sources_down") == want }, func() string {
-				return fmt.Sprintf("%s does not count %v backends as down", node.ID, want)
-			})
-		}
-	}
-	wantConnected := func() {
-		t.Helper()
-		for i, device := range devices {
-			if err := device.Ping(); err != nil {
-				t.Fatalf("dev%d was disconnected: %v", i, err)
+		awaitDown := func(want float64) {
+			t.Helper()
+			for _, node := range c.Nodes {
+				await(t, patience, func() bool { return node.Metric("mqcluster_node_sources_down") == want }, func() string {
+					return fmt.Sprintf("%s does not count %v backends as down", node.ID, want)
+				})
 			}
 		}
-	}
-
-	gone.Store(true)
-	awaitDown(1)
-	awaitAlarm(t, n, "refuses all known users")
-	wantConnected()
-	n.as("dev1").hears(t, 0) // with the cached password
-	if _, ack, _ := n.as("new").connect(t, clean("")); ack != nil {
-		t.Errorf("a new user is answered %v during the outage", ack)
-	}
-	gone.Store(false)
-	awaitDown(0)
-	wantConnected()
-
-	// Revoking everybody on purpose looks the same, until the backend accepts somebody.
-	revoked.Store(true)
-	awaitDown(1)
-	if text, err := n.TryCLI("", "source", "test"); err == nil {
-		t.Errorf("the test passes during the outage: %s", text)
-	}
-	if text := n.CLI("source", "test", "anna", "--password-file", c.file("pw", "pw-anna")); !strings.Contains(text, "accept") {
-		t.Error(text)
-	}
-	for i, device := range devices {
-		if _, err := device.AwaitClose(patience); err != nil {
-			t.Errorf("dev%d stays connected: %v", i, err)
+		wantConnected := func() {
+			t.Helper()
+			for i, device := range devices {
+				if err := device.Ping(); err != nil {
+					t.Fatalf("dev%d was disconnected: %v", i, err)
+				}
+			}
 		}
-	}
-	awaitDown(0)
-	n.as("dev1").hears(t, badLogin)
+
+		gone.Store(true)
+		awaitDown(1)
+		awaitAlarm(t, n, "refuses all known users")
+		wantConnected()
+		n.as("dev1").hears(t, 0) // with the cached password
+		if _, ack, _ := n.as("new").connect(t, clean("")); ack != nil {
+			t.Errorf("a new user is answered %v during the outage", ack)
+		}
+		gone.Store(false)
+		awaitDown(0)
+		wantConnected()
+
+		// Revoking everybody on purpose looks the same, until the backend accepts somebody.
+		revoked.Store(true)
+		awaitDown(1)
+		if text, err := n.TryCLI("", "source", "test"); err == nil {
+			t.Errorf("the test passes during the outage: %s", text)
+		}
+		if text := n.CLI("source", "test", "anna", "--password-file", c.file("pw", "pw-anna")); !strings.Contains(text, "accept") {
+			t.Error(text)
+		}
+		for i, device := range devices {
+			if _, err := device.AwaitClose(patience); err != nil {
+				t.Errorf("dev%d stays connected: %v", i, err)
+			}
+		}
+		awaitDown(0)
+		n.as("dev1").hears(t, badLogin)
+	})
 }

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -35,14 +36,14 @@ func TestSourceLDAP(t *testing.T) {
 	}
 	sources := keys{"ldap": ldap}
 	c.setSources(sources)
-	text, err := commandBoth("source", "test", "--data-dir", n.Dir)
+	text, err := commandBoth(t, "source", "test", "--data-dir", n.Dir)
 	says(t, fmt.Sprint(text, err), "exit status 1", "certificate")
 
 	ldap["ca_file"] = d.ca
 	c.setSources(sources)
 	pw := c.file("pw", "pw-user4711")
 	says(t, n.CLI("source", "test", "user4711", "--password-file", pw), `["team47" "site4" "staff" "everybody"]`)
-	text, _ = commandBoth("doctor", "--connect", n.TLS, "--cafile", d.ca, "-u", "user4711", "--password-file", pw, "--data-dir", n.Dir)
+	text, _ = commandBoth(t, "doctor", "--connect", n.TLS, "--cafile", d.ca, "-u", "user4711", "--password-file", pw, "--data-dir", n.Dir)
 	says(t, text, "would accept")
 	n.as("user4711").hears(t, badLogin)
 
@@ -136,58 +137,59 @@ func (s *userService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestSourceHTTP(t *testing.T) {
-	t.Parallel()
-	const requests = 4
-	c, s, users := NewCluster(t, Options{}), &userService{}, whole(20, 2000)
-	n, server := c.Nodes[0], httptest.NewTLSServer(s)
-	defer server.Close()
-	n.CLI("acl", "set", "*", "allow both open/#")
-	service := keys{
-		"url": server.URL + "/login", "token_file": c.file("token", "sesame\n"),
-		"ca_file": c.file("ca", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))),
-	}
-	sources := keys{"order": []string{"http"}, "requests": requests, "http": service}
-	c.setSources(sources)
-
-	// All come at once, and ten of them with two more clients at other nodes.
-	began := time.Now()
-	inParallel(users+20, users+20, func(i int) {
-		at, name := c.Nodes[i%3], fmt.Sprint("user", max(i-20, i/3))
-		if _, err := (login{at.Plain, nil, name, "pw-" + name}).insist(t, clean("")); err != nil {
-			t.Error(err)
+	inprocess.Test(t, func(t *testing.T) {
+		const requests = 4
+		c, s, users := NewCluster(t, Options{}), &userService{}, whole(20, 2000)
+		n, server := c.Nodes[0], httptest.NewTLSServer(s)
+		defer server.Close()
+		n.CLI("acl", "set", "*", "allow both open/#")
+		service := keys{
+			"url": server.URL + "/login", "token_file": c.file("token", "sesame\n"),
+			"ca_file": c.file("ca", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))),
 		}
+		sources := keys{"order": []string{"http"}, "requests": requests, "http": service}
+		c.setSources(sources)
+
+		// All come at once, and ten of them with two more clients at other nodes.
+		began := time.Now()
+		inParallel(users+20, users+20, func(i int) {
+			at, name := c.Nodes[i%3], fmt.Sprint("user", max(i-20, i/3))
+			if _, err := (login{at.Plain, nil, name, "pw-" + name}).insist(t, clean("")); err != nil {
+				t.Error(err)
+			}
+		})
+		took := time.Since(began)
+		n.as("user1").must(t, clean("")).mayPublish(map[string]bool{"home/user1/a": true, "home/user2/a": false})
+		n.as(user).hears(t, badLogin) // the cluster's own, whom the service would accept
+		t.Logf("%d users are in after %v: %d requests, %d at a time", users, took, s.asked.Load(), s.most.Load())
+		if int(s.asked.Load()) > users || s.most.Load() > 3*requests {
+			t.Error("the service was asked too much")
+		}
+
+		s.changed.Store("user2", "new")
+		login{n.TLS, c.ClientTLS, "user2", "new"}.hears(t, 0)
+		n.as("user2").hears(t, 0) // a yes to the new password does not withdraw the old one
+		s.changed.Store("user3", "gone")
+		stays := n.as("user3").must(t, clean(""))
+		sources["remember"] = "1ms"
+		c.setSources(sources)
+		_, _, _ = n.as("user3").connect(t, clean("")) // it is refused, or sent away when the answer is there
+		if _, err := stays.AwaitClose(patience); err != nil {
+			t.Errorf("a user whom the service no longer knows stays: %v", err)
+		}
+		n.as("user3").hears(t, badLogin)
+		n.as("user2").hears(t, badLogin) // now that the service is asked again
+		login{n.TLS, c.ClientTLS, "user2", "new"}.hears(t, 0)
+
+		service["url"], service["superuser_url"], service["acl_url"] = server.URL+"/user", server.URL+"/superuser", server.URL+"/acl"
+		service["go_auth"], service["form"], service["acl_filters"] = "status", true, []string{"home/%u/#", "news/#"}
+		c.setSources(sources)
+		anna := n.as("anna").must(t, clean(""))
+		anna.mayPublish(map[string]bool{"home/anna/a": true, "home/root/a": false, "news/a": false})
+		anna.Sub(rawmqtt.Sub("news/#", 1))
+		n.as("root").must(t, clean("")).Pub("news/a", 1, false, "hello")
+		anna.wants("news/a=hello")
+		c.setSources(keys{})
+		n.as("anna").hears(t, badLogin)
 	})
-	took := time.Since(began)
-	n.as("user1").must(t, clean("")).mayPublish(map[string]bool{"home/user1/a": true, "home/user2/a": false})
-	n.as(user).hears(t, badLogin) // the cluster's own, whom the service would accept
-	t.Logf("%d users are in after %v: %d requests, %d at a time", users, took, s.asked.Load(), s.most.Load())
-	if int(s.asked.Load()) > users || s.most.Load() > 3*requests {
-		t.Error("the service was asked too much")
-	}
-
-	s.changed.Store("user2", "new")
-	login{n.TLS, c.ClientTLS, "user2", "new"}.hears(t, 0)
-	n.as("user2").hears(t, 0) // a yes to the new password does not withdraw the old one
-	s.changed.Store("user3", "gone")
-	stays := n.as("user3").must(t, clean(""))
-	sources["remember"] = "1ms"
-	c.setSources(sources)
-	_, _, _ = n.as("user3").connect(t, clean("")) // it is refused, or sent away when the answer is there
-	if _, err := stays.AwaitClose(patience); err != nil {
-		t.Errorf("a user whom the service no longer knows stays: %v", err)
-	}
-	n.as("user3").hears(t, badLogin)
-	n.as("user2").hears(t, badLogin) // now that the service is asked again
-	login{n.TLS, c.ClientTLS, "user2", "new"}.hears(t, 0)
-
-	service["url"], service["superuser_url"], service["acl_url"] = server.URL+"/user", server.URL+"/superuser", server.URL+"/acl"
-	service["go_auth"], service["form"], service["acl_filters"] = "status", true, []string{"home/%u/#", "news/#"}
-	c.setSources(sources)
-	anna := n.as("anna").must(t, clean(""))
-	anna.mayPublish(map[string]bool{"home/anna/a": true, "home/root/a": false, "news/a": false})
-	anna.Sub(rawmqtt.Sub("news/#", 1))
-	n.as("root").must(t, clean("")).Pub("news/a", 1, false, "hello")
-	anna.wants("news/a=hello")
-	c.setSources(keys{})
-	n.as("anna").hears(t, badLogin)
 }

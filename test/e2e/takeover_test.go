@@ -13,41 +13,43 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
 // TestTakeover connects with a client id on one node and again on another: the
 // first connection ends at once, in MQTT 5 with 0x8E.
 func TestTakeover(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, version := range []byte{3, 4, 5} {
-		for _, keep := range []bool{false, true} {
-			for i, first := range c.Nodes {
-				second := c.Nodes[(i+1)%len(c.Nodes)]
-				t.Run(fmt.Sprintf("v%d, persistent %t, %s to %s", version, keep, first.ID, second.ID), func(t *testing.T) {
-					c.In(t)
-					o := rawmqtt.Connect{Version: version, ClientID: fmt.Sprintf("taken-%d-%t-%d", version, keep, i), CleanStart: !keep}
-					if keep && version == 5 {
-						o.Properties = []rawmqtt.Property{rawmqtt.Int(rawmqtt.SessionExpiry, 60)}
-					}
-					a := first.Connect(o)
-					start := time.Now()
-					b := second.Connect(o)
-					// The CONNACK of MQTT 3.1 cannot tell.
-					if want := keep && version > 3; b.Present != want {
-						t.Errorf("session present is %t after a takeover, want %t", b.Present, want)
-					}
-					kicked(t, a, version)
-					t.Logf("taken over in %v", time.Since(start).Round(time.Millisecond))
-					if err := b.Ping(); err != nil {
-						t.Errorf("the connection that took over: %v", err)
-					}
-					b.Disconnect(0)
-				})
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, version := range []byte{3, 4, 5} {
+			for _, keep := range []bool{false, true} {
+				for i, first := range c.Nodes {
+					second := c.Nodes[(i+1)%len(c.Nodes)]
+					inprocess.Run(t, fmt.Sprintf("v%d, persistent %t, %s to %s", version, keep, first.ID, second.ID), func(t *testing.T) {
+						c.In(t)
+						o := rawmqtt.Connect{Version: version, ClientID: fmt.Sprintf("taken-%d-%t-%d", version, keep, i), CleanStart: !keep}
+						if keep && version == 5 {
+							o.Properties = []rawmqtt.Property{rawmqtt.Int(rawmqtt.SessionExpiry, 60)}
+						}
+						a := first.Connect(o)
+						start := time.Now()
+						b := second.Connect(o)
+						// The CONNACK of MQTT 3.1 cannot tell.
+						if want := keep && version > 3; b.Present != want {
+							t.Errorf("session present is %t after a takeover, want %t", b.Present, want)
+						}
+						kicked(t, a, version)
+						t.Logf("taken over in %v", time.Since(start).Round(time.Millisecond))
+						if err := b.Ping(); err != nil {
+							t.Errorf("the connection that took over: %v", err)
+						}
+						b.Disconnect(0)
+					})
+				}
 			}
 		}
-	}
+	})
 }
 
 // kicked fails unless the server closes the connection, in MQTT 5 after a
@@ -72,74 +74,76 @@ func kicked(t *testing.T, c *Client, version byte) {
 // TestTakeoverPingPong takes a client id over again and again across the nodes; one
 // connection is left, and it works.
 func TestTakeoverPingPong(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, keep := range []bool{false, true} {
-		t.Run(fmt.Sprintf("persistent %t", keep), func(t *testing.T) {
-			c.In(t)
-			o := clean("pingpong")
-			if keep {
-				o = persistent("pingpong-keep", 60)
-			}
-			count := scaled(50)
-			var all []*Client
-			took := make([]time.Duration, count)
-			for i := range count {
-				start := time.Now()
-				all = append(all, c.Nodes[i%len(c.Nodes)].Connect(o))
-				took[i] = time.Since(start)
-				all[i].Pub("alive", 1, false, "x")
-			}
-			for _, a := range all[:count-1] {
-				kicked(t, a, 5)
-			}
-			left := all[count-1]
-			left.Sub(rawmqtt.Sub("pingpong", 1))
-			p := c.Nodes[0].Connect(clean("pingpong-pub"))
-			p.Pub("pingpong", 1, false, "once")
-			exactlyOnce(t, "the one that is left", []string{"once"}, collect(left, 1))
-			p.Disconnect(0)
-			if n := connected(c); n != 1 {
-				t.Errorf("%d clients are connected, want 1", n)
-			}
-			left.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
-			slices.Sort(took)
-			t.Logf("%d takeovers, from dialling to CONNACK: median %v, 99th percentile %v", count-1, took[count/2], took[count*99/100])
-		})
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, keep := range []bool{false, true} {
+			inprocess.Run(t, fmt.Sprintf("persistent %t", keep), func(t *testing.T) {
+				c.In(t)
+				o := clean("pingpong")
+				if keep {
+					o = persistent("pingpong-keep", 60)
+				}
+				count := scaled(50)
+				var all []*Client
+				took := make([]time.Duration, count)
+				for i := range count {
+					start := time.Now()
+					all = append(all, c.Nodes[i%len(c.Nodes)].Connect(o))
+					took[i] = time.Since(start)
+					all[i].Pub("alive", 1, false, "x")
+				}
+				for _, a := range all[:count-1] {
+					kicked(t, a, 5)
+				}
+				left := all[count-1]
+				left.Sub(rawmqtt.Sub("pingpong", 1))
+				p := c.Nodes[0].Connect(clean("pingpong-pub"))
+				p.Pub("pingpong", 1, false, "once")
+				exactlyOnce(t, "the one that is left", []string{"once"}, collect(left, 1))
+				p.Disconnect(0)
+				if n := connected(c); n != 1 {
+					t.Errorf("%d clients are connected, want 1", n)
+				}
+				left.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
+				slices.Sort(took)
+				t.Logf("%d takeovers, from dialling to CONNACK: median %v, 99th percentile %v", count-1, took[count/2], took[count*99/100])
+			})
+		}
+	})
 }
 
 // TestTakeoverStorm connects with one client id on all nodes at the same time: in
 // the end there is one connection.
 func TestTakeoverStorm(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	const clients = 30
-	var mu sync.Mutex
-	var up []*Client
-	var wg sync.WaitGroup
-	for i := range clients {
-		wg.Go(func() {
-			// One that loses the race may get a DISCONNECT in place of a CONNACK.
-			a, ack, err := c.Nodes[i%len(c.Nodes)].TryConnect(persistent("storm", 60))
-			if err == nil && ack.Reason == 0 {
-				mu.Lock()
-				defer mu.Unlock()
-				up = append(up, a)
-			}
-		})
-	}
-	wg.Wait()
-	alive := 0
-	for _, a := range up {
-		if _, err := a.AwaitClose(time.Second); errors.Is(err, rawmqtt.ErrTimeout) {
-			alive++
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		const clients = 30
+		var mu sync.Mutex
+		var up []*Client
+		var wg sync.WaitGroup
+		for i := range clients {
+			wg.Go(func() {
+				// One that loses the race may get a DISCONNECT in place of a CONNACK.
+				a, ack, err := c.Nodes[i%len(c.Nodes)].TryConnect(persistent("storm", 60))
+				if err == nil && ack.Reason == 0 {
+					mu.Lock()
+					defer mu.Unlock()
+					up = append(up, a)
+				}
+			})
 		}
-	}
-	t.Logf("%d of %d got a CONNACK, %d is left", len(up), clients, alive)
-	if alive != 1 {
-		t.Errorf("%d connections with one client id are left, want 1", alive)
-	}
+		wg.Wait()
+		alive := 0
+		for _, a := range up {
+			if _, err := a.AwaitClose(time.Second); errors.Is(err, rawmqtt.ErrTimeout) {
+				alive++
+			}
+		}
+		t.Logf("%d of %d got a CONNACK, %d is left", len(up), clients, alive)
+		if alive != 1 {
+			t.Errorf("%d connections with one client id are left, want 1", alive)
+		}
+	})
 }
 
 // connected is how many clients the nodes say are connected, once they have
@@ -271,90 +275,92 @@ func hear(witness *Client, devices []*device) map[string][]int {
 // TestDevicesStayOnline has devices come back, to the same node and to others, while
 // their old connection is open or was just lost.
 func TestDevicesStayOnline(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	// At QoS 0 everything comes in one order.
-	witness := c.Nodes[0].Connect(clean("witness"))
-	witness.Sub(rawmqtt.Sub("state/#", 0))
-	const count = 10
-	takeovers := scaled(100) / count
-	var devices []*device
-	var wg sync.WaitGroup
-	start := time.Now()
-	for i := range count {
-		d := &device{id: fmt.Sprintf("device-%d", i), qos: byte(i % 2)}
-		devices = append(devices, d)
-		wg.Go(func() {
-			for k := range takeovers + 1 {
-				if k > 0 {
-					d.due = append(d.due, offline(d.tries))
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		// At QoS 0 everything comes in one order.
+		witness := c.Nodes[0].Connect(clean("witness"))
+		witness.Sub(rawmqtt.Sub("state/#", 0))
+		const count = 10
+		takeovers := scaled(100) / count
+		var devices []*device
+		var wg sync.WaitGroup
+		start := time.Now()
+		for i := range count {
+			d := &device{id: fmt.Sprintf("device-%d", i), qos: byte(i % 2)}
+			devices = append(devices, d)
+			wg.Go(func() {
+				for k := range takeovers + 1 {
+					if k > 0 {
+						d.due = append(d.due, offline(d.tries))
+					}
+					if k%4 == 3 {
+						d.conn.Close()
+					}
+					if err := d.connect(c.Nodes[(i+k/2)%len(c.Nodes)]); err != nil {
+						t.Error(err)
+						return
+					}
 				}
-				if k%4 == 3 {
-					d.conn.Close()
-				}
-				if err := d.connect(c.Nodes[(i+k/2)%len(c.Nodes)]); err != nil {
-					t.Error(err)
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
-	t.Logf("%d takeovers in %v", count*takeovers, time.Since(start).Round(time.Millisecond))
-	judgeDevices(t, c, witness, devices)
-	for _, d := range devices {
-		d.conn.Disconnect(0)
-	}
+			})
+		}
+		wg.Wait()
+		t.Logf("%d takeovers in %v", count*takeovers, time.Since(start).Round(time.Millisecond))
+		judgeDevices(t, c, witness, devices)
+		for _, d := range devices {
+			d.conn.Disconnect(0)
+		}
+	})
 }
 
 // TestRetainedBeforeReconnect has clients replace a retained value with QoS 0, leave at
 // once, and come back at once to the same node or another one.
 func TestRetainedBeforeReconnect(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	const clients = 8
-	values := scaled(200) / clients
-	topic := func(i, k int) string { return fmt.Sprintf("value/%d/%d", i, k) }
-	before := c.Nodes[0].Connect(clean("before"))
-	for i := range clients {
-		for k := range values {
-			before.Pub(topic(i, k), 1, true, "old")
-		}
-	}
-	before.Disconnect(0)
-	var wg sync.WaitGroup
-	for i := range clients {
-		wg.Go(func() {
-			for k := range values + 1 {
-				conn, err := c.Nodes[(i+k/2)%len(c.Nodes)].greet(fmt.Sprintf("sensor-%d", i), byte(4+i/2%2), i%2 == 0)
-				if err != nil {
-					t.Errorf("sensor-%d: %v", i, err)
-					return
-				}
-				var last []byte
-				if k < values {
-					last = rawmqtt.Publish{Topic: topic(i, k), Retain: true, Payload: []byte("new")}.Packet(conn.Version)
-				}
-				err = errors.Join(conn.Send(append(last, rawmqtt.DisconnectPacket(conn.Version, 0)...)), conn.Close())
-				if err != nil {
-					t.Errorf("sensor-%d leaves: %v", i, err)
-				}
-			}
-		})
-	}
-	wg.Wait()
-	for _, n := range c.Nodes {
-		old := 0
-		got := retained(t, n, "value/#")
-		for _, v := range got {
-			if v != "new" {
-				old++
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		const clients = 8
+		values := scaled(200) / clients
+		topic := func(i, k int) string { return fmt.Sprintf("value/%d/%d", i, k) }
+		before := c.Nodes[0].Connect(clean("before"))
+		for i := range clients {
+			for k := range values {
+				before.Pub(topic(i, k), 1, true, "old")
 			}
 		}
-		if old > 0 || len(got) != clients*values {
-			t.Errorf("%s retains %d old values and %d in all, want 0 of %d", n.ID, old, len(got), clients*values)
+		before.Disconnect(0)
+		var wg sync.WaitGroup
+		for i := range clients {
+			wg.Go(func() {
+				for k := range values + 1 {
+					conn, err := c.Nodes[(i+k/2)%len(c.Nodes)].greet(fmt.Sprintf("sensor-%d", i), byte(4+i/2%2), i%2 == 0)
+					if err != nil {
+						t.Errorf("sensor-%d: %v", i, err)
+						return
+					}
+					var last []byte
+					if k < values {
+						last = rawmqtt.Publish{Topic: topic(i, k), Retain: true, Payload: []byte("new")}.Packet(conn.Version)
+					}
+					err = errors.Join(conn.Send(append(last, rawmqtt.DisconnectPacket(conn.Version, 0)...)), conn.Close())
+					if err != nil {
+						t.Errorf("sensor-%d leaves: %v", i, err)
+					}
+				}
+			})
 		}
-	}
+		wg.Wait()
+		for _, n := range c.Nodes {
+			old := 0
+			got := retained(t, n, "value/#")
+			for _, v := range got {
+				if v != "new" {
+					old++
+				}
+			}
+			if old > 0 || len(got) != clients*values {
+				t.Errorf("%s retains %d old values and %d in all, want 0 of %d", n.ID, old, len(got), clients*values)
+			}
+		}
+	})
 }
 
 // greet connects at the TLS listener, or the plain one, which is quicker.

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -77,14 +78,14 @@ func newTenantAPISite(t *testing.T) *tenantAPISite {
 	s.service = n.as(s.park.markedUser()).must(t, rawmqtt.Connect{ClientID: foreignMarker, CleanStart: true})
 	s.service.Sub(rawmqtt.Sub("#", 1), rawmqtt.Sub("$share/"+foreignMarker+"/tenants/#", 1))
 	for _, tenant := range []string{"by-token", "by-certificate", "by-password"} {
-		a, name := tenantAdmin{ownedObjects: newOwnedObjects(n, tenant, "mine"), http: httpClient(s.ClientTLS)}, tenant+".admin"
+		a, name := tenantAdmin{ownedObjects: newOwnedObjects(n, tenant, "mine"), http: httpClient(t, s.ClientTLS)}, tenant+".admin"
 		n.putUser(tenant, name, "api-admin")
 		switch tenant {
 		case "by-token":
 			a.bearer = n.tenantToken(tenant, "admin").Token
 		case "by-certificate":
 			settings, _ := n.tenantCertificate(tenant, name)
-			a.http = httpClient(settings)
+			a.http = httpClient(t, settings)
 		case "by-password":
 			a.http.Jar = s.logIn(name, "pw-"+name, "admin").http.Jar
 		}
@@ -268,38 +269,39 @@ var timestamps = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+`)
 // TestTenantAdministratorsSeeOnlyTheirOwn calls every endpoint with each kind of credential. A new operation must
 // answer 403 until it is added to ownedObjects.calls.
 func TestTenantAdministratorsSeeOnlyTheirOwn(t *testing.T) {
-	t.Parallel()
-	s := newTenantAPISite(t)
-	before, all, calls := s.foreignState(), allEndpoints(), s.park.calls()
-	says(t, withDecodedStrings(strings.Join(before, "\n")), foreignMarker)
-	var open []namedEndpoint
-	for _, e := range append(all, namedEndpoint{&api.Endpoint{Method: "POST", Path: "/v1/future"}, "Future"}) {
-		_, isOpen := calls[e.operation]
-		for _, a := range s.admins {
-			if s.checkDenied(a, e, isOpen); isOpen {
-				s.checkOwn(a, e)
+	inprocess.Test(t, func(t *testing.T) {
+		s := newTenantAPISite(t)
+		before, all, calls := s.foreignState(), allEndpoints(), s.park.calls()
+		says(t, withDecodedStrings(strings.Join(before, "\n")), foreignMarker)
+		var open []namedEndpoint
+		for _, e := range append(all, namedEndpoint{&api.Endpoint{Method: "POST", Path: "/v1/future"}, "Future"}) {
+			_, isOpen := calls[e.operation]
+			for _, a := range s.admins {
+				if s.checkDenied(a, e, isOpen); isOpen {
+					s.checkOwn(a, e)
+				}
+			}
+			if isOpen {
+				open = append(open, e)
 			}
 		}
-		if isOpen {
-			open = append(open, e)
+		// These requests come last, because they leave the names of others in the administrator's own objects.
+		for _, e := range open {
+			for _, a := range s.admins {
+				s.checkForeign(a, e)
+			}
+			delete(calls, e.operation)
 		}
-	}
-	// These requests come last, because they leave the names of others in the administrator's own objects.
-	for _, e := range open {
-		for _, a := range s.admins {
-			s.checkForeign(a, e)
+		if len(calls) > 0 {
+			t.Errorf("these operations do not exist: %v", slices.Sorted(maps.Keys(calls)))
 		}
-		delete(calls, e.operation)
-	}
-	if len(calls) > 0 {
-		t.Errorf("these operations do not exist: %v", slices.Sorted(maps.Keys(calls)))
-	}
-	if after := s.foreignState(); !slices.Equal(before, after) {
-		t.Errorf("the objects of others changed from\n%s\nto\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
-	}
-	token, table := s.admins[0].bearer, "tenants/by-token/"
-	says(t, s.askAs(token, "PUT", table+"users/by-token.device", keys{"limits": keys{"message_rate": 5}}), "status 403")
-	says(t, s.askAs(token, "PUT", table+"users/unprefixed", keys{}), "tenant_user_name")
-	says(t, s.askAs(token, "POST", table+"cert/issue", keys{"name": "by-token.device", "server_names": []string{"127.0.0.1"}}), "status 403")
-	t.Logf("%d endpoints, of which %d are open to tenants; responses by status: %v", len(all), len(open), s.statuses)
+		if after := s.foreignState(); !slices.Equal(before, after) {
+			t.Errorf("the objects of others changed from\n%s\nto\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
+		}
+		token, table := s.admins[0].bearer, "tenants/by-token/"
+		says(t, s.askAs(token, "PUT", table+"users/by-token.device", keys{"limits": keys{"message_rate": 5}}), "status 403")
+		says(t, s.askAs(token, "PUT", table+"users/unprefixed", keys{}), "tenant_user_name")
+		says(t, s.askAs(token, "POST", table+"cert/issue", keys{"name": "by-token.device", "server_names": []string{"127.0.0.1"}}), "status 403")
+		t.Logf("%d endpoints, of which %d are open to tenants; responses by status: %v", len(all), len(open), s.statuses)
+	})
 }

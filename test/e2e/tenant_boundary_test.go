@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -21,34 +22,35 @@ type boundaryCase struct {
 // TestTenantBoundary checks the translation of each kind of name. Every case ends with a broadcast, which must be the
 // next message of all three clients, so a message that crossed the boundary fails it.
 func TestTenantBoundary(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1, Flags: cheap})
-	n := c.Nodes[0]
-	n.addTenants("acme", "borealis")
-	n.setRules("", "*", "allow both #", "allow both $park/#", "allow both $tenant/#", "allow both $aws/#")
-	for _, part := range []struct {
-		name string
-		run  func(boundaryCase)
-	}{
-		{"topics", boundaryCase.checkTopics}, {"retained", boundaryCase.checkRetained}, {"dollar topics", boundaryCase.checkDollarTopics},
-		{"wills", boundaryCase.checkWills}, {"response topics", boundaryCase.checkResponseTopics}, {"aliases", boundaryCase.checkAliases},
-		{"share", boundaryCase.checkShare}, {"history", boundaryCase.checkHistory}, {"delayed", boundaryCase.checkDelayed},
-		{"client IDs", boundaryCase.checkClientIDs}, {"invalid names", boundaryCase.checkInvalidNames}, {"rules", boundaryCase.checkRules},
-		{"presence", boundaryCase.checkPresence},
-	} {
-		t.Run(part.name, func(t *testing.T) {
-			c.In(t)
-			b := boundaryCase{Node: n}
-			for tenant, client := range map[string]**Client{"acme": &b.acme, "borealis": &b.borealis, "": &b.park} {
-				*client = b.subscriber(tenant, "d1", "#", "$park/#")
-			}
-			part.run(b)
-			b.park.Pub("$park/fire", 1, false, "clear")
-			for _, client := range []*Client{b.acme, b.borealis, b.park} {
-				client.receivesNext("$park/fire clear")
-			}
-		})
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1, Flags: cheap})
+		n := c.Nodes[0]
+		n.addTenants("acme", "borealis")
+		n.setRules("", "*", "allow both #", "allow both $park/#", "allow both $tenant/#", "allow both $aws/#")
+		for _, part := range []struct {
+			name string
+			run  func(boundaryCase)
+		}{
+			{"topics", boundaryCase.checkTopics}, {"retained", boundaryCase.checkRetained}, {"dollar topics", boundaryCase.checkDollarTopics},
+			{"wills", boundaryCase.checkWills}, {"response topics", boundaryCase.checkResponseTopics}, {"aliases", boundaryCase.checkAliases},
+			{"share", boundaryCase.checkShare}, {"history", boundaryCase.checkHistory}, {"delayed", boundaryCase.checkDelayed},
+			{"client IDs", boundaryCase.checkClientIDs}, {"invalid names", boundaryCase.checkInvalidNames}, {"rules", boundaryCase.checkRules},
+			{"presence", boundaryCase.checkPresence},
+		} {
+			inprocess.Run(t, part.name, func(t *testing.T) {
+				c.In(t)
+				b := boundaryCase{Node: n}
+				for tenant, client := range map[string]**Client{"acme": &b.acme, "borealis": &b.borealis, "": &b.park} {
+					*client = b.subscriber(tenant, "d1", "#", "$park/#")
+				}
+				part.run(b)
+				b.park.Pub("$park/fire", 1, false, "clear")
+				for _, client := range []*Client{b.acme, b.borealis, b.park} {
+					client.receivesNext("$park/fire clear")
+				}
+			})
+		}
+	})
 }
 
 func (b boundaryCase) subscriber(tenant, id string, filters ...string) *Client {

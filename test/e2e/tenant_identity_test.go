@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // identitySite is a node with two tenants and every way to log in.
@@ -33,37 +33,38 @@ type identitySite struct {
 }
 
 func TestTenantOfALogin(t *testing.T) {
-	t.Parallel()
-	s := &identitySite{
-		issuer: &tokenIssuer{file: filepath.Join(t.TempDir(), "keys.json")},
-		named:  freeAddress(t), beside: freeAddress(t), only: map[string]string{},
-	}
-	s.issuer.rotate(t)
-	flags := []string{
-		"--auth.jwt.jwks-file", s.issuer.file, "--auth.jwt.issuer", "https://login.example.org",
-		"--auth.jwt.audience", "mqtt", "--auth.jwt.tenant-claim", "company", "--abuse.flap-limit", "9",
-		"--abuse.address-failures", "0", "--abuse.user-failures", "0", "--abuse.scan-limit", "0",
-		"--listener", "tls,require_client_cert=true,identity=cn,address=" + s.named,
-		"--listener", "tls,require_client_cert=true,identity=none,allow_anonymous=true,address=" + s.beside,
-	}
-	for _, tenant := range []string{"acme", "park", "unknown"} {
-		s.only[tenant] = freeAddress(t)
-		flags = append(flags, "--listener", "tls,allow_anonymous=true,tenant="+tenant+",address="+s.only[tenant])
-	}
-	s.site, s.Node = newAPISite(t, flags...)
-	s.viewer = s.newAPIToken("problems", "viewer")
-	s.CLI("setting", "set", "auth.scram", "on")
-	s.addTenants("acme", "borealis")
-	s.putUser("", "park.device", "all")
-	for _, part := range []struct {
-		name string
-		run  func()
-	}{
-		{"user record", s.checkUserRecord}, {"listener", s.checkListeners}, {"JWT", s.checkJWT}, {"enrolment", s.checkEnrolment},
-		{"bans", s.checkBans}, {"HTTP", s.checkHTTP}, {"LDAP", s.checkLDAP},
-	} {
-		t.Run(part.name, func(t *testing.T) { s.site.In(t); part.run() })
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		s := &identitySite{
+			issuer: &tokenIssuer{file: filepath.Join(t.TempDir(), "keys.json")},
+			named:  freeAddress(t), beside: freeAddress(t), only: map[string]string{},
+		}
+		s.issuer.rotate(t)
+		flags := []string{
+			"--auth.jwt.jwks-file", s.issuer.file, "--auth.jwt.issuer", "https://login.example.org",
+			"--auth.jwt.audience", "mqtt", "--auth.jwt.tenant-claim", "company", "--abuse.flap-limit", "9",
+			"--abuse.address-failures", "0", "--abuse.user-failures", "0", "--abuse.scan-limit", "0",
+			"--listener", "tls,require_client_cert=true,identity=cn,address=" + s.named,
+			"--listener", "tls,require_client_cert=true,identity=none,allow_anonymous=true,address=" + s.beside,
+		}
+		for _, tenant := range []string{"acme", "park", "unknown"} {
+			s.only[tenant] = freeAddress(t)
+			flags = append(flags, "--listener", "tls,allow_anonymous=true,tenant="+tenant+",address="+s.only[tenant])
+		}
+		s.site, s.Node = newAPISite(t, flags...)
+		s.viewer = s.newAPIToken("problems", "viewer")
+		s.CLI("setting", "set", "auth.scram", "on")
+		s.addTenants("acme", "borealis")
+		s.putUser("", "park.device", "all")
+		for _, part := range []struct {
+			name string
+			run  func()
+		}{
+			{"user record", s.checkUserRecord}, {"listener", s.checkListeners}, {"JWT", s.checkJWT}, {"enrolment", s.checkEnrolment},
+			{"bans", s.checkBans}, {"HTTP", s.checkHTTP}, {"LDAP", s.checkLDAP},
+		} {
+			inprocess.Run(t, part.name, func(t *testing.T) { s.site.In(t); part.run() })
+		}
+	})
 }
 
 // noTenant is the outcome of a login that is refused because of its tenant.
@@ -203,10 +204,9 @@ func (s *identitySite) useBackend(name string, settings keys) {
 
 func (s *identitySite) checkHTTP() {
 	var response atomic.Value
-	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	service := startHTTPServer(s.t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(response.Load()) // The login fails if this does.
 	}))
-	defer service.Close()
 	s.useBackend("http", keys{"url": service.URL, "tenant_field": "company"})
 	for _, c := range []struct {
 		user  string

@@ -7,71 +7,73 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
 func TestTenantMoveSurvivesTheLeader(t *testing.T) {
-	t.Parallel()
-	const users = 100
-	c := NewCluster(t, Options{Flags: cheap})
-	leader, n := c.Leader(), c.Followers()[0]
-	n.CLI("tenant", "set", "acme")
-	meters, park := n.connectParkMeters(users), n.Connect(rawmqtt.Connect{ClientID: "service", CleanStart: true})
-	park.Sub(rawmqtt.Sub("meters/+/status", 1), rawmqtt.Sub("tenants/acme/meters/+/status", 1))
-	move := api.TenantMove{Name: "acme", Roles: []string{"old-meters"}, Retained: []string{"meters/#"}}
-	command := []string{"tenant", "move", "acme", "--role", "old-meters", "--retained", "meters/#", "--yes"}
+	inprocess.Test(t, func(t *testing.T) {
+		const users = 100
+		c := NewCluster(t, Options{Flags: cheap})
+		leader, n := c.Leader(), c.Followers()[0]
+		n.CLI("tenant", "set", "acme")
+		meters, park := n.connectParkMeters(users), n.Connect(rawmqtt.Connect{ClientID: "service", CleanStart: true})
+		park.Sub(rawmqtt.Sub("meters/+/status", 1), rawmqtt.Sub("tenants/acme/meters/+/status", 1))
+		move := api.TenantMove{Name: "acme", Roles: []string{"old-meters"}, Retained: []string{"meters/#"}}
+		command := []string{"tenant", "move", "acme", "--role", "old-meters", "--retained", "meters/#", "--yes"}
 
-	n.leaveSubscribed("", n.as("m0"), "away", "meters/m0/command")
-	park.Pub("meters/m0/command", 1, false, "queued")
-	state := func() string { return n.CLI("export") + asJSON(n.showTenant("acme").Used) }
-	before := state()
-	says(t, asJSON(n.adminOf("").MoveToTenant(t.Context(), move, func(api.TenantMoveEvent) error { return nil })), "tenant_move_queued")
-	says(t, n.CLI(append(command, "--dry-run")...), "100 users", "100 retained", "1 queued")
-	if after := state(); after != before {
-		t.Fatalf("a refused move or a dry run changed the state from\n%s\nto\n%s", before, after)
-	}
-	for _, meter := range meters {
-		c.must(meter.Ping())
-	}
-
-	steps := 0
-	move.DiscardQueues = true
-	err := leader.adminOf("").MoveToTenant(t.Context(), move, func(api.TenantMoveEvent) error {
-		if steps++; steps == 2 {
-			leader.Kill()
+		n.leaveSubscribed("", n.as("m0"), "away", "meters/m0/command")
+		park.Pub("meters/m0/command", 1, false, "queued")
+		state := func() string { return n.CLI("export") + asJSON(n.showTenant("acme").Used) }
+		before := state()
+		says(t, asJSON(n.adminOf("").MoveToTenant(inprocess.Context(t), move, func(api.TenantMoveEvent) error { return nil })), "tenant_move_queued")
+		says(t, n.CLI(append(command, "--dry-run")...), "100 users", "100 retained", "1 queued")
+		if after := state(); after != before {
+			t.Fatalf("a refused move or a dry run changed the state from\n%s\nto\n%s", before, after)
 		}
-		return nil
+		for _, meter := range meters {
+			c.must(meter.Ping())
+		}
+
+		steps := 0
+		move.DiscardQueues = true
+		err := leader.adminOf("").MoveToTenant(inprocess.Context(t), move, func(api.TenantMoveEvent) error {
+			if steps++; steps == 2 {
+				leader.Kill()
+			}
+			return nil
+		})
+		if leader.Running() {
+			t.Fatalf("the move ended after %d steps: %v", steps, err)
+		}
+		leader.Restart()
+		c.WaitWhole()
+		t.Logf("killed in step %d; the second run: %s", steps, n.CLI(append(command, "--discard-queues")...))
+		for name, meter := range meters {
+			c.succeeds(meter.AwaitClose(patience))
+			meters[name] = leader.as(name).must(t, persistent(name, 3600))
+			meters[name].Sub(rawmqtt.Sub("meters/"+name+"/kwh", 1))
+			meters[name].receivesNext("meters/" + name + "/kwh " + name)
+		}
+		meters["m1"].mayPublish(map[string]bool{"meters/m2/kwh": false})
+		meters["m1"].Pub("meters/m1/status", 1, false, "moved")
+		park.receivesNext("tenants/acme/meters/m1/status moved") // A will would have come first.
+
+		// A further run must not bring back an old value, or disconnect anybody.
+		meters["m1"].Pub("meters/m1/kwh", 1, true, "newer")
+		n.CLI(command...)
+		for topic, want := range map[string]string{"meters/m1/kwh": "m1", "tenants/acme/meters/m1/kwh": "newer"} {
+			if m, err := n.adminOf("").RetainedAt(inprocess.Context(t), topic); err != nil || string(m.Payload) != want {
+				t.Errorf("%s has %q, %v; want %q", topic, m.Payload, err, want)
+			}
+		}
+		sessions, err := n.adminOf("").ListSessions(inprocess.Context(t), api.SessionRequest{Limit: 3 * users})
+		c.must(err)
+		if used := n.showTenant("acme").Used; used.Users != users || used.Connections != users || len(sessions) != users+1 {
+			t.Errorf("the tenant uses %+v, and the cluster has %d sessions", used, len(sessions))
+		}
+		n.CLI("verify")
 	})
-	if leader.Running() {
-		t.Fatalf("the move ended after %d steps: %v", steps, err)
-	}
-	leader.Restart()
-	c.WaitWhole()
-	t.Logf("killed in step %d; the second run: %s", steps, n.CLI(append(command, "--discard-queues")...))
-	for name, meter := range meters {
-		c.succeeds(meter.AwaitClose(patience))
-		meters[name] = leader.as(name).must(t, persistent(name, 3600))
-		meters[name].Sub(rawmqtt.Sub("meters/"+name+"/kwh", 1))
-		meters[name].receivesNext("meters/" + name + "/kwh " + name)
-	}
-	meters["m1"].mayPublish(map[string]bool{"meters/m2/kwh": false})
-	meters["m1"].Pub("meters/m1/status", 1, false, "moved")
-	park.receivesNext("tenants/acme/meters/m1/status moved") // A will would have come first.
-
-	// A further run must not bring back an old value, or disconnect anybody.
-	meters["m1"].Pub("meters/m1/kwh", 1, true, "newer")
-	n.CLI(command...)
-	for topic, want := range map[string]string{"meters/m1/kwh": "m1", "tenants/acme/meters/m1/kwh": "newer"} {
-		if m, err := n.adminOf("").RetainedAt(t.Context(), topic); err != nil || string(m.Payload) != want {
-			t.Errorf("%s has %q, %v; want %q", topic, m.Payload, err, want)
-		}
-	}
-	sessions, err := n.adminOf("").ListSessions(t.Context(), api.SessionRequest{Limit: 3 * users})
-	c.must(err)
-	if used := n.showTenant("acme").Used; used.Users != users || used.Connections != users || len(sessions) != users+1 {
-		t.Errorf("the tenant uses %+v, and the cluster has %d sessions", used, len(sessions))
-	}
-	n.CLI("verify")
 }
 
 // connectParkMeters creates users with the role old-meters. Each has a connection, a will and a retained message.
@@ -93,9 +95,9 @@ func (n *Node) connectParkMeters(count int) map[string]*Client {
 }
 
 func TestTenantMoveReportsGainedPermissions(t *testing.T) {
-	t.Parallel()
-	s, n := newAPISite(t)
-	n.CLI("apply", "-f", s.file("roles.yaml", `
+	inprocess.Test(t, func(t *testing.T) {
+		s, n := newAPISite(t)
+		n.CLI("apply", "-f", s.file("roles.yaml", `
 acls: {"*": [], "role:shared": [allow both narrow], "role:copied": [allow both extra]}
 users: {old: {roles: [shared, copied]}}
 tenants:
@@ -103,5 +105,6 @@ tenants:
     acls: {"role:shared": [allow both wide/#]}
     users: {acme.e: {roles: [copied]}}
 `))
-	says(t, n.CLI("tenant", "move", "acme", "--user", "old", "--dry-run", "-o", "json"), "access to: wide/#", "same name: acme.e")
+		says(t, n.CLI("tenant", "move", "acme", "--user", "old", "--dry-run", "-o", "json"), "access to: wide/#", "same name: acme.e")
+	})
 }

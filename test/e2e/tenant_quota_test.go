@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"regexp"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -50,64 +50,66 @@ func (r *connectionRace) compete(ctx context.Context, client int) {
 }
 
 func TestTenantConnectionsStayWithinTheQuota(t *testing.T) {
-	t.Parallel()
-	const clients, quota = 50, 20
-	r := &connectionRace{Cluster: NewCluster(t, Options{Flags: cheap})}
-	leader := r.Leader()
-	leader.addTenant("acme", api.TenantQuotaChanges{Connections: new(int64(quota))})
-	ctx, cancel := context.WithCancel(t.Context())
-	var racing sync.WaitGroup
-	defer racing.Wait()
-	defer cancel()
-	for i := range clients {
-		racing.Go(func() { r.compete(ctx, i) })
-	}
-	progress := func() string {
-		return fmt.Sprintf("%d connected, %d admitted, %d deferred", r.held.Load(), r.admitted.Load(), r.deferred.Load())
-	}
-	awaitMore := func(count *atomic.Int64) {
-		goal := count.Load() + 2*clients
-		await(t, 2*patience, func() bool { return count.Load() >= goal }, progress)
-	}
-	awaitMore(&r.admitted)
-	leader.Kill()
-	awaitMore(&r.admitted)
-	leader.Restart()
-	r.stay.Store(true)
-	await(t, 2*patience, func() bool { return r.held.Load() >= quota }, progress)
-	awaitMore(&r.deferred)
-	for _, n := range r.Nodes {
-		sessions, err := n.adminOf("acme").ListSessions(ctx, api.SessionRequest{})
-		r.must(err)
-		// The peak covers every state that the surviving nodes have had, which sampling would not.
-		used, peak := n.showTenant("acme").Used.Connections, n.usageOf("acme").PeakConnections
-		if len(sessions) != quota || used != quota || peak != quota || r.held.Load() != quota {
-			t.Errorf("%s has %d sessions and counts %d connections, at most %d; %s", n.ID, len(sessions), used, peak, progress())
+	inprocess.Test(t, func(t *testing.T) {
+		const clients, quota = 50, 20
+		r := &connectionRace{Cluster: NewCluster(t, Options{Flags: cheap})}
+		leader := r.Leader()
+		leader.addTenant("acme", api.TenantQuotaChanges{Connections: new(int64(quota))})
+		ctx, cancel := context.WithCancel(inprocess.Context(t))
+		var racing sync.WaitGroup
+		defer racing.Wait()
+		defer cancel()
+		for i := range clients {
+			racing.Go(func() { r.compete(ctx, i) })
 		}
-	}
-	leader.CLI("verify")
-	t.Log(progress())
+		progress := func() string {
+			return fmt.Sprintf("%d connected, %d admitted, %d deferred", r.held.Load(), r.admitted.Load(), r.deferred.Load())
+		}
+		awaitMore := func(count *atomic.Int64) {
+			goal := count.Load() + 2*clients
+			await(t, 2*patience, func() bool { return count.Load() >= goal }, progress)
+		}
+		awaitMore(&r.admitted)
+		leader.Kill()
+		awaitMore(&r.admitted)
+		leader.Restart()
+		r.stay.Store(true)
+		await(t, 2*patience, func() bool { return r.held.Load() >= quota }, progress)
+		awaitMore(&r.deferred)
+		for _, n := range r.Nodes {
+			sessions, err := n.adminOf("acme").ListSessions(ctx, api.SessionRequest{})
+			r.must(err)
+			// The peak covers every state that the surviving nodes have had, which sampling would not.
+			used, peak := n.showTenant("acme").Used.Connections, n.usageOf("acme").PeakConnections
+			if len(sessions) != quota || used != quota || peak != quota || r.held.Load() != quota {
+				t.Errorf("%s has %d sessions and counts %d connections, at most %d; %s", n.ID, len(sessions), used, peak, progress())
+			}
+		}
+		leader.CLI("verify")
+		t.Log(progress())
+	})
 }
 
 func TestTenantQuotas(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1, Flags: cheap})
-	n := c.Nodes[0]
-	n.addTenants("borealis")
-	for _, part := range []struct {
-		name string
-		run  func()
-	}{{"counts", n.checkTenantCounts}, {"retained", n.checkTenantRetained}, {"rates", n.checkTenantRates}, {"queues", n.checkTenantQueues}} {
-		t.Run(part.name, func(t *testing.T) { c.In(t); part.run() })
-	}
-	if metrics := n.tenantRefusals("borealis"); metrics != "" {
-		t.Errorf("the neighbour was refused something: %v", metrics)
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1, Flags: cheap})
+		n := c.Nodes[0]
+		n.addTenants("borealis")
+		for _, part := range []struct {
+			name string
+			run  func()
+		}{{"counts", n.checkTenantCounts}, {"retained", n.checkTenantRetained}, {"rates", n.checkTenantRates}, {"queues", n.checkTenantQueues}} {
+			inprocess.Run(t, part.name, func(t *testing.T) { c.In(t); part.run() })
+		}
+		if metrics := n.tenantRefusals("borealis"); metrics != "" {
+			t.Errorf("the neighbour was refused something: %v", metrics)
+		}
+	})
 }
 
 // tenantRefusals returns the quotas that have refused a tenant something, according to the metrics.
 func (n *Node) tenantRefusals(tenant string) string {
-	response, err := http.Get("http://" + n.Health + "/metrics")
+	response, err := httpClient(n.t, nil).Get("http://" + n.Health + "/metrics")
 	n.cluster.must(err)
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
@@ -245,25 +247,26 @@ func (n *Node) checkTenantQueues() {
 }
 
 func TestTenantImportIsCheckedAsAWhole(t *testing.T) {
-	t.Parallel()
-	s, n := newAPISite(t)
-	n.CLI("tenant", "set", "acme", "--users", "150")
-	n.CLI("user", "import", s.file("one.csv", "name\nacme.m1\n"), "--no-password", "--tenant", "acme")
-	before := n.CLI("user", "list")
-	var many strings.Builder
-	for i := range 200 {
-		fmt.Fprintln(&many, fmt.Sprint("device", i))
-	}
-	refuses := func(names, want string, flags ...string) {
-		t.Helper()
-		_, err := n.TryCLI("", append([]string{"user", "import", s.file("users.csv", "name\n"+names), "--no-password"}, flags...)...)
-		says(t, fmt.Sprint(err), want)
-	}
-	refuses(many.String(), "exceed its limit", "--tenant", "acme")
-	refuses(many.String(), "exceed its limit", "--tenant", "acme", "--dry-run")
-	refuses(many.String()+"acme.m1\n", "another tenant")
-	refuses("acme.m1\n", "another tenant")
-	if after := n.CLI("user", "list"); after != before {
-		t.Errorf("the users changed to\n%s", after)
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		s, n := newAPISite(t)
+		n.CLI("tenant", "set", "acme", "--users", "150")
+		n.CLI("user", "import", s.file("one.csv", "name\nacme.m1\n"), "--no-password", "--tenant", "acme")
+		before := n.CLI("user", "list")
+		var many strings.Builder
+		for i := range 200 {
+			fmt.Fprintln(&many, fmt.Sprint("device", i))
+		}
+		refuses := func(names, want string, flags ...string) {
+			t.Helper()
+			_, err := n.TryCLI("", append([]string{"user", "import", s.file("users.csv", "name\n"+names), "--no-password"}, flags...)...)
+			says(t, fmt.Sprint(err), want)
+		}
+		refuses(many.String(), "exceed its limit", "--tenant", "acme")
+		refuses(many.String(), "exceed its limit", "--tenant", "acme", "--dry-run")
+		refuses(many.String()+"acme.m1\n", "another tenant")
+		refuses("acme.m1\n", "another tenant")
+		if after := n.CLI("user", "list"); after != before {
+			t.Errorf("the users changed to\n%s", after)
+		}
+	})
 }

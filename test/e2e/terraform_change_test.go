@@ -60,9 +60,9 @@ func TestTerraformChanges(t *testing.T) {
 		}, false},
 		{"drain", func() {
 			c.run.Drain(s.front)
-			t.Log(s.must(command("", "drain", "--data-dir", s.disk("n2"))))
+			t.Log(s.must(command(t, "", "drain", "--data-dir", s.disk("n2"))))
 			c.more(3 * time.Second)
-			s.must(command("", "drain", "--off", "--data-dir", s.disk("n2")))
+			s.must(command(t, "", "drain", "--off", "--data-dir", s.disk("n2")))
 		}, true},
 		{"replace", func() {
 			c.run.Drain(s.front)
@@ -186,7 +186,7 @@ func (s *site) addUsers(n int) {
 	for range 4 {
 		wg.Go(func() {
 			for name := range next {
-				if _, err := command(password+"\n", "user", "add", name, "--stdin", "--data-dir", s.disk("n1")); err != nil {
+				if _, err := command(s.t, password+"\n", "user", "add", name, "--stdin", "--data-dir", s.disk("n1")); err != nil {
 					s.t.Error(err)
 				}
 			}

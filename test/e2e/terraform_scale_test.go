@@ -14,7 +14,7 @@ func (s *site) scale(voters, want string) {
 	s.values["voters"] = voters
 	s.apply()
 	await(s.t, patience, func() bool { return s.voting() == want }, func() string { return s.voting() + " vote, want " + want })
-	s.must(command("", "status", "--check", "--data-dir", s.disk("n1")))
+	s.must(command(s.t, "", "status", "--check", "--data-dir", s.disk("n1")))
 }
 
 func TestTerraformScalesToOneAndBack(t *testing.T) {
@@ -35,7 +35,10 @@ func TestTerraformScalesInWithNodesDown(t *testing.T) {
 	s.scale("5", "n1 n2 n3 n4 n5")
 	s.kill("n2")
 	s.kill("n3")
-	ready := func() bool { _, err := command("", "status", "--check", "--data-dir", s.disk("n1")); return err == nil }
+	ready := func() bool {
+		_, err := command(t, "", "status", "--check", "--data-dir", s.disk("n1"))
+		return err == nil
+	}
 	await(t, patience, ready, func() string { return "n1 is not ready" })
 
 	s.values["voters"] = "3"

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -206,48 +207,49 @@ func TestTrace(t *testing.T) {
 
 // TestTop: the busiest client and topic of another node are on top.
 func TestTop(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	p := c.Nodes[2].Connect(clean("busy"))
-	stop, done := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(done)
-		for k := 0; ; k++ {
-			select {
-			case <-stop:
-				return
-			default:
-			}
-			if err := p.Publish(rawmqtt.Publish{Topic: "top/1", Payload: []byte("x")}); err != nil {
-				t.Error(err)
-				return
-			}
-			if k%200 == 0 {
-				if _, err := p.PublishAcked(rawmqtt.Publish{Topic: "pace", QoS: 1, ID: uint16(k%60_000 + 1)}); err != nil {
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		p := c.Nodes[2].Connect(clean("busy"))
+		stop, done := make(chan struct{}), make(chan struct{})
+		go func() {
+			defer close(done)
+			for k := 0; ; k++ {
+				select {
+				case <-stop:
+					return
+				default:
+				}
+				if err := p.Publish(rawmqtt.Publish{Topic: "top/1", Payload: []byte("x")}); err != nil {
 					t.Error(err)
 					return
 				}
+				if k%200 == 0 {
+					if _, err := p.PublishAcked(rawmqtt.Publish{Topic: "pace", QoS: 1, ID: uint16(k%60_000 + 1)}); err != nil {
+						t.Error(err)
+						return
+					}
+				}
 			}
+		}()
+		var top struct {
+			Nodes []struct {
+				Node string  `json:"node"`
+				In   float64 `json:"messages_in_per_s"`
+			} `json:"nodes"`
+			Clients []struct {
+				Name string `json:"name"`
+			} `json:"clients"`
+			Topics []struct {
+				Name string  `json:"name"`
+				Rate float64 `json:"messages_per_s"`
+			} `json:"topics"`
 		}
-	}()
-	var top struct {
-		Nodes []struct {
-			Node string  `json:"node"`
-			In   float64 `json:"messages_in_per_s"`
-		} `json:"nodes"`
-		Clients []struct {
-			Name string `json:"name"`
-		} `json:"clients"`
-		Topics []struct {
-			Name string  `json:"name"`
-			Rate float64 `json:"messages_per_s"`
-		} `json:"topics"`
-	}
-	decode(t, c.Nodes[0].CLI("top", "--rounds", "1", "--interval", "1s", "-o", "json"), &top)
-	close(stop)
-	<-done
-	if len(top.Nodes) != 3 || top.Nodes[2].In <= 0 || len(top.Clients) == 0 || top.Clients[0].Name != "busy" || len(top.Topics) == 0 || top.Topics[0].Name != "top/1" {
-		t.Errorf("top: %+v", top)
-	}
-	t.Logf("%+v", top)
+		decode(t, c.Nodes[0].CLI("top", "--rounds", "1", "--interval", "1s", "-o", "json"), &top)
+		close(stop)
+		<-done
+		if len(top.Nodes) != 3 || top.Nodes[2].In <= 0 || len(top.Clients) == 0 || top.Clients[0].Name != "busy" || len(top.Topics) == 0 || top.Topics[0].Name != "top/1" {
+			t.Errorf("top: %+v", top)
+		}
+		t.Logf("%+v", top)
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -60,27 +61,28 @@ func TestTwoNodes(t *testing.T) {
 // TestTwoNodesStop stops one of two: nothing is accepted, and the other says whom to bring
 // back, also when it was started anew. Both stop and start in any order.
 func TestTwoNodesStop(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 2})
-	first, second := c.Nodes[0], c.Nodes[1]
-	says := func(want string) {
-		t.Helper()
-		var out string
-		await(t, patience, func() bool { out, _ = first.TryCLI("", "status"); return strings.Contains(out, want) },
-			func() string { return fmt.Sprintf("status does not say %q:\n%s", want, out) })
-		if !strings.Contains(out, "(mqcluster)") || !strings.Contains(out, second.Advertise) {
-			t.Errorf("it names neither the cluster nor the other node:\n%s", out)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 2})
+		first, second := c.Nodes[0], c.Nodes[1]
+		says := func(want string) {
+			t.Helper()
+			var out string
+			await(t, patience, func() bool { out, _ = first.TryCLI("", "status"); return strings.Contains(out, want) },
+				func() string { return fmt.Sprintf("status does not say %q:\n%s", want, out) })
+			if !strings.Contains(out, "(mqcluster)") || !strings.Contains(out, second.Advertise) {
+				t.Errorf("it names neither the cluster nor the other node:\n%s", out)
+			}
 		}
-	}
-	second.Stop()
-	first.WaitReadyz(http.StatusServiceUnavailable, patience)
-	says("bring back node " + second.ID)
-	start := time.Now()
-	first.Stop()
-	t.Logf("the last one stops within %v", time.Since(start).Round(time.Millisecond))
-	first.Start()
-	says("bring back node " + second.ID)
-	second.Start()
-	c.WaitWhole()
-	first.Connect(clean("pub")).Pub("two/b", 1, false, "x")
+		second.Stop()
+		first.WaitReadyz(http.StatusServiceUnavailable, patience)
+		says("bring back node " + second.ID)
+		start := time.Now()
+		first.Stop()
+		t.Logf("the last one stops within %v", time.Since(start).Round(time.Millisecond))
+		first.Start()
+		says("bring back node " + second.ID)
+		second.Start()
+		c.WaitWhole()
+		first.Connect(clean("pub")).Pub("two/b", 1, false, "x")
+	})
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // importing is one node that files of users are imported into.
@@ -79,52 +81,53 @@ func TestUserImportForeignHashes(t *testing.T) {
 // TestUserImportSpreadsheet: a table's devices log in, with given and with generated secrets. Its
 // header is no user, and no password shows in a user list, an error, the audit or the log.
 func TestUserImportSpreadsheet(t *testing.T) {
-	t.Parallel()
-	c := newListening(t, 1, func(n *Node) []string {
-		return append([]string{"--listener", "tls,address=" + n.TLS, "--listener", "tls,require_client_cert=true,identity=cn,address=" + n.Plain}, cheap...)
-	})
-	n := importing{c.Nodes[0], t}
-	const excel = "\ufeffname,password,building,roles,expires\r\ndev1,Hidden1,b1,\"a, b\",2099-01-01\r\n"
-	n.load(excel, "1 users would be added", "--dry-run")
-	n.logsIn("dev1", "Hidden1", false)
-	n.load(excel, "1 users added")
-	n.logsIn("dev1", "Hidden1", true)
-	n.load(excel, "0 users added, 0 changed, 1 unchanged")
-	later := strings.Replace(excel, "2099", "2098", 1)
-	n.load(later, "1 skipped")
-	n.load(later, "1 changed", "--existing", "update")
-	if out := n.CLI("user", "show", "dev1"); !strings.Contains(out, "a,b") {
-		t.Errorf("the roles are not set: %s", out)
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c := newListening(t, 1, func(n *Node) []string {
+			return append([]string{"--listener", "tls,address=" + n.TLS, "--listener", "tls,require_client_cert=true,identity=cn,address=" + n.Plain}, cheap...)
+		})
+		n := importing{c.Nodes[0], t}
+		const excel = "\ufeffname,password,building,roles,expires\r\ndev1,Hidden1,b1,\"a, b\",2099-01-01\r\n"
+		n.load(excel, "1 users would be added", "--dry-run")
+		n.logsIn("dev1", "Hidden1", false)
+		n.load(excel, "1 users added")
+		n.logsIn("dev1", "Hidden1", true)
+		n.load(excel, "0 users added, 0 changed, 1 unchanged")
+		later := strings.Replace(excel, "2099", "2098", 1)
+		n.load(later, "1 skipped")
+		n.load(later, "1 changed", "--existing", "update")
+		if out := n.CLI("user", "show", "dev1"); !strings.Contains(out, "a,b") {
+			t.Errorf("the roles are not set: %s", out)
+		}
 
-	shown := n.refuses("username:password\ndev2:Hidden2\n", "line 1 looks like a header") +
-		n.refuses("dev3,Hidden3,a4:cf:12:00:00:01\n", "line 1 looks like a row of a table") +
-		n.refuses("dev4\tHidden4\t2026-12-01 08:00\n", "line 1 looks like a row of a table")
-	n.logsIn("username", "password", false)
-	n.logsIn("dev2", "Hidden2", false)
+		shown := n.refuses("username:password\ndev2:Hidden2\n", "line 1 looks like a header") +
+			n.refuses("dev3,Hidden3,a4:cf:12:00:00:01\n", "line 1 looks like a row of a table") +
+			n.refuses("dev4\tHidden4\t2026-12-01 08:00\n", "line 1 looks like a row of a table")
+		n.logsIn("username", "password", false)
+		n.logsIn("dev2", "Hidden2", false)
 
-	dir := filepath.Join(t.TempDir(), "secrets")
-	n.load("device\ngen1\n", "1 certificates issued", "--generate-passwords", "--generate-certs", "--dir", dir)
-	n.load("device\ngen1\n", "0 certificates issued", "--generate-passwords", "--generate-certs", "--dir", dir)
-	n.load("device\ngen2\n", "1 certificates issued", "--generate-certs", "--dir", dir)
-	saved, err := os.ReadFile(filepath.Join(dir, "passwords.csv"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, generated, _ := strings.Cut(strings.TrimSpace(string(saved)), "\ngen1,")
-	n.logsIn("gen1", generated, true)
-	for _, name := range []string{"gen1", "gen2"} {
-		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key"))
+		dir := filepath.Join(t.TempDir(), "secrets")
+		n.load("device\ngen1\n", "1 certificates issued", "--generate-passwords", "--generate-certs", "--dir", dir)
+		n.load("device\ngen1\n", "0 certificates issued", "--generate-passwords", "--generate-certs", "--dir", dir)
+		n.load("device\ngen2\n", "1 certificates issued", "--generate-certs", "--dir", dir)
+		saved, err := os.ReadFile(filepath.Join(dir, "passwords.csv"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		config := c.ClientTLS.Clone()
-		config.Certificates = []tls.Certificate{pair}
-		login{address: n.Plain, tls: config}.must(t, clean(name+"-cert"))
-	}
+		_, generated, _ := strings.Cut(strings.TrimSpace(string(saved)), "\ngen1,")
+		n.logsIn("gen1", generated, true)
+		for _, name := range []string{"gen1", "gen2"} {
+			pair, err := tls.LoadX509KeyPair(filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			config := c.ClientTLS.Clone()
+			config.Certificates = []tls.Certificate{pair}
+			login{address: n.Plain, tls: config}.must(t, clean(name+"-cert"))
+		}
 
-	shown += n.CLI("user", "list", "-o", "json") + n.CLI("audit", "list", "-o", "json") + n.Log()
-	if strings.Contains(shown, "Hidden") || strings.Contains(shown, generated) {
-		t.Errorf("a password is shown:\n%s", shown)
-	}
+		shown += n.CLI("user", "list", "-o", "json") + n.CLI("audit", "list", "-o", "json") + n.Log()
+		if strings.Contains(shown, "Hidden") || strings.Contains(shown, generated) {
+			t.Errorf("a password is shown:\n%s", shown)
+		}
+	})
 }

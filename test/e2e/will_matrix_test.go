@@ -97,7 +97,7 @@ func TestWillMatrix(t *testing.T) {
 			}
 		}, func(*Node) {}},
 		{"node", func(n *Node, _ []*willClient) { n.Kill() }, func(n *Node) { n.Restart() }},
-		{"network", func(n *Node, _ []*willClient) { c.Net.Isolate(n) }, func(n *Node) { c.Net.Heal(); n.WaitReady(patience) }},
+		{"network", func(n *Node, _ []*willClient) { c.Links.Isolate(n) }, func(n *Node) { c.Links.Heal(); n.WaitReady(patience) }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c.In(t)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -55,262 +56,268 @@ func once(t *testing.T, id string, seen []*Client, since time.Time, from, to tim
 
 // TestWill has connections end in every way there is.
 func TestWill(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	seen := witnesses(c.Nodes...)
-	n1, n2 := c.Nodes[0], c.Nodes[1]
-	const soon = 3 * time.Second
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		seen := witnesses(c.Nodes...)
+		n1, n2 := c.Nodes[0], c.Nodes[1]
+		const soon = 3 * time.Second
 
-	t.Run("connection lost", func(t *testing.T) {
-		c.In(t)
-		n1.Connect(willed("lost", 0, 0)).Close()
-		once(t, "lost", seen, time.Now(), 0, soon)
-	})
-	t.Run("connection lost, session stays", func(t *testing.T) {
-		c.In(t)
-		n1.Connect(willed("stays", 0, 60)).Close()
-		once(t, "stays", seen, time.Now(), 0, soon)
-	})
-	t.Run("DISCONNECT", func(t *testing.T) {
-		c.In(t)
-		n1.Connect(willed("leaves", 0, 0)).Disconnect(0)
-		seen[1].Quiet(time.Second)
-	})
-	t.Run("DISCONNECT with will", func(t *testing.T) {
-		c.In(t)
-		n1.Connect(willed("with", 0, 0)).Disconnect(4)
-		once(t, "with", seen, time.Now(), 0, soon)
-	})
-	t.Run("delayed", func(t *testing.T) {
-		c.In(t)
-		n1.Connect(willed("delayed", 2, 60)).Close()
-		once(t, "delayed", seen, time.Now(), 1900*time.Millisecond, 2*time.Second+soon)
-	})
-	t.Run("session ends before the delay", func(t *testing.T) {
-		c.In(t)
-		n1.Connect(willed("ends", 60, 1)).Close()
-		once(t, "ends", seen, time.Now(), 900*time.Millisecond, time.Second+soon)
-	})
-	t.Run("cancelled by a reconnect elsewhere", func(t *testing.T) {
-		c.In(t)
-		n1.Connect(willed("back", 2, 60)).Close()
-		back := n2.Connect(willed("back", 2, 60))
-		for _, w := range seen {
-			w.Quiet(1200 * time.Millisecond)
-		}
-		back.Disconnect(0) // else the end of the test would fire it
-	})
-	t.Run("takeover elsewhere", func(t *testing.T) {
-		c.In(t)
-		// [MQTT-3.1.4-3]: the will of the connection that is taken over counts, for a
-		// session that resumes only if it has no delay.
-		n1.Connect(willed("over", 0, 60))
-		start := time.Now()
-		second := n2.Connect(willed("over", 0, 60))
-		once(t, "over", seen, start, 0, soon)
-		second.Disconnect(0)
-	})
-	t.Run("clean takeover elsewhere ends the session", func(t *testing.T) {
-		c.In(t)
-		n1.Connect(willed("clean", 60, 60))
-		start := time.Now()
-		n2.Connect(clean("clean"))
-		once(t, "clean", seen, start, 0, soon)
+		inprocess.Run(t, "connection lost", func(t *testing.T) {
+			c.In(t)
+			n1.Connect(willed("lost", 0, 0)).Close()
+			once(t, "lost", seen, time.Now(), 0, soon)
+		})
+		inprocess.Run(t, "connection lost, session stays", func(t *testing.T) {
+			c.In(t)
+			n1.Connect(willed("stays", 0, 60)).Close()
+			once(t, "stays", seen, time.Now(), 0, soon)
+		})
+		inprocess.Run(t, "DISCONNECT", func(t *testing.T) {
+			c.In(t)
+			n1.Connect(willed("leaves", 0, 0)).Disconnect(0)
+			seen[1].Quiet(time.Second)
+		})
+		inprocess.Run(t, "DISCONNECT with will", func(t *testing.T) {
+			c.In(t)
+			n1.Connect(willed("with", 0, 0)).Disconnect(4)
+			once(t, "with", seen, time.Now(), 0, soon)
+		})
+		inprocess.Run(t, "delayed", func(t *testing.T) {
+			c.In(t)
+			n1.Connect(willed("delayed", 2, 60)).Close()
+			once(t, "delayed", seen, time.Now(), 1900*time.Millisecond, 2*time.Second+soon)
+		})
+		inprocess.Run(t, "session ends before the delay", func(t *testing.T) {
+			c.In(t)
+			n1.Connect(willed("ends", 60, 1)).Close()
+			once(t, "ends", seen, time.Now(), 900*time.Millisecond, time.Second+soon)
+		})
+		inprocess.Run(t, "cancelled by a reconnect elsewhere", func(t *testing.T) {
+			c.In(t)
+			n1.Connect(willed("back", 2, 60)).Close()
+			back := n2.Connect(willed("back", 2, 60))
+			for _, w := range seen {
+				w.Quiet(1200 * time.Millisecond)
+			}
+			back.Disconnect(0) // else the end of the test would fire it
+		})
+		inprocess.Run(t, "takeover elsewhere", func(t *testing.T) {
+			c.In(t)
+			// [MQTT-3.1.4-3]: the will of the connection that is taken over counts, for a
+			// session that resumes only if it has no delay.
+			n1.Connect(willed("over", 0, 60))
+			start := time.Now()
+			second := n2.Connect(willed("over", 0, 60))
+			once(t, "over", seen, start, 0, soon)
+			second.Disconnect(0)
+		})
+		inprocess.Run(t, "clean takeover elsewhere ends the session", func(t *testing.T) {
+			c.In(t)
+			n1.Connect(willed("clean", 60, 60))
+			start := time.Now()
+			n2.Connect(clean("clean"))
+			once(t, "clean", seen, start, 0, soon)
+		})
 	})
 }
 
 // TestWillOfKilledNode kills the node of clients with wills: each fires once, on
 // every node that is left, but for those that reconnect in time.
 func TestWillOfKilledNode(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, tt := range []struct {
-		name   string
-		victim func() *Node
-	}{
-		{"follower", func() *Node { return c.Followers()[0] }},
-		{"leader", func() *Node { return c.Leader() }},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.In(t)
-			victim := tt.victim()
-			var left []*Node
-			for _, n := range c.Running() {
-				if n != victim {
-					left = append(left, n)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, tt := range []struct {
+			name   string
+			victim func() *Node
+		}{
+			{"follower", func() *Node { return c.Followers()[0] }},
+			{"leader", func() *Node { return c.Leader() }},
+		} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				c.In(t)
+				victim := tt.victim()
+				var left []*Node
+				for _, n := range c.Running() {
+					if n != victim {
+						left = append(left, n)
+					}
 				}
-			}
-			seen := witnesses(left...)
-			id := "killed-" + tt.name
-			victim.Connect(willed(id, 0, 60))
-			victim.Connect(willed(id+"-back", 20, 60))
-			start := time.Now()
-			victim.Kill()
-			back := left[0].Connect(willed(id+"-back", 20, 60))
-			if !back.Present {
-				t.Error("the session that came back is gone")
-			}
-			once(t, id, seen, start, 0, 20*time.Second)
-			for _, w := range seen {
-				w.Disconnect(0)
-			}
-			victim.Restart()
-			c.WaitWhole()
-			seen = witnesses(c.Nodes...)
-			seen[0].Quiet(2 * time.Second)
-			for _, w := range append(seen, back) {
-				w.Disconnect(0)
-			}
-		})
-	}
+				seen := witnesses(left...)
+				id := "killed-" + tt.name
+				victim.Connect(willed(id, 0, 60))
+				victim.Connect(willed(id+"-back", 20, 60))
+				start := time.Now()
+				victim.Kill()
+				back := left[0].Connect(willed(id+"-back", 20, 60))
+				if !back.Present {
+					t.Error("the session that came back is gone")
+				}
+				once(t, id, seen, start, 0, 20*time.Second)
+				for _, w := range seen {
+					w.Disconnect(0)
+				}
+				victim.Restart()
+				c.WaitWhole()
+				seen = witnesses(c.Nodes...)
+				seen[0].Quiet(2 * time.Second)
+				for _, w := range append(seen, back) {
+					w.Disconnect(0)
+				}
+			})
+		}
+	})
 }
 
 // TestWillAfterDrain stops a node in good order: the wills of its clients wait for
 // them to come back elsewhere, and fire only for those that do not.
 func TestWillAfterDrain(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Flags: []string{"--drain.grace", "4s"}})
-	victim := c.Followers()[0]
-	var left []*Node
-	for _, n := range c.Nodes {
-		if n != victim {
-			left = append(left, n)
-		}
-	}
-	seen := witnesses(left...)
-	back, away := victim.Connect(willed("drain-back", 0, 60)), victim.Connect(willed("drain-away", 0, 60))
-	start := time.Now()
-	victim.Stop()
-	for _, d := range []*Client{back, away} {
-		got, err := d.AwaitClose(patience)
-		if err != nil || len(got) == 0 || got[len(got)-1].Type != rawmqtt.DISCONNECT {
-			t.Errorf("a client of a node that stops was sent away with %v, %v; want a DISCONNECT", got, err)
-		}
-	}
-	if again := left[0].Connect(willed("drain-back", 0, 60)); !again.Present {
-		t.Error("the session of a drained client is gone")
-	}
-	once(t, "drain-away", seen, start, 3*time.Second, 15*time.Second)
-	if _, err := seen[0].Read(quiet); !errors.Is(err, rawmqtt.ErrTimeout) {
-		t.Errorf("want nothing more, got %v", err)
-	}
-}
-
-// TestWillOfDrainedThatComesAtOnce has clients, whose wills wait for nothing and
-// whose sessions end with their connections, come to another node the moment they
-// are sent away.
-func TestWillOfDrainedThatComesAtOnce(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	victim := c.Followers()[0]
-	var left []*Node
-	for _, n := range c.Nodes {
-		if n != victim {
-			left = append(left, n)
-		}
-	}
-	seen := witnesses(left...)
-	const clients = 40
-	var sent []*Client
-	for i := range clients {
-		sent = append(sent, victim.Connect(willed(fmt.Sprintf("at-once-%d", i), 0, 0)))
-	}
-	back := make([]*Client, clients)
-	var wg sync.WaitGroup
-	for i, d := range sent {
-		wg.Go(func() {
-			p, err := d.Read(patience)
-			if err != nil || p.Type != rawmqtt.DISCONNECT {
-				t.Errorf("a client of a node that stops got %v, %v; want a DISCONNECT", p, err)
-				return
-			}
-			again, ack, err := left[i%len(left)].TryConnect(willed(fmt.Sprintf("at-once-%d", i), 0, 0))
-			if err != nil || ack.Reason != 0 {
-				t.Errorf("a client that was sent away comes back: %v, %v", ack, err)
-				return
-			}
-			back[i] = again
-		})
-	}
-	victim.Stop()
-	wg.Wait()
-	for _, w := range seen {
-		if p, err := w.Read(quiet); !errors.Is(err, rawmqtt.ErrTimeout) {
-			t.Errorf("a client that came back at once was missed: %v, %v", p, err)
-		}
-	}
-	for _, b := range back {
-		if b != nil {
-			b.Disconnect(0)
-		}
-	}
-}
-
-// TestDrainOff drains a node and has it serve again: it accepts clients by the time
-// it says that it is ready.
-func TestDrainOff(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	n := c.Followers()[0]
-	n.CLI("drain")
-	n.WaitReadyz(http.StatusServiceUnavailable, patience)
-	if _, ack, err := n.TryConnect(clean("early")); err == nil && ack.Reason == 0 {
-		t.Error("a node that drains accepted a client")
-	}
-	n.CLI("drain", "--off")
-	n.WaitReady(patience)
-	n.Connect(clean("late"))
-}
-
-// TestNodeDiesDevicesStayOnline kills the node of devices, the leader's and others',
-// which come to the other nodes at once.
-func TestNodeDiesDevicesStayOnline(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	var devices []*device
-	for i := range 50 {
-		devices = append(devices, &device{id: fmt.Sprintf("device-%d", i), qos: byte(i % 2)})
-	}
-	for round := range scaled(2) {
-		victim := c.Leader()
-		if round%2 == 1 {
-			victim = c.Followers()[round/2%2]
-		}
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Flags: []string{"--drain.grace", "4s"}})
+		victim := c.Followers()[0]
 		var left []*Node
 		for _, n := range c.Nodes {
 			if n != victim {
 				left = append(left, n)
 			}
 		}
-		all(t, devices, func(_ int, d *device) error {
-			if d.conn != nil {
-				d.conn.Disconnect(0)
-			}
-			d.due = nil
-			return d.connect(victim)
-		})
-		witness := left[0].Connect(clean("witness"))
-		witness.Sub(rawmqtt.Sub("state/#", 0))
+		seen := witnesses(left...)
+		back, away := victim.Connect(willed("drain-back", 0, 60)), victim.Connect(willed("drain-away", 0, 60))
 		start := time.Now()
-		var back sync.WaitGroup
-		back.Go(func() {
-			all(t, devices, func(i int, d *device) error {
-				if _, err := d.conn.AwaitClose(patience); err != nil {
-					return err
+		victim.Stop()
+		for _, d := range []*Client{back, away} {
+			got, err := d.AwaitClose(patience)
+			if err != nil || len(got) == 0 || got[len(got)-1].Type != rawmqtt.DISCONNECT {
+				t.Errorf("a client of a node that stops was sent away with %v, %v; want a DISCONNECT", got, err)
+			}
+		}
+		if again := left[0].Connect(willed("drain-back", 0, 60)); !again.Present {
+			t.Error("the session of a drained client is gone")
+		}
+		once(t, "drain-away", seen, start, 3*time.Second, 15*time.Second)
+		if _, err := seen[0].Read(quiet); !errors.Is(err, rawmqtt.ErrTimeout) {
+			t.Errorf("want nothing more, got %v", err)
+		}
+	})
+}
+
+// TestWillOfDrainedThatComesAtOnce has clients, whose wills wait for nothing and
+// whose sessions end with their connections, come to another node the moment they
+// are sent away.
+func TestWillOfDrainedThatComesAtOnce(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		victim := c.Followers()[0]
+		var left []*Node
+		for _, n := range c.Nodes {
+			if n != victim {
+				left = append(left, n)
+			}
+		}
+		seen := witnesses(left...)
+		const clients = 40
+		var sent []*Client
+		for i := range clients {
+			sent = append(sent, victim.Connect(willed(fmt.Sprintf("at-once-%d", i), 0, 0)))
+		}
+		back := make([]*Client, clients)
+		var wg sync.WaitGroup
+		for i, d := range sent {
+			wg.Go(func() {
+				p, err := d.Read(patience)
+				if err != nil || p.Type != rawmqtt.DISCONNECT {
+					t.Errorf("a client of a node that stops got %v, %v; want a DISCONNECT", p, err)
+					return
 				}
-				d.due = []int{offline(d.tries)}
-				return d.comeBack(left, i)
+				again, ack, err := left[i%len(left)].TryConnect(willed(fmt.Sprintf("at-once-%d", i), 0, 0))
+				if err != nil || ack.Reason != 0 {
+					t.Errorf("a client that was sent away comes back: %v, %v", ack, err)
+					return
+				}
+				back[i] = again
 			})
-		})
-		victim.Kill()
-		back.Wait()
-		t.Logf("%d devices of %s are back after %v", len(devices), victim.ID, time.Since(start).Round(time.Millisecond))
-		// The node that is back has no part in what it was: all its connections are over.
-		victim.Restart()
-		c.WaitWhole()
-		judgeDevices(t, c, witness, devices)
-		witness.Disconnect(0)
-	}
+		}
+		victim.Stop()
+		wg.Wait()
+		for _, w := range seen {
+			if p, err := w.Read(quiet); !errors.Is(err, rawmqtt.ErrTimeout) {
+				t.Errorf("a client that came back at once was missed: %v, %v", p, err)
+			}
+		}
+		for _, b := range back {
+			if b != nil {
+				b.Disconnect(0)
+			}
+		}
+	})
+}
+
+// TestDrainOff drains a node and has it serve again: it accepts clients by the time
+// it says that it is ready.
+func TestDrainOff(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		n := c.Followers()[0]
+		n.CLI("drain")
+		n.WaitReadyz(http.StatusServiceUnavailable, patience)
+		if _, ack, err := n.TryConnect(clean("early")); err == nil && ack.Reason == 0 {
+			t.Error("a node that drains accepted a client")
+		}
+		n.CLI("drain", "--off")
+		n.WaitReady(patience)
+		n.Connect(clean("late"))
+	})
+}
+
+// TestNodeDiesDevicesStayOnline kills the node of devices, the leader's and others',
+// which come to the other nodes at once.
+func TestNodeDiesDevicesStayOnline(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		var devices []*device
+		for i := range 50 {
+			devices = append(devices, &device{id: fmt.Sprintf("device-%d", i), qos: byte(i % 2)})
+		}
+		for round := range scaled(2) {
+			victim := c.Leader()
+			if round%2 == 1 {
+				victim = c.Followers()[round/2%2]
+			}
+			var left []*Node
+			for _, n := range c.Nodes {
+				if n != victim {
+					left = append(left, n)
+				}
+			}
+			all(t, devices, func(_ int, d *device) error {
+				if d.conn != nil {
+					d.conn.Disconnect(0)
+				}
+				d.due = nil
+				return d.connect(victim)
+			})
+			witness := left[0].Connect(clean("witness"))
+			witness.Sub(rawmqtt.Sub("state/#", 0))
+			start := time.Now()
+			var back sync.WaitGroup
+			back.Go(func() {
+				all(t, devices, func(i int, d *device) error {
+					if _, err := d.conn.AwaitClose(patience); err != nil {
+						return err
+					}
+					d.due = []int{offline(d.tries)}
+					return d.comeBack(left, i)
+				})
+			})
+			victim.Kill()
+			back.Wait()
+			t.Logf("%d devices of %s are back after %v", len(devices), victim.ID, time.Since(start).Round(time.Millisecond))
+			// The node that is back has no part in what it was: all its connections are over.
+			victim.Restart()
+			c.WaitWhole()
+			judgeDevices(t, c, witness, devices)
+			witness.Disconnect(0)
+		}
+	})
 }
 
 // all has every device do something at the same time.

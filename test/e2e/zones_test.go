@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/process"
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
@@ -147,75 +147,77 @@ func TestEachPlaceCanBeLost(t *testing.T) {
 }
 
 func TestWitness(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 2, Flags: []string{"--node.zone", "east"}})
-	west := c.joinWith("--node.zone", "west")
-	c.WaitWhole()
-	witness := c.joinWith("--witness")
-	var east, spare *Node
-	west.awaitStatus("one voter in each zone", func(s api.Status) bool {
-		if east, spare = c.Nodes[0], c.Nodes[1]; s.Members[1].Votes() {
-			east, spare = spare, east
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 2, Flags: []string{"--node.zone", "east"}})
+		west := c.joinWith("--node.zone", "west")
+		c.WaitWhole()
+		witness := c.joinWith("--witness")
+		var east, spare *Node
+		west.awaitStatus("one voter in each zone", func(s api.Status) bool {
+			if east, spare = c.Nodes[0], c.Nodes[1]; s.Members[1].Votes() {
+				east, spare = spare, east
+			}
+			return len(s.Members) == 4 && s.Members[0].Votes() != s.Members[1].Votes() && s.Members[3].Votes()
+		})
+		witness.CLI("config", "apply")
+		if conn, err := dialTCP(t, witness.TLS); err == nil {
+			conn.Close()
+			t.Error("the witness listens for clients")
 		}
-		return len(s.Members) == 4 && s.Members[0].Votes() != s.Members[1].Votes() && s.Members[3].Votes()
+		for i := range 6 {
+			name := fmt.Sprint("hook", i)
+			if c.setConnector(name, "from: [none]\nwebhook: {url: 'http://%s/livez'}", west.Health); c.owner(name) == witness {
+				t.Errorf("the witness runs %s", name)
+			}
+		}
+
+		// Of the survivors, only the witness has the last message. So it must lead first.
+		spare.Kill()
+		west.Stop()
+		east.awaitStatus("the leader "+east.ID, func(s api.Status) bool { return s.Leader == east.ID && s.Ready() })
+		east.Connect(clean("last")).Pub("last", 1, true, "kept")
+		east.Kill()
+		west.Restart()
+		west.awaitStatus("the leader "+west.ID, func(s api.Status) bool { return s.Leader == west.ID })
+		says(t, west.CLI("retained", "get", "last"), "kept")
+
+		// After a recovery, the witness is an ordinary node.
+		west.Kill()
+		witness.Kill()
+		witness.CLI("recover", "--yes")
+		witness.Restart()
+		reader := witness.Connect(clean("reader"))
+		reader.Sub(rawmqtt.Sub("last", 1))
+		says(t, payloads(reader.Messages(1, patience)), "kept")
+		witness.awaitStatus("no witness", func(s api.Status) bool { return !s.Members[0].Witness })
 	})
-	witness.CLI("config", "apply")
-	if conn, err := net.Dial("tcp", witness.TLS); err == nil {
-		conn.Close()
-		t.Error("the witness listens for clients")
-	}
-	for i := range 6 {
-		name := fmt.Sprint("hook", i)
-		if c.setConnector(name, "from: [none]\nwebhook: {url: 'http://%s/livez'}", west.Health); c.owner(name) == witness {
-			t.Errorf("the witness runs %s", name)
-		}
-	}
-
-	// Of the survivors, only the witness has the last message. So it must lead first.
-	spare.Kill()
-	west.Stop()
-	east.awaitStatus("the leader "+east.ID, func(s api.Status) bool { return s.Leader == east.ID && s.Ready() })
-	east.Connect(clean("last")).Pub("last", 1, true, "kept")
-	east.Kill()
-	west.Restart()
-	west.awaitStatus("the leader "+west.ID, func(s api.Status) bool { return s.Leader == west.ID })
-	says(t, west.CLI("retained", "get", "last"), "kept")
-
-	// After a recovery, the witness is an ordinary node.
-	west.Kill()
-	witness.Kill()
-	witness.CLI("recover", "--yes")
-	witness.Restart()
-	reader := witness.Connect(clean("reader"))
-	reader.Sub(rawmqtt.Sub("last", 1))
-	says(t, payloads(reader.Messages(1, patience)), "kept")
-	witness.awaitStatus("no witness", func(s api.Status) bool { return !s.Members[0].Witness })
 }
 
 func TestBrokenLinkIsNotCalledSafe(t *testing.T) {
-	t.Parallel()
-	c := emptyCluster(t, Options{Proxy: true})
-	c.launch(3, func(n *Node) []string { return n.settings([]string{"--node.zone", strings.ToUpper(n.ID)}) })
-	c.prepare()
-	leader, others := c.Leader(), c.Followers()
-	c.Net.Cut(others[0], others[1])
-	leader.awaitCriticalZones(leader.ID)
-	out, err := commandBoth("upgrade", "--check", "--data-dir", leader.Dir)
-	says(t, fmt.Sprint(out, err), "repair the network", "exit status 1")
+	inprocess.Test(t, func(t *testing.T) {
+		c := emptyCluster(t, Options{})
+		c.launch(3, func(n *Node) []string { return n.settings([]string{"--node.zone", strings.ToUpper(n.ID)}) })
+		c.prepare()
+		leader, others := c.Leader(), c.Followers()
+		c.Links.Cut(others[0], others[1])
+		leader.awaitCriticalZones(leader.ID)
+		out, err := commandBoth(t, "upgrade", "--check", "--data-dir", leader.Dir)
+		says(t, fmt.Sprint(out, err), "repair the network", "exit status 1")
 
-	c.Net.Heal()
-	leader = c.Leader()
-	others = c.Followers()
-	c.Net.Cut(leader, others[0])
-	await(t, patience, func() bool { out = others[0].CLI("status"); return strings.Contains(out, "but other nodes have") }, func() string { return out })
-	if strings.Contains(out, "an election is in progress") {
-		t.Errorf("the cluster has a leader, but status says:\n%s", out)
-	}
+		c.Links.Heal()
+		leader = c.Leader()
+		others = c.Followers()
+		c.Links.Cut(leader, others[0])
+		await(t, patience, func() bool { out = others[0].CLI("status"); return strings.Contains(out, "but other nodes have") }, func() string { return out })
+		if strings.Contains(out, "an election is in progress") {
+			t.Errorf("the cluster has a leader, but status says:\n%s", out)
+		}
 
-	// A leave that must be refused disconnects no client.
-	others[0].Kill()
-	client := others[1].Connect(clean("stays"))
-	_, err = others[1].TryCLI("", "leave")
-	says(t, fmt.Sprint(err), "would have no quorum")
-	client.Pub("still", 1, false, "connected")
+		// A leave that must be refused disconnects no client.
+		others[0].Kill()
+		client := others[1].Connect(clean("stays"))
+		_, err = others[1].TryCLI("", "leave")
+		says(t, fmt.Sprint(err), "would have no quorum")
+		client.Pub("still", 1, false, "connected")
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -31,6 +32,8 @@ type Endpoint struct {
 	Timeout time.Duration
 	// ReceiveMaximum is the client's, of MQTT 5; 0 leaves it out.
 	ReceiveMaximum uint16
+	// Stack, if not nil, replaces the operating system's network.
+	Stack sockets.Stack
 	// Dial replaces TCP and TLS where the brokers are in this process.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 }
@@ -38,7 +41,7 @@ type Endpoint struct {
 // dial opens a connection to address.
 func (e Endpoint) dial(ctx context.Context, address string) (*rawmqtt.Client, error) {
 	if e.Dial == nil {
-		return rawmqtt.Dial(ctx, address, e.TLS, e.Version)
+		return rawmqtt.Dial(sockets.WithStack(ctx, e.Stack), address, e.TLS, e.Version)
 	}
 	conn, err := e.Dial(ctx, address)
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"net"
 	"os"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 // DefaultTimeout bounds every step that names no time of its own.
@@ -48,9 +50,9 @@ func Dial(ctx context.Context, address string, config *tls.Config, version byte)
 	var conn net.Conn
 	var err error
 	if config != nil {
-		conn, err = (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+		conn, err = sockets.DialTLS(ctx, address, config)
 	} else {
-		conn, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		conn, err = sockets.Dial(ctx, "tcp", address)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", address, err)

@@ -34,7 +34,7 @@ type layer struct {
 const lru = "github.com/hashicorp/golang-lru/v2"
 
 // everywhere are the helpers that auth and every layer that is not pure may use.
-var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/redact", "internal/fault", "internal/units", "mqtt/playback", "mqtt/tenancy"}
+var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
 
 // domain is what every part above it may use.
 var domain = []string{"mqtt/topics", "mqtt/session", "auth"}
@@ -61,6 +61,8 @@ var layers = []layer{
 	{dir: "internal/units", pure: true},
 	{dir: "internal/moment", pure: true, uses: []string{"internal/units"}},
 	{dir: "internal/natural", pure: true},
+	{dir: "internal/sockets", pure: true},
+	{dir: "internal/iolock", pure: true},
 	{dir: "internal/redact", pure: true},
 	{dir: "mqtt/playback", pure: true, uses: []string{"internal/moment", "mqtt/session", "mqtt/topics"}},
 	{dir: "auth/sheet", pure: true, also: []string{"golang.org/x/text"}, uses: []string{"auth", "internal/fault", "internal/fault", "internal/textfile"}},
@@ -88,7 +90,7 @@ var layers = []layer{
 	{dir: "cluster/mesh", uses: core},
 	{dir: "cluster/gossip", uses: core},
 	// api imports no server: neither admin nor a library.
-	{dir: "api", pure: true, uses: []string{"auth", "mqtt/tenancy", "mqtt/topics", "internal/fault", "internal/natural", "internal/problems"}},
+	{dir: "api", pure: true, uses: []string{"auth", "mqtt/tenancy", "mqtt/topics", "internal/fault", "internal/natural", "internal/problems", "internal/sockets"}},
 	{dir: "admin", uses: append([]string{"api"}, core...)},
 	{dir: "alarm", uses: append([]string{"api", "internal/dial", "internal/escape", "internal/httpreply", "internal/textfile", "tls"}, core...)},
 	{dir: "tls", uses: append([]string{"internal/textfile"}, core...)},
@@ -152,9 +154,10 @@ var layers = []layer{
 	// ports, and of its packages what makes certificates.
 	{dir: "test/fleet", uses: []string{"test", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "test/memnet"},
+	{dir: "test/inprocess", uses: []string{"cmd/mqcluster/app", "cmd/mqcluster/cli", "node", "config", "cluster/consensus", "cluster/raftlog", "internal/process", "internal/localcluster"}},
 	{dir: "test/internal/openapi", uses: []string{"api"}},
 	{dir: "test/helm", uses: []string{"test", "internal/seqcheck", "internal/poll"}},
-	{dir: "test", uses: []string{"internal/process", "internal/localcluster"}},
+	{dir: "test", uses: []string{"test/inprocess", "internal/process", "internal/localcluster"}},
 	{dir: "test/bench", uses: []string{"test", "cmd/mqcluster/bench", "internal/localcluster", "internal/poll", "internal/process", "tls"}},
 	{dir: "deploy"},
 }
@@ -162,7 +165,7 @@ var layers = []layer{
 // homes says which folders may import a library: those that wrap it. The longest
 // path that fits a package counts. Tests may import any.
 var homes = map[string][]string{
-	"github.com/hashicorp/raft":               {"cluster/consensus", "cluster/raftlog", "fsm", "cluster/snapshot", "test/opstest"},
+	"github.com/hashicorp/raft":               {"cluster/consensus", "cluster/raftlog", "fsm", "cluster/snapshot", "test/opstest", "test/inprocess"},
 	"github.com/hashicorp/raft-boltdb":        {"cluster/consensus", "cluster/raftlog"},
 	"github.com/minio/minio-go/v7":            {"node/s3store", "test/s3test"},
 	"filippo.io/age":                          {"fsm/backup"},
@@ -264,8 +267,8 @@ func TestLayersRefuse(t *testing.T) {
 		{file: "test/e2e/queue_test.go", path: module + "/test/history", test: true, ok: true},
 		{file: "test/e2e/queue_test.go", path: module + "/mqtt/session", test: true},
 		{file: "cmd/mqcluster/bench/run.go", path: module + "/mqtt/codec"},
-		{file: "cmd/mqcluster/wire.go", path: module + "/node", ok: true},
-		{file: "cmd/mqcluster/wire.go", path: module + "/test/history"},
+		{file: "cmd/mqcluster/app/wire.go", path: module + "/node", ok: true},
+		{file: "cmd/mqcluster/app/wire.go", path: module + "/test/history"},
 	} {
 		s := source{path: tt.file, dir: filepath.Dir(tt.file), test: tt.test}
 		reason := layerOf(s.dir).refuses(s, tt.path)

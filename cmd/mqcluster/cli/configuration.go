@@ -28,6 +28,9 @@ func (a *Console) ConfigFlags(cmd *cobra.Command, shown func(key string) bool) *
 	cmd.PersistentFlags().StringVar(&s.File, "config", "", "configuration file (default mqcluster.yaml in the data directory, or "+config.PackagedFile+")")
 	_ = cmd.MarkPersistentFlagFilename("config", "yaml", "yml")
 	for _, key := range config.Keys() {
+		if !shown(key.Name) && !a.mayUseFlag(key.Flag) {
+			continue // Defining all hidden flags of all commands would take longer than most commands do.
+		}
 		// The text is only recorded here. config.Load validates it together with the other sources.
 		kind, set := "value", func(text string) error { s.flags[key.Name] = []string{text}; return nil }
 		if key.List {

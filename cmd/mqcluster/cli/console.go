@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/mqcluster/mqcluster/internal/redact"
 )
@@ -24,6 +25,13 @@ type Console struct {
 	Env      []string
 
 	zone *time.Location // nil unless the user has chosen a time zone
+	// flags holds the names of the long flags on the command line. It is nil outside of Run.
+	flags map[pflag.NormalizedName]bool
+}
+
+// mayUseFlag reports whether the command line has a long flag, or is not known.
+func (a *Console) mayUseFlag(name string) bool {
+	return a.flags == nil || a.flags[pflag.NormalizedName(name)]
 }
 
 // Getenv returns the last value of a variable in env, or "" if there is none.
@@ -41,7 +49,15 @@ func Getenv(env []string, name string) string {
 // a UsageError, 3 for ErrDrift, and otherwise 1.
 func (a *Console) Run(ctx context.Context, tree func() *cobra.Command, args []string) int {
 	a.Out, a.Err = NewEscapingWriter(a.Out), NewEscapingWriter(a.Err)
+	a.flags = map[pflag.NormalizedName]bool{}
+	for _, arg := range args {
+		if flag, long := strings.CutPrefix(arg, "--"); long {
+			name, _, _ := strings.Cut(flag, "=")
+			a.flags[NormalizeFlag(nil, name)] = true
+		}
+	}
 	root := tree()
+	a.flags = nil
 	root.SetIn(a.In)
 	root.SetOut(a.RawOut()) // The demo needs escape sequences to draw its screen.
 	root.SetErr(a.Err)

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -169,7 +170,7 @@ func (f *findings) checkPorts(ctx context.Context, config *config.Loaded, s api.
 		n++
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		conn, err := sockets.Dial(ctx, "tcp", address)
 		if err != nil {
 			bad++
 			report("ports", fmt.Sprintf("%s at %s is not reachable: %v", what, address, err), remedy)

@@ -25,6 +25,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/mqttclient"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -37,7 +38,7 @@ func (v *testClient) diagnose(ctx context.Context, password []byte) (all finding
 	}
 	ctx, cancel := context.WithTimeout(ctx, v.Timeout)
 	defer cancel()
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", v.Flags.Address())
+	raw, err := sockets.Dial(ctx, "tcp", v.Flags.Address())
 	if err != nil {
 		v.reportDialError(&all, err)
 		return all

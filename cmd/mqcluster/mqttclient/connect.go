@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -174,7 +175,7 @@ type sessionOptions struct {
 func (d *Dialer) connect(ctx context.Context, options sessionOptions) (*connection, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.Flags.Timeout)
 	defer cancel()
-	raw, err := (&net.Dialer{}).DialContext(ctx, "tcp", d.Flags.Address())
+	raw, err := sockets.Dial(ctx, "tcp", d.Flags.Address())
 	if err != nil {
 		return nil, d.Explain(err)
 	}

@@ -2,18 +2,18 @@ package histories
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 )
 
 // A trim deletes whole segments, and hides the older messages of the next one. The catalogue still counts those.
 
 // trimmedCounts remembers how many messages the last trim of each history has hidden, because counting reads a segment.
 type trimmedCounts struct {
-	mu     sync.Mutex
+	mu     iolock.Mutex
 	byName map[string]trimmedCount
 }
 

@@ -7,7 +7,6 @@ import (
 	"context"
 	"log/slog"
 	"strconv"
-	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/node/ops/change"
 	"github.com/mqcluster/mqcluster/node/ops/listing"
 	"github.com/mqcluster/mqcluster/node/ops/resource"
@@ -35,7 +35,7 @@ type Service struct {
 	reportRPC *cluster.RPC[string, cluster.None]
 	refusals  *prometheus.CounterVec
 
-	reportMu sync.Mutex
+	reportMu iolock.Mutex
 	meter    usageMeter // under reportMu
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
@@ -49,7 +50,7 @@ const (
 
 // localTrace is this node's part of a cluster-wide trace. idleTimer removes it if it is not read.
 type localTrace struct {
-	readMu sync.Mutex
+	readMu iolock.Mutex
 	*broker.Trace
 	idleTimer *time.Timer
 }

@@ -4,6 +4,8 @@ package setup
 
 import (
 	"os"
+	"runtime"
+	"syscall"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/localcluster"
@@ -14,8 +16,14 @@ import (
 // printed, and E2E_KEEP keeps the files.
 func Cluster(t testing.TB, program string, forbidden ...string) *localcluster.Cluster {
 	t.Helper()
+	return ClusterIn(t, "", program, forbidden...)
+}
+
+// ClusterIn is Cluster with its files below parent. An empty parent means the default temporary directory.
+func ClusterIn(t testing.TB, parent, program string, forbidden ...string) *localcluster.Cluster {
+	t.Helper()
 	// Not t.TempDir: the path of a Unix socket has to be short.
-	dir, err := os.MkdirTemp("", "e2e-")
+	dir, err := os.MkdirTemp(parent, "e2e-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,6 +49,17 @@ func Cluster(t testing.TB, program string, forbidden ...string) *localcluster.Cl
 		}
 	})
 	return c
+}
+
+// MemoryDir returns a directory in memory, where syncs cost nothing, or "" if there is none with enough space for
+// the tests that can run at once. Containers often have a small /dev/shm.
+func MemoryDir() string {
+	const dir, bytesPerCore = "/dev/shm", 2 << 30
+	var volume syscall.Statfs_t
+	if syscall.Statfs(dir, &volume) != nil || volume.Bavail*uint64(volume.Bsize) < bytesPerCore*uint64(runtime.GOMAXPROCS(0)) {
+		return ""
+	}
+	return dir
 }
 
 // Must fails the test if there is an error.

@@ -1,0 +1,61 @@
+package app
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/fault"
+)
+
+func (a *App) delayedCommand() *cobra.Command {
+	return a.RemoteGroup("delayed", "List and cancel delayed messages",
+		"A message to $delayed/SECONDS/TOPIC waits in the cluster, and is then published to TOPIC.",
+		"  mqcluster delayed list 'lights/#'\n  mqcluster delayed cancel 4711.3",
+		delayedListCommand, delayedCancelCommand)
+}
+
+func delayedListCommand(r *cli.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:   "list [FILTER]",
+		Short: "List the delayed messages that wait",
+		Long: `Lists the delayed messages in the order in which they are due. FILTER selects them by the
+topic to which they will be published.`,
+		Example: "  mqcluster delayed list 'lights/#'",
+		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
+			q := api.DelayedQuery{Limit: api.MaxPageSize}
+			if len(args) > 0 {
+				q.Filter = args[0]
+			}
+			page, err := c.ListDelayed(ctx, q)
+			all := page.Items
+			for err == nil && page.Next != "" {
+				q.Cursor = page.Next
+				page, err = c.ListDelayed(ctx, q)
+				all = append(all, page.Items...)
+			}
+			return cli.List(&r.Output, all, err, "POSITION DUE TOPIC QOS BYTES PUBLISHER PAYLOAD", func(m api.DelayedMessage) []any {
+				return []any{m.Position, r.TimeText(m.Due), m.Topic, m.QoS, m.Size, m.Publisher, cli.PayloadText(m.Payload)}
+			})
+		}),
+	}
+}
+
+func delayedCancelCommand(r *cli.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:   "cancel POSITION",
+		Short: "Cancel a delayed message",
+		Long: `Deletes a delayed message, so that it is never published. It exits with 1 if the message no
+longer waits, because it may have been published.`,
+		Example: "  mqcluster delayed cancel 4711.3",
+		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
+			change, err := c.CancelDelayed(ctx, args[0])
+			if err == nil && change.NotFound {
+				return fault.DelayedNotFound.New(args[0])
+			}
+			return r.ShowChange(change, err, "delayed message "+args[0]+" is cancelled")
+		}),
+	}
+}

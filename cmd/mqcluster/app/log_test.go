@@ -1,0 +1,27 @@
+package app
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+)
+
+// What clients chose to be called neither fills the log nor begins a line of it.
+func TestLogOfForeignText(t *testing.T) {
+	for _, asJSON := range []bool{false, true} {
+		var out string
+		log := slog.New(newLineHandler(func(_ slog.Level, line []byte) error {
+			out = string(line)
+			return nil
+		}, slog.LevelInfo, asJSON, true))
+		long := "begin\n\u009b" + strings.Repeat("x", 60_000) + "end"
+		log.Info("a client was refused", "client", long, "err", errors.New(long))
+		if len(out) > 3*maxLogValue || strings.Count(out, "begin") != 2 || strings.Count(out, "end") != 2 {
+			t.Errorf("JSON %v: %d bytes: %.200s", asJSON, len(out), out)
+		}
+		if strings.Count(out, "\n") != 1 || strings.Contains(out, "\u009b") {
+			t.Errorf("JSON %v: it has what moves a cursor: %.200q", asJSON, out)
+		}
+	}
+}

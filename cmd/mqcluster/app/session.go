@@ -1,0 +1,270 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/redact"
+)
+
+func (a *App) sessionCommand() *cobra.Command {
+	return a.RemoteGroup("session", "Inspect and manage client sessions",
+		"Inspects and manages client sessions: the node each client is connected to, its user, and its queued messages.",
+		"  mqcluster session list\n  mqcluster session show dev1\n  mqcluster session end dev1",
+		sessionListCommand, sessionShowCommand, sessionKickCommand, sessionPurgeCommand, sessionEndCommand)
+}
+
+const defaultSessionLimit = 1000
+
+func sessionListCommand(r *cli.Remote) *cobra.Command {
+	var request api.SessionRequest
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List sessions",
+		Long: `Lists sessions by client ID, including those of offline clients. For each session,
+shows the number and size of its queued messages and the age of the oldest one.`,
+		Example: "  mqcluster session list --prefix sensor- -o json\n  mqcluster session list --sort queue --limit 20",
+		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
+			request.State = cmp.Or(map[string]string{"online": api.SessionConnected, "offline": api.SessionAway}[request.State], request.State)
+			sessions, err := listSessions(ctx, c, request)
+			err = cli.List(&r.Output, sessions, err, "CLIENT USER NODE ADDRESS PROTOCOL SUBSCRIPTIONS MESSAGES BYTES OLDEST QUEUE", func(s api.Session) []any {
+				oldest, state := describeQueue(s.Queue)
+				return []any{s.Client, s.User, s.Node, s.Address, s.Protocol, s.Subscriptions, s.Queued, s.QueuedBytes, oldest, state}
+			})
+			if request.Sort != "" && reachesPageSize(sessions) {
+				fmt.Fprintln(r.Err, "There may be more: the sorted list reached its size limit. Use --prefix, or omit --sort.")
+			} else {
+				r.WarnAtLimit(len(sessions), cmp.Or(max(request.Limit, 0), defaultSessionLimit), "raise --limit, or use --prefix")
+			}
+			return err
+		}),
+	}
+	cmd.Flags().StringVar(&request.Prefix, "prefix", "", "list only client IDs with this prefix")
+	cmd.Flags().StringVar(&request.State, "state", "", "list only sessions that are connected (or online) or away (or offline)")
+	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions([]string{api.SessionConnected, api.SessionAway}, cobra.ShellCompDirectiveNoFileComp))
+	cmd.Flags().IntVar(&request.Limit, "limit", defaultSessionLimit, "maximum number of sessions to list")
+	cmd.Flags().StringVar(&request.Sort, "sort", "", "sort by queue (most messages), bytes (largest queue) or oldest (oldest message) (default: by client ID)")
+	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions([]string{"queue", "bytes", "oldest"}, cobra.ShellCompDirectiveNoFileComp))
+	return cmd
+}
+
+// describeQueue returns the age of the oldest message, and a remark if the queue is full or partly counted.
+func describeQueue(q api.Queue) (oldest, state string) {
+	if !q.Oldest.IsZero() {
+		oldest = max(0, time.Since(q.Oldest)).Round(time.Second).String()
+	}
+	switch {
+	case q.Full:
+		state = "full: the oldest messages are dropped"
+	case q.More:
+		state = "partial count"
+	}
+	return oldest, state
+}
+
+// listSessions fetches pages until it has r.Limit sessions or all of them. A sorted list has only one page.
+func listSessions(ctx context.Context, c *api.Client, r api.SessionRequest) (all []api.Session, err error) {
+	limit := cmp.Or(max(r.Limit, 0), defaultSessionLimit)
+	if r.Sort != "" {
+		r.Limit = limit
+		return c.ListSessions(ctx, r)
+	}
+	for len(all) < limit {
+		r.Limit = limit - len(all)
+		some, err := c.ListSessions(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		if len(some) == 0 || r.After != "" && some[0].Client <= r.After {
+			break
+		}
+		all = append(all, some...)
+		r.After = some[len(some)-1].Client
+	}
+	return all, nil
+}
+
+// reachesPageSize reports whether the client IDs add up to the size at which a node truncates a list.
+func reachesPageSize(sessions []api.Session) bool {
+	bytes := 0
+	for _, s := range sessions {
+		bytes += len(s.Client)
+	}
+	return bytes >= api.ListBytes
+}
+
+func sessionEndCommand(r *cli.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:     "end CLIENT",
+		Short:   "Delete a session and disconnect its client",
+		Long:    "Deletes a session with its subscriptions and queued messages, and closes its connection. The client can reconnect; to prevent that, disable its user.",
+		Example: "  mqcluster session end dev1",
+		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
+			change, err := c.EndSession(ctx, args[0])
+			return r.ShowChange(change, err, "the session of client "+args[0]+" was deleted", "client "+args[0]+" has no session: nothing to do")
+		}),
+	}
+}
+
+func sessionShowCommand(r *cli.Remote) *cobra.Command {
+	var messages bool
+	var limit int
+	cmd := &cobra.Command{
+		Use:   "show CLIENT",
+		Short: "Show the details of a session",
+		Long: `Shows a session's connection, subscriptions, queued messages and in-flight messages.
+--messages also lists the queued messages, oldest first, with the beginning of each
+payload. Over the API, that requires the operator role.`,
+		Example: "  mqcluster session show dev1\n  mqcluster session show dev1 --messages --limit 10",
+		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
+			s, err := c.ShowSession(ctx, args[0])
+			if err == nil && messages {
+				return showQueue(ctx, r, c, s, limit)
+			}
+			return r.Show(s, err, func() { printSession(&r.Output, s) })
+		}),
+	}
+	cmd.Flags().BoolVar(&messages, "messages", false, "list the queued messages")
+	cmd.Flags().IntVar(&limit, "limit", 100, "maximum number of messages to list with --messages")
+	return cmd
+}
+
+// showQueue prints a session followed by up to limit of its queued messages.
+func showQueue(ctx context.Context, r *cli.Remote, c *api.Client, s api.SessionDetail, limit int) error {
+	const pageSize = 1000
+	if limit < 1 {
+		return cli.Usagef("--limit must be at least 1")
+	}
+	all, q := []api.QueuedMessage{}, api.QueueQuery{Client: s.Client}
+	for len(all) < limit {
+		q.Limit = min(limit-len(all), pageSize)
+		page, err := c.QueuedMessages(ctx, q)
+		if err != nil {
+			return err
+		}
+		if all, q.Cursor = append(all, page.Items...), page.Next; page.Next == "" {
+			break
+		}
+	}
+	if q.Cursor != "" {
+		defer fmt.Fprintln(r.Err, "More messages are queued: raise --limit.")
+	}
+	return r.Show(struct {
+		api.SessionDetail
+		Messages []api.QueuedMessage `json:"messages"`
+	}{s, all}, nil, func() {
+		printSession(&r.Output, s)
+		fmt.Fprintln(r.Out)
+		t := r.Table("POSITION AT TOPIC QOS BYTES EXPIRES PUBLISHER PAYLOAD")
+		for _, m := range all {
+			t.Row(m.Position, r.TimeText(m.At), m.Topic, m.QoS, m.Size, r.TimeText(m.Expires), m.Publisher, cli.PayloadText(m.Payload))
+		}
+		t.Flush()
+	})
+}
+
+func printSession(out *cli.Output, s api.SessionDetail) {
+	where := "not connected since " + out.TimeText(s.Since)
+	if s.Node != "" {
+		where = fmt.Sprintf("on node %s from %s since %s", s.Node, cli.Printable(s.Address), out.TimeText(s.Since))
+	}
+	more := ""
+	if s.More {
+		more = " or more"
+	}
+	expiry := fmt.Sprintf("%d s", s.Expiry)
+	if s.Expiry == math.MaxUint32 {
+		expiry = "never"
+	}
+	fmt.Fprintf(out.Out, "client     %s\nuser       %s\nconnected  %s\nprotocol   %d\nexpiry     %s\n", cli.Printable(s.Client), cli.Printable(s.User), where, s.Protocol, expiry)
+	if !s.Ends.IsZero() {
+		fmt.Fprintf(out.Out, "ends       %s\n", out.TimeText(s.Ends))
+	}
+	if oldest, state := describeQueue(s.Queue); oldest != "" {
+		more += ", oldest queued for " + oldest
+		if s.Full {
+			more += "; " + state
+		}
+	}
+	fmt.Fprintf(out.Out, "queue      %d messages, %d bytes%s\nunder way  %d QoS 1 and %d QoS 2 to the client, %d from the client\n", s.Queued, s.QueuedBytes, more, s.Inflight, s.Sending, s.Receiving)
+	if s.WillTopic != "" {
+		fmt.Fprintf(out.Out, "will       %s, %d s after the connection is lost\n", cli.Printable(s.WillTopic), s.WillDelay)
+	}
+	if s.SubsUnknown {
+		fmt.Fprintf(out.Out, "\nSubscriptions are unavailable: only node %s holds them for this clean session, and it did not report them.\n", s.Node)
+		return
+	}
+	fmt.Fprintln(out.Out)
+	t := out.Table("FILTER QOS OPTIONS")
+	for _, f := range s.Filters {
+		options := ""
+		if f.NoLocal {
+			options += "no-local "
+		}
+		if f.RetainAsPublished {
+			options += "retain-as-published "
+		}
+		if f.Cursor != "" {
+			options += "cursor=" + f.Cursor + " "
+		}
+		if f.ID != 0 {
+			options += fmt.Sprintf("id=%d", f.ID)
+		}
+		t.Row(f.Filter, f.QoS, options)
+	}
+	t.Flush()
+}
+
+func sessionKickCommand(r *cli.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:   "kick CLIENT",
+		Short: "Disconnect a client but keep its session",
+		Long: `Disconnects a client from whichever node it is connected to. Its session and queue are
+kept, and its last will is published. The client can reconnect immediately; to prevent
+that, disable its user.`,
+		Example: "  mqcluster session kick dev1",
+		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
+			kicked, err := c.KickClient(ctx, args[0])
+			if errors.Is(err, fault.ErrNotFound) {
+				kicked, err = api.Kicked{NotFound: true}, nil
+			}
+			return r.Show(kicked, err, func() {
+				if kicked.Node == "" {
+					fmt.Fprintf(r.Out, "client %s is not connected: nothing to do\n", cli.Printable(redact.Text(args[0])))
+				} else {
+					fmt.Fprintf(r.Out, "client %s was disconnected from node %s\n", cli.Printable(args[0]), kicked.Node)
+				}
+			})
+		}),
+	}
+}
+
+func sessionPurgeCommand(r *cli.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:   "purge CLIENT",
+		Short: "Discard the queued messages of a session",
+		Long: `Permanently discards a session's queued messages. Its subscriptions and connection are
+unaffected, and messages already in flight to the client are not recalled.
+
+If the client is a member of a share group whose members are all offline, the group's
+backlog is discarded too.`,
+		Example: "  mqcluster session purge dev1",
+		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
+			purged, err := c.PurgeSession(ctx, args[0])
+			more := ""
+			if purged.More {
+				more = " or more"
+			}
+			return r.ShowChangeAs(purged, purged.Change, err, fmt.Sprintf("purged the session of client %s: discarded %d messages%s", args[0], purged.Purged, more))
+		}),
+	}
+}

@@ -1,0 +1,193 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/connectors"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/doctor"
+)
+
+func (a *App) statusCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the cluster status as seen by this node",
+		Long: `Shows the leader, the quorum state, active alarms with their remedies, and each
+member's role, lease, applied index and client count.
+
+The role serving means a non-voting node: either the cluster has enough voters, or the
+node joined with --serving-only. The role non-voter means that the node will become a
+voter once it has caught up.
+
+With --check, the exit code is 1 unless this node is ready to serve clients. With
+--watch, the output refreshes until you interrupt it.`,
+		Example: `  mqcluster status
+  mqcluster status -o json | jq .leader
+  mqcluster status --check
+  mqcluster status --watch=2s`,
+	}
+	r := a.RemoteFlags(cmd)
+	check := cmd.Flags().Bool("check", false, "exit with code 1 unless this node is ready to serve clients")
+	var watch time.Duration
+	cli.DurationVar(cmd.Flags(), &watch, "watch", 0, "refresh the output at this interval")
+	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
+	show := func(cmd *cobra.Command) error {
+		return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
+			status, err := c.Status(ctx)
+			if status.Members == nil {
+				status.Members = []api.Member{}
+			}
+			err = r.Show(status, err, func() {
+				if watch > 0 {
+					fmt.Fprint(a.RawOut(), clearScreen)
+				}
+				printStatus(r, status)
+			})
+			if err == nil && *check && !status.Ready() {
+				err = fmt.Errorf("node %s is not ready: %s", status.Node, strings.Join(status.Reasons, "; "))
+			}
+			return err
+		})
+	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if watch == 0 {
+			return show(cmd)
+		}
+		if watch < 100*time.Millisecond || *check {
+			return cli.Usagef("--watch must be at least 100ms and cannot be combined with --check")
+		}
+		shown := false
+		return a.repeat(cmd, watch, 0, func() error {
+			err := show(cmd)
+			if err != nil && shown && cmd.Context().Err() == nil {
+				// The node may be restarting, so keep watching until it returns.
+				fmt.Fprintln(a.Err, "mqcluster:", cli.Explain(err))
+				return nil
+			}
+			shown = true
+			return err
+		})
+	}
+	return cmd
+}
+
+func printStatus(r *cli.Remote, s api.Status) {
+	leader, quorum, ready := cmp.Or(s.Leader, "none known"), "yes: "+failureToleranceText(s.Members), "yes"
+	if back := doctor.MissingVoters(s); s.Removed {
+		quorum = "no: this node is no longer a cluster member"
+	} else if s.IsCutOffFromLeader() {
+		quorum = "no: " + doctor.CutOffText
+	} else if back != "" {
+		quorum = "no: bring back " + back
+	} else if !s.Quorum {
+		quorum = "no: there is no leader"
+	} else if len(s.BrokenLinks()) > 0 {
+		quorum = "yes: but some nodes cannot reach each other"
+	}
+	if !s.Ready() {
+		ready = "no: " + strings.Join(s.Reasons, "; ")
+	}
+	if s.Draining {
+		ready += " (" + drainPhaseText(s.DrainPhase) + ")"
+	}
+	fmt.Fprintf(r.Out, "cluster  %s (%s)\nnode     %s, version %s\nleader   %s\nquorum   %s\nready    %s\nlog      term %d, last %d, committed %d, applied %d, feature level %d\n\n",
+		s.ClusterID, cli.Printable(s.ClusterName), s.Node, s.Release(), leader, quorum, ready,
+		s.Term, s.LastIndex, s.CommitIndex, s.AppliedIndex, s.Level)
+	if s.Refusing && s.Alarms == nil { // An older node reports no alarms.
+		fmt.Fprint(r.Out, "Durable publishes are being rejected: free up space on the disks that are low or full.\n\n")
+	}
+	for _, a := range s.Alarms {
+		since := ""
+		if !a.Since.IsZero() {
+			since = " since " + r.TimeText(a.Since)
+		}
+		if a.Acknowledged != nil {
+			since += ", acknowledged by " + cli.Printable(a.Acknowledged.By)
+		}
+		fmt.Fprintf(r.Out, "%s%s: %s\n", strings.ToUpper(a.Level), since, cli.Printable(a.Text))
+		if a.Runbook != "" { // An older node sends no link.
+			fmt.Fprintf(r.Out, "  Runbook: %s\n", cli.Printable(a.Runbook))
+		}
+	}
+	if len(s.Alarms) > 0 {
+		fmt.Fprintln(r.Out)
+	}
+	for _, note := range s.Notes {
+		fmt.Fprintf(r.Out, "Note: %s.\n\n", note)
+	}
+	for _, link := range s.BrokenLinks() {
+		fmt.Fprintf(r.Out, "WARNING: %s, so fewer failures may be tolerated: check the network between them.\n\n", link)
+	}
+	if risk, remedy := doctor.ZoneRisk(s); risk != "" {
+		fmt.Fprintf(r.Out, "WARNING: %s: %s.\n\n", cli.Printable(risk), remedy)
+	}
+	printMembers(r, s.Members)
+	if len(s.Connectors) > 0 {
+		fmt.Fprintln(r.Out)
+		connectors.PrintTable(r, s.Connectors)
+	}
+}
+
+func printMembers(r *cli.Remote, members []api.Member) {
+	header := "NODE ROLE UP LEASE APPLIED CLIENTS VERSION ADDRESS"
+	hasZones := slices.ContainsFunc(members, func(m api.Member) bool { return m.Zone != "" })
+	if hasZones {
+		header += " ZONE"
+	}
+	t := r.Table(header)
+	for _, m := range members {
+		up, lease := "down", "?"
+		if m.Up {
+			up = "up"
+		}
+		if m.Lease >= 0 {
+			lease = fmt.Sprintf("%.1fs", float64(m.Lease)/1000)
+		}
+		if m.Up && m.Disk != "" && m.Disk != "ok" {
+			up = "disk " + m.Disk
+		}
+		if m.LostEntries != nil {
+			up = "stopped"
+		}
+		cells := []any{m.Node, m.Role, up, lease, m.Applied, m.Clients, m.Release(), m.Address}
+		if m.Witness {
+			m.Zone += " (witness)"
+		}
+		if hasZones {
+			cells = append(cells, m.Zone)
+		}
+		t.Row(cells...)
+	}
+	t.Flush()
+}
+
+// failureToleranceText describes how many more voters can fail before the cluster loses its quorum.
+func failureToleranceText(members []api.Member) string {
+	voters, up := 0, 0
+	for _, m := range members {
+		if m.Votes() {
+			voters++
+			if m.TakesPart() {
+				up++
+			}
+		}
+	}
+	switch spare := up - voters/2 - 1; {
+	case spare <= 0:
+		return "cannot tolerate a voter failure"
+	case up < voters:
+		return fmt.Sprintf("further voter failures tolerated: %d", spare)
+	case spare == 1:
+		return "can tolerate 1 voter failure"
+	default:
+		return fmt.Sprintf("can tolerate %d voter failures", spare)
+	}
+}

@@ -1,0 +1,203 @@
+// Package inprocess runs whole mqcluster nodes inside a test, on virtual time (testing/synctest) and on a network
+// in memory (test/memnet). Commands are function calls. The files are real.
+//
+// Virtual time advances only when every goroutine of the test is blocked on something that the test contains.
+// So a busy machine cannot make a timeout expire, and waiting costs only the nodes' periodic work. It also means
+// that a test here cannot use a real socket or another program, and that code must not wait for the clock or the
+// network while it holds a sync.Mutex that another goroutine wants.
+package inprocess
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"path"
+	"regexp"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mqcluster/mqcluster/internal/sockets"
+	"github.com/mqcluster/mqcluster/test/memnet"
+)
+
+const (
+	// A healthy link and a healthy disk take this long, so that virtual time advances under any load.
+	linkLatency = 100 * time.Microsecond
+	diskLatency = 200 * time.Microsecond
+	// stallTimeout is for how long, in real time, the virtual clock may stand still.
+	stallTimeout = 2 * time.Minute
+	// ClientHost is the host of the test's own clients, servers and commands.
+	ClientHost = "client"
+	// firstPort is above the ports of setup.FreeAddress, so a dial that misses the memory network reaches nobody.
+	firstPort = 32100
+)
+
+// Bubble is the network, the clock and the disks of one test.
+type Bubble struct {
+	// Network connects the nodes, each on a host with its name, and ClientHost.
+	Network *memnet.Network
+
+	outer    *testing.T // the test outside the bubble, which can have subtests
+	client   *memnet.Host
+	start    time.Time
+	lastPort atomic.Int32
+	disks    sync.Map      // by node
+	waiting  chan struct{} // holds a value during synctest.Wait, which only one goroutine may call
+}
+
+// bubbles holds the running Bubbles by the names of their tests.
+var bubbles sync.Map
+
+// Of returns the Bubble that t runs in, or nil if t runs on the real clock.
+func Of(t testing.TB) *Bubble {
+	for name := t.Name(); name != "."; name = path.Dir(name) {
+		if b, ok := bubbles.Load(name); ok {
+			return b.(*Bubble)
+		}
+	}
+	return nil
+}
+
+// Test runs f in a new Bubble, in parallel with other tests. The virtual clock starts at the real time, because
+// the nodes compare it with the modification times of files. The test fails if a goroutine outlives it.
+func Test(t *testing.T, f func(*testing.T)) {
+	t.Parallel()
+	defer bubbles.Delete(t.Name())
+	var ticks atomic.Int64
+	var id atomic.Value
+	now, ended := time.Now(), make(chan any, 1)
+	go func() {
+		defer func() { ended <- recover() }()
+		synctest.Test(t, func(inner *testing.T) {
+			id.Store(bubbleID.FindString(stacks(false)))
+			time.Sleep(time.Until(now))
+			bubbles.Store(t.Name(), newBubble(t, inner, &ticks))
+			f(inner)
+		})
+	}()
+	for last := int64(-1); ; {
+		select {
+		case problem := <-ended:
+			if problem != nil {
+				t.Fatalf("%v:\n%s", problem, goroutinesOf(id.Load().(string), true))
+			}
+			return
+		case <-time.After(stallTimeout):
+		}
+		if last == ticks.Load() {
+			t.Fatalf("virtual time stands still because of these goroutines:\n%s", goroutinesOf(id.Load().(string), false))
+		}
+		last = ticks.Load()
+	}
+}
+
+// newBubble returns a Bubble that ends with t. It counts ticks while virtual time advances.
+func newBubble(outer, t *testing.T, ticks *atomic.Int64) *Bubble {
+	b := &Bubble{Network: memnet.New(linkLatency, 0), outer: outer, start: time.Now(), waiting: make(chan struct{}, 1)}
+	b.client = b.Network.NewHost(ClientHost)
+	ended := make(chan struct{})
+	go func() {
+		for ticker := time.NewTicker(100 * time.Millisecond); ; ticks.Add(1) {
+			select {
+			case <-ticker.C:
+			case <-ended:
+				return
+			}
+		}
+	}()
+	t.Cleanup(func() {
+		close(ended)
+		for _, conn := range b.Network.Conns(ClientHost, "") {
+			conn.Close()
+		}
+		b.client.Kill()
+		b.Network.Heal()
+		time.Sleep(time.Hour) // The clock stops when the test returns, so let all timeouts expire first.
+	})
+	return b
+}
+
+var bubbleID = regexp.MustCompile(`synctest bubble \d+[\],]`)
+
+func stacks(all bool) string {
+	text := make([]byte, 1<<10)
+	if all {
+		text = make([]byte, 64<<20)
+	}
+	return string(text[:runtime.Stack(text, all)])
+}
+
+// goroutinesOf returns the stacks of a bubble's goroutines: of those that let the clock advance, or of the others.
+func goroutinesOf(bubble string, durablyBlocked bool) string {
+	var found []string
+	for stack := range strings.SplitSeq(stacks(true), "\n\n") {
+		if header, _, _ := strings.Cut(stack, "\n"); strings.Contains(header, bubble) && strings.Contains(header, "(durable)") == durablyBlocked {
+			found = append(found, stack)
+		}
+	}
+	return strings.Join(found[:min(len(found), 20)], "\n\n")
+}
+
+// Run is t.Run, also in a Bubble, where t.Run is not allowed. There f must not call t.Parallel.
+func Run(t *testing.T, name string, f func(*testing.T)) bool {
+	t.Helper()
+	b := Of(t)
+	if b == nil || t.Name() != b.outer.Name() {
+		return t.Run(name, f)
+	}
+	passed := b.outer.Run(name, f) // The subtest's goroutine inherits the bubble.
+	if !passed {
+		t.Fail()
+	}
+	return passed
+}
+
+// Context is t.Context. In a Bubble, package sockets opens its connections on ClientHost.
+func Context(t testing.TB) context.Context {
+	if b := Of(t); b != nil {
+		return sockets.WithStack(t.Context(), b.client)
+	}
+	return t.Context()
+}
+
+// Wait blocks until all other goroutines of the test are blocked. No virtual time passes.
+func (b *Bubble) Wait() {
+	b.waiting <- struct{}{}
+	defer func() { <-b.waiting }()
+	synctest.Wait()
+}
+
+// FreeAddress returns an address of the memory network that nobody has.
+func (b *Bubble) FreeAddress() string {
+	return fmt.Sprintf("127.0.0.1:%d", firstPort+b.lastPort.Add(1))
+}
+
+// DialFrom connects from an IP address of 127.0.0.0/8, in a Bubble or on the real network.
+func DialFrom(t testing.TB, source netip.Addr, address string) (net.Conn, error) {
+	ctx := t.Context()
+	if b := Of(t); b != nil {
+		host := b.Network.NewHost(ClientHost)
+		host.Source = source
+		ctx = sockets.WithStack(ctx, host)
+	}
+	dialer := net.Dialer{Timeout: time.Minute, LocalAddr: &net.TCPAddr{IP: source.AsSlice()}}
+	return sockets.DialWith(ctx, dialer, "tcp", address)
+}
+
+// NewServer is httptest.NewUnstartedServer, at an address that the test's nodes can reach.
+func NewServer(t testing.TB, handler http.Handler) *httptest.Server {
+	t.Helper()
+	l, err := sockets.Listen(Context(t), net.ListenConfig{}, "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &httptest.Server{Listener: l, Config: &http.Server{Handler: handler}}
+}
