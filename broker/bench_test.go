@@ -4,46 +4,20 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// counting reads and counts PUBLISH packets of a known size.
-func counting(b *testing.B, n *node, version byte, id, filter string, size int, got *atomic.Int64, wg *sync.WaitGroup) {
-	b.Helper()
-	p := connect(b, n, 4, id)
-	p.conn.Close()
-	conn := dialSub(b, n, version, id+"x", filter)
-	wg.Go(func() {
-		buf := make([]byte, 256<<10)
-		rest := 0
-		for {
-			k, err := conn.Read(buf)
-			if err != nil {
-				return
-			}
-			rest += k
-			got.Add(int64(rest / size))
-			rest %= size
-		}
-	})
-	b.Cleanup(func() { conn.Close() })
-}
-
 // dialSub connects, subscribes and reads CONNACK and SUBACK.
-func dialSub(b *testing.B, n *node, version byte, id, filter string) net.Conn {
+func dialSub(b testing.TB, n *node, version byte, id, filter string) net.Conn {
 	b.Helper()
-	conn, err := net.Dial("tcp", n.ln.Addr().String())
-	if err != nil {
-		b.Fatal(err)
-	}
+	conn := n.dial()
 	connect := append([]byte{0x10, byte(12 + len(id)), 0, 4, 'M', 'Q', 'T', 'T', version, 2, 0, 0, 0, byte(len(id))}, id...)
 	sub := append([]byte{0x82, byte(5 + len(filter)), 0, 1, 0, byte(len(filter))}, filter...)
 	sub = append(sub, 0)
@@ -57,7 +31,8 @@ func dialSub(b *testing.B, n *node, version byte, id, filter string) net.Conn {
 	}
 	for range 2 {
 		var header [2]byte
-		if _, err = io.ReadFull(conn, header[:]); err == nil {
+		_, err := io.ReadFull(conn, header[:])
+		if err == nil {
 			_, err = io.ReadFull(conn, make([]byte, header[1]))
 		}
 		if err != nil {
@@ -67,76 +42,99 @@ func dialSub(b *testing.B, n *node, version byte, id, filter string) net.Conn {
 	return conn
 }
 
-// benchZero has publishers write batches of 64 QoS 0 messages, to so many topics in
-// turn, to subscribers, and counts deliveries. Client and broker share the processor:
-// the figure is a rough one, for comparison with itself.
-func benchZero(b *testing.B, publishers, subscribers, payload, topics int) {
-	benchClients(b, newCluster(b, 1, Config{}).nodes[0], benchStyle{version: 4}, publishers, subscribers, payload, topics)
-}
+// qos0Load has publishers write batches of 64 QoS 0 messages, to so many topics in turn, to subscribers.
+type qos0Load struct {
+	publishers, subscribers, payload, topics int
 
-// benchStyle has the prefix of the client IDs, the protocol version and the properties of the messages.
-type benchStyle struct {
-	prefix  string
+	prefix  string // of the client IDs
 	version byte
 	props   []byte
 }
 
-func benchClients(b *testing.B, n *node, style benchStyle, publishers, subscribers, payload, topics int) {
+var qos0Loads = map[string]qos0Load{
+	"FanIn":               {50, 1, 16, 1, "", 4, nil},
+	"FanOut":              {1, 500, 64, 1, "", 4, nil},
+	"Topics":              {50, 1, 16, 64, "", 4, nil},
+	"TenantTopics":        {50, 1, 16, 64, "acme", 4, nil},
+	"TenantResponseTopic": {50, 1, 16, 64, "acme", 5, codec.AppendResponseTopic(nil, "reply")},
+}
+
+// start connects the clients to a new node. deliver publishes until so many copies are delivered or dropped.
+func (l qos0Load) start(b testing.TB) (n *node, deliver func(copies int)) {
+	if l.prefix == "" {
+		n = newCluster(b, 1, Config{}).nodes[0]
+	} else {
+		n = newTenantNode(b, nil)
+	}
 	var batch, frame []byte
 	for i := range 64 {
-		frame = codec.AppendPublish(nil, style.version, &session.Message{
-			Topic: fmt.Sprintf("bench/%02d", i%topics), Properties: style.props, Payload: []byte(strings.Repeat("x", payload)),
+		frame = codec.AppendPublish(nil, l.version, &session.Message{
+			Topic: fmt.Sprintf("bench/%02d", i%l.topics), Properties: l.props, Payload: []byte(strings.Repeat("x", l.payload)),
 		}, codec.PublishOptions{})
 		batch = append(batch, frame...)
 	}
-	var got atomic.Int64
-	var wg sync.WaitGroup
-	for i := range subscribers {
-		counting(b, n, style.version, fmt.Sprint(style.prefix, "s", i), "bench/#", len(frame), &got, &wg)
+	var received atomic.Int64 // bytes
+	for i := range l.subscribers {
+		conn, buf := dialSub(b, n, l.version, fmt.Sprint(l.prefix, "s", i), "bench/#"), make([]byte, 64<<10)
+		go func() {
+			for k, err := 0, error(nil); err == nil; received.Add(int64(k)) {
+				k, err = conn.Read(buf)
+			}
+		}()
 	}
-	conns := make([]net.Conn, publishers)
+	conns := make([]net.Conn, l.publishers)
 	for i := range conns {
-		conns[i] = dialSub(b, n, style.version, fmt.Sprint(style.prefix, "p", i), "none")
-		defer conns[i].Close()
+		conns[i] = dialSub(b, n, l.version, fmt.Sprint(l.prefix, "p", i), "none")
 	}
+	due := 0
+	awaitAllBut := func(copies int) {
+		for int(received.Load())/len(frame)+int(n.broker.m.drops.Load()) < due-copies {
+			time.Sleep(20 * time.Microsecond)
+		}
+	}
+	return n, func(copies int) {
+		for end := due + copies; due < end; {
+			for _, p := range conns {
+				if _, err := p.Write(batch); err != nil {
+					b.Fatal(err)
+				}
+				due += 64 * l.subscribers
+			}
+			awaitAllBut(20_000) // so that nothing is dropped
+		}
+		awaitAllBut(0)
+	}
+}
+
+// benchmark measures a delivery. Clients and broker share the processor, so the figure is only for comparison with itself.
+func (l qos0Load) benchmark(b *testing.B) {
+	n, deliver := l.start(b)
 	b.ReportAllocs()
 	b.ResetTimer()
-	sent := int64(0)
-	dropped := n.broker.Stats().Dropped
-	for sent*int64(subscribers) < int64(b.N) {
-		for _, p := range conns {
-			if _, err := p.Write(batch); err != nil {
-				b.Fatal(err)
-			}
-			sent += 64
-		}
-		for got.Load()+n.broker.m.drops.Load()-dropped < sent*int64(subscribers)-20_000 {
-			runtime.Gosched() // for the subscribers, so that nothing is dropped
-		}
-	}
-	for got.Load()+n.broker.m.drops.Load()-dropped < sent*int64(subscribers) {
-		runtime.Gosched()
-	}
+	deliver(b.N)
 	b.StopTimer()
-	b.ReportMetric(float64(n.broker.m.drops.Load()-dropped), "dropped")
+	b.ReportMetric(float64(n.broker.m.drops.Load()), "dropped")
 }
 
-// A message of QoS 0 allocates nothing of its own: what a read of many takes is shared
-// by them.
+func BenchmarkFanIn(b *testing.B)               { qos0Loads["FanIn"].benchmark(b) }
+func BenchmarkFanOut(b *testing.B)              { qos0Loads["FanOut"].benchmark(b) }
+func BenchmarkTopics(b *testing.B)              { qos0Loads["Topics"].benchmark(b) }
+func BenchmarkTenantTopics(b *testing.B)        { qos0Loads["TenantTopics"].benchmark(b) }
+func BenchmarkTenantResponseTopic(b *testing.B) { qos0Loads["TenantResponseTopic"].benchmark(b) }
+
+// A QoS 0 message allocates nothing of its own, whether or not its topic is that of the one before: what a read
+// allocates is shared by its messages. The test uses TCP, because the network in memory allocates.
 func TestSteadyPathDoesNotAllocate(t *testing.T) {
-	if testing.Short() { // as under the race detector, where it takes half a minute and pools drop at random
-		t.Skip("two benchmarks of a second and more: make test runs them")
+	if testing.Short() {
+		t.Skip("the race detector makes pools drop their contents at random: make test runs it")
 	}
-	for name, f := range map[string]func(*testing.B){"fan-out": BenchmarkFanOut, "topics": BenchmarkTopics} {
-		r := testing.Benchmark(f)
-		per := float64(r.MemAllocs) / float64(r.N)
-		t.Logf("%s: %.3f allocations a message, of %d", name, per, r.N)
-		if r.N < 100_000 || per > 0.2 { // one of each message's own would be 1
-			t.Errorf("%s: messages allocate, or too few were measured", name)
-		}
+	const copies = 64_000
+	for name, load := range qos0Loads {
+		t.Run(name, func(t *testing.T) {
+			_, deliver := load.start(t)
+			if each := testing.AllocsPerRun(1, func() { deliver(copies) }) / copies; each > 0.2 {
+				t.Errorf("%.3f allocations a message", each)
+			}
+		})
 	}
 }
-
-func BenchmarkFanIn(b *testing.B)  { benchZero(b, 50, 1, 16, 1) }
-func BenchmarkFanOut(b *testing.B) { benchZero(b, 1, 500, 64, 1) }
-func BenchmarkTopics(b *testing.B) { benchZero(b, 50, 1, 16, 64) }

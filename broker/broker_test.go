@@ -4,9 +4,9 @@ import (
 	"testing"
 )
 
-func TestPublishEveryQoSEveryVersion(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestPublishEveryQoSEveryVersion(t *testing.T) { onVirtualTime(t, testPublishEveryQoSEveryVersion) }
+func testPublishEveryQoSEveryVersion(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	for _, version := range []byte{3, 4, 5} {
 		for _, opts := range [][]option{nil, {persistent}} {
 			s := connect(t, n, version, "sub", opts...)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+	"testing/synctest"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
@@ -23,7 +24,8 @@ func (c *peer) appendRequest(dst []byte, typ byte, id int, filter string, qos by
 }
 
 // Answers keep their order although the other nodes learn of the first filter last.
-func TestAnswersKeepTheirOrder(t *testing.T) {
+func TestAnswersKeepTheirOrder(t *testing.T) { onVirtualTime(t, testAnswersKeepTheirOrder) }
+func testAnswersKeepTheirOrder(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	s := connect(t, n, 5, "s")
 	synced := make(chan struct{})
@@ -49,7 +51,7 @@ func TestAnswersKeepTheirOrder(t *testing.T) {
 // The cost of a burst is measured in allocated bytes, which do not depend on the machine's load.
 func TestSubscribeBurstIsLinear(t *testing.T) {
 	for name, opts := range map[string][]option{"clean": nil, "persistent": {persistent}} {
-		t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { // not in parallel, because it counts the allocations of the process
 			const few, many = 1000, 8000
 			n := newCluster(t, 1, Config{RetainedRate: 1 << 30}).nodes[0]
 			keepTopics(t, n, 0, many)
@@ -76,7 +78,7 @@ func TestSubscribeBurstIsLinear(t *testing.T) {
 				return (after.TotalAlloc - before.TotalAlloc) / uint64(count)
 			}
 			if small, large := cost(few), cost(many); large > 2*small {
-				t.Errorf("a SUBSCRIBE allocates %d bytes in a burst of %d, and %d in one of %d", small, few, large, many)
+				t.Errorf("%s: a SUBSCRIBE allocates %d bytes in a burst of %d, and %d in one of %d", name, small, few, large, many)
 			}
 		})
 	}
@@ -85,10 +87,12 @@ func TestSubscribeBurstIsLinear(t *testing.T) {
 // A client that takes none of its retained messages still gets its SUBACKs. It has one retainedLoop,
 // and what it subscribes to again and again does not pile up.
 func TestResubscribingBehindAStuckFeed(t *testing.T) {
+	onVirtualTime(t, testResubscribingBehindAStuckFeed)
+}
+func testResubscribingBehindAStuckFeed(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	keepTopics(t, n, 1, 3*maxRetainedChunk).publish("state", "on", 1, true)
-	s := connect(t, n, 5, "s", receiveMaximum(1))
-	s.subscribe(sub("r/#", 1))
+	s := connect(t, n, 5, "s", receiveMaximum(1)).subscribe(sub("r/#", 1))
 	first := s.expect(packets.Publish)
 	for range 3 * maxBurstFilters {
 		s.subscribe(sub("state", 1))
@@ -100,7 +104,7 @@ func TestResubscribingBehindAStuckFeed(t *testing.T) {
 	if feeders := n.broker.retainedReaders.Load(); feeds > maxBurstFilters+10 || feeders != 1 {
 		t.Errorf("%d feeds wait, with %d feeders", feeds, feeders)
 	}
-	finishOne(s, first)
+	s.acknowledge(first)
 	for i := 1; i < 3*maxRetainedChunk; i++ {
 		s.wantMessages(fmt.Sprintf("r/%04d", i), fmt.Sprint(i))
 	}
@@ -109,6 +113,9 @@ func TestResubscribingBehindAStuckFeed(t *testing.T) {
 }
 
 func TestBurstKeepsIdentifiersAndEndsAtABrokenPacket(t *testing.T) {
+	onVirtualTime(t, testBurstKeepsIdentifiersAndEndsAtABrokenPacket)
+}
+func testBurstKeepsIdentifiersAndEndsAtABrokenPacket(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	s := connect(t, n, 5, "s")
 	// Two SUBSCRIBEs: to a with identifier 7, and to b with none.

@@ -1,9 +1,11 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
@@ -11,9 +13,6 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
-
-// patience is how long a test waits for what must come.
-const patience = 5 * time.Second
 
 // peer is an MQTT client that shows every packet.
 type peer struct {
@@ -48,32 +47,28 @@ func receiveMaximum(n uint16) option {
 
 // dial opens a connection without a word.
 func dial(t testing.TB, n *node, version byte) *peer {
-	t.Helper()
-	conn, err := net.Dial("tcp", n.ln.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &peer{t: t, conn: conn, version: version, in: make(chan *packets.Packet, 100_000)}
-	t.Cleanup(func() { conn.Close() })
-	go c.read()
+	c := &peer{t: t, conn: n.dial(), version: version, in: make(chan *packets.Packet, 1024)}
+	go c.read(t.Context())
 	return c
+}
+
+func connectPacket(version byte, id string, opts ...option) *packets.Packet {
+	p := &packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Connect}, ProtocolVersion: version}
+	p.Connect.ProtocolName, p.Connect.ClientIdentifier, p.Connect.Clean = []byte("MQTT"), id, true
+	if version == 3 {
+		p.Connect.ProtocolName = []byte("MQIsdp")
+	}
+	for _, o := range opts {
+		o(p)
+	}
+	return p
 }
 
 // connectRaw sends CONNECT and waits for no answer.
 func connectRaw(t testing.TB, n *node, version byte, id string, opts ...option) *peer {
 	t.Helper()
 	c := dial(t, n, version)
-	p := &packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Connect}, ProtocolVersion: version}
-	p.Connect.ProtocolName = []byte("MQTT")
-	if version == 3 {
-		p.Connect.ProtocolName = []byte("MQIsdp")
-	}
-	p.Connect.ClientIdentifier = id
-	p.Connect.Clean = true
-	for _, o := range opts {
-		o(p)
-	}
-	c.send(p)
+	c.send(connectPacket(version, id, opts...))
 	return c
 }
 
@@ -85,18 +80,22 @@ func (c *peer) unanswered() {
 	}
 }
 
-// connect expects to be accepted.
-func connect(t testing.TB, n *node, version byte, id string, opts ...option) *peer {
-	t.Helper()
-	c := connectRaw(t, n, version, id, opts...)
-	c.connack = c.expect(packets.Connack)
-	if c.connack.ReasonCode != 0 {
-		t.Fatalf("%s: CONNACK 0x%02X", id, c.connack.ReasonCode)
+// wantConnack expects a CONNACK with a reason code.
+func (c *peer) wantConnack(reason byte) *peer {
+	c.t.Helper()
+	if c.connack = c.expect(packets.Connack); c.connack.ReasonCode != reason {
+		c.t.Fatalf("version %d: CONNACK 0x%02X, want 0x%02X", c.version, c.connack.ReasonCode, reason)
 	}
 	return c
 }
 
-func (c *peer) read() {
+// connect expects to be accepted.
+func connect(t testing.TB, n *node, version byte, id string, opts ...option) *peer {
+	t.Helper()
+	return connectRaw(t, n, version, id, opts...).wantConnack(0)
+}
+
+func (c *peer) read(ctx context.Context) {
 	defer close(c.in)
 	buf := make([]byte, 0, 4096)
 	for {
@@ -110,7 +109,11 @@ func (c *peer) read() {
 				c.t.Errorf("the broker sent %x: %v", buf[:n], err)
 				return
 			}
-			c.in <- p
+			select {
+			case c.in <- p:
+			case <-ctx.Done():
+				return
+			}
 			buf = buf[n:]
 		}
 		if cap(buf)-len(buf) < 1024 {
@@ -152,7 +155,7 @@ func (c *peer) next() *packets.Packet {
 	select {
 	case p := <-c.in:
 		return p
-	case <-time.After(patience):
+	case <-time.After(waitTimeout()):
 		c.t.Fatal("nothing came")
 		return nil
 	}
@@ -193,7 +196,7 @@ func (c *peer) skipTo(typ byte) *packets.Packet {
 				return p
 			}
 			passed = append(passed, p)
-		case <-time.After(patience):
+		case <-time.After(waitTimeout()):
 			c.t.Fatalf("no %s came", packets.PacketNames[typ])
 		}
 	}
@@ -203,6 +206,13 @@ func (c *peer) skipTo(typ byte) *packets.Packet {
 func (c *peer) message() *packets.Packet {
 	c.t.Helper()
 	p := c.skipTo(packets.Publish)
+	c.acknowledge(p)
+	return p
+}
+
+// acknowledge completes the delivery of a PUBLISH.
+func (c *peer) acknowledge(p *packets.Packet) {
+	c.t.Helper()
 	switch p.FixedHeader.Qos {
 	case 1:
 		c.ack(codec.TypePuback, p.PacketID, 0)
@@ -211,7 +221,6 @@ func (c *peer) message() *packets.Packet {
 		c.skipTo(packets.Pubrel)
 		c.ack(codec.TypePubcomp, p.PacketID, 0)
 	}
-	return p
 }
 
 func (c *peer) wantMessages(topic string, payloads ...string) {
@@ -229,9 +238,17 @@ func (c *peer) ack(typ byte, id uint16, reason byte) {
 	c.write(codec.AppendAck(nil, c.version, typ, id, reason))
 }
 
-// quiet checks that nothing more comes: a PING is answered by nothing else.
+// ping waits until the server has handled all that the client has sent.
+func (c *peer) ping() {
+	c.t.Helper()
+	c.write([]byte{0xC0, 0})
+	c.skipTo(packets.Pingresp)
+}
+
+// quiet checks that the server has nothing more to send before time passes, and still answers a PINGREQ.
 func (c *peer) quiet() {
 	c.t.Helper()
+	synctest.Wait()
 	c.write([]byte{0xC0, 0})
 	if p := c.next(); p == nil || p.FixedHeader.Type != packets.Pingresp {
 		c.t.Fatalf("got %v, want nothing", p)
@@ -270,8 +287,8 @@ func sub(filter string, qos byte) packets.Subscription {
 	return packets.Subscription{Filter: filter, Qos: qos}
 }
 
-// subscribe expects to be granted what it asks for.
-func (c *peer) subscribe(subs ...packets.Subscription) *packets.Packet {
+// subscribe expects to be granted what it asks for, and returns c.
+func (c *peer) subscribe(subs ...packets.Subscription) *peer {
 	c.t.Helper()
 	p := c.subscribeRaw(0, subs...)
 	for i, s := range subs {
@@ -279,7 +296,7 @@ func (c *peer) subscribe(subs ...packets.Subscription) *packets.Packet {
 			c.t.Fatalf("SUBACK of %q: 0x%02X", s.Filter, p.ReasonCodes[i])
 		}
 	}
-	return p
+	return c
 }
 
 func (c *peer) subscribeRaw(id int, subs ...packets.Subscription) *packets.Packet {
@@ -331,34 +348,19 @@ func (c *peer) publish(topic, payload string, qos byte, retain bool) {
 }
 
 // dialRaw connects and subscribes to its own client id, and reads no more.
-func dialRaw(t testing.TB, n *node, id string) net.Conn {
+func dialRaw(t testing.TB, n *node, id string) {
 	t.Helper()
-	conn, err := net.Dial("tcp", n.ln.Addr().String())
-	if err != nil {
+	if _, err := n.dial().Write(streamOf(4, id)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := conn.Write(streamOf(4, id)); err != nil {
-		t.Fatal(err)
-	}
-	for n.broker.n.subscriptions.Load() == 0 {
-		if _, err := conn.Read(make([]byte, 1)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return conn
+	until(t, func() bool { return n.broker.n.subscriptions.Load() > 0 }, "the client has not subscribed")
 }
 
 // streamOf is what a client may send: CONNECT, SUBSCRIBE, PUBLISHes and so on.
 func streamOf(version byte, id string) []byte {
-	c := &packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Connect}, ProtocolVersion: version}
-	c.Connect.ProtocolName = []byte("MQTT")
-	if version == 3 {
-		c.Connect.ProtocolName = []byte("MQIsdp")
-	}
-	c.Connect.ClientIdentifier, c.Connect.Clean = id, true
 	s := &packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Subscribe}, ProtocolVersion: version, PacketID: 1, Filters: packets.Subscriptions{sub(id, 1)}}
 	var b []byte
-	for _, p := range []*packets.Packet{c, s} {
+	for _, p := range []*packets.Packet{connectPacket(version, id), s} {
 		var err error
 		if b, err = codec.AppendPacket(b, p); err != nil {
 			panic(err)

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,6 +27,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 // cluster is some nodes in one process: the real state (package fsm) behind a
@@ -33,14 +35,18 @@ import (
 type cluster struct {
 	applied atomic.Uint64 // the last index that every node has applied
 
-	t     testing.TB
-	nodes []*node
+	t       testing.TB
+	network network
+	nodes   []*node
 
 	mu    sync.Mutex
 	cond  sync.Cond
 	queue []submitted
 	stop  bool
 	done  chan struct{}
+
+	// applying is locked around the stores' apply locks. It is a channel, so that virtual time passes while Locked waits.
+	applying chan struct{}
 
 	index uint64
 	stamp int64
@@ -53,6 +59,17 @@ type cluster struct {
 	slow  atomic.Pointer[node]
 	way   []func()
 	flush atomic.Pointer[func()]
+}
+
+// network is what clients reach the nodes over: a memnet.Host on virtual time, and otherwise tcpNetwork.
+type network interface {
+	Listen(ctx context.Context, network, address string) (net.Listener, error)
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+type tcpNetwork struct {
+	net.ListenConfig
+	net.Dialer
 }
 
 type submitted struct {
@@ -91,7 +108,7 @@ type node struct {
 	looked    atomic.Pointer[func()]                  // called once, after the next read of retained messages
 	viewed    atomic.Pointer[func()]                  // called once, before the next view is closed
 	greeted   atomic.Int32                            // clients that have said who they are
-	wrap      atomic.Pointer[func(net.Conn) net.Conn] // what clients come over; nil: TCP
+	wrap      atomic.Pointer[func(net.Conn) net.Conn] // wraps the server's end of new connections
 	login     atomic.Pointer[ConnInfo]                // the certificate and user name settings of new connections
 	serverLog lines
 	told      lines // of refusals
@@ -110,7 +127,7 @@ func completed(c Config) Config {
 	set(&c.RetainedRate, 10_000)
 	set(&c.TopicAliasMaximum, 64)
 	set(&c.MaxSessionExpiry, session.Never)
-	set(&c.ConnectTimeout, 10*time.Second)
+	set(&c.ConnectTimeout, 2*waitTimeout())
 	set(&c.StallTimeout, 30*time.Second)
 	set(&c.NoLeaseTimeout, 10*time.Second)
 	set(&c.DrainGrace, 60)
@@ -123,12 +140,15 @@ func set[T comparable](v *T, to T) { *v = cmp.Or(*v, to) }
 func newCluster(t testing.TB, size int, cfg Config) *cluster {
 	t.Helper()
 	cfg = completed(cfg)
-	c := &cluster{t: t, done: make(chan struct{})}
+	c := &cluster{t: t, network: new(tcpNetwork), done: make(chan struct{}), applying: make(chan struct{}, 1)}
+	if isVirtualTime() {
+		c.network = memnet.New(0, 0).NewHost("test")
+	}
 	c.cond.L = &c.mu
 	for i := range size {
 		n := &node{c: c, id: fmt.Sprintf("n%d", i+1), held: new(held)}
 		var err error
-		n.store, err = fsm.Open(t.Context(), fsm.Config{Dir: "state", Node: n.id, FS: vfs.NewMem()}, fsm.Deps{
+		n.store, err = fsm.Open(t.Context(), fsm.Config{Dir: "state", Node: n.id, FS: vfs.NewMem(), TopicPlaces: 1 << 10}, fsm.Deps{
 			Observe: n.observe,
 			Halt:    func(err error) { panic(err) },
 		})
@@ -233,6 +253,8 @@ func (c *cluster) apply(e *logpb.Entry) {
 	if err != nil {
 		panic(err)
 	}
+	c.applying <- struct{}{}
+	defer func() { <-c.applying }()
 	for _, n := range c.nodes {
 		n.store.Apply(&raft.Log{Index: c.index, Type: raft.LogCommand, Data: data})
 		n.broker.SetApplied(c.index)
@@ -293,6 +315,9 @@ func (c *cluster) do(f func()) {
 	<-ready
 }
 
+// commit applies an item between two entries of the running log.
+func (c *cluster) commit(it *logpb.Item) { c.do(func() { c.admin(c.nodes[0], it) }) }
+
 func (c *cluster) submit(s submitted) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -300,8 +325,8 @@ func (c *cluster) submit(s submitted) {
 	c.cond.Signal()
 }
 
-// settle waits until all that was submitted before is applied.
-func (c *cluster) settle() { c.do(func() {}) }
+// settle waits until the cluster has done all that it can do before time passes, such as applying what was submitted.
+func (c *cluster) settle() { synctest.Wait() }
 
 // crash lets a node lose its place: what it submits is lost, its clients are
 // told nothing.
@@ -398,7 +423,12 @@ func (h *held) keep(item *logpb.Item, s submitted) bool {
 	return true
 }
 
-func (n *node) Locked(f func(session.Pos, func() fsm.View))   { n.store.Locked(f) }
+func (n *node) Locked(f func(session.Pos, func() fsm.View)) {
+	n.c.applying <- struct{}{}
+	defer func() { <-n.c.applying }()
+	n.store.Locked(f)
+}
+
 func (n *node) View() fsm.View                                { n.views.Add(1); return countedView{n.store.View(), n} }
 func (n *node) Holder(client string) fsm.Holder               { return n.store.Holder(client) }
 func (n *node) Leased() bool                                  { return !n.unleased.Load() }
@@ -486,7 +516,7 @@ func (r *testRoutes) Forward(_ Sender, msgs []*session.Message, peers []uint64, 
 		}
 		deliver := func() {
 			// Like the real mesh, wait for the publisher's earlier messages: its own node applies them first.
-			poll.Until(patience, 100*time.Microsecond, func() bool { return r.c.applied.Load() >= index })
+			poll.Until(waitTimeout(), 100*time.Microsecond, func() bool { return r.c.applied.Load() >= index })
 			for _, m := range own {
 				n.broker.DeliverRemote(m, RemoteOrder{AsOf: asOf, Index: index, Ordered: true}, new(any))
 			}
@@ -556,17 +586,17 @@ func (a *testAuth) Quota(string) auth.Quota {
 
 func (a *testAuth) Rights(Credentials, string) Rights {
 	if f := a.denied.Load(); f != nil {
-		return testRights{*f}
+		return fakeRights{*f}
 	}
-	return testRights{func(bool, string) bool { return false }}
+	return fakeRights{func(bool, string) bool { return false }}
 }
 
-type testRights struct{ denied func(bool, string) bool }
+type fakeRights struct{ denied func(bool, string) bool }
 
-func (r testRights) MayPublish(t string) bool   { return !r.denied(true, t) }
-func (r testRights) MaySubscribe(f string) bool { return !r.denied(false, f) }
-func (r testRights) MayJoin(g string) bool      { return !r.denied(false, "join "+g) }
-func (r testRights) MayReceive(t string) bool   { return !r.denied(false, t) }
+func (r fakeRights) MayPublish(t string) bool   { return !r.denied(true, t) }
+func (r fakeRights) MaySubscribe(f string) bool { return !r.denied(false, f) }
+func (r fakeRights) MayJoin(g string) bool      { return !r.denied(false, "join "+g) }
+func (r fakeRights) MayReceive(t string) bool   { return !r.denied(false, t) }
 
 // deny changes the policy of a node.
 func (n *node) deny(f func(publish bool, topic string) bool) {
@@ -576,7 +606,7 @@ func (n *node) deny(f func(publish bool, topic string) bool) {
 }
 
 func (n *node) listen() {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := n.c.network.Listen(n.c.t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		n.c.t.Fatal(err)
 	}
@@ -607,6 +637,16 @@ func (n *node) listen() {
 			})
 		}
 	})
+}
+
+// dial opens a connection to the node, which is closed when the test ends.
+func (n *node) dial() net.Conn {
+	conn, err := n.c.network.DialContext(n.c.t.Context(), "tcp", n.ln.Addr().String())
+	if err != nil {
+		n.c.t.Fatal(err)
+	}
+	n.c.t.Cleanup(func() { conn.Close() })
+	return conn
 }
 
 func ignore(fsm.Result) {}

@@ -10,8 +10,10 @@ import (
 
 // A client was told what it may send when it came, and that holds for as long as it stays.
 func TestConfigureLeavesConnectedClientsAlone(t *testing.T) {
-	c := newCluster(t, 1, Config{MaxPacketSize: 1000, ServerReference: "before"})
-	n := c.nodes[0]
+	onVirtualTime(t, testConfigureLeavesConnectedClientsAlone)
+}
+func testConfigureLeavesConnectedClientsAlone(t *testing.T) {
+	n := newCluster(t, 1, Config{MaxPacketSize: 1000, ServerReference: "before"}).nodes[0]
 	old := connect(t, n, 5, "old")
 	cfg := completed(Config{MaxPacketSize: 100, ServerReference: "after"})
 	if err := n.broker.Configure(cfg); err != nil {
@@ -37,9 +39,9 @@ func TestConfigureLeavesConnectedClientsAlone(t *testing.T) {
 }
 
 // The clients of a listener that goes are sent away, and nobody else is.
-func TestDrainAt(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestDrainAt(t *testing.T) { onVirtualTime(t, testDrainAt) }
+func testDrainAt(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	first := n.ln
 	defer first.Close()
 	goes := connect(t, n, 5, "goes")

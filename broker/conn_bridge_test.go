@@ -16,21 +16,13 @@ import (
 func connectBridge(t testing.TB, n *node, id string, opts ...option) *peer {
 	t.Helper()
 	c := dial(t, n, 4)
-	p := &packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Connect}, ProtocolVersion: 4}
-	p.Connect.ProtocolName, p.Connect.ClientIdentifier, p.Connect.Clean = []byte("MQTT"), id, true
-	for _, o := range opts {
-		o(p)
-	}
-	b, err := codec.AppendPacket(nil, p)
+	b, err := codec.AppendPacket(nil, connectPacket(4, id, opts...))
 	if err != nil {
 		t.Fatal(err)
 	}
 	b[8] |= 0x80
 	c.write(b)
-	if c.connack = c.expect(packets.Connack); c.connack.ReasonCode != 0 {
-		t.Fatalf("%s: CONNACK 0x%02X", id, c.connack.ReasonCode)
-	}
-	return c
+	return c.wantConnack(0)
 }
 
 // texts are n messages as "topic payload QoS retain", in the order of the text.
@@ -47,13 +39,12 @@ func (c *peer) texts(n int) []string {
 
 // A bridge gets what others publish once, retained as it was published, and nothing of
 // its own; so does its session on another node, which only knows what the log says.
-func TestBridgeSubscriptions(t *testing.T) {
+func TestBridgeSubscriptions(t *testing.T) { onVirtualTime(t, testBridgeSubscriptions) }
+func testBridgeSubscriptions(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	other := connect(t, c.nodes[1], 5, "other")
-	plain := connect(t, c.nodes[1], 4, "plain")
-	plain.subscribe(sub("#", 2))
-	b := connectBridge(t, c.nodes[0], "edge.hq", persistent)
-	b.subscribe(sub("#", 2), sub("a/+", 1)) // they overlap
+	plain := connect(t, c.nodes[1], 4, "plain").subscribe(sub("#", 2))
+	b := connectBridge(t, c.nodes[0], "edge.hq", persistent).subscribe(sub("#", 2), sub("a/+", 1)) // they overlap
 	publish := func(p *peer, text string) (want []string) {
 		for qos := range byte(3) {
 			for _, retain := range []bool{false, true} {
@@ -77,7 +68,6 @@ func TestBridgeSubscriptions(t *testing.T) {
 			t.Errorf("at %s the bridge gets (-want +got):\n%s", at.id, d)
 		}
 		publish(b, "out")
-		c.settle()
 		b.quiet()
 		for _, m := range plain.texts(12) {
 			if strings.HasSuffix(m, "true") {
@@ -103,14 +93,14 @@ func TestBridgeSubscriptions(t *testing.T) {
 
 // A bridge says on $SYS whether it is connected, by default: it needs no rule for
 // that, and may say nothing else there.
-func TestBridgeState(t *testing.T) {
+func TestBridgeState(t *testing.T) { onVirtualTime(t, testBridgeState) }
+func testBridgeState(t *testing.T) {
 	const own, others = "$SYS/broker/connection/edge.hq/state", "$SYS/broker/connection/edge.x/state"
 	c := newCluster(t, 2, Config{})
 	n := c.nodes[0]
 	n.deny(func(publish bool, _ string) bool { return publish })
 	c.nodes[1].broker.SetSys("$SYS/broker/uptime", []byte("7 seconds"))
-	w := connect(t, c.nodes[1], 5, "watch")
-	w.subscribe(sub("$SYS/#", 1))
+	w := connect(t, c.nodes[1], 5, "watch").subscribe(sub("$SYS/#", 1))
 	w.wantMessages("$SYS/broker/uptime", "7 seconds")
 	for _, tt := range []struct {
 		name    string
@@ -122,8 +112,7 @@ func TestBridgeState(t *testing.T) {
 		b := tt.connect(withWill(own, "0", 1, true))
 		b.publish(own, "1", 1, true)
 		w.wantMessages(own, "1")
-		late := connect(t, c.nodes[1], 4, "late", persistent)
-		late.subscribe(sub("$SYS/broker/#", 1))
+		late := connect(t, c.nodes[1], 4, "late", persistent).subscribe(sub("$SYS/broker/#", 1))
 		if d := cmp.Diff([]string{own + " 1 1 true", "$SYS/broker/uptime 7 seconds 0 true"}, late.texts(2)); d != "" {
 			t.Errorf("%s: a later subscriber gets (-want +got):\n%s", tt.name, d)
 		}
@@ -147,14 +136,15 @@ func TestBridgeState(t *testing.T) {
 	}
 	b.conn.Close()
 	until(t, func() bool { return n.broker.Stats().Connected == 0 }, "the connection does not end")
-	c.settle()
 	w.quiet()
 }
 
 func TestBridgeGetsTwentyQoS2MessagesAtATime(t *testing.T) {
+	onVirtualTime(t, testBridgeGetsTwentyQoS2MessagesAtATime)
+}
+func testBridgeGetsTwentyQoS2MessagesAtATime(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
-	b := connectBridge(t, n, "edge.hq", persistent)
-	b.subscribe(sub("a", 2))
+	b := connectBridge(t, n, "edge.hq", persistent).subscribe(sub("a", 2))
 	p := connect(t, n, 5, "p")
 	for i := range maxBridgeInflight + 1 {
 		p.publish("a", fmt.Sprint(i), 2, false)
@@ -164,7 +154,7 @@ func TestBridgeGetsTwentyQoS2MessagesAtATime(t *testing.T) {
 		b.expect(packets.Publish)
 	}
 	b.quiet()
-	answer(b, first)
+	b.acknowledge(first)
 	if got := string(b.expect(packets.Publish).Payload); got != fmt.Sprint(maxBridgeInflight) {
 		t.Errorf("the message after the window is %q", got)
 	}

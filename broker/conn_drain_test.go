@@ -4,29 +4,19 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
-	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
-// until waits for a condition.
-func until(t *testing.T, is func() bool, what string) {
-	t.Helper()
-	if !poll.Until(patience, time.Millisecond, is) {
-		t.Fatal(what)
-	}
-}
-
 // A balancer that has noticed that the node will drain may cut connections before the
 // node sends their clients away: no will fires for those who come back in time.
-func TestAnnouncedNodeKeepsWillsBack(t *testing.T) {
+func TestAnnouncedNodeKeepsWillsBack(t *testing.T) { onVirtualTime(t, testAnnouncedNodeKeepsWillsBack) }
+func testAnnouncedNodeKeepsWillsBack(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	n := c.nodes[0]
-	w := connect(t, c.nodes[1], 5, "watch")
-	w.subscribe(sub("will", 1))
+	w := connect(t, c.nodes[1], 5, "watch").subscribe(sub("will", 1))
 	cut := func(p *peer) {
 		t.Helper()
 		p.conn.Close()
@@ -56,9 +46,8 @@ func TestDrainForGood(t *testing.T) {
 		{"for good", "other.example:8883", true, codec.ReasonServerMoved},
 		{"for good, and nobody knows where to", "", true, codec.ReasonServerShuttingDown},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c := newCluster(t, 1, Config{ServerReference: tt.reference})
-			n := c.nodes[0]
+		runOnVirtualTime(t, tt.name, func(t *testing.T) {
+			n := newCluster(t, 1, Config{ServerReference: tt.reference}).nodes[0]
 			p := connect(t, n, 5, "p", persistent)
 			n.broker.AnnounceDrain(tt.forGood)
 			if err := n.broker.Drain(t.Context(), 0); err != nil {
@@ -79,10 +68,10 @@ func TestDrainForGood(t *testing.T) {
 }
 
 // A drain that is taken back sends nobody away any more.
-func TestDrainThatIsCancelled(t *testing.T) {
+func TestDrainThatIsCancelled(t *testing.T) { onVirtualTime(t, testDrainThatIsCancelled) }
+func testDrainThatIsCancelled(t *testing.T) {
 	for _, rate := range []int{0, 1} {
-		c := newCluster(t, 1, Config{})
-		n := c.nodes[0]
+		n := newCluster(t, 1, Config{}).nodes[0]
 		p := connect(t, n, 5, "p", persistent)
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()

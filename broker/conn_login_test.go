@@ -42,7 +42,7 @@ func TestUsernameAsClientID(t *testing.T) {
 		"AUTH, no user name":   {settings: sent, id: "x", options: []option{enhanced}, reason: codec.ReasonNotAuthorized},
 		"AUTH":                 {settings: sent, id: "x", options: []option{enhanced, withUser("ann", "")}, want: "ann"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runOnVirtualTime(t, name, func(t *testing.T) {
 			n := listenerNode(t, tt.settings)
 			c := connectRaw(t, n, 5, tt.id, tt.options...)
 			if strings.HasPrefix(name, "AUTH") {
@@ -67,6 +67,9 @@ func TestUsernameAsClientID(t *testing.T) {
 }
 
 func TestRefusedLoginNamesCertificate(t *testing.T) {
+	onVirtualTime(t, testRefusedLoginNamesCertificate)
+}
+func testRefusedLoginNamesCertificate(t *testing.T) {
 	cn := asn1.ObjectIdentifier{2, 5, 4, 3}
 	for want, names := range map[string][]pkix.AttributeTypeAndValue{
 		`certificate="CN=door,CN=Users"`:     {{Type: cn, Value: "Users"}, {Type: cn, Value: "door"}},

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 // lastDisconnect waits until the record of a device has a disconnect.
@@ -31,14 +31,11 @@ func TestDisconnectReasons(t *testing.T) {
 		fsm.ReasonDisconnect:         func(_ *cluster, p *peer) { p.write([]byte{0xE0, 0}) },
 		fsm.ReasonDisconnectWithWill: func(_ *cluster, p *peer) { p.write([]byte{0xE0, 1, 0x04}) },
 		fsm.ReasonClosed:             func(_ *cluster, p *peer) { p.conn.Close() },
-		fsm.ReasonReset: func(_ *cluster, p *peer) {
-			_ = p.conn.(*net.TCPConn).SetLinger(0)
-			p.conn.Close()
-		},
-		fsm.ReasonProtocolError: func(_ *cluster, p *peer) { p.write([]byte{0xD0, 0}) },
-		fsm.ReasonLimit:         func(_ *cluster, p *peer) { p.write([]byte{0x30, 0xFF, 0xFF, 0xFF, 0x7F}) },
-		fsm.ReasonTakenOver:     func(c *cluster, p *peer) { connect(p.t, c.nodes[1], 5, "x") },
-		fsm.ReasonKicked:        func(c *cluster, _ *peer) { c.nodes[0].broker.Kick("x", codec.ReasonAdministrativeAction) },
+		fsm.ReasonReset:              func(_ *cluster, p *peer) { p.conn.(*memnet.Conn).Reset() },
+		fsm.ReasonProtocolError:      func(_ *cluster, p *peer) { p.write([]byte{0xD0, 0}) },
+		fsm.ReasonLimit:              func(_ *cluster, p *peer) { p.write([]byte{0x30, 0xFF, 0xFF, 0xFF, 0x7F}) },
+		fsm.ReasonTakenOver:          func(c *cluster, p *peer) { connect(p.t, c.nodes[1], 5, "x") },
+		fsm.ReasonKicked:             func(c *cluster, _ *peer) { c.nodes[0].broker.Kick("x", codec.ReasonAdministrativeAction) },
 		fsm.ReasonSessionEnded: func(c *cluster, _ *peer) {
 			c.nodes[1].Submit(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: "x"}}}, ignore)
 		},
@@ -55,7 +52,7 @@ func TestDisconnectReasons(t *testing.T) {
 			c.do(func() { c.nodes[0].broker.Apply(fsm.Event{Kind: fsm.EventRestored}) })
 		},
 	} {
-		t.Run(want.String(), func(t *testing.T) {
+		runOnVirtualTime(t, want.String(), func(t *testing.T) {
 			c := newCluster(t, 2, Config{LogConnections: true})
 			end(c, connect(t, c.nodes[0], 5, "x"))
 			if got := fsm.DisconnectReason(lastDisconnect(t, c.nodes[1], "x").Reason); got != want {
@@ -67,6 +64,9 @@ func TestDisconnectReasons(t *testing.T) {
 }
 
 func TestKeepAliveTimeoutReportsTheLastPacket(t *testing.T) {
+	onVirtualTime(t, testKeepAliveTimeoutReportsTheLastPacket)
+}
+func testKeepAliveTimeoutReportsTheLastPacket(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	connect(t, n, 4, "x", func(p *packets.Packet) { p.Connect.Keepalive = 1 })
 	if d := lastDisconnect(t, n, "x"); fsm.DisconnectReason(d.Reason) != fsm.ReasonKeepAlive || d.QuietMs < 1500 {
@@ -77,19 +77,17 @@ func TestKeepAliveTimeoutReportsTheLastPacket(t *testing.T) {
 	}
 }
 
-func TestStalledClientIsRecorded(t *testing.T) {
+func TestStalledClientIsRecorded(t *testing.T) { onVirtualTime(t, testStalledClientIsRecorded) }
+func testStalledClientIsRecorded(t *testing.T) {
 	n := newCluster(t, 1, Config{StallTimeout: 300 * time.Millisecond, MaxQueuedBytes: 64 << 20}).nodes[0]
-	defer dialRaw(t, n, "stall").Close()
-	p := connect(t, n, 5, "p")
-	for big := strings.Repeat("x", 500_000); n.broker.findClient("stall") != nil; p.quiet() {
-		p.publish("stall", big, 0, false)
-	}
+	stallClient(t, n)
 	if got := fsm.DisconnectReason(lastDisconnect(t, n, "stall").Reason); got != fsm.ReasonStalled {
 		t.Errorf("the reason is %s", got)
 	}
 }
 
-func TestConnectionLogIsEscaped(t *testing.T) {
+func TestConnectionLogIsEscaped(t *testing.T) { onVirtualTime(t, testConnectionLogIsEscaped) }
+func testConnectionLogIsEscaped(t *testing.T) {
 	n := newCluster(t, 1, Config{LogConnections: true}).nodes[0]
 	connect(t, n, 5, "a\" reason=kicked \u202e").conn.Close()
 	until(t, func() bool { return strings.Contains(n.serverLog.String(), "client disconnected") }, "no disconnect was logged")

@@ -24,19 +24,12 @@ type device struct {
 
 func newDevice(t *testing.T, n *node, id string, keepAlive uint16) *device {
 	t.Helper()
-	conn, err := net.Dial("tcp", n.ln.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close() })
-	if err := conn.(*net.TCPConn).SetReadBuffer(64 << 10); err != nil {
-		t.Fatal(err)
+	conn := n.dial()
+	if tcp, ok := conn.(*net.TCPConn); ok && tcp.SetReadBuffer(64<<10) != nil {
+		t.Fatal("the socket's buffer cannot be limited")
 	}
 	d := &device{peer: &peer{t: t, conn: conn, version: 4}}
-	d.send(&packets.Packet{
-		FixedHeader: packets.FixedHeader{Type: packets.Connect},
-		Connect:     packets.ConnectParams{ProtocolName: []byte("MQTT"), ClientIdentifier: id, Clean: true, Keepalive: keepAlive},
-	})
+	d.send(connectPacket(4, id, func(p *packets.Packet) { p.Connect.Keepalive = keepAlive }))
 	d.send(&packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Subscribe}, PacketID: 1, Filters: packets.Subscriptions{sub(id, 1)}})
 	d.take(4 + 5) // CONNACK and SUBACK
 	d.server, d.now = n.broker.findClient(id), n.broker.tick.Load()
@@ -45,7 +38,7 @@ func newDevice(t *testing.T, n *node, id string, keepAlive uint16) *device {
 
 func (d *device) take(n int64) {
 	d.t.Helper()
-	_ = d.conn.SetReadDeadline(time.Now().Add(patience))
+	_ = d.conn.SetReadDeadline(time.Now().Add(waitTimeout()))
 	if _, err := io.CopyN(io.Discard, d.conn, n); err != nil {
 		d.t.Fatal(err)
 	}
@@ -78,6 +71,7 @@ func wantTold(t *testing.T, n *node, text string) {
 // A device that reads a large message slowly, and sends nothing meanwhile, stays connected
 // for as long as it reads.
 func TestSlowIsNotStalled(t *testing.T) {
+	t.Parallel()
 	for name, keepAlive := range map[string]uint16{"keep alive": 20, "no keep alive": 0} {
 		t.Run(name, func(t *testing.T) {
 			n, d := flooded(t, keepAlive)
@@ -98,6 +92,7 @@ func TestSlowIsNotStalled(t *testing.T) {
 // A sleeping device for which messages wait is dropped when its keep alive says so, by
 // neither the stall timeout nor the kernel before.
 func TestSleeperOutlastsStallTimeout(t *testing.T) {
+	t.Parallel()
 	n, d := flooded(t, 1200)
 	var ms int
 	withSocket(d.server.conn, func(fd int) { ms, _ = unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) })
@@ -118,6 +113,7 @@ func TestSleeperOutlastsStallTimeout(t *testing.T) {
 
 // A proxy acknowledges messages for a device that is long gone.
 func TestAcknowledgedTrickleIsNoSignOfLife(t *testing.T) {
+	t.Parallel()
 	n := newCluster(t, 1, Config{}).nodes[0]
 	d := newDevice(t, n, "device", 20)
 	p := connect(t, n, 5, "p")
@@ -133,6 +129,9 @@ func TestAcknowledgedTrickleIsNoSignOfLife(t *testing.T) {
 // The reader of a client that leaves its answers unread waits, which must not suspend the
 // keep alive for ever.
 func TestUnreadAnswersEndWithKeepAlive(t *testing.T) {
+	onVirtualTime(t, testUnreadAnswersEndWithKeepAlive)
+}
+func testUnreadAnswersEndWithKeepAlive(t *testing.T) {
 	_, d := flooded(t, 60)
 	go func() { _, _ = d.conn.Write(bytes.Repeat([]byte{0xC0, 0}, maxControlBytes)) }()
 	until(t, func() bool { return d.server.controlFull.Load() && d.server.readerBlocked.Load() }, "its reader does not wait")
@@ -155,6 +154,7 @@ func (c wholeReads) Read(p []byte) (int, error) {
 
 // The bytes of a slow upload are a sign of life before the reader sees them.
 func TestSlowUpload(t *testing.T) {
+	t.Parallel()
 	n := newCluster(t, 1, Config{}).nodes[0]
 	wrap := func(c net.Conn) net.Conn { return wholeReads{c} }
 	n.wrap.Store(&wrap)

@@ -39,7 +39,8 @@ func TestNextSweep(t *testing.T) {
 }
 
 // Sweeps run back to back, so that requests arrive at every point of a visit.
-func TestSweepRequestIsNeverLost(t *testing.T) {
+func TestSweepRequestIsNeverLost(t *testing.T) { onVirtualTime(t, testSweepRequestIsNeverLost) }
+func testSweepRequestIsNeverLost(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	connect(t, n, 5, "p")
 	c := n.broker.findClient("p")
@@ -59,10 +60,10 @@ func TestSweepRequestIsNeverLost(t *testing.T) {
 	}
 }
 
-func TestEndedConnectionIsNotKept(t *testing.T) {
+func TestEndedConnectionIsNotKept(t *testing.T) { onVirtualTime(t, testEndedConnectionIsNotKept) }
+func testEndedConnectionIsNotKept(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
-	p := connect(t, n, 5, "p")
-	p.subscribe(sub("a", 1))
+	p := connect(t, n, 5, "p").subscribe(sub("a", 1))
 	connect(t, n, 5, "q").publish("a", "x", 1, false)
 	p.wantMessages("a", "x")
 	b, c := n.broker, n.broker.findClient("p")

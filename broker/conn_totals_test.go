@@ -8,7 +8,8 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
-func TestConnectionTotals(t *testing.T) {
+func TestConnectionTotals(t *testing.T) { onVirtualTime(t, testConnectionTotals) }
+func testConnectionTotals(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	s, p := connect(t, n, 5, "s"), connect(t, n, 5, "p")
 	s.subscribe(sub("#", 0))
@@ -28,5 +29,5 @@ func TestConnectionTotals(t *testing.T) {
 	if got := totals("s"); got.MessagesOut != 2 || got.DroppedOut != 2 || got.MessagesIn != 0 || got.DroppedIn != 0 {
 		t.Errorf("the subscriber has %+v", got)
 	}
-	waitUntil(t, "the written bytes are counted", func() bool { return totals("s").BytesOut+totals("p").BytesOut == n.broker.Stats().BytesOut })
+	until(t, func() bool { return totals("s").BytesOut+totals("p").BytesOut == n.broker.Stats().BytesOut }, "the written bytes are not counted")
 }

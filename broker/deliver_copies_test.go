@@ -21,7 +21,7 @@ import (
 
 func (c *cluster) putSetting(key, value string) {
 	put := &logpb.SettingPut{Key: key, Value: value}
-	c.do(func() { c.admin(c.nodes[0], &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: put}}) })
+	c.commit(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: put}})
 }
 
 func newOverlapCluster(t *testing.T, size int, overlap string) *cluster {
@@ -87,7 +87,7 @@ func TestCopiesOfOverlappingSubscriptions(t *testing.T) {
 		{"shared at QoS 0", "single", []identified{{"a/#", 2, 1}, {"$share/g/a/#", 0, 2}}, 2, []string{"0[2]", "2[1]"}},
 	} {
 		for _, session := range []string{"clean", "persistent"} {
-			t.Run(tt.name+"/"+session, func(t *testing.T) {
+			runOnVirtualTime(t, tt.name+"/"+session, func(t *testing.T) {
 				c := newOverlapCluster(t, 2, tt.overlap)
 				s := connect(t, c.nodes[0], 5, "s", sessionOptions[session]...)
 				s.subscribeEach(append(slices.Clip(tt.subs), identified{"end", 1, 0})...)
@@ -104,6 +104,9 @@ func TestCopiesOfOverlappingSubscriptions(t *testing.T) {
 // A client that is being sent retained messages counts as behind: it gets every copy, and those of one topic and
 // QoS in order, but the order between its subscriptions is open.
 func TestCopiesThatWaitForRetainedMessages(t *testing.T) {
+	onVirtualTime(t, testCopiesThatWaitForRetainedMessages)
+}
+func testCopiesThatWaitForRetainedMessages(t *testing.T) {
 	const retained = 5
 	c := newCluster(t, 1, Config{RetainedRate: 10})
 	s, p := connect(t, c.nodes[0], 5, "s"), connect(t, c.nodes[0], 5, "p")
@@ -137,7 +140,7 @@ func TestEachSharedSubscriptionGetsItsCopy(t *testing.T) {
 				if qos == 0 && when != "connected" {
 					continue
 				}
-				t.Run(fmt.Sprint(name, "/", when, "/", qos), func(t *testing.T) {
+				runOnVirtualTime(t, fmt.Sprint(name, "/", when, "/", qos), func(t *testing.T) {
 					c := newOverlapCluster(t, 2, "single")
 					s, p := connect(t, c.nodes[1], 5, "s", persistent), connect(t, c.nodes[0], 5, "p")
 					s.subscribeEach(identified{first, 2, 1}, identified{"$share/notify/a", 2, 2}, identified{"end", 1, 0})
@@ -160,6 +163,9 @@ func TestEachSharedSubscriptionGetsItsCopy(t *testing.T) {
 }
 
 func TestStoredSharedCopyHasOnlyItsIdentifier(t *testing.T) {
+	onVirtualTime(t, testStoredSharedCopyHasOnlyItsIdentifier)
+}
+func testStoredSharedCopyHasOnlyItsIdentifier(t *testing.T) {
 	c := newOverlapCluster(t, 1, "separate")
 	s, p := connect(t, c.nodes[0], 5, "s", persistent), connect(t, c.nodes[0], 5, "p")
 	s.subscribeEach(identified{"a", 0, 1}, identified{"$share/g/a", 1, 2}, identified{"end", 1, 0})
@@ -168,7 +174,8 @@ func TestStoredSharedCopyHasOnlyItsIdentifier(t *testing.T) {
 	connect(t, c.nodes[0], 5, "s", persistent).wantCopies(p, "1[2]")
 }
 
-func TestCopiesForAnOfflineSession(t *testing.T) {
+func TestCopiesForAnOfflineSession(t *testing.T) { onVirtualTime(t, testCopiesForAnOfflineSession) }
+func testCopiesForAnOfflineSession(t *testing.T) {
 	for _, tt := range []struct {
 		qos0    string
 		version byte
@@ -187,6 +194,9 @@ func TestCopiesForAnOfflineSession(t *testing.T) {
 
 // A message whose delivery has begun is finished in the form in which it began.
 func TestSettingChangesWhileCopiesAreInFlight(t *testing.T) {
+	onVirtualTime(t, testSettingChangesWhileCopiesAreInFlight)
+}
+func testSettingChangesWhileCopiesAreInFlight(t *testing.T) {
 	for _, tt := range []struct {
 		from, to string
 		want     []string
@@ -202,7 +212,8 @@ func TestSettingChangesWhileCopiesAreInFlight(t *testing.T) {
 	}
 }
 
-func TestTrimKeepsEachCopyInFlight(t *testing.T) {
+func TestTrimKeepsEachCopyInFlight(t *testing.T) { onVirtualTime(t, testTrimKeepsEachCopyInFlight) }
+func testTrimKeepsEachCopyInFlight(t *testing.T) {
 	c := newOverlapCluster(t, 1, "separate")
 	n := c.nodes[0]
 	s, p := connect(t, n, 5, "s", persistent, receiveMaximum(2)), connect(t, n, 5, "p")
@@ -212,7 +223,7 @@ func TestTrimKeepsEachCopyInFlight(t *testing.T) {
 	s.ack(codec.TypePubrec, first.PacketID, 0)
 	s.expect(packets.Pubrel)
 	s.disconnect()
-	c.do(func() { c.admin(n, &logpb.Item{Kind: &logpb.Item_Trim{Trim: &logpb.Trim{All: 1 << 62}}}) })
+	c.commit(&logpb.Item{Kind: &logpb.Item_Trim{Trim: &logpb.Trim{All: 1 << 62}}})
 
 	s = connect(t, n, 5, "s", persistent)
 	if rel := s.expect(packets.Pubrel); rel.PacketID != first.PacketID {
@@ -223,12 +234,13 @@ func TestTrimKeepsEachCopyInFlight(t *testing.T) {
 		t.Fatalf("got %s with packet ID %d, want 2[2] with %d", describeCopy(again), again.PacketID, second.PacketID)
 	}
 	s.wantCopies(p)
-	if !poll.Until(patience, time.Millisecond, func() bool { sending, _ := n.store.UnderWay("s"); return sending == 0 }) {
-		t.Error("QoS 2 states are left")
-	}
+	until(t, func() bool { sending, _ := n.store.UnderWay("s"); return sending == 0 }, "QoS 2 states are left")
 }
 
 func TestTooManyIdentifiersGetASingleCopy(t *testing.T) {
+	onVirtualTime(t, testTooManyIdentifiersGetASingleCopy)
+}
+func testTooManyIdentifiersGetASingleCopy(t *testing.T) {
 	c := newOverlapCluster(t, 1, "separate")
 	s := connect(t, c.nodes[0], 5, "s")
 	for id := 1; id <= maxCopies+1; id++ {
@@ -241,7 +253,8 @@ func TestTooManyIdentifiersGetASingleCopy(t *testing.T) {
 	}
 }
 
-func TestReceiptsCountEachCopy(t *testing.T) {
+func TestReceiptsCountEachCopy(t *testing.T) { onVirtualTime(t, testReceiptsCountEachCopy) }
+func testReceiptsCountEachCopy(t *testing.T) {
 	c, n, p := receiptsCluster(t, 1, Config{})
 	c.putSetting(fsm.SettingOverlap, "separate")
 	s := connect(t, n, 5, "s", persistent)
@@ -260,6 +273,9 @@ func TestReceiptsCountEachCopy(t *testing.T) {
 }
 
 func TestSingleCopyWithSeveralIdentifiersIsAProblem(t *testing.T) {
+	onVirtualTime(t, testSingleCopyWithSeveralIdentifiersIsAProblem)
+}
+func testSingleCopyWithSeveralIdentifiersIsAProblem(t *testing.T) {
 	c := newOverlapCluster(t, 1, "single")
 	n := c.nodes[0]
 	one, two := connect(t, n, 5, "one"), connect(t, n, 5, "two")
@@ -269,7 +285,7 @@ func TestSingleCopyWithSeveralIdentifiersIsAProblem(t *testing.T) {
 	one.message()
 	two.message()
 	var items []problems.Problem
-	poll.Until(patience, time.Millisecond, func() bool {
+	poll.Until(waitTimeout(), time.Millisecond, func() bool {
 		items = n.broker.deps.Problems.List("", problems.Query{Limit: 9}).Items
 		return len(items) > 0
 	})
@@ -342,7 +358,7 @@ func (r *copyReceiver) hasAll(subs []identified, messages int) bool {
 // may repeat a copy, and only at QoS 1.
 func TestCopiesSurviveReconnectsAndFailures(t *testing.T) {
 	for seed := range uint64(40) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runCopies(t, rand.New(rand.NewPCG(seed, 0))) })
+		runOnVirtualTime(t, fmt.Sprint("seed ", seed), func(t *testing.T) { runCopies(t, rand.New(rand.NewPCG(seed, 0))) })
 	}
 }
 
@@ -401,14 +417,11 @@ func runCopies(t *testing.T, rnd *rand.Rand) {
 			t.Errorf("%+v got %v, want %v", s, got, want)
 		}
 	}
-	drained := poll.Until(patience, time.Millisecond, func() bool {
+	until(t, func() bool {
 		v := c.nodes[0].store.View()
 		defer v.Close()
 		queued, err := v.Queue(nil, "s", 0, 1)
 		sending, _ := c.nodes[0].store.UnderWay("s")
 		return err == nil && len(queued)+sending == 0
-	})
-	if !drained {
-		t.Error("the session's queue or its QoS 2 states are not empty")
-	}
+	}, "the session's queue or its QoS 2 states are not empty")
 }

@@ -21,27 +21,28 @@ func publishJobs(t *testing.T, n *node, count int, qos byte) {
 
 // With an interval of an hour, a member gets its next job only if the acknowledgement is reported early.
 func TestBusyMemberReportsWithoutDelay(t *testing.T) {
+	onVirtualTime(t, testBusyMemberReportsWithoutDelay)
+}
+func testBusyMemberReportsWithoutDelay(t *testing.T) {
 	c := newCluster(t, 2, Config{ProgressInterval: time.Hour})
-	s := connect(t, c.nodes[0], 5, "s", receiveMaximum(2))
-	s.subscribe(sub("$share/g/a", 1))
+	s := connect(t, c.nodes[0], 5, "s", receiveMaximum(2)).subscribe(sub("$share/g/a", 1))
 	publishJobs(t, c.nodes[1], 6, 1)
 	s.skipTo(packets.Publish) // The first job is never finished, and takes only its own place in the window.
 	s.wantMessages("a", "1", "2", "3", "4", "5")
 }
 
 func TestMemberGetsItsJobsBeforeUnsuback(t *testing.T) {
+	onVirtualTime(t, testMemberGetsItsJobsBeforeUnsuback)
+}
+func testMemberGetsItsJobsBeforeUnsuback(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	n := c.nodes[0]
-	s := connect(t, n, 5, "leaves", receiveMaximum(2))
-	s.subscribe(sub("$share/g/a", 2))
+	s := connect(t, n, 5, "leaves", receiveMaximum(2)).subscribe(sub("$share/g/a", 2))
 	n.hold(isMark) // The jobs cannot be written until their QoS 2 states are applied.
 	publishJobs(t, c.nodes[1], 4, 2)
-	other := connect(t, c.nodes[1], 5, "stays")
-	other.subscribe(sub("$share/g/a", 2))
+	other := connect(t, c.nodes[1], 5, "stays").subscribe(sub("$share/g/a", 2))
 	other.wantMessages("a", "2", "3")
-	s.send(&packets.Packet{
-		FixedHeader: packets.FixedHeader{Type: packets.Unsubscribe, Qos: 1}, PacketID: 9, Filters: packets.Subscriptions{{Filter: "$share/g/a"}},
-	})
+	s.write(s.appendRequest(nil, packets.Unsubscribe, 9, "$share/g/a", 0))
 	until(t, func() bool { return len(n.store.Session("leaves").GetSubscriptions()) == 0 }, "the subscription has ended")
 	n.letGo()
 	jobs := []*packets.Packet{s.expect(packets.Publish), s.expect(packets.Publish)}
@@ -56,17 +57,15 @@ func TestMemberGetsItsJobsBeforeUnsuback(t *testing.T) {
 }
 
 // Most clients pass a QoS 2 message to the application at PUBREL, so that must come before UNSUBACK too.
-func TestPubrelComesBeforeUnsuback(t *testing.T) {
+func TestPubrelComesBeforeUnsuback(t *testing.T) { onVirtualTime(t, testPubrelComesBeforeUnsuback) }
+func testPubrelComesBeforeUnsuback(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
-	s := connect(t, n, 5, "leaves", persistent)
-	s.subscribe(sub("$share/g/a", 2))
+	s := connect(t, n, 5, "leaves", persistent).subscribe(sub("$share/g/a", 2))
 	publishJobs(t, n, 1, 2)
 	job := s.expect(packets.Publish)
 	n.hold(isMark)
 	s.ack(codec.TypePubrec, job.PacketID, 0)
-	s.send(&packets.Packet{
-		FixedHeader: packets.FixedHeader{Type: packets.Unsubscribe, Qos: 1}, PacketID: 9, Filters: packets.Subscriptions{{Filter: "$share/g/a"}},
-	})
+	s.write(s.appendRequest(nil, packets.Unsubscribe, 9, "$share/g/a", 0))
 	s.quiet()
 	n.letGo()
 	s.expect(packets.Pubrel)
@@ -75,10 +74,12 @@ func TestPubrelComesBeforeUnsuback(t *testing.T) {
 
 // A clean session takes its begun QoS 2 messages with it, but a message that was never written has not begun.
 func TestUnwrittenQoS2JobSurvivesItsMember(t *testing.T) {
+	onVirtualTime(t, testUnwrittenQoS2JobSurvivesItsMember)
+}
+func testUnwrittenQoS2JobSurvivesItsMember(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	n := c.nodes[0]
-	s := connect(t, n, 5, "leaves")
-	s.subscribe(sub("$share/g/a", 2))
+	s := connect(t, n, 5, "leaves").subscribe(sub("$share/g/a", 2))
 	submitted := make(chan struct{}, 2)
 	n.hold(func(it *logpb.Item) bool {
 		keep := isMark(it) || it.GetRelease() != nil
@@ -88,8 +89,7 @@ func TestUnwrittenQoS2JobSurvivesItsMember(t *testing.T) {
 		return keep
 	})
 	publishJobs(t, c.nodes[1], 1, 2)
-	other := connect(t, c.nodes[1], 5, "stays")
-	other.subscribe(sub("$share/g/a", 2))
+	other := connect(t, c.nodes[1], 5, "stays").subscribe(sub("$share/g/a", 2))
 	<-submitted
 	s.disconnect()
 	<-submitted
@@ -99,6 +99,9 @@ func TestUnwrittenQoS2JobSurvivesItsMember(t *testing.T) {
 
 // A closing connection ignores new messages, so its cursor must not pass them.
 func TestClosingConnectionSkipsNothing(t *testing.T) {
+	onVirtualTime(t, testClosingConnectionSkipsNothing)
+}
+func testClosingConnectionSkipsNothing(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	connect(t, n, 5, "s", persistent)
 	c := n.broker.findClient("s")

@@ -9,6 +9,9 @@ import (
 )
 
 func TestExpiryZeroWaitsBehindAFullWindow(t *testing.T) {
+	onVirtualTime(t, testExpiryZeroWaitsBehindAFullWindow)
+}
+func testExpiryZeroWaitsBehindAFullWindow(t *testing.T) {
 	for _, filter := range []string{"a", "$share/g/a"} {
 		for qos := range byte(3) {
 			c := newCluster(t, 2, Config{})

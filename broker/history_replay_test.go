@@ -9,13 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -107,9 +105,7 @@ func (h *testHistory) Read(q playback.Query) (playback.Page, error) {
 func recordingCluster(t *testing.T, size int) (*cluster, *peer) {
 	t.Helper()
 	c := newCluster(t, size, Config{})
-	c.do(func() {
-		c.admin(c.nodes[0], &logpb.Item{Kind: &logpb.Item_HistoryPut{HistoryPut: &logpb.HistoryPut{Name: "p", Filters: []string{"p/#"}, MaxBytes: 1 << 30}}})
-	})
+	c.commit(&logpb.Item{Kind: &logpb.Item_HistoryPut{HistoryPut: &logpb.HistoryPut{Name: "p", Filters: []string{"p/#"}, MaxBytes: 1 << 30}}})
 	return c, connect(t, c.nodes[size-1], 5, "publisher")
 }
 
@@ -161,13 +157,6 @@ func (c *peer) wantNumbers(from, to int) {
 	}
 }
 
-func waitUntil(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	if !poll.Until(6*patience, time.Millisecond, is) {
-		t.Fatalf("timed out waiting until %s", what)
-	}
-}
-
 // inPlayer calls f with the history replays of a connected client.
 func inPlayer(n *node, id string, f func(*clientReplays)) {
 	c := n.broker.findClient(id)
@@ -178,15 +167,16 @@ func inPlayer(n *node, id string, f func(*clientReplays)) {
 
 func awaitLive(t *testing.T, n *node, id string) {
 	t.Helper()
-	waitUntil(t, id+" has caught up", func() (live bool) {
+	until(t, func() (live bool) {
 		inPlayer(n, id, func(pl *clientReplays) { live = pl.all[0].live && !pl.reading })
 		return live
-	})
+	}, id+" does not catch up")
 }
 
 const everything = "$history/earliest/+/p/#"
 
-func TestPlaybackJoinsLiveMessages(t *testing.T) {
+func TestPlaybackJoinsLiveMessages(t *testing.T) { onVirtualTime(t, testPlaybackJoinsLiveMessages) }
+func testPlaybackJoinsLiveMessages(t *testing.T) {
 	const total = 4000
 	c, pub := recordingCluster(t, 2)
 	var readers []*peer
@@ -209,11 +199,13 @@ func TestPlaybackJoinsLiveMessages(t *testing.T) {
 }
 
 func TestPlaybackThatHasCaughtUpReadsNothing(t *testing.T) {
+	onVirtualTime(t, testPlaybackThatHasCaughtUpReadsNothing)
+}
+func testPlaybackThatHasCaughtUpReadsNothing(t *testing.T) {
 	c, pub := recordingCluster(t, 1)
 	n := c.nodes[0]
 	pub.publish("p/a", "old", 1, false)
-	r := connect(t, n, 5, "reader")
-	r.subscribe(sub("$history/latest/+/p/a", 1))
+	r := connect(t, n, 5, "reader").subscribe(sub("$history/latest/+/p/a", 1))
 	awaitLive(t, n, "reader")
 	before := n.history.reads.Load()
 	pub.publishNumbers("p/other", 0, 100)
@@ -223,12 +215,12 @@ func TestPlaybackThatHasCaughtUpReadsNothing(t *testing.T) {
 		t.Errorf("%d reads of the history", reads)
 	}
 	r.disconnect()
-	waitUntil(t, "the playback is removed", func() bool {
-		return n.broker.historySubs.count.Load() == 0 && n.broker.historySubs.trie.Load().Len() == 0
-	})
+	subs := &n.broker.historySubs
+	until(t, func() bool { return subs.count.Load() == 0 && subs.trie.Load().Len() == 0 }, "the playback is not removed")
 }
 
-func TestPlaybackMessage(t *testing.T) {
+func TestPlaybackMessage(t *testing.T) { onVirtualTime(t, testPlaybackMessage) }
+func testPlaybackMessage(t *testing.T) {
 	c, pub := recordingCluster(t, 1)
 	n := c.nodes[0]
 	pub.write(pub.frame("p/a", "expired", codec.PublishOptions{QoS: 1, Retain: true, PacketID: 1, HasExpiry: true, Expiry: 1}))
@@ -257,18 +249,18 @@ func TestPlaybackMessage(t *testing.T) {
 	r.wantPlayed("another's")
 }
 
-func TestPlaybackCursor(t *testing.T) {
+func TestPlaybackCursor(t *testing.T) { onVirtualTime(t, testPlaybackCursor) }
+func testPlaybackCursor(t *testing.T) {
 	c, pub := recordingCluster(t, 3)
 	pub.publishNumbers("p/a", 0, 10)
 	stored := func() uint64 { return c.nodes[2].store.Session("reader").Subscriptions[0].Playback.After }
-	r := connect(t, c.nodes[0], 4, "reader", persistent)
-	r.subscribe(sub(everything, 1))
+	r := connect(t, c.nodes[0], 4, "reader", persistent).subscribe(sub(everything, 1))
 	r.wantNumbers(0, 4)
 	unacknowledged := r.skipTo(packets.Publish)
 	r.wantNumbers(5, 10)
 	c.settle() // SUBACK does not wait for the third node to apply the subscription
 	offset, _ := playback.ParseOffset(strings.Split(unacknowledged.TopicName, "/")[2])
-	waitUntil(t, "the cursor is stored", func() bool { return stored() == uint64(offset.Pos-1) })
+	until(t, func() bool { return stored() == uint64(offset.Pos-1) }, "the cursor is not stored")
 	c.crash(c.nodes[0])
 
 	r = connect(t, c.nodes[1], 4, "reader", persistent)
@@ -281,8 +273,7 @@ func TestPlaybackCursor(t *testing.T) {
 	r.disconnect()
 
 	pub.publishNumbers("p/a", 10, 12)
-	r = connect(t, c.nodes[2], 4, "reader", persistent)
-	r.subscribe(sub(everything, 1))
+	r = connect(t, c.nodes[2], 4, "reader", persistent).subscribe(sub(everything, 1))
 	r.wantNumbers(10, 12)
 	r.unsubscribe(everything)
 	pub.publishNumbers("p/a", 12, 13)
@@ -291,12 +282,12 @@ func TestPlaybackCursor(t *testing.T) {
 	r.wantNumbers(0, 13)
 }
 
-func TestPlaybackGap(t *testing.T) {
+func TestPlaybackGap(t *testing.T) { onVirtualTime(t, testPlaybackGap) }
+func testPlaybackGap(t *testing.T) {
 	c, pub := recordingCluster(t, 1)
 	n := c.nodes[0]
 	pub.publish("p/a", "first", 1, false)
-	r := connect(t, n, 5, "reader", persistent)
-	r.subscribe(sub("$history/earliest/+/p/a", 1))
+	r := connect(t, n, 5, "reader", persistent).subscribe(sub("$history/earliest/+/p/a", 1))
 	r.wantPlayed("first")
 	awaitLive(t, n, "reader")
 	pub.publishNumbers("p/other", 0, 5)
@@ -327,6 +318,9 @@ func TestPlaybackGap(t *testing.T) {
 }
 
 func TestPlaybackOfMessagesThatDoNotFit(t *testing.T) {
+	onVirtualTime(t, testPlaybackOfMessagesThatDoNotFit)
+}
+func testPlaybackOfMessagesThatDoNotFit(t *testing.T) {
 	c, pub := recordingCluster(t, 1)
 	pub.publish("p/a", strings.Repeat("x", 200), 1, false)
 	pub.publish("p/a", "a", 1, false)
@@ -335,12 +329,12 @@ func TestPlaybackOfMessagesThatDoNotFit(t *testing.T) {
 	small := connect(t, c.nodes[0], 5, "small", func(p *packets.Packet) { p.Properties.MaximumPacketSize = 220 })
 	small.subscribe(sub(everything, 1))
 	small.wantPlayed("gap a", "gap b")
-	large := connect(t, c.nodes[0], 4, "large")
-	large.subscribe(sub(everything, 1))
+	large := connect(t, c.nodes[0], 4, "large").subscribe(sub(everything, 1))
 	large.wantPlayed(strings.Repeat("x", 200), "a", "gap b")
 }
 
-func TestPlaybackPermissions(t *testing.T) {
+func TestPlaybackPermissions(t *testing.T) { onVirtualTime(t, testPlaybackPermissions) }
+func testPlaybackPermissions(t *testing.T) {
 	c, pub := recordingCluster(t, 1)
 	n := c.nodes[0]
 	for i := range 6 {
@@ -350,8 +344,7 @@ func TestPlaybackPermissions(t *testing.T) {
 	}
 	deny := func(names ...string) { n.deny(func(_ bool, name string) bool { return slices.Contains(names, name) }) }
 	deny("p/secret")
-	r := connect(t, n, 5, "reader", receiveMaximum(1))
-	r.subscribe(sub(everything, 1))
+	r := connect(t, n, 5, "reader", receiveMaximum(1)).subscribe(sub(everything, 1))
 	r.wantPlayed("0", "b")
 
 	// All the others have been read by now, and wait for this one's acknowledgement.
@@ -373,12 +366,12 @@ func TestPlaybackPermissions(t *testing.T) {
 	r.wantPlayed("5")
 }
 
-func TestPlaybackYieldsToTheQueue(t *testing.T) {
+func TestPlaybackYieldsToTheQueue(t *testing.T) { onVirtualTime(t, testPlaybackYieldsToTheQueue) }
+func testPlaybackYieldsToTheQueue(t *testing.T) {
 	c, pub := recordingCluster(t, 1)
 	n := c.nodes[0]
 	pub.publishNumbers("p/a", 0, 2000)
-	r := connect(t, n, 5, "reader", persistent, receiveMaximum(4))
-	r.subscribe(sub("command", 1), sub(everything, 1))
+	r := connect(t, n, 5, "reader", persistent, receiveMaximum(4)).subscribe(sub("command", 1), sub(everything, 1))
 	for range 3 {
 		r.skipTo(packets.Publish)
 	}
@@ -401,11 +394,13 @@ func TestPlaybackYieldsToTheQueue(t *testing.T) {
 }
 
 func TestPlaybackOfASlowClientReturnsToReading(t *testing.T) {
+	onVirtualTime(t, testPlaybackOfASlowClientReturnsToReading)
+}
+func testPlaybackOfASlowClientReturnsToReading(t *testing.T) {
 	const total = 3 * maxLiveMessages
 	c, pub := recordingCluster(t, 1)
 	n := c.nodes[0]
-	r := connect(t, n, 5, "reader", receiveMaximum(8))
-	r.subscribe(sub(everything, 1))
+	r := connect(t, n, 5, "reader", receiveMaximum(8)).subscribe(sub(everything, 1))
 	awaitLive(t, n, "reader")
 	pub.publishNumbers("p/a", 0, total)
 	inPlayer(n, "reader", func(pl *clientReplays) {
@@ -415,17 +410,17 @@ func TestPlaybackOfASlowClientReturnsToReading(t *testing.T) {
 	})
 	r.wantNumbers(0, total)
 	r.disconnect()
-	waitUntil(t, "the backlog is empty", func() bool { return n.broker.backlog.bytes.Load() == 0 })
+	until(t, func() bool { return n.broker.backlog.bytes.Load() == 0 }, "the backlog is not empty")
 }
 
-func TestPlaybackWaitsForASegment(t *testing.T) {
+func TestPlaybackWaitsForASegment(t *testing.T) { onVirtualTime(t, testPlaybackWaitsForASegment) }
+func testPlaybackWaitsForASegment(t *testing.T) {
 	c, pub := recordingCluster(t, 1)
 	n := c.nodes[0]
 	pub.publish("p/a", "old", 1, false)
 	n.history.missing.Store(true)
-	r := connect(t, n, 5, "reader")
-	r.subscribe(sub(everything, 1))
-	waitUntil(t, "it has tried twice", func() bool { return n.history.reads.Load() >= 2 })
+	r := connect(t, n, 5, "reader").subscribe(sub(everything, 1))
+	until(t, func() bool { return n.history.reads.Load() >= 2 }, "it does not try again")
 	pub.publish("p/a", "new", 1, false)
 	r.quiet()
 	n.history.missing.Store(false)
@@ -433,12 +428,15 @@ func TestPlaybackWaitsForASegment(t *testing.T) {
 }
 
 func TestPlaybackSearchEndsWithTheConnection(t *testing.T) {
+	onVirtualTime(t, testPlaybackSearchEndsWithTheConnection)
+}
+func testPlaybackSearchEndsWithTheConnection(t *testing.T) {
 	c, _ := recordingCluster(t, 1)
 	n := c.nodes[0]
 	n.history.missing.Store(true)
 	r := connect(t, n, 5, "reader")
 	r.send(&packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Subscribe}, PacketID: 1, Filters: packets.Subscriptions{sub("$history/last1/+/p/a", 1)}})
-	waitUntil(t, "it searches", func() bool { return n.history.reads.Load() > 0 })
+	until(t, func() bool { return n.history.reads.Load() > 0 }, "it does not search")
 	done := n.broker.findClient("reader").done
 	n.broker.Kick("reader", codec.ReasonAdministrativeAction)
 	<-done
@@ -447,10 +445,10 @@ func TestPlaybackSearchEndsWithTheConnection(t *testing.T) {
 	}
 }
 
-func TestPlaybackLeavesNoReceipt(t *testing.T) {
+func TestPlaybackLeavesNoReceipt(t *testing.T) { onVirtualTime(t, testPlaybackLeavesNoReceipt) }
+func testPlaybackLeavesNoReceipt(t *testing.T) {
 	c, n, pub := receiptsCluster(t, 1, Config{})
-	r := connect(t, n, 5, "reader", persistent)
-	r.subscribe(sub("$history/latest/+/+/replayed", 1), sub("cmd/direct", 1))
+	r := connect(t, n, 5, "reader", persistent).subscribe(sub("$history/latest/+/+/replayed", 1), sub("cmd/direct", 1))
 	awaitLive(t, n, "reader")
 	pub.publish("cmd/replayed", "open", 1, false)
 	r.wantPlayed("open")
@@ -459,7 +457,8 @@ func TestPlaybackLeavesNoReceipt(t *testing.T) {
 	c.wantOutcomes("reader", "cmd/direct "+fsm.OutcomeAcknowledged.String())
 }
 
-func TestPlaybackRefusals(t *testing.T) {
+func TestPlaybackRefusals(t *testing.T) { onVirtualTime(t, testPlaybackRefusals) }
+func testPlaybackRefusals(t *testing.T) {
 	c, _ := recordingCluster(t, 1)
 	n := c.nodes[0]
 	r := connect(t, n, 5, "reader")
@@ -494,6 +493,9 @@ func TestPlaybackRefusals(t *testing.T) {
 }
 
 func TestPlaybackObeysRulesBelowHistory(t *testing.T) {
+	onVirtualTime(t, testPlaybackObeysRulesBelowHistory)
+}
+func testPlaybackObeysRulesBelowHistory(t *testing.T) {
 	c, pub := recordingCluster(t, 1)
 	n := c.nodes[0]
 	n.deny(func(_ bool, name string) bool { return topics.Covers("$history/+/+/p/secret/#", name) })
@@ -513,10 +515,12 @@ func TestPlaybackObeysRulesBelowHistory(t *testing.T) {
 }
 
 func TestLivePlaybackLearnsOfARemoval(t *testing.T) {
+	onVirtualTime(t, testLivePlaybackLearnsOfARemoval)
+}
+func testLivePlaybackLearnsOfARemoval(t *testing.T) {
 	c, pub := recordingCluster(t, 1)
 	n := c.nodes[0]
-	r := connect(t, n, 5, "reader")
-	r.subscribe(sub(everything, 1))
+	r := connect(t, n, 5, "reader").subscribe(sub(everything, 1))
 	awaitLive(t, n, "reader")
 	c.do(func() {
 		c.admin(n, &logpb.Item{Kind: &logpb.Item_HistoryRemove{HistoryRemove: &logpb.HistoryRemove{Name: "p"}}})

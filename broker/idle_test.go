@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"runtime"
 	"testing"
 	"time"
 
@@ -11,11 +10,12 @@ import (
 // A client that was busy and falls silent gives its large buffer back, and loses
 // nothing: not the half of a packet that it has sent, nor its connection.
 func TestSilentClientHoldsNoLargeBuffer(t *testing.T) {
+	onVirtualTime(t, testSilentClientHoldsNoLargeBuffer)
+}
+func testSilentClientHoldsNoLargeBuffer(t *testing.T) {
 	for _, part := range []int{0, 5} {
-		c := newCluster(t, 1, Config{})
-		n := c.nodes[0]
-		p := connect(t, n, 5, "p")
-		p.subscribe(sub("a", 0))
+		n := newCluster(t, 1, Config{}).nodes[0]
+		p := connect(t, n, 5, "p").subscribe(sub("a", 0))
 		frame := p.frame("a", "0123456789", codec.PublishOptions{})
 		var all []byte
 		for range 4 * maxOwnBufSize / len(frame) {
@@ -32,12 +32,7 @@ func TestSilentClientHoldsNoLargeBuffer(t *testing.T) {
 			}
 		}
 		p.write(frame[:part])
-		for deadline := time.Now().Add(10 * time.Second); cl.hasPooledBuf.Load(); runtime.Gosched() {
-			n.broker.sweepAt(n.broker.tick.Load() + 2*int64(pooledBufTimeout))
-			if time.Now().After(deadline) {
-				t.Fatal("the buffer is not given back")
-			}
-		}
+		until(t, func() bool { return !cl.hasPooledBuf.Load() }, "the buffer is not given back")
 		p.write(frame[part:])
 		p.wantMessages("a", "0123456789")
 	}
@@ -45,10 +40,10 @@ func TestSilentClientHoldsNoLargeBuffer(t *testing.T) {
 
 // A reader that runs late is nudged twice, and may have answered the first nudge when the second
 // one's deadline is set.
-func TestLateNudgeEndsNoConnection(t *testing.T) {
+func TestLateNudgeEndsNoConnection(t *testing.T) { onVirtualTime(t, testLateNudgeEndsNoConnection) }
+func testLateNudgeEndsNoConnection(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
-	p := connect(t, n, 5, "p")
-	p.subscribe(sub("a", 0))
+	p := connect(t, n, 5, "p").subscribe(sub("a", 0))
 	for range 3 {
 		if err := n.broker.findClient("p").conn.SetReadDeadline(time.Unix(1, 0)); err != nil {
 			t.Fatal(err)

@@ -19,7 +19,8 @@ func lastPayloads(v *LastValues, topic string) (payloads []string) {
 	return payloads
 }
 
-func TestLastValuesOfBothPaths(t *testing.T) {
+func TestLastValuesOfBothPaths(t *testing.T) { onVirtualTime(t, testLastValuesOfBothPaths) }
+func testLastValuesOfBothPaths(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	p, q := connect(t, c.nodes[0], 5, "p"), connect(t, c.nodes[0], 5, "q")
 	p.publish("a", "unseen", 1, false)
@@ -109,7 +110,8 @@ func TestLastValuesAreBounded(t *testing.T) {
 	}
 }
 
-func TestRecipients(t *testing.T) {
+func TestRecipients(t *testing.T) { onVirtualTime(t, testRecipients) }
+func testRecipients(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	n := c.nodes[0]
 	connect(t, n, 5, "twice").subscribe(sub("cmd/#", 0), sub("cmd/+", 1))

@@ -7,37 +7,33 @@ import (
 	"testing"
 
 	"github.com/mochi-mqtt/server/v2/packets"
-	"go.uber.org/goleak"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
-// Whatever state its clients are in, Close ends all goroutines.
-func TestCloseLeavesNothing(t *testing.T) {
-	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	t.Run("cluster", func(t *testing.T) {
-		c := newCluster(t, 2, Config{})
-		n := c.nodes[0]
-		p := connect(t, n, 5, "p")
-		for i := range 600 {
-			p.publish(fmt.Sprint("r/", i), "x", byte(i%3), true)
-		}
-		dial(t, n, 4)
-		half := dial(t, n, 4)
-		half.write([]byte{0x10, 0x80})
-		s := connect(t, n, 5, "s", persistent, receiveMaximum(1))
-		s.subscribe(sub("r/#", 2)) // more retained messages than it takes
-		dialRaw(t, n, "raw")
-		connect(t, c.nodes[1], 4, "t", persistent).subscribe(sub("#", 1))
-		p.publish("x", "y", 2, false)
-	})
+// Whatever state its clients are in, Close ends all goroutines. synctest fails a test that leaves any.
+func TestCloseLeavesNothing(t *testing.T) { onVirtualTime(t, testCloseLeavesNothing) }
+func testCloseLeavesNothing(t *testing.T) {
+	c := newCluster(t, 2, Config{})
+	n := c.nodes[0]
+	p := connect(t, n, 5, "p")
+	for i := range 600 {
+		p.publish(fmt.Sprint("r/", i), "x", byte(i%3), true)
+	}
+	dial(t, n, 4)
+	half := dial(t, n, 4)
+	half.write([]byte{0x10, 0x80})
+	connect(t, n, 5, "s", persistent, receiveMaximum(1)).subscribe(sub("r/#", 2)) // more retained messages than it takes
+	dialRaw(t, n, "raw")
+	connect(t, c.nodes[1], 4, "t", persistent).subscribe(sub("#", 1))
+	p.publish("x", "y", 2, false)
+	c.close() // while the clients are connected
 }
 
-func TestPanicEndsOneConnection(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	w := connect(t, n, 5, "w")
-	w.subscribe(sub("#", 1))
+func TestPanicEndsOneConnection(t *testing.T) { onVirtualTime(t, testPanicEndsOneConnection) }
+func testPanicEndsOneConnection(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	w := connect(t, n, 5, "w").subscribe(sub("#", 1))
 	p := connect(t, n, 5, "p", withWill("will", "gone", 1, false))
 	n.deny(func(publish bool, topic string) bool {
 		if publish && topic == "panic" {
@@ -54,16 +50,14 @@ func TestPanicEndsOneConnection(t *testing.T) {
 }
 
 // A release that did not get through is made up for.
-func TestReleaseIsRetried(t *testing.T) {
+func TestReleaseIsRetried(t *testing.T) { onVirtualTime(t, testReleaseIsRetried) }
+func testReleaseIsRetried(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	w := connect(t, c.nodes[1], 5, "w")
-	w.subscribe(sub("will", 1))
+	w := connect(t, c.nodes[1], 5, "w").subscribe(sub("will", 1))
 	p := connect(t, c.nodes[0], 5, "p", withWill("will", "gone", 1, false))
 	c.nodes[0].unleased.Store(true)
 	p.conn.Close()
-	for c.nodes[0].broker.findClient("p") != nil {
-		w.quiet()
-	}
+	until(t, func() bool { w.quiet(); return c.nodes[0].broker.findClient("p") == nil }, "the connection does not end")
 	c.nodes[0].unleased.Store(false)
 	w.wantMessages("will", "gone")
 	w.quiet()
@@ -81,33 +75,26 @@ func TestWillOfTheOvertaken(t *testing.T) {
 		{"DISCONNECT", (*peer).disconnect, false},
 		{"lost", func(p *peer) { p.conn.Close() }, true},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		runOnVirtualTime(t, test.name, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
-			w := connect(t, c.nodes[1], 5, "w")
-			w.subscribe(sub("will", 1))
+			w := connect(t, c.nodes[1], 5, "w").subscribe(sub("will", 1))
 			p := connect(t, c.nodes[0], 5, "p", withWill("will", "gone", 1, false))
 			c.nodes[0].unleased.Store(true) // what it submits waits
 			test.end(p)
-			for c.nodes[0].broker.findClient("p") != nil {
-				w.quiet()
-			}
+			until(t, func() bool { w.quiet(); return c.nodes[0].broker.findClient("p") == nil }, "the connection does not end")
 			connect(t, c.nodes[1], 5, "p")
 			if test.want {
 				w.wantMessages("will", "gone")
 			}
 			w.quiet()
 			c.nodes[0].unleased.Store(false)
-			for kept := 1; kept > 0; w.quiet() {
-				kept = c.nodes[0].broker.progress.waiting()
-			}
-			c.settle()
+			until(t, func() bool { w.quiet(); return c.nodes[0].broker.progress.waiting() == 0 }, "the release is not retried")
 			w.quiet()
 		})
 	}
-	t.Run("connected", func(t *testing.T) {
+	runOnVirtualTime(t, "connected", func(t *testing.T) {
 		c := newCluster(t, 2, Config{})
-		w := connect(t, c.nodes[1], 5, "w")
-		w.subscribe(sub("will", 1))
+		w := connect(t, c.nodes[1], 5, "w").subscribe(sub("will", 1))
 		p := connect(t, c.nodes[0], 5, "p", withWill("will", "gone", 1, false))
 		connect(t, c.nodes[1], 5, "p")
 		p.closed(codec.ReasonSessionTakenOver)
@@ -133,9 +120,9 @@ func (e *exchange) Next(_ context.Context, data []byte) ([]byte, string, bool, e
 	return []byte("hello"), string(data), true, nil
 }
 
-func TestEnhancedAuthentication(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestEnhancedAuthentication(t *testing.T) { onVirtualTime(t, testEnhancedAuthentication) }
+func testEnhancedAuthentication(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	auth := func(p *peer, reason byte, data string) {
 		a := &packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Auth}, ReasonCode: reason}
 		a.Properties.AuthenticationMethod, a.Properties.AuthenticationData = "ask", []byte(data)
@@ -169,9 +156,7 @@ func TestEnhancedAuthentication(t *testing.T) {
 	p = connectRaw(t, n, 5, "b", method)
 	p.expect(packets.Auth)
 	auth(p, codec.ReasonContinueAuthentication, "bad")
-	if a := p.expect(packets.Connack); a.ReasonCode != codec.ReasonNotAuthorized {
-		t.Fatalf("CONNACK 0x%02X", a.ReasonCode)
-	}
+	p.wantConnack(codec.ReasonNotAuthorized)
 }
 
 // waiting is how many releases wait to be submitted again.

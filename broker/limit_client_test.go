@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
@@ -30,17 +30,16 @@ func (n *node) refusals(reason string) int {
 	return int(m.GetCounter().GetValue())
 }
 
-func TestUserQuota(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestUserQuota(t *testing.T) { onVirtualTime(t, testUserQuota) }
+func testUserQuota(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	n.limit(auth.Quota{Connections: 2, Subscriptions: 1, PacketSize: 200, Inflight: 3, TopicLevels: 3})
 	one := connectRaw(t, n, 5, "one")
 	ack := one.expect(packets.Connack)
 	if ack.ReasonCode != 0 || ack.Properties.MaximumPacketSize != 200 || ack.Properties.ReceiveMaximum != 3 {
 		t.Fatalf("CONNACK 0x%02X says %+v", ack.ReasonCode, ack.Properties)
 	}
-	two := connectRaw(t, n, 5, "two")
-	two.expect(packets.Connack)
+	two := connect(t, n, 5, "two")
 	connectRaw(t, n, 5, "three").unanswered()
 	ask := func(filters ...string) []byte {
 		var subs []packets.Subscription
@@ -71,13 +70,9 @@ func TestUserQuota(t *testing.T) {
 		}
 	}
 	// Its place is free again, and a limit that is lifted is.
-	conns := func() int {
-		n.broker.accounts.mu.Lock()
-		defer n.broker.accounts.mu.Unlock()
-		return int(n.broker.accounts.byUser[""].conns.Load())
-	}
-	if !poll.Until(patience, time.Millisecond, func() bool { return conns() == 1 }) {
-		t.Fatalf("the user has %d connections", conns())
+	synctest.Wait()
+	if conns := n.broker.accounts.byUser[""].conns.Load(); conns != 1 {
+		t.Fatalf("the user has %d connections", conns)
 	}
 	n.limit(auth.Quota{})
 	if r := ask("b", "a/b/c/d"); r[0] != 0 || r[1] != 0 {
@@ -88,9 +83,9 @@ func TestUserQuota(t *testing.T) {
 // TestQuotaOfOneConnection: a user who may have one connection comes back while the
 // former is open still, as after a power cut: the client id is its own, and takes no
 // second place. One that has left has none either, though its socket lingers.
-func TestQuotaOfOneConnection(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestQuotaOfOneConnection(t *testing.T) { onVirtualTime(t, testQuotaOfOneConnection) }
+func testQuotaOfOneConnection(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	n.limit(auth.Quota{Connections: 1})
 	for _, version := range []byte{3, 4, 5} {
 		for range 3 {
@@ -106,14 +101,12 @@ func TestQuotaOfOneConnection(t *testing.T) {
 
 // TestMessageRate: a client that sends too fast is read no faster, and loses
 // nothing.
-func TestMessageRate(t *testing.T) {
-	c := newCluster(t, 1, Config{MessageRate: 100})
-	n := c.nodes[0]
-	s := connectRaw(t, n, 5, "sub")
-	s.expect(packets.Connack)
+func TestMessageRate(t *testing.T) { onVirtualTime(t, testMessageRate) }
+func testMessageRate(t *testing.T) {
+	n := newCluster(t, 1, Config{MessageRate: 100}).nodes[0]
+	s := connect(t, n, 5, "sub")
 	s.subscribe(sub("#", 0))
-	p := connectRaw(t, n, 5, "pub")
-	p.expect(packets.Connack)
+	p := connect(t, n, 5, "pub")
 	start := time.Now()
 	for range 150 { // the burst, and half a second
 		p.send(&packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Publish}, TopicName: "a", Payload: []byte("x")})
@@ -129,8 +122,7 @@ func TestMessageRate(t *testing.T) {
 	}
 	// The rate of a user is that of all its clients.
 	n.limit(auth.Quota{MessageRate: 20})
-	q := connectRaw(t, n, 5, "pub2")
-	q.expect(packets.Connack)
+	q := connect(t, n, 5, "pub2")
 	start = time.Now()
 	for i := range 30 {
 		to := p
@@ -149,7 +141,8 @@ func TestMessageRate(t *testing.T) {
 
 // A topic or filter of more levels than the trie takes is answered like one beyond the
 // configured limit: a client that were disconnected for it would send it again for ever.
-func TestMostLevels(t *testing.T) {
+func TestMostLevels(t *testing.T) { onVirtualTime(t, testMostLevels) }
+func testMostLevels(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	most := strings.Repeat("l/", topics.MaxLevels-1) + "l"
 	for _, v := range []struct{ version, filter, topic byte }{{4, 0x80, 0}, {5, codec.ReasonTopicFilterInvalid, codec.ReasonTopicNameInvalid}} {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
@@ -107,11 +107,10 @@ func TestSharesAtRandom(t *testing.T) {
 }
 
 // Large messages of one client are all acknowledged, in order, however many are sent.
-func TestLargeMessagesTakeTurns(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	s := connect(t, n, 5, "s")
-	s.subscribe(sub("t", 1))
+func TestLargeMessagesTakeTurns(t *testing.T) { onVirtualTime(t, testLargeMessagesTakeTurns) }
+func testLargeMessagesTakeTurns(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 5, "s").subscribe(sub("t", 1))
 	p := connect(t, n, 5, "p")
 	large := strings.Repeat("x", 600_000)
 	go func() {
@@ -132,7 +131,8 @@ func TestLargeMessagesTakeTurns(t *testing.T) {
 
 // Messages for which thousands of filters are to be looked through take turns like large
 // ones: others are served meanwhile.
-func TestManyStepsTakeTurns(t *testing.T) {
+func TestManyStepsTakeTurns(t *testing.T) { onVirtualTime(t, testManyStepsTakeTurns) }
+func testManyStepsTakeTurns(t *testing.T) {
 	const levels = 12
 	n := newCluster(t, 1, Config{}).nodes[0]
 	var subs []packets.Subscription
@@ -146,29 +146,35 @@ func TestManyStepsTakeTurns(t *testing.T) {
 			subs = nil
 		}
 	}
+	var publishers []*peer
 	for k := range 8 {
-		p := connect(t, n, 5, fmt.Sprint("p", k))
-		go func() {
-			for i := range 1000 { // another topic each time, which nobody has looked for yet
-				topic := fmt.Sprint("wild", strings.Repeat("/a", levels), "/", k, "-", i)
-				p.write(p.frame(topic, "", codec.PublishOptions{QoS: 1, PacketID: uint16(i + 1)}))
-			}
-		}()
-		p.expect(packets.Puback)
+		publishers = append(publishers, connect(t, n, 5, fmt.Sprint("p", k)))
 	}
-	other, start := connect(t, n, 5, "other"), time.Now()
+	other, committed := connect(t, n, 5, "other"), 0
+	n.hold(isPublish)
+	defer n.letGo()
+	for k, p := range publishers {
+		for i := range 1000 { // another topic each time, which nobody has looked for yet
+			topic := fmt.Sprint("wild", strings.Repeat("/a", levels), "/", k, "-", i)
+			p.write(p.frame(topic, "", codec.PublishOptions{QoS: 1, PacketID: uint16(i + 1)}))
+		}
+	}
 	for id := uint16(1); id <= 5; id++ {
 		other.write(other.frame("t", "", codec.PublishOptions{QoS: 1, PacketID: id}))
+		for synctest.Wait(); len(other.in) == 0 && n.holding() > 0; n.commitHeld() {
+			committed += n.holding()
+		}
 		other.expect(packets.Puback)
 	}
-	if took := time.Since(start); took > 3*time.Second { // without turns it is twenty
-		t.Errorf("five messages of another client took %v", took)
+	if committed > 500 { // without turns it is all 8,000
+		t.Errorf("five messages of another client waited for %d others", committed)
 	}
 }
 
 // A client that sends as fast as it can has the whole window in flight and no more. Another
 // user's message does not wait for a turn.
-func TestFastSenderLeavesWay(t *testing.T) {
+func TestFastSenderLeavesWay(t *testing.T) { onVirtualTime(t, testFastSenderLeavesWay) }
+func testFastSenderLeavesWay(t *testing.T) {
 	n := newCluster(t, 1, Config{ReceiveMaximum: 1000}).nodes[0]
 	calm := connect(t, n, 5, "calm", withUser("calm", ""))
 	fast := connect(t, n, 5, "fast", withUser("fast", ""))
@@ -184,9 +190,7 @@ func TestFastSenderLeavesWay(t *testing.T) {
 	}
 	until(t, func() bool { return slices.ContainsFunc(n.broker.connectedClients(), waits) }, "the reader goes on")
 	calm.publish("t", "", 1, false)
-	n.held.mu.Lock()
-	under := len(n.held.kept)
-	n.held.mu.Unlock()
+	under := n.holding()
 	if most := maxInflightBytes / size; under < most*9/10 || under > most {
 		t.Errorf("%d messages are in flight, want about %d", under, most)
 	}

@@ -3,11 +3,8 @@ package broker
 import (
 	"bytes"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,9 +14,9 @@ import (
 )
 
 // The filters of a session are bounded in bytes too, and one goes where another was.
-func TestFilterBytes(t *testing.T) {
-	c := newCluster(t, 1, Config{MaxSubscriptions: 100})
-	n := c.nodes[0]
+func TestFilterBytes(t *testing.T) { onVirtualTime(t, testFilterBytes) }
+func testFilterBytes(t *testing.T) {
+	n := newCluster(t, 1, Config{MaxSubscriptions: 100}).nodes[0]
 	s := connect(t, n, 5, "s", persistent)
 	long := func(i byte) string { return strings.Repeat(string('a'+i), 60_000) }
 	ask := func(filter string, want byte) {
@@ -40,7 +37,8 @@ func TestFilterBytes(t *testing.T) {
 }
 
 // Who has much of a short memory has no more than a little wait for him; others have what there is.
-func TestHeavyUserHoldsLittle(t *testing.T) {
+func TestHeavyUserHoldsLittle(t *testing.T) { onVirtualTime(t, testHeavyUserHoldsLittle) }
+func testHeavyUserHoldsLittle(t *testing.T) {
 	n := newCluster(t, 1, Config{MaxBacklog: 8 << 20, MaxQueuedBytes: 1 << 20}).nodes[0]
 	user := "greedy"
 	connect(t, n, 5, "greedy", withUser(user, ""))
@@ -60,19 +58,17 @@ func TestHeavyUserHoldsLittle(t *testing.T) {
 }
 
 // A user who has much of the memory while it is short gets no more; others do.
-func TestHeavyUser(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	there := connect(t, n, 5, "there", withUser("greedy", ""))
-	there.subscribe(sub("a", 1))
+func TestHeavyUser(t *testing.T) { onVirtualTime(t, testHeavyUser) }
+func testHeavyUser(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	there := connect(t, n, 5, "there", withUser("greedy", "")).subscribe(sub("a", 1))
 	user := "greedy"
 	n.heavy.Store(&user)
 	if got := there.subscribeRaw(0, sub("a", 1), sub("b", 1)).ReasonCodes; !bytes.Equal(got, []byte{1, codec.ReasonQuotaExceeded}) {
 		t.Errorf("SUBACK %x", got)
 	}
 	connectRaw(t, n, 5, "new", withUser("greedy", "")).unanswered()
-	other := connect(t, n, 5, "other", withUser("calm", ""))
-	other.subscribe(sub("b", 1))
+	other := connect(t, n, 5, "other", withUser("calm", "")).subscribe(sub("b", 1))
 	other.publish("a", "served", 1, false)
 	there.wantMessages("a", "served")
 	n.heavy.Store(nil)
@@ -80,9 +76,9 @@ func TestHeavyUser(t *testing.T) {
 }
 
 // Who holds much is ended, and nobody else.
-func TestRelieve(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestRelieve(t *testing.T) { onVirtualTime(t, testRelieve) }
+func testRelieve(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	greedy, calm := withUser("greedy", ""), withUser("calm", "")
 	small := connect(t, n, 5, "small", greedy)
 	other := connect(t, n, 5, "other", calm)
@@ -107,9 +103,9 @@ func TestRelieve(t *testing.T) {
 
 // Large packets that do not come to their end make room for those that do, of the user who
 // has most; nobody is ended who could go on.
-func TestLargePackets(t *testing.T) {
-	c := newCluster(t, 1, Config{MaxLargePackets: 8 << 20})
-	n := c.nodes[0]
+func TestLargePackets(t *testing.T) { onVirtualTime(t, testLargePackets) }
+func testLargePackets(t *testing.T) {
+	n := newCluster(t, 1, Config{MaxLargePackets: 8 << 20}).nodes[0]
 	greedy, calm := withUser("greedy", ""), withUser("calm", "")
 	payload := strings.Repeat("x", 900_000)
 	slow := connect(t, n, 5, "slow", calm)
@@ -120,8 +116,7 @@ func TestLargePackets(t *testing.T) {
 		go p.write(whole[:len(whole)-1])
 	}
 	until(t, func() bool { return n.broker.MemoryByUser()["greedy"] > 5<<20 }, "nothing came")
-	s := connect(t, n, 5, "s", calm)
-	s.subscribe(sub("t", 1))
+	s := connect(t, n, 5, "s", calm).subscribe(sub("t", 1))
 	p := connect(t, n, 5, "p", calm)
 	for range 5 {
 		p.publish("t", payload, 1, false)
@@ -141,13 +136,14 @@ func TestLargePackets(t *testing.T) {
 
 // trickle writes a packet in parts of a size, a part every 50 ms, until the connection ends.
 func (c *peer) trickle(frame []byte, size int) {
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
 	for part := range slices.Chunk(frame, size) {
 		if _, err := c.conn.Write(part); err != nil {
 			return
 		}
-		<-tick.C
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-c.t.Context().Done():
+		}
 	}
 }
 
@@ -155,8 +151,7 @@ func (c *peer) trickle(frame []byte, size int) {
 // share a user or not.
 func TestSlowUploadsWaitForEachOther(t *testing.T) {
 	for name, users := range map[string]int{"one user": 1, "a user each": 4} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		runOnVirtualTime(t, name, func(t *testing.T) {
 			n := newCluster(t, 1, Config{MaxLargePackets: 1 << 20}).nodes[0]
 			var cameras []*peer
 			for i := range 4 {
@@ -172,8 +167,8 @@ func TestSlowUploadsWaitForEachOther(t *testing.T) {
 }
 
 // A user cannot keep the room from others by sending a byte now and then.
-func TestTricklingUserMakesRoom(t *testing.T) {
-	t.Parallel()
+func TestTricklingUserMakesRoom(t *testing.T) { onVirtualTime(t, testTricklingUserMakesRoom) }
+func testTricklingUserMakesRoom(t *testing.T) {
 	n := newCluster(t, 1, Config{MaxLargePackets: 2 << 20}).nodes[0]
 	payload := strings.Repeat("x", 900_000)
 	for i := range 8 {
@@ -191,18 +186,15 @@ func TestTricklingUserMakesRoom(t *testing.T) {
 
 // What waits for clients that do not read is bounded for all of them together, and each
 // still has a little.
-func TestBacklog(t *testing.T) {
-	c := newCluster(t, 1, Config{MaxBacklog: 2 << 20, MaxQueuedBytes: 1 << 20})
-	n := c.nodes[0]
+func TestBacklog(t *testing.T) { onVirtualTime(t, testBacklog) }
+func testBacklog(t *testing.T) {
+	n := newCluster(t, 1, Config{MaxBacklog: 2 << 20, MaxQueuedBytes: 1 << 20}).nodes[0]
 	const readers = 10
-	var deaf atomic.Bool
-	wrap := func(c net.Conn) net.Conn { return &deafConn{Conn: c, deaf: &deaf, done: make(chan struct{})} }
-	n.wrap.Store(&wrap)
-	for i := range readers {
-		connect(t, n, 5, fmt.Sprint("s", i)).subscribe(sub(fmt.Sprint("t/", i), 0))
-	}
-	n.wrap.Store(nil)
-	deaf.Store(true)
+	n.pauseWrites(func() {
+		for i := range readers {
+			connect(t, n, 5, fmt.Sprint("s", i)).subscribe(sub(fmt.Sprint("t/", i), 0))
+		}
+	})
 	p := connect(t, n, 5, "p")
 	payload := strings.Repeat("x", 20_000)
 	for range 400 {
@@ -220,37 +212,12 @@ func TestBacklog(t *testing.T) {
 	}
 }
 
-// deafConn is a connection whose client reads nothing any more once it is deaf.
-type deafConn struct {
-	net.Conn
-	deaf *atomic.Bool
-	once sync.Once
-	done chan struct{}
-}
-
-// Write implements net.Conn.
-func (c *deafConn) Write(p []byte) (int, error) {
-	if c.deaf.Load() {
-		<-c.done
-	}
-	return c.Conn.Write(p)
-}
-
-// Close implements net.Conn.
-func (c *deafConn) Close() error {
-	c.once.Do(func() { close(c.done) })
-	return c.Conn.Close()
-}
-
 // Who asks and does not read the answers is not read.
-func TestUnreadAnswers(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	var deaf atomic.Bool
-	wrap := func(c net.Conn) net.Conn { return &deafConn{Conn: c, deaf: &deaf, done: make(chan struct{})} }
-	n.wrap.Store(&wrap)
-	p := connect(t, n, 5, "p")
-	deaf.Store(true)
+func TestUnreadAnswers(t *testing.T) { onVirtualTime(t, testUnreadAnswers) }
+func testUnreadAnswers(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	var p *peer
+	n.pauseWrites(func() { p = connect(t, n, 5, "p") })
 	pings := bytes.Repeat([]byte{0xC0, 0}, 512<<10)
 	go func() { _, _ = p.conn.Write(pings) }()
 	server := n.broker.findClient("p")
@@ -264,9 +231,9 @@ func TestUnreadAnswers(t *testing.T) {
 }
 
 // Topics with an alias are bounded in bytes, all together.
-func TestAliasBytes(t *testing.T) {
-	c := newCluster(t, 1, Config{TopicAliasMaximum: 64})
-	n := c.nodes[0]
+func TestAliasBytes(t *testing.T) { onVirtualTime(t, testAliasBytes) }
+func testAliasBytes(t *testing.T) {
+	n := newCluster(t, 1, Config{TopicAliasMaximum: 64}).nodes[0]
 	p := connect(t, n, 5, "p")
 	set := func(alias uint16, size int) {
 		p.write(p.frame(strings.Repeat("x", size), "", codec.PublishOptions{Alias: alias}))

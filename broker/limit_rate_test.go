@@ -49,7 +49,8 @@ func TestDebtFollowsTheLimit(t *testing.T) {
 }
 
 // A client that waits for its rate for longer than its keep alive stays connected.
-func TestDebtIsNotSilence(t *testing.T) {
+func TestDebtIsNotSilence(t *testing.T) { onVirtualTime(t, testDebtIsNotSilence) }
+func testDebtIsNotSilence(t *testing.T) {
 	n := newCluster(t, 1, Config{ByteRate: 10_000}).nodes[0]
 	p := connect(t, n, 5, "camera", func(p *packets.Packet) { p.Connect.Keepalive = 1 })
 	start := time.Now()
@@ -61,6 +62,9 @@ func TestDebtIsNotSilence(t *testing.T) {
 }
 
 func TestChangedRateReleasesWaitingClients(t *testing.T) {
+	onVirtualTime(t, testChangedRateReleasesWaitingClients)
+}
+func testChangedRateReleasesWaitingClients(t *testing.T) {
 	for _, next := range []auth.Quota{{}, {ByteRate: 1 << 30}} {
 		n := newCluster(t, 1, Config{}).nodes[0]
 		n.limit(auth.Quota{ByteRate: 100})
@@ -74,10 +78,12 @@ func TestChangedRateReleasesWaitingClients(t *testing.T) {
 }
 
 func TestUserDebtOutlivesItsConnections(t *testing.T) {
+	onVirtualTime(t, testUserDebtOutlivesItsConnections)
+}
+func testUserDebtOutlivesItsConnections(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	n.limit(auth.Quota{ByteRate: 100})
-	s := connect(t, n, 5, "s", withUser("other", ""))
-	s.subscribe(sub("a", 0))
+	s := connect(t, n, 5, "s", withUser("other", "")).subscribe(sub("a", 0))
 	large := strings.Repeat("x", 100_000)
 	p := connect(t, n, 5, "camera", withUser("u", ""))
 	p.publish("a", large, 1, false)
@@ -91,7 +97,8 @@ func TestUserDebtOutlivesItsConnections(t *testing.T) {
 	s.quiet()
 }
 
-func TestUserLimitsRaiseTheNodes(t *testing.T) {
+func TestUserLimitsRaiseTheNodes(t *testing.T) { onVirtualTime(t, testUserLimitsRaiseTheNodes) }
+func testUserLimitsRaiseTheNodes(t *testing.T) {
 	n := newCluster(t, 1, Config{
 		MaxSubscriptions: 1, MaxPacketSize: 1 << 10, ReceiveMaximum: 1, MaxInflight: 1, TopicLevels: 1, MessageRate: 1, ByteRate: 1,
 	}).nodes[0]
@@ -100,8 +107,7 @@ func TestUserLimitsRaiseTheNodes(t *testing.T) {
 	if ack := p.expect(packets.Connack).Properties; ack.MaximumPacketSize != 1<<20 || ack.ReceiveMaximum != 3 {
 		t.Errorf("CONNACK says %+v", ack)
 	}
-	s := connect(t, n, 5, "s")
-	s.subscribe(sub("a/1", 1), sub("a/2", 1))
+	s := connect(t, n, 5, "s").subscribe(sub("a/1", 1), sub("a/2", 1))
 	large := strings.Repeat("x", 300_000)
 	for range 3 {
 		p.publish("a/2", large, 1, false)

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -14,11 +15,12 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
-func TestConnect(t *testing.T) {
-	c := newCluster(t, 1, Config{MaxKeepAlive: 60, MaxSessionExpiry: 1000, ReceiveMaximum: 10, TopicAliasMaximum: 7, MaxPacketSize: 5000})
-	n := c.nodes[0]
+func TestConnect(t *testing.T) { onVirtualTime(t, testConnect) }
+func testConnect(t *testing.T) {
+	n := newCluster(t, 1, Config{MaxKeepAlive: 60, MaxSessionExpiry: 1000, ReceiveMaximum: 10, TopicAliasMaximum: 7, MaxPacketSize: 5000}).nodes[0]
 	p := connect(t, n, 5, "", persistent)
 	pr := p.connack.Properties
 	if pr.AssignedClientID == "" || pr.ServerKeepAlive != 60 || pr.SessionExpiryInterval != 1000 ||
@@ -33,23 +35,19 @@ func TestConnect(t *testing.T) {
 		}
 	}
 	connect(t, n, 4, "") // [MQTT-3.1.3-6]
-	if a := connectRaw(t, n, 4, "", persistent).expect(packets.Connack); a.ReasonCode != 2 {
-		t.Errorf("no client id, not clean: CONNACK %d", a.ReasonCode)
-	}
+	connectRaw(t, n, 4, "", persistent).wantConnack(2)
 	p.send(&packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Connect}, Connect: packets.ConnectParams{ProtocolName: []byte("MQTT"), ClientIdentifier: "again", Clean: true}})
 	p.closed(codec.ReasonProtocolError) // [MQTT-3.1.0-2]
 	first := dial(t, n, 5)
 	first.write([]byte{0xC0, 0})
 	first.closed(0) // [MQTT-3.1.0-1]
 	method := connectRaw(t, n, 5, "m", func(p *packets.Packet) { p.Properties.AuthenticationMethod = "none" })
-	if a := method.expect(packets.Connack); a.ReasonCode != codec.ReasonBadAuthMethod {
-		t.Errorf("CONNACK 0x%02X of an unknown method", a.ReasonCode)
-	}
+	method.wantConnack(codec.ReasonBadAuthMethod)
 }
 
-func TestNotServing(t *testing.T) {
-	c := newCluster(t, 1, Config{NoLeaseTimeout: 10 * time.Millisecond})
-	n := c.nodes[0]
+func TestNotServing(t *testing.T) { onVirtualTime(t, testNotServing) }
+func testNotServing(t *testing.T) {
+	n := newCluster(t, 1, Config{NoLeaseTimeout: 10 * time.Millisecond}).nodes[0]
 	p := connect(t, n, 5, "a")
 	n.broker.SetServing(false)
 	connectRaw(t, n, 5, "x").unanswered()
@@ -67,7 +65,8 @@ func TestNotServing(t *testing.T) {
 	old.closed(0)
 }
 
-func TestRetained(t *testing.T) {
+func TestRetained(t *testing.T) { onVirtualTime(t, testRetained) }
+func testRetained(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	p := connect(t, c.nodes[0], 5, "p")
 	for qos := range byte(3) {
@@ -78,8 +77,7 @@ func TestRetained(t *testing.T) {
 	p.publish("r/gone", "", 1, true) // [MQTT-3.3.1-6]
 	c.settle()
 	for _, version := range []byte{4, 5} {
-		s := connect(t, c.nodes[1], version, "s", persistent)
-		s.subscribe(sub("r/#", 2))
+		s := connect(t, c.nodes[1], version, "s", persistent).subscribe(sub("r/#", 2))
 		for range 3 {
 			if m := s.message(); string(m.Payload) != "new" || !m.FixedHeader.Retain || m.TopicName != fmt.Sprintf("r/%d", m.FixedHeader.Qos) {
 				t.Fatalf("got %q on %s, %+v", m.Payload, m.TopicName, m.FixedHeader)
@@ -98,7 +96,8 @@ func TestRetained(t *testing.T) {
 	}
 }
 
-func TestRetainHandling(t *testing.T) {
+func TestRetainHandling(t *testing.T) { onVirtualTime(t, testRetainHandling) }
+func testRetainHandling(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	p := connect(t, c.nodes[0], 5, "p")
 	p.publish("r", "x", 1, true)
@@ -122,7 +121,8 @@ func TestRetainHandling(t *testing.T) {
 
 // A retained message is never overtaken by what is older, and nothing live is
 // lost or comes before it, while others publish (P4).
-func TestRetainedOrder(t *testing.T) {
+func TestRetainedOrder(t *testing.T) { onVirtualTime(t, testRetainedOrder) }
+func testRetainedOrder(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	p := connect(t, c.nodes[0], 5, "p")
 	stop, stopped := make(chan struct{}), make(chan struct{})
@@ -160,9 +160,9 @@ func TestRetainedOrder(t *testing.T) {
 	<-stopped
 }
 
-func TestOverlapAndOptions(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestOverlapAndOptions(t *testing.T) { onVirtualTime(t, testOverlapAndOptions) }
+func testOverlapAndOptions(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	for _, opts := range [][]option{nil, {persistent}} {
 		s := connect(t, n, 5, "s", opts...)
 		s.subscribeRaw(1, sub("a/+", 0))
@@ -197,9 +197,9 @@ func TestOverlapAndOptions(t *testing.T) {
 	}
 }
 
-func TestSubscribeRefused(t *testing.T) {
-	c := newCluster(t, 1, Config{MaxSubscriptions: 2})
-	n := c.nodes[0]
+func TestSubscribeRefused(t *testing.T) { onVirtualTime(t, testSubscribeRefused) }
+func testSubscribeRefused(t *testing.T) {
+	n := newCluster(t, 1, Config{MaxSubscriptions: 2}).nodes[0]
 	n.deny(func(publish bool, topic string) bool { return !publish && topic == "test/nosubscribe" })
 	for _, v := range []struct {
 		version byte
@@ -217,11 +217,10 @@ func TestSubscribeRefused(t *testing.T) {
 	}
 }
 
-func TestRights(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	s := connect(t, n, 5, "s")
-	s.subscribe(sub("#", 1))
+func TestRights(t *testing.T) { onVirtualTime(t, testRights) }
+func testRights(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 5, "s").subscribe(sub("#", 1))
 	p := connect(t, n, 5, "p")
 	p3 := connect(t, n, 4, "p3")
 	p.publish("a", "1", 1, false)
@@ -248,9 +247,9 @@ func TestRights(t *testing.T) {
 	s.wantMessages("c", "x")
 }
 
-func TestReceiveMaximumOfTheServer(t *testing.T) {
-	c := newCluster(t, 1, Config{ReceiveMaximum: 3})
-	n := c.nodes[0]
+func TestReceiveMaximumOfTheServer(t *testing.T) { onVirtualTime(t, testReceiveMaximumOfTheServer) }
+func testReceiveMaximumOfTheServer(t *testing.T) {
+	n := newCluster(t, 1, Config{ReceiveMaximum: 3}).nodes[0]
 	p := connect(t, n, 5, "p")
 	for i := uint16(1); i <= 3; i++ {
 		p.write(p.frame("a", "x", codec.PublishOptions{QoS: 2, PacketID: i}))
@@ -282,12 +281,12 @@ func TestReceiveMaximumOfTheServer(t *testing.T) {
 	}
 }
 
-func TestReceiveMaximumOfTheClient(t *testing.T) {
+func TestReceiveMaximumOfTheClient(t *testing.T) { onVirtualTime(t, testReceiveMaximumOfTheClient) }
+func testReceiveMaximumOfTheClient(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	n := c.nodes[0]
 	for _, opts := range [][]option{nil, {persistent}} {
-		s := connect(t, n, 5, "s", append(opts, receiveMaximum(2))...)
-		s.subscribe(sub("a", 2))
+		s := connect(t, n, 5, "s", append(opts, receiveMaximum(2))...).subscribe(sub("a", 2))
 		p := connect(t, n, 5, "p")
 		for i := range 6 {
 			p.publish("a", fmt.Sprint(i), byte(1+i%2), false)
@@ -299,13 +298,8 @@ func TestReceiveMaximumOfTheClient(t *testing.T) {
 			held = append(held, s.skipTo(packets.Publish))
 		}
 		s.quiet()
-		n := 2
 		for _, m := range held {
-			if m.FixedHeader.Qos == 0 {
-				continue
-			}
-			answer(s, m)
-			n += 0
+			s.acknowledge(m)
 		}
 		for range 4 {
 			s.message()
@@ -316,21 +310,10 @@ func TestReceiveMaximumOfTheClient(t *testing.T) {
 	}
 }
 
-func answer(s *peer, m *packets.Packet) {
-	if m.FixedHeader.Qos == 1 {
-		s.ack(codec.TypePuback, m.PacketID, 0)
-		return
-	}
-	s.ack(codec.TypePubrec, m.PacketID, 0)
-	s.skipTo(packets.Pubrel)
-	s.ack(codec.TypePubcomp, m.PacketID, 0)
-}
-
-func TestTopicAliases(t *testing.T) {
-	c := newCluster(t, 1, Config{TopicAliasMaximum: 2})
-	n := c.nodes[0]
-	s := connect(t, n, 5, "s", func(p *packets.Packet) { p.Properties.TopicAliasMaximum = 1 })
-	s.subscribe(sub("#", 1))
+func TestTopicAliases(t *testing.T) { onVirtualTime(t, testTopicAliases) }
+func testTopicAliases(t *testing.T) {
+	n := newCluster(t, 1, Config{TopicAliasMaximum: 2}).nodes[0]
+	s := connect(t, n, 5, "s", func(p *packets.Packet) { p.Properties.TopicAliasMaximum = 1 }).subscribe(sub("#", 1))
 	p := connect(t, n, 5, "p")
 	p.write(p.frame("a", "1", codec.PublishOptions{Alias: 1}))
 	p.write(p.frame("a", "2", codec.PublishOptions{Alias: 1, OmitTopic: true}))
@@ -358,11 +341,11 @@ func TestTopicAliases(t *testing.T) {
 	p.closed(codec.ReasonProtocolError) // aliases do not outlive a connection
 }
 
-func TestExpiry(t *testing.T) {
+func TestExpiry(t *testing.T) { onVirtualTime(t, testExpiry) }
+func testExpiry(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	n := c.nodes[0]
-	s := connect(t, n, 5, "s", persistent)
-	s.subscribe(sub("a", 1))
+	s := connect(t, n, 5, "s", persistent).subscribe(sub("a", 1))
 	s.disconnect()
 	p := connect(t, n, 5, "p")
 	put := func(payload string, expiry uint32, qos byte) {
@@ -387,11 +370,10 @@ func TestExpiry(t *testing.T) {
 	s.quiet()
 }
 
-func TestMaximumPacketSize(t *testing.T) {
-	c := newCluster(t, 1, Config{MaxPacketSize: 2000})
-	n := c.nodes[0]
-	s := connect(t, n, 5, "s", persistent, func(p *packets.Packet) { p.Properties.MaximumPacketSize = 100 })
-	s.subscribe(sub("a", 2))
+func TestMaximumPacketSize(t *testing.T) { onVirtualTime(t, testMaximumPacketSize) }
+func testMaximumPacketSize(t *testing.T) {
+	n := newCluster(t, 1, Config{MaxPacketSize: 2000}).nodes[0]
+	s := connect(t, n, 5, "s", persistent, func(p *packets.Packet) { p.Properties.MaximumPacketSize = 100 }).subscribe(sub("a", 2))
 	p := connect(t, n, 5, "p")
 	for qos := range byte(3) {
 		p.publish("a", strings.Repeat("x", 200), qos, false)
@@ -403,12 +385,12 @@ func TestMaximumPacketSize(t *testing.T) {
 	p.closed(codec.ReasonPacketTooLarge)
 }
 
-func TestSys(t *testing.T) {
+func TestSys(t *testing.T) { onVirtualTime(t, testSys) }
+func testSys(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	b := c.nodes[0].broker
 	b.SetSys("$SYS/broker/version", []byte("1"))
-	s := connect(t, c.nodes[0], 4, "s")
-	s.subscribe(sub("#", 1), sub("$SYS/broker/#", 1))
+	s := connect(t, c.nodes[0], 4, "s").subscribe(sub("#", 1), sub("$SYS/broker/#", 1))
 	if m := s.message(); m.TopicName != "$SYS/broker/version" || !m.FixedHeader.Retain {
 		t.Errorf("got %s, %+v", m.TopicName, m.FixedHeader)
 	}
@@ -417,7 +399,8 @@ func TestSys(t *testing.T) {
 	s.quiet()
 }
 
-func TestNobodySubscribes(t *testing.T) {
+func TestNobodySubscribes(t *testing.T) { onVirtualTime(t, testNobodySubscribes) }
+func testNobodySubscribes(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	p := connect(t, c.nodes[0], 5, "p")
 	ask := func(want byte) {
@@ -428,22 +411,19 @@ func TestNobodySubscribes(t *testing.T) {
 		}
 	}
 	ask(codec.ReasonNoMatchingSubscribers)
-	s := connect(t, c.nodes[1], 5, "s")
-	s.subscribe(sub("a", 0))
+	s := connect(t, c.nodes[1], 5, "s").subscribe(sub("a", 0))
 	ask(0)
 	s.disconnect()
-	s = connect(t, c.nodes[1], 5, "s", persistent)
-	s.subscribe(sub("a", 1))
+	s = connect(t, c.nodes[1], 5, "s", persistent).subscribe(sub("a", 1))
 	s.disconnect()
 	ask(0)
 }
 
 // QoS 0 messages do not overtake retained ones of their publisher.
-func TestZeroFollowsRetained(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	s := connect(t, n, 4, "s")
-	s.subscribe(sub("a", 0))
+func TestZeroFollowsRetained(t *testing.T) { onVirtualTime(t, testZeroFollowsRetained) }
+func testZeroFollowsRetained(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 4, "s").subscribe(sub("a", 0))
 	p := connect(t, n, 4, "p")
 	var b []byte
 	var want []string
@@ -457,15 +437,12 @@ func TestZeroFollowsRetained(t *testing.T) {
 
 // A subscriber that stops reading costs the others nothing, and loses nothing
 // that it is owed.
-func TestSlowReader(t *testing.T) {
-	c := newCluster(t, 1, Config{MaxQueuedMessages: 50, MaxQueuedBytes: 100_000})
-	n := c.nodes[0]
-	slow := connect(t, n, 5, "slow", persistent, receiveMaximum(10))
-	slow.subscribe(sub("a", 1))
-	clean := connect(t, n, 4, "clean")
-	clean.subscribe(sub("a", 1))
-	fast := connect(t, n, 5, "fast")
-	fast.subscribe(sub("a", 1))
+func TestSlowReader(t *testing.T) { onVirtualTime(t, testSlowReader) }
+func testSlowReader(t *testing.T) {
+	n := newCluster(t, 1, Config{MaxQueuedMessages: 50, MaxQueuedBytes: 100_000}).nodes[0]
+	slow := connect(t, n, 5, "slow", persistent, receiveMaximum(10)).subscribe(sub("a", 1))
+	connect(t, n, 4, "clean").subscribe(sub("a", 1))
+	fast := connect(t, n, 5, "fast").subscribe(sub("a", 1))
 	p := connect(t, n, 5, "p")
 	const count = 2000
 	var want []string
@@ -481,23 +458,29 @@ func TestSlowReader(t *testing.T) {
 	}
 }
 
-func TestStalledSocketIsClosed(t *testing.T) {
-	c := newCluster(t, 1, Config{StallTimeout: 300 * time.Millisecond, MaxQueuedBytes: 64 << 20})
-	n := c.nodes[0]
+func TestStalledSocketIsClosed(t *testing.T) { onVirtualTime(t, testStalledSocketIsClosed) }
+func testStalledSocketIsClosed(t *testing.T) {
+	n := newCluster(t, 1, Config{StallTimeout: 300 * time.Millisecond, MaxQueuedBytes: 64 << 20}).nodes[0]
 	s := connect(t, n, 5, "s")
 	s.in = make(chan *packets.Packet) // its reader blocks for good
 	s.write(s.frame("x", "", codec.PublishOptions{}))
-	raw := dialRaw(t, n, "stall")
-	defer raw.Close()
-	p := connect(t, n, 5, "p")
-	big := strings.Repeat("x", 500_000)
-	for n.broker.findClient("stall") != nil {
-		p.publish("stall", big, 0, false)
-		p.quiet()
-	}
+	stallClient(t, n)
 }
 
-func TestKeepAlive(t *testing.T) {
+// stallClient sends the client "stall", which does not read, more than its connection takes, and waits until it is closed.
+func stallClient(t *testing.T, n *node) {
+	t.Helper()
+	dialRaw(t, n, "stall")
+	p := connect(t, n, 5, "p")
+	for range memnet.Window/500_000 + 1 {
+		p.publish("stall", strings.Repeat("x", 500_000), 0, false)
+	}
+	until(t, func() bool { return n.broker.findClient("stall") == nil }, "the stalled client is still connected")
+	p.quiet()
+}
+
+func TestKeepAlive(t *testing.T) { onVirtualTime(t, testKeepAlive) }
+func testKeepAlive(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	s := connect(t, c.nodes[0], 5, "s", func(p *packets.Packet) { p.Connect.Keepalive = 1 })
 	start := time.Now()
@@ -507,7 +490,8 @@ func TestKeepAlive(t *testing.T) {
 	}
 }
 
-func TestRestoredSendsEverybodyAway(t *testing.T) {
+func TestRestoredSendsEverybodyAway(t *testing.T) { onVirtualTime(t, testRestoredSendsEverybodyAway) }
+func testRestoredSendsEverybodyAway(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	p := connect(t, c.nodes[0], 5, "p", persistent)
 	c.do(func() { c.nodes[0].broker.Apply(fsm.Event{Kind: fsm.EventRestored}) })
@@ -518,11 +502,10 @@ func TestRestoredSendsEverybodyAway(t *testing.T) {
 }
 
 // Mutated streams end their own connection at most.
-func TestMutatedStreams(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	s := connect(t, n, 5, "s")
-	s.subscribe(sub("watch", 1))
+func TestMutatedStreams(t *testing.T) { onVirtualTime(t, testMutatedStreams) }
+func testMutatedStreams(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 5, "s").subscribe(sub("watch", 1))
 	w := connect(t, n, 5, "w")
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for i := range 400 {
@@ -545,14 +528,15 @@ func TestMutatedStreams(t *testing.T) {
 	if got := n.broker.Stats(); got.Connected == 0 {
 		t.Error("nobody is connected")
 	}
-	var v float64 = counterValue(t, n.broker.m.panics)
-	if v != 0 {
+	synctest.Wait()
+	if v := counterValue(t, n.broker.m.panics); v != 0 {
 		t.Errorf("%v panics", v)
 	}
 }
 
 // MQTT.js ignores the Receive Maximum. Its burst of QoS 1 is slowed down, and never has more in flight.
-func TestBurstBeyondReceiveMaximum(t *testing.T) {
+func TestBurstBeyondReceiveMaximum(t *testing.T) { onVirtualTime(t, testBurstBeyondReceiveMaximum) }
+func testBurstBeyondReceiveMaximum(t *testing.T) {
 	n := newCluster(t, 1, Config{ReceiveMaximum: 3}).nodes[0]
 	p := connect(t, n, 5, "p")
 	n.hold(func(it *logpb.Item) bool { return it.GetPublish() != nil })

@@ -61,7 +61,8 @@ func TestCounts(t *testing.T) {
 }
 
 // Nothing is measured until somebody asks, and a while after nobody does any more.
-func TestTopicRates(t *testing.T) {
+func TestTopicRates(t *testing.T) { onVirtualTime(t, testTopicRates) }
+func testTopicRates(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	b := c.nodes[0].broker
 	p := connect(t, c.nodes[0], 5, "p")
@@ -79,9 +80,9 @@ func TestTopicRates(t *testing.T) {
 
 // The busiest clients and topics come first, with about as many messages as they
 // have published.
-func TestBusiest(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestBusiest(t *testing.T) { onVirtualTime(t, testBusiest) }
+func testBusiest(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	p, q := connect(t, n, 5, "pub"), connect(t, n, 5, "quiet")
 	n.broker.TopPublishers(1)
 	for range 2000 {
@@ -102,12 +103,12 @@ func TestBusiest(t *testing.T) {
 
 // A trace with payloads has what is published on any node, once, by either road, and what
 // clients get is the same with it.
-func TestTail(t *testing.T) {
+func TestTail(t *testing.T) { onVirtualTime(t, testTail) }
+func testTail(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	b := c.nodes[0].broker
 	tail := trace(t, c.nodes[0], TraceOptions{Filter: "a/+", Payload: 4})
-	s := connect(t, c.nodes[0], 5, "s")
-	s.subscribe(sub("a/+", 1))
+	s := connect(t, c.nodes[0], 5, "s").subscribe(sub("a/+", 1))
 	for i, n := range c.nodes {
 		p := connect(t, n, 5, fmt.Sprint("p", i))
 		p.publish("a/x", fmt.Sprint(i, " and more"), 1, false)
@@ -137,7 +138,8 @@ func TestTail(t *testing.T) {
 }
 
 // A trace that nobody reads holds nothing up, and counts what it leaves out.
-func TestFullTail(t *testing.T) {
+func TestFullTail(t *testing.T) { onVirtualTime(t, testFullTail) }
+func testFullTail(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	tail := c.nodes[0].broker.Trace(TraceOptions{Filter: "#", Payload: 1})
 	defer tail.Close()
@@ -151,7 +153,8 @@ func TestFullTail(t *testing.T) {
 }
 
 // Clients that come and go are told in order; who asks late learns how many it missed.
-func TestClientEvents(t *testing.T) {
+func TestClientEvents(t *testing.T) { onVirtualTime(t, testClientEvents) }
+func testClientEvents(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	b := c.nodes[0].broker
 	_, from, _ := b.ClientEvents(t.Context(), 1<<63, 10)
@@ -177,11 +180,11 @@ func TestClientEvents(t *testing.T) {
 }
 
 // What is told of a connection is what the broker has of it.
-func TestClientStates(t *testing.T) {
+func TestClientStates(t *testing.T) { onVirtualTime(t, testClientStates) }
+func testClientStates(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	b := c.nodes[0].broker
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("a", 1))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 1))
 	p := connect(t, c.nodes[0], 5, "p")
 	for range 3 {
 		p.publish("a", "x", 1, false)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
-	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
@@ -17,12 +16,11 @@ func (c *peer) wantPuback(t *testing.T, topic string, want byte) {
 	}
 }
 
-func TestDelayedPublish(t *testing.T) {
+func TestDelayedPublish(t *testing.T) { onVirtualTime(t, testDelayedPublish) }
+func testDelayedPublish(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	n := c.nodes[0]
-	c.do(func() {
-		c.admin(n, &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: "delayed.max_messages", Value: "3"}}})
-	})
+	c.putSetting("delayed.max_messages", "3")
 	n.deny(func(publish bool, topic string) bool { return publish && topic != "a" })
 	s, p := connect(t, n, 5, "s"), connect(t, n, 5, "p")
 	s.subscribe(sub("#", 1), sub("$delayed/#", 1))
@@ -45,6 +43,9 @@ func TestDelayedPublish(t *testing.T) {
 }
 
 func TestDelayedIsRefusedDuringAnUpgradeAndAsAWill(t *testing.T) {
+	onVirtualTime(t, testDelayedIsRefusedDuringAnUpgradeAndAsAWill)
+}
+func testDelayedIsRefusedDuringAnUpgradeAndAsAWill(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	n.broker.deps.CanDelay = func() bool { return false }
 	connect(t, n, 5, "p").wantPuback(t, "$delayed/60/a", codec.ReasonImplementationSpecific)

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
@@ -33,7 +34,7 @@ func TestOrderOfOneClient(t *testing.T) {
 		"small window": {receiveMaximum(2)}, "persistent with a small window": {persistent, receiveMaximum(2)},
 	}
 	for name, opts := range subscribers {
-		t.Run(name, func(t *testing.T) {
+		runOnVirtualTime(t, name, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			subs := []*peer{connect(t, c.nodes[0], 5, "near", opts...), connect(t, c.nodes[1], 5, "far", opts...)}
 			for _, s := range subs {
@@ -49,8 +50,7 @@ func TestOrderOfOneClient(t *testing.T) {
 					want = append(want, fmt.Sprint(seed, "-", i))
 					p.write(p.frame("t", want[i], o))
 					if random.IntN(3) == 0 { // so that the next one may find the log idle
-						p.write([]byte{0xC0, 0})
-						p.skipTo(packets.Pingresp)
+						p.ping()
 						c.settle()
 					}
 				}
@@ -64,10 +64,10 @@ func TestOrderOfOneClient(t *testing.T) {
 }
 
 // A subscriber whose messages are still being read from the log gets a QoS 0 message in its place.
-func TestOrderWhileBehind(t *testing.T) {
+func TestOrderWhileBehind(t *testing.T) { onVirtualTime(t, testOrderWhileBehind) }
+func testOrderWhileBehind(t *testing.T) {
 	n := newCluster(t, 1, Config{MaxQueuedMessages: 2}).nodes[0]
-	s := connect(t, n, 5, "s", persistent, receiveMaximum(1))
-	s.subscribe(sub("t", 1))
+	s := connect(t, n, 5, "s", persistent, receiveMaximum(1)).subscribe(sub("t", 1))
 	p := connect(t, n, 5, "p")
 	var want []string
 	for i := range 12 {
@@ -83,9 +83,11 @@ func TestOrderWhileBehind(t *testing.T) {
 
 // A subscriber reads its queue while the events of a batch are still being handled.
 func TestQueueDoesNotOvertakeQoS0OfItsBatch(t *testing.T) {
+	onVirtualTime(t, testQueueDoesNotOvertakeQoS0OfItsBatch)
+}
+func testQueueDoesNotOvertakeQoS0OfItsBatch(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
-	s := connect(t, n, 5, "s", persistent)
-	s.subscribe(sub("t", 1))
+	s := connect(t, n, 5, "s", persistent).subscribe(sub("t", 1))
 	p := connect(t, n, 5, "p")
 	n.beforeEvent.Store(new(func(ev fsm.Event) {
 		if ev.Kind != fsm.EventMessage {
@@ -101,10 +103,11 @@ func TestQueueDoesNotOvertakeQoS0OfItsBatch(t *testing.T) {
 }
 
 func TestQoS0PassesWhatIsNotAcknowledged(t *testing.T) {
-	t.Parallel()
+	onVirtualTime(t, testQoS0PassesWhatIsNotAcknowledged)
+}
+func testQoS0PassesWhatIsNotAcknowledged(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
-	s := connect(t, n, 5, "s", receiveMaximum(1))
-	s.subscribe(sub("t", 1))
+	s := connect(t, n, 5, "s", receiveMaximum(1)).subscribe(sub("t", 1))
 	p := connect(t, n, 5, "p")
 	p.publish("t", "unacknowledged", 1, false)
 	p.publish("t", "blocked", 1, false)
@@ -116,10 +119,10 @@ func TestQoS0PassesWhatIsNotAcknowledged(t *testing.T) {
 }
 
 // The log does not move. Only the client that has a message in it waits.
-func TestPlainQoS0NeedsNoLog(t *testing.T) {
+func TestPlainQoS0NeedsNoLog(t *testing.T) { onVirtualTime(t, testPlainQoS0NeedsNoLog) }
+func testPlainQoS0NeedsNoLog(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	s := connect(t, c.nodes[1], 5, "s")
-	s.subscribe(sub("t", 1))
+	s := connect(t, c.nodes[1], 5, "s").subscribe(sub("t", 1))
 	mixed, plain := connect(t, c.nodes[0], 5, "mixed"), connect(t, c.nodes[0], 5, "plain")
 	c.nodes[0].hold(isPublish)
 	mixed.write(mixed.frame("t", "config", codec.PublishOptions{QoS: 1, PacketID: 1}))
@@ -136,11 +139,10 @@ func TestPlainQoS0NeedsNoLog(t *testing.T) {
 }
 
 // A stream of QoS 0 that has followed another message into the log leaves it again.
-func TestQoS0StopsFollowing(t *testing.T) {
-	t.Parallel()
+func TestQoS0StopsFollowing(t *testing.T) { onVirtualTime(t, testQoS0StopsFollowing) }
+func testQoS0StopsFollowing(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
-	s := connect(t, n, 5, "s")
-	s.subscribe(sub("t", 1))
+	s := connect(t, n, 5, "s").subscribe(sub("t", 1))
 	p := connect(t, n, 5, "p")
 	n.hold(isPublish)
 	p.publish("t", "retained", 0, true)
@@ -158,10 +160,10 @@ func TestQoS0StopsFollowing(t *testing.T) {
 }
 
 // While a peer is late, the QoS 0 messages of a client that mixes take the log, and no others do.
-func TestMixedClientAvoidsALatePeer(t *testing.T) {
+func TestMixedClientAvoidsALatePeer(t *testing.T) { onVirtualTime(t, testMixedClientAvoidsALatePeer) }
+func testMixedClientAvoidsALatePeer(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	s := connect(t, c.nodes[1], 5, "s")
-	s.subscribe(sub("t", 1))
+	s := connect(t, c.nodes[1], 5, "s").subscribe(sub("t", 1))
 	p, plain := connect(t, c.nodes[0], 5, "p"), connect(t, c.nodes[0], 5, "plain")
 	c.slow.Store(c.nodes[1])
 	c.nodes[0].late.Store(true)
@@ -177,10 +179,10 @@ func TestMixedClientAvoidsALatePeer(t *testing.T) {
 }
 
 // A peer that was too slow to wait for drops what the log has overtaken, and nothing else.
-func TestOvertakenQoS0IsDropped(t *testing.T) {
+func TestOvertakenQoS0IsDropped(t *testing.T) { onVirtualTime(t, testOvertakenQoS0IsDropped) }
+func testOvertakenQoS0IsDropped(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	s := connect(t, c.nodes[1], 5, "s")
-	s.subscribe(sub("t", 1))
+	s := connect(t, c.nodes[1], 5, "s").subscribe(sub("t", 1))
 	p, other := connect(t, c.nodes[0], 5, "p"), connect(t, c.nodes[0], 5, "other")
 	c.slow.Store(c.nodes[1])
 	other.publish("t", "other", 0, false)
@@ -189,12 +191,9 @@ func TestOvertakenQoS0IsDropped(t *testing.T) {
 	p.publish("t", "newest", 1, false)
 	c.settle()
 	p.publish("t", "later", 0, false)
-	until(t, func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return len(c.way) == 3
-	}, "the messages are not forwarded")
-	c.let()
+	if synctest.Wait(); c.let() != 3 {
+		t.Fatal("the messages are not forwarded")
+	}
 	s.wantQoS("1:newest")
 	got := map[string]bool{string(s.message().Payload): true, string(s.message().Payload): true}
 	if !got["other"] || !got["later"] {

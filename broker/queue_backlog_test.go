@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"strings"
@@ -29,8 +30,7 @@ func sharing(t *testing.T, cfg Config) *node {
 // node until the test takes them.
 func lagging(t *testing.T, n *node, id, topic string, opts ...option) *peer {
 	t.Helper()
-	s := connect(t, n, 5, id, append(opts, receiveMaximum(1))...)
-	s.subscribe(sub(topic, 1))
+	s := connect(t, n, 5, id, append(opts, receiveMaximum(1))...).subscribe(sub(topic, 1))
 	return s
 }
 
@@ -54,44 +54,54 @@ func wantEmptyBacklog(t *testing.T, n *node) {
 	}, "the backlog counts what waits no more")
 }
 
-// pausedConn holds writes back between pause and the closing of resume.
+// pausedConn blocks its writes from when pause is set until resume is called or it is closed.
 type pausedConn struct {
 	net.Conn
-	pause  *atomic.Bool
-	resume <-chan struct{}
+	pause   *atomic.Bool
+	resumed context.Context
+	resume  func()
 }
 
 func (c pausedConn) Write(p []byte) (int, error) {
 	if c.pause.Load() {
-		<-c.resume
+		<-c.resumed.Done()
 	}
 	return c.Conn.Write(p)
 }
 
-// paused connects subscribers of a topic, whose sockets then take nothing until resume.
-func paused(t *testing.T, n *node, count int, topic string, qos byte) (all []*peer, resume func()) {
-	t.Helper()
+func (c pausedConn) Close() error {
+	defer c.resume()
+	return c.Conn.Close()
+}
+
+// pauseWrites calls connectClients, and then blocks the node's writes to those clients until resume is called.
+func (n *node) pauseWrites(connectClients func()) (resume func()) {
 	var pause atomic.Bool
-	done := make(chan struct{})
-	wrap := func(c net.Conn) net.Conn { return pausedConn{c, &pause, done} }
-	n.wrap.Store(&wrap)
-	for i := range count {
-		all = append(all, connect(t, n, byte(4+i%2), fmt.Sprint(topic, i)))
-		all[i].subscribe(sub(topic, qos))
-	}
+	all, resume := context.WithCancel(context.Background())
+	n.wrap.Store(new(func(c net.Conn) net.Conn {
+		resumed, resumeOne := context.WithCancel(all)
+		return pausedConn{c, &pause, resumed, resumeOne}
+	}))
+	connectClients()
 	n.wrap.Store(nil)
 	pause.Store(true)
-	resume = func() {
-		if pause.Swap(false) {
-			close(done)
+	return resume
+}
+
+// paused connects subscribers of a topic, whose sockets then take nothing until resume.
+func paused(t *testing.T, n *node, count int, topic string, qos byte) (all []*peer, resume func()) {
+	resume = n.pauseWrites(func() {
+		for i := range count {
+			all = append(all, connect(t, n, byte(4+i%2), fmt.Sprint(topic, i)))
+			all[i].subscribe(sub(topic, qos))
 		}
-	}
-	t.Cleanup(resume)
+	})
 	return all, resume
 }
 
 // Neither bytes nor a number of messages bound a clean session while the backlog has room.
-func TestCleanSessionUsesTheBacklog(t *testing.T) {
+func TestCleanSessionUsesTheBacklog(t *testing.T) { onVirtualTime(t, testCleanSessionUsesTheBacklog) }
+func testCleanSessionUsesTheBacklog(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 16 << 20, MaxQueuedMessages: 100})
 	s := lagging(t, n, "s", "fw")
 	s.wantMessages("fw", connect(t, n, 5, "p").publishNumbered("fw", 128, 64<<10)...)
@@ -99,7 +109,8 @@ func TestCleanSessionUsesTheBacklog(t *testing.T) {
 }
 
 // A client alone cannot fill the backlog. It loses the newest messages, and stays connected.
-func TestOneClientLeavesRoom(t *testing.T) {
+func TestOneClientLeavesRoom(t *testing.T) { onVirtualTime(t, testOneClientLeavesRoom) }
+func testOneClientLeavesRoom(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 3 << 20})
 	s := lagging(t, n, "s", "fw")
 	sent := connect(t, n, 5, "p").publishNumbered("fw", 100, 50_000)
@@ -117,7 +128,7 @@ func TestOneImageForMany(t *testing.T) {
 		qos         byte
 		count, size int
 	}{{1, 3, 500_000}, {0, 3, 500_000}, {1, 100, 10_000}} {
-		t.Run(fmt.Sprint(tt), func(t *testing.T) {
+		runOnVirtualTime(t, fmt.Sprint(tt), func(t *testing.T) {
 			n := sharing(t, Config{MaxBacklog: 4 << 20})
 			all, resume := paused(t, n, 24, "fw", tt.qos)
 			sent := connect(t, n, 5, "p").publishNumbered("fw", tt.count, tt.size)
@@ -137,7 +148,8 @@ func TestOneImageForMany(t *testing.T) {
 }
 
 // Each client reads a retained image from the store, and one copy waits for all of them.
-func TestRetainedImageForMany(t *testing.T) {
+func TestRetainedImageForMany(t *testing.T) { onVirtualTime(t, testRetainedImageForMany) }
+func testRetainedImageForMany(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 4 << 20})
 	p, image := connect(t, n, 5, "p"), strings.Repeat("x", 900_000)
 	p.publish("fw/a", "first", 1, true)
@@ -159,6 +171,9 @@ func TestRetainedImageForMany(t *testing.T) {
 
 // Retained messages and a session's queue stay in the store until the client has room.
 func TestStoredMessagesWaitInTheStore(t *testing.T) {
+	onVirtualTime(t, testStoredMessagesWaitInTheStore)
+}
+func testStoredMessagesWaitInTheStore(t *testing.T) {
 	n := sharing(t, Config{})
 	lagging(t, n, "away", "fw/#", persistent).disconnect()
 	p := connect(t, n, 5, "p")
@@ -177,7 +192,8 @@ func TestStoredMessagesWaitInTheStore(t *testing.T) {
 }
 
 // As in Mosquitto, a thousand messages of QoS 0 may wait whatever their size.
-func TestZeroBacklog(t *testing.T) {
+func TestZeroBacklog(t *testing.T) { onVirtualTime(t, testZeroBacklog) }
+func testZeroBacklog(t *testing.T) {
 	n := sharing(t, Config{})
 	all, resume := paused(t, n, 1, "cam", 0)
 	sent := connect(t, n, 5, "p").publishNumbered("cam", qos0Allowance+100, 10_000)
@@ -189,7 +205,8 @@ func TestZeroBacklog(t *testing.T) {
 }
 
 // The backlog is relieved at the expense of the largest holder, though it came first.
-func TestLargestHolderLoses(t *testing.T) {
+func TestLargestHolderLoses(t *testing.T) { onVirtualTime(t, testLargestHolderLoses) }
+func testLargestHolderLoses(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 6 << 20})
 	hog, other := lagging(t, n, "hog", "hog"), lagging(t, n, "other", "other")
 	p := connect(t, n, 5, "p")
@@ -203,7 +220,8 @@ func TestLargestHolderLoses(t *testing.T) {
 }
 
 // Many small holders of one user lose before a larger one of another user.
-func TestLargestUserLoses(t *testing.T) {
+func TestLargestUserLoses(t *testing.T) { onVirtualTime(t, testLargestUserLoses) }
+func testLargestUserLoses(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 6 << 20})
 	p := connect(t, n, 5, "p")
 	calm := lagging(t, n, "calm", "calm", withUser("calm", ""))
@@ -218,6 +236,9 @@ func TestLargestUserLoses(t *testing.T) {
 
 // Clients that are spared for now, each for one recent message, still count for their user.
 func TestSparedHoldersCountForTheirUser(t *testing.T) {
+	onVirtualTime(t, testSparedHoldersCountForTheirUser)
+}
+func testSparedHoldersCountForTheirUser(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 64 << 20})
 	p := connect(t, n, 5, "p")
 	lagging(t, n, "calm", "calm", withUser("calm", ""))
@@ -234,19 +255,17 @@ func TestSparedHoldersCountForTheirUser(t *testing.T) {
 }
 
 // A stalled client is disconnected only when the backlog is short and it holds the most.
-func TestStalledHolderIsDisconnected(t *testing.T) {
+func TestStalledHolderIsDisconnected(t *testing.T) { onVirtualTime(t, testStalledHolderIsDisconnected) }
+func testStalledHolderIsDisconnected(t *testing.T) {
 	n := sharing(t, Config{MaxBacklog: 6 << 20, StallTimeout: time.Millisecond})
-	var deaf atomic.Bool
-	wrap := func(c net.Conn) net.Conn { return &deafConn{Conn: c, deaf: &deaf, done: make(chan struct{})} }
-	n.wrap.Store(&wrap)
 	// With this timeout, any write that spans a tick of the sweeper counts as stalled, and that
 	// disconnects a client without a keep alive. So every client has one, the healthy ones too.
 	keepAlive := func(p *packets.Packet) { p.Connect.Keepalive = 1200 }
-	for _, id := range []string{"large", "small"} {
-		connect(t, n, 5, id, keepAlive).subscribe(sub(id, 1))
-	}
-	n.wrap.Store(nil)
-	deaf.Store(true)
+	n.pauseWrites(func() {
+		for _, id := range []string{"large", "small"} {
+			connect(t, n, 5, id, keepAlive).subscribe(sub(id, 1))
+		}
+	})
 	large, small, p := n.broker.findClient("large"), n.broker.findClient("small"), connect(t, n, 5, "p", keepAlive)
 	p.publishNumbered("small", 10, 50_000)
 	p.publishNumbered("large", 60, 50_000)
@@ -265,7 +284,8 @@ func TestStalledHolderIsDisconnected(t *testing.T) {
 }
 
 // A small message for a blocked client does not keep the whole read of its publisher.
-func TestBlockedClientGetsACopy(t *testing.T) {
+func TestBlockedClientGetsACopy(t *testing.T) { onVirtualTime(t, testBlockedClientGetsACopy) }
+func testBlockedClientGetsACopy(t *testing.T) {
 	n := sharing(t, Config{})
 	all, resume := paused(t, n, 1, "t", 0)
 	p, s := connect(t, n, 4, "p"), n.broker.findClient("t0")
@@ -273,11 +293,9 @@ func TestBlockedClientGetsACopy(t *testing.T) {
 	until(t, s.isWriteBlocked, "the writer is not blocked")
 	p.write(p.frame("t", "second", codec.PublishOptions{}))
 	p.quiet()
-	until(t, func() bool {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return s.out.qos0.len() == 1 && s.out.qos0.at(0).private
-	}, "the message is not copied")
+	if s.out.qos0.len() != 1 || !s.out.qos0.at(0).private {
+		t.Fatal("the message is not copied")
+	}
 	resume()
 	all[0].wantMessages("t", "first", "second")
 }

@@ -7,9 +7,11 @@ import (
 )
 
 func TestLargeMessagesAreReportedEarly(t *testing.T) {
+	onVirtualTime(t, testLargeMessagesAreReportedEarly)
+}
+func testLargeMessagesAreReportedEarly(t *testing.T) {
 	n := newCluster(t, 1, Config{ProgressInterval: time.Hour}).nodes[0]
-	s := connect(t, n, 5, "s", persistent)
-	s.subscribe(sub("t", 1))
+	s := connect(t, n, 5, "s", persistent).subscribe(sub("t", 1))
 	p, payload := connect(t, n, 5, "p"), strings.Repeat("x", earlyReportBytes/8)
 	before := n.store.Session("s").Cursor
 	for i := range 8 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -20,7 +21,7 @@ import (
 // keepReceipts defines a history of cmd/# with receipts.
 func (c *cluster) keepReceipts() {
 	put := &logpb.HistoryPut{Name: "commands", Filters: []string{"cmd/#"}, MaxBytes: 1 << 30, Receipts: true}
-	c.do(func() { c.admin(c.nodes[0], &logpb.Item{Kind: &logpb.Item_HistoryPut{HistoryPut: put}}) })
+	c.commit(&logpb.Item{Kind: &logpb.Item_HistoryPut{HistoryPut: put}})
 }
 
 func receiptsCluster(t *testing.T, size int, cfg Config) (*cluster, *node, *peer) {
@@ -70,7 +71,7 @@ func (c *cluster) outcomes(client string) (all []string) {
 
 func (c *cluster) wantOutcomes(client string, want ...string) {
 	c.t.Helper()
-	poll.Until(patience, time.Millisecond, func() bool { return len(c.outcomes(client)) >= len(want) })
+	poll.Until(waitTimeout(), time.Millisecond, func() bool { return len(c.outcomes(client)) >= len(want) })
 	if d := cmp.Diff(want, c.outcomes(client)); d != "" {
 		c.t.Fatalf("outcomes of %s (-want +got):\n%s", client, d)
 	}
@@ -92,7 +93,7 @@ func (n *node) notedFilters(client string) (all []string) {
 
 func TestReceiptOutcomes(t *testing.T) {
 	for name, kind := range map[string]option{"clean": func(*packets.Packet) {}, "persistent": persistent} {
-		t.Run(name, func(t *testing.T) {
+		runOnVirtualTime(t, name, func(t *testing.T) {
 			c, n, sender := receiptsCluster(t, 1, Config{})
 			n.deny(func(publish bool, topic string) bool { return !publish && topic == "cmd/secret" })
 			p := connect(t, n, 5, "valve", kind, func(p *packets.Packet) { p.Properties.MaximumPacketSize = 200 })
@@ -100,8 +101,7 @@ func TestReceiptOutcomes(t *testing.T) {
 			answer := func(topic string, qos, typ, reason byte) {
 				sender.publish(topic, "x", qos, false)
 				p.ack(typ, p.skipTo(packets.Publish).PacketID, reason)
-				p.write([]byte{0xC0, 0})
-				p.skipTo(packets.Pingresp)
+				p.ping()
 			}
 			answer("cmd/1", 1, codec.TypePuback, 0)
 			answer("other", 1, codec.TypePuback, 0)
@@ -126,34 +126,27 @@ func TestReceiptOutcomes(t *testing.T) {
 			c.wantOutcomes("valve", want...)
 			p.disconnect()
 			c.wantOutcomes("valve", append(want, "cmd/puback2 sent")...)
-			poll.Until(patience, time.Millisecond, func() bool { return n.broker.n.outcomes.Load() == 0 })
-			if held := n.broker.n.outcomes.Load(); held != 0 {
-				t.Errorf("%d outcomes are still counted", held)
-			}
+			until(t, func() bool { return n.broker.n.outcomes.Load() == 0 }, "outcomes are still counted")
 		})
 	}
 }
 
 // A QoS 2 message has its packet ID before it is written, and so has a message that waits behind it.
 func TestReceiptsIgnoreAcknowledgementsOfUnwrittenMessages(t *testing.T) {
+	onVirtualTime(t, testReceiptsIgnoreAcknowledgementsOfUnwrittenMessages)
+}
+func testReceiptsIgnoreAcknowledgementsOfUnwrittenMessages(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{})
-	p := connect(t, n, 5, "valve", persistent)
-	p.subscribe(sub("cmd/#", 2))
+	p := connect(t, n, 5, "valve", persistent).subscribe(sub("cmd/#", 2))
 	n.hold(isMark)
 	sender.publish("cmd/2", "x", 2, false)
-	var ids []uint16
-	inFlight := func() bool {
-		cl := n.broker.findClient("valve")
-		cl.mu.Lock()
-		defer cl.mu.Unlock()
-		ids = nil
-		for id := range cl.out.inflight.all() {
-			ids = append(ids, id)
-		}
-		return len(ids) == 2
-	}
 	sender.publish("cmd/1", "x", 1, false)
-	if !poll.Until(patience, time.Millisecond, inFlight) {
+	synctest.Wait()
+	var ids []uint16
+	for id := range n.broker.findClient("valve").out.inflight.all() {
+		ids = append(ids, id)
+	}
+	if len(ids) != 2 {
 		t.Fatalf("the packet IDs are %v", ids)
 	}
 	for _, id := range ids {
@@ -170,11 +163,13 @@ func TestReceiptsIgnoreAcknowledgementsOfUnwrittenMessages(t *testing.T) {
 }
 
 func TestReceiptsIgnoreAcknowledgementsFromAnEarlierConnection(t *testing.T) {
+	onVirtualTime(t, testReceiptsIgnoreAcknowledgementsFromAnEarlierConnection)
+}
+func testReceiptsIgnoreAcknowledgementsFromAnEarlierConnection(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{})
 	var earlier uint16
 	for i := range 2 {
-		p := connect(t, n, 4, "valve")
-		p.subscribe(sub("cmd/#", 1))
+		p := connect(t, n, 4, "valve").subscribe(sub("cmd/#", 1))
 		sender.publish(fmt.Sprint("cmd/", i), "x", 1, false)
 		id := p.skipTo(packets.Publish).PacketID
 		if earlier != 0 {
@@ -188,9 +183,11 @@ func TestReceiptsIgnoreAcknowledgementsFromAnEarlierConnection(t *testing.T) {
 
 // The release must carry the outcomes of a report that it overtakes.
 func TestReleaseRepeatsUnconfirmedOutcomes(t *testing.T) {
+	onVirtualTime(t, testReleaseRepeatsUnconfirmedOutcomes)
+}
+func testReleaseRepeatsUnconfirmedOutcomes(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{})
-	p := connect(t, n, 5, "valve", persistent)
-	p.subscribe(sub("cmd/#", 1))
+	p := connect(t, n, 5, "valve", persistent).subscribe(sub("cmd/#", 1))
 	n.hold(func(it *logpb.Item) bool { return it.GetProgress() != nil })
 	defer n.letGo()
 	for _, topic := range []string{"cmd/a", "cmd/b"} {
@@ -202,10 +199,12 @@ func TestReleaseRepeatsUnconfirmedOutcomes(t *testing.T) {
 }
 
 func TestOutcomesAreReportedAgainAfterAFailure(t *testing.T) {
+	onVirtualTime(t, testOutcomesAreReportedAgainAfterAFailure)
+}
+func testOutcomesAreReportedAgainAfterAFailure(t *testing.T) {
 	c, _, sender := receiptsCluster(t, 2, Config{})
 	n := c.nodes[1]
-	p := connect(t, n, 5, "valve")
-	p.subscribe(sub("cmd/#", 1))
+	p := connect(t, n, 5, "valve").subscribe(sub("cmd/#", 1))
 	sender.publish("cmd/a", "x", 1, false)
 	n.unleased.Store(true)
 	p.message()
@@ -216,9 +215,11 @@ func TestOutcomesAreReportedAgainAfterAFailure(t *testing.T) {
 }
 
 func TestConnectionThatLostItsSessionReportsLate(t *testing.T) {
+	onVirtualTime(t, testConnectionThatLostItsSessionReportsLate)
+}
+func testConnectionThatLostItsSessionReportsLate(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{})
-	p := connect(t, n, 5, "valve", persistent)
-	p.subscribe(sub("cmd/#", 1))
+	p := connect(t, n, 5, "valve", persistent).subscribe(sub("cmd/#", 1))
 	sender.publish("cmd/a", "x", 1, false)
 	p.skipTo(packets.Publish)
 	n.Submit(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: "valve"}}}, ignore)
@@ -229,6 +230,9 @@ func TestConnectionThatLostItsSessionReportsLate(t *testing.T) {
 }
 
 func TestUnconfirmedOutcomesAreBounded(t *testing.T) {
+	onVirtualTime(t, testUnconfirmedOutcomesAreBounded)
+}
+func testUnconfirmedOutcomesAreBounded(t *testing.T) {
 	c, n, _ := receiptsCluster(t, 1, Config{})
 	p := connect(t, n, 5, "valve")
 	cl, stream := n.broker.findClient("valve"), n.store.ReceiptFilters()[0].Stream
@@ -242,22 +246,22 @@ func TestUnconfirmedOutcomesAreBounded(t *testing.T) {
 		t.Errorf("%d outcomes are in memory", held)
 	}
 	p.disconnect()
-	poll.Until(patience, time.Millisecond, func() bool { return len(c.batches("valve")) > 0 })
+	c.settle()
 	if b := c.batches("valve")[0]; b.MissingFrom != maxOutcomes+1 || b.MissingTo != maxOutcomes+10 {
 		t.Errorf("outcomes are missing from %d to %d", b.MissingFrom, b.MissingTo)
 	}
 }
 
 func TestReceiptsOfRetainedAndSharedCopies(t *testing.T) {
+	onVirtualTime(t, testReceiptsOfRetainedAndSharedCopies)
+}
+func testReceiptsOfRetainedAndSharedCopies(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{})
 	sender.publish("cmd/kept", "x", 1, true)
-	p := connect(t, n, 5, "late")
-	p.subscribe(sub("cmd/kept", 1))
+	p := connect(t, n, 5, "late").subscribe(sub("cmd/kept", 1))
 	p.message()
 	c.wantOutcomes("late", "cmd/kept retained_copy", "cmd/kept acknowledged")
-	if !poll.Until(patience, time.Millisecond, func() bool { return n.receiptState("late").Feeding == 0 }) {
-		t.Error("the end of the retained messages was not reported")
-	}
+	until(t, func() bool { return n.receiptState("late").Feeding == 0 }, "the end of the retained messages was not reported")
 
 	first, second := connect(t, n, 5, "first", persistent), connect(t, n, 5, "second", persistent)
 	first.subscribe(sub("$share/g/cmd/job", 1))
@@ -270,7 +274,8 @@ func TestReceiptsOfRetainedAndSharedCopies(t *testing.T) {
 	c.wantOutcomes("second", "cmd/job acknowledged")
 }
 
-func TestCleanSessionsAreNoted(t *testing.T) {
+func TestCleanSessionsAreNoted(t *testing.T) { onVirtualTime(t, testCleanSessionsAreNoted) }
+func testCleanSessionsAreNoted(t *testing.T) {
 	c := newCluster(t, 1, Config{ProgressInterval: time.Millisecond})
 	n := c.nodes[0]
 	p := connect(t, n, 5, "valve")
@@ -286,7 +291,7 @@ func TestCleanSessionsAreNoted(t *testing.T) {
 		}
 	}
 	c.keepReceipts()
-	poll.Until(patience, time.Millisecond, func() bool { return len(n.notedFilters("valve")) > 0 })
+	poll.Until(waitTimeout(), time.Millisecond, func() bool { return len(n.notedFilters("valve")) > 0 })
 	want("cmd/old")
 	p.subscribe(sub("+/new", 0), sub("other/2", 1))
 	want("+/new", "cmd/old")
@@ -304,9 +309,11 @@ func TestCleanSessionsAreNoted(t *testing.T) {
 }
 
 func TestReceiptsOfMessagesThatDoNotFitOrExpire(t *testing.T) {
+	onVirtualTime(t, testReceiptsOfMessagesThatDoNotFitOrExpire)
+}
+func testReceiptsOfMessagesThatDoNotFitOrExpire(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{MaxQueuedMessages: 1})
-	p := connect(t, n, 5, "valve", receiveMaximum(1))
-	p.subscribe(sub("cmd/#", 1))
+	p := connect(t, n, 5, "valve", receiveMaximum(1)).subscribe(sub("cmd/#", 1))
 	sender.publish("cmd/first", "x", 1, false)
 	id := p.skipTo(packets.Publish).PacketID
 	sender.write(sender.frame("cmd/brief", "x", codec.PublishOptions{QoS: 1, PacketID: 8, HasExpiry: true, Expiry: 600}))
@@ -319,15 +326,17 @@ func TestReceiptsOfMessagesThatDoNotFitOrExpire(t *testing.T) {
 }
 
 func TestPubcompOnALaterConnectionConfirmsNothing(t *testing.T) {
+	onVirtualTime(t, testPubcompOnALaterConnectionConfirmsNothing)
+}
+func testPubcompOnALaterConnectionConfirmsNothing(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{})
-	p := connect(t, n, 4, "valve", persistent)
-	p.subscribe(sub("cmd/#", 2))
+	p := connect(t, n, 4, "valve", persistent).subscribe(sub("cmd/#", 2))
 	sender.publish("cmd/lost", "x", 2, false)
 	id := p.skipTo(packets.Publish).PacketID
 	written := time.Now().UnixMilli()
 	p.ack(codec.TypePubrec, id, 0)
 	p.skipTo(packets.Pubrel)
-	poll.Until(patience, time.Millisecond, func() bool { return time.Now().UnixMilli() > written })
+	time.Sleep(time.Millisecond)
 	p.disconnect()
 	c.wantOutcomes("valve", "cmd/lost incomplete")
 	if at := c.batches("valve")[0].Outcomes[0].Time; at == 0 || at > written {
@@ -341,9 +350,11 @@ func TestPubcompOnALaterConnectionConfirmsNothing(t *testing.T) {
 }
 
 func TestAcknowledgementsCountAfterAFailedWrite(t *testing.T) {
+	onVirtualTime(t, testAcknowledgementsCountAfterAFailedWrite)
+}
+func testAcknowledgementsCountAfterAFailedWrite(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{})
-	p := connect(t, n, 4, "valve", persistent)
-	p.subscribe(sub("cmd/#", 2))
+	p := connect(t, n, 4, "valve", persistent).subscribe(sub("cmd/#", 2))
 	sender.publish("cmd/2", "x", 2, false)
 	p.ack(codec.TypePubrec, p.skipTo(packets.Publish).PacketID, 0)
 	released := p.skipTo(packets.Pubrel).PacketID
@@ -355,12 +366,7 @@ func TestAcknowledgementsCountAfterAFailedWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.write([]byte{0xC0, 0})
-	broken := func() bool {
-		cl.mu.Lock()
-		defer cl.mu.Unlock()
-		return cl.out.writeFailed
-	}
-	if !poll.Until(patience, time.Millisecond, broken) {
+	if synctest.Wait(); !cl.out.writeFailed {
 		t.Fatal("the write did not fail")
 	}
 	cl.interruptRead()
@@ -371,17 +377,17 @@ func TestAcknowledgementsCountAfterAFailedWrite(t *testing.T) {
 }
 
 func TestOnlyAConnectionWithoutMessagesIsIdle(t *testing.T) {
+	onVirtualTime(t, testOnlyAConnectionWithoutMessagesIsIdle)
+}
+func testOnlyAConnectionWithoutMessagesIsIdle(t *testing.T) {
 	c, n, p := receiptsCluster(t, 1, Config{})
 	for _, client := range []string{"idle", "served"} {
-		s := connect(t, n, 5, client)
-		s.subscribe(sub("cmd/"+client, 1))
+		s := connect(t, n, 5, client).subscribe(sub("cmd/"+client, 1))
 		if p.publish("cmd/served", "x", 1, false); client == "served" {
 			s.message()
 		}
 		s.disconnect()
-		if !poll.Until(patience, time.Millisecond, func() bool { return n.store.Session(client) == nil }) {
-			t.Fatal("the session has not ended")
-		}
+		until(t, func() bool { return n.store.Session(client) == nil }, "the session has not ended")
 		events := 0
 		c.eachRecord(func(h *fsm.History) fsm.StreamID { return h.Receipts }, fsm.ReceiptEventsTopic(client), func(fsm.Record) { events++ })
 		if (events == 0) != (client == "idle") {

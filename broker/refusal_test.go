@@ -50,9 +50,8 @@ func TestRefusalsThatPass(t *testing.T) {
 			connect(t, n, 5, "first", withUser("u", ""))
 		}, withUser("u", ""), refusedConnections},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c := newCluster(t, 1, Config{ServerReference: "other.example:8883"})
-			n := c.nodes[0]
+		runOnVirtualTime(t, tt.name, func(t *testing.T) {
+			n := newCluster(t, 1, Config{ServerReference: "other.example:8883"}).nodes[0]
 			if tt.begin != nil {
 				tt.begin(t, n)
 			}
@@ -87,15 +86,12 @@ func TestLateClients(t *testing.T) {
 		{"nothing", refusedTimeout, func(*peer) {}},
 		{"half a CONNECT", refusedTimeout, func(p *peer) { p.write([]byte("\x10\x0d\x00\x04MQ")) }},
 		{"no answer to AUTH", refusedTimeout, func(p *peer) {
-			connect := &packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Connect}}
-			connect.Connect.ProtocolName, connect.Connect.Clean = []byte("MQTT"), true
-			connect.Properties.AuthenticationMethod = "ask"
-			p.send(connect)
+			p.send(connectPacket(5, "", func(c *packets.Packet) { c.Properties.AuthenticationMethod = "ask" }))
 			p.expect(packets.Auth)
 		}},
 		{"no MQTT", refusedProtocol, func(p *peer) { p.write([]byte("GET / HTTP/1.1\r\n\r\n")) }},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runOnVirtualTime(t, tt.name, func(t *testing.T) {
 			n := newCluster(t, 1, Config{ConnectTimeout: 50 * time.Millisecond}).nodes[0]
 			p := dial(t, n, 5)
 			tt.begin(p)
@@ -129,9 +125,9 @@ func (l *lines) String() string {
 }
 
 // What the next try would not change is answered.
-func TestRefusalsThatStay(t *testing.T) {
-	c := newCluster(t, 1, Config{ServerReference: "other.example:8883"})
-	n := c.nodes[0]
+func TestRefusalsThatStay(t *testing.T) { onVirtualTime(t, testRefusalsThatStay) }
+func testRefusalsThatStay(t *testing.T) {
+	n := newCluster(t, 1, Config{ServerReference: "other.example:8883"}).nodes[0]
 	n.deny(func(publish bool, topic string) bool { return publish && topic == "no" })
 	for _, tt := range []struct {
 		name string
@@ -142,14 +138,10 @@ func TestRefusalsThatStay(t *testing.T) {
 		{"rights", []option{withWill("no", "x", 0, false)}, map[byte]byte{3: 5, 4: 5, 5: codec.ReasonNotAuthorized}},
 	} {
 		for version, want := range tt.want {
-			if p := connectRaw(t, n, version, "x", tt.opts...).expect(packets.Connack); p.ReasonCode != want {
-				t.Errorf("%s, version %d: CONNACK 0x%02X, want 0x%02X", tt.name, version, p.ReasonCode, want)
-			}
+			connectRaw(t, n, version, "x", tt.opts...).wantConnack(want)
 		}
 	}
 	p := dial(t, n, 5)
 	p.write([]byte("\x10\x0e\x00\x04MQTT\x06\x02\x00\x3c\x00\x00\x01p"))
-	if a := p.expect(packets.Connack); a.ReasonCode != codec.ReasonUnsupportedVersion {
-		t.Errorf("version 6: CONNACK 0x%02X", a.ReasonCode)
-	}
+	p.wantConnack(codec.ReasonUnsupportedVersion)
 }

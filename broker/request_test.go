@@ -13,15 +13,14 @@ import (
 // request publishes a request whose expiry is far away, as after an outage, and returns its deadline.
 func (c *cluster) request(topic, payload string, wait time.Duration) time.Time {
 	deadline := time.Now().Add(wait)
-	c.do(func() {
-		c.admin(c.nodes[0], &logpb.Item{Kind: &logpb.Item_AdminPublish{AdminPublish: &logpb.AdminPublish{
-			Topic: topic, Payload: []byte(payload), Qos: 1, Expiry: new(uint32(3600)), Deadline: deadline.UnixMilli(),
-		}}})
-	})
+	c.commit(&logpb.Item{Kind: &logpb.Item_AdminPublish{AdminPublish: &logpb.AdminPublish{
+		Topic: topic, Payload: []byte(payload), Qos: 1, Expiry: new(uint32(3600)), Deadline: deadline.UnixMilli(),
+	}}})
 	return deadline
 }
 
-func TestExpectReply(t *testing.T) {
+func TestExpectReply(t *testing.T) { onVirtualTime(t, testExpectReply) }
+func testExpectReply(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	b := c.nodes[0].broker
 	for _, n := range c.nodes {
@@ -53,10 +52,12 @@ func TestExpectReply(t *testing.T) {
 }
 
 func TestRequestIsNotSentAfterItsDeadline(t *testing.T) {
+	onVirtualTime(t, testRequestIsNotSentAfterItsDeadline)
+}
+func testRequestIsNotSentAfterItsDeadline(t *testing.T) {
 	for _, filter := range []string{"cmd", "$share/g/cmd"} {
 		c := newCluster(t, 2, Config{})
-		device := connect(t, c.nodes[0], 5, "device", persistent)
-		device.subscribe(sub(filter, 2))
+		device := connect(t, c.nodes[0], 5, "device", persistent).subscribe(sub(filter, 2))
 		deadline := c.request("cmd", "in flight", time.Second)
 		device.expect(packets.Publish)
 		device.disconnect()
@@ -70,9 +71,11 @@ func TestRequestIsNotSentAfterItsDeadline(t *testing.T) {
 }
 
 func TestRequestDoesNotOutwaitAQoS2Message(t *testing.T) {
+	onVirtualTime(t, testRequestDoesNotOutwaitAQoS2Message)
+}
+func testRequestDoesNotOutwaitAQoS2Message(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	device := connect(t, c.nodes[1], 5, "device", persistent)
-	device.subscribe(sub("cmd", 2))
+	device := connect(t, c.nodes[1], 5, "device", persistent).subscribe(sub("cmd", 2))
 	c.nodes[1].hold(isMark)
 	connect(t, c.nodes[0], 5, "p").publish("cmd", "first", 2, false)
 	time.Sleep(time.Until(c.request("cmd", "late", 300*time.Millisecond))) // Its deadline passes behind the held message.

@@ -34,16 +34,15 @@ func (c *resetConn) Read(p []byte) (int, error) {
 
 // TestWillAfterFailedWrite: what the client sent last decides about its will, also when it is
 // a write that finds the connection dead.
-func TestWillAfterFailedWrite(t *testing.T) {
+func TestWillAfterFailedWrite(t *testing.T) { onVirtualTime(t, testWillAfterFailedWrite) }
+func testWillAfterFailedWrite(t *testing.T) {
 	for _, leaves := range []bool{false, true} {
 		c := newCluster(t, 1, Config{})
 		n := c.nodes[0]
-		watch := connect(t, n, 5, "watch")
-		watch.subscribe(sub("w", 1))
+		watch := connect(t, n, 5, "watch").subscribe(sub("w", 1))
 		conn := &resetConn{failed: make(chan struct{})}
 		n.wrap.Store(new(func(c net.Conn) net.Conn { conn.Conn = c; return conn }))
-		d := connect(t, n, 4, "d", withWill("w", "gone", 1, false))
-		d.subscribe(sub("command", 0))
+		d := connect(t, n, 4, "d", withWill("w", "gone", 1, false)).subscribe(sub("command", 0))
 		conn.reset.Store(true)
 		if leaves {
 			d.write([]byte{0xe0, 0})
@@ -75,12 +74,10 @@ func (c *muteConn) Write(p []byte) (int, error) {
 // that of any lost connection, so a node that drains keeps it back.
 func TestFailedWriteAlone(t *testing.T) {
 	for name, drains := range map[string]bool{"serves": false, "drains": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		runOnVirtualTime(t, name, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			n := c.nodes[0]
-			watch := connect(t, c.nodes[1], 5, "watch")
-			watch.subscribe(sub("w", 1))
+			watch := connect(t, c.nodes[1], 5, "watch").subscribe(sub("w", 1))
 			conn := &muteConn{}
 			n.wrap.Store(new(func(c net.Conn) net.Conn { conn.Conn = c; return conn }))
 			d := connect(t, n, 4, "d", persistent, withWill("w", "gone", 1, false))

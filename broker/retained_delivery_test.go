@@ -3,11 +3,11 @@ package broker
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
-	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
@@ -25,12 +25,12 @@ func keepTopics(t *testing.T, at *node, qos byte, n int) *peer {
 }
 
 // A retained message of QoS 2 keeps its state in the log as well.
-func TestRetainedQoS2AcrossACrash(t *testing.T) {
+func TestRetainedQoS2AcrossACrash(t *testing.T) { onVirtualTime(t, testRetainedQoS2AcrossACrash) }
+func testRetainedQoS2AcrossACrash(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	p := connect(t, c.nodes[1], 5, "p")
 	p.publish("r", "kept", 2, true)
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("r", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("r", 2))
 	m := s.expect(packets.Publish)
 	c.crash(c.nodes[0])
 	s = connect(t, c.nodes[1], 5, "s", persistent)
@@ -38,7 +38,7 @@ func TestRetainedQoS2AcrossACrash(t *testing.T) {
 	if again.PacketID != m.PacketID || !again.FixedHeader.Dup || string(again.Payload) != "kept" {
 		t.Fatalf("got %q id %d dup %v, want id %d", again.Payload, again.PacketID, again.FixedHeader.Dup, m.PacketID)
 	}
-	answer(s, again)
+	s.acknowledge(again)
 	s.quiet()
 }
 
@@ -57,11 +57,10 @@ func TestRetainedGoOnElsewhere(t *testing.T) {
 		{"QoS 1, orderly", 1, func(_ *cluster, s *peer) { s.disconnect() }, true},
 		{"QoS 2, orderly", 2, func(_ *cluster, s *peer) { s.disconnect() }, true},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runOnVirtualTime(t, tt.name, func(t *testing.T) {
 			c := newCluster(t, 2, Config{ProgressInterval: time.Millisecond})
 			p := keepTopics(t, c.nodes[1], tt.qos, n)
-			s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(20))
-			s.subscribe(sub("r/#", tt.qos))
+			s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(20)).subscribe(sub("r/#", tt.qos))
 			seen := map[string]int{}
 			for range 300 {
 				seen[string(s.message().Payload)]++
@@ -75,9 +74,9 @@ func TestRetainedGoOnElsewhere(t *testing.T) {
 				}
 			}
 			// One of them is acknowledged out of order.
-			finishOne(s, left[10])
+			s.acknowledge(left[10])
 			seen[string(left[10].Payload)] = 1
-			c.settled(s, "s", c.nodes[0])
+			c.nodes[0].awaitProgress("s")
 			p.publish("r/0500", "newer", tt.qos, true)
 			p.publish("r/0600", "", tt.qos, true)
 			tt.after(c, s)
@@ -113,13 +112,8 @@ func TestRetainedGoOnElsewhere(t *testing.T) {
 			if seen["500"]+seen["600"] != 0 || tt.name == "QoS 1, orderly" && seen[string(left[10].Payload)] != 1 {
 				t.Errorf("what was replaced, cleared or acknowledged came: %d %d %d", seen["500"], seen["600"], seen[string(left[10].Payload)])
 			}
-			c.settled(s, "s", c.nodes[1])
-			owed := func() *logpb.Replay { return c.nodes[1].store.Session("s").Subscriptions[0].Replay }
-			// That there is nothing more is found out after the last one was acknowledged.
-			for end := time.Now().Add(patience); owed() != nil && time.Now().Before(end); {
-				c.settled(s, "s", c.nodes[1])
-			}
-			if r := owed(); r != nil {
+			c.nodes[1].awaitProgress("s")
+			if r := c.nodes[1].store.Session("s").Subscriptions[0].Replay; r != nil {
 				t.Errorf("the session is owed %v when everything was acknowledged", r)
 			}
 			s.disconnect()
@@ -129,46 +123,24 @@ func TestRetainedGoOnElsewhere(t *testing.T) {
 	}
 }
 
-// settled waits until what the client acknowledged is in the log.
-func (c *cluster) settled(s *peer, id string, n *node) {
-	ping := func() {
-		s.write([]byte{0xC0, 0})
-		s.skipTo(packets.Pingresp)
-	}
-	ping()
-	for {
-		cl := n.broker.findClient(id)
-		cl.mu.Lock()
-		left := len(cl.out.qos2States) + len(cl.out.pubrels)
-		waits := cl.out.reportPending || cl.out.progressed
-		cl.mu.Unlock()
-		cl.submitQoS2States() // also waits for those that another goroutine has taken and not yet submitted
-		if left == 0 && !waits {
-			break
-		}
-		ping()
-	}
-	c.settle()
-	c.settle()
-}
-
-// finishOne takes the delivery of m to its end.
-func finishOne(s *peer, m *packets.Packet) {
-	if m.FixedHeader.Qos == 1 {
-		s.ack(codec.TypePuback, m.PacketID, 0)
-		return
-	}
-	s.ack(codec.TypePubrec, m.PacketID, 0)
-	s.skipTo(packets.Pubrel)
-	s.ack(codec.TypePubcomp, m.PacketID, 0)
+// awaitProgress waits until what a client has acknowledged is in the log.
+func (n *node) awaitProgress(id string) {
+	n.c.t.Helper()
+	o := &n.broker.findClient(id).out
+	until(n.c.t, func() bool {
+		synctest.Wait()
+		return len(o.qos2States)+len(o.pubrels) == 0 && !o.reportPending && !o.progressed
+	}, "the client's progress is not reported")
 }
 
 // A retained copy of a message and the queued one of the same position are two
 // deliveries, each exactly once.
 func TestRetainedAndQueuedCopyOfOneMessage(t *testing.T) {
+	onVirtualTime(t, testRetainedAndQueuedCopyOfOneMessage)
+}
+func testRetainedAndQueuedCopyOfOneMessage(t *testing.T) {
 	c := newCluster(t, 2, Config{ProgressInterval: time.Millisecond})
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("r/+", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("r/+", 2))
 	connect(t, c.nodes[1], 5, "p").publish("r/1", "x", 2, true)
 	queued := s.expect(packets.Publish)
 	s.subscribe(sub("r/#", 2))
@@ -176,31 +148,33 @@ func TestRetainedAndQueuedCopyOfOneMessage(t *testing.T) {
 	if kept.PacketID == queued.PacketID || !kept.FixedHeader.Retain || queued.FixedHeader.Retain {
 		t.Fatalf("got id %d retain %v and id %d retain %v", queued.PacketID, queued.FixedHeader.Retain, kept.PacketID, kept.FixedHeader.Retain)
 	}
-	finishOne(s, queued)
-	c.settled(s, "s", c.nodes[0])
+	s.acknowledge(queued)
+	c.nodes[0].awaitProgress("s")
 	c.crash(c.nodes[0])
 	s = connect(t, c.nodes[1], 5, "s", persistent)
 	if again := s.expect(packets.Publish); again.PacketID != kept.PacketID || !again.FixedHeader.Dup || !again.FixedHeader.Retain {
 		t.Fatalf("got id %d dup %v, want id %d", again.PacketID, again.FixedHeader.Dup, kept.PacketID)
 	}
-	finishOne(s, kept)
+	s.acknowledge(kept)
 	s.quiet()
 }
 
 // Two filters of one SUBSCRIBE that match a message are two copies of it, one
 // after the other where the log keeps their state.
 func TestRetainedOfOverlappingFilters(t *testing.T) {
+	onVirtualTime(t, testRetainedOfOverlappingFilters)
+}
+func testRetainedOfOverlappingFilters(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	keepTopics(t, c.nodes[0], 2, 3)
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("r/#", 2), sub("r/+", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("r/#", 2), sub("r/+", 2))
 	for range 2 {
 		for i := range 3 {
 			s.wantMessages(fmt.Sprintf("r/%04d", i), fmt.Sprint(i))
 		}
 	}
 	s.quiet()
-	c.settled(s, "s", c.nodes[0])
+	c.nodes[0].awaitProgress("s")
 	if n := len(c.nodes[0].broker.findClient("s").out.loggedRetained); n != 0 {
 		t.Errorf("%d states are left", n)
 	}
@@ -208,6 +182,9 @@ func TestRetainedOfOverlappingFilters(t *testing.T) {
 
 // A retained message that is replaced while the SUBACK waits for other nodes still comes first.
 func TestRetainedIsReplacedBeforeSuback(t *testing.T) {
+	onVirtualTime(t, testRetainedIsReplacedBeforeSuback)
+}
+func testRetainedIsReplacedBeforeSuback(t *testing.T) {
 	for qos := range byte(2) {
 		n := newCluster(t, 1, Config{}).nodes[0]
 		keeper, s := keepTopics(t, n, 1, 1), connect(t, n, 5, "s")
@@ -228,17 +205,15 @@ func TestRetainedIsReplacedBeforeSuback(t *testing.T) {
 }
 
 // A client that is slow to take its retained messages pins no view for long.
-func TestSlowFeed(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestSlowFeed(t *testing.T) { onVirtualTime(t, testSlowFeed) }
+func testSlowFeed(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	keepTopics(t, n, 1, 2*maxRetainedChunk)
-	s := connect(t, n, 5, "s", receiveMaximum(1))
-	s.subscribe(sub("r/#", 1))
+	s := connect(t, n, 5, "s", receiveMaximum(1)).subscribe(sub("r/#", 1))
 	m := s.expect(packets.Publish)
-	for n.views.Load() != 0 {
-		s.quiet()
-	}
-	finishOne(s, m)
+	until(t, func() bool { return n.views.Load() == 0 }, "a view is still pinned")
+	s.quiet()
+	s.acknowledge(m)
 	for i := 1; i < 2*maxRetainedChunk; i++ {
 		s.wantMessages(fmt.Sprintf("r/%04d", i), fmt.Sprint(i))
 	}
@@ -246,11 +221,11 @@ func TestSlowFeed(t *testing.T) {
 }
 
 // After UNSUBACK no more retained messages follow than were on their way.
-func TestUnsubscribeEndsTheFeed(t *testing.T) {
+func TestUnsubscribeEndsTheFeed(t *testing.T) { onVirtualTime(t, testUnsubscribeEndsTheFeed) }
+func testUnsubscribeEndsTheFeed(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	keepTopics(t, c.nodes[0], 1, 3*maxRetainedChunk)
-	s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(1))
-	s.subscribe(sub("r/#", 1))
+	s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(1)).subscribe(sub("r/#", 1))
 	s.unsubscribe("r/#")
 	got := 0
 	for {
@@ -259,7 +234,7 @@ func TestUnsubscribeEndsTheFeed(t *testing.T) {
 		if m.FixedHeader.Type == packets.Pingresp {
 			break
 		}
-		finishOne(s, m)
+		s.acknowledge(m)
 		s.skipTo(packets.Pingresp)
 		got++
 	}
@@ -269,7 +244,8 @@ func TestUnsubscribeEndsTheFeed(t *testing.T) {
 }
 
 // A wide subscription is held to a rate, and others are not.
-func TestRetainedRate(t *testing.T) {
+func TestRetainedRate(t *testing.T) { onVirtualTime(t, testRetainedRate) }
+func testRetainedRate(t *testing.T) {
 	c := newCluster(t, 1, Config{RetainedRate: 100})
 	keepTopics(t, c.nodes[0], 0, 31)
 	s := connect(t, c.nodes[0], 5, "s")
@@ -285,11 +261,11 @@ func TestRetainedRate(t *testing.T) {
 }
 
 // Packet ids that wait for their message are not given to another one.
-func TestResumedIDsAreKept(t *testing.T) {
+func TestResumedIDsAreKept(t *testing.T) { onVirtualTime(t, testResumedIDsAreKept) }
+func testResumedIDsAreKept(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	p := connect(t, c.nodes[1], 5, "p")
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("a", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 2))
 	s.publish("x", "y", 0, false)
 	c.nodes[0].broker.findClient("s").out.lastID = 65535 // as after many messages
 	p.publish("a", "0", 2, false)
@@ -300,7 +276,7 @@ func TestResumedIDsAreKept(t *testing.T) {
 	s.ack(codec.TypePubrec, 1, 0)
 	s.expect(packets.Pubrel)
 	s.ack(codec.TypePubcomp, 1, 0)
-	c.settled(s, "s", c.nodes[0])
+	c.nodes[0].awaitProgress("s")
 	for i, qos := range []byte{1, 1, 1, 2} {
 		p.publish("a", fmt.Sprint(i+1), qos, false)
 		if i == 2 {
@@ -328,11 +304,10 @@ func TestResumedIDsAreKept(t *testing.T) {
 // connection between had no room to send it again [MQTT-4.4.0-1].
 func TestSentStaysSentAcrossAConnectionThatDoesNotSendIt(t *testing.T) {
 	for _, kind := range []string{"queued", "retained"} {
-		t.Run(kind, func(t *testing.T) {
+		runOnVirtualTime(t, kind, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			p := connect(t, c.nodes[1], 5, "p")
-			s := connect(t, c.nodes[0], 5, "s", persistent)
-			s.subscribe(sub("b", 1))
+			s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("b", 1))
 			for range 5 { // packet ids, so that the next connection would give others
 				p.publish("b", "", 1, false)
 				s.message()

@@ -9,14 +9,14 @@ import (
 
 // A look that took long only because the node stood still costs its client about that time,
 // however many others are being fed. What was published meanwhile waits behind it.
-func TestHeldUpLook(t *testing.T) {
+func TestHeldUpLook(t *testing.T) { onVirtualTime(t, testHeldUpLook) }
+func testHeldUpLook(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	p := keepTopics(t, n, 1, 1)
 	n.broker.retainedReaders.Add(100_000)
 	stand := func() { time.Sleep(20 * slowScanTime) } // as a busy machine does
 	n.looked.Store(&stand)
-	s := connect(t, n, 5, "s")
-	s.subscribe(sub("live/+", 1), sub("other/+", 1))
+	s := connect(t, n, 5, "s").subscribe(sub("live/+", 1), sub("other/+", 1))
 	p.publish("live/1", "new", 1, false)
 	s.wantMessages("live/1", "new")
 }
@@ -48,24 +48,19 @@ func TestLooksInOrder(t *testing.T) {
 
 // After a long look a client waits for the one that is under way. Others do not, and who
 // unsubscribes or leaves gives up its place.
-func TestLongLooksTakeTurns(t *testing.T) {
+func TestLongLooksTakeTurns(t *testing.T) { onVirtualTime(t, testLongLooksTakeTurns) }
+func testLongLooksTakeTurns(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	keepTopics(t, n, 1, 1)
-	l := &n.broker.longScans
 	inLine := func(want int) {
 		t.Helper()
-		until(t, func() bool {
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			return len(l.waiters) == want
-		}, fmt.Sprint("the line does not come to ", want))
+		until(t, func() bool { return n.broker.longScans.len() == want }, fmt.Sprint("the line does not come to ", want))
 	}
 	long := func() { time.Sleep(2 * slowScanTime) } // so that the next look needs a turn
 	subscriber := func(id string, second *func()) *peer {
 		first := func() { long(); n.looked.Store(second) }
 		n.looked.Store(&first)
-		s := connect(t, n, 5, id)
-		s.subscribe(sub("none/+", 1), sub("r/+", 1))
+		s := connect(t, n, 5, id).subscribe(sub("none/+", 1), sub("r/+", 1))
 		return s
 	}
 	began, end := make(chan struct{}), make(chan struct{})
@@ -88,8 +83,7 @@ func TestLongLooksTakeTurns(t *testing.T) {
 	leaves.disconnect()
 	inLine(2)
 
-	other := connect(t, n, 5, "other")
-	other.subscribe(sub("r/+", 1))
+	other := connect(t, n, 5, "other").subscribe(sub("r/+", 1))
 	other.wantMessages("r/0000", "0")
 	waits.quiet()
 	close(end)

@@ -10,11 +10,10 @@ import (
 
 // While the disks are nearly full nothing is stored, and what makes room or
 // needs none goes on.
-func TestScarce(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	s := connect(t, n, 5, "sub", persistent)
-	s.subscribe(sub("#", 2))
+func TestScarce(t *testing.T) { onVirtualTime(t, testScarce) }
+func testScarce(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 5, "sub", persistent).subscribe(sub("#", 2))
 	p := connect(t, n, 5, "pub")
 	p.publish("r/1", "kept", 1, true)
 	s.wantMessages("r/1", "kept")
@@ -51,8 +50,7 @@ func TestScarce(t *testing.T) {
 	}
 	s.wantMessages("r/1", "")
 	s.unsubscribe("#")
-	other := connect(t, n, 5, "other", persistent)
-	other.subscribe(sub("r/+", 1))
+	other := connect(t, n, 5, "other", persistent).subscribe(sub("r/+", 1))
 	other.quiet() // nothing is retained
 
 	old := connect(t, n, 4, "old")
@@ -67,11 +65,10 @@ func TestScarce(t *testing.T) {
 
 // Where retained messages have all that they may take, no new topic gets one. Those that
 // are there can be replaced and cleared, and all else goes on.
-func TestRetainedFull(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	s := connect(t, n, 5, "sub")
-	s.subscribe(sub("#", 1))
+func TestRetainedFull(t *testing.T) { onVirtualTime(t, testRetainedFull) }
+func testRetainedFull(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 5, "sub").subscribe(sub("#", 1))
 	p := connect(t, n, 5, "pub")
 	publish := func(topic, payload string, qos byte, want byte) {
 		t.Helper()
@@ -92,8 +89,7 @@ func TestRetainedFull(t *testing.T) {
 	publish("old", "2", 1, 0)
 	p.publish("new", "not retained", 1, false)
 	s.wantMessages("new", "not retained")
-	late := connect(t, n, 5, "late")
-	late.subscribe(sub("#", 1))
+	late := connect(t, n, 5, "late").subscribe(sub("#", 1))
 	late.wantMessages("old", "2")
 	late.quiet()
 	publish("old", "", 1, 0)

@@ -36,8 +36,8 @@ func connectAndWaitForTurn(t *testing.T, n *node, id string) *waitingClient {
 	return w
 }
 
-func TestClaimWaitsForItsTurn(t *testing.T) {
-	t.Parallel()
+func TestClaimWaitsForItsTurn(t *testing.T) { onVirtualTime(t, testClaimWaitsForItsTurn) }
+func testClaimWaitsForItsTurn(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	w := connectAndWaitForTurn(t, n, "device")
 	if n.store.Session("device") != nil {
@@ -56,8 +56,11 @@ func TestAbandonedConnectClaimsNothing(t *testing.T) {
 		"the client has connected again": func(t *testing.T, n *node, _ *waitingClient) { connect(t, n, 5, "device", persistent) },
 		"the node loses its lease":       func(_ *testing.T, n *node, _ *waitingClient) { n.unleased.Store(true) },
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		run := runOnVirtualTime
+		if name == "the client closes its socket" { // Only the kernel tells that without a read.
+			run = func(t *testing.T, name string, test func(*testing.T)) { t.Run(name, test) }
+		}
+		run(t, name, func(t *testing.T) {
 			n := newCluster(t, 1, Config{ConnectTimeout: time.Hour}).nodes[0]
 			w := connectAndWaitForTurn(t, n, "device")
 			if w.gaveUp() {
@@ -65,13 +68,9 @@ func TestAbandonedConnectClaimsNothing(t *testing.T) {
 			}
 			abandon(t, n, w)
 			holder := n.store.Holder("device")
-			if !poll.Until(time.Minute, 10*time.Millisecond, w.gaveUp) {
-				t.Error("the client does not count as gone")
-			}
+			until(t, w.gaveUp, "the client does not count as gone")
 			close(w.proceed)
-			if !poll.Until(time.Minute, 10*time.Millisecond, func() bool { return n.broker.n.refused.Load() == 1 }) {
-				t.Error("the client was not refused")
-			}
+			until(t, func() bool { return n.broker.n.refused.Load() == 1 }, "the client was not refused")
 			if now := n.store.Holder("device"); now != holder {
 				t.Errorf("the session went from %v to %v", holder, now)
 			}
@@ -86,14 +85,12 @@ func TestClosedConnectionTakesNothingOver(t *testing.T) {
 	live := connect(t, n, 5, "device", persistent)
 	holder := n.store.Holder("device")
 	wrap := func(c net.Conn) net.Conn {
-		poll.Until(time.Minute, time.Millisecond, func() bool { s, _ := tcpStateOf(c); return s.peerClosed })
+		poll.Until(waitTimeout(), time.Millisecond, func() bool { s, _ := tcpStateOf(c); return s.peerClosed })
 		return c
 	}
 	n.wrap.Store(&wrap)
 	_ = connectRaw(t, n, 5, "device", persistent).conn.Close()
-	if !poll.Until(time.Minute, 10*time.Millisecond, func() bool { return n.broker.n.refused.Load() == 1 }) {
-		t.Error("the closed connection was not refused")
-	}
+	until(t, func() bool { return n.broker.n.refused.Load() == 1 }, "the closed connection was not refused")
 	if now := n.store.Holder("device"); now != holder {
 		t.Errorf("the session went from %v to %v", holder, now)
 	}

@@ -20,7 +20,7 @@ func TestWhichTakeoversAreDuplicateIDs(t *testing.T) {
 		{"two active devices behind one address", []string{"127.0.0.2:1"}, false, true},
 		{"two silent devices at two addresses", []string{"127.0.0.2:1", "127.0.0.3:1"}, true, true},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runOnVirtualTime(t, tt.name, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			var previous *peer
 			for i := range 8 {

@@ -12,11 +12,10 @@ import (
 
 // A session receives in the order of the log: messages of QoS 1 do not overtake
 // one of QoS 2 whose packet id is not in the log yet. Those of QoS 0 may.
-func TestQoS2IsNotOvertaken(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	s := connect(t, n, 5, "s", persistent)
-	s.subscribe(sub("a", 2))
+func TestQoS2IsNotOvertaken(t *testing.T) { onVirtualTime(t, testQoS2IsNotOvertaken) }
+func testQoS2IsNotOvertaken(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 5, "s", persistent).subscribe(sub("a", 2))
 	p := connect(t, n, 5, "p")
 	p.publish("a", "0", 1, false)
 	n.hold(isMark)
@@ -34,10 +33,10 @@ func TestQoS2IsNotOvertaken(t *testing.T) {
 
 // The same for a session that reads its queue from the log, and what an earlier
 // connection sent comes first again.
-func TestQoS2IsNotOvertakenOnResume(t *testing.T) {
+func TestQoS2IsNotOvertakenOnResume(t *testing.T) { onVirtualTime(t, testQoS2IsNotOvertakenOnResume) }
+func testQoS2IsNotOvertakenOnResume(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("a", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 2))
 	p := connect(t, c.nodes[1], 5, "p")
 	p.publish("a", "0", 1, false)
 	p.publish("a", "1", 2, false)
@@ -56,7 +55,7 @@ func TestQoS2IsNotOvertakenOnResume(t *testing.T) {
 	s.wantMessages("a", "2")
 	s.quiet()
 	c.nodes[1].letGo()
-	finishOne(s, sent)
+	s.acknowledge(sent)
 	s.wantMessages("a", "3", "4", "5")
 	s.quiet()
 }
@@ -65,11 +64,10 @@ func TestQoS2IsNotOvertakenOnResume(t *testing.T) {
 // next connection [MQTT-3.3.1-2], and nothing of it is lost.
 func TestLineThatWasNotSent(t *testing.T) {
 	for _, how := range []string{"disconnect", "drain"} {
-		t.Run(how, func(t *testing.T) {
+		runOnVirtualTime(t, how, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			n := c.nodes[0]
-			s := connect(t, n, 5, "s", persistent)
-			s.subscribe(sub("a", 2))
+			s := connect(t, n, 5, "s", persistent).subscribe(sub("a", 2))
 			p := connect(t, c.nodes[1], 5, "p")
 			n.hold(isMark)
 			p.publish("a", "1", 2, false)
@@ -96,7 +94,8 @@ func TestLineThatWasNotSent(t *testing.T) {
 }
 
 // Pending messages that are given up leave their place, and the rest goes on.
-func TestTrimOfALine(t *testing.T) {
+func TestTrimOfALine(t *testing.T) { onVirtualTime(t, testTrimOfALine) }
+func testTrimOfALine(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	n := c.nodes[0]
 	s := connect(t, n, 5, "s", persistent)
@@ -121,10 +120,10 @@ func TestTrimOfALine(t *testing.T) {
 }
 
 // Many writers of all QoS, and a client that acknowledges slowly.
-func TestOrderOfAllQoS(t *testing.T) {
+func TestOrderOfAllQoS(t *testing.T) { onVirtualTime(t, testOrderOfAllQoS) }
+func testOrderOfAllQoS(t *testing.T) {
 	c := newCluster(t, 2, Config{MaxQueuedMessages: 20})
-	s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(7))
-	s.subscribe(sub("a", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(7)).subscribe(sub("a", 2))
 	w := connect(t, c.nodes[1], 5, "w", persistent) // sees the order of the log, by QoS 1 alone
 	w.subscribe(sub("a", 1))
 	const each = 300

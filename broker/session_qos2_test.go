@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
@@ -41,7 +42,7 @@ func (n *node) takeHeld() []submitted {
 
 func (n *node) awaitHeld(items int) {
 	n.c.t.Helper()
-	if !poll.Until(patience, time.Millisecond, func() bool { return n.holding() >= items }) {
+	if !poll.Until(waitTimeout(), time.Millisecond, func() bool { return n.holding() >= items }) {
 		n.c.t.Fatalf("%d items were submitted, want %d", n.holding(), items)
 	}
 }
@@ -80,6 +81,7 @@ func (c *peer) after(commits int, n *node, typ byte) *packets.Packet {
 // arrived returns the packets that the server sends before it answers a PINGREQ.
 func (c *peer) arrived() (all []*packets.Packet) {
 	c.t.Helper()
+	synctest.Wait()
 	c.write([]byte{0xC0, 0})
 	for {
 		p := c.next()
@@ -108,11 +110,10 @@ func TestQoS2CommitsOfAPublisher(t *testing.T) {
 		{"clean", nil, 0},
 	} {
 		for _, version := range []byte{4, 5} {
-			t.Run(fmt.Sprint(tt.name, version), func(t *testing.T) {
+			runOnVirtualTime(t, fmt.Sprint(tt.name, version), func(t *testing.T) {
 				c := newSteppedCluster(t)
 				n := c.nodes[0]
-				s := connect(t, c.nodes[1], 5, "s")
-				s.subscribe(sub("a", 1))
+				s := connect(t, c.nodes[1], 5, "s").subscribe(sub("a", 1))
 				p := connect(t, n, version, "p", tt.opts...)
 				n.hold(isQoS2Step)
 				defer n.letGo()
@@ -149,7 +150,7 @@ func TestQoS2CommitsOfASubscriber(t *testing.T) {
 		{"clean, shared", "$share/g/a", nil, false, 1, 0},
 		{"clean, retained", "a", nil, true, 0, 0},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runOnVirtualTime(t, tt.name, func(t *testing.T) {
 			c := newSteppedCluster(t)
 			n := c.nodes[0]
 			p := connect(t, c.nodes[1], 5, "p")
@@ -213,7 +214,7 @@ func (r *receiver) answer(c *peer) {
 
 func (r *receiver) answerUntil(c *peer, done func() bool) {
 	c.t.Helper()
-	if !poll.Until(patience, time.Millisecond, func() bool { r.answer(c); return done() }) {
+	if !poll.Until(waitTimeout(), time.Millisecond, func() bool { r.answer(c); return done() }) {
 		c.t.Fatalf("the exchange is stuck: %+v", r)
 	}
 	r.answer(c)
@@ -224,7 +225,7 @@ func atEachCommit(t *testing.T, commits []string, f func(t *testing.T, earlier i
 	t.Helper()
 	for i, name := range commits {
 		for _, committed := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s, committed %v", name, committed), func(t *testing.T) { f(t, i, committed) })
+			runOnVirtualTime(t, fmt.Sprintf("%s, committed %v", name, committed), func(t *testing.T) { f(t, i, committed) })
 		}
 	}
 }
@@ -252,8 +253,7 @@ func TestQoS2SubscribersNodeDies(t *testing.T) {
 	atEachCommit(t, []string{"sent", "received", "done"}, func(t *testing.T, earlier int, committed bool) {
 		t.Helper()
 		c := newSteppedCluster(t)
-		s := connect(t, c.nodes[0], 5, "s", persistent)
-		s.subscribe(sub("a", 2))
+		s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 2))
 		p := connect(t, c.nodes[1], 5, "p")
 		r := deliverUntilDeath(c, s, p, earlier, committed)
 		s = connect(t, c.nodes[1], 5, "s", persistent)
@@ -271,11 +271,9 @@ func TestQoS2CleanMembersNodeDies(t *testing.T) {
 	atEachCommit(t, []string{"sent", "done"}, func(t *testing.T, earlier int, committed bool) {
 		t.Helper()
 		c := newSteppedCluster(t)
-		other := connect(t, c.nodes[1], 5, "other", persistent)
-		other.subscribe(sub("$share/g/a", 2))
+		other := connect(t, c.nodes[1], 5, "other", persistent).subscribe(sub("$share/g/a", 2))
 		other.disconnect()
-		s := connect(t, c.nodes[0], 5, "s")
-		s.subscribe(sub("$share/g/a", 2))
+		s := connect(t, c.nodes[0], 5, "s").subscribe(sub("$share/g/a", 2))
 		p := connect(t, c.nodes[1], 5, "p")
 		r := deliverUntilDeath(c, s, p, earlier, committed)
 		if len(r.atPublish) != earlier || len(r.atPubrel) != earlier {
@@ -297,8 +295,7 @@ func TestQoS2PublishersNodeDies(t *testing.T) {
 		t.Helper()
 		c := newSteppedCluster(t)
 		n := c.nodes[0]
-		s := connect(t, c.nodes[1], 5, "s")
-		s.subscribe(sub("a", 1))
+		s := connect(t, c.nodes[1], 5, "s").subscribe(sub("a", 1))
 		p := connect(t, n, 5, "p", persistent)
 		n.hold(isQoS2Step)
 		p.sendQoS2(7, "same")
@@ -336,10 +333,9 @@ func TestQoS2CleanPublisherMoves(t *testing.T) {
 			p.closed(codec.ReasonServerShuttingDown)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runOnVirtualTime(t, name, func(t *testing.T) {
 			c := newSteppedCluster(t)
-			s := connect(t, c.nodes[1], 5, "s")
-			s.subscribe(sub("a", 1))
+			s := connect(t, c.nodes[1], 5, "s").subscribe(sub("a", 1))
 			p := connect(t, c.nodes[0], 5, "p")
 			p.publish("a", "same", 2, false)
 			leave(t, c.nodes[0], p)
@@ -355,6 +351,9 @@ func TestQoS2CleanPublisherMoves(t *testing.T) {
 
 // If the release is lost after PUBCOMP, the log would take the next message for a retransmission.
 func TestQoS2LostReleaseEndsTheConnection(t *testing.T) {
+	onVirtualTime(t, testQoS2LostReleaseEndsTheConnection)
+}
+func testQoS2LostReleaseEndsTheConnection(t *testing.T) {
 	c := newSteppedCluster(t)
 	n := c.nodes[0]
 	p := connect(t, n, 4, "p")
@@ -372,7 +371,8 @@ func TestQoS2LostReleaseEndsTheConnection(t *testing.T) {
 	p.unanswered()
 }
 
-func TestQoS2EarlyPubcomp(t *testing.T) {
+func TestQoS2EarlyPubcomp(t *testing.T) { onVirtualTime(t, testQoS2EarlyPubcomp) }
+func testQoS2EarlyPubcomp(t *testing.T) {
 	c := newSteppedCluster(t)
 	n := c.nodes[0]
 	p := connect(t, n, 5, "p")
@@ -410,10 +410,10 @@ func TestQoS2EarlyPubcomp(t *testing.T) {
 
 // A PUBREL makes the client forget the packet ID, so none may be sent while the PUBLISH can still
 // be repeated. Mosquitto repeats its PUBRECs when it resumes a session.
-func TestQoS2RepeatedPubrec(t *testing.T) {
+func TestQoS2RepeatedPubrec(t *testing.T) { onVirtualTime(t, testQoS2RepeatedPubrec) }
+func testQoS2RepeatedPubrec(t *testing.T) {
 	c := newSteppedCluster(t)
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("a", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 2))
 	p := connect(t, c.nodes[1], 5, "p")
 	p.publish("a", "1", 2, false)
 	p.publish("a", "2", 2, false)
@@ -438,6 +438,9 @@ func TestQoS2RepeatedPubrec(t *testing.T) {
 }
 
 func TestResumedSessionsDoNotRestartTheirPacketIDs(t *testing.T) {
+	onVirtualTime(t, testResumedSessionsDoNotRestartTheirPacketIDs)
+}
+func testResumedSessionsDoNotRestartTheirPacketIDs(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	p := connect(t, n, 5, "p")
 	ids := map[uint16]bool{}
@@ -450,7 +453,7 @@ func TestResumedSessionsDoNotRestartTheirPacketIDs(t *testing.T) {
 		p.publish("a", "x", 2, false)
 		m := s.skipTo(packets.Publish)
 		ids[m.PacketID] = true
-		answer(s, m)
+		s.acknowledge(m)
 		s.quiet()
 		s.disconnect()
 	}

@@ -25,7 +25,8 @@ func retainedOf(t *testing.T, n *node, topic string) string {
 // TestDeviceStaysOnline: the common pattern of a device, with a retained will that says
 // "offline" and "online" after each CONNACK, while it takes over from itself: what it said
 // last is what stays.
-func TestDeviceStaysOnline(t *testing.T) {
+func TestDeviceStaysOnline(t *testing.T) { onVirtualTime(t, testDeviceStaysOnline) }
+func testDeviceStaysOnline(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	for i := range 60 {
 		topic := fmt.Sprint("state/", i)
@@ -44,7 +45,8 @@ func TestDeviceStaysOnline(t *testing.T) {
 
 // TestRetainedBeforeReconnect: what a client published before it left is there before
 // it is back, on whatever node, also at QoS 0.
-func TestRetainedBeforeReconnect(t *testing.T) {
+func TestRetainedBeforeReconnect(t *testing.T) { onVirtualTime(t, testRetainedBeforeReconnect) }
+func testRetainedBeforeReconnect(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	for _, version := range []byte{4, 5} {
 		for i := range 100 {
@@ -91,7 +93,8 @@ func (w *slowWeb) Read(p []byte) (int, error) {
 
 // TestWebSocketYields: what a client sent over a WebSocket counts, if the client is back
 // before its former connection has read all of it.
-func TestWebSocketYields(t *testing.T) {
+func TestWebSocketYields(t *testing.T) { onVirtualTime(t, testWebSocketYields) }
+func testWebSocketYields(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	for _, leaves := range []bool{false, true} {
 		n.wrap.Store(new(func(c net.Conn) net.Conn { return &slowWeb{Conn: c} }))
@@ -105,8 +108,7 @@ func TestWebSocketYields(t *testing.T) {
 		}
 		n.wrap.Store(nil)
 		connect(t, n, 4, "d").disconnect()
-		r := connect(t, n, 5, "reader")
-		r.subscribe(sub(fmt.Sprintf("%t/#", leaves), 0))
+		r := connect(t, n, 5, "reader").subscribe(sub(fmt.Sprintf("%t/#", leaves), 0))
 		for range 10 {
 			r.message()
 		}
@@ -119,7 +121,7 @@ func TestWebSocketYields(t *testing.T) {
 func TestPacketsTakeEffectInOrder(t *testing.T) {
 	for qos := range byte(3) {
 		for _, retain := range []bool{false, true} {
-			t.Run(fmt.Sprintf("QoS %d, retain %t", qos, retain), func(t *testing.T) {
+			runOnVirtualTime(t, fmt.Sprintf("QoS %d, retain %t", qos, retain), func(t *testing.T) {
 				p := connect(t, newCluster(t, 1, Config{}).nodes[0], 4, "p")
 				p.write(append(p.frame("a", "x", codec.PublishOptions{QoS: qos, Retain: retain, PacketID: 9}), 0x82, 6, 0, 1, 0, 1, 'a', 0))
 				p.skipTo(packets.Suback)
@@ -138,7 +140,8 @@ func TestPacketsTakeEffectInOrder(t *testing.T) {
 
 // TestHoldsUntilReleased: what a connection had sent is in its release only, so nobody may
 // take the session for one that was left behind before the log has that.
-func TestHoldsUntilReleased(t *testing.T) {
+func TestHoldsUntilReleased(t *testing.T) { onVirtualTime(t, testHoldsUntilReleased) }
+func testHoldsUntilReleased(t *testing.T) {
 	c := newCluster(t, 1, Config{ProgressInterval: time.Millisecond})
 	n := c.nodes[0]
 	p := connect(t, n, 5, "d", persistent)
@@ -161,11 +164,11 @@ func TestHoldsUntilReleased(t *testing.T) {
 // TestEndIsToldWithoutTheLog: a client that leaves in order while its node gets nothing
 // into the log, and is back elsewhere, has left in order: its will does not fire.
 // That holds as well where the link between the nodes breaks under the question.
-func TestEndIsToldWithoutTheLog(t *testing.T) {
+func TestEndIsToldWithoutTheLog(t *testing.T) { onVirtualTime(t, testEndIsToldWithoutTheLog) }
+func testEndIsToldWithoutTheLog(t *testing.T) {
 	for _, breaks := range []bool{false, true} {
 		c := newCluster(t, 2, Config{})
-		watch := connect(t, c.nodes[1], 5, "watch")
-		watch.subscribe(sub("w", 1))
+		watch := connect(t, c.nodes[1], 5, "watch").subscribe(sub("w", 1))
 		d := connect(t, c.nodes[0], 5, "d", withWill("w", "gone", 1, false))
 		c.nodes[0].hold(func(*logpb.Item) bool { return true })
 		if c.losesAnswer.Store(breaks); !breaks {
@@ -174,17 +177,16 @@ func TestEndIsToldWithoutTheLog(t *testing.T) {
 		d.write([]byte{0xe0, 0})
 		connect(t, c.nodes[1], 5, "d")
 		c.nodes[0].letGo()
-		c.settle()
 		watch.quiet()
 	}
 }
 
 // TestDelayedClaimStillAsks: a claim that waited for the log, as in an election, and only then
 // learns of the former connection still asks how it ended. No will fires after its DISCONNECT.
-func TestDelayedClaimStillAsks(t *testing.T) {
+func TestDelayedClaimStillAsks(t *testing.T) { onVirtualTime(t, testDelayedClaimStillAsks) }
+func testDelayedClaimStillAsks(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	watch := connect(t, c.nodes[0], 5, "watch")
-	watch.subscribe(sub("w", 1))
+	watch := connect(t, c.nodes[0], 5, "watch").subscribe(sub("w", 1))
 	hangs := make(chan struct{}, 1)
 	c.nodes[1].hold(func(*logpb.Item) bool { hangs <- struct{}{}; return true })
 	next := connectRaw(t, c.nodes[1], 5, "d")
@@ -192,17 +194,17 @@ func TestDelayedClaimStillAsks(t *testing.T) {
 	former := connect(t, c.nodes[0], 5, "d", withWill("w", "gone", 1, false))
 	c.nodes[0].hold(func(*logpb.Item) bool { return true })
 	former.write([]byte{0xe0, 0})
-	<-time.After(takeoverTimeout)
+	time.Sleep(takeoverTimeout + time.Millisecond)
 	c.nodes[1].letGo()
 	next.expect(packets.Connack)
 	c.nodes[0].letGo()
-	c.settle()
 	watch.quiet()
 }
 
 // TestStatesKeepTheirOrder: retained messages of QoS 0 and 1 that a node applies in one go reach
 // a subscriber as the log has them, also while it is still being sent older ones.
-func TestStatesKeepTheirOrder(t *testing.T) {
+func TestStatesKeepTheirOrder(t *testing.T) { onVirtualTime(t, testStatesKeepTheirOrder) }
+func testStatesKeepTheirOrder(t *testing.T) {
 	for _, older := range []int{0, 5} {
 		n := newCluster(t, 1, Config{RetainedRate: minScansPerSecond}).nodes[0] // one at a time
 		d, watch := keepTopics(t, n, 0, older), connect(t, n, 5, "watch")
@@ -222,14 +224,15 @@ func TestStatesKeepTheirOrder(t *testing.T) {
 
 // TestLateClaimGivesWay: a CONNECT that hung in a node does not take the session from the
 // connection that its client has made since.
-func TestLateClaimGivesWay(t *testing.T) {
+func TestLateClaimGivesWay(t *testing.T) { onVirtualTime(t, testLateClaimGivesWay) }
+func testLateClaimGivesWay(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	hangs := make(chan struct{}, 1)
 	c.nodes[0].hold(func(*logpb.Item) bool { hangs <- struct{}{}; return true })
 	late := connectRaw(t, c.nodes[0], 5, "d")
 	<-hangs
 	since := connect(t, c.nodes[1], 5, "d")
-	<-time.After(staleClaimTimeout) // which makes it late
+	time.Sleep(staleClaimTimeout + time.Millisecond) // which makes it late
 	c.nodes[0].letGo()
 	late.closed(0)
 	since.quiet()

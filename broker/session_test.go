@@ -13,7 +13,8 @@ import (
 
 // persistent sessions across nodes: P2 and P3.
 
-func TestSessionResumesOnAnotherNode(t *testing.T) {
+func TestSessionResumesOnAnotherNode(t *testing.T) { onVirtualTime(t, testSessionResumesOnAnotherNode) }
+func testSessionResumesOnAnotherNode(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	for _, version := range []byte{4, 5} {
 		id := fmt.Sprintf("s%d", version)
@@ -55,7 +56,8 @@ func TestSessionResumesOnAnotherNode(t *testing.T) {
 	}
 }
 
-func TestTakeover(t *testing.T) {
+func TestTakeover(t *testing.T) { onVirtualTime(t, testTakeover) }
+func testTakeover(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	for _, at := range []int{0, 1} {
 		for _, opts := range [][]option{nil, {persistent}} {
@@ -73,10 +75,10 @@ func TestTakeover(t *testing.T) {
 	}
 }
 
-func TestInflightOfQoS1IsResentFirst(t *testing.T) {
+func TestInflightOfQoS1IsResentFirst(t *testing.T) { onVirtualTime(t, testInflightOfQoS1IsResentFirst) }
+func testInflightOfQoS1IsResentFirst(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("a", 1))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 1))
 	p := connect(t, c.nodes[0], 5, "p")
 	for i := range 5 {
 		p.publish("a", fmt.Sprint(i), 1, false)
@@ -105,9 +107,11 @@ func TestInflightOfQoS1IsResentFirst(t *testing.T) {
 }
 
 func TestNothingIsLostWhenANodeCrashes(t *testing.T) {
+	onVirtualTime(t, testNothingIsLostWhenANodeCrashes)
+}
+func testNothingIsLostWhenANodeCrashes(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("a", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 2))
 	p := connect(t, c.nodes[1], 5, "p")
 	for i := range 20 {
 		p.publish("a", fmt.Sprint(i), 1, false)
@@ -142,10 +146,9 @@ func TestNothingIsLostWhenANodeCrashes(t *testing.T) {
 // Exactly once, outgoing: the state goes with the session, wherever it stopped.
 func TestQoS2OutgoingAcrossACrash(t *testing.T) {
 	for _, stop := range []string{"publish", "pubrec", "pubrel", "pubcomp"} {
-		t.Run(stop, func(t *testing.T) {
+		runOnVirtualTime(t, stop, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
-			s := connect(t, c.nodes[0], 5, "s", persistent)
-			s.subscribe(sub("a", 2))
+			s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 2))
 			p := connect(t, c.nodes[1], 5, "p")
 			p.publish("a", "once", 2, false)
 			m := s.expect(packets.Publish)
@@ -155,7 +158,7 @@ func TestQoS2OutgoingAcrossACrash(t *testing.T) {
 			}
 			if stop == "pubcomp" {
 				s.ack(codec.TypePubcomp, m.PacketID, 0)
-				c.settled(s, "s", c.nodes[0])
+				c.nodes[0].awaitProgress("s")
 			}
 			c.crash(c.nodes[0])
 			s = connect(t, c.nodes[1], 5, "s", persistent)
@@ -183,10 +186,10 @@ func TestQoS2OutgoingAcrossACrash(t *testing.T) {
 }
 
 // Exactly once, incoming: the packet id is in the log with the message.
-func TestQoS2IncomingAcrossACrash(t *testing.T) {
+func TestQoS2IncomingAcrossACrash(t *testing.T) { onVirtualTime(t, testQoS2IncomingAcrossACrash) }
+func testQoS2IncomingAcrossACrash(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	s := connect(t, c.nodes[1], 5, "s")
-	s.subscribe(sub("a", 2))
+	s := connect(t, c.nodes[1], 5, "s").subscribe(sub("a", 2))
 	p := connect(t, c.nodes[0], 5, "p", persistent)
 	p.write(p.frame("a", "once", codec.PublishOptions{QoS: 2, PacketID: 5}))
 	p.expect(packets.Pubrec)
@@ -206,55 +209,45 @@ func TestQoS2IncomingAcrossACrash(t *testing.T) {
 	s.quiet()
 }
 
-func TestWills(t *testing.T) {
+func TestWills(t *testing.T) { onVirtualTime(t, testWills) }
+func testWills(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	w := connect(t, c.nodes[1], 5, "watch")
-	w.subscribe(sub("will/#", 1))
-	t.Run("lost connection", func(t *testing.T) {
-		connect(t, c.nodes[0], 4, "a", withWill("will/a", "gone", 1, false)).conn.Close()
-		w.wantMessages("will/a", "gone")
-	})
-	t.Run("DISCONNECT 0x00", func(t *testing.T) {
-		connect(t, c.nodes[0], 5, "b", withWill("will/b", "gone", 1, false)).disconnect()
-		c.settle()
-		w.quiet()
-	})
-	t.Run("DISCONNECT 0x04", func(t *testing.T) {
-		p := connect(t, c.nodes[0], 5, "c", withWill("will/c", "gone", 1, false))
-		p.send(&packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Disconnect}, ReasonCode: 4})
-		w.wantMessages("will/c", "gone")
-	})
-	t.Run("protocol error", func(t *testing.T) {
-		p := connect(t, c.nodes[0], 5, "d", withWill("will/d", "gone", 2, false))
-		p.write([]byte{0xF0, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF})
-		w.wantMessages("will/d", "gone")
-	})
-	t.Run("crash", func(t *testing.T) {
-		connect(t, c.nodes[0], 5, "e", withWill("will/e", "gone", 1, false))
-		c.crash(c.nodes[0])
-		w.wantMessages("will/e", "gone")
-		w.quiet()
-	})
+	w := connect(t, c.nodes[1], 5, "watch").subscribe(sub("will/#", 1))
+
+	connect(t, c.nodes[0], 4, "a", withWill("will/lost connection", "gone", 1, false)).conn.Close()
+	w.wantMessages("will/lost connection", "gone")
+
+	connect(t, c.nodes[0], 5, "b", withWill("will/DISCONNECT 0x00", "gone", 1, false)).disconnect()
+	w.quiet()
+
+	p := connect(t, c.nodes[0], 5, "c", withWill("will/DISCONNECT 0x04", "gone", 1, false))
+	p.send(&packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Disconnect}, ReasonCode: 4})
+	w.wantMessages("will/DISCONNECT 0x04", "gone")
+
+	p = connect(t, c.nodes[0], 5, "d", withWill("will/protocol error", "gone", 2, false))
+	p.write([]byte{0xF0, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF})
+	w.wantMessages("will/protocol error", "gone")
+
+	connect(t, c.nodes[0], 5, "e", withWill("will/crash", "gone", 1, false))
+	c.crash(c.nodes[0])
+	w.wantMessages("will/crash", "gone")
+	w.quiet()
 }
 
-func TestWillRights(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestWillRights(t *testing.T) { onVirtualTime(t, testWillRights) }
+func testWillRights(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	n.deny(func(publish bool, topic string) bool { return publish && topic == "no" })
 	for _, topic := range []string{"no", "$SYS/x"} {
-		if p := connectRaw(t, n, 5, "a", withWill(topic, "x", 0, false)).expect(packets.Connack); p.ReasonCode != codec.ReasonNotAuthorized {
-			t.Errorf("%s: CONNACK 0x%02X", topic, p.ReasonCode)
-		}
-		if p := connectRaw(t, n, 4, "a", withWill(topic, "x", 0, false)).expect(packets.Connack); p.ReasonCode != 5 {
-			t.Errorf("%s: CONNACK %d", topic, p.ReasonCode)
-		}
+		connectRaw(t, n, 5, "a", withWill(topic, "x", 0, false)).wantConnack(codec.ReasonNotAuthorized)
+		connectRaw(t, n, 4, "a", withWill(topic, "x", 0, false)).wantConnack(5)
 	}
 }
 
-func TestDrainKeepsWillsBack(t *testing.T) {
+func TestDrainKeepsWillsBack(t *testing.T) { onVirtualTime(t, testDrainKeepsWillsBack) }
+func testDrainKeepsWillsBack(t *testing.T) {
 	c := newCluster(t, 2, Config{ServerReference: "other.example:8883"})
-	w := connect(t, c.nodes[1], 5, "watch")
-	w.subscribe(sub("will", 1))
+	w := connect(t, c.nodes[1], 5, "watch").subscribe(sub("will", 1))
 	p := connect(t, c.nodes[0], 5, "p", persistent, withWill("will", "gone", 1, false))
 	p3 := connect(t, c.nodes[0], 4, "p3", persistent, withWill("will", "gone", 1, false))
 	if err := c.nodes[0].broker.Drain(t.Context(), 0); err != nil {
@@ -270,16 +263,15 @@ func TestDrainKeepsWillsBack(t *testing.T) {
 			t.Fatalf("the session of %s is gone", id)
 		}
 	}
-	c.settle()
 	w.quiet()
 	c.nodes[0].broker.Undrain()
 	connect(t, c.nodes[0], 5, "again")
 }
 
-func TestShed(t *testing.T) {
+func TestShed(t *testing.T) { onVirtualTime(t, testShed) }
+func testShed(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	w := connect(t, c.nodes[1], 5, "watch")
-	w.subscribe(sub("will", 1))
+	w := connect(t, c.nodes[1], 5, "watch").subscribe(sub("will", 1))
 	var all []*peer
 	for i := range 4 {
 		all = append(all, connect(t, c.nodes[0], 5, fmt.Sprintf("p%d", i), persistent, withWill("will", "gone", 1, false)))
@@ -296,23 +288,21 @@ func TestShed(t *testing.T) {
 			t.Fatalf("the session of p%d is gone", i)
 		}
 	}
-	c.settle()
 	w.quiet()
 	if n := c.nodes[0].broker.ShedClients(t.Context(), 1); n != 1 {
 		t.Errorf("%d clients were sent away, want 1", n)
 	}
 }
 
-func TestSharedSubscriptions(t *testing.T) {
+func TestSharedSubscriptions(t *testing.T) { onVirtualTime(t, testSharedSubscriptions) }
+func testSharedSubscriptions(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	var members []*peer
 	for i, n := range c.nodes {
-		m := connect(t, n, 5, fmt.Sprintf("m%d", i))
-		m.subscribe(sub("$share/g/a/+", 1))
+		m := connect(t, n, 5, fmt.Sprintf("m%d", i)).subscribe(sub("$share/g/a/+", 1))
 		members = append(members, m)
 	}
-	plain := connect(t, c.nodes[2], 4, "plain")
-	plain.subscribe(sub("a/b", 1))
+	plain := connect(t, c.nodes[2], 4, "plain").subscribe(sub("a/b", 1))
 	p := connect(t, c.nodes[0], 5, "p")
 	const each = 60
 	for i := range each {
@@ -354,7 +344,8 @@ func TestSharedSubscriptions(t *testing.T) {
 
 // What a member did not acknowledge goes to another one when it goes away
 // [MQTT-4.8.2-4].
-func TestSharedIsHandedOn(t *testing.T) {
+func TestSharedIsHandedOn(t *testing.T) { onVirtualTime(t, testSharedIsHandedOn) }
+func testSharedIsHandedOn(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	m0 := connect(t, c.nodes[0], 5, "m0")
 	m1 := connect(t, c.nodes[1], 5, "m1")
@@ -375,18 +366,17 @@ func TestSharedIsHandedOn(t *testing.T) {
 
 // What a member acknowledged before it left its group comes to nobody else, however
 // rarely the log hears of acknowledgements.
-func TestSharedIsLeft(t *testing.T) {
+func TestSharedIsLeft(t *testing.T) { onVirtualTime(t, testSharedIsLeft) }
+func testSharedIsLeft(t *testing.T) {
 	for _, qos := range []byte{1, 2} {
 		c := newCluster(t, 2, Config{ProgressInterval: time.Hour})
-		m0 := connect(t, c.nodes[0], 5, "m0")
-		m0.subscribe(sub("$share/g/a", qos))
+		m0 := connect(t, c.nodes[0], 5, "m0").subscribe(sub("$share/g/a", qos))
 		p := connect(t, c.nodes[1], 5, "p")
 		for i := range 3 {
 			p.publish("a", fmt.Sprint(i), qos, false)
 			m0.message()
 		}
-		m1 := connect(t, c.nodes[1], 5, "m1")
-		m1.subscribe(sub("$share/g/a", qos))
+		m1 := connect(t, c.nodes[1], 5, "m1").subscribe(sub("$share/g/a", qos))
 		m0.unsubscribe("$share/g/a")
 		p.publish("a", "next", qos, false)
 		if m := m1.message(); string(m.Payload) != "next" {
@@ -395,18 +385,17 @@ func TestSharedIsLeft(t *testing.T) {
 	}
 }
 
-func TestForeignSession(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestForeignSession(t *testing.T) { onVirtualTime(t, testForeignSession) }
+func testForeignSession(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	connect(t, n, 5, "x", persistent, withUser("a", "ok"))
 	for _, v := range []struct{ version, want byte }{{4, 2}, {5, codec.ReasonClientIDNotValid}} {
-		if p := connectRaw(t, n, v.version, "x", withUser("b", "ok")).expect(packets.Connack); p.ReasonCode != v.want {
-			t.Errorf("version %d: CONNACK 0x%02X", v.version, p.ReasonCode)
-		}
+		connectRaw(t, n, v.version, "x", withUser("b", "ok")).wantConnack(v.want)
 	}
 }
 
-func TestOperatorEndsASession(t *testing.T) {
+func TestOperatorEndsASession(t *testing.T) { onVirtualTime(t, testOperatorEndsASession) }
+func testOperatorEndsASession(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	p := connect(t, c.nodes[0], 5, "x", persistent)
 	c.nodes[0].Submit(&logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: "x"}}}, ignore)
@@ -420,12 +409,12 @@ func TestOperatorEndsASession(t *testing.T) {
 
 // A device that lost its state begins its packet ids anew. What it publishes then is a
 // new message, while one that is sent again, with DUP or without, counts once.
-func TestQoS2PacketIDUsedAnew(t *testing.T) {
+func TestQoS2PacketIDUsedAnew(t *testing.T) { onVirtualTime(t, testQoS2PacketIDUsedAnew) }
+func testQoS2PacketIDUsedAnew(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	for _, version := range []byte{3, 4, 5} {
 		id := fmt.Sprint("device", version)
-		s := connect(t, c.nodes[1], version, "watch")
-		s.subscribe(sub("q", 0))
+		s := connect(t, c.nodes[1], version, "watch").subscribe(sub("q", 0))
 		d := connect(t, c.nodes[0], version, id, persistent)
 		publish := func(payload string, dup bool) {
 			t.Helper()

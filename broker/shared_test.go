@@ -10,11 +10,10 @@ import (
 // others: it sends none of a shared subscription until it knows.
 func TestSharedWaitsForTheLease(t *testing.T) {
 	for name, opts := range map[string][]option{"persistent": {persistent}, "clean": nil} {
-		t.Run(name, func(t *testing.T) {
+		runOnVirtualTime(t, name, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			n := c.nodes[0]
-			s := connect(t, n, 5, "s", opts...)
-			s.subscribe(sub("$share/g/a", 1), sub("b", 1))
+			s := connect(t, n, 5, "s", opts...).subscribe(sub("$share/g/a", 1), sub("b", 1))
 			// Until the retained messages of b have been looked up, order is kept only per topic.
 			member := n.broker.findClient("s")
 			until(t, func() bool {
@@ -39,14 +38,15 @@ func TestSharedWaitsForTheLease(t *testing.T) {
 // What a member that is gone leaves may come while another one reads its queue, in a view
 // from before.
 func TestSharedMessagesComeWhileTheQueueIsRead(t *testing.T) {
+	onVirtualTime(t, testSharedMessagesComeWhileTheQueueIsRead)
+}
+func testSharedMessagesComeWhileTheQueueIsRead(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	back, gone := c.nodes[0], c.nodes[1]
-	s := connect(t, back, 5, "s", persistent)
-	s.subscribe(sub("$share/g/a", 1))
+	s := connect(t, back, 5, "s", persistent).subscribe(sub("$share/g/a", 1))
 	s.disconnect()
 	until(t, func() bool { return back.store.Holder("s").Node == "" }, "a node still holds the session")
-	other := connect(t, gone, 5, "other", persistent)
-	other.subscribe(sub("$share/g/a", 1))
+	other := connect(t, gone, 5, "other", persistent).subscribe(sub("$share/g/a", 1))
 	p := connect(t, c.nodes[2], 5, "p")
 	for _, m := range []string{"1", "2", "3"} {
 		p.publish("a", m, 1, false)

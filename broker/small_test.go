@@ -12,9 +12,9 @@ import (
 // A client that takes only small packets gets a CONNACK without what says a default,
 // and the answer that it is too small where that does not fit either. No packet is
 // ever larger than it says [MQTT-3.1.2-24].
-func TestSmallestMaximumPacketSize(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestSmallestMaximumPacketSize(t *testing.T) { onVirtualTime(t, testSmallestMaximumPacketSize) }
+func testSmallestMaximumPacketSize(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	type answer struct {
 		Closed  bool // without a word
 		Reason  byte

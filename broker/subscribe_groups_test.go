@@ -17,7 +17,8 @@ func (n *node) denyJoining(groups ...string) {
 	})
 }
 
-func TestJoinIsRefused(t *testing.T) {
+func TestJoinIsRefused(t *testing.T) { onVirtualTime(t, testJoinIsRefused) }
+func testJoinIsRefused(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	n.denyJoining("g")
 	got := connect(t, n, 5, "m").subscribeRaw(0, sub("$share/g/a", 1), sub("$share/h/a", 1), sub("a", 1)).ReasonCodes
@@ -28,7 +29,7 @@ func TestJoinIsRefused(t *testing.T) {
 
 func TestMemberLosesTheRightToJoin(t *testing.T) {
 	for name, opts := range map[string][]option{"clean": {receiveMaximum(1)}, "persistent": {receiveMaximum(1), persistent}} {
-		t.Run(name, func(t *testing.T) {
+		runOnVirtualTime(t, name, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			m, other, p := connect(t, c.nodes[0], 5, "m", opts...), connect(t, c.nodes[1], 5, "other"), connect(t, c.nodes[1], 5, "p")
 			m.subscribe(sub("$share/g/a", 1))
@@ -47,8 +48,10 @@ func TestMemberLosesTheRightToJoin(t *testing.T) {
 
 // The session is imported, so it also has an internal subscription that looks like one of the group "deposit".
 func TestOfflineMemberLosesTheRightToJoin(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+	onVirtualTime(t, testOfflineMemberLosesTheRightToJoin)
+}
+func testOfflineMemberLosesTheRightToJoin(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	n.Submit(&logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: &logpb.SessionPut{
 		Client: "m", Expiry: 3600, Remaining: 3600, Protocol: 5,
 		Subscriptions: []*logpb.Subscription{{Filter: "$share/g/a", Qos: 1}, {Filter: "b", Qos: 1}},
@@ -73,6 +76,9 @@ func TestOfflineMemberLosesTheRightToJoin(t *testing.T) {
 }
 
 func TestGroupChangesAwaitTheOtherNodes(t *testing.T) {
+	onVirtualTime(t, testGroupChangesAwaitTheOtherNodes)
+}
+func testGroupChangesAwaitTheOtherNodes(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	n := c.nodes[0]
 	waits := make(chan uint64, 10)
@@ -101,6 +107,9 @@ func TestGroupChangesAwaitTheOtherNodes(t *testing.T) {
 }
 
 func TestQoS0AvoidsUnreachableMembers(t *testing.T) {
+	onVirtualTime(t, testQoS0AvoidsUnreachableMembers)
+}
+func testQoS0AvoidsUnreachableMembers(t *testing.T) {
 	c := newCluster(t, 3, Config{})
 	lost, alive, p := connect(t, c.nodes[1], 5, "lost"), connect(t, c.nodes[2], 5, "alive"), connect(t, c.nodes[0], 5, "p")
 	lost.subscribe(sub("$share/g/a", 0), sub("$share/g/alone", 0))
@@ -116,6 +125,9 @@ func TestQoS0AvoidsUnreachableMembers(t *testing.T) {
 
 // A rule that denies the only member its filter costs no message, neither by delivery nor by ending the group.
 func TestBacklogSurvivesAMistakenRule(t *testing.T) {
+	onVirtualTime(t, testBacklogSurvivesAMistakenRule)
+}
+func testBacklogSurvivesAMistakenRule(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	m, p := connect(t, n, 5, "m", persistent), connect(t, n, 5, "p")
 	m.subscribe(sub("$share/g/a", 1))

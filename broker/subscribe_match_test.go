@@ -10,6 +10,9 @@ import (
 
 // A service stays, and answers each client once on a topic of its own.
 func TestAPublisherForgetsSubscribersThatLeft(t *testing.T) {
+	onVirtualTime(t, testAPublisherForgetsSubscribersThatLeft)
+}
+func testAPublisherForgetsSubscribersThatLeft(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	service := connect(t, n, 5, "service")
 	var first weak.Pointer[client]
@@ -30,6 +33,9 @@ func TestAPublisherForgetsSubscribersThatLeft(t *testing.T) {
 
 // A storm on one node must not have the others match every topic anew.
 func TestSubscribersElsewhereLeaveAMatchAlone(t *testing.T) {
+	onVirtualTime(t, testSubscribersElsewhereLeaveAMatchAlone)
+}
+func testSubscribersElsewhereLeaveAMatchAlone(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	here, there := c.nodes[0], c.nodes[1]
 	var matches atomic.Int32
@@ -47,8 +53,7 @@ func TestSubscribersElsewhereLeaveAMatchAlone(t *testing.T) {
 		near.wantMessages("a/b", "first")
 	}
 	before := matches.Load()
-	far := connect(t, there, 5, "far")
-	far.subscribe(sub("a/+", 1))
+	far := connect(t, there, 5, "far").subscribe(sub("a/+", 1))
 	for qos := range byte(2) {
 		p.publish("a/b", "second", qos, false)
 		near.wantMessages("a/b", "second")

@@ -16,9 +16,7 @@ import (
 func newTenantNode(t testing.TB, quotas *logpb.TenantQuotas) *node {
 	c := newCluster(t, 1, Config{})
 	n := c.nodes[0]
-	c.do(func() {
-		c.admin(n, &logpb.Item{Kind: &logpb.Item_TenantPut{TenantPut: &logpb.TenantPut{Name: "acme", Prefix: "t/", Quotas: quotas}}})
-	})
+	c.commit(&logpb.Item{Kind: &logpb.Item_TenantPut{TenantPut: &logpb.TenantPut{Name: "acme", Prefix: "t/", Quotas: quotas}}})
 	return n
 }
 
@@ -30,6 +28,9 @@ func testTenantOf(c Credentials) string {
 }
 
 func TestTenantAndParkGetTheirOwnEncodings(t *testing.T) {
+	onVirtualTime(t, testTenantAndParkGetTheirOwnEncodings)
+}
+func testTenantAndParkGetTheirOwnEncodings(t *testing.T) {
 	n := newTenantNode(t, nil)
 	topics := map[*peer]string{}
 	for _, version := range []byte{4, 5} {
@@ -52,7 +53,8 @@ func TestTenantAndParkGetTheirOwnEncodings(t *testing.T) {
 	}
 }
 
-func TestTenantRetainedQuota(t *testing.T) {
+func TestTenantRetainedQuota(t *testing.T) { onVirtualTime(t, testTenantRetainedQuota) }
+func testTenantRetainedQuota(t *testing.T) {
 	p := connect(t, newTenantNode(t, &logpb.TenantQuotas{RetainedBytes: 200}), 5, "acme")
 	for i, step := range []struct {
 		topic   string
@@ -64,12 +66,4 @@ func TestTenantRetainedQuota(t *testing.T) {
 			t.Errorf("step %d: reason 0x%02X", i, got)
 		}
 	}
-}
-
-func BenchmarkTenantTopics(b *testing.B) {
-	benchClients(b, newTenantNode(b, nil), benchStyle{prefix: "acme", version: 4}, 50, 1, 16, 64)
-}
-
-func BenchmarkTenantResponseTopic(b *testing.B) {
-	benchClients(b, newTenantNode(b, nil), benchStyle{"acme", 5, codec.AppendResponseTopic(nil, "reply")}, 50, 1, 16, 64)
 }

@@ -63,7 +63,8 @@ func (c *tracer) await(kind StepKind, client string) Step {
 }
 
 // TestTraceWay follows a message of each QoS from one node to another.
-func TestTraceWay(t *testing.T) {
+func TestTraceWay(t *testing.T) { onVirtualTime(t, testTraceWay) }
+func testTraceWay(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	a, b := trace(t, c.nodes[0], TraceOptions{}), trace(t, c.nodes[1], TraceOptions{})
 	for qos := range byte(3) {
@@ -101,7 +102,8 @@ func TestTraceWay(t *testing.T) {
 	}
 }
 
-func TestTraceShowsRefusalByReceiver(t *testing.T) {
+func TestTraceShowsRefusalByReceiver(t *testing.T) { onVirtualTime(t, testTraceShowsRefusalByReceiver) }
+func testTraceShowsRefusalByReceiver(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	tr := trace(t, n, TraceOptions{})
 	s, p := connect(t, n, 5, "valve", persistent), connect(t, n, 5, "scada")
@@ -145,22 +147,19 @@ func TestTraceDrops(t *testing.T) {
 			publish(p, "drop/1", "x", codec.PublishOptions{QoS: 1, PacketID: 1})
 		}},
 		dropTooLarge: {"sub", func(t *testing.T, n *node, p *peer) {
-			s := connect(t, n, 5, "sub", func(p *packets.Packet) { p.Properties.MaximumPacketSize = 40 })
-			s.subscribe(sub("drop/#", 1))
+			connect(t, n, 5, "sub", func(p *packets.Packet) { p.Properties.MaximumPacketSize = 40 }).subscribe(sub("drop/#", 1))
 			publish(p, "drop/1", "a payload that is too large for a packet of forty bytes", codec.PublishOptions{QoS: 1, PacketID: 1})
 		}},
 		dropQueueFull: {"sub", func(t *testing.T, n *node, p *peer) {
 			// The first is under way and not acknowledged, the second waits.
-			s := connect(t, n, 5, "sub", receiveMaximum(1))
-			s.subscribe(sub("drop/#", 1))
+			s := connect(t, n, 5, "sub", receiveMaximum(1)).subscribe(sub("drop/#", 1))
 			publish(p, "drop/1", "x", codec.PublishOptions{QoS: 1, PacketID: 1})
 			s.expect(packets.Publish)
 			publish(p, "drop/1", "x", codec.PublishOptions{QoS: 1, PacketID: 2})
 			publish(p, "drop/1", "x", codec.PublishOptions{QoS: 1, PacketID: 3})
 		}},
 		dropExpired: {"sub", func(t *testing.T, n *node, p *peer) {
-			s := connect(t, n, 5, "sub", persistent)
-			s.subscribe(sub("drop/#", 1))
+			s := connect(t, n, 5, "sub", persistent).subscribe(sub("drop/#", 1))
 			s.disconnect()
 			publish(p, "drop/1", "x", codec.PublishOptions{QoS: 1, PacketID: 1, HasExpiry: true, Expiry: 1})
 			p.expect(packets.Puback)
@@ -176,9 +175,8 @@ func TestTraceDrops(t *testing.T) {
 			publish(p, "drop/1", "x", codec.PublishOptions{QoS: 1, PacketID: 1})
 		}},
 	} {
-		t.Run(reason, func(t *testing.T) {
-			c := newCluster(t, 1, Config{MaxQueuedMessages: 1})
-			n := c.nodes[0]
+		runOnVirtualTime(t, reason, func(t *testing.T) {
+			n := newCluster(t, 1, Config{MaxQueuedMessages: 1}).nodes[0]
 			p := connect(t, n, 5, "pub")
 			steps := trace(t, n, TraceOptions{})
 			do.run(t, n, p)
@@ -198,9 +196,9 @@ func TestTraceDrops(t *testing.T) {
 
 // TestTraceWants: of a message that is wanted all is told, its acknowledgement
 // included; of others nothing.
-func TestTraceWants(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestTraceWants(t *testing.T) { onVirtualTime(t, testTraceWants) }
+func testTraceWants(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	steps := trace(t, n, TraceOptions{Client: "pub", Filter: "x/wanted"})
 	s, p := connect(t, n, 5, "sub"), connect(t, n, 5, "pub")
 	s.subscribe(sub("x/#", 2))
@@ -229,9 +227,9 @@ func TestTraceWants(t *testing.T) {
 }
 
 // TestTraceOff: without a trace nothing is told, and what is made for one is not made.
-func TestTraceOff(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
+func TestTraceOff(t *testing.T) { synctest.Test(t, testTraceOff) } // AllocsPerRun cannot run in parallel.
+func testTraceOff(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
 	tr := n.broker.Trace(TraceOptions{})
 	tr.Close()
 	tr.Close()
@@ -260,7 +258,8 @@ func told(steps []Step) (out []string) {
 
 // TestTraceMatches: a trace of a client has what it sends and what it gets, one of a
 // filter what its topic matches.
-func TestTraceMatches(t *testing.T) {
+func TestTraceMatches(t *testing.T) { onVirtualTime(t, testTraceMatches) }
+func testTraceMatches(t *testing.T) {
 	b := newCluster(t, 1, Config{}).nodes[0].broker
 	for _, tt := range []struct {
 		of   TraceOptions
@@ -302,7 +301,8 @@ func readNow(t *testing.T, tr *Trace) []Step {
 
 // TestTraceOfALimit: what a limit gives up of a queue is told, each message once, and
 // nothing else of it.
-func TestTraceOfALimit(t *testing.T) {
+func TestTraceOfALimit(t *testing.T) { onVirtualTime(t, testTraceOfALimit) }
+func testTraceOfALimit(t *testing.T) {
 	b := newCluster(t, 1, Config{}).nodes[0].broker
 	tr := b.Trace(TraceOptions{Filter: "#"})
 	defer tr.Close()

@@ -22,10 +22,9 @@ func (c *cluster) trimAll() {
 // client may have it, and a new message must not come under its packet id.
 func TestQoS2OutgoingAcrossATrim(t *testing.T) {
 	for _, stop := range []string{"publish", "pubrec", "no crash"} {
-		t.Run(stop, func(t *testing.T) {
+		runOnVirtualTime(t, stop, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
-			s := connect(t, c.nodes[0], 5, "s", persistent)
-			s.subscribe(sub("a", 2))
+			s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 2))
 			p := connect(t, c.nodes[1], 5, "p")
 			p.publish("a", "once", 2, false)
 			m := s.expect(packets.Publish)
@@ -71,11 +70,11 @@ func TestQoS2OutgoingAcrossATrim(t *testing.T) {
 }
 
 // A client that is far behind goes on with what is left of its queue.
-func TestTrimWhileServed(t *testing.T) {
+func TestTrimWhileServed(t *testing.T) { onVirtualTime(t, testTrimWhileServed) }
+func testTrimWhileServed(t *testing.T) {
 	for _, qos := range []byte{1, 2} {
 		c := newCluster(t, 2, Config{MaxQueuedMessages: 10}) // in memory
-		s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(1))
-		s.subscribe(sub("a", qos))
+		s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(1)).subscribe(sub("a", qos))
 		p := connect(t, c.nodes[1], 5, "p")
 		const n = 2000 // chunks, of which up to one and a half are in memory
 		for i := range n {

@@ -4,7 +4,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"strings"
 	"testing"
@@ -20,15 +19,12 @@ func say(t *testing.T, n *node, sent, want string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := net.Dial("tcp", n.ln.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := n.dial()
 	defer conn.Close()
 	if _, err := conn.Write(b); err != nil {
 		t.Fatal(err)
 	}
-	_ = conn.SetReadDeadline(time.Now().Add(patience))
+	_ = conn.SetReadDeadline(time.Now().Add(waitTimeout()))
 	want = strings.ReplaceAll(want, " ", "")
 	got := make([]byte, (len(want)+1)/2) // one more than there are, if there is a dot
 	k, err := io.ReadFull(conn, got)
@@ -44,7 +40,8 @@ func say(t *testing.T, n *node, sent, want string) string {
 // Clients of MQTT 3.1 set bits that it does not use, and clients before MQTT 5 write
 // the remaining length in more bytes than it needs. Each of them ends with a PINGREQ,
 // so that a connection which is closed too early is noticed.
-func TestBytesThatClientsSend(t *testing.T) {
+func TestBytesThatClientsSend(t *testing.T) { onVirtualTime(t, testBytesThatClientsSend) }
+func testBytesThatClientsSend(t *testing.T) {
 	const (
 		connect31  = "100f 0006 4d5149736470 03 02 003c 0001 70"
 		connect311 = "100d 0004 4d515454 04 02 003c 0001 70"

@@ -7,15 +7,8 @@ import (
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
-	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
-
-func (c *cluster) setting(key, value string) {
-	c.do(func() {
-		c.admin(c.nodes[0], &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: key, Value: value}}})
-	})
-}
 
 // wantQoS expects messages, each with its QoS ("0:payload") and without DUP, and
 // answers them.
@@ -31,20 +24,16 @@ func (c *peer) wantQoS(want ...string) {
 
 // With queue.qos0 on, messages of QoS 0 wait for sessions that are away, in order
 // with the others, and those that are there get them once as ever.
-func TestQoS0Waits(t *testing.T) {
+func TestQoS0Waits(t *testing.T) { onVirtualTime(t, testQoS0Waits) }
+func testQoS0Waits(t *testing.T) {
 	c := newCluster(t, 3, Config{ProgressInterval: time.Millisecond})
-	early := connect(t, c.nodes[0], 5, "early", persistent)
-	early.subscribe(sub("a", 0))
+	early := connect(t, c.nodes[0], 5, "early", persistent).subscribe(sub("a", 0))
 	early.disconnect() // before the setting is on
-	c.setting("queue.qos0", "on")
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("a", 1))
-	z := connect(t, c.nodes[0], 4, "z", persistent)
-	z.subscribe(sub("+", 0))
-	there := connect(t, c.nodes[2], 5, "there", persistent)
-	there.subscribe(sub("a", 2))
-	clean := connect(t, c.nodes[0], 5, "clean")
-	clean.subscribe(sub("a", 2))
+	c.putSetting("queue.qos0", "on")
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 1))
+	z := connect(t, c.nodes[0], 4, "z", persistent).subscribe(sub("+", 0))
+	there := connect(t, c.nodes[2], 5, "there", persistent).subscribe(sub("a", 2))
+	clean := connect(t, c.nodes[0], 5, "clean").subscribe(sub("a", 2))
 	p := connect(t, c.nodes[1], 5, "p")
 	p.publish("a", "live", 1, false)
 	s.wantQoS("1:live")
@@ -81,7 +70,7 @@ func TestQoS0Waits(t *testing.T) {
 	there.disconnect()
 	there = connect(t, c.nodes[0], 5, "there", persistent)
 	there.quiet() // what it got as it came is not repeated
-	c.setting("queue.qos0", "off")
+	c.putSetting("queue.qos0", "off")
 	s.disconnect()
 	p.publish("a", "off", 0, false)
 	p.publish("no/body", "", 1, false)
@@ -93,11 +82,10 @@ func TestQoS0Waits(t *testing.T) {
 // again, and what an orderly one did not send is.
 func TestQoS0IsSentOnce(t *testing.T) {
 	for _, end := range []string{"crash", "disconnect", "takeover"} {
-		t.Run(end, func(t *testing.T) {
+		runOnVirtualTime(t, end, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
-			c.setting("queue.qos0", "on")
-			s := connect(t, c.nodes[0], 5, "s", persistent)
-			s.subscribe(sub("a", 1))
+			c.putSetting("queue.qos0", "on")
+			s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 1))
 			s.disconnect()
 			c.settle()
 			p := connect(t, c.nodes[1], 5, "p")
@@ -139,19 +127,18 @@ func TestQoS0IsSentOnce(t *testing.T) {
 }
 
 // What waits takes part in trims, and what is gone is gone.
-func TestQoS0IsTrimmed(t *testing.T) {
+func TestQoS0IsTrimmed(t *testing.T) { onVirtualTime(t, testQoS0IsTrimmed) }
+func testQoS0IsTrimmed(t *testing.T) {
 	c := newCluster(t, 1, Config{})
-	c.setting("queue.qos0", "on")
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("a", 0))
+	c.putSetting("queue.qos0", "on")
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 0))
 	s.disconnect()
 	c.settle()
 	p := connect(t, c.nodes[0], 5, "p")
 	p.publish("a", "old", 0, false)
 	p.quiet() // nothing acknowledges it, and it has to be applied before s2 subscribes
 	c.settle()
-	s2 := connect(t, c.nodes[0], 5, "s2")
-	s2.subscribe(sub("a", 1))
+	s2 := connect(t, c.nodes[0], 5, "s2").subscribe(sub("a", 1))
 	p.publish("a", "mark", 1, false)
 	s2.wantMessages("a", "mark")
 	c.trimAll()
