@@ -182,7 +182,7 @@ func (c *client) leaveInStore(pos session.Pos, mg *mergedSubs, m *session.Messag
 		o.lastUnread = max(o.lastUnread, pos)
 	case pos <= o.readPos:
 		return true // The writer has already read it from the store.
-	case len(o.retained) > 0 || !c.canQueueDurable(m):
+	case !c.canQueueDurable(m):
 		o.behind, o.lastUnread = true, pos
 	default:
 		return false

@@ -38,13 +38,11 @@ type identified struct {
 	id     int
 }
 
-// subscribeEach subscribes without asking for retained messages. While those are read, which continues after the
-// SUBACK, the marker of wantCopies could overtake a stored message.
+// subscribeEach sends one SUBSCRIBE for each subscription, because a packet has only one identifier.
 func (c *peer) subscribeEach(subs ...identified) {
 	c.t.Helper()
 	for _, s := range subs {
-		request := packets.Subscription{Filter: s.filter, Qos: s.qos, RetainHandling: 2}
-		if code := c.subscribeRaw(s.id, request).ReasonCodes[0]; code != s.qos {
+		if code := c.subscribeRaw(s.id, sub(s.filter, s.qos)).ReasonCodes[0]; code != s.qos {
 			c.t.Fatalf("SUBACK of %q: 0x%02X", s.filter, code)
 		}
 	}
@@ -101,8 +99,8 @@ func TestCopiesOfOverlappingSubscriptions(t *testing.T) {
 	}
 }
 
-// A client that is being sent retained messages counts as behind: it gets every copy, and those of one topic and
-// QoS in order, but the order between its subscriptions is open.
+// Messages that are published while a client is sent retained ones follow those, in the order in which they were
+// published, whether they are stored for a shared subscription or not (P6).
 func TestCopiesThatWaitForRetainedMessages(t *testing.T) {
 	onVirtualTime(t, testCopiesThatWaitForRetainedMessages)
 }
@@ -119,15 +117,18 @@ func testCopiesThatWaitForRetainedMessages(t *testing.T) {
 		p.publish("a", payload, 2, false)
 		p.publish("b", payload, 1, false)
 	}
-	got := map[string][]string{}
-	for range retained + 6 {
-		if m := s.message(); !m.FixedHeader.Retain {
-			got[describeCopy(m)] = append(got[describeCopy(m)], string(m.Payload))
-		}
+	for i := range retained {
+		s.wantMessages(fmt.Sprint("old/", i), "x")
 	}
-	both := []string{"first", "second"}
-	if d := cmp.Diff(map[string][]string{"0[1]": both, "2[2]": both, "1[3]": both}, got); d != "" {
-		t.Errorf("copies (-want +got):\n%s", d)
+	for _, payload := range []string{"first", "second"} {
+		var got []string
+		for range 3 {
+			m := s.message()
+			got = append(got, string(m.Payload)+" "+describeCopy(m))
+		}
+		if slices.Sort(got[:2]); !slices.Equal(got, []string{payload + " 0[1]", payload + " 2[2]", payload + " 1[3]"}) {
+			t.Fatalf("got %q, want both copies of the %s message to a, and then that to b", got, payload)
+		}
 	}
 }
 

@@ -118,9 +118,17 @@ func (c *client) isHandedOver(upTo session.Pos, late bool) bool {
 			return false
 		}
 	}
-	unsent := o.behind && o.readPos < upTo
-	for i := 0; i < o.queue.len() && !unsent; i++ {
-		unsent = o.queue.at(i).shared && o.queue.at(i).pos <= upTo
-	}
+	unsent := o.behind && o.readPos < upTo || hasSharedMessage(&o.queue, upTo) ||
+		slices.ContainsFunc(o.retained, func(f *retainedDelivery) bool { return hasSharedMessage(&f.deferred, upTo) })
 	return !unsent || late && (o.inflight.len() >= c.window || len(o.retained) > 0 || c.bridge)
+}
+
+// hasSharedMessage reports whether q holds a message of a share group at or before a position.
+func hasSharedMessage(q *fifo[outMessage], upTo session.Pos) bool {
+	for i := range q.len() {
+		if m := q.at(i); m.shared && m.pos <= upTo {
+			return true
+		}
+	}
+	return false
 }

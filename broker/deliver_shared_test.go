@@ -56,6 +56,20 @@ func testMemberGetsItsJobsBeforeUnsuback(t *testing.T) {
 	other.quiet()
 }
 
+// A job that waits behind the retained messages of another subscription also comes before UNSUBACK.
+func TestDeferredJobComesBeforeUnsuback(t *testing.T) {
+	onVirtualTime(t, testDeferredJobComesBeforeUnsuback)
+}
+func testDeferredJobComesBeforeUnsuback(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	n.looked.Store(new(func() { time.Sleep(leaveTimeout / 2) }))
+	s := connect(t, n, 5, "leaves").subscribe(sub("$share/g/a", 1), sub("b", 1))
+	publishJobs(t, n, 1, 1)
+	s.write(s.appendRequest(nil, packets.Unsubscribe, 9, "$share/g/a", 0))
+	s.expect(packets.Publish)
+	s.expect(packets.Unsuback)
+}
+
 // Most clients pass a QoS 2 message to the application at PUBREL, so that must come before UNSUBACK too.
 func TestPubrelComesBeforeUnsuback(t *testing.T) { onVirtualTime(t, testPubrelComesBeforeUnsuback) }
 func testPubrelComesBeforeUnsuback(t *testing.T) {

@@ -50,7 +50,7 @@ type outgoing struct {
 	charge        backlogCharge
 
 	// retained lists the unfinished retained deliveries, oldest first. Messages that are published
-	// meanwhile wait in the deferred queues of the last one, or in the session's stored queue.
+	// meanwhile wait in the deferred queues of the last one, or in the stored queue if the connection is behind.
 	retained        []*retainedDelivery
 	pinned          *pinnedView // the view of retained[0], or nil
 	deferredCount   int         // QoS 1 and 2 messages in the deferred queues
@@ -255,8 +255,9 @@ func (o *outgoing) releaseBytes(m *outMessage) {
 // queuedCount counts the queued messages except those of QoS 0, also those that wait for retained delivery.
 func (o *outgoing) queuedCount() int { return o.queue.len() + o.deferredCount }
 
-// pushMessage appends m to the main send queue. A message that is not durable is deferred while retained
-// messages are being delivered. The caller holds mu and has checked the limits.
+// pushMessage appends m to the main send queue, or defers it while retained messages are being delivered. A
+// durable message of a connection that is behind is never deferred: it comes from enqueueChunk, which stops at the
+// SUBSCRIBE. The caller holds mu and has checked the limits.
 func (c *client) pushMessage(m outMessage) {
 	o := &c.out
 	m.traced = c.b.isTraced(c.id, m.m.Publisher, m.m.Topic)
@@ -267,7 +268,7 @@ func (c *client) pushMessage(m outMessage) {
 		m.frame = nil // It would be a second copy that the backlog does not count.
 	}
 	c.updateBacklog()
-	if n := len(o.retained); n > 0 && !m.durable {
+	if n := len(o.retained); n > 0 && (!m.durable || !o.behind) {
 		o.appendMessage(&o.retained[n-1].deferred, m)
 		o.deferredCount++
 		return

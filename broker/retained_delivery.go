@@ -20,7 +20,7 @@ type retainedDelivery struct {
 	pinned       *pinnedView // nil if it had to wait for an earlier delivery
 	caughtUp     bool        // all stored messages before at are in the send queue
 	subackQueued bool
-	// These hold newer messages that are not stored for the session. They follow the retained messages.
+	// These hold newer messages, durable or not, in one order. They follow the retained messages.
 	deferredQoS0 fifo[qos0Entry]
 	deferred     fifo[outMessage]
 }

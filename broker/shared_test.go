@@ -14,13 +14,6 @@ func TestSharedWaitsForTheLease(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			n := c.nodes[0]
 			s := connect(t, n, 5, "s", opts...).subscribe(sub("$share/g/a", 1), sub("b", 1))
-			// Until the retained messages of b have been looked up, order is kept only per topic.
-			member := n.broker.findClient("s")
-			until(t, func() bool {
-				member.mu.Lock()
-				defer member.mu.Unlock()
-				return len(member.out.retained) == 0 && !member.out.behind
-			}, "the retained delivery does not end")
 			p := connect(t, c.nodes[1], 5, "p")
 			n.unleased.Store(true)
 			p.publish("a", "1", 1, false)
