@@ -45,7 +45,7 @@ func receiveMaximum(n uint16) option {
 	return func(p *packets.Packet) { p.Properties.ReceiveMaximum = n }
 }
 
-// dial opens a connection without a word.
+// dial opens a connection and sends nothing.
 func dial(t testing.TB, n *node, version byte) *peer {
 	c := &peer{t: t, conn: n.dial(), version: version, in: make(chan *packets.Packet, 1024)}
 	go c.read(t.Context())
@@ -373,7 +373,7 @@ func streamOf(version byte, id string) []byte {
 	return append(b, 0xC0, 0)
 }
 
-// quietT does not mind what a mutated stream is answered.
+// quietT ignores errors, because any answer to a mutated stream is acceptable.
 type quietT struct{ testing.TB }
 
 func (quietT) Errorf(string, ...any) {}

@@ -30,8 +30,8 @@ import (
 	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
-// cluster is some nodes in one process: the real state (package fsm) behind a
-// log that has one order and no faults, but those that a test makes.
+// cluster is several nodes in one process. Each has a real fsm.Store behind a fake Raft log, which has no faults
+// except those that a test injects.
 type cluster struct {
 	applied atomic.Uint64 // the last index that every node has applied
 
@@ -54,11 +54,10 @@ type cluster struct {
 
 	losesAnswer atomic.Bool // to the next EndForTakeover
 
-	// slow is a node to which messages of the mesh are under way until let, called by
-	// one test.
-	slow  atomic.Pointer[node]
-	way   []func()
-	flush atomic.Pointer[func()]
+	// QoS 0 messages to delayedNode wait in delayedForwards until releaseForwards.
+	delayedNode     atomic.Pointer[node]
+	delayedForwards []func()
+	flush           atomic.Pointer[func()]
 }
 
 // network is what clients reach the nodes over: a memnet.Host on virtual time, and otherwise tcpNetwork.
@@ -90,33 +89,33 @@ type node struct {
 	beforeEvent  atomic.Pointer[func(fsm.Event)]
 	awaitApplied atomic.Pointer[func(index uint64)] // what Routes.AwaitApplied does
 
-	inc, pack uint64
-	pending   []func(fsm.Result) // of the pack that is being applied
-	dead      atomic.Bool        // items are lost
-	unleased  atomic.Bool
-	claims    atomic.Pointer[error] // what becomes of every claim; nil: they go to the log
-	held      *held                 // marks are not submitted
-	scarce    atomic.Bool
-	filled    atomic.Bool            // with retained messages
-	heavy     atomic.Pointer[string] // user
-	denied    atomic.Pointer[func(publish bool, topic string) bool]
-	quota     atomic.Pointer[auth.Quota]
-	version   atomic.Uint64
-	synced    atomic.Pointer[chan struct{}]           // what Routes.Synced returns; nil: a closed one
-	views     atomic.Int64                            // open
-	late      atomic.Bool                             // what Routes.HasLatePeer returns
-	looked    atomic.Pointer[func()]                  // called once, after the next read of retained messages
-	viewed    atomic.Pointer[func()]                  // called once, before the next view is closed
-	greeted   atomic.Int32                            // clients that have said who they are
-	wrap      atomic.Pointer[func(net.Conn) net.Conn] // wraps the server's end of new connections
-	login     atomic.Pointer[ConnInfo]                // the certificate and user name settings of new connections
-	serverLog lines
-	told      lines // of refusals
-	history   testHistory
+	inc, pack         uint64
+	pending           []func(fsm.Result) // of the pack that is being applied
+	dead              atomic.Bool        // items are lost
+	unleased          atomic.Bool
+	claimError        atomic.Pointer[error] // if set, every claim fails with it
+	held              *held                 // items that are kept from the log
+	diskLow           atomic.Bool
+	retainedFull      atomic.Bool
+	heavyUser         atomic.Pointer[string] // the user who is refused more memory
+	denied            atomic.Pointer[func(publish bool, topic string) bool]
+	quota             atomic.Pointer[auth.Quota]
+	version           atomic.Uint64
+	synced            atomic.Pointer[chan struct{}] // what Routes.Synced returns; nil: a closed one
+	views             atomic.Int64                  // open
+	hasLatePeer       atomic.Bool
+	afterRetainedRead atomic.Pointer[func()]                  // called once, after the next read of retained messages
+	beforeViewClose   atomic.Pointer[func()]                  // called once, before the next view is closed
+	credentialsSeen   atomic.Int32                            // calls of ConnInfo.OnCredentials
+	wrap              atomic.Pointer[func(net.Conn) net.Conn] // wraps the server's end of new connections
+	login             atomic.Pointer[ConnInfo]                // the certificate and user name settings of new connections
+	serverLog         lines
+	problemLog        lines
+	history           testHistory
 }
 
-// completed gives a figure to each setting that a test leaves out.
-func completed(c Config) Config {
+// withDefaults fills in the settings that a test leaves out.
+func withDefaults(c Config) Config {
 	set(&c.MaxPacketSize, 1<<20)
 	set(&c.ReceiveMaximum, 1000)
 	set(&c.MaxInflight, 1000)
@@ -139,7 +138,7 @@ func set[T comparable](v *T, to T) { *v = cmp.Or(*v, to) }
 
 func newCluster(t testing.TB, size int, cfg Config) *cluster {
 	t.Helper()
-	cfg = completed(cfg)
+	cfg = withDefaults(cfg)
 	c := &cluster{t: t, network: new(tcpNetwork), done: make(chan struct{}), applying: make(chan struct{}, 1)}
 	if isVirtualTime() {
 		c.network = memnet.New(0, 0).NewHost("test")
@@ -156,12 +155,12 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 			t.Fatal(err)
 		}
 		n.broker, err = Open(t.Context(), cfg, Deps{
-			Log: n, Routes: (*testRoutes)(n), Auth: (*testAuth)(n), NodeID: n.id, ClusterTime: n.store.Stamp, DiskLow: n.scarce.Load, EndForTakeover: c.handOver,
-			RetainedFull: n.filled.Load, History: &n.history, Logger: slog.New(slog.NewTextHandler(&n.serverLog, nil)),
+			Log: n, Routes: (*testRoutes)(n), Auth: (*testAuth)(n), NodeID: n.id, ClusterTime: n.store.Stamp, DiskLow: n.diskLow.Load, EndForTakeover: c.endForTakeover,
+			RetainedFull: n.retainedFull.Load, History: &n.history, Logger: slog.New(slog.NewTextHandler(&n.serverLog, nil)),
 			Receipts: n.store.ReceiptFilters, SeparateCopies: n.store.SeparateCopies,
 			Tenants: n.store.Tenants, TenantOf: testTenantOf, CheckTenantClient: n.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
-			NoMemoryFor: func(user string) bool { u := n.heavy.Load(); return u != nil && *u == user },
-			Problems:    problems.New(slog.New(slog.NewTextHandler(&n.told, nil))), AuthMethods: map[string]AuthMethod{"ask": challenge{}},
+			NoMemoryFor: func(user string) bool { u := n.heavyUser.Load(); return u != nil && *u == user },
+			Problems:    problems.New(slog.New(slog.NewTextHandler(&n.problemLog, nil))), AuthMethods: map[string]AuthMethod{"ask": challenge{}},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -185,7 +184,7 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 	return c
 }
 
-func (c *cluster) handOver(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error) {
+func (c *cluster) endForTakeover(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error) {
 	for _, n := range c.nodes {
 		if n.id == node && !n.dead.Load() && ctx.Err() == nil {
 			if r, err := n.broker.EndForTakeover(ctx, client, user, epoch); !c.losesAnswer.Swap(false) {
@@ -328,8 +327,7 @@ func (c *cluster) submit(s submitted) {
 // settle waits until the cluster has done all that it can do before time passes, such as applying what was submitted.
 func (c *cluster) settle() { synctest.Wait() }
 
-// crash lets a node lose its place: what it submits is lost, its clients are
-// told nothing.
+// crash marks a node as down. What it submits is lost, and its connections close without a DISCONNECT.
 func (c *cluster) crash(n *node) {
 	n.dead.Store(true)
 	n.ln.Close()
@@ -368,7 +366,7 @@ func (n *node) SubmitUnless(broken *atomic.Bool, item *logpb.Item, done func(fsm
 }
 
 func (n *node) Submit(item *logpb.Item, done func(fsm.Result)) {
-	refused := n.claims.Load()
+	refused := n.claimError.Load()
 	switch {
 	case refused != nil && item.GetClaim() != nil:
 		done(fsm.Result{Err: *refused})
@@ -388,23 +386,23 @@ func (n *node) Submit(item *logpb.Item, done func(fsm.Result)) {
 	}
 }
 
-// held are items that take their time on the way to the log.
+// held keeps the items that match a predicate from reaching the log.
 type held struct {
 	mu   sync.Mutex
 	is   func(*logpb.Item) bool
 	kept []submitted
 }
 
-// hold keeps items of a node back until letGo.
+// hold keeps items of a node back until releaseHeld.
 func (n *node) hold(is func(*logpb.Item) bool) {
 	n.held.mu.Lock()
 	defer n.held.mu.Unlock()
 	n.held.is = is
 }
 
-func isMark(it *logpb.Item) bool { return it.GetOutbound() != nil }
+func isQoS2State(it *logpb.Item) bool { return it.GetOutbound() != nil }
 
-func (n *node) letGo() {
+func (n *node) releaseHeld() {
 	n.held.mu.Lock()
 	defer n.held.mu.Unlock()
 	for _, s := range n.held.kept {
@@ -448,14 +446,14 @@ type countedView struct {
 
 func (v countedView) Retained(filter string, after []byte, upTo session.Pos, yield func(session.Pos, *session.Message) bool) error {
 	err := v.View.Retained(filter, after, upTo, yield)
-	if f := v.n.looked.Swap(nil); f != nil {
+	if f := v.n.afterRetainedRead.Swap(nil); f != nil {
 		(*f)()
 	}
 	return err
 }
 
 func (v countedView) Close() error {
-	if f := v.n.viewed.Swap(nil); f != nil {
+	if f := v.n.beforeViewClose.Swap(nil); f != nil {
 		(*f)()
 	}
 	v.n.views.Add(-1)
@@ -523,27 +521,27 @@ func (r *testRoutes) Forward(_ Sender, msgs []*session.Message, peers []uint64, 
 		}
 		switch {
 		case len(own) == 0:
-		case r.c.slow.Load() != n:
+		case r.c.delayedNode.Load() != n:
 			deliver()
 		default:
 			r.c.mu.Lock()
-			r.c.way = append(r.c.way, deliver)
+			r.c.delayedForwards = append(r.c.delayedForwards, deliver)
 			r.c.mu.Unlock()
 		}
 	}
 }
 
-// let ends slow: what is under way arrives. It reports how much that was.
-func (c *cluster) let() int {
-	c.slow.Store(nil)
+// releaseForwards delivers the delayed QoS 0 batches, stops delaying, and returns their number.
+func (c *cluster) releaseForwards() int {
+	c.delayedNode.Store(nil)
 	c.mu.Lock()
-	way := c.way
-	c.way = nil
+	delayed := c.delayedForwards
+	c.delayedForwards = nil
 	c.mu.Unlock()
-	for _, deliver := range way {
+	for _, deliver := range delayed {
 		deliver()
 	}
-	return len(way)
+	return len(delayed)
 }
 
 func (r *testRoutes) ForwardTo(_ Sender, to, client string, m *session.Message, sub session.Subscription, _ uint64) uint64 {
@@ -555,9 +553,9 @@ func (r *testRoutes) ForwardTo(_ Sender, to, client string, m *session.Message, 
 	return 0
 }
 
-// Flush gives up at once, as for a peer that hangs, unless a test has said what it does.
-func (r *testRoutes) HasLatePeer() bool { return r.late.Load() }
+func (r *testRoutes) HasLatePeer() bool { return r.hasLatePeer.Load() }
 
+// Flush returns at once, as it does for a peer that hangs, unless a test has set cluster.flush.
 func (r *testRoutes) Flush(uint64) {
 	if f := r.c.flush.Load(); f != nil {
 		(*f)()
@@ -611,7 +609,7 @@ func (n *node) listen() {
 		n.c.t.Fatal(err)
 	}
 	n.ln = ln
-	info := ConnInfo{Listener: "test", Addr: ln.Addr().String(), Remote: netip.MustParseAddrPort("127.0.0.1:1"), AllowAnonymous: true, OnCredentials: func() { n.greeted.Add(1) }}
+	info := ConnInfo{Listener: "test", Addr: ln.Addr().String(), Remote: netip.MustParseAddrPort("127.0.0.1:1"), AllowAnonymous: true, OnCredentials: func() { n.credentialsSeen.Add(1) }}
 	n.wg.Go(func() {
 		for {
 			conn, err := ln.Accept()

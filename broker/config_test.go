@@ -8,7 +8,7 @@ import (
 
 // Nothing that an operator sets is taken for another value, 0 least of all.
 func TestConfigIsTakenAsGiven(t *testing.T) {
-	c := completed(Config{MaxQueuedMessages: 1, ProgressInterval: 1})
+	c := withDefaults(Config{MaxQueuedMessages: 1, ProgressInterval: 1})
 	c.TopicAliasMaximum, c.DrainGrace, c.RetainedRate, c.MaxSessionExpiry = 0, 0, 0, 0
 	given := c
 	if err := c.setDefaultsAndValidate(); err != nil {

@@ -15,7 +15,7 @@ func TestConfigureLeavesConnectedClientsAlone(t *testing.T) {
 func testConfigureLeavesConnectedClientsAlone(t *testing.T) {
 	n := newCluster(t, 1, Config{MaxPacketSize: 1000, ServerReference: "before"}).nodes[0]
 	old := connect(t, n, 5, "old")
-	cfg := completed(Config{MaxPacketSize: 100, ServerReference: "after"})
+	cfg := withDefaults(Config{MaxPacketSize: 100, ServerReference: "after"})
 	if err := n.broker.Configure(cfg); err != nil {
 		t.Fatal(err)
 	}

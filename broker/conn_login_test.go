@@ -59,8 +59,8 @@ func TestUsernameAsClientID(t *testing.T) {
 			if tt.reason == 0 && (n.broker.findClient(tt.want) == nil || n.broker.findClient("x") != nil) {
 				t.Errorf("the client ID is not %q", tt.want)
 			}
-			if strings.Contains(name, "no user name") && !strings.Contains(n.told.String(), errNoUsername.text) {
-				t.Errorf("the log says %q", n.told.String())
+			if strings.Contains(name, "no user name") && !strings.Contains(n.problemLog.String(), errNoUsername.text) {
+				t.Errorf("the log says %q", n.problemLog.String())
 			}
 		})
 	}
@@ -79,7 +79,7 @@ func testRefusedLoginNamesCertificate(t *testing.T) {
 	} {
 		n := listenerNode(t, ConnInfo{Certificates: []*x509.Certificate{{Subject: pkix.Name{Names: names}}}})
 		connectRaw(t, n, 5, "$api/x").expect(packets.Connack)
-		if got := n.told.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {
+		if got := n.problemLog.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {
 			t.Errorf("the log says %q, want %q", got, want)
 		}
 	}

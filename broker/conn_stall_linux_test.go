@@ -65,7 +65,7 @@ func flooded(t *testing.T, keepAlive uint16) (*node, *device) {
 
 func wantTold(t *testing.T, n *node, text string) {
 	t.Helper()
-	until(t, func() bool { return strings.Contains(n.told.String(), text) }, "the log does not say: "+text)
+	until(t, func() bool { return strings.Contains(n.problemLog.String(), text) }, "the log does not say: "+text)
 }
 
 // A device that reads a large message slowly, and sends nothing meanwhile, stays connected
@@ -78,7 +78,7 @@ func TestSlowIsNotStalled(t *testing.T) {
 			for i := range 10 {
 				d.take(256 << 10)
 				if !d.survives(15 * time.Second) {
-					t.Fatalf("disconnected in round %d: %s", i, n.told.String())
+					t.Fatalf("disconnected in round %d: %s", i, n.problemLog.String())
 				}
 			}
 			if d.survives(2 * time.Minute) {
@@ -106,7 +106,7 @@ func TestSleeperOutlastsStallTimeout(t *testing.T) {
 	}
 	// Its kernel may have taken a few more bytes at first.
 	if slept := time.Duration(d.now - max(d.server.lastRead.Load(), d.server.flow.movedAt.Load())); slept < 1800*time.Second || slept > 1801*time.Second {
-		t.Errorf("disconnected after %s: %s", slept, n.told.String())
+		t.Errorf("disconnected after %s: %s", slept, n.problemLog.String())
 	}
 	wantTold(t, n, "its keep alive has expired")
 }

@@ -38,13 +38,13 @@ func testMemberGetsItsJobsBeforeUnsuback(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	n := c.nodes[0]
 	s := connect(t, n, 5, "leaves", receiveMaximum(2)).subscribe(sub("$share/g/a", 2))
-	n.hold(isMark) // The jobs cannot be written until their QoS 2 states are applied.
+	n.hold(isQoS2State) // The jobs cannot be written until their QoS 2 states are applied.
 	publishJobs(t, c.nodes[1], 4, 2)
 	other := connect(t, c.nodes[1], 5, "stays").subscribe(sub("$share/g/a", 2))
 	other.wantMessages("a", "2", "3")
 	s.write(s.appendRequest(nil, packets.Unsubscribe, 9, "$share/g/a", 0))
 	until(t, func() bool { return len(n.store.Session("leaves").GetSubscriptions()) == 0 }, "the subscription has ended")
-	n.letGo()
+	n.releaseHeld()
 	jobs := []*packets.Packet{s.expect(packets.Publish), s.expect(packets.Publish)}
 	s.expect(packets.Unsuback) // The client sends no PUBREC until then.
 	for _, job := range jobs {
@@ -62,7 +62,7 @@ func TestDeferredJobComesBeforeUnsuback(t *testing.T) {
 }
 func testDeferredJobComesBeforeUnsuback(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
-	n.looked.Store(new(func() { time.Sleep(leaveTimeout / 2) }))
+	n.afterRetainedRead.Store(new(func() { time.Sleep(leaveTimeout / 2) }))
 	s := connect(t, n, 5, "leaves").subscribe(sub("$share/g/a", 1), sub("b", 1))
 	publishJobs(t, n, 1, 1)
 	s.write(s.appendRequest(nil, packets.Unsubscribe, 9, "$share/g/a", 0))
@@ -77,11 +77,11 @@ func testPubrelComesBeforeUnsuback(t *testing.T) {
 	s := connect(t, n, 5, "leaves", persistent).subscribe(sub("$share/g/a", 2))
 	publishJobs(t, n, 1, 2)
 	job := s.expect(packets.Publish)
-	n.hold(isMark)
+	n.hold(isQoS2State)
 	s.ack(codec.TypePubrec, job.PacketID, 0)
 	s.write(s.appendRequest(nil, packets.Unsubscribe, 9, "$share/g/a", 0))
 	s.quiet()
-	n.letGo()
+	n.releaseHeld()
 	s.expect(packets.Pubrel)
 	s.expect(packets.Unsuback)
 }
@@ -96,7 +96,7 @@ func testUnwrittenQoS2JobSurvivesItsMember(t *testing.T) {
 	s := connect(t, n, 5, "leaves").subscribe(sub("$share/g/a", 2))
 	submitted := make(chan struct{}, 2)
 	n.hold(func(it *logpb.Item) bool {
-		keep := isMark(it) || it.GetRelease() != nil
+		keep := isQoS2State(it) || it.GetRelease() != nil
 		if keep {
 			submitted <- struct{}{}
 		}
@@ -107,7 +107,7 @@ func testUnwrittenQoS2JobSurvivesItsMember(t *testing.T) {
 	<-submitted
 	s.disconnect()
 	<-submitted
-	n.letGo()
+	n.releaseHeld()
 	other.wantMessages("a", "0")
 }
 

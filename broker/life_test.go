@@ -133,14 +133,14 @@ func testEnhancedAuthentication(t *testing.T) {
 	if a := p.expect(packets.Auth); a.ReasonCode != codec.ReasonContinueAuthentication || string(a.Properties.AuthenticationData) != "who?" {
 		t.Fatalf("AUTH 0x%02X %q", a.ReasonCode, a.Properties.AuthenticationData)
 	}
-	if n.greeted.Load() != 0 {
+	if n.credentialsSeen.Load() != 0 {
 		t.Error("who has not answered yet keeps its place")
 	}
 	auth(p, codec.ReasonContinueAuthentication, "me")
 	if a := p.expect(packets.Connack); a.ReasonCode != 0 || string(a.Properties.AuthenticationData) != "hello" || a.Properties.AuthenticationMethod != "ask" {
 		t.Fatalf("CONNACK 0x%02X %+v", a.ReasonCode, a.Properties)
 	}
-	if n.greeted.Load() != 1 {
+	if n.credentialsSeen.Load() != 1 {
 		t.Error("who has answered may lose its place")
 	}
 	auth(p, codec.ReasonReauthenticate, "")

@@ -152,7 +152,7 @@ func testManyStepsTakeTurns(t *testing.T) {
 	}
 	other, committed := connect(t, n, 5, "other"), 0
 	n.hold(isPublish)
-	defer n.letGo()
+	defer n.releaseHeld()
 	for k, p := range publishers {
 		for i := range 1000 { // another topic each time, which nobody has looked for yet
 			topic := fmt.Sprint("wild", strings.Repeat("/a", levels), "/", k, "-", i)
@@ -194,7 +194,7 @@ func testFastSenderLeavesWay(t *testing.T) {
 	if most := maxInflightBytes / size; under < most*9/10 || under > most {
 		t.Errorf("%d messages are in flight, want about %d", under, most)
 	}
-	n.letGo()
+	n.releaseHeld()
 	for id := range uint16(messages) {
 		if a := fast.expect(packets.Puback); a.PacketID != id+1 {
 			t.Fatalf("PUBACK %d, want %d", a.PacketID, id+1)

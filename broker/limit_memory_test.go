@@ -43,7 +43,7 @@ func testHeavyUserHoldsLittle(t *testing.T) {
 	user := "greedy"
 	connect(t, n, 5, "greedy", withUser(user, ""))
 	connect(t, n, 5, "calm", withUser("calm", ""))
-	n.heavy.Store(&user)
+	n.heavyUser.Store(&user)
 	for _, c := range n.broker.connectedClients() {
 		want := 1 << 20
 		if c.user == user {
@@ -63,7 +63,7 @@ func testHeavyUser(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	there := connect(t, n, 5, "there", withUser("greedy", "")).subscribe(sub("a", 1))
 	user := "greedy"
-	n.heavy.Store(&user)
+	n.heavyUser.Store(&user)
 	if got := there.subscribeRaw(0, sub("a", 1), sub("b", 1)).ReasonCodes; !bytes.Equal(got, []byte{1, codec.ReasonQuotaExceeded}) {
 		t.Errorf("SUBACK %x", got)
 	}
@@ -71,7 +71,7 @@ func testHeavyUser(t *testing.T) {
 	other := connect(t, n, 5, "other", withUser("calm", "")).subscribe(sub("b", 1))
 	other.publish("a", "served", 1, false)
 	there.wantMessages("a", "served")
-	n.heavy.Store(nil)
+	n.heavyUser.Store(nil)
 	connect(t, n, 5, "new", withUser("greedy", ""))
 }
 

@@ -13,7 +13,7 @@ func testLateMessageAfterAMove(t *testing.T) {
 		other := connect(t, to, 5, "other").subscribe(sub("t", 0))
 		p := connect(t, c.nodes[0], 5, "p")
 
-		c.slow.Store(to)
+		c.delayedNode.Store(to)
 		p.publish("t", "late", 0, false)
 		p.quiet() // it is on its way to both
 		mover.wantMessages("t", "late")
@@ -23,7 +23,7 @@ func testLateMessageAfterAMove(t *testing.T) {
 		mover = connect(t, to, 5, "mover", persistent)
 		fresh := connect(t, to, 5, "fresh", persistent).subscribe(sub("t", 0))
 		c.settle()
-		if n := c.let(); n != 1 {
+		if n := c.releaseForwards(); n != 1 {
 			t.Fatalf("%d batches were under way", n)
 		}
 		p.publish("t", "next", 0, false)

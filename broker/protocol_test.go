@@ -550,7 +550,7 @@ func testBurstBeyondReceiveMaximum(t *testing.T) {
 	if got := c.publishes.Load(); got != 3 {
 		t.Errorf("%d messages are in flight, want 3", got)
 	}
-	n.letGo()
+	n.releaseHeld()
 	for id := range uint16(500) {
 		if a := p.expect(packets.Puback); a.PacketID != id+1 || a.ReasonCode >= 0x80 {
 			t.Fatalf("PUBACK %d, 0x%02X; want %d", a.PacketID, a.ReasonCode, id+1)

@@ -21,11 +21,11 @@ func isPublish(it *logpb.Item) bool { return it.GetPublish() != nil }
 // slowMesh delays what the mesh brings to n until a node flushes it.
 func (c *cluster) slowMesh(n *node) {
 	flush := func() {
-		c.let()
-		c.slow.Store(n)
+		c.releaseForwards()
+		c.delayedNode.Store(n)
 	}
 	c.flush.Store(&flush)
-	c.slow.Store(n)
+	c.delayedNode.Store(n)
 }
 
 func TestOrderOfOneClient(t *testing.T) {
@@ -130,7 +130,7 @@ func testPlainQoS0NeedsNoLog(t *testing.T) {
 	mixed.quiet()
 	plain.publish("t", "reading", 0, false)
 	s.wantQoS("0:reading")
-	c.nodes[0].letGo()
+	c.nodes[0].releaseHeld()
 	s.wantQoS("1:config", "0:state")
 	c.settle()
 	c.nodes[0].hold(isPublish)
@@ -152,7 +152,7 @@ func testQoS0StopsFollowing(t *testing.T) {
 	until(t, func() bool { return n.broker.tick.Load() > began }, "the clock stands still")
 	p.publish("t", "plain", 0, false)
 	until(t, n.broker.findClient("p").readerBlocked.Load, "the reader does not wait")
-	n.letGo()
+	n.releaseHeld()
 	s.wantQoS("0:retained", "0:plain")
 	if got := n.broker.n.logged.Load(); got != 1 {
 		t.Errorf("%d messages went through the log, want 1", got)
@@ -165,8 +165,8 @@ func testMixedClientAvoidsALatePeer(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	s := connect(t, c.nodes[1], 5, "s").subscribe(sub("t", 1))
 	p, plain := connect(t, c.nodes[0], 5, "p"), connect(t, c.nodes[0], 5, "plain")
-	c.slow.Store(c.nodes[1])
-	c.nodes[0].late.Store(true)
+	c.delayedNode.Store(c.nodes[1])
+	c.nodes[0].hasLatePeer.Store(true)
 	plain.publish("t", "plain", 0, false)
 	plain.quiet()
 	p.publish("t", "first", 1, false)
@@ -174,7 +174,7 @@ func testMixedClientAvoidsALatePeer(t *testing.T) {
 	p.publish("t", "data", 0, false)
 	p.publish("t", "last", 1, false)
 	s.wantQoS("1:first", "0:data", "1:last")
-	c.let()
+	c.releaseForwards()
 	s.wantQoS("0:plain")
 }
 
@@ -184,14 +184,14 @@ func testOvertakenQoS0IsDropped(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	s := connect(t, c.nodes[1], 5, "s").subscribe(sub("t", 1))
 	p, other := connect(t, c.nodes[0], 5, "p"), connect(t, c.nodes[0], 5, "other")
-	c.slow.Store(c.nodes[1])
+	c.delayedNode.Store(c.nodes[1])
 	other.publish("t", "other", 0, false)
 	other.quiet()
 	p.publish("t", "stale", 0, false)
 	p.publish("t", "newest", 1, false)
 	c.settle()
 	p.publish("t", "later", 0, false)
-	if synctest.Wait(); c.let() != 3 {
+	if synctest.Wait(); c.releaseForwards() != 3 {
 		t.Fatal("the messages are not forwarded")
 	}
 	s.wantQoS("1:newest")
@@ -203,5 +203,5 @@ func testOvertakenQoS0IsDropped(t *testing.T) {
 	if n := counterValue(t, c.nodes[1].broker.m.dropsBy[dropOvertaken]); n != 1 {
 		t.Errorf("%v drops are counted, want 1", n)
 	}
-	until(t, func() bool { return strings.Contains(c.nodes[1].told.String(), "overtaken") }, "the loss is not reported")
+	until(t, func() bool { return strings.Contains(c.nodes[1].problemLog.String(), "overtaken") }, "the loss is not reported")
 }

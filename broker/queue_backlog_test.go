@@ -117,7 +117,7 @@ func testOneClientLeavesRoom(t *testing.T) {
 	if n.broker.isBacklogAbove(evictStartEighths) {
 		t.Errorf("%d bytes wait", n.broker.backlog.bytes.Load())
 	}
-	until(t, func() bool { return strings.Contains(n.told.String(), "buffer_full") }, "the loss is not reported")
+	until(t, func() bool { return strings.Contains(n.problemLog.String(), "buffer_full") }, "the loss is not reported")
 	s.wantMessages("fw", sent[:len(sent)-int(n.broker.Stats().Dropped)]...)
 	s.quiet()
 }
@@ -214,7 +214,7 @@ func testLargestHolderLoses(t *testing.T) {
 	sent := p.publishNumbered("other", 20, 50_000)
 	until(t, func() bool { return !n.broker.isBacklogAbove(evictStopEighths) }, "the backlog is not relieved")
 	other.wantMessages("other", sent...)
-	until(t, func() bool { return strings.Contains(n.told.String(), "client=hog") }, "the loss is not reported")
+	until(t, func() bool { return strings.Contains(n.problemLog.String(), "client=hog") }, "the loss is not reported")
 	hog.skipTo(packets.Publish)
 	hog.quiet() // it has lost messages, not its connection
 }
@@ -275,7 +275,7 @@ func testStalledHolderIsDisconnected(t *testing.T) {
 	}
 	s := lagging(t, n, "s", "s", keepAlive)
 	sent := p.publishNumbered("s", 35, 50_000)
-	until(t, func() bool { return strings.Contains(n.told.String(), "backlog_full") }, "no disconnect is reported")
+	until(t, func() bool { return strings.Contains(n.problemLog.String(), "backlog_full") }, "no disconnect is reported")
 	until(t, large.shouldStopReading, "the largest holder is still connected")
 	s.wantMessages("s", sent...)
 	if small.shouldStopReading() {

@@ -138,7 +138,7 @@ func TestReceiptsIgnoreAcknowledgementsOfUnwrittenMessages(t *testing.T) {
 func testReceiptsIgnoreAcknowledgementsOfUnwrittenMessages(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{})
 	p := connect(t, n, 5, "valve", persistent).subscribe(sub("cmd/#", 2))
-	n.hold(isMark)
+	n.hold(isQoS2State)
 	sender.publish("cmd/2", "x", 2, false)
 	sender.publish("cmd/1", "x", 1, false)
 	synctest.Wait()
@@ -155,7 +155,7 @@ func testReceiptsIgnoreAcknowledgementsOfUnwrittenMessages(t *testing.T) {
 		p.ack(codec.TypePubcomp, id, 0)
 	}
 	p.quiet()
-	n.letGo()
+	n.releaseHeld()
 	p.skipTo(packets.Publish)
 	p.ack(codec.TypePuback, p.skipTo(packets.Publish).PacketID, 0)
 	p.disconnect()
@@ -189,7 +189,7 @@ func testReleaseRepeatsUnconfirmedOutcomes(t *testing.T) {
 	c, n, sender := receiptsCluster(t, 1, Config{})
 	p := connect(t, n, 5, "valve", persistent).subscribe(sub("cmd/#", 1))
 	n.hold(func(it *logpb.Item) bool { return it.GetProgress() != nil })
-	defer n.letGo()
+	defer n.releaseHeld()
 	for _, topic := range []string{"cmd/a", "cmd/b"} {
 		sender.publish(topic, "x", 1, false)
 		p.message()

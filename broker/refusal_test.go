@@ -39,8 +39,8 @@ func TestRefusalsThatPass(t *testing.T) {
 				t.Fatal(err)
 			}
 		}, nil, refusedUnavailable},
-		{"the log does not take the claim", func(_ *testing.T, n *node) { n.claims.Store(&fsm.ErrNotProposed) }, nil, refusedUnavailable},
-		{"nobody knows whether it took the claim", func(_ *testing.T, n *node) { n.claims.Store(&fsm.ErrUnknown) }, nil, refusedUnavailable},
+		{"the log does not take the claim", func(_ *testing.T, n *node) { n.claimError.Store(&fsm.ErrNotProposed) }, nil, refusedUnavailable},
+		{"nobody knows whether it took the claim", func(_ *testing.T, n *node) { n.claimError.Store(&fsm.ErrUnknown) }, nil, refusedUnavailable},
 		{"too busy to check the password", nil, withUser("u", "late"), refusedBusy},
 		{"too slow to check the password", nil, withUser("u", "slow"), refusedBusy},
 		{"nothing to check the password by", nil, withUser("u", "no keys"), refusedAuth},
@@ -68,7 +68,7 @@ func TestRefusalsThatPass(t *testing.T) {
 					t.Errorf("version %d: %d refused CONNECTs are counted, want %d", version, got, i+1)
 				}
 			}
-			if got := n.told.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "reason="+tt.reason) {
+			if got := n.problemLog.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "reason="+tt.reason) {
 				t.Errorf("the log says %q", got)
 			}
 		})
@@ -99,7 +99,7 @@ func TestLateClients(t *testing.T) {
 			if got := n.refusals(tt.reason); got != 1 {
 				t.Errorf("%d refusals are counted as %s", got, tt.reason)
 			}
-			if got := n.told.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "reason="+tt.reason) {
+			if got := n.problemLog.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "reason="+tt.reason) {
 				t.Errorf("the log says %q", got)
 			}
 		})

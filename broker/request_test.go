@@ -76,10 +76,10 @@ func TestRequestDoesNotOutwaitAQoS2Message(t *testing.T) {
 func testRequestDoesNotOutwaitAQoS2Message(t *testing.T) {
 	c := newCluster(t, 2, Config{})
 	device := connect(t, c.nodes[1], 5, "device", persistent).subscribe(sub("cmd", 2))
-	c.nodes[1].hold(isMark)
+	c.nodes[1].hold(isQoS2State)
 	connect(t, c.nodes[0], 5, "p").publish("cmd", "first", 2, false)
 	time.Sleep(time.Until(c.request("cmd", "late", 300*time.Millisecond))) // Its deadline passes behind the held message.
-	c.nodes[1].letGo()
+	c.nodes[1].releaseHeld()
 	device.wantMessages("cmd", "first")
 	device.quiet()
 }

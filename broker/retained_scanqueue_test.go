@@ -15,7 +15,7 @@ func testHeldUpLook(t *testing.T) {
 	p := keepTopics(t, n, 1, 1)
 	n.broker.retainedReaders.Add(100_000)
 	stand := func() { time.Sleep(20 * slowScanTime) } // as a busy machine does
-	n.looked.Store(&stand)
+	n.afterRetainedRead.Store(&stand)
 	s := connect(t, n, 5, "s").subscribe(sub("live/+", 1), sub("other/+", 1))
 	p.publish("live/1", "new", 1, false)
 	s.wantMessages("live/1", "new")
@@ -58,8 +58,8 @@ func testLongLooksTakeTurns(t *testing.T) {
 	}
 	long := func() { time.Sleep(2 * slowScanTime) } // so that the next look needs a turn
 	subscriber := func(id string, second *func()) *peer {
-		first := func() { long(); n.looked.Store(second) }
-		n.looked.Store(&first)
+		first := func() { long(); n.afterRetainedRead.Store(second) }
+		n.afterRetainedRead.Store(&first)
 		s := connect(t, n, 5, id).subscribe(sub("none/+", 1), sub("r/+", 1))
 		return s
 	}

@@ -22,7 +22,7 @@ func testScarce(t *testing.T) {
 	p.expect(packets.Pubrec)
 	s.wantMessages("x", "twice")
 
-	n.scarce.Store(true)
+	n.diskLow.Store(true)
 	for qos, typ := range []byte{1: packets.Puback, 2: packets.Pubrec} {
 		if qos == 0 {
 			continue
@@ -56,7 +56,7 @@ func testScarce(t *testing.T) {
 	old := connect(t, n, 4, "old")
 	old.write(old.frame("x", "no", codec.PublishOptions{QoS: 1, PacketID: 1}))
 	old.closed(0)
-	n.scarce.Store(false)
+	n.diskLow.Store(false)
 	p.write(p.frame("x", "yes", codec.PublishOptions{QoS: 1, PacketID: 2}))
 	if a := p.expect(packets.Puback); a.ReasonCode >= 0x80 {
 		t.Errorf("afterwards: reason 0x%02X", a.ReasonCode)
@@ -83,7 +83,7 @@ func testRetainedFull(t *testing.T) {
 		}
 	}
 	publish("old", "1", 1, 0)
-	n.filled.Store(true)
+	n.retainedFull.Store(true)
 	publish("new", "no", 1, codec.ReasonQuotaExceeded)
 	publish("new", "live", 0, 0)
 	publish("old", "2", 1, 0)
@@ -94,6 +94,6 @@ func testRetainedFull(t *testing.T) {
 	late.quiet()
 	publish("old", "", 1, 0)
 	publish("old", "is new", 1, codec.ReasonQuotaExceeded)
-	n.filled.Store(false)
+	n.retainedFull.Store(false)
 	publish("new", "yes", 1, 0)
 }

@@ -18,7 +18,7 @@ func testQoS2IsNotOvertaken(t *testing.T) {
 	s := connect(t, n, 5, "s", persistent).subscribe(sub("a", 2))
 	p := connect(t, n, 5, "p")
 	p.publish("a", "0", 1, false)
-	n.hold(isMark)
+	n.hold(isQoS2State)
 	var want []string
 	for i, qos := range []byte{2, 1, 1, 2, 2, 1} {
 		p.publish("a", fmt.Sprint(i+1), qos, false)
@@ -26,7 +26,7 @@ func testQoS2IsNotOvertaken(t *testing.T) {
 	}
 	s.wantMessages("a", "0")
 	s.quiet()
-	n.letGo()
+	n.releaseHeld()
 	s.wantMessages("a", want...)
 	s.quiet()
 }
@@ -46,7 +46,7 @@ func testQoS2IsNotOvertakenOnResume(t *testing.T) {
 	for i, qos := range []byte{1, 2, 1, 2} {
 		p.publish("a", fmt.Sprint(i+2), qos, false)
 	}
-	c.nodes[1].hold(isMark)
+	c.nodes[1].hold(isQoS2State)
 	s = connect(t, c.nodes[1], 5, "s", persistent)
 	s.wantMessages("a", "0")
 	if m := s.expect(packets.Publish); string(m.Payload) != "1" || m.PacketID != sent.PacketID || !m.FixedHeader.Dup {
@@ -54,7 +54,7 @@ func testQoS2IsNotOvertakenOnResume(t *testing.T) {
 	}
 	s.wantMessages("a", "2")
 	s.quiet()
-	c.nodes[1].letGo()
+	c.nodes[1].releaseHeld()
 	s.acknowledge(sent)
 	s.wantMessages("a", "3", "4", "5")
 	s.quiet()
@@ -69,7 +69,7 @@ func TestLineThatWasNotSent(t *testing.T) {
 			n := c.nodes[0]
 			s := connect(t, n, 5, "s", persistent).subscribe(sub("a", 2))
 			p := connect(t, c.nodes[1], 5, "p")
-			n.hold(isMark)
+			n.hold(isQoS2State)
 			p.publish("a", "1", 2, false)
 			p.publish("a", "2", 1, false)
 			s.quiet()
@@ -79,7 +79,7 @@ func TestLineThatWasNotSent(t *testing.T) {
 			} else {
 				s.disconnect()
 			}
-			n.letGo()
+			n.releaseHeld()
 			c.settle()
 			s = connect(t, c.nodes[1], 5, "s", persistent)
 			if m := s.message(); string(m.Payload) != "1" {
@@ -102,12 +102,12 @@ func testTrimOfALine(t *testing.T) {
 	// Without retained messages, whose end would be waited for in the log.
 	s.subscribe(packets.Subscription{Filter: "a", Qos: 2, RetainHandling: 2})
 	p := connect(t, n, 5, "p")
-	n.hold(isMark)
+	n.hold(isQoS2State)
 	p.publish("a", "given up", 2, false)
 	p.publish("a", "1", 1, false)
 	s.quiet()
 	c.trimAll()
-	n.letGo()
+	n.releaseHeld()
 	p.publish("a", "2", 2, false)
 	s.wantMessages("a", "1", "2")
 	s.quiet()

@@ -116,7 +116,7 @@ func TestQoS2CommitsOfAPublisher(t *testing.T) {
 				s := connect(t, c.nodes[1], 5, "s").subscribe(sub("a", 1))
 				p := connect(t, n, version, "p", tt.opts...)
 				n.hold(isQoS2Step)
-				defer n.letGo()
+				defer n.releaseHeld()
 				// Only the release of the packet ID tells these messages from retransmissions.
 				for i := range 3 {
 					p.sendQoS2(5, "same")
@@ -156,7 +156,7 @@ func TestQoS2CommitsOfASubscriber(t *testing.T) {
 			p := connect(t, c.nodes[1], 5, "p")
 			s := connect(t, n, 5, "s", append(tt.opts, receiveMaximum(1))...)
 			n.hold(func(it *logpb.Item) bool { return isQoS2Step(it) || it.GetProgress() != nil })
-			defer n.letGo()
+			defer n.releaseHeld()
 			if tt.retained {
 				p.publish("a", "1", 2, true)
 			}
@@ -363,7 +363,7 @@ func testQoS2LostReleaseEndsTheConnection(t *testing.T) {
 	n.broker.flushProgress()
 	n.awaitHeld(1)
 	n.takeHeld()[0].done(fsm.Result{Err: fsm.ErrNotProposed})
-	n.letGo()
+	n.releaseHeld()
 	if !cl.proposalLost.Load() {
 		t.Error("later messages may still enter the log")
 	}
@@ -379,7 +379,7 @@ func testQoS2EarlyPubcomp(t *testing.T) {
 	p.sendQoS2(1, "one")
 	p.expect(packets.Pubrec)
 	n.hold(isQoS2Step)
-	defer n.letGo()
+	defer n.releaseHeld()
 
 	// It does not wait for the commit of another message.
 	p.sendQoS2(2, "two")
@@ -429,7 +429,7 @@ func testQoS2RepeatedPubrec(t *testing.T) {
 	s.after(1, n, packets.Pubrel)
 	s.ack(codec.TypePubrec, first, 0)
 	s.after(0, n, packets.Pubrel)
-	n.letGo()
+	n.releaseHeld()
 	s.ack(codec.TypePubcomp, first, 0)
 	if m := s.message(); m.PacketID != second || !m.FixedHeader.Dup {
 		t.Errorf("got ID %d, DUP %v; want %d again", m.PacketID, m.FixedHeader.Dup, second)

@@ -176,7 +176,7 @@ func testEndIsToldWithoutTheLog(t *testing.T) {
 		}
 		d.write([]byte{0xe0, 0})
 		connect(t, c.nodes[1], 5, "d")
-		c.nodes[0].letGo()
+		c.nodes[0].releaseHeld()
 		watch.quiet()
 	}
 }
@@ -195,9 +195,9 @@ func testDelayedClaimStillAsks(t *testing.T) {
 	c.nodes[0].hold(func(*logpb.Item) bool { return true })
 	former.write([]byte{0xe0, 0})
 	time.Sleep(takeoverTimeout + time.Millisecond)
-	c.nodes[1].letGo()
+	c.nodes[1].releaseHeld()
 	next.expect(packets.Connack)
-	c.nodes[0].letGo()
+	c.nodes[0].releaseHeld()
 	watch.quiet()
 }
 
@@ -233,7 +233,7 @@ func testLateClaimGivesWay(t *testing.T) {
 	<-hangs
 	since := connect(t, c.nodes[1], 5, "d")
 	time.Sleep(staleClaimTimeout + time.Millisecond) // which makes it late
-	c.nodes[0].letGo()
+	c.nodes[0].releaseHeld()
 	late.closed(0)
 	since.quiet()
 }

@@ -46,7 +46,7 @@ func testSharedMessagesComeWhileTheQueueIsRead(t *testing.T) {
 	}
 	other.skipTo(packets.Publish)
 	crash := func() { c.crash(gone) }
-	back.viewed.Store(&crash)
+	back.beforeViewClose.Store(&crash)
 	s = connect(t, back, 5, "s", persistent)
 	s.wantMessages("a", "1", "2", "3")
 	p.publish("a", "4", 1, false)

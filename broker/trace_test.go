@@ -171,7 +171,7 @@ func TestTraceDrops(t *testing.T) {
 			publish(p, "drop/1", "x", codec.PublishOptions{Retain: true})
 		}},
 		dropDiskFull: {"pub", func(t *testing.T, n *node, p *peer) {
-			n.scarce.Store(true)
+			n.diskLow.Store(true)
 			publish(p, "drop/1", "x", codec.PublishOptions{QoS: 1, PacketID: 1})
 		}},
 	} {
