@@ -126,10 +126,12 @@ func TestRetainedGoOnElsewhere(t *testing.T) {
 // awaitProgress waits until what a client has acknowledged is in the log.
 func (n *node) awaitProgress(id string) {
 	n.c.t.Helper()
-	o := &n.broker.findClient(id).out
+	c := n.broker.findClient(id)
 	until(n.c.t, func() bool {
 		synctest.Wait()
-		return len(o.qos2States)+len(o.pubrels) == 0 && !o.reportPending && !o.progressed
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return len(c.out.qos2States)+len(c.out.pubrels) == 0 && !c.out.reportPending && !c.out.progressed
 	}, "the client's progress is not reported")
 }
 
