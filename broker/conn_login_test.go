@@ -42,7 +42,7 @@ func TestUsernameAsClientID(t *testing.T) {
 		"AUTH, no user name":   {settings: sent, id: "x", options: []option{enhanced}, reason: codec.ReasonNotAuthorized},
 		"AUTH":                 {settings: sent, id: "x", options: []option{enhanced, withUser("ann", "")}, want: "ann"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		runOnVirtualTime(t, name, func(t *testing.T) {
 			n := listenerNode(t, tt.settings)
 			c := connectRaw(t, n, 5, tt.id, tt.options...)
 			if strings.HasPrefix(name, "AUTH") {
@@ -59,14 +59,17 @@ func TestUsernameAsClientID(t *testing.T) {
 			if tt.reason == 0 && (n.broker.findClient(tt.want) == nil || n.broker.findClient("x") != nil) {
 				t.Errorf("the client ID is not %q", tt.want)
 			}
-			if strings.Contains(name, "no user name") && !strings.Contains(n.told.String(), errNoUsername.text) {
-				t.Errorf("the log says %q", n.told.String())
+			if strings.Contains(name, "no user name") && !strings.Contains(n.problemLog.String(), errNoUsername.text) {
+				t.Errorf("the log says %q", n.problemLog.String())
 			}
 		})
 	}
 }
 
 func TestRefusedLoginNamesCertificate(t *testing.T) {
+	onVirtualTime(t, testRefusedLoginNamesCertificate)
+}
+func testRefusedLoginNamesCertificate(t *testing.T) {
 	cn := asn1.ObjectIdentifier{2, 5, 4, 3}
 	for want, names := range map[string][]pkix.AttributeTypeAndValue{
 		`certificate="CN=door,CN=Users"`:     {{Type: cn, Value: "Users"}, {Type: cn, Value: "door"}},
@@ -76,7 +79,7 @@ func TestRefusedLoginNamesCertificate(t *testing.T) {
 	} {
 		n := listenerNode(t, ConnInfo{Certificates: []*x509.Certificate{{Subject: pkix.Name{Names: names}}}})
 		connectRaw(t, n, 5, "$api/x").expect(packets.Connack)
-		if got := n.told.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {
+		if got := n.problemLog.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != 1 {
 			t.Errorf("the log says %q, want %q", got, want)
 		}
 	}

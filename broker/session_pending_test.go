@@ -12,14 +12,13 @@ import (
 
 // A session receives in the order of the log: messages of QoS 1 do not overtake
 // one of QoS 2 whose packet id is not in the log yet. Those of QoS 0 may.
-func TestQoS2IsNotOvertaken(t *testing.T) {
-	c := newCluster(t, 1, Config{})
-	n := c.nodes[0]
-	s := connect(t, n, 5, "s", persistent)
-	s.subscribe(sub("a", 2))
+func TestQoS2IsNotOvertaken(t *testing.T) { onVirtualTime(t, testQoS2IsNotOvertaken) }
+func testQoS2IsNotOvertaken(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 5, "s", persistent).subscribe(sub("a", 2))
 	p := connect(t, n, 5, "p")
 	p.publish("a", "0", 1, false)
-	n.hold(isMark)
+	n.hold(isQoS2State)
 	var want []string
 	for i, qos := range []byte{2, 1, 1, 2, 2, 1} {
 		p.publish("a", fmt.Sprint(i+1), qos, false)
@@ -27,17 +26,17 @@ func TestQoS2IsNotOvertaken(t *testing.T) {
 	}
 	s.wantMessages("a", "0")
 	s.quiet()
-	n.letGo()
+	n.releaseHeld()
 	s.wantMessages("a", want...)
 	s.quiet()
 }
 
 // The same for a session that reads its queue from the log, and what an earlier
 // connection sent comes first again.
-func TestQoS2IsNotOvertakenOnResume(t *testing.T) {
+func TestQoS2IsNotOvertakenOnResume(t *testing.T) { onVirtualTime(t, testQoS2IsNotOvertakenOnResume) }
+func testQoS2IsNotOvertakenOnResume(t *testing.T) {
 	c := newCluster(t, 2, Config{})
-	s := connect(t, c.nodes[0], 5, "s", persistent)
-	s.subscribe(sub("a", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent).subscribe(sub("a", 2))
 	p := connect(t, c.nodes[1], 5, "p")
 	p.publish("a", "0", 1, false)
 	p.publish("a", "1", 2, false)
@@ -47,7 +46,7 @@ func TestQoS2IsNotOvertakenOnResume(t *testing.T) {
 	for i, qos := range []byte{1, 2, 1, 2} {
 		p.publish("a", fmt.Sprint(i+2), qos, false)
 	}
-	c.nodes[1].hold(isMark)
+	c.nodes[1].hold(isQoS2State)
 	s = connect(t, c.nodes[1], 5, "s", persistent)
 	s.wantMessages("a", "0")
 	if m := s.expect(packets.Publish); string(m.Payload) != "1" || m.PacketID != sent.PacketID || !m.FixedHeader.Dup {
@@ -55,8 +54,8 @@ func TestQoS2IsNotOvertakenOnResume(t *testing.T) {
 	}
 	s.wantMessages("a", "2")
 	s.quiet()
-	c.nodes[1].letGo()
-	finishOne(s, sent)
+	c.nodes[1].releaseHeld()
+	s.acknowledge(sent)
 	s.wantMessages("a", "3", "4", "5")
 	s.quiet()
 }
@@ -65,13 +64,12 @@ func TestQoS2IsNotOvertakenOnResume(t *testing.T) {
 // next connection [MQTT-3.3.1-2], and nothing of it is lost.
 func TestLineThatWasNotSent(t *testing.T) {
 	for _, how := range []string{"disconnect", "drain"} {
-		t.Run(how, func(t *testing.T) {
+		runOnVirtualTime(t, how, func(t *testing.T) {
 			c := newCluster(t, 2, Config{})
 			n := c.nodes[0]
-			s := connect(t, n, 5, "s", persistent)
-			s.subscribe(sub("a", 2))
+			s := connect(t, n, 5, "s", persistent).subscribe(sub("a", 2))
 			p := connect(t, c.nodes[1], 5, "p")
-			n.hold(isMark)
+			n.hold(isQoS2State)
 			p.publish("a", "1", 2, false)
 			p.publish("a", "2", 1, false)
 			s.quiet()
@@ -81,7 +79,7 @@ func TestLineThatWasNotSent(t *testing.T) {
 			} else {
 				s.disconnect()
 			}
-			n.letGo()
+			n.releaseHeld()
 			c.settle()
 			s = connect(t, c.nodes[1], 5, "s", persistent)
 			if m := s.message(); string(m.Payload) != "1" {
@@ -96,19 +94,20 @@ func TestLineThatWasNotSent(t *testing.T) {
 }
 
 // Pending messages that are given up leave their place, and the rest goes on.
-func TestTrimOfALine(t *testing.T) {
+func TestTrimOfALine(t *testing.T) { onVirtualTime(t, testTrimOfALine) }
+func testTrimOfALine(t *testing.T) {
 	c := newCluster(t, 1, Config{})
 	n := c.nodes[0]
 	s := connect(t, n, 5, "s", persistent)
 	// Without retained messages, whose end would be waited for in the log.
 	s.subscribe(packets.Subscription{Filter: "a", Qos: 2, RetainHandling: 2})
 	p := connect(t, n, 5, "p")
-	n.hold(isMark)
+	n.hold(isQoS2State)
 	p.publish("a", "given up", 2, false)
 	p.publish("a", "1", 1, false)
 	s.quiet()
 	c.trimAll()
-	n.letGo()
+	n.releaseHeld()
 	p.publish("a", "2", 2, false)
 	s.wantMessages("a", "1", "2")
 	s.quiet()
@@ -121,10 +120,10 @@ func TestTrimOfALine(t *testing.T) {
 }
 
 // Many writers of all QoS, and a client that acknowledges slowly.
-func TestOrderOfAllQoS(t *testing.T) {
+func TestOrderOfAllQoS(t *testing.T) { onVirtualTime(t, testOrderOfAllQoS) }
+func testOrderOfAllQoS(t *testing.T) {
 	c := newCluster(t, 2, Config{MaxQueuedMessages: 20})
-	s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(7))
-	s.subscribe(sub("a", 2))
+	s := connect(t, c.nodes[0], 5, "s", persistent, receiveMaximum(7)).subscribe(sub("a", 2))
 	w := connect(t, c.nodes[1], 5, "w", persistent) // sees the order of the log, by QoS 1 alone
 	w.subscribe(sub("a", 1))
 	const each = 300
