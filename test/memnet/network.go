@@ -19,6 +19,7 @@ import (
 type Network struct {
 	mu              sync.Mutex
 	latency, jitter time.Duration // of a healthy link
+	window          int           // of each stream, in bytes
 	hosts           map[string]*Host
 	links           map[[2]string]*Link
 	listeners       map[string]*listener // by address; a closed one stays, to tell whose address it was
@@ -31,10 +32,14 @@ type Network struct {
 // host it takes no time. A load that never pauses needs a latency, or virtual time would stand still.
 func New(latency, jitter time.Duration) *Network {
 	return &Network{
-		latency: latency, jitter: jitter,
+		latency: latency, jitter: jitter, window: Window,
 		hosts: map[string]*Host{}, links: map[[2]string]*Link{}, listeners: map[string]*listener{}, conns: map[*Conn]struct{}{},
 	}
 }
+
+// SetWindow replaces Window for this network. Call it before the first connection. A writer that holds a mutex
+// while it waits for room stops virtual time, as soon as another goroutine waits for that mutex.
+func (n *Network) SetWindow(bytes int) { n.window = bytes }
 
 // OnConnect makes the network call f with the dialling end of each new connection, before any data is sent.
 // f must not call methods of the Network.

@@ -162,7 +162,7 @@ func (s *Stream) take(p []byte, cut bool) (n int, retry time.Time, err error) {
 			*next, s.segments = segment{}, s.segments[1:]
 		}
 	}
-	if n > 0 && s.buffered >= Window {
+	if n > 0 && s.buffered >= s.link.network.window {
 		s.writer.signal()
 	}
 	s.buffered -= n
@@ -201,7 +201,7 @@ func (s *Stream) put(p []byte, peerAnswers bool) (int, error) {
 		s.reset = peerAnswers
 		return len(p), nil
 	}
-	n := min(len(p), maxSegment, Window-s.buffered)
+	n := min(len(p), maxSegment, s.link.network.window-s.buffered)
 	if n > 0 {
 		s.send(bytes.Clone(p[:n]))
 	}
