@@ -11,11 +11,14 @@ import (
 	"math/big"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 	"go.uber.org/goleak"
+
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -93,20 +96,32 @@ func (n nodeTLS) Peer(s tls.ConnectionState) (string, error) {
 	return s.PeerCertificates[0].Subject.CommonName, nil
 }
 
-// book is the address book that the nodes of a test share.
-type book map[string]string
-
-func (b book) find(node string) (string, bool) {
-	a, ok := b[node]
-	return a, ok
+// testNetwork is a network in memory, with the CA and the address book that its nodes share.
+type testNetwork struct {
+	*memnet.Host // the only one, as on the loopback interface
+	t            *testing.T
+	ca           *authority
+	addrs        map[string]string
 }
 
-func open(t *testing.T, ca *authority, addrs book, cfg Config) *Mesh {
+// virtual runs the body of a test on virtual time, with a network of its own.
+func virtual(t *testing.T, body func(*testing.T, *testNetwork)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		body(t, &testNetwork{memnet.New(0, 0).NewHost("host"), t, newAuthority(t), map[string]string{}})
+	})
+}
+
+func (n *testNetwork) open(cfg Config) *Mesh { return n.openWithCA(n.ca, cfg) }
+
+func (n *testNetwork) openWithCA(ca *authority, cfg Config) *Mesh {
+	t := n.t
 	t.Helper()
 	cfg.Listen = "127.0.0.1:0"
 	m, err := Open(t.Context(), cfg, Deps{
 		TLS:       nodeTLS{cert: ca.issue(cfg.Node), pool: ca.pool},
-		Addresses: addrs.find,
+		Addresses: func(node string) (string, bool) { addr, ok := n.addrs[node]; return addr, ok },
+		Dial:      n.DialContext, Listen: n.Listen,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -116,8 +131,30 @@ func open(t *testing.T, ca *authority, addrs book, cfg Config) *Mesh {
 			t.Error(err)
 		}
 	})
-	addrs[cfg.Node] = m.Addr().String()
+	n.addrs[cfg.Node] = m.Addr().String()
 	return m
+}
+
+// connect opens a connection to a node without TLS. It is closed when the test ends.
+func (n *testNetwork) connect(node string) net.Conn {
+	n.t.Helper()
+	c, err := n.DialContext(n.t.Context(), "tcp", n.addrs[node])
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(func() { c.Close() })
+	return c
+}
+
+// mustDial opens a mesh connection, which is closed when the test ends.
+func mustDial(t *testing.T, from *Mesh, peer, proto string) net.Conn {
+	t.Helper()
+	c, err := from.Dial(t.Context(), peer, proto)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
 }
 
 // echo answers what it reads with the peer's name before it.
