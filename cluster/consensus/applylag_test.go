@@ -6,21 +6,22 @@ import (
 )
 
 func TestSlowApplyIsReportedToAll(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, patientElections)
-	c.leased()
-	leader, slow, other := c.leader(), c.followers()[0], c.followers()[1]
-	allReport := func(behind bool) func() bool {
-		return func() bool {
-			return !slices.ContainsFunc([]*testNode{leader, slow, other}, func(n *testNode) bool { return n.IsApplyBehind() != behind })
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.waitForLeases()
+		leader, slow, other := c.leader(), c.followers()[0], c.followers()[1]
+		allReport := func(behind bool) func() bool {
+			return func() bool {
+				return !slices.ContainsFunc([]*testNode{leader, slow, other}, func(n *testNode) bool { return n.IsApplyBehind() != behind })
+			}
 		}
-	}
-	slow.fsm.stall.Lock()
-	_, err := leader.Propose(t.Context(), publish("x", 1))
-	noError(t, err)
-	eventually(t, "all nodes know that one is behind", allReport(true))
-	slow.fsm.stall.Unlock()
-	// The state never sees a barrier, so it must not count as missing.
-	noError(t, leader.raft.Barrier(0).Error())
-	eventually(t, "all nodes know that it has caught up", allReport(false))
+		resume := slow.fsm.apply.pause()
+		_, err := leader.Propose(t.Context(), publish("x", 1))
+		noError(t, err)
+		eventually(t, "all nodes know that one is behind", allReport(true))
+		resume()
+		// The state never sees a barrier, so it must not count as missing.
+		noError(t, leader.raft.Barrier(0).Error())
+		eventually(t, "all nodes know that it has caught up", allReport(false))
+	})
 }

@@ -22,7 +22,7 @@ func released(cfg *Config) Config {
 }
 
 // BenchmarkSubmit is items through three nodes in this process, each with its
-// log synced to disk, submitted at one of them with so many in flight.
+// log synced to disk, submitted at one of them with so many in flight. The network is in memory.
 func BenchmarkSubmit(b *testing.B) {
 	for _, bb := range []struct {
 		name     string
@@ -43,7 +43,7 @@ func BenchmarkSubmit(b *testing.B) {
 					cfg.CommitTimeout, _ = time.ParseDuration(v)
 				}
 			})
-			c.leased()
+			c.waitForLeases()
 			n := c.leader()
 			if bb.follower {
 				n = c.followers()[0]
@@ -85,7 +85,7 @@ func BenchmarkIdle(b *testing.B) {
 				*cfg = released(cfg)
 				cfg.CommitTimeout = commit
 			})
-			c.leased()
+			c.waitForLeases()
 			runtime.GC()
 			used, start := processTime(b), time.Now()
 			for b.Loop() {

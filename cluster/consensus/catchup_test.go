@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -28,46 +27,38 @@ func (s slowRestore) Restore(r io.ReadCloser) error {
 // The leader takes more snapshots while a follower restores one. The follower then
 // continues from the log, in appends that have to be split.
 func TestCatchUpNeedsOneSnapshot(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) {
-		patientElections(cfg) // with the race detector, one large entry can outlast the usual lease of 1 s
-		cfg.TrailingLogs = 0
-	})
-	c.leased()
-	l := c.leader()
-	// Raft allows 5 s for each 256 KiB of a snapshot.
-	l.ack(t, string(make([]byte, mib/4)), 0)
-	noError(t, l.Snapshot())
-
-	var restores atomic.Int32
-	held := make(chan struct{})
-	resume := sync.OnceFunc(func() { close(held) })
-	defer resume()
-	f := &testNode{name: "n2", dir: t.TempDir(), w: c.w}
-	f.cfg = testConfig(f.dir, f.name)
-	c.give = func(_ string, d *Deps) { d.FSM = slowRestore{f.fsm, func() { restores.Add(1); <-held }} }
-	c.start(f)
-	defer func() { resume(); f.halt(true) }()
-	noError(t, l.AddNonvoter(f.name, f.cfg.Store, f.cfg.Address))
-	eventually(t, "the follower restores", func() bool { return restores.Load() > 0 })
-	for i := range 3 {
-		item := publish("large", i)
-		item.GetPublish().Topic = string(make([]byte, 3*mib))
-		_, err := l.Propose(t.Context(), item)
-		noError(t, err, l.Snapshot())
-	}
-	resume()
-	for _, count := range []int{2, 3, 4} { // each large entry costs seconds with the race detector
-		eventually(t, "the follower applies the next entry", func() bool { return len(f.fsm.items()) >= count })
-	}
-	if !slices.Equal(f.fsm.items(), l.fsm.items()) {
-		t.Error("the follower's state differs from the leader's")
-	}
-	if n := restores.Load(); n != 1 {
-		t.Errorf("it needed %d snapshots", n)
-	}
-	eventually(t, "the leader lets go of the entries", func() bool {
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) { cfg.TrailingLogs = 0 })
+		c.waitForLeases()
+		l := c.leader()
+		// Raft allows 5 s for each 256 KiB of a snapshot.
+		l.mustCommit(t, string(make([]byte, mib/4)), 0)
 		noError(t, l.Snapshot())
-		return l.compactor.log.bytesFrom(0) < 4*mib
+
+		var restores atomic.Int32
+		var restore gate
+		resume := restore.pause()
+		defer resume()
+		f := c.addNode("n2")
+		c.adjustDeps = func(_ string, d *Deps) { d.FSM = slowRestore{f.fsm, func() { restores.Add(1); restore.wait() }} }
+		c.start(f)
+		noError(t, l.AddNonvoter(f.name, f.cfg.Store, f.cfg.Address))
+		eventually(t, "the follower restores", func() bool { return restores.Load() > 0 })
+		for i := range 3 {
+			item := publish("large", i)
+			item.GetPublish().Topic = string(make([]byte, 3*mib))
+			_, err := l.Propose(t.Context(), item)
+			noError(t, err, l.Snapshot())
+		}
+		resume()
+		eventually(t, "the follower catches up", func() bool { return slices.Equal(f.fsm.items(), l.fsm.items()) })
+		if n := restores.Load(); n != 1 {
+			t.Errorf("it needed %d snapshots", n)
+		}
+		eventually(t, "the leader lets go of the entries", func() bool {
+			noError(t, l.Snapshot())
+			return l.compactor.log.bytesFrom(0) < 4*mib
+		})
 	})
 }
 

@@ -1,17 +1,16 @@
 package consensus
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,152 +20,106 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// wire is a mesh without certificates: loopback connections whose first line
-// says who dials and what for.
-type wire struct {
-	mu    sync.Mutex
-	addrs map[string]string
-	cut   map[string]bool
-	conns map[string]map[net.Conn]struct{} // by either end
+// virtual runs the body of a test on virtual time, in parallel with other tests. Time advances only while every
+// goroutine waits for a channel, a timer or the network, so computing and disk writes take none.
+func virtual(t *testing.T, body func(*testing.T)) {
+	t.Parallel()
+	synctest.Test(t, body)
 }
 
-func newWire() *wire {
-	return &wire{addrs: map[string]string{}, cut: map[string]bool{}, conns: map[string]map[net.Conn]struct{}{}}
+// runVirtual is t.Run on virtual time.
+func runVirtual(t *testing.T, name string, body func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { virtual(t, body) })
 }
 
-func (w *wire) hold(c net.Conn, ends ...string) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, e := range ends {
-		if w.cut[e] {
-			return errors.Join(errors.New("cut"), c.Close())
-		}
-	}
-	for _, e := range ends {
-		if w.conns[e] == nil {
-			w.conns[e] = map[net.Conn]struct{}{}
-		}
-		w.conns[e][c] = struct{}{}
-	}
-	return nil
+// gate blocks its callers while it is paused. A mutex would keep virtual time from advancing.
+type gate struct{ resumed atomic.Pointer[chan struct{}] }
+
+// pause makes wait block until resume is called, which may be repeated.
+func (g *gate) pause() (resume func()) {
+	resumed := make(chan struct{})
+	g.resumed.Store(&resumed)
+	return sync.OnceFunc(func() { close(resumed) })
 }
 
-// isolate cuts a node off, or lets it back.
-func (w *wire) isolate(node string, cut bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.cut[node] = cut
-	if cut {
-		w.closeConns(node)
+func (g *gate) wait() {
+	if resumed := g.resumed.Load(); resumed != nil {
+		<-*resumed
 	}
 }
 
-// hiccup closes every connection of a node.
-func (w *wire) hiccup(node string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.closeConns(node)
-}
+// noNetwork is the Network of a node that reaches no peer.
+type noNetwork struct{}
 
-func (w *wire) closeConns(node string) {
-	for c := range w.conns[node] {
-		_ = c.Close()
-	}
-	w.conns[node] = nil
-}
+var errUnreachable = errors.New("the node is unreachable")
 
-type dialer struct {
-	w    *wire
-	self string
-}
+func (noNetwork) Dial(context.Context, string, string) (net.Conn, error) { return nil, errUnreachable }
 
-func (d dialer) Dial(ctx context.Context, peer, proto string) (net.Conn, error) {
-	d.w.mu.Lock()
-	addr, ok := d.w.addrs[peer]
-	d.w.mu.Unlock()
-	if !ok {
-		return nil, fmt.Errorf("no node %s", peer)
-	}
-	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return nil, err
-	}
-	if err := d.w.hold(c, d.self, peer); err != nil {
-		return nil, err
-	}
-	if _, err := fmt.Fprintf(c, "%s %s\n", d.self, proto); err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
-	return c, nil
-}
-
-// testNode is a Consensus with a fake state behind a listener.
+// testNode is a Consensus with a fake state. It listens at one address for each protocol.
 type testNode struct {
 	name, dir string
-	listener  net.Listener
-	w         *wire
+	cluster   *cluster
+	host      *memnet.Host
 	cfg       Config
-	due       atomic.Int64
+	due       atomic.Int64 // the state's only timer, which its first tick ends
 	fatal     atomic.Pointer[error]
 	secrets   atomic.Pointer[string]
-	deaf      atomic.Pointer[chan struct{}] // what peers send waits until it is closed
+	incoming  gate // holds up the requests of peers
 
 	noSnapshots atomic.Bool // peers cannot fetch a snapshot
 
-	*Consensus
-	fsm *fakeFSM
-	wg  sync.WaitGroup
+	*Consensus // nil while the node is down
+	fsm        *fakeFSM
+	wg         sync.WaitGroup
 }
 
-type bufferedConn struct {
-	net.Conn
-	r *bufio.Reader
-	n *testNode
+// dialer is the Network of one node.
+type dialer struct {
+	cluster *cluster
+	host    *memnet.Host
 }
 
-func (b bufferedConn) Read(p []byte) (int, error) {
-	n, err := b.r.Read(p)
-	if deaf := b.n.deaf.Load(); deaf != nil {
-		<-*deaf
+func (d dialer) Dial(ctx context.Context, peer, proto string) (net.Conn, error) {
+	conn, err := d.host.DialContext(ctx, "unix", peer+"/"+proto)
+	if err == nil && d.cluster.isPartitioned(conn.(*memnet.Conn)) {
+		return nil, errors.Join(errUnreachable, conn.Close())
 	}
-	return n, err
+	return conn, err
 }
 
-func (n *testNode) serve() {
-	for {
-		c, err := n.listener.Accept()
-		if err != nil {
-			return
-		}
-		n.wg.Go(func() {
-			rd := bufio.NewReader(c)
-			line, err := rd.ReadString('\n')
-			peer, proto, _ := strings.Cut(strings.TrimSpace(line), " ")
-			if err != nil || n.w.hold(c, n.name, peer) != nil {
-				_ = c.Close()
+// gatedConn returns from Read only while its gate is open.
+type gatedConn struct {
+	net.Conn
+	gate *gate
+}
+
+func (c gatedConn) Read(p []byte) (int, error) {
+	defer c.gate.wait()
+	return c.Conn.Read(p)
+}
+
+// listen passes the connections of a protocol to handle, until the node stops.
+func (n *testNode) listen(proto string, handle func(peer string, conn net.Conn)) {
+	listener, err := n.host.Listen(context.Background(), "unix", n.name+"/"+proto)
+	noError(n.cluster.t, err)
+	n.wg.Go(func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
 				return
 			}
-			conn := bufferedConn{c, rd, n}
-			switch proto {
-			case ProtoRaft:
-				n.AcceptRaft(peer, conn)
-			case ProtoBatch:
-				n.AcceptBatches(peer, conn)
-			case ProtoLease:
-				n.AcceptLease(peer, conn)
-			case ProtoSnapshot:
-				if n.noSnapshots.Load() {
-					_ = conn.Close()
-					return
-				}
-				n.AcceptSnapshot(peer, conn)
+			if proto == ProtoSnapshot && n.noSnapshots.Load() {
+				_ = conn.Close()
+				continue
 			}
-		})
-	}
+			n.wg.Go(func() { handle(conn.(*memnet.Conn).Peer(), gatedConn{conn, &n.incoming}) })
+		}
+	})
 }
 
 func testConfig(dir, name string) Config {
@@ -179,11 +132,16 @@ func testConfig(dir, name string) Config {
 }
 
 type cluster struct {
-	t     testing.TB
-	w     *wire
-	nodes []*testNode
-	give  func(node string, d *Deps)
+	t          testing.TB
+	network    *memnet.Network
+	isolated   sync.Map // true by node name
+	began      time.Time
+	nodes      []*testNode
+	adjustDeps func(node string, d *Deps)
 }
+
+// networkLatency is the least time from one node to another. The jitter is as much again.
+const networkLatency = 500 * time.Microsecond
 
 // newCluster starts n voters.
 func newCluster(t testing.TB, n int, adjust func(*Config)) *cluster {
@@ -191,41 +149,44 @@ func newCluster(t testing.TB, n int, adjust func(*Config)) *cluster {
 	return newClusterWith(t, n, adjust, nil)
 }
 
-// newClusterWith also lets a test change what each node is given.
-func newClusterWith(t testing.TB, n int, adjust func(*Config), give func(node string, d *Deps)) *cluster {
+// newClusterWith also lets a test change the dependencies of each node.
+func newClusterWith(t testing.TB, n int, adjust func(*Config), adjustDeps func(node string, d *Deps)) *cluster {
 	t.Helper()
-	c := &cluster{t: t, w: newWire(), give: give}
+	c := &cluster{t: t, network: memnet.New(networkLatency, networkLatency), began: time.Now(), adjustDeps: adjustDeps}
+	if _, onRealTime := t.(*testing.B); onRealTime {
+		c.network = memnet.New(0, 0)
+	}
 	var servers []Server
 	for i := range n {
-		name := fmt.Sprintf("n%d", i+1)
-		node := &testNode{name: name, dir: t.TempDir(), w: c.w}
-		node.cfg = testConfig(node.dir, name)
+		node := c.addNode(fmt.Sprintf("n%d", i+1))
 		if adjust != nil {
 			adjust(&node.cfg)
 		}
-		servers = append(servers, Server{Node: name, Store: node.cfg.Store, Address: node.cfg.Address, Voter: true})
-		c.nodes = append(c.nodes, node)
+		servers = append(servers, node.asServer())
 	}
-	if err := Bootstrap(c.nodes[0].cfg, servers); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, Bootstrap(c.nodes[0].cfg, servers))
 	for _, node := range c.nodes {
 		c.start(node)
 	}
-	t.Cleanup(func() {
-		for _, node := range c.nodes {
-			node.halt(true)
-		}
-	})
 	return c
+}
+
+// addNode returns a new node that is neither started nor a member. It is stopped when the test ends.
+func (c *cluster) addNode(name string) *testNode {
+	n := &testNode{name: name, dir: c.t.TempDir(), cluster: c}
+	n.cfg = testConfig(n.dir, name)
+	c.nodes = append(c.nodes, n)
+	c.t.Cleanup(n.shutDown)
+	return n
+}
+
+func (n *testNode) asServer() Server {
+	return Server{Node: n.name, Store: n.cfg.Store, Address: n.cfg.Address, Voter: true}
 }
 
 func (c *cluster) start(n *testNode) {
 	c.t.Helper()
-	var err error
-	if n.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-		c.t.Fatal(err)
-	}
+	n.host = c.network.NewHost(n.name)
 	if n.fsm == nil {
 		n.fsm = newFakeFSM(n.name)
 	}
@@ -239,49 +200,73 @@ func (c *cluster) start(n *testNode) {
 		}
 	}
 	deps := Deps{
-		FSM: n.fsm, State: n.fsm, Network: dialer{c.w, n.name}, Logger: testLogger(n.name), Registerer: prometheus.NewRegistry(),
+		FSM: n.fsm, State: n.fsm, Network: dialer{c, n.host}, Logger: testLogger(n.name), Registerer: prometheus.NewRegistry(),
+		Now:       func() time.Duration { return time.Hour + time.Since(c.began) },
 		Fatal:     func(err error) { n.fatal.CompareAndSwap(nil, &err) },
-		NextDue:   func() (int64, bool) { d := n.due.Load(); return d, d != 0 },
+		NextDue:   func() (int64, bool) { d := n.due.Load(); return d, d != 0 && n.fsm.ticks() == 0 },
 		OnSecrets: func(b []byte) { s := string(b); n.secrets.Store(&s) },
 	}
-	if c.give != nil {
-		c.give(n.name, &deps)
+	if c.adjustDeps != nil {
+		c.adjustDeps(n.name, &deps)
 	}
+	var err error
 	n.Consensus, err = Open(context.Background(), n.cfg, deps)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	noError(c.t, err)
 	opened.Store(n.Consensus)
-	c.w.mu.Lock()
-	c.w.addrs[n.name] = n.listener.Addr().String()
-	c.w.mu.Unlock()
-	n.wg.Go(n.serve)
+	n.listen(ProtoRaft, n.AcceptRaft)
+	n.listen(ProtoBatch, n.AcceptBatches)
+	n.listen(ProtoLease, n.AcceptLease)
+	n.listen(ProtoSnapshot, n.AcceptSnapshot)
 }
 
-// halt stops a node, orderly or as a crash: cut off first, handing over nothing.
-func (n *testNode) halt(orderly bool) {
-	if n.Consensus == nil {
-		return
-	}
-	if orderly {
+// shutDown stops a node gracefully, if it is running.
+func (n *testNode) shutDown() {
+	if n.Consensus != nil {
 		_ = n.Close()
-	} else {
-		n.w.isolate(n.name, true)
-		n.closeOnce.Do(func() { _ = n.stop() })
+		n.crash()
 	}
-	_ = n.listener.Close()
-	n.w.hiccup(n.name)
-	n.wg.Wait()
-	n.Consensus = nil
-	n.w.isolate(n.name, false)
 }
 
-// restart brings a halted node back, with its state or, as after a crash that
+// crash stops a node, if it is running, without draining or transferring leadership.
+func (n *testNode) crash() {
+	if n.Consensus != nil {
+		n.host.Kill()
+		n.closeOnce.Do(func() { _ = n.stop() })
+		n.wg.Wait()
+		n.Consensus = nil
+	}
+}
+
+// isolate resets the connections of a node, and makes new ones fail until reconnect.
+func (c *cluster) isolate(n *testNode) {
+	c.isolated.Store(n.name, true)
+	c.resetConnections(n)
+}
+
+func (c *cluster) reconnect(n *testNode) { c.isolated.Delete(n.name) }
+
+func (c *cluster) isPartitioned(conn *memnet.Conn) bool {
+	_, near := c.isolated.Load(conn.Host())
+	_, far := c.isolated.Load(conn.Peer())
+	return near || far
+}
+
+func (c *cluster) resetConnections(n *testNode) {
+	for _, conn := range c.network.Conns(n.name, "") {
+		conn.Reset()
+	}
+}
+
+// restartTime is the virtual time that a restart takes. Snapshots are named by the millisecond.
+const restartTime = 10 * time.Millisecond
+
+// restart brings a stopped node back, with its state or, as after a crash that
 // lost what was not flushed, without.
 func (c *cluster) restart(n *testNode, keep bool) {
 	if !keep {
 		n.fsm = nil
 	}
+	time.Sleep(restartTime)
 	c.start(n)
 }
 
@@ -297,7 +282,7 @@ func testLogger(name string) *slog.Logger {
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
 	if !poll.Until(15*time.Second, 2*time.Millisecond, cond) {
-		t.Fatalf("never: %s", what)
+		t.Fatalf("timed out waiting until: %s", what)
 	}
 }
 
@@ -327,7 +312,7 @@ func (c *cluster) followers() []*testNode {
 	return out
 }
 
-func (c *cluster) leased() {
+func (c *cluster) waitForLeases() {
 	c.t.Helper()
 	eventually(c.t, "every node holds a lease", func() bool {
 		for _, n := range c.nodes {

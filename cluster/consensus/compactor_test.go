@@ -119,102 +119,111 @@ func filledVolume(dir string) func(*Deps) {
 }
 
 func TestFilledLogIsReturnedWithoutALeader(t *testing.T) {
-	n := newDiskNode(t, fsm.LevelSelfCheck-1)
-	noError(t, n.Close())
-	last := fillLog(t, n.config, 60)
-	n.state.Apply(&raft.Log{Index: last, Type: raft.LogBarrier})
-	n.give = filledVolume(n.config.Dir)
-	noError(t, n.reopen())
-	if size, room := n.compactor.fileBytes(), n.Status().Disk; size > 16*mib || room != DiskOK {
-		t.Errorf("raft.db has %d bytes, the disk is %v", size, room)
-	}
-	noError(t, n.reopenWithoutState())
-	if n.state.AppliedIndex() != last || len(n.Servers()) != 2 {
-		t.Errorf("the snapshot is of entry %d, with members %v", n.state.AppliedIndex(), n.Servers())
-	}
+	virtual(t, func(t *testing.T) {
+		n := newDiskNode(t, fsm.LevelSelfCheck-1)
+		noError(t, n.Close())
+		last := fillLog(t, n.config, 60)
+		n.state.Apply(&raft.Log{Index: last, Type: raft.LogBarrier})
+		n.adjustDeps = filledVolume(n.config.Dir)
+		noError(t, n.reopen())
+		if size, room := n.compactor.fileBytes(), n.Status().Disk; size > 16*mib || room != DiskOK {
+			t.Errorf("raft.db has %d bytes, the disk is %v", size, room)
+		}
+		noError(t, n.reopenWithoutState())
+		if n.state.AppliedIndex() != last || len(n.Servers()) != 2 {
+			t.Errorf("the snapshot is of entry %d, with members %v", n.state.AppliedIndex(), n.Servers())
+		}
+	})
 }
 
 // After a crash the state does not know that the entries were committed.
 func TestFilledLogIsReturnedAfterACrash(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	c.leased()
-	n := c.nodes[0]
-	n.ack(t, "before", 0)
-	n.halt(true)
-	fillLog(t, n.cfg, 60)
-	volume := filledVolume(n.dir)
-	c.give = func(_ string, d *Deps) { volume(d) }
-	c.restart(n, true)
-	eventually(t, "raft.db shrinks", func() bool { return n.compactor.fileBytes() < 48*mib })
-	c.leased()
-	n.ack(t, "after", 0)
-	n.halt(true)
-	c.restart(n, false)
-	eventually(t, "snapshot and log hold both items", func() bool { return len(counts(n.fsm.items())) == 2 })
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.waitForLeases()
+		n := c.nodes[0]
+		n.mustCommit(t, "before", 0)
+		n.shutDown()
+		fillLog(t, n.cfg, 60)
+		volume := filledVolume(n.dir)
+		c.adjustDeps = func(_ string, d *Deps) { volume(d) }
+		c.restart(n, true)
+		eventually(t, "raft.db shrinks", func() bool { return n.compactor.fileBytes() < 48*mib })
+		c.waitForLeases()
+		n.mustCommit(t, "after", 0)
+		n.shutDown()
+		c.restart(n, false)
+		eventually(t, "snapshot and log hold both items", func() bool { return len(counts(n.fsm.items())) == 2 })
+	})
 }
 
 // A truncation can come after raft has deleted the whole log for a received snapshot.
 func TestLateTruncation(t *testing.T) {
-	n := newDiskNode(t, fsm.LevelSelfCheck)
-	log := n.compactor.log
-	noError(t, log.StoreLog(&raft.Log{Index: 2}), log.DeleteRange(1, 2))
-	noError(t, log.DeleteRange(1, 1), log.StoreLog(&raft.Log{Index: 100}), log.DeleteRange(1, 1))
-	if first, last, err := indexRange(log); first != 100 || last != 100 || log.bytesFrom(0) != raftlog.EntryOverhead {
-		t.Errorf("entries %d to %d, %d bytes: %v", first, last, log.bytesFrom(0), err)
-	}
+	virtual(t, func(t *testing.T) {
+		n := newDiskNode(t, fsm.LevelSelfCheck)
+		log := n.compactor.log
+		noError(t, log.StoreLog(&raft.Log{Index: 2}), log.DeleteRange(1, 2))
+		noError(t, log.DeleteRange(1, 1), log.StoreLog(&raft.Log{Index: 100}), log.DeleteRange(1, 1))
+		if first, last, err := indexRange(log); first != 100 || last != 100 || log.bytesFrom(0) != raftlog.EntryOverhead {
+			t.Errorf("entries %d to %d, %d bytes: %v", first, last, log.bytesFrom(0), err)
+		}
+	})
 }
 
 // The members that a leader counts are those in its log, even if its disk is full.
 func TestMembershipChangeOnAFullDisk(t *testing.T) {
-	t.Parallel()
-	c, d := newRoomCluster(t, 2)
-	l, f := c.leader(), c.followers()[0]
-	l.ack(t, "before", 0)
-	d.set(l, DiskFull)
-	removal := l.Remove(f.name, f.cfg.Store)
-	l.closeOnce.Do(func() { _ = l.stop() })
-	stored, err := Inspect(l.dir)
-	noError(t, err)
-	if diff := cmp.Diff(stored.Servers, l.Servers()); diff != "" {
-		t.Errorf("Remove returned %v; stored and counted members differ:\n%s", removal, diff)
-	}
+	virtual(t, func(t *testing.T) {
+		c, d := newClusterWithDisks(t, 2)
+		l, f := c.leader(), c.followers()[0]
+		l.mustCommit(t, "before", 0)
+		d.set(l, DiskFull)
+		removal := l.Remove(f.name, f.cfg.Store)
+		l.closeOnce.Do(func() { _ = l.stop() })
+		stored, err := Inspect(l.dir)
+		noError(t, err)
+		if diff := cmp.Diff(stored.Servers, l.Servers()); diff != "" {
+			t.Errorf("Remove returned %v; stored and counted members differ:\n%s", removal, diff)
+		}
+	})
 }
 
 // Below the feature level a node writes what older versions read. From then on it writes
 // large data once, and older versions, which read the key "Journal" as a number, refuse the log.
 func TestSegmentsNeedTheFeatureLevel(t *testing.T) {
-	n := newDiskNode(t, fsm.LevelLarge-1)
-	var logs []*raft.Log
-	for i, size := range []int{mib, 8 * mib} {
-		data := make([]byte, size)
-		_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(data)
-		logs = append(logs, &raft.Log{Index: 2 + uint64(i), Term: 1, Type: raft.LogCommand, Data: data})
-	}
-	noError(t, n.store.StoreLog(logs[0]))
-	_, err := raftlog.ReadUint64(n.store, []byte("Journal"))
-	if names, _ := segmentFiles(t, n.config.Dir); err != nil || len(names) > 0 {
-		t.Fatalf("below the level, the segments are %v: %v", names, err)
-	}
-
-	n.level = fsm.LevelLarge
-	noError(t, n.reopen())
-	before := n.compactor.file.DBBytes()
-	noError(t, n.store.StoreLog(logs[1]), n.reopen())
-	if _, size := segmentFiles(t, n.config.Dir); size != 8*mib || n.compactor.file.DBBytes() > 2*before || n.compactor.fileBytes() != n.compactor.file.DBBytes()+size {
-		t.Errorf("the segments have %d bytes, raft.db has %d, and %d are counted", size, n.compactor.file.DBBytes(), n.compactor.fileBytes())
-	}
-	if _, err := raftlog.ReadUint64(n.store, []byte("Journal")); err == nil {
-		t.Error("an older version would open a log with references")
-	}
-	if _, last, err := indexRange(n.store); err != nil || last != 3 {
-		t.Errorf("the log ends at entry %d: %v", last, err)
-	}
-	for _, want := range logs {
-		var got raft.Log
-		if noError(t, n.store.GetLog(want.Index, &got)); got.Term != want.Term || !bytes.Equal(got.Data, want.Data) {
-			t.Errorf("entry %d has changed", want.Index)
+	virtual(t, func(t *testing.T) {
+		n := newDiskNode(t, fsm.LevelLarge-1)
+		var logs []*raft.Log
+		for i, size := range []int{mib, 8 * mib} {
+			data := make([]byte, size)
+			_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(data)
+			logs = append(logs, &raft.Log{Index: 2 + uint64(i), Term: 1, Type: raft.LogCommand, Data: data})
 		}
-	}
+		noError(t, n.store.StoreLog(logs[0]))
+		_, err := raftlog.ReadUint64(n.store, []byte("Journal"))
+		if names, _ := segmentFiles(t, n.config.Dir); err != nil || len(names) > 0 {
+			t.Fatalf("below the level, the segments are %v: %v", names, err)
+		}
+
+		n.level = fsm.LevelLarge
+		noError(t, n.reopen())
+		before := n.compactor.file.DBBytes()
+		noError(t, n.store.StoreLog(logs[1]), n.reopen())
+		if _, size := segmentFiles(t, n.config.Dir); size != 8*mib || n.compactor.file.DBBytes() > 2*before || n.compactor.fileBytes() != n.compactor.file.DBBytes()+size {
+			t.Errorf("the segments have %d bytes, raft.db has %d, and %d are counted", size, n.compactor.file.DBBytes(), n.compactor.fileBytes())
+		}
+		if _, err := raftlog.ReadUint64(n.store, []byte("Journal")); err == nil {
+			t.Error("an older version would open a log with references")
+		}
+		if _, last, err := indexRange(n.store); err != nil || last != 3 {
+			t.Errorf("the log ends at entry %d: %v", last, err)
+		}
+		for _, want := range logs {
+			var got raft.Log
+			if noError(t, n.store.GetLog(want.Index, &got)); got.Term != want.Term || !bytes.Equal(got.Data, want.Data) {
+				t.Errorf("entry %d has changed", want.Index)
+			}
+		}
+	})
 }
 
 func segmentFiles(t *testing.T, dir string) (names []string, bytes uint64) {

@@ -14,20 +14,22 @@ import (
 
 // TestLogBehindTheStateIsTold: the whole directory is gone, and the state is there.
 func TestLogBehindTheStateIsTold(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	c.leased()
-	n := c.nodes[0]
-	n.halt(true)
-	cfg := n.cfg
-	cfg.Dir = t.TempDir()
-	self := Server{Node: cfg.Node, Store: cfg.Store, Address: cfg.Address, Voter: true}
-	if err := Bootstrap(cfg, []Server{self}); err != nil {
-		t.Fatal(err)
-	}
-	_, err := Open(t.Context(), cfg, Deps{FSM: n.fsm, State: n.fsm, Network: dialer{c.w, n.name}, Fatal: func(error) {}})
-	if !errors.Is(err, ErrDamaged) {
-		t.Errorf("a state ahead of its log: %v, want %v", err, ErrDamaged)
-	}
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.waitForLeases()
+		n := c.nodes[0]
+		n.shutDown()
+		cfg := n.cfg
+		cfg.Dir = t.TempDir()
+		self := Server{Node: cfg.Node, Store: cfg.Store, Address: cfg.Address, Voter: true}
+		if err := Bootstrap(cfg, []Server{self}); err != nil {
+			t.Fatal(err)
+		}
+		_, err := Open(t.Context(), cfg, Deps{FSM: n.fsm, State: n.fsm, Network: noNetwork{}, Fatal: func(error) {}})
+		if !errors.Is(err, ErrDamaged) {
+			t.Errorf("a state ahead of its log: %v, want %v", err, ErrDamaged)
+		}
+	})
 }
 
 const damagedIndex = 1 << 40
@@ -44,17 +46,20 @@ func (s damagedLog) GetLog(index uint64, l *raft.Log) error {
 
 // An entry that has not been applied cannot be dropped.
 func TestDamagedEntryAtRunTimeIsFatal(t *testing.T) {
-	c := newClusterWith(t, 1, nil, func(_ string, d *Deps) {
-		d.Storage = &Storage{Wrap: func(log raftlog.LogStore) raftlog.LogStore { return damagedLog{log} }}
+	virtual(t, func(t *testing.T) {
+		c := newClusterWith(t, 1, nil, func(_ string, d *Deps) {
+			d.Storage = &Storage{Wrap: func(log raftlog.LogStore) raftlog.LogStore { return damagedLog{log} }}
+		})
+		c.waitForLeases()
+		n := c.nodes[0]
+		if err := n.store.GetLog(damagedIndex, &raft.Log{}); !errors.Is(err, ErrDamaged) || n.fatal.Load() == nil {
+			t.Errorf("a damaged entry: %v, fatal %v", err, n.fatal.Load())
+		}
 	})
-	c.leased()
-	n := c.nodes[0]
-	if err := n.store.GetLog(damagedIndex, &raft.Log{}); !errors.Is(err, ErrDamaged) || n.fatal.Load() == nil {
-		t.Errorf("a damaged entry: %v, fatal %v", err, n.fatal.Load())
-	}
 }
 
 func TestDamagedSnapshot(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(dir string) error{
 		"its data":       func(dir string) error { return flip(filepath.Join(dir, "state.bin"), 10) },
 		"its braces":     func(dir string) error { return flip(filepath.Join(dir, "meta.json"), 0) },
@@ -62,17 +67,17 @@ func TestDamagedSnapshot(t *testing.T) {
 		"its term":       func(dir string) error { return replace(filepath.Join(dir, "meta.json"), `"Term":`, `"Term":1`) },
 		"no description": func(dir string) error { return os.Remove(filepath.Join(dir, "meta.json")) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		runVirtual(t, name, func(t *testing.T) {
 			c := newCluster(t, 1, func(cfg *Config) { cfg.TrailingLogs = 2 }) // the log cannot replace the snapshot
-			c.leased()
+			c.waitForLeases()
 			n := c.nodes[0]
 			for i := range 20 {
-				n.ack(t, "pub", i)
+				n.mustCommit(t, "pub", i)
 			}
 			if err := n.Snapshot(); err != nil {
 				t.Fatal(err)
 			}
-			n.halt(true)
+			n.shutDown()
 			dirs, err := filepath.Glob(filepath.Join(n.dir, "snapshots", "*-*-*"))
 			if err != nil || len(dirs) != 1 {
 				t.Fatal(dirs, err)
@@ -81,7 +86,7 @@ func TestDamagedSnapshot(t *testing.T) {
 				t.Fatal(err)
 			}
 			f := newFakeFSM(n.name) // a state older than the snapshot
-			_, err = Open(t.Context(), n.cfg, Deps{FSM: f, State: f, Network: dialer{c.w, n.name}, Fatal: func(error) {}})
+			_, err = Open(t.Context(), n.cfg, Deps{FSM: f, State: f, Network: noNetwork{}, Fatal: func(error) {}})
 			if !errors.Is(err, ErrDamaged) {
 				t.Errorf("opened with %v", err)
 			}

@@ -25,8 +25,7 @@ func TestFollowerTakesStaleEntriesForCommitted(t *testing.T) {
 		vouched bool
 		want    uint64
 	}{{"as raft 1.7.3 sends it", false, commit}, {"vouched for", true, shared}} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, tt.name, func(t *testing.T) {
 			f := newFakeFSM("n1")
 			f.observe = func(fsm.Event) {}
 			from, follower := staleFollower(t, f, shared, stale)

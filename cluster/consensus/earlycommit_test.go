@@ -62,8 +62,9 @@ func (s *slowLog) StoreLogs(logs []*raft.Log) error {
 
 // commitEarly leans on the order in which raft writes, sends and applies.
 func TestNothingIsAppliedBeforeTwoDisksHaveIt(t *testing.T) {
+	t.Parallel()
 	for _, slow := range []string{"leader", "follower"} {
-		t.Run(slow, func(t *testing.T) {
+		runVirtual(t, slow, func(t *testing.T) {
 			logs, dirs := map[string]*slowLog{}, map[string]string{}
 			c := newClusterWith(t, 2, func(cfg *Config) { dirs[cfg.Node] = cfg.Dir }, func(node string, d *Deps) {
 				log, err := raftlog.Open(nil, dirs[node], 256<<10, 0)
@@ -73,10 +74,10 @@ func TestNothingIsAppliedBeforeTwoDisksHaveIt(t *testing.T) {
 				logs[node] = &slowLog{LogStore: log}
 				d.Storage = &Storage{Log: logs[node], Snapshots: raft.NewInmemSnapshotStore()}
 			})
-			c.leased()
+			c.waitForLeases()
 			by := map[string]*testNode{"leader": c.leader(), "follower": c.followers()[0]}
 			logs[by[slow].name].pause.Store(int64(50 * time.Millisecond))
-			by["follower"].ack(t, "slow", 0)
+			by["follower"].mustCommit(t, "slow", 0)
 			if n := logs["n1"].stored.Load() + logs["n2"].stored.Load(); n != 2 {
 				t.Errorf("acknowledged with the entry on %d disks", n)
 			}

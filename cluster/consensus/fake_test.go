@@ -19,8 +19,8 @@ import (
 type fakeFSM struct {
 	node    string
 	observe func(fsm.Event)
-	discard atomic.Bool  // items are applied and not kept, for benchmarks
-	stall   sync.RWMutex // held by a test that stops apply
+	discard atomic.Bool // items are applied and not kept, for benchmarks
+	apply   gate        // lets a test pause apply
 
 	commands atomic.Uint64
 
@@ -45,8 +45,7 @@ func newFakeFSM(node string) *fakeFSM {
 func (f *fakeFSM) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
 func (f *fakeFSM) ApplyBatch(logs []*raft.Log) []any {
-	f.stall.RLock()
-	defer f.stall.RUnlock()
+	f.apply.wait()
 	f.mu.Lock()
 	for _, l := range logs {
 		if l.Index <= f.Applied {

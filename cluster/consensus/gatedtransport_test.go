@@ -42,43 +42,45 @@ func (h *heldTerm) Close() error {
 // A leader that stops hands over, and the heartbeat of its successor makes it store
 // the new term. The log stays open until that is done.
 func TestCloseWaitsForHeartbeats(t *testing.T) {
-	held := &heldTerm{entered: make(chan struct{}), release: make(chan struct{}), closed: make(chan struct{})}
-	c := newClusterWith(t, 3, nil, func(node string, d *Deps) {
-		if node != "n2" {
-			return
+	virtual(t, func(t *testing.T) {
+		held := &heldTerm{entered: make(chan struct{}), release: make(chan struct{}), closed: make(chan struct{})}
+		c := newClusterWith(t, 3, nil, func(node string, d *Deps) {
+			if node != "n2" {
+				return
+			}
+			log, err := raftlog.Open(nil, t.TempDir(), 256<<10, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			held.LogStore = log
+			d.Storage = &Storage{Log: held, Snapshots: raft.NewInmemSnapshotStore()}
+		})
+		c.waitForLeases()
+		successor, n := c.nodes[0], c.nodes[1]
+		held.hold.Store(true)
+		beat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(serverID(successor.name, successor.cfg.Store)), Addr: []byte(successor.layer.self),
+		}, Term: n.raft.CurrentTerm() + 1}
+		sent := make(chan error, 1)
+		network := successor.trans.NetworkTransport
+		go func() {
+			sent <- network.AppendEntries(serverID(n.name, n.cfg.Store), n.layer.self, beat, &raft.AppendEntriesResponse{})
+		}()
+		<-held.entered
+		stopped := make(chan struct{})
+		go func() {
+			defer close(stopped)
+			n.crash()
+		}()
+		select {
+		case <-held.closed:
+			t.Error("the log was closed while a heartbeat stored a term")
+		case <-time.After(300 * time.Millisecond):
 		}
-		log, err := raftlog.Open(nil, t.TempDir(), 256<<10, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		held.LogStore = log
-		d.Storage = &Storage{Log: held, Snapshots: raft.NewInmemSnapshotStore()}
+		close(held.release)
+		<-stopped
+		<-sent
 	})
-	c.leased()
-	successor, n := c.nodes[0], c.nodes[1]
-	held.hold.Store(true)
-	beat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(serverID(successor.name, successor.cfg.Store)), Addr: []byte(successor.layer.self),
-	}, Term: n.raft.CurrentTerm() + 1}
-	sent := make(chan error, 1)
-	network := successor.trans.NetworkTransport
-	go func() {
-		sent <- network.AppendEntries(serverID(n.name, n.cfg.Store), n.layer.self, beat, &raft.AppendEntriesResponse{})
-	}()
-	<-held.entered
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		n.halt(false)
-	}()
-	select {
-	case <-held.closed:
-		t.Error("the log was closed while a heartbeat stored a term")
-	case <-time.After(300 * time.Millisecond):
-	}
-	close(held.release)
-	<-stopped
-	<-sent
 }
 
 // An append tells a follower of no commit beyond the entries that it carries or

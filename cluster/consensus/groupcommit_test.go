@@ -103,7 +103,7 @@ func TestJoinedEntryHoldsEveryBatchInOrder(t *testing.T) {
 	var got logpb.Entry
 	noError(t, proto.Unmarshal(joinInEntry(bufs, 1_700_000_000_000), &got))
 	entry := &logpb.Entry{Stamp: 1_700_000_000_000, Command: &logpb.Entry_Packs{Packs: want}}
-	if d := cmp.Diff(entry, &got, protocmp.Transform()); d != "" {
-		t.Error(d)
+	if !proto.Equal(entry, &got) {
+		t.Error(cmp.Diff(entry, &got, protocmp.Transform()))
 	}
 }

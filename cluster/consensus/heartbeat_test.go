@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"bytes"
-	"sync"
 	"testing"
 	"time"
 
@@ -38,103 +37,105 @@ func (n *testNode) hearFrom(t *testing.T, sender *testNode, term uint64) (resp r
 // A leader that was cut off gets its successor's heartbeat, and then a delayed proposal. It must
 // not store that under the successor's term. With -tags plant_fast_path it does.
 func TestLateHeartbeat(t *testing.T) {
-	c := newCluster(t, 3, func(cfg *Config) { // no timer wakes the old leader's main loop
-		cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLease, cfg.Lease = time.Minute, time.Minute, time.Minute, time.Hour
-	})
-	for _, n := range c.nodes {
-		defer n.halt(false) // the last leader would wait that minute for a successor
-	}
-	old, successor := c.nodes[0], c.nodes[1]
-	allApplied := func(leader *testNode) {
-		eventually(t, "all nodes have applied the log", func() bool {
-			return min(old.raft.AppliedIndex(), successor.raft.AppliedIndex(), c.nodes[2].raft.AppliedIndex()) == leader.raft.LastIndex()
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(cfg *Config) { // no timer wakes the old leader's main loop
+			cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLease, cfg.Lease = time.Minute, time.Minute, time.Minute, time.Hour
 		})
-	}
-	old.campaign(t)
-	c.leased()
-	allApplied(old)
-	c.w.isolate(old.name, true)
-	successor.campaign(t)
-
-	old.hearFrom(t, successor, successor.raft.CurrentTerm())
-	late, err := proto.Marshal(&logpb.Entry{Stamp: 1, Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if old.raft.Apply(late, 0).Error() == nil {
-		t.Error("the old leader committed an entry")
-	}
-
-	c.w.isolate(old.name, false)
-	allApplied(successor)
-	for i := uint64(1); i <= old.raft.AppliedIndex(); i++ {
-		var a, b raft.Log
-		if old.store.GetLog(i, &a) != nil || successor.store.GetLog(i, &b) != nil || a.Type != b.Type || !bytes.Equal(a.Data, b.Data) {
-			t.Errorf("the logs differ at applied entry %d: %v of term %d, and %v of term %d", i, a.Type, a.Term, b.Type, b.Term)
+		for _, n := range c.nodes {
+			defer n.crash() // the last leader would wait that minute for a successor
 		}
-	}
+		old, successor := c.nodes[0], c.nodes[1]
+		allApplied := func(leader *testNode) {
+			eventually(t, "all nodes have applied the log", func() bool {
+				return min(old.raft.AppliedIndex(), successor.raft.AppliedIndex(), c.nodes[2].raft.AppliedIndex()) == leader.raft.LastIndex()
+			})
+		}
+		old.campaign(t)
+		c.waitForLeases()
+		allApplied(old)
+		c.isolate(old)
+		successor.campaign(t)
+
+		old.hearFrom(t, successor, successor.raft.CurrentTerm())
+		late, err := proto.Marshal(&logpb.Entry{Stamp: 1, Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if old.raft.Apply(late, 0).Error() == nil {
+			t.Error("the old leader committed an entry")
+		}
+
+		c.reconnect(old)
+		allApplied(successor)
+		for i := uint64(1); i <= old.raft.AppliedIndex(); i++ {
+			var a, b raft.Log
+			if old.store.GetLog(i, &a) != nil || successor.store.GetLog(i, &b) != nil || a.Type != b.Type || !bytes.Equal(a.Data, b.Data) {
+				t.Errorf("the logs differ at applied entry %d: %v of term %d, and %v of term %d", i, a.Type, a.Term, b.Type, b.Term)
+			}
+		}
+	})
 }
 
 // A heartbeat of an earlier term is refused, also from the node that leads now.
 func TestHeartbeatOfEarlierTerm(t *testing.T) {
-	c := newCluster(t, 3, patientElections)
-	c.leased()
-	leader, follower := c.leader(), c.followers()[0]
-	term := follower.raft.CurrentTerm()
-	if resp := follower.hearFrom(t, leader, term-1); resp.Success || resp.Term < term {
-		t.Errorf("the answer in term %d is %+v", term, resp)
-	}
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.waitForLeases()
+		leader, follower := c.leader(), c.followers()[0]
+		term := follower.raft.CurrentTerm()
+		if resp := follower.hearFrom(t, leader, term-1); resp.Success || resp.Term < term {
+			t.Errorf("the answer in term %d is %+v", term, resp)
+		}
+	})
 }
 
-// pausableLog is a log whose appends wait while pause is locked.
+// pausableLog is a log whose appends a test can pause.
 type pausableLog struct {
 	raftlog.LogStore
-	pause sync.RWMutex
+	appends gate
 }
 
 func (l *pausableLog) StoreLogs(logs []*raft.Log) error {
-	l.pause.RLock()
-	defer l.pause.RUnlock()
+	l.appends.wait()
 	return l.LogStore.StoreLogs(logs)
 }
 
 // Both followers' disks stall for several heartbeat timeouts, and the leader stays.
 func TestSlowFollowerDisksCauseNoElection(t *testing.T) {
-	const timeout = time.Second
-	logs := map[string]*pausableLog{}
-	dirs := map[string]string{}
-	c := newClusterWith(t, 3, func(cfg *Config) {
-		cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLease, cfg.Lease = timeout, timeout, timeout, 10*timeout
-		dirs[cfg.Node] = cfg.Dir
-	}, func(node string, d *Deps) {
-		log, err := raftlog.Open(nil, dirs[node], 256<<10, 0)
-		if err != nil {
-			t.Fatal(err)
+	virtual(t, func(t *testing.T) {
+		const timeout = time.Second
+		logs := map[string]*pausableLog{}
+		dirs := map[string]string{}
+		c := newClusterWith(t, 3, func(cfg *Config) {
+			cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLease, cfg.Lease = timeout, timeout, timeout, 10*timeout
+			dirs[cfg.Node] = cfg.Dir
+		}, func(node string, d *Deps) {
+			log, err := raftlog.Open(nil, dirs[node], 256<<10, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			logs[node] = &pausableLog{LogStore: log}
+			d.Storage = &Storage{Log: logs[node], Snapshots: raft.NewInmemSnapshotStore()}
+		})
+		c.waitForLeases()
+		leader, followers := c.leader(), c.followers()
+		term := leader.raft.CurrentTerm()
+		resumeFirst, resumeSecond := logs[followers[0].name].appends.pause(), logs[followers[1].name].appends.pause()
+		done := make(chan error, 1)
+		leader.Submit(publish("during", 0), func(r fsm.Result) { done <- r.Err })
+		time.Sleep(3 * timeout) // the length of the stall
+		if len(done) > 0 {
+			t.Error("a publish ended while no follower could store it")
 		}
-		logs[node] = &pausableLog{LogStore: log}
-		d.Storage = &Storage{Log: logs[node], Snapshots: raft.NewInmemSnapshotStore()}
+		resumeFirst()
+		resumeSecond()
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+		for _, n := range c.nodes {
+			if n.mustCommit(t, "after-"+n.name, 0); n.raft.CurrentTerm() != term {
+				t.Errorf("%s is in term %d, want %d", n.name, n.raft.CurrentTerm(), term)
+			}
+		}
 	})
-	c.leased()
-	leader, followers := c.leader(), c.followers()
-	term := leader.raft.CurrentTerm()
-	for _, n := range followers {
-		logs[n.name].pause.Lock()
-	}
-	done := make(chan error, 1)
-	leader.Submit(publish("during", 0), func(r fsm.Result) { done <- r.Err })
-	time.Sleep(3 * timeout) // the length of the stall
-	if len(done) > 0 {
-		t.Error("a publish ended while no follower could store it")
-	}
-	for _, n := range followers {
-		logs[n.name].pause.Unlock()
-	}
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	for _, n := range c.nodes {
-		if n.ack(t, "after-"+n.name, 0); n.raft.CurrentTerm() != term {
-			t.Errorf("%s is in term %d, want %d", n.name, n.raft.CurrentTerm(), term)
-		}
-	}
 }

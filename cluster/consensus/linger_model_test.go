@@ -81,6 +81,7 @@ func applyInModel(all, senders []*modelNode, now time.Time) (latencies []time.Du
 }
 
 func TestFewMessagesNeedFewCommits(t *testing.T) {
+	t.Parallel()
 	const delay = 7 * time.Millisecond
 	const perDelay, perTwoDelays = int(time.Second / delay), int(time.Second / delay / 2)
 	for _, tt := range []struct {

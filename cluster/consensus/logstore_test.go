@@ -29,37 +29,39 @@ func (d *deletions) DeleteRange(first, last uint64) error {
 // once. Entries are stored beside the beginning's deletion, so that it leaves alone when
 // the write under way began.
 func TestDeleteInPieces(t *testing.T) {
-	const entries = 3*maxDeleteEntries + 10
-	for _, tt := range []struct {
-		first, last uint64
-		want        []string
-	}{
-		{1, 10, []string{"1-10"}},
-		{1, maxDeleteEntries, []string{"1-2048"}},
-		{1, 2*maxDeleteEntries + 5, []string{"1-2048", "2049-4096", "4097-4101"}},
-		{entries - 2*maxDeleteEntries, entries, []string{"2058-6154"}},
-		{1, entries, []string{"1-6154"}},
-	} {
-		log := &deletions{InmemStore: raft.NewInmemStore()}
-		for i := range uint64(entries) {
-			if err := log.StoreLog(&raft.Log{Index: i + 1}); err != nil {
-				t.Fatal(err)
+	virtual(t, func(t *testing.T) {
+		const entries = 3*maxDeleteEntries + 10
+		for _, tt := range []struct {
+			first, last uint64
+			want        []string
+		}{
+			{1, 10, []string{"1-10"}},
+			{1, maxDeleteEntries, []string{"1-2048"}},
+			{1, 2*maxDeleteEntries + 5, []string{"1-2048", "2049-4096", "4097-4101"}},
+			{entries - 2*maxDeleteEntries, entries, []string{"2058-6154"}},
+			{1, entries, []string{"1-6154"}},
+		} {
+			log := &deletions{InmemStore: raft.NewInmemStore()}
+			for i := range uint64(entries) {
+				if err := log.StoreLog(&raft.Log{Index: i + 1}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			s := &guardedStore{
+				LogStore: log, timeout: time.Minute, fatal: func(err error) { t.Error(err) }, start: time.Now(),
+				latency:  prometheus.NewHistogram(prometheus.HistogramOpts{}),
+				onStored: func(uint64) {}, diskState: func() DiskState { return DiskOK },
+			}
+			const storing = 12345 // ns after start: when the write of an entry began
+			s.writeBegan.Store(storing)
+			log.seen = func() {
+				if began := s.writeBegan.Load(); tt.last < entries && began != storing {
+					t.Errorf("%d to %d: the write under way began at %d, want %d", tt.first, tt.last, began, storing)
+				}
+			}
+			if err := s.DeleteRange(tt.first, tt.last); err != nil || !slices.Equal(log.ranges, tt.want) {
+				t.Errorf("%d to %d: %v, %v, want %v", tt.first, tt.last, log.ranges, err, tt.want)
 			}
 		}
-		s := &guardedStore{
-			LogStore: log, timeout: time.Minute, fatal: func(err error) { t.Error(err) }, start: time.Now(),
-			latency:  prometheus.NewHistogram(prometheus.HistogramOpts{}),
-			onStored: func(uint64) {}, diskState: func() DiskState { return DiskOK },
-		}
-		const storing = 12345 // ns after start: when the write of an entry began
-		s.writeBegan.Store(storing)
-		log.seen = func() {
-			if began := s.writeBegan.Load(); tt.last < entries && began != storing {
-				t.Errorf("%d to %d: the write under way began at %d, want %d", tt.first, tt.last, began, storing)
-			}
-		}
-		if err := s.DeleteRange(tt.first, tt.last); err != nil || !slices.Equal(log.ranges, tt.want) {
-			t.Errorf("%d to %d: %v, %v, want %v", tt.first, tt.last, log.ranges, err, tt.want)
-		}
-	}
+	})
 }

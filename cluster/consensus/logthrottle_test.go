@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"context"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,27 +37,23 @@ func TestAppendWaitsForApply(t *testing.T) {
 
 // A follower whose apply is stuck has a backlog, does not hold up the others, and catches up.
 func TestApplyBacklog(t *testing.T) {
-	t.Parallel()
-	// With the race detector, storing a mebibyte takes longer than the test cluster's lease.
-	const limit = 16 << 10
-	c := newCluster(t, 3, func(cfg *Config) {
-		patientElections(cfg)
-		cfg.CacheBytes = limit / 2
+	virtual(t, func(t *testing.T) {
+		const limit = 16 << 10
+		c := newCluster(t, 3, func(cfg *Config) { cfg.CacheBytes = limit / 2 })
+		c.waitForLeases()
+		l, f := c.leader(), c.followers()[0]
+		resume := f.fsm.apply.pause()
+		defer resume()
+		item := publish("large", 0)
+		item.GetPublish().Payload = make([]byte, limit)
+		for range 3 {
+			_, err := l.Propose(t.Context(), item)
+			noError(t, err)
+		}
+		eventually(t, "the backlog exceeds its limit", func() bool { return f.applyBacklog() > limit })
+		l.mustCommit(t, "meanwhile", 0)
+		resume()
+		applied := l.fsm.AppliedIndex()
+		eventually(t, "the follower catches up", func() bool { return f.fsm.AppliedIndex() >= applied && f.applyBacklog() == 0 })
 	})
-	c.leased()
-	l, f := c.leader(), c.followers()[0]
-	f.fsm.stall.Lock()
-	resume := sync.OnceFunc(f.fsm.stall.Unlock)
-	defer resume()
-	item := publish("large", 0)
-	item.GetPublish().Payload = make([]byte, limit)
-	for range 3 {
-		_, err := l.Propose(t.Context(), item)
-		noError(t, err)
-	}
-	eventually(t, "the backlog exceeds its limit", func() bool { return f.applyBacklog() > limit })
-	l.ack(t, "meanwhile", 0)
-	resume()
-	applied := l.fsm.AppliedIndex()
-	eventually(t, "the follower catches up", func() bool { return f.fsm.AppliedIndex() >= applied && f.applyBacklog() == 0 })
 }

@@ -20,28 +20,29 @@ func copyDir(t *testing.T, dir string) string {
 // is reverted to an earlier copy, and elects a leader with the third node. It returns the old leader,
 // which is stopped and has the only copy of the entries from first to last.
 func revertVoter(t *testing.T, c *cluster) (correct *testNode, first, last uint64) {
-	c.leased()
+	c.waitForLeases()
 	reverted, stale := c.followers()[0], c.followers()[1]
 	correct = c.leader()
-	reverted.halt(false)
+	reverted.crash()
 	old := copyDir(t, reverted.dir)
 	c.restart(reverted, true)
-	c.leased()
-	stale.halt(false)
+	c.waitForLeases()
+	stale.crash()
 	first = correct.raft.LastIndex() + 1
 	proposeAll(t, c.leader(), "lost", 20)
 	eventually(t, "the items are applied", func() bool { return counts(correct.fsm.items())["lost 000019"] == 1 })
 	last = correct.fsm.AppliedIndex()
-	reverted.halt(false)
-	correct.halt(false)
+	reverted.crash()
+	correct.crash()
 	reverted.dir, reverted.cfg.Dir = old, old
 	c.restart(reverted, false)
 	c.restart(stale, true)
-	c.leased()
+	c.waitForLeases()
 	return correct, first, last
 }
 
 func TestLostEntriesStopTheNodeThatHasThem(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name            string
 		snapshot, crash bool
@@ -50,8 +51,7 @@ func TestLostEntriesStopTheNodeThatHasThem(t *testing.T) {
 		{name: "after a crash that lost the state", crash: true},
 		{name: "a snapshot from far ahead", snapshot: true},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, tt.name, func(t *testing.T) {
 			c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 2 })
 			n, first, last := revertVoter(t, c)
 			proposeAll(t, c.leader(), "later", 50)
@@ -68,17 +68,17 @@ func TestLostEntriesStopTheNodeThatHasThem(t *testing.T) {
 			}
 			proposeAll(t, c.leader(), "meanwhile", 3)
 
-			n.halt(true)
+			n.shutDown()
 			c.restart(n, true)
 			if n.Status().LostEntries == nil {
 				t.Error("a restart has made the node forget")
 			}
 			for _, each := range c.nodes {
-				each.halt(false)
+				each.crash()
 			}
 			n.recoverAlone(t, "second")
 			c.restart(n, false)
-			c.leased()
+			c.waitForLeases()
 			if got := counts(n.fsm.items()); got["lost 000019"] != 1 || got["later 000000"] != 0 {
 				t.Errorf("after the recovery: %v", got)
 			}
@@ -88,41 +88,43 @@ func TestLostEntriesStopTheNodeThatHasThem(t *testing.T) {
 
 // Entries that a deposed leader never committed are replaced as usual.
 func TestUncommittedEntriesAreNotLost(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.leased()
-	old := c.leader()
-	c.w.isolate(old.name, true)
-	last := old.raft.LastIndex()
-	old.raft.Barrier(0)
-	eventually(t, "an uncommitted entry", func() bool { return old.raft.LastIndex() > last && !old.IsLeader() })
-	proposeAll(t, c.leader(), "new", 5)
-	c.w.isolate(old.name, false)
-	c.leased()
-	sameState(c)
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.waitForLeases()
+		old := c.leader()
+		c.isolate(old)
+		last := old.raft.LastIndex()
+		old.raft.Barrier(0)
+		eventually(t, "an uncommitted entry", func() bool { return old.raft.LastIndex() > last && !old.IsLeader() })
+		proposeAll(t, c.leader(), "new", 5)
+		c.reconnect(old)
+		c.waitForLeases()
+		checkSameState(c)
+	})
 }
 
 // After a crash, a journal whose last records are gone looks like a shorter log.
 func TestLogThatEndsBeforeItsCommitIsDamaged(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	c.leased()
-	n := c.nodes[0]
-	n.halt(true)
-	log, err := raftlog.Open(nil, n.dir, n.cfg.JournalBytes, 0)
-	noError(t, err)
-	last, err := log.LastIndex()
-	noError(t, err, log.DeleteRange(last, last), log.Close())
-	empty := newFakeFSM(n.name)
-	_, err = Open(t.Context(), n.cfg, Deps{FSM: empty, State: empty, Network: dialer{c.w, n.name}, Fatal: func(error) {}})
-	if !errors.Is(err, ErrDamaged) {
-		t.Errorf("opened with %v", err)
-	}
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.waitForLeases()
+		n := c.nodes[0]
+		n.shutDown()
+		log, err := raftlog.Open(nil, n.dir, n.cfg.JournalBytes, 0)
+		noError(t, err)
+		last, err := log.LastIndex()
+		noError(t, err, log.DeleteRange(last, last), log.Close())
+		empty := newFakeFSM(n.name)
+		_, err = Open(t.Context(), n.cfg, Deps{FSM: empty, State: empty, Network: noNetwork{}, Fatal: func(error) {}})
+		if !errors.Is(err, ErrDamaged) {
+			t.Errorf("opened with %v", err)
+		}
+	})
 }
 
 func TestMissingLogIsNotCreated(t *testing.T) {
 	dir, state := t.TempDir(), newFakeFSM("n")
-	_, err := Open(t.Context(), testConfig(dir, "n"), Deps{FSM: state, State: state, Network: dialer{newWire(), "n"}, Fatal: func(error) {}})
+	_, err := Open(t.Context(), testConfig(dir, "n"), Deps{FSM: state, State: state, Network: noNetwork{}, Fatal: func(error) {}})
 	if files, _ := os.ReadDir(dir); !errors.Is(err, ErrDamaged) || len(files) > 0 {
 		t.Errorf("opened with %v, and left %v", err, files)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 )
 
-// recoverAlone makes a halted node the only one of its group.
+// recoverAlone makes a stopped node the only one of its group.
 func (n *testNode) recoverAlone(t *testing.T, generation string) {
 	t.Helper()
 	n.cfg.Generation = generation
@@ -36,14 +36,14 @@ func proposeAll(t *testing.T, n *testNode, client string, count int) {
 // applied or in its log, whether its state survived or is built again, with and
 // without a snapshot, and the group grows again.
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name           string
 		keep, snapshot bool
 	}{{"state kept", true, false}, {"state lost", false, false}, {"snapshot, state kept", true, true}, {"snapshot, state lost", false, true}} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, tt.name, func(t *testing.T) {
 			c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 1 })
-			c.leased()
+			c.waitForLeases()
 			n := c.followers()[0]
 			proposeAll(t, c.leader(), "before", 20)
 			if tt.snapshot {
@@ -53,10 +53,10 @@ func TestRecover(t *testing.T) {
 				}
 			}
 			proposeAll(t, c.leader(), "after", 20)
-			sameState(c)
+			checkSameState(c)
 			want := n.fsm.items()
 			for _, n := range c.nodes {
-				n.halt(false)
+				n.crash()
 			}
 			before, err := Inspect(n.cfg.Dir)
 			if err != nil {
@@ -91,11 +91,9 @@ func TestRecover(t *testing.T) {
 // joinFresh adds a new node as a voter.
 func joinFresh(t *testing.T, c *cluster, leader *testNode, name string) *testNode {
 	t.Helper()
-	n := &testNode{name: name, dir: t.TempDir(), w: c.w}
-	n.cfg = testConfig(n.dir, name)
+	n := c.addNode(name)
 	n.cfg.Generation = leader.cfg.Generation
 	n.cfg.TrailingLogs = leader.cfg.TrailingLogs
-	c.nodes = append(c.nodes, n)
 	c.start(n)
 	if err := leader.AddNonvoter(name, n.cfg.Store, n.cfg.Address); err != nil {
 		t.Fatal(err)
@@ -110,140 +108,138 @@ func joinFresh(t *testing.T, c *cluster, leader *testNode, name string) *testNod
 // What was in the survivor's log and not committed comes to count: it may have
 // been acknowledged by those that are lost.
 func TestRecoverCommitsTheWholeLog(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, func(cfg *Config) { cfg.LeaderLease = 200 * time.Millisecond })
-	c.leased()
-	n := c.leader()
-	proposeAll(t, n, "before", 5)
-	for _, f := range c.followers() {
-		f.halt(false)
-	}
-	last := n.raft.LastIndex()
-	n.Submit(publish("unknown", 1), func(fsm.Result) {})
-	eventually(t, "in the log", func() bool { return n.raft.LastIndex() > last })
-	applied := n.fsm.AppliedIndex()
-	n.halt(false)
-	if n.fsm.AppliedIndex() != applied || counts(n.fsm.items())["unknown 000001"] != 0 {
-		t.Fatal("an entry without a majority was applied")
-	}
-	n.recoverAlone(t, "second")
-	c.restart(n, true)
-	eventually(t, "the whole log is applied", func() bool { return counts(n.fsm.items())["unknown 000001"] == 1 })
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(cfg *Config) { cfg.LeaderLease = 200 * time.Millisecond })
+		c.waitForLeases()
+		n := c.leader()
+		proposeAll(t, n, "before", 5)
+		for _, f := range c.followers() {
+			f.crash()
+		}
+		last := n.raft.LastIndex()
+		n.Submit(publish("unknown", 1), func(fsm.Result) {})
+		eventually(t, "in the log", func() bool { return n.raft.LastIndex() > last })
+		applied := n.fsm.AppliedIndex()
+		n.crash()
+		if n.fsm.AppliedIndex() != applied || counts(n.fsm.items())["unknown 000001"] != 0 {
+			t.Fatal("an entry without a majority was applied")
+		}
+		n.recoverAlone(t, "second")
+		c.restart(n, true)
+		eventually(t, "the whole log is applied", func() bool { return counts(n.fsm.items())["unknown 000001"] == 1 })
+	})
 }
 
 // A majority that was believed to be lost comes back: it cannot take the
 // recovered node into its fold, nor a new node that stands where one of it stood.
 func TestOldMajorityIsNotBelieved(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.leased()
-	n, old := c.followers()[0], []*testNode{c.leader(), c.followers()[1]}
-	proposeAll(t, c.leader(), "before", 5)
-	sameState(c)
-	for _, n := range c.nodes {
-		n.halt(false)
-	}
-	n.recoverAlone(t, "second")
-	c.restart(n, true)
-	eventually(t, "a lease", n.HasLease)
-	proposeAll(t, n, "recovered", 5)
-	want := n.fsm.items()
-
-	// By themselves the old two are a majority of the group as it was.
-	for _, o := range old {
-		c.restart(o, true)
-	}
-	eventually(t, "the old two have a leader", func() bool { return old[0].IsLeader() || old[1].IsLeader() })
-	leader := old[0]
-	if old[1].IsLeader() {
-		leader = old[1]
-	}
-	eventually(t, "they serve each other", func() bool { return old[0].HasLease() && old[1].HasLease() })
-	proposeAll(t, leader, "old", 20)
-	proposeAll(t, n, "recovered-more", 5)
-	if d := cmp.Diff(want, n.fsm.items()[:len(want)]); d != "" || len(n.fsm.items()) != len(want)+5 || !n.IsLeader() {
-		t.Errorf("the recovered node was disturbed: %s", d)
-	}
-
-	// Alone, an old one finds nobody: neither the recovered node votes for it, nor a
-	// node with an empty log at the address where it looks for the other one.
-	other := old[1]
-	if leader == other {
-		other = old[0]
-	}
-	other.halt(false)
-	eventually(t, "no majority", func() bool { return !leader.HasLease() && !leader.IsLeader() })
-	fresh := &testNode{name: other.name, dir: t.TempDir(), w: c.w}
-	fresh.cfg = testConfig(fresh.dir, other.name)
-	fresh.cfg.Store, fresh.cfg.Generation = "store-new", "second"
-	for i, m := range c.nodes {
-		if m == other {
-			c.nodes[i] = fresh
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.waitForLeases()
+		n, old := c.followers()[0], []*testNode{c.leader(), c.followers()[1]}
+		proposeAll(t, c.leader(), "before", 5)
+		checkSameState(c)
+		for _, n := range c.nodes {
+			n.crash()
 		}
-	}
-	c.start(fresh)
-	_, err := leader.dialPeer(t.Context(), fresh.name, "", ProtoRaft)
-	if !errors.Is(err, ErrPeerRefused) {
-		t.Errorf("an old server dials a new one: %v", err)
-	}
-	t.Log(err)
-	if err := n.AddNonvoter(fresh.name, fresh.cfg.Store, fresh.cfg.Address); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the new node is leased", fresh.HasLease)
-	if leader.IsLeader() {
-		t.Error("an old server leads again")
-	}
+		n.recoverAlone(t, "second")
+		c.restart(n, true)
+		eventually(t, "a lease", n.HasLease)
+		proposeAll(t, n, "recovered", 5)
+		want := n.fsm.items()
+
+		// By themselves the old two are a majority of the group as it was.
+		for _, o := range old {
+			c.restart(o, true)
+		}
+		eventually(t, "the old two have a leader", func() bool { return old[0].IsLeader() || old[1].IsLeader() })
+		leader := old[0]
+		if old[1].IsLeader() {
+			leader = old[1]
+		}
+		eventually(t, "they serve each other", func() bool { return old[0].HasLease() && old[1].HasLease() })
+		proposeAll(t, leader, "old", 20)
+		proposeAll(t, n, "recovered-more", 5)
+		if d := cmp.Diff(want, n.fsm.items()[:len(want)]); d != "" || len(n.fsm.items()) != len(want)+5 || !n.IsLeader() {
+			t.Errorf("the recovered node was disturbed: %s", d)
+		}
+
+		// Alone, an old one finds nobody: neither the recovered node votes for it, nor a
+		// node with an empty log at the address where it looks for the other one.
+		other := old[1]
+		if leader == other {
+			other = old[0]
+		}
+		other.crash()
+		eventually(t, "no majority", func() bool { return !leader.HasLease() && !leader.IsLeader() })
+		fresh := c.addNode(other.name)
+		fresh.cfg.Store, fresh.cfg.Generation = "store-new", "second"
+		c.start(fresh)
+		_, err := leader.dialPeer(t.Context(), fresh.name, "", ProtoRaft)
+		if !errors.Is(err, ErrPeerRefused) {
+			t.Errorf("an old server dials a new one: %v", err)
+		}
+		t.Log(err)
+		if err := n.AddNonvoter(fresh.name, fresh.cfg.Store, fresh.cfg.Address); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the new node is leased", fresh.HasLease)
+		if leader.IsLeader() {
+			t.Error("an old server leads again")
+		}
+	})
 }
 
 // What was meant for the disk that a node had before does not reach the one that
 // it has now: an empty server votes for everybody.
 func TestNothingForAnotherDisk(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, nil)
-	n := c.nodes[0]
-	for store, want := range map[string]error{n.cfg.Store: nil, "": nil, "store-before": ErrPeerRefused} {
-		conn, err := n.dialPeer(t.Context(), n.name, store, ProtoRaft)
-		if !errors.Is(err, want) {
-			t.Errorf("store %q: %v", store, err)
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		n := c.nodes[0]
+		for store, want := range map[string]error{n.cfg.Store: nil, "": nil, "store-before": ErrPeerRefused} {
+			conn, err := n.dialPeer(t.Context(), n.name, store, ProtoRaft)
+			if !errors.Is(err, want) {
+				t.Errorf("store %q: %v", store, err)
+			}
+			if err == nil {
+				_ = conn.Close()
+			}
 		}
-		if err == nil {
-			_ = conn.Close()
-		}
-	}
+	})
 }
 
 // Inspect changes nothing, and neither verb makes a log where there is none.
 func TestInspectReadsOnly(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	if _, err := Inspect(dir); !errors.Is(err, ErrNoLog) {
-		t.Errorf("Inspect without a log: %v", err)
-	}
-	if err := Recover(testConfig(dir, "n1")); !errors.Is(err, ErrNoLog) {
-		t.Errorf("Recover without a log: %v", err)
-	}
-	if left, _ := os.ReadDir(dir); len(left) != 0 {
-		t.Errorf("left behind: %v", left)
-	}
-	c := newCluster(t, 1, nil)
-	n := c.nodes[0]
-	proposeAll(t, n, "x", 3)
-	if _, err := Inspect(n.cfg.Dir); err == nil {
-		t.Error("a log that is in use was read")
-	}
-	n.halt(true)
-	read := func() string {
-		data, err := os.ReadFile(filepath.Join(n.cfg.Dir, "raft.db"))
-		if err != nil {
-			t.Fatal(err)
+	virtual(t, func(t *testing.T) {
+		dir := t.TempDir()
+		if _, err := Inspect(dir); !errors.Is(err, ErrNoLog) {
+			t.Errorf("Inspect without a log: %v", err)
 		}
-		return string(data)
-	}
-	before := read()
-	if _, err := Inspect(n.cfg.Dir); err != nil || read() != before {
-		t.Errorf("Inspect: %v, or it changed the log", err)
-	}
+		if err := Recover(testConfig(dir, "n1")); !errors.Is(err, ErrNoLog) {
+			t.Errorf("Recover without a log: %v", err)
+		}
+		if left, _ := os.ReadDir(dir); len(left) != 0 {
+			t.Errorf("left behind: %v", left)
+		}
+		c := newCluster(t, 1, nil)
+		n := c.nodes[0]
+		proposeAll(t, n, "x", 3)
+		if _, err := Inspect(n.cfg.Dir); err == nil {
+			t.Error("a log that is in use was read")
+		}
+		n.shutDown()
+		read := func() string {
+			data, err := os.ReadFile(filepath.Join(n.cfg.Dir, "raft.db"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return string(data)
+		}
+		before := read()
+		if _, err := Inspect(n.cfg.Dir); err != nil || read() != before {
+			t.Errorf("Inspect: %v, or it changed the log", err)
+		}
+	})
 }
 
 func TestGreetingIsBounded(t *testing.T) {

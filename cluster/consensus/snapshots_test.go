@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -14,13 +15,13 @@ import (
 // diskNode has a real state, a log of one entry, and no quorum: it never applies anything new.
 type diskNode struct {
 	*Consensus
-	t        *testing.T
-	config   Config
-	stateDir string
-	state    *fsm.Store
-	level    uint32
-	halted   error
-	give     func(*Deps)
+	t          *testing.T
+	config     Config
+	stateDir   string
+	state      *fsm.Store
+	level      uint32
+	halted     error
+	adjustDeps func(*Deps)
 }
 
 type tablesAt struct {
@@ -31,7 +32,7 @@ type tablesAt struct {
 func (t tablesAt) Reached() uint32 { return t.level }
 
 func newDiskNode(t *testing.T, level uint32) *diskNode {
-	n := &diskNode{t: t, config: testConfig(t.TempDir(), "n1"), stateDir: t.TempDir(), level: level, give: func(*Deps) {}}
+	n := &diskNode{t: t, config: testConfig(t.TempDir(), "n1"), stateDir: t.TempDir(), level: level, adjustDeps: func(*Deps) {}}
 	noError(t, Bootstrap(n.config, []Server{{"n1", n.config.Store, n.config.Address, true}, {"n2", "s", "a", true}}), n.reopen())
 	t.Cleanup(n.close)
 	n.state.Apply(&raft.Log{Index: 1, Type: raft.LogConfiguration})
@@ -49,12 +50,13 @@ func (n *diskNode) close() {
 
 func (n *diskNode) reopen() (err error) {
 	n.close()
+	time.Sleep(restartTime)
 	n.state, err = fsm.Open(n.t.Context(), fsm.Config{Dir: n.stateDir, KeepDead: true}, fsm.Deps{Halt: func(err error) { n.halted = err }})
 	noError(n.t, err)
 	deps := Deps{
-		FSM: n.state, State: n.state, Tables: tablesAt{n.state, n.level}, Network: dialer{newWire(), "n1"}, Fatal: func(err error) { n.t.Error(err) },
+		FSM: n.state, State: n.state, Tables: tablesAt{n.state, n.level}, Network: noNetwork{}, Fatal: func(err error) { n.t.Error(err) },
 	}
-	n.give(&deps)
+	n.adjustDeps(&deps)
 	n.Consensus, err = Open(n.t.Context(), n.config, deps)
 	return err
 }
@@ -74,33 +76,38 @@ func onlyFile(t *testing.T, dir, pattern string) string {
 }
 
 func TestArchiveUntilAllMembersAreUpgraded(t *testing.T) {
-	n := newDiskNode(t, fsm.LevelSelfCheck-1)
-	noError(t, n.snapshotWithoutRaft(), n.reopenWithoutState())
-	archive := onlyFile(t, n.config.Dir, "snapshots/*/state.bin")
-	n.level++
-	noError(t, n.reopen(), n.reopenWithoutState())
-	if _, err := os.Stat(archive); err == nil {
-		t.Error("the archive was kept")
-	}
-	a, _ := os.Stat(onlyFile(t, n.config.Dir, "snapshots/*/files/*.sst"))
-	b, _ := os.Stat(onlyFile(t, n.stateDir, "*/*.sst"))
-	if !os.SameFile(a, b) || n.state.AppliedIndex() != 1 || len(n.Servers()) != 2 {
-		t.Errorf("restored: linked %v, entry %d, members %v", os.SameFile(a, b), n.state.AppliedIndex(), n.Servers())
-	}
+	virtual(t, func(t *testing.T) {
+		n := newDiskNode(t, fsm.LevelSelfCheck-1)
+		noError(t, n.snapshotWithoutRaft(), n.reopenWithoutState())
+		archive := onlyFile(t, n.config.Dir, "snapshots/*/state.bin")
+		n.level++
+		noError(t, n.reopen(), n.reopenWithoutState())
+		if _, err := os.Stat(archive); err == nil {
+			t.Error("the archive was kept")
+		}
+		a, _ := os.Stat(onlyFile(t, n.config.Dir, "snapshots/*/files/*.sst"))
+		b, _ := os.Stat(onlyFile(t, n.stateDir, "*/*.sst"))
+		if !os.SameFile(a, b) || n.state.AppliedIndex() != 1 || len(n.Servers()) != 2 {
+			t.Errorf("restored: linked %v, entry %d, members %v", os.SameFile(a, b), n.state.AppliedIndex(), n.Servers())
+		}
+	})
 }
 
 func TestDamagedMetadataIsReplacedAtStart(t *testing.T) {
-	n := newDiskNode(t, fsm.LevelSelfCheck)
-	noError(t, n.snapshotWithoutRaft())
-	noError(t, replace(onlyFile(t, n.config.Dir, "snapshots/*/checkpoint.json"), `"Suffrage":0`, `"Suffrage":1`), n.reopen())
-	noError(t, n.snaps.disk.Verify(t.Context(), mib), n.halted)
-	if s := n.Status(); s.SnapshotDamage == nil || !s.Servers[0].Voter {
-		t.Errorf("damage %v, members %v", s.SnapshotDamage, s.Servers)
-	}
+	virtual(t, func(t *testing.T) {
+		n := newDiskNode(t, fsm.LevelSelfCheck)
+		noError(t, n.snapshotWithoutRaft())
+		noError(t, replace(onlyFile(t, n.config.Dir, "snapshots/*/checkpoint.json"), `"Suffrage":0`, `"Suffrage":1`), n.reopen())
+		noError(t, n.snaps.disk.Verify(t.Context(), mib), n.halted)
+		if s := n.Status(); s.SnapshotDamage == nil || !s.Servers[0].Voter {
+			t.Errorf("damage %v, members %v", s.SnapshotDamage, s.Servers)
+		}
+	})
 }
 
 func TestDamagedTableHaltsTheState(t *testing.T) {
-	t.Run("in the snapshot", func(t *testing.T) {
+	t.Parallel()
+	runVirtual(t, "in the snapshot", func(t *testing.T) {
 		n := newDiskNode(t, fsm.LevelSelfCheck)
 		noError(t, n.snapshotWithoutRaft())
 		noError(t, flip(onlyFile(t, n.config.Dir, "snapshots/*/files/*.sst"), 10))
@@ -112,7 +119,7 @@ func TestDamagedTableHaltsTheState(t *testing.T) {
 		}
 		noError(t, n.snaps.disk.Verify(t.Context(), mib))
 	})
-	t.Run("before its first snapshot", func(t *testing.T) {
+	runVirtual(t, "before its first snapshot", func(t *testing.T) {
 		n := newDiskNode(t, fsm.LevelSelfCheck)
 		noError(t, n.state.Flush())
 		noError(t, flip(onlyFile(t, n.stateDir, "*/*.sst"), 10))
@@ -123,12 +130,14 @@ func TestDamagedTableHaltsTheState(t *testing.T) {
 }
 
 func TestOvertakenSnapshotFails(t *testing.T) {
-	s := newDiskNode(t, fsm.LevelSelfCheck).snaps
-	s.SnapshotStore = raft.NewDiscardSnapshotStore()
-	local, errLocal := s.Create(1, 5, 1, raft.Configuration{}, 1, nil)
-	received, err := s.Create(1, 9, 1, raft.Configuration{}, 1, nil)
-	noError(t, errLocal, err, received.Close(), received.Close())
-	if err := local.Close(); err == nil || s.c.snapshotIndex() != 9 {
-		t.Errorf("closed with %v; the newest is of entry %d", err, s.c.snapshotIndex())
-	}
+	virtual(t, func(t *testing.T) {
+		s := newDiskNode(t, fsm.LevelSelfCheck).snaps
+		s.SnapshotStore = raft.NewDiscardSnapshotStore()
+		local, errLocal := s.Create(1, 5, 1, raft.Configuration{}, 1, nil)
+		received, err := s.Create(1, 9, 1, raft.Configuration{}, 1, nil)
+		noError(t, errLocal, err, received.Close(), received.Close())
+		if err := local.Close(); err == nil || s.c.snapshotIndex() != 9 {
+			t.Errorf("closed with %v; the newest is of entry %d", err, s.c.snapshotIndex())
+		}
+	})
 }

@@ -11,23 +11,25 @@ import (
 // TestStartAfterSnapshotOfLeader: a follower that came back by a snapshot of the
 // leader's starts again before it has taken one of its own.
 func TestStartAfterSnapshotOfLeader(t *testing.T) {
-	c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 5 })
-	c.leased()
-	f, leader := c.followers()[0], c.leader()
-	c.w.isolate(f.name, true)
-	for i := range 40 {
-		leader.ack(t, "pub", i)
-	}
-	c.truncatePast(t, f)
-	c.w.isolate(f.name, false)
-	want := leader.raft.AppliedIndex()
-	eventually(t, "the follower has the snapshot", func() bool { return f.snapshotIndex() > 0 && f.raft.AppliedIndex() >= want })
-	c.leader().ack(t, "pub", 40)
-	want = c.leader().raft.AppliedIndex()
-	eventually(t, "the follower has an entry behind it", func() bool { return f.raft.AppliedIndex() >= want })
-	f.halt(true)
-	c.restart(f, true) // fails the test if the log is refused
-	c.leased()
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 5 })
+		c.waitForLeases()
+		f, leader := c.followers()[0], c.leader()
+		c.isolate(f)
+		for i := range 40 {
+			leader.mustCommit(t, "pub", i)
+		}
+		c.truncatePast(t, f)
+		c.reconnect(f)
+		want := leader.raft.AppliedIndex()
+		eventually(t, "the follower has the snapshot", func() bool { return f.snapshotIndex() > 0 && f.raft.AppliedIndex() >= want })
+		c.leader().mustCommit(t, "pub", 40)
+		want = c.leader().raft.AppliedIndex()
+		eventually(t, "the follower has an entry behind it", func() bool { return f.raft.AppliedIndex() >= want })
+		f.shutDown()
+		c.restart(f, true) // fails the test if the log is refused
+		c.waitForLeases()
+	})
 }
 
 // TestDropBehind: a log that ends before the newest snapshot or conflicts with it is
@@ -79,30 +81,31 @@ func TestDropBehind(t *testing.T) {
 // A former leader has uncommitted entries that reach beyond the snapshot it is sent
 // (hashicorp/raft issue 697).
 func TestSnapshotOverConflictingLog(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0 })
-	c.leased()
-	old := c.leader()
-	old.halt(false)
-	log, err := raftlog.Open(nil, old.dir, old.cfg.JournalBytes, 0)
-	noError(t, err)
-	end, err := log.LastIndex()
-	noError(t, err)
-	var last raft.Log
-	noError(t, log.GetLog(end, &last))
-	var stale []*raft.Log
-	for i := range uint64(5000) {
-		stale = append(stale, &raft.Log{Index: last.Index + 1 + i, Term: last.Term, Type: raft.LogNoop})
-	}
-	noError(t, log.StoreLogs(stale), log.Close())
-	for i := range 20 {
-		c.leader().ack(t, "pub", i)
-	}
-	noError(t, c.leader().Snapshot(), c.followers()[0].Snapshot())
-	c.leader().ack(t, "after", 0)
-	c.restart(old, true)
-	eventually(t, "it applies an entry after the snapshot", func() bool { return counts(old.fsm.items())["after 000000"] > 0 })
-	if old.snapshotIndex() == 0 {
-		t.Error("it was sent no snapshot")
-	}
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0 })
+		c.waitForLeases()
+		old := c.leader()
+		old.crash()
+		log, err := raftlog.Open(nil, old.dir, old.cfg.JournalBytes, 0)
+		noError(t, err)
+		end, err := log.LastIndex()
+		noError(t, err)
+		var last raft.Log
+		noError(t, log.GetLog(end, &last))
+		var stale []*raft.Log
+		for i := range uint64(5000) {
+			stale = append(stale, &raft.Log{Index: last.Index + 1 + i, Term: last.Term, Type: raft.LogNoop})
+		}
+		noError(t, log.StoreLogs(stale), log.Close())
+		for i := range 20 {
+			c.leader().mustCommit(t, "pub", i)
+		}
+		noError(t, c.leader().Snapshot(), c.followers()[0].Snapshot())
+		c.leader().mustCommit(t, "after", 0)
+		c.restart(old, true)
+		eventually(t, "it applies an entry after the snapshot", func() bool { return counts(old.fsm.items())["after 000000"] > 0 })
+		if old.snapshotIndex() == 0 {
+			t.Error("it was sent no snapshot")
+		}
+	})
 }

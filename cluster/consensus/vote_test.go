@@ -54,7 +54,7 @@ func (n *testNode) grants(t *testing.T, candidate string, term, lastTerm uint64)
 func TestCrashWhileVoting(t *testing.T) {
 	t.Parallel()
 	for writes := range int32(3) {
-		t.Run(fmt.Sprint(writes, " writes"), func(t *testing.T) {
+		runVirtual(t, fmt.Sprint(writes, " writes"), func(t *testing.T) {
 			// It voted for a in term 2, and has an entry of term 3 that a lacks.
 			disk := &tornVote{InmemStore: raft.NewInmemStore()}
 			disk.writes.Store(2 + writes)
@@ -70,7 +70,7 @@ func TestCrashWhileVoting(t *testing.T) {
 			if voted != (writes == 2) {
 				t.Fatalf("voted for b: %t", voted)
 			}
-			n.halt(false)
+			n.crash()
 			disk.writes.Store(100)
 			c.restart(n, true)
 			if n.grants(t, "a", 4, 2) {
@@ -88,17 +88,18 @@ func TestCrashWhileVoting(t *testing.T) {
 
 // Three of five voters are up. One of them was down while the other two were added.
 func TestVoterWithAnOldConfigurationVotes(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, patientElections)
-	c.leased()
-	leader, other, stale := c.leader(), c.followers()[0], c.followers()[1]
-	stale.halt(false)
-	joinFresh(t, c, leader, "n4")
-	joinFresh(t, c, leader, "n5")
-	proposeAll(t, leader, "old", 5)
-	sameState(c)
-	leader.halt(false)
-	other.halt(false)
-	c.restart(stale, true)
-	wantWhole(t, c)
+	virtual(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.waitForLeases()
+		leader, other, stale := c.leader(), c.followers()[0], c.followers()[1]
+		stale.crash()
+		joinFresh(t, c, leader, "n4")
+		joinFresh(t, c, leader, "n5")
+		proposeAll(t, leader, "old", 5)
+		checkSameState(c)
+		leader.crash()
+		other.crash()
+		c.restart(stale, true)
+		checkRecovered(t, c)
+	})
 }
