@@ -214,7 +214,7 @@ func (w *crew) fight() {
 
 // dial opens a client's connection to a node.
 func (c *cluster) dial(ctx context.Context, node string) (net.Conn, error) {
-	return c.net.dial(ctx, clientHost, node, protoMQTT)
+	return dialNode(ctx, c.net.clients, node, protoMQTT)
 }
 
 // crowd is the clients of a run.

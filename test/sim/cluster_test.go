@@ -66,7 +66,7 @@ func newCluster(p *plan, dir string) (*cluster, error) {
 		return nil, err
 	}
 	c := &cluster{
-		plan: p, dir: dir, net: newNetwork(p.seed), trace: newTrace(), rec: rec, began: time.Now(),
+		plan: p, dir: dir, net: newNetwork(), trace: newTrace(), rec: rec, began: time.Now(),
 		rng: rand.New(rand.NewPCG(p.seed, 2)), running: map[string]*process{}, disks: map[string]*disk{},
 	}
 	logs, err := founding(p)
@@ -258,9 +258,9 @@ func (c *cluster) register(p *process) {
 	c.rec.Restart(name)
 	// As a ping of its keep alive would, soon: a client that only listens would
 	// wait for what its session, which has gone, is not owed.
-	for _, e := range c.net.between(clientHost, name) {
-		if e.orphaned() {
-			e.reset()
+	for _, conn := range c.net.Conns(clientHost, name) {
+		if conn.IsHalfOpen() {
+			conn.Reset()
 		}
 	}
 }
@@ -309,7 +309,7 @@ func (c *cluster) stopWithCut(name string, cut int) bool {
 	if p.consensus.HasLease() {
 		p.passLead()
 	}
-	if c.net.whole(name) {
+	if c.net.isHealthy(name) {
 		// One that is cut off can tell nobody that it sends its clients away: their
 		// wills may fire.
 		c.rec.Drain(name)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cluster/consensus"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 // The faults of this file only delay. One TCP connection can wait for a retransmission while
@@ -20,47 +21,52 @@ type jam struct {
 
 	mu   sync.Mutex
 	rng  *rand.Rand
-	held []*half
+	held []*memnet.Stream
 }
 
 // jam registers a jam, which also catches some of the connections that are opened while it lasts.
 func (n *network) jam(node string, seed uint64) *jam {
 	j := &jam{node: node, rng: rand.New(rand.NewPCG(seed, 3))}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.jams[j] = struct{}{}
+	n.jams.Store(j, nil)
 	return j
+}
+
+// addToJams lets each jam of either end hold the requests of a new connection between nodes.
+func (n *network) addToJams(conn *memnet.Conn) {
+	for key := range n.jams.Range {
+		if j := key.(*jam); conn.Host() != clientHost && (j.node == conn.Host() || j.node == conn.Peer()) {
+			j.hold(conn.Outgoing(), 0.5)
+		}
+	}
 }
 
 // clear ends a jam, one connection after the other in random order.
 func (n *network) clear(j *jam, gap time.Duration) {
-	n.mu.Lock()
-	delete(n.jams, j)
-	n.mu.Unlock()
+	n.jams.Delete(j)
 	for j.release(nil) {
 		time.Sleep(gap)
 	}
 }
 
 // hold holds h, with a probability.
-func (j *jam) hold(h *half, chance float64) {
+func (j *jam) hold(h *memnet.Stream, chance float64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.rng.Float64() < chance {
-		h.hold(1)
+		h.Hold()
 		j.held = slices.Insert(j.held, j.rng.IntN(len(j.held)+1), h)
 	}
 }
 
 // release lets a random one of those go for which is holds (nil: any), and reports whether there was one.
-func (j *jam) release(is func(*half) bool) bool {
+func (j *jam) release(is func(*memnet.Stream) bool) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	i := slices.IndexFunc(j.held, func(h *half) bool { return is == nil || is(h) })
+	i := slices.IndexFunc(j.held, func(h *memnet.Stream) bool { return is == nil || is(h) })
 	if i < 0 {
 		return false
 	}
-	j.held[i].hold(-1)
+	j.held[i].Release()
 	j.held = slices.Delete(j.held, i, i+1)
 	return true
 }
@@ -80,10 +86,10 @@ func delayConnections(r *rand.Rand) step {
 		}
 		c.while("some connections of "+n+" wait", nodes(), func() {
 			j := c.net.jam(n, seed)
-			for _, e := range c.net.between(n, "") {
-				if e.remote != clientHost {
-					j.hold(e.in, chance)
-					j.hold(e.out, chance)
+			for _, conn := range c.net.Conns(n, "") {
+				if conn.Peer() != clientHost {
+					j.hold(conn.Incoming(), chance)
+					j.hold(conn.Outgoing(), chance)
 				}
 			}
 			time.Sleep(d)
@@ -107,7 +113,7 @@ func jamLeader(r *rand.Rand) step {
 			answers := j.holdAll(c.net)
 			for i, wait := 0, pace-jamStage; i < 6 && await(wait, c.succeeded(n)) != nil; i, wait = i+1, pace {
 				for range 2 {
-					j.release(func(h *half) bool { return answers[h] && h.waiting() })
+					j.release(func(h *memnet.Stream) bool { return answers[h] && h.Buffered() > 0 })
 				}
 			}
 			time.Sleep(linger)
@@ -121,13 +127,13 @@ const jamStage = 40 * time.Millisecond
 
 // holdAll holds requests to the node, then answers to its raft requests, which it returns, and
 // last what it sends.
-func (j *jam) holdAll(n *network) (answers map[*half]bool) {
-	answers = map[*half]bool{}
-	for _, e := range n.between(j.node, "") {
-		if e.dialled == consensus.ProtoRaft {
-			answers[e.in] = true
+func (j *jam) holdAll(n *network) (answers map[*memnet.Stream]bool) {
+	answers = map[*memnet.Stream]bool{}
+	for _, conn := range n.Conns(j.node, "") {
+		if conn.RemoteAddr().String() == listenAddress(conn.Peer(), consensus.ProtoRaft) {
+			answers[conn.Incoming()] = true
 		} else {
-			j.hold(e.in, 1)
+			j.hold(conn.Incoming(), 1)
 		}
 	}
 	time.Sleep(2 * jamStage)
@@ -135,8 +141,8 @@ func (j *jam) holdAll(n *network) (answers map[*half]bool) {
 		j.hold(h, 1)
 	}
 	time.Sleep(jamStage)
-	for _, e := range n.between(j.node, "") {
-		j.hold(e.out, 1)
+	for _, conn := range n.Conns(j.node, "") {
+		j.hold(conn.Outgoing(), 1)
 	}
 	return answers
 }

@@ -15,7 +15,7 @@ type kind struct {
 func kinds() []kind {
 	return []kind{
 		{4, staleLeader}, {3, killOne}, {1, killMany}, {1, restart}, {2, isolate}, {2, mute}, {2, split}, {1, bridge},
-		{1, resets}, {1, slowWires}, {2, transfer}, {1, snapshot}, {2, cutClients},
+		{1, resets}, {1, slowLinks}, {2, transfer}, {1, snapshot}, {2, cutClients},
 		{3, delayConnections}, {3, jamLeader}, {2, slowDisks}, {2, powerAtSnapshot},
 	}
 }
@@ -138,7 +138,7 @@ func (c *cluster) oneWay(from string, cut bool) {
 	}
 }
 
-// apart cuts or mends every wire between two groups.
+// apart cuts or mends every link between two groups.
 func (c *cluster) apart(a, b []string, cut bool) {
 	for _, x := range a {
 		for _, y := range b {
@@ -269,7 +269,7 @@ func resets(r *rand.Rand) step {
 	}}
 }
 
-func slowWires(r *rand.Rand) step {
+func slowLinks(r *rand.Rand) step {
 	name, pick := victim(r)
 	delay := between(r, time.Millisecond, 60*time.Millisecond)
 	d := between(r, 100*time.Millisecond, 2*time.Second)
@@ -284,8 +284,8 @@ func slowWires(r *rand.Rand) step {
 				delay, jitter = usualDelay, usualJitter
 			}
 			for _, o := range others(n) {
-				c.net.wire(n, o).slow(delay, jitter)
-				c.net.wire(o, n).slow(delay, jitter)
+				c.net.Link(n, o).SetLatency(delay, jitter)
+				c.net.Link(o, n).SetLatency(delay, jitter)
 			}
 		})
 	}}

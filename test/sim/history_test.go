@@ -272,11 +272,11 @@ func (p *plan) demandHistory(o judge.Options) judge.Options {
 
 // TestHistoryWithoutFaults runs long enough for trims, and allows no receipt to be unknown.
 func TestHistoryWithoutFaults(t *testing.T) {
-	first, count := seeds(t)
-	for seed := range uint64((count + 9) / 10) {
-		t.Run(fmt.Sprint(first+seed), func(t *testing.T) {
+	chosen := seeds(t)
+	for _, seed := range chosen[:(len(chosen)+9)/10] {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			p := newPlan(first + seed)
+			p := newPlan(seed)
 			if p.historyBytes == 0 {
 				p.withHistory(rand.New(rand.NewPCG(p.seed, 5)))
 			}

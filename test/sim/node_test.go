@@ -25,6 +25,7 @@ import (
 	segments "github.com/mqcluster/mqcluster/history" // history is the clients' log
 	"github.com/mqcluster/mqcluster/history/receipts"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 // protoMQTT is what clients dial.
@@ -35,6 +36,7 @@ const protoMQTT = "mqtt"
 type process struct {
 	c         *cluster
 	name      string
+	host      *memnet.Host
 	disk      *disk
 	store     *fsm.Store
 	consensus *consensus.Consensus
@@ -47,7 +49,6 @@ type process struct {
 	fsm       tracedFSM
 	dead      atomic.Bool
 	slowWrite atomic.Int64 // how much longer a write to the log takes, in ns
-	acceptMu  sync.Mutex   // so that nothing is accepted by the dead
 	ghosts    map[string]session.Pos
 
 	// cutInClose, unless it is 0, is the number of the change during which closing the log loses power.
@@ -62,7 +63,7 @@ type process struct {
 
 // start opens a node on a disk and lets peers and clients in.
 func (c *cluster) start(name string, d *disk) (*process, error) {
-	p := &process{c: c, name: name, disk: d}
+	p := &process{c: c, name: name, host: c.net.NewHost(name), disk: d}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	var err error
 	p.store, err = fsm.Open(p.ctx, fsm.Config{
@@ -112,7 +113,7 @@ func (c *cluster) start(name string, d *disk) (*process, error) {
 	if c.plan.historyBytes > 0 {
 		p.wg.Go(p.askReceiptsMeanwhile)
 	}
-	c.net.listen(name, p.accept)
+	p.listenAll()
 	return p, nil
 }
 
@@ -120,18 +121,11 @@ func (c *cluster) start(name string, d *disk) (*process, error) {
 // returns the disk as the next start finds it. What goes on inside is seen by
 // nobody; cluster.reaper waits for its end.
 func (p *process) kill(power bool, rng *rand.Rand) (*disk, error) {
-	p.die()
+	p.dead.Store(true)
 	if power {
-		p.c.net.powerOff(p.name)
+		p.host.PowerOff()
 	} else {
-		p.c.net.listen(p.name, nil)
-	}
-	for _, e := range p.c.net.between(p.name, "") {
-		if power {
-			e.vanish()
-		} else {
-			_ = e.Close()
-		}
+		p.host.Kill()
 	}
 	d, err := p.c.crashDisk(p.disk, power, rng)
 	p.c.reaper.Go(func() {
@@ -153,19 +147,9 @@ func (p *process) stop() error {
 		cancel()
 	}
 	err := errors.Join(p.broker.Close(), p.consensus.Close())
-	p.die()
-	p.c.net.listen(p.name, nil)
-	for _, e := range p.c.net.between(p.name, "") {
-		_ = e.Close()
-	}
-	return errors.Join(err, p.end())
-}
-
-// die takes the process out of the network.
-func (p *process) die() {
-	p.acceptMu.Lock()
-	defer p.acceptMu.Unlock()
 	p.dead.Store(true)
+	p.host.Kill()
+	return errors.Join(err, p.end())
 }
 
 func (p *process) end() error {
@@ -196,46 +180,38 @@ type port struct{ p *process }
 
 // Dial implements consensus.Network.
 func (o port) Dial(ctx context.Context, peer, proto string) (net.Conn, error) {
-	if o.p.dead.Load() {
-		return nil, errCrashed
-	}
-	conn, err := o.p.c.net.dial(ctx, o.p.name, peer, proto)
-	if err == nil && o.p.dead.Load() {
-		return nil, errors.Join(errCrashed, conn.Close())
-	}
-	return conn, err
+	return dialNode(ctx, o.p.host, peer, proto)
 }
 
-func (p *process) accept(from, proto string, conn net.Conn) {
-	p.acceptMu.Lock()
-	defer p.acceptMu.Unlock()
-	if p.dead.Load() {
-		_ = conn.Close()
+func (p *process) listenAll() {
+	p.listen(consensus.ProtoRaft, p.consensus.AcceptRaft)
+	p.listen(consensus.ProtoBatch, p.consensus.AcceptBatches)
+	p.listen(consensus.ProtoLease, p.consensus.AcceptLease)
+	p.listen(consensus.ProtoSnapshot, p.consensus.AcceptSnapshot)
+	p.listen(mesh.ProtoControl, func(_ string, conn net.Conn) { p.serveControl(conn) })
+	p.listen(protoHandOver, func(_ string, conn net.Conn) { p.serveHandOver(conn) })
+	p.listen(protoMQTT, func(_ string, conn net.Conn) {
+		info := broker.ConnInfo{Listener: "sim", Remote: netip.MustParseAddrPort("127.0.0.1:1"), AllowAnonymous: true}
+		if rest := p.broker.Serve(context.Background(), conn, info); rest != nil {
+			rest()
+		}
+	})
+}
+
+// listen passes the connections of a protocol to serve, until the host stops.
+func (p *process) listen(proto string, serve func(peer string, conn net.Conn)) {
+	listener, err := p.host.Listen(p.ctx, "unix", listenAddress(p.name, proto))
+	if err != nil {
+		p.c.fail("%s cannot listen: %v", p.name, err)
 		return
 	}
 	p.wg.Go(func() {
-		switch proto {
-		case consensus.ProtoRaft:
-			p.consensus.AcceptRaft(from, conn)
-		case consensus.ProtoBatch:
-			p.consensus.AcceptBatches(from, conn)
-		case consensus.ProtoLease:
-			p.consensus.AcceptLease(from, conn)
-		case consensus.ProtoSnapshot:
-			p.consensus.AcceptSnapshot(from, conn)
-		case protoMQTT:
-			rest := p.broker.Serve(context.Background(), conn, broker.ConnInfo{
-				Listener: "sim", Remote: netip.MustParseAddrPort("127.0.0.1:1"), AllowAnonymous: true,
-			})
-			if rest != nil {
-				rest()
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
 			}
-		case mesh.ProtoControl:
-			p.serveControl(conn)
-		case protoHandOver:
-			p.serveHandOver(conn)
-		default:
-			_ = conn.Close()
+			p.wg.Go(func() { serve(conn.(*memnet.Conn).Peer(), conn) })
 		}
 	})
 }

@@ -114,7 +114,8 @@ func (c *cluster) killIn(name string, power bool, t target) bool {
 func (p *process) cutPowerDuring(n int, f func()) {
 	if n > 0 {
 		disarm := p.disk.log.arm(func(change) bool { n--; return n == 0 }, func() {
-			p.die()
+			p.dead.Store(true)
+			p.host.Kill()
 			var err error
 			if p.afterCut, err = p.c.crashDisk(p.disk, true, p.c.newRand()); err != nil {
 				p.c.fail("the disk of %s after a crash: %v", p.name, err)

@@ -3,9 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
-	"os"
 	"runtime/debug"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -37,7 +35,7 @@ type outcome struct {
 	faults, entries, leaders      int
 	disks                         diskTotals
 	snapshots                     int           // taken or received
-	sent                          int64         // writes to the network
+	sent                          int64         // bytes over the network
 	took                          time.Duration // simulated
 	history                       judge.Stats   // only its figures of the history and of share groups are summed and shown
 }
@@ -57,23 +55,22 @@ func (o *outcome) add(p outcome) {
 
 func (o outcome) String() string {
 	h := o.history
-	return fmt.Sprintf("%d faults, %d terms, %d connections, %d messages acknowledged, %d delivered, %d entries, %d snapshots, %d writes to the network in %v of theirs; "+
+	return fmt.Sprintf("%d faults, %d terms, %d connections, %d messages acknowledged, %d delivered, %d entries, %d snapshots, %d KiB over the network in %v of theirs; "+
 		"%v; %d recorded, %d histories trimmed, %d replayed, %d gaps, receipts: %d yes, %d no, %d unknown; "+
 		"workers: %d orderly leaves, %d moves of keys, %d jobs lost with sessions; %d delayed messages; %d acknowledged in tenants",
-		o.faults, o.leaders, o.connections, o.acked, o.delivered, o.entries, o.snapshots, o.sent, o.took.Round(time.Millisecond),
+		o.faults, o.leaders, o.connections, o.acked, o.delivered, o.entries, o.snapshots, o.sent>>10, o.took.Round(time.Millisecond),
 		o.disks, h.Recorded, h.Trimmed/len(nodes()), h.Replayed, h.Gaps, h.Yes, h.No, h.ReceiptsUnknown, h.OrderlyLeaves, h.KeyMoves, h.LostWithSession, h.Delayed, o.ackedInTenants)
 }
 
 // TestSchedules plays schedules and judges each.
 func TestSchedules(t *testing.T) {
-	first, count := seeds(t)
+	chosen := seeds(t)
 	start := time.Now()
 	var mu sync.Mutex
 	var all outcome
 	// The group ends when all that run in parallel have.
 	t.Run("seed", func(t *testing.T) {
-		for i := range count {
-			seed := first + uint64(i)
+		for _, seed := range chosen {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				began := time.Now()
@@ -86,31 +83,7 @@ func TestSchedules(t *testing.T) {
 		}
 	})
 	took := time.Since(start)
-	t.Logf("%d schedules from seed %d in %v, %.0f a minute: %v", count, first, took.Round(time.Millisecond), float64(count)/took.Minutes(), all)
-}
-
-// seeds says which schedules to play: SIM_SEED the first one, SIM_SCHEDULES how
-// many.
-func seeds(t *testing.T) (first uint64, count int) {
-	first, count = uint64(time.Now().UnixNano()), 10
-	if testing.Short() {
-		count = 2
-	}
-	var err error
-	if v := os.Getenv("SIM_SCHEDULES"); v != "" {
-		if count, err = strconv.Atoi(v); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if v := os.Getenv("SIM_SEED"); v != "" {
-		if first, err = strconv.ParseUint(v, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-		if os.Getenv("SIM_SCHEDULES") == "" {
-			count = 1
-		}
-	}
-	return first, count
+	t.Logf("%d schedules from seed %d in %v, %.0f a minute: %v", len(chosen), chosen[0], took.Round(time.Millisecond), float64(len(chosen))/took.Minutes(), all)
 }
 
 // play plays one schedule in a bubble of its own.
@@ -135,7 +108,7 @@ func play(t *testing.T, p *plan) (o outcome) {
 	report := c.judge()
 	o.ackedInTenants = c.judgeTenants()
 	o.acked, o.delivered, o.connections = report.Stats.Acked, report.Stats.Delivered, report.Stats.Connections
-	o.faults, o.sent, o.history = len(p.steps), c.net.sent.Load(), report.Stats
+	o.faults, o.sent, o.history = len(p.steps), c.net.bytes(), report.Stats
 	o.disks = c.diskFaults.totals()
 	o.entries, o.leaders = c.trace.extent()
 	for _, d := range c.disks {
@@ -163,7 +136,7 @@ func (c *cluster) run() {
 			s.do(c)
 		}
 		c.tasks.Wait()
-		c.net.heal()
+		c.net.Heal()
 		c.note("everything is whole again")
 		for _, n := range nodes() {
 			c.bring(n)
