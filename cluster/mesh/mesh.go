@@ -169,7 +169,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Mesh, error) {
 		clients:         map[clientKey]*http.Client{},
 	}
 	m.unauthenticated = &connLimiter{max: cfg.MaxUnauthenticated, metrics: met}
-	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.ctx, m.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	return m, nil
 }
 

@@ -134,7 +134,7 @@ func TestOneAlarmForOneDeadNode(t *testing.T) {
 			t.Errorf("the start is %+v", start)
 		}
 		n.CLI("alarm", "ack", start.ID, "--note", "rebooting it")
-		says(t, others[1].CLI("alarm", "list"), "Node "+victim.ID+" is unreachable", "acknowledged by uid", "rebooting it", start.Runbook)
+		says(t, others[1].CLI("alarm", "list"), "Node "+victim.ID+" is unreachable", "acknowledged by "+socketActor(t), "rebooting it", start.Runbook)
 		says(t, others[1].CLI("status"), "Runbook: "+start.Runbook)
 		says(t, others[1].CLI("audit", "list"), "alarm/ack")
 

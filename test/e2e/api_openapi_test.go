@@ -22,7 +22,6 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
-	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -414,53 +413,52 @@ func (s *specSite) makeTraffic() (stop func()) {
 // The server accepts every request that has only the fields that the document requires, refuses it if one
 // is left out, and takes exactly the enumerated values. Its responses have only what the document describes.
 func TestOpenAPIMatchesTheServer(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		site, n := newAPISite(t)
-		s := &specSite{peopleSite: site, node: n, token: n.newAPIToken("spec", "admin"), http: httpClient(t, site.ClientTLS)}
-		s.http.Timeout = 2 * time.Minute
-		target := startHTTPServer(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-		s.target = target.URL
+	t.Parallel()
+	site, n := newAPISite(t)
+	s := &specSite{peopleSite: site, node: n, token: n.newAPIToken("spec", "admin"), http: httpClient(t, site.ClientTLS)}
+	s.http.Timeout = 2 * time.Minute
+	target := startHTTPServer(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	s.target = target.URL
 
-		document := strings.TrimPrefix(s.askAs("", "GET", "openapi.json", nil), "status 200: ")
-		s.must(json.Unmarshal([]byte(document), &s.spec))
-		closed, err := jsonschema.UnmarshalJSON(strings.NewReader(strings.NewReplacer(
-			`"type":"object"`, `"type":"object","unevaluatedProperties":false`, `"x-extensible-enum":`, `"enum":`).Replace(document)))
-		s.must(err)
-		s.closed = jsonschema.NewCompiler()
-		s.closed.AssertFormat()
-		s.must(s.closed.AddResource("openapi.json", closed))
+	document := strings.TrimPrefix(s.askAs("", "GET", "openapi.json", nil), "status 200: ")
+	s.must(json.Unmarshal([]byte(document), &s.spec))
+	closed, err := jsonschema.UnmarshalJSON(strings.NewReader(strings.NewReplacer(
+		`"type":"object"`, `"type":"object","unevaluatedProperties":false`, `"x-extensible-enum":`, `"enum":`).Replace(document)))
+	s.must(err)
+	s.closed = jsonschema.NewCompiler()
+	s.closed.AssertFormat()
+	s.must(s.closed.AddResource("openapi.json", closed))
 
-		n.Connect(persistent("probe", 3600)).Sub(rawmqtt.Subscription{Filter: "probe/#", Options: 1})
-		for path, body := range map[string]keys{
-			"users/probe":        {"password_text": "secret", "roles": []string{"api-viewer"}},
-			"histories/probe":    {"filters": []string{"probe/#"}, "receipts": true, "expect_every_ns": time.Hour},
-			"connectors/probe":   {"text": "name: probe\n" + s.connector()},
-			"retained/probe%2Fa": {"text": "1"},
-			"tenants/probe":      {},
-		} {
-			says(t, s.askAs(s.token, "PUT", path, body), "status 200")
-		}
-		stop := s.makeTraffic()
-		defer stop()
+	n.Connect(persistent("probe", 3600)).Sub(rawmqtt.Subscription{Filter: "probe/#", Options: 1})
+	for path, body := range map[string]keys{
+		"users/probe":        {"password_text": "secret", "roles": []string{"api-viewer"}},
+		"histories/probe":    {"filters": []string{"probe/#"}, "receipts": true, "expect_every_ns": time.Hour},
+		"connectors/probe":   {"text": "name: probe\n" + s.connector()},
+		"retained/probe%2Fa": {"text": "1"},
+		"tenants/probe":      {},
+	} {
+		says(t, s.askAs(s.token, "PUT", path, body), "status 200")
+	}
+	stop := s.makeTraffic()
+	defer stop()
 
-		// Other requests would fail after these.
-		last := []string{"POST /v1/ca/rotate", "PUT /v1/nodes/{node}/drain", "POST /v1/drain", "POST /v1/leave"}
-		var routes []string
-		for _, path := range slices.Sorted(maps.Keys(s.spec.Paths)) {
-			for _, method := range slices.Sorted(maps.Keys(s.spec.Paths[path])) {
-				// OpenID Connect redirects to a provider.
-				if route := strings.ToUpper(method) + " " + path; !slices.Contains(last, route) && !strings.Contains(path, "/oidc") {
-					routes = append(routes, route)
-				}
+	// Other requests would fail after these.
+	last := []string{"POST /v1/ca/rotate", "PUT /v1/nodes/{node}/drain", "POST /v1/drain", "POST /v1/leave"}
+	var routes []string
+	for _, path := range slices.Sorted(maps.Keys(s.spec.Paths)) {
+		for _, method := range slices.Sorted(maps.Keys(s.spec.Paths[path])) {
+			// OpenID Connect redirects to a provider.
+			if route := strings.ToUpper(method) + " " + path; !slices.Contains(last, route) && !strings.Contains(path, "/oidc") {
+				routes = append(routes, route)
 			}
 		}
-		for _, route := range append(routes, last...) {
-			method, path, _ := strings.Cut(route, " ")
-			s.checkOperation(route, s.spec.Paths[path][strings.ToLower(method)])
-		}
-		t.Logf("%d operations, %d required fields left out, %d enumerated values", len(routes)+len(last), s.omitted, s.enumCases)
-		if len(routes) < 170 || s.omitted < 50 || s.enumCases < 100 {
-			t.Error("the OpenAPI document was not understood")
-		}
-	})
+	}
+	for _, route := range append(routes, last...) {
+		method, path, _ := strings.Cut(route, " ")
+		s.checkOperation(route, s.spec.Paths[path][strings.ToLower(method)])
+	}
+	t.Logf("%d operations, %d required fields left out, %d enumerated values", len(routes)+len(last), s.omitted, s.enumCases)
+	if len(routes) < 170 || s.omitted < 50 || s.enumCases < 100 {
+		t.Error("the OpenAPI document was not understood")
+	}
 }

@@ -37,48 +37,49 @@ func TestDriftExitCode(t *testing.T) {
 
 // TestOlderApplyFileRevokesNothing: the leader's successor holds its older copy back, and says so.
 func TestOlderApplyFileRevokesNothing(t *testing.T) {
-	t.Parallel()
-	c, dir := NewCluster(t, Options{Flags: cheap}), t.TempDir()
-	write := func(n *Node, users string) {
-		path := filepath.Join(dir, n.ID)
-		c.must(os.WriteFile(path+".new", fmt.Appendf(nil, "users: {%s}", users), 0o600))
-		c.must(os.Rename(path+".new", path))
-	}
-	until := func(is bool, text string, args ...string) {
-		t.Helper()
-		var out string
-		await(t, patience, func() bool {
-			out, _ = c.Running()[0].TryCLI("", append(args, "-o", "json")...)
-			return out != "" && strings.Contains(out, text) == is
-		}, func() string { return fmt.Sprintf("%q should be in this: %t\n%s", text, is, out) })
-	}
-	for _, n := range c.Nodes {
-		n.Kill()
-		write(n, "dev1: {}")
-		n.Env = []string{"MQCLUSTER_APPLY_FILE=" + filepath.Join(dir, n.ID)}
-	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
-	c.WaitWhole()
-	until(true, "dev1", "user", "list")
-	first := c.Leader()
-	write(first, "dev1: {}, dev2: {}")
-	until(true, "dev2", "user", "list")
-	first.CLI("cert", "issue", "dev2", "--dir", t.TempDir())
-	first.Stop()
-	until(true, "may be older than those in effect", "status")
-	says(t, c.Running()[0].CLI("user", "list"), "dev2")
+	inprocess.Test(t, func(t *testing.T) {
+		c, dir := NewCluster(t, Options{Flags: cheap}), t.TempDir()
+		write := func(n *Node, users string) {
+			path := filepath.Join(dir, n.ID)
+			c.must(os.WriteFile(path+".new", fmt.Appendf(nil, "users: {%s}", users), 0o600))
+			c.must(os.Rename(path+".new", path))
+		}
+		until := func(is bool, text string, args ...string) {
+			t.Helper()
+			var out string
+			await(t, patience, func() bool {
+				out, _ = c.Running()[0].TryCLI("", append(args, "-o", "json")...)
+				return out != "" && strings.Contains(out, text) == is
+			}, func() string { return fmt.Sprintf("%q should be in this: %t\n%s", text, is, out) })
+		}
+		for _, n := range c.Nodes {
+			n.Kill()
+			write(n, "dev1: {}")
+			n.Env = []string{"MQCLUSTER_APPLY_FILE=" + filepath.Join(dir, n.ID)}
+		}
+		for _, n := range c.Nodes {
+			n.Start()
+		}
+		c.WaitWhole()
+		until(true, "dev1", "user", "list")
+		first := c.Leader()
+		write(first, "dev1: {}, dev2: {}")
+		until(true, "dev2", "user", "list")
+		first.CLI("cert", "issue", "dev2", "--dir", t.TempDir())
+		first.Stop()
+		until(true, "may be older than those in effect", "status")
+		says(t, c.Running()[0].CLI("user", "list"), "dev2")
 
-	for _, n := range c.Nodes {
-		write(n, "dev1: {}, dev2: {}, dev3: {}")
-	}
-	first.Start()
-	until(true, "dev3", "user", "list")
-	until(false, "apply_failed", "status")
-	if out := c.Leader().CLI("cert", "list"); !strings.Contains(out, "valid") || strings.Contains(out, "revoked") {
-		t.Errorf("the certificate of dev2 is no longer valid:\n%s", out)
-	}
-	c.WaitWhole()
-	c.Leader().CLI("verify")
+		for _, n := range c.Nodes {
+			write(n, "dev1: {}, dev2: {}, dev3: {}")
+		}
+		first.Start()
+		until(true, "dev3", "user", "list")
+		until(false, "apply_failed", "status")
+		if out := c.Leader().CLI("cert", "list"); !strings.Contains(out, "valid") || strings.Contains(out, "revoked") {
+			t.Errorf("the certificate of dev2 is no longer valid:\n%s", out)
+		}
+		c.WaitWhole()
+		c.Leader().CLI("verify")
+	})
 }

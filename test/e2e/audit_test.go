@@ -38,7 +38,7 @@ func TestAclVersions(t *testing.T) {
 		}
 		good := history(n)
 		last := good[len(good)-1]
-		if want := fmt.Sprintf("uid %d", os.Getuid()); !strings.HasPrefix(last.Actor, want) {
+		if want := socketActor(t); !strings.HasPrefix(last.Actor, want) {
 			t.Errorf("the newest version is of %q, want %s", last.Actor, want)
 		}
 		dir := c.files("acl")
@@ -145,7 +145,7 @@ func TestAudit(t *testing.T) {
 		node.Start()
 	}
 	c.WaitWhole()
-	who := fmt.Sprintf("uid %d", os.Getuid())
+	who := socketActor(t)
 	for _, node := range c.Nodes {
 		all := list(node, "--actor", who, "--limit", "4")
 		want := []record{

@@ -145,31 +145,32 @@ func TestBackupAlarms(t *testing.T) {
 
 // TestBackupJobs covers an external job, and a schedule on a node without the CA key.
 func TestBackupJobs(t *testing.T) {
-	t.Parallel()
-	c, v := NewCluster(t, Options{Nodes: 1}), newVault(t)
-	n := c.Nodes[0]
-	for _, end := range []string{"--interval=1h", "--forget"} {
-		n.CLI("backup", "report", "offsite", "--interval=1h", "--failed", "403")
-		c.awaitBackupAlarm("backup of job offsite failed")
-		n.CLI("backup", "report", "offsite", end)
-		c.awaitBackupAlarm("")
-	}
-	for _, bad := range [][]string{{"a"}, {"a", "--interval=1s"}, {"A b", "--interval=1h"}} {
-		if _, err := n.TryCLI("", append([]string{"backup", "report"}, bad...)...); err == nil {
-			t.Errorf("backup report %q was accepted", bad)
+	inprocess.Test(t, func(t *testing.T) {
+		c, v := NewCluster(t, Options{Nodes: 1}), newVault(t)
+		n := c.Nodes[0]
+		for _, end := range []string{"--interval=1h", "--forget"} {
+			n.CLI("backup", "report", "offsite", "--interval=1h", "--failed", "403")
+			c.awaitBackupAlarm("backup of job offsite failed")
+			n.CLI("backup", "report", "offsite", end)
+			c.awaitBackupAlarm("")
 		}
-	}
+		for _, bad := range [][]string{{"a"}, {"a", "--interval=1s"}, {"A b", "--interval=1h"}} {
+			if _, err := n.TryCLI("", append([]string{"backup", "report"}, bad...)...); err == nil {
+				t.Errorf("backup report %q was accepted", bad)
+			}
+		}
 
-	serving := c.joinWith(append(v.schedule(v.dir), "--serving-only")...)
-	says(t, n.CLI("restore", v.awaitFile("*.no-ca-key.mqb"), "--key-file", v.key, "--dry-run"), "not included")
-	c.awaitBackupAlarm("backup of node n2 lacks the CA key")
-	serving.Kill()
-	c.local.Env = append(c.local.Env, "MQCLUSTER_BACKUP_DIRECTORY=")
-	serving.Restart()
-	// It was the only schedule, so the cluster misses it until the operator says otherwise.
-	c.awaitBackupAlarm("backup of node n2 lacks the CA key")
-	n.CLI("backup", "report", "n2", "--forget")
-	c.awaitBackupAlarm("")
+		serving := c.joinWith(append(v.schedule(v.dir), "--serving-only")...)
+		says(t, n.CLI("restore", v.awaitFile("*.no-ca-key.mqb"), "--key-file", v.key, "--dry-run"), "not included")
+		c.awaitBackupAlarm("backup of node n2 lacks the CA key")
+		serving.Kill()
+		c.local.Env = append(c.local.Env, "MQCLUSTER_BACKUP_DIRECTORY=")
+		serving.Restart()
+		// It was the only schedule, so the cluster misses it until the operator says otherwise.
+		c.awaitBackupAlarm("backup of node n2 lacks the CA key")
+		n.CLI("backup", "report", "n2", "--forget")
+		c.awaitBackupAlarm("")
+	})
 }
 
 // TestRestoreKeepsEarlierBackups restores a node with its old name and schedule, which keeps one file.

@@ -491,12 +491,12 @@ func TestCompromisedTicketKeysAreReplaced(t *testing.T) {
 		// With TLS 1.2, the ticket arrives during the handshake.
 		config.MaxVersion, config.ClientSessionCache = tls.VersionTLS12, new(firstTicket)
 		resumes := func(n *Node) bool {
-			conn, err := (&tls.Dialer{Config: config}).DialContext(inprocess.Context(t), "tcp", n.TLS)
+			conn, err := dialTLS(t, n.TLS, config)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			return conn.(*tls.Conn).ConnectionState().DidResume
+			return conn.ConnectionState().DidResume
 		}
 		await(t, patience, func() bool {
 			config.ClientSessionCache = new(firstTicket)

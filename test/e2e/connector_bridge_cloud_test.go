@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/test/daemon"
 	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
@@ -21,7 +22,7 @@ import (
 // bridgeServer calls serve for each connection until the test ends, and returns its address.
 func bridgeServer(t *testing.T, serve func(net.Conn)) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := sockets.Listen(inprocess.Context(t), net.ListenConfig{}, "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -138,39 +138,38 @@ func TestConnectorWebhook(t *testing.T) {
 // TestConnectorMoves tells for how long a target gets nothing when the connector's node stops,
 // dies or hangs. The bounds hold on a quiet machine, and so count with E2E_LONG only.
 func TestConnectorMoves(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		if !long() {
-		}
-		var last, gap atomic.Int64
-		url, got := startHook(t, func(http.ResponseWriter, *http.Request) bool {
-			now := time.Now().UnixNano()
-			gap.Store(max(gap.Load(), now-last.Swap(now)))
-			time.Sleep(10 * time.Millisecond) // so that the backlog lasts
-			return false
-		})
-		c := NewCluster(t, Options{})
-		c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s'}", url)
-		speaker(t, c.Nodes[0].Plain).pubMany(0, 20_000, tenTopics)
-		for i := range whole(2, 9) {
-			fault := []struct {
-				name     string
-				do, undo func(*Node)
-				bound    time.Duration
-			}{{"stop", (*Node).Stop, (*Node).Start, 2 * time.Second}, {"freeze", (*Node).Pause, (*Node).Resume, 8 * time.Second}, {"kill -9", (*Node).Kill, (*Node).Start, 8 * time.Second}}[i%3]
-			got.await(got.count() + 5)
-			n := c.owner("hook")
-			led := n == c.Leader()
-			gap.Store(0)
-			fault.do(n)
-			got.await(got.count() + 5)
-			took := time.Duration(gap.Load())
-			if t.Logf("%s, leader %t: a gap of %v", fault.name, led, ms(took)); long() && took > fault.bound {
-				t.Errorf("want %v at most", fault.bound)
-			}
-			fault.undo(n)
-			c.WaitWhole()
-		}
+	t.Parallel()
+	if !long() {
+	}
+	var last, gap atomic.Int64
+	url, got := startHook(t, func(http.ResponseWriter, *http.Request) bool {
+		now := time.Now().UnixNano()
+		gap.Store(max(gap.Load(), now-last.Swap(now)))
+		time.Sleep(10 * time.Millisecond) // so that the backlog lasts
+		return false
 	})
+	c := NewCluster(t, Options{})
+	c.setConnector("hook", "from: [plant/#]\nwebhook: {url: '%s'}", url)
+	speaker(t, c.Nodes[0].Plain).pubMany(0, 20_000, tenTopics)
+	for i := range whole(2, 9) {
+		fault := []struct {
+			name     string
+			do, undo func(*Node)
+			bound    time.Duration
+		}{{"stop", (*Node).Stop, (*Node).Start, 2 * time.Second}, {"freeze", (*Node).Pause, (*Node).Resume, 8 * time.Second}, {"kill -9", (*Node).Kill, (*Node).Start, 8 * time.Second}}[i%3]
+		got.await(got.count() + 5)
+		n := c.owner("hook")
+		led := n == c.Leader()
+		gap.Store(0)
+		fault.do(n)
+		got.await(got.count() + 5)
+		took := time.Duration(gap.Load())
+		if t.Logf("%s, leader %t: a gap of %v", fault.name, led, ms(took)); long() && took > fault.bound {
+			t.Errorf("want %v at most", fault.bound)
+		}
+		fault.undo(n)
+		c.WaitWhole()
+	}
 }
 
 // TestConnectorTargetAway: while a target is away its messages wait beyond the limit of a session,

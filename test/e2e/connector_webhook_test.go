@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -32,7 +31,7 @@ func TestWebhookKeepsUp(t *testing.T) {
 		n := c.Nodes[0]
 		got := &counted{t: t, next: map[string]int{}}
 		var status, flying, most atomic.Int32
-		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s := inprocess.NewServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			most.Store(max(most.Load(), flying.Add(1)))
 			defer flying.Add(-1)
 			time.Sleep(50 * time.Millisecond) // the server's work

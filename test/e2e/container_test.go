@@ -82,66 +82,65 @@ func archived(t *testing.T, in io.Reader) map[string][]byte {
 
 // TestWithoutAShell uses only standard input, standard output and exit codes, like kubectl exec.
 func TestWithoutAShell(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
-		files := archived(t, strings.NewReader(n.CLI("cert", "issue", "dev1", "--dir", "-")))
-		pair, err := tls.X509KeyPair(files["dev1.pem"], files["dev1.key"])
-		if err != nil || string(files["ca.pem"]) != n.CLI("cert", "ca") {
-			t.Fatalf("cert issue: %v, files %v", err, slices.Sorted(maps.Keys(files)))
+	t.Parallel()
+	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+	files := archived(t, strings.NewReader(n.CLI("cert", "issue", "dev1", "--dir", "-")))
+	pair, err := tls.X509KeyPair(files["dev1.pem"], files["dev1.key"])
+	if err != nil || string(files["ca.pem"]) != n.CLI("cert", "ca") {
+		t.Fatalf("cert issue: %v, files %v", err, slices.Sorted(maps.Keys(files)))
+	}
+	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, pair.PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := n.TryCLI(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})), "cert", "issue", "dev2", "--csr", "-", "--dir", "-")
+	if names := slices.Sorted(maps.Keys(archived(t, strings.NewReader(out)))); err != nil || !slices.Equal(names, []string{"ca.pem", "dev2.pem"}) {
+		t.Errorf("cert issue --csr: %v, files %v", err, names)
+	}
+
+	z, err := gzip.NewReader(strings.NewReader(n.CLI("debug", "-", "--cpu", "1s")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	says(t, string(archived(t, z)["mqcluster-debug/goroutines.txt"]), "goroutine")
+	if _, err := io.ReadAll(z); err != nil {
+		t.Errorf("something follows the archive: %v", err)
+	}
+
+	n.WaitReady(patience)
+	says(t, n.CLI("health"), "ready")
+	v := newVault(t)
+	backup, _ := v.take(n, "backup")
+	for flags, want := range map[string]string{
+		"--mesh.peers n1=" + n.Mesh:              "a cluster is already running",
+		"--if-empty --bootstrap.peers " + n.Mesh: "set bootstrap.restore_file",
+	} {
+		beside := []string{"restore", backup, "--key-file", v.key, "--data-dir", n.Dir + "b", "--node", "b", "--mesh.advertise", freeAddress(t)}
+		if _, err := command(t, "", append(beside, strings.Fields(flags)...)...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("restore %s: %v", flags, err)
 		}
-		csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, pair.PrivateKey)
+	}
+	n.CLI("drain")
+	if _, err := n.TryCLI("", "health"); err == nil || !strings.Contains(err.Error(), "the node is draining") {
+		t.Errorf("health of a drained node: %v", err)
+	}
+	says(t, n.CLI("health", "--live"), "live")
+	n.Kill()
+	if _, err := n.TryCLI("", "health", "--live"); err == nil || !strings.Contains(err.Error(), "not responding") {
+		t.Errorf("health of a dead node: %v", err)
+	}
+
+	n.wipe()
+	for _, want := range []string{"new cluster", "Nothing was changed"} {
+		out, err := command(t, "", append([]string{"restore", backup, "--key-file", v.key, "--if-empty"}, n.flags(nil)...)...)
 		if err != nil {
 			t.Fatal(err)
 		}
-		out, err := n.TryCLI(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})), "cert", "issue", "dev2", "--csr", "-", "--dir", "-")
-		if names := slices.Sorted(maps.Keys(archived(t, strings.NewReader(out)))); err != nil || !slices.Equal(names, []string{"ca.pem", "dev2.pem"}) {
-			t.Errorf("cert issue --csr: %v, files %v", err, names)
-		}
-
-		z, err := gzip.NewReader(strings.NewReader(n.CLI("debug", "-", "--cpu", "1s")))
-		if err != nil {
-			t.Fatal(err)
-		}
-		says(t, string(archived(t, z)["mqcluster-debug/goroutines.txt"]), "goroutine")
-		if _, err := io.ReadAll(z); err != nil {
-			t.Errorf("something follows the archive: %v", err)
-		}
-
-		n.WaitReady(patience)
-		says(t, n.CLI("health"), "ready")
-		v := newVault(t)
-		backup, _ := v.take(n, "backup")
-		for flags, want := range map[string]string{
-			"--mesh.peers n1=" + n.Mesh:              "a cluster is already running",
-			"--if-empty --bootstrap.peers " + n.Mesh: "set bootstrap.restore_file",
-		} {
-			beside := []string{"restore", backup, "--key-file", v.key, "--data-dir", n.Dir + "b", "--node", "b", "--mesh.advertise", freeAddress(t)}
-			if _, err := command(t, "", append(beside, strings.Fields(flags)...)...); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("restore %s: %v", flags, err)
-			}
-		}
-		n.CLI("drain")
-		if _, err := n.TryCLI("", "health"); err == nil || !strings.Contains(err.Error(), "the node is draining") {
-			t.Errorf("health of a drained node: %v", err)
-		}
-		says(t, n.CLI("health", "--live"), "live")
-		n.Kill()
-		if _, err := n.TryCLI("", "health", "--live"); err == nil || !strings.Contains(err.Error(), "not responding") {
-			t.Errorf("health of a dead node: %v", err)
-		}
-
-		n.wipe()
-		for _, want := range []string{"new cluster", "Nothing was changed"} {
-			out, err := command(t, "", append([]string{"restore", backup, "--key-file", v.key, "--if-empty"}, n.flags(nil)...)...)
-			if err != nil {
-				t.Fatal(err)
-			}
-			says(t, out, want)
-			_ = os.Remove(backup) // later starts do not need it
-		}
-		n.Restart()
-		says(t, n.CLI("user", "list"), user)
-	})
+		says(t, out, want)
+		_ = os.Remove(backup) // later starts do not need it
+	}
+	n.Restart()
+	says(t, n.CLI("user", "list"), user)
 }
 
 // TestRecoverByTicket runs recover as an init container does: on any node, before any start.

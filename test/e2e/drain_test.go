@@ -97,80 +97,81 @@ func TestDrain(t *testing.T) {
 // serves on as long as balancers have to notice, then sends its clients away, and says
 // whether it comes back.
 func TestDrainNotice(t *testing.T) {
-	t.Parallel()
-	const delay = 1500 * time.Millisecond
-	c := NewCluster(t, Options{Flags: []string{"--drain.reference", "mqtt.example.org", "--drain.delay", delay.String()}})
-	for i, tt := range []struct {
-		name   string
-		drain  func(n *Node) error
-		reason byte
-		ends   bool
-	}{
-		{"drain", func(n *Node) error {
-			out, err := commandBoth(t, "drain", "--data-dir", n.Dir)
-			for _, want := range []string{"still serving until load balancers notice", "clients disconnected"} {
-				if err == nil && !strings.Contains(out, want) {
-					err = fmt.Errorf("drain does not say %q: %s", want, out)
+	inprocess.Test(t, func(t *testing.T) {
+		const delay = 1500 * time.Millisecond
+		c := NewCluster(t, Options{Flags: []string{"--drain.reference", "mqtt.example.org", "--drain.delay", delay.String()}})
+		for i, tt := range []struct {
+			name   string
+			drain  func(n *Node) error
+			reason byte
+			ends   bool
+		}{
+			{"drain", func(n *Node) error {
+				out, err := commandBoth(t, "drain", "--data-dir", n.Dir)
+				for _, want := range []string{"still serving until load balancers notice", "clients disconnected"} {
+					if err == nil && !strings.Contains(out, want) {
+						err = fmt.Errorf("drain does not say %q: %s", want, out)
+					}
 				}
-			}
-			return err
-		}, 0x9c, false},
-		{"SIGTERM", func(n *Node) error { n.signal(syscall.SIGTERM); return nil }, 0x9c, true},
-		{"leave", func(n *Node) error { _, err := n.TryCLI("", "leave"); return err }, 0x9d, true},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.In(t)
-			n := c.Leader()
-			k := n.Connect(persistent(fmt.Sprint("notice-", i), 3600))
-			start := time.Now()
-			done := make(chan error, 1)
-			go func() { done <- tt.drain(n) }()
-			n.WaitReadyz(http.StatusServiceUnavailable, patience)
-			if s, err := n.Status(); err == nil && s.Leader == n.ID {
-				t.Error("it is not ready and leads on")
-			}
-			// HAProxy, which closes who is connected to a node that is down.
-			if code := n.get("/readyz?draining=404"); code != http.StatusNotFound {
-				t.Errorf("asked for 404 it says %d", code)
-			}
-			late := n.Connect(persistent(fmt.Sprint("notice-late-", i), 3600))
-			red := time.Since(start)
-			for _, k := range []*Client{k, late} {
-				last, _ := k.AwaitClose(patience)
-				if took := time.Since(start); took < delay {
-					t.Errorf("a client was sent away after %v", took)
+				return err
+			}, 0x9c, false},
+			{"SIGTERM", func(n *Node) error { n.signal(syscall.SIGTERM); return nil }, 0x9c, true},
+			{"leave", func(n *Node) error { _, err := n.TryCLI("", "leave"); return err }, 0x9d, true},
+		} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				c.In(t)
+				n := c.Leader()
+				k := n.Connect(persistent(fmt.Sprint("notice-", i), 3600))
+				start := time.Now()
+				done := make(chan error, 1)
+				go func() { done <- tt.drain(n) }()
+				n.WaitReadyz(http.StatusServiceUnavailable, patience)
+				if s, err := n.Status(); err == nil && s.Leader == n.ID {
+					t.Error("it is not ready and leads on")
 				}
-				if len(last) == 0 || last[len(last)-1].Type != rawmqtt.DISCONNECT || last[len(last)-1].Reason != tt.reason {
-					t.Errorf("a client was told %v, not 0x%02x", last, tt.reason)
-				} else if where, _ := last[len(last)-1].Text(rawmqtt.ServerReference); where != "mqtt.example.org" {
-					t.Errorf("the server reference is %q", where)
+				// HAProxy, which closes who is connected to a node that is down.
+				if code := n.get("/readyz?draining=404"); code != http.StatusNotFound {
+					t.Errorf("asked for 404 it says %d", code)
 				}
-			}
-			t.Logf("red within %v, all gone after %v", red, time.Since(start))
-			if err := <-done; err != nil {
-				t.Error(err)
-			}
-			if tt.ends {
-				n.AwaitExit(patience)
-				return
-			}
-			if code := n.get("/readyz?draining=404"); code != http.StatusNotFound {
-				t.Errorf("drained, it says %d", code)
-			}
-			n.CLI("drain", "--off")
-			if code := n.get("/readyz?draining=404"); code != http.StatusOK {
-				t.Errorf("after drain --off it says %d", code)
-			}
-		})
-		if tt.name == "SIGTERM" {
-			for _, n := range c.Nodes {
-				if !n.Running() {
-					n.Restart()
+				late := n.Connect(persistent(fmt.Sprint("notice-late-", i), 3600))
+				red := time.Since(start)
+				for _, k := range []*Client{k, late} {
+					last, _ := k.AwaitClose(patience)
+					if took := time.Since(start); took < delay {
+						t.Errorf("a client was sent away after %v", took)
+					}
+					if len(last) == 0 || last[len(last)-1].Type != rawmqtt.DISCONNECT || last[len(last)-1].Reason != tt.reason {
+						t.Errorf("a client was told %v, not 0x%02x", last, tt.reason)
+					} else if where, _ := last[len(last)-1].Text(rawmqtt.ServerReference); where != "mqtt.example.org" {
+						t.Errorf("the server reference is %q", where)
+					}
 				}
+				t.Logf("red within %v, all gone after %v", red, time.Since(start))
+				if err := <-done; err != nil {
+					t.Error(err)
+				}
+				if tt.ends {
+					n.AwaitExit(patience)
+					return
+				}
+				if code := n.get("/readyz?draining=404"); code != http.StatusNotFound {
+					t.Errorf("drained, it says %d", code)
+				}
+				n.CLI("drain", "--off")
+				if code := n.get("/readyz?draining=404"); code != http.StatusOK {
+					t.Errorf("after drain --off it says %d", code)
+				}
+			})
+			if tt.name == "SIGTERM" {
+				for _, n := range c.Nodes {
+					if !n.Running() {
+						n.Restart()
+					}
+				}
+				c.WaitWhole()
 			}
-			c.WaitWhole()
 		}
-	}
+	})
 }
 
 // TestDrainTakenBack takes a drain back while balancers have time to notice: nobody is

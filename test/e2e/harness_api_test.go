@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // newAPISite starts one node whose API and dashboard accept tokens and local users.
@@ -50,7 +52,7 @@ func (v visitor) open(ctx context.Context, token, method, path string, body any)
 // askAs returns the status and the body of a request with an API token.
 func (s *peopleSite) askAs(token, method, path string, body any) string {
 	s.t.Helper()
-	answer := s.visitor().open(s.t.Context(), token, method, path, body)
+	answer := s.visitor().open(inprocess.Context(s.t), token, method, path, body)
 	defer answer.Body.Close()
 	text, err := io.ReadAll(answer.Body)
 	s.must(err)

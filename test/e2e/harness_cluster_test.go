@@ -133,7 +133,14 @@ func (c *Cluster) prepare() {
 	}
 	first.CLI("acl", "set", "*", "allow both #")
 	c.trust()
+	if inprocess.Of(c.t) != nil {
+		time.Sleep(startupWork)
+	}
 }
+
+// startupWork is how long new nodes take to get the CA key and to replace their first keys. On virtual time the
+// commands of a test take no time, so its first fault would always come before that.
+const startupWork = 3 * time.Second
 
 // trust makes the clients' TLS configuration, with the cluster's CA.
 func (c *Cluster) trust() {

@@ -61,6 +61,9 @@ func (n *Node) settings(extra []string) []string {
 // Start starts the process and returns at once; WaitReady waits for it.
 func (n *Node) Start() {
 	n.t.Helper()
+	if n.Running() {
+		n.t.Fatalf("node %s is started while it runs", n.ID)
+	}
 	n.paused = false
 	setup.Must(n.t, n.Node.Start())
 }
@@ -147,9 +150,12 @@ func (n *Node) Resume() {
 	n.paused = false
 }
 
-// Restart starts a node that does not run and waits until it is ready.
+// Restart stops the node if it runs, starts it and waits until it is ready.
 func (n *Node) Restart() {
 	n.t.Helper()
+	if n.Running() {
+		n.Stop()
+	}
 	n.Start()
 	n.WaitReady(patience)
 }
@@ -249,7 +255,16 @@ func (n *Node) path(elem ...string) string {
 func await(t *testing.T, limit time.Duration, is func() bool, says func() string) time.Duration {
 	t.Helper()
 	start := time.Now()
-	if !poll.Until(limit, 20*time.Millisecond, is) {
+	// On virtual time a check is the only cost of waiting, so a long wait checks less often.
+	virtual := inprocess.Of(t) != nil
+	check := func() bool {
+		met := is()
+		if !met && virtual {
+			time.Sleep(time.Since(start) / 10)
+		}
+		return met
+	}
+	if !poll.Until(limit, 20*time.Millisecond, check) {
 		t.Fatalf("after %v: %s", limit, says())
 	}
 	return time.Since(start)

@@ -42,7 +42,6 @@ func TestHistoryCommands(t *testing.T) {
 		publisher.Pub("yard/1", 1, false, "not recorded")
 		publisher.Pub("plant/2", 1, false, strings.Repeat("x", 100<<10))
 		n.Restart()
-		n.WaitReady(patience)
 		prints("history show plant", "filter    plant/#, since", "2 kept, 2 recorded")
 		prints("history ls -o json", `"messages": 2`)
 

@@ -10,94 +10,96 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
 // TestJoinRules has nodes try to get in that must not.
 func TestJoinRules(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	members := func() int {
-		s, err := c.Nodes[0].Status()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return len(s.Members)
-	}
-	refused := func(t *testing.T, err error, want string) {
-		t.Helper()
-		if err == nil {
-			t.Fatal("the node got in")
-		}
-		if !regexp.MustCompile("(?i)" + want).MatchString(err.Error()) {
-			t.Errorf("the refusal says %q, which does not match %q", err, want)
-		}
-		if n := members(); n != 3 {
-			t.Errorf("the cluster has %d members", n)
-		}
-		t.Logf("refused: %v", err)
-	}
-	t.Run("without a token", func(t *testing.T) {
-		c.In(t)
-		n := c.outsider("without")
-		_, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise}, n.flags(nil)...)...)
-		refused(t, err, "token")
-	})
-	t.Run("with a made-up secret", func(t *testing.T) {
-		c.In(t)
-		parts := strings.Split(c.Token, ".")
-		parts[2] = strings.Repeat("A", len(parts[2]))
-		refused(t, c.Join(c.outsider("made-up"), strings.Join(parts, ".")), "token")
-	})
-	t.Run("with a token of another cluster", func(t *testing.T) {
-		c.In(t)
-		other := NewCluster(t, Options{Nodes: 1})
-		refused(t, c.Join(c.outsider("other-token"), other.Token), "token|authority|cluster")
-	})
-	t.Run("with a token that another key has used", func(t *testing.T) {
-		c.In(t)
-		token := strings.TrimSpace(c.Nodes[1].CLI("token", "create", "--uses", "1", "--quiet"))
-		fourth := c.add()
-		if err := c.Join(fourth, token); err != nil {
-			t.Fatal(err)
-		}
-		for verb, n := range map[string]*Node{"join": fourth, "init": c.Nodes[0]} {
-			args := append([]string{verb}, n.flags(nil)...)
-			if verb == "join" {
-				args = append(args, c.Nodes[0].Advertise, "--token", token)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		members := func() int {
+			s, err := c.Nodes[0].Status()
+			if err != nil {
+				t.Fatal(err)
 			}
-			if out, err := commandBoth(t, args...); err != nil || strings.Contains(out, "warning:") {
-				t.Errorf("%s runs again: %v\n%s", verb, err, out)
+			return len(s.Members)
+		}
+		refused := func(t *testing.T, err error, want string) {
+			t.Helper()
+			if err == nil {
+				t.Fatal("the node got in")
 			}
+			if !regexp.MustCompile("(?i)" + want).MatchString(err.Error()) {
+				t.Errorf("the refusal says %q, which does not match %q", err, want)
+			}
+			if n := members(); n != 3 {
+				t.Errorf("the cluster has %d members", n)
+			}
+			t.Logf("refused: %v", err)
 		}
-		err := c.Join(c.outsider("second"), token)
-		if err == nil {
-			t.Fatal("a second node got in")
-		}
-		t.Logf("refused: %v", err)
-		fourth.Start()
-		fourth.WaitReady(patience)
-		fourth.CLI("leave")
-		fourth.AwaitExit(patience)
-		await(t, patience, func() bool { return members() == 3 }, func() string { return "the fourth node is still a member" })
-	})
-	t.Run("with a revoked token", func(t *testing.T) {
-		c.In(t)
-		token := strings.TrimSpace(c.Nodes[1].CLI("token", "create", "--quiet"))
-		out := c.Nodes[1].CLI("token", "list", "-o", "json")
-		id := regexp.MustCompile(`"id":\s*"([^"]+)"`).FindAllStringSubmatch(out, -1)
-		for _, m := range id {
-			c.Nodes[1].CLI("token", "revoke", m[1])
-		}
-		refused(t, c.Join(c.outsider("revoked"), token), "token")
-	})
-	t.Run("with a certificate of another CA", func(t *testing.T) {
-		c.In(t)
-		other := NewCluster(t, Options{Nodes: 1})
-		impostor(t, c, other)
-		if n := members(); n != 3 {
-			t.Errorf("the cluster has %d members", n)
-		}
+		inprocess.Run(t, "without a token", func(t *testing.T) {
+			c.In(t)
+			n := c.outsider("without")
+			_, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise}, n.flags(nil)...)...)
+			refused(t, err, "token")
+		})
+		inprocess.Run(t, "with a made-up secret", func(t *testing.T) {
+			c.In(t)
+			parts := strings.Split(c.Token, ".")
+			parts[2] = strings.Repeat("A", len(parts[2]))
+			refused(t, c.Join(c.outsider("made-up"), strings.Join(parts, ".")), "token")
+		})
+		inprocess.Run(t, "with a token of another cluster", func(t *testing.T) {
+			c.In(t)
+			other := NewCluster(t, Options{Nodes: 1})
+			refused(t, c.Join(c.outsider("other-token"), other.Token), "token|authority|cluster")
+		})
+		inprocess.Run(t, "with a token that another key has used", func(t *testing.T) {
+			c.In(t)
+			token := strings.TrimSpace(c.Nodes[1].CLI("token", "create", "--uses", "1", "--quiet"))
+			fourth := c.add()
+			if err := c.Join(fourth, token); err != nil {
+				t.Fatal(err)
+			}
+			for verb, n := range map[string]*Node{"join": fourth, "init": c.Nodes[0]} {
+				args := append([]string{verb}, n.flags(nil)...)
+				if verb == "join" {
+					args = append(args, c.Nodes[0].Advertise, "--token", token)
+				}
+				if out, err := commandBoth(t, args...); err != nil || strings.Contains(out, "warning:") {
+					t.Errorf("%s runs again: %v\n%s", verb, err, out)
+				}
+			}
+			err := c.Join(c.outsider("second"), token)
+			if err == nil {
+				t.Fatal("a second node got in")
+			}
+			t.Logf("refused: %v", err)
+			fourth.Start()
+			fourth.WaitReady(patience)
+			fourth.CLI("leave")
+			fourth.AwaitExit(patience)
+			await(t, patience, func() bool { return members() == 3 }, func() string { return "the fourth node is still a member" })
+		})
+		inprocess.Run(t, "with a revoked token", func(t *testing.T) {
+			c.In(t)
+			token := strings.TrimSpace(c.Nodes[1].CLI("token", "create", "--quiet"))
+			out := c.Nodes[1].CLI("token", "list", "-o", "json")
+			id := regexp.MustCompile(`"id":\s*"([^"]+)"`).FindAllStringSubmatch(out, -1)
+			for _, m := range id {
+				c.Nodes[1].CLI("token", "revoke", m[1])
+			}
+			refused(t, c.Join(c.outsider("revoked"), token), "token")
+		})
+		inprocess.Run(t, "with a certificate of another CA", func(t *testing.T) {
+			c.In(t)
+			other := NewCluster(t, Options{Nodes: 1})
+			impostor(t, c, other)
+			if n := members(); n != 3 {
+				t.Errorf("the cluster has %d members", n)
+			}
+		})
 	})
 }
 
@@ -167,53 +169,54 @@ func impostor(t *testing.T, c *Cluster, other *Cluster) {
 // TestLeave takes a node out: it ends by itself, the others go on, and it cannot
 // come back without a new token.
 func TestLeave(t *testing.T) {
-	t.Parallel()
-	for _, leads := range []bool{false, true} {
-		name := "follower"
-		if leads {
-			name = "leader"
-		}
-		t.Run(name, func(t *testing.T) {
-			c := NewCluster(t, Options{})
-			n := c.Followers()[0]
+	inprocess.Test(t, func(t *testing.T) {
+		for _, leads := range []bool{false, true} {
+			name := "follower"
 			if leads {
-				n = c.Leader()
+				name = "leader"
 			}
-			client := n.Connect(persistent("stays", 3600))
-			start := time.Now()
-			n.CLI("leave")
-			n.AwaitExit(patience)
-			t.Logf("left in %v", time.Since(start).Round(time.Millisecond))
-			if _, err := client.AwaitClose(time.Second); err != nil {
-				t.Error(err)
-			}
-			leader := c.Leader()
-			s, err := leader.Status()
-			if err != nil || len(s.Members) != 2 {
-				t.Errorf("status after the leave: %+v %v", s, err)
-			}
-			for _, left := range c.Running() {
-				left.WaitReady(patience)
-				p := left.Connect(clean("pub-" + left.ID))
-				p.Pub("after/leave", 1, true, left.ID)
-				p.Disconnect(0)
-			}
-			if again := leader.Connect(persistent("stays", 3600)); !again.Present {
-				t.Error("a session of the node that left is gone")
-			}
-			n.Start()
-			select {
-			case <-n.Process().Exited():
-			case <-time.After(3 * time.Second):
-				if code, _ := n.Ready(); code == 200 {
-					t.Error("a node that left is ready again")
+			inprocess.Run(t, name, func(t *testing.T) {
+				c := NewCluster(t, Options{})
+				n := c.Followers()[0]
+				if leads {
+					n = c.Leader()
 				}
-			}
-			if s, err := leader.Status(); err != nil || len(s.Members) != 2 {
-				t.Errorf("status after the node that left was started: %+v %v", s, err)
-			}
-		})
-	}
+				client := n.Connect(persistent("stays", 3600))
+				start := time.Now()
+				n.CLI("leave")
+				n.AwaitExit(patience)
+				t.Logf("left in %v", time.Since(start).Round(time.Millisecond))
+				if _, err := client.AwaitClose(time.Second); err != nil {
+					t.Error(err)
+				}
+				leader := c.Leader()
+				s, err := leader.Status()
+				if err != nil || len(s.Members) != 2 {
+					t.Errorf("status after the leave: %+v %v", s, err)
+				}
+				for _, left := range c.Running() {
+					left.WaitReady(patience)
+					p := left.Connect(clean("pub-" + left.ID))
+					p.Pub("after/leave", 1, true, left.ID)
+					p.Disconnect(0)
+				}
+				if again := leader.Connect(persistent("stays", 3600)); !again.Present {
+					t.Error("a session of the node that left is gone")
+				}
+				n.Start()
+				select {
+				case <-n.Process().Exited():
+				case <-time.After(3 * time.Second):
+					if code, _ := n.Ready(); code == 200 {
+						t.Error("a node that left is ready again")
+					}
+				}
+				if s, err := leader.Status(); err != nil || len(s.Members) != 2 {
+					t.Errorf("status after the node that left was started: %+v %v", s, err)
+				}
+			})
+		}
+	})
 }
 
 // TestJoinKeepsTheLevel: a node that has joined and is not up yet changes nothing for the

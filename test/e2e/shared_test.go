@@ -150,67 +150,68 @@ func (g *group) returns(n *Node) {
 // others get what it did not acknowledge [MQTT-4.8.2-4], unless it is back at
 // once; at QoS 2 its messages stay with it [MQTT-4.8.2-5].
 func TestSharedMemberGoes(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, tt := range []struct {
-		name   string
-		victim func() *Node
-		kill   bool
-	}{
-		{"connection", func() *Node { return c.Followers()[0] }, false},
-		{"follower", func() *Node { return c.Followers()[0] }, true},
-		{"leader", func() *Node { return c.Leader() }, true},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.In(t)
-			victim := tt.victim()
-			var others []*Node
-			for _, n := range c.Nodes {
-				if n != victim {
-					others = append(others, n)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, tt := range []struct {
+			name   string
+			victim func() *Node
+			kill   bool
+		}{
+			{"connection", func() *Node { return c.Followers()[0] }, false},
+			{"follower", func() *Node { return c.Followers()[0] }, true},
+			{"leader", func() *Node { return c.Leader() }, true},
+		} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				c.In(t)
+				victim := tt.victim()
+				var others []*Node
+				for _, n := range c.Nodes {
+					if n != victim {
+						others = append(others, n)
+					}
 				}
-			}
-			groups := []*group{
-				{t: t, name: tt.name + "-kept-1", persistent: true, qos: 1},
-				{t: t, name: tt.name + "-clean-1", qos: 1},
-				{t: t, name: tt.name + "-kept-2", persistent: true, qos: 2},
-				{t: t, name: tt.name + "-clean-2", qos: 2},
-			}
-			if tt.kill {
-				// Before the cluster has noticed that the node is dead.
-				groups = append(groups, &group{t: t, name: tt.name + "-back-1", persistent: true, comesBack: true, qos: 1},
-					&group{t: t, name: tt.name + "-back-2", persistent: true, comesBack: true, qos: 2})
-			}
-			for _, g := range groups {
-				g.start(victim, others, scaled(40))
-			}
-			victim.Connect(willed("shared-"+tt.name, 0, 0))
-			witness := witnesses(others[0])[0]
-			start := time.Now()
-			if tt.kill {
-				victim.Kill()
-			}
-			for _, g := range groups {
-				g.gone.Close()
-				if g.comesBack {
-					g.returns(others[1])
+				groups := []*group{
+					{t: t, name: tt.name + "-kept-1", persistent: true, qos: 1},
+					{t: t, name: tt.name + "-clean-1", qos: 1},
+					{t: t, name: tt.name + "-kept-2", persistent: true, qos: 2},
+					{t: t, name: tt.name + "-clean-2", qos: 2},
 				}
-			}
-			if tt.kill {
-				// The cluster gives the dead node's sessions up when its lease is over.
-				witness.Messages(1, patience)
-				t.Logf("the node was given up after %v", time.Since(start).Round(time.Millisecond))
-			}
-			for _, g := range groups {
-				g.judge(others)
-			}
-			witness.Disconnect(0)
-			if tt.kill {
-				victim.Restart()
-				c.WaitWhole()
-			}
-		})
-	}
+				if tt.kill {
+					// Before the cluster has noticed that the node is dead.
+					groups = append(groups, &group{t: t, name: tt.name + "-back-1", persistent: true, comesBack: true, qos: 1},
+						&group{t: t, name: tt.name + "-back-2", persistent: true, comesBack: true, qos: 2})
+				}
+				for _, g := range groups {
+					g.start(victim, others, scaled(40))
+				}
+				victim.Connect(willed("shared-"+tt.name, 0, 0))
+				witness := witnesses(others[0])[0]
+				start := time.Now()
+				if tt.kill {
+					victim.Kill()
+				}
+				for _, g := range groups {
+					g.gone.Close()
+					if g.comesBack {
+						g.returns(others[1])
+					}
+				}
+				if tt.kill {
+					// The cluster gives the dead node's sessions up when its lease is over.
+					witness.Messages(1, patience)
+					t.Logf("the node was given up after %v", time.Since(start).Round(time.Millisecond))
+				}
+				for _, g := range groups {
+					g.judge(others)
+				}
+				witness.Disconnect(0)
+				if tt.kill {
+					victim.Restart()
+					c.WaitWhole()
+				}
+			})
+		}
+	})
 }
 
 // TestSharedAllAway has all members of a shared subscription leave, each from a node of its

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -140,7 +139,8 @@ func TestSourceHTTP(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		const requests = 4
 		c, s, users := NewCluster(t, Options{}), &userService{}, whole(20, 2000)
-		n, server := c.Nodes[0], httptest.NewTLSServer(s)
+		n, server := c.Nodes[0], inprocess.NewServer(t, s)
+		server.StartTLS()
 		defer server.Close()
 		n.CLI("acl", "set", "*", "allow both open/#")
 		service := keys{

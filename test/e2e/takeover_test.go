@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -373,7 +372,7 @@ func (n *Node) greet(id string, version byte, plain bool) (*rawmqtt.Client, erro
 		name, secret := user, password
 		o.Username, o.Password = &name, &secret
 	}
-	conn, err := rawmqtt.Dial(context.Background(), address, config, version)
+	conn, err := rawmqtt.Dial(inprocess.Context(n.t), address, config, version)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -56,13 +57,13 @@ func (o *ownedObjects) addOnline() {
 }
 
 func (o *ownedObjects) addCode() {
-	code, err := o.n.adminOf(o.tenant).CreateCode(o.n.t.Context(), api.CodeRequest{Group: o.marker, Uses: 1, TTL: time.Hour, Lifetime: time.Hour})
+	code, err := o.n.adminOf(o.tenant).CreateCode(inprocess.Context(o.n.t), api.CodeRequest{Group: o.marker, Uses: 1, TTL: time.Hour, Lifetime: time.Hour})
 	o.n.cluster.must(err)
 	o.code = code.ID
 }
 
 func (o *ownedObjects) publish(topic string, retain bool) api.Published {
-	published, err := o.n.adminOf(o.tenant).Publish(o.n.t.Context(), api.Message{Topic: topic, Text: o.marker, QoS: 1, Retain: retain})
+	published, err := o.n.adminOf(o.tenant).Publish(inprocess.Context(o.n.t), api.Message{Topic: topic, Text: o.marker, QoS: 1, Retain: retain})
 	o.n.cluster.must(err)
 	return published
 }
@@ -97,7 +98,7 @@ func (o *ownedObjects) accessCalls() map[string]tenantCall {
 	change := api.UserSet{Name: o.user, Roles: &[]string{"changed"}}
 	edit := api.AclEdit{Subject: o.subject, Before: []string{}, After: rules}
 	clearRules := func() {
-		o.n.cluster.succeeds(o.n.adminOf(o.tenant).ClearAcl(o.n.t.Context(), api.Acl{Subject: o.subject}))
+		o.n.cluster.succeeds(o.n.adminOf(o.tenant).ClearAcl(inprocess.Context(o.n.t), api.Acl{Subject: o.subject}))
 	}
 	return map[string]tenantCall{
 		"TenantSummary":   {request: o.tenant, shows: o.tenant},

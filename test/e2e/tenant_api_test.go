@@ -121,7 +121,7 @@ func withDecodedStrings(text string) string {
 // send makes a request, and fails the test if the response has the marker.
 func (s *tenantAPISite) send(a tenantAdmin, method, path string, body []byte) (status int, text string) {
 	await(s.t, patience, func() bool {
-		r, err := http.NewRequestWithContext(s.t.Context(), method, "https://"+s.web[s.node]+path, bytes.NewReader(body))
+		r, err := http.NewRequestWithContext(inprocess.Context(s.t), method, "https://"+s.web[s.node]+path, bytes.NewReader(body))
 		s.must(err)
 		if r.Header.Set("Sec-Fetch-Site", "same-origin"); a.bearer != "" {
 			r.Header.Set("Authorization", "Bearer "+a.bearer)
@@ -230,7 +230,7 @@ func (s *tenantAPISite) checkDenied(a tenantAdmin, e namedEndpoint, isOpen bool)
 
 // foreignState returns the objects of borealis and of the park, as the park's administrator sees them.
 func (s *tenantAPISite) foreignState() (lines []string) {
-	ctx, park := s.t.Context(), s.node.adminOf("")
+	ctx, park := inprocess.Context(s.t), s.node.adminOf("")
 	add := func(list any, err error) {
 		s.must(err)
 		items, before := reflect.ValueOf(list), len(lines)

@@ -111,11 +111,11 @@ func (b boundaryCase) checkRetained() {
 	b.acme.receivesNext("kept 7")
 	// The API must not reach the two topics without a short form either.
 	admin := b.adminOf("acme")
-	page, err := admin.Retained(b.t.Context(), api.RetainedQuery{Filter: "#", Limit: 1})
+	page, err := admin.Retained(inprocess.Context(b.t), api.RetainedQuery{Filter: "#", Limit: 1})
 	if err != nil || len(page.Items) != 1 || page.Items[0].Topic != "kept" {
 		b.t.Errorf("the first page is %+v, %v", page, err)
 	}
-	if result, err := admin.ClearRetained(b.t.Context(), "#"); err != nil || result.Cleared != 1 {
+	if result, err := admin.ClearRetained(inprocess.Context(b.t), "#"); err != nil || result.Cleared != 1 {
 		b.t.Errorf("clearing # gave %+v, %v; want one topic", result, err)
 	}
 	b.arrives("kept ")
@@ -232,7 +232,7 @@ func (b boundaryCase) checkClientIDs() {
 	b.cluster.must(err)
 	assigned, _ := ack.Text(rawmqtt.AssignedClientID)
 	for _, id := range []string{"d1", assigned} {
-		b.cluster.succeeds(b.adminOf("").ShowSession(b.t.Context(), "$tenant/acme/"+id))
+		b.cluster.succeeds(b.adminOf("").ShowSession(inprocess.Context(b.t), "$tenant/acme/"+id))
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -39,7 +40,7 @@ func asJSON(v any) string {
 // addTenant creates a tenant with the user NAME.device, whose role may do everything.
 func (n *Node) addTenant(name string, quotas api.TenantQuotaChanges) {
 	n.t.Helper()
-	n.cluster.succeeds(n.adminOf("").SetTenant(n.t.Context(), api.TenantRequest{Name: name, Quotas: quotas}))
+	n.cluster.succeeds(n.adminOf("").SetTenant(inprocess.Context(n.t), api.TenantRequest{Name: name, Quotas: quotas}))
 	n.setRules(name, "role:all", "allow both #", "allow both $aws/#", "allow both $park/#", "allow both $tenant/#",
 		"allow subscribe $history/#", "allow subscribe $presence/#", "allow subscribe $SYS/#")
 	n.putUser(name, name+".device", "all")
@@ -55,13 +56,13 @@ func (n *Node) addTenants(names ...string) {
 
 func (n *Node) setRules(tenant, subject string, rules ...string) {
 	n.t.Helper()
-	n.cluster.succeeds(n.adminOf(tenant).SetAcl(n.t.Context(), api.Acl{Subject: subject, Rules: rules}))
+	n.cluster.succeeds(n.adminOf(tenant).SetAcl(inprocess.Context(n.t), api.Acl{Subject: subject, Rules: rules}))
 }
 
 // putUser creates or updates a user with the password that Node.as sends.
 func (n *Node) putUser(tenant, name string, roles ...string) {
 	n.t.Helper()
-	n.cluster.succeeds(n.adminOf(tenant).PutUser(n.t.Context(), api.UserSet{Name: name, PasswordText: new("pw-" + name), Roles: &roles}))
+	n.cluster.succeeds(n.adminOf(tenant).PutUser(inprocess.Context(n.t), api.UserSet{Name: name, PasswordText: new("pw-" + name), Roles: &roles}))
 }
 
 // deviceOf returns the login of the user that addTenant creates, or with "" that of the park's user.
@@ -74,7 +75,7 @@ func (n *Node) deviceOf(tenant string) login {
 
 func (n *Node) tenantToken(tenant, name string) api.APIToken {
 	n.t.Helper()
-	token, err := n.adminOf(tenant).CreateAPIToken(n.t.Context(), api.APITokenRequest{Name: name, Role: api.RoleAdmin})
+	token, err := n.adminOf(tenant).CreateAPIToken(inprocess.Context(n.t), api.APITokenRequest{Name: name, Role: api.RoleAdmin})
 	n.cluster.must(err)
 	return token
 }
@@ -82,7 +83,7 @@ func (n *Node) tenantToken(tenant, name string) api.APIToken {
 // tenantCertificate issues a client certificate, and returns TLS settings that present it.
 func (n *Node) tenantCertificate(tenant, name string) (settings *tls.Config, serial string) {
 	n.t.Helper()
-	cert, err := n.adminOf(tenant).IssueCert(n.t.Context(), api.CertRequest{Name: name})
+	cert, err := n.adminOf(tenant).IssueCert(inprocess.Context(n.t), api.CertRequest{Name: name})
 	n.cluster.must(err)
 	pair, err := tls.X509KeyPair(cert.CertPEM, cert.KeyPEM)
 	n.cluster.must(err)
@@ -91,7 +92,7 @@ func (n *Node) tenantCertificate(tenant, name string) (settings *tls.Config, ser
 
 func (n *Node) showTenant(name string) api.Tenant {
 	n.t.Helper()
-	tenant, err := n.adminOf("").ShowTenant(n.t.Context(), name)
+	tenant, err := n.adminOf("").ShowTenant(inprocess.Context(n.t), name)
 	n.cluster.must(err)
 	return tenant
 }
@@ -101,7 +102,7 @@ func (n *Node) usageOf(tenant string) (sum api.UsageRow) {
 	n.t.Helper()
 	now := time.Now().UTC()
 	for _, month := range slices.Compact([]string{now.Add(-time.Hour).Format("2006-01"), now.Format("2006-01")}) {
-		statement, err := n.adminOf("").TenantUsage(n.t.Context(), api.UsageQuery{Tenant: tenant, Month: month})
+		statement, err := n.adminOf("").TenantUsage(inprocess.Context(n.t), api.UsageQuery{Tenant: tenant, Month: month})
 		n.cluster.must(err)
 		for _, row := range statement.Items {
 			sum.MessagesIn, sum.MessagesOut = sum.MessagesIn+row.MessagesIn, sum.MessagesOut+row.MessagesOut
@@ -116,7 +117,7 @@ func (n *Node) usageOf(tenant string) (sum api.UsageRow) {
 func (n *Node) awaitDisconnected(tenant, client string) {
 	n.t.Helper()
 	await(n.t, patience, func() bool {
-		all, err := n.adminOf(tenant).ListSessions(n.t.Context(), api.SessionRequest{Prefix: client})
+		all, err := n.adminOf(tenant).ListSessions(inprocess.Context(n.t), api.SessionRequest{Prefix: client})
 		n.cluster.must(err)
 		return !slices.ContainsFunc(all, func(s api.Session) bool { return s.Client == client && s.Node != "" })
 	}, func() string { return fmt.Sprintf("%s of tenant %q stays connected", client, tenant) })

@@ -91,7 +91,7 @@ func (s *identitySite) expectSession(id, tenant string) {
 	if tenant != "park" {
 		id = "$tenant/" + tenant + "/" + id
 	}
-	if _, err := s.adminOf("").ShowSession(s.t.Context(), id); err != nil {
+	if _, err := s.adminOf("").ShowSession(inprocess.Context(s.t), id); err != nil {
 		s.t.Errorf("the client is not in %s: %v", tenant, err)
 	}
 }
@@ -115,9 +115,9 @@ func (s *identitySite) checkUserRecord() {
 			s.expect(login{address: s.beside, tls: certificate}, noTenant)
 		}
 	}
-	_, err := s.adminOf("unknown").AddUser(s.t.Context(), api.UserAdd{Name: "unknown.device"})
+	_, err := s.adminOf("unknown").AddUser(inprocess.Context(s.t), api.UserAdd{Name: "unknown.device"})
 	says(s.t, asJSON(err), "tenant_not_found")
-	_, err = s.adminOf("borealis").PutUser(s.t.Context(), api.UserSet{Name: "acme.device", PasswordText: new("taken")})
+	_, err = s.adminOf("borealis").PutUser(inprocess.Context(s.t), api.UserSet{Name: "acme.device", PasswordText: new("taken")})
 	says(s.t, asJSON(err), "tenant_differs")
 }
 
@@ -172,10 +172,10 @@ func (s *identitySite) enrol(code, name string) (login, error) {
 func (s *identitySite) checkEnrolment() {
 	need(s.t, "curl", "openssl")
 	request := api.CodeRequest{Group: "sensors", Prefix: "acme.s-", Uses: 1, TTL: time.Hour, Lifetime: time.Hour}
-	_, err := s.adminOf("unknown").CreateCode(s.t.Context(), request)
+	_, err := s.adminOf("unknown").CreateCode(inprocess.Context(s.t), request)
 	says(s.t, asJSON(err), "tenant_not_found")
 	newCode := func(tenant string) string {
-		code, err := s.adminOf(tenant).CreateCode(s.t.Context(), request)
+		code, err := s.adminOf(tenant).CreateCode(inprocess.Context(s.t), request)
 		s.cluster.must(err)
 		return code.Secret
 	}
@@ -186,7 +186,7 @@ func (s *identitySite) checkEnrolment() {
 		s.cluster.must(err)
 		s.expect(l, owner)
 		// Without a valid certificate, only its tenant keeps the name from being enrolled with a new code.
-		s.cluster.succeeds(s.adminOf("").RevokeUserCerts(s.t.Context(), name))
+		s.cluster.succeeds(s.adminOf("").RevokeUserCerts(inprocess.Context(s.t), name))
 		if _, err := s.enrol(newCode(other), name); err == nil {
 			s.t.Errorf("a code of tenant %q enrolled a user of %s", other, owner)
 		}

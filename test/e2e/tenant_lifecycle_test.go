@@ -160,7 +160,7 @@ func (n *Node) checkTenantRemoval() {
 	for i := range 300 {
 		many.Users = append(many.Users, api.UserEntry{Name: fmt.Sprint("acme.", i), NoPassword: true})
 	}
-	c.succeeds(n.adminOf("acme").ImportUsers(t.Context(), many))
+	c.succeeds(n.adminOf("acme").ImportUsers(inprocess.Context(t), many))
 	usage := n.usageOf("acme")
 
 	n.CLI("tenant", "suspend", "acme")
@@ -169,7 +169,7 @@ func (n *Node) checkTenantRemoval() {
 	if got := n.usageOf("acme"); got != usage {
 		t.Errorf("the removal changed the usage from %+v to %+v", usage, got)
 	}
-	certs, err := n.adminOf("").ListCerts(t.Context())
+	certs, err := n.adminOf("").ListCerts(inprocess.Context(t))
 	c.must(err)
 	for serial, revoked := range map[string]bool{removed.serial: true, kept.serial: false} {
 		if !slices.ContainsFunc(certs, func(c api.Cert) bool { return c.Serial == serial && c.Revoked == revoked }) {
@@ -177,7 +177,7 @@ func (n *Node) checkTenantRemoval() {
 		}
 	}
 	for code, q := range map[string]api.TenantRequest{"tenant_removed": {Name: "acme"}, "tenant_prefix_taken": {Name: "new", Prefix: "tenants/acme/"}} {
-		_, err := n.adminOf("").SetTenant(t.Context(), q)
+		_, err := n.adminOf("").SetTenant(inprocess.Context(t), q)
 		says(t, asJSON(err), code)
 	}
 	n.deviceOf("acme").hears(t, 0x86)

@@ -83,7 +83,7 @@ func (n *Node) connectParkMeters(count int) map[string]*Client {
 	for i := range count {
 		batch.Users = append(batch.Users, api.UserEntry{Name: fmt.Sprint("m", i), PasswordText: new(fmt.Sprint("pw-m", i))})
 	}
-	n.cluster.succeeds(n.adminOf("").ImportUsers(n.t.Context(), batch))
+	n.cluster.succeeds(n.adminOf("").ImportUsers(inprocess.Context(n.t), batch))
 	meters := map[string]*Client{}
 	for _, u := range batch.Users {
 		o := persistent(u.Name, 3600)

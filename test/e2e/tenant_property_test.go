@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -20,34 +21,35 @@ import (
 // one also has the tenant borealis and its operations. Every response and message that acme gets must be the same on
 // both, apart from times and positions in the Raft log. E2E_SEED repeats a run.
 func TestTenantDoesNotNoticeItsNeighbour(t *testing.T) {
-	t.Parallel()
-	seed := chaosSeed(t)
-	t.Logf("E2E_SEED=%d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
-	alone, shared := newTenantWorld(t, "acme"), newTenantWorld(t, "borealis", "acme")
-	var recent []string
-	steps, messages := scaled(600), 0
-	for i := range steps {
-		step := randomTenantStep(random, i)
-		recent = append(recent[max(0, len(recent)-30):], fmt.Sprintf("%+v", step))
-		got := shared.run(step)
-		if step.owner != "borealis" {
-			if want := alone.run(step); step.owner == "acme" && got != want {
-				t.Fatalf("acme got\n%s\nbut without a neighbour\n%s\nafter\n%s", got, want, strings.Join(recent, "\n"))
+	inprocess.Test(t, func(t *testing.T) {
+		seed := chaosSeed(t)
+		t.Logf("E2E_SEED=%d", seed)
+		random := rand.New(rand.NewPCG(seed, 0))
+		alone, shared := newTenantWorld(t, "acme"), newTenantWorld(t, "borealis", "acme")
+		var recent []string
+		steps, messages := scaled(600), 0
+		for i := range steps {
+			step := randomTenantStep(random, i)
+			recent = append(recent[max(0, len(recent)-30):], fmt.Sprintf("%+v", step))
+			got := shared.run(step)
+			if step.owner != "borealis" {
+				if want := alone.run(step); step.owner == "acme" && got != want {
+					t.Fatalf("acme got\n%s\nbut without a neighbour\n%s\nafter\n%s", got, want, strings.Join(recent, "\n"))
+				}
 			}
+			// Retained and shared messages can arrive after a later broadcast, so a difference counts only if it stays.
+			await(t, 5*time.Second, func() bool { return slices.Equal(shared.collect(), alone.collect()) }, func() string {
+				return fmt.Sprintf("acme received %q, but without a neighbour %q, after\n%s", shared.received, alone.received, strings.Join(recent, "\n"))
+			})
+			messages += len(alone.received)
+			alone.received, shared.received = nil, nil
 		}
-		// Retained and shared messages can arrive after a later broadcast, so a difference counts only if it stays.
-		await(t, 5*time.Second, func() bool { return slices.Equal(shared.collect(), alone.collect()) }, func() string {
-			return fmt.Sprintf("acme received %q, but without a neighbour %q, after\n%s", shared.received, alone.received, strings.Join(recent, "\n"))
-		})
-		messages += len(alone.received)
-		alone.received, shared.received = nil, nil
-	}
-	neighbour := shared.usageOf("borealis")
-	t.Logf("%d steps; acme received %d messages; borealis sent %d and received %d", steps, messages, neighbour.MessagesIn, neighbour.MessagesOut)
-	if messages == 0 || neighbour.MessagesIn == 0 || neighbour.MessagesOut == 0 {
-		t.Error("the run had too little traffic to show anything")
-	}
+		neighbour := shared.usageOf("borealis")
+		t.Logf("%d steps; acme received %d messages; borealis sent %d and received %d", steps, messages, neighbour.MessagesIn, neighbour.MessagesOut)
+		if messages == 0 || neighbour.MessagesIn == 0 || neighbour.MessagesOut == 0 {
+			t.Error("the run had too little traffic to show anything")
+		}
+	})
 }
 
 // tenantStep is an operation with random arguments. All owners draw from the same few names, so that they collide.
@@ -131,11 +133,11 @@ func (w *tenantWorld) run(s tenantStep) string {
 		w.disconnect(s.owner, s.client, s.flag)
 	case "suspend":
 		if s.owner == "borealis" && s.flag {
-			w.cluster.succeeds(w.admins[""].SuspendTenant(w.t.Context(), s.owner))
+			w.cluster.succeeds(w.admins[""].SuspendTenant(inprocess.Context(w.t), s.owner))
 			for id := range w.clients[s.owner] {
 				w.disconnect(s.owner, id, false)
 			}
-			w.cluster.succeeds(w.admins[""].ResumeTenant(w.t.Context(), s.owner))
+			w.cluster.succeeds(w.admins[""].ResumeTenant(inprocess.Context(w.t), s.owner))
 		}
 	case "read":
 		return w.read(s)
@@ -188,7 +190,7 @@ func (w *tenantWorld) runMQTT(s tenantStep) string {
 }
 
 func (w *tenantWorld) change(s tenantStep) string {
-	ctx, admin := w.t.Context(), w.admins[s.owner]
+	ctx, admin := inprocess.Context(w.t), w.admins[s.owner]
 	switch s.action {
 	case "API publish":
 		return observed(admin.Publish(ctx, api.Message{Topic: s.topic, Text: s.payload, QoS: 1, Retain: s.flag}))
@@ -218,7 +220,7 @@ func (w *tenantWorld) read(s tenantStep) string {
 	if s.owner != "acme" {
 		return ""
 	}
-	ctx, admin, limit := w.t.Context(), w.admins[s.owner], 1+int(s.qos)
+	ctx, admin, limit := inprocess.Context(w.t), w.admins[s.owner], 1+int(s.qos)
 	if s.flag {
 		return observed(admin.FindUsers(ctx, api.UserQuery{})) + observed(admin.ShowUser(ctx, s.user)) +
 			observed(admin.ListRoles(ctx)) + observed(admin.ListAcls(ctx, "")) + observed(admin.TenantSummary(ctx, s.owner)) +

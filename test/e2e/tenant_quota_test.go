@@ -120,7 +120,7 @@ func (n *Node) tenantRefusals(tenant string) string {
 func (n *Node) checkTenantCounts() {
 	t, l := n.t, n.deviceOf("small")
 	n.addTenant("small", api.TenantQuotaChanges{Connections: new(int64(2)), Sessions: new(int64(3)), Users: new(int64(1))})
-	_, err := n.adminOf("small").AddUser(t.Context(), api.UserAdd{Name: "small.second"})
+	_, err := n.adminOf("small").AddUser(inprocess.Context(t), api.UserAdd{Name: "small.second"})
 	says(t, asJSON(err), "tenant_quota")
 	for _, id := range []string{"d1", "d2", "d3"} {
 		n.leaveSubscribed("small", l, id, "a")
@@ -155,7 +155,7 @@ func (n *Node) checkTenantRetained() {
 	if used := n.showTenant("acme").Used.RetainedBytes; accepted > quota/size || used < quota || used > quota+2*size {
 		t.Errorf("%d messages were accepted, and count as %d bytes", accepted, used)
 	}
-	_, err := n.adminOf("acme").PutRetained(t.Context(), api.Message{Topic: "new", Text: "x"})
+	_, err := n.adminOf("acme").PutRetained(inprocess.Context(t), api.Message{Topic: "new", Text: "x"})
 	says(t, asJSON(err), "tenant_quota")
 	if !retains(0, 2*quota) || retains(1, size) {
 		t.Error("replacements must work below twice the quota, and only there")
@@ -208,7 +208,7 @@ func (n *Node) checkTenantQueues() {
 	}
 	awaitAtMost := func(limit int) (queued int) {
 		await(t, patience, func() bool {
-			sessions, err := n.adminOf("flood").ListSessions(t.Context(), api.SessionRequest{})
+			sessions, err := n.adminOf("flood").ListSessions(inprocess.Context(t), api.SessionRequest{})
 			n.cluster.must(err)
 			queued = 0
 			for _, s := range sessions {
@@ -242,7 +242,7 @@ func (n *Node) checkTenantQueues() {
 	awaitAtMost(flooded - 2*spared)
 	drain("borealis", 0, spared)
 	drain("", 0, spared)
-	_, err := n.adminOf("").SetTenant(t.Context(), api.TenantRequest{Name: "flood", Quotas: api.TenantQuotaChanges{QueueBytes: new(int64(size))}})
+	_, err := n.adminOf("").SetTenant(inprocess.Context(t), api.TenantRequest{Name: "flood", Quotas: api.TenantQuotaChanges{QueueBytes: new(int64(size))}})
 	says(t, asJSON(err), "force_required")
 }
 

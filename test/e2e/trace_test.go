@@ -7,7 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os/exec"
+	"io"
 	"strings"
 	"sync"
 	"testing"
@@ -42,14 +42,11 @@ type traced struct {
 func (n *Node) Trace(args ...string) *traced {
 	n.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	cmd := exec.CommandContext(ctx, program, append([]string{"trace", "-o", "json", "--data-dir", n.Dir}, args...)...)
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	out, stdout := io.Pipe()
+	go func(t *testing.T) {
+		defer stdout.Close()
+		_ = execute(ctx, t, program, nil, "", stdout, io.Discard, append([]string{"trace", "-o", "json", "--data-dir", n.Dir}, args...)) // It is interrupted.
+	}(n.t)
 	done := make(chan struct{})
 	tr := &traced{t: n.t, stop: func() { cancel(); <-done }}
 	go func() {
@@ -64,7 +61,6 @@ func (n *Node) Trace(args ...string) *traced {
 			tr.steps = append(tr.steps, s)
 			tr.mu.Unlock()
 		}
-		_ = cmd.Wait() // it was killed
 	}()
 	n.t.Cleanup(tr.stop)
 	for _, other := range n.cluster.Running() {
@@ -110,99 +106,100 @@ func (tr *traced) step(node *Node, kind, client string) TraceStep {
 // that another one had and that comes back on a third; QoS 0 from node to node; and why
 // messages are dropped.
 func TestTrace(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	a, b, third := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	s := b.Connect(persistent("sub", 3600))
-	s.Sub(rawmqtt.Sub("way/#", 1))
-	s.Disconnect(0)
-	await(t, patience, func() bool {
-		return !strings.Contains(a.CLI("session", "show", "sub"), "on node")
-	}, func() string { return "the session has a connection still" })
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		a, b, third := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		s := b.Connect(persistent("sub", 3600))
+		s.Sub(rawmqtt.Sub("way/#", 1))
+		s.Disconnect(0)
+		await(t, patience, func() bool {
+			return !strings.Contains(a.CLI("session", "show", "sub"), "on node")
+		}, func() string { return "the session has a connection still" })
 
-	t.Run("the way", func(t *testing.T) {
-		c.In(t)
-		tr := b.Trace("way/#")
-		p := a.Connect(clean("pub"))
-		p.Pub("way/1", 1, false, "x")
-		tr.step(a, "accepted", "pub")
-		committed := tr.step(a, "committed", "pub")
-		waits := tr.step(nil, "waits", "sub")
-		back := third.Connect(persistent("sub", 3600))
-		if got := back.Messages(1, patience)[0]; string(got.Payload) != "x" {
-			t.Fatalf("got %v", got)
-		}
-		delivered, acked := tr.step(third, "delivered", "sub"), tr.step(third, "acknowledged", "sub")
-		for what, s := range map[string]TraceStep{"waits": waits, "delivered": delivered, "acknowledged": acked} {
-			if s.Index != committed.Index || s.Index == 0 || s.Topic != "way/1" || s.Publisher != "pub" {
-				t.Errorf("%s is %+v, committed %+v", what, s, committed)
+		inprocess.Run(t, "the way", func(t *testing.T) {
+			c.In(t)
+			tr := b.Trace("way/#")
+			p := a.Connect(clean("pub"))
+			p.Pub("way/1", 1, false, "x")
+			tr.step(a, "accepted", "pub")
+			committed := tr.step(a, "committed", "pub")
+			waits := tr.step(nil, "waits", "sub")
+			back := third.Connect(persistent("sub", 3600))
+			if got := back.Messages(1, patience)[0]; string(got.Payload) != "x" {
+				t.Fatalf("got %v", got)
 			}
-		}
-		tr.step(third, "queued", "sub")
-		// QoS 0 by the mesh, to the same client.
-		p.Pub("way/zero", 0, false, "y")
-		tr.await(func(s TraceStep) bool { return s.Step == "forwarded" && s.Node == a.ID && s.Topic == "way/zero" })
-		tr.await(func(s TraceStep) bool { return s.Step == "arrived" && s.Node == third.ID && s.Topic == "way/zero" })
-		tr.await(func(s TraceStep) bool {
-			return s.Step == "delivered" && s.Node == third.ID && s.Topic == "way/zero" && s.Client == "sub" && s.Publisher == "pub"
-		})
-		// What does not match is not told.
-		p.Pub("other", 1, false, "z")
-		p.Pub("way/2", 1, false, "z")
-		back.Messages(2, patience)
-		tr.await(func(s TraceStep) bool { return s.Step == "acknowledged" && s.Topic == "way/2" })
-		tr.mu.Lock()
-		for _, s := range tr.steps {
-			if s.Topic == "other" {
-				t.Errorf("a step that nobody asked for: %+v", s)
+			delivered, acked := tr.step(third, "delivered", "sub"), tr.step(third, "acknowledged", "sub")
+			for what, s := range map[string]TraceStep{"waits": waits, "delivered": delivered, "acknowledged": acked} {
+				if s.Index != committed.Index || s.Index == 0 || s.Topic != "way/1" || s.Publisher != "pub" {
+					t.Errorf("%s is %+v, committed %+v", what, s, committed)
+				}
 			}
-		}
-		tr.mu.Unlock()
-		back.Disconnect(0)
-	})
-
-	t.Run("drops", func(t *testing.T) {
-		c.In(t)
-		a.CLI("setting", "set", "queue.max_messages", "50")
-		tr := b.Trace("--client", "pub")
-		p := a.Connect(clean("pub"))
-		for i := range 200 {
-			p.Pub("way/limit", 1, false, fmt.Sprint(i))
-		}
-		got := tr.await(func(s TraceStep) bool { return s.Step == "dropped" && s.Client == "sub" })
-		if got.Topic != "way/limit" || got.Why != "limit of the queue: messages" || got.Index == 0 {
-			t.Errorf("given up by a limit: %+v", got)
-		}
-		small := third.Connect(rawmqtt.Connect{ClientID: "small", KeepAlive: 60, CleanStart: true,
-			Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.MaximumPacketSize, 50)}})
-		small.Sub(rawmqtt.Sub("small/#", 1))
-		p.Pub("small/1", 1, false, strings.Repeat("x", 100))
-		if got := tr.step(third, "dropped", "small"); got.Why != "too_large" {
-			t.Errorf("too large: %+v", got)
-		}
-		// A peer that is gone does not get QoS 0.
-		small.Close()
-		keeper := third.Connect(clean("keeper"))
-		keeper.Sub(rawmqtt.Sub("gone/#", 0))
-		third.Kill()
-		end := time.Now().Add(patience)
-		for found := false; !found && time.Now().Before(end); {
-			p.Pub("gone/1", 0, false, "x")
+			tr.step(third, "queued", "sub")
+			// QoS 0 by the mesh, to the same client.
+			p.Pub("way/zero", 0, false, "y")
+			tr.await(func(s TraceStep) bool { return s.Step == "forwarded" && s.Node == a.ID && s.Topic == "way/zero" })
+			tr.await(func(s TraceStep) bool { return s.Step == "arrived" && s.Node == third.ID && s.Topic == "way/zero" })
+			tr.await(func(s TraceStep) bool {
+				return s.Step == "delivered" && s.Node == third.ID && s.Topic == "way/zero" && s.Client == "sub" && s.Publisher == "pub"
+			})
+			// What does not match is not told.
+			p.Pub("other", 1, false, "z")
+			p.Pub("way/2", 1, false, "z")
+			back.Messages(2, patience)
+			tr.await(func(s TraceStep) bool { return s.Step == "acknowledged" && s.Topic == "way/2" })
 			tr.mu.Lock()
 			for _, s := range tr.steps {
-				found = found || s.Step == "dropped" && s.Topic == "gone/1" && strings.HasPrefix(s.Why, "not forwarded to node "+third.ID)
+				if s.Topic == "other" {
+					t.Errorf("a step that nobody asked for: %+v", s)
+				}
 			}
 			tr.mu.Unlock()
-			p.Pub("pace", 1, false, "x") // a round trip
+			back.Disconnect(0)
+		})
+
+		inprocess.Run(t, "drops", func(t *testing.T) {
+			c.In(t)
+			a.CLI("setting", "set", "queue.max_messages", "50")
+			tr := b.Trace("--client", "pub")
+			p := a.Connect(clean("pub"))
+			for i := range 200 {
+				p.Pub("way/limit", 1, false, fmt.Sprint(i))
+			}
+			got := tr.await(func(s TraceStep) bool { return s.Step == "dropped" && s.Client == "sub" })
+			if got.Topic != "way/limit" || got.Why != "limit of the queue: messages" || got.Index == 0 {
+				t.Errorf("given up by a limit: %+v", got)
+			}
+			small := third.Connect(rawmqtt.Connect{ClientID: "small", KeepAlive: 60, CleanStart: true,
+				Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.MaximumPacketSize, 50)}})
+			small.Sub(rawmqtt.Sub("small/#", 1))
+			p.Pub("small/1", 1, false, strings.Repeat("x", 100))
+			if got := tr.step(third, "dropped", "small"); got.Why != "too_large" {
+				t.Errorf("too large: %+v", got)
+			}
+			// A peer that is gone does not get QoS 0.
+			small.Close()
+			keeper := third.Connect(clean("keeper"))
+			keeper.Sub(rawmqtt.Sub("gone/#", 0))
+			third.Kill()
+			end := time.Now().Add(patience)
+			for found := false; !found && time.Now().Before(end); {
+				p.Pub("gone/1", 0, false, "x")
+				tr.mu.Lock()
+				for _, s := range tr.steps {
+					found = found || s.Step == "dropped" && s.Topic == "gone/1" && strings.HasPrefix(s.Why, "not forwarded to node "+third.ID)
+				}
+				tr.mu.Unlock()
+				p.Pub("pace", 1, false, "x") // a round trip
+			}
+			tr.await(func(s TraceStep) bool { return s.Step == "dropped" && s.Topic == "gone/1" })
+			third.Restart()
+			// A trace goes on with a node that comes back.
+			tr.await(func(s TraceStep) bool { return s.Step == "note" && s.Node == third.ID && s.Why != "is traced" })
+		})
+		if out, err := a.TryCLI("", "trace"); err == nil {
+			t.Errorf("a trace of nothing: %q", out)
 		}
-		tr.await(func(s TraceStep) bool { return s.Step == "dropped" && s.Topic == "gone/1" })
-		third.Restart()
-		// A trace goes on with a node that comes back.
-		tr.await(func(s TraceStep) bool { return s.Step == "note" && s.Node == third.ID && s.Why != "is traced" })
 	})
-	if out, err := a.TryCLI("", "trace"); err == nil {
-		t.Errorf("a trace of nothing: %q", out)
-	}
 }
 
 // TestTop: the busiest client and topic of another node are on top.

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -49,10 +49,8 @@ func (n *Node) Verify() (v Verification, agrees bool) {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), 15*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, program, "verify", "-o", "json", "--data-dir", n.Dir)
 	var out, complaint bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaint
-	err := cmd.Run()
+	err := execute(ctx, n.t, program, nil, "", &out, &complaint, []string{"verify", "-o", "json", "--data-dir", n.Dir})
 	if jsonErr := json.Unmarshal(out.Bytes(), &v); jsonErr != nil {
 		n.t.Fatalf("verify: %v %v: %s %s", err, jsonErr, &out, &complaint)
 	}
@@ -140,85 +138,87 @@ func (quietPebble) Fatalf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 // named with its node and key. The long form has a million retained and a million
 // queued messages.
 func TestVerify(t *testing.T) {
-	const sessions = 100
-	count := 5_000
-	if long() {
-		count = 1_000_000
-	}
-	c := NewCluster(t, Options{Flags: []string{"--storage.verify-interval", "0s"}}) // the differences are to stay
-	first := c.Nodes[0]
-	first.CLI("setting", "set", "queue.max_messages", "100000000")
-	for k := range sessions {
-		s := c.Nodes[k%3].Connect(persistent(fmt.Sprint("session-", k), 360_000))
-		s.Sub(rawmqtt.Sub(fmt.Sprintf("queue/%d/#", k), 1))
-		s.Disconnect(0)
-	}
-	start := time.Now()
-	publishAll(t, first, count, func(i int) rawmqtt.Publish {
-		return rawmqtt.Publish{Topic: fmt.Sprintf("kept/%d/%d", i%1000, i), Retain: true, Payload: fmt.Appendf(nil, "%064d", i)}
-	})
-	publishAll(t, first, count, func(i int) rawmqtt.Publish {
-		return rawmqtt.Publish{Topic: fmt.Sprintf("queue/%d/x", i%sessions), Payload: fmt.Appendf(nil, "%064d", i)}
-	})
-	t.Logf("%d retained and %d queued messages after %v", count, count, time.Since(start).Round(time.Millisecond))
-
-	stop := verifyLoad(t, c, sessions)
-	for range 2 {
-		start := time.Now()
-		v, agrees := c.Nodes[1].Verify()
-		if !agrees || len(v.Nodes) != 3 || len(v.Differences) > 0 {
-			t.Fatalf("the nodes do not agree: %+v", v)
+	inprocess.Test(t, func(t *testing.T) {
+		const sessions = 100
+		count := 5_000
+		if long() {
+			count = 1_000_000
 		}
-		for _, n := range v.Nodes {
-			if n.Records != v.Nodes[0].Records || n.Records < uint64(3*count) || n.Bytes != v.Nodes[0].Bytes {
-				t.Errorf("they agree on %+v", v.Nodes)
+		c := NewCluster(t, Options{Flags: []string{"--storage.verify-interval", "0s"}}) // the differences are to stay
+		first := c.Nodes[0]
+		first.CLI("setting", "set", "queue.max_messages", "100000000")
+		for k := range sessions {
+			s := c.Nodes[k%3].Connect(persistent(fmt.Sprint("session-", k), 360_000))
+			s.Sub(rawmqtt.Sub(fmt.Sprintf("queue/%d/#", k), 1))
+			s.Disconnect(0)
+		}
+		start := time.Now()
+		publishAll(t, first, count, func(i int) rawmqtt.Publish {
+			return rawmqtt.Publish{Topic: fmt.Sprintf("kept/%d/%d", i%1000, i), Retain: true, Payload: fmt.Appendf(nil, "%064d", i)}
+		})
+		publishAll(t, first, count, func(i int) rawmqtt.Publish {
+			return rawmqtt.Publish{Topic: fmt.Sprintf("queue/%d/x", i%sessions), Payload: fmt.Appendf(nil, "%064d", i)}
+		})
+		t.Logf("%d retained and %d queued messages after %v", count, count, time.Since(start).Round(time.Millisecond))
+
+		stop := verifyLoad(t, c, sessions)
+		for range 2 {
+			start := time.Now()
+			v, agrees := c.Nodes[1].Verify()
+			if !agrees || len(v.Nodes) != 3 || len(v.Differences) > 0 {
+				t.Fatalf("the nodes do not agree: %+v", v)
 			}
-		}
-		t.Logf("under load, %d records of %d bytes on each node: agreed after %v", v.Nodes[0].Records, v.Nodes[0].Bytes, time.Since(start).Round(time.Millisecond))
-	}
-	stop()
-
-	bad := c.Followers()[0]
-	for _, tt := range []struct{ prefix, kind, name string }{
-		{"rkept\x017\x01", "retained message", "kept/7/"},
-		{"m", "queued message", "log index "},
-		{"ssession-4", "session", "session-4"},
-		{"bsession-5", "subscription", "queue/5"},
-	} {
-		bad.Stop()
-		bad.flip(t, tt.prefix)
-		bad.Restart()
-		start := time.Now()
-		v, agrees := first.Verify()
-		found := false
-		for _, d := range v.Differences {
-			found = found || d.Kind == tt.kind && strings.Contains(d.Name, tt.name) && slices.Equal(d.Nodes, []string{bad.ID})
-			for _, n := range d.Nodes {
-				if n != bad.ID {
-					t.Errorf("%s: node %s is accused: %+v", tt.kind, n, d)
+			for _, n := range v.Nodes {
+				if n.Records != v.Nodes[0].Records || n.Records < uint64(3*count) || n.Bytes != v.Nodes[0].Bytes {
+					t.Errorf("they agree on %+v", v.Nodes)
 				}
 			}
+			t.Logf("under load, %d records of %d bytes on each node: agreed after %v", v.Nodes[0].Records, v.Nodes[0].Bytes, time.Since(start).Round(time.Millisecond))
 		}
-		if agrees || !found {
-			t.Errorf("a byte of %q of %s was flipped, and verify says %+v", tt.prefix, bad.ID, v)
-		}
-		t.Logf("%s: found after %v", tt.kind, time.Since(start).Round(time.Millisecond))
-		out, err := first.TryCLI("", "verify")
-		if err == nil || !strings.Contains(out, "on node "+bad.ID+": ") || !strings.Contains(out, tt.kind) {
-			t.Errorf("verify for people: %v\n%s", err, out)
-		}
-	}
+		stop()
 
-	// One that is down is not passed over in silence.
-	bad.Stop()
-	var v Verification
-	await(t, patience, func() bool {
-		v, _ = first.Verify()
-		for _, n := range v.Nodes {
-			if n.Node == bad.ID {
-				return n.Error != ""
+		bad := c.Followers()[0]
+		for _, tt := range []struct{ prefix, kind, name string }{
+			{"rkept\x017\x01", "retained message", "kept/7/"},
+			{"m", "queued message", "log index "},
+			{"ssession-4", "session", "session-4"},
+			{"bsession-5", "subscription", "queue/5"},
+		} {
+			bad.Stop()
+			bad.flip(t, tt.prefix)
+			bad.Restart()
+			start := time.Now()
+			v, agrees := first.Verify()
+			found := false
+			for _, d := range v.Differences {
+				found = found || d.Kind == tt.kind && strings.Contains(d.Name, tt.name) && slices.Equal(d.Nodes, []string{bad.ID})
+				for _, n := range d.Nodes {
+					if n != bad.ID {
+						t.Errorf("%s: node %s is accused: %+v", tt.kind, n, d)
+					}
+				}
+			}
+			if agrees || !found {
+				t.Errorf("a byte of %q of %s was flipped, and verify says %+v", tt.prefix, bad.ID, v)
+			}
+			t.Logf("%s: found after %v", tt.kind, time.Since(start).Round(time.Millisecond))
+			out, err := first.TryCLI("", "verify")
+			if err == nil || !strings.Contains(out, "on node "+bad.ID+": ") || !strings.Contains(out, tt.kind) {
+				t.Errorf("verify for people: %v\n%s", err, out)
 			}
 		}
-		return false
-	}, func() string { return fmt.Sprintf("a node that is down is not named: %+v", v) })
+
+		// One that is down is not passed over in silence.
+		bad.Stop()
+		var v Verification
+		await(t, patience, func() bool {
+			v, _ = first.Verify()
+			for _, n := range v.Nodes {
+				if n.Node == bad.ID {
+					return n.Error != ""
+				}
+			}
+			return false
+		}, func() string { return fmt.Sprintf("a node that is down is not named: %+v", v) })
+	})
 }

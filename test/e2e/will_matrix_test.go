@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -84,80 +85,81 @@ var willCases = []*willCase{
 // all ways: each will comes exactly once, in time, as it was given, unless its
 // client said goodbye, came back, or may not publish it any more.
 func TestWillMatrix(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Proxy: true})
-	for _, tt := range []struct {
-		name string
-		lose func(n *Node, clients []*willClient)
-		heal func(n *Node)
-	}{
-		{"connection", func(_ *Node, clients []*willClient) {
-			for _, e := range clients {
-				e.c.Close()
-			}
-		}, func(*Node) {}},
-		{"node", func(n *Node, _ []*willClient) { n.Kill() }, func(n *Node) { n.Restart() }},
-		{"network", func(n *Node, _ []*willClient) { c.Links.Isolate(n) }, func(n *Node) { c.Links.Heal(); n.WaitReady(patience) }},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.In(t)
-			victim := c.Followers()[0]
-			var others []*Node
-			for _, n := range c.Nodes {
-				if n != victim {
-					others = append(others, n)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, tt := range []struct {
+			name string
+			lose func(n *Node, clients []*willClient)
+			heal func(n *Node)
+		}{
+			{"connection", func(_ *Node, clients []*willClient) {
+				for _, e := range clients {
+					e.c.Close()
 				}
-			}
-			clients := startWills(tt.name, victim, others)
-			witness := newWitness(t, tt.name, others)
-			clock := c.startClock(t, others)
-			defer clock.end()
-			left := 0
-			for _, e := range clients {
-				if e.before != nil {
-					e.before(e)
-					left++
-				}
-			}
-			// A goodbye counts when the node has it in the log, which the client is not
-			// told: this is in the log after it.
-			await(t, patience, func() bool {
-				return victim.Metric("mqcluster_broker_connections") == float64(len(clients)-left)
-			}, func() string { return "the node has not noticed who said goodbye" })
-			others[0].CLI("acl", "set", "*", "deny publish will/"+tt.name+"/denied", "allow both #")
-			lost := clock.now()
-			tt.lose(victim, clients)
-			for _, e := range clients {
-				if e.back != nil {
-					e.back(e)
-				}
-			}
-			witness.await(clients)
-			witness.judge(clients, clock, lost)
-			for _, e := range clients {
-				if e.back != nil {
-					e.c.Disconnect(0)
-				}
-				if e.retain {
-					late := connectOne(t, clean("late-"+e.id), others)
-					late.Sub(rawmqtt.Sub(e.topic, 1))
-					if p := late.Messages(1, patience)[0]; !p.Retain || string(p.Payload) != e.id {
-						t.Errorf("the retained will of %s is %v", e.id, p)
+			}, func(*Node) {}},
+			{"node", func(n *Node, _ []*willClient) { n.Kill() }, func(n *Node) { n.Restart() }},
+			{"network", func(n *Node, _ []*willClient) { c.Links.Isolate(n) }, func(n *Node) { c.Links.Heal(); n.WaitReady(patience) }},
+		} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				c.In(t)
+				victim := c.Followers()[0]
+				var others []*Node
+				for _, n := range c.Nodes {
+					if n != victim {
+						others = append(others, n)
 					}
-					late.Disconnect(0)
 				}
-			}
-			tt.heal(victim)
-			c.WaitWhole()
-			// What a node learns when it is back fires nothing again.
-			came := len(witness.came)
-			witness.read(time.Now().Add(time.Second))
-			if again := witness.came[came:]; len(again) > 0 {
-				t.Errorf("when %s was back there came %v", victim.ID, again)
-			}
-			others[0].CLI("acl", "set", "*", "allow both #")
-		})
-	}
+				clients := startWills(tt.name, victim, others)
+				witness := newWitness(t, tt.name, others)
+				clock := c.startClock(t, others)
+				defer clock.end()
+				left := 0
+				for _, e := range clients {
+					if e.before != nil {
+						e.before(e)
+						left++
+					}
+				}
+				// A goodbye counts when the node has it in the log, which the client is not
+				// told: this is in the log after it.
+				await(t, patience, func() bool {
+					return victim.Metric("mqcluster_broker_connections") == float64(len(clients)-left)
+				}, func() string { return "the node has not noticed who said goodbye" })
+				others[0].CLI("acl", "set", "*", "deny publish will/"+tt.name+"/denied", "allow both #")
+				lost := clock.now()
+				tt.lose(victim, clients)
+				for _, e := range clients {
+					if e.back != nil {
+						e.back(e)
+					}
+				}
+				witness.await(clients)
+				witness.judge(clients, clock, lost)
+				for _, e := range clients {
+					if e.back != nil {
+						e.c.Disconnect(0)
+					}
+					if e.retain {
+						late := connectOne(t, clean("late-"+e.id), others)
+						late.Sub(rawmqtt.Sub(e.topic, 1))
+						if p := late.Messages(1, patience)[0]; !p.Retain || string(p.Payload) != e.id {
+							t.Errorf("the retained will of %s is %v", e.id, p)
+						}
+						late.Disconnect(0)
+					}
+				}
+				tt.heal(victim)
+				c.WaitWhole()
+				// What a node learns when it is back fires nothing again.
+				came := len(witness.came)
+				witness.read(time.Now().Add(time.Second))
+				if again := witness.came[came:]; len(again) > 0 {
+					t.Errorf("when %s was back there came %v", victim.ID, again)
+				}
+				others[0].CLI("acl", "set", "*", "allow both #")
+			})
+		}
+	})
 }
 
 func willProperties() []rawmqtt.Property {

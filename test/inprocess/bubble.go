@@ -32,6 +32,8 @@ const (
 	// A healthy link and a healthy disk take this long, so that virtual time advances under any load.
 	linkLatency = 100 * time.Microsecond
 	diskLatency = 200 * time.Microsecond
+	// socketBuffers is more than the batches that a node has in flight to its leader, which it writes under a mutex.
+	socketBuffers = 16 << 20
 	// stallTimeout is for how long, in real time, the virtual clock may stand still.
 	stallTimeout = 2 * time.Minute
 	// ClientHost is the host of the test's own clients, servers and commands.
@@ -47,7 +49,6 @@ type Bubble struct {
 
 	outer    *testing.T // the test outside the bubble, which can have subtests
 	client   *memnet.Host
-	start    time.Time
 	lastPort atomic.Int32
 	disks    sync.Map      // by node
 	waiting  chan struct{} // holds a value during synctest.Wait, which only one goroutine may call
@@ -101,7 +102,8 @@ func Test(t *testing.T, f func(*testing.T)) {
 
 // newBubble returns a Bubble that ends with t. It counts ticks while virtual time advances.
 func newBubble(outer, t *testing.T, ticks *atomic.Int64) *Bubble {
-	b := &Bubble{Network: memnet.New(linkLatency, 0), outer: outer, start: time.Now(), waiting: make(chan struct{}, 1)}
+	b := &Bubble{Network: memnet.New(linkLatency, 0), outer: outer, waiting: make(chan struct{}, 1)}
+	b.Network.SetWindow(socketBuffers)
 	b.client = b.Network.NewHost(ClientHost)
 	ended := make(chan struct{})
 	go func() {

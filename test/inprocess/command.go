@@ -5,12 +5,16 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"runtime"
 	"strings"
+	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/app"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/sockets"
+	"github.com/mqcluster/mqcluster/node"
 )
 
 // build is the version that nodes and commands report.
@@ -24,14 +28,22 @@ func (e ExitError) Error() string { return fmt.Sprintf("exit status %d", int(e))
 // ExitCode returns the command's exit code.
 func (e ExitError) ExitCode() int { return int(e) }
 
-// Command runs a command line other than run as a function call. It uses the sockets of ctx, so it also works
-// with real processes. When ctx ends, the command is interrupted as by Ctrl-C.
+// Command runs a command line as a function call, with the sockets of ctx. When ctx ends, the command is
+// interrupted as by Ctrl-C. For a node that is meant to keep running, use Bubble.Start.
 func Command(ctx context.Context, env []string, stdin io.Reader, stdout, stderr io.Writer, args ...string) error {
 	console := &cli.Console{In: stdin, Out: stdout, Err: stderr, Env: env}
-	if code := app.New(console, build, nil).Main(ctx, args); code != 0 {
+	program := app.New(console, build, openNode)
+	program.NotifyReload = func(chan<- os.Signal) func() { return func() {} }
+	if code := program.Main(ctx, args); code != 0 {
 		return ExitError(code)
 	}
 	return nil
+}
+
+// openNode is node.Open with leases that follow the virtual clock.
+func openNode(ctx context.Context, cfg config.Config, deps node.Deps) (*node.Node, error) {
+	deps.Now = func() time.Duration { return time.Since(time.Unix(0, 0)) }
+	return node.Open(ctx, cfg, deps)
 }
 
 // Output implements localcluster.Runner.

@@ -28,6 +28,9 @@ import (
 // killed is the exit code of a process that a signal has ended.
 const killed = -1
 
+// startLatency is how long a process takes to start. Snapshots and backups are named by the time.
+const startLatency = 20 * time.Millisecond
+
 // Start implements localcluster.Runner. The process understands SIGTERM, SIGINT, SIGHUP and SIGKILL. It cannot be
 // paused, because its goroutines would have to stop while the clock runs.
 func (b *Bubble) Start(n *localcluster.Node, env []string, args ...string) (*process.Process, error) {
@@ -40,6 +43,7 @@ func (b *Bubble) Start(n *localcluster.Node, env []string, args ...string) (*pro
 		current.Store(b.newInstance(n.Name, n.Dir, log))
 		return current.Load()
 	}
+	time.Sleep(startLatency)
 	first := launch()
 	return process.Simulate(n.Name, n.LogFile, func(s syscall.Signal) error { return current.Load().signal(s) }, func() int {
 		defer log.Close()
@@ -151,9 +155,8 @@ func (i *instance) run(env, args []string) int {
 	return i.exitCode
 }
 
-// open is node.Open with the bubble's clock and disk.
+// open is openNode with the instance's disk, and with a fatal error as a crash.
 func (i *instance) open(ctx context.Context, cfg config.Config, deps node.Deps) (*node.Node, error) {
-	deps.Now = func() time.Duration { return time.Hour + time.Since(i.bubble.start) }
 	deps.Storage = &consensus.Storage{Wrap: func(log raftlog.LogStore) raftlog.LogStore {
 		return delayedLog{log, func() { i.disk.write(i.crashed) }}
 	}}
@@ -163,7 +166,7 @@ func (i *instance) open(ctx context.Context, cfg config.Config, deps node.Deps) 
 		i.host.Kill()
 		i.crash(1, errors.Is(err, node.ErrRebuild) && ctx.Err() == nil)
 	}
-	n, err := node.Open(ctx, cfg, deps)
+	n, err := openNode(ctx, cfg, deps)
 	i.node.Store(n)
 	return n, err
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"sync"
 	"errors"
 	"io/fs"
 	"os"
@@ -21,13 +22,16 @@ type Configuration struct {
 	env   []string
 }
 
+// configKeys saves a copy of the keys for each command.
+var configKeys = sync.OnceValue(config.Keys)
+
 // ConfigFlags adds --config and a flag for every configuration key to cmd. The flags of keys for which shown
 // returns false are hidden from the help.
 func (a *Console) ConfigFlags(cmd *cobra.Command, shown func(key string) bool) *Configuration {
 	s := &Configuration{flags: map[string][]string{}, env: a.Env}
 	cmd.PersistentFlags().StringVar(&s.File, "config", "", "configuration file (default mqcluster.yaml in the data directory, or "+config.PackagedFile+")")
 	_ = cmd.MarkPersistentFlagFilename("config", "yaml", "yml")
-	for _, key := range config.Keys() {
+	for _, key := range configKeys() {
 		if !shown(key.Name) && !a.mayUseFlag(key.Flag) {
 			continue // Defining all hidden flags of all commands would take longer than most commands do.
 		}
@@ -117,7 +121,7 @@ func (s *Configuration) FlagKeys() (keys []string) {
 
 // lookup returns a key's value from the flags or else the environment, without reading the file.
 func (s *Configuration) lookup(name string) string {
-	for _, key := range config.Keys() {
+	for _, key := range configKeys() {
 		if key.Name != name {
 			continue
 		}
