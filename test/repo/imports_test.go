@@ -152,6 +152,7 @@ var layers = []layer{
 	// ports, and of its packages what makes certificates.
 	{dir: "test/fleet", uses: []string{"test", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "test/memnet"},
+	{dir: "test/seed"},
 	{dir: "test/internal/openapi", uses: []string{"api"}},
 	{dir: "test/helm", uses: []string{"test", "internal/seqcheck", "internal/poll"}},
 	{dir: "test", uses: []string{"internal/process", "internal/localcluster"}},
@@ -192,7 +193,7 @@ var homes = map[string][]string{
 	"github.com/google/go-cmp":                {},
 	"github.com/rogpeppe/go-internal":         {},
 	"go.uber.org/goleak":                      {},
-	"pgregory.net/rapid":                      {},
+	"pgregory.net/rapid":                      {"test/seed"},
 }
 
 // vague names say nothing of what a package does.
@@ -295,8 +296,8 @@ func (l *layer) refuses(s source, path string) string {
 		if dir == "api" && s.dir == "test/e2e" {
 			return "" // It has no server code, and the tests of tenants must call every operation in its table.
 		}
-		if (dir == "internal/poll" || dir == "test/memnet") && (s.test || below(s.dir, "test")) {
-			return "" // Every test may wait, and use the network in memory.
+		if (dir == "internal/poll" || dir == "test/memnet" || dir == "test/seed") && (s.test || below(s.dir, "test")) {
+			return "" // Every test may wait, use the network in memory, and take a seed.
 		}
 		to := layerOf(dir)
 		if to == l || to != nil && slices.ContainsFunc(l.uses, func(u string) bool { return below(dir, u) && below(u, to.dir) }) {
