@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // jsonValues generates what encoding/json decodes into an interface, with the characters of JSON's
@@ -44,7 +45,7 @@ func elementsOf(value any, inArray bool) (n int) {
 
 func TestCountElements(t *testing.T) {
 	values := jsonValues(4)
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		value := values.Draw(t, "value")
 		compact, err := json.Marshal(value)
 		indented, err2 := json.MarshalIndent(value, "", "\t")

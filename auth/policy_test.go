@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -189,7 +190,7 @@ func TestPolicyChanges(t *testing.T) {
 // A policy that was changed step by step is the one made at once, and its
 // predecessors are what they were.
 func TestPolicyChangesAgainstModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		p := auth.NewPolicy(0, nil, nil)
 		model := map[string]auth.User{}
 		type old struct {
@@ -249,7 +250,7 @@ func TestRightsAgainstModel(t *testing.T) {
 	rule := rapid.Custom(func(t *rapid.T) auth.Rule {
 		return auth.Rule{Allow: rapid.Bool().Draw(t, "allow"), Action: auth.Action(rapid.IntRange(1, 3).Draw(t, "action")), Filter: filter.Draw(t, "filter")}
 	})
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		user, client := name.Draw(t, "user"), name.Draw(t, "client")
 		subjects := []string{"user:" + user, "role:r1", "role:r2", "*"}
 		var acls []auth.ACL

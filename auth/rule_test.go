@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -71,7 +72,7 @@ func FuzzParseRule(f *testing.F) {
 }
 
 func TestRuleTextRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		r := auth.Rule{
 			Allow:  rapid.Bool().Draw(t, "allow"),
 			Action: auth.Action(rapid.IntRange(1, 3).Draw(t, "action")),

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 )
@@ -264,7 +265,7 @@ func TestMemoryAgainstModel(t *testing.T) {
 		user, password string
 		version        uint64
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		m := auth.NewMemory(auth.MemoryConfig{Limit: rapid.IntRange(1, 6).Draw(t, "limit")})
 		m.SetKey(1, []byte("k"))
 		facts := map[fact]bool{}

@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 )
 
 // TestRecord: the record of a message is what the protobuf library writes.
 func TestRecord(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		bin := func(name string) []byte { return rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, name) }
 		m := &session.Message{
 			Topic: rapid.StringN(0, 100, 400).Draw(t, "topic"), Payload: bin("payload"), Properties: bin("properties"),

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 )
@@ -13,7 +14,7 @@ import (
 // it refuses is refused.
 func TestAppendItem(t *testing.T) {
 	text := rapid.OneOf(rapid.String(), rapid.SampledFrom([]string{"", "a/b", "\xff"}))
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		p := &logpb.Publish{
 			Client: text.Draw(t, "client"), Epoch: rapid.Uint64().Draw(t, "epoch"), Topic: text.Draw(t, "topic"),
 			Payload: rapid.SliceOf(rapid.Byte()).Draw(t, "payload"), Qos: rapid.Uint32().Draw(t, "qos"), Retain: rapid.Bool().Draw(t, "retain"),

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -107,7 +108,7 @@ func TestNoRevocationOfNamesBelowItsLevel(t *testing.T) {
 // However backups and restores are interleaved, a certificate is refused exactly if the cluster's
 // surviving past has a revocation that was made after its issue.
 func TestRevocationAcrossRestores(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		r := newTape(t)
 		var certs []*logpb.CertPut
 		var backup []record

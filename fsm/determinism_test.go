@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -233,7 +234,7 @@ func tallied(t testing.TB, s *Store) {
 // batches, and one that comes from a snapshot and the rest of the log, and one
 // that is closed and opened on the way, all hold the same.
 func TestTwoStoresOfOneLog(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		r := newTape(t)
 		w := &world{T: rt, tape: r, epochs: map[string]uint64{}}
 		for range rapid.IntRange(5, 60).Draw(rt, "steps") {

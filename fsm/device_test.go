@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 )
@@ -367,7 +368,7 @@ func TestFlapping(t *testing.T) {
 }
 
 func TestReconnectsMatchAModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		d := Device{Device: &logpb.Device{ConnectedAt: 1_000_000}}
 		var times []int64
 		for _, pause := range rapid.SliceOf(rapid.Int64Range(0, 8*reconnectBucketMs)).Draw(t, "pauses") {
@@ -387,7 +388,7 @@ func TestReconnectsMatchAModel(t *testing.T) {
 
 // After any log, the records agree with the sessions, the index, the counts and the timeline.
 func TestDeviceRecordsAreConsistent(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		r := newTape(t)
 		defer r.store.Close()
 		w := &world{T: rt, tape: r, epochs: map[string]uint64{}}

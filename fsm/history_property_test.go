@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -120,7 +121,7 @@ func restoreInto(t testing.TB, to, from *Store) {
 // TestHistoryOfOneLog: the streams are the same however the log is cut into batches, and wherever a
 // store is reopened or replaced by its snapshot.
 func TestHistoryOfOneLog(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		r := newTape(t)
 		maxOpen := rapid.SampledFrom([]uint64{60, 200, maxOpenBytes}).Draw(rt, "max open")
 		defer withSmallHeads(r.store, maxOpen).Close()
@@ -184,7 +185,7 @@ func TestScanMatchesAFullRead(t *testing.T) {
 	rebuilt := r.open(vfs.NewMem())
 	restoreInto(t, rebuilt, r.store)
 	all := map[StreamID][]Record{few: scanUnsealed(t, r.store, few, Scan{}), many: scanUnsealed(t, r.store, many, Scan{})}
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		id := rapid.SampledFrom([]StreamID{few, many}).Draw(rt, "stream")
 		some := func(label string) Record { return all[id][rapid.IntRange(0, 2499).Draw(rt, label)*997%2500] }
 		q := rapid.SampledFrom([]Scan{{}, {Topic: some("topic").Topic}, {Filter: some("filter").Topic}, {Filter: "+/5/#"}, {Filter: "+/+/3"}, {Filter: "none/#"}}).Draw(rt, "scan")

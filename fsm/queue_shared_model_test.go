@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // poolModel drives a share group with random workers, and checks what they hold after every entry.
@@ -147,7 +148,7 @@ func (m *poolModel) drain() {
 // Under every strategy each message is done once and keys stay in order, and a node that is restarted on the way,
 // and groups the entries differently, has the same state.
 func TestShareGroupFollowsAModel(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		m := &poolModel{
 			rt: rt, strategy: rapid.SampledFrom(ShareStrategies()).Draw(rt, "strategy"), changes: rapid.IntRange(0, 3).Draw(rt, "changes") == 0,
 			online: map[string]bool{}, senders: map[string]uint64{}, done: map[int]bool{},

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -206,7 +207,7 @@ func TestTimersTakeSteps(t *testing.T) {
 // A store that gets the log in other batches, and is restarted or restored from a snapshot between them, takes the
 // same steps. Having just loaded its state, it also has other device records in memory.
 func TestStepsSurviveRestarts(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		r := newTape(t)
 		withStep(r.store, 1)
 		w := &world{T: rt, tape: r, epochs: map[string]uint64{}}
@@ -269,7 +270,7 @@ func restoreOwnSnapshot(s *Store) error {
 // The same connects and node failures have the same outcome in steps as in the single entry of an older level. Every
 // connection has a will without delay, which must fire exactly once.
 func TestStepsEndLikeOneEntry(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		script := rapid.SliceOfN(rapid.IntRange(0, 39), 1, 60).Draw(rt, "script")
 		outcome := func(level uint32) (lines []string) {
 			r := newTape(t)

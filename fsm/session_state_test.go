@@ -9,12 +9,13 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // Whatever the edits, the list has the newest subscription of each filter in order, and a list
 // that a reader has taken never changes.
 func TestSubsEdit(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		st, s, want := newState("a"), &sess{client: "c", rec: new(logpb.Session)}, map[string]*sub{}
 		made := func() *sub {
 			text := rapid.StringMatching("[a-e]{1,2}").Draw(t, "filter")

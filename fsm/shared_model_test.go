@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -28,7 +29,7 @@ type shift struct {
 // that had begun to take it at QoS 2; and while a member is connected, nothing else waits
 // for one that is away.
 func TestSharedIsOwedOnce(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		s := &shift{T: rt, crew: newCrew(t, 1), owed: map[string]string{}, over: map[string]bool{}, known: map[string]map[session.Pos]string{}}
 		for range rapid.IntRange(5, 60).Draw(rt, "steps") {
 			s.step()

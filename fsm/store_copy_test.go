@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -64,7 +65,7 @@ func ownNothing(records []string) []string {
 
 // A state built of a copy is the state that was copied, whatever log made it.
 func TestBuildIsTheCopy(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		r := newTape(t)
 		w := &world{T: rt, tape: r, epochs: map[string]uint64{}}
 		for range rapid.IntRange(5, 60).Draw(rt, "steps") {

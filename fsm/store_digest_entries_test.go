@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -21,7 +22,7 @@ func TestEntryDigest(t *testing.T) {
 	r := newTape(t)
 	first := len(r.logs)
 	r.ticks(20)
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		logs, missing := slices.Clone(r.logs), r.index+1
 		if rapid.Bool().Draw(rt, "diverges") {
 			i := rapid.IntRange(first, len(logs)-2).Draw(rt, "at")

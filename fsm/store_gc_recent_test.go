@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -46,7 +47,7 @@ func TestCollectorSparesWhatComesNow(t *testing.T) {
 // TestCollectorRoom: however few messages the collector remembers, and whenever it
 // comes, what is owed stays, nothing else stays, and the counts are right.
 func TestCollectorRoom(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		r := newTape(t)
 		s := r.openCollecting(vfs.NewMem())
 		s.gc.maxRecent = rapid.SampledFrom([]int{0, 1, 3, 40, maxRecentMessages}).Draw(rt, "room")

@@ -7,6 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // logOfTerms returns a log whose entry i has terms[i-1].
@@ -44,7 +46,7 @@ func drawHistory(t *rapid.T, terms []uint64, gaps bool) (h TermHistory) {
 }
 
 func TestPartsOfOneLogNeverConflict(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		terms := drawTerms(t, nil, 1)
 		ours := drawHistory(t, terms[:rapid.IntRange(1, len(terms)).Draw(t, "ours")], true)
 		theirs := drawHistory(t, terms[:rapid.IntRange(1, len(terms)).Draw(t, "theirs")], true)
@@ -60,7 +62,7 @@ func TestPartsOfOneLogNeverConflict(t *testing.T) {
 }
 
 func TestForkIsFoundWhereItBegins(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		common := drawTerms(t, nil, 1)
 		a := drawTerms(t, common, common[len(common)-1])
 		b := drawTerms(t, common, a[len(a)-1]+1)

@@ -15,6 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // says reports whether err contains want, or is nil for an empty want.
@@ -132,7 +133,7 @@ func TestMayShrink(t *testing.T) {
 
 // Whatever the list says, a removal leaves a quorum, and three running nodes that can vote.
 func TestNoListCostsTheQuorum(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		words, list := []string{"a*", "z-"}, []string{"a"}
 		for node := range strings.FieldsSeq("b c d e f") {
 			words = append(words, node+rapid.SampledFrom([]string{"", "", "-", "?", "!", "_", "."}).Draw(t, node))

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // table parses member statuses: "a* b c- d? e!" is a leader that votes, two voters of which one is down, a
@@ -176,7 +177,7 @@ func TestRoles(t *testing.T) {
 // through every change, a laggard never becomes one, and when nobody is down or
 // behind their number is right.
 func TestVotersSettle(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		seats, most := table("a*"), rapid.SampledFrom([]int{3, 5}).Draw(t, "most")
 		next := 1
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {

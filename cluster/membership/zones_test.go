@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // inZones gives each member the zone that one letter names, or none for a dot.
@@ -40,7 +41,7 @@ func TestVotesFollowZones(t *testing.T) {
 }
 
 func TestNoZoneHasTheQuorumIfThereAreThree(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		zone, limit := rapid.SampledFrom([]string{"A", "B", "C", "D"}), rapid.SampledFrom([]int{3, 5}).Draw(t, "limit")
 		members := inZones(table("a*"), "A")
 		for step := range rapid.IntRange(1, 20).Draw(t, "steps") {

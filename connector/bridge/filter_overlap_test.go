@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func TestDisjoint(t *testing.T) {
@@ -38,7 +39,7 @@ func TestDisjointBringsOneCopy(t *testing.T) {
 		filter := levels("a", "b", "$c", "+").Draw(t, "filter") + rapid.SampledFrom([]string{"", "/#"}).Draw(t, "end")
 		return session.Subscription{Filter: filter, QoS: rapid.ByteRange(0, 2).Draw(t, "qos")}
 	})
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		lines := rapid.SliceOfN(line, 1, 6).Draw(t, "lines")
 		groups := groupOverlapping(lines)
 		for _, topic := range rapid.SliceOfN(levels("a", "b", "$c"), 20, 20).Draw(t, "topics") {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/sink/sinktest"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // counting has n messages that go round the topics, with their index as the payload.
@@ -60,7 +61,7 @@ func TestRequestsAreParallel(t *testing.T) {
 func TestOrder(t *testing.T) {
 	var handle atomic.Pointer[func(http.ResponseWriter, request)]
 	srv := serve(t, func(w http.ResponseWriter, r request) { (*handle.Load())(w, r) })
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		parallel, size := rapid.IntRange(1, 4).Draw(rt, "parallel"), rapid.IntRange(1, 6).Draw(rt, "batch")
 		topics := rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "c", "d", "e"}), 1, 30).Draw(rt, "topics")
 		faults := rapid.MapOfN(rapid.IntRange(0, len(topics)-1), rapid.SampledFrom([]int{400, 500, 503}), 0, 4).Draw(rt, "faults")

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func TestCompare(t *testing.T) {
@@ -21,7 +23,7 @@ func TestCompare(t *testing.T) {
 // Paging with a cursor skips or repeats items unless the order is total.
 func TestCompareIsATotalOrder(t *testing.T) {
 	name := rapid.StringOfN(rapid.RuneFrom([]rune("0019-a")), 0, 5, -1)
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		a, b, c := name.Draw(t, "a"), name.Draw(t, "b"), name.Draw(t, "c")
 		if Compare(a, b) != -Compare(b, a) || (Compare(a, b) == 0) != (a == b) {
 			t.Fatal("not antisymmetric")

@@ -6,6 +6,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func TestFlow(t *testing.T) {
@@ -43,7 +45,7 @@ func TestFlow(t *testing.T) {
 
 // A flow agrees with a map, whatever arrives in whatever order.
 func TestFlowIsExact(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		const sent = 40
 		var f Flow
 		seen := map[uint32]int{}

@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 var acme = NewNamespace("acme", "tenants/acme/")
@@ -53,7 +54,7 @@ func TestTranslationKeepsMatchesAndSeparatesTenants(t *testing.T) {
 		levels := append(more, "a", "", "$x", "$tenant", "tenants", "acme2")
 		return strings.Join(rapid.SliceOfN(rapid.SampledFrom(levels), 1, 3).Draw(t, "levels"), "/")
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		topic, filter := name(t), name(t, "+", "+", "#", "#")
 		if topics.ValidTopic(topic) != nil || topics.ValidFilter(filter) != nil {
 			t.Skip("only valid names are translated, so rapid must draw another pair")

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // Topics finds what it was asked for of late, is bounded, and forgets what was not
@@ -112,7 +114,7 @@ func TestTopicsBytes(t *testing.T) {
 
 // What Topics knows of a topic is what was last remembered of it.
 func TestTopicsAgainstMap(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		k := Topics[int]{Places: 1 << rapid.IntRange(3, 7).Draw(t, "places")}
 		known := map[string]*Topic[int]{}
 		for i := range rapid.IntRange(1, 300).Draw(t, "steps") {

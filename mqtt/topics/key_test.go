@@ -10,11 +10,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
 func TestTopicKeyIsOrderedAndInvertible(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		a, b := genTopic.Draw(t, "a"), genTopic.Draw(t, "b")
 		ka, kb := topics.AppendTopicKey(nil, a), topics.AppendTopicKey(nil, b)
 		if got, want := bytes.Compare(ka, kb), slices.Compare(strings.Split(a, "/"), strings.Split(b, "/")); got != want {
@@ -79,7 +80,7 @@ func scan(t interface{ Fatalf(string, ...any) }, filter string, keys []string) (
 }
 
 func TestTopicScanAgreesWithMatch(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		topics := rapid.SliceOfN(genTopic, 0, 60).Draw(t, "topics")
 		filter := genFilter.Draw(t, "filter")
 		var want []string

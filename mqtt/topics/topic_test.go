@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -169,7 +170,7 @@ func TestCovers(t *testing.T) {
 }
 
 func TestMatchAgreesWithOracle(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		filter, topic := genFilter.Draw(t, "filter"), genTopic.Draw(t, "topic")
 		if got, want := topics.Match(filter, topic), oracle(filter, topic); got != want {
 			t.Fatalf("Match(%q, %q) = %v", filter, topic, got)
@@ -195,7 +196,7 @@ func TestCoversAndOverlaps(t *testing.T) {
 		last = next
 	}
 	names = names[1:] // the empty topic
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		f, g := genShortFilter.Draw(t, "f"), genShortFilter.Draw(t, "g")
 		all, some := true, false
 		for _, topic := range names {

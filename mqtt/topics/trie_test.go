@@ -14,6 +14,8 @@ import (
 	"unsafe"
 
 	"pgregory.net/rapid"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func TestTrieEditsAndSnapshots(t *testing.T) {
@@ -82,7 +84,7 @@ func TestTrieAgainstModel(t *testing.T) {
 	for i := range 40 {
 		levels = append(levels, fmt.Sprint("l", i))
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		tr := NewTrie[int]()
 		first := *tr.Load()
 		first.hash.mask = rapid.SampledFrom([]uint64{0, 1, 0x21, 0xff, ^uint64(0)}).Draw(t, "mask")

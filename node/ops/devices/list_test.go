@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func devicePageOf(q api.DeviceQuery, now time.Time, devices []fsm.Device, never ...string) (api.DevicePage, error) {
@@ -102,7 +103,7 @@ func TestInvalidDeviceQueries(t *testing.T) {
 
 // Pages of any size, in any order, add up to the whole list.
 func TestDevicePaging(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		now := time.UnixMilli(1_800_000_000_000)
 		var devices []fsm.Device
 		for _, id := range rapid.SliceOfDistinct(rapid.StringMatching(`[ab]0?[0-9]{0,2}`), rapid.ID).Draw(t, "ids") {

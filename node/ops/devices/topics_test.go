@@ -14,11 +14,12 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func TestTopicSetKeepsTheFirstTopics(t *testing.T) {
 	var set topicSet
-	for _, i := range rand.Perm(5 * maxTopics) {
+	for _, i := range rand.New(rand.NewPCG(seed.Get(t), 0)).Perm(5 * maxTopics) {
 		set.add(storedTopic(&session.Message{Topic: fmt.Sprint("t/", i), Payload: make([]byte, 1000)}, time.Now(), api.SourceRetained), 1)
 	}
 	items := set.trim()

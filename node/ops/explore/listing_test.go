@@ -12,12 +12,13 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/natural"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // Paging through the merged pages of several sources yields each name once, in natural order, with the
 // messages of all sources.
 func TestPagesOfSeveralSources(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		name := rapid.Custom(func(t *rapid.T) string {
 			return rapid.StringMatching(`[ab]?[0-9]{0,2}`).Draw(t, "name") + strings.Repeat("x", rapid.SampledFrom([]int{0, 0, 0, maxPageNameBytes}).Draw(t, "padding"))
 		})

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // fault is what a model broker does wrong, once or always.
@@ -237,7 +238,7 @@ func (m *model) run() {
 }
 
 func TestModelWithoutFault(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		m := newModel(t, noFault)
 		m.run()
 		if r := Check(m.events, Options{MinAcked: 12, MinOwed: 12}); !r.OK() {
@@ -261,7 +262,7 @@ func TestModelFaultsAreFound(t *testing.T) {
 		{"forge", forge, []string{RuleForged}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			rapid.Check(t, func(t *rapid.T) {
+			seed.Check(t, func(t *rapid.T) {
 				m := newModel(t, tt.fault)
 				m.run()
 				r := Check(m.events, Options{})

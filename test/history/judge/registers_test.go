@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // sets writes a retained value of topic r, clears it if name ends with "-".
@@ -142,7 +143,7 @@ func TestCheckUsers(t *testing.T) {
 // What the search says of random histories of a register is what trying all
 // orders says.
 func TestLinearize(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		var ops []*operation
 		for i := range rapid.IntRange(1, 7).Draw(t, "operations") {
 			call := rapid.IntRange(0, 20).Draw(t, "call")

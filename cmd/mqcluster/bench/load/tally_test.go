@@ -3,11 +3,13 @@ package load
 import (
 	"math/rand/v2"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func TestHistogramQuantiles(t *testing.T) {
 	var h, half histogram
-	for _, i := range rand.Perm(100_000) {
+	for _, i := range rand.New(rand.NewPCG(seed.Get(t), 0)).Perm(100_000) {
 		if i%2 == 0 {
 			half.add(int64(i) * 1000)
 		} else {
