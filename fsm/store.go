@@ -50,6 +50,7 @@ type Config struct {
 	StepSize int
 
 	maxOpenBytes uint64 // replaces the constant in tests
+	simulated    bool   // FS was given
 }
 
 // Deps are the logger and the callbacks of a Store. Any of them may be nil.
@@ -104,6 +105,7 @@ func Open(_ context.Context, cfg Config, deps Deps) (_ *Store, err error) {
 	if cfg.MemTableBytes == 0 {
 		cfg.MemTableBytes = 16 << 20
 	}
+	cfg.simulated = cfg.FS != nil
 	if cfg.FS == nil {
 		cfg.FS = vfs.Default
 	}

@@ -30,6 +30,11 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	o.Experimental.SpanPolicyFunc = tableSpanPolicy
 	// A compaction over several levels would rewrite tables that could just be moved.
 	o.Experimental.MultiLevelCompactionHeuristic = pebble.NoMultiLevel{}
+	if s.cfg.simulated {
+		// The default scheduler checks ten times a second whether more compactions may run at once. The
+		// limit is always one, and on virtual time these checks would make every idle hour expensive.
+		o.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
+	}
 	return o
 }
 
