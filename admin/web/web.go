@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"sync"
 )
 
 // files are the dashboard's sources, which are served as they are, without a build step.
@@ -31,11 +32,10 @@ type asset struct {
 
 // Handler serves the dashboard's files. They contain no secrets, so it needs no authentication.
 func Handler() http.Handler {
-	assets := loadAssets()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := strings.TrimPrefix(path.Clean(r.URL.Path), "/")
 		name = cmp.Or(name, "index.html")
-		a := assets[name]
+		a := loadAssets()[name]
 		h := w.Header()
 		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("Permissions-Policy", "camera=(), microphone=(), geolocation=()")
@@ -69,8 +69,9 @@ func Handler() http.Handler {
 	})
 }
 
-// loadAssets reads, hashes and compresses the embedded files, and returns them by path.
-func loadAssets() map[string]*asset {
+// loadAssets reads, hashes and compresses the embedded files, and returns them by path. That takes a
+// few tenths of a second, so it is done at the first request and not when the node starts.
+var loadAssets = sync.OnceValue(func() map[string]*asset {
 	all := map[string]*asset{}
 	_ = fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -91,7 +92,7 @@ func loadAssets() map[string]*asset {
 		return nil
 	})
 	return all
-}
+})
 
 // mediaType returns a file's Content-Type. The dashboard's types are fixed, because the host's table may be wrong.
 func mediaType(name string) string {
