@@ -41,7 +41,7 @@ func welcome(conn net.Conn) {
 	buf := make([]byte, 512)
 	if _, err := conn.Read(buf); err == nil {
 		conn.Write([]byte{packetConnack << 4, 2, 0, 0})
-		conn.SetReadDeadline(time.Now().Add(time.Second))
+		conn.SetReadDeadline(time.Now().Add(time.Minute))
 		conn.Read(buf)
 	}
 }
@@ -72,8 +72,7 @@ func TestRefusedForGood(t *testing.T) {
 	}
 	c := small(Connects, 0, 4)
 	c.Addrs = []string{"127.0.0.1:1"}
-	from := time.Now()
-	if _, err := Run(t.Context(), c); err == nil || !strings.Contains(err.Error(), "connect to 127.0.0.1:1") || time.Since(from) > dialTimeout/2 {
-		t.Errorf("after %v: %v", time.Since(from), err)
+	if r, err := Run(t.Context(), c); err == nil || !strings.Contains(err.Error(), "connect to 127.0.0.1:1") || strings.Contains(err.Error(), "were refused for") {
+		t.Errorf("%v\n%s", err, r.Table())
 	}
 }

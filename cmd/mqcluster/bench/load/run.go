@@ -255,13 +255,18 @@ func (r *run) expectedDeliveries() (n int64) {
 	return n
 }
 
+// maxPollGap is the most that the time between two polls counts as time without progress. A longer gap means
+// that this process did not run, and the messages that wait in its sockets must not be reported as lost.
+const maxPollGap = 20 * time.Millisecond
+
 // waitUntil polls until done returns true or the run has made no progress for cfg.Wait. If ctx is cancelled
 // first, the run fails.
 func (r *run) waitUntil(ctx context.Context, done func() bool) {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	var progress int64 = -1
-	var since time.Time
+	var idle time.Duration
+	var polledAt time.Time
 	for !done() {
 		select {
 		case <-ctx.Done():
@@ -270,10 +275,11 @@ func (r *run) waitUntil(ctx context.Context, done func() bool) {
 		case <-tick.C:
 		}
 		if p := r.delivered.Load() + r.acked.Load() + r.expectedDeliveries(); p != progress {
-			progress, since = p, time.Now()
-		} else if time.Since(since) > r.cfg.Wait {
+			progress, idle = p, 0
+		} else if idle += min(time.Since(polledAt), maxPollGap); idle > r.cfg.Wait {
 			return
 		}
+		polledAt = time.Now()
 	}
 }
 

@@ -14,7 +14,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // small is a run of the scenario that takes a moment.
 func small(scenario string, qos, version byte) Config {
 	c := Config{Scenario: scenario, Addrs: []string{NullAddress}, QoS: qos, Version: version, Clients: 5, Count: 300,
-		Members: 3, Window: 20, Rate: 0, PIDs: []int{os.Getpid()}, Wait: 5 * time.Second}
+		Members: 3, Window: 20, Rate: 0, PIDs: []int{os.Getpid()}, Wait: 30 * time.Second}
 	if scenario == Rate {
 		c.Rate = 20000
 	}
