@@ -1,13 +1,16 @@
 package history_test
 
 import (
+	"context"
 	"net"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/memnet"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -15,7 +18,7 @@ import (
 // ever, has one lock, and several addresses, as a cluster has. It knows no shared
 // subscriptions.
 type broker struct {
-	t         *testing.T
+	clients   *memnet.Host
 	listeners []net.Listener
 	wg        sync.WaitGroup
 
@@ -41,11 +44,22 @@ type brokerSession struct {
 	expires  bool          // with its connection
 }
 
+// withBroker runs a test on virtual time. Its context ends after 20 seconds.
+func withBroker(t *testing.T, nodes int, test func(*testing.T, context.Context, *broker)) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		test(t, ctx, openBroker(t, nodes))
+	})
+}
+
 func openBroker(t *testing.T, nodes int) *broker {
-	b := &broker{t: t, sessions: map[string]*brokerSession{}, conns: map[*rawmqtt.Client]*brokerSession{},
+	network := memnet.New(100*time.Microsecond, 0)
+	host := network.NewHost("broker")
+	b := &broker{clients: network.NewHost("clients"), sessions: map[string]*brokerSession{}, conns: map[*rawmqtt.Client]*brokerSession{},
 		ended: map[*rawmqtt.Client]chan struct{}{}, retained: map[string]*rawmqtt.Publish{}, secrets: map[string]string{}}
 	for range nodes {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		ln, err := host.Listen(t.Context(), "tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,11 +87,15 @@ func openBroker(t *testing.T, nodes int) *broker {
 	return b
 }
 
-func (b *broker) addresses() (all []string) {
+// endpoint gives the broker's addresses to e.
+func (b *broker) endpoint(e history.Endpoint) history.Endpoint {
 	for _, ln := range b.listeners {
-		all = append(all, ln.Addr().String())
+		e.Addresses = append(e.Addresses, ln.Addr().String())
 	}
-	return all
+	e.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		return b.clients.DialContext(ctx, "tcp", address)
+	}
+	return e
 }
 
 // cut ends all connections at once.

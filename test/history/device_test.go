@@ -16,7 +16,7 @@ import (
 func deviceRun(t *testing.T, ctx context.Context, b *broker) *judge.Report {
 	t.Helper()
 	rec, _ := history.Open("")
-	at := history.Endpoint{Addresses: b.addresses(), Roam: true}
+	at := b.endpoint(history.Endpoint{Roam: true})
 	var witnesses []*history.Subscriber
 	for qos := range byte(3) {
 		witnesses = append(witnesses, subscribe(t, ctx, rec, history.SubscriberConfig{Endpoint: at, Name: fmt.Sprintf("witness-%d", qos), Expiry: history.Never,
@@ -55,21 +55,23 @@ func deviceRun(t *testing.T, ctx context.Context, b *broker) *judge.Report {
 }
 
 func TestDevices(t *testing.T) {
-	ctx, b := within(t), openBroker(t, 2)
-	r := deviceRun(t, ctx, b)
-	if !r.OK() || r.Stats.WillsFired < 10 || r.Stats.RetainedReads != 8 {
-		t.Error(r)
-	}
-	t.Log(r)
+	withBroker(t, 2, func(t *testing.T, ctx context.Context, b *broker) {
+		r := deviceRun(t, ctx, b)
+		if !r.OK() || r.Stats.WillsFired < 10 || r.Stats.RetainedReads != 8 {
+			t.Error(r)
+		}
+		t.Log(r)
+	})
 }
 
 // Wills that fire a moment after their connections were replaced are found by those who
 // watch, and by who reads in the end.
 func TestDevicesFindLateWills(t *testing.T) {
-	ctx, b := within(t), openBroker(t, 2)
-	b.late = 20 * time.Millisecond
-	r := deviceRun(t, ctx, b)
-	if !slices.ContainsFunc(r.Violations, func(v judge.Violation) bool { return v.Rule == judge.RuleHandover }) {
-		t.Error(r)
-	}
+	withBroker(t, 2, func(t *testing.T, ctx context.Context, b *broker) {
+		b.late = 20 * time.Millisecond
+		r := deviceRun(t, ctx, b)
+		if !slices.ContainsFunc(r.Violations, func(v judge.Violation) bool { return v.Rule == judge.RuleHandover }) {
+			t.Error(r)
+		}
+	})
 }

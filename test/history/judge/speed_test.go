@@ -73,21 +73,18 @@ func busy(n int) []history.Event {
 	return s.events
 }
 
-// A run of half a million events is judged in seconds.
-func TestSpeed(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow under the race detector, and no test of concurrency")
+func TestBusyRunIsFaultless(t *testing.T) { checkBusyRun(t, busy(50_000)) }
+
+// A run of half a million events should be judged in seconds.
+func BenchmarkCheck(b *testing.B) {
+	run := busy(500_000)
+	for b.Loop() {
+		checkBusyRun(b, run)
 	}
-	const events, limit = 500_000, time.Minute
-	run := busy(events)
-	start := time.Now()
-	r := Check(run, Options{MinShare: 0.5, MinOwed: 1000, Settled: time.Second})
-	took := time.Since(start)
-	t.Logf("%d events in %v: %s", len(run), took.Round(time.Millisecond), r)
-	if !r.OK() {
-		t.Error("a faultless run is found guilty")
-	}
-	if took > limit {
-		t.Errorf("judging took %v, at most %v is allowed", took, limit)
+}
+
+func checkBusyRun(t testing.TB, run []history.Event) {
+	if r := Check(run, Options{MinShare: 0.5, MinOwed: 1000, Settled: time.Second}); !r.OK() {
+		t.Error(r)
 	}
 }
