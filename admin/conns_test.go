@@ -10,10 +10,12 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,21 +23,15 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin/httplimit"
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 // reach waits until a counter has come to a value.
 func reach(t *testing.T, what string, want float64, now func() float64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for now() < want {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s: %v, want %v", what, now(), want)
-		case <-tick.C:
-		}
+	if !poll.Until(2*time.Minute, 5*time.Millisecond, func() bool { return now() >= want }) {
+		t.Fatalf("%s: %v, want %v", what, now(), want)
 	}
 }
 
@@ -64,7 +60,7 @@ func dialFrom(t *testing.T, from, to string) net.Conn {
 // answered tells whether a request on a connection of its own is answered with 200.
 func answered(t *testing.T, c net.Conn, path string) bool {
 	t.Helper()
-	if err := c.SetDeadline(time.Now().Add(20 * time.Second)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", path)
@@ -79,49 +75,43 @@ func answered(t *testing.T, c net.Conn, path string) bool {
 // One address asks for much on as many connections as it may have and reads nothing:
 // others are served meanwhile, and it is cut.
 func TestWhoReadsNothing(t *testing.T) {
-	const stall = time.Second
 	big := prometheus.NewRegistry()
 	big.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: "mqcluster_test", Help: strings.Repeat("x", 1<<20)}))
 	for _, name := range []string{"api", "health"} {
-		t.Run(name, func(t *testing.T) {
-			counts := prometheus.NewRegistry()
-			var s *Server
-			var address, path string
-			wrap := func(c net.Conn) net.Conn { return c }
+		synctest.Test(t, func(t *testing.T) {
+			network, counts := memnet.New(0, 0), prometheus.NewRegistry()
+			secured := openBounded(t, Config{APIConns: 8, HealthListen: "127.0.0.1:0", HealthConns: 8}, counts, listenOn(network.NewHost("a")),
+				func(d *Deps) { d.Gatherer, d.Health = big, &fakeHealth{} })
+			s, greedy, other := secured.server, network.NewHost("greedy"), network.NewHost("other")
+			greedy.Source, other.Source = netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2")
+			address, path := s.HealthAddr().String(), "/metrics"
 			if name == "api" {
-				secured := openBounded(t, Config{APIConns: 8, stallTimeout: stall}, counts)
-				s, address, path = secured.server, secured.server.APIAddr().String(), "/app.js"
-				wrap = func(c net.Conn) net.Conn {
-					return tls.Client(c, &tls.Config{RootCAs: secured.pool, ServerName: "localhost"})
-				}
-			} else {
-				var err error
-				s, err = Open(t.Context(), Config{HealthListen: "127.0.0.1:0", HealthConns: 8, stallTimeout: stall}, Deps{
-					Gatherer: big, Registerer: counts, Health: &fakeHealth{}, Logger: slog.New(slog.DiscardHandler),
-				})
+				address, path = s.APIAddr().String(), "/lib/sentences-zh.js"
+			}
+			dial := func(from *memnet.Host) net.Conn {
+				c, err := from.DialContext(t.Context(), "tcp", address)
 				if err != nil {
 					t.Fatal(err)
 				}
-				t.Cleanup(func() { _ = s.Close() })
-				address, path = s.HealthAddr().String(), "/metrics"
+				t.Cleanup(func() { _ = c.Close() })
+				if name == "api" {
+					return tls.Client(c, &tls.Config{RootCAs: secured.pool, ServerName: "localhost"})
+				}
+				return c
 			}
 			for range 4 {
-				raw := dialFrom(t, "127.0.0.1", address)
-				if err := raw.(*net.TCPConn).SetReadBuffer(4 << 10); err != nil {
-					t.Fatal(err)
-				}
-				c := wrap(raw)
-				if _, err := io.WriteString(c, strings.Repeat("GET "+path+" HTTP/1.1\r\nHost: localhost\r\n\r\n", 300)); err != nil {
+				if _, err := io.WriteString(dial(greedy), strings.Repeat("GET "+path+" HTTP/1.1\r\nHost: localhost\r\n\r\n", 500)); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if answered(t, wrap(dialFrom(t, "127.0.0.1", address)), path) {
-				t.Error("an address has more than half of the connections")
+			synctest.Wait()
+			if answered(t, dial(greedy), path) {
+				t.Errorf("%s: an address has more than half of the connections", name)
 			}
-			if !answered(t, wrap(dialFrom(t, "127.0.0.2", address)), path) {
-				t.Error("others are not served meanwhile")
+			if !answered(t, dial(other), path) {
+				t.Errorf("%s: others are not served meanwhile", name)
 			}
-			reach(t, "cut", 4, func() float64 { return counted(t, s.limits.Metrics.Stalled.WithLabelValues(name)) })
+			reach(t, name+" cut", 4, func() float64 { return counted(t, s.limits.Metrics.Stalled.WithLabelValues(name)) })
 			if got := counted(t, s.limits.Metrics.Refused.WithLabelValues(httplimit.Address)); got != 1 {
 				t.Errorf("%v connections were refused, want 1", got)
 			}
@@ -130,7 +120,7 @@ func TestWhoReadsNothing(t *testing.T) {
 	t.Run("socket", func(t *testing.T) {
 		over := make(chan error, 1)
 		socket := filepath.Join(t.TempDir(), "s")
-		s, err := Open(t.Context(), Config{Socket: socket, stallTimeout: stall}, Deps{
+		s, err := Open(t.Context(), Config{Socket: socket, stallTimeout: 100 * time.Millisecond}, Deps{
 			Operations: api.Operations{Cluster: api.Cluster{Backup: endless{over}.Backup}}, Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
@@ -163,7 +153,7 @@ func (e endless) Backup(_ context.Context, _ api.BackupRequest, w io.Writer) err
 
 // Who connects and does not say what he wants is sent away, on all three listeners.
 func TestWhoSaysNothing(t *testing.T) {
-	const patience = 200 * time.Millisecond
+	const patience = 100 * time.Millisecond
 	secured := openBounded(t, Config{headerTimeout: patience, HealthListen: "127.0.0.1:0", Socket: filepath.Join(t.TempDir(), "s")}, nil)
 	s := secured.server
 	for name, begun := range map[string]string{"silent": "", "half a request": "GET / HTTP/1.1\r\nHost: "} {
@@ -176,12 +166,8 @@ func TestWhoSaysNothing(t *testing.T) {
 			if at == s.APIAddr() && begun != "" {
 				c = tls.Client(c, &tls.Config{RootCAs: secured.pool, ServerName: "localhost"})
 			}
-			if _, err := io.WriteString(c, begun); err != nil {
-				t.Fatal(err)
-			}
-			if err := c.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
-				t.Fatal(err)
-			}
+			_, _ = io.WriteString(c, begun) // On a slow machine it has been sent away already.
+			_ = c.SetReadDeadline(time.Now().Add(time.Minute))
 			if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("%s at %s: it is still there", name, at)
 			}

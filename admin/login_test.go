@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mqcluster/mqcluster/admin/logins"
@@ -110,20 +111,22 @@ func TestDashboardSessionOutlivesTheNode(t *testing.T) {
 }
 
 func TestWrongCredentialsAreSlowedDown(t *testing.T) {
-	s := openSecured(t)
-	good, _ := s.tokens.add("v", api.RoleViewer)
-	last := 0
-	for range failureBurst + 1 {
-		last = s.status(ask{method: "GET", path: "/v1/overview", token: "MQA1.abc.def"})
-	}
-	if last != http.StatusTooManyRequests {
-		t.Errorf("after %d wrong tokens: %d", failureBurst+1, last)
-	}
-	if got := s.status(ask{method: "POST", path: "/v1/session", body: `{"token":"MQA1.abc.def"}`}); got != http.StatusTooManyRequests {
-		t.Errorf("a login: %d", got)
-	}
-	// Who has a good token is not locked out by a neighbour.
-	if got := s.status(ask{method: "GET", path: "/v1/overview", token: good}); got != 200 {
-		t.Errorf("a good token from the same address: %d", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := openInMemory(t)
+		good, _ := s.tokens.add("v", api.RoleViewer)
+		last := 0
+		for range failureBurst + 1 {
+			last = s.status(ask{method: "GET", path: "/v1/overview", token: "MQA1.abc.def"})
+		}
+		if last != http.StatusTooManyRequests {
+			t.Errorf("after %d wrong tokens: %d", failureBurst+1, last)
+		}
+		if got := s.status(ask{method: "POST", path: "/v1/session", body: `{"token":"MQA1.abc.def"}`}); got != http.StatusTooManyRequests {
+			t.Errorf("a login: %d", got)
+		}
+		// Who has a good token is not locked out by a neighbour.
+		if got := s.status(ask{method: "GET", path: "/v1/overview", token: good}); got != 200 {
+			t.Errorf("a good token from the same address: %d", got)
+		}
+	})
 }

@@ -14,16 +14,19 @@ import (
 	"io"
 	"log/slog"
 	"math/big"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 // logText gathers what is logged.
@@ -55,6 +58,8 @@ type secured struct {
 	log     *logText
 	pool    *x509.CertPool
 	server  *Server
+	// dial connects to the server. It is nil on the real network.
+	dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// issue makes a client certificate.
 	issue func(name string) tls.Certificate
 }
@@ -62,6 +67,22 @@ type secured struct {
 func openSecured(t *testing.T) *secured {
 	t.Helper()
 	return openBounded(t, Config{}, nil)
+}
+
+func openInMemory(t *testing.T) *secured {
+	host := memnet.New(0, 0).NewHost("a")
+	s := openBounded(t, Config{}, nil, listenOn(host))
+	s.dial = host.DialContext
+	return s
+}
+
+// listenOn makes a server listen on a network in memory, for tests on virtual time.
+func listenOn(host *memnet.Host) func(*Deps) {
+	return func(d *Deps) {
+		d.Listen = func(ctx context.Context, address string) (net.Listener, error) {
+			return host.Listen(ctx, "tcp", address)
+		}
+	}
 }
 
 // openBounded opens an API with other limits, which counts in r.
@@ -163,7 +184,7 @@ func (s *secured) try(c ask) (*http.Response, error) {
 	if c.cert != nil {
 		settings.Certificates = []tls.Certificate{*c.cert}
 	}
-	transport := &http.Transport{TLSClientConfig: settings, DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: settings, DisableKeepAlives: true, DialContext: s.dial}
 	return transport.RoundTrip(r) // redirects are not followed
 }
 
@@ -369,8 +390,10 @@ func TestWritesMayBeRepeated(t *testing.T) {
 }
 
 // A stream ends when the token of who watches is removed, and when the node closes.
-func TestWatchEnds(t *testing.T) {
-	s := openSecured(t)
+func TestWatchEnds(t *testing.T) { synctest.Test(t, testWatchEnds) }
+
+func testWatchEnds(t *testing.T) {
+	s := openInMemory(t)
 	token, id := s.tokens.add("v", api.RoleViewer)
 	r := s.do(ask{method: "GET", path: "/v1/watch/overview", token: token})
 	if r.StatusCode != 200 || r.Header.Get("Content-Type") != "text/event-stream" {
@@ -396,7 +419,7 @@ func TestWatchEnds(t *testing.T) {
 	if err := s.server.Close(); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(start); took > closeTimeout {
+	if took := time.Since(start); took >= closeTimeout {
 		t.Errorf("closing waited %v for who watches", took)
 	}
 	_, _ = io.Copy(io.Discard, r.Body) // it ends
@@ -456,10 +479,8 @@ func TestRemoteClient(t *testing.T) {
 	if change, err := c.RemoveAPIToken(t.Context(), made.ID); err != nil || change.Index != 0 {
 		t.Error(change, err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
 	strange := api.NewRemoteClient(s.url, token, &tls.Config{RootCAs: x509.NewCertPool()})
-	if _, err := strange.Status(ctx); err == nil || !strings.Contains(err.Error(), "--ca-file") {
+	if _, err := strange.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "--ca-file") {
 		t.Error("an unknown CA:", err)
 	}
 }

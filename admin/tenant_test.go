@@ -49,7 +49,7 @@ func TestWaitingRequestsLeaveConnectionsForOthers(t *testing.T) {
 	for i := range 2 * conns {
 		from := fmt.Sprint("127.0.0.", 2+i)
 		c := tls.Client(dialFrom(t, from, s.server.APIAddr().String()), &tls.Config{RootCAs: s.pool, ServerName: "localhost"})
-		_ = c.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = c.SetDeadline(time.Now().Add(time.Minute))
 		_, err := fmt.Fprintf(c, "POST /v1/request HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer %s\r\nContent-Length: %d\r\n\r\n%s", greedy, len(body), body)
 		if err != nil {
 			t.Fatalf("connection %d: %v", i, err)

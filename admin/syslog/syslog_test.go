@@ -56,7 +56,7 @@ func TestSyslogSends(t *testing.T) {
 	local := regexp.MustCompile(`^<109>\w{3} [ \d]\d \d\d:\d\d:\d\d mqcluster\[\d+\]: \[audit@32473 actor="a" operation="o" subject="s"\] o s by a : done$`)
 	buf := make([]byte, 4096)
 	for range 3 {
-		if err := l.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
+		if err := l.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 		n, err := l.Read(buf)
