@@ -37,6 +37,18 @@ func Get(t testing.TB) uint64 {
 	return seed
 }
 
+// Cases returns how many random cases a test runs that usually runs n: a fifth with -short,
+// as rapid does, and five times as many with E2E_LONG.
+func Cases[N int | uint64](n N) N {
+	switch {
+	case os.Getenv("E2E_LONG") != "":
+		return 5 * n
+	case testing.Short():
+		return max(1, n/5)
+	}
+	return n
+}
+
 var seedRapid sync.Once
 
 // Check is rapid.Check with the seed of Get, unless the flag -rapid.seed gives another.
