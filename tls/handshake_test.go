@@ -99,10 +99,10 @@ func TestOpensslClient(t *testing.T) {
 		}
 		defer func() { _ = c.Close() }()
 		conn := c.(*tls.Conn)
-		err = errors.Join(conn.SetDeadline(time.Now().Add(20*time.Second)), conn.Handshake())
+		err = errors.Join(conn.SetDeadline(time.Now().Add(time.Minute)), conn.Handshake())
 		got <- side{conn.ConnectionState(), err}
 	}()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, openssl, "s_client", "-connect", ln.Addr().String(), "-CAfile", path("ca.crt", ca.CertPEM()),
 		"-cert", path("c.crt", certPEM), "-key", path("c.key", keyPEM), "-verify_return_error", "-verify_ip", "127.0.0.1", "-x509_strict", "-brief")

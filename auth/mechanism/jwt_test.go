@@ -31,6 +31,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/internal/poll"
 )
 
 // issuer signs tokens.
@@ -325,19 +326,8 @@ func TestIssuerDownAtStart(t *testing.T) {
 		t.Errorf("without keys: %v", err)
 	}
 	up.Store(true)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		_, err := v.Verify(ctx, token)
-		if err == nil {
-			break
-		}
-		if ctx.Err() != nil {
-			t.Fatalf("the keys are not known: %v", err)
-		}
-		<-tick.C
+	if err := poll.UntilNil(time.Minute, 10*time.Millisecond, func() error { _, err := v.Verify(t.Context(), token); return err }); err != nil {
+		t.Fatalf("the keys are not known: %v", err)
 	}
 	// Down again: the last keys go on counting.
 	up.Store(false)

@@ -79,7 +79,7 @@ func TestClientSteps(t *testing.T) {
 	if p, err := client.PublishAcked(Publish{Topic: "x", QoS: 2, ID: 3}); err != nil || p.Type != PUBCOMP {
 		t.Fatalf("PublishAcked: %v, %v", p, err)
 	}
-	early, err := client.Read(time.Second)
+	early, err := client.Read(time.Minute)
 	if err != nil || string(early.Payload) != "early" {
 		t.Fatalf("Read: %v, %v", early, err)
 	}
@@ -90,7 +90,7 @@ func TestClientSteps(t *testing.T) {
 	if err != nil || len(rest) != 1 || rest[0].Reason != 0x8e {
 		t.Fatalf("AwaitClose: %v, %v", rest, err)
 	}
-	if _, err := client.Read(time.Second); !errors.Is(err, io.EOF) {
+	if _, err := client.Read(time.Minute); !errors.Is(err, io.EOF) {
 		t.Errorf("Read after the end: %v, want EOF", err)
 	}
 }

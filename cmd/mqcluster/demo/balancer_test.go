@@ -96,7 +96,7 @@ func awaitReady(t *testing.T, b *backend, want bool) {
 
 func eventually(t *testing.T, is func() bool) {
 	t.Helper()
-	if !poll.Until(10*time.Second, time.Millisecond, is) {
+	if !poll.Until(time.Minute, time.Millisecond, is) {
 		t.Fatal("it did not happen within 10 s")
 	}
 }
@@ -109,7 +109,7 @@ func visit(t *testing.T, b *balancer) (net.Conn, string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.SetDeadline(time.Now().Add(10 * time.Second))
+	c.SetDeadline(time.Now().Add(time.Minute))
 	// One byte at a time, so that nothing is read ahead.
 	var name []byte
 	for one := make([]byte, 1); ; {

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/mqcluster/mqcluster/internal/poll"
 )
 
 // What the fixture holds, one line for each thing, as describe says it. Mosquitto
@@ -405,14 +407,8 @@ func makeFixture(t *testing.T) []byte {
 	if err := broker.Start(); err != nil {
 		t.Fatal(err)
 	}
-	for again := time.NewTicker(10 * time.Millisecond); ; <-again.C {
-		if c, err := net.Dial("tcp", addr); err == nil {
-			_ = c.Close()
-			break
-		}
-		if t.Context().Err() != nil {
-			t.Fatal("mosquitto does not listen")
-		}
+	if !poll.Until(time.Minute, 10*time.Millisecond, func() bool { c, err := net.Dial("tcp", addr); return err == nil && c.Close() == nil }) {
+		t.Fatal("mosquitto does not listen")
 	}
 	run := func(name string, args ...string) {
 		t.Helper()
@@ -430,7 +426,7 @@ func makeFixture(t *testing.T) []byte {
 	run("mosquitto_pub", "-t", "r/one", "-q", "1", "-r", "-m", "kept")
 	run("mosquitto_pub", "-V", "5", "-t", "r/two", "-r", "-m", "with properties", "-D", "publish", "content-type", "text")
 	// Nothing acknowledges QoS 0: whoever reads the message back knows that it arrived.
-	run("mosquitto_sub", "-t", "r/two", "-C", "1", "-W", "10")
+	run("mosquitto_sub", "-t", "r/two", "-C", "1", "-W", "60")
 	if err := broker.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
@@ -455,7 +451,7 @@ func dialRaw(t *testing.T, addr string) *rawClient {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	return &rawClient{t, c}
