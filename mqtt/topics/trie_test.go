@@ -274,26 +274,25 @@ func TestMatchDoesNotAllocate(t *testing.T) {
 
 // Subscriptions of one topic of each of very many devices; a million of them take
 // four times as much, 92 MB, with the text of the levels that differ.
-func TestTrieMemory(t *testing.T) {
+func BenchmarkTrieMemory(b *testing.B) {
 	const n = 250_000
 	filters := make([]string, n)
 	for i := range filters {
 		filters[i] = fmt.Sprintf("park/devices/%07d/command", i)
 	}
-	before := heap()
-	tr := NewTrie[*int]()
-	tr.Update(func(tx *Tx[*int]) {
-		for _, f := range filters {
-			tx.Set(f, nil)
+	for b.Loop() {
+		before, tr := heap(), NewTrie[*int]()
+		tr.Update(func(tx *Tx[*int]) {
+			for _, f := range filters {
+				tx.Set(f, nil)
+			}
+		})
+		each := (heap() - before) / n
+		if b.ReportMetric(float64(each), "B/filter"); each > 150 {
+			b.Errorf("a filter takes %d bytes", each)
 		}
-	})
-	each := (heap() - before) / n
-	t.Logf("%d bytes a filter", each)
-	if each > 150 {
-		t.Errorf("a filter takes %d bytes", each)
+		runtime.KeepAlive(tr)
 	}
-	runtime.KeepAlive(filters)
-	runtime.KeepAlive(tr)
 }
 
 func heap() uint64 {
