@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -55,7 +56,7 @@ func contents(s *checksumStore) (out []string, err error) {
 	for i := first; err == nil && i <= last; i++ {
 		var l raft.Log
 		err = s.GetLog(i, &l)
-		out = append(out, fmt.Sprint(l.Index, l.Term, l.Type, l.Data, l.Extensions))
+		out = append(out, fmt.Sprint(l.Index, l.Term, l.Type, l.Extensions)+string(l.Data))
 	}
 	return out, err
 }
@@ -71,32 +72,29 @@ func TestDamagedLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := os.Getpagesize()
+	file, err := os.OpenFile(filepath.Join(good, "raft.db"), os.O_WRONLY, 0)
+	noError(t, err)
+	defer file.Close()
 	refused, harmless := 0, 0
 	for at := range data {
 		if in := at % page; at >= 2*page && in >= 16 && in%997 != 0 || at < 2*page && in >= 16+64 && in%512 != 0 {
 			continue
 		}
-		dir := t.TempDir()
-		bad := bytes.Clone(data)
-		bad[at] ^= 1 << (at % 8)
-		if err := os.WriteFile(filepath.Join(dir, "raft.db"), bad, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if bytes.Equal(bad[at/page*page:at/page*page+page], make([]byte, page)) {
-			continue
-		}
-		switch err := verifyBolt(filepath.Join(dir, "raft.db")); {
+		_, err = file.WriteAt([]byte{data[at] ^ 1<<(at%8)}, int64(at))
+		noError(t, err)
+		switch err := verifyBolt(file.Name()); {
 		case errors.Is(err, ErrDamaged):
 			refused++
 		case err != nil:
 			t.Errorf("byte %d of page %d: an error without the sentence: %v", at%page, at/page, err)
 		default:
 			harmless++
-			if got := reread(t, dir); got != nil && fmt.Sprint(got) != fmt.Sprint(want) {
+			if got := reread(t, good); got != nil && !slices.Equal(got, want) {
 				t.Errorf("byte %d of page %d: taken, and holds something else", at%page, at/page)
 			}
 		}
-		os.RemoveAll(dir)
+		_, err = file.WriteAt(data[at:at+1], int64(at))
+		noError(t, err)
 	}
 	t.Logf("%d flips refused, %d harmless", refused, harmless)
 	if refused < 50 {
