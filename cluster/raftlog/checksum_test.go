@@ -21,17 +21,13 @@ import (
 func makeLog(t *testing.T, dir string) []string {
 	t.Helper()
 	s, err := openBolt(osFileSystem{}, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	for i := uint64(1); i <= 60; i += 3 {
 		var logs []*raft.Log
 		for j := i; j < i+3; j++ {
 			logs = append(logs, &raft.Log{Index: j, Term: 1 + j/20, Type: raft.LogCommand, Data: bytes.Repeat([]byte{byte(j)}, int(j*j))})
 		}
-		if err := s.StoreLogs(logs); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, s.StoreLogs(logs))
 	}
 	if err := errors.Join(
 		s.DeleteRange(1, 10), s.SetUint64(KeyTerm, 4), s.SetUint64(KeyVoteTerm, 4), s.Set(KeyVoteCand, []byte("n2/store@host:1")),
@@ -39,9 +35,7 @@ func makeLog(t *testing.T, dir string) []string {
 		t.Fatal(err)
 	}
 	held, err := contents(s)
-	if err := errors.Join(err, s.Close()); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err, s.Close())
 	return held
 }
 
@@ -68,9 +62,7 @@ func TestDamagedLog(t *testing.T) {
 	good := t.TempDir()
 	want := makeLog(t, good)
 	data, err := os.ReadFile(filepath.Join(good, "raft.db"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	page := os.Getpagesize()
 	file, err := os.OpenFile(filepath.Join(good, "raft.db"), os.O_WRONLY, 0)
 	noError(t, err)
@@ -108,12 +100,8 @@ func TestLogOfOtherPages(t *testing.T) {
 	for _, size := range []int{4 << 10, 16 << 10, 64 << 10} {
 		dir := t.TempDir()
 		db, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"), BoltOptions: &bbolt.Options{PageSize: size}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := db.Close(); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
+		noError(t, db.Close())
 		want := makeLog(t, dir)
 		if err := verifyBolt(filepath.Join(dir, "raft.db")); err != nil {
 			t.Errorf("pages of %d bytes: %v", size, err)
@@ -154,9 +142,7 @@ func TestWholeLogIsNotRefused(t *testing.T) {
 	path := filepath.Join(dir, "raft.db")
 	rng := rand.New(rand.NewPCG(1, 2))
 	s, err := openBolt(osFileSystem{}, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	first, next := uint64(1), uint64(1)
 	for round := range 150 {
 		var logs []*raft.Log
@@ -181,13 +167,9 @@ func TestWholeLogIsNotRefused(t *testing.T) {
 			err = s.DeleteRange(first, next-1)
 			first = next
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		if round%3 == 0 {
-			if err := s.Close(); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, s.Close())
 			if s, err = openBolt(osFileSystem{}, dir); err != nil {
 				t.Fatalf("round %d: %v", round, err)
 			}
@@ -195,9 +177,7 @@ func TestWholeLogIsNotRefused(t *testing.T) {
 			t.Fatalf("round %d: %v, %v", round, err, tree.damage)
 		}
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, s.Close())
 }
 
 func TestShrinkKeepsEverything(t *testing.T) {

@@ -19,9 +19,7 @@ const testJournal = 64 << 10
 func openTestLog(t *testing.T, dir string) *Store {
 	t.Helper()
 	s, err := openLog(dir, testJournal, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	return s
 }
 
@@ -40,9 +38,7 @@ func logsOf(index uint64, n int, write uint64) (out []*raft.Log) {
 func crashed(t *testing.T, dir string) string {
 	t.Helper()
 	to := t.TempDir()
-	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, os.CopyFS(to, os.DirFS(dir)))
 	return to
 }
 
@@ -62,18 +58,12 @@ func entries(s raft.LogStore) (out []string, err error) {
 func reopened(t *testing.T, dir string) []string {
 	t.Helper()
 	r, err := readLog(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	seen, err := entries(r)
-	if err := errors.Join(err, r.Close()); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err, r.Close())
 	s := openTestLog(t, dir)
 	got, err := entries(s)
-	if err := errors.Join(err, s.Close()); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err, s.Close())
 	if !slices.Equal(seen, got) {
 		t.Fatalf("read as %d entries, opened as %d", len(seen), len(got))
 	}
@@ -87,18 +77,14 @@ func TestJournalWhereDirectWritesAreRefused(t *testing.T) {
 	s.journal.buf = make([]byte, testJournal)[1:1]
 	f := s.journal.files[s.journal.active]
 	_, err := f.WriteAt(s.journal.buf[:journalPageSize], s.journal.offset)
-	if err := s.StoreLogs(logsOf(1, 3, 1)); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, s.StoreLogs(logsOf(1, 3, 1)))
 	if refused := err != nil; refused && setDirectIO(f, false) { // not every file system refuses it
 		t.Error("the file is still written directly")
 	}
 	if got := reopened(t, crashed(t, dir)); len(got) != 3 {
 		t.Errorf("%d entries are there, want 3", len(got))
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, s.Close())
 }
 
 func TestJournalPagesAreAligned(t *testing.T) {
@@ -148,9 +134,7 @@ func TestJournalKeepsWhatReturned(t *testing.T) {
 			t.Fatalf("step %d: %v", step, err)
 		}
 		want, err := entries(s)
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		if uint64(len(want)) != next-first {
 			t.Fatalf("step %d: %d entries, want %d to %d", step, len(want), first, next-1)
 		}
@@ -170,27 +154,19 @@ func TestJournalTornTail(t *testing.T) {
 	s := openTestLog(t, dir)
 	defer func() { _ = s.Close() }()
 	for i := range uint64(5) {
-		if err := s.StoreLogs(logsOf(1+3*i, 3, i+1)); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, s.StoreLogs(logsOf(1+3*i, 3, i+1)))
 	}
 	want, err := entries(s)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	from := s.journal.offset
 	before := crashed(t, dir)
 	big := logsOf(16, 1, 1)
 	big[0].Data = bytes.Repeat([]byte("x"), 3*journalPageSize)
-	if err := s.StoreLogs(big); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, s.StoreLogs(big))
 	name := filepath.Base(JournalPath(dir, s.journal.active))
 	old, err1 := os.ReadFile(filepath.Join(before, name))
 	whole, err2 := os.ReadFile(filepath.Join(dir, name))
-	if err := errors.Join(err1, err2); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err1, err2)
 	// Its pages reach the disk in any order.
 	for pages := range 15 {
 		torn := bytes.Clone(old)
@@ -201,9 +177,7 @@ func TestJournalTornTail(t *testing.T) {
 			}
 		}
 		to := crashed(t, dir)
-		if err := os.WriteFile(filepath.Join(to, name), torn, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, os.WriteFile(filepath.Join(to, name), torn, 0o600))
 		if got := reopened(t, to); !slices.Equal(got, want) {
 			t.Fatalf("pages %04b of the last record: %d entries, want %d", pages, len(got), len(want))
 		}
@@ -216,16 +190,12 @@ func TestDamagedJournal(t *testing.T) {
 	s := openTestLog(t, dir)
 	defer func() { _ = s.Close() }()
 	for i := range uint64(6) {
-		if err := s.StoreLogs(logsOf(1+i, 1, i+1)); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, s.StoreLogs(logsOf(1+i, 1, i+1)))
 	}
 	active := s.journal.active
 	for _, at := range []int64{0, 5, 17, 33, 38, 50, 2*journalPageSize + 50} {
 		to := crashed(t, dir)
-		if err := flip(JournalPath(to, active), int(journalPageSize+at)); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, flip(JournalPath(to, active), int(journalPageSize+at)))
 		if s, err := openLog(to, testJournal, 0); !errors.Is(err, ErrDamaged) {
 			t.Errorf("byte %d: %v, want %v", at, err, ErrDamaged)
 			if err == nil {
@@ -240,18 +210,12 @@ func TestDamagedJournal(t *testing.T) {
 func TestLostLogIsTold(t *testing.T) {
 	dir := t.TempDir()
 	s := openTestLog(t, dir)
-	if err := s.StoreLogs(logsOf(1, 3, 1)); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, s.StoreLogs(logsOf(1, 3, 1)))
 	left := crashed(t, dir)
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, s.Close())
 	for _, name := range []string{"raft.db", "journal-0", "journal-1"} {
 		to := crashed(t, left)
-		if err := os.Remove(filepath.Join(to, name)); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, os.Remove(filepath.Join(to, name)))
 		if _, err := openLog(to, testJournal, 0); !errors.Is(err, ErrDamaged) {
 			t.Errorf("without %s: %v, want %v", name, err, ErrDamaged)
 		}
@@ -263,12 +227,8 @@ func TestLostLogIsTold(t *testing.T) {
 func TestJournalOfAnOlderDirectory(t *testing.T) {
 	dir := t.TempDir()
 	old, err := openBolt(osFileSystem{}, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(old.StoreLogs(logsOf(1, 4, 1)), old.Close(), os.WriteFile(JournalPath(dir, 0), make([]byte, 100), 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
+	noError(t, old.StoreLogs(logsOf(1, 4, 1)), old.Close(), os.WriteFile(JournalPath(dir, 0), make([]byte, 100), 0o600))
 	if got := reopened(t, dir); len(got) != 4 {
 		t.Errorf("%d entries, want 4", len(got))
 	}
@@ -277,9 +237,7 @@ func TestJournalOfAnOlderDirectory(t *testing.T) {
 func TestStoreRefusesAGap(t *testing.T) {
 	s := openTestLog(t, t.TempDir())
 	defer func() { _ = s.Close() }()
-	if err := errors.Join(s.StoreLogs(logsOf(5, 2, 1))); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, s.StoreLogs(logsOf(5, 2, 1)))
 	if err := s.StoreLogs(logsOf(9, 1, 1)); err == nil {
 		t.Error("an entry behind a gap was stored")
 	}
