@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // sinkTape is a tape with a publisher, for the connector k.
@@ -324,7 +325,7 @@ func TestGarbageIsNoBacklog(t *testing.T) {
 // The counts follow a model through any order of edits, trims, settlements, retries and lost nodes,
 // on a store that collects and on one that does not.
 func TestLedgerFollowsAModel(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range seed.Cases(uint64(20)) {
 		r, random, client := newSinkTape(t, Level), rand.New(rand.NewPCG(seed, 0)), ConnectorClient("k")
 		r.admin("a", sinkOf("k", "a/#"))
 		collector, epoch := newCollector(r.store), r.run()

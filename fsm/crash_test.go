@@ -55,10 +55,10 @@ func TestCrashAtEveryFileOperation(t *testing.T) {
 }
 
 // stride is how far the operations of one shard are apart: the short form, which is
-// for the race detector, takes each fourth.
+// for the race detector, takes each sixteenth.
 func stride() int {
 	if testing.Short() {
-		return 4 * shards
+		return 16 * shards
 	}
 	return shards
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // TestDamagedState flips bits of every file of a closed state. Either it is told,
@@ -53,9 +55,9 @@ func TestDamagedState(t *testing.T) {
 	}
 	slices.Sort(paths)
 	rng := rand.New(rand.NewPCG(3, 4))
-	told, harmless := 0, 0
+	told, harmless, flips := 0, 0, seed.Cases(12)
 	for _, path := range paths {
-		for range 12 {
+		for range flips {
 			fs := build()
 			what, err := damage(fs, path, rng)
 			if err != nil {
@@ -75,7 +77,7 @@ func TestDamagedState(t *testing.T) {
 		}
 	}
 	t.Logf("%d files, %d flips told, %d harmless", len(paths), told, harmless)
-	if told < 10 {
+	if told < flips*10/12 {
 		t.Errorf("only %d flips were told", told)
 	}
 }

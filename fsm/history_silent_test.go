@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func (r *tape) expectEvery(d time.Duration, filters ...string) StreamID {
@@ -48,7 +49,7 @@ func goldenSilentTopics(r *tape) {
 
 // A topic is never silent within the interval, even after that was shortened, and always is after 1.1 intervals.
 func TestSilentTopicsFollowAModel(t *testing.T) {
-	for seed := range uint64(5) {
+	for seed := range seed.Cases(uint64(5)) {
 		r, random := newTape(t), rand.New(rand.NewPCG(seed, 0))
 		every, slack, last := time.Hour, time.Duration(0), map[string]int64{}
 		id := r.expectEvery(every, "meters/#")

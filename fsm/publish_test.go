@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // Who reads the applied index and then the users sees none from before it: the leader
@@ -26,7 +27,7 @@ func TestAppliedIndexComesLast(t *testing.T) {
 			}
 		}
 	}()
-	for i := range 20_000 {
+	for i := range seed.Cases(20_000) {
 		hash := fmt.Sprint(i)
 		r.admin("a", &logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "guest", Hash: &hash}}})
 	}

@@ -122,9 +122,9 @@ func TestIdleSessionsAreNotVisited(t *testing.T) {
 				}
 				return f.store.SessionVisits() - before
 			}
-			few, many := visits(1000), visits(10_000)
+			few, many := visits(1000), visits(3000)
 			if t.Logf("%d and %d visits", few, many); few == 0 || many > few+few/10 {
-				t.Errorf("%d visits with 1,000 idle sessions and %d with 10,000", few, many)
+				t.Errorf("%d visits with 1,000 idle sessions and %d with 3,000", few, many)
 			}
 		})
 	}

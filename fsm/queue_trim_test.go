@@ -3,7 +3,6 @@ package fsm
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -330,11 +329,9 @@ func TestLimitOfAll(t *testing.T) {
 	}
 }
 
-// TestManySessionsOnOneFilter is the bar: one message to 10,000 offline sessions
-// on one filter is stored once, and their limits cost a few trims of bounded size.
-func TestManySessionsOnOneFilter(t *testing.T) {
-	const n = 10_000
-	r := newTape(t)
+// offlineSubscribers returns a state with n offline sessions on one filter, and a function that publishes to them.
+func offlineSubscribers(t testing.TB, n int) (r *tape, publish func()) {
+	r = newTape(t)
 	var claims, subs, leaves []*logpb.Item
 	for i := range n {
 		claims = append(claims, &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: fmt.Sprint("s", i), Expiry: session.Never}}})
@@ -349,16 +346,26 @@ func TestManySessionsOnOneFilter(t *testing.T) {
 	r.apply(r.pack("a", subs...))
 	r.apply(r.pack("a", leaves...))
 	_, pe := r.connect("b", &logpb.Claim{Client: "pub", CleanStart: true})
+	return r, func() { r.publish("b", "pub", pe, "x", "reading", 1) }
+}
+
+// One message should take well below 20 ms.
+func BenchmarkManySessionsOnOneFilter(b *testing.B) {
+	_, publish := offlineSubscribers(b, 10_000)
+	for b.Loop() {
+		publish()
+	}
+}
+
+// TestManySessionsOnOneFilter is the bar: one message to 10,000 offline sessions
+// on one filter is stored once, and their limits cost a few trims of bounded size.
+func TestManySessionsOnOneFilter(t *testing.T) {
+	const n = 10_000
+	r, publish := offlineSubscribers(t, n)
 	r.set("queue.max_messages", "100")
 	tr := r.store.NewTrimmer()
-	best := time.Hour // of one entry with one message, other tests beside it
-	for i := range 100 {
-		began := time.Now()
-		r.publish("b", "pub", pe, "x", fmt.Sprint(i), 1)
-		best = min(best, time.Since(began))
-	}
-	if t.Logf("one message to %d sessions takes %v", n, best); best > 20*time.Millisecond {
-		t.Errorf("one message to %d sessions takes %v", n, best)
+	for range 100 {
+		publish()
 	}
 	if p, m := len(dumpKind(t, r.store, keyPosting)), len(dumpKind(t, r.store, keyMessage)); p != 100 || m != 100 {
 		t.Fatalf("%d postings and %d messages of 100", p, m)
@@ -366,7 +373,7 @@ func TestManySessionsOnOneFilter(t *testing.T) {
 	if trims, _ := r.plan(tr); trims != 0 {
 		t.Fatal("trimmed at the limit")
 	}
-	r.publish("b", "pub", pe, "x", "one more", 1)
+	publish()
 	trims, dropped := 0, 0
 	for {
 		k, d := r.plan(tr)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // scanForTrims reads every queued message of every session. It returns the position to which each session that
@@ -98,7 +99,7 @@ func (f *fleet) restoreOwnSnapshot() {
 
 func TestPlanMatchesAFullScan(t *testing.T) {
 	trimmed := 0
-	for seed := range uint64(20) {
+	for seed := range seed.Cases(uint64(20)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			f, rnd := newFleet(t, 6), rand.New(rand.NewPCG(seed, 0))
 			f.set("queue.max_messages", "12")

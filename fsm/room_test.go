@@ -7,12 +7,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // An archive that does not fit beside the reserve is not begun, or given up, and
@@ -50,41 +50,12 @@ func TestNoRoomForASnapshot(t *testing.T) {
 	same(t, "with room again", c.want, dump(t, s))
 }
 
-// halts runs f and returns the error that it halted the store with.
-func halts(t *testing.T, disk *faultyDisk, f func(s *Store)) error {
-	t.Helper()
-	halted := make(chan error, 1)
-	c := newScript(t)
-	s, err := Open(t.Context(), Config{
-		Dir: "state", Node: "a", FS: errorfs.Wrap(disk.FS, disk), KeepDead: true, Deadline: 5 * time.Second,
-	}, Deps{Halt: func(err error) {
-		select {
-		case halted <- err:
-		default:
-		}
-		select {} // as a process that ends
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		s.ApplyBatch(c.logs)
-		f(s)
-	}()
-	select {
-	case err := <-halted:
-		return err
-	case <-time.After(30 * time.Second):
-		t.Fatal("the store did not halt")
-		return nil
-	}
-}
-
 // faultyDisk refuses or hangs every write from the moment that fault is set.
 type faultyDisk struct {
 	vfs.FS
-	fault chan struct{} // closed: from now on
-	err   error         // nil: hang
+	fault  chan struct{} // closed: from now on
+	err    error         // nil: hang
+	healed chan struct{} // closed: the hang ends
 }
 
 func (d *faultyDisk) String() string { return "faulty disk" }
@@ -100,35 +71,51 @@ func (d *faultyDisk) MaybeError(op errorfs.Op) error {
 		return nil
 	}
 	if d.err == nil {
-		select {}
+		<-d.healed
 	}
 	return d.err
 }
 
 func TestFullDiskHaltsWithASentence(t *testing.T) {
 	d := &faultyDisk{FS: vfs.NewMem(), fault: make(chan struct{}), err: syscall.ENOSPC}
-	err := halts(t, d, func(s *Store) {
-		close(d.fault)
-		_, _ = s.Snapshot() // flushes
-	})
-	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "the disk is full: free up space, then restart the node") {
+	halted := make(chan error, 10)
+	s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: errorfs.Wrap(d.FS, d), KeepDead: true}, Deps{Halt: func(err error) {
+		halted <- err
+		select {} // as a process that ends
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.ApplyBatch(newScript(t).logs)
+	close(d.fault)
+	go func() { _, _ = s.Snapshot() }() // flushes
+	if err := <-halted; !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "the disk is full: free up space, then restart the node") {
 		t.Errorf("halted with %v", err)
 	}
 }
 
 // A flush that hangs must not hold up apply for ever: nobody would be told.
 func TestHungDiskHaltsWithinTheDeadline(t *testing.T) {
-	t.Parallel()
-	d := &faultyDisk{FS: vfs.NewMem(), fault: make(chan struct{})}
-	start := time.Now()
-	err := halts(t, d, func(s *Store) {
+	synctest.Test(t, func(t *testing.T) {
+		d, halted := &faultyDisk{FS: vfs.NewMem(), fault: make(chan struct{}), healed: make(chan struct{})}, make(chan error, 10)
+		s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: errorfs.Wrap(d.FS, d), KeepDead: true, Deadline: 5 * time.Second}, Deps{
+			Halt: func(err error) { halted <- err },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		s.ApplyBatch(newTape(t).logs)
 		close(d.fault)
-		_, _ = s.Snapshot()
+		start := time.Now()
+		go func() { _, _ = s.Snapshot() }()
+		defer synctest.Wait()
+		defer close(d.healed)
+		// Looked at every two seconds, twice.
+		if err := <-halted; !errors.Is(err, errDiskHung) || time.Since(start) > 10*time.Second {
+			t.Errorf("after %v halted with %v", time.Since(start), err)
+		}
 	})
-	// Looked at every two seconds, twice.
-	if took := time.Since(start); !errors.Is(err, errDiskHung) || took > 15*time.Second {
-		t.Errorf("after %v halted with %v", took, err)
-	}
 }
 
 // A write that is old because the process was stopped is no hung disk.
@@ -147,30 +134,26 @@ func TestStoppedProcessIsNoHungDisk(t *testing.T) {
 }
 
 func TestBatchThatDoesNotEndHalts(t *testing.T) {
-	d := &faultyDisk{FS: vfs.NewMem(), fault: make(chan struct{})}
-	halted := make(chan error, 1)
-	s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: d.FS, Deadline: 200 * time.Millisecond}, Deps{
-		Halt: func(err error) { halted <- err },
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	s.Apply(newTape(t).entry(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}}))
-	select {
-	case err := <-halted:
-		t.Fatalf("halted without a cause: %v", err)
-	default:
-	}
-	applied := make(chan struct{})
-	s.Locked(func(session.Pos, func() View) {
-		go func() {
-			defer close(applied)
-			s.Apply(newTape(t).entry(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}}))
-		}()
+	synctest.Test(t, func(t *testing.T) {
+		var takes time.Duration
+		halted := make(chan error, 1)
+		s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: vfs.NewMem(), KeepDead: true}, Deps{
+			Observe: func([]Event) { time.Sleep(takes) }, // advances synctest's clock
+			Halt:    func(err error) { halted <- err },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		r := newTape(t)
+		takes = applyTimeoutFactor * s.cfg.Deadline
+		if s.Apply(r.entry(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}})); len(halted) > 0 {
+			t.Fatalf("halted without a cause: %v", <-halted)
+		}
+		takes += s.cfg.Deadline
+		s.Apply(r.entry(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}}))
 		if err := <-halted; !errors.Is(err, errDiskHung) {
 			t.Errorf("halted with %v", err)
 		}
 	})
-	<-applied
 }

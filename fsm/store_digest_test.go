@@ -18,6 +18,11 @@ import (
 
 func noStep() error { return nil }
 
+// digestDiff compares the parts as a whole, because cmp would take half a second for their bytes.
+func digestDiff(a, b *Digest) string {
+	return cmp.Diff(a, b, cmp.Comparer(slices.Equal[[]Sum]))
+}
+
 // digestOf is the digest of a store, without how its collector left it.
 func digestOf(t testing.TB, s *Store) *Digest {
 	t.Helper()
@@ -187,7 +192,7 @@ func TestDigestMissesNoRecord(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if diff := cmp.Diff(want, digestOf(t, r.store)); diff != "" {
+	if diff := digestDiff(want, digestOf(t, r.store)); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -231,7 +236,7 @@ func TestCutIsAtOneIndex(t *testing.T) {
 		digests = append(digests, d)
 	}
 	for _, d := range digests[1:] {
-		if diff := cmp.Diff(digests[0], d); diff != "" {
+		if diff := digestDiff(digests[0], d); diff != "" {
 			t.Error(diff)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func tenantItem(name string, q *logpb.TenantQuotas) *logpb.Item {
@@ -209,7 +210,7 @@ func TestUsageAddsUpAndKeepsItsDays(t *testing.T) {
 
 // The counts decide refusals, so they must equal the records, however the entries were batched and the node restarted.
 func TestTenantCountsFollowTheRecords(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range seed.Cases(uint64(8)) {
 		r, random := newTape(t), rand.New(rand.NewPCG(seed, 0))
 		for range 300 {
 			r.randomTenantStep(random)
