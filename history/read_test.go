@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // published is a message as the test's model has it.
@@ -25,6 +26,7 @@ type published struct {
 // Every record that is kept must come once and
 // in order, and every other one that the query asks for must be covered by a gap.
 func TestReaderAgainstModel(t *testing.T) {
+	queries := seed.Cases(30)
 	for seed := range uint64(7) {
 		inWorld(t, 1, func(t *testing.T, w *world) {
 			r, n := rand.New(rand.NewPCG(seed, 17)), w.node("a")
@@ -64,7 +66,7 @@ func TestReaderAgainstModel(t *testing.T) {
 			if len(n.sealed()) < 8 || len(n.state.Catalogue().Closed()) == 0 {
 				t.Fatalf("%d sealed and %d closed segments are too few", len(n.sealed()), len(n.state.Catalogue().Closed()))
 			}
-			for range 150 {
+			for range queries {
 				checkQuery(t, n, model, randomQuery(r, model, streams), lossy)
 			}
 		})
