@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/cluster/membership"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // The simulation runs the real discoverer and decide in virtual time. The network, the disks and the cluster
@@ -333,7 +334,8 @@ func simulate(t *testing.T, seed uint64, rule func(pollRound) decision) (o outco
 
 func TestSimulatedFirstStarts(t *testing.T) {
 	var whole, early, lost int
-	for seed := range uint64(simRuns) {
+	runs := seed.Cases(simRuns)
+	for seed := range uint64(runs) {
 		o := simulate(t, seed, decide)
 		switch {
 		case o.split:
@@ -350,14 +352,14 @@ func TestSimulatedFirstStarts(t *testing.T) {
 			lost++
 		}
 	}
-	t.Logf("%d runs: %d created a cluster during the faults, %d lost disks, %d ended complete, %d had lost their quorum with the disks", simRuns, early, lost, whole, simRuns-whole)
-	if early < simRuns/2 || lost < simRuns/10 {
+	t.Logf("%d runs: %d created a cluster during the faults, %d lost disks, %d ended complete, %d had lost their quorum with the disks", runs, early, lost, whole, runs-whole)
+	if early < runs/2 || lost < runs/10 {
 		t.Error("too few runs create a cluster during the faults, or lose a disk, to show anything")
 	}
 }
 
 func TestSimulationReplays(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range seed.Cases(uint64(20)) {
 		if a, b := simulate(t, seed, decide), simulate(t, seed, decide); a != b {
 			t.Fatalf("seed %d gave two runs:\n%s\n\n%s", seed, a.trace, b.trace)
 		}

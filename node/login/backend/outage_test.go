@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // userTable is a backend whose users are all connected to the node.
@@ -47,7 +48,7 @@ func anybody(string) bool { return true }
 
 // Whichever users are revoked, each is refused as long as one is left.
 func TestRevocationsStandWhileAnybodyIsAccepted(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range seed.Cases(uint64(200)) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			u := newUserTable(1 + random.IntN(SampleSize))

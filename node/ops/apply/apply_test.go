@@ -36,6 +36,7 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/settings"
 	"github.com/mqcluster/mqcluster/node/ops/tenants"
 	"github.com/mqcluster/mqcluster/test/opstest"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // site is a Service in a cluster of one node.
@@ -485,7 +486,7 @@ func fillAtRandom(s *site, r *random.Rand) {
 // TestExportRoundTrip: an export changes nothing in its cluster, and makes an empty one export the same bytes.
 func TestExportRoundTrip(t *testing.T) {
 	connectors := 0
-	for seed := range uint64(100) {
+	for seed := range seed.Cases(uint64(100)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			s, empty := newSite(t, fsm.Level), newSite(t, fsm.Level)
 			empty.init()

@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 const stepUsers = 12
@@ -45,8 +46,8 @@ func accessOf(p *auth.Policy, strangers bool) (all [stepUsers]string) {
 
 // TestStepsNeverMixAccess interrupts an apply after every step, and repeats it until it is done.
 func TestStepsNeverMixAccess(t *testing.T) {
-	split := 0
-	for seed := range uint64(60) {
+	split, files := 0, seed.Cases(60)
+	for seed := range uint64(files) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r, strangers := rand.New(rand.NewPCG(seed, 0)), seed%3 == 0
 			first, second := randomAccess(r, rand.New(rand.NewPCG(seed, 1))), randomAccess(r, rand.New(rand.NewPCG(seed, 1+seed%2)))
@@ -81,7 +82,7 @@ func TestStepsNeverMixAccess(t *testing.T) {
 			}
 		})
 	}
-	if split < 120 {
-		t.Errorf("60 files took only %d steps", split)
+	if split < 2*files {
+		t.Errorf("%d files took only %d steps", files, split)
 	}
 }
