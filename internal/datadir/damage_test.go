@@ -11,18 +11,12 @@ import (
 func TestFlippedBitNeverChangesTheRecord(t *testing.T) {
 	d := Dir(t.TempDir())
 	want := Record{ClusterID: "c", Node: "n1", Store: "0123", Peers: map[string]string{"n2": "a:1"}, Recovering: true}
-	if err := d.WriteRecord(want); err != nil {
-		t.Fatal(err)
-	}
+	must(t, d.WriteRecord(want))
 	data, err := os.ReadFile(d.recordPath())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for bit := range 8 * len(data) {
 		data[bit/8] ^= 1 << (bit % 8)
-		if err := os.WriteFile(d.recordPath(), data, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(d.recordPath(), data, 0o600))
 		if got, err := d.ReadRecord(); err == nil && !reflect.DeepEqual(got, want) {
 			t.Fatalf("read %+v from %s", got, data)
 		}
@@ -32,9 +26,7 @@ func TestFlippedBitNeverChangesTheRecord(t *testing.T) {
 
 func TestRecordOfAReleasedVersionHasNoChecksum(t *testing.T) {
 	d := Dir(t.TempDir())
-	if err := os.WriteFile(d.recordPath(), []byte(`{"node": "n1", "store": "0123"}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(d.recordPath(), []byte(`{"node": "n1", "store": "0123"}`), 0o600))
 	if got, err := d.ReadRecord(); err != nil || got.Store != "0123" {
 		t.Errorf("read %+v: %v", got, err)
 	}
@@ -49,9 +41,7 @@ func TestPrepareDeletesOnlyAnUnfinishedAttempt(t *testing.T) {
 			if !unfinished {
 				err = errors.Join(err, d.WriteRecord(Record{}), os.Remove(d.recordPath()))
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if err := d.Prepare(); (err == nil) != unfinished || exists(file) == unfinished {
 				t.Errorf("%s, unfinished %v: prepared with %v, data kept %v", part, unfinished, err, exists(file))
 			}
@@ -65,18 +55,14 @@ func TestOnlyARetryReusesTheStoreID(t *testing.T) {
 	begin := func() string {
 		err := errors.Join(d.Prepare(), d.BeginCreation())
 		id, errID := d.StoreID()
-		if err := errors.Join(err, errID); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(err, errID))
 		return id
 	}
 	first := begin()
 	if retry := begin(); retry != first {
 		t.Errorf("the retry has store %s instead of %s", retry, first)
 	}
-	if err := errors.Join(d.WriteRecord(Record{Store: first}), os.Remove(d.recordPath())); err != nil {
-		t.Fatal(err)
-	}
+	must(t, errors.Join(d.WriteRecord(Record{Store: first}), os.Remove(d.recordPath())))
 	if begin() == first {
 		t.Error("the store ID has outlived its node")
 	}

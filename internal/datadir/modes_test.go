@@ -29,9 +29,7 @@ func TestTighten(t *testing.T) {
 		if m.before.IsDir() {
 			create = func() error { return os.Mkdir(path, 0o700) }
 		}
-		if err := errors.Join(create(), os.Chmod(path, m.before)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(create(), os.Chmod(path, m.before)))
 	}
 	if changed, err := d.RestrictModes(); len(changed) != 5 || err != nil || len(d.ExposedPaths()) != 0 {
 		t.Errorf("changed %v, %v; still exposed: %v", changed, err, d.ExposedPaths())
@@ -42,9 +40,7 @@ func TestTighten(t *testing.T) {
 		}
 	}
 	for mode, want := range map[fs.FileMode]bool{0o700: false, 0o755: true, fs.ModeSetgid | 0o775: false} {
-		if err := os.Chmod(string(d), mode); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.Chmod(string(d), mode))
 		if _, got := d.RootExposed(); got != want {
 			t.Errorf("a directory of mode %v: exposed is %v", mode, got)
 		}

@@ -31,9 +31,7 @@ func withSecret(t *testing.T, secret string) config.Config {
 
 func writeSecret(t *testing.T, cfg config.Config, secret string) {
 	t.Helper()
-	if err := os.WriteFile(cfg.Bootstrap.SecretFile, []byte(secret+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(cfg.Bootstrap.SecretFile, []byte(secret+"\n"), 0o600))
 }
 
 // emptyNode opens the mesh port of a node without data, and counts the requests that get in.
@@ -44,9 +42,7 @@ func emptyNode(t *testing.T, cfg config.Config) (address string, answered *atomi
 		answered.Add(1)
 		return membership.Hello{Node: "b", Empty: true}
 	}, discardLog)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = port.Close() })
 	return port.Addr().String(), answered
 }
@@ -54,14 +50,10 @@ func emptyNode(t *testing.T, cfg config.Config) (address string, answered *atomi
 func listenTLS(t *testing.T) meshPort {
 	t.Helper()
 	settings, err := mtls.SecretServer()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	settings.NextProtos = []string{mesh.ProtoJoin}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	return meshPort{l, settings}
 }
@@ -149,9 +141,7 @@ func TestAutoRefusesToStart(t *testing.T) {
 	}
 	cfg := withSecret(t, mtls.NewSecret())
 	log := datadir.Dir(cfg.DataDir).Raft()
-	if err := os.Mkdir(log, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Mkdir(log, 0o700))
 	if err := JoinOrCreate(t.Context(), cfg, AutoOptions{}, discardLog); err == nil || !strings.Contains(err.Error(), "but no node.json") {
 		t.Errorf("with data that has lost its record: %v", err)
 	}

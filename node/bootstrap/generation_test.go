@@ -21,12 +21,8 @@ func TestGenerationsRotateOnlyTheirOwnBackups(t *testing.T) {
 	for i := range 2 * len(generations) {
 		dir := backup.Directory{Storage: backup.Disk{}, Path: path, Prefix: BackupPrefix("id", generations[i%len(generations)], "n1")}
 		entry := backup.Entry{Taken: time.Unix(int64(i), 0)}
-		if err := os.WriteFile(dir.FilePath(entry), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := dir.Rotate(entry, 1); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(dir.FilePath(entry), nil, 0o600))
+		must(t, dir.Rotate(entry, 1))
 	}
 	if files, err := os.ReadDir(path); err != nil || len(files) != len(generations) {
 		t.Errorf("want one backup of each generation, got %v, %v", files, err)

@@ -17,9 +17,7 @@ func TestRootLeavesOthersDirectoriesAlone(t *testing.T) {
 		t.Skip("only root may give a directory away")
 	}
 	dir := t.TempDir()
-	if err := os.Chown(dir, 65534, 65534); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chown(dir, 65534, 65534))
 	config := config.Defaults()
 	config.DataDir, config.Node.ID = dir, "a"
 	_, err := Init(t.Context(), config, slog.New(slog.DiscardHandler))

@@ -37,19 +37,13 @@ func (l meshPort) Accept() (net.Conn, error) {
 func member(t *testing.T, h http.HandlerFunc) (string, mtls.Token) {
 	t.Helper()
 	ca, err := mtls.NewCA("cluster", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	config := config.Defaults()
 	config.Node.ID = "a"
 	id, err := createIdentity(datadir.Dir(t.TempDir()), ca, config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	token, err := mtls.NewToken(id.Pin())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := httptest.NewUnstartedServer(h)
 	s.Listener = meshPort{s.Listener, id.MeshServer(mesh.ProtoJoin)}
 	s.Start()

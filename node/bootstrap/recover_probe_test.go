@@ -18,9 +18,7 @@ func TestBothAddressesAreProbed(t *testing.T) {
 	var dialled [2]atomic.Bool
 	for i := range addresses {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer l.Close()
 		addresses[i] = l.Addr().String()
 		go func() {

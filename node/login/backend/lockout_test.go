@@ -167,9 +167,7 @@ func TestLoginElsewhereLiftsTheLimit(t *testing.T) {
 			expect(t, g, "anna", fmt.Sprint(i), "no")
 		}
 		expect(t, g, "anna", "pw-anna", "busy")
-		if err := simpleBind(f, annaDN, "pw-anna"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, simpleBind(f, annaDN, "pw-anna"))
 		expect(t, g, "anna", "pw-anna", "yes")
 	})
 }
