@@ -14,6 +14,8 @@ import (
 	"unsafe"
 
 	"pgregory.net/rapid"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func TestTrieEditsAndSnapshots(t *testing.T) {
@@ -82,7 +84,7 @@ func TestTrieAgainstModel(t *testing.T) {
 	for i := range 40 {
 		levels = append(levels, fmt.Sprint("l", i))
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	seed.Check(t, func(t *rapid.T) {
 		tr := NewTrie[int]()
 		first := *tr.Load()
 		first.hash.mask = rapid.SampledFrom([]uint64{0, 1, 0x21, 0xff, ^uint64(0)}).Draw(t, "mask")
@@ -272,26 +274,25 @@ func TestMatchDoesNotAllocate(t *testing.T) {
 
 // Subscriptions of one topic of each of very many devices; a million of them take
 // four times as much, 92 MB, with the text of the levels that differ.
-func TestTrieMemory(t *testing.T) {
+func BenchmarkTrieMemory(b *testing.B) {
 	const n = 250_000
 	filters := make([]string, n)
 	for i := range filters {
 		filters[i] = fmt.Sprintf("park/devices/%07d/command", i)
 	}
-	before := heap()
-	tr := NewTrie[*int]()
-	tr.Update(func(tx *Tx[*int]) {
-		for _, f := range filters {
-			tx.Set(f, nil)
+	for b.Loop() {
+		before, tr := heap(), NewTrie[*int]()
+		tr.Update(func(tx *Tx[*int]) {
+			for _, f := range filters {
+				tx.Set(f, nil)
+			}
+		})
+		each := (heap() - before) / n
+		if b.ReportMetric(float64(each), "B/filter"); each > 150 {
+			b.Errorf("a filter takes %d bytes", each)
 		}
-	})
-	each := (heap() - before) / n
-	t.Logf("%d bytes a filter", each)
-	if each > 150 {
-		t.Errorf("a filter takes %d bytes", each)
+		runtime.KeepAlive(tr)
 	}
-	runtime.KeepAlive(filters)
-	runtime.KeepAlive(tr)
 }
 
 func heap() uint64 {

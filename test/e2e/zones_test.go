@@ -77,7 +77,7 @@ func (n *Node) awaitStatus(what string, is func(api.Status) bool) {
 	var s api.Status
 	await(n.t, 2*patience, func() bool {
 		var err error
-		s, err = n.adminOf("").Status(n.t.Context())
+		s, err = n.adminOf("").Status(inprocess.Context(n.t))
 		return err == nil && s.Quorum && is(s)
 	}, func() string { return fmt.Sprintf("want %s, got %+v", what, s) })
 }
