@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
@@ -127,22 +128,34 @@ const configPollInterval = 10 * time.Second
 // configDrift tracks how the configuration file differs from the running configuration. A change is
 // reported but not applied, because the file may be half edited, or meant for the next rollout.
 type configDrift struct {
-	mu   sync.Mutex
-	last string
+	// started numbers the comparisons. recorded is the number of the one that found last.
+	started  atomic.Uint64
+	mu       sync.Mutex
+	recorded uint64
+	last     string
 	// stable is set if two consecutive comparisons found last, so it is not about to be applied.
 	stable bool
 }
 
-// record stores a comparison's result, and reports whether it is the second in a row with this difference.
-func (d *configDrift) record(difference string) (becameStable bool) {
+// update runs a comparison and stores its result, and reports whether it is the second in a row with this difference.
+//
+// compare reads the file, so it runs without the lock. If a later comparison or a reset overtakes it, its result is
+// discarded, because it may describe a file or a running configuration that has since been replaced.
+func (d *configDrift) update(compare func() string) (difference string, becameStable bool) {
+	number := d.started.Add(1)
+	difference = compare()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if number < d.recorded {
+		return "", false
+	}
 	wasStable := d.stable
-	d.last, d.stable = difference, difference != "" && difference == d.last
-	return d.stable && !wasStable
+	d.recorded, d.last, d.stable = number, difference, difference != "" && difference == d.last
+	return difference, d.stable && !wasStable
 }
 
-func (d *configDrift) reset() { d.record("") }
+// reset forgets the difference, including one that a comparison in progress may still find.
+func (d *configDrift) reset() { d.update(func() string { return "" }) }
 
 // describe returns the difference if it has lasted for two comparisons, and otherwise "".
 func (d *configDrift) describe() string {
@@ -156,7 +169,7 @@ func (d *configDrift) describe() string {
 
 // checkFile logs a warning once when the configuration file has changed, as with an updated ConfigMap.
 func (r *reloader) checkFile(context.Context) {
-	if difference := r.compareFile(); r.drift.record(difference) {
+	if difference, becameStable := r.drift.update(r.compareFile); becameStable {
 		r.n.log.Warn("the configuration file has changed: " + difference)
 	}
 }

@@ -4,10 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/internal/poll"
 )
 
 func TestChangedConfigurationIsNoticed(t *testing.T) {
@@ -15,16 +13,11 @@ func TestChangedConfigurationIsNoticed(t *testing.T) {
 	n, f := run(t, ports)
 	expect := func(want string) {
 		t.Helper()
-		var s api.Status
-		var err error
-		// The node's periodic check can read the previous file, and record that between these two.
-		if !poll.Until(10*time.Second, 10*time.Millisecond, func() bool {
-			n.reload.checkFile(t.Context())
-			n.reload.checkFile(t.Context())
-			s, err = n.operator.Status(t.Context())
-			i := slices.IndexFunc(s.Alarms, func(a api.Alarm) bool { return a.Kind == "config_changed" })
-			return err == nil && (i < 0) == (want == "") && (i < 0 || strings.Contains(s.Alarms[i].Text, want))
-		}) {
+		n.reload.checkFile(t.Context())
+		n.reload.checkFile(t.Context())
+		s, err := n.operator.Status(t.Context())
+		i := slices.IndexFunc(s.Alarms, func(a api.Alarm) bool { return a.Kind == "config_changed" })
+		if err != nil || (i < 0) != (want == "") || i >= 0 && !strings.Contains(s.Alarms[i].Text, want) {
 			t.Errorf("alarms %+v, %v; want %q", s.Alarms, err, want)
 		}
 	}
@@ -39,4 +32,17 @@ func TestChangedConfigurationIsNoticed(t *testing.T) {
 	expect(": restart the node to apply raft.lease, drain.delay")
 	f.write(t, ports, "no: such")
 	expect("not valid")
+}
+
+func TestOvertakenComparisonIsDiscarded(t *testing.T) {
+	var d configDrift
+	find := func(difference string) { d.update(func() string { return difference }) }
+	d.update(func() string { find("new"); return "old" })
+	if find("new"); d.describe() != "new" {
+		t.Errorf("after two comparisons with the new file, the difference is %q", d.describe())
+	}
+	d.update(func() string { d.reset(); return "new" })
+	if find("new"); d.describe() != "" {
+		t.Error("a comparison from before the configuration was applied counts as the first of two")
+	}
 }
