@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -88,8 +89,38 @@ func TestGoldenSnapshot(t *testing.T) {
 	}
 }
 
-// TestGoldenLogIsWhole: the log of this version has every command that it knows.
-func TestGoldenLogIsWhole(t *testing.T) {
+// releasedGolden is the format of release 0.4.0, and releasedGoldenSum the SHA-256 of its files in 4c379b4.
+const (
+	releasedGolden    = "v14"
+	releasedGoldenSum = "d61585a68b09fc0f1c8871f9d110f7935795bf6a85beb670367a860205685789"
+)
+
+// TestReleasedLevelIsFrozen checks that TestGoldenLog replays the released log at level 20, and that a command
+// which is not in that log needs a later level. A node of 0.4.0 would halt at it.
+func TestReleasedLevelIsFrozen(t *testing.T) {
+	dir, sum := filepath.Join("testdata", releasedGolden), sha256.New()
+	for _, name := range []string{"log.bin", "snapshot.tar", "state.txt"} {
+		sum.Write([]byte(readText(t, filepath.Join(dir, name))))
+	}
+	if fmt.Sprintf("%x", sum.Sum(nil)) != releasedGoldenSum {
+		t.Errorf("%s has changed: restore it, and raise goldenVersion", dir)
+	}
+	s, log := newTape(t).open(vfs.NewMem()), filepath.Join(dir, "log.bin")
+	if s.ApplyBatch(readLogs(t, log)); s.Reached() != 20 || LevelV040 != 20 {
+		t.Errorf("the log reaches level %d, and LevelV040 is %d; want 20", s.Reached(), LevelV040)
+	}
+	released, kinds := commandsIn(t, log), new(logpb.Item).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
+	for i := range kinds.Len() {
+		kind, item := kinds.Get(i), new(logpb.Item)
+		item.ProtoReflect().Set(kind, item.ProtoReflect().NewField(kind))
+		if level, _ := LevelOf(item); released[kind.FullName()] != (level <= LevelV040) {
+			t.Errorf("%s needs level %d, but level %d has exactly the commands of %s", kind.Name(), level, LevelV040, log)
+		}
+	}
+}
+
+// commandsIn returns the kinds of entries and items that occur in a log.
+func commandsIn(t *testing.T, path string) map[protoreflect.FullName]bool {
 	seen := map[protoreflect.FullName]bool{}
 	note := func(m protoreflect.Message) {
 		for i := range m.Descriptor().Oneofs().Len() {
@@ -98,7 +129,7 @@ func TestGoldenLogIsWhole(t *testing.T) {
 			}
 		}
 	}
-	for _, l := range readLogs(t, golden("log.bin")) {
+	for _, l := range readLogs(t, path) {
 		var e logpb.Entry
 		if err := proto.Unmarshal(l.Data, &e); err != nil {
 			t.Fatal(err)
@@ -108,6 +139,12 @@ func TestGoldenLogIsWhole(t *testing.T) {
 			note(it.ProtoReflect())
 		}
 	}
+	return seen
+}
+
+// TestGoldenLogIsWhole: the log of this version has every command that it knows.
+func TestGoldenLogIsWhole(t *testing.T) {
+	seen := commandsIn(t, golden("log.bin"))
 	for _, m := range []proto.Message{&logpb.Entry{}, &logpb.Item{}} {
 		fields := m.ProtoReflect().Descriptor().Oneofs().Get(0).Fields()
 		for i := range fields.Len() {
@@ -158,6 +195,9 @@ func readLogs(t testing.TB, path string) (logs []*raft.Log) {
 }
 
 func writeGolden(t *testing.T) {
+	if goldenVersion == releasedGolden {
+		t.Fatalf("%s is released: raise goldenVersion, and add the new folder to testdata/README.md", goldenVersion)
+	}
 	r := newTape(t)
 	goldenLog(r)
 	var data []byte
