@@ -1,5 +1,5 @@
-// Command park runs what the cluster exists for on one machine: three real nodes
-// behind HAProxy, and a park of clients with certificates and passwords of their
+// Command fleet runs what the cluster exists for on one machine: three real nodes
+// behind HAProxy, and a fleet of clients with certificates and passwords of their
 // own (sensors that publish, devices that wait for commands, dashboards that watch
 // an area each) in several generator processes. It kills the leader, starts it
 // again, has a third of the clients reconnect at once, several times, accounts for

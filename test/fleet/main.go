@@ -35,7 +35,7 @@ var errMissed = errors.New("checks failed")
 func main() {
 	if len(os.Args) == 2 && os.Args[1] == workerFlag {
 		if err := work(os.Stdin, os.Stdout); err != nil {
-			fmt.Fprintln(os.Stderr, "park: generator:", err)
+			fmt.Fprintln(os.Stderr, "fleet: generator:", err)
 			os.Exit(1)
 		}
 		return
@@ -43,7 +43,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends it at once
 	if err := run(ctx); err != nil {
-		fmt.Fprintln(os.Stderr, "park:", err)
+		fmt.Fprintln(os.Stderr, "fleet:", err)
 		os.Exit(1)
 	}
 }
@@ -99,7 +99,7 @@ func run(ctx context.Context) error {
 	p.close()
 	switch {
 	case err != nil || o.keep:
-		fmt.Fprintln(os.Stderr, "park: data and logs are in", o.dir)
+		fmt.Fprintln(os.Stderr, "fleet: data and logs are in", o.dir)
 	default:
 		err = os.RemoveAll(o.dir)
 	}
