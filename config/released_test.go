@@ -15,7 +15,7 @@ func TestReleasedKeys(t *testing.T) {
 	for _, k := range ListenerKeys() {
 		have["listener "+k.Name] = true
 	}
-	for _, release := range []string{"c8092ea", "799edd5", "b515b8a"} {
+	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4"} {
 		text, err := os.ReadFile("testdata/keys-" + release + ".txt")
 		if err != nil {
 			t.Fatal(err)

@@ -117,7 +117,7 @@ func TestSeriesExist(t *testing.T) {
 			t.Error("a client id is a label")
 		}
 	}
-	for _, release := range []string{"c8092ea", "799edd5", "b515b8a"} {
+	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4"} {
 		released, err := os.ReadFile(filepath.Join("testdata", "metrics-"+release+".txt"))
 		if err != nil {
 			t.Fatal(err)

@@ -37,7 +37,7 @@ func previousRuns(t *testing.T, s *scratch) {
 	s.run("dpkg-deb", "--extract", "/debs/this.deb", "/root/new")
 	// apt must see the new package as an upgrade.
 	s.run("dpkg", "--compare-versions", s.run("dpkg-query", "--show", "--showformat=${Version}", "mqcluster"), "le", fromMake(t, "PACKAGE_VERSION")+"-1")
-	if got := s.run("/root/new/usr/bin/mqcluster", "status"); !strings.Contains(got, "version 0.3.0\n") || strings.Contains(got, "devel") {
+	if got := s.run("/root/new/usr/bin/mqcluster", "status"); !strings.Contains(got, "version 0.4.0\n") || strings.Contains(got, "devel") {
 		t.Errorf("status does not name the release of the old node:\n%s", got)
 	}
 }
@@ -51,7 +51,10 @@ func upgraded(t *testing.T, s *scratch) {
 	if got := s.get("/etc/mqcluster/mqcluster.yaml"); got != operators {
 		t.Errorf("the upgrade changed the configuration:\n%s", got)
 	}
-	if !strings.HasPrefix(s.get("/etc/mqcluster/mqcluster.yaml.dpkg-dist"), "# mqcluster configuration") {
+	// dpkg offers the packaged configuration only if it differs from that of the previous package.
+	s.run("dpkg-deb", "--extract", "/debs/previous.deb", "/root/old")
+	const file = "/etc/mqcluster/mqcluster.yaml"
+	if s.get("/root/old"+file) != s.get("/root/new"+file) && !strings.HasPrefix(s.get(file+".dpkg-dist"), "# mqcluster configuration") {
 		t.Error("the new configuration is not beside it")
 	}
 	s.run("mqcluster", "status", "--check")
