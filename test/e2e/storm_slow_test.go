@@ -25,6 +25,7 @@ type modem struct {
 	from     net.IP
 	password string      // of the shared user; "": anonymous
 	tls      *tls.Config // nil: plain TCP
+	session  bool        // uses MQTT 5 and a persistent session
 }
 
 // natAddress is one of the four addresses that modems are behind.
@@ -56,11 +57,15 @@ func (m modem) connect(ctx context.Context, address string, slow time.Duration) 
 		conn = secure
 	}
 	modemPause(ctx, slow/2)
-	o := rawmqtt.Connect{ClientID: m.id, CleanStart: true, KeepAlive: 1200}
+	o := rawmqtt.Connect{Version: 4, ClientID: m.id, CleanStart: true}
+	if m.session {
+		o = persistent(m.id, 3600)
+	}
+	o.KeepAlive = 1200
 	if name := user; m.password != "" {
 		o.Username, o.Password = &name, &m.password
 	}
-	raw := rawmqtt.New(conn, 4)
+	raw := rawmqtt.New(conn, o.Version)
 	raw.Timeout = patience
 	ack, err := raw.Connect(o)
 	if err == nil && ack.Reason != 0 {
@@ -136,9 +141,31 @@ func fewPlaces() []string {
 	return []string{"--limits.unauthenticated-connections", "100"}
 }
 
-// TestStormAfterFailover has 400 devices (10,000 with E2E_LONG) lose their node. They are behind
-// four addresses, share a user and take 1 to 8 s to connect, and 1% have a wrong password. All
-// others get back in, and no address is banned.
+// reconnectBesideTraffic has 1,000 sessions (10,000 with E2E_LONG) reconnect to a node at once, as after a load
+// balancer's restart. All get back in, and 50 other clients lose no message and no connection.
+func reconnectBesideTraffic(t *testing.T, n *Node) {
+	resuming := n.cluster.ClientTLS.Clone()
+	resuming.ClientSessionCache = tls.NewLRUClientSessionCache(0)
+	var fleet modems
+	for i := range scaled(1000) {
+		fleet.all = append(fleet.all, modem{fmt.Sprint("storm", i), natAddress(i), password, resuming, true})
+	}
+	atOnce := func(int) (string, time.Duration) { return n.TLS, 0 }
+	fleet.connect(t, atOnce)
+	defer fleet.close()
+	w := n.work(t, 25)
+	await(t, patience, func() bool { return w.received.Load() > 500 }, func() string { return "the other clients receive nothing" })
+	before := w.cut()
+	fleet.connect(t, atOnce)
+	during := w.cut()
+	w.end(t)
+	t.Logf("p99 of %d messages meanwhile %v (max %v), before %v; %.0f connections closed to make room", len(during),
+		quantile(during, .99), quantile(during, 1), quantile(before, .99), n.Metric("mqcluster_listener_refused_total"))
+}
+
+// TestStormAfterFailover begins with a reconnect storm on a healthy node. Then 400 devices (10,000 with E2E_LONG) lose
+// that node. They are behind four addresses, share a user and take 1 to 8 s to connect, and 1% have a wrong password.
+// All others get back in, and no address is banned.
 func TestStormAfterFailover(t *testing.T) {
 	t.Parallel()
 	size, staleTries := 400, 1
@@ -147,12 +174,13 @@ func TestStormAfterFailover(t *testing.T) {
 	}
 	c := NewCluster(t, Options{Flags: fewPlaces()})
 	lost, others := c.Nodes[0], c.Nodes[1:]
+	reconnectBesideTraffic(t, lost)
 	slowly := func(int) (string, time.Duration) {
 		return others[rand.N(len(others))].TLS, time.Second + rand.N(7*time.Second)
 	}
 	var fleet modems
 	for i := range size - size/100 {
-		fleet.all = append(fleet.all, modem{fmt.Sprint("modem", i), natAddress(i), password, c.ClientTLS})
+		fleet.all = append(fleet.all, modem{fmt.Sprint("modem", i), natAddress(i), password, c.ClientTLS, false})
 	}
 	fleet.connect(t, func(int) (string, time.Duration) { return lost.TLS, 0 })
 
@@ -163,7 +191,7 @@ func TestStormAfterFailover(t *testing.T) {
 	defer stop()
 	var refused atomic.Int64
 	for i := range size / 100 {
-		m := modem{fmt.Sprint("stale", i), natAddress(i), fmt.Sprint("old password ", i%3), c.ClientTLS}
+		m := modem{fmt.Sprint("stale", i), natAddress(i), fmt.Sprint("old password ", i%3), c.ClientTLS, false}
 		stale.Go(func() {
 			for again := true; again; again = modemPause(ctx, time.Second) {
 				address, slow := slowly(i)

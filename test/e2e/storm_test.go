@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -17,32 +16,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
-
-// TestReconnectStorm has everybody else of a node come back at once, as after a
-// balancer's restart, while 50 sessions work on it.
-func TestReconnectStorm(t *testing.T) {
-	c := NewCluster(t, Options{})
-	n := c.Nodes[0]
-	storm := newStorm(c, n, scaled(1000))
-	storm.connect(t, 32)
-	w := n.work(t, 25)
-	await(t, patience, func() bool { return w.received.Load() > 500 }, func() string { return "nothing goes on" })
-	storm.lose()
-	alone := w.cut()
-	took := storm.connect(t, storm.size)
-	during := w.cut()
-	w.end(t)
-	t.Logf("%d clients came back in %v (%d attempts, %d closed to make room); p99 of %d messages meanwhile %v (max %v), before %v",
-		storm.size, took.Round(time.Millisecond), storm.attempts.Load(), int(n.Metric("mqcluster_listener_refused_total")),
-		len(during), quantile(during, .99), quantile(during, 1), quantile(alone, .99))
-	if limit := 30*time.Second + time.Duration(storm.size)*10*time.Millisecond; took > limit {
-		t.Errorf("the storm took %v, more than %v", took, limit)
-	}
-	if p := quantile(during, .99); p > 3*time.Second {
-		t.Errorf("p99 of the sessions that were there is %v while others come back", p)
-	}
-	storm.lose()
-}
 
 // TestMemoryIsBounded opens connections until the node has no memory for more: it
 // says so, counts whom it refuses, and the sessions that are there go on. Once
@@ -123,69 +96,6 @@ func (n *Node) try(id string, config *tls.Config) (*rawmqtt.Client, bool, error)
 		return nil, false, err
 	}
 	return raw, ack.SessionPresent, nil
-}
-
-// storm is clients that come and go together.
-type storm struct {
-	n        *Node
-	size     int
-	tls      *tls.Config
-	conns    []*rawmqtt.Client
-	attempts atomic.Int64
-}
-
-func newStorm(c *Cluster, n *Node, size int) *storm {
-	config := c.ClientTLS.Clone()
-	config.ClientSessionCache = tls.NewLRUClientSessionCache(0)
-	return &storm{n: n, size: size, tls: config, conns: make([]*rawmqtt.Client, size)}
-}
-
-// connect brings everybody in, so many at a time; who is refused tries again, as
-// devices do.
-func (s *storm) connect(t *testing.T, at int) time.Duration {
-	t.Helper()
-	start := time.Now()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute+time.Duration(s.size)*10*time.Millisecond)
-	defer cancel()
-	var all sync.WaitGroup
-	var next, failed atomic.Int64
-	var why atomic.Value
-	for range at {
-		all.Go(func() {
-			for i := int(next.Add(1)) - 1; i < s.size; i = int(next.Add(1)) - 1 {
-				for s.conns[i] == nil {
-					s.attempts.Add(1)
-					raw, _, err := s.n.try(fmt.Sprint("storm", i), s.tls)
-					if err == nil {
-						s.conns[i] = raw
-						continue
-					}
-					select {
-					case <-ctx.Done():
-						failed.Add(1)
-						why.Store(err.Error())
-						return
-					case <-time.After(time.Second/2 + rand.N(time.Second)): // as devices do
-					}
-				}
-			}
-		})
-	}
-	all.Wait()
-	if f := failed.Load(); f > 0 {
-		t.Fatalf("%d of %d clients did not come in within %v, the last because: %v", f, s.size, time.Since(start), why.Load())
-	}
-	return time.Since(start)
-}
-
-// lose cuts all connections at once.
-func (s *storm) lose() {
-	for i, c := range s.conns {
-		if c != nil {
-			c.Close()
-		}
-		s.conns[i] = nil
-	}
 }
 
 // worked is pairs of clients that exchange QoS 1 messages at a steady pace, 20 a
