@@ -63,9 +63,10 @@ func TestNewClusterBacksUpHistory(t *testing.T) {
 }
 
 func TestUpgradedClusterWarnsOfOmittedHistory(t *testing.T) {
+	t.Parallel()
 	v := newVault(t)
 	dir := filepath.Join(v.dir, "scheduled")
-	c := NewCluster(t, Options{Nodes: 1, Program: buildOf(t, lastRelease), Flags: v.schedule(dir)})
+	c := NewCluster(t, Options{Nodes: 1, Program: buildOf(t, thirdRelease), Flags: v.schedule(dir)})
 	n := c.Nodes[0]
 	v.awaitFile("scheduled/*.mqb")
 	recordSegments(t, n)

@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/internal/setup"
@@ -96,38 +95,4 @@ func TestRotationForClientsThatReadOneCA(t *testing.T) {
 	n.CLI("ca", "retire")
 	next.check(t, "the new file, after ca retire", n, true)
 	old.check(t, "the old file, after ca retire", n, false)
-}
-
-// TestRotationWithoutCrossSigning checks that the old CA stays first, and that the commands warn, if the
-// operator opts out or a node of the last release takes part.
-func TestRotationWithoutCrossSigning(t *testing.T) {
-	release := buildOf(t, lastRelease)
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1, Program: release})
-	n := c.Nodes[0]
-	check := func(out string) {
-		t.Helper()
-		says(t, out, "not cross-signed")
-		_, cas := n.bundle()
-		setup.Must(t, served(t, n.TLS, nil).CheckSignatureFrom(cas[0]))
-	}
-	upgraded := c.add()
-	upgraded.Program = ""
-	setup.Must(t, c.Join(upgraded, c.Token))
-	upgraded.Start()
-	c.WaitWhole()
-	check(upgraded.CLI("ca", "rotate"))
-	says(t, upgraded.CLI("ca", "rotate", "--no-cross-sign"), "already in progress") // the old leader accepts the request
-
-	n.Stop()
-	n.Program = ""
-	n.Start()
-	c.WaitWhole()
-	check(n.CLI("ca", "status"))
-	n.CLI("ca", "retire")
-	check(n.CLI("ca", "rotate", "--no-cross-sign"))
-	n.CLI("ca", "retire")
-	if out := n.CLI("ca", "rotate"); strings.Contains(out, "not cross-signed") {
-		t.Errorf("after the upgrade: %s", out)
-	}
 }

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -35,38 +34,4 @@ func TestConnectorPostgresTableFaults(t *testing.T) {
 		}
 	}
 	d.wants("SELECT count(*), count(*) FILTER (WHERE payload = '21.5') FROM h", "300|300")
-}
-
-// TestConnectorPostgresUpgrade: the connector of a released cluster writes each message once
-// through a rolling upgrade. Afterwards its table takes the mapped rows of a second connector.
-func TestConnectorPostgresUpgrade(t *testing.T) {
-	old := buildOf(t, secondRelease)
-	t.Parallel()
-	const each = 2000
-	c := releasedCluster(t, old, "8192")
-	d := startPostgres(t, c)
-	c.setConnector("history", "from: [plant/#]\n%s  columns: {n: payload.n integer}", d.section(d.address, "messages"))
-	publish := func(n *Node, round int) {
-		speaker(t, n.Plain).pubMany(round*each, (round+1)*each, func(i int) (string, string) {
-			return "plant/a", fmt.Sprintf(`{"n":%d,"v":[1,"2,5"]}`, i)
-		})
-	}
-	for round, n := range c.Nodes {
-		publish(c.Nodes[(round+1)%3], round)
-		n.Stop()
-		n.Program = ""
-		n.Restart()
-		c.WaitWhole()
-	}
-	d.psql("ALTER TABLE messages ADD v real")
-	file := c.file("values.yaml", "name: values\nfrom: [plant/#]\nmap: {each: payload.v, fields: {v: item}}\n"+d.section(d.address, "messages"))
-	var err error
-	await(t, patience, func() bool {
-		_, err = c.Nodes[0].TryCLI("", "connector", "set", file)
-		return err == nil
-	}, func() string { return fmt.Sprint(err) })
-	publish(c.Nodes[0], 3)
-	c.drained("history")
-	c.drained("values")
-	d.wants("SELECT count(n), count(DISTINCT n), count(v), sum(v) FROM messages", fmt.Sprintf("%d|%[1]d|%d|%d", 4*each, 2*each, 7*each/2))
 }

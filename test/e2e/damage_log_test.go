@@ -16,8 +16,8 @@ import (
 // A voter that has lost its Raft log must not help a stale node to win an election. It waits for the
 // node that has the messages, and rejoins as a new store.
 func TestDamageLostLog(t *testing.T) {
-	released := buildOf(t, thirdRelease)
 	t.Parallel()
+	released := buildOf(t, thirdRelease)
 	for _, tt := range []struct {
 		name    string
 		program string // writes the data directories

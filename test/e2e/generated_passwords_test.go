@@ -136,30 +136,3 @@ func TestTwoImportsAtOnce(t *testing.T) {
 		t.Errorf("%d passwords were saved for %d users", total, users)
 	}
 }
-
-// TestGeneratedPasswordsThroughAnUpgrade keeps the slow hash until the last node can verify the fast one.
-func TestGeneratedPasswordsThroughAnUpgrade(t *testing.T) {
-	old := buildOf(t, lastRelease)
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 2, Program: old, Flags: cheap})
-	first, last := c.Nodes[0], c.Nodes[1]
-	upgrade := func(n *Node) {
-		n.Stop()
-		n.Program = program
-		n.Start()
-		c.WaitWhole()
-	}
-	released := first.generateUser("released")
-	first.Program = program // the new command with an old node
-	last.logsIn("early", first.generateUser("early"), 1)
-	upgrade(first)
-	last.logsIn("mixed", first.generateUser("mixed"), 1)
-	upgrade(last)
-	last.logsIn("released", released, 1)
-	var status string
-	await(t, patience, func() bool {
-		status = first.CLI("status", "-o", "json")
-		return !regexp.MustCompile(`"feature_level": ?1?\d\b`).MatchString(status)
-	}, func() string { return status })
-	last.logsIn("upgraded", first.generateUser("upgraded"), 0)
-}

@@ -18,44 +18,25 @@ const (
 	firstRelease  = "c8092eab03b58df59a32720dd01690b1c05c7c77"
 	secondRelease = "799edd53837f82a2ce3fcd2b24a9e6c0fa6060f4"
 	thirdRelease  = "b515b8a3233279331f38b04816bdb918ed9c99b4"
+	fourthRelease = "4c379b4c1acb47de7db263da95d7a249764612c8"
 
-	lastRelease = thirdRelease
+	lastRelease = fourthRelease
 )
 
 // previous is the version that every build of an earlier commit reports.
 const previous = "v0.0.1-previous"
 
-// buildOf returns the program of a revision. It is built from the git history once, and
-// kept in bin/releases. Call it before t.Parallel, so that the compiler does not starve
-// other tests.
+// buildOf returns the program of a revision, which the script builds from the git history unless it is cached.
 func buildOf(t *testing.T, revision string) string {
 	t.Helper()
-	root := absolute(t, "../..")
-	out, err := exec.Command("git", "-C", root, "rev-parse", "--verify", revision+"^{commit}").Output()
+	var stderr strings.Builder
+	cmd := exec.Command("../../tools/build-release.sh", revision)
+	cmd.Stderr = &stderr
+	path, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("revision %s is not in this clone (%v): compatibility tests need the history, so run git fetch --unshallow", revision, err)
+		t.Fatalf("build %s: %v\n%s", revision, err, &stderr)
 	}
-	commit := strings.TrimSpace(string(out))
-	path := filepath.Join(root, "bin", "releases", commit, "mqcluster")
-	if _, err := os.Stat(path); err == nil {
-		return path
-	}
-	source := t.TempDir()
-	for _, args := range [][]string{
-		{"git", "-C", root, "archive", "-o", filepath.Join(source, "source.tar"), commit},
-		{"tar", "-xf", "source.tar"},
-		{"go", "build", "-trimpath", "-ldflags", "-s -w -X main.version=" + previous, "-o", path + ".new", "./cmd/mqcluster"},
-	} {
-		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Dir = source
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("build %s: %v: %v\n%s", revision, args, err, out)
-		}
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return strings.TrimSpace(string(path))
 }
 
 // variants holds the binaries that variant has built, until TestMain removes them.

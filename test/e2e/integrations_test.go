@@ -149,36 +149,6 @@ func awsTopics(t *testing.T, pub, sub func(rawmqtt.Connect) *Client) {
 	}
 }
 
-// TestIntegrationsBesideSecondRelease: nodes that refuse such messages from their own clients
-// store and deliver those that an upgraded node has accepted.
-func TestIntegrationsBesideSecondRelease(t *testing.T) {
-	old := buildOf(t, secondRelease)
-	t.Parallel()
-	c := NewCluster(t, Options{Program: old})
-	c.Nodes[0].CLI("acl", "set", "*", "allow both #", "allow both $aws/#")
-	upgraded := c.Followers()[0]
-	upgraded.Stop()
-	upgraded.Program = ""
-	upgraded.Start()
-	c.WaitWhole()
-	other := c.Nodes[0]
-	if other == upgraded {
-		other = c.Nodes[1]
-	}
-	firmwareUpdate(t, upgraded.Connect, other.Connect)
-	homeAssistant(persistent("ha", 3600), 1)(t, other.Connect, upgraded.Connect)
-	watch := other.Connect(clean("watch"))
-	watch.Sub(rawmqtt.Sub("$aws/#", 1))
-	for qos := range byte(2) {
-		upgraded.Connect(clean("pump")).Pub("$aws/x", qos, false, "x")
-		watch.Messages(1, patience)
-	}
-	if _, err := upgraded.TryCLI("", "acl", "set", "*", "allow both $+/#"); err == nil || !strings.Contains(err.Error(), "a rule with $+") {
-		t.Errorf("a rule that the other nodes do not know: %v", err)
-	}
-	upgraded.CLI("verify")
-}
-
 func TestDollarTopicsAreBackedUp(t *testing.T) {
 	t.Parallel()
 	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]

@@ -87,11 +87,11 @@ func (d *dataset) checkHistory(n *Node) {
 	}
 }
 
-func releasedCluster(t *testing.T, program, snapshotEvery string) *Cluster {
+func releasedCluster(t *testing.T, release, snapshotEvery string) *Cluster {
 	t.Helper()
-	return NewCluster(t, Options{Program: program, Flags: []string{
+	return NewCluster(t, Options{Program: buildOf(t, release), Flags: append([]string{
 		"--raft.snapshot-interval", "100ms", "--raft.snapshot-threshold", snapshotEvery, "--raft.trailing-logs", "10",
-	}})
+	}, cheap...)})
 }
 
 const snapshotIndexMetric = "mqcluster_consensus_snapshot_index"
@@ -123,23 +123,19 @@ func (c *Cluster) snapshotEverything() {
 // TestReleasedData has each released program write three data directories and a backup. One node is
 // killed and two are stopped. This program opens them whole.
 func TestReleasedData(t *testing.T) {
-	programs := map[string]string{}
-	for _, release := range []string{firstRelease, secondRelease, thirdRelease} {
-		programs[release] = buildOf(t, release)
-	}
 	t.Parallel()
-	for release, old := range programs {
+	for _, release := range []string{firstRelease, secondRelease, thirdRelease, fourthRelease} {
 		t.Run(release[:7], func(t *testing.T) {
 			t.Parallel()
-			testReleasedData(t, release, old)
+			testReleasedData(t, release)
 		})
 	}
 }
 
-func testReleasedData(t *testing.T, release, old string) {
+func testReleasedData(t *testing.T, release string) {
 	// The third release added histories, Raft log segments and the setting backup.ca_key.
 	sinceThird := release != firstRelease && release != secondRelease
-	c, v := releasedCluster(t, old, "500"), newVault(t)
+	c, v := releasedCluster(t, release, "500"), newVault(t)
 	c.Nodes[0].CLI("setting", "set", "queue.max_messages", "4321")
 	if sinceThird {
 		c.Nodes[0].CLI("history", "set", "plant", "in-snapshot/#", "in-log/#")
@@ -218,43 +214,4 @@ func upgradeStoppedNodes(c *Cluster) {
 			c.t.Errorf("%s needed a snapshot from another node:\n%s", n.ID, log)
 		}
 	}
-}
-
-// TestSnapshotsBetweenVersions has a released leader send a snapshot to this program, and
-// this program send one to a released follower.
-func TestSnapshotsBetweenVersions(t *testing.T) {
-	old := buildOf(t, lastRelease)
-	t.Parallel()
-	c := releasedCluster(t, old, "64")
-	catchUp := func(n *Node, name string) {
-		t.Helper()
-		// Until the stopped node's lease expires, a change reports that it is not applied there.
-		await(t, patience, func() bool {
-			_, err := c.Leader().TryCLI("", "setting", "set", "queue.max_messages", "4321")
-			return err == nil
-		}, func() string { return "changes still wait for " + n.ID })
-		d := writeDataset(c.Leader(), name, 60)
-		c.snapshotEverything()
-		logged := len(n.Log())
-		n.Restart()
-		c.WaitWhole()
-		says(t, n.Log()[logged:], "Installed remote snapshot")
-		n.Kill() // what it received must also open from its disk
-		n.Restart()
-		c.WaitWhole()
-		n.CLI("verify")
-		d.check(n)
-	}
-	first, second, last := c.Nodes[2], c.Nodes[1], c.Nodes[0]
-	first.Stop()
-	first.Program = ""
-	catchUp(first, "old-to-new")
-
-	second.Stop()
-	second.Program = ""
-	second.Restart()
-	c.WaitWhole()
-	last.Stop()
-	catchUp(last, "new-to-old")
-	says(t, last.CLI("status"), "2 different versions")
 }

@@ -113,8 +113,8 @@ func newestACLVersion(t *testing.T, n *Node) uint64 {
 // With an older member, the commands say that certificates without a record stay valid. A recovery
 // then removes that member, which raises the feature level.
 func TestUnrecordedCertificatesWithAnOlderMember(t *testing.T) {
-	release := buildOf(t, thirdRelease)
 	t.Parallel()
+	release := buildOf(t, thirdRelease)
 	c, v := NewCluster(t, Options{Nodes: 1, Program: release}), newVault(t)
 	c.Nodes[0].CLI("user", "add", "sensor", "--no-password")
 	path, _ := v.take(c.Nodes[0], "b.mqb", "--ca-key")

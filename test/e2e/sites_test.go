@@ -290,26 +290,3 @@ func TestScramGuessesAreBounded(t *testing.T) {
 		t.Errorf("%d proofs were checked against a budget of 3; the device is answered %v", checked, ack)
 	}
 }
-
-// TestNoAutomaticBanBesideRelease: a released node would disconnect the clients at a banned address.
-func TestNoAutomaticBanBesideRelease(t *testing.T) {
-	old := buildOf(t, secondRelease)
-	t.Parallel()
-	c := NewCluster(t, Options{Program: old, Flags: cheap})
-	c.addUser("app", sitePassword)
-	upgraded := c.Nodes[1]
-	upgraded.Stop()
-	upgraded.Program = ""
-	upgraded.Start()
-	c.WaitWhole()
-	d := siteDevice{"127.25.1.1", "working", "app", sitePassword}
-	working := d.enters(t, c.Nodes[0].Plain, 1)
-	plainToTLS(t, d.address, upgraded.TLS)
-	for i := range 50 {
-		siteDevice{"127.25.1.2", fmt.Sprint("stale", i), "app", "old"}.isRefused(t, upgraded.Plain, 1)
-	}
-	siteDevice{"127.25.1.2", "good", "app", sitePassword}.enters(t, upgraded.Plain, 1)
-	if out := upgraded.CLI("ban", "list"); strings.Contains(out, d.address) || working.Ping() != nil {
-		t.Errorf("the site is banned or disconnected:\n%s", out)
-	}
-}

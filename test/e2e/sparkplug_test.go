@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
 )
 
 // TestSparkplugCertificates: who may read, write and delete the copies of births, and what the limit and the
@@ -79,48 +78,4 @@ func TestSparkplugCertificates(t *testing.T) {
 	wantStored(false, true)
 	n.CLI("setting", "set", "sparkplug.aware", "off")
 	wantStored(false, false)
-}
-
-// TestSparkplugAfterUpgrade: a connector of the last release goes on writing to its table, and what older nodes
-// would misread is refused until the last of them is upgraded.
-func TestSparkplugAfterUpgrade(t *testing.T) {
-	old := buildOf(t, thirdRelease)
-	t.Parallel()
-	c := NewCluster(t, Options{Program: old})
-	d, first := startPostgres(t, c), c.Nodes[0]
-	c.setConnector("spb", "from: [spBv1.0/#]\nmap: {sparkplug: true}\n%s", d.section(d.address, "metrics"))
-	publish := func(value float64) {
-		first.Connect(clean("edge")).Pub("spBv1.0/g/NDATA/n", 1, false, string(sp.Payload(1766822400000,
-			sp.Metric(sp.Name("bad"), sp.Double(value), sp.Quality(0)), sp.Metric(sp.Name("brief"), sp.Double(value), sp.Transient()))))
-		c.drained("spb")
-	}
-	publish(1)
-
-	tagged := c.file("tagged.yaml", "name: x\nfrom: [spBv1.0/#]\nmap: {sparkplug: true}\n"+
-		"webhook: {url: 'http://"+freeAddress(t)+"', format: influx, influx: {tags: [metric, quality]}}")
-	for _, n := range c.Nodes {
-		n.Stop()
-		n.Program = ""
-		n.Restart()
-		c.WaitWhole()
-		if n != first {
-			continue
-		}
-		for want, args := range map[string][]string{
-			"sparkplug.aware": {"setting", "set", "sparkplug.aware", "on"}, "field quality": {"connector", "set", tagged},
-		} {
-			if _, err := n.TryCLI("", args...); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "level") {
-				t.Errorf("%q beside older nodes: %v", args, err)
-			}
-		}
-	}
-	publish(2)
-	const remedy = `ALTER TABLE "metrics" ADD quality bigint`
-	if shown := first.CLI("connector", "show", "spb"); !strings.Contains(shown, remedy) || !strings.Contains(shown, "1 Sparkplug metrics were left out") {
-		t.Errorf("want the remedy and the transient metric in\n%s", shown)
-	}
-	d.psql(remedy)
-	publish(3)
-	d.wants("SELECT metric, value, quality FROM metrics ORDER BY at, source", "bad|1|\nbrief|1|\nbad|2|\nbad|3|0")
-	first.CLI("setting", "set", "sparkplug.aware", "on")
 }

@@ -12,46 +12,6 @@ import (
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
-func TestTenantsNeedEveryNodeUpgraded(t *testing.T) {
-	old := buildOf(t, thirdRelease)
-	t.Parallel()
-	c := NewCluster(t, Options{Program: old, Flags: cheap})
-	upgrade := func(n *Node) {
-		n.Stop()
-		n.Program = ""
-		n.Restart()
-		c.WaitWhole()
-	}
-	n, last := c.Nodes[0], c.Nodes[2]
-	upgrade(n)
-	upgrade(c.Nodes[1])
-	for _, args := range [][]string{{"tenant", "set", "acme"}, {"apply", "-f", c.file("acme.yaml", "tenants: {acme: {}}")}} {
-		_, err := n.TryCLI("", args...)
-		says(t, fmt.Sprint(args, err), last.ID, "upgrade")
-	}
-	if _, err := last.adminOf("acme").AddUser(t.Context(), api.UserAdd{Name: "acme.early"}); err == nil {
-		t.Error("the old node accepted a tenant's user")
-	}
-	if text := n.CLI("export"); strings.Contains(text, "acme") {
-		t.Errorf("the refused commands left something:\n%s", text)
-	}
-	n.CLI("verify")
-
-	upgrade(last)
-	var err error
-	await(t, patience, func() bool {
-		_, err = n.adminOf("").SetTenant(t.Context(), api.TenantRequest{Name: "acme"})
-		return err == nil
-	}, func() string { return err.Error() })
-	n.addTenants("acme")
-	last.deviceOf("acme").must(t, clean("d1")).Pub("a", 1, true, "7")
-	says(t, fmt.Sprint(c.Join(c.add(), n.token(1))), "tenants", "upgrade")
-	if status, err := n.Status(); err != nil || len(status.Members) != 3 {
-		t.Errorf("after an old node tried to join, the members are %+v, %v", status.Members, err)
-	}
-	n.CLI("verify")
-}
-
 const tenantsFile = `
 tenants:
   acme:

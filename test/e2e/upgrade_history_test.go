@@ -15,16 +15,11 @@ import (
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
-// TestHistoryAfterRollingUpgrade upgrades a release without histories node by node under load. Nothing is
-// lost, and history, replay, devices and receipts wait for the last node.
-func TestHistoryAfterRollingUpgrade(t *testing.T) {
-	old := buildOf(t, secondRelease)
-	t.Parallel()
-	c := releasedCluster(t, old, "500")
-	u := &rollingUpgrade{Cluster: c, run: c.Record(t)}
+// upgradeHistory keeps the cluster under load. Nothing is lost, and history, replay, devices and receipts wait for the last node.
+func upgradeHistory(t *testing.T, rolling *rollingUpgrade) {
+	u := &loadedUpgrade{rollingUpgrade: rolling, run: rolling.Record(t)}
 	u.startLoad()
-	first := c.Nodes[2]
-	u.replace(first)
+	first := u.awaitReplaced(0)
 
 	// These two stay connected while the cluster reaches the new feature level.
 	stayed := map[string]*Client{}
@@ -35,31 +30,30 @@ func TestHistoryAfterRollingUpgrade(t *testing.T) {
 	}
 	first.allowReplay()
 	u.checkRefusals(first)
-	u.replace(c.Nodes[1])
-	u.checkRefusals(c.Nodes[1])
-	u.replace(c.Nodes[0])
+	u.checkRefusals(u.awaitReplaced(1))
+	last := u.awaitReplaced(2)
 
 	u.checkDevices("valve", "panel", "keep-0", "pub-1")
 	u.run.RecordHistory(first, "plant", "64KiB", "plant/#")
-	u.subscribe("reader", c.Nodes[0], 3600, history.ReplayFilter("earliest", "plant/#"))
+	u.subscribe("reader", last, 3600, history.ReplayFilter("earliest", "plant/#"))
 	u.run.AwaitTrim(first, "plant")
 	u.finish()
 	u.checkReceipts(stayed)
 }
 
-// rollingUpgrade is a cluster under load that is being upgraded.
-type rollingUpgrade struct {
-	*Cluster
+// loadedUpgrade is a cluster under load that is being upgraded.
+type loadedUpgrade struct {
+	*rollingUpgrade
 	run  *Run
 	subs []*history.Subscriber
 	pubs []*history.Publisher
 }
 
-func (u *rollingUpgrade) subscribe(name string, n *Node, expiry uint32, filter string) {
+func (u *loadedUpgrade) subscribe(name string, n *Node, expiry uint32, filter string) {
 	u.subs = append(u.subs, u.run.Subscribe(history.SubscriberConfig{Endpoint: u.Endpoint(n), Name: name, Expiry: expiry, Subscriptions: sub(filter, 2)}))
 }
 
-func (u *rollingUpgrade) startLoad() {
+func (u *loadedUpgrade) startLoad() {
 	for i, n := range u.Nodes {
 		u.subscribe(fmt.Sprint("keep-", i), n, 3600, fmt.Sprintf("plant/%d/#", i))
 	}
@@ -73,39 +67,33 @@ func (u *rollingUpgrade) startLoad() {
 }
 
 // more waits until every publisher has made progress.
-func (u *rollingUpgrade) more() {
+func (u *loadedUpgrade) more() {
 	u.t.Helper()
 	for _, p := range u.pubs {
 		awaitAcked(u.t, p, p.Acked()+20, patience)
 	}
 }
 
-// replace upgrades a node, and has both versions compare their states.
-func (u *rollingUpgrade) replace(n *Node) {
+// awaitReplaced waits until a node is upgraded. The publishers must make progress without it, and afterwards.
+func (u *loadedUpgrade) awaitReplaced(node int) *Node {
 	u.t.Helper()
+	n := u.await(aboutToStop, node)
 	u.run.Drain(n.TLS)
-	n.Stop()
+	u.await(nodeStopped, node)
 	u.more()
-	n.Program = ""
 	u.run.Restart(n.TLS)
-	n.Restart()
-	u.WaitWhole()
+	u.await(nodeUpgraded, node)
 	u.more()
-	n.CLI("verify")
-	u.Nodes[0].CLI("verify")
+	return n
 }
 
 // checkRefusals runs on an upgraded node while another one is not.
-func (u *rollingUpgrade) checkRefusals(n *Node) {
+func (u *loadedUpgrade) checkRefusals(n *Node) {
 	u.t.Helper()
 	for _, args := range [][]string{
 		{"history", "set", "plant", "plant/#"}, {"history", "read", "plant/#"}, {"device", "list"}, {"device", "show", "valve"}, {"receipt", "valve"},
 	} {
-		if out, err := n.TryCLI("", args...); err == nil {
-			u.t.Errorf("%v works before the last node is upgraded: %s", args, out)
-		} else {
-			says(u.t, fmt.Sprint(args, ": ", err), "upgrade", "every node")
-		}
+		n.refusesCLI(args, "upgrade", "every node")
 	}
 	reader := n.Connect(persistent("early-reader", 3600))
 	defer reader.Disconnect(0)
@@ -121,7 +109,7 @@ func (u *rollingUpgrade) checkRefusals(n *Node) {
 }
 
 // readAPI returns the body of a response from a node's admin socket.
-func (u *rollingUpgrade) readAPI(n *Node, path string) string {
+func (u *loadedUpgrade) readAPI(n *Node, path string) string {
 	u.t.Helper()
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", n.path("admin.sock"))
@@ -140,7 +128,7 @@ func (u *rollingUpgrade) readAPI(n *Node, path string) string {
 }
 
 // checkDevices requires every node to list these clients as online.
-func (u *rollingUpgrade) checkDevices(clients ...string) {
+func (u *loadedUpgrade) checkDevices(clients ...string) {
 	u.t.Helper()
 	for _, n := range u.Nodes {
 		var text string
@@ -167,7 +155,7 @@ func (u *rollingUpgrade) checkDevices(clients ...string) {
 }
 
 // finish ends the load and has the run judged. No node has failed, so no receipt may be unknown.
-func (u *rollingUpgrade) finish() {
+func (u *loadedUpgrade) finish() {
 	u.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -187,7 +175,7 @@ func (u *rollingUpgrade) finish() {
 }
 
 // checkReceipts sends a command to clients that connected and subscribed before the upgrade was complete.
-func (u *rollingUpgrade) checkReceipts(stayed map[string]*Client) {
+func (u *loadedUpgrade) checkReceipts(stayed map[string]*Client) {
 	u.t.Helper()
 	n := u.Nodes[0]
 	n.CLI("history", "set", "commands", "cmd/#", "--receipts")

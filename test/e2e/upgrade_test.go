@@ -1,0 +1,178 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+func TestUpgradeFromSecondRelease(t *testing.T) {
+	t.Parallel()
+	runUpgrade(releasedCluster(t, secondRelease, "500"),
+		feature{"history", upgradeHistory},
+		feature{"postgres", upgradePostgres},
+		feature{"connector_queue", upgradeConnectorQueue},
+		feature{"integrations", upgradeIntegrations},
+		feature{"bans", upgradeBans},
+	)
+}
+
+func TestUpgradeFromThirdRelease(t *testing.T) {
+	t.Parallel()
+	runUpgrade(releasedCluster(t, thirdRelease, "64"),
+		feature{"units", upgradeUnits},
+		feature{"pools", upgradePools},
+		feature{"generated_passwords", upgradeGeneratedPasswords},
+		feature{"sparkplug", upgradeSparkplug},
+		feature{"refusals", upgradeRefusals},
+		feature{"tenants", upgradeTenants},
+		feature{"ca_rotation", upgradeCARotation}, // It is last, because it retires the CA that clients trust.
+	)
+}
+
+func TestUpgradeFromLastRelease(t *testing.T) {
+	t.Parallel()
+	runUpgrade(releasedCluster(t, lastRelease, "64"), feature{"snapshots", upgradeSnapshots})
+}
+
+// A feature is a subtest of a rolling upgrade. It starts while all nodes run the release.
+type feature struct {
+	name string
+	test func(t *testing.T, u *rollingUpgrade)
+}
+
+// These are the steps of upgrading one node.
+const (
+	aboutToStop = iota
+	nodeStopped
+	nodeUpgraded
+	stepsPerNode
+)
+
+// A rollingUpgrade is one feature's view of a rolling upgrade.
+type rollingUpgrade struct {
+	*Cluster
+	resume chan struct{}
+	// paused receives the step that the subtest waits for, and is closed when the subtest ends.
+	paused  chan int
+	awaited int
+}
+
+// runUpgrade upgrades the nodes in order, and runs the features as subtests alongside. They take turns in the given
+// order, so only one uses the cluster at a time, but each must use names and topics of its own.
+func runUpgrade(c *Cluster, features ...feature) {
+	t := c.t
+	var waiting []*rollingUpgrade
+	awaitPause := func(u *rollingUpgrade) {
+		var running bool
+		u.awaited, running = <-u.paused
+		if c.In(t); !running {
+			waiting = slices.DeleteFunc(slices.Clone(waiting), func(other *rollingUpgrade) bool { return other == u })
+		}
+	}
+	defer func() { // Subtests must end before their parent, also if the upgrade fails.
+		for _, u := range waiting {
+			close(u.resume)
+			awaitPause(u)
+		}
+	}()
+	c.In(t) // Its cleanup runs last, and so leaves the cluster with this test.
+	for _, f := range features {
+		u := &rollingUpgrade{Cluster: c, resume: make(chan struct{}), paused: make(chan int)}
+		waiting = append(waiting, u)
+		go func() {
+			defer close(u.paused)
+			t.Run(f.name, func(t *testing.T) { c.In(t); f.test(t, u) })
+		}()
+		awaitPause(u)
+	}
+	reach := func(step, node int) {
+		for _, u := range waiting {
+			if u.awaited == node*stepsPerNode+step {
+				u.resume <- struct{}{}
+				awaitPause(u)
+			}
+		}
+	}
+	last := c.Nodes[len(c.Nodes)-1]
+	for i, n := range c.Nodes {
+		reach(aboutToStop, i)
+		n.Stop()
+		reach(nodeStopped, i)
+		n.Program = ""
+		n.Restart()
+		if c.WaitWhole(); n == last {
+			n.awaitNewestLevel()
+		} else {
+			last.CLI("verify") // Both versions compare the states.
+		}
+		n.CLI("verify")
+		reach(nodeUpgraded, i)
+	}
+	last.CLI("verify")
+}
+
+// await lets the upgrade and the other features run until the node with this index reaches a step, and returns the node.
+func (u *rollingUpgrade) await(step, node int) *Node {
+	t := u.t
+	u.paused <- node*stepsPerNode + step
+	_, reached := <-u.resume
+	if u.In(t); !reached {
+		t.Fatalf("the upgrade did not reach step %d of node %d", step, node)
+	}
+	return u.Nodes[node]
+}
+
+// awaitNewestLevel waits until every member has announced the feature level of this node's program.
+func (n *Node) awaitNewestLevel() {
+	n.t.Helper()
+	type level struct {
+		Level int `json:"feature_level"`
+	}
+	var status struct {
+		level
+		Members []level
+	}
+	await(n.t, patience, func() bool {
+		n.decodeCLI(&status, "status")
+		return status.Level > 0 && !slices.ContainsFunc(status.Members, func(m level) bool { return m != status.level })
+	}, func() string { return fmt.Sprintf("the feature levels are %+v", status) })
+}
+
+// refusesCLI requires a command to fail with these words.
+func (n *Node) refusesCLI(args []string, words ...string) {
+	n.t.Helper()
+	out, err := n.TryCLI("", args...)
+	if err == nil {
+		n.t.Errorf("%q was not refused: %s", args, out)
+	}
+	says(n.t, fmt.Sprint(err), words...)
+}
+
+// upgradeSnapshots has a released leader send a snapshot to this program, and this program send one to a released follower.
+func upgradeSnapshots(t *testing.T, u *rollingUpgrade) {
+	catchUp := func(n *Node, name string, restart func()) {
+		// Until the stopped node's lease expires, a change reports that it is not applied there.
+		await(t, patience, func() bool {
+			_, err := u.Leader().TryCLI("", "setting", "set", "queue.max_messages", "4321")
+			return err == nil
+		}, func() string { return "changes still wait for " + n.ID })
+		d := writeDataset(u.Leader(), name, 60)
+		u.snapshotEverything()
+		logged := len(n.Log())
+		restart()
+		says(t, n.Log()[logged:], "Installed remote snapshot")
+		n.Kill() // What it received must also open from its disk.
+		n.Restart()
+		u.WaitWhole()
+		n.CLI("verify")
+		d.check(n)
+	}
+	catchUp(u.await(nodeStopped, 0), "old-to-new", func() { u.await(nodeUpgraded, 0) })
+	last := u.await(aboutToStop, 2)
+	last.Stop()
+	catchUp(last, "new-to-old", func() { last.Restart(); u.WaitWhole() })
+	says(t, last.CLI("status"), "2 different versions")
+}
