@@ -174,14 +174,14 @@ func TestOutageBelowTheFeatureLevel(t *testing.T) {
 func TestHalting(t *testing.T) {
 	inWorld(t, func(w *world) {
 		n, cause := w.nodes["a"], errors.New("input/output error")
-		n.ReportHalt(cause, time.Second) // it may fail at every start
-		n.ReportHalt(cause, time.Hour)
+		n.ReportHalt(t.Context(), cause, time.Second) // it may fail at every start
+		n.ReportHalt(t.Context(), cause, time.Hour)
 		w.wantCalls("a: started node_halted/a")
 
 		release := make(chan struct{})
 		defer close(release)
 		n.Send = func(context.Context, webhook.Config, []api.AlarmEvent) error { <-release; return nil }
-		n.ReportHalt(cause, time.Hour) // synctest reports a deadlock unless it returns
+		n.ReportHalt(t.Context(), cause, time.Hour) // synctest reports a deadlock unless it returns
 	})
 }
 

@@ -182,7 +182,7 @@ const (
 
 // ReportHalt reports to the webhook that the process is about to exit, as it does when its disk fails. It blocks
 // for haltCallTimeout at most. That alarm never ends, because it cannot be stored.
-func (n *Notifier) ReportHalt(cause error, uptime time.Duration) {
+func (n *Notifier) ReportHalt(ctx context.Context, cause error, uptime time.Duration) {
 	a := newAlarm(api.AlarmCritical, "node_halted", n.Node, "", say("Node %s is stopping because it cannot store data: %s.", n.Node, verbatim(cause.Error())))
 	if !n.Config().IsSet() || uptime < minUptimeForHaltCall || isSilenced(&a, n.Options(), time.Now()) {
 		return
@@ -191,7 +191,7 @@ func (n *Notifier) ReportHalt(cause error, uptime time.Duration) {
 	e := eventOf(n.sender.cluster, toRecord(&a, time.Now()))
 	n.mu.Unlock()
 	e.Direct = true
-	ctx, cancel := context.WithTimeout(context.Background(), haltCallTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), haltCallTimeout)
 	defer cancel()
 	// The URL's file may be on the disk that hangs.
 	go func() {

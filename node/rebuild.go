@@ -115,7 +115,7 @@ func (b *rebuilder) halt(err error) {
 	}
 	// The node cannot store an alarm any more, so it calls the alarm webhook directly.
 	if op := b.n.haltOperator.Load(); op != nil {
-		op.Alarms.ReportHalt(err)
+		op.Alarms.ReportHalt(b.n.ctx, err)
 	}
 	b.n.deps.Fatal(err)
 }

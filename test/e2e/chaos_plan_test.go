@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // fault is something bad that befalls the cluster at its time. Which node it
@@ -153,13 +155,13 @@ func chaosSeed(t *testing.T) uint64 {
 	t.Helper()
 	s := os.Getenv("E2E_SEED")
 	if s == "" {
-		return uint64(time.Now().UnixNano())
+		return seed.Get(t)
 	}
-	seed, err := strconv.ParseUint(s, 10, 64)
+	given, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
 		t.Fatalf("E2E_SEED: %v", err)
 	}
-	return seed
+	return given
 }
 
 // chaosSetting reads a variable that a run may be given.

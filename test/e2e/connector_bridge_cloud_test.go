@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/test/daemon"
 	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
@@ -22,11 +21,7 @@ import (
 // bridgeServer calls serve for each connection until the test ends, and returns its address.
 func bridgeServer(t *testing.T, serve func(net.Conn)) string {
 	t.Helper()
-	l, err := sockets.Listen(inprocess.Context(t), net.ListenConfig{}, "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = l.Close() })
+	l := inprocess.Listen(t)
 	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 			go func() { defer conn.Close(); serve(conn) }()

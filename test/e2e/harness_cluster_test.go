@@ -203,6 +203,9 @@ func (c *Cluster) In(t *testing.T) {
 	t.Cleanup(func() { set(outer) })
 }
 
+// Bubble returns the virtual network and disks of a cluster under inprocess.Test.
+func (c *Cluster) Bubble() *inprocess.Bubble { return inprocess.Of(c.t) }
+
 // Running are the nodes whose process runs.
 func (c *Cluster) Running() (up []*Node) {
 	for _, n := range c.Nodes {

@@ -8,12 +8,6 @@
 package inprocess
 
 import (
-	"context"
-	"fmt"
-	"net"
-	"net/http"
-	"net/http/httptest"
-	"net/netip"
 	"path"
 	"regexp"
 	"runtime"
@@ -24,7 +18,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
@@ -162,44 +155,9 @@ func Run(t *testing.T, name string, f func(*testing.T)) bool {
 	return passed
 }
 
-// Context is t.Context. In a Bubble, package sockets opens its connections on ClientHost.
-func Context(t testing.TB) context.Context {
-	if b := Of(t); b != nil {
-		return sockets.WithStack(t.Context(), b.client)
-	}
-	return t.Context()
-}
-
 // Wait blocks until all other goroutines of the test are blocked. No virtual time passes.
 func (b *Bubble) Wait() {
 	b.waiting <- struct{}{}
 	defer func() { <-b.waiting }()
 	synctest.Wait()
-}
-
-// FreeAddress returns an address of the memory network that nobody has.
-func (b *Bubble) FreeAddress() string {
-	return fmt.Sprintf("127.0.0.1:%d", firstPort+b.lastPort.Add(1))
-}
-
-// DialFrom connects from an IP address of 127.0.0.0/8, in a Bubble or on the real network.
-func DialFrom(t testing.TB, source netip.Addr, address string) (net.Conn, error) {
-	ctx := t.Context()
-	if b := Of(t); b != nil {
-		host := b.Network.NewHost(ClientHost)
-		host.Source = source
-		ctx = sockets.WithStack(ctx, host)
-	}
-	dialer := net.Dialer{Timeout: time.Minute, LocalAddr: &net.TCPAddr{IP: source.AsSlice()}}
-	return sockets.DialWith(ctx, dialer, "tcp", address)
-}
-
-// NewServer is httptest.NewUnstartedServer, at an address that the test's nodes can reach.
-func NewServer(t testing.TB, handler http.Handler) *httptest.Server {
-	t.Helper()
-	l, err := sockets.Listen(Context(t), net.ListenConfig{}, "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &httptest.Server{Listener: l, Config: &http.Server{Handler: handler}}
 }

@@ -268,7 +268,9 @@ func (s *Service) NotifyAlarms(ctx context.Context) {
 
 // ReportHalt notifies the alarm webhook of why the process is about to exit. It takes at most two seconds,
 // and does not lock the replicated state.
-func (s *Service) ReportHalt(cause error) { s.notifier.ReportHalt(cause, time.Since(s.Started)) }
+func (s *Service) ReportHalt(ctx context.Context, cause error) {
+	s.notifier.ReportHalt(ctx, cause, time.Since(s.Started))
+}
 
 // Status returns when this node first saw each active alarm, its count of the fleet if it is the
 // leader, and its webhook status.
