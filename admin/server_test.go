@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,6 +22,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -318,10 +318,12 @@ func TestLongChange(t *testing.T) {
 				return api.DrainResult{Sent: 1}, nil
 			}
 		}}}, api.Operations{})
-		here, there := net.Pipe()
-		accepted := make(chan net.Conn, 1)
-		accepted <- there
-		l := &pipes{accepted: accepted, closed: make(chan struct{})}
+		host := memnet.New(0, 0).NewHost("a")
+		l, listenErr := host.Listen(t.Context(), "unix", "socket")
+		here, err := host.DialContext(t.Context(), "unix", "socket")
+		if err := errors.Join(listenErr, err); err != nil {
+			t.Fatal(err)
+		}
 		s.serve(t.Context(), l, mux)
 		defer func() {
 			if err := s.servers[0].Close(); err != nil {
@@ -337,25 +339,6 @@ func TestLongChange(t *testing.T) {
 		}
 	})
 }
-
-// pipes is a listener of connections that are there already.
-type pipes struct {
-	accepted chan net.Conn
-	closed   chan struct{}
-	once     sync.Once
-}
-
-func (p *pipes) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.accepted:
-		return c, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipes) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
-func (p *pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipes"} }
 
 func TestHealthAddressInUse(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
