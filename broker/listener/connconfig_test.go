@@ -15,7 +15,7 @@ func TestConfigure(t *testing.T) {
 	old := h.dial(t)
 	echo(t, old, "before")
 	first := h.info(t)
-	cfg := Config{Name: "renamed", Address: h.Addr().String(), Kind: KindTLS, HandshakeTimeout: 5 * time.Second, MaxConnections: 2}
+	cfg := Config{Name: "renamed", Address: h.Addr().String(), Kind: KindTLS, HandshakeTimeout: time.Minute, MaxConnections: 2}
 	if err := h.Configure(cfg, Service{Serve: h.deps.Serve}); err == nil {
 		t.Error("a listener with TLS has no settings for it")
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 func waiting(b *Budget) int {
@@ -31,13 +33,14 @@ type fleet struct {
 const fleetTimeout = 90 * time.Second // the default of limits.connect_timeout
 
 // start returns a function that waits until all devices are in or ctx has ended.
-func (f *fleet) start(ctx context.Context, b *Budget) (wait func()) {
+func (f *fleet) start(ctx context.Context, t *testing.T, b *Budget) (wait func()) {
 	var all sync.WaitGroup
+	base := seed.Get(t)
 	for i := range f.size {
-		n := i % f.sources
+		n, random := i%f.sources, rand.New(rand.NewPCG(base, uint64(f.network)<<32|uint64(i)))
 		source := netip.AddrFrom4([4]byte{10, f.network, byte(n >> 8), byte(n)})
 		all.Go(func() {
-			for sleep(ctx, time.Second/2+rand.N(time.Second)) {
+			for sleep(ctx, time.Second/2+time.Duration(random.Int64N(int64(time.Second)))) {
 				if f.try(ctx, b, source) {
 					f.in.Add(1)
 					return
@@ -107,7 +110,7 @@ func TestStormMakesProgress(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), tt.within)
 				defer cancel()
 				f, b, start := tt.fleet, NewBudget(fleetPlaces, fleetBytes), time.Now()
-				f.start(ctx, b)()
+				f.start(ctx, t, b)()
 				t.Logf("%d in after %v, %d evictions", f.in.Load(), time.Since(start), f.evicted.Load())
 				if f.in.Load() != int64(f.size) || f.evicted.Load() > 0 && !tt.evicted {
 					t.Fail()
@@ -139,7 +142,7 @@ func TestFloodDoesNotKeepDevicesOut(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := NewBudget(fleetPlaces, fleetBytes)
 				flooding, stop := context.WithCancel(t.Context())
-				defer tt.flood.start(flooding, b)()
+				defer tt.flood.start(flooding, t, b)()
 				defer stop()
 				time.Sleep(3 * time.Second)
 				most := maxWaitersPerSlot * fleetPlaces
@@ -152,7 +155,7 @@ func TestFloodDoesNotKeepDevicesOut(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), tt.within)
 				defer cancel()
 				f, start := tt.devices, time.Now()
-				f.start(ctx, b)()
+				f.start(ctx, t, b)()
 				t.Logf("%d in after %v, %d evictions", f.in.Load(), time.Since(start), f.evicted.Load())
 				if f.in.Load() != int64(f.size) || f.evicted.Load() > 0 && !tt.evicted {
 					t.Fail()

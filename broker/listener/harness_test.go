@@ -22,6 +22,8 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/internal/sockets"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
 // harness is a listener whose Serve echoes and tells what it was given.
@@ -32,10 +34,10 @@ type harness struct {
 	problems *problems.Registry
 	infos    chan Info
 	serve    func(ctx context.Context, c net.Conn, info Info)
-	greets   bool // serve is over before the connection has a goroutine of its own
+	network  *memnet.Network // nil: that of the machine
+	greets   bool            // serve is over before the connection has a goroutine of its own
 }
 
-// open opens a listener on a free port. edit may change what it is given.
 func networks(all ...string) (out []netip.Prefix) {
 	for _, n := range all {
 		out = append(out, netip.MustParsePrefix(n))
@@ -43,6 +45,7 @@ func networks(all ...string) (out []netip.Prefix) {
 	return out
 }
 
+// open opens a listener on a free port. edit may change what it is given.
 func open(t *testing.T, cfg Config, edit func(h *harness, d *Deps)) *harness {
 	t.Helper()
 	h := &harness{reg: prometheus.NewRegistry(), budget: NewBudget(100, 10<<20), infos: make(chan Info, 100)}
@@ -53,7 +56,7 @@ func open(t *testing.T, cfg Config, edit func(h *harness, d *Deps)) *harness {
 	}
 	cfg.Name, cfg.Address = "test", "127.0.0.1:0"
 	if cfg.HandshakeTimeout == 0 {
-		cfg.HandshakeTimeout = 5 * time.Second
+		cfg.HandshakeTimeout = time.Minute
 	}
 	if cfg.isWebSocket() && cfg.Path == "" {
 		cfg.Path = defaultPath
@@ -71,7 +74,7 @@ func open(t *testing.T, cfg Config, edit func(h *harness, d *Deps)) *harness {
 	}
 	d.Budget, d.Problems = h.budget, problems.New(d.Logger)
 	h.problems = d.Problems
-	l, err := Open(t.Context(), cfg, d)
+	l, err := Open(h.from(t, "127.0.0.1"), cfg, d)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,14 +88,27 @@ func open(t *testing.T, cfg Config, edit func(h *harness, d *Deps)) *harness {
 	return h
 }
 
+// inMemory is an edit for tests on virtual time.
+func inMemory(h *harness, _ *Deps) { h.network = memnet.New(0, 0) }
+
+// from returns a context in which connections in memory have that source address.
+func (h *harness) from(t *testing.T, source string) context.Context {
+	if h.network == nil {
+		return t.Context()
+	}
+	host := h.network.NewHost(source)
+	host.Source = netip.MustParseAddr(source)
+	return sockets.WithStack(t.Context(), host)
+}
+
 func (h *harness) dial(t *testing.T) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", h.Addr().String())
+	c, err := sockets.Dial(h.from(t, "127.0.0.1"), "tcp", h.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	return c
 }
 
@@ -108,7 +124,7 @@ func (h *harness) dialRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	expectClosed(t, c)
 }
 
@@ -118,7 +134,7 @@ func (h *harness) info(t *testing.T) Info {
 	select {
 	case i := <-h.infos:
 		return i
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("Serve got no connection")
 	}
 	panic("unreachable")
@@ -162,7 +178,7 @@ func (h *harness) metric(name, reason string) float64 {
 // eventually waits for a condition that another goroutine brings about.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	if !poll.Until(10*time.Second, 2*time.Millisecond, f) {
+	if !poll.Until(time.Minute, 2*time.Millisecond, f) {
 		t.Fatalf("never came about: %s", what)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -150,12 +151,13 @@ func TestHandshakeFloodIsBounded(t *testing.T) {
 		proxy   []netip.Prefix
 		nodeMax int
 	}{"direct": {}, "balancer": {proxy: networks("127.0.0.0/8")}, "full node": {nodeMax: flood}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			t.Log(name)
 			server, client := settings(t)
 			var most atomic.Int64
 			a := NewAdmission(AdmissionConfig{MaxConnections: tt.nodeMax})
 			h := open(t, Config{Kind: KindTLS, HandshakeTimeout: time.Hour, ProxyFrom: tt.proxy}, func(h *harness, d *Deps) {
+				inMemory(h, d)
 				h.budget, d.Admission = NewBudget(places, 1<<20), a
 				d.TLS = func() *tls.Config {
 					n, _ := h.budget.Used()
@@ -164,8 +166,7 @@ func TestHandshakeFloodIsBounded(t *testing.T) {
 				}
 			})
 			dial := func(from, behind string) (net.Conn, error) {
-				d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
-				c, err := d.DialContext(t.Context(), "tcp", h.Addr().String())
+				c, err := sockets.Dial(h.from(t, from), "tcp", h.Addr().String())
 				if err != nil {
 					return nil, err
 				}
@@ -200,16 +201,17 @@ func TestHandshakeFloodIsBounded(t *testing.T) {
 
 // A connection that waits long for a place gets in, and its wait is a problem.
 func TestWaitIsNoted(t *testing.T) {
-	t.Parallel()
-	h := open(t, Config{Kind: KindTCP}, func(h *harness, _ *Deps) { h.budget = NewBudget(1, 1<<20) })
-	s, _ := take(t, h.budget)
-	c := h.dial(t)
-	eventually(t, "it waits", func() bool { return waiting(h.budget) == 1 })
-	time.AfterFunc(minReportedWait, s.release)
-	echo(t, c, "in")
-	if !h.noted(problems.WaitedForSlot, "127.0.0.1") {
-		t.Error("the wait is not among the problems")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := open(t, Config{Kind: KindTCP}, func(h *harness, d *Deps) { inMemory(h, d); h.budget = NewBudget(1, 1<<20) })
+		s, _ := take(t, h.budget)
+		c := h.dial(t)
+		eventually(t, "it waits", func() bool { return waiting(h.budget) == 1 })
+		time.AfterFunc(minReportedWait, s.release)
+		echo(t, c, "in")
+		if !h.noted(problems.WaitedForSlot, "127.0.0.1") {
+			t.Error("the wait is not among the problems")
+		}
+	})
 }
 
 // TCP sends no probes of its own, with any kind of listener.

@@ -139,37 +139,40 @@ func slowed() *Admission {
 // What a connection waits for the node is not its own delay: it is not refused for it.
 // The end of the listener ends its waiting.
 func TestPacedHandshakeIsNotLate(t *testing.T) {
-	server, client := settings(t)
-	a := slowed()
-	h := open(t, Config{Kind: KindTLS, HandshakeTimeout: 100 * time.Millisecond}, func(_ *harness, d *Deps) {
-		d.TLS = func() *tls.Config { return server }
-		d.Admission = a
-	})
-	c := tls.Client(h.dial(t), client)
-	result := make(chan error, 1)
-	go func() { result <- c.Handshake() }()
-	eventually(t, "a connection waits", func() bool { return a.Waiting() == 1 })
-	select {
-	case err := <-result:
-		t.Fatalf("the connection ended while it waited for the node: %v", err)
-	case <-time.After(300 * time.Millisecond):
-	}
-	if err := <-result; err != nil {
-		t.Fatal(err)
-	}
-	echo(t, c, "x")
+	synctest.Test(t, func(t *testing.T) {
+		server, client := settings(t)
+		a := slowed()
+		h := open(t, Config{Kind: KindTLS, HandshakeTimeout: 100 * time.Millisecond}, func(h *harness, d *Deps) {
+			inMemory(h, d)
+			d.TLS, d.Admission = func() *tls.Config { return server }, a
+		})
+		c := tls.Client(h.dial(t), client)
+		result := make(chan error, 1)
+		go func() { result <- c.Handshake() }()
+		eventually(t, "a connection waits", func() bool { return a.Waiting() == 1 })
+		select {
+		case err := <-result:
+			t.Fatalf("the connection ended while it waited for the node: %v", err)
+		case <-time.After(300 * time.Millisecond):
+		}
+		if err := <-result; err != nil {
+			t.Fatal(err)
+		}
+		echo(t, c, "x")
 
-	last := tls.Client(h.dial(t), client)
-	go func() { result <- last.Handshake() }()
-	eventually(t, "another waits", func() bool { return a.Waiting() == 1 })
-	began := time.Now()
-	h.stopAccept() // Close does so first, and cuts the connections only then
-	if err := <-result; err == nil || time.Since(began) > time.Second {
-		t.Errorf("after the listener was closed the handshake ended after %v with %v", time.Since(began), err)
-	}
-	if err := h.Close(); err != nil {
-		t.Fatal(err)
-	}
+		last := tls.Client(h.dial(t), client)
+		go func() { result <- last.Handshake() }()
+		eventually(t, "another waits", func() bool { return a.Waiting() == 1 })
+		began := time.Now()
+		h.stopAccept() // Close does so first, and cuts the connections only then
+		if err := <-result; err == nil || time.Since(began) > time.Second {
+			t.Errorf("after the listener was closed the handshake ended after %v with %v", time.Since(began), err)
+		}
+		if err := h.Close(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute) // for the pacers' goroutines to end
+	})
 }
 
 // The end of a connection waits, until this side closes it or wants its reader back.
@@ -179,9 +182,11 @@ func TestPacedEndIsHastened(t *testing.T) {
 		"deadline": func(c *tcpConn) { _ = c.SetReadDeadline(time.Unix(1, 0)) },
 		"before":   nil,
 	} {
-		t.Run(name, func(t *testing.T) {
-			ours, theirs := tcpPair(t)
-			c := &tcpConn{TCPConn: ours, closePacer: slowed().closePacer}
+		synctest.Test(t, func(t *testing.T) {
+			t.Log(name)
+			defer time.Sleep(time.Second) // for the pacer's goroutine to end
+			ours, theirs := net.Pipe()
+			c := &tcpConn{Conn: ours, closePacer: slowed().closePacer}
 			if hasten == nil {
 				_ = c.SetReadDeadline(time.Unix(1, 0))
 				_ = c.SetReadDeadline(time.Time{})
@@ -211,26 +216,6 @@ func TestPacedEndIsHastened(t *testing.T) {
 			}
 		})
 	}
-}
-
-// tcpPair returns both ends of a connection.
-func tcpPair(t *testing.T) (ours, theirs *net.TCPConn) {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	dialed, err := net.Dial("tcp", ln.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	accepted, err := ln.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _, _ = dialed.Close(), accepted.Close() })
-	return accepted.(*net.TCPConn), dialed.(*net.TCPConn)
 }
 
 // The clients of a lost member come in faster though goroutines run late.

@@ -13,10 +13,11 @@ import (
 // A ping that comes while the socket is full holds nothing up, and is answered later.
 func TestPingOfASlowReader(t *testing.T) {
 	const size = 32 << 20
-	heard := make(chan error, 1)
+	heard, writers := make(chan error, 1), make(chan *pongWriter, 1)
 	h := open(t, Config{Kind: KindWS}, func(h *harness, _ *Deps) {
 		h.serve = func(_ context.Context, c net.Conn, info Info) {
 			info.OnAuthenticated()
+			writers <- c.(*webSocketConn).pongs
 			go func() { _, _ = c.Write(make([]byte, size)) }()
 			_, err := c.Read(make([]byte, 1))
 			heard <- err
@@ -32,12 +33,13 @@ func TestPingOfASlowReader(t *testing.T) {
 	if _, err := nc.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	// Ping returns when it gives up waiting for the pong, so the message follows it.
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	if err := c.Ping(ctx); err == nil {
-		t.Fatal("a pong came in the middle of a frame")
-	}
+	go func() { _ = c.Ping(t.Context()) }()
+	pongs := <-writers
+	eventually(t, "the pong waits for the end of the frame", func() bool {
+		pongs.mu.Lock()
+		defer pongs.mu.Unlock()
+		return pongs.due != nil
+	})
 	if _, err := nc.Write([]byte{1}); err != nil {
 		t.Fatal(err)
 	}

@@ -100,7 +100,7 @@ func TestBalancerIsToldOf(t *testing.T) {
 		if got != reasonMax+" 127.0.0.1" {
 			t.Errorf("told of %q", got)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("nobody was told")
 	}
 }

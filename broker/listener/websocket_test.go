@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/coder/websocket"
@@ -20,7 +21,7 @@ import (
 // dialWeb opens a WebSocket to h.
 func (h *harness) dialWeb(t *testing.T, scheme string, o *websocket.DialOptions) (*websocket.Conn, *http.Response, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	c, r, err := websocket.Dial(ctx, scheme+"://"+h.Addr().String()+"/mqtt", o)
 	if err == nil {
@@ -170,25 +171,28 @@ func TestWebSocketPath(t *testing.T) {
 // Close of a WebSocket returns at once and ends its reader, even if the client
 // does not take part.
 func TestWebSocketCloseDoesNotWait(t *testing.T) {
-	took := make(chan time.Duration, 1)
-	h := open(t, Config{Kind: KindWS}, func(h *harness, _ *Deps) {
-		h.serve = func(_ context.Context, c net.Conn, info Info) {
-			h.infos <- info
-			start := time.Now()
-			_ = c.Close()
-			took <- time.Since(start)
-			_, _ = c.Read(make([]byte, 1))
+	synctest.Test(t, func(t *testing.T) {
+		took := make(chan time.Duration, 1)
+		h := open(t, Config{Kind: KindWS}, func(h *harness, d *Deps) {
+			inMemory(h, d)
+			h.serve = func(_ context.Context, c net.Conn, info Info) {
+				h.infos <- info
+				start := time.Now()
+				_ = c.Close()
+				took <- time.Since(start)
+				_, _ = c.Read(make([]byte, 1))
+			}
+		})
+		c := h.dial(t)
+		_, _ = io.WriteString(c, "GET /mqtt HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
+			"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n")
+		h.info(t)
+		if d := <-took; d > 500*time.Millisecond {
+			t.Errorf("Close took %v", d)
 		}
+		expectClosed(t, c)
+		eventually(t, "gone", func() bool { return h.metric("mqcluster_listener_connections", "") == 0 })
 	})
-	c := h.dial(t)
-	_, _ = io.WriteString(c, "GET /mqtt HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
-		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n")
-	h.info(t)
-	if d := <-took; d > 500*time.Millisecond {
-		t.Errorf("Close took %v", d)
-	}
-	expectClosed(t, c)
-	eventually(t, "gone", func() bool { return h.metric("mqcluster_listener_connections", "") == 0 })
 }
 
 // A client that is cut off within a large message is not read to the end of it.
