@@ -66,15 +66,16 @@ SKIP ?=
 REPORT ?=
 TESTFLAGS ?=
 FUZZTIME ?= 5s
-SMOKE ?= ^(TestSameFilterEverywhere|TestTakeover)$$
+SMOKE ?= ^TestTwoNodes$$
 RUN_FLAGS ?=
-# The tests of e2e-race. They cover code that has little concurrency in the unit tests
-# (connectors, logins, failover) and do not measure time or memory.
-RACE_E2E ?= ^Test(ConnectorBridgeOnce|ConnectorTwoClusters|ConnectorWebhook|ConnectorKafka|ConnectorPostgresRows|SourceAnswersOfOtherBrokers|Tokens|Scram|Bans|Enrolment|Takeover|QoS2KillNode|DrainTakenBack)$$
-# The packages of race-quick: those whose goroutines carry messages.
-RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/mesh/... ./cluster/raftlog ./connector ./connector/bridge ./node/login
+# The tests of race-integration and e2e-race. They cover code that has little concurrency in the unit tests:
+# connectors, logins and failover.
+RACE_INTEGRATION ?= ^Test(ConnectorWebhook|SourceAnswersOfOtherBrokers|Tokens|Takeover|DrainTakenBack|LeaderWithAHungDiskIsReplaced)$$
+RACE_E2E ?= ^Test(ConnectorBridgeOnce|ConnectorKafka|ConnectorPostgresRows|Enrolment|KillProcess|TwoNodes)$$
+# The packages of race-quick: those whose goroutines carry messages, the state and the node.
+RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/mesh/... ./cluster/raftlog ./connector ./connector/bridge ./fsm/... ./node/...
 # Unit tests that race-quick leaves out: they are sequential, and slow with the race detector.
-RACE_SKIP ?= ^Test(DamagedLog|TwoStoresOfOneLog|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan)$$
+RACE_SKIP ?= ^Test(DamagedLog|AuditIsKeptByAge|RevocationsAreBounded|SettingUnits|ManySessionsOnOneFilter|HandingOnIsTheSameOnAllNodes|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan)$$
 # The commits of the earlier releases, oldest first. check-api protects their exported Go names.
 RELEASES := c8092ea 799edd5 b515b8a3 4c379b4c
 PLATFORMS ?= linux/arm64 linux/arm darwin/arm64
@@ -95,7 +96,7 @@ PAHO ?=
 # its registry. If neither is available, set AWS_ROOT= to skip the AWS configuration.
 export TF_PLUGIN_DIR ?=
 AWS_ROOT ?= deploy/terraform/roots/aws
-E2E_PARALLEL ?= 4
+E2E_PARALLEL ?= 6
 PREVIOUS ?=
 SCREENSHOTS ?=
 CHAOS_PLANS ?= 20
@@ -121,12 +122,21 @@ units = $$($(GO) list $(1) | grep -v -e '/test/e2e' -e '/test/interop$$' -e '/te
 concurrency = ^\s*go |\.Go\(|AfterFunc\(|httptest\.New\w*Server
 concurrent = $$(for dir in $$($(GO) list -f '{{.Dir}}' $(call units,$(RACE_PKGS))); do if grep -qE '$(concurrency)' "$$dir"/*.go; then echo "$$dir"; fi; done)
 e2e = MQCLUSTER_BIN=$(abspath $(PROGRAM)) WEED_BIN=$(abspath $(WEED))
+# The tests of test/e2e that run their nodes inside the test, as a pattern for -run.
+in_process = $(shell test/e2e/in-process.sh)
+# The long proofs explore new seeds, unless TEST_SEED gives one.
+new_seed = TEST_SEED=$${TEST_SEED:-random}
 # $(call conda,directory,package): install a program from conda-forge.
 conda = micromamba create --yes --quiet --prefix $(abspath $(1)) --override-channels --channel conda-forge $(2)
 
+EVERYDAY := build run demo test unit integration e2e format lint gen
+
 .PHONY: help
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help: ## list the targets, the everyday ones first
+	@awk -F ':.*## ' -v first='$(EVERYDAY)' '/^[a-z0-9-]+:.*## / { text[$$1] = $$2; order[++n] = $$1 } \
+	  function show(name) { if (name in text) printf "  %-18s %s\n", name, text[name]; delete text[name] } \
+	  END { print "Everyday targets:"; count = split(first, names, " "); for (i = 1; i <= count; i++) show(names[i]); \
+	    print "\nOther targets, for releases, long proofs and measurements:"; for (i = 1; i <= n; i++) show(order[i]) }' $(MAKEFILE_LIST)
 
 ##
 
@@ -255,14 +265,18 @@ $(BIN)/syft-$(SYFT_VERSION)/bin/syft:
 ##
 
 .PHONY: test
-test: unit smoke ## run the quick tests: unit and smoke (needs only Go; tests that need another program are skipped without it)
+test: unit integration smoke ## run unit, integration and smoke (needs only Go; tests that need another program are skipped without it)
 
 .PHONY: unit
 unit: ## run the unit tests; PKGS, RUN
-	$(call gotest,-timeout 5m $(test_flags) $(call units,$(PKGS)),unit)
+	$(call gotest,-timeout 20m $(test_flags) $(call units,$(PKGS)),unit)
+
+.PHONY: integration
+integration: build ## run the tests whose nodes run inside the test, on virtual time; RUN
+	$(e2e) $(call gotest,-count=1 -timeout 45m $(if $(RUN),,-run '$(in_process)') $(test_flags) ./test/e2e,integration)
 
 .PHONY: smoke
-smoke: build ## run a few end-to-end tests
+smoke: build ## run one end-to-end test with real processes
 	$(e2e) $(call gotest,-count=1 -timeout 5m -run '$(SMOKE)' ./test/e2e,smoke)
 
 .PHONY: race
@@ -271,7 +285,15 @@ race: ## run the unit tests with the race detector (needs a C compiler); PKGS, R
 
 .PHONY: race-quick
 race-quick: ## run the short form of the core's unit tests with the race detector (needs a C compiler); RACE_PKGS=./... for all with concurrency
-	CGO_ENABLED=1 $(call gotest,-race -short -timeout 15m -skip '$(RACE_SKIP)' $(TESTFLAGS) $(concurrent),race)
+	CGO_ENABLED=1 $(call gotest,-race -short -timeout 30m -skip '$(RACE_SKIP)' $(TESTFLAGS) $(concurrent),race)
+
+.PHONY: race-integration
+race-integration: build ## run some integration tests with the race detector (needs a C compiler); RACE_INTEGRATION
+	CGO_ENABLED=1 $(e2e) $(call gotest,-race -count=1 -timeout 30m -run '$(RACE_INTEGRATION)' $(TESTFLAGS) ./test/e2e,race-integration)
+
+.PHONY: releases
+releases: ## build the earlier releases for the compatibility tests, into the user's cache directory
+	tools/build-release.sh $(RELEASES)
 
 .PHONY: precompile
 precompile: ## compile the tests into the build cache, with and without the race detector, but do not run them
@@ -280,8 +302,9 @@ precompile: ## compile the tests into the build cache, with and without the race
 	CGO_ENABLED=1 $(GO) list -race -export -test $(concurrent) >/dev/null
 
 .PHONY: e2e
-e2e: build $(WEED) ## run all end-to-end tests, which start real nodes (needs micromamba); RUN, SKIP, E2E_LONG=1, E2E_PARALLEL
-	$(e2e) $(call gotest,-count=1 -timeout 45m -parallel $(E2E_PARALLEL) $(test_flags) ./test/e2e/...,e2e)
+e2e: build $(WEED) ## run the tests with real processes (needs root, micromamba and the packages in .ci/needs); RUN, SKIP, E2E_LONG=1
+	$(e2e) $(call gotest,-count=1 -timeout 45m -parallel $(E2E_PARALLEL) \
+	  $(if $(RUN),$(test_flags),-skip '$(in_process)$(if $(SKIP),|$(SKIP))' $(TESTFLAGS)) ./test/e2e,e2e)
 
 .PHONY: e2e-race
 e2e-race: $(RACE_PROGRAM) ## run some end-to-end tests on nodes built with the race detector (needs a C compiler); RACE_E2E
@@ -293,7 +316,7 @@ race-planted: ## check that e2e-race fails when a node has a data race
 	mkdir -p $(BIN)/race
 	echo '{"Replace": {"cmd/mqcluster/planted_race.go": "test/e2e/testdata/planted_race.go"}}' > $(BIN)/race/overlay.json
 	CGO_ENABLED=1 $(GO) build -race -overlay $(BIN)/race/overlay.json -ldflags '$(LDFLAGS)' -o $(BIN)/race/planted ./cmd/mqcluster
-	if $(MAKE) e2e-race -o $(BIN)/race/planted RACE_PROGRAM=$(BIN)/race/planted RACE_E2E=^TestDrainTakenBack REPORT= > $(BIN)/race/planted.log 2>&1 || \
+	if $(MAKE) e2e-race -o $(BIN)/race/planted RACE_PROGRAM=$(BIN)/race/planted RACE_E2E=^TestTwoNodes REPORT= > $(BIN)/race/planted.log 2>&1 || \
 	  ! grep -q 'planted_race\.go:' $(BIN)/race/planted.log; then \
 	  cat $(BIN)/race/planted.log; echo 'race-planted: e2e-race did not report the planted data race' >&2; exit 1; \
 	fi
@@ -324,12 +347,12 @@ $(NODE_RED): test/interop/nodered/package-lock.json
 
 .PHONY: sim
 sim: ## run fault schedules on simulated clusters; SIM_SCHEDULES, SIM_SEED, SIM_TAGS
-	SIM_SCHEDULES='$(SIM_SCHEDULES)' SIM_SEED='$(SIM_SEED)' \
+	$(new_seed) SIM_SCHEDULES='$(SIM_SCHEDULES)' SIM_SEED='$(SIM_SEED)' \
 	  $(call gotest,-count=1 -v -timeout 1h $(if $(SIM_TAGS),-tags '$(SIM_TAGS)') -run '^TestSchedules$$' ./test/sim,sim)
 
 .PHONY: chaos
 chaos: build ## run 20 fault plans of 90 s each on real clusters; CHAOS_PLANS, CHAOS_DURATION, CHAOS_KINDS, E2E_SEED
-	$(e2e) CHAOS_CLOCK=1 CHAOS_PLANS='$(CHAOS_PLANS)' CHAOS_DURATION='$(CHAOS_DURATION)' \
+	$(new_seed) $(e2e) CHAOS_CLOCK=1 CHAOS_PLANS='$(CHAOS_PLANS)' CHAOS_DURATION='$(CHAOS_DURATION)' \
 	  $(call gotest,-count=1 -v -timeout 4h -run '^TestChaosPlan$$' ./test/e2e,chaos)
 
 .PHONY: damage

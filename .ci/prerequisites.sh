@@ -80,13 +80,12 @@ preflight() {
     require "$program" "apt-get install $program" have "$program"
   done
   require "a git working tree" "run CI in a clone of the repository" git rev-parse HEAD
-  require "permission to run at idle priority" "install util-linux and allow sched_setscheduler" chrt --idle 0 true
 
-  if selected unit e2e interop deploy long release; then
+  if selected unit e2e interop deploy infrastructure long release; then
     packages=$(missing_packages | tr '\n' ' ')
     require "Debian packages: $packages" "run a stage as root, which installs them, or run apt-get install $packages" test -z "$packages"
   fi
-  if selected unit e2e deploy long release; then
+  if selected unit e2e deploy infrastructure long release; then
     require "root" "run CI as root; make test works without it" test "$EUID" -eq 0
     require "mount, network and PID namespaces" "run as root in a virtual machine or a privileged container" unshare --mount --net --pid --fork true
   fi
@@ -95,22 +94,24 @@ preflight() {
   fi
   if selected e2e deploy long release; then
     require "a free loop device" "run modprobe loop as root; a container needs access to /dev/loop*" losetup --find
+  fi
+  if selected infrastructure release; then
     require "Terraform 1.11 or later" "install it from https://developer.hashicorp.com/terraform/install" \
       at_least 1.11 "$(CHECKPOINT_DISABLE=1 terraform version 2>/dev/null | grep '^Terraform')"
   fi
   if selected e2e long; then
     require "a limit of 12,000 open files" "raise the hard limit: ulimit -Hn 12000" bash -c 'ulimit -Sn 12000'
   fi
-  if selected static e2e long release; then
+  if selected static e2e infrastructure long release; then
     require "the released commits in the git history" "git fetch --unshallow" have_releases
   fi
-  if selected static e2e interop deploy long release; then
+  if selected static e2e interop deploy infrastructure long release; then
     require "micromamba, which installs actionlint, GoReleaser, Helm and other tools" "install conda-forge's micromamba package" micromamba --version
   fi
   if selected release; then
     require "apt's package lists" "run apt-get update on Debian" have_apt_lists
   fi
-  if selected deploy release; then
+  if selected infrastructure release; then
     require "Terraform's AWS provider, 5.100 or a later 5.x, in a local mirror" \
       "download it with terraform -chdir=deploy/terraform/roots/aws init, and set TF_PLUGIN_DIR to the absolute path of .terraform/providers there" have_provider
   fi

@@ -250,6 +250,9 @@ func (b *Broker) Close() error {
 	return nil
 }
 
+// Abort makes Close return without waiting until the disconnects are in the Raft log.
+func (b *Broker) Abort() { b.cancel() }
+
 // closeTimeout is how long a closing connection has to accept the last data written to it.
 const closeTimeout = 2 * time.Second
 

@@ -115,7 +115,7 @@ func (b *Broker) finishDisconnect(k connKey) {
 func (b *Broker) awaitDisconnects() {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for late := time.Now().Add(b.Config().ShutdownTimeout); time.Now().Before(late); <-tick.C {
+	for late := time.Now().Add(b.Config().ShutdownTimeout); time.Now().Before(late) && b.ctx.Err() == nil; <-tick.C {
 		b.mu.RLock()
 		n := len(b.disconnects)
 		b.mu.RUnlock()

@@ -225,15 +225,10 @@ func (n *Node) Asked() <-chan struct{} { return n.stopAsked }
 
 // Close drains and stops the node. It transfers leadership, disconnects the clients after Config.Drain.Delay,
 // and completes or fails the operations in flight. It is idempotent.
-func (n *Node) Close() error { return n.stop(true) }
-
-// Abort is Close without the drain. A test uses it to end the goroutines of a node whose crash it simulates.
-func (n *Node) Abort() error { return n.stop(false) }
-
-func (n *Node) stop(drain bool) error {
+func (n *Node) Close() error {
 	n.closeOnce.Do(func() {
 		switch {
-		case !drain || !n.serving.Load() || n.broker == nil:
+		case !n.serving.Load() || n.broker == nil || n.ctx.Err() != nil:
 		case n.hasLeft():
 			n.broker.AnnounceDrain(true) // for the remaining clients, whose sessions stay in the cluster
 		case n.consensus.HasLease():
@@ -251,6 +246,16 @@ func (n *Node) stop(drain bool) error {
 		n.closeErr = errors.Join(errs...)
 	})
 	return n.closeErr
+}
+
+// Abort is Close without the drain, and without waiting for other nodes. A test uses it to end the goroutines of a
+// node whose crash it simulates.
+func (n *Node) Abort() error {
+	n.cancel()
+	n.gossip.Abort()
+	n.broker.Abort()
+	n.consensus.Abort()
+	return n.Close()
 }
 
 // lockDataDir checks that the data directory is initialised, locks it and restricts its file permissions.

@@ -1,4 +1,5 @@
-# Runs .ci/run: the default stages for every change, and long and release each week and on request.
+# Runs .ci/run: the default stages and infrastructure for every change, and long and release each week and on request.
+# The weekly run draws new seeds for the randomised tests; all others use the fixed one.
 name: CI
 
 on:
@@ -20,7 +21,7 @@ jobs:
       fail-fast: false
       matrix:
         # The empty string selects the default stages. A release runs all of them.
-        stages: ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch') && '[""]' || '["", "long", "release"]') }}
+        stages: ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch') && '["", "infrastructure"]' || '["", "infrastructure", "long", "release"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # The stages need Debian, root, namespaces and loop devices.
@@ -29,6 +30,7 @@ jobs:
       options: --privileged --init --volume /dev:/dev
     env:
       CHECKPOINT_DISABLE: "1"
+      TEST_SEED: ${{ github.event_name == 'schedule' && 'random' || '' }}
     steps:
       - name: Install what the actions need
         run: |

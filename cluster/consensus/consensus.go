@@ -283,6 +283,11 @@ func (c *Consensus) Close() error {
 	return c.closeErr
 }
 
+// Abort is Close without waiting for proposals or transferring leadership.
+func (c *Consensus) Abort() {
+	c.closeOnce.Do(func() { c.closeErr = c.stop() })
+}
+
 // stop shuts down at once, without draining or transferring leadership, as a crash would.
 func (c *Consensus) stop() error {
 	c.proposer.closeQueue()

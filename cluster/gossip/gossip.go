@@ -224,8 +224,10 @@ func (g *Gossip) alivePeers() (ids []string) {
 func (g *Gossip) Close() error {
 	var err error
 	g.closeOnce.Do(func() {
-		if e := g.list.Leave(leaveTimeout); e != nil {
-			g.log.Debug("gossip: failed to announce leaving", "err", e)
+		if g.ctx.Err() == nil {
+			if e := g.list.Leave(leaveTimeout); e != nil {
+				g.log.Debug("gossip: failed to announce leaving", "err", e)
+			}
 		}
 		g.cancel()
 		err = g.list.Shutdown()
@@ -237,3 +239,6 @@ func (g *Gossip) Close() error {
 	}
 	return nil
 }
+
+// Abort makes Close return without announcing that the node leaves.
+func (g *Gossip) Abort() { g.cancel() }

@@ -73,6 +73,7 @@ func (m *Mesh) ServeHTTP(proto string, h http.Handler) {
 		IdleTimeout:       httpIdleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          errorLog,
+		BaseContext:       func(net.Listener) context.Context { return context.WithoutCancel(m.ctx) },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if proto == ProtoJoin {
 				ctx = context.WithValue(ctx, joinConnKey{}, c.(plainConn).Conn)

@@ -72,11 +72,7 @@ func (n *Node) named(t *testing.T, f *operatorFault, since time.Time) {
 		}
 		return holds("doctor", all.String(), doctor)
 	}, func() string { return missing })
-	if took := time.Since(since); took > namedWithin {
-		t.Errorf("named only after %v", took)
-	} else {
-		t.Logf("named after %v", took.Round(time.Millisecond))
-	}
+	checkDuration(t, "until the fault is named", time.Since(since), namedWithin)
 }
 
 // alarms are those of the overview, a line each.

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -291,10 +292,14 @@ const willLate = 12 * time.Second
 // options are what the checker has to know of the run.
 func (l *crowd) options(p plan) judge.Options {
 	seconds := int(p.duration / time.Second)
+	var maxSilence time.Duration // not checked
+	if checksTime(l.x.t) || os.Getenv("CHAOS_PLANS") != "" {
+		maxSilence = 3 * time.Second
+	}
 	return judge.Options{MinAcked: 50 * seconds, MinOwed: 150 * seconds, MinShare: 0.5, MinDelayed: l.minDelayed,
 		MinStored: 100, MinReplayed: 10 * seconds, MinYes: 100, MinNo: 100, MinTimelines: 15,
 		// Between two faults is gap, and the clients have had time to come back.
-		FaultGrace: gap / 2, MaxSilence: 3 * time.Second,
+		FaultGrace: gap / 2, MaxSilence: maxSilence,
 		// A node that does not hear of a takeover closes the loser when its lease ends.
 		TakeoverGrace: 2 * time.Second, FaultTakeover: lease,
 		DrainGrace: willGrace * time.Second, WillLate: willLate,

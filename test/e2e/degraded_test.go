@@ -56,11 +56,15 @@ func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 		load := c.startPair(t, followers[0], followers[1], 50)
 		disk := c.Bubble().Disk(leader.ID)
 		disk.Hang()
+		await(t, 8*time.Second, func() bool {
+			s, err := followers[0].Status()
+			return err == nil && s.Leader != "" && s.Leader != leader.ID
+		}, func() string { return "the node with the hung disk still leads" })
 		await(t, patience, func() bool { return !leader.Running() }, func() string { return "the leader still runs" })
 		if code := leader.Process().ExitCode(); code != 1 {
 			t.Errorf("the leader's exit code is %d", code)
 		}
-		says(t, leader.Tail(1), "the disk did not respond")
+		says(t, leader.Log(), "the disk did not respond")
 		disk.Heal()
 		leader.Restart()
 		c.WaitWhole()

@@ -187,10 +187,7 @@ func TestDiskHung(t *testing.T) {
 					s, err := others[0].Status()
 					return err == nil && s.Leader != "" && s.Leader != hung.ID
 				}, func() string { return "the node with the hung disk still leads" })
-				t.Logf("another leads after %v", took.Round(time.Millisecond))
-				if took > 8*time.Second {
-					t.Errorf("another led only after %v", took)
-				}
+				checkDuration(t, "until another node leads", took, 8*time.Second)
 			}
 			awaitAcked(t, load, load.Acked()+300, patience)
 			await(t, patience, func() bool { return !hung.Running() || sentence(t, hung, from) != "" }, func() string { return "the process says nothing of its disk" })

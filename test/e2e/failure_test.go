@@ -3,46 +3,48 @@
 package e2e
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
-// workingAgain is the bar: how long after its reconnect a client may wait until
-// it works.
+// workingAgain is how long after its reconnect a client may wait until it works.
 const workingAgain = 3 * time.Second
 
-// TestKillNode kills a node under 1,000 messages a second of QoS 1: the leader,
-// the publisher's, the persistent subscriber's.
+// TestKillNode kills a node under 1,000 messages a second: the leader, the publisher's, the persistent subscriber's.
 func TestKillNode(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, qos := range []byte{1, 2} {
+			for i, victim := range []string{"leader", "publisher's", "subscriber's"} {
+				inprocess.Run(t, fmt.Sprintf("%s, QoS %d", victim, qos), func(t *testing.T) {
+					c.In(t)
+					nodes := append([]*Node{c.Leader()}, c.Followers()...)
+					killUnderLoad(t, c, nodes[i], nodes[1], nodes[2], qos, scaled(1500))
+				})
+			}
+		}
+	})
+}
+
+// TestKillProcess does the same with a real SIGKILL, which can also come in the middle of a write.
+func TestKillProcess(t *testing.T) {
 	t.Parallel()
 	c := NewCluster(t, Options{})
-	for _, tt := range []struct {
-		name   string
-		victim func(leader, publisher, subscriber *Node) *Node
-		qos    byte
-	}{
-		{"leader", func(l, _, _ *Node) *Node { return l }, 1},
-		{"publisher's", func(_, p, _ *Node) *Node { return p }, 1},
-		{"subscriber's", func(_, _, s *Node) *Node { return s }, 1},
-		{"publisher's, QoS 2", func(_, p, _ *Node) *Node { return p }, 2},
-		{"subscriber's, QoS 2", func(_, _, s *Node) *Node { return s }, 2},
-		{"leader, QoS 2", func(l, _, _ *Node) *Node { return l }, 2},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.In(t)
-			leader, followers := c.Leader(), c.Followers()
-			victim := tt.victim(leader, followers[0], followers[1])
-			count := 10_500
-			if tt.qos == 2 {
-				count = 4_000
-			}
-			killUnderLoad(t, c, victim, followers[0], followers[1], tt.qos, scaled(count))
-		})
-	}
+	t.Run("leader, QoS 1", func(t *testing.T) {
+		c.In(t)
+		killUnderLoad(t, c, c.Leader(), c.Followers()[0], c.Followers()[1], 1, scaled(10_500))
+	})
+	t.Run("subscriber's, QoS 2", func(t *testing.T) {
+		c.In(t)
+		followers := c.Followers()
+		killUnderLoad(t, c, followers[1], followers[0], followers[1], 2, scaled(4000))
+	})
 }
 
 // killUnderLoad runs the load, kills the victim in its midst and judges.
@@ -65,10 +67,8 @@ func killUnderLoad(t *testing.T, c *Cluster, victim, publisher, subscriber *Node
 		kind history.Kind
 	}{{t.Name() + "-pub", history.PublishAcked}, {t.Name() + "-sub", history.Received}} {
 		outage, again := run.Gap(who.name, kill, who.kind)
-		t.Logf("%s: at most %v without %q around the kill, working %v after reconnecting", who.name, outage.Round(time.Millisecond), who.kind, again.Round(time.Millisecond))
-		if again > workingAgain {
-			t.Errorf("%s worked only %v after reconnecting, at most %v is allowed", who.name, again, workingAgain)
-		}
+		t.Logf("%s: at most %v without %q around the kill", who.name, outage.Round(time.Millisecond), who.kind)
+		checkDuration(t, who.name+" works again after reconnecting", again, workingAgain)
 	}
 	victim.Restart()
 	c.WaitWhole()

@@ -358,9 +358,7 @@ func (h *hostiles) halfOpen(t *testing.T) {
 	if open.Load() < conns/2 {
 		t.Errorf("only %d of %d connections were opened, which shows nothing", open.Load(), conns)
 	}
-	if worst > 10*time.Second {
-		t.Errorf("a client needed %v to get in", worst)
-	}
+	checkDuration(t, "the slowest login", worst, 10*time.Second)
 	held.Range(func(c, _ any) bool { return c.(net.Conn).Close() == nil })
 	// While messages flow on a busy machine, the node works off as few as 75 handshakes per second and core.
 	await(t, patience+conns/75*time.Second, func() bool { return h.n.Metric("go_goroutines") < rest+50 }, func() string {

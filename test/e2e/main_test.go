@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
@@ -33,6 +34,17 @@ func scaled(n int) int {
 	return n
 }
 
-// patience bounds every wait of a test that names no bound of its own. It is no
-// bar: a bar is measured and compared by itself.
+// patience limits a wait that only guards against a hang.
 const patience = 30 * time.Second
+
+// checksTime reports whether a test asserts upper limits on durations. A busy machine can exceed any limit on real
+// time, so those count only in the long form, which is meant for an idle one.
+func checksTime(t *testing.T) bool { return inprocess.Of(t) != nil || long() }
+
+// checkDuration logs a duration, and fails the test if checksTime applies and it exceeds the limit.
+func checkDuration(t *testing.T, what string, took, limit time.Duration) {
+	t.Helper()
+	if t.Logf("%s: %v", what, took.Round(time.Millisecond)); took > limit && checksTime(t) {
+		t.Errorf("%s: %v exceeds the limit of %v", what, took, limit)
+	}
+}

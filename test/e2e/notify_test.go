@@ -56,9 +56,7 @@ func TestSystemdHearsWhatReadyzSays(t *testing.T) {
 			t.Fatalf("a node without a majority says it is ready: %q", all)
 		}
 	}
-	if took := time.Since(start); took > 10*watchdog {
-		t.Errorf("ten strokes took %v, and systemd wants one every %v", took, watchdog)
-	}
+	checkDuration(t, "ten watchdog notifications", time.Since(start), 10*watchdog)
 	if code, _ := n.Ready(); code != http.StatusServiceUnavailable {
 		t.Errorf("/readyz says %d without a majority", code)
 	}

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/test/inprocess"
@@ -298,6 +299,7 @@ func TestTenantAdministratorsSeeOnlyTheirOwn(t *testing.T) {
 		if after := s.foreignState(); !slices.Equal(before, after) {
 			t.Errorf("the objects of others changed from\n%s\nto\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
 		}
+		time.Sleep(time.Second) // The token has used up its requests of this second.
 		token, table := s.admins[0].bearer, "tenants/by-token/"
 		says(t, s.askAs(token, "PUT", table+"users/by-token.device", keys{"limits": keys{"message_rate": 5}}), "status 403")
 		says(t, s.askAs(token, "PUT", table+"users/unprefixed", keys{}), "tenant_user_name")

@@ -218,7 +218,7 @@ func (b boundaryCase) checkHistory() {
 
 func (b boundaryCase) checkDelayed() {
 	b.acme.publishReason(rawmqtt.Publish{Topic: "$delayed/1/lamp", Payload: []byte("off"), Properties: withResponseTopic("reply")})
-	b.park.Pub("$delayed/1/tenants/acme/lamp", 1, false, "on")
+	b.park.Pub("$delayed/2/tenants/acme/lamp", 1, false, "on")
 	b.arrives("lamp off -> reply")
 	b.arrives("lamp on")
 }

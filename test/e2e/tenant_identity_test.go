@@ -33,38 +33,37 @@ type identitySite struct {
 }
 
 func TestTenantOfALogin(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		s := &identitySite{
-			issuer: &tokenIssuer{file: filepath.Join(t.TempDir(), "keys.json")},
-			named:  freeAddress(t), beside: freeAddress(t), only: map[string]string{},
-		}
-		s.issuer.rotate(t)
-		flags := []string{
-			"--auth.jwt.jwks-file", s.issuer.file, "--auth.jwt.issuer", "https://login.example.org",
-			"--auth.jwt.audience", "mqtt", "--auth.jwt.tenant-claim", "company", "--abuse.flap-limit", "9",
-			"--abuse.address-failures", "0", "--abuse.user-failures", "0", "--abuse.scan-limit", "0",
-			"--listener", "tls,require_client_cert=true,identity=cn,address=" + s.named,
-			"--listener", "tls,require_client_cert=true,identity=none,allow_anonymous=true,address=" + s.beside,
-		}
-		for _, tenant := range []string{"acme", "park", "unknown"} {
-			s.only[tenant] = freeAddress(t)
-			flags = append(flags, "--listener", "tls,allow_anonymous=true,tenant="+tenant+",address="+s.only[tenant])
-		}
-		s.site, s.Node = newAPISite(t, flags...)
-		s.viewer = s.newAPIToken("problems", "viewer")
-		s.CLI("setting", "set", "auth.scram", "on")
-		s.addTenants("acme", "borealis")
-		s.putUser("", "park.device", "all")
-		for _, part := range []struct {
-			name string
-			run  func()
-		}{
-			{"user record", s.checkUserRecord}, {"listener", s.checkListeners}, {"JWT", s.checkJWT}, {"enrolment", s.checkEnrolment},
-			{"bans", s.checkBans}, {"HTTP", s.checkHTTP}, {"LDAP", s.checkLDAP},
-		} {
-			inprocess.Run(t, part.name, func(t *testing.T) { s.site.In(t); part.run() })
-		}
-	})
+	t.Parallel()
+	s := &identitySite{
+		issuer: &tokenIssuer{file: filepath.Join(t.TempDir(), "keys.json")},
+		named:  freeAddress(t), beside: freeAddress(t), only: map[string]string{},
+	}
+	s.issuer.rotate(t)
+	flags := []string{
+		"--auth.jwt.jwks-file", s.issuer.file, "--auth.jwt.issuer", "https://login.example.org",
+		"--auth.jwt.audience", "mqtt", "--auth.jwt.tenant-claim", "company", "--abuse.flap-limit", "9",
+		"--abuse.address-failures", "0", "--abuse.user-failures", "0", "--abuse.scan-limit", "0",
+		"--listener", "tls,require_client_cert=true,identity=cn,address=" + s.named,
+		"--listener", "tls,require_client_cert=true,identity=none,allow_anonymous=true,address=" + s.beside,
+	}
+	for _, tenant := range []string{"acme", "park", "unknown"} {
+		s.only[tenant] = freeAddress(t)
+		flags = append(flags, "--listener", "tls,allow_anonymous=true,tenant="+tenant+",address="+s.only[tenant])
+	}
+	s.site, s.Node = newAPISite(t, flags...)
+	s.viewer = s.newAPIToken("problems", "viewer")
+	s.CLI("setting", "set", "auth.scram", "on")
+	s.addTenants("acme", "borealis")
+	s.putUser("", "park.device", "all")
+	for _, part := range []struct {
+		name string
+		run  func()
+	}{
+		{"user record", s.checkUserRecord}, {"listener", s.checkListeners}, {"JWT", s.checkJWT}, {"enrolment", s.checkEnrolment},
+		{"bans", s.checkBans}, {"HTTP", s.checkHTTP}, {"LDAP", s.checkLDAP},
+	} {
+		t.Run(part.name, func(t *testing.T) { s.site.In(t); part.run() })
+	}
 }
 
 // noTenant is the outcome of a login that is refused because of its tenant.

@@ -86,7 +86,7 @@ func TestTenantsInANewCluster(t *testing.T) {
 // checkUserTenants requires exactly these users, each with its tenant.
 func (n *Node) checkUserTenants(want map[string]string) {
 	n.t.Helper()
-	users, err := n.adminOf("").ListUsers(n.t.Context(), "")
+	users, err := n.adminOf("").ListUsers(inprocess.Context(n.t), "")
 	n.cluster.must(err)
 	got := map[string]string{}
 	for _, u := range users {

@@ -234,7 +234,7 @@ func (c *siteCrowd) judgeAway(change string, start time.Duration) {
 	if a.times == 0 {
 		c.s.t.Errorf("%s: no client lost its connection: it shows nothing", change)
 	}
-	if a.longest > longestAway {
+	if a.longest > longestAway && checksTime(c.s.t) {
 		c.s.t.Errorf("%s: a client was without a connection for %v, more than %v", change, a.longest, longestAway)
 		c.show(a.who, a.since)
 	}
@@ -309,5 +309,9 @@ func (c *siteCrowd) finish() {
 		cancel()
 	}
 	c.run.Finish(c.subs...)
-	c.run.Judge(judge.Options{MinAcked: 50_000, MinOwed: 50_000, MinShare: 0.95, MaxSilence: longestAway})
+	options := judge.Options{MinAcked: 50_000, MinOwed: 50_000}
+	if checksTime(c.s.t) {
+		options.MinShare, options.MaxSilence = 0.95, longestAway
+	}
+	c.run.Judge(options)
 }

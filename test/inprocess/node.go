@@ -136,7 +136,7 @@ func (i *instance) run(env, args []string) int {
 	case <-i.crashing:
 	}
 	// Goroutines cannot be killed. So the files are copied while all goroutines are blocked, and are put back
-	// after the node has stopped without a network.
+	// after the node has stopped without a network, which can take a second of virtual time.
 	i.bubble.Wait()
 	copied := i.dir + ".crashed"
 	err := copyDir(i.dir, copied)

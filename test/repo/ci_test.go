@@ -18,6 +18,7 @@ func TestSelectedTestsExist(t *testing.T) {
 	e2e := testSource(t, "test/e2e/*_test.go")
 	for _, list := range []struct{ file, start, source string }{
 		{"Makefile", "SMOKE ?= ", e2e},
+		{"Makefile", "RACE_INTEGRATION ?= ", e2e},
 		{"Makefile", "RACE_E2E ?= ", e2e},
 		{"Makefile", "RACE_SKIP ?= ", testSource(t, "*/*_test.go") + testSource(t, "*/*/*_test.go")},
 		{".ci/run", "sensitive=", e2e},
@@ -35,6 +36,24 @@ func TestLongStageListsExistingTests(t *testing.T) {
 	for line := range strings.Lines(read(t, ".ci/long")) {
 		if name := strings.TrimSpace(line); !strings.HasPrefix(name, "#") && !strings.Contains(e2e, "\nfunc "+name+"(") {
 			t.Errorf(".ci/long lists %q, which is no end-to-end test", name)
+		}
+	}
+}
+
+// TestGuaranteesAreTestedByDefault keeps the tests that the guarantees cite in the default run of CI.
+func TestGuaranteesAreTestedByDefault(t *testing.T) {
+	all := testSource(t, "*/*_test.go") + testSource(t, "*/*/*_test.go")
+	leftOut := slices.Concat(strings.Fields(read(t, ".ci/long")), selectedTests(t, ".ci/run", "variants="))
+	cited := regexp.MustCompile("`Test(\\w+)`").FindAllStringSubmatch(read(t, "docs/reference/guarantees.md"), -1)
+	if len(cited) < 12 {
+		t.Fatalf("the guarantees cite only %d tests", len(cited))
+	}
+	for _, m := range cited {
+		switch name := m[1]; {
+		case !strings.Contains(all, "\nfunc Test"+name+"("):
+			t.Errorf("Test%s does not exist", name)
+		case slices.Contains(leftOut, "Test"+name), slices.Contains(leftOut, name), strings.HasPrefix(name, "Terraform"):
+			t.Errorf("Test%s is not in the default run", name)
 		}
 	}
 }
@@ -107,7 +126,7 @@ func TestUnknownStageListsTheStages(t *testing.T) {
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 2 {
 		t.Fatalf("got %v, want exit code 2:\n%s", err, out)
 	}
-	for _, stage := range append(strings.Fields(all[1]), "preflight", "long", "release") {
+	for _, stage := range append(strings.Fields(all[1]), "preflight", "infrastructure", "long", "release") {
 		if !strings.Contains(string(out), "\n  "+stage+" ") {
 			t.Errorf("stage %s is not listed:\n%s", stage, out)
 		}
