@@ -18,7 +18,7 @@ const backlogFixed = 512e6
 func TestBacklog(t *testing.T) {
 	t.Parallel()
 	bytes, size := sizeFromEnv(t, "BACKLOG_MB", 60)*1e6, sizeFromEnv(t, "BACKLOG_PAYLOAD", 10_000)
-	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+	n := NewCluster(t, Options{Nodes: 1, RealDisk: true}).Nodes[0]
 	var sessions []string
 	for i := range 10 {
 		sessions = append(sessions, fmt.Sprint("away", i))

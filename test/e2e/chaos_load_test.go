@@ -207,7 +207,7 @@ func (l *crowd) users() {
 	l.others = append(l.others, history.StartUserDriver(l.x.t.Context(), l.x.run.Recorder, history.UserDriverConfig{Endpoint: l.at(0, 5),
 		Name: "users", User: "guest", Rate: 0.5, Run: func(ctx context.Context, stdin string, args ...string) error {
 			turn++
-			_, err := runProgram(ctx, l.x.t, program, nil, stdin, append(args, "--data-dir", l.x.Nodes[turn%3].Dir, "--timeout", "10s")...)
+			_, err := runProgram(ctx, l.x.t, "", nil, stdin, append(args, "--data-dir", l.x.Nodes[turn%3].Dir, "--timeout", "10s")...)
 			return err
 		}}))
 }

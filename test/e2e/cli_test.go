@@ -17,7 +17,7 @@ import (
 func TestCLI(t *testing.T) {
 	need(t, "mosquitto_sub")
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 3})
+	c := NewCluster(t, Options{Program: program}) // With a named binary, every command is a process.
 	a, b := c.Nodes[0], c.Nodes[1]
 	at := func(pass string) login { return login{b.TLS, c.ClientTLS, "dev", pass} }
 	reason := func(pass string) byte {

@@ -32,7 +32,7 @@ type damageFixture struct {
 // newDamageFixture only reserves addresses. The first cell that runs on the fixture writes the data.
 func newDamageFixture(t *testing.T) *damageFixture {
 	t.Helper()
-	f := &damageFixture{Cluster: emptyCluster(t, Options{Rebuilds: true})}
+	f := &damageFixture{Cluster: emptyCluster(t, Options{Rebuilds: true, RealDisk: true})}
 	for range 3 {
 		f.add()
 	}

@@ -35,7 +35,7 @@ func TestKillNode(t *testing.T) {
 // TestKillProcess does the same with a real SIGKILL, which can also come in the middle of a write.
 func TestKillProcess(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{})
+	c := NewCluster(t, Options{RealDisk: true})
 	t.Run("leader, QoS 1", func(t *testing.T) {
 		c.In(t)
 		killUnderLoad(t, c, c.Leader(), c.Followers()[0], c.Followers()[1], 1, scaled(10_500))

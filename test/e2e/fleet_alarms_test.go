@@ -185,7 +185,7 @@ func (f *alarmFleet) kill(role string) {
 	}, func() string { return d.name + " is still online" })
 }
 
-// plantOtherFaults adds a duplicate client ID, a history that is too small, and an ACL rule that refuses many devices.
+// plantOtherFaults adds a duplicate client ID, a history that is too small, and an ACL rule that refuses more devices.
 func (f *alarmFleet) plantOtherFaults() {
 	n := f.Nodes[0]
 	for range 6 {
@@ -193,7 +193,8 @@ func (f *alarmFleet) plantOtherFaults() {
 	}
 	n.CLI("history", "set", "bulk", "bulk", "--max-age", "30d", "--max-bytes", "64KiB")
 	n.publishBulk(100, 4096, "bulk")
-	for i := range 20 {
+	// Five more devices escalate the alarm once. With twenty, a poll in their midst would make it escalate twice.
+	for i := range 5 {
 		n.Connect(clean(fmt.Sprint("refused-", i))).mayPublish(map[string]bool{"forbidden": false})
 	}
 }

@@ -39,6 +39,9 @@ type Options struct {
 	// wall clock of its own. At first it is ahead by Ahead, as is that of commands.
 	Disks, Wall bool
 	Ahead       time.Duration
+	// RealDisk keeps the nodes' files on the machine's disk, as E2E_LONG does. Otherwise they are in memory if
+	// possible, so that the syncs of one test do not delay the others.
+	RealDisk bool
 	// DiskSize is the size of each of the Disks; 0 means diskSize.
 	DiskSize int64
 	// TLS are further keys of the TLS listeners, Listeners further listeners of a node.
@@ -86,15 +89,16 @@ func emptyCluster(t *testing.T, o Options) *Cluster {
 	if !o.Rebuilds {
 		forbidden = []string{"restarting to be rebuilt"}
 	}
-	c := &Cluster{t: t, options: o}
+	parent := setup.MemoryDir()
+	if o.RealDisk || o.Disks || long() {
+		parent = ""
+	}
+	local := setup.ClusterIn(t, parent, program, forbidden...)
+	c := &Cluster{t: t, local: local, dir: local.Dir, options: o}
 	if bubble := inprocess.Of(t); bubble != nil {
-		c.local = setup.ClusterIn(t, setup.MemoryDir(), "", forbidden...)
 		c.local.Runner, c.local.FreeAddress = bubble, bubble.FreeAddress
 		c.Links = links{c, func(l link, cut bool) { bubble.Network.Link(l.from, l.to).SetCut(cut) }}
-	} else {
-		c.local = setup.Cluster(t, program, forbidden...)
 	}
-	c.dir = c.local.Dir
 	if o.Proxy {
 		c.proxy = newMeshProxy(t) // It ends after the nodes, so that they log no errors about it.
 		c.Links = links{c, c.proxy.setCut}

@@ -161,6 +161,10 @@ func testReleasedData(t *testing.T, release string) {
 	upgradeStoppedNodes(c)
 	killed.CLI("verify")
 	restored := v.restore(path).Nodes[0]
+	overlap := "single"
+	if release == fourthRelease {
+		overlap = "separate" // A cluster keeps the default of the release that created it.
+	}
 	for _, n := range []*Node{killed, restored} {
 		if sinceThird {
 			early.checkHistory(n)
@@ -169,7 +173,7 @@ func testReleasedData(t *testing.T, release string) {
 		early.check(n)
 		late.check(n)
 		says(t, n.CLI("setting", "get", "queue.max_messages"), "4321")
-		says(t, n.CLI("setting", "get", "subscriptions.overlap"), "single")
+		says(t, n.CLI("setting", "get", "subscriptions.overlap"), overlap)
 	}
 
 	says(t, restored.CLI("setting", "get", "backup.ca_key"), "on")

@@ -21,7 +21,7 @@ import (
 // cluster comes back by itself, with its retained messages and queues.
 func TestAllKilled(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{})
+	c := NewCluster(t, Options{RealDisk: true})
 	const count = 300
 	for round, order := range [][]int{{0, 1, 2}, {2, 0, 1}, {1, 2, 0}} {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {

@@ -90,7 +90,7 @@ func TestLogFitsTheDisk(t *testing.T) {
 func TestSnapshotsOfABacklog(t *testing.T) {
 	t.Parallel()
 	const images, backlog = 80, 80 * imageBytes
-	c := NewCluster(t, Options{Flags: []string{"--raft.snapshot-interval", "200ms", "--raft.snapshot-threshold", "64", "--raft.trailing-logs", "10", "--raft.heartbeat", "2s", "--raft.election", "2s"}})
+	c := NewCluster(t, Options{RealDisk: true, Flags: []string{"--raft.snapshot-interval", "200ms", "--raft.snapshot-threshold", "64", "--raft.trailing-logs", "10", "--raft.heartbeat", "2s", "--raft.election", "2s"}})
 	leader, away := c.Leader(), c.Followers()[0]
 	absent := leader.Connect(persistent("absent", 3600))
 	absent.Sub(rawmqtt.Sub("camera/#", 1))

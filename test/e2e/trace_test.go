@@ -45,7 +45,7 @@ func (n *Node) Trace(args ...string) *traced {
 	out, stdout := io.Pipe()
 	go func(t *testing.T) {
 		defer stdout.Close()
-		_ = execute(ctx, t, program, nil, "", stdout, io.Discard, append([]string{"trace", "-o", "json", "--data-dir", n.Dir}, args...)) // It is interrupted.
+		_ = execute(ctx, t, "", nil, "", stdout, io.Discard, append([]string{"trace", "-o", "json", "--data-dir", n.Dir}, args...)) // It is interrupted.
 	}(n.t)
 	done := make(chan struct{})
 	tr := &traced{t: n.t, stop: func() { cancel(); <-done }}

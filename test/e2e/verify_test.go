@@ -50,7 +50,7 @@ func (n *Node) Verify() (v Verification, agrees bool) {
 	ctx, cancel := context.WithTimeout(n.t.Context(), 15*time.Minute)
 	defer cancel()
 	var out, complaint bytes.Buffer
-	err := execute(ctx, n.t, program, nil, "", &out, &complaint, []string{"verify", "-o", "json", "--data-dir", n.Dir})
+	err := execute(ctx, n.t, "", nil, "", &out, &complaint, []string{"verify", "-o", "json", "--data-dir", n.Dir})
 	if jsonErr := json.Unmarshal(out.Bytes(), &v); jsonErr != nil {
 		n.t.Fatalf("verify: %v %v: %s %s", err, jsonErr, &out, &complaint)
 	}

@@ -1,13 +1,13 @@
 package cli
 
 import (
-	"sync"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 

@@ -52,11 +52,12 @@ func ClusterIn(t testing.TB, parent, program string, forbidden ...string) *local
 }
 
 // MemoryDir returns a directory in memory, where syncs cost nothing, or "" if there is none with enough space for
-// the tests that can run at once. Containers often have a small /dev/shm.
+// the tests that can run at once and their scripts. Containers often have a small /dev/shm that forbids execution.
 func MemoryDir() string {
 	const dir, bytesPerCore = "/dev/shm", 2 << 30
 	var volume syscall.Statfs_t
-	if syscall.Statfs(dir, &volume) != nil || volume.Bavail*uint64(volume.Bsize) < bytesPerCore*uint64(runtime.GOMAXPROCS(0)) {
+	if syscall.Statfs(dir, &volume) != nil || volume.Flags&syscall.MS_NOEXEC != 0 ||
+		volume.Bavail*uint64(volume.Bsize) < bytesPerCore*uint64(runtime.GOMAXPROCS(0)) {
 		return ""
 	}
 	return dir
