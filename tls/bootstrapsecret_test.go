@@ -46,10 +46,7 @@ func TestRandomSecretsAreNoPlaceholders(t *testing.T) {
 
 // The expected values are from Python's hmac. Nodes of different versions must agree on them.
 func TestProof(t *testing.T) {
-	s, err := ParseSecret([]byte("Zq3vB8xLk0TgN5wYh2RcJ7mPd9SfA1uE"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := must(ParseSecret([]byte("Zq3vB8xLk0TgN5wYh2RcJ7mPd9SfA1uE")))
 	binding := []byte("binding")
 	proof := s.Proof(RoleClient, binding)
 	if got := hex.EncodeToString(proof); got != "fae287641e14826c1d2164334f956f82735273053789fff84c4aac9171ca51b4" || s.ID() != "d06c49dcd6d5b51b" {

@@ -20,9 +20,7 @@ func sealed(t testing.TB, node string, incarnation, number uint64, items ...*log
 	p := &batch{}
 	for _, it := range items {
 		proto.Size(it)
-		if err := p.add(it, func(fsm.Result) {}); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, p.add(it, func(fsm.Result) {}))
 	}
 	p.seal(node, incarnation, number)
 	return p
@@ -51,9 +49,7 @@ func TestPackIsALogEntry(t *testing.T) {
 	for _, stamp := range []int64{0, 1, 1_700_000_000_000, -1} {
 		buf := append(make([]byte, entryHeadroom), body...)
 		var got logpb.Entry
-		if err := proto.Unmarshal(wrapInEntry(buf, stamp), &got); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, proto.Unmarshal(wrapInEntry(buf, stamp), &got))
 		want := &logpb.Entry{Stamp: stamp, Command: &logpb.Entry_Pack{Pack: &logpb.Pack{
 			Node: "node-1", Incarnation: 1 << 63, Number: 300, Items: items,
 		}}}
@@ -96,9 +92,7 @@ func TestPackLimits(t *testing.T) {
 	}
 	p = &batch{}
 	for p.fits(100) {
-		if err := p.add(publish("a", 1), nil); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, p.add(publish("a", 1), nil))
 	}
 	if len(p.dones) != maxBatchCommands {
 		t.Errorf("%d items", len(p.dones))
@@ -130,9 +124,7 @@ func FuzzPeek(f *testing.F) {
 
 func FuzzFrame(f *testing.F) {
 	ok, err := json.Marshal(leaseRequest{Seq: 1, Node: "n", Nonce: "x"})
-	if err != nil {
-		f.Fatal(err)
-	}
+	noError(f, err)
 	f.Add(append(appendLength(nil, len(ok)), ok...))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff})
 	f.Add([]byte{0, 0, 0, 0})

@@ -23,13 +23,9 @@ func TestSeed(t *testing.T) {
 		w := tar.NewWriter(sink)
 		return errors.Join(w.WriteHeader(&tar.Header{Name: "state"}), w.Close(), sink.Close())
 	}
-	if err := BootstrapFromSnapshot(cfg, self, 7, write); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, BootstrapFromSnapshot(cfg, self, 7, write))
 	in, err := Inspect(cfg.Dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	if in.SnapshotIndex != 7 || in.LastIndex != 7 || in.Term != seedTerm || in.FirstIndex != 0 || !cmp.Equal(self, in.Servers) {
 		t.Errorf("seeded: %+v", in)
 	}

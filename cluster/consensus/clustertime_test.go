@@ -35,9 +35,7 @@ func TestWallTimeIsTold(t *testing.T) {
 			})
 			return told()
 		}
-		if err := n.StepClock(time.Now().Add(time.Hour)); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, n.StepClock(time.Now().Add(time.Hour)))
 		if w := told(); (time.Duration(w.GetAhead())*time.Millisecond + time.Hour).Abs() > time.Minute {
 			t.Fatalf("the step was applied before its wall time: %v", w)
 		}

@@ -337,9 +337,7 @@ func TestWaitApplied(t *testing.T) {
 		}
 		for i := range 5 {
 			r, err := leader.Propose(t.Context(), publish("x", i))
-			if err != nil {
-				t.Fatal(err)
-			}
+			noError(t, err)
 			start := time.Now()
 			if missing, err := leader.WaitApplied(t.Context(), r.Pos.Index()); err != nil {
 				t.Fatal(missing, err)
@@ -350,9 +348,7 @@ func TestWaitApplied(t *testing.T) {
 		}
 		resume := f.fsm.apply.pause()
 		r, err := leader.Propose(t.Context(), publish("x", 5))
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		type answer struct {
 			missing []string
@@ -392,9 +388,7 @@ func TestSecretsReachEveryNode(t *testing.T) {
 			t.Errorf("on a follower: %v", err)
 		}
 		for _, s := range []string{"one", "two"} {
-			if err := leader.SetSecrets([]byte(s)); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, leader.SetSecrets([]byte(s)))
 			for _, f := range c.followers() {
 				eventually(t, s, func() bool { p := f.secrets.Load(); return p != nil && *p == s })
 			}
@@ -429,25 +423,17 @@ func TestMembership(t *testing.T) {
 		if err := second.Remove("n1", "store-n1"); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("on a non-leader: %v", err)
 		}
-		if err := first.AddNonvoter("n2", second.cfg.Store, second.cfg.Address); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, first.AddNonvoter("n2", second.cfg.Store, second.cfg.Address))
 		c.waitForLeases()
-		if err := first.Promote("n2", second.cfg.Store, second.cfg.Address); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, first.Promote("n2", second.cfg.Store, second.cfg.Address))
 		want := []Server{
 			{Node: "n1", Store: "store-n1", Address: "n1.test:7883", Voter: true},
 			{Node: "n2", Store: "store-n2", Address: "n2.test:7883", Voter: true},
 		}
 		eventually(t, "both know both", func() bool { return cmp.Equal(want, first.Servers()) && cmp.Equal(want, second.Servers()) })
-		if err := first.TransferLeadership(); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, first.TransferLeadership())
 		eventually(t, "the second leads", second.IsLeader)
-		if err := second.Remove("n1", "store-n1"); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, second.Remove("n1", "store-n1"))
 		eventually(t, "the removed one gets no lease", func() bool { return !first.HasLease() })
 		if _, err := second.Propose(t.Context(), publish("x", 1)); err != nil {
 			t.Error(err)
@@ -469,9 +455,7 @@ func TestSnapshotRestoredWhereStateIsOlder(t *testing.T) {
 				}
 			}
 			propose(0, 20)
-			if err := n.Snapshot(); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, n.Snapshot())
 			if first, err := n.store.FirstIndex(); err != nil || first != n.snapshotIndex() {
 				t.Errorf("the log begins at %d: %v", first, err)
 			}
@@ -588,9 +572,7 @@ func TestOpenRefuses(t *testing.T) {
 		t.Error("opened without a directory")
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(dir+"/raft.db", []byte("not a database, but long enough to look like one perhaps"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, os.WriteFile(dir+"/raft.db", []byte("not a database, but long enough to look like one perhaps"), 0o600))
 	f := newFakeFSM("n")
 	_, err := Open(t.Context(), testConfig(dir, "n"), Deps{FSM: f, State: f, Network: noNetwork{}, Fatal: func(error) {}})
 	if err == nil {

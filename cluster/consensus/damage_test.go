@@ -22,9 +22,7 @@ func TestLogBehindTheStateIsTold(t *testing.T) {
 		cfg := n.cfg
 		cfg.Dir = t.TempDir()
 		self := Server{Node: cfg.Node, Store: cfg.Store, Address: cfg.Address, Voter: true}
-		if err := Bootstrap(cfg, []Server{self}); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, Bootstrap(cfg, []Server{self}))
 		_, err := Open(t.Context(), cfg, Deps{FSM: n.fsm, State: n.fsm, Network: noNetwork{}, Fatal: func(error) {}})
 		if !errors.Is(err, ErrDamaged) {
 			t.Errorf("a state ahead of its log: %v, want %v", err, ErrDamaged)
@@ -74,17 +72,13 @@ func TestDamagedSnapshot(t *testing.T) {
 			for i := range 20 {
 				n.mustCommit(t, "pub", i)
 			}
-			if err := n.Snapshot(); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, n.Snapshot())
 			n.shutDown()
 			dirs, err := filepath.Glob(filepath.Join(n.dir, "snapshots", "*-*-*"))
 			if err != nil || len(dirs) != 1 {
 				t.Fatal(dirs, err)
 			}
-			if err := damage(dirs[0]); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, damage(dirs[0]))
 			f := newFakeFSM(n.name) // a state older than the snapshot
 			_, err = Open(t.Context(), n.cfg, Deps{FSM: f, State: f, Network: noNetwork{}, Fatal: func(error) {}})
 			if !errors.Is(err, ErrDamaged) {

@@ -212,9 +212,7 @@ func TestScarceAcrossElection(t *testing.T) {
 			return c.nodes[0].IsQuorumDiskLow() && c.nodes[1].IsQuorumDiskLow() && c.nodes[2].IsQuorumDiskLow()
 		}
 		eventually(t, "two low disks of three: refused everywhere", all)
-		if err := to.raft.LeadershipTransfer().Error(); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, to.raft.LeadershipTransfer().Error())
 		// To a low one, and from there back to the roomy one.
 		eventually(t, "the roomy node leads again", func() bool {
 			if !all() {

@@ -58,9 +58,7 @@ func staleFollower(t *testing.T, f *fakeFSM, shared, stale uint64) (raft.Transpo
 		conf.Servers = append(conf.Servers, raft.Server{ID: serverID(n, "s"), Address: raft.ServerAddress(n), Suffrage: raft.Voter})
 	}
 	tick, err := proto.Marshal(&logpb.Entry{Stamp: 1, Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	logs := []*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}}
 	for i := uint64(2); i <= stale; i++ {
 		term := uint64(1)
@@ -69,12 +67,8 @@ func staleFollower(t *testing.T, f *fakeFSM, shared, stale uint64) (raft.Transpo
 		}
 		logs = append(logs, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: tick})
 	}
-	if err := store.StoreLogs(logs); err != nil {
-		t.Fatal(err)
-	}
-	if err := store.SetUint64(raftlog.KeyTerm, 2); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, store.StoreLogs(logs))
+	noError(t, store.SetUint64(raftlog.KeyTerm, 2))
 	cfg := Config{Node: "n1", Store: "s", HeartbeatTimeout: time.Minute, ElectionTimeout: time.Minute, LeaderLease: time.Minute, CommitTimeout: time.Second,
 		SnapshotInterval: time.Hour, SnapshotThreshold: 1000, TrailingLogs: 1000}
 	rc := raftConfig(&cfg)
@@ -83,9 +77,7 @@ func staleFollower(t *testing.T, f *fakeFSM, shared, stale uint64) (raft.Transpo
 	_, far := raft.NewInmemTransport("n2")
 	far.Connect("n1", near)
 	r, err := raft.NewRaft(rc, f, store, store, raft.NewInmemSnapshotStore(), near)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	t.Cleanup(func() { _ = r.Shutdown().Error() })
 	return far, r
 }

@@ -68,9 +68,7 @@ func TestNothingIsAppliedBeforeTwoDisksHaveIt(t *testing.T) {
 			logs, dirs := map[string]*slowLog{}, map[string]string{}
 			c := newClusterWith(t, 2, func(cfg *Config) { dirs[cfg.Node] = cfg.Dir }, func(node string, d *Deps) {
 				log, err := raftlog.Open(nil, dirs[node], 256<<10, 0)
-				if err != nil {
-					t.Fatal(err)
-				}
+				noError(t, err)
 				logs[node] = &slowLog{LogStore: log}
 				d.Storage = &Storage{Log: logs[node], Snapshots: raft.NewInmemSnapshotStore()}
 			})

@@ -19,9 +19,7 @@ func TestDeposedLeaderSendsNoEntries(t *testing.T) {
 	trans := fencedTransport{acceptingTransport{}, &raftlog.OrderedVotes{StableStore: raft.NewInmemStore()}}
 	req := &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 7, PrevLogTerm: 2, Entries: []*raft.Log{{Index: 8, Term: 2}}}
 	for _, term := range []uint64{2, 3} {
-		if err := trans.votes.SetUint64(raftlog.KeyTerm, term); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, trans.votes.SetUint64(raftlog.KeyTerm, term))
 		var resp raft.AppendEntriesResponse
 		err := trans.AppendEntries("n2/s", "n2", req, &resp)
 		if want := term == req.Term; resp.Success != want || (err == nil) != want {

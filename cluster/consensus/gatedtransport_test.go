@@ -49,9 +49,7 @@ func TestCloseWaitsForHeartbeats(t *testing.T) {
 				return
 			}
 			log, err := raftlog.Open(nil, t.TempDir(), 256<<10, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
+			noError(t, err)
 			held.LogStore = log
 			d.Storage = &Storage{Log: held, Snapshots: raft.NewInmemSnapshotStore()}
 		})

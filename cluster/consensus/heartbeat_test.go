@@ -16,9 +16,7 @@ import (
 // campaign makes n the leader without waiting for a timeout.
 func (n *testNode) campaign(t *testing.T) {
 	t.Helper()
-	if err := startOwnElection(n.trans, serverID(n.name, n.cfg.Store), n.layer.self); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, startOwnElection(n.trans, serverID(n.name, n.cfg.Store), n.layer.self))
 	eventually(t, n.name+" leads", n.IsLeader)
 }
 
@@ -28,9 +26,7 @@ func (n *testNode) hearFrom(t *testing.T, sender *testNode, term uint64) (resp r
 	beat := &raft.AppendEntriesRequest{Term: term, RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(serverID(sender.name, sender.cfg.Store)), Addr: []byte(sender.layer.self),
 	}}
-	if err := n.trans.NetworkTransport.AppendEntries(serverID(n.name, n.cfg.Store), n.layer.self, beat, &resp); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, n.trans.NetworkTransport.AppendEntries(serverID(n.name, n.cfg.Store), n.layer.self, beat, &resp))
 	return resp
 }
 
@@ -58,9 +54,7 @@ func TestLateHeartbeat(t *testing.T) {
 
 		old.hearFrom(t, successor, successor.raft.CurrentTerm())
 		late, err := proto.Marshal(&logpb.Entry{Stamp: 1, Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		if old.raft.Apply(late, 0).Error() == nil {
 			t.Error("the old leader committed an entry")
 		}
@@ -111,9 +105,7 @@ func TestSlowFollowerDisksCauseNoElection(t *testing.T) {
 			dirs[cfg.Node] = cfg.Dir
 		}, func(node string, d *Deps) {
 			log, err := raftlog.Open(nil, dirs[node], 256<<10, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
+			noError(t, err)
 			logs[node] = &pausableLog{LogStore: log}
 			d.Storage = &Storage{Log: logs[node], Snapshots: raft.NewInmemSnapshotStore()}
 		})

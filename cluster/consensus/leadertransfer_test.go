@@ -52,9 +52,7 @@ func TestTransferSkipsSilentVoter(t *testing.T) {
 		leader, silent, other := c.leader(), c.followers()[0], c.followers()[1]
 		eventually(t, "the logs are equal", func() bool { return silent.raft.LastIndex() == leader.raft.LastIndex() })
 		defer silent.incoming.pause()()
-		if err := leader.TransferLeadership(); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, leader.TransferLeadership())
 		eventually(t, "the voter that answers leads", other.IsLeader)
 		if err := leader.TransferLeadership(); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("transfer by a follower: %v", err)

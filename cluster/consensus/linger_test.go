@@ -50,9 +50,7 @@ func TestWhoGathers(t *testing.T) {
 		for i := range 400 {
 			now = now.Add(tt.apart)
 			pk := &batch{createdAt: now}
-			if err := pk.add(publishOf(i), nil); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, pk.add(publishOf(i), nil))
 			g.recordCommand(pk, tt.item(i))
 			if got := g.shouldLinger(pk); i > 300 && got != tt.want {
 				t.Fatalf("%s: pack %d gathers: %v", tt.name, i, got)
@@ -72,9 +70,7 @@ func TestHurryInACrowd(t *testing.T) {
 		if quick {
 			item = publishOf(-1)
 		}
-		if err := pk.add(item, nil); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, pk.add(item, nil))
 		if g.recordCommand(pk, item); quick && i > 6*minSyncStreak && g.shouldLinger(pk) || i == 999 && !g.shouldLinger(pk) {
 			t.Fatalf("pack %d gathers: %v", i, g.shouldLinger(pk))
 		}
@@ -104,9 +100,7 @@ func TestBusyMachineGathersLonger(t *testing.T) {
 				pk = &batch{}
 			}
 			pk.createdAt = now
-			if err := pk.add(publishOf(i), nil); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, pk.add(publishOf(i), nil))
 			if g.recordCommand(pk, publishOf(i%tt.clients)); i < 200 {
 				g.recordSend(pk, now)
 				g.recordApplied(1, now)

@@ -43,9 +43,7 @@ func TestDeleteInPieces(t *testing.T) {
 		} {
 			log := &deletions{InmemStore: raft.NewInmemStore()}
 			for i := range uint64(entries) {
-				if err := log.StoreLog(&raft.Log{Index: i + 1}); err != nil {
-					t.Fatal(err)
-				}
+				noError(t, log.StoreLog(&raft.Log{Index: i + 1}))
 			}
 			s := &guardedStore{
 				LogStore: log, timeout: time.Minute, fatal: func(err error) { t.Error(err) }, start: time.Now(),

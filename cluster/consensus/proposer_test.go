@@ -15,9 +15,7 @@ import (
 func bareProposer(t *testing.T) *proposer {
 	t.Helper()
 	cfg := testConfig(t.TempDir(), "n")
-	if err := cfg.checkAndSetDefaults(); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, cfg.checkAndSetDefaults())
 	c := &Consensus{cfg: cfg}
 	c.metrics, _ = newMetrics(nil)
 	return newProposer(c)

@@ -17,9 +17,7 @@ import (
 func (n *testNode) recoverAlone(t *testing.T, generation string) {
 	t.Helper()
 	n.cfg.Generation = generation
-	if err := Recover(n.cfg); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, Recover(n.cfg))
 }
 
 // proposeAll proposes count items through a node and waits for all.
@@ -48,9 +46,7 @@ func TestRecover(t *testing.T) {
 			proposeAll(t, c.leader(), "before", 20)
 			if tt.snapshot {
 				eventually(t, "applied", func() bool { return len(n.fsm.items()) == 20 })
-				if err := n.Snapshot(); err != nil {
-					t.Fatal(err)
-				}
+				noError(t, n.Snapshot())
 			}
 			proposeAll(t, c.leader(), "after", 20)
 			checkSameState(c)
@@ -59,18 +55,14 @@ func TestRecover(t *testing.T) {
 				n.crash()
 			}
 			before, err := Inspect(n.cfg.Dir)
-			if err != nil {
-				t.Fatal(err)
-			}
+			noError(t, err)
 			if before.LastIndex < n.fsm.AppliedIndex() || len(before.Servers) != 3 || (before.SnapshotIndex > 0) != tt.snapshot || before.Stamp != n.fsm.Stamp() {
 				t.Errorf("Inspect: %+v, applied %d, stamp %d", before, n.fsm.AppliedIndex(), n.fsm.Stamp())
 			}
 			n.recoverAlone(t, "second")
 			n.recoverAlone(t, "second") // again changes nothing
 			after, err := Inspect(n.cfg.Dir)
-			if err != nil {
-				t.Fatal(err)
-			}
+			noError(t, err)
 			self := []Server{{Node: n.name, Store: n.cfg.Store, Address: n.cfg.Address, Voter: true}}
 			if after.LastIndex != before.LastIndex+1 || after.LastTerm <= before.Term || !cmp.Equal(self, after.Servers) {
 				t.Errorf("after: %+v, before %+v", after, before)
@@ -95,13 +87,9 @@ func joinFresh(t *testing.T, c *cluster, leader *testNode, name string) *testNod
 	n.cfg.Generation = leader.cfg.Generation
 	n.cfg.TrailingLogs = leader.cfg.TrailingLogs
 	c.start(n)
-	if err := leader.AddNonvoter(name, n.cfg.Store, n.cfg.Address); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, leader.AddNonvoter(name, n.cfg.Store, n.cfg.Address))
 	eventually(t, "the new node is leased", n.HasLease)
-	if err := leader.Promote(name, n.cfg.Store, n.cfg.Address); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, leader.Promote(name, n.cfg.Store, n.cfg.Address))
 	return n
 }
 
@@ -180,9 +168,7 @@ func TestOldMajorityIsNotBelieved(t *testing.T) {
 			t.Errorf("an old server dials a new one: %v", err)
 		}
 		t.Log(err)
-		if err := n.AddNonvoter(fresh.name, fresh.cfg.Store, fresh.cfg.Address); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, n.AddNonvoter(fresh.name, fresh.cfg.Store, fresh.cfg.Address))
 		eventually(t, "the new node is leased", fresh.HasLease)
 		if leader.IsLeader() {
 			t.Error("an old server leads again")
@@ -230,9 +216,7 @@ func TestInspectReadsOnly(t *testing.T) {
 		n.shutDown()
 		read := func() string {
 			data, err := os.ReadFile(filepath.Join(n.cfg.Dir, "raft.db"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			noError(t, err)
 			return string(data)
 		}
 		before := read()

@@ -51,26 +51,16 @@ func TestDropBehind(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			log := raft.NewInmemStore()
 			for i := uint64(10); i <= 20; i++ {
-				if err := log.StoreLog(&raft.Log{Index: i, Term: 1}); err != nil {
-					t.Fatal(err)
-				}
+				noError(t, log.StoreLog(&raft.Log{Index: i, Term: 1}))
 			}
 			snaps, err := raft.NewFileSnapshotStoreWithLogger(t.TempDir(), 2, hclogDiscard())
-			if err != nil {
-				t.Fatal(err)
-			}
+			noError(t, err)
 			if tt.snapshot > 0 {
 				sink, err := snaps.Create(1, tt.snapshot, tt.term, raft.Configuration{}, 1, nil)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := sink.Close(); err != nil {
-					t.Fatal(err)
-				}
+				noError(t, err)
+				noError(t, sink.Close())
 			}
-			if err := deleteObsoleteLog(log, snaps); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, deleteObsoleteLog(log, snaps))
 			if got, err := log.LastIndex(); got != tt.want || err != nil {
 				t.Errorf("the log ends at %d, not %d (%v)", got, tt.want, err)
 			}

@@ -47,9 +47,7 @@ func TestCutToWhatFollowsTheSnapshot(t *testing.T) {
 // read all the same, because the next request comes after it.
 func TestKnownSnapshot(t *testing.T) {
 	log := raft.NewInmemStore()
-	if err := log.StoreLogs([]*raft.Log{{Index: 17, Term: 2}, {Index: 18, Term: 2}}); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, log.StoreLogs([]*raft.Log{{Index: 17, Term: 2}, {Index: 18, Term: 2}}))
 	s := staleRequestFilter{applied: func() uint64 { return 16 }, term: func() (uint64, error) { return 3, nil }, log: log}
 	for _, c := range []struct {
 		name              string
@@ -105,9 +103,7 @@ func TestSnapshotBehindAnAppendInProgress(t *testing.T) {
 		<-out
 		in <- raft.RPC{Command: &raft.InstallSnapshotRequest{Term: 2, LastLogIndex: 17, LastLogTerm: 2}, Reader: strings.NewReader(""), RespChan: answer}
 		synctest.Wait()
-		if err := log.StoreLogs(entries); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, log.StoreLogs(entries))
 		if _, install := (<-out).Command.(*raft.InstallSnapshotRequest); install {
 			t.Fatal("raft was given the snapshot")
 		}

@@ -44,9 +44,7 @@ func (n *testNode) grants(t *testing.T, candidate string, term, lastTerm uint64)
 		Term:      term, LastLogIndex: 1, LastLogTerm: lastTerm,
 	}
 	var resp raft.RequestVoteResponse
-	if err := n.trans.RequestVote(serverID(n.name, n.cfg.Store), n.layer.self, req, &resp); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, n.trans.RequestVote(serverID(n.name, n.cfg.Store), n.layer.self, req, &resp))
 	return resp.Granted
 }
 
@@ -58,10 +56,8 @@ func TestCrashWhileVoting(t *testing.T) {
 			// It voted for a in term 2, and has an entry of term 3 that a lacks.
 			disk := &tornVote{InmemStore: raft.NewInmemStore()}
 			disk.writes.Store(2 + writes)
-			if err := errors.Join(disk.SetUint64(raftlog.KeyVoteTerm, 2), disk.Set(raftlog.KeyVoteCand, []byte("a")),
-				disk.SetUint64(raftlog.KeyTerm, 3), disk.StoreLog(&raft.Log{Index: 1, Term: 3, Type: raft.LogNoop})); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, errors.Join(disk.SetUint64(raftlog.KeyVoteTerm, 2), disk.Set(raftlog.KeyVoteCand, []byte("a")),
+				disk.SetUint64(raftlog.KeyTerm, 3), disk.StoreLog(&raft.Log{Index: 1, Term: 3, Type: raft.LogNoop})))
 			c := newClusterWith(t, 1, func(cfg *Config) { cfg.DrainTimeout = time.Millisecond }, func(_ string, d *Deps) {
 				d.Storage = &Storage{Log: disk, Snapshots: raft.NewInmemSnapshotStore()}
 			})

@@ -29,11 +29,9 @@ func makeLog(t *testing.T, dir string) []string {
 		}
 		noError(t, s.StoreLogs(logs))
 	}
-	if err := errors.Join(
+	noError(t, errors.Join(
 		s.DeleteRange(1, 10), s.SetUint64(KeyTerm, 4), s.SetUint64(KeyVoteTerm, 4), s.Set(KeyVoteCand, []byte("n2/store@host:1")),
-	); err != nil {
-		t.Fatal(err)
-	}
+	))
 	held, err := contents(s)
 	noError(t, err, s.Close())
 	return held

@@ -254,20 +254,14 @@ func BenchmarkStore(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			s, err := open(b.TempDir())
-			if err != nil {
-				b.Fatal(err)
-			}
+			noError(b, err)
 			next := uint64(1)
 			for b.Loop() {
 				l := &raft.Log{Index: next, Term: 1, Type: raft.LogCommand, Data: make([]byte, 2000)}
-				if err := s.StoreLogs([]*raft.Log{l}); err != nil {
-					b.Fatal(err)
-				}
+				noError(b, s.StoreLogs([]*raft.Log{l}))
 				next++
 			}
-			if err := s.(LogStore).Close(); err != nil {
-				b.Fatal(err)
-			}
+			noError(b, s.(LogStore).Close())
 		})
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // apiClient speaks to the API as a program does.
@@ -31,9 +33,7 @@ type apiClient struct {
 func (c *cluster) api(token string, certs ...tls.Certificate) *apiClient {
 	c.t.Helper()
 	pem, err := os.ReadFile(filepath.Join(c.nodes[0].Dir, "tls", "ca.crt"))
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
 		c.t.Fatal("the CA file has no certificate")
@@ -47,9 +47,7 @@ func (c *cluster) api(token string, certs ...tls.Certificate) *apiClient {
 func (a *apiClient) do(n *node, method, path, body string) (status int, answer map[string]any, err error) {
 	a.t.Helper()
 	r, err := http.NewRequest(method, "https://"+n.web+"/v1/"+path, strings.NewReader(body))
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	setup.Must(a.t, err)
 	if a.token != "" {
 		r.Header.Set("Authorization", "Bearer "+a.token)
 	}
@@ -85,9 +83,7 @@ func TestAPI(t *testing.T) {
 	token := func(name, role string) (text, id string) {
 		t.Helper()
 		var made struct{ ID, Token string }
-		if err := json.Unmarshal([]byte(c.cli(n1, "api-token", "create", "--name", name, "--role", role, "-o", "json")), &made); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, json.Unmarshal([]byte(c.cli(n1, "api-token", "create", "--name", name, "--role", role, "-o", "json")), &made))
 		return made.Token, made.ID
 	}
 	viewerToken, viewerID := token("v", "viewer")
@@ -96,9 +92,7 @@ func TestAPI(t *testing.T) {
 
 	t.Run("verbs from afar", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "token")
-		if err := os.WriteFile(file, []byte(viewerToken+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.WriteFile(file, []byte(viewerToken+"\n"), 0o600))
 		remote := []string{"--api", "https://" + n2.web, "--token-file", file, "--ca-file", filepath.Join(n1.Dir, "tls", "ca.crt")}
 		if out := c.run("", append([]string{"status"}, remote...)...); !strings.Contains(out, "node     n2,") {
 			t.Errorf("status:\n%s", out)
@@ -165,14 +159,10 @@ func TestAPI(t *testing.T) {
 			}
 		}
 		d, err := connect(n2.Clients, "walker", true)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		expect(`"client":"walker"`, `"kind":"connected"`, `"node":"n2"`)
 		for _, n := range []string{"1", "2"} {
-			if err := d.publish("order/"+n, "x", n == "2"); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, d.publish("order/"+n, "x", n == "2"))
 			expect(`"topic":"order/` + n + `"`)
 		}
 		list := operator.want(200, n3, "GET", "clients?q=walk", "")
@@ -190,9 +180,7 @@ func TestAPI(t *testing.T) {
 		dir := t.TempDir()
 		c.cli(n1, "cert", "issue", "anna", "--dir", dir)
 		pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "anna.pem"), filepath.Join(dir, "anna.key"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		anna := c.api("", pair)
 		anna.want(401, n2, "GET", "overview", "")
 		c.cli(n1, "user", "add", "anna", "--no-password")
@@ -216,9 +204,7 @@ func TestAPI(t *testing.T) {
 	})
 	for _, n := range c.nodes {
 		log, err := os.ReadFile(n.LogFile)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		for _, secret := range []string{viewerToken, operatorToken} {
 			if bytes.Contains(log, []byte(secret[len(secret)-30:])) {
 				t.Errorf("a token is in the log of %s", n.Name)
@@ -259,9 +245,7 @@ func (c *cluster) waitLevel() {
 		var s struct {
 			Members []struct{ Up bool }
 		}
-		if err := json.Unmarshal([]byte(c.cli(c.nodes[0], "status", "-o", "json")), &s); err != nil {
-			c.t.Fatal(err)
-		}
+		setup.Must(c.t, json.Unmarshal([]byte(c.cli(c.nodes[0], "status", "-o", "json")), &s))
 		up := 0
 		for _, m := range s.Members {
 			if m.Up {

@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"sync"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // The device list: its bulk actions, its links, and names that look alike.
@@ -26,9 +28,7 @@ func seedNameless(c *cluster) {
 
 func (c *cluster) loginNameless() *device {
 	d, err := loginDevice(c.nodes[0], "", "nameless", devicePassword, true)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	c.awaitDevice(namelessID, `"state":"online"`)
 	return d
 }

@@ -104,9 +104,7 @@ func (c *cluster) devices(n int) []*device {
 		}()
 	}
 	for range n {
-		if err := <-errs; err != nil {
-			c.t.Fatal(err)
-		}
+		setup.Must(c.t, <-errs)
 	}
 	c.t.Cleanup(func() {
 		for _, d := range all {

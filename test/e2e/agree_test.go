@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -80,9 +81,7 @@ func retained(t *testing.T, n *Node, filter string) map[string]string {
 		if errors.Is(err, rawmqtt.ErrTimeout) {
 			return out
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		if p.Type != rawmqtt.PUBLISH {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -97,9 +98,7 @@ func TestServingNodeWasOff(t *testing.T) {
 	if say := "empty " + serving.Dir + " and run mqcluster join ADDRESS --token TOKEN --replace " + serving.ID; err == nil || !strings.Contains(out+err.Error(), say) {
 		t.Fatalf("the node does not say %q: %v\n%s", say, err, out)
 	}
-	if err := os.RemoveAll(serving.Dir); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.RemoveAll(serving.Dir))
 	await(t, patience, func() bool { // it may count as up for some seconds
 		_, err = serving.command("", append(join, "--replace", serving.ID)...)
 		return err == nil

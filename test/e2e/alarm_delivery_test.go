@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -97,9 +98,7 @@ func newAlarmCluster(t *testing.T, o Options) (c *Cluster, hook *alarmHook, setU
 	server := startHTTPServer(t, hook)
 	file := filepath.Join(t.TempDir(), "url")
 	setURL = func(path string) {
-		if err := os.WriteFile(file, []byte(server.URL+path+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.WriteFile(file, []byte(server.URL+path+"\n"), 0o600))
 	}
 	setURL("/" + alarmSecret)
 	o.Flags = []string{"--alarms.webhook.url-file", file}
@@ -206,9 +205,7 @@ func TestAlarmWebhookOfHungDisk(t *testing.T) {
 	writer := n.Connect(clean("writer"))
 	n.Disk.Freeze()
 	defer n.Disk.Thaw()
-	if err := writer.Publish(rawmqtt.Publish{Topic: "hung", QoS: 1, ID: 1, Retain: true, Payload: []byte("x")}); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, writer.Publish(rawmqtt.Publish{Topic: "hung", QoS: 1, ID: 1, Retain: true, Payload: []byte("x")}))
 	says(t, hook.await("started", "node_halted/"+n.ID).Text, "the disk did not respond")
 	n.Disk.Thaw()
 	await(t, patience, func() bool { return !n.Running() }, func() string { return "the process did not end" })

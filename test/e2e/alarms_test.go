@@ -26,6 +26,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -98,29 +99,19 @@ func (n *Node) alarms(t *testing.T) string {
 func endingCertificate(t *testing.T, dir string, end time.Time) (cert, key string) {
 	t.Helper()
 	secret, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(end.UnixNano()), Subject: pkix.Name{CommonName: "ending"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: end.Add(-time.Hour), NotAfter: end, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, &secret.PublicKey, secret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	raw, err := x509.MarshalPKCS8PrivateKey(secret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})...)
 	path := filepath.Join(dir, "ending.pem")
-	if err := os.WriteFile(path+".new", both, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(path+".new", both, 0o600))
+	setup.Must(t, os.Rename(path+".new", path))
 	return path, path
 }
 
@@ -223,9 +214,7 @@ func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
 		{name: "a balancer without PROXY", make: func(t *testing.T) {
 			for range 3 {
 				conn, err := dialTCP(t, at["balanced"])
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				_, _ = io.WriteString(conn, "\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00")
 				silent(t, conn, patience)
 				conn.Close()

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -29,29 +30,21 @@ func (n *Node) edit(change func(c map[string]any)) {
 	n.t.Helper()
 	path := n.path("mqcluster.yaml")
 	text, err := os.ReadFile(path)
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	c := map[string]any{}
-	if err := yaml.Unmarshal(text, &c); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, yaml.Unmarshal(text, &c))
 	change(c)
 	if text, err = yaml.Marshal(c); err == nil {
 		err = os.WriteFile(path, text, 0o600)
 	}
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 }
 
 // apply returns the changes by key, with the name of the listener where one is meant.
 func (n *Node) apply(args ...string) (clients map[string]int) {
 	n.t.Helper()
 	var out applied
-	if err := json.Unmarshal([]byte(n.CLI(append([]string{"config", "apply", "-o", "json"}, args...)...)), &out); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI(append([]string{"config", "apply", "-o", "json"}, args...)...)), &out))
 	clients = map[string]int{}
 	for _, c := range out.Changes {
 		clients[strings.TrimSpace(c.Key+" "+c.Listener)] = c.Clients

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -31,9 +32,7 @@ func TestAclVersions(t *testing.T) {
 		}
 		history := func(at *Node) (all []version) {
 			t.Helper()
-			if err := json.Unmarshal([]byte(at.CLI("acl", "history", "-o", "json")), &all); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, json.Unmarshal([]byte(at.CLI("acl", "history", "-o", "json")), &all))
 			return all
 		}
 		good := history(n)
@@ -44,9 +43,7 @@ func TestAclVersions(t *testing.T) {
 		dir := c.files("acl")
 		write := func(name, text string) string {
 			path := filepath.Join(dir, name)
-			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, os.WriteFile(path, []byte(text), 0o600))
 			return path
 		}
 		cases := write("cases.yaml", `
@@ -110,9 +107,7 @@ func TestAudit(t *testing.T) {
 	t.Parallel()
 	sock := filepath.Join(t.TempDir(), "log")
 	l, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: sock, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer l.Close()
 	c := NewCluster(t, Options{Flags: append([]string{"--audit.syslog", "unix:" + sock}, cheap...)})
 	n := c.Nodes[1]
@@ -133,9 +128,7 @@ func TestAudit(t *testing.T) {
 		if strings.Contains(out, "hush") {
 			t.Errorf("a password is in the audit: %s", out)
 		}
-		if err := json.Unmarshal([]byte(out), &all); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, json.Unmarshal([]byte(out), &all))
 		return all
 	}
 	for _, node := range c.Nodes {
@@ -177,9 +170,7 @@ func TestAudit(t *testing.T) {
 	var lines []string
 	buf := make([]byte, 4096)
 	for {
-		if err := l.SetReadDeadline(time.Now().Add(500 * time.Millisecond)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, l.SetReadDeadline(time.Now().Add(500*time.Millisecond)))
 		k, err := l.Read(buf)
 		if err != nil {
 			break
@@ -217,9 +208,7 @@ func TestAuditRefusedJoin(t *testing.T) {
 		join("place", c.Token, "--replace", there.ID)
 		join("token", strings.Join(secret, "."))
 		var all []struct{ Actor, Subject, Refused string }
-		if err := json.Unmarshal([]byte(there.CLI("audit", "list", "--operation", "join", "-o", "json")), &all); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, json.Unmarshal([]byte(there.CLI("audit", "list", "--operation", "join", "-o", "json")), &all))
 		for _, r := range all {
 			if r.Refused == "" || r.Subject != there.ID || !strings.HasPrefix(r.Actor, "token ") {
 				t.Errorf("the audit has %+v", r)

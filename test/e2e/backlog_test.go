@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // backlogFixed is what a node may keep on disk whatever it stores: mostly its log.
@@ -79,9 +81,7 @@ func settledWrites(n *Node) (written int64) {
 			_, rest, _ := strings.Cut(string(text), "\nwrite_bytes:")
 			_, err = fmt.Sscan(rest, &written)
 		}
-		if err != nil {
-			n.t.Fatal(err)
-		}
+		setup.Must(n.t, err)
 		if written-last > 1<<20 {
 			last, since = written, time.Now()
 		}
@@ -108,9 +108,7 @@ func TestSmallNodeAdmitsAfterBacklog(t *testing.T) {
 	n.leaveSession("away")
 	n.publishBulk(count, 10_000, "away")
 	c := admitted()
-	if err := c.skip(count); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, c.skip(count))
 	c.Close()
 	admitted().Close() // reading has filled the block cache, too
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -46,9 +47,7 @@ func newVault(t *testing.T) *vault {
 	v := &vault{t: t, dir: t.TempDir()}
 	v.key = filepath.Join(v.dir, "key")
 	out, err := command(t, "", "backup", "keygen", v.key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	v.recipient = strings.TrimSpace(out)
 	return v
 }
@@ -58,9 +57,7 @@ func (v *vault) take(n *Node, name string, flags ...string) (path string, b Back
 	v.t.Helper()
 	path = filepath.Join(v.dir, name)
 	out := n.CLI(append([]string{"backup", path, "--recipient", v.recipient, "-o", "json"}, flags...)...)
-	if err := json.Unmarshal([]byte(out), &b); err != nil {
-		v.t.Fatal(err)
-	}
+	setup.Must(v.t, json.Unmarshal([]byte(out), &b))
 	return path, b
 }
 
@@ -129,15 +126,11 @@ func TestBackup(t *testing.T) {
 		holder.Sub(rawmqtt.Sub("live", 2))
 		p.Pub("live", 2, false, "half")
 		half := holder.Messages(1, patience)[0]
-		if err := holder.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREC, half.ID, 0)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, holder.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREC, half.ID, 0)))
 		if _, err := holder.Await(rawmqtt.PUBREL, half.ID); err != nil {
 			t.Fatal(err)
 		}
-		if err := holder.Publish(rawmqtt.Publish{Topic: "kept/two", QoS: 2, ID: 77, Retain: true, Payload: []byte("once")}); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, holder.Publish(rawmqtt.Publish{Topic: "kept/two", QoS: 2, ID: 77, Retain: true, Payload: []byte("once")}))
 		if _, err := holder.Await(rawmqtt.PUBREC, 77); err != nil {
 			t.Fatal(err)
 		}
@@ -192,9 +185,7 @@ func TestBackup(t *testing.T) {
 		if _, err := back.Await(rawmqtt.PUBREL, half.ID); err != nil {
 			t.Errorf("the QoS 2 message under way is not released again: %v", err)
 		}
-		if err := back.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREL, 77, 0)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, back.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREL, 77, 0)))
 		if ack, err := back.Await(rawmqtt.PUBCOMP, 77); err != nil || ack.Reason != 0 {
 			t.Errorf("the packet id of the QoS 2 publish is not known: %v %v", ack, err)
 		}
@@ -208,9 +199,7 @@ func TestBackup(t *testing.T) {
 func (v *vault) damaged(path string) {
 	v.t.Helper()
 	file, err := os.ReadFile(path)
-	if err != nil {
-		v.t.Fatal(err)
-	}
+	setup.Must(v.t, err)
 	if out, err := command(v.t, "", "restore", path, "--key-file", v.key, "--dry-run"); err != nil || !strings.Contains(out, "is intact") {
 		v.t.Errorf("--dry-run: %v\n%s", err, out)
 	}
@@ -224,9 +213,7 @@ func (v *vault) damaged(path string) {
 		"flipped at the start": flipped(30), "flipped in the middle": flipped(len(file) / 2), "flipped at the end": flipped(len(file) - 1),
 		"cut": file[:len(file)-1], "cut at a chunk": file[:len(file)/(64<<10+16)*(64<<10+16)], "longer": append(bytes.Clone(file), 0),
 	} {
-		if err := os.WriteFile(bad, data, 0o600); err != nil {
-			v.t.Fatal(err)
-		}
+		setup.Must(v.t, os.WriteFile(bad, data, 0o600))
 		for _, flags := range [][]string{{"--dry-run"}, {"--data-dir", dir, "--node", "x", "--mesh.advertise", "127.0.0.1:1"}} {
 			out, err := command(v.t, "", append([]string{"restore", bad, "--key-file", v.key}, flags...)...)
 			if err == nil {
@@ -299,12 +286,8 @@ func TestScheduledBackup(t *testing.T) {
 		}
 		// Where it cannot write, it says so and goes on.
 		n.Stop()
-		if err := os.RemoveAll(dir); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(dir, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.RemoveAll(dir))
+		setup.Must(t, os.WriteFile(dir, nil, 0o600))
 		n.Restart()
 		await(t, patience, func() bool { return n.Metric("mqcluster_backup_failures_total") > 0 }, func() string { return "the failure is not counted" })
 		awaitLog(t, n, "the scheduled backup failed")

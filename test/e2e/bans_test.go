@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -29,9 +30,7 @@ func TestBans(t *testing.T) {
 			if errors.Is(err, syscall.ECONNRESET) {
 				return nil, nil // it was closed that fast
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			t.Cleanup(func() { conn.Close() })
 			raw := rawmqtt.New(conn, 5)
 			o := clean(id)
@@ -156,9 +155,7 @@ func TestBans(t *testing.T) {
 			var open []net.Conn // most of them fail when it is banned already
 			for range 200 {
 				conn, err := dialFrom(t, "127.0.7.7", n.Plain)
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				open = append(open, conn)
 			}
 			for i, conn := range open {
@@ -203,9 +200,7 @@ func TestUserLimits(t *testing.T) {
 		}
 		start := time.Now()
 		for i := range 40 {
-			if err := cl.Publish(rawmqtt.Publish{Topic: "x", QoS: 1, ID: uint16(100 + i), Payload: []byte("x")}); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, cl.Publish(rawmqtt.Publish{Topic: "x", QoS: 1, ID: uint16(100 + i), Payload: []byte("x")}))
 		}
 		if _, err := cl.Await(rawmqtt.PUBACK, 139); err != nil {
 			t.Fatal(err)
@@ -225,9 +220,7 @@ func TestUserLimits(t *testing.T) {
 			size, _ := ack.Int(rawmqtt.MaximumPacketSize)
 			return size == 1000
 		}, func() string { return "the next connection is not told of its packet size" })
-		if err := cl.Publish(rawmqtt.Publish{Topic: "x", Payload: make([]byte, 1200)}); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, cl.Publish(rawmqtt.Publish{Topic: "x", Payload: make([]byte, 1200)}))
 		if got, err := cl.AwaitClose(patience); err != nil || len(got) == 0 || got[len(got)-1].Reason != 0x95 {
 			t.Errorf("a packet of 1,200 bytes: %v %v", got, err)
 		}

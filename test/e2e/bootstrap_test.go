@@ -48,17 +48,13 @@ func (n *Node) awaitReason(reason string) {
 func (n *Node) loseVolume() {
 	n.t.Helper()
 	n.Kill()
-	if err := os.RemoveAll(n.Dir); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, os.RemoveAll(n.Dir))
 }
 
 func (n *Node) clusterID() string {
 	n.t.Helper()
 	s, err := n.Status()
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	return s.ClusterID
 }
 
@@ -67,9 +63,7 @@ func (n *Node) clusterID() string {
 func (n *Node) joins(of string) (done, refused []string) {
 	n.t.Helper()
 	var records []struct{ Subject, Detail, Refused string }
-	if err := json.Unmarshal([]byte(n.CLI("audit", "list", "--operation", "join", "-o", "json")), &records); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI("audit", "list", "--operation", "join", "-o", "json")), &records))
 	for _, r := range records {
 		if r.Subject == of && r.Refused == "" {
 			done = append(done, r.Detail)
@@ -87,9 +81,7 @@ func (c *Cluster) newSecret(name string) string {
 	if _, err := command(c.t, "", "secret", "--out", path+".new"); err != nil {
 		c.t.Fatal(err)
 	}
-	if err := os.Rename(path+".new", path); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, os.Rename(path+".new", path))
 	return path
 }
 
@@ -287,18 +279,14 @@ func TestBootstrapFromBackup(t *testing.T) {
 		c := unstarted(t, 2)
 		a, b := c.Nodes[0], c.Nodes[1]
 		secret := c.newSecret("secret")
-		if err := os.MkdirAll(a.path("tls", "node.key"), 0o700); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.MkdirAll(a.path("tls", "node.key"), 0o700))
 		a.launch(sameCommand(secret, c.Nodes)...)
 		b.launch(sameCommand(secret, c.Nodes, "--bootstrap.restore-file", backup, "--bootstrap.restore-key-file", v.key)...)
 		b.awaitReason("accepts clients once 2 of its initial nodes")
 		later := c.add()
 		later.launch(sameCommand(secret, c.Nodes[:2])...)
 		later.awaitReason("only after a majority of its initial nodes")
-		if err := os.Remove(a.path("tls", "node.key")); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Remove(a.path("tls", "node.key")))
 		c.WaitWhole()
 		c.trust()
 		expectRetained(t, a)
@@ -321,9 +309,7 @@ func TestJoinBeforeTheOthersAndInitBesideThem(t *testing.T) {
 
 		t.Log("a member needs no token, and its flags cause no warning")
 		b.Kill()
-		if err := os.Remove(token); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Remove(token))
 		b.launch(append(join, "--log.format", "json")...)
 		c.WaitWhole()
 		if strings.Contains(b.Log(), "warning:") {
@@ -364,9 +350,7 @@ func TestPartlyEmptiedVoterCannotJoinAsItself(t *testing.T) {
 		c := NewCluster(t, Options{})
 		n := c.Followers()[0]
 		n.Kill()
-		if err := os.Remove(n.path("node.json")); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Remove(n.path("node.json")))
 		if err := c.Join(n, c.Token); err == nil || !strings.Contains(err.Error(), "but no node.json") {
 			t.Errorf("join with the log in place: %v", err)
 		}

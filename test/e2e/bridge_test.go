@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -72,9 +73,7 @@ type bridged struct {
 func newBridged(t *testing.T, c *Cluster, secure bool, more string) *bridged {
 	t.Helper()
 	host, err := os.Hostname()
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	b := &bridged{t: t, c: c, edge: &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}, state: "$SYS/broker/connection/" + host + ".hq/state"}
 	var addresses []string
 	for _, n := range c.Nodes {
@@ -85,9 +84,7 @@ func newBridged(t *testing.T, c *Cluster, secure bool, more string) *bridged {
 		more += fmt.Sprintf("bridge_cafile %s\nremote_username %s\nremote_password %s\n", c.Nodes[0].path("tls", "ca.crt"), user, password)
 	}
 	_, port, err := net.SplitHostPort(b.edge.address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	// Beside what more says only restart_timeout is not a default: it is half a minute.
 	b.edge.write(filepath.Join(b.edge.dir, "m.conf"), fmt.Sprintf(`listener %s 127.0.0.1
 allow_anonymous true

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // The API and a listener share a certificate that expires soon, and its renewal is unusable.
@@ -36,9 +37,7 @@ func TestCertificateAlarms(t *testing.T) {
 		says(t, n.CLI("status"), "certificate of listener api.listen of "+n.ID+" expires")
 		says(t, fmt.Sprint(n.doctor()), "certificate of listener api.listen expires")
 
-		if err := os.Chmod(cert, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Chmod(cert, 0o644))
 		awaitMetric(`mqcluster_cluster_alarms{alarm="certificate_rejected"} 2`)
 		for _, name := range []string{"own", "api.listen"} {
 			says(t, n.CLI("status"), "Listener "+name+" of "+n.ID+" cannot use its changed certificate files")

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -30,9 +31,7 @@ func served(t *testing.T, address string, config *tls.Config) *x509.Certificate 
 		lax.Certificates = config.Certificates
 	}
 	conn, err := dialTLS(t, address, lax)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer conn.Close()
 	return conn.ConnectionState().PeerCertificates[0]
 }
@@ -40,12 +39,8 @@ func served(t *testing.T, address string, config *tls.Config) *x509.Certificate 
 // replaceFile puts a file in the place of another in one step.
 func replaceFile(t *testing.T, path string, text []byte) {
 	t.Helper()
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(path+".new", text, 0o600))
+	setup.Must(t, os.Rename(path+".new", path))
 }
 
 // TestCertificateFilesAreReloaded changes certificate, key, CA bundle and CRL of a
@@ -91,9 +86,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 		}
 		p.server("server2", "rsa", "IP:127.0.0.1")
 		text, err := os.ReadFile(p.path("server2.crt"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		replaceFile(t, p.path("server.crt"), text)
 		said("does not match the certificate")
 		if !served(t, n.TLS, nil).Equal(old) || !works(as(p.pair("device"))) {
@@ -101,9 +94,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 		}
 		for _, f := range []string{"server.key", "server.pass"} {
 			text, err := os.ReadFile(p.path(strings.Replace(f, "server", "server2", 1)))
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			replaceFile(t, p.path(f), text)
 		}
 		took := await(t, patience, func() bool { return !served(t, n.TLS, nil).Equal(old) }, says("the new certificate is not served"))
@@ -116,9 +107,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 		now := served(t, n.TLS, nil)
 		for _, name := range []string{"server.crt", "ca.crt", "ca.crl"} {
 			good, err := os.ReadFile(p.path(name))
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			mark := len(n.Log())
 			replaceFile(t, p.path(name), good[:len(good)/2])
 			await(t, patience, func() bool { return strings.Contains(n.Log()[mark:], "cannot use the changed certificate files") }, says("the log says nothing of "+name))
@@ -248,9 +237,7 @@ type authorities struct {
 
 func (n *Node) authorities() (a authorities) {
 	n.t.Helper()
-	if err := json.Unmarshal([]byte(n.CLI("ca", "status", "-o", "json")), &a); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI("ca", "status", "-o", "json")), &a))
 	return a
 }
 
@@ -260,9 +247,7 @@ func (n *Node) bundle() (pool *x509.CertPool, certs []*x509.Certificate) {
 	pool = x509.NewCertPool()
 	for block, rest := pem.Decode([]byte(n.CLI("cert", "ca"))); block != nil; block, rest = pem.Decode(rest) {
 		cert, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			n.t.Fatal(err)
-		}
+		setup.Must(n.t, err)
 		pool.AddCert(cert)
 		certs = append(certs, cert)
 	}
@@ -275,9 +260,7 @@ func (n *Node) bundle() (pool *x509.CertPool, certs []*x509.Certificate) {
 func TestCARotation(t *testing.T) {
 	t.Parallel()
 	passFile := filepath.Join(t.TempDir(), "ca.pass")
-	if err := os.WriteFile(passFile, []byte("a passphrase of this test alone\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(passFile, []byte("a passphrase of this test alone\n"), 0o600))
 	c := newListening(t, 3, func(n *Node) []string {
 		return []string{"--listener", "tls,address=" + n.TLS, "--listener", "tls,require_client_cert=true,identity=cn,address=" + n.Plain, "--ca.pass-file", passFile}
 	})
@@ -399,14 +382,11 @@ func (c *Cluster) keysOutsideTheLog(passFile string) {
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(der)
 	if err != nil {
-		if parsed, err = x509.ParseECPrivateKey(der); err != nil {
-			c.t.Fatal(err)
-		}
+		parsed, err = x509.ParseECPrivateKey(der)
+		setup.Must(c.t, err)
 	}
 	scalar, err := parsed.(interface{ Bytes() ([]byte, error) }).Bytes()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	files := 0
 	for _, n := range c.Nodes {
 		err := filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
@@ -423,9 +403,7 @@ func (c *Cluster) keysOutsideTheLog(passFile string) {
 			}
 			return nil
 		})
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		setup.Must(c.t, err)
 	}
 	c.t.Logf("the CA's key is in clear text in none of %d files", files)
 }
@@ -439,9 +417,7 @@ func TestLeaveCompromised(t *testing.T) {
 		rest := c.Followers()
 		pair := c.startPair(t, rest[0], rest[1], 100)
 		kept := c.files("stolen")
-		if err := os.CopyFS(kept, os.DirFS(victim.path("tls"))); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.CopyFS(kept, os.DirFS(victim.path("tls"))))
 		out := rest[0].CLI("leave", victim.ID, "--compromised")
 		if !strings.Contains(out, "ca retire") {
 			t.Errorf("it does not say what to do next: %s", out)
@@ -492,9 +468,7 @@ func TestCompromisedTicketKeysAreReplaced(t *testing.T) {
 		config.MaxVersion, config.ClientSessionCache = tls.VersionTLS12, new(firstTicket)
 		resumes := func(n *Node) bool {
 			conn, err := dialTLS(t, n.TLS, config)
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			defer conn.Close()
 			return conn.ConnectionState().DidResume
 		}
@@ -557,14 +531,10 @@ func TestListenerTLSIsModern(t *testing.T) {
 	t.Run("renegotiation", func(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), "openssl", "s_client", "-connect", n.TLS, "-tls1_2")
 		in, err := cmd.StdinPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		var said lockedBuffer
 		cmd.Stdout, cmd.Stderr = &said, &said
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, cmd.Start())
 		await(t, patience, func() bool { return strings.Contains(said.String(), "Verify return code") }, said.String)
 		if !strings.Contains(said.String(), "Compression: NONE") {
 			t.Error("the connection is compressed")
@@ -688,9 +658,7 @@ func TestLeaderFetchesTheKey(t *testing.T) {
 			holds(n)
 		}
 		leader := c.Leader()
-		if err := os.Rename(leader.path("ca"), leader.path("gone")); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Rename(leader.path("ca"), leader.path("gone")))
 		holds(leader)
 	})
 }

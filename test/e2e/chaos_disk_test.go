@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // probing writes to a disk aside and tells how long that took.
@@ -95,9 +97,7 @@ func (x *chaos) fullDisk(f fault) {
 	x.begin(n)
 	_, all := n.Disk.space()
 	reserve := min(256<<20, all/4)
-	if err := n.Disk.Fill(reserve / 2); err != nil {
-		x.t.Fatal(err)
-	}
+	setup.Must(x.t, n.Disk.Fill(reserve/2))
 	pid := n.PID()
 	x.last(f)
 	free, _ := n.Disk.space()
@@ -118,9 +118,7 @@ func (x *chaos) crammedDisk(f fault) {
 	n := x.anyone(f)
 	x.begin(n)
 	x.mayEnd[n] = true
-	if err := n.Disk.Fill(0); err != nil {
-		x.t.Fatal(err)
-	}
+	setup.Must(x.t, n.Disk.Fill(0))
 	path := filepath.Join(n.Disk.mount, "more")
 	if err := os.WriteFile(path, make([]byte, 1<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
 		x.t.Errorf("%v took no effect: writing more: %v", f, err)

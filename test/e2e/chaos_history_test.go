@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 const chaosHistory = "chaos"
@@ -53,9 +54,7 @@ func (l *crowd) inspect() {
 	victim := slices.MinFunc(nodes, func(a, b *Node) int { return cmp.Compare(a.Metric(held), b.Metric(held)) })
 	before := victim.Metric(fetched)
 	files, err := filepath.Glob(victim.path("history", "*.sst"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	for _, file := range files {
 		if err := os.Remove(file); err != nil && !os.IsNotExist(err) {
 			t.Fatal(err)

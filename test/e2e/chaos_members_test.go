@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // token makes a join token.
@@ -15,9 +17,7 @@ func (x *chaos) token() string {
 
 // wipe deletes what a node that does not run has on its disk.
 func (x *chaos) wipe(n *Node) {
-	if err := os.RemoveAll(n.Dir); err != nil {
-		x.t.Fatal(err)
-	}
+	setup.Must(x.t, os.RemoveAll(n.Dir))
 }
 
 // member waits until the cluster counts a node among its members, or not.
@@ -52,9 +52,7 @@ func (x *chaos) leave(n *Node) {
 
 // join has an empty node join.
 func (x *chaos) join(n *Node) {
-	if err := x.Join(n, x.token()); err != nil {
-		x.t.Fatal(err)
-	}
+	setup.Must(x.t, x.Join(n, x.token()))
 	x.start(n)
 	n.WaitReady(patience)
 	x.member(n, true)

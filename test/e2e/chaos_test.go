@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestChaosPlan runs a cluster under plans of faults, with clients of every kind,
@@ -167,15 +168,11 @@ func (x *chaos) keep(p plan) {
 		return
 	}
 	f, err := os.Create(filepath.Join(dir, fmt.Sprintf("%d.jsonl", p.seed)))
-	if err != nil {
-		x.t.Fatal(err)
-	}
+	setup.Must(x.t, err)
 	defer f.Close()
 	enc := json.NewEncoder(f)
 	for _, e := range x.run.Events() {
-		if err := enc.Encode(e); err != nil {
-			x.t.Fatal(err)
-		}
+		setup.Must(x.t, enc.Encode(e))
 	}
 }
 
@@ -227,9 +224,7 @@ func noGhosts(t *testing.T, c *Cluster) {
 	var ghosts []string
 	await(t, patience, func() bool {
 		var sessions []struct{ Client, Node string }
-		if err := json.Unmarshal([]byte(c.Nodes[0].CLI("session", "list", "-o", "json")), &sessions); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, json.Unmarshal([]byte(c.Nodes[0].CLI("session", "list", "-o", "json")), &sessions))
 		ghosts = nil
 		for _, s := range sessions {
 			if s.Node != "" {

@@ -24,6 +24,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -46,9 +47,7 @@ func TestNoClearText(t *testing.T) {
 	// The ports must be known before the capture starts, and the capture has to
 	// start before the cluster does.
 	dir, err := os.MkdirTemp("", "e2e-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	capture := startCapture(t, filepath.Join(dir, "lo.pcap"))
 	c := newListening(t, 3, tlsOnly)
@@ -126,9 +125,7 @@ func TestNoClearText(t *testing.T) {
 		"init's token": strings.Split(c.Token, ".")[2], "user's password hash": "$argon2id$v=19$m=", "client id": "marked-sub"}
 	if key, ok := pair.PrivateKey.(*ecdsa.PrivateKey); ok {
 		raw, err := key.Bytes()
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		secrets["client's key"] = string(raw)
 	} else {
 		t.Errorf("the key of cert issue is a %T", pair.PrivateKey)
@@ -242,9 +239,7 @@ func startCapture(t *testing.T, file string) *capture {
 	c.cmd = exec.Command("tcpdump", "-i", "lo", "-s", "0", "-B", "65536", "-n", "-U", "--immediate-mode", "-Z", "root", "-w", file)
 	c.cmd.Stderr = c.said
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := c.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, c.cmd.Start())
 	c.exited = make(chan struct{})
 	go func() {
 		_ = c.cmd.Wait() // the state is in cmd.ProcessState
@@ -275,9 +270,7 @@ func (c *capture) stop(last string) []byte {
 		raw, err := os.ReadFile(c.file)
 		return err == nil && bytes.Contains(raw[max(0, len(raw)-8<<20):], []byte(last))
 	}, func() string { return "the capture has no " + last })
-	if err := c.cmd.Process.Signal(os.Interrupt); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, c.cmd.Process.Signal(os.Interrupt))
 	select {
 	case <-c.exited:
 	case <-time.After(patience):
@@ -287,9 +280,7 @@ func (c *capture) stop(last string) []byte {
 		c.t.Errorf("the capture is not whole: %s", c.said)
 	}
 	raw, err := os.ReadFile(c.file)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	return raw
 }
 

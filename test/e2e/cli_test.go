@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestCLI runs the operator's verbs against a real cluster, each change on one
@@ -23,9 +25,7 @@ func TestCLI(t *testing.T) {
 	reason := func(pass string) byte {
 		t.Helper()
 		_, ack, err := at(pass).connect(t, clean("dev"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		return ack.Reason
 	}
 	t.Run("user", func(t *testing.T) {
@@ -156,9 +156,7 @@ func TestCLI(t *testing.T) {
 			}
 		}
 		file := filepath.Join(t.TempDir(), "wrong.yaml")
-		if err := os.WriteFile(file, []byte("limits:\n  max_packet_sice: 1MiB\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.WriteFile(file, []byte("limits:\n  max_packet_sice: 1MiB\n"), 0o600))
 		if _, err := command(t, "", "config", "check", "--config", file); err == nil || !strings.Contains(err.Error(), "max_packet_size") {
 			t.Errorf("an unknown key: %v", err)
 		}
@@ -167,9 +165,7 @@ func TestCLI(t *testing.T) {
 	t.Run("health", func(t *testing.T) {
 		for path, want := range map[string]string{"/livez": "", "/readyz": `"ready":true`, "/metrics": "mqcluster_broker_connections"} {
 			r, err := httpClient(t, nil).Get("http://" + a.Health + path)
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			body, err := io.ReadAll(r.Body)
 			r.Body.Close()
 			if err != nil || r.StatusCode != 200 || !strings.Contains(string(body), want) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // A composition runs the services of compose.yaml as processes, because CI has no container
@@ -40,9 +41,7 @@ func newComposition(t *testing.T) *composition {
 	if err == nil {
 		err = yaml.Unmarshal(text, &file)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	delete(file.Services, "balancer")
 	for name, node := range file.Services {
 		var s composeService
@@ -94,9 +93,7 @@ func (c *composition) start(service string, args ...string) {
 	c.t.Helper()
 	env, args := c.inside(service, args...)
 	p, err := process.Start(filepath.Join(c.dir, service+".log"), env, program, args...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	c.running[service] = p
 }
 
@@ -173,9 +170,7 @@ func TestComposeUpgrade(t *testing.T) {
 	secret := ""
 	for _, lost := range []string{"nothing", "a"} {
 		c.kill()
-		if err := os.RemoveAll(filepath.Join(c.dir, lost)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.RemoveAll(filepath.Join(c.dir, lost)))
 		if id := c.up(); id != before {
 			t.Fatalf("after losing %s the cluster is %s, not %s", lost, id, before)
 		}

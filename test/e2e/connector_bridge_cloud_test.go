@@ -15,6 +15,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/daemon"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -44,9 +45,7 @@ func TestConnectorBridgeTransports(t *testing.T) {
 	proxyLog := c.file("proxy.log", "")
 	proxy := daemon.Start(t, "tinyproxy", fmt.Sprintf("Listen HOST\nPort PORT\nTimeout 600\nBasicAuth plant sesame\nLogFile %q\n", proxyLog), "-d", "-c")
 	pair, err := tls.LoadX509KeyPair(cert, key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	// Like port 443 of AWS IoT, this one speaks MQTT only to a client that names the protocol.
 	alpn := bridgeServer(t, func(conn net.Conn) {
 		near := tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{"x-amzn-mqtt-ca"}, MinVersion: tls.VersionTLS12})

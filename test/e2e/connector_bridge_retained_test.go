@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -201,18 +202,15 @@ func TestConnectorBridgeOlderSave(t *testing.T) {
 		var err error
 		b.outage(func() {
 			b.far.stop()
-			if save, err = os.ReadFile(file); err != nil {
-				t.Fatal(err)
-			}
+			save, err = os.ReadFile(file)
+			setup.Must(t, err)
 			b.far.start()
 		})
 		want := map[string]string{"up/set": "new", "up/gone": "", "up/added": "new", "plant/set": "new", "plant/gone": "", "plant/added": "new"}
 		publish(want)
 		b.outage(func() {
 			b.far.stop()
-			if err := os.WriteFile(file, save, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, os.WriteFile(file, save, 0o600))
 			b.far.start()
 		})
 		b.agree(t, want)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -62,9 +63,7 @@ func queueNumbers(topic string) func(int) (string, string) {
 func (c *Client) pubQueueExpiring(topic, payload string) {
 	c.t.Helper()
 	m := rawmqtt.Publish{Topic: topic, QoS: 1, ID: c.next(), Payload: []byte(payload), Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.MessageExpiry, 1)}}
-	if err := c.Send(m.Packet(c.Version)); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, c.Send(m.Packet(c.Version)))
 	if p, err := c.Read(patience); err != nil || p.Type != rawmqtt.PUBACK {
 		c.t.Fatalf("no PUBACK: %v %v", p, err)
 	}
@@ -281,9 +280,7 @@ func TestConnectorQueueOfABridge(t *testing.T) {
 	m := startMosquitto(t, "acl_file "+rights+"\n")
 	allow := func(lines string) {
 		m.write(rights, "topic read #\n"+lines)
-		if err := m.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, m.cmd.Process.Signal(syscall.SIGHUP))
 	}
 	const file = "mqtt: {address: 'tcp://%s', topics: ['%s']}"
 	c.setConnector("up", file, m.address, "# out 2 plant/ old/")

@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -229,9 +230,7 @@ func TestConnectorKafka(t *testing.T) {
 	_, _, pair := c.loadCertificate(cert, key)
 	k, err := kfake.NewCluster(kfake.SeedTopics(4, "telemetry"), kfake.TLS(&tls.Config{Certificates: []tls.Certificate{pair}}),
 		kfake.EnableSASL(), kfake.Superuser("SCRAM-SHA-512", "mqcluster", "secret"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer k.Close()
 	var requests atomic.Int32
 	k.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -253,9 +252,7 @@ func TestConnectorKafka(t *testing.T) {
 	}
 	reader, err := kgo.NewClient(kgo.SeedBrokers(k.ListenAddrs()...), kgo.DialTLSConfig(c.ClientTLS), kgo.ConsumeTopics("telemetry"),
 		kgo.SASL(scram.Auth{User: "mqcluster", Pass: "secret"}.AsSha512Mechanism()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer reader.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/daemon"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestWebhookKeepsUp: a server with TLS and an API key that takes 50 ms gets each message of 100
@@ -131,9 +132,7 @@ func TestWebhookAndKafkaGetRows(t *testing.T) {
 	influx := daemon.InfluxDB(t)
 	daemon.InfluxQL(t, influx, "CREATE DATABASE plant")
 	k, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "rows"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer k.Close()
 	c := NewCluster(t, Options{Nodes: 1})
 	n := c.Nodes[0]

@@ -21,6 +21,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // applyFSGroup changes the modes of a volume as the kubelet does at every mount.
@@ -39,9 +40,7 @@ func applyFSGroup(t *testing.T, dir string) {
 		}
 		return os.Chmod(path, info.Mode()|0o660)
 	}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 }
 
 func TestFSGroupRestart(t *testing.T) {
@@ -74,9 +73,7 @@ func archived(t *testing.T, in io.Reader) map[string][]byte {
 		if err == nil {
 			files[h.Name], err = io.ReadAll(archive)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 	}
 }
 
@@ -90,18 +87,14 @@ func TestWithoutAShell(t *testing.T) {
 		t.Fatalf("cert issue: %v, files %v", err, slices.Sorted(maps.Keys(files)))
 	}
 	csr, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, pair.PrivateKey)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	out, err := n.TryCLI(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: csr})), "cert", "issue", "dev2", "--csr", "-", "--dir", "-")
 	if names := slices.Sorted(maps.Keys(archived(t, strings.NewReader(out)))); err != nil || !slices.Equal(names, []string{"ca.pem", "dev2.pem"}) {
 		t.Errorf("cert issue --csr: %v, files %v", err, names)
 	}
 
 	z, err := gzip.NewReader(strings.NewReader(n.CLI("debug", "-", "--cpu", "1s")))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	says(t, string(archived(t, z)["mqcluster-debug/goroutines.txt"]), "goroutine")
 	if _, err := io.ReadAll(z); err != nil {
 		t.Errorf("something follows the archive: %v", err)
@@ -133,9 +126,7 @@ func TestWithoutAShell(t *testing.T) {
 	n.wipe()
 	for _, want := range []string{"new cluster", "Nothing was changed"} {
 		out, err := command(t, "", append([]string{"restore", backup, "--key-file", v.key, "--if-empty"}, n.flags(nil)...)...)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		says(t, out, want)
 		_ = os.Remove(backup) // later starts do not need it
 	}
@@ -150,9 +141,7 @@ func TestRecoverByTicket(t *testing.T) {
 		n, other := c.Nodes[0], c.Nodes[1]
 		ticket := func() string {
 			var s struct{ Ticket string }
-			if err := json.Unmarshal([]byte(n.CLI("recover", "--inspect", "-o", "json")), &s); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, json.Unmarshal([]byte(n.CLI("recover", "--inspect", "-o", "json")), &s))
 			return s.Ticket
 		}
 		skips := func(n *Node, ticket, why string) {
@@ -188,9 +177,7 @@ func TestRecoverByTicket(t *testing.T) {
 			t.Errorf("retained: %v", got)
 		}
 		// A later outage looks the same, and the ticket is still set.
-		if err := c.Join(other, n.token(1)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, c.Join(other, n.token(1)))
 		n.Kill()
 		skips(n, current, "already been used")
 	})

@@ -112,15 +112,11 @@ func (n *Node) findAlarm(kind string, about *Node) (statusAlarm, error) {
 func (n *Node) awaitAlarmAbout(kind string, about *Node) (alarm statusAlarm) {
 	n.t.Helper()
 	err := poll.UntilNil(2*patience, statusInterval, func() (err error) {
-		if err := about.ExitError(); err != nil {
-			n.t.Fatal(err)
-		}
+		setup.Must(n.t, about.ExitError())
 		alarm, err = n.findAlarm(kind, about)
 		return err
 	})
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	return alarm
 }
 

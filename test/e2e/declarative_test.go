@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -109,12 +110,8 @@ func TestApplyFile(t *testing.T) {
 		dir := t.TempDir()
 		write := func(name, text string) {
 			path := filepath.Join(dir, name)
-			if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.Rename(path+".new", path); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, os.WriteFile(path+".new", []byte(text), 0o600))
+			setup.Must(t, os.Rename(path+".new", path))
 		}
 		const file = "users:\n  stays: {password_file: password}\n"
 		write("password", "first")

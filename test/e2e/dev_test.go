@@ -17,6 +17,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // devReady ends the output of a start of mqcluster dev.
@@ -73,9 +75,7 @@ func openLink(t *testing.T, config *tls.Config, link string) int {
 	client := httpClient(t, config)
 	defer client.CloseIdleConnections()
 	answer, err := client.Post(base+"/v1/session", "application/json", strings.NewReader(`{"token":"`+token+`"}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer answer.Body.Close()
 	return answer.StatusCode
 }

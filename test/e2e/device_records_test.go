@@ -20,6 +20,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/process"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -37,9 +38,7 @@ type deviceRecord struct {
 
 func (n *Node) decodeCLI(into any, args ...string) {
 	n.t.Helper()
-	if err := json.Unmarshal([]byte(n.CLI(append(args, "-o", "json")...)), into); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI(append(args, "-o", "json")...)), into))
 }
 
 // awaitDevices waits until device list shows exactly these client IDs, or users for --never-connected.
@@ -81,14 +80,10 @@ func mosquittoArgs(n *Node, id string, more ...string) []string {
 func freezeMosquitto(t *testing.T, n *Node, id string) {
 	t.Helper()
 	p, err := process.Start(filepath.Join(t.TempDir(), "log"), nil, "mosquitto_sub", mosquittoArgs(n, id, "-k", "5")...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(p.Kill)
 	n.awaitDevices([]string{id}, id, "--state", "online")
-	if err := p.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, p.Signal(syscall.SIGSTOP))
 }
 
 // disconnectInEveryWay names each client after the reason for which it is disconnected. It kills a node.
@@ -100,18 +95,14 @@ func disconnectInEveryWay(t *testing.T, c *Cluster) {
 		t.Fatal(err)
 	}
 	conn, err := dialTCP(t, b.Plain)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	v5 := paho.NewClient(paho.ClientConfig{Conn: conn})
 	if _, err := v5.Connect(t.Context(), &paho.Connect{
 		ClientID: "disconnect_with_will", CleanStart: true, Username: user, UsernameFlag: true, Password: []byte(password), PasswordFlag: true,
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := v5.Disconnect(&paho.Disconnect{ReasonCode: 0x04}); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, v5.Disconnect(&paho.Disconnect{ReasonCode: 0x04}))
 	c.addUser("leaver", password)
 	pahoOnce(t, b, "access_revoked", "leaver")
 	for _, id := range []string{"taken_over", "kicked", "session_ended", "banned"} {

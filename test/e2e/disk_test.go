@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -39,9 +40,7 @@ func alive(t *testing.T, pids map[*Node]int, when string) {
 func fillDisks(t *testing.T, leave int64, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
-		if err := n.Disk.Fill(leave); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, n.Disk.Fill(leave))
 	}
 }
 
@@ -176,9 +175,7 @@ func TestDiskHung(t *testing.T) {
 				Topics: []string{"hung/a"}, Rate: 300, Window: 50, Size: 128})
 			awaitAcked(t, load, 300, patience)
 			earlier, err := os.ReadFile(hung.LogFile)
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			from, start := len(earlier), time.Now()
 			hung.Disk.Freeze()
 			defer hung.Disk.Thaw()
@@ -218,9 +215,7 @@ func TestDiskHung(t *testing.T) {
 func sentence(t *testing.T, n *Node, from int) string {
 	t.Helper()
 	text, err := os.ReadFile(n.LogFile)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	for line := range strings.Lines(string(text[from:])) {
 		if strings.Contains(line, "exiting to protect acknowledged data") && strings.Contains(line, "the disk") {
 			return strings.TrimSpace(line)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // finding is one of doctor -o json.
@@ -81,15 +82,11 @@ func TestDoctor(t *testing.T) {
 			t.Errorf("rules of a user who does not exist: %+v", all)
 		}
 		key := n.path("tls", "node.key")
-		if err := os.Chmod(key, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Chmod(key, 0o644))
 		if all := n.doctor(); !found(all, "failure", "secrets", "is accessible to other users (mode 0644)") {
 			t.Errorf("a key that others can read: %+v", all)
 		}
-		if err := os.Chmod(key, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Chmod(key, 0o600))
 
 		victim := c.Followers()[0]
 		if victim == n {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -23,9 +24,7 @@ func TestGreedyMix(t *testing.T) {
 		t.Skip("takes ten minutes: set E2E_LONG")
 	}
 	length, err := time.ParseDuration(cmp.Or(os.Getenv("GREEDY_FOR"), "10m"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	rows := greedyRows()
 	var settings []string
 	for _, row := range rows {

@@ -21,6 +21,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -181,29 +182,20 @@ type peerProcess struct {
 func (n *greedyNode) startPeer(row greedyRow, source string) *peerProcess {
 	n.t.Helper()
 	ca, err := os.ReadFile(n.path("tls", "ca.crt"))
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	config, err := json.Marshal(&greedyPeer{
 		Row: row.name, Source: source, TLS: n.TLS, Plain: n.Plain, WS: n.ws, API: n.api, Health: n.Health, CA: ca, Token: n.token, For: greedyFor,
 	})
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	p := &peerProcess{cmd: exec.Command("nice", "-n", "10", os.Args[0]), lines: make(chan string, 100), limit: greedyFor + 10*time.Second}
 	p.cmd.Env = append(os.Environ(), greedyVariable+"="+string(config))
 	p.cmd.Stderr = os.Stderr
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
-		n.t.Fatal(err)
-	}
+	p.stdin, err = p.cmd.StdinPipe()
+	setup.Must(n.t, err)
 	out, err := p.cmd.StdoutPipe()
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	if err := p.cmd.Start(); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
+	setup.Must(n.t, p.cmd.Start())
 	n.t.Cleanup(p.end)
 	go func() {
 		defer close(p.lines)

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // park is a CA with everything that guides on a secured broker have openssl make:
@@ -41,9 +43,7 @@ func (p *park) path(name string) string { return filepath.Join(p.dir, name) }
 
 func (p *park) write(name, text string) {
 	p.t.Helper()
-	if err := os.WriteFile(p.path(name), []byte(text), 0o600); err != nil {
-		p.t.Fatal(err)
-	}
+	setup.Must(p.t, os.WriteFile(p.path(name), []byte(text), 0o600))
 }
 
 func newPark(t *testing.T, name string) *park {
@@ -104,18 +104,14 @@ func (p *park) revoke(names ...string) {
 		p.openssl("ca", "-config", "ca.cnf", "-passin", "file:ca.pass", "-revoke", name+".crt")
 	}
 	p.openssl("ca", "-gencrl", "-config", "ca.cnf", "-passin", "file:ca.pass", "-out", "new.crl")
-	if err := os.Rename(p.path("new.crl"), p.path("ca.crl")); err != nil {
-		p.t.Fatal(err)
-	}
+	setup.Must(p.t, os.Rename(p.path("new.crl"), p.path("ca.crl")))
 }
 
 // pair loads a client's certificate.
 func (p *park) pair(name string) tls.Certificate {
 	p.t.Helper()
 	pair, err := tls.LoadX509KeyPair(p.path(name+".crt"), p.path(name+".key"))
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	setup.Must(p.t, err)
 	return pair
 }
 
@@ -142,9 +138,7 @@ func tls12(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "openssl.cnf")
 	text := "openssl_conf = d\n[d]\nssl_conf = s\n[s]\nsystem_default = x\n[x]\nMaxProtocol = TLSv1.2\n"
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(file, []byte(text), 0o600))
 	return "OPENSSL_CONF=" + file
 }
 
@@ -180,16 +174,12 @@ func haproxy(t *testing.T, c *Cluster, section, server string, config *tls.Confi
 		text += fmt.Sprintf("  server %s %s port %s addr 127.0.0.1\n", n.ID, of(n), port)
 	}
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(file, []byte(text), 0o600))
 	cmd := exec.Command("haproxy", "-db", "-f", file)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var said lockedBuffer
 	cmd.Stdout, cmd.Stderr = &said, &said
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait() // it was killed
@@ -343,9 +333,7 @@ func (r refusal) byCode(t *testing.T) {
 		config := &tls.Config{RootCAs: pool, MinVersion: version, MaxVersion: version}
 		if r.cert != "" {
 			pair, err := tls.LoadX509KeyPair(r.cert, r.key)
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			// Also what the server did not ask for.
 			config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 		}

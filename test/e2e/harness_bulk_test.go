@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -140,23 +141,17 @@ func (b bulkNoise) rest(number, size int) []byte {
 func (n *Node) leaveSession(name string) {
 	n.t.Helper()
 	c, err := dialBulk(n, persistent(name, 86400))
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	defer c.Close()
 	c.send(rawmqtt.SubscribePacket(5, 1, nil, rawmqtt.Sub(name, 1)))
-	if err := errors.Join(c.skip(1), c.disconnect()); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, errors.Join(c.skip(1), c.disconnect()))
 }
 
 // publishBulk publishes count messages to the topics in turn. All must be accepted.
 func (n *Node) publishBulk(count, size int, topics ...string) {
 	n.t.Helper()
 	c, err := dialBulk(n, clean("bulk"))
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	defer c.Close()
 	noise, window := newBulkNoise(), min(1+(2<<20)/size, 1000)
 	for from := 0; from < count; from += window {

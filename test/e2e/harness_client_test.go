@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -81,9 +82,7 @@ func (c *Client) next() uint16 { c.id++; return c.id }
 func (c *Client) Sub(subs ...rawmqtt.Subscription) {
 	c.t.Helper()
 	ack, err := c.Subscribe(c.next(), subs...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	for i, r := range ack.Reasons {
 		if r >= 0x80 {
 			c.t.Fatalf("%q was refused with 0x%02x", subs[i].Filter, r)
@@ -159,9 +158,7 @@ type Run struct {
 func (c *Cluster) Record(t *testing.T) *Run {
 	t.Helper()
 	rec, err := history.Open("")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return &Run{rec, t, c}
 }
 
@@ -172,9 +169,7 @@ func (r *Run) Subscribe(cfg history.SubscriberConfig) *history.Subscriber {
 	defer cancel()
 	s, err := history.StartSubscriber(ctx, r.Recorder, cfg)
 	r.t.Cleanup(s.Disconnect)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	setup.Must(r.t, err)
 	return s
 }
 

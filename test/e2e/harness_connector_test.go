@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -38,18 +39,14 @@ type connectorState struct {
 func (c *Cluster) file(name, text string) string {
 	c.t.Helper()
 	path := filepath.Join(c.files("given"), name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }
 
 // ask runs a verb at a node that is up and reads its JSON.
 func (c *Cluster) ask(into any, args ...string) {
 	c.t.Helper()
-	if err := json.Unmarshal([]byte(c.Running()[0].CLI(append(args, "-o", "json")...)), into); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, json.Unmarshal([]byte(c.Running()[0].CLI(append(args, "-o", "json")...)), into))
 }
 
 // setConnector sets one and waits until it runs.
@@ -109,9 +106,7 @@ func (c *Client) pubMany(from, to int, message func(i int) (topic, payload strin
 			topic, payload := message(from + i)
 			b = append(b, rawmqtt.Publish{Topic: topic, QoS: 1, ID: uint16(i + 1), Payload: []byte(payload)}.Packet(c.Version)...)
 		}
-		if err := c.Send(b); err != nil {
-			c.t.Fatal(err)
-		}
+		setup.Must(c.t, c.Send(b))
 		for range n {
 			if p, err := c.Read(patience); err != nil || p.Type != rawmqtt.PUBACK || p.Reason >= 0x80 {
 				c.t.Fatalf("no PUBACK: %v %v", p, err)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // A desk is a working directory of a user who is not root, with bin/mqcluster and the Makefile
@@ -25,9 +27,7 @@ func newDesk(t *testing.T, name string) *desk {
 	t.Helper()
 	// Not t.TempDir, whose parent only this user can enter.
 	top, err := os.MkdirTemp("", "desk-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(top) })
 	d := &desk{t: t, dir: filepath.Join(top, name), temp: top}
 	// GO=true: make has nothing to build.
@@ -47,9 +47,7 @@ func newDesk(t *testing.T, name string) *desk {
 
 func (d *desk) check(err error) {
 	d.t.Helper()
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	setup.Must(d.t, err)
 }
 
 func (d *desk) path(name string) string {

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // disk is a file system of its own for one node, an ext4 image on a loop device,
@@ -47,19 +49,13 @@ func mayMount() string {
 func (c *Cluster) janitor() {
 	c.t.Helper()
 	dir := filepath.Join(c.dir, "disks")
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, os.Mkdir(dir, 0o700))
 	cmd := exec.Command("sh", "-c", `cat >/dev/null; for d in "$1"/*/; do fsfreeze -u "$d" 2>/dev/null; umount "$d" || umount -l "$d"; done`, "sh", dir)
 	// A terminal's interrupt is not meant for it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, err := cmd.StdinPipe()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
+	setup.Must(c.t, cmd.Start())
 	c.unmount = func() error {
 		return closeAndWait(in, cmd)
 	}
@@ -144,13 +140,9 @@ func (d *disk) probe() time.Duration {
 	d.t.Helper()
 	start := time.Now()
 	f, err := os.Create(filepath.Join(d.mount, "probe"))
-	if err != nil {
-		d.t.Fatal(err)
-	}
+	setup.Must(d.t, err)
 	defer f.Close()
-	if err := f.Sync(); err != nil {
-		d.t.Fatal(err)
-	}
+	setup.Must(d.t, f.Sync())
 	return time.Since(start)
 }
 
@@ -158,9 +150,7 @@ func (d *disk) probe() time.Duration {
 func (d *disk) space() (free, all int64) {
 	d.t.Helper()
 	var s syscall.Statfs_t
-	if err := syscall.Statfs(d.mount, &s); err != nil {
-		d.t.Fatal(err)
-	}
+	setup.Must(d.t, syscall.Statfs(d.mount, &s))
 	return int64(s.Bavail) * s.Bsize, int64(s.Blocks) * s.Bsize
 }
 
@@ -187,7 +177,5 @@ func (d *disk) Fill(leave int64) error {
 
 func (d *disk) Empty() {
 	d.t.Helper()
-	if err := os.Remove(filepath.Join(d.mount, "ballast")); err != nil {
-		d.t.Fatal(err)
-	}
+	setup.Must(d.t, os.Remove(filepath.Join(d.mount, "ballast")))
 }

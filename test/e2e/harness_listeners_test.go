@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -56,9 +57,7 @@ func newUntouched(t *testing.T, nodes int, flags func(n *Node) []string) *Cluste
 func (c *Cluster) files(name string) string {
 	c.t.Helper()
 	dir := filepath.Join(c.dir, name)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, os.MkdirAll(dir, 0o700))
 	return dir
 }
 
@@ -73,12 +72,9 @@ func (c *Cluster) certificate(name string) (certFile, keyFile string, pair tls.C
 func (c *Cluster) loadCertificate(certFile, keyFile string) (string, string, tls.Certificate) {
 	c.t.Helper()
 	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
+	pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
+	setup.Must(c.t, err)
 	return certFile, keyFile, pair
 }
 
@@ -179,9 +175,7 @@ func (p *pair) finish(atLeast int) {
 func silent(t *testing.T, conn net.Conn, limit time.Duration) (said []byte, after time.Duration) {
 	t.Helper()
 	start := time.Now()
-	if err := conn.SetReadDeadline(start.Add(limit)); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, conn.SetReadDeadline(start.Add(limit)))
 	buf := make([]byte, 4096)
 	for {
 		n, err := conn.Read(buf)

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // ownNetwork is set in the process that inOwnNetwork starts.
@@ -30,9 +32,7 @@ func inOwnNetwork(t *testing.T) bool {
 		return true
 	}
 	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	cmd := exec.Command(self, "-test.run", "^"+t.Name()+"$", "-test.v")
 	if deadline, ok := t.Deadline(); ok {
 		cmd.Args = append(cmd.Args, "-test.timeout", (time.Until(deadline) - 5*time.Second).String())

@@ -55,19 +55,13 @@ func TestSocketInode(t *testing.T) {
 	l := setup.FreeListener(t)
 	defer l.Close()
 	conn, err := net.DialTCP("tcp", nil, l.Addr().(*net.TCPAddr))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer conn.Close()
 	file, err := conn.File()
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer file.Close()
 	var stat unix.Stat_t
-	if err := unix.Fstat(int(file.Fd()), &stat); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, unix.Fstat(int(file.Fd()), &stat))
 	if got, err := socketInode(conn.LocalAddr().(*net.TCPAddr), l.Addr().(*net.TCPAddr)); uint64(got) != stat.Ino {
 		t.Errorf("got inode %d (%v), want %d", got, err, stat.Ino)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -155,9 +156,7 @@ func (d *slapd) start() {
 	d.t.Helper()
 	d.cmd = exec.Command("/usr/sbin/slapd", "-d", "0", "-f", d.conf, "-h", "ldap://"+d.plain+" ldaps://"+d.secure)
 	d.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := d.cmd.Start(); err != nil {
-		d.t.Fatal(err)
-	}
+	setup.Must(d.t, d.cmd.Start())
 	await(d.t, patience, func() bool {
 		conn, err := net.DialTimeout("tcp", d.secure, time.Second)
 		return err == nil && conn.Close() == nil

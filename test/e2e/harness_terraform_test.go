@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // terraforms is the folder of the product's terraform, as the tests see it.
@@ -45,28 +46,20 @@ func newSite(t *testing.T, program string) *site {
 	need(t, "terraform", "haproxy", "setsid", "flock")
 	// Not t.TempDir: the path of a Unix socket has to be short.
 	dir, err := os.MkdirTemp("", "e2e-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(func() {
 		if err := os.RemoveAll(dir); err != nil {
 			t.Error(err)
 		}
 	})
 	// A copy: neither the state nor what init makes belongs into the repository.
-	if err := os.CopyFS(filepath.Join(dir, "terraform"), os.DirFS(terraforms)); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.CopyFS(filepath.Join(dir, "terraform"), os.DirFS(terraforms)))
 	for _, left := range []string{"terraform.tfstate", ".terraform", "cluster"} {
-		if err := os.RemoveAll(filepath.Join(dir, "terraform", "roots", "local", left)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.RemoveAll(filepath.Join(dir, "terraform", "roots", "local", left)))
 	}
 	s := &site{t: t, root: filepath.Join(dir, "terraform", "roots", "local"), dir: filepath.Join(dir, "site"), front: freeAddress(t)}
 	_, port, err := net.SplitHostPort(s.front)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	s.values = map[string]string{"program": absolute(t, program), "directory": s.dir, "port": port,
 		"node_port": strconv.Itoa(freePorts(t, 15)), "voters": "3"}
 	s.must(s.terraform("init", "-input=false"))
@@ -77,9 +70,7 @@ func newSite(t *testing.T, program string) *site {
 func absolute(t *testing.T, path string) string {
 	t.Helper()
 	path, err := filepath.Abs(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return path
 }
 
@@ -156,9 +147,7 @@ func (s *site) options() (out []string) {
 
 func (s *site) must(out string, err error) string {
 	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	return out
 }
 
@@ -243,13 +232,9 @@ func (s *site) disk(node string) string { return filepath.Join(s.dir, node) }
 func (s *site) pid(node string) int {
 	s.t.Helper()
 	text, err := os.ReadFile(filepath.Join(s.dir, "run", node+".pid"))
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	pid, err := strconv.Atoi(strings.Fields(string(text))[0])
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	return pid
 }
 
@@ -257,9 +242,7 @@ func (s *site) pid(node string) int {
 func (s *site) kill(node string) {
 	s.t.Helper()
 	pid := s.pid(node)
-	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, syscall.Kill(pid, syscall.SIGKILL))
 	await(s.t, patience, func() bool { return commandLines()[pid] == "" }, func() string { return node + " does not end" })
 }
 

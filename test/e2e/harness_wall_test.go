@@ -66,13 +66,9 @@ func (c *Cluster) Advance(d time.Duration) {
 func (n *Node) WallShift() time.Duration {
 	n.t.Helper()
 	r, err := httpClient(n.t, nil).Get("http://" + n.Health + "/livez")
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	r.Body.Close()
 	date, err := http.ParseTime(r.Header.Get("Date"))
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	return time.Until(date).Round(time.Minute)
 }

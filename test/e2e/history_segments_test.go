@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -117,9 +118,7 @@ func TestHistorySegments(t *testing.T) {
 		fetched("after missing three segments", 3)
 
 		damaged := segmentFiles(absent)[0]
-		if err := os.Truncate(damaged, 1000); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Truncate(damaged, 1000))
 		if out, err := a.TryCLI("", "verify", "--history"); err == nil || !strings.Contains(out, "node "+absent.ID+": history/"+filepath.Base(damaged)) {
 			t.Errorf("verify with a damaged file: %v\n%s", err, out)
 		}
@@ -135,9 +134,7 @@ func TestHistorySegments(t *testing.T) {
 				History struct{ Copied, Present int }
 			}
 			file = filepath.Join(v.dir, "cluster.mqb")
-			if err := json.Unmarshal([]byte(a.CLI("backup", file, "--history", dir, "--recipient", v.recipient, "-o", "json")), &made); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, json.Unmarshal([]byte(a.CLI("backup", file, "--history", dir, "--recipient", v.recipient, "-o", "json")), &made))
 			if made.History.Copied != copied || made.History.Present != segments-copied || made.Size > int64(perSegment*bulkSize) {
 				t.Errorf("the backup is %+v, want %d segments copied and only the head in the file", made, copied)
 			}
@@ -176,9 +173,7 @@ func TestHistoryLastCopy(t *testing.T) {
 		holder.Kill()
 		name := filepath.Base(segmentFiles(a)[1])
 		for _, n := range c.Running() {
-			if err := os.Remove(n.path("history", name)); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, os.Remove(n.path("history", name)))
 		}
 		if _, err := a.TryCLI("", "leave", holder.ID, "--force"); err == nil || !strings.Contains(err.Error(), "last copy of 1 history segment") {
 			t.Fatalf("leave: %v", err)
@@ -248,9 +243,7 @@ func TestHistoryLargerThanTheDisk(t *testing.T) {
 	// Deleting this later ends the evictions, which would otherwise overtake the replay again.
 	ballast := func(n *Node) string { return filepath.Join(n.Disk.mount, "ballast") }
 	for _, n := range c.Nodes {
-		if err := os.WriteFile(ballast(n), make([]byte, size/8), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.WriteFile(ballast(n), make([]byte, size/8), 0o600))
 	}
 	const rounds = 50
 	perRound := int(whole(size*5/8, size*9/8)) / bulkSize / rounds // more than the space for history
@@ -264,9 +257,7 @@ func TestHistoryLargerThanTheDisk(t *testing.T) {
 		}
 	}
 	for _, n := range c.Nodes {
-		if err := os.Remove(ballast(n)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Remove(ballast(n)))
 	}
 	first, gaps := readBulk(a.Connect(persistent("paused", 3600)), 0, rounds*perRound)
 	evicted := a.Metric("mqcluster_history_segments_evicted_total")

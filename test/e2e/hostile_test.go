@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -85,13 +86,9 @@ func (h *hostiles) formerMember(t *testing.T) tls.Certificate {
 	t.Helper()
 	h.used = strings.TrimSpace(h.n.CLI("token", "create", "--quiet"))
 	fourth := h.add()
-	if err := h.Join(fourth, h.used); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, h.Join(fourth, h.used))
 	kept := h.files("former")
-	if err := os.CopyFS(kept, os.DirFS(fourth.path("tls"))); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.CopyFS(kept, os.DirFS(fourth.path("tls"))))
 	fourth.Start()
 	fourth.WaitReady(patience)
 	fourth.CLI("leave")
@@ -182,9 +179,7 @@ func (h *hostiles) admin() []attack {
 	get := func(method, path string) func(*testing.T) string {
 		return func(t *testing.T) string {
 			conn, err := dialTCP(h.t, h.n.Health)
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			defer conn.Close()
 			fmt.Fprintf(conn, "%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}", method, path)
 			answer, _ := io.ReadAll(io.LimitReader(conn, 4096))
@@ -207,12 +202,8 @@ func (h *hostiles) admin() []attack {
 			// Where the directory stops nobody, the socket itself has to.
 			for _, dir := range []string{h.dir, h.n.Dir} {
 				info, err := os.Stat(dir)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := os.Chmod(dir, 0o755); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
+				setup.Must(t, os.Chmod(dir, 0o755))
 				defer func() { _ = os.Chmod(dir, info.Mode()) }()
 			}
 			cmd := exec.Command(program, "user", "list", "--admin.socket", h.n.path("admin.sock"))
@@ -232,9 +223,7 @@ func (h *hostiles) names() []attack {
 	connect := func(o rawmqtt.Connect) func(*testing.T) string {
 		return func(t *testing.T) string {
 			raw, err := h.n.Dial(5)
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			defer raw.Close()
 			o.Version = 5
 			ack, err := raw.Connect(o)
@@ -252,9 +241,7 @@ func (h *hostiles) names() []attack {
 	packet := func(p rawmqtt.Publish) func(*testing.T) string {
 		return func(t *testing.T) string {
 			cl := h.n.Connect(clean("nul"))
-			if err := cl.Publish(p); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, cl.Publish(p))
 			got, err := cl.AwaitClose(patience)
 			if err != nil || len(got) == 0 {
 				return fmt.Sprint("not closed: ", got, err)
@@ -305,15 +292,11 @@ func (h *hostiles) names() []attack {
 func (h *hostiles) halfOpen(t *testing.T) {
 	const conns, sources = 10_000, 20
 	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
 	if limit.Cur = limit.Max; limit.Cur < conns+2000 {
 		t.Skipf("%d files may be open, which is too few", limit.Cur)
 	}
-	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
 	rest := h.n.Metric("go_goroutines")
 	var held sync.Map
 	var open, gone atomic.Int64

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -39,9 +40,7 @@ func (n *Node) connectIdleDevices(t *testing.T, count int) {
 			return err
 		})
 	}
-	if err := devices.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, devices.Wait())
 	// Once a later client has timed out, the sweeper has made the visits that the devices' packets asked for.
 	o := clean("silent")
 	o.KeepAlive = 1

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -34,9 +35,7 @@ func TestImportMountPoint(t *testing.T) {
 	need(t, "mosquitto", "mosquitto_passwd")
 	check := func(_ any, err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 	}
 	m, mounted := &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}, freeAddress(t)
 	listener := func(address, user string) string {

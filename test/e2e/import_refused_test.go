@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -46,9 +47,7 @@ func sharedRights(t *testing.T, address string) (got []string) {
 		got = append(got, ann.Messages(1, patience)[0].Topic)
 	}
 	ack, err := ann.PublishAcked(rawmqtt.Publish{Topic: "recipes/a", QoS: 1, ID: ann.next()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return append(got, fmt.Sprint("publishes ", ack.Reason < 0x80))
 }
 

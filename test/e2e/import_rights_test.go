@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -189,9 +190,7 @@ func probeFilters(address, user, id string) (string, error) {
 func (m *realMosquitto) retain(topics []string) {
 	m.t.Helper()
 	c, _, err := dialAs(m.address, "root", "x", rawmqtt.Connect{Version: 5, ClientID: "root", CleanStart: true, KeepAlive: 60})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, err)
 	defer c.Close()
 	for i, topic := range topics {
 		if p, err := c.PublishAcked(rawmqtt.Publish{Topic: topic, QoS: 1, ID: uint16(i + 1), Retain: true, Payload: []byte("kept")}); err != nil || p.Reason >= 0x80 {
@@ -223,9 +222,7 @@ func (m *realMosquitto) passwords(t *testing.T) string {
 func (m *realMosquitto) dynsec(t *testing.T) string {
 	t.Helper()
 	hashed, err := os.ReadFile(m.passwords(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	var clients []string
 	for line := range strings.Lines(string(hashed)) {
 		name, hash, _ := strings.Cut(strings.TrimSpace(line), ":")

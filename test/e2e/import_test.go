@@ -19,6 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -332,9 +333,7 @@ func newMosquitto(t *testing.T) *realMosquitto {
 			t.Fatalf("mosquitto_passwd: %v: %s", err, out)
 		}
 		hashed, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		all = append(all, hashed...)
 	}
 	m.write(filepath.Join(m.dir, "passwd"), string(all))
@@ -359,18 +358,14 @@ user root
 
 func (m *realMosquitto) write(file, text string) {
 	m.t.Helper()
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, os.WriteFile(file, []byte(text), 0o600))
 }
 
 func (m *realMosquitto) start() {
 	m.t.Helper()
 	m.cmd = exec.Command("mosquitto", "-c", filepath.Join(m.dir, "m.conf"))
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := m.cmd.Start(); err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, m.cmd.Start())
 	await(m.t, patience, func() bool {
 		c, err := rawmqtt.Dial(inprocess.Context(m.t), m.address, nil, 4)
 		return err == nil && c.Close() == nil
@@ -379,9 +374,7 @@ func (m *realMosquitto) start() {
 
 func (m *realMosquitto) stop() {
 	m.t.Helper()
-	if err := m.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, m.cmd.Process.Signal(syscall.SIGTERM))
 	_ = m.cmd.Wait()
 }
 
@@ -392,9 +385,7 @@ func (m *realMosquitto) copyTo(dir string) string {
 	if err == nil {
 		err = os.MkdirAll(dir, 0o700)
 	}
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, err)
 	m.write(filepath.Join(dir, "mosquitto.db"), string(data))
 	m.write(filepath.Join(dir, "m.conf"), m.config(dir))
 	return filepath.Join(dir, "m.conf")
@@ -417,9 +408,7 @@ func (m *realMosquitto) fill() {
 		}
 	}
 	c, _, err := dialAs(m.address, "pub", "secret", rawmqtt.Connect{Version: 4, ClientID: "publisher", CleanStart: true, KeepAlive: 60})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, err)
 	defer c.Close()
 	id := uint16(0)
 	pub := func(topic, payload string, qos byte, retain bool) {

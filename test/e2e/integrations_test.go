@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -33,9 +34,7 @@ func TestIntegrationsNeedNoTuning(t *testing.T) {
 		t.Run(name+" on mosquitto", func(t *testing.T) {
 			at := func(o rawmqtt.Connect) *Client {
 				raw, ack, err := dialAs(m.address, "", "", o)
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				t.Cleanup(func() { raw.Close() })
 				return &Client{Client: raw, Present: ack.SessionPresent, t: t}
 			}

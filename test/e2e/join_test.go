@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -20,9 +21,7 @@ func TestJoinRules(t *testing.T) {
 		c := NewCluster(t, Options{})
 		members := func() int {
 			s, err := c.Nodes[0].Status()
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			return len(s.Members)
 		}
 		refused := func(t *testing.T, err error, want string) {
@@ -59,9 +58,7 @@ func TestJoinRules(t *testing.T) {
 			c.In(t)
 			token := strings.TrimSpace(c.Nodes[1].CLI("token", "create", "--uses", "1", "--quiet"))
 			fourth := c.add()
-			if err := c.Join(fourth, token); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, c.Join(fourth, token))
 			for verb, n := range map[string]*Node{"join": fourth, "init": c.Nodes[0]} {
 				args := append([]string{verb}, n.flags(nil)...)
 				if verb == "join" {
@@ -121,21 +118,15 @@ func impostor(t *testing.T, c *Cluster, other *Cluster) {
 	n.Stop()
 	own, foreign := n.path("tls"), other.Nodes[0].path("tls")
 	kept := n.path("tls.real")
-	if err := os.Rename(own, kept); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.CopyFS(own, os.DirFS(foreign)); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.Rename(own, kept))
+	setup.Must(t, os.CopyFS(own, os.DirFS(foreign)))
 	// Copied files lose their mode, and a key that others can read is refused.
-	if err := filepath.WalkDir(own, func(path string, d os.DirEntry, err error) error {
+	setup.Must(t, filepath.WalkDir(own, func(path string, d os.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			err = os.Chmod(path, 0o600)
 		}
 		return err
-	}); err != nil {
-		t.Fatal(err)
-	}
+	}))
 	n.Start()
 	select {
 	case <-n.Process().Exited():
@@ -145,9 +136,7 @@ func impostor(t *testing.T, c *Cluster, other *Cluster) {
 			t.Error("a node with a certificate of another CA is ready")
 		}
 		s, err := c.Nodes[0].Status()
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		for _, m := range s.Members {
 			if m.Node == n.ID && m.Up {
 				t.Error("the cluster believes that a node with a certificate of another CA is up")
@@ -156,12 +145,8 @@ func impostor(t *testing.T, c *Cluster, other *Cluster) {
 		n.Kill()
 	}
 	n.forget()
-	if err := os.RemoveAll(own); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(kept, own); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.RemoveAll(own))
+	setup.Must(t, os.Rename(kept, own))
 	n.Restart()
 	c.WaitWhole()
 }
@@ -224,9 +209,7 @@ func TestLeave(t *testing.T) {
 func TestJoinKeepsTheLevel(t *testing.T) {
 	t.Parallel()
 	c := NewCluster(t, Options{})
-	if err := c.Join(c.add(), c.Leader().token(1)); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, c.Join(c.add(), c.Leader().token(1)))
 	watcher := c.Nodes[2].Connect(clean("watcher"))
 	watcher.Sub(rawmqtt.Sub("state", 1))
 	device := clean("device")
@@ -235,9 +218,7 @@ func TestJoinKeepsTheLevel(t *testing.T) {
 	former, next := c.Followers()[0], c.Leader()
 	leaves := former.Connect(device)
 	former.Pause()
-	if err := leaves.Disconnect(0); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, leaves.Disconnect(0))
 	defer time.AfterFunc(300*time.Millisecond, former.Resume).Stop()
 	next.Connect(device).Pub("state", 1, false, "online")
 	if got := watcher.Messages(1, patience)[0]; string(got.Payload) != "online" {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -46,9 +47,7 @@ func TestQueueLimits(t *testing.T) {
 				for i := 0; i < n; i += 100 {
 					for j := i; j < i+100; j++ {
 						payload := fmt.Sprintf("%0300d", j)
-						if err := pub.Publish(rawmqtt.Publish{Topic: topic, QoS: 1, ID: uint16(j + 1), Payload: []byte(payload)}); err != nil {
-							t.Fatal(err)
-						}
+						setup.Must(t, pub.Publish(rawmqtt.Publish{Topic: topic, QoS: 1, ID: uint16(j + 1), Payload: []byte(payload)}))
 					}
 					if _, err := pub.Await(rawmqtt.PUBACK, uint16(i+100)); err != nil {
 						t.Fatal(err)
@@ -112,9 +111,7 @@ func TestRetainedExpires(t *testing.T) {
 			}
 			_, err := pub.PublishAcked(rawmqtt.Publish{Topic: topic, QoS: 1, ID: pub.next(), Retain: true, Payload: []byte("v"),
 				Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.MessageExpiry, expiry)}})
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 		}
 		for _, n := range c.Nodes {
 			left := 0

@@ -18,6 +18,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -169,14 +170,10 @@ func TestListeners(t *testing.T) {
 		} {
 			t.Run(tt.name, func(t *testing.T) {
 				conn, err := dialFrom(t, tt.from, at["proxy"])
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				defer conn.Close()
 				raw := rawmqtt.New(conn, 5)
-				if err := raw.Send(append(append([]byte{}, tt.header...), connect...)); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, raw.Send(append(append([]byte{}, tt.header...), connect...)))
 				ack, err := raw.Await(rawmqtt.CONNACK, 0)
 				if accepted := err == nil && ack.Reason == 0; accepted != tt.accepted {
 					t.Fatalf("accepted: %t, with %v %v", accepted, ack, err)
@@ -200,9 +197,7 @@ func opensslServer(t *testing.T, dir string) (cert, key string) {
 		"-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Chmod(key, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.Chmod(key, 0o600))
 	return cert, key
 }
 
@@ -227,9 +222,7 @@ func webClient(t *testing.T, c *Cluster, url, id string) *Client {
 	o := &websocket.DialOptions{Subprotocols: []string{"mqtt"}}
 	o.HTTPClient = httpClient(t, c.ClientTLS)
 	ws, _, err := websocket.Dial(ctx, url, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	ws.SetReadLimit(1 << 20)
 	raw := rawmqtt.New(websocket.NetConn(t.Context(), ws, websocket.MessageBinary), 5)
 	raw.AutoAck = true
@@ -262,9 +255,7 @@ type listedSession struct {
 func sessionOf(t *testing.T, n *Node, client string) listedSession {
 	t.Helper()
 	var all []listedSession
-	if err := json.Unmarshal([]byte(n.CLI("session", "list", "--prefix", client, "-o", "json")), &all); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, json.Unmarshal([]byte(n.CLI("session", "list", "--prefix", client, "-o", "json")), &all))
 	for _, s := range all {
 		if s.Client == client {
 			return s

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestLogWhileAPeerIsDown: who reads the log of a healthy node finds a line when a peer goes
@@ -22,9 +23,8 @@ func TestLogWhileAPeerIsDown(t *testing.T) {
 		outage := 30 * time.Second
 		if s := os.Getenv("E2E_OUTAGE"); s != "" {
 			var err error
-			if outage, err = time.ParseDuration(s); err != nil {
-				t.Fatal(err)
-			}
+			outage, err = time.ParseDuration(s)
+			setup.Must(t, err)
 		}
 		gone := c.Followers()[0]
 		before := map[*Node]int{}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -207,9 +208,7 @@ func TestAnnouncedSize(t *testing.T) {
 					var all []net.Conn
 					for i := range conns {
 						conn, err := dialTCP(t, n.Plain)
-						if err != nil {
-							t.Fatal(err)
-						}
+						setup.Must(t, err)
 						_, _ = conn.Write(tt.send(i))
 						all = append(all, conn)
 					}

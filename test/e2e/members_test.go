@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -27,9 +28,7 @@ func (c *Cluster) grow(count int) (added []*Node) {
 	token := c.Leader().token(count)
 	for range count {
 		n := c.add()
-		if err := c.Join(n, token); err != nil {
-			c.t.Fatal(err)
-		}
+		setup.Must(c.t, c.Join(n, token))
 		n.Start()
 		added = append(added, n)
 	}
@@ -177,9 +176,7 @@ func TestReplace(t *testing.T) {
 					run.Kill(dead.TLS)
 					dead.Kill()
 					if tt.same {
-						if err := os.Rename(dead.Dir, dead.Dir+".old"); err != nil {
-							t.Fatal(err)
-						}
+						setup.Must(t, os.Rename(dead.Dir, dead.Dir+".old"))
 						if out, err := dead.TryCLI("", "run"); err == nil || !strings.Contains(err.Error(), "is not initialised") {
 							t.Fatalf("a node without its disk runs: %q %v", out, err)
 						}
@@ -239,12 +236,8 @@ func TestJoinBehindTheOwnLeave(t *testing.T) {
 		c.underLoad(t, leader, func(*Run) {
 			n.CLI("leave")
 			n.AwaitExit(patience)
-			if err := os.Rename(n.Dir, n.Dir+".old"); err != nil {
-				t.Fatal(err)
-			}
-			if err := c.Join(n, leader.token(1)); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, os.Rename(n.Dir, n.Dir+".old"))
+			setup.Must(t, c.Join(n, leader.token(1)))
 			n.Start()
 			n.WaitReady(patience)
 		})

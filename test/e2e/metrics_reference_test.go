@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -28,9 +29,7 @@ func TestMetricsReference(t *testing.T) {
 		c.Nodes[0].CLI("share", "set", "workers", "--strategy", "topic")
 		c.Nodes[0].CLI("tenant", "set", "acme")
 		text, err := os.ReadFile(metricsPage)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		page := string(text)
 
 		c.Nodes[0].CLI("acl", "set", "*", "allow subscribe $SYS/#")
@@ -47,9 +46,7 @@ func TestMetricsReference(t *testing.T) {
 		}
 		want := metricsTable(scrapes, prose)
 		if os.Getenv("UPDATE") != "" {
-			if err := os.WriteFile(metricsPage, []byte(prose+marker+want), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, os.WriteFile(metricsPage, []byte(prose+marker+want), 0o600))
 		} else if diff := cmp.Diff(want, table); diff != "" {
 			t.Errorf("metrics of the cluster (-) and of %s (+); write them with UPDATE=1:\n%s", metricsPage, diff)
 		}

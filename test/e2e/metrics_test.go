@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -24,9 +25,7 @@ func (n *Node) scrape() (text string, took time.Duration) {
 	n.t.Helper()
 	start := time.Now()
 	r, err := httpClient(n.t, nil).Get("http://" + n.Health + "/metrics")
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	defer r.Body.Close()
 	body, err := io.ReadAll(r.Body)
 	if err != nil || r.StatusCode != http.StatusOK {
@@ -46,9 +45,7 @@ var (
 func wanted(t *testing.T, file string) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "deploy", "grafana", file))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	var out []string
 	for _, m := range selectors.FindAllStringSubmatch(strings.ReplaceAll(string(text), `\"`, `"`), -1) {
 		name := m[1]
@@ -120,9 +117,7 @@ func TestSeriesExist(t *testing.T) {
 		}
 		for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4"} {
 			released, err := os.ReadFile(filepath.Join("testdata", "metrics-"+release+".txt"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			for name := range strings.FieldsSeq(string(released)) {
 				if !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "# TYPE "+name+" ") }) {
 					t.Errorf("%s had the metric %s, and no node has it", release, name)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -153,9 +154,7 @@ func TestMoveFinishEndsSession(t *testing.T) {
 	b.drained("move")
 	b.Nodes[0].CLI("move", "finish", "--quiet", "0s")
 	c, ack, err := dialAs(b.far.address, "", "", persistent("mover", 60))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer c.Close()
 	if ack.SessionPresent {
 		t.Error("the old broker still has the bridge's session")

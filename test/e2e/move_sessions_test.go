@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -161,9 +162,7 @@ func TestMoveSessions(t *testing.T) {
 	}
 	s := newMoveSite(t, 3, "", names...)
 	for _, d := range devices {
-		if err := d.connect(t, s.old.address, "online"); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, d.connect(t, s.old.address, "online"))
 	}
 	s.start()
 	s.watchStatus()

@@ -7,6 +7,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestPeersBehindSilentAddresses moves all nodes while their old addresses neither answer nor
@@ -20,9 +22,7 @@ func TestPeersBehindSilentAddresses(t *testing.T) {
 		n.Stop() // which stores the old addresses: an unknown address would fail immediately
 		// Nothing accepts, so every handshake waits until its deadline.
 		silent, err := net.Listen("tcp", n.Mesh)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		t.Cleanup(func() { silent.Close() })
 		n.move()
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // move gives a node that does not run another address, by which its old one is dead.
@@ -29,12 +30,8 @@ func (n *Node) configure(change func(text string) string) {
 	n.t.Helper()
 	file := n.path("mqcluster.yaml")
 	text, err := os.ReadFile(file)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	if err := os.WriteFile(file, []byte(change(string(text))), 0o600); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
+	setup.Must(n.t, os.WriteFile(file, []byte(change(string(text))), 0o600))
 }
 
 // awaitAddresses waits until the cluster has every node at its own address, and up.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestSystemdHearsWhatReadyzSays runs a node with the socket that systemd would give
@@ -18,9 +20,7 @@ func TestSystemdHearsWhatReadyzSays(t *testing.T) {
 	t.Parallel()
 	c := NewCluster(t, Options{Nodes: 3})
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(c.dir, "notify"), Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer socket.Close()
 	for _, n := range c.Nodes {
 		n.Stop()
@@ -34,9 +34,7 @@ func TestSystemdHearsWhatReadyzSays(t *testing.T) {
 	// hear reads until one has the text, and returns all that came.
 	hear := func(want string) (all []string) {
 		t.Helper()
-		if err := socket.SetReadDeadline(time.Now().Add(patience)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, socket.SetReadDeadline(time.Now().Add(patience)))
 		for text := make([]byte, 4096); ; {
 			count, err := socket.Read(text)
 			if err != nil {

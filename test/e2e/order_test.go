@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -23,9 +24,7 @@ func TestOrderAcrossQoS(t *testing.T) {
 			pub := n.Connect(clean(fmt.Sprint("pub", k)))
 			for i := range each {
 				p := rawmqtt.Publish{Topic: "o", QoS: byte(1 + i%2), ID: uint16(i + 1), Payload: fmt.Append(nil, k, "-", i)}
-				if err := pub.Publish(p); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, pub.Publish(p))
 			}
 		}
 		read := func(s *Client) (got []string) {
@@ -37,9 +36,7 @@ func TestOrderAcrossQoS(t *testing.T) {
 				if p.Type == rawmqtt.PUBLISH {
 					got = append(got, string(p.Payload))
 				}
-				if err := s.Ack(p); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, s.Ack(p))
 			}
 			return got
 		}

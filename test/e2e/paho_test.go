@@ -13,6 +13,8 @@ import (
 	"github.com/eclipse/paho.golang/autopaho"
 	"github.com/eclipse/paho.golang/paho"
 	mqtt "github.com/eclipse/paho.mqtt.golang"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestPahoClients has the two Go clients of the Eclipse Paho project, of MQTT 3.1.1
@@ -109,12 +111,8 @@ func paho5(ctx context.Context, t *testing.T, c *Cluster, first *Node, in *inbox
 				return true, nil
 			}}},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := m.AwaitConnection(ctx); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
+	setup.Must(t, m.AwaitConnection(ctx))
 	if _, err := m.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "paho/#", QoS: 1}}}); err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 const hashedPasswords = `mqcluster_node_password_checks_total{how="hashed"}`
@@ -44,9 +45,7 @@ func TestPasswordCacheSurvivesRestarts(t *testing.T) {
 			c.WaitWhole()
 		}
 		added := c.add()
-		if err := c.Join(added, c.Token); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, c.Join(added, c.Token))
 		added.Restart()
 		leader := c.Leader()
 		leader.Kill()

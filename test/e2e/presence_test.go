@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -59,9 +60,7 @@ func TestPresence(t *testing.T) {
 					Node   string
 					Online bool
 				}
-				if err := json.Unmarshal(m.Payload, &p); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, json.Unmarshal(m.Payload, &p))
 				told[m.Topic] += fmt.Sprintf("%s %t,", p.Node, p.Online)
 			}
 		}

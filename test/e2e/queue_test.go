@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -58,9 +59,7 @@ func queueAndKill(t *testing.T, c *Cluster, victim, last, resumeOn, publishOn *N
 	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
 	defer cancel()
 	start = time.Now()
-	if err := sub.Resume(ctx); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, sub.Resume(ctx))
 	resumed := time.Since(start)
 	if err := sub.AwaitCount(ctx, count); err != nil {
 		t.Error(err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -27,18 +28,14 @@ type Survivor struct {
 
 func (n *Node) inspect() (s Survivor) {
 	n.t.Helper()
-	if err := json.Unmarshal([]byte(n.CLI("recover", "--inspect", "-o", "json")), &s); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI("recover", "--inspect", "-o", "json")), &s))
 	return s
 }
 
 // wipe takes a node's disk away; the next start needs a join.
 func (n *Node) wipe() {
 	n.t.Helper()
-	if err := os.RemoveAll(n.Dir); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, os.RemoveAll(n.Dir))
 }
 
 // TestRecover loses two of three nodes for good: the third says what may be lost,
@@ -119,9 +116,7 @@ func TestRecover(t *testing.T) {
 		token := strings.TrimSpace(survivor.CLI("token", "create", "--uses", "2", "--quiet"))
 		for _, n := range dead {
 			n.wipe()
-			if err := c.Join(n, token); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, c.Join(n, token))
 			n.Restart()
 		}
 		c.WaitWhole()

@@ -99,9 +99,7 @@ const snapshotIndexMetric = "mqcluster_consensus_snapshot_index"
 func (c *Cluster) committedIndex() float64 {
 	c.t.Helper()
 	s, err := c.Leader().Status()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	return float64(s.CommitIndex)
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestRemovedSaysSo switches nodes on again that have left, one that voted and one that
@@ -18,9 +19,7 @@ func TestRemovedSaysSo(t *testing.T) {
 		c := NewCluster(t, Options{Nodes: 4})
 		gone := map[string]*Node{}
 		s, err := c.Leader().Status()
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		for _, m := range s.Members {
 			if m.Role != "leader" {
 				gone[m.Role] = c.Node(m.Node)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -176,9 +177,7 @@ func TestRepair(t *testing.T) {
 			var counts struct {
 				Counts map[string]map[string]int `json:"counts"`
 			}
-			if err := json.Unmarshal([]byte(run("--only", "retained", "-o", "json")), &counts); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, json.Unmarshal([]byte(run("--only", "retained", "-o", "json")), &counts))
 			if got := counts.Counts["retained message"]; got["new"] != 699 || got["kept"] != 1 {
 				t.Errorf("retained: %v", got)
 			}

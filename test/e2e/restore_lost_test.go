@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 func certificatesOnly(n *Node) []string {
@@ -103,9 +104,7 @@ func TestCertificatesIssuedAfterTheBackup(t *testing.T) {
 func newestACLVersion(t *testing.T, n *Node) uint64 {
 	t.Helper()
 	var versions []struct{ Version uint64 }
-	if err := json.Unmarshal([]byte(n.CLI("acl", "history", "-o", "json")), &versions); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, json.Unmarshal([]byte(n.CLI("acl", "history", "-o", "json")), &versions))
 	var numbers []uint64
 	for _, v := range versions {
 		numbers = append(numbers, v.Version)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestScaleByMembersFile scales 3-5-3-5 under load. Every node has its own copy of the list, and
@@ -22,9 +23,7 @@ func TestScaleByMembersFile(t *testing.T) {
 		}
 		list := func(members, copies string) {
 			for id := range strings.FieldsSeq(copies) {
-				if err := os.WriteFile(filepath.Join(dir, id), []byte(strings.ReplaceAll(members, " ", "\n")), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, os.WriteFile(filepath.Join(dir, id), []byte(strings.ReplaceAll(members, " ", "\n")), 0o600))
 			}
 		}
 		const three, five = "n1 n2 n3", "n1 n2 n3 n4 n5"
@@ -33,9 +32,7 @@ func TestScaleByMembersFile(t *testing.T) {
 		first, token := c.Nodes[0], c.Token
 		join := func(n *Node) *Node {
 			c.options.Flags = flags(n.ID)
-			if err := c.Join(n, token); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, c.Join(n, token))
 			return n
 		}
 		join(c.add()).Start()

@@ -12,6 +12,7 @@ import (
 	"github.com/xdg-go/scram"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -28,20 +29,14 @@ func authPacket(reason byte, data string) []byte {
 func (n *Node) scramDial(t *testing.T, id, first string) (*rawmqtt.Client, *rawmqtt.Packet) {
 	t.Helper()
 	raw, err := n.Dial(5)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(func() { raw.Close() })
 	o := clean(id)
 	o.KeepAlive = 0 // so that nothing but the test ends the connection
 	o.Properties = append(o.Properties, rawmqtt.Text(rawmqtt.AuthMethod, "SCRAM-SHA-256"), rawmqtt.Text(rawmqtt.AuthData, first))
-	if err := raw.Send(o.Packet()); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, raw.Send(o.Packet()))
 	p, err := raw.Read(patience)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return raw, p
 }
 
@@ -50,9 +45,7 @@ func (n *Node) scramDial(t *testing.T, id, first string) (*rawmqtt.Client, *rawm
 func (n *Node) scramLogin(t *testing.T, id, name, secret string) (raw *rawmqtt.Client, last *rawmqtt.Packet, first, final string, believes bool) {
 	t.Helper()
 	client, err := scram.SHA256.NewClient(name, secret, "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	conv := client.NewConversation()
 	first, _ = conv.Step("")
 	raw, last = n.scramDial(t, id, first)
@@ -61,15 +54,10 @@ func (n *Node) scramLogin(t *testing.T, id, name, secret string) (raw *rawmqtt.C
 	}
 	challenge, _ := last.Text(rawmqtt.AuthData)
 	final, err = conv.Step(challenge)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := raw.Send(authPacket(0x18, final)); err != nil {
-		t.Fatal(err)
-	}
-	if last, err = raw.Read(patience); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
+	setup.Must(t, raw.Send(authPacket(0x18, final)))
+	last, err = raw.Read(patience)
+	setup.Must(t, err)
 	proof, _ := last.Text(rawmqtt.AuthData)
 	_, err = conv.Step(proof)
 	return raw, last, first, final, err == nil && conv.Valid()
@@ -131,9 +119,7 @@ func TestScram(t *testing.T) {
 				t.Fatal(p)
 			}
 			raw, _ := n.scramDial(t, "replayed", first)
-			if err := raw.Send(authPacket(0x18, final)); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, raw.Send(authPacket(0x18, final)))
 			if p, err := raw.Read(patience); err != nil || p.Type != rawmqtt.CONNACK || p.Reason != 0x86 {
 				t.Errorf("the replay is answered %v %v", p, err)
 			}
@@ -145,25 +131,19 @@ func TestScram(t *testing.T) {
 					t.Fatal(p)
 				}
 				client, err := scram.SHA256.NewClient(name, secret, "")
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				conv := client.NewConversation()
 				text, _ := conv.Step("")
 				for _, reason := range []byte{0x19, 0x18} {
-					if err := raw.Send(authPacket(reason, text)); err != nil {
-						t.Fatal(err)
-					}
-					if p, err = raw.Read(patience); err != nil {
-						t.Fatal(err)
-					}
+					setup.Must(t, raw.Send(authPacket(reason, text)))
+					p, err = raw.Read(patience)
+					setup.Must(t, err)
 					if p.Type != rawmqtt.AUTH || p.Reason == 0 {
 						break
 					}
 					challenge, _ := p.Text(rawmqtt.AuthData)
-					if text, err = conv.Step(challenge); err != nil {
-						t.Fatal(err)
-					}
+					text, err = conv.Step(challenge)
+					setup.Must(t, err)
 				}
 				return raw, p
 			}
@@ -208,9 +188,7 @@ func TestScram(t *testing.T) {
 			flags := []string{"pub", "-h", host, "-p", port, "--cafile", n.path("tls", "ca.crt"), "-u", user, "--password-file", file,
 				"-t", "scram/x", "-m", "hello", "-q", "1", "--auth-method", "SCRAM-SHA-256"}
 			for secret, ok := range map[string]bool{password: true, "wrong": false} {
-				if err := os.WriteFile(file, []byte(secret), 0o600); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, os.WriteFile(file, []byte(secret), 0o600))
 				if out, err := command(t, "", flags...); (err == nil) != ok {
 					t.Errorf("with %q: %q %v", secret, out, err)
 				}

@@ -20,6 +20,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // markedSecret is a secret, and the part of it that must not appear anywhere.
@@ -206,9 +208,7 @@ var errorFields = regexp.MustCompile(`"(error|message|problem|rejected|reason)":
 // receiveSyslog returns the address of a syslog daemon, and a function that returns what it has got.
 func receiveSyslog(t *testing.T) (address string, received func() string) {
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	var mu sync.Mutex
 	var all []byte
 	var reading sync.WaitGroup

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -68,9 +69,7 @@ func TestStrangers(t *testing.T) {
 		} {
 			inprocess.Run(t, "mesh port with plain "+name, func(t *testing.T) {
 				conn, err := dialTCP(t, mesh)
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				defer conn.Close()
 				_, _ = conn.Write(text) // it may be closed already
 				said, after := silent(t, conn, 11*time.Second)
@@ -126,9 +125,7 @@ func refusals(n *Node) float64 {
 func knock(t *testing.T, address string, config *tls.Config, text []byte) []byte {
 	t.Helper()
 	raw, err := dialTCP(t, address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer raw.Close()
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(t.Context()); err != nil {

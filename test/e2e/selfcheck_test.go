@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -126,9 +127,7 @@ func damageFiles(t *testing.T, pattern string, damage func(path string) error) {
 		t.Fatalf("nothing matches %s: %v", pattern, err)
 	}
 	for _, path := range paths {
-		if err := damage(path); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, damage(path))
 	}
 }
 

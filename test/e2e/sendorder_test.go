@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -31,12 +32,8 @@ func orderRound(t *testing.T, connect func(rawmqtt.Connect) *Client, round int, 
 	}
 	send := func() {
 		// The answer to the ping shows that the broker has read it all.
-		if err := device.Send(stream); err != nil {
-			t.Fatal(err)
-		}
-		if err := device.Ping(); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, device.Send(stream))
+		setup.Must(t, device.Ping())
 		stream = nil
 	}
 	for range 1 + random.IntN(4) {
@@ -121,9 +118,7 @@ func TestBurstBeyondReceiveMaximum(t *testing.T) {
 		for i := range uint16(n) {
 			burst = append(burst, rawmqtt.Publish{Topic: fmt.Sprint("b/", i), QoS: 1, ID: i + 1}.Packet(5)...)
 		}
-		if err := c.Send(burst); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, c.Send(burst))
 		for i := range uint16(n) {
 			if p, err := c.Read(patience); err != nil || p.Type != rawmqtt.PUBACK || p.ID != i+1 || p.Reason >= 0x80 {
 				t.Fatalf("%s answers message %d with %v, %v", name, i+1, p, err)

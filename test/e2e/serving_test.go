@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -134,9 +135,7 @@ func TestServingOnlyTakesNoVotersPlace(t *testing.T) {
 		}, func() string { return fmt.Sprintf("a node that serves only replaces a voter: %v", err) })
 		dead.Restart()
 		c.WaitWhole()
-		if err := join(); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, join())
 		fresh.Start()
 		fresh.WaitReady(patience)
 		c.awaitRoles("n1 voter, n2 voter, n3 voter, n4 serving")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -49,9 +50,7 @@ func TestSessionExpiry(t *testing.T) {
 		inprocess.Run(t, "CONNACK tells the ceiling", func(t *testing.T) {
 			for asked, want := range map[uint32]int64{3: -1, ceiling: -1, 60: ceiling, 0xFFFFFFFF: ceiling} {
 				s, ack, err := c.Nodes[0].TryConnect(persistent(fmt.Sprint("ceiling-", asked), asked))
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				told, ok := ack.Int(rawmqtt.SessionExpiry)
 				if ok != (want >= 0) || ok && int64(told) != want {
 					t.Errorf("asked for %d s, CONNACK says %d (%v), want %d", asked, told, ok, want)
@@ -62,9 +61,7 @@ func TestSessionExpiry(t *testing.T) {
 		inprocess.Run(t, "DISCONNECT may not set one where CONNECT set none", func(t *testing.T) {
 			// [MQTT-3.14.2-2], a protocol error.
 			s := c.Nodes[0].Connect(persistent("none", 0))
-			if err := s.Send(rawmqtt.DisconnectPacket(5, 0, rawmqtt.Int(rawmqtt.SessionExpiry, 60))); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, s.Send(rawmqtt.DisconnectPacket(5, 0, rawmqtt.Int(rawmqtt.SessionExpiry, 60))))
 			got, err := s.AwaitClose(patience)
 			if err != nil || len(got) == 0 || got[len(got)-1].Type != rawmqtt.DISCONNECT || got[len(got)-1].Reason != 0x82 {
 				t.Errorf("got %v, %v; want DISCONNECT 0x82", got, err)

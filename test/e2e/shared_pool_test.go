@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -65,9 +66,7 @@ func (p *pool) stop(w *Client) {
 
 func (p *pool) check(err error) {
 	p.t.Helper()
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	setup.Must(p.t, err)
 }
 
 // publish adds so many jobs.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -58,9 +59,7 @@ func (g *group) start(victim *Node, others []*Node, count int) {
 		g.acked = g.got[:len(g.got)/2]
 	}
 	for _, payload := range g.acked {
-		if err := g.gone.Send(rawmqtt.AckPacket(5, rawmqtt.PUBACK, g.ids[payload], 0)); err != nil {
-			g.t.Fatal(err)
-		}
+		setup.Must(g.t, g.gone.Send(rawmqtt.AckPacket(5, rawmqtt.PUBACK, g.ids[payload], 0)))
 	}
 	if len(g.got) < 4 {
 		g.t.Fatalf("%s: the member that goes got %d of %d messages", g.name, len(g.got), count)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -57,9 +58,7 @@ func (l narrowLink) dial(ctx context.Context) (net.Conn, error) {
 func (l narrowLink) subscribe(t *testing.T, id string, keepAlive uint16, s rawmqtt.Subscription) *Client {
 	t.Helper()
 	conn, err := l.dial(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	c := &Client{Client: rawmqtt.New(conn, 4), t: t}
 	c.AutoAck, c.Timeout = true, patience
 	t.Cleanup(func() { c.Close() })

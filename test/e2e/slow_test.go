@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -91,9 +92,7 @@ func flood(t *testing.T, pub *Client, topic string, qos byte, total, size int) {
 	t.Helper()
 	payload := make([]byte, size)
 	for i := range total / size {
-		if err := pub.Publish(rawmqtt.Publish{Topic: topic, QoS: qos, ID: uint16(i%60000 + 1), Payload: payload}); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, pub.Publish(rawmqtt.Publish{Topic: topic, QoS: qos, ID: uint16(i%60000 + 1), Payload: payload}))
 		if qos > 0 && i%100 == 99 {
 			for range 100 {
 				if _, err := pub.Await(rawmqtt.PUBACK, 0); err != nil {
@@ -128,9 +127,7 @@ func stall(t *testing.T, n *Node, qos byte, keep bool) *stalled {
 		return err
 	}}
 	conn, err := d.Dial("tcp", n.Plain)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	raw := rawmqtt.New(conn, 5)
 	t.Cleanup(func() { raw.Close() })
 	o := clean("stalled")

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -116,14 +117,10 @@ func TestSharedCertificate(t *testing.T) {
 	for _, n := range c.Nodes {
 		config := n.path("mqcluster.yaml")
 		text, err := os.ReadFile(config)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		with := strings.Replace(string(text), "    tls:\n", "    tls:\n      cert_file: "+base+".pem\n      key_file: "+base+".key\n", 1)
 		n.Stop()
-		if err := os.WriteFile(config, []byte(with), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.WriteFile(config, []byte(with), 0o600))
 		n.Start()
 		c.WaitWhole()
 	}
@@ -157,14 +154,10 @@ func TestSmallRecords(t *testing.T) {
 	n := c.Nodes[0]
 	device := exec.CommandContext(t.Context(), "openssl", "s_client", "-connect", n.TLS, "-CAfile", n.path("tls", "ca.crt"), "-tls1_2", "-maxfraglen", "1024", "-msg", "-nocommands")
 	in, err := device.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	var said lockedBuffer
 	device.Stdout, device.Stderr = &said, &said
-	if err := device.Start(); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, device.Start())
 	t.Cleanup(func() { _ = device.Process.Kill(); _ = device.Wait() })
 	name, secret := user, password
 	hello := rawmqtt.Connect{Version: 4, ClientID: "small", CleanStart: true, Username: &name, Password: &secret}.Packet()
@@ -181,9 +174,7 @@ func TestSmallRecords(t *testing.T) {
 	largest := 0
 	for _, m := range regexp.MustCompile(`<<< TLS 1.2, RecordHeader \[length 0005\]\s+17 03 03 (\w\w) (\w\w)`).FindAllStringSubmatch(said.String(), -1) {
 		b, err := hex.DecodeString(m[1] + m[2])
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		largest = max(largest, int(b[0])<<8|int(b[1]))
 	}
 	if largest < 1024 || largest > 1024+24 {

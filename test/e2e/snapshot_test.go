@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -53,9 +54,7 @@ func (n *Node) ioDuring(f func()) (read, written int64) {
 		if err == nil {
 			_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d", &r, &w)
 		}
-		if err != nil {
-			n.t.Fatal(err)
-		}
+		setup.Must(n.t, err)
 		return r, w
 	}
 	r, w := counters()

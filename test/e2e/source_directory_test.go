@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/go-ldap/ldap/v3"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // office is a small directory that locks an account after 5 failed binds.
@@ -44,15 +46,11 @@ func TestSourceDirectoryClient(t *testing.T) {
 		defer root.Close()
 		err = root.Bind("cn=mqcluster,"+ldapSuffix, "secret")
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	wantFailures := func(user string, want int) {
 		t.Helper()
 		r, err := root.Search(&ldap.SearchRequest{BaseDN: "uid=" + user + "," + ldapPeople, Filter: "(objectClass=*)", Attributes: []string{"pwdFailureTime"}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		if got := len(r.Entries[0].GetAttributeValues("pwdFailureTime")); got != want {
 			t.Errorf("the directory counts %d failures of %s, want %d", got, user, want)
 		}
@@ -62,9 +60,7 @@ func TestSourceDirectoryClient(t *testing.T) {
 		return text
 	}
 	hanging, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer hanging.Close()
 	passwordFile := c.file("svc.password", "pw-svc")
 	c.setSources(keys{"order": []string{"ldap"}, "timeout": "8s", "ldap": keys{
@@ -102,8 +98,6 @@ func TestSourceDirectoryClient(t *testing.T) {
 		says(t, test("Bob", "pw-Bob"), "bind_dn cannot log in")
 	}
 	wantFailures("svc", 1)
-	if err := os.WriteFile(passwordFile, []byte("rotated"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(passwordFile, []byte("rotated"), 0o600))
 	says(t, test("Bob", "pw-Bob"), "accepts")
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -258,9 +259,7 @@ func slowSite(t *testing.T, address string) {
 // idle connection, so that nothing is sent to the device.
 func sleeperGetsNoProbes(t *testing.T, address string) {
 	raw, err := modem{id: "sleeper", from: natAddress(2)}.connect(t.Context(), address, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer raw.Close()
 	hex := func(address string) string {
 		a := netip.MustParseAddrPort(address)
@@ -270,9 +269,7 @@ func sleeperGetsNoProbes(t *testing.T, address string) {
 	ends, timer := hex(address)+" "+hex(raw.Conn.LocalAddr().String()), "not found"
 	await(t, patience, func() bool {
 		table, err := os.ReadFile("/proc/net/tcp")
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		for line := range strings.Lines(string(table)) {
 			if strings.Contains(line, ends) {
 				timer = strings.Fields(line)[5]

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -25,9 +26,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.memory", "96MiB"}})
 	n := c.Nodes[0]
 	_, port, err := net.SplitHostPort(n.TLS)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	refused := fmt.Sprintf(`mqcluster_listener_refused_total{listener="tls-%s",reason="memory"}`, port)
 	w := n.work(t, 10)
 	var crowd []*rawmqtt.Client

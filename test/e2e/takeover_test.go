@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -254,9 +255,7 @@ func hear(witness *Client, devices []*device) map[string][]int {
 		if errors.Is(err, rawmqtt.ErrTimeout) {
 			break
 		}
-		if err != nil {
-			witness.t.Fatal(err)
-		}
+		setup.Must(witness.t, err)
 		if p.Type != rawmqtt.PUBLISH {
 			continue
 		}

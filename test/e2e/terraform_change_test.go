@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -98,9 +99,7 @@ func between() time.Duration { return time.Duration(scaled(1)) * time.Second }
 func (s *site) judgeVersion(old bool) {
 	s.t.Helper()
 	status, err := s.status("n1")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	for _, m := range status.Members {
 		if (m.Version == previous) != old {
 			s.t.Errorf("node %s is of version %q", m.Node, m.Version)
@@ -131,9 +130,7 @@ func (s *site) judgeSpread(change string) {
 func (s *site) spread() map[string]int {
 	s.t.Helper()
 	status, err := s.status("n1")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	out := map[string]int{}
 	for _, m := range status.Members {
 		out[m.Node] = m.Clients
@@ -152,9 +149,7 @@ type siteCrowd struct {
 func (s *site) startCrowd() *siteCrowd {
 	s.t.Helper()
 	rec, err := history.Open("")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	c := &siteCrowd{s: s, run: &Run{rec, s.t, nil}}
 	// Each device has a user of its own, as devices have: a node that cannot know
 	// their passwords computes a hash for each.

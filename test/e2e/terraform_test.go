@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -66,9 +67,7 @@ func TestTerraformLife(t *testing.T) {
 func (s *site) voting() string {
 	s.t.Helper()
 	status, err := s.status("n1")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	var out []string
 	for _, m := range status.Members {
 		if m.Votes() && m.Up {
@@ -147,9 +146,7 @@ func (s *site) noSecrets() {
 	rest, _ := filepath.Glob(filepath.Join(s.dir, "run", "*"))
 	for _, file := range append(append(files, more...), rest...) {
 		text, err := os.ReadFile(file)
-		if err != nil {
-			s.t.Fatal(err)
-		}
+		setup.Must(s.t, err)
 		texts[file] = string(text)
 	}
 	for name, text := range texts {
@@ -168,14 +165,10 @@ func TestTerraformHalfFailed(t *testing.T) {
 		t.Run(then, func(t *testing.T) {
 			s := newSite(t, program)
 			first, err := strconv.Atoi(s.values["node_port"])
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			// The client port of n3.
 			taken, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", first+6))
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			defer taken.Close()
 			out, err := s.terraform(append([]string{"apply", "-auto-approve", "-no-color"}, s.options()...)...)
 			if err == nil || !strings.Contains(out, "is in use") {
@@ -206,17 +199,13 @@ func TestHAProxyExample(t *testing.T) {
 	t.Parallel()
 	need(t, "haproxy")
 	text, err := os.ReadFile("../../deploy/haproxy/haproxy.cfg")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
 	local := strings.ReplaceAll(string(text), "bind mqtt.example.org", "bind 127.0.0.1")
 	if local == string(text) {
 		t.Error("the example has another address than docs/get-started/cluster.md")
 	}
-	if err := os.WriteFile(file, []byte(local), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(file, []byte(local), 0o600))
 	if out, err := shell(t, patience, "haproxy", "-c", "-f", file); err != nil || strings.Contains(out, "WARNING") {
 		t.Errorf("%v: %s", err, out)
 	}
@@ -231,16 +220,12 @@ func TestTerraformForeignProcess(t *testing.T) {
 	s.apply()
 	file := filepath.Join(s.dir, "run", "n1.pid")
 	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	s.kill("n1")
 	// This process, with the time at which another one began.
 	fields := strings.Fields(string(text))
 	fields[0] = strconv.Itoa(os.Getpid())
-	if err := os.WriteFile(file, []byte(strings.Join(fields, " ")+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(file, []byte(strings.Join(fields, " ")+"\n"), 0o600))
 	s.apply(`-replace=module.cluster.terraform_data.node["n1"]`) // it ends us, or it does not
 	s.awaitWell()
 }

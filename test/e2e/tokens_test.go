@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -33,14 +34,10 @@ type tokenIssuer struct {
 func (i *tokenIssuer) rotate(t *testing.T) {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	i.key = private
 	set := fmt.Sprintf(`{"keys":[{"kty":"OKP","crv":"Ed25519","use":"sig","kid":"%d","x":%q}]}`, i.kid.Add(1), base64.RawURLEncoding.EncodeToString(public))
-	if err := os.WriteFile(i.file, []byte(set), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(i.file, []byte(set), 0o600))
 }
 
 // token signs claims; those of a token that counts are there already.
@@ -50,9 +47,7 @@ func (i *tokenIssuer) token(t *testing.T, claims map[string]any) string {
 	maps.Copy(all, claims)
 	part := func(v any) string {
 		text, err := json.Marshal(v)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		return base64.RawURLEncoding.EncodeToString(text)
 	}
 	text := part(map[string]any{"alg": "EdDSA", "typ": "JWT", "kid": fmt.Sprint(i.kid.Load())}) + "." + part(all)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -32,9 +33,7 @@ func TestTwoNodes(t *testing.T) {
 	second.Pause()
 	acked := count
 	for i := range count {
-		if err := pub.Publish(rawmqtt.Publish{Topic: "two/a", QoS: 1, ID: pub.next(), Payload: fmt.Append(nil, count+i)}); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, pub.Publish(rawmqtt.Publish{Topic: "two/a", QoS: 1, ID: pub.next(), Payload: fmt.Append(nil, count+i)}))
 	}
 	await(t, patience, func() bool {
 		if p, err := pub.Read(50 * time.Millisecond); err == nil && p.Type == rawmqtt.PUBACK && p.Reason < 0x80 {

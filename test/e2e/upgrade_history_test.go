@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -116,14 +117,10 @@ func (u *loadedUpgrade) readAPI(n *Node, path string) string {
 	}
 	client := &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
 	response, err := client.Get("http://node/v1/" + path)
-	if err != nil {
-		u.t.Fatal(err)
-	}
+	setup.Must(u.t, err)
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		u.t.Fatal(err)
-	}
+	setup.Must(u.t, err)
 	return string(body)
 }
 

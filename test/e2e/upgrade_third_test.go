@@ -64,9 +64,7 @@ func (n *Node) setMaxAgeIf(ifValue string) int {
 	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
 	body := fmt.Sprintf(`{"key": "queue.max_age", "value": "7d", "if_value": %q}`, ifValue)
 	response, err := client.Post("http://127.0.0.1/v1/setting/set", "application/json", strings.NewReader(body))
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	defer response.Body.Close()
 	return response.StatusCode
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // importing is one node that files of users are imported into.
@@ -57,9 +58,7 @@ func TestUserImportForeignHashes(t *testing.T) {
 			t.Fatalf("mosquitto_passwd: %v: %s", err, out)
 		}
 		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		n.load(string(text), "1 users added")
 		_, hash, _ := strings.Cut(strings.TrimSpace(string(text)), ":")
 		n.logsIn(kind, hash, false)
@@ -110,16 +109,12 @@ func TestUserImportSpreadsheet(t *testing.T) {
 		n.load("device\ngen1\n", "0 certificates issued", "--generate-passwords", "--generate-certs", "--dir", dir)
 		n.load("device\ngen2\n", "1 certificates issued", "--generate-certs", "--dir", dir)
 		saved, err := os.ReadFile(filepath.Join(dir, "passwords.csv"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		_, generated, _ := strings.Cut(strings.TrimSpace(string(saved)), "\ngen1,")
 		n.logsIn("gen1", generated, true)
 		for _, name := range []string{"gen1", "gen2"} {
 			pair, err := tls.LoadX509KeyPair(filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			config := c.ClientTLS.Clone()
 			config.Certificates = []tls.Certificate{pair}
 			login{address: n.Plain, tls: config}.must(t, clean(name+"-cert"))

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // cheap makes password hashes of some milliseconds.
@@ -37,9 +38,7 @@ func TestUserImport(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "users")
 		load := func(want string) {
 			t.Helper()
-			if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600))
 			if got := c.Nodes[0].CLI("user", "import", file, "--role", "devices"); !strings.Contains(got, want) {
 				t.Errorf("the import says %q, want %q", got, want)
 			}
@@ -67,9 +66,7 @@ func TestUserImport(t *testing.T) {
 		}
 
 		lines[2] = "hashed:$argon2id$v=19$m=1024,t=1,p=1$short$short"
-		if err := os.WriteFile(file, []byte(strings.Join(lines[:3], "\n")+"\nmany0:new"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.WriteFile(file, []byte(strings.Join(lines[:3], "\n")+"\nmany0:new"), 0o600))
 		if _, err := c.Nodes[0].TryCLI("", "user", "import", file); err == nil {
 			t.Error("a hash that nobody can verify was imported")
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -105,25 +106,17 @@ func verifyLoad(t *testing.T, c *Cluster, sessions int) (stop func()) {
 func (n *Node) flip(t *testing.T, prefix string) (key []byte) {
 	t.Helper()
 	current, err := os.ReadFile(n.path("state", "CURRENT"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	db, err := pebble.Open(n.path("state", string(current)), &pebble.Options{DisableWAL: true, Logger: quietPebble{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte(prefix)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	if !it.First() || !bytes.HasPrefix(it.Key(), []byte(prefix)) {
 		t.Fatalf("node %s has no record %q...", n.ID, prefix)
 	}
 	key, value := slices.Clone(it.Key()), slices.Clone(it.Value())
 	value[len(value)-1] ^= 1
-	if err := errors.Join(it.Close(), db.Set(key, value, pebble.NoSync), db.Flush(), db.Close()); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, errors.Join(it.Close(), db.Set(key, value, pebble.NoSync), db.Flush(), db.Close()))
 	return key
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -72,9 +73,7 @@ func TestQoS0Waits(t *testing.T) {
 				if m.QoS == 0 || !m.Dup {
 					t.Errorf("%s came again, QoS %d, DUP %v", m.Payload, m.QoS, m.Dup)
 				}
-				if err := sub.Ack(m); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, sub.Ack(m))
 			}
 			sub.Disconnect(0)
 		}

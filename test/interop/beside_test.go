@@ -6,15 +6,15 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestBrokers asks all brokers at once what they can answer while nothing fails.
 func TestBrokers(t *testing.T) {
 	t.Parallel()
 	scripts, err := readScripts()
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	var all []*broker
 	for _, name := range names {
 		all = append(all, start(t, name))

@@ -71,9 +71,7 @@ func startMosquitto(t *testing.T, more ...string) *broker {
 	// As root it would become a user who may not write here.
 	lines := append([]string{"listener " + port + " " + host, "allow_anonymous true", "persistence true",
 		"persistence_location " + n.dir + "/", "set_tcp_nodelay true", "user root"}, more...)
-	if err := os.WriteFile(conf, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(conf, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 	n.start()
 	return &broker{name: "mosquitto", nodes: []*node{n}}
 }

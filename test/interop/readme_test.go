@@ -7,15 +7,15 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestReadme holds the table of differences in README.md to what the cases say. UPDATE=1
 // writes it.
 func TestReadme(t *testing.T) {
 	scripts, err := readScripts()
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	var table strings.Builder
 	table.WriteString("| case | difference, and why it stays |\n|---|---|\n")
 	known := map[string]bool{}
@@ -29,9 +29,7 @@ func TestReadme(t *testing.T) {
 		}
 	}
 	text, err := os.ReadFile("README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	const title = "## What stays different\n\n"
 	before, after, found := strings.Cut(string(text), title)
 	switch {

@@ -66,9 +66,7 @@ func New(t testing.TB) *Server {
 func newServer(t testing.TB, bin string) *Server {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pg-") //nolint:usetesting // the server's user cannot enter t.TempDir
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	s := &Server{t: t, bin: bin, dir: dir, Address: setup.FreeAddress(t)}
 	t.Cleanup(func() {
 		s.Crash()
@@ -108,9 +106,7 @@ pool_mode = transaction
 server_reset_query_always = 1
 server_login_retry = 1
 `, host, port, listen)))
-	if err := cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, cmd.Start())
 	s.t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
@@ -124,9 +120,7 @@ func (s *Server) Start() {
 	s.t.Helper()
 	host, port, _ := strings.Cut(s.Address, ":")
 	cmd := s.command(s.program("postgres"), "-D", "data", "-h", host, "-p", port, "-k", "", "-l")
-	if err := cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, cmd.Start())
 	s.running = cmd
 	s.awaitReady(s.Address)
 }
@@ -184,9 +178,7 @@ func (s *Server) awaitReady(address string) {
 
 func (s *Server) await(what string, is func() bool) {
 	s.t.Helper()
-	if err := poll.Await(s.t.Context(), patience, what, func() (bool, error) { return is(), nil }); err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, poll.Await(s.t.Context(), patience, what, func() (bool, error) { return is(), nil }))
 }
 
 func (s *Server) url() string { return "postgres://" + User + "@" + s.Address + "/postgres" }
@@ -215,9 +207,7 @@ func (s *Server) command(program string, args ...string) *exec.Cmd {
 func (s *Server) write(name, text string) string {
 	s.t.Helper()
 	path := filepath.Join(s.dir, name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, os.WriteFile(path, []byte(text), 0o600))
 	s.own(path)
 	return path
 }
@@ -227,9 +217,7 @@ func (s *Server) own(path string) {
 	if os.Getuid() != 0 {
 		return
 	}
-	if err := os.Chown(path, nobodyID, nobodyID); err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, os.Chown(path, nobodyID, nobodyID))
 }
 
 func need(t testing.TB, program string) string {
@@ -248,18 +236,12 @@ func need(t testing.TB, program string) string {
 func selfSigned(t testing.TB) (cert, key string) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	template := &x509.Certificate{NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}}
 	template.Subject.CommonName = "pgtest"
 	certDER, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER})), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
 }

@@ -60,9 +60,7 @@ func newFakeLDAP(t *testing.T) *fakeLDAP {
 }
 
 func (f *fakeLDAP) writePassword(password string) {
-	if err := os.WriteFile(f.config.PasswordFile, []byte(password+"\n"), 0o600); err != nil {
-		f.t.Fatal(err)
-	}
+	must(f.t, os.WriteFile(f.config.PasswordFile, []byte(password+"\n"), 0o600))
 }
 
 // set creates or changes an entry, by pairs of an attribute and its value.
