@@ -17,10 +17,7 @@ func TestConnectsAndDisconnectsReadNoDeviceRecord(t *testing.T) {
 	}
 	spoil()
 	r.connect("b", &logpb.Claim{Client: "d", Expiry: 100})
-	if err := r.store.Close(); err != nil {
-		t.Fatal(err)
-	}
-	r.store = r.open(r.fs)
+	r.reopen()
 	spoil()
 	r.down("b")
 	for _, clean := range []bool{false, true} {
@@ -41,10 +38,7 @@ func TestDeviceRecordIsFoundWithoutASession(t *testing.T) {
 			t.Fatalf("after %d connections: %v, %v", want, d, err)
 		}
 		if want == 2 {
-			if err := r.store.Close(); err != nil {
-				t.Fatal(err)
-			}
-			r.store = r.open(r.fs)
+			r.reopen()
 		}
 	}
 }

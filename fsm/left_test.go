@@ -31,10 +31,7 @@ func TestClaimTellsWhereTheLastConnectionEnded(t *testing.T) {
 			c.end(r, e)
 			want := c.at(r)
 			if restarted {
-				if err := r.store.Close(); err != nil {
-					t.Fatal(err)
-				}
-				r.store = r.open(r.fs)
+				r.reopen()
 			}
 			res, _ := r.connect("a", &logpb.Claim{Client: "c", Expiry: 100})
 			if !res.Claim.Present || res.Claim.Left != want {

@@ -81,10 +81,7 @@ func TestQueueZero(t *testing.T) {
 	say("4")
 	queues(true)
 	// As after a start of the process.
-	if err := r.store.Close(); err != nil {
-		t.Fatal(err)
-	}
-	r.store = r.open(r.fs)
+	r.reopen()
 	queues(true)
 	res, e = r.zeroClaim("a")
 	want(res, "4")

@@ -467,10 +467,7 @@ func TestSettings(t *testing.T) {
 	if got := r.store.Limits(); got != want {
 		t.Fatalf("got %+v, want %+v", got, want)
 	}
-	if err := r.store.Close(); err != nil {
-		t.Fatal(err)
-	}
-	r.store = r.open(r.fs)
+	r.reopen()
 	if got := r.store.Limits(); got != want {
 		t.Fatalf("after a restart: got %+v, want %+v", got, want)
 	}

@@ -58,10 +58,7 @@ func TestPacketIDUsedAnew(t *testing.T) {
 		}
 	}
 	equal(t, "queue", r.queue("c", 0), []string{"A", "B", "B", ""})
-	if err := r.store.Close(); err != nil {
-		t.Fatal(err)
-	}
-	r.store = r.open(r.fs)
+	r.reopen()
 	if r.send(5, "uB", "") {
 		t.Error("a message is taken twice after a restart")
 	}

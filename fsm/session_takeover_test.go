@@ -51,10 +51,7 @@ func TestWillOfTheOvertaken(t *testing.T) {
 				_, e := r.connect("a", &logpb.Claim{Client: "c", Will: will("w", c.delay), Expiry: 100})
 				r.connect("b", &logpb.Claim{Client: "c", CleanStart: c.delay > 0})
 				if restarted {
-					if err := r.store.Close(); err != nil {
-						t.Fatal(err)
-					}
-					r.store = r.open(r.fs)
+					r.reopen()
 				}
 				c.do(r, e)
 				tick(r, 0)

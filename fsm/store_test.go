@@ -55,6 +55,15 @@ func (r *tape) open(fs vfs.FS) *Store {
 	return s
 }
 
+// reopen closes the store and opens it again, as a restart does.
+func (r *tape) reopen() {
+	r.t.Helper()
+	if err := r.store.Close(); err != nil {
+		r.t.Fatal(err)
+	}
+	r.store = r.open(r.fs)
+}
+
 func (r *tape) entry(e *logpb.Entry) *raft.Log {
 	r.t.Helper()
 	r.index++
@@ -674,10 +683,7 @@ func TestRestartAndSnapshot(t *testing.T) {
 	}
 	same(t, "after a bad snapshot", before, dump(t, other))
 
-	if err := r.store.Close(); err != nil {
-		t.Fatal(err)
-	}
-	r.store = r.open(r.fs)
+	r.reopen()
 	same(t, "reopened", before, dump(t, r.store))
 	next := r.entry(r.pack("a", &logpb.Item{Kind: &logpb.Item_Publish{Publish: &logpb.Publish{Client: "s", Epoch: e, Topic: "x/1", Payload: []byte("z"), Qos: 1}}}))
 	r.store.Apply(next)
