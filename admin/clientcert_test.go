@@ -18,19 +18,16 @@ import (
 // a first enrolment.
 func TestUntrustedClientCertificate(t *testing.T) {
 	s := &secured{t: t, tokens: &fakeTokens{certs: map[string]api.Role{"anna": api.RoleAdmin}}, cluster: &fakeCluster{}, ops: &fake{}, pool: x509.NewCertPool()}
-	pair := func(c *x509.Certificate, key any) *tls.Certificate {
-		return &tls.Certificate{Certificate: [][]byte{c.Raw}, PrivateKey: key}
-	}
-	caKey, ca := certificate(t, nil, nil, "ca")
-	makerKey, maker := certificate(t, nil, nil, "ca") // the same name, so that clients offer its certificates
-	s.pool.AddCert(ca)
-	key, leaf := certificate(t, ca, caKey, "localhost")
-	annaKey, anna := certificate(t, ca, caKey, "anna")
-	fakeKey, forged := certificate(t, maker, makerKey, "anna")
+	ca := certificate(t, nil, "ca")
+	maker := certificate(t, nil, "ca") // the same name, so that clients offer its certificates
+	s.pool.AddCert(ca.Leaf)
+	leaf := certificate(t, ca, "localhost")
+	anna := certificate(t, ca, "anna")
+	forged := certificate(t, maker, "anna")
 	var roots atomic.Pointer[x509.CertPool]
 	roots.Store(s.pool)
 	inner := &tls.Config{
-		Certificates: []tls.Certificate{*pair(leaf, key)}, ClientCAs: s.pool, ClientAuth: tls.VerifyClientCertIfGiven,
+		Certificates: []tls.Certificate{*leaf}, ClientCAs: s.pool, ClientAuth: tls.VerifyClientCertIfGiven,
 		VerifyConnection: func(state tls.ConnectionState) error {
 			_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots.Load(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 			return err
@@ -55,14 +52,14 @@ func TestUntrustedClientCertificate(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d %s", path, r.StatusCode, body, status, text)
 		}
 	}
-	expect("/v1/overview", pair(anna, annaKey), 200, "")
-	expect("/.well-known/est/simplereenroll", pair(anna, annaKey), 200, "1 certificates")
+	expect("/v1/overview", anna, 200, "")
+	expect("/.well-known/est/simplereenroll", anna, 200, "1 certificates")
 	for _, path := range []string{"/v1/overview", "/v1/session", "/.well-known/est/simplereenroll"} {
-		expect(path, pair(forged, fakeKey), 401, "certificate was rejected")
+		expect(path, forged, 401, "certificate was rejected")
 	}
 	for _, path := range []string{"/.well-known/est/simpleenroll", "/.well-known/est/cacerts", "/.well-known/est/simple%72eenroll/."} {
-		expect(path, pair(forged, fakeKey), 200, "0 certificates")
+		expect(path, forged, 200, "0 certificates")
 	}
 	roots.Store(x509.NewCertPool())
-	expect("/v1/overview", pair(anna, annaKey), 401, "certificate was rejected")
+	expect("/v1/overview", anna, 401, "certificate was rejected")
 }

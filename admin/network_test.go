@@ -4,16 +4,12 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
 	"io"
 	"log/slog"
-	"math/big"
 	"net"
 	"net/http"
 	"strings"
@@ -27,6 +23,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
 // logText gathers what is logged.
@@ -90,18 +87,14 @@ func openBounded(t *testing.T, config Config, r prometheus.Registerer, more ...f
 	t.Helper()
 	config.Node, config.APIListen = "a", "127.0.0.1:0"
 	s := &secured{t: t, tokens: &fakeTokens{certs: map[string]api.Role{"anna": api.RoleOperator}}, cluster: &fakeCluster{}, ops: &fake{}, book: &auditBook{}, log: &logText{}, pool: x509.NewCertPool()}
-	caKey, ca := certificate(t, nil, nil, "ca")
-	s.pool.AddCert(ca)
-	key, leaf := certificate(t, ca, caKey, "localhost")
-	s.issue = func(name string) tls.Certificate {
-		k, c := certificate(t, ca, caKey, name)
-		return tls.Certificate{Certificate: [][]byte{c.Raw}, PrivateKey: k}
-	}
+	ca := certificate(t, nil, "ca")
+	s.pool.AddCert(ca.Leaf)
+	s.issue = func(name string) tls.Certificate { return *certificate(t, ca, name) }
 	deps := Deps{
 		Registerer: r,
 		Operations: s.operations(), Auditor: s.book, Access: s.tokens, Logger: slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		TLS: &tls.Config{
-			Certificates: []tls.Certificate{{Certificate: [][]byte{leaf.Raw}, PrivateKey: key}},
+			Certificates: []tls.Certificate{s.issue("localhost")},
 			ClientCAs:    s.pool, ClientAuth: tls.VerifyClientCertIfGiven, MinVersion: tls.VersionTLS12,
 		},
 	}
@@ -122,29 +115,14 @@ func openBounded(t *testing.T, config Config, r prometheus.Registerer, more ...f
 	return s
 }
 
-func certificate(t *testing.T, ca *x509.Certificate, caKey *ecdsa.PrivateKey, name string) (*ecdsa.PrivateKey, *x509.Certificate) {
+// certificate issues one for localhost. Without a CA, it makes a CA.
+func certificate(t *testing.T, ca *tls.Certificate, name string) *tls.Certificate {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name}, DNSNames: []string{"localhost"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+	c := testcert.Issue(t, &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, DNSNames: []string{"localhost"}, IsCA: ca == nil, BasicConstraintsValid: ca == nil,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	if ca == nil {
-		c.IsCA, c.BasicConstraintsValid, ca, caKey = true, true, c, key
-	}
-	raw, err := x509.CreateCertificate(rand.Reader, c, ca, &key.PublicKey, caKey)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err = x509.ParseCertificate(raw)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return key, c
+	}, ca)
+	return &c
 }
 
 // ask is one request.

@@ -3,20 +3,14 @@
 package e2e
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -28,6 +22,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
 // namedWithin is how soon everything that an operator looks at names a fault.
@@ -98,20 +93,12 @@ func (n *Node) alarms(t *testing.T) string {
 // endingCertificate writes one for 127.0.0.1 that ends at a moment.
 func endingCertificate(t *testing.T, dir string, end time.Time) (cert, key string) {
 	t.Helper()
-	secret, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	setup.Must(t, err)
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(end.UnixNano()), Subject: pkix.Name{CommonName: "ending"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	certPEM, keyPEM := testcert.PEM(t, testcert.Issue(t, &x509.Certificate{
+		Subject: pkix.Name{CommonName: "ending"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: end.Add(-time.Hour), NotAfter: end, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &secret.PublicKey, secret)
-	setup.Must(t, err)
-	raw, err := x509.MarshalPKCS8PrivateKey(secret)
-	setup.Must(t, err)
-	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})...)
+	}, nil))
 	path := filepath.Join(dir, "ending.pem")
-	setup.Must(t, os.WriteFile(path+".new", both, 0o600))
-	setup.Must(t, os.Rename(path+".new", path))
+	replaceFile(t, path, append(certPEM, keyPEM...))
 	return path, path
 }
 

@@ -3,8 +3,6 @@
 package interop
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -29,6 +27,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/process"
 	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
 // fleetSite is a plant with its own CA, and the node that replaces its Mosquitto.
@@ -58,18 +57,11 @@ func newFleetSite(t *testing.T) *fleetSite {
 
 // sign signs template with the site's CA, or with its own key if there is no CA yet.
 func (s *fleetSite) sign(template *x509.Certificate) tls.Certificate {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	setup.Must(s.t, err)
 	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour)
-	issuer := s.ca
-	if issuer.Leaf == nil {
-		issuer = tls.Certificate{Leaf: template, PrivateKey: key}
+	if s.ca.Leaf == nil {
+		return testcert.Issue(s.t, template, nil)
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, issuer.Leaf, &key.PublicKey, issuer.PrivateKey)
-	setup.Must(s.t, err)
-	leaf, err := x509.ParseCertificate(der)
-	setup.Must(s.t, err)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
+	return testcert.Issue(s.t, template, &s.ca)
 }
 
 // device returns the TLS settings of a device whose subject has O=Plant and these common names.

@@ -5,11 +5,7 @@
 package pgtest
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"net"
 	"os"
@@ -23,6 +19,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/process"
 	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
 // The superuser of every Server.
@@ -235,13 +232,8 @@ func need(t testing.TB, program string) string {
 // selfSigned returns a certificate for 127.0.0.1 and its key, in PEM.
 func selfSigned(t testing.TB) (cert, key string) {
 	t.Helper()
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	setup.Must(t, err)
 	template := &x509.Certificate{NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}}
 	template.Subject.CommonName = "pgtest"
-	certDER, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	setup.Must(t, err)
-	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
-	setup.Must(t, err)
-	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certDER})), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
+	certPEM, keyPEM := testcert.PEM(t, testcert.Issue(t, template, nil))
+	return string(certPEM), string(keyPEM)
 }

@@ -1,16 +1,11 @@
 package doctor
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"io"
-	"math/big"
 	"net"
 	"os"
 	"path/filepath"
@@ -23,52 +18,20 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
-// forge makes a certificate and its key, signed by parent, or by itself.
-func forge(t *testing.T, template *x509.Certificate, parent *tls.Certificate) tls.Certificate {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template.SerialNumber = big.NewInt(time.Now().UnixNano())
-	if template.NotAfter.IsZero() {
-		template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
-	}
-	signer, by := template, any(key)
-	if parent != nil {
-		signer, by = parent.Leaf, parent.PrivateKey
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, signer, &key.PublicKey, by)
-	if err != nil {
-		t.Fatal(err)
-	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
-}
-
 func authority(t *testing.T, name string) tls.Certificate {
-	return forge(t, &x509.Certificate{Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}, nil)
+	return testcert.Issue(t, &x509.Certificate{Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}, nil)
 }
 
 // save writes a certificate and its key.
 func save(t *testing.T, dir, name string, c tls.Certificate) (certFile, keyFile string) {
 	t.Helper()
-	der, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
-	if err != nil {
-		t.Fatal(err)
-	}
+	cert, key := testcert.PEM(t, c)
 	certFile, keyFile = filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key")
-	for path, block := range map[string]*pem.Block{
-		certFile: {Type: "CERTIFICATE", Bytes: c.Certificate[0]}, keyFile: {Type: "PRIVATE KEY", Bytes: der},
-	} {
-		if err := os.WriteFile(path, pem.EncodeToMemory(block), 0o600); err != nil {
-			t.Fatal(err)
-		}
+	if err := errors.Join(os.WriteFile(certFile, cert, 0o600), os.WriteFile(keyFile, key, 0o600)); err != nil {
+		t.Fatal(err)
 	}
 	return certFile, keyFile
 }
@@ -113,9 +76,9 @@ func TestDoctorConnect(t *testing.T) {
 		t.Subject, t.ExtKeyUsage = pkix.Name{CommonName: "broker"}, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 		return t
 	}
-	good := forge(t, server(&x509.Certificate{IPAddresses: local}), &ca)
-	clientCert, clientKey := save(t, dir, "client", forge(t, &x509.Certificate{Subject: pkix.Name{CommonName: "dev1"}}, &ca))
-	strayCert, strayKey := save(t, dir, "stray", forge(t, &x509.Certificate{Subject: pkix.Name{CommonName: "dev1"}}, &other))
+	good := testcert.Issue(t, server(&x509.Certificate{IPAddresses: local}), &ca)
+	clientCert, clientKey := save(t, dir, "client", testcert.Issue(t, &x509.Certificate{Subject: pkix.Name{CommonName: "dev1"}}, &ca))
+	strayCert, strayKey := save(t, dir, "stray", testcert.Issue(t, &x509.Certificate{Subject: pkix.Name{CommonName: "dev1"}}, &other))
 	pool := x509.NewCertPool()
 	pool.AddCert(ca.Leaf)
 	with := func(c tls.Certificate, change func(*tls.Config)) *tls.Config {
@@ -144,11 +107,11 @@ func TestDoctorConnect(t *testing.T) {
 			[]string{"TLS 1.3", "127.0.0.1 is in the certificate", "certificate of \"dev1\" is accepted", "CONNECT as an anonymous client"}},
 		{"not TLS at all", listen(t, nil, []byte("HTTP/1.1 400 Bad Request\r\n\r\n")), nil, true, []string{"does not use TLS", "--plaintext"}},
 		{"nobody listens", "127.0.0.1:1", nil, true, []string{"nothing is listening on 127.0.0.1:1"}},
-		{"expired", listen(t, with(forge(t, server(past), &ca), nil), accepts), nil, true, []string{"the server's certificate expired on", "the local time is"}},
-		{"not yet valid", listen(t, with(forge(t, server(future), &ca), nil), accepts), nil, true, []string{"not valid until", "correct this machine's clock"}},
-		{"unknown authority", listen(t, with(forge(t, server(&x509.Certificate{IPAddresses: local}), &other), nil), accepts), nil, true, []string{`issued by "Other CA", which is not trusted`, "--cafile"}},
-		{"another name", listen(t, with(forge(t, server(&x509.Certificate{DNSNames: []string{"mqtt.example.org"}}), &ca), nil), accepts), nil, true, []string{"name 127.0.0.1 is not among the certificate's names mqtt.example.org"}},
-		{"all of it at once", listen(t, with(forge(t, server(&x509.Certificate{DNSNames: []string{"a.example"}, NotBefore: past.NotBefore, NotAfter: past.NotAfter}), &other), nil), accepts), nil, true,
+		{"expired", listen(t, with(testcert.Issue(t, server(past), &ca), nil), accepts), nil, true, []string{"the server's certificate expired on", "the local time is"}},
+		{"not yet valid", listen(t, with(testcert.Issue(t, server(future), &ca), nil), accepts), nil, true, []string{"not valid until", "correct this machine's clock"}},
+		{"unknown authority", listen(t, with(testcert.Issue(t, server(&x509.Certificate{IPAddresses: local}), &other), nil), accepts), nil, true, []string{`issued by "Other CA", which is not trusted`, "--cafile"}},
+		{"another name", listen(t, with(testcert.Issue(t, server(&x509.Certificate{DNSNames: []string{"mqtt.example.org"}}), &ca), nil), accepts), nil, true, []string{"name 127.0.0.1 is not among the certificate's names mqtt.example.org"}},
+		{"all of it at once", listen(t, with(testcert.Issue(t, server(&x509.Certificate{DNSNames: []string{"a.example"}, NotBefore: past.NotBefore, NotAfter: past.NotAfter}), &other), nil), accepts), nil, true,
 			[]string{"expired on", "which is not trusted", "is not among"}},
 		{"no client certificate", listen(t, with(good, demands), accepts), nil, true, []string{"no client certificate was provided, but the server requires one issued by \"Park CA\""}},
 		{"no client certificate, TLS 1.2", listen(t, with(good, func(c *tls.Config) { demands(c); c.MaxVersion = tls.VersionTLS12 }), accepts), nil, true, []string{"no client certificate was provided, but the server requires one issued by \"Park CA\""}},

@@ -2,15 +2,10 @@ package apply
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
-	"math/big"
 	random "math/rand/v2"
 	"os"
 	"path/filepath"
@@ -37,6 +32,7 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/tenants"
 	"github.com/mqcluster/mqcluster/test/opstest"
 	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
 // site is a Service in a cluster of one node.
@@ -365,17 +361,8 @@ func TestPruneRulesOfEveryone(t *testing.T) {
 }
 
 func selfSigned(t *testing.T) (cert, key string) {
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
-	keyDER, keyErr := x509.MarshalPKCS8PrivateKey(private)
-	if err = errors.Join(err, keyErr); err != nil {
-		t.Fatal(err)
-	}
-	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
+	certPEM, keyPEM := testcert.PEM(t, testcert.Issue(t, &x509.Certificate{}, nil))
+	return string(certPEM), string(keyPEM)
 }
 
 const connectorsFile = `connectors:
