@@ -59,8 +59,7 @@ func contents(s *checksumStore) (out []string, err error) {
 func TestDamagedLog(t *testing.T) {
 	good := t.TempDir()
 	want := makeLog(t, good)
-	data, err := os.ReadFile(filepath.Join(good, "raft.db"))
-	noError(t, err)
+	data := readFile(t, filepath.Join(good, "raft.db"))
 	page := os.Getpagesize()
 	file, err := os.OpenFile(filepath.Join(good, "raft.db"), os.O_WRONLY, 0)
 	noError(t, err)

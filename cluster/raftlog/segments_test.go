@@ -151,8 +151,7 @@ func TestInterruptedAppendToASegment(t *testing.T) {
 			noError(t, s.StoreLogs(added))
 			r, _ := parseSegmentRef(s.pending[len(old)+1])
 			file, from := filepath.Base(s.segments.path(r.segment)), int(r.offset)
-			whole, err := os.ReadFile(filepath.Join(dir, file))
-			noError(t, err)
+			whole := readFile(t, filepath.Join(dir, file))
 
 			torn := [][]byte{whole[:from], whole[:from+minLargeEntrySize], whole[:len(whole)-journalPageSize]}
 			for at := from; at < len(whole); at += 2 * journalPageSize {

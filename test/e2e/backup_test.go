@@ -198,8 +198,7 @@ func TestBackup(t *testing.T) {
 // damaged checks that files that are not whole are refused and make no node.
 func (v *vault) damaged(path string) {
 	v.t.Helper()
-	file, err := os.ReadFile(path)
-	setup.Must(v.t, err)
+	file := fileContent(v.t, path)
 	if out, err := command(v.t, "", "restore", path, "--key-file", v.key, "--dry-run"); err != nil || !strings.Contains(out, "is intact") {
 		v.t.Errorf("--dry-run: %v\n%s", err, out)
 	}

@@ -85,16 +85,14 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 			before[f], _ = os.ReadFile(p.path(f))
 		}
 		p.server("server2", "rsa", "IP:127.0.0.1")
-		text, err := os.ReadFile(p.path("server2.crt"))
-		setup.Must(t, err)
+		text := fileContent(t, p.path("server2.crt"))
 		replaceFile(t, p.path("server.crt"), text)
 		said("does not match the certificate")
 		if !served(t, n.TLS, nil).Equal(old) || !works(as(p.pair("device"))) {
 			t.Error("half of a pair ended what was in force")
 		}
 		for _, f := range []string{"server.key", "server.pass"} {
-			text, err := os.ReadFile(p.path(strings.Replace(f, "server", "server2", 1)))
-			setup.Must(t, err)
+			text := fileContent(t, p.path(strings.Replace(f, "server", "server2", 1)))
 			replaceFile(t, p.path(f), text)
 		}
 		took := await(t, patience, func() bool { return !served(t, n.TLS, nil).Equal(old) }, says("the new certificate is not served"))
@@ -106,8 +104,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	t.Run("a damaged file is not used", func(t *testing.T) {
 		now := served(t, n.TLS, nil)
 		for _, name := range []string{"server.crt", "ca.crt", "ca.crl"} {
-			good, err := os.ReadFile(p.path(name))
-			setup.Must(t, err)
+			good := fileContent(t, p.path(name))
 			mark := len(n.Log())
 			replaceFile(t, p.path(name), good[:len(good)/2])
 			await(t, patience, func() bool { return strings.Contains(n.Log()[mark:], "cannot use the changed certificate files") }, says("the log says nothing of "+name))

@@ -279,8 +279,7 @@ func (c *capture) stop(last string) []byte {
 	if !regexp.MustCompile(`(?m)^0 packets dropped by kernel`).MatchString(c.said.String()) {
 		c.t.Errorf("the capture is not whole: %s", c.said)
 	}
-	raw, err := os.ReadFile(c.file)
-	setup.Must(c.t, err)
+	raw := fileContent(c.t, c.file)
 	return raw
 }
 

@@ -202,8 +202,7 @@ func TestConnectorBridgeOlderSave(t *testing.T) {
 		var err error
 		b.outage(func() {
 			b.far.stop()
-			save, err = os.ReadFile(file)
-			setup.Must(t, err)
+			save = fileContent(t, file)
 			b.far.start()
 		})
 		want := map[string]string{"up/set": "new", "up/gone": "", "up/added": "new", "plant/set": "new", "plant/gone": "", "plant/added": "new"}

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -174,8 +173,7 @@ func TestDiskHung(t *testing.T) {
 			load := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(others[1]), Name: who + "-load", Expiry: 3600, QoS: 1,
 				Topics: []string{"hung/a"}, Rate: 300, Window: 50, Size: 128})
 			awaitAcked(t, load, 300, patience)
-			earlier, err := os.ReadFile(hung.LogFile)
-			setup.Must(t, err)
+			earlier := fileContent(t, hung.LogFile)
 			from, start := len(earlier), time.Now()
 			hung.Disk.Freeze()
 			defer hung.Disk.Thaw()
@@ -214,8 +212,7 @@ func TestDiskHung(t *testing.T) {
 // the sake of its disk.
 func sentence(t *testing.T, n *Node, from int) string {
 	t.Helper()
-	text, err := os.ReadFile(n.LogFile)
-	setup.Must(t, err)
+	text := fileContent(t, n.LogFile)
 	for line := range strings.Lines(string(text[from:])) {
 		if strings.Contains(line, "exiting to protect acknowledged data") && strings.Contains(line, "the disk") {
 			return strings.TrimSpace(line)

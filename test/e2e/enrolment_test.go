@@ -10,16 +10,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestEnrolment runs the commands of docs/guides/enrolment.md.
 func TestEnrolment(t *testing.T) {
 	t.Parallel()
 	need(t, "curl", "openssl")
-	page, err := os.ReadFile("../../docs/guides/enrolment.md")
-	setup.Must(t, err)
+	page := fileContent(t, "../../docs/guides/enrolment.md")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	enrol, renew, devices := blocks[0][1], blocks[1][1], whole(6, 500)
 	var apis []string

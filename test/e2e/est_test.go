@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // estSite is one node with EST, and the scripts of docs/guides/enrolment.md.
@@ -27,8 +25,7 @@ type estSite struct {
 func newESTSite(t *testing.T) *estSite {
 	t.Helper()
 	need(t, "curl", "openssl", "mosquitto_pub")
-	page, err := os.ReadFile("../../docs/guides/enrolment.md")
-	setup.Must(t, err)
+	page := fileContent(t, "../../docs/guides/enrolment.md")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	s := &estSite{t: t, api: freeAddress(t), curlEnrol: blocks[0][1], curlRenew: blocks[1][1], pkiEnrol: blocks[2][1], pkiRenew: blocks[3][1]}
 	s.c = newUntouched(t, 1, func(n *Node) []string {

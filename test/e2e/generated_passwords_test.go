@@ -22,8 +22,7 @@ func (n *Node) generateUser(name string) string {
 	dir := n.t.TempDir()
 	_, err := n.TryCLI("name\n"+name+"\n", "user", "import", "-", "--generate-passwords", "--dir", dir)
 	setup.Must(n.t, err)
-	file, err := os.ReadFile(filepath.Join(dir, "passwords.csv"))
-	setup.Must(n.t, err)
+	file := fileContent(n.t, filepath.Join(dir, "passwords.csv"))
 	_, secret, _ := strings.Cut(string(file), "\n"+name+",")
 	return strings.TrimSpace(secret)
 }

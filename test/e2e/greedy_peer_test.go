@@ -181,8 +181,7 @@ type peerProcess struct {
 // startPeer starts the process of a greedy peer.
 func (n *greedyNode) startPeer(row greedyRow, source string) *peerProcess {
 	n.t.Helper()
-	ca, err := os.ReadFile(n.path("tls", "ca.crt"))
-	setup.Must(n.t, err)
+	ca := fileContent(n.t, n.path("tls", "ca.crt"))
 	config, err := json.Marshal(&greedyPeer{
 		Row: row.name, Source: source, TLS: n.TLS, Plain: n.Plain, WS: n.ws, API: n.api, Health: n.Health, CA: ca, Token: n.token, For: greedyFor,
 	})

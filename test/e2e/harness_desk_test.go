@@ -59,8 +59,7 @@ func (d *desk) path(name string) string {
 
 func (d *desk) read(name string) string {
 	d.t.Helper()
-	text, err := os.ReadFile(d.path(name))
-	d.check(err)
+	text := fileContent(d.t, d.path(name))
 	return string(text)
 }
 

@@ -231,8 +231,7 @@ func (s *site) disk(node string) string { return filepath.Join(s.dir, node) }
 // pid is the process of a node.
 func (s *site) pid(node string) int {
 	s.t.Helper()
-	text, err := os.ReadFile(filepath.Join(s.dir, "run", node+".pid"))
-	setup.Must(s.t, err)
+	text := fileContent(s.t, filepath.Join(s.dir, "run", node+".pid"))
 	pid, err := strconv.Atoi(strings.Fields(string(text))[0])
 	setup.Must(s.t, err)
 	return pid

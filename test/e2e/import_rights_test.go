@@ -5,7 +5,6 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -221,8 +220,7 @@ func (m *realMosquitto) passwords(t *testing.T) string {
 // dynsec makes the plugin's file with the same users.
 func (m *realMosquitto) dynsec(t *testing.T) string {
 	t.Helper()
-	hashed, err := os.ReadFile(m.passwords(t))
-	setup.Must(t, err)
+	hashed := fileContent(t, m.passwords(t))
 	var clients []string
 	for line := range strings.Lines(string(hashed)) {
 		name, hash, _ := strings.Cut(strings.TrimSpace(line), ":")

@@ -332,8 +332,7 @@ func newMosquitto(t *testing.T) *realMosquitto {
 		if out, err := exec.CommandContext(t.Context(), "mosquitto_passwd", "-H", kind, "-U", file).CombinedOutput(); err != nil {
 			t.Fatalf("mosquitto_passwd: %v: %s", err, out)
 		}
-		hashed, err := os.ReadFile(file)
-		setup.Must(t, err)
+		hashed := fileContent(t, file)
 		all = append(all, hashed...)
 	}
 	m.write(filepath.Join(m.dir, "passwd"), string(all))

@@ -28,8 +28,7 @@ func TestMetricsReference(t *testing.T) {
 		c.Nodes[0].CLI("connector", "set", c.file("hook.yaml", "name: hook\nfrom: [x]\nwebhook: {url: 'http://"+freeAddress(t)+"'}"))
 		c.Nodes[0].CLI("share", "set", "workers", "--strategy", "topic")
 		c.Nodes[0].CLI("tenant", "set", "acme")
-		text, err := os.ReadFile(metricsPage)
-		setup.Must(t, err)
+		text := fileContent(t, metricsPage)
 		page := string(text)
 
 		c.Nodes[0].CLI("acl", "set", "*", "allow subscribe $SYS/#")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -44,8 +43,7 @@ var (
 // without those labels that Prometheus adds.
 func wanted(t *testing.T, file string) []string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "deploy", "grafana", file))
-	setup.Must(t, err)
+	text := fileContent(t, filepath.Join("..", "..", "deploy", "grafana", file))
 	var out []string
 	for _, m := range selectors.FindAllStringSubmatch(strings.ReplaceAll(string(text), `\"`, `"`), -1) {
 		name := m[1]
@@ -116,8 +114,7 @@ func TestSeriesExist(t *testing.T) {
 			}
 		}
 		for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4"} {
-			released, err := os.ReadFile(filepath.Join("testdata", "metrics-"+release+".txt"))
-			setup.Must(t, err)
+			released := fileContent(t, filepath.Join("testdata", "metrics-"+release+".txt"))
 			for name := range strings.FieldsSeq(string(released)) {
 				if !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "# TYPE "+name+" ") }) {
 					t.Errorf("%s had the metric %s, and no node has it", release, name)

@@ -5,7 +5,6 @@ package e2e
 import (
 	"fmt"
 	"maps"
-	"os"
 	"strings"
 	"testing"
 
@@ -89,8 +88,7 @@ func TestMoveOverSlowLink(t *testing.T) {
 	_, err := n.TryCLI("", "move", "finish", "--quiet", "0s")
 	says(t, fmt.Sprint(err), "max_queued_messages", "--force")
 
-	conf, err := os.ReadFile(s.old.dir + "/m.conf")
-	s.must(err)
+	conf := fileContent(s.t, s.old.dir+"/m.conf")
 	s.old.write(s.old.dir+"/m.conf", string(conf)+"max_queued_messages 2000\n")
 	s.old.stop()
 	s.old.start()

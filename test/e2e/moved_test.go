@@ -29,8 +29,7 @@ func (n *Node) move() {
 func (n *Node) configure(change func(text string) string) {
 	n.t.Helper()
 	file := n.path("mqcluster.yaml")
-	text, err := os.ReadFile(file)
-	setup.Must(n.t, err)
+	text := fileContent(n.t, file)
 	setup.Must(n.t, os.WriteFile(file, []byte(change(string(text))), 0o600))
 }
 

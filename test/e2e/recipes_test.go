@@ -20,8 +20,7 @@ import (
 // codeBlocks returns the blocks of a page of the manual that are in a language.
 func codeBlocks(t *testing.T, page, language string) (blocks []string) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/" + page)
-	setup.Must(t, err)
+	text := fileContent(t, "../../docs/"+page)
 	for _, rest := range strings.Split(string(text), "```"+language+"\n")[1:] {
 		block, _, _ := strings.Cut(rest, "```")
 		blocks = append(blocks, block)

@@ -116,8 +116,7 @@ func TestSharedCertificate(t *testing.T) {
 	base := filepath.Join(dir, "mqtt.example.org")
 	for _, n := range c.Nodes {
 		config := n.path("mqcluster.yaml")
-		text, err := os.ReadFile(config)
-		setup.Must(t, err)
+		text := fileContent(t, config)
 		with := strings.Replace(string(text), "    tls:\n", "    tls:\n      cert_file: "+base+".pem\n      key_file: "+base+".key\n", 1)
 		n.Stop()
 		setup.Must(t, os.WriteFile(config, []byte(with), 0o600))

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -268,8 +267,7 @@ func sleeperGetsNoProbes(t *testing.T, address string) {
 	}
 	ends, timer := hex(address)+" "+hex(raw.Conn.LocalAddr().String()), "not found"
 	await(t, patience, func() bool {
-		table, err := os.ReadFile("/proc/net/tcp")
-		setup.Must(t, err)
+		table := fileContent(t, "/proc/net/tcp")
 		for line := range strings.Lines(string(table)) {
 			if strings.Contains(line, ends) {
 				timer = strings.Fields(line)[5]

@@ -145,8 +145,7 @@ func (s *site) noSecrets() {
 	more, _ := filepath.Glob(filepath.Join(s.dir, "log", "*"))
 	rest, _ := filepath.Glob(filepath.Join(s.dir, "run", "*"))
 	for _, file := range append(append(files, more...), rest...) {
-		text, err := os.ReadFile(file)
-		setup.Must(s.t, err)
+		text := fileContent(s.t, file)
 		texts[file] = string(text)
 	}
 	for name, text := range texts {
@@ -198,8 +197,7 @@ func TestTerraformHalfFailed(t *testing.T) {
 func TestHAProxyExample(t *testing.T) {
 	t.Parallel()
 	need(t, "haproxy")
-	text, err := os.ReadFile("../../deploy/haproxy/haproxy.cfg")
-	setup.Must(t, err)
+	text := fileContent(t, "../../deploy/haproxy/haproxy.cfg")
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
 	local := strings.ReplaceAll(string(text), "bind mqtt.example.org", "bind 127.0.0.1")
 	if local == string(text) {
@@ -219,8 +217,7 @@ func TestTerraformForeignProcess(t *testing.T) {
 	s.values["voters"] = "1"
 	s.apply()
 	file := filepath.Join(s.dir, "run", "n1.pid")
-	text, err := os.ReadFile(file)
-	setup.Must(t, err)
+	text := fileContent(t, file)
 	s.kill("n1")
 	// This process, with the time at which another one began.
 	fields := strings.Fields(string(text))

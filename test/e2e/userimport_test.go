@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -57,8 +56,7 @@ func TestUserImportForeignHashes(t *testing.T) {
 		if out, err := shell(t, patience, "mosquitto_passwd", "-H", kind, "-c", "-b", file, kind, "real-secret"); err != nil {
 			t.Fatalf("mosquitto_passwd: %v: %s", err, out)
 		}
-		text, err := os.ReadFile(file)
-		setup.Must(t, err)
+		text := fileContent(t, file)
 		n.load(string(text), "1 users added")
 		_, hash, _ := strings.Cut(strings.TrimSpace(string(text)), ":")
 		n.logsIn(kind, hash, false)
@@ -108,8 +106,7 @@ func TestUserImportSpreadsheet(t *testing.T) {
 		n.load("device\ngen1\n", "1 certificates issued", "--generate-passwords", "--generate-certs", "--dir", dir)
 		n.load("device\ngen1\n", "0 certificates issued", "--generate-passwords", "--generate-certs", "--dir", dir)
 		n.load("device\ngen2\n", "1 certificates issued", "--generate-certs", "--dir", dir)
-		saved, err := os.ReadFile(filepath.Join(dir, "passwords.csv"))
-		setup.Must(t, err)
+		saved := fileContent(t, filepath.Join(dir, "passwords.csv"))
 		_, generated, _ := strings.Cut(strings.TrimSpace(string(saved)), "\ngen1,")
 		n.logsIn("gen1", generated, true)
 		for _, name := range []string{"gen1", "gen2"} {

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -105,8 +104,7 @@ func verifyLoad(t *testing.T, c *Cluster, sessions int) (stop func()) {
 // but as its own program would write it: the disk's checksums are right.
 func (n *Node) flip(t *testing.T, prefix string) (key []byte) {
 	t.Helper()
-	current, err := os.ReadFile(n.path("state", "CURRENT"))
-	setup.Must(t, err)
+	current := fileContent(t, n.path("state", "CURRENT"))
 	db, err := pebble.Open(n.path("state", string(current)), &pebble.Options{DisableWAL: true, Logger: quietPebble{}})
 	setup.Must(t, err)
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte(prefix)})

@@ -184,10 +184,7 @@ func (s *scratch) put(path string, text []byte) {
 // get reads one.
 func (s *scratch) get(path string) string {
 	s.t.Helper()
-	text, err := os.ReadFile(filepath.Join(s.root, path))
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	text := readFile(s.t, filepath.Join(s.root, path))
 	return string(text)
 }
 

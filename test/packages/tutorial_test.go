@@ -4,7 +4,6 @@ package packages
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,10 +12,7 @@ import (
 // checkTutorial runs the first command of the cluster tutorial. It must be refused until the package's configuration file
 // has the tutorial's content, which shows that the flags and the file agree.
 func checkTutorial(t *testing.T, s *scratch) {
-	page, err := os.ReadFile("../../docs/get-started/cluster.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := readFile(t, "../../docs/get-started/cluster.md")
 	command := regexp.MustCompile(`mqcluster init .*\\\n.*`).Find(page)
 	file := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindSubmatch(page)[1]
 	asUser := []string{"runuser", "-u", "mqcluster", "--", "sh", "-c", string(command)}
