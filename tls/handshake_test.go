@@ -59,9 +59,7 @@ func TestPlainTextOnTLSPort(t *testing.T) {
 	ca := newCA(t, testCluster)
 	l := must(OpenListener(ListenerConfig{}, newIdentity(t, ca, "n1")))
 	a, b := newConns()
-	if _, err := b.Write([]byte("\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00")); err != nil {
-		t.Fatal(err)
-	}
+	must(b.Write([]byte("\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00")))
 	err := tls.Server(a, l.Config()).Handshake()
 	if got := Describe(err); !strings.Contains(got, "is using MQTT without TLS") {
 		t.Errorf("%v is described as %q", err, got)

@@ -98,9 +98,8 @@ func BenchmarkIdle(b *testing.B) {
 			for i := range rounds {
 				<-time.After(5 * time.Millisecond)
 				at := time.Now()
-				if _, err := f.Propose(b.Context(), publish("x", i)); err != nil {
-					b.Fatal(err)
-				}
+				_, err := f.Propose(b.Context(), publish("x", i))
+				noError(b, err)
 				sum += time.Since(at)
 			}
 			b.ReportMetric(float64(sum.Microseconds())/rounds/1000, "ms/follower-ack")

@@ -449,9 +449,8 @@ func TestSnapshotRestoredWhereStateIsOlder(t *testing.T) {
 			n := c.nodes[0]
 			propose := func(from, to int) {
 				for i := from; i < to; i++ {
-					if _, err := n.Propose(t.Context(), publish("x", i)); err != nil {
-						t.Fatal(err)
-					}
+					_, err := n.Propose(t.Context(), publish("x", i))
+					noError(t, err)
 				}
 			}
 			propose(0, 20)
@@ -484,9 +483,8 @@ func TestFollowerCatchesUpBySnapshotWhileProposing(t *testing.T) {
 		f.mustSend(t, publish("f", 1), ch)
 		leader := c.leader()
 		for i := range 10 {
-			if _, err := leader.Propose(t.Context(), publish("l", i)); err != nil {
-				t.Fatal(err)
-			}
+			_, err := leader.Propose(t.Context(), publish("l", i))
+			noError(t, err)
 		}
 		c.truncatePast(t, f)
 		c.reconnect(f)

@@ -24,9 +24,8 @@ func (n *testNode) recoverAlone(t *testing.T, generation string) {
 func proposeAll(t *testing.T, n *testNode, client string, count int) {
 	t.Helper()
 	for i := range count {
-		if _, err := n.Propose(t.Context(), publish(client, i)); err != nil {
-			t.Fatal(err)
-		}
+		_, err := n.Propose(t.Context(), publish(client, i))
+		noError(t, err)
 	}
 }
 

@@ -21,9 +21,8 @@ func TestClockWasAhead(t *testing.T) {
 	const ahead = 40 * 24 * time.Hour
 	c := NewCluster(t, Options{Wall: true, Ahead: ahead, TLS: ",identity=cn"})
 	serving := c.add() // holds no key of the CA
-	if _, err := serving.command("", append([]string{"join", c.Nodes[0].Advertise, "--token", c.Token, "--serving-only"}, serving.flags(nil)...)...); err != nil {
-		t.Fatal(err)
-	}
+	_, err := serving.command("", append([]string{"join", c.Nodes[0].Advertise, "--token", c.Token, "--serving-only"}, serving.flags(nil)...)...)
+	setup.Must(t, err)
 	serving.Start()
 	serving.WaitReady(patience)
 	_, _, device := c.certificate(user)
@@ -83,9 +82,8 @@ func TestServingNodeWasOff(t *testing.T) {
 	c := NewCluster(t, Options{Nodes: 1, Wall: true})
 	first, serving := c.Nodes[0], c.add()
 	join := append([]string{"join", first.Advertise, "--token", c.Token, "--serving-only"}, serving.flags(nil)...)
-	if _, err := serving.command("", join...); err != nil {
-		t.Fatal(err)
-	}
+	_, err := serving.command("", join...)
+	setup.Must(t, err)
 	serving.Start()
 	serving.WaitReady(patience)
 	join[3] = first.token(1)

@@ -111,9 +111,8 @@ func TestAudit(t *testing.T) {
 	defer l.Close()
 	c := NewCluster(t, Options{Flags: append([]string{"--audit.syslog", "unix:" + sock}, cheap...)})
 	n := c.Nodes[1]
-	if _, err := n.TryCLI("hush-hush\n", "user", "add", "dev1", "--stdin", "--role", "r"); err != nil {
-		t.Fatal(err)
-	}
+	_, err = n.TryCLI("hush-hush\n", "user", "add", "dev1", "--stdin", "--role", "r")
+	setup.Must(t, err)
 	if _, err := n.TryCLI("hush-hush\n", "user", "add", "dev1", "--stdin"); err == nil {
 		t.Error("the user was added twice")
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // schedule returns the flags of a node that backs up into dir.
@@ -37,9 +38,8 @@ func (c *Cluster) joinWith(flags ...string) *Node {
 	c.t.Helper()
 	first, n := c.Nodes[0], c.add()
 	token := strings.TrimSpace(first.CLI("token", "create", "--quiet"))
-	if _, err := command(c.t, "", append([]string{"join", first.Advertise, "--token", token}, n.flags(flags)...)...); err != nil {
-		c.t.Fatal(err)
-	}
+	_, err := command(c.t, "", append([]string{"join", first.Advertise, "--token", token}, n.flags(flags)...)...)
+	setup.Must(c.t, err)
 	n.Restart()
 	return n
 }

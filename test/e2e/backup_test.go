@@ -127,13 +127,11 @@ func TestBackup(t *testing.T) {
 		p.Pub("live", 2, false, "half")
 		half := holder.Messages(1, patience)[0]
 		setup.Must(t, holder.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREC, half.ID, 0)))
-		if _, err := holder.Await(rawmqtt.PUBREL, half.ID); err != nil {
-			t.Fatal(err)
-		}
+		_, err := holder.Await(rawmqtt.PUBREL, half.ID)
+		setup.Must(t, err)
 		setup.Must(t, holder.Publish(rawmqtt.Publish{Topic: "kept/two", QoS: 2, ID: 77, Retain: true, Payload: []byte("once")}))
-		if _, err := holder.Await(rawmqtt.PUBREC, 77); err != nil {
-			t.Fatal(err)
-		}
+		_, err = holder.Await(rawmqtt.PUBREC, 77)
+		setup.Must(t, err)
 		kept["kept/two"] = "once"
 
 		// Load while the backup runs, none of which may be held up by it.

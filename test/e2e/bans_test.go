@@ -202,9 +202,8 @@ func TestUserLimits(t *testing.T) {
 		for i := range 40 {
 			setup.Must(t, cl.Publish(rawmqtt.Publish{Topic: "x", QoS: 1, ID: uint16(100 + i), Payload: []byte("x")}))
 		}
-		if _, err := cl.Await(rawmqtt.PUBACK, 139); err != nil {
-			t.Fatal(err)
-		}
+		_, err := cl.Await(rawmqtt.PUBACK, 139)
+		setup.Must(t, err)
 		if took := time.Since(start); took < 700*time.Millisecond {
 			t.Errorf("40 messages at 20 a second took %v", took)
 		} else {

@@ -78,9 +78,8 @@ func (n *Node) joins(of string) (done, refused []string) {
 func (c *Cluster) newSecret(name string) string {
 	c.t.Helper()
 	path := filepath.Join(c.dir, name)
-	if _, err := command(c.t, "", "secret", "--out", path+".new"); err != nil {
-		c.t.Fatal(err)
-	}
+	_, err := command(c.t, "", "secret", "--out", path+".new")
+	setup.Must(c.t, err)
 	setup.Must(c.t, os.Rename(path+".new", path))
 	return path
 }
@@ -298,9 +297,8 @@ func TestJoinBeforeTheOthersAndInitBesideThem(t *testing.T) {
 		c := unstarted(t, 3)
 		a, b, other := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 		token := filepath.Join(c.dir, "token")
-		if _, err := command(t, "", append([]string{"init", "--token-out", token}, a.flags(nil)...)...); err != nil {
-			t.Fatal(err)
-		}
+		_, err := command(t, "", append([]string{"init", "--token-out", token}, a.flags(nil)...)...)
+		setup.Must(t, err)
 		join := []string{"join", a.Advertise, "--token-file", token, "--run"}
 		b.launch(join...)
 		b.awaitReason("cannot reach the cluster at " + a.Advertise)

@@ -360,9 +360,8 @@ func TestCARotation(t *testing.T) {
 	c.trust()
 	token := strings.TrimSpace(n.CLI("token", "create", "--quiet"))
 	fourth := c.add()
-	if _, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.bare("--listener", "tls,address="+fourth.TLS)...)...); err != nil {
-		t.Fatal(err)
-	}
+	_, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.bare("--listener", "tls,address="+fourth.TLS)...)...)
+	setup.Must(t, err)
 	fourth.Start()
 	fourth.WaitReady(patience)
 	c.keysOutsideTheLog(passFile)
@@ -536,9 +535,8 @@ func TestListenerTLSIsModern(t *testing.T) {
 		if !strings.Contains(said.String(), "Compression: NONE") {
 			t.Error("the connection is compressed")
 		}
-		if _, err := in.Write([]byte("R\n")); err != nil {
-			t.Fatal(err)
-		}
+		_, err = in.Write([]byte("R\n"))
+		setup.Must(t, err)
 		if err := cmd.Wait(); err == nil {
 			t.Error("openssl renegotiated")
 		}

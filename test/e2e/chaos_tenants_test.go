@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // startTenants adds two tenants, whose clients have equal IDs and topics.
@@ -16,9 +17,8 @@ func (l *crowd) startTenants() {
 	for _, name := range []string{"acme", "beta"} {
 		n.CLI("tenant", "set", name, "--yes")
 		n.CLI("acl", "set", "--tenant", name, "*", "allow both #")
-		if _, err := n.TryCLI(name+"-password\n", "user", "add", name, "--tenant", name, "--stdin"); err != nil {
-			l.x.t.Fatal(err)
-		}
+		_, err := n.TryCLI(name+"-password\n", "user", "add", name, "--tenant", name, "--stdin")
+		setup.Must(l.x.t, err)
 		ctx, cancel := context.WithTimeout(l.x.t.Context(), patience)
 		t, err := history.StartTenant(ctx, l.x.run.Recorder, name, func() history.Endpoint {
 			turn++

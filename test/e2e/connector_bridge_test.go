@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -191,9 +192,8 @@ func TestConnectorTakesOverSession(t *testing.T) {
 	old.AutoAck = false
 	for id := range uint16(5) {
 		_ = old.Publish(rawmqtt.Publish{Topic: "up/a", QoS: 2, ID: id + 1, Payload: []byte("same")})
-		if _, err := old.Await(rawmqtt.PUBREC, id+1); err != nil {
-			t.Fatal(err)
-		}
+		_, err := old.Await(rawmqtt.PUBREC, id+1)
+		setup.Must(t, err)
 	}
 	_ = old.Disconnect(0)
 	speaker(t, m.address).Pub("down/b", 2, false, "waited")

@@ -91,17 +91,15 @@ func disconnectInEveryWay(t *testing.T, c *Cluster) {
 	t.Helper()
 	a, b, dies := c.Leader(), c.Followers()[0], c.Followers()[1]
 	freezeMosquitto(t, a, "keep_alive_timeout")
-	if _, err := shell(t, patience, "mosquitto_pub", mosquittoArgs(b, "disconnect", "-m", "1")...); err != nil {
-		t.Fatal(err)
-	}
+	_, err := shell(t, patience, "mosquitto_pub", mosquittoArgs(b, "disconnect", "-m", "1")...)
+	setup.Must(t, err)
 	conn, err := dialTCP(t, b.Plain)
 	setup.Must(t, err)
 	v5 := paho.NewClient(paho.ClientConfig{Conn: conn})
-	if _, err := v5.Connect(t.Context(), &paho.Connect{
+	_, err = v5.Connect(t.Context(), &paho.Connect{
 		ClientID: "disconnect_with_will", CleanStart: true, Username: user, UsernameFlag: true, Password: []byte(password), PasswordFlag: true,
-	}); err != nil {
-		t.Fatal(err)
-	}
+	})
+	setup.Must(t, err)
 	setup.Must(t, v5.Disconnect(&paho.Disconnect{ReasonCode: 0x04}))
 	c.addUser("leaver", password)
 	pahoOnce(t, b, "access_revoked", "leaver")

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -83,9 +84,8 @@ func (n *greedyNode) startCalm(patience time.Duration) *calm {
 	n.t.Helper()
 	at := login{address: n.TLS, tls: n.cluster.ClientTLS, user: "calm", pass: "calm"}
 	c := &calm{n: n, patience: patience, pub: at.must(n.t, clean("calm-pub")).Client, sub: at.must(n.t, clean("calm-sub")).Client}
-	if _, err := c.sub.Subscribe(1, rawmqtt.Sub(calmTopic, 1)); err != nil {
-		n.t.Fatal(err)
-	}
+	_, err := c.sub.Subscribe(1, rawmqtt.Sub(calmTopic, 1))
+	setup.Must(n.t, err)
 	news, endNews := context.WithCancel(n.t.Context())
 	visits, endVisits := context.WithCancel(news)
 	c.endNews, c.endVisits = endNews, endVisits

@@ -83,9 +83,8 @@ func TestGreedyNames(t *testing.T) {
 	tail := strings.Repeat("i", 60_000)
 	for i := range sessions {
 		c := at.must(t, persistent(fmt.Sprintf("%d-%s", i, tail), 3600))
-		if _, err := c.Subscribe(1, rawmqtt.Sub("greedy/ids", 1)); err != nil {
-			t.Fatal(err)
-		}
+		_, err := c.Subscribe(1, rawmqtt.Sub("greedy/ids", 1))
+		setup.Must(t, err)
 		_ = c.Disconnect(0)
 	}
 	start := time.Now()

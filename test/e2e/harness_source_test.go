@@ -119,9 +119,8 @@ rootpw secret
 index objectClass,uid,member,uniqueMember,memberUid eq
 access to * by users read by anonymous auth
 `, cert, key, c.files("ldap"), ldapSuffix)+conf)}
-	if _, err := shell(t, patience, "/usr/sbin/slapadd", "-q", "-f", d.conf, "-l", c.file("all.ldif", ldif)); err != nil {
-		t.Fatal(err)
-	}
+	_, err := shell(t, patience, "/usr/sbin/slapadd", "-q", "-f", d.conf, "-l", c.file("all.ldif", ldif))
+	setup.Must(t, err)
 	d.start()
 	t.Cleanup(d.kill)
 	return d

@@ -44,9 +44,8 @@ func (n *Node) connectIdleDevices(t *testing.T, count int) {
 	// Once a later client has timed out, the sweeper has made the visits that the devices' packets asked for.
 	o := clean("silent")
 	o.KeepAlive = 1
-	if _, err := n.Connect(o).AwaitClose(patience); err != nil {
-		t.Fatal(err)
-	}
+	_, err := n.Connect(o).AwaitClose(patience)
+	setup.Must(t, err)
 	await(t, patience, func() bool { return n.Metric("mqcluster_cluster_connected_sessions") == float64(count) },
 		func() string { return fmt.Sprintf("not exactly %d sessions are connected", count) })
 }

@@ -36,9 +36,8 @@ func sharedRights(t *testing.T, address string) (got []string) {
 	ann, root := login{address, nil, "ann", "x"}.must(t, clean("ann")), login{address, nil, "root", "x"}.must(t, clean("root"))
 	topics := []string{"jobs/1", "secret/1", "meters/1", "meters/end"}
 	for _, filter := range []string{"jobs/+", "secret/+", "meters/+"} {
-		if _, err := ann.Subscribe(ann.next(), rawmqtt.Sub("$share/pool/"+filter, 1)); err != nil {
-			t.Fatal(err)
-		}
+		_, err := ann.Subscribe(ann.next(), rawmqtt.Sub("$share/pool/"+filter, 1))
+		setup.Must(t, err)
 	}
 	for _, topic := range topics {
 		root.Pub(topic, 1, false, "v")

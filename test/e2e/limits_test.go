@@ -49,9 +49,8 @@ func TestQueueLimits(t *testing.T) {
 						payload := fmt.Sprintf("%0300d", j)
 						setup.Must(t, pub.Publish(rawmqtt.Publish{Topic: topic, QoS: 1, ID: uint16(j + 1), Payload: []byte(payload)}))
 					}
-					if _, err := pub.Await(rawmqtt.PUBACK, uint16(i+100)); err != nil {
-						t.Fatal(err)
-					}
+					_, err := pub.Await(rawmqtt.PUBACK, uint16(i+100))
+					setup.Must(t, err)
 				}
 				dropped := func() (sum int) {
 					for _, node := range c.Nodes {

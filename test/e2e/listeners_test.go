@@ -193,10 +193,9 @@ func TestListeners(t *testing.T) {
 func opensslServer(t *testing.T, dir string) (cert, key string) {
 	t.Helper()
 	cert, key = filepath.Join(dir, "own.crt"), filepath.Join(dir, "own.key")
-	if _, err := shell(t, time.Minute, "openssl", "req", "-x509", "-newkey", "rsa:4096", "-nodes", "-days", "2", "-subj", "/CN=broker",
-		"-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert); err != nil {
-		t.Fatal(err)
-	}
+	_, err := shell(t, time.Minute, "openssl", "req", "-x509", "-newkey", "rsa:4096", "-nodes", "-days", "2", "-subj", "/CN=broker",
+		"-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert)
+	setup.Must(t, err)
 	setup.Must(t, os.Chmod(key, 0o600))
 	return cert, key
 }
@@ -410,9 +409,8 @@ func TestDenied(t *testing.T) {
 						defer c.addUser("limited", "secret")
 					}
 					start := time.Now()
-					if _, err := n.TryCLI(tt.stdin, tt.change...); err != nil {
-						t.Fatal(err)
-					}
+					_, err := n.TryCLI(tt.stdin, tt.change...)
+					setup.Must(t, err)
 					returned := time.Since(start)
 					got, err := cl.AwaitClose(3 * time.Second)
 					if err != nil {
@@ -423,9 +421,8 @@ func TestDenied(t *testing.T) {
 						n.CLI(tt.undo...)
 					}
 					if strings.Contains(tt.name, "password") {
-						if _, err := n.TryCLI("secret\n", "user", "passwd", "limited", "--stdin"); err != nil {
-							t.Fatal(err)
-						}
+						_, err := n.TryCLI("secret\n", "user", "passwd", "limited", "--stdin")
+						setup.Must(t, err)
 					}
 				})
 			}

@@ -33,9 +33,8 @@ func newMoveSite(t *testing.T, nodes int, conf string, users ...string) *moveSit
 		fmt.Fprintf(&lines, "%s:pw-%[1]s\n", name)
 	}
 	passwords := s.file("passwords", lines.String())
-	if _, err := shell(t, patience, "mosquitto_passwd", "-U", passwords); err != nil {
-		t.Fatal(err)
-	}
+	_, err := shell(t, patience, "mosquitto_passwd", "-U", passwords)
+	setup.Must(t, err)
 	s.old = startMosquitto(t, "log_type error\nset_tcp_nodelay true\npassword_file "+passwords+"\n"+conf)
 	s.way = newWire(t, s.old.address)
 	return s

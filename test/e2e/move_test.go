@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -129,9 +130,8 @@ func TestMoveWithoutAStop(t *testing.T) {
 	}
 	names = append(names, "spare")
 	passwords, users := c.file("passwords", strings.Join(lines, "")), c.file("users", strings.Join(names, "\r\n"))
-	if _, err := shell(t, patience, "mosquitto_passwd", "-U", passwords); err != nil {
-		t.Fatal(err)
-	}
+	_, err := shell(t, patience, "mosquitto_passwd", "-U", passwords)
+	setup.Must(t, err)
 	cert, key, ca := c.serverCertificate()
 	m := startMosquitto(t, fmt.Sprintf("set_tcp_nodelay true\nmax_inflight_messages 200\npassword_file %s\n%scertfile %s\nkeyfile %s\n", passwords, listenerLine(secure), cert, key))
 	n.CLI("move", "start", "tls://"+secure, "--old-ca-file", ca, "--user", "bridge", "--password-file", c.file("pw", "pw-bridge"))

@@ -113,9 +113,8 @@ func paho5(ctx context.Context, t *testing.T, c *Cluster, first *Node, in *inbox
 	})
 	setup.Must(t, err)
 	setup.Must(t, m.AwaitConnection(ctx))
-	if _, err := m.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "paho/#", QoS: 1}}}); err != nil {
-		t.Fatal(err)
-	}
+	_, err = m.Subscribe(ctx, &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "paho/#", QoS: 1}}})
+	setup.Must(t, err)
 	return m
 }
 

@@ -21,9 +21,8 @@ func (c *Cluster) addDevices(count int) (names []string) {
 		names = append(names, fmt.Sprint("dev", i))
 		fmt.Fprintf(&lines, "dev%d:pw-dev%d\n", i, i)
 	}
-	if _, err := c.Nodes[0].TryCLI(lines.String(), "user", "import", "-"); err != nil {
-		c.t.Fatal(err)
-	}
+	_, err := c.Nodes[0].TryCLI(lines.String(), "user", "import", "-")
+	setup.Must(c.t, err)
 	return names
 }
 
@@ -61,9 +60,8 @@ func TestPasswordCacheSurvivesRestarts(t *testing.T) {
 			}
 		}
 
-		if _, err := leader.TryCLI("another\n", "user", "passwd", names[0], "--stdin"); err != nil {
-			t.Fatal(err)
-		}
+		_, err := leader.TryCLI("another\n", "user", "passwd", names[0], "--stdin")
+		setup.Must(t, err)
 		leader.CLI("user", "disable", names[1])
 		leader.CLI("user", "rm", names[2])
 		for _, n := range c.Nodes {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -54,9 +55,8 @@ func TestForwardedProperties(t *testing.T) {
 				sub.Sub(rawmqtt.Sub(topic, qos))
 				send := func(retain bool) {
 					t.Helper()
-					if _, err := pub.PublishAcked(rawmqtt.Publish{Topic: topic, QoS: qos, ID: pub.next(), Retain: retain, Payload: []byte("x"), Properties: props}); err != nil {
-						t.Fatal(err)
-					}
+					_, err := pub.PublishAcked(rawmqtt.Publish{Topic: topic, QoS: qos, ID: pub.next(), Retain: retain, Payload: []byte("x"), Properties: props})
+					setup.Must(t, err)
 				}
 				send(false)
 				same(t, fmt.Sprintf("QoS %d at %s", qos, n.ID), sub.Messages(1, patience)[0], props)

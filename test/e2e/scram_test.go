@@ -163,9 +163,8 @@ func TestScram(t *testing.T) {
 			if p.Reason != 0 {
 				t.Fatal(p)
 			}
-			if _, err := n.TryCLI("new\n", "user", "passwd", "dev1", "--stdin"); err != nil {
-				t.Fatal(err)
-			}
+			_, err := n.TryCLI("new\n", "user", "passwd", "dev1", "--stdin")
+			setup.Must(t, err)
 			if _, err := raw.AwaitClose(patience); err != nil {
 				t.Errorf("who came with the old one stays: %v", err)
 			}

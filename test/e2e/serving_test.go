@@ -56,9 +56,8 @@ func TestServingNodes(t *testing.T) {
 		may.WaitReady(patience)
 		never := c.add()
 		join := append([]string{"join", first.Advertise, "--token", first.token(1), "--serving-only"}, never.flags(nil)...)
-		if _, err := command(t, "", join...); err != nil {
-			t.Fatal(err)
-		}
+		_, err := command(t, "", join...)
+		setup.Must(t, err)
 		never.Start()
 		never.WaitReady(patience)
 		c.awaitRoles("n1 voter, n2 voter, n3 voter, n4 serving, n5 serving")

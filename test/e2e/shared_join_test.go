@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -43,9 +44,8 @@ func testGroupIsActiveOnAllNodes(t *testing.T) {
 		check("CONNACK", node(1), func() *Client { m = node(1).Connect(member); return m })
 		other.Sub(rawmqtt.Sub(filter, 0))
 		check("UNSUBACK", node(1), func() *Client {
-			if _, err := m.Unsubscribe(m.next(), filter); err != nil {
-				t.Fatal(err)
-			}
+			_, err := m.Unsubscribe(m.next(), filter)
+			setup.Must(t, err)
 			return other
 		})
 	}

@@ -95,9 +95,8 @@ func flood(t *testing.T, pub *Client, topic string, qos byte, total, size int) {
 		setup.Must(t, pub.Publish(rawmqtt.Publish{Topic: topic, QoS: qos, ID: uint16(i%60000 + 1), Payload: payload}))
 		if qos > 0 && i%100 == 99 {
 			for range 100 {
-				if _, err := pub.Await(rawmqtt.PUBACK, 0); err != nil {
-					t.Fatal(err)
-				}
+				_, err := pub.Await(rawmqtt.PUBACK, 0)
+				setup.Must(t, err)
 			}
 		}
 	}
@@ -139,9 +138,8 @@ func stall(t *testing.T, n *Node, qos byte, keep bool) *stalled {
 	if ack, err := raw.Connect(o); err != nil || ack.Reason != 0 {
 		t.Fatal(ack, err)
 	}
-	if _, err := raw.Subscribe(1, rawmqtt.Sub("load/#", qos), rawmqtt.Sub("fill", qos), rawmqtt.Sub("slow/#", qos)); err != nil {
-		t.Fatal(err)
-	}
+	_, err = raw.Subscribe(1, rawmqtt.Sub("load/#", qos), rawmqtt.Sub("fill", qos), rawmqtt.Sub("slow/#", qos))
+	setup.Must(t, err)
 	fill(t, n, qos)
 	return &stalled{t, n, raw, keep}
 }

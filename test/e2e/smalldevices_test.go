@@ -161,9 +161,8 @@ func TestSmallRecords(t *testing.T) {
 	name, secret := user, password
 	hello := rawmqtt.Connect{Version: 4, ClientID: "small", CleanStart: true, Username: &name, Password: &secret}.Packet()
 	for _, packet := range [][]byte{hello, rawmqtt.SubscribePacket(4, 1, nil, rawmqtt.Sub("firmware", 0))} {
-		if _, err := in.Write(packet); err != nil {
-			t.Fatal(err)
-		}
+		_, err := in.Write(packet)
+		setup.Must(t, err)
 	}
 	const suback = "\x90\x03\x00\x01\x00"
 	await(t, patience, func() bool { return strings.Contains(said.String(), suback) }, said.String)

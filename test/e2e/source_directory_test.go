@@ -86,14 +86,12 @@ func TestSourceDirectoryClient(t *testing.T) {
 	says(t, test("carl", "another"), "lockout")
 
 	// The password that was refused becomes the right one.
-	if _, err := root.PasswordModify(ldap.NewPasswordModifyRequest("uid=anna,"+ldapPeople, "", "stale")); err != nil {
-		t.Fatal(err)
-	}
+	_, err = root.PasswordModify(ldap.NewPasswordModifyRequest("uid=anna,"+ldapPeople, "", "stale"))
+	setup.Must(t, err)
 	login{n.TLS, c.ClientTLS, "anna", "stale"}.hears(t, 0)
 
-	if _, err := root.PasswordModify(ldap.NewPasswordModifyRequest("uid=svc,"+ldapPeople, "", "rotated")); err != nil {
-		t.Fatal(err)
-	}
+	_, err = root.PasswordModify(ldap.NewPasswordModifyRequest("uid=svc,"+ldapPeople, "", "rotated"))
+	setup.Must(t, err)
 	for range 6 {
 		says(t, test("Bob", "pw-Bob"), "bind_dn cannot log in")
 	}

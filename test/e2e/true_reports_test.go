@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // reportCase is a command, with | between its arguments, and a part of what it must print to either stream.
@@ -81,9 +82,8 @@ func TestAnswersWithoutQuorum(t *testing.T) {
 		}
 		other.Kill()
 		n.WaitReadyz(503, patience)
-		if _, err := client.AwaitClose(patience); err != nil {
-			t.Fatal(err)
-		}
+		_, err := client.AwaitClose(patience)
+		setup.Must(t, err)
 		const stale, unchecked = "warning: this answer may be out of date", "found nothing to change, but"
 		cases := []reportCase{
 			{"device|show|valve", false, "its node has not confirmed the connection"},

@@ -27,9 +27,8 @@ func TestUserImport(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := NewCluster(t, Options{Flags: cheap})
 		salt := make([]byte, 16)
-		if _, err := rand.Read(salt); err != nil {
-			t.Fatal(err)
-		}
+		_, err := rand.Read(salt)
+		setup.Must(t, err)
 		encode := base64.RawStdEncoding.EncodeToString
 		lines := []string{"# devices", "", "hashed:$argon2id$v=19$m=1024,t=1,p=1$" + encode(salt) + "$" + encode(argon2.IDKey([]byte("secret"), salt, 1, 1024, 1, 32))}
 		for i := range 249 {

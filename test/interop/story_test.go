@@ -58,9 +58,8 @@ func tell(t *testing.T, b *broker) []*visit {
 	}
 	each(visits, (*visit).comeBack)
 	watch := login(t, next, "watch")
-	if _, err := watch.Subscribe(1, rawmqtt.Sub("wills/#", 1)); err != nil {
-		t.Fatal(err)
-	}
+	_, err := watch.Subscribe(1, rawmqtt.Sub("wills/#", 1))
+	setup.Must(t, err)
 	cutOff(visits)
 	gone := wills(watch, len(visits))
 	each(visits, func(v *visit) error {
