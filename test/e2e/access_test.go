@@ -124,12 +124,8 @@ func TestAccessEnds(t *testing.T) {
 	}
 	s.loseAccess(before, keep)
 
-	for _, n := range s.Nodes {
-		n.Kill()
-	}
-	for _, n := range s.Nodes {
-		n.Start()
-	}
+	s.killAll()
+	s.startAll()
 	s.WaitWhole()
 	for i, h := range before {
 		h.wantRefused(s.Nodes[i%len(s.Nodes)])

@@ -42,9 +42,7 @@ func TestClockWasAhead(t *testing.T) {
 			n.Stop()
 			n.ShiftWall(0)
 		}
-		for _, n := range c.Nodes {
-			n.Start()
-		}
+		c.startAll()
 		c.WaitWhole()
 		serving.WaitReady(patience)
 	}

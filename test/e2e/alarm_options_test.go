@@ -73,9 +73,7 @@ func TestSilencingADevice(t *testing.T) {
 		says(t, n.CLI("alarm", "unsilence", "1"), "nothing to do")
 		n.awaitAlarmList("is being refused", true)
 		for _, args := range [][]string{{}, {"--device", "", "--for", "1h"}, {"--node", "nowhere", "--for", "1h"}} {
-			if out, err := n.TryCLI("", append([]string{"alarm", "silence"}, args...)...); err == nil {
-				t.Errorf("%q is accepted: %s", args, out)
-			}
+			n.refusesCLI(append([]string{"alarm", "silence"}, args...))
 		}
 	})
 }
@@ -115,13 +113,9 @@ func TestSilentTopicAndPowerCut(t *testing.T) {
 		says(t, n.CLI("history", "forget", "meters", "meters/+"), "forgotten: 50")
 		n.CLI("history", "set", "meters", "--expect-every", "1m")
 		report(-1)
-		for _, node := range c.Nodes {
-			node.Kill()
-		}
+		c.killAll()
 		time.Sleep(70 * time.Second) // the power cut, after which the topics would be silent if it counted
-		for _, node := range c.Nodes {
-			node.Start()
-		}
+		c.startAll()
 		c.WaitWhole()
 		if out := n.CLI("history", "silent", "meters"); strings.Contains(out, "meters/") {
 			t.Errorf("after the power cut, these topics are silent:\n%s", out)

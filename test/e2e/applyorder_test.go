@@ -57,9 +57,7 @@ func TestOlderApplyFileRevokesNothing(t *testing.T) {
 			write(n, "dev1: {}")
 			n.Env = []string{"MQCLUSTER_APPLY_FILE=" + filepath.Join(dir, n.ID)}
 		}
-		for _, n := range c.Nodes {
-			n.Start()
-		}
+		c.startAll()
 		c.WaitWhole()
 		until(true, "dev1", "user", "list")
 		first := c.Leader()

@@ -56,9 +56,7 @@ func TestAclVersions(t *testing.T) {
 			t.Errorf("the rules in force: %q %v", out, err)
 		}
 		rules := write("rules.yaml", "user:dev1: ['allow both plant/#']\n'*': ['allow publish hall/%{cert.ou}/#']\n")
-		if out, err := n.TryCLI("", "acl", "test", cases, "--rules", rules); err == nil || !strings.Contains(err.Error(), "2 of 4 cases failed") {
-			t.Errorf("rules that allow too much: %q %v", out, err)
-		}
+		n.refusesCLI([]string{"acl", "test", cases, "--rules", rules}, "2 of 4 cases failed")
 		cl := login{c.Nodes[2].TLS, c.ClientTLS, "dev1", "secret"}.must(t, clean("dev1"))
 		may := func(want bool) {
 			t.Helper()
@@ -85,9 +83,7 @@ func TestAclVersions(t *testing.T) {
 		if _, err := n.TryCLI("", "acl", "get", "role:r"); err == nil {
 			t.Error("a subject that had no rules has some")
 		}
-		if out := n.CLI("acl", "rollback", fmt.Sprint(last.Version)); !strings.Contains(out, "nothing to do") {
-			t.Errorf("once more: %q", out)
-		}
+		says(t, n.CLI("acl", "rollback", fmt.Sprint(last.Version)), "nothing to do")
 		if _, err := n.TryCLI("", "acl", "rollback", "99999"); err == nil {
 			t.Error("there is no such version")
 		}
@@ -96,9 +92,7 @@ func TestAclVersions(t *testing.T) {
 				t.Errorf("%s has %d versions, want %d", node.ID, got, len(good)+3)
 			}
 		}
-		if out := n.CLI("acl", "explain", "dev1", "publish", "plant/dev1/t", "--client", "x"); !strings.Contains(out, "allowed: ") || !strings.Contains(out, "rule 1 of user:dev1") {
-			t.Errorf("explain says %q", out)
-		}
+		says(t, n.CLI("acl", "explain", "dev1", "publish", "plant/dev1/t", "--client", "x"), "allowed: ", "rule 1 of user:dev1")
 	})
 }
 
@@ -130,12 +124,8 @@ func TestAudit(t *testing.T) {
 		setup.Must(t, json.Unmarshal([]byte(out), &all))
 		return all
 	}
-	for _, node := range c.Nodes {
-		node.Kill()
-	}
-	for _, node := range c.Nodes {
-		node.Start()
-	}
+	c.killAll()
+	c.startAll()
 	c.WaitWhole()
 	who := socketActor(t)
 	for _, node := range c.Nodes {

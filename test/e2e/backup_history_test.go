@@ -15,7 +15,7 @@ import (
 func recordSegments(t *testing.T, n *Node) {
 	t.Helper()
 	n.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
-	allowReplay(n)
+	n.allowReplay()
 	publishBulk(n.Connect(clean("pub")), 0, 13)
 	awaitSegments(t, 3, n)
 }

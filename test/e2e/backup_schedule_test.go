@@ -84,9 +84,7 @@ func TestScheduledBackupRestores(t *testing.T) {
 		c.joinWith(append(v.schedule(v.dir), "--ca.pass-file", c.file("pass", "a passphrase that is lost with the machine"))...)
 		c.WaitWhole()
 		path := v.awaitFile("*-n3-*.mqb")
-		for _, n := range c.Nodes {
-			n.Kill()
-		}
+		c.killAll()
 
 		for round := range 2 {
 			address, next := freeAddress(t), fmt.Sprint("round", round)
@@ -132,9 +130,7 @@ func TestBackupAlarms(t *testing.T) {
 		t.Errorf("written below the mount point: %v %v", left, err)
 	}
 
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
+	c.killAll()
 	c.Nodes[0].Start()
 	c.Nodes[1].Restart()
 	c.awaitBackupAlarm("backup of node n3 failed")
@@ -155,9 +151,7 @@ func TestBackupJobs(t *testing.T) {
 			c.awaitBackupAlarm("")
 		}
 		for _, bad := range [][]string{{"a"}, {"a", "--interval=1s"}, {"A b", "--interval=1h"}} {
-			if _, err := n.TryCLI("", append([]string{"backup", "report"}, bad...)...); err == nil {
-				t.Errorf("backup report %q was accepted", bad)
-			}
+			n.refusesCLI(append([]string{"backup", "report"}, bad...))
 		}
 
 		serving := c.joinWith(append(v.schedule(v.dir), "--serving-only")...)

@@ -187,9 +187,7 @@ func TestBackup(t *testing.T) {
 		if ack, err := back.Await(rawmqtt.PUBCOMP, 77); err != nil || ack.Reason != 0 {
 			t.Errorf("the packet id of the QoS 2 publish is not known: %v %v", ack, err)
 		}
-		if out, err := n.TryCLI("", "restore", path, "--key-file", v.key); err == nil || !strings.Contains(err.Error(), "already contains a node") {
-			t.Errorf("a restore over a node: %v\n%s", err, out)
-		}
+		n.refusesCLI([]string{"restore", path, "--key-file", v.key}, "already contains a node")
 	})
 }
 

@@ -147,9 +147,7 @@ func TestBans(t *testing.T) {
 			}
 			ack, _ := from(n, "127.0.8.8", user, password, "its-neighbour")
 			is("0x00", ack, "another client at its address")
-			if out := n.CLI("ban", "list"); !strings.Contains(out, "flapper") || !strings.Contains(out, "connected 9 times") {
-				t.Errorf("the list of bans does not have it:\n%s", out)
-			}
+			says(t, n.CLI("ban", "list"), "flapper", "connected 9 times")
 		})
 		inprocess.Run(t, "a scanner", func(t *testing.T) {
 			var open []net.Conn // most of them fail when it is banned already
@@ -169,9 +167,7 @@ func TestBans(t *testing.T) {
 			ack, _ := from(c.Nodes[1], "127.0.7.7", user, password, "scanner")
 			is("0x00", ack, "a device at the scanner's address")
 			await(t, patience, func() bool { return strings.Contains(n.CLI("problems", "--kind", "ban"), "rate-limited") }, func() string { return "problems does not have the ban" })
-			if out := n.CLI("audit", "list", "--operation", "ban"); !strings.Contains(out, "127.0.7.7/32") {
-				t.Errorf("the audit does not have it:\n%s", out)
-			}
+			says(t, n.CLI("audit", "list", "--operation", "ban"), "127.0.7.7/32")
 			if v := n.Metric(`mqcluster_node_automatic_bans_total{kind="address"}`); v > 1 {
 				t.Errorf("it was banned %v times", v)
 			}

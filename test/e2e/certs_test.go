@@ -289,9 +289,7 @@ func TestCARotation(t *testing.T) {
 	if len(both.CAs) != 2 || !both.CAs[0].SignsNodes || both.CAs[0].SignsClients || !both.CAs[1].SignsClients {
 		t.Errorf("in the overlap: %+v", both.CAs)
 	}
-	if out := n.CLI("ca", "rotate"); !strings.Contains(out, "already in progress") {
-		t.Errorf("ca rotate again: %s", out)
-	}
+	says(t, n.CLI("ca", "rotate"), "already in progress")
 	bothPool, certs := n.bundle()
 	if len(certs) != 2 {
 		t.Errorf("cert ca prints %d certificates", len(certs))
@@ -300,9 +298,7 @@ func TestCARotation(t *testing.T) {
 		// Clients that know nothing of it go on, and old and new certificates work.
 		by(oldPool, oldPair, node).must(t, clean("by-old"))
 	}
-	if _, err := n.TryCLI("", "ca", "retire"); err == nil || !strings.Contains(err.Error(), "client certificates from the CA being retired") {
-		t.Errorf("ca retire while a client has a certificate of the old CA only: %v", err)
-	}
+	n.refusesCLI([]string{"ca", "retire"}, "client certificates from the CA being retired")
 	newDir := c.files("new")
 	n.CLI("cert", "issue", user, "--dir", newDir)
 	_, _, newPair := c.loadCertificate(filepath.Join(newDir, user+".pem"), filepath.Join(newDir, user+".key"))
@@ -320,9 +316,7 @@ func TestCARotation(t *testing.T) {
 	if renewed.Leaf.CheckSignatureFrom(certs[0]) != nil || renewed.Leaf.Equal(oldPair.Leaf) {
 		t.Errorf("cert renew did not take the new CA: %s", out)
 	}
-	if out := n.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile)); !strings.Contains(out, "not due yet") {
-		t.Errorf("cert renew again: %s", out)
-	}
+	says(t, n.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile)), "not due yet")
 	stay := by(bothPool, renewed, c.Nodes[0]).must(t, clean("stays"))
 
 	start := time.Now()
@@ -353,9 +347,7 @@ func TestCARotation(t *testing.T) {
 	for _, node := range c.Nodes {
 		node.Stop()
 	}
-	for _, node := range c.Nodes {
-		node.Start()
-	}
+	c.startAll()
 	c.WaitWhole()
 	c.trust()
 	token := strings.TrimSpace(n.CLI("token", "create", "--quiet"))
@@ -415,9 +407,7 @@ func TestLeaveCompromised(t *testing.T) {
 		kept := c.files("stolen")
 		setup.Must(t, os.CopyFS(kept, os.DirFS(victim.path("tls"))))
 		out := rest[0].CLI("leave", victim.ID, "--compromised")
-		if !strings.Contains(out, "ca retire") {
-			t.Errorf("it does not say what to do next: %s", out)
-		}
+		says(t, out, "ca retire")
 		victim.WaitReadyz(http.StatusServiceUnavailable, patience) // nobody has to tell it
 		var a authorities
 		await(t, patience, func() bool {
@@ -540,9 +530,7 @@ func TestListenerTLSIsModern(t *testing.T) {
 		if err := cmd.Wait(); err == nil {
 			t.Error("openssl renegotiated")
 		}
-		if text := said.String(); !strings.Contains(text, "RENEGOTIATING") || !strings.Contains(text, "alert") {
-			t.Errorf("the server did not refuse to renegotiate:\n%s", text)
-		}
+		says(t, said.String(), "RENEGOTIATING", "alert")
 	})
 }
 

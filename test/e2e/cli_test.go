@@ -146,9 +146,7 @@ func TestCLI(t *testing.T) {
 	})
 	t.Run("config", func(t *testing.T) {
 		a.CLI("config", "check")
-		if out := a.CLI("config", "show"); !strings.Contains(out, a.TLS) {
-			t.Errorf("config show has no %s:\n%s", a.TLS, out)
-		}
+		says(t, a.CLI("config", "show"), a.TLS)
 		// What passes the check must not keep a node from starting.
 		for _, memory := range []string{"64KiB", "1GiB"} {
 			if _, err := command(t, "", "config", "check", "--data-dir", a.Dir, "--auth.argon2-memory", memory); err == nil {

@@ -134,9 +134,7 @@ func TestConnectorBridge(t *testing.T) {
 			n := c.Nodes[0]
 			section := fmt.Sprintf("mqtt:\n  address: tls://%s\n  version: %s\n  ca_file: %s\n  cert_file: %s\n  key_file: %s\n  user: cluster\n  password_file: pw\n  topics:\n    - plant/# both 2\n", secure, version, ca, ownCert, ownKey)
 			c.file("pw", "wrong\n")
-			if _, err := n.TryCLI("", "connector", "set", c.file("try.yaml", "name: office\n"+section), "--dry-run"); err == nil || !strings.Contains(err.Error(), "refused the login") {
-				t.Errorf("a trial with a wrong password: %v", err)
-			}
+			n.refusesCLI([]string{"connector", "set", c.file("try.yaml", "name: office\n"+section), "--dry-run"}, "refused the login")
 			c.file("pw", "open sesame\r\n")
 
 			here, there := speaker(t, n.Plain), speaker(t, m.address)
@@ -201,9 +199,7 @@ func TestConnectorTakesOverSession(t *testing.T) {
 	near, far := listen(t, n.Plain, "down/#"), listen(t, m.address, "up/#")
 	conf := c.file("mosquitto.conf", "listener 1883\nallow_anonymous true\nconnection hq\naddress "+m.address+"\nremote_clientid edge.hq\ntopic up/# out 2 # a comment\ntopic down/# in 2\n"+
 		"connection broken\naddress "+m.address+"\nbridge_cafile "+filepath.Join(m.dir, "none")+"\ntopic #\n")
-	if out := n.CLI("import", "mosquitto", "--config", conf); !strings.Contains(out, "1 bridges were imported") || !strings.Contains(out, "not supported: connection broken: the bridge was not imported: ca_file") {
-		t.Errorf("the report:\n%s", out)
-	}
+	says(t, n.CLI("import", "mosquitto", "--config", conf), "1 bridges were imported", "not supported: connection broken: the bridge was not imported: ca_file")
 	speaker(t, n.Plain).Pub("up/a", 2, false, "same")
 	near.wants("down/b=waited")
 	far.wants(slices.Repeat([]string{"up/a=same"}, 6)...)

@@ -203,9 +203,7 @@ func TestConnectorQueueCommands(t *testing.T) {
 			t.Error("the metric differs")
 		}
 		for _, args := range [][]string{{"pause", "none"}, {"skip", "none"}, {"refused", "none", "--retry"}, {"skip", "hook", "--count", "0"}, {"refused", "hook", "--retry", "--clear"}} {
-			if out, err := n.TryCLI("", append([]string{"connector"}, args...)...); err == nil {
-				t.Errorf("%s: %s", args, out)
-			}
+			n.refusesCLI(append([]string{"connector"}, args...))
 		}
 
 		c.editQueueConnector("hook", "from: [plant/+]\nmap: {when: 'topic != \"plant/noise\"'}\nwebhook: {url: '%s'}", h.url)

@@ -111,9 +111,7 @@ func TestConnectorRateHoldsOnlyOutgoingMessages(t *testing.T) {
 	c.awaitThrottled("b")
 	speaker(t, m.address).pubMany(0, 50, func(i int) (topic, payload string) { return "down/a", strconv.Itoa(i) })
 	near.Messages(50, patience)
-	if exported := n.CLI("export"); !strings.Contains(exported, "rate: 1/h") {
-		t.Errorf("the export lacks the rate:\n%s", exported)
-	}
+	says(t, n.CLI("export"), "rate: 1/h")
 	for range 51_000 {
 		here.Pub("up/a", 0, false, "excess")
 	}

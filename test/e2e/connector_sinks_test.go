@@ -205,9 +205,7 @@ func TestConnectorTargetAway(t *testing.T) {
 		}
 		doctor, _ := commandBoth(t, "doctor", "--data-dir", n.Dir)
 		for _, out := range []string{n.CLI("status"), doctor} {
-			if !strings.Contains(out, fmt.Sprintf("503 Service Unavailable. %d messages are queued", sent)) {
-				t.Errorf("no alarm in\n%s", out)
-			}
+			says(t, out, fmt.Sprintf("503 Service Unavailable. %d messages are queued", sent))
 		}
 		age := n.Metric("mqcluster_connector_backlog_age_seconds")
 		if age < length.Seconds()-2 || others.count() != sent {

@@ -114,14 +114,10 @@ func TestWithoutAShell(t *testing.T) {
 		}
 	}
 	n.CLI("drain")
-	if _, err := n.TryCLI("", "health"); err == nil || !strings.Contains(err.Error(), "the node is draining") {
-		t.Errorf("health of a drained node: %v", err)
-	}
+	n.refusesCLI([]string{"health"}, "the node is draining")
 	says(t, n.CLI("health", "--live"), "live")
 	n.Kill()
-	if _, err := n.TryCLI("", "health", "--live"); err == nil || !strings.Contains(err.Error(), "not responding") {
-		t.Errorf("health of a dead node: %v", err)
-	}
+	n.refusesCLI([]string{"health", "--live"}, "not responding")
 
 	n.wipe()
 	for _, want := range []string{"new cluster", "Nothing was changed"} {
@@ -159,9 +155,7 @@ func TestRecoverByTicket(t *testing.T) {
 		other.Kill()
 		await(t, patience, func() bool { s, err := n.Status(); return err == nil && s.Leader == "" }, func() string { return "a minority has a leader" })
 		current := ticket()
-		if _, err := n.TryCLI("", "recover", "--yes"); err == nil || !strings.Contains(err.Error(), "is running") {
-			t.Errorf("recover on a running node: %v", err)
-		}
+		n.refusesCLI([]string{"recover", "--yes"}, "is running")
 		n.Stop()
 		applyFSGroup(t, n.Dir)
 		skips(n, "", "no recovery ticket")

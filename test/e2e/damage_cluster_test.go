@@ -42,6 +42,22 @@ func (c *Cluster) others(except ...*Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return slices.Contains(except, n) })
 }
 
+// killAll kills every node, as a power cut would.
+func (c *Cluster) killAll() {
+	c.t.Helper()
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+}
+
+// startAll starts every node, and does not wait until they are ready.
+func (c *Cluster) startAll() {
+	c.t.Helper()
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+}
+
 // checkReady passes if /readyz says that the node accepts clients.
 func (n *Node) checkReady() error {
 	if code, body := n.Ready(); code != http.StatusOK {

@@ -105,9 +105,7 @@ func (f *damageFixture) awaitLeader() *Node {
 
 func (f *damageFixture) startAll() {
 	f.t.Helper()
-	for _, n := range f.Nodes {
-		n.Start()
-	}
+	f.Cluster.startAll()
 	for _, n := range f.Nodes {
 		n.WaitReady(patience)
 	}

@@ -68,9 +68,7 @@ func TestDamageLateVolume(t *testing.T) {
 		n.Kill()
 		setup.Must(t, os.Rename(filepath.Join(c.dir, "volume-"+n.ID), n.path("raft")))
 	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
+	c.startAll()
 	c.WaitWhole()
 	wantNoQuarantine(t, c.Nodes...)
 	messages.wantDelivered(t, c.Nodes...)

@@ -137,9 +137,7 @@ func TestApplyFile(t *testing.T) {
 		says(t, n.CLI("user", "list"), "goes")
 		leader := c.Leader()
 		says(t, leader.CLI("health"), "ready")
-		if _, err := leader.TryCLI("", "health", "--strict"); err == nil || !strings.Contains(err.Error(), "apply_failed") {
-			t.Errorf("health --strict does not report the failure: %v", err)
-		}
+		leader.refusesCLI([]string{"health", "--strict"}, "apply_failed")
 		if got := leader.Metric("mqcluster_apply_file_failed"); got != 1 {
 			t.Errorf("the metric is %v during the failure", got)
 		}

@@ -127,9 +127,7 @@ func TestDev(t *testing.T) {
 	d.env = append(d.env, "PATH="+d.path("bin")+":"+os.Getenv("PATH"), "MQCLUSTER_CONFIG="+d.path("real.yaml"), "MQCLUSTER_NODE_ID=real")
 	second := d.dev("mqcluster dev --data-dir ../moved")
 	second.awaitText("127.0.0.1:8883 is in use: using 127.0.0.1:8885")
-	if out := d.run("/", second.printed("mosquitto_sub")+" -i away -c -q 1 -C 2 -W 30"); !strings.Contains(out, "hello/kept queued") || !strings.Contains(out, "hello/kept retained") {
-		t.Errorf("of the earlier messages these are left:\n%s", out)
-	}
+	says(t, d.run("/", second.printed("mosquitto_sub")+" -i away -c -q 1 -C 2 -W 30"), "hello/kept queued", "hello/kept retained")
 	second.paste()
 	if audit := d.run(d.dir, "mqcluster audit list --config ../moved/mqcluster.yaml --data-dir ../moved -o json"); strings.Contains(audit, `"refused"`) {
 		t.Errorf("a restart causes refusals:\n%s", audit)

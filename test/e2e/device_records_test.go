@@ -162,17 +162,11 @@ func TestDeviceRecordsReasons(t *testing.T) {
 	if d := before["taken_over"]; !strings.Contains(fmt.Sprint(d.Events), "taken over by a newer connection from "+d.Address) {
 		t.Errorf("the takeover does not name %s: %+v", d.Address, d.Events)
 	}
-	if log := first.tail(1000); !strings.Contains(log, "client disconnected") || !strings.Contains(log, "reason=keep_alive_timeout") {
-		t.Errorf("the server log lacks the timeout:\n%s", log)
-	}
+	says(t, first.tail(1000), "client disconnected", "reason=keep_alive_timeout")
 	t.Log("\n" + first.CLI("device", "list") + "\n" + first.CLI("device", "show", "taken_over"))
 
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
+	c.killAll()
+	c.startAll()
 	c.WaitWhole()
 	for _, n := range c.Nodes {
 		if diff := cmp.Diff(before, read(n)); diff != "" {
@@ -225,9 +219,7 @@ func TestDeviceRecordsCommands(t *testing.T) {
 		}
 		t.Log("\n" + queue + "\n" + shown)
 		for _, args := range [][]string{{"forget", "dev9"}, {"show", "nobody"}, {"show", "dev9", "--since", "soon"}, {"list", "--sort", "size"}} {
-			if out, err := n.TryCLI("", append([]string{"device"}, args...)...); err == nil {
-				t.Errorf("device %q was accepted: %s", args, out)
-			}
+			n.refusesCLI(append([]string{"device"}, args...))
 		}
 
 		n.CLI("device", "forget", valve)

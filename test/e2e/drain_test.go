@@ -33,9 +33,7 @@ func TestDrain(t *testing.T) {
 	leader = c.Leader() // it is another one now
 	other := c.Followers()[0]
 	w := witnesses(other)[0]
-	if out := leader.CLI("upgrade", "--check", "--to", program); !strings.Contains(out, "can be stopped safely") {
-		t.Errorf("upgrade --check with all well: %s", out)
-	}
+	says(t, leader.CLI("upgrade", "--check", "--to", program), "can be stopped safely")
 	var all []*Client
 	var as []rawmqtt.Connect
 	for i := range clients {
@@ -88,9 +86,7 @@ func TestDrain(t *testing.T) {
 		t.Error("the drained node leads")
 	}
 	w.Quiet(quiet)
-	if out, err := other.TryCLI("", "upgrade", "--check"); err == nil || !strings.Contains(err.Error(), "quorum without it") {
-		t.Errorf("upgrade --check with a voter away: %v\n%s", err, out)
-	}
+	other.refusesCLI([]string{"upgrade", "--check"}, "quorum without it")
 }
 
 // TestDrainNotice drains by each way in which a node can be: it leads no more, turns red,

@@ -155,9 +155,14 @@ func webFrame(payload []byte) []byte {
 
 // middlingWills has wills as large as a CONNECT may be before the login.
 func middlingWills(ctx context.Context, p *greedyPeer) error {
+	return connectWithWills(ctx, p, 4, strings.Repeat("w", 60_000))
+}
+
+// connectWithWills connects many clients whose wills have count user properties with this value.
+func connectWithWills(ctx context.Context, p *greedyPeer, count int, value string) error {
 	will := &rawmqtt.Will{Topic: "greedy/will", QoS: 1}
-	for range 4 {
-		will.Properties = append(will.Properties, rawmqtt.User("w", strings.Repeat("w", 60_000)))
+	for range count {
+		will.Properties = append(will.Properties, rawmqtt.User("w", value))
 	}
 	p.each(ctx, 400, func(i int) {
 		o := clean(fmt.Sprint("greedy-", i))

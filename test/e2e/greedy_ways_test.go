@@ -220,16 +220,7 @@ func lastByteMissing(ctx context.Context, p *greedyPeer) error {
 }
 
 func fatWills(ctx context.Context, p *greedyPeer) error {
-	will := &rawmqtt.Will{Topic: "greedy/will", QoS: 1}
-	for range 16 {
-		will.Properties = append(will.Properties, rawmqtt.User("w", string(megabyte[:60_000])))
-	}
-	p.each(ctx, 400, func(i int) {
-		o := clean(fmt.Sprint("greedy-", i))
-		o.Will = will
-		_, _ = p.connect(ctx, o)
-	})
-	return nil
+	return connectWithWills(ctx, p, 16, string(megabyte[:60_000]))
 }
 
 func subscribersNotReading(ctx context.Context, p *greedyPeer) error {

@@ -238,9 +238,7 @@ func TestGuide(t *testing.T) {
 			suite := map[bool]string{true: "ECDHE-RSA-AES256-GCM-SHA384", false: "ECDHE-ECDSA-AES256-GCM-SHA384"}[strings.HasPrefix(name, "rsa")]
 			out, _ := runWith(t, "LC_ALL=C", "openssl", "s_client", "-connect", address, "-tls1_2", "-CAfile", p.path("ca.crt"),
 				"-cert", p.path("device.crt"), "-key", p.path("device.key"), "-verify_return_error")
-			if !strings.Contains(out, suite) || !strings.Contains(out, "Verify return code: 0") {
-				t.Errorf("openssl s_client: no %s:\n%s", suite, out)
-			}
+			says(t, out, suite, "Verify return code: 0")
 			host, port, _ := net.SplitHostPort(address)
 			args := []string{"-h", host, "-p", port, "-t", "guide/" + strings.ReplaceAll(name, " ", "-"), "-q", "1", "--tls-version", "tlsv1.2",
 				"--cafile", p.path("ca.crt"), "--cert", p.path("device.crt"), "--key", p.path("device.key"), "--ciphers", suite, "-u", "plc", "-P", secret}

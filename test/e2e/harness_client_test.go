@@ -43,26 +43,11 @@ func (n *Node) Connect(o rawmqtt.Connect) *Client {
 
 // TryConnect connects and returns the CONNACK, whatever it says.
 func (n *Node) TryConnect(o rawmqtt.Connect) (*Client, *rawmqtt.Packet, error) {
-	if o.Version == 0 {
-		o.Version = 5
+	c, ack, err := login{n.TLS, n.cluster.ClientTLS, user, password}.connect(n.t, o)
+	if err == nil && ack.Reason != 0 {
+		c.Close()
 	}
-	raw, err := n.Dial(o.Version)
-	if err != nil {
-		return nil, nil, err
-	}
-	n.t.Cleanup(func() { raw.Close() })
-	raw.AutoAck = true
-	name, secret := user, password
-	o.Username, o.Password = &name, &secret
-	ack, err := raw.Connect(o)
-	if err != nil {
-		raw.Close()
-		return nil, nil, err
-	}
-	if ack.Reason != 0 {
-		raw.Close()
-	}
-	return &Client{Client: raw, Present: ack.SessionPresent, t: n.t}, ack, nil
+	return c, ack, err
 }
 
 // persistent is a CONNECT whose session outlives the connection.

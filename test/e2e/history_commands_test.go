@@ -25,9 +25,7 @@ func TestHistoryCommands(t *testing.T) {
 		}
 		refuses := func(command, want string) {
 			t.Helper()
-			if _, err := n.TryCLI("", strings.Fields(command)...); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: got %v, want a refusal with %q", command, err, want)
-			}
+			n.refusesCLI(strings.Fields(command), want)
 		}
 		prints("history set plant plant/# --max-age 30d", "history plant is set: plant/#; at most 30d and 1GiB")
 		prints("history add plant plant/#", "history plant is unchanged")

@@ -44,9 +44,7 @@ func TestHistoryReplay(t *testing.T) {
 				if ack, err := r.Subscribe(r.next(), rawmqtt.Sub(filter, 1)); err != nil || ack.Reasons[0] < 0x80 {
 					t.Fatalf("%s: %v %v", filter, ack, err)
 				}
-				if out := first.CLI("problems", "-o", "json"); !strings.Contains(out, explanation) {
-					t.Errorf("problems does not say %q:\n%s", explanation, out)
-				}
+				says(t, first.CLI("problems", "-o", "json"), explanation)
 			}
 			refused("$history/earliest/+/plant/#", "$history/#") // the rule for # does not cover it
 			rules("allow subscribe $history/#")
@@ -71,9 +69,7 @@ func TestHistoryReplay(t *testing.T) {
 			if out := first.CLI("history", "read", "#", "--since", rows[total-1][1], "-o", "json"); strings.Count(out, "\n") != 1 || !strings.Contains(out, rows[total][1]) {
 				t.Errorf("--since OFFSET:\n%s", out)
 			}
-			if _, err := first.TryCLI("", "history", "read", "office/#"); err == nil || !strings.Contains(err.Error(), "no history records") {
-				t.Errorf("a filter without a history: %v", err)
-			}
+			first.refusesCLI([]string{"history", "read", "office/#"}, "no history records")
 		})
 
 		inprocess.Run(t, "permissions", func(t *testing.T) {

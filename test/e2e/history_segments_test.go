@@ -59,8 +59,6 @@ func replayBulk(n *Node, last int) (first, gaps int) {
 	return readBulk(c, -1, last)
 }
 
-func allowReplay(n *Node) { n.CLI("acl", "set", "*", "allow both #", "allow subscribe $history/#") }
-
 func segmentFiles(n *Node) []string {
 	files, _ := filepath.Glob(n.path("history", "*.sst")) // the pattern is valid
 	return files
@@ -96,7 +94,7 @@ func TestHistorySegments(t *testing.T) {
 		a, absent := c.Leader(), c.Followers()[0]
 		segments, perSegment := whole(8, 32), whole(64, 4080) // a 16th of the limit, or 64 MiB
 		a.CLI("history", "set", "plant", "plant/#", "--max-bytes", whole("16MiB", "40GiB"))
-		allowReplay(a)
+		a.allowReplay()
 		p, sent := a.Connect(clean("pub")), 0
 		fill := func(count int) {
 			publishBulk(p, sent, count*perSegment+perSegment/4)
@@ -145,9 +143,7 @@ func TestHistorySegments(t *testing.T) {
 			t.Error("the state or its snapshots exceed 300 MB")
 		}
 
-		for _, n := range c.Nodes {
-			n.Kill()
-		}
+		c.killAll()
 		out, err := command(t, "", "restore", file, "--key-file", v.key, "--history", dir, "--dry-run")
 		if says(t, out, fmt.Sprintf("%d of %d", segments, segments)); err != nil {
 			t.Error(err)
@@ -167,7 +163,7 @@ func TestHistoryLastCopy(t *testing.T) {
 		c := NewCluster(t, Options{})
 		a, holder := c.Leader(), c.Followers()[0]
 		a.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
-		allowReplay(a)
+		a.allowReplay()
 		publishBulk(a.Connect(clean("pub")), 0, 13)
 		awaitSegments(t, 3, c.Nodes...)
 		holder.Kill()
@@ -192,7 +188,7 @@ func TestHistoryKills(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := NewCluster(t, Options{})
 		c.Nodes[0].CLI("history", "set", "plant", "plant/#", "--max-bytes", "4MiB")
-		allowReplay(c.Nodes[0])
+		c.Nodes[0].allowReplay()
 		const perRound = 120
 		sent := 0
 		for round := range whole(3, 30) {
@@ -229,7 +225,7 @@ func TestHistoryLargerThanTheDisk(t *testing.T) {
 	c := NewCluster(t, Options{Nodes: whole(1, 3), Disks: true, DiskSize: size, Flags: whole([]string{"--storage.low", "32MiB", "--storage.reserve", "8MiB"}, nil)})
 	a := c.Leader()
 	a.CLI("history", "set", "plant", "plant/#", "--max-bytes", whole("256MiB", "40GiB"))
-	allowReplay(a)
+	a.allowReplay()
 	queue := a.Connect(persistent("queue", 3600))
 	queue.Sub(rawmqtt.Sub("cmd", 1))
 	queue.Disconnect(0)
@@ -281,7 +277,7 @@ func TestHistoryScheduledBackup(t *testing.T) {
 		}
 		find("*history/*.segments", 1)
 		n.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
-		allowReplay(n)
+		n.allowReplay()
 		publishBulk(n.Connect(clean("pub")), 0, 13)
 		awaitSegments(t, 3, n)
 		n.Stop()

@@ -59,9 +59,7 @@ func TestHostilePeers(t *testing.T) {
 	for _, a := range [][]attack{h.mesh(), h.ports(former), h.joins(), h.admin(), h.names()} {
 		for _, one := range a {
 			t.Run(one.name, func(t *testing.T) {
-				if got := one.try(t); !strings.Contains(got, one.want) {
-					t.Errorf("it got %q, and should get %q", got, one.want)
-				}
+				says(t, one.try(t), one.want)
 			})
 		}
 	}

@@ -77,9 +77,7 @@ func TestImportMountPoint(t *testing.T) {
 		"0 users, 0 subjects with rules, 0 retained messages, 0 sessions with 0 messages",
 	} {
 		out := n.CLI("import", "mosquitto", "--config", conf)
-		if !strings.Contains(out, want) || !strings.Contains(out, " 0 not supported.") {
-			t.Errorf("want %q in:\n%s", want, out)
-		}
+		says(t, out, want, " 0 not supported.")
 		if strings.Contains(out, "gets no quotas") && strings.Contains(out, "the tenant exists") {
 			t.Errorf("the report calls the tenant both new and existing:\n%s", out)
 		}

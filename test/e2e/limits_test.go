@@ -73,12 +73,8 @@ func TestQueueLimits(t *testing.T) {
 				}
 				t.Logf("%d of %d messages given up, %d left", gone, n, left)
 				if tt.killTheNodes {
-					for _, node := range c.Nodes {
-						node.Kill()
-					}
-					for _, node := range c.Nodes {
-						node.Start()
-					}
+					c.killAll()
+					c.startAll()
 					c.WaitWhole()
 				}
 				sub = c.Leader().Connect(persistent(id, 0))

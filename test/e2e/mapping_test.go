@@ -133,9 +133,7 @@ func TestMappingDryRun(t *testing.T) {
 		p.Pub("plant/oven", 0, false, `{"t":77}`)
 		return len(live) > 0
 	}, func() string { return "the dry run takes no live message" })
-	if out := <-live; !strings.Contains(out, "plant/oven") || !strings.Contains(out, `"t":77.0`) {
-		t.Errorf("a live message gives\n%s", out)
-	}
+	says(t, <-live, "plant/oven", `"t":77.0`)
 	d.wants("SELECT count(*), to_regclass('fresh') IS NULL FROM r", "0|t")
 	if _, err := n.TryCLI("", "connector", "show", "x"); err == nil {
 		t.Error("a dry run has set the connector")
@@ -190,12 +188,8 @@ func TestMappingSparkplugAliases(t *testing.T) {
 	publish("DBIRTH", birth("fan"))
 	c.Running()[0].CLI("session", "purge", "$connect/spb")
 	publish("DDATA", data(-3), "DBIRTH", birth("door"), "DDATA", data(-4))
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
+	c.killAll()
+	c.startAll()
 	c.WaitWhole()
 	c.Running()[0].CLI("connector", "resume", "spb")
 	rows("heat=-1 heat=-2 fan=-3 door=-4")

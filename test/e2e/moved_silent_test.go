@@ -31,9 +31,7 @@ func TestPeersBehindSilentAddresses(t *testing.T) {
 			return strings.Replace(text, "mesh:\n", fmt.Sprintf("mesh:\n  peers: [%s=%s]\n", first.ID, first.Mesh), 1)
 		})
 	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
+	c.startAll()
 	for _, n := range c.Nodes {
 		n.WaitReady(2 * patience)
 	}

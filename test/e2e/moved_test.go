@@ -90,9 +90,7 @@ func TestMoved(t *testing.T) {
 				return strings.Replace(text, "mesh:\n", fmt.Sprintf("mesh:\n  peers: [%s=%s]\n", c.Nodes[0].ID, c.Nodes[0].Mesh), 1)
 			})
 		}
-		for _, n := range c.Nodes {
-			n.Start()
-		}
+		c.startAll()
 		for _, n := range c.Nodes {
 			n.WaitReady(patience)
 		}

@@ -303,9 +303,7 @@ func (s *peopleSite) testOutage(t *testing.T) {
 	says(t, byToken.ask(n, "POST", "session", keys{"token": token}), "status 200")
 	byToken.everywhere("with an API token", `"name":"duty"`)
 
-	for _, each := range s.Nodes {
-		each.Kill()
-	}
+	s.killAll()
 	n.Start()
 	await(t, patience, func() bool { _, err := n.Status(); return err == nil }, func() string { return "the node does not start" })
 	v.everywhere("after a restart without a quorum", `"name":"dora"`)

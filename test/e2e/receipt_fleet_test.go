@@ -85,14 +85,10 @@ func TestWhoMissedABroadcast(t *testing.T) {
 			t.Errorf("by role: got %s, want %s:\n%s", got, want, out)
 		}
 		says(t, out, "they connect without a client ID: 1")
-		if out, err := n.TryCLI("", "receipt", "$user/valves", "--topic", "cmd/all"); err == nil {
-			t.Errorf("the shared record has receipts: %s", out)
-		}
+		n.refusesCLI([]string{"receipt", "$user/valves", "--topic", "cmd/all"})
 		_, misspelt := n.TryCLI("", "history", "missed", "cmd/all", "--role", "valv")
 		says(t, fmt.Sprint(misspelt), `no device with the role "valv"`)
-		if out, err := n.TryCLI("", "history", "missed", "cmd/never"); err == nil {
-			t.Errorf("a topic without messages: %s", out)
-		}
+		n.refusesCLI([]string{"history", "missed", "cmd/never"})
 	})
 }
 

@@ -35,9 +35,7 @@ func TestReceipts(t *testing.T) {
 	says(t, f.node.CLI("receipt", "acknowledges", "--at", first.Offset), "cmd/acknowledges/0", "yes", "acknowledged at", "user "+user)
 	says(t, f.node.CLI("receipt", "offline", "--limit", "1"), "no", "offline since", "DISCONNECT")
 	says(t, f.node.CLI("receipt", "mistyped"), "no device record")
-	if _, err := f.node.TryCLI("", "receipt", "offline", "--topic", "plant/#"); err == nil || !strings.Contains(err.Error(), "no history records") {
-		t.Errorf("a topic without a history: %v", err)
-	}
+	f.node.refusesCLI([]string{"receipt", "offline", "--topic", "plant/#"}, "no history records")
 }
 
 // The check must notice a build that takes the session's cursor for an acknowledgement.

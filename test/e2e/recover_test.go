@@ -66,9 +66,7 @@ func TestRecover(t *testing.T) {
 		dead[0].Connect(mourned)
 		// What was acknowledged to a client of the survivor is in its log.
 		survivor.Connect(clean("last")).Pub("kept", 1, true, "value")
-		for _, n := range c.Nodes {
-			n.Kill()
-		}
+		c.killAll()
 		before := survivor.inspect()
 		t.Logf("%+v", before)
 		if len(before.Lost) != 2 || before.LastIndex == 0 || before.Applied > before.LastIndex {

@@ -50,19 +50,13 @@ func TestRepair(t *testing.T) {
 			if got := b.CLI("retained", "get", "plant/#", "--limit", "2", "--after", "plant/mode"); strings.Count(got, "plant/old/") != 2 {
 				t.Errorf("a part: %s", got)
 			}
-			if got := b.CLI("retained", "clear", "plant/old/#"); !strings.Contains(got, "30 topics cleared") {
-				t.Errorf("clear: %s", got)
-			}
-			if got := b.CLI("retained", "clear", "plant/old/#"); !strings.Contains(got, "0 topics cleared") {
-				t.Errorf("clear again: %s", got)
-			}
+			says(t, b.CLI("retained", "clear", "plant/old/#"), "30 topics cleared")
+			says(t, b.CLI("retained", "clear", "plant/old/#"), "0 topics cleared")
 			if got := retained(t, third, "plant/#"); len(got) != 1 {
 				t.Errorf("after the clear %s has %v", third.ID, got)
 			}
 			for _, args := range [][]string{{"set", "a/+", "x"}, {"set", "a"}, {"get", "a/#/b"}, {"set", "a", "x", "--qos", "3"}} {
-				if out, err := a.TryCLI("", append([]string{"retained"}, args...)...); err == nil {
-					t.Errorf("retained %v: %s", args, out)
-				}
+				a.refusesCLI(append([]string{"retained"}, args...))
 			}
 		})
 
@@ -80,9 +74,7 @@ func TestRepair(t *testing.T) {
 			if shown.Node != third.ID || len(shown.Filters) != 2 {
 				t.Errorf("session show: %+v", shown)
 			}
-			if out := a.CLI("session", "kick", "dev7"); !strings.Contains(out, "disconnected from node "+third.ID) {
-				t.Errorf("kick: %s", out)
-			}
+			says(t, a.CLI("session", "kick", "dev7"), "disconnected from node "+third.ID)
 			if p, err := s.Read(patience); err != nil || p.Type != rawmqtt.DISCONNECT || p.Reason != 0x98 {
 				t.Errorf("who was kicked got %v %v", p, err)
 			}
@@ -98,24 +90,18 @@ func TestRepair(t *testing.T) {
 				t.Errorf("session show: %+v", shown)
 			}
 			p.Sub(rawmqtt.Sub("its/own", 0))
-			if out := a.CLI("session", "show", "to-dev7"); !strings.Contains(out, "its/own") {
-				t.Errorf("a clean session of another node:\n%s", out)
-			}
+			says(t, a.CLI("session", "show", "to-dev7"), "its/own")
 			if out := a.CLI("session", "list", "--sort", "queue", "--limit", "1"); !strings.Contains(out, "dev7") || strings.Contains(out, "to-dev7") {
 				t.Errorf("the longest queue:\n%s", out)
 			}
-			if out := a.CLI("session", "purge", "dev7"); !strings.Contains(out, "100 messages") {
-				t.Errorf("purge: %s", out)
-			}
+			says(t, a.CLI("session", "purge", "dev7"), "100 messages")
 			p.Pub("dev7/x", 1, false, "after")
 			again := b.Connect(o)
 			if got := again.Messages(1, patience); !again.Present || string(got[0].Payload) != "after" {
 				t.Errorf("after the purge: present %v, %v", again.Present, got)
 			}
 			again.Quiet(quiet)
-			if out, err := a.TryCLI("", "session", "show", "nobody"); err == nil {
-				t.Errorf("a session of nobody: %s", out)
-			}
+			a.refusesCLI([]string{"session", "show", "nobody"})
 		})
 
 		inprocess.Run(t, "parts of a backup", func(t *testing.T) {
@@ -145,9 +131,7 @@ func TestRepair(t *testing.T) {
 			}
 			says(t, run("--only", "users,acls", "--dry-run"), "not compared with the running cluster")
 			out := run("--only", "users,acls")
-			if !strings.Contains(out, "user changes differs from the backup and was kept") {
-				t.Errorf("restore: %s", out)
-			}
+			says(t, out, "user changes differs from the backup and was kept")
 			var users []struct {
 				Name     string `json:"name"`
 				Disabled bool   `json:"disabled"`
@@ -193,9 +177,7 @@ func TestRepair(t *testing.T) {
 				t.Errorf("what came after the backup: %v", got)
 			}
 			for _, args := range [][]string{{"--only", "sessions"}, {"--overwrite"}, {"--only", "users", "--filter", "a"}} {
-				if out, err := third.TryCLI("", append([]string{"restore", filepath.Clean(path), "--key-file", v.key}, args...)...); err == nil {
-					t.Errorf("restore %v: %s", args, out)
-				}
+				third.refusesCLI(append([]string{"restore", filepath.Clean(path), "--key-file", v.key}, args...))
 			}
 			if v, agrees := a.Verify(); !agrees {
 				t.Errorf("afterwards the nodes differ: %+v", v)

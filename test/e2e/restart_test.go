@@ -36,9 +36,7 @@ func TestAllKilled(t *testing.T) {
 				sent = append(sent, fmt.Sprint(i))
 				p.Pub(id+"/queue", 1, i == count-1, sent[i])
 			}
-			for _, n := range c.Nodes {
-				n.Kill()
-			}
+			c.killAll()
 			start := time.Now()
 			for i, at := range order {
 				c.Nodes[at].Start()

@@ -17,9 +17,7 @@ func TestRevokeByIDNameOrText(t *testing.T) {
 		idOf := func(token string) string { return strings.Split(token, ".")[1] }
 		mustFail := func(words string, args ...string) {
 			t.Helper()
-			if _, err := n.TryCLI("", args...); err == nil || !strings.Contains(err.Error(), words) {
-				t.Errorf("%v: %v, want a failure with %q", args[:2], err, words)
-			}
+			n.refusesCLI(args, words)
 		}
 
 		for via, remove := range map[string]func(string){

@@ -47,9 +47,7 @@ func TestServingNodes(t *testing.T) {
 		c := NewCluster(t, Options{})
 		first := c.Nodes[0]
 		for _, bad := range []string{"4", "2", "7", "all"} {
-			if _, err := first.TryCLI("", "setting", "set", "cluster.voters", bad); err == nil || !strings.Contains(err.Error(), "must be 3 or 5") {
-				t.Errorf("%s voters: %v", bad, err)
-			}
+			first.refusesCLI([]string{"setting", "set", "cluster.voters", bad}, "must be 3 or 5")
 		}
 		first.CLI("setting", "set", "cluster.voters", "3")
 		may := c.grow(1)[0]

@@ -116,13 +116,9 @@ func TestNothingExpiresWhileAllAreOff(t *testing.T) {
 		if err != nil || ack.Reason >= 0x80 {
 			t.Fatalf("publish: %v %v", ack, err)
 		}
-		for _, n := range c.Nodes {
-			n.Kill()
-		}
+		c.killAll()
 		time.Sleep(off) // the time that the test is about
-		for _, n := range c.Nodes {
-			n.Start()
-		}
+		c.startAll()
 		for i, id := range []string{"powerless", "connected"} {
 			n := c.Nodes[i+1]
 			var again *Client

@@ -39,9 +39,7 @@ func TestShareCommands(t *testing.T) {
 			"use only the name of its group": {"show", filter},
 			"no members and no strategy":     {"show", "billing"},
 		} {
-			if _, err := a.TryCLI("", append([]string{"share"}, args...)...); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%q: got %v, want a refusal with %q", args, err, want)
-			}
+			a.refusesCLI(append([]string{"share"}, args...), want)
 		}
 		prints(a, "share set billing --strategy first -o json", "no member has joined")
 		prints(b, "share list", "billing first 0 0 0 0 0")

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
@@ -79,9 +78,7 @@ func TestACLRestrictsGroups(t *testing.T) {
 			n.CLI("problems"): "not authorised to join",
 			n.CLI("export"):   "deny join pool",
 		} {
-			if !strings.Contains(got, want) {
-				t.Errorf("%q is missing from:\n%s", want, got)
-			}
+			says(t, got, want)
 		}
 	})
 }

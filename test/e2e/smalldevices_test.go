@@ -129,9 +129,7 @@ func TestSharedCertificate(t *testing.T) {
 	}
 	c.Nodes[0].Connect(clean("verifies")).Disconnect(0)
 	old := served(t, c.Nodes[0].TLS, nil)
-	if out := c.Nodes[1].CLI("cert", "renew", "mqtt.example.org", "--dir", dir); !strings.Contains(out, "not due yet") {
-		t.Errorf("renewed before it is due: %s", out)
-	}
+	says(t, c.Nodes[1].CLI("cert", "renew", "mqtt.example.org", "--dir", dir), "not due yet")
 	c.Nodes[1].CLI("cert", "renew", "mqtt.example.org", "--dir", dir, "--force")
 	for _, n := range c.Nodes {
 		await(t, patience, func() bool { return !served(t, n.TLS, nil).Equal(old) }, func() string { return "node " + n.ID + " serves the old certificate" })

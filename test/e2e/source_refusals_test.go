@@ -65,12 +65,8 @@ func TestSourceRefusesEverybody(t *testing.T) {
 		// Revoking everybody on purpose looks the same, until the backend accepts somebody.
 		revoked.Store(true)
 		awaitDown(1)
-		if text, err := n.TryCLI("", "source", "test"); err == nil {
-			t.Errorf("the test passes during the outage: %s", text)
-		}
-		if text := n.CLI("source", "test", "anna", "--password-file", c.file("pw", "pw-anna")); !strings.Contains(text, "accept") {
-			t.Error(text)
-		}
+		n.refusesCLI([]string{"source", "test"})
+		says(t, n.CLI("source", "test", "anna", "--password-file", c.file("pw", "pw-anna")), "accept")
 		for i, device := range devices {
 			if _, err := device.AwaitClose(patience); err != nil {
 				t.Errorf("dev%d stays connected: %v", i, err)

@@ -62,9 +62,7 @@ func TestTenantRefusalsChangeNothing(t *testing.T) {
 			{"apply", "-f", s.file("quota.yaml", "tenants: {one: {}, two: {quotas: {users: -1}}}")},
 			{"apply", "--adopt", "-f", s.file("move.yaml", "tenants: {one: {users: {"+user+": {}}}}")},
 		} {
-			if out, err := n.TryCLI("", args...); err == nil {
-				t.Errorf("%q succeeded: %s", args, out)
-			}
+			n.refusesCLI(args)
 		}
 		if after := state(); after != before {
 			t.Errorf("the state changed from\n%s\nto\n%s", before, after)

@@ -196,9 +196,7 @@ func TestTrace(t *testing.T) {
 			// A trace goes on with a node that comes back.
 			tr.await(func(s TraceStep) bool { return s.Step == "note" && s.Node == third.ID && s.Why != "is traced" })
 		})
-		if out, err := a.TryCLI("", "trace"); err == nil {
-			t.Errorf("a trace of nothing: %q", out)
-		}
+		a.refusesCLI([]string{"trace"})
 	})
 }
 

@@ -68,9 +68,7 @@ func TestTwoNodesStop(t *testing.T) {
 			var out string
 			await(t, patience, func() bool { out, _ = first.TryCLI("", "status"); return strings.Contains(out, want) },
 				func() string { return fmt.Sprintf("status does not say %q:\n%s", want, out) })
-			if !strings.Contains(out, "(mqcluster)") || !strings.Contains(out, second.Advertise) {
-				t.Errorf("it names neither the cluster nor the other node:\n%s", out)
-			}
+			says(t, out, "(mqcluster)", second.Advertise)
 		}
 		second.Stop()
 		first.WaitReadyz(http.StatusServiceUnavailable, patience)

@@ -92,9 +92,7 @@ func TestUserImportSpreadsheet(t *testing.T) {
 		later := strings.Replace(excel, "2099", "2098", 1)
 		n.load(later, "1 skipped")
 		n.load(later, "1 changed", "--existing", "update")
-		if out := n.CLI("user", "show", "dev1"); !strings.Contains(out, "a,b") {
-			t.Errorf("the roles are not set: %s", out)
-		}
+		says(t, n.CLI("user", "show", "dev1"), "a,b")
 
 		shown := n.refuses("username:password\ndev2:Hidden2\n", "line 1 looks like a header") +
 			n.refuses("dev3,Hidden3,a4:cf:12:00:00:01\n", "line 1 looks like a row of a table") +

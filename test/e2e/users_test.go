@@ -38,9 +38,7 @@ func TestUserImport(t *testing.T) {
 		load := func(want string) {
 			t.Helper()
 			setup.Must(t, os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600))
-			if got := c.Nodes[0].CLI("user", "import", file, "--role", "devices"); !strings.Contains(got, want) {
-				t.Errorf("the import says %q, want %q", got, want)
-			}
+			says(t, c.Nodes[0].CLI("user", "import", file, "--role", "devices"), want)
 		}
 		load("250 users added, 0 changed, 0 unchanged")
 		at := func(n int, user, pass string) login {
