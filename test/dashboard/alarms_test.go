@@ -42,16 +42,10 @@ var _ = register(
 // alarmsLogin connects a device as a user whose password is its name.
 func (c *cluster) alarmsLogin(user, client string) net.Conn {
 	c.t.Helper()
-	conn, err := net.DialTimeout("tcp", c.nodes[0].Clients, patience)
+	conn, err := dialMQTT(c.nodes[0].Clients, client, user, user, true)
 	setup.Must(c.t, err)
 	c.t.Cleanup(func() { _ = conn.Close() })
 	setup.Must(c.t, conn.SetDeadline(time.Now().Add(patience)))
-	_, err = conn.Write(packet(0x10, text("MQTT"), []byte{4, 0xc2, 0, 0}, text(client), text(user), text(user)))
-	setup.Must(c.t, err)
-	answer := make([]byte, 4)
-	if _, err := io.ReadFull(conn, answer); err != nil || answer[3] != 0 {
-		c.t.Fatalf("CONNACK %x: %v", answer, err)
-	}
 	return conn
 }
 

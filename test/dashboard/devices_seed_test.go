@@ -8,11 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/url"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
@@ -23,24 +21,10 @@ const devicePassword = "correct horse"
 
 // loginDevice connects a client that acknowledges the QoS 1 messages it receives. An empty user is anonymous.
 func loginDevice(n *node, id, user, password string, clean bool) (*device, error) {
-	conn, err := net.DialTimeout("tcp", n.Clients, patience)
+	conn, err := dialMQTT(n.Clients, id, user, password, clean)
 	if err != nil {
 		return nil, err
 	}
-	flags, names := byte(0), text(id)
-	if clean {
-		flags = 2
-	}
-	if user != "" {
-		flags, names = flags|0xc0, append(append(names, text(user)...), text(password)...)
-	}
-	_ = conn.SetDeadline(time.Now().Add(patience))
-	_, err = conn.Write(packet(0x10, text("MQTT"), []byte{4, flags, 0, 0}, names))
-	connack := make([]byte, 4)
-	if _, readErr := io.ReadFull(conn, connack); err != nil || readErr != nil || connack[3] != 0 {
-		return nil, errors.Join(fmt.Errorf("CONNACK %x", connack), err, readErr, conn.Close())
-	}
-	_ = conn.SetDeadline(time.Time{})
 	d := &device{conn: conn}
 	go d.acknowledgeCommands()
 	return d, nil

@@ -5,6 +5,7 @@ package dashboard
 import (
 	"bufio"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -44,29 +45,37 @@ func packet(kind byte, body ...[]byte) []byte {
 	return out
 }
 
-// connect returns when the node has accepted the client.
-func connect(address, id string, clean bool) (*device, error) {
-	conn, err := net.DialTimeout("tcp", address, 10*time.Second)
+// dialMQTT returns when the node has accepted the client. An empty user is anonymous.
+func dialMQTT(address, id, user, password string, clean bool) (net.Conn, error) {
+	conn, err := net.DialTimeout("tcp", address, patience)
 	if err != nil {
 		return nil, err
 	}
-	flags := byte(0)
+	flags, names := byte(0), text(id)
 	if clean {
 		flags = 2
 	}
-	_ = conn.SetDeadline(time.Now().Add(patience))
-	if _, err := conn.Write(packet(0x10, text("MQTT"), []byte{4, flags, 0, 0}, text(id))); err != nil {
-		return nil, err
+	if user != "" {
+		flags, names = flags|0xc0, append(append(names, text(user)...), text(password)...)
 	}
-	answer := make([]byte, 4)
-	if _, err := io.ReadFull(conn, answer); err != nil || answer[0] != 0x20 || answer[3] != 0 {
-		_ = conn.Close()
-		return nil, fmt.Errorf("CONNACK %x %w", answer, err)
+	_ = conn.SetDeadline(time.Now().Add(patience))
+	_, err = conn.Write(packet(0x10, text("MQTT"), []byte{4, flags, 0, 0}, names))
+	connack := make([]byte, 4)
+	if _, readErr := io.ReadFull(conn, connack); err != nil || readErr != nil || connack[0] != 0x20 || connack[3] != 0 {
+		return nil, errors.Join(fmt.Errorf("CONNACK %x", connack), err, readErr, conn.Close())
 	}
 	_ = conn.SetDeadline(time.Time{})
-	d := &device{conn: conn}
+	return conn, nil
+}
+
+// connect connects an anonymous client that discards what it receives.
+func connect(address, id string, clean bool) (*device, error) {
+	conn, err := dialMQTT(address, id, "", "", clean)
+	if err != nil {
+		return nil, err
+	}
 	go func() { _, _ = io.Copy(io.Discard, bufio.NewReader(conn)) }()
-	return d, nil
+	return &device{conn: conn}, nil
 }
 
 // publish sends a message of QoS 0.
