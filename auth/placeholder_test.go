@@ -8,21 +8,8 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 )
 
-func rules(t *testing.T, subject string, texts ...string) auth.ACL {
-	t.Helper()
-	a := auth.ACL{Subject: subject}
-	for _, text := range texts {
-		r, err := auth.ParseRule(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		a.Rules = append(a.Rules, r)
-	}
-	return a
-}
-
 func TestCertificatePlaceholders(t *testing.T) {
-	p := auth.NewPolicy(0, nil, slices.Values([]auth.ACL{rules(t, "*",
+	p := auth.NewPolicy(0, nil, slices.Values([]auth.ACL{acl(t, "*",
 		"deny publish plant/%{cert.ou}/secret", "allow publish plant/%{cert.ou}/+/%u", "allow publish by/%{cert.cn}/#",
 		"allow subscribe host/%{cert.san.dns}", "allow subscribe of/%{cert.o}/%c/#", "allow publish odd/100%/%x",
 		"deny publish own/%{user}/locked", "allow publish own/%{user}/#", "allow subscribe at/%{client}/in", "allow subscribe %{client}/x",
@@ -77,9 +64,9 @@ func TestCertificatePlaceholders(t *testing.T) {
 func TestTokenRights(t *testing.T) {
 	users := []auth.User{{Name: "u", Roles: []string{"r"}}, {Name: "off", Disabled: true}}
 	p := auth.NewPolicy(0, slices.Values(users), slices.Values([]auth.ACL{
-		rules(t, "user:u", "deny publish a/secret"), rules(t, "role:r", "allow publish b"), rules(t, "role:s", "deny publish b", "allow publish c"),
+		acl(t, "user:u", "deny publish a/secret"), acl(t, "role:r", "allow publish b"), acl(t, "role:s", "deny publish b", "allow publish c"),
 	}))
-	grant := &auth.Grant{Rules: rules(t, "*", "allow publish a/#", "allow publish own/%u").Rules, Roles: []string{"s"}}
+	grant := &auth.Grant{Rules: acl(t, "*", "allow publish a/#", "allow publish own/%u").Rules, Roles: []string{"s"}}
 	for topic, want := range map[string]bool{"a/x": true, "a/secret": false, "own/u": true, "own/x": false, "b": true, "c": true, "d": false} {
 		if got := p.RightsOf(auth.Who{User: "u", Grant: grant}).MayPublish(topic); got != want {
 			t.Errorf("publish %s: %v", topic, got)
@@ -96,7 +83,7 @@ func TestTokenRights(t *testing.T) {
 // TestExplainPriority: it is told before which rule the deciding one comes.
 func TestExplainPriority(t *testing.T) {
 	p := auth.NewPolicy(0, slices.Values([]auth.User{{Name: "u", Roles: []string{"first", "second"}}}), slices.Values([]auth.ACL{
-		rules(t, "role:first", "deny publish x", "allow publish #"), rules(t, "role:second", "allow publish x"), rules(t, "*", "deny publish y"),
+		acl(t, "role:first", "deny publish x", "allow publish #"), acl(t, "role:second", "allow publish x"), acl(t, "*", "deny publish y"),
 	}))
 	for topic, want := range map[string][]string{
 		"x": {`rule 1 of role:first`, `takes precedence over rule 2 of role:first, "allow publish #"`},

@@ -1,10 +1,8 @@
 package fsm
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -82,17 +80,7 @@ func (f *fleet) changeAtRandom(rnd *rand.Rand) {
 }
 
 func (f *fleet) restoreOwnSnapshot() {
-	snap, err := f.store.Snapshot()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	sink := &memSink{}
-	err = snap.Persist(sink)
-	snap.Release()
-	if err == nil {
-		err = f.store.Restore(io.NopCloser(bytes.NewReader(sink.Bytes())))
-	}
-	if err != nil {
+	if err := restoreOwnSnapshot(f.store); err != nil {
 		f.t.Fatal(err)
 	}
 }
