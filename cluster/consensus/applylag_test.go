@@ -7,8 +7,7 @@ import (
 
 func TestSlowApplyIsReportedToAll(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		leader, slow, other := c.leader(), c.followers()[0], c.followers()[1]
 		allReport := func(behind bool) func() bool {
 			return func() bool {

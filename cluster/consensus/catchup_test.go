@@ -28,8 +28,7 @@ func (s slowRestore) Restore(r io.ReadCloser) error {
 // continues from the log, in appends that have to be split.
 func TestCatchUpNeedsOneSnapshot(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, func(cfg *Config) { cfg.TrailingLogs = 0 })
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, func(cfg *Config) { cfg.TrailingLogs = 0 })
 		l := c.leader()
 		// Raft allows 5 s for each 256 KiB of a snapshot.
 		l.mustCommit(t, string(make([]byte, mib/4)), 0)

@@ -149,6 +149,14 @@ func newCluster(t testing.TB, n int, adjust func(*Config)) *cluster {
 	return newClusterWith(t, n, adjust, nil)
 }
 
+// newReadyCluster is newCluster, and waits until every node holds a lease.
+func newReadyCluster(t testing.TB, n int, adjust func(*Config)) *cluster {
+	t.Helper()
+	c := newCluster(t, n, adjust)
+	c.waitForLeases()
+	return c
+}
+
 // newClusterWith also lets a test change the dependencies of each node.
 func newClusterWith(t testing.TB, n int, adjust func(*Config), adjustDeps func(node string, d *Deps)) *cluster {
 	t.Helper()

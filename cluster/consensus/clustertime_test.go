@@ -119,8 +119,7 @@ func TestStampAge(t *testing.T) {
 // The time in which nothing was written is not lost with the leader.
 func TestQuietTimeOutlivesTheLeader(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		next := c.followers()
 		stamp := next[0].fsm.Stamp()
 		const quiet = 3 * time.Second

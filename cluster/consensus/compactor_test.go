@@ -139,8 +139,7 @@ func TestFilledLogIsReturnedWithoutALeader(t *testing.T) {
 // After a crash the state does not know that the entries were committed.
 func TestFilledLogIsReturnedAfterACrash(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		n := c.nodes[0]
 		n.mustCommit(t, "before", 0)
 		n.shutDown()

@@ -179,8 +179,7 @@ func checkSameState(c *cluster) {
 
 func TestSubmitThroughEveryNode(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		w := startWorkload(c.nodes, 4)
 		w.waitForAcks(t, 3000)
 		w.finish(t)
@@ -194,8 +193,7 @@ func TestSubmitThroughEveryNode(t *testing.T) {
 
 func TestLeaderDiesUnderLoad(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		leader := c.leader()
 		w := startWorkload(c.nodes, 3)
 		w.waitForAcks(t, 1000)
@@ -220,8 +218,7 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 
 func TestStreamCutsDuplicateNothing(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		w := startWorkload(c.nodes, 2)
 		f := c.followers()[0]
 		for range 10 {
@@ -239,8 +236,7 @@ func TestStreamCutsDuplicateNothing(t *testing.T) {
 
 func TestTransferUnderLoad(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		w := startWorkload(c.nodes, 2)
 		for range 3 {
 			w.waitForAcks(t, 300)
@@ -257,8 +253,7 @@ func TestTransferUnderLoad(t *testing.T) {
 
 func TestIsolatedNodeLosesLeaseAndIncarnation(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		lost := c.followers()[0]
 		inc := lost.Incarnation()
 		c.isolate(lost)
@@ -289,8 +284,7 @@ func TestIsolatedNodeLosesLeaseAndIncarnation(t *testing.T) {
 
 func TestSentItemsEndUnknownWithTheIncarnation(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, func(cfg *Config) { cfg.GiveUpTimeout = time.Minute })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.GiveUpTimeout = time.Minute })
 		f := c.followers()[0]
 		resume := f.fsm.apply.pause()
 		ch := make(chan fsm.Result, 1)
@@ -381,8 +375,7 @@ func TestWaitApplied(t *testing.T) {
 
 func TestSecretsReachEveryNode(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		leader := c.leader()
 		if err := c.followers()[0].SetSecrets([]byte("x")); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("on a follower: %v", err)
@@ -415,8 +408,7 @@ func TestTickWhenDue(t *testing.T) {
 
 func TestMembership(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		first := c.nodes[0]
 		second := c.addNode("n2")
 		c.start(second)
@@ -474,8 +466,7 @@ func TestSnapshotRestoredWhereStateIsOlder(t *testing.T) {
 
 func TestFollowerCatchesUpBySnapshotWhileProposing(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0; cfg.GiveUpTimeout = time.Minute; cfg.Lease = 20 * time.Second })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0; cfg.GiveUpTimeout = time.Minute; cfg.Lease = 20 * time.Second })
 		f := c.followers()[0]
 		inc := f.Incarnation()
 		c.isolate(f)
@@ -512,8 +503,7 @@ func TestFollowerCatchesUpBySnapshotWhileProposing(t *testing.T) {
 
 func TestStoreFailureIsFatal(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		n := c.nodes[0]
 		boom := errors.New("boom")
 		err := n.store.timedWrite("append", func() error { return boom })
@@ -528,8 +518,7 @@ func TestStoreFailureIsFatal(t *testing.T) {
 
 func TestStoreDeadlineIsFatal(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, func(cfg *Config) { cfg.StoreTimeout = 300 * time.Millisecond })
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, func(cfg *Config) { cfg.StoreTimeout = 300 * time.Millisecond })
 		n := c.nodes[0]
 		err := n.store.timedWrite("append", func() error {
 			eventually(t, "fatal", func() bool { return n.fatal.Load() != nil })
@@ -543,8 +532,7 @@ func TestStoreDeadlineIsFatal(t *testing.T) {
 
 func TestCloseEndsEverythingOnce(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		w := startWorkload(c.nodes, 2)
 		w.waitForAcks(t, 300)
 		leader := c.leader()

@@ -15,8 +15,7 @@ import (
 // TestLogBehindTheStateIsTold: the whole directory is gone, and the state is there.
 func TestLogBehindTheStateIsTold(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		n := c.nodes[0]
 		n.shutDown()
 		cfg := n.cfg

@@ -287,8 +287,7 @@ func TestHungLeaderIsReplaced(t *testing.T) {
 // After its log failed a node holds no lease, even if its process cannot end.
 func TestNoLeaseAfterAFailedStore(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		n, leader := c.followers()[0], c.leader()
 		_ = n.store.fail(errDiskStalled)
 		if n.HasLease() {

@@ -73,8 +73,7 @@ func TestLateHeartbeat(t *testing.T) {
 // A heartbeat of an earlier term is refused, also from the node that leads now.
 func TestHeartbeatOfEarlierTerm(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		leader, follower := c.leader(), c.followers()[0]
 		term := follower.raft.CurrentTerm()
 		if resp := follower.hearFrom(t, leader, term-1); resp.Success || resp.Term < term {

@@ -23,8 +23,7 @@ func (c *cluster) lead(n *testNode) {
 // With raft's own transfer the node then leads and refuses every proposal until it is restarted.
 func TestReelectedAfterFailedTransfers(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		leader, other, slow := c.leader(), c.followers()[0], c.followers()[1]
 		resume := slow.incoming.pause()
 		defer resume()
@@ -47,8 +46,7 @@ func TestReelectedAfterFailedTransfers(t *testing.T) {
 // In an idle cluster a dead follower's log is as long as any other.
 func TestTransferSkipsSilentVoter(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		leader, silent, other := c.leader(), c.followers()[0], c.followers()[1]
 		eventually(t, "the logs are equal", func() bool { return silent.raft.LastIndex() == leader.raft.LastIndex() })
 		defer silent.incoming.pause()()
@@ -62,8 +60,7 @@ func TestTransferSkipsSilentVoter(t *testing.T) {
 
 func TestFailedTransferResumesProposals(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		if err := c.leader().TransferLeadership(); err == nil || errors.Is(err, ErrNotLeader) {
 			t.Errorf("transfer by the only voter: %v", err)
 		}

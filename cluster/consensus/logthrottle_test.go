@@ -39,8 +39,7 @@ func TestAppendWaitsForApply(t *testing.T) {
 func TestApplyBacklog(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		const limit = 16 << 10
-		c := newCluster(t, 3, func(cfg *Config) { cfg.CacheBytes = limit / 2 })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.CacheBytes = limit / 2 })
 		l, f := c.leader(), c.followers()[0]
 		resume := f.fsm.apply.pause()
 		defer resume()

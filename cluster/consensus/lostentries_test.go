@@ -89,8 +89,7 @@ func TestLostEntriesStopTheNodeThatHasThem(t *testing.T) {
 // Entries that a deposed leader never committed are replaced as usual.
 func TestUncommittedEntriesAreNotLost(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		old := c.leader()
 		c.isolate(old)
 		last := old.raft.LastIndex()
@@ -106,8 +105,7 @@ func TestUncommittedEntriesAreNotLost(t *testing.T) {
 // After a crash, a journal whose last records are gone looks like a shorter log.
 func TestLogThatEndsBeforeItsCommitIsDamaged(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		n := c.nodes[0]
 		n.shutDown()
 		log, err := raftlog.Open(nil, n.dir, n.cfg.JournalBytes, 0)

@@ -39,8 +39,7 @@ func TestRecover(t *testing.T) {
 		keep, snapshot bool
 	}{{"state kept", true, false}, {"state lost", false, false}, {"snapshot, state kept", true, true}, {"snapshot, state lost", false, true}} {
 		runVirtual(t, tt.name, func(t *testing.T) {
-			c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 1 })
-			c.waitForLeases()
+			c := newReadyCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 1 })
 			n := c.followers()[0]
 			proposeAll(t, c.leader(), "before", 20)
 			if tt.snapshot {
@@ -96,8 +95,7 @@ func joinFresh(t *testing.T, c *cluster, leader *testNode, name string) *testNod
 // been acknowledged by those that are lost.
 func TestRecoverCommitsTheWholeLog(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, func(cfg *Config) { cfg.LeaderLease = 200 * time.Millisecond })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.LeaderLease = 200 * time.Millisecond })
 		n := c.leader()
 		proposeAll(t, n, "before", 5)
 		for _, f := range c.followers() {
@@ -121,8 +119,7 @@ func TestRecoverCommitsTheWholeLog(t *testing.T) {
 // recovered node into its fold, nor a new node that stands where one of it stood.
 func TestOldMajorityIsNotBelieved(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		n, old := c.followers()[0], []*testNode{c.leader(), c.followers()[1]}
 		proposeAll(t, c.leader(), "before", 5)
 		checkSameState(c)

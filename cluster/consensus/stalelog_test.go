@@ -12,8 +12,7 @@ import (
 // leader's starts again before it has taken one of its own.
 func TestStartAfterSnapshotOfLeader(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 5 })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 5 })
 		f, leader := c.followers()[0], c.leader()
 		c.isolate(f)
 		for i := range 40 {
@@ -72,8 +71,7 @@ func TestDropBehind(t *testing.T) {
 // (hashicorp/raft issue 697).
 func TestSnapshotOverConflictingLog(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0 })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0 })
 		old := c.leader()
 		old.crash()
 		log, err := raftlog.Open(nil, old.dir, old.cfg.JournalBytes, 0)

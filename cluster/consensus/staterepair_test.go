@@ -16,8 +16,7 @@ import (
 
 // snapshotted returns a cluster whose logs no longer reach back to the items of the client "old".
 func snapshotted(t *testing.T, nodes int) *cluster {
-	c := newCluster(t, nodes, func(cfg *Config) { cfg.TrailingLogs = 2 })
-	c.waitForLeases()
+	c := newReadyCluster(t, nodes, func(cfg *Config) { cfg.TrailingLogs = 2 })
 	proposeAll(t, c.leader(), "old", 20)
 	checkSameState(c)
 	for _, n := range c.nodes {
@@ -73,8 +72,7 @@ func TestStateIsFetchedWithoutAChangeOfMembers(t *testing.T) {
 // The only intact state is behind the damaged node's snapshot, and its log is too short to be elected.
 func TestNodeWithoutStateLeadsIfItMust(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		damaged, intact, lost := c.leader(), c.followers()[0], c.followers()[1]
 		proposeAll(t, damaged, "old", 20)
 		checkSameState(c)
@@ -157,8 +155,7 @@ func TestSingleNodeWithUnusableSnapshot(t *testing.T) {
 
 func TestCompleteLogReplacesAnUnusableSnapshot(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		n := c.nodes[0]
 		proposeAll(t, n, "old", 20)
 		noError(t, n.Snapshot())
@@ -188,8 +185,7 @@ func damageItem(t *testing.T, dir string, number int) {
 func TestDamagedEntryIsDroppedAtStart(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		for _, number := range []int{7, 19} { // 19 is the last entry
-			c := newCluster(t, 1, nil)
-			c.waitForLeases()
+			c := newReadyCluster(t, 1, nil)
 			n := c.nodes[0]
 			proposeAll(t, n, "old", 20)
 			n.shutDown()
@@ -212,8 +208,7 @@ func TestDamagedEntryIsDroppedAtStart(t *testing.T) {
 
 func TestDamagedEntryIsDroppedWhileRunning(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		n := c.nodes[0]
 		proposeAll(t, n, "old", 20)
 		noError(t, n.store.LogStore.(*raftlog.Store).Flush())

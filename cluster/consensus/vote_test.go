@@ -85,8 +85,7 @@ func TestCrashWhileVoting(t *testing.T) {
 // Three of five voters are up. One of them was down while the other two were added.
 func TestVoterWithAnOldConfigurationVotes(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		leader, other, stale := c.leader(), c.followers()[0], c.followers()[1]
 		stale.crash()
 		joinFresh(t, c, leader, "n4")
