@@ -112,13 +112,9 @@ func TestFullHoldWaitsForTheLog(t *testing.T) {
 	pair(t, Config{MaxHeld: 3}, func(t *testing.T, a, b *end, _ *atomic.Uint64) {
 		a.send(messages("t", "p", 0, 5), 9, 0)
 		time.Sleep(overflowTimeout / 2)
-		if got := b.payloads(); got != "" {
-			t.Errorf("too early: %q", got)
-		}
+		b.wantPayloads(t, "")
 		b.SetApplied(9)
 		synctest.Wait()
-		if got := b.payloads(); got != "0 1 2 3 4" {
-			t.Errorf("got %q", got)
-		}
+		b.wantPayloads(t, "0 1 2 3 4")
 	})
 }

@@ -124,9 +124,7 @@ func TestRoutesComeBackAfterAReconnect(t *testing.T) {
 				a.send(messages("new/9", "p", 2, 3), 0, 0)
 				a.send(messages("stays", "p", 3, 4), 0, 0)
 				synctest.Wait()
-				if got := b.payloads(); got != "0 2 3" {
-					t.Errorf("got %q", got)
-				}
+				b.wantPayloads(t, "0 2 3")
 				if got := value(t, b.metrics.snapshots) > before; got != tt.snapshot {
 					t.Errorf("snapshot sent: %v", got)
 				}
@@ -150,9 +148,7 @@ func TestRestartedPeerBeginsANewLog(t *testing.T) {
 		a.send(messages("old", "p", 0, 1), 0, 0)
 		a.send(messages("new", "p", 1, 2), 0, 0)
 		synctest.Wait()
-		if got := b2.payloads(); got != "1" {
-			t.Errorf("got %q", got)
-		}
+		b2.wantPayloads(t, "1")
 	})
 }
 
@@ -167,9 +163,7 @@ func TestRemovesAreLazyAndArrive(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		a.send(messages("x", "p", 0, 1), 0, 0)
 		synctest.Wait()
-		if got := b.payloads(); got != "" {
-			t.Errorf("got %q", got)
-		}
+		b.wantPayloads(t, "")
 		if n := a.table.trie.Load().Len(); n != 0 {
 			t.Errorf("%d routes are left", n)
 		}
@@ -206,9 +200,7 @@ func TestSyncedGivesUpOnASlowPeer(t *testing.T) {
 		// c suffers nothing from that.
 		c.send(messages("x", "p", 0, 3), 0, 0)
 		synctest.Wait()
-		if got := b.payloads(); got != "0 1 2" {
-			t.Errorf("got %q", got)
-		}
+		b.wantPayloads(t, "0 1 2")
 		close(a.gap)
 	})
 }
@@ -289,9 +281,7 @@ func TestMessagesForADeadPeerAreDroppedInTheEnd(t *testing.T) {
 		synctest.Wait()
 		a.send(messages("x", "p", 2, 3), 0, 0)
 		synctest.Wait()
-		if got := b.payloads(); got != "2" {
-			t.Errorf("got %q", got)
-		}
+		b.wantPayloads(t, "2")
 	})
 }
 
@@ -349,12 +339,8 @@ func TestRemovedPeerIsForgotten(t *testing.T) {
 		a.send(messages("x", "p", 0, 1), 0, 0)
 		time.Sleep(10 * time.Second) // b tries to come back, and may not
 		synctest.Wait()
-		if got := b.payloads(); got != "" {
-			t.Errorf("b got %q", got)
-		}
-		if got := c.payloads(); got != "0" {
-			t.Errorf("c got %q", got)
-		}
+		b.wantPayloads(t, "")
+		c.wantPayloads(t, "0")
 		a.SetPeers([]string{"d", "c", "b"}) // d takes b's place, b another
 		time.Sleep(10 * time.Second)
 		synctest.Wait()

@@ -165,6 +165,13 @@ func (e *end) payloads() string {
 	return strings.Join(s, " ")
 }
 
+func (e *end) wantPayloads(t *testing.T, want string) {
+	t.Helper()
+	if got := e.payloads(); got != want {
+		t.Errorf("delivered %q, want %q", got, want)
+	}
+}
+
 func messages(topic, publisher string, from, to int) []*session.Message {
 	var out []*session.Message
 	for i := from; i < to; i++ {

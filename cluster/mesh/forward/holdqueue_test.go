@@ -32,9 +32,7 @@ func TestHoldUntilApplied(t *testing.T) {
 		expect := func(want string) {
 			t.Helper()
 			synctest.Wait()
-			if got := b.payloads(); got != want {
-				t.Errorf("got %q, want %q", got, want)
-			}
+			b.wantPayloads(t, want)
 		}
 		applied.Store(4)
 		a.send(messages("t", "waits", 1, 3), 5, 0)
@@ -64,19 +62,13 @@ func TestHoldIsBoundedInTime(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		a.send(messages("t", "p", 2, 3), 9, 0)
 		time.Sleep(2999 * time.Millisecond)
-		if got := b.payloads(); got != "" {
-			t.Errorf("too early: %q", got)
-		}
+		b.wantPayloads(t, "")
 		time.Sleep(2 * time.Millisecond)
 		synctest.Wait()
-		if got := b.payloads(); got != "0 1" {
-			t.Errorf("after 5 s: %q", got)
-		}
+		b.wantPayloads(t, "0 1")
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		if got := b.payloads(); got != "2" {
-			t.Errorf("after 7 s: %q", got)
-		}
+		b.wantPayloads(t, "2")
 		if n := value(t, b.metrics.holdExpired); n != 3 {
 			t.Errorf("%v counted", n)
 		}
@@ -87,15 +79,11 @@ func TestHoldIsBoundedInNumber(t *testing.T) {
 	pair(t, Config{MaxHeld: 3}, func(t *testing.T, a, b *end, _ *atomic.Uint64) {
 		a.send(messages("t", "p", 0, 3), 9, 0)
 		synctest.Wait()
-		if got := b.payloads(); got != "" {
-			t.Errorf("got %q", got)
-		}
+		b.wantPayloads(t, "")
 		a.send(messages("t", "p", 3, 5), 9, 0)
 		time.Sleep(overflowTimeout + time.Millisecond)
 		synctest.Wait()
-		if got := b.payloads(); got != "0 1 2 3 4" {
-			t.Errorf("got %q", got)
-		}
+		b.wantPayloads(t, "0 1 2 3 4")
 	})
 }
 
@@ -107,9 +95,7 @@ func TestHoldSeesWhatWasAppliedWhileItWasFilled(t *testing.T) {
 		applied.Store(3)
 		a.send(messages("t", "q", 1, 2), 0, 0)
 		synctest.Wait()
-		if got := b.payloads(); got != "1 0" {
-			t.Errorf("got %q", got)
-		}
+		b.wantPayloads(t, "1 0")
 	})
 }
 
