@@ -245,16 +245,12 @@ func TestPlacesOfPrincipals(t *testing.T) {
 	if r := s.do(ask{method: "GET", path: "/v1/acl/list", token: greedy}); r.StatusCode != http.StatusTooManyRequests || r.Header.Get("Retry-After") != "1" {
 		t.Error("one more:", r.Status, r.Header)
 	}
-	if got := s.status(ask{method: "GET", path: "/v1/acl/list", token: other}); got != http.StatusOK {
-		t.Error("somebody else:", got)
-	}
+	s.wantStatus("somebody else", ask{method: "GET", path: "/v1/acl/list", token: other}, http.StatusOK)
 	close(s.ops.wait)
 	for range maxRequests / 2 {
 		if got := <-status; got != http.StatusOK {
 			t.Error(got)
 		}
 	}
-	if got := s.status(ask{method: "GET", path: "/v1/acl/list", token: greedy}); got != http.StatusOK {
-		t.Error("afterwards:", got)
-	}
+	s.wantStatus("afterwards", ask{method: "GET", path: "/v1/acl/list", token: greedy}, http.StatusOK)
 }

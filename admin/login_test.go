@@ -57,26 +57,14 @@ func TestDashboardSession(t *testing.T) {
 	}
 	// A certificate goes along by itself as a cookie does.
 	anna := s.issue("anna")
-	if got := s.status(ask{method: "PUT", path: "/v1/nodes/a/drain", cert: &anna, header: map[string]string{"Sec-Fetch-Site": "cross-site"}}); got != 403 {
-		t.Errorf("a change by another site with a certificate: %d", got)
-	}
-	if got := s.status(ask{method: "POST", path: "/v1/session", body: `{"token":"` + token + `"}`, header: map[string]string{"Origin": "https://evil.example"}}); got != 403 {
-		t.Errorf("a login by another site: %d", got)
-	}
-	if got := s.status(ask{method: "PUT", path: "/v1/users/x", body: "{}", cookies: cookies, header: same}); got != 403 {
-		t.Errorf("an operator's session added a user: %d", got)
-	}
+	s.wantStatus("a change by another site with a certificate", ask{method: "PUT", path: "/v1/nodes/a/drain", cert: &anna, header: map[string]string{"Sec-Fetch-Site": "cross-site"}}, 403)
+	s.wantStatus("a login by another site", ask{method: "POST", path: "/v1/session", body: `{"token":"` + token + `"}`, header: map[string]string{"Origin": "https://evil.example"}}, 403)
+	s.wantStatus("an operator's session added a user", ask{method: "PUT", path: "/v1/users/x", body: "{}", cookies: cookies, header: same}, 403)
 	other := s.login(token)
-	if got := s.status(ask{method: "DELETE", path: "/v1/session", cookies: other, header: same}); got != 204 {
-		t.Errorf("log out: %d", got)
-	}
-	if got := s.status(ask{method: "GET", path: "/v1/overview", cookies: other}); got != 401 {
-		t.Errorf("after logging out: %d", got)
-	}
+	s.wantStatus("log out", ask{method: "DELETE", path: "/v1/session", cookies: other, header: same}, 204)
+	s.wantStatus("after logging out", ask{method: "GET", path: "/v1/overview", cookies: other}, 401)
 	s.tokens.drop(id)
-	if got := s.status(ask{method: "GET", path: "/v1/overview", cookies: cookies}); got != 401 {
-		t.Errorf("after its token went: %d", got)
-	}
+	s.wantStatus("after its token went", ask{method: "GET", path: "/v1/overview", cookies: cookies}, 401)
 }
 
 // TestDashboardSessionOutlivesTheNode: who looks at a node that is started again goes on looking,
@@ -121,12 +109,8 @@ func TestWrongCredentialsAreSlowedDown(t *testing.T) {
 		if last != http.StatusTooManyRequests {
 			t.Errorf("after %d wrong tokens: %d", failureBurst+1, last)
 		}
-		if got := s.status(ask{method: "POST", path: "/v1/session", body: `{"token":"MQA1.abc.def"}`}); got != http.StatusTooManyRequests {
-			t.Errorf("a login: %d", got)
-		}
+		s.wantStatus("a login", ask{method: "POST", path: "/v1/session", body: `{"token":"MQA1.abc.def"}`}, http.StatusTooManyRequests)
 		// Who has a good token is not locked out by a neighbour.
-		if got := s.status(ask{method: "GET", path: "/v1/overview", token: good}); got != 200 {
-			t.Errorf("a good token from the same address: %d", got)
-		}
+		s.wantStatus("a good token from the same address", ask{method: "GET", path: "/v1/overview", token: good}, 200)
 	})
 }

@@ -171,6 +171,13 @@ func (s *secured) status(c ask) int {
 	return s.do(c).StatusCode
 }
 
+func (s *secured) wantStatus(what string, c ask, want int) {
+	s.t.Helper()
+	if got := s.status(c); got != want {
+		s.t.Errorf("%s: status %d, want %d", what, got, want)
+	}
+}
+
 func TestWhoMayDoWhat(t *testing.T) {
 	s := openSecured(t)
 	viewer, _ := s.tokens.add("v", api.RoleViewer)
@@ -344,26 +351,20 @@ func TestWritesMayBeRepeated(t *testing.T) {
 		t.Errorf("another key: %d", status)
 	}
 	for range 2 {
-		if got := s.status(ask{method: "PUT", path: "/v1/retained/plant%2Fa", body: `{"text":"x","qos":1}`, token: token}); got != 200 {
-			t.Errorf("retain: %d", got)
-		}
+		s.wantStatus("retain", ask{method: "PUT", path: "/v1/retained/plant%2Fa", body: `{"text":"x","qos":1}`, token: token}, 200)
 	}
 	if s.cluster.count() != 3 {
 		t.Errorf("the same retained message was published %d times", s.cluster.count()-2)
 	}
 	for range 2 {
-		if got := s.status(ask{method: "DELETE", path: "/v1/retained/plant/a", token: token}); got != 200 {
-			t.Errorf("clear: %d", got)
-		}
+		s.wantStatus("clear", ask{method: "DELETE", path: "/v1/retained/plant/a", token: token}, 200)
 	}
 	if s.cluster.count() != 4 {
 		t.Errorf("cleared %d times", s.cluster.count()-3)
 	}
 	_, id := s.tokens.add("x", api.RoleViewer)
 	for range 2 {
-		if got := s.status(ask{method: "DELETE", path: "/v1/api-tokens/" + id, token: token}); got != 200 {
-			t.Errorf("remove a token: %d", got)
-		}
+		s.wantStatus("remove a token", ask{method: "DELETE", path: "/v1/api-tokens/" + id, token: token}, 200)
 	}
 }
 
@@ -417,15 +418,9 @@ func TestDashboardFiles(t *testing.T) {
 		t.Errorf("policy %q", policy)
 	}
 	tag := r.Header.Get("ETag")
-	if got := s.status(ask{method: "GET", path: "/", header: map[string]string{"If-None-Match": tag}}); got != 304 {
-		t.Errorf("again: %d", got)
-	}
-	if got := s.status(ask{method: "GET", path: "/../server.go"}); got != 404 {
-		t.Errorf("a file that is none: %d", got)
-	}
-	if got := s.status(ask{method: "POST", path: "/"}); got != 405 {
-		t.Errorf("POST: %d", got)
-	}
+	s.wantStatus("again", ask{method: "GET", path: "/", header: map[string]string{"If-None-Match": tag}}, 304)
+	s.wantStatus("a file that is none", ask{method: "GET", path: "/../server.go"}, 404)
+	s.wantStatus("POST", ask{method: "POST", path: "/"}, 405)
 }
 
 // The program works over the network as it does over the socket.

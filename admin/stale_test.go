@@ -162,14 +162,8 @@ func TestStaleNodeServesNoAdminOperation(t *testing.T) {
 	})
 	token, _ := s.tokens.add("a", api.RoleAdmin)
 	backup := ask{method: "POST", path: "/v1/backup", body: `{"stale":true,"ca_key":true}`, token: token}
-	if got := s.status(backup); got != http.StatusOK {
-		t.Errorf("a backup from a current node: status %d", got)
-	}
+	s.wantStatus("a backup from a current node", backup, http.StatusOK)
 	stale.Store(true)
-	if got := s.status(backup); got != http.StatusServiceUnavailable {
-		t.Errorf("a backup from a stale node: status %d", got)
-	}
-	if got := s.status(ask{method: "GET", path: "/v1/status", token: token}); got != http.StatusOK {
-		t.Errorf("the status of a stale node: status %d", got)
-	}
+	s.wantStatus("a backup from a stale node", backup, http.StatusServiceUnavailable)
+	s.wantStatus("the status of a stale node", ask{method: "GET", path: "/v1/status", token: token}, http.StatusOK)
 }
