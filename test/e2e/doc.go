@@ -1,8 +1,9 @@
-// Package e2e runs the real binary: clusters of real processes on 127.0.0.1 that
-// joined with a real token, real clients, and faults: killed, stopped and cut-off
-// nodes. It knows the broker only by what it prints, answers and sends; of the
-// house it imports only other test packages. README.md tells how to run it and
-// which bugs it found.
+// Package e2e tests clusters of whole nodes through what a user has: commands, ports and files.
 //
-// It needs Linux (signals, /proc) and neither root nor a network.
+// One harness serves two layers. Integration tests, whose bodies are inside inprocess.Test, run
+// nodes as goroutines, on virtual time and a network in memory. End-to-end tests run the real
+// binary, for signals, disks, limits, earlier releases and other programs.
+//
+// The tests need Linux and no network. Some end-to-end tests, such as those with full disks, also
+// need root. README.md explains how to run the tests and how to write one.
 package e2e
