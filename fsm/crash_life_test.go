@@ -63,16 +63,11 @@ func newScript(t *testing.T) *script {
 func saved(t *testing.T, s *Store) kept {
 	t.Helper()
 	at := s.AppliedIndex()
-	sink := &memSink{}
-	snap, err := s.Snapshot()
-	if err == nil {
-		err = snap.Persist(sink)
-	}
+	data, err := snapshotBytes(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	snap.Release()
-	return kept{at, sink.Bytes()}
+	return kept{at, data}
 }
 
 // kept is the newest snapshot of raft: on disk, and the log behind it is gone.

@@ -253,17 +253,12 @@ func TestTwoStoresOfOneLog(t *testing.T) {
 		fs := vfs.NewMem()
 		half := r.open(fs)
 		half.ApplyBatch(append([]*raft.Log(nil), r.logs[:cut]...))
-		sink := &memSink{}
-		snap, err := half.Snapshot()
-		if err == nil {
-			err = snap.Persist(sink)
-		}
+		data, err := snapshotBytes(half)
 		if err != nil {
 			rt.Fatal(err)
 		}
-		snap.Release()
 		restored := r.open(vfs.NewMem())
-		if err := restored.Restore(io.NopCloser(bytes.NewReader(sink.Bytes()))); err != nil {
+		if err := restored.Restore(io.NopCloser(bytes.NewReader(data))); err != nil {
 			rt.Fatal(err)
 		}
 		same(t, "restore of a snapshot", dump(t, half), dump(t, restored))

@@ -104,14 +104,9 @@ func checkAccountedFor(t testing.TB, store *Store, recorded []Event) {
 
 func restoreInto(t testing.TB, to, from *Store) {
 	t.Helper()
-	sink := &memSink{}
-	snap, err := from.Snapshot()
+	data, err := snapshotBytes(from)
 	if err == nil {
-		err = snap.Persist(sink)
-		snap.Release()
-	}
-	if err == nil {
-		err = to.Restore(io.NopCloser(sink))
+		err = to.Restore(io.NopCloser(bytes.NewReader(data)))
 	}
 	if err != nil {
 		t.Fatal(err)

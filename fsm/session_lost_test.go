@@ -253,18 +253,24 @@ func TestStepsSurviveRestarts(t *testing.T) {
 	})
 }
 
-func restoreOwnSnapshot(s *Store) error {
+// snapshotBytes takes a snapshot and returns what it writes.
+func snapshotBytes(s *Store) ([]byte, error) {
 	snap, err := s.Snapshot()
 	if err != nil {
-		return err
+		return nil, err
 	}
+	defer snap.Release()
 	sink := &memSink{}
 	err = snap.Persist(sink)
-	snap.Release()
+	return sink.Bytes(), err
+}
+
+func restoreOwnSnapshot(s *Store) error {
+	data, err := snapshotBytes(s)
 	if err != nil {
 		return err
 	}
-	return s.Restore(io.NopCloser(bytes.NewReader(sink.Bytes())))
+	return s.Restore(io.NopCloser(bytes.NewReader(data)))
 }
 
 // The same connects and node failures have the same outcome in steps as in the single entry of an older level. Every

@@ -657,18 +657,13 @@ func TestRestartAndSnapshot(t *testing.T) {
 	}
 	before := dump(t, r.store)
 
-	snap, err := r.store.Snapshot()
+	data, err := snapshotBytes(r.store)
 	if err != nil {
 		t.Fatal(err)
 	}
-	sink := &memSink{}
-	if err := snap.Persist(sink); err != nil {
-		t.Fatal(err)
-	}
-	snap.Release()
 	other := r.open(vfs.NewMem())
 	held := other.View()
-	if err := other.Restore(io.NopCloser(bytes.NewReader(sink.Bytes()))); err != nil {
+	if err := other.Restore(io.NopCloser(bytes.NewReader(data))); err != nil {
 		t.Fatal(err)
 	}
 	if err := held.Close(); err != nil {
