@@ -98,9 +98,8 @@ func BenchmarkIdle(b *testing.B) {
 			for i := range rounds {
 				<-time.After(5 * time.Millisecond)
 				at := time.Now()
-				if _, err := f.Propose(b.Context(), publish("x", i)); err != nil {
-					b.Fatal(err)
-				}
+				_, err := f.Propose(b.Context(), publish("x", i))
+				noError(b, err)
 				sum += time.Since(at)
 			}
 			b.ReportMetric(float64(sum.Microseconds())/rounds/1000, "ms/follower-ack")
@@ -110,8 +109,6 @@ func BenchmarkIdle(b *testing.B) {
 
 func processTime(b *testing.B) time.Duration {
 	var r syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
-		b.Fatal(err)
-	}
+	noError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &r))
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }

@@ -35,9 +35,7 @@ func TestWallTimeIsTold(t *testing.T) {
 			})
 			return told()
 		}
-		if err := n.StepClock(time.Now().Add(time.Hour)); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, n.StepClock(time.Now().Add(time.Hour)))
 		if w := told(); (time.Duration(w.GetAhead())*time.Millisecond + time.Hour).Abs() > time.Minute {
 			t.Fatalf("the step was applied before its wall time: %v", w)
 		}
@@ -121,8 +119,7 @@ func TestStampAge(t *testing.T) {
 // The time in which nothing was written is not lost with the leader.
 func TestQuietTimeOutlivesTheLeader(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		next := c.followers()
 		stamp := next[0].fsm.Stamp()
 		const quiet = 3 * time.Second

@@ -179,8 +179,7 @@ func checkSameState(c *cluster) {
 
 func TestSubmitThroughEveryNode(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		w := startWorkload(c.nodes, 4)
 		w.waitForAcks(t, 3000)
 		w.finish(t)
@@ -194,8 +193,7 @@ func TestSubmitThroughEveryNode(t *testing.T) {
 
 func TestLeaderDiesUnderLoad(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		leader := c.leader()
 		w := startWorkload(c.nodes, 3)
 		w.waitForAcks(t, 1000)
@@ -220,8 +218,7 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 
 func TestStreamCutsDuplicateNothing(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		w := startWorkload(c.nodes, 2)
 		f := c.followers()[0]
 		for range 10 {
@@ -239,8 +236,7 @@ func TestStreamCutsDuplicateNothing(t *testing.T) {
 
 func TestTransferUnderLoad(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		w := startWorkload(c.nodes, 2)
 		for range 3 {
 			w.waitForAcks(t, 300)
@@ -257,8 +253,7 @@ func TestTransferUnderLoad(t *testing.T) {
 
 func TestIsolatedNodeLosesLeaseAndIncarnation(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		lost := c.followers()[0]
 		inc := lost.Incarnation()
 		c.isolate(lost)
@@ -289,8 +284,7 @@ func TestIsolatedNodeLosesLeaseAndIncarnation(t *testing.T) {
 
 func TestSentItemsEndUnknownWithTheIncarnation(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, func(cfg *Config) { cfg.GiveUpTimeout = time.Minute })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.GiveUpTimeout = time.Minute })
 		f := c.followers()[0]
 		resume := f.fsm.apply.pause()
 		ch := make(chan fsm.Result, 1)
@@ -337,9 +331,7 @@ func TestWaitApplied(t *testing.T) {
 		}
 		for i := range 5 {
 			r, err := leader.Propose(t.Context(), publish("x", i))
-			if err != nil {
-				t.Fatal(err)
-			}
+			noError(t, err)
 			start := time.Now()
 			if missing, err := leader.WaitApplied(t.Context(), r.Pos.Index()); err != nil {
 				t.Fatal(missing, err)
@@ -350,9 +342,7 @@ func TestWaitApplied(t *testing.T) {
 		}
 		resume := f.fsm.apply.pause()
 		r, err := leader.Propose(t.Context(), publish("x", 5))
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		type answer struct {
 			missing []string
@@ -385,16 +375,13 @@ func TestWaitApplied(t *testing.T) {
 
 func TestSecretsReachEveryNode(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		leader := c.leader()
 		if err := c.followers()[0].SetSecrets([]byte("x")); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("on a follower: %v", err)
 		}
 		for _, s := range []string{"one", "two"} {
-			if err := leader.SetSecrets([]byte(s)); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, leader.SetSecrets([]byte(s)))
 			for _, f := range c.followers() {
 				eventually(t, s, func() bool { p := f.secrets.Load(); return p != nil && *p == s })
 			}
@@ -421,33 +408,24 @@ func TestTickWhenDue(t *testing.T) {
 
 func TestMembership(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		first := c.nodes[0]
 		second := c.addNode("n2")
 		c.start(second)
 		if err := second.Remove("n1", "store-n1"); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("on a non-leader: %v", err)
 		}
-		if err := first.AddNonvoter("n2", second.cfg.Store, second.cfg.Address); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, first.AddNonvoter("n2", second.cfg.Store, second.cfg.Address))
 		c.waitForLeases()
-		if err := first.Promote("n2", second.cfg.Store, second.cfg.Address); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, first.Promote("n2", second.cfg.Store, second.cfg.Address))
 		want := []Server{
 			{Node: "n1", Store: "store-n1", Address: "n1.test:7883", Voter: true},
 			{Node: "n2", Store: "store-n2", Address: "n2.test:7883", Voter: true},
 		}
 		eventually(t, "both know both", func() bool { return cmp.Equal(want, first.Servers()) && cmp.Equal(want, second.Servers()) })
-		if err := first.TransferLeadership(); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, first.TransferLeadership())
 		eventually(t, "the second leads", second.IsLeader)
-		if err := second.Remove("n1", "store-n1"); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, second.Remove("n1", "store-n1"))
 		eventually(t, "the removed one gets no lease", func() bool { return !first.HasLease() })
 		if _, err := second.Propose(t.Context(), publish("x", 1)); err != nil {
 			t.Error(err)
@@ -463,15 +441,12 @@ func TestSnapshotRestoredWhereStateIsOlder(t *testing.T) {
 			n := c.nodes[0]
 			propose := func(from, to int) {
 				for i := from; i < to; i++ {
-					if _, err := n.Propose(t.Context(), publish("x", i)); err != nil {
-						t.Fatal(err)
-					}
+					_, err := n.Propose(t.Context(), publish("x", i))
+					noError(t, err)
 				}
 			}
 			propose(0, 20)
-			if err := n.Snapshot(); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, n.Snapshot())
 			if first, err := n.store.FirstIndex(); err != nil || first != n.snapshotIndex() {
 				t.Errorf("the log begins at %d: %v", first, err)
 			}
@@ -491,8 +466,7 @@ func TestSnapshotRestoredWhereStateIsOlder(t *testing.T) {
 
 func TestFollowerCatchesUpBySnapshotWhileProposing(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0; cfg.GiveUpTimeout = time.Minute; cfg.Lease = 20 * time.Second })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0; cfg.GiveUpTimeout = time.Minute; cfg.Lease = 20 * time.Second })
 		f := c.followers()[0]
 		inc := f.Incarnation()
 		c.isolate(f)
@@ -500,9 +474,8 @@ func TestFollowerCatchesUpBySnapshotWhileProposing(t *testing.T) {
 		f.mustSend(t, publish("f", 1), ch)
 		leader := c.leader()
 		for i := range 10 {
-			if _, err := leader.Propose(t.Context(), publish("l", i)); err != nil {
-				t.Fatal(err)
-			}
+			_, err := leader.Propose(t.Context(), publish("l", i))
+			noError(t, err)
 		}
 		c.truncatePast(t, f)
 		c.reconnect(f)
@@ -530,8 +503,7 @@ func TestFollowerCatchesUpBySnapshotWhileProposing(t *testing.T) {
 
 func TestStoreFailureIsFatal(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, nil)
 		n := c.nodes[0]
 		boom := errors.New("boom")
 		err := n.store.timedWrite("append", func() error { return boom })
@@ -546,8 +518,7 @@ func TestStoreFailureIsFatal(t *testing.T) {
 
 func TestStoreDeadlineIsFatal(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 1, func(cfg *Config) { cfg.StoreTimeout = 300 * time.Millisecond })
-		c.waitForLeases()
+		c := newReadyCluster(t, 1, func(cfg *Config) { cfg.StoreTimeout = 300 * time.Millisecond })
 		n := c.nodes[0]
 		err := n.store.timedWrite("append", func() error {
 			eventually(t, "fatal", func() bool { return n.fatal.Load() != nil })
@@ -561,8 +532,7 @@ func TestStoreDeadlineIsFatal(t *testing.T) {
 
 func TestCloseEndsEverythingOnce(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		w := startWorkload(c.nodes, 2)
 		w.waitForAcks(t, 300)
 		leader := c.leader()
@@ -588,9 +558,7 @@ func TestOpenRefuses(t *testing.T) {
 		t.Error("opened without a directory")
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(dir+"/raft.db", []byte("not a database, but long enough to look like one perhaps"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, os.WriteFile(dir+"/raft.db", []byte("not a database, but long enough to look like one perhaps"), 0o600))
 	f := newFakeFSM("n")
 	_, err := Open(t.Context(), testConfig(dir, "n"), Deps{FSM: f, State: f, Network: noNetwork{}, Fatal: func(error) {}})
 	if err == nil {

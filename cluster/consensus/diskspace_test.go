@@ -212,9 +212,7 @@ func TestScarceAcrossElection(t *testing.T) {
 			return c.nodes[0].IsQuorumDiskLow() && c.nodes[1].IsQuorumDiskLow() && c.nodes[2].IsQuorumDiskLow()
 		}
 		eventually(t, "two low disks of three: refused everywhere", all)
-		if err := to.raft.LeadershipTransfer().Error(); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, to.raft.LeadershipTransfer().Error())
 		// To a low one, and from there back to the roomy one.
 		eventually(t, "the roomy node leads again", func() bool {
 			if !all() {
@@ -289,8 +287,7 @@ func TestHungLeaderIsReplaced(t *testing.T) {
 // After its log failed a node holds no lease, even if its process cannot end.
 func TestNoLeaseAfterAFailedStore(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, nil)
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, nil)
 		n, leader := c.followers()[0], c.leader()
 		_ = n.store.fail(errDiskStalled)
 		if n.HasLease() {

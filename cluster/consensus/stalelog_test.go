@@ -12,8 +12,7 @@ import (
 // leader's starts again before it has taken one of its own.
 func TestStartAfterSnapshotOfLeader(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 5 })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 5 })
 		f, leader := c.followers()[0], c.leader()
 		c.isolate(f)
 		for i := range 40 {
@@ -51,26 +50,16 @@ func TestDropBehind(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			log := raft.NewInmemStore()
 			for i := uint64(10); i <= 20; i++ {
-				if err := log.StoreLog(&raft.Log{Index: i, Term: 1}); err != nil {
-					t.Fatal(err)
-				}
+				noError(t, log.StoreLog(&raft.Log{Index: i, Term: 1}))
 			}
 			snaps, err := raft.NewFileSnapshotStoreWithLogger(t.TempDir(), 2, hclogDiscard())
-			if err != nil {
-				t.Fatal(err)
-			}
+			noError(t, err)
 			if tt.snapshot > 0 {
 				sink, err := snaps.Create(1, tt.snapshot, tt.term, raft.Configuration{}, 1, nil)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if err := sink.Close(); err != nil {
-					t.Fatal(err)
-				}
+				noError(t, err)
+				noError(t, sink.Close())
 			}
-			if err := deleteObsoleteLog(log, snaps); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, deleteObsoleteLog(log, snaps))
 			if got, err := log.LastIndex(); got != tt.want || err != nil {
 				t.Errorf("the log ends at %d, not %d (%v)", got, tt.want, err)
 			}
@@ -82,8 +71,7 @@ func TestDropBehind(t *testing.T) {
 // (hashicorp/raft issue 697).
 func TestSnapshotOverConflictingLog(t *testing.T) {
 	virtual(t, func(t *testing.T) {
-		c := newCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0 })
-		c.waitForLeases()
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.TrailingLogs = 0 })
 		old := c.leader()
 		old.crash()
 		log, err := raftlog.Open(nil, old.dir, old.cfg.JournalBytes, 0)

@@ -29,11 +29,9 @@ func makeLog(t *testing.T, dir string) []string {
 		}
 		noError(t, s.StoreLogs(logs))
 	}
-	if err := errors.Join(
+	noError(t, errors.Join(
 		s.DeleteRange(1, 10), s.SetUint64(KeyTerm, 4), s.SetUint64(KeyVoteTerm, 4), s.Set(KeyVoteCand, []byte("n2/store@host:1")),
-	); err != nil {
-		t.Fatal(err)
-	}
+	))
 	held, err := contents(s)
 	noError(t, err, s.Close())
 	return held
@@ -61,8 +59,7 @@ func contents(s *checksumStore) (out []string, err error) {
 func TestDamagedLog(t *testing.T) {
 	good := t.TempDir()
 	want := makeLog(t, good)
-	data, err := os.ReadFile(filepath.Join(good, "raft.db"))
-	noError(t, err)
+	data := readFile(t, filepath.Join(good, "raft.db"))
 	page := os.Getpagesize()
 	file, err := os.OpenFile(filepath.Join(good, "raft.db"), os.O_WRONLY, 0)
 	noError(t, err)

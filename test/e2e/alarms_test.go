@@ -3,20 +3,14 @@
 package e2e
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -26,7 +20,9 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
 // namedWithin is how soon everything that an operator looks at names a fault.
@@ -97,30 +93,12 @@ func (n *Node) alarms(t *testing.T) string {
 // endingCertificate writes one for 127.0.0.1 that ends at a moment.
 func endingCertificate(t *testing.T, dir string, end time.Time) (cert, key string) {
 	t.Helper()
-	secret, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(end.UnixNano()), Subject: pkix.Name{CommonName: "ending"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	certPEM, keyPEM := testcert.PEM(t, testcert.Issue(t, &x509.Certificate{
+		Subject: pkix.Name{CommonName: "ending"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: end.Add(-time.Hour), NotAfter: end, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &secret.PublicKey, secret)
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw, err := x509.MarshalPKCS8PrivateKey(secret)
-	if err != nil {
-		t.Fatal(err)
-	}
-	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})...)
+	}, nil))
 	path := filepath.Join(dir, "ending.pem")
-	if err := os.WriteFile(path+".new", both, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		t.Fatal(err)
-	}
+	replaceFile(t, path, append(certPEM, keyPEM...))
 	return path, path
 }
 
@@ -223,9 +201,7 @@ func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
 		{name: "a balancer without PROXY", make: func(t *testing.T) {
 			for range 3 {
 				conn, err := dialTCP(t, at["balanced"])
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				_, _ = io.WriteString(conn, "\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00")
 				silent(t, conn, patience)
 				conn.Close()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -31,9 +32,7 @@ func TestAclVersions(t *testing.T) {
 		}
 		history := func(at *Node) (all []version) {
 			t.Helper()
-			if err := json.Unmarshal([]byte(at.CLI("acl", "history", "-o", "json")), &all); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, json.Unmarshal([]byte(at.CLI("acl", "history", "-o", "json")), &all))
 			return all
 		}
 		good := history(n)
@@ -44,9 +43,7 @@ func TestAclVersions(t *testing.T) {
 		dir := c.files("acl")
 		write := func(name, text string) string {
 			path := filepath.Join(dir, name)
-			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, os.WriteFile(path, []byte(text), 0o600))
 			return path
 		}
 		cases := write("cases.yaml", `
@@ -59,9 +56,7 @@ func TestAclVersions(t *testing.T) {
 			t.Errorf("the rules in force: %q %v", out, err)
 		}
 		rules := write("rules.yaml", "user:dev1: ['allow both plant/#']\n'*': ['allow publish hall/%{cert.ou}/#']\n")
-		if out, err := n.TryCLI("", "acl", "test", cases, "--rules", rules); err == nil || !strings.Contains(err.Error(), "2 of 4 cases failed") {
-			t.Errorf("rules that allow too much: %q %v", out, err)
-		}
+		n.refusesCLI([]string{"acl", "test", cases, "--rules", rules}, "2 of 4 cases failed")
 		cl := login{c.Nodes[2].TLS, c.ClientTLS, "dev1", "secret"}.must(t, clean("dev1"))
 		may := func(want bool) {
 			t.Helper()
@@ -88,9 +83,7 @@ func TestAclVersions(t *testing.T) {
 		if _, err := n.TryCLI("", "acl", "get", "role:r"); err == nil {
 			t.Error("a subject that had no rules has some")
 		}
-		if out := n.CLI("acl", "rollback", fmt.Sprint(last.Version)); !strings.Contains(out, "nothing to do") {
-			t.Errorf("once more: %q", out)
-		}
+		says(t, n.CLI("acl", "rollback", fmt.Sprint(last.Version)), "nothing to do")
 		if _, err := n.TryCLI("", "acl", "rollback", "99999"); err == nil {
 			t.Error("there is no such version")
 		}
@@ -99,9 +92,7 @@ func TestAclVersions(t *testing.T) {
 				t.Errorf("%s has %d versions, want %d", node.ID, got, len(good)+3)
 			}
 		}
-		if out := n.CLI("acl", "explain", "dev1", "publish", "plant/dev1/t", "--client", "x"); !strings.Contains(out, "allowed: ") || !strings.Contains(out, "rule 1 of user:dev1") {
-			t.Errorf("explain says %q", out)
-		}
+		says(t, n.CLI("acl", "explain", "dev1", "publish", "plant/dev1/t", "--client", "x"), "allowed: ", "rule 1 of user:dev1")
 	})
 }
 
@@ -110,15 +101,12 @@ func TestAudit(t *testing.T) {
 	t.Parallel()
 	sock := filepath.Join(t.TempDir(), "log")
 	l, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: sock, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer l.Close()
 	c := NewCluster(t, Options{Flags: append([]string{"--audit.syslog", "unix:" + sock}, cheap...)})
 	n := c.Nodes[1]
-	if _, err := n.TryCLI("hush-hush\n", "user", "add", "dev1", "--stdin", "--role", "r"); err != nil {
-		t.Fatal(err)
-	}
+	_, err = n.TryCLI("hush-hush\n", "user", "add", "dev1", "--stdin", "--role", "r")
+	setup.Must(t, err)
 	if _, err := n.TryCLI("hush-hush\n", "user", "add", "dev1", "--stdin"); err == nil {
 		t.Error("the user was added twice")
 	}
@@ -133,17 +121,11 @@ func TestAudit(t *testing.T) {
 		if strings.Contains(out, "hush") {
 			t.Errorf("a password is in the audit: %s", out)
 		}
-		if err := json.Unmarshal([]byte(out), &all); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, json.Unmarshal([]byte(out), &all))
 		return all
 	}
-	for _, node := range c.Nodes {
-		node.Kill()
-	}
-	for _, node := range c.Nodes {
-		node.Start()
-	}
+	c.killAll()
+	c.startAll()
 	c.WaitWhole()
 	who := socketActor(t)
 	for _, node := range c.Nodes {
@@ -177,9 +159,7 @@ func TestAudit(t *testing.T) {
 	var lines []string
 	buf := make([]byte, 4096)
 	for {
-		if err := l.SetReadDeadline(time.Now().Add(500 * time.Millisecond)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, l.SetReadDeadline(time.Now().Add(500*time.Millisecond)))
 		k, err := l.Read(buf)
 		if err != nil {
 			break
@@ -217,9 +197,7 @@ func TestAuditRefusedJoin(t *testing.T) {
 		join("place", c.Token, "--replace", there.ID)
 		join("token", strings.Join(secret, "."))
 		var all []struct{ Actor, Subject, Refused string }
-		if err := json.Unmarshal([]byte(there.CLI("audit", "list", "--operation", "join", "-o", "json")), &all); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, json.Unmarshal([]byte(there.CLI("audit", "list", "--operation", "join", "-o", "json")), &all))
 		for _, r := range all {
 			if r.Refused == "" || r.Subject != there.ID || !strings.HasPrefix(r.Actor, "token ") {
 				t.Errorf("the audit has %+v", r)

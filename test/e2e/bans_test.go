@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -29,9 +30,7 @@ func TestBans(t *testing.T) {
 			if errors.Is(err, syscall.ECONNRESET) {
 				return nil, nil // it was closed that fast
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			t.Cleanup(func() { conn.Close() })
 			raw := rawmqtt.New(conn, 5)
 			o := clean(id)
@@ -148,17 +147,13 @@ func TestBans(t *testing.T) {
 			}
 			ack, _ := from(n, "127.0.8.8", user, password, "its-neighbour")
 			is("0x00", ack, "another client at its address")
-			if out := n.CLI("ban", "list"); !strings.Contains(out, "flapper") || !strings.Contains(out, "connected 9 times") {
-				t.Errorf("the list of bans does not have it:\n%s", out)
-			}
+			says(t, n.CLI("ban", "list"), "flapper", "connected 9 times")
 		})
 		inprocess.Run(t, "a scanner", func(t *testing.T) {
 			var open []net.Conn // most of them fail when it is banned already
 			for range 200 {
 				conn, err := dialFrom(t, "127.0.7.7", n.Plain)
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				open = append(open, conn)
 			}
 			for i, conn := range open {
@@ -172,9 +167,7 @@ func TestBans(t *testing.T) {
 			ack, _ := from(c.Nodes[1], "127.0.7.7", user, password, "scanner")
 			is("0x00", ack, "a device at the scanner's address")
 			await(t, patience, func() bool { return strings.Contains(n.CLI("problems", "--kind", "ban"), "rate-limited") }, func() string { return "problems does not have the ban" })
-			if out := n.CLI("audit", "list", "--operation", "ban"); !strings.Contains(out, "127.0.7.7/32") {
-				t.Errorf("the audit does not have it:\n%s", out)
-			}
+			says(t, n.CLI("audit", "list", "--operation", "ban"), "127.0.7.7/32")
 			if v := n.Metric(`mqcluster_node_automatic_bans_total{kind="address"}`); v > 1 {
 				t.Errorf("it was banned %v times", v)
 			}
@@ -203,13 +196,10 @@ func TestUserLimits(t *testing.T) {
 		}
 		start := time.Now()
 		for i := range 40 {
-			if err := cl.Publish(rawmqtt.Publish{Topic: "x", QoS: 1, ID: uint16(100 + i), Payload: []byte("x")}); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, cl.Publish(rawmqtt.Publish{Topic: "x", QoS: 1, ID: uint16(100 + i), Payload: []byte("x")}))
 		}
-		if _, err := cl.Await(rawmqtt.PUBACK, 139); err != nil {
-			t.Fatal(err)
-		}
+		_, err := cl.Await(rawmqtt.PUBACK, 139)
+		setup.Must(t, err)
 		if took := time.Since(start); took < 700*time.Millisecond {
 			t.Errorf("40 messages at 20 a second took %v", took)
 		} else {
@@ -225,9 +215,7 @@ func TestUserLimits(t *testing.T) {
 			size, _ := ack.Int(rawmqtt.MaximumPacketSize)
 			return size == 1000
 		}, func() string { return "the next connection is not told of its packet size" })
-		if err := cl.Publish(rawmqtt.Publish{Topic: "x", Payload: make([]byte, 1200)}); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, cl.Publish(rawmqtt.Publish{Topic: "x", Payload: make([]byte, 1200)}))
 		if got, err := cl.AwaitClose(patience); err != nil || len(got) == 0 || got[len(got)-1].Reason != 0x95 {
 			t.Errorf("a packet of 1,200 bytes: %v %v", got, err)
 		}

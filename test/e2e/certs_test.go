@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -30,9 +31,7 @@ func served(t *testing.T, address string, config *tls.Config) *x509.Certificate 
 		lax.Certificates = config.Certificates
 	}
 	conn, err := dialTLS(t, address, lax)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer conn.Close()
 	return conn.ConnectionState().PeerCertificates[0]
 }
@@ -40,12 +39,8 @@ func served(t *testing.T, address string, config *tls.Config) *x509.Certificate 
 // replaceFile puts a file in the place of another in one step.
 func replaceFile(t *testing.T, path string, text []byte) {
 	t.Helper()
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(path+".new", text, 0o600))
+	setup.Must(t, os.Rename(path+".new", path))
 }
 
 // TestCertificateFilesAreReloaded changes certificate, key, CA bundle and CRL of a
@@ -90,20 +85,14 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 			before[f], _ = os.ReadFile(p.path(f))
 		}
 		p.server("server2", "rsa", "IP:127.0.0.1")
-		text, err := os.ReadFile(p.path("server2.crt"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := fileContent(t, p.path("server2.crt"))
 		replaceFile(t, p.path("server.crt"), text)
 		said("does not match the certificate")
 		if !served(t, n.TLS, nil).Equal(old) || !works(as(p.pair("device"))) {
 			t.Error("half of a pair ended what was in force")
 		}
 		for _, f := range []string{"server.key", "server.pass"} {
-			text, err := os.ReadFile(p.path(strings.Replace(f, "server", "server2", 1)))
-			if err != nil {
-				t.Fatal(err)
-			}
+			text := fileContent(t, p.path(strings.Replace(f, "server", "server2", 1)))
 			replaceFile(t, p.path(f), text)
 		}
 		took := await(t, patience, func() bool { return !served(t, n.TLS, nil).Equal(old) }, says("the new certificate is not served"))
@@ -115,10 +104,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	t.Run("a damaged file is not used", func(t *testing.T) {
 		now := served(t, n.TLS, nil)
 		for _, name := range []string{"server.crt", "ca.crt", "ca.crl"} {
-			good, err := os.ReadFile(p.path(name))
-			if err != nil {
-				t.Fatal(err)
-			}
+			good := fileContent(t, p.path(name))
 			mark := len(n.Log())
 			replaceFile(t, p.path(name), good[:len(good)/2])
 			await(t, patience, func() bool { return strings.Contains(n.Log()[mark:], "cannot use the changed certificate files") }, says("the log says nothing of "+name))
@@ -248,9 +234,7 @@ type authorities struct {
 
 func (n *Node) authorities() (a authorities) {
 	n.t.Helper()
-	if err := json.Unmarshal([]byte(n.CLI("ca", "status", "-o", "json")), &a); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI("ca", "status", "-o", "json")), &a))
 	return a
 }
 
@@ -260,9 +244,7 @@ func (n *Node) bundle() (pool *x509.CertPool, certs []*x509.Certificate) {
 	pool = x509.NewCertPool()
 	for block, rest := pem.Decode([]byte(n.CLI("cert", "ca"))); block != nil; block, rest = pem.Decode(rest) {
 		cert, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			n.t.Fatal(err)
-		}
+		setup.Must(n.t, err)
 		pool.AddCert(cert)
 		certs = append(certs, cert)
 	}
@@ -275,9 +257,7 @@ func (n *Node) bundle() (pool *x509.CertPool, certs []*x509.Certificate) {
 func TestCARotation(t *testing.T) {
 	t.Parallel()
 	passFile := filepath.Join(t.TempDir(), "ca.pass")
-	if err := os.WriteFile(passFile, []byte("a passphrase of this test alone\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(passFile, []byte("a passphrase of this test alone\n"), 0o600))
 	c := newListening(t, 3, func(n *Node) []string {
 		return []string{"--listener", "tls,address=" + n.TLS, "--listener", "tls,require_client_cert=true,identity=cn,address=" + n.Plain, "--ca.pass-file", passFile}
 	})
@@ -309,9 +289,7 @@ func TestCARotation(t *testing.T) {
 	if len(both.CAs) != 2 || !both.CAs[0].SignsNodes || both.CAs[0].SignsClients || !both.CAs[1].SignsClients {
 		t.Errorf("in the overlap: %+v", both.CAs)
 	}
-	if out := n.CLI("ca", "rotate"); !strings.Contains(out, "already in progress") {
-		t.Errorf("ca rotate again: %s", out)
-	}
+	says(t, n.CLI("ca", "rotate"), "already in progress")
 	bothPool, certs := n.bundle()
 	if len(certs) != 2 {
 		t.Errorf("cert ca prints %d certificates", len(certs))
@@ -320,9 +298,7 @@ func TestCARotation(t *testing.T) {
 		// Clients that know nothing of it go on, and old and new certificates work.
 		by(oldPool, oldPair, node).must(t, clean("by-old"))
 	}
-	if _, err := n.TryCLI("", "ca", "retire"); err == nil || !strings.Contains(err.Error(), "client certificates from the CA being retired") {
-		t.Errorf("ca retire while a client has a certificate of the old CA only: %v", err)
-	}
+	n.refusesCLI([]string{"ca", "retire"}, "client certificates from the CA being retired")
 	newDir := c.files("new")
 	n.CLI("cert", "issue", user, "--dir", newDir)
 	_, _, newPair := c.loadCertificate(filepath.Join(newDir, user+".pem"), filepath.Join(newDir, user+".key"))
@@ -340,9 +316,7 @@ func TestCARotation(t *testing.T) {
 	if renewed.Leaf.CheckSignatureFrom(certs[0]) != nil || renewed.Leaf.Equal(oldPair.Leaf) {
 		t.Errorf("cert renew did not take the new CA: %s", out)
 	}
-	if out := n.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile)); !strings.Contains(out, "not due yet") {
-		t.Errorf("cert renew again: %s", out)
-	}
+	says(t, n.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile)), "not due yet")
 	stay := by(bothPool, renewed, c.Nodes[0]).must(t, clean("stays"))
 
 	start := time.Now()
@@ -373,16 +347,13 @@ func TestCARotation(t *testing.T) {
 	for _, node := range c.Nodes {
 		node.Stop()
 	}
-	for _, node := range c.Nodes {
-		node.Start()
-	}
+	c.startAll()
 	c.WaitWhole()
 	c.trust()
 	token := strings.TrimSpace(n.CLI("token", "create", "--quiet"))
 	fourth := c.add()
-	if _, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.bare("--listener", "tls,address="+fourth.TLS)...)...); err != nil {
-		t.Fatal(err)
-	}
+	_, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.bare("--listener", "tls,address="+fourth.TLS)...)...)
+	setup.Must(t, err)
 	fourth.Start()
 	fourth.WaitReady(patience)
 	c.keysOutsideTheLog(passFile)
@@ -399,14 +370,11 @@ func (c *Cluster) keysOutsideTheLog(passFile string) {
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(der)
 	if err != nil {
-		if parsed, err = x509.ParseECPrivateKey(der); err != nil {
-			c.t.Fatal(err)
-		}
+		parsed, err = x509.ParseECPrivateKey(der)
+		setup.Must(c.t, err)
 	}
 	scalar, err := parsed.(interface{ Bytes() ([]byte, error) }).Bytes()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	files := 0
 	for _, n := range c.Nodes {
 		err := filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
@@ -423,9 +391,7 @@ func (c *Cluster) keysOutsideTheLog(passFile string) {
 			}
 			return nil
 		})
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		setup.Must(c.t, err)
 	}
 	c.t.Logf("the CA's key is in clear text in none of %d files", files)
 }
@@ -439,13 +405,9 @@ func TestLeaveCompromised(t *testing.T) {
 		rest := c.Followers()
 		pair := c.startPair(t, rest[0], rest[1], 100)
 		kept := c.files("stolen")
-		if err := os.CopyFS(kept, os.DirFS(victim.path("tls"))); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.CopyFS(kept, os.DirFS(victim.path("tls"))))
 		out := rest[0].CLI("leave", victim.ID, "--compromised")
-		if !strings.Contains(out, "ca retire") {
-			t.Errorf("it does not say what to do next: %s", out)
-		}
+		says(t, out, "ca retire")
 		victim.WaitReadyz(http.StatusServiceUnavailable, patience) // nobody has to tell it
 		var a authorities
 		await(t, patience, func() bool {
@@ -492,9 +454,7 @@ func TestCompromisedTicketKeysAreReplaced(t *testing.T) {
 		config.MaxVersion, config.ClientSessionCache = tls.VersionTLS12, new(firstTicket)
 		resumes := func(n *Node) bool {
 			conn, err := dialTLS(t, n.TLS, config)
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			defer conn.Close()
 			return conn.ConnectionState().DidResume
 		}
@@ -557,27 +517,20 @@ func TestListenerTLSIsModern(t *testing.T) {
 	t.Run("renegotiation", func(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), "openssl", "s_client", "-connect", n.TLS, "-tls1_2")
 		in, err := cmd.StdinPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		var said lockedBuffer
 		cmd.Stdout, cmd.Stderr = &said, &said
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, cmd.Start())
 		await(t, patience, func() bool { return strings.Contains(said.String(), "Verify return code") }, said.String)
 		if !strings.Contains(said.String(), "Compression: NONE") {
 			t.Error("the connection is compressed")
 		}
-		if _, err := in.Write([]byte("R\n")); err != nil {
-			t.Fatal(err)
-		}
+		_, err = in.Write([]byte("R\n"))
+		setup.Must(t, err)
 		if err := cmd.Wait(); err == nil {
 			t.Error("openssl renegotiated")
 		}
-		if text := said.String(); !strings.Contains(text, "RENEGOTIATING") || !strings.Contains(text, "alert") {
-			t.Errorf("the server did not refuse to renegotiate:\n%s", text)
-		}
+		says(t, said.String(), "RENEGOTIATING", "alert")
 	})
 }
 
@@ -688,9 +641,7 @@ func TestLeaderFetchesTheKey(t *testing.T) {
 			holds(n)
 		}
 		leader := c.Leader()
-		if err := os.Rename(leader.path("ca"), leader.path("gone")); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Rename(leader.path("ca"), leader.path("gone")))
 		holds(leader)
 	})
 }

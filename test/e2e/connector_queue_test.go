@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -62,9 +63,7 @@ func queueNumbers(topic string) func(int) (string, string) {
 func (c *Client) pubQueueExpiring(topic, payload string) {
 	c.t.Helper()
 	m := rawmqtt.Publish{Topic: topic, QoS: 1, ID: c.next(), Payload: []byte(payload), Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.MessageExpiry, 1)}}
-	if err := c.Send(m.Packet(c.Version)); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, c.Send(m.Packet(c.Version)))
 	if p, err := c.Read(patience); err != nil || p.Type != rawmqtt.PUBACK {
 		c.t.Fatalf("no PUBACK: %v %v", p, err)
 	}
@@ -204,9 +203,7 @@ func TestConnectorQueueCommands(t *testing.T) {
 			t.Error("the metric differs")
 		}
 		for _, args := range [][]string{{"pause", "none"}, {"skip", "none"}, {"refused", "none", "--retry"}, {"skip", "hook", "--count", "0"}, {"refused", "hook", "--retry", "--clear"}} {
-			if out, err := n.TryCLI("", append([]string{"connector"}, args...)...); err == nil {
-				t.Errorf("%s: %s", args, out)
-			}
+			n.refusesCLI(append([]string{"connector"}, args...))
 		}
 
 		c.editQueueConnector("hook", "from: [plant/+]\nmap: {when: 'topic != \"plant/noise\"'}\nwebhook: {url: '%s'}", h.url)
@@ -281,9 +278,7 @@ func TestConnectorQueueOfABridge(t *testing.T) {
 	m := startMosquitto(t, "acl_file "+rights+"\n")
 	allow := func(lines string) {
 		m.write(rights, "topic read #\n"+lines)
-		if err := m.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, m.cmd.Process.Signal(syscall.SIGHUP))
 	}
 	const file = "mqtt: {address: 'tcp://%s', topics: ['%s']}"
 	c.setConnector("up", file, m.address, "# out 2 plant/ old/")

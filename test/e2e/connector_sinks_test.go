@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -204,9 +205,7 @@ func TestConnectorTargetAway(t *testing.T) {
 		}
 		doctor, _ := commandBoth(t, "doctor", "--data-dir", n.Dir)
 		for _, out := range []string{n.CLI("status"), doctor} {
-			if !strings.Contains(out, fmt.Sprintf("503 Service Unavailable. %d messages are queued", sent)) {
-				t.Errorf("no alarm in\n%s", out)
-			}
+			says(t, out, fmt.Sprintf("503 Service Unavailable. %d messages are queued", sent))
 		}
 		age := n.Metric("mqcluster_connector_backlog_age_seconds")
 		if age < length.Seconds()-2 || others.count() != sent {
@@ -229,9 +228,7 @@ func TestConnectorKafka(t *testing.T) {
 	_, _, pair := c.loadCertificate(cert, key)
 	k, err := kfake.NewCluster(kfake.SeedTopics(4, "telemetry"), kfake.TLS(&tls.Config{Certificates: []tls.Certificate{pair}}),
 		kfake.EnableSASL(), kfake.Superuser("SCRAM-SHA-512", "mqcluster", "secret"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer k.Close()
 	var requests atomic.Int32
 	k.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -253,9 +250,7 @@ func TestConnectorKafka(t *testing.T) {
 	}
 	reader, err := kgo.NewClient(kgo.SeedBrokers(k.ListenAddrs()...), kgo.DialTLSConfig(c.ClientTLS), kgo.ConsumeTopics("telemetry"),
 		kgo.SASL(scram.Auth{User: "mqcluster", Pass: "secret"}.AsSha512Mechanism()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer reader.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -42,6 +42,22 @@ func (c *Cluster) others(except ...*Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return slices.Contains(except, n) })
 }
 
+// killAll kills every node, as a power cut would.
+func (c *Cluster) killAll() {
+	c.t.Helper()
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+}
+
+// startAll starts every node, and does not wait until they are ready.
+func (c *Cluster) startAll() {
+	c.t.Helper()
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+}
+
 // checkReady passes if /readyz says that the node accepts clients.
 func (n *Node) checkReady() error {
 	if code, body := n.Ready(); code != http.StatusOK {
@@ -112,15 +128,11 @@ func (n *Node) findAlarm(kind string, about *Node) (statusAlarm, error) {
 func (n *Node) awaitAlarmAbout(kind string, about *Node) (alarm statusAlarm) {
 	n.t.Helper()
 	err := poll.UntilNil(2*patience, statusInterval, func() (err error) {
-		if err := about.ExitError(); err != nil {
-			n.t.Fatal(err)
-		}
+		setup.Must(n.t, about.ExitError())
 		alarm, err = n.findAlarm(kind, about)
 		return err
 	})
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	return alarm
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/process"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -37,9 +38,7 @@ type deviceRecord struct {
 
 func (n *Node) decodeCLI(into any, args ...string) {
 	n.t.Helper()
-	if err := json.Unmarshal([]byte(n.CLI(append(args, "-o", "json")...)), into); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI(append(args, "-o", "json")...)), into))
 }
 
 // awaitDevices waits until device list shows exactly these client IDs, or users for --never-connected.
@@ -81,14 +80,10 @@ func mosquittoArgs(n *Node, id string, more ...string) []string {
 func freezeMosquitto(t *testing.T, n *Node, id string) {
 	t.Helper()
 	p, err := process.Start(filepath.Join(t.TempDir(), "log"), nil, "mosquitto_sub", mosquittoArgs(n, id, "-k", "5")...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(p.Kill)
 	n.awaitDevices([]string{id}, id, "--state", "online")
-	if err := p.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, p.Signal(syscall.SIGSTOP))
 }
 
 // disconnectInEveryWay names each client after the reason for which it is disconnected. It kills a node.
@@ -96,22 +91,16 @@ func disconnectInEveryWay(t *testing.T, c *Cluster) {
 	t.Helper()
 	a, b, dies := c.Leader(), c.Followers()[0], c.Followers()[1]
 	freezeMosquitto(t, a, "keep_alive_timeout")
-	if _, err := shell(t, patience, "mosquitto_pub", mosquittoArgs(b, "disconnect", "-m", "1")...); err != nil {
-		t.Fatal(err)
-	}
+	_, err := shell(t, patience, "mosquitto_pub", mosquittoArgs(b, "disconnect", "-m", "1")...)
+	setup.Must(t, err)
 	conn, err := dialTCP(t, b.Plain)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	v5 := paho.NewClient(paho.ClientConfig{Conn: conn})
-	if _, err := v5.Connect(t.Context(), &paho.Connect{
+	_, err = v5.Connect(t.Context(), &paho.Connect{
 		ClientID: "disconnect_with_will", CleanStart: true, Username: user, UsernameFlag: true, Password: []byte(password), PasswordFlag: true,
-	}); err != nil {
-		t.Fatal(err)
-	}
-	if err := v5.Disconnect(&paho.Disconnect{ReasonCode: 0x04}); err != nil {
-		t.Fatal(err)
-	}
+	})
+	setup.Must(t, err)
+	setup.Must(t, v5.Disconnect(&paho.Disconnect{ReasonCode: 0x04}))
 	c.addUser("leaver", password)
 	pahoOnce(t, b, "access_revoked", "leaver")
 	for _, id := range []string{"taken_over", "kicked", "session_ended", "banned"} {
@@ -173,17 +162,11 @@ func TestDeviceRecordsReasons(t *testing.T) {
 	if d := before["taken_over"]; !strings.Contains(fmt.Sprint(d.Events), "taken over by a newer connection from "+d.Address) {
 		t.Errorf("the takeover does not name %s: %+v", d.Address, d.Events)
 	}
-	if log := first.tail(1000); !strings.Contains(log, "client disconnected") || !strings.Contains(log, "reason=keep_alive_timeout") {
-		t.Errorf("the server log lacks the timeout:\n%s", log)
-	}
+	says(t, first.tail(1000), "client disconnected", "reason=keep_alive_timeout")
 	t.Log("\n" + first.CLI("device", "list") + "\n" + first.CLI("device", "show", "taken_over"))
 
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
+	c.killAll()
+	c.startAll()
 	c.WaitWhole()
 	for _, n := range c.Nodes {
 		if diff := cmp.Diff(before, read(n)); diff != "" {
@@ -236,9 +219,7 @@ func TestDeviceRecordsCommands(t *testing.T) {
 		}
 		t.Log("\n" + queue + "\n" + shown)
 		for _, args := range [][]string{{"forget", "dev9"}, {"show", "nobody"}, {"show", "dev9", "--since", "soon"}, {"list", "--sort", "size"}} {
-			if out, err := n.TryCLI("", append([]string{"device"}, args...)...); err == nil {
-				t.Errorf("device %q was accepted: %s", args, out)
-			}
+			n.refusesCLI(append([]string{"device"}, args...))
 		}
 
 		n.CLI("device", "forget", valve)

@@ -3,13 +3,13 @@
 package e2e
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -39,9 +39,7 @@ func alive(t *testing.T, pids map[*Node]int, when string) {
 func fillDisks(t *testing.T, leave int64, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
-		if err := n.Disk.Fill(leave); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, n.Disk.Fill(leave))
 	}
 }
 
@@ -175,10 +173,7 @@ func TestDiskHung(t *testing.T) {
 			load := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(others[1]), Name: who + "-load", Expiry: 3600, QoS: 1,
 				Topics: []string{"hung/a"}, Rate: 300, Window: 50, Size: 128})
 			awaitAcked(t, load, 300, patience)
-			earlier, err := os.ReadFile(hung.LogFile)
-			if err != nil {
-				t.Fatal(err)
-			}
+			earlier := fileContent(t, hung.LogFile)
 			from, start := len(earlier), time.Now()
 			hung.Disk.Freeze()
 			defer hung.Disk.Thaw()
@@ -217,10 +212,7 @@ func TestDiskHung(t *testing.T) {
 // the sake of its disk.
 func sentence(t *testing.T, n *Node, from int) string {
 	t.Helper()
-	text, err := os.ReadFile(n.LogFile)
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := fileContent(t, n.LogFile)
 	for line := range strings.Lines(string(text[from:])) {
 		if strings.Contains(line, "exiting to protect acknowledged data") && strings.Contains(line, "the disk") {
 			return strings.TrimSpace(line)

@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -42,26 +43,11 @@ func (n *Node) Connect(o rawmqtt.Connect) *Client {
 
 // TryConnect connects and returns the CONNACK, whatever it says.
 func (n *Node) TryConnect(o rawmqtt.Connect) (*Client, *rawmqtt.Packet, error) {
-	if o.Version == 0 {
-		o.Version = 5
+	c, ack, err := login{n.TLS, n.cluster.ClientTLS, user, password}.connect(n.t, o)
+	if err == nil && ack.Reason != 0 {
+		c.Close()
 	}
-	raw, err := n.Dial(o.Version)
-	if err != nil {
-		return nil, nil, err
-	}
-	n.t.Cleanup(func() { raw.Close() })
-	raw.AutoAck = true
-	name, secret := user, password
-	o.Username, o.Password = &name, &secret
-	ack, err := raw.Connect(o)
-	if err != nil {
-		raw.Close()
-		return nil, nil, err
-	}
-	if ack.Reason != 0 {
-		raw.Close()
-	}
-	return &Client{Client: raw, Present: ack.SessionPresent, t: n.t}, ack, nil
+	return c, ack, err
 }
 
 // persistent is a CONNECT whose session outlives the connection.
@@ -81,9 +67,7 @@ func (c *Client) next() uint16 { c.id++; return c.id }
 func (c *Client) Sub(subs ...rawmqtt.Subscription) {
 	c.t.Helper()
 	ack, err := c.Subscribe(c.next(), subs...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	for i, r := range ack.Reasons {
 		if r >= 0x80 {
 			c.t.Fatalf("%q was refused with 0x%02x", subs[i].Filter, r)
@@ -159,9 +143,7 @@ type Run struct {
 func (c *Cluster) Record(t *testing.T) *Run {
 	t.Helper()
 	rec, err := history.Open("")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return &Run{rec, t, c}
 }
 
@@ -172,9 +154,7 @@ func (r *Run) Subscribe(cfg history.SubscriberConfig) *history.Subscriber {
 	defer cancel()
 	s, err := history.StartSubscriber(ctx, r.Recorder, cfg)
 	r.t.Cleanup(s.Disconnect)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	setup.Must(r.t, err)
 	return s
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -58,8 +59,6 @@ func replayBulk(n *Node, last int) (first, gaps int) {
 	return readBulk(c, -1, last)
 }
 
-func allowReplay(n *Node) { n.CLI("acl", "set", "*", "allow both #", "allow subscribe $history/#") }
-
 func segmentFiles(n *Node) []string {
 	files, _ := filepath.Glob(n.path("history", "*.sst")) // the pattern is valid
 	return files
@@ -95,7 +94,7 @@ func TestHistorySegments(t *testing.T) {
 		a, absent := c.Leader(), c.Followers()[0]
 		segments, perSegment := whole(8, 32), whole(64, 4080) // a 16th of the limit, or 64 MiB
 		a.CLI("history", "set", "plant", "plant/#", "--max-bytes", whole("16MiB", "40GiB"))
-		allowReplay(a)
+		a.allowReplay()
 		p, sent := a.Connect(clean("pub")), 0
 		fill := func(count int) {
 			publishBulk(p, sent, count*perSegment+perSegment/4)
@@ -117,9 +116,7 @@ func TestHistorySegments(t *testing.T) {
 		fetched("after missing three segments", 3)
 
 		damaged := segmentFiles(absent)[0]
-		if err := os.Truncate(damaged, 1000); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Truncate(damaged, 1000))
 		if out, err := a.TryCLI("", "verify", "--history"); err == nil || !strings.Contains(out, "node "+absent.ID+": history/"+filepath.Base(damaged)) {
 			t.Errorf("verify with a damaged file: %v\n%s", err, out)
 		}
@@ -135,9 +132,7 @@ func TestHistorySegments(t *testing.T) {
 				History struct{ Copied, Present int }
 			}
 			file = filepath.Join(v.dir, "cluster.mqb")
-			if err := json.Unmarshal([]byte(a.CLI("backup", file, "--history", dir, "--recipient", v.recipient, "-o", "json")), &made); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, json.Unmarshal([]byte(a.CLI("backup", file, "--history", dir, "--recipient", v.recipient, "-o", "json")), &made))
 			if made.History.Copied != copied || made.History.Present != segments-copied || made.Size > int64(perSegment*bulkSize) {
 				t.Errorf("the backup is %+v, want %d segments copied and only the head in the file", made, copied)
 			}
@@ -148,9 +143,7 @@ func TestHistorySegments(t *testing.T) {
 			t.Error("the state or its snapshots exceed 300 MB")
 		}
 
-		for _, n := range c.Nodes {
-			n.Kill()
-		}
+		c.killAll()
 		out, err := command(t, "", "restore", file, "--key-file", v.key, "--history", dir, "--dry-run")
 		if says(t, out, fmt.Sprintf("%d of %d", segments, segments)); err != nil {
 			t.Error(err)
@@ -170,15 +163,13 @@ func TestHistoryLastCopy(t *testing.T) {
 		c := NewCluster(t, Options{})
 		a, holder := c.Leader(), c.Followers()[0]
 		a.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
-		allowReplay(a)
+		a.allowReplay()
 		publishBulk(a.Connect(clean("pub")), 0, 13)
 		awaitSegments(t, 3, c.Nodes...)
 		holder.Kill()
 		name := filepath.Base(segmentFiles(a)[1])
 		for _, n := range c.Running() {
-			if err := os.Remove(n.path("history", name)); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, os.Remove(n.path("history", name)))
 		}
 		if _, err := a.TryCLI("", "leave", holder.ID, "--force"); err == nil || !strings.Contains(err.Error(), "last copy of 1 history segment") {
 			t.Fatalf("leave: %v", err)
@@ -197,7 +188,7 @@ func TestHistoryKills(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := NewCluster(t, Options{})
 		c.Nodes[0].CLI("history", "set", "plant", "plant/#", "--max-bytes", "4MiB")
-		allowReplay(c.Nodes[0])
+		c.Nodes[0].allowReplay()
 		const perRound = 120
 		sent := 0
 		for round := range whole(3, 30) {
@@ -234,7 +225,7 @@ func TestHistoryLargerThanTheDisk(t *testing.T) {
 	c := NewCluster(t, Options{Nodes: whole(1, 3), Disks: true, DiskSize: size, Flags: whole([]string{"--storage.low", "32MiB", "--storage.reserve", "8MiB"}, nil)})
 	a := c.Leader()
 	a.CLI("history", "set", "plant", "plant/#", "--max-bytes", whole("256MiB", "40GiB"))
-	allowReplay(a)
+	a.allowReplay()
 	queue := a.Connect(persistent("queue", 3600))
 	queue.Sub(rawmqtt.Sub("cmd", 1))
 	queue.Disconnect(0)
@@ -248,9 +239,7 @@ func TestHistoryLargerThanTheDisk(t *testing.T) {
 	// Deleting this later ends the evictions, which would otherwise overtake the replay again.
 	ballast := func(n *Node) string { return filepath.Join(n.Disk.mount, "ballast") }
 	for _, n := range c.Nodes {
-		if err := os.WriteFile(ballast(n), make([]byte, size/8), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.WriteFile(ballast(n), make([]byte, size/8), 0o600))
 	}
 	const rounds = 50
 	perRound := int(whole(size*5/8, size*9/8)) / bulkSize / rounds // more than the space for history
@@ -264,9 +253,7 @@ func TestHistoryLargerThanTheDisk(t *testing.T) {
 		}
 	}
 	for _, n := range c.Nodes {
-		if err := os.Remove(ballast(n)); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.Remove(ballast(n)))
 	}
 	first, gaps := readBulk(a.Connect(persistent("paused", 3600)), 0, rounds*perRound)
 	evicted := a.Metric("mqcluster_history_segments_evicted_total")
@@ -290,7 +277,7 @@ func TestHistoryScheduledBackup(t *testing.T) {
 		}
 		find("*history/*.segments", 1)
 		n.CLI("history", "set", "plant", "plant/#", "--max-bytes", "1MiB")
-		allowReplay(n)
+		n.allowReplay()
 		publishBulk(n.Connect(clean("pub")), 0, 13)
 		awaitSegments(t, 3, n)
 		n.Stop()

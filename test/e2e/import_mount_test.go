@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -34,9 +35,7 @@ func TestImportMountPoint(t *testing.T) {
 	need(t, "mosquitto", "mosquitto_passwd")
 	check := func(_ any, err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 	}
 	m, mounted := &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}, freeAddress(t)
 	listener := func(address, user string) string {
@@ -78,9 +77,7 @@ func TestImportMountPoint(t *testing.T) {
 		"0 users, 0 subjects with rules, 0 retained messages, 0 sessions with 0 messages",
 	} {
 		out := n.CLI("import", "mosquitto", "--config", conf)
-		if !strings.Contains(out, want) || !strings.Contains(out, " 0 not supported.") {
-			t.Errorf("want %q in:\n%s", want, out)
-		}
+		says(t, out, want, " 0 not supported.")
 		if strings.Contains(out, "gets no quotas") && strings.Contains(out, "the tenant exists") {
 			t.Errorf("the report calls the tenant both new and existing:\n%s", out)
 		}

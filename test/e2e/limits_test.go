@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -46,13 +47,10 @@ func TestQueueLimits(t *testing.T) {
 				for i := 0; i < n; i += 100 {
 					for j := i; j < i+100; j++ {
 						payload := fmt.Sprintf("%0300d", j)
-						if err := pub.Publish(rawmqtt.Publish{Topic: topic, QoS: 1, ID: uint16(j + 1), Payload: []byte(payload)}); err != nil {
-							t.Fatal(err)
-						}
+						setup.Must(t, pub.Publish(rawmqtt.Publish{Topic: topic, QoS: 1, ID: uint16(j + 1), Payload: []byte(payload)}))
 					}
-					if _, err := pub.Await(rawmqtt.PUBACK, uint16(i+100)); err != nil {
-						t.Fatal(err)
-					}
+					_, err := pub.Await(rawmqtt.PUBACK, uint16(i+100))
+					setup.Must(t, err)
 				}
 				dropped := func() (sum int) {
 					for _, node := range c.Nodes {
@@ -75,12 +73,8 @@ func TestQueueLimits(t *testing.T) {
 				}
 				t.Logf("%d of %d messages given up, %d left", gone, n, left)
 				if tt.killTheNodes {
-					for _, node := range c.Nodes {
-						node.Kill()
-					}
-					for _, node := range c.Nodes {
-						node.Start()
-					}
+					c.killAll()
+					c.startAll()
 					c.WaitWhole()
 				}
 				sub = c.Leader().Connect(persistent(id, 0))
@@ -112,9 +106,7 @@ func TestRetainedExpires(t *testing.T) {
 			}
 			_, err := pub.PublishAcked(rawmqtt.Publish{Topic: topic, QoS: 1, ID: pub.next(), Retain: true, Payload: []byte("v"),
 				Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.MessageExpiry, expiry)}})
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 		}
 		for _, n := range c.Nodes {
 			left := 0

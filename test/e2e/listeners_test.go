@@ -18,6 +18,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -169,14 +170,10 @@ func TestListeners(t *testing.T) {
 		} {
 			t.Run(tt.name, func(t *testing.T) {
 				conn, err := dialFrom(t, tt.from, at["proxy"])
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				defer conn.Close()
 				raw := rawmqtt.New(conn, 5)
-				if err := raw.Send(append(append([]byte{}, tt.header...), connect...)); err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, raw.Send(append(append([]byte{}, tt.header...), connect...)))
 				ack, err := raw.Await(rawmqtt.CONNACK, 0)
 				if accepted := err == nil && ack.Reason == 0; accepted != tt.accepted {
 					t.Fatalf("accepted: %t, with %v %v", accepted, ack, err)
@@ -196,13 +193,10 @@ func TestListeners(t *testing.T) {
 func opensslServer(t *testing.T, dir string) (cert, key string) {
 	t.Helper()
 	cert, key = filepath.Join(dir, "own.crt"), filepath.Join(dir, "own.key")
-	if _, err := shell(t, time.Minute, "openssl", "req", "-x509", "-newkey", "rsa:4096", "-nodes", "-days", "2", "-subj", "/CN=broker",
-		"-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Chmod(key, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	_, err := shell(t, time.Minute, "openssl", "req", "-x509", "-newkey", "rsa:4096", "-nodes", "-days", "2", "-subj", "/CN=broker",
+		"-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", cert)
+	setup.Must(t, err)
+	setup.Must(t, os.Chmod(key, 0o600))
 	return cert, key
 }
 
@@ -227,9 +221,7 @@ func webClient(t *testing.T, c *Cluster, url, id string) *Client {
 	o := &websocket.DialOptions{Subprotocols: []string{"mqtt"}}
 	o.HTTPClient = httpClient(t, c.ClientTLS)
 	ws, _, err := websocket.Dial(ctx, url, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	ws.SetReadLimit(1 << 20)
 	raw := rawmqtt.New(websocket.NetConn(t.Context(), ws, websocket.MessageBinary), 5)
 	raw.AutoAck = true
@@ -262,9 +254,7 @@ type listedSession struct {
 func sessionOf(t *testing.T, n *Node, client string) listedSession {
 	t.Helper()
 	var all []listedSession
-	if err := json.Unmarshal([]byte(n.CLI("session", "list", "--prefix", client, "-o", "json")), &all); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, json.Unmarshal([]byte(n.CLI("session", "list", "--prefix", client, "-o", "json")), &all))
 	for _, s := range all {
 		if s.Client == client {
 			return s
@@ -419,9 +409,8 @@ func TestDenied(t *testing.T) {
 						defer c.addUser("limited", "secret")
 					}
 					start := time.Now()
-					if _, err := n.TryCLI(tt.stdin, tt.change...); err != nil {
-						t.Fatal(err)
-					}
+					_, err := n.TryCLI(tt.stdin, tt.change...)
+					setup.Must(t, err)
 					returned := time.Since(start)
 					got, err := cl.AwaitClose(3 * time.Second)
 					if err != nil {
@@ -432,9 +421,8 @@ func TestDenied(t *testing.T) {
 						n.CLI(tt.undo...)
 					}
 					if strings.Contains(tt.name, "password") {
-						if _, err := n.TryCLI("secret\n", "user", "passwd", "limited", "--stdin"); err != nil {
-							t.Fatal(err)
-						}
+						_, err := n.TryCLI("secret\n", "user", "passwd", "limited", "--stdin")
+						setup.Must(t, err)
 					}
 				})
 			}

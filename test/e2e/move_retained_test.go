@@ -5,10 +5,10 @@ package e2e
 import (
 	"fmt"
 	"maps"
-	"os"
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -88,8 +88,7 @@ func TestMoveOverSlowLink(t *testing.T) {
 	_, err := n.TryCLI("", "move", "finish", "--quiet", "0s")
 	says(t, fmt.Sprint(err), "max_queued_messages", "--force")
 
-	conf, err := os.ReadFile(s.old.dir + "/m.conf")
-	s.must(err)
+	conf := fileContent(s.t, s.old.dir+"/m.conf")
 	s.old.write(s.old.dir+"/m.conf", string(conf)+"max_queued_messages 2000\n")
 	s.old.stop()
 	s.old.start()
@@ -153,9 +152,7 @@ func TestMoveFinishEndsSession(t *testing.T) {
 	b.drained("move")
 	b.Nodes[0].CLI("move", "finish", "--quiet", "0s")
 	c, ack, err := dialAs(b.far.address, "", "", persistent("mover", 60))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer c.Close()
 	if ack.SessionPresent {
 		t.Error("the old broker still has the bridge's session")

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // move gives a node that does not run another address, by which its old one is dead.
@@ -28,13 +29,8 @@ func (n *Node) move() {
 func (n *Node) configure(change func(text string) string) {
 	n.t.Helper()
 	file := n.path("mqcluster.yaml")
-	text, err := os.ReadFile(file)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	if err := os.WriteFile(file, []byte(change(string(text))), 0o600); err != nil {
-		n.t.Fatal(err)
-	}
+	text := fileContent(n.t, file)
+	setup.Must(n.t, os.WriteFile(file, []byte(change(string(text))), 0o600))
 }
 
 // awaitAddresses waits until the cluster has every node at its own address, and up.
@@ -94,9 +90,7 @@ func TestMoved(t *testing.T) {
 				return strings.Replace(text, "mesh:\n", fmt.Sprintf("mesh:\n  peers: [%s=%s]\n", c.Nodes[0].ID, c.Nodes[0].Mesh), 1)
 			})
 		}
-		for _, n := range c.Nodes {
-			n.Start()
-		}
+		c.startAll()
 		for _, n := range c.Nodes {
 			n.WaitReady(patience)
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -27,18 +28,14 @@ type Survivor struct {
 
 func (n *Node) inspect() (s Survivor) {
 	n.t.Helper()
-	if err := json.Unmarshal([]byte(n.CLI("recover", "--inspect", "-o", "json")), &s); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI("recover", "--inspect", "-o", "json")), &s))
 	return s
 }
 
 // wipe takes a node's disk away; the next start needs a join.
 func (n *Node) wipe() {
 	n.t.Helper()
-	if err := os.RemoveAll(n.Dir); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, os.RemoveAll(n.Dir))
 }
 
 // TestRecover loses two of three nodes for good: the third says what may be lost,
@@ -69,9 +66,7 @@ func TestRecover(t *testing.T) {
 		dead[0].Connect(mourned)
 		// What was acknowledged to a client of the survivor is in its log.
 		survivor.Connect(clean("last")).Pub("kept", 1, true, "value")
-		for _, n := range c.Nodes {
-			n.Kill()
-		}
+		c.killAll()
 		before := survivor.inspect()
 		t.Logf("%+v", before)
 		if len(before.Lost) != 2 || before.LastIndex == 0 || before.Applied > before.LastIndex {
@@ -119,9 +114,7 @@ func TestRecover(t *testing.T) {
 		token := strings.TrimSpace(survivor.CLI("token", "create", "--uses", "2", "--quiet"))
 		for _, n := range dead {
 			n.wipe()
-			if err := c.Join(n, token); err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, c.Join(n, token))
 			n.Restart()
 		}
 		c.WaitWhole()

@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -46,18 +47,15 @@ func TestServingNodes(t *testing.T) {
 		c := NewCluster(t, Options{})
 		first := c.Nodes[0]
 		for _, bad := range []string{"4", "2", "7", "all"} {
-			if _, err := first.TryCLI("", "setting", "set", "cluster.voters", bad); err == nil || !strings.Contains(err.Error(), "must be 3 or 5") {
-				t.Errorf("%s voters: %v", bad, err)
-			}
+			first.refusesCLI([]string{"setting", "set", "cluster.voters", bad}, "must be 3 or 5")
 		}
 		first.CLI("setting", "set", "cluster.voters", "3")
 		may := c.grow(1)[0]
 		may.WaitReady(patience)
 		never := c.add()
 		join := append([]string{"join", first.Advertise, "--token", first.token(1), "--serving-only"}, never.flags(nil)...)
-		if _, err := command(t, "", join...); err != nil {
-			t.Fatal(err)
-		}
+		_, err := command(t, "", join...)
+		setup.Must(t, err)
 		never.Start()
 		never.WaitReady(patience)
 		c.awaitRoles("n1 voter, n2 voter, n3 voter, n4 serving, n5 serving")
@@ -134,9 +132,7 @@ func TestServingOnlyTakesNoVotersPlace(t *testing.T) {
 		}, func() string { return fmt.Sprintf("a node that serves only replaces a voter: %v", err) })
 		dead.Restart()
 		c.WaitWhole()
-		if err := join(); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, join())
 		fresh.Start()
 		fresh.WaitReady(patience)
 		c.awaitRoles("n1 voter, n2 voter, n3 voter, n4 serving")

@@ -4,10 +4,10 @@ package e2e
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -43,9 +43,8 @@ func testGroupIsActiveOnAllNodes(t *testing.T) {
 		check("CONNACK", node(1), func() *Client { m = node(1).Connect(member); return m })
 		other.Sub(rawmqtt.Sub(filter, 0))
 		check("UNSUBACK", node(1), func() *Client {
-			if _, err := m.Unsubscribe(m.next(), filter); err != nil {
-				t.Fatal(err)
-			}
+			_, err := m.Unsubscribe(m.next(), filter)
+			setup.Must(t, err)
 			return other
 		})
 	}
@@ -79,9 +78,7 @@ func TestACLRestrictsGroups(t *testing.T) {
 			n.CLI("problems"): "not authorised to join",
 			n.CLI("export"):   "deny join pool",
 		} {
-			if !strings.Contains(got, want) {
-				t.Errorf("%q is missing from:\n%s", want, got)
-			}
+			says(t, got, want)
 		}
 	})
 }

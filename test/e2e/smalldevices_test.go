@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -115,15 +116,10 @@ func TestSharedCertificate(t *testing.T) {
 	base := filepath.Join(dir, "mqtt.example.org")
 	for _, n := range c.Nodes {
 		config := n.path("mqcluster.yaml")
-		text, err := os.ReadFile(config)
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := fileContent(t, config)
 		with := strings.Replace(string(text), "    tls:\n", "    tls:\n      cert_file: "+base+".pem\n      key_file: "+base+".key\n", 1)
 		n.Stop()
-		if err := os.WriteFile(config, []byte(with), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.WriteFile(config, []byte(with), 0o600))
 		n.Start()
 		c.WaitWhole()
 	}
@@ -133,9 +129,7 @@ func TestSharedCertificate(t *testing.T) {
 	}
 	c.Nodes[0].Connect(clean("verifies")).Disconnect(0)
 	old := served(t, c.Nodes[0].TLS, nil)
-	if out := c.Nodes[1].CLI("cert", "renew", "mqtt.example.org", "--dir", dir); !strings.Contains(out, "not due yet") {
-		t.Errorf("renewed before it is due: %s", out)
-	}
+	says(t, c.Nodes[1].CLI("cert", "renew", "mqtt.example.org", "--dir", dir), "not due yet")
 	c.Nodes[1].CLI("cert", "renew", "mqtt.example.org", "--dir", dir, "--force")
 	for _, n := range c.Nodes {
 		await(t, patience, func() bool { return !served(t, n.TLS, nil).Equal(old) }, func() string { return "node " + n.ID + " serves the old certificate" })
@@ -157,21 +151,16 @@ func TestSmallRecords(t *testing.T) {
 	n := c.Nodes[0]
 	device := exec.CommandContext(t.Context(), "openssl", "s_client", "-connect", n.TLS, "-CAfile", n.path("tls", "ca.crt"), "-tls1_2", "-maxfraglen", "1024", "-msg", "-nocommands")
 	in, err := device.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	var said lockedBuffer
 	device.Stdout, device.Stderr = &said, &said
-	if err := device.Start(); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, device.Start())
 	t.Cleanup(func() { _ = device.Process.Kill(); _ = device.Wait() })
 	name, secret := user, password
 	hello := rawmqtt.Connect{Version: 4, ClientID: "small", CleanStart: true, Username: &name, Password: &secret}.Packet()
 	for _, packet := range [][]byte{hello, rawmqtt.SubscribePacket(4, 1, nil, rawmqtt.Sub("firmware", 0))} {
-		if _, err := in.Write(packet); err != nil {
-			t.Fatal(err)
-		}
+		_, err := in.Write(packet)
+		setup.Must(t, err)
 	}
 	const suback = "\x90\x03\x00\x01\x00"
 	await(t, patience, func() bool { return strings.Contains(said.String(), suback) }, said.String)
@@ -181,9 +170,7 @@ func TestSmallRecords(t *testing.T) {
 	largest := 0
 	for _, m := range regexp.MustCompile(`<<< TLS 1.2, RecordHeader \[length 0005\]\s+17 03 03 (\w\w) (\w\w)`).FindAllStringSubmatch(said.String(), -1) {
 		b, err := hex.DecodeString(m[1] + m[2])
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		largest = max(largest, int(b[0])<<8|int(b[1]))
 	}
 	if largest < 1024 || largest > 1024+24 {

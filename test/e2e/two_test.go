@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -32,9 +33,7 @@ func TestTwoNodes(t *testing.T) {
 	second.Pause()
 	acked := count
 	for i := range count {
-		if err := pub.Publish(rawmqtt.Publish{Topic: "two/a", QoS: 1, ID: pub.next(), Payload: fmt.Append(nil, count+i)}); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, pub.Publish(rawmqtt.Publish{Topic: "two/a", QoS: 1, ID: pub.next(), Payload: fmt.Append(nil, count+i)}))
 	}
 	await(t, patience, func() bool {
 		if p, err := pub.Read(50 * time.Millisecond); err == nil && p.Type == rawmqtt.PUBACK && p.Reason < 0x80 {
@@ -69,9 +68,7 @@ func TestTwoNodesStop(t *testing.T) {
 			var out string
 			await(t, patience, func() bool { out, _ = first.TryCLI("", "status"); return strings.Contains(out, want) },
 				func() string { return fmt.Sprintf("status does not say %q:\n%s", want, out) })
-			if !strings.Contains(out, "(mqcluster)") || !strings.Contains(out, second.Advertise) {
-				t.Errorf("it names neither the cluster nor the other node:\n%s", out)
-			}
+			says(t, out, "(mqcluster)", second.Advertise)
 		}
 		second.Stop()
 		first.WaitReadyz(http.StatusServiceUnavailable, patience)

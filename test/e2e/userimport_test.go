@@ -6,12 +6,12 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // importing is one node that files of users are imported into.
@@ -56,10 +56,7 @@ func TestUserImportForeignHashes(t *testing.T) {
 		if out, err := shell(t, patience, "mosquitto_passwd", "-H", kind, "-c", "-b", file, kind, "real-secret"); err != nil {
 			t.Fatalf("mosquitto_passwd: %v: %s", err, out)
 		}
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := fileContent(t, file)
 		n.load(string(text), "1 users added")
 		_, hash, _ := strings.Cut(strings.TrimSpace(string(text)), ":")
 		n.logsIn(kind, hash, false)
@@ -95,9 +92,7 @@ func TestUserImportSpreadsheet(t *testing.T) {
 		later := strings.Replace(excel, "2099", "2098", 1)
 		n.load(later, "1 skipped")
 		n.load(later, "1 changed", "--existing", "update")
-		if out := n.CLI("user", "show", "dev1"); !strings.Contains(out, "a,b") {
-			t.Errorf("the roles are not set: %s", out)
-		}
+		says(t, n.CLI("user", "show", "dev1"), "a,b")
 
 		shown := n.refuses("username:password\ndev2:Hidden2\n", "line 1 looks like a header") +
 			n.refuses("dev3,Hidden3,a4:cf:12:00:00:01\n", "line 1 looks like a row of a table") +
@@ -109,17 +104,12 @@ func TestUserImportSpreadsheet(t *testing.T) {
 		n.load("device\ngen1\n", "1 certificates issued", "--generate-passwords", "--generate-certs", "--dir", dir)
 		n.load("device\ngen1\n", "0 certificates issued", "--generate-passwords", "--generate-certs", "--dir", dir)
 		n.load("device\ngen2\n", "1 certificates issued", "--generate-certs", "--dir", dir)
-		saved, err := os.ReadFile(filepath.Join(dir, "passwords.csv"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		saved := fileContent(t, filepath.Join(dir, "passwords.csv"))
 		_, generated, _ := strings.Cut(strings.TrimSpace(string(saved)), "\ngen1,")
 		n.logsIn("gen1", generated, true)
 		for _, name := range []string{"gen1", "gen2"} {
 			pair, err := tls.LoadX509KeyPair(filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			setup.Must(t, err)
 			config := c.ClientTLS.Clone()
 			config.Certificates = []tls.Certificate{pair}
 			login{address: n.Plain, tls: config}.must(t, clean(name+"-cert"))

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // cheap makes password hashes of some milliseconds.
@@ -26,9 +27,8 @@ func TestUserImport(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := NewCluster(t, Options{Flags: cheap})
 		salt := make([]byte, 16)
-		if _, err := rand.Read(salt); err != nil {
-			t.Fatal(err)
-		}
+		_, err := rand.Read(salt)
+		setup.Must(t, err)
 		encode := base64.RawStdEncoding.EncodeToString
 		lines := []string{"# devices", "", "hashed:$argon2id$v=19$m=1024,t=1,p=1$" + encode(salt) + "$" + encode(argon2.IDKey([]byte("secret"), salt, 1, 1024, 1, 32))}
 		for i := range 249 {
@@ -37,12 +37,8 @@ func TestUserImport(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "users")
 		load := func(want string) {
 			t.Helper()
-			if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			if got := c.Nodes[0].CLI("user", "import", file, "--role", "devices"); !strings.Contains(got, want) {
-				t.Errorf("the import says %q, want %q", got, want)
-			}
+			setup.Must(t, os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600))
+			says(t, c.Nodes[0].CLI("user", "import", file, "--role", "devices"), want)
 		}
 		load("250 users added, 0 changed, 0 unchanged")
 		at := func(n int, user, pass string) login {
@@ -67,9 +63,7 @@ func TestUserImport(t *testing.T) {
 		}
 
 		lines[2] = "hashed:$argon2id$v=19$m=1024,t=1,p=1$short$short"
-		if err := os.WriteFile(file, []byte(strings.Join(lines[:3], "\n")+"\nmany0:new"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, os.WriteFile(file, []byte(strings.Join(lines[:3], "\n")+"\nmany0:new"), 0o600))
 		if _, err := c.Nodes[0].TryCLI("", "user", "import", file); err == nil {
 			t.Error("a hash that nobody can verify was imported")
 		}

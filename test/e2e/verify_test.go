@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -104,26 +104,17 @@ func verifyLoad(t *testing.T, c *Cluster, sessions int) (stop func()) {
 // but as its own program would write it: the disk's checksums are right.
 func (n *Node) flip(t *testing.T, prefix string) (key []byte) {
 	t.Helper()
-	current, err := os.ReadFile(n.path("state", "CURRENT"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	current := fileContent(t, n.path("state", "CURRENT"))
 	db, err := pebble.Open(n.path("state", string(current)), &pebble.Options{DisableWAL: true, Logger: quietPebble{}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte(prefix)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	if !it.First() || !bytes.HasPrefix(it.Key(), []byte(prefix)) {
 		t.Fatalf("node %s has no record %q...", n.ID, prefix)
 	}
 	key, value := slices.Clone(it.Key()), slices.Clone(it.Value())
 	value[len(value)-1] ^= 1
-	if err := errors.Join(it.Close(), db.Set(key, value, pebble.NoSync), db.Flush(), db.Close()); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, errors.Join(it.Close(), db.Set(key, value, pebble.NoSync), db.Flush(), db.Close()))
 	return key
 }
 
