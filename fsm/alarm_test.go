@@ -54,9 +54,7 @@ func TestAlarmRevisionsArePublishedOnce(t *testing.T) {
 	} {
 		r.admin("a", alarmItem(rec))
 	}
-	if got, want := r.queue("pager", 0), []string{"1.1", "1.2", "2.1"}; !slices.Equal(got, want) {
-		t.Errorf("published %q, want %q", got, want)
-	}
+	equal(t, "published", r.queue("pager", 0), []string{"1.1", "1.2", "2.1"})
 	for s := range r.beforeAndAfterRestart {
 		if all := s.Alarms(); len(all) != 2 || all[0].Ended != 9 || all.Active()["k"].GetId() != 2 || all.NextID() != 3 {
 			t.Errorf("stored %v", all)
@@ -132,9 +130,7 @@ func TestOfflineAlarmSettings(t *testing.T) {
 		t.Errorf("by default %q", roles)
 	}
 	r.set("alarms.offline_roles", "valve, sensor,valve")
-	if roles := r.store.Limits().OfflineAlarmRoles(); !slices.Equal(roles, []string{"sensor", "valve"}) {
-		t.Errorf("got %q", roles)
-	}
+	equal(t, "the roles", r.store.Limits().OfflineAlarmRoles(), []string{"sensor", "valve"})
 	for _, bad := range [][2]string{{"alarms.offline_roles", "a,,b"}, {"alarms.offline_after", "0"}, {"alarms.offline_after", "15"}} {
 		if CheckSetting(bad[0], bad[1]) == nil {
 			t.Errorf("%s=%s is accepted", bad[0], bad[1])

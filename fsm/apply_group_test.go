@@ -43,9 +43,7 @@ func TestEachBatchOfAGroupIsJudgedAlone(t *testing.T) {
 	r.events = nil
 	r.apply(groupOf(first, first, early, second))
 
-	if got := r.queue("reader", 0); !slices.Equal(got, []string{"1", "2", "3"}) {
-		t.Errorf("the queue is %q", got)
-	}
+	equal(t, "the queue", r.queue("reader", 0), []string{"1", "2", "3"})
 	if n := r.store.Commands() - before; n != 3 {
 		t.Errorf("%d commands were counted, want 3", n)
 	}

@@ -671,9 +671,9 @@ func TestRestartAndSnapshot(t *testing.T) {
 	}
 	same(t, "restored", before, dump(t, other))
 	// Blocks are of 512 bytes: some of these cuts are between two files.
-	for n := 0; n < sink.Len()-512; n += 512 {
-		if err := other.Restore(io.NopCloser(bytes.NewReader(sink.Bytes()[:n]))); err == nil {
-			t.Fatalf("%d bytes of a snapshot of %d were taken", n, sink.Len())
+	for n := 0; n < len(data)-512; n += 512 {
+		if err := other.Restore(io.NopCloser(bytes.NewReader(data[:n]))); err == nil {
+			t.Fatalf("%d bytes of a snapshot of %d were taken", n, len(data))
 		}
 	}
 	same(t, "after a bad snapshot", before, dump(t, other))

@@ -15,7 +15,9 @@ import (
 func logOfTerms(t rapid.TB, terms []uint64) raft.LogStore {
 	log := raft.NewInmemStore()
 	for i, term := range terms {
-		noError(t, log.StoreLog(&raft.Log{Index: uint64(i + 1), Term: term, AppendedAt: time.Unix(0, int64(1000+i))}))
+		if err := log.StoreLog(&raft.Log{Index: uint64(i + 1), Term: term, AppendedAt: time.Unix(0, int64(1000+i))}); err != nil {
+			t.Fatal(err)
+		}
 	}
 	return log
 }

@@ -199,7 +199,6 @@ func TestConnectorBridgeOlderSave(t *testing.T) {
 		}
 		publish(map[string]string{"up/set": "old", "up/gone": "old", "plant/set": "old", "plant/gone": "old"})
 		var save []byte
-		var err error
 		b.outage(func() {
 			b.far.stop()
 			save = fileContent(t, file)

@@ -171,7 +171,7 @@ func TestMoveWithoutAStop(t *testing.T) {
 		}
 	}
 	t.Log(n.CLI("move", "status", "--users", users))
-	_, err := n.TryCLI("", "move", "finish", "--users", users, "--quiet", "0s")
+	_, err = n.TryCLI("", "move", "finish", "--users", users, "--quiet", "0s")
 	says(t, fmt.Sprint(err), "spare", "--force")
 	says(t, n.CLI("move", "finish", "--users", users, "--quiet", "0s", "--force"), "spare")
 	n.as("spare").hears(t, badLogin)
