@@ -20,7 +20,7 @@ import (
 func TestEveryOperationIsDone(t *testing.T) {
 	n, cfg := opstest.NewNode(t, fsm.Level), &config.Config{DataDir: t.TempDir()}
 	configure := func(context.Context, api.ConfigRequest) (r api.ConfigResult, _ error) { return r, nil }
-	op, err := Open(Deps{
+	op, err := Open(t.Context(), Deps{
 		Config: func() *config.Config { return cfg }, Node: Node{PlanConfig: configure, ApplyConfig: configure},
 		// Not n.Cluster, which already serves the RPC of n.Changes.
 		Cluster: cluster.New("a", n, n.Store, n), Store: n.Store,

@@ -59,6 +59,16 @@ func runProgram(ctx context.Context, t *testing.T, binary string, env []string, 
 	return stdout.String(), err
 }
 
+// refusesCLI requires a command to fail with these words.
+func (n *Node) refusesCLI(args []string, words ...string) {
+	n.t.Helper()
+	out, err := n.TryCLI("", args...)
+	if err == nil {
+		n.t.Errorf("%q was not refused: %s", args, out)
+	}
+	says(n.t, fmt.Sprint(err), words...)
+}
+
 // socketActor is how the audit log names the caller of a command. Only the kernel can tell its user.
 func socketActor(t *testing.T) string {
 	if inprocess.Of(t) != nil {

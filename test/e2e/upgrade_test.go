@@ -141,16 +141,6 @@ func (n *Node) awaitNewestLevel() {
 	}, func() string { return fmt.Sprintf("the feature levels are %+v", status) })
 }
 
-// refusesCLI requires a command to fail with these words.
-func (n *Node) refusesCLI(args []string, words ...string) {
-	n.t.Helper()
-	out, err := n.TryCLI("", args...)
-	if err == nil {
-		n.t.Errorf("%q was not refused: %s", args, out)
-	}
-	says(n.t, fmt.Sprint(err), words...)
-}
-
 // upgradeSnapshots has a released leader send a snapshot to this program, and this program send one to a released follower.
 func upgradeSnapshots(t *testing.T, u *rollingUpgrade) {
 	catchUp := func(n *Node, name string, restart func()) {

@@ -70,8 +70,7 @@ func describesFlag(line string, f *pflag.Flag) bool {
 }
 
 func TestReferenceCoversEveryCommandAndFlag(t *testing.T) {
-	app := fakeApp()
-	wire(app) // This adds bench and demo.
+	app := New(fakeApp().Console, Build{}, nil) // Unlike the fake, it has bench and demo.
 	sections := referenceSections(t, app)
 	for _, c := range reference.VisibleCommands(app.Root()) {
 		name := c.CommandPath()
