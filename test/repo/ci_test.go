@@ -20,7 +20,7 @@ func TestSelectedTestsExist(t *testing.T) {
 		{"Makefile", "SMOKE ?= ", e2e},
 		{"Makefile", "RACE_INTEGRATION ?= ", e2e},
 		{"Makefile", "RACE_E2E ?= ", e2e},
-		{"Makefile", "RACE_SKIP ?= ", testSource(t, "*/*_test.go") + testSource(t, "*/*/*_test.go")},
+		{"Makefile", "RACE_SKIP ?= ", allTestSource(t)},
 		{".ci/run", "sensitive=", e2e},
 	} {
 		for _, name := range selectedTests(t, list.file, list.start) {
@@ -42,7 +42,7 @@ func TestLongStageListsExistingTests(t *testing.T) {
 
 // TestGuaranteesAreTestedByDefault keeps the tests that the guarantees cite in the default run of CI.
 func TestGuaranteesAreTestedByDefault(t *testing.T) {
-	all := testSource(t, "*/*_test.go") + testSource(t, "*/*/*_test.go")
+	all := allTestSource(t)
 	leftOut := slices.Concat(strings.Fields(read(t, ".ci/long")), selectedTests(t, ".ci/run", "variants="))
 	cited := regexp.MustCompile("`Test(\\w+)`").FindAllStringSubmatch(read(t, "docs/reference/guarantees.md"), -1)
 	if len(cited) < 12 {
@@ -74,6 +74,11 @@ func TestReleaseStageHasTheVariants(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("variants in .ci/run lists %v, want %v", got, want)
 	}
+}
+
+func allTestSource(t *testing.T) string {
+	t.Helper()
+	return testSource(t, "*/*_test.go") + testSource(t, "*/*/*_test.go") + testSource(t, "cmd/*/*/*_test.go")
 }
 
 // testSource returns the concatenated files that match a pattern.

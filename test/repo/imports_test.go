@@ -36,6 +36,9 @@ const lru = "github.com/hashicorp/golang-lru/v2"
 // everywhere are the helpers that auth and every layer that is not pure may use.
 var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
 
+// forAllTests are the helpers that every test may use.
+var forAllTests = []string{"internal/poll", "test/memnet", "test/seed", "test/testcert"}
+
 // domain is what every part above it may use.
 var domain = []string{"mqtt/topics", "mqtt/session", "auth"}
 
@@ -156,6 +159,7 @@ var layers = []layer{
 	{dir: "test/memnet"},
 	{dir: "test/inprocess", uses: []string{"cmd/mqcluster/app", "cmd/mqcluster/cli", "node", "config", "cluster/consensus", "cluster/raftlog", "internal/process", "internal/localcluster"}},
 	{dir: "test/seed"},
+	{dir: "test/testcert"},
 	{dir: "test/internal/openapi", uses: []string{"api"}},
 	{dir: "test/helm", uses: []string{"test", "internal/seqcheck", "internal/poll"}},
 	{dir: "test", uses: []string{"test/inprocess", "internal/process", "internal/localcluster"}},
@@ -299,8 +303,8 @@ func (l *layer) refuses(s source, path string) string {
 		if dir == "api" && s.dir == "test/e2e" {
 			return "" // It has no server code, and the tests of tenants must call every operation in its table.
 		}
-		if (dir == "internal/poll" || dir == "test/memnet" || dir == "test/seed") && (s.test || below(s.dir, "test")) {
-			return "" // Every test may wait, use the network in memory, and take a seed.
+		if slices.Contains(forAllTests, dir) && (s.test || below(s.dir, "test")) {
+			return ""
 		}
 		to := layerOf(dir)
 		if to == l || to != nil && slices.ContainsFunc(l.uses, func(u string) bool { return below(dir, u) && below(u, to.dir) }) {
