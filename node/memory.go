@@ -104,14 +104,18 @@ func (m *memoryMonitor) recordTraffic(messages, hashes int64, clients int) {
 	m.messages = messages
 }
 
+// initialRuntimeLimit is GOMEMLIMIT. It is read before any node has changed the runtime's limit, or a node that
+// is opened again in the same process would take its predecessor's lower limit for the operator's.
+var initialRuntimeLimit = debug.SetMemoryLimit(-1)
+
 // newMemoryMonitor sets the Go runtime's memory limit and GOGC, and registers the memory metrics. A limit of
 // 0 means GOMEMLIMIT, or else three quarters of the available memory. The limit is soft: near it, the garbage
 // collector works harder and new clients are refused.
 func newMemoryMonitor(limit uint64, log *slog.Logger, reg prometheus.Registerer) (*memoryMonitor, error) {
 	m := &memoryMonitor{limit: limit, log: log}
 	if m.limit == 0 {
-		if set := debug.SetMemoryLimit(-1); set != math.MaxInt64 {
-			m.limit = uint64(set) // GOMEMLIMIT
+		if set := initialRuntimeLimit; set != math.MaxInt64 {
+			m.limit = uint64(set)
 		} else {
 			m.limit = availableMemory(os.DirFS("/")) / 4 * 3
 		}

@@ -31,11 +31,13 @@ func TestCatchUpBySnapshot(t *testing.T) {
 		p := leader.Connect(clean("snap-pub"))
 		snapshots := strings.Count(leader.Log(), "snapshot complete")
 		sent := 0
-		await(t, 2*time.Minute, func() bool {
+		for ; sent < 1000; sent++ {
 			p.Pub(fmt.Sprintf("snap/%d", sent%50), 1, true, fmt.Sprint(sent))
-			sent++
-			return sent > 1000 && strings.Count(leader.Log(), "snapshot complete") > snapshots+1
-		}, func() string { return "the leader took no snapshot" })
+			time.Sleep(20 * time.Millisecond)
+		}
+		if strings.Count(leader.Log(), "snapshot complete") < snapshots+2 {
+			t.Fatal("the leader took fewer than two snapshots")
+		}
 		c.Links.Heal()
 		t.Logf("ready %v after the link is whole, %d messages behind", away.WaitReadyz(200, patience).Round(time.Millisecond), sent)
 		again := away.Connect(persistent("keep", 3600))

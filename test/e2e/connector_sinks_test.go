@@ -139,8 +139,8 @@ func TestConnectorWebhook(t *testing.T) {
 // TestConnectorMoves tells for how long a target gets nothing when the connector's node stops,
 // dies or hangs. The bounds hold on a quiet machine, and so count with E2E_LONG only.
 func TestConnectorMoves(t *testing.T) {
-	t.Parallel()
 	if !long() {
+		t.Parallel()
 	}
 	var last, gap atomic.Int64
 	url, got := startHook(t, func(http.ResponseWriter, *http.Request) bool {

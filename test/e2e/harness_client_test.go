@@ -153,8 +153,8 @@ func (r *Run) Subscribe(cfg history.SubscriberConfig) *history.Subscriber {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	s, err := history.StartSubscriber(ctx, r.Recorder, cfg)
-	r.t.Cleanup(s.Disconnect)
 	setup.Must(r.t, err)
+	r.t.Cleanup(s.Disconnect)
 	return s
 }
 

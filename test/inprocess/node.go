@@ -121,6 +121,7 @@ func (i *instance) Write(p []byte) (int, error) {
 
 // run runs the command line until it returns or crashes, and returns the exit code.
 func (i *instance) run(env, args []string) int {
+	defer i.node.Store(nil) // Cobra keeps every command's flags in a global table, and through them the instance.
 	defer i.host.Kill()
 	defer i.terminate()
 	program := app.New(&cli.Console{In: strings.NewReader(""), Out: i, Err: i, Env: env}, build, i.open)

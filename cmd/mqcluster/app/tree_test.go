@@ -106,11 +106,11 @@ var substitution = regexp.MustCompile(`"\$\([^)]*\)"`)
 // TestDocumentedCommandsParse: what the documents have an operator type names verbs and
 // flags that exist. Those in blocks "sh on=…" are run as well, by make quickstart.
 func TestDocumentedCommandsParse(t *testing.T) {
-	files, err := filepath.Glob(filepath.Join("..", "..", "docs", "*", "*.md"))
+	files, err := filepath.Glob(filepath.Join("..", "..", "..", "docs", "*", "*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	files = append(files, filepath.Join("..", "..", "docs", "runbook.md"), filepath.Join("..", "..", "docs", "benchmarks.md"), filepath.Join("..", "..", "README.md"), filepath.Join("..", "..", "deploy", "grafana", "README.md"))
+	files = append(files, filepath.Join("..", "..", "..", "docs", "runbook.md"), filepath.Join("..", "..", "..", "docs", "benchmarks.md"), filepath.Join("..", "..", "..", "README.md"), filepath.Join("..", "..", "..", "deploy", "grafana", "README.md"))
 	found := 0
 	for _, file := range files {
 		if name := filepath.Base(file); name == "cli.md" || name == "licences.md" {
