@@ -4,26 +4,26 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
 	"io"
 	"log/slog"
-	"math/big"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
 // logText gathers what is logged.
@@ -55,6 +55,8 @@ type secured struct {
 	log     *logText
 	pool    *x509.CertPool
 	server  *Server
+	// dial connects to the server. It is nil on the real network.
+	dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// issue makes a client certificate.
 	issue func(name string) tls.Certificate
 }
@@ -64,23 +66,35 @@ func openSecured(t *testing.T) *secured {
 	return openBounded(t, Config{}, nil)
 }
 
+func openInMemory(t *testing.T) *secured {
+	host := memnet.New(0, 0).NewHost("a")
+	s := openBounded(t, Config{}, nil, listenOn(host))
+	s.dial = host.DialContext
+	return s
+}
+
+// listenOn makes a server listen on a network in memory, for tests on virtual time.
+func listenOn(host *memnet.Host) func(*Deps) {
+	return func(d *Deps) {
+		d.Listen = func(ctx context.Context, address string) (net.Listener, error) {
+			return host.Listen(ctx, "tcp", address)
+		}
+	}
+}
+
 // openBounded opens an API with other limits, which counts in r.
 func openBounded(t *testing.T, config Config, r prometheus.Registerer, more ...func(*Deps)) *secured {
 	t.Helper()
 	config.Node, config.APIListen = "a", "127.0.0.1:0"
 	s := &secured{t: t, tokens: &fakeTokens{certs: map[string]api.Role{"anna": api.RoleOperator}}, cluster: &fakeCluster{}, ops: &fake{}, book: &auditBook{}, log: &logText{}, pool: x509.NewCertPool()}
-	caKey, ca := certificate(t, nil, nil, "ca")
-	s.pool.AddCert(ca)
-	key, leaf := certificate(t, ca, caKey, "localhost")
-	s.issue = func(name string) tls.Certificate {
-		k, c := certificate(t, ca, caKey, name)
-		return tls.Certificate{Certificate: [][]byte{c.Raw}, PrivateKey: k}
-	}
+	ca := certificate(t, nil, "ca")
+	s.pool.AddCert(ca.Leaf)
+	s.issue = func(name string) tls.Certificate { return *certificate(t, ca, name) }
 	deps := Deps{
 		Registerer: r,
 		Operations: s.operations(), Auditor: s.book, Access: s.tokens, Logger: slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		TLS: &tls.Config{
-			Certificates: []tls.Certificate{{Certificate: [][]byte{leaf.Raw}, PrivateKey: key}},
+			Certificates: []tls.Certificate{s.issue("localhost")},
 			ClientCAs:    s.pool, ClientAuth: tls.VerifyClientCertIfGiven, MinVersion: tls.VersionTLS12,
 		},
 	}
@@ -101,29 +115,14 @@ func openBounded(t *testing.T, config Config, r prometheus.Registerer, more ...f
 	return s
 }
 
-func certificate(t *testing.T, ca *x509.Certificate, caKey *ecdsa.PrivateKey, name string) (*ecdsa.PrivateKey, *x509.Certificate) {
+// certificate issues one for localhost. Without a CA, it makes a CA.
+func certificate(t *testing.T, ca *tls.Certificate, name string) *tls.Certificate {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name}, DNSNames: []string{"localhost"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
+	c := testcert.Issue(t, &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, DNSNames: []string{"localhost"}, IsCA: ca == nil, BasicConstraintsValid: ca == nil,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	if ca == nil {
-		c.IsCA, c.BasicConstraintsValid, ca, caKey = true, true, c, key
-	}
-	raw, err := x509.CreateCertificate(rand.Reader, c, ca, &key.PublicKey, caKey)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err = x509.ParseCertificate(raw)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return key, c
+	}, ca)
+	return &c
 }
 
 // ask is one request.
@@ -163,13 +162,20 @@ func (s *secured) try(c ask) (*http.Response, error) {
 	if c.cert != nil {
 		settings.Certificates = []tls.Certificate{*c.cert}
 	}
-	transport := &http.Transport{TLSClientConfig: settings, DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: settings, DisableKeepAlives: true, DialContext: s.dial}
 	return transport.RoundTrip(r) // redirects are not followed
 }
 
 func (s *secured) status(c ask) int {
 	s.t.Helper()
 	return s.do(c).StatusCode
+}
+
+func (s *secured) wantStatus(what string, c ask, want int) {
+	s.t.Helper()
+	if got := s.status(c); got != want {
+		s.t.Errorf("%s: status %d, want %d", what, got, want)
+	}
 }
 
 func TestWhoMayDoWhat(t *testing.T) {
@@ -345,32 +351,28 @@ func TestWritesMayBeRepeated(t *testing.T) {
 		t.Errorf("another key: %d", status)
 	}
 	for range 2 {
-		if got := s.status(ask{method: "PUT", path: "/v1/retained/plant%2Fa", body: `{"text":"x","qos":1}`, token: token}); got != 200 {
-			t.Errorf("retain: %d", got)
-		}
+		s.wantStatus("retain", ask{method: "PUT", path: "/v1/retained/plant%2Fa", body: `{"text":"x","qos":1}`, token: token}, 200)
 	}
 	if s.cluster.count() != 3 {
 		t.Errorf("the same retained message was published %d times", s.cluster.count()-2)
 	}
 	for range 2 {
-		if got := s.status(ask{method: "DELETE", path: "/v1/retained/plant/a", token: token}); got != 200 {
-			t.Errorf("clear: %d", got)
-		}
+		s.wantStatus("clear", ask{method: "DELETE", path: "/v1/retained/plant/a", token: token}, 200)
 	}
 	if s.cluster.count() != 4 {
 		t.Errorf("cleared %d times", s.cluster.count()-3)
 	}
 	_, id := s.tokens.add("x", api.RoleViewer)
 	for range 2 {
-		if got := s.status(ask{method: "DELETE", path: "/v1/api-tokens/" + id, token: token}); got != 200 {
-			t.Errorf("remove a token: %d", got)
-		}
+		s.wantStatus("remove a token", ask{method: "DELETE", path: "/v1/api-tokens/" + id, token: token}, 200)
 	}
 }
 
 // A stream ends when the token of who watches is removed, and when the node closes.
-func TestWatchEnds(t *testing.T) {
-	s := openSecured(t)
+func TestWatchEnds(t *testing.T) { synctest.Test(t, testWatchEnds) }
+
+func testWatchEnds(t *testing.T) {
+	s := openInMemory(t)
 	token, id := s.tokens.add("v", api.RoleViewer)
 	r := s.do(ask{method: "GET", path: "/v1/watch/overview", token: token})
 	if r.StatusCode != 200 || r.Header.Get("Content-Type") != "text/event-stream" {
@@ -396,7 +398,7 @@ func TestWatchEnds(t *testing.T) {
 	if err := s.server.Close(); err != nil {
 		t.Error(err)
 	}
-	if took := time.Since(start); took > closeTimeout {
+	if took := time.Since(start); took >= closeTimeout {
 		t.Errorf("closing waited %v for who watches", took)
 	}
 	_, _ = io.Copy(io.Discard, r.Body) // it ends
@@ -416,15 +418,9 @@ func TestDashboardFiles(t *testing.T) {
 		t.Errorf("policy %q", policy)
 	}
 	tag := r.Header.Get("ETag")
-	if got := s.status(ask{method: "GET", path: "/", header: map[string]string{"If-None-Match": tag}}); got != 304 {
-		t.Errorf("again: %d", got)
-	}
-	if got := s.status(ask{method: "GET", path: "/../server.go"}); got != 404 {
-		t.Errorf("a file that is none: %d", got)
-	}
-	if got := s.status(ask{method: "POST", path: "/"}); got != 405 {
-		t.Errorf("POST: %d", got)
-	}
+	s.wantStatus("again", ask{method: "GET", path: "/", header: map[string]string{"If-None-Match": tag}}, 304)
+	s.wantStatus("a file that is none", ask{method: "GET", path: "/../server.go"}, 404)
+	s.wantStatus("POST", ask{method: "POST", path: "/"}, 405)
 }
 
 // The program works over the network as it does over the socket.
@@ -456,10 +452,8 @@ func TestRemoteClient(t *testing.T) {
 	if change, err := c.RemoveAPIToken(t.Context(), made.ID); err != nil || change.Index != 0 {
 		t.Error(change, err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
 	strange := api.NewRemoteClient(s.url, token, &tls.Config{RootCAs: x509.NewCertPool()})
-	if _, err := strange.Status(ctx); err == nil || !strings.Contains(err.Error(), "--ca-file") {
+	if _, err := strange.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "--ca-file") {
 		t.Error("an unknown CA:", err)
 	}
 }

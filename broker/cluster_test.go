@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,15 +27,17 @@ import (
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/memnet"
 )
 
-// cluster is some nodes in one process: the real state (package fsm) behind a
-// log that has one order and no faults, but those that a test makes.
+// cluster is several nodes in one process. Each has a real fsm.Store behind a fake Raft log, which has no faults
+// except those that a test injects.
 type cluster struct {
 	applied atomic.Uint64 // the last index that every node has applied
 
-	t     testing.TB
-	nodes []*node
+	t       testing.TB
+	network network
+	nodes   []*node
 
 	mu    sync.Mutex
 	cond  sync.Cond
@@ -42,17 +45,30 @@ type cluster struct {
 	stop  bool
 	done  chan struct{}
 
+	// applying is locked around the stores' apply locks. It is a channel, so that virtual time passes while Locked waits.
+	applying chan struct{}
+
 	index uint64
 	stamp int64
 	skew  atomic.Int64 // added to log time, ms
 
 	losesAnswer atomic.Bool // to the next EndForTakeover
 
-	// slow is a node to which messages of the mesh are under way until let, called by
-	// one test.
-	slow  atomic.Pointer[node]
-	way   []func()
-	flush atomic.Pointer[func()]
+	// QoS 0 messages to delayedNode wait in delayedForwards until releaseForwards.
+	delayedNode     atomic.Pointer[node]
+	delayedForwards []func()
+	flush           atomic.Pointer[func()]
+}
+
+// network is what clients reach the nodes over: a memnet.Host on virtual time, and otherwise tcpNetwork.
+type network interface {
+	Listen(ctx context.Context, network, address string) (net.Listener, error)
+	DialContext(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+type tcpNetwork struct {
+	net.ListenConfig
+	net.Dialer
 }
 
 type submitted struct {
@@ -73,33 +89,33 @@ type node struct {
 	beforeEvent  atomic.Pointer[func(fsm.Event)]
 	awaitApplied atomic.Pointer[func(index uint64)] // what Routes.AwaitApplied does
 
-	inc, pack uint64
-	pending   []func(fsm.Result) // of the pack that is being applied
-	dead      atomic.Bool        // items are lost
-	unleased  atomic.Bool
-	claims    atomic.Pointer[error] // what becomes of every claim; nil: they go to the log
-	held      *held                 // marks are not submitted
-	scarce    atomic.Bool
-	filled    atomic.Bool            // with retained messages
-	heavy     atomic.Pointer[string] // user
-	denied    atomic.Pointer[func(publish bool, topic string) bool]
-	quota     atomic.Pointer[auth.Quota]
-	version   atomic.Uint64
-	synced    atomic.Pointer[chan struct{}]           // what Routes.Synced returns; nil: a closed one
-	views     atomic.Int64                            // open
-	late      atomic.Bool                             // what Routes.HasLatePeer returns
-	looked    atomic.Pointer[func()]                  // called once, after the next read of retained messages
-	viewed    atomic.Pointer[func()]                  // called once, before the next view is closed
-	greeted   atomic.Int32                            // clients that have said who they are
-	wrap      atomic.Pointer[func(net.Conn) net.Conn] // what clients come over; nil: TCP
-	login     atomic.Pointer[ConnInfo]                // the certificate and user name settings of new connections
-	serverLog lines
-	told      lines // of refusals
-	history   testHistory
+	inc, pack         uint64
+	pending           []func(fsm.Result) // of the pack that is being applied
+	dead              atomic.Bool        // items are lost
+	unleased          atomic.Bool
+	claimError        atomic.Pointer[error] // if set, every claim fails with it
+	held              *held                 // items that are kept from the log
+	diskLow           atomic.Bool
+	retainedFull      atomic.Bool
+	heavyUser         atomic.Pointer[string] // the user who is refused more memory
+	denied            atomic.Pointer[func(publish bool, topic string) bool]
+	quota             atomic.Pointer[auth.Quota]
+	version           atomic.Uint64
+	synced            atomic.Pointer[chan struct{}] // what Routes.Synced returns; nil: a closed one
+	views             atomic.Int64                  // open
+	hasLatePeer       atomic.Bool
+	afterRetainedRead atomic.Pointer[func()]                  // called once, after the next read of retained messages
+	beforeViewClose   atomic.Pointer[func()]                  // called once, before the next view is closed
+	credentialsSeen   atomic.Int32                            // calls of ConnInfo.OnCredentials
+	wrap              atomic.Pointer[func(net.Conn) net.Conn] // wraps the server's end of new connections
+	login             atomic.Pointer[ConnInfo]                // the certificate and user name settings of new connections
+	serverLog         lines
+	problemLog        lines
+	history           testHistory
 }
 
-// completed gives a figure to each setting that a test leaves out.
-func completed(c Config) Config {
+// withDefaults fills in the settings that a test leaves out.
+func withDefaults(c Config) Config {
 	set(&c.MaxPacketSize, 1<<20)
 	set(&c.ReceiveMaximum, 1000)
 	set(&c.MaxInflight, 1000)
@@ -110,7 +126,7 @@ func completed(c Config) Config {
 	set(&c.RetainedRate, 10_000)
 	set(&c.TopicAliasMaximum, 64)
 	set(&c.MaxSessionExpiry, session.Never)
-	set(&c.ConnectTimeout, 10*time.Second)
+	set(&c.ConnectTimeout, 2*waitTimeout())
 	set(&c.StallTimeout, 30*time.Second)
 	set(&c.NoLeaseTimeout, 10*time.Second)
 	set(&c.DrainGrace, 60)
@@ -122,13 +138,16 @@ func set[T comparable](v *T, to T) { *v = cmp.Or(*v, to) }
 
 func newCluster(t testing.TB, size int, cfg Config) *cluster {
 	t.Helper()
-	cfg = completed(cfg)
-	c := &cluster{t: t, done: make(chan struct{})}
+	cfg = withDefaults(cfg)
+	c := &cluster{t: t, network: new(tcpNetwork), done: make(chan struct{}), applying: make(chan struct{}, 1)}
+	if isVirtualTime() {
+		c.network = memnet.New(0, 0).NewHost("test")
+	}
 	c.cond.L = &c.mu
 	for i := range size {
 		n := &node{c: c, id: fmt.Sprintf("n%d", i+1), held: new(held)}
 		var err error
-		n.store, err = fsm.Open(t.Context(), fsm.Config{Dir: "state", Node: n.id, FS: vfs.NewMem()}, fsm.Deps{
+		n.store, err = fsm.Open(t.Context(), fsm.Config{Dir: "state", Node: n.id, FS: vfs.NewMem(), TopicPlaces: 1 << 10}, fsm.Deps{
 			Observe: n.observe,
 			Halt:    func(err error) { panic(err) },
 		})
@@ -136,12 +155,12 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 			t.Fatal(err)
 		}
 		n.broker, err = Open(t.Context(), cfg, Deps{
-			Log: n, Routes: (*testRoutes)(n), Auth: (*testAuth)(n), NodeID: n.id, ClusterTime: n.store.Stamp, DiskLow: n.scarce.Load, EndForTakeover: c.handOver,
-			RetainedFull: n.filled.Load, History: &n.history, Logger: slog.New(slog.NewTextHandler(&n.serverLog, nil)),
+			Log: n, Routes: (*testRoutes)(n), Auth: (*testAuth)(n), NodeID: n.id, ClusterTime: n.store.Stamp, DiskLow: n.diskLow.Load, EndForTakeover: c.endForTakeover,
+			RetainedFull: n.retainedFull.Load, History: &n.history, Logger: slog.New(slog.NewTextHandler(&n.serverLog, nil)),
 			Receipts: n.store.ReceiptFilters, SeparateCopies: n.store.SeparateCopies,
 			Tenants: n.store.Tenants, TenantOf: testTenantOf, CheckTenantClient: n.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
-			NoMemoryFor: func(user string) bool { u := n.heavy.Load(); return u != nil && *u == user },
-			Problems:    problems.New(slog.New(slog.NewTextHandler(&n.told, nil))), AuthMethods: map[string]AuthMethod{"ask": challenge{}},
+			NoMemoryFor: func(user string) bool { u := n.heavyUser.Load(); return u != nil && *u == user },
+			Problems:    problems.New(slog.New(slog.NewTextHandler(&n.problemLog, nil))), AuthMethods: map[string]AuthMethod{"ask": challenge{}},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -165,7 +184,7 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 	return c
 }
 
-func (c *cluster) handOver(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error) {
+func (c *cluster) endForTakeover(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error) {
 	for _, n := range c.nodes {
 		if n.id == node && !n.dead.Load() && ctx.Err() == nil {
 			if r, err := n.broker.EndForTakeover(ctx, client, user, epoch); !c.losesAnswer.Swap(false) {
@@ -233,6 +252,8 @@ func (c *cluster) apply(e *logpb.Entry) {
 	if err != nil {
 		panic(err)
 	}
+	c.applying <- struct{}{}
+	defer func() { <-c.applying }()
 	for _, n := range c.nodes {
 		n.store.Apply(&raft.Log{Index: c.index, Type: raft.LogCommand, Data: data})
 		n.broker.SetApplied(c.index)
@@ -293,6 +314,9 @@ func (c *cluster) do(f func()) {
 	<-ready
 }
 
+// commit applies an item between two entries of the running log.
+func (c *cluster) commit(it *logpb.Item) { c.do(func() { c.admin(c.nodes[0], it) }) }
+
 func (c *cluster) submit(s submitted) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -300,11 +324,10 @@ func (c *cluster) submit(s submitted) {
 	c.cond.Signal()
 }
 
-// settle waits until all that was submitted before is applied.
-func (c *cluster) settle() { c.do(func() {}) }
+// settle waits until the cluster has done all that it can do before time passes, such as applying what was submitted.
+func (c *cluster) settle() { synctest.Wait() }
 
-// crash lets a node lose its place: what it submits is lost, its clients are
-// told nothing.
+// crash marks a node as down. What it submits is lost, and its connections close without a DISCONNECT.
 func (c *cluster) crash(n *node) {
 	n.dead.Store(true)
 	n.ln.Close()
@@ -343,7 +366,7 @@ func (n *node) SubmitUnless(broken *atomic.Bool, item *logpb.Item, done func(fsm
 }
 
 func (n *node) Submit(item *logpb.Item, done func(fsm.Result)) {
-	refused := n.claims.Load()
+	refused := n.claimError.Load()
 	switch {
 	case refused != nil && item.GetClaim() != nil:
 		done(fsm.Result{Err: *refused})
@@ -363,23 +386,23 @@ func (n *node) Submit(item *logpb.Item, done func(fsm.Result)) {
 	}
 }
 
-// held are items that take their time on the way to the log.
+// held keeps the items that match a predicate from reaching the log.
 type held struct {
 	mu   sync.Mutex
 	is   func(*logpb.Item) bool
 	kept []submitted
 }
 
-// hold keeps items of a node back until letGo.
+// hold keeps items of a node back until releaseHeld.
 func (n *node) hold(is func(*logpb.Item) bool) {
 	n.held.mu.Lock()
 	defer n.held.mu.Unlock()
 	n.held.is = is
 }
 
-func isMark(it *logpb.Item) bool { return it.GetOutbound() != nil }
+func isQoS2State(it *logpb.Item) bool { return it.GetOutbound() != nil }
 
-func (n *node) letGo() {
+func (n *node) releaseHeld() {
 	n.held.mu.Lock()
 	defer n.held.mu.Unlock()
 	for _, s := range n.held.kept {
@@ -398,7 +421,12 @@ func (h *held) keep(item *logpb.Item, s submitted) bool {
 	return true
 }
 
-func (n *node) Locked(f func(session.Pos, func() fsm.View))   { n.store.Locked(f) }
+func (n *node) Locked(f func(session.Pos, func() fsm.View)) {
+	n.c.applying <- struct{}{}
+	defer func() { <-n.c.applying }()
+	n.store.Locked(f)
+}
+
 func (n *node) View() fsm.View                                { n.views.Add(1); return countedView{n.store.View(), n} }
 func (n *node) Holder(client string) fsm.Holder               { return n.store.Holder(client) }
 func (n *node) Leased() bool                                  { return !n.unleased.Load() }
@@ -418,14 +446,14 @@ type countedView struct {
 
 func (v countedView) Retained(filter string, after []byte, upTo session.Pos, yield func(session.Pos, *session.Message) bool) error {
 	err := v.View.Retained(filter, after, upTo, yield)
-	if f := v.n.looked.Swap(nil); f != nil {
+	if f := v.n.afterRetainedRead.Swap(nil); f != nil {
 		(*f)()
 	}
 	return err
 }
 
 func (v countedView) Close() error {
-	if f := v.n.viewed.Swap(nil); f != nil {
+	if f := v.n.beforeViewClose.Swap(nil); f != nil {
 		(*f)()
 	}
 	v.n.views.Add(-1)
@@ -486,34 +514,34 @@ func (r *testRoutes) Forward(_ Sender, msgs []*session.Message, peers []uint64, 
 		}
 		deliver := func() {
 			// Like the real mesh, wait for the publisher's earlier messages: its own node applies them first.
-			poll.Until(patience, 100*time.Microsecond, func() bool { return r.c.applied.Load() >= index })
+			poll.Until(waitTimeout(), 100*time.Microsecond, func() bool { return r.c.applied.Load() >= index })
 			for _, m := range own {
 				n.broker.DeliverRemote(m, RemoteOrder{AsOf: asOf, Index: index, Ordered: true}, new(any))
 			}
 		}
 		switch {
 		case len(own) == 0:
-		case r.c.slow.Load() != n:
+		case r.c.delayedNode.Load() != n:
 			deliver()
 		default:
 			r.c.mu.Lock()
-			r.c.way = append(r.c.way, deliver)
+			r.c.delayedForwards = append(r.c.delayedForwards, deliver)
 			r.c.mu.Unlock()
 		}
 	}
 }
 
-// let ends slow: what is under way arrives. It reports how much that was.
-func (c *cluster) let() int {
-	c.slow.Store(nil)
+// releaseForwards delivers the delayed QoS 0 batches, stops delaying, and returns their number.
+func (c *cluster) releaseForwards() int {
+	c.delayedNode.Store(nil)
 	c.mu.Lock()
-	way := c.way
-	c.way = nil
+	delayed := c.delayedForwards
+	c.delayedForwards = nil
 	c.mu.Unlock()
-	for _, deliver := range way {
+	for _, deliver := range delayed {
 		deliver()
 	}
-	return len(way)
+	return len(delayed)
 }
 
 func (r *testRoutes) ForwardTo(_ Sender, to, client string, m *session.Message, sub session.Subscription, _ uint64) uint64 {
@@ -525,9 +553,9 @@ func (r *testRoutes) ForwardTo(_ Sender, to, client string, m *session.Message, 
 	return 0
 }
 
-// Flush gives up at once, as for a peer that hangs, unless a test has said what it does.
-func (r *testRoutes) HasLatePeer() bool { return r.late.Load() }
+func (r *testRoutes) HasLatePeer() bool { return r.hasLatePeer.Load() }
 
+// Flush returns at once, as it does for a peer that hangs, unless a test has set cluster.flush.
 func (r *testRoutes) Flush(uint64) {
 	if f := r.c.flush.Load(); f != nil {
 		(*f)()
@@ -556,17 +584,17 @@ func (a *testAuth) Quota(string) auth.Quota {
 
 func (a *testAuth) Rights(Credentials, string) Rights {
 	if f := a.denied.Load(); f != nil {
-		return testRights{*f}
+		return fakeRights{*f}
 	}
-	return testRights{func(bool, string) bool { return false }}
+	return fakeRights{func(bool, string) bool { return false }}
 }
 
-type testRights struct{ denied func(bool, string) bool }
+type fakeRights struct{ denied func(bool, string) bool }
 
-func (r testRights) MayPublish(t string) bool   { return !r.denied(true, t) }
-func (r testRights) MaySubscribe(f string) bool { return !r.denied(false, f) }
-func (r testRights) MayJoin(g string) bool      { return !r.denied(false, "join "+g) }
-func (r testRights) MayReceive(t string) bool   { return !r.denied(false, t) }
+func (r fakeRights) MayPublish(t string) bool   { return !r.denied(true, t) }
+func (r fakeRights) MaySubscribe(f string) bool { return !r.denied(false, f) }
+func (r fakeRights) MayJoin(g string) bool      { return !r.denied(false, "join "+g) }
+func (r fakeRights) MayReceive(t string) bool   { return !r.denied(false, t) }
 
 // deny changes the policy of a node.
 func (n *node) deny(f func(publish bool, topic string) bool) {
@@ -576,12 +604,12 @@ func (n *node) deny(f func(publish bool, topic string) bool) {
 }
 
 func (n *node) listen() {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := n.c.network.Listen(n.c.t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		n.c.t.Fatal(err)
 	}
 	n.ln = ln
-	info := ConnInfo{Listener: "test", Addr: ln.Addr().String(), Remote: netip.MustParseAddrPort("127.0.0.1:1"), AllowAnonymous: true, OnCredentials: func() { n.greeted.Add(1) }}
+	info := ConnInfo{Listener: "test", Addr: ln.Addr().String(), Remote: netip.MustParseAddrPort("127.0.0.1:1"), AllowAnonymous: true, OnCredentials: func() { n.credentialsSeen.Add(1) }}
 	n.wg.Go(func() {
 		for {
 			conn, err := ln.Accept()
@@ -607,6 +635,16 @@ func (n *node) listen() {
 			})
 		}
 	})
+}
+
+// dial opens a connection to the node, which is closed when the test ends.
+func (n *node) dial() net.Conn {
+	conn, err := n.c.network.DialContext(n.c.t.Context(), "tcp", n.ln.Addr().String())
+	if err != nil {
+		n.c.t.Fatal(err)
+	}
+	n.c.t.Cleanup(func() { conn.Close() })
+	return conn
 }
 
 func ignore(fsm.Result) {}

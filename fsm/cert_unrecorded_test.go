@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
 
@@ -97,7 +98,7 @@ func TestPresentedCertificateReservesNoName(t *testing.T) {
 }
 
 func TestNoRevocationOfNamesBelowItsLevel(t *testing.T) {
-	r := newSinkTape(t, LevelRevocation-1)
+	r := newSinkTape(t, LevelV040-1)
 	r.revokeDevice()
 	if got := recordsOf(t, r.store, keyRevocation); len(got) > 0 {
 		t.Errorf("an older member would not store %q", got)
@@ -107,7 +108,7 @@ func TestNoRevocationOfNamesBelowItsLevel(t *testing.T) {
 // However backups and restores are interleaved, a certificate is refused exactly if the cluster's
 // surviving past has a revocation that was made after its issue.
 func TestRevocationAcrossRestores(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	seed.Check(t, func(rt *rapid.T) {
 		r := newTape(t)
 		var certs []*logpb.CertPut
 		var backup []record

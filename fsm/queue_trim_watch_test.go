@@ -1,10 +1,8 @@
 package fsm
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -12,6 +10,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/seed"
 )
 
 // scanForTrims reads every queued message of every session. It returns the position to which each session that
@@ -81,24 +80,14 @@ func (f *fleet) changeAtRandom(rnd *rand.Rand) {
 }
 
 func (f *fleet) restoreOwnSnapshot() {
-	snap, err := f.store.Snapshot()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	sink := &memSink{}
-	err = snap.Persist(sink)
-	snap.Release()
-	if err == nil {
-		err = f.store.Restore(io.NopCloser(bytes.NewReader(sink.Bytes())))
-	}
-	if err != nil {
+	if err := restoreOwnSnapshot(f.store); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
 func TestPlanMatchesAFullScan(t *testing.T) {
 	trimmed := 0
-	for seed := range uint64(20) {
+	for seed := range seed.Cases(uint64(20)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			f, rnd := newFleet(t, 6), rand.New(rand.NewPCG(seed, 0))
 			f.set("queue.max_messages", "12")

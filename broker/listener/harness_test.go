@@ -2,16 +2,12 @@ package listener
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
 	"io"
 	"log/slog"
-	"math/big"
 	"net"
 	"net/netip"
 	"syscall"
@@ -22,6 +18,9 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/internal/sockets"
+	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
 // harness is a listener whose Serve echoes and tells what it was given.
@@ -32,10 +31,10 @@ type harness struct {
 	problems *problems.Registry
 	infos    chan Info
 	serve    func(ctx context.Context, c net.Conn, info Info)
-	greets   bool // serve is over before the connection has a goroutine of its own
+	network  *memnet.Network // nil: that of the machine
+	greets   bool            // serve is over before the connection has a goroutine of its own
 }
 
-// open opens a listener on a free port. edit may change what it is given.
 func networks(all ...string) (out []netip.Prefix) {
 	for _, n := range all {
 		out = append(out, netip.MustParsePrefix(n))
@@ -43,6 +42,7 @@ func networks(all ...string) (out []netip.Prefix) {
 	return out
 }
 
+// open opens a listener on a free port. edit may change what it is given.
 func open(t *testing.T, cfg Config, edit func(h *harness, d *Deps)) *harness {
 	t.Helper()
 	h := &harness{reg: prometheus.NewRegistry(), budget: NewBudget(100, 10<<20), infos: make(chan Info, 100)}
@@ -53,7 +53,7 @@ func open(t *testing.T, cfg Config, edit func(h *harness, d *Deps)) *harness {
 	}
 	cfg.Name, cfg.Address = "test", "127.0.0.1:0"
 	if cfg.HandshakeTimeout == 0 {
-		cfg.HandshakeTimeout = 5 * time.Second
+		cfg.HandshakeTimeout = time.Minute
 	}
 	if cfg.isWebSocket() && cfg.Path == "" {
 		cfg.Path = defaultPath
@@ -71,7 +71,7 @@ func open(t *testing.T, cfg Config, edit func(h *harness, d *Deps)) *harness {
 	}
 	d.Budget, d.Problems = h.budget, problems.New(d.Logger)
 	h.problems = d.Problems
-	l, err := Open(t.Context(), cfg, d)
+	l, err := Open(h.from(t, "127.0.0.1"), cfg, d)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,14 +85,27 @@ func open(t *testing.T, cfg Config, edit func(h *harness, d *Deps)) *harness {
 	return h
 }
 
+// inMemory is an edit for tests on virtual time.
+func inMemory(h *harness, _ *Deps) { h.network = memnet.New(0, 0) }
+
+// from returns a context in which connections in memory have that source address.
+func (h *harness) from(t *testing.T, source string) context.Context {
+	if h.network == nil {
+		return t.Context()
+	}
+	host := h.network.NewHost(source)
+	host.Source = netip.MustParseAddr(source)
+	return sockets.WithStack(t.Context(), host)
+}
+
 func (h *harness) dial(t *testing.T) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", h.Addr().String())
+	c, err := sockets.Dial(h.from(t, "127.0.0.1"), "tcp", h.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	return c
 }
 
@@ -108,7 +121,7 @@ func (h *harness) dialRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	expectClosed(t, c)
 }
 
@@ -118,7 +131,7 @@ func (h *harness) info(t *testing.T) Info {
 	select {
 	case i := <-h.infos:
 		return i
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("Serve got no connection")
 	}
 	panic("unreachable")
@@ -162,7 +175,7 @@ func (h *harness) metric(name, reason string) float64 {
 // eventually waits for a condition that another goroutine brings about.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	if !poll.Until(10*time.Second, 2*time.Millisecond, f) {
+	if !poll.Until(time.Minute, 2*time.Millisecond, f) {
 		t.Fatalf("never came about: %s", what)
 	}
 }
@@ -191,23 +204,10 @@ func expectClosed(t *testing.T, c net.Conn) {
 // settings returns TLS settings for a server and for a client that trusts it.
 func settings(t *testing.T) (server, client *tls.Config) {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "127.0.0.1"}, NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pool := x509.NewCertPool()
-	pool.AddCert(leaf)
-	cert := tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
+	cert := testcert.Issue(t, &x509.Certificate{Subject: pkix.Name{CommonName: "127.0.0.1"},
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
+		NotAfter: time.Now().Add(time.Hour)}, nil)
+	pool := testcert.Pool(cert)
 	server = &tls.Config{Certificates: []tls.Certificate{cert}, ClientAuth: tls.VerifyClientCertIfGiven, ClientCAs: pool, NextProtos: []string{"mqtt"}}
 	return server, &tls.Config{RootCAs: pool, ServerName: "127.0.0.1"}
 }

@@ -22,7 +22,7 @@ func released(cfg *Config) Config {
 }
 
 // BenchmarkSubmit is items through three nodes in this process, each with its
-// log synced to disk, submitted at one of them with so many in flight.
+// log synced to disk, submitted at one of them with so many in flight. The network is in memory.
 func BenchmarkSubmit(b *testing.B) {
 	for _, bb := range []struct {
 		name     string
@@ -43,7 +43,7 @@ func BenchmarkSubmit(b *testing.B) {
 					cfg.CommitTimeout, _ = time.ParseDuration(v)
 				}
 			})
-			c.leased()
+			c.waitForLeases()
 			n := c.leader()
 			if bb.follower {
 				n = c.followers()[0]
@@ -85,7 +85,7 @@ func BenchmarkIdle(b *testing.B) {
 				*cfg = released(cfg)
 				cfg.CommitTimeout = commit
 			})
-			c.leased()
+			c.waitForLeases()
 			runtime.GC()
 			used, start := processTime(b), time.Now()
 			for b.Loop() {
@@ -98,9 +98,8 @@ func BenchmarkIdle(b *testing.B) {
 			for i := range rounds {
 				<-time.After(5 * time.Millisecond)
 				at := time.Now()
-				if _, err := f.Propose(b.Context(), publish("x", i)); err != nil {
-					b.Fatal(err)
-				}
+				_, err := f.Propose(b.Context(), publish("x", i))
+				noError(b, err)
 				sum += time.Since(at)
 			}
 			b.ReportMetric(float64(sum.Microseconds())/rounds/1000, "ms/follower-ack")
@@ -110,8 +109,6 @@ func BenchmarkIdle(b *testing.B) {
 
 func processTime(b *testing.B) time.Duration {
 	var r syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
-		b.Fatal(err)
-	}
+	noError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &r))
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano())
 }

@@ -44,9 +44,7 @@ func (n *testNode) grants(t *testing.T, candidate string, term, lastTerm uint64)
 		Term:      term, LastLogIndex: 1, LastLogTerm: lastTerm,
 	}
 	var resp raft.RequestVoteResponse
-	if err := n.trans.RequestVote(serverID(n.name, n.cfg.Store), n.layer.self, req, &resp); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, n.trans.RequestVote(serverID(n.name, n.cfg.Store), n.layer.self, req, &resp))
 	return resp.Granted
 }
 
@@ -54,14 +52,12 @@ func (n *testNode) grants(t *testing.T, candidate string, term, lastTerm uint64)
 func TestCrashWhileVoting(t *testing.T) {
 	t.Parallel()
 	for writes := range int32(3) {
-		t.Run(fmt.Sprint(writes, " writes"), func(t *testing.T) {
+		runVirtual(t, fmt.Sprint(writes, " writes"), func(t *testing.T) {
 			// It voted for a in term 2, and has an entry of term 3 that a lacks.
 			disk := &tornVote{InmemStore: raft.NewInmemStore()}
 			disk.writes.Store(2 + writes)
-			if err := errors.Join(disk.SetUint64(raftlog.KeyVoteTerm, 2), disk.Set(raftlog.KeyVoteCand, []byte("a")),
-				disk.SetUint64(raftlog.KeyTerm, 3), disk.StoreLog(&raft.Log{Index: 1, Term: 3, Type: raft.LogNoop})); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, errors.Join(disk.SetUint64(raftlog.KeyVoteTerm, 2), disk.Set(raftlog.KeyVoteCand, []byte("a")),
+				disk.SetUint64(raftlog.KeyTerm, 3), disk.StoreLog(&raft.Log{Index: 1, Term: 3, Type: raft.LogNoop})))
 			c := newClusterWith(t, 1, func(cfg *Config) { cfg.DrainTimeout = time.Millisecond }, func(_ string, d *Deps) {
 				d.Storage = &Storage{Log: disk, Snapshots: raft.NewInmemSnapshotStore()}
 			})
@@ -70,7 +66,7 @@ func TestCrashWhileVoting(t *testing.T) {
 			if voted != (writes == 2) {
 				t.Fatalf("voted for b: %t", voted)
 			}
-			n.halt(false)
+			n.crash()
 			disk.writes.Store(100)
 			c.restart(n, true)
 			if n.grants(t, "a", 4, 2) {
@@ -88,17 +84,17 @@ func TestCrashWhileVoting(t *testing.T) {
 
 // Three of five voters are up. One of them was down while the other two were added.
 func TestVoterWithAnOldConfigurationVotes(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, patientElections)
-	c.leased()
-	leader, other, stale := c.leader(), c.followers()[0], c.followers()[1]
-	stale.halt(false)
-	joinFresh(t, c, leader, "n4")
-	joinFresh(t, c, leader, "n5")
-	proposeAll(t, leader, "old", 5)
-	sameState(c)
-	leader.halt(false)
-	other.halt(false)
-	c.restart(stale, true)
-	wantWhole(t, c)
+	virtual(t, func(t *testing.T) {
+		c := newReadyCluster(t, 3, nil)
+		leader, other, stale := c.leader(), c.followers()[0], c.followers()[1]
+		stale.crash()
+		joinFresh(t, c, leader, "n4")
+		joinFresh(t, c, leader, "n5")
+		proposeAll(t, leader, "old", 5)
+		checkSameState(c)
+		leader.crash()
+		other.crash()
+		c.restart(stale, true)
+		checkRecovered(t, c)
+	})
 }

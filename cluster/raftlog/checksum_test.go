@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -20,27 +21,19 @@ import (
 func makeLog(t *testing.T, dir string) []string {
 	t.Helper()
 	s, err := openBolt(osFileSystem{}, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	for i := uint64(1); i <= 60; i += 3 {
 		var logs []*raft.Log
 		for j := i; j < i+3; j++ {
 			logs = append(logs, &raft.Log{Index: j, Term: 1 + j/20, Type: raft.LogCommand, Data: bytes.Repeat([]byte{byte(j)}, int(j*j))})
 		}
-		if err := s.StoreLogs(logs); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, s.StoreLogs(logs))
 	}
-	if err := errors.Join(
+	noError(t, errors.Join(
 		s.DeleteRange(1, 10), s.SetUint64(KeyTerm, 4), s.SetUint64(KeyVoteTerm, 4), s.Set(KeyVoteCand, []byte("n2/store@host:1")),
-	); err != nil {
-		t.Fatal(err)
-	}
+	))
 	held, err := contents(s)
-	if err := errors.Join(err, s.Close()); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err, s.Close())
 	return held
 }
 
@@ -55,7 +48,7 @@ func contents(s *checksumStore) (out []string, err error) {
 	for i := first; err == nil && i <= last; i++ {
 		var l raft.Log
 		err = s.GetLog(i, &l)
-		out = append(out, fmt.Sprint(l.Index, l.Term, l.Type, l.Data, l.Extensions))
+		out = append(out, fmt.Sprint(l.Index, l.Term, l.Type, l.Extensions)+string(l.Data))
 	}
 	return out, err
 }
@@ -66,37 +59,31 @@ func contents(s *checksumStore) (out []string, err error) {
 func TestDamagedLog(t *testing.T) {
 	good := t.TempDir()
 	want := makeLog(t, good)
-	data, err := os.ReadFile(filepath.Join(good, "raft.db"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	data := readFile(t, filepath.Join(good, "raft.db"))
 	page := os.Getpagesize()
+	file, err := os.OpenFile(filepath.Join(good, "raft.db"), os.O_WRONLY, 0)
+	noError(t, err)
+	defer file.Close()
 	refused, harmless := 0, 0
 	for at := range data {
 		if in := at % page; at >= 2*page && in >= 16 && in%997 != 0 || at < 2*page && in >= 16+64 && in%512 != 0 {
 			continue
 		}
-		dir := t.TempDir()
-		bad := bytes.Clone(data)
-		bad[at] ^= 1 << (at % 8)
-		if err := os.WriteFile(filepath.Join(dir, "raft.db"), bad, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if bytes.Equal(bad[at/page*page:at/page*page+page], make([]byte, page)) {
-			continue
-		}
-		switch err := verifyBolt(filepath.Join(dir, "raft.db")); {
+		_, err = file.WriteAt([]byte{data[at] ^ 1<<(at%8)}, int64(at))
+		noError(t, err)
+		switch err := verifyBolt(file.Name()); {
 		case errors.Is(err, ErrDamaged):
 			refused++
 		case err != nil:
 			t.Errorf("byte %d of page %d: an error without the sentence: %v", at%page, at/page, err)
 		default:
 			harmless++
-			if got := reread(t, dir); got != nil && fmt.Sprint(got) != fmt.Sprint(want) {
+			if got := reread(t, good); got != nil && !slices.Equal(got, want) {
 				t.Errorf("byte %d of page %d: taken, and holds something else", at%page, at/page)
 			}
 		}
-		os.RemoveAll(dir)
+		_, err = file.WriteAt(data[at:at+1], int64(at))
+		noError(t, err)
 	}
 	t.Logf("%d flips refused, %d harmless", refused, harmless)
 	if refused < 50 {
@@ -110,12 +97,8 @@ func TestLogOfOtherPages(t *testing.T) {
 	for _, size := range []int{4 << 10, 16 << 10, 64 << 10} {
 		dir := t.TempDir()
 		db, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"), BoltOptions: &bbolt.Options{PageSize: size}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := db.Close(); err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
+		noError(t, db.Close())
 		want := makeLog(t, dir)
 		if err := verifyBolt(filepath.Join(dir, "raft.db")); err != nil {
 			t.Errorf("pages of %d bytes: %v", size, err)
@@ -156,9 +139,7 @@ func TestWholeLogIsNotRefused(t *testing.T) {
 	path := filepath.Join(dir, "raft.db")
 	rng := rand.New(rand.NewPCG(1, 2))
 	s, err := openBolt(osFileSystem{}, dir)
-	if err != nil {
-		t.Fatal(err)
-	}
+	noError(t, err)
 	first, next := uint64(1), uint64(1)
 	for round := range 150 {
 		var logs []*raft.Log
@@ -183,13 +164,9 @@ func TestWholeLogIsNotRefused(t *testing.T) {
 			err = s.DeleteRange(first, next-1)
 			first = next
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		noError(t, err)
 		if round%3 == 0 {
-			if err := s.Close(); err != nil {
-				t.Fatal(err)
-			}
+			noError(t, s.Close())
 			if s, err = openBolt(osFileSystem{}, dir); err != nil {
 				t.Fatalf("round %d: %v", round, err)
 			}
@@ -197,9 +174,7 @@ func TestWholeLogIsNotRefused(t *testing.T) {
 			t.Fatalf("round %d: %v, %v", round, err, tree.damage)
 		}
 	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	noError(t, s.Close())
 }
 
 func TestShrinkKeepsEverything(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -20,9 +21,8 @@ func TestClockWasAhead(t *testing.T) {
 	const ahead = 40 * 24 * time.Hour
 	c := NewCluster(t, Options{Wall: true, Ahead: ahead, TLS: ",identity=cn"})
 	serving := c.add() // holds no key of the CA
-	if _, err := serving.command("", append([]string{"join", c.Nodes[0].Advertise, "--token", c.Token, "--serving-only"}, serving.flags(nil)...)...); err != nil {
-		t.Fatal(err)
-	}
+	_, err := serving.command("", append([]string{"join", c.Nodes[0].Advertise, "--token", c.Token, "--serving-only"}, serving.flags(nil)...)...)
+	setup.Must(t, err)
 	serving.Start()
 	serving.WaitReady(patience)
 	_, _, device := c.certificate(user)
@@ -42,9 +42,7 @@ func TestClockWasAhead(t *testing.T) {
 			n.Stop()
 			n.ShiftWall(0)
 		}
-		for _, n := range c.Nodes {
-			n.Start()
-		}
+		c.startAll()
 		c.WaitWhole()
 		serving.WaitReady(patience)
 	}
@@ -56,7 +54,7 @@ func TestClockWasAhead(t *testing.T) {
 			roots, _ := n.bundle()
 			config = &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{device}}
 			var conn *tls.Conn
-			if conn, err = tls.Dial("tcp", n.TLS, config); err == nil {
+			if conn, err = dialTLS(t, n.TLS, config); err == nil {
 				conn.Close()
 			}
 			return err == nil
@@ -82,9 +80,8 @@ func TestServingNodeWasOff(t *testing.T) {
 	c := NewCluster(t, Options{Nodes: 1, Wall: true})
 	first, serving := c.Nodes[0], c.add()
 	join := append([]string{"join", first.Advertise, "--token", c.Token, "--serving-only"}, serving.flags(nil)...)
-	if _, err := serving.command("", join...); err != nil {
-		t.Fatal(err)
-	}
+	_, err := serving.command("", join...)
+	setup.Must(t, err)
 	serving.Start()
 	serving.WaitReady(patience)
 	join[3] = first.token(1)
@@ -97,9 +94,7 @@ func TestServingNodeWasOff(t *testing.T) {
 	if say := "empty " + serving.Dir + " and run mqcluster join ADDRESS --token TOKEN --replace " + serving.ID; err == nil || !strings.Contains(out+err.Error(), say) {
 		t.Fatalf("the node does not say %q: %v\n%s", say, err, out)
 	}
-	if err := os.RemoveAll(serving.Dir); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.RemoveAll(serving.Dir))
 	await(t, patience, func() bool { // it may count as up for some seconds
 		_, err = serving.command("", append(join, "--replace", serving.ID)...)
 		return err == nil

@@ -3,21 +3,14 @@
 package e2e
 
 import (
-	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -26,7 +19,10 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
 // namedWithin is how soon everything that an operator looks at names a fault.
@@ -72,20 +68,13 @@ func (n *Node) named(t *testing.T, f *operatorFault, since time.Time) {
 		}
 		return holds("doctor", all.String(), doctor)
 	}, func() string { return missing })
-	if took := time.Since(since); took > namedWithin {
-		t.Errorf("named only after %v", took)
-	} else {
-		t.Logf("named after %v", took.Round(time.Millisecond))
-	}
+	checkDuration(t, "until the fault is named", time.Since(since), namedWithin)
 }
 
 // alarms are those of the overview, a line each.
 func (n *Node) alarms(t *testing.T) string {
 	t.Helper()
-	h := &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", n.path("admin.sock"))
-	}}}
-	resp, err := h.Get("http://node/v1/overview")
+	resp, err := n.socketClient().Get("http://node/v1/overview")
 	if err != nil {
 		return err.Error()
 	}
@@ -104,30 +93,12 @@ func (n *Node) alarms(t *testing.T) string {
 // endingCertificate writes one for 127.0.0.1 that ends at a moment.
 func endingCertificate(t *testing.T, dir string, end time.Time) (cert, key string) {
 	t.Helper()
-	secret, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(end.UnixNano()), Subject: pkix.Name{CommonName: "ending"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	certPEM, keyPEM := testcert.PEM(t, testcert.Issue(t, &x509.Certificate{
+		Subject: pkix.Name{CommonName: "ending"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: end.Add(-time.Hour), NotAfter: end, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &secret.PublicKey, secret)
-	if err != nil {
-		t.Fatal(err)
-	}
-	raw, err := x509.MarshalPKCS8PrivateKey(secret)
-	if err != nil {
-		t.Fatal(err)
-	}
-	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: raw})...)
+	}, nil))
 	path := filepath.Join(dir, "ending.pem")
-	if err := os.WriteFile(path+".new", both, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		t.Fatal(err)
-	}
+	replaceFile(t, path, append(certPEM, keyPEM...))
 	return path, path
 }
 
@@ -182,7 +153,7 @@ func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
 			says: []string{"5 devices are being refused, unknown user", "lamp-", "mqcluster user add"}},
 		{name: "a device without the CA", make: func(t *testing.T) {
 			for range 3 {
-				if _, err := rawmqtt.Dial(t.Context(), n.TLS, &tls.Config{RootCAs: x509.NewCertPool()}, 5); err == nil {
+				if _, err := rawmqtt.Dial(inprocess.Context(t), n.TLS, &tls.Config{RootCAs: x509.NewCertPool()}, 5); err == nil {
 					t.Error("a certificate that is not trusted is taken")
 				}
 			}
@@ -229,10 +200,8 @@ func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
 		}, says: []string{"1 address is being refused, WebSocket origin", "127.0.0.1", "allowed_origins"}},
 		{name: "a balancer without PROXY", make: func(t *testing.T) {
 			for range 3 {
-				conn, err := net.Dial("tcp", at["balanced"])
-				if err != nil {
-					t.Fatal(err)
-				}
+				conn, err := dialTCP(t, at["balanced"])
+				setup.Must(t, err)
 				_, _ = io.WriteString(conn, "\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00")
 				silent(t, conn, patience)
 				conn.Close()

@@ -10,7 +10,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"slices"
@@ -416,10 +415,9 @@ func (s *specSite) makeTraffic() (stop func()) {
 func TestOpenAPIMatchesTheServer(t *testing.T) {
 	t.Parallel()
 	site, n := newAPISite(t)
-	s := &specSite{peopleSite: site, node: n, token: n.newAPIToken("spec", "admin"), http: httpClient(site.ClientTLS)}
+	s := &specSite{peopleSite: site, node: n, token: n.newAPIToken("spec", "admin"), http: httpClient(t, site.ClientTLS)}
 	s.http.Timeout = 2 * time.Minute
-	target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	defer target.Close()
+	target := startHTTPServer(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	s.target = target.URL
 
 	document := strings.TrimPrefix(s.askAs("", "GET", "openapi.json", nil), "status 200: ")

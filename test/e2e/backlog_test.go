@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // backlogFixed is what a node may keep on disk whatever it stores: mostly its log.
@@ -18,7 +20,7 @@ const backlogFixed = 512e6
 func TestBacklog(t *testing.T) {
 	t.Parallel()
 	bytes, size := sizeFromEnv(t, "BACKLOG_MB", 60)*1e6, sizeFromEnv(t, "BACKLOG_PAYLOAD", 10_000)
-	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+	n := NewCluster(t, Options{Nodes: 1, RealDisk: true}).Nodes[0]
 	var sessions []string
 	for i := range 10 {
 		sessions = append(sessions, fmt.Sprint("away", i))
@@ -79,9 +81,7 @@ func settledWrites(n *Node) (written int64) {
 			_, rest, _ := strings.Cut(string(text), "\nwrite_bytes:")
 			_, err = fmt.Sscan(rest, &written)
 		}
-		if err != nil {
-			n.t.Fatal(err)
-		}
+		setup.Must(n.t, err)
 		if written-last > 1<<20 {
 			last, since = written, time.Now()
 		}
@@ -108,9 +108,7 @@ func TestSmallNodeAdmitsAfterBacklog(t *testing.T) {
 	n.leaveSession("away")
 	n.publishBulk(count, 10_000, "away")
 	c := admitted()
-	if err := c.skip(count); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, c.skip(count))
 	c.Close()
 	admitted().Close() // reading has filled the block cache, too
 }

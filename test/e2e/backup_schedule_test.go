@@ -12,6 +12,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // schedule returns the flags of a node that backs up into dir.
@@ -35,9 +38,8 @@ func (c *Cluster) joinWith(flags ...string) *Node {
 	c.t.Helper()
 	first, n := c.Nodes[0], c.add()
 	token := strings.TrimSpace(first.CLI("token", "create", "--quiet"))
-	if _, err := command("", append([]string{"join", first.Advertise, "--token", token}, n.flags(flags)...)...); err != nil {
-		c.t.Fatal(err)
-	}
+	_, err := command(c.t, "", append([]string{"join", first.Advertise, "--token", token}, n.flags(flags)...)...)
+	setup.Must(c.t, err)
 	n.Restart()
 	return n
 }
@@ -63,46 +65,45 @@ func (c *Cluster) awaitBackupAlarm(words string) {
 // and in the middle of a CA rotation. Devices and connectors of both CAs work after the
 // restore, and again after a restore of the restored cluster.
 func TestScheduledBackupRestores(t *testing.T) {
-	t.Parallel()
-	c, v := NewCluster(t, Options{Nodes: 2}), newVault(t)
-	devices, hooks := map[string]*tls.Config{}, map[string]*counted{}
-	equip := func(name string) {
-		c.addUser(name, password)
-		_, _, pair := c.certificate(name)
-		devices[name] = &tls.Config{RootCAs: c.ClientTLS.RootCAs, Certificates: []tls.Certificate{pair}}
-		var url string
-		url, hooks[name] = startHook(t, func(_ http.ResponseWriter, r *http.Request) bool {
-			return r.Header.Get("Authorization") != "Bearer secret-of-"+name
-		})
-		c.setConnector(name, "from: [%s/#]\nwebhook: {url: '%s', token_file: %s}", name, url, c.file(name+".token", "secret-of-"+name))
-	}
-	equip("old-ca")
-	c.Nodes[0].CLI("ca", "rotate")
-	equip("new-ca")
-	c.joinWith(append(v.schedule(v.dir), "--ca.pass-file", c.file("pass", "a passphrase that is lost with the machine"))...)
-	c.WaitWhole()
-	path := v.awaitFile("*-n3-*.mqb")
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c, v := NewCluster(t, Options{Nodes: 2}), newVault(t)
+		devices, hooks := map[string]*tls.Config{}, map[string]*counted{}
+		equip := func(name string) {
+			c.addUser(name, password)
+			_, _, pair := c.certificate(name)
+			devices[name] = &tls.Config{RootCAs: c.ClientTLS.RootCAs, Certificates: []tls.Certificate{pair}}
+			var url string
+			url, hooks[name] = startHook(t, func(_ http.ResponseWriter, r *http.Request) bool {
+				return r.Header.Get("Authorization") != "Bearer secret-of-"+name
+			})
+			c.setConnector(name, "from: [%s/#]\nwebhook: {url: '%s', token_file: %s}", name, url, c.file(name+".token", "secret-of-"+name))
+		}
+		equip("old-ca")
+		c.Nodes[0].CLI("ca", "rotate")
+		equip("new-ca")
+		c.joinWith(append(v.schedule(v.dir), "--ca.pass-file", c.file("pass", "a passphrase that is lost with the machine"))...)
+		c.WaitWhole()
+		path := v.awaitFile("*-n3-*.mqb")
+		c.killAll()
 
-	for round := range 2 {
-		address, next := freeAddress(t), fmt.Sprint("round", round)
-		c = v.restore(path, append(v.schedule(filepath.Join(v.dir, next)), "--listener", "tls,require_client_cert=true,identity=cn,address="+address)...)
-		path = v.awaitFile(next + "/*.mqb")
-		for name, config := range devices {
-			login{address: address, tls: config}.must(t, clean(name)).Pub(name+"/"+next, 1, false, "0")
-			hooks[name].await(round + 1)
+		for round := range 2 {
+			address, next := freeAddress(t), fmt.Sprint("round", round)
+			c = v.restore(path, append(v.schedule(filepath.Join(v.dir, next)), "--listener", "tls,require_client_cert=true,identity=cn,address="+address)...)
+			path = v.awaitFile(next + "/*.mqb")
+			for name, config := range devices {
+				login{address: address, tls: config}.must(t, clean(name)).Pub(name+"/"+next, 1, false, "0")
+				hooks[name].await(round + 1)
+			}
+			if round == 0 {
+				c.Nodes[0].Kill()
+			}
 		}
-		if round == 0 {
-			c.Nodes[0].Kill()
-		}
-	}
-	n := c.joinWith()
-	c.WaitWhole()
-	n.CLI("ca", "retire", "--force")
-	await(t, patience, func() bool { return n.authorities().Stage == "settled" }, func() string { return "the rotation does not finish" })
-	c.awaitBackupAlarm("")
+		n := c.joinWith()
+		c.WaitWhole()
+		n.CLI("ca", "retire", "--force")
+		await(t, patience, func() bool { return n.authorities().Stage == "settled" }, func() string { return "the rotation does not finish" })
+		c.awaitBackupAlarm("")
+	})
 }
 
 // TestBackupAlarms unmounts the target of a schedule. Every node reports that, also while
@@ -129,9 +130,7 @@ func TestBackupAlarms(t *testing.T) {
 		t.Errorf("written below the mount point: %v %v", left, err)
 	}
 
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
+	c.killAll()
 	c.Nodes[0].Start()
 	c.Nodes[1].Restart()
 	c.awaitBackupAlarm("backup of node n3 failed")
@@ -142,53 +141,53 @@ func TestBackupAlarms(t *testing.T) {
 
 // TestBackupJobs covers an external job, and a schedule on a node without the CA key.
 func TestBackupJobs(t *testing.T) {
-	t.Parallel()
-	c, v := NewCluster(t, Options{Nodes: 1}), newVault(t)
-	n := c.Nodes[0]
-	for _, end := range []string{"--interval=1h", "--forget"} {
-		n.CLI("backup", "report", "offsite", "--interval=1h", "--failed", "403")
-		c.awaitBackupAlarm("backup of job offsite failed")
-		n.CLI("backup", "report", "offsite", end)
-		c.awaitBackupAlarm("")
-	}
-	for _, bad := range [][]string{{"a"}, {"a", "--interval=1s"}, {"A b", "--interval=1h"}} {
-		if _, err := n.TryCLI("", append([]string{"backup", "report"}, bad...)...); err == nil {
-			t.Errorf("backup report %q was accepted", bad)
+	inprocess.Test(t, func(t *testing.T) {
+		c, v := NewCluster(t, Options{Nodes: 1}), newVault(t)
+		n := c.Nodes[0]
+		for _, end := range []string{"--interval=1h", "--forget"} {
+			n.CLI("backup", "report", "offsite", "--interval=1h", "--failed", "403")
+			c.awaitBackupAlarm("backup of job offsite failed")
+			n.CLI("backup", "report", "offsite", end)
+			c.awaitBackupAlarm("")
 		}
-	}
+		for _, bad := range [][]string{{"a"}, {"a", "--interval=1s"}, {"A b", "--interval=1h"}} {
+			n.refusesCLI(append([]string{"backup", "report"}, bad...))
+		}
 
-	serving := c.joinWith(append(v.schedule(v.dir), "--serving-only")...)
-	says(t, n.CLI("restore", v.awaitFile("*.no-ca-key.mqb"), "--key-file", v.key, "--dry-run"), "not included")
-	c.awaitBackupAlarm("backup of node n2 lacks the CA key")
-	serving.Kill()
-	c.local.Env = append(c.local.Env, "MQCLUSTER_BACKUP_DIRECTORY=")
-	serving.Restart()
-	// It was the only schedule, so the cluster misses it until the operator says otherwise.
-	c.awaitBackupAlarm("backup of node n2 lacks the CA key")
-	n.CLI("backup", "report", "n2", "--forget")
-	c.awaitBackupAlarm("")
+		serving := c.joinWith(append(v.schedule(v.dir), "--serving-only")...)
+		says(t, n.CLI("restore", v.awaitFile("*.no-ca-key.mqb"), "--key-file", v.key, "--dry-run"), "not included")
+		c.awaitBackupAlarm("backup of node n2 lacks the CA key")
+		serving.Kill()
+		c.local.Env = append(c.local.Env, "MQCLUSTER_BACKUP_DIRECTORY=")
+		serving.Restart()
+		// It was the only schedule, so the cluster misses it until the operator says otherwise.
+		c.awaitBackupAlarm("backup of node n2 lacks the CA key")
+		n.CLI("backup", "report", "n2", "--forget")
+		c.awaitBackupAlarm("")
+	})
 }
 
 // TestRestoreKeepsEarlierBackups restores a node with its old name and schedule, which keeps one file.
 func TestRestoreKeepsEarlierBackups(t *testing.T) {
-	t.Parallel()
-	v := newVault(t)
-	flags := append(v.schedule(v.dir), "--backup.keep=1")
-	old := NewCluster(t, Options{Nodes: 1, Flags: flags}).Nodes[0]
-	path := v.awaitFile("*.mqb")
-	old.Kill()
+	inprocess.Test(t, func(t *testing.T) {
+		v := newVault(t)
+		flags := append(v.schedule(v.dir), "--backup.keep=1")
+		old := NewCluster(t, Options{Nodes: 1, Flags: flags}).Nodes[0]
+		path := v.awaitFile("*.mqb")
+		old.Kill()
 
-	n := emptyCluster(t, Options{}).add()
-	n.rename(old.ID)
-	if out, err := command("", append([]string{"restore", path, "--key-file", v.key}, n.flags(flags)...)...); err != nil {
-		t.Fatalf("restore: %v\n%s", err, out)
-	}
-	n.Restart()
-	v.awaitFile("*-g*-" + n.ID + "-*.mqb")
-	n.Stop() // waits for the rotation
-	if files, err := filepath.Glob(path); len(files) != 1 {
-		t.Errorf("the restored backup is gone: %v", err)
-	}
+		n := emptyCluster(t, Options{}).add()
+		n.rename(old.ID)
+		if out, err := command(t, "", append([]string{"restore", path, "--key-file", v.key}, n.flags(flags)...)...); err != nil {
+			t.Fatalf("restore: %v\n%s", err, out)
+		}
+		n.Restart()
+		v.awaitFile("*-g*-" + n.ID + "-*.mqb")
+		n.Stop() // waits for the rotation
+		if files, err := filepath.Glob(path); len(files) != 1 {
+			t.Errorf("the restored backup is gone: %v", err)
+		}
+	})
 }
 
 // TestOldBackup restores a scheduled backup of 40 days ago, whose node certificates have all

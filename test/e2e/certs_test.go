@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -28,10 +30,8 @@ func served(t *testing.T, address string, config *tls.Config) *x509.Certificate 
 	if config != nil {
 		lax.Certificates = config.Certificates
 	}
-	conn, err := tls.Dial("tcp", address, lax)
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn, err := dialTLS(t, address, lax)
+	setup.Must(t, err)
 	defer conn.Close()
 	return conn.ConnectionState().PeerCertificates[0]
 }
@@ -39,12 +39,8 @@ func served(t *testing.T, address string, config *tls.Config) *x509.Certificate 
 // replaceFile puts a file in the place of another in one step.
 func replaceFile(t *testing.T, path string, text []byte) {
 	t.Helper()
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(path+".new", text, 0o600))
+	setup.Must(t, os.Rename(path+".new", path))
 }
 
 // TestCertificateFilesAreReloaded changes certificate, key, CA bundle and CRL of a
@@ -89,20 +85,14 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 			before[f], _ = os.ReadFile(p.path(f))
 		}
 		p.server("server2", "rsa", "IP:127.0.0.1")
-		text, err := os.ReadFile(p.path("server2.crt"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := fileContent(t, p.path("server2.crt"))
 		replaceFile(t, p.path("server.crt"), text)
 		said("does not match the certificate")
 		if !served(t, n.TLS, nil).Equal(old) || !works(as(p.pair("device"))) {
 			t.Error("half of a pair ended what was in force")
 		}
 		for _, f := range []string{"server.key", "server.pass"} {
-			text, err := os.ReadFile(p.path(strings.Replace(f, "server", "server2", 1)))
-			if err != nil {
-				t.Fatal(err)
-			}
+			text := fileContent(t, p.path(strings.Replace(f, "server", "server2", 1)))
 			replaceFile(t, p.path(f), text)
 		}
 		took := await(t, patience, func() bool { return !served(t, n.TLS, nil).Equal(old) }, says("the new certificate is not served"))
@@ -114,10 +104,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	t.Run("a damaged file is not used", func(t *testing.T) {
 		now := served(t, n.TLS, nil)
 		for _, name := range []string{"server.crt", "ca.crt", "ca.crl"} {
-			good, err := os.ReadFile(p.path(name))
-			if err != nil {
-				t.Fatal(err)
-			}
+			good := fileContent(t, p.path(name))
 			mark := len(n.Log())
 			replaceFile(t, p.path(name), good[:len(good)/2])
 			await(t, patience, func() bool { return strings.Contains(n.Log()[mark:], "cannot use the changed certificate files") }, says("the log says nothing of "+name))
@@ -247,9 +234,7 @@ type authorities struct {
 
 func (n *Node) authorities() (a authorities) {
 	n.t.Helper()
-	if err := json.Unmarshal([]byte(n.CLI("ca", "status", "-o", "json")), &a); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI("ca", "status", "-o", "json")), &a))
 	return a
 }
 
@@ -259,9 +244,7 @@ func (n *Node) bundle() (pool *x509.CertPool, certs []*x509.Certificate) {
 	pool = x509.NewCertPool()
 	for block, rest := pem.Decode([]byte(n.CLI("cert", "ca"))); block != nil; block, rest = pem.Decode(rest) {
 		cert, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			n.t.Fatal(err)
-		}
+		setup.Must(n.t, err)
 		pool.AddCert(cert)
 		certs = append(certs, cert)
 	}
@@ -274,9 +257,7 @@ func (n *Node) bundle() (pool *x509.CertPool, certs []*x509.Certificate) {
 func TestCARotation(t *testing.T) {
 	t.Parallel()
 	passFile := filepath.Join(t.TempDir(), "ca.pass")
-	if err := os.WriteFile(passFile, []byte("a passphrase of this test alone\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(passFile, []byte("a passphrase of this test alone\n"), 0o600))
 	c := newListening(t, 3, func(n *Node) []string {
 		return []string{"--listener", "tls,address=" + n.TLS, "--listener", "tls,require_client_cert=true,identity=cn,address=" + n.Plain, "--ca.pass-file", passFile}
 	})
@@ -308,9 +289,7 @@ func TestCARotation(t *testing.T) {
 	if len(both.CAs) != 2 || !both.CAs[0].SignsNodes || both.CAs[0].SignsClients || !both.CAs[1].SignsClients {
 		t.Errorf("in the overlap: %+v", both.CAs)
 	}
-	if out := n.CLI("ca", "rotate"); !strings.Contains(out, "already in progress") {
-		t.Errorf("ca rotate again: %s", out)
-	}
+	says(t, n.CLI("ca", "rotate"), "already in progress")
 	bothPool, certs := n.bundle()
 	if len(certs) != 2 {
 		t.Errorf("cert ca prints %d certificates", len(certs))
@@ -319,9 +298,7 @@ func TestCARotation(t *testing.T) {
 		// Clients that know nothing of it go on, and old and new certificates work.
 		by(oldPool, oldPair, node).must(t, clean("by-old"))
 	}
-	if _, err := n.TryCLI("", "ca", "retire"); err == nil || !strings.Contains(err.Error(), "client certificates from the CA being retired") {
-		t.Errorf("ca retire while a client has a certificate of the old CA only: %v", err)
-	}
+	n.refusesCLI([]string{"ca", "retire"}, "client certificates from the CA being retired")
 	newDir := c.files("new")
 	n.CLI("cert", "issue", user, "--dir", newDir)
 	_, _, newPair := c.loadCertificate(filepath.Join(newDir, user+".pem"), filepath.Join(newDir, user+".key"))
@@ -339,9 +316,7 @@ func TestCARotation(t *testing.T) {
 	if renewed.Leaf.CheckSignatureFrom(certs[0]) != nil || renewed.Leaf.Equal(oldPair.Leaf) {
 		t.Errorf("cert renew did not take the new CA: %s", out)
 	}
-	if out := n.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile)); !strings.Contains(out, "not due yet") {
-		t.Errorf("cert renew again: %s", out)
-	}
+	says(t, n.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile)), "not due yet")
 	stay := by(bothPool, renewed, c.Nodes[0]).must(t, clean("stays"))
 
 	start := time.Now()
@@ -372,16 +347,13 @@ func TestCARotation(t *testing.T) {
 	for _, node := range c.Nodes {
 		node.Stop()
 	}
-	for _, node := range c.Nodes {
-		node.Start()
-	}
+	c.startAll()
 	c.WaitWhole()
 	c.trust()
 	token := strings.TrimSpace(n.CLI("token", "create", "--quiet"))
 	fourth := c.add()
-	if _, err := command("", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.bare("--listener", "tls,address="+fourth.TLS)...)...); err != nil {
-		t.Fatal(err)
-	}
+	_, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.bare("--listener", "tls,address="+fourth.TLS)...)...)
+	setup.Must(t, err)
 	fourth.Start()
 	fourth.WaitReady(patience)
 	c.keysOutsideTheLog(passFile)
@@ -398,14 +370,11 @@ func (c *Cluster) keysOutsideTheLog(passFile string) {
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(der)
 	if err != nil {
-		if parsed, err = x509.ParseECPrivateKey(der); err != nil {
-			c.t.Fatal(err)
-		}
+		parsed, err = x509.ParseECPrivateKey(der)
+		setup.Must(c.t, err)
 	}
 	scalar, err := parsed.(interface{ Bytes() ([]byte, error) }).Bytes()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	files := 0
 	for _, n := range c.Nodes {
 		err := filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
@@ -422,9 +391,7 @@ func (c *Cluster) keysOutsideTheLog(passFile string) {
 			}
 			return nil
 		})
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		setup.Must(c.t, err)
 	}
 	c.t.Logf("the CA's key is in clear text in none of %d files", files)
 }
@@ -432,41 +399,38 @@ func (c *Cluster) keysOutsideTheLog(passFile string) {
 // TestLeaveCompromised takes a voter out that somebody else may have: it is out at
 // once, up or not, and the CA whose key it held is being replaced.
 func TestLeaveCompromised(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	victim := c.Leader() // the worst one
-	rest := c.Followers()
-	pair := c.startPair(t, rest[0], rest[1], 100)
-	kept := c.files("stolen")
-	if err := os.CopyFS(kept, os.DirFS(victim.path("tls"))); err != nil {
-		t.Fatal(err)
-	}
-	out := rest[0].CLI("leave", victim.ID, "--compromised")
-	if !strings.Contains(out, "ca retire") {
-		t.Errorf("it does not say what to do next: %s", out)
-	}
-	victim.WaitReadyz(http.StatusServiceUnavailable, patience) // nobody has to tell it
-	var a authorities
-	await(t, patience, func() bool {
-		a = rest[1].authorities()
-		ok := a.Stage == "overlap" && len(a.Nodes) == 2
-		for _, n := range a.Nodes {
-			ok = ok && len(n.Trusted) == 2
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		victim := c.Leader() // the worst one
+		rest := c.Followers()
+		pair := c.startPair(t, rest[0], rest[1], 100)
+		kept := c.files("stolen")
+		setup.Must(t, os.CopyFS(kept, os.DirFS(victim.path("tls"))))
+		out := rest[0].CLI("leave", victim.ID, "--compromised")
+		says(t, out, "ca retire")
+		victim.WaitReadyz(http.StatusServiceUnavailable, patience) // nobody has to tell it
+		var a authorities
+		await(t, patience, func() bool {
+			a = rest[1].authorities()
+			ok := a.Stage == "overlap" && len(a.Nodes) == 2
+			for _, n := range a.Nodes {
+				ok = ok && len(n.Trusted) == 2
+			}
+			return ok
+		}, func() string { return fmt.Sprintf("no rotation is under way: %+v", a) })
+		says(t, rest[1].CLI("ca", "status"), "not cross-signed") // or the stolen key would outlast ca retire
+		// What was stolen opens the mesh no more.
+		_, _, stolen := c.loadCertificate(filepath.Join(kept, "node.crt"), filepath.Join(kept, "node.key"))
+		config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"mqc-control/1"}, Certificates: []tls.Certificate{stolen}}
+		if said := knock(t, rest[0].Mesh, config, []byte("POST /v1/ca HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")); len(said) > 0 {
+			t.Errorf("the mesh answers the certificate that was stolen: %q", said)
 		}
-		return ok
-	}, func() string { return fmt.Sprintf("no rotation is under way: %+v", a) })
-	says(t, rest[1].CLI("ca", "status"), "not cross-signed") // or the stolen key would outlast ca retire
-	// What was stolen opens the mesh no more.
-	_, _, stolen := c.loadCertificate(filepath.Join(kept, "node.crt"), filepath.Join(kept, "node.key"))
-	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"mqc-control/1"}, Certificates: []tls.Certificate{stolen}}
-	if said := knock(t, rest[0].Mesh, config, []byte("POST /v1/ca HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")); len(said) > 0 {
-		t.Errorf("the mesh answers the certificate that was stolen: %q", said)
-	}
-	rest[0].CLI("ca", "retire")
-	if a := rest[0].authorities(); a.Stage != "settled" {
-		t.Errorf("after ca retire: %+v", a)
-	}
-	pair.finish(200)
+		rest[0].CLI("ca", "retire")
+		if a := rest[0].authorities(); a.Stage != "settled" {
+			t.Errorf("after ca retire: %+v", a)
+		}
+		pair.finish(200)
+	})
 }
 
 // firstTicket is a TLS session cache that keeps offering the first ticket that it was given.
@@ -482,30 +446,29 @@ func (f *firstTicket) Put(_ string, state *tls.ClientSessionState) {
 
 // A compromised node knows the keys of the TLS session tickets, and could forge one for any client certificate.
 func TestCompromisedTicketKeysAreReplaced(t *testing.T) {
-	t.Parallel()
-	c := newListening(t, 3, func(n *Node) []string { return []string{"--listener", "tls,address=" + n.TLS} })
-	leader, victim, follower := c.Leader(), c.Followers()[0], c.Followers()[1]
-	config := c.ClientTLS.Clone()
-	// With TLS 1.2, the ticket arrives during the handshake.
-	config.MaxVersion, config.ClientSessionCache = tls.VersionTLS12, new(firstTicket)
-	resumes := func(n *Node) bool {
-		conn, err := (&tls.Dialer{Config: config}).DialContext(t.Context(), "tcp", n.TLS)
-		if err != nil {
-			t.Fatal(err)
+	inprocess.Test(t, func(t *testing.T) {
+		c := newListening(t, 3, func(n *Node) []string { return []string{"--listener", "tls,address=" + n.TLS} })
+		leader, victim, follower := c.Leader(), c.Followers()[0], c.Followers()[1]
+		config := c.ClientTLS.Clone()
+		// With TLS 1.2, the ticket arrives during the handshake.
+		config.MaxVersion, config.ClientSessionCache = tls.VersionTLS12, new(firstTicket)
+		resumes := func(n *Node) bool {
+			conn, err := dialTLS(t, n.TLS, config)
+			setup.Must(t, err)
+			defer conn.Close()
+			return conn.ConnectionState().DidResume
 		}
-		defer conn.Close()
-		return conn.(*tls.Conn).ConnectionState().DidResume
-	}
-	await(t, patience, func() bool {
-		config.ClientSessionCache = new(firstTicket)
-		return !resumes(victim) && resumes(leader) && resumes(follower)
-	}, func() string { return "the nodes do not share their ticket keys" })
+		await(t, patience, func() bool {
+			config.ClientSessionCache = new(firstTicket)
+			return !resumes(victim) && resumes(leader) && resumes(follower)
+		}, func() string { return "the nodes do not share their ticket keys" })
 
-	leader.CLI("leave", victim.ID, "--compromised")
-	if resumes(leader) {
-		t.Error("the leader accepts a ticket of the compromised node")
-	}
-	await(t, patience, func() bool { return !resumes(follower) }, func() string { return "a follower accepts a ticket of the compromised node" })
+		leader.CLI("leave", victim.ID, "--compromised")
+		if resumes(leader) {
+			t.Error("the leader accepts a ticket of the compromised node")
+		}
+		await(t, patience, func() bool { return !resumes(follower) }, func() string { return "a follower accepts a ticket of the compromised node" })
+	})
 }
 
 // TestListenerTLSIsModern looks at a listener as a scan of it would: nothing below TLS
@@ -518,7 +481,7 @@ func TestListenerTLSIsModern(t *testing.T) {
 	n := c.Nodes[0]
 	try := func(config *tls.Config) (tls.ConnectionState, error) {
 		config.RootCAs = c.ClientTLS.RootCAs
-		conn, err := tls.Dial("tcp", n.TLS, config)
+		conn, err := dialTLS(t, n.TLS, config)
 		if err != nil {
 			return tls.ConnectionState{}, err
 		}
@@ -554,27 +517,20 @@ func TestListenerTLSIsModern(t *testing.T) {
 	t.Run("renegotiation", func(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), "openssl", "s_client", "-connect", n.TLS, "-tls1_2")
 		in, err := cmd.StdinPipe()
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		var said lockedBuffer
 		cmd.Stdout, cmd.Stderr = &said, &said
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, cmd.Start())
 		await(t, patience, func() bool { return strings.Contains(said.String(), "Verify return code") }, said.String)
 		if !strings.Contains(said.String(), "Compression: NONE") {
 			t.Error("the connection is compressed")
 		}
-		if _, err := in.Write([]byte("R\n")); err != nil {
-			t.Fatal(err)
-		}
+		_, err = in.Write([]byte("R\n"))
+		setup.Must(t, err)
 		if err := cmd.Wait(); err == nil {
 			t.Error("openssl renegotiated")
 		}
-		if text := said.String(); !strings.Contains(text, "RENEGOTIATING") || !strings.Contains(text, "alert") {
-			t.Errorf("the server did not refuse to renegotiate:\n%s", text)
-		}
+		says(t, said.String(), "RENEGOTIATING", "alert")
 	})
 }
 
@@ -611,7 +567,7 @@ func TestChangesAreEverywhere(t *testing.T) {
 				clients[n] = login{n.TLS, c.ClientTLS, who, secret}.must(t, clean(who+"-"+n.ID))
 				clients[n].Sub(rawmqtt.Sub("everywhere/"+who, 1))
 			}
-			c.Net.Isolate(cut)
+			c.Links.Isolate(cut)
 			start := time.Now()
 			_, err := at.TryCLI(tt.stdin, tt.change(who)...)
 			took := time.Since(start)
@@ -632,7 +588,7 @@ func TestChangesAreEverywhere(t *testing.T) {
 			}
 			constrained(leader)
 			constrained(at)
-			c.Net.Heal()
+			c.Links.Heal()
 			cut.WaitReady(patience)
 			c.WaitWhole()
 			if tt.denies {
@@ -673,20 +629,19 @@ func TestChangesAreEverywhere(t *testing.T) {
 
 // TestLeaderFetchesTheKey: a node that leads without the CA's key gets it from another voter.
 func TestLeaderFetchesTheKey(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	holds := func(n *Node) {
-		await(t, patience, func() bool {
-			_, err := os.Stat(n.path("ca", "ca.key"))
-			return err == nil
-		}, func() string { return "node " + n.ID + " has no key of the CA" })
-	}
-	for _, n := range c.Nodes {
-		holds(n)
-	}
-	leader := c.Leader()
-	if err := os.Rename(leader.path("ca"), leader.path("gone")); err != nil {
-		t.Fatal(err)
-	}
-	holds(leader)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		holds := func(n *Node) {
+			await(t, patience, func() bool {
+				_, err := os.Stat(n.path("ca", "ca.key"))
+				return err == nil
+			}, func() string { return "node " + n.ID + " has no key of the CA" })
+		}
+		for _, n := range c.Nodes {
+			holds(n)
+		}
+		leader := c.Leader()
+		setup.Must(t, os.Rename(leader.path("ca"), leader.path("gone")))
+		holds(leader)
+	})
 }

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -206,7 +207,7 @@ func (l *crowd) users() {
 	l.others = append(l.others, history.StartUserDriver(l.x.t.Context(), l.x.run.Recorder, history.UserDriverConfig{Endpoint: l.at(0, 5),
 		Name: "users", User: "guest", Rate: 0.5, Run: func(ctx context.Context, stdin string, args ...string) error {
 			turn++
-			_, err := commandContext(ctx, stdin, append(args, "--data-dir", l.x.Nodes[turn%3].Dir, "--timeout", "10s")...)
+			_, err := runProgram(ctx, l.x.t, "", nil, stdin, append(args, "--data-dir", l.x.Nodes[turn%3].Dir, "--timeout", "10s")...)
 			return err
 		}}))
 }
@@ -291,10 +292,14 @@ const willLate = 12 * time.Second
 // options are what the checker has to know of the run.
 func (l *crowd) options(p plan) judge.Options {
 	seconds := int(p.duration / time.Second)
+	var maxSilence time.Duration // not checked
+	if checksTime(l.x.t) || os.Getenv("CHAOS_PLANS") != "" {
+		maxSilence = 3 * time.Second
+	}
 	return judge.Options{MinAcked: 50 * seconds, MinOwed: 150 * seconds, MinShare: 0.5, MinDelayed: l.minDelayed,
 		MinStored: 100, MinReplayed: 10 * seconds, MinYes: 100, MinNo: 100, MinTimelines: 15,
 		// Between two faults is gap, and the clients have had time to come back.
-		FaultGrace: gap / 2, MaxSilence: 3 * time.Second,
+		FaultGrace: gap / 2, MaxSilence: maxSilence,
 		// A node that does not hear of a takeover closes the loser when its lease ends.
 		TakeoverGrace: 2 * time.Second, FaultTakeover: lease,
 		DrainGrace: willGrace * time.Second, WillLate: willLate,

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestChaosPlan runs a cluster under plans of faults, with clients of every kind,
@@ -72,7 +73,7 @@ func abilities(t *testing.T) (have ability) {
 	} else {
 		skipPart(t, "clock steps", "CHAOS_CLOCK is not set")
 	}
-	if keys, err := command("", "config", "keys"); err != nil {
+	if keys, err := command(t, "", "config", "keys"); err != nil {
 		t.Fatal(err)
 	} else if strings.Contains(keys, "storage.reserve") {
 		have |= needReserve
@@ -149,7 +150,7 @@ func runPlan(t *testing.T, p plan, have ability, befell map[string]int) (report 
 
 // repair ends the fault of a run that failed meanwhile.
 func (x *chaos) repair() {
-	x.Net.Heal()
+	x.Links.Heal()
 	for _, n := range x.Nodes {
 		if n.Disk != nil {
 			n.Disk.Thaw()
@@ -167,15 +168,11 @@ func (x *chaos) keep(p plan) {
 		return
 	}
 	f, err := os.Create(filepath.Join(dir, fmt.Sprintf("%d.jsonl", p.seed)))
-	if err != nil {
-		x.t.Fatal(err)
-	}
+	setup.Must(x.t, err)
 	defer f.Close()
 	enc := json.NewEncoder(f)
 	for _, e := range x.run.Events() {
-		if err := enc.Encode(e); err != nil {
-			x.t.Fatal(err)
-		}
+		setup.Must(x.t, enc.Encode(e))
 	}
 }
 
@@ -227,9 +224,7 @@ func noGhosts(t *testing.T, c *Cluster) {
 	var ghosts []string
 	await(t, patience, func() bool {
 		var sessions []struct{ Client, Node string }
-		if err := json.Unmarshal([]byte(c.Nodes[0].CLI("session", "list", "-o", "json")), &sessions); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, json.Unmarshal([]byte(c.Nodes[0].CLI("session", "list", "-o", "json")), &sessions))
 		ghosts = nil
 		for _, s := range sessions {
 			if s.Node != "" {

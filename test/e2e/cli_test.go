@@ -5,12 +5,13 @@ package e2e
 import (
 	"encoding/json"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // TestCLI runs the operator's verbs against a real cluster, each change on one
@@ -18,15 +19,13 @@ import (
 func TestCLI(t *testing.T) {
 	need(t, "mosquitto_sub")
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 3})
+	c := NewCluster(t, Options{Program: program}) // With a named binary, every command is a process.
 	a, b := c.Nodes[0], c.Nodes[1]
 	at := func(pass string) login { return login{b.TLS, c.ClientTLS, "dev", pass} }
 	reason := func(pass string) byte {
 		t.Helper()
 		_, ack, err := at(pass).connect(t, clean("dev"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		return ack.Reason
 	}
 	t.Run("user", func(t *testing.T) {
@@ -147,30 +146,24 @@ func TestCLI(t *testing.T) {
 	})
 	t.Run("config", func(t *testing.T) {
 		a.CLI("config", "check")
-		if out := a.CLI("config", "show"); !strings.Contains(out, a.TLS) {
-			t.Errorf("config show has no %s:\n%s", a.TLS, out)
-		}
+		says(t, a.CLI("config", "show"), a.TLS)
 		// What passes the check must not keep a node from starting.
 		for _, memory := range []string{"64KiB", "1GiB"} {
-			if _, err := command("", "config", "check", "--data-dir", a.Dir, "--auth.argon2-memory", memory); err == nil {
+			if _, err := command(t, "", "config", "check", "--data-dir", a.Dir, "--auth.argon2-memory", memory); err == nil {
 				t.Errorf("config check accepts auth.argon2_memory %s, and a node does not start with it", memory)
 			}
 		}
 		file := filepath.Join(t.TempDir(), "wrong.yaml")
-		if err := os.WriteFile(file, []byte("limits:\n  max_packet_sice: 1MiB\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := command("", "config", "check", "--config", file); err == nil || !strings.Contains(err.Error(), "max_packet_size") {
+		setup.Must(t, os.WriteFile(file, []byte("limits:\n  max_packet_sice: 1MiB\n"), 0o600))
+		if _, err := command(t, "", "config", "check", "--config", file); err == nil || !strings.Contains(err.Error(), "max_packet_size") {
 			t.Errorf("an unknown key: %v", err)
 		}
 	})
 	t.Run("$SYS", func(t *testing.T) { sysValues(t, c) })
 	t.Run("health", func(t *testing.T) {
 		for path, want := range map[string]string{"/livez": "", "/readyz": `"ready":true`, "/metrics": "mqcluster_broker_connections"} {
-			r, err := http.Get("http://" + a.Health + path)
-			if err != nil {
-				t.Fatal(err)
-			}
+			r, err := httpClient(t, nil).Get("http://" + a.Health + path)
+			setup.Must(t, err)
 			body, err := io.ReadAll(r.Body)
 			r.Body.Close()
 			if err != nil || r.StatusCode != 200 || !strings.Contains(string(body), want) {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -132,9 +134,7 @@ func TestConnectorBridge(t *testing.T) {
 			n := c.Nodes[0]
 			section := fmt.Sprintf("mqtt:\n  address: tls://%s\n  version: %s\n  ca_file: %s\n  cert_file: %s\n  key_file: %s\n  user: cluster\n  password_file: pw\n  topics:\n    - plant/# both 2\n", secure, version, ca, ownCert, ownKey)
 			c.file("pw", "wrong\n")
-			if _, err := n.TryCLI("", "connector", "set", c.file("try.yaml", "name: office\n"+section), "--dry-run"); err == nil || !strings.Contains(err.Error(), "refused the login") {
-				t.Errorf("a trial with a wrong password: %v", err)
-			}
+			n.refusesCLI([]string{"connector", "set", c.file("try.yaml", "name: office\n"+section), "--dry-run"}, "refused the login")
 			c.file("pw", "open sesame\r\n")
 
 			here, there := speaker(t, n.Plain), speaker(t, m.address)
@@ -190,9 +190,8 @@ func TestConnectorTakesOverSession(t *testing.T) {
 	old.AutoAck = false
 	for id := range uint16(5) {
 		_ = old.Publish(rawmqtt.Publish{Topic: "up/a", QoS: 2, ID: id + 1, Payload: []byte("same")})
-		if _, err := old.Await(rawmqtt.PUBREC, id+1); err != nil {
-			t.Fatal(err)
-		}
+		_, err := old.Await(rawmqtt.PUBREC, id+1)
+		setup.Must(t, err)
 	}
 	_ = old.Disconnect(0)
 	speaker(t, m.address).Pub("down/b", 2, false, "waited")
@@ -200,9 +199,7 @@ func TestConnectorTakesOverSession(t *testing.T) {
 	near, far := listen(t, n.Plain, "down/#"), listen(t, m.address, "up/#")
 	conf := c.file("mosquitto.conf", "listener 1883\nallow_anonymous true\nconnection hq\naddress "+m.address+"\nremote_clientid edge.hq\ntopic up/# out 2 # a comment\ntopic down/# in 2\n"+
 		"connection broken\naddress "+m.address+"\nbridge_cafile "+filepath.Join(m.dir, "none")+"\ntopic #\n")
-	if out := n.CLI("import", "mosquitto", "--config", conf); !strings.Contains(out, "1 bridges were imported") || !strings.Contains(out, "not supported: connection broken: the bridge was not imported: ca_file") {
-		t.Errorf("the report:\n%s", out)
-	}
+	says(t, n.CLI("import", "mosquitto", "--config", conf), "1 bridges were imported", "not supported: connection broken: the bridge was not imported: ca_file")
 	speaker(t, n.Plain).Pub("up/a", 2, false, "same")
 	near.wants("down/b=waited")
 	far.wants(slices.Repeat([]string{"up/a=same"}, 6)...)
@@ -210,27 +207,28 @@ func TestConnectorTakesOverSession(t *testing.T) {
 
 // TestConnectorTwoClusters: with a connector on each side every message is once on each side.
 func TestConnectorTwoClusters(t *testing.T) {
-	t.Parallel()
-	sides := []*Cluster{NewCluster(t, Options{Nodes: 1}), NewCluster(t, Options{Nodes: 1})}
-	for _, how := range []string{"topics: [t/# both 2]", "topics: [t/# out 2]", "topics: [t/# in 2]", "version: 3.1.1, topics: [t/# both 2]"} {
-		var want []string
-		var readers []*Client
-		for i, c := range sides {
-			c.setConnector("other", "mqtt: {address: 'tcp://%s', %s}", sides[1-i].Nodes[0].Plain, how)
-			readers = append(readers, listen(t, c.Nodes[0].Plain, "t/#"))
-		}
-		for i, c := range sides {
-			p := speaker(t, c.Nodes[0].Plain)
-			for k := range 90 {
-				p.Pub(fmt.Sprint("t/", i), byte(k%3), false, strconv.Itoa(k/2))
-				want = append(want, fmt.Sprint("t/", i, "=", k/2))
+	inprocess.Test(t, func(t *testing.T) {
+		sides := []*Cluster{NewCluster(t, Options{Nodes: 1}), NewCluster(t, Options{Nodes: 1})}
+		for _, how := range []string{"topics: [t/# both 2]", "topics: [t/# out 2]", "topics: [t/# in 2]", "version: 3.1.1, topics: [t/# both 2]"} {
+			var want []string
+			var readers []*Client
+			for i, c := range sides {
+				c.setConnector("other", "mqtt: {address: 'tcp://%s', %s}", sides[1-i].Nodes[0].Plain, how)
+				readers = append(readers, listen(t, c.Nodes[0].Plain, "t/#"))
+			}
+			for i, c := range sides {
+				p := speaker(t, c.Nodes[0].Plain)
+				for k := range 90 {
+					p.Pub(fmt.Sprint("t/", i), byte(k%3), false, strconv.Itoa(k/2))
+					want = append(want, fmt.Sprint("t/", i, "=", k/2))
+				}
+			}
+			t.Log(how)
+			for i, r := range readers {
+				r.wants(want...)
+				sides[i].drained("other")
+				_ = r.Disconnect(0)
 			}
 		}
-		t.Log(how)
-		for i, r := range readers {
-			r.wants(want...)
-			sides[i].drained("other")
-			_ = r.Disconnect(0)
-		}
-	}
+	})
 }

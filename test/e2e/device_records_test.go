@@ -19,6 +19,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -36,9 +38,7 @@ type deviceRecord struct {
 
 func (n *Node) decodeCLI(into any, args ...string) {
 	n.t.Helper()
-	if err := json.Unmarshal([]byte(n.CLI(append(args, "-o", "json")...)), into); err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, json.Unmarshal([]byte(n.CLI(append(args, "-o", "json")...)), into))
 }
 
 // awaitDevices waits until device list shows exactly these client IDs, or users for --never-connected.
@@ -80,14 +80,10 @@ func mosquittoArgs(n *Node, id string, more ...string) []string {
 func freezeMosquitto(t *testing.T, n *Node, id string) {
 	t.Helper()
 	p, err := process.Start(filepath.Join(t.TempDir(), "log"), nil, "mosquitto_sub", mosquittoArgs(n, id, "-k", "5")...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	t.Cleanup(p.Kill)
 	n.awaitDevices([]string{id}, id, "--state", "online")
-	if err := p.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, p.Signal(syscall.SIGSTOP))
 }
 
 // disconnectInEveryWay names each client after the reason for which it is disconnected. It kills a node.
@@ -95,22 +91,16 @@ func disconnectInEveryWay(t *testing.T, c *Cluster) {
 	t.Helper()
 	a, b, dies := c.Leader(), c.Followers()[0], c.Followers()[1]
 	freezeMosquitto(t, a, "keep_alive_timeout")
-	if _, err := shell(t, patience, "mosquitto_pub", mosquittoArgs(b, "disconnect", "-m", "1")...); err != nil {
-		t.Fatal(err)
-	}
-	conn, err := net.Dial("tcp", b.Plain)
-	if err != nil {
-		t.Fatal(err)
-	}
+	_, err := shell(t, patience, "mosquitto_pub", mosquittoArgs(b, "disconnect", "-m", "1")...)
+	setup.Must(t, err)
+	conn, err := dialTCP(t, b.Plain)
+	setup.Must(t, err)
 	v5 := paho.NewClient(paho.ClientConfig{Conn: conn})
-	if _, err := v5.Connect(t.Context(), &paho.Connect{
+	_, err = v5.Connect(t.Context(), &paho.Connect{
 		ClientID: "disconnect_with_will", CleanStart: true, Username: user, UsernameFlag: true, Password: []byte(password), PasswordFlag: true,
-	}); err != nil {
-		t.Fatal(err)
-	}
-	if err := v5.Disconnect(&paho.Disconnect{ReasonCode: 0x04}); err != nil {
-		t.Fatal(err)
-	}
+	})
+	setup.Must(t, err)
+	setup.Must(t, v5.Disconnect(&paho.Disconnect{ReasonCode: 0x04}))
 	c.addUser("leaver", password)
 	pahoOnce(t, b, "access_revoked", "leaver")
 	for _, id := range []string{"taken_over", "kicked", "session_ended", "banned"} {
@@ -172,17 +162,11 @@ func TestDeviceRecordsReasons(t *testing.T) {
 	if d := before["taken_over"]; !strings.Contains(fmt.Sprint(d.Events), "taken over by a newer connection from "+d.Address) {
 		t.Errorf("the takeover does not name %s: %+v", d.Address, d.Events)
 	}
-	if log := first.tail(1000); !strings.Contains(log, "client disconnected") || !strings.Contains(log, "reason=keep_alive_timeout") {
-		t.Errorf("the server log lacks the timeout:\n%s", log)
-	}
+	says(t, first.tail(1000), "client disconnected", "reason=keep_alive_timeout")
 	t.Log("\n" + first.CLI("device", "list") + "\n" + first.CLI("device", "show", "taken_over"))
 
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
+	c.killAll()
+	c.startAll()
 	c.WaitWhole()
 	for _, n := range c.Nodes {
 		if diff := cmp.Diff(before, read(n)); diff != "" {
@@ -193,63 +177,62 @@ func TestDeviceRecordsReasons(t *testing.T) {
 }
 
 func TestDeviceRecordsCommands(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
-	n := c.Nodes[0]
-	c.addUser("spare", password)
-	const valve = "hall/2+#\u202e"
-	away := n.Connect(persistent(valve, 3600))
-	away.Sub(rawmqtt.Sub("cmd/#", 1))
-	c.must(away.Disconnect(0))
-	for range 6 {
-		conn := n.Connect(clean("dev10")) // each takes the previous connection over
-		t.Cleanup(func() { _ = conn.Close() })
-	}
-	sender := n.Connect(clean("dev9"))
-	n.awaitDevices([]string{"dev9", "dev10", valve})
-	n.awaitDevices([]string{valve}, "--offline-for", "0s")
-	n.awaitDevices(nil, "--offline-for", "3d")
-	n.awaitDevices([]string{"dev10"}, "--state", "flapping")
-	n.awaitDevices([]string{"dev10"}, "--sort", "reconnects", "--limit", "1")
-	n.awaitDevices([]string{"spare"}, "--never-connected")
-	for _, payload := range []string{"open", "shut\x1b[2J", "open again"} {
-		sender.Pub("cmd/valve", 1, false, payload)
-	}
-
-	var online deviceRecord
-	if n.decodeCLI(&online, "device", "show", "dev9"); online.State != "online" || online.Approximate || online.User != user {
-		t.Errorf("a connected device: %+v", online)
-	}
-	queue := n.CLI("session", "show", valve, "--messages", "--limit", "2")
-	if !strings.Contains(queue, "cmd/valve") || !strings.Contains(queue, "shut") || strings.Contains(queue, "open again") || strings.ContainsAny(queue, "\x1b\u202e") {
-		t.Errorf("the first two queued messages:\n%q", queue)
-	}
-	var sessions []struct{ Client string }
-	if n.decodeCLI(&sessions, "session", "list", "--state", "offline"); len(sessions) != 1 || sessions[0].Client != valve {
-		t.Errorf("offline sessions: %q", sessions)
-	}
-	n.CLI("session", "purge", valve)
-	shown := n.CLI("device", "show", valve)
-	if !strings.Contains(shown, "cmd/# (QoS 1)") || !strings.Contains(shown, "purged") || strings.Contains(shown, "\u202e") {
-		t.Errorf("the timeline:\n%q", shown)
-	}
-	t.Log("\n" + queue + "\n" + shown)
-	for _, args := range [][]string{{"forget", "dev9"}, {"show", "nobody"}, {"show", "dev9", "--since", "soon"}, {"list", "--sort", "size"}} {
-		if out, err := n.TryCLI("", append([]string{"device"}, args...)...); err == nil {
-			t.Errorf("device %q was accepted: %s", args, out)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1})
+		n := c.Nodes[0]
+		c.addUser("spare", password)
+		const valve = "hall/2+#\u202e"
+		away := n.Connect(persistent(valve, 3600))
+		away.Sub(rawmqtt.Sub("cmd/#", 1))
+		c.must(away.Disconnect(0))
+		for range 6 {
+			conn := n.Connect(clean("dev10")) // each takes the previous connection over
+			t.Cleanup(func() { _ = conn.Close() })
 		}
-	}
+		sender := n.Connect(clean("dev9"))
+		n.awaitDevices([]string{"dev9", "dev10", valve})
+		n.awaitDevices([]string{valve}, "--offline-for", "0s")
+		n.awaitDevices(nil, "--offline-for", "3d")
+		n.awaitDevices([]string{"dev10"}, "--state", "flapping")
+		n.awaitDevices([]string{"dev10"}, "--sort", "reconnects", "--limit", "1")
+		n.awaitDevices([]string{"spare"}, "--never-connected")
+		for _, payload := range []string{"open", "shut\x1b[2J", "open again"} {
+			sender.Pub("cmd/valve", 1, false, payload)
+		}
 
-	n.CLI("device", "forget", valve)
-	if out, err := n.TryCLI("", "device", "show", valve); err == nil || !strings.Contains(n.CLI("audit", "list"), "device/forget") {
-		t.Errorf("after device forget: %s\n%s", out, n.CLI("audit", "list"))
-	}
-	// No client causes a later entry, so the leader has to add the one that evicts.
-	c.must(sender.Disconnect(0))
-	n.awaitDevices([]string{"dev9"}, "--state", "offline")
-	n.CLI("setting", "set", "devices.max", "1")
-	n.awaitDevices([]string{"dev10"})
-	if got := n.Metric(`mqcluster_cluster_devices{state="online"}`); got != 1 {
-		t.Errorf("the metric counts %v online devices", got)
-	}
+		var online deviceRecord
+		if n.decodeCLI(&online, "device", "show", "dev9"); online.State != "online" || online.Approximate || online.User != user {
+			t.Errorf("a connected device: %+v", online)
+		}
+		queue := n.CLI("session", "show", valve, "--messages", "--limit", "2")
+		if !strings.Contains(queue, "cmd/valve") || !strings.Contains(queue, "shut") || strings.Contains(queue, "open again") || strings.ContainsAny(queue, "\x1b\u202e") {
+			t.Errorf("the first two queued messages:\n%q", queue)
+		}
+		var sessions []struct{ Client string }
+		if n.decodeCLI(&sessions, "session", "list", "--state", "offline"); len(sessions) != 1 || sessions[0].Client != valve {
+			t.Errorf("offline sessions: %q", sessions)
+		}
+		n.CLI("session", "purge", valve)
+		shown := n.CLI("device", "show", valve)
+		if !strings.Contains(shown, "cmd/# (QoS 1)") || !strings.Contains(shown, "purged") || strings.Contains(shown, "\u202e") {
+			t.Errorf("the timeline:\n%q", shown)
+		}
+		t.Log("\n" + queue + "\n" + shown)
+		for _, args := range [][]string{{"forget", "dev9"}, {"show", "nobody"}, {"show", "dev9", "--since", "soon"}, {"list", "--sort", "size"}} {
+			n.refusesCLI(append([]string{"device"}, args...))
+		}
+
+		n.CLI("device", "forget", valve)
+		if out, err := n.TryCLI("", "device", "show", valve); err == nil || !strings.Contains(n.CLI("audit", "list"), "device/forget") {
+			t.Errorf("after device forget: %s\n%s", out, n.CLI("audit", "list"))
+		}
+		// No client causes a later entry, so the leader has to add the one that evicts.
+		c.must(sender.Disconnect(0))
+		n.awaitDevices([]string{"dev9"}, "--state", "offline")
+		n.CLI("setting", "set", "devices.max", "1")
+		n.awaitDevices([]string{"dev10"})
+		if got := n.Metric(`mqcluster_cluster_devices{state="online"}`); got != 1 {
+			t.Errorf("the metric counts %v online devices", got)
+		}
+	})
 }

@@ -16,10 +16,7 @@ import (
 func TestEnrolment(t *testing.T) {
 	t.Parallel()
 	need(t, "curl", "openssl")
-	page, err := os.ReadFile("../../docs/guides/enrolment.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := fileContent(t, "../../docs/guides/enrolment.md")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	enrol, renew, devices := blocks[0][1], blocks[1][1], whole(6, 500)
 	var apis []string

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -23,9 +24,7 @@ func TestGreedyMix(t *testing.T) {
 		t.Skip("takes ten minutes: set E2E_LONG")
 	}
 	length, err := time.ParseDuration(cmp.Or(os.Getenv("GREEDY_FOR"), "10m"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	rows := greedyRows()
 	var settings []string
 	for _, row := range rows {
@@ -84,9 +83,8 @@ func TestGreedyNames(t *testing.T) {
 	tail := strings.Repeat("i", 60_000)
 	for i := range sessions {
 		c := at.must(t, persistent(fmt.Sprintf("%d-%s", i, tail), 3600))
-		if _, err := c.Subscribe(1, rawmqtt.Sub("greedy/ids", 1)); err != nil {
-			t.Fatal(err)
-		}
+		_, err := c.Subscribe(1, rawmqtt.Sub("greedy/ids", 1))
+		setup.Must(t, err)
 		_ = c.Disconnect(0)
 	}
 	start := time.Now()

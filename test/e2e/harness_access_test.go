@@ -14,6 +14,7 @@ import (
 
 	"github.com/go-ldap/ldap/v3"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -58,8 +59,7 @@ func newAccessSite(t *testing.T) *accessSite {
 	s.must(err)
 	t.Cleanup(func() { _ = s.root.Close() })
 	s.must(s.root.Bind("cn=mqcluster,"+ldapSuffix, "secret"))
-	s.service = httptest.NewServer(s)
-	t.Cleanup(s.service.Close)
+	s.service = startHTTPServer(t, s)
 	s.configure("max_age", "1h")
 	return s
 }
@@ -99,9 +99,7 @@ func (s *accessSite) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (c *Cluster) must(err error) {
 	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 }
 
 // holder is a client with one way to log in. Its name is also its client ID.

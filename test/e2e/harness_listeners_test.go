@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +17,8 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -56,9 +57,7 @@ func newUntouched(t *testing.T, nodes int, flags func(n *Node) []string) *Cluste
 func (c *Cluster) files(name string) string {
 	c.t.Helper()
 	dir := filepath.Join(c.dir, name)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, os.MkdirAll(dir, 0o700))
 	return dir
 }
 
@@ -73,12 +72,9 @@ func (c *Cluster) certificate(name string) (certFile, keyFile string, pair tls.C
 func (c *Cluster) loadCertificate(certFile, keyFile string) (string, string, tls.Certificate) {
 	c.t.Helper()
 	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
+	pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
+	setup.Must(c.t, err)
 	return certFile, keyFile, pair
 }
 
@@ -103,7 +99,7 @@ func (l login) connect(t *testing.T, o rawmqtt.Connect) (*Client, *rawmqtt.Packe
 	if o.Version == 0 {
 		o.Version = 5
 	}
-	raw, err := rawmqtt.Dial(t.Context(), l.address, l.tls, o.Version)
+	raw, err := rawmqtt.Dial(inprocess.Context(t), l.address, l.tls, o.Version)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -179,9 +175,7 @@ func (p *pair) finish(atLeast int) {
 func silent(t *testing.T, conn net.Conn, limit time.Duration) (said []byte, after time.Duration) {
 	t.Helper()
 	start := time.Now()
-	if err := conn.SetReadDeadline(start.Add(limit)); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, conn.SetReadDeadline(start.Add(limit)))
 	buf := make([]byte, 4096)
 	for {
 		n, err := conn.Read(buf)
@@ -206,9 +200,4 @@ func shell(t *testing.T, limit time.Duration, name string, args ...string) (stri
 		err = fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(string(out)))
 	}
 	return string(out), err
-}
-
-// httpClient is one for https with the cluster's CA.
-func httpClient(config *tls.Config) *http.Client {
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: patience}
 }

@@ -65,14 +65,10 @@ func (c *Cluster) Advance(d time.Duration) {
 // machine's.
 func (n *Node) WallShift() time.Duration {
 	n.t.Helper()
-	r, err := http.Get("http://" + n.Health + "/livez")
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	r, err := httpClient(n.t, nil).Get("http://" + n.Health + "/livez")
+	setup.Must(n.t, err)
 	r.Body.Close()
 	date, err := http.ParseTime(r.Header.Get("Date"))
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	setup.Must(n.t, err)
 	return time.Until(date).Round(time.Minute)
 }

@@ -10,6 +10,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -21,7 +23,7 @@ func (n *Node) connectIdleDevices(t *testing.T, count int) {
 	devices.SetLimit(200)
 	for i := range count {
 		devices.Go(func() error {
-			c, err := rawmqtt.Dial(t.Context(), n.Plain, nil, 5)
+			c, err := rawmqtt.Dial(inprocess.Context(t), n.Plain, nil, 5)
 			if err != nil {
 				return err
 			}
@@ -38,15 +40,12 @@ func (n *Node) connectIdleDevices(t *testing.T, count int) {
 			return err
 		})
 	}
-	if err := devices.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, devices.Wait())
 	// Once a later client has timed out, the sweeper has made the visits that the devices' packets asked for.
 	o := clean("silent")
 	o.KeepAlive = 1
-	if _, err := n.Connect(o).AwaitClose(patience); err != nil {
-		t.Fatal(err)
-	}
+	_, err := n.Connect(o).AwaitClose(patience)
+	setup.Must(t, err)
 	await(t, patience, func() bool { return n.Metric("mqcluster_cluster_connected_sessions") == float64(count) },
 		func() string { return fmt.Sprintf("not exactly %d sessions are connected", count) })
 }
@@ -73,15 +72,17 @@ func visitsAtRest(t *testing.T, devices int) (visits [2]float64) {
 // Periodic work, including scrapes and the overview, visits about as many connections and sessions with 10,000 idle
 // devices as with 1,000. The test is not parallel, because it needs more than half of a process's open files.
 func TestIdleDevicesAreNotScanned(t *testing.T) {
-	var few, many [2]float64
-	var both sync.WaitGroup
-	both.Go(func() { t.Run("few", func(t *testing.T) { few = visitsAtRest(t, 1000) }) })
-	both.Go(func() { t.Run("many", func(t *testing.T) { many = visitsAtRest(t, 10_000) }) })
-	both.Wait()
-	for i, what := range []string{"connections", "sessions"} {
-		t.Logf("%s visited: %.0f with 1,000 devices, %.0f with 10,000", what, few[i], many[i])
-		if many[i] > few[i]+100 { // A single scan would add 9,000.
-			t.Errorf("the number of %s visited grows with the number of idle devices", what)
+	inprocess.Test(t, func(t *testing.T) {
+		var few, many [2]float64
+		var both sync.WaitGroup
+		both.Go(func() { inprocess.Run(t, "few", func(t *testing.T) { few = visitsAtRest(t, 1000) }) })
+		both.Go(func() { inprocess.Run(t, "many", func(t *testing.T) { many = visitsAtRest(t, 10_000) }) })
+		both.Wait()
+		for i, what := range []string{"connections", "sessions"} {
+			t.Logf("%s visited: %.0f with 1,000 devices, %.0f with 10,000", what, few[i], many[i])
+			if many[i] > few[i]+100 { // A single scan would add 9,000.
+				t.Errorf("the number of %s visited grows with the number of idle devices", what)
+			}
 		}
-	}
+	})
 }

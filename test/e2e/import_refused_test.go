@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -35,9 +36,8 @@ func sharedRights(t *testing.T, address string) (got []string) {
 	ann, root := login{address, nil, "ann", "x"}.must(t, clean("ann")), login{address, nil, "root", "x"}.must(t, clean("root"))
 	topics := []string{"jobs/1", "secret/1", "meters/1", "meters/end"}
 	for _, filter := range []string{"jobs/+", "secret/+", "meters/+"} {
-		if _, err := ann.Subscribe(ann.next(), rawmqtt.Sub("$share/pool/"+filter, 1)); err != nil {
-			t.Fatal(err)
-		}
+		_, err := ann.Subscribe(ann.next(), rawmqtt.Sub("$share/pool/"+filter, 1))
+		setup.Must(t, err)
 	}
 	for _, topic := range topics {
 		root.Pub(topic, 1, false, "v")
@@ -46,9 +46,7 @@ func sharedRights(t *testing.T, address string) (got []string) {
 		got = append(got, ann.Messages(1, patience)[0].Topic)
 	}
 	ack, err := ann.PublishAcked(rawmqtt.Publish{Topic: "recipes/a", QoS: 1, ID: ann.next()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	return append(got, fmt.Sprint("publishes ", ack.Reason < 0x80))
 }
 

@@ -18,6 +18,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -78,7 +80,7 @@ func TestImportMosquitto(t *testing.T) {
 	want := observeAll(t, m.address)
 	m.stop()
 
-	out, err := command("", "import", "mosquitto", "--config", conf, "--dry-run")
+	out, err := command(t, "", "import", "mosquitto", "--config", conf, "--dry-run")
 	if err != nil || !strings.Contains(out, "Nothing was changed") || !strings.Contains(out, fmt.Sprint(importUsers*importRetained+len(importTopics), " retained messages")) {
 		t.Fatalf("%v: %.2000s", err, out)
 	}
@@ -330,10 +332,7 @@ func newMosquitto(t *testing.T) *realMosquitto {
 		if out, err := exec.CommandContext(t.Context(), "mosquitto_passwd", "-H", kind, "-U", file).CombinedOutput(); err != nil {
 			t.Fatalf("mosquitto_passwd: %v: %s", err, out)
 		}
-		hashed, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		hashed := fileContent(t, file)
 		all = append(all, hashed...)
 	}
 	m.write(filepath.Join(m.dir, "passwd"), string(all))
@@ -358,29 +357,23 @@ user root
 
 func (m *realMosquitto) write(file, text string) {
 	m.t.Helper()
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, os.WriteFile(file, []byte(text), 0o600))
 }
 
 func (m *realMosquitto) start() {
 	m.t.Helper()
 	m.cmd = exec.Command("mosquitto", "-c", filepath.Join(m.dir, "m.conf"))
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := m.cmd.Start(); err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, m.cmd.Start())
 	await(m.t, patience, func() bool {
-		c, err := rawmqtt.Dial(m.t.Context(), m.address, nil, 4)
+		c, err := rawmqtt.Dial(inprocess.Context(m.t), m.address, nil, 4)
 		return err == nil && c.Close() == nil
 	}, func() string { return "mosquitto does not listen" })
 }
 
 func (m *realMosquitto) stop() {
 	m.t.Helper()
-	if err := m.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, m.cmd.Process.Signal(syscall.SIGTERM))
 	_ = m.cmd.Wait()
 }
 
@@ -391,9 +384,7 @@ func (m *realMosquitto) copyTo(dir string) string {
 	if err == nil {
 		err = os.MkdirAll(dir, 0o700)
 	}
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, err)
 	m.write(filepath.Join(dir, "mosquitto.db"), string(data))
 	m.write(filepath.Join(dir, "m.conf"), m.config(dir))
 	return filepath.Join(dir, "m.conf")
@@ -416,9 +407,7 @@ func (m *realMosquitto) fill() {
 		}
 	}
 	c, _, err := dialAs(m.address, "pub", "secret", rawmqtt.Connect{Version: 4, ClientID: "publisher", CleanStart: true, KeepAlive: 60})
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	setup.Must(m.t, err)
 	defer c.Close()
 	id := uint16(0)
 	pub := func(topic, payload string, qos byte, retain bool) {

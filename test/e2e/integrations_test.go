@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -32,9 +34,7 @@ func TestIntegrationsNeedNoTuning(t *testing.T) {
 		t.Run(name+" on mosquitto", func(t *testing.T) {
 			at := func(o rawmqtt.Connect) *Client {
 				raw, ack, err := dialAs(m.address, "", "", o)
-				if err != nil {
-					t.Fatal(err)
-				}
+				setup.Must(t, err)
 				t.Cleanup(func() { raw.Close() })
 				return &Client{Client: raw, Present: ack.SessionPresent, t: t}
 			}
@@ -149,54 +149,25 @@ func awsTopics(t *testing.T, pub, sub func(rawmqtt.Connect) *Client) {
 	}
 }
 
-// TestIntegrationsBesideSecondRelease: nodes that refuse such messages from their own clients
-// store and deliver those that an upgraded node has accepted.
-func TestIntegrationsBesideSecondRelease(t *testing.T) {
-	old := buildOf(t, secondRelease)
-	t.Parallel()
-	c := NewCluster(t, Options{Program: old})
-	c.Nodes[0].CLI("acl", "set", "*", "allow both #", "allow both $aws/#")
-	upgraded := c.Followers()[0]
-	upgraded.Stop()
-	upgraded.Program = ""
-	upgraded.Start()
-	c.WaitWhole()
-	other := c.Nodes[0]
-	if other == upgraded {
-		other = c.Nodes[1]
-	}
-	firmwareUpdate(t, upgraded.Connect, other.Connect)
-	homeAssistant(persistent("ha", 3600), 1)(t, other.Connect, upgraded.Connect)
-	watch := other.Connect(clean("watch"))
-	watch.Sub(rawmqtt.Sub("$aws/#", 1))
-	for qos := range byte(2) {
-		upgraded.Connect(clean("pump")).Pub("$aws/x", qos, false, "x")
-		watch.Messages(1, patience)
-	}
-	if _, err := upgraded.TryCLI("", "acl", "set", "*", "allow both $+/#"); err == nil || !strings.Contains(err.Error(), "a rule with $+") {
-		t.Errorf("a rule that the other nodes do not know: %v", err)
-	}
-	upgraded.CLI("verify")
-}
-
 func TestDollarTopicsAreBackedUp(t *testing.T) {
-	t.Parallel()
-	n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
-	n.CLI("acl", "set", "*", "allow both $+/#")
-	away := n.Connect(persistent("shadows", 3600))
-	away.Sub(rawmqtt.Sub("$aws/#", 1))
-	away.Disconnect(0)
-	n.Connect(clean("pump")).Pub("$aws/pump", 1, true, "by MQTT")
-	n.CLI("retained", "set", "$aws/valve", "by API")
-	v := newVault(t)
-	path, _ := v.take(n, "dollar.mqb")
-	n = v.restore(path).Nodes[0]
-	if diff := cmp.Diff(map[string]string{"$aws/pump": "by MQTT", "$aws/valve": "by API"}, retained(t, n, "$aws/#")); diff != "" {
-		t.Error(diff)
-	}
-	if got := n.Connect(persistent("shadows", 3600)).Messages(1, patience); payloads(got) != "by MQTT" {
-		t.Errorf("the session has %v", got)
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		n := NewCluster(t, Options{Nodes: 1}).Nodes[0]
+		n.CLI("acl", "set", "*", "allow both $+/#")
+		away := n.Connect(persistent("shadows", 3600))
+		away.Sub(rawmqtt.Sub("$aws/#", 1))
+		away.Disconnect(0)
+		n.Connect(clean("pump")).Pub("$aws/pump", 1, true, "by MQTT")
+		n.CLI("retained", "set", "$aws/valve", "by API")
+		v := newVault(t)
+		path, _ := v.take(n, "dollar.mqb")
+		n = v.restore(path).Nodes[0]
+		if diff := cmp.Diff(map[string]string{"$aws/pump": "by MQTT", "$aws/valve": "by API"}, retained(t, n, "$aws/#")); diff != "" {
+			t.Error(diff)
+		}
+		if got := n.Connect(persistent("shadows", 3600)).Messages(1, patience); payloads(got) != "by MQTT" {
+			t.Errorf("the session has %v", got)
+		}
+	})
 }
 
 // TestLargestPacketsOnASmallNode: many clients send packets of the default size as fast as they
@@ -247,12 +218,13 @@ func TestLargestPacketsOnASmallNode(t *testing.T) {
 }
 
 func TestUserLimitsNameWhatTheyRemove(t *testing.T) {
-	t.Parallel()
-	n := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.max-subscriptions", "1"}}).Nodes[0]
-	n.CLI("user", "limits", user, "--connections", "9", "--inflight", "5", "--topic-levels", "7")
-	out, err := commandBoth("user", "limits", user, "--subscriptions", "2", "--topic-levels", "0", "--data-dir", n.Dir)
-	if err != nil || !strings.Contains(out, "have been removed: --connections 9 --inflight 5. ") {
-		t.Errorf("%v: %s", err, out)
-	}
-	n.Connect(clean("ha")).Sub(rawmqtt.Sub("a", 0), rawmqtt.Sub("b", 0))
+	inprocess.Test(t, func(t *testing.T) {
+		n := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.max-subscriptions", "1"}}).Nodes[0]
+		n.CLI("user", "limits", user, "--connections", "9", "--inflight", "5", "--topic-levels", "7")
+		out, err := commandBoth(t, "user", "limits", user, "--subscriptions", "2", "--topic-levels", "0", "--data-dir", n.Dir)
+		if err != nil || !strings.Contains(out, "have been removed: --connections 9 --inflight 5. ") {
+			t.Errorf("%v: %s", err, out)
+		}
+		n.Connect(clean("ha")).Sub(rawmqtt.Sub("a", 0), rawmqtt.Sub("b", 0))
+	})
 }

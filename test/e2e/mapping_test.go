@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -80,11 +79,10 @@ func TestMappingDryRun(t *testing.T) {
 	d, n := startPostgres(t, c), c.Nodes[0]
 	d.psql("CREATE TABLE r (time timestamptz, source bigint, at bigint, t numeric(4,1) CHECK (t < 100), unit text, UNIQUE (source, at, time))")
 	bodies := make(chan string, 10)
-	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	hook := startHTTPServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		bodies <- string(body)
 	}))
-	defer hook.Close()
 	const head = "name: x\nfrom: [plant/#]\nmap:\n  when: level(2) != 'test'\n  fields: {t: payload.t float, unit: properties.unit}\n"
 	table, fresh := c.file("table.yaml", head+d.section(d.address, "r")), c.file("fresh.yaml", head+d.section(d.address, "fresh"))
 	down, web := c.file("down.yaml", head+d.section(freeAddress(t), "r")), c.file("web.yaml", head+"webhook: {url: "+hook.URL+"}")
@@ -135,9 +133,7 @@ func TestMappingDryRun(t *testing.T) {
 		p.Pub("plant/oven", 0, false, `{"t":77}`)
 		return len(live) > 0
 	}, func() string { return "the dry run takes no live message" })
-	if out := <-live; !strings.Contains(out, "plant/oven") || !strings.Contains(out, `"t":77.0`) {
-		t.Errorf("a live message gives\n%s", out)
-	}
+	says(t, <-live, "plant/oven", `"t":77.0`)
 	d.wants("SELECT count(*), to_regclass('fresh') IS NULL FROM r", "0|t")
 	if _, err := n.TryCLI("", "connector", "show", "x"); err == nil {
 		t.Error("a dry run has set the connector")
@@ -192,12 +188,8 @@ func TestMappingSparkplugAliases(t *testing.T) {
 	publish("DBIRTH", birth("fan"))
 	c.Running()[0].CLI("session", "purge", "$connect/spb")
 	publish("DDATA", data(-3), "DBIRTH", birth("door"), "DDATA", data(-4))
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-	for _, n := range c.Nodes {
-		n.Start()
-	}
+	c.killAll()
+	c.startAll()
 	c.WaitWhole()
 	c.Running()[0].CLI("connector", "resume", "spb")
 	rows("heat=-1 heat=-2 fan=-3 door=-4")

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -32,9 +33,8 @@ func newMoveSite(t *testing.T, nodes int, conf string, users ...string) *moveSit
 		fmt.Fprintf(&lines, "%s:pw-%[1]s\n", name)
 	}
 	passwords := s.file("passwords", lines.String())
-	if _, err := shell(t, patience, "mosquitto_passwd", "-U", passwords); err != nil {
-		t.Fatal(err)
-	}
+	_, err := shell(t, patience, "mosquitto_passwd", "-U", passwords)
+	setup.Must(t, err)
 	s.old = startMosquitto(t, "log_type error\nset_tcp_nodelay true\npassword_file "+passwords+"\n"+conf)
 	s.way = newWire(t, s.old.address)
 	return s
@@ -161,9 +161,7 @@ func TestMoveSessions(t *testing.T) {
 	}
 	s := newMoveSite(t, 3, "", names...)
 	for _, d := range devices {
-		if err := d.connect(t, s.old.address, "online"); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, d.connect(t, s.old.address, "online"))
 	}
 	s.start()
 	s.watchStatus()

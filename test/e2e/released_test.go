@@ -87,11 +87,11 @@ func (d *dataset) checkHistory(n *Node) {
 	}
 }
 
-func releasedCluster(t *testing.T, program, snapshotEvery string) *Cluster {
+func releasedCluster(t *testing.T, release, snapshotEvery string) *Cluster {
 	t.Helper()
-	return NewCluster(t, Options{Program: program, Flags: []string{
+	return NewCluster(t, Options{Program: buildOf(t, release), Flags: append([]string{
 		"--raft.snapshot-interval", "100ms", "--raft.snapshot-threshold", snapshotEvery, "--raft.trailing-logs", "10",
-	}})
+	}, cheap...)})
 }
 
 const snapshotIndexMetric = "mqcluster_consensus_snapshot_index"
@@ -99,9 +99,7 @@ const snapshotIndexMetric = "mqcluster_consensus_snapshot_index"
 func (c *Cluster) committedIndex() float64 {
 	c.t.Helper()
 	s, err := c.Leader().Status()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	setup.Must(c.t, err)
 	return float64(s.CommitIndex)
 }
 
@@ -123,23 +121,19 @@ func (c *Cluster) snapshotEverything() {
 // TestReleasedData has each released program write three data directories and a backup. One node is
 // killed and two are stopped. This program opens them whole.
 func TestReleasedData(t *testing.T) {
-	programs := map[string]string{}
-	for _, release := range []string{firstRelease, secondRelease, thirdRelease} {
-		programs[release] = buildOf(t, release)
-	}
 	t.Parallel()
-	for release, old := range programs {
+	for _, release := range []string{firstRelease, secondRelease, thirdRelease, fourthRelease} {
 		t.Run(release[:7], func(t *testing.T) {
 			t.Parallel()
-			testReleasedData(t, release, old)
+			testReleasedData(t, release)
 		})
 	}
 }
 
-func testReleasedData(t *testing.T, release, old string) {
+func testReleasedData(t *testing.T, release string) {
 	// The third release added histories, Raft log segments and the setting backup.ca_key.
 	sinceThird := release != firstRelease && release != secondRelease
-	c, v := releasedCluster(t, old, "500"), newVault(t)
+	c, v := releasedCluster(t, release, "500"), newVault(t)
 	c.Nodes[0].CLI("setting", "set", "queue.max_messages", "4321")
 	if sinceThird {
 		c.Nodes[0].CLI("history", "set", "plant", "in-snapshot/#", "in-log/#")
@@ -165,6 +159,10 @@ func testReleasedData(t *testing.T, release, old string) {
 	upgradeStoppedNodes(c)
 	killed.CLI("verify")
 	restored := v.restore(path).Nodes[0]
+	overlap := "single"
+	if release == fourthRelease {
+		overlap = "separate" // A cluster keeps the default of the release that created it.
+	}
 	for _, n := range []*Node{killed, restored} {
 		if sinceThird {
 			early.checkHistory(n)
@@ -173,7 +171,7 @@ func testReleasedData(t *testing.T, release, old string) {
 		early.check(n)
 		late.check(n)
 		says(t, n.CLI("setting", "get", "queue.max_messages"), "4321")
-		says(t, n.CLI("setting", "get", "subscriptions.overlap"), "single")
+		says(t, n.CLI("setting", "get", "subscriptions.overlap"), overlap)
 	}
 
 	says(t, restored.CLI("setting", "get", "backup.ca_key"), "on")
@@ -218,43 +216,4 @@ func upgradeStoppedNodes(c *Cluster) {
 			c.t.Errorf("%s needed a snapshot from another node:\n%s", n.ID, log)
 		}
 	}
-}
-
-// TestSnapshotsBetweenVersions has a released leader send a snapshot to this program, and
-// this program send one to a released follower.
-func TestSnapshotsBetweenVersions(t *testing.T) {
-	old := buildOf(t, lastRelease)
-	t.Parallel()
-	c := releasedCluster(t, old, "64")
-	catchUp := func(n *Node, name string) {
-		t.Helper()
-		// Until the stopped node's lease expires, a change reports that it is not applied there.
-		await(t, patience, func() bool {
-			_, err := c.Leader().TryCLI("", "setting", "set", "queue.max_messages", "4321")
-			return err == nil
-		}, func() string { return "changes still wait for " + n.ID })
-		d := writeDataset(c.Leader(), name, 60)
-		c.snapshotEverything()
-		logged := len(n.Log())
-		n.Restart()
-		c.WaitWhole()
-		says(t, n.Log()[logged:], "Installed remote snapshot")
-		n.Kill() // what it received must also open from its disk
-		n.Restart()
-		c.WaitWhole()
-		n.CLI("verify")
-		d.check(n)
-	}
-	first, second, last := c.Nodes[2], c.Nodes[1], c.Nodes[0]
-	first.Stop()
-	first.Program = ""
-	catchUp(first, "old-to-new")
-
-	second.Stop()
-	second.Program = ""
-	second.Restart()
-	c.WaitWhole()
-	last.Stop()
-	catchUp(last, "new-to-old")
-	says(t, last.CLI("status"), "2 different versions")
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -30,12 +32,8 @@ func orderRound(t *testing.T, connect func(rawmqtt.Connect) *Client, round int, 
 	}
 	send := func() {
 		// The answer to the ping shows that the broker has read it all.
-		if err := device.Send(stream); err != nil {
-			t.Fatal(err)
-		}
-		if err := device.Ping(); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, device.Send(stream))
+		setup.Must(t, device.Ping())
 		stream = nil
 	}
 	for range 1 + random.IntN(4) {
@@ -75,22 +73,23 @@ func mosquittoClients(t *testing.T) func(rawmqtt.Connect) *Client {
 // TestSendOrder: in 1,000 rounds, one client's messages and its will reach subscribers on every
 // node in the order in which they were sent.
 func TestSendOrder(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	var subs []*Client
-	for i, o := range []rawmqtt.Connect{clean("host-0"), persistent("host-1", 60), clean("host-2")} {
-		o.Properties = append(o.Properties, rawmqtt.Int(rawmqtt.ReceiveMaximum, []uint32{2, 20, 1000}[i]))
-		o.KeepAlive = 0 // the QoS 0 subscriber sends nothing, however long the rounds take
-		s := c.Nodes[i].Connect(o)
-		s.Sub(rawmqtt.Sub("o/#", []byte{1, 2, 0}[i]))
-		subs = append(subs, s)
-	}
-	for round := range 1000 {
-		want := orderRound(t, c.Nodes[round%3].Connect, round, 2)
-		for _, s := range subs {
-			wantInOrder(t, s, want)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		var subs []*Client
+		for i, o := range []rawmqtt.Connect{clean("host-0"), persistent("host-1", 60), clean("host-2")} {
+			o.Properties = append(o.Properties, rawmqtt.Int(rawmqtt.ReceiveMaximum, []uint32{2, 20, 1000}[i]))
+			o.KeepAlive = 0 // the QoS 0 subscriber sends nothing, however long the rounds take
+			s := c.Nodes[i].Connect(o)
+			s.Sub(rawmqtt.Sub("o/#", []byte{1, 2, 0}[i]))
+			subs = append(subs, s)
 		}
-	}
+		for round := range 1000 {
+			want := orderRound(t, c.Nodes[round%3].Connect, round, 2)
+			for _, s := range subs {
+				wantInOrder(t, s, want)
+			}
+		}
+	})
 }
 
 // TestSendOrderOfMosquitto is the control. Mosquitto passes a QoS 2 message on only at its
@@ -119,9 +118,7 @@ func TestBurstBeyondReceiveMaximum(t *testing.T) {
 		for i := range uint16(n) {
 			burst = append(burst, rawmqtt.Publish{Topic: fmt.Sprint("b/", i), QoS: 1, ID: i + 1}.Packet(5)...)
 		}
-		if err := c.Send(burst); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, c.Send(burst))
 		for i := range uint16(n) {
 			if p, err := c.Read(patience); err != nil || p.Type != rawmqtt.PUBACK || p.ID != i+1 || p.Reason >= 0x80 {
 				t.Fatalf("%s answers message %d with %v, %v", name, i+1, p, err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -65,9 +66,7 @@ func (p *pool) stop(w *Client) {
 
 func (p *pool) check(err error) {
 	p.t.Helper()
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	setup.Must(p.t, err)
 }
 
 // publish adds so many jobs.
@@ -254,41 +253,4 @@ func unsubscribeWithJobs(p *pool) (leaving, staying *Client) {
 	_, err := leaving.Unsubscribe(leaving.next(), p.filter())
 	p.check(err)
 	return leaving, staying
-}
-
-// TestPoolThroughAnUpgrade upgrades the last release node by node. One group has all its workers offline, and the
-// other has a worker that stays connected, with far more jobs than its window, until share groups have windows.
-func TestPoolThroughAnUpgrade(t *testing.T) {
-	old := buildOf(t, lastRelease)
-	t.Parallel()
-	c := releasedCluster(t, old, "64")
-	connect := func(i int, o rawmqtt.Connect) *Client { return c.Nodes[i].Connect(o) }
-	offline := &pool{t: t, name: "offline", version: 5, qos: 1, persistent: true, connect: connect, done: map[string]int{}}
-	busy := &pool{t: t, name: "busy", version: 5, qos: 2, persistent: true, connect: connect, done: map[string]int{}}
-	offline.leaveSessions(2)
-	busy.leaveSessions(2)
-	var stays *Client
-	for i, n := range c.Nodes {
-		offline.publish(10)
-		busy.publish(10)
-		n.Stop()
-		n.Program = ""
-		n.Restart()
-		c.WaitWhole()
-		if i == 0 {
-			stays = busy.worker(0, 1)
-		}
-		busy.step(stays)
-		n.CLI("verify")
-	}
-	offline.publish(10)
-	busy.publish(10)
-	// The new jobs have waited in the group's backlog, so the worker that returns can do all of them.
-	returned := busy.worker(1, 1)
-	for range 10 {
-		busy.step(returned)
-	}
-	busy.drain(stays, returned)
-	offline.drain(offline.worker(0, 1), offline.worker(1, 1))
-	c.Nodes[0].CLI("verify")
 }

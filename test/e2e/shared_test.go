@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -57,9 +59,7 @@ func (g *group) start(victim *Node, others []*Node, count int) {
 		g.acked = g.got[:len(g.got)/2]
 	}
 	for _, payload := range g.acked {
-		if err := g.gone.Send(rawmqtt.AckPacket(5, rawmqtt.PUBACK, g.ids[payload], 0)); err != nil {
-			g.t.Fatal(err)
-		}
+		setup.Must(g.t, g.gone.Send(rawmqtt.AckPacket(5, rawmqtt.PUBACK, g.ids[payload], 0)))
 	}
 	if len(g.got) < 4 {
 		g.t.Fatalf("%s: the member that goes got %d of %d messages", g.name, len(g.got), count)
@@ -149,118 +149,120 @@ func (g *group) returns(n *Node) {
 // others get what it did not acknowledge [MQTT-4.8.2-4], unless it is back at
 // once; at QoS 2 its messages stay with it [MQTT-4.8.2-5].
 func TestSharedMemberGoes(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, tt := range []struct {
-		name   string
-		victim func() *Node
-		kill   bool
-	}{
-		{"connection", func() *Node { return c.Followers()[0] }, false},
-		{"follower", func() *Node { return c.Followers()[0] }, true},
-		{"leader", func() *Node { return c.Leader() }, true},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			c.In(t)
-			victim := tt.victim()
-			var others []*Node
-			for _, n := range c.Nodes {
-				if n != victim {
-					others = append(others, n)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, tt := range []struct {
+			name   string
+			victim func() *Node
+			kill   bool
+		}{
+			{"connection", func() *Node { return c.Followers()[0] }, false},
+			{"follower", func() *Node { return c.Followers()[0] }, true},
+			{"leader", func() *Node { return c.Leader() }, true},
+		} {
+			inprocess.Run(t, tt.name, func(t *testing.T) {
+				c.In(t)
+				victim := tt.victim()
+				var others []*Node
+				for _, n := range c.Nodes {
+					if n != victim {
+						others = append(others, n)
+					}
 				}
-			}
-			groups := []*group{
-				{t: t, name: tt.name + "-kept-1", persistent: true, qos: 1},
-				{t: t, name: tt.name + "-clean-1", qos: 1},
-				{t: t, name: tt.name + "-kept-2", persistent: true, qos: 2},
-				{t: t, name: tt.name + "-clean-2", qos: 2},
-			}
-			if tt.kill {
-				// Before the cluster has noticed that the node is dead.
-				groups = append(groups, &group{t: t, name: tt.name + "-back-1", persistent: true, comesBack: true, qos: 1},
-					&group{t: t, name: tt.name + "-back-2", persistent: true, comesBack: true, qos: 2})
-			}
-			for _, g := range groups {
-				g.start(victim, others, scaled(40))
-			}
-			victim.Connect(willed("shared-"+tt.name, 0, 0))
-			witness := witnesses(others[0])[0]
-			start := time.Now()
-			if tt.kill {
-				victim.Kill()
-			}
-			for _, g := range groups {
-				g.gone.Close()
-				if g.comesBack {
-					g.returns(others[1])
+				groups := []*group{
+					{t: t, name: tt.name + "-kept-1", persistent: true, qos: 1},
+					{t: t, name: tt.name + "-clean-1", qos: 1},
+					{t: t, name: tt.name + "-kept-2", persistent: true, qos: 2},
+					{t: t, name: tt.name + "-clean-2", qos: 2},
 				}
-			}
-			if tt.kill {
-				// The cluster gives the dead node's sessions up when its lease is over.
-				witness.Messages(1, patience)
-				t.Logf("the node was given up after %v", time.Since(start).Round(time.Millisecond))
-			}
-			for _, g := range groups {
-				g.judge(others)
-			}
-			witness.Disconnect(0)
-			if tt.kill {
-				victim.Restart()
-				c.WaitWhole()
-			}
-		})
-	}
+				if tt.kill {
+					// Before the cluster has noticed that the node is dead.
+					groups = append(groups, &group{t: t, name: tt.name + "-back-1", persistent: true, comesBack: true, qos: 1},
+						&group{t: t, name: tt.name + "-back-2", persistent: true, comesBack: true, qos: 2})
+				}
+				for _, g := range groups {
+					g.start(victim, others, scaled(40))
+				}
+				victim.Connect(willed("shared-"+tt.name, 0, 0))
+				witness := witnesses(others[0])[0]
+				start := time.Now()
+				if tt.kill {
+					victim.Kill()
+				}
+				for _, g := range groups {
+					g.gone.Close()
+					if g.comesBack {
+						g.returns(others[1])
+					}
+				}
+				if tt.kill {
+					// The cluster gives the dead node's sessions up when its lease is over.
+					witness.Messages(1, patience)
+					t.Logf("the node was given up after %v", time.Since(start).Round(time.Millisecond))
+				}
+				for _, g := range groups {
+					g.judge(others)
+				}
+				witness.Disconnect(0)
+				if tt.kill {
+					victim.Restart()
+					c.WaitWhole()
+				}
+			})
+		}
+	})
 }
 
 // TestSharedAllAway has all members of a shared subscription leave, each from a node of its
 // own: whoever comes back first, wherever, gets all that was published meanwhile, in its
 // order, also if it is much and the leader dies before. The others get nothing of it.
 func TestSharedAllAway(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{})
-	for _, tt := range []struct {
-		qos   byte
-		count int
-		kill  bool
-	}{{1, 10, false}, {2, 10, false}, {1, 1500, false}, {1, 10, true}} {
-		t.Run(fmt.Sprintf("%d of QoS %d, leader killed: %v", tt.count, tt.qos, tt.kill), func(t *testing.T) {
-			c.In(t)
-			name := fmt.Sprintf("away-%d-%d-%v", tt.qos, tt.count, tt.kill)
-			member := func(i int) rawmqtt.Connect { return persistent(fmt.Sprint(name, "-", i), 3600) }
-			for i, n := range c.Nodes {
-				m := n.Connect(member(i))
-				m.Sub(rawmqtt.Sub("$share/g/"+name, tt.qos))
-				m.Disconnect(0)
-			}
-			p := c.Nodes[0].Connect(clean(name + "-publisher"))
-			want := make([]string, tt.count)
-			for i := range want {
-				want[i] = fmt.Sprint(i)
-				p.Pub(name, tt.qos, false, want[i])
-			}
-			p.Disconnect(0)
-			if tt.kill {
-				leader := c.Leader()
-				leader.Kill()
-				defer func() {
-					leader.Restart()
-					c.WaitWhole()
-				}()
-			}
-			nodes := c.Running()
-			first := nodes[0].Connect(member(1))
-			for i, m := range first.Messages(len(want), patience) {
-				if string(m.Payload) != want[i] {
-					t.Fatalf("message %d is %q, want %q", i, m.Payload, want[i])
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		for _, tt := range []struct {
+			qos   byte
+			count int
+			kill  bool
+		}{{1, 10, false}, {2, 10, false}, {1, 1500, false}, {1, 10, true}} {
+			inprocess.Run(t, fmt.Sprintf("%d of QoS %d, leader killed: %v", tt.count, tt.qos, tt.kill), func(t *testing.T) {
+				c.In(t)
+				name := fmt.Sprintf("away-%d-%d-%v", tt.qos, tt.count, tt.kill)
+				member := func(i int) rawmqtt.Connect { return persistent(fmt.Sprint(name, "-", i), 3600) }
+				for i, n := range c.Nodes {
+					m := n.Connect(member(i))
+					m.Sub(rawmqtt.Sub("$share/g/"+name, tt.qos))
+					m.Disconnect(0)
 				}
-			}
-			for _, i := range []int{0, 2} {
-				m := nodes[1].Connect(member(i))
-				m.Quiet(quiet)
-				m.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
-			}
-			first.Quiet(quiet)
-			first.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
-		})
-	}
+				p := c.Nodes[0].Connect(clean(name + "-publisher"))
+				want := make([]string, tt.count)
+				for i := range want {
+					want[i] = fmt.Sprint(i)
+					p.Pub(name, tt.qos, false, want[i])
+				}
+				p.Disconnect(0)
+				if tt.kill {
+					leader := c.Leader()
+					leader.Kill()
+					defer func() {
+						leader.Restart()
+						c.WaitWhole()
+					}()
+				}
+				nodes := c.Running()
+				first := nodes[0].Connect(member(1))
+				for i, m := range first.Messages(len(want), patience) {
+					if string(m.Payload) != want[i] {
+						t.Fatalf("message %d is %q, want %q", i, m.Payload, want[i])
+					}
+				}
+				for _, i := range []int{0, 2} {
+					m := nodes[1].Connect(member(i))
+					m.Quiet(quiet)
+					m.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
+				}
+				first.Quiet(quiet)
+				first.Disconnect(0, rawmqtt.Int(rawmqtt.SessionExpiry, 0))
+			})
+		}
+	})
 }

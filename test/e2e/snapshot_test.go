@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -53,9 +54,7 @@ func (n *Node) ioDuring(f func()) (read, written int64) {
 		if err == nil {
 			_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d", &r, &w)
 		}
-		if err != nil {
-			n.t.Fatal(err)
-		}
+		setup.Must(n.t, err)
 		return r, w
 	}
 	r, w := counters()
@@ -90,7 +89,7 @@ func TestLogFitsTheDisk(t *testing.T) {
 func TestSnapshotsOfABacklog(t *testing.T) {
 	t.Parallel()
 	const images, backlog = 80, 80 * imageBytes
-	c := NewCluster(t, Options{Flags: []string{"--raft.snapshot-interval", "200ms", "--raft.snapshot-threshold", "64", "--raft.trailing-logs", "10", "--raft.heartbeat", "2s", "--raft.election", "2s"}})
+	c := NewCluster(t, Options{RealDisk: true, Flags: []string{"--raft.snapshot-interval", "200ms", "--raft.snapshot-threshold", "64", "--raft.trailing-logs", "10", "--raft.heartbeat", "2s", "--raft.election", "2s"}})
 	leader, away := c.Leader(), c.Followers()[0]
 	absent := leader.Connect(persistent("absent", 3600))
 	absent.Sub(rawmqtt.Sub("camera/#", 1))
@@ -126,7 +125,7 @@ func TestSnapshotsOfABacklog(t *testing.T) {
 		return leader.Metric("mqcluster_consensus_snapshots_damaged_total") > 0
 	}, func() string { return "the damage was not found" })
 	away.WaitReady(2 * patience)
-	if out, _ := commandBoth("status", "--data-dir", away.Dir); !strings.Contains(out, "A snapshot of "+leader.ID+" was damaged") {
+	if out, _ := commandBoth(t, "status", "--data-dir", away.Dir); !strings.Contains(out, "A snapshot of "+leader.ID+" was damaged") {
 		t.Errorf("status has no alarm:\n%s", out)
 	}
 	leader.CLI("verify")

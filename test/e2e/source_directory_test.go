@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/go-ldap/ldap/v3"
+
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 )
 
 // office is a small directory that locks an account after 5 failed binds.
@@ -44,27 +46,21 @@ func TestSourceDirectoryClient(t *testing.T) {
 		defer root.Close()
 		err = root.Bind("cn=mqcluster,"+ldapSuffix, "secret")
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	wantFailures := func(user string, want int) {
 		t.Helper()
 		r, err := root.Search(&ldap.SearchRequest{BaseDN: "uid=" + user + "," + ldapPeople, Filter: "(objectClass=*)", Attributes: []string{"pwdFailureTime"}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, err)
 		if got := len(r.Entries[0].GetAttributeValues("pwdFailureTime")); got != want {
 			t.Errorf("the directory counts %d failures of %s, want %d", got, user, want)
 		}
 	}
 	test := func(user, password string) string {
-		text, _ := commandBoth("source", "test", user, "--password-file", c.file("pw", password), "-o", "wide", "--data-dir", n.Dir)
+		text, _ := commandBoth(t, "source", "test", user, "--password-file", c.file("pw", password), "-o", "wide", "--data-dir", n.Dir)
 		return text
 	}
 	hanging, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, err)
 	defer hanging.Close()
 	passwordFile := c.file("svc.password", "pw-svc")
 	c.setSources(keys{"order": []string{"ldap"}, "timeout": "8s", "ldap": keys{
@@ -90,20 +86,16 @@ func TestSourceDirectoryClient(t *testing.T) {
 	says(t, test("carl", "another"), "lockout")
 
 	// The password that was refused becomes the right one.
-	if _, err := root.PasswordModify(ldap.NewPasswordModifyRequest("uid=anna,"+ldapPeople, "", "stale")); err != nil {
-		t.Fatal(err)
-	}
+	_, err = root.PasswordModify(ldap.NewPasswordModifyRequest("uid=anna,"+ldapPeople, "", "stale"))
+	setup.Must(t, err)
 	login{n.TLS, c.ClientTLS, "anna", "stale"}.hears(t, 0)
 
-	if _, err := root.PasswordModify(ldap.NewPasswordModifyRequest("uid=svc,"+ldapPeople, "", "rotated")); err != nil {
-		t.Fatal(err)
-	}
+	_, err = root.PasswordModify(ldap.NewPasswordModifyRequest("uid=svc,"+ldapPeople, "", "rotated"))
+	setup.Must(t, err)
 	for range 6 {
 		says(t, test("Bob", "pw-Bob"), "bind_dn cannot log in")
 	}
 	wantFailures("svc", 1)
-	if err := os.WriteFile(passwordFile, []byte("rotated"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	setup.Must(t, os.WriteFile(passwordFile, []byte("rotated"), 0o600))
 	says(t, test("Bob", "pw-Bob"), "accepts")
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -21,34 +22,35 @@ type boundaryCase struct {
 // TestTenantBoundary checks the translation of each kind of name. Every case ends with a broadcast, which must be the
 // next message of all three clients, so a message that crossed the boundary fails it.
 func TestTenantBoundary(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1, Flags: cheap})
-	n := c.Nodes[0]
-	n.addTenants("acme", "borealis")
-	n.setRules("", "*", "allow both #", "allow both $park/#", "allow both $tenant/#", "allow both $aws/#")
-	for _, part := range []struct {
-		name string
-		run  func(boundaryCase)
-	}{
-		{"topics", boundaryCase.checkTopics}, {"retained", boundaryCase.checkRetained}, {"dollar topics", boundaryCase.checkDollarTopics},
-		{"wills", boundaryCase.checkWills}, {"response topics", boundaryCase.checkResponseTopics}, {"aliases", boundaryCase.checkAliases},
-		{"share", boundaryCase.checkShare}, {"history", boundaryCase.checkHistory}, {"delayed", boundaryCase.checkDelayed},
-		{"client IDs", boundaryCase.checkClientIDs}, {"invalid names", boundaryCase.checkInvalidNames}, {"rules", boundaryCase.checkRules},
-		{"presence", boundaryCase.checkPresence},
-	} {
-		t.Run(part.name, func(t *testing.T) {
-			c.In(t)
-			b := boundaryCase{Node: n}
-			for tenant, client := range map[string]**Client{"acme": &b.acme, "borealis": &b.borealis, "": &b.park} {
-				*client = b.subscriber(tenant, "d1", "#", "$park/#")
-			}
-			part.run(b)
-			b.park.Pub("$park/fire", 1, false, "clear")
-			for _, client := range []*Client{b.acme, b.borealis, b.park} {
-				client.receivesNext("$park/fire clear")
-			}
-		})
-	}
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 1, Flags: cheap})
+		n := c.Nodes[0]
+		n.addTenants("acme", "borealis")
+		n.setRules("", "*", "allow both #", "allow both $park/#", "allow both $tenant/#", "allow both $aws/#")
+		for _, part := range []struct {
+			name string
+			run  func(boundaryCase)
+		}{
+			{"topics", boundaryCase.checkTopics}, {"retained", boundaryCase.checkRetained}, {"dollar topics", boundaryCase.checkDollarTopics},
+			{"wills", boundaryCase.checkWills}, {"response topics", boundaryCase.checkResponseTopics}, {"aliases", boundaryCase.checkAliases},
+			{"share", boundaryCase.checkShare}, {"history", boundaryCase.checkHistory}, {"delayed", boundaryCase.checkDelayed},
+			{"client IDs", boundaryCase.checkClientIDs}, {"invalid names", boundaryCase.checkInvalidNames}, {"rules", boundaryCase.checkRules},
+			{"presence", boundaryCase.checkPresence},
+		} {
+			inprocess.Run(t, part.name, func(t *testing.T) {
+				c.In(t)
+				b := boundaryCase{Node: n}
+				for tenant, client := range map[string]**Client{"acme": &b.acme, "borealis": &b.borealis, "": &b.park} {
+					*client = b.subscriber(tenant, "d1", "#", "$park/#")
+				}
+				part.run(b)
+				b.park.Pub("$park/fire", 1, false, "clear")
+				for _, client := range []*Client{b.acme, b.borealis, b.park} {
+					client.receivesNext("$park/fire clear")
+				}
+			})
+		}
+	})
 }
 
 func (b boundaryCase) subscriber(tenant, id string, filters ...string) *Client {
@@ -109,11 +111,11 @@ func (b boundaryCase) checkRetained() {
 	b.acme.receivesNext("kept 7")
 	// The API must not reach the two topics without a short form either.
 	admin := b.adminOf("acme")
-	page, err := admin.Retained(b.t.Context(), api.RetainedQuery{Filter: "#", Limit: 1})
+	page, err := admin.Retained(inprocess.Context(b.t), api.RetainedQuery{Filter: "#", Limit: 1})
 	if err != nil || len(page.Items) != 1 || page.Items[0].Topic != "kept" {
 		b.t.Errorf("the first page is %+v, %v", page, err)
 	}
-	if result, err := admin.ClearRetained(b.t.Context(), "#"); err != nil || result.Cleared != 1 {
+	if result, err := admin.ClearRetained(inprocess.Context(b.t), "#"); err != nil || result.Cleared != 1 {
 		b.t.Errorf("clearing # gave %+v, %v; want one topic", result, err)
 	}
 	b.arrives("kept ")
@@ -216,7 +218,7 @@ func (b boundaryCase) checkHistory() {
 
 func (b boundaryCase) checkDelayed() {
 	b.acme.publishReason(rawmqtt.Publish{Topic: "$delayed/1/lamp", Payload: []byte("off"), Properties: withResponseTopic("reply")})
-	b.park.Pub("$delayed/1/tenants/acme/lamp", 1, false, "on")
+	b.park.Pub("$delayed/2/tenants/acme/lamp", 1, false, "on")
 	b.arrives("lamp off -> reply")
 	b.arrives("lamp on")
 }
@@ -230,7 +232,7 @@ func (b boundaryCase) checkClientIDs() {
 	b.cluster.must(err)
 	assigned, _ := ack.Text(rawmqtt.AssignedClientID)
 	for _, id := range []string{"d1", assigned} {
-		b.cluster.succeeds(b.adminOf("").ShowSession(b.t.Context(), "$tenant/acme/"+id))
+		b.cluster.succeeds(b.adminOf("").ShowSession(inprocess.Context(b.t), "$tenant/acme/"+id))
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/inprocess"
 )
 
 // identitySite is a node with two tenants and every way to log in.
@@ -90,7 +90,7 @@ func (s *identitySite) expectSession(id, tenant string) {
 	if tenant != "park" {
 		id = "$tenant/" + tenant + "/" + id
 	}
-	if _, err := s.adminOf("").ShowSession(s.t.Context(), id); err != nil {
+	if _, err := s.adminOf("").ShowSession(inprocess.Context(s.t), id); err != nil {
 		s.t.Errorf("the client is not in %s: %v", tenant, err)
 	}
 }
@@ -114,9 +114,9 @@ func (s *identitySite) checkUserRecord() {
 			s.expect(login{address: s.beside, tls: certificate}, noTenant)
 		}
 	}
-	_, err := s.adminOf("unknown").AddUser(s.t.Context(), api.UserAdd{Name: "unknown.device"})
+	_, err := s.adminOf("unknown").AddUser(inprocess.Context(s.t), api.UserAdd{Name: "unknown.device"})
 	says(s.t, asJSON(err), "tenant_not_found")
-	_, err = s.adminOf("borealis").PutUser(s.t.Context(), api.UserSet{Name: "acme.device", PasswordText: new("taken")})
+	_, err = s.adminOf("borealis").PutUser(inprocess.Context(s.t), api.UserSet{Name: "acme.device", PasswordText: new("taken")})
 	says(s.t, asJSON(err), "tenant_differs")
 }
 
@@ -171,10 +171,10 @@ func (s *identitySite) enrol(code, name string) (login, error) {
 func (s *identitySite) checkEnrolment() {
 	need(s.t, "curl", "openssl")
 	request := api.CodeRequest{Group: "sensors", Prefix: "acme.s-", Uses: 1, TTL: time.Hour, Lifetime: time.Hour}
-	_, err := s.adminOf("unknown").CreateCode(s.t.Context(), request)
+	_, err := s.adminOf("unknown").CreateCode(inprocess.Context(s.t), request)
 	says(s.t, asJSON(err), "tenant_not_found")
 	newCode := func(tenant string) string {
-		code, err := s.adminOf(tenant).CreateCode(s.t.Context(), request)
+		code, err := s.adminOf(tenant).CreateCode(inprocess.Context(s.t), request)
 		s.cluster.must(err)
 		return code.Secret
 	}
@@ -185,7 +185,7 @@ func (s *identitySite) checkEnrolment() {
 		s.cluster.must(err)
 		s.expect(l, owner)
 		// Without a valid certificate, only its tenant keeps the name from being enrolled with a new code.
-		s.cluster.succeeds(s.adminOf("").RevokeUserCerts(s.t.Context(), name))
+		s.cluster.succeeds(s.adminOf("").RevokeUserCerts(inprocess.Context(s.t), name))
 		if _, err := s.enrol(newCode(other), name); err == nil {
 			s.t.Errorf("a code of tenant %q enrolled a user of %s", other, owner)
 		}
@@ -203,10 +203,9 @@ func (s *identitySite) useBackend(name string, settings keys) {
 
 func (s *identitySite) checkHTTP() {
 	var response atomic.Value
-	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	service := startHTTPServer(s.t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(response.Load()) // The login fails if this does.
 	}))
-	defer service.Close()
 	s.useBackend("http", keys{"url": service.URL, "tenant_field": "company"})
 	for _, c := range []struct {
 		user  string

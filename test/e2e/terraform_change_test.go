@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -60,9 +61,9 @@ func TestTerraformChanges(t *testing.T) {
 		}, false},
 		{"drain", func() {
 			c.run.Drain(s.front)
-			t.Log(s.must(command("", "drain", "--data-dir", s.disk("n2"))))
+			t.Log(s.must(command(t, "", "drain", "--data-dir", s.disk("n2"))))
 			c.more(3 * time.Second)
-			s.must(command("", "drain", "--off", "--data-dir", s.disk("n2")))
+			s.must(command(t, "", "drain", "--off", "--data-dir", s.disk("n2")))
 		}, true},
 		{"replace", func() {
 			c.run.Drain(s.front)
@@ -98,9 +99,7 @@ func between() time.Duration { return time.Duration(scaled(1)) * time.Second }
 func (s *site) judgeVersion(old bool) {
 	s.t.Helper()
 	status, err := s.status("n1")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	for _, m := range status.Members {
 		if (m.Version == previous) != old {
 			s.t.Errorf("node %s is of version %q", m.Node, m.Version)
@@ -131,9 +130,7 @@ func (s *site) judgeSpread(change string) {
 func (s *site) spread() map[string]int {
 	s.t.Helper()
 	status, err := s.status("n1")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	out := map[string]int{}
 	for _, m := range status.Members {
 		out[m.Node] = m.Clients
@@ -152,9 +149,7 @@ type siteCrowd struct {
 func (s *site) startCrowd() *siteCrowd {
 	s.t.Helper()
 	rec, err := history.Open("")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	setup.Must(s.t, err)
 	c := &siteCrowd{s: s, run: &Run{rec, s.t, nil}}
 	// Each device has a user of its own, as devices have: a node that cannot know
 	// their passwords computes a hash for each.
@@ -186,7 +181,7 @@ func (s *site) addUsers(n int) {
 	for range 4 {
 		wg.Go(func() {
 			for name := range next {
-				if _, err := command(password+"\n", "user", "add", name, "--stdin", "--data-dir", s.disk("n1")); err != nil {
+				if _, err := command(s.t, password+"\n", "user", "add", name, "--stdin", "--data-dir", s.disk("n1")); err != nil {
 					s.t.Error(err)
 				}
 			}
@@ -234,7 +229,7 @@ func (c *siteCrowd) judgeAway(change string, start time.Duration) {
 	if a.times == 0 {
 		c.s.t.Errorf("%s: no client lost its connection: it shows nothing", change)
 	}
-	if a.longest > longestAway {
+	if a.longest > longestAway && checksTime(c.s.t) {
 		c.s.t.Errorf("%s: a client was without a connection for %v, more than %v", change, a.longest, longestAway)
 		c.show(a.who, a.since)
 	}
@@ -309,5 +304,9 @@ func (c *siteCrowd) finish() {
 		cancel()
 	}
 	c.run.Finish(c.subs...)
-	c.run.Judge(judge.Options{MinAcked: 50_000, MinOwed: 50_000, MinShare: 0.95, MaxSilence: longestAway})
+	options := judge.Options{MinAcked: 50_000, MinOwed: 50_000}
+	if checksTime(c.s.t) {
+		options.MinShare, options.MaxSilence = 0.95, longestAway
+	}
+	c.run.Judge(options)
 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/internal/setup"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
@@ -31,9 +33,7 @@ func TestTwoNodes(t *testing.T) {
 	second.Pause()
 	acked := count
 	for i := range count {
-		if err := pub.Publish(rawmqtt.Publish{Topic: "two/a", QoS: 1, ID: pub.next(), Payload: fmt.Append(nil, count+i)}); err != nil {
-			t.Fatal(err)
-		}
+		setup.Must(t, pub.Publish(rawmqtt.Publish{Topic: "two/a", QoS: 1, ID: pub.next(), Payload: fmt.Append(nil, count+i)}))
 	}
 	await(t, patience, func() bool {
 		if p, err := pub.Read(50 * time.Millisecond); err == nil && p.Type == rawmqtt.PUBACK && p.Reason < 0x80 {
@@ -60,27 +60,26 @@ func TestTwoNodes(t *testing.T) {
 // TestTwoNodesStop stops one of two: nothing is accepted, and the other says whom to bring
 // back, also when it was started anew. Both stop and start in any order.
 func TestTwoNodesStop(t *testing.T) {
-	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 2})
-	first, second := c.Nodes[0], c.Nodes[1]
-	says := func(want string) {
-		t.Helper()
-		var out string
-		await(t, patience, func() bool { out, _ = first.TryCLI("", "status"); return strings.Contains(out, want) },
-			func() string { return fmt.Sprintf("status does not say %q:\n%s", want, out) })
-		if !strings.Contains(out, "(mqcluster)") || !strings.Contains(out, second.Advertise) {
-			t.Errorf("it names neither the cluster nor the other node:\n%s", out)
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{Nodes: 2})
+		first, second := c.Nodes[0], c.Nodes[1]
+		says := func(want string) {
+			t.Helper()
+			var out string
+			await(t, patience, func() bool { out, _ = first.TryCLI("", "status"); return strings.Contains(out, want) },
+				func() string { return fmt.Sprintf("status does not say %q:\n%s", want, out) })
+			says(t, out, "(mqcluster)", second.Advertise)
 		}
-	}
-	second.Stop()
-	first.WaitReadyz(http.StatusServiceUnavailable, patience)
-	says("bring back node " + second.ID)
-	start := time.Now()
-	first.Stop()
-	t.Logf("the last one stops within %v", time.Since(start).Round(time.Millisecond))
-	first.Start()
-	says("bring back node " + second.ID)
-	second.Start()
-	c.WaitWhole()
-	first.Connect(clean("pub")).Pub("two/b", 1, false, "x")
+		second.Stop()
+		first.WaitReadyz(http.StatusServiceUnavailable, patience)
+		says("bring back node " + second.ID)
+		start := time.Now()
+		first.Stop()
+		t.Logf("the last one stops within %v", time.Since(start).Round(time.Millisecond))
+		first.Start()
+		says("bring back node " + second.ID)
+		second.Start()
+		c.WaitWhole()
+		first.Connect(clean("pub")).Pub("two/b", 1, false, "x")
+	})
 }

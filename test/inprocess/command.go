@@ -1,0 +1,57 @@
+package inprocess
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/app"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/internal/sockets"
+	"github.com/mqcluster/mqcluster/node"
+)
+
+// build is the version that nodes and commands report.
+var build = app.Build{Version: "v0.0.0-test", Go: runtime.Version()}
+
+// ExitError is the error of a command whose exit code is not 0. It reads like exec.ExitError.
+type ExitError int
+
+func (e ExitError) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
+
+// ExitCode returns the command's exit code.
+func (e ExitError) ExitCode() int { return int(e) }
+
+// Command runs a command line as a function call, with the sockets of ctx. When ctx ends, the command is
+// interrupted as by Ctrl-C. For a node that is meant to keep running, use Bubble.Start.
+func Command(ctx context.Context, env []string, stdin io.Reader, stdout, stderr io.Writer, args ...string) error {
+	console := &cli.Console{In: stdin, Out: stdout, Err: stderr, Env: env}
+	program := app.New(console, build, openNode)
+	program.NotifyReload = func(chan<- os.Signal) func() { return func() {} }
+	if code := program.Main(ctx, args); code != 0 {
+		return ExitError(code)
+	}
+	return nil
+}
+
+// openNode is node.Open with leases that follow the virtual clock.
+func openNode(ctx context.Context, cfg config.Config, deps node.Deps) (*node.Node, error) {
+	deps.Now = func() time.Duration { return time.Since(time.Unix(0, 0)) }
+	return node.Open(ctx, cfg, deps)
+}
+
+// Output implements localcluster.Runner.
+func (b *Bubble) Output(ctx context.Context, env []string, stdin string, args ...string) (string, error) {
+	var stdout, stderr bytes.Buffer
+	err := Command(sockets.WithStack(ctx, b.client), env, strings.NewReader(stdin), &stdout, &stderr, args...)
+	if err != nil {
+		err = fmt.Errorf("%w: %s", err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return stdout.String(), err
+}
