@@ -72,12 +72,22 @@ func TestRetainedAgrees(t *testing.T) {
 // retained subscribes on a node and returns what is retained, by topic.
 func retained(t *testing.T, n *Node, filter string) map[string]string {
 	t.Helper()
+	return awaitRetained(t, n, filter, 0)
+}
+
+// awaitRetained is retained, but takes no pause for the end before so many messages have come.
+func awaitRetained(t *testing.T, n *Node, filter string, atLeast int) map[string]string {
+	t.Helper()
 	s := n.Connect(clean("retained-" + n.ID))
 	defer s.Disconnect(0)
 	s.Sub(rawmqtt.Sub(filter, 1))
 	out := map[string]string{}
 	for {
-		p, err := s.Read(quiet)
+		timeout := quiet
+		if len(out) < atLeast {
+			timeout = patience
+		}
+		p, err := s.Read(timeout)
 		if errors.Is(err, rawmqtt.ErrTimeout) {
 			return out
 		}

@@ -76,6 +76,8 @@ func TestConnectorBridgeOnce(t *testing.T) {
 	kills := whole(1, 10)
 	c, m := NewCluster(t, Options{}), startMosquitto(t, "set_tcp_nodelay true\n")
 	w := newWire(t, m.address)
+	// Mosquitto 2.0.11 publishes a message again if it loses a connection before it has resent the PUBREL.
+	w.halfOpen.Store(true)
 	c.setConnector("office", "mqtt: {address: 'tcp://%s', topics: [plant/# both 2]}", w.address)
 	readers := map[string]func() *Client{
 		"plant/out": func() *Client { return login{address: m.address}.must(t, persistent("reader", 3600)) },

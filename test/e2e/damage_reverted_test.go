@@ -32,11 +32,14 @@ func TestDamageRevertedDisk(t *testing.T) {
 			correct, reverted, stale := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 			reverted.awaitCA()
 			messages := newLedger(correct, "ledger")
-			stale.Kill()
+			// The leader must keep its quorum during the copy. After an election, the entries that get lost
+			// would have a term that the reverted voters use again.
 			image := filepath.Join(c.dir, "image")
 			reverted.Pause()
 			copyDataDir(t, reverted.Dir, image)
 			reverted.Resume()
+			c.WaitWhole()
+			stale.Kill()
 			messages.publish(correct, 1, 100)
 			firstLost := correct.appliedIndex()
 			messages.publish(correct, 50, 100)

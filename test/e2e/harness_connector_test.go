@@ -148,6 +148,8 @@ type wire struct {
 	slow     atomic.Bool // at most 6 MB a second pass
 	// downAfterCut makes a cut set down.
 	downAfterCut atomic.Bool
+	// halfOpen keeps the server from noticing that a connection has ended.
+	halfOpen atomic.Bool
 }
 
 func newWire(t *testing.T, to string) *wire {
@@ -169,11 +171,25 @@ func newWire(t *testing.T, to string) *wire {
 				continue
 			}
 			context.AfterFunc(t.Context(), func() { _ = near.Close() })
+			if w.halfOpen.Load() {
+				context.AfterFunc(t.Context(), func() { _ = far.Close() })
+				wg.Go(func() { w.carry(near, drainedConn{far}) })
+				wg.Go(func() { w.carry(drainedConn{far}, near) })
+				continue
+			}
 			wg.Go(func() { w.carry(near, far) })
 			wg.Go(func() { w.carry(far, near) })
 		}
 	})
 	return w
+}
+
+// drainedConn is a connection that Close leaves open. What arrives afterwards is discarded.
+type drainedConn struct{ net.Conn }
+
+func (c drainedConn) Close() error {
+	go func() { _, _ = io.Copy(io.Discard, c.Conn) }() // It ends when the server or the test closes the connection.
+	return nil
 }
 
 func (w *wire) carry(to, from io.ReadWriteCloser) {

@@ -57,7 +57,7 @@ func (d *dataset) check(n *Node) {
 	t.Helper()
 	device := login{n.TLS, d.device, d.name, "pw-" + d.name}.must(t, clean("device"))
 	device.mayPublish(map[string]bool{"open": true, "closed/x": false})
-	if diff := cmp.Diff(d.retained, retained(t, n, d.name+"/#")); diff != "" {
+	if diff := cmp.Diff(d.retained, awaitRetained(t, n, d.name+"/#", len(d.retained))); diff != "" {
 		t.Errorf("retained messages of %s on %s: %.2000s", d.name, n.ID, diff)
 	}
 	device.Pub(d.name+"/new", 1, false, "the subscription works")

@@ -72,8 +72,9 @@ func upgradeIntegrations(t *testing.T, u *rollingUpgrade) {
 	old := u.Nodes[1]
 	old.CLI("acl", "set", "user:"+user, "allow both $aws/#")
 	upgraded := u.await(nodeUpgraded, 0)
-	firmwareUpdate(t, upgraded.Connect, old.Connect)
+	// This comes first, because retained lookups are slow once a table on disk has the image next to their topics.
 	homeAssistant(persistent("ha", 3600), 1)(t, old.Connect, upgraded.Connect)
+	firmwareUpdate(t, upgraded.Connect, old.Connect)
 	watch := old.Connect(clean("watch"))
 	watch.Sub(rawmqtt.Sub("$aws/#", 1))
 	for qos := range byte(2) {
