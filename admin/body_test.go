@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin/httplimit"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/ratelimit"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // Who sends much waits, and who sends little does not; one principal leaves slots for
@@ -71,9 +72,7 @@ func TestListingsTakeTurns(t *testing.T) {
 			return b, err
 		}
 		first, err := ask("a", listing)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for i, tt := range []struct {
 			by    string
 			route *route

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 )
 
@@ -156,9 +157,7 @@ func TestPasswordAsText(t *testing.T) {
 				Detail   string
 				Warnings []string
 			}
-			if err := json.NewDecoder(s.do(a).Body).Decode(&answer); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, json.NewDecoder(s.do(a).Body).Decode(&answer))
 			says := answer.Detail + strings.Join(answer.Warnings, "")
 			if got != tt.password || !strings.Contains(says, tt.says) || tt.says == "" && says != "" {
 				t.Errorf("%s %s: password %q and %q, want %q and %q", a.path, tt.fields, got, says, tt.password, tt.says)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // An untrusted certificate passes the handshake, proves nothing anywhere, and is no obstacle to
@@ -40,9 +41,7 @@ func TestUntrustedClientCertificate(t *testing.T) {
 			fmt.Fprintf(w, "%d certificates", len(r.TLS.PeerCertificates))
 		}),
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = server.Close() })
 	s.url = "https://" + server.APIAddr().String()
 	expect := func(path string, cert *tls.Certificate, status int, text string) {

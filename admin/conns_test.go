@@ -25,6 +25,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // reach waits until a counter has come to a value.
@@ -39,9 +40,7 @@ func reach(t *testing.T, what string, want float64, now func() float64) {
 func counted(t *testing.T, c prometheus.Counter) float64 {
 	t.Helper()
 	var m dto.Metric
-	if err := c.Write(&m); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.Write(&m))
 	return m.GetCounter().GetValue()
 }
 
@@ -50,9 +49,7 @@ func dialFrom(t *testing.T, from, to string) net.Conn {
 	t.Helper()
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	c, err := d.DialContext(t.Context(), "tcp", to)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
 }
@@ -60,9 +57,7 @@ func dialFrom(t *testing.T, from, to string) net.Conn {
 // answered tells whether a request on a connection of its own is answered with 200.
 func answered(t *testing.T, c net.Conn, path string) bool {
 	t.Helper()
-	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.SetDeadline(time.Now().Add(time.Minute)))
 	fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", path)
 	r, err := http.ReadResponse(bufio.NewReader(c), nil)
 	if err != nil {
@@ -90,9 +85,7 @@ func TestWhoReadsNothing(t *testing.T) {
 			}
 			dial := func(from *memnet.Host) net.Conn {
 				c, err := from.DialContext(t.Context(), "tcp", address)
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				t.Cleanup(func() { _ = c.Close() })
 				if name == "api" {
 					return tls.Client(c, &tls.Config{RootCAs: secured.pool, ServerName: "localhost"})
@@ -100,9 +93,8 @@ func TestWhoReadsNothing(t *testing.T) {
 				return c
 			}
 			for range 4 {
-				if _, err := io.WriteString(dial(greedy), strings.Repeat("GET "+path+" HTTP/1.1\r\nHost: localhost\r\n\r\n", 500)); err != nil {
-					t.Fatal(err)
-				}
+				_, err := io.WriteString(dial(greedy), strings.Repeat("GET "+path+" HTTP/1.1\r\nHost: localhost\r\n\r\n", 500))
+				require.NoError(t, err)
 			}
 			synctest.Wait()
 			if answered(t, dial(greedy), path) {
@@ -123,14 +115,10 @@ func TestWhoReadsNothing(t *testing.T) {
 		s, err := Open(t.Context(), Config{Socket: socket, stallTimeout: 100 * time.Millisecond}, Deps{
 			Operations: api.Operations{Cluster: api.Cluster{Backup: endless{over}.Backup}}, Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		t.Cleanup(func() { _ = s.Close() })
 		c, err := net.Dial("unix", socket)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer c.Close()
 		fmt.Fprint(c, "POST /v1/backup HTTP/1.1\r\nHost: node\r\nContent-Length: 0\r\n\r\n")
 		if err := <-over; !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -159,9 +147,7 @@ func TestWhoSaysNothing(t *testing.T) {
 	for name, begun := range map[string]string{"silent": "", "half a request": "GET / HTTP/1.1\r\nHost: "} {
 		for _, at := range []net.Addr{s.APIAddr(), s.HealthAddr(), s.socket.Addr()} {
 			c, err := net.Dial(at.Network(), at.String())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer c.Close()
 			if at == s.APIAddr() && begun != "" {
 				c = tls.Client(c, &tls.Config{RootCAs: secured.pool, ServerName: "localhost"})
@@ -189,9 +175,8 @@ func TestLargeHeaders(t *testing.T) {
 	settings := &tls.Config{RootCAs: s.pool, ServerName: "localhost"}
 	for range httplimit.MaxLargeHeaders / 2 {
 		c := tls.Client(dialFrom(t, "127.0.0.2", at), settings)
-		if _, err := io.WriteString(c, "GET /"+strings.Repeat("x", 2*httplimit.SmallHeader)); err != nil {
-			t.Fatal(err)
-		}
+		_, err := io.WriteString(c, "GET /"+strings.Repeat("x", 2*httplimit.SmallHeader))
+		require.NoError(t, err)
 	}
 	l := s.server.limits.LargeHeaders
 	reach(t, "large headers", httplimit.MaxLargeHeaders/2, func() float64 { return float64(l.InUse()) })

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin/logins"
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func (s *secured) login(token string) []*http.Cookie {
@@ -75,16 +76,12 @@ func TestDashboardSessionOutlivesTheNode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "logins.json")
 	start := func() *sessionManager {
 		book, err := logins.Open(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return newSessionManager(Config{Node: "a"}, Deps{Access: tokens, LocalLogins: book}, slog.New(slog.DiscardHandler))
 	}
 	now, first := time.Now(), start()
 	stays, gone := first.beginLocal(Identity{Via: api.ViaToken, Subject: id}, now), first.beginLocal(Identity{Via: api.ViaToken, Subject: id}, now)
-	if err := first.local.End(gone); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, first.local.End(gone))
 	again := start()
 	if p, ok := again.findLocal(t.Context(), stays, now); !ok || p.Name != "o" || p.Role != api.RoleOperator {
 		t.Errorf("after a restart: %+v, %t", p, ok)

@@ -10,6 +10,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // bodies are requests that the fakes can answer.
@@ -34,18 +35,12 @@ var closeSchemas = strings.NewReplacer(
 func TestAnswersFitOpenAPI(t *testing.T) {
 	s := openSecured(t)
 	text, err := io.ReadAll(s.do(ask{method: "GET", path: "/v1/openapi.json"}).Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	doc, err := jsonschema.UnmarshalJSON(strings.NewReader(closeSchemas.Replace(string(text))))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	compiler := jsonschema.NewCompiler()
 	compiler.AssertFormat()
-	if err := compiler.AddResource("openapi.json", doc); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, compiler.AddResource("openapi.json", doc))
 	check := func(pointer string, body io.Reader) {
 		t.Helper()
 		schema, err := compiler.Compile("openapi.json#" + pointer)

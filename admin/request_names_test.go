@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestEveryNameSurvivesARoute(t *testing.T) {
@@ -23,9 +24,7 @@ func TestEveryNameSurvivesARoute(t *testing.T) {
 				}
 			})
 			target, _, err := r.Encode(tt.send)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			m.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), r.Method, target, nil))
 		}
 		if client != name || queue.Client != name || queue.Limit != 3 {

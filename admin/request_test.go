@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // A page of another site cannot have a browser start work with its certificate, also
@@ -63,9 +64,7 @@ func TestRequestsThatCannotBeTaken(t *testing.T) {
 			continue
 		}
 		var p api.Problem
-		if err := json.NewDecoder(r.Body).Decode(&p); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, json.NewDecoder(r.Body).Decode(&p))
 		if p.Status != http.StatusBadRequest || !strings.Contains(p.Detail, tt.says) || strings.Contains(p.Detail, "same version") {
 			t.Errorf("%s %.80s: %+v", tt.path, tt.body, p)
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -33,9 +34,7 @@ func open(t *testing.T, deps Deps) (*Server, *api.Client, string) {
 	deps.Logger = slog.New(slog.DiscardHandler)
 	socket := filepath.Join(t.TempDir(), "s")
 	s, err := Open(t.Context(), Config{Socket: socket, HealthListen: "127.0.0.1:0"}, deps)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			t.Error(err)
@@ -71,9 +70,7 @@ func TestOperations(t *testing.T) {
 	try(c.EndSession(ctx, requests[10].(string)))
 	change, err := c.ImportUsers(ctx, requests[11].(api.UserImport))
 	try(nil, err)
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(errs...))
 	if diff := cmp.Diff(requests, f.calls); diff != "" {
 		t.Error(diff)
 	}
@@ -164,13 +161,9 @@ func TestRequestsThatMakeNoSense(t *testing.T) {
 	post := func(method, path, body string) *http.Response {
 		t.Helper()
 		request, err := http.NewRequestWithContext(t.Context(), method, "http://node"+path, strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		response, err := client.Do(request)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		t.Cleanup(func() { _ = response.Body.Close() })
 		return response
 	}
@@ -217,20 +210,14 @@ func TestSocket(t *testing.T) {
 func TestStaleSocket(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	stale, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket, Net: "unix"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	stale.SetUnlinkOnClose(false)
-	if err := stale.Close(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, stale.Close())
 	if _, err := api.NewClient(socket).Status(t.Context()); !errors.Is(err, api.ErrNoNode) {
 		t.Error("a dead socket:", err)
 	}
 	s, err := Open(t.Context(), Config{Socket: socket}, Deps{Operations: (&fake{}).operations(), Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if err := errors.Join(s.Close(), s.Close()); err != nil {
 		t.Error(err)
 	}
@@ -259,15 +246,11 @@ func TestProbes(t *testing.T) {
 	get := func(path, before string) (int, string) {
 		t.Helper()
 		conn, err := net.Dial("tcp", s.HealthAddr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer conn.Close()
 		fmt.Fprintf(conn, "%sGET %s HTTP/1.0\r\n\r\n", before, path)
 		text, err := io.ReadAll(conn)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		var status int
 		if _, err := fmt.Sscanf(string(text), "HTTP/1.0 %d", &status); err != nil {
 			t.Fatalf("%s: %q", path, text)
@@ -321,9 +304,7 @@ func TestLongChange(t *testing.T) {
 		host := memnet.New(0, 0).NewHost("a")
 		l, listenErr := host.Listen(t.Context(), "unix", "socket")
 		here, err := host.DialContext(t.Context(), "unix", "socket")
-		if err := errors.Join(listenErr, err); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, errors.Join(listenErr, err))
 		s.serve(t.Context(), l, mux)
 		defer func() {
 			if err := s.servers[0].Close(); err != nil {
@@ -342,9 +323,7 @@ func TestLongChange(t *testing.T) {
 
 func TestHealthAddressInUse(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer taken.Close()
 	socket := filepath.Join(t.TempDir(), "s")
 	_, err = Open(t.Context(), Config{Socket: socket, HealthListen: taken.Addr().String()}, Deps{Logger: slog.New(slog.DiscardHandler)})

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestParseBan(t *testing.T) {
@@ -27,9 +28,7 @@ func TestParseBan(t *testing.T) {
 func TestBans(t *testing.T) {
 	one := func(kind, value string) auth.Ban {
 		b, err := auth.ParseBan(kind, value)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		b.Reason = "because"
 		return b
 	}

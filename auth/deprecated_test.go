@@ -10,13 +10,12 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestDeprecatedAuthenticate(t *testing.T) {
 	v := auth.NewVerifier(1, 0, nil, nil)
-	if err := v.SetCost(cheap); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, v.SetCost(cheap))
 	hash, p := mustHash(t, "right"), &auth.Policy{}
 	for _, u := range []auth.User{
 		{Name: "valid", Hash: hash, Version: 1},

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // TestHalves: request decides on subscriptions and receive on deliveries, in the
@@ -14,9 +15,7 @@ func TestHalves(t *testing.T) {
 		a := auth.ACL{Subject: subject}
 		for _, text := range rules {
 			r, err := auth.ParseRule(text)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if r.String() != text {
 				t.Errorf("%q is written %q", text, r)
 			}

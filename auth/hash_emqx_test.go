@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // The sums are from Python's hashlib and from libxcrypt, of emqxPassword.
@@ -59,9 +60,7 @@ func TestEMQXHashes(t *testing.T) {
 	// The example in EMQX's manual, "Use HTTP API to Manage User Data".
 	hash, err := auth.EMQX{Algorithm: "sha256", SaltPosition: "prefix"}.Hash(
 		"b6c743545a7817ae8c8f624371d5f5f0373234bb0ff36b8ffbf19bce0e06ab75", "de1024f462fb83910fd13151bd4bd235")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	checkEMQXHash(t, hash, "mypassword3")
 	if auth.FromEMQX(sha512Hash) || auth.FromEMQX(pbkdf2Hash) {
 		t.Error("Mosquitto's hashes need no new feature level")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // fastReference is the hash of "password", computed with Python's hashlib.
@@ -36,9 +37,7 @@ func TestFastHashNeedsNoWorkerUnlessWrong(t *testing.T) {
 		t.Errorf("the hash of %s is replaced", user)
 		return nil
 	})
-	if err := v.SetCost(cheap); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, v.SetCost(cheap))
 	u := auth.User{Name: "u", Hash: auth.FastHash([]byte("right")), Version: 7}
 	release := v.Hold()
 	if id, err := v.Match(t.Context(), u, []byte("right")); id != 7 || err != nil || cache.Len() != 0 {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // As mosquitto_passwd of 2.0.11 wrote them, of "p$1" and "p2".
@@ -54,9 +55,7 @@ func TestRenew(t *testing.T) {
 		pending = true
 		return func(hash string) { renewed = append(renewed, user+" "+hash) }
 	})
-	if err := v.SetCost(cheap); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, v.SetCost(cheap))
 	try := func(hash, password string, want bool) {
 		t.Helper()
 		if ok, err := v.Verify(context.Background(), "ann", 1, hash, []byte(password)); ok != want || err != nil {
@@ -64,9 +63,7 @@ func TestRenew(t *testing.T) {
 		}
 	}
 	argon, err := auth.Hash([]byte("p2"), cheap)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	try(sha512Hash, "wrong", false)
 	try(argon, "p2", true)
 	if len(renewed) > 0 {

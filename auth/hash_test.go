@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // cheap is the least that Validate lets pass.
@@ -17,9 +18,7 @@ const reference = "$argon2id$v=19$m=256,t=2,p=1$c29tZXNhbHQ$nf65EOgLrQMR/uIPnA4r
 
 func TestHash(t *testing.T) {
 	a, err := auth.Hash([]byte("päss"), cheap)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	b, _ := auth.Hash([]byte("päss"), cheap)
 	if a == b || !strings.HasPrefix(a, "$argon2id$v=19$m=1024,t=1,p=1$") {
 		t.Fatal(a, b)
@@ -45,9 +44,7 @@ func TestHash(t *testing.T) {
 }
 
 func TestHashBounds(t *testing.T) {
-	if err := auth.DefaultParams().Validate(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, auth.DefaultParams().Validate())
 	for _, p := range []auth.Params{
 		{},
 		{Memory: 1023, Time: 1, Parallelism: 1},

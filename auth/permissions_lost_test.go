@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestLost(t *testing.T) {
@@ -11,9 +13,7 @@ func TestLost(t *testing.T) {
 		acl := ACL{Subject: Everyone}
 		for line := range strings.SplitSeq(text, ", ") {
 			rule, err := ParseRule(line)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			acl.Rules = append(acl.Rules, rule)
 		}
 		return NewPolicy(1, nil, slices.Values([]ACL{acl})).RightsOf(Who{User: "u", ClientID: "c"})

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestExplainBelowHistory(t *testing.T) {
@@ -14,9 +15,7 @@ func TestExplainBelowHistory(t *testing.T) {
 		"allow subscribe plant/#", "allow subscribe shop/#",
 	} {
 		r, err := auth.ParseRule(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		acl.Rules = append(acl.Rules, r)
 	}
 	p := auth.NewPolicy(0, nil, slices.Values([]auth.ACL{acl}))

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
@@ -19,9 +20,7 @@ func acl(t *testing.T, subject string, rules ...string) auth.ACL {
 	a := auth.ACL{Subject: subject}
 	for _, text := range rules {
 		r, err := auth.ParseRule(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		a.Rules = append(a.Rules, r)
 	}
 	return a

@@ -3,6 +3,8 @@ package auth
 import (
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestSparkplugCertificates(t *testing.T) {
@@ -21,9 +23,7 @@ func TestSparkplugCertificates(t *testing.T) {
 		acl := ACL{Subject: Everyone}
 		for line := range strings.SplitSeq(rules, ", ") {
 			rule, err := ParseRule(line)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			acl.Rules = append(acl.Rules, rule)
 		}
 		on := NewPolicy(1, nil, nil).WithSparkplugAware(true).WithACL(acl).WithUser(User{Name: "x"}).WithoutUser("x")

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
@@ -20,9 +21,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func mustHash(t *testing.T, password string) string {
 	t.Helper()
 	h, err := auth.Hash([]byte(password), cheap)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return h
 }
 
@@ -134,9 +133,7 @@ func TestMatch(t *testing.T) {
 	m := auth.NewMemory(auth.MemoryConfig{})
 	m.SetKey(1, []byte("key"))
 	v := auth.NewVerifier(1, 0, m, nil)
-	if err := v.SetCost(cheap); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, v.SetCost(cheap))
 	own := auth.User{Name: "own", Hash: mustHash(t, "secret"), Version: 4}
 	several := auth.User{Name: "several", Version: 1, Passwords: []auth.Password{
 		{Hash: mustHash(t, "new"), ID: 9}, {ID: 8}, {Hash: mustHash(t, "old"), ID: 7},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // dialSub connects, subscribes and reads CONNACK and SUBACK.
@@ -26,18 +27,15 @@ func dialSub(b testing.TB, n *node, version byte, id, filter string) net.Conn {
 		connect[1]++
 		sub[1]++
 	}
-	if _, err := conn.Write(append(connect, sub...)); err != nil {
-		b.Fatal(err)
-	}
+	_, err := conn.Write(append(connect, sub...))
+	require.NoError(b, err)
 	for range 2 {
 		var header [2]byte
 		_, err := io.ReadFull(conn, header[:])
 		if err == nil {
 			_, err = io.ReadFull(conn, make([]byte, header[1]))
 		}
-		if err != nil {
-			b.Fatal(err)
-		}
+		require.NoError(b, err)
 	}
 	return conn
 }
@@ -95,9 +93,8 @@ func (l qos0Load) start(b testing.TB) (n *node, deliver func(copies int)) {
 	return n, func(copies int) {
 		for end := due + copies; due < end; {
 			for _, p := range conns {
-				if _, err := p.Write(batch); err != nil {
-					b.Fatal(err)
-				}
+				_, err := p.Write(batch)
+				require.NoError(b, err)
 				due += 64 * l.subscribers
 			}
 			awaitAllBut(20_000) // so that nothing is dropped

@@ -9,6 +9,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // appendRequest appends a SUBSCRIBE or UNSUBSCRIBE of one filter.
@@ -17,9 +18,7 @@ func (c *peer) appendRequest(dst []byte, typ byte, id int, filter string, qos by
 	dst, err := codec.AppendPacket(dst, &packets.Packet{
 		FixedHeader: packets.FixedHeader{Type: typ, Qos: 1}, ProtocolVersion: c.version, PacketID: uint16(id), Filters: packets.Subscriptions{sub(filter, qos)},
 	})
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	require.NoError(c.t, err)
 	return dst
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // peer is an MQTT client that shows every packet.
@@ -131,9 +132,7 @@ func (c *peer) send(p *packets.Packet) {
 	c.t.Helper()
 	p.ProtocolVersion = c.version
 	b, err := codec.AppendPacket(nil, p)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	require.NoError(c.t, err)
 	c.write(b)
 }
 
@@ -350,9 +349,8 @@ func (c *peer) publish(topic, payload string, qos byte, retain bool) {
 // dialRaw connects and subscribes to its own client id, and reads no more.
 func dialRaw(t testing.TB, n *node, id string) {
 	t.Helper()
-	if _, err := n.dial().Write(streamOf(4, id)); err != nil {
-		t.Fatal(err)
-	}
+	_, err := n.dial().Write(streamOf(4, id))
+	require.NoError(t, err)
 	until(t, func() bool { return n.broker.n.subscriptions.Load() > 0 }, "the client has not subscribed")
 }
 

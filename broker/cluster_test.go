@@ -28,6 +28,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // cluster is several nodes in one process. Each has a real fsm.Store behind a fake Raft log, which has no faults
@@ -151,9 +152,7 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 			Observe: n.observe,
 			Halt:    func(err error) { panic(err) },
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		n.broker, err = Open(t.Context(), cfg, Deps{
 			Log: n, Routes: (*testRoutes)(n), Auth: (*testAuth)(n), NodeID: n.id, ClusterTime: n.store.Stamp, DiskLow: n.diskLow.Load, EndForTakeover: c.endForTakeover,
 			RetainedFull: n.retainedFull.Load, History: &n.history, Logger: slog.New(slog.NewTextHandler(&n.serverLog, nil)),
@@ -162,9 +161,7 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 			NoMemoryFor: func(user string) bool { u := n.heavyUser.Load(); return u != nil && *u == user },
 			Problems:    problems.New(slog.New(slog.NewTextHandler(&n.problemLog, nil))), AuthMethods: map[string]AuthMethod{"ask": challenge{}},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		c.nodes = append(c.nodes, n)
 	}
 	for i, n := range c.nodes {
@@ -605,9 +602,7 @@ func (n *node) deny(f func(publish bool, topic string) bool) {
 
 func (n *node) listen() {
 	ln, err := n.c.network.Listen(n.c.t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		n.c.t.Fatal(err)
-	}
+	require.NoError(n.c.t, err)
 	n.ln = ln
 	info := ConnInfo{Listener: "test", Addr: ln.Addr().String(), Remote: netip.MustParseAddrPort("127.0.0.1:1"), AllowAnonymous: true, OnCredentials: func() { n.credentialsSeen.Add(1) }}
 	n.wg.Go(func() {
@@ -640,9 +635,7 @@ func (n *node) listen() {
 // dial opens a connection to the node, which is closed when the test ends.
 func (n *node) dial() net.Conn {
 	conn, err := n.c.network.DialContext(n.c.t.Context(), "tcp", n.ln.Addr().String())
-	if err != nil {
-		n.c.t.Fatal(err)
-	}
+	require.NoError(n.c.t, err)
 	n.c.t.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -654,8 +647,6 @@ func counterValue(t testing.TB, c prometheus.Counter) float64 {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(c)
 	all, err := reg.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return all[0].GetMetric()[0].GetCounter().GetValue()
 }

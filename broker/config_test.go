@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // Nothing that an operator sets is taken for another value, 0 least of all.
@@ -11,9 +13,7 @@ func TestConfigIsTakenAsGiven(t *testing.T) {
 	c := withDefaults(Config{MaxQueuedMessages: 1, ProgressInterval: 1})
 	c.TopicAliasMaximum, c.DrainGrace, c.RetainedRate, c.MaxSessionExpiry = 0, 0, 0, 0
 	given := c
-	if err := c.setDefaultsAndValidate(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.setDefaultsAndValidate())
 	if d := cmp.Diff(given, c); d != "" {
 		t.Error(d)
 	}

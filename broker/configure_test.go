@@ -6,6 +6,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // A client was told what it may send when it came, and that holds for as long as it stays.
@@ -16,9 +17,7 @@ func testConfigureLeavesConnectedClientsAlone(t *testing.T) {
 	n := newCluster(t, 1, Config{MaxPacketSize: 1000, ServerReference: "before"}).nodes[0]
 	old := connect(t, n, 5, "old")
 	cfg := withDefaults(Config{MaxPacketSize: 100, ServerReference: "after"})
-	if err := n.broker.Configure(cfg); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, n.broker.Configure(cfg))
 	if got := connect(t, n, 5, "new").connack.Properties.MaximumPacketSize; got != 100 {
 		t.Errorf("a new client may send packets of %d bytes", got)
 	}
@@ -26,9 +25,7 @@ func testConfigureLeavesConnectedClientsAlone(t *testing.T) {
 	old.publish("t", string(make([]byte, 500)), 0, false)
 	old.wantMessages("t", string(make([]byte, 500)))
 	// What is said at the end is of the end.
-	if err := n.broker.Drain(t.Context(), 0); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, n.broker.Drain(t.Context(), 0))
 	if d := old.expect(packets.Disconnect); d.Properties.ServerReference != "after" {
 		t.Errorf("the client is sent to %q", d.Properties.ServerReference)
 	}
@@ -51,9 +48,7 @@ func testDrainAt(t *testing.T) {
 	if got := n.broker.ListenerClientCount(at); got != 1 {
 		t.Errorf("%d clients", got)
 	}
-	if err := n.broker.DrainListener(t.Context(), at); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, n.broker.DrainListener(t.Context(), at))
 	if d := goes.expect(packets.Disconnect); d.ReasonCode != codec.ReasonServerShuttingDown {
 		t.Errorf("DISCONNECT 0x%02X", d.ReasonCode)
 	}

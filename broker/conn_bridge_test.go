@@ -10,6 +10,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // connectBridge connects as Mosquitto's bridge does, with protocol level 0x84.
@@ -17,9 +18,7 @@ func connectBridge(t testing.TB, n *node, id string, opts ...option) *peer {
 	t.Helper()
 	c := dial(t, n, 4)
 	b, err := codec.AppendPacket(nil, connectPacket(4, id, opts...))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	b[8] |= 0x80
 	c.write(b)
 	return c.wantConnack(0)

@@ -8,6 +8,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // A balancer that has noticed that the node will drain may cut connections before the
@@ -50,9 +51,7 @@ func TestDrainForGood(t *testing.T) {
 			n := newCluster(t, 1, Config{ServerReference: tt.reference}).nodes[0]
 			p := connect(t, n, 5, "p", persistent)
 			n.broker.AnnounceDrain(tt.forGood)
-			if err := n.broker.Drain(t.Context(), 0); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, n.broker.Drain(t.Context(), 0))
 			if d := p.expect(packets.Disconnect); d.ReasonCode != tt.want || d.Properties.ServerReference != tt.reference {
 				t.Errorf("DISCONNECT 0x%02X %q", d.ReasonCode, d.Properties.ServerReference)
 			}

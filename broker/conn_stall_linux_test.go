@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // device is a subscriber of its own client id that reads only when a test says so. Time
@@ -39,9 +40,8 @@ func newDevice(t *testing.T, n *node, id string, keepAlive uint16) *device {
 func (d *device) take(n int64) {
 	d.t.Helper()
 	_ = d.conn.SetReadDeadline(time.Now().Add(waitTimeout()))
-	if _, err := io.CopyN(io.Discard, d.conn, n); err != nil {
-		d.t.Fatal(err)
-	}
+	_, err := io.CopyN(io.Discard, d.conn, n)
+	require.NoError(d.t, err)
 }
 
 // survives lets time pass and reports whether the device is still connected.

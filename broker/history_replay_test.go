@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // testHistory is a playback.Source that keeps the recorded messages of a node in memory.
@@ -132,9 +133,8 @@ func describePlayed(t testing.TB, p *packets.Packet) string {
 	if len(levels) < 4 || levels[0] != "$history" || p.FixedHeader.Retain {
 		t.Fatalf("got %q on %q (retain %v), want a recorded message", p.Payload, p.TopicName, p.FixedHeader.Retain)
 	}
-	if _, err := playback.ParseOffset(levels[2]); err != nil {
-		t.Fatal(err)
-	}
+	_, err := playback.ParseOffset(levels[2])
+	require.NoError(t, err)
 	if strings.HasSuffix(levels[2], "-gap") {
 		return "gap " + string(p.Payload)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // A client that was busy and falls silent gives its large buffer back, and loses
@@ -45,9 +46,7 @@ func testLateNudgeEndsNoConnection(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
 	p := connect(t, n, 5, "p").subscribe(sub("a", 0))
 	for range 3 {
-		if err := n.broker.findClient("p").conn.SetReadDeadline(time.Unix(1, 0)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, n.broker.findClient("p").conn.SetReadDeadline(time.Unix(1, 0)))
 		p.write(p.frame("a", "still here", codec.PublishOptions{}))
 		p.wantMessages("a", "still here")
 	}

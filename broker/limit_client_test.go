@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // limit sets what every user may use, as a change of the policy does.
@@ -24,9 +25,7 @@ func (n *node) limit(q auth.Quota) {
 
 func (n *node) refusals(reason string) int {
 	var m dto.Metric
-	if err := n.broker.m.refusals[reason].Write(&m); err != nil {
-		n.c.t.Fatal(err)
-	}
+	require.NoError(n.c.t, n.broker.m.refusals[reason].Write(&m))
 	return int(m.GetCounter().GetValue())
 }
 

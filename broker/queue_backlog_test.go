@@ -12,6 +12,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // sharing returns a node whose clients are bounded by its backlog alone, as by default.
@@ -20,9 +21,7 @@ func sharing(t *testing.T, cfg Config) *node {
 	n := newCluster(t, 1, cfg).nodes[0]
 	cfg = *n.broker.Config()
 	cfg.MaxQueuedBytes = 0
-	if err := n.broker.Configure(cfg); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, n.broker.Configure(cfg))
 	return n
 }
 

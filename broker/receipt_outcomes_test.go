@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // keepReceipts defines a history of cmd/# with receipts.
@@ -38,18 +39,14 @@ func (c *cluster) eachRecord(stream func(*fsm.History) fsm.StreamID, topic strin
 	defer v.Close()
 	s := v.Stream(stream(v.History("commands")))
 	for i := range s.Len() {
-		if err := v.Scan(s.At(i), fsm.Scan{Topic: topic}, func(r fsm.Record) bool { each(r); return true }); err != nil {
-			c.t.Fatal(err)
-		}
+		require.NoError(c.t, v.Scan(s.At(i), fsm.Scan{Topic: topic}, func(r fsm.Record) bool { each(r); return true }))
 	}
 }
 
 func (c *cluster) batches(client string) (all []*logpb.ReceiptBatch) {
 	c.eachRecord(func(h *fsm.History) fsm.StreamID { return h.Receipts }, client, func(r fsm.Record) {
 		b := new(logpb.ReceiptBatch)
-		if err := proto.Unmarshal(r.Body, b); err != nil {
-			c.t.Fatal(err)
-		}
+		require.NoError(c.t, proto.Unmarshal(r.Body, b))
 		all = append(all, b)
 	})
 	return all
@@ -362,9 +359,7 @@ func testAcknowledgementsCountAfterAFailedWrite(t *testing.T) {
 	id := p.skipTo(packets.Publish).PacketID
 
 	cl := n.broker.findClient("valve")
-	if err := cl.conn.SetWriteDeadline(time.Unix(1, 0)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, cl.conn.SetWriteDeadline(time.Unix(1, 0)))
 	p.write([]byte{0xC0, 0})
 	if synctest.Wait(); !cl.out.writeFailed {
 		t.Fatal("the write did not fail")

@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func withUser(name, password string) option {
@@ -35,9 +36,7 @@ func TestRefusalsThatPass(t *testing.T) {
 		{"no lease", func(_ *testing.T, n *node) { n.unleased.Store(true) }, nil, refusedUnavailable},
 		{"not serving", func(_ *testing.T, n *node) { n.broker.SetServing(false) }, nil, refusedUnavailable},
 		{"draining", func(t *testing.T, n *node) {
-			if err := n.broker.Drain(t.Context(), 0); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, n.broker.Drain(t.Context(), 0))
 		}, nil, refusedUnavailable},
 		{"the log does not take the claim", func(_ *testing.T, n *node) { n.claimError.Store(&fsm.ErrNotProposed) }, nil, refusedUnavailable},
 		{"nobody knows whether it took the claim", func(_ *testing.T, n *node) { n.claimError.Store(&fsm.ErrUnknown) }, nil, refusedUnavailable},

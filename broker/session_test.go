@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // persistent sessions across nodes: P2 and P3.
@@ -250,9 +251,7 @@ func testDrainKeepsWillsBack(t *testing.T) {
 	w := connect(t, c.nodes[1], 5, "watch").subscribe(sub("will", 1))
 	p := connect(t, c.nodes[0], 5, "p", persistent, withWill("will", "gone", 1, false))
 	p3 := connect(t, c.nodes[0], 4, "p3", persistent, withWill("will", "gone", 1, false))
-	if err := c.nodes[0].broker.Drain(t.Context(), 0); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.nodes[0].broker.Drain(t.Context(), 0))
 	if d := p.expect(packets.Disconnect); d.ReasonCode != codec.ReasonUseAnotherServer || d.Properties.ServerReference != "other.example:8883" {
 		t.Fatalf("DISCONNECT 0x%02X %q", d.ReasonCode, d.Properties.ServerReference)
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // say sends bytes over a connection of its own and returns as many as are wanted of
@@ -16,14 +18,11 @@ import (
 func say(t *testing.T, n *node, sent, want string) string {
 	t.Helper()
 	b, err := hex.DecodeString(strings.ReplaceAll(sent, " ", ""))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	conn := n.dial()
 	defer conn.Close()
-	if _, err := conn.Write(b); err != nil {
-		t.Fatal(err)
-	}
+	_, err = conn.Write(b)
+	require.NoError(t, err)
 	_ = conn.SetReadDeadline(time.Now().Add(waitTimeout()))
 	want = strings.ReplaceAll(want, " ", "")
 	got := make([]byte, (len(want)+1)/2) // one more than there are, if there is a dot

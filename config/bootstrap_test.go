@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	mtls "github.com/mqcluster/mqcluster/tls"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestBootstrapProblems(t *testing.T) {
@@ -35,13 +37,9 @@ func TestUnusableSecretIsOnlyAWarning(t *testing.T) {
 		}
 	}
 	check(1)
-	if err := os.WriteFile(c.Bootstrap.SecretFile, []byte(mtls.NewSecret()), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(c.Bootstrap.SecretFile, []byte(mtls.NewSecret()), 0o600))
 	check(0)
-	if err := os.Chmod(c.Bootstrap.SecretFile, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Chmod(c.Bootstrap.SecretFile, 0o644))
 	check(1)
 }
 
@@ -57,9 +55,7 @@ func TestLeftOverFileIsReportedOnlyIfItMatters(t *testing.T) {
 	} {
 		dir, _ := write(t, leftOver)
 		l, err := Load(Input{File: file, Flags: map[string][]string{"data_dir": {dir}, "node.id": {"a"}}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if slices.ContainsFunc(l.Warnings, func(w string) bool { return strings.Contains(w, "has no effect") }) != matters {
 			t.Errorf("%s: %v", leftOver, l.Warnings)
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/testcert"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
@@ -21,9 +22,7 @@ func pair(t *testing.T, dir, name string, notBefore time.Time) {
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: notBefore, NotAfter: notBefore.Add(24 * time.Hour)}
 	cert, key := testcert.PEM(t, testcert.Issue(t, template, nil))
 	for file, content := range map[string][]byte{name + ".pem": cert, name + ".key": key} {
-		if err := os.WriteFile(filepath.Join(dir, file), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(filepath.Join(dir, file), content, 0o600))
 	}
 }
 
@@ -33,12 +32,8 @@ func TestCheckFiles(t *testing.T) {
 	pair(t, dir, "good", now.Add(-time.Hour))
 	pair(t, dir, "old", now.Add(-48*time.Hour))
 	pair(t, dir, "open", now.Add(-time.Hour))
-	if err := os.Chmod(filepath.Join(dir, "open.key"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, "junk.pem"), []byte("junk"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Chmod(filepath.Join(dir, "open.key"), 0o644))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "junk.pem"), []byte("junk"), 0o600))
 	for _, test := range []struct {
 		name string
 		tls  ListenerTLS
@@ -73,18 +68,12 @@ func TestCheckFilesBesideListeners(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, text string) string {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		return path
 	}
 	ca, err := mtls.NewCA("park", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := ca.Save(filepath.Join(dir, "ca"), []byte("a passphrase of some length")); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, ca.Save(filepath.Join(dir, "ca"), []byte("a passphrase of some length")))
 	for _, test := range []struct {
 		name           string
 		change         func(*Config)

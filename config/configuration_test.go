@@ -12,6 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // write puts text into a file of a new directory and returns both paths.
@@ -19,17 +21,13 @@ func write(t *testing.T, text string) (dir, file string) {
 	t.Helper()
 	dir = t.TempDir()
 	file = filepath.Join(dir, FileName)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 	return dir, file
 }
 
 func TestDefaultsAreValid(t *testing.T) {
 	l, err := Load(Input{Env: []string{"MQCLUSTER_NODE_ID=a"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	want := Defaults()
 	if want.Limits.ConnectTimeout != 90*time.Second {
 		t.Error("a slow modem is to have 90 s for its CONNECT, as with Mosquitto")
@@ -52,9 +50,7 @@ func TestPrecedence(t *testing.T) {
 		Flags: map[string][]string{"data_dir": {dir}, "node.id": {"from-flag"}},
 		Env:   []string{"MQCLUSTER_NODE_ID=from-env", "MQCLUSTER_MESH_LISTEN=127.0.0.1:3"},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, test := range []struct{ key, got, want, source string }{
 		{"node.id", l.Node.ID, "from-flag", "flag --node.id"},
 		{"mesh.listen", l.Mesh.Listen, "127.0.0.1:3", "variable MQCLUSTER_MESH_LISTEN"},
@@ -75,9 +71,7 @@ func TestRelativePaths(t *testing.T) {
 	dir, _ := write(t, "listeners:\n  - {kind: tls, address: ':1', tls: {cert_file: c.pem, key_file: sub/k.pem, client_ca_file: /ca.pem, crl_file: crl.pem}}\naudit: {syslog: 'unix:log'}\n")
 	t.Chdir(filepath.Dir(dir))
 	l, err := Load(Input{Flags: map[string][]string{"data_dir": {filepath.Base(dir)}}, Env: []string{"MQCLUSTER_NODE_ID=a"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if want := filepath.Join(dir, "admin.sock"); l.DataDir != dir || l.Admin.Socket != want {
 		t.Errorf("data directory %s, socket %s", l.DataDir, l.Admin.Socket)
 	}
@@ -178,9 +172,7 @@ func TestListenerText(t *testing.T) {
 	text := "wss,name=web,address=[::1]:8084,cert_file=/c.pem,key_file=/k.pem,require_client_cert=true,min_version=1.2," +
 		"ciphers=A,ciphers=B,max_record_size=1KiB,identity=cn,allow_anonymous=true,proxy_from=10.0.0.0/8,proxy_from=fd00::/8,max_connections=5,connect_rate=7,path=/m,allowed_origins=https://a.b"
 	l, err := ParseListener(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if diff := cmp.Diff(text, FormatListener(l)); diff != "" {
 		t.Error(diff)
 	}
@@ -212,17 +204,11 @@ func TestYAMLRoundTrip(t *testing.T) {
 		"health.listen":                       {""},
 	}}
 	first, err := Load(in)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, render := range []func() ([]byte, error){first.YAML, first.Written} {
 		text, err := render()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(filepath.Join(dir, FileName), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(filepath.Join(dir, FileName), text, 0o600))
 		second, err := Load(Input{Flags: map[string][]string{"data_dir": {dir}}})
 		if err != nil {
 			t.Fatalf("%v\n%s", err, text)
@@ -240,9 +226,7 @@ func TestMeshAddress(t *testing.T) {
 		{"127.0.0.1:0", "", ""},
 	} {
 		l, err := Load(Input{Env: []string{"MQCLUSTER_NODE_ID=a", "MQCLUSTER_MESH_LISTEN=" + test.listen, "MQCLUSTER_MESH_ADVERTISE=" + test.advertise}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if l.Mesh.Advertise != test.want || (l.CheckMesh() == nil) != (test.want != "") {
 			t.Errorf("%+v: %q, %v", test, l.Mesh.Advertise, l.CheckMesh())
 		}
@@ -252,9 +236,7 @@ func TestMeshAddress(t *testing.T) {
 func TestWriteFileKeepsAnOldOne(t *testing.T) {
 	dir, _ := write(t, "log: {level: debug}\n")
 	l, err := Load(Input{Flags: map[string][]string{"data_dir": {dir}, "node.id": {"a"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if _, err := l.WriteFile(); !errors.Is(err, os.ErrExist) {
 		t.Error("an existing file was replaced:", err)
 	}
@@ -267,9 +249,7 @@ func TestTopicLevelsAboveMaximum(t *testing.T) {
 		"129": "limits.topic_levels is 129, but at most 128 levels are supported, so 128 applies: lower the value or remove the key",
 	} {
 		l, err := Load(Input{Env: []string{"MQCLUSTER_NODE_ID=a", "MQCLUSTER_LIMITS_TOPIC_LEVELS=" + levels}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if got := strings.Join(l.Warnings, "\n"); got != want {
 			t.Errorf("%s levels: warnings %q, want %q", levels, got, want)
 		}
@@ -282,9 +262,7 @@ func TestEnvironment(t *testing.T) {
 		"MQCLUSTER_LISTENERS=tls,address=127.0.0.1:1; tcp,address=127.0.0.1:2,allow_plaintext=true",
 		"MQCLUSTER_MESH_LISTN=x", "MQCLUSTER_SERVICE_HOST=10.0.0.1",
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if diff := cmp.Diff([]string{"x.org", "y.org"}, l.ServerNames); diff != "" {
 		t.Error(diff)
 	}
@@ -319,9 +297,7 @@ func TestKeys(t *testing.T) {
 // A value at a bound is taken, and the next one is not.
 func TestBounds(t *testing.T) {
 	l, err := Load(Input{Env: []string{"MQCLUSTER_NODE_ID=a", "MQCLUSTER_LIMITS_CLIENT_BUFFER=16MiB"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	bounded := 0
 	for _, key := range Keys() {
 		tag := reflect.TypeFor[Config]().FieldByIndex(key.index).Tag
@@ -393,14 +369,11 @@ func TestUnwritten(t *testing.T) {
 	}
 	load := func() *Loaded {
 		l, err := Load(Input{Flags: flags})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return l
 	}
-	if _, err := load().WriteFile(); err != nil {
-		t.Fatal(err)
-	}
+	_, err := load().WriteFile()
+	require.NoError(t, err)
 	if got := load().Unwritten(); len(got) > 0 {
 		t.Errorf("the same again: %v", got)
 	}

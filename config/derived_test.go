@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestSyslogAddress(t *testing.T) {
@@ -31,9 +33,7 @@ func TestSealingCredential(t *testing.T) {
 	if pass, err := cfg.Passphrase(); pass != nil || err != nil {
 		t.Errorf("no credential: %q %v", pass, err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, passphraseCredential), []byte("a passphrase of some length"), 0o400); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(filepath.Join(dir, passphraseCredential), []byte("a passphrase of some length"), 0o400))
 	if pass, err := cfg.Passphrase(); string(pass) != "a passphrase of some length" || err != nil {
 		t.Errorf("%q %v", pass, err)
 	}

@@ -9,28 +9,24 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // loadExample loads text as the file of a data directory of its own.
 func loadExample(t *testing.T, text string) *Loaded {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "example.yaml")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 	loaded, err := Load(Input{File: file})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return loaded
 }
 
 // The example has every key, with the default of it, and sets none.
 func TestExample(t *testing.T) {
 	text, err := Example()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	asIs := loadExample(t, string(text))
 	for _, key := range Keys() {
 		if !asIs.Derived(key.Name) {

@@ -7,27 +7,23 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func load(t *testing.T, in Input) *Loaded {
 	t.Helper()
 	l, err := Load(in)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return l
 }
 
 func TestAdopt(t *testing.T) {
 	dir, path := write(t, "raft: {lease: 5s}\n")
 	old := load(t, Input{Flags: map[string][]string{"data_dir": {dir}, "node.id": {"a"}}})
-	if err := os.WriteFile(path, []byte("raft: {lease: 9s}\nlimits: {max_inflight: 7}\nlisteners: [{kind: tls, address: ':1'}]\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(path, []byte("raft: {lease: 9s}\nlimits: {max_inflight: 7}\nlisteners: [{kind: tls, address: ':1'}]\n"), 0o600))
 	next, err := old.Again("", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	tell := func(c *Config) (all []string) {
 		for _, d := range old.Differences(c) {
 			all = append(all, strings.Join([]string{d.Name, d.Old, d.New}, " "))
@@ -44,9 +40,7 @@ func TestAdopt(t *testing.T) {
 	if diff := cmp.Diff(all[:2], tell(old.Adopt(&next.Config))); diff != "" {
 		t.Errorf("taken over: %s", diff)
 	}
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Remove(path))
 	if _, err := old.Again("", nil); err == nil {
 		t.Error("the file is gone, and the defaults stand in for it")
 	}

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestAllowedOriginValues(t *testing.T) {
@@ -14,9 +16,7 @@ func TestAllowedOriginValues(t *testing.T) {
 	} {
 		file := filepath.Join(t.TempDir(), FileName)
 		text := "listeners: [{kind: wss, address: ':8084', allowed_origins: [" + value + "]}]\n"
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		l, err := Load(Input{File: file, Env: []string{"MQCLUSTER_NODE_ID=a"}})
 		switch {
 		case valid && (err != nil || l.Listeners[0].AllowedOrigins[0] != strings.Trim(value, `"`)):

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // Configuration files, unit files and scripts were written against the released keys.
@@ -17,9 +19,7 @@ func TestReleasedKeys(t *testing.T) {
 	}
 	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4"} {
 		text, err := os.ReadFile("testdata/keys-" + release + ".txt")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for key := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
 			if !have[key] {
 				t.Errorf("%s had %q, which is gone", release, key)

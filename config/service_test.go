@@ -6,14 +6,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestValuesThatTheServiceWouldIgnore(t *testing.T) {
 	dir := t.TempDir()
 	packaged := filepath.Join(dir, "packaged.yaml")
-	if err := os.WriteFile(packaged, []byte("data_dir: data\nnode: {id: a}"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(packaged, []byte("data_dir: data\nnode: {id: a}"), 0o600))
 	for _, tt := range []struct{ key, value, want string }{
 		{"node.id", "a", "<nil>"},
 		{"log.level", "info", "<nil>"},
@@ -22,9 +22,7 @@ func TestValuesThatTheServiceWouldIgnore(t *testing.T) {
 		{"listeners", "tls,address=0.0.0.0:8883,require_client_cert=true", "other values for listeners,"},
 	} {
 		l, err := Load(Input{File: packaged, Packaged: packaged, Flags: map[string][]string{tt.key: {tt.value}}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if got := fmt.Sprint(l.CheckService()); !strings.Contains(got, tt.want) {
 			t.Errorf("%+v: got %s", tt, got)
 		}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -48,9 +49,7 @@ func FuzzDecode(f *testing.F) {
 			{Kind: &logpb.Item_Publish{Publish: p}}, {Kind: &logpb.Item_Rel{Rel: &logpb.Rel{Client: p.Topic, Epoch: p.Epoch, PacketId: p.PacketId}}}, {},
 		}}}}
 		data, err := proto.Marshal(e)
-		if err != nil {
-			f.Fatal(err)
-		}
+		require.NoError(f, err)
 		f.Add(data, data[:len(data)-1])
 		f.Add(append(data, data...), data[2:])
 	}

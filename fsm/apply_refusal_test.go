@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // refusalCases are refused after refusalTape, with the sentences that b515b8a stores for them.
@@ -63,9 +64,7 @@ func (r *tape) refuse(it *logpb.Item) (*fault.Error, *logpb.Audit) {
 
 func (r *tape) newestAudit() (newest *logpb.Audit) {
 	r.t.Helper()
-	if err := r.store.Audit(func(a *logpb.Audit) bool { newest = a; return false }); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, r.store.Audit(func(a *logpb.Audit) bool { newest = a; return false }))
 	return newest
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func publishBy(actor string) *logpb.Item {
@@ -29,16 +30,12 @@ func TestBusyPublisherDisplacesOnlyItsOwnRecords(t *testing.T) {
 		kept[rec.By.Actor+" "+rec.By.Operation]++
 		return true
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	equal(t, "records", []int{kept["token erp user/add"], kept["user anna publish"], kept["token erp publish"]}, []int{1, 1, maxAuditRecords - 1})
 
 	// A node that restarts must go on to evict the same records.
 	loaded, err := loadState(r.store.gen.Load().db, "a")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if !reflect.DeepEqual(loaded.frequent, r.store.state.frequent) {
 		t.Error("the lists differ after a restart")
 	}

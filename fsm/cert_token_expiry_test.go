@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 const dayMillis = 24 * 3600 * 1000
@@ -20,9 +21,7 @@ func (r *tape) beforeAndAfterRestart(yield func(*Store) bool) {
 	if !yield(r.store) {
 		return
 	}
-	if err := r.store.Close(); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, r.store.Close())
 	yield(r.open(r.fs))
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 )
 
@@ -45,9 +46,7 @@ func (r *sinkTape) send(topic string, qos uint32, payloads ...string) (at []uint
 
 func (r *sinkTape) run() (epoch uint64) {
 	r.t.Helper()
-	if err := r.runs("k", r.store.Connectors()["k"].Version); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, r.runs("k", r.store.Connectors()["k"].Version))
 	return r.store.Session(ConnectorClient("k")).Epoch
 }
 
@@ -69,9 +68,7 @@ func (r *sinkTape) retryAll() {
 	view := r.store.View()
 	defer view.Close()
 	all, err := view.Queue(nil, RefusedClient("k"), 0, 1000)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, err)
 	note := new(logpb.ConnectorNote)
 	for _, q := range all {
 		note.Retries = append(note.Retries, &logpb.Retry{At: uint64(q.Pos), Message: &logpb.Deposit{Topic: "a/x", Payload: q.Message.Payload, Qos: 1}})
@@ -254,9 +251,7 @@ func TestLargestBacklogIsTrimmedFirst(t *testing.T) {
 		c, trimmer := newCollector(r.store), r.store.NewTrimmer()
 		r.store.gc = c
 		for trims := 1; trims > 0; trims, _ = r.plan(trimmer) {
-			if err := c.collectRound(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, c.collectRound())
 		}
 		messages, bytes, _ := r.store.Stored()
 		if l := r.store.Limits(); messages < 190 || uint64(messages) > l.TotalMessages || uint64(bytes) > l.TotalBytes {
@@ -275,9 +270,7 @@ func TestManyEqualBacklogs(t *testing.T) {
 		r.send(fmt.Sprint("t", i), 1, "x")
 	}
 	r.set("queue.total_messages", "64")
-	if err := newCollector(r.store).initForState(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, newCollector(r.store).initForState())
 	if _, dropped := r.plan(r.store.NewTrimmer()); dropped != 400-int(trimTarget(64)) {
 		t.Errorf("%d messages are dropped", dropped)
 	}
@@ -296,9 +289,7 @@ func TestSharedBacklogsWithOwnParts(t *testing.T) {
 	r.set("queue.total_messages", "100")
 	r.store.gc = newCollector(r.store)
 	for trims, trimmer := 1, r.store.NewTrimmer(); trims > 0; trims, _ = r.plan(trimmer) {
-		if err := r.store.gc.collectRound(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, r.store.gc.collectRound())
 	}
 	if messages, _, _ := r.store.Stored(); messages > 100 || messages < 90 {
 		t.Errorf("%d messages are left", messages)
@@ -313,9 +304,7 @@ func TestGarbageIsNoBacklog(t *testing.T) {
 	r.admin("a", sinkOf("k", "a"))
 	r.send("cmd", 1, "open")
 	at := r.send("a", 1, slices.Repeat([]string{"reading"}, 20)...)
-	if err := newCollector(r.store).initForState(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, newCollector(r.store).initForState())
 	r.acknowledge(r.run(), at[19])
 	if trims, _ := r.plan(r.store.NewTrimmer()); trims > 0 {
 		t.Error("the valve loses its command")
@@ -334,9 +323,8 @@ func TestLedgerFollowsAModel(t *testing.T) {
 		for range 150 {
 			view := r.store.View()
 			queue, err := view.Queue(nil, client, 0, 1+random.IntN(4))
-			if err = errors.Join(err, view.Close(), collector.collectRound()); err != nil {
-				t.Fatal(err)
-			}
+			err = errors.Join(err, view.Close(), collector.collectRound())
+			require.NoError(t, err)
 			n, step := uint64(len(queue)), random.IntN(12)
 			last := uint64(0)
 			if n > 0 {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func sinkOf(name string, filters ...string) *logpb.Item {
@@ -43,9 +44,7 @@ func (r *tape) wantQueue(client string, want ...string) {
 func goldenConnectors(r *tape) {
 	r.admin("a", sinkOf("gone", "sunk/#"))
 	r.admin("a", sinkOf("sink", "sunk/#", "$presence/#"))
-	if err := r.runs("sink", r.store.Connectors()["sink"].Version); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, r.runs("sink", r.store.Connectors()["sink"].Version))
 	r.set("presence", "retained")
 	_, epoch := r.connect("a", &logpb.Claim{Client: "here/\"", Expiry: 100})
 	at := r.publish("a", "here/\"", epoch, "sunk/a", "bad", 1).Pos

@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/crashfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // script is a log that touches every kind of record, with the state that it
@@ -64,9 +65,7 @@ func saved(t *testing.T, s *Store) kept {
 	t.Helper()
 	at := s.AppliedIndex()
 	data, err := snapshotBytes(s)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return kept{at, data}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 )
 
@@ -25,9 +26,7 @@ func TestDamagedState(t *testing.T) {
 	build := func() *vfs.MemFS {
 		fs := vfs.NewMem()
 		s, err := Open(t.Context(), Config{Dir: dir, Node: "a", FS: fs, KeepDead: true}, Deps{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		s.ApplyBatch(c.logs[:len(c.logs)/2])
 		if snap, err := s.Snapshot(); err != nil {
 			t.Fatal(err)
@@ -35,18 +34,14 @@ func TestDamagedState(t *testing.T) {
 			snap.Release()
 		}
 		s.ApplyBatch(c.logs[len(c.logs)/2 : len(c.logs)-2])
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.Close())
 		return fs
 	}
 	var paths []string
 	fs := build()
 	for _, d := range []string{dir, dir + "/" + generationName(0)} {
 		names, err := fs.List(d)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for _, n := range names {
 			if info, err := fs.Stat(d + "/" + n); err == nil && !info.IsDir() && info.Size() > 0 {
 				paths = append(paths, d+"/"+n)
@@ -149,9 +144,7 @@ func TestLostOrWrongCurrent(t *testing.T) {
 		if err == nil {
 			err = s.Restore(io.NopCloser(bytes.NewReader(c.install))) // state-1
 		}
-		if err := errors.Join(err, s.Close(), breakIt(fs)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, errors.Join(err, s.Close(), breakIt(fs)))
 		if _, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: fs}, Deps{}); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("CURRENT %s: opened with %v", what, err)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // delayedPut is a QoS 2 message of the client "p" to the topic "d", or of the API for epoch 0.
@@ -51,9 +52,7 @@ func (r *tape) checkReplay(entries int) {
 	for logs := range slices.Chunk(r.logs, entries) {
 		s := r.open(fs)
 		s.ApplyBatch(logs)
-		if err := s.Close(); err != nil {
-			r.t.Fatal(err)
-		}
+		require.NoError(r.t, s.Close())
 	}
 	same(r.t, "with restarts", dump(r.t, r.store), dump(r.t, r.open(fs)))
 }
@@ -76,9 +75,7 @@ func TestDelayedIsPublishedOnceWhenDue(t *testing.T) {
 	if !r.admin("a", first).Duplicate || !errors.Is(r.admin("a", delayedPut(epoch+1, 1, "x")).Err, ErrStale) {
 		t.Fatal("a retransmission, or a message of a replaced connection, was accepted")
 	}
-	if err := r.admin("a", delayedCancel(r.admin("a", delayedPut(0, 1, "cancelled")).Pos)).Err; err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, r.admin("a", delayedCancel(r.admin("a", delayedPut(0, 1, "cancelled")).Pos)).Err)
 	if due, _ := r.store.Due(); due != r.stamp+5001 {
 		t.Errorf("the next tick is due in %d ms", due-r.stamp)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
@@ -158,16 +159,12 @@ func (r *tape) openCollecting(fs vfs.FS) *Store {
 // collectAnew collects as a process does that has just begun.
 func collectAnew(t testing.TB, s *Store) {
 	t.Helper()
-	if err := newCollector(s).collectRound(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, newCollector(s).collectRound())
 }
 
 func collectAll(t testing.TB, s *Store) {
 	t.Helper()
-	if err := s.gc.collectRound(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.gc.collectRound())
 }
 
 // outlook is what can be learnt from a store: all but which dead postings and
@@ -184,9 +181,7 @@ func outlook(t testing.TB, s *Store) []string {
 	defer v.Close()
 	for _, c := range []string{"c1", "c2", "c3", "c4"} {
 		q, err := v.Queue(nil, c, 0, 1000)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for _, m := range q {
 			out = append(out, fmt.Sprint(c, " is owed ", m.Pos, m.Message, m.Subscriptions))
 		}

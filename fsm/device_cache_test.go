@@ -5,15 +5,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // A read of the record would halt the store here, because Pebble has garbage in its place.
 func TestConnectsAndDisconnectsReadNoDeviceRecord(t *testing.T) {
 	r := newTape(t)
 	spoil := func() {
-		if err := r.store.gen.Load().db.Set(namedKey(keyDevice, "d"), []byte{0xff}, pebble.NoSync); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, r.store.gen.Load().db.Set(namedKey(keyDevice, "d"), []byte{0xff}, pebble.NoSync))
 	}
 	spoil()
 	r.connect("b", &logpb.Claim{Client: "d", Expiry: 100})

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
@@ -53,9 +54,7 @@ func (r *tape) device(client string) Device {
 
 func (r *tape) deviceIDs() (ids []string) {
 	r.t.Helper()
-	if err := r.store.EachDevice(func(d Device) bool { ids = append(ids, d.Client); return true }); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, r.store.EachDevice(func(d Device) bool { ids = append(ids, d.Client); return true }))
 	return ids
 }
 
@@ -75,15 +74,11 @@ func (r *tape) deviceEvents(client string) (events []*logpb.DeviceEvent) {
 	for i := range s.Len() {
 		err := v.Scan(s.At(i), Scan{Topic: client}, func(rec Record) bool {
 			e := new(logpb.DeviceEvent)
-			if err := proto.Unmarshal(rec.Body, e); err != nil {
-				r.t.Fatal(err)
-			}
+			require.NoError(r.t, proto.Unmarshal(rec.Body, e))
 			events = append(events, e)
 			return true
 		})
-		if err != nil {
-			r.t.Fatal(err)
-		}
+		require.NoError(r.t, err)
 	}
 	return events
 }

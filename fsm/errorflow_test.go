@@ -16,6 +16,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // This file and errortrace_test.go find the error texts that apply can store. They read the source
@@ -66,9 +68,7 @@ func loadSource(t *testing.T) *sourceProgram {
 	// Each package is listed after its dependencies, so this one is the last.
 	for _, listed := range own {
 		pkg, err := p.check(listed, imports)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		imports.checked[listed.ImportPath], p.packages[pkg], p.root = pkg, true, pkg
 	}
 	return p
@@ -91,9 +91,7 @@ func listPackages(t *testing.T, args ...string) (all []listedPackage) {
 	}
 	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
 		var listed listedPackage
-		if err := decoder.Decode(&listed); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, decoder.Decode(&listed))
 		all = append(all, listed)
 	}
 	return all

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 const storedErrorsFile = "testdata/stored-errors.txt"
@@ -29,9 +30,7 @@ func TestStoredErrorTexts(t *testing.T) {
 	delete(found, strconv.Quote(errUnknownCommand.Error()))
 
 	file, err := os.ReadFile(storedErrorsFile)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var differences []string
 	for line := range strings.Lines(string(file)) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
@@ -70,13 +71,9 @@ func TestGoldenSnapshot(t *testing.T) {
 	for _, dir := range dirs {
 		t.Run(filepath.Base(dir), func(t *testing.T) {
 			snap, err := os.ReadFile(filepath.Join(dir, "snapshot.tar"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			s := newTape(t).open(vfs.NewMem())
-			if err := s.Restore(io.NopCloser(bytes.NewReader(snap))); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, s.Restore(io.NopCloser(bytes.NewReader(snap))))
 			logs := readLogs(t, filepath.Join(dir, "log.bin"))
 			if at := s.AppliedIndex(); at == 0 || at >= logs[len(logs)-1].Index {
 				t.Fatalf("the snapshot is at %d", at)
@@ -131,9 +128,7 @@ func commandsIn(t *testing.T, path string) map[protoreflect.FullName]bool {
 	}
 	for _, l := range readLogs(t, path) {
 		var e logpb.Entry
-		if err := proto.Unmarshal(l.Data, &e); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, proto.Unmarshal(l.Data, &e))
 		note(e.ProtoReflect())
 		for _, it := range e.GetPack().GetItems() {
 			note(it.ProtoReflect())
@@ -159,9 +154,7 @@ func TestGoldenLogIsWhole(t *testing.T) {
 func everything(t testing.TB, s *Store) string {
 	t.Helper()
 	it, err := s.gen.Load().db.NewIter(&pebble.IterOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer it.Close()
 	var out strings.Builder
 	for ok := it.First(); ok; ok = it.Next() {
@@ -173,9 +166,7 @@ func everything(t testing.TB, s *Store) string {
 func readText(t testing.TB, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return string(text)
 }
 
@@ -183,9 +174,7 @@ func readText(t testing.TB, path string) string {
 func readLogs(t testing.TB, path string) (logs []*raft.Log) {
 	t.Helper()
 	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for len(data) > 0 {
 		index, n := binary.BigEndian.Uint64(data), binary.BigEndian.Uint64(data[8:])
 		logs = append(logs, &raft.Log{Index: index, Type: raft.LogCommand, Data: data[16 : 16+n]})
@@ -215,9 +204,7 @@ func writeGolden(t *testing.T) {
 			if err == nil {
 				err = p.Persist(sink)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			p.Release()
 			snap = sink.Buffer
 		}
@@ -225,12 +212,8 @@ func writeGolden(t *testing.T) {
 	for name, content := range map[string][]byte{
 		"log.bin": data, "state.txt": []byte(everything(t, s)), "snapshot.tar": snap.Bytes(),
 	} {
-		if err := os.MkdirAll(filepath.Dir(golden(name)), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(golden(name), content, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.MkdirAll(filepath.Dir(golden(name)), 0o755))
+		require.NoError(t, os.WriteFile(golden(name), content, 0o644))
 	}
 }
 

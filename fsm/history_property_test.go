@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
@@ -108,9 +109,7 @@ func restoreInto(t testing.TB, to, from *Store) {
 	if err == nil {
 		err = to.Restore(io.NopCloser(bytes.NewReader(data)))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 }
 
 // TestHistoryOfOneLog: the streams are the same however the log is cut into batches, and wherever a

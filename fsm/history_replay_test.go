@@ -8,6 +8,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 const playbackFilter = "$history/2h/+/plant/#"
@@ -96,9 +97,7 @@ func TestPlaybackCursor(t *testing.T) {
 	want("after the release", 6, true)
 
 	loaded, err := loadState(r.store.gen.Load().db, "a")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	equal(t, "loaded", loaded.sessions["c"].historyReplays(), r.store.state.sessions["c"].historyReplays())
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -39,9 +40,7 @@ func operatorMessage(topic, payload string) *logpb.Item {
 // mustApply applies an item that must not be refused.
 func (r *tape) mustApply(it *logpb.Item) {
 	r.t.Helper()
-	if err := r.admin("a", it).Err; err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, r.admin("a", it).Err)
 }
 
 // defineHistory returns the history's stream of messages.
@@ -69,9 +68,7 @@ func (r *tape) fill(topic string, n int) {
 func (r *tape) appendRaw(id StreamID, topic string, size int) {
 	r.t.Helper()
 	r.index++
-	if err := r.store.applyWithoutEntry(func(a *applier) { a.appendToStream(id, a.lastAllocatedPos(), topic, make([]byte, size)) }); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, r.store.applyWithoutEntry(func(a *applier) { a.appendToStream(id, a.lastAllocatedPos(), topic, make([]byte, size)) }))
 }
 
 // scanUnsealed returns the selected records that the state holds, in the order of the scan.
@@ -90,9 +87,7 @@ func scanUnsealed(t testing.TB, s *Store, id StreamID, q Scan) (all []Record) {
 				all = append(all, r)
 				return true
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 		}
 	}
 	return all
@@ -103,9 +98,7 @@ func (r *tape) wantRecorded(id StreamID, want ...string) {
 	var got []string
 	for _, rec := range scanUnsealed(r.t, r.store, id, Scan{}) {
 		m, err := DecodeMessage(rec)
-		if err != nil {
-			r.t.Fatal(err)
-		}
+		require.NoError(r.t, err)
 		got = append(got, fmt.Sprintf("%s by %s/%s", m.Topic, m.Publisher, m.User))
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -444,9 +437,7 @@ func TestRestoreRecordsGaps(t *testing.T) {
 		"not_restored:8 sealed:8 not_restored:16 closed:1 after_backup:0": func(seg *Segment) bool { return seg.First == closed[1].First },
 	} {
 		s := build(t, records)
-		if err := s.Found(Founding{HasSegment: has}); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.Found(Founding{HasSegment: has}))
 		var got []string
 		for _, seg := range s.Catalogue().Stream(id).Segments {
 			state := seg.State.String()

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func (r *tape) publishEntry(epoch uint64, payload []byte) *raft.Log {
@@ -68,9 +69,7 @@ func TestAcknowledgedLargeMessagesAreNotFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTape(t)
 		s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: vfs.NewMem(), MemTableBytes: 8 << 20}, Deps{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer s.Close()
 		s.ApplyBatch(r.logs)
 		r.store = s

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func applyItem(owner string, changes ...*logpb.ObjectChange) *logpb.Item {
@@ -90,9 +91,7 @@ func TestApplyPolicy(t *testing.T) {
 		if _, known := r.store.Policy().User("u0"); known || r.store.User("u0") != nil {
 			t.Fatal("the preview changed the state")
 		}
-		if err := r.admin("a", item).Err; err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, r.admin("a", item).Err)
 		for _, p := range []*auth.Policy{preview, r.store.Policy()} {
 			rights := p.RightsOf(auth.Who{User: "u0"})
 			if rights.MayPublish("d/1") || !rights.MayPublish("e/1") || p.Version() <= before.Policy.Version() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func (r *tape) learn(name, source string, version uint64) error {
@@ -32,9 +33,7 @@ func (r *tape) enrols(id, name, key string) error {
 // goldenOrigins has a user of a directory, and a device that has enrolled.
 func goldenOrigins(r *tape) {
 	r.code("code", &logpb.Enrolment{Group: "sensors", Prefix: "s-", Lifetime: 60_000})
-	if err := errors.Join(r.learn("listed", auth.FromLDAP, 0), r.enrols("code", "s-1", "key")); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, errors.Join(r.learn("listed", auth.FromLDAP, 0), r.enrols("code", "s-1", "key")))
 }
 
 func TestSourceChangesOnlyItsOwnUsers(t *testing.T) {
@@ -103,9 +102,7 @@ func goldenAccess(r *tape) {
 	r.hear(&logpb.UserLearn{Drop: first})
 	r.hear(&logpb.UserLearn{Confirm: second, ExpiresAt: 1 << 41, Origin: &logpb.Origin{Source: auth.FromHTTP, Aliases: []string{"anna@example.org"}, Refusal: "disabled"}})
 	r.removeDevice(true)
-	if err := errors.Join(r.enrolDevice("code", "k1"), r.certify("1", "k1", ""), r.certify("2", "k2", "1")); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, errors.Join(r.enrolDevice("code", "k1"), r.certify("1", "k1", ""), r.certify("2", "k2", "1")))
 	r.revokeDevice()
 	r.changeDevice(&logpb.UserPut{ExpiresAt: new(int64(1 << 40)), NoPassword: true})
 	_, epoch := r.connect("a", &logpb.Claim{Client: "moves", Expiry: 1000, Protocol: 5})
@@ -156,9 +153,7 @@ func TestDepositNeedsTheCurrentConnection(t *testing.T) {
 	r := newTape(t)
 	claim := &logpb.Claim{Client: "dev", Expiry: 1000, Protocol: 5}
 	_, first := r.connect("a", claim)
-	if err := r.admin("a", depositItem("dev", first, "in time")).Err; err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, r.admin("a", depositItem("dev", first, "in time")).Err)
 	r.connect("a", claim)
 	for _, client := range []string{"dev", "unknown"} {
 		if err := r.admin("a", depositItem(client, first, "late")).Err; !errors.Is(err, ErrStale) {

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 const whyErrorTextsArePinned = `These texts are replicated state. Every node applies a refused command, stores the error text
@@ -73,9 +74,7 @@ func TestReleasedOutcomes(t *testing.T) {
 		c.item.By = by("tester")
 		pos := r.admin("a", c.item).Pos
 		var newest *logpb.Audit
-		if err := r.store.Audit(func(a *logpb.Audit) bool { newest = a; return false }); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, r.store.Audit(func(a *logpb.Audit) bool { newest = a; return false }))
 		if newest.GetPos() != uint64(pos) {
 			t.Fatalf("%v has no audit record", c.item)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // away has a client subscribe and go.
@@ -35,9 +36,7 @@ func TestBacklogs(t *testing.T) {
 	r.away("full", "c")
 	names := []string{"nobody", "none", "long", "late", "full"}
 	all, err := r.store.Backlogs(names)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	small, large := uint64(3+1+64), uint64(1+1000+64)
 	want := []Backlog{
 		{Client: "nobody"}, {Client: "none"}, {Client: "long", Messages: 4, Bytes: 4 * small, Filters: 1, Oldest: all[2].Oldest},
@@ -60,9 +59,7 @@ func TestBacklogs(t *testing.T) {
 		got, cursor := []string{}, ""
 		for { // one at a time
 			some, err := r.store.Ranked(names, order, cursor)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if len(some) == 0 {
 				break
 			}
@@ -92,9 +89,7 @@ func TestBacklogsAreBounded(t *testing.T) {
 	_, p := r.connect("a", &logpb.Claim{Client: "p"})
 	r.publish("a", "p", p, strings.Repeat("a/", levels), "1", 1)
 	all, err := r.store.Backlogs(names)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for i, b := range slices.Backward(all) {
 		n := len(all) - i // how many were away as long, or longer
 		if counted := n*each <= maxBacklogSeeks; b.More == counted || counted && b.Messages != each || n*each > maxBacklogSeeks+each && b.Messages > 0 {

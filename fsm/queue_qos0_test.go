@@ -6,6 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // heldZero is what of a session's queue lies in its spans, as a claim would find it.
@@ -13,9 +14,7 @@ func (r *tape) heldZero(res Result) (out []string) {
 	v := r.store.View()
 	defer v.Close()
 	all, err := v.Queue(nil, "z", 0, 100)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, err)
 	for _, q := range all {
 		for _, s := range res.Claim.Zero {
 			if s.Holds(q.Pos) {

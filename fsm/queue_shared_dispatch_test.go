@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func sharePut(name string, s ShareStrategy) *logpb.Item {
@@ -41,9 +42,7 @@ func (p *pool) held(member string) []Queued {
 	v := p.store.View()
 	defer v.Close()
 	list, err := v.Queue(nil, member, 0, 1<<16)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	require.NoError(p.t, err)
 	return list
 }
 
@@ -103,9 +102,7 @@ func (p *pool) tickWhenDue(want int64) {
 func (p *pool) status() *ShareGroup {
 	p.t.Helper()
 	g, err := p.store.ShareGroup(jobs)
-	if err != nil {
-		p.t.Fatal(err)
-	}
+	require.NoError(p.t, err)
 	return g
 }
 
@@ -203,9 +200,7 @@ func TestTrimOfAnotherSubscriptionSparesJobs(t *testing.T) {
 func TestWillForAGroupDuringARecovery(t *testing.T) {
 	p := newPool(t, ShareTopic, 1, 2, "worker")
 	p.connect("a", &logpb.Claim{Client: "device", Will: &logpb.Will{Topic: "job/1", Qos: 1}})
-	if err := p.store.Found(Founding{}); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, p.store.Found(Founding{}))
 	if g := p.status(); g.Waiting != 1 {
 		t.Errorf("status: %+v", g)
 	}

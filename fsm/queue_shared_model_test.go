@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 )
 
@@ -192,7 +193,5 @@ func TestShareGroupFollowsAModel(t *testing.T) {
 
 func closeStore(t testing.TB, s *Store) {
 	t.Helper()
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.Close())
 }

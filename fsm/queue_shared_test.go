@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 const jobs = "$share/g/job/#"
@@ -131,9 +132,7 @@ func TestLongQueueIsHandedOnInParts(t *testing.T) {
 	v := c.store.View()
 	defer v.Close()
 	q, err := v.Queue(nil, "m2", 0, c.sent+1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	got := []string{}
 	for _, m := range q {
 		got = append(got, string(m.Message.Payload))
@@ -154,9 +153,7 @@ func TestHandingOnIsTheSameOnAllNodes(t *testing.T) {
 	for _, m := range []string{"m1", "m2", "m3", "m4"} {
 		v := c.store.View()
 		q, err := v.Queue(nil, m, 0, 2)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		v.Close()
 		for i, w := range q {
 			c.admin("a", &logpb.Item{Kind: &logpb.Item_Outbound{Outbound: &logpb.Outbound{
@@ -195,15 +192,11 @@ func TestHandingOnIsTheSameOnAllNodes(t *testing.T) {
 		fs := vfs.NewMem()
 		half := c.open(fs)
 		half.ApplyBatch(c.logs[:cut])
-		if err := half.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, half.Close())
 		again := c.open(fs)
 		again.ApplyBatch(c.logs[cut:])
 		same(t, fmt.Sprintf("started after entry %d of %d", cut, len(c.logs)), want, dump(t, again))
-		if err := again.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, again.Close())
 	}
 }
 

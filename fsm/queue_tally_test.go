@@ -5,6 +5,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -13,9 +14,7 @@ func TestOutline(t *testing.T) {
 	rec := MessageRecord(m)
 	rec.Filters = []uint64{1, 2, 3}
 	v, err := proto.Marshal(rec)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	o, err := parseMessageSummary(v)
 	if want := (messageSummary{size: uint64(m.Size()), stamp: 77, expiresAt: 99}); err != nil || o != want {
 		t.Fatalf("got %+v, %v, want %+v", o, err, want)

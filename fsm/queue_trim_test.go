@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func (r *tape) leave(node, client string, epoch uint64, inflight ...*logpb.Inflight) {
@@ -28,9 +29,7 @@ func (r *tape) trim(c *logpb.Trim) {
 func (r *tape) plan(tr *Trimmer) (trims, dropped int) {
 	r.t.Helper()
 	list, err := tr.Plan(r.stamp)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, err)
 	for _, c := range list {
 		if len(c.Sessions) > maxTrimSessions {
 			r.t.Fatalf("a trim of %d sessions", len(c.Sessions))
@@ -168,9 +167,7 @@ func TestTrimAfterRedistribution(t *testing.T) {
 	r.leave("a", "m1", e)
 	equal(t, "m1", r.queue("m1", 0), []string{})
 	equal(t, "m2", r.queue("m2", 0), []string{"m"})
-	if err := r.store.Close(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, r.store.Close())
 	runsOn := r.open(vfs.NewMem())
 	runsOn.ApplyBatch(r.logs)
 	r.store = r.open(r.fs)
@@ -299,9 +296,7 @@ func TestLimitOfAll(t *testing.T) {
 		t.Fatal("trimmed by a figure that is not known")
 	}
 	c := newCollector(r.store)
-	if err := c.initForState(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.initForState())
 	if m, _, ok := r.store.Stored(); m != 400 || !ok {
 		t.Fatalf("%d messages counted", m)
 	}
@@ -312,9 +307,7 @@ func TestLimitOfAll(t *testing.T) {
 	if trims, _ = r.plan(tr); trims != 0 {
 		t.Fatal("planned again before the collector was there")
 	}
-	if err := c.collectRound(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.collectRound())
 	if m, b, _ := r.store.Stored(); m != int64(trimTarget(300)) || b <= 64*m {
 		t.Fatalf("%d messages, %d bytes are left", m, b)
 	}

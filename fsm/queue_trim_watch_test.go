@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 )
 
@@ -31,9 +32,7 @@ func scanForTrims(t *testing.T, store *Store) (trims map[string]uint64, backlogg
 				}
 				return true, err
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 		}
 		if uint64(len(queue)) <= limits.MaxMessages && size <= limits.MaxBytes {
 			continue
@@ -80,9 +79,7 @@ func (f *fleet) changeAtRandom(rnd *rand.Rand) {
 }
 
 func (f *fleet) restoreOwnSnapshot() {
-	if err := restoreOwnSnapshot(f.store); err != nil {
-		f.t.Fatal(err)
-	}
+	require.NoError(f.t, restoreOwnSnapshot(f.store))
 }
 
 func TestPlanMatchesAFullScan(t *testing.T) {

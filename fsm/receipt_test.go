@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // goldenReceipts uses every report and event of receipts. It leaves a connection with noted
@@ -52,9 +53,7 @@ func TestReceiptsSurviveARestartAtEveryEntry(t *testing.T) {
 		fs := vfs.NewMem()
 		s := r.open(fs)
 		s.ApplyBatch(r.logs[:i])
-		if err := s.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.Close())
 		s = r.open(fs)
 		s.ApplyBatch(r.logs[i:])
 		if d := cmp.Diff(want, everything(t, s)); d != "" {

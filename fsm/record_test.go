@@ -5,6 +5,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // TestReadPart: users, rules and retained messages of a copy come back by themselves,
@@ -12,9 +13,7 @@ import (
 func TestReadPart(t *testing.T) {
 	r := full(t)
 	c, err := r.store.Copy()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer c.Close()
 	users, acls, retained := 0, 0, 0
 	err = c.Each(func(k, v []byte) error {

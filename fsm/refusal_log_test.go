@@ -19,6 +19,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // refusalLog writes a Raft log and applies it to a store.
@@ -114,9 +115,7 @@ func (errorsOnly) Infof(string, ...any) {}
 
 func (l *refusalLog) check(err error) {
 	l.t.Helper()
-	if err != nil {
-		l.t.Fatal(err)
-	}
+	require.NoError(l.t, err)
 }
 
 func (l *refusalLog) reportf(format string, args ...any) {

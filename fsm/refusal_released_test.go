@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // unreachableRefusals are the codes of released_outcomes.txt that no log of b515b8a can cause, with the reason.
@@ -54,8 +55,6 @@ func TestRefusalLogMatchesRelease(t *testing.T) {
 func linesOfFile(t *testing.T, path string) []string {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // BenchmarkRetained reads retained messages of 1,000,000 topics a/<n>/c/<m> of
@@ -40,9 +41,7 @@ func BenchmarkRetained(b *testing.B) {
 				if err != nil || n != tt.want {
 					b.Fatalf("%d messages, %v", n, err)
 				}
-				if err := v.Close(); err != nil {
-					b.Fatal(err)
-				}
+				require.NoError(b, v.Close())
 			}
 		})
 	}

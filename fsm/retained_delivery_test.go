@@ -6,6 +6,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func (r *tape) retain(node, client string, epoch uint64, topic, payload string) {
@@ -36,9 +37,7 @@ func (r *tape) owed(client string) []string {
 			out = append(out, m.Topic+"="+string(m.Payload))
 			return true
 		})
-		if err != nil {
-			r.t.Fatal(err)
-		}
+		require.NoError(r.t, err)
 	}
 	return out
 }

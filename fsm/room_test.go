@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // An archive that does not fit beside the reserve is not begun, or given up, and
@@ -23,17 +24,13 @@ func TestNoRoomForASnapshot(t *testing.T) {
 	s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: vfs.NewMem(), KeepDead: true}, Deps{
 		Room: func(uint64) bool { return !full },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer s.Close()
 	s.ApplyBatch(c.logs[:10])
 	before := dump(t, s)
 	full = true
 	snap, err := s.Snapshot()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer snap.Release()
 	if err := snap.Persist(&memSink{}); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("a snapshot on a full disk: %v", err)
@@ -43,9 +40,7 @@ func TestNoRoomForASnapshot(t *testing.T) {
 	}
 	same(t, "on a full disk", before, dump(t, s))
 	full = false
-	if err := s.Restore(io.NopCloser(bytes.NewReader(c.install))); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.Restore(io.NopCloser(bytes.NewReader(c.install))))
 	s.ApplyBatch(c.logs)
 	same(t, "with room again", c.want, dump(t, s))
 }
@@ -83,9 +78,7 @@ func TestFullDiskHaltsWithASentence(t *testing.T) {
 		halted <- err
 		select {} // as a process that ends
 	}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	s.ApplyBatch(newScript(t).logs)
 	close(d.fault)
 	go func() { _, _ = s.Snapshot() }() // flushes
@@ -101,9 +94,7 @@ func TestHungDiskHaltsWithinTheDeadline(t *testing.T) {
 		s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: errorfs.Wrap(d.FS, d), KeepDead: true, Deadline: 5 * time.Second}, Deps{
 			Halt: func(err error) { halted <- err },
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer s.Close()
 		s.ApplyBatch(newTape(t).logs)
 		close(d.fault)
@@ -141,9 +132,7 @@ func TestBatchThatDoesNotEndHalts(t *testing.T) {
 			Observe: func([]Event) { time.Sleep(takes) }, // advances synctest's clock
 			Halt:    func(err error) { halted <- err },
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		defer s.Close()
 		r := newTape(t)
 		takes = applyTimeoutFactor * s.cfg.Deadline

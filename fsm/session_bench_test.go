@@ -12,15 +12,14 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // processCPU returns the CPU time used so far. Unlike elapsed time, it includes the garbage collector, and depends
 // little on what else the machine runs.
 func processCPU(b *testing.B) time.Duration {
 	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
+	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
@@ -42,9 +41,7 @@ func BenchmarkFleet(b *testing.B) {
 				r.store.Apply(r.entry(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}}))
 			}
 			spent[phase] += processCPU(b) - start
-			if err := r.store.gen.Load().db.Flush(); err != nil {
-				b.Fatal(err)
-			}
+			require.NoError(b, r.store.gen.Load().db.Flush())
 		}
 		entries := func(command func(client string) *logpb.Item) (logs []*raft.Log) {
 			items := make([]*logpb.Item, devices)
@@ -76,9 +73,7 @@ func BenchmarkFleet(b *testing.B) {
 		if got := r.store.Counts(); got.Connected != devices || got.Subscriptions != devices {
 			b.Fatalf("the store has %+v", got)
 		}
-		if err := r.store.Close(); err != nil {
-			b.Fatal(err)
-		}
+		require.NoError(b, r.store.Close())
 	}
 	for phase, d := range spent {
 		b.ReportMetric(float64(d.Microseconds())/float64(b.N*devices), "µs/"+phase)

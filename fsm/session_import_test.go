@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func deposits(from, n int) (out []*logpb.Deposit) {
@@ -23,9 +24,7 @@ func payloads(t *testing.T, s *Store, client string) (out []string) {
 	v := s.View()
 	defer func() { _ = v.Close() }()
 	q, err := v.Queue(nil, client, 0, 100)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, m := range q {
 		out = append(out, string(m.Message.Payload))
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
@@ -174,9 +175,7 @@ func TestClaimAfterItsNodeWasRemoved(t *testing.T) {
 func TestFoundEndsLostConnections(t *testing.T) {
 	r := newLostFleet(t, "b", 5, 0)
 	r.down("b")
-	if err := r.store.Found(Founding{}); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, r.store.Found(Founding{}))
 	if n, why := r.store.Counts().Connected, r.disconnectReason("d4"); n != 0 || why != ReasonRestored {
 		t.Fatalf("%d are connected, and the reason is %v", n, why)
 	}

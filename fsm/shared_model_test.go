@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
@@ -103,9 +104,7 @@ func (s *shift) queued(client string) []Queued {
 	v := s.crew.store.View()
 	defer v.Close()
 	q, err := v.Queue(nil, client, 0, 1000)
-	if err != nil {
-		s.Fatal(err)
-	}
+	require.NoError(s, err)
 	return q
 }
 

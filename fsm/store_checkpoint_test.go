@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // restoredFrom persists a snapshot and returns a new store with its content.
@@ -22,12 +23,8 @@ func (r *tape) restoredFrom(snap raft.FSMSnapshot) *Store {
 	r.t.Helper()
 	defer snap.Release()
 	sink, s := &memSink{}, r.open(vfs.NewMem())
-	if err := snap.Persist(sink); err != nil {
-		r.t.Fatal(err)
-	}
-	if err := s.Restore(io.NopCloser(bytes.NewReader(sink.Bytes()))); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, snap.Persist(sink))
+	require.NoError(r.t, s.Restore(io.NopCloser(bytes.NewReader(sink.Bytes()))))
 	return s
 }
 
@@ -42,9 +39,7 @@ func heldSnapshot(t *testing.T) (r *tape, snap raft.FSMSnapshot, resume chan str
 	})))
 	r.store.ApplyBatch(r.logs)
 	snap, err := r.store.Snapshot()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	synctest.Wait()
 	return r, snap, resume
 }
@@ -52,9 +47,8 @@ func heldSnapshot(t *testing.T) (r *tape, snap raft.FSMSnapshot, resume chan str
 // applyAndFlush applies an entry and gives its flush the time to finish.
 func (r *tape) applyAndFlush() {
 	r.away("late", "t")
-	if _, err := r.store.gen.Load().db.AsyncFlush(); err != nil {
-		r.t.Fatal(err)
-	}
+	_, err := r.store.gen.Load().db.AsyncFlush()
+	require.NoError(r.t, err)
 	synctest.Wait()
 }
 
@@ -104,9 +98,7 @@ func TestCloseWaitsForTheCheckpoint(t *testing.T) {
 func TestSnapshotsUnderLoadAreExact(t *testing.T) {
 	r, random := newTape(t), rand.New(rand.NewPCG(1, 2))
 	s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: vfs.NewMem(), KeepDead: true, MemTableBytes: 256 << 10}, Deps{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer s.Close()
 	s.ApplyBatch(r.logs)
 	r.store = s
@@ -121,14 +113,10 @@ func TestSnapshotsUnderLoadAreExact(t *testing.T) {
 		load()
 		index := r.index
 		snap, err := s.Snapshot()
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		load()
 		restored := r.restoredFrom(snap)
 		equal(t, fmt.Sprint("the index of snapshot ", round), []uint64{restored.AppliedIndex()}, []uint64{index})
-		if err := restored.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, restored.Close())
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
@@ -22,18 +23,15 @@ type record struct{ k, v []byte }
 func copied(t testing.TB, s *Store) (*Copy, []record) {
 	t.Helper()
 	c, err := s.Copy()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var out []record
 	var n Contents
 	err = c.Each(func(k, v []byte) error {
 		out = append(out, record{bytes.Clone(k), bytes.Clone(v)})
 		return n.Count(k, v)
 	})
-	if err = errors.Join(err, c.Close()); err != nil {
-		t.Fatal(err)
-	}
+	err = errors.Join(err, c.Close())
+	require.NoError(t, err)
 	return c, out
 }
 
@@ -48,9 +46,7 @@ func build(t testing.TB, records []record) *Store {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }
@@ -114,9 +110,7 @@ func TestCopyWhileApplying(t *testing.T) {
 	r := newTape(t)
 	logs := goldenLog(r)
 	live, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: vfs.NewMem(), KeepDead: true}, Deps{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer live.Close()
 	done := make(chan struct{})
 	go func() {
@@ -175,9 +169,7 @@ func TestFoundReleases(t *testing.T) {
 			r.events = nil
 			s := build(t, records)
 			s.deps.Observe = func(ev []Event) { r.events = append(r.events, ev...) }
-			if err := s.Found(tt.found); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, s.Found(tt.found))
 			n := &tape{t: t, store: s, index: s.AppliedIndex(), stamp: s.Stamp(), packs: map[string]uint64{}, inc: map[string]uint64{}}
 			n.up("new")
 			if tt.back {
@@ -208,9 +200,7 @@ func TestFoundForgetsNodes(t *testing.T) {
 		want string
 	}{{true, "1 true 2 false 3 true 4 true "}, {false, "2 false 4 true "}} {
 		s := build(t, records)
-		if err := s.Found(Founding{SameCA: tt.same}); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.Found(Founding{SameCA: tt.same}))
 		got := ""
 		for _, c := range s.Certs() {
 			got += fmt.Sprint(c.Serial, " ", s.Revoked(c.Serial), " ")

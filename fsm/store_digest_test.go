@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func noStep() error { return nil }
@@ -27,13 +28,10 @@ func digestDiff(a, b *Digest) string {
 func digestOf(t testing.TB, s *Store) *Digest {
 	t.Helper()
 	c, err := s.Copy()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	d, err := c.Digest(noStep)
-	if err = errors.Join(err, c.Close()); err != nil {
-		t.Fatal(err)
-	}
+	err = errors.Join(err, c.Close())
+	require.NoError(t, err)
 	return d
 }
 
@@ -41,18 +39,15 @@ func digestOf(t testing.TB, s *Store) *Digest {
 func sumsOf(t testing.TB, s *Store, parts []int) map[string]Sum {
 	t.Helper()
 	c, err := s.Copy()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	out := map[string]Sum{}
 	err = c.Sums(noStep, parts, func(k []byte, sum Sum) error {
 		kind, name := DescribeKey(k)
 		out[kind+" "+name] = sum
 		return nil
 	})
-	if err = errors.Join(err, c.Close()); err != nil {
-		t.Fatal(err)
-	}
+	err = errors.Join(err, c.Close())
+	require.NoError(t, err)
 	return out
 }
 
@@ -106,15 +101,11 @@ func TestDigestFindsAFlippedByte(t *testing.T) {
 	type record struct{ k, v []byte }
 	var records []record
 	it, err := db.NewIter(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
 		records = append(records, record{slices.Clone(it.Key()), slices.Clone(it.Value())})
 	}
-	if err := it.Close(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, it.Close())
 	kinds := map[byte]int{}
 	filters := map[uint64]bool{}
 	for _, rec := range records {
@@ -129,9 +120,7 @@ func TestDigestFindsAFlippedByte(t *testing.T) {
 		kind, name := DescribeKey(rec.k)
 		bad := slices.Clone(rec.v)
 		bad[len(bad)-1] ^= 0x40
-		if err := db.Set(rec.k, bad, pebble.NoSync); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, db.Set(rec.k, bad, pebble.NoSync))
 		got := digestOf(t, r.store)
 		switch parts := differing(want, got); {
 		case rec.k[0] == keyPosting:
@@ -148,9 +137,7 @@ func TestDigestFindsAFlippedByte(t *testing.T) {
 			}
 		}
 		kinds[rec.k[0]]++
-		if err := db.Set(rec.k, rec.v, pebble.NoSync); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, db.Set(rec.k, rec.v, pebble.NoSync))
 	}
 	for _, k := range []byte{keyMessage, keyPosting, keySession, keyOutbound, keyRetained, keyUser, keyACL, keyMember, keyNextBatch, keySetting, 'M'} {
 		if kinds[k] == 0 {
@@ -165,32 +152,23 @@ func TestDigestMissesNoRecord(t *testing.T) {
 	want := digestOf(t, r.store)
 	db := r.store.gen.Load().db
 	copied, err := r.store.Copy()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer copied.Close()
 	var keys [][]byte
-	if _, err := copied.eachComparable(noStep, func(k, _ []byte) error {
+	_, err = copied.eachComparable(noStep, func(k, _ []byte) error {
 		keys = append(keys, slices.Clone(k))
 		return nil
-	}); err != nil {
-		t.Fatal(err)
-	}
+	})
+	require.NoError(t, err)
 	for _, k := range keys {
 		v, closer, err := db.Get(k)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		v = slices.Clone(v)
-		if err := errors.Join(closer.Close(), db.Delete(k, pebble.NoSync)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, errors.Join(closer.Close(), db.Delete(k, pebble.NoSync)))
 		if got := digestOf(t, r.store); !slices.Contains(differing(want, got), DigestPart(k)) {
 			t.Errorf("nobody misses %q", k)
 		}
-		if err := db.Set(k, v, pebble.NoSync); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, db.Set(k, v, pebble.NoSync))
 	}
 	if diff := digestDiff(want, digestOf(t, r.store)); diff != "" {
 		t.Error(diff)
@@ -223,16 +201,13 @@ func TestCutIsAtOneIndex(t *testing.T) {
 			rest = rest[n:]
 		}
 		got, err := c.Wait(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if got.Applied != at {
 			t.Errorf("batches of %d: the copy is of index %d and not %d", batch, got.Applied, at)
 		}
 		d, err := got.Digest(noStep)
-		if err = errors.Join(err, got.Close(), c.Close(), c.Close()); err != nil {
-			t.Fatal(err)
-		}
+		err = errors.Join(err, got.Close(), c.Close(), c.Close())
+		require.NoError(t, err)
 		digests = append(digests, d)
 	}
 	for _, d := range digests[1:] {

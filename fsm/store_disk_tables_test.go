@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // Damage is found although every record is in the cache.
@@ -21,19 +23,13 @@ func TestCheckTables(t *testing.T) {
 			s, err := Open(t.Context(), Config{Dir: dir, Node: "a", KeepDead: true}, Deps{
 				Halt: func(err error) { halted.CompareAndSwap(false, errors.Is(err, ErrCorrupt)) },
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer s.Close()
 			s.ApplyBatch(newTape(t).logs)
-			if err := s.Flush(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, s.Flush())
 			dump(t, s)
 			tables, _ := filepath.Glob(filepath.Join(dir, "*", "*.sst"))
-			if err := damage(tables[0]); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, damage(tables[0]))
 			err = s.CheckTables(func() error { return nil })
 			if want := name != "whole"; halted.Load() != want || (err != nil) != want {
 				t.Errorf("halted as damaged: %v; %v", halted.Load(), err)

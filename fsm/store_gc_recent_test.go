@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 	"pgregory.net/rapid"
 )
@@ -32,13 +33,9 @@ func TestCollectorSparesWhatComesNow(t *testing.T) {
 	r.subscribe("a", "sub", e, 1, "x")
 	r.publish("a", "pub", pub, "x", "new", 1)
 	for _, f := range dirty {
-		if err := s.gc.collectUncached(gen.db, f); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.gc.collectUncached(gen.db, f))
 	}
-	if err := s.gc.sweepRecent(gen.db); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, s.gc.sweepRecent(gen.db))
 	equal(t, "queue", r.queue("sub", 0), []string{"new"})
 	collectAll(t, s)
 	equal(t, "queue", r.queue("sub", 0), []string{"new"})
@@ -112,9 +109,7 @@ func owed(t testing.TB, s *Store, client string) []Queued {
 	v := s.View()
 	defer v.Close()
 	q, err := v.Queue(nil, client, 0, 10_000)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return q
 }
 

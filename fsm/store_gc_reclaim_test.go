@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // backlogTape has a collecting store with small memtables and two absent sessions, "one"
@@ -16,9 +17,7 @@ import (
 func backlogTape(t *testing.T, room func(uint64) bool) (r *tape, fill func(n int, topics ...string)) {
 	r = newTape(t)
 	s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: vfs.NewMem(), MemTableBytes: 1 << 20}, Deps{Room: room})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = s.Close() })
 	s.ApplyBatch(r.logs)
 	r.store = s

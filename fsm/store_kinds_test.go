@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // TestEveryKind: whatever any version has stored has a name and can be read, and all of
@@ -34,9 +36,7 @@ func TestEveryKind(t *testing.T) {
 		s := newTape(t).open(vfs.NewMem())
 		s.ApplyBatch(readLogs(t, filepath.Join(dir, "log.bin")))
 		it, err := s.gen.Load().db.NewIter(&pebble.IterOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for ok := it.First(); ok; ok = it.Next() {
 			k := it.Key()
 			seen[k[0]] = true
@@ -45,9 +45,7 @@ func TestEveryKind(t *testing.T) {
 				t.Errorf("%s: %q is %s %q: %v", dir, k, kind, name, err)
 			}
 		}
-		if err := it.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, it.Close())
 		copied(t, s) // a backup may have all of it
 	}
 	for name, key := range names {

@@ -5,6 +5,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // TestStateFormat: a new Pebble changes no format by itself.
@@ -28,17 +30,13 @@ func TestFormatRisesWithTheLevel(t *testing.T) {
 		want    pebble.FormatMajorVersion
 	}{{0, steps[0].format}, {11, steps[0].format}, {12, steps[1].format}, {15, steps[2].format}, {12, steps[2].format}} {
 		db, err := pebble.Open("state", &pebble.Options{FS: fs, FormatMajorVersion: steps[0].format})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if err := upgradeFormat(db, steps, c.reached); err != nil {
 			t.Error(err)
 		}
 		if got := db.FormatMajorVersion(); got != c.want {
 			t.Errorf("at level %d: format %s, not %s", c.reached, got, c.want)
 		}
-		if err := db.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, db.Close())
 	}
 }

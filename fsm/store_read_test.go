@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // What sessions have in memory counts for their users, whether they are connected or not.
@@ -38,9 +39,7 @@ func TestRetainedBytes(t *testing.T) {
 			Client: "p", Epoch: epoch, Topic: fmt.Sprint("r/", i), Payload: random(50_000), Qos: 1, Retain: true,
 		}}})
 	}
-	if err := r.store.gen.Load().db.Flush(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, r.store.gen.Load().db.Flush())
 	if n, err := r.store.RetainedBytes(); err != nil || n < 1_000_000 || n > 1_500_000 {
 		t.Errorf("%d bytes, %v", n, err)
 	}

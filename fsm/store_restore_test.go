@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 const (
@@ -43,13 +44,9 @@ func restoreTape(t testing.TB, records []record, unix int64, skip uint64) *tape 
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = r.store.Close() })
-	if err := r.store.Found(Founding{SameCA: true, Grace: 600, Skip: skip}); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, r.store.Found(Founding{SameCA: true, Grace: 600, Skip: skip}))
 	r.index, r.stamp = r.store.AppliedIndex(), r.store.Stamp()
 	r.up("a")
 	r.mustApply(resumeItem(unix))
@@ -60,9 +57,7 @@ func restoreTape(t testing.TB, records []record, unix int64, skip uint64) *tape 
 func recordsOf(t testing.TB, s *Store, key byte) map[string]string {
 	t.Helper()
 	it, err := s.gen.Load().db.NewIter(&pebble.IterOptions{LowerBound: []byte{key}, UpperBound: []byte{key + 1}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer it.Close()
 	all := map[string]string{}
 	for ok := it.First(); ok; ok = it.Next() {

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/crashfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -48,9 +49,7 @@ func (r *tape) open(fs vfs.FS) *Store {
 		Observe: func(ev []Event) { r.events = append(r.events, ev...) },
 		Halt:    func(err error) { panic(err) },
 	})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, err)
 	r.t.Cleanup(func() { _ = s.Close() })
 	return s
 }
@@ -58,9 +57,7 @@ func (r *tape) open(fs vfs.FS) *Store {
 // reopen closes the store and opens it again, as a restart does.
 func (r *tape) reopen() {
 	r.t.Helper()
-	if err := r.store.Close(); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, r.store.Close())
 	r.store = r.open(r.fs)
 }
 
@@ -69,9 +66,7 @@ func (r *tape) entry(e *logpb.Entry) *raft.Log {
 	r.index++
 	e.Stamp = r.stamp
 	data, err := proto.Marshal(e)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, err)
 	return &raft.Log{Index: r.index, Type: raft.LogCommand, Data: data}
 }
 
@@ -156,9 +151,7 @@ func (r *tape) queue(client string, after session.Pos) []string {
 	out := []string{}
 	for len(out) < 1000 {
 		q, err := v.Queue(nil, client, after, 1000-len(out)) // it stops at QueueReadBytes
-		if err != nil {
-			r.t.Fatal(err)
-		}
+		require.NoError(r.t, err)
 		if len(q) == 0 {
 			break
 		}
@@ -182,9 +175,7 @@ func (r *tape) count(kind EventKind) (n int) {
 func dump(t testing.TB, s *Store) []string {
 	t.Helper()
 	out, err := tryDump(s)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return out
 }
 
@@ -587,12 +578,10 @@ func TestRetained(t *testing.T) {
 		v := r.store.View()
 		defer v.Close()
 		out := []string{}
-		if err := v.Retained(filter, nil, v.Pos(), func(_ session.Pos, m *session.Message) bool {
+		require.NoError(t, v.Retained(filter, nil, v.Pos(), func(_ session.Pos, m *session.Message) bool {
 			out = append(out, m.Topic+"="+string(m.Payload))
 			return true
-		}); err != nil {
-			t.Fatal(err)
-		}
+		}))
 		return out
 	}
 	for i := range 3 {
@@ -633,9 +622,7 @@ func TestJoinTokens(t *testing.T) {
 	if err := spend([]byte{9}, 1); !errors.Is(err, ErrRefused) {
 		t.Fatalf("a wrong secret: %v", err)
 	}
-	if err := spend(hash, 1); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, spend(hash, 1))
 	if err := spend(hash, 1); err != nil {
 		t.Fatalf("the same key again: %v", err)
 	}
@@ -658,17 +645,11 @@ func TestRestartAndSnapshot(t *testing.T) {
 	before := dump(t, r.store)
 
 	data, err := snapshotBytes(r.store)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	other := r.open(vfs.NewMem())
 	held := other.View()
-	if err := other.Restore(io.NopCloser(bytes.NewReader(data))); err != nil {
-		t.Fatal(err)
-	}
-	if err := held.Close(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, other.Restore(io.NopCloser(bytes.NewReader(data))))
+	require.NoError(t, held.Close())
 	same(t, "restored", before, dump(t, other))
 	// Blocks are of 512 bytes: some of these cuts are between two files.
 	for n := 0; n < len(data)-512; n += 512 {

@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 )
 
@@ -156,9 +157,7 @@ func TestTenantRemovalLeavesOnlyItsRecordAndUsage(t *testing.T) {
 			}
 			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 	}
 	r.wantRefusal(tenantItem("acme", nil), fault.TenantRemoved)
 	r.mustApply(tenantItem("typo", nil))
@@ -183,9 +182,7 @@ func TestFloodCostsOnlyItsTenant(t *testing.T) {
 		c, trimmer := newCollector(r.store), r.store.NewTrimmer()
 		r.store.gc = c
 		for range 10 {
-			if err := c.collectRound(); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, c.collectRound())
 			r.plan(trimmer)
 		}
 		r.wantQueue("$tenant/beta/d", string(make([]byte, 5000)))

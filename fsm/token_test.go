@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func apiToken(id string, expires int64) *logpb.Item {
@@ -69,9 +70,7 @@ func TestAPITokensAreNotInCopies(t *testing.T) {
 	r := newTape(t)
 	r.admin("a", apiToken("x", 0))
 	c, err := r.store.Copy()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = c.Close() }()
 	err = c.Each(func(k, _ []byte) error {
 		if k[0] == keyAPIToken {
@@ -145,9 +144,7 @@ func queuesCounted(t testing.TB, s *Store, clients ...string) {
 		want, size := 0, int64(0)
 		for _, name := range s.WaitsWith(c) {
 			q, err := v.Queue(nil, name, 0, 1000)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			want += len(q)
 			for _, m := range q {
 				size += int64(m.Message.Size())

@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // TestWall: nobody led for a night. What was before is shown as it was, what came after it
@@ -48,9 +49,7 @@ func TestWall(t *testing.T) {
 		tell(r.stamp%2, 0)
 	}
 	st, err := loadState(r.store.gen.Load().db, "a")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if diff := cmp.Diff(r.store.state.wallOffsets, st.wallOffsets, cmp.AllowUnexported(wallOffset{})); diff != "" || len(st.wallOffsets) != maxWallOffsets {
 		t.Errorf("%d are read back: %s", len(st.wallOffsets), diff)
 	}

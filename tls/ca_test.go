@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestNewCA(t *testing.T) {
@@ -39,9 +41,7 @@ func TestCASaveLoad(t *testing.T) {
 	dir := t.TempDir()
 	ca := newCA(t, testCluster)
 	for range 2 { // saving again is harmless
-		if err := ca.Save(dir, nil); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, ca.Save(dir, nil))
 	}
 	keyFile := filepath.Join(dir, fileCAKey)
 	if info := must(os.Stat(keyFile)); info.Mode().Perm() != 0o600 {
@@ -55,23 +55,17 @@ func TestCASaveLoad(t *testing.T) {
 
 	// A node's bundle in the same directory: the certificate of the key counts.
 	bundle := append(newCA(t, testCluster).CertPEM(), ca.CertPEM()...)
-	if err := writePublic(filepath.Join(dir, fileCA), bundle); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, writePublic(filepath.Join(dir, fileCA), bundle))
 	if !must(LoadCA(dir, nil)).Certificate().Equal(ca.Certificate()) {
 		t.Error("took the wrong certificate of the bundle")
 	}
-	if err := ca.Save(dir, nil); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, ca.Save(dir, nil))
 	if !bytes.Equal(must(os.ReadFile(filepath.Join(dir, fileCA))), bundle) {
 		t.Error("Save overwrote the bundle")
 	}
 
 	for _, mode := range []os.FileMode{0o644, 0o604} {
-		if err := os.Chmod(keyFile, mode); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.Chmod(keyFile, mode))
 		_, err := LoadCA(dir, nil)
 		wantErr(t, err, ErrExposedKey, "key file "+keyFile+" is readable by others: chmod 600 "+keyFile)
 	}
@@ -82,13 +76,9 @@ func TestCASaveLoad(t *testing.T) {
 func TestParseCARefuses(t *testing.T) {
 	ca, other := newCA(t, testCluster), newCA(t, testCluster)
 	certPEM, keyPEM, err := ca.PEM()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	_, otherKey, err := other.PEM()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if _, err := ParseCA(certPEM, keyPEM); err != nil {
 		t.Error(err)
 	}
@@ -103,9 +93,7 @@ func TestCertificatesEndWithTheCA(t *testing.T) {
 	ca := newCA(t, testCluster)
 	late := ca.Certificate().NotAfter.Add(-24 * time.Hour)
 	cert, _, err := ca.Issue(Profile{Kind: KindClient, Name: "u"}, late)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if got := parseOne(t, cert).NotAfter; !got.Equal(ca.Certificate().NotAfter) {
 		t.Errorf("ends %s", got)
 	}
@@ -129,9 +117,7 @@ func TestSignsAfterItsBeginning(t *testing.T) {
 	now := time.Now()
 	ca := must(NewCA(testCluster, now))
 	text, _, err := ca.Issue(Profile{Kind: KindClient, Name: "dev1", Lifetime: time.Hour}, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	c := must(ParseCertificates("it", text))[0]
 	if c.NotBefore.Unix() <= ca.Certificate().NotBefore.Unix() || c.NotBefore.After(now) {
 		t.Errorf("it begins at %v, its CA at %v", c.NotBefore, ca.Certificate().NotBefore)

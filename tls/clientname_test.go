@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestIssueClient(t *testing.T) {
@@ -44,9 +46,7 @@ func TestIssueClient(t *testing.T) {
 func TestIssueKeys(t *testing.T) {
 	ca := newCA(t, testCluster)
 	certPEM, _, err := ca.Issue(Profile{Kind: KindClient, Name: "u", Key: RSA2048, Lifetime: time.Hour}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	cert := parseOne(t, certPEM)
 	if k, ok := cert.PublicKey.(*rsa.PublicKey); !ok || k.N.BitLen() != 2048 {
 		t.Errorf("key is %T", cert.PublicKey)
@@ -55,9 +55,7 @@ func TestIssueKeys(t *testing.T) {
 		t.Errorf("lives %s", d)
 	}
 	certPEM, keyPEM, err := ca.Issue(Profile{Kind: KindClient, Name: "u", Key: Ed25519}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if _, ok := parseOne(t, certPEM).PublicKey.(ed25519.PublicKey); !ok {
 		t.Errorf("the key is a %T", parseOne(t, certPEM).PublicKey)
 	}
@@ -71,9 +69,7 @@ func TestIssueKeys(t *testing.T) {
 func TestIssueServer(t *testing.T) {
 	ca := newCA(t, testCluster)
 	certPEM, _, err := ca.Issue(Profile{Kind: KindServer, Names: []string{"*.park.example", "10.1.2.3"}}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	cert := parseOne(t, certPEM)
 	for _, name := range []string{"mqtt.park.example", "10.1.2.3"} {
 		if err := CheckName(cert, name); err != nil {

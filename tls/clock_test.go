@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 const day = 24 * time.Hour
@@ -21,9 +23,7 @@ func TestClockWasAhead(t *testing.T) {
 		ca := must(NewCA(testCluster, then))
 		open := func(id string) *Identity {
 			dir := t.TempDir()
-			if err := issueNode(t, ca, Profile{Kind: KindNode, Name: id}, then).save(dir); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, issueNode(t, ca, Profile{Kind: KindNode, Name: id}, then).save(dir))
 			return must(OpenIdentity(dir, testCluster))
 		}
 		a, b := open("n1"), open("n2")
@@ -76,14 +76,10 @@ func TestEarlierCA(t *testing.T) {
 		for _, ca := range []*CA{ca, mended} {
 			for _, signer := range []*CA{ca, mended} {
 				m := issueNode(t, signer, Profile{Kind: KindNode, Name: "n1"}, time.Now())
-				if err := node.Replace(m.Cert, m.Key, signer.CertPEM()); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, node.Replace(m.Cert, m.Key, signer.CertPEM()))
 				mustShake(t, l.Config(), dial(ca.cert, "localhost"))
 			}
-			if err := node.Replace(issued.Cert, issued.Key, mended.CertPEM()); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, node.Replace(issued.Cert, issued.Key, mended.CertPEM()))
 			mustShake(t, l.Config(), dial(ca.cert, "localhost"))
 		}
 	})

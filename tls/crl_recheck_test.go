@@ -5,6 +5,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestCRLAppliesToOpenConnections(t *testing.T) {
@@ -17,9 +19,7 @@ func TestCRLAppliesToOpenConnections(t *testing.T) {
 	cfg.CRLFile, cfg.OnReload = fixture(t, dir, "none-revoked.crl"), func() { reloads++ }
 	l := must(OpenListener(cfg, nil))
 	replace := func(data []byte) error {
-		if err := os.WriteFile(cfg.CRLFile, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(cfg.CRLFile, data, 0o600))
 		return l.Reload()
 	}
 	expire := func() { l.state.Load().files.crls.lists[0].nextUpdate = time.Now().Add(-time.Hour) }

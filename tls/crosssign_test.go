@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func crossSigned(t *testing.T) (old, next *CA, cross *x509.Certificate) {
@@ -29,18 +31,14 @@ func TestEitherCAVerifiesACrossSignedListener(t *testing.T) {
 		t.Error("the new CA verifies the node without a cross-certificate")
 	}
 	node.SetCrossCertificate(cross)
-	if err := node.Replace(nil, nil, slices.Concat(next.CertPEM(), old.CertPEM())); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, node.Replace(nil, nil, slices.Concat(next.CertPEM(), old.CertPEM())))
 	for _, l := range []*Listener{own, fromFile} {
 		mustShake(t, l.Config(), dial(old.Certificate(), "localhost"))
 		mustShake(t, l.Config(), dial(next.Certificate(), "localhost"))
 	}
 
 	m := issueNode(t, next, Profile{Kind: KindNode, Name: "n1"}, time.Now())
-	if err := node.Replace(m.Cert, m.Key, m.CA); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, node.Replace(m.Cert, m.Key, m.CA))
 	mustShake(t, fromFile.Config(), dial(next.Certificate(), "localhost"))
 	if _, cli := mustShake(t, own.Config(), dial(next.Certificate(), "localhost")); len(cli.state.PeerCertificates) != 1 {
 		t.Error("a certificate of the new CA is sent with the cross-certificate")

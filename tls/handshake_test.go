@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestDescribe(t *testing.T) {
@@ -76,14 +78,10 @@ func TestOpensslClient(t *testing.T) {
 	l := must(OpenListener(ListenerConfig{RequireClientCert: true}, newIdentity(t, ca, "n1")))
 	dir := t.TempDir()
 	certPEM, keyPEM, err := ca.Issue(Profile{Kind: KindClient, Name: "sensor-7"}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	path := func(name string, data []byte) string {
 		p := filepath.Join(dir, name)
-		if err := WritePrivate(p, data); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, WritePrivate(p, data))
 		return p
 	}
 	ln := must(tls.Listen("tcp", "127.0.0.1:0", l.Config()))

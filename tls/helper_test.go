@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -174,9 +176,7 @@ func newIdentity(t testing.TB, ca *CA, id string) *Identity {
 func newPair(t testing.TB, ca *CA, p Profile, now time.Time) tls.Certificate {
 	t.Helper()
 	cert, key, err := ca.Issue(p, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return must(tls.X509KeyPair(cert, key))
 }
 
@@ -191,9 +191,7 @@ func fixture(t testing.TB, dir, name string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	data := must(os.ReadFile(filepath.Join("testdata", "openssl", name)))
-	if err := WritePrivate(path, data); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, WritePrivate(path, data))
 	return path
 }
 

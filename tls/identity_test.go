@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestIdentityOpenReplace(t *testing.T) {
@@ -22,9 +24,7 @@ func TestIdentityOpenReplace(t *testing.T) {
 	}
 
 	second := issueNode(t, ca, Profile{Kind: KindNode, Name: "n1", Lifetime: time.Hour}, time.Now())
-	if err := i.Replace(second.Cert, second.Key, nil); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, i.Replace(second.Cert, second.Key, nil))
 	if time.Until(i.NotAfter()) > time.Hour {
 		t.Error("the old certificate is still in use")
 	}
@@ -42,9 +42,7 @@ func TestIdentityRefuses(t *testing.T) {
 	second := issueNode(t, ca, Profile{Kind: KindNode, Name: "n2"}, now)
 	expired := issueNode(t, ca, Profile{Kind: KindNode, Name: "n1", Lifetime: time.Hour}, now.Add(-2*time.Hour))
 	clientCert, clientKey, err := ca.Issue(Profile{Kind: KindClient, Name: "n1"}, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for name, c := range map[string]struct {
 		m    Material
 		kind error
@@ -70,9 +68,7 @@ func TestIdentityRefuses(t *testing.T) {
 	}
 	dir := t.TempDir()
 	must(CreateIdentity(dir, testCluster, good))
-	if err := os.Chmod(filepath.Join(dir, fileNodeKey), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Chmod(filepath.Join(dir, fileNodeKey), 0o644))
 	_, err = OpenIdentity(dir, testCluster)
 	wantErr(t, err, ErrExposedKey)
 	_, err = OpenIdentity(t.TempDir(), testCluster)
@@ -98,13 +94,9 @@ func TestReplaceSurvivesACrash(t *testing.T) {
 				if n < renamed {
 					content = data(after)[n]
 				} else if n < written {
-					if err := WritePrivate(filepath.Join(dir, name+nextSuffix), data(after)[n]); err != nil {
-						t.Fatal(err)
-					}
+					require.NoError(t, WritePrivate(filepath.Join(dir, name+nextSuffix), data(after)[n]))
 				}
-				if err := WritePrivate(filepath.Join(dir, name), content); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, WritePrivate(filepath.Join(dir, name), content))
 			}
 			for range 2 {
 				i, err := OpenIdentity(dir, testCluster)
@@ -131,9 +123,7 @@ func TestRenewExpired(t *testing.T) {
 	dir := t.TempDir()
 	now := time.Now()
 	m := issueNode(t, ca, Profile{Kind: KindNode, Name: "n1", Names: []string{"a.example"}, Lifetime: time.Hour}, now.Add(-48*time.Hour))
-	if err := m.save(dir); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, m.save(dir))
 	_, err := OpenIdentity(dir, testCluster)
 	wantErr(t, err, ErrExpired)
 	i := must(RenewExpired(dir, ca, 0, now))

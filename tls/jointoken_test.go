@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestToken(t *testing.T) {
@@ -112,9 +114,7 @@ func TestJoinPins(t *testing.T) {
 	evil := issueNode(t, newCA(t, testCluster), Profile{Kind: KindNode, Name: "n1"}, now)
 	expired := issueNode(t, ca, Profile{Kind: KindNode, Name: "n1", Lifetime: time.Hour}, now.Add(-2*time.Hour))
 	serverCert, serverKey, err := ca.Issue(Profile{Kind: KindServer, Names: []string{"n1"}}, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	// A CA certificate with the cluster's key but another content, which a node
 	// gone bad could show.
 	other := newCA(t, "quarry")

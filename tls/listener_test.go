@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // dial returns a client's settings: it trusts the CA and shows the pairs.
@@ -84,9 +86,7 @@ func TestListenerFollowsIdentity(t *testing.T) {
 	node := newIdentity(t, oldCA, "n1")
 	server := must(OpenListener(ListenerConfig{RequireClientCert: true}, node)).Config()
 	m := issueNode(t, nextCA, Profile{Kind: KindNode, Name: "n1"}, time.Now())
-	if err := node.Replace(m.Cert, m.Key, m.CA); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, node.Replace(m.Cert, m.Key, m.CA))
 	mustShake(t, server, dial(nextCA.Certificate(), "localhost", newPair(t, nextCA, Profile{Kind: KindClient, Name: "u"}, time.Now())))
 }
 
@@ -155,24 +155,16 @@ func TestOpenListenerRefuses(t *testing.T) {
 		for _, p := range parts {
 			all = append(all, p...)
 		}
-		if err := WritePrivate(path, all); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, WritePrivate(path, all))
 		return path
 	}
 	read := func(path string) []byte { return must(os.ReadFile(path)) }
 	oldCert, oldKey, err := cluster.Issue(Profile{Kind: KindServer, Names: []string{"b"}, Lifetime: time.Hour}, time.Now().Add(-2*time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	clientCert, clientKey, err := cluster.Issue(Profile{Kind: KindClient, Name: "u"}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	exposed := write("exposed.key", read(good.KeyFile))
-	if err := os.Chmod(exposed, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Chmod(exposed, 0o644))
 	for name, c := range map[string]struct {
 		change func(*ListenerConfig)
 		kind   error
@@ -217,9 +209,7 @@ func TestListenerKeyShapes(t *testing.T) {
 	dir, cfg, ca, device := opensslFiles(t)
 	cfg.CertFile = filepath.Join(dir, "both.pem")
 	both := append(must(os.ReadFile("testdata/openssl/server.key")), must(os.ReadFile("testdata/openssl/server.crt"))...)
-	if err := WritePrivate(cfg.CertFile, both); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, WritePrivate(cfg.CertFile, both))
 	cfg.KeyFile = ""
 	mustShake(t, must(OpenListener(cfg, nil)).Config(), dial(ca, "localhost", device))
 
@@ -228,9 +218,7 @@ func TestListenerKeyShapes(t *testing.T) {
 	key := must(parseKey("f", must(os.ReadFile("testdata/openssl/ec-pkcs8.key")), nil))
 	cert := must(cluster.signLeaf(leafSpec{entity: entity{testCluster, KindServer, "b"}, usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, dns: []string{"b"}, lifetime: time.Hour}, key.Public(), time.Now()))
 	cfg = ListenerConfig{CertFile: filepath.Join(dir, "b.crt"), KeyFile: fixture(t, dir, "ec-default.key"), KeyPassFile: filepath.Join(dir, "pass")}
-	if err := errors.Join(WritePrivate(cfg.CertFile, MarshalCertificates(cert)), WritePrivate(cfg.KeyPassFile, []byte("open sesame\r\n"))); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(WritePrivate(cfg.CertFile, MarshalCertificates(cert)), WritePrivate(cfg.KeyPassFile, []byte("open sesame\r\n"))))
 	mustShake(t, must(OpenListener(cfg, nil)).Config(), dial(cluster.Certificate(), "b"))
 }
 
@@ -240,12 +228,8 @@ func TestListenerReload(t *testing.T) {
 	cfg := ListenerConfig{CertFile: filepath.Join(dir, "s.crt"), KeyFile: filepath.Join(dir, "s.key")}
 	put := func(name string) (cert, key []byte) {
 		cert, key, err := ca.Issue(Profile{Kind: KindServer, Names: []string{name}}, time.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := errors.Join(WritePrivate(cfg.CertFile, cert), WritePrivate(cfg.KeyFile, key)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(WritePrivate(cfg.CertFile, cert), WritePrivate(cfg.KeyFile, key)))
 		return cert, key
 	}
 	put("a")
@@ -253,16 +237,12 @@ func TestListenerReload(t *testing.T) {
 	server := l.Config()
 	mustShake(t, server, dial(ca.Certificate(), "a"))
 	put("b")
-	if err := l.Reload(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, l.Reload())
 	mustShake(t, server, dial(ca.Certificate(), "b"))
 	if err := CheckName(l.Leaf(), "b"); err != nil {
 		t.Error(err)
 	}
-	if err := WritePrivate(cfg.CertFile, []byte("x")); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, WritePrivate(cfg.CertFile, []byte("x")))
 	wantErr(t, l.Reload(), ErrNoCertificate)
 	mustShake(t, server, dial(ca.Certificate(), "b"))
 }
@@ -273,15 +253,11 @@ func TestListenerWatch(t *testing.T) {
 		dir := t.TempDir()
 		cfg := ListenerConfig{CertFile: filepath.Join(dir, "s.crt"), KeyFile: filepath.Join(dir, "s.key")}
 		put := func(file string, data []byte) {
-			if err := WritePrivate(file, data); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, WritePrivate(file, data))
 		}
 		issue := func(name string) (cert, key []byte) {
 			cert, key, err := ca.Issue(Profile{Kind: KindServer, Names: []string{name}}, time.Now())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			return cert, key
 		}
 		cert, key := issue("a")

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 var errRemoved = errors.New("node n2 was removed from the cluster")
@@ -48,9 +50,7 @@ func TestMeshServerRefuses(t *testing.T) {
 	}
 	client := newPair(t, ca, Profile{Kind: KindClient, Name: "n2"}, now)
 	serverCert, serverKey, err := ca.Issue(Profile{Kind: KindServer, Names: []string{"n2"}}, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	good := pairOf(node.Material())
 	old := mallory(good, "raft")
 	old.MaxVersion = tls.VersionTLS12
@@ -89,13 +89,9 @@ func TestMeshClientRefuses(t *testing.T) {
 	m := issueNode(t, ca, Profile{Kind: KindNode, Name: "n1"}, now)
 	expired := issueNode(t, ca, Profile{Kind: KindNode, Name: "n1", Lifetime: time.Hour}, now.Add(-2*time.Hour))
 	clientCert, clientKey, err := ca.Issue(Profile{Kind: KindClient, Name: "n1"}, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	serverCert, serverKey, err := ca.Issue(Profile{Kind: KindServer, Names: []string{"n1"}}, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for name, c := range map[string]struct {
 		server *tls.Config
 		kind   error
@@ -148,14 +144,10 @@ func TestMeshFollowsReplace(t *testing.T) {
 
 	both := append(nextCA.CertPEM(), oldCA.CertPEM()...)
 	for _, i := range []*Identity{a, b} {
-		if err := i.Replace(nil, nil, both); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, i.Replace(nil, nil, both))
 	}
 	m := issueNode(t, nextCA, Profile{Kind: KindNode, Name: "n1"}, time.Now())
-	if err := a.Replace(m.Cert, m.Key, nil); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, a.Replace(m.Cert, m.Key, nil))
 	if _, cli := mustShake(t, server, client); !cli.state.PeerCertificates[0].Equal(a.Leaf()) {
 		t.Error("the old certificate was served")
 	}
@@ -163,9 +155,7 @@ func TestMeshFollowsReplace(t *testing.T) {
 		t.Error("the pin is not of the CA that joiners will see")
 	}
 	// The old CA goes: n2, which has a certificate of it, is out.
-	if err := a.Replace(nil, nil, nextCA.CertPEM()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, a.Replace(nil, nil, nextCA.CertPEM()))
 	srv, _ := shake(server, client)
 	wantErr(t, srv.err, nil, "unknown authority")
 }
@@ -182,9 +172,7 @@ func TestMeshRenewsWithoutRestart(t *testing.T) {
 		wantErr(t, cli.err, ErrExpired)
 		for _, i := range []*Identity{a, b} {
 			m := issueNode(t, ca, Profile{Kind: KindNode, Name: i.ID()}, time.Now())
-			if err := i.Replace(m.Cert, m.Key, nil); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, i.Replace(m.Cert, m.Key, nil))
 		}
 		mustShake(t, server, client)
 	})

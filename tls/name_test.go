@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestParseNames(t *testing.T) {
 	dns, ips, err := ParseNames([]string{"A.example", "a.example.", "[::1]", "::1", "10.0.0.1", "*.b", "host_1"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if d := cmp.Diff([]string{"a.example", "*.b", "host_1"}, dns); d != "" {
 		t.Error(d)
 	}
@@ -68,9 +68,7 @@ func TestAddressesAreAlsoDNSNames(t *testing.T) {
 	names := []string{"192.0.2.7", "mqtt.example.org", "2001:db8::7"}
 	for range 2 {
 		pem, _, err := ca.Issue(Profile{Kind: KindServer, Names: names}, time.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		cert := parseOne(t, pem)
 		if want := []string{"mqtt.example.org", "192.0.2.7", "2001:db8::7"}; !slices.Equal(cert.DNSNames, want) || !slices.Equal(namesIn(cert), want) {
 			t.Errorf("DNS names %v, listed %v, want %v", cert.DNSNames, namesIn(cert), want)

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // What a request asks for must not reach the certificate: a joiner would choose
@@ -135,9 +137,7 @@ func TestNodeKey(t *testing.T) {
 	if err != nil || errAgain != nil || !samePublicKey(must(RequestKey(csr)), must(RequestKey(again))) || !samePublicKey(must(RequestKey(csr)), must(parseKey("key", keyPEM, nil)).Public()) {
 		t.Error("a second join would ask with another key")
 	}
-	if err := os.Chmod(filepath.Join(dir, fileNodeKey), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Chmod(filepath.Join(dir, fileNodeKey), 0o644))
 	_, _, err = NodeRequest(dir)
 	wantErr(t, err, ErrExposedKey)
 }
@@ -146,13 +146,9 @@ func TestPeerNode(t *testing.T) {
 	ca := newCA(t, testCluster)
 	now := time.Now()
 	server, _, err := ca.Issue(Profile{Kind: KindServer, Names: []string{"n1"}}, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	client, _, err := ca.Issue(Profile{Kind: KindClient, Name: "n1"}, now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	key := must(NewNodeKey())
 	uri := func(es ...entity) (us []*url.URL) {
 		for _, e := range es {

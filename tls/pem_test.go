@@ -11,15 +11,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestWritePrivate(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "key")
 	for _, content := range []string{"one", "two"} {
-		if err := WritePrivate(path, []byte(content)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, WritePrivate(path, []byte(content)))
 		if got := string(must(readPrivate(path))); got != content {
 			t.Errorf("reads %q", got)
 		}
@@ -29,9 +29,7 @@ func TestWritePrivate(t *testing.T) {
 	}
 	// A write that fails leaves nothing behind.
 	target := filepath.Join(dir, "folder")
-	if err := os.Mkdir(target, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.Mkdir(target, 0o700))
 	wantErr(t, WritePrivate(target, nil), nil, "file "+target+" cannot be written")
 	if left := must(os.ReadDir(dir)); len(left) != 2 {
 		t.Errorf("left behind: %v", left)
@@ -41,9 +39,7 @@ func TestWritePrivate(t *testing.T) {
 
 func TestReadFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "big")
-	if err := WritePrivate(path, make([]byte, maxFileSize+1)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, WritePrivate(path, make([]byte, maxFileSize+1)))
 	_, err := readFile(path)
 	wantErr(t, err, nil, "larger than 1 MiB")
 	_, err = readFile(path + "x")
@@ -89,9 +85,7 @@ func TestParseKey(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			data := must(os.ReadFile(filepath.Join("testdata", "openssl", name)))
 			key, err := parseKey(name, data, []byte("open sesame"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if !samePublicKey(key.Public(), cert.PublicKey) {
 				t.Error("another key came out")
 			}
@@ -144,14 +138,10 @@ func FuzzParseCerts(f *testing.F) {
 
 func TestCheckKeyMode(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "key")
-	if err := WritePrivate(path, nil); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, WritePrivate(path, nil))
 	check := func(mode os.FileMode, accepted bool) {
 		t.Helper()
-		if err := os.Chmod(path, mode); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.Chmod(path, mode))
 		if _, err := readPrivate(path); accepted && err != nil || !accepted && !errors.Is(err, ErrExposedKey) {
 			t.Errorf("mode %04o: %v", mode, err)
 		}

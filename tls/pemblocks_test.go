@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // derOf returns what the first PEM block in text holds.
@@ -75,9 +77,7 @@ func TestFormsOfFiles(t *testing.T) {
 					data = usual
 				}
 				path := filepath.Join(dir, file)
-				if err := os.WriteFile(path, data, 0o600); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, os.WriteFile(path, data, 0o600))
 				return path
 			}
 			cfg := ListenerConfig{CertFile: put("CRT", c.crt, crt), KeyFile: put("KEY", c.key, key), ClientCAFile: put("CA", c.ca, ca), CRLFile: put("CRL", c.crl, crl)}
@@ -92,9 +92,7 @@ func TestFormsOfFiles(t *testing.T) {
 				}
 				return
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if want := derOf(crt); !bytes.Equal(l.Leaf().Raw, want) {
 				t.Errorf("serves the certificate of %s", l.Leaf().Subject)
 			}

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // A ticket lets in only whom a first handshake would. While certificates are postdated crypto/tls
@@ -87,9 +89,7 @@ func TestCRLRefusesATicket(t *testing.T) {
 func trusting(t *testing.T, ca *CA, root *x509.Certificate, postdated bool) *tls.Config {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "root.pem")
-	if err := os.WriteFile(file, MarshalCertificates(root), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(file, MarshalCertificates(root), 0o600))
 	l := must(OpenListener(ListenerConfig{RequireClientCert: true, ClientCAFile: file, Postdated: func() bool { return postdated }}, newIdentity(t, ca, "n1")))
 	l.SetTicketKeys([][32]byte{{1}})
 	return l.Config()

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"software.sslmate.com/src/go-pkcs12"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 var testPass = []byte("a passphrase of some length")
@@ -20,9 +22,7 @@ var testPass = []byte("a passphrase of some length")
 func TestSealedCA(t *testing.T) {
 	ca := newCA(t, testCluster)
 	dir := filepath.Join(t.TempDir(), "ca")
-	if err := ca.Save(dir, testPass); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, ca.Save(dir, testPass))
 	keyFile := filepath.Join(dir, fileCAKey)
 	text := must(os.ReadFile(keyFile))
 	if plain := must(x509.MarshalPKCS8PrivateKey(ca.key)); bytes.Contains(text, plain) || !bytes.Contains(text, []byte("ENCRYPTED")) {
@@ -43,9 +43,7 @@ func TestSealedCA(t *testing.T) {
 	_, err = LoadCA(dir, nil)
 	wantErr(t, err, nil, "is encrypted and no passphrase file is set")
 	// Saved again under another one, or none.
-	if err := ca.Save(dir, nil); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, ca.Save(dir, nil))
 	if sealed, err := Sealed(dir); err != nil || sealed {
 		t.Errorf("Sealed: %t %v", sealed, err)
 	}
@@ -62,9 +60,7 @@ func TestSealedKeyIsReadByOpenssl(t *testing.T) {
 		t.Skip(err) // a developer may lack it, CI does not
 	}
 	dir := t.TempDir()
-	if err := newCA(t, testCluster).Save(dir, testPass); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, newCA(t, testCluster).Save(dir, testPass))
 	cmd := exec.CommandContext(t.Context(), "openssl", "pkey", "-noout", "-passin", "stdin", "-in", filepath.Join(dir, fileCAKey))
 	cmd.Stdin = bytes.NewReader(append(testPass, '\n'))
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -85,12 +81,8 @@ func TestPassphrase(t *testing.T) {
 		{"short\n", 0o600, "", "use at least 16"},
 		{"sixteen bytes it has\n", 0o644, "", "readable by others"},
 	} {
-		if err := WritePrivate(path, []byte(tt.text)); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Chmod(path, tt.mode); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, WritePrivate(path, []byte(tt.text)))
+		require.NoError(t, os.Chmod(path, tt.mode))
 		got, err := Passphrase(path)
 		if tt.says != "" {
 			wantErr(t, err, nil, tt.says)
@@ -124,9 +116,7 @@ func TestPKCS12(t *testing.T) {
 	ca := newCA(t, testCluster)
 	for _, alg := range []KeyAlgorithm{ECDSAP256, RSA2048} {
 		cert, key, err := ca.Issue(Profile{Kind: KindClient, Name: "dev1", Key: alg}, time.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		b := Bundle{Cert: cert, Key: key, CA: ca.CertPEM()}
 		for _, legacy := range []bool{false, true} {
 			data := must(b.PKCS12("pass $word", legacy))
@@ -143,13 +133,9 @@ func TestPKCS12(t *testing.T) {
 		}
 	}
 	_, other, err := ca.Issue(Profile{Kind: KindClient, Name: "dev2"}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	cert, _, err := ca.Issue(Profile{Kind: KindClient, Name: "dev1"}, time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	_, err = Bundle{Cert: cert, Key: other, CA: ca.CertPEM()}.PKCS12("p", false)
 	wantErr(t, err, ErrKeyMismatch)
 }
@@ -171,22 +157,16 @@ func TestTrusts(t *testing.T) {
 		}
 	}
 	check("before", true, false)
-	if err := id.Replace(nil, nil, append(old.CertPEM(), next.CertPEM()...)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, id.Replace(nil, nil, append(old.CertPEM(), next.CertPEM()...)))
 	check("both", true, true)
 	if id.Pin() != old.Pin() {
 		t.Error("the pin is not the one of the CA that signed the certificate")
 	}
 	m := issueNode(t, next, Profile{Kind: KindNode, Name: "n1"}, time.Now())
-	if err := id.Replace(m.Cert, m.Key, nil); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, id.Replace(m.Cert, m.Key, nil))
 	if id.Pin() != next.Pin() {
 		t.Error("the pin is not the new CA's")
 	}
-	if err := id.Replace(nil, nil, next.CertPEM()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, id.Replace(nil, nil, next.CertPEM()))
 	check("after", false, true)
 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // issueServer signs certificates for the keys and has the identity use them.
@@ -18,9 +20,7 @@ func issueServer(t testing.TB, ca *CA, i *Identity, keys []crypto.Signer) {
 	for _, key := range keys {
 		certs = append(certs, must(ca.Sign(must(NewNodeRequest(key)), Profile{Kind: KindNode, Name: i.ID(), ForClients: true}, time.Now())))
 	}
-	if err := i.ReplaceServer(keys, certs); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, i.ReplaceServer(keys, certs))
 }
 
 // knowsOnlyRSA are the settings of a small device: one suite, for RSA. The name that
@@ -66,23 +66,17 @@ func TestServerKeysStay(t *testing.T) {
 			}
 		}
 		m := issueNode(t, ca, Profile{Kind: KindNode, Name: "n1"}, time.Now())
-		if err := node.Replace(m.Cert, m.Key, nil); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, node.Replace(m.Cert, m.Key, nil))
 		check("the mesh has a new key")
 		time.Sleep(20 * 24 * time.Hour)
 		issueServer(t, ca, node, must(node.ServerKeys()))
 		check("renewed")
 
 		both := append(ca.CertPEM(), next.CertPEM()...)
-		if err := node.Replace(nil, nil, both); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, node.Replace(nil, nil, both))
 		issueServer(t, next, node, must(node.ServerKeys()))
 		m = issueNode(t, next, Profile{Kind: KindNode, Name: "n1"}, time.Now())
-		if err := node.Replace(m.Cert, m.Key, next.CertPEM()); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, node.Replace(m.Cert, m.Key, next.CertPEM()))
 		check("of another CA")
 
 		l = must(OpenListener(ListenerConfig{}, must(OpenIdentity(node.dir, testCluster))))
@@ -131,9 +125,7 @@ func TestServerFileIsDamaged(t *testing.T) {
 	node := newIdentity(t, ca, "n1")
 	issueServer(t, ca, node, must(node.ServerKeys()))
 	path := filepath.Join(node.dir, fileServer)
-	if err := os.WriteFile(path, []byte("-----BEGIN"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(path, []byte("-----BEGIN"), 0o600))
 	_, err := OpenIdentity(node.dir, testCluster)
 	wantErr(t, err, nil, path, "remove it")
 }

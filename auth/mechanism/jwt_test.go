@@ -32,6 +32,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // issuer signs tokens.
@@ -53,9 +54,7 @@ func newIssuer(t testing.TB, kid, alg string) *issuer {
 	case "EdDSA":
 		_, i.key, err = ed25519.GenerateKey(rand.Reader)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return i
 }
 
@@ -106,9 +105,7 @@ func (i *issuer) sign(t testing.TB, c jwt.MapClaims) string {
 		tok.Header["kid"] = i.kid
 	}
 	text, err := tok.SignedString(i.key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return text
 }
 
@@ -118,9 +115,7 @@ func tokens(t testing.TB, cfg KeySetConfig) *TokenVerifier {
 	t.Helper()
 	cfg.Refresh = max(cfg.Refresh, 5*time.Minute)
 	keys, err := OpenKeySet(t.Context(), cfg, quiet())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { keys.Close() })
 	return NewTokenVerifier(TokenConfig{
 		Issuer: "https://login.example.org", Audience: "mqtt", Leeway: 5 * time.Second, RulesClaim: "acl", RolesClaim: "roles",
@@ -130,9 +125,7 @@ func tokens(t testing.TB, cfg KeySetConfig) *TokenVerifier {
 func file(t testing.TB, text []byte) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "keys.json")
-	if err := os.WriteFile(path, text, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(path, text, 0o600))
 	return path
 }
 
@@ -152,15 +145,11 @@ func TestTokens(t *testing.T) {
 		tok := jwt.NewWithClaims(jwt.SigningMethodHS256, claims(nil))
 		tok.Header["kid"] = "rs"
 		text, err := tok.SignedString(rs.key.Public().(*rsa.PublicKey).N.Bytes())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return text
 	}()
 	unsigned, err := jwt.NewWithClaims(jwt.SigningMethodNone, claims(nil)).SignedString(jwt.UnsafeAllowNoneSignatureType)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	rs512 := &issuer{method: jwt.SigningMethodRS512, kid: "rs", key: rs.key}
 	wrongKid := &issuer{method: es.method, kid: "ed", key: es.key}
 	many := make([]string, maxTokenRules+1)
@@ -375,9 +364,7 @@ func TestKeySets(t *testing.T) {
 func TestOddKeys(t *testing.T) {
 	rsaKey, edKey, other := newIssuer(t, "hex", "RS256"), newIssuer(t, "rfc9864", "EdDSA"), newIssuer(t, "p384", "ES256")
 	cert, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(1)}, &x509.Certificate{}, rsaKey.key.Public(), rsaKey.key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	sum := sha1.Sum(cert) //nolint:gosec // the standard's thumbprint
 	odd := rsaKey.jwk()
 	set := func(x5t string) string {
@@ -390,9 +377,7 @@ func TestOddKeys(t *testing.T) {
 			}
 		}
 		text, err := json.Marshal(map[string]any{"keys": all})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return string(text)
 	}
 	_, oddities, err := parseKeys([]byte(set(base64.RawURLEncoding.EncodeToString(sum[:]))))
@@ -403,17 +388,13 @@ func TestOddKeys(t *testing.T) {
 	var log bytes.Buffer
 	path := file(t, []byte(set(base64.RawURLEncoding.EncodeToString([]byte(hex.EncodeToString(sum[:]))))))
 	keys, err := OpenKeySet(t.Context(), KeySetConfig{File: path, Refresh: time.Hour}, slog.New(slog.NewTextHandler(&log, nil)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer keys.Close()
 	v := NewTokenVerifier(TokenConfig{Issuer: "https://login.example.org", Audience: "mqtt"}, keys)
 	named := jwt.NewWithClaims(edKey.method, claims(nil))
 	named.Header["kid"], named.Header["alg"] = edKey.kid, "Ed25519"
 	text, err := named.SignedString(edKey.key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, token := range []string{rsaKey.sign(t, claims(nil)), edKey.sign(t, claims(nil)), text} {
 		if _, err := v.Verify(t.Context(), []byte(token)); err != nil {
 			t.Error(err)

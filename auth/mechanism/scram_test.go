@@ -9,6 +9,7 @@ import (
 	"github.com/xdg-go/scram"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func server(t *testing.T, users map[string]string) ScramServer {
@@ -16,9 +17,7 @@ func server(t *testing.T, users map[string]string) ScramServer {
 	keys := map[string]string{}
 	for user, password := range users {
 		k, err := DeriveScramKeys([]byte(password))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		keys[user] = k.String()
 	}
 	return ScramServer{MockSecret: []byte("0123456789abcdef0123456789abcdef"), Keys: func(user string) string { return keys[user] }}
@@ -28,14 +27,10 @@ func server(t *testing.T, users map[string]string) ScramServer {
 func login(t *testing.T, s ScramServer, user, password string) (*ScramConversation, *scram.ClientConversation, error) {
 	t.Helper()
 	client, err := scram.SHA256.NewClient(user, password, "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	cc := client.NewConversation()
 	sc, err := s.Begin()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	said := ""
 	for {
 		text, err := cc.Step(said)
@@ -85,13 +80,9 @@ func TestScramUnknown(t *testing.T) {
 	challenge := func(s ScramServer, user string) (salt string, rest []string) {
 		t.Helper()
 		c, err := s.Begin()
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		reply, _, err := c.Next([]byte("n,,n=" + user + ",r=clientnonce"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		parts := strings.Split(string(reply), ",")
 		if len(parts) != 3 {
 			t.Fatalf("the challenge is %q", reply)
@@ -120,20 +111,14 @@ func TestScramUnknown(t *testing.T) {
 func TestScramReplay(t *testing.T) {
 	s := server(t, map[string]string{"dev1": "x"})
 	client, err := scram.SHA256.NewClient("dev1", "x", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	cc := client.NewConversation()
 	first, _ := cc.Step("")
 	one, _ := s.Begin()
 	reply, _, err := one.Next([]byte(first))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	final, err := cc.Step(string(reply))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if _, done, err := one.Next([]byte(final)); err != nil || !done {
 		t.Fatal(done, err)
 	}
@@ -155,9 +140,7 @@ func TestScramNonsense(t *testing.T) {
 		"", "n,,", "n,,n=dev1", "p=tls-unique,,n=dev1,r=abc", "n,a=admin,n=dev1,r=abc", "n,,m=x,n=dev1,r=abc", "\xff", strings.Repeat("x", 5000), "n,,n==,r=abc",
 	} {
 		c, err := s.Begin()
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if _, done, err := c.Next([]byte(text)); done || !errors.Is(err, auth.ErrProof) {
 			t.Errorf("%.40q: done %v, %v", text, done, err)
 		}
@@ -166,13 +149,9 @@ func TestScramNonsense(t *testing.T) {
 
 func TestScramKeysText(t *testing.T) {
 	k, err := DeriveScramKeys([]byte("x"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	got, err := ParseScramKeys(k.String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if diff := cmp.Diff(k, got); diff != "" {
 		t.Error(diff)
 	}
@@ -196,9 +175,7 @@ func FuzzScram(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, final string) {
 		s := ScramServer{MockSecret: []byte("secret"), Keys: func(string) string { return final }}
 		c, err := s.Begin()
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if _, done, err := c.Next([]byte(first)); err == nil {
 			if _, done, err = c.Next([]byte(final)); done || err == nil {
 				t.Fatalf("%q and %q proved a user that has no keys", first, final)

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func sharing(a *Admission) func(*harness, *Deps) {
@@ -72,9 +74,8 @@ func TestAdmissionHandshakesTakeTurns(t *testing.T) {
 	})
 	// One that began and says no more.
 	silent := h.dial(t)
-	if _, err := silent.Write([]byte{22, 3, 1}); err != nil {
-		t.Fatal(err)
-	}
+	_, err := silent.Write([]byte{22, 3, 1})
+	require.NoError(t, err)
 	conns := make([]net.Conn, 20)
 	for i := range conns {
 		conns[i] = h.dial(t)

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // backlogLength asks the kernel, which reports it in place of the selective acknowledgements of a listening socket.
@@ -21,9 +22,7 @@ func (h *harness) backlogLength(t *testing.T) (length uint32) {
 			}
 		})
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return length
 }
 

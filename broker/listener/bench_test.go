@@ -6,6 +6,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // BenchmarkAccept is one connection from dial to close, client included.
@@ -17,16 +19,12 @@ func BenchmarkAccept(b *testing.B) {
 			return func() { _, _ = io.Copy(io.Discard, c) }
 		}},
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
+	require.NoError(b, err)
 	defer func() { _ = l.Drain(context.Background()) }()
 	b.ReportAllocs()
 	for b.Loop() {
 		c, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			b.Fatal(err)
-		}
+		require.NoError(b, err)
 		_ = c.(*net.TCPConn).SetLinger(0)
 		_ = c.Close()
 	}

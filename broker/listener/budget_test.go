@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // holder is what a slot evicts.
@@ -19,9 +21,7 @@ func take(t *testing.T, b *Budget) (*slot, *holder) {
 	t.Helper()
 	h := &holder{}
 	s, err := b.acquire(t.Context(), netip.Addr{}, h.evict)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return s, h
 }
 
@@ -63,9 +63,7 @@ func TestBudgetBytes(t *testing.T) {
 	large, hl := take(t, b)
 	silent, hq := take(t, b)
 	for _, err := range []error{small.chargeBytes(200), large.chargeBytes(700), silent.chargeBytes(100)} {
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 	}
 	// The one that sent most goes, not the one that sends next.
 	if err := silent.chargeBytes(1); err != nil || hl.why != errEvicted || hs.why != nil || hq.why != nil {

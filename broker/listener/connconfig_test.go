@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // Whoever is connected does not notice that the listener has another configuration, not
@@ -19,9 +21,7 @@ func TestConfigure(t *testing.T) {
 	if err := h.Configure(cfg, Service{Serve: h.deps.Serve}); err == nil {
 		t.Error("a listener with TLS has no settings for it")
 	}
-	if err := h.Configure(cfg, Service{Serve: h.deps.Serve, TLS: func() *tls.Config { return server }}); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, h.Configure(cfg, Service{Serve: h.deps.Serve, TLS: func() *tls.Config { return server }}))
 	echo(t, old, "after")
 	echo(t, tls.Client(h.dial(t), client), "encrypted")
 	if i := h.info(t); i.Listener != "renamed" || i.Addr != first.Addr || first.Listener != "test" {

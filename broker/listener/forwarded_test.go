@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // upgrade sends a WebSocket request with the given header lines, and returns the status of the response.
@@ -95,9 +96,8 @@ func TestForwardedFor(t *testing.T) {
 			t.Run(kind+" "+tt.name, func(t *testing.T) {
 				h := open(t, Config{Kind: kind, ProxyFrom: networks(tt.from)}, withTLS(server))
 				c := h.dial(t)
-				if _, err := io.WriteString(c, tt.proxyHeader); err != nil {
-					t.Fatal(err)
-				}
+				_, err := io.WriteString(c, tt.proxyHeader)
+				require.NoError(t, err)
 				if kind == KindWSS {
 					c = tls.Client(c, client)
 				}

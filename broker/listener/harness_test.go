@@ -20,6 +20,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
@@ -72,9 +73,7 @@ func open(t *testing.T, cfg Config, edit func(h *harness, d *Deps)) *harness {
 	d.Budget, d.Problems = h.budget, problems.New(d.Logger)
 	h.problems = d.Problems
 	l, err := Open(h.from(t, "127.0.0.1"), cfg, d)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	h.Listener = l
 	t.Cleanup(func() {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -101,9 +100,7 @@ func (h *harness) from(t *testing.T, source string) context.Context {
 func (h *harness) dial(t *testing.T) net.Conn {
 	t.Helper()
 	c, err := sockets.Dial(h.from(t, "127.0.0.1"), "tcp", h.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	return c
@@ -117,9 +114,7 @@ func (h *harness) dialRefused(t *testing.T) {
 	if errors.Is(err, syscall.ECONNRESET) {
 		return
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	expectClosed(t, c)
@@ -183,9 +178,8 @@ func eventually(t *testing.T, what string, f func() bool) {
 // echo sends s over c and expects it back.
 func echo(t *testing.T, c net.Conn, s string) {
 	t.Helper()
-	if _, err := io.WriteString(c, s); err != nil {
-		t.Fatal(err)
-	}
+	_, err := io.WriteString(c, s)
+	require.NoError(t, err)
 	got := make([]byte, len(s))
 	if _, err := io.ReadFull(c, got); err != nil || string(got) != s {
 		t.Fatalf("echo of %q = %q, %v", s, got, err)

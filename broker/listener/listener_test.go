@@ -22,6 +22,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/sockets"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -174,9 +175,8 @@ func TestHandshakeFloodIsBounded(t *testing.T) {
 				return c, errors.Join(err, c.SetDeadline(time.Now().Add(10*time.Second)))
 			}
 			for range flood {
-				if _, err := dial("127.0.0.2", "198.51.100.1"); err != nil {
-					t.Fatal(err)
-				}
+				_, err := dial("127.0.0.2", "198.51.100.1")
+				require.NoError(t, err)
 			}
 			eventually(t, "the flood is in", func() bool { n, _ := h.budget.Used(); return n == places && a.Open() == flood })
 			from, evicted := "127.0.0.1", "127.0.0.2"
@@ -227,16 +227,12 @@ func TestNoTCPKeepAlive(t *testing.T) {
 			return raw != nil
 		})
 		socket, err := raw.SyscallConn()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := socket.Control(func(fd uintptr) {
+		require.NoError(t, err)
+		require.NoError(t, socket.Control(func(fd uintptr) {
 			if on, err := syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_KEEPALIVE); on != 0 || err != nil {
 				t.Errorf("%s: SO_KEEPALIVE is %d, %v", kind, on, err)
 			}
-		}); err != nil {
-			t.Fatal(err)
-		}
+		}))
 	}
 }
 
@@ -287,9 +283,7 @@ func TestCloseAndDrain(t *testing.T) {
 	h := open(t, Config{Kind: KindTCP}, nil)
 	c := h.dial(t)
 	echo(t, c, "x")
-	if err := errors.Join(h.Close(), h.Close()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(h.Close(), h.Close()))
 	if _, err := net.Dial("tcp", h.Addr().String()); err == nil {
 		t.Error("closed listener accepts")
 	}
@@ -310,9 +304,7 @@ func TestCloseEndsHandshakes(t *testing.T) {
 	h := open(t, Config{Kind: KindTLS}, withTLS(server))
 	c := h.dial(t)
 	eventually(t, "accepted", func() bool { n, _ := h.budget.Used(); return n == 1 })
-	if err := h.Drain(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, h.Drain(t.Context()))
 	expectClosed(t, c)
 }
 
@@ -321,9 +313,7 @@ func TestAcceptErrorsBackOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tries atomic.Int64
 		l := &Listener{}
-		if err := l.Configure(Config{Name: "test", Address: ":0", Kind: KindTCP, HandshakeTimeout: time.Second}, Service{Serve: func(context.Context, net.Conn, Info) func() { return nil }}); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, l.Configure(Config{Name: "test", Address: ":0", Kind: KindTCP, HandshakeTimeout: time.Second}, Service{Serve: func(context.Context, net.Conn, Info) func() { return nil }}))
 		l.accept = func() (net.Conn, error) { tries.Add(1); return nil, syscall.EMFILE }
 		l.start(t.Context())
 		time.Sleep(10 * time.Second) // the bubble's clock

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestRefusalNamesTheLimit(t *testing.T) {
@@ -33,9 +34,7 @@ func TestFailedAcceptIsAProblem(t *testing.T) {
 			log := slog.New(slog.DiscardHandler)
 			l := &Listener{deps: Deps{Logger: log, Problems: problems.New(log)}}
 			service := Service{Serve: func(context.Context, net.Conn, Info) func() { return nil }}
-			if err := l.Configure(Config{Name: "test", Address: ":0", Kind: KindTCP, HandshakeTimeout: time.Second}, service); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, l.Configure(Config{Name: "test", Address: ":0", Kind: KindTCP, HandshakeTimeout: time.Second}, service))
 			l.accept = func() (net.Conn, error) {
 				return nil, &net.OpError{Op: "accept", Err: os.NewSyscallError("accept4", errno)}
 			}

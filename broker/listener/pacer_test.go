@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // busyPace is one of a node whose messages flow; late is what its goroutines run.
@@ -155,9 +157,7 @@ func TestPacedHandshakeIsNotLate(t *testing.T) {
 			t.Fatalf("the connection ended while it waited for the node: %v", err)
 		case <-time.After(300 * time.Millisecond):
 		}
-		if err := <-result; err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, <-result)
 		echo(t, c, "x")
 
 		last := tls.Client(h.dial(t), client)
@@ -168,9 +168,7 @@ func TestPacedHandshakeIsNotLate(t *testing.T) {
 		if err := <-result; err == nil || time.Since(began) > time.Second {
 			t.Errorf("after the listener was closed the handshake ended after %v with %v", time.Since(began), err)
 		}
-		if err := h.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, h.Close())
 		time.Sleep(time.Minute) // for the pacers' goroutines to end
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // A ping that comes while the socket is full holds nothing up, and is answered later.
@@ -26,13 +28,10 @@ func TestPingOfASlowReader(t *testing.T) {
 	})
 	answered := make(chan struct{})
 	c, _, err := h.dialWeb(t, KindWS, &websocket.DialOptions{OnPongReceived: func(context.Context, []byte) { close(answered) }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	nc := websocket.NetConn(t.Context(), c, websocket.MessageBinary)
-	if _, err := nc.Read(make([]byte, 1)); err != nil {
-		t.Fatal(err)
-	}
+	_, err = nc.Read(make([]byte, 1))
+	require.NoError(t, err)
 	go func() { _ = c.Ping(t.Context()) }()
 	pongs := <-writers
 	eventually(t, "the pong waits for the end of the frame", func() bool {
@@ -40,9 +39,8 @@ func TestPingOfASlowReader(t *testing.T) {
 		defer pongs.mu.Unlock()
 		return pongs.due != nil
 	})
-	if _, err := nc.Write([]byte{1}); err != nil {
-		t.Fatal(err)
-	}
+	_, err = nc.Write([]byte{1})
+	require.NoError(t, err)
 	if err := <-heard; err != nil {
 		t.Fatalf("what follows the ping is not read: %v", err)
 	}

@@ -11,22 +11,20 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestProxyHeader(t *testing.T) {
 	v1 := "PROXY TCP4 192.0.2.7 127.0.0.1 4711 8883\r\n"
 	format := func(hd *proxyproto.Header) string {
 		b, err := hd.Format()
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return string(b)
 	}
 	v2 := &proxyproto.Header{Version: 2, Command: proxyproto.PROXY, TransportProtocol: proxyproto.TCPv4,
 		SourceAddr: &net.TCPAddr{IP: net.IPv4(192, 0, 2, 7), Port: 4711}, DestinationAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 8883}}
-	if err := v2.SetTLVs([]proxyproto.TLV{{Type: 0x20, Value: []byte("\x01\x00\x00\x00\x00CN=admin")}}); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, v2.SetTLVs([]proxyproto.TLV{{Type: 0x20, Value: []byte("\x01\x00\x00\x00\x00CN=admin")}}))
 	local := &proxyproto.Header{Version: 2, Command: proxyproto.LOCAL}
 	tests := []struct {
 		name, from, header, remote string
@@ -41,9 +39,8 @@ func TestProxyHeader(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			h := open(t, Config{Kind: KindTCP, ProxyFrom: networks(tt.from)}, nil)
 			c := h.dial(t)
-			if _, err := io.WriteString(c, tt.header+"\x10\x00"); err != nil {
-				t.Fatal(err)
-			}
+			_, err := io.WriteString(c, tt.header+"\x10\x00")
+			require.NoError(t, err)
 			if tt.remote == "" {
 				expectClosed(t, c)
 				eventually(t, "refused", func() bool { return h.refused(reasonProxy) == 1 })
@@ -90,9 +87,8 @@ func TestBalancerIsToldOf(t *testing.T) {
 	eventually(t, "the check counted", func() bool { return h.refused(reasonProxy) == 1 })
 	eventually(t, "place free", func() bool { return h.metric("mqcluster_listener_connections", "") == 0 })
 	c := h.dial(t)
-	if _, err := io.WriteString(c, "PROXY TCP4 192.0.2.7 127.0.0.1 4711 8883\r\n"); err != nil {
-		t.Fatal(err)
-	}
+	_, err := io.WriteString(c, "PROXY TCP4 192.0.2.7 127.0.0.1 4711 8883\r\n")
+	require.NoError(t, err)
 	h.info(t)
 	h.dialRefused(t)
 	select {

@@ -8,6 +8,8 @@ import (
 	"io"
 	"net"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // wiretap notes what arrives.
@@ -54,9 +56,7 @@ func TestMaxRecordSize(t *testing.T) {
 				client.MinVersion, client.MaxVersion = version, version
 				tap := &wiretap{Conn: h.dial(t)}
 				c := tls.Client(tap, client)
-				if err := c.Handshake(); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, c.Handshake())
 				tap.seen.Reset() // in TLS 1.3 the handshake looks like data
 				sent := make(chan error, 1)
 				go func() {
@@ -67,9 +67,7 @@ func TestMaxRecordSize(t *testing.T) {
 				if _, err := io.ReadFull(c, got); err != nil || !bytes.Equal(got, message) {
 					t.Fatalf("what came back is not what was sent: %v", err)
 				}
-				if err := <-sent; err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, <-sent)
 				if most := tap.largest(); most < tt.want || most > tt.want+overhead {
 					t.Errorf("the largest record has %d bytes, want %d and what encryption adds", most, tt.want)
 				}

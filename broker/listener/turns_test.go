@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // Clients arrive far faster than turns end, and some give up while they wait.
@@ -113,9 +115,7 @@ func TestClosedWebSocketGetsNoTurn(t *testing.T) {
 	})
 	release := takeAllTurns(admission)
 	c, _, err := h.dialWeb(t, KindWS, &websocket.DialOptions{Subprotocols: []string{"mqtt"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer func() { _ = c.CloseNow() }()
 	eventually(t, "the client waits for its turn", func() bool {
 		admission.turns.mu.Lock()

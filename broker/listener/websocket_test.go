@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // dialWeb opens a WebSocket to h.
@@ -41,18 +43,14 @@ func TestWebSocket(t *testing.T) {
 				defer tr.CloseIdleConnections()
 				o.HTTPClient = &http.Client{Transport: tr}
 				c, _, err := h.dialWeb(t, scheme, o)
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				if i := h.info(t); i.Protocol != scheme || !i.Remote.IsValid() || (i.TLS != nil) != (scheme == KindWSS) {
 					t.Errorf("info %+v", i)
 				}
 				ctx := t.Context()
 				// One packet in two messages, then two in one.
 				for _, s := range []string{"\xC0", "\x00", "\xC0\x00\xC0\x00"} {
-					if err := c.Write(ctx, websocket.MessageBinary, []byte(s)); err != nil {
-						t.Fatal(err)
-					}
+					require.NoError(t, c.Write(ctx, websocket.MessageBinary, []byte(s)))
 				}
 				nc := websocket.NetConn(ctx, c, websocket.MessageBinary)
 				got := make([]byte, 6)
@@ -88,18 +86,14 @@ func TestWebSocketRefusals(t *testing.T) {
 	}
 
 	// [MQTT-6.0.0-1]: a text message ends the connection.
-	if err := c.Write(t.Context(), websocket.MessageText, []byte("hello")); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.Write(t.Context(), websocket.MessageText, []byte("hello")))
 	if _, _, err := c.Read(t.Context()); websocket.CloseStatus(err) != websocket.StatusUnsupportedData {
 		t.Errorf("after a text message: %v", err)
 	}
 
 	// [MQTT-6.0.0-3]: who offers other subprotocols does not speak MQTT.
 	c, _, err = h.dialWeb(t, "ws", &websocket.DialOptions{Subprotocols: []string{"graphql-ws"}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if _, _, err := c.Read(t.Context()); websocket.CloseStatus(err) != websocket.StatusPolicyViolation {
 		t.Errorf("another subprotocol: %v", err)
 	}
@@ -115,9 +109,7 @@ func TestWebSocketRefusals(t *testing.T) {
 func TestWebSocketWithoutSubprotocol(t *testing.T) {
 	h := open(t, Config{Kind: KindWS}, nil)
 	c, _, err := h.dialWeb(t, "ws", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	h.info(t)
 	echo(t, websocket.NetConn(t.Context(), c, websocket.MessageBinary), "\xC0\x00")
 }
@@ -147,9 +139,7 @@ func TestWebSocketPath(t *testing.T) {
 			_, _ = io.WriteString(c, "GET "+tt.asked+" HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
 				"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n")
 			r, err := http.ReadResponse(bufio.NewReader(c), nil)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if r.StatusCode != tt.status {
 				t.Fatalf("status %d, want %d", r.StatusCode, tt.status)
 			}
@@ -210,9 +200,7 @@ func TestWebSocketCutWithinMessage(t *testing.T) {
 		}
 	})
 	c, _, err := h.dialWeb(t, KindWS, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	const size = 8 << 20
 	go func() { _ = c.Write(t.Context(), websocket.MessageBinary, make([]byte, size)) }()
 	if w := <-conns; w.from.discarded > 2*maxDiscardBytes {
@@ -242,12 +230,8 @@ func TestWebSocketTellsWhatIsUnread(t *testing.T) {
 			tr := &http.Transport{TLSClientConfig: client}
 			defer tr.CloseIdleConnections()
 			c, _, err := h.dialWeb(t, scheme, &websocket.DialOptions{HTTPClient: &http.Client{Transport: tr}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := c.Write(t.Context(), websocket.MessageBinary, []byte("\xC0\x00")); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
+			require.NoError(t, c.Write(t.Context(), websocket.MessageBinary, []byte("\xC0\x00")))
 			w := <-conns
 			if _, ok := w.NetConn().(syscall.Conn); !ok {
 				t.Errorf("below is %T, and no socket", w.NetConn())

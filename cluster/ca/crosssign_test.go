@@ -6,15 +6,15 @@ import (
 	"time"
 
 	mtls "github.com/mqcluster/mqcluster/tls"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestCrossCertificateFollowsTheRotation(t *testing.T) {
 	const day = 24 * time.Hour
 	now := time.Now()
 	old, err := mtls.NewCA("park", now)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	rec := NewTrustConfig(old)
 	rotate := func(crossSign bool) *mtls.CA {
 		t.Helper()
@@ -22,9 +22,7 @@ func TestCrossCertificateFollowsTheRotation(t *testing.T) {
 		if err == nil {
 			next, err = rec.addCA(next, crossSign, now)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return next
 	}
 	next := rotate(true)
@@ -41,9 +39,8 @@ func TestCrossCertificateFollowsTheRotation(t *testing.T) {
 		t.Errorf("renewal is still due after it: %v", err)
 	}
 
-	if rec, err = rec.withOnly(next.Pin()); err != nil {
-		t.Fatal(err)
-	}
+	rec, err = rec.withOnly(next.Pin())
+	require.NoError(t, err)
 	if end := later.Add(31 * day); rec.crossCertificate(later) == nil || rec.crossCertificate(end) != nil || rec.isCrossRenewalDue(end) {
 		t.Error("after the rotation, the cross-certificate must stay until it expires, and not be renewed")
 	}

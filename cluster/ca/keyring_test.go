@@ -13,15 +13,14 @@ import (
 
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/datadir"
+	"github.com/mqcluster/mqcluster/test/require"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 func testCA(t *testing.T) *mtls.CA {
 	t.Helper()
 	ca, err := mtls.NewCA("park", time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return ca
 }
 
@@ -34,9 +33,7 @@ func sealedIn(t *testing.T, dir string) bool {
 	}
 	for _, key := range keys {
 		text, err := os.ReadFile(key)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if !bytes.Contains(text, []byte("ENCRYPTED PRIVATE KEY")) {
 			return false
 		}
@@ -47,15 +44,11 @@ func sealedIn(t *testing.T, dir string) bool {
 func TestTruncatedKeyCountsAsMissing(t *testing.T) {
 	dir, ca := datadir.Dir(t.TempDir()), testCA(t)
 	k := NewKeyring(dir, (&config.Config{}).Passphrase)
-	if err := errors.Join(k.Save(ca), os.Truncate(filepath.Join(dir.CA(), "ca.key"), 120)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(k.Save(ca), os.Truncate(filepath.Join(dir.CA(), "ca.key"), 120)))
 	if _, err := k.Get(""); !errors.Is(err, errNoKey) || len(k.pins()) != 0 {
 		t.Errorf("a truncated key is held: %v, %v", k.pins(), err)
 	}
-	if err := k.Save(ca); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, k.Save(ca))
 	if _, err := k.Get(ca.Pin()); err != nil {
 		t.Errorf("after it was fetched again: %v", err)
 	}
@@ -67,18 +60,12 @@ func TestTruncatedKeyCountsAsMissing(t *testing.T) {
 func TestKeyWithAFlippedBitIsUsableOrMissing(t *testing.T) {
 	dir := datadir.Dir(t.TempDir())
 	path, pass := filepath.Join(dir.CA(), "ca.key"), (&config.Config{}).Passphrase
-	if err := NewKeyring(dir, pass).Save(testCA(t)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, NewKeyring(dir, pass).Save(testCA(t)))
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for at := range text {
 		text[at] ^= 1
-		if err := os.WriteFile(path, text, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(path, text, 0o600))
 		if _, err := NewKeyring(dir, pass).Get(""); err != nil && !errors.Is(err, errNoKey) {
 			t.Fatalf("a key with a flipped bit in byte %d is held: %v", at, err)
 		}
@@ -94,23 +81,15 @@ func TestKeyring(t *testing.T) {
 	if _, err := k.Get(""); !errors.Is(err, errNoKey) {
 		t.Errorf("in an empty directory: %v", err)
 	}
-	if err := k.Save(old); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, k.Save(old))
 	if sealedIn(t, dir) || k.IsEncrypted() {
 		t.Error("sealed without a passphrase")
 	}
 	cfg.CA.PassFile = filepath.Join(dir, "pass")
-	if err := os.WriteFile(cfg.CA.PassFile, []byte("a passphrase of some length\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(cfg.CA.PassFile, []byte("a passphrase of some length\n"), 0o600))
 	k = NewKeyring(datadir.Dir(dir), cfg.Passphrase)
-	if err := k.EncryptKeys(); err != nil {
-		t.Fatal(err)
-	}
-	if err := k.Save(next); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, k.EncryptKeys())
+	require.NoError(t, k.Save(next))
 	if !sealedIn(t, dir) || !k.IsEncrypted() {
 		t.Error("not sealed with a passphrase")
 	}
@@ -129,14 +108,10 @@ func TestKeyring(t *testing.T) {
 	check(NewKeyring(datadir.Dir(dir), cfg.Passphrase), old.Pin(), next.Pin())
 	// The second CA's key is kept both before and after the TrustConfig lists it.
 	for _, pins := range [][]string{{old.Pin()}, {old.Pin(), next.Pin()}} {
-		if err := k.removeAllExcept(pins); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, k.removeAllExcept(pins))
 		check(k, old.Pin(), next.Pin())
 	}
-	if err := k.removeAllExcept([]string{next.Pin()}); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, k.removeAllExcept([]string{next.Pin()}))
 	check(k, next.Pin())
 	check(NewKeyring(datadir.Dir(dir), cfg.Passphrase), next.Pin())
 	if _, err := k.Get(old.Pin()); !errors.Is(err, errNoKey) {
@@ -183,17 +158,11 @@ func TestKeyringFollowsCertificates(t *testing.T) {
 	ca, other := testCA(t), testCA(t)
 	k := NewKeyring(datadir.Dir(t.TempDir()), new(config.Config).Passphrase)
 	for _, ca := range []*mtls.CA{other, ca} {
-		if err := k.Save(ca); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, k.Save(ca))
 	}
 	earlier, err := ca.Earlier(time.Now().Add(-48 * time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := k.updateCerts([]*x509.Certificate{other.Certificate(), earlier.Certificate()}); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
+	require.NoError(t, k.updateCerts([]*x509.Certificate{other.Certificate(), earlier.Certificate()}))
 	for pin, want := range map[string]*mtls.CA{ca.Pin(): earlier, other.Pin(): other} {
 		if got, err := k.Get(pin); err != nil || !got.Certificate().Equal(want.Certificate()) {
 			t.Errorf("the key of %s has another certificate: %v", want.Certificate().Subject, err)
@@ -208,9 +177,7 @@ func TestSavedKeyIsNotDecryptedAgain(t *testing.T) {
 		return []byte("a passphrase of this test alone"), nil
 	})
 	old, next := testCA(t), testCA(t)
-	if err := errors.Join(k.Save(old), k.Save(next), k.removeAllExcept([]string{old.Pin(), next.Pin()}), k.removeAllExcept([]string{next.Pin()})); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(k.Save(old), k.Save(next), k.removeAllExcept([]string{old.Pin(), next.Pin()}), k.removeAllExcept([]string{next.Pin()})))
 	if got, err := k.Get(""); err != nil || got.Pin() != next.Pin() || reads != 2 {
 		t.Errorf("after a rotation: %v, and the passphrase was read %d times for two keys", err, reads)
 	}

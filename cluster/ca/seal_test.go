@@ -6,6 +6,8 @@ import (
 	"time"
 
 	mtls "github.com/mqcluster/mqcluster/tls"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // A secret opens with its CA and under its name, and in no other way.
@@ -13,9 +15,8 @@ func TestSeal(t *testing.T) {
 	var cas [2]*mtls.CA
 	for i := range cas {
 		var err error
-		if cas[i], err = mtls.NewCA("0123456789abcdef", time.Now()); err != nil {
-			t.Fatal(err)
-		}
+		cas[i], err = mtls.NewCA("0123456789abcdef", time.Now())
+		require.NoError(t, err)
 	}
 	plain := []byte("open sesame")
 	sealed, _ := sealWith(cas[0], "a", plain)

@@ -14,15 +14,14 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/raftlog"
 	"github.com/mqcluster/mqcluster/cluster/snapshot"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 const mib = 1 << 20
 
 func noError(t testing.TB, errs ...error) {
 	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(errs...))
 }
 
 func TestBudget(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/seed"
 )
 
@@ -15,9 +16,7 @@ import (
 func logOfTerms(t rapid.TB, terms []uint64) raft.LogStore {
 	log := raft.NewInmemStore()
 	for i, term := range terms {
-		if err := log.StoreLog(&raft.Log{Index: uint64(i + 1), Term: term, AppendedAt: time.Unix(0, int64(1000+i))}); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, log.StoreLog(&raft.Log{Index: uint64(i + 1), Term: term, AppendedAt: time.Unix(0, int64(1000+i))}))
 	}
 	return log
 }

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
@@ -94,9 +95,7 @@ func (n *testNetwork) openWithCA(ca *authority, cfg Config) *Mesh {
 		Addresses: func(node string) (string, bool) { addr, ok := n.addrs[node]; return addr, ok },
 		Dial:      n.DialContext, Listen: n.Listen,
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() {
 		if err := m.Close(); err != nil {
 			t.Error(err)
@@ -110,9 +109,7 @@ func (n *testNetwork) openWithCA(ca *authority, cfg Config) *Mesh {
 func (n *testNetwork) connect(node string) net.Conn {
 	n.t.Helper()
 	c, err := n.DialContext(n.t.Context(), "tcp", n.addrs[node])
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	require.NoError(n.t, err)
 	n.t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -121,9 +118,7 @@ func (n *testNetwork) connect(node string) net.Conn {
 func mustDial(t *testing.T, from *Mesh, peer, proto string) net.Conn {
 	t.Helper()
 	c, err := from.Dial(t.Context(), peer, proto)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -145,17 +140,12 @@ func echo(peer string, c net.Conn) {
 
 func ask(t *testing.T, c net.Conn, text string) string {
 	t.Helper()
-	if err := c.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Write([]byte(text)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.SetReadDeadline(time.Now().Add(5*time.Second)))
+	_, err := c.Write([]byte(text))
+	require.NoError(t, err)
 	buf := make([]byte, 256)
 	n, err := c.Read(buf)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return string(buf[:n])
 }
 
@@ -163,8 +153,6 @@ func ask(t *testing.T, c net.Conn, text string) string {
 func value(t *testing.T, m prometheus.Metric) float64 {
 	t.Helper()
 	var out dto.Metric
-	if err := m.Write(&out); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, m.Write(&out))
 	return out.GetCounter().GetValue() + out.GetGauge().GetValue()
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestDialTellsWhoIsThere(t *testing.T) {
@@ -131,9 +133,7 @@ func TestServerRefusesStrangers(t *testing.T) {
 
 		// The open protocol is there for those without a certificate.
 		c := tls.Client(network.connect("b"), &tls.Config{RootCAs: network.ca.pool, ServerName: "b", NextProtos: []string{ProtoJoin}})
-		if err := c.Handshake(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, c.Handshake())
 		if who := <-served; who != "join" {
 			t.Errorf("got %q", who)
 		}
@@ -227,9 +227,7 @@ func TestWriteHasADeadline(t *testing.T) {
 		b.Start()
 		t.Cleanup(func() { close(stop) })
 		c := mustDial(t, a, "b", ProtoForward)
-		if err := c.SetDeadline(time.Now().Add(time.Hour)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, c.SetDeadline(time.Now().Add(time.Hour)))
 		buf := make([]byte, 1<<20)
 		var err error
 		for range 1000 {
@@ -251,15 +249,11 @@ func TestCloseEndsEverything(t *testing.T) {
 		b.Start()
 		c := mustDial(t, a, "b", ProtoForward)
 		ask(t, c, "x")
-		if err := b.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, b.Close())
 		if _, err := c.Read(make([]byte, 1)); err == nil {
 			t.Error("still open")
 		}
-		if err := a.Close(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, a.Close())
 		if _, err := a.Dial(t.Context(), "b", ProtoForward); !errors.Is(err, ErrClosed) {
 			t.Errorf("got %v", err)
 		}
@@ -290,9 +284,7 @@ func TestDisconnectEndsOnePeer(t *testing.T) {
 // This test uses the kernel's sockets, because the message depends on their error.
 func TestPortInUseIsSaid(t *testing.T) {
 	other, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer other.Close()
 	_, err = Open(t.Context(), Config{Node: "b", Listen: other.Addr().String()}, Deps{TLS: nodeTLS{}})
 	if err == nil || !strings.Contains(err.Error(), "in use by another process") {
@@ -322,14 +314,10 @@ func TestHTTP(t *testing.T) {
 		post := func(c *http.Client, size int) (int, string) {
 			t.Helper()
 			resp, err := c.Post("http://b/who", "text/plain", bytes.NewReader(bytes.Repeat([]byte("x"), size)))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer resp.Body.Close()
 			body, err := io.ReadAll(resp.Body)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			return resp.StatusCode, string(body)
 		}
 		client := a.HTTPClient("b", ProtoControl)

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // A restarted pod keeps its name, which still resolves to its old address.
@@ -43,9 +45,7 @@ func TestDialFallsBackToTheSourceAddress(t *testing.T) {
 						t.Errorf("before b has connected: %v", err)
 					}
 				}
-				if err := reach(t, b, "a"); err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, reach(t, b, "a"))
 				if name == "silent" {
 					if err := <-early; err != nil {
 						t.Errorf("the dial that was waiting when b connected: %v", err)
@@ -83,9 +83,7 @@ func TestDialUsesTheSourcesOfAnotherNode(t *testing.T) {
 			m.Handle(ProtoControl, echo)
 			m.Start()
 		}
-		if err := reach(t, b, "c"); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, reach(t, b, "c"))
 		a.AddPeerIPs(map[string]string{"b": "b.invalid"}) // not an IP address
 		if err := reach(t, a, "b"); !errors.Is(err, errNoHost) {
 			t.Fatalf("before a has the sources of c: %v", err)

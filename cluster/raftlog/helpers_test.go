@@ -5,15 +5,15 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func noError(t testing.TB, errs ...error) {
 	t.Helper()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(errs...))
 }
 
 // openLog is Open on the real disk.

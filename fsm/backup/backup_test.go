@@ -16,6 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/backup"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -29,9 +30,7 @@ func records(t testing.TB) (out [][2][]byte) {
 	t.Helper()
 	add := func(k string, m proto.Message) {
 		v, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		out = append(out, [2][]byte{[]byte(k), v})
 	}
 	out = append(out,
@@ -54,20 +53,13 @@ func streamOf(t testing.TB, records [][2][]byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	w, err := backup.NewWriter(&out, header)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	for _, r := range records {
-		if err := w.Put(r[0], r[1]); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, w.Put(r[0], r[1]))
 	}
-	if err := w.PutCA(backup.CA{Cert: []byte("cert"), Key: []byte("key")}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := w.End(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, w.PutCA(backup.CA{Cert: []byte("cert"), Key: []byte("key")}))
+	_, err = w.End()
+	require.NoError(t, err)
 	return out.Bytes()
 }
 
@@ -80,13 +72,9 @@ func shortRecords(t testing.TB) [][2][]byte {
 func seal(t testing.TB, data []byte) ([]byte, backup.Key) {
 	t.Helper()
 	secret, recipient, err := backup.GenerateKey()
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	to, err := backup.ParseRecipient(recipient)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	var out bytes.Buffer
 	w, err := backup.Encrypt(&out, to)
 	if err == nil {
@@ -95,13 +83,9 @@ func seal(t testing.TB, data []byte) ([]byte, backup.Key) {
 	if err == nil {
 		err = w.Close()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	key, err := backup.ParseSecretKey(secret)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return out.Bytes(), key
 }
 
@@ -121,9 +105,7 @@ func TestRoundTrip(t *testing.T) {
 		got = append(got, [2][]byte{bytes.Clone(k), bytes.Clone(v)})
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if d := cmp.Diff(records(t), got); d != "" {
 		t.Error(d)
 	}
@@ -193,9 +175,8 @@ func TestCutStreamIsRefused(t *testing.T) {
 	var newer bytes.Buffer
 	later := header
 	later.Level = fsm.Level + 1
-	if _, err := backup.NewWriter(&newer, later); err != nil {
-		t.Fatal(err)
-	}
+	_, err := backup.NewWriter(&newer, later)
+	require.NoError(t, err)
 	if _, err := backup.Read(&newer, nil); err == nil || !strings.Contains(err.Error(), "this version supports only") {
 		t.Errorf("a newer level: %v", err)
 	}
@@ -207,22 +188,17 @@ func TestPassphrase(t *testing.T) {
 	}
 	for _, sealed := range []string{"correct horse", "\ufeffcorrect horse"} { // with a byte order mark
 		to, err := backup.PassphraseRecipient([]byte(sealed))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		var file bytes.Buffer
 		w, err := backup.Encrypt(&file, to)
 		if err == nil {
 			_, err = w.Write(stream(t))
 		}
-		if err = errors.Join(err, w.Close()); err != nil {
-			t.Fatal(err)
-		}
+		err = errors.Join(err, w.Close())
+		require.NoError(t, err)
 		for phrase, ok := range map[string]bool{"correct horse": true, "battery staple": false} {
 			key, err := backup.PassphraseKey([]byte(phrase))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if _, err := open(file.Bytes(), key, nil); (err == nil) != ok {
 				t.Errorf("%s: %v", phrase, err)
 			}
@@ -245,9 +221,7 @@ func TestWriteFile(t *testing.T) {
 	there := func(want string) {
 		t.Helper()
 		names, err := os.ReadDir(dir)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		got, _ := os.ReadFile(path)
 		if want == "" && len(names) != 0 || want != "" && (len(names) != 1 || string(got) != want) {
 			t.Errorf("there is %v with %q, want %q", names, got, want)
@@ -258,9 +232,7 @@ func TestWriteFile(t *testing.T) {
 		t.Errorf("an error of the writer: %v", err)
 	}
 	there("")
-	if err := write("whole", nil); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, write("whole", nil))
 	there("whole")
 	if err := write("half", broken); !errors.Is(err, broken) {
 		t.Errorf("an error of the writer: %v", err)
@@ -287,14 +259,10 @@ func TestGoldenStream(t *testing.T) {
 	path := filepath.Join("testdata", "v1", "stream")
 	short := streamOf(t, shortRecords(t))
 	if os.Getenv("UPDATE_GOLDEN") != "" {
-		if err := os.WriteFile(path, short, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(path, short, 0o600))
 	}
 	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	whole, err := backup.Read(bytes.NewReader(want), nil)
 	if err != nil || whole.Contents.Records != 5 || whole.Index != 42 {
 		t.Errorf("%+v %v", whole, err)

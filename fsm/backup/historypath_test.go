@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestHistoryPath(t *testing.T) {
@@ -28,9 +30,7 @@ func TestFindHistory(t *testing.T) {
 		{HistoryPath(file), ""},
 		{filepath.Join(HistoryPath(file), "key"), HistoryPath(file)},
 	} {
-		if err := os.MkdirAll(step.create, 0o700); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.MkdirAll(step.create, 0o700))
 		if got, err := FindHistory(Disk{}, file); got != step.want || err != nil {
 			t.Errorf("with %s: got %q, want %q", step.create, got, step.want)
 		}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // offer plays a node that has these segments, each with its name as its content.
@@ -31,9 +33,7 @@ func newSegmentStore(t *testing.T, dir string) (SegmentStore, Key) {
 	secret, recipient, err := GenerateKey()
 	key, keyErr := ParseSecretKey(secret)
 	store, storeErr := OpenSegmentStore(Disk{}, dir, recipient)
-	if err := errors.Join(err, keyErr, storeErr); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(err, keyErr, storeErr))
 	return store, key
 }
 
@@ -117,17 +117,13 @@ func TestSegmentsWithPassphrase(t *testing.T) {
 	dir, phrase := t.TempDir(), []byte("correct horse")
 	for _, copied := range []int{1, 0} {
 		store, err := OpenPassphraseSegmentStore(Disk{}, dir, phrase)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if c, err := store.Update(offer("1.sst")); err != nil || c.Copied != copied {
 			t.Fatalf("%+v, %v", c, err)
 		}
 	}
 	key, err := PassphraseKey(phrase)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if got, err := readSegment(key, dir, "1.sst"); got != "1.sst" {
 		t.Errorf("read %q, %v", got, err)
 	}

@@ -37,7 +37,7 @@ const lru = "github.com/hashicorp/golang-lru/v2"
 var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
 
 // forAllTests are the helpers that every test may use.
-var forAllTests = []string{"internal/poll", "test/memnet", "test/seed", "test/testcert"}
+var forAllTests = []string{"internal/poll", "test/memnet", "test/require", "test/seed", "test/testcert"}
 
 // domain is what every part above it may use.
 var domain = []string{"mqtt/topics", "mqtt/session", "auth"}
@@ -158,6 +158,7 @@ var layers = []layer{
 	{dir: "test/fleet", uses: []string{"test", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "test/memnet"},
 	{dir: "test/inprocess", uses: []string{"cmd/mqcluster/app", "cmd/mqcluster/cli", "node", "config", "cluster/consensus", "cluster/raftlog", "internal/process", "internal/localcluster"}},
+	{dir: "test/require"},
 	{dir: "test/seed"},
 	{dir: "test/testcert"},
 	{dir: "test/internal/openapi", uses: []string{"api"}},

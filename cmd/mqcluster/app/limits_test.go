@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 const limitsPage = "docs/reference/limits.md"
@@ -19,9 +20,7 @@ const limitsPage = "docs/reference/limits.md"
 func repositoryFile(t *testing.T, file string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../../" + file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return string(text)
 }
 

@@ -14,15 +14,14 @@ import (
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // verbs runs command lines at a node that pretends, and returns what they print.
 func verbs(t *testing.T) func(args ...string) (out, errs string, code int) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "mq") // a socket's path is short
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	socket := filepath.Join(dir, "s")
 	f := &fakeNode{users: map[string]api.User{}, acls: map[string]api.Acl{}, tokens: map[string]api.TokenInfo{}}
@@ -31,9 +30,7 @@ func verbs(t *testing.T) func(args ...string) (out, errs string, code int) {
 		ListSessions: s.ListSessions, EndSession: s.EndSession, ShowSession: s.ShowSession, KickClient: s.KickClient, PurgeSession: s.PurgeSession,
 	}
 	server, err := admin.Open(t.Context(), admin.Config{Socket: socket}, admin.Deps{Operations: operations, Logger: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = server.Close() })
 	return func(args ...string) (string, string, int) {
 		var out, errs bytes.Buffer
@@ -49,9 +46,7 @@ func verbs(t *testing.T) func(args ...string) (out, errs string, code int) {
 func TestControlCharacters(t *testing.T) {
 	run := verbs(t)
 	file := filepath.Join(t.TempDir(), "bad.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, "%q: 1\n", "lo\x1b[2J\u009b\ng"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "%q: 1\n", "lo\x1b[2J\u009b\ng"), 0o600))
 	for _, args := range [][]string{
 		{"ban", "add", "client", hostile, "--reason", hostile}, {"ban", "list"}, {"ban", "remove", "client", hostile}, {"ban", "remove", "client", hostile},
 		{"session", "list", "--limit", "3"}, {"session", "show", hostile}, {"session", "end", hostile}, {"session", "purge", hostile},
@@ -94,9 +89,7 @@ func TestLogControlCharacters(t *testing.T) {
 			app := fakeApp()
 			app.Err, app.Env = &errs, nil
 			log, done, err := app.openLog(config.Log{Level: "info", Format: format, Output: output}, new(slog.LevelVar))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			log.Info(hostile, "client", hostile, hostile, fmt.Errorf("no %s", hostile))
 			done()
 			line := errs.String()

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/reference"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 var (
@@ -27,9 +28,7 @@ func referenceSections(t *testing.T, app *App) map[string]string {
 		t.Fatalf("mqcluster docs exited with %d", code)
 	}
 	content, err := os.ReadFile(filepath.Join(dir, "cli.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	page := strings.NewReplacer("&lt;", "<", `\*`, "*", `\_`, "_").Replace(string(content))
 	bodies := referenceHeading.Split(page, -1)[1:]
 	sections := map[string]string{}

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // Scripts were written against the commands and flags of each release.
@@ -17,9 +19,7 @@ func TestReleasedVerbs(t *testing.T) {
 func checkCommands(t *testing.T, release string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", release+".txt"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	root := fakeApp().Root()
 	for line := range strings.Lines(string(text)) {
 		name, flags, _ := strings.Cut(strings.TrimSpace(line), " --")

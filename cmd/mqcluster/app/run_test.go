@@ -20,6 +20,7 @@ import (
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // stubNode is a Node without a network.
@@ -61,9 +62,7 @@ func (s *stubNode) Close() error {
 func TestNotify(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "n")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer systemd.Close()
 	stub := &stubNode{left: make(chan struct{}), hang: make(chan struct{})}
 	app := fakeApp()
@@ -76,14 +75,10 @@ func TestNotify(t *testing.T) {
 	go func() { ended <- app.Main(t.Context(), []string{"run"}) }()
 	hear := func() string {
 		t.Helper()
-		if err := systemd.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, systemd.SetReadDeadline(time.Now().Add(10*time.Second)))
 		text := make([]byte, 100)
 		n, err := systemd.Read(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return string(text[:n])
 	}
 	if got, want := hear(), "EXTEND_TIMEOUT_USEC=60000000\nSTATUS=not ready: no lease"; got != want {
@@ -212,9 +207,7 @@ func TestLog(t *testing.T) {
 			var out bytes.Buffer
 			app := &App{Console: &cli.Console{Err: &out, Env: test.env}}
 			logger, done, err := app.openLog(test.config, new(slog.LevelVar))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer done()
 			logger.Debug("not this")
 			logger.With("node", "a").WithGroup("g").Warn("hello", "k", "v")
@@ -229,16 +222,12 @@ func TestLog(t *testing.T) {
 func TestSavedToken(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	for _, text := range []string{"token\n", "\xef\xbb\xbftoken\r\n", "\xff\xfet\x00o\x00k\x00e\x00n\x00\n\x00"} {
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		if got, err := (&App{}).readJoinToken("", path); got != "token" || err != nil {
 			t.Errorf("%q: %q, %v", text, got, err)
 		}
 	}
-	if err := os.WriteFile(path, []byte("#\n\xe4"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(path, []byte("#\n\xe4"), 0o600))
 	if got, err := (&App{}).readJoinToken("", path); err == nil || !strings.Contains(err.Error(), "is not UTF-8: see line 2") {
 		t.Errorf("a token in an old code page: %q, %v", got, err)
 	}

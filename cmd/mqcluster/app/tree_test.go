@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/reference"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // Every verb explains itself and shows how it is used.
@@ -87,14 +88,10 @@ func TestHelpGolden(t *testing.T) {
 	}
 	file := filepath.Join("testdata", "help.txt")
 	if os.Getenv("UPDATE_GOLDEN") != "" {
-		if err := os.WriteFile(file, got.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(file, got.Bytes(), 0o644))
 	}
 	want, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if diff := cmp.Diff(string(want), got.String()); diff != "" {
 		t.Error(diff)
 	}
@@ -107,9 +104,7 @@ var substitution = regexp.MustCompile(`"\$\([^)]*\)"`)
 // flags that exist. Those in blocks "sh on=…" are run as well, by make quickstart.
 func TestDocumentedCommandsParse(t *testing.T) {
 	files, err := filepath.Glob(filepath.Join("..", "..", "..", "docs", "*", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	files = append(files, filepath.Join("..", "..", "..", "docs", "runbook.md"), filepath.Join("..", "..", "..", "docs", "benchmarks.md"), filepath.Join("..", "..", "..", "README.md"), filepath.Join("..", "..", "..", "deploy", "grafana", "README.md"))
 	found := 0
 	for _, file := range files {
@@ -117,9 +112,7 @@ func TestDocumentedCommandsParse(t *testing.T) {
 			continue // TestExamplesParse reads where it comes from; the other has none
 		}
 		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		fenced := false
 		for line := range strings.SplitSeq(strings.ReplaceAll(string(text), "\\\n", " "), "\n") {
 			if strings.HasPrefix(strings.TrimSpace(line), "```") {

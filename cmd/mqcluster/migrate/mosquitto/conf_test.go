@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // tree is Files in memory.
@@ -74,9 +76,7 @@ func TestParseConfig(t *testing.T) {
 		"/etc/mosquitto/conf.d/B.conf": "max_queued_messages 4000\nunheard_of 1\n",
 		"/etc/mosquitto/conf.d/README": "max_queued_messages 1\n",
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	sec := Security{PasswordFile: "/etc/mosquitto/passwd", ACLFile: "/etc/mosquitto/acl", AnonymousSet: true}
 	want := &Config{
 		Listeners: []Listener{
@@ -117,9 +117,7 @@ func TestBridgeOptions(t *testing.T) {
 		"bridge_protocol_version mqttv50\nbridge_outgoing_retain true":                               {},
 	} {
 		cfg, _, err := ParseConfig("m", tree{"m": "connection b\n" + lines})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		want.File, want.Line, want.Name = "m", 1, "b"
 		if diff := cmp.Diff([]Bridge{want}, cfg.Bridges); diff != "" {
 			t.Errorf("%s: %s", lines, diff)
@@ -145,9 +143,7 @@ func TestListeners(t *testing.T) {
 		{"socket", "listener 0 /run/m.sock\n", []string{"0 /run/m.sock"}},
 	} {
 		cfg, _, err := ParseConfig("m", tree{"m": tt.conf})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		var got []string
 		for _, l := range cfg.Listeners {
 			text := regexp.MustCompile(` +`).ReplaceAllString(strings.TrimSpace(strings.Join([]string{
@@ -186,9 +182,7 @@ func TestEveryOption(t *testing.T) {
 	for _, name := range documented {
 		name = strings.Replace(name, "auth_opt_*", "auth_opt_x", 1)
 		_, notes, err := ParseConfig("m", tree{"m": "auth_plugin x\n" + name + " 1\n", "1/a.conf": ""})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if n := notes[len(notes)-1]; n.Why == "" || strings.Contains(n.Why, "not a known setting of mosquitto") {
 			t.Errorf("%s has no answer: %s", name, n)
 		}

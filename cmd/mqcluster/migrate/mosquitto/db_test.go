@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // What the fixture holds, one line for each thing, as describe says it. Mosquitto
@@ -47,9 +48,7 @@ client raw user "ann" unsure never
 // TestReadDatabase reads a file that Debian's mosquitto 2.0.11 wrote (makeFixture).
 func TestReadDatabase(t *testing.T) {
 	data, err := os.ReadFile("testdata/v6.db")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	checkDatabase(t, data)
 }
 
@@ -61,9 +60,7 @@ func TestRealDatabase(t *testing.T) {
 	}
 	data := makeFixture(t)
 	if os.Getenv("UPDATE") != "" {
-		if err := os.WriteFile("testdata/v6.db", data, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile("testdata/v6.db", data, 0o644))
 	}
 	checkDatabase(t, data)
 }
@@ -197,9 +194,7 @@ func TestStaleUsers(t *testing.T) {
 
 func TestBadDatabases(t *testing.T) {
 	good, err := os.ReadFile("testdata/v6.db")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	huge := bytes.Clone(good)
 	binary.BigEndian.PutUint32(huge[27:], 0xffffffff)
 	future := bytes.Clone(good)
@@ -269,9 +264,7 @@ func TestLostRecords(t *testing.T) {
 
 func FuzzDatabase(f *testing.F) {
 	good, err := os.ReadFile("testdata/v6.db")
-	if err != nil {
-		f.Fatal(err)
-	}
+	require.NoError(f, err)
 	f.Add(good)
 	for _, version := range []int{3, 4, 5} {
 		w := &dbWriter{version: version}
@@ -391,22 +384,16 @@ func makeFixture(t *testing.T) []byte {
 	t.Helper()
 	dir := t.TempDir()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	addr := l.Addr().String()
 	_, port, _ := net.SplitHostPort(addr)
 	_ = l.Close()
 	conf := filepath.Join(dir, "m.conf")
 	text := fmt.Sprintf("listener %s 127.0.0.1\nallow_anonymous true\npersistence true\npersistence_location %s/\nuser root\n", port, dir)
-	if err := os.WriteFile(conf, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(conf, []byte(text), 0o644))
 	broker := exec.CommandContext(t.Context(), "mosquitto", "-c", conf)
 	broker.Cancel = func() error { return broker.Process.Signal(os.Interrupt) }
-	if err := broker.Start(); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, broker.Start())
 	if !poll.Until(time.Minute, 10*time.Millisecond, func() bool { c, err := net.Dial("tcp", addr); return err == nil && c.Close() == nil }) {
 		t.Fatal("mosquitto does not listen")
 	}
@@ -427,14 +414,10 @@ func makeFixture(t *testing.T) []byte {
 	run("mosquitto_pub", "-V", "5", "-t", "r/two", "-r", "-m", "with properties", "-D", "publish", "content-type", "text")
 	// Nothing acknowledges QoS 0: whoever reads the message back knows that it arrived.
 	run("mosquitto_sub", "-t", "r/two", "-C", "1", "-W", "60")
-	if err := broker.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, broker.Process.Signal(os.Interrupt))
 	_ = broker.Wait()
 	data, err := os.ReadFile(filepath.Join(dir, "mosquitto.db"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return data
 }
 
@@ -447,13 +430,9 @@ type rawClient struct {
 func dialRaw(t *testing.T, addr string) *rawClient {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
-	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, c.SetDeadline(time.Now().Add(time.Minute)))
 	return &rawClient{t, c}
 }
 
@@ -463,9 +442,8 @@ func (c *rawClient) send(first byte, parts ...any) {
 	for _, p := range parts {
 		body = fmt.Append(body, p)
 	}
-	if _, err := c.Write(append([]byte{first, byte(len(body))}, body...)); err != nil {
-		c.t.Fatal(err)
-	}
+	_, err := c.Write(append([]byte{first, byte(len(body))}, body...))
+	require.NoError(c.t, err)
 }
 
 // recv reads until a packet of that type came.
@@ -473,12 +451,10 @@ func (c *rawClient) recv(kind byte) {
 	c.t.Helper()
 	for {
 		head := make([]byte, 2)
-		if _, err := io.ReadFull(c, head); err != nil {
-			c.t.Fatal(err)
-		}
-		if _, err := io.CopyN(io.Discard, c, int64(head[1])); err != nil {
-			c.t.Fatal(err)
-		}
+		_, err := io.ReadFull(c, head)
+		require.NoError(c.t, err)
+		_, err = io.CopyN(io.Discard, c, int64(head[1]))
+		require.NoError(c.t, err)
 		if head[0]>>4 == kind {
 			return
 		}

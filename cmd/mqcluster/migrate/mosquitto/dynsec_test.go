@@ -9,18 +9,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // TestParseDynsec reads a file that the plugin of 2.0.11 wrote.
 func TestParseDynsec(t *testing.T) {
 	data, err := os.ReadFile("testdata/dynamic-security.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	d, notes, err := ParseDynsec("ds.json", data)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if diff := cmp.Diff(DynsecDefault{Receive: true, Unsubscribe: true}, d.Default); diff != "" {
 		t.Error(diff)
 	}
@@ -62,9 +59,7 @@ func TestDynsecPriorities(t *testing.T) {
 		"groups":[{"groupname":"g","roles":[{"rolename":"low"},{"rolename":"g"}]},{"groupname":"h","roles":[{"rolename":"h"}]}],
 		"roles":[{"rolename":"low"},{"rolename":"high"},{"rolename":"g"},{"rolename":"h"}],
 		"defaultACLAccess":{"future":true,"unsubscribe":false},"anonymousGroup":"nobody"}`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	if diff := cmp.Diff([]string{"high", "low", "h", "g"}, d.Clients[0].Roles); diff != "" || len(d.Clients) != 2 || d.Clients[1].Hash != "" {
 		t.Error(diff, d.Clients)
 	}
@@ -80,9 +75,7 @@ func TestDynsecPriorities(t *testing.T) {
 
 func FuzzDynsec(f *testing.F) {
 	data, err := os.ReadFile("testdata/dynamic-security.json")
-	if err != nil {
-		f.Fatal(err)
-	}
+	require.NoError(f, err)
 	f.Add(data)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		d, notes, err := ParseDynsec("f", data)

@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // TestParsePasswords reads a file that mosquitto_passwd of 2.0.11 wrote.
 func TestParsePasswords(t *testing.T) {
 	data, err := os.ReadFile("testdata/passwd")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	users, notes := ParsePasswords("passwd", data)
 	if len(users) != 2 || len(notes) != 2 {
 		t.Fatal(users, notes)
@@ -59,9 +59,7 @@ func TestPasswordLines(t *testing.T) {
 
 func FuzzPasswords(f *testing.F) {
 	data, err := os.ReadFile("testdata/passwd")
-	if err != nil {
-		f.Fatal(err)
-	}
+	require.NoError(f, err)
 	f.Add(data)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		users, notes := ParsePasswords("p", data)
