@@ -51,10 +51,13 @@ func (f *fakeCluster) Connections(context.Context, api.ConnectionQuery) (api.Pag
 func (f *fakeCluster) SessionPage(context.Context, api.SessionQuery) (api.Page[api.SessionState], error) {
 	return api.Page[api.SessionState]{Items: []api.SessionState{{Session: api.Session{Client: "c"}, State: api.SessionAway}}}, nil
 }
-func (f *fakeCluster) WatchClients(ctx context.Context, _ api.None, yield func(api.ClientEvent) error) error {
-	if err := yield(api.ClientEvent{Kind: api.ClientConnected, Client: "c", Node: "a"}); err != nil {
-		return err
-	}
+
+// subscribeDelay is how long WatchClients takes to reach the other nodes.
+const subscribeDelay = 300 * time.Millisecond
+
+func (f *fakeCluster) WatchClients(ctx context.Context, _ api.None, _ func(api.ClientEvent) error) error {
+	time.Sleep(subscribeDelay)
+	api.Listening(ctx)
 	<-ctx.Done()
 	return nil
 }

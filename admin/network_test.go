@@ -23,6 +23,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/require"
 	"github.com/mqcluster/mqcluster/test/testcert"
 )
 
@@ -103,9 +104,7 @@ func openBounded(t *testing.T, config Config, r prometheus.Registerer, more ...f
 	}
 	var err error
 	s.server, err = Open(t.Context(), config, deps)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() {
 		if err := s.server.Close(); err != nil {
 			t.Error(err)
@@ -136,9 +135,7 @@ type ask struct {
 func (s *secured) do(c ask) *http.Response {
 	s.t.Helper()
 	response, err := s.try(c)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, err)
 	s.t.Cleanup(func() { _ = response.Body.Close() })
 	return response
 }
@@ -315,9 +312,7 @@ func TestProblems(t *testing.T) {
 	} {
 		r := s.do(tt.ask)
 		var p api.Problem
-		if err := json.NewDecoder(r.Body).Decode(&p); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, json.NewDecoder(r.Body).Decode(&p))
 		if r.StatusCode != tt.status || p.Status != tt.status || p.Kind != tt.kind || p.Detail == "" || p.Type != "urn:mqcluster:problem:"+string(tt.kind) {
 			t.Errorf("%s %s: %d %+v", tt.ask.method, tt.ask.path, r.StatusCode, p)
 		}
@@ -404,6 +399,18 @@ func testWatchEnds(t *testing.T) {
 	_, _ = io.Copy(io.Discard, r.Body) // it ends
 }
 
+func TestWatchBeginsWhenItListens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openInMemory(t)
+		token, _ := s.tokens.add("v", api.RoleViewer)
+		start := time.Now()
+		r := s.do(ask{method: "GET", path: "/v1/watch/clients", token: token})
+		if took := time.Since(start); r.StatusCode != 200 || took < subscribeDelay || took >= keepAliveInterval {
+			t.Errorf("%s after %v, want 200 after %v", r.Status, took, subscribeDelay)
+		}
+	})
+}
+
 // The dashboard may load nothing from elsewhere, and is only read.
 func TestDashboardFiles(t *testing.T) {
 	s := openSecured(t)
@@ -435,9 +442,7 @@ func TestRemoteClient(t *testing.T) {
 		t.Error(err)
 	}
 	made, err := c.CreateAPIToken(t.Context(), api.APITokenRequest{Name: "x", Role: api.RoleViewer})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	all, err := c.ListAPITokens(t.Context())
 	if err != nil || len(all) != 2 {
 		t.Error(all, err)

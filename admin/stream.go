@@ -131,18 +131,26 @@ func (r *route) watchHandler(s *Server) http.HandlerFunc {
 		// Close ends streams instead of waiting for them.
 		defer context.AfterFunc(s.streamCtx, func() { cancel(nil) })()
 		out := &eventWriter{out: newStreamWriter(w, r.MediaType()), lines: r.Event == ""}
-		if out.comment("mqcluster") != nil {
-			return
+		// A client may act as soon as the stream has begun, and expects to see the result.
+		begin := sync.OnceFunc(func() {
+			if err := out.comment("mqcluster"); err != nil {
+				cancel(err)
+			}
+		})
+		if r.Method != http.MethodGet {
+			begin()
 		}
 		var beating sync.WaitGroup
 		beating.Go(func() { out.keepAlive(ctx, cancel) })
-		auditCtx, done := s.beginAudit(ctx, r, q.Elem().Interface())
+		auditCtx, done := s.beginAudit(api.OnListening(ctx, begin), r, q.Elem().Interface())
 		yield := reflect.MakeFunc(r.Func.Type().In(2), func(args []reflect.Value) []reflect.Value {
+			begin()
 			err := out.send(r.Event, args[0].Interface())
 			return []reflect.Value{reflect.ValueOf(&err).Elem()}
 		})
 		_, err := r.call(auditCtx, q.Elem(), yield)
 		done(err)
+		begin()
 		cancel(nil)
 		beating.Wait()
 		if err != nil && req.Context().Err() == nil {

@@ -18,11 +18,26 @@ type (
 	Ask[A any] func(ctx context.Context) (A, error)
 	// Do takes a request: a struct, or a string that names the object.
 	Do[Q, A any] func(ctx context.Context, q Q) (A, error)
-	// Watch calls yield for each event, until ctx ends or yield fails.
+	// Watch calls yield for each event, until ctx ends or yield fails. If its method is GET, it must soon either
+	// yield or call Listening.
 	Watch[Q, E any] func(ctx context.Context, q Q, yield func(E) error) error
 	// Download writes a backup.
 	Download func(ctx context.Context, q BackupRequest, w io.Writer) error
 )
+
+type listeningKey struct{}
+
+// OnListening returns a context for a Watch, with which Listening calls f.
+func OnListening(ctx context.Context, f func()) context.Context {
+	return context.WithValue(ctx, listeningKey{}, f)
+}
+
+// Listening tells the caller of a Watch that it will get every event from now on.
+func Listening(ctx context.Context) {
+	if f, ok := ctx.Value(listeningKey{}).(func()); ok {
+		f()
+	}
+}
 
 // None is a request or a response without content.
 type None struct{}

@@ -178,19 +178,34 @@ func (s *Service) WatchClients(ctx context.Context, _ api.None, yield func(api.C
 	defer wg.Wait()
 	defer cancel()
 	followed := map[string]bool{}
-	tick := time.NewTicker(eventsPollTimeout)
-	defer tick.Stop()
-	for {
+	follow := func() (started []chan struct{}) {
 		for _, m := range s.Store.Members() {
 			if !followed[m.Node] {
 				followed[m.Node] = true
-				wg.Go(func() { s.pollClientEvents(ctx, m.Node, out) })
+				polled := make(chan struct{})
+				started = append(started, polled)
+				wg.Go(func() { s.pollClientEvents(ctx, m.Node, out, sync.OnceFunc(func() { close(polled) })) })
 			}
 		}
+		return started
+	}
+	starting, stop := context.WithTimeout(ctx, listing.NodeTimeout)
+	defer stop()
+	for _, polled := range follow() {
+		select {
+		case <-polled:
+		case <-starting.Done():
+		}
+	}
+	api.Listening(ctx)
+	tick := time.NewTicker(eventsPollTimeout)
+	defer tick.Stop()
+	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
+			follow()
 		case e := <-out:
 			if err := yield(e); err != nil {
 				return err
@@ -199,11 +214,13 @@ func (s *Service) WatchClients(ctx context.Context, _ api.None, yield func(api.C
 	}
 }
 
-// pollClientEvents long-polls a member for client events, and sends them to out until ctx ends.
-func (s *Service) pollClientEvents(ctx context.Context, member string, out chan<- api.ClientEvent) {
+// pollClientEvents long-polls a member for client events, and sends them to out until ctx ends. It calls polled
+// after each poll. The first one only fixes where the events begin.
+func (s *Service) pollClientEvents(ctx context.Context, member string, out chan<- api.ClientEvent, polled func()) {
 	after := uint64(eventsFromNow)
 	for ctx.Err() == nil {
 		a, err := s.eventsRPC.CallMember(ctx, member, eventsRequest{after, eventsPollTimeout.Milliseconds()})
+		polled()
 		if err != nil {
 			after = eventsFromNow // the node may have restarted by the time it responds again
 			cluster.Pause(ctx, eventsRetryDelay)

@@ -154,6 +154,11 @@ func PublishItem(m api.Message) *logpb.Item {
 func (s *Service) Tail(ctx context.Context, q api.TailQuery, yield func(api.TailEvent) error) error {
 	t := s.Broker.Trace(broker.TraceOptions{Filter: q.Filter, Payload: api.TailPayload})
 	defer t.Close()
+	select {
+	case <-s.Forwarder.Synced():
+		api.Listening(ctx)
+	case <-ctx.Done():
+	}
 	for {
 		messages, missed := t.Read(ctx)
 		if ctx.Err() != nil {
