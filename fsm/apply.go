@@ -55,6 +55,7 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 			if err := a.applyEntry(l.Index, l.Data); err != nil {
 				s.deps.Halt(fmt.Errorf("apply Raft log entry %d: %w", l.Index, err))
 			}
+			a.indexChangedBans()
 			a.notePause(l.Term, before)
 			a.reassignScheduled()
 			a.digestEntry(l.Index, l.Data)
@@ -131,6 +132,7 @@ type applier struct {
 	// needsSplit is set after a range of retained messages was deleted, which later entries must see in Pebble.
 	needsSplit   bool
 	hasNewFilter bool // lastFilterID has to be stored
+	bansChanged  bool // see indexChangedBans
 	// deferPolicy is set during a bulk change, after which the policy of users and ACLs is rebuilt once.
 	deferPolicy bool
 	index       uint64

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func by(actor string) *logpb.By {
@@ -31,9 +32,7 @@ func (r *tape) same() {
 		r.t.Fatalf("in one batch the log leads to another state:\n%s", diff)
 	}
 	st, err := loadState(r.store.gen.Load().db, "a")
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, err)
 	if diff := cmp.Diff(
 		[]any{len(r.store.state.bans), r.store.state.banDue, fmt.Sprint(r.store.state.audit), r.store.state.latestACLVersion(), len(r.store.state.aclVersions), r.store.state.secrets, r.store.Bans().Len(), r.store.Reached()},
 		[]any{len(st.bans), st.banDue, fmt.Sprint(st.audit), st.latestACLVersion(), len(st.aclVersions), st.secrets, st.visible.bans.Len(), st.visible.reached},
@@ -49,13 +48,9 @@ func TestBans(t *testing.T) {
 		return ok
 	}
 	for _, b := range [][2]string{{"address", "192.0.2.0/24"}, {"address", "2001:db8::/64"}, {"user", "dev1"}, {"client", "c1"}} {
-		if err := r.ban(b[0], b[1], 10_000); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, r.ban(b[0], b[1], 10_000))
 	}
-	if err := r.ban("address", "198.51.100.1/32", 0); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, r.ban("address", "198.51.100.1/32", 0))
 	for _, b := range [][2]string{{"address", "192.0.2.1/24"}, {"address", "x"}, {"user", ""}, {"client", "a\x00b"}, {"planet", "x"}} {
 		if err := r.ban(b[0], b[1], 0); !errors.Is(err, ErrRefused) {
 			t.Errorf("%v: %v", b, err)
@@ -92,13 +87,8 @@ func TestBans(t *testing.T) {
 
 // TestAutomaticBans leave room for an operator's, and do not change them.
 func TestAutomaticBans(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow under the race detector, and no test of concurrency")
-	}
 	r := newTape(t)
-	if err := r.ban("client", "c", 0); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, r.ban("client", "c", 0))
 	auto := func(value string) error {
 		return r.admin("a", &logpb.Item{Kind: &logpb.Item_BanPut{BanPut: &logpb.BanPut{Kind: "client", Value: value, Lifetime: 1, Automatic: true}}}).Err
 	}
@@ -122,6 +112,11 @@ func TestAutomaticBans(t *testing.T) {
 	if err := r.ban("client", "by the operator", 0); err != nil {
 		t.Errorf("one more by the operator: %v", err)
 	}
+	r.stamp += 2e9
+	r.apply(r.pack("a"))
+	if n := r.store.Bans().Len(); n != 2 {
+		t.Errorf("%d bans are left after the automatic ones have expired, want the operator's 2", n)
+	}
 }
 
 func TestAudit(t *testing.T) {
@@ -139,12 +134,10 @@ func TestAudit(t *testing.T) {
 	var got []string
 	read := func(most int) {
 		got = nil
-		if err := r.store.Audit(func(a *logpb.Audit) bool {
+		require.NoError(t, r.store.Audit(func(a *logpb.Audit) bool {
 			got = append(got, fmt.Sprintf("%s %s %s: %s", a.By.Actor, a.By.Operation, a.By.Subject, a.Outcome))
 			return len(got) < most
-		}); err != nil {
-			t.Fatal(err)
-		}
+		}))
 	}
 	read(100)
 	want := []string{"uid 7 acl/set x: because", `uid 0 (root) user/add dev1: user "dev1" exists already`, "uid 0 (root) user/add dev1: "}
@@ -207,9 +200,7 @@ func TestAclVersions(t *testing.T) {
 	}
 	r.same()
 	for i := range maxACLVersions + 5 {
-		if err := set("root", "user:u", fmt.Sprint("f", i)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, set("root", "user:u", fmt.Sprint("f", i)))
 	}
 	if v := r.store.Versions(); len(v) != maxACLVersions || v[0].Version != r.store.state.latestACLVersion()-maxACLVersions+1 {
 		t.Errorf("%d versions are kept", len(v))

@@ -44,7 +44,7 @@ func (a *applier) applyBanPut(c *logpb.BanPut) error {
 	}
 	a.bans[key] = rec
 	a.setProto(namedKey(keyBan, key), rec)
-	a.setBans(a.visible.bans.With(banOf(rec)))
+	a.bansChanged = true
 	a.emit(Event{Kind: EventPolicy})
 	return nil
 }
@@ -59,10 +59,9 @@ func (a *applier) applyBanRemove(c *logpb.BanRemove) error {
 }
 
 func (a *applier) deleteBan(key string) {
-	rec := a.bans[key]
 	delete(a.bans, key)
 	a.del(namedKey(keyBan, key))
-	a.setBans(a.visible.bans.Without(rec.Kind, rec.Value))
+	a.bansChanged = true
 }
 
 func (a *applier) deleteExpiredBans() {
@@ -74,10 +73,20 @@ func (a *applier) deleteExpiredBans() {
 			a.deleteBan(key)
 		}
 	}
+	a.indexChangedBans()
 }
 
-// setBans makes b the bans that logins are checked against, and recomputes when the first one expires.
-func (st *state) setBans(b *auth.Bans) {
+// indexChangedBans calls indexBans if any ban has changed. That reads all bans, so it is done once for many changes.
+func (a *applier) indexChangedBans() {
+	if a.bansChanged {
+		a.bansChanged = false
+		a.indexBans()
+	}
+}
+
+// indexBans rebuilds the set of bans that logins are checked against, and recomputes when the first one expires.
+func (st *state) indexBans() {
+	b := auth.NewBans(mapValues(st.bans, banOf))
 	st.banDue = 0
 	for _, rec := range st.bans {
 		if rec.ExpiresAt != 0 && (st.banDue == 0 || rec.ExpiresAt < st.banDue) {

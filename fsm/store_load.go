@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -35,7 +34,7 @@ func loadState(db *pebble.DB, node string) (*state, error) {
 	}
 	st.refreshMembers()
 	st.reloadLimits()
-	st.setBans(auth.NewBans(mapValues(st.bans, banOf)))
+	st.indexBans()
 	st.policy = st.buildPolicy(uint64(session.At(st.applied, 0)))
 	st.recountTenants()
 	if err := st.loadLastPostings(db); err != nil {
