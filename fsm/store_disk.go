@@ -212,7 +212,9 @@ func (s *Store) validateTable(path string) error {
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	table, err := sstable.NewReader(context.Background(), file, pebble.DefaultOptions().MakeReaderOptions())
+	options := pebble.DefaultOptions().MakeReaderOptions()
+	options.Filters = map[string]sstable.FilterPolicy{tableFilter.Name(): tableFilter} // or that block is not verified
+	table, err := sstable.NewReader(context.Background(), file, options)
 	if err != nil {
 		_ = file.Close() // Nothing was written.
 	} else {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
 )
 
 func (s *Store) pebbleOptions() *pebble.Options {
@@ -27,6 +28,9 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		// compaction replaces, so they are not huge.
 		TargetFileSizes: [...]int64{8 << 20, 8 << 20, 8 << 20, 16 << 20, 16 << 20, 16 << 20, 16 << 20},
 	}
+	// A block with a large value may not fit into the cache, and is then read from the file for every lookup. So
+	// such a value starts a block of its own, and a Bloom filter answers the lookups of keys that do not exist.
+	o.Levels[0].BlockSizeThreshold, o.Levels[0].FilterPolicy = 1, tableFilter // the other levels inherit them
 	o.Experimental.SpanPolicyFunc = tableSpanPolicy
 	// A compaction over several levels would rewrite tables that could just be moved.
 	o.Experimental.MultiLevelCompactionHeuristic = pebble.NoMultiLevel{}
@@ -37,6 +41,9 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	}
 	return o
 }
+
+// tableFilter is the Bloom filter of every table. A version that does not know it ignores it.
+const tableFilter = bloom.FilterPolicy(10)
 
 // tableSpanPolicy makes Pebble put messages, and history records, in SSTables of their own. Their keys only
 // grow, so these tables overlap no others and move down the levels without being rewritten.

@@ -182,15 +182,14 @@ func (v *view) retainedForTopic(topic string, after []byte, upTo session.Pos, yi
 	if len(after) > 0 && bytes.Compare(after, k[1:]) >= 0 {
 		return nil
 	}
-	value, closer, err := v.snap.Get(k)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
-	}
+	it, err := v.snap.NewIter(&pebble.IterOptions{UseL6Filters: true}) // Get would not use the last level's Bloom filters
 	if err != nil {
 		return err
 	}
-	_, err = v.yieldRetained(value, upTo, yield)
-	return errors.Join(err, closer.Close())
+	if it.SeekPrefixGE(k) {
+		_, err = v.yieldRetained(it.Value(), upTo, yield)
+	}
+	return errors.Join(err, it.Close())
 }
 
 // yieldRetained decodes a retained message and passes it to yield, unless it has expired or is newer than

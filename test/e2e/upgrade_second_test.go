@@ -72,7 +72,7 @@ func upgradeIntegrations(t *testing.T, u *rollingUpgrade) {
 	old := u.Nodes[1]
 	old.CLI("acl", "set", "user:"+user, "allow both $aws/#")
 	upgraded := u.await(nodeUpgraded, 0)
-	// This comes first, because retained lookups are slow once a table on disk has the image next to their topics.
+	// This comes first, because a released node looks up topics slowly once the image is next to them on disk.
 	homeAssistant(persistent("ha", 3600), 1)(t, old.Connect, upgraded.Connect)
 	firmwareUpdate(t, upgraded.Connect, old.Connect)
 	watch := old.Connect(clean("watch"))
