@@ -124,6 +124,8 @@ concurrent = $$(for dir in $$($(GO) list -f '{{.Dir}}' $(call units,$(RACE_PKGS)
 e2e = MQCLUSTER_BIN=$(abspath $(PROGRAM)) WEED_BIN=$(abspath $(WEED))
 # The tests of test/e2e that run their nodes inside the test, as a pattern for -run.
 in_process = $(shell test/e2e/in-process.sh)
+# Tests that do not measure memory spend a quarter of their CPU time on garbage collection without this.
+fewer_collections = GOGC=400
 # The long proofs explore new seeds, unless TEST_SEED gives one.
 new_seed = TEST_SEED=$${TEST_SEED:-random}
 # $(call conda,directory,package): install a program from conda-forge.
@@ -269,11 +271,11 @@ test: unit integration smoke ## run unit, integration and smoke (needs only Go; 
 
 .PHONY: unit
 unit: ## run the unit tests; PKGS, RUN
-	$(call gotest,-timeout 20m $(test_flags) $(call units,$(PKGS)),unit)
+	$(fewer_collections) $(call gotest,-timeout 20m $(test_flags) $(call units,$(PKGS)),unit)
 
 .PHONY: integration
 integration: build ## run the tests whose nodes run inside the test, on virtual time; RUN
-	$(e2e) $(call gotest,-count=1 -timeout 45m $(if $(RUN),,-run '$(in_process)') $(test_flags) ./test/e2e,integration)
+	$(fewer_collections) $(e2e) $(call gotest,-count=1 -timeout 45m $(if $(RUN),,-run '$(in_process)') $(test_flags) ./test/e2e,integration)
 
 .PHONY: smoke
 smoke: build ## run one end-to-end test with real processes

@@ -5,6 +5,7 @@ package node
 
 import (
 	"context"
+	"crypto"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -57,6 +58,8 @@ type Deps struct {
 	// the network through the context of Open; see package sockets.
 	Now     func() time.Duration
 	Storage *consensus.Storage
+	// NewServerKeys is that of ca.Deps.
+	NewServerKeys func() ([]crypto.Signer, error)
 }
 
 // Node is one running member of the cluster, with all of its components.
@@ -113,6 +116,7 @@ type Node struct {
 	// serving is set once Open has tried to open the client listeners.
 	serving   atomic.Bool
 	admitting atomic.Bool   // the broker may accept clients
+	served    atomic.Bool   // admitting has been true
 	wasMember atomic.Bool   // the replicated state has listed this node as a member
 	observed  atomic.Uint64 // Raft index up to which events have been dispatched
 	left      chan struct{} // closed when the node has left the cluster

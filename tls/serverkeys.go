@@ -34,10 +34,16 @@ func NewServerKeys() ([]crypto.Signer, error) {
 // ServerKeys returns the keys for which to issue the node's next client-facing certificates. Devices pin keys,
 // so existing ones are reused. If there are none, it returns the node's own key, which clients have seen so
 // far, and a new RSA key.
-func (i *Identity) ServerKeys() ([]crypto.Signer, error) {
+func (i *Identity) ServerKeys() ([]crypto.Signer, error) { return i.ServerKeysOr(nil) }
+
+// ServerKeysOr is ServerKeys with a replacement for NewServerKeys, unless generate is nil.
+func (i *Identity) ServerKeysOr(generate func() ([]crypto.Signer, error)) ([]crypto.Signer, error) {
+	if generate == nil {
+		generate = NewServerKeys
+	}
 	c := i.current.Load()
 	if len(c.serverCerts) == 0 {
-		keys, err := NewServerKeys()
+		keys, err := generate()
 		if own, ok := c.meshCert.PrivateKey.(crypto.Signer); ok && err == nil {
 			keys[0] = own
 		}

@@ -5,6 +5,7 @@ package ca
 
 import (
 	"context"
+	"crypto"
 	"crypto/x509"
 	"log/slog"
 	"net"
@@ -39,8 +40,10 @@ type Deps struct {
 	OnTrustChange func()
 	// CountClients returns how many of this node's clients are connected with a certificate of the issuer.
 	CountClients func(issuer *x509.Certificate) int
-	Logger       *slog.Logger
-	Registerer   prometheus.Registerer
+	// NewServerKeys, if not nil, replaces mtls.NewServerKeys for the node's first keys. It is for tests.
+	NewServerKeys func() ([]crypto.Signer, error)
+	Logger        *slog.Logger
+	Registerer    prometheus.Registerer
 }
 
 // Authority is the CA service of one node. It forwards signing and rotation requests to the Raft leader.
@@ -54,6 +57,7 @@ type Authority struct {
 	secrets       *Secrets
 	onTrustChange func()
 	countClients  func(issuer *x509.Certificate) int
+	newServerKeys func() ([]crypto.Signer, error)
 	log           *slog.Logger
 
 	renewal      renewBackoff
@@ -82,7 +86,7 @@ func Open(d Deps) (*Authority, error) {
 	a := &Authority{
 		cfg: d.Config, cluster: d.Cluster, consensus: d.Consensus, store: d.Store, identity: d.Identity,
 		keyring: d.Keyring, secrets: d.Secrets, onTrustChange: d.OnTrustChange, log: d.Logger, certGauge: newCertGauge(),
-		countClients: d.CountClients,
+		countClients: d.CountClients, newServerKeys: d.NewServerKeys,
 	}
 	c := d.Cluster
 	a.keyRPC = cluster.Serve(c, "/v1/ca", a.handleKeyRequest).WithSlowTimeout()

@@ -50,12 +50,12 @@ func JournalPath(dir string, n int) string {
 // createJournal creates both journal files in the state after a reset, with the generations gen and gen+1. It
 // fills them with zeros, so that later writes allocate no blocks. It is durable on return.
 func createJournal(fs FileSystem, dir string, size int64, id, gen uint64) error {
+	content := make([]byte, size)
 	for n := range 2 {
 		f, err := fs.OpenFile(JournalPath(dir, n), os.O_CREATE|os.O_TRUNC|os.O_WRONLY)
 		if err != nil {
 			return fmt.Errorf("create the journal: %w", err)
 		}
-		content := make([]byte, size)
 		encodeRecord(content, id, gen+uint64(n), 0, nil)
 		err = fs.WriteAt(f, content, 0)
 		if err := errors.Join(err, fs.Sync(f), f.Close()); err != nil {

@@ -52,6 +52,9 @@ func (n *Node) settings(extra []string) []string {
 			extra = append([]string{"--listener", l}, extra...)
 		}
 	}
+	if inprocess.Of(n.t) != nil { // A hash takes no virtual time, so its cost shows nothing.
+		extra = slices.Concat(cheap, extra)
+	}
 	return append([]string{
 		"--drain.delay", "0s", "--listener", "tls,address=" + n.TLS + n.cluster.options.TLS,
 		"--listener", "tcp,allow_plaintext=true,allow_anonymous=true,address=" + n.Plain,

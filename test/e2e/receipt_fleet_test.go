@@ -67,6 +67,7 @@ func TestWhoMissedABroadcast(t *testing.T) {
 		connect(clean(""), "cmd/all")
 		n.Connect(clean("backend")).Pub("cmd/all", 1, false, "close")
 		awake.Messages(1, patience)
+		time.Sleep(time.Millisecond) // A device counts as older than the messages of the millisecond in which it came.
 		connect(persistent("new", 3600), "cmd/all")
 
 		var out string

@@ -60,14 +60,15 @@ func Of(t testing.TB) *Bubble {
 	return nil
 }
 
-// Test runs f in a new Bubble, in parallel with other tests. The virtual clock starts at the real time, because
-// the nodes compare it with the modification times of files. The test fails if a goroutine outlives it.
+// Test runs f in a new Bubble, in parallel with other tests. The virtual clock starts near the real time, because
+// the nodes compare it with the modification times of files, and at a whole minute, so that their periodic work has
+// the same phase in every run. The test fails if a goroutine outlives it.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Parallel()
 	defer bubbles.Delete(t.Name())
 	var ticks atomic.Int64
 	var id atomic.Value
-	now, ended := time.Now(), make(chan any, 1)
+	now, ended := time.Now().Truncate(time.Minute).Add(time.Minute), make(chan any, 1)
 	go func() {
 		defer func() { ended <- recover() }()
 		synctest.Test(t, func(inner *testing.T) {

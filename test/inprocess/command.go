@@ -3,11 +3,14 @@ package inprocess
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"fmt"
 	"io"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/app"
@@ -15,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/sockets"
 	"github.com/mqcluster/mqcluster/node"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // build is the version that nodes and commands report.
@@ -43,8 +47,16 @@ func Command(ctx context.Context, env []string, stdin io.Reader, stdout, stderr 
 // openNode is node.Open with leases that follow the virtual clock.
 func openNode(ctx context.Context, cfg config.Config, deps node.Deps) (*node.Node, error) {
 	deps.Now = func() time.Duration { return time.Since(time.Unix(0, 0)) }
+	deps.NewServerKeys = func() ([]crypto.Signer, error) {
+		keys, _ := serverKeys.LoadOrStore(cfg.Node.ID, sync.OnceValues(mtls.NewServerKeys))
+		shared, err := keys.(func() ([]crypto.Signer, error))()
+		return slices.Clone(shared), err
+	}
 	return node.Open(ctx, cfg, deps)
 }
+
+// serverKeys lets the nodes of all tests that have one ID share their first RSA key, which is costly to generate.
+var serverKeys sync.Map
 
 // Output implements localcluster.Runner.
 func (b *Bubble) Output(ctx context.Context, env []string, stdin string, args ...string) (string, error) {

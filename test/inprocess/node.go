@@ -121,7 +121,6 @@ func (i *instance) Write(p []byte) (int, error) {
 
 // run runs the command line until it returns or crashes, and returns the exit code.
 func (i *instance) run(env, args []string) int {
-	defer i.node.Store(nil) // Cobra keeps every command's flags in a global table, and through them the instance.
 	defer i.host.Kill()
 	defer i.terminate()
 	program := app.New(&cli.Console{In: strings.NewReader(""), Out: i, Err: i, Env: env}, build, i.open)
@@ -182,10 +181,20 @@ func copyDir(from, to string) error {
 		if info.IsDir() {
 			return os.Mkdir(target, info.Mode())
 		}
-		data, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		return errors.Join(os.WriteFile(target, data, info.Mode()), os.Chtimes(target, time.Time{}, info.ModTime()))
+		return errors.Join(copyFile(path, target, info.Mode()), os.Chtimes(target, time.Time{}, info.ModTime()))
 	})
+}
+
+func copyFile(from, to string, mode fs.FileMode) error {
+	source, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	target, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY, mode)
+	if err != nil {
+		return err
+	}
+	_, err = target.ReadFrom(source)
+	return errors.Join(err, target.Close())
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -150,7 +149,7 @@ func apiTokenCreateCommand(r *cli.Remote) *cobra.Command {
 	cmd.Flags().Var(cli.DurationFlag(&request.TTL), "ttl", "how long the API token is valid; 0 means until it is removed")
 	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print only the token")
 	cmd.Flags().BoolVar(&link, "link", false, "print only a link that logs in to the dashboard; api.listen must be a loopback address")
-	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(strings.Fields("viewer operator admin"), cobra.ShellCompDirectiveNoFileComp))
+	cli.CompleteFlag(cmd, "role", "viewer", "operator", "admin")
 	return cmd
 }
 

@@ -26,7 +26,7 @@ func (p *partialFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&p.only, "only", nil, "restore only users, acls or retained into the running cluster, instead of creating a new cluster")
 	cmd.Flags().StringVar(&p.parts.Filter, "filter", "", "restore only retained messages that match this topic filter")
 	cmd.Flags().BoolVar(&p.parts.Overwrite, "overwrite", false, "overwrite existing records that differ from the backup")
-	_ = cmd.RegisterFlagCompletionFunc("only", cobra.FixedCompletions([]string{"users", "acls", "retained"}, cobra.ShellCompDirectiveNoFileComp))
+	cli.CompleteFlag(cmd, "only", "users", "acls", "retained")
 }
 
 // parse converts the values of --only into p.parts, and checks that the flags are consistent.

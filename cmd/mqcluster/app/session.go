@@ -50,10 +50,10 @@ shows the number and size of its queued messages and the age of the oldest one.`
 	}
 	cmd.Flags().StringVar(&request.Prefix, "prefix", "", "list only client IDs with this prefix")
 	cmd.Flags().StringVar(&request.State, "state", "", "list only sessions that are connected (or online) or away (or offline)")
-	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions([]string{api.SessionConnected, api.SessionAway}, cobra.ShellCompDirectiveNoFileComp))
+	cli.CompleteFlag(cmd, "state", api.SessionConnected, api.SessionAway)
 	cmd.Flags().IntVar(&request.Limit, "limit", defaultSessionLimit, "maximum number of sessions to list")
 	cmd.Flags().StringVar(&request.Sort, "sort", "", "sort by queue (most messages), bytes (largest queue) or oldest (oldest message) (default: by client ID)")
-	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions([]string{"queue", "bytes", "oldest"}, cobra.ShellCompDirectiveNoFileComp))
+	cli.CompleteFlag(cmd, "sort", "queue", "bytes", "oldest")
 	return cmd
 }
 

@@ -42,8 +42,7 @@ func shareSetCommand(r *cli.Remote) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&strategy, "strategy", "", "spread, topic, client or first")
-	_ = cmd.RegisterFlagCompletionFunc("strategy",
-		cobra.FixedCompletions([]string{"spread", "topic", "client", "first"}, cobra.ShellCompDirectiveNoFileComp))
+	cli.CompleteFlag(cmd, "strategy", "spread", "topic", "client", "first")
 	return cmd
 }
 

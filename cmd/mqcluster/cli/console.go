@@ -64,6 +64,9 @@ func (a *Console) Run(ctx context.Context, tree func() *cobra.Command, args []st
 	root.SetFlagErrorFunc(wrapFlagError)
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetArgs(args)
+	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
+		registerCompletions(root)
+	}
 	err := root.ExecuteContext(ctx)
 	if failed := a.Out.(*escapingWriter).firstErr.Load(); err == nil && failed != nil {
 		err = fmt.Errorf("cannot print the result: %w", *failed)

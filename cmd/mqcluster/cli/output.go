@@ -25,7 +25,7 @@ func (o *Output) AddFlag(app *Console, cmd *cobra.Command) {
 		return nil
 	}
 	cmd.PersistentFlags().VarP(flagValue{"format", func() string { return o.format }, set}, "output", "o", "output format: table, wide (no truncation) or json")
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "wide", "json"}, cobra.ShellCompDirectiveNoFileComp))
+	CompleteFlag(cmd, "output", "table", "wide", "json")
 }
 
 // JSON reports whether -o json was chosen.

@@ -69,8 +69,8 @@ of the last hour. A ~ marks a time that the device's node did not report.`,
 	flags.StringVar(&q.Sort, "sort", "", "sort by client, user, last-seen, first-seen, reconnects or connections (default: client)")
 	flags.BoolVar(&q.Reverse, "reverse", false, "reverse the order")
 	flags.IntVar(&q.Limit, "limit", pageSize, "maximum number of devices to list")
-	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions([]string{"online", "offline", "flapping"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("sort", cobra.FixedCompletions([]string{"client", "user", "last-seen", "first-seen", "reconnects", "connections"}, cobra.ShellCompDirectiveNoFileComp))
+	cli.CompleteFlag(cmd, "state", "online", "offline", "flapping")
+	cli.CompleteFlag(cmd, "sort", "client", "user", "last-seen", "first-seen", "reconnects", "connections")
 	return cmd
 }
 

@@ -70,7 +70,7 @@ missing, a warning says where.`,
 	f.BoolVar(&bom, "bom", false, "start CSV output with a UTF-8 byte order mark, for Excel")
 	// This flag replaces the parent command's, which does not accept csv.
 	f.StringVarP(&format, "output", "o", "table", "output format: table, wide (no truncation), json or csv")
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats, cobra.ShellCompDirectiveNoFileComp))
+	cli.CompleteFlag(cmd, "output", formats...)
 	return cmd
 }
 
