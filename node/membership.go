@@ -101,6 +101,9 @@ func (n *Node) CannotRejoin(why error) { n.operator.CannotRejoin(why) }
 // LeftOut reports whether the node has stopped serving because the cluster was recovered without it.
 func (n *Node) LeftOut() bool { return n.members.SplitStatus().Yields }
 
+// HasServed reports whether the node has been able to accept clients at any time since it was opened.
+func (n *Node) HasServed() bool { return n.served.Load() }
+
 // Ready returns whether the node can serve clients, and if not, why. /readyz responds with it.
 func (n *Node) Ready() api.Readiness { return n.operator.Ready() }
 

@@ -90,6 +90,7 @@ func (n *Node) updateAdmission() {
 	admit := n.hasLease() && n.access.CachesReady() && n.forming.initialNodes() == nil
 	if admit {
 		n.rebuild.finish()
+		n.served.Store(true)
 	}
 	// A draining node keeps its lease, and disconnects its clients at its own pace.
 	n.broker.SetServing(admit)

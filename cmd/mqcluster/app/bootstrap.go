@@ -120,30 +120,25 @@ func watchForRemoval(ctx context.Context, running Node, log *slog.Logger) bool {
 		}
 		return confirmed
 	}
-	poll := time.NewTicker(readinessPollInterval)
-	defer poll.Stop()
-	split, canSplit := running.(interface{ LeftOut() bool })
-	for checkedAt, hadLease := time.Now(), false; ; {
-		if !hadLease && running.Ready().Lease {
-			hadLease = true
-			poll.Reset(removalCheckInterval)
-		}
-		if (!hadLease || canSplit && split.LeftOut()) && time.Since(checkedAt) >= removalCheckInterval {
-			if removed(false) {
-				return true
-			}
-			checkedAt = time.Now()
-		}
+	member, ok := running.(interface {
+		HasServed() bool
+		LeftOut() bool
+	})
+	for ok {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-running.Left(): // The node has found its removal in its own Raft log.
-			return !hadLease && removed(true)
+			return !member.HasServed() && removed(true)
 		case <-running.Asked():
 			return false
-		case <-poll.C:
+		case <-time.After(removalCheckInterval):
+			if (!member.HasServed() || member.LeftOut()) && removed(false) {
+				return true
+			}
 		}
 	}
+	return false
 }
 
 func (a *App) secretCommand() *cobra.Command {
