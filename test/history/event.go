@@ -59,6 +59,9 @@ const (
 	// nodes has a FaultBegin for each and one FaultEnd.
 	FaultBegin Kind = "fault begins"
 	FaultEnd   Kind = "fault ends"
+	// From ProgressDue to ProgressOver, no publisher with a rate may wait for longer than Due, unless that is 0.
+	ProgressDue  Kind = "progress due"
+	ProgressOver Kind = "progress over"
 )
 
 // The kinds of Event of a register: something that is read and written whole.

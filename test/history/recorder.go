@@ -86,6 +86,13 @@ func (r *Recorder) Stop(node string) { r.Add(Event{Kind: Stopping, Node: node}) 
 // Reset notes that every client's connection to a node is broken, just before it is.
 func (r *Recorder) Reset(node string) { r.Add(Event{Kind: Reset, Node: node}) }
 
+// ExpectProgress notes that no publisher may wait for longer than limit until EndProgress, even during a fault. With
+// 0, the waits are only measured.
+func (r *Recorder) ExpectProgress(limit time.Duration) { r.Add(Event{Kind: ProgressDue, Due: limit}) }
+
+// EndProgress ends the time that ExpectProgress began.
+func (r *Recorder) EndProgress() { r.Add(Event{Kind: ProgressOver}) }
+
 // FaultBegin notes that a fault begins, just before it does. nodes are those that
 // it touches, as clients know them; none means all. name is unique in the run.
 func (r *Recorder) FaultBegin(name string, nodes ...string) {

@@ -27,6 +27,9 @@ func (c *Conn) Incoming() *Stream { return c.in }
 // Outgoing returns the direction that this end writes.
 func (c *Conn) Outgoing() *Stream { return c.out }
 
+// Unacknowledged returns how many of the bytes written have not arrived at the other host. See package sockets.
+func (c *Conn) Unacknowledged() int { return c.out.unacknowledged() }
+
 // Read implements net.Conn.
 func (c *Conn) Read(p []byte) (int, error) {
 	n, err := c.in.read(p)

@@ -2,11 +2,12 @@
 // for a socket keeps virtual time from advancing, but one that waits for this network does not.
 //
 // As on the loopback interface, all hosts share one address space. A host only decides which links its
-// connections use, and which of them end when it fails. There are no keep-alive probes and no retransmission
-// timeouts: a connection over a link that is cut waits until the link is restored or an end gives up.
+// connections use, and which of them end when it fails. There are no keep-alive probes, and a connection
+// over a link that is cut waits until the link is restored or an end gives up.
 package memnet
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -96,10 +97,13 @@ type Link struct {
 
 	mu              sync.Mutex
 	cut             bool
-	changed         chan struct{} // closed and replaced when cut changes
+	changed         chan struct{} // closed and replaced when cut or mtu changes
 	latency, jitter time.Duration
 	bandwidth       int       // bytes per second; 0 means unlimited
 	busyUntil       time.Time // when the bytes that were written so far have left
+	mtu             int       // 0 means unlimited
+	loss            float64
+	retransmission  time.Duration
 	bytes           int64
 }
 
@@ -109,15 +113,38 @@ func (l *Link) SetCut(cut bool) {
 	defer l.mu.Unlock()
 	if l.cut != cut {
 		l.cut = cut
-		close(l.changed)
-		l.changed = make(chan struct{})
+		l.announce()
 	}
+}
+
+// announce wakes the readers that wait for the link to change. l.mu is held.
+func (l *Link) announce() {
+	close(l.changed)
+	l.changed = make(chan struct{})
+}
+
+// SetMTU makes writes of more than so many bytes wait, as on a path that silently drops large packets. Whatever
+// follows them on their connection waits too. 0 lifts the limit.
+func (l *Link) SetMTU(bytes int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mtu != bytes {
+		l.mtu = bytes
+		l.announce()
+	}
+}
+
+// SetLoss makes the link lose a fraction of the writes. Each is repeated after timeout, which doubles every time.
+func (l *Link) SetLoss(fraction float64, timeout time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.loss, l.retransmission = fraction, timeout
 }
 
 // IsCut reports whether the link is cut.
 func (l *Link) IsCut() bool {
-	cut, _ := l.state()
-	return cut
+	largest, _ := l.state()
+	return largest < 0
 }
 
 // SetLatency makes data that is written from now on take latency, and up to jitter more.
@@ -134,7 +161,7 @@ func (l *Link) SetBandwidth(bytesPerSecond int) {
 	l.bandwidth, l.busyUntil = bytesPerSecond, time.Time{}
 }
 
-// Heal restores the link, with the network's latency and unlimited bandwidth.
+// Heal restores the link, with the network's latency and without any limit or loss.
 func (l *Link) Heal() {
 	if l.local {
 		l.SetLatency(0, 0)
@@ -142,6 +169,8 @@ func (l *Link) Heal() {
 		l.SetLatency(l.network.latency, l.network.jitter)
 	}
 	l.SetBandwidth(0)
+	l.SetLoss(0, 0)
+	l.SetMTU(0)
 	l.SetCut(false)
 }
 
@@ -158,23 +187,41 @@ func (l *Link) countBytes(n int) {
 	l.bytes += int64(n)
 }
 
-// state reports whether the link is cut, and returns a channel that is closed when that changes.
-func (l *Link) state() (cut bool, changed <-chan struct{}) {
+// state returns the size of the largest segment that crosses the link, which is negative if it is cut, and a channel
+// that is closed when that changes.
+func (l *Link) state() (largest int, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.cut, l.changed
+	if l.cut {
+		return -1, l.changed
+	}
+	return cmp.Or(l.mtu, maxSegment), l.changed
 }
 
-// transmit reserves the link for size bytes, and returns when they arrive.
-func (l *Link) transmit(size int) time.Time {
+// TCP keeps the queue before a thin link short, and the rest waits at the senders. So a small write on an idle
+// connection waits for maxQueueDelay at most.
+const (
+	maxQueueDelay = 50 * time.Millisecond
+	maxSmallWrite = 4 << 10
+)
+
+// transmit reserves the link for size bytes of a connection, and returns when they arrive.
+func (l *Link) transmit(size int, idle bool) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	sent := time.Now()
 	if l.bandwidth > 0 {
-		l.busyUntil = later(sent, l.busyUntil).Add(time.Duration(size) * time.Second / time.Duration(l.bandwidth))
-		sent = l.busyUntil
+		queue, own := max(l.busyUntil.Sub(sent), 0), time.Duration(size)*time.Second/time.Duration(l.bandwidth)
+		l.busyUntil = sent.Add(queue + own)
+		if idle && size <= maxSmallWrite {
+			queue = min(queue, maxQueueDelay+own)
+		}
+		sent = sent.Add(queue + own)
 	}
 	delay := l.latency
+	for timeout := l.retransmission; l.loss > 0 && rand.Float64() < l.loss; timeout *= 2 {
+		delay += timeout
+	}
 	if l.jitter > 0 {
 		delay += rand.N(l.jitter)
 	}
@@ -183,7 +230,7 @@ func (l *Link) transmit(size int) time.Time {
 
 // cross waits until a packet without data, such as a SYN, has crossed the link.
 func (l *Link) cross(ctx context.Context) error {
-	timer := time.NewTimer(time.Until(l.transmit(0)))
+	timer := time.NewTimer(time.Until(l.transmit(0, true)))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -191,8 +238,8 @@ func (l *Link) cross(ctx context.Context) error {
 		return ctx.Err()
 	}
 	for {
-		cut, changed := l.state()
-		if !cut {
+		largest, changed := l.state()
+		if largest >= 0 {
 			return nil
 		}
 		select {
@@ -201,13 +248,6 @@ func (l *Link) cross(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-}
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }
 
 // opError wraps err as package net does, so that callers can tell timeouts, refusals and resets apart.

@@ -112,19 +112,34 @@ func (s *Stream) Buffered() int {
 	return s.buffered
 }
 
+// unacknowledged returns how many bytes have been written and have not arrived.
+func (s *Stream) unacknowledged() int {
+	largest, _ := s.link.state()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	left := s.buffered
+	for _, next := range s.segments {
+		if s.holds > 0 || len(next.data) > largest || next.arrival.After(time.Now()) {
+			break
+		}
+		left -= len(next.data)
+	}
+	return left
+}
+
 func (s *Stream) read(p []byte) (int, error) {
 	s.reader.turn <- struct{}{}
 	defer func() { <-s.reader.turn }()
 	for {
-		cut, linkChanged := s.link.state()
+		largest, linkChanged := s.link.state()
 		s.mu.Lock()
-		n, retry, err := s.take(p, cut)
+		n, retry, err := s.take(p, largest)
 		s.mu.Unlock()
 		if n > 0 || err != nil || len(p) == 0 {
 			s.link.countBytes(n)
 			return n, err
 		}
-		if !cut {
+		if largest == maxSegment {
 			linkChanged = nil // a cut is noticed when the next segment is due
 		}
 		s.reader.wait(retry, linkChanged)
@@ -132,7 +147,7 @@ func (s *Stream) read(p []byte) (int, error) {
 }
 
 // take copies what has arrived into p. If nothing has, it returns when to try again, or zero. s.mu is held.
-func (s *Stream) take(p []byte, cut bool) (n int, retry time.Time, err error) {
+func (s *Stream) take(p []byte, largest int) (n int, retry time.Time, err error) {
 	switch {
 	case s.readerClosed:
 		return 0, retry, net.ErrClosed
@@ -142,7 +157,7 @@ func (s *Stream) take(p []byte, cut bool) (n int, retry time.Time, err error) {
 		return 0, retry, os.ErrDeadlineExceeded
 	}
 	retry = s.reader.deadline
-	for now := time.Now(); !cut && s.holds == 0 && len(s.segments) > 0 && n < len(p); {
+	for now := time.Now(); s.holds == 0 && len(s.segments) > 0 && len(s.segments[0].data) <= largest && n < len(p); {
 		next := &s.segments[0]
 		if next.arrival.After(now) {
 			if retry.IsZero() || next.arrival.Before(retry) {
@@ -210,7 +225,8 @@ func (s *Stream) put(p []byte, peerAnswers bool) (int, error) {
 
 // send appends a segment, which does not overtake earlier ones. s.mu is held.
 func (s *Stream) send(data []byte) {
-	s.segments = append(s.segments, segment{s.link.transmit(len(data)), data})
+	idle := len(s.segments) == 0 || !s.segments[len(s.segments)-1].arrival.After(time.Now())
+	s.segments = append(s.segments, segment{s.link.transmit(len(data), idle), data})
 	s.buffered += len(data)
 	if len(s.segments) == 1 {
 		s.reader.signal()

@@ -64,7 +64,7 @@ var layers = []layer{
 	{dir: "internal/units", pure: true},
 	{dir: "internal/moment", pure: true, uses: []string{"internal/units"}},
 	{dir: "internal/natural", pure: true},
-	{dir: "internal/sockets", pure: true},
+	{dir: "internal/sockets", pure: true, also: []string{"golang.org/x/sys/unix"}},
 	{dir: "internal/iolock", pure: true},
 	{dir: "internal/redact", pure: true},
 	{dir: "mqtt/playback", pure: true, uses: []string{"internal/moment", "mqtt/session", "mqtt/topics"}},
@@ -157,7 +157,8 @@ var layers = []layer{
 	// ports, and of its packages what makes certificates.
 	{dir: "test/fleet", uses: []string{"test", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "test/memnet"},
-	{dir: "test/inprocess", uses: []string{"cmd/mqcluster/app", "cmd/mqcluster/cli", "node", "config", "cluster/consensus", "cluster/raftlog", "internal/process", "internal/localcluster"}},
+	{dir: "test/inprocess", uses: []string{"cmd/mqcluster/app", "cmd/mqcluster/cli", "node", "config", "cluster/consensus", "cluster/raftlog", "internal/process", "internal/localcluster", "tls"}},
+	{dir: "test/degrade", uses: []string{"test/memnet"}},
 	{dir: "test/require"},
 	{dir: "test/seed"},
 	{dir: "test/testcert"},

@@ -46,6 +46,7 @@ func Check(events []history.Event, o Options) *Report {
 	c.judgeReceipts()
 	c.judgeTimelines()
 	c.judgeOutage()
+	c.judgeProgress()
 	return &c.report
 }
 

@@ -32,6 +32,7 @@ const (
 	RuleEarly     = "a delayed message is never early"
 	RuleExpiry    = "P2 a session ends when it is to"
 	RuleUsers     = "P11 a change of a user acts at once"
+	RuleProgress  = "P13 a fault of one node ends for the clients"
 	RuleQuota     = "flow control: no more under way than Receive Maximum"
 	RuleUndecided = "what cannot be decided is not a pass"
 	RuleForged    = "nothing arrives that was not sent, or not asked for"
@@ -65,6 +66,8 @@ type Stats struct {
 	// Silence is the longest time between two acknowledgements, outside the windows
 	// of faults.
 	Silence time.Duration
+	// Wait is the longest time for which a publisher waited while progress was due.
+	Wait time.Duration
 	// Offered is what publishers were to send outside the windows of faults,
 	// OfferedAcked what of it was acknowledged.
 	Offered, OfferedAcked int

@@ -1,0 +1,5 @@
+//go:build !linux
+
+package sockets
+
+func sendQueueBytes(uintptr) int { return 0 }
