@@ -42,9 +42,13 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 	defer s.startApplyWatchdog()()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.halted != nil {
+		return
+	}
 	defer s.state.streams.unblockViews() // makeVisible does this, unless the store halts first
-	gen := s.gen.Load()
-	a := &applier{state: s.state, db: gen.db, scratch: &s.scratch}
+	gen, first := s.gen.Load(), s.state.applied+1
+	a := &applier{state: s.state, db: gen.db, scratch: &s.scratch, blamed: first}
+	defer s.haltOnPanic(a)
 	a.beginBatch(gen.db)
 	for _, l := range logs {
 		if l.Index <= s.state.applied {
@@ -52,8 +56,10 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 		}
 		if l.Type == raft.LogCommand {
 			before := a.wallTime()
+			a.blamed = l.Index
 			if err := a.applyEntry(l.Index, l.Data); err != nil {
-				s.deps.Halt(fmt.Errorf("apply Raft log entry %d: %w", l.Index, err))
+				s.haltApply(fmt.Errorf("apply Raft log entry %d: %w", l.Index, err))
+				return
 			}
 			a.indexChangedBans()
 			a.notePause(l.Term, before)
@@ -65,12 +71,14 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 			s.deliverCutCopies(a)
 		}
 	}
+	a.blamed = first
 	a.commit()
 	if a.needsFlush && a.err == nil {
 		_, a.err = gen.db.AsyncFlush()
 	}
 	if a.err != nil {
-		s.deps.Halt(fmt.Errorf("store Raft log entries up to %d: %w", s.state.applied, a.err))
+		s.haltApply(fmt.Errorf("store Raft log entries up to %d: %w", s.state.applied, a.err))
+		return
 	}
 	s.makeVisible()
 	if s.gc != nil {
@@ -135,8 +143,11 @@ type applier struct {
 	bansChanged  bool // see indexChangedBans
 	// deferPolicy is set during a bulk change, after which the policy of users and ACLs is rebuilt once.
 	deferPolicy bool
-	index       uint64
-	posOffset   int // the next free offset within the entry at index
+	// blamed and command are the entry and the command that a panic now would be reported for.
+	blamed    uint64
+	command   *logpb.Item
+	index     uint64
+	posOffset int // the next free offset within the entry at index
 	// deferred counts the messages that the current entry has put into the queues of share groups.
 	deferred reassignBudget
 }
@@ -288,6 +299,7 @@ func (a *applier) applyCommandBatch(p *logpb.Pack) error {
 	a.commands += uint64(len(p.Items))
 	from := owner{node: p.Node, incarnation: p.Incarnation}
 	for i, it := range p.Items {
+		a.command = it
 		r, err := a.applyCommand(from, it, a.cachedTopic(i, it))
 		if err != nil {
 			return err
@@ -299,6 +311,7 @@ func (a *applier) applyCommandBatch(p *logpb.Pack) error {
 			a.emit(Event{Kind: EventResult, Pos: r.Pos, Number: p.Number, Item: i, Result: r})
 		}
 	}
+	a.command = nil
 	if m.rec.Incarnation != p.Incarnation {
 		a.closeLostConnections() // The batch has removed its own node, and may have had claims after that.
 	}
@@ -317,8 +330,10 @@ func (a *applier) applyCommand(from owner, it *logpb.Item, topic *topics.Topic[t
 		a.applyDelayedPut(k.DelayedPut, &r)
 	case *logpb.Item_Claim:
 		a.claims++
+		a.connectionChanges++
 		a.applyClaim(from, k.Claim, &r)
 	case *logpb.Item_Release:
+		a.connectionChanges++
 		a.applyRelease(k.Release, &r)
 	case *logpb.Item_Subscribe:
 		a.applySubscribe(k.Subscribe, &r)

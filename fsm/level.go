@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
@@ -67,7 +68,7 @@ const (
 	// For alarms it adds AlarmOptionsEdit, DeviceKeep, HistoryForget, HistoryPut.expect_every, the roles of a JWT in
 	// device records, the records of users, and the setting alarms.offline_thresholds. Idle connections have no receipts.
 	LevelV040 = 20
-	// LevelV050 is the level of release 0.5.0. It adds no command yet.
+	// LevelV050 is the level of release 0.5.0. Its nodes name their level when they ask for votes.
 	LevelV050 = 21
 )
 
@@ -352,6 +353,16 @@ func (st *state) setReachedLevel(level uint32) {
 }
 
 // Reached returns the highest feature level that all members ever supported at the same time, or 0 below
-// LevelIdentity. Commands of that level may be proposed; an older node that joins later halts at them.
+// LevelIdentity. Commands of that level may be proposed, because CheckNodeLevel keeps older nodes out.
 // It does not block.
 func (s *Store) Reached() uint32 { return s.visible.Load().reached }
+
+// CheckNodeLevel returns an error if a node of this feature level must not join, lead or serve clients. It would
+// halt at commands that it does not know, or silently ignore rules that it does not know. It does not block.
+func (s *Store) CheckNodeLevel(level uint32) error {
+	if reached := s.Reached(); level < reached {
+		return fault.Errorf(fault.Conflict, "the node's version is too old for this cluster, which has reached feature level %d: "+
+			"install the version of the other nodes", reached)
+	}
+	return nil
+}

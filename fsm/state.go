@@ -50,6 +50,8 @@ type state struct {
 	term     uint64 // of the last entry that was applied since the state was loaded; not stored
 	claims   int64  // connects applied since the state was loaded; not stored
 	commands uint64 // the same for all commands
+	// connectionChanges is the same for connects and disconnects together.
+	connectionChanges uint64
 
 	revokedNames int // the size of visible.revocations
 

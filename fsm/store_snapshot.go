@@ -22,6 +22,9 @@ import (
 func (s *Store) Snapshot() (raft.FSMSnapshot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.halted != nil { // Raft believes that the state has applied more.
+		return nil, s.halted
+	}
 	gen, index := s.acquireGeneration(), s.state.applied
 	pending, err := s.startCheckpointFlush(gen.db)
 	if err != nil {

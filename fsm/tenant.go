@@ -72,15 +72,6 @@ func (ts Tenants) HasDeviceRecord(client string) bool {
 	return HasDeviceRecord(client)
 }
 
-// CheckNodeLevel returns an error if a node of this feature level must not join or serve clients. One that does not know
-// tenants would let any client use their client IDs.
-func (s *Store) CheckNodeLevel(level uint32) error {
-	if level < LevelV040 && s.Tenants().Any() {
-		return fault.Errorf(fault.Conflict, "the cluster has tenants, which the node's version does not support: upgrade the node")
-	}
-	return nil
-}
-
 // with returns a copy in which the tenant of that name has the record rec, or does not exist if that is nil.
 func (ts Tenants) with(name string, rec *logpb.Tenant) Tenants {
 	next := Tenants{map[string]*Tenant{}, tenancy.Prefixes{}}
