@@ -14,11 +14,12 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 )
 
 const (
 	// keepaliveInterval is how often a batch stream carries an empty frame. streamReadTimeout is how long the
-	// receiver waits for any frame.
+	// receiver waits for any byte.
 	keepaliveInterval = 5 * time.Second
 	streamReadTimeout = 3 * keepaliveInterval
 	writeTimeout      = 5 * time.Second
@@ -136,7 +137,7 @@ func (p *proposer) openRoute(ctx context.Context) route {
 	case leader.node != p.c.cfg.Node:
 		conn, err := p.c.dialLeader(ctx, leader.node, changed, ProtoBatch)
 		if err == nil {
-			return newStreamRoute(p, conn, changed)
+			return newStreamRoute(p, &stallConn{Conn: conn}, changed)
 		}
 		p.c.log.Debug("failed to open the batch stream", "member", leader.node, "err", err)
 	default:
@@ -149,18 +150,14 @@ func (p *proposer) openRoute(ctx context.Context) route {
 }
 
 // localRoute is the route of the leader itself, which passes its batches directly to raft.
-type localRoute struct {
-	p       *proposer
-	lead    *leadership
-	watcher *proposalWatcher
-}
+type localRoute struct{ watcher *proposalWatcher }
 
 func newLocalRoute(p *proposer, lead *leadership) *localRoute {
-	return &localRoute{p: p, lead: lead, watcher: newProposalWatcher(p.c, p.c.cfg.Node, func(error) { p.handleRouteEnded() })}
+	return &localRoute{newProposalWatcher(p.c, lead, p.c.cfg.Node, func(error) { p.handleRouteEnded() })}
 }
 
 func (r *localRoute) send(b *batch) error {
-	return r.watcher.propose(r.lead, b.bufferForRaft(), b.grouped)
+	return r.watcher.propose(b.bufferForRaft(), b.grouped)
 }
 
 func (r *localRoute) close() { r.watcher.close() }
@@ -168,10 +165,12 @@ func (r *localRoute) close() { r.watcher.close() }
 // proposalWatcher runs on the leader. It proposes one node's batches in order, and waits for their futures in
 // a goroutine, to announce each commit or to report a failure.
 type proposalWatcher struct {
-	c    *Consensus
-	node string // the node whose batches these are
-	ch   chan proposal
-	once sync.Once
+	c        *Consensus
+	lead     *leadership
+	node     string // the node whose batches these are
+	appended *appendedBatches
+	ch       chan proposal
+	once     sync.Once
 }
 
 // proposal is the future of a batch that was passed to raft.
@@ -182,8 +181,9 @@ type proposal struct {
 }
 
 // newProposalWatcher starts a watcher for a node's batches. It calls onFailure for the first that fails.
-func newProposalWatcher(c *Consensus, node string, onFailure func(error)) *proposalWatcher {
-	f := &proposalWatcher{c: c, node: node, ch: make(chan proposal, 2*maxWindowBatches)}
+func newProposalWatcher(c *Consensus, lead *leadership, node string, onFailure func(error)) *proposalWatcher {
+	appended, _ := lead.appended.LoadOrStore(node, new(appendedBatches))
+	f := &proposalWatcher{c: c, lead: lead, node: node, appended: appended.(*appendedBatches), ch: make(chan proposal, 2*maxWindowBatches)}
 	c.wg.Go(func() {
 		reported := false
 		for future := range f.ch {
@@ -201,18 +201,24 @@ func newProposalWatcher(c *Consensus, node string, onFailure func(error)) *propo
 
 // propose wraps the batch in buf[entryHeadroom:] in an entry and passes it to raft, which keeps buf. If
 // grouped is true, it first waits for the group commit.
-func (f *proposalWatcher) propose(lead *leadership, buf []byte, grouped bool) (err error) {
-	var future raft.ApplyFuture
-	if grouped {
-		future, err = lead.group.join(f.node, buf)
-	} else {
-		future, err = f.c.proposeBatch(lead, buf)
-	}
+func (f *proposalWatcher) propose(buf []byte, grouped bool) error {
+	node, incarnation, number, err := peekBatchHeader(buf[entryHeadroom:])
 	if err != nil {
 		return err
 	}
-	f.ch <- proposal{future, lead.term, grouped}
-	return nil
+	if node != f.node {
+		return fmt.Errorf("received a batch of node %q from node %q", node, f.node)
+	}
+	future, err := f.appended.appendOnce(incarnation, number, func() (raft.ApplyFuture, error) {
+		if grouped {
+			return f.lead.group.join(f.node, buf)
+		}
+		return f.c.proposeBatch(f.lead, buf)
+	})
+	if future != nil && err == nil {
+		f.ch <- proposal{future, f.lead.term, grouped}
+	}
+	return err
 }
 
 // close lets the watcher's goroutine end once the pending futures have resolved.
@@ -223,12 +229,15 @@ type streamRoute struct {
 	conn  net.Conn
 	ended chan struct{}
 
-	mu sync.Mutex // serialises the writes of batches and keepalives
+	mu iolock.Mutex // serialises the writes of batches and keepalives
 }
 
 // newStreamRoute returns a route over conn. Its goroutines send keepalives, close conn when the leader
 // changes, and notify p when the stream ends.
-func newStreamRoute(p *proposer, conn net.Conn, leaderChanged <-chan struct{}) *streamRoute {
+func newStreamRoute(p *proposer, conn *stallConn, leaderChanged <-chan struct{}) *streamRoute {
+	p.mu.Lock()
+	p.stream, p.streamDelivered = conn, 0
+	p.mu.Unlock()
 	r := &streamRoute{conn: conn, ended: make(chan struct{})}
 	p.c.wg.Go(func() {
 		// The leader sends nothing. It closes the connection when it stops leading.
@@ -289,11 +298,12 @@ func (r *streamRoute) close() {
 // them in order. It closes conn and returns when the stream ends, or this node is not the leader.
 func (c *Consensus) AcceptBatches(peer string, conn net.Conn) {
 	c.serveAsLeader(peer, conn, func(lead *leadership) error {
-		f := newProposalWatcher(c, peer, func(error) { _ = conn.Close() })
+		f := newProposalWatcher(c, lead, peer, func(error) { _ = conn.Close() })
 		defer f.close()
-		rd := bufio.NewReaderSize(conn, maxBatchBytes)
+		in := &stallConn{Conn: conn}
+		rd := bufio.NewReaderSize(in, maxBatchBytes)
 		for grouped := false; ; {
-			buf, err := readFrame(conn, rd, entryHeadroom, maxFrameBytes)
+			buf, err := readFrame(in, rd, entryHeadroom, maxFrameBytes)
 			if err != nil {
 				return err
 			}
@@ -301,14 +311,7 @@ func (c *Consensus) AcceptBatches(peer string, conn net.Conn) {
 				grouped = rd.Buffered() > 0 // see batch.wireFrame
 				continue
 			}
-			node, _, _, err := peekBatchHeader(buf[entryHeadroom:])
-			if err != nil {
-				return err
-			}
-			if node != peer {
-				return fmt.Errorf("received a batch of node %q from node %q", node, peer)
-			}
-			if err := f.propose(lead, buf, grouped); err != nil {
+			if err := f.propose(buf, grouped); err != nil {
 				return err
 			}
 			grouped = false

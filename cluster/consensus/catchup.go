@@ -9,8 +9,7 @@ import (
 )
 
 const (
-	// maxAppendBytes limits one request, so that it fits in rpcTimeout at 1 MB/s. Raft limits only the number
-	// of entries, and would retry 64 large ones for ever.
+	// maxAppendBytes limits one request, which the follower holds in memory. Raft limits only the number of entries.
 	maxAppendBytes = 4 << 20
 	// progressTimeout is how long entries are kept for a follower that makes no progress.
 	progressTimeout = 3 * rpcTimeout
@@ -34,6 +33,7 @@ type followerState struct {
 	index               uint64
 	progressAt, heardAt time.Duration // its last progress, and its last response
 	installing          bool          // a snapshot is in flight, which has its own timeouts
+	appending           bool          // so has an append that is in flight
 	gotSnapshot         bool          // it was sent a snapshot, or is being sent one
 	failures            int
 }
@@ -61,11 +61,22 @@ func (p *followerTracker) recordHeartbeat(id raft.ServerID) {
 	}
 }
 
+// recordAppend records that an append to a follower begins.
+func (p *followerTracker) recordAppend(id raft.ServerID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if n, ok := p.states[id]; ok {
+		n.appending = true
+		p.states[id] = n
+	}
+}
+
 // recordFailure counts a failed request. It forgets the follower after several, or after a failed snapshot.
 func (p *followerTracker) recordFailure(id raft.ServerID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n, ok := p.states[id]
+	n.appending = false
 	if n.failures++; !ok || n.installing || n.failures >= maxFollowerFailures {
 		delete(p.states, id)
 	} else {
@@ -80,7 +91,7 @@ func (p *followerTracker) oldestNeeded(minIndex uint64) uint64 {
 	defer p.mu.Unlock()
 	oldest := noIndex
 	for id, n := range p.states {
-		if !n.installing && p.now()-n.progressAt > progressTimeout {
+		if !n.installing && !n.appending && p.now()-n.progressAt > progressTimeout {
 			delete(p.states, id)
 		} else if n.index+1 >= minIndex && (n.gotSnapshot || p.now()-n.heardAt <= p.silenceTimeout) {
 			oldest = min(oldest, n.index)
@@ -106,6 +117,7 @@ func (t catchUpTransport) AppendEntries(id raft.ServerID, target raft.ServerAddr
 	}
 	for rest := *req; ; {
 		part := takeAppend(&rest)
+		t.followers.recordAppend(id)
 		if err := t.gatedTransport.AppendEntries(id, target, &part, resp); err != nil || !resp.Success {
 			t.followers.recordFailure(id)
 			return err

@@ -107,7 +107,7 @@ func TestTakeAppend(t *testing.T) {
 func TestTransferStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
-		sender, receiver := &sendingConn{Conn: near}, withStallTimeout(far, func() { _ = far.Close() })
+		sender, receiver := &stallConn{Conn: near}, withStallTimeout(far, func() { _ = far.Close() })
 		noError(t, sender.SetDeadline(time.Now().Add(17*time.Hour)))
 		for range 10 {
 			time.AfterFunc(transferStallTimeout/2, func() { _, _ = receiver.Read(make([]byte, 1)) })

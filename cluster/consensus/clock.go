@@ -66,11 +66,10 @@ func slew(elapsed time.Duration, gapNanos int64) time.Duration {
 	return max(-limit, min(limit, time.Duration(gapNanos)))
 }
 
-// median sorts offsets and returns their median, the lower of two, or 0 if there are none.
-func median(offsets []time.Duration) time.Duration {
-	if len(offsets) == 0 {
-		return 0
-	}
-	slices.Sort(offsets)
-	return offsets[(len(offsets)-1)/2]
+// agreedTime moves the expected time only as far as a quorum of the clocks is ahead of it or behind it. With the
+// clocks of all voters that is their median. With fewer, one wrong clock cannot move it. It sorts clocks, of which
+// there must be a quorum.
+func agreedTime(expected time.Duration, clocks []time.Duration, quorum int) time.Duration {
+	slices.Sort(clocks)
+	return min(max(expected, clocks[len(clocks)-quorum]), clocks[quorum-1])
 }

@@ -113,15 +113,23 @@ func TestClockSteps(t *testing.T) {
 	}
 }
 
-func TestMedian(t *testing.T) {
-	for _, tt := range []struct{ in, want []time.Duration }{
-		{nil, []time.Duration{0}},
-		{[]time.Duration{5}, []time.Duration{5}},
-		{[]time.Duration{time.Hour, 0, -3}, []time.Duration{0}},
-		{[]time.Duration{4, 2}, []time.Duration{2}},
+func TestAgreedTime(t *testing.T) {
+	const expected = 100
+	for name, tt := range map[string]struct {
+		clocks []time.Duration
+		quorum int
+		want   time.Duration
+	}{
+		"one voter":                       {[]time.Duration{5}, 1, 5},
+		"all voters":                      {[]time.Duration{time.Hour, 101, -3}, 2, 101},
+		"one is slow, and one is missing": {[]time.Duration{101, -600}, 2, expected},
+		"one is fast, and one is missing": {[]time.Duration{700, 99}, 2, expected},
+		"both are ahead":                  {[]time.Duration{900, 300}, 2, 300},
+		"both are behind":                 {[]time.Duration{20, 50}, 2, 50},
+		"three of five, and one is wrong": {[]time.Duration{101, 102, -600}, 3, expected},
 	} {
-		if got := median(tt.in); got != tt.want[0] {
-			t.Errorf("median(%v) = %v", tt.in, got)
+		if got := agreedTime(expected, tt.clocks, tt.quorum); got != tt.want {
+			t.Errorf("%s: got %d, want %d", name, got, tt.want)
 		}
 	}
 }

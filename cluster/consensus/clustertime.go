@@ -16,7 +16,7 @@ var ErrClockBack = errors.New("the cluster clock is already past that time and c
 // ClockReading is cluster time (Log) and wall time, read at the same moment.
 type ClockReading struct {
 	Log time.Time `json:"log"`
-	// Wall is the median of the voters' clocks, as far as they are known.
+	// Wall is the time on which the voters' clocks agree, as far as they are known.
 	Wall time.Time `json:"wall"`
 	// Known means that a majority of the voters has reported its clocks to this leader.
 	Known bool `json:"known"`
@@ -29,9 +29,9 @@ func (c *Consensus) Clock() (ClockReading, error) {
 		return ClockReading{}, ErrNotLeader
 	}
 	c.granter.mu.Lock()
-	known := c.granter.offsetKnown
+	known := c.granter.wallKnown
 	c.granter.mu.Unlock()
-	wall := time.Now().Add(c.granter.wallOffset())
+	wall := c.granter.wallTime()
 	c.proposeMu.Lock()
 	defer c.proposeMu.Unlock()
 	stamp := lead.clock.Stamp(c.now(), wall)
@@ -84,15 +84,56 @@ func firstStamp(last int64, age time.Duration) int64 {
 	return last + max(age.Milliseconds(), 1)
 }
 
+// clockReport is a node's wall time less Consensus.now, and when the node reported it.
+type clockReport struct{ wall, at time.Duration }
+
+// wallTime returns the time on which the voters' clocks agree, or this node's own until a majority has reported.
+func (g *leaseGranter) wallTime() time.Time {
+	if agreed := g.agreedWall.Load(); agreed != 0 {
+		return time.Unix(0, agreed+int64(g.c.now()))
+	}
+	return g.c.deps.Wall()
+}
+
+// updateWallTime follows the voters' clocks, if a majority of them has reported recently. The caller holds mu.
+func (g *leaseGranter) updateWallTime() {
+	now, voters := g.c.now(), 0
+	g.clocks[g.c.cfg.Node] = clockReport{time.Duration(g.c.deps.Wall().UnixNano()) - now, now}
+	var clocks []time.Duration
+	for _, s := range g.c.Servers() {
+		if !s.Voter {
+			continue
+		}
+		voters++
+		if r, ok := g.clocks[s.Node]; ok && now-r.at <= g.c.cfg.Lease {
+			clocks = append(clocks, r.wall)
+		}
+	}
+	if g.wallKnown = len(clocks) > voters/2; g.wallKnown {
+		g.expectedWall = agreedTime(g.expectedWall, clocks, voters/2+1)
+		g.agreedWall.Store(int64(g.expectedWall))
+	}
+}
+
+// loggedWallTime returns the wall time that the Raft log gives for a cluster time, or else this node's own.
+func (c *Consensus) loggedWallTime(stamp int64) time.Time {
+	if c.deps.WallOffset != nil && stamp != 0 {
+		if ahead, ok := c.deps.WallOffset(); ok {
+			return time.UnixMilli(stamp).Add(ahead)
+		}
+	}
+	return c.deps.Wall()
+}
+
 // recordWallOffset keeps the Raft log's record of the offset of wall time from cluster time current, using
-// the median of the voters' clocks. It does not move cluster time, so nothing expires.
+// the voters' clocks. It does not move cluster time, so nothing expires.
 func (g *leaseGranter) recordWallOffset(lead *leadership, now time.Duration) {
 	c := g.c
 	if c.deps.WallOffset == nil || lead.offsetCheckedAt != 0 && now-lead.offsetCheckedAt < wallOffsetInterval {
 		return
 	}
 	g.mu.Lock()
-	known := g.offsetKnown
+	known := g.wallKnown
 	g.mu.Unlock()
 	if _, ok := c.deps.WallOffset(); !ok || !known {
 		return
@@ -103,7 +144,7 @@ func (g *leaseGranter) recordWallOffset(lead *leadership, now time.Duration) {
 		if lead.jump == jumpNewTerm {
 			lead.jump = jumpNone
 		}
-		wall := time.Now().Add(g.wallOffset())
+		wall := g.wallTime()
 		f = c.proposeWallOffset(lead, lead.clock.Stamp(c.now(), wall), wall)
 		lead.offsetChecked, lead.offsetCheckedAt = true, now
 	}

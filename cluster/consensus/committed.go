@@ -169,6 +169,18 @@ func (c *Consensus) saveCommittedLoop(ctx context.Context) {
 	}
 }
 
+// FirstUnapplied returns the first command after the index applied that this node knows to be committed, or 0. After
+// a crash there can be many, because only a leader lets raft apply them again.
+func (c *Consensus) FirstUnapplied(applied uint64) uint64 {
+	for i, last := applied+1, c.CommittedTerms().lastIndex(); i <= last; i++ {
+		var l raft.Log
+		if err := c.compactor.log.GetLog(i, &l); err == nil && l.Type == raft.LogCommand {
+			return i
+		}
+	}
+	return 0
+}
+
 // checkLogEnd returns ErrDamaged if the Raft log, which ends at last, lacks entries that were committed.
 func (c *Consensus) checkLogEnd(last uint64) error {
 	if had := max(c.deps.State.AppliedIndex(), c.committed.history.lastIndex()); had > last {

@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -47,6 +48,8 @@ type State interface {
 	Level() uint32
 	// Commands returns a running count of the commands applied. It may start again from 0.
 	Commands() uint64
+	// ConnectionChanges is like Commands, but counts only the connects and disconnects of clients.
+	ConnectionChanges() uint64
 }
 
 // Network opens connections to peers by node ID. Dial returns once the peer's certificate is verified.
@@ -155,10 +158,11 @@ type Deps struct {
 	WallOffset func() (d time.Duration, ok bool)
 	// OnSecrets is called when new secrets arrive from the leader (see SetSecrets). It must not block.
 	OnSecrets func([]byte)
-	// Storage replaces the files in Config.Dir, and Now the monotonic clock that measures leases. Both are for
-	// simulations; nil selects the real ones.
+	// Storage replaces the files in Config.Dir, Now the monotonic clock that measures leases, and Wall the wall
+	// clock. They are for simulations; nil selects the real ones.
 	Storage *Storage
 	Now     func() time.Duration
+	Wall    func() time.Time
 	// DiskState returns the disk's state; nil means always enough. Every append calls it, so it must be cheap.
 	DiskState func() DiskState
 	// Space returns the free disk space, from which the Raft log is sized; nil means a large disk.
@@ -193,13 +197,16 @@ type Consensus struct {
 	proposer    *proposer
 	leaseClient *leaseClient
 	granter     *leaseGranter
+	self        selfMonitor
 
-	proposeMu     sync.Mutex // keeps the timestamps in the Raft log in order
+	proposeMu     iolock.Mutex // keeps the timestamps in the Raft log in order
 	lead          atomic.Pointer[leadership]
 	leaderMu      sync.Mutex
 	leader        leaderInfo
 	leaderChanged chan struct{} // closed and replaced when leader changes
 	leaderNotify  chan bool
+	// heartbeatsRequested is set while raft works on a call of requestHeartbeats.
+	heartbeatsRequested atomic.Bool
 
 	nodeMu      sync.Mutex
 	nonce       string
@@ -230,6 +237,9 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Consensus, error) {
 	if deps.Now == nil {
 		deps.Now = boottime
 	}
+	if deps.Wall == nil {
+		deps.Wall = time.Now
+	}
 	if deps.DiskState == nil {
 		deps.DiskState = func() DiskState { return DiskOK }
 	}
@@ -242,6 +252,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Consensus, error) {
 		nonce: rand.Text(), leaderChanged: make(chan struct{}), leaderNotify: make(chan bool, 16),
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.self.process, c.self.checkedAt = rand.Text(), time.Now()
 	c.proposer = newProposer(c)
 	c.leaseClient = newLeaseClient(c)
 	c.granter = newLeaseGranter(c)
@@ -263,6 +274,7 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Consensus, error) {
 	c.wg.Go(c.proposer.timeoutLoop)
 	c.wg.Go(c.leaseClient.run)
 	c.wg.Go(c.granter.run)
+	c.wg.Go(c.granter.watchProgress)
 	c.wg.Go(c.yieldLeadershipLoop)
 	c.wg.Go(c.answerHeartbeats)
 	return c, nil

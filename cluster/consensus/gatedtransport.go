@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +22,13 @@ type gatedTransport struct {
 	commitEarly func(raft.ServerID, *raft.AppendEntriesRequest) // Consensus.commitEarly
 	// heartbeatTimeout is raft's HeartbeatTimeout. Heartbeats are a tenth to a fifth of it apart.
 	heartbeatTimeout time.Duration
+	level            uint32 // this node's feature level
+
+	// silentTerm is the last term in which this node gave way, and resignedAt is when it last did that or lost
+	// contact as the leader, by Consensus.now. It asks for no votes for campaignPause after that.
+	silentTerm    atomic.Uint64
+	resignedAt    atomic.Int64
+	campaignPause time.Duration
 
 	mu        sync.Mutex
 	woken     chan struct{} // closed to release the held appends
@@ -74,6 +82,9 @@ func (t *gatedTransport) releaseHeld() {
 // AppendEntries implements raft.Transport. It corrects the commit index, answers redundant requests itself,
 // and records the follower's response to the others.
 func (t *gatedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if req.Term <= t.silentTerm.Load() {
+		return errGaveWay
+	}
 	clampCommitIndex(req)
 	t.commitEarly(id, req)
 	if t.holdIfRedundant(id, req) {

@@ -6,7 +6,7 @@ import "github.com/hashicorp/raft"
 // changes the term on a connection's goroutine while the main loop may still be leading, and the
 // old leader then stores entries under its successor's term (DESIGN.md, "Heartbeats").
 func (t *gatedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	if plantedFastPath {
+	if planted == fastPath {
 		t.NetworkTransport.SetHeartbeatHandler(handle)
 	}
 }
@@ -15,7 +15,7 @@ func (t *gatedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 // heartbeat that would change nothing but the time of the last contact is answered here. Only the main loop
 // changes raft's state: it gets a copy when it is free. The function runs until the node stops.
 func (c *Consensus) answerHeartbeats() {
-	if plantedFastPath {
+	if planted == fastPath {
 		return
 	}
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(serverID(c.cfg.Node, c.cfg.Store)), Addr: []byte(c.layer.self)}

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,11 +24,12 @@ type leaderInfo struct {
 // leadership is the state of one term in which this node leads. It exists once the entries of earlier terms
 // are applied, and its ctx ends when the node steps down.
 type leadership struct {
-	term   uint64
-	ctx    context.Context
-	clock  *Clock // guarded by proposeMu
-	group  *groupCommit
-	paused atomic.Bool // proposals are refused: leadership is being transferred
+	term     uint64
+	ctx      context.Context
+	clock    *Clock // guarded by proposeMu
+	group    *groupCommit
+	paused   atomic.Bool // proposals are refused: leadership is being transferred
+	appended sync.Map    // *appendedBatches by node
 	// skewChecked means that checkClockSkew has run in this term. Only the granter's goroutine uses it.
 	skewChecked bool
 	// startStamp is the last timestamp before this term.
@@ -57,6 +59,7 @@ func (c *Consensus) watchLeadership() {
 		case <-c.ctx.Done():
 			return
 		case won := <-c.leaderNotify:
+			c.resignIfCutOff(c.lead.Load())
 			resign()
 			if won {
 				ctx, stop := context.WithCancel(c.ctx)
@@ -79,14 +82,14 @@ func (c *Consensus) becomeLeader(ctx context.Context) {
 	if !c.leadWithoutState(ctx, term) {
 		return
 	}
-	c.granter.resetForNewTerm()
 	c.proposeMu.Lock()
 	if ctx.Err() == nil {
 		stamp := c.deps.State.Stamp()
 		age := c.granter.age.update(stamp, true, c.now())
+		c.granter.resetForNewTerm(c.loggedWallTime(firstStamp(stamp, age)))
 		lead := &leadership{
 			term: term, ctx: ctx, startStamp: stamp, jump: jumpNewTerm,
-			clock: NewClock(firstStamp(stamp, age), c.now(), time.Now()),
+			clock: NewClock(firstStamp(stamp, age), c.now(), c.deps.Wall()),
 		}
 		lead.group = newGroupCommit(c.proposer.linger.maxDelay, func(batches [][]byte) ([]raft.ApplyFuture, error) {
 			return c.proposeGroup(lead, batches)
@@ -194,7 +197,7 @@ func (c *Consensus) propose(lead *leadership, encode func(stamp int64) ([]byte, 
 	if lead.paused.Load() {
 		return pausedFuture{}, nil
 	}
-	wall := time.Now().Add(c.granter.wallOffset())
+	wall := c.granter.wallTime()
 	stamp := lead.clock.Stamp(c.now(), wall)
 	if lead.jump != jumpNone {
 		c.proposeWallOffset(lead, stamp, wall) // Raft keeps the order, so there is no need to wait

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"math"
 	"slices"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -10,14 +11,33 @@ import (
 // A witness must be allowed to win an election, because it may have the only current Raft log among the survivors. It
 // passes leadership on once another voter has caught up.
 
-// leaderCost orders voters by how badly they would lead; 0 is best. Disk space counts first, so that a witness and a
-// node with a low disk do not pass leadership back and forth.
-func leaderCost(disk DiskState, witness bool) int {
+// leaderCost orders voters by how badly they would lead; 0 is best. Speed counts first and disk space next, so that
+// two nodes that each have a reason do not pass leadership back and forth.
+func leaderCost(slow bool, disk DiskState, witness bool) int {
 	cost := 2 * int(disk)
 	if witness {
 		cost++
 	}
+	if slow {
+		cost += 2 * int(DiskFull+1)
+	}
 	return cost
+}
+
+// leaderCostOf returns the leaderCost of another voter, which is highest if it has no lease. Leader only.
+func (c *Consensus) leaderCostOf(node string) int {
+	disk, leased := c.granter.diskOfHolder(node)
+	if !leased {
+		return math.MaxInt
+	}
+	return leaderCost(c.wouldLeadBadly(node), disk, c.isWitness(node))
+}
+
+// wouldLeadBadly reports whether another voter is much slower than this leader.
+func (c *Consensus) wouldLeadBadly(node string) bool {
+	c.granter.mu.Lock()
+	defer c.granter.mu.Unlock()
+	return c.granter.progress.wouldLeadBadly(node, c.store.latestWrite())
 }
 
 func (c *Consensus) isWitness(node string) bool {
@@ -32,7 +52,7 @@ func (c *Consensus) yieldLeadershipLoop() {
 		if !c.IsLeader() {
 			continue
 		}
-		to, ok := c.betterLeader(leaderCost(disk, c.isWitness(c.cfg.Node)))
+		to, ok := c.betterLeader(leaderCost(false, disk, c.isWitness(c.cfg.Node)))
 		if !ok {
 			continue
 		}
@@ -53,8 +73,7 @@ func (c *Consensus) betterLeader(own int) (best Server, ok bool) {
 		return best, false
 	}
 	for _, s := range c.otherVoters() {
-		disk, leased := c.granter.diskOfHolder(s.Node)
-		if cost := leaderCost(disk, c.isWitness(s.Node)); leased && cost < own {
+		if cost := c.leaderCostOf(s.Node); cost < own {
 			best, own, ok = s, cost, true
 		}
 	}

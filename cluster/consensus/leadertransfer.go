@@ -20,15 +20,19 @@ var (
 	errNoSuccessor  = errors.New("no other voter took over in time: check that they are up and have caught up")
 )
 
+// stepDownWrites is how many writes a leader may need before it notices its successor: the one in progress, the
+// term, and the two of a vote.
+const stepDownWrites = 4
+
 // successorPollInterval is how often a leadership transfer checks for a voter that has caught up.
 const successorPollInterval = time.Millisecond
 
 // TransferLeadership makes a responsive voter with the whole Raft log the leader. It returns nil when this
 // node has stepped down, within about two election timeouts unless the disk hangs. Leader only.
 func (c *Consensus) TransferLeadership() error {
-	voters := c.otherVoters()
-	// A witness is the last choice, because it would pass leadership on, perhaps back to this node.
-	preferred := slices.DeleteFunc(slices.Clone(voters), func(s Server) bool { return c.isWitness(s.Node) })
+	voters := c.possibleSuccessors()
+	// A witness or a slow node is the last choice, because it would pass leadership on, perhaps back to this node.
+	preferred := slices.DeleteFunc(slices.Clone(voters), func(s Server) bool { return c.isWitness(s.Node) || c.wouldLeadBadly(s.Node) })
 	if len(preferred) < len(voters) && c.transferTo(preferred...) == nil {
 		return nil
 	}
@@ -40,6 +44,14 @@ func (c *Consensus) TransferLeadership() error {
 
 func (c *Consensus) otherVoters() []Server {
 	return slices.DeleteFunc(c.Servers(), func(s Server) bool { return !s.Voter || s.Node == c.cfg.Node })
+}
+
+// possibleSuccessors returns the other voters, except those whose version is too old to lead. Leader only.
+func (c *Consensus) possibleSuccessors() []Server {
+	voters := c.otherVoters()
+	c.granter.mu.Lock()
+	defer c.granter.mu.Unlock()
+	return slices.DeleteFunc(voters, func(s Server) bool { return c.granter.isTooOld(s.Node) })
 }
 
 // transferTo pauses proposals and transfers leadership to one of the given voters.
@@ -90,21 +102,21 @@ func (c *Consensus) startElectionAt(lead *leadership, to Server) error {
 		return nil
 	case err := <-failed:
 		return err
-	case <-time.After(c.cfg.ElectionTimeout):
+	case <-time.After(c.cfg.ElectionTimeout + stepDownWrites*c.store.latestWrite()):
 		return errNoSuccessor
 	}
 }
 
 // awaitSuccessor waits up to an election timeout for one of voters to respond and to have the whole Raft log.
 func (c *Consensus) awaitSuccessor(lead *leadership, voters []Server) (Server, error) {
-	ctx, cancel := context.WithTimeout(lead.ctx, c.cfg.ElectionTimeout)
-	defer cancel()
 	began := c.now()
 	// This sends heartbeats at once, and raft stores its queued proposals meanwhile. An entry that is stored
 	// even later can cost the successor its election, but does no other harm.
 	if err := mapRaftError(c.raft.VerifyLeader().Error()); err != nil {
 		return Server{}, err
 	}
+	ctx, cancel := context.WithTimeout(lead.ctx, c.cfg.ElectionTimeout) // only now, or a slow disk would use it up
+	defer cancel()
 	for {
 		for _, s := range voters {
 			id := serverID(s.Node, s.Store)

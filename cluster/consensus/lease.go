@@ -36,6 +36,7 @@ type leaseRequest struct {
 	Secrets     int64     `json:"secrets,omitempty"` // version of the secrets that the node has
 	Wall        int64     `json:"wall"`              // wall time, in Unix ms
 	Room        DiskState `json:"room,omitempty"`    // state of the node's disk
+	selfReport
 }
 
 // leaseResponse is the leader's response to a leaseRequest, or a message that it sends unsolicited.
@@ -59,6 +60,7 @@ type leaseResponse struct {
 	Unheard bool `json:"unheard,omitempty"`
 	// Behind means that some node applies entries more slowly than they are committed.
 	Behind bool `json:"behind,omitempty"`
+	verdict
 }
 
 // writeJSONFrame writes v as JSON after a 4-byte length, within writeTimeout.
@@ -125,6 +127,14 @@ func (l *leaseClient) setIncarnation(incarnation uint64) {
 	l.updateExpiry()
 	l.mu.Unlock()
 	l.requestRenewal() // to get another incarnation, or to report that this node has caught up
+}
+
+// dropLease ends this node's lease before its time.
+func (l *leaseClient) dropLease() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.granted, l.grantedUntil = 0, 0
+	l.updateExpiry()
 }
 
 // updateExpiry sets expiresAt from the last grant, or to 0 if that was for another incarnation. mu is held.
@@ -273,12 +283,13 @@ func (l *leaseClient) newRequest(seq uint64) leaseRequest {
 	l.c.nodeMu.Lock()
 	nonce, incarnation := l.c.nonce, uint64(l.c.Incarnation())
 	l.c.nodeMu.Unlock()
+	report := l.c.newSelfReport()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return leaseRequest{
 		Seq: seq, Node: l.c.cfg.Node, Store: l.c.cfg.Store, Nonce: nonce, Incarnation: incarnation,
 		Applied: l.c.deps.State.AppliedIndex(), Level: l.c.cfg.Level, Version: l.c.cfg.Version,
-		Secrets: l.secretsVersion, Wall: time.Now().UnixMilli(), Room: l.c.deps.DiskState(),
+		Secrets: l.secretsVersion, Wall: l.c.deps.Wall().UnixMilli(), Room: l.c.deps.DiskState(), selfReport: report,
 	}
 }
 
@@ -288,6 +299,16 @@ func (l *leaseClient) applyResponse(a leaseResponse, sentAt time.Duration) {
 		l.c.log.Debug("lease refused", "err", a.Refused)
 	} else if a.Seq != 0 && !a.Unheard {
 		l.quorumDiskLow.Store(a.Scarce)
+	}
+	if a.Slow {
+		l.c.rememberGivingWay(true)
+	}
+	if a.Term <= l.c.trans.silentTerm.Load() && a.Granted > 0 {
+		return // This node granted it to itself before it gave way.
+	}
+	if a.Excluded != "" || a.Granted > 0 {
+		l.c.self.late.Store(a.Late)
+		l.c.setExcluded(a.Excluded)
 	}
 	l.mu.Lock()
 	if a.Granted > 0 {

@@ -22,8 +22,7 @@ type leaseHolder struct {
 	lag       applyLag
 	// endedAt is when the leader decided that the incarnation is over, or 0. It grants it no lease after that.
 	endedAt time.Duration
-	// clockOffset is how far the node's wall clock is ahead of the leader's.
-	clockOffset time.Duration
+	empty   bool // it has no clients
 }
 
 // leaseGranter is the leader's side of leases: it grants them, and marks a node down when its lease expires.
@@ -43,33 +42,39 @@ type leaseGranter struct {
 	streams     map[chan struct{}]struct{} // wakes the writer of each lease stream
 	disks       map[string]diskReport      // by node
 	leaderSince time.Duration              // when this node became leader
+	progress    progressWatch
+	clocks      map[string]clockReport // by node
+	// expectedWall is wall time, less Consensus.now, according to the Raft log or to the last agreement of the voters.
+	expectedWall time.Duration
 
 	verifyMu  sync.Mutex
 	verifying bool         // a round is running or about to begin
 	nextRound *verifyRound // the round that has not begun yet
 
-	medianOffset atomic.Int64 // see wallOffset
-	offsetKnown  bool         // medianOffset is based on a majority of the voters' clocks
+	agreedWall atomic.Int64 // expectedWall once a majority of the voters has reported its clocks, and 0 before
+	wallKnown  bool         // a majority has done so recently
 }
 
 func newLeaseGranter(c *Consensus) *leaseGranter {
 	return &leaseGranter{
 		age: timestampAge{maxElection: 2 * (c.cfg.HeartbeatTimeout + c.cfg.ElectionTimeout)},
 		c:   c, holders: map[string]*leaseHolder{}, pendingUp: map[string]chan struct{}{},
-		changed: make(chan struct{}), streams: map[chan struct{}]struct{}{}, disks: map[string]diskReport{},
+		progress: progressWatch{progressJudge: newProgressJudge(c.cfg.Node, limitsFor(c.cfg.Lease), 0)},
+		changed:  make(chan struct{}), streams: map[chan struct{}]struct{}{}, disks: map[string]diskReport{},
 	}
 }
 
 // resetForNewTerm is called when this node becomes the leader. It counts every lease from now, and forgets
-// the disk states and clock offsets of earlier terms.
-func (g *leaseGranter) resetForNewTerm() {
+// what the nodes have reported in earlier terms. wall is the time according to the Raft log.
+func (g *leaseGranter) resetForNewTerm(wall time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.holders = map[string]*leaseHolder{}
 	g.disks, g.leaderSince = map[string]diskReport{}, g.c.now()
 	g.wantIndex = 0
-	g.offsetKnown = false
-	g.medianOffset.Store(0)
+	g.progress, g.clocks = newProgressWatch(g.c), map[string]clockReport{}
+	g.expectedWall, g.wallKnown = time.Duration(wall.UnixNano())-g.c.now(), false
+	g.agreedWall.Store(0)
 	g.syncHolders()
 }
 
@@ -91,28 +96,6 @@ func (g *leaseGranter) syncHolders() {
 		if !seen[node] {
 			delete(g.holders, node)
 		}
-	}
-}
-
-// wallOffset returns how far the median of the voters' wall clocks is ahead of this node's.
-func (g *leaseGranter) wallOffset() time.Duration { return time.Duration(g.medianOffset.Load()) }
-
-// updateWallOffset recomputes the median of the voters' clock offsets, if a majority is known. mu is held.
-func (g *leaseGranter) updateWallOffset() {
-	var all []time.Duration
-	voters := 0
-	for _, s := range g.c.Servers() {
-		if !s.Voter {
-			continue
-		}
-		voters++
-		if h := g.holders[s.Node]; h != nil && h.granted {
-			all = append(all, h.clockOffset)
-		}
-	}
-	g.offsetKnown = len(all) > voters/2
-	if g.offsetKnown {
-		g.medianOffset.Store(int64(median(all)))
 	}
 }
 
@@ -156,7 +139,7 @@ func (g *leaseGranter) expireLeases(lead *leadership, now, sinceLastPoll time.Du
 	var down []*logpb.NodeDown
 	g.mu.Lock()
 	g.syncHolders()
-	g.updateWallOffset()
+	g.updateWallTime()
 	for node, h := range g.holders {
 		if sinceLastPoll > g.c.cfg.leaseMargin()/2 {
 			// This process was paused, and requests may be waiting unread, so that time counts against no node.
@@ -197,7 +180,7 @@ func (g *leaseGranter) proposeTickIfDue(lead *leadership) bool {
 		return false
 	}
 	g.c.proposeMu.Lock()
-	stamp := lead.clock.Stamp(g.c.now(), time.Now().Add(g.wallOffset()))
+	stamp := lead.clock.Stamp(g.c.now(), g.wallTime())
 	g.c.proposeMu.Unlock()
 	if due > stamp {
 		return false
@@ -219,14 +202,17 @@ func (g *leaseGranter) handleRequest(ctx context.Context, lead *leadership, node
 	if !slices.ContainsFunc(g.c.Servers(), func(s Server) bool { return s.Node == node && s.Store == r.Store }) {
 		return refuse("the node is not a member of this cluster: it was removed or its disk was replaced; join it again")
 	}
-	if state, ok := g.c.deps.State.(interface{ CheckNodeLevel(uint32) error }); ok {
-		if err := state.CheckNodeLevel(r.Level); err != nil {
-			return refuse(err.Error())
-		}
+	if err := g.c.checkLevel(r.Level); err != nil {
+		g.recordTooOld(node)
+		return refuse(err.Error())
 	}
 	g.recordDiskState(node, r.Room)
 	if r.Room == DiskFull {
 		return refuse(errDiskFull.Error())
+	}
+	judged := g.judgeRequest(node, r)
+	if judged.Excluded != "" {
+		return leaseResponse{Seq: r.Seq, Refused: "the node is much slower than the others", verdict: judged}
 	}
 	m := g.c.findMember(node)
 	if m == nil || m.Incarnation == 0 || m.Nonce != r.Nonce {
@@ -247,14 +233,13 @@ func (g *leaseGranter) handleRequest(ctx context.Context, lead *leadership, node
 	if h == nil || h.incarnation != m.Incarnation || h.endedAt != 0 || g.c.lead.Load() != lead {
 		return refuse("the lease expired")
 	}
-	h.renewedAt, h.granted, h.applied = g.c.now(), true, max(h.applied, r.Applied)
+	h.renewedAt, h.granted, h.applied, h.empty = g.c.now(), true, max(h.applied, r.Applied), r.Empty
 	g.checkLag(h)
-	h.clockOffset = time.Until(time.UnixMilli(r.Wall))
 	g.wakeWaitersLocked()
 	scarce, known := g.isQuorumDiskLow()
 	a := leaseResponse{
 		Seq: r.Seq, Granted: g.c.cfg.Lease.Milliseconds(), Incarnation: h.incarnation,
-		Term: lead.term, Commit: g.c.raft.CommitIndex(), Scarce: scarce, Unheard: !known, Behind: g.isAnyBehind(h.renewedAt),
+		Term: lead.term, Commit: g.c.raft.CommitIndex(), Scarce: scarce, Unheard: !known, Behind: g.isAnyBehind(h.renewedAt), verdict: judged,
 	}
 	if h.applied < g.wantIndex {
 		a.Want = g.wantIndex

@@ -28,8 +28,8 @@ type guardedStore struct {
 	diskState   func() DiskState
 	dropDamaged func(index uint64, damage error) bool // reports whether a damaged entry can be dropped; optional
 	failure     atomic.Pointer[error]
-	writeBegan  atomic.Int64 // when the current write began, in ns since start; 0 if there is none
-	start       time.Time
+	writes      stopwatch     // times the writes that raft's main loop waits for
+	lastCommand atomic.Uint64 // the index of the newest command that was stored
 	// truncated means that entries were deleted to be replaced. Their replacements are stored even if the disk
 	// is full, because raft 1.7.3 does not notice that the deleted ones are gone until it has stored
 	// something, and would refuse every append from then on.
@@ -71,6 +71,11 @@ func (s *guardedStore) StoreLogs(logs []*raft.Log) error {
 		return s.LogStore.StoreLogs(logs)
 	})
 	if err == nil && len(logs) > 0 {
+		for _, l := range logs {
+			if l.Type == raft.LogCommand {
+				s.lastCommand.Store(l.Index)
+			}
+		}
 		s.onStored(logs[len(logs)-1].Index)
 	}
 	return err
@@ -142,11 +147,9 @@ func (s *guardedStore) timedWrite(what string, f func() error) error {
 	if err := s.failure.Load(); err != nil {
 		return *err
 	}
-	start := time.Now()
-	s.writeBegan.Store(int64(start.Sub(s.start)) + 1)
+	s.writes.start()
 	err := s.guardWrite(what, f)
-	s.writeBegan.Store(0)
-	s.latency.Observe(time.Since(start).Seconds())
+	s.latency.Observe(s.writes.stop().Seconds())
 	return err
 }
 
@@ -179,8 +182,20 @@ func (s *guardedStore) guardWrite(what string, f func() error) error {
 
 // isStalled reports whether the current write has taken more than a quarter of the timeout.
 func (s *guardedStore) isStalled() bool {
-	began := s.writeBegan.Load()
-	return began != 0 && time.Since(s.start)-time.Duration(began) > s.timeout/stallDivisor
+	current, _, _ := s.writes.recent()
+	return current > s.timeout/stallDivisor
+}
+
+// latestWrite returns how long the last write took, or the current one if that is longer.
+func (s *guardedStore) latestWrite() time.Duration {
+	current, last, _ := s.writes.recent()
+	return max(current, last)
+}
+
+// sustainedWrite returns how long each of two recent writes in a row took, because one slow write may be chance.
+func (s *guardedStore) sustainedWrite() time.Duration {
+	current, last, previous := s.writes.recent()
+	return min(last, max(current, previous))
 }
 
 // stallDivisor divides the write timeout to give the time after which a leader with a hanging write stops its

@@ -46,15 +46,15 @@ func TestDeleteInPieces(t *testing.T) {
 				noError(t, log.StoreLog(&raft.Log{Index: i + 1}))
 			}
 			s := &guardedStore{
-				LogStore: log, timeout: time.Minute, fatal: func(err error) { t.Error(err) }, start: time.Now(),
+				LogStore: log, timeout: time.Minute, fatal: func(err error) { t.Error(err) },
 				latency:  prometheus.NewHistogram(prometheus.HistogramOpts{}),
 				onStored: func(uint64) {}, diskState: func() DiskState { return DiskOK },
 			}
-			const storing = 12345 // ns after start: when the write of an entry began
-			s.writeBegan.Store(storing)
+			s.writes.start() // as if an entry were being stored
+			storing := s.writes.began
 			log.seen = func() {
-				if began := s.writeBegan.Load(); tt.last < entries && began != storing {
-					t.Errorf("%d to %d: the write under way began at %d, want %d", tt.first, tt.last, began, storing)
+				if began := s.writes.began; tt.last < entries && began != storing {
+					t.Errorf("%d to %d: the write under way began at %v, want %v", tt.first, tt.last, began, storing)
 				}
 			}
 			if err := s.DeleteRange(tt.first, tt.last); err != nil || !slices.Equal(log.ranges, tt.want) {

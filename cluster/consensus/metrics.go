@@ -1,8 +1,6 @@
 package consensus
 
 import (
-	"time"
-
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -23,6 +21,9 @@ type metrics struct {
 	leaderChanges prometheus.Counter
 	failed        *prometheus.CounterVec
 	nodesDown     prometheus.Counter
+	exclusions    prometheus.Counter
+	gaveWay       prometheus.Counter
+	applyClock    stopwatch
 
 	snapshotsDamaged prometheus.Counter
 	logDamaged       prometheus.Counter
@@ -45,6 +46,8 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		entries:       s.Counter("applied_entries_total", "Raft log entries applied on this node."),
 		leaderChanges: s.Counter("leader_changes_total", "Leader changes seen by this node."),
 		nodesDown:     s.Counter("nodes_down_total", "Node incarnations that this node marked as down while it was the leader."),
+		exclusions:    s.Counter("exclusions_total", "Nodes that this node, as the leader, refused a lease because they were much slower than the others."),
+		gaveWay:       s.Counter("gave_way_total", "Times that this node gave up leadership because other nodes would probably lead faster."),
 		failed:        s.CounterVec("items_failed_total", "Commands that finished without a result, by reason.", "reason"),
 
 		snapshotsDamaged: s.Counter("snapshots_damaged_total", "Snapshots of this node that failed verification."),
@@ -105,24 +108,28 @@ func boolToFloat(is bool) float64 {
 type timedFSM struct {
 	raft.FSM
 	batches  raft.BatchingFSM
+	before   func() // Storage.BeforeApply
+	clock    *stopwatch
 	duration prometheus.Observer
 	entries  prometheus.Counter
 }
 
 // timeFSM wraps fsm in a timedFSM, unless it is not a raft.BatchingFSM.
-func (m *metrics) timeFSM(fsm raft.FSM) raft.FSM {
+func (m *metrics) timeFSM(fsm raft.FSM, before func()) raft.FSM {
 	batches, ok := fsm.(raft.BatchingFSM)
 	if !ok {
 		return fsm
 	}
-	return &timedFSM{FSM: fsm, batches: batches, duration: m.apply, entries: m.entries}
+	return &timedFSM{FSM: fsm, batches: batches, before: before, clock: &m.applyClock, duration: m.apply, entries: m.entries}
 }
 
 // ApplyBatch implements raft.BatchingFSM.
 func (t *timedFSM) ApplyBatch(logs []*raft.Log) []any {
-	start := time.Now()
+	if t.clock.start(); t.before != nil {
+		t.before()
+	}
 	out := t.batches.ApplyBatch(logs)
-	t.duration.Observe(time.Since(start).Seconds())
+	t.duration.Observe(t.clock.stop().Seconds())
 	t.entries.Add(float64(len(logs)))
 	return out
 }

@@ -1,6 +1,5 @@
-//go:build !plant_fast_path
+//go:build !plant_fast_path && !plant_leader_stays && !plant_lagging_node_stays
 
 package consensus
 
-// plantedFastPath is false in normal builds. The build tag plant_fast_path enables that deliberate bug.
-const plantedFastPath = false
+const planted = noFault

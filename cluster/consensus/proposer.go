@@ -63,12 +63,15 @@ type proposer struct {
 
 	progressAt    time.Time // when the oldest batch in flight last made progress
 	resendTimeout time.Duration
-	gapNumber     uint64
-	gapAt         time.Time
-	unavailableAt time.Time // since when there has been no leader or no lease, or zero
-	wake          chan struct{}
-	sendFailures  int // consecutive, for the backoff between attempts
-	refused       int // routes that ended since anything was applied or the leader changed
+	// stream is the connection of the last streamRoute, and streamDelivered what isSending last saw of it.
+	stream          *stallConn
+	streamDelivered int64
+	gapNumber       uint64
+	gapAt           time.Time
+	unavailableAt   time.Time // since when there has been no leader or no lease, or zero
+	wake            chan struct{}
+	sendFailures    int // consecutive, for the backoff between attempts
+	refused         int // routes that ended since anything was applied or the leader changed
 }
 
 func newProposer(c *Consensus) *proposer {
@@ -247,6 +250,18 @@ func (p *proposer) nextToSend() *batch {
 	p.c.metrics.batches.Inc()
 	p.c.metrics.batchSize.Observe(float64(len(b.dones)))
 	return b
+}
+
+// longestWait returns for how long the oldest batch in flight that is awaited has been so, or 0.
+func (p *proposer) longestWait() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, b := range p.window {
+		if b.reported < len(b.dones) {
+			return time.Since(b.sentAt)
+		}
+	}
+	return 0
 }
 
 // handleResult runs the callback of a command that was applied here, given its batch number and its offset in

@@ -13,7 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/raftlog"
 )
 
-// rpcTimeout limits every dial, read and write of raft's transport.
+// rpcTimeout limits every dial of raft's transport, and the time in which no byte of a request or response moves.
 const rpcTimeout = 5 * time.Second
 
 // configTimeout limits how long a membership change waits for an earlier one.
@@ -77,7 +77,7 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 		// Pipelining would block a follower for ever after a brief store error (hashicorp/raft issue 612).
 		MaxRPCsInFlight: 1,
 	}), c.store, c.cfg.HeartbeatTimeout, c.now)
-	c.trans.commitEarly = c.commitEarly
+	c.trans.commitEarly, c.trans.level, c.trans.campaignPause = c.commitEarly, c.cfg.Level, campaignPauseFactor*c.cfg.ElectionTimeout
 	logs := &throttledLog{
 		staleTailLog: &staleTailLog{LogStore: c.compactor.log, snapshotIndex: c.snapshotIndex},
 		ctx:          c.ctx, backlog: c.applyBacklog, maxBacklog: 2 * uint64(cmp.Or(c.cfg.CacheBytes, logCacheBytes)), maxWait: c.cfg.HeartbeatTimeout / 2,
@@ -85,7 +85,7 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 	votes := &raftlog.OrderedVotes{StableStore: c.store}
 	var trans fullTransport = fencedTransport{catchUpTransport{c.trans, c.compactor.followers}, votes}
 	trans = termsTransport{trans, c.CommittedTerms}
-	state := c.proposer.wrapFSM(c.metrics.timeFSM(c.deps.FSM))
+	state := c.proposer.wrapFSM(c.metrics.timeFSM(c.deps.FSM, storage.BeforeApply))
 	if c.awaitsSnapshot() {
 		c.repair.fsm, c.repair.restoring = state, make(chan struct{}, 1)
 		state, trans = &c.repair, lateCandidateTransport{trans, c, time.Now()}
@@ -117,7 +117,7 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 // interceptRequest sees each incoming RPC before raft does, and reports whether it has responded to it.
 func (c *Consensus) interceptRequest(rpc raft.RPC) bool {
 	c.admitCandidate(rpc)
-	return c.refuseIfContradicted(rpc) || c.refuseTransferIfNoState(rpc)
+	return c.refuseIfContradicted(rpc) || c.refuseOldCandidate(rpc) || c.refuseTransferIfNoState(rpc) || c.refuseLateTransfer(rpc)
 }
 
 func (c *Consensus) isOnlyVoter() bool {

@@ -70,6 +70,23 @@ func Inspect(dir string) (Inspection, error) {
 	return in, errors.Join(err, db.Close())
 }
 
+// ReadCommands calls f with the index and data of each command of the Raft log in dir, from the given index on. The node must not be running.
+func ReadCommands(dir string, from uint64, f func(index uint64, data []byte)) (err error) {
+	db, err := raftlog.OpenReadOnly(dir, snapshotIndexIn(dir))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	last, err := db.LastIndex()
+	for i := from; i <= last && err == nil; i++ {
+		var l raft.Log
+		if err = db.GetLog(i, &l); err == nil && l.Type == raft.LogCommand {
+			f(l.Index, l.Data)
+		}
+	}
+	return err
+}
+
 // inspectDir calls inspect with the newest snapshot that is in dir or recorded in db.
 func inspectDir(db raftlog.LogStore, dir string) (Inspection, error) {
 	recorded := new(raft.SnapshotMeta)
@@ -160,7 +177,11 @@ func serversOf(conf raft.Configuration) (out []Server) {
 // never acknowledged become committed.
 //
 // The caller has already chosen a new Config.Generation, so that servers of the old group are refused.
-func Recover(cfg Config) (err error) {
+func Recover(cfg Config) error { return RecoverBefore(cfg, 0) }
+
+// RecoverBefore is like Recover, but first deletes the entries from index on, unless that is 0. The caller has
+// checked that neither the snapshot nor the state contains them.
+func RecoverBefore(cfg Config, index uint64) (err error) {
 	if err := cfg.checkAndSetDefaults(); err != nil {
 		return err
 	}
@@ -182,6 +203,14 @@ func Recover(cfg Config) (err error) {
 	// From now on, this log alone decides what is committed.
 	if err := errors.Join(writeRecord(db, keyLostEntries, nil), writeRecord(db, keyCommitted, nil)); err != nil {
 		return fmt.Errorf("write raft.db: %w", err)
+	}
+	if index != 0 && index <= in.LastIndex {
+		if err := db.DeleteRange(index, in.LastIndex); err != nil {
+			return fmt.Errorf("delete the entries from %d on: %w", index, err)
+		}
+		if in, err = inspectDir(db, cfg.Dir); err != nil {
+			return err
+		}
 	}
 	self := Server{Node: cfg.Node, Store: cfg.Store, Address: cfg.Address, Voter: true}
 	if len(in.Servers) == 1 && in.Servers[0] == self {

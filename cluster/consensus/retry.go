@@ -34,8 +34,11 @@ func (p *proposer) checkTimeouts(now time.Time) {
 		// To keep the callbacks in order, queued commands fail only once no batch in flight awaits its result.
 		dropped = p.takeQueuedCallbacks()
 	}
+	if p.hasAwaited() && p.isSending() {
+		p.progressAt = now
+	}
 	if leader.node != "" && p.hasAwaited() && now.Sub(p.progressAt) > p.resendTimeout {
-		// The timeout grows, so that a slow disk does not fill the Raft log with copies.
+		// The timeout grows, so that a slow cluster is not sent copy after copy.
 		p.progressAt = now
 		p.resendTimeout = min(2*p.resendTimeout, 8*p.c.cfg.ResendTimeout)
 		p.rerouted = true
@@ -44,6 +47,20 @@ func (p *proposer) checkTimeouts(now time.Time) {
 	p.mu.Unlock()
 	p.failCallbacks(unknown, fsm.ErrUnknown)
 	p.failQueued(dropped)
+}
+
+// isSending reports whether the stream to the leader has delivered a good amount since it last said so. A large
+// batch on a thin link would never arrive if it were resent meanwhile. The caller holds mu.
+func (p *proposer) isSending() bool {
+	if p.stream == nil || p.stream.written.Load()-p.streamDelivered < minTransferBytes {
+		return false
+	}
+	delivered := p.stream.delivered()
+	if delivered-p.streamDelivered < minTransferBytes {
+		return false
+	}
+	p.streamDelivered = delivered
+	return true
 }
 
 // drain refuses new commands, and waits up to timeout until the pending ones are done.

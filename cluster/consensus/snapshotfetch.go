@@ -158,7 +158,9 @@ func (c *Consensus) sendSnapshot(conn net.Conn) error {
 	if err := writeJSONFrame(conn, snapshotResponse{Meta: *meta}); err != nil {
 		return err
 	}
-	_, err = io.Copy(&sendingConn{Conn: conn, isSnapshot: true}, data)
+	out := &stallConn{Conn: conn}
+	_ = out.SetWriteDeadline(time.Now().Add(transferStallTimeout)) // It only notes the timeout.
+	_, err = io.Copy(out, data)
 	return err
 }
 

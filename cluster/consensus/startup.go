@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -17,7 +16,7 @@ import (
 func (c *Consensus) prepareLog(ctx context.Context, storage *Storage) error {
 	c.store = &guardedStore{
 		LogStore: storage.wrappedLog(), timeout: c.cfg.StoreTimeout, fatal: c.deps.Fatal, latency: c.metrics.store,
-		onStored: func(last uint64) { c.trans.recordStored(last) }, diskState: c.deps.DiskState, start: time.Now(), dropDamaged: c.dropDamagedEntry,
+		onStored: func(last uint64) { c.trans.recordStored(last) }, diskState: c.deps.DiskState, dropDamaged: c.dropDamagedEntry,
 	}
 	if j, ok := storage.Log.(*raftlog.Store); ok {
 		j.Start(c.store.guardWrite, c.metrics.drain)

@@ -39,8 +39,16 @@ type Status struct {
 	// PeerRefusal is the ErrPeerRefused with which the other nodes refuse this one while it has no lease. It is
 	// nil if they accept it or do not respond.
 	PeerRefusal error
-	// Leases is set only on the leader.
+	// Excluded is why the leader refuses this node a lease, if that is because it is much slower than the others.
+	Excluded Cause
+
+	// The remaining fields are set only on the leader.
+
 	Leases []LeaseStatus
+	// Lagging are the members that do not store what the leader sends. TooOld are those whose version it refuses.
+	Lagging, TooOld []string
+	// WallOffset is how far the time on which the voters agree is ahead of this node's clock.
+	WallOffset time.Duration
 }
 
 // LeaseStatus is one node's lease as the leader sees it.
@@ -82,20 +90,30 @@ func (c *Consensus) Status() Status {
 		BatchesInFlight: b.InFlight, CommandsQueued: b.Items, Servers: c.Servers(),
 		Disk: c.deps.DiskState(), QuorumDiskLow: c.IsQuorumDiskLow(), SlowSync: c.metrics.store.slowDuration(time.Now()),
 		SnapshotDamage: c.snaps.recentDamage(), LogDamage: c.recentLogDamage(), SnapshotFailure: c.compactor.persistentFailure(),
-		AwaitsSnapshot: c.awaitsSnapshot(), LostEntries: c.lost.Load(),
+		AwaitsSnapshot: c.awaitsSnapshot(), LostEntries: c.lost.Load(), Excluded: c.Excluded(),
 	}
 	if !s.Leased {
 		s.PeerRefusal = c.handshakes.refusalReason()
 	}
-	if !c.IsLeader() {
+	lead := c.lead.Load()
+	if lead == nil {
 		return s
 	}
 	g := c.granter
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := c.now()
+	s.Lagging, s.WallOffset = g.laggingServers(lead.term), g.wallTime().Sub(c.deps.Wall())
+	for _, server := range s.Servers {
+		if g.isTooOld(server.Node) {
+			s.TooOld = append(s.TooOld, server.Node)
+		}
+	}
 	for node, h := range g.holders {
-		l := LeaseStatus{Node: node, Incarnation: h.incarnation, AppliedIndex: h.applied, Granted: h.granted, Age: now - h.renewedAt, ClockOffset: h.clockOffset}
+		l := LeaseStatus{Node: node, Incarnation: h.incarnation, AppliedIndex: h.applied, Granted: h.granted, Age: now - h.renewedAt}
+		if r, ok := g.clocks[node]; ok {
+			l.ClockOffset = time.Unix(0, int64(r.wall+now)).Sub(c.deps.Wall())
+		}
 		if node == c.cfg.Node {
 			l.AppliedIndex = s.AppliedIndex
 		}

@@ -25,6 +25,8 @@ type Storage struct {
 	// Wrap, if set, is called once with the open log, and Raft uses the result instead. A simulation
 	// adds its latency there, outside the mutexes of the real log.
 	Wrap func(raftlog.LogStore) raftlog.LogStore
+	// BeforeApply, if set, is called before entries are applied. A simulation waits there, as for a busy CPU.
+	BeforeApply func()
 }
 
 // wrappedLog returns Log, passed through Wrap if that is set.

@@ -109,7 +109,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}
-	return s.track(&sendingConn{Conn: c})
+	return s.track(&stallConn{Conn: c})
 }
 
 // track registers c, so that disconnect can close it. If the layer is closed, it closes c and fails.

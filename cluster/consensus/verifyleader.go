@@ -19,7 +19,8 @@ type contactTracker struct {
 
 	cmu     sync.Mutex
 	last    map[raft.ServerID]contact
-	renewed chan struct{} // closed when last changes; nil if no goroutine waits
+	stored  map[raft.ServerID]entryID // the last index that each follower has confirmed, and in which leader's term
+	renewed chan struct{}             // closed when last changes; nil if no goroutine waits
 }
 
 // contact is a term that a follower has confirmed, and when the request that it answered was sent.
@@ -29,7 +30,7 @@ type contact struct {
 }
 
 func newContactTracker(now func() time.Duration) *contactTracker {
-	return &contactTracker{now: now, last: map[raft.ServerID]contact{}}
+	return &contactTracker{now: now, last: map[raft.ServerID]contact{}, stored: map[raft.ServerID]entryID{}}
 }
 
 // recordResponse records a follower's response to a request that was sent at sentAt. A follower that rejects
@@ -40,6 +41,9 @@ func (c *contactTracker) recordResponse(id raft.ServerID, req *raft.AppendEntrie
 	}
 	c.cmu.Lock()
 	defer c.cmu.Unlock()
+	if index := req.PrevLogEntry + uint64(len(req.Entries)); index > 0 {
+		c.stored[id] = entryID{index, req.Term}
+	}
 	if last := c.last[id]; last.term > req.Term || (last.term == req.Term && last.sentAt >= sentAt) {
 		return
 	}
@@ -56,6 +60,16 @@ func (c *contactTracker) confirmedSince(id raft.ServerID, term uint64, t time.Du
 	defer c.cmu.Unlock()
 	last, ok := c.last[id]
 	return ok && last.term == term && last.sentAt >= t
+}
+
+// storedIndex returns up to which index a follower has confirmed the log of the leader of term, or 0.
+func (c *contactTracker) storedIndex(id raft.ServerID, term uint64) uint64 {
+	c.cmu.Lock()
+	defer c.cmu.Unlock()
+	if last := c.stored[id]; last.term == term {
+		return last.index
+	}
+	return 0
 }
 
 // nextContact returns a channel that is closed when the next confirmation is recorded.
@@ -81,13 +95,7 @@ func (c *Consensus) confirmLeadership(ctx context.Context, lead *leadership) err
 		if c.hasQuorumSince(lead.term, began) {
 			return nil
 		}
-		// This sends every follower a heartbeat, and notices a loss of leadership sooner than lead.ctx.
-		if err := mapRaftError(c.raft.VerifyLeader().Error()); err != nil {
-			return err
-		}
-		if c.hasQuorumSince(lead.term, began) {
-			return nil
-		}
+		c.requestHeartbeats()
 		select {
 		case <-changed:
 		case <-time.After(verifyRetryInterval):
@@ -96,6 +104,17 @@ func (c *Consensus) confirmLeadership(ctx context.Context, lead *leadership) err
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+}
+
+// requestHeartbeats has raft send every follower a heartbeat soon. It does not wait, because the request goes
+// through raft's main loop, which waits for the disk. The periodic heartbeats do not.
+func (c *Consensus) requestHeartbeats() {
+	if c.heartbeatsRequested.CompareAndSwap(false, true) {
+		c.wg.Go(func() {
+			defer c.heartbeatsRequested.Store(false)
+			_ = c.raft.VerifyLeader().Error() // The responses are all that counts.
+		})
 	}
 }
 

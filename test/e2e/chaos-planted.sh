@@ -51,7 +51,9 @@ done <<<"$faults"
 simulated="\
 plant_fast_path  | jam     | the logs diverge.*
 plant_create_log | lostlog | the logs diverge.*|the cluster has lost the committed.*
-plant_torn_turn  | power   | a record of the journal has a wrong checksum"
+plant_torn_turn  | power   | a record of the journal has a wrong checksum
+plant_leader_stays       | slow-leader   | P13 a fault of one node.*
+plant_lagging_node_stays | slow-follower | P13 a fault of one node.*"
 while read -r tag _ kinds _ failure; do
   [ $# -eq 0 ] || [[ " $* " == *" $tag "* ]] || continue
   go test -c -tags "$tag" -o "$dir/sim" ./test/sim

@@ -384,11 +384,14 @@ func await(d time.Duration, is func() error) error {
 	return poll.UntilNil(d, 2*time.Millisecond, is)
 }
 
+// lease is a fifth of the default.
+const lease = time.Second
+
 // consensus is the configuration of every node's consensus.
 func (p *plan) consensus(node string, d *disk) consensus.Config {
 	c := consensus.Config{
 		Dir: d.log.dir, Node: node, Store: d.store, Address: addressOf(node), Level: fsm.Level, JournalBytes: p.journalBytes,
-		HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond, CommitTimeout: 2 * time.Millisecond, Lease: time.Second,
+		HeartbeatTimeout: 200 * time.Millisecond, ElectionTimeout: 200 * time.Millisecond, CommitTimeout: 2 * time.Millisecond, Lease: lease,
 		SnapshotInterval: 30 * time.Second, SnapshotThreshold: 16384, TrailingLogs: 8192,
 		Gather:        []time.Duration{2 * time.Millisecond, 6 * time.Millisecond, 20 * time.Millisecond}[p.seed%3],
 		GiveUpTimeout: 500 * time.Millisecond, ResendTimeout: 250 * time.Millisecond, DrainTimeout: 400 * time.Millisecond,

@@ -177,9 +177,11 @@ func slowDisks(r *rand.Rand) step {
 	}}
 }
 
-// sync takes as long as a write to the log. A leader's disk is never slow: see plan.fsync.
+func (p *process) awaitCPU() { time.Sleep(time.Duration(p.slowApply.Load())) }
+
+// sync takes as long as a write to the log.
 func (p *process) sync() {
-	d := p.c.plan.fsync
+	d := p.c.plan.fsync + time.Duration(p.slowDisk.Load())
 	if slow := p.slowWrite.Load(); slow > 0 && !p.consensus.IsLeader() {
 		d += time.Duration(slow)
 	}

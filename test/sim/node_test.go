@@ -49,7 +49,9 @@ type process struct {
 	fsm       tracedFSM
 	dead      atomic.Bool
 	slowWrite atomic.Int64 // how much longer a write to the log takes, in ns
-	ghosts    map[string]session.Pos
+	// slowDisk is the same, also while it leads. slowApply is how long it takes to apply entries.
+	slowDisk, slowApply atomic.Int64
+	ghosts              map[string]session.Pos
 
 	// cutInClose, unless it is 0, is the number of the change during which closing the log loses power.
 	cutInClose int
@@ -79,7 +81,7 @@ func (c *cluster) start(name string, d *disk) (*process, error) {
 		p.consensus, err = consensus.Open(p.ctx, c.plan.consensus(name, d), consensus.Deps{
 			FSM: &p.fsm, State: p.store, Network: port{p}, Fatal: p.fatal, Logger: log,
 			Registerer: prometheus.NewRegistry(), NextDue: p.store.Due,
-			Storage: &consensus.Storage{Files: d.log, Snapshots: d.snaps, Wrap: p.wrapLog}, Now: c.clock(name),
+			Storage: &consensus.Storage{Files: d.log, Snapshots: d.snaps, Wrap: p.wrapLog, BeforeApply: p.awaitCPU}, Now: c.clock(name),
 			Tables: p.store, Space: c.plan.space(),
 		})
 	})
@@ -242,6 +244,9 @@ func (p *process) chores() {
 	defer ghosts.Stop()
 	for {
 		p.broker.SetServing(p.consensus.HasLease() && p.consensus.Incarnation() != 0)
+		if p.consensus.ShouldEvacuate() {
+			p.broker.Evacuate()
+		}
 		select {
 		case <-p.ctx.Done():
 			return

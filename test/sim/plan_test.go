@@ -22,9 +22,7 @@ type plan struct {
 	keepDead  bool // no garbage collection: states can be compared whole
 	snapshots bool // a snapshot every few entries
 	small     bool // the volumes are: see withSmallVolumes
-	// fsync is how long raft's log takes. Proposals that come meanwhile must not fill
-	// raft's queue: who waits there holds a mutex, and while anybody waits for a mutex
-	// the simulated clock stands still. So it is short, and 0 where packs are many.
+	// fsync is how long a write to a healthy Raft log takes.
 	fsync time.Duration
 	// memtable is how much of the state is in memory only. Where messages are small it
 	// is small too, so that it reaches the disk by itself now and then; large ones would
@@ -41,7 +39,8 @@ type plan struct {
 	faultless    bool
 	minDelayed   int // how many delayed messages must arrive; 0: none is sent
 
-	tenants []string
+	tenants     []string
+	degradation string // the fault of withDegradation, if any
 
 	strategy fsm.ShareStrategy // of the pool of workers; empty: there is none
 }
@@ -98,6 +97,7 @@ func newPlan(seed uint64) *plan {
 		p.withTenants()
 	}
 	p.withDiskFaults()
+	p.withDegradation()
 	return p
 }
 

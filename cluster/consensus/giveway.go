@@ -1,0 +1,93 @@
+package consensus
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A leadership transfer needs a leader that works: it waits for the leader's disk, and sends the successor the whole
+// log. A leader that is the problem falls silent instead, so that the others replace it as they would a dead one.
+
+const (
+	// campaignPauseFactor is for how many election timeouts a node that gave way leaves the election to the others.
+	campaignPauseFactor = 6
+	// resignIntervalLeases is how many leases must pass before a node that has resigned gives way again.
+	resignIntervalLeases = 3
+)
+
+var errGaveWay = errors.New("this node has given up leadership, because it is slower than the others")
+
+// giveWay ends this node's leadership. It sends nothing more in its term, and asks the best voter to start an
+// election at once. Only leaseGranter.watchProgress calls it.
+func (c *Consensus) giveWay(lead *leadership, cause Cause) {
+	if c.trans.silentTerm.Load() >= lead.term || c.trans.resignedWithin(resignIntervalLeases*c.cfg.Lease) {
+		return
+	}
+	c.log.Warn("giving up leadership, because other nodes would probably lead faster", "cause", cause)
+	c.metrics.gaveWay.Inc()
+	lead.paused.Store(true)
+	c.trans.resignedAt.Store(int64(c.now()))
+	c.trans.silentTerm.Store(lead.term)
+	switch {
+	case cause == CauseNetwork:
+		c.rememberGivingWay(false)
+		c.leaseClient.dropLease() // If it cannot reach the next leader, its clients need not wait for this one to expire.
+	case (cause == CauseCPU || c.store.sustainedWrite() >= c.cfg.renewInterval()) && c.granter.isReplaceable(c.cfg.Node):
+		c.setExcluded(cause) // It would take too long to hear that from the next leader.
+	}
+	if !sleep(lead.ctx, c.cfg.ElectionTimeout/25) { // The appends in flight decide who has the longest log.
+		return
+	}
+	if voters := c.possibleSuccessors(); len(voters) > 0 {
+		stored := func(s Server) uint64 { return c.trans.storedIndex(serverID(s.Node, s.Store), lead.term) }
+		to := slices.MinFunc(voters, func(a, b Server) int {
+			return cmp.Or(cmp.Compare(stored(b), stored(a)), cmp.Compare(c.leaderCostOf(a.Node), c.leaderCostOf(b.Node)))
+		})
+		if err := c.startElectionAt(lead, to); err != nil {
+			c.log.Debug("no voter took over at once", "member", to.Node, "err", err)
+		}
+	}
+}
+
+// resignIfCutOff is called when a leadership has ended. If that was for lack of contact with the others, which can
+// form a quorum, this node leaves the election to them: behind a lossy link, it would win and fail again and again.
+func (c *Consensus) resignIfCutOff(lead *leadership) {
+	if lead == nil || lead.paused.Load() || c.raft.CurrentTerm() != lead.term {
+		return
+	}
+	c.granter.mu.Lock()
+	defer c.granter.mu.Unlock()
+	if p := &c.granter.progress; p.countVoters(func(node string, _ *nodeProgress) bool { return node != c.cfg.Node }) > len(p.view.voters)/2 {
+		c.trans.resignedAt.Store(int64(c.now()))
+	}
+}
+
+// resignedWithin reports whether this node gave way, or lost contact as the leader, less than d ago.
+func (t *gatedTransport) resignedWithin(d time.Duration) bool {
+	at := time.Duration(t.resignedAt.Load())
+	return at != 0 && t.contactTracker.now()-at < d
+}
+
+// refuseLateTransfer refuses a TimeoutNow that was delayed until another node leads. Raft would depose that one.
+func (c *Consensus) refuseLateTransfer(rpc raft.RPC) bool {
+	req, ok := rpc.Command.(*raft.TimeoutNowRequest)
+	if !ok {
+		return false
+	}
+	sender := raft.ServerID(req.ID)
+	if _, leader := c.raft.LeaderWithID(); leader == "" || sender == leader || sender == serverID(c.cfg.Node, c.cfg.Store) {
+		return false
+	}
+	rpc.Respond(nil, errors.New("another node is the leader by now"))
+	return true
+}
+
+func (g *leaseGranter) isReplaceable(node string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.progress.isReplaceable(node)
+}

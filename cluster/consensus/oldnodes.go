@@ -1,0 +1,64 @@
+package consensus
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/mqcluster/mqcluster/fsm"
+)
+
+// A node whose version is too old for the cluster gets no lease. It must not lead either, or it would grant itself
+// one. So a pre-vote request carries the candidate's feature level after its address. Older versions only compare
+// that address with their leader's, and send no level.
+
+const levelSeparator = " level="
+
+// checkLevel returns an error if a node of the given feature level is too old for the cluster.
+func (c *Consensus) checkLevel(level uint32) error {
+	if state, ok := c.deps.State.(interface{ CheckNodeLevel(uint32) error }); ok {
+		return state.CheckNodeLevel(level)
+	}
+	return nil
+}
+
+// withLevel returns a copy of req, which raft shares between goroutines, that names a feature level.
+func withLevel(req *raft.RequestPreVoteRequest, level uint32) *raft.RequestPreVoteRequest {
+	marked := *req
+	marked.Addr = fmt.Appendf(nil, "%s%s%d", req.Addr, levelSeparator, level)
+	return &marked
+}
+
+// refuseOldCandidate removes the level from a pre-vote request, and refuses the request if the level is too low. It
+// reports whether it has responded.
+func (c *Consensus) refuseOldCandidate(rpc raft.RPC) bool {
+	req, ok := rpc.Command.(*raft.RequestPreVoteRequest)
+	if !ok {
+		return false
+	}
+	address, text, _ := bytes.Cut(req.Addr, []byte(levelSeparator))
+	req.Addr = address
+	level, err := strconv.ParseUint(string(text), 10, 32)
+	if err != nil {
+		level = fsm.LevelV040 // at most
+	}
+	if err = c.checkLevel(uint32(level)); err != nil {
+		rpc.Respond(nil, err)
+	}
+	return err != nil
+}
+
+// recordTooOld notes that a node was refused a lease for its feature level.
+func (g *leaseGranter) recordTooOld(node string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.progress.tooOld[node] = g.c.now()
+}
+
+// isTooOld reports whether a node was recently refused a lease for its feature level. The caller holds mu.
+func (g *leaseGranter) isTooOld(node string) bool {
+	at, refused := g.progress.tooOld[node]
+	return refused && g.c.now()-at <= g.c.cfg.Lease
+}

@@ -1,0 +1,5 @@
+//go:build plant_lagging_node_stays
+
+package consensus
+
+const planted = laggingNodeStays

@@ -1,0 +1,5 @@
+//go:build plant_leader_stays
+
+package consensus
+
+const planted = leaderStays

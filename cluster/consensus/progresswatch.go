@@ -1,0 +1,103 @@
+package consensus
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mqcluster/mqcluster/internal/wakeup"
+)
+
+// progressWatch is the leader's measurement of the nodes' progress in one term. leaseGranter.mu guards it.
+type progressWatch struct {
+	*progressJudge
+	// appended follows the leader's last command, and committed the commit index. Other entries than commands are
+	// left out of the first, because the state never sees some of them.
+	appended, committed timeline
+	tooOld              map[string]time.Duration // when each node was last refused for its feature level
+}
+
+func newProgressWatch(c *Consensus) progressWatch {
+	c.store.lastCommand.Store(0) // It may be that of an entry which was replaced.
+	return progressWatch{progressJudge: newProgressJudge(c.cfg.Node, limitsFor(c.cfg.Lease), c.now()), tooOld: map[string]time.Duration{}}
+}
+
+// watchProgress judges the nodes while this node leads, and gives up leadership if it is the slow one. It has a
+// goroutine of its own, because leaseGranter.run waits for the disk.
+func (g *leaseGranter) watchProgress() {
+	var storms stormDetector
+	for range wakeup.Ticks(g.c.ctx, min(wakeup.BaseInterval, g.c.cfg.renewInterval()/5)) {
+		storm := storms.update(g.c.deps.State.ConnectionChanges(), g.c.now())
+		if lead := g.c.lead.Load(); lead != nil {
+			if cause := g.judgeProgress(storm); cause != "" && planted != leaderStays {
+				g.c.giveWay(lead, cause)
+			}
+		}
+	}
+}
+
+// judgeProgress updates the judgement of all nodes, and returns why this leader should give way, or "".
+func (g *leaseGranter) judgeProgress(storm bool) Cause {
+	c, servers := g.c, g.c.Servers()
+	view := leaderView{self: c.cfg.Node, write: c.store.sustainedWrite(), storm: storm}
+	for _, s := range servers {
+		if s.Voter {
+			view.voters = append(view.voters, s.Node)
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	p, now, commit := &g.progress, c.now(), c.raft.CommitIndex()
+	maps.DeleteFunc(p.nodes, func(node string, _ *nodeProgress) bool {
+		return !slices.ContainsFunc(servers, func(s Server) bool { return s.Node == node })
+	})
+	p.appended.add(max(c.store.lastCommand.Load(), c.deps.State.AppliedIndex()), now, now-2*p.overload)
+	p.committed.add(commit, now, now-2*p.lease)
+	view.commitDelay = p.appended.lag(commit, now)
+	return p.update(view, now)
+}
+
+// verdict is what a lease response says about progress.
+type verdict struct {
+	// Excluded is why the node is refused although it could have a lease.
+	Excluded Cause `json:"excluded,omitempty"`
+	// Late means that the node is much slower than the others, but not yet for long. Slow means that a quorum is slow.
+	Late bool `json:"late,omitempty"`
+	Slow bool `json:"slow,omitempty"`
+}
+
+// judgeRequest records the report in a lease request, and judges it.
+func (g *leaseGranter) judgeRequest(node string, r leaseRequest) (v verdict) {
+	current := g.c.findMember(node).GetIncarnation()
+	g.mu.Lock()
+	p, now := &g.progress, g.c.now()
+	delete(p.tooOld, node)
+	g.clocks[node] = clockReport{time.Duration(r.Wall)*time.Millisecond - now, now}
+	p.record(node, r.selfReport, p.appended.lag(r.Applied, now), r.Incarnation != 0 && r.Incarnation == current, now)
+	before := p.nodes[node].excluded
+	if planted != laggingNodeStays {
+		v.Excluded = p.admit(node)
+	}
+	v.Late, v.Slow = p.isLate(node), p.quorumDelay > p.delay
+	g.mu.Unlock()
+	switch cause := v.Excluded; {
+	case cause != "" && before == "":
+		g.c.metrics.exclusions.Inc()
+		g.c.log.Warn("excluding a node that is much slower than the others: it gets no lease until it keeps up", "member", node, "cause", cause)
+	case cause == "" && before != "":
+		g.c.log.Info("a node that was excluded gets a lease again", "member", node)
+	}
+	return v
+}
+
+// laggingServers returns the servers that have not stored an entry which was committed a lease ago. The loss of
+// another voter would leave the cluster waiting for them. The caller holds mu.
+func (g *leaseGranter) laggingServers(term uint64) (nodes []string) {
+	for _, s := range g.c.Servers() {
+		stored := g.c.trans.storedIndex(serverID(s.Node, s.Store), term)
+		if s.Node != g.c.cfg.Node && g.progress.committed.lag(stored, g.c.now()) > g.c.cfg.Lease {
+			nodes = append(nodes, s.Node)
+		}
+	}
+	return nodes
+}
