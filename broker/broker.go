@@ -145,6 +145,7 @@ type Broker struct {
 	lastValues atomic.Pointer[LastValues] // nil while the topic explorer is not in use
 
 	serving         atomic.Bool
+	evacuating      atomic.Bool  // see Evacuate
 	leaseLostAt     atomic.Int64 // tick at which serving ended; 0 while serving
 	draining        atomic.Bool  // no CONNECT is accepted
 	leaving         atomic.Bool  // a drain has been announced
@@ -401,6 +402,7 @@ func (b *Broker) redirectCode() byte {
 func (b *Broker) SetServing(on bool) {
 	if on {
 		b.leaseLostAt.Store(0)
+		b.evacuating.Store(false)
 	} else if b.serving.Load() {
 		b.leaseLostAt.Store(b.tick.Load())
 	}
@@ -417,6 +419,7 @@ func (noRoutes) ForwardTo(_ Sender, _, _ string, _ *session.Message, _ session.S
 	return 0
 }
 func (noRoutes) HasLatePeer() bool        { return false }
+func (noRoutes) Detour() (uint64, bool)   { return 0, false }
 func (noRoutes) Reachable(string) bool    { return true }
 func (noRoutes) AwaitApplied(uint64)      {}
 func (noRoutes) Flush(uint64)             {}

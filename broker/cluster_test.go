@@ -105,6 +105,7 @@ type node struct {
 	synced            atomic.Pointer[chan struct{}] // what Routes.Synced returns; nil: a closed one
 	views             atomic.Int64                  // open
 	hasLatePeer       atomic.Bool
+	detour            atomic.Uint64
 	afterRetainedRead atomic.Pointer[func()]                  // called once, after the next read of retained messages
 	beforeViewClose   atomic.Pointer[func()]                  // called once, before the next view is closed
 	credentialsSeen   atomic.Int32                            // calls of ConnInfo.OnCredentials
@@ -549,6 +550,8 @@ func (r *testRoutes) ForwardTo(_ Sender, to, client string, m *session.Message, 
 	}
 	return 0
 }
+
+func (r *testRoutes) Detour() (uint64, bool) { return r.detour.Load(), false }
 
 func (r *testRoutes) HasLatePeer() bool { return r.hasLatePeer.Load() }
 

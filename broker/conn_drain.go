@@ -86,6 +86,10 @@ func (b *Broker) Undrain() {
 	b.draining.Store(false)
 }
 
+// Evacuate makes a broker that is not serving disconnect its clients without waiting for Config.NoLeaseTimeout,
+// because other nodes are known to be serving. It does not block. SetServing(true) reverts it.
+func (b *Broker) Evacuate() { b.evacuating.Store(true) }
+
 // shedInterval is the pause between two disconnects of ShedClients, each of which costs another node a handshake.
 const shedInterval = 5 * time.Millisecond
 

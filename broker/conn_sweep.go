@@ -65,7 +65,7 @@ func (b *Broker) sweepLoop() {
 // lease has been lost for too long, and retries work that was waiting for the lease.
 func (b *Broker) sweepAt(now int64) {
 	since := b.leaseLostAt.Load()
-	leaseExpired := since != 0 && now-since > int64(b.Config().NoLeaseTimeout)
+	leaseExpired := since != 0 && (now-since > int64(b.Config().NoLeaseTimeout) || b.evacuating.Load())
 	leased := b.deps.Log.Leased()
 	if b.serving.Load() && leased {
 		b.progress.wakeForRetries()

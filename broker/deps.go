@@ -75,6 +75,9 @@ type Routes interface {
 	Flush(peers uint64)
 	// HasLatePeer reports whether a connected peer is so far behind that Flush does not wait for it.
 	HasLatePeer() bool
+	// Detour returns the set of peers that are alive but can be reached only through the Raft log. all is true if
+	// MatchPeers may be out of date for one of them. It does not block.
+	Detour() (peers uint64, all bool)
 }
 
 // Sender is the publisher as Routes sees it. Routes calls Blocked when it starts to wait for a peer and resume

@@ -65,6 +65,15 @@ func testNotServing(t *testing.T) {
 	old.closed(0)
 }
 
+func TestEvacuate(t *testing.T) { onVirtualTime(t, testEvacuate) }
+func testEvacuate(t *testing.T) {
+	n := newCluster(t, 1, Config{NoLeaseTimeout: time.Hour}).nodes[0]
+	p := connect(t, n, 5, "a")
+	n.broker.SetServing(false)
+	n.broker.Evacuate()
+	p.closed(codec.ReasonServerShuttingDown)
+}
+
 func TestRetained(t *testing.T) { onVirtualTime(t, testRetained) }
 func testRetained(t *testing.T) {
 	c := newCluster(t, 2, Config{})

@@ -178,6 +178,20 @@ func testMixedClientAvoidsALatePeer(t *testing.T) {
 	s.wantQoS("0:plain")
 }
 
+func TestQoS0TakesADetour(t *testing.T) { onVirtualTime(t, testQoS0TakesADetour) }
+func testQoS0TakesADetour(t *testing.T) {
+	c := newCluster(t, 2, Config{})
+	s, p := connect(t, c.nodes[1], 5, "s").subscribe(sub("t", 1)), connect(t, c.nodes[0], 5, "p")
+	c.delayedNode.Store(c.nodes[1])
+	c.nodes[0].detour.Store(^uint64(0))
+	p.publish("unwanted", "x", 0, false)
+	p.publish("t", "data", 0, false)
+	s.wantQoS("0:data")
+	if logged, forwarded := c.nodes[0].broker.n.logged.Load(), c.releaseForwards(); logged != 1 || forwarded != 0 {
+		t.Errorf("%d messages went through the log and %d were forwarded, want 1 and 0", logged, forwarded)
+	}
+}
+
 // A peer that was too slow to wait for drops what the log has overtaken, and nothing else.
 func TestOvertakenQoS0IsDropped(t *testing.T) { onVirtualTime(t, testOvertakenQoS0IsDropped) }
 func testOvertakenQoS0IsDropped(t *testing.T) {

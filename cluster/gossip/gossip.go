@@ -2,7 +2,7 @@
 // It runs memberlist over the mesh. TLS authenticates the sender, so nothing is encrypted or signed again. A
 // node's address is derived from its ID, so that no packet can use a name other than the certificate's.
 //
-// Gossip makes no decisions: leases and membership are decided through Raft.
+// Gossip only tells a broken link from a dead node. Leases and membership are decided through Raft.
 package gossip
 
 import (
@@ -208,6 +208,10 @@ func (g *Gossip) missingMembers() (ids []string) {
 	}
 	return ids
 }
+
+// IsAlive reports whether a peer has not been found dead. Other nodes probe it on this node's behalf, so it stays
+// alive while only the link between the two is broken.
+func (g *Gossip) IsAlive(node string) bool { return slices.Contains(g.alivePeers(), node) }
 
 // alivePeers returns the IDs of the other nodes that memberlist has not declared dead.
 func (g *Gossip) alivePeers() (ids []string) {

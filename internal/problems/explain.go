@@ -36,20 +36,21 @@ const (
 	DelayedLate   = "delayed_late"   // a delayed message was overdue
 	DelayedDenied = "delayed_denied" // its publisher had lost access
 
-	QueuesFull    = "queues_full"  // the limit for all sessions' queues is reached
-	BufferFull    = "buffer_full"  // a connection's memory buffer is full
-	BacklogFull   = "backlog_full" // the limit for all connections' buffers is reached
-	ForwardFull   = "forward_full" // the queue of QoS 0 messages to another node is full
-	OutOfOrder    = "overtaken"    // a forwarded QoS 0 message came after a later one of its publisher
-	SingleCopy    = "single_copy"  // one PUBLISH carried several subscription identifiers
-	Stalled       = "stalled"      // a client has stopped reading
-	NoConnect     = "hung_up"      // a client closed the connection after the TLS handshake, before CONNECT
-	ReservedTopic = "closed_topic" // the topic has a reserved prefix
-	WrongPath     = "path"         // a WebSocket request has the wrong path
-	WrongOrigin   = "origin"       // a WebSocket request has a forbidden origin
-	WrongProtocol = "subprotocol"  // a WebSocket request has the wrong subprotocol
-	AddressBanned = "scanner"      // an address was banned automatically
-	Flapping      = "flapping"     // a client ID was banned for connecting too often
+	QueuesFull    = "queues_full"    // the limit for all sessions' queues is reached
+	BufferFull    = "buffer_full"    // a connection's memory buffer is full
+	BacklogFull   = "backlog_full"   // the limit for all connections' buffers is reached
+	ForwardBroken = "forward_broken" // the link to another node broke
+	ForwardFull   = "forward_full"   // the queue of QoS 0 messages to another node is full
+	OutOfOrder    = "overtaken"      // a forwarded QoS 0 message came after a later one of its publisher
+	SingleCopy    = "single_copy"    // one PUBLISH carried several subscription identifiers
+	Stalled       = "stalled"        // a client has stopped reading
+	NoConnect     = "hung_up"        // a client closed the connection after the TLS handshake, before CONNECT
+	ReservedTopic = "closed_topic"   // the topic has a reserved prefix
+	WrongPath     = "path"           // a WebSocket request has the wrong path
+	WrongOrigin   = "origin"         // a WebSocket request has a forbidden origin
+	WrongProtocol = "subprotocol"    // a WebSocket request has the wrong subprotocol
+	AddressBanned = "scanner"        // an address was banned automatically
+	Flapping      = "flapping"       // a client ID was banned for connecting too often
 
 	WaitedForSlot      = "waited_for_place"     // for a slot under limits.unauthenticated_connections
 	WaitedForHandshake = "waited_for_handshake" // for a core, or for connected clients to be served
@@ -233,6 +234,8 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, or raise queue.total_messages and queue.total_bytes"
 	case BufferFull:
 		return KindQueue, "slow consumer, messages dropped", "find out why the client is slow, or give it a persistent session; limits.memory and limits.client_buffer limit the messages buffered for it"
+	case ForwardBroken:
+		return KindQueue, "QoS 0 messages dropped when the link to another node broke", "repair the network between the nodes, or publish with QoS 1"
 	case ForwardFull:
 		return KindQueue, "QoS 0 messages dropped while being forwarded to another node", "check the load of the nodes and the network between them, or publish with QoS 1"
 	case OutOfOrder:

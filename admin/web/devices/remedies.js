@@ -176,6 +176,7 @@ export const remedies = {
     pages: ['device'], cause: '消费过慢，消息被丢弃',
     zh: '查明客户端缓慢的原因，或让它使用持久会话；limits.memory 和 limits.client_buffer 限制为它缓冲的消息',
   },
+  forward_broken: { pages: ['nodes'], cause: '与其他节点的链路中断时，QoS 0 消息被丢弃', zh: '修复节点之间的网络，或改用 QoS 1 发布' },
   forward_full: { pages: ['nodes'], cause: 'QoS 0 消息在转发到其他节点时被丢弃', zh: '检查各节点的负载和节点之间的网络，或改用 QoS 1 发布' },
   overtaken: { pages: ['nodes'], cause: 'QoS 0 消息因乱序到达被丢弃', zh: '查明该节点暂停或落后的原因，或改用 QoS 1 发布' },
   single_copy: {

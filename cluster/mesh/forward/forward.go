@@ -105,6 +105,9 @@ type Forwarder struct {
 	appliedIndex atomic.Uint64 // the last Raft index that the node reported as applied
 	held         atomic.Int64
 	latePeers    atomic.Uint64 // set of connected peers that Flush does not wait for
+	detourPeers  atomic.Uint64 // the results of Detour
+	detourAll    atomic.Bool
+	opened       time.Time
 	checkHeld    chan struct{} // wakes releaseLoop; capacity 1
 	cacheResets  atomic.Uint64 // counts the calls of ForgetTopics
 
@@ -138,7 +141,7 @@ func Open(_ context.Context, cfg Config, deps Deps) (*Forwarder, error) {
 		return nil, fmt.Errorf("register the forward metrics: %w", err)
 	}
 	f := &Forwarder{
-		cfg: cfg, deps: deps, log: deps.Logger, metrics: met,
+		cfg: cfg, deps: deps, opened: time.Now(), log: deps.Logger, metrics: met,
 		table: newRouteTable(met), peers: map[string]*peer{}, checkHeld: make(chan struct{}, 1),
 	}
 	f.routes = newRouteLog(rand.Uint64()|1, cfg.MinRouteChanges, met)
@@ -264,6 +267,7 @@ func (f *Forwarder) CheckDigest(id string, incarnation, version, hash uint64) {
 	if p == nil {
 		return
 	}
+	p.link.gossipedHash.Store(hash)
 	inc, have, sum := f.table.digest(&p.in.routes)
 	in := &p.in
 	in.mu.Lock()
@@ -327,8 +331,9 @@ func (f *Forwarder) startPeer(id string, slot int) *peer {
 	p.out = outbox{
 		maxBytes: f.cfg.MaxQueueBytes, maxMessages: f.cfg.MaxQueueMessages,
 		maxRecord: f.cfg.MaxFrame - maxFrameOverhead, metrics: f.metrics, accepting: true,
-		peer: id, tracer: &f.tracer,
+		peer: id, tracer: &f.tracer, link: &p.link,
 	}
+	p.recordResponse() // Its silence counts from now.
 	f.peers[id] = p
 	f.usedSlots |= p.in.routes.bit
 	f.wg.Go(func() {

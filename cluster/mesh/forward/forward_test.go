@@ -285,6 +285,35 @@ func TestMessagesForADeadPeerAreDroppedInTheEnd(t *testing.T) {
 	})
 }
 
+func TestDetourLastsWhileALivePeerIsCutOff(t *testing.T) {
+	trio(t, Config{}, func(t *testing.T, w *wires, a, b, _ *end) {
+		b.AddFilter("x")
+		synctest.Wait()
+		lost := 0
+		detourAfter := func(d time.Duration, alive bool) uint64 {
+			time.Sleep(d)
+			a.CheckLinks(func(string) bool { return alive }, func(_ string, messages int) { lost += messages })
+			peers, _ := a.Detour()
+			return peers
+		}
+		if detourAfter(time.Minute, true) != 0 {
+			t.Error("an idle link counts as broken")
+		}
+		w.sever("a", "b")
+		synctest.Wait()
+		a.send(messages("x", "p", 0, 3), 0, 0)
+		if detourAfter(3*time.Second, false) != 0 || detourAfter(0, true) != a.MatchPeers("x") {
+			t.Error("want a detour to b only if it is alive")
+		}
+		if detourAfter(aliveAfter, true); lost != 3 {
+			t.Errorf("%d lost messages were reported, want 3", lost)
+		}
+		if w.heal("a", "b"); detourAfter(6*time.Second, true) != 0 || lost != 3 {
+			t.Errorf("after the repair, there is a detour, or %d lost messages", lost)
+		}
+	})
+}
+
 func TestShortCutLosesNoOrder(t *testing.T) {
 	trio(t, Config{}, func(t *testing.T, w *wires, a, b, _ *end) {
 		b.AddFilter("x")

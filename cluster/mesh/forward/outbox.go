@@ -17,6 +17,7 @@ type outbox struct {
 	metrics               *metrics
 	peer                  string
 	tracer                *atomic.Pointer[DropTracer]
+	link                  *linkState
 
 	mu        sync.Mutex
 	up        atomic.Bool // the stream is connected; written under mu
@@ -185,6 +186,9 @@ func (o *outbox) put(buf []byte, records []record, bit uint64, at raftIndexes) (
 		endFrame(o.buf, frame)
 	}
 	o.metrics.countMessages(sent, done.dropped, closed)
+	if closed > 0 {
+		o.link.lost.Add(int64(closed))
+	}
 	if done.first = first && sent > 0; done.first {
 		o.since = time.Now()
 	}
@@ -200,6 +204,7 @@ func (o *outbox) takeAll() ([]byte, time.Time) {
 		o.spare = nil
 	}
 	full := o.buf
+	o.link.sent.Add(int64(o.messages))
 	o.stalled = o.stalled && (len(full) > o.maxBytes/4 || o.messages > o.maxMessages/4)
 	o.wakePublishers()
 	o.buf, o.spare, o.messages = o.spare[:0], full, 0
@@ -241,6 +246,7 @@ func (o *outbox) close() {
 // dropAll discards and counts the queued messages. New ones are dropped too, until markUp. o.mu is held.
 func (o *outbox) dropAll() {
 	o.metrics.countMessages(0, 0, o.messages)
+	o.link.lost.Add(int64(o.messages))
 	o.traceDroppedFrames(reasonDown, o.buf)
 	o.buf, o.spare, o.messages = nil, nil, 0
 	o.up.Store(false)

@@ -24,6 +24,7 @@ type peer struct {
 	cancel context.CancelFunc
 
 	barriers barrierState
+	link     linkState
 
 	work   chan struct{} // wakes writeLoop; capacity 1
 	redial chan struct{} // cuts the dial backoff short; capacity 1
@@ -58,11 +59,16 @@ func (p *peer) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		l, err := p.connect(ctx)
 		if err == nil {
+			if !p.canSendDelta { // It has restarted, so the clients that missed messages are gone.
+				p.link.lost.Store(0)
+			}
+			p.recordResponse()
 			p.out.markUp()
 			p.log.Info("forward: stream is up", "member", p.id)
 			failures, level = 0, slog.LevelWarn
 			err = p.runStream(ctx, l)
 			p.out.markDown()
+			p.recordStreamEnd()
 			p.barriers.markLate()
 			p.updateLatePeers()
 			expired.Reset(reconnectTimeout)
@@ -158,6 +164,7 @@ func (p *peer) readResponses(in *frameReader) error {
 		if err != nil {
 			return fmt.Errorf("await responses: %w", err)
 		}
+		p.recordResponse()
 		switch k {
 		case kindAck:
 			var version uint64
