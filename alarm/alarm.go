@@ -33,6 +33,8 @@ type Inputs struct {
 	Histories *fsm.Catalogue // may be nil
 	Audit     fsm.AuditReach
 	Tenants   []api.Tenant
+	// ClusterClock is the wall time by which the cluster goes, measured like NodeStatus.Clock.
+	ClusterClock time.Duration
 }
 
 // NodeStatus is what a member reports about itself. A member of an older version leaves it empty.
@@ -77,9 +79,9 @@ const (
 	// node's certificate is shorter, because that renews itself long before.
 	ListenerCertWarningPeriod = 14 * 24 * time.Hour
 	nodeCertWarningPeriod     = 3 * 24 * time.Hour
-	// MaxReadyLag is how many committed entries a ready node may still have to apply.
-	MaxReadyLag  = 10_000
-	maxClockSkew = 2 * time.Second
+	// maxStartingLag is how many entries a node that is not ready may have left to apply, before that is the reason.
+	maxStartingLag = 10_000
+	maxClockSkew   = 2 * time.Second
 )
 
 // Key identifies an alarm over time, independently of its level and text.
@@ -128,7 +130,8 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 		add(api.AlarmWarning, "apply_differs", "", "The voters have different copies of apply.file (%s), so a change of leader can delay or undo changes: give every voter the same file.", strings.Join(f.ApplyCopies, ", "))
 	}
 	checkSecrets(add, o, f.Nodes)
-	checkClocks(add, o, f.Nodes)
+	checkClocks(add, o, f.Nodes, f.ClusterClock)
+	checkLinks(addAbout, o)
 	checkReplicas(add, o, f.Nodes)
 	checkHistoryFiles(add, o, f.Nodes)
 	checkHistoryReach(addAbout, o.At, f.Histories)
@@ -192,9 +195,15 @@ func checkNode(add addFunc, o *api.Overview, r *api.NodeReport) {
 	}
 	switch {
 	case r.LostEntries != nil: // that alarm explains the rest
+	case r.TooOld:
+		add(api.AlarmCritical, "version_too_old", r.Node, "Node %s runs version %s, which is too old for the cluster, so it serves no clients: install the version of the other nodes.", r.Node, r.Version)
 	case r.Draining:
 		add(api.AlarmNotice, "draining", r.Node, "Node %s is drained: new clients connect to other nodes until it is returned to service.", r.Node)
-	case r.Lag > MaxReadyLag:
+	case r.Excluded != "":
+		add(api.AlarmWarning, "lagging", r.Node, "Node %s is much slower than the others, so its clients were sent to them: check %s. It serves again when it keeps up.", r.Node, slowPart(r.Excluded))
+	case r.Lagging && r.Disk != "full":
+		add(api.AlarmWarning, "lagging", r.Node, "Node %s does not store what the leader sends in time, so the cluster cannot rely on it: check its disk, and the bandwidth, packet loss and MTU of its link.", r.Node)
+	case !r.Ready && r.Lag > maxStartingLag:
 		add(api.AlarmWarning, "lagging", r.Node, "Node %s has %d Raft log entries left to apply: it accepts no clients until it has caught up.", r.Node, r.Lag)
 	case r.Lease == 0:
 		add(api.AlarmWarning, "no_lease", r.Node, "Node %s has no lease and cannot acknowledge messages: check that it can reach the leader.", r.Node)
@@ -206,6 +215,32 @@ func checkNode(add addFunc, o *api.Overview, r *api.NodeReport) {
 	}
 	if left := r.CertUntil.Sub(o.At); !r.CertUntil.IsZero() && left < nodeCertWarningPeriod {
 		add(api.AlarmCritical, "node_certificate", r.Node, "The certificate of %s expires in %s and has not been renewed: check the node's clock and that it can reach the leader.", r.Node, daysOrHours(left))
+	}
+}
+
+// slowPart names what to check on a node that is excluded for the given cause.
+func slowPart(cause string) phrase {
+	switch cause {
+	case "disk":
+		return say("its disk")
+	case "cpu":
+		return say("its CPU")
+	}
+	return say("the bandwidth, packet loss and MTU of its link")
+}
+
+// checkLinks raises one alarm for each pair of running nodes of which one cannot reach the other.
+func checkLinks(addAbout func(string) addFunc, o *api.Overview) {
+	var pairs [][2]string
+	for _, r := range o.Nodes {
+		for _, other := range r.Unreachable {
+			if pair := [2]string{min(r.Node, other), max(r.Node, other)}; !slices.Contains(pairs, pair) {
+				pairs = append(pairs, pair)
+				add := addAbout(pair[0] + ", " + pair[1])
+				add(api.AlarmWarning, "link_broken", "",
+					"Nodes %s and %s are running, but cannot reach each other, so QoS 0 messages between them go through the Raft log, and one more failure may stop the cluster: check the network between them.", pair[0], pair[1])
+			}
+		}
 	}
 }
 
@@ -252,8 +287,8 @@ func checkNodeResources(add addFunc, node string, n *NodeStatus) {
 }
 
 // checkClocks raises an alarm for each node whose clock is more than maxClockSkew from the median. The local
-// clock is no reference, because it may be the wrong one.
-func checkClocks(add addFunc, o *api.Overview, nodes []NodeStatus) {
+// clock is no reference, because it may be the wrong one. Between two middle clocks, the cluster's own decides.
+func checkClocks(add addFunc, o *api.Overview, nodes []NodeStatus, cluster time.Duration) {
 	var all []time.Duration
 	for i, n := range nodes {
 		if o.Nodes[i].Up {
@@ -264,7 +299,7 @@ func checkClocks(add addFunc, o *api.Overview, nodes []NodeStatus) {
 		return
 	}
 	slices.Sort(all)
-	median := all[(len(all)-1)/2]
+	median := min(max(cluster, all[(len(all)-1)/2]), all[len(all)/2])
 	for i, n := range nodes {
 		if off := n.Clock - median; o.Nodes[i].Up && off.Abs() > maxClockSkew {
 			word := say("ahead of")

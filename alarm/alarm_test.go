@@ -45,7 +45,11 @@ func TestAlarms(t *testing.T) {
 		{"drained", func(o *api.Overview) { o.Nodes[1].Draining, o.Nodes[1].Ready = true, false }, nil, []string{"notice draining b"}},
 		{"not ready", func(o *api.Overview) { o.Nodes[1].Ready = false }, nil, []string{"warning not_ready b"}},
 		{"no lease", func(o *api.Overview) { o.Nodes[1].Ready, o.Nodes[1].Lease = false, 0 }, nil, []string{"warning no_lease b"}},
-		{"behind", func(o *api.Overview) { o.Nodes[1].Ready, o.Nodes[1].Lag = false, MaxReadyLag+1 }, nil, []string{"warning lagging b"}},
+		{"behind", func(o *api.Overview) { o.Nodes[1].Ready, o.Nodes[1].Lag = false, maxStartingLag+1 }, nil, []string{"warning lagging b"}},
+		{"excluded", func(o *api.Overview) { o.Nodes[1].Ready, o.Nodes[1].Lease, o.Nodes[1].Excluded = false, 0, "disk" }, nil, []string{"warning lagging b"}},
+		{"stores nothing", func(o *api.Overview) { o.Nodes[1].Lagging = true }, nil, []string{"warning lagging b"}},
+		{"too old", func(o *api.Overview) { o.Nodes[1].Lease, o.Nodes[1].TooOld = 0, true }, nil, []string{"critical version_too_old b"}},
+		{"a broken link", func(o *api.Overview) { o.Nodes[1].Unreachable, o.Nodes[2].Unreachable = []string{"c"}, []string{"b"} }, nil, []string{"warning link_broken "}},
 		{"disks", func(o *api.Overview) { o.Nodes[0].Disk, o.Nodes[1].Disk, o.Refusing = "low", "full", true }, nil, []string{"critical refusing_publishes ", "critical disk_full b", "warning disk_low a"}},
 		{"memory", func(o *api.Overview) { o.Nodes[1].Refusing = "new clients are refused" }, nil, []string{"warning memory_short b"}},
 		{"a node's certificate", func(o *api.Overview) { o.Nodes[0].CertUntil = now.Add(30 * time.Hour) }, nil, []string{"critical node_certificate a"}},
@@ -68,6 +72,23 @@ func TestAlarms(t *testing.T) {
 		}
 		if diff := cmp.Diff(tt.want, got); diff != "" {
 			t.Errorf("%s:\n%s", tt.name, diff)
+		}
+	}
+}
+
+// While a node is down, the cluster's own time tells which of the two other clocks is wrong.
+func TestWrongClockIsNamedWhileANodeIsDown(t *testing.T) {
+	for _, off := range []time.Duration{-time.Hour, time.Hour} {
+		o := healthy(time.Unix(1_000_000, 0))
+		o.Nodes[2].Up = false
+		var got []string
+		for _, a := range Evaluate(o, Inputs{Nodes: []NodeStatus{{}, {Clock: off}, {}}}) {
+			if a.Kind == "clock" {
+				got = append(got, a.Node)
+			}
+		}
+		if diff := cmp.Diff([]string{"b"}, got); diff != "" {
+			t.Errorf("%v: %s", off, diff)
 		}
 	}
 }

@@ -30,6 +30,17 @@ var chinese = map[string]string{
 		"节点 %s 的磁盘已满，无法为客户端提供服务：请释放磁盘空间。",
 	"Node %s is drained: new clients connect to other nodes until it is returned to service.": "" +
 		"节点 %s 已疏散：在它恢复服务之前，新的客户端将连接到其他节点。",
+	"Node %s runs version %s, which is too old for the cluster, so it serves no clients: install the version of the other nodes.": "" +
+		"节点 %s 运行的版本 %s 对本集群而言过旧，因此不为客户端提供服务：请安装与其他节点相同的版本。",
+	"Node %s is much slower than the others, so its clients were sent to them: check %s. It serves again when it keeps up.": "" +
+		"节点 %s 比其他节点慢得多，其客户端已转到其他节点：请检查%s。它跟上之后会自动恢复服务。",
+	"its disk": "它的磁盘",
+	"its CPU":  "它的 CPU",
+	"the bandwidth, packet loss and MTU of its link": "其链路的带宽、丢包和 MTU",
+	"Node %s does not store what the leader sends in time, so the cluster cannot rely on it: check its disk, and the bandwidth, packet loss and MTU of its link.": "" +
+		"节点 %s 未能及时保存主节点发来的日志，集群无法依靠它：请检查它的磁盘，以及其链路的带宽、丢包和 MTU。",
+	"Nodes %s and %s are running, but cannot reach each other, so QoS 0 messages between them go through the Raft log, and one more failure may stop the cluster: check the network between them.": "" +
+		"节点 %s 和 %s 都在运行，但彼此无法访问，因此它们之间的 QoS 0 消息改经 Raft 日志传递，再发生一次故障就可能使集群停止：请检查它们之间的网络。",
 	"Node %s has %d Raft log entries left to apply: it accepts no clients until it has caught up.": "" +
 		"节点 %s 还有 %d 条 Raft 日志尚未应用：追上进度之前不接受客户端连接。",
 	"Node %s has no lease and cannot acknowledge messages: check that it can reach the leader.": "" +
@@ -157,8 +168,8 @@ var chinese = map[string]string{
 		"节点 %s 找不到主节点，因此无法确认任何消息（%s）：请检查网络和磁盘，并让多数投票节点恢复在线。",
 	"Node %s cannot write to the Raft log, so it acknowledges no messages: check the disks of the voters and the server log.": "" +
 		"节点 %s 无法写入 Raft 日志，因此无法确认任何消息：请检查各投票节点的磁盘和服务器日志。",
-	"Node %s is stopping because it cannot store data: %s.": "" +
-		"节点 %s 因无法存储数据而停止运行：%s。",
+	"Node %s is stopping because it cannot continue safely: %s.": "" +
+		"节点 %s 因无法安全地继续而停止运行：%s。",
 	"hours":   "小时",
 	"days":    "天",
 	"minutes": "分钟",
@@ -258,6 +269,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"backlog of a share group full, oldest messages dropped":                       "共享订阅组的积压已满，最早的消息被丢弃",
 	"cluster-wide queue limit reached, oldest messages dropped":                    "已达到集群的队列总上限，最早的消息被丢弃",
 	"slow consumer, messages dropped":                                              "订阅端消费过慢，消息被丢弃",
+	"QoS 0 messages dropped when the link to another node broke":                   "与其他节点的链路中断时，QoS 0 消息被丢弃",
 	"QoS 0 messages dropped while being forwarded to another node":                 "QoS 0 消息在转发到其他节点时被丢弃",
 	"sent one copy for several subscription identifiers, which Node-RED discards":  "多个订阅标识符合用一份消息，Node-RED 会丢弃这样的消息",
 	"QoS 0 messages dropped because they arrived out of order":                     "QoS 0 消息因乱序到达被丢弃",

@@ -183,7 +183,7 @@ const (
 // ReportHalt reports to the webhook that the process is about to exit, as it does when its disk fails. It blocks
 // for haltCallTimeout at most. That alarm never ends, because it cannot be stored.
 func (n *Notifier) ReportHalt(ctx context.Context, cause error, uptime time.Duration) {
-	a := newAlarm(api.AlarmCritical, "node_halted", n.Node, "", say("Node %s is stopping because it cannot store data: %s.", n.Node, verbatim(cause.Error())))
+	a := newAlarm(api.AlarmCritical, "node_halted", n.Node, "", say("Node %s is stopping because it cannot continue safely: %s.", n.Node, verbatim(cause.Error())))
 	if !n.Config().IsSet() || uptime < minUptimeForHaltCall || isSilenced(&a, n.Options(), time.Now()) {
 		return
 	}

@@ -14,7 +14,6 @@ var alertedBy = map[string][]string{
 	"NodeUnreachable":       {"node_halted", "removed", clusterDown},
 	"NodeNotReady":          {"not_ready", "no_lease", logStalled},
 	"MemberDown":            {"node_down"},
-	"MemberLags":            {"lagging"},
 	"PublishesRefused":      {"refusing_publishes"},
 	"VersionsDiffer":        {"mixed_versions"},
 	"ReplicasDiffer":        {"replicas_differ"},

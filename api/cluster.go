@@ -35,13 +35,15 @@ type Status struct {
 	Draining    bool               `json:"draining"`
 	// During a drain, one of: lead (transferring leadership), notice (waiting for load balancers), send (disconnecting
 	// clients) or drained.
-	DrainPhase   string   `json:"drain_phase,omitempty"`
-	Term         uint64   `json:"term"`         // the current Raft term
-	LastIndex    uint64   `json:"last_index"`   // the index of the node's last Raft log entry
-	LastTerm     uint64   `json:"last_term"`    // the term of that entry
-	CommitIndex  uint64   `json:"commit_index"` // the index of the last entry known to be committed
-	AppliedIndex uint64   `json:"applied_index"`
-	Level        uint32   `json:"feature_level"`      // the highest feature level that the node supports
+	DrainPhase   string `json:"drain_phase,omitempty"`
+	Term         uint64 `json:"term"`         // the current Raft term
+	LastIndex    uint64 `json:"last_index"`   // the index of the node's last Raft log entry
+	LastTerm     uint64 `json:"last_term"`    // the term of that entry
+	CommitIndex  uint64 `json:"commit_index"` // the index of the last entry known to be committed
+	AppliedIndex uint64 `json:"applied_index"`
+	Level        uint32 `json:"feature_level"` // the highest feature level that the node supports
+	// The highest feature level that all members have supported at once. A version below it can no longer be used.
+	ReachedLevel uint32   `json:"reached_feature_level,omitempty"`
 	Refusing     bool     `json:"refusing_publishes"` // messages cannot be stored, because disks are nearly full
 	Members      []Member `json:"members"`            // all nodes of the cluster
 	Alarms       []Alarm  `json:"alarms"`             // the active alarms, worst first
@@ -83,13 +85,18 @@ type Member struct {
 	Witness bool   `json:"witness,omitempty"` // it takes no clients and runs no connectors
 	// The members that are up, but that this one could not reach at its last check.
 	Unreachable []string `json:"unreachable,omitempty"`
+	// It responds, but does not store in time what the leader sends, so the quorum cannot rely on it.
+	Lagging bool `json:"lagging,omitempty"`
+	// Why it gets no lease although it reaches the leader, one of: disk, cpu or network. It is much slower than the others.
+	Excluded string `json:"excluded,omitempty"`
+	TooOld   bool   `json:"too_old,omitempty"` // its version is too old for the cluster, so it gets no lease
 }
 
 // Votes reports whether the member's vote counts.
 func (m *Member) Votes() bool { return m.Role == RoleLeader || m.Role == RoleVoter }
 
-// TakesPart reports whether the member responds and takes part in Raft.
-func (m *Member) TakesPart() bool { return m.Up && m.LostEntries == nil }
+// TakesPart reports whether the member responds, and stores what the leader sends.
+func (m *Member) TakesPart() bool { return m.Up && m.LostEntries == nil && !m.Lagging }
 
 // IndexRange is a range of Raft log entries, including both ends.
 type IndexRange struct {
@@ -158,7 +165,7 @@ type ClockRequest struct {
 // ClockReading compares the cluster's clock with wall time, and says what a step would cause to expire.
 type ClockReading struct {
 	Log          time.Time `json:"log"`                  // the cluster time, by which everything expires
-	Wall         time.Time `json:"wall"`                 // wall time: the median of the voters' clocks
+	Wall         time.Time `json:"wall"`                 // wall time, on which the voters' clocks agree
 	Known        bool      `json:"wall_known"`           // a majority of the voters has reported its clock
 	To           time.Time `json:"to"`                   // the cluster time after the step
 	Sessions     int       `json:"sessions_due"`         // the number of sessions that expire by then
@@ -172,7 +179,7 @@ type ClockReading struct {
 // serving are all true.
 type Readiness struct {
 	Lease    bool     `json:"lease"`     // the node holds a lease from the leader
-	CaughtUp bool     `json:"caught_up"` // it has applied the Raft log nearly to its end
+	CaughtUp bool     `json:"caught_up"` // it keeps up with the Raft log
 	Serving  bool     `json:"serving"`   // a listener is open, and the node is not draining
 	Draining bool     `json:"draining"`
 	Reasons  []string `json:"reasons,omitempty"` // why the node is not ready

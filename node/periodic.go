@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/membership"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/node/login"
@@ -26,7 +27,9 @@ func (n *Node) startPeriodicTasks(context.Context) error {
 		do    func(context.Context)
 	}{
 		{wakeup.BaseInterval, n.pollLease},
+		{wakeup.BaseInterval, n.checkLinks},
 		{time.Second, n.gossipRouteDigest},
+		{time.Second, n.reportClients},
 		{time.Second, n.logDiskStateChange},
 		{time.Second, n.runLeaderTasks},
 		{time.Second, n.rebuild.saveMembers},
@@ -94,10 +97,31 @@ func (n *Node) updateAdmission() {
 	}
 	// A draining node keeps its lease, and disconnects its clients at its own pace.
 	n.broker.SetServing(admit)
-	n.admitting.Store(admit)
+	if n.admitting.Store(admit); !admit && n.consensus.ShouldEvacuate() {
+		n.broker.Evacuate()
+	}
 	if !n.members.IsWitness() {
 		n.connectors.Reconcile()
 	}
+}
+
+// reportClients tells the leader whether this node has clients, and whether it could take those of another.
+func (n *Node) reportClients(context.Context) {
+	n.consensus.SetClients(n.broker.Stats().Connected > 0, n.operator.AcceptsClients())
+}
+
+// checkLinks sends QoS 0 messages through the Raft log to running peers that this node cannot reach, and reports
+// those that were lost before.
+func (n *Node) checkLinks(context.Context) {
+	n.routes.CheckLinks(func(node string) bool {
+		_, hasLeader := n.consensus.Leader()
+		return hasLeader && n.hasLease() && n.cluster.Member(node).GetIncarnation() != 0 && n.gossip.IsAlive(node)
+	}, func(node string, messages int) {
+		n.problems.Record(problems.Report{
+			Reason: problems.ForwardBroken, Count: messages, Detail: []any{"to", node}, More: []any{"messages", messages},
+			Line: "QoS 0 messages were lost, or may have been, when the link to another node broke",
+		})
+	})
 }
 
 // orphanedSessions finds sessions that the replicated state lists as connected to this node, but that have

@@ -51,12 +51,14 @@ type Survivor struct {
 	Damage string `json:"damage,omitempty"`
 	// IdentityDamage says what is wrong with node.json or the certificate, in a single-node cluster.
 	IdentityDamage string `json:"identity_damage,omitempty"`
+	// Discard is set if the recovery deletes the end of the Raft log; see PlanDiscard.
+	Discard *Discard `json:"discard,omitempty"`
 
 	stateOnly bool // the Raft log is unusable
 }
 
 // IsSoleMember reports whether the node is undamaged and the only member of its cluster, so it needs no recovery.
-func (s *Survivor) IsSoleMember() bool { return len(s.Lost) == 0 && !s.isDamaged() }
+func (s *Survivor) IsSoleMember() bool { return len(s.Lost) == 0 && !s.isDamaged() && s.Discard == nil }
 
 func (s *Survivor) isDamaged() bool { return s.Damage != "" || s.IdentityDamage != "" }
 
@@ -167,6 +169,12 @@ const recoverTimeout = 10 * time.Minute
 // disconnects their sessions. A new generation ID keeps them out if they return. After a failure it can be
 // run again. Writes that the lost nodes acknowledged after the end of this node's Raft log are lost.
 func Recover(ctx context.Context, cfg config.Config, log *slog.Logger) (*Survivor, error) {
+	return RecoverBefore(ctx, cfg, 0, log)
+}
+
+// RecoverBefore is like Recover, but unless index is 0, it copies the data directory and then deletes the Raft log
+// entries from index on.
+func RecoverBefore(ctx context.Context, cfg config.Config, index uint64, log *slog.Logger) (*Survivor, error) {
 	dir := datadir.Dir(cfg.DataDir)
 	if !dir.Initialised() && dir.CheckUnused() == nil {
 		return nil, fmt.Errorf("the data directory %s contains no node: specify the data directory of a surviving node", dir)
@@ -182,6 +190,14 @@ func Recover(ctx context.Context, cfg config.Config, log *slog.Logger) (*Survivo
 	}
 	if cfg.Node.ID != m.Node {
 		return nil, fmt.Errorf("the data directory %s belongs to node %s, not to node %s: correct node.id or data_dir", dir, m.Node, cfg.Node.ID)
+	}
+	if index != 0 {
+		if err := s.PlanDiscard(cfg, index); err != nil {
+			return nil, err
+		}
+		if err := dir.KeepCopyBefore(index); err != nil {
+			return nil, fmt.Errorf("copy the data directory, so nothing was discarded: %w", err)
+		}
 	}
 	if !m.Recovering && s.IsSoleMember() {
 		return nil, fmt.Errorf("node %s is already the only member of its cluster: start it with mqcluster run", m.Node)
@@ -201,7 +217,7 @@ func Recover(ctx context.Context, cfg config.Config, log *slog.Logger) (*Survivo
 	if s.stateOnly {
 		err = replaceLog(ctx, cfg, m, log)
 	} else {
-		err = consensus.Recover(ConsensusConfig(cfg, m, ""))
+		err = consensus.RecoverBefore(ConsensusConfig(cfg, m, ""), index)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("rewrite the Raft configuration of node %s: %w", m.Node, err)
@@ -211,6 +227,9 @@ func Recover(ctx context.Context, cfg config.Config, log *slog.Logger) (*Survivo
 	err = runOffline(ctx, cfg, m, log, func(ctx context.Context, c *consensus.Consensus, store *fsm.Store) error {
 		return removeOtherMembers(ctx, cfg, m, c, store)
 	})
+	if bug, ok := errors.AsType[*fsm.PanicError](err); ok {
+		return nil, bug
+	}
 	if err != nil {
 		return nil, fmt.Errorf("remove the lost members: %w; run mqcluster recover again", err)
 	}

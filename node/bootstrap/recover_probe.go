@@ -127,7 +127,7 @@ func (s *Survivor) CheckQuorumLost() error {
 	}
 	what := ""
 	switch {
-	case len(names) == 0 && up > voters/2 && !s.isDamaged():
+	case len(names) == 0 && up > voters/2 && !s.isDamaged() && s.Discard == nil:
 		return errors.New("the cluster is not lost: this node is its only voter; start it with mqcluster run, and if that reports corrupt files, keep this directory and restore a backup into a new one")
 	case len(names) == 0:
 		return nil

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -79,6 +78,8 @@ func (op *Operator) CannotRejoin(why error) { op.rejoinErr.Store(&why) }
 
 func whyNoLease(st consensus.Status) string {
 	switch {
+	case st.Excluded != "":
+		return fmt.Sprintf("no lease: the node is much slower than the others (%s), and gets one again when it keeps up", st.Excluded)
 	case st.Disk == consensus.DiskFull:
 		return "the disk is full: free some disk space"
 	case st.AwaitsSnapshot:
@@ -123,17 +124,19 @@ func whyStale(st consensus.Status) string {
 		return st.LostEntries.Error()
 	case !st.Leased:
 		return whyNoLease(st)
-	case !isCaughtUp(st):
-		return notCaughtUp
 	}
 	return ""
 }
 
 const notCaughtUp = "the node has not caught up with the Raft log"
 
-// isCaughtUp reports whether the node knows a commit index, and has applied it to within alarm.MaxReadyLag.
-func isCaughtUp(st consensus.Status) bool {
-	return st.AppliedIndex+alarm.MaxReadyLag >= st.CommitIndex && st.CommitIndex > 0
+// isCaughtUp reports whether the node has applied the entry that admitted it, and has not fallen behind since. Only
+// the leader can tell that, because a node does not know of entries that have not reached it.
+func isCaughtUp(st consensus.Status) bool { return st.Incarnation != 0 && st.Excluded == "" }
+
+// AcceptsClients reports whether the node would take new clients if it had a lease.
+func (op *Operator) AcceptsClients() bool {
+	return op.Node.Serving() && op.drains.phase() == "" && !op.Members.IsWitness() && !op.Node.RefusesAll()
 }
 
 func (op *Operator) whyNotServing() string {

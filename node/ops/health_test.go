@@ -7,7 +7,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
@@ -76,9 +75,7 @@ func TestWhyStale(t *testing.T) {
 		want   string
 	}{
 		{consensus.Status{Leased: true, CommitIndex: 5, AppliedIndex: 5}, ""},
-		{consensus.Status{Leased: true, CommitIndex: 5 + alarm.MaxReadyLag, AppliedIndex: 5}, ""},
-		{consensus.Status{Leased: true, CommitIndex: 6 + alarm.MaxReadyLag, AppliedIndex: 5}, "not caught up"},
-		{consensus.Status{Leased: true, AppliedIndex: 5}, "not caught up"},
+		{consensus.Status{Leader: "b", CommitIndex: 5, AppliedIndex: 5, Excluded: consensus.CauseDisk}, "much slower than the others (disk)"},
 		{consensus.Status{Leader: "b", CommitIndex: 5, AppliedIndex: 5}, "no lease"},
 		{consensus.Status{CommitIndex: 5, AppliedIndex: 5, LostEntries: &consensus.LostEntries{First: 4, Last: 5}}, "entries_lost"},
 	} {

@@ -60,8 +60,19 @@ func (op *Operator) queryMember(ctx context.Context, m *logpb.Member, role strin
 		s.clockOffset = max(ahead-half, 0) + min(ahead+half, 0)
 	}
 	out.Up, out.Applied, out.Clients, out.Version, out.Lease = true, s.Applied, s.Clients, s.Version, s.Lease
-	out.Disk, out.Closed, out.LostEntries = s.Disk, s.Closed, s.SelfCheck.LostEntries
+	out.Disk, out.Closed, out.LostEntries, out.Excluded = s.Disk, s.Closed, s.SelfCheck.LostEntries, s.Excluded
 	return out, s
+}
+
+// markLeaderFindings fills in what only the leader knows about the members that are up.
+func markLeaderFindings(members []api.Member, reports []nodeStatus) {
+	for _, r := range reports {
+		for i := range members {
+			m := &members[i]
+			m.Lagging = m.Lagging || m.Up && slices.Contains(r.Lagging, m.Node)
+			m.TooOld = m.TooOld || m.Up && slices.Contains(r.TooOld, m.Node)
+		}
+	}
 }
 
 // linkReportAge is how old a member's last check of the others can be.

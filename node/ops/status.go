@@ -55,7 +55,13 @@ type nodeStatus struct {
 	MembersFile string `json:"members_file,omitempty"`
 	ConfigFile  string `json:"config_file,omitempty"`
 	SecretID    string `json:"secret_id,omitempty"`
+	Excluded    string `json:"excluded,omitempty"`
 	HashWorkers int    `json:"hash_workers,omitempty"`
+
+	// Only the leader sends these. They are those of consensus.Status.
+	Lagging    []string      `json:"lagging,omitempty"`
+	TooOld     []string      `json:"too_old,omitempty"`
+	WallOffset time.Duration `json:"wall_offset,omitempty"`
 
 	clockOffset time.Duration // how far its clock is certainly ahead of ours, or behind if negative; not sent
 }
@@ -75,6 +81,7 @@ func (op *Operator) handleStatus(context.Context, cluster.None) (nodeStatus, err
 		MembersFile: op.Members.MembersFileProblem(), ConfigFile: op.Node.ConfigProblem(), SecretID: op.Members.SecretID(),
 	}
 	s.Troubles = op.ProblemLog.Troubles(alarm.SilencedDevices(op.Store.AlarmOptions(), time.Now())...)
+	s.Excluded, s.Lagging, s.TooOld, s.WallOffset = string(st.Excluded), st.Lagging, st.TooOld, st.WallOffset
 	s.HashWorkers = op.Auth.HashWorkers()
 	s.DiskFree, s.DiskSize = op.Disk.Space()
 	s.MemoryUsed, s.MemoryLimit = op.Node.Memory()
@@ -102,7 +109,7 @@ func (op *Operator) queryMembers(ctx context.Context) (api.Status, []nodeStatus)
 		ClusterID: op.Identity.ClusterID(), ClusterName: op.clusterName(), Node: op.Cluster.Node(), Version: op.Version,
 		Leader: st.Leader, Readiness: op.Ready(), DrainPhase: op.drains.phase(),
 		Term: st.Term, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex,
-		Level: fsm.Level, Refusing: st.QuorumDiskLow,
+		Level: fsm.Level, ReachedLevel: op.Store.Reached(), Refusing: st.QuorumDiskLow,
 	}
 	out.LastTerm, out.LastIndex = op.Consensus.LastEntry()
 	out.Draining = out.DrainPhase != ""
@@ -115,6 +122,7 @@ func (op *Operator) queryMembers(ctx context.Context) (api.Status, []nodeStatus)
 		wg.Go(func() { out.Members[i], reports[i] = op.queryMember(ctx, m, roles[m.Node]) })
 	}
 	wg.Wait()
+	markLeaderFindings(out.Members, reports)
 	up, all := 0, 0
 	for i, m := range members {
 		if m.Voter {
@@ -251,7 +259,7 @@ func (op *Operator) overview(ctx context.Context) (api.Overview, []alarm.Webhook
 	for i, t := range reports {
 		hooks[i], copies[i] = t.Webhook, t.ApplyCopy
 		if o.Nodes[i].Node == o.Leader {
-			inputs.Fleet = t.Offline
+			inputs.Fleet, inputs.ClusterClock = t.Offline, t.clockOffset+t.WallOffset
 		}
 	}
 	inputs.ApplyCopies = op.Apply.DifferingCopies(status.Members, copies, o.At)

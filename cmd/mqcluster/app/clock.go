@@ -14,8 +14,8 @@ import (
 func (a *App) clockCommand() *cobra.Command {
 	return a.RemoteGroup("clock", "Show or advance the cluster clock, which controls expiry",
 		`Sessions, last wills, messages and tokens expire according to the cluster clock. This
-clock runs while the cluster has a leader. It gradually follows the median of the
-voters' clocks as long as the difference is at most one minute. It stops while the
+clock runs while the cluster has a leader. It gradually follows the time on which the
+voters' clocks agree, as long as the difference is at most one minute. It stops while the
 whole cluster is down, so nothing expires during a period in which clients could not
 reconnect. It jumps forward only when an operator steps it, or when a new leader is
 elected and the setting clock.after_outage is follow.`,

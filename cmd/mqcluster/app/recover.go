@@ -2,8 +2,10 @@ package app
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +22,7 @@ func (a *App) recoverCommand() *cobra.Command {
 		out                 cli.Output
 		yes, inspect, force bool
 		ticket              string
+		before              uint64
 	)
 	cmd := &cobra.Command{
 		Use:   "recover",
@@ -38,6 +41,11 @@ the lost nodes acknowledged after its last entry is lost, and their clients' ses
 can be resumed on other nodes. Start the node with run. Then empty the data directories
 of all other nodes, including survivors, and add them with join.
 
+If a bug makes every node stop at the same Raft log entry, --before INDEX continues from
+the entry before that one. It lists what it discards, which no node has acknowledged,
+and first copies the data directory. Stop the client that the error names, or it sends
+the same again. With --inspect, it only shows the list.
+
 Without a terminal, pass the ticket printed by --inspect to --ticket. A ticket names one
 data directory at one position, so it works only once. The command can therefore run
 before every start of every node, for example as an init container: if the ticket is
@@ -55,6 +63,7 @@ from its data directory.` + cli.KeysHint,
 		Example: `  mqcluster recover --inspect --data-dir /var/lib/mqcluster
   mqcluster recover --data-dir /var/lib/mqcluster
   mqcluster recover --yes
+  mqcluster recover --before 1234
   mqcluster recover --ticket mq-0/1a2b3c4d/5.1234`,
 	}
 	s := a.ConfigFlags(cmd, cli.IsMainKey)
@@ -62,9 +71,10 @@ from its data directory.` + cli.KeysHint,
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.Flags().BoolVar(&force, "force", false, "continue even if other nodes respond")
 	cmd.Flags().BoolVar(&inspect, "inspect", false, "show this node's state without changing anything")
+	cmd.Flags().Uint64Var(&before, "before", 0, "discard the Raft log entries from this `index` on, because no node can apply that entry")
 	cmd.Flags().StringVar(&ticket, "ticket", "", "recover without a prompt if this ticket from --inspect applies to the node; otherwise do nothing")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := cli.Exclusive(cmd, false, "ticket", "inspect"); err != nil {
+		if err := cmp.Or(cli.Exclusive(cmd, false, "ticket", "inspect"), cli.Exclusive(cmd, false, "ticket", "before")); err != nil {
 			return err
 		}
 		config, err := s.LoadNode()
@@ -75,6 +85,9 @@ from its data directory.` + cli.KeysHint,
 			return a.recoverByTicket(cmd.Context(), config, &out, ticket, force)
 		}
 		survivor, err := bootstrap.InspectSurvivor(cmd.Context(), config.Config)
+		if err == nil && cmd.Flags().Changed("before") {
+			err = survivor.PlanDiscard(config.Config, before)
+		}
 		if err != nil {
 			return err
 		}
@@ -90,10 +103,8 @@ from its data directory.` + cli.KeysHint,
 		if survivor.Running {
 			return fmt.Errorf("node %s is running: stop it first", survivor.Node)
 		}
-		if err := survivor.CheckQuorumLost(); err != nil && survivor.IsSoleMember() && !survivor.Recovering {
-			return err // --force does not apply, because there is nothing to recover.
-		} else if err != nil && !force {
-			return fmt.Errorf("%w; --force overrides this check and creates a second cluster", err)
+		if err := checkRecovery(survivor, force); err != nil {
+			return err
 		}
 		if !yes {
 			if err := a.confirmClusterName(survivor.ClusterName); err != nil {
@@ -105,10 +116,26 @@ from its data directory.` + cli.KeysHint,
 	return cmd
 }
 
+// checkRecovery returns an error if there is nothing to recover from or, without force, if the cluster is alive.
+func checkRecovery(s *bootstrap.Survivor, force bool) error {
+	switch err := s.CheckQuorumLost(); {
+	case err == nil:
+	case s.IsSoleMember() && !s.Recovering:
+		return err
+	case !force:
+		return fmt.Errorf("%w; --force overrides this check and creates a second cluster", err)
+	}
+	return nil
+}
+
 // recoverNode makes this stopped node the only member of its cluster, and prints how to start it.
 func (a *App) recoverNode(ctx context.Context, cfg *config.Loaded, inspected *bootstrap.Survivor, out *cli.Output) error {
 	own, flags := withStoredIdentity(cfg, inspected)
-	survivor, err := bootstrap.Recover(ctx, own, a.errorLogger())
+	var before uint64
+	if inspected.Discard != nil {
+		before = inspected.Discard.First
+	}
+	survivor, err := bootstrap.RecoverBefore(ctx, own, before, a.errorLogger())
 	return out.Show(survivor, err, func() {
 		fmt.Fprintf(a.Out, "\nnode %s is now the only member. Start it:\n  %s\n", survivor.Node, startCommandLine(cfg))
 		if flags {
@@ -176,6 +203,9 @@ func (a *App) printSurvivor(s *bootstrap.Survivor) {
 	}
 	fmt.Fprintln(a.Out)
 	switch {
+	case s.Discard != nil:
+		a.printDiscard(s.Discard)
+		return
 	case s.Damage != "":
 		fmt.Fprintf(a.Out, "This node's Raft log is damaged: %s.\nA recovery continues from entry %d and loses anything that was acknowledged later.\n"+
 			"If the node was stopped cleanly, that is nothing.\n", cli.Printable(s.Damage), s.LastIndex)
@@ -201,6 +231,25 @@ func (a *App) printSurvivor(s *bootstrap.Survivor) {
 	if len(s.Lost) > 0 {
 		fmt.Fprintln(a.Out, "Compare the positions of all survivors (recover --inspect) before you continue.")
 	}
+}
+
+// maxDiscardClients is how many clients printDiscard names.
+const maxDiscardClients = 20
+
+// printDiscard says what a recovery before an index deletes.
+func (a *App) printDiscard(d *bootstrap.Discard) {
+	fmt.Fprintf(a.Out, "The recovery discards the Raft log entries %d to %d. Their commands are:\n", d.First, d.Last)
+	for _, kind := range slices.Sorted(maps.Keys(d.Commands)) {
+		fmt.Fprintf(a.Out, "  %d %s\n", d.Commands[kind], kind)
+	}
+	if len(d.Commands) == 0 {
+		fmt.Fprintln(a.Out, "  none")
+	}
+	if n := len(d.Clients); n > 0 {
+		fmt.Fprintf(a.Out, "Clients with a command in entry %d (%d): %s\n", d.First, n, cli.Printable(strings.Join(d.Clients[:min(n, maxDiscardClients)], ", ")))
+	}
+	fmt.Fprintf(a.Out, "If every node stopped at entry %d, none of this was acknowledged. Otherwise it is lost.\n"+
+		"The data directory is first copied to %s.\n", d.First, d.Copy)
 }
 
 // confirmClusterName prompts the operator, and returns an error unless the cluster's name is typed.

@@ -38,9 +38,9 @@ restart it with another version. Prints one line per check, with a remedy for ea
 failure. The exit code is 1 if any check fails. The command changes nothing.
 
 --to names the new binary, or a file containing the output of its version -o json. A
-binary that lacks a feature which the cluster may already have used would halt
-on the Raft log. A newer binary uses only the features that all members support until
-the last member is upgraded.
+newer binary uses only the features that all members support. So a node can go back to
+the previous version until the last member is upgraded. After that, the cluster refuses
+the previous version, and this check fails for it.
 
 To perform a rolling upgrade, follow these steps on one node at a time:
 
@@ -136,6 +136,8 @@ func checkQuorum(s api.Status, node string) upgradeCheck {
 		c.Found, c.Remedy = "no leader is known", "restore a quorum of voters"
 	case !c.OK && all < 3:
 		c.Remedy = "add nodes until there are three voters, or accept that the cluster is unavailable while this node is down"
+	case !c.OK && len(memberNames(s, func(m api.Member) bool { return m.Votes() && m.Lagging })) > 0:
+		c.Remedy = "wait until the voters that are lagging have caught up"
 	case !c.OK:
 		c.Remedy = "start the voters that are down first"
 	case len(s.BrokenLinks()) > 0 && !s.SurvivesLoss(func(m api.Member) bool { return m.Node == node }):
@@ -154,8 +156,8 @@ func checkCaughtUp(s api.Status) upgradeCheck {
 	for _, m := range s.Members {
 		last = max(last, m.Applied)
 	}
-	return memberCheck("caught up", memberNames(s, func(m api.Member) bool { return m.Up && m.Applied+maxLag < last }),
-		fmt.Sprintf("all within %d entries", maxLag), "lagging behind the Raft log", "wait; if the lag persists, check their disks and CPU")
+	return memberCheck("caught up", memberNames(s, func(m api.Member) bool { return m.Lagging || m.Up && m.Applied+maxLag < last }),
+		fmt.Sprintf("all within %d entries", maxLag), "lagging behind the Raft log", "wait; if the lag persists, check their disks, CPU and network")
 }
 
 func checkLeases(s api.Status) upgradeCheck {
@@ -178,18 +180,22 @@ func checkLeader(s api.Status, node string) upgradeCheck {
 }
 
 func checkFeatureLevel(s api.Status, to Build) upgradeCheck {
-	// The cluster may already have used the features that its members support.
 	low, high := ^uint32(0), uint32(0)
 	for _, m := range s.Members {
 		low, high = min(low, m.Level), max(high, m.Level)
 	}
 	release := api.ReleaseOf(to.Version, to.Level)
-	c := upgradeCheck{Check: "feature level", OK: to.Level >= high, Found: fmt.Sprintf("%s supports level %d, the members %d to %d", release, to.Level, low, high)}
+	// The cluster may have used the features that all members supported at once. Older nodes do not say which.
+	needed := max(s.ReachedLevel, low)
+	c := upgradeCheck{Check: "feature level", OK: to.Level >= needed, Found: fmt.Sprintf("%s supports level %d, the members %d to %d", release, to.Level, low, high)}
 	if low == high {
 		c.Found = fmt.Sprintf("%s supports level %d, the members %d", release, to.Level, high)
 	}
-	if !c.OK {
-		c.Remedy = fmt.Sprintf("use a binary with feature level %d or higher: the Raft log may contain entries that an older binary cannot apply", high)
+	switch {
+	case !c.OK:
+		c.Remedy = fmt.Sprintf("use a binary with feature level %d or higher: the cluster has reached that level, so it is too late to go back", needed)
+	case to.Level < high:
+		c.Found += "; going back is possible until the last member is upgraded"
 	}
 	return c
 }

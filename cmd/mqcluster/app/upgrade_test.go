@@ -33,7 +33,9 @@ func TestUpgradeChecks(t *testing.T) {
 		{"all well", func(*api.Status) {}, "a", &Build{Level: 2}, nil},
 		{"a newer program", func(*api.Status) {}, "b", &Build{Level: 3}, nil},
 		{"an older program", func(*api.Status) {}, "b", &Build{Level: 1}, []string{"feature level"}},
-		{"older than one member", func(s *api.Status) { s.Members[2].Level = 3 }, "b", &Build{Level: 2}, []string{"feature level"}},
+		{"a rollback during an upgrade", func(s *api.Status) { s.Members[2].Level = 3 }, "c", &Build{Level: 2}, nil},
+		{"a rollback that is too late", func(s *api.Status) { s.Members[2].Level, s.ReachedLevel = 3, 3 }, "c", &Build{Level: 2}, []string{"feature level"}},
+		{"another voter stores nothing", func(s *api.Status) { s.Members[1].Lagging = true }, "a", nil, []string{"quorum without it", "caught up"}},
 		{"another voter is down", func(s *api.Status) { s.Members[1].Up = false }, "a", nil, []string{"quorum without it", "members up"}},
 		{"it is the one that is down", func(s *api.Status) { s.Members[1].Up = false }, "b", nil, []string{"members up"}},
 		{"a non-voter is down", func(s *api.Status) {

@@ -78,6 +78,10 @@ func (s *Service) Backup(ctx context.Context, r api.BackupRequest, w io.Writer) 
 			s.Logger.Warn("failed to close the state copy used for a backup", "err", err)
 		}
 	}()
+	if barrierErr != nil && (state.Stamp == 0 || s.Consensus.FirstUnapplied(state.Applied) != 0) {
+		return fault.Errorf(fault.Conflict, "a backup would lack committed changes, which this node has in its Raft log and can apply only with a quorum: "+
+			"start a quorum of voters, or stop the node and copy its data directory, or see mqcluster recover")
+	}
 	var ca *backup.CA
 	if r.CAKey {
 		if ca, err = s.exportCAs(state.Settings); err != nil {
