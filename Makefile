@@ -357,6 +357,10 @@ chaos: build ## run 20 fault plans of 90 s each on real clusters; CHAOS_PLANS, C
 	$(new_seed) $(e2e) CHAOS_CLOCK=1 CHAOS_PLANS='$(CHAOS_PLANS)' CHAOS_DURATION='$(CHAOS_DURATION)' \
 	  $(call gotest,-count=1 -v -timeout 4h -run '^TestChaosPlan$$' ./test/e2e,chaos)
 
+.PHONY: degraded
+degraded: build ## cross slow disks, CPUs and links with the places where they can be, and print the table; CELLS=FAULT/SEVERITY/PLACE
+	$(fewer_collections) E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestDegradedNodes$$/$(CELLS)' ./test/e2e,degraded)
+
 .PHONY: damage
 damage: build ## damage each kind of file in a data directory in each way; CELLS=KIND/WAY/ROLE/PEERS, DAMAGE_CLUSTERS, DAMAGE_SEED
 	$(e2e) DAMAGE_CLUSTERS='$(DAMAGE_CLUSTERS)' DAMAGE_SEED='$(DAMAGE_SEED)' \

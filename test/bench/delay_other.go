@@ -22,6 +22,8 @@ func (preciseTimer) close() {}
 
 func runAsLauncher() {}
 
+func failDisk(c *localcluster.Cluster, _ *localcluster.Node) error { return slowDown(c, 0) }
+
 func slowDown(*localcluster.Cluster, time.Duration) error {
 	return errors.New("syncs can be delayed only on Linux")
 }

@@ -10,7 +10,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -24,9 +26,20 @@ import (
 // These environment variables make this program a launcher (both) or a supervisor (the first).
 const delayVariable, programVariable = "BENCH_SYNC_DELAY", "BENCH_PROGRAM"
 
+// failingVariable names a directory. A file there with the process ID of a node makes its syncs take failingSync.
+const failingVariable = "BENCH_FAILING_DISKS"
+
+// failDisk makes the syncs of a node very slow. Its cluster must have been passed to slowDown.
+func failDisk(c *localcluster.Cluster, n *localcluster.Node) error {
+	if !slices.Contains(c.Env, failingVariable+"="+c.Dir) {
+		return errors.New("this case needs a target whose syncs are delayed, such as three-2ms")
+	}
+	return os.WriteFile(filepath.Join(c.Dir, strconv.Itoa(n.Process().PID())), nil, 0o600)
+}
+
 // slowDown makes the cluster start its program through the launcher.
 func slowDown(c *localcluster.Cluster, delay time.Duration) (err error) {
-	c.Env = append(c.Env, delayVariable+"="+delay.String(), programVariable+"="+c.Program)
+	c.Env = append(c.Env, delayVariable+"="+delay.String(), programVariable+"="+c.Program, failingVariable+"="+c.Dir)
 	c.Program, err = os.Executable()
 	return err
 }
@@ -125,6 +138,7 @@ func supervise(delay time.Duration) error {
 	}
 	// Switch directly between the caller and this process. Kernels before 6.6 are just slower.
 	_ = unix.IoctlSetInt(listener, unix.SECCOMP_IOCTL_NOTIF_SET_FLAGS, unix.SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP)
+	failing := filepath.Join(os.Getenv(failingVariable), strconv.Itoa(os.Getppid()))
 	for {
 		ready := []unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}
 		if _, err := unix.Poll(ready, -1); errors.Is(err, unix.EINTR) {
@@ -140,6 +154,9 @@ func supervise(delay time.Duration) error {
 			return errno
 		case call.syncs():
 			go func() {
+				if _, err := os.Stat(failing); err == nil {
+					due = due.Add(failingSync)
+				}
 				for wait := time.Until(due); wait > 0; wait = time.Until(due) {
 					span := unix.NsecToTimespec(int64(wait))
 					_ = unix.Nanosleep(&span, nil) // the loop repeats an interrupted sleep

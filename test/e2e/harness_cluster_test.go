@@ -90,7 +90,7 @@ func emptyCluster(t *testing.T, o Options) *Cluster {
 		forbidden = []string{"restarting to be rebuilt"}
 	}
 	parent := setup.MemoryDir()
-	if o.RealDisk || o.Disks || long() {
+	if o.RealDisk || o.Disks || long() && inprocess.Of(t) == nil {
 		parent = ""
 	}
 	local := setup.ClusterIn(t, parent, program, forbidden...)

@@ -4,7 +4,9 @@ package e2e
 
 import (
 	"fmt"
+	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -34,7 +36,7 @@ func TestUpgradeFromThirdRelease(t *testing.T) {
 
 func TestUpgradeFromLastRelease(t *testing.T) {
 	t.Parallel()
-	runUpgrade(releasedCluster(t, lastRelease, "64"), feature{"snapshots", upgradeSnapshots})
+	runUpgrade(releasedCluster(t, lastRelease, "64"), feature{"snapshots", upgradeSnapshots}, feature{"rollback", upgradeRollback})
 }
 
 // A feature is a subtest of a rolling upgrade. It starts while all nodes run the release.
@@ -139,6 +141,35 @@ func (n *Node) awaitNewestLevel() {
 		n.decodeCLI(&status, "status")
 		return status.Level > 0 && !slices.ContainsFunc(status.Members, func(m level) bool { return m != status.level })
 	}, func() string { return fmt.Sprintf("the feature levels are %+v", status) })
+}
+
+// upgradeRollback finds a rollback permitted until the last node is upgraded. After that, the release can neither
+// serve nor join.
+func upgradeRollback(t *testing.T, u *rollingUpgrade) {
+	release := u.Nodes[0].Program
+	check := []string{"upgrade", "--check", "--to", release}
+	out, _ := u.await(nodeUpgraded, 1).TryCLI("", check...)
+	says(t, out, "going back is possible")
+
+	first, last := u.Nodes[0], u.await(nodeUpgraded, 2)
+	last.refusesCLI(check, "too late to go back")
+	last.Stop()
+	last.Program = release
+	last.Start()
+	first.awaitStatus("the alarm", hasAlarm("version_too_old", last.ID))
+	first.refusesCLI([]string{"status", "--check"}, "too old")
+	if code, _ := last.Ready(); code != 503 {
+		t.Errorf("/readyz of the old node says %d", code)
+	}
+	last.Kill()
+	last.Program = ""
+	last.Restart()
+	u.WaitWhole()
+
+	joiner := u.add()
+	token := strings.TrimSpace(first.CLI("token", "create", "--quiet"))
+	refusal, _ := exec.CommandContext(t.Context(), release, append([]string{"join", first.Advertise, "--token", token}, joiner.flags(nil)...)...).CombinedOutput()
+	says(t, string(refusal), "too old for this cluster")
 }
 
 // upgradeSnapshots has a released leader send a snapshot to this program, and this program send one to a released follower.

@@ -1,7 +1,9 @@
 package inprocess
 
 import (
+	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,6 +17,7 @@ type Disk struct {
 	mu      sync.Mutex
 	latency time.Duration
 	changed chan struct{} // closed and replaced when latency changes
+	apply   atomic.Int64
 }
 
 // Disk returns the disk of a node.
@@ -23,14 +26,17 @@ func (b *Bubble) Disk(node string) *Disk {
 	return d.(*Disk)
 }
 
-// SetLatency sets how long a write takes, also for those in progress.
+// SetLatency sets how long a write takes, also for those in progress. It is never less than on a healthy disk.
 func (d *Disk) SetLatency(latency time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.latency = latency
+	d.latency = max(latency, diskLatency)
 	close(d.changed)
 	d.changed = make(chan struct{})
 }
+
+// SetApplyTime sets how long it takes to apply entries to the state, which otherwise takes no virtual time.
+func (d *Disk) SetApplyTime(each time.Duration) { d.apply.Store(int64(each)) }
 
 // Hang blocks all writes until Heal.
 func (d *Disk) Hang() { d.SetLatency(365 * 24 * time.Hour) }
@@ -52,6 +58,15 @@ func (d *Disk) write(crashed <-chan struct{}) {
 		case <-changed:
 		}
 	}
+}
+
+// AppendUnreadableEntry adds an entry that no node can apply to the Raft log in dir.
+func AppendUnreadableEntry(dir string, index, term uint64) error {
+	log, err := raftlog.Open(nil, dir, 8<<20, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(log.StoreLog(&raft.Log{Index: index, Term: term, Data: []byte{0xff}}), log.Close())
 }
 
 // delayedLog waits before each write of the real log, when that holds none of its mutexes.

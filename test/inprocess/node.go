@@ -159,7 +159,7 @@ func (i *instance) run(env, args []string) int {
 func (i *instance) open(ctx context.Context, cfg config.Config, deps node.Deps) (*node.Node, error) {
 	deps.Storage = &consensus.Storage{Wrap: func(log raftlog.LogStore) raftlog.LogStore {
 		return delayedLog{log, func() { i.disk.write(i.crashed) }}
-	}}
+	}, BeforeApply: func() { time.Sleep(time.Duration(i.disk.apply.Load())) }}
 	// The caller may hold a mutex, so this returns. The node can no longer reach anybody.
 	deps.Fatal = func(err error) {
 		fmt.Fprintln(i, "mqcluster:", err)
