@@ -52,12 +52,16 @@ func (f *fakeCluster) SessionPage(context.Context, api.SessionQuery) (api.Page[a
 	return api.Page[api.SessionState]{Items: []api.SessionState{{Session: api.Session{Client: "c"}, State: api.SessionAway}}}, nil
 }
 
-// subscribeDelay is how long WatchClients takes to reach the other nodes.
+// subscribeDelay is how long WatchClients takes to reach the other nodes, and then until its first event.
 const subscribeDelay = 300 * time.Millisecond
 
-func (f *fakeCluster) WatchClients(ctx context.Context, _ api.None, _ func(api.ClientEvent) error) error {
+func (f *fakeCluster) WatchClients(ctx context.Context, _ api.None, yield func(api.ClientEvent) error) error {
 	time.Sleep(subscribeDelay)
 	api.Listening(ctx)
+	time.Sleep(subscribeDelay)
+	if err := yield(api.ClientEvent{Kind: api.ClientConnected, Client: "c", Node: "a"}); err != nil {
+		return err
+	}
 	<-ctx.Done()
 	return nil
 }

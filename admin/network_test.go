@@ -405,9 +405,10 @@ func TestWatchBeginsWhenItListens(t *testing.T) {
 		token, _ := s.tokens.add("v", api.RoleViewer)
 		start := time.Now()
 		r := s.do(ask{method: "GET", path: "/v1/watch/clients", token: token})
-		if took := time.Since(start); r.StatusCode != 200 || took < subscribeDelay || took >= keepAliveInterval {
+		if took := time.Since(start); r.StatusCode != 200 || took < subscribeDelay || took >= 2*subscribeDelay {
 			t.Errorf("%s after %v, want 200 after %v", r.Status, took, subscribeDelay)
 		}
+		time.Sleep(2 * subscribeDelay)
 	})
 }
 
