@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
@@ -45,6 +46,7 @@ type quietDevice struct {
 	unacknowledged       *rawmqtt.Publish
 
 	conn     net.Conn
+	shared   atomic.Value // conn, for other goroutines
 	buffer   []byte
 	unread   []byte // the part of buffer that is not yet parsed
 	acks     []byte // sent before the next read
@@ -75,6 +77,7 @@ func (d *quietDevice) visit(ctx context.Context, node int) {
 	defer conn.Close()
 	attempt := d.g.ledger.attempt(node, d.collector)
 	d.conn, d.unread, d.acks = conn, nil, nil
+	d.shared.Store(conn)
 	if err := d.logIn(deadline); err != nil {
 		d.g.ledger.fail(err)
 		return
@@ -82,6 +85,13 @@ func (d *quietDevice) visit(ctx context.Context, node int) {
 	d.g.ledger.connect(attempt)
 	_ = d.serve() // the device connects again whatever the cause
 	d.g.ledger.disconnect(attempt)
+}
+
+// drop closes the device's connection without a DISCONNECT, so that its will is published.
+func (d *quietDevice) drop() {
+	if conn, ok := d.shared.Load().(net.Conn); ok {
+		_ = conn.Close() // It may have ended already.
+	}
 }
 
 // logIn sends the CONNECT, and subscribes unless the session has the subscription.

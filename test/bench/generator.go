@@ -36,6 +36,7 @@ type accounts struct {
 // order is a request to a load process. Each is answered with an update, even an empty one.
 type order struct {
 	Start  bool  // connect the devices
+	Drop   bool  // close the connections of the devices, which then connect again
 	Killed []int // indexes of nodes
 	Stop   bool  // take no more readings
 }
@@ -47,7 +48,8 @@ type update struct {
 
 type generator struct {
 	share
-	ledger *ledger
+	ledger  *ledger
+	devices []*quietDevice
 }
 
 // runAsGenerator does not return in a load process.
@@ -81,6 +83,11 @@ func generate(in *gob.Decoder, out *gob.Encoder) error {
 		if o.Start {
 			g.startDevices(ctx)
 		}
+		if o.Drop {
+			for _, d := range g.devices {
+				d.drop()
+			}
+		}
 		if o.Stop {
 			g.ledger.stop()
 		}
@@ -98,6 +105,7 @@ func (g *generator) startDevices(ctx context.Context) {
 		id := fmt.Sprintf("device-%d-%d", g.Number, i)
 		d := &quietDevice{g: g, index: i, id: id, filter: "commands/" + id, buffer: make([]byte, 64),
 			due: time.Now().Add(rand.N(g.Habits.Interval))}
+		g.devices = append(g.devices, d)
 		go d.run(ctx, rand.N(g.Habits.Arrival))
 	}
 }

@@ -174,7 +174,8 @@ func (p *park) lostLeases() int {
 	for _, n := range p.nodes {
 		logs.WriteString(n.Log())
 	}
-	return countLostLeases(logs.String(), p.killed)
+	// An exclusion can be over before the lease has expired. Otherwise it is among those.
+	return max(countLostLeases(logs.String(), p.killed), strings.Count(logs.String(), "excluding a node"))
 }
 
 var (
