@@ -21,6 +21,7 @@ type linkState struct {
 	sent         atomic.Int64  // messages written since then
 	lost         atomic.Int64  // messages that were dropped, or may have been, and are not reported yet
 	gossipedHash atomic.Uint64 // of the peer's filters
+	brokenAt     time.Time     // when CheckLinks last found the link broken
 }
 
 func (p *peer) recordResponse() {
@@ -31,7 +32,7 @@ func (p *peer) recordResponse() {
 // recordStreamEnd counts the messages that were written to a stream that has failed, and may not have arrived.
 func (p *peer) recordStreamEnd() { p.link.lost.Add(p.link.sent.Swap(0)) }
 
-// CheckLinks updates the result of Detour, and should be called several times a second. isServing reports whether
+// CheckLinks updates the result of Detour, and one goroutine should call it several times a second. isServing reports whether
 // a node that this one cannot reach is alive, and gets what this one writes to the Raft log. onLoss is told how many
 // messages were lost on the way to a node that is alive. Neither may block.
 func (f *Forwarder) CheckLinks(isServing func(node string) bool, onLoss func(node string, messages int)) {
@@ -43,9 +44,14 @@ func (f *Forwarder) CheckLinks(isServing func(node string) bool, onLoss func(nod
 		}
 		silence := time.Since(f.opened) - time.Duration(p.link.heardAt.Load())
 		serving := silence <= brokenAfter || isServing(p.id)
-		if silence > brokenAfter && serving {
-			_, _, hash := f.table.digest(&p.in.routes)
-			broken, stale = broken|p.in.routes.bit, stale || hash != p.link.gossipedHash.Load()
+		isBroken := silence > brokenAfter && serving
+		if isBroken {
+			p.link.brokenAt = time.Now()
+		}
+		if serving && time.Since(p.link.brokenAt) < aliveAfter { // The peer's filters come over a stream of its own, which may return later.
+			if _, _, hash := f.table.digest(&p.in.routes); isBroken || hash != p.link.gossipedHash.Load() {
+				broken, stale = broken|p.in.routes.bit, stale || hash != p.link.gossipedHash.Load()
+			}
 		}
 		if silence > aliveAfter && !serving {
 			p.link.lost.Store(0) // Its clients are gone.

@@ -308,7 +308,10 @@ func TestDetourLastsWhileALivePeerIsCutOff(t *testing.T) {
 		if detourAfter(aliveAfter, true); lost != 3 {
 			t.Errorf("%d lost messages were reported, want 3", lost)
 		}
-		if w.heal("a", "b"); detourAfter(6*time.Second, true) != 0 || lost != 3 {
+		if w.heal("a", "b"); detourAfter(6*time.Second, true) == 0 {
+			t.Error("the detour ends although gossip has not confirmed the filters of b")
+		}
+		if detourAfter(aliveAfter, true) != 0 || lost != 3 {
 			t.Errorf("after the repair, there is a detour, or %d lost messages", lost)
 		}
 	})
