@@ -88,8 +88,8 @@ func decay(peak, current, step, span time.Duration) time.Duration {
 type nodeProgress struct {
 	selfReport
 	reportedAt time.Duration
-	// currentAt is the last time at which the node is known to have had nothing outstanding.
-	currentAt time.Duration
+	// lateBy is for how long it had had something outstanding at that time.
+	lateBy    time.Duration
 	peakWrite time.Duration
 	// serving means that it has its current incarnation. A node that is still catching up to that has no clients.
 	serving bool
@@ -149,13 +149,13 @@ func (j *progressJudge) record(node string, r selfReport, lag time.Duration, ser
 		n.sick, n.slow, n.pardonedUntil = false, 0, now+j.memory
 		n.exclusions, n.excludedAt = 1, now
 	}
-	n.selfReport, n.reportedAt, n.currentAt = r, now, now-max(lag, r.Waiting)
+	n.selfReport, n.reportedAt, n.lateBy = r, now, max(lag, r.Waiting)
 	n.peakWrite, n.serving = max(n.peakWrite, r.Write), serving
 }
 
-// delayOf returns for how long, at least, the node has been keeping its clients waiting.
+// delayOf returns for how long the node has been keeping its clients waiting. That grows while a report is overdue.
 func (j *progressJudge) delayOf(n *nodeProgress) time.Duration {
-	return max(j.now-n.currentAt-j.delay, 0)
+	return n.lateBy + max(j.now-n.reportedAt-j.delay, 0)
 }
 
 // isHeard reports whether the node still asks for leases.
@@ -226,7 +226,7 @@ func (j *progressJudge) countVoters(is func(node string, n *nodeProgress) bool) 
 // othersFormQuorum reports whether the voters other than the leader for which is returns true are a quorum.
 func (j *progressJudge) othersFormQuorum(is func(*nodeProgress) bool) bool {
 	return j.countVoters(func(node string, n *nodeProgress) bool {
-		return node != j.view.self && j.now-n.reportedAt <= j.lease/2 && n.excluded == "" && is(n)
+		return node != j.view.self && j.now-n.reportedAt <= j.lease/2 && is(n)
 	}) > len(j.view.voters)/2
 }
 
@@ -234,24 +234,40 @@ func (j *progressJudge) othersFormQuorum(is func(*nodeProgress) bool) bool {
 func (j *progressJudge) judgeLeader(step time.Duration) Cause {
 	write, storm := j.view.write, j.view.storm
 	slowDisk := (write >= j.delay || write >= j.write && !storm) &&
-		j.othersFormQuorum(func(n *nodeProgress) bool { return slowFactor*n.peakWrite <= write })
+		j.othersFormQuorum(func(n *nodeProgress) bool { return n.excluded == "" && slowFactor*n.peakWrite <= write })
 	// If commits are slow although the others have nothing to do, the leader's link or all links are at fault. Only
 	// another leader can show which, so that is tried once.
-	slowCommits := j.quorumDelay > j.delay && !storm &&
-		j.othersFormQuorum(func(n *nodeProgress) bool { return !n.isBusy() && n.peakWrite < j.write }) &&
-		j.countVoters(func(_ string, n *nodeProgress) bool { return n.GaveWay }) == 0
+	mayBeLink := !storm && j.countVoters(func(_ string, n *nodeProgress) bool { return n.GaveWay }) == 0 &&
+		j.othersFormQuorum(func(n *nodeProgress) bool {
+			return !n.isBusy() && n.peakWrite < j.write && (n.excluded == "" || j.wasJustBlamed(n))
+		})
 	switch own := j.nodes[j.view.self]; {
 	case j.slowDisk.update(slowDisk, step, j.patience):
 		return CauseDisk
-	case j.slowCommits.update(slowCommits, step, j.patience):
+	case j.slowCommits.update(mayBeLink && j.quorumDelay > j.delay, step, j.patience), mayBeLink && j.isSecondLinkSlow():
 		return CauseNetwork
 	case own != nil && own.sick:
 		own.sick = false
-		if j.othersFormQuorum(func(n *nodeProgress) bool { return j.delayOf(n) <= j.delay }) {
+		if j.othersFormQuorum(func(n *nodeProgress) bool { return n.excluded == "" && j.delayOf(n) <= j.delay }) {
 			return CauseCPU // It has the entries, and does not apply them.
 		}
 	}
 	return ""
+}
+
+// wasJustBlamed reports whether a node was recently excluded for its link, of which the other end is the leader's.
+func (j *progressJudge) wasJustBlamed(n *nodeProgress) bool {
+	return n.excluded == CauseNetwork && !n.Resigned && j.now-n.excludedAt <= resignIntervalLeases*j.lease
+}
+
+// isSecondLinkSlow reports whether another node is becoming slow just after one was excluded for its link.
+func (j *progressJudge) isSecondLinkSlow() bool {
+	var first, second bool
+	for node, n := range j.nodes {
+		first = first || j.wasJustBlamed(n)
+		second = second || node != j.view.self && n.excluded == "" && j.isHeard(n) && time.Duration(n.slow) >= j.delay
+	}
+	return first && second
 }
 
 // admit decides on the lease request that was just recorded. It returns why the node gets no lease, or "".
@@ -280,7 +296,7 @@ func (j *progressJudge) isConfirmedCause(n *nodeProgress) bool {
 // isLate reports whether a node that has just reported is on its way to an exclusion.
 func (j *progressJudge) isLate(node string) bool {
 	n := j.nodes[node]
-	return node != j.view.self && j.now-n.currentAt > j.delayLimit(n) && j.isReplaceable(node)
+	return node != j.view.self && j.delayOf(n) > j.delayLimit(n) && j.isReplaceable(node)
 }
 
 func (j *progressJudge) exclude(n *nodeProgress, cause Cause) {

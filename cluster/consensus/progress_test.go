@@ -69,6 +69,7 @@ func TestWhoIsExcluded(t *testing.T) {
 	}{
 		"nothing is wrong":              {},
 		"a little behind":               {conditions: conditions{"c": {lag: s}}},
+		"steadily behind":               {conditions: conditions{"c": {lag: 1200 * time.Millisecond}}, want: CauseNetwork},
 		"far behind":                    {conditions: conditions{"c": lagging}, want: CauseNetwork},
 		"its batches do not arrive":     {conditions: conditions{"c": {selfReport: selfReport{Waiting: 10 * s}}}, want: CauseNetwork},
 		"a slow disk":                   {conditions: conditions{"c": slowDisk}, want: CauseDisk},
@@ -139,6 +140,20 @@ func TestLeaderThatGaveWayIsExcludedAtOnceIfItStaysSlow(t *testing.T) {
 	r.conditions["c"] = condition{selfReport: selfReport{Resigned: true, GaveWay: true, Waiting: 5 * time.Second}}
 	if r.pass(time.Second); r.nodes["c"].excluded == "" || r.nodes["b"].excluded != "" || !r.isLate("b") || r.isLate("a") {
 		t.Errorf("want c excluded and b only late: %+v, %+v", r.nodes["c"], r.nodes["b"])
+	}
+}
+
+// Large batches do not reach the leader. The client that sends one moves from follower to follower.
+func TestLeaderGivesWayWhenASecondLinkIsSlow(t *testing.T) {
+	r := newJudgeRun()
+	stuck := condition{selfReport: selfReport{Waiting: 4 * time.Second}}
+	r.conditions["b"] = stuck
+	if r.pass(5 * time.Second); r.nodes["b"].excluded != CauseNetwork || r.cause != "" {
+		t.Fatalf("b is excluded for %q, and the leader gave way for %q", r.nodes["b"].excluded, r.cause)
+	}
+	r.conditions["b"], r.conditions["c"] = condition{}, stuck
+	if r.pass(3 * time.Second); r.nodes["c"].excluded != "" || r.cause != CauseNetwork {
+		t.Errorf("c is excluded for %q, and the leader gave way for %q", r.nodes["c"].excluded, r.cause)
 	}
 }
 

@@ -4,6 +4,7 @@ package bootstrap
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -40,6 +41,8 @@ func (s *Survivor) PlanDiscard(cfg config.Config, index uint64) error {
 		return nil // An interrupted recovery has deleted them, and only needs to finish.
 	case s.stateOnly:
 		return fmt.Errorf("node %s has no usable Raft log, so there is no entry to discard: leave out --before", s.Node)
+	case index <= 1 && applied == 0:
+		return errors.New("the first entry creates the cluster: specify the entry at which the node stopped, from its server log")
 	case index <= applied:
 		return fmt.Errorf("node %s has already applied the entries up to %d, which cannot be undone: specify the entry at which it stopped, from its server log", s.Node, applied)
 	case index > s.LastIndex && !(s.Recovering && index == s.LastIndex+1):

@@ -95,6 +95,23 @@ func TestVoterThatStoresNothingDoesNotCount(t *testing.T) {
 	})
 }
 
+// Only one device sends messages that are too large for the leader's link, and it does so at a follower.
+func TestLeaderThatLargeBatchesDoNotReach(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := NewCluster(t, Options{})
+		leader, followers, run := c.Leader(), c.Followers(), c.Record(t)
+		for _, n := range followers {
+			c.Bubble().Network.Link(leader.ID, n.ID).SetMTU(1400)
+			c.Bubble().Network.Link(n.ID, leader.ID).SetMTU(1400)
+		}
+		camera := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(followers...), Name: "camera", Expiry: 3600, QoS: 1,
+			Topics: []string{"picture"}, Rate: 1, Window: 1, Size: 2000})
+		if time.Sleep(recoveryTime); camera.Acked() == 0 {
+			t.Errorf("nothing was acknowledged within %v", recoveryTime)
+		}
+	})
+}
+
 // A node without clients that lags does not slow down the logins at the others.
 func TestLaggingStandbySlowsNoLogins(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
@@ -167,8 +184,10 @@ func TestQoS0SurvivesABrokenLink(t *testing.T) {
 		says(t, leader.CLI("problems"), "QoS 0 messages dropped when the link")
 
 		c.Links.Heal()
-		time.Sleep(10 * time.Second)
-		arrives("late", late)
+		for range 50 { // The filters of b reach a some time after its first response does.
+			arrives("late", late)
+			time.Sleep(200 * time.Millisecond)
+		}
 		if usesLog("lost") {
 			t.Error("messages still go through the Raft log")
 		}

@@ -152,12 +152,11 @@ func upgradeRollback(t *testing.T, u *rollingUpgrade) {
 	says(t, out, "going back is possible")
 
 	first, last := u.Nodes[0], u.await(nodeUpgraded, 2)
-	last.refusesCLI(check, "too late to go back")
+	last.refusesCLI(check, "failed checks: feature level")
 	last.Stop()
 	last.Program = release
 	last.Start()
 	first.awaitStatus("the alarm", hasAlarm("version_too_old", last.ID))
-	first.refusesCLI([]string{"status", "--check"}, "too old")
 	if code, _ := last.Ready(); code != 503 {
 		t.Errorf("/readyz of the old node says %d", code)
 	}

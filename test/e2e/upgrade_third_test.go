@@ -212,7 +212,7 @@ func upgradeTenants(t *testing.T, u *rollingUpgrade) {
 	u.await(nodeUpgraded, 2)
 	n.addTenants("acme")
 	last.deviceOf("acme").must(t, clean("d1")).Pub("a", 1, true, "7")
-	says(t, fmt.Sprint(u.Join(u.add(), n.token(1))), "tenants", "upgrade")
+	says(t, fmt.Sprint(u.Join(u.add(), n.token(1))), "too old for this cluster")
 	if status, err := n.Status(); err != nil || len(status.Members) != 3 {
 		t.Errorf("after an old node tried to join, the members are %+v, %v", status.Members, err)
 	}

@@ -66,7 +66,7 @@ key when the cluster setting backup.ca_key is on, which it is in a new cluster.`
 	to.addFlags(cmd)
 	history.addFlags(cmd)
 	cmd.Flags().BoolVar(&request.CAKey, "ca-key", false, "include the private key of the cluster CA in the backup")
-	cmd.Flags().BoolVar(&request.Stale, "stale", false, "back up this node's local state, even without a quorum")
+	cmd.Flags().BoolVar(&request.Stale, "stale", false, "back up this node's local state without a quorum; fails if the node has not applied all committed changes, as after a crash")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		// Names such as list are refused only without a key, so that scripts that write such a file keep working.
 		if err := cli.Exclusive(cmd, true, "recipient", "passphrase-file"); err != nil {
