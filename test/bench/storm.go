@@ -20,14 +20,16 @@ func (s *starter) stormCase(rest time.Duration) bench.Case {
 			return err
 		}
 		term, leases, dropped, began := p.highestTerm(), p.lostLeases(), p.now.Dropped+devices, time.Now()
+		before, _ := p.usage()
 		defer p.begin(ctx, "storm", profileSlice)()
 		if err := errors.Join(p.sample(ctx, order{Drop: true}),
 			p.await(ctx, returnWithin, "all devices drop", func() bool { return p.now.Dropped >= dropped })); err != nil {
 			return err
 		}
-		var o outcome
-		var err error
-		if o.most, o.all, err = p.awaitDevices(ctx, began); err == nil {
+		most, all, err := p.awaitDevices(ctx, began)
+		after, _ := p.usage()
+		o := outcome{most: most, all: all, cpu: after - before}
+		if err == nil {
 			err = p.hold(ctx, rest)
 		}
 		_, _, leaderErr := p.leader(ctx) // reads the term
