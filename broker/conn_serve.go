@@ -55,6 +55,7 @@ var errDone = errors.New("the connection has ended")
 // and then closes it. Both block. The caller must call run, on any goroutine. If the handshake fails, Serve
 // closes conn and returns nil.
 func (b *Broker) Serve(ctx context.Context, conn net.Conn, info ConnInfo) (run func()) {
+	b.n.attempts.Add(1)
 	c := newClient(b, conn, info)
 	if !b.addConn(ctx, c) {
 		_ = conn.Close()

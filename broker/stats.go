@@ -5,6 +5,7 @@ import "sync/atomic"
 // counters holds the atomic counters behind Stats and the broker's metrics.
 type counters struct {
 	connects, refused, kicked, takenOver atomic.Int64
+	attempts                             atomic.Uint64
 	connected, peak                      atomic.Int64
 	subscriptions, sharedSubscriptions   atomic.Int64
 	detached                             atomic.Int64    // ended connections that had subscriptions
@@ -45,6 +46,9 @@ func (b *Broker) Stats() Stats {
 	}
 	return s
 }
+
+// ConnectionAttempts counts the calls of Serve, whatever became of them.
+func (b *Broker) ConnectionAttempts() uint64 { return b.n.attempts.Load() }
 
 // ConnectionVisits counts the connections that the sweeper and all scans have visited.
 func (b *Broker) ConnectionVisits() uint64 { return b.n.visits.Load() }

@@ -107,7 +107,7 @@ func (n *Node) updateAdmission() {
 
 // reportClients tells the leader whether this node has clients, and whether it could take those of another.
 func (n *Node) reportClients(context.Context) {
-	n.consensus.SetClients(n.broker.Stats().Connected > 0, n.operator.AcceptsClients())
+	n.consensus.SetClients(n.broker.Stats().Connected > 0, n.operator.AcceptsClients(), n.broker.ConnectionAttempts())
 }
 
 // checkLinks sends QoS 0 messages through the Raft log to running peers that this node cannot reach, and reports

@@ -248,7 +248,7 @@ func (j *progressJudge) judgeLeader(step time.Duration) Cause {
 		return CauseNetwork
 	case own != nil && own.sick:
 		own.sick = false
-		if j.othersFormQuorum(func(n *nodeProgress) bool { return n.excluded == "" && j.delayOf(n) <= j.delay }) {
+		if !storm && j.othersFormQuorum(func(n *nodeProgress) bool { return n.excluded == "" && j.delayOf(n) <= j.delay }) {
 			return CauseCPU // It has the entries, and does not apply them.
 		}
 	}

@@ -166,17 +166,18 @@ func TestWhenTheLeaderGivesWay(t *testing.T) {
 		conditions conditions
 		want       Cause
 	}{
-		"nothing is wrong":            {},
-		"a slow disk":                 {view: leaderView{write: s / 4}, want: CauseDisk},
-		"a slow disk in a storm":      {view: leaderView{write: s / 4, storm: true}},
-		"a very slow disk in a storm": {view: leaderView{write: 2 * s, storm: true}, want: CauseDisk},
-		"all disks are slow":          {view: leaderView{write: s, commitDelay: s}, conditions: conditions{"b": slowDisk, "c": slowDisk}},
-		"the quorum needs the leader": {view: leaderView{write: 2 * s}, conditions: conditions{"c": {silent: true}}},
-		"it does not apply":           {conditions: conditions{"a": {lag: 10 * s}}, want: CauseCPU},
-		"slow commits":                {view: leaderView{commitDelay: 5 * s}, want: CauseNetwork},
-		"slow commits in a storm":     {view: leaderView{commitDelay: 5 * s, storm: true}},
-		"slow commits in overload":    {view: leaderView{commitDelay: 5 * s}, conditions: conditions{"b": busy}},
-		"another leader did not help": {view: leaderView{commitDelay: 5 * s}, conditions: conditions{"b": {selfReport: selfReport{GaveWay: true}}}},
+		"nothing is wrong":             {},
+		"a slow disk":                  {view: leaderView{write: s / 4}, want: CauseDisk},
+		"a slow disk in a storm":       {view: leaderView{write: s / 4, storm: true}},
+		"a very slow disk in a storm":  {view: leaderView{write: 2 * s, storm: true}, want: CauseDisk},
+		"all disks are slow":           {view: leaderView{write: s, commitDelay: s}, conditions: conditions{"b": slowDisk, "c": slowDisk}},
+		"the quorum needs the leader":  {view: leaderView{write: 2 * s}, conditions: conditions{"c": {silent: true}}},
+		"it does not apply":            {conditions: conditions{"a": {lag: 10 * s}}, want: CauseCPU},
+		"it does not apply in a storm": {view: leaderView{storm: true}, conditions: conditions{"a": {lag: 40 * s}}},
+		"slow commits":                 {view: leaderView{commitDelay: 5 * s}, want: CauseNetwork},
+		"slow commits in a storm":      {view: leaderView{commitDelay: 5 * s, storm: true}},
+		"slow commits in overload":     {view: leaderView{commitDelay: 5 * s}, conditions: conditions{"b": busy}},
+		"another leader did not help":  {view: leaderView{commitDelay: 5 * s}, conditions: conditions{"b": {selfReport: selfReport{GaveWay: true}}}},
 	} {
 		r := newJudgeRun()
 		began := r.now
@@ -211,7 +212,7 @@ func TestStormDetector(t *testing.T) {
 		rate    uint64
 		seconds int
 		want    bool
-	}{{20, 60, false}, {2000, 1, true}, {0, 10, true}, {0, 20, false}, {300, 10, true}, {300, 600, false}, {3000, 2, true}} {
+	}{{20, 60, false}, {2000, 1, true}, {0, 10, true}, {0, 20, false}, {300, 10, true}, {300, 600, true}, {300, 1200, false}, {3000, 2, true}} {
 		storm := false
 		for range phase.seconds {
 			count, now = count+phase.rate, now+time.Second

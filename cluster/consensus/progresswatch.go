@@ -27,7 +27,7 @@ func newProgressWatch(c *Consensus) progressWatch {
 func (g *leaseGranter) watchProgress() {
 	var storms stormDetector
 	for range wakeup.Ticks(g.c.ctx, min(wakeup.BaseInterval, g.c.cfg.renewInterval()/5)) {
-		storm := storms.update(g.c.deps.State.ConnectionChanges(), g.c.now())
+		storm := storms.update(g.c.deps.State.ConnectionChanges()+g.c.self.attempts.Load(), g.c.now())
 		if lead := g.c.lead.Load(); lead != nil {
 			if cause := g.judgeProgress(storm); cause != "" && planted != leaderStays {
 				g.c.giveWay(lead, cause)

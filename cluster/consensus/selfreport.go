@@ -13,6 +13,7 @@ const gaveWayLeases = 60
 type selfMonitor struct {
 	process       string
 	empty, closed atomic.Bool
+	attempts      atomic.Uint64
 	late          atomic.Bool // according to the last response
 
 	mu           sync.Mutex
@@ -25,8 +26,10 @@ type selfMonitor struct {
 }
 
 // SetClients tells the leader, with the next lease request, whether this node has clients and whether it would
-// accept new ones. The leader never excludes the last node that would.
-func (c *Consensus) SetClients(connected, accepted bool) {
+// accept new ones. The leader never excludes the last node that would. attempts is the running count of the
+// connections that clients have opened to it, which shows a storm before any of them has reached the Raft log.
+func (c *Consensus) SetClients(connected, accepted bool, attempts uint64) {
+	c.self.attempts.Store(attempts)
 	c.self.empty.Store(!connected)
 	c.self.closed.Store(!accepted)
 }

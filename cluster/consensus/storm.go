@@ -12,6 +12,8 @@ const (
 	// recentRateSpan and usualRateSpan are the times over which the two rates are averaged.
 	recentRateSpan = 2 * time.Second
 	usualRateSpan  = 10 * time.Minute
+	// stormRateSpan replaces usualRateSpan during a storm, which can last for many minutes without being usual.
+	stormRateSpan = time.Hour
 	// stormAftermath is for how long a storm counts after its end, and through its pauses.
 	stormAftermath = 15 * time.Second
 )
@@ -23,12 +25,15 @@ type stormDetector struct {
 	recent, usual float64 // per second
 }
 
-// update takes the running count of connects and disconnects in the cluster, and reports whether there is a storm.
+// update takes the running count of connects, disconnects and attempts to connect, and reports whether there is a storm.
 func (s *stormDetector) update(count uint64, now time.Duration) bool {
 	if step := (now - s.at).Seconds(); s.at != 0 && step > 0 && count >= s.count {
-		rate := float64(count-s.count) / step
+		rate, span := float64(count-s.count)/step, usualRateSpan
+		if now < s.until {
+			span = stormRateSpan
+		}
 		s.recent += (rate - s.recent) * -math.Expm1(-step/recentRateSpan.Seconds())
-		s.usual += (rate - s.usual) * -math.Expm1(-step/usualRateSpan.Seconds())
+		s.usual += (rate - s.usual) * -math.Expm1(-step/span.Seconds())
 	}
 	s.count, s.at = count, now
 	if s.recent >= max(minStormRate, stormFactor*s.usual) {
