@@ -540,7 +540,7 @@ func TestListenerTLSIsModern(t *testing.T) {
 func TestChangesAreEverywhere(t *testing.T) {
 	c := NewCluster(t, Options{Proxy: true})
 	const secret = "a password that is changed"
-	for _, tt := range []struct {
+	for i, tt := range []struct {
 		name   string
 		stdin  string
 		change func(who string) []string
@@ -561,7 +561,7 @@ func TestChangesAreEverywhere(t *testing.T) {
 					others = append(others, n)
 				}
 			}
-			cut, at := others[0], others[1]
+			cut, at := others[i%2], others[1-i%2] // A node that is cut off again and again stays out for longer each time.
 			clients := map[*Node]*Client{}
 			for _, n := range c.Nodes {
 				clients[n] = login{n.TLS, c.ClientTLS, who, secret}.must(t, clean(who+"-"+n.ID))
@@ -609,11 +609,7 @@ func TestChangesAreEverywhere(t *testing.T) {
 	}
 	t.Run("certificate revoked while a node hangs", func(t *testing.T) {
 		c.In(t)
-		at := c.Leader()
-		hung := c.Nodes[0]
-		if hung == at {
-			hung = c.Nodes[1]
-		}
+		at, hung := c.Leader(), c.Followers()[1]
 		_, _, pair := c.certificate("hung")
 		config := c.ClientTLS.Clone()
 		config.Certificates = []tls.Certificate{pair}

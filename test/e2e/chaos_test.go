@@ -176,8 +176,10 @@ func (x *chaos) keep(p plan) {
 	}
 }
 
-// befall has one fault befall the cluster and waits until it is well again, by
-// itself, within patience.
+// longestProbation is for how long a node that has failed again and again can be kept from serving.
+const longestProbation = 320 * time.Second
+
+// befall has one fault befall the cluster and waits until it is well again, by itself.
 func (x *chaos) befall(i int, f fault, now time.Duration) {
 	x.t.Helper()
 	x.name, x.begun, x.said, x.mayEnd = fmt.Sprintf("%d %s", i+1, f.kind.name), false, nil, map[*Node]bool{}
@@ -188,6 +190,9 @@ func (x *chaos) befall(i int, f fault, now time.Duration) {
 	}
 	start := time.Now()
 	x.revive(members)
+	for _, n := range x.Running() {
+		n.WaitReady(patience + longestProbation)
+	}
 	x.WaitWhole()
 	x.run.FaultEnd(x.name)
 	x.t.Logf("%6.1f s  %s, %.1f s: %s; whole again after %.1f s", now.Seconds(), x.name, f.lasts.Seconds(), strings.Join(x.said, ", "), time.Since(start).Seconds())
