@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -88,6 +89,14 @@ func upgradePools(t *testing.T, u *rollingUpgrade) {
 		busy.step(stays)
 		n.CLI("verify")
 	}
+	// A connection from before the upgrade has the default window until its next progress report is applied.
+	var group api.ShareGroup
+	await(t, patience, func() bool {
+		u.Nodes[0].decodeCLI(&group, "share", "show", "pool")
+		return slices.ContainsFunc(group.Filters, func(f api.ShareFilter) bool {
+			return slices.ContainsFunc(f.Members, func(m api.ShareMember) bool { return m.Client == "busy-0" && m.Window == 1 })
+		})
+	}, func() string { return fmt.Sprintf("the worker's window is not 1: %+v", group) })
 	offline.publish(10)
 	busy.publish(10)
 	// The new jobs have waited in the group's backlog, so the worker that returns can do all of them.
