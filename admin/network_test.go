@@ -408,7 +408,7 @@ func TestWatchBeginsWhenItListens(t *testing.T) {
 		if took := time.Since(start); r.StatusCode != 200 || took < subscribeDelay || took >= 2*subscribeDelay {
 			t.Errorf("%s after %v, want 200 after %v", r.Status, took, subscribeDelay)
 		}
-		time.Sleep(2 * subscribeDelay)
+		time.Sleep(2 * subscribeDelay) // until the handler has ended
 	})
 }
 

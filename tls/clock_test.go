@@ -61,25 +61,25 @@ func TestClockWasAhead(t *testing.T) {
 func TestEarlierCA(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca := must(NewCA(testCluster, time.Now().Add(aheadBy)))
-		mended := must(ca.Earlier(time.Now()))
-		if mended.Pin() != ca.Pin() || string(mended.cert.RawSubject) != string(ca.cert.RawSubject) || !mended.cert.NotAfter.Equal(ca.cert.NotAfter) {
-			t.Errorf("another authority: %+v", Summarize(mended.cert))
+		corrected := must(ca.Earlier(time.Now()))
+		if corrected.Pin() != ca.Pin() || string(corrected.cert.RawSubject) != string(ca.cert.RawSubject) || !corrected.cert.NotAfter.Equal(ca.cert.NotAfter) {
+			t.Errorf("another authority: %+v", Summarize(corrected.cert))
 		}
-		node := newIdentity(t, mended, "n1")
+		node := newIdentity(t, corrected, "n1")
 		l := must(OpenListener(ListenerConfig{}, node))
-		mustShake(t, l.Config(), dial(mended.cert, "localhost"))
+		mustShake(t, l.Config(), dial(corrected.cert, "localhost"))
 		if _, cli := shake(l.Config(), dial(ca.cert, "localhost")); cli.err == nil {
 			t.Error("this client does not look at the beginning, and shows nothing")
 		}
 		issued := issueNode(t, ca, Profile{Kind: KindNode, Name: "n1"}, time.Now().Add(aheadBy))
 		time.Sleep(aheadBy)
-		for _, ca := range []*CA{ca, mended} {
-			for _, signer := range []*CA{ca, mended} {
+		for _, ca := range []*CA{ca, corrected} {
+			for _, signer := range []*CA{ca, corrected} {
 				m := issueNode(t, signer, Profile{Kind: KindNode, Name: "n1"}, time.Now())
 				require.NoError(t, node.Replace(m.Cert, m.Key, signer.CertPEM()))
 				mustShake(t, l.Config(), dial(ca.cert, "localhost"))
 			}
-			require.NoError(t, node.Replace(issued.Cert, issued.Key, mended.CertPEM()))
+			require.NoError(t, node.Replace(issued.Cert, issued.Key, corrected.CertPEM()))
 			mustShake(t, l.Config(), dial(ca.cert, "localhost"))
 		}
 	})

@@ -57,7 +57,7 @@ func TestLargeBatchCrossesThinLinks(t *testing.T) {
 			n.rememberGivingWay(false)         // Another leader would have to begin again.
 			n.SetClients(true, n == sender, 0) // Otherwise its clients would be moved while they wait.
 		}
-		time.Sleep(2 * time.Second)
+		time.Sleep(2 * time.Second) // until the leader has these reports
 		_, err := sender.Propose(t.Context(), largePublish(size))
 		noError(t, err)
 		if stored := c.leader().compactor.log.bytesFrom(0); stored > size*5/4 {
@@ -73,7 +73,7 @@ func TestLeaderThatLostContactIsReplaced(t *testing.T) {
 		c := newReadyCluster(t, 3, nil)
 		old := c.leader()
 		lead := old.lead.Load()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // until it has heard from both followers
 		for _, link := range c.network.Links() {
 			link.SetCut(true)
 		}
@@ -153,7 +153,7 @@ func TestOneWrongClock(t *testing.T) {
 					}
 				})
 				c.waitForLeases()
-				time.Sleep(time.Second)
+				time.Sleep(time.Second) // until the leader has compared the clocks while all are right
 				if wrong.Store(c.followers()[0].name); wrongLeads {
 					wrong.Store(c.leader().name)
 				}

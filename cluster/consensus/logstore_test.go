@@ -27,7 +27,7 @@ func (d *deletions) DeleteRange(first, last uint64) error {
 
 // TestDeleteInPieces: the beginning of the log goes in pieces and in order, its end at
 // once. Entries are stored beside the beginning's deletion, so that it leaves alone when
-// the write under way began.
+// the current write began.
 func TestDeleteInPieces(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		const entries = 3*maxDeleteEntries + 10
@@ -54,7 +54,7 @@ func TestDeleteInPieces(t *testing.T) {
 			storing := s.writes.began
 			log.seen = func() {
 				if began := s.writes.began; tt.last < entries && began != storing {
-					t.Errorf("%d to %d: the write under way began at %v, want %v", tt.first, tt.last, began, storing)
+					t.Errorf("%d to %d: the current write began at %v, want %v", tt.first, tt.last, began, storing)
 				}
 			}
 			if err := s.DeleteRange(tt.first, tt.last); err != nil || !slices.Equal(log.ranges, tt.want) {

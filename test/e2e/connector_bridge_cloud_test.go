@@ -169,7 +169,7 @@ func TestConnectorBridgeWithoutQoS2(t *testing.T) {
 // TestConnectorBridgeStuck: a message that is never acknowledged is named, and can be set aside and retried.
 func TestConnectorBridgeStuck(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
-		var mended atomic.Bool
+		var corrected atomic.Bool
 		deaf := bridgeServer(t, func(conn net.Conn) {
 			c := rawmqtt.New(conn, 5)
 			for p, err := c.Read(time.Minute); err == nil; p, err = c.Read(time.Minute) {
@@ -178,7 +178,7 @@ func TestConnectorBridgeStuck(t *testing.T) {
 					_ = c.Send(rawmqtt.ConnackPacket(5, true, 0))
 				case p.Type == rawmqtt.PINGREQ:
 					_ = c.Send(rawmqtt.Frame(rawmqtt.PINGRESP<<4, nil))
-				case p.Topic != "a/ignored" || mended.Load():
+				case p.Topic != "a/ignored" || corrected.Load():
 					_ = c.Ack(p)
 				}
 			}
@@ -194,7 +194,7 @@ func TestConnectorBridgeStuck(t *testing.T) {
 		}
 		n.CLI("connector", "skip", "b")
 		c.wantQueueCounts("b", queueCounts{Delivered: 1, Rejected: 1})
-		mended.Store(true)
+		corrected.Store(true)
 		n.CLI("connector", "refused", "b", "--retry")
 		c.wantQueueCounts("b", queueCounts{Delivered: 2})
 		c.drained("b")

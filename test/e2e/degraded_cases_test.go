@@ -36,7 +36,7 @@ func TestLaggingNodeServesNobody(t *testing.T) {
 		banned.Sub(rawmqtt.Sub("secret", 0))
 		keepBusy(c, leader)
 		c.Bubble().Disk(slow.ID).SetLatency(2 * time.Second)
-		time.Sleep(3 * time.Second)
+		time.Sleep(3 * time.Second)                                // until the node is behind
 		_, _ = leader.TryCLI("", "ban", "add", "client", "banned") // It may name the node as one that has yet to apply it.
 		leader.awaitStatus("the alarm", hasAlarm("lagging", slow.ID))
 		sender.Pub("secret", 0, false, "later")
@@ -47,7 +47,7 @@ func TestLaggingNodeServesNobody(t *testing.T) {
 		if says(t, body, `"caught_up":false`, "much slower than the others (disk)"); code != 503 {
 			t.Errorf("/readyz says %d", code)
 		}
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second) // until it is more than a lease behind
 		status, _ := leader.TryCLI("", "status")
 		says(t, status, "cannot tolerate a voter failure", "check its disk")
 		leader.refusesCLI([]string{"upgrade", "--check"}, "quorum without it")
@@ -70,9 +70,9 @@ func TestWitnessBehindAThinLink(t *testing.T) {
 		for i := range 12 {
 			camera.Pub(fmt.Sprint("picture/", i), 1, true, strings.Repeat("x", 500_000))
 		}
-		time.Sleep(7 * time.Second)
+		time.Sleep(7 * time.Second) // more than a lease, and less than the transfer takes
 		other.refusesCLI([]string{"upgrade", "--check"}, "quorum without it")
-		time.Sleep(7 * time.Second)
+		time.Sleep(7 * time.Second) // until the transfer is over
 		other.Kill()
 		if took := timePublish(camera, 10); took > time.Second {
 			t.Errorf("after the loss of a room, an acknowledgement took %v", took)
@@ -87,7 +87,7 @@ func TestVoterThatStoresNothingDoesNotCount(t *testing.T) {
 		leader, cutOff, other := c.Leader(), c.Followers()[0], c.Followers()[1]
 		c.Bubble().Network.Link(leader.ID, cutOff.ID).SetMTU(1400)
 		timePublish(leader.Connect(clean("sensor")), 2000)
-		time.Sleep(7 * time.Second)
+		time.Sleep(7 * time.Second) // more than a lease
 		for _, n := range []*Node{leader, other} {
 			status, _ := n.TryCLI("", "status")
 			says(t, status, "cannot tolerate a voter failure")
@@ -127,7 +127,7 @@ func TestLaggingStandbySlowsNoLogins(t *testing.T) {
 		}
 		usual := logins()
 		c.Bubble().Disk(standby.ID).SetLatency(2 * time.Second)
-		time.Sleep(3 * time.Second)
+		time.Sleep(3 * time.Second) // until the standby is behind
 		if took := logins(); took > usual*3/2 {
 			t.Errorf("the logins took %v instead of %v", took, usual)
 		}
@@ -168,7 +168,7 @@ func TestQoS0SurvivesABrokenLink(t *testing.T) {
 
 		c.Links.Cut(a, b)
 		meter.Pub("lost", 0, false, "before the link is known to be broken")
-		time.Sleep(3 * time.Second)
+		time.Sleep(3 * time.Second) // until gossip has found the link broken
 		arrives("early", early)
 		arrives("jobs", worker)
 		time.Sleep(2 * time.Second)
@@ -212,7 +212,7 @@ func TestStaleBackupIsCompleteOrFails(t *testing.T) {
 		c.Nodes[0].Restart()
 		n.WaitReady(patience)
 		c.Nodes[0].Kill()
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second) // until the node has noticed that the quorum is gone
 		says(t, n.CLI(backUp...), "1 retained", "stale")
 	})
 }

@@ -3,7 +3,6 @@ package sim
 import (
 	"bytes"
 	"errors"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -27,7 +26,7 @@ func (l *logFiles) crash(dir string, power bool, rng *rand.Rand) (*logFiles, err
 	l.frozen = true
 	next := newLogFiles(dir)
 	next.lastAppend = l.lastAppend
-	if err := l.copyTo(next); err != nil {
+	if err := os.CopyFS(dir, os.DirFS(l.dir)); err != nil {
 		return next, err
 	}
 	if !power {
@@ -57,33 +56,6 @@ func (l *logFiles) crash(dir string, power bool, rng *rand.Rand) (*logFiles, err
 		}
 	}
 	return next, errors.Join(errs...)
-}
-
-func (l *logFiles) copyTo(next *logFiles) error {
-	entries, err := os.ReadDir(l.dir)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		if err := copyFile(next.path(e.Name()), l.path(e.Name())); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func copyFile(to, from string) error {
-	source, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	target, err := os.Create(to)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(target, source)
-	return errors.Join(err, target.Close())
 }
 
 // tearWrites returns what a power cut leaves of a file whose unsynced writes have changed it from old to now. Each
