@@ -54,7 +54,7 @@ func TestLargeBatchCrossesThinLinks(t *testing.T) {
 			link.SetBandwidth(100 << 10)
 		}
 		for _, n := range c.nodes {
-			n.rememberGivingWay(false)         // Another leader would have to begin again.
+			n.rememberGivingWay()              // Another leader would have to begin again.
 			n.SetClients(true, n == sender, 0) // Otherwise its clients would be moved while they wait.
 		}
 		time.Sleep(2 * time.Second) // until the leader has these reports

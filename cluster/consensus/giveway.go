@@ -24,7 +24,7 @@ var errGaveWay = errors.New("this node has given up leadership, because it is sl
 // giveWay ends this node's leadership. It sends nothing more in its term, and asks the best voter to start an
 // election at once. Only leaseGranter.watchProgress calls it.
 func (c *Consensus) giveWay(lead *leadership, cause Cause) {
-	if c.trans.silentTerm.Load() >= lead.term || c.trans.resignedWithin(resignIntervalLeases*c.cfg.Lease) {
+	if c.trans.silentTerm.Load() >= lead.term || c.hasJustResigned() {
 		return
 	}
 	c.log.Warn("giving up leadership, because other nodes would probably lead faster", "cause", cause)
@@ -34,7 +34,7 @@ func (c *Consensus) giveWay(lead *leadership, cause Cause) {
 	c.trans.silentTerm.Store(lead.term)
 	switch {
 	case cause == CauseNetwork:
-		c.rememberGivingWay(false)
+		c.rememberGivingWay()
 		c.leaseClient.dropLease() // If it cannot reach the next leader, its clients need not wait for this one to expire.
 	case (cause == CauseCPU || c.store.sustainedWrite() >= c.cfg.renewInterval()) && c.granter.isReplaceable(c.cfg.Node):
 		c.setExcluded(cause) // It would take too long to hear that from the next leader.
@@ -64,6 +64,11 @@ func (c *Consensus) resignIfCutOff(lead *leadership) {
 	if p := &c.granter.progress; p.countVoters(func(node string, _ *nodeProgress) bool { return node != c.cfg.Node }) > len(p.view.voters)/2 {
 		c.trans.resignedAt.Store(int64(c.now()))
 	}
+}
+
+// hasJustResigned reports whether this node has resigned within the last resignIntervalLeases.
+func (c *Consensus) hasJustResigned() bool {
+	return c.trans.resignedWithin(resignIntervalLeases * c.cfg.Lease)
 }
 
 // resignedWithin reports whether this node gave way, or lost contact as the leader, less than d ago.

@@ -301,7 +301,7 @@ func (l *leaseClient) applyResponse(a leaseResponse, sentAt time.Duration) {
 		l.quorumDiskLow.Store(a.Scarce)
 	}
 	if a.Slow {
-		l.c.rememberGivingWay(true)
+		l.c.prolongGivingWay()
 	}
 	if a.Term <= l.c.trans.silentTerm.Load() && a.Granted > 0 {
 		return // This node granted it to itself before it gave way.

@@ -52,7 +52,7 @@ func (c *Consensus) setExcluded(cause Cause) {
 	m := &c.self
 	m.mu.Lock()
 	before := m.excluded
-	if m.excluded = cause; cause != "" && c.trans.resignedWithin(resignIntervalLeases*c.cfg.Lease) {
+	if m.excluded = cause; cause != "" && c.hasJustResigned() {
 		m.gaveWayUntil = 0 // It was the cause, so the next leader may give way in its turn.
 	}
 	m.mu.Unlock()
@@ -65,12 +65,19 @@ func (c *Consensus) setExcluded(cause Cause) {
 	}
 }
 
-// rememberGivingWay makes this node report for a while that it gave way. If renew is set, it only prolongs that.
-func (c *Consensus) rememberGivingWay(renew bool) {
+// rememberGivingWay makes this node report for a while that it gave way.
+func (c *Consensus) rememberGivingWay() {
+	c.self.mu.Lock()
+	defer c.self.mu.Unlock()
+	c.self.gaveWayUntil = c.now() + gaveWayLeases*c.cfg.Lease
+}
+
+// prolongGivingWay makes this node go on reporting that it gave way, if it still does.
+func (c *Consensus) prolongGivingWay() {
 	m := &c.self
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if now := c.now(); !renew || now < m.gaveWayUntil {
+	if now := c.now(); now < m.gaveWayUntil {
 		m.gaveWayUntil = now + gaveWayLeases*c.cfg.Lease
 	}
 }
@@ -85,7 +92,7 @@ func (c *Consensus) newSelfReport() selfReport {
 		m.busy, m.checkedAt, m.applyTime = slowFactor*(spent-m.applyTime) > elapsed, time.Now(), spent
 	}
 	r.Busy, r.Excluded, r.GaveWay = m.busy, m.excluded, c.now() < m.gaveWayUntil
-	r.Resigned = c.trans.resignedWithin(resignIntervalLeases * c.cfg.Lease)
+	r.Resigned = c.hasJustResigned()
 	return r
 }
 
