@@ -66,6 +66,45 @@ func TestLargeBatchCrossesThinLinks(t *testing.T) {
 	})
 }
 
+func TestOverloadedNodeOutlastsItsLease(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c := newReadyCluster(t, 3, nil)
+		leader, silent := c.leader(), c.followers()[0]
+		incarnation := silent.Incarnation()
+		c.isolate(silent)
+		time.Sleep(leader.cfg.renewInterval()) // until its last request has arrived
+		leader.granter.mu.Lock()
+		leader.granter.progress.nodes[silent.name].overloaded = true
+		leader.granter.mu.Unlock()
+		if time.Sleep(3 * leader.cfg.Lease / 2); silent.HasLease() {
+			t.Error("the node still has a lease")
+		}
+		c.reconnect(silent)
+		if c.waitForLeases(); silent.Incarnation() != incarnation {
+			t.Error("its incarnation has ended")
+		}
+	})
+}
+
+func TestNodeCatchesUpBeforeItServesInAStorm(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.Lease = 5 * time.Second })
+		leader, late := c.leader(), c.followers()[0]
+		late.crash()
+		_, err := leader.Propose(t.Context(), largePublish(2<<20))
+		noError(t, err)
+		time.Sleep(15 * time.Second) // until that entry is as old as half the limit
+		leader.SetClients(true, true, 1_000_000)
+		time.Sleep(time.Second) // until the leader has noticed the storm
+		c.network.Link(leader.name, late.name).SetBandwidth(100 << 10)
+		c.restart(late, true)
+		if time.Sleep(15 * time.Second); leader.findMember(late.name).GetIncarnation() != 0 {
+			t.Error("the node has an incarnation before it has the entry")
+		}
+		c.waitForLeases()
+	})
+}
+
 // A leader that has lost contact is not elected again, although its log is the longest. Its late request for a
 // transfer does not depose its successor.
 func TestLeaderThatLostContactIsReplaced(t *testing.T) {

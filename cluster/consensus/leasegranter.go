@@ -145,7 +145,7 @@ func (g *leaseGranter) expireLeases(lead *leadership, now, sinceLastPoll time.Du
 			// This process was paused, and requests may be waiting unread, so that time counts against no node.
 			h.renewedAt += sinceLastPoll
 		}
-		if now-h.renewedAt <= g.c.cfg.Lease+g.c.cfg.leaseMargin() {
+		if now-h.renewedAt <= g.c.cfg.Lease+g.c.cfg.leaseMargin()+g.progress.graceOf(node) {
 			continue
 		}
 		if h.endedAt == 0 || now-h.endedAt > g.c.cfg.Lease {
@@ -216,6 +216,9 @@ func (g *leaseGranter) handleRequest(ctx context.Context, lead *leadership, node
 	}
 	m := g.c.findMember(node)
 	if m == nil || m.Incarnation == 0 || m.Nonce != r.Nonce {
+		if g.mustCatchUp(node) {
+			return refuse("the node has yet to catch up")
+		}
 		if err := g.proposeNodeUp(ctx, lead, node, r); err != nil {
 			return refuse(err.Error())
 		}

@@ -57,13 +57,15 @@ type progressLimits struct {
 	write     time.Duration // 200 ms: the least time per write for which a leader gives way
 	patience  time.Duration // 3 s: for how long a node may be slow
 	overload  time.Duration // 30 s: the delay that load can explain
+	grace     time.Duration // 10 s: for how long after its lease an overloaded node may be silent
 	probation time.Duration // 5 s: for how long an excluded node must be well, the first time
 	memory    time.Duration // 10 min: for how long an exclusion lengthens the next probation
 }
 
 func limitsFor(lease time.Duration) progressLimits {
 	return progressLimits{
-		lease: lease, delay: lease / 5, write: lease / 25, patience: 3 * lease / 5, overload: 6 * lease, probation: lease, memory: 120 * lease,
+		lease: lease, delay: lease / 5, write: lease / 25, patience: 3 * lease / 5, overload: 6 * lease, grace: 2 * lease,
+		probation: lease, memory: 120 * lease,
 	}
 }
 
@@ -93,6 +95,8 @@ type nodeProgress struct {
 	peakWrite time.Duration
 	// serving means that it has its current incarnation. A node that is still catching up to that has no clients.
 	serving bool
+	// overloaded means that it was serving and busy in a storm at that time, and that two voters were busy.
+	overloaded bool
 
 	slow meter
 	sick bool // slow has filled since its last request
@@ -151,6 +155,7 @@ func (j *progressJudge) record(node string, r selfReport, lag time.Duration, ser
 	}
 	n.selfReport, n.reportedAt, n.lateBy = r, now, max(lag, r.Waiting)
 	n.peakWrite, n.serving = max(n.peakWrite, r.Write), serving
+	n.overloaded = serving && r.Busy && j.view.storm && now < j.overloadedUntil
 }
 
 // delayOf returns for how long the node has been keeping its clients waiting. That grows while a report is overdue.
@@ -291,6 +296,23 @@ func (j *progressJudge) admit(node string) Cause {
 // isConfirmedCause reports whether a node that has just given way for slow commits is still slow, and the others are not.
 func (j *progressJudge) isConfirmedCause(n *nodeProgress) bool {
 	return n.Resigned && n.GaveWay && j.now-j.began > j.delay && j.quorumDelay <= j.delay && j.delayOf(n) > j.delayLimit(n)
+}
+
+// graceOf returns for how long a node keeps its incarnation after its lease has expired. An overloaded node can miss
+// its renewals and be well, and the wills and reconnects of all its clients would add to the load.
+func (j *progressJudge) graceOf(node string) time.Duration {
+	if n := j.nodes[node]; n != nil && n.overloaded {
+		return j.grace
+	}
+	return 0
+}
+
+// mustCatchUp reports whether a node that has just reported is too far behind to begin serving. In a storm it gains
+// little on the others, so it would take clients only to be excluded.
+func (j *progressJudge) mustCatchUp(node string) bool {
+	n := j.nodes[node]
+	return n != nil && j.view.storm && node != j.view.self &&
+		j.delayOf(n) > max(j.delayLimit(n), j.overload)/2 && j.isReplaceable(node)
 }
 
 // isLate reports whether a node that has just reported is on its way to an exclusion.

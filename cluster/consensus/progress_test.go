@@ -94,6 +94,54 @@ func TestWhoIsExcluded(t *testing.T) {
 	}
 }
 
+func TestOnlyAnOverloadedNodeHasGrace(t *testing.T) {
+	busy := condition{selfReport: selfReport{Busy: true}}
+	type conditions = map[string]condition
+	for name, tt := range map[string]struct {
+		conditions              conditions
+		stormBefore, stormAfter bool // before and after c falls silent
+		want                    time.Duration
+	}{
+		"overload in a storm":          {conditions{"a": busy, "c": busy}, true, true, 10 * time.Second},
+		"overload alone":               {conditions{"a": busy, "c": busy}, false, false, 0},
+		"only it is busy":              {conditions{"c": busy}, true, true, 0},
+		"only the others are busy":     {conditions{"a": busy, "b": busy}, true, true, 0},
+		"its failure causes the storm": {conditions{"a": busy, "b": busy, "c": busy}, false, true, 0},
+	} {
+		r := newJudgeRun()
+		maps.Copy(r.conditions, tt.conditions)
+		r.view.storm = tt.stormBefore
+		r.pass(5 * time.Second)
+		r.conditions["c"], r.view.storm = condition{silent: true}, tt.stormAfter
+		if r.pass(6 * time.Second); r.graceOf("c") != tt.want {
+			t.Errorf("%s: the grace is %v, want %v", name, r.graceOf("c"), tt.want)
+		}
+	}
+}
+
+func TestWhoMustCatchUp(t *testing.T) {
+	const s = time.Second
+	type conditions = map[string]condition
+	closed := condition{selfReport: selfReport{Closed: true}}
+	for name, tt := range map[string]struct {
+		conditions  conditions
+		storm, want bool // for c
+	}{
+		"far behind in a storm":       {conditions{"c": {lag: 20 * s}}, true, true},
+		"a little behind in a storm":  {conditions{"c": {lag: 10 * s}}, true, false},
+		"far behind without a storm":  {conditions{"c": {lag: 20 * s}}, false, false},
+		"all are behind":              {conditions{"a": {lag: 15 * s}, "b": {lag: 15 * s}, "c": {lag: 20 * s}}, true, false},
+		"no other node takes clients": {conditions{"a": closed, "b": closed, "c": {lag: 20 * s}}, true, false},
+	} {
+		r := newJudgeRun()
+		maps.Copy(r.conditions, tt.conditions)
+		r.view.storm = tt.storm
+		if r.pass(2 * s); r.mustCatchUp("c") != tt.want {
+			t.Errorf("%s: got %v", name, !tt.want)
+		}
+	}
+}
+
 func TestProbationGrows(t *testing.T) {
 	r := newJudgeRun()
 	// probation makes c slow, or silent, for ten seconds, and returns how long it then waits for its lease.

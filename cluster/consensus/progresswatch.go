@@ -90,6 +90,13 @@ func (g *leaseGranter) judgeRequest(node string, r leaseRequest) (v verdict) {
 	return v
 }
 
+// mustCatchUp reports whether a node is to get no new incarnation yet, according to its last request.
+func (g *leaseGranter) mustCatchUp(node string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.progress.mustCatchUp(node)
+}
+
 // laggingServers returns the servers that have not stored an entry which was committed a lease ago. The loss of
 // another voter would leave the cluster waiting for them. The caller holds mu.
 func (g *leaseGranter) laggingServers(term uint64) (nodes []string) {
