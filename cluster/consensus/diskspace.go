@@ -82,18 +82,6 @@ func (t *gatedTransport) RequestVote(id raft.ServerID, target raft.ServerAddress
 	return t.NetworkTransport.RequestVote(id, target, req, resp)
 }
 
-// RequestPreVote implements raft.WithPreVote. A node that could not store an entry, or that has just given way, asks
-// for no pre-votes.
-func (t *gatedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := t.checkDisk(); err != nil {
-		return err
-	}
-	if t.resignedWithin(t.campaignPause) { // With the longest log, it would win again.
-		return errGaveWay
-	}
-	return t.NetworkTransport.RequestPreVote(id, target, withLevel(req, t.level), resp)
-}
-
 // errDiskStalled fails the outgoing RPCs of a node whose disk hangs, so that the followers elect another
 // leader. Raft's main loop waits for the disk and cannot step down, while its heartbeats would continue.
 var errDiskStalled = errors.New("this node's disk is not responding")
@@ -108,5 +96,3 @@ func (t *gatedTransport) checkDisk() error {
 	}
 	return nil
 }
-
-var _ raft.WithPreVote = (*gatedTransport)(nil)

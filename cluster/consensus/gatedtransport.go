@@ -29,6 +29,7 @@ type gatedTransport struct {
 	silentTerm    atomic.Uint64
 	resignedAt    atomic.Int64
 	campaignPause time.Duration
+	applyBehind   atomic.Bool // see campaignWatch
 
 	mu        sync.Mutex
 	woken     chan struct{} // closed to release the held appends

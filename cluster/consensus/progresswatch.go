@@ -22,12 +22,14 @@ func newProgressWatch(c *Consensus) progressWatch {
 	return progressWatch{progressJudge: newProgressJudge(c.cfg.Node, limitsFor(c.cfg.Lease), c.now()), tooOld: map[string]time.Duration{}}
 }
 
-// watchProgress judges the nodes while this node leads, and gives up leadership if it is the slow one. It has a
-// goroutine of its own, because leaseGranter.run waits for the disk.
+// watchProgress judges the nodes while this node leads, and gives up leadership if it is the slow one. It also
+// decides when this node asks for votes. It has a goroutine of its own, because leaseGranter.run waits for the disk.
 func (g *leaseGranter) watchProgress() {
 	var storms stormDetector
+	campaign := campaignWatch{c: g.c}
 	for range wakeup.Ticks(g.c.ctx, min(wakeup.BaseInterval, g.c.cfg.renewInterval()/5)) {
 		storm := storms.update(g.c.deps.State.ConnectionChanges()+g.c.self.attempts.Load(), g.c.now())
+		campaign.update(storm && storms.length() >= g.c.cfg.Lease)
 		if lead := g.c.lead.Load(); lead != nil {
 			if cause := g.judgeProgress(storm); cause != "" && planted != leaderStays {
 				g.c.giveWay(lead, cause)

@@ -20,9 +20,9 @@ const (
 
 // stormDetector recognises a reconnect storm, in which any node can be slow for a while without being at fault.
 type stormDetector struct {
-	count         uint64
-	at, until     time.Duration
-	recent, usual float64 // per second
+	count            uint64
+	at, began, until time.Duration
+	recent, usual    float64 // per second
 }
 
 // update takes the running count of connects, disconnects and attempts to connect, and reports whether there is a storm.
@@ -37,7 +37,13 @@ func (s *stormDetector) update(count uint64, now time.Duration) bool {
 	}
 	s.count, s.at = count, now
 	if s.recent >= max(minStormRate, stormFactor*s.usual) {
+		if now >= s.until {
+			s.began = now
+		}
 		s.until = now + stormAftermath
 	}
 	return now < s.until
 }
+
+// length returns for how long the latest storm has lasted, without its aftermath.
+func (s *stormDetector) length() time.Duration { return s.until - stormAftermath - s.began }
