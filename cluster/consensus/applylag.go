@@ -26,16 +26,17 @@ func (g *leaseGranter) checkLag(h *leaseHolder) {
 	h.lag = applyLag{target: fastest, checkedAt: h.renewedAt, behind: h.applied < h.lag.target}
 }
 
-// isAnyBehind reports whether a node with clients that is still renewing its lease applies too slowly. mu is held.
+// isAnyBehind reports whether a node that is still renewing its lease applies too slowly. One without clients counts
+// only if the cluster is overloaded, and so needs it. The caller holds mu.
 func (g *leaseGranter) isAnyBehind(now time.Duration) bool {
-	for _, h := range g.holders {
-		if h.lag.behind && !h.empty && now-h.renewedAt < 2*g.c.cfg.renewInterval() {
+	for node, h := range g.holders {
+		if h.lag.behind && (!h.empty || g.progress.isOverloaded(node)) && now-h.renewedAt < 2*g.c.cfg.renewInterval() {
 			return true
 		}
 	}
 	return false
 }
 
-// IsApplyBehind reports whether, at this node's last lease renewal, some node with clients had not applied what
+// IsApplyBehind reports whether, at this node's last lease renewal, some node that counts had not applied what
 // another had about a renewal earlier. It is cheap.
 func (c *Consensus) IsApplyBehind() bool { return c.leaseClient.applyBehind.Load() }

@@ -184,7 +184,7 @@ func (j *progressJudge) update(view leaderView, now time.Duration) Cause {
 		n.peakWrite = decay(n.peakWrite, n.Write, step, j.lease)
 		delay, limit := j.delayOf(n), j.delayLimit(n)
 		n.sick = n.slow.update(n.serving && delay > limit, step, j.patience) || n.sick
-		if max(delay, n.Write) > limit/2 {
+		if max(delay, n.Write) > min(limit, now-j.began)/2 { // A new leader sees no delay from before its term.
 			n.unwellAt = now
 		}
 	}
@@ -208,6 +208,9 @@ func (j *progressJudge) measureQuorum() time.Duration {
 
 // delayLimit returns the delay above which a node counts as slow.
 func (j *progressJudge) delayLimit(n *nodeProgress) time.Duration {
+	if n.overloaded && n.Write < j.delay {
+		return math.MaxInt64 // All nodes admit fewer clients until it has caught up.
+	}
 	limit := max(j.delay, slowFactor*j.peakDelay)
 	if n.Resigned { // The peak is from the time in which it led.
 		limit = max(j.delay, slowFactor*j.quorumDelay)
@@ -301,10 +304,15 @@ func (j *progressJudge) isConfirmedCause(n *nodeProgress) bool {
 // graceOf returns for how long a node keeps its incarnation after its lease has expired. An overloaded node can miss
 // its renewals and be well, and the wills and reconnects of all its clients would add to the load.
 func (j *progressJudge) graceOf(node string) time.Duration {
-	if n := j.nodes[node]; n != nil && n.overloaded {
+	if j.isOverloaded(node) {
 		return j.grace
 	}
 	return 0
+}
+
+func (j *progressJudge) isOverloaded(node string) bool {
+	n := j.nodes[node]
+	return n != nil && n.overloaded
 }
 
 // mustCatchUp reports whether a node that has just reported is too far behind to begin serving. In a storm it gains

@@ -79,6 +79,8 @@ func TestWhoIsExcluded(t *testing.T) {
 		"overload":                      {conditions: conditions{"a": busy, "c": {busy.selfReport, 10 * s, false}}},
 		"hopelessly behind in overload": {conditions: conditions{"a": busy, "c": {busy.selfReport, 40 * s, false}}, want: CauseCPU},
 		"a thin link in overload":       {conditions: conditions{"a": busy, "b": busy, "c": lagging}, want: CauseNetwork},
+		"far behind in a storm":         {conditions: conditions{"c": {busy.selfReport, 40 * s, false}}, storm: true, want: CauseCPU},
+		"overload in a storm":           {conditions: conditions{"a": busy, "c": {busy.selfReport, 40 * s, false}}, storm: true},
 		"a storm":                       {conditions: conditions{"c": lagging}, storm: true},
 		"a slow disk in a storm":        {conditions: conditions{"c": slowDisk}, storm: true, want: CauseDisk},
 		"the last that takes clients":   {conditions: conditions{"a": closed, "b": closed, "c": lagging}},
@@ -138,6 +140,18 @@ func TestWhoMustCatchUp(t *testing.T) {
 		r.view.storm = tt.storm
 		if r.pass(2 * s); r.mustCatchUp("c") != tt.want {
 			t.Errorf("%s: got %v", name, !tt.want)
+		}
+	}
+}
+
+// A new leader measures a node's lag from the start of its term.
+func TestNewLeaderKeepsAnExclusionInAStorm(t *testing.T) {
+	r := newJudgeRun()
+	r.progressJudge, r.view.storm = newProgressJudge("a", r.progressLimits, r.now), true
+	for began := r.now; r.now-began < time.Minute; {
+		r.conditions["c"] = condition{selfReport: selfReport{Excluded: CauseCPU}, lag: r.now - began + time.Second}
+		if r.pass(time.Second); r.nodes["c"].excluded == "" {
+			t.Fatalf("the node has a lease again after %v", r.now-began)
 		}
 	}
 }
