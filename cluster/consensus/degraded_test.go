@@ -74,7 +74,7 @@ func TestOverloadedNodeOutlastsItsLease(t *testing.T) {
 		c.isolate(silent)
 		time.Sleep(leader.cfg.renewInterval()) // until its last request has arrived
 		leader.granter.mu.Lock()
-		leader.granter.progress.nodes[silent.name].overloaded = true
+		leader.granter.holders[silent.name].grace = leader.granter.progress.grace
 		leader.granter.mu.Unlock()
 		if time.Sleep(3 * leader.cfg.Lease / 2); silent.HasLease() {
 			t.Error("the node still has a lease")

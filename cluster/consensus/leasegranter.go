@@ -17,7 +17,8 @@ type leaseHolder struct {
 	nonce       string
 	// renewedAt is the time of the last grant, or when this leader first saw the incarnation.
 	renewedAt time.Duration
-	granted   bool // by this leader
+	granted   bool          // by this leader
+	grace     time.Duration // see progressJudge.graceOf; as at the last grant
 	applied   uint64
 	lag       applyLag
 	// endedAt is when the leader decided that the incarnation is over, or 0. It grants it no lease after that.
@@ -145,7 +146,7 @@ func (g *leaseGranter) expireLeases(lead *leadership, now, sinceLastPoll time.Du
 			// This process was paused, and requests may be waiting unread, so that time counts against no node.
 			h.renewedAt += sinceLastPoll
 		}
-		if now-h.renewedAt <= g.c.cfg.Lease+g.c.cfg.leaseMargin()+g.progress.graceOf(node) {
+		if now-h.renewedAt <= g.c.cfg.Lease+g.c.cfg.leaseMargin()+h.grace {
 			continue
 		}
 		if h.endedAt == 0 || now-h.endedAt > g.c.cfg.Lease {
@@ -237,6 +238,7 @@ func (g *leaseGranter) handleRequest(ctx context.Context, lead *leadership, node
 		return refuse("the lease expired")
 	}
 	h.renewedAt, h.granted, h.applied, h.empty = g.c.now(), true, max(h.applied, r.Applied), r.Empty
+	h.grace = g.progress.graceOf(node)
 	g.checkLag(h)
 	g.wakeWaitersLocked()
 	scarce, known := g.isQuorumDiskLow()
