@@ -34,6 +34,9 @@ func (c *client) mustFollowLog() bool {
 		c.mu.Lock()
 		c.blockReaderUntil(func() bool { return c.publishes.Load() == 0 })
 		c.mu.Unlock()
+		if c.publishes.Load() > 0 {
+			return true // The wait has ended because the connection is closing.
+		}
 	}
 	// A peer may not have applied them yet, so it holds the next messages until it has.
 	c.in.usedLog, c.in.batch.index = false, max(c.in.batch.index, c.lastPublishIndex.Load())

@@ -159,6 +159,24 @@ func testQoS0StopsFollowing(t *testing.T) {
 	}
 }
 
+// The last message of a connection that the broker closes does not pass one that is still in flight.
+func TestQoS0FollowsWhileClosing(t *testing.T) { onVirtualTime(t, testQoS0FollowsWhileClosing) }
+func testQoS0FollowsWhileClosing(t *testing.T) {
+	n := newCluster(t, 1, Config{}).nodes[0]
+	s := connect(t, n, 5, "s").subscribe(sub("t", 1))
+	p := connect(t, n, 5, "p")
+	n.hold(func(it *logpb.Item) bool { return isPublish(it) || it.GetRelease() != nil })
+	p.publish("t", "retained", 0, true)
+	time.Sleep(3 * followLogTimeout) // until the broker's coarse clock has passed it too
+	p.publish("t", "plain", 0, false)
+	publisher := n.broker.findClient("p")
+	until(t, publisher.readerBlocked.Load, "the reader does not wait")
+	publisher.disconnect(n.broker.withWillGrace(fsm.ReasonNodeUnavailable))
+	synctest.Wait()
+	n.releaseHeld()
+	s.wantQoS("0:retained", "0:plain")
+}
+
 // While a peer is late, the QoS 0 messages of a client that mixes take the log, and no others do.
 func TestMixedClientAvoidsALatePeer(t *testing.T) { onVirtualTime(t, testMixedClientAvoidsALatePeer) }
 func testMixedClientAvoidsALatePeer(t *testing.T) {
