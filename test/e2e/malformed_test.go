@@ -189,57 +189,56 @@ func mutate(rnd *rand.Rand, seeds [][][]byte) []byte {
 // what it allocates in the same time anyhow. Those that announce what is still
 // allowed and send a part are held to what they sent.
 func TestAnnouncedSize(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		const conns = 20
-		c := NewCluster(t, Options{Nodes: 1})
-		n := c.Nodes[0]
-		announce := func(head ...byte) func(int) []byte { return func(int) []byte { return head } }
-		for _, tt := range []struct {
-			name string
-			send func(i int) []byte
-		}{
-			{"CONNECT of 256 MB", announce(0x10, 0xff, 0xff, 0xff, 0x7f)},
-			{"PUBLISH of 256 MB before CONNECT", announce(0x32, 0xff, 0xff, 0xff, 0x7f)},
-			{"CONNECT of 256 MB, its head sent", announce(append([]byte{0x10, 0xff, 0xff, 0xff, 0x7f}, "\x00\x04MQTT\x05\x02\x00\x3c"...)...)},
-			{"CONNECT of 1 MB", announce(0x10, 0x80, 0x80, 0x40)},
-		} {
-			inprocess.Run(t, tt.name, func(t *testing.T) {
-				held := func() []net.Conn {
-					var all []net.Conn
-					for i := range conns {
-						conn, err := dialTCP(t, n.Plain)
-						setup.Must(t, err)
-						_, _ = conn.Write(tt.send(i))
-						all = append(all, conn)
-					}
-					return all
+	t.Parallel() // The node needs its own process, because the metric counts the allocations of the whole process.
+	const conns = 20
+	c := NewCluster(t, Options{Nodes: 1})
+	n := c.Nodes[0]
+	announce := func(head ...byte) func(int) []byte { return func(int) []byte { return head } }
+	for _, tt := range []struct {
+		name string
+		send func(i int) []byte
+	}{
+		{"CONNECT of 256 MB", announce(0x10, 0xff, 0xff, 0xff, 0x7f)},
+		{"PUBLISH of 256 MB before CONNECT", announce(0x32, 0xff, 0xff, 0xff, 0x7f)},
+		{"CONNECT of 256 MB, its head sent", announce(append([]byte{0x10, 0xff, 0xff, 0xff, 0x7f}, "\x00\x04MQTT\x05\x02\x00\x3c"...)...)},
+		{"CONNECT of 1 MB", announce(0x10, 0x80, 0x80, 0x40)},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			held := func() []net.Conn {
+				var all []net.Conn
+				for i := range conns {
+					conn, err := dialTCP(t, n.Plain)
+					setup.Must(t, err)
+					_, _ = conn.Write(tt.send(i))
+					all = append(all, conn)
 				}
-				pause := func() { <-time.After(400 * time.Millisecond) } // both measurements last this long
-				allocated := func() float64 { return n.Metric("go_memstats_alloc_bytes_total") }
-				for _, conn := range held() { // what is made once
+				return all
+			}
+			pause := func() { <-time.After(400 * time.Millisecond) } // both measurements last this long
+			allocated := func() float64 { return n.Metric("go_memstats_alloc_bytes_total") }
+			for _, conn := range held() { // what is made once
+				conn.Close()
+			}
+			var cost []float64
+			for range 5 {
+				a := allocated()
+				pause()
+				b := allocated()
+				all := held()
+				pause()
+				cost = append(cost, allocated()-b-(b-a))
+				for _, conn := range all {
 					conn.Close()
 				}
-				var cost []float64
-				for range 5 {
-					a := allocated()
-					pause()
-					b := allocated()
-					all := held()
-					pause()
-					cost = append(cost, allocated()-b-(b-a))
-					for _, conn := range all {
-						conn.Close()
-					}
-				}
-				slices.Sort(cost)
-				used := cost[len(cost)/2]
-				t.Logf("%d connections made the node allocate %.0f bytes, %.0f each; all measurements: %.0f", conns, used, used/conns, cost)
-				if used > 1e6 {
-					t.Errorf("%d connections cost %.0f bytes, 1 MB is the bar", conns, used)
-				}
-			})
-		}
-	})
+			}
+			slices.Sort(cost)
+			used := cost[len(cost)/2]
+			t.Logf("%d connections made the node allocate %.0f bytes, %.0f each; all measurements: %.0f", conns, used, used/conns, cost)
+			if used > 1e6 {
+				t.Errorf("%d connections cost %.0f bytes, 1 MB is the bar", conns, used)
+			}
+		})
+	}
 }
 
 // TestSilentConnections opens connections that say nothing, or not enough, and
