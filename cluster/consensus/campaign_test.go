@@ -48,7 +48,7 @@ func TestLeaderOutlastsAStallInAStorm(t *testing.T) {
 			for _, n := range c.nodes {
 				n.SetClients(true, true, 1000*attempts)
 			}
-			time.Sleep(200 * time.Millisecond)
+			time.Sleep(200 * time.Millisecond) // 5,000 attempts a second, for longer than a lease
 		}
 		for range 5 {
 			c.isolate(leader)
@@ -60,7 +60,7 @@ func TestLeaderOutlastsAStallInAStorm(t *testing.T) {
 			time.Sleep(time.Second) // until all have reported to it
 		}
 
-		time.Sleep(2 * stormAftermath)
+		time.Sleep(2 * stormAftermath) // until the storm is over
 		for _, n := range c.nodes {
 			if got := n.raft.ReloadableConfig().HeartbeatTimeout; got != n.cfg.HeartbeatTimeout {
 				t.Errorf("after the storm, %s waits %v for a leader", n.name, got)

@@ -76,7 +76,7 @@ func TestOverloadedNodeOutlastsItsLease(t *testing.T) {
 		leader.granter.mu.Lock()
 		leader.granter.holders[silent.name].grace = leader.granter.progress.grace
 		leader.granter.mu.Unlock()
-		if time.Sleep(3 * leader.cfg.Lease / 2); silent.HasLease() {
+		if time.Sleep(3 * leader.cfg.Lease / 2); silent.HasLease() { // past its lease, and within the grace
 			t.Error("the node still has a lease")
 		}
 		c.reconnect(silent)
@@ -98,7 +98,7 @@ func TestNodeCatchesUpBeforeItServesInAStorm(t *testing.T) {
 		time.Sleep(time.Second) // until the leader has noticed the storm
 		c.network.Link(leader.name, late.name).SetBandwidth(100 << 10)
 		c.restart(late, true)
-		if time.Sleep(15 * time.Second); leader.findMember(late.name).GetIncarnation() != 0 {
+		if time.Sleep(15 * time.Second); leader.findMember(late.name).GetIncarnation() != 0 { // The transfer takes 20 s.
 			t.Error("the node has an incarnation before it has the entry")
 		}
 		c.waitForLeases()
