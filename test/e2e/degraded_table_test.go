@@ -86,6 +86,9 @@ func testDegraded(t *testing.T, fault degrade.Fault, severity degrade.Severity, 
 	for _, p := range pubs {
 		setup.Must(t, p.Stop(ctx))
 	}
+	if fault.Random {
+		time.Sleep(recoveryTime) // A packet that was lost just before the fault ended can still stall the subscriber's node.
+	}
 	run.Finish(sub)
 	stats := run.Judge(judge.Options{MinAcked: 50, MinOwed: 50, FaultGrace: patience}).Stats
 	leaders, leases := after.leaders-before.leaders, after.lostLeases-before.lostLeases
