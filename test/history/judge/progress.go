@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"maps"
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/history"
@@ -24,6 +25,7 @@ func (c *check) judgeProgress() {
 }
 
 // longestWait returns the longest part of a wait that lies between from and to, and the message that it was for.
+// Clients that share an ID keep each other waiting, so their waits begin again with each takeover.
 func (c *check) longestWait(from, to time.Duration) (longest time.Duration, cause history.Event) {
 	count := func(e history.Event, began, ended time.Duration) {
 		if wait := min(ended, to) - max(began, from); wait > longest {
@@ -31,9 +33,15 @@ func (c *check) longestWait(from, to time.Duration) (longest time.Duration, caus
 		}
 	}
 	active, open := map[string]time.Duration{}, map[string]history.Event{}
+	holders := map[string]string{} // the history that has each client ID
 	for _, e := range c.events {
 		first, isOpen := open[e.Message]
 		switch {
+		case e.Kind == history.Lost && e.Reason == history.TakenOver:
+			delete(holders, e.Client)
+		case e.Kind == history.ConnectSent && holders[e.Client] != e.History:
+			holders[e.Client] = e.History
+			maps.DeleteFunc(open, func(_ string, sent history.Event) bool { return sent.Client == e.Client })
 		case e.Kind == history.PublishSent && e.Due != 0 && !isOpen:
 			if count(e, max(e.Due, active[e.History]), e.At); e.QoS > 0 {
 				open[e.Message] = e

@@ -29,3 +29,29 @@ func TestProgress(t *testing.T) {
 		}
 	}
 }
+
+func TestProgressOfClientsThatShareAnID(t *testing.T) {
+	const s = time.Second
+	for name, tt := range map[string]struct {
+		between history.Event
+		want    time.Duration
+	}{
+		"another client takes the ID":   {history.Event{Kind: history.ConnectSent, History: "q", Client: "x"}, s},
+		"it is told of a takeover":      {history.Event{Kind: history.Lost, History: "p", Client: "x", Reason: history.TakenOver}, s},
+		"it loses its connection":       {history.Event{Kind: history.Lost, History: "p", Client: "x"}, 6 * s},
+		"another client has its own ID": {history.Event{Kind: history.ConnectSent, History: "q", Client: "y"}, 6 * s},
+	} {
+		tt.between.At = 12 * s
+		c := check{events: []history.Event{
+			{At: 11 * s, Kind: history.ConnectSent, History: "p", Client: "x"},
+			{At: 11 * s, Kind: history.PublishSent, History: "p", Client: "x", Message: "m", QoS: 1, Due: 11 * s},
+			tt.between,
+			{At: 16 * s, Kind: history.ConnectSent, History: "p", Client: "x"},
+			{At: 16 * s, Kind: history.PublishSent, History: "p", Client: "x", Message: "m", QoS: 1, Due: 11 * s, Dup: true},
+			{At: 17 * s, Kind: history.PublishAcked, History: "p", Client: "x", Message: "m"},
+		}}
+		if wait, _ := c.longestWait(10*s, 20*s); wait != tt.want {
+			t.Errorf("%s: the wait is %v, want %v", name, wait, tt.want)
+		}
+	}
+}
