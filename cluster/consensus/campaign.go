@@ -28,7 +28,7 @@ type campaignWatch struct {
 func (w *campaignWatch) update(lastingStorm bool) {
 	c := w.c
 	// A new leader grants no lease until it has applied its whole log, so the node that is least behind goes first.
-	c.trans.applyBehind.Store(time.Since(c.raft.LastContact()) < min(w.applyLag(), c.cfg.Lease))
+	c.trans.leavesElection.Store(time.Since(c.raft.LastContact()) < min(w.applyLag(), c.cfg.Lease))
 
 	// An overloaded leader can stall for a second, and then steps down. It is elected again if the others wait.
 	if leader, ok := c.Leader(); ok {
@@ -73,7 +73,7 @@ func (t *gatedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddr
 	if t.resignedWithin(t.campaignPause) { // With the longest log, it would win again.
 		return errGaveWay
 	}
-	if t.applyBehind.Load() {
+	if t.leavesElection.Load() {
 		return errApplyBehind
 	}
 	return t.NetworkTransport.RequestPreVote(id, target, withLevel(req, t.level), resp)

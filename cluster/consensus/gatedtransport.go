@@ -29,7 +29,8 @@ type gatedTransport struct {
 	silentTerm    atomic.Uint64
 	resignedAt    atomic.Int64
 	campaignPause time.Duration
-	applyBehind   atomic.Bool // see campaignWatch
+	// leavesElection is set while nodes that have applied more should ask for votes first; see campaignWatch.
+	leavesElection atomic.Bool
 
 	mu        sync.Mutex
 	woken     chan struct{} // closed to release the held appends

@@ -211,13 +211,13 @@ func (g *leaseGranter) handleRequest(ctx context.Context, lead *leadership, node
 	if r.Room == DiskFull {
 		return refuse(errDiskFull.Error())
 	}
-	judged := g.judgeRequest(node, r)
+	judged, mustCatchUp := g.judgeRequest(node, r)
 	if judged.Excluded != "" {
 		return leaseResponse{Seq: r.Seq, Refused: "the node is much slower than the others", verdict: judged}
 	}
 	m := g.c.findMember(node)
 	if m == nil || m.Incarnation == 0 || m.Nonce != r.Nonce {
-		if g.mustCatchUp(node) {
+		if mustCatchUp {
 			return refuse("the node has yet to catch up")
 		}
 		if err := g.proposeNodeUp(ctx, lead, node, r); err != nil {

@@ -68,8 +68,9 @@ type verdict struct {
 	Slow bool `json:"slow,omitempty"`
 }
 
-// judgeRequest records the report in a lease request, and judges it.
-func (g *leaseGranter) judgeRequest(node string, r leaseRequest) (v verdict) {
+// judgeRequest records the report in a lease request, and judges it. mustCatchUp means that the node is to get no new
+// incarnation yet.
+func (g *leaseGranter) judgeRequest(node string, r leaseRequest) (v verdict, mustCatchUp bool) {
 	current := g.c.findMember(node).GetIncarnation()
 	g.mu.Lock()
 	p, now := &g.progress, g.c.now()
@@ -81,6 +82,7 @@ func (g *leaseGranter) judgeRequest(node string, r leaseRequest) (v verdict) {
 		v.Excluded = p.admit(node)
 	}
 	v.Late, v.Slow = p.isLate(node), p.quorumDelay > p.delay
+	mustCatchUp = p.mustCatchUp(node)
 	g.mu.Unlock()
 	switch cause := v.Excluded; {
 	case cause != "" && before == "":
@@ -89,14 +91,7 @@ func (g *leaseGranter) judgeRequest(node string, r leaseRequest) (v verdict) {
 	case cause == "" && before != "":
 		g.c.log.Info("a node that was excluded gets a lease again", "member", node)
 	}
-	return v
-}
-
-// mustCatchUp reports whether a node is to get no new incarnation yet, according to its last request.
-func (g *leaseGranter) mustCatchUp(node string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.progress.mustCatchUp(node)
+	return v, mustCatchUp
 }
 
 // laggingServers returns the servers that have not stored an entry which was committed a lease ago. The loss of
