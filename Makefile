@@ -353,7 +353,7 @@ sim: ## run fault schedules on simulated clusters; SIM_SCHEDULES, SIM_SEED, SIM_
 	  $(call gotest,-count=1 -v -timeout 1h $(if $(SIM_TAGS),-tags '$(SIM_TAGS)') -run '^TestSchedules$$' ./test/sim,sim)
 
 .PHONY: chaos
-chaos: build ## run 20 fault plans of 90 s each on real clusters; CHAOS_PLANS, CHAOS_DURATION, CHAOS_KINDS, E2E_SEED
+chaos: build ## run 20 fault plans on real clusters (80 minutes); CHAOS_PLANS, CHAOS_DURATION, CHAOS_KINDS, E2E_SEED
 	$(new_seed) $(e2e) CHAOS_CLOCK=1 CHAOS_PLANS='$(CHAOS_PLANS)' CHAOS_DURATION='$(CHAOS_DURATION)' \
 	  $(call gotest,-count=1 -v -timeout 4h -run '^TestChaosPlan$$' ./test/e2e,chaos)
 
