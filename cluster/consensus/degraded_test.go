@@ -136,6 +136,25 @@ func TestLeaderThatLostContactIsReplaced(t *testing.T) {
 	})
 }
 
+// A lossy link can cut a leader off from its followers one after the other. One that has been silent for long is
+// probably down, and then the cluster needs this leader's log.
+func TestLeaderThatLostItsFollowersOneByOne(t *testing.T) {
+	for leases, wantPause := range map[time.Duration]bool{2: true, resignIntervalLeases + 1: false} {
+		runVirtual(t, fmt.Sprintf("%d leases apart", leases), func(t *testing.T) {
+			c := newReadyCluster(t, 3, nil)
+			old, followers := c.leader(), c.followers()
+			time.Sleep(time.Second) // until it has heard from both followers
+			c.isolate(followers[0])
+			time.Sleep(leases * old.cfg.Lease)
+			c.isolate(followers[1])
+			eventually(t, "the leader steps down", func() bool { return old.lead.Load() == nil })
+			if got := old.hasJustResigned(); got != wantPause {
+				t.Errorf("it stays out of the election: %v, want %v", got, wantPause)
+			}
+		})
+	}
+}
+
 func TestAppendOnce(t *testing.T) {
 	var a appendedBatches
 	for i, tt := range []struct {

@@ -55,15 +55,21 @@ func (c *Consensus) giveWay(lead *leadership, cause Cause) {
 
 // resignIfCutOff is called when a leadership has ended. If that was for lack of contact with the others, which can
 // form a quorum, this node leaves the election to them: behind a lossy link, it would win and fail again and again.
-// In a storm the cause is more likely the load, which another leader would have too.
+// Such a link can have silenced one of them some leases earlier. In a storm the cause is more likely the load, which
+// another leader would have too.
 func (c *Consensus) resignIfCutOff(lead *leadership) {
 	if lead == nil || lead.paused.Load() || c.raft.CurrentTerm() != lead.term {
 		return
 	}
 	c.granter.mu.Lock()
 	defer c.granter.mu.Unlock()
-	p := &c.granter.progress
-	if !p.view.storm && p.countVoters(func(node string, _ *nodeProgress) bool { return node != c.cfg.Node }) > len(p.view.voters)/2 {
+	p, others := &c.granter.progress, 0
+	for _, voter := range p.view.voters {
+		if n := p.nodes[voter]; voter != c.cfg.Node && n != nil && p.now-n.reportedAt <= resignIntervalLeases*p.lease {
+			others++
+		}
+	}
+	if !p.view.storm && others > len(p.view.voters)/2 {
 		c.trans.resignedAt.Store(int64(c.now()))
 	}
 }
