@@ -70,7 +70,7 @@ func (t *gatedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddr
 	if err := t.checkDisk(); err != nil {
 		return err
 	}
-	if t.resignedWithin(t.campaignPause) { // With the longest log, it would win again.
+	if t.resignedWithin(time.Duration(t.campaignPause.Load())) { // With the longest log, it would win again.
 		return errGaveWay
 	}
 	if t.leavesElection.Load() {

@@ -155,6 +155,19 @@ func TestLeaderThatLostItsFollowersOneByOne(t *testing.T) {
 	}
 }
 
+func TestSecondCampaignPauseIsLonger(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		n := newReadyCluster(t, 3, nil).followers()[0]
+		first := campaignPauseFactor * n.cfg.ElectionTimeout
+		for _, step := range []struct{ after, want time.Duration }{{0, first}, {n.cfg.Lease, 2 * first}, {resignIntervalLeases * n.cfg.Lease, first}} {
+			time.Sleep(step.after) // since the last pause began
+			if n.pauseCampaigns(); time.Duration(n.trans.campaignPause.Load()) != step.want {
+				t.Errorf("%v after the last one, the pause is %v, want %v", step.after, time.Duration(n.trans.campaignPause.Load()), step.want)
+			}
+		}
+	})
+}
+
 func TestAppendOnce(t *testing.T) {
 	var a appendedBatches
 	for i, tt := range []struct {

@@ -28,7 +28,7 @@ type gatedTransport struct {
 	// contact as the leader, by Consensus.now. It asks for no votes for campaignPause after that.
 	silentTerm    atomic.Uint64
 	resignedAt    atomic.Int64
-	campaignPause time.Duration
+	campaignPause atomic.Int64
 	// leavesElection is set while nodes that have applied more should ask for votes first; see campaignWatch.
 	leavesElection atomic.Bool
 

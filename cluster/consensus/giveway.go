@@ -30,7 +30,7 @@ func (c *Consensus) giveWay(lead *leadership, cause Cause) {
 	c.log.Warn("giving up leadership, because other nodes would probably lead faster", "cause", cause)
 	c.metrics.gaveWay.Inc()
 	lead.paused.Store(true)
-	c.trans.resignedAt.Store(int64(c.now()))
+	c.pauseCampaigns()
 	c.trans.silentTerm.Store(lead.term)
 	switch {
 	case cause == CauseNetwork:
@@ -69,9 +69,21 @@ func (c *Consensus) resignIfCutOff(lead *leadership) {
 			others++
 		}
 	}
-	if !p.view.storm && others > len(p.view.voters)/2 {
-		c.trans.resignedAt.Store(int64(c.now()))
+	// After a very short term, it may not have heard from them again.
+	if !p.view.storm && (others > len(p.view.voters)/2 || c.hasJustResigned() && p.now-p.began < p.lease) {
+		c.pauseCampaigns()
 	}
+}
+
+// pauseCampaigns keeps this node out of elections for a while. Its delayed packets can keep the others from electing
+// one of them in that time, so a second pause soon after the first is twice as long.
+func (c *Consensus) pauseCampaigns() {
+	pause := campaignPauseFactor * c.cfg.ElectionTimeout
+	if c.hasJustResigned() {
+		pause *= 2
+	}
+	c.trans.campaignPause.Store(int64(pause))
+	c.trans.resignedAt.Store(int64(c.now()))
 }
 
 // hasJustResigned reports whether this node has resigned within the last resignIntervalLeases.

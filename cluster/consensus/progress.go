@@ -104,6 +104,7 @@ type nodeProgress struct {
 	pardonedUntil time.Duration
 
 	excluded   Cause
+	inherited  bool // the node reported that exclusion, which was made before this term
 	exclusions int
 	excludedAt time.Duration
 	unwellAt   time.Duration
@@ -146,6 +147,7 @@ func (j *progressJudge) record(node string, r selfReport, lag time.Duration, ser
 		}
 		if j.nodes[node] = n; r.Excluded != "" {
 			j.exclude(n, r.Excluded)
+			n.inherited = true
 		}
 	}
 	// One outage is no sign of a lasting fault. An older version does not say whether it has restarted.
@@ -269,10 +271,11 @@ func (j *progressJudge) wasJustBlamed(n *nodeProgress) bool {
 }
 
 // isSecondLinkSlow reports whether another node is becoming slow just after one was excluded for its link.
+// An earlier leader's exclusion says nothing about the links of this one.
 func (j *progressJudge) isSecondLinkSlow() bool {
 	var first, second bool
 	for node, n := range j.nodes {
-		first = first || j.wasJustBlamed(n)
+		first = first || j.wasJustBlamed(n) && !n.inherited
 		second = second || node != j.view.self && n.excluded == "" && j.isHeard(n) && time.Duration(n.slow) >= j.delay
 	}
 	return first && second
@@ -333,7 +336,7 @@ func (j *progressJudge) exclude(n *nodeProgress, cause Cause) {
 	if j.now-n.excludedAt > j.memory {
 		n.exclusions = 0
 	}
-	n.excluded, n.excludedAt, n.unwellAt = cause, j.now, j.now
+	n.excluded, n.inherited, n.excludedAt, n.unwellAt = cause, false, j.now, j.now
 	n.exclusions++
 }
 

@@ -219,6 +219,17 @@ func TestLeaderGivesWayWhenASecondLinkIsSlow(t *testing.T) {
 	}
 }
 
+// The last leader, c, has a bad link, for which it has blamed b.
+func TestLeaderStaysAfterAnEarlierLeadersExclusion(t *testing.T) {
+	r := newJudgeRun()
+	delete(r.nodes, "b") // as at the start of a term
+	r.conditions["b"] = condition{selfReport: selfReport{Excluded: CauseNetwork}}
+	r.conditions["c"] = condition{selfReport: selfReport{Waiting: 4 * time.Second}}
+	if r.pass(5 * time.Second); r.nodes["c"].excluded != CauseNetwork || r.cause != "" {
+		t.Errorf("c is excluded for %q, and the leader gave way for %q", r.nodes["c"].excluded, r.cause)
+	}
+}
+
 func TestWhenTheLeaderGivesWay(t *testing.T) {
 	const s = time.Second
 	type conditions = map[string]condition

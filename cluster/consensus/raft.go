@@ -77,7 +77,7 @@ func (c *Consensus) openRaft(ctx context.Context) (err error) {
 		// Pipelining would block a follower for ever after a brief store error (hashicorp/raft issue 612).
 		MaxRPCsInFlight: 1,
 	}), c.store, c.cfg.HeartbeatTimeout, c.now)
-	c.trans.commitEarly, c.trans.level, c.trans.campaignPause = c.commitEarly, c.cfg.Level, campaignPauseFactor*c.cfg.ElectionTimeout
+	c.trans.commitEarly, c.trans.level = c.commitEarly, c.cfg.Level
 	logs := &throttledLog{
 		staleTailLog: &staleTailLog{LogStore: c.compactor.log, snapshotIndex: c.snapshotIndex},
 		ctx:          c.ctx, backlog: c.applyBacklog, maxBacklog: 2 * uint64(cmp.Or(c.cfg.CacheBytes, logCacheBytes)), maxWait: c.cfg.HeartbeatTimeout / 2,
