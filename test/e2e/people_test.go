@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"strings"
@@ -305,7 +306,10 @@ func (s *peopleSite) testOutage(t *testing.T) {
 
 	s.killAll()
 	n.Start()
-	await(t, patience, func() bool { _, err := n.Status(); return err == nil }, func() string { return "the node does not start" })
+	await(t, patience, func() bool { // The admin socket answers before the dashboard's port is open.
+		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", s.web[n])
+		return err == nil && conn.Close() == nil
+	}, func() string { return "the dashboard does not start" })
 	v.everywhere("after a restart without a quorum", `"name":"dora"`)
 	for _, credentials := range []keys{{"token": token}, {"user": "dora", "password": "pw-dora"}} {
 		late := s.visitor()
