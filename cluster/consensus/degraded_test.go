@@ -145,7 +145,7 @@ func TestLeaderThatLostItsFollowersOneByOne(t *testing.T) {
 			old, followers := c.leader(), c.followers()
 			time.Sleep(time.Second) // until it has heard from both followers
 			c.isolate(followers[0])
-			time.Sleep(leases * old.cfg.Lease)
+			time.Sleep(leases * old.cfg.Lease) // for how long the first follower has been silent when the second is lost
 			c.isolate(followers[1])
 			eventually(t, "the leader steps down", func() bool { return old.lead.Load() == nil })
 			if got := old.hasJustResigned(); got != wantPause {
