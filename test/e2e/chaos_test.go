@@ -190,12 +190,29 @@ func (x *chaos) befall(i int, f fault, now time.Duration) {
 	}
 	start := time.Now()
 	x.revive(members)
-	for _, n := range x.Running() {
-		n.WaitReady(patience + longestProbation)
-	}
+	x.awaitRecovery()
 	x.WaitWhole()
 	x.run.FaultEnd(x.name)
 	x.t.Logf("%6.1f s  %s, %.1f s: %s; whole again after %.1f s", now.Seconds(), x.name, f.lasts.Seconds(), strings.Join(x.said, ", "), time.Since(start).Seconds())
+}
+
+// awaitRecovery waits until every node has caught up, and has been granted a lease since. Being ready is not enough:
+// after a fault that was shorter than its lease, a node can still lose that lease for having fallen behind.
+func (x *chaos) awaitRecovery() {
+	x.t.Helper()
+	const applied, leaseLeft = "mqcluster_consensus_applied_index", "mqcluster_consensus_lease_remaining_seconds"
+	target := x.Leader().Metric(applied)
+	for _, n := range x.Running() {
+		await(x.t, patience, func() bool { return n.Metric(applied) >= target },
+			func() string { return fmt.Sprintf("%s: %s does not reach index %.0f", x.name, n.ID, target) })
+	}
+	caughtUp := time.Now()
+	for _, n := range x.Running() {
+		await(x.t, patience+longestProbation, func() bool {
+			oldLeaseLeft := max(lease-time.Since(caughtUp), 0)
+			return n.Metric(leaseLeft) > oldLeaseLeft.Seconds()
+		}, func() string { return fmt.Sprintf("%s: %s gets no new lease", x.name, n.ID) })
+	}
 }
 
 // revive waits until all are ready. Those that may have ended by themselves are
