@@ -9,9 +9,6 @@ package inprocess
 
 import (
 	"path"
-	"regexp"
-	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,6 +16,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/virtualtime"
 )
 
 const (
@@ -27,8 +25,6 @@ const (
 	diskLatency = 200 * time.Microsecond
 	// socketBuffers is more than the batches that a node has in flight to its leader, which it writes under a mutex.
 	socketBuffers = 16 << 20
-	// stallTimeout is for how long, in real time, the virtual clock may stand still.
-	stallTimeout = 2 * time.Minute
 	// ClientHost is the host of the test's own clients, servers and commands.
 	ClientHost = "client"
 	// firstPort is above the ports of setup.FreeAddress, so a dial that misses the memory network reaches nobody.
@@ -66,51 +62,18 @@ func Of(t testing.TB) *Bubble {
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Parallel()
 	defer bubbles.Delete(t.Name())
-	var ticks atomic.Int64
-	var id atomic.Value
-	now, ended := time.Now().Truncate(time.Minute).Add(time.Minute), make(chan any, 1)
-	go func() {
-		defer func() { ended <- recover() }()
-		synctest.Test(t, func(inner *testing.T) {
-			id.Store(bubbleID.FindString(stacks(false)))
-			time.Sleep(time.Until(now))
-			bubbles.Store(t.Name(), newBubble(t, inner, &ticks))
-			f(inner)
-		})
-	}()
-	for last := int64(-1); ; {
-		select {
-		case problem := <-ended:
-			if problem != nil {
-				t.Fatalf("%v:\n%s", problem, goroutinesOf(id.Load().(string), true))
-			}
-			return
-		case <-time.After(stallTimeout):
-		}
-		if last == ticks.Load() {
-			t.Fatalf("virtual time stands still because of these goroutines:\n%s", goroutinesOf(id.Load().(string), false))
-		}
-		last = ticks.Load()
-	}
+	virtualtime.Test(t, time.Now().Truncate(time.Minute).Add(time.Minute), func(inner *testing.T) {
+		bubbles.Store(t.Name(), newBubble(t, inner))
+		f(inner)
+	})
 }
 
-// newBubble returns a Bubble that ends with t. It counts ticks while virtual time advances.
-func newBubble(outer, t *testing.T, ticks *atomic.Int64) *Bubble {
+// newBubble returns a Bubble that ends with t.
+func newBubble(outer, t *testing.T) *Bubble {
 	b := &Bubble{Network: memnet.New(linkLatency, 0), outer: outer, waiting: make(chan struct{}, 1)}
 	b.Network.SetWindow(socketBuffers)
 	b.client = b.Network.NewHost(ClientHost)
-	ended := make(chan struct{})
-	go func() {
-		for ticker := time.NewTicker(100 * time.Millisecond); ; ticks.Add(1) {
-			select {
-			case <-ticker.C:
-			case <-ended:
-				return
-			}
-		}
-	}()
 	t.Cleanup(func() {
-		close(ended)
 		for _, conn := range b.Network.Conns(ClientHost, "") {
 			conn.Close()
 		}
@@ -119,27 +82,6 @@ func newBubble(outer, t *testing.T, ticks *atomic.Int64) *Bubble {
 		time.Sleep(time.Hour) // The clock stops when the test returns, so let all timeouts expire first.
 	})
 	return b
-}
-
-var bubbleID = regexp.MustCompile(`synctest bubble \d+[\],]`)
-
-func stacks(all bool) string {
-	text := make([]byte, 1<<10)
-	if all {
-		text = make([]byte, 64<<20)
-	}
-	return string(text[:runtime.Stack(text, all)])
-}
-
-// goroutinesOf returns the stacks of a bubble's goroutines: of those that let the clock advance, or of the others.
-func goroutinesOf(bubble string, durablyBlocked bool) string {
-	var found []string
-	for stack := range strings.SplitSeq(stacks(true), "\n\n") {
-		if header, _, _ := strings.Cut(stack, "\n"); strings.Contains(header, bubble) && strings.Contains(header, "(durable)") == durablyBlocked {
-			found = append(found, stack)
-		}
-	}
-	return strings.Join(found[:min(len(found), 20)], "\n\n")
 }
 
 // Run is t.Run, also in a Bubble, where t.Run is not allowed. There f must not call t.Parallel.

@@ -37,7 +37,7 @@ const lru = "github.com/hashicorp/golang-lru/v2"
 var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
 
 // forAllTests are the helpers that every test may use.
-var forAllTests = []string{"internal/poll", "test/degrade", "test/memnet", "test/require", "test/seed", "test/testcert"}
+var forAllTests = []string{"internal/poll", "test/degrade", "test/memnet", "test/require", "test/seed", "test/testcert", "test/virtualtime"}
 
 // domain is what every part above it may use.
 var domain = []string{"mqtt/topics", "mqtt/session", "auth"}
@@ -161,6 +161,7 @@ var layers = []layer{
 	{dir: "test/degrade", uses: []string{"test/memnet"}},
 	{dir: "test/require"},
 	{dir: "test/seed"},
+	{dir: "test/virtualtime"},
 	{dir: "test/testcert"},
 	{dir: "test/internal/openapi", uses: []string{"api"}},
 	{dir: "test/helm", uses: []string{"test", "internal/seqcheck", "internal/poll"}},

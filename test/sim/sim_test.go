@@ -7,12 +7,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
 	"github.com/mqcluster/mqcluster/test/history/judge"
+	"github.com/mqcluster/mqcluster/test/virtualtime"
 )
 
 func TestMain(m *testing.M) {
@@ -22,10 +22,6 @@ func TestMain(m *testing.M) {
 	debug.SetMemoryLimit(3 << 30)
 	goleak.VerifyTestMain(m)
 }
-
-// stuckAfter is how long, of real time, a schedule may take. On a busy machine without a large /dev/shm, bbolt's real
-// syncs can make a heavy schedule take more than two minutes.
-const stuckAfter = 5 * time.Minute
 
 // outcome is what a schedule came to, or several together.
 type outcome struct {
@@ -90,13 +86,7 @@ func TestSchedules(t *testing.T) {
 func play(t *testing.T, p *plan) (o outcome) {
 	var c *cluster
 	dir := logsDir(t)
-	// The simulated clock stands still while anything spins, or waits for a mutex.
-	stuck := time.AfterFunc(stuckAfter, func() {
-		debug.SetTraceback("all")
-		panic(fmt.Sprintf("the simulated clock stands still: %s", p))
-	})
-	defer stuck.Stop()
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, time.Time{}, func(t *testing.T) {
 		var err error
 		if c, err = newCluster(p, dir); err != nil {
 			t.Fatal(err)
