@@ -125,6 +125,7 @@ e2e = MQCLUSTER_BIN=$(abspath $(PROGRAM)) WEED_BIN=$(abspath $(WEED))
 # The tests of test/e2e that run their nodes inside the test, as a pattern for -run.
 in_process = $(shell test/e2e/in-process.sh)
 # Tests that do not measure memory spend a quarter of their CPU time on garbage collection without this.
+# The limit keeps the largest of them from growing to five times their data.
 fewer_collections = GOGC=400 GOMEMLIMIT=3GiB
 # The long proofs explore new seeds, unless TEST_SEED gives one.
 new_seed = TEST_SEED=$${TEST_SEED:-random}
