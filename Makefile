@@ -114,8 +114,8 @@ SIM_SCHEDULES ?= 300
 SIM_SEED ?=
 
 test_flags = $(if $(RUN),-run '$(RUN)') $(if $(SKIP),-skip '$(SKIP)') $(TESTFLAGS)
-# $(call gotest,arguments,name): run go test; if REPORT is set, write the output to REPORT.name.
-gotest = $(GO) test $(if $(REPORT),-json) $(1) $(if $(REPORT),> $(REPORT).$(2))
+# $(call gotest,arguments,name): run go test; if REPORT is set, write the output to REPORT.name. Otherwise RUN must select a test.
+gotest = $(if $(REPORT),,$(if $(RUN),'$(CURDIR)/tools/expect-tests.sh')) $(GO) test $(if $(REPORT),-json) $(1) $(if $(REPORT),> $(REPORT).$(2))
 # $(call units,packages): those that start no real nodes, as test/e2e, test/interop, test/packages, test/aws and test/helm do.
 units = $$($(GO) list $(1) | grep -v -e '/test/e2e' -e '/test/interop$$' -e '/test/packages' -e '/test/aws$$' -e '/test/helm')
 # Those of RACE_PKGS whose code or tests start goroutines.

@@ -123,7 +123,7 @@ func (n *Node) awaitDisconnected(tenant, client string) {
 	}, func() string { return fmt.Sprintf("%s of tenant %q stays connected", client, tenant) })
 }
 
-// leaveSubscribed makes a persistent session with one subscription, whose client is offline.
+// leaveSubscribed makes a persistent session with one subscription, whose client is offline. It expires in an hour.
 func (n *Node) leaveSubscribed(tenant string, l login, client, filter string) {
 	n.t.Helper()
 	c := l.must(n.t, persistent(client, 3600))
