@@ -27,6 +27,7 @@ func (c *client) handleConnect() error {
 		c.recordConnectTimeout(err)
 		return err
 	}
+	received := time.Now()
 	p, err := codec.Decode(frame, 0)
 	if err != nil {
 		return c.refuseConnect(codec.ConnectVersion(frame), err)
@@ -50,7 +51,7 @@ func (c *client) handleConnect() error {
 	if len(frame) <= maxWaitingConnect {
 		c.notifyAuthenticated()
 	}
-	turn, err := c.awaitTurn()
+	turn, err := c.awaitTurn(received)
 	if err != nil {
 		return c.refuseConnect(c.version, err)
 	}

@@ -46,7 +46,8 @@ type claimTurn struct {
 	end func() // may be called more than once
 	// slow ends the turn unless the claim is submitted within maxClaimPreparation. A hung node, the old broker of
 	// a migration or one user's full quota would otherwise keep all other clients waiting.
-	slow *time.Timer
+	slow     *time.Timer
+	received time.Time // when the client's CONNECT was read
 }
 
 const maxClaimPreparation = 100 * time.Millisecond
@@ -54,7 +55,7 @@ const maxClaimPreparation = 100 * time.Millisecond
 // awaitTurn waits until the cluster has capacity for the claim. It returns a refusal if the claim has become
 // pointless meanwhile, or harmful: a client that gave up may have connected again, and would be taken over by
 // its own earlier attempt.
-func (c *client) awaitTurn() (claimTurn, error) {
+func (c *client) awaitTurn(received time.Time) (claimTurn, error) {
 	end := func() {}
 	if asked, applied := time.Now(), c.b.appliedIndex.Load(); c.info.AwaitTurn != nil {
 		end = c.info.AwaitTurn(func() bool {
@@ -64,10 +65,10 @@ func (c *client) awaitTurn() (claimTurn, error) {
 		})
 	}
 	switch {
-	case end != nil && c.isAbandonedTakeover():
+	case end != nil && c.isAbandonedTakeover(received):
 		end()
 	case end != nil:
-		return claimTurn{end, time.AfterFunc(maxClaimPreparation, end)}, nil
+		return claimTurn{end, time.AfterFunc(maxClaimPreparation, end), received}, nil
 	case !c.b.isAvailable():
 		return claimTurn{}, c.refuseUnavailable("this node stopped serving while the client waited for its turn")
 	}
@@ -86,14 +87,16 @@ func (c *client) hasHungUp(waited time.Duration) bool {
 }
 
 // isAbandonedTakeover reports whether the claim would end another connection for a client that has closed this one,
-// and sent only its CONNECT. TCP can deliver a CONNECT that a full backlog dropped long after the client has connected
-// again. With TLS or WebSocket, which buffer input of their own, the handshake of such a connection fails.
-func (c *client) isAbandonedTakeover() bool {
-	if c.b.deps.Log.Holder(c.id).Node == "" || underlyingConn(c.conn) != c.conn || c.in.r < c.in.w {
+// either after a slow login or having sent only its CONNECT. TCP can deliver a CONNECT that a full backlog dropped long
+// after the client has connected again. With TLS or WebSocket, which buffer input of their own, the handshake of such a
+// connection fails.
+func (c *client) isAbandonedTakeover(received time.Time) bool {
+	if c.b.deps.Log.Holder(c.id).Node == "" {
 		return false
 	}
 	socket, _ := tcpStateOf(c.conn)
-	return socket.peerClosed && !socket.unread
+	sentOnlyConnect := underlyingConn(c.conn) == c.conn && c.in.r == c.in.w && !socket.unread
+	return socket.peerClosed && (sentOnlyConnect || time.Since(received) > staleClaimTimeout)
 }
 
 // staleClaimTimeout is how long a claim may be in flight and still be retried after it lost to another
@@ -108,6 +111,9 @@ func (c *client) takeOverAndClaim(cl *logpb.Claim, turn claimTurn) (r fsm.Result
 	var deadline time.Time
 	got := make(chan fsm.Result, 1)
 	for round := 0; ; round++ {
+		if c.isAbandonedTakeover(turn.received) {
+			return fsm.Result{Err: fsm.ErrHeld}
+		}
 		// The second round gets a new deadline, because the first claim may have waited for an election, and
 		// only its result shows which node to call.
 		if round < 2 {
@@ -131,7 +137,7 @@ func (c *client) takeOverAndClaim(cl *logpb.Claim, turn claimTurn) (r fsm.Result
 		})
 		r = <-got
 		turn.end()
-		if !errors.Is(r.Err, fsm.ErrHeld) || time.Since(submitted) > staleClaimTimeout || c.hasHungUp(0) || c.isAbandonedTakeover() {
+		if !errors.Is(r.Err, fsm.ErrHeld) || time.Since(submitted) > staleClaimTimeout || c.hasHungUp(0) {
 			return r
 		}
 	}

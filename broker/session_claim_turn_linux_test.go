@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // waitingClient is a client whose CONNECT waits for its turn until the test closes proceed.
@@ -93,6 +95,37 @@ func TestClosedConnectionTakesNothingOver(t *testing.T) {
 	until(t, func() bool { return n.broker.n.refused.Load() == 1 }, "the closed connection was not refused")
 	if now := n.store.Holder("device"); now != holder {
 		t.Errorf("the session went from %v to %v", holder, now)
+	}
+	live.subscribe(sub("still/there", 1))
+}
+
+// A TLS client sends an alert before it closes, so its socket does not look idle. A PINGREQ stands for that here.
+func TestSlowLoginTakesNothingOver(t *testing.T) {
+	t.Parallel()
+	n := newCluster(t, 1, Config{ConnectTimeout: time.Hour}).nodes[0]
+	var server atomic.Value
+	wrap := func(c net.Conn) net.Conn { server.CompareAndSwap(nil, c); return c }
+	n.wrap.Store(&wrap)
+	loggingIn, proceed := make(chan struct{}), make(chan struct{})
+	n.login.Store(&ConnInfo{AwaitTurn: func(func() bool) func() { // As without a queue, it does not ask about the client.
+		close(loggingIn)
+		<-proceed
+		return func() {}
+	}})
+	first := connectRaw(t, n, 5, "device", persistent)
+	<-loggingIn
+	n.login.Store(nil)
+	time.Sleep(staleClaimTimeout) // The client's patience ends. Only a real socket shows that it is closed.
+	_, err := first.conn.Write([]byte{packets.Pingreq << 4, 0})
+	require.NoError(t, errors.Join(err, first.conn.Close()))
+	until(t, func() bool { s, _ := tcpStateOf(server.Load().(net.Conn)); return s.peerClosed }, "the socket is still open")
+
+	live := connect(t, n, 5, "device", persistent)
+	holder := n.store.Holder("device")
+	close(proceed)
+	until(t, func() bool { return n.broker.n.refused.Load() == 1 || n.store.Holder("device") != holder }, "the first attempt did not end")
+	if now := n.store.Holder("device"); now != holder {
+		t.Fatalf("the session went from %v to %v", holder, now)
 	}
 	live.subscribe(sub("still/there", 1))
 }
