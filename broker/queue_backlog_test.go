@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
@@ -33,12 +34,15 @@ func lagging(t *testing.T, n *node, id, topic string, opts ...option) *peer {
 	return s
 }
 
-// publishNumbered publishes count distinct messages of QoS 1, and returns their payloads.
+// publishNumbered publishes count distinct messages of QoS 1, and returns their payloads. Each one has reached
+// the queue or the socket of every subscriber before the next is sent. A writer that ran late would make room in
+// the middle of a burst, and so change which messages are dropped.
 func (c *peer) publishNumbered(topic string, count, size int) (payloads []string) {
 	c.t.Helper()
 	for i := range count {
 		payloads = append(payloads, fmt.Sprintf("%8d", i)+strings.Repeat("x", size-8))
 		c.publish(topic, payloads[i], 1, false)
+		synctest.Wait()
 	}
 	return payloads
 }
