@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
 // Access looks up the API tokens and client certificates that authenticate requests to the network API.
@@ -21,8 +22,8 @@ type Access interface {
 	// CertUser returns the user and API role of a verified client certificate, or why it grants no access.
 	// It may wait for an LDAP lookup.
 	CertUser(leaf *x509.Certificate) (name string, role api.Role, err error)
-	// PrincipalTenant returns the tenant of an authenticated caller, or "" for the park. ok is false if that is unknown.
-	PrincipalTenant(p api.Principal) (tenant string, ok bool)
+	// OwnerOfCaller returns the owner of an authenticated caller. It is not valid if that is unknown.
+	OwnerOfCaller(p api.Principal) tenancy.Owner
 }
 
 // APITokenRecord is the stored form of an API token.

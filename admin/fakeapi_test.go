@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
 // fakeCluster answers what the resources ask.
@@ -180,4 +181,6 @@ func (f *fakeTokens) RemoveAPIToken(_ context.Context, id string) (api.Change, e
 	return api.Change{Index: 1, NotApplied: []string{}}, nil
 }
 
-func (*fakeTokens) PrincipalTenant(api.Principal) (string, bool) { return "", true }
+func (*fakeTokens) OwnerOfCaller(api.Principal) tenancy.Owner {
+	return tenancy.OwnerNamed(tenancy.Park)
+}

@@ -152,7 +152,7 @@ func (s *sessionManager) logOut(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	p := who.principal()
-	p.Tenant, _ = s.access.PrincipalTenant(p)
+	p.Tenant, _ = s.access.OwnerOfCaller(p).Tenant() // It only labels the audit record.
 	if err := s.endShared(r.Context(), id, &api.Asked{Actor: p.Actor(), Tenant: p.Tenant, Subject: who.Name}); err != nil {
 		return fault.Errorf(fault.Unavailable, "this browser is logged out, but the cluster could not delete the session, which expires within an hour: %v", err)
 	}

@@ -17,7 +17,7 @@ const tenantParam = "tenant"
 
 // withTenant returns p with the tenant of its credential. All principals of the network API pass through here.
 func (s *networkAPI) withTenant(p api.Principal) (api.Principal, error) {
-	tenant, ok := s.access.PrincipalTenant(p)
+	tenant, ok := s.access.OwnerOfCaller(p).Tenant()
 	if !ok {
 		return api.Principal{}, errSessionEnded
 	}

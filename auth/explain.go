@@ -42,7 +42,7 @@ func (p *Policy) ExplainTo(w Who, action Action, target string) Explanation {
 	if _, inner, _ := topics.SplitShared(target); action&Publish == 0 && playback.HasHistoryPrefix(inner) && topics.ValidFilter(target) == nil {
 		return p.explainReplay(w, action, target)
 	}
-	if action == Receive && p.IsSparkplugCertificate(target) {
+	if action == Receive && p.guardsCertificate(target, p.viewOf != "") {
 		return p.explainCertificate(w, target)
 	}
 	e := p.explainRules(w, action, target)

@@ -83,8 +83,15 @@ func (p *Policy) RightsOf(w Who) *Rights {
 	return r
 }
 
-// MayPublish reports whether the ACLs let the client publish to topic. It applies to will messages too.
+// MayPublish reports whether the ACLs let the client publish to topic, or name it in a will.
 func (r *Rights) MayPublish(topic string) bool {
+	name := r.publishName(topic)
+	return allowsTopic(r.publish, name) && !r.IsSparkplugCertificate(name)
+}
+
+// MayPublishLater is MayPublish for a will or a delayed message that is due. Old Raft logs must replay as before, so it
+// reserves only the park's topics for Sparkplug certificates.
+func (r *Rights) MayPublishLater(topic string) bool {
 	return allowsTopic(r.publish, r.publishName(topic)) && !r.IsSparkplugCertificate(topic)
 }
 
@@ -104,10 +111,10 @@ func (r *Rights) MayPublishByName(topic string) bool {
 // rule that covers only a part of a filter that the client was allowed to subscribe to.
 func (r *Rights) MayReceive(topic string) bool {
 	topic = r.readName(topic)
-	if r.IsSparkplugCertificate(topic) {
+	if r.guardsCertificate(topic, r.namespace != nil) {
 		// Both permissions count, because imported rules may allow all deliveries and restrict only subscriptions.
 		birth := topic[len(SparkplugCertificates):]
-		return allowsTopic(r.receive, topic) && r.MaySubscribe(birth) && allowsTopic(r.receive, birth)
+		return allowsTopic(r.receive, topic) && r.MaySubscribe(r.namespace.Topic(birth)) && allowsTopic(r.receive, birth)
 	}
 	return allowsTopic(r.receive, topic)
 }

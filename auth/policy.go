@@ -23,7 +23,11 @@ type Policy struct {
 	acls       shards[*ruleset]
 	sparkplugAware
 
+	clientLogins shards[*ClientLogin]
+	validClients shards[int] // by user: how many of its clientLogins have a valid password
+
 	tenants map[string]Tenant
+	former  shards[string] // the tenants of removed users, by user name
 	// These are set by Within.
 	isView bool
 	viewOf string
@@ -221,10 +225,14 @@ func (p *Policy) rulesetsFor(w *Who) (sets []*ruleset, disabled bool) {
 	}
 	// The backend's grant comes after the user's own rules and roles, so that an operator can override it.
 	if known && u.Grant != nil {
-		if len(u.Grant.Rules) > 0 {
-			sets = append(sets, newRuleset(ACL{Subject: "source:" + u.Source, Rules: u.Grant.Rules}))
+		grant := u.Grant
+		if l := p.clientLoginOf(u, w.ClientID); l != nil {
+			grant = l.Grant
 		}
-		for _, role := range u.Grant.Roles {
+		if len(grant.Rules) > 0 {
+			sets = append(sets, newRuleset(ACL{Subject: "source:" + u.Source, Rules: grant.Rules}))
+		}
+		for _, role := range grant.Roles {
 			add(RoleSubject(role))
 		}
 	}

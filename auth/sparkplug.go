@@ -25,6 +25,12 @@ func (on sparkplugAware) IsSparkplugCertificate(topic string) bool {
 	return bool(on) && strings.HasPrefix(topic, SparkplugCertificates)
 }
 
+// guardsCertificate reports whether only a client that may read the original birth receives topic. In a tenant that does
+// not depend on the setting, because its certificates stay until they are cleared.
+func (on sparkplugAware) guardsCertificate(topic string, inTenant bool) bool {
+	return (on || sparkplugAware(inTenant)).IsSparkplugCertificate(topic)
+}
+
 // explainCertificate explains the delivery of a Sparkplug certificate. It decides as Rights.MayReceive does.
 func (p *Policy) explainCertificate(w Who, certificate string) Explanation {
 	for _, action := range []Action{Subscribe, Receive} {

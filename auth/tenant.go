@@ -2,6 +2,7 @@ package auth
 
 import (
 	"errors"
+	"maps"
 	"strings"
 
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
@@ -39,6 +40,40 @@ func (p *Policy) Tenant(name string) (Tenant, bool) {
 	return t, ok
 }
 
+// WithFormerUsers returns the policy with these tenants of removed users, by user name, at the same version.
+func (p *Policy) WithFormerUsers(all map[string]string) *Policy {
+	next := *p
+	next.former = newShards(maps.All(all))
+	return &next
+}
+
+// WithFormerUser returns the policy in which a removed user was of a tenant, or with "" of none, at the same version.
+func (p *Policy) WithFormerUser(name, tenant string) *Policy {
+	next := *p
+	if tenant == "" {
+		next.former = p.former.without(name)
+	} else {
+		next.former = p.former.with(name, tenant)
+	}
+	return &next
+}
+
+// TenantOfName returns the tenant that a user name belongs to, or "". A name stays a tenant's when its user is removed,
+// and one that begins with tenancy.UserPrefix is the tenant's before the user is added.
+func (p *Policy) TenantOfName(name string) string {
+	if u, known := p.Find(name); known {
+		return u.Tenant
+	}
+	if tenant, removed := p.former.get(name); removed {
+		return tenant
+	}
+	tenant, _, _ := strings.Cut(name, ".")
+	if _, exists := p.tenants[tenant]; exists && strings.HasPrefix(name, tenancy.UserPrefix(tenant)) {
+		return tenant
+	}
+	return ""
+}
+
 // SplitClientID returns the tenant of a stored client ID, and the ID that the client sent.
 func (p *Policy) SplitClientID(stored string) (tenant, short string) {
 	if !p.HasTenants() {
@@ -52,7 +87,6 @@ func (p *Policy) SplitClientID(stored string) (tenant, short string) {
 func (p *Policy) Within(tenant string) *Policy {
 	view := *p
 	view.isView, view.viewOf, view.tenants = true, tenant, nil
-	view.sparkplugAware = p.sparkplugAware && tenant == ""
 	return &view
 }
 

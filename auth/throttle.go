@@ -79,6 +79,8 @@ type Login struct {
 	// Address represents the client's whole network, for example as the first address of an IPv6 /64.
 	Address      netip.Addr
 	User, Client string
+	// Tenant is that of the user name, or "". Each tenant has its own budgets for an address.
+	Tenant string
 	// Secret is a fingerprint of the user name, the password, and the stored passwords.
 	Secret uint64
 	// Opaque means that the server never sees the password, as in SCRAM. Secret then identifies the client, and
@@ -321,7 +323,7 @@ func (trial *Trial) AskAgain() (ask, denied bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	budgets := t.appendBudget(nil, hashID("ask", netip.Addr{}, fmt.Sprint(l.Secret), l.Client), t.cfg.PerUser, 1)
-	budgets = t.appendBudget(budgets, hashID("ask", l.Address), reserveFactor*t.cfg.PerAddress, 1)
+	budgets = t.appendBudget(budgets, l.addressID("ask"), reserveFactor*t.cfg.PerAddress, 1)
 	return t.tryChargeBackendCall(budgets), t.backendCalls.get(denialID(l)) > t.elapsed()
 }
 

@@ -52,8 +52,8 @@ func (t *Throttle) budgetsOf(l Login) (usual, reserve []Budget) {
 		return t.appendBudget(nil, site, c.PerUser, 1), reserve
 	}
 	usual = t.appendBudget(nil, hashID("user", netip.Addr{}, l.User), c.PerUser, 1)
-	usual = t.appendBudget(usual, hashID("address", l.Address), c.PerAddress, 1)
+	usual = t.appendBudget(usual, l.addressID("address"), c.PerAddress, 1)
 	// The user's reserve is twice that of a (user, address) pair, so that one address cannot exhaust it.
 	reserve = t.appendBudget(reserve, hashID("user reserve", netip.Addr{}, l.User), 2*reserveFactor*c.PerUser, reserveWindows)
-	return usual, t.appendBudget(reserve, hashID("address reserve", l.Address), reserveFactor*c.PerAddress, reserveWindows)
+	return usual, t.appendBudget(reserve, l.addressID("address reserve"), reserveFactor*c.PerAddress, reserveWindows)
 }

@@ -54,6 +54,15 @@ func hashID(kind string, address netip.Addr, names ...string) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
+// addressID returns the key of a budget that the logins from one address share. Tenants behind one gateway have separate
+// ones, so that the outdated passwords of one fleet do not keep out the new devices of another.
+func (l Login) addressID(kind string) uint64 {
+	if l.Tenant == "" {
+		return hashID(kind, l.Address)
+	}
+	return hashID(kind, l.Address, l.Tenant)
+}
+
 func userAddressID(address netip.Addr, user string) uint64 { return hashID("site", address, user) }
 
 func userClientID(user, client string) uint64 { return hashID("client", netip.Addr{}, user, client) }

@@ -39,6 +39,8 @@ type User struct {
 	Refusal string
 	// Tenant is the tenant that the user belongs to, or "" for the park.
 	Tenant string
+	// PerClient means that the passwords and the grant are those of one client ID; see Policy.AsClient.
+	PerClient bool
 }
 
 // These are the values of User.Source. FromBroker is a previous broker that users are being migrated from.

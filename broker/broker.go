@@ -26,6 +26,7 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"golang.org/x/time/rate"
 )
@@ -77,11 +78,13 @@ type Deps struct {
 	Problems *problems.Registry
 	// OnViolation gets the address of a client that violated the protocol. It may be nil, and must not block.
 	OnViolation func(netip.AddrPort)
-	// Tenants returns the cluster's tenants, TenantOf the tenant of a client that has logged in, and CheckTenantClient why
-	// the tenant of a stored client ID has no room for it. OnTenantQuota is told of each refusal or delay by a quota.
-	// They must be cheap, and are either all set or all nil.
+	// Tenants returns the cluster's tenants, and OwnerOf the owner of a client that has logged in. TenantOfName returns the
+	// tenant under which the refused logins of a user name are reported, and CheckTenantClient why the tenant of a stored
+	// client ID has no room for it. OnTenantQuota is told of each refusal or delay by a quota. They must be cheap, and are
+	// either all set or all nil.
 	Tenants           func() fsm.Tenants
-	TenantOf          func(Credentials) string
+	OwnerOf           func(Credentials) tenancy.Owner
+	TenantOfName      func(user string) string
 	CheckTenantClient func(client string) error
 	OnTenantQuota     func(tenant, quota string)
 }
@@ -326,7 +329,7 @@ func (b *Broker) KickFrom(client string, remote netip.AddrPort, why KickReason) 
 		return false
 	}
 	b.n.kicked.Add(1)
-	c.disconnect(closeInfo{reason: why.Code, will: true, cause: why.Reason, detail: why.Detail})
+	c.disconnect(why.closeInfo())
 	return true
 }
 

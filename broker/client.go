@@ -106,6 +106,7 @@ type client struct {
 	totals           connTotals
 	perms            atomic.Pointer[cachedPermissions]
 	groupPerms       atomic.Pointer[cachedPermissions] // what its groups were checked against; nil without any
+	accessEnded      atomic.Pointer[KickReason]        // why its login is no longer valid; nil while it is
 	closeOnce        sync.Once
 
 	suspended  []string // the shared subscriptions that the ACL rules denied when the session was resumed
@@ -138,8 +139,9 @@ type cachedPermissions struct {
 // permissions returns the client's ACL permissions and limits, and reloads them if the policy has changed.
 func (c *client) permissions() *cachedPermissions {
 	v := c.b.deps.Auth.Version()
-	if r := c.perms.Load(); r != nil && r.version == v {
-		return r
+	before := c.perms.Load()
+	if before != nil && (before.version == v || c.accessEnded.Load() != nil) {
+		return before
 	}
 	r := &cachedPermissions{version: v}
 	if c.inProcess != nil {
@@ -150,6 +152,7 @@ func (c *client) permissions() *cachedPermissions {
 	if c.tenant != nil {
 		r.limits.tenant = ratesOf(c.b.deps.Tenants().Get(c.namespace.Name))
 	}
+	c.noteEndedAccess(r, before)
 	c.perms.Store(r)
 	return r
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/test/memnet"
 	"github.com/mqcluster/mqcluster/test/require"
@@ -99,6 +100,7 @@ type node struct {
 	diskLow           atomic.Bool
 	retainedFull      atomic.Bool
 	heavyUser         atomic.Pointer[string] // the user who is refused more memory
+	ended             atomic.Pointer[string] // the client ID whose access has ended
 	denied            atomic.Pointer[func(publish bool, topic string) bool]
 	quota             atomic.Pointer[auth.Quota]
 	version           atomic.Uint64
@@ -158,7 +160,8 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 			Log: n, Routes: (*testRoutes)(n), Auth: (*testAuth)(n), NodeID: n.id, ClusterTime: n.store.Stamp, DiskLow: n.diskLow.Load, EndForTakeover: c.endForTakeover,
 			RetainedFull: n.retainedFull.Load, History: &n.history, Logger: slog.New(slog.NewTextHandler(&n.serverLog, nil)),
 			Receipts: n.store.ReceiptFilters, SeparateCopies: n.store.SeparateCopies,
-			Tenants: n.store.Tenants, TenantOf: testTenantOf, CheckTenantClient: n.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
+			Tenants: n.store.Tenants, OwnerOf: testOwnerOf, TenantOfName: func(string) string { return "" },
+			CheckTenantClient: n.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
 			NoMemoryFor: func(user string) bool { u := n.heavyUser.Load(); return u != nil && *u == user },
 			Problems:    problems.New(slog.New(slog.NewTextHandler(&n.problemLog, nil))), AuthMethods: map[string]AuthMethod{"ask": challenge{}},
 		})
@@ -582,7 +585,10 @@ func (a *testAuth) Quota(string) auth.Quota {
 	return auth.Quota{}
 }
 
-func (a *testAuth) Rights(Credentials, string) Rights {
+func (a *testAuth) Rights(c Credentials, _ string) Rights {
+	if ended := a.ended.Load(); ended != nil && *ended == c.ClientID {
+		return AccessEnded(KickReason{Code: codec.ReasonNotAuthorized, Reason: fsm.ReasonAccessRevoked})
+	}
 	if f := a.denied.Load(); f != nil {
 		return fakeRights{*f}
 	}

@@ -212,11 +212,15 @@ func (c *client) admit(p *packets.Packet, will *session.Will) (*session.Will, er
 	}
 	if err != nil {
 		b.m.authFailed.Inc()
+		c.qualifyRefusedID(cmp.Or(cred.Username, c.user))
 		c.recordLoginFailure(cred.Username, err)
 		return nil, authRefusal(err)
 	}
 	if err := c.enterTenant(cred); err != nil {
 		return nil, err
+	}
+	if c.permissions(); c.accessEnded.Load() != nil {
+		return nil, c.refuseUnavailable("the client's access has just changed: try again")
 	}
 	c.traceLogin()
 	if will, err = c.authorizeWill(will); err != nil {

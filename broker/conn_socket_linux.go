@@ -34,6 +34,7 @@ func tcpStateOf(conn net.Conn) (s tcpState, known bool) {
 	withSocket(conn, func(fd int) {
 		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 			s = tcpState{acked: info.Bytes_acked, unsent: info.Notsent_bytes > 0, idle: time.Duration(info.Last_data_recv) * time.Millisecond}
+			s.unanswered = info.Retransmits > 0 || info.Probes > 0
 			s.peerClosed, known = info.State != unix.BPF_TCP_ESTABLISHED, true
 		}
 		if s.peerClosed {
@@ -42,6 +43,14 @@ func tcpStateOf(conn net.Conn) (s tcpState, known bool) {
 		}
 	})
 	return s, known
+}
+
+// resetSocket closes the socket underneath conn, and discards the data that its peer has not acknowledged.
+func resetSocket(conn net.Conn) {
+	withSocket(conn, func(fd int) {
+		_ = unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}) // on failure it closes normally
+	})
+	_ = underlyingConn(conn).Close() // It may be closed already.
 }
 
 // setUserTimeout sets for how long the kernel retransmits unacknowledged data.

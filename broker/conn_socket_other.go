@@ -12,3 +12,4 @@ import (
 func hasUnreadData(net.Conn) (more, known bool)    { return false, false }
 func tcpStateOf(net.Conn) (s tcpState, known bool) { return s, false }
 func setUserTimeout(net.Conn, time.Duration)       {}
+func resetSocket(net.Conn)                         {}

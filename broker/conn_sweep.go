@@ -141,6 +141,7 @@ func (c *client) sweepAt(now int64) {
 	if c.hasPooledBuf.Load() && now-c.lastRead.Load() > int64(pooledBufTimeout) && !c.readerBlocked.Load() {
 		c.interruptRead()
 	}
+	c.disconnectIfAccessEnded()
 	c.enforceGroupRules()
 	c.checkAlive(now)
 }

@@ -220,7 +220,7 @@ func (c *client) fillBuffer(b []byte) []byte {
 			c.cond.Broadcast()
 		}
 	}
-	if o.closing {
+	if o.closing || c.accessEnded.Load() != nil {
 		return b
 	}
 	var sent [3]int
@@ -321,6 +321,7 @@ func (c *client) afterWrite(m *outMessage) {
 	if m.m.Receipt != 0 {
 		c.recordWritten(m)
 	}
+	c.watchRequest(m.m)
 	if m.qos == 0 && m.durable {
 		c.settle(m.pos, m.copyID)
 	}
@@ -388,6 +389,7 @@ func (c *client) appendQoS0Entry(b []byte, p *qos0Entry) ([]byte, int) {
 	c.traceQoS0(StepDelivered, p, "")
 	c.recordReceipt(p.m, fsm.OutcomeSentQoS0)
 	if p.m != nil {
+		c.watchRequest(p.m)
 		c.tenant.countSent(1, len(p.m.Payload))
 	} else if c.tenant != nil {
 		c.tenant.countSent(p.n, codec.PayloadBytes(p.frames, c.version))

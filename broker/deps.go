@@ -120,9 +120,9 @@ type Authenticator interface {
 	// Authenticate returns the user that the credentials prove. It may block on a bounded pool. An error is,
 	// or wraps, one of the sentinel errors of package auth.
 	Authenticate(ctx context.Context, c Credentials) (user string, err error)
-	// Rights returns the current permissions of a client that has logged in as user; c has no password. Quota
-	// returns the user's own limits, which override the configured ones. Version changes whenever an earlier
-	// result may be out of date.
+	// Rights returns the current permissions of a client that has logged in as user, or AccessEnded; c has no
+	// password. It must not block. Quota returns the user's own limits, which override the configured ones. Version
+	// changes whenever an earlier result may be out of date.
 	Rights(c Credentials, user string) Rights
 	Quota(user string) auth.Quota
 	Version() uint64

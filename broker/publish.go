@@ -19,7 +19,7 @@ func (c *client) handlePublish(frame []byte) error {
 	}
 	c.in.counts[p.QoS]++
 	r := c.permissions()
-	if r.limits.hasRateLimit() && !c.waitForRateLimit(&r.limits, len(frame)) {
+	if c.disconnectIfAccessEnded() || r.limits.hasRateLimit() && !c.waitForRateLimit(&r.limits, len(frame)) {
 		return errDone
 	}
 	if p.QoS > 0 {
@@ -58,11 +58,11 @@ func (c *client) handlePublish(frame []byte) error {
 			return err
 		}
 	}
-	c.tenant.countPublished(p.Payload)
 	traced := c.b.traces.Load() != nil && c.tracePublish(StepAccepted, t.Name, &p, "")
 	if p.QoS > 0 || p.Retain || (c.b.deps.Log.Queues(t.Name) || c.b.needsDetour(t)) && !c.b.deps.DiskLow() {
 		c.in.mixesPaths, c.in.loggedAt = true, c.b.tick.Load()
 	} else if !c.mustFollowLog() {
+		c.tenant.countPublished(p.Payload)
 		c.in.batch.add(c, t, &p)
 		c.observeReceiveLatency()
 		if len(c.in.batch.msgs) >= maxBatchMessages {

@@ -54,7 +54,6 @@ func (c *client) handleDelayedPublish(t *cachedTopic, p *codec.PublishPacket) er
 	if n := c.b.counts.Load(); n != nil {
 		n.add(c.id, t.Name, len(p.Payload))
 	}
-	c.tenant.countPublished(p.Payload)
 	c.flushBatch()
 	c.proposePublish(t, p, c.tracePublish(StepAccepted, t.Name, p, ""), item)
 	return nil

@@ -106,6 +106,9 @@ func (s *publishProposal) onResult(r fsm.Result) {
 	defer c.proposalDone()
 	c.releaseQuota(s.cost)
 	c.publishDone(r.Pos.Index())
+	if r.Err == nil && !r.Duplicate {
+		c.tenant.countCommitted(len(s.pub.Payload))
+	}
 	s.c, s.pub.Payload, s.pub.Properties, s.pub.Expiry = nil, nil, nil, nil
 	s.b.latency.observe(s.b.latency.commit, s.sampledAt)
 	s.b.proposalPool.Put(s)

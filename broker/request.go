@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -103,6 +105,28 @@ func (r *replyWaiters) offer(m *session.Message) {
 // so that its expiry still limits it on a node whose wall clock is behind.
 func (b *Broker) isExpired(m *session.Message) bool {
 	return m.ExpiresAt != 0 && (m.ExpiresAt <= b.clock.millis() || m.Deadline != 0 && m.Deadline <= time.Now().UnixMilli())
+}
+
+// watchRequest withdraws a request that is about to be written if the client's link is down until its deadline. The
+// kernel would otherwise deliver it whenever the link returns, and only resetting the connection prevents that. A
+// client that is merely slow stays connected. It does nothing for other messages.
+func (c *client) watchRequest(m *session.Message) {
+	if m.Deadline == 0 {
+		return
+	}
+	before, known := tcpStateOf(c.conn)
+	if !known {
+		return
+	}
+	time.AfterFunc(time.Until(time.UnixMilli(m.Deadline)), func() {
+		if now, known := tcpStateOf(c.conn); known && now.acked == before.acked && now.unanswered {
+			c.disconnect(closeInfo{
+				reason: codec.ReasonUnspecifiedError, will: true, cause: fsm.ReasonStalled,
+				detail: "its link was down until the deadline of a request, which must not arrive later",
+			})
+			resetSocket(c.conn)
+		}
+	})
 }
 
 // dropLateRequest drops a message from the pendingQueue if it is a request whose deadline passed while it waited

@@ -28,7 +28,10 @@ func (c *client) enterTenant(cred Credentials) error {
 	if c.b.deps.Tenants == nil {
 		return nil
 	}
-	name := c.b.deps.TenantOf(cred)
+	name, known := c.b.deps.OwnerOf(cred).Tenant()
+	if !known {
+		return c.refuseUnavailable("it is not known whom the client belongs to")
+	}
 	if name == "" {
 		if strings.HasPrefix(c.id, tenancy.Root) && c.b.deps.Tenants().Any() {
 			const why = "client IDs that begin with " + tenancy.Root + " are reserved: use another one"
@@ -51,6 +54,14 @@ func (c *client) enterTenant(cred Credentials) error {
 		return c.refuseForTenant(err)
 	}
 	return nil
+}
+
+// qualifyRefusedID puts the ID of a client whose login has failed into the tenant of the user that it claims to be. The
+// failure is then reported for that device, and not for the park's of the same ID.
+func (c *client) qualifyRefusedID(claimedUser string) {
+	if c.b.deps.Tenants != nil {
+		c.id = tenancy.ClientID(c.b.deps.TenantOfName(claimedUser), c.id)
+	}
 }
 
 // refuseForTenant reports why a tenant cannot have a client now, and returns a refusal after which the client retries.

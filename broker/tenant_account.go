@@ -81,7 +81,15 @@ func (c *client) shareAccount() *userAccount {
 	return c.account
 }
 
-// countPublished counts an accepted message for the client's tenant, if it has one.
+// countCommitted counts a message that the Raft log has accepted for the client's tenant, if it has one.
+func (t *tenantClient) countCommitted(payloadBytes int) {
+	if t != nil {
+		t.messagesIn.Add(1)
+		t.bytesIn.Add(int64(payloadBytes))
+	}
+}
+
+// countPublished is countCommitted for a message that bypasses the Raft log. Only the reader calls it.
 func (t *tenantClient) countPublished(payload []byte) {
 	if t != nil {
 		t.messages++

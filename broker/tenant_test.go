@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
 // newTenantNode returns a node on which the clients whose IDs begin with acme are of that tenant.
@@ -20,11 +21,14 @@ func newTenantNode(t testing.TB, quotas *logpb.TenantQuotas) *node {
 	return n
 }
 
-func testTenantOf(c Credentials) string {
-	if strings.HasPrefix(c.ClientID, "acme") {
-		return "acme"
+func testOwnerOf(c Credentials) tenancy.Owner {
+	switch {
+	case strings.HasPrefix(c.ClientID, "acme"):
+		return tenancy.OwnerNamed("acme")
+	case c.ClientID == "of-nobody":
+		return tenancy.Owner{}
 	}
-	return ""
+	return tenancy.OwnerNamed(tenancy.Park)
 }
 
 func TestTenantAndParkGetTheirOwnEncodings(t *testing.T) {

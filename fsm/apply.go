@@ -143,6 +143,8 @@ type applier struct {
 	bansChanged  bool // see indexChangedBans
 	// deferPolicy is set during a bulk change, after which the policy of users and ACLs is rebuilt once.
 	deferPolicy bool
+	// inDeclaredFile is set while the commands of mqcluster apply are applied.
+	inDeclaredFile bool
 	// blamed and command are the entry and the command that a panic now would be reported for.
 	blamed    uint64
 	command   *logpb.Item

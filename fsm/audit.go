@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -48,9 +47,27 @@ func (a *applier) storeAuditRecord(at session.Pos, put *logpb.AuditPut) {
 	} else if a.frequent.count > maxAuditRecords {
 		a.del(auditKey(a.frequent.evictFromLongest()))
 	}
-	for n := 0; n < maxAuditTrim && a.tenantAudit.count > a.auditCapacity(); n++ {
-		a.del(auditKey(a.tenantAudit.evictFromLongest()))
+	for range maxAuditTrim {
+		full := a.fullTenantAudit()
+		if full == nil {
+			break
+		}
+		a.del(auditKey(full.evictFromLongest()))
 	}
+}
+
+// fullTenantAudit returns the records of tenants from which one must be deleted, or nil. Below LevelV050, their changes
+// and their publishes share one limit.
+func (st *state) fullTenantAudit() *frequentAudit {
+	changes, use := &st.tenantAudit, &st.tenantUse
+	switch shared := st.reached < LevelV050; {
+	case shared && changes.count+use.count <= st.auditCapacity():
+	case shared && losesFirst(use.longest(), changes.longest()), !shared && use.count > maxAuditRecords:
+		return use
+	case shared, changes.count > st.auditCapacity():
+		return changes
+	}
+	return nil
 }
 
 // Audit calls f for each record of the audit log, newest first, until f returns false. If a record has a known
@@ -83,9 +100,13 @@ func (s *Store) Audit(f func(*logpb.Audit) bool) (err error) {
 // which any viewer can repeat, displace the records of what operators did. It returns nil for a frequent record
 // and for a tenant's.
 func (st *state) indexAuditRecord(rec *logpb.Audit) *[]auditRef {
-	at, by := session.Pos(rec.Pos), rec.By
+	at, by := auditRef{session.Pos(rec.Pos), rec.Stamp}, rec.By
 	if by.GetTenant() != "" { // By tenant and not by actor, because a tenant can create any number of actors.
-		st.tenantAudit.add(at, [2]string{by.Tenant, strconv.FormatBool(by.Frequent)})
+		lists := &st.tenantAudit
+		if by.Frequent {
+			lists = &st.tenantUse
+		}
+		lists.add(at, [2]string{by.Tenant})
 		return nil
 	}
 	if by.GetFrequent() {
@@ -99,7 +120,7 @@ func (st *state) indexAuditRecord(rec *logpb.Audit) *[]auditRef {
 	case AuditLogin, AuditLogout:
 		kept = &st.loginAudit
 	}
-	*kept = append(*kept, auditRef{at, rec.Stamp})
+	*kept = append(*kept, at)
 	return kept
 }
 
@@ -107,36 +128,50 @@ func (st *state) indexAuditRecord(rec *logpb.Audit) *[]auditRef {
 // share one limit, at which the longest list loses its oldest record. So a program that publishes
 // all day displaces only its own records.
 type frequentAudit struct {
-	lists map[[2]string]*[]session.Pos
+	lists map[[2]string]*[]auditRef
 	count int
 }
 
-func (f *frequentAudit) add(at session.Pos, key [2]string) {
+func (f *frequentAudit) add(at auditRef, key [2]string) {
 	if f.lists == nil {
-		f.lists = map[[2]string]*[]session.Pos{}
+		f.lists = map[[2]string]*[]auditRef{}
 	}
 	if f.lists[key] == nil {
-		f.lists[key] = new([]session.Pos)
+		f.lists[key] = new([]auditRef)
 	}
 	*f.lists[key] = append(*f.lists[key], at)
 	f.count++
 }
 
-// evictFromLongest removes the oldest record of the longest list and returns its position. Of equally long
-// lists it takes the one with the oldest record, so the result does not depend on map order.
-func (f *frequentAudit) evictFromLongest() session.Pos {
-	var from [2]string
-	var longest []session.Pos
-	for key, list := range f.lists {
-		if l := *list; len(l) > len(longest) || len(l) == len(longest) && l[0] < longest[0] {
-			from, longest = key, l
+// losesFirst reports whether list a loses a record before b does: it is longer, or as long and has the oldest record. So
+// the result does not depend on map order.
+func losesFirst(a, b []auditRef) bool {
+	return len(a) > len(b) || len(a) == len(b) && len(a) > 0 && a[0].pos < b[0].pos
+}
+
+// findLongest returns the list that loses the next record, with its key. It is empty if there are no records.
+func (f *frequentAudit) findLongest() (key [2]string, longest []auditRef) {
+	for k, list := range f.lists {
+		if losesFirst(*list, longest) {
+			key, longest = k, *list
 		}
 	}
+	return key, longest
+}
+
+func (f *frequentAudit) longest() []auditRef {
+	_, list := f.findLongest()
+	return list
+}
+
+// evictFromLongest removes the oldest record of the longest list and returns its position.
+func (f *frequentAudit) evictFromLongest() session.Pos {
+	from, longest := f.findLongest()
 	if *f.lists[from] = longest[1:]; len(longest) == 1 {
 		delete(f.lists, from)
 	}
 	f.count--
-	return longest[0]
+	return longest[0].pos
 }
 
 func cloneBy(by *logpb.By) *logpb.By {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -67,10 +68,11 @@ func (s *Store) AuditReach() (r AuditReach) {
 	if st.limits.AuditMaxAge != 0 {
 		lists = append(lists, st.loginAudit, st.deviceAudit)
 	}
+	lists = slices.DeleteFunc(lists, func(list []auditRef) bool { return len(list) < st.auditCapacity() })
+	if st.tenantAudit.count >= st.auditCapacity() {
+		lists = append(lists, st.tenantAudit.longest())
+	}
 	for _, list := range lists {
-		if len(list) < st.auditCapacity() {
-			continue
-		}
 		if age := time.Duration(st.now-list[0].stamp) * time.Millisecond; age < wanted {
 			return AuditReach{Actual: age, Wanted: wanted}
 		}

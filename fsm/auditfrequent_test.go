@@ -41,10 +41,33 @@ func TestBusyPublisherDisplacesOnlyItsOwnRecords(t *testing.T) {
 	}
 }
 
+func TestTenantsPublishesDisplaceNoChanges(t *testing.T) {
+	for level, wantChanges := range map[uint32]int{LevelV040: maxAuditRecords / 4, LevelV050: 3000} {
+		r := newTapeAt(t, level)
+		record := func(tenant string, frequent bool) {
+			put := &logpb.AuditPut{By: &logpb.By{Tenant: tenant, Frequent: frequent}}
+			r.apply(r.pack("a", slices.Repeat([]*logpb.Item{{Kind: &logpb.Item_AuditPut{AuditPut: put}}}, 3000)...))
+		}
+		record("acme", false)
+		for _, neighbour := range []string{"b", "c", "d"} {
+			record(neighbour, true)
+		}
+		if got := r.store.state.tenantAudit.count; got != wantChanges || r.store.AuditReach() != (AuditReach{}) {
+			t.Errorf("level %d keeps %d changes, want %d; reach %v", level, got, wantChanges, r.store.AuditReach())
+		}
+		for range 3 {
+			record("runaway", false)
+		}
+		if level == LevelV050 && r.store.AuditReach() == (AuditReach{}) {
+			t.Error("recent changes are displaced without an alarm")
+		}
+	}
+}
+
 func TestEvictionAmongEqualListsTakesTheOldest(t *testing.T) {
 	var f frequentAudit
 	for i := range 60 {
-		f.add(session.Pos(i), [2]string{fmt.Sprint(i % 20)})
+		f.add(auditRef{pos: session.Pos(i)}, [2]string{fmt.Sprint(i % 20)})
 	}
 	for i := range 60 {
 		if got := f.evictFromLongest(); got != session.Pos(i) {

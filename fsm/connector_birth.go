@@ -78,8 +78,9 @@ func (b *birthIndex) add(topic string, one birthEntry) {
 	b.bytes += one.size + birthOverhead
 }
 
+// isBirthTopic reports whether a topic without a prefix is that of a Sparkplug birth.
 func isBirthTopic(topic string) bool {
-	rest, ok := strings.CutPrefix(topic, "spBv1.0/")
+	rest, ok := strings.CutPrefix(topic, topics.SparkplugNamespace+"/")
 	if !ok {
 		return false
 	}
@@ -88,11 +89,18 @@ func isBirthTopic(topic string) bool {
 }
 
 func wantsBirth(put *logpb.ConnectorPut, topic string) bool {
-	return put.GetBirths() && slices.ContainsFunc(put.Subscriptions, func(n *logpb.Subscription) bool { return topics.Match(n.Filter, topic) })
+	prefix, _, _ := topics.CutSparkplug(topic)
+	return put.GetBirths() && slices.ContainsFunc(put.Subscriptions, func(n *logpb.Subscription) bool {
+		return topics.Match(n.Filter, topic) && (prefix == "" || topics.NamesSparkplugPrefix(n.Filter))
+	})
 }
 
 func (a *applier) storeIfBirth(at session.Pos, m *session.Message) {
-	if !isBirthTopic(m.Topic) {
+	if len(a.visible.connectors) == 0 {
+		return
+	}
+	prefix, rest, _ := topics.CutSparkplug(m.Topic)
+	if !isBirthTopic(rest) || prefix != "" && (a.reached < LevelV050 || len(m.Topic) > maxBirthTopicLen) {
 		return
 	}
 	for name, c := range a.visible.connectors {

@@ -193,7 +193,7 @@ func (st *state) isDelayedPermitted(d *logpb.Delayed) bool {
 	case st.visible.bans.Check(netip.Addr{}, d.User, d.Client) != nil, proto.Unmarshal(d.Bearer, bearer) != nil:
 		return false
 	}
-	return st.policy.RightsOf(identityOf(d.User, d.Client, bearer)).MayPublish(d.Topic) // A disabled user has no permissions.
+	return st.policy.RightsOf(identityOf(d.User, d.Client, bearer)).MayPublishLater(d.Topic) // A disabled user has no permissions.
 }
 
 // CanDelay reports whether all current members support delayed messages. It does not block.

@@ -26,14 +26,12 @@ const (
 )
 
 // AssignedIDPrefix begins the client IDs that the broker assigns. 26 base32 characters follow.
-const AssignedIDPrefix = "auto-"
+const AssignedIDPrefix = auth.AssignedIDPrefix
 
 // HasDeviceRecord reports whether a client ID gets a device record: it must be neither too long nor assigned
 // by the broker. Assigned IDs are recognised by their form, as sessions from before LevelHistory have no flag.
 func HasDeviceRecord(client string) bool {
-	random, ok := strings.CutPrefix(client, AssignedIDPrefix)
-	assigned := ok && len(random) == 26 && strings.Trim(random, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == ""
-	return !assigned && len(client) <= MaxDeviceID
+	return !auth.IsAssignedID(client) && len(client) <= MaxDeviceID
 }
 
 // readDevice reads the device record of a client ID. It returns nil if there is none.

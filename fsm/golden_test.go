@@ -26,7 +26,7 @@ import (
 // wrote. They are never changed once the version is released: every later one
 // reads them, and comes to the same state. UPDATE_GOLDEN=1 writes those of this
 // version.
-const goldenVersion = "v14"
+const goldenVersion = "v15"
 
 func golden(name string) string { return filepath.Join("testdata", goldenVersion, name) }
 
@@ -394,6 +394,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenAlarmOptions(r)
 	goldenDelayed(r)
 	goldenTenants(r)
+	goldenClientLogins(r)
 	r.admin("a", loginItem("session", "anna", r.stamp+60_000, r.stamp+180_000))
 	r.admin("a", renewItem("session", r.stamp+120_000))
 	ahead := int64(90_000)

@@ -68,7 +68,9 @@ const (
 	// For alarms it adds AlarmOptionsEdit, DeviceKeep, HistoryForget, HistoryPut.expect_every, the roles of a JWT in
 	// device records, the records of users, and the setting alarms.offline_thresholds. Idle connections have no receipts.
 	LevelV040 = 20
-	// LevelV050 is the level of release 0.5.0. Its nodes name their level when they ask for votes.
+	// LevelV050 is the level of release 0.5.0. Its nodes name their level when they ask for votes. It adds
+	// UserLearn.client, add_id and forget, UserPut.own, the records of tenants' removed users, Sparkplug births behind
+	// a prefix, and separate limits for the audit records of tenants' changes and publishes.
 	LevelV050 = 21
 )
 
@@ -80,7 +82,9 @@ const LevelRevocation = LevelV040
 // LevelOf returns the feature level that all members need before a command may be proposed, because an older
 // one would halt or diverge. what names the feature for a refusal, such as "a ban", and is empty for level 1.
 func LevelOf(item *logpb.Item) (level uint32, what string) {
-	level, what = levelOfKind(item)
+	if level, what = levelOfKind(item); level > LevelV040 {
+		return level, what
+	}
 	if item.Tenant != "" || item.By.GetTenant() != "" || item.GetAuditPut().GetBy().GetTenant() != "" {
 		return LevelV040, "a tenant"
 	}
@@ -150,6 +154,9 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		}
 		return 1, ""
 	case *logpb.Item_UserLearn:
+		if c := k.UserLearn; c != nil && (c.Client != nil || c.AddId != 0 || len(c.Forget) > 0) {
+			return LevelV050, "storing a backend's answer for one client ID"
+		}
 		if level, what := levelOfACL(&logpb.AclPut{Rules: k.UserLearn.GetOrigin().GetRules()}); level >= LevelV040 {
 			return level, what // An older node would ignore a backend's rule that denies joining a group.
 		}
@@ -266,6 +273,8 @@ func levelOfApply(c *logpb.Apply) uint32 {
 
 func levelOfUser(c *logpb.UserPut) (uint32, string) {
 	switch {
+	case c.GetOwn():
+		return LevelV050, "recording that a person has chosen a password"
 	case auth.IsFastHash(c.GetHash()):
 		return LevelV040, "the fast hash of a generated password"
 	case c.GetDeclared():

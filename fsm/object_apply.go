@@ -39,6 +39,8 @@ func (a *applier) applyDeclaredFile(actor string, c *logpb.Apply, r *Result) err
 		return err
 	}
 	a.recordApply(c)
+	a.inDeclaredFile = true
+	defer func() { a.inDeclaredFile = false }()
 	a.beginBulkChange(len(c.Changes))
 	var acls []*logpb.AclPut
 	for _, change := range c.Changes {
@@ -86,6 +88,7 @@ func (a *applier) endBulkChange() {
 
 func (st *state) buildPolicy(version uint64) *auth.Policy {
 	p := auth.NewPolicy(version, mapValues(st.users, userOf), mapValues(st.acls, aclOf))
+	p = p.WithClientLogins(st.eachClientLogin).WithFormerUsers(st.formerUsers)
 	return p.WithSparkplugAware(st.limits.SparkplugAware).WithTenants(st.tenants.forPolicy())
 }
 

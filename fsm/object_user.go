@@ -38,12 +38,16 @@ func (a *applier) applyUserPut(tenant string, c *logpb.UserPut, r *Result) error
 		c = &logpb.UserPut{Name: c.Name}
 	}
 	if c.Hash != nil && *c.Hash != u.Hash {
+		a.noteReplacedPassword(u, c)
+		a.forgetAllClientLogins(u.Name)
 		u.Hash, u.Scram, u.Passwords, u.Version = *c.Hash, c.Scram, nil, uint64(r.Pos)
 		if a.level >= LevelV040 { // An older member would keep the field.
 			u.PasswordSetAt = 0
 		}
-		if u.DeclaredHash = nil; c.Declared {
+		if c.Declared {
 			u.DeclaredHash = HashDigest(u.Hash)
+		} else if u.FileHash == "" {
+			u.DeclaredHash = nil
 		}
 		if u.Origin.GetSource() != auth.FromEnrolment {
 			u.Origin = nil // With an operator's password, the user no longer belongs to its backend.
@@ -81,6 +85,7 @@ func (a *applier) storeUserAndUpdatePolicy(u *logpb.User) {
 func (a *applier) storeUser(u *logpb.User) {
 	a.countTenantUser(a.users[u.Name], -1)
 	a.countTenantUser(u, 1)
+	a.forgetFormerUser(u.Name)
 	a.users[u.Name] = u
 	a.setProto(userKey(u), u)
 }
@@ -94,6 +99,8 @@ func (a *applier) applyUserRemove(c *logpb.UserRemove) error {
 	}
 	a.endLoginsOfUser(a.users[c.Name], nil)
 	a.countTenantUser(a.users[c.Name], -1)
+	a.rememberFormerUser(a.users[c.Name])
+	a.forgetAllClientLogins(c.Name)
 	a.del(userKey(a.users[c.Name]))
 	delete(a.users, c.Name)
 	a.disown(Object{KindUser, c.Name})
@@ -153,6 +160,14 @@ const (
 
 // applyUserLearn stores what an authentication backend, such as LDAP, has reported about a user.
 func (a *applier) applyUserLearn(tenant string, c *logpb.UserLearn, at session.Pos) error {
+	if len(c.Forget) > 0 {
+		a.forgetClientLogins(c.Name, c.Forget...)
+		a.emit(Event{Kind: EventPolicy})
+		return nil
+	}
+	if c.Client != nil {
+		return a.applyClientLearn(tenant, c, at)
+	}
 	old, u := a.users[c.Name], &logpb.User{Name: c.Name, Tenant: tenant}
 	if old != nil {
 		u = proto.CloneOf(old)
@@ -167,6 +182,7 @@ func (a *applier) applyUserLearn(tenant string, c *logpb.UserLearn, at session.P
 	}
 	switch {
 	case c.Hash != nil:
+		a.forgetAllClientLogins(u.Name)
 		u.Hash, u.Scram, u.Passwords, u.Version = *c.Hash, "", nil, uint64(at)
 	case c.Add != "" || c.Confirm != 0 || c.Drop != 0:
 		a.updateCachedPasswords(u, c, at)
@@ -183,13 +199,19 @@ func (a *applier) applyUserLearn(tenant string, c *logpb.UserLearn, at session.P
 	return nil
 }
 
-func (a *applier) updateCachedPasswords(u *logpb.User, c *logpb.UserLearn, at session.Pos) {
-	all := u.Passwords
-	if len(all) == 0 && u.Hash != "" {
-		all = []*logpb.Password{{Hash: u.Hash, Id: u.Version, CheckedAt: u.CheckedAt}}
+// cachedPasswords returns the passwords of a backend's user, which may be nil or from before LevelAccess.
+func cachedPasswords(u *logpb.User) []*logpb.Password {
+	if len(u.GetPasswords()) == 0 && u.GetHash() != "" {
+		return []*logpb.Password{{Hash: u.Hash, Id: u.Version, CheckedAt: u.CheckedAt}}
 	}
+	return u.GetPasswords()
+}
+
+func (a *applier) updateCachedPasswords(u *logpb.User, c *logpb.UserLearn, at session.Pos) {
+	all := cachedPasswords(u)
 	if c.Add != "" {
-		all = slices.Insert(all, 0, &logpb.Password{Hash: c.Add, Id: uint64(at), CheckedAt: a.now, ExpiresAt: c.ExpiresAt})
+		all = slices.DeleteFunc(all, func(p *logpb.Password) bool { return c.AddId != 0 && p.Id == c.AddId })
+		all = slices.Insert(all, 0, &logpb.Password{Hash: c.Add, Id: cmp.Or(c.AddId, uint64(at)), CheckedAt: a.now, ExpiresAt: c.ExpiresAt})
 	}
 	var valid, dropped []*logpb.Password
 	for _, p := range all {
@@ -217,14 +239,18 @@ func (a *applier) updateCachedPasswords(u *logpb.User, c *logpb.UserLearn, at se
 	}
 }
 
+func isSameGrant(a, b *logpb.Origin) bool {
+	grant := func(o *logpb.Origin) *logpb.Origin { return &logpb.Origin{Roles: o.GetRoles(), Rules: o.GetRules()} }
+	return proto.Equal(grant(a), grant(b))
+}
+
 // dropPasswordsOnPermissionChange drops u's other passwords if the HTTP backend grants different permissions
-// for one. Permissions belong to the user, so a read-only password could otherwise gain an administrator's.
+// for one. Permissions belong to the record, so a read-only password could otherwise gain an administrator's.
 func dropPasswordsOnPermissionChange(u *logpb.User, c *logpb.UserLearn, at session.Pos) {
-	grants := func(o *logpb.Origin) *logpb.Origin { return &logpb.Origin{Roles: o.GetRoles(), Rules: o.GetRules()} }
-	if c.Origin.GetSource() != auth.FromHTTP || c.Drop != 0 || proto.Equal(grants(u.Origin), grants(c.Origin)) {
+	if c.Origin.GetSource() != auth.FromHTTP || c.Drop != 0 || isSameGrant(u.Origin, c.Origin) {
 		return
 	}
-	id := cmp.Or(c.Confirm, uint64(at))
+	id := cmp.Or(c.Confirm, c.AddId, uint64(at))
 	if !slices.ContainsFunc(u.Passwords, func(p *logpb.Password) bool { return p.Id != id && p.Hash != "" }) {
 		return
 	}

@@ -32,6 +32,21 @@ func (st *state) lacksPasswordAge(u *logpb.User) bool {
 	return st.level >= LevelV040 && u.PasswordSetAt == 0 && u.Hash != "" && len(apiRolesOf(u)) > 0
 }
 
+// noteReplacedPassword keeps what mqcluster apply needs to leave a person's own password alone, before c replaces the
+// password of u: who chose the new one, and the hash of the one that the file gave.
+func (a *applier) noteReplacedPassword(u *logpb.User, c *logpb.UserPut) {
+	if a.reached < LevelV050 {
+		return
+	}
+	isManaged := a.owners[Object{KindUser, u.Name}] != "" && len(apiRolesOf(u)) > 0
+	switch u.OwnPassword = c.Own; {
+	case a.inDeclaredFile:
+		u.FileHash = ""
+	case u.FileHash == "" && (c.Own || isManaged):
+		u.FileHash = u.Hash
+	}
+}
+
 // startPasswordAges lets the age of the passwords that an earlier version stored count from now.
 func (a *applier) startPasswordAges() {
 	for _, name := range sortedKeys(a.users) {

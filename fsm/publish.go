@@ -91,8 +91,8 @@ func (a *applier) publishMessage(topic *topics.Topic[topicMatch], p session.Pos,
 		a.enqueue(p, m, filters)
 	}
 	a.emit(e)
-	if a.limits.needsCertificate(m.Topic) && !from.will {
-		a.publishCertificate(m, from)
+	if certificate := a.visible.certificateTopic(m.Topic); certificate != "" && !from.will {
+		a.publishCertificate(certificate, m, from)
 	}
 	return len(plain)+len(e.Picks) > 0
 }

@@ -63,7 +63,7 @@ func (a *applier) publishWill(client, user string, w *logpb.Will) {
 	}
 	of, state := auth.StateOf(topic)
 	own := state && of == id && a.level >= LevelHandover // a bridge's own state topic needs no rule
-	canPublish := (*auth.Rights).MayPublish
+	canPublish := (*auth.Rights).MayPublishLater
 	if a.level < LevelOrder && tenant == nil {
 		canPublish = (*auth.Rights).MayPublishByName // A JWT can carry a $+ rule at any feature level.
 	}

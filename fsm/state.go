@@ -20,6 +20,9 @@ type state struct {
 
 	objectRecords
 
+	clientLogins map[string]map[string]*logpb.User // by user and auth.LoginKey
+	formerUsers  map[string]string                 // the tenants of removed users, by user name
+
 	sessions    map[string]*sess
 	parkedWills map[parkedWillKey]*logpb.Former
 	filters     map[string]*filter // of non-shared subscriptions, by text
@@ -35,7 +38,8 @@ type state struct {
 	deviceAudit []auditRef          // the same for records that devices cause
 	loginAudit  []auditRef          // the same for dashboard logins
 	frequent    frequentAudit
-	tenantAudit frequentAudit // the records of what tenants' administrators did
+	tenantAudit frequentAudit // the records of the changes that tenants' administrators made
+	tenantUse   frequentAudit // the same for their API publishes and denied requests
 	secrets     map[string][]byte
 	wallOffsets []wallOffset // the oldest first; never changed in place
 	limits      Limits       // parsed from the settings
@@ -179,6 +183,8 @@ func newState(node string) *state {
 	count := new(queueTotals)
 	return &state{
 		objectRecords: newObjectRecords(),
+		clientLogins:  map[string]map[string]*logpb.User{},
+		formerUsers:   map[string]string{},
 		pendingGroups: map[string]int64{},
 		usage:         map[string][]*logpb.UsageDay{},
 

@@ -28,6 +28,7 @@ const (
 	keyExpiry       = 'e' // ms, topic key
 	keyDelayed      = 'l' // due wall time in ms, pos
 	keyUser         = 'u' // name
+	keyClientLogin  = 'I' // name of the user, 0, auth.LoginKey
 	keyACL          = 'a' // subject
 	keyToken        = 't' // id
 	keyAPIToken     = 'y' // id
@@ -75,6 +76,7 @@ const (
 	keyTenantAPIToken = 0xE3 // as keyAPIToken
 	keyTenantRetained = 0xE4 // name of the tenant
 	keyTenantUsage    = 0xE5 // name of the tenant, 0, day
+	keyFormerUser     = 0xE6 // name of a tenant's removed user
 )
 
 // recordKind describes the Pebble records whose keys begin with the same byte: how they are validated, loaded
@@ -157,6 +159,12 @@ func kindOf(prefix byte) recordKind {
 	case keyUser:
 		return recordKind{name: "user", decode: decodeProto[logpb.User], count: func(c *Contents) *int { return &c.Users },
 			load: func(st *state, k string, v any) { st.users[k] = v.(*logpb.User) }}
+	case keyClientLogin:
+		return recordKind{name: "login of user and client", hasClient: true, decode: decodeProto[logpb.User],
+			load: func(st *state, k string, v any) { st.loadClientLogin(k, v.(*logpb.User)) }}
+	case keyFormerUser:
+		return recordKind{name: "tenant of removed user", decode: decodeText,
+			load: func(st *state, k string, v any) { st.formerUsers[k] = v.(string) }}
 	case keyACL:
 		return recordKind{name: "rules of", decode: decodeProto[logpb.Acl], count: func(c *Contents) *int { return &c.ACLs },
 			load: func(st *state, k string, v any) { st.acls[k] = v.(*logpb.Acl) }}

@@ -32,9 +32,12 @@ type tape struct {
 	level  uint32 // of nodes that come up
 }
 
-func newTape(t testing.TB) *tape {
+func newTape(t testing.TB) *tape { return newTapeAt(t, Level) }
+
+// newTapeAt is newTape for members of an older feature level.
+func newTapeAt(t testing.TB, level uint32) *tape {
 	t.Helper()
-	r := &tape{t: t, fs: vfs.NewMem(), stamp: 1_000_000, level: Level, packs: map[string]uint64{}, inc: map[string]uint64{}}
+	r := &tape{t: t, fs: vfs.NewMem(), stamp: 1_000_000, level: level, packs: map[string]uint64{}, inc: map[string]uint64{}}
 	r.store = r.open(r.fs)
 	r.up("a")
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "b", Store: "store-b"}}})

@@ -126,6 +126,8 @@ func (a *applier) removeTenantDelayed(tenant string) (found bool) {
 	return len(positions) > 0
 }
 
+func (st *state) wasUsed(t *Tenant) bool { return t.HadSession || len(st.usage[t.Name]) > 0 }
+
 // finishTenantRemoval deletes the retained messages. If the tenant was ever used, its record stays and keeps the name and
 // the prefix from a successor, which could read its recorded messages and timelines.
 func (a *applier) finishTenantRemoval(t *Tenant) {
@@ -136,7 +138,7 @@ func (a *applier) finishTenantRemoval(t *Tenant) {
 	t.counts.retained.set(0)
 	a.disown(Object{KindTenant, t.Name})
 	var rec *logpb.Tenant
-	if t.HadSession || len(a.usage[t.Name]) > 0 {
+	if a.wasUsed(t) {
 		rec = proto.CloneOf(t.Tenant)
 		rec.Removed = true
 	}

@@ -165,6 +165,27 @@ func TestTenantRemovalLeavesOnlyItsRecordAndUsage(t *testing.T) {
 	r.mustApply(tenantItem("typo", nil))
 }
 
+func TestRemovedUsersNameStaysItsTenants(t *testing.T) {
+	r := newTape(t)
+	r.mustApply(tenantItem("acme", nil))
+	for _, name := range []string{"meter", "acme.m", "reused"} {
+		r.mustApply(tenantUser("acme", name))
+		r.mustApply(&logpb.Item{Kind: &logpb.Item_UserRemove{UserRemove: &logpb.UserRemove{Name: name}}})
+	}
+	r.mustApply(tenantUser("", "reused"))
+	r.mustApply(&logpb.Item{Kind: &logpb.Item_UserRemove{UserRemove: &logpb.UserRemove{Name: "reused"}}})
+	r.mustApply(tenantItem("unused", nil))
+	r.mustApply(tenantUser("unused", "unused.m"))
+	r.removeTenant("unused")
+	for s := range r.beforeAndAfterRestart {
+		for name, want := range map[string]string{"meter": "acme", "acme.m": "acme", "acme.new": "acme", "unused.m": "unused", "reused": "", "acme": ""} {
+			if got := s.Policy().TenantOfName(name); got != want {
+				t.Errorf("%s is a name of %q, want %q", name, got, want)
+			}
+		}
+	}
+}
+
 func TestFloodCostsOnlyItsTenant(t *testing.T) {
 	for _, quota := range []int64{40_000, 0} {
 		r := newTape(t)

@@ -43,7 +43,8 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		SeparateCopies: n.store.SeparateCopies,
 		CanDelay:       n.store.CanDelay,
 
-		Tenants: n.store.Tenants, TenantOf: n.access.TenantOf, CheckTenantClient: n.store.CheckTenantClient,
+		Tenants: n.store.Tenants, OwnerOf: n.access.OwnerOf, CheckTenantClient: n.store.CheckTenantClient,
+		TenantOfName:  func(user string) string { return n.store.Policy().TenantOfName(user) },
 		OnTenantQuota: func(tenant, quota string) { n.operator.Tenants.CountRefusals(tenant, quota, 1) },
 
 		Bridge: func(props []codec.UserProperty) ([]codec.UserProperty, func(*session.Message) bool) {

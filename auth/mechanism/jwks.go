@@ -18,6 +18,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -49,6 +50,8 @@ type KeySetConfig struct {
 	CAs *x509.CertPool
 	// Refresh is the interval at which the keys are reloaded.
 	Refresh time.Duration
+	// OnWithdrawn, if set, is called after a reload has removed a key. It must not block.
+	OnWithdrawn func()
 }
 
 // ValidKeysURL checks that a URL is safe to fetch keys from: it uses https, or http to a loopback address.
@@ -189,7 +192,11 @@ func (k *KeySet) refresh(ctx context.Context) error {
 	if !k.loaded || len(all) != len(k.all) {
 		k.log.Info("loaded the JWT issuer's keys", "keys", len(all))
 	}
+	previous := k.all
 	k.all, k.loaded = all, true
+	if k.cfg.OnWithdrawn != nil && slices.ContainsFunc(previous, func(old issuerKey) bool { return !k.hasLocked(old.public) }) {
+		k.cfg.OnWithdrawn()
+	}
 	k.recordSeenKeys()
 	if now := strings.Join(warnings, "; "); now != k.lastWarnings {
 		k.lastWarnings = now

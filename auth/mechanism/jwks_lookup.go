@@ -45,6 +45,21 @@ func (k *KeySet) findOrReload(ctx context.Context, id, alg string) (jwt.Verifica
 	return found, err
 }
 
+// Has reports whether the issuer still publishes a key, such as Token.Key. It does not wait for a reload.
+func (k *KeySet) Has(key crypto.PublicKey) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.hasLocked(key)
+}
+
+func (k *KeySet) hasLocked(key crypto.PublicKey) bool {
+	return slices.ContainsFunc(k.all, func(one issuerKey) bool { return one.is(key) })
+}
+
+func (one issuerKey) is(key crypto.PublicKey) bool {
+	return one.public.(interface{ Equal(crypto.PublicKey) bool }).Equal(key) // Every standard public key has Equal.
+}
+
 // recordSeenKeys adds the loaded keys to seen, so that a withdrawn key is recognised. The caller holds mu.
 func (k *KeySet) recordSeenKeys() {
 	for _, one := range k.all {
@@ -62,9 +77,7 @@ func (k *KeySet) findLoaded(id, alg string) (found jwt.VerificationKeySet, err e
 		return found, ErrNoKeys
 	}
 	for _, one := range k.all {
-		same := func(other jwt.VerificationKey) bool {
-			return one.public.(interface{ Equal(crypto.PublicKey) bool }).Equal(other) // every standard public key has Equal
-		}
+		same := func(other jwt.VerificationKey) bool { return one.is(other) }
 		if one.alg == alg && (id == "" || one.id == id) && !slices.ContainsFunc(found.Keys, same) {
 			found.Keys = append(found.Keys, one.public)
 		}

@@ -3,8 +3,10 @@ package mechanism
 import (
 	"bytes"
 	"context"
+	"crypto"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -51,6 +53,8 @@ type Token struct {
 	// Tenant is "" for the park. TenantMissing means that the token lacks the claim that should name it.
 	Tenant        string
 	TenantMissing bool
+	// Key is the issuer's key that verified the signature.
+	Key crypto.PublicKey
 }
 
 // TokenVerifier verifies JWTs. It is safe for concurrent use.
@@ -102,9 +106,11 @@ func (t *TokenVerifier) Verify(ctx context.Context, token []byte) (Token, error)
 		return Token{}, fmt.Errorf("%w: the JWT is %d bytes long, but the limit is %d", auth.ErrProof, len(token), maxTokenSize)
 	}
 	claims := jwt.MapClaims{}
-	_, err := t.parser.ParseWithClaims(string(token), claims, func(tok *jwt.Token) (any, error) {
+	var candidates jwt.VerificationKeySet
+	parsed, err := t.parser.ParseWithClaims(string(token), claims, func(tok *jwt.Token) (_ any, err error) {
 		kid, _ := tok.Header["kid"].(string)
-		return t.keys.findOrReload(ctx, kid, tok.Method.Alg())
+		candidates, err = t.keys.findOrReload(ctx, kid, tok.Method.Alg())
+		return candidates, err
 	})
 	switch {
 	case errors.Is(err, ErrNoKeys):
@@ -118,7 +124,19 @@ func (t *TokenVerifier) Verify(ctx context.Context, token []byte) (Token, error)
 	if err != nil {
 		return Token{}, fmt.Errorf("%w: the JWT was rejected: %w", auth.ErrProof, err)
 	}
+	out.Key = signerOf(parsed, candidates.Keys)
 	return out, nil
+}
+
+// signerOf returns the one of several keys with the same ID that has signed a verified token.
+func signerOf(token *jwt.Token, keys []jwt.VerificationKey) crypto.PublicKey {
+	signed := token.Raw[:strings.LastIndexByte(token.Raw, '.')]
+	for _, key := range keys[1:] {
+		if token.Method.Verify(signed, token.Signature, key) == nil {
+			return key
+		}
+	}
+	return keys[0]
 }
 
 // tokenFromClaims extracts the user, expiry, rules and roles from claims whose signature has been verified.

@@ -207,7 +207,7 @@ func TestTokens(t *testing.T) {
 			if left := time.Until(got.Expires); left > time.Minute+6*time.Second {
 				t.Errorf("it counts for %v", left)
 			}
-			got.Expires = time.Time{}
+			got.Expires, got.Key = time.Time{}, nil
 			if diff := cmp.Diff(tt.want, got); diff != "" {
 				t.Error(diff)
 			}

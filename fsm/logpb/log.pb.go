@@ -2912,7 +2912,9 @@ type UserPut struct {
 	// The operator chose to give the user no password, so no authentication backend may supply one.
 	NoPassword bool `protobuf:"varint,13,opt,name=no_password,json=noPassword,proto3" json:"no_password,omitempty"`
 	// The hash was given in a file of mqcluster apply: see User.declared_hash.
-	Declared      bool `protobuf:"varint,14,opt,name=declared,proto3" json:"declared,omitempty"`
+	Declared bool `protobuf:"varint,14,opt,name=declared,proto3" json:"declared,omitempty"`
+	// The person has chosen this password: see User.own_password.
+	Own           bool `protobuf:"varint,15,opt,name=own,proto3" json:"own,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3045,6 +3047,13 @@ func (x *UserPut) GetDeclared() bool {
 	return false
 }
 
+func (x *UserPut) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
+}
+
 // Quota limits what a user's clients may use. 0 means that the user has no limit of its own.
 type Quota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3150,7 +3159,13 @@ type UserLearn struct {
 	Confirm uint64 `protobuf:"varint,6,opt,name=confirm,proto3" json:"confirm,omitempty"` // Password.id of one that the backend has accepted again
 	Drop    uint64 `protobuf:"varint,7,opt,name=drop,proto3" json:"drop,omitempty"`       // Password.id of one that the backend has refused
 	// When the backend's approval of the added or confirmed password expires: wall time, ms; 0: not given.
-	ExpiresAt     int64 `protobuf:"varint,8,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	ExpiresAt int64 `protobuf:"varint,8,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
+	// The report is about the user's logins with one client ID, in the form of auth.LoginKey, and not about all of them.
+	Client *string `protobuf:"bytes,9,opt,name=client,proto3,oneof" json:"client,omitempty"`
+	// The Password.id of add, if another client of the user has the same password; 0: the position of this command.
+	AddId uint64 `protobuf:"varint,10,opt,name=add_id,json=addId,proto3" json:"add_id,omitempty"`
+	// The clients whose logins are deleted. If there are any, the other fields but name are ignored.
+	Forget        []string `protobuf:"bytes,11,rep,name=forget,proto3" json:"forget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3239,6 +3254,27 @@ func (x *UserLearn) GetExpiresAt() int64 {
 		return x.ExpiresAt
 	}
 	return 0
+}
+
+func (x *UserLearn) GetClient() string {
+	if x != nil && x.Client != nil {
+		return *x.Client
+	}
+	return ""
+}
+
+func (x *UserLearn) GetAddId() uint64 {
+	if x != nil {
+		return x.AddId
+	}
+	return 0
+}
+
+func (x *UserLearn) GetForget() []string {
+	if x != nil {
+		return x.Forget
+	}
+	return nil
 }
 
 // Origin describes a user that comes from an authentication backend or an enrolment, not from an operator.
@@ -7121,7 +7157,11 @@ type User struct {
 	// counts as unchanged, and is cleared when the password changes.
 	DeclaredHash []byte `protobuf:"bytes,14,opt,name=declared_hash,json=declaredHash,proto3" json:"declared_hash,omitempty"`
 	// For a user with an api-* role: the wall time in ms from which the age of its password counts; 0: unknown.
-	PasswordSetAt int64  `protobuf:"varint,15,opt,name=password_set_at,json=passwordSetAt,proto3" json:"password_set_at,omitempty"`
+	PasswordSetAt int64 `protobuf:"varint,15,opt,name=password_set_at,json=passwordSetAt,proto3" json:"password_set_at,omitempty"`
+	// The person has changed the password since an operator or a file last set it.
+	OwnPassword bool `protobuf:"varint,16,opt,name=own_password,json=ownPassword,proto3" json:"own_password,omitempty"`
+	// For a person: the hash of the last password that a declarative file may have given, once it has been replaced.
+	FileHash      string `protobuf:"bytes,17,opt,name=file_hash,json=fileHash,proto3" json:"file_hash,omitempty"`
 	Tenant        string `protobuf:"bytes,30,opt,name=tenant,proto3" json:"tenant,omitempty"` // empty for the park
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7260,6 +7300,20 @@ func (x *User) GetPasswordSetAt() int64 {
 		return x.PasswordSetAt
 	}
 	return 0
+}
+
+func (x *User) GetOwnPassword() bool {
+	if x != nil {
+		return x.OwnPassword
+	}
+	return false
+}
+
+func (x *User) GetFileHash() string {
+	if x != nil {
+		return x.FileHash
+	}
+	return ""
 }
 
 func (x *User) GetTenant() string {
@@ -8714,7 +8768,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05state\x18\x03 \x01(\rR\x05state\x123\n" +
 	"\amessage\x18\x04 \x01(\v2\x19.mqcluster.log.v1.MessageR\amessage\x12\x12\n" +
 	"\x04copy\x18\x05 \x01(\rR\x04copy\x12-\n" +
-	"\x06copies\x18\x06 \x03(\v2\x15.mqcluster.log.v1.OutR\x06copies\"\xbe\x03\n" +
+	"\x06copies\x18\x06 \x03(\v2\x15.mqcluster.log.v1.OutR\x06copies\"\xd0\x03\n" +
 	"\aUserPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\x04hash\x18\x02 \x01(\tH\x00R\x04hash\x88\x01\x01\x12\x1f\n" +
@@ -8732,7 +8786,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"expires_at\x18\f \x01(\x03H\x02R\texpiresAt\x88\x01\x01\x12\x1f\n" +
 	"\vno_password\x18\r \x01(\bR\n" +
 	"noPassword\x12\x1a\n" +
-	"\bdeclared\x18\x0e \x01(\bR\bdeclaredB\a\n" +
+	"\bdeclared\x18\x0e \x01(\bR\bdeclared\x12\x10\n" +
+	"\x03own\x18\x0f \x01(\bR\x03ownB\a\n" +
 	"\x05_hashB\v\n" +
 	"\t_disabledB\r\n" +
 	"\v_expires_at\"\xef\x01\n" +
@@ -8744,7 +8799,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vpacket_size\x18\x05 \x01(\rR\n" +
 	"packetSize\x12\x1a\n" +
 	"\binflight\x18\x06 \x01(\rR\binflight\x12!\n" +
-	"\ftopic_levels\x18\a \x01(\rR\vtopicLevels\"\xec\x01\n" +
+	"\ftopic_levels\x18\a \x01(\rR\vtopicLevels\"\xc3\x02\n" +
 	"\tUserLearn\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x17\n" +
@@ -8754,8 +8809,13 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\aconfirm\x18\x06 \x01(\x04R\aconfirm\x12\x12\n" +
 	"\x04drop\x18\a \x01(\x04R\x04drop\x12\x1d\n" +
 	"\n" +
-	"expires_at\x18\b \x01(\x03R\texpiresAtB\a\n" +
-	"\x05_hash\"\xb4\x01\n" +
+	"expires_at\x18\b \x01(\x03R\texpiresAt\x12\x1b\n" +
+	"\x06client\x18\t \x01(\tH\x01R\x06client\x88\x01\x01\x12\x15\n" +
+	"\x06add_id\x18\n" +
+	" \x01(\x04R\x05addId\x12\x16\n" +
+	"\x06forget\x18\v \x03(\tR\x06forgetB\a\n" +
+	"\x05_hashB\t\n" +
+	"\a_client\"\xb4\x01\n" +
 	"\x06Origin\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12,\n" +
@@ -9085,7 +9145,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05began\x18\xaa\x01 \x01(\x04R\x05began\".\n" +
 	"\x06Replay\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\fR\x05after\"\x8a\x04\n" +
+	"\x05after\x18\x02 \x01(\fR\x05after\"\xca\x04\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\tR\x04hash\x12\x1a\n" +
@@ -9105,7 +9165,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"noPassword\x128\n" +
 	"\tpasswords\x18\r \x03(\v2\x1a.mqcluster.log.v1.PasswordR\tpasswords\x12#\n" +
 	"\rdeclared_hash\x18\x0e \x01(\fR\fdeclaredHash\x12&\n" +
-	"\x0fpassword_set_at\x18\x0f \x01(\x03R\rpasswordSetAt\x12\x16\n" +
+	"\x0fpassword_set_at\x18\x0f \x01(\x03R\rpasswordSetAt\x12!\n" +
+	"\fown_password\x18\x10 \x01(\bR\vownPassword\x12\x1b\n" +
+	"\tfile_hash\x18\x11 \x01(\tR\bfileHash\x12\x16\n" +
 	"\x06tenant\x18\x1e \x01(\tR\x06tenant\"l\n" +
 	"\bPassword\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\tR\x04hash\x12\x0e\n" +

@@ -94,7 +94,10 @@ func SplitSubject(stored string) (tenant, short string) {
 	return "", stored
 }
 
-// SplitGroup returns the tenant and the short name of a share group.
+// Group returns the stored name of a tenant's share group.
+func Group(tenant, short string) string { return "$" + tenant + ":" + short }
+
+// SplitGroup is the inverse of Group. For a group of the park, tenant is "".
 func SplitGroup(stored string) (tenant, short string) {
 	if rest, ok := strings.CutPrefix(stored, "$"); ok {
 		if tenant, short, ok := strings.Cut(rest, ":"); ok && isName(tenant) {

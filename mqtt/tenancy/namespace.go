@@ -85,7 +85,7 @@ func (n *Namespace) Filter(short string) string {
 		inner = n.Topic(inner)
 	}
 	if shared {
-		return "$share/$" + n.Name + ":" + group + "/" + replay + inner
+		return "$share/" + Group(n.Name, group) + "/" + replay + inner
 	}
 	return replay + inner
 }

@@ -32,6 +32,14 @@ type authResult struct {
 	expires time.Time
 }
 
+// asClient returns u as its backend has answered for the client ID of this login.
+func (e *authResult) asClient(policy *auth.Policy, u auth.User) auth.User {
+	if e.login == nil {
+		return u
+	}
+	return policy.AsClient(u, e.login.ClientID)
+}
+
 // accessState is a point-in-time view of users, bans and revocations, for checking connections.
 type accessState struct {
 	now       time.Time
@@ -44,18 +52,29 @@ type accessState struct {
 	isRevokedByCRL func(*config.Listener, []*x509.Certificate) bool
 	// isTrusted is nil unless the trusted CAs have changed since the TLS handshakes.
 	isTrusted func(*x509.Certificate) bool
-	backends  []string // auth.sources.order
+	// jwtKeys are the issuer's current keys, and may be nil.
+	jwtKeys        *mechanism.KeySet
+	backends       []string // auth.sources.order
+	jwtNamesTenant bool     // auth.jwt.tenant_claim is set
+}
+
+// policyState returns the part of the access state that can be checked without blocking, even while the store is locked.
+func (s *shared) policyState() accessState {
+	return accessState{
+		now: time.Now(), policy: s.store.Policy(), bans: s.store.Bans(), isRevoked: s.store.Revoked,
+		backends: s.cfg().Auth.Sources.Order, jwtNamesTenant: s.jwtNamesTenant,
+	}
 }
 
 func (a *Authenticator) accessState() accessState {
-	return accessState{
-		now: time.Now(), policy: a.store.Policy(), bans: a.store.Bans(), backends: a.cfg().Auth.Sources.Order,
-		isRevoked: a.store.Revoked, checkUnrecorded: a.checkUnrecorded, isRevokedByCRL: a.isRevokedByCRL,
-	}
+	f := a.policyState()
+	f.checkUnrecorded, f.isRevokedByCRL, f.jwtKeys = a.checkUnrecorded, a.isRevokedByCRL, a.jwtKeys
+	return f
 }
 
 var (
 	errTokenExpired  = fmt.Errorf("%w: the JWT has expired", auth.ErrProof)
+	errKeyWithdrawn  = fmt.Errorf("%w: the issuer has withdrawn the key that signed the JWT", auth.ErrProof)
 	errLoginExpired  = fmt.Errorf("%w: the expiry time that the backend set for this login has passed", auth.ErrSource)
 	errCertExpired   = fmt.Errorf("%w: the certificate has expired: issue a new one with mqcluster cert issue", auth.ErrProof)
 	errCertRevoked   = fmt.Errorf("%w: the certificate was revoked: issue a new one with mqcluster cert issue", auth.ErrProof)
@@ -73,7 +92,7 @@ func errBackendNotListed(u auth.User) error {
 // checkAccess returns why an MQTT connection has no access, or else when its access expires (zero is never).
 func (f accessState) checkAccess(p *connRecord) (until time.Time, err error) {
 	if until, err = f.checkIdentity(p); err == nil && p.admitted {
-		err = f.checkTenant(p)
+		err = f.checkOwner(p)
 	}
 	if err != nil {
 		return until, err
@@ -113,6 +132,9 @@ func (f accessState) checkIdentity(p *connRecord) (until time.Time, err error) {
 		if until = earlier(until, p.token.Expires); !f.now.Before(p.token.Expires) {
 			return until, errTokenExpired
 		}
+		if f.jwtKeys != nil && !f.jwtKeys.Has(p.token.Key) {
+			return until, errKeyWithdrawn
+		}
 	}
 	if until = earlier(until, p.expires); hasExpired(p.expires, f.now) {
 		return until, errLoginExpired
@@ -135,7 +157,7 @@ func (f accessState) checkIdentity(p *connRecord) (until time.Time, err error) {
 			}
 		}
 	}
-	return earlier(until, u.Expires), f.checkUser(u, p.authResult)
+	return earlier(until, u.Expires), f.checkUser(p.asClient(f.policy, u), p.authResult)
 }
 
 // checkUserActive returns an error if the user is disabled or has expired.
@@ -162,6 +184,8 @@ func (f accessState) checkUser(u auth.User, e authResult) error {
 	case u.Borrowed() && !listed:
 		return errBackendNotListed(u)
 	case !u.StillAccepts(e.version, e.passwordID):
+		return errOldPassword
+	case u.Source == auth.FromHTTP && u.Hash == "": // Without its own login, it would get another client's permissions.
 		return errOldPassword
 	}
 	return nil

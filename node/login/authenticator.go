@@ -64,6 +64,8 @@ type shared struct {
 	verifier *auth.Verifier
 	cache    *auth.Memory
 	guard    *abuseGuard
+
+	jwtNamesTenant bool // auth.jwt.tenant_claim is set
 }
 
 // Authenticator authenticates a node's MQTT clients and API callers, and disconnects clients that lose access.
@@ -208,7 +210,7 @@ func (a *Authenticator) completeLogin(ctx context.Context, c broker.Credentials,
 		}
 	}
 	if e.login != nil {
-		e.expires = passwordExpiry(a.store.User(e.user), e.passwordID)
+		e.expires = passwordExpiry(a.Backends.storedAnswer(e), e.passwordID)
 		if s := a.Backends.backendOf(e.user); s != nil {
 			s.RememberLogin(*e.login)
 		}

@@ -35,8 +35,17 @@ type loginRequest struct {
 	Insist bool `json:"insist,omitempty"`
 }
 
-func (q loginRequest) dedupKey() string {
-	return fmt.Sprint(q.Version, q.Insist, sha256.Sum256(q.Password), q.User)
+// dedupKey returns a key that is equal for requests which get the same answer. Only an HTTP backend sees the client ID.
+func (b *Backends) dedupKey(q loginRequest) string {
+	client := ""
+	if slices.ContainsFunc(b.candidatesFor(b.store.Policy().Find(q.User)), func(s *backend.Backend) bool { return s.Name == auth.FromHTTP }) {
+		if u, _ := b.findUser(q.User, q.ClientID); u.PerClient {
+			client = q.ClientID // Even an assigned ID may get a login of its own.
+		} else {
+			client = auth.LoginKey(q.ClientID)
+		}
+	}
+	return fmt.Sprintf("%d %t %x %q %q", q.Version, q.Insist, sha256.Sum256(q.Password), q.User, client)
 }
 
 // loginResponse is the result of a loginRequest. Without a Refusal, the user changed at the Raft log position
@@ -46,7 +55,7 @@ type loginResponse struct {
 	Proved  bool   `json:"proved,omitempty"`
 	// User is the name as the backend spells it. Nodes below feature level 13 omit it.
 	User string `json:"user,omitempty"`
-	// Confirmed is the Raft log position at which an already stored password got a new alias.
+	// Confirmed is the Raft log position at which an already stored password got a new alias or another client.
 	Confirmed uint64 `json:"confirmed,omitempty"`
 	Refusal   string `json:"refusal,omitempty"`
 	Denied    bool   `json:"denied,omitempty"`
@@ -121,7 +130,7 @@ func (b *Backends) serveLogin(ctx context.Context, q loginRequest) (loginRespons
 		return loginResponse{}, errors.New("this node has no authentication backend, or cannot reach one") // the caller may have better luck
 	}
 	select {
-	case r := <-b.inFlight.DoChan(q.dedupKey(), func() (any, error) { return b.queryInOrder(q), nil }):
+	case r := <-b.inFlight.DoChan(b.dedupKey(q), func() (any, error) { return b.queryInOrder(q), nil }):
 		return r.Val.(loginResponse), nil
 	case <-ctx.Done():
 		return loginResponse{}, ctx.Err()
@@ -131,7 +140,7 @@ func (b *Backends) serveLogin(ctx context.Context, q loginRequest) (loginRespons
 // queryInOrder tries the backends in order, and stores the login at the first that accepts it. The result is
 // Denied only if all of them refuse: one that is unavailable might have accepted.
 func (b *Backends) queryInOrder(q loginRequest) (v loginResponse) {
-	u, known := b.store.Policy().Find(q.User)
+	u, known := b.findUser(q.User, q.ClientID)
 	if u.LastChange() > q.Version && !q.Insist {
 		return loginResponse{Version: u.LastChange()}
 	}
@@ -181,6 +190,9 @@ func (b *Backends) storeLogin(backendName, name string, q loginRequest, account 
 	if err != nil {
 		return v, err
 	}
+	if err := b.store.Tenants().Get(tenant).CheckUsers(1); err != nil && !known {
+		return v, err // Apply would refuse it too, but only after a hash and a proposal for each retry.
+	}
 	learn := newUserLearn(u, backendName, g)
 	if learn.Name = name; multiple {
 		learn.ExpiresAt = expiryMillis(account)
@@ -194,17 +206,30 @@ func (b *Backends) storeLogin(backendName, name string, q loginRequest, account 
 			return loginResponse{Proved: true, Version: id, User: name, Confirmed: uint64(at)}, err
 		}
 	}
-	hash, err := b.verifier.Hash(b.ctx, q.Password)
-	if err != nil {
+	return b.storePassword(tenant, learn, q, g)
+}
+
+// storePassword proposes learn with the password of q.
+func (b *Backends) storePassword(tenant string, learn *logpb.UserLearn, q loginRequest, g auth.Grant) (v loginResponse, err error) {
+	auditDetail := "a password, " + g.String()
+	p, err := b.hashPassword(learn.Origin.Source, learn.Name, q.Password)
+	switch {
+	case err != nil:
 		return v, err
+	case b.storesPerClient(learn.Origin.Source):
+		learn.Add, learn.AddId, learn.Client = p.Hash, p.ID, new(b.newLoginKey(learn.Name, q.ClientID, g))
+		auditDetail += fmt.Sprintf(", for client %.256q", q.ClientID)
+	case learn.Origin.Source != auth.FromBroker && b.cluster.HasLevel(fsm.LevelAccess):
+		learn.Add = p.Hash
+	default:
+		learn.Hash = &p.Hash
 	}
-	if multiple {
-		learn.Add = hash
-	} else {
-		learn.Hash = &hash
+	at, err := b.proposeUserLearn(tenant, learn, auditDetail)
+	if p.ID = cmp.Or(p.ID, uint64(at)); err == nil && learn.Client != nil {
+		b.cache.Remember(learn.Name, p.ID, q.Password)
+		b.lastStored.Add(learn.Name, p)
 	}
-	at, err := b.proposeUserLearn(tenant, learn, "a password, "+g.String())
-	return loginResponse{Proved: true, Version: uint64(at), User: name}, err
+	return loginResponse{Proved: true, Version: p.ID, User: learn.Name, Confirmed: uint64(at)}, err
 }
 
 func newUserLearn(u auth.User, backendName string, g auth.Grant) *logpb.UserLearn {

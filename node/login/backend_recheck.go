@@ -69,12 +69,15 @@ func (b *Backends) confirmAccess(ctx context.Context, e authResult) (time.Time, 
 	if s == nil || e.passwordID == 0 && !s.CanLookup() {
 		return time.Now(), nil
 	}
-	record := b.store.User(e.user)
+	record := b.storedAnswer(e)
 	if errors.Is(s.DownReason(), backend.ErrAcceptsAll) && e.passwordID != 0 && record.GetPasswords() == nil {
 		// Below feature level 13, passwords were stored without a probe, so anyone may have set this one.
 		return e.confirmed, fmt.Errorf("%w: authentication backend %s: %w", auth.ErrUnavailable, s.Name, backend.ErrAcceptsAll)
 	}
 	accepted, maxAgeFrom := lastConfirmations(record, e, b.store.Wall)
+	if e.login != nil && record.GetName() != "" && b.storesPerClient(s.Name) { // The answer was for any client of the user.
+		accepted, maxAgeFrom = e.confirmed, accepted
+	}
 	expired := hasExpired(passwordExpiry(record, e.passwordID), time.Now())
 	if time.Since(accepted) < responseTTL(c) && record.GetOrigin().GetRefusal() == "" && !expired {
 		return accepted, nil
@@ -87,14 +90,7 @@ func (b *Backends) confirmAccess(ctx context.Context, e authResult) (time.Time, 
 	}
 	err := s.DownReason()
 	if err == nil {
-		// The request outlives a login that stops waiting, so a late refusal still closes the connection.
-		answer := b.inFlight.DoChan(fmt.Sprint("again ", e.login != nil, e.passwordID, " ", e.user), func() (any, error) { return nil, b.recheckUser(s, e) })
-		select {
-		case r := <-answer:
-			err = r.Err
-		case <-time.After(c.Timeout):
-			err = fmt.Errorf("no response within %v", c.Timeout)
-		case <-ctx.Done():
+		if err = b.awaitRecheck(ctx, s, e); ctx.Err() != nil {
 			return accepted, context.Cause(ctx)
 		}
 	}
@@ -160,10 +156,51 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// recheckUser queries the backend about a stored user, and proposes the result: a confirmation, a refusal of
-// the account, or the removal of one password.
-func (b *Backends) recheckUser(s *backend.Backend, e authResult) (err error) {
-	u, _ := b.store.Policy().User(e.user)
+// pendingRefusal has the result of enforceRefusal once done is closed.
+type pendingRefusal struct {
+	done chan struct{}
+	err  error
+}
+
+// awaitRecheck asks the backend about a login again, and waits up to auth.sources.timeout for its answer. The request
+// outlives a login that stops waiting, so a late refusal still closes the connection. After a refusal that arrives in
+// time, it also waits for the check whether the backend refuses everyone, which has its own limit.
+func (b *Backends) awaitRecheck(ctx context.Context, s *backend.Backend, e authResult) error {
+	key, timeout := fmt.Sprintf("again %t %d %q", e.login != nil, e.passwordID, e.user), b.cfg().Auth.Sources.Timeout
+	if e.login != nil && s.Name == auth.FromHTTP {
+		key += b.loginKeyOf(e)
+	}
+	answer := b.inFlight.DoChan(key, func() (any, error) {
+		policy := b.store.Policy()
+		u, _ := policy.User(e.user)
+		u = e.asClient(policy, u)
+		err := b.recheckUser(s, u, e)
+		if !errors.Is(err, backend.ErrDenied) {
+			return nil, err
+		}
+		refusal := &pendingRefusal{done: make(chan struct{})}
+		go func() {
+			defer close(refusal.done)
+			refusal.err = b.enforceRefusal(s, u, e, err)
+		}()
+		return refusal, nil
+	})
+	select {
+	case r := <-answer:
+		if refusal, refused := r.Val.(*pendingRefusal); refused {
+			<-refusal.done
+			return refusal.err
+		}
+		return r.Err
+	case <-time.After(timeout):
+		return fmt.Errorf("no response within %v", timeout)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// recheckUser queries the backend about a stored user, and proposes a confirmation if it is accepted.
+func (b *Backends) recheckUser(s *backend.Backend, u auth.User, e authResult) error {
 	keep := func(account backend.Account) error {
 		if account.Name != "" && !strings.EqualFold(account.Name, u.Name) {
 			return fmt.Errorf("%w: the name now belongs to %q", backend.ErrDenied, account.Name)
@@ -175,27 +212,35 @@ func (b *Backends) recheckUser(s *backend.Backend, e authResult) (err error) {
 		if e.login != nil && b.cluster.HasLevel(fsm.LevelAccess) {
 			learn.Confirm, learn.ExpiresAt = e.passwordID, expiryMillis(account)
 		}
+		if e.login != nil && b.storesPerClient(s.Name) {
+			learn.Client = new(b.loginKeyOf(e))
+		}
 		if auditDetail == u.Grant.String() && u.Refusal == "" {
 			auditDetail = ""
 		}
 		_, err := b.proposeUserLearn(u.Tenant, learn, auditDetail)
 		return err
 	}
-	name := u.Name
 	if e.login != nil {
-		name, err = e.login.User, s.Authenticate(b.ctx, *e.login, true, keep)
-	} else {
-		var account backend.Account
-		if account, err = s.Lookup(b.ctx, name); err == nil {
-			err = keep(account)
-		}
+		return s.Authenticate(b.ctx, *e.login, true, keep)
 	}
-	switch err = b.verifyRefusal(s, u.Name, err); {
+	account, err := s.Lookup(b.ctx, u.Name)
+	if err != nil {
+		return err
+	}
+	return keep(account)
+}
+
+// enforceRefusal proposes to refuse the account or to remove one password, unless the backend refuses everyone. It returns
+// the result of verifyRefusal.
+func (b *Backends) enforceRefusal(s *backend.Backend, u auth.User, e authResult, refusal error) error {
+	err := b.verifyRefusal(s, u.Name, refusal)
+	switch {
 	case !errors.Is(err, backend.ErrDenied):
-	case e.login == nil || isAccountRefusal(u, name, err) || !b.cluster.HasLevel(fsm.LevelAccess):
+	case e.login == nil || isAccountRefusal(u, e.login.User, err) || !b.cluster.HasLevel(fsm.LevelAccess):
 		b.storeRefusal(u, err)
 	default:
-		b.dropPassword(s, u, e.passwordID)
+		b.dropPassword(s, u, e)
 	}
 	return err
 }
@@ -220,10 +265,10 @@ func (b *Backends) storeRefusal(u auth.User, why error) {
 
 // dropPassword proposes to withdraw a password that the backend has refused, unless the user changed
 // meanwhile. The roles and rules go with the last password, unless lookups can keep them current.
-func (b *Backends) dropPassword(s *backend.Backend, queried auth.User, id uint64) {
-	u, _ := b.store.Policy().User(queried.Name)
+func (b *Backends) dropPassword(s *backend.Backend, queried auth.User, e authResult) {
+	u, _ := b.findUser(queried.Name, e.login.ClientID)
 	valid := u.ValidPasswords()
-	if u.Version != queried.Version || !slices.ContainsFunc(valid, func(p auth.Password) bool { return p.ID == id }) {
+	if u.Version != queried.Version || !slices.ContainsFunc(valid, func(p auth.Password) bool { return p.ID == e.passwordID }) {
 		return
 	}
 	grant := *u.Grant
@@ -231,7 +276,9 @@ func (b *Backends) dropPassword(s *backend.Backend, queried auth.User, id uint64
 		grant = auth.Grant{}
 	}
 	learn := newUserLearn(u, u.Source, grant)
-	learn.Drop = id
+	if learn.Drop = e.passwordID; u.PerClient {
+		learn.Client = new(b.loginKeyOf(e))
+	}
 	_, _ = b.proposeUserLearn(u.Tenant, learn, "a password is no longer valid") // after a failure, the next login rechecks
 }
 
@@ -256,8 +303,9 @@ func (b *Backends) ReviewOutages(ctx context.Context) {
 
 // hasAccess reports whether the user belongs to backend s, and would be admitted on its last stored response.
 func (b *Backends) hasAccess(s *backend.Backend, name string) bool {
-	u, _ := b.store.Policy().Find(name)
-	return u.Source == s.Name && u.Refusal == "" && !u.Disabled && (u.Hash != "" || s.CanLookup())
+	policy := b.store.Policy()
+	u, _ := policy.Find(name)
+	return u.Source == s.Name && u.Refusal == "" && !u.Disabled && (policy.HasPassword(u) || s.CanLookup())
 }
 
 // sampleCluster rechecks known users at a backend until it accepts one: first this node's and then, because

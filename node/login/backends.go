@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/singleflight"
 
@@ -35,7 +36,8 @@ type Backends struct {
 
 	clients       backendCache
 	dashboardLDAP ldapClientCache
-	inFlight      singleflight.Group // merges identical concurrent backend requests
+	inFlight      singleflight.Group                // merges identical concurrent backend requests
+	lastStored    *lru.Cache[string, auth.Password] // by user; see hashPassword
 	loginRPC      *cluster.RPC[loginRequest, loginResponse]
 	lockoutRPC    *cluster.RPC[backend.Login, backend.LockoutStatus]
 	sampleRPC     *cluster.RPC[string, backend.Sample]
@@ -124,6 +126,7 @@ func (a *Authenticator) openBackends(d Deps) error {
 		b.oldBroker = func() (uint64, func(context.Context) (net.Conn, error)) { return 0, nil }
 	}
 	b.clients.binds.File = d.BindFile
+	b.lastStored, _ = lru.New[string, auth.Password](maxSharedHashes) // It fails only for a size below 1.
 	a.Backends = b
 	b.loginRPC = cluster.Serve(a.cluster, "/v1/sources", b.serveLogin)
 	b.lockoutRPC = cluster.Serve(a.cluster, "/v1/lockout", b.serveLockoutStatus)
@@ -176,7 +179,8 @@ func (b *Backends) testLogin(ctx context.Context, s *backend.Backend, l backend.
 	return s.Authenticate(ctx, l, true, func(g backend.Account) error {
 		s.RememberLogin(l) // an accepted user shows that refusals of others are real
 		out.Result, out.Roles, out.Rules = api.Accepts, g.Roles, g.RuleTexts()
-		return nil
+		_, err := b.tenantOfAccount(s.Name, cmp.Or(g.Name, l.User), g)
+		return err
 	})
 }
 

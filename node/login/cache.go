@@ -68,21 +68,28 @@ func (a *Authenticator) CachesReady() bool {
 	return cache && throttle
 }
 
-// refreshLoop periodically prunes the password cache and calls refreshConnected.
+// refreshLoop periodically prunes the password cache and the stored logins, and calls refreshConnected.
 func (a *Authenticator) refreshLoop() {
 	for cluster.Pause(a.ctx, refreshInterval) {
 		applied := a.store.AppliedIndex() // read before the policy, which is then at least as new
 		a.dropOutdatedPasswords(applied, a.store.Policy())
 		a.refreshConnected()
+		a.Backends.forgetOldLogins(a.ctx)
 	}
 }
 
 // dropOutdatedPasswords removes the cache entries of changed passwords and removed users, which already match
 // no login. It keeps entries from peers that have applied more of the Raft log than this node.
 func (a *Authenticator) dropOutdatedPasswords(applied uint64, policy *auth.Policy) {
+	ofClients := map[auth.Credential]bool{}
+	for l := range policy.EachClientLogin {
+		for _, p := range (auth.User{Passwords: l.Passwords}).ValidPasswords() {
+			ofClients[auth.Credential{User: l.User, Version: p.ID}] = true
+		}
+	}
 	a.cache.DeleteFunc(func(e auth.Entry) bool {
 		u, _ := policy.User(e.User)
-		valid := slices.ContainsFunc(u.ValidPasswords(), func(p auth.Password) bool { return p.ID == e.Version })
+		valid := ofClients[e.Credential] || slices.ContainsFunc(u.ValidPasswords(), func(p auth.Password) bool { return p.ID == e.Version })
 		return !valid && session.Pos(e.Version).Index() < applied
 	})
 }

@@ -29,8 +29,10 @@ import (
 // Logins and sweeps read their accessState under mu. So a change is seen by one or the other, and no sweep
 // checks a login against an older state than the one that admitted it.
 type connRegistry struct {
-	mu  sync.Mutex
-	all map[connKey]*connRecord
+	mu sync.Mutex
+	// Whoever changes all, or the login in one of its records, holds loginsMu too. So read need not wait for a sweep.
+	loginsMu sync.RWMutex
+	all      map[connKey]*connRecord
 	// expiries has the connections whose access expires, by Unix time.
 	expiries wakeup.Schedule[*connRecord]
 	// An admitted connection waits in byConfirmed until its confirmation is old, and in byRechecked for the pause
@@ -72,7 +74,7 @@ type connRecord struct {
 	chain    []*x509.Certificate // as the client sent it, beginning with cert
 	serial   string              // of cert
 	client   string              // the stored ID; empty before the login
-	tenant   string
+	owner    tenancy.Owner
 	authResult
 	admitted  bool      // the login succeeded
 	revoked   bool      // it has lost its access, and is being disconnected
@@ -101,6 +103,8 @@ func (s *connRegistry) add(c net.Conn, ci broker.ConnInfo, l *config.Listener) (
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.loginsMu.Lock()
+	defer s.loginsMu.Unlock()
 	if s.all == nil {
 		s.all = map[connKey]*connRecord{}
 	}
@@ -108,6 +112,8 @@ func (s *connRegistry) add(c net.Conn, ci broker.ConnInfo, l *config.Listener) (
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		s.loginsMu.Lock()
+		defer s.loginsMu.Unlock()
 		if s.all[key] == p {
 			delete(s.all, key)
 		}
@@ -128,15 +134,19 @@ func (s *connRegistry) admit(c broker.Credentials, e authResult, state func() ac
 	next, f := *p, state()
 	next.authResult, next.admitted = e, true
 	if !p.admitted { // A client that authenticates again must stay in its tenant.
-		next.tenant = f.tenantOf(&next)
-		next.client = tenancy.ClientID(next.tenant, c.ClientID)
-		if ban, ok := f.bans.Client(next.client); ok && f.policy.HasTenants() {
+		next.owner, _ = f.ownerOfConn(&next) // checkAccess reports the error, unless the credentials are at fault.
+		tenant, known := next.owner.Tenant()
+		next.client = tenancy.ClientID(tenant, c.ClientID)
+		if ban, ok := f.bans.Client(next.client); ok && known && f.policy.HasTenants() {
 			return ban.Err()
 		}
 	}
 	until, err := f.checkAccess(&next)
 	if err == nil {
-		if *p = next; !until.IsZero() {
+		s.loginsMu.Lock()
+		*p = next
+		s.loginsMu.Unlock()
+		if !until.IsZero() {
 			s.expiries.Add(p, until.Unix())
 		}
 		s.byConfirmed.Add(p, math.MinInt64) // startRechecks moves it to its slot
@@ -144,31 +154,23 @@ func (s *connRegistry) admit(c broker.Credentials, e authResult, state func() ac
 	return err
 }
 
-func (s *connRegistry) jwtGrant(c broker.Credentials) *auth.Grant {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p := s.all[connKey{c.Listener, c.Address, c.Conn}]; p != nil && p.token != nil {
-		return p.token.Grant
+// read calls f with the record of a connection, if it is open. f must not block, and must not use revoked or rechecked.
+func (s *connRegistry) read(c broker.Credentials, f func(*connRecord)) {
+	s.loginsMu.RLock()
+	defer s.loginsMu.RUnlock()
+	if p := s.all[connKey{c.Listener, c.Address, c.Conn}]; p != nil {
+		f(p)
 	}
-	return nil
 }
 
-func (s *connRegistry) listenerOf(c broker.Credentials) *config.Listener {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p := s.all[connKey{c.Listener, c.Address, c.Conn}]; p != nil {
-		return p.listener
-	}
-	return nil
+func (s *connRegistry) listenerOf(c broker.Credentials) (l *config.Listener) {
+	s.read(c, func(p *connRecord) { l = p.listener })
+	return l
 }
 
 func (s *connRegistry) userOf(c broker.Credentials) (user string, admitted bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p := s.all[connKey{c.Listener, c.Address, c.Conn}]; p != nil {
-		return p.user, p.admitted
-	}
-	return "", false
+	s.read(c, func(p *connRecord) { user, admitted = p.user, p.admitted })
+	return user, admitted
 }
 
 // hasLoginFrom reports whether any client is logged in from an address, as normalised by problems.Source.
@@ -272,6 +274,8 @@ func (s *connRegistry) startRechecks(before, since, now time.Time) map[*connReco
 func (s *connRegistry) finishRecheck(p *connRecord, confirmed time.Time, err error) (_ revokedConn, end bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.loginsMu.Lock()
+	defer s.loginsMu.Unlock()
 	end = err != nil && !p.revoked
 	p.confirmed, p.revoked = confirmed, p.revoked || end
 	return revokedConn{*p, err}, end

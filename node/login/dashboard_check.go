@@ -1,6 +1,7 @@
 package login
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,7 +89,7 @@ func (d *Dashboard) testLDAPUser(ctx context.Context, s *backend.Backend, name s
 		return newLoginCheck("ldap", "", err)
 	}
 	if err == nil {
-		err = d.checkLocalRestrictions(account.Name)
+		err = cmp.Or(d.checkLocalRestrictions(account.Name), d.checkOwnedByPark(account.Roles))
 	}
 	role, group := highestRole(d.cfg().API.Login.LDAP.Groups(), account.Roles...)
 	if err == nil && role == "" {

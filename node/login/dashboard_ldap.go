@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/node/login/backend"
 )
 
@@ -97,7 +98,7 @@ func (d *Dashboard) loginViaLDAP(ctx context.Context, l backend.Login) (admin.Id
 	if who.Role, who.Group = highestRole(d.cfg().API.Login.LDAP.Groups(), answer.Groups...); who.Role == "" {
 		return who, errNoRole("api.login.ldap", answer.Groups)
 	}
-	return who, nil
+	return who, fault.As(fault.Denied, d.checkOwnedByPark(answer.Groups))
 }
 
 // checkLocalRestrictions returns an error if an LDAP user is banned in this cluster, or is also an MQTT user
@@ -164,6 +165,8 @@ func (d *Dashboard) findLDAPChange(ctx context.Context, who admin.Identity) (cha
 		change = errors.New("the person's groups in the directory have changed")
 	case account.PasswordSet != who.Version:
 		change = errors.New("the person's password in the directory has changed")
+	default:
+		change = d.checkOwnedByPark(account.Roles)
 	}
 	return change, failure
 }

@@ -126,7 +126,7 @@ func (g *abuseGuard) recordBadJWT(c broker.Credentials) {
 // recordLogin records a successful login (user "" is anonymous), and bans a client that reconnects too often.
 func (g *abuseGuard) recordLogin(c broker.Credentials, user string) {
 	g.throttle.Succeeded(problems.Source(c.Address.Addr()), user, c.ClientID)
-	if tenant := g.a.TenantOf(c); tenant != "" {
+	if tenant, _ := g.a.OwnerOf(c).Tenant(); tenant != "" {
 		c.ClientID = tenancy.ClientID(tenant, c.ClientID)
 	} else if owner, _ := g.a.store.Policy().SplitClientID(c.ClientID); owner != "" {
 		return // The broker refuses this client, which must not get a tenant's device banned.

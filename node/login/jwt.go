@@ -23,11 +23,12 @@ func (a *Authenticator) openJWTVerifier(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	keys, err := mechanism.OpenKeySet(ctx, mechanism.KeySetConfig{URL: j.JWKSURL, File: j.JWKSFile, CAs: cas, Refresh: j.Refresh}, a.log)
+	source := mechanism.KeySetConfig{URL: j.JWKSURL, File: j.JWKSFile, CAs: cas, Refresh: j.Refresh, OnWithdrawn: a.PolicyChanged}
+	keys, err := mechanism.OpenKeySet(ctx, source, a.log)
 	if err != nil {
 		return err
 	}
-	a.jwtKeys = keys
+	a.jwtKeys, a.jwtNamesTenant = keys, j.TenantClaim != ""
 	a.jwtVerifier = mechanism.NewTokenVerifier(mechanism.TokenConfig{
 		Issuer: j.Issuer, Audience: j.Audience, Leeway: j.Leeway, UserClaim: j.UserClaim,
 		RulesClaim: j.RulesClaim, RolesClaim: j.RolesClaim, TenantClaim: j.TenantClaim, Algorithms: j.Algorithms,
@@ -48,16 +49,22 @@ func (a *Authenticator) verifyJWT(ctx context.Context, c broker.Credentials) (au
 	return authResult{user: token.User, token: &token}, nil
 }
 
-// Rights returns a logged-in client's permissions, taking its certificate and JWT into account.
+// Rights returns a logged-in client's permissions, taking its certificate and JWT into account. If the client has
+// lost its access under the same policy, the broker learns that instead of permissions that deny its messages.
 func (a *Authenticator) Rights(c broker.Credentials, user string) broker.Rights {
-	w := auth.Who{User: user, ClientID: c.ClientID}
+	f, w, err := a.policyState(), auth.Who{User: user, ClientID: c.ClientID}, errConnClosed
+	a.conns.read(c, func(p *connRecord) {
+		if _, err = f.checkAccess(p); p.token != nil {
+			w.Grant = p.token.Grant
+		}
+	})
+	if err != nil {
+		return broker.AccessEnded(kickReason(err))
+	}
 	if len(c.Certificates) > 0 {
 		w.Cert = certFields(c.Certificates[0])
 	}
-	if a.jwtVerifier != nil {
-		w.Grant = a.conns.jwtGrant(c)
-	}
-	r := a.store.Policy().RightsOf(w)
+	r := f.policy.RightsOf(w)
 	if w.Cert == (auth.CertFields{}) && w.Grant == nil || !a.cluster.HasLevel(fsm.LevelIdentity) {
 		return r
 	}

@@ -34,12 +34,12 @@ func sentClientID(c broker.Credentials) string {
 
 // verifyPasswordThrottled calls verifyPassword within the limits on guessing, and records the outcome.
 func (a *Authenticator) verifyPasswordThrottled(ctx context.Context, c broker.Credentials) (authResult, error) {
-	u, _ := a.store.Policy().Find(c.Username)
+	u, _ := a.findUser(c.Username, c.ClientID)
 	try, passwords := &passwordAttempt{storedVersion: passwordsVersion(u)}, u.ValidPasswords()
 	// Guesses count against the user under any spelling. A backend may refuse only one spelling.
 	l := auth.Login{
 		Address: problems.Source(c.Address.Addr()), User: cmp.Or(u.Name, c.Username), Client: sentClientID(c),
-		Secret: a.cache.Fingerprint(c.Password, c.Username, try.storedVersion),
+		Tenant: a.store.Policy().TenantOfName(c.Username), Secret: a.cache.Fingerprint(c.Password, c.Username, try.storedVersion),
 	}
 	cached := 0
 	for _, p := range passwords {
@@ -63,6 +63,8 @@ func (a *Authenticator) verifyPasswordThrottled(ctx context.Context, c broker.Cr
 	switch missed := cached > 0 && !l.Cached; {
 	case err == nil && try.Probe:
 		return authResult{}, auth.ErrThrottled
+	case err == nil && try.Repeat && a.Backends.storesPerClient(u.Source):
+		// The backend has refused this password for another client ID. Forgetting that would make its next retry a new guess.
 	case err == nil:
 		outcome = auth.Right
 	case errors.Is(err, errOldPassword): // it was correct a moment ago
@@ -108,7 +110,7 @@ func (a *Authenticator) verifyPassword(ctx context.Context, c broker.Credentials
 	// A concurrent login may have stored a password while this one was waiting. If that is a different
 	// password, the second round forces a backend query.
 	for _, insist := range []bool{false, true} {
-		u, known := a.store.Policy().Find(c.Username)
+		u, known := a.findUser(c.Username, c.ClientID)
 		backends := a.Backends.candidatesFor(u, known)
 		if u.Borrowed() && len(backends) == 0 {
 			return authResult{}, errBackendNotListed(u)
@@ -137,9 +139,12 @@ func (a *Authenticator) verifyPassword(ctx context.Context, c broker.Credentials
 			return authResult{}, a.backendRefusalError(ctx, u, c, try, err)
 		}
 		if v.Proved {
-			u, _ = a.store.Policy().User(cmp.Or(v.User, c.Username))
+			u, _ = a.findUser(cmp.Or(v.User, c.Username), c.ClientID)
 			if u.Version == 0 || u.Version > v.position() { // an operator has removed or changed it since
 				return authResult{}, errOldPassword
+			}
+			if u.PerClient && !slices.ContainsFunc(u.Passwords, func(p auth.Password) bool { return p.ID == v.Version }) {
+				continue // The answer was stored for another client that asked at the same time.
 			}
 			e := a.acceptPassword(u, v.Version, c)
 			e.confirmed = time.Now()

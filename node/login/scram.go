@@ -138,6 +138,7 @@ func (e *scramExchange) firstChallenge(data []byte) (reply []byte, err error) {
 // the first message, because any number of exchanges can be open before the first one fails.
 func (e *scramExchange) verifyProofThrottled(ctx context.Context, data []byte) ([]byte, error) {
 	l := auth.Login{Address: problems.Source(e.c.Address.Addr()), User: e.conv.User(), Client: sentClientID(e.c), Opaque: true}
+	l.Tenant = e.a.store.Policy().TenantOfName(l.User)
 	l.Secret = e.a.cache.Fingerprint(nil, mechanism.SCRAM, l.Address.String(), l.User, l.Client, strconv.FormatUint(e.version, 10))
 	trial, err := e.a.guard.throttle.Begin(ctx, l)
 	if err != nil {

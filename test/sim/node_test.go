@@ -105,7 +105,8 @@ func (c *cluster) start(name string, d *disk) (*process, error) {
 	p.broker, err = broker.Open(p.ctx, c.plan.broker(), broker.Deps{
 		Log: p, Auth: p, NodeID: name, Logger: log, Registerer: prometheus.NewRegistry(), EndForTakeover: p.handOver,
 		History: segments.NewMessageReader(p.history), Receipts: p.store.ReceiptFilters,
-		Tenants: p.store.Tenants, TenantOf: p.tenantOf, CheckTenantClient: p.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
+		Tenants: p.store.Tenants, OwnerOf: p.ownerOf, TenantOfName: func(string) string { return "" },
+		CheckTenantClient: p.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start %s: %w", name, err), p.history.Close(), p.consensus.Close(), p.store.Close())

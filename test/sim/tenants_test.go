@@ -40,9 +40,9 @@ func (p *plan) tenantCommands() (items []*logpb.Item) {
 	return items
 }
 
-func (p *process) tenantOf(c broker.Credentials) string {
+func (p *process) ownerOf(c broker.Credentials) tenancy.Owner {
 	u, _ := p.store.Policy().User(c.Username)
-	return u.Tenant
+	return tenancy.OwnerOfRecord(u.Tenant)
 }
 
 func (w *crowd) startTenants(ctx context.Context) {

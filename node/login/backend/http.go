@@ -50,6 +50,11 @@ func (s *httpBackend) check(ctx context.Context, l Login) (a Account, err error)
 	if s.TenantField != "" && json.Unmarshal(body, &fields) == nil {
 		a.Tenant, _ = fields[s.TenantField].(string)
 	}
+	if auth.IsAssignedID(l.ClientID) { // The answer is stored for all assigned IDs, so it must not name this one.
+		for i := range a.Rules {
+			a.Rules[i].Filter = strings.ReplaceAll(a.Rules[i].Filter, l.ClientID, "%c")
+		}
+	}
 	return a, err
 }
 

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/iolock"
 )
 
 // A proxy without a route, or an emptied user table, refuses every login. It also passes the probe, which
@@ -34,7 +36,7 @@ type Sample struct {
 
 // outageDetector tracks a backend's responses for known users, to detect that it refuses all of them.
 type outageDetector struct {
-	sampling sync.Mutex // concurrent refusals share one sample
+	sampling iolock.Mutex // concurrent refusals share one sample
 
 	mu           sync.Mutex
 	recent       []Login         // the latest successful logins, one per user

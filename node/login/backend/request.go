@@ -105,11 +105,19 @@ func (g *Backend) call(ctx context.Context, wait bool, query func(context.Contex
 	}
 	defer func() { <-g.slots }()
 	var account Account
-	if err = g.ensureProbed(ctx); err == nil {
+	// Only an acceptance depends on a recent probe. A recheck asks first, so that a probe cannot make a refusal come too late.
+	probeLast := wait && g.hasPassedProbe()
+	if !probeLast {
+		err = g.ensureProbed(ctx)
+	}
+	if err == nil {
 		err = g.runRequest(ctx, g.timeout-waited, func(ctx context.Context) (err error) {
 			account, err = query(ctx)
 			return err
 		})
+	}
+	if err == nil && probeLast {
+		err = g.ensureProbed(ctx)
 	}
 	if down := g.lastProbeError(); err == nil && errors.Is(down, ErrAcceptsAll) {
 		err = down // a probe detected it while this request was in flight
@@ -192,6 +200,12 @@ func (g *Backend) ensureProbed(ctx context.Context) error {
 		return err
 	}
 	return g.probeLocked(context.WithoutCancel(ctx)) // a client's disconnect must not mark the backend down
+}
+
+func (g *Backend) hasPassedProbe() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.lastProbeOK.IsZero()
 }
 
 func (g *Backend) cachedProbeResult() (known bool, down error) {

@@ -144,14 +144,22 @@ func readPassword(r *manifest.Reader, p manifest.Pair, source string) []byte {
 	return []byte(text)
 }
 
+// hasDeclaredHash reports whether a user, which may be nil, needs no change for the hash in a file. A login may have
+// replaced it with a stronger one of the same password, and a person with one of their own.
+func hasDeclaredHash(rec *logpb.User, hash string) bool {
+	if rec.GetFileHash() != "" && !rec.OwnPassword { // An operator has reset it, which the file undoes.
+		return false
+	}
+	return rec.GetFileHash() == hash || bytes.Equal(rec.GetDeclaredHash(), fsm.HashDigest(hash))
+}
+
 // compareUser puts in c how next and its password differ from the stored user, and the commands to apply.
 func compareUser(_ context.Context, p *resource.Plan, c *resource.Change, next *User) error {
 	rec, secret := p.Now.Users[c.Name], *cmp.Or(next.hashed, &hashedPassword{})
 	if rec != nil && rec.Tenant != next.Tenant {
 		return fault.TenantDiffers.New(c.Name)
 	}
-	// A login may have replaced the file's hash with a stronger one of the same password.
-	if next.PasswordHash != "" && (rec == nil || !bytes.Equal(rec.DeclaredHash, fsm.HashDigest(next.PasswordHash))) {
+	if next.PasswordHash != "" && !hasDeclaredHash(rec, next.PasswordHash) {
 		secret.hash = next.PasswordHash
 	}
 	newHash := secret.hash != "" && secret.hash != rec.GetHash()
@@ -243,7 +251,9 @@ func (s *FilePasswords) Hash(ctx context.Context, f *manifest.File, store *fsm.S
 		if u.Borrowed() {
 			u = auth.User{} // only a new hash makes it the cluster's own user
 		}
-		if e.Value.hashed = (&hashedPassword{hash: "not computed in a dry run"}); u.Hash != "" || !dryRun {
+		if e.Value.hashed = (&hashedPassword{hash: "not computed in a dry run"}); wasReplacedByOwner(store.User(e.Name), e.Value.password) {
+			e.Value.hashed = nil
+		} else if u.Hash != "" || !dryRun {
 			*e.Value.hashed, err = s.hashCached(e.Name, u, e.Value.password, scram)
 		}
 		mu.Lock()
@@ -254,6 +264,15 @@ func (s *FilePasswords) Hash(ctx context.Context, f *manifest.File, store *fsm.S
 		}
 		return err
 	})
+}
+
+// wasReplacedByOwner reports whether a person has replaced this password of a file with one of their own.
+func wasReplacedByOwner(rec *logpb.User, password []byte) bool {
+	if !rec.GetOwnPassword() {
+		return false
+	}
+	same, _ := auth.Verify(rec.FileHash, password) // A damaged hash matches nothing.
+	return same
 }
 
 func (s *FilePasswords) hashCached(name string, u auth.User, password []byte, scram bool) (h hashedPassword, err error) {

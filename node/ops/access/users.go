@@ -201,9 +201,13 @@ func (s *Service) RemoveUser(ctx context.Context, name string) (api.Change, erro
 	if fault.KindOf(err) == fault.NotFound {
 		return change, cmp.Or(s.revokeLostUserCerts(ctx, name), err)
 	}
-	if s.Config().AllowsUnknownUsers() {
+	if s.Config().AllowsUnknownUsers() && s.Store.Policy().TenantOfName(name) == "" {
 		warnings = append(warnings, "a listener has allow_unknown_users, so a certificate with this name that is not "+
 			"revoked still logs in, without the user's roles and limits: to block it, add the user again and disable it")
+	}
+	if s.Config().Auth.JWT.On() {
+		warnings = append(warnings, "a JWT needs no user, so one with this name stays valid, without the user's roles and limits: "+
+			"to block it, use mqcluster ban add user")
 	}
 	change.Warnings = warnings
 	return change, err
@@ -260,8 +264,8 @@ func isUserInState(u auth.User, state string, now time.Time) bool {
 }
 
 func (s *Service) toAPIUser(rec *logpb.User, u auth.User) api.User {
-	shown := api.User{Name: rec.Name, Disabled: rec.Disabled, HasPassword: rec.Hash != "", Scram: rec.Scram != "", Roles: rec.Roles, Quota: QuotaOf(rec.Quota)}
-	shown.Tenant = rec.Tenant
+	shown := api.User{Name: rec.Name, Disabled: rec.Disabled, Scram: rec.Scram != "", Roles: rec.Roles, Quota: QuotaOf(rec.Quota)}
+	shown.Tenant, shown.HasPassword = rec.Tenant, rec.Hash != "" || u.Borrowed() && s.Store.Policy().HasPassword(u)
 	if u.Grant != nil {
 		shown.Origin = &api.Origin{
 			Source: u.Source, Roles: u.Grant.Roles, Rules: u.Grant.RuleTexts(),
