@@ -30,6 +30,8 @@ type Config struct {
 	// the fields that it does not store as values. Both matter only with Sparkplug.
 	Points bool     `yaml:"-" json:"-"`
 	Tags   []string `yaml:"-" json:"-"`
+	// Prefixed also decodes Sparkplug topics that have a prefix, such as a tenant's.
+	Prefixed bool `yaml:"-" json:"-"`
 }
 
 // Fields lists the fields of a row. In YAML it is a map by name, whose order is preserved.
@@ -176,6 +178,7 @@ func Compile(c *Config) (*Mapper, error) {
 	case len(columns) == 0 && (c.When == "" || c.Each != ""):
 		return nil, errors.New("map.fields is missing: define at least one field, such as temperature: payload.t float")
 	}
+	m.prefixed, m.hasDefaultFields = c.Prefixed, c.Sparkplug && len(c.Fields) == 0
 	m.skipsTransient = c.Sparkplug && !c.refersTo("item.transient")
 	if err := m.compileEachAndWhen(c); err != nil {
 		return nil, err

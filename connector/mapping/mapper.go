@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/sparkplug"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // Limits on the rows of one message: their number, and their size in memory in bytes.
@@ -31,6 +32,9 @@ type Mapper struct {
 	keepsPayload   bool
 	points         bool
 	tags           []string
+	prefixed       bool
+	// hasDefaultFields means that the fields are Sparkplug's, whose topic levels count from the end of any prefix.
+	hasDefaultFields bool
 }
 
 // Input is a message to map, with the time at which the cluster received it.
@@ -58,7 +62,13 @@ func (m *Mapper) Map(in Input) (out Output, rejected *Unreadable) {
 	s := &scope{Input: in, payload: string(in.Payload)}
 	// Evaluate the condition first if possible, so that an excluded message need not be decodable.
 	early := m.when != nil && !m.when.isPerItem() && (!m.sparkplug || !m.when.uses["payload"])
-	pass := !m.sparkplug || sparkplug.HasMetrics(in.Topic)
+	pass := true
+	if m.sparkplug {
+		prefix, _, _ := topics.CutSparkplug(in.Topic)
+		if pass = sparkplug.HasMetrics(in.Topic) && (prefix == "" || m.prefixed); m.hasDefaultFields {
+			s.prefixLen = len(prefix)
+		}
+	}
 	if s.resetSteps(); pass && early {
 		pass, rejected = s.evalCondition(m.when)
 	}

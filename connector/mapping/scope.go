@@ -10,6 +10,7 @@ import (
 // scope is the working state for mapping one message: its parsed payload, current item and step budget.
 type scope struct {
 	Input
+	prefixLen      int // bytes of the topic that the levels in fields skip
 	payload        string
 	doc            document
 	parsed, isJSON bool
@@ -135,7 +136,7 @@ func (s *scope) readAttribute(from *source) Value {
 	switch from.origin {
 	case fromTopic:
 		if text, ok = s.Topic, true; from.level != 0 {
-			text, ok = topicLevel(s.Topic, from.level)
+			text, ok = topicLevel(s.Topic[s.prefixLen:], from.level)
 		}
 	case fromIndex:
 		return IntValue(int64(s.index))

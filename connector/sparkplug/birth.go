@@ -6,10 +6,9 @@ package sparkplug
 import (
 	"fmt"
 	"strings"
-)
 
-// Namespace is the first level of every Sparkplug B topic.
-const Namespace = "spBv1.0"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
+)
 
 // Limits on a payload.
 const (
@@ -19,11 +18,22 @@ const (
 
 var errTooLarge = fmt.Errorf("the metrics exceed %d MiB", maxSize>>20)
 
-// splitMetricsTopic returns the levels of a birth or data topic: namespace, group, message type, edge node
+// splitTopic returns the levels of a Sparkplug B topic: the namespace with any prefix, group, message type, edge node
 // and, optionally, device. It returns nil for any other topic.
+func splitTopic(topic string) []string {
+	prefix, rest, ok := topics.CutSparkplug(topic)
+	all := strings.SplitN(rest, "/", 6)
+	if !ok || len(all) < 4 {
+		return nil
+	}
+	all[0] = prefix + all[0]
+	return all
+}
+
+// splitMetricsTopic is splitTopic for birth and data topics only.
 func splitMetricsTopic(topic string) []string {
-	all := strings.SplitN(topic, "/", 6)
-	if len(all) < 4 || all[0] != Namespace {
+	all := splitTopic(topic)
+	if all == nil {
 		return nil
 	}
 	if kind := all[2]; len(all) == 4 && (kind == "NBIRTH" || kind == "NDATA") || len(all) == 5 && (kind == "DBIRTH" || kind == "DDATA") {
@@ -126,8 +136,8 @@ func (b *Birth) resolve(m *metric, prefix string) error {
 // DeviceTopics returns the birth topic of the device or edge node that a Sparkplug B topic belongs to, and a filter
 // for all its messages. Unlike BirthTopic, it also accepts command and death topics.
 func DeviceTopics(topic string) (birth, filter string, ok bool) {
-	all := strings.SplitN(topic, "/", 6)
-	if len(all) < 4 || all[0] != Namespace {
+	all := splitTopic(topic)
+	if all == nil {
 		return "", "", false
 	}
 	prefix := map[int]string{4: "N", 5: "D"}[len(all)]

@@ -118,11 +118,12 @@ func (s *Spec) checkMap() error {
 // Sparkplug publishes both at QoS 0, and only the Raft log keeps them in order.
 func (s *Spec) checkBirths() error {
 	for _, filter := range s.From {
-		birth := strings.Split(filter, "/")
+		prefix, rest, _ := topics.CutSparkplug(filter)
+		birth := strings.Split(rest, "/")
 		if len(birth) > 2 && (birth[2] == "NDATA" || birth[2] == "DDATA") {
 			birth[2] = birth[2][:1] + "BIRTH"
 		}
-		for _, need := range []string{filter, strings.Join(birth, "/")} {
+		for _, need := range []string{filter, prefix + strings.Join(birth, "/")} {
 			covers := func(other string) bool { return topics.Covers(other, need) }
 			if !slices.ContainsFunc(s.From, covers) {
 				return fmt.Errorf("map.sparkplug needs the birth messages to resolve aliases: add %.80q to from", need)

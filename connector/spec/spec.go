@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // Spec is the definition of one connector: a bridge (MQTT) or a sink (Postgres, Kafka or Webhook). Exactly
@@ -212,10 +214,13 @@ func (s *Spec) Mapping() *mapping.Config {
 	if s.Postgres != nil && len(s.Postgres.Columns) > 0 {
 		return s.Postgres.columnsAsMapping(s.Map)
 	}
-	if s.Map != nil && s.Webhook != nil && s.Webhook.Format == FormatInflux {
-		points := *s.Map
-		points.Points, points.Tags = true, s.Webhook.Influx.Tags
-		return &points
+	if s.Map == nil {
+		return nil
 	}
-	return s.Map
+	effective := *s.Map
+	if s.Webhook != nil && s.Webhook.Format == FormatInflux {
+		effective.Points, effective.Tags = true, s.Webhook.Influx.Tags
+	}
+	effective.Prefixed = s.Map.Sparkplug && slices.ContainsFunc(s.From, topics.NamesSparkplugPrefix)
+	return &effective
 }

@@ -102,7 +102,7 @@ export function readablePointer(pointer) {
 export const looksLikeJson = message => /^\s*[{[]/.test(new TextDecoder().decode(decode(message.payload?.slice(0, 64))));
 
 /** @param {string} topic */
-export const isSparkplug = topic => /^spBv1\.0\/[^/]*\/(N(BIRTH|DATA|CMD|DEATH)\/[^/]*|D(BIRTH|DATA|CMD|DEATH)\/[^/]*\/[^/]*)$/.test(topic);
+export const isSparkplug = topic => /^([^$].*\/)?spBv1\.0\/[^/]*\/(N(BIRTH|DATA|CMD|DEATH)\/[^/]*|D(BIRTH|DATA|CMD|DEATH)\/[^/]*\/[^/]*)$/.test(topic);
 
 /** Deeper levels are not indented further, or a payload of brackets would become huge. */
 const deepestIndent = 20;
