@@ -108,3 +108,37 @@ tenants:
 		says(t, n.CLI("tenant", "move", "acme", "--user", "old", "--dry-run", "-o", "json"), "access to: wide/#", "same name: acme.e")
 	})
 }
+
+func TestTenantMoveCarriesRestrictions(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		s, n := newAPISite(t)
+		n.setRules("", "*", "deny join closed", "deny both #")
+		n.setRules("", "role:staff", "deny both lab/#", "allow both #")
+		n.setRules("", "role:lab", "allow both lab/#")
+		n.putUser("", "staff1", "staff")
+		n.putUser("", "lab1", "lab")
+		n.CLI("ban", "add", "client", "stolen7")
+		n.CLI("share", "set", "pool", "--strategy", "first")
+		n.CLI("history", "set", "everything", "#")
+		n.CLI("connector", "set", s.file("c.yaml", "{name: vendor, from: ['#'], webhook: {url: 'http://127.0.0.1:1/'}}"))
+		n.leaveSubscribed("", n.as("lab1"), "worker", "$share/pool/lab/jobs")
+		created, err := commandBoth(t, "tenant", "set", "acme", "--yes", "--data-dir", n.Dir)
+		s.must(err)
+		says(t, created, "role:staff (allow both #)", "vendor", "everything")
+
+		move := []string{"tenant", "move", "acme", "--role", "lab", "--yes", "-o", "json"}
+		n.CLI("apply", "-f", s.file("guests.yaml", "owner: git\nacls: {'role:guests': [deny both lab/door]}"))
+		n.refusesCLI(move, "role:guests", "deny both tenants/acme/lab/door")
+		n.CLI("apply", "-f", s.file("guests.yaml", "owner: git\nacls: {'role:guests': [deny both lab/door, deny both tenants/acme/lab/door]}"))
+		says(t, n.CLI(move...), "role:staff (deny both tenants/acme/lab/#)", "stolen7", "pool (first)", "vendor")
+
+		staff, lab := n.as("staff1").must(t, clean("s")), n.as("lab1").must(t, clean("worker"))
+		staff.mayPublish(map[string]bool{"tenants/acme/lab/door": false, "tenants/acme/other": true})
+		lab.mayPublish(map[string]bool{"lab/door": true})
+		if lab.subscribeReason("$share/closed/lab/jobs") < 0x80 || staff.subscribeReason("$share/$acme:closed/tenants/acme/other") < 0x80 {
+			t.Error("a group that was closed is open after the move")
+		}
+		n.as("lab1").isNotAdmitted(t, "stolen7")
+		says(t, n.CLI("export"), "$acme:pool")
+	})
+}

@@ -17,7 +17,6 @@ import (
 	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
-	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/node/manifest"
 	"github.com/mqcluster/mqcluster/node/ops/access"
 	"github.com/mqcluster/mqcluster/node/ops/resource"
@@ -186,34 +185,10 @@ func reviewPrefix(p *resource.Plan, c *resource.Change, n *tenancy.Namespace) (e
 			}
 		}
 	}
-	var subjects []string
-	park := p.Now.Policy.Within("")
-	for subject := range park.EachSubject {
-		if acl, _ := park.ACL(subject); slices.ContainsFunc(acl.Rules, func(r auth.Rule) bool { return reaches(r, n) }) {
-			subjects = append(subjects, subject)
-		}
-	}
-	if slices.Sort(subjects); len(subjects) > 0 {
-		p.Warn(c.Line, fmt.Sprintf("rules of the park allow access to the topics of tenant %s: see %s", n.Name, resource.SummarizeNames(subjects)))
+	for _, warning := range describeReach(p.Now, n) {
+		p.Warn(c.Line, warning)
 	}
 	return nil
-}
-
-// widestFilter returns the filter of a rule with a wildcard for each level that has a placeholder.
-func widestFilter(r auth.Rule) string {
-	levels := strings.Split(r.Filter, "/")
-	for i, level := range levels {
-		if strings.Contains(level, "%") {
-			levels[i] = "+"
-		}
-	}
-	return strings.Join(levels, "/")
-}
-
-// reaches reports whether a rule of the park can allow a topic of a tenant.
-func reaches(r auth.Rule, n *tenancy.Namespace) bool {
-	filter := strings.Replace(widestFilter(r), "$+/", tenancy.Root, 1)
-	return r.Allow && r.Action != auth.Join && (topics.Overlaps(filter, n.Prefix+"+/#") || topics.Overlaps(filter, n.SystemPrefix+"+/#"))
 }
 
 // checkTenants refuses tenants that overlap or are too many, and warns if they can together exceed a limit of the cluster.

@@ -26,6 +26,8 @@ type move struct {
 	command *logpb.TenantMove
 	copier  retainedCopier
 	result  api.TenantMoved
+
+	restrictions restrictions
 }
 
 // MoveToTenant moves users of the park into a tenant, with copies of their rules and of retained messages.
@@ -37,7 +39,7 @@ func (s *Service) MoveToTenant(ctx context.Context, q api.TenantMove, yield func
 	if m.tenant == nil || m.tenant.Removing {
 		return fault.TenantNotFound.New(q.Name)
 	}
-	for _, check := range []func() error{m.selectUsers, m.checkRetained, m.checkQueues, m.countDelayed} {
+	for _, check := range []func() error{m.selectUsers, m.checkRetained, m.checkQueues, m.countDelayed, m.planRestrictions} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -159,8 +161,12 @@ func (m *move) countDelayed() error {
 }
 
 func (m *move) run(ctx context.Context, progress func(step string)) error {
-	progress("copying retained messages")
-	if err := m.copier.run(ctx); err != nil {
+	progress("copying restrictions and retained messages")
+	err := m.copyRestrictions(ctx)
+	if err == nil {
+		err = m.copier.run(ctx)
+	}
+	if err != nil {
 		return fmt.Errorf("no user was moved; run the command again: %w", err)
 	}
 	progress("moving users")

@@ -62,6 +62,7 @@ func (m *move) warnings() (all []string) {
 	warn("these users have an API role, which then applies only to the tenant", people)
 	warn("the authentication backend must name the tenant for these users", external)
 	warn("these readers in the park need the prefix "+m.tenant.Prefix+" to get the users' messages", m.readersOf(published))
+	all = slices.Concat(all, m.restrictions.warnings(), describeReach(m.Store.ObjectsFor(fsm.Object{}), m.tenant.Namespace))
 	if m.DryRun && !m.DiscardQueues && m.result.Queued > 0 {
 		all = append(all, "the move would be refused, because the users have queued messages: let them receive those, or use --discard-queues")
 	}
