@@ -165,6 +165,11 @@ func TestChartApplyFile(t *testing.T) {
 	wantAt(t, full, "users", `{"no": {}, sensor1: {password_file: /secrets/passwords/sensor1, roles: [sensors], limits: {byte_rate: 2000000}}}`)
 	wantAt(t, full, "settings", "{queue.max_messages: 2000000, queue.qos0: false}")
 
+	withTenants := render(t, "tenants: {gone: null, acme: {quotas: {connections: 2000000}, users: {acme.m1: {passwordSecret: {name: acme, key: m1}}}}}")
+	tenants := parse(t, withTenants.file("apply.yaml"))
+	setup.Must(t, schema.Validate(tenants))
+	wantAt(t, tenants, "tenants", "{acme: {quotas: {connections: 2000000}, users: {acme.m1: {password_file: /secrets/acme/m1}}}}")
+
 	// Removing the last entry, or a whole section, has to prune it.
 	for _, values := range []string{"{}", "{users: null, acls: null, settings: null, connectors: null}", "{users: {a: null}, acls: {anonymous: null}}"} {
 		empty := parse(t, render(t, values).file("apply.yaml"))

@@ -29,7 +29,7 @@ func TestChartNeedsNoNewerValues(t *testing.T) {
 	t.Parallel()
 	older := render(t, everything(t), `{api: null, networkPolicy: null, backup: {url: null, s3: null}, restore: {history: null},
   service: {nodePort: null, loadBalancerIP: null}, requireSeparateZones: null, topologySpreadConstraints: null, affinity: null,
-  commonLabels: null, extraVolumes: null, extraVolumeMounts: null}`)
+  tenants: null, commonLabels: null, extraVolumes: null, extraVolumeMounts: null}`)
 	if diff := cmp.Diff(render(t, everything(t)), older); diff != "" {
 		t.Error(diff)
 	}

@@ -87,6 +87,10 @@ connectors: {}
 # A change that deletes recorded messages must also be made with `mqcluster history`.
 #   plant: {filters: ["plant/#"], max_age: 30d, max_bytes: 5GiB}
 histories: {}
+# Tenants, each with its own quotas, acls and users in the forms above. A tenant that you remove here
+# stays: use `mqcluster tenant remove`.
+#   acme: {quotas: {connections: 500}, users: {"acme.m1": {passwordSecret: {name: acme, key: m1}}}}
+tenants: {}
 # Allows a change that removes all of the entries above, or many of one section. Set it for that
 # upgrade only: removing a user permanently revokes its certificates.
 allowMassPrune: false

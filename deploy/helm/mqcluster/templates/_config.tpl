@@ -70,13 +70,10 @@
 {{- toYaml (merge $config .Values.config) }}
 {{- end }}
 
-{{/*
-The file for apply.file. An absent section would not be pruned, so all four are always there.
-It is indented JSON, which has each value on one line: toYaml folds long rules, which is an error.
-*/}}
-{{- define "mqcluster.apply" -}}
+{{/* The users of the park or of a tenant, as apply reads them. */}}
+{{- define "mqcluster.users" -}}
 {{- $users := dict }}
-{{- range $name, $user := .Values.users }}
+{{- range $name, $user := . }}
   {{- /* Helm can leave a null in place of an entry that a later values file removes. */}}
   {{- if kindIs "map" $user }}
     {{- $entry := omit $user "passwordSecret" }}
@@ -86,6 +83,15 @@ It is indented JSON, which has each value on one line: toYaml folds long rules, 
     {{- $_ := set $users $name $entry }}
   {{- end }}
 {{- end }}
+{{- toJson $users }}
+{{- end }}
+
+{{/*
+The file for apply.file. An absent section would not be pruned, so all four are always there.
+It is indented JSON, which has each value on one line: toYaml folds long rules, which is an error.
+*/}}
+{{- define "mqcluster.apply" -}}
+{{- $users := include "mqcluster.users" .Values.users | fromJson }}
 {{- $file := dict "owner" "helm" "adopt_unowned" true "allow_mass_prune" .Values.allowMassPrune "users" $users }}
 {{- range $section := list "acls" "settings" "connectors" "histories" }}
   {{- $entries := dict }}
@@ -96,6 +102,19 @@ It is indented JSON, which has each value on one line: toYaml folds long rules, 
   {{- end }}
   {{- $_ := set $file $section $entries }}
 {{- end }}
+{{- $tenants := dict }}
+{{- range $name, $tenant := .Values.tenants }}
+  {{- if kindIs "map" $tenant }}
+    {{- $entry := omit $tenant "users" }}
+    {{- if kindIs "map" $tenant.users }}
+      {{- $_ := set $entry "users" (include "mqcluster.users" $tenant.users | fromJson) }}
+    {{- end }}
+    {{- $_ := set $tenants $name $entry }}
+  {{- end }}
+{{- end }}
+{{- with $tenants }}
+  {{- $_ := set $file "tenants" . }}
+{{- end }}
 {{- if and (kindIs "bool" .Values.backup.history) (not .Values.backup.history) }}
   {{- $_ := set $file.settings "backup.history" "off" }}
 {{- end }}
@@ -105,7 +124,11 @@ It is indented JSON, which has each value on one line: toYaml folds long rules, 
 {{/* The Secrets to mount under /secrets, as {names: [...]}. Each is mounted whole, so that a new key needs no restart. */}}
 {{- define "mqcluster.secrets" -}}
 {{- $names := .Values.extraSecrets }}
-{{- range .Values.users }}
+{{- $users := values (.Values.users | default dict) }}
+{{- range .Values.tenants }}
+  {{- $users = concat $users (values ((.).users | default dict)) }}
+{{- end }}
+{{- range $users }}
   {{- if and . .passwordSecret }}
     {{- $names = append $names .passwordSecret.name }}
   {{- end }}
