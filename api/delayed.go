@@ -21,3 +21,9 @@ type DelayedMessage struct {
 	Publisher string    `json:"publisher"`
 	User      string    `json:"user,omitempty"`
 }
+
+// DelayedCleared is the result of cancelling delayed messages by a filter.
+type DelayedCleared struct {
+	Change
+	Cancelled int `json:"cancelled"` // the number of messages that still waited, and are never published
+}

@@ -42,6 +42,8 @@ type RequestResult struct {
 	Outcome string        `json:"outcome"`         // one of: replied or timeout
 	Reply   *Reply        `json:"reply,omitempty"` // absent after a timeout
 	Report  PublishReport `json:"report"`          // the subscribers at the time when the request was published
+	// After a timeout: the request may have been written to a connection, from which a slow link or a proxy can still deliver it.
+	MayStillArrive bool `json:"may_still_arrive,omitempty"`
 }
 
 // Reply is the message that answered a request.

@@ -23,9 +23,14 @@ type ImportBatch struct {
 	// Allow users with the role api-viewer, api-operator or api-admin. This is for the cluster's own backups: in another
 	// broker's data, such a name is a coincidence.
 	APIRoles bool `json:"api_roles,omitempty"`
+	// Report the outcomes that the import would have, and change nothing.
+	DryRun bool `json:"dry_run,omitempty"`
 }
 
 func (b ImportBatch) AuditDetail() string {
+	if b.DryRun {
+		return "dry run"
+	}
 	return fmt.Sprintf("%d users, %d ACLs, %d retained messages, %d sessions", len(b.Users), len(b.Acls), len(b.Retained), len(b.Sessions))
 }
 

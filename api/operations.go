@@ -164,6 +164,8 @@ type Messages struct {
 	ListDelayed Do[DelayedQuery, Page[DelayedMessage]] `rest:"GET /v1/delayed" role:"operator" does:"List the messages that were published to $delayed/SECONDS/TOPIC and still wait, in the order in which they are due."`
 	// If the response has not_found, nothing was cancelled, and the message may have been published.
 	CancelDelayed Do[string, Change] `rest:"DELETE /v1/delayed/{position}" audit:"delayed/cancel" role:"operator" does:"Cancel a delayed message."`
+	// The name is a filter for the topics, without $delayed/SECONDS/.
+	ClearDelayed Do[string, DelayedCleared] `post:"delayed/clear" role:"operator" does:"Cancel the delayed messages of all topics that match a filter."`
 
 	RecordedMessages Do[RecordedQuery, RecordedPage] `rest:"GET /v1/messages" role:"operator" does:"List the recorded messages that match a filter, oldest first."`
 

@@ -13,6 +13,8 @@ type Query struct {
 	Client string `json:"client,omitempty" query:"client"`
 	// Return only problems with this reason code, as in an alarm; nodes of an older version are then reported as missing.
 	Reason string `json:"reason,omitempty" query:"reason"`
+	// Return only problems whose client ID begins with this text; nodes of an older version are then reported as missing.
+	Prefix string `json:"prefix,omitempty" query:"prefix"`
 	// One of: login, tls, websocket, twins, packet, queue, right, room, ban, protocol or node.
 	Kind  string `json:"kind,omitempty" query:"kind"`
 	Limit int    `json:"limit" query:"limit"` // maximum number of results, at most 1000; default 100
@@ -44,6 +46,9 @@ func (b *Registry) List(node string, q Query) List {
 	has := func(text string) bool { return strings.Contains(strings.ToLower(text), part) }
 	b.Entries(func(e Entry) bool {
 		if q.Client != "" && e.Client != truncateName(q.Client) || q.Reason != "" && e.Reason != q.Reason {
+			return true
+		}
+		if !strings.HasPrefix(e.Client, q.Prefix) {
 			return true
 		}
 		if q.Kind != "" && e.Kind != q.Kind || part != "" && !has(e.Client) && !has(e.User) && !has(e.Source) {

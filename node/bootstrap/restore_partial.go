@@ -18,8 +18,15 @@ import (
 // PartialRestore selects the records of a backup to import into a running cluster.
 type PartialRestore struct {
 	Users, ACLs, Retained bool
-	// Filter is a topic filter that selects retained messages. If it is empty, all are selected.
+	// Filter is a topic filter that selects retained messages, with a tenant's short names if that is the Owner. If it is
+	// empty, all are selected.
 	Filter string
+	// Owner, if it is valid, selects the records of one tenant or of the park.
+	Owner tenancy.Owner
+	// UserNames, if there are any, select those users and their own rules.
+	UserNames []string
+	// DryRun asks only for the outcomes.
+	DryRun bool
 	// Overwrite replaces objects in the cluster that differ from those in the backup.
 	Overwrite bool
 	// Tenants are those in the backup; see NoteTenant.
@@ -35,14 +42,20 @@ const (
 // ReadImportBatches reads a backup and passes the selected records to send in batches. backupTime is the backup's
 // cluster time. Damage is detected only at the end of the stream, so the caller should verify it first.
 func ReadImportBatches(in io.Reader, want PartialRestore, backupTime time.Time, send func(api.ImportBatch) error) error {
-	batch := api.ImportBatch{Overwrite: want.Overwrite}
+	for prefix, tenant := range want.Tenants {
+		if want.Owner == tenancy.OwnerNamed(tenant) {
+			want.Filter = tenancy.NewNamespace(tenant, prefix).Filter(want.Filter)
+		}
+	}
+	empty := api.ImportBatch{Overwrite: want.Overwrite, DryRun: want.DryRun}
+	batch := empty
 	records, bytes := 0, 0
 	flush := func() error {
 		if records == 0 {
 			return nil
 		}
 		err := send(batch)
-		batch, records, bytes = api.ImportBatch{Overwrite: want.Overwrite}, 0, 0
+		batch, records, bytes = empty, 0, 0
 		return err
 	}
 	_, err := backup.Read(in, func(k, v []byte) error {
@@ -71,6 +84,8 @@ func (w PartialRestore) NoteTenant(k, v []byte) error {
 // addIfSelected appends a backup record to the batch if w selects it, and reports whether it did.
 func (w PartialRestore) addIfSelected(b *api.ImportBatch, p fsm.Part, backupTime time.Time) bool {
 	switch {
+	case !w.selectsOwnerAndName(p):
+		return false
 	case p.User != nil && w.Users:
 		if (auth.User{Source: p.User.Origin.GetSource()}).Borrowed() {
 			return false // an import would make this backend's user a local one; its next login recreates it
@@ -93,6 +108,21 @@ func (w PartialRestore) addIfSelected(b *api.ImportBatch, p fsm.Part, backupTime
 		return false
 	}
 	return true
+}
+
+// selectsOwnerAndName reports whether a record passes Owner and UserNames.
+func (w PartialRestore) selectsOwnerAndName(p fsm.Part) bool {
+	var tenant, subject string
+	switch {
+	case p.User != nil:
+		tenant, subject = p.User.Tenant, auth.UserSubject(p.User.Name)
+	case p.ACL != nil:
+		tenant, subject = tenancy.SplitSubject(p.ACL.Subject)
+	case p.Retained != nil && len(w.Tenants) > 0:
+		tenant = w.Tenants.TenantOf(p.Retained.Topic)
+	}
+	isNamed := slices.ContainsFunc(w.UserNames, func(name string) bool { return auth.UserSubject(name) == subject })
+	return (!w.Owner.IsValid() || w.Owner == tenancy.OwnerOfRecord(tenant)) && (len(w.UserNames) == 0 || isNamed)
 }
 
 // addRetained appends m with the lifetime that it had left at backupTime. It reports false if m had expired.

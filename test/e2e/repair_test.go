@@ -129,7 +129,7 @@ func TestRepair(t *testing.T) {
 				t.Helper()
 				return third.CLI(append([]string{"restore", path, "--key-file", v.key}, args...)...)
 			}
-			says(t, run("--only", "users,acls", "--dry-run"), "not compared with the running cluster")
+			says(t, run("--only", "users,acls", "--dry-run"), "would be restored: user", "Nothing was changed")
 			out := run("--only", "users,acls")
 			says(t, out, "user changes differs from the backup and was kept")
 			var users []struct {

@@ -164,6 +164,11 @@ func (o *ownedObjects) trafficCalls() map[string]tenantCall {
 		"DeleteRetained":   {request: o.topic, prepare: o.addRetained},
 		"ClearRetained":    {request: o.topic, prepare: o.addRetained},
 		"ListDelayed":      {request: api.DelayedQuery{}, shows: o.marker},
+		"ClearDelayed":     {request: "none/#"},
+		"Problems":         {request: emptyRequest(new(api.Operations).Problems)},
 		"CancelDelayed":    {request: o.position},
 	}
 }
+
+// emptyRequest returns the zero request of an operation whose type is internal to the product.
+func emptyRequest[Q, A any](api.Do[Q, A]) (q Q) { return q }

@@ -9,9 +9,10 @@ import { brief } from './actions.js';
 import { t } from './zh.js';
 
 /** @param {Schema<'RequestResult'>} result @param {AbortSignal} signal */
-function outcome({ reply, report }, signal) {
+function outcome({ reply, report, may_still_arrive }, signal) {
   if (!reply) {
     return [notice('warning', t('No reply came in time. The request will no longer be sent, but a device that received it may have acted on it.')),
+      may_still_arrive && notice('warning', t('It may still arrive over a slow link or through a proxy.')),
       h('p', { class: 'hint' }, t('When the request was published:')), recipientsView(report, false, signal)];
   }
   return [notice('ok', t('{client} replied.', { client: brief(reply.publisher) })),

@@ -1,6 +1,7 @@
 import { catalogue } from '../lib/i18n.js';
 
 export const { t, tn, tx } = catalogue({
+  'It may still arrive over a slow link or through a proxy.': '该请求仍可能经由慢速链路或代理送达。',
   'No reply came in time. The request will no longer be sent, but a device that received it may have acted on it.': '未在时限内收到应答。该请求不会再被发送，但已收到它的设备可能已经执行。',
   'When the request was published:': '发布请求时的情况：',
   '{client} replied.': '{client} 已应答。',

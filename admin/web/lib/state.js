@@ -1,5 +1,5 @@
 // What all pages share: the user, and one stream of the cluster's overview.
-import { api, poll, sleep, watch } from './api.js';
+import { api, poll, request, sleep, watch } from './api.js';
 import { scope } from './scope.js';
 
 export const state = {
@@ -21,6 +21,8 @@ export const state = {
   receivedAt: 0,
   /** False while the node cannot be reached. */
   connected: true,
+  /** Within a tenant: the node has said that its copy of the state may be old. */
+  stale: false,
 };
 
 const roles = ['viewer', 'operator', 'admin'];
@@ -32,7 +34,7 @@ const roles = ['viewer', 'operator', 'admin'];
 export const may = role => roles.indexOf(state.me.role) >= roles.indexOf(role);
 
 /** Reports whether the node's copy of the replicated state may be old, so that it does not know who is online. */
-export const outdated = () => !state.connected || Boolean(state.overview && !(state.overview.quorum && state.overview.readiness.caught_up));
+export const outdated = () => !state.connected || state.stale || Boolean(state.overview && !(state.overview.quorum && state.overview.readiness.caught_up));
 
 /**
  * Each runs before the user logs out, and can prevent it by resolving to false.
@@ -85,8 +87,8 @@ function receive(overview) {
 
 /** @param {AbortSignal} signal */
 async function loadTenant(signal) {
-  state.tenant = await api('GET', '/v1/tenants/{tenant}/summary', { path: { tenant: scope.tenant }, signal });
-  state.connected = true;
+  const response = await request('GET', '/v1/tenants/{tenant}/summary', { path: { tenant: scope.tenant }, signal });
+  Object.assign(state, { tenant: await response.json(), connected: true, stale: response.headers.has('Mqcluster-Stale') });
   changes.dispatchEvent(new Event('change'));
 }
 
@@ -101,7 +103,7 @@ function disconnected() {
  * @param {AbortSignal} signal
  */
 export function followOverview(signal) {
-  Object.assign(state, { overview: null, tenant: null, recent: [], receivedAt: 0, connected: true });
+  Object.assign(state, { overview: null, tenant: null, recent: [], receivedAt: 0, connected: true, stale: false });
   if (scope.tenant) {
     poll(signal, 5000, () => loadTenant(signal).catch(() => { if (!signal.aborted) disconnected(); }));
     return;

@@ -119,7 +119,7 @@ run. The administration commands connect to the local node through its admin soc
 func addTenantFlags(root *cobra.Command) {
 	for _, path := range []string{
 		"user", "acl", "cert", "api-token", "enrolment", "token revoke",
-		"device", "session", "retained", "history read", "receipt", "request", "delayed",
+		"device", "session", "retained", "history read", "receipt", "request", "delayed", "problems",
 	} {
 		if cmd, rest, err := root.Find(strings.Fields(path)); err == nil && len(rest) == 0 {
 			cli.AddTenantFlag(cmd)

@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -14,7 +15,7 @@ func (a *App) delayedCommand() *cobra.Command {
 	return a.RemoteGroup("delayed", "List and cancel delayed messages",
 		"A message to $delayed/SECONDS/TOPIC waits in the cluster, and is then published to TOPIC.",
 		"  mqcluster delayed list 'lights/#'\n  mqcluster delayed cancel 4711.3",
-		delayedListCommand, delayedCancelCommand)
+		delayedListCommand, delayedCancelCommand, delayedClearCommand)
 }
 
 func delayedListCommand(r *cli.Remote) *cobra.Command {
@@ -56,6 +57,23 @@ longer waits, because it may have been published.`,
 				return fault.DelayedNotFound.New(args[0])
 			}
 			return r.ShowChange(change, err, "delayed message "+args[0]+" is cancelled")
+		}),
+	}
+}
+
+func delayedClearCommand(r *cli.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:   "clear FILTER",
+		Short: "Cancel the delayed messages that match a filter",
+		Long: `Deletes the delayed messages that delayed list shows for the same filter, so that they are
+never published, and prints how many there were.`,
+		Example: "  mqcluster delayed clear 'lights/#'",
+		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
+			cleared, err := c.ClearDelayed(ctx, args[0])
+			if err == nil && r.JSON() {
+				return r.PrintJSON(cleared)
+			}
+			return r.ShowChange(cleared.Change, err, fmt.Sprintf("delayed messages cancelled: %d", cleared.Cancelled))
 		}),
 	}
 }

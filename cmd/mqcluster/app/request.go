@@ -23,8 +23,9 @@ func (a *App) requestCommand() *cobra.Command {
 		Short: "Send a command to a device and wait for its reply",
 		Long: `Publishes a message, waits for the reply and prints its payload. No MQTT user is needed,
 and ACLs do not apply. Without a reply it exits with 1, and says which subscribers were
-connected. The message is never sent after the wait, and is not retried: the device may
-have acted without replying.
+connected. The message is not retried: the device may have acted without replying. No node
+sends it after the wait, and a connection whose link is down is reset to withdraw it. The
+error says if a slow link or a proxy may still deliver it.
 
 An MQTT 5 device replies with the request's correlation data. For MQTT 3.1.1, --match
 json:FIELD takes the first reply in which that field equals the request's, and --match
@@ -75,7 +76,11 @@ func sendRequest(ctx context.Context, r *cli.Remote, c *api.Client, q api.Device
 	if err != nil || result.Reply != nil {
 		return err
 	}
-	return fmt.Errorf("no reply within %v: %s", time.Duration(q.Wait)*time.Millisecond, explainTimeout(result.Report))
+	why := explainTimeout(result.Report)
+	if result.MayStillArrive {
+		why += "; it may still arrive over a slow link or through a proxy"
+	}
+	return fmt.Errorf("no reply within %v: %s", time.Duration(q.Wait)*time.Millisecond, why)
 }
 
 // explainTimeout says what became of a request that got no reply.

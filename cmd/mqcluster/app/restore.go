@@ -69,11 +69,16 @@ messages are restored into the cluster of the local node, and other data is left
 unchanged. Existing records that differ from the backup are listed and kept, unless
 you specify --overwrite. Records created after the backup are always kept. A user gets
 its password, roles and expiry date back, but not its limits or its certificates, and
-a device must be removed and enrol again before it can renew by EST.` + cli.KeysHint,
+a device must be removed and enrol again before it can renew by EST.
+Users of LDAP and HTTP backends are left out, because their next login creates them.
+
+--tenant and --user narrow the selection. With a tenant, --filter has the topics that its
+devices use. The command, and its dry run, name every user and subject that comes back,
+including any that were removed on purpose.` + cli.KeysHint,
 		Example: `  mqcluster restore cluster.mqb --key-file backup.key --dry-run
   mqcluster restore cluster.mqb --key-file backup.key --data-dir /var/lib/mqcluster --node a
   mqcluster run --data-dir /var/lib/mqcluster
-  mqcluster restore cluster.mqb --key-file backup.key --only users,acls
+  mqcluster restore cluster.mqb --key-file backup.key --only users,acls --tenant acme
   mqcluster restore cluster.mqb --key-file backup.key --only retained --filter 'plant/#' --overwrite`,
 		Annotations: map[string]string{cli.BackupPaths: "FILE --history"},
 	}
@@ -93,7 +98,7 @@ a device must be removed and enrol again before it can renew by EST.` + cli.Keys
 		if err := cli.Exclusive(cmd, true, "key-file", "passphrase-file"); err != nil {
 			return err
 		}
-		if err := cmp.Or(cli.NotEmpty(cmd, "key-file", "passphrase-file"), part.parse()); err != nil {
+		if err := cmp.Or(cli.NotEmpty(cmd, "key-file", "passphrase-file"), part.parse(cmd)); err != nil {
 			return err
 		}
 		if err := cli.Exclusive(cmd, false, "history", "only"); err != nil {
@@ -104,8 +109,8 @@ a device must be removed and enrol again before it can renew by EST.` + cli.Keys
 				return err
 			}
 		}
+		r := &cli.Remote{Configuration: s, Timeout: importBatchTimeout, Output: out}
 		if len(part.only) > 0 && !dry {
-			r := &cli.Remote{Configuration: s, Timeout: importBatchTimeout, Output: out}
 			return restorePartial(cmd, r, args[0], &opener, part.parts)
 		}
 		if options.Grace < 0 || options.Grace%time.Second != 0 {
@@ -120,8 +125,11 @@ a device must be removed and enrol again before it can renew by EST.` + cli.Keys
 			return err
 		}
 		defer in.Close()
+		if dry && len(part.only) > 0 {
+			return a.previewPartial(cmd, r, args[0], &opener, in, part.parts)
+		}
 		if dry {
-			return a.checkBackup(cmd, &out, in, opener.openSegment, len(part.only) > 0)
+			return a.checkBackup(cmd, &out, in, opener.openSegment)
 		}
 		options.Segments = opener.openSegment
 		return a.restoreNewCluster(cmd, s, &out, in, options)
@@ -130,15 +138,10 @@ a device must be removed and enrol again before it can renew by EST.` + cli.Keys
 }
 
 // checkBackup verifies a whole backup and its history segments, and prints a summary. It restores nothing.
-// For a partial restore, it leaves out what only a new cluster would lack.
-func (a *App) checkBackup(cmd *cobra.Command, out *cli.Output, in io.Reader, segments history.SegmentSource, partial bool) error {
+func (a *App) checkBackup(cmd *cobra.Command, out *cli.Output, in io.Reader, segments history.SegmentSource) error {
 	checked, err := bootstrap.CheckBackup(cmd.Context(), in, segments)
 	return out.Show(checked, err, func() {
 		printBackupSummary(a.Console, a.Out, checked.Summary)
-		if partial {
-			fmt.Fprintln(a.Out, "\nThe backup file is intact. It was not compared with the running cluster. Nothing was changed.")
-			return
-		}
 		printRestoredSegments(a.Out, checked.History)
 		printNotRestored(a.Out, checked.Losses)
 		if checked.History.Missing > 0 {

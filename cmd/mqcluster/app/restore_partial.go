@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -16,21 +17,24 @@ import (
 	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
 
-// partialFlags holds --only, --filter and --overwrite, which select what to restore into a running cluster.
+// partialFlags holds --only and the flags that depend on it, which select what to restore into a running cluster.
 type partialFlags struct {
-	only  []string
-	parts bootstrap.PartialRestore
+	only   []string
+	tenant string
+	parts  bootstrap.PartialRestore
 }
 
 func (p *partialFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&p.only, "only", nil, "restore only users, acls or retained into the running cluster, instead of creating a new cluster")
 	cmd.Flags().StringVar(&p.parts.Filter, "filter", "", "restore only retained messages that match this topic filter")
 	cmd.Flags().BoolVar(&p.parts.Overwrite, "overwrite", false, "overwrite existing records that differ from the backup")
+	cli.AddOwnerFlag(cmd, &p.tenant, "restore only the records of this tenant, or with park those outside all tenants")
+	cmd.Flags().StringArrayVar(&p.parts.UserNames, "user", nil, "restore only this user and its own rules; can be repeated")
 	cli.CompleteFlag(cmd, "only", "users", "acls", "retained")
 }
 
 // parse converts the values of --only into p.parts, and checks that the flags are consistent.
-func (p *partialFlags) parse() error {
+func (p *partialFlags) parse(cmd *cobra.Command) error {
 	for _, name := range p.only {
 		switch name {
 		case "users":
@@ -46,6 +50,18 @@ func (p *partialFlags) parse() error {
 	if len(p.only) == 0 && (p.parts.Overwrite || p.parts.Filter != "") {
 		return cli.Usagef("--overwrite and --filter require --only: specify which data to restore")
 	}
+	if cmd.Flags().Changed("tenant") {
+		if _, err := tenancy.ParseName(p.tenant); err != nil {
+			return cli.Usagef("--tenant: %w", err)
+		}
+		p.parts.Owner = tenancy.OwnerNamed(p.tenant)
+	}
+	if len(p.only) == 0 && (p.parts.Owner.IsValid() || len(p.parts.UserNames) > 0) {
+		return cli.Usagef("--tenant and --user require --only: specify which data to restore")
+	}
+	if len(p.parts.UserNames) > 0 && p.parts.Retained {
+		return cli.Usagef("--user does not apply to retained messages: restore those separately, with --filter")
+	}
 	if p.parts.Filter != "" && !p.parts.Retained {
 		return cli.Usagef("--filter applies only to retained messages: add retained to --only")
 	}
@@ -59,9 +75,19 @@ type partialResult struct {
 	// Failed and Kept each name up to maxListedRecords records that still differ from the backup.
 	Failed []string `json:"failed,omitempty"`
 	Kept   []string `json:"kept,omitempty"`
+	// Restored names all users and rules that come back or are overwritten, because each can let somebody in again.
+	Restored []restoredRecord `json:"restored,omitempty"`
+}
+
+type restoredRecord struct {
+	Kind  string `json:"kind"`
+	Name  string `json:"name"`
+	State string `json:"state"` // api.ImportNew or api.ImportChanged
 }
 
 const maxListedRecords = 100
+
+const retainedKind = "retained message"
 
 const importBatchTimeout = time.Minute
 
@@ -73,6 +99,8 @@ func addOutcomes[T any](p *partialResult, kind string, records []T, name func(T)
 		}
 		p.Counts[kind][o.State]++
 		switch {
+		case kind != retainedKind && (o.State == api.ImportNew || o.State == api.ImportChanged):
+			p.Restored = append(p.Restored, restoredRecord{kind, name(records[i]), o.State})
 		case o.State == api.ImportFailed && len(p.Failed) < maxListedRecords:
 			p.Failed = append(p.Failed, fmt.Sprintf("%s %s: %s", kind, name(records[i]), o.Why))
 		case o.State == api.ImportKept && len(p.Kept) < maxListedRecords:
@@ -81,26 +109,68 @@ func addOutcomes[T any](p *partialResult, kind string, records []T, name func(T)
 	}
 }
 
-// restorePartial imports the selected parts of a backup into the running cluster. It reads the file twice,
-// because only its end shows whether it is complete.
+// restorePartial imports the selected parts of a backup into the running cluster, and prints the result.
 func restorePartial(cmd *cobra.Command, r *cli.Remote, path string, o *backupOpener, parts bootstrap.PartialRestore) error {
+	out, err := importParts(cmd, r, path, o, parts)
+	if err != nil {
+		return err
+	}
+	err = r.Show(out, nil, func() { out.print(&r.Output, "restored") })
+	if err == nil && len(out.Failed) > 0 {
+		return fmt.Errorf("some records were not restored: %s", strings.Join(out.Failed[:min(len(out.Failed), 5)], "; "))
+	}
+	return err
+}
+
+// previewPartial verifies a backup, and shows what restorePartial would change. Without a running node it only verifies.
+func (a *App) previewPartial(cmd *cobra.Command, r *cli.Remote, path string, o *backupOpener, in io.Reader, parts bootstrap.PartialRestore) error {
+	checked, err := bootstrap.CheckBackup(cmd.Context(), in, o.openSegment)
+	if err != nil {
+		return err
+	}
+	parts.DryRun = true
+	comparison, notCompared := importParts(cmd, r, path, o, parts)
+	result := struct {
+		bootstrap.CheckedBackup
+		Comparison *partialResult `json:"comparison,omitempty"`
+	}{checked, comparison}
+	if notCompared != nil {
+		fmt.Fprintln(r.Err, "warning: the backup was not compared with the running cluster:", cli.Printable(notCompared.Error()))
+	}
+	return r.Show(result, nil, func() {
+		printBackupSummary(a.Console, a.Out, checked.Summary)
+		if comparison != nil {
+			fmt.Fprintln(a.Out)
+			comparison.print(&r.Output, "would be restored")
+			for _, failure := range comparison.Failed {
+				fmt.Fprintln(a.Out, "would fail:", cli.Printable(failure))
+			}
+		}
+		fmt.Fprintln(a.Out, "\nThe backup file is intact. Nothing was changed.")
+	})
+}
+
+// importParts sends the selected parts of a backup to the running cluster. It reads the file twice,
+// because only its end shows whether it is complete.
+func importParts(cmd *cobra.Command, r *cli.Remote, path string, o *backupOpener, parts bootstrap.PartialRestore) (*partialResult, error) {
 	if path == "-" {
-		return cli.Usagef("--only reads the backup twice, so it cannot use standard input: specify a file name")
+		return nil, cli.Usagef("--only reads the backup twice, so it cannot use standard input: specify a file name")
 	}
 	in, err := o.open(r.Console, path)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	parts.Tenants = tenancy.Prefixes{}
 	summary, err := backup.Read(in, parts.NoteTenant)
 	_ = in.Close() // The file was only read.
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if in, err = o.open(r.Console, path); err != nil {
-		return err
+		return nil, err
 	}
 	defer in.Close()
+	missing := slices.Clone(parts.UserNames)
 	out := partialResult{Backup: summary, Counts: map[string]map[string]int{}}
 	err = r.Call(cmd, func(_ context.Context, c *api.Client) error {
 		return bootstrap.ReadImportBatches(in, parts, summary.LogTime, func(b api.ImportBatch) error {
@@ -112,36 +182,39 @@ func restorePartial(cmd *cobra.Command, r *cli.Remote, path string, o *backupOpe
 			if err != nil {
 				return fmt.Errorf("the restore did not finish, run it again: %w", err)
 			}
+			for _, u := range b.Users {
+				missing = slices.DeleteFunc(missing, func(name string) bool { return name == u.Name })
+			}
 			addOutcomes(&out, "user", b.Users, func(u api.ImportUser) string { return u.Name }, got.Users)
 			addOutcomes(&out, "rules of", b.Acls, func(l api.Acl) string { return l.Subject }, got.Acls)
-			addOutcomes(&out, "retained message", b.Retained, func(m api.ImportMessage) string { return m.Topic }, got.Retained)
+			addOutcomes(&out, retainedKind, b.Retained, func(m api.ImportMessage) string { return m.Topic }, got.Retained)
 			return nil
 		})
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(out.Counts) == 0 {
-		fmt.Fprintln(r.Err, "warning: nothing was restored, because nothing in the backup matches --only and --filter")
+		fmt.Fprintln(r.Err, "warning: nothing was restored, because nothing in the backup matches --only and the other flags")
+	} else if parts.Users && len(missing) > 0 {
+		fmt.Fprintln(r.Err, "warning: the selected part of the backup has no local user named", cli.Printable(strings.Join(missing, ", ")))
 	}
-	return printPartialResult(r, &out)
+	return &out, nil
 }
 
-func printPartialResult(r *cli.Remote, out *partialResult) error {
-	err := r.Show(out, nil, func() {
-		t := r.Table("KIND NEW CHANGED SAME KEPT FAILED")
-		for _, kind := range []string{"user", "rules of", "retained message"} {
-			if n := out.Counts[kind]; n != nil {
-				t.Row(kind, n[api.ImportNew], n[api.ImportChanged], n[api.ImportSame], n[api.ImportKept], n[api.ImportFailed])
-			}
+// print shows the counts, and names what is restored or kept. done is the verb for the former.
+func (p *partialResult) print(o *cli.Output, done string) {
+	t := o.Table("KIND NEW CHANGED SAME KEPT FAILED")
+	for _, kind := range []string{"user", "rules of", retainedKind} {
+		if n := p.Counts[kind]; n != nil {
+			t.Row(kind, n[api.ImportNew], n[api.ImportChanged], n[api.ImportSame], n[api.ImportKept], n[api.ImportFailed])
 		}
-		t.Flush()
-		for _, k := range out.Kept {
-			fmt.Fprintf(r.Out, "%s differs from the backup and was kept: use --overwrite to replace it\n", cli.Printable(k))
-		}
-	})
-	if err == nil && len(out.Failed) > 0 {
-		return fmt.Errorf("some records were not restored: %s", strings.Join(out.Failed[:min(len(out.Failed), 5)], "; "))
 	}
-	return err
+	t.Flush()
+	for _, r := range p.Restored {
+		fmt.Fprintf(o.Out, "%s: %s %s (%s)\n", done, r.Kind, cli.Printable(r.Name), r.State)
+	}
+	for _, k := range p.Kept {
+		fmt.Fprintf(o.Out, "%s differs from the backup and was kept: use --overwrite to replace it\n", cli.Printable(k))
+	}
 }

@@ -15,10 +15,19 @@ func AddTenantFlag(cmd *cobra.Command) {
 	cmd.PersistentFlags().String(tenantFlag, "", "act within this tenant, with the topics and client IDs that its devices use")
 }
 
+// selectsOnly marks a flag --tenant that does not confine the requests of its command.
+const selectsOnly = "selects-only"
+
+// AddOwnerFlag adds a flag --tenant that selects a tenant or the park. The command still uses the park's operations.
+func AddOwnerFlag(cmd *cobra.Command, value *string, usage string) {
+	cmd.Flags().StringVar(value, tenantFlag, "", usage)
+	_ = cmd.Flags().SetAnnotation(tenantFlag, selectsOnly, []string{}) // The flag exists.
+}
+
 // tenantOf returns the value of --tenant. An empty one, as from an unset shell variable, must not mean the park.
 func tenantOf(cmd *cobra.Command) (string, error) {
 	f := cmd.Flags().Lookup(tenantFlag)
-	if f == nil || !f.Changed {
+	if f == nil || !f.Changed || f.Annotations[selectsOnly] != nil {
 		return "", nil
 	}
 	if err := tenancy.CheckName(f.Value.String()); err != nil {

@@ -42,7 +42,7 @@ func (s *Service) Import(ctx context.Context, batch api.ImportBatch) (r api.Impo
 	if err := s.Cluster.CheckLevel(&logpb.Item{Kind: &logpb.Item_SessionPut{}}); err != nil {
 		return r, err
 	}
-	i := importer{Service: s, ctx: ctx, overwrite: batch.Overwrite}
+	i := importer{Service: s, ctx: ctx, overwrite: batch.Overwrite, dryRun: batch.DryRun}
 	r.Users = i.importUsers(batch.Users, batch.APIRoles)
 	r.Acls = i.importACLs(batch.Acls)
 	if r.Retained, err = i.importRetained(batch.Retained); err != nil {
@@ -68,6 +68,7 @@ type importer struct {
 	lastAccepted session.Pos     // position of the last accepted command
 	// overwrite replaces existing users, ACLs and retained messages that differ.
 	overwrite bool
+	dryRun    bool
 }
 
 // proposalSet tracks the in-flight proposals for a list of imported objects, and the outcome of each object.
@@ -93,6 +94,10 @@ func (w *proposalSet) setOutcome(at int, state, why string) {
 
 // submit proposes the command for the object with index at. Its outcome is state if it is accepted.
 func (i *importer) submit(w *proposalSet, at int, state string, item *logpb.Item) {
+	if i.dryRun {
+		w.setOutcome(at, state, "")
+		return
+	}
 	w.inFlight++
 	i.Cluster.Submit(item, func(r fsm.Result) { w.results <- proposalResult{at, state, r} })
 }
@@ -164,10 +169,14 @@ func (i *importer) importUsers(users []api.ImportUser, apiRoles bool) []api.Impo
 	return i.awaitOutcomes(w)
 }
 
-// checkTenantOf refuses to change a user of one tenant, or of the park, into a user of another.
+// checkTenantOf refuses to change a user of one tenant, or of the park, into a user of another. That includes a
+// tenant's removed user, which a backup from before its move has in the park.
 func (i *importer) checkTenantOf(u api.ImportUser) error {
-	if old, exists := i.Store.Policy().User(u.Name); exists && old.Tenant != u.Tenant {
+	policy := i.Store.Policy()
+	if old, exists := policy.User(u.Name); exists && old.Tenant != u.Tenant {
 		return fault.TenantDiffers.New(u.Name)
+	} else if tenant := policy.TenantOfName(u.Name); !exists && tenant != "" && u.Tenant == "" {
+		return fmt.Errorf("the name belongs to tenant %s: to give it to the park, use mqcluster user add", tenant)
 	}
 	if u.Tenant != "" && i.Store.Tenants().Get(u.Tenant) == nil {
 		return fault.TenantNotFound.New(u.Tenant)
@@ -240,11 +249,14 @@ func (i *importer) importRetained(all []api.ImportMessage) ([]api.ImportOutcome,
 		return w.outcomes, nil
 	}
 	id := fsm.ImportClientPrefix + i.Cluster.Node()
-	r, err := i.Cluster.ProposeResult(i.ctx, &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: id, CleanStart: true, Protocol: 5}}})
-	if err != nil {
-		return nil, err
+	var epoch uint64
+	if !i.dryRun {
+		r, err := i.Cluster.ProposeResult(i.ctx, &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: id, CleanStart: true, Protocol: 5}}})
+		if err != nil {
+			return nil, err
+		}
+		epoch = uint64(r.Claim.Epoch)
 	}
-	epoch := uint64(r.Claim.Epoch)
 	view := i.Store.View()
 	for at, m := range all {
 		if err := cmp.Or(m.CheckRetained(), i.checkTenantPrefix(m)); err != nil {
@@ -272,7 +284,10 @@ func (i *importer) importRetained(all []api.ImportMessage) ([]api.ImportOutcome,
 		}
 	}
 	outcomes := i.awaitOutcomes(w)
-	err = i.Cluster.Propose(i.ctx, &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: id, Epoch: epoch}}})
+	if i.dryRun {
+		return outcomes, view.Close()
+	}
+	err := i.Cluster.Propose(i.ctx, &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: id, Epoch: epoch}}})
 	if errors.Is(err, fsm.ErrStale) {
 		err = nil // the session was already recorded as disconnected
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
@@ -44,11 +45,8 @@ const delayedCursor = "%d-%d"
 // ListDelayed returns one page of the delayed messages that match a filter, in the order in which they are due.
 func (s *Service) ListDelayed(ctx context.Context, q api.DelayedQuery) (api.Page[api.DelayedMessage], error) {
 	page := api.Page[api.DelayedMessage]{Items: []api.DelayedMessage{}}
-	if err := topics.ValidFilter(q.Filter); err != nil && q.Filter != "" {
-		return page, fault.FilterInvalid.New(q.Filter, err)
-	}
-	if topics.IsDelayed(q.Filter) {
-		return page, fault.Errorf(fault.Invalid, "the filter applies to the topics after $delayed/SECONDS/: leave that prefix out")
+	if err := checkDelayedFilter(q.Filter); err != nil && q.Filter != "" {
+		return page, err
 	}
 	last, room := new(logpb.Delayed), api.PageBytes(ctx, api.ListBytes)
 	if _, err := fmt.Sscanf(q.Cursor, delayedCursor, &last.Due, &last.Pos); err != nil && q.Cursor != "" {
@@ -69,6 +67,16 @@ func (s *Service) ListDelayed(ctx context.Context, q api.DelayedQuery) (api.Page
 	return page, cmp.Or(err, ctx.Err())
 }
 
+func checkDelayedFilter(filter string) error {
+	if err := topics.ValidFilter(filter); err != nil {
+		return fault.FilterInvalid.New(filter, err)
+	}
+	if topics.IsDelayed(filter) {
+		return fault.Errorf(fault.Invalid, "the filter applies to the topics after $delayed/SECONDS/: leave that prefix out")
+	}
+	return nil
+}
+
 func toAPIDelayed(d *logpb.Delayed) api.DelayedMessage {
 	return api.DelayedMessage{
 		Position: fsm.Offset{Pos: session.Pos(d.Pos)}.String(), Due: time.UnixMilli(d.Due), Topic: d.Topic,
@@ -85,4 +93,36 @@ func (s *Service) CancelDelayed(ctx context.Context, position string) (api.Chang
 	}
 	cancel := &logpb.DelayedCancel{Pos: uint64(at.Pos)}
 	return s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_DelayedCancel{DelayedCancel: cancel}})
+}
+
+// ClearDelayed cancels the delayed messages whose topics match a filter. It does not count those that are published meanwhile.
+func (s *Service) ClearDelayed(ctx context.Context, filter string) (out api.DelayedCleared, err error) {
+	out.NotApplied = []string{}
+	if err := cmp.Or(checkDelayedFilter(filter), s.Changes.CatchUp(ctx)); err != nil {
+		return out, err
+	}
+	var cancels []*logpb.Item
+	err = s.Store.EachDelayed(0, 0, func(d *logpb.Delayed) bool {
+		if topics.Match(filter, d.Topic) && listing.Includes(ctx, d.Tenant) {
+			cancels = append(cancels, &logpb.Item{Kind: &logpb.Item_DelayedCancel{DelayedCancel: &logpb.DelayedCancel{Pos: d.Pos}}})
+		}
+		return true
+	})
+	if err != nil || len(cancels) == 0 {
+		return out, err
+	}
+	var gone atomic.Int64
+	last, err := s.Changes.ProposeEach(ctx, cancels, func(_ int, err error) error {
+		if err != nil && fault.From(err).Code == fault.DelayedNotFound {
+			gone.Add(1)
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return out, fmt.Errorf("not all of the %d messages were cancelled; run the command again: %w", len(cancels), err)
+	}
+	out.Cancelled = len(cancels) - int(gone.Load())
+	out.Change, err = s.Changes.AwaitApplied(ctx, last)
+	return out, err
 }

@@ -48,7 +48,7 @@ func (s *Service) Register(o *api.Operations) {
 	o.Publish, o.PublishReport, o.Tail = s.Publish, s.PublishReport, s.Tail
 	o.Topics, o.Routes, o.Retained = s.Topics, s.Routes, s.Retained
 	o.RetainedAt, o.CountRetained, o.SetRetained = s.RetainedAt, s.CountRetained, s.SetRetained
-	o.ClearRetained = s.ClearRetained
+	o.ClearRetained, o.ClearDelayed = s.ClearRetained, s.ClearDelayed
 	o.Request, o.ListDelayed, o.CancelDelayed = s.Request, s.ListDelayed, s.CancelDelayed
 }
 
@@ -76,7 +76,11 @@ func (s *Service) checkMessage(m *api.Message) error {
 	if err := checkPublishTopic(m.Topic); err != nil {
 		return err
 	}
-	if len(m.Payload) > 0 && s.Store.Policy().IsSparkplugCertificate(m.Topic) {
+	short := m.Topic
+	if t := s.Store.Tenants().OfTopic(m.Topic); t != nil {
+		short, _ = t.Namespace.Short(m.Topic)
+	}
+	if len(m.Payload) > 0 && s.Store.Policy().IsSparkplugCertificate(short) {
 		return fault.Errorf(fault.Invalid, "topic %.80q is reserved while sparkplug.aware is on: publish the birth itself", m.Topic)
 	}
 	if err := api.CheckMessage(*m, s.Broker.Config().MaxPacketSize); err != nil {

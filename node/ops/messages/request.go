@@ -64,11 +64,23 @@ func (s *Service) Request(ctx context.Context, q api.DeviceRequest) (out api.Req
 	case reply := <-replies:
 		out.Outcome, out.Reply = api.RequestReplied, toAPIReply(reply)
 	case <-timeout:
-		out.Outcome = api.RequestTimeout
+		out.Outcome, out.MayStillArrive = api.RequestTimeout, s.mayHaveLeft(out.Report)
 	case <-ctx.Done():
 		return out, ctx.Err()
 	}
 	return out, nil
+}
+
+// mayHaveLeft reports whether a request may have been written to a connection. That is ruled out only if all who could
+// get it were offline when it was published, and still are.
+func (s *Service) mayHaveLeft(report api.PublishReport) bool {
+	offline := 0
+	for _, r := range report.Recipients {
+		if r.State == api.RecipientQueued && r.Client != "" && !r.Shortened && s.Store.Holder(r.Client).Node == "" {
+			offline++
+		}
+	}
+	return report.Connected > 0 || report.Queued > offline || len(report.Unreachable) > 0
 }
 
 // checkRequest refuses what a request may not have, beyond the checks of any message.

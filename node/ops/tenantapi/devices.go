@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
@@ -20,6 +21,7 @@ func (d Deps) addDevices(o *api.Operations) {
 	o.EndSession, o.PurgeSession = ofClient(d, park.EndSession, nil), ofClient(d, park.PurgeSession, nil)
 	o.SessionPage, o.ListSessions = do(d, scope.sessionPage), do(d, scope.listSessions)
 	o.QueuedMessages, o.Receipts = do(d, scope.queuedMessages), do(d, scope.receipts)
+	o.Problems = do(d, scope.problems)
 }
 
 // ofClient adapts an operation whose request is a client ID. shorten is nil if the response has no names.
@@ -110,7 +112,7 @@ func (s scope) queuedMessages(ctx context.Context, q api.QueueQuery) (api.Page[a
 	return page, err
 }
 
-// receipts hides the names of the park's histories. The service leaves out others' messages before it counts.
+// receipts needs no filter, because the service leaves out others' messages before it counts.
 func (s scope) receipts(ctx context.Context, q api.ReceiptQuery) (api.ReceiptPage, error) {
 	q.Client, q.Topic = s.storedClient(q.Client), s.Filter(q.Topic)
 	page, err := s.Park.Receipts(ctx, q)
@@ -124,11 +126,28 @@ func (s scope) receipts(ctx context.Context, q api.ReceiptQuery) (api.ReceiptPag
 	}
 	page.EmptyDetail = strings.ReplaceAll(page.EmptyDetail, s.SystemPrefix, "")
 	page.Items = keep(page.Items, func(r *api.Receipt) bool {
-		if r.History = ""; r.Member != "" {
+		if r.Member != "" {
 			member := s.shortClient(r.Member)
 			r.Member, r.Detail = member, strings.ReplaceAll(r.Detail, r.Member, member)
 		}
 		return s.shortenMessage(&r.Topic, &r.Publisher)
 	})
 	return page, err
+}
+
+// problems shows details only for denied topics. Those of a login or a ban can name other tenants and the park's backends.
+func (s scope) problems(ctx context.Context, q problems.Query) (problems.List, error) {
+	q.Prefix, q.Client = tenancy.ClientID(s.Name, q.Prefix), s.storedClient(q.Client)
+	list, err := s.Park.Problems(ctx, q)
+	short := strings.NewReplacer(s.SystemPrefix, "", s.Prefix, "")
+	list.Items = keep(list.Items, func(p *problems.Problem) bool {
+		if p.Client, p.Detail = s.shortClient(p.Client), short.Replace(p.Detail); p.Kind != problems.KindPermission {
+			p.Detail = ""
+		}
+		return p.Client != ""
+	})
+	for i := range list.Missing {
+		list.Missing[i].Why = "it has not reported its problems"
+	}
+	return list, err
 }

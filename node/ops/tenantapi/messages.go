@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
@@ -19,12 +20,26 @@ func (d Deps) addMessages(o *api.Operations) {
 	o.Retained, o.RetainedAt, o.ClearRetained = do(d, scope.retained), do(d, scope.retainedAt), do(d, scope.clearRetained)
 	o.RecordedMessages, o.Tail = do(d, scope.recordedMessages), d.tail
 	o.Request, o.ListDelayed, o.CancelDelayed = do(d, scope.request), do(d, scope.listDelayed), unchanged(d, d.Park.CancelDelayed)
+	o.ClearDelayed = do(d, scope.clearDelayed)
 }
 
 // shortenMessage translates the names of a message, and reports whether the tenant may see it.
 func (s scope) shortenMessage(topic, publisher *string) bool {
-	*topic, *publisher = s.shortTopic(*topic), s.shortClient(*publisher)
+	*topic, *publisher = s.shortTopic(*topic), s.shortPublisher(*publisher)
 	return *topic != ""
+}
+
+// shortPublisher returns the short name of the tenant's client or administrator that published a message, or "".
+func (s scope) shortPublisher(stored string) string {
+	actor, byAPI := strings.CutPrefix(stored, fsm.APIPublisherPrefix)
+	if !byAPI {
+		return s.shortClient(stored)
+	}
+	via, name, _ := strings.Cut(actor, " ")
+	if tenant, short := tenancy.SplitSubject(name); tenant == s.Name {
+		return fsm.APIPublisherPrefix + via + " " + short
+	}
+	return ""
 }
 
 // admit translates a message that the tenant publishes, and applies the tenant's quotas to it.
@@ -116,12 +131,21 @@ func (s scope) shortenProperties(p *api.ShownProperties) {
 
 // listDelayed lists what the tenant has published, and not what the park has scheduled for it.
 func (s scope) listDelayed(ctx context.Context, q api.DelayedQuery) (api.Page[api.DelayedMessage], error) {
-	if !topics.IsDelayed(q.Filter) { // The service explains that mistake.
-		q.Filter = s.Filter(q.Filter)
-	}
+	q.Filter = s.delayedFilter(q.Filter)
 	page, err := s.Park.ListDelayed(ctx, q)
 	page.Items = keep(page.Items, func(m *api.DelayedMessage) bool { return s.shortenMessage(&m.Topic, &m.Publisher) })
 	return page, err
+}
+
+func (s scope) clearDelayed(ctx context.Context, filter string) (api.DelayedCleared, error) {
+	return s.Park.ClearDelayed(ctx, s.delayedFilter(filter))
+}
+
+func (s scope) delayedFilter(short string) string {
+	if topics.IsDelayed(short) { // The service explains that mistake.
+		return short
+	}
+	return s.Filter(short)
 }
 
 func (s scope) setRetained(ctx context.Context, r api.RetainedSet) (api.Change, error) {
@@ -200,6 +224,6 @@ func (d Deps) tail(ctx context.Context, q api.TailQuery, yield func(api.TailEven
 			return nil
 		}
 		s.shortenProperties(e.Properties)
-		return yield(e)
+		return yield(chosenFields(e))
 	})
 }

@@ -1,8 +1,9 @@
 // Package tenantapi builds the table of operations that is served for a single tenant.
 //
 // The table is closed by default: it has an operation only if there is an adapter for it here. An adapter translates the
-// request to stored names, refuses what belongs to others, calls the park's operation, and translates the response. Lists
-// must leave out others' objects before they are paged or counted, so their services ask package listing.
+// request to stored names, refuses what belongs to others, calls the park's operation, and translates the response. The
+// tenant gets only the fields that fields.go lists. Lists must leave out others' objects before they are paged or counted,
+// so their services ask package listing.
 package tenantapi
 
 import (
@@ -31,11 +32,13 @@ type Deps struct {
 func Operations(d Deps) (o api.Operations) {
 	// Only these two work for a suspended tenant's own administrators.
 	o.TenantSummary = func(ctx context.Context, _ string) (api.Tenant, error) {
-		return d.Park.ShowTenant(ctx, api.TenantFrom(ctx))
+		t, err := d.Park.ShowTenant(ctx, api.TenantFrom(ctx))
+		return chosenFields(t), err
 	}
 	o.TenantUsage = func(ctx context.Context, q api.UsageQuery) (api.UsageStatement, error) {
 		q.Tenant = api.TenantFrom(ctx)
-		return d.Park.TenantUsage(ctx, q)
+		statement, err := d.Park.TenantUsage(ctx, q)
+		return chosenFields(statement), err
 	}
 	d.addUsers(&o)
 	d.addCredentials(&o)
@@ -72,7 +75,7 @@ func do[Q, A any](d Deps, adapter func(scope, context.Context, Q) (A, error)) ap
 			return none, err
 		}
 		answer, err := adapter(s, ctx, q)
-		return answer, s.shortError(err)
+		return chosenFields(answer), s.shortError(err)
 	}
 }
 
