@@ -46,7 +46,7 @@ func goldenClientLogins(r *tape) {
 func TestClientLoginsAgainstModel(t *testing.T) {
 	for seed := range seed.Cases(uint64(4)) {
 		r, random := newTape(t), rand.New(rand.NewPCG(seed, 0))
-		r.allow("*") // This removes its rules.
+		r.allow("*")                   // This removes its rules.
 		topicOf := map[string]string{} // It is empty for a client whose password was refused.
 		for range 200 {
 			client, topic := fmt.Sprint("m", random.IntN(4)), fmt.Sprint("t", random.IntN(4))
@@ -69,10 +69,10 @@ func TestClientLoginsAgainstModel(t *testing.T) {
 			}
 			checkMeters(t, r.store, topicOf)
 		}
+		r.checkReplay(37)
 		for s := range r.beforeAndAfterRestart {
 			checkMeters(t, s, topicOf)
 		}
-		r.checkReplay(37)
 	}
 }
 
