@@ -8,7 +8,7 @@ import (
 
 // shownFields lists, by type, the fields of the park's answers that a tenant gets. A field or a type that is added to
 // the API stays empty for tenants until it is listed here, by somebody who has checked that it says nothing about others.
-var shownFields = map[string]string{
+var shownFields = map[string]string{ //nolint:gosec // names of fields, not credentials
 	"api.APIToken":            "APITokenInfo Token URL Change",
 	"api.APITokenInfo":        "ID Name Role CreatedAt ExpiresAt Tenant",
 	"api.AccessLoss":          "Node Client User Disconnected Publish Subscribe",
