@@ -44,8 +44,8 @@ func (d *Disk) Hang() { d.SetLatency(365 * 24 * time.Hour) }
 // Heal makes the disk fast again.
 func (d *Disk) Heal() { d.SetLatency(diskLatency) }
 
-// write blocks for as long as a write takes, or until crashed is closed.
-func (d *Disk) write(crashed <-chan struct{}) {
+// write blocks for as long as a write takes, or until abort is closed.
+func (d *Disk) write(abort <-chan struct{}) {
 	for start := time.Now(); ; {
 		d.mu.Lock()
 		left, changed := d.latency-time.Since(start), d.changed
@@ -53,7 +53,7 @@ func (d *Disk) write(crashed <-chan struct{}) {
 		select {
 		case <-time.After(left):
 			return
-		case <-crashed:
+		case <-abort:
 			return
 		case <-changed:
 		}

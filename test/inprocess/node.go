@@ -72,13 +72,14 @@ type instance struct {
 	crashing  chan struct{} // closed when crash has set the two fields below
 	exitCode  int
 	restarts  bool
-	crashed   chan struct{} // closed when nothing that the instance does has an effect any more
+	crashed   chan struct{} // closed when the files are as the crash leaves them
+	offline   chan struct{} // closed when nothing that the instance does has an effect any more
 }
 
 func (b *Bubble) newInstance(name, dir string, log *os.File) *instance {
 	i := &instance{
 		bubble: b, dir: dir, disk: b.Disk(name), host: b.Network.NewHost(name), log: log,
-		crashing: make(chan struct{}), crashed: make(chan struct{}),
+		crashing: make(chan struct{}), crashed: make(chan struct{}), offline: make(chan struct{}),
 	}
 	i.ctx, i.terminate = context.WithCancel(sockets.WithStack(context.Background(), i.host))
 	return i
@@ -142,6 +143,8 @@ func (i *instance) run(env, args []string) int {
 	err := copyDir(i.dir, copied)
 	close(i.crashed)
 	i.host.Kill()
+	// Only now may a pending write return. It is not in the copy, so no peer may hear that it was stored.
+	close(i.offline)
 	if n := i.node.Load(); n != nil {
 		_ = n.Abort() // A crashed node may fail in any way.
 	}
@@ -158,7 +161,7 @@ func (i *instance) run(env, args []string) int {
 // open is openNode with the instance's disk, and with a fatal error as a crash.
 func (i *instance) open(ctx context.Context, cfg config.Config, deps node.Deps) (*node.Node, error) {
 	deps.Storage = &consensus.Storage{Wrap: func(log raftlog.LogStore) raftlog.LogStore {
-		return delayedLog{log, func() { i.disk.write(i.crashed) }}
+		return delayedLog{log, func() { i.disk.write(i.offline) }}
 	}, BeforeApply: func() { time.Sleep(time.Duration(i.disk.apply.Load())) }}
 	// The caller may hold a mutex, so this returns. The node can no longer reach anybody.
 	deps.Fatal = func(err error) {
