@@ -41,6 +41,9 @@ func (c *Conn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn. It blocks while the other end has a full window of data to read.
 func (c *Conn) Write(p []byte) (int, error) {
+	if c.host.stopped.Load() {
+		return 0, opError("write", c.remote, net.ErrClosed)
+	}
 	n, err := c.out.write(p, func() bool { return c.host.network.isPowered(c.peer) })
 	if err != nil {
 		err = opError("write", c.remote, err)
@@ -50,13 +53,13 @@ func (c *Conn) Write(p []byte) (int, error) {
 
 // CloseWrite ends the outgoing direction. The other end reads what was written, and then io.EOF.
 func (c *Conn) CloseWrite() error {
-	c.out.closeWriter(false)
+	c.out.closeWriter(c.host.poweredOff.Load())
 	return nil
 }
 
 // Close implements net.Conn.
 func (c *Conn) Close() error {
-	c.close(false)
+	c.close(c.host.poweredOff.Load())
 	return nil
 }
 

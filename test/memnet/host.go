@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -26,7 +27,7 @@ type Host struct {
 	// Source is the IP address of the connections that the host dials. Change it only before the first of them.
 	Source netip.Addr
 
-	stopped, poweredOff bool // guarded by network.mu
+	stopped, poweredOff atomic.Bool // written under network.mu
 }
 
 // NewHost starts a host. It takes over the links of an earlier one with the same name.
@@ -47,7 +48,9 @@ func (h *Host) PowerOff() { h.stop(true) }
 func (h *Host) stop(silent bool) {
 	n := h.network
 	n.mu.Lock()
-	h.stopped, h.poweredOff = true, silent
+	// The connections close one by one. These keep the host from telling a peer about the first through the last.
+	h.poweredOff.Store(silent)
+	h.stopped.Store(true)
 	for _, l := range n.listeners {
 		if l.host == h {
 			l.closeLocked()
@@ -64,7 +67,7 @@ func (h *Host) stop(silent bool) {
 func (n *Network) isPowered(name string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return !n.hosts[name].poweredOff
+	return !n.hosts[name].poweredOff.Load()
 }
 
 // resolve parses the address of a TCP or Unix socket. The only name that it knows is localhost.
@@ -122,7 +125,7 @@ func (h *Host) Listen(_ context.Context, network, address string) (net.Listener,
 	if tcp, ok := addr.(*net.TCPAddr); ok && tcp.Port == 0 {
 		tcp.Port = int(n.ephemeralPort())
 	}
-	if h.stopped {
+	if h.stopped.Load() {
 		return nil, opError("listen", addr, syscall.ENETDOWN)
 	}
 	if other := n.listenerAt(addr); other != nil && !other.isClosed {
@@ -152,7 +155,7 @@ var errRefused = os.NewSyscallError("connect", syscall.ECONNREFUSED)
 func (h *Host) dial(ctx context.Context, addr net.Addr) (*Conn, error) {
 	n := h.network
 	n.mu.Lock()
-	l, stopped := n.listenerAt(addr), h.stopped
+	l, stopped := n.listenerAt(addr), h.stopped.Load()
 	n.mu.Unlock()
 	if stopped {
 		return nil, syscall.ENETDOWN
@@ -179,7 +182,7 @@ func (h *Host) connect(addr net.Addr, out, in *Stream) (*Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.listenerAt(addr)
-	if h.stopped {
+	if h.stopped.Load() {
 		return nil, syscall.ENETDOWN
 	}
 	if l.isClosed || len(l.pending) == backlog {

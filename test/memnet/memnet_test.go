@@ -108,3 +108,29 @@ func TestHostFailures(t *testing.T) {
 		})
 	}
 }
+
+// A node that sees its clients' connections close would publish their wills.
+func TestKilledHostSendsNothingMore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New(time.Millisecond, 0)
+		server, client := n.NewHost("server"), n.NewHost("client")
+		l := must(server.Listen(t.Context(), "tcp", address))
+		var near, far []net.Conn
+		for range 1000 {
+			near, far = append(near, must(client.DialContext(t.Context(), "tcp", address))), append(far, must(l.Accept()))
+		}
+		for i, c := range far {
+			go func() {
+				_, _ = c.Read(make([]byte, 1)) // It returns when the host is killed.
+				_, _ = far[(i+1)%len(far)].Write([]byte{1})
+			}()
+		}
+		synctest.Wait()
+		server.Kill()
+		for _, c := range near {
+			if got := must(io.ReadAll(c)); len(got) > 0 {
+				t.Fatal("the host has sent a byte after it was killed")
+			}
+		}
+	})
+}
