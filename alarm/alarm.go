@@ -140,6 +140,7 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 			roughDuration(f.Audit.Actual), exactDuration(f.Audit.Wanted))
 	}
 	checkTenantQuotas(addAbout, f.Tenants)
+	checkTenantFloods(addAbout, f.Tenants)
 	checkVotersAndVersions(add, o)
 	all = append(all, clientCertAlarms(o.At, f.Certs)...)
 	checkCAExpiry(add, o.At, f.CAUntil)

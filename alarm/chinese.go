@@ -18,6 +18,10 @@ var chinese = map[string]string{
 		"各投票节点上的 apply.file 内容不同（%s），主节点切换可能推迟或撤销更改：请为所有投票节点提供同一份文件。",
 	"The audit log is full and reaches back only %s instead of %s, so new records displace recent ones: find their source (mqcluster audit list), and set audit.max_age or audit.syslog.": "" +
 		"审计日志已满，只能追溯 %s，而不是 %s，新记录正在挤出近期的记录：请查明其来源（mqcluster audit list），并设置 audit.max_age 或 audit.syslog。",
+	"Tenant %s is throttled, because it is filling the park's queue of %s far faster than usual: stop the client that floods, or else make that queue's reader catch up, end its session or raise its limits.": "" +
+		"租户 %s 被限速，因为它正以远超平时的速度占用园区中 %s 的队列：请停止大量发布的客户端；或者让该队列的读取方赶上进度、结束其会话或提高其上限。",
+	"Tenant %s is throttled, because it is filling the history %s far faster than usual: stop the client that floods, or else raise the maximum size of the history (mqcluster history set).": "" +
+		"租户 %s 被限速，因为它正以远超平时的速度占用消息历史 %s：请停止大量发布的客户端，或者调高该消息历史的最大容量（mqcluster history set）。",
 	"Tenant %s uses %d%% of its quota %s: raise it with mqcluster tenant set, or have the tenant use less.": "" +
 		"租户 %s 已使用 %d%% 的 %s 配额：请用 mqcluster tenant set 提高配额，或让该租户减少用量。",
 	"stop it, empty its data directory and join it again": "" +
@@ -225,6 +229,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"wrong tenant":                "租户不匹配",
 	"the tenant is suspended":     "租户已暂停",
 	"a tenant's quota is used up": "租户的配额已用尽",
+	"throttled, because its tenant is filling a queue or history that others share": "因所属租户正在占满共用的队列或消息历史而被限速",
 
 	"wrong password": "密码错误",
 	"the authentication backend rejected the password or the account":           "认证后端拒绝了该密码或账号",

@@ -54,6 +54,7 @@ var kinds = map[string]kindInfo{
 	"refusing_publishes": {title: "Publishes are refused", titleZH: "消息发布被拒绝"},
 	"audit_short":        {title: "Recent audit records are being displaced", titleZH: "近期审计记录正被挤出"},
 	"tenant_quota":       {title: "A tenant is near a quota", titleZH: "租户即将用尽配额"},
+	"tenant_flood":       {title: "Tenant {about} is throttled", titleZH: "租户 {about} 被限速"},
 	"few_voters":         {title: "No failure tolerance", titleZH: "集群无法容忍节点故障", transient: true},
 	"mixed_versions":     {title: "Mixed versions", titleZH: "节点版本不一致"},
 	"split_brain":        {title: "Split brain", titleZH: "集群脑裂"},

@@ -1,7 +1,10 @@
 package alarm
 
 import (
+	"strconv"
+
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 )
 
 // tenantQuotaPercent is how much of a quota a tenant may use without an alarm.
@@ -16,6 +19,21 @@ func checkTenantQuotas(addAbout func(string) addFunc, tenants []api.Tenant) {
 				add(api.AlarmWarning, "tenant_quota", "", "Tenant %s uses %d%% of its quota %s: raise it with mqcluster tenant set, or have the tenant use less.",
 					t.Name, 100*q.Used/q.Limit, q.Name)
 			}
+		}
+	}
+}
+
+// checkTenantFloods names each tenant that is throttled, and what it floods.
+func checkTenantFloods(addAbout func(string) addFunc, tenants []api.Tenant) {
+	for _, t := range tenants {
+		switch add := addAbout(t.Name); {
+		case t.State != api.TenantActive:
+		case t.FloodedQueue != "":
+			add(api.AlarmWarning, "tenant_flood", "", "Tenant %s is throttled, because it is filling the park's queue of %s far faster than usual: stop the client that floods, or else make that queue's reader catch up, end its session or raise its limits.",
+				t.Name, strconv.Quote(auth.Shorten(t.FloodedQueue, 64)))
+		case t.FloodedHistory != "":
+			add(api.AlarmWarning, "tenant_flood", "", "Tenant %s is throttled, because it is filling the history %s far faster than usual: stop the client that floods, or else raise the maximum size of the history (mqcluster history set).",
+				t.Name, t.FloodedHistory)
 		}
 	}
 }

@@ -37,15 +37,21 @@ const (
 
 // Tenant is a company with its own topics, client IDs, roles, quotas and administrators.
 type Tenant struct {
-	Name    string        `json:"name"`    // the tenant's name
-	Prefix  string        `json:"prefix"`  // the prefix under which the park sees its topics
-	State   string        `json:"state"`   // the tenant's state, one of: active, suspended, removing or removed
-	Created time.Time     `json:"created"` // when it was created
-	Version string        `json:"version"` // the value for if_version
-	Quotas  TenantQuotas  `json:"quotas"`  // its limits; 0 means no limit
-	Used    TenantAmounts `json:"used"`    // what it uses now
+	Name         string        `json:"name"`             // the tenant's name
+	Prefix       string        `json:"prefix"`           // the prefix under which the park sees its topics
+	State        string        `json:"state"`            // the tenant's state, one of: active, suspended, removing or removed
+	Created      time.Time     `json:"created"`          // when it was created
+	Version      string        `json:"version"`          // the value for if_version
+	Quotas       TenantQuotas  `json:"quotas"`           // its limits; 0 means no limit
+	Used         TenantAmounts `json:"used"`             // what it uses now
+	Delayed      int64         `json:"delayed_messages"` // its delayed messages that are waiting
+	DelayedLimit int64         `json:"delayed_limit"`    // how many it may have, which is a tenth of delayed.max_messages
 	// The leader did not respond, so queue_bytes in used is unknown.
 	QueueUnknown bool `json:"queue_unknown,omitempty"`
+	// The tenant is throttled, because it floods a queue or a history of the park.
+	Throttled      bool   `json:"throttled,omitempty"`
+	FloodedQueue   string `json:"flooded_queue,omitempty"`   // that queue's client ID or shared subscription; only the park sees it
+	FloodedHistory string `json:"flooded_history,omitempty"` // that history's name; only the park sees it
 }
 
 // PageKey returns the key by which tenants are paged.

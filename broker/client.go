@@ -149,9 +149,6 @@ func (c *client) permissions() *cachedPermissions {
 	} else {
 		r.Rights, r.limits = c.b.deps.Auth.Rights(c.credentials(), c.user), c.cfg.limitsFor(c.b.deps.Auth.Quota(c.user))
 	}
-	if c.tenant != nil {
-		r.limits.tenant = ratesOf(c.b.deps.Tenants().Get(c.namespace.Name))
-	}
 	c.noteEndedAccess(r, before)
 	c.perms.Store(r)
 	return r

@@ -60,7 +60,7 @@ func refusedReasons() []string {
 		refusedPublish, refusedSubscribe, refusedWill, refusedForeign, refusedConnections, refusedSubscribes, refusedGroups, refusedLevels,
 		refusedJoin, refusedSize, refusedInflight, refusedRate, refusedBytes, refusedMemory, refusedTenant, refusedSuspended, refusedTenantQuota,
 		refusedHistoryFilter, refusedNotRecorded, refusedNotUpgraded, refusedUnreadable, refusedReplayLimit,
-		refusedDelayInvalid, refusedDelayUpgrade, refusedDelayLimit,
+		refusedDelayInvalid, refusedDelayUpgrade, refusedDelayLimit, problems.TenantFlood,
 	}
 }
 

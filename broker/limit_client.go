@@ -24,7 +24,6 @@ type limits struct {
 	// Rates per second, for the client and for all of its user's clients on this node. 0 means no limit.
 	messages, bytes         int
 	userMessages, userBytes int
-	tenant                  tenantRates
 }
 
 // maxFilterBytes returns the limit on the total length of a session's filters, which every node holds in
@@ -32,10 +31,6 @@ type limits struct {
 // very many, and always one filter of the maximum length.
 func (b *limits) maxFilterBytes() int {
 	return max(min(b.subscriptions<<10, 16<<20), b.subscriptions<<8, topics.MaxLength)
-}
-
-func (b *limits) hasRateLimit() bool {
-	return b.messages|b.bytes|b.userMessages|b.userBytes|b.tenant.messages|b.tenant.bytes != 0
 }
 
 // limitsFor combines a user's quota with the configured defaults into the limits of one client.

@@ -66,12 +66,30 @@ func (s *rateLimiter) debt(now int64) time.Duration {
 	return time.Duration(max(s.messages.paidAt, s.bytes.paidAt) - now)
 }
 
+// publishRates are the rates that a client's messages are charged to. The zero value has no limit.
+type publishRates struct {
+	messages, bytes         int
+	userMessages, userBytes int
+	tenant                  tenantRates
+}
+
+// rates returns the client's current rates. Those of a tenant are not cached, because a flood must stop at once.
+func (c *client) rates(p *cachedPermissions) publishRates {
+	l := &p.limits
+	r := publishRates{messages: l.messages, bytes: l.bytes, userMessages: l.userMessages, userBytes: l.userBytes}
+	if c.tenant != nil {
+		r.tenant = ratesOf(c.b.deps.Tenants().Get(c.namespace.Name))
+	}
+	return r
+}
+
 // waitForRateLimit blocks the reader until the rate limits allow a PUBLISH of size bytes. TCP holds the
 // client back meanwhile, so nothing is lost. It returns false if the connection closes with much of the wait
 // left. The message is then refunded and must be discarded, so that a client neither gains by reconnecting
 // nor pays twice for resending.
-func (c *client) waitForRateLimit(b *limits, size int) bool {
-	for b.hasRateLimit() {
+func (c *client) waitForRateLimit(p *cachedPermissions, size int) bool {
+	// It repeats if the rates have changed during the wait.
+	for b := c.rates(p); b != (publishRates{}); b = c.rates(c.permissions()) {
 		wait, why := c.chargeRate(b, size)
 		if wait <= 0 {
 			break
@@ -85,13 +103,12 @@ func (c *client) waitForRateLimit(b *limits, size int) bool {
 		if c.isClosing() {
 			return false
 		}
-		b = &c.permissions().limits // an operator has changed the limits
 	}
 	return true
 }
 
 // chargeRate charges a PUBLISH to the rate limiters of the client, its user and its tenant, and returns the longest wait.
-func (c *client) chargeRate(b *limits, size int) (wait time.Duration, why string) {
+func (c *client) chargeRate(b publishRates, size int) (wait time.Duration, why string) {
 	now, a := int64(time.Since(c.b.start)), c.account
 	wait, why = c.limiter.take(b.messages, b.bytes, size, now)
 	if b.userMessages != 0 || b.userBytes != 0 {
@@ -100,7 +117,7 @@ func (c *client) chargeRate(b *limits, size int) (wait time.Duration, why string
 		}
 	}
 	if b.tenant != (tenantRates{}) {
-		if w, reason := c.tenant.shared.charge(b.tenant.messages, b.tenant.bytes, size, now); w > max(wait, 0) {
+		if w, reason := c.tenant.chargeRates(b.tenant, size, now); w > max(wait, 0) {
 			wait, why = w, reason
 			c.b.deps.OnTenantQuota(c.namespace.Name, why)
 		}
@@ -121,7 +138,7 @@ func (a *userAccount) refund(size int) {
 }
 
 // refundRate undoes chargeRate for a PUBLISH that is not handled.
-func (c *client) refundRate(b *limits, size int) {
+func (c *client) refundRate(b publishRates, size int) {
 	c.limiter.refund(size)
 	if b.userMessages != 0 || b.userBytes != 0 {
 		c.account.refund(size)
@@ -131,12 +148,12 @@ func (c *client) refundRate(b *limits, size int) {
 	}
 }
 
-// sleepWhileLimited blocks the reader for d, or until the connection closes or its limits differ from b. It
+// sleepWhileLimited blocks the reader for d, or until the connection closes or its rates differ from b. It
 // returns the rest of d.
-func (c *client) sleepWhileLimited(d time.Duration, b *limits) time.Duration {
+func (c *client) sleepWhileLimited(d time.Duration, b publishRates) time.Duration {
 	for end := time.Now().Add(d); ; {
 		c.sleepReader(min(d, rateBurst))
-		if d = time.Until(end); d <= 0 || c.isClosing() || d > rateBurst && c.permissions().limits != *b {
+		if d = time.Until(end); d <= 0 || c.isClosing() || d > rateBurst && c.rates(c.permissions()) != b {
 			return d
 		}
 	}

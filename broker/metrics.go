@@ -60,7 +60,7 @@ func newMetrics(reg prometheus.Registerer, b *Broker, more ...prometheus.Collect
 		m.dropsBy[r] = drops.WithLabelValues(r)
 	}
 	refusals := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "mqcluster_broker_refusals_total", Help: "Client requests that were refused, by reason. Messages delayed by message_rate and byte_rate are not lost.",
+		Name: "mqcluster_broker_refusals_total", Help: "Client requests that were refused, by reason. Messages delayed by message_rate, byte_rate and tenant_flood are not lost.",
 	}, []string{"reason"})
 	s.Add(refusals)
 	for _, r := range refusedReasons() {

@@ -19,7 +19,7 @@ func (c *client) handlePublish(frame []byte) error {
 	}
 	c.in.counts[p.QoS]++
 	r := c.permissions()
-	if c.disconnectIfAccessEnded() || r.limits.hasRateLimit() && !c.waitForRateLimit(&r.limits, len(frame)) {
+	if c.disconnectIfAccessEnded() || !c.waitForRateLimit(r, len(frame)) {
 		return errDone
 	}
 	if p.QoS > 0 {

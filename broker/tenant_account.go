@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
 // tenantAccount holds what one tenant's clients on this node share: the limits under which the tenant counts as one
@@ -35,14 +36,14 @@ func (b *Broker) TenantTraffic(name string) TenantTraffic {
 }
 
 // ChargeTenant charges a message that a tenant publishes through the API to its rates. If they do not allow it now, it
-// charges nothing and returns the name of the quota.
+// charges nothing and returns the name of the quota, or problems.TenantFlood.
 func (b *Broker) ChargeTenant(t *fsm.Tenant, size int) (exceeded string) {
-	a, rates := &b.tenantAccount(t.Name).shared, ratesOf(t)
-	wait, why := a.charge(rates.messages, rates.bytes, size, int64(time.Since(b.start)))
+	a := b.tenantAccount(t.Name)
+	wait, why := a.chargeRates(ratesOf(t), size, int64(time.Since(b.start)))
 	if wait <= 0 {
 		return ""
 	}
-	a.refund(size)
+	a.shared.refund(size)
 	b.deps.OnTenantQuota(t.Name, why)
 	return why
 }
@@ -55,13 +56,29 @@ func (b *Broker) CountTenantMessage(name string, payloadBytes int) {
 }
 
 // tenantRates are the rates per second for all of a tenant's clients on this node. 0 means no limit.
-type tenantRates struct{ messages, bytes int }
+type tenantRates struct {
+	messages, bytes int
+	floods          bool // they are lowered, because the tenant floods a queue or history of the park
+}
 
 func ratesOf(t *fsm.Tenant) tenantRates {
 	if t == nil {
 		return tenantRates{}
 	}
-	return tenantRates{int(min(t.Quotas.GetMessageRate(), math.MaxInt)), int(min(t.Quotas.GetByteRate(), math.MaxInt))}
+	toInt := func(rate int64) int { return int(min(rate, math.MaxInt)) }
+	r := tenantRates{messages: toInt(t.Quotas.GetMessageRate()), bytes: toInt(t.Quotas.GetByteRate())}
+	if f := t.Flood(); f != nil {
+		return tenantRates{minLimit(r.messages, toInt(f.MessageRate)), minLimit(r.bytes, toInt(f.ByteRate)), true}
+	}
+	return r
+}
+
+// chargeRates charges a message to the tenant's rates, and returns how long it must wait and the refusal reason for that.
+func (a *tenantAccount) chargeRates(r tenantRates, size int, now int64) (wait time.Duration, why string) {
+	if wait, why = a.shared.charge(r.messages, r.bytes, size, now); r.floods {
+		why = problems.TenantFlood
+	}
+	return wait, why
 }
 
 // shareName returns the name under which the client competes with others for memory: that of its user, or for a tenant,

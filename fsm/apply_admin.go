@@ -39,7 +39,7 @@ func (a *applier) applyAdminCommand(it *logpb.Item, r *Result) error {
 	case *logpb.Item_LoginRenew:
 		a.applyLoginRenew(k.LoginRenew)
 	case *logpb.Item_AdminPublish:
-		a.applyAdminPublish(k.AdminPublish, r)
+		a.applyAdminPublish(it.Tenant, k.AdminPublish, r)
 	case *logpb.Item_DelayedCancel:
 		r.Err = a.applyDelayedCancel(it.Tenant, k.DelayedCancel)
 	case *logpb.Item_ConnectorNote:
@@ -92,7 +92,7 @@ const APIPublisherPrefix = "$api/"
 
 // applyAdminPublish publishes a message that has no client session, such as an operator's. It comes through
 // the Raft log even at QoS 0, so every node has it.
-func (a *applier) applyAdminPublish(c *logpb.AdminPublish, r *Result) {
+func (a *applier) applyAdminPublish(tenant string, c *logpb.AdminPublish, r *Result) {
 	if c.UnlessRetainedAfter != 0 && a.hasNewerRetained(c.Topic, session.Pos(c.UnlessRetainedAfter)) {
 		return
 	}
@@ -101,5 +101,5 @@ func (a *applier) applyAdminPublish(c *logpb.AdminPublish, r *Result) {
 		QoS: byte(c.Qos), Retain: c.Retain, Publisher: c.Publisher, Stamp: a.now, ExpiresAt: a.expiryTime(c.Expiry),
 		Deadline: c.Deadline,
 	}
-	r.Matched = a.publishInternal(r.Pos, m)
+	r.Matched = a.publishMessage(a.topicCache.Get(m.Topic), r.Pos, m, publisherInfo{apiTenant: tenant})
 }

@@ -197,7 +197,7 @@ func (a *applier) applyConnectorNote(c *logpb.ConnectorNote, r *Result) error {
 		if at := session.Pos(c.RefusedAt); at == 0 || at > s.cursorPos() {
 			a.countRejected(s, at)
 			a.acknowledgeUpTo(s, at)
-			a.applyAdminPublish(c.Refused, r)
+			a.applyAdminPublish("", c.Refused, r)
 		}
 		return nil
 	case c.Settlement == nil && len(c.Retries) == 0:

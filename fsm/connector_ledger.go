@@ -181,7 +181,7 @@ func (a *applier) rejectMessage(l *ledger, r *logpb.Rejection, upTo uint64) {
 		l.Dropped++
 		return
 	}
-	a.applyAdminPublish(r.Refused, &Result{Pos: a.takePos()})
+	a.applyAdminPublish("", r.Refused, &Result{Pos: a.takePos()})
 }
 
 // retryRefused moves refused messages to the end of the connector's queue, or of the refused queue if Stays

@@ -91,13 +91,18 @@ func (a *applier) storeDelayed(d *logpb.Delayed) {
 	a.setProto(delayedKey(d.Due, d.Pos), d)
 }
 
+// DelayedOfTenant returns how many delayed messages one tenant may have.
+func (l Limits) DelayedOfTenant() int64 {
+	return int64((l.DelayedMessages + tenantDelayedShare - 1) / tenantDelayedShare)
+}
+
 // checkDelayedLimits refuses d if the cluster, or its tenant, has no room for it.
 func (st *state) checkDelayedLimits(d *logpb.Delayed) error {
 	switch t := st.tenants.Get(d.Tenant); {
 	case d.Tenant != "" && (t == nil || t.Removing):
 		return refused(fault.TenantNotFound, d.Tenant)
-	case t != nil && t.counts.delayed*tenantDelayedShare >= st.limits.DelayedMessages:
-		return refused(fault.TenantQuota, t.Name, "delayed_messages", t.counts.delayed)
+	case t != nil && t.Delayed() >= st.limits.DelayedOfTenant():
+		return refused(fault.TenantQuota, t.Name, "delayed_messages", t.Delayed())
 	case t != nil && t.counts.delayedBytes+delayedSize(d) > st.limits.DelayedBytes/tenantDelayedShare:
 		return refused(fault.TenantQuota, t.Name, "delayed_bytes", st.limits.DelayedBytes/tenantDelayedShare)
 	case uint64(len(st.delayed.queue.h)) >= st.limits.DelayedMessages:
@@ -113,7 +118,7 @@ func (st *state) indexDelayed(d *logpb.Delayed) {
 	st.delayed.bytes += delayedSize(d)
 	st.delayed.countForUser(d, 1)
 	if t := st.tenants.Get(d.Tenant); t != nil {
-		t.counts.delayed++
+		t.counts.delayed.add(1)
 		t.counts.delayedBytes += delayedSize(d)
 	}
 }
@@ -139,7 +144,7 @@ func (a *applier) takeDelayed(i int) *logpb.Delayed {
 	a.delayed.bytes -= delayedSize(d)
 	a.delayed.countForUser(d, -1)
 	if t := a.tenants.Get(d.Tenant); t != nil {
-		t.counts.delayed--
+		t.counts.delayed.add(-1)
 		t.counts.delayedBytes -= delayedSize(d)
 	}
 	return d
@@ -175,7 +180,7 @@ func (a *applier) releaseDelayed() {
 		case !a.isDelayedPermitted(d):
 			a.emit(Event{Kind: EventDelayedDenied, Message: m})
 		default:
-			a.publishMessage(a.topicCache.Get(m.Topic), a.takePos(), m, publisherInfo{user: d.User})
+			a.publishMessage(a.topicCache.Get(m.Topic), a.takePos(), m, publisherInfo{user: d.User, apiTenant: d.Tenant})
 		}
 	}
 }

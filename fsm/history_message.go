@@ -22,10 +22,11 @@ type RecordedMessage struct {
 	Picks []Pick
 }
 
-// publisherInfo is what a history records about the origin of a message, besides its client ID.
+// publisherInfo is the origin of a message, besides its client ID. A history records user and will.
 type publisherInfo struct {
-	user string
-	will bool
+	user      string
+	will      bool
+	apiTenant string // the tenant that published it through the API
 }
 
 // historyForMessage returns the history that records m, or nil. The match is cached in topic.

@@ -32,6 +32,7 @@ type mutableStream struct {
 	published          *Stream        // the copy in the catalogue; nil if outdated
 	// topicTimes has the cluster time of a recent message of each watched topic.
 	topicTimes map[string]int64
+	intakes    intakes
 }
 
 // lastAllocatedPos returns the position most recently allocated in the current entry, or else its first.

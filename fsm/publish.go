@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -89,6 +90,11 @@ func (a *applier) publishMessage(topic *topics.Topic[topicMatch], p session.Pos,
 	a.postTo = filters
 	if len(filters) > 0 {
 		a.enqueue(p, m, filters)
+	}
+	if a.tenants.Any() {
+		if t := cmp.Or(a.tenants.OfClient(m.Publisher), a.tenants.Get(from.apiTenant)); t != nil {
+			a.countIntakes(t, &e, filters)
+		}
 	}
 	a.emit(e)
 	if certificate := a.visible.certificateTopic(m.Topic); certificate != "" && !from.will {

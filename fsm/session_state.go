@@ -94,6 +94,9 @@ type filter struct {
 	// These count the subscriptions for which messages are queued: those of QoS 1 or 2, and those of QoS 0.
 	reliableSubs int
 	qos0Subs     int
+	// parkSubs counts the subscriptions of the park. intakes has what each tenant has queued for them.
+	parkSubs int
+	intakes  intakes
 	// connectorSubs are the subscriptions of connectors with QoS 1 or 2.
 	connectorSubs []groupMember
 	// offlineSubs counts the subscriptions of offline sessions that queue QoS 0 messages.
@@ -116,7 +119,7 @@ type filter struct {
 func (f *filter) add(s *sess, n *sub) {
 	f.remove(s)
 	f.subs[s] = n
-	f.adjustCounts(n, 1)
+	f.adjustCounts(s, n, 1)
 	if s.isRoute(n) {
 		f.connectorSubs = append(f.connectorSubs, groupMember{s, n})
 	}
@@ -125,12 +128,15 @@ func (f *filter) add(s *sess, n *sub) {
 func (f *filter) remove(s *sess) {
 	if old := f.subs[s]; old != nil {
 		delete(f.subs, s)
-		f.adjustCounts(old, -1)
+		f.adjustCounts(s, old, -1)
 		f.connectorSubs = slices.DeleteFunc(f.connectorSubs, func(m groupMember) bool { return m.sess == s })
 	}
 }
 
-func (f *filter) adjustCounts(n *sub, delta int) {
+func (f *filter) adjustCounts(s *sess, n *sub, delta int) {
+	if f.belongsToPark(s) {
+		f.parkSubs += delta
+	}
 	switch {
 	case !n.hasQueue():
 	case n.QoS > 0:

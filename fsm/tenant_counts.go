@@ -21,11 +21,12 @@ const (
 
 // tenantCounts is what a tenant uses of its quotas. Only retained is stored; the others follow from the records.
 type tenantCounts struct {
-	connections, sessions, users, retained gauge
-	rules                                  int64  // under the apply lock
-	delayed, delayedBytes                  uint64 // likewise
+	connections, sessions, users, retained, delayed gauge
+	rules                                           int64  // under the apply lock
+	delayedBytes                                    uint64 // likewise
 	// queued is set by the leader's Trimmer. It differs between nodes, so apply must not read it.
 	queued gauge
+	flood  atomic.Pointer[Flood] // written under the apply lock; it differs between nodes too
 }
 
 // gauge is a number with one writer, and the highest value that it has had since takePeak.
@@ -57,6 +58,9 @@ func (t *Tenant) Used() TenantAmounts {
 	c := t.counts
 	return TenantAmounts{c.connections.now.Load(), c.sessions.now.Load(), c.users.now.Load(), c.retained.now.Load(), c.queued.now.Load()}
 }
+
+// Delayed returns how many delayed messages of the tenant are waiting.
+func (t *Tenant) Delayed() int64 { return t.counts.delayed.now.Load() }
 
 // TakePeaks returns the highest values of Used since the previous call.
 func (t *Tenant) TakePeaks() TenantAmounts {

@@ -116,9 +116,11 @@ func (q *queueLimiter) reportDrops() {
 	}
 }
 
-// trim proposes to drop the oldest messages of the queues that exceed a limit. It acts only on the leader.
+// trim proposes, on the leader, to drop the oldest messages of the queues that exceed a limit. On every node, it ends
+// the throttling of tenants whose messages have left the park's queues.
 func (q *queueLimiter) trim(ctx context.Context) {
 	q.reportDrops()
+	q.n.store.ReviewFloods()
 	if !q.n.cluster.IsLeader() || !q.n.consensus.HasLease() {
 		return
 	}

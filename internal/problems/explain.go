@@ -33,6 +33,8 @@ const (
 	ShareFull   = "share_full"  // a queue of a share group is full
 	ShareEnded  = "share_ended" // messages of a share group were deleted with a member
 
+	TenantFlood = "tenant_flood" // a message was delayed, because its tenant floods a queue or history of the park
+
 	DelayedLate   = "delayed_late"   // a delayed message was overdue
 	DelayedDenied = "delayed_denied" // its publisher had lost access
 
@@ -271,6 +273,8 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindLimit, "delayed because clients connect faster than the cluster can record them", "a reconnect storm subsides without intervention; otherwise check the nodes' CPU and disks, or find the clients that keep reconnecting"
 	case "tenant_quota":
 		return KindLimit, "a tenant's quota is used up", "see mqcluster tenant show, and raise the quota with mqcluster tenant set"
+	case TenantFlood:
+		return KindLimit, "throttled, because its tenant is filling a queue or history that others share", "find the client that publishes far more than usual; the park's alarm names the queue or history"
 	case "user_connections", "subscriptions", "shared_groups":
 		return KindLimit, "limit of " + strings.ReplaceAll(reason, "_", " ") + " reached", "raise the user's or the node's limit, or reduce the client's usage"
 	case "message_rate", "byte_rate":

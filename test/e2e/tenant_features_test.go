@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -57,6 +58,9 @@ func TestTenantUsageAndDelayedMessages(t *testing.T) {
 			t.Errorf("%d delayed messages and one of QoS 2 are billed as %d", accepted, billed)
 		}
 
+		if acme := n.showTenant("acme"); acme.Delayed != accepted || acme.DelayedLimit != accepted {
+			t.Errorf("the tenant is %+v", acme)
+		}
 		n.deviceOf("borealis").must(t, clean("d")).Pub("$delayed/3600/a", 1, false, "stays")
 		says(t, n.CLI("delayed", "clear", "a", "--tenant", "acme"), "cancelled: 5")
 		says(t, n.CLI("delayed", "clear", "tenants/acme/#", "-o", "json"), `"cancelled": 5`)
@@ -110,6 +114,15 @@ func TestSparkplugInATenant(t *testing.T) {
 	})
 }
 
+// backUpForRestore makes a backup on n, and returns the command that restores it.
+func (s *peopleSite) backUpForRestore(n *Node) []string {
+	key, file := s.file("placeholder", "")+".key", s.file("b", "")+".mqb"
+	recipient, err := commandBoth(n.t, "backup", "keygen", key)
+	s.must(err)
+	n.CLI("backup", file, "--recipient", strings.Fields(recipient[strings.Index(recipient, "age1"):])[0])
+	return []string{"restore", file, "--key-file", key}
+}
+
 func TestPartialRestoreSelectsAndNames(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		s, n := newAPISite(t)
@@ -117,16 +130,13 @@ func TestPartialRestoreSelectsAndNames(t *testing.T) {
 		n.putUser("", "dismissed")
 		n.putUser("", "meter")
 		n.deviceOf("acme").must(t, clean("d")).Pub("meters/1", 1, true, "kept")
-		key, file := s.file("placeholder", "")+".key", s.file("b", "")+".mqb"
-		recipient, err := commandBoth(t, "backup", "keygen", key)
-		s.must(err)
-		n.CLI("backup", file, "--recipient", strings.Fields(recipient[strings.Index(recipient, "age1"):])[0])
+		restoreAll := s.backUpForRestore(n)
 		for _, name := range []string{"acme.device", "borealis.device", "dismissed", "meter"} {
 			n.CLI("user", "rm", name)
 		}
 		n.setRules("acme", "role:all", "deny both #")
 		n.setRules("borealis", "role:all", "allow both public/#")
-		restore := []string{"restore", file, "--key-file", key, "--only", "users,acls", "--overwrite"}
+		restore := slices.Clip(append(restoreAll, "--only", "users,acls", "--overwrite"))
 		before := n.CLI("export")
 		says(t, n.CLI(append(restore, "--dry-run")...), "would be restored: user dismissed", "user borealis.device", "rules of borealis/role:all (changed)")
 		if n.CLI("export") != before {
@@ -143,7 +153,7 @@ func TestPartialRestoreSelectsAndNames(t *testing.T) {
 		n.refusesCLI(append(restore, "--tenant", ""), "--tenant")
 
 		n.CLI("retained", "clear", "#")
-		n.CLI("restore", file, "--key-file", key, "--only", "retained", "--tenant", "acme", "--filter", "meters/#")
+		n.CLI(append(restoreAll, "--only", "retained", "--tenant", "acme", "--filter", "meters/#")...)
 		says(t, n.CLI("retained", "get", "tenants/acme/meters/1"), "kept")
 		n.CLI("tenant", "move", "acme", "--user", "meter", "--yes")
 		n.CLI("user", "rm", "meter")

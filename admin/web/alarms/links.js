@@ -20,7 +20,7 @@ export function relatedPage({ kind, about, node, reason, after_ns }) {
   if (kind.startsWith('backup_')) return link(href('admin/backups'), t('Show the backups'));
   if (kind === 'alarm_webhook_failed') return link(href('alarms/notifications'), t('Show the notifications'));
   if (kind === 'history_no_space' || kind.startsWith('history_') && !node) return link(href('admin/histories', { q: about }), t('Show the histories'));
-  if (kind === 'tenant_quota') return link(href('admin/tenants', { q: about?.split('/')[0] }), t('Show the tenant'));
+  if (kind === 'tenant_quota' || kind === 'tenant_flood') return link(href('admin/tenants', { q: about?.split('/')[0] }), t('Show the tenant'));
   if (kind === 'audit_short') return link(href('admin/audit'), t('Show the audit log'));
   if (kind === 'source_down') return link(href('problems'), t('Show the refused clients'));
   return link(href('cluster'), t('Show the nodes'));

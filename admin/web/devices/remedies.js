@@ -64,6 +64,7 @@ export const remedies = {
   },
   tenant: { pages: ['user'], cause: '租户不匹配', zh: '请确保用户、其 JWT 或认证后端、证书和监听器指向同一个已存在的租户' },
   tenant_suspended: { pages: ['tenants'], cause: '租户已暂停', en: 'resume it on the Tenants page', zh: '请在租户页面上恢复该租户' },
+  tenant_flood: { pages: ['tenants'], cause: '因所属租户正在占满共用的队列或消息历史而被限速', zh: '找出发布量远超平时的客户端；园区的告警会指出是哪个队列或消息历史' },
   tenant_quota: { pages: ['tenants'], cause: '租户的配额已用尽', en: 'raise the quota on the Tenants page', zh: '请在租户页面上提高配额' },
   banned: {
     pages: ['bans'], cause: '已被封禁',

@@ -12,7 +12,10 @@ import { t, tn } from './zh.js';
 /** @typedef {Schema<'Tenant'>} Tenant */
 
 /** @type {(tenant: Tenant) => [Level, string]} */
-const stateOf = ({ state }) => state === 'active' ? ['ok', t('Active')] : ['off', state === 'suspended' ? t('Suspended') : t('Being removed')];
+const stateOf = ({ state, throttled }) => {
+  if (state === 'active') return throttled ? ['warning', t('Throttled')] : ['ok', t('Active')];
+  return ['off', state === 'suspended' ? t('Suspended') : t('Being removed')];
+};
 
 /** @param {{name: string}} path */
 async function suspend(path) {

@@ -13,6 +13,7 @@ export const { t, tn, tx } = catalogue({
   'unknown': '未知',
   'no limit': '不限',
   'Active': '正常',
+  'Throttled': '已限速',
   'Suspended': '已暂停',
   'Being removed': '正在删除',
   'Suspend {name}': '暂停 {name}',

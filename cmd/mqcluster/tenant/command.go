@@ -57,9 +57,13 @@ func showCommand(r *cli.Remote) *cobra.Command {
 				for _, q := range t.QuotaUses() {
 					table.Row(q.Name, usedText(t, q), limitText(q.Name, q.Limit))
 				}
+				table.Row("delayed_messages", t.Delayed, t.DelayedLimit)
 				table.Row("message_rate", "", limitText("message_rate", t.Quotas.MessageRate))
 				table.Row("byte_rate", "", limitText("byte_rate", t.Quotas.ByteRate))
 				table.Flush()
+				if t.Throttled {
+					fmt.Fprintln(r.Out, "\nIt is throttled, because it publishes far more than usual into a queue or history that others share.")
+				}
 			})
 		}),
 	}

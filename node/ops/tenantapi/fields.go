@@ -61,7 +61,7 @@ var shownFields = map[string]string{ //nolint:gosec // names of fields, not cred
 	"api.SessionSubscription": "Filter QoS NoLocal RetainAsPublished ID Cursor",
 	"api.ShownProperties":     "MessageProperties Incomplete",
 	"api.TailEvent":           "Topic Payload Size QoS Retain Publisher At Missed Expiry Properties",
-	"api.Tenant":              "Name Prefix State Created Version Quotas Used QueueUnknown",
+	"api.Tenant":              "Name Prefix State Created Version Quotas Used Delayed DelayedLimit QueueUnknown Throttled",
 	"api.TenantAmounts":       "Connections Sessions Users RetainedBytes QueueBytes",
 	"api.TenantQuotas":        "TenantAmounts MessageRate ByteRate",
 	"api.Timeline":            "Items Next Gap",

@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
@@ -59,10 +60,14 @@ func (s scope) admit(ctx context.Context, m *api.Message) error {
 			return fault.TenantQuota.New(s.Name, fsm.QuotaRetainedBytes, units.Size(s.tenant.Quotas.RetainedBytes))
 		}
 	}
-	if quota := s.Broker.ChargeTenant(s.tenant, len(m.Topic)+propertyBytes(m.Properties)+size); quota != "" {
+	switch quota := s.Broker.ChargeTenant(s.tenant, len(m.Topic)+propertyBytes(m.Properties)+size); quota {
+	case "":
+		return nil
+	case problems.TenantFlood:
+		return fault.Errorf(fault.TooMany, "tenant %s is throttled for filling a shared queue or history, so nothing was published: publish more slowly", s.Name)
+	default:
 		return fault.Errorf(fault.TooMany, "tenant %s has reached its %s, so nothing was published: publish more slowly", s.Name, quota)
 	}
-	return nil
 }
 
 func propertyBytes(p *api.MessageProperties) (n int) {

@@ -106,10 +106,14 @@ func (s *Service) toAPI(t *fsm.Tenant) api.Tenant {
 	out := api.Tenant{
 		Name: t.Name, Prefix: t.Prefix, State: api.TenantActive, Created: s.Store.Wall(t.CreatedAt),
 		Version: strconv.FormatUint(t.Version, 10), Used: api.TenantAmounts(t.Used()),
+		Delayed: t.Delayed(), DelayedLimit: s.Store.Limits().DelayedOfTenant(),
 		Quotas: api.TenantQuotas{MessageRate: q.GetMessageRate(), ByteRate: q.GetByteRate(), TenantAmounts: api.TenantAmounts{
 			Connections: q.GetConnections(), Sessions: q.GetSessions(), Users: q.GetUsers(),
 			RetainedBytes: q.GetRetainedBytes(), QueueBytes: q.GetQueueBytes(),
 		}},
+	}
+	if f := t.Flood(); f != nil {
+		out.Throttled, out.FloodedQueue, out.FloodedHistory = true, f.Queue, f.History
 	}
 	switch {
 	case t.Removed:

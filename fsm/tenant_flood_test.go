@@ -1,0 +1,157 @@
+package fsm
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
+)
+
+const (
+	floodMessage = 64 << 10
+	floodLimit   = 128 * floodMessage // 8 MiB
+)
+
+// floodTape has the tenants acme and beta, and queues of floodLimit bytes.
+type floodTape struct{ *tape }
+
+func newFloodTape(t *testing.T) floodTape {
+	r := floodTape{newTape(t)}
+	r.mustApply(tenantItem("acme", nil))
+	r.mustApply(tenantItem("beta", nil))
+	r.set("queue.max_bytes", "8MiB")
+	return r
+}
+
+// flood publishes up to limit messages for acme, and returns their number and the last position when it is throttled.
+func (r floodTape) flood(limit int) (sent int, last session.Pos) {
+	for ; sent < limit && r.floodOf("acme") == nil; sent++ {
+		it := sizedMessage("acme/m", floodMessage, false)
+		it.Tenant = "acme"
+		last = r.admin("a", it).Pos
+	}
+	return sent, last
+}
+
+func (r floodTape) floodOf(tenant string) *Flood {
+	r.store.ReviewFloods()
+	return r.store.Tenants().Get(tenant).Flood()
+}
+
+func (r floodTape) recordUsage(day string, messages, bytes int64) {
+	days := []*logpb.UsageDay{{Tenant: "acme", Day: day, MessagesIn: messages, BytesIn: bytes}}
+	r.mustApply(&logpb.Item{Kind: &logpb.Item_TenantUsage{TenantUsage: &logpb.TenantUsage{Days: days}}})
+}
+
+func TestFloodIsThrottledAtItsShare(t *testing.T) {
+	history := func(filter string) func(floodTape) {
+		return func(r floodTape) {
+			r.defineHistory(&logpb.HistoryPut{Name: "all", Filters: []string{filter}, MaxBytes: floodLimit})
+		}
+	}
+	connector := func(filter string) func(floodTape) {
+		return func(r floodTape) {
+			it := sinkOf("sink", filter)
+			it.GetConnectorPut().MaxBytes = floodLimit / 2
+			r.mustApply(it)
+		}
+	}
+	for name, c := range map[string]struct {
+		setUp          func(floodTape)
+		queue, history string
+		after          int // messages; 0 for never
+	}{
+		"session":           {func(r floodTape) { r.away("billing", "+/m") }, "billing", "", 32},
+		"two filters":       {func(r floodTape) { r.away("billing", "acme/#", "beta/#") }, "billing", "", 32},
+		"share group":       {func(r floodTape) { r.away("worker", "$share/g/#") }, "$share/g/#", "", 32},
+		"connector":         {connector("#"), ConnectorClient("sink"), "", 16},
+		"history":           {history("#"), "", "all", 64},
+		"session for acme":  {setUp: func(r floodTape) { r.away("billing", "acme/#") }},
+		"connector of acme": {setUp: connector("acme/#")},
+		"history for acme":  {setUp: history("acme/#")},
+		"acme's session":    {setUp: func(r floodTape) { r.away(tenancy.ClientID("acme", "d"), "acme/#", "$park/#") }},
+		"other topics":      {setUp: func(r floodTape) { r.away("billing", "+/other") }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFloodTape(t)
+			c.setUp(r)
+			sent, _ := r.flood(140)
+			switch f := r.floodOf("acme"); {
+			case c.after == 0 && f != nil:
+				t.Errorf("throttled after %d messages: %+v", sent, f)
+			case c.after == 0:
+			case f == nil || f.Queue != c.queue || f.History != c.history || sent < c.after || sent > c.after+floodCheckBytes/floodMessage:
+				t.Errorf("after %d messages, the flood is %+v", sent, f)
+			case r.floodOf("beta") != nil:
+				t.Error("the neighbour is throttled")
+			}
+		})
+	}
+}
+
+func TestFloodEnds(t *testing.T) {
+	for name, end := range map[string]func(floodTape, session.Pos){
+		"the reader catches up": func(r floodTape, last session.Pos) {
+			_, epoch := r.connect("a", &logpb.Claim{Client: "billing", Expiry: 100})
+			r.admin("a", &logpb.Item{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{Sessions: []*logpb.SessionProgress{
+				{Client: "billing", Epoch: epoch, Cursor: uint64(last)},
+			}}}})
+		},
+		"the session ends":    func(r floodTape, _ session.Pos) { r.connect("a", &logpb.Claim{Client: "billing", CleanStart: true}) },
+		"the limit is raised": func(r floodTape, _ session.Pos) { r.set("queue.max_bytes", "1GiB") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFloodTape(t)
+			r.away("billing", "#")
+			_, last := r.flood(128)
+			if r.floodOf("acme") == nil {
+				t.Fatal("the flood is not throttled")
+			}
+			end(r, last)
+			if sent, _ := r.flood(16); sent != 16 {
+				t.Errorf("throttled again after %d messages", sent)
+			}
+		})
+	}
+}
+
+// A history that is too small must not stop the largest tenant.
+func TestUsualTrafficIsNoFlood(t *testing.T) {
+	const daily = 48
+	r := newFloodTape(t)
+	r.elapse(10 * 24 * time.Hour)
+	r.recordUsage("1970-01-08", daily, daily*floodMessage)
+	r.recordUsage("1970-01-09", 1000*daily, 1000*daily*floodMessage) // One earlier flood does not become usual.
+	r.recordUsage("1970-01-10", daily, daily*floodMessage)
+	r.defineHistory(&logpb.HistoryPut{Name: "all", Filters: []string{"#"}, MaxBytes: floodLimit})
+	if sent, _ := r.flood(floodFactor * daily); sent != floodFactor*daily || r.floodOf("acme") != nil {
+		t.Fatalf("throttled after %d messages", sent)
+	}
+	if sent, _ := r.flood(8); r.floodOf("acme") == nil {
+		t.Fatalf("not throttled after %d more", sent)
+	}
+	if r.elapse(6 * time.Hour); r.floodOf("acme") != nil {
+		t.Error("still throttled, although the traffic is now usual for the time")
+	}
+}
+
+func TestFloodOfSmallMessages(t *testing.T) {
+	r := newFloodTape(t)
+	r.set("queue.max_messages", "48000")
+	r.away("billing", "#")
+	client := tenancy.ClientID("acme", "d")
+	r.mustApply(tenantUser("acme", "acme.d"))
+	_, epoch := r.connect("a", &logpb.Claim{Client: client, User: "acme.d"})
+	items, sent := make([]*logpb.Item, floodCheckMessages), 0
+	for i := range items {
+		items[i] = &logpb.Item{Kind: &logpb.Item_Publish{Publish: &logpb.Publish{Client: client, Epoch: epoch, Topic: "acme/m", Qos: 1}}}
+	}
+	for ; sent < 48_000 && r.floodOf("acme") == nil; sent += len(items) {
+		r.apply(r.pack("a", items...))
+	}
+	if f := r.floodOf("acme"); sent != 13_000 || f.MessageRate != 1 || f.ByteRate != minThrottledBytes {
+		t.Errorf("after %d messages, the flood is %+v", sent, f)
+	}
+}
