@@ -130,7 +130,10 @@ func TestTenantMoveCarriesRestrictions(t *testing.T) {
 		n.CLI("apply", "-f", s.file("guests.yaml", "owner: git\nacls: {'role:guests': [deny both lab/door]}"))
 		n.refusesCLI(move, "role:guests", "deny both tenants/acme/lab/door")
 		n.CLI("apply", "-f", s.file("guests.yaml", "owner: git\nacls: {'role:guests': [deny both lab/door, deny both tenants/acme/lab/door]}"))
-		says(t, n.CLI(move...), "role:staff (deny both tenants/acme/lab/#)", "stolen7", "pool (first)", "vendor")
+		n.setRules("", "user:wallboard", "allow subscribe lab/door")
+		n.putUser("", "wallboard")
+		n.as("wallboard").must(t, clean("wallboard")).Sub(rawmqtt.Sub("lab/door", 0))
+		says(t, n.CLI(move...), "session wallboard", "role:staff (deny both tenants/acme/lab/#)", "stolen7", "pool (first)", "vendor")
 
 		staff, lab := n.as("staff1").must(t, clean("s")), n.as("lab1").must(t, clean("worker"))
 		staff.mayPublish(map[string]bool{"tenants/acme/lab/door": false, "tenants/acme/other": true})

@@ -47,7 +47,7 @@ func (s *Service) MoveToTenant(ctx context.Context, q api.TenantMove, yield func
 	if err := s.Store.CheckTenantMove(m.command); err != nil {
 		return err
 	}
-	m.result.NotApplied, m.result.Warnings = []string{}, m.warnings()
+	m.result.NotApplied, m.result.Warnings = []string{}, m.warnings(ctx)
 	if !q.DryRun {
 		if err := m.run(ctx, func(step string) { _ = yield(api.TenantMoveEvent{Progress: step}) }); err != nil {
 			return err

@@ -3,10 +3,14 @@ package tenants
 import (
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/test/opstest"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 func TestMoveDoesNotDropDelayedMessagesUnasked(t *testing.T) {
@@ -16,7 +20,8 @@ func TestMoveDoesNotDropDelayedMessagesUnasked(t *testing.T) {
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: "d1", User: "m1"}}})
 	put := &logpb.DelayedPut{Seconds: 600, Epoch: n.Store.Session("d1").Epoch, Message: &logpb.Delayed{Topic: "a", Client: "d1"}}
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_DelayedPut{DelayedPut: put}})
-	s := &Service{Cluster: n.Cluster, Store: n.Store, Changes: n.Changes}
+	s := &Service{Cluster: n.Cluster, Store: n.Store, Changes: n.Changes, Broker: new(broker.Broker), Registerer: prometheus.NewRegistry()}
+	require.NoError(t, s.Register(new(api.Operations)))
 	for _, discard := range []bool{false, true} {
 		q := api.TenantMove{Name: "acme", Users: []string{"m1"}, DiscardQueues: discard}
 		err := s.MoveToTenant(t.Context(), q, func(api.TenantMoveEvent) error { return nil })

@@ -1,16 +1,15 @@
 package tenants
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
-	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 )
 
@@ -18,7 +17,7 @@ import (
 const anyClient = "CLIENT-ID"
 
 // warnings lists what the operator has to attend to after a move.
-func (m *move) warnings() (all []string) {
+func (m *move) warnings(ctx context.Context) (all []string) {
 	if len(m.command.Users) == 0 {
 		return nil
 	}
@@ -61,7 +60,9 @@ func (m *move) warnings() (all []string) {
 	}
 	warn("these users have an API role, which then applies only to the tenant", people)
 	warn("the authentication backend must name the tenant for these users", external)
-	warn("these readers in the park need the prefix "+m.tenant.Prefix+" to get the users' messages", m.readersOf(published))
+	readers, unreachable := m.findReaders(ctx, readersQuery{m.tenant.Prefix, slices.Collect(maps.Keys(published)), m.command.Users})
+	warn("these readers in the park need the prefix "+m.tenant.Prefix+" to get the users' messages", readers)
+	warn("these nodes did not say which of their clients read the users' messages", unreachable)
 	all = slices.Concat(all, m.restrictions.warnings(), describeReach(m.Store.ObjectsFor(fsm.Object{}), m.tenant.Namespace))
 	if m.DryRun && !m.DiscardQueues && m.result.Queued > 0 {
 		all = append(all, "the move would be refused, because the users have queued messages: let them receive those, or use --discard-queues")
@@ -78,43 +79,6 @@ func (m *move) usersWithCopiedRoles() (names []string) {
 	for u := range m.policy.Within(m.Name).EachUser {
 		if slices.ContainsFunc(subjectsOf(u), isCopied) {
 			names = append(names, u.Name)
-		}
-	}
-	return names
-}
-
-// readersOf names the park's histories, connectors and stored subscriptions that read some of the topics of these filters,
-// and will miss them under the tenant's prefix.
-func (m *move) readersOf(published map[string]bool) (names []string) {
-	misses := func(reads string) bool {
-		_, reads, _ = topics.SplitShared(reads)
-		if topics.Overlaps(reads, m.tenant.Prefix+"#") && !strings.HasPrefix(reads, "+") {
-			return false
-		}
-		for filter := range published {
-			if topics.Overlaps(reads, filter) {
-				return true
-			}
-		}
-		return false
-	}
-	for _, h := range m.Store.Catalogue().Histories {
-		if slices.ContainsFunc(h.Put().Filters, misses) {
-			names = append(names, "history "+h.Name)
-		}
-	}
-	for name, c := range m.Store.Connectors() {
-		if slices.ContainsFunc(c.Put.Subscriptions, func(s *logpb.Subscription) bool { return misses(s.Filter) }) {
-			names = append(names, "connector "+name)
-		}
-	}
-	for s := range m.Store.EachSession {
-		if _, moves := m.users[s.User]; moves || s.User == fsm.ConnectorUser || m.Store.Tenants().OfClient(s.Client) != nil {
-			continue
-		}
-		subs := m.Store.Session(s.Client).GetSubscriptions()
-		if slices.ContainsFunc(subs, func(s *logpb.SessionSubscription) bool { return misses(s.Subscription.Filter) }) {
-			names = append(names, "session "+s.Client)
 		}
 	}
 	return names

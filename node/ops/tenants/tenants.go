@@ -31,9 +31,10 @@ type Service struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 
-	queuedRPC *cluster.RPC[cluster.None, map[string]int64]
-	reportRPC *cluster.RPC[string, cluster.None]
-	refusals  *prometheus.CounterVec
+	queuedRPC  *cluster.RPC[cluster.None, map[string]int64]
+	reportRPC  *cluster.RPC[string, cluster.None]
+	readersRPC *cluster.RPC[readersQuery, []string]
+	refusals   *prometheus.CounterVec
 
 	reportMu iolock.Mutex
 	meter    usageMeter // under reportMu
@@ -43,6 +44,7 @@ type Service struct {
 func (s *Service) Register(o *api.Operations) error {
 	s.queuedRPC = cluster.Serve(s.Cluster, "/v1/tenants/queued", s.handleQueued)
 	s.reportRPC = cluster.Serve(s.Cluster, "/v1/tenants/report", s.handleReport)
+	s.readersRPC = cluster.Serve(s.Cluster, "/v1/tenants/readers", s.handleReaders)
 	o.SetTenant, o.ListTenants, o.ShowTenant = s.SetTenant, s.ListTenants, s.ShowTenant
 	o.SuspendTenant, o.ResumeTenant = s.setSuspended(true), s.setSuspended(false)
 	o.RemoveTenant, o.MoveToTenant, o.TenantUsage = s.RemoveTenant, s.MoveToTenant, s.Usage
