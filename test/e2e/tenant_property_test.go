@@ -19,7 +19,8 @@ import (
 
 // TestTenantDoesNotNoticeItsNeighbour runs the same random operations of acme and the park on two nodes, of which only
 // one also has the tenant borealis and its operations. Every response and message that acme gets must be the same on
-// both, apart from times and positions in the Raft log. E2E_SEED repeats a run.
+// both, apart from times and positions in the Raft log. So must acme's messages in a queue and a history of the park,
+// which borealis floods. E2E_SEED repeats a run.
 func TestTenantDoesNotNoticeItsNeighbour(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		seed := chaosSeed(t)
@@ -30,6 +31,9 @@ func TestTenantDoesNotNoticeItsNeighbour(t *testing.T) {
 		steps, messages := scaled(600), 0
 		for i := range steps {
 			step := randomTenantStep(random, i)
+			if i == steps*9/10 { // Borealis is slow from then on.
+				step.owner, step.action = "borealis", "flood"
+			}
 			recent = append(recent[max(0, len(recent)-30):], fmt.Sprintf("%+v", step))
 			got := shared.run(step)
 			if step.owner != "borealis" {
@@ -44,6 +48,9 @@ func TestTenantDoesNotNoticeItsNeighbour(t *testing.T) {
 			messages += len(alone.received)
 			alone.received, shared.received = nil, nil
 		}
+		if got, want := shared.keptByPark(), alone.keptByPark(); !slices.Equal(got, want) || len(want) == 0 {
+			t.Errorf("the park has kept these messages of acme:\n%q\nbut without a neighbour\n%q", got, want)
+		}
 		neighbour := shared.usageOf("borealis")
 		t.Logf("%d steps; acme received %d messages; borealis sent %d and received %d", steps, messages, neighbour.MessagesIn, neighbour.MessagesOut)
 		if messages == 0 || neighbour.MessagesIn == 0 || neighbour.MessagesOut == 0 {
@@ -56,6 +63,7 @@ func TestTenantDoesNotNoticeItsNeighbour(t *testing.T) {
 type tenantStep struct {
 	owner, action                                  string
 	client, user, topic, response, filter, payload string
+	number                                         int
 	qos                                            byte
 	flag                                           bool
 }
@@ -64,12 +72,12 @@ func randomTenantStep(random *rand.Rand, number int) tenantStep {
 	pick := func(from ...string) string { return from[random.IntN(len(from))] }
 	topics := []string{"a", "a", "a/b", "a/b", "$aws/a", "$park/a", "tenants/acme/a", "tenants/borealis/a", "$tenant/acme/$aws/a"}
 	s := tenantStep{
-		owner: pick("acme", "acme", "borealis", "borealis", ""), client: pick("d1", "d2", "d3"), payload: fmt.Sprint(number),
+		owner: pick("acme", "acme", "borealis", "borealis", ""), client: pick("d1", "d2", "d3"), payload: fmt.Sprint(number), number: number,
 		topic: pick(topics...), response: pick(topics...), qos: byte(random.IntN(3)), flag: random.IntN(2) == 0,
 		filter: pick("#", "#", "a", "a/#", "+/b", "$aws/#", "$park/a", "tenants/#", "$tenant/#"),
 		user:   pick("acme.u1", "acme.u2", "acme.u3", "borealis.u1", "borealis.u2"),
 		action: pick("publish", "publish", "publish", "publish", "subscribe", "subscribe", "subscribe", "share", "unsubscribe", "disconnect",
-			"API publish", "delay", "clear", "put user", "remove user", "rules", "kick", "end", "purge", "read", "read", "suspend"),
+			"API publish", "delay", "clear", "put user", "remove user", "rules", "kick", "end", "purge", "read", "read", "end identity", "restore"),
 	}
 	if s.owner == "" { // The park sees all tenants, and so could tell acme about its neighbour by taking a name.
 		s.user = "park." + s.user
@@ -84,6 +92,7 @@ type tenantWorld struct {
 	clients    map[string]map[string]*Client // those that are connected, by owner and ID
 	announcer  *Client
 	broadcasts int
+	restore    []string // the command that restores borealis as it was at the start
 	received   []string // by the clients of acme
 }
 
@@ -99,7 +108,10 @@ func newTenantWorld(t *testing.T, tenants ...string) *tenantWorld {
 		w.admins[tenant].Tenant, w.clients[tenant] = tenant, map[string]*Client{}
 	}
 	n.setRules("", "*", "allow both #", "allow both $aws/#", "allow both $park/#", "allow both $tenant/#")
-	n.CLI("history", "set", "all", "#")
+	n.CLI("history", "set", "all", "#", "--max-bytes", "4MiB")
+	n.CLI("setting", "set", "queue.max_bytes", "4MiB")
+	n.leaveSubscribed("", n.deviceOf(""), "billing", "tenants/#")
+	w.restore = append(s.backUpForRestore(n), "--only", "users,acls", "--overwrite", "--tenant", "borealis")
 	w.announcer = n.deviceOf("").must(t, clean("announcer"))
 	return w
 }
@@ -131,13 +143,9 @@ func (w *tenantWorld) run(s tenantStep) string {
 		return w.runMQTT(s)
 	case "disconnect":
 		w.disconnect(s.owner, s.client, s.flag)
-	case "suspend":
-		if s.owner == "borealis" && s.flag {
-			w.cluster.succeeds(w.admins[""].SuspendTenant(inprocess.Context(w.t), s.owner))
-			for id := range w.clients[s.owner] {
-				w.disconnect(s.owner, id, false)
-			}
-			w.cluster.succeeds(w.admins[""].ResumeTenant(inprocess.Context(w.t), s.owner))
+	case "end identity", "restore", "flood":
+		if s.owner == "borealis" {
+			w.disturbNeighbour(s)
 		}
 	case "read":
 		return w.read(s)
@@ -145,6 +153,56 @@ func (w *tenantWorld) run(s tenantStep) string {
 		return w.change(s)
 	}
 	return ""
+}
+
+// disturbNeighbour ends and renews the identity of the devices of borealis, restores it, or lets it flood.
+func (w *tenantWorld) disturbNeighbour(s tenantStep) {
+	switch s.action {
+	case "restore":
+		w.CLI(w.restore...)
+	case "flood":
+		w.disconnect(s.owner, s.client, false) // to stay within the quota
+		c := w.deviceOf(s.owner).must(w.t, clean("flood"))
+		c.flood("a", 16<<20)
+		w.cluster.must(c.Close())
+		time.Sleep(time.Minute) // Its last message is paid for.
+	default:
+		endings := [][]string{
+			{"tenant suspend borealis", "tenant resume borealis"},
+			{"user disable borealis.device", "user enable borealis.device"},
+			{"user expire borealis.device 1s", "user expire borealis.device never"},
+			{"ban add user borealis.device", "ban rm user borealis.device"},
+			{"ban add client $tenant/borealis/" + s.client, "ban rm client $tenant/borealis/" + s.client},
+			{"user rm borealis.device", strings.Join(w.restore, " ")},
+			{"user add moved" + s.payload + " --no-password", "tenant move borealis --yes --user moved" + s.payload, "user rm moved" + s.payload},
+		}
+		w.CLI("tenant", "set", "borealis", "--users", "4") // room for a moved user
+		for _, command := range endings[s.number%len(endings)] {
+			w.CLI(strings.Fields(command)...)
+			time.Sleep(2 * time.Second) // An expiry takes effect.
+			for id := range w.clients[s.owner] {
+				w.disconnect(s.owner, id, false)
+			}
+		}
+	}
+}
+
+// keptByPark returns acme's messages in the park's queue, and those in its history.
+func (w *tenantWorld) keptByPark() (kept []string) {
+	w.announcer.Pub("tenants/end", 1, false, "")
+	billing := w.deviceOf("").must(w.t, persistent("billing", 3600))
+	for p := billing.Messages(1, patience)[0]; p.Topic != "tenants/end"; p = billing.Messages(1, patience)[0] {
+		if strings.HasPrefix(p.Topic, "tenants/acme/") {
+			kept = append(kept, messageLine(p))
+		}
+	}
+	recorded, err := w.admins["acme"].RecordedMessages(inprocess.Context(w.t), api.RecordedQuery{Limit: 1000})
+	w.cluster.must(err)
+	for _, m := range recorded.Items {
+		kept = append(kept, fmt.Sprintf("recorded %s %s", m.Topic, m.Payload))
+	}
+	slices.Sort(kept) // Clearing retained messages has no order.
+	return kept
 }
 
 func (w *tenantWorld) disconnect(owner, id string, withoutWill bool) {
