@@ -25,7 +25,7 @@ func startTenants(t *testing.T) *cluster {
 		device.Timeout = patience
 		_, err = device.Connect(rawmqtt.Connect{Version: 5, ClientID: "d1", CleanStart: true, Username: &user, Password: &password})
 		setup.Must(t, err)
-		_, err = device.Subscribe(1, rawmqtt.Sub(tenant+"/#", 1))
+		_, err = device.Subscribe(1, rawmqtt.Sub(tenant+"/#", 1), rawmqtt.Sub("closed-to-"+tenant, 1))
 		setup.Must(t, err)
 	}
 	return c
@@ -85,6 +85,7 @@ func TestTenantSeesOnlyItsOwnPages(t *testing.T) {
 	for path, want := range map[string]string{
 		"overview": "Quota: 1,000", "devices": "acme.m1", "devices/d1?tab=subscriptions": "acme/#", "admin/users": "acme.m1", "admin/acls": "acme/#",
 		"devices/d1": "New session", "devices/d1?tab=access": "acme/#", "devices/d1?tab=messages": "d1",
+		"problems": "closed-to-acme", "devices/d1?tab=problems": "closed-to-acme",
 		"admin/explain": "Check access", "admin/certificates": "Certificates", "admin/tokens": "acme-it",
 	} {
 		b.show(view{name: path, path: path})

@@ -2,7 +2,6 @@
 import { h, link, mark, name } from '../lib/dom.js';
 import { bytes, count, duration, protocol, time } from '../lib/format.js';
 import { href } from '../lib/router.js';
-import { scope } from '../lib/scope.js';
 import { outdated } from '../lib/state.js';
 import { disconnectReason } from './codes.js';
 import { deviceHref, deviceLink, sharedUser } from './link.js';
@@ -139,7 +138,7 @@ const neverConnected = [
  * @returns {Column<Device>[]}
  */
 export function columnsFor(state) {
-  if (state === 'never_connected') return scope.tenant ? neverConnected.slice(0, 1) : neverConnected; // a tenant has no list of problems
+  if (state === 'never_connected') return neverConnected;
   const keys = shown[state], [beside, beneath] = onPhone[state] ?? ['state', 'lastSeen'];
   /** @type {Column<Device>[]} */
   const columns = keys.map(key => ({ ...all[key], phone: key === beside ? 'beside' : key === beneath ? 'beneath' : undefined }));

@@ -38,7 +38,7 @@ const sections = {
 };
 
 /** @type {(part: string) => boolean} */
-const isInScope = part => !scope.tenant || !['topics', 'problems', 'trace', 'ban'].includes(part);
+const isInScope = part => !scope.tenant || !['topics', 'trace', 'ban'].includes(part);
 
 const refreshMs = 3000;
 
@@ -47,7 +47,7 @@ export async function show(box, page) {
   const client = page.params.client, { signal } = page;
   const load = () => Promise.all([
     api('GET', '/v1/devices/{client}/summary', { path: { client }, signal }),
-    scope.tenant ? { total: 0 } : api('GET', '/v1/problems', { query: { client, limit: 1 }, signal }),
+    api('GET', '/v1/problems', { query: { client, limit: 1 }, signal }),
   ]);
   page.setTitle(labelOf({ client }));
   const [first, firstProblems] = await load();
@@ -132,7 +132,7 @@ function notices(client, user, { device, bans, no_records }) {
     user && notice('notice', device ? t('This record stands for the clients of this user that connect without a client ID. It has no session and no timeline.')
       : t('There is no record of clients of this user that connect without a client ID.'), ' ', link(href('problems', { q: user }), t('Show its problems'))),
     !device && !user && notice('notice', t('This client ID has no session and no device record. Check the spelling, or look for refused logins.'), ' ',
-      !scope.tenant && link(deviceHref(client, 'problems'), t('Show its problems'))),
+      link(deviceHref(client, 'problems'), t('Show its problems'))),
     device?.internal && notice('notice', tx('This is an internal session. It is managed with its {connector} or import.', { connector: link('#/admin/connectors', t('connector')) })),
     device?.no_record && !device.internal && !no_records
       && notice('notice', t('This client has no device record: its ID was assigned by the broker, is longer than 256 bytes, or was forgotten. It is listed only while it has a session.')),

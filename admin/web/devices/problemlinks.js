@@ -1,6 +1,7 @@
 // Links from a problem to the pages on which it is fixed or examined.
 import { link } from '../lib/dom.js';
 import { href } from '../lib/router.js';
+import { isClosed } from '../lib/scope.js';
 import { deviceHref } from './link.js';
 import { t } from './zh.js';
 
@@ -63,5 +64,5 @@ function destinations(p) {
 /** @param {Problem} p @param {Destination[]} pages @returns {Child} */
 export function problemLinks(p, pages) {
   const all = destinations(p);
-  return pages.map(page => all[page]).map(([label, address]) => address && link(address, label));
+  return pages.map(page => all[page]).map(([label, address]) => address && !isClosed(address) && link(address, label));
 }
