@@ -81,6 +81,9 @@ func (a *applier) applyDelayedPut(c *logpb.DelayedPut, r *Result) {
 	}
 	a.storeDelayed(d)
 	a.indexDelayed(d)
+	if t := a.tenants.Get(d.Tenant); t != nil {
+		a.countDelayedIntake(t, d)
+	}
 }
 
 func (a *applier) storeDelayed(d *logpb.Delayed) {
@@ -180,7 +183,7 @@ func (a *applier) releaseDelayed() {
 		case !a.isDelayedPermitted(d):
 			a.emit(Event{Kind: EventDelayedDenied, Message: m})
 		default:
-			a.publishMessage(a.topicCache.Get(m.Topic), a.takePos(), m, publisherInfo{user: d.User, apiTenant: d.Tenant})
+			a.publishMessage(a.topicCache.Get(m.Topic), a.takePos(), m, publisherInfo{user: d.User, wasDelayed: true})
 		}
 	}
 }

@@ -24,9 +24,10 @@ type RecordedMessage struct {
 
 // publisherInfo is the origin of a message, besides its client ID. A history records user and will.
 type publisherInfo struct {
-	user      string
-	will      bool
-	apiTenant string // the tenant that published it through the API
+	user       string
+	will       bool
+	apiTenant  string // the tenant that published it through the API
+	wasDelayed bool   // so its tenant's intake has it already
 }
 
 // historyForMessage returns the history that records m, or nil. The match is cached in topic.

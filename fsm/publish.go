@@ -91,9 +91,9 @@ func (a *applier) publishMessage(topic *topics.Topic[topicMatch], p session.Pos,
 	if len(filters) > 0 {
 		a.enqueue(p, m, filters)
 	}
-	if a.tenants.Any() {
+	if a.tenants.Any() && !from.wasDelayed {
 		if t := cmp.Or(a.tenants.OfClient(m.Publisher), a.tenants.Get(from.apiTenant)); t != nil {
-			a.countIntakes(t, &e, filters)
+			a.countIntake(t, p, Volume{Messages: 1, Bytes: uint64(m.Size()), Payload: uint64(len(m.Payload))}, filters, e.Recorded)
 		}
 	}
 	a.emit(e)

@@ -92,6 +92,8 @@ type Store struct {
 	pickSeed          atomic.Uint64 // varies the choice of a share group's member for QoS 0
 	visits            atomic.Uint64 // see SessionVisits
 
+	intakesAdoptedFor atomic.Pointer[queueTotals] // identifies the state that AdoptIntakes has last seen
+
 	checkpoint atomic.Pointer[pendingCheckpoint] // of the latest snapshot; replaced under mu
 
 	gc       *collector

@@ -26,7 +26,9 @@ type tenantCounts struct {
 	delayedBytes                                    uint64 // likewise
 	// queued is set by the leader's Trimmer. It differs between nodes, so apply must not read it.
 	queued gauge
-	flood  atomic.Pointer[Flood] // written under the apply lock; it differs between nodes too
+	// These differ between nodes too. They are written under the apply lock.
+	floods    floodWatch
+	throttled atomic.Pointer[Flood]
 }
 
 // gauge is a number with one writer, and the highest value that it has had since takePeak.

@@ -7,13 +7,9 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/mqtt/tenancy"
-	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // This file finds the tenants that flood a queue or a history of the park, before that drops other messages (ADR 22).
-// Each node counts for itself, from its start. Nothing here is stored, and what apply stores does not depend on it.
 
 const (
 	// A flood takes up one part in floodShare of a limit, and is floodFactor times the tenant's usual traffic.
@@ -22,9 +18,8 @@ const (
 	// Less than this is no flood. A queue with lower limits is meant to keep only the latest messages.
 	minFloodMessages = 10_000
 	minFloodBytes    = 1 << 20
-	// An intake is checked again when it has grown by one of these.
-	floodCheckMessages = 1000
-	floodCheckBytes    = 256 << 10
+	// floodPause is how long a flood is throttled before the tenant may show that it has stopped.
+	floodPause = 5 * time.Minute
 	// minThrottledBytes is the lowest rate per second of a throttled tenant, besides one message.
 	minThrottledBytes = 1 << 10
 	// usualDays is how many days make up a tenant's usual traffic.
@@ -36,143 +31,155 @@ const (
 type Flood struct {
 	History, Queue        string // one of them: a history's name, or a client ID or shared subscription
 	MessageRate, ByteRate int64
-
-	intake *intake
 }
 
 // Flood returns why the tenant is throttled, or nil. It does not block.
-func (t *Tenant) Flood() *Flood { return t.counts.flood.Load() }
+func (t *Tenant) Flood() *Flood { return t.counts.throttled.Load() }
 
-// intake counts what a tenant has added to the park's queues on one filter, or else to one history.
-type intake struct {
-	filter *filter
+// floodWatch is what a node knows about the floods of one tenant. The apply lock guards it.
+type floodWatch struct {
+	due       []*intake // those that have grown since the last check
+	unchecked Volume
+	current   *currentFlood
+}
+
+func (w *floodWatch) markDue(in *intake) {
+	if !in.isDue {
+		in.isDue, w.due = true, append(w.due, in)
+	}
+}
+
+// floodTarget is the queue of a session, or else a history.
+type floodTarget struct {
+	client string
 	stream StreamID
-
-	first           session.Pos // of the first message that is counted; 0 for none
-	firstAt         int64       // its cluster time
-	messages, bytes uint64
-	payload         uint64 // the part of bytes that the usage statement counts
-	// These are the counts at the last check.
-	checkedMessages, checkedBytes uint64
 }
 
-// restart forgets the counts, once their first message is no longer stored.
-func (in *intake) restart() { *in = intake{filter: in.filter, stream: in.stream} }
-
-func (in *intake) exceedsShareOf(messages, bytes uint64) bool {
-	return in.messages > max(messages/floodShare, minFloodMessages) || in.bytes > max(bytes/floodShare, minFloodBytes)
+// currentFlood lasts while a flood's messages fill its target, which can be days after they have stopped coming.
+type currentFlood struct {
+	floodTarget
+	pauseEnds int64  // cluster time
+	later     Volume // what the tenant has added since then, to any queue or history
 }
 
-// intakes holds the intake of each tenant, by name.
-type intakes map[string]*intake
-
-func (all *intakes) of(t *Tenant, f *filter, stream StreamID) *intake {
-	if *all == nil {
-		*all = intakes{}
-	}
-	if (*all)[t.Name] == nil {
-		(*all)[t.Name] = &intake{filter: f, stream: stream}
-	}
-	return (*all)[t.Name]
-}
-
-// belongsToPark reports whether the queue of s on f is the park's.
-func (f *filter) belongsToPark(s *sess) bool {
-	tenant, _ := tenancy.SplitClientID(s.client)
-	if f.group != nil {
-		group, _, _ := topics.SplitShared(f.group.text)
-		tenant, _ = tenancy.SplitGroup(group)
-	}
-	return tenant == ""
-}
-
-// countIntakes counts a message of t that was just queued on filters, and recorded if e says so.
-func (a *applier) countIntakes(t *Tenant, e *Event, filters []*filter) {
-	for _, f := range filters {
-		if f.parkSubs > 0 {
-			a.countIntake(t, f.intakes.of(t, f, 0), e)
+// checkIntakes restarts the due intakes of t whose messages have left, and throttles t if the others are a flood.
+func (st *state) checkIntakes(t *Tenant) {
+	w, targets := &t.counts.floods, map[floodTarget]bool{}
+	for _, in := range w.due {
+		in.isDue = false
+		isKept := false
+		if in.filter != nil {
+			for s, n := range in.filter.subs {
+				if s.queuesAllOf(n, in) && in.filter.belongsToPark(s) && st.queuesForOthers(s, t) {
+					isKept, targets[floodTarget{client: s.client}] = true, true
+				}
+			}
+		} else if s := st.streams.byID[in.Stream]; s != nil && s.Trimmed.Pos < in.First {
+			isKept, targets[floodTarget{stream: in.Stream}] = true, true
+		}
+		if !isKept {
+			in.restart()
 		}
 	}
-	if e.Recorded != 0 {
-		a.countIntake(t, a.streams.byID[e.Recorded].intakes.of(t, nil, e.Recorded), e)
+	clear(w.due)
+	w.due, w.unchecked = w.due[:0], Volume{}
+	st.updateThrottle(t, st.now)
+	for target := range targets {
+		if w.current == nil && st.findFlood(t, target, st.now) != nil {
+			w.current = &currentFlood{floodTarget: target, pauseEnds: st.now + floodPause.Milliseconds()}
+			st.updateThrottle(t, st.now)
+		}
 	}
 }
 
-func (a *applier) countIntake(t *Tenant, in *intake, e *Event) {
-	if in.first == 0 {
-		in.first, in.firstAt = e.Pos, a.now
-	}
-	in.messages++
-	in.bytes += uint64(e.Message.Size())
-	in.payload += uint64(len(e.Message.Payload))
-	if in.messages-in.checkedMessages < floodCheckMessages && in.bytes-in.checkedBytes < floodCheckBytes {
-		return
-	}
-	in.checkedMessages, in.checkedBytes = in.messages, in.bytes
-	if flood := a.findFlood(t, in); flood != nil {
-		t.counts.flood.CompareAndSwap(nil, flood)
-	}
-}
-
-// ReviewFloods ends the throttling of tenants whose flood is over. Every node calls it periodically.
-func (s *Store) ReviewFloods() {
+// ReviewFloods ends the throttling of tenants whose flood is over. Every node calls it periodically with the cluster time.
+func (s *Store) ReviewFloods(now int64) {
 	for name, t := range s.Tenants().byName {
 		if t.Flood() == nil {
 			continue
 		}
 		s.mu.Lock()
-		// The state may have been replaced meanwhile.
-		if t = s.state.tenants.Get(name); t != nil && t.Flood() != nil {
-			t.counts.flood.Store(s.state.findFlood(t, t.Flood().intake))
+		if t = s.state.tenants.Get(name); t != nil { // The state may have been replaced meanwhile.
+			s.state.updateThrottle(t, max(now, s.state.now))
 		}
 		s.mu.Unlock()
 	}
 }
 
-// findFlood returns the flood that in amounts to, or nil. The caller holds the apply lock.
-func (st *state) findFlood(t *Tenant, in *intake) *Flood {
-	flood := Flood{intake: in}
-	if in.filter != nil {
-		flood.Queue = st.floodedQueue(t, in)
-	} else {
-		flood.History = st.floodedHistory(t, in)
+// updateThrottle throttles t if it has a current flood, unless it has kept to its usual traffic since the pause.
+func (st *state) updateThrottle(t *Tenant, now int64) {
+	var flood *Flood
+	if w := &t.counts.floods; w.current != nil {
+		if flood = st.findFlood(t, w.current.floodTarget, now); flood == nil {
+			w.current = nil
+		} else if seconds := float64(now-w.current.pauseEnds) / 1000; w.current.later.isUsual(seconds, flood.MessageRate, flood.ByteRate) {
+			flood = nil
+		}
 	}
-	if flood.Queue == "" && flood.History == "" {
+	t.counts.throttled.Store(flood)
+}
+
+// isUsual reports whether v is no more than floodFactor times what the usual amounts add up to in this many periods.
+func (v Volume) isUsual(periods float64, messages, payload int64) bool {
+	return float64(v.Messages) <= floodFactor*periods*float64(messages) && float64(v.Payload) <= floodFactor*periods*float64(payload)
+}
+
+func (v Volume) exceedsShareOf(messages, bytes uint64) bool {
+	return v.Messages > max(messages/floodShare, minFloodMessages) || v.Bytes > max(bytes/floodShare, minFloodBytes)
+}
+
+// findFlood returns the flood that the messages of t in a target amount to, or nil.
+func (st *state) findFlood(t *Tenant, target floodTarget, now int64) *Flood {
+	var flood Flood
+	var in Intake
+	if target.stream == 0 {
+		flood.Queue, in = st.floodedQueue(t, st.sessions[target.client])
+	} else {
+		flood.History, in = st.floodedHistory(t, st.streams.byID[target.stream])
+	}
+	if flood == (Flood{}) {
 		return nil
 	}
 	messages, payload := usualDay(st.usage[t.Name], time.UnixMilli(st.wallTime()).UTC().Format(time.DateOnly))
 	// The extra day lets a tenant send a day's traffic at any time of the day.
-	days := 1 + float64(st.now-in.firstAt)/1000/secondsPerDay
-	if float64(in.messages) <= floodFactor*days*float64(messages) && float64(in.payload) <= floodFactor*days*float64(payload) {
+	if days := 1 + float64(now-in.FirstAt)/1000/secondsPerDay; in.isUsual(days, messages, payload) {
 		return nil
 	}
 	flood.MessageRate, flood.ByteRate = max(messages/secondsPerDay, 1), max(payload/secondsPerDay, minThrottledBytes)
 	return &flood
 }
 
-// floodedQueue returns the name of a queue of the park that has more of in than t's share, and is not only for t.
-func (st *state) floodedQueue(t *Tenant, in *intake) (name string) {
-	f, isQueued := in.filter, false
-	isForOthers := func(s *sess) bool {
-		return slices.ContainsFunc(s.subList(), func(n *sub) bool { return !s.isQueueSub(n) && st.tenants.OfTopic(n.filter.text) != t })
+// queuesAllOf reports whether all messages of in are still queued for s, through its subscription n.
+func (s *sess) queuesAllOf(n *sub, in *intake) bool {
+	return n.hasQueue() && max(s.cursorPos(), n.since) < in.First
+}
+
+// queuesForOthers reports whether s subscribes to any topic outside t.
+func (st *state) queuesForOthers(s *sess, t *Tenant) bool {
+	return slices.ContainsFunc(s.subList(), func(n *sub) bool { return !s.isQueueSub(n) && st.tenants.OfTopic(n.filter.text) != t })
+}
+
+// floodedQueue returns the name of the queue of s, which may be nil, and the sum of t's intakes in it, if that exceeds
+// t's share.
+func (st *state) floodedQueue(t *Tenant, s *sess) (name string, sum Intake) {
+	if s == nil {
+		return "", sum
 	}
-	for s, n := range f.subs {
-		if !n.hasQueue() || max(s.cursorPos(), n.since) >= in.first || !f.belongsToPark(s) || !isForOthers(s) {
-			continue
+	sum.FirstAt = st.now
+	subs := s.subList()
+	for _, n := range subs {
+		if in := n.filter.intakes[t.Name]; in != nil && s.queuesAllOf(n, in) {
+			sum.add(in.Volume)
+			sum.FirstAt = min(sum.FirstAt, in.FirstAt)
 		}
-		isQueued = true
-		// The first by name is chosen, so that the alarm keeps its text.
-		if in.exceedsShareOf(st.queueLimitsOf(s)) && (name == "" || s.client < name) {
-			name = s.client
-		}
 	}
-	if !isQueued {
-		in.restart()
+	switch {
+	case !sum.exceedsShareOf(st.queueLimitsOf(s)):
+		return "", sum
+	case s.isPlaceholder():
+		return subs[0].Filter, sum
 	}
-	if name != "" && f.group != nil {
-		return f.group.text
-	}
-	return name
+	return s.client, sum
 }
 
 // queueLimitsOf returns how many messages and bytes the queue of s can hold.
@@ -185,20 +192,20 @@ func (st *state) queueLimitsOf(s *sess) (messages, bytes uint64) {
 	return min(messages, l.TotalMessages), min(bytes, l.TotalBytes)
 }
 
-// floodedHistory is floodedQueue for a history. That must also be half full, because in counts uncompressed bytes.
-func (st *state) floodedHistory(t *Tenant, in *intake) (name string) {
-	s := st.streams.byID[in.stream]
-	if s == nil || s.Trimmed.Pos >= in.first {
-		in.restart()
-		return ""
+// floodedHistory is floodedQueue for a history. That must also be half full, because an intake is not compressed.
+func (st *state) floodedHistory(t *Tenant, s *mutableStream) (name string, _ Intake) {
+	if s == nil {
+		return "", Intake{}
 	}
+	in := s.intakeOn(t).Intake
 	isForOthers := slices.ContainsFunc(findHistory(st.histories, s.History).Filters, func(f HistoryFilter) bool {
 		return st.tenants.OfTopic(f.Filter) != t
 	})
-	if isForOthers && s.bytesWithReceipts() >= s.MaxBytes/2 && in.exceedsShareOf(math.MaxUint64, s.MaxBytes) {
-		return s.History
+	isHalfFull := s.bytesWithReceipts()+in.Delayed >= s.MaxBytes/2
+	if isForOthers && isHalfFull && s.Trimmed.Pos < in.First && in.exceedsShareOf(math.MaxUint64, s.MaxBytes) {
+		return s.History, in
 	}
-	return ""
+	return "", in
 }
 
 // usualDay returns the medians of the messages and payload bytes that a tenant published on the days before today.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 const (
 	floodMessage = 64 << 10
+	floodTopics  = 50
 	floodLimit   = 128 * floodMessage // 8 MiB
 )
 
@@ -28,7 +30,7 @@ func newFloodTape(t *testing.T) floodTape {
 // flood publishes up to limit messages for acme, and returns their number and the last position when it is throttled.
 func (r floodTape) flood(limit int) (sent int, last session.Pos) {
 	for ; sent < limit && r.floodOf("acme") == nil; sent++ {
-		it := sizedMessage("acme/m", floodMessage, false)
+		it := sizedMessage(fmt.Sprint("acme/m/", sent%floodTopics), floodMessage, false)
 		it.Tenant = "acme"
 		last = r.admin("a", it).Pos
 	}
@@ -36,7 +38,7 @@ func (r floodTape) flood(limit int) (sent int, last session.Pos) {
 }
 
 func (r floodTape) floodOf(tenant string) *Flood {
-	r.store.ReviewFloods()
+	r.store.ReviewFloods(r.stamp)
 	return r.store.Tenants().Get(tenant).Flood()
 }
 
@@ -63,8 +65,15 @@ func TestFloodIsThrottledAtItsShare(t *testing.T) {
 		queue, history string
 		after          int // messages; 0 for never
 	}{
-		"session":           {func(r floodTape) { r.away("billing", "+/m") }, "billing", "", 32},
-		"two filters":       {func(r floodTape) { r.away("billing", "acme/#", "beta/#") }, "billing", "", 32},
+		"session":     {func(r floodTape) { r.away("billing", "+/m/+") }, "billing", "", 32},
+		"two filters": {func(r floodTape) { r.away("billing", "acme/#", "beta/#") }, "billing", "", 32},
+		"many filters": {func(r floodTape) {
+			var filters []string
+			for i := range floodTopics {
+				filters = append(filters, fmt.Sprint("+/m/", i))
+			}
+			r.away("billing", filters...)
+		}, "billing", "", 32},
 		"share group":       {func(r floodTape) { r.away("worker", "$share/g/#") }, "$share/g/#", "", 32},
 		"connector":         {connector("#"), ConnectorClient("sink"), "", 16},
 		"history":           {history("#"), "", "all", 64},
@@ -132,8 +141,81 @@ func TestUsualTrafficIsNoFlood(t *testing.T) {
 	if sent, _ := r.flood(8); r.floodOf("acme") == nil {
 		t.Fatalf("not throttled after %d more", sent)
 	}
-	if r.elapse(6 * time.Hour); r.floodOf("acme") != nil {
-		t.Error("still throttled, although the traffic is now usual for the time")
+}
+
+// A flood's messages can stay in a history for days.
+func TestFloodThatHasStoppedIsNotThrottled(t *testing.T) {
+	r := newFloodTape(t)
+	r.defineHistory(&logpb.HistoryPut{Name: "all", Filters: []string{"#"}, MaxBytes: floodLimit})
+	r.flood(128)
+	if r.elapse(floodPause - time.Second); r.floodOf("acme") == nil {
+		t.Fatal("the pause has ended early")
+	}
+	if r.elapse(2 * time.Second); r.floodOf("acme") != nil {
+		t.Fatal("still throttled after the pause")
+	}
+	sent, _ := r.flood(128)
+	if sent > floodCheckBytes/floodMessage {
+		t.Errorf("the flood went on for %d messages", sent)
+	}
+	paidFor := time.Duration(sent*floodMessage/minThrottledBytes/floodFactor) * time.Second
+	if r.elapse(paidFor - 10*time.Second); r.floodOf("acme") == nil {
+		t.Error("the second flood was not paid for")
+	}
+	if r.elapse(20 * time.Second); r.floodOf("acme") != nil {
+		t.Error("still throttled after the second flood was paid for")
+	}
+}
+
+func TestFloodOutlastsARestart(t *testing.T) {
+	for name, setUp := range map[string]func(floodTape){
+		"queue": func(r floodTape) { r.away("billing", "#") },
+		"history": func(r floodTape) {
+			r.defineHistory(&logpb.HistoryPut{Name: "all", Filters: []string{"#"}, MaxBytes: floodLimit})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFloodTape(t)
+			setUp(r)
+			r.flood(128)
+			before, ofPeer := *r.floodOf("acme"), r.store.Intakes()
+			if r.reopen(); !r.store.LacksIntakes() {
+				t.Error("the node would not ask the others")
+			}
+			r.store.AdoptIntakes(ofPeer)
+			if after := r.floodOf("acme"); after == nil || *after != before || r.store.LacksIntakes() {
+				t.Errorf("the flood %+v is now %+v", before, after)
+			}
+		})
+	}
+}
+
+func TestDelayedFloodIsThrottledBeforeItIsDue(t *testing.T) {
+	for name, setUp := range map[string]func(floodTape){
+		"session": func(r floodTape) { r.away("billing", "#") },
+		"share group": func(r floodTape) {
+			r.away("worker", "$share/g/#")
+			r.mustApply(operatorMessage("beta/m", "waits"))
+		},
+		"connector": func(r floodTape) {
+			it := sinkOf("sink", "#")
+			it.GetConnectorPut().MaxBytes = floodLimit
+			r.mustApply(it)
+		},
+		"history": func(r floodTape) {
+			r.defineHistory(&logpb.HistoryPut{Name: "all", Filters: []string{"#"}, MaxBytes: floodLimit})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, sent := newFloodTape(t), 0
+			for setUp(r); sent < 128 && r.floodOf("acme") == nil; sent++ {
+				m := &logpb.Delayed{Topic: "acme/m", Payload: make([]byte, floodMessage), Qos: 1, FromApi: true, Tenant: "acme"}
+				r.mustApply(&logpb.Item{Kind: &logpb.Item_DelayedPut{DelayedPut: &logpb.DelayedPut{Seconds: 60, Message: m}}})
+			}
+			if sent < 32 || sent > 68 {
+				t.Errorf("throttled after %d messages", sent)
+			}
+		})
 	}
 }
 

@@ -198,6 +198,7 @@ func openOnce(ctx context.Context, cfg config.Config, deps Deps, damage *bootstr
 		{"connectors", n.openConnectors},
 		{"shortage", n.pressure.start},
 		{"queue default", n.queues.startFitToVolumes},
+		{"tenants' floods", n.queues.serveIntakes},
 		{"operator", n.openOperator},
 		{"gossip", n.openGossip},
 		{"mesh", n.startMesh},

@@ -29,6 +29,8 @@ type queueLimiter struct {
 	dropped *prometheus.CounterVec
 	total   atomic.Int64 // sum of dropped, for $SYS
 
+	intakesRPC *cluster.RPC[cluster.None, []fsm.Intake]
+
 	stamp     int64     // cluster time of the last Raft log entry that trim saw
 	stampSeen time.Time // when trim first saw that value
 }
@@ -116,19 +118,20 @@ func (q *queueLimiter) reportDrops() {
 	}
 }
 
-// trim proposes, on the leader, to drop the oldest messages of the queues that exceed a limit. On every node, it ends
-// the throttling of tenants whose messages have left the park's queues.
+// trim proposes, on the leader, to drop the oldest messages of the queues that exceed a limit. On every node, it calls
+// reviewFloods.
 func (q *queueLimiter) trim(ctx context.Context) {
 	q.reportDrops()
-	q.n.store.ReviewFloods()
-	if !q.n.cluster.IsLeader() || !q.n.consensus.HasLease() {
-		return
-	}
 	// Extrapolate cluster time, because messages also age while the Raft log is idle.
 	if s := q.n.store.Stamp(); s != q.stamp || q.stampSeen.IsZero() {
 		q.stamp, q.stampSeen = s, time.Now()
 	}
-	trims, err := q.trimmer.Plan(q.stamp + time.Since(q.stampSeen).Milliseconds())
+	now := q.stamp + time.Since(q.stampSeen).Milliseconds()
+	q.reviewFloods(ctx, now)
+	if !q.n.cluster.IsLeader() || !q.n.consensus.HasLease() {
+		return
+	}
+	trims, err := q.trimmer.Plan(now)
 	if err != nil {
 		q.n.log.Warn("failed to check the queue limits; retrying", "err", err)
 		return
@@ -143,6 +146,26 @@ func (q *queueLimiter) trim(ctx context.Context) {
 		q.dropped.WithLabelValues(trimReasons[t.Reason]).Add(float64(t.Dropped))
 		q.recordTrim(t)
 	}
+}
+
+// serveIntakes registers the RPC by which a node that has started learns what tenants have added to the park's queues.
+func (q *queueLimiter) serveIntakes(context.Context) error {
+	q.intakesRPC = cluster.Serve(q.n.cluster, "/v1/intakes", func(context.Context, cluster.None) ([]fsm.Intake, error) {
+		return q.n.store.Intakes(), nil
+	})
+	return nil
+}
+
+// reviewFloods ends the throttling of tenants whose flood is over. Once after a start, it asks which floods go on.
+func (q *queueLimiter) reviewFloods(ctx context.Context, now int64) {
+	if q.n.store.LacksIntakes() && q.n.consensus.HasLease() { // With a lease, it has caught up and reaches the leader.
+		var all []fsm.Intake
+		for _, node := range q.intakesRPC.CallAllUp(ctx, cluster.None{}) {
+			all = append(all, node.Out...) // Any node that answers has them all.
+		}
+		q.n.store.AdoptIntakes(all)
+	}
+	q.n.store.ReviewFloods(now)
 }
 
 // recordTrim reports to the problem registry which queues were full. Messages that expired are not reported.

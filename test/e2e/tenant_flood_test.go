@@ -55,12 +55,21 @@ func TestTenantFloodCostsItsNeighbourNothing(t *testing.T) {
 		}
 		sendReadings()
 
-		// Every node throttles the flood, not only the one at which it began.
+		// Every node throttles the flood, not only the one at which it began, and also after a restart.
 		var flooders []*Client
 		flooded := 0
-		for _, at := range c.Nodes {
+		for i, at := range append([]*Node{n}, c.Followers()...) {
+			if i == 1 {
+				at.Kill()
+				at.Restart()
+				c.WaitWhole()
+				time.Sleep(time.Second) // It asks the others.
+			}
 			flooders = append(flooders, at.deviceOf("acme").must(t, clean(at.ID)))
 			flooded += flooders[len(flooders)-1].flood("meters/1", 10*limit)
+		}
+		if flooded*floodMessageSize > limit*3/8 {
+			t.Errorf("%d messages of the flood were acknowledged", flooded)
 		}
 		n.awaitAlarmList(`Tenant acme is throttled, because it is filling the park's queue of "billing"`, true)
 		says(t, n.CLI("problems", "--tenant", "acme", "-o", "json"), "tenant_flood")
