@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,29 +29,47 @@ func authPacket(reason byte, data string) []byte {
 // exchange; it returns the answer.
 func (n *Node) scramDial(t *testing.T, id, first string) (*rawmqtt.Client, *rawmqtt.Packet) {
 	t.Helper()
+	raw, o := n.dialForScram(t, id)
+	return raw, scramConnect(t, raw, o, first)
+}
+
+// scramLogin is scramExchange on a new connection.
+func (n *Node) scramLogin(t *testing.T, id, name, secret string) (raw *rawmqtt.Client, last *rawmqtt.Packet, first, final string, believes bool) {
+	t.Helper()
+	raw, o := n.dialForScram(t, id)
+	last, first, final, believes = scramExchange(t, raw, o, name, secret)
+	return raw, last, first, final, believes
+}
+
+func (n *Node) dialForScram(t *testing.T, id string) (*rawmqtt.Client, rawmqtt.Connect) {
+	t.Helper()
 	raw, err := n.Dial(5)
 	setup.Must(t, err)
 	t.Cleanup(func() { raw.Close() })
 	o := clean(id)
 	o.KeepAlive = 0 // so that nothing but the test ends the connection
-	o.Properties = append(o.Properties, rawmqtt.Text(rawmqtt.AuthMethod, "SCRAM-SHA-256"), rawmqtt.Text(rawmqtt.AuthData, first))
+	return raw, o
+}
+
+func scramConnect(t *testing.T, raw *rawmqtt.Client, o rawmqtt.Connect, first string) *rawmqtt.Packet {
+	t.Helper()
+	o.Properties = append(slices.Clip(o.Properties), rawmqtt.Text(rawmqtt.AuthMethod, "SCRAM-SHA-256"), rawmqtt.Text(rawmqtt.AuthData, first))
 	setup.Must(t, raw.Send(o.Packet()))
 	p, err := raw.Read(patience)
 	setup.Must(t, err)
-	return raw, p
+	return p
 }
 
-// scramLogin runs a whole exchange and returns the last answer, the client's final
-// message, and whether it believes the server.
-func (n *Node) scramLogin(t *testing.T, id, name, secret string) (raw *rawmqtt.Client, last *rawmqtt.Packet, first, final string, believes bool) {
+// scramExchange runs a whole exchange and returns the last answer, the client's
+// messages, and whether it believes the server.
+func scramExchange(t *testing.T, raw *rawmqtt.Client, o rawmqtt.Connect, name, secret string) (last *rawmqtt.Packet, first, final string, believes bool) {
 	t.Helper()
 	client, err := scram.SHA256.NewClient(name, secret, "")
 	setup.Must(t, err)
 	conv := client.NewConversation()
 	first, _ = conv.Step("")
-	raw, last = n.scramDial(t, id, first)
-	if last.Type != rawmqtt.AUTH {
-		return raw, last, first, "", false
+	if last = scramConnect(t, raw, o, first); last.Type != rawmqtt.AUTH {
+		return last, first, "", false
 	}
 	challenge, _ := last.Text(rawmqtt.AuthData)
 	final, err = conv.Step(challenge)
@@ -60,7 +79,7 @@ func (n *Node) scramLogin(t *testing.T, id, name, secret string) (raw *rawmqtt.C
 	setup.Must(t, err)
 	proof, _ := last.Text(rawmqtt.AuthData)
 	_, err = conv.Step(proof)
-	return raw, last, first, final, err == nil && conv.Valid()
+	return last, first, final, err == nil && conv.Valid()
 }
 
 // TestScram logs in by SCRAM-SHA-256 on all nodes, with clients of its own and with
