@@ -22,6 +22,8 @@ var chinese = map[string]string{
 		"租户 %s 被限速，因为它正以远超平时的速度占用园区中 %s 的队列：请停止大量发布的客户端；或者让该队列的读取方赶上进度、结束其会话或提高其上限。",
 	"Tenant %s is throttled, because it is filling the history %s far faster than usual: stop the client that floods, or else raise the maximum size of the history (mqcluster history set).": "" +
 		"租户 %s 被限速，因为它正以远超平时的速度占用消息历史 %s：请停止大量发布的客户端，或者调高该消息历史的最大容量（mqcluster history set）。",
+	"Tenant %s is throttled, because it is filling the queue of connector %s far faster than usual: stop the client that floods, or else repair the connector's target or raise its limits.": "" +
+		"租户 %s 被限速，因为它正以远超平时的速度占用连接器 %s 的队列：请停止大量发布的客户端，或者修复该连接器的目标或提高其上限。",
 	"Tenant %s uses %d%% of its quota %s: raise it with mqcluster tenant set, or have the tenant use less.": "" +
 		"租户 %s 已使用 %d%% 的 %s 配额：请用 mqcluster tenant set 提高配额，或让该租户减少用量。",
 	"stop it, empty its data directory and join it again": "" +

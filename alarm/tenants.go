@@ -2,9 +2,11 @@ package alarm
 
 import (
 	"strconv"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fsm"
 )
 
 // tenantQuotaPercent is how much of a quota a tenant may use without an alarm.
@@ -26,8 +28,12 @@ func checkTenantQuotas(addAbout func(string) addFunc, tenants []api.Tenant) {
 // checkTenantFloods names each tenant that is throttled, and what it floods.
 func checkTenantFloods(addAbout func(string) addFunc, tenants []api.Tenant) {
 	for _, t := range tenants {
+		connector, isConnector := strings.CutPrefix(t.FloodedQueue, fsm.ConnectorClient(""))
 		switch add := addAbout(t.Name); {
 		case t.State != api.TenantActive:
+		case isConnector:
+			add(api.AlarmWarning, "tenant_flood", "", "Tenant %s is throttled, because it is filling the queue of connector %s far faster than usual: stop the client that floods, or else repair the connector's target or raise its limits.",
+				t.Name, connector)
 		case t.FloodedQueue != "":
 			add(api.AlarmWarning, "tenant_flood", "", "Tenant %s is throttled, because it is filling the park's queue of %s far faster than usual: stop the client that floods, or else make that queue's reader catch up, end its session or raise its limits.",
 				t.Name, strconv.Quote(auth.Shorten(t.FloodedQueue, 64)))

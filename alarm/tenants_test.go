@@ -2,9 +2,11 @@ package alarm
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
 )
 
 func TestTenantQuotaAlarm(t *testing.T) {
@@ -22,5 +24,23 @@ func TestTenantQuotaAlarm(t *testing.T) {
 	}
 	if !slices.Equal(about, []string{"acme/connections"}) {
 		t.Errorf("alarms about %q", about)
+	}
+}
+
+func TestTenantFloodAlarm(t *testing.T) {
+	overview := new(api.Overview)
+	overview.Quorum = true
+	for want, tenant := range map[string]api.Tenant{
+		`queue of "billing"`: {FloodedQueue: "billing"},
+		"connector erp":      {FloodedQueue: fsm.ConnectorClient("erp")},
+		"history all":        {FloodedHistory: "all"},
+	} {
+		tenant.Name, tenant.State = "acme", api.TenantActive
+		all := Evaluate(overview, Inputs{Tenants: []api.Tenant{tenant}})
+		if !slices.ContainsFunc(all, func(a api.Alarm) bool {
+			return a.Kind == "tenant_flood" && a.About == "acme" && strings.Contains(a.Text, want)
+		}) {
+			t.Errorf("no alarm names the %s: %+v", want, all)
+		}
 	}
 }

@@ -1,10 +1,10 @@
 package fsm
 
 import (
-	"cmp"
-	"math"
 	"slices"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
@@ -12,12 +12,8 @@ import (
 // This file finds the tenants that flood a queue or a history of the park, before that drops other messages (ADR 22).
 
 const (
-	// A flood takes up one part in floodShare of a limit, and is floodFactor times the tenant's usual traffic.
-	floodShare  = 4
+	// A flood exceeds the tenant's share, and is floodFactor times its usual traffic.
 	floodFactor = 2
-	// Less than this is no flood. A queue with lower limits is meant to keep only the latest messages.
-	minFloodMessages = 10_000
-	minFloodBytes    = 1 << 20
 	// floodPause is how long a flood is throttled before the tenant may show that it has stopped.
 	floodPause = 5 * time.Minute
 	// minThrottledBytes is the lowest rate per second of a throttled tenant, besides one message.
@@ -49,21 +45,16 @@ func (w *floodWatch) markDue(in *intake) {
 	}
 }
 
-// floodTarget is the queue of a session, or else a history.
-type floodTarget struct {
-	client string
-	stream StreamID
-}
-
 // currentFlood lasts while a flood's messages fill its target, which can be days after they have stopped coming.
 type currentFlood struct {
 	floodTarget
+	others    Volume // what else the target held when the flood was found
 	pauseEnds int64  // cluster time
 	later     Volume // what the tenant has added since then, to any queue or history
 }
 
 // checkIntakes restarts the due intakes of t whose messages have left, and throttles t if the others are a flood.
-func (st *state) checkIntakes(t *Tenant) {
+func (st *state) checkIntakes(t *Tenant, db pebble.Reader) {
 	w, targets := &t.counts.floods, map[floodTarget]bool{}
 	for _, in := range w.due {
 		in.isDue = false
@@ -85,8 +76,13 @@ func (st *state) checkIntakes(t *Tenant) {
 	w.due, w.unchecked = w.due[:0], Volume{}
 	st.updateThrottle(t, st.now)
 	for target := range targets {
-		if w.current == nil && st.findFlood(t, target, st.now) != nil {
-			w.current = &currentFlood{floodTarget: target, pauseEnds: st.now + floodPause.Milliseconds()}
+		if w.current != nil {
+			return
+		}
+		// Measuring the other messages reads the store, so it is done only if a full target would be flooded.
+		share := st.shareOf(t, target)
+		if st.findFlood(t, share, share.limit, st.now) != nil {
+			w.current = &currentFlood{floodTarget: target, others: st.othersIn(target, share, db), pauseEnds: st.now + floodPause.Milliseconds()}
 			st.updateThrottle(t, st.now)
 		}
 	}
@@ -110,7 +106,7 @@ func (s *Store) ReviewFloods(now int64) {
 func (st *state) updateThrottle(t *Tenant, now int64) {
 	var flood *Flood
 	if w := &t.counts.floods; w.current != nil {
-		if flood = st.findFlood(t, w.current.floodTarget, now); flood == nil {
+		if flood = st.findFlood(t, st.shareOf(t, w.current.floodTarget), w.current.others, now); flood == nil {
 			w.current = nil
 		} else if seconds := float64(now-w.current.pauseEnds) / 1000; w.current.later.isUsual(seconds, flood.MessageRate, flood.ByteRate) {
 			flood = nil
@@ -124,88 +120,20 @@ func (v Volume) isUsual(periods float64, messages, payload int64) bool {
 	return float64(v.Messages) <= floodFactor*periods*float64(messages) && float64(v.Payload) <= floodFactor*periods*float64(payload)
 }
 
-func (v Volume) exceedsShareOf(messages, bytes uint64) bool {
-	return v.Messages > max(messages/floodShare, minFloodMessages) || v.Bytes > max(bytes/floodShare, minFloodBytes)
-}
-
-// findFlood returns the flood that the messages of t in a target amount to, or nil.
-func (st *state) findFlood(t *Tenant, target floodTarget, now int64) *Flood {
-	var flood Flood
-	var in Intake
-	if target.stream == 0 {
-		flood.Queue, in = st.floodedQueue(t, st.sessions[target.client])
-	} else {
-		flood.History, in = st.floodedHistory(t, st.streams.byID[target.stream])
-	}
-	if flood == (Flood{}) {
+// findFlood returns the flood that a share of t amounts to, or nil.
+func (st *state) findFlood(t *Tenant, share tenantShare, others Volume, now int64) *Flood {
+	if !share.isExceeded(others) {
 		return nil
 	}
 	messages, payload := usualDay(st.usage[t.Name], time.UnixMilli(st.wallTime()).UTC().Format(time.DateOnly))
 	// The extra day lets a tenant send a day's traffic at any time of the day.
-	if days := 1 + float64(now-in.FirstAt)/1000/secondsPerDay; in.isUsual(days, messages, payload) {
+	if days := 1 + float64(now-share.since)/1000/secondsPerDay; share.own.isUsual(days, messages, payload) {
 		return nil
 	}
-	flood.MessageRate, flood.ByteRate = max(messages/secondsPerDay, 1), max(payload/secondsPerDay, minThrottledBytes)
-	return &flood
-}
-
-// queuesAllOf reports whether all messages of in are still queued for s, through its subscription n.
-func (s *sess) queuesAllOf(n *sub, in *intake) bool {
-	return n.hasQueue() && max(s.cursorPos(), n.since) < in.First
-}
-
-// queuesForOthers reports whether s subscribes to any topic outside t.
-func (st *state) queuesForOthers(s *sess, t *Tenant) bool {
-	return slices.ContainsFunc(s.subList(), func(n *sub) bool { return !s.isQueueSub(n) && st.tenants.OfTopic(n.filter.text) != t })
-}
-
-// floodedQueue returns the name of the queue of s, which may be nil, and the sum of t's intakes in it, if that exceeds
-// t's share.
-func (st *state) floodedQueue(t *Tenant, s *sess) (name string, sum Intake) {
-	if s == nil {
-		return "", sum
+	return &Flood{
+		History: share.history, Queue: share.queue,
+		MessageRate: max(messages/secondsPerDay, 1), ByteRate: max(payload/secondsPerDay, minThrottledBytes),
 	}
-	sum.FirstAt = st.now
-	subs := s.subList()
-	for _, n := range subs {
-		if in := n.filter.intakes[t.Name]; in != nil && s.queuesAllOf(n, in) {
-			sum.add(in.Volume)
-			sum.FirstAt = min(sum.FirstAt, in.FirstAt)
-		}
-	}
-	switch {
-	case !sum.exceedsShareOf(st.queueLimitsOf(s)):
-		return "", sum
-	case s.isPlaceholder():
-		return subs[0].Filter, sum
-	}
-	return s.client, sum
-}
-
-// queueLimitsOf returns how many messages and bytes the queue of s can hold.
-func (st *state) queueLimitsOf(s *sess) (messages, bytes uint64) {
-	l := &st.limits
-	messages, bytes = l.MaxMessages, l.MaxBytes
-	if c, _ := st.visible.connectorForClient(s.client); c != nil {
-		messages, bytes = cmp.Or(c.Put.MaxMessages, l.TotalMessages), cmp.Or(c.Put.MaxBytes, l.TotalBytes)
-	}
-	return min(messages, l.TotalMessages), min(bytes, l.TotalBytes)
-}
-
-// floodedHistory is floodedQueue for a history. That must also be half full, because an intake is not compressed.
-func (st *state) floodedHistory(t *Tenant, s *mutableStream) (name string, _ Intake) {
-	if s == nil {
-		return "", Intake{}
-	}
-	in := s.intakeOn(t).Intake
-	isForOthers := slices.ContainsFunc(findHistory(st.histories, s.History).Filters, func(f HistoryFilter) bool {
-		return st.tenants.OfTopic(f.Filter) != t
-	})
-	isHalfFull := s.bytesWithReceipts()+in.Delayed >= s.MaxBytes/2
-	if isForOthers && isHalfFull && s.Trimmed.Pos < in.First && in.exceedsShareOf(math.MaxUint64, s.MaxBytes) {
-		return s.History, in
-	}
-	return "", in
 }
 
 // usualDay returns the medians of the messages and payload bytes that a tenant published on the days before today.

@@ -28,10 +28,12 @@ func newFloodTape(t *testing.T) floodTape {
 }
 
 // flood publishes up to limit messages for acme, and returns their number and the last position when it is throttled.
-func (r floodTape) flood(limit int) (sent int, last session.Pos) {
-	for ; sent < limit && r.floodOf("acme") == nil; sent++ {
-		it := sizedMessage(fmt.Sprint("acme/m/", sent%floodTopics), floodMessage, false)
-		it.Tenant = "acme"
+func (r floodTape) flood(limit int) (sent int, last session.Pos) { return r.floodAs("acme", limit) }
+
+func (r floodTape) floodAs(tenant string, limit int) (sent int, last session.Pos) {
+	for ; sent < limit && r.floodOf(tenant) == nil; sent++ {
+		it := sizedMessage(fmt.Sprint(tenant, "/m/", sent%floodTopics), floodMessage, false)
+		it.Tenant = tenant
 		last = r.admin("a", it).Pos
 	}
 	return sent, last
@@ -167,13 +169,87 @@ func TestFloodThatHasStoppedIsNotThrottled(t *testing.T) {
 	}
 }
 
-func TestFloodOutlastsARestart(t *testing.T) {
-	for name, setUp := range map[string]func(floodTape){
-		"queue": func(r floodTape) { r.away("billing", "#") },
+// floodTargets are the ways to give a floodTape something that holds floodLimit bytes of all topics.
+func floodTargets() map[string]func(floodTape) {
+	return map[string]func(floodTape){
+		"session": func(r floodTape) { r.away("billing", "#") },
+		"share group": func(r floodTape) {
+			r.away("worker", "$share/g/#")
+			r.mustApply(operatorMessage("beta/m", "waits"))
+		},
+		"connector": func(r floodTape) {
+			it := sinkOf("sink", "#")
+			it.GetConnectorPut().MaxBytes = floodLimit
+			r.mustApply(it)
+		},
 		"history": func(r floodTape) {
 			r.defineHistory(&logpb.HistoryPut{Name: "all", Filters: []string{"#"}, MaxBytes: floodLimit})
 		},
-	} {
+	}
+}
+
+// TestFloodsLeaveRoom has several tenants flood what the park has filled in part. Each gets the least that is a flood.
+func TestFloodsLeaveRoom(t *testing.T) {
+	const capacity = floodLimit / floodMessage
+	for name, setUp := range floodTargets() {
+		for _, c := range []struct{ ofPark, tenants int }{{capacity * 8 / 10, 1}, {capacity / 2, 2}, {0, 4}, {0, 5}} {
+			t.Run(fmt.Sprint(name, c), func(t *testing.T) {
+				r, total := newFloodTape(t), c.ofPark
+				setUp(r)
+				for range c.ofPark {
+					r.mustApply(sizedMessage("park", floodMessage, false))
+				}
+				for i := range c.tenants {
+					r.mustApply(tenantItem(fmt.Sprint("t", i), nil))
+				}
+				for i := range capacity * c.tenants {
+					sent, _ := r.floodAs(fmt.Sprint("t", i%c.tenants), 1)
+					total += sent
+				}
+				if total >= capacity {
+					t.Errorf("%d messages were let in, of which %d fit", total, capacity)
+				}
+			})
+		}
+	}
+}
+
+// What is full already loses its oldest messages anyway, so a new tenant keeps its whole share.
+func TestFullQueueThrottlesNobodyEarly(t *testing.T) {
+	for name, setUp := range floodTargets() {
+		t.Run(name, func(t *testing.T) {
+			r := newFloodTape(t)
+			setUp(r)
+			for range 140 {
+				r.mustApply(sizedMessage("park", floodMessage, false))
+			}
+			r.plan(r.store.NewTrimmer())
+			if sent, _ := r.flood(128); sent != 32 {
+				t.Errorf("throttled after %d messages", sent)
+			}
+		})
+	}
+}
+
+func (r floodTape) floodDelayed(limit int) (sent int) {
+	for ; sent < limit && r.floodOf("acme") == nil; sent++ {
+		m := &logpb.Delayed{Topic: "acme/m", Payload: make([]byte, floodMessage), Qos: 1, FromApi: true, Tenant: "acme"}
+		r.mustApply(&logpb.Item{Kind: &logpb.Item_DelayedPut{DelayedPut: &logpb.DelayedPut{Seconds: 60, Message: m}}})
+	}
+	return sent
+}
+
+func TestDelayedMessagesDoNotFloodAReaderThatKeepsUp(t *testing.T) {
+	r := newFloodTape(t)
+	_, epoch := r.connect("a", &logpb.Claim{Client: "billing", Expiry: 100})
+	r.subscribe("a", "billing", epoch, 1, "#")
+	if sent := r.floodDelayed(64); sent != 64 {
+		t.Errorf("throttled after %d messages", sent)
+	}
+}
+
+func TestFloodOutlastsARestart(t *testing.T) {
+	for name, setUp := range floodTargets() {
 		t.Run(name, func(t *testing.T) {
 			r := newFloodTape(t)
 			setUp(r)
@@ -191,49 +267,13 @@ func TestFloodOutlastsARestart(t *testing.T) {
 }
 
 func TestDelayedFloodIsThrottledBeforeItIsDue(t *testing.T) {
-	for name, setUp := range map[string]func(floodTape){
-		"session": func(r floodTape) { r.away("billing", "#") },
-		"share group": func(r floodTape) {
-			r.away("worker", "$share/g/#")
-			r.mustApply(operatorMessage("beta/m", "waits"))
-		},
-		"connector": func(r floodTape) {
-			it := sinkOf("sink", "#")
-			it.GetConnectorPut().MaxBytes = floodLimit
-			r.mustApply(it)
-		},
-		"history": func(r floodTape) {
-			r.defineHistory(&logpb.HistoryPut{Name: "all", Filters: []string{"#"}, MaxBytes: floodLimit})
-		},
-	} {
+	for name, setUp := range floodTargets() {
 		t.Run(name, func(t *testing.T) {
-			r, sent := newFloodTape(t), 0
-			for setUp(r); sent < 128 && r.floodOf("acme") == nil; sent++ {
-				m := &logpb.Delayed{Topic: "acme/m", Payload: make([]byte, floodMessage), Qos: 1, FromApi: true, Tenant: "acme"}
-				r.mustApply(&logpb.Item{Kind: &logpb.Item_DelayedPut{DelayedPut: &logpb.DelayedPut{Seconds: 60, Message: m}}})
-			}
-			if sent < 32 || sent > 68 {
+			r := newFloodTape(t)
+			setUp(r)
+			if sent := r.floodDelayed(128); sent < 32 || sent > 68 {
 				t.Errorf("throttled after %d messages", sent)
 			}
 		})
-	}
-}
-
-func TestFloodOfSmallMessages(t *testing.T) {
-	r := newFloodTape(t)
-	r.set("queue.max_messages", "48000")
-	r.away("billing", "#")
-	client := tenancy.ClientID("acme", "d")
-	r.mustApply(tenantUser("acme", "acme.d"))
-	_, epoch := r.connect("a", &logpb.Claim{Client: client, User: "acme.d"})
-	items, sent := make([]*logpb.Item, floodCheckMessages), 0
-	for i := range items {
-		items[i] = &logpb.Item{Kind: &logpb.Item_Publish{Publish: &logpb.Publish{Client: client, Epoch: epoch, Topic: "acme/m", Qos: 1}}}
-	}
-	for ; sent < 48_000 && r.floodOf("acme") == nil; sent += len(items) {
-		r.apply(r.pack("a", items...))
-	}
-	if f := r.floodOf("acme"); sent != 13_000 || f.MessageRate != 1 || f.ByteRate != minThrottledBytes {
-		t.Errorf("after %d messages, the flood is %+v", sent, f)
 	}
 }

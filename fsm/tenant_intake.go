@@ -109,7 +109,7 @@ func (a *applier) countIntake(t *Tenant, at session.Pos, v Volume, filters []*fi
 		f.later.add(v)
 	}
 	if w.unchecked.add(v); w.unchecked.Messages >= floodCheckMessages || w.unchecked.Bytes >= floodCheckBytes {
-		a.checkIntakes(t)
+		a.checkIntakes(t, a.db)
 	}
 }
 
@@ -126,8 +126,7 @@ func (a *applier) countDelayedIntake(t *Tenant, d *logpb.Delayed) {
 			}
 		}
 		for _, g := range slices.Concat(shared...) {
-			// Messages bypass a group's queue while its members keep up.
-			if queue := g.mainPlaceholder(); queue != nil && queue.sess.hasBacklog() {
+			if queue := g.mainPlaceholder(); queue != nil {
 				filters = append(filters, queue.sub.filter)
 			}
 		}
@@ -171,6 +170,9 @@ func (s *Store) LacksIntakes() bool {
 func (s *Store) AdoptIntakes(all []Intake) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.closed {
+		return
+	}
 	st := s.state
 	s.intakesAdoptedFor.Store(st.stored)
 	filters := map[uint64]*filter{}
@@ -193,6 +195,6 @@ func (s *Store) AdoptIntakes(all []Intake) {
 		}
 	}
 	for _, t := range st.tenants.byName {
-		st.checkIntakes(t)
+		st.checkIntakes(t, s.gen.Load().db)
 	}
 }

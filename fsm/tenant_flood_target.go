@@ -1,0 +1,138 @@
+package fsm
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/mqcluster/mqcluster/mqtt/session"
+)
+
+// This file measures a tenant's share of a queue or a history of the park. The caller holds the apply lock.
+
+const (
+	// A tenant may take up one part in floodShare of a limit.
+	floodShare = 4
+	// Less than this is no flood. A queue with lower limits is meant to keep only the latest messages.
+	minFloodMessages = 10_000
+	minFloodBytes    = 1 << 20
+)
+
+// floodTarget is the queue of a session, or else a history.
+type floodTarget struct {
+	client string
+	stream StreamID
+}
+
+// tenantShare is what a tenant has in a target. It is zero if the target cannot be flooded now.
+type tenantShare struct {
+	queue, history string // as in Flood
+	own, limit     Volume
+	since          int64 // the cluster time of the first message in own
+}
+
+// isExceeded reports whether the tenant has more than its part of the limit, or more than the room that is left.
+func (s tenantShare) isExceeded(others Volume) bool {
+	exceeds := func(own, others, limit, least uint64) bool {
+		return own > least && (own > limit/floodShare || 2*own+others > limit)
+	}
+	return exceeds(s.own.Messages, others.Messages, s.limit.Messages, minFloodMessages) ||
+		exceeds(s.own.Bytes, others.Bytes, s.limit.Bytes, minFloodBytes)
+}
+
+func (st *state) shareOf(t *Tenant, target floodTarget) tenantShare {
+	if s := st.sessions[target.client]; target.stream == 0 && s != nil {
+		return st.shareOfQueue(t, s)
+	}
+	if s := st.streams.byID[target.stream]; s != nil {
+		return st.shareOfHistory(t, s)
+	}
+	return tenantShare{}
+}
+
+func (st *state) shareOfQueue(t *Tenant, s *sess) tenantShare {
+	share := tenantShare{queue: s.client, limit: st.queueLimitsOf(s), since: st.now}
+	for _, n := range s.subList() {
+		if in := n.filter.intakes[t.Name]; in != nil && s.queuesAllOf(n, in) {
+			share.own.add(in.Volume)
+			if share.since = min(share.since, in.FirstAt); s.isPlaceholder() {
+				share.queue = n.Filter
+			}
+		}
+	}
+	return share
+}
+
+// queuesAllOf reports whether all messages of in are still queued for s through its subscription n. Delayed ones
+// count only while s is offline or behind. A share group's queue is bypassed while its members keep up.
+func (s *sess) queuesAllOf(n *sub, in *intake) bool {
+	isOffline := s.rec.Owner == "" && !s.isPlaceholder()
+	return n.hasQueue() && max(s.cursorPos(), n.since) < in.First && (isOffline || s.hasBacklogOn(n) || s.hasBacklog())
+}
+
+// queuesForOthers reports whether s subscribes to any topic outside t.
+func (st *state) queuesForOthers(s *sess, t *Tenant) bool {
+	return slices.ContainsFunc(s.subList(), func(n *sub) bool { return !s.isQueueSub(n) && st.tenants.OfTopic(n.filter.text) != t })
+}
+
+// queueLimitsOf returns how many messages and bytes the queue of s can hold.
+func (st *state) queueLimitsOf(s *sess) Volume {
+	l := &st.limits
+	messages, bytes := l.MaxMessages, l.MaxBytes
+	if c, _ := st.visible.connectorForClient(s.client); c != nil {
+		messages, bytes = cmp.Or(c.Put.MaxMessages, l.TotalMessages), cmp.Or(c.Put.MaxBytes, l.TotalBytes)
+	}
+	return Volume{Messages: min(messages, l.TotalMessages), Bytes: min(bytes, l.TotalBytes)}
+}
+
+// shareOfHistory requires that the history is half full, because an intake is not compressed.
+func (st *state) shareOfHistory(t *Tenant, s *mutableStream) tenantShare {
+	in := s.intakeOn(t)
+	isForOthers := slices.ContainsFunc(findHistory(st.histories, s.History).Filters, func(f HistoryFilter) bool {
+		return st.tenants.OfTopic(f.Filter) != t
+	})
+	if !isForOthers || s.bytesWithReceipts()+in.Delayed < s.MaxBytes/2 || s.Trimmed.Pos >= in.First {
+		return tenantShare{}
+	}
+	return tenantShare{history: s.History, own: in.Volume, limit: Volume{Messages: math.MaxInt64, Bytes: s.MaxBytes}, since: in.FirstAt}
+}
+
+// othersIn returns what a target holds besides a tenant's share. That is zero if the target is dropping messages
+// already, because throttling every tenant would not save those.
+func (st *state) othersIn(target floodTarget, share tenantShare, db pebble.Reader) Volume {
+	var all Volume
+	if s := st.streams.byID[target.stream]; s != nil {
+		droppedForSize := s.TrimmedTime > s.NotBefore && (s.MaxAge == 0 || st.wallTime()-s.TrimmedTime < s.MaxAge.Milliseconds())
+		if droppedForSize {
+			return Volume{}
+		}
+		all.Bytes = s.bytesWithReceipts()
+	} else {
+		isFull := func(n, limit uint64) bool { return n >= trimTarget(trimTarget(limit)) }
+		if all = estimateBacklog(db, st.sessions[target.client]); isFull(all.Messages, share.limit.Messages) || isFull(all.Bytes, share.limit.Bytes) {
+			return Volume{}
+		}
+	}
+	own := share.own
+	return Volume{Messages: all.Messages - min(all.Messages, own.Messages), Bytes: all.Bytes - min(all.Bytes, own.Bytes-own.Delayed)}
+}
+
+// estimateBacklog returns the size of the queue of s, without the first message on each filter.
+func estimateBacklog(db pebble.Reader, s *sess) (sum Volume) {
+	for _, n := range s.subList() {
+		if !s.hasBacklogOn(n) {
+			continue
+		}
+		// A filter that cannot be read counts as empty. Its reader will report the error.
+		_ = eachPosting(db, n.filter.id, max(s.cursorPos(), n.since), func(_ session.Pos, tally []byte) (more bool, _ error) {
+			number, bytes, err := parseTally(tally)
+			if err == nil {
+				sum.add(Volume{Messages: n.filter.posted.Load() - number, Bytes: n.filter.bytes.Load() - bytes})
+			}
+			return false, err
+		})
+	}
+	return sum
+}
