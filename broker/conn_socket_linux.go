@@ -45,6 +45,16 @@ func tcpStateOf(conn net.Conn) (s tcpState, known bool) {
 	return s, known
 }
 
+// bytesWrittenTo returns what tcpState.acked will be once the peer has acknowledged all that was written to conn.
+func bytesWrittenTo(conn net.Conn) (n uint64, known bool) {
+	var unacknowledged int
+	withSocket(conn, func(fd int) {
+		unacknowledged, _ = unix.IoctlGetInt(fd, unix.SIOCOUTQ) // on failure, TCP_INFO cannot be read either
+	})
+	s, known := tcpStateOf(conn) // In this order, an acknowledgement between the two calls is not missed.
+	return s.acked + uint64(unacknowledged), known
+}
+
 // resetSocket closes the socket underneath conn, and discards the data that its peer has not acknowledged.
 func resetSocket(conn net.Conn) {
 	withSocket(conn, func(fd int) {

@@ -114,12 +114,12 @@ func (c *client) watchRequest(m *session.Message) {
 	if m.Deadline == 0 {
 		return
 	}
-	before, known := tcpStateOf(c.conn)
+	earlier, known := bytesWrittenTo(c.conn) // Their acknowledgement may come later, and says nothing about m.
 	if !known {
 		return
 	}
 	time.AfterFunc(time.Until(time.UnixMilli(m.Deadline)), func() {
-		if now, known := tcpStateOf(c.conn); known && now.acked == before.acked && now.unanswered {
+		if now, known := tcpStateOf(c.conn); known && now.acked <= earlier && now.unanswered {
 			c.disconnect(closeInfo{
 				reason: codec.ReasonUnspecifiedError, will: true, cause: fsm.ReasonStalled,
 				detail: "its link was down until the deadline of a request, which must not arrive later",
