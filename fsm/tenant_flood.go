@@ -61,7 +61,7 @@ func (st *state) checkIntakes(t *Tenant, db pebble.Reader) {
 		isKept := false
 		if in.filter != nil {
 			for s, n := range in.filter.subs {
-				if s.queuesAllOf(n, in) && in.filter.belongsToPark(s) && st.queuesForOthers(s, t) {
+				if s.queuesAllOf(n, in) && in.filter.belongsToPark(s) && s.queuesForOthers(t) {
 					isKept, targets[floodTarget{client: s.client}] = true, true
 				}
 			}

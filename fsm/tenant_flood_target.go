@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
 // This file measures a tenant's share of a queue or a history of the park. The caller holds the apply lock.
@@ -73,9 +74,12 @@ func (s *sess) queuesAllOf(n *sub, in *intake) bool {
 }
 
 // queuesForOthers reports whether s subscribes to any topic outside t.
-func (st *state) queuesForOthers(s *sess, t *Tenant) bool {
-	return slices.ContainsFunc(s.subList(), func(n *sub) bool { return !s.isQueueSub(n) && st.tenants.OfTopic(n.filter.text) != t })
+func (s *sess) queuesForOthers(t *Tenant) bool {
+	return slices.ContainsFunc(s.subList(), func(n *sub) bool { return !s.isQueueSub(n) && !t.contains(n.filter.text) })
 }
+
+// contains reports whether a stored filter matches only topics of t.
+func (t *Tenant) contains(filter string) bool { return tenancy.PrefixLen(t.Namespace, filter) > 0 }
 
 // queueLimitsOf returns how many messages and bytes the queue of s can hold.
 func (st *state) queueLimitsOf(s *sess) Volume {
@@ -90,9 +94,7 @@ func (st *state) queueLimitsOf(s *sess) Volume {
 // shareOfHistory requires that the history is half full, because an intake is not compressed.
 func (st *state) shareOfHistory(t *Tenant, s *mutableStream) tenantShare {
 	in := s.intakeOn(t)
-	isForOthers := slices.ContainsFunc(findHistory(st.histories, s.History).Filters, func(f HistoryFilter) bool {
-		return st.tenants.OfTopic(f.Filter) != t
-	})
+	isForOthers := slices.ContainsFunc(findHistory(st.histories, s.History).Filters, func(f HistoryFilter) bool { return !t.contains(f.Filter) })
 	if !isForOthers || s.bytesWithReceipts()+in.Delayed < s.MaxBytes/2 || s.Trimmed.Pos >= in.First {
 		return tenantShare{}
 	}
