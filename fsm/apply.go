@@ -108,8 +108,9 @@ func (s *scratch) reset() {
 		return
 	}
 	clear(s.touched)
+	clear(s.moved)
 	clear(s.posted)
-	s.gcUpdate = gcUpdate{touched: s.touched[:0], posted: s.posted[:0], removed: s.removed[:0]}
+	s.gcUpdate = gcUpdate{touched: s.touched[:0], moved: s.moved[:0], posted: s.posted[:0], removed: s.removed[:0]}
 	clear(s.events)
 	s.events = s.events[:0]
 }

@@ -179,7 +179,7 @@ func withSessionSubs(e *logpb.DeviceEvent, s *sess) *logpb.DeviceEvent {
 
 // recordSessionEnd appends a timeline event before s is deleted, if s is persistent or has subscriptions.
 func (a *applier) recordSessionEnd(s *sess, cause SessionEndCause) {
-	if a.hasTimeline(s) && (s.rec.Expiry > 0 || len(s.subList()) > 0) {
+	if a.hasTimeline(s) && (s.rec.Expiry > 0 || s.subSet().count > 0) {
 		a.recordSessionEvent(s, DeviceSessionEnded, withSessionSubs(&logpb.DeviceEvent{Reason: uint32(cause)}, s))
 	}
 }

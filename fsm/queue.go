@@ -49,11 +49,7 @@ func (a *applier) acknowledgeUpTo(s *sess, to session.Pos) {
 func (a *applier) moveCursor(s *sess, to session.Pos) {
 	s.cursor.Store(uint64(to))
 	a.set(namedKey(keyCursor, s.rec.Client), uint64Value(uint64(to)))
-	for _, n := range s.subList() {
-		if n.hasQueue() {
-			a.touched = append(a.touched, n.filter)
-		}
-	}
+	a.moved = append(a.moved, s)
 	if l := s.ledger; l != nil && s == l.queue && l.Legacy != 0 && uint64(to) >= l.Legacy {
 		a.editLedger(l).Legacy = 0
 		a.updateRoutes(s)

@@ -62,11 +62,9 @@ func (st *state) scheduleReassign(g *group) {
 // scheduleGroupsOf schedules a reassignment in the share groups of s, whose members or queues have changed.
 func (st *state) scheduleGroupsOf(s *sess) {
 	s.isLoadKnown = false
-	for _, n := range s.subList() {
-		if n.isShared() {
-			n.filter.group.plan = nil
-			st.scheduleReassign(n.filter.group)
-		}
+	for _, n := range s.sharedSubs() {
+		n.filter.group.plan = nil
+		st.scheduleReassign(n.filter.group)
 	}
 }
 

@@ -58,7 +58,7 @@ func (a *applier) returnToGroup(m groupMember, ready func(session.Pos) bool, bud
 // spareSharedMessages returns the shared messages of s up to a position to their groups. A trim for the limits of
 // its other subscriptions is about to move its cursor past them.
 func (a *applier) spareSharedMessages(s *sess, upTo session.Pos) {
-	for _, n := range s.subList() {
+	for _, n := range s.sharedSubs() {
 		if a.hasWindow(n) && !s.isPlaceholder() {
 			a.returnToGroup(groupMember{s, n}, func(p session.Pos) bool { return p <= upTo }, new(reassignBudget))
 		}

@@ -87,7 +87,7 @@ func (a *applier) heldBy(m groupMember) *heldMessages {
 func (a *applier) loadOf(s *sess) int {
 	if !s.isLoadKnown {
 		s.load, s.isLoadKnown = 0, true
-		for _, n := range s.subList() {
+		for _, n := range s.sharedSubs() {
 			if a.hasWindow(n) {
 				s.load += int32(len(a.heldBy(groupMember{s, n}).list))
 			}
@@ -122,7 +122,7 @@ func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 			a.suspendMember(s, n)
 		}
 	}
-	for _, n := range s.subList() {
+	for _, n := range s.sharedSubs() {
 		if !a.hasWindow(n) {
 			continue
 		}
@@ -155,7 +155,7 @@ func (a *applier) suspendMember(s *sess, old *sub) {
 
 // resumeSuspended undoes suspendMember for a new connection, which checks the ACL rules again.
 func (a *applier) resumeSuspended(s *sess) {
-	for _, old := range s.subList() {
+	for _, old := range s.sharedSubs() {
 		if old.suspended {
 			n := *old
 			n.suspended = false

@@ -40,7 +40,7 @@ func (a *applier) applyTrim(c *logpb.Trim) {
 			a.receiptsAfterTrim(s, from, c.Reason)
 		}
 	}
-	if (c.Reason == TrimTotalMessages || c.Reason == TrimTotalBytes) && len(a.touched) > 0 {
+	if (c.Reason == TrimTotalMessages || c.Reason == TrimTotalBytes) && len(a.moved) > 0 {
 		a.stored.trimIndex.Store(a.index)
 	}
 }

@@ -60,7 +60,7 @@ func (t *Trimmer) Dropped(client string) uint64 { return t.dropped[client] }
 // start only moves forward, so an old value is a lower bound. It is valid for the subscription list subs.
 // Every [2]uint64 of the trimmer holds messages and bytes, in that order.
 type queueStart struct {
-	subs *[]*sub
+	subs *subSet
 	sum  [2]uint64
 }
 
@@ -70,7 +70,7 @@ func (s *sess) subsForTrim() []*sub {
 	if s.trimCache.subs != list {
 		s.trimCache = queueStart{subs: list}
 	}
-	return *list
+	return list.all.list()
 }
 
 // Plan returns the Trim commands to propose so that queues meet their size and age limits. now is the cluster

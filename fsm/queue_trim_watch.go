@@ -16,7 +16,7 @@ type trimWatch struct {
 
 // markDue makes the next Plan examine s. A session without subscriptions has no queue, and may have ended.
 func (w *trimWatch) markDue(s *sess) {
-	if len(s.subList()) == 0 {
+	if s.subSet().count == 0 {
 		delete(w.due, s)
 	} else if w.due != nil {
 		w.due[s] = struct{}{}
@@ -64,6 +64,10 @@ func (t *Trimmer) pauseLock(subs int) {
 	}
 }
 
+// A session that is due waits for one Plan for every maxSubsPerLock of its subscriptions, up to maxPostponedPlans. It
+// may be due all the time, and would otherwise cost each Plan more the more it has.
+const maxPostponedPlans = 32
+
 // findCandidates returns the due sessions that may exceed a limit, by descending excess. They stay due until a
 // later call finds them within their limits, so a trim that was lost or postponed is planned again.
 func (t *Trimmer) findCandidates() (st *state, found []sessionBacklog) {
@@ -81,11 +85,18 @@ func (t *Trimmer) findCandidates() (st *state, found []sessionBacklog) {
 		if of, _ := st.visible.connectorForClient(s.client); of != nil {
 			continue // A connector serves many clients and has its own limits.
 		}
+		subs := s.subSet().count
+		if int(s.postponed) < min(subs/maxSubsPerLock, maxPostponedPlans) {
+			s.postponed++
+			st.watch.markDue(s)
+			continue
+		}
+		s.postponed = 0
 		if excess := s.estimateExcess(limit); excess > 0 {
 			found = append(found, sessionBacklog{s, s.subList(), excess})
 			st.watch.markDue(s)
 		}
-		t.pauseLock(1 + len(s.subList()))
+		t.pauseLock(1 + subs)
 	}
 	t.store.mu.Unlock()
 	slices.SortFunc(found, largestFirst)

@@ -104,7 +104,7 @@ func (a *applier) appendReceiptEvent(topic string, kind ReceiptEventKind, e *log
 
 // receiptsOnClaim marks in the receipt state that a new connection resumes an unfinished retained delivery.
 func (a *applier) receiptsOnClaim(s *sess) {
-	if a.hasReceipts(s) && slices.ContainsFunc(s.subList(), func(n *sub) bool { return n.retained != nil && a.visible.receipts.Overlaps(n.Filter) }) {
+	if a.hasReceipts(s) && slices.ContainsFunc(s.subSet().retaining.list(), func(n *sub) bool { return a.visible.receipts.Overlaps(n.Filter) }) {
 		s.ensureReceiptState().Feeding = s.rec.Epoch
 	}
 }
@@ -173,7 +173,7 @@ func IdleSubscriptions(d *logpb.Device, at uint64) *logpb.ReceiptEvent {
 
 // receiptsOnSessionEnd records the subscriptions of s in the receipts streams, just before s is deleted.
 func (a *applier) receiptsOnSessionEnd(s *sess) {
-	if a.hasReceipts(s) && len(s.subList()) > 0 {
+	if a.hasReceipts(s) && s.subSet().count > 0 {
 		e := a.describeForReceipts(s, false)
 		a.appendReceiptEvent(ReceiptEventsTopic(s.client), ReceiptSessionEnded, e, overlapsAny(e.Subscriptions))
 	}

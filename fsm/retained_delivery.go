@@ -57,8 +57,8 @@ func (a *applier) dropDoneRetainedOuts(s *sess) {
 // isRetainedPending reports whether a subscription of s has yet to pass the retained message of topic at p.
 func (s *sess) isRetainedPending(p session.Pos, topic string) bool {
 	var key []byte
-	for _, n := range s.subList() {
-		if n.retained == nil || p.Message() > session.Pos(n.retained.At) || !topics.Match(n.Filter, topic) {
+	for _, n := range s.subSet().retaining.list() {
+		if p.Message() > session.Pos(n.retained.At) || !topics.Match(n.Filter, topic) {
 			continue
 		}
 		if key == nil {

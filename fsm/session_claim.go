@@ -106,7 +106,7 @@ func (a *applier) newClaimResult(s *sess, present bool) *Claimed {
 		Present:     present,
 		Epoch:       session.Pos(s.rec.Epoch),
 		Incarnation: session.Pos(s.rec.Incarnation),
-		Logged:      s.rec.Expiry > 0 || len(s.subList()) > 0,
+		Logged:      s.rec.Expiry > 0 || s.subSet().count > 0,
 		Cursor:      s.cursorPos(),
 		Horizon:     session.Pos(s.rec.Horizon),
 		Left:        s.rec.Left,

@@ -85,7 +85,7 @@ func (a *applier) endSession(s *sess) {
 	}
 	subs := s.subList()
 	a.setOwner(s, nil)
-	a.setSubs(s, nil)
+	a.setSubs(s, subSet{})
 	for _, n := range subs {
 		a.unindexSub(s, n)
 		a.touched = append(a.touched, n.filter)

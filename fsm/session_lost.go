@@ -54,7 +54,7 @@ func (s *sess) disconnectRank() int64 {
 	switch {
 	case s.rec.User == ConnectorUser:
 		return 1
-	case slices.ContainsFunc(s.subList(), func(n *sub) bool { return n.isShared() && !n.leaving }):
+	case slices.ContainsFunc(s.sharedSubs(), func(n *sub) bool { return !n.leaving }):
 		return 2
 	}
 	return 3

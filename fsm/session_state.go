@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -27,13 +26,12 @@ type sess struct {
 	rec         *logpb.Session        // without subscriptions and cursor
 	cursor      atomic.Uint64         // the session.Pos up to which the queue is acknowledged
 	owner       atomic.Pointer[owner] // nil while the client is offline, or its connection is lost
-	// subs is sorted by filter text and never changed in place.
-	subs      atomic.Pointer[[]*sub]
-	outbound  map[session.Pos]*logpb.Out
-	received  inboundQoS2
-	trimCache queueStart    // used only by the Trimmer
-	willKey   uint64        // its key in connectedWills, 0 for none
-	device    *logpb.Device // the client's device record, or nil if that is not known
+	subs        atomic.Pointer[subSet]
+	outbound    map[session.Pos]*logpb.Out
+	received    inboundQoS2
+	trimCache   queueStart    // used only by the Trimmer
+	willKey     uint64        // its key in connectedWills, 0 for none
+	device      *logpb.Device // the client's device record, or nil if that is not known
 	// ledger is shared by the two sessions of a connector; nil for clients, and below LevelQueues.
 	ledger *ledger
 	// pickedAt is the position of the last message that a share group queued for the session when it was published.
@@ -41,30 +39,15 @@ type sess struct {
 	// load caches the result of applier.loadOf, while isLoadKnown is set.
 	load        int32
 	isLoadKnown bool
+	// isMoved is set while it is in the collector's pending.moved. The collector's lock guards it.
+	isMoved bool
+	// postponed counts the plans for which the Trimmer has left it due.
+	postponed uint8
 	// countsForUser is set while its connection is in deviceIndex.userConnections.
 	countsForUser bool
 }
 
 func (s *sess) cursorPos() session.Pos { return session.Pos(s.cursor.Load()) }
-
-func (s *sess) subList() []*sub {
-	if p := s.subs.Load(); p != nil {
-		return *p
-	}
-	return nil
-}
-
-func (s *sess) findSub(filter string) *sub {
-	l := s.subList()
-	if i, ok := searchSub(l, filter); ok {
-		return l[i]
-	}
-	return nil
-}
-
-func searchSub(l []*sub, filter string) (int, bool) {
-	return slices.BinarySearchFunc(l, filter, func(s *sub, f string) int { return strings.Compare(s.Filter, f) })
-}
 
 // sub is a subscription in the replicated state. It is never changed in place.
 type sub struct {
@@ -258,78 +241,4 @@ func (st *state) filterFor(text string, id uint64) *filter {
 		g = &group{text: text, inner: inner}
 	}
 	return &filter{id: id, text: inner, group: g, subs: map[*sess]*sub{}}
-}
-
-// subsEdit changes several subscriptions of one session. Other goroutines read the session's list without a
-// lock, so it must be copied, which commit does once for all changes. Filters and groups change immediately.
-type subsEdit struct {
-	st      *state
-	s       *sess
-	changes map[string]*sub // by filter text; nil for a removal
-}
-
-func (st *state) editSubs(s *sess) *subsEdit {
-	return &subsEdit{st: st, s: s, changes: map[string]*sub{}}
-}
-
-func (e *subsEdit) find(filter string) *sub {
-	if n, changed := e.changes[filter]; changed {
-		return n
-	}
-	return e.s.findSub(filter)
-}
-
-func (e *subsEdit) put(n *sub) {
-	e.changes[n.Filter] = n
-	e.st.indexSub(e.s, n)
-}
-
-func (e *subsEdit) remove(n *sub) {
-	e.changes[n.Filter] = nil
-	e.st.unindexSub(e.s, n)
-}
-
-func (e *subsEdit) commit() {
-	if len(e.changes) == 0 {
-		return
-	}
-	rest := e.s.subList()
-	l := make([]*sub, 0, len(rest)+len(e.changes))
-	for _, filter := range sortedKeys(e.changes) {
-		i, had := searchSub(rest, filter)
-		l, rest = append(l, rest[:i]...), rest[i:]
-		if had {
-			rest = rest[1:]
-		}
-		if n := e.changes[filter]; n != nil {
-			l = append(l, n)
-		}
-	}
-	if l = append(l, rest...); len(l) <= cap(l)/2 {
-		l = slices.Clone(l)
-	}
-	e.st.setSubs(e.s, l)
-}
-
-// setSubs replaces the subscription list of s, and updates the total count.
-func (st *state) setSubs(s *sess, l []*sub) {
-	if !s.isPlaceholder() {
-		st.subscriptions += len(l) - len(s.subList())
-	}
-	s.subs.Store(&l)
-	st.watch.markDue(s)
-	s.isLoadKnown = false
-}
-
-// attachSub adds or replaces one subscription in memory, in the session's list and in the index for matching.
-func (st *state) attachSub(s *sess, n *sub) {
-	// Loading comes in sorted order. Appending in place is safe, as no reader looks beyond its own length.
-	if l := s.subList(); len(l) == 0 || l[len(l)-1].Filter < n.Filter {
-		st.setSubs(s, append(l, n))
-		st.indexSub(s, n)
-		return
-	}
-	e := st.editSubs(s)
-	e.put(n)
-	e.commit()
 }

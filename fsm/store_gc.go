@@ -48,6 +48,7 @@ type collector struct {
 // gcUpdate is what the garbage collector needs to know about a batch of applied entries.
 type gcUpdate struct {
 	touched []*filter       // filters whose postings may have become dead
+	moved   []*sess         // sessions whose cursors have moved, which touches all their filters
 	posted  []recentMessage // newly queued messages, in position order
 	removed []removedPosting
 
@@ -116,6 +117,12 @@ func (c *collector) enqueueUpdate(n gcUpdate, st *state) {
 			c.pending.touched = append(c.pending.touched, f)
 		}
 	}
+	for _, s := range n.moved {
+		if !s.isMoved {
+			s.isMoved = true
+			c.pending.moved = append(c.pending.moved, s)
+		}
+	}
 	c.pending.removed = append(c.pending.removed, n.removed...)
 	if c.overflowed == nil && len(c.pending.posted)+len(n.posted) <= c.maxRecent {
 		c.pending.posted = append(c.pending.posted, n.posted...)
@@ -132,12 +139,13 @@ func (c *collector) enqueueUpdate(n gcUpdate, st *state) {
 			c.largeBytes += size
 		}
 	}
-	if len(n.touched) > 0 && c.largeBytes >= skipPauseBytes+skipPauseBytesPerMessage*uint64(c.recentLen) {
+	mayBeDead := len(n.touched)+len(n.moved) > 0
+	if mayBeDead && c.largeBytes >= skipPauseBytes+skipPauseBytesPerMessage*uint64(c.recentLen) {
 		c.largeBytes = 0
 		trySignal(c.skipPause)
 	}
 	c.mu.Unlock()
-	if len(n.touched) > 0 || len(n.removed) > 0 || !st.stored.known.Load() {
+	if mayBeDead || len(n.removed) > 0 || !st.stored.known.Load() {
 		trySignal(c.wake)
 	}
 	if n.recordsDeleted {
@@ -283,13 +291,15 @@ func (c *collector) findDeadPositions() (gen *generation, dirty []*filter, candi
 	next := 0
 	for first := true; first || next < len(dirty); first = false {
 		same := false
+		var moved []*sess
 		now := c.pinGeneration(func(st *state) {
 			if same = st == c.counted; !same {
 				return
 			}
 			candidates = append(candidates, c.updateRecent()...)
 			if first {
-				dirty, c.roundIndex = c.takeTouchedFilters(), st.applied
+				dirty, moved = c.takeTouched()
+				c.roundIndex = st.applied
 				candidates = append(candidates, c.evictOld()...)
 			}
 			for n := 0; next < len(dirty) && n < maxSubsPerLock; next++ {
@@ -305,19 +315,45 @@ func (c *collector) findDeadPositions() (gen *generation, dirty []*filter, candi
 			}
 			return nil, nil, nil
 		}
+		dirty = appendFiltersWithPostings(dirty, moved)
 	}
 	return gen, dirty, candidates
 }
 
-func (c *collector) takeTouchedFilters() []*filter {
+func (c *collector) takeTouched() ([]*filter, []*sess) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	l := c.pending.touched
-	c.pending.touched = nil
-	for _, f := range l {
+	touched, moved := c.pending.touched, c.pending.moved
+	c.pending.touched, c.pending.moved = nil, nil
+	for _, f := range touched {
 		f.dirty = false
 	}
-	return l
+	for _, s := range moved {
+		s.isMoved = false
+	}
+	return touched, moved
+}
+
+// appendFiltersWithPostings appends the filters of the sessions that may have postings left, and are not in the list yet. It
+// runs without the apply lock, because a session can have tens of thousands.
+func appendFiltersWithPostings(list []*filter, sessions []*sess) []*filter {
+	if len(sessions) == 0 {
+		return list
+	}
+	listed := make(map[*filter]bool, len(list)+len(sessions))
+	for _, f := range list {
+		listed[f] = true
+	}
+	for _, s := range sessions {
+		for _, n := range s.subList() {
+			f := n.filter
+			// The lastPos of a shared subscription goes back when its newest message is removed.
+			if mayHave := f.group != nil || session.Pos(f.lastPos.Load()) > f.deadUpTo; mayHave && n.hasQueue() && !listed[f] {
+				list, listed[f] = append(list, f), true
+			}
+		}
+	}
+	return list
 }
 
 // updateDeadPos advances f.deadUpTo, and returns how many subscriptions it examined. A cursor that moves touches

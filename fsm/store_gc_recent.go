@@ -117,6 +117,9 @@ func (c *collector) reset() {
 	for _, f := range c.pending.touched {
 		f.dirty = false
 	}
+	for _, s := range c.pending.moved {
+		s.isMoved = false
+	}
 	for _, f := range c.overflowed {
 		f.missed = 0
 	}

@@ -325,7 +325,7 @@ func (s *Store) appendBriefs(dst []SessionBrief, names []string) []SessionBrief 
 		}
 		dst = append(dst, SessionBrief{
 			Client: name, User: o.rec.User, Node: o.rec.Owner, Address: o.rec.Address, Protocol: o.rec.Protocol,
-			Expiry: o.rec.Expiry, Since: o.rec.Since, ExpiresAt: o.rec.ExpiresAt, WillAt: o.rec.WillAt, Subscriptions: len(o.subList()),
+			Expiry: o.rec.Expiry, Since: o.rec.Since, ExpiresAt: o.rec.ExpiresAt, WillAt: o.rec.WillAt, Subscriptions: o.subSet().count,
 			Deposits: o.countImportSubs(),
 		})
 	}
