@@ -232,7 +232,8 @@ func TestRolesOfRoutes(t *testing.T) {
 		"POST /v1/publish": api.RoleOperator, "PUT /v1/retained/{topic...}": api.RoleOperator, "DELETE /v1/retained/{topic...}": api.RoleOperator,
 		"POST /v1/session/kick": api.RoleOperator, "POST /v1/session/purge": api.RoleOperator,
 		"GET /v1/sessions/{client}/messages": api.RoleOperator,
-		"POST /v1/retained/set":              api.RoleOperator, "POST /v1/delayed/clear": api.RoleOperator, "POST /v1/retained/clear": api.RoleOperator,
+		"GET /v1/shares/{name}/refused":      api.RoleOperator, "POST /v1/shares/{name}/retry": api.RoleOperator, "POST /v1/shares/{name}/discard": api.RoleOperator,
+		"POST /v1/retained/set": api.RoleOperator, "POST /v1/delayed/clear": api.RoleOperator, "POST /v1/retained/clear": api.RoleOperator,
 		"POST /v1/trace": api.RoleOperator, "GET /v1/debug/{what}": api.RoleOperator, "GET /v1/verify": api.RoleOperator, "POST /v1/verify": api.RoleOperator,
 
 		"POST /v1/alarms/{id}/ack": api.RoleOperator, "DELETE /v1/alarms/{id}/ack": api.RoleOperator, "POST /v1/alarms/test": api.RoleOperator,

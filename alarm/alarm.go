@@ -27,12 +27,13 @@ type Inputs struct {
 	ApplyCopies []string
 	Split       Split
 	// Fleet is nil while no leader reports a count. The alarms about it then come from Records.
-	Fleet     *FleetCount
-	Records   fsm.Alarms
-	Options   *logpb.AlarmOptions
-	Histories *fsm.Catalogue // may be nil
-	Audit     fsm.AuditReach
-	Tenants   []api.Tenant
+	Fleet        *FleetCount
+	Records      fsm.Alarms
+	Options      *logpb.AlarmOptions
+	Histories    *fsm.Catalogue // may be nil
+	Audit        fsm.AuditReach
+	Tenants      []api.Tenant
+	ShareRefused map[string]int // the number of refused messages of each share group that has some
 	// ClusterClock is the wall time by which the cluster goes, measured like NodeStatus.Clock.
 	ClusterClock time.Duration
 }
@@ -141,6 +142,7 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 	}
 	checkTenantQuotas(addAbout, f.Tenants)
 	checkTenantFloods(addAbout, f.Tenants)
+	checkShareGroups(addAbout, f.ShareRefused)
 	checkVotersAndVersions(add, o)
 	all = append(all, clientCertAlarms(o.At, f.Certs)...)
 	checkCAExpiry(add, o.At, f.CAUntil)

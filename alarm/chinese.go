@@ -213,8 +213,12 @@ var chinese = map[string]string{
 	"%s dropped for %s: %s%s":              "%[2]s的 %[1]s被丢弃：%[3]s%[4]s",
 	"%s%s repeatedly connected and took over an existing connection, which happens when two devices share a client ID": "" +
 		"%s%s 反复连接并接管已有的连接，这通常是因为两台设备使用了相同的客户端 ID",
-	"client IDs":                 "个客户端 ID",
-	"%s%s":                       "%s%s",
+	"client IDs": "个客户端 ID",
+	"%s%s":       "%s%s",
+	"Share group %q has set aside %s on which its workers keep failing: inspect, and then retry or discard (mqcluster share refused).": "" +
+		"共享订阅组 %q 已搁置 %s，因为成员处理它们时反复失败：请查看后重试或丢弃（mqcluster share refused）。",
+	"the workers of %s keep disconnecting while they process a message%s": "%s的成员在处理消息时反复断开连接%s",
+
 	"%s is being refused, %s%s":  "%s正被拒绝：%s%s",
 	"%s are being refused, %s%s": "%s正被拒绝：%s%s",
 }
@@ -227,6 +231,12 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"limit of delayed messages reached":                                "延迟消息已达到上限",
 	"a delayed message was overdue by more than delayed.max_late":      "延迟消息的逾期时间超过了 delayed.max_late",
 	"the publisher of a delayed message lost access before it was due": "延迟消息到期前，其发布者已失去权限",
+
+	"workers disconnect while they process a message, which is tried again later": "成员在处理消息时断开连接，该消息稍后会重试",
+	"a message on which workers keep failing was set aside":                       "成员反复处理失败的消息已被搁置",
+	"a worker has not acknowledged some messages, which wait until it reconnects": "成员未确认部分消息，这些消息要等到它重新连接",
+	"disconnected a worker whose window is full of unacknowledged messages":       "成员的窗口被未确认的消息占满，已断开其连接",
+	"invalid topic alias": "主题别名无效",
 
 	"wrong tenant":                "租户不匹配",
 	"the tenant is suspended":     "租户已暂停",

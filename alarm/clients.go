@@ -47,7 +47,7 @@ func checkTrouble(add func(level, kind, format string, args ...any), t *problems
 	affected := plural(len(t.Whom), "device", "devices")
 	if t.Addresses {
 		affected = plural(len(t.Whom), "address", "addresses")
-	} else if t.Reason == problems.ShareFull || t.Reason == problems.ShareEnded {
+	} else if t.Reason == problems.ShareFull || t.Reason == problems.ShareEnded || t.Reason == problems.ShareFailed {
 		affected = plural(len(t.Whom), "share group", "share groups")
 	}
 	level, what, names := api.AlarmWarning, causeOf(t), affectedNames(t)
@@ -55,6 +55,10 @@ func checkTrouble(add func(level, kind, format string, args ...any), t *problems
 		level = api.AlarmNotice // it may be a port scanner
 	}
 	switch {
+	case t.Reason == problems.ShareRefused, t.Reason == problems.ShareFailed && !t.IsPersistent(): // see checkShareGroups
+	case t.Reason == problems.AckSkipped, t.Reason == problems.WindowStuck: // a message that fails again raises an alarm
+	case t.Reason == problems.ShareFailed:
+		add(level, shareFailing, "the workers of %s keep disconnecting while they process a message%s", affected, names)
 	case t.Kind == problems.KindQueue:
 		add(level, messagesDropped, "%s dropped for %s: %s%s", plural(t.Count, "message", "messages"), affected, what, names)
 	case t.Kind == problems.KindDuplicateID:

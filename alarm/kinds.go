@@ -102,6 +102,9 @@ var kinds = map[string]kindInfo{
 	auditLost:       {title: "Audit records are not reaching syslog", titleZH: "审计记录未送达 syslog", depends: onAnyNode},
 	"source_down":   {title: "Authentication backend {about} is down", titleZH: "认证后端 {about} 不可用", depends: onAnyNode},
 
+	shareFailing: {title: "Workers keep failing", titleZH: "工作进程反复失败", depends: onAnyNode},
+	shareRefused: {title: "Worker pool {about} has rejected messages", titleZH: "工作池 {about} 有被拒绝的消息"},
+
 	"connector_paused":   {title: "Connector {about} is paused", titleZH: "连接器 {about} 已暂停"},
 	"connector_waiting":  {title: "Connector {about} cannot deliver", titleZH: "连接器 {about} 无法投递", depends: onAnyNode, hiddenBy: []string{"connector_paused"}},
 	"connector_behind":   {title: "Connector {about} is falling behind", titleZH: "连接器 {about} 消息积压", hiddenBy: []string{"connector_paused", "connector_waiting"}},

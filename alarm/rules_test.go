@@ -33,6 +33,7 @@ var alertedBy = map[string][]string{
 	"SourceDown":            {"source_down"},
 	"ConnectorDown":         {"connector_waiting"},
 	"ConnectorBehind":       {"connector_behind"},
+	"ShareRefuses":          {"share_refused", "share_failing"},
 	"ConnectorRefuses":      {"connector_refused"},
 	"ConnectorLoses":        {"connector_dropping"},
 	"HistoryGap":            {"history_gap"},

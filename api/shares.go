@@ -1,10 +1,12 @@
 package api
 
 import (
+	"fmt"
 	"strings"
 	"time"
 	"unicode/utf8"
 
+	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
@@ -17,6 +19,11 @@ type Shares struct {
 	ShowShare  Do[string, ShareGroup]           `rest:"GET /v1/shares/{name}" does:"Get the strategy, members and backlog of a share group."`
 
 	ListShareMembers Do[ShareMemberQuery, ShareMembers] `rest:"GET /v1/shares/{name}/members" does:"List the members of a share group, by filter and client ID."`
+
+	// The list also has the messages that have failed and wait for another attempt.
+	ListShareRefused    Do[ShareRefusedQuery, Page[ShareRefused]] `rest:"GET /v1/shares/{name}/refused" role:"operator" does:"List the messages on which the members of a share group keep failing."`
+	RetryShareRefused   Do[ShareSelection, connector.Moved]       `rest:"POST /v1/shares/{name}/retry" role:"operator" audit:"share/retry" defaults:"" does:"Give the refused messages of a share group to its members again."`
+	DiscardShareRefused Do[ShareSelection, connector.Moved]       `rest:"POST /v1/shares/{name}/discard" role:"operator" audit:"share/discard" defaults:"" does:"Delete the refused messages of a share group."`
 }
 
 // ShareRequest sets the strategy of a share group, which need not have members yet.
@@ -57,6 +64,46 @@ type ShareMemberQuery struct {
 	Limit  int    `query:"limit"`
 }
 
+// ShareRefusedQuery asks for a page of the refused messages of a share group, in the order of their positions.
+type ShareRefusedQuery struct {
+	Name   string `path:"name"` // the NAME in $share/NAME/FILTER
+	Cursor string `query:"cursor"`
+	Limit  int    `query:"limit"`
+
+	Brief bool `query:"brief"` // return only the first 4 KiB of each payload, and end the page after about 256 KiB
+}
+
+// ShareRefused is a message on which the members of a share group keep failing.
+type ShareRefused struct {
+	connector.Refused
+	Filter   string `json:"filter"`   // the whole filter, $share/NAME/FILTER
+	Attempts int    `json:"attempts"` // how many connections have ended without acknowledging it
+	Member   string `json:"member"`   // the client ID of the last of them
+	// When it gets another attempt; absent if it waits for an operator. Each attempt changes its position.
+	RetryAt time.Time `json:"retry_at,omitzero"`
+}
+
+// ShareSelection selects refused messages of a share group.
+type ShareSelection struct {
+	Name     string `json:"name,omitempty" path:"name"` // the NAME in $share/NAME/FILTER
+	Position uint64 `json:"position,omitempty"`         // the position of one message; absent: all of them
+	UpTo     uint64 `json:"up_to,omitempty"`            // up_to from the previous response, if its more field was true
+}
+
+// AuditDetail names the messages.
+func (s ShareSelection) AuditDetail() string {
+	if s.Position == 0 {
+		return "all refused messages"
+	}
+	return fmt.Sprint("the message at position ", s.Position)
+}
+
+// NoRefusedMessageError returns the error for a position at which a share group has no refused message.
+func NoRefusedMessageError(s ShareSelection) error {
+	return fault.Errorf(fault.NotFound, "share group %q has no refused message at position %d: "+
+		"list them again, because each attempt changes the position", s.Name, s.Position)
+}
+
 // ShareMembers is a page of the members of a share group.
 type ShareMembers struct {
 	Group ShareGroup    `json:"group"` // the group, with only its first three filters and without their members
@@ -75,7 +122,13 @@ type ShareGroup struct {
 	FilterCount int           `json:"filter_count"` // the number of all its filters
 	MemberCount int           `json:"member_count"` // the number of clients that are members
 	Connected   int           `json:"connected"`    // how many of them are connected
+	// Set if the strategy keeps an order and the group has several filters. The order holds only within each.
+	OrderPerFilter bool `json:"order_per_filter,omitempty"`
 }
+
+// OrderPerFilterWarning explains ShareGroup.OrderPerFilter.
+const OrderPerFilterWarning = "the group has several filters, and messages stay in order only within each of them: " +
+	"subscribe with one filter that matches all messages whose order matters"
 
 // ShareBacklog counts the messages that no member has acknowledged yet.
 type ShareBacklog struct {
@@ -84,6 +137,10 @@ type ShareBacklog struct {
 	// When the oldest of them was published; absent if there is none.
 	Oldest time.Time `json:"oldest,omitzero"`
 	Full   bool      `json:"queue_full,omitempty"` // a queue is at a limit, so its oldest messages are dropped
+	// How many of the waiting messages have failed, and get another attempt later.
+	Retrying int64 `json:"retrying"`
+	// The number of messages that have failed too often and wait for an operator. They are not part of the backlog.
+	Refused int64 `json:"refused"`
 }
 
 // ShareFilter is one shared subscription of a share group.
@@ -100,10 +157,11 @@ type ShareMember struct {
 	Node   string `json:"node,omitempty"`   // the node that it is connected to
 	// One of: online, active (with the strategy first), standby (likewise), leaving (it has unsubscribed),
 	// denied (by the ACL rules) or offline.
-	State string `json:"state"`
-	QoS   int    `json:"qos"`  // the QoS of its subscription
-	Held  int    `json:"held"` // the number of messages that it was given and has not acknowledged
-	// The most messages that it is given at a time; absent at QoS 0, and until all nodes are upgraded.
+	State   string `json:"state"`
+	QoS     int    `json:"qos"`               // the QoS of its subscription
+	Held    int    `json:"held"`              // the number of messages that it was given and has not acknowledged
+	Skipped int    `json:"skipped,omitempty"` // how many of those are overdue, and wait until it reconnects
+	// The most messages that it is sent at a time; absent at QoS 0, and until all nodes are upgraded.
 	Window int `json:"window,omitempty"`
 	// How many of the 256 partitions it owns; present with the strategies topic and client.
 	Partitions *int `json:"partitions,omitempty"`

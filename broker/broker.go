@@ -45,9 +45,10 @@ type Deps struct {
 	// ClusterTime returns the cluster time of the last entry applied on this node, in milliseconds. It must not
 	// block. If it is nil, the wall clock is used.
 	ClusterTime func() int64
-	// RecordsReasons reports whether the cluster has reached fsm.LevelHistory, from which a disconnect record
-	// includes the reason. nil means always. It must not block.
-	RecordsReasons func() bool
+	// Level returns the feature level that the cluster has reached. nil means fsm.Level. It must not block.
+	Level func() uint32
+	// DefaultAliases returns the value for a negative Config.TopicAliasMaximum. nil means 0. It must not block.
+	DefaultAliases func() int
 	// DiskLow reports whether disk space is so low that messages which need storing are refused. nil means
 	// never. It must be cheap.
 	DiskLow func() bool
@@ -188,6 +189,9 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	}
 	if deps.SeparateCopies == nil {
 		deps.SeparateCopies = func() bool { return false }
+	}
+	if deps.Level == nil {
+		deps.Level = func() uint32 { return fsm.Level }
 	}
 	if deps.Routes == nil {
 		deps.Routes = noRoutes{}

@@ -57,6 +57,7 @@ type client struct {
 	maxPacketIn  int // our Maximum Packet Size, as sent in CONNACK
 	receiveMax   int // our Receive Maximum, as sent in CONNACK
 	maxAliases   int // topic aliases that we may use towards the client
+	maxAliasesIn int // and that the client may use
 	// epoch is the Raft log position of the claim by which this connection acquired its session.
 	epoch     uint64
 	subsInLog bool // all subscriptions are stored in the Raft log
@@ -89,6 +90,7 @@ type client struct {
 	largeBufSize     atomic.Int64  // size of the read buffer while it holds a large packet
 	readerBlocked    atomic.Bool   // the reader is waiting for something other than the client
 	wakeOnSweep      atomic.Bool   // a message is waiting for the lease or for a timeout
+	skipCheckAt      atomic.Int64  // the tick at which checkSkipped is due, or 0
 	sweepRequested   atomic.Bool   // the next sweep will visit the connection
 	takeoverPending  atomic.Bool   // a newer connection is waiting for this one to end
 	proposals        atomic.Int32  // the client's commands in flight to the Raft log
@@ -101,7 +103,8 @@ type client struct {
 	droppedOvertaken atomic.Int32  // the same for QoS 0 messages that arrived out of order
 	refusedDelayed   atomic.Int32  // the same for delayed messages beyond the limits
 	singleCopies     atomic.Int32  // unreported messages that were sent with several subscription identifiers
-	closeDeadline    atomic.Int64  // tick at which the socket is closed by force; 0 if none
+	skippedJobs      atomic.Int32
+	closeDeadline    atomic.Int64 // tick at which the socket is closed by force; 0 if none
 	flow             socketProgress
 	totals           connTotals
 	perms            atomic.Pointer[cachedPermissions]

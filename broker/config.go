@@ -36,7 +36,8 @@ type Config struct {
 	// Without it, a subscription to # on a node with millions of topics would occupy the disk and a core
 	// until it is done. Few subscriptions match enough messages to be slowed noticeably.
 	RetainedRate int
-	// TopicAliasMaximum is how many topic aliases a connection may use in each direction.
+	// TopicAliasMaximum is how many topic aliases a connection may use in each direction. If it is negative,
+	// Deps.DefaultAliases decides.
 	TopicAliasMaximum int
 	// MaxSessionExpiry caps the session expiry interval, in seconds. session.Never means no limit.
 	MaxSessionExpiry uint32
@@ -96,7 +97,7 @@ func (c *Config) setDefaultsAndValidate() error {
 		{"MaxPacketSize", int64(c.MaxPacketSize), 64, maxPacketSize},
 		{"ReceiveMaximum", int64(c.ReceiveMaximum), 1, math.MaxUint16},
 		{"MaxInflight", int64(c.MaxInflight), 1, math.MaxUint16},
-		{"TopicAliasMaximum", int64(c.TopicAliasMaximum), 0, math.MaxUint16},
+		{"TopicAliasMaximum", int64(c.TopicAliasMaximum), -1, math.MaxUint16},
 		{"MaxSubscriptions", int64(c.MaxSubscriptions), 1, math.MaxInt},
 		{"MaxQueuedBytes", int64(c.MaxQueuedBytes), 0, math.MaxInt},
 		{"MaxBacklog", int64(c.MaxBacklog), 1, math.MaxInt},

@@ -150,7 +150,10 @@ func (c *client) applyConnectOptions(p *packets.Packet) (assigned string) {
 	}
 	pr := &p.Properties
 	c.maxPacketOut = int(min(int64(pr.MaximumPacketSize), math.MaxInt))
-	c.maxAliases = min(int(pr.TopicAliasMaximum), cfg.TopicAliasMaximum)
+	if c.maxAliasesIn = max(cfg.TopicAliasMaximum, 0); cfg.TopicAliasMaximum < 0 && c.b.deps.DefaultAliases != nil {
+		c.maxAliasesIn = c.b.deps.DefaultAliases()
+	}
+	c.maxAliases = min(int(pr.TopicAliasMaximum), c.maxAliasesIn)
 	c.ownEncoding = c.maxAliases > 0
 	if pr.ReceiveMaximum != 0 {
 		c.window = min(c.window, int(pr.ReceiveMaximum))
@@ -310,7 +313,7 @@ func (c *client) buildConnack(p *packets.Packet, assignedID string) *packets.Pac
 	pr := &ack.Properties
 	pr.ReceiveMaximum = uint16(c.receiveMax)
 	pr.MaximumPacketSize = uint32(c.maxPacketIn)
-	pr.TopicAliasMaximum = uint16(cfg.TopicAliasMaximum)
+	pr.TopicAliasMaximum = uint16(c.maxAliasesIn)
 	pr.AssignedClientID = assignedID
 	pr.RetainAvailable, pr.RetainAvailableFlag = 1, true
 	pr.WildcardSubAvailable, pr.WildcardSubAvailableFlag = 1, true

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
@@ -129,7 +130,10 @@ func (c *client) addSessionProgress(rel *logpb.Release) {
 	rel.Replayed, rel.Playbacks = o.takeScanProgress(true), o.replays.takeCursors(true)
 	rel.Receipts = c.finalReceiptReport()
 	if o.member != nil {
-		rel.Unsent = o.member.unsent
+		rel.Unsent, rel.UnfinishedJob, rel.LastJob = o.member.unsent, uint64(o.unfinishedJob()), uint64(o.member.finished)
+	}
+	if rel.Grace > 0 {
+		rel.Applied = c.b.appliedIndex.Load()
 	}
 	if c.inProcess != nil {
 		// Expired messages beyond the cursor are left to the next connection, or they would count as
@@ -167,7 +171,11 @@ func (c *client) recordViolation(reason byte, text string) {
 	case codec.ReasonReceiveMaximumExceeded: // already logged as refusedInflight
 		c.b.m.refusals[refusedProtocol].Inc()
 	default:
-		c.recordRefusal(refusedProtocol, "err", text)
+		r := problems.Report{Reason: refusedProtocol, User: c.user, Detail: []any{"err", text}}
+		if text == aliasNotSet || text == aliasOutOfRange {
+			r.Cause = problems.TopicAlias
+		}
+		c.reportRefusal(r)
 	}
 	if c.b.deps.OnViolation != nil && c.inProcess == nil {
 		c.b.deps.OnViolation(c.info.Remote)

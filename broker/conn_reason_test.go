@@ -97,7 +97,7 @@ func testConnectionLogIsEscaped(t *testing.T) {
 }
 
 func TestReleaseHasNoReasonBelowItsLevel(t *testing.T) {
-	c := &client{b: &Broker{deps: Deps{RecordsReasons: func() bool { return false }}}}
+	c := &client{b: &Broker{deps: Deps{Level: func() uint32 { return fsm.LevelHistory - 1 }}}}
 	rel := new(logpb.Release)
 	if c.addDisconnectReason(rel, closeInfo{cause: fsm.ReasonKicked, detail: "why"}); proto.Size(rel) != 0 {
 		t.Errorf("the release is %v", rel)

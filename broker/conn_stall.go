@@ -176,7 +176,7 @@ func (c *client) evict(reason, why string, detail ...any) {
 	c.reportSlowClient(reason, why, detail...)
 	writing := c.flow.writeSince.Load() != 0
 	cause := fsm.ReasonLimit
-	if reason == problems.Stalled || c.isStalled(c.b.tick.Load()) {
+	if reason == problems.Stalled || reason == problems.WindowStuck || c.isStalled(c.b.tick.Load()) {
 		cause = fsm.ReasonStalled
 	}
 	c.disconnect(closeInfo{reason: codec.ReasonQuotaExceeded, will: true, cause: cause, text: why})

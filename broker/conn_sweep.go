@@ -126,6 +126,7 @@ func (c *client) reportDrops() {
 	c.reportDropCount(&c.droppedForward, problems.ForwardFull, "dropping QoS 0 messages because another node is not keeping up")
 	c.reportDropCount(&c.droppedOvertaken, problems.OutOfOrder, "dropping QoS 0 messages because later messages from the same publisher were delivered first")
 	c.reportDropCount(&c.refusedDelayed, refusedDelayLimit, "refusing delayed messages because too many are waiting")
+	c.reportDropCount(&c.skippedJobs, problems.AckSkipped, "a member of a share group has not acknowledged some messages")
 	c.reportDropCount(&c.singleCopies, problems.SingleCopy, "sending one copy for several subscription identifiers")
 }
 
@@ -143,6 +144,7 @@ func (c *client) sweepAt(now int64) {
 	}
 	c.disconnectIfAccessEnded()
 	c.enforceGroupRules()
+	c.checkSkipped(now)
 	c.checkAlive(now)
 }
 
@@ -153,6 +155,9 @@ func (c *client) nextSweep() int64 {
 		return by
 	}
 	next := c.nextAliveCheck()
+	if at := c.skipCheckAt.Load(); at != 0 {
+		next = min(next, at)
+	}
 	if c.hasPooledBuf.Load() && c.canInterruptRead() {
 		next = min(next, c.lastRead.Load()+int64(pooledBufTimeout))
 	}

@@ -147,7 +147,7 @@ func (c *client) offer(pos session.Pos, mg *mergedSubs, enc *packetCache) {
 	}
 	durable := mg.durable > 1 && mg.deliveryQoS(m) > 0
 	if durable && mg.shared {
-		c.out.markMember(mg.busy)
+		c.markMember(pos, mg.busy)
 	}
 	inStore := durable && c.leaveInStore(pos, mg, m)
 	var buf [2]mergedSubs
@@ -200,7 +200,7 @@ func (c *client) offerDurable(pos session.Pos, mg *mergedSubs, enc *packetCache)
 		return
 	}
 	msg := c.newOutMessage(mg, enc)
-	msg.pos, msg.copyID, msg.durable = pos, mg.copyID(), true
+	msg.pos, msg.copyID, msg.durable, msg.isJob = pos, mg.copyID(), true, mg.shared
 	msg.qos2Logged = msg.qos == 2
 	c.pushMessage(msg)
 }

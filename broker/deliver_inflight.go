@@ -15,6 +15,10 @@ type inflightMessage struct {
 	pubrelWaits bool // PUBREL waits until the Raft log has recorded the PUBREC
 	durable     bool
 	qos2Logged  bool
+	isJob       bool // as in outMessage
+	skipped     bool // its state is stored because the client has skipped it, or is about to be
+	size        int32
+	sentAt      int64             // a tick
 	retained    *retainedAck      // nil unless it is a retained message whose progress is stored
 	replayed    *replayAck        // nil unless it comes from a history
 	tracking    *deliveryTracking // nil for nearly all

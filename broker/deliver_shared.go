@@ -10,8 +10,9 @@ import (
 )
 
 // memberState is the part of outgoing that only a member of a share group has. The group gives it no more messages
-// than its window, and learns from the progress reports when it has room again.
+// than its window and its prefetch, and learns from the progress reports when it has room again.
 type memberState struct {
+	prefetcher
 	// busy is set while messages may be waiting for room, so that acknowledgements are reported without delay.
 	busy bool
 	// acknowledged lists the settled messages that the cursor had not passed, and that are not reported yet.
@@ -39,12 +40,24 @@ func (b *Broker) deliverAssigned(ev *fsm.Event) {
 	}
 }
 
-// markMember records that the client is given a stored message of a share group. The caller holds mu.
-func (o *outgoing) markMember(busy bool) {
+// markMember records that the client is given the stored message at pos by a share group. The caller holds mu.
+func (c *client) markMember(pos session.Pos, busy bool) {
+	o := &c.out
 	if o.member == nil {
 		o.member = new(memberState)
 	}
-	o.member.busy = busy
+	o.member.busy, o.member.given = busy, max(o.member.given, pos)
+	c.watchUnsent()
+}
+
+// unfinishedJob returns the position of the oldest shared message that is in flight and not skipped, or 0.
+func (o *outgoing) unfinishedJob() (oldest session.Pos) {
+	for _, f := range o.inflight.all() {
+		if f.isJob && !f.skipped && (oldest == 0 || f.pos < oldest) {
+			oldest = f.pos
+		}
+	}
+	return oldest
 }
 
 // reportRoom schedules a progress report for a member that has settled the message at pos. The caller holds mu.
@@ -54,7 +67,7 @@ func (c *client) reportRoom(pos session.Pos) {
 		o.member.acknowledged, o.progressed = append(o.member.acknowledged, uint64(pos)), true
 	}
 	c.scheduleProgress()
-	if o.member.busy {
+	if o.member.busy && o.member.sinceReport >= o.member.reported/4 {
 		c.b.progress.skipInterval()
 	}
 }
@@ -63,6 +76,10 @@ func (c *client) reportRoom(pos session.Pos) {
 func (c *client) addMemberProgress(r *logpb.SessionProgress) {
 	if m := c.out.member; m != nil {
 		r.Window, r.Busy = uint32(c.window), m.busy
+		if m.sinceReport = 0; c.inProcess == nil && c.b.deps.Level() >= fsm.LevelV050 {
+			m.reported = m.wanted()
+			r.Prefetch, r.LastJob = uint32(m.reported), uint64(m.finished)
+		}
 		r.Suspend = c.suspended // Apply has ignored this if the cluster was not yet upgraded at the time of connecting.
 		r.Acknowledged = slices.DeleteFunc(m.acknowledged, func(p uint64) bool { return p <= r.Cursor })
 		m.acknowledged = nil
@@ -81,6 +98,9 @@ func (c *client) sharedHandedOver(upTo session.Pos) <-chan struct{} {
 	o := &c.out
 	if o.member == nil || c.isHandedOver(upTo, false) {
 		return nil
+	}
+	if o.member.reported > 0 && o.member.hasUnsentUpTo(o.member.given) {
+		c.returnUnsent() // The client may acknowledge nothing until it has the UNSUBACK.
 	}
 	done, late := make(chan struct{}), false
 	timer := time.AfterFunc(leaveTimeout, func() {
@@ -117,6 +137,9 @@ func (c *client) isHandedOver(upTo session.Pos, late bool) bool {
 		if m := o.pending.q.at(i); m.shared && m.pos <= upTo {
 			return false
 		}
+	}
+	if o.member.isReturning {
+		return false
 	}
 	unsent := o.behind && o.readPos < upTo || hasSharedMessage(&o.queue, upTo) ||
 		slices.ContainsFunc(o.retained, func(f *retainedDelivery) bool { return hasSharedMessage(&f.deferred, upTo) })

@@ -260,7 +260,10 @@ func (c *client) canSendNext(leased *bool) bool {
 	if o.replays != nil {
 		c.enqueueFromHistory()
 	}
-	if o.queue.len() == 0 || o.inflight.len() >= c.window {
+	if o.queue.len() > 0 && o.isReturned(o.queue.at(0)) {
+		return true // beginDelivery discards it.
+	}
+	if o.queue.len() == 0 || o.inflight.len() >= c.window || o.queue.at(0).isJob && o.member.isReturning {
 		return false
 	}
 	if c.bridge && o.queue.at(0).qos == 2 && o.inflight.len() >= maxBridgeInflight {
@@ -334,7 +337,7 @@ func (c *client) afterWrite(m *outMessage) {
 // returns false if m was discarded, or must wait in pending until a QoS 2 state is committed.
 func (c *client) beginDelivery(m *outMessage) bool {
 	o := &c.out
-	if c.inProcess != nil && c.inProcess.wasDropped(m) {
+	if o.isReturned(m) || c.inProcess != nil && c.inProcess.wasDropped(m) {
 		delete(o.reservedIDs, m.id)
 		c.settle(m.pos, m.copyID)
 		o.releaseBytes(m)
@@ -353,8 +356,13 @@ func (c *client) beginDelivery(m *outMessage) bool {
 			m.id = o.nextPacketID()
 		}
 		delete(o.reservedIDs, m.id)
+		if m.isJob {
+			o.member.begin(m.pos, time.Since(c.b.start))
+			c.scheduleSkipCheck()
+		}
 		o.inflight.put(m.id, inflightMessage{
 			pos: m.pos, copyID: m.copyID, qos: m.qos, durable: m.durable, qos2Logged: m.qos2Logged,
+			isJob: m.isJob, skipped: m.skipped, size: int32(m.m.Size()), sentAt: c.b.tick.Load(),
 			retained: m.retained, replayed: m.replayed, tracking: c.newReceiptTracking(m.m),
 		})
 	}
@@ -371,6 +379,9 @@ func (c *client) beginDelivery(m *outMessage) bool {
 // dropExpiredMessage records that m is not sent because it has expired, and settles it.
 func (c *client) dropExpiredMessage(m *outMessage) {
 	c.countDrop(dropExpired, m.m, m.pos)
+	if m.skipped {
+		c.endSkipped(m.id, &inflightMessage{pos: m.pos, copyID: m.copyID, qos: m.qos, skipped: true})
+	}
 	if m.durable {
 		c.recordIfExpired(m.m, m.pos)
 		c.settle(m.pos, m.copyID)

@@ -87,19 +87,22 @@ func (c *client) observeReceiveLatency() {
 // maxAliasBytes limits the average length of a client's aliased topics. A single topic may be longer.
 const maxAliasBytes = 1 << 10
 
+// These are the texts of the protocol errors that are reported as problems.TopicAlias.
+const aliasOutOfRange, aliasNotSet = "the topic alias is out of range", "the topic alias is not set"
+
 // resolveTopic returns the validated topic of p, and sets or looks up its topic alias [MQTT-3.3.2-8..12].
 func (c *client) resolveTopic(p *codec.PublishPacket) (*cachedTopic, error) {
 	in := &c.in
 	if !p.HasAlias {
 		return c.validateTopic(in.topics.GetBytes(p.Topic))
 	}
-	if p.Alias == 0 || int(p.Alias) > c.cfg.TopicAliasMaximum {
-		return nil, &codec.Error{Reason: codec.ReasonTopicAliasInvalid, Text: "the topic alias is out of range"}
+	if p.Alias == 0 || int(p.Alias) > c.maxAliasesIn {
+		return nil, &codec.Error{Reason: codec.ReasonTopicAliasInvalid, Text: aliasOutOfRange}
 	}
 	if len(p.Topic) == 0 {
 		topic, ok := in.aliases[p.Alias]
 		if !ok {
-			return nil, &codec.Error{Reason: codec.ReasonProtocolError, Text: "the topic alias is not set"}
+			return nil, &codec.Error{Reason: codec.ReasonProtocolError, Text: aliasNotSet}
 		}
 		return in.topics.Get(topic), nil
 	}
@@ -111,7 +114,7 @@ func (c *client) resolveTopic(p *codec.PublishPacket) (*cachedTopic, error) {
 		in.aliases = map[uint16]string{}
 	}
 	in.aliasBytes += len(t.Name) - len(in.aliases[p.Alias])
-	if in.aliasBytes > max(c.cfg.TopicAliasMaximum*maxAliasBytes, topics.MaxLength) {
+	if in.aliasBytes > max(c.maxAliasesIn*maxAliasBytes, topics.MaxLength) {
 		return nil, &codec.Error{Reason: codec.ReasonQuotaExceeded, Text: "the total length of the aliased topics exceeds the limit"}
 	}
 	in.aliases[p.Alias] = t.Name

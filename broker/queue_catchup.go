@@ -128,8 +128,11 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 	o := &c.out
 	o.readPos = max(o.readPos, q.Pos)
 	q.Message = c.b.backlog.dedupPayload(q.Message)
+	isJob := false
 	if f := q.Subscriptions[0].Filter; isSharedFilter(f) && !fsm.IsDeposit(f) {
-		o.markMember(true)
+		c.markMember(q.Pos, true)
+		// Below fsm.LevelV040, another subscription could queue it at the same position.
+		isJob = !slices.ContainsFunc(q.Subscriptions[1:], func(s session.Subscription) bool { return s.QoS > 0 })
 	}
 	resumed := o.resumed[q.Pos]
 	if resumed == nil && o.unacked.has(q.Pos) {
@@ -146,7 +149,7 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 		mg := &copies[i]
 		msg := outMessage{
 			m: q.Message, pos: q.Pos, copyID: mg.copyID(), qos: mg.deliveryQoS(q.Message), durable: true,
-			retain: q.Message.Retain && mg.keepRetain, ids: mg.subIDs(), shared: mg.shared,
+			retain: q.Message.Retain && mg.keepRetain, ids: mg.subIDs(), shared: mg.shared, isJob: isJob,
 		}
 		msg.dup = q.Pos <= c.dupHorizon && msg.qos > 0
 		due := mg.matched && (msg.qos > 0 || o.isQueuedQoS0(q.Pos))

@@ -63,6 +63,7 @@ type outgoing struct {
 	readPos    session.Pos
 	lastUnread session.Pos
 	unacked    ackTracker
+	acked      ackHistory
 	qos0Spans  []session.Span // ranges in which QoS 0 messages were queued while the client was offline
 	chunkSize  int            // how many messages are read from the store at once
 
@@ -185,6 +186,8 @@ type outMessage struct {
 	qos2Logged bool // its QoS 2 state is kept in the Raft log, under pos
 	traced     bool // a trace is following it
 	shared     bool // a shared subscription chose this client
+	isJob      bool // it is stored for the client only because a share group gave it, so the client is a member
+	skipped    bool // the client skipped it on an earlier connection, and its state is stored
 	seq        uint32
 	copyID     session.Copy
 	retained   *retainedAck
@@ -338,6 +341,10 @@ func (c *client) handlePuback(id uint16, reason byte) {
 	c.out.inflight.remove(id)
 	c.traceAck(id, &f, reason)
 	c.recordAck(&f, reason)
+	c.noteAck(&f)
+	if f.skipped {
+		c.endSkipped(id, &f)
+	}
 	if f.durable {
 		c.settle(f.pos, f.copyID)
 	}

@@ -135,6 +135,7 @@ func (b *Broker) reportProgress(clients map[*client]struct{}, urgent bool) {
 	outcomes := 0
 	for c := range clients {
 		c.submitQoS2States()
+		c.submitReturn()
 		if p := c.takeProgress(urgent); p != nil {
 			list = append(list, p)
 			reporters = append(reporters, c)

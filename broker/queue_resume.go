@@ -2,6 +2,7 @@ package broker
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
@@ -66,8 +67,15 @@ func (c *client) restoreOutgoing(cl *fsm.Claimed) {
 		}
 		o.addResumed(out)
 	}
+	withOptions := sync.OnceValue(func() []session.Subscription {
+		return slices.DeleteFunc(slices.Clone(cl.Subscriptions), func(s session.Subscription) bool { return s.ID == 0 && !s.RetainAsPublished })
+	})
 	for _, out := range cl.Outbound {
-		c.resumeQoS2(out)
+		if out.Skipped && out.State != session.OutDone {
+			c.resumeSkipped(out, withOptions())
+		} else {
+			c.resumeQoS2(out)
+		}
 	}
 	c.resumeScans(cl.Replays)
 	// libmosquitto keeps a second copy of a retransmitted QoS 2 message, and would deliver it in place

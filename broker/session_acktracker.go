@@ -74,6 +74,9 @@ func (l *ackTracker) settle(pos session.Pos, copyID session.Copy) {
 	}
 }
 
+// len returns the number of positions from the first unsettled one on.
+func (l *ackTracker) len() int { return len(l.items) - l.head }
+
 // firstUnsettled returns the lowest position that still awaits its acknowledgement, if there is one.
 func (l *ackTracker) firstUnsettled() (session.Pos, bool) {
 	if l.head == len(l.items) {

@@ -32,12 +32,12 @@ func (c *client) submitQoS2States() {
 		return
 	}
 	item := &logpb.Item{Kind: &logpb.Item_Outbound{Outbound: &logpb.Outbound{Client: c.id, Epoch: c.epoch, Marks: states}}}
-	c.submit(item, func(r fsm.Result) { c.onQoS2StatesApplied(r, rels, sending) })
+	c.submit(item, func(r fsm.Result) { c.onQoS2StatesApplied(r, states, rels, sending) })
 }
 
 // onQoS2StatesApplied sends the PUBRELs and PUBLISHes that waited for their state to be in the Raft log. rels
 // holds packet IDs, and sending holds sequence numbers in the pendingQueue.
-func (c *client) onQoS2StatesApplied(r fsm.Result, rels []uint16, sending []uint64) {
+func (c *client) onQoS2StatesApplied(r fsm.Result, states []*logpb.Out, rels []uint16, sending []uint64) {
 	if r.Err != nil {
 		// This connection cannot continue. The next one resumes from the stored state.
 		c.disconnect(closeInfo{reason: c.b.redirectCode(), will: true, cause: fsm.ReasonNodeUnavailable})
@@ -49,6 +49,7 @@ func (c *client) onQoS2StatesApplied(r fsm.Result, rels []uint16, sending []uint
 	if o.closing || o.closed {
 		return
 	}
+	c.settleSkipped(states)
 	for _, id := range rels {
 		if f, ok := o.inflight.get(id); ok {
 			f.pubrelWaits = false
@@ -137,6 +138,7 @@ func (c *client) handlePubcomp(id uint16, reason byte) {
 func (c *client) endQoS2(id uint16, f inflightMessage) {
 	o := &c.out
 	o.inflight.remove(id)
+	c.noteAck(&f)
 	if f.qos2Logged {
 		o.qos2States = append(o.qos2States, f.qos2State(id, session.OutDone))
 		c.b.progress.add(c)
@@ -152,5 +154,5 @@ func (c *client) endQoS2(id uint16, f inflightMessage) {
 
 // qos2State returns the Raft log record that puts this outgoing QoS 2 message into state s.
 func (f *inflightMessage) qos2State(id uint16, s session.OutState) *logpb.Out {
-	return &logpb.Out{Pos: uint64(f.pos), Copy: uint32(f.copyID), PacketId: uint32(id), State: uint32(s)}
+	return &logpb.Out{Pos: uint64(f.pos), Copy: uint32(f.copyID), PacketId: uint32(id), State: uint32(s), Skipped: f.skipped, Qos1: f.qos == 1}
 }

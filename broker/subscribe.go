@@ -86,6 +86,9 @@ func (c *client) handleSubscribe(burst []*packets.Packet) error {
 			return err
 		}
 	}
+	if c.changesNothing(durable) {
+		durable = nil
+	}
 	for part := range slices.Chunk(durable, maxBurstFilters) {
 		more, err := c.subscribeDurable(part)
 		if err != nil {
@@ -235,6 +238,31 @@ func subscriptionsOf(reqs []*filterRequest) []session.Subscription {
 	return subs
 }
 
+// changesNothing reports whether a session with more than maxBurstFilters subscriptions only repeats some of them, and no
+// retained message is due. Such a client repeats all of them at each connect, which would take a commit for each burst.
+// The requests of other clients go through the Raft log in any case, so that their timelines show them.
+func (c *client) changesNothing(reqs []*filterRequest) bool {
+	c.b.subMu.Lock()
+	isNew := len(reqs) == 0 || len(c.subs) <= maxBurstFilters || slices.ContainsFunc(reqs, func(r *filterRequest) bool {
+		s := c.findSubscription(c.b.trie.Load(), r.Filter)
+		return r.shared || r.history || s == nil || !s.durable || s.Subscription != r.Subscription
+	})
+	c.b.subMu.Unlock()
+	if isNew {
+		return false
+	}
+	c.awaitProposals() // One of them may be a retained message.
+	v := c.b.deps.Log.View()
+	hasRetained := slices.ContainsFunc(reqs, func(r *filterRequest) (found bool) {
+		if !r.WantsRetained(true) {
+			return false
+		}
+		err := v.Retained(r.Filter, nil, v.Pos(), func(session.Pos, *session.Message) bool { found = true; return false })
+		return found || err != nil
+	})
+	return v.Close() == nil && !hasRetained
+}
+
 // subscribeDurable submits subscriptions to the Raft log, waits until they are applied and active, and returns
 // the retained deliveries that they need.
 func (c *client) subscribeDurable(reqs []*filterRequest) ([]*retainedDelivery, error) {
@@ -246,7 +274,7 @@ func (c *client) subscribeDurable(reqs []*filterRequest) ([]*retainedDelivery, e
 		}
 		s.Subscriptions = append(s.Subscriptions, rec)
 	}
-	defer c.holdQuota(proto.Size(s) + c.subListBytes())()
+	defer c.holdQuota(proto.Size(s))()
 	var retained []*retainedDelivery
 	err := c.submitAndWait(&logpb.Item{Kind: &logpb.Item_Subscribe{Subscribe: s}}, func(res fsm.Result) {
 		c.b.addSubscriptions(c, subscriptionsOf(reqs), true)
@@ -257,14 +285,6 @@ func (c *client) subscribeDurable(reqs []*filterRequest) ([]*retainedDelivery, e
 		c.startReplays(reqs, res.Pos)
 	})
 	return retained, err
-}
-
-// subListBytes estimates the size of the session's subscription list. Every node copies that list on each
-// change, so it counts towards the user's in-flight quota.
-func (c *client) subListBytes() int {
-	c.b.subMu.Lock()
-	defer c.b.subMu.Unlock()
-	return 8 * len(c.subs)
 }
 
 // submitAndWait submits a command to the Raft log and blocks the reader until its result is known. On success,
@@ -321,7 +341,7 @@ func (c *client) handleUnsubscribe(burst []*packets.Packet) error {
 	}
 	var handedOver <-chan struct{}
 	if len(u.Filters) > 0 {
-		defer c.holdQuota(proto.Size(u) + c.subListBytes())()
+		defer c.holdQuota(proto.Size(u))()
 		var removedAt session.Pos
 		err := c.submitAndWait(&logpb.Item{Kind: &logpb.Item_Unsubscribe{Unsubscribe: u}}, func(r fsm.Result) {
 			removedAt = r.Pos

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -111,39 +113,57 @@ const (
 
 // ListRejected returns one page of the messages in a connector's rejected queue, oldest first.
 func (m *Manager) ListRejected(ctx context.Context, q connector.RefusedQuery) (page api.Page[connector.Refused], err error) {
-	client := fsm.RefusedClient(q.Name)
 	if m.Store.Connectors()[q.Name] == nil {
 		return page, NotFoundError(q.Name)
-	}
-	after, err := strconv.ParseUint(cmp.Or(q.Cursor, "0"), 10, 63)
-	if err != nil {
-		return page, fault.Errorf(fault.Invalid, "invalid cursor: use the next value from the previous page")
 	}
 	view := m.Store.View()
 	defer func() { err = errors.Join(err, view.Close()) }()
 	page.Items = []connector.Refused{}
+	page.Next, err = PageOfRefused(ctx, view, []string{fsm.RefusedClient(q.Name)}, q, func(_ string, stored fsm.Queued, payload []byte) {
+		r := decodeRejected(stored)
+		page.Items = append(page.Items, connector.Refused{
+			At: m.Store.Wall(stored.Message.Stamp), Topic: r.Topic, Reason: r.reason, Payload: payload, Size: len(r.Payload),
+			Time: m.Store.Wall(r.Stamp), Position: uint64(r.At), Client: r.Publisher, QoS: r.QoS, Retain: r.Retain, Inbound: r.inbound,
+		})
+	})
+	return page, err
+}
+
+// PageOfRefused calls add for one page of the messages in some sessions' queues, in the order of their positions, with the
+// part of the payload that q asks for. It returns the cursor of the next page, or "".
+func PageOfRefused(ctx context.Context, view fsm.View, queues []string, q connector.RefusedQuery, add func(queue string, m fsm.Queued, payload []byte)) (string, error) {
+	after, err := strconv.ParseUint(cmp.Or(q.Cursor, "0"), 10, 63)
+	if err != nil {
+		return "", fault.Errorf(fault.Invalid, "invalid cursor: use the next value from the previous page")
+	}
 	maxBytes := api.PageBytes(ctx, maxPageBytes)
 	if q.Brief {
 		maxBytes = min(maxBytes, maxBriefPageBytes)
 	}
-	for bytes := 0; ; {
-		next, err := view.Queue(nil, client, session.Pos(after), 1)
-		if err != nil || len(next) == 0 {
-			return page, err
+	heads := map[string]fsm.Queued{} // the next message of each queue
+	for count, bytes := 0, 0; ; count++ {
+		for _, queue := range queues {
+			next, err := view.Queue(nil, queue, session.Pos(after), 1)
+			if err != nil {
+				return "", err
+			}
+			if delete(heads, queue); len(next) > 0 {
+				heads[queue] = next[0]
+			}
 		}
-		if len(page.Items) >= q.Limit || bytes >= maxBytes {
-			page.Next = strconv.FormatUint(after, 10)
-			return page, nil
+		if len(heads) == 0 {
+			return "", nil
 		}
-		msg, r := next[0].Message, decodeRejected(next[0])
-		payload := r.Payload
+		if count >= q.Limit || bytes >= maxBytes {
+			return strconv.FormatUint(after, 10), nil
+		}
+		queue := slices.MinFunc(slices.Collect(maps.Keys(heads)), func(x, y string) int { return cmp.Compare(heads[x].Pos, heads[y].Pos) })
+		m := heads[queue]
+		payload := m.Message.Payload
 		if q.Brief && len(payload) > api.TailPayload {
 			payload = append([]byte{}, payload[:api.TailPayload]...) // Copy, so that the rest can be freed.
 		}
-		page.Items = append(page.Items, connector.Refused{
-			At: m.Store.Wall(msg.Stamp), Topic: r.Topic, Reason: r.reason, Payload: payload, Size: len(r.Payload),
-			Time: m.Store.Wall(r.Stamp), Position: uint64(r.At), Client: r.Publisher, QoS: r.QoS, Retain: r.Retain, Inbound: r.inbound,
-		})
-		bytes, after = bytes+msg.Size()-len(r.Payload)+len(payload), uint64(next[0].Pos)
+		add(queue, m, payload)
+		bytes, after, queues = bytes+m.Message.Size()-len(m.Message.Payload)+len(payload), uint64(m.Pos), []string{queue}
 	}
 }

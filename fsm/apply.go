@@ -132,6 +132,8 @@ type applier struct {
 	delayedWritten map[uint64]*logpb.Delayed
 	// tenantRetained has the tenants' retained messages that this batch sets.
 	tenantRetained map[retainedOfTenant]countedRetained
+	// retainedWritten has the retained messages that this batch sets or deletes, by topic.
+	retainedWritten map[string]retainedOrigin
 	// devicesWritten are the device records that the batch has set, or with nil deleted.
 	devicesWritten map[string]*logpb.Device
 	cuts           []string // the point-in-time copies that the current entry requests
@@ -179,7 +181,7 @@ func (a *applier) splitBatch() {
 	}
 	a.commit()
 	a.beginBatch(a.db)
-	a.uncommitted, a.removedPostings, a.expiries, a.needsSplit = nil, nil, nil, false
+	a.uncommitted, a.removedPostings, a.expiries, a.retainedWritten, a.needsSplit = nil, nil, nil, nil, false
 }
 
 func (a *applier) set(k, v []byte) {
@@ -235,7 +237,7 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 		return fmt.Errorf("it cannot be decoded: %w", err)
 	}
 	a.index, a.posOffset = index, 0
-	if a.isRetainedExpiryDue(e.Stamp) || a.shouldEvictDevices(e.Stamp) || containsTrim(e) || a.needsSplit {
+	if a.isRetainedExpiryDue(e.Stamp) || a.shouldEvictDevices(e.Stamp) || readsQueues(e) || a.needsSplit {
 		a.splitBatch()
 	}
 	if e.Stamp > a.now {
@@ -276,7 +278,7 @@ func (a *applier) applyEntry(index uint64, data []byte) error {
 		a.startIncarnation(c.NodeUp)
 	case *logpb.Entry_NodeDown:
 		if m := a.members[c.NodeDown.Node]; m != nil && m.rec.Incarnation == c.NodeDown.Incarnation {
-			a.endIncarnation(m)
+			a.endIncarnation(m, c.NodeDown.AliveUntil)
 		}
 	default:
 		return errUnknownCommand
@@ -354,6 +356,8 @@ func (a *applier) applyCommand(from owner, it *logpb.Item, topic *topics.Topic[t
 		a.applyPubrel(k.Rel, &r)
 	case *logpb.Item_Outbound:
 		a.applyOutbound(k.Outbound, &r)
+	case *logpb.Item_ShareReturn:
+		a.applyShareReturn(k.ShareReturn, &r)
 	case *logpb.Item_SessionEnd:
 		a.applySessionEnd(k.SessionEnd, &r)
 	case *logpb.Item_SessionPut:

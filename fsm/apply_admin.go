@@ -42,6 +42,8 @@ func (a *applier) applyAdminCommand(it *logpb.Item, r *Result) error {
 		a.applyAdminPublish(it.Tenant, k.AdminPublish, r)
 	case *logpb.Item_DelayedCancel:
 		r.Err = a.applyDelayedCancel(it.Tenant, k.DelayedCancel)
+	case *logpb.Item_ShareSettle:
+		r.Count = a.applyShareSettle(k.ShareSettle)
 	case *logpb.Item_ConnectorNote:
 		r.Err = a.applyConnectorNote(k.ConnectorNote, r)
 	case *logpb.Item_MemberPut:

@@ -190,7 +190,7 @@ func subscriptionOf(r *logpb.Subscription) session.Subscription {
 func outboundQoS2Of(r *logpb.Out) session.Out {
 	return session.Out{
 		Pos: session.Pos(r.Pos), Copy: session.Copy(r.Copy), PacketID: uint16(r.PacketId),
-		State: session.OutState(r.State), Message: messageOf(r.Message),
+		State: session.OutState(r.State), Message: messageOf(r.Message), Skipped: r.Skipped, QoS1: r.Qos1, Share: r.Share,
 	}
 }
 

@@ -30,7 +30,10 @@ type Result struct {
 	Err error
 	// Pos is the command's position in the Raft log, or 0 if it was never applied.
 	Pos session.Pos
-	// Matched reports whether a Publish matched any subscription in the replicated state.
+	// Count is the number of messages that a ShareSettle has retried or discarded.
+	Count int
+	// Matched reports whether a Publish matched any subscription in the replicated state, or whether a ShareReturn is
+	// complete.
 	Matched bool
 	// Duplicate reports that a QoS 2 Publish was ignored, because the same message was already accepted under
 	// its packet ID [MQTT-4.3.3-10].
@@ -103,6 +106,11 @@ const (
 	EventDelayedLate
 	// EventDelayedDenied (Message) reports that a delayed message was dropped because its publisher has lost access.
 	EventDelayedDenied
+	// EventShareFailed (Client, Number, Message) reports that a message of a share group waits for another attempt.
+	// Client is the group's filter and Number counts the attempts. Message has only the topic and the publisher.
+	EventShareFailed
+	// EventShareRefused is like EventShareFailed, for a message that gets no further attempt.
+	EventShareRefused
 )
 
 // EndReason says why a connection lost its session.

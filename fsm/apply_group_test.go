@@ -61,7 +61,7 @@ func TestEachBatchOfAGroupIsJudgedAlone(t *testing.T) {
 func TestTrimIsFoundInAGroup(t *testing.T) {
 	r := newTape(t)
 	trim := r.pack("a", &logpb.Item{Kind: &logpb.Item_Trim{Trim: &logpb.Trim{}}})
-	if other := r.pack("b"); !containsTrim(groupOf(other, trim)) || containsTrim(groupOf(other)) {
+	if other := r.pack("b"); !readsQueues(groupOf(other, trim)) || readsQueues(groupOf(other)) {
 		t.Error("only the group with a trim needs a new Pebble batch")
 	}
 }

@@ -388,6 +388,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenApplyOrder(r)
 	goldenConditions(r)
 	goldenShares(r)
+	goldenFailures(r)
 	goldenGroupCommit(r)
 	goldenWatchedDevices(r)
 	goldenSilentTopics(r)
@@ -438,6 +439,34 @@ func goldenFormer(r *tape) {
 		r.admin("a", &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: id, Epoch: epochs[id], Will: id == "f2"}}})
 	}
 	r.down("b")
+}
+
+// goldenFailures has a job that waits for another attempt, one that is skipped, some that are returned, and a drained
+// device that has come back with another client ID.
+func goldenFailures(r *tape) {
+	p := &pool{crew: &crew{tape: r, epochs: map[string]uint64{}}, qos: 1, window: 2}
+	_, p.publisher = r.connect("a", &logpb.Claim{Client: "f-source", User: "dev1", Protocol: 5})
+	const filter = "$share/failing/failing/#"
+	_, p.epochs["f-worker"] = r.connect("a", &logpb.Claim{Client: "f-worker", Expiry: session.Never, Window: 2})
+	r.subscribe("a", "f-worker", p.epochs["f-worker"], 1, filter)
+	_, plain := r.connect("a", &logpb.Claim{Client: "f-plain", Expiry: session.Never})
+	r.subscribe("a", "f-plain", plain, 1, "failing/#")
+	for _, payload := range []string{"poison", "sent", "sent too", "returned"} {
+		r.publish("a", "f-source", p.publisher, "failing/1", payload, 1)
+	}
+	for range immediateAttempts {
+		p.workUntilFailure("f-worker", isPoison, &logpb.Release{Reason: uint32(ReasonClosed)})
+	}
+	p.report(&logpb.SessionProgress{Client: "f-worker", Window: 2, Prefetch: 1})
+	held := p.held("f-worker")
+	r.admin("a", skipItem("f-plain", plain, p.held("f-plain")[0].Pos, session.OutSent))
+	r.admin("a", &logpb.Item{Kind: &logpb.Item_ShareReturn{ShareReturn: &logpb.ShareReturn{
+		Client: "f-worker", Epoch: p.epochs["f-worker"], After: uint64(held[1].Pos),
+	}}})
+	r.admin("a", &logpb.Item{Kind: &logpb.Item_ShareSettle{ShareSettle: &logpb.ShareSettle{Name: "failing", To: 1, Retry: true}}})
+	epoch := r.connectDevice("a", "f-old", "dev1", "offline")
+	r.admin("a", &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: "f-old", Epoch: epoch, Will: true, Grace: 60}}})
+	r.connectDevice("a", "f-new", "dev1", "offline")
 }
 
 const goldenGroup = "$share/late/l/#"

@@ -70,7 +70,8 @@ const (
 	LevelV040 = 20
 	// LevelV050 is the level of release 0.5.0. Its nodes name their level when they ask for votes. It adds
 	// UserLearn.client, add_id and forget, UserPut.own, the records of tenants' removed users, Sparkplug births behind
-	// a prefix, and separate limits for the audit records of tenants' changes and publishes.
+	// a prefix, and separate limits for the audit records of tenants' changes and publishes. It also adds ShareReturn,
+	// ShareSettle, Failure, prefetching, skipped acknowledgements, and the revision of delayed wills.
 	LevelV050 = 21
 )
 
@@ -121,6 +122,8 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		return LevelAccess, "revoking a user's certificates"
 	case *logpb.Item_MemberPlace:
 		return LevelV040, "a zone or a witness"
+	case *logpb.Item_ShareReturn, *logpb.Item_ShareSettle:
+		return LevelV050, "setting failed messages of a share group aside"
 	case *logpb.Item_SharePut:
 		return LevelV040, "a strategy for a share group"
 	case *logpb.Item_TenantPut, *logpb.Item_TenantSuspend, *logpb.Item_TenantRemove, *logpb.Item_TenantMove, *logpb.Item_TenantUsage:
@@ -353,6 +356,9 @@ func (a *applier) raiseReachedLevel() {
 	}
 	if before < LevelHistory && a.level >= LevelHistory {
 		a.startDeviceTimeline()
+	}
+	if a.level >= LevelV050 {
+		a.resetGroups()
 	}
 }
 

@@ -20,7 +20,7 @@ func (a *applier) applyMemberPut(c *logpb.MemberPut) {
 		a.members[c.Node] = m
 	}
 	if m.rec.Incarnation != 0 && m.rec.Store != c.Store {
-		a.endIncarnation(m)
+		a.endIncarnation(m, 0)
 	}
 	rec := proto.CloneOf(m.rec)
 	rec.Store, rec.Address, rec.Voter, rec.ServingOnly = c.Store, c.Address, c.Voter, c.ServingOnly
@@ -47,7 +47,7 @@ func (a *applier) applyMemberRemove(c *logpb.MemberRemove) error {
 		return refused(fault.MemberNotFound, c.Node)
 	}
 	if m.rec.Incarnation != 0 {
-		a.endIncarnation(m)
+		a.endIncarnation(m, 0)
 	}
 	delete(a.members, c.Node)
 	a.del(namedKey(keyMember, c.Node))
@@ -75,7 +75,7 @@ func (a *applier) startIncarnation(c *logpb.NodeUp) {
 		return
 	}
 	if m.rec.Incarnation != 0 {
-		a.endIncarnation(m)
+		a.endIncarnation(m, c.AliveUntil)
 	}
 	p := a.takePos()
 	rec := proto.CloneOf(m.rec)
@@ -89,11 +89,14 @@ func (a *applier) startIncarnation(c *logpb.NodeUp) {
 }
 
 // endIncarnation records that a node is down. It disconnects its sessions, or the first of them, which triggers their
-// wills.
-func (a *applier) endIncarnation(m *member) {
+// wills. aliveUntil is as in logpb.NodeDown, or 0 if it has served them until now.
+func (a *applier) endIncarnation(m *member, aliveUntil uint64) {
 	inc := m.rec.Incarnation
 	m.rec = proto.CloneOf(m.rec)
 	m.rec.Incarnation = 0
+	if a.reached >= LevelV050 {
+		m.rec.AliveUntil = aliveUntil
+	}
 	if a.worksInSteps() {
 		a.closeLostConnections()
 		a.disconnectLost(a.stepSize)

@@ -270,7 +270,9 @@ func (a *applier) applySettingPut(c *logpb.SettingPut) {
 
 func (st *state) reloadLimits() {
 	st.limits = limitsOf(st.settings)
-	st.updateVisible(func(t *visibleState) { t.limits = st.limits })
+	st.updateVisible(func(t *visibleState) {
+		t.limits, t.noTopicAliases = st.limits, st.settings[SettingNoTopicAliases] != ""
+	})
 	st.devices.watched = st.limits.WatchedRoles()
 	st.updateDeviceStreamLimits()
 	st.streams.fittedOpen = headBytesIn(st.settings)
@@ -297,6 +299,19 @@ const SettingBackupHistory = "backup.history"
 // SettingOverlap says how many copies of a message a client gets if subscriptions with identifiers overlap. Its
 // default is OverlapSeparate in a new cluster. Older clusters keep the single copy that their clients expect.
 const SettingOverlap, OverlapSeparate = "subscriptions.overlap", "separate"
+
+// SettingNoTopicAliases is a record that a new cluster has, and whose value is ignored. Some client libraries lose track
+// of topic aliases when they reconnect, so the nodes then offer none unless they are configured to.
+const SettingNoTopicAliases = "limits.topic_alias_maximum" + DefaultSuffix
+
+// DefaultTopicAliases returns how many topic aliases a node offers if its configuration does not say. It does not block.
+func (s *Store) DefaultTopicAliases() int {
+	const beforeV050 = 64
+	if s.visible.Load().noTopicAliases {
+		return 0
+	}
+	return beforeV050
+}
 
 // SeparateCopies reports whether clients get one copy for each subscription identifier. It is false while any
 // member is too old to store the states of such copies. It does not block.

@@ -35,10 +35,10 @@ func (a *applier) acknowledgeUpTo(s *sess, to session.Pos) {
 	if to <= was {
 		return
 	}
-	for p := range s.outbound {
+	for p, o := range s.outbound {
 		// The keys of retained messages lie beyond every cursor. A state before the old cursor belongs to a
 		// message that was trimmed in flight, and is deleted when its exchange completes.
-		if p > was && p <= to {
+		if p > was && p <= to && !isSkipped(o) {
 			a.deleteOutState(s, p)
 		}
 	}
@@ -91,6 +91,11 @@ type posting struct {
 // enqueue stores m once, and a posting (queue index entry) for each filter. It sorts filters in place and does
 // not retain the slice.
 func (a *applier) enqueue(p session.Pos, m *session.Message, filters []*filter) {
+	a.enqueueFailed(p, m, filters, nil)
+}
+
+// enqueueFailed is enqueue for a message of a share group, which keeps the record of its failures if it has one.
+func (a *applier) enqueueFailed(p session.Pos, m *session.Message, filters []*filter, failure *logpb.Failure) {
 	// The order of a trie's matches differs between nodes.
 	slices.SortFunc(filters, func(a, b *filter) int { return cmp.Compare(a.id, b.id) })
 	size, alone := uint64(m.Size()), uint64(0)
@@ -105,10 +110,16 @@ func (a *applier) enqueue(p session.Pos, m *session.Message, filters []*filter) 
 		f.lastPos.Store(uint64(p))
 		a.trackPosting(f, n, sum)
 	}
-	a.writeMessage(p, sizeMessage(m, filters), func(dst []byte) []byte { return appendMessage(dst, m, filters) })
+	var tail []byte
+	if failure != nil {
+		var err error
+		tail, err = proto.MarshalOptions{Deterministic: true}.Marshal(&logpb.Message{Failure: failure})
+		a.err = cmp.Or(a.err, err)
+	}
+	a.writeMessage(p, sizeMessage(m, filters)+len(tail), func(dst []byte) []byte { return append(appendMessage(dst, m, filters), tail...) })
 	a.state.stored.addMessage(size)
 	a.posted = append(a.posted, newRecentMessage(p, size, filters))
-	a.cacheSharedMessage(p, m, filters)
+	a.cacheSharedMessage(uncommittedMessage{p, m, failure, len(filters) == 1}, filters)
 }
 
 // eachPosting calls f with the position and value of each posting (queue index entry) of a filter after the

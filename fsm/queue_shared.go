@@ -120,13 +120,13 @@ func (s *Store) PickMembers(topic, publisher string, reachable func(node string)
 	for _, groups := range trie.Match(nil, topic) {
 		for _, g := range groups {
 			strategy, seed := t.strategyOf(g), s.pickSeed.Add(1)
-			to, ok := strategy.choose(g.memberList(), topic, publisher, seed)
+			to, ok := strategy.choose(g.memberList(), topic, publisher, seed, t.reached)
 			if !ok {
 				continue
 			}
 			if to.sess.owner.Load() != nil && isCutOff(to) {
 				others := slices.DeleteFunc(slices.Clone(g.memberList()), isCutOff)
-				if other, found := strategy.choose(others, topic, publisher, seed); found {
+				if other, found := strategy.choose(others, topic, publisher, seed, t.reached); found {
 					to = other
 				}
 			}
@@ -181,7 +181,9 @@ func (a *applier) readSharedBacklog(n *sub, after session.Pos, budget *reassignB
 	})
 	for _, u := range a.uncommitted[n.filter] {
 		if u.pos > after && len(out) <= budget.messages && here(u.pos) {
-			out = append(out, postedMessage{u.pos, MessageRecord(u.msg), u.alone})
+			m := MessageRecord(u.msg)
+			m.Failure = u.failure
+			out = append(out, postedMessage{u.pos, m, u.alone})
 		}
 	}
 	count, err2 := loadMessages(a.db, out, budget)
@@ -228,14 +230,15 @@ type postedMessage struct {
 
 // uncommittedMessage is a postedMessage of the open Pebble batch. Few are ever read, so it is not converted yet.
 type uncommittedMessage struct {
-	pos   session.Pos
-	msg   *session.Message
-	alone bool
+	pos     session.Pos
+	msg     *session.Message
+	failure *logpb.Failure
+	alone   bool
 }
 
 // cacheSharedMessage keeps a message that is queued for shared subscriptions in memory until the current Pebble
 // batch commits, because a reassignment to another member could not read it from the store before then.
-func (a *applier) cacheSharedMessage(p session.Pos, m *session.Message, filters []*filter) {
+func (a *applier) cacheSharedMessage(m uncommittedMessage, filters []*filter) {
 	for _, f := range filters {
 		if f.group == nil {
 			continue
@@ -243,6 +246,6 @@ func (a *applier) cacheSharedMessage(p session.Pos, m *session.Message, filters 
 		if a.uncommitted == nil {
 			a.uncommitted = map[*filter][]uncommittedMessage{}
 		}
-		a.uncommitted[f] = append(a.uncommitted[f], uncommittedMessage{p, m, len(filters) == 1})
+		a.uncommitted[f] = append(a.uncommitted[f], m)
 	}
 }

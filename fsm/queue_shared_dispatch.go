@@ -32,7 +32,7 @@ func (a *applier) pickMembers(shared [][]*group, p session.Pos, m *session.Messa
 	for _, g := range a.shared {
 		plan := a.planOf(g)
 		if m.QoS == 0 || plan.hasQoS0 {
-			to, found := plan.strategy.choose(g.memberList(), m.Topic, m.Publisher, uint64(p))
+			to, found := plan.strategy.choose(g.memberList(), m.Topic, m.Publisher, uint64(p), a.reached)
 			if found && (m.QoS == 0 || to.sub.QoS == 0) {
 				picks = append(picks, to.pick())
 				continue
@@ -129,6 +129,7 @@ func (a *applier) dispatchScheduled(budget *reassignBudget) {
 // dispatch gives the waiting messages of g to its workers, as far as their windows and the budget allow. It also
 // removes the members that have finished leaving.
 func (a *applier) dispatch(g *group, budget *reassignBudget) {
+	a.requeueRetries(g, budget)
 	switch plan := a.planOf(g); {
 	case len(plan.workers) == 0 || len(plan.absent) == 0:
 	case plan.strategy == ShareSpread:

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"testing"
@@ -21,6 +22,7 @@ type poolModel struct {
 	rt       *rapid.T
 	strategy ShareStrategy
 	changes  bool // the strategy changes on the way, so the order is not checked
+	careless bool // workers fail on jobs and skip them, so the order is not checked either
 	online   map[string]bool
 	senders  map[string]uint64 // the publishers' epochs
 	keys     []string          // of each message, by its number
@@ -58,8 +60,21 @@ func (m *poolModel) acknowledge(worker string) *logpb.Item {
 			r.Acknowledged = append(r.Acknowledged, uint64(q.Pos))
 		}
 		m.markDone(number(q))
+		r.LastJob = uint64(q.Pos)
 	}
+	r.Window, r.Prefetch = m.window, uint32(rapid.IntRange(0, modelPrefetch).Draw(m.rt, "prefetch"))
 	return &logpb.Item{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{Sessions: []*logpb.SessionProgress{r}}}}
+}
+
+const modelPrefetch = 3
+
+// returnItem returns a command in which a worker returns all but some of its oldest messages.
+func (m *poolModel) returnItem(worker string) *logpb.Item {
+	c := &logpb.ShareReturn{Client: worker, Epoch: m.epochs[worker]}
+	if held := m.held(worker); len(held) > 0 {
+		c.After = uint64(held[rapid.IntRange(0, len(held)-1).Draw(m.rt, "sent")].Pos)
+	}
+	return &logpb.Item{Kind: &logpb.Item_ShareReturn{ShareReturn: c}}
 }
 
 func (m *poolModel) markDone(n int) {
@@ -99,9 +114,17 @@ func (m *poolModel) step() {
 		items = append(items, &logpb.Item{Kind: &logpb.Item_Unsubscribe{Unsubscribe: &logpb.Unsubscribe{Client: w, Epoch: m.epochs[w], Filters: []string{jobs}}}})
 	case action <= 3:
 		m.online[w] = false
-		items = append(items, &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: w, Epoch: m.epochs[w]}}})
+		end := &logpb.Release{Client: w, Epoch: m.epochs[w]}
+		if held := m.held(w); m.careless && len(held) > 0 {
+			end.UnfinishedJob = uint64(held[0].Pos)
+		}
+		items = append(items, &logpb.Item{Kind: &logpb.Item_Release{Release: end}})
+	case action == 5 && m.careless && len(m.held(w)) > 0:
+		items = append(items, skipItem(w, m.epochs[w], m.held(w)[0].Pos, session.OutSent))
 	case action == 4 && m.changes:
 		items = append(items, sharePut("g", rapid.SampledFrom(ShareStrategies()).Draw(m.rt, "strategy")))
+	case action == 6:
+		items = append(items, m.returnItem(w))
 	default:
 		items = append(items, m.acknowledge(w))
 	}
@@ -111,14 +134,14 @@ func (m *poolModel) step() {
 }
 
 // check requires that a worker holds a message only if all earlier ones of its key are done, or precede it in that
-// worker's queue. No worker may hold more than its window.
+// worker's queue. No worker may hold more than its window and its prefetch.
 func (m *poolModel) check() {
 	for _, w := range modelWorkers {
 		list := m.held(w)
-		if m.online[w] && len(list) > int(m.window) {
+		if m.online[w] && len(list) > int(m.window)+modelPrefetch {
 			m.rt.Fatalf("%s holds %d messages", w, len(list))
 		}
-		if m.changes || !m.online[w] || m.strategy == ShareSpread {
+		if m.changes || m.careless || !m.online[w] || m.strategy == ShareSpread {
 			continue
 		}
 		for i, q := range list {
@@ -136,6 +159,8 @@ func (m *poolModel) check() {
 func (m *poolModel) drain() {
 	m.goes(modelWorkers...)
 	m.join(append(slices.Clone(modelWorkers), "anchor")...)
+	for m.careless && m.settle(0, math.MaxInt64, true) > 0 { // as an operator would
+	}
 	for _, payloads := range m.finishAll(append(slices.Clone(modelWorkers), "anchor")...) {
 		for _, p := range payloads {
 			m.markDone(number(Queued{Message: &session.Message{Payload: []byte(p)}}))
@@ -152,7 +177,7 @@ func TestShareGroupFollowsAModel(t *testing.T) {
 	seed.Check(t, func(rt *rapid.T) {
 		m := &poolModel{
 			rt: rt, strategy: rapid.SampledFrom(ShareStrategies()).Draw(rt, "strategy"), changes: rapid.IntRange(0, 3).Draw(rt, "changes") == 0,
-			online: map[string]bool{}, senders: map[string]uint64{}, done: map[int]bool{},
+			careless: rapid.Bool().Draw(rt, "careless"), online: map[string]bool{}, senders: map[string]uint64{}, done: map[int]bool{},
 		}
 		// The anchor is offline until the end, and keeps the group from ending.
 		m.pool = newPool(t, m.strategy, 1, rapid.SampledFrom([]uint32{1, 3, 20}).Draw(rt, "window"), "anchor")

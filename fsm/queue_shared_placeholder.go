@@ -16,12 +16,13 @@ import (
 //
 //	$share/NAME/FILTER              the group's main queue
 //	STRATEGY/N/$share/NAME/FILTER   partition N of a group whose strategy keeps messages in order
-//	a filter ID                     what a member had not acknowledged when it went
+//	refused/$share/NAME/FILTER      the messages that have failed too often
+//	a filter ID                     what a member had not acknowledged when it went, or one message that has failed
 
 // isPlaceholder reports whether s is not a client's session, but holds messages for a share group.
 func (s *sess) isPlaceholder() bool { return s.client != "" && s.client[0] == 0 }
 
-// isGroupQueue reports whether s is the main queue or a partition of a share group.
+// isGroupQueue reports whether s is the main queue, a partition or the refused queue of a share group.
 func (s *sess) isGroupQueue() bool { return s.isPlaceholder() && strings.Contains(s.client, "$share/") }
 
 // mainPlaceholder returns the main queue of g, or nil.
@@ -90,6 +91,20 @@ func (a *applier) newGroupQueue(g *group, prefix string, after session.Pos) grou
 	return a.newPlaceholder(g, rec, a.getOrCreateFilter(g.text))
 }
 
+// groupQueue returns the queue of g with a prefix, which it creates if necessary.
+func (a *applier) groupQueue(g *group, prefix string) groupMember {
+	if s := a.sessions["\x00"+prefix+g.text]; s != nil {
+		return groupMember{s, s.findSub(g.text)}
+	}
+	return a.newGroupQueue(g, prefix, session.Pos(a.precedingPos()))
+}
+
+// newEmptyPlaceholder creates a placeholder for messages that a member gives up. retry is nil unless they must wait.
+func (a *applier) newEmptyPlaceholder(g *group, retry *logpb.Failure) groupMember {
+	f := a.getOrCreateFilter(g.text)
+	return a.newPlaceholder(g, &logpb.Session{Client: placeholderOf(f), Incarnation: a.precedingPos(), Failure: retry}, f)
+}
+
 // newPlaceholder creates a placeholder session in g, which holds the messages on f after rec.Incarnation.
 func (a *applier) newPlaceholder(g *group, rec *logpb.Session, f *filter) groupMember {
 	rec.Since = a.now
@@ -111,7 +126,10 @@ func (a *applier) moveToPlaceholder(s *sess, n *sub) {
 	if n.QoS == 0 || s.isPlaceholder() || session.Pos(n.filter.lastPos.Load()) <= from {
 		return
 	}
-	rec := &logpb.Session{Client: placeholderOf(n.filter), Incarnation: uint64(from)}
+	rec := &logpb.Session{Client: placeholderOf(n.filter), Incarnation: uint64(from), Failure: s.rec.Failure}
+	if a.reached >= LevelV050 {
+		rec.Horizon = a.precedingPos() // See takeOverInOrder.
+	}
 	for p := range s.outbound {
 		if p > from && !p.Retained() {
 			rec.Inflight = append(rec.Inflight, &logpb.Inflight{Pos: uint64(p)})

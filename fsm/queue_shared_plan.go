@@ -25,7 +25,8 @@ const qos2ReturnTimeout = 15_000
 // replicated state alone, and must be discarded whenever that changes, or nodes would diverge after a restart.
 type dispatchPlan struct {
 	strategy ShareStrategy
-	expires  int64 // the cluster time at which the plan is outdated, or 0
+	level    uint32 // that the cluster has reached
+	expires  int64  // the cluster time at which the plan is outdated, or 0
 
 	subscriber *sub // of a member for which messages are queued, online or not; nil if there is none
 	hasQoS0    bool // an online member subscribes at QoS 0
@@ -34,8 +35,9 @@ type dispatchPlan struct {
 	workers []groupMember // online members for which messages are queued
 	leaving []groupMember
 	// absent are the offline members and ended subscriptions whose messages go to the workers now. awaited are the
-	// offline members that keep theirs until qos2ReturnTimeout.
+	// offline members that keep theirs until qos2ReturnTimeout, and the failed messages that keep their place.
 	absent, awaited []groupMember
+	retries         []groupMember // the placeholders of other failed messages that are due
 
 	main groupMember // the main queue; its sess is nil if it does not exist
 	// unsorted are the partitions of an earlier strategy, followed by the main queue, whose messages are newer.
@@ -68,11 +70,17 @@ func (a *applier) planOf(g *group) *dispatchPlan {
 	if p := g.plan; p != nil && (p.expires == 0 || a.now < p.expires) {
 		return p
 	}
-	p := &dispatchPlan{strategy: a.visible.strategyOf(g), maxWindow: math.MaxInt}
+	p := &dispatchPlan{strategy: a.visible.strategyOf(g), level: a.reached, maxWindow: math.MaxInt}
 	p.partitions = make([]sharePartition, p.strategy.partitionCount())
 	firstOnline, someOffline := int64(math.MaxInt64), false
 	for _, m := range g.memberList() {
-		if m.sess.isGroupQueue() {
+		switch {
+		case m.sess.isRefusedQueue():
+			continue
+		case m.sess.holdsFailed():
+			p.addRetry(m, a.now)
+			continue
+		case m.sess.isGroupQueue():
 			p.addQueue(m, strings.TrimSuffix(m.sess.client[1:], g.text))
 			continue
 		}
@@ -149,7 +157,7 @@ func (a *applier) holdsReassignable(m groupMember) bool {
 
 func (s *sess) hasUnfinishedQoS2() bool {
 	for _, o := range s.outbound {
-		if session.OutState(o.State) != session.OutDone {
+		if session.OutState(o.State) != session.OutDone && !isSkipped(o) {
 			return true
 		}
 	}
@@ -160,7 +168,7 @@ func (s *sess) hasUnfinishedQoS2() bool {
 func (p *dispatchPlan) ownerOf(partition int) groupMember {
 	at := &p.partitions[partition]
 	if at.owner.sess == nil {
-		at.owner, _ = p.strategy.ownerOf(p.workers, partition)
+		at.owner, _ = p.strategy.ownerOf(p.workers, partition, p.level)
 	}
 	return at.owner
 }
@@ -209,7 +217,7 @@ func (a *applier) roomOf(m groupMember, maxWindow int) int {
 	if h.strategy != ShareSpread && h.bytes >= maxHeldBytes {
 		return 0
 	}
-	return max(min(m.sess.window(), maxWindow)-a.loadOf(m.sess), 0)
+	return max(min(m.sess.capacity(), maxWindow)-a.loadOf(m.sess), 0)
 }
 
 // leastLoaded returns the worker with the fewest unacknowledged messages among those that have room. Of several,
@@ -219,7 +227,7 @@ func (a *applier) leastLoaded(workers []groupMember, maxWindow int) (best groupM
 	var bestLast session.Pos
 	for _, m := range workers {
 		load := a.loadOf(m.sess)
-		if load >= min(m.sess.window(), maxWindow) || found && load > bestLoad {
+		if load >= min(m.sess.capacity(), maxWindow) || found && load > bestLoad {
 			continue
 		}
 		if last := max(a.heldBy(m).lastPos(), m.sess.cursorPos()); !found || load < bestLoad || last < bestLast {

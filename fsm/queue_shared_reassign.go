@@ -121,7 +121,8 @@ func (a *applier) reassignScheduled() {
 	}
 }
 
-// memberChooser returns the member of a share group, or the queue, to which a waiting message moves.
+// memberChooser returns the member of a share group, or the queue, to which a waiting message moves. The zero
+// value discards it.
 type memberChooser func(*logpb.Message) groupMember
 
 // canReassign returns a predicate for the queued messages of s that may go to another member.
@@ -185,11 +186,14 @@ func (a *applier) reassignFrom(m groupMember, ready func(session.Pos) bool, budg
 // reassignMessage queues w, which was queued for from, again for to. It gets a new position, because the
 // receiver's cursor may be past the old one.
 func (a *applier) reassignMessage(w postedMessage, from *sess, to groupMember, moves *receiptMoves) {
+	if to.sess == nil {
+		return
+	}
 	p, m := a.takePos(), messageOf(w.msg)
 	if a.hasShareWindows() && !to.sess.isPlaceholder() {
 		a.addHeld(to, p, m)
 	}
-	a.enqueue(p, m, []*filter{to.sub.filter})
+	a.enqueueFailed(p, m, []*filter{to.sub.filter}, from.failureOf(w))
 	a.collectMove(moves, w, from, to, p)
 	if to.sess.rec.Owner == a.node {
 		a.emit(Event{Kind: EventAssigned, Client: to.sess.client, Pos: p, Message: m, Picks: []Pick{to.pick()}})

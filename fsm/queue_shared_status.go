@@ -22,6 +22,9 @@ type ShareGroup struct {
 	// be a message that a member holds.
 	Oldest int64
 	Full   bool // one of its queues is at a limit
+	// Retrying counts the waiting messages that have failed, and get another attempt later. Refused counts those that
+	// have failed too often, and are not part of the backlog.
+	Retrying, Refused, RefusedBytes uint64
 }
 
 // ShareMember is a member of a ShareGroup.
@@ -29,9 +32,10 @@ type ShareMember struct {
 	Client string
 	Node   string // of its connection, empty if it has none
 	QoS    byte
-	// Held is the number of messages that it was given and has not acknowledged. Window is the most that it gets,
+	// Held is the number of messages that it was given and has not acknowledged. Window is the most that it is sent,
 	// or 0 if there is no such limit: at QoS 0, and below LevelV040, where members hold the whole backlog.
 	Held, Window int
+	Skipped      int // how many of Held it has skipped
 	// Partitions is how many partitions it owns, under a strategy that keeps the order. ShareFirst has only one.
 	Partitions int
 	Leaving    bool // it has unsubscribed, and is finishing its messages
@@ -46,6 +50,12 @@ func (s *Store) ShareFilters() []string {
 	all = slices.DeleteFunc(all, IsDeposit)
 	slices.Sort(all)
 	return all
+}
+
+// ShareFiltersWithRefused returns those of the ShareFilters that have a queue of refused messages.
+func (s *Store) ShareFiltersWithRefused() []string {
+	v := s.visible.Load()
+	return slices.DeleteFunc(s.ShareFilters(), func(text string) bool { return v.session("\x00"+refusedPrefix+text) == nil })
 }
 
 // ShareGroup describes the share group with a filter from ShareFilters, or returns nil if there is none. It takes
@@ -78,12 +88,15 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 	out = &ShareGroup{Strategy: s.state.visible.strategyOf(g)}
 	owned := map[*sess]int{}
 	for i := range out.Strategy.partitionCount() {
-		owner, _ := out.Strategy.ownerOf(g.memberList(), i)
+		owner, _ := out.Strategy.ownerOf(g.memberList(), i, s.state.reached)
 		owned[owner.sess]++
 	}
 	for _, m := range g.memberList() {
 		if m.hasQueued() {
 			queues = append(queues, shareQueue{m, max(m.sess.cursorPos(), m.sub.since), len(out.Members)})
+		}
+		if m.hasQueued() && m.sess.holdsFailed() && !m.sess.isRefusedQueue() {
+			out.Retrying++
 		}
 		if m.sess.isPlaceholder() {
 			continue
@@ -94,6 +107,12 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 		}
 		if m.sub.QoS > 0 && s.state.hasShareWindows() {
 			member.Window = m.sess.window()
+		}
+		for _, o := range m.sess.outbound {
+			if o.Share == filter && isSkipped(o) {
+				member.Held, member.Skipped = member.Held+1, member.Skipped+1
+				out.noteStamp(o.Message.GetStamp())
+			}
 		}
 		out.Members = append(out.Members, member)
 	}
@@ -112,10 +131,17 @@ func (v *view) measureShareGroup(g *ShareGroup, queues []shareQueue) (err error)
 		if err := v.measureFilter(it, &b, q.sess, q.sub.filter, q.from); err != nil {
 			return err
 		}
+		if q.sess.isRefusedQueue() {
+			g.RefusedBytes = b.Bytes
+			if g.Refused, err = v.countRefused(q, b.Messages); err != nil {
+				return err
+			}
+			continue
+		}
 		if q.sess.isPlaceholder() {
 			g.Waiting, g.WaitingBytes = g.Waiting+b.Messages, g.WaitingBytes+b.Bytes
 		} else {
-			g.Members[q.index].Held = int(b.Messages)
+			g.Members[q.index].Held += int(b.Messages)
 		}
 		g.Full = g.Full || b.Full(v.visible.limits)
 		// A message gets a new position when it moves, so only the times tell which queue has the oldest.
@@ -123,11 +149,42 @@ func (v *view) measureShareGroup(g *ShareGroup, queues []shareQueue) (err error)
 		if err != nil {
 			return err
 		}
-		if first.stamp != 0 {
-			g.Oldest = min(cmp.Or(g.Oldest, first.stamp), first.stamp)
-		}
+		g.noteStamp(first.stamp)
 	}
 	return nil
+}
+
+// noteStamp updates Oldest for a message that was published at a cluster time, unless that is 0.
+func (g *ShareGroup) noteStamp(stamp int64) {
+	if stamp != 0 {
+		g.Oldest = min(cmp.Or(g.Oldest, stamp), stamp)
+	}
+}
+
+// countRefused returns the length of a queue of refused messages. estimate includes those that an operator has removed
+// from its middle, and is returned for a long queue.
+func (v *view) countRefused(q shareQueue, estimate uint64) (count uint64, err error) {
+	const maxCounted = 10_000
+	if estimate > maxCounted {
+		return estimate, nil
+	}
+	err = eachPosting(v.snap, q.sub.filter.id, q.from, func(session.Pos, []byte) (bool, error) {
+		count++
+		return true, nil
+	})
+	return count, err
+}
+
+// FailureQueues returns the sessions that hold the failed messages of the share groups with a name, for View.Queue. Each
+// has the cluster time in ms of its message's next attempt, or 0 if it has refused messages. It takes the apply lock.
+func (s *Store) FailureQueues(name string) map[string]int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := map[string]int64{}
+	for _, m := range s.state.failureQueues(name) {
+		all[m.sess.client] = m.sess.rec.Failure.GetRetryAt()
+	}
+	return all
 }
 
 // ShareFilterOf returns the filter of the share group whose queue has this session ID, as a Trim names it. It

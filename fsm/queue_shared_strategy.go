@@ -92,24 +92,32 @@ func (s ShareStrategy) partitionOf(topic, publisher string) int {
 }
 
 // ownerOf returns the online member that gets the messages of a partition, under a strategy that keeps the order.
-// Members with QoS 1 or 2 come before those with QoS 0. It takes no lock.
-func (s ShareStrategy) ownerOf(members []groupMember, partition int) (best groupMember, found bool) {
-	var bestRank uint64
+// Members with QoS 1 or 2 come before those with QoS 0, and last among them those whose window is full of skipped
+// messages. level is the feature level that the cluster has reached. It takes no lock.
+func (s ShareStrategy) ownerOf(members []groupMember, partition int, level uint32) (best groupMember, found bool) {
+	var bestClass, bestRank uint64
 	for _, m := range members {
 		o := m.sess.owner.Load()
 		if o == nil || !m.takesMessages() {
 			continue
 		}
-		rank := math.MaxInt64 - max(o.epoch, uint64(m.sub.since))
-		if s != ShareFirst {
+		var class, rank uint64
+		switch {
+		case s != ShareFirst:
 			// With rendezvous hashing, a member that comes or goes changes the owner of no partition but its own.
 			rank = mixBits(xxhash.Sum64String(m.sess.client)^mixBits(uint64(partition))) >> 1
+		case level >= LevelV050:
+			rank = math.MaxInt64 - o.epoch // the same for all filters of the group
+		default:
+			rank = math.MaxInt64 - max(o.epoch, uint64(m.sub.since))
 		}
 		if m.sub.QoS > 0 {
-			rank |= 1 << 63
+			if class = 2; m.sess.isStuck.Load() {
+				class = 1
+			}
 		}
-		if !found || rank > bestRank {
-			best, bestRank, found = m, rank, true
+		if !found || class > bestClass || class == bestClass && rank > bestRank {
+			best, bestClass, bestRank, found = m, class, rank, true
 		}
 	}
 	return best, found
@@ -117,9 +125,9 @@ func (s ShareStrategy) ownerOf(members []groupMember, partition int) (best group
 
 // choose returns the member for a message that is not queued, whatever the members have waiting. As in
 // chooseMember, the member is offline only if all are. It takes no lock.
-func (s ShareStrategy) choose(members []groupMember, topic, publisher string, seed uint64) (groupMember, bool) {
+func (s ShareStrategy) choose(members []groupMember, topic, publisher string, seed uint64, level uint32) (groupMember, bool) {
 	if s != ShareSpread {
-		if owner, found := s.ownerOf(members, s.partitionOf(topic, publisher)); found {
+		if owner, found := s.ownerOf(members, s.partitionOf(topic, publisher), level); found {
 			return owner, true
 		}
 	}

@@ -48,11 +48,36 @@ func (a *applier) returnToGroup(m groupMember, ready func(session.Pos) bool, bud
 	g := m.sub.filter.group
 	a.reassignFrom(m, ready, &reassignBudget{maxBulkMessages, maxBulkBytes}, budget.charging(func(*logpb.Message) groupMember {
 		if to.sess == nil {
-			f := a.getOrCreateFilter(g.text)
-			to = a.newPlaceholder(g, &logpb.Session{Client: placeholderOf(f), Incarnation: a.precedingPos()}, f)
+			to = a.newEmptyPlaceholder(g, nil)
 		}
 		return to
 	}))
+}
+
+// applyShareReturn returns the messages that a member was given but not sent to their groups. If they are too many for
+// one entry, it returns the newest, and leaves r.Matched false so that the command is repeated.
+func (a *applier) applyShareReturn(c *logpb.ShareReturn, r *Result) {
+	s := a.sessionAtEpoch(c.Client, c.Epoch, r)
+	if s == nil {
+		return
+	}
+	s.rec.Prefetch = 0
+	a.putSession(s)
+	budget := reassignBudget{maxBulkMessages / 2, maxHeldBytes}
+	for _, n := range s.sharedSubs() {
+		m, first := groupMember{s, n}, session.Pos(0)
+		for _, held := range slices.Backward(a.heldBy(m).list) {
+			if uint64(held.pos) <= c.After || budget.isSpent() {
+				break
+			}
+			first, budget.messages, budget.bytes = held.pos, budget.messages-1, budget.bytes-int(held.size)
+		}
+		if first != 0 {
+			a.returnToGroup(m, func(p session.Pos) bool { return p >= first }, new(reassignBudget))
+		}
+	}
+	a.scheduleGroupsOf(s)
+	r.Matched = !budget.isSpent()
 }
 
 // spareSharedMessages returns the shared messages of s up to a position to their groups. A trim for the limits of
@@ -67,10 +92,12 @@ func (a *applier) spareSharedMessages(s *sess, upTo session.Pos) {
 
 // takeOverInOrder gives the messages that gone members have left on placeholders to the owners of their partitions.
 func (a *applier) takeOverInOrder(plan *dispatchPlan, budget *reassignBudget) {
-	// Two placeholders have the same partition if a member got the first messages from one, and then went too. So the
-	// one with the newer positions has the older messages.
+	// Two placeholders have the same partition if a member got the first messages from one, or returned the last ones to
+	// it, and then went. So the one that was filled later has the older messages. If those have kept their positions,
+	// Horizon says when that was.
+	filledAt := func(m groupMember) uint64 { return max(uint64(a.heldBy(m).lastPos()), m.sess.rec.Horizon) }
 	from := slices.DeleteFunc(slices.Clone(plan.absent), func(m groupMember) bool { return !m.sess.isPlaceholder() })
-	slices.SortStableFunc(from, func(x, y groupMember) int { return cmp.Compare(a.heldBy(y).lastPos(), a.heldBy(x).lastPos()) })
+	slices.SortStableFunc(from, func(x, y groupMember) int { return cmp.Compare(filledAt(y), filledAt(x)) })
 	waiting := a.heldByOthers(plan)
 	for _, m := range from {
 		if budget.isSpent() {

@@ -22,6 +22,9 @@ const maxHeldBytes = 16 << 20
 // window returns how many unacknowledged messages s may hold from all its share groups together.
 func (s *sess) window() int { return int(cmp.Or(s.rec.Window, defaultWindow)) }
 
+// capacity is the window, and the messages that its node keeps ready so that a fast member need not wait for a commit.
+func (s *sess) capacity() int { return s.window() + int(s.rec.Prefetch) }
+
 // heldMessages lists the messages that a share group has given to one member, and that are not acknowledged. It
 // is a cache of the member's postings after its cursor.
 type heldMessages struct {
@@ -40,9 +43,13 @@ func (h *heldMessages) add(p session.Pos, m *session.Message) {
 	h.bytes += m.Size()
 }
 
+func (h *heldMessages) search(p session.Pos) (int, bool) {
+	return slices.BinarySearchFunc(h.list, p, func(o heldMessage, p session.Pos) int { return cmp.Compare(o.pos, p) })
+}
+
 // remove deletes the message at p from the list, and reports whether it was there.
 func (h *heldMessages) remove(p session.Pos) bool {
-	i, found := slices.BinarySearchFunc(h.list, p, func(o heldMessage, p session.Pos) int { return cmp.Compare(o.pos, p) })
+	i, found := h.search(p)
 	if !found {
 		return false
 	}
@@ -83,10 +90,10 @@ func (a *applier) heldBy(m groupMember) *heldMessages {
 	return h
 }
 
-// loadOf returns how many unacknowledged messages s holds from all its share groups.
+// loadOf returns how many unacknowledged messages s holds from all its share groups, and how many it has skipped.
 func (a *applier) loadOf(s *sess) int {
 	if !s.isLoadKnown {
-		s.load, s.isLoadKnown = 0, true
+		s.load, s.isLoadKnown = s.skipped, true
 		for _, n := range s.sharedSubs() {
 			if a.hasWindow(n) {
 				s.load += int32(len(a.heldBy(groupMember{s, n}).list))
@@ -122,12 +129,16 @@ func (a *applier) applyMemberProgress(s *sess, p *logpb.SessionProgress) {
 			a.suspendMember(s, n)
 		}
 	}
+	if a.reached >= LevelV050 && p.Window != 0 && (p.Prefetch != s.rec.Prefetch || p.LastJob > s.rec.LastJob) {
+		s.rec.Prefetch, s.rec.LastJob = p.Prefetch, max(s.rec.LastJob, p.LastJob)
+		a.putSession(s)
+	}
 	for _, n := range s.sharedSubs() {
 		if !a.hasWindow(n) {
 			continue
 		}
 		if p.Window != 0 && p.Window != s.rec.Window {
-			s.rec.Window = p.Window
+			s.setWindow(p.Window)
 			a.putSession(s)
 		}
 		for _, at := range p.Acknowledged {

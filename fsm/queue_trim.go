@@ -9,12 +9,15 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// containsTrim reports whether e has a Trim command. That reads the store, so earlier writes must be committed.
-func containsTrim(e *logpb.Entry) bool {
-	hasTrim := func(p *logpb.Pack) bool {
-		return slices.ContainsFunc(p.GetItems(), func(it *logpb.Item) bool { return it.GetTrim() != nil })
+// readsQueues reports whether e has a Trim command or the state of a skipped message. Those read queued messages from
+// the store, so earlier writes must be committed.
+func readsQueues(e *logpb.Entry) bool {
+	reads := func(p *logpb.Pack) bool {
+		return slices.ContainsFunc(p.GetItems(), func(it *logpb.Item) bool {
+			return it.GetTrim() != nil || slices.ContainsFunc(it.GetOutbound().GetMarks(), isSkipped)
+		})
 	}
-	return hasTrim(e.GetPack()) || slices.ContainsFunc(e.GetPacks().GetPacks(), hasTrim)
+	return reads(e.GetPack()) || slices.ContainsFunc(e.GetPacks().GetPacks(), reads)
 }
 
 // applyTrim drops the oldest messages of queues by moving the sessions' cursors. It never drops messages of its
@@ -55,7 +58,7 @@ func (a *applier) dropQueuedUpTo(s *sess, to session.Pos, reason uint32) {
 		a.countTrimmed(s, to, reason)
 	}
 	for p, o := range s.outbound {
-		if p > was && p <= to {
+		if p > was && p <= to && !isSkipped(o) {
 			a.preserveOutState(s, o)
 		}
 	}
@@ -79,7 +82,7 @@ func (a *applier) preserveOutState(s *sess, o *logpb.Out) {
 	case session.OutDone:
 		a.deleteOutState(s, p)
 	case session.OutSent:
-		m, err := a.readQueuedMessage(s, p)
+		m, _, err := a.readQueuedMessage(s, p)
 		if err != nil && a.err == nil {
 			a.err = err
 		}
@@ -89,11 +92,11 @@ func (a *applier) preserveOutState(s *sess, o *logpb.Out) {
 	}
 }
 
-// readQueuedMessage reads the message at p if it is queued for s, and returns nil otherwise. That is
-// deterministic, because no node collects a posting that the session's cursor has not passed.
-func (a *applier) readQueuedMessage(s *sess, p session.Pos) (*logpb.Message, error) {
+// readQueuedMessage reads the message at p and finds a subscription through which it is queued for s, or returns nil.
+// That is deterministic, because no node collects a posting that the session's cursor has not passed.
+func (a *applier) readQueuedMessage(s *sess, p session.Pos) (*logpb.Message, *sub, error) {
 	for _, n := range s.subList() {
-		if _, gone := a.removedPostings[posting{n.filter.id, p}]; gone || n.QoS == 0 || p <= n.since {
+		if _, gone := a.removedPostings[posting{n.filter.id, p}]; gone || n.QoS == 0 || p <= n.since || uint64(p) > n.filter.lastPos.Load() {
 			continue
 		}
 		_, closer, err := a.db.Get(postingKey(n.filter.id, p))
@@ -104,15 +107,15 @@ func (a *applier) readQueuedMessage(s *sess, p session.Pos) (*logpb.Message, err
 			err = closer.Close()
 		}
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		m, err := readMessage(a.db, p)
 		if m != nil {
 			m.Filters = nil
 		}
-		return m, err
+		return m, n, err
 	}
-	return nil, nil
+	return nil, nil, nil
 }
 
 // acceptTrimmedOutState reports whether to accept a QoS 2 state for a message at or before the cursor. A delivery

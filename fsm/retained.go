@@ -119,6 +119,7 @@ func (a *applier) deleteExpiredRetained() (next int64, err error) {
 		}
 		if topic, err := topics.TopicFromKey(r[1:]); err == nil {
 			a.countRetained(topic, 0, 0)
+			a.noteRetained(topic, retainedOrigin{})
 		}
 		a.del(r)
 		if a.expiries == nil {
@@ -148,8 +149,10 @@ func (a *applier) putRetained(p session.Pos, m *session.Message) {
 	a.updateExpiryIndex(k, m)
 	a.countRetained(m.Topic, p, RetainedSize(m))
 	if len(m.Payload) == 0 {
+		a.noteRetained(m.Topic, retainedOrigin{})
 		a.del(k)
 		return
 	}
+	a.noteRetained(m.Topic, retainedOrigin{p, m.Publisher})
 	a.set(k, appendMessage(uint64Value(uint64(p)), m, nil))
 }

@@ -60,12 +60,12 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 		rec.User = c.User
 	}
 	rec.Expiry = c.Expiry
-	rec.ExpiresAt, rec.WillAt = 0, 0
-	rec.Will = c.Will
+	rec.ExpiresAt, rec.WillAt, rec.WillAfter, rec.Prefetch = 0, 0, 0, 0
+	rec.Will, rec.NewClient = c.Will, c.Will != nil && previous == nil && a.reached >= LevelV050
 	rec.Protocol, rec.Address = c.Protocol, c.Address
 	rec.Since = a.now
 	if a.hasShareWindows() {
-		rec.Window = c.Window
+		s.setWindow(c.Window)
 	}
 	if a.level >= LevelV040 {
 		rec.TokenRoles = c.TokenRoles
@@ -148,7 +148,7 @@ func (a *applier) setOwner(s *sess, o *owner) {
 	if !s.isPlaceholder() {
 		a.scheduleGroupsOf(s)
 	}
-	a.visible.wills.update(s)
+	a.indexWill(s)
 	a.countTenantConnection(s, -1)
 	if s.rec.Owner != "" {
 		a.countConnected(s.rec.Owner, -1)

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -33,13 +34,16 @@ func (a *applier) applyRelease(c *logpb.Release, r *Result) {
 	s.rec.Inflight = s.inflightAfterCursor(c.Inflight)
 	a.forgetUnsent(s, c.Unsent)
 	a.recordDisconnect(s, disconnectReasonOf(c), c)
-	a.setOffline(s, disconnectOptions{fireWill: c.Will, grace: c.Grace})
+	a.recordFailures(s, c)
+	a.setOffline(s, disconnectOptions{fireWill: c.Will, grace: c.Grace, aliveUntil: c.Applied})
 }
 
 // disconnectOptions says what happens to the will and the session when a connection ends.
 type disconnectOptions struct {
 	fireWill bool
 	grace    uint32 // seconds that a drained client has to reconnect before its will fires or its session ends
+	// aliveUntil is the last log index at which the client was connected, if that may be before the current entry.
+	aliveUntil uint64
 }
 
 // setOffline detaches s from its connection and starts the will delay and the session expiry, or ends a session
@@ -49,8 +53,12 @@ func (a *applier) setOffline(s *sess, d disconnectOptions) {
 	a.setOwner(s, nil)
 	rec.Since = a.now
 	a.recordDisconnectIndex(s)
-	if !d.fireWill {
+	a.returnSkipped(s, false)
+	if rec.NewClient, rec.Prefetch = false, 0; !d.fireWill {
 		rec.Will = nil
+	}
+	if rec.Will != nil && (d.grace > 0 || d.aliveUntil != 0) && a.reached >= LevelV050 {
+		rec.WillAfter = cmp.Or(d.aliveUntil, a.index)
 	}
 	expiry := max(rec.Expiry, d.grace)
 	if expiry == 0 {
@@ -77,6 +85,8 @@ func (a *applier) setOffline(s *sess, d disconnectOptions) {
 
 // endSession deletes s and everything stored for it. A pending will fires.
 func (a *applier) endSession(s *sess) {
+	a.returnSkipped(s, false)
+	a.reportSkippedQoS2(s)
 	a.receiptsOnSessionEnd(s)
 	a.dropQueuedQoS0(s)
 	a.fireWill(s)

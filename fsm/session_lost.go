@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -41,7 +42,7 @@ func (st *state) detachLostConnections() (detached []*sess) {
 		}
 		s.owner.Store(nil)
 		st.scheduleGroupsOf(s)
-		st.visible.wills.update(s)
+		st.indexWill(s)
 		st.lost.push(timer{at: s.disconnectRank(), client: s.client, epoch: o.epoch})
 		detached = append(detached, s)
 	}
@@ -85,7 +86,11 @@ func (a *applier) disconnectAfterNodeDown(s *sess) {
 	a.recordNodeLoss(s)
 	a.recordDisconnect(s, ReasonNodeDied, nil)
 	a.dropQueuedQoS0(s)
-	a.setOffline(s, disconnectOptions{fireWill: true})
+	aliveUntil := a.index
+	if m := a.members[s.rec.Owner]; m != nil {
+		aliveUntil = cmp.Or(m.rec.AliveUntil, aliveUntil)
+	}
+	a.setOffline(s, disconnectOptions{fireWill: true, aliveUntil: aliveUntil})
 }
 
 // catchUpSession records the pending disconnect and fires the overdue timers of the session that a command is about

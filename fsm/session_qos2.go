@@ -79,6 +79,7 @@ func (a *applier) applyOutbound(c *logpb.Outbound, r *Result) {
 		return
 	}
 	r.Found = make([]bool, len(c.Marks))
+	skipped := s.skipped
 	for i, m := range c.Marks {
 		p := session.Pos(m.Pos)
 		if p.Retained() {
@@ -89,15 +90,20 @@ func (a *applier) applyOutbound(c *logpb.Outbound, r *Result) {
 		if p <= s.cursorPos() && !a.acceptTrimmedOutState(s, m) {
 			continue
 		}
-		r.Found[i] = true
 		if m.Copy != 0 {
 			m = withCopyState(s.outbound[p], m)
+		}
+		if r.Found[i] = !isSkipped(m) || a.detachSkipped(s, m); !r.Found[i] {
+			continue
 		}
 		if session.OutState(m.State) == session.OutDone && p <= s.cursorPos() {
 			a.deleteOutState(s, p)
 			continue
 		}
 		a.putOutState(s, m)
+	}
+	if skipped+s.skipped > 0 {
+		a.scheduleGroupsOf(s)
 	}
 }
 
@@ -130,6 +136,7 @@ func (s *sess) setOutState(o *logpb.Out) {
 	if s.outbound == nil {
 		s.outbound = map[session.Pos]*logpb.Out{}
 	}
+	s.countSkipped(s.outbound[session.Pos(o.Pos)], o)
 	s.outbound[session.Pos(o.Pos)] = o
 }
 
@@ -140,6 +147,7 @@ func (a *applier) putOutState(s *sess, o *logpb.Out) {
 }
 
 func (a *applier) deleteOutState(s *sess, p session.Pos) {
+	s.countSkipped(s.outbound[p], nil)
 	delete(s.outbound, p)
 	a.del(outboundKey(s.client, p))
 }

@@ -32,6 +32,7 @@ type sess struct {
 	trimCache   queueStart    // used only by the Trimmer
 	willKey     uint64        // its key in connectedWills, 0 for none
 	device      *logpb.Device // the client's device record, or nil if that is not known
+	asNewClient *newClient    // its entry in state.newClients, or nil
 	// ledger is shared by the two sessions of a connector; nil for clients, and below LevelQueues.
 	ledger *ledger
 	// pickedAt is the position of the last message that a share group queued for the session when it was published.
@@ -43,6 +44,9 @@ type sess struct {
 	isMoved bool
 	// postponed counts the plans for which the Trimmer has left it due.
 	postponed uint8
+	// skipped counts the states in outbound for which isSkipped is true. isStuck is set while they fill its window.
+	skipped int32
+	isStuck atomic.Bool
 	// countsForUser is set while its connection is in deviceIndex.userConnections.
 	countsForUser bool
 }

@@ -17,8 +17,11 @@ import (
 
 // fireWill publishes the will of s, if it has one, and clears it so that it fires only once.
 func (a *applier) fireWill(s *sess) {
-	w := s.rec.Will
-	s.rec.Will, s.rec.WillAt = nil, 0
+	w, after := s.rec.Will, s.rec.WillAfter
+	s.rec.Will, s.rec.WillAt, s.rec.WillAfter = nil, 0, 0
+	if w != nil && after != 0 {
+		w = a.reviseDelayedWill(s, w, after)
+	}
 	if w != nil {
 		a.publishWill(s.rec.Client, s.rec.User, w)
 	}
@@ -113,7 +116,7 @@ func willHash(topic string, payload []byte) uint64 {
 	return binary.BigEndian.Uint64(sum[:]) | 1
 }
 
-// update counts or uncounts the will of s. It is called whenever s gains or loses its connection.
+// update counts or uncounts the will of s, and sets its willKey.
 func (w *connectedWills) update(s *sess) {
 	was := s.willKey
 	if s.willKey = 0; s.rec.Will != nil && s.owner.Load() != nil {

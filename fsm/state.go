@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/google/btree"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
@@ -82,8 +83,10 @@ type state struct {
 
 	timers timers
 	// lost queues the lost connections for their disconnect. The at of each is its disconnectRank, not a time.
-	lost     timers
-	stepSize int // the constant, or Config.StepSize
+	lost timers
+	// newClients indexes the connections that may be the return of a client whose will is delayed.
+	newClients *btree.BTreeG[*newClient]
+	stepSize   int // the constant, or Config.StepSize
 	// retainedDue is at or before the cluster time of the next expiry of a retained message; 0 for none.
 	retainedDue int64
 	stored      *queueTotals
@@ -140,20 +143,21 @@ func (st *state) matchTopic(t *topics.Topic[topicMatch]) (plain []*filter, share
 // visibleState is the part of the state that other goroutines read without the apply lock. Each field is
 // either safe for concurrent use or replaced through updateVisible.
 type visibleState struct {
-	plain       *topics.Trie[*filter]
-	shared      *topics.Trie[[]*group] // by topic filter; the slices are never changed in place
-	sessions    *sync.Map              // client -> *sess
-	members     []*logpb.Member
-	level       uint32    // as in state
-	certs       *sync.Map // serial -> *logpb.Cert
-	bans        *auth.Bans
-	reached     uint32
-	secrets     map[string][]byte // never changed in place
-	wallOffsets []wallOffset      // likewise
-	apiTokens   *sync.Map         // id -> *logpb.ApiToken
-	limits      Limits
-	stored      *queueTotals
-	wills       *connectedWills
+	plain          *topics.Trie[*filter]
+	shared         *topics.Trie[[]*group] // by topic filter; the slices are never changed in place
+	sessions       *sync.Map              // client -> *sess
+	members        []*logpb.Member
+	level          uint32    // as in state
+	certs          *sync.Map // serial -> *logpb.Cert
+	bans           *auth.Bans
+	reached        uint32
+	secrets        map[string][]byte // never changed in place
+	wallOffsets    []wallOffset      // likewise
+	apiTokens      *sync.Map         // id -> *logpb.ApiToken
+	limits         Limits
+	stored         *queueTotals
+	wills          *connectedWills
+	noTopicAliases bool // see SettingNoTopicAliases
 
 	connectors map[string]*logpb.Connector // never changed in place
 	// connectorQoS0 maps a filter to the connector sessions that queue its QoS 0 messages; nil if none do.
@@ -186,6 +190,7 @@ func newState(node string) *state {
 		clientLogins:  map[string]map[string]*logpb.User{},
 		formerUsers:   map[string]string{},
 		pendingGroups: map[string]int64{},
+		newClients:    newClientIndex(),
 		usage:         map[string][]*logpb.UsageDay{},
 
 		node:        node,

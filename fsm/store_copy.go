@@ -121,6 +121,10 @@ func (c *Contents) checkAndCount(k, v []byte) error {
 	switch rec := rec.(type) {
 	case *logpb.Session:
 		return c.countSession(string(k[1:]), rec)
+	case *logpb.Out:
+		if rec.Qos1 { // It is a skipped message, and holds that.
+			c.Sending, c.Messages = c.Sending-1, c.Messages+1
+		}
 	case *logpb.SessionSubscription:
 		_, filter, _ := cutClient(string(k[1:]))
 		if rec.Subscription.GetFilter() != filter {

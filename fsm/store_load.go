@@ -117,7 +117,7 @@ func (st *state) loadSession(client string, r *logpb.Session) {
 		s.owner.Store(&owner{node: r.Owner, incarnation: r.OwnerIncarnation, epoch: r.Epoch, address: r.Address})
 		st.countConnected(r.Owner, 1)
 		st.countUserConnection(s)
-		st.visible.wills.update(s)
+		st.indexWill(s)
 	}
 	st.addSession(s)
 	if r.Owner == "" {

@@ -152,7 +152,7 @@ func (s *Store) UnderWay(client string) (sending, receiving int) {
 	}
 	for _, out := range o.outbound {
 		for _, state := range copyStates(out) {
-			if session.OutState(state.State) != session.OutDone {
+			if session.OutState(state.State) != session.OutDone && !state.Qos1 {
 				sending++
 			}
 		}

@@ -130,7 +130,7 @@ func (v *view) readMessages(dst []Queued, limit int) (_ []Queued, err error) {
 		if err := proto.Unmarshal(it.Value(), m); err != nil {
 			return dst, err
 		}
-		q.Message = messageOf(m)
+		q.Message, q.Failure = messageOf(m), m.Failure
 		dst = append(dst, q)
 		limit--
 		size += q.Message.Size()
@@ -224,6 +224,7 @@ type Queued struct {
 	Message *session.Message
 	// Subscriptions are the session's one or more subscriptions that match the message, also those of QoS 0.
 	Subscriptions []session.Subscription
+	Failure       *logpb.Failure // nil unless members of a share group have failed on it
 }
 
 // View is a read-only snapshot of the queued and retained messages. It is not safe for concurrent use, and it

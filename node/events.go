@@ -26,6 +26,10 @@ func (n *Node) dispatchEvents(events []fsm.Event) {
 			n.broker.Apply(e)
 		case fsm.EventShareDropped:
 			n.queues.countShareDrop(e.Client, int(e.Number))
+		case fsm.EventShareFailed:
+			n.queues.noteShareFailure(problems.ShareFailed, &e)
+		case fsm.EventShareRefused:
+			n.queues.noteShareFailure(problems.ShareRefused, &e)
 		case fsm.EventDelayedLate:
 			n.queues.countDelayedDrop(problems.DelayedLate, e.Message)
 		case fsm.EventDelayedDenied:

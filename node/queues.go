@@ -89,6 +89,14 @@ func (q *queueLimiter) countShareDrop(filter string, count int) {
 	})
 }
 
+// noteShareFailure notes that a message of a share group was taken from its workers.
+func (q *queueLimiter) noteShareFailure(reason string, e *fsm.Event) {
+	q.noteDrop(problems.Report{
+		Reason: reason, Client: e.Client, Detail: []any{"topic", e.Message.Topic, "publisher", e.Message.Publisher},
+		More: []any{"group", e.Client, "attempts", e.Number}, Line: "the members of a share group have failed on a message",
+	})
+}
+
 // countDelayedDrop notes that a delayed message was dropped when it was due.
 func (q *queueLimiter) countDelayedDrop(reason string, m *session.Message) {
 	q.noteDrop(problems.Report{
@@ -96,7 +104,7 @@ func (q *queueLimiter) countDelayedDrop(reason string, m *session.Message) {
 	})
 }
 
-// noteDrop notes, on the leader, that apply has dropped messages. It runs on the apply goroutine, which must not write
+// noteDrop notes, on the leader, that apply has dropped messages, or none if Count is 0. It runs on the apply goroutine, which must not write
 // to the server log, so reportDrops does that later.
 func (q *queueLimiter) noteDrop(r problems.Report) {
 	if q.n.consensus.IsLeader() {
@@ -112,8 +120,10 @@ func (q *queueLimiter) reportDrops() {
 	q.drops = nil
 	q.mu.Unlock()
 	for _, r := range reports {
-		q.total.Add(int64(r.Count))
-		q.dropped.WithLabelValues(r.Reason).Add(float64(r.Count))
+		if r.Count > 0 {
+			q.total.Add(int64(r.Count))
+			q.dropped.WithLabelValues(r.Reason).Add(float64(r.Count))
+		}
 		q.n.problems.Record(r)
 	}
 }

@@ -13,14 +13,16 @@ import (
 
 // leaseHolder is the leader's record of the lease of one incarnation (run) of a node.
 type leaseHolder struct {
-	incarnation uint64
-	nonce       string
+	incarnation  uint64
+	nonce, store string
 	// renewedAt is the time of the last grant, or when this leader first saw the incarnation.
 	renewedAt time.Duration
 	granted   bool          // by this leader
 	grace     time.Duration // see progressJudge.graceOf; as at the last grant
 	applied   uint64
 	lag       applyLag
+	// aliveUntil is the last Raft index that it stored while its renewals came in time. See logpb.NodeDown.
+	aliveUntil uint64
 	// endedAt is when the leader decided that the incarnation is over, or 0. It grants it no lease after that.
 	endedAt time.Duration
 	empty   bool // it has no clients
@@ -90,7 +92,9 @@ func (g *leaseGranter) syncHolders() {
 		}
 		seen[m.Node] = true
 		if h := g.holders[m.Node]; h == nil || h.incarnation != m.Incarnation {
-			g.holders[m.Node] = &leaseHolder{incarnation: m.Incarnation, nonce: m.Nonce, renewedAt: now}
+			g.holders[m.Node] = &leaseHolder{
+				incarnation: m.Incarnation, nonce: m.Nonce, store: m.Store, renewedAt: now, aliveUntil: g.c.deps.State.AppliedIndex(),
+			}
 		}
 	}
 	for node := range g.holders {
@@ -146,12 +150,15 @@ func (g *leaseGranter) expireLeases(lead *leadership, now, sinceLastPoll time.Du
 			// This process was paused, and requests may be waiting unread, so that time counts against no node.
 			h.renewedAt += sinceLastPoll
 		}
+		if now-h.renewedAt <= g.c.cfg.renewInterval() {
+			h.aliveUntil = max(h.aliveUntil, h.applied, g.c.trans.storedIndex(serverID(node, h.store), lead.term))
+		}
 		if now-h.renewedAt <= g.c.cfg.Lease+g.c.cfg.leaseMargin()+h.grace {
 			continue
 		}
 		if h.endedAt == 0 || now-h.endedAt > g.c.cfg.Lease {
 			h.endedAt = now
-			down = append(down, &logpb.NodeDown{Node: node, Incarnation: h.incarnation})
+			down = append(down, &logpb.NodeDown{Node: node, Incarnation: h.incarnation, AliveUntil: h.aliveUntil})
 		}
 	}
 	g.mu.Unlock()
@@ -274,6 +281,10 @@ func (g *leaseGranter) proposeNodeUp(ctx context.Context, lead *leadership, node
 	}
 	done := make(chan struct{})
 	g.pendingUp[key] = done
+	up := &logpb.NodeUp{Node: node, Store: r.Store, Nonce: r.Nonce, Level: r.Level, Version: r.Version}
+	if h := g.holders[node]; h != nil {
+		up.AliveUntil = h.aliveUntil
+	}
 	g.mu.Unlock()
 	defer func() {
 		g.mu.Lock()
@@ -281,9 +292,7 @@ func (g *leaseGranter) proposeNodeUp(ctx context.Context, lead *leadership, node
 		g.mu.Unlock()
 		close(done)
 	}()
-	return g.c.proposeEntry(lead, &logpb.Entry{Command: &logpb.Entry_NodeUp{NodeUp: &logpb.NodeUp{
-		Node: node, Store: r.Store, Nonce: r.Nonce, Level: r.Level, Version: r.Version,
-	}}})
+	return g.c.proposeEntry(lead, &logpb.Entry{Command: &logpb.Entry_NodeUp{NodeUp: up}})
 }
 
 // verifyRound is one call of confirmLeadership, whose result several lease requests share.

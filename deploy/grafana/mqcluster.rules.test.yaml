@@ -256,6 +256,14 @@ tests:
       - {expr: 'count(ALERTS{alertname="MqclusterConnectorLoses",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
       - {expr: 'count(ALERTS{alertname="MqclusterConnectorRefuses",alertstate="firing"})', eval_time: 10m, exp_samples: [{labels: '{}', value: 1}]}
 
+  # One of two share groups has set a message aside.
+  - interval: 1m
+    input_series:
+      - {series: 'mqcluster_share_refused_messages{instance="a",group="billing"}', values: '0x2 1x4'}
+      - {series: 'mqcluster_share_refused_messages{instance="a",group="archive"}', values: '0x6'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="MqclusterShareRefuses",alertstate="firing"})', eval_time: 5m, exp_samples: [{labels: '{}', value: 1}]}
+
   # One node cannot ask a source for a minute, another from then on.
   - interval: 1m
     input_series:

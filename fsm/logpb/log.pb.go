@@ -347,6 +347,7 @@ type NodeUp struct {
 	Nonce         string `protobuf:"bytes,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	Level         uint32 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`
 	Version       string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
+	AliveUntil    uint64 `protobuf:"varint,6,opt,name=alive_until,json=aliveUntil,proto3" json:"alive_until,omitempty"` // as in NodeDown, if this ends an incarnation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -416,11 +417,19 @@ func (x *NodeUp) GetVersion() string {
 	return ""
 }
 
+func (x *NodeUp) GetAliveUntil() uint64 {
+	if x != nil {
+		return x.AliveUntil
+	}
+	return 0
+}
+
 // NodeDown ends the incarnation of a node whose lease has expired.
 type NodeDown struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	AliveUntil    uint64                 `protobuf:"varint,3,opt,name=alive_until,json=aliveUntil,proto3" json:"alive_until,omitempty"` // the last log index at which the incarnation is known to have served its clients
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -469,6 +478,13 @@ func (x *NodeDown) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *NodeDown) GetAliveUntil() uint64 {
+	if x != nil {
+		return x.AliveUntil
+	}
+	return 0
+}
+
 // Item is one command of a client or of an operator.
 type Item struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -482,6 +498,7 @@ type Item struct {
 	//	*Item_Progress
 	//	*Item_Rel
 	//	*Item_Outbound
+	//	*Item_ShareReturn
 	//	*Item_UserPut
 	//	*Item_UserRemove
 	//	*Item_AclPut
@@ -515,6 +532,7 @@ type Item struct {
 	//	*Item_SharePut
 	//	*Item_DelayedPut
 	//	*Item_DelayedCancel
+	//	*Item_ShareSettle
 	//	*Item_HistoryPut
 	//	*Item_HistoryRemove
 	//	*Item_HistorySeal
@@ -648,6 +666,15 @@ func (x *Item) GetOutbound() *Outbound {
 	if x != nil {
 		if x, ok := x.Kind.(*Item_Outbound); ok {
 			return x.Outbound
+		}
+	}
+	return nil
+}
+
+func (x *Item) GetShareReturn() *ShareReturn {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_ShareReturn); ok {
+			return x.ShareReturn
 		}
 	}
 	return nil
@@ -950,6 +977,15 @@ func (x *Item) GetDelayedCancel() *DelayedCancel {
 	return nil
 }
 
+func (x *Item) GetShareSettle() *ShareSettle {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_ShareSettle); ok {
+			return x.ShareSettle
+		}
+	}
+	return nil
+}
+
 func (x *Item) GetHistoryPut() *HistoryPut {
 	if x != nil {
 		if x, ok := x.Kind.(*Item_HistoryPut); ok {
@@ -1169,6 +1205,10 @@ type Item_Outbound struct {
 	Outbound *Outbound `protobuf:"bytes,8,opt,name=outbound,proto3,oneof"`
 }
 
+type Item_ShareReturn struct {
+	ShareReturn *ShareReturn `protobuf:"bytes,9,opt,name=share_return,json=shareReturn,proto3,oneof"`
+}
+
 type Item_UserPut struct {
 	UserPut *UserPut `protobuf:"bytes,20,opt,name=user_put,json=userPut,proto3,oneof"`
 }
@@ -1301,6 +1341,10 @@ type Item_DelayedCancel struct {
 	DelayedCancel *DelayedCancel `protobuf:"bytes,62,opt,name=delayed_cancel,json=delayedCancel,proto3,oneof"`
 }
 
+type Item_ShareSettle struct {
+	ShareSettle *ShareSettle `protobuf:"bytes,63,opt,name=share_settle,json=shareSettle,proto3,oneof"`
+}
+
 type Item_HistoryPut struct {
 	HistoryPut *HistoryPut `protobuf:"bytes,100,opt,name=history_put,json=historyPut,proto3,oneof"`
 }
@@ -1389,6 +1433,8 @@ func (*Item_Rel) isItem_Kind() {}
 
 func (*Item_Outbound) isItem_Kind() {}
 
+func (*Item_ShareReturn) isItem_Kind() {}
+
 func (*Item_UserPut) isItem_Kind() {}
 
 func (*Item_UserRemove) isItem_Kind() {}
@@ -1454,6 +1500,8 @@ func (*Item_SharePut) isItem_Kind() {}
 func (*Item_DelayedPut) isItem_Kind() {}
 
 func (*Item_DelayedCancel) isItem_Kind() {}
+
+func (*Item_ShareSettle) isItem_Kind() {}
 
 func (*Item_HistoryPut) isItem_Kind() {}
 
@@ -2004,10 +2052,15 @@ type Release struct {
 	Playbacks []*PlaybackProgress `protobuf:"bytes,130,rep,name=playbacks,proto3" json:"playbacks,omitempty"`
 	// From level 17: why the connection ended (an fsm.DisconnectReason), a human-readable detail, and how long
 	// before the end the client's last packet arrived.
-	Reason        uint32         `protobuf:"varint,150,opt,name=reason,proto3" json:"reason,omitempty"`
-	Detail        string         `protobuf:"bytes,151,opt,name=detail,proto3" json:"detail,omitempty"`
-	QuietMs       uint64         `protobuf:"varint,152,opt,name=quiet_ms,json=quietMs,proto3" json:"quiet_ms,omitempty"`
-	Receipts      *ReceiptReport `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"` // present while any history keeps receipts
+	Reason   uint32         `protobuf:"varint,150,opt,name=reason,proto3" json:"reason,omitempty"`
+	Detail   string         `protobuf:"bytes,151,opt,name=detail,proto3" json:"detail,omitempty"`
+	QuietMs  uint64         `protobuf:"varint,152,opt,name=quiet_ms,json=quietMs,proto3" json:"quiet_ms,omitempty"`
+	Receipts *ReceiptReport `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"` // present while any history keeps receipts
+	// From level 21: the oldest message of a share group that was sent and not acknowledged, and last_job as in
+	// SessionProgress.
+	UnfinishedJob uint64 `protobuf:"varint,11,opt,name=unfinished_job,json=unfinishedJob,proto3" json:"unfinished_job,omitempty"`
+	LastJob       uint64 `protobuf:"varint,12,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
+	Applied       uint64 `protobuf:"varint,13,opt,name=applied,proto3" json:"applied,omitempty"` // with grace: the log index that the node had applied when the connection ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2145,6 +2198,27 @@ func (x *Release) GetReceipts() *ReceiptReport {
 		return x.Receipts
 	}
 	return nil
+}
+
+func (x *Release) GetUnfinishedJob() uint64 {
+	if x != nil {
+		return x.UnfinishedJob
+	}
+	return 0
+}
+
+func (x *Release) GetLastJob() uint64 {
+	if x != nil {
+		return x.LastJob
+	}
+	return 0
+}
+
+func (x *Release) GetApplied() uint64 {
+	if x != nil {
+		return x.Applied
+	}
+	return 0
 }
 
 type Inflight struct {
@@ -2489,11 +2563,15 @@ type SessionProgress struct {
 	Window       uint32   `protobuf:"varint,7,opt,name=window,proto3" json:"window,omitempty"`
 	// From level 20: shared subscriptions that get no messages until the next claim, because the ACL rules deny them.
 	// The connection has sent none of their messages.
-	Suspend       []string            `protobuf:"bytes,8,rep,name=suspend,proto3" json:"suspend,omitempty"`
-	Busy          bool                `protobuf:"varint,9,opt,name=busy,proto3" json:"busy,omitempty"` // messages may be waiting for this report, so it is sent without delay; apply ignores it
-	Playbacks     []*PlaybackProgress `protobuf:"bytes,130,rep,name=playbacks,proto3" json:"playbacks,omitempty"`
-	Receipts      *ReceiptReport      `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"`
-	Note          *ReceiptNote        `protobuf:"bytes,171,opt,name=note,proto3" json:"note,omitempty"`
+	Suspend   []string            `protobuf:"bytes,8,rep,name=suspend,proto3" json:"suspend,omitempty"`
+	Busy      bool                `protobuf:"varint,9,opt,name=busy,proto3" json:"busy,omitempty"` // messages may be waiting for this report, so it is sent without delay; apply ignores it
+	Playbacks []*PlaybackProgress `protobuf:"bytes,130,rep,name=playbacks,proto3" json:"playbacks,omitempty"`
+	Receipts  *ReceiptReport      `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"`
+	Note      *ReceiptNote        `protobuf:"bytes,171,opt,name=note,proto3" json:"note,omitempty"`
+	// For a member of a share group, from level 21: how many messages it is given beyond its window, and the position
+	// of the newest one that it has acknowledged.
+	Prefetch      uint32 `protobuf:"varint,10,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
+	LastJob       uint64 `protobuf:"varint,11,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2610,6 +2688,20 @@ func (x *SessionProgress) GetNote() *ReceiptNote {
 		return x.Note
 	}
 	return nil
+}
+
+func (x *SessionProgress) GetPrefetch() uint32 {
+	if x != nil {
+		return x.Prefetch
+	}
+	return 0
+}
+
+func (x *SessionProgress) GetLastJob() uint64 {
+	if x != nil {
+		return x.LastJob
+	}
+	return 0
 }
 
 // Replayed reports how far the retained messages of a subscription have been acknowledged: see Replay.
@@ -2813,7 +2905,12 @@ type Out struct {
 	// If the session gets one copy of the message for each subscription identifier: that identifier plus 1 (level 20).
 	Copy uint32 `protobuf:"varint,5,opt,name=copy,proto3" json:"copy,omitempty"`
 	// Only in the stored record of such a message: the states of its copies. state is then the lowest of them.
-	Copies        []*Out `protobuf:"bytes,6,rep,name=copies,proto3" json:"copies,omitempty"`
+	Copies []*Out `protobuf:"bytes,6,rep,name=copies,proto3" json:"copies,omitempty"`
+	// From level 21: the client has skipped the acknowledgement, so the cursor may pass the message.
+	Skipped bool `protobuf:"varint,7,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Qos1    bool `protobuf:"varint,8,opt,name=qos1,proto3" json:"qos1,omitempty"` // only a skipped message has a state at QoS 1
+	// Only in the stored record of a skipped message: its shared subscription, if it came through one.
+	Share         string `protobuf:"bytes,9,opt,name=share,proto3" json:"share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2888,6 +2985,27 @@ func (x *Out) GetCopies() []*Out {
 		return x.Copies
 	}
 	return nil
+}
+
+func (x *Out) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
+}
+
+func (x *Out) GetQos1() bool {
+	if x != nil {
+		return x.Qos1
+	}
+	return false
+}
+
+func (x *Out) GetShare() string {
+	if x != nil {
+		return x.Share
+	}
+	return ""
 }
 
 type UserPut struct {
@@ -5108,6 +5226,243 @@ func (x *SharePut) GetStrategy() string {
 	return ""
 }
 
+// ShareReturn gives the messages that a member holds after a position back to its share groups, and ends its prefetch.
+// Its connection has sent none of them, and sends none until it has the result.
+type ShareReturn struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	After         uint64                 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShareReturn) Reset() {
+	*x = ShareReturn{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShareReturn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShareReturn) ProtoMessage() {}
+
+func (x *ShareReturn) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShareReturn.ProtoReflect.Descriptor instead.
+func (*ShareReturn) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *ShareReturn) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *ShareReturn) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ShareReturn) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+// ShareSettle retries or discards some of the failed messages of the share groups with a name. It is repeated until
+// it finds none.
+type ShareSettle struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The positions of the first and the last message.
+	From          uint64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	Retry         bool   `protobuf:"varint,4,opt,name=retry,proto3" json:"retry,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShareSettle) Reset() {
+	*x = ShareSettle{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShareSettle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShareSettle) ProtoMessage() {}
+
+func (x *ShareSettle) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShareSettle.ProtoReflect.Descriptor instead.
+func (*ShareSettle) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *ShareSettle) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ShareSettle) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *ShareSettle) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *ShareSettle) GetRetry() bool {
+	if x != nil {
+		return x.Retry
+	}
+	return false
+}
+
+// Failure describes the attempts of a share group's members to process one message.
+type Failure struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Attempts uint32                 `protobuf:"varint,1,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	// The attempts by a member that had completed another job since the attempt before.
+	Confirmed uint32 `protobuf:"varint,2,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	// The last attempt: its position in the log, its cluster time in ms, and its member.
+	At        uint64 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`
+	Stamp     int64  `protobuf:"varint,4,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	Client    string `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`
+	Unordered bool   `protobuf:"varint,6,opt,name=unordered,proto3" json:"unordered,omitempty"` // later messages of its partition do not wait for it
+	Pos       uint64 `protobuf:"varint,7,opt,name=pos,proto3" json:"pos,omitempty"`             // only in a Session: the position of the message
+	// Only in a placeholder's Session: the cluster time in ms before which the message goes to no member.
+	RetryAt       int64 `protobuf:"varint,8,opt,name=retry_at,json=retryAt,proto3" json:"retry_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Failure) Reset() {
+	*x = Failure{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Failure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Failure) ProtoMessage() {}
+
+func (x *Failure) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Failure.ProtoReflect.Descriptor instead.
+func (*Failure) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *Failure) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *Failure) GetConfirmed() uint32 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
+}
+
+func (x *Failure) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Failure) GetStamp() int64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *Failure) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *Failure) GetUnordered() bool {
+	if x != nil {
+		return x.Unordered
+	}
+	return false
+}
+
+func (x *Failure) GetPos() uint64 {
+	if x != nil {
+		return x.Pos
+	}
+	return 0
+}
+
+func (x *Failure) GetRetryAt() int64 {
+	if x != nil {
+		return x.RetryAt
+	}
+	return 0
+}
+
 // SessionEnd deletes a session at an operator's request.
 type SessionEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5118,7 +5473,7 @@ type SessionEnd struct {
 
 func (x *SessionEnd) Reset() {
 	*x = SessionEnd{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5130,7 +5485,7 @@ func (x *SessionEnd) String() string {
 func (*SessionEnd) ProtoMessage() {}
 
 func (x *SessionEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5143,7 +5498,7 @@ func (x *SessionEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnd.ProtoReflect.Descriptor instead.
 func (*SessionEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SessionEnd) GetClient() string {
@@ -5179,7 +5534,7 @@ type SessionPut struct {
 
 func (x *SessionPut) Reset() {
 	*x = SessionPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5191,7 +5546,7 @@ func (x *SessionPut) String() string {
 func (*SessionPut) ProtoMessage() {}
 
 func (x *SessionPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5204,7 +5559,7 @@ func (x *SessionPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPut.ProtoReflect.Descriptor instead.
 func (*SessionPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SessionPut) GetClient() string {
@@ -5297,7 +5652,7 @@ type Deposit struct {
 
 func (x *Deposit) Reset() {
 	*x = Deposit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5309,7 +5664,7 @@ func (x *Deposit) String() string {
 func (*Deposit) ProtoMessage() {}
 
 func (x *Deposit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5322,7 +5677,7 @@ func (x *Deposit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deposit.ProtoReflect.Descriptor instead.
 func (*Deposit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Deposit) GetTopic() string {
@@ -5410,7 +5765,7 @@ type ApiTokenPut struct {
 
 func (x *ApiTokenPut) Reset() {
 	*x = ApiTokenPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5422,7 +5777,7 @@ func (x *ApiTokenPut) String() string {
 func (*ApiTokenPut) ProtoMessage() {}
 
 func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5435,7 +5790,7 @@ func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenPut.ProtoReflect.Descriptor instead.
 func (*ApiTokenPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ApiTokenPut) GetId() string {
@@ -5489,7 +5844,7 @@ type ApiTokenRemove struct {
 
 func (x *ApiTokenRemove) Reset() {
 	*x = ApiTokenRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5501,7 +5856,7 @@ func (x *ApiTokenRemove) String() string {
 func (*ApiTokenRemove) ProtoMessage() {}
 
 func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5514,7 +5869,7 @@ func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenRemove.ProtoReflect.Descriptor instead.
 func (*ApiTokenRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ApiTokenRemove) GetId() string {
@@ -5539,7 +5894,7 @@ type Login struct {
 
 func (x *Login) Reset() {
 	*x = Login{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5551,7 +5906,7 @@ func (x *Login) String() string {
 func (*Login) ProtoMessage() {}
 
 func (x *Login) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5564,7 +5919,7 @@ func (x *Login) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Login.ProtoReflect.Descriptor instead.
 func (*Login) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Login) GetVia() string {
@@ -5620,7 +5975,7 @@ type LoginRenew struct {
 
 func (x *LoginRenew) Reset() {
 	*x = LoginRenew{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5632,7 +5987,7 @@ func (x *LoginRenew) String() string {
 func (*LoginRenew) ProtoMessage() {}
 
 func (x *LoginRenew) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5645,7 +6000,7 @@ func (x *LoginRenew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRenew.ProtoReflect.Descriptor instead.
 func (*LoginRenew) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LoginRenew) GetId() string {
@@ -5681,7 +6036,7 @@ type AdminPublish struct {
 
 func (x *AdminPublish) Reset() {
 	*x = AdminPublish{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5693,7 +6048,7 @@ func (x *AdminPublish) String() string {
 func (*AdminPublish) ProtoMessage() {}
 
 func (x *AdminPublish) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5706,7 +6061,7 @@ func (x *AdminPublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminPublish.ProtoReflect.Descriptor instead.
 func (*AdminPublish) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *AdminPublish) GetTopic() string {
@@ -5797,7 +6152,7 @@ type ConnectorPut struct {
 
 func (x *ConnectorPut) Reset() {
 	*x = ConnectorPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5809,7 +6164,7 @@ func (x *ConnectorPut) String() string {
 func (*ConnectorPut) ProtoMessage() {}
 
 func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5822,7 +6177,7 @@ func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorPut.ProtoReflect.Descriptor instead.
 func (*ConnectorPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ConnectorPut) GetName() string {
@@ -5904,7 +6259,7 @@ type ConnectorRemove struct {
 
 func (x *ConnectorRemove) Reset() {
 	*x = ConnectorRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5916,7 +6271,7 @@ func (x *ConnectorRemove) String() string {
 func (*ConnectorRemove) ProtoMessage() {}
 
 func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5929,7 +6284,7 @@ func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorRemove.ProtoReflect.Descriptor instead.
 func (*ConnectorRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ConnectorRemove) GetName() string {
@@ -5960,7 +6315,7 @@ type ConnectorNote struct {
 
 func (x *ConnectorNote) Reset() {
 	*x = ConnectorNote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5972,7 +6327,7 @@ func (x *ConnectorNote) String() string {
 func (*ConnectorNote) ProtoMessage() {}
 
 func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5985,7 +6340,7 @@ func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorNote.ProtoReflect.Descriptor instead.
 func (*ConnectorNote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ConnectorNote) GetName() string {
@@ -6071,7 +6426,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6083,7 +6438,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6096,7 +6451,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Settlement) GetEpoch() uint64 {
@@ -6159,7 +6514,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6171,7 +6526,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6184,7 +6539,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Rejection) GetAt() uint64 {
@@ -6214,7 +6569,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6226,7 +6581,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6239,7 +6594,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Retry) GetAt() uint64 {
@@ -6277,7 +6632,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6289,7 +6644,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6302,7 +6657,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Remote) GetCluster() string {
@@ -6349,7 +6704,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6361,7 +6716,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6374,7 +6729,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Trim) GetReason() uint32 {
@@ -6417,7 +6772,7 @@ type SessionTrim struct {
 
 func (x *SessionTrim) Reset() {
 	*x = SessionTrim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6429,7 +6784,7 @@ func (x *SessionTrim) String() string {
 func (*SessionTrim) ProtoMessage() {}
 
 func (x *SessionTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6442,7 +6797,7 @@ func (x *SessionTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionTrim.ProtoReflect.Descriptor instead.
 func (*SessionTrim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SessionTrim) GetClient() string {
@@ -6480,13 +6835,14 @@ type Message struct {
 	Filters       []uint64 `protobuf:"varint,9,rep,packed,name=filters,proto3" json:"filters,omitempty"`
 	Receipt       uint64   `protobuf:"varint,10,opt,name=receipt,proto3" json:"receipt,omitempty"`   // session.Message.Receipt
 	Deadline      int64    `protobuf:"varint,11,opt,name=deadline,proto3" json:"deadline,omitempty"` // session.Message.Deadline
+	Failure       *Failure `protobuf:"bytes,12,opt,name=failure,proto3" json:"failure,omitempty"`    // for a queued message of a share group, from level 21
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6498,7 +6854,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6511,7 +6867,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Message) GetTopic() string {
@@ -6591,6 +6947,13 @@ func (x *Message) GetDeadline() int64 {
 	return 0
 }
 
+func (x *Message) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 type Session struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Client           string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
@@ -6613,19 +6976,27 @@ type Session struct {
 	Since   int64  `protobuf:"varint,17,opt,name=since,proto3" json:"since,omitempty"` // cluster time of the last claim or release
 	// The ranges in which QoS 0 messages were queued (setting queue.qos0) and may not have been sent yet. Only the
 	// last one may be open.
-	Zero          []*Span            `protobuf:"bytes,18,rep,name=zero,proto3" json:"zero,omitempty"`
-	Deposits      uint32             `protobuf:"varint,19,opt,name=deposits,proto3" json:"deposits,omitempty"`                      // the number of messages that SessionPut imported
-	Left          uint64             `protobuf:"varint,20,opt,name=left,proto3" json:"left,omitempty"`                              // log index at which the last connection ended, 0 if none has
-	Window        uint32             `protobuf:"varint,21,opt,name=window,proto3" json:"window,omitempty"`                          // Claim.window of the last connection
-	TokenRoles    []string           `protobuf:"bytes,22,rep,name=token_roles,json=tokenRoles,proto3" json:"token_roles,omitempty"` // Claim.token_roles of the last connection
-	Receipts      *ReceiptConnection `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"`
+	Zero       []*Span            `protobuf:"bytes,18,rep,name=zero,proto3" json:"zero,omitempty"`
+	Deposits   uint32             `protobuf:"varint,19,opt,name=deposits,proto3" json:"deposits,omitempty"`                      // the number of messages that SessionPut imported
+	Left       uint64             `protobuf:"varint,20,opt,name=left,proto3" json:"left,omitempty"`                              // log index at which the last connection ended, 0 if none has
+	Window     uint32             `protobuf:"varint,21,opt,name=window,proto3" json:"window,omitempty"`                          // Claim.window of the last connection
+	TokenRoles []string           `protobuf:"bytes,22,rep,name=token_roles,json=tokenRoles,proto3" json:"token_roles,omitempty"` // Claim.token_roles of the last connection
+	Receipts   *ReceiptConnection `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"`
+	// The rest is stored from level 21.
+	Prefetch uint32   `protobuf:"varint,23,opt,name=prefetch,proto3" json:"prefetch,omitempty"`              // as in SessionProgress
+	LastJob  uint64   `protobuf:"varint,24,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"` // likewise, of any connection
+	Failure  *Failure `protobuf:"bytes,25,opt,name=failure,proto3" json:"failure,omitempty"`                 // of a message that the session still holds
+	// If the end of a node or a drain has delayed the will: the last log index at which its client was surely connected.
+	WillAfter uint64 `protobuf:"varint,26,opt,name=will_after,json=willAfter,proto3" json:"will_after,omitempty"`
+	// The connection did not find a session, and has not been taken for the return of a client with another ID.
+	NewClient     bool `protobuf:"varint,27,opt,name=new_client,json=newClient,proto3" json:"new_client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6637,7 +7008,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6650,7 +7021,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Session) GetClient() string {
@@ -6814,6 +7185,41 @@ func (x *Session) GetReceipts() *ReceiptConnection {
 	return nil
 }
 
+func (x *Session) GetPrefetch() uint32 {
+	if x != nil {
+		return x.Prefetch
+	}
+	return 0
+}
+
+func (x *Session) GetLastJob() uint64 {
+	if x != nil {
+		return x.LastJob
+	}
+	return 0
+}
+
+func (x *Session) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *Session) GetWillAfter() uint64 {
+	if x != nil {
+		return x.WillAfter
+	}
+	return 0
+}
+
+func (x *Session) GetNewClient() bool {
+	if x != nil {
+		return x.NewClient
+	}
+	return false
+}
+
 // Former is the pending will of a connection that was taken over, until its node reports how it ended.
 type Former struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -6833,7 +7239,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6845,7 +7251,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6858,7 +7264,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Former) GetClient() string {
@@ -6928,7 +7334,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6940,7 +7346,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6953,7 +7359,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Span) GetFrom() uint64 {
@@ -6990,7 +7396,7 @@ type SessionSubscription struct {
 
 func (x *SessionSubscription) Reset() {
 	*x = SessionSubscription{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7002,7 +7408,7 @@ func (x *SessionSubscription) String() string {
 func (*SessionSubscription) ProtoMessage() {}
 
 func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7015,7 +7421,7 @@ func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSubscription.ProtoReflect.Descriptor instead.
 func (*SessionSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SessionSubscription) GetSubscription() *Subscription {
@@ -7094,7 +7500,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7106,7 +7512,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7119,7 +7525,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Replay) GetAt() uint64 {
@@ -7169,7 +7575,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7181,7 +7587,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7194,7 +7600,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *User) GetName() string {
@@ -7335,7 +7741,7 @@ type Password struct {
 
 func (x *Password) Reset() {
 	*x = Password{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7347,7 +7753,7 @@ func (x *Password) String() string {
 func (*Password) ProtoMessage() {}
 
 func (x *Password) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7360,7 +7766,7 @@ func (x *Password) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Password.ProtoReflect.Descriptor instead.
 func (*Password) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Password) GetHash() string {
@@ -7405,7 +7811,7 @@ type Ban struct {
 
 func (x *Ban) Reset() {
 	*x = Ban{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7417,7 +7823,7 @@ func (x *Ban) String() string {
 func (*Ban) ProtoMessage() {}
 
 func (x *Ban) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7430,7 +7836,7 @@ func (x *Ban) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ban.ProtoReflect.Descriptor instead.
 func (*Ban) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Ban) GetKind() string {
@@ -7491,7 +7897,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7503,7 +7909,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7516,7 +7922,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Audit) GetPos() uint64 {
@@ -7574,7 +7980,7 @@ type AclVersion struct {
 
 func (x *AclVersion) Reset() {
 	*x = AclVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7586,7 +7992,7 @@ func (x *AclVersion) String() string {
 func (*AclVersion) ProtoMessage() {}
 
 func (x *AclVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7599,7 +8005,7 @@ func (x *AclVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclVersion.ProtoReflect.Descriptor instead.
 func (*AclVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *AclVersion) GetVersion() uint64 {
@@ -7641,7 +8047,7 @@ type AclChange struct {
 
 func (x *AclChange) Reset() {
 	*x = AclChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7653,7 +8059,7 @@ func (x *AclChange) String() string {
 func (*AclChange) ProtoMessage() {}
 
 func (x *AclChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7666,7 +8072,7 @@ func (x *AclChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclChange.ProtoReflect.Descriptor instead.
 func (*AclChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *AclChange) GetSubject() string {
@@ -7700,7 +8106,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7712,7 +8118,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7725,7 +8131,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Acl) GetSubject() string {
@@ -7758,7 +8164,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7770,7 +8176,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7783,7 +8189,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Token) GetId() string {
@@ -7858,7 +8264,7 @@ type ApiToken struct {
 
 func (x *ApiToken) Reset() {
 	*x = ApiToken{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7870,7 +8276,7 @@ func (x *ApiToken) String() string {
 func (*ApiToken) ProtoMessage() {}
 
 func (x *ApiToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7883,7 +8289,7 @@ func (x *ApiToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiToken.ProtoReflect.Descriptor instead.
 func (*ApiToken) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ApiToken) GetId() string {
@@ -7957,13 +8363,14 @@ type Member struct {
 	ServingOnly   bool                   `protobuf:"varint,11,opt,name=serving_only,json=servingOnly,proto3" json:"serving_only,omitempty"`
 	Zone          string                 `protobuf:"bytes,12,opt,name=zone,proto3" json:"zone,omitempty"`
 	Witness       bool                   `protobuf:"varint,13,opt,name=witness,proto3" json:"witness,omitempty"`
+	AliveUntil    uint64                 `protobuf:"varint,14,opt,name=alive_until,json=aliveUntil,proto3" json:"alive_until,omitempty"` // as in NodeDown, of the last incarnation that ended; from level 21
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7975,7 +8382,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7988,7 +8395,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Member) GetNode() string {
@@ -8082,6 +8489,13 @@ func (x *Member) GetWitness() bool {
 	return false
 }
 
+func (x *Member) GetAliveUntil() uint64 {
+	if x != nil {
+		return x.AliveUntil
+	}
+	return 0
+}
+
 type Cert struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Serial        string                 `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
@@ -8098,7 +8512,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8110,7 +8524,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8123,7 +8537,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Cert) GetSerial() string {
@@ -8194,7 +8608,7 @@ type NameRevocation struct {
 
 func (x *NameRevocation) Reset() {
 	*x = NameRevocation{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8206,7 +8620,7 @@ func (x *NameRevocation) String() string {
 func (*NameRevocation) ProtoMessage() {}
 
 func (x *NameRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8219,7 +8633,7 @@ func (x *NameRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameRevocation.ProtoReflect.Descriptor instead.
 func (*NameRevocation) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *NameRevocation) GetAt() int64 {
@@ -8252,7 +8666,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[89]
+	mi := &file_fsm_logpb_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8264,7 +8678,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[89]
+	mi := &file_fsm_logpb_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8277,7 +8691,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{89}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Connector) GetPut() *ConnectorPut {
@@ -8339,7 +8753,7 @@ type FormerSpec struct {
 
 func (x *FormerSpec) Reset() {
 	*x = FormerSpec{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[90]
+	mi := &file_fsm_logpb_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8351,7 +8765,7 @@ func (x *FormerSpec) String() string {
 func (*FormerSpec) ProtoMessage() {}
 
 func (x *FormerSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[90]
+	mi := &file_fsm_logpb_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8364,7 +8778,7 @@ func (x *FormerSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerSpec.ProtoReflect.Descriptor instead.
 func (*FormerSpec) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{90}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FormerSpec) GetSpec() []byte {
@@ -8408,7 +8822,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[91]
+	mi := &file_fsm_logpb_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8420,7 +8834,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[91]
+	mi := &file_fsm_logpb_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8433,7 +8847,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{91}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Ledger) GetFrom() uint64 {
@@ -8550,16 +8964,20 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04Tick\x12\x19\n" +
 	"\x05ahead\x18\x01 \x01(\x12H\x00R\x05ahead\x88\x01\x01\x12\x14\n" +
 	"\x05since\x18\x02 \x01(\x03R\x05sinceB\b\n" +
-	"\x06_ahead\"x\n" +
+	"\x06_ahead\"\x99\x01\n" +
 	"\x06NodeUp\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x14\n" +
 	"\x05nonce\x18\x03 \x01(\tR\x05nonce\x12\x14\n" +
 	"\x05level\x18\x04 \x01(\rR\x05level\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\tR\aversion\"@\n" +
+	"\aversion\x18\x05 \x01(\tR\aversion\x12\x1f\n" +
+	"\valive_until\x18\x06 \x01(\x04R\n" +
+	"aliveUntil\"a\n" +
 	"\bNodeDown\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"\xc6\x1e\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1f\n" +
+	"\valive_until\x18\x03 \x01(\x04R\n" +
+	"aliveUntil\"\xce\x1f\n" +
 	"\x04Item\x125\n" +
 	"\apublish\x18\x01 \x01(\v2\x19.mqcluster.log.v1.PublishH\x00R\apublish\x12/\n" +
 	"\x05claim\x18\x02 \x01(\v2\x17.mqcluster.log.v1.ClaimH\x00R\x05claim\x125\n" +
@@ -8568,7 +8986,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vunsubscribe\x18\x05 \x01(\v2\x1d.mqcluster.log.v1.UnsubscribeH\x00R\vunsubscribe\x128\n" +
 	"\bprogress\x18\x06 \x01(\v2\x1a.mqcluster.log.v1.ProgressH\x00R\bprogress\x12)\n" +
 	"\x03rel\x18\a \x01(\v2\x15.mqcluster.log.v1.RelH\x00R\x03rel\x128\n" +
-	"\boutbound\x18\b \x01(\v2\x1a.mqcluster.log.v1.OutboundH\x00R\boutbound\x126\n" +
+	"\boutbound\x18\b \x01(\v2\x1a.mqcluster.log.v1.OutboundH\x00R\boutbound\x12B\n" +
+	"\fshare_return\x18\t \x01(\v2\x1d.mqcluster.log.v1.ShareReturnH\x00R\vshareReturn\x126\n" +
 	"\buser_put\x18\x14 \x01(\v2\x19.mqcluster.log.v1.UserPutH\x00R\auserPut\x12?\n" +
 	"\vuser_remove\x18\x15 \x01(\v2\x1c.mqcluster.log.v1.UserRemoveH\x00R\n" +
 	"userRemove\x123\n" +
@@ -8613,7 +9032,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\tshare_put\x18< \x01(\v2\x1a.mqcluster.log.v1.SharePutH\x00R\bsharePut\x12?\n" +
 	"\vdelayed_put\x18= \x01(\v2\x1c.mqcluster.log.v1.DelayedPutH\x00R\n" +
 	"delayedPut\x12H\n" +
-	"\x0edelayed_cancel\x18> \x01(\v2\x1f.mqcluster.log.v1.DelayedCancelH\x00R\rdelayedCancel\x12?\n" +
+	"\x0edelayed_cancel\x18> \x01(\v2\x1f.mqcluster.log.v1.DelayedCancelH\x00R\rdelayedCancel\x12B\n" +
+	"\fshare_settle\x18? \x01(\v2\x1d.mqcluster.log.v1.ShareSettleH\x00R\vshareSettle\x12?\n" +
 	"\vhistory_put\x18d \x01(\v2\x1c.mqcluster.log.v1.HistoryPutH\x00R\n" +
 	"historyPut\x12H\n" +
 	"\x0ehistory_remove\x18e \x01(\v2\x1f.mqcluster.log.v1.HistoryRemoveH\x00R\rhistoryRemove\x12B\n" +
@@ -8694,7 +9114,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06window\x18\v \x01(\rR\x06window\x12\x1f\n" +
 	"\vtoken_roles\x18\f \x03(\tR\n" +
 	"tokenRolesB\t\n" +
-	"\a_former\"\x92\x04\n" +
+	"\a_former\"\xee\x04\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -8711,7 +9131,10 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06reason\x18\x96\x01 \x01(\rR\x06reason\x12\x17\n" +
 	"\x06detail\x18\x97\x01 \x01(\tR\x06detail\x12\x1a\n" +
 	"\bquiet_ms\x18\x98\x01 \x01(\x04R\aquietMs\x12<\n" +
-	"\breceipts\x18\xaa\x01 \x01(\v2\x1f.mqcluster.log.v1.ReceiptReportR\breceiptsB\t\n" +
+	"\breceipts\x18\xaa\x01 \x01(\v2\x1f.mqcluster.log.v1.ReceiptReportR\breceipts\x12%\n" +
+	"\x0eunfinished_job\x18\v \x01(\x04R\runfinishedJob\x12\x19\n" +
+	"\blast_job\x18\f \x01(\x04R\alastJob\x12\x18\n" +
+	"\aapplied\x18\r \x01(\x04R\aappliedB\t\n" +
 	"\a_expiry\"M\n" +
 	"\bInflight\x12\x10\n" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\x1b\n" +
@@ -8735,7 +9158,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\afilters\x18\x03 \x03(\tR\afilters\"h\n" +
 	"\bProgress\x12=\n" +
 	"\bsessions\x18\x01 \x03(\v2!.mqcluster.log.v1.SessionProgressR\bsessions\x12\x1d\n" +
-	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xc8\x03\n" +
+	"\trecovered\x18\xaa\x01 \x01(\bR\trecovered\"\xff\x03\n" +
 	"\x0fSessionProgress\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -8748,7 +9171,10 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04busy\x18\t \x01(\bR\x04busy\x12A\n" +
 	"\tplaybacks\x18\x82\x01 \x03(\v2\".mqcluster.log.v1.PlaybackProgressR\tplaybacks\x12<\n" +
 	"\breceipts\x18\xaa\x01 \x01(\v2\x1f.mqcluster.log.v1.ReceiptReportR\breceipts\x122\n" +
-	"\x04note\x18\xab\x01 \x01(\v2\x1d.mqcluster.log.v1.ReceiptNoteR\x04note\"\\\n" +
+	"\x04note\x18\xab\x01 \x01(\v2\x1d.mqcluster.log.v1.ReceiptNoteR\x04note\x12\x1a\n" +
+	"\bprefetch\x18\n" +
+	" \x01(\rR\bprefetch\x12\x19\n" +
+	"\blast_job\x18\v \x01(\x04R\alastJob\"\\\n" +
 	"\bReplayed\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x14\n" +
@@ -8761,14 +9187,17 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\bOutbound\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12+\n" +
-	"\x05marks\x18\x03 \x03(\v2\x15.mqcluster.log.v1.OutR\x05marks\"\xc2\x01\n" +
+	"\x05marks\x18\x03 \x03(\v2\x15.mqcluster.log.v1.OutR\x05marks\"\x86\x02\n" +
 	"\x03Out\x12\x10\n" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\x1b\n" +
 	"\tpacket_id\x18\x02 \x01(\rR\bpacketId\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\rR\x05state\x123\n" +
 	"\amessage\x18\x04 \x01(\v2\x19.mqcluster.log.v1.MessageR\amessage\x12\x12\n" +
 	"\x04copy\x18\x05 \x01(\rR\x04copy\x12-\n" +
-	"\x06copies\x18\x06 \x03(\v2\x15.mqcluster.log.v1.OutR\x06copies\"\xd0\x03\n" +
+	"\x06copies\x18\x06 \x03(\v2\x15.mqcluster.log.v1.OutR\x06copies\x12\x18\n" +
+	"\askipped\x18\a \x01(\bR\askipped\x12\x12\n" +
+	"\x04qos1\x18\b \x01(\bR\x04qos1\x12\x14\n" +
+	"\x05share\x18\t \x01(\tR\x05share\"\xd0\x03\n" +
 	"\aUserPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\x04hash\x18\x02 \x01(\tH\x00R\x04hash\x88\x01\x01\x12\x1f\n" +
@@ -8954,7 +9383,25 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value\":\n" +
 	"\bSharePut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\bstrategy\x18\x02 \x01(\tR\bstrategy\"$\n" +
+	"\bstrategy\x18\x02 \x01(\tR\bstrategy\"Q\n" +
+	"\vShareReturn\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
+	"\x05after\x18\x03 \x01(\x04R\x05after\"[\n" +
+	"\vShareSettle\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x14\n" +
+	"\x05retry\x18\x04 \x01(\bR\x05retry\"\xcc\x01\n" +
+	"\aFailure\x12\x1a\n" +
+	"\battempts\x18\x01 \x01(\rR\battempts\x12\x1c\n" +
+	"\tconfirmed\x18\x02 \x01(\rR\tconfirmed\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x14\n" +
+	"\x05stamp\x18\x04 \x01(\x03R\x05stamp\x12\x16\n" +
+	"\x06client\x18\x05 \x01(\tR\x06client\x12\x1c\n" +
+	"\tunordered\x18\x06 \x01(\bR\tunordered\x12\x10\n" +
+	"\x03pos\x18\a \x01(\x04R\x03pos\x12\x19\n" +
+	"\bretry_at\x18\b \x01(\x03R\aretryAt\"$\n" +
 	"\n" +
 	"SessionEnd\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\"\xe8\x02\n" +
@@ -9077,7 +9524,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vSessionTrim\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\x04R\x02to\"\xa6\x02\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\"\xdb\x02\n" +
 	"\aMessage\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x1e\n" +
@@ -9093,7 +9540,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\afilters\x18\t \x03(\x04R\afilters\x12\x18\n" +
 	"\areceipt\x18\n" +
 	" \x01(\x04R\areceipt\x12\x1a\n" +
-	"\bdeadline\x18\v \x01(\x03R\bdeadline\"\x86\x06\n" +
+	"\bdeadline\x18\v \x01(\x03R\bdeadline\x123\n" +
+	"\afailure\x18\f \x01(\v2\x19.mqcluster.log.v1.FailureR\afailure\"\xb0\a\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -9120,7 +9568,14 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06window\x18\x15 \x01(\rR\x06window\x12\x1f\n" +
 	"\vtoken_roles\x18\x16 \x03(\tR\n" +
 	"tokenRoles\x12@\n" +
-	"\breceipts\x18\xaa\x01 \x01(\v2#.mqcluster.log.v1.ReceiptConnectionR\breceipts\"\xe5\x01\n" +
+	"\breceipts\x18\xaa\x01 \x01(\v2#.mqcluster.log.v1.ReceiptConnectionR\breceipts\x12\x1a\n" +
+	"\bprefetch\x18\x17 \x01(\rR\bprefetch\x12\x19\n" +
+	"\blast_job\x18\x18 \x01(\x04R\alastJob\x123\n" +
+	"\afailure\x18\x19 \x01(\v2\x19.mqcluster.log.v1.FailureR\afailure\x12\x1d\n" +
+	"\n" +
+	"will_after\x18\x1a \x01(\x04R\twillAfter\x12\x1d\n" +
+	"\n" +
+	"new_client\x18\x1b \x01(\bR\tnewClient\"\xe5\x01\n" +
 	"\x06Former\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
@@ -9229,7 +9684,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"created_at\x18\x06 \x01(\x03R\tcreatedAt\x12.\n" +
 	"\x05login\x18\xdc\x01 \x01(\v2\x17.mqcluster.log.v1.LoginR\x05login\x12\x16\n" +
-	"\x06tenant\x18\x1e \x01(\tR\x06tenant\"\xd5\x02\n" +
+	"\x06tenant\x18\x1e \x01(\tR\x06tenant\"\xf6\x02\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x18\n" +
@@ -9244,7 +9699,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	" \x01(\x03R\bjoinedAt\x12!\n" +
 	"\fserving_only\x18\v \x01(\bR\vservingOnly\x12\x12\n" +
 	"\x04zone\x18\f \x01(\tR\x04zone\x12\x18\n" +
-	"\awitness\x18\r \x01(\bR\awitness\"\xd5\x01\n" +
+	"\awitness\x18\r \x01(\bR\awitness\x12\x1f\n" +
+	"\valive_until\x18\x0e \x01(\x04R\n" +
+	"aliveUntil\"\xd5\x01\n" +
 	"\x04Cert\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
@@ -9301,7 +9758,7 @@ func file_fsm_logpb_log_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_log_proto_rawDescData
 }
 
-var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: mqcluster.log.v1.Entry
 	(*Packs)(nil),               // 1: mqcluster.log.v1.Packs
@@ -9357,72 +9814,75 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Resume)(nil),              // 51: mqcluster.log.v1.Resume
 	(*SettingPut)(nil),          // 52: mqcluster.log.v1.SettingPut
 	(*SharePut)(nil),            // 53: mqcluster.log.v1.SharePut
-	(*SessionEnd)(nil),          // 54: mqcluster.log.v1.SessionEnd
-	(*SessionPut)(nil),          // 55: mqcluster.log.v1.SessionPut
-	(*Deposit)(nil),             // 56: mqcluster.log.v1.Deposit
-	(*ApiTokenPut)(nil),         // 57: mqcluster.log.v1.ApiTokenPut
-	(*ApiTokenRemove)(nil),      // 58: mqcluster.log.v1.ApiTokenRemove
-	(*Login)(nil),               // 59: mqcluster.log.v1.Login
-	(*LoginRenew)(nil),          // 60: mqcluster.log.v1.LoginRenew
-	(*AdminPublish)(nil),        // 61: mqcluster.log.v1.AdminPublish
-	(*ConnectorPut)(nil),        // 62: mqcluster.log.v1.ConnectorPut
-	(*ConnectorRemove)(nil),     // 63: mqcluster.log.v1.ConnectorRemove
-	(*ConnectorNote)(nil),       // 64: mqcluster.log.v1.ConnectorNote
-	(*Settlement)(nil),          // 65: mqcluster.log.v1.Settlement
-	(*Rejection)(nil),           // 66: mqcluster.log.v1.Rejection
-	(*Retry)(nil),               // 67: mqcluster.log.v1.Retry
-	(*Remote)(nil),              // 68: mqcluster.log.v1.Remote
-	(*Trim)(nil),                // 69: mqcluster.log.v1.Trim
-	(*SessionTrim)(nil),         // 70: mqcluster.log.v1.SessionTrim
-	(*Message)(nil),             // 71: mqcluster.log.v1.Message
-	(*Session)(nil),             // 72: mqcluster.log.v1.Session
-	(*Former)(nil),              // 73: mqcluster.log.v1.Former
-	(*Span)(nil),                // 74: mqcluster.log.v1.Span
-	(*SessionSubscription)(nil), // 75: mqcluster.log.v1.SessionSubscription
-	(*Replay)(nil),              // 76: mqcluster.log.v1.Replay
-	(*User)(nil),                // 77: mqcluster.log.v1.User
-	(*Password)(nil),            // 78: mqcluster.log.v1.Password
-	(*Ban)(nil),                 // 79: mqcluster.log.v1.Ban
-	(*Audit)(nil),               // 80: mqcluster.log.v1.Audit
-	(*AclVersion)(nil),          // 81: mqcluster.log.v1.AclVersion
-	(*AclChange)(nil),           // 82: mqcluster.log.v1.AclChange
-	(*Acl)(nil),                 // 83: mqcluster.log.v1.Acl
-	(*Token)(nil),               // 84: mqcluster.log.v1.Token
-	(*ApiToken)(nil),            // 85: mqcluster.log.v1.ApiToken
-	(*Member)(nil),              // 86: mqcluster.log.v1.Member
-	(*Cert)(nil),                // 87: mqcluster.log.v1.Cert
-	(*NameRevocation)(nil),      // 88: mqcluster.log.v1.NameRevocation
-	(*Connector)(nil),           // 89: mqcluster.log.v1.Connector
-	(*FormerSpec)(nil),          // 90: mqcluster.log.v1.FormerSpec
-	(*Ledger)(nil),              // 91: mqcluster.log.v1.Ledger
-	nil,                         // 92: mqcluster.log.v1.AuditPut.ArgsEntry
-	nil,                         // 93: mqcluster.log.v1.Audit.ArgsEntry
-	(*DelayedPut)(nil),          // 94: mqcluster.log.v1.DelayedPut
-	(*DelayedCancel)(nil),       // 95: mqcluster.log.v1.DelayedCancel
-	(*HistoryPut)(nil),          // 96: mqcluster.log.v1.HistoryPut
-	(*HistoryRemove)(nil),       // 97: mqcluster.log.v1.HistoryRemove
-	(*HistorySeal)(nil),         // 98: mqcluster.log.v1.HistorySeal
-	(*HistoryTrim)(nil),         // 99: mqcluster.log.v1.HistoryTrim
-	(*HistoryGap)(nil),          // 100: mqcluster.log.v1.HistoryGap
-	(*HistoryForget)(nil),       // 101: mqcluster.log.v1.HistoryForget
-	(*DeviceForget)(nil),        // 102: mqcluster.log.v1.DeviceForget
-	(*DeviceKeep)(nil),          // 103: mqcluster.log.v1.DeviceKeep
-	(*AlarmPut)(nil),            // 104: mqcluster.log.v1.AlarmPut
-	(*AlarmAck)(nil),            // 105: mqcluster.log.v1.AlarmAck
-	(*AlarmNotified)(nil),       // 106: mqcluster.log.v1.AlarmNotified
-	(*AlarmOptionsEdit)(nil),    // 107: mqcluster.log.v1.AlarmOptionsEdit
-	(*TenantPut)(nil),           // 108: mqcluster.log.v1.TenantPut
-	(*TenantSuspend)(nil),       // 109: mqcluster.log.v1.TenantSuspend
-	(*TenantRemove)(nil),        // 110: mqcluster.log.v1.TenantRemove
-	(*TenantMove)(nil),          // 111: mqcluster.log.v1.TenantMove
-	(*TenantUsage)(nil),         // 112: mqcluster.log.v1.TenantUsage
-	(*PlaybackProgress)(nil),    // 113: mqcluster.log.v1.PlaybackProgress
-	(*ReceiptReport)(nil),       // 114: mqcluster.log.v1.ReceiptReport
-	(*Playback)(nil),            // 115: mqcluster.log.v1.Playback
-	(*ReceiptNote)(nil),         // 116: mqcluster.log.v1.ReceiptNote
-	(*Alarm)(nil),               // 117: mqcluster.log.v1.Alarm
-	(*Backfill)(nil),            // 118: mqcluster.log.v1.Backfill
-	(*ReceiptConnection)(nil),   // 119: mqcluster.log.v1.ReceiptConnection
+	(*ShareReturn)(nil),         // 54: mqcluster.log.v1.ShareReturn
+	(*ShareSettle)(nil),         // 55: mqcluster.log.v1.ShareSettle
+	(*Failure)(nil),             // 56: mqcluster.log.v1.Failure
+	(*SessionEnd)(nil),          // 57: mqcluster.log.v1.SessionEnd
+	(*SessionPut)(nil),          // 58: mqcluster.log.v1.SessionPut
+	(*Deposit)(nil),             // 59: mqcluster.log.v1.Deposit
+	(*ApiTokenPut)(nil),         // 60: mqcluster.log.v1.ApiTokenPut
+	(*ApiTokenRemove)(nil),      // 61: mqcluster.log.v1.ApiTokenRemove
+	(*Login)(nil),               // 62: mqcluster.log.v1.Login
+	(*LoginRenew)(nil),          // 63: mqcluster.log.v1.LoginRenew
+	(*AdminPublish)(nil),        // 64: mqcluster.log.v1.AdminPublish
+	(*ConnectorPut)(nil),        // 65: mqcluster.log.v1.ConnectorPut
+	(*ConnectorRemove)(nil),     // 66: mqcluster.log.v1.ConnectorRemove
+	(*ConnectorNote)(nil),       // 67: mqcluster.log.v1.ConnectorNote
+	(*Settlement)(nil),          // 68: mqcluster.log.v1.Settlement
+	(*Rejection)(nil),           // 69: mqcluster.log.v1.Rejection
+	(*Retry)(nil),               // 70: mqcluster.log.v1.Retry
+	(*Remote)(nil),              // 71: mqcluster.log.v1.Remote
+	(*Trim)(nil),                // 72: mqcluster.log.v1.Trim
+	(*SessionTrim)(nil),         // 73: mqcluster.log.v1.SessionTrim
+	(*Message)(nil),             // 74: mqcluster.log.v1.Message
+	(*Session)(nil),             // 75: mqcluster.log.v1.Session
+	(*Former)(nil),              // 76: mqcluster.log.v1.Former
+	(*Span)(nil),                // 77: mqcluster.log.v1.Span
+	(*SessionSubscription)(nil), // 78: mqcluster.log.v1.SessionSubscription
+	(*Replay)(nil),              // 79: mqcluster.log.v1.Replay
+	(*User)(nil),                // 80: mqcluster.log.v1.User
+	(*Password)(nil),            // 81: mqcluster.log.v1.Password
+	(*Ban)(nil),                 // 82: mqcluster.log.v1.Ban
+	(*Audit)(nil),               // 83: mqcluster.log.v1.Audit
+	(*AclVersion)(nil),          // 84: mqcluster.log.v1.AclVersion
+	(*AclChange)(nil),           // 85: mqcluster.log.v1.AclChange
+	(*Acl)(nil),                 // 86: mqcluster.log.v1.Acl
+	(*Token)(nil),               // 87: mqcluster.log.v1.Token
+	(*ApiToken)(nil),            // 88: mqcluster.log.v1.ApiToken
+	(*Member)(nil),              // 89: mqcluster.log.v1.Member
+	(*Cert)(nil),                // 90: mqcluster.log.v1.Cert
+	(*NameRevocation)(nil),      // 91: mqcluster.log.v1.NameRevocation
+	(*Connector)(nil),           // 92: mqcluster.log.v1.Connector
+	(*FormerSpec)(nil),          // 93: mqcluster.log.v1.FormerSpec
+	(*Ledger)(nil),              // 94: mqcluster.log.v1.Ledger
+	nil,                         // 95: mqcluster.log.v1.AuditPut.ArgsEntry
+	nil,                         // 96: mqcluster.log.v1.Audit.ArgsEntry
+	(*DelayedPut)(nil),          // 97: mqcluster.log.v1.DelayedPut
+	(*DelayedCancel)(nil),       // 98: mqcluster.log.v1.DelayedCancel
+	(*HistoryPut)(nil),          // 99: mqcluster.log.v1.HistoryPut
+	(*HistoryRemove)(nil),       // 100: mqcluster.log.v1.HistoryRemove
+	(*HistorySeal)(nil),         // 101: mqcluster.log.v1.HistorySeal
+	(*HistoryTrim)(nil),         // 102: mqcluster.log.v1.HistoryTrim
+	(*HistoryGap)(nil),          // 103: mqcluster.log.v1.HistoryGap
+	(*HistoryForget)(nil),       // 104: mqcluster.log.v1.HistoryForget
+	(*DeviceForget)(nil),        // 105: mqcluster.log.v1.DeviceForget
+	(*DeviceKeep)(nil),          // 106: mqcluster.log.v1.DeviceKeep
+	(*AlarmPut)(nil),            // 107: mqcluster.log.v1.AlarmPut
+	(*AlarmAck)(nil),            // 108: mqcluster.log.v1.AlarmAck
+	(*AlarmNotified)(nil),       // 109: mqcluster.log.v1.AlarmNotified
+	(*AlarmOptionsEdit)(nil),    // 110: mqcluster.log.v1.AlarmOptionsEdit
+	(*TenantPut)(nil),           // 111: mqcluster.log.v1.TenantPut
+	(*TenantSuspend)(nil),       // 112: mqcluster.log.v1.TenantSuspend
+	(*TenantRemove)(nil),        // 113: mqcluster.log.v1.TenantRemove
+	(*TenantMove)(nil),          // 114: mqcluster.log.v1.TenantMove
+	(*TenantUsage)(nil),         // 115: mqcluster.log.v1.TenantUsage
+	(*PlaybackProgress)(nil),    // 116: mqcluster.log.v1.PlaybackProgress
+	(*ReceiptReport)(nil),       // 117: mqcluster.log.v1.ReceiptReport
+	(*Playback)(nil),            // 118: mqcluster.log.v1.Playback
+	(*ReceiptNote)(nil),         // 119: mqcluster.log.v1.ReceiptNote
+	(*Alarm)(nil),               // 120: mqcluster.log.v1.Alarm
+	(*Backfill)(nil),            // 121: mqcluster.log.v1.Backfill
+	(*ReceiptConnection)(nil),   // 122: mqcluster.log.v1.ReceiptConnection
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	2,   // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -9440,134 +9900,138 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	17,  // 12: mqcluster.log.v1.Item.progress:type_name -> mqcluster.log.v1.Progress
 	20,  // 13: mqcluster.log.v1.Item.rel:type_name -> mqcluster.log.v1.Rel
 	21,  // 14: mqcluster.log.v1.Item.outbound:type_name -> mqcluster.log.v1.Outbound
-	23,  // 15: mqcluster.log.v1.Item.user_put:type_name -> mqcluster.log.v1.UserPut
-	29,  // 16: mqcluster.log.v1.Item.user_remove:type_name -> mqcluster.log.v1.UserRemove
-	31,  // 17: mqcluster.log.v1.Item.acl_put:type_name -> mqcluster.log.v1.AclPut
-	43,  // 18: mqcluster.log.v1.Item.token_put:type_name -> mqcluster.log.v1.TokenPut
-	44,  // 19: mqcluster.log.v1.Item.token_spend:type_name -> mqcluster.log.v1.TokenSpend
-	45,  // 20: mqcluster.log.v1.Item.token_revoke:type_name -> mqcluster.log.v1.TokenRevoke
-	46,  // 21: mqcluster.log.v1.Item.member_put:type_name -> mqcluster.log.v1.MemberPut
-	48,  // 22: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
-	47,  // 23: mqcluster.log.v1.Item.member_place:type_name -> mqcluster.log.v1.MemberPlace
-	49,  // 24: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
-	52,  // 25: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
-	54,  // 26: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
-	69,  // 27: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
-	55,  // 28: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
-	40,  // 29: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
-	41,  // 30: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
-	39,  // 31: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
-	32,  // 32: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
-	42,  // 33: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
-	57,  // 34: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
-	58,  // 35: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
-	61,  // 36: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
-	62,  // 37: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
-	63,  // 38: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
-	64,  // 39: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
-	25,  // 40: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
-	27,  // 41: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
-	50,  // 42: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
-	33,  // 43: mqcluster.log.v1.Item.apply:type_name -> mqcluster.log.v1.Apply
-	51,  // 44: mqcluster.log.v1.Item.resume:type_name -> mqcluster.log.v1.Resume
-	53,  // 45: mqcluster.log.v1.Item.share_put:type_name -> mqcluster.log.v1.SharePut
-	94,  // 46: mqcluster.log.v1.Item.delayed_put:type_name -> mqcluster.log.v1.DelayedPut
-	95,  // 47: mqcluster.log.v1.Item.delayed_cancel:type_name -> mqcluster.log.v1.DelayedCancel
-	96,  // 48: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
-	97,  // 49: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
-	98,  // 50: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
-	99,  // 51: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
-	100, // 52: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
-	101, // 53: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
-	102, // 54: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
-	103, // 55: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
-	104, // 56: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
-	105, // 57: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
-	106, // 58: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
-	107, // 59: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
-	60,  // 60: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
-	108, // 61: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
-	109, // 62: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
-	110, // 63: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
-	111, // 64: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
-	112, // 65: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
-	38,  // 66: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
-	7,   // 67: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
-	10,  // 68: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
-	30,  // 69: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
-	9,   // 70: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
-	12,  // 71: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	13,  // 72: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	19,  // 73: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	113, // 74: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	114, // 75: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	115, // 76: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
-	14,  // 77: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	18,  // 78: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	19,  // 79: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	113, // 80: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	114, // 81: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	116, // 82: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
-	22,  // 83: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	71,  // 84: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	22,  // 85: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
-	24,  // 86: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 87: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
-	30,  // 88: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
-	30,  // 89: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	31,  // 90: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	37,  // 91: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
-	36,  // 92: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
-	35,  // 93: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
-	36,  // 94: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
-	6,   // 95: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
-	38,  // 96: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	92,  // 97: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
-	28,  // 98: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	117, // 99: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
-	14,  // 100: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	56,  // 101: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	56,  // 102: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	59,  // 103: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
-	14,  // 104: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	68,  // 105: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	61,  // 106: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	65,  // 107: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
-	67,  // 108: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
-	66,  // 109: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
-	118, // 110: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
-	61,  // 111: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
-	56,  // 112: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
-	70,  // 113: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	9,   // 114: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	75,  // 115: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	13,  // 116: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	74,  // 117: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	119, // 118: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
-	9,   // 119: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	14,  // 120: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	76,  // 121: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	115, // 122: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
-	24,  // 123: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 124: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	78,  // 125: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
-	38,  // 126: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	93,  // 127: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
-	82,  // 128: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	30,  // 129: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	30,  // 130: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	30,  // 131: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	28,  // 132: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	59,  // 133: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
-	62,  // 134: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	68,  // 135: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	90,  // 136: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
-	118, // 137: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
-	138, // [138:138] is the sub-list for method output_type
-	138, // [138:138] is the sub-list for method input_type
-	138, // [138:138] is the sub-list for extension type_name
-	138, // [138:138] is the sub-list for extension extendee
-	0,   // [0:138] is the sub-list for field type_name
+	54,  // 15: mqcluster.log.v1.Item.share_return:type_name -> mqcluster.log.v1.ShareReturn
+	23,  // 16: mqcluster.log.v1.Item.user_put:type_name -> mqcluster.log.v1.UserPut
+	29,  // 17: mqcluster.log.v1.Item.user_remove:type_name -> mqcluster.log.v1.UserRemove
+	31,  // 18: mqcluster.log.v1.Item.acl_put:type_name -> mqcluster.log.v1.AclPut
+	43,  // 19: mqcluster.log.v1.Item.token_put:type_name -> mqcluster.log.v1.TokenPut
+	44,  // 20: mqcluster.log.v1.Item.token_spend:type_name -> mqcluster.log.v1.TokenSpend
+	45,  // 21: mqcluster.log.v1.Item.token_revoke:type_name -> mqcluster.log.v1.TokenRevoke
+	46,  // 22: mqcluster.log.v1.Item.member_put:type_name -> mqcluster.log.v1.MemberPut
+	48,  // 23: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
+	47,  // 24: mqcluster.log.v1.Item.member_place:type_name -> mqcluster.log.v1.MemberPlace
+	49,  // 25: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
+	52,  // 26: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
+	57,  // 27: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
+	72,  // 28: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
+	58,  // 29: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
+	40,  // 30: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
+	41,  // 31: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
+	39,  // 32: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
+	32,  // 33: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
+	42,  // 34: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
+	60,  // 35: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
+	61,  // 36: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
+	64,  // 37: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
+	65,  // 38: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
+	66,  // 39: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
+	67,  // 40: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
+	25,  // 41: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
+	27,  // 42: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
+	50,  // 43: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
+	33,  // 44: mqcluster.log.v1.Item.apply:type_name -> mqcluster.log.v1.Apply
+	51,  // 45: mqcluster.log.v1.Item.resume:type_name -> mqcluster.log.v1.Resume
+	53,  // 46: mqcluster.log.v1.Item.share_put:type_name -> mqcluster.log.v1.SharePut
+	97,  // 47: mqcluster.log.v1.Item.delayed_put:type_name -> mqcluster.log.v1.DelayedPut
+	98,  // 48: mqcluster.log.v1.Item.delayed_cancel:type_name -> mqcluster.log.v1.DelayedCancel
+	55,  // 49: mqcluster.log.v1.Item.share_settle:type_name -> mqcluster.log.v1.ShareSettle
+	99,  // 50: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
+	100, // 51: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
+	101, // 52: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
+	102, // 53: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
+	103, // 54: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
+	104, // 55: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
+	105, // 56: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
+	106, // 57: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
+	107, // 58: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
+	108, // 59: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
+	109, // 60: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
+	110, // 61: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
+	63,  // 62: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
+	111, // 63: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
+	112, // 64: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
+	113, // 65: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
+	114, // 66: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
+	115, // 67: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
+	38,  // 68: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
+	7,   // 69: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
+	10,  // 70: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
+	30,  // 71: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
+	9,   // 72: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
+	12,  // 73: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
+	13,  // 74: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	19,  // 75: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	116, // 76: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	117, // 77: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	118, // 78: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
+	14,  // 79: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	18,  // 80: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	19,  // 81: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	116, // 82: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	117, // 83: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	119, // 84: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
+	22,  // 85: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	74,  // 86: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	22,  // 87: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
+	24,  // 88: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 89: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	30,  // 90: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	30,  // 91: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	31,  // 92: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	37,  // 93: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
+	36,  // 94: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
+	35,  // 95: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
+	36,  // 96: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
+	6,   // 97: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
+	38,  // 98: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	95,  // 99: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
+	28,  // 100: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	120, // 101: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
+	14,  // 102: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	59,  // 103: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	59,  // 104: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	62,  // 105: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
+	14,  // 106: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	71,  // 107: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	64,  // 108: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	68,  // 109: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
+	70,  // 110: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
+	69,  // 111: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
+	121, // 112: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
+	64,  // 113: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
+	59,  // 114: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
+	73,  // 115: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	56,  // 116: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 117: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	78,  // 118: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	13,  // 119: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	77,  // 120: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	122, // 121: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
+	56,  // 122: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 123: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	14,  // 124: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	79,  // 125: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	118, // 126: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
+	24,  // 127: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 128: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	81,  // 129: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	38,  // 130: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	96,  // 131: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
+	85,  // 132: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	30,  // 133: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	30,  // 134: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	30,  // 135: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	28,  // 136: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	62,  // 137: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
+	65,  // 138: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	71,  // 139: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	93,  // 140: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
+	121, // 141: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
+	142, // [142:142] is the sub-list for method output_type
+	142, // [142:142] is the sub-list for method input_type
+	142, // [142:142] is the sub-list for extension type_name
+	142, // [142:142] is the sub-list for extension extendee
+	0,   // [0:142] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -9599,6 +10063,7 @@ func file_fsm_logpb_log_proto_init() {
 		(*Item_Progress)(nil),
 		(*Item_Rel)(nil),
 		(*Item_Outbound)(nil),
+		(*Item_ShareReturn)(nil),
 		(*Item_UserPut)(nil),
 		(*Item_UserRemove)(nil),
 		(*Item_AclPut)(nil),
@@ -9632,6 +10097,7 @@ func file_fsm_logpb_log_proto_init() {
 		(*Item_SharePut)(nil),
 		(*Item_DelayedPut)(nil),
 		(*Item_DelayedCancel)(nil),
+		(*Item_ShareSettle)(nil),
 		(*Item_HistoryPut)(nil),
 		(*Item_HistoryRemove)(nil),
 		(*Item_HistorySeal)(nil),
@@ -9658,17 +10124,17 @@ func file_fsm_logpb_log_proto_init() {
 	file_fsm_logpb_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[25].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[33].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[56].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[61].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[62].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[59].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[64].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[65].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_log_proto_rawDesc), len(file_fsm_logpb_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   94,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

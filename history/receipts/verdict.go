@@ -36,10 +36,10 @@ func (e *evidence) verdictFor(ctx context.Context, m *message) (Verdict, error) 
 	if why := unknownReasonOf(err); why != "" {
 		v, err = unknownVerdict(why), nil
 	}
-	if err != nil || v.Answer != Unknown && (v.Answer != Sent || m.QoS < 2) {
+	if err != nil || v.Answer != Unknown && (v.Answer != Sent || m.QoS < 2 && v.Reason != Unconfirmed) {
 		return v, err
 	}
-	// A lost connection may have reported late, and a QoS 2 delivery outlasts the queue.
+	// A lost connection may have reported late. A QoS 2 delivery, or one that the client has skipped, outlasts the queue.
 	err = e.readUntilAcknowledged(ctx, m)
 	if err != nil && unknownReasonOf(err) == "" {
 		return v, err

@@ -33,6 +33,12 @@ const (
 	ShareFull   = "share_full"  // a queue of a share group is full
 	ShareEnded  = "share_ended" // messages of a share group were deleted with a member
 
+	ShareFailed  = "share_failed"  // the members of a share group keep failing on a message
+	AckSkipped   = "ack_skipped"   // a member has not acknowledged a message
+	WindowStuck  = "window_stuck"  // such messages fill its window
+	ShareRefused = "share_refused" // such a message was set aside
+	TopicAlias   = "topic_alias"   // a client has used a topic alias that it had not set on this connection
+
 	TenantFlood = "tenant_flood" // a message was delayed, because its tenant floods a queue or history of the park
 
 	DelayedLate   = "delayed_late"   // a delayed message was overdue
@@ -232,6 +238,12 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 	case ShareEnded:
 		return KindQueue, "messages of a share group deleted with a subscription or session", "give the workers persistent " +
 			"sessions, and restart them without unsubscribing; the backlog ends with the group's last member"
+	case ShareFailed:
+		return KindQueue, "workers disconnect while they process a message, which is tried again later",
+			"read the workers' logs; mqcluster share refused GROUP lists the messages"
+	case ShareRefused:
+		return KindQueue, "a message on which workers keep failing was set aside",
+			"inspect it with mqcluster share refused GROUP, and then use --retry or --clear"
 	case QueuesFull:
 		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, or raise queue.total_messages and queue.total_bytes"
 	case BufferFull:
@@ -284,6 +296,15 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindNode, "the node was not serving clients at the time", "check mqcluster status; clients reconnect automatically"
 	case "timeout", "listener_timeout":
 		return KindProtocol, "timed out waiting for data from the client", "check that the client uses MQTT, and check the network path to it"
+	case AckSkipped:
+		return KindProtocol, "a worker has not acknowledged some messages, which wait until it reconnects",
+			"read the worker's log, fix the cause and restart it; a job that only takes long needs nothing"
+	case WindowStuck:
+		return KindProtocol, "disconnected a worker whose window is full of unacknowledged messages",
+			"read the worker's log; if its jobs take this long, give it a Receive Maximum below 10"
+	case TopicAlias:
+		return KindProtocol, "invalid topic alias", "set limits.topic_alias_maximum to 0 on every node, and restart the client; " +
+			"Paho Java repeats the aliases of its previous connection"
 	case "protocol":
 		return KindProtocol, "protocol violation", "update the client library, or check that the client uses MQTT"
 	case "listener_connection":

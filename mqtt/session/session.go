@@ -129,6 +129,9 @@ type Out struct {
 	State    OutState
 	// Message is nil if the store holds the message at Pos.
 	Message *Message
+	// Skipped marks a message that the cursor may pass although it is not acknowledged. Only such a one can be QoS1.
+	Skipped, QoS1 bool
+	Share         string // the shared subscription through which a skipped message came, if any
 }
 
 // Span is the range of positions between From and To, both excluded.

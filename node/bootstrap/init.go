@@ -154,8 +154,11 @@ func (f creator) initFirstNode(ctx context.Context, cfg config.Config, m datadir
 		if whole == nil {
 			// A new cluster denies access to all topics by default.
 			items = append(items, &logpb.Item{Kind: &logpb.Item_AclPut{AclPut: &logpb.AclPut{Subject: auth.Everyone, Rules: fsm.RuleRecords(DefaultRules())}}})
-			overlap := &logpb.SettingPut{Key: fsm.SettingOverlap + fsm.DefaultSuffix, Value: fsm.OverlapSeparate}
-			items = append(items, &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: overlap}})
+			for _, put := range []*logpb.SettingPut{
+				{Key: fsm.SettingOverlap + fsm.DefaultSuffix, Value: fsm.OverlapSeparate}, {Key: fsm.SettingNoTopicAliases, Value: "0"},
+			} {
+				items = append(items, &logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: put}})
+			}
 		} else {
 			items = append(items, restoredCommand(whole.CompleteUntil(), time.Now()))
 			if move := store.Connectors()[fsm.MoveConnector]; move != nil {

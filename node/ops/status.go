@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/node/ops/histories"
 	"github.com/mqcluster/mqcluster/node/ops/listing"
+	"github.com/mqcluster/mqcluster/node/ops/shares"
 	"github.com/mqcluster/mqcluster/node/ops/trends"
 )
 
@@ -272,7 +273,7 @@ func (op *Operator) overview(ctx context.Context) (api.Overview, []alarm.Webhook
 func (op *Operator) alarmInputs(reports []nodeStatus) alarm.Inputs {
 	f := alarm.Inputs{Backups: op.backups.Jobs(), Certs: op.access.ExpiringCerts(), CAUntil: op.earliestCAExpiry()}
 	f.Nodes = make([]alarm.NodeStatus, len(reports))
-	f.Audit = op.Store.AuditReach()
+	f.Audit, f.ShareRefused = op.Store.AuditReach(), shares.RefusedCounts(op.Store)
 	f.Tenants, _ = op.Tenants.ListTenants(op.ctx) // It never fails.
 	f.NeedsHistoryBackup = len(f.Backups) > 0 && op.backups.NeedsHistoryBackup()
 	split := op.Members.SplitStatus()

@@ -3,6 +3,7 @@
 package dashboard
 
 import (
+	"errors"
 	"net/url"
 	"slices"
 	"testing"
@@ -78,6 +79,56 @@ func TestPools(t *testing.T) {
 	}
 }
 
+// poolFail has a worker disconnect twice on a job. That then waits for another attempt, because the worker stays offline.
+func (c *cluster) poolFail(client, filter, topic, job string) {
+	c.t.Helper()
+	worker := c.poolJoin(client, filter)
+	c.managePublish(topic, job)
+	for attempt := range 2 {
+		var err error
+		if attempt > 0 {
+			worker, err = rawmqtt.Dial(c.t.Context(), c.nodes[0].Clients, nil, 5)
+			setup.Must(c.t, err)
+			_, err = worker.Connect(rawmqtt.Connect{Version: 5, ClientID: client, Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.SessionExpiry, 3600)}})
+			setup.Must(c.t, err)
+		}
+		worker.Timeout = patience
+		_, err = worker.Await(rawmqtt.PUBLISH, 0)
+		setup.Must(c.t, errors.Join(err, worker.Send(rawmqtt.DisconnectPacket(5, 0))))
+		_, err = worker.AwaitClose(patience)
+		setup.Must(c.t, errors.Join(err, worker.Close()))
+	}
+}
+
+func TestPoolRejectedMessages(t *testing.T) {
+	c := shared(t)
+	c.poolFail("plr-worker-1", "$share/plr/plr/a", "plr/a", "first "+markup)
+	c.poolFail("plr-worker-2", "$share/plr/plr/b", "plr/b", "second")
+	b := c.openAs(t, "operator")
+	b.goTo("pool?name=plr")
+	b.see("main", "first "+markup)
+	b.see("main", "Failed attempts: 2, the last by plr-worker-2")
+	b.press(`button[aria-label^="Discard"][aria-label*="plr/a"]`)
+	b.submit(nil)
+	b.manageTiles(map[string]string{"waiting": "1"})
+	b.click("Retry all")
+	b.see("main", "No messages were rejected")
+	if g := c.api(c.token("admin")).want(200, c.nodes[0], "GET", "shares/plr", ""); g["waiting"] != 1.0 || g["retrying"] != 0.0 {
+		t.Errorf("after one discard and one retry: %v", g)
+	}
+
+	viewer := c.openAs(t, "viewer")
+	viewer.goTo("pool?name=plr")
+	viewer.see("tbody", "plr-worker-1")
+	if eval[bool](viewer, says("main", "Rejected messages")) {
+		t.Error("a viewer is shown the list, which has payloads")
+	}
+}
+
+func poolFailureSeed(c *cluster) {
+	c.poolFail("plf-"+markup, "$share/plf/plf/#", "plf/meters/1", markup)
+}
+
 func poolSeed(c *cluster) {
 	c.poolJoin("plp-worker-1", "$share/plp-"+markup+"/plp/meters/#")
 	c.poolJoin("plp-"+markup, "$share/plp-"+markup+"/plp/meters/#")
@@ -90,6 +141,7 @@ func poolSeed(c *cluster) {
 var _ = register(
 	view{name: "pools", path: "pools?q=plp-", seed: poolSeed, showsMarkup: true},
 	view{name: "pool", path: "pool?name=" + url.QueryEscape("plp-"+markup), seed: poolSeed, showsMarkup: true},
+	view{name: "pool-rejected", path: "pool?name=plf", seed: poolFailureSeed, showsMarkup: true},
 	view{name: "pool-strategy", path: "pools?q=plp-%3C", seed: poolSeed, showsMarkup: true, open: func(b *browser) {
 		b.press("td.actions button")
 		b.until("the dialog", `document.querySelector('dialog[open]')`)

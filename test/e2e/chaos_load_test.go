@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/test/history"
 	"github.com/mqcluster/mqcluster/test/history/judge"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
@@ -262,6 +263,11 @@ func (l *crowd) stop() {
 			l.x.t.Error(err)
 		}
 	}
+	// A job whose workers went away twice waits before its next attempt.
+	await(l.x.t, 3*patience, func() bool {
+		groups, err := l.x.Leader().adminOf("").ListShares(context.Background(), api.ShareQuery{})
+		return err == nil && !slices.ContainsFunc(groups.Items, func(g api.ShareGroup) bool { return g.Retrying+g.Refused > 0 })
+	}, func() string { return "a share group still has failed jobs" })
 	ctx, cancel = context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()
 	for _, t := range l.tenants {

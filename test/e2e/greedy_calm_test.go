@@ -35,7 +35,7 @@ func newGreedyNode(t *testing.T, settings ...string) *greedyNode {
 	g := &greedyNode{ws: freeAddress(t), api: freeAddress(t)}
 	c := newListening(t, 1, func(n *Node) []string {
 		return []string{
-			"--limits.memory", "512MiB", "--api.listen", g.api, "--listener", "tls,address=" + n.TLS,
+			"--limits.memory", "512MiB", "--limits.topic-alias-maximum", "64", "--api.listen", g.api, "--listener", "tls,address=" + n.TLS,
 			"--listener", "tcp,allow_plaintext=true,address=" + n.Plain, "--listener", "ws,allow_plaintext=true,address=" + g.ws,
 		}
 	})

@@ -26,7 +26,7 @@ import (
 // and a subscriber notice nothing.
 func TestMutatedStreams(t *testing.T) {
 	// A password would cost more than all else of a stream.
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--auth.argon2-memory", "1MiB", "--auth.argon2-time", "1"}})
+	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--auth.argon2-memory", "1MiB", "--auth.argon2-time", "1", "--limits.topic-alias-maximum", "64"}})
 	n := c.Nodes[0]
 	pair := c.startPair(t, n, n, 100)
 	seeds := validStreams()

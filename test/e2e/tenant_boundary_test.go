@@ -23,7 +23,7 @@ type boundaryCase struct {
 // next message of all three clients, so a message that crossed the boundary fails it.
 func TestTenantBoundary(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
-		c := NewCluster(t, Options{Nodes: 1, Flags: cheap})
+		c := NewCluster(t, Options{Nodes: 1, Flags: append([]string{"--limits.topic-alias-maximum", "64"}, cheap...)})
 		n := c.Nodes[0]
 		n.addTenants("acme", "borealis")
 		n.setRules("", "*", "allow both #", "allow both $park/#", "allow both $tenant/#", "allow both $aws/#")

@@ -36,7 +36,8 @@ func TestUpgradeFromThirdRelease(t *testing.T) {
 
 func TestUpgradeFromLastRelease(t *testing.T) {
 	t.Parallel()
-	runUpgrade(releasedCluster(t, lastRelease, "64"), feature{"snapshots", upgradeSnapshots}, feature{"rollback", upgradeRollback})
+	runUpgrade(releasedCluster(t, lastRelease, "64"), feature{"snapshots", upgradeSnapshots}, feature{"rollback", upgradeRollback},
+		feature{"aliases", upgradeAliases})
 }
 
 // A feature is a subtest of a rolling upgrade. It starts while all nodes run the release.
@@ -145,6 +146,12 @@ func (n *Node) awaitNewestLevel() {
 
 // upgradeRollback finds a rollback permitted until the last node is upgraded. After that, the release can neither
 // serve nor join.
+func upgradeAliases(t *testing.T, u *rollingUpgrade) {
+	if count := u.await(nodeUpgraded, 1).offeredAliases(); count != 64 {
+		t.Errorf("an upgraded node offers %d topic aliases", count)
+	}
+}
+
 func upgradeRollback(t *testing.T, u *rollingUpgrade) {
 	release := u.Nodes[0].Program
 	check := []string{"upgrade", "--check", "--to", release}

@@ -84,7 +84,7 @@ func startNodes(t *testing.T, name string, count int, flags ...string) *broker {
 	setup.Must(t, c.Launch(t.Context(), count, func(ours *localcluster.Node) []string {
 		n := &node{t: t, ours: ours, tcp: ours.Clients, ws: setup.FreeAddress(t), wss: setup.FreeAddress(t)}
 		b.nodes = append(b.nodes, n)
-		return append(slices.Clip(flags), "--drain.delay", "0s",
+		return append(slices.Clip(flags), "--drain.delay", "0s", "--limits.topic-alias-maximum", "10",
 			"--listener", "tcp,allow_plaintext=true,allow_anonymous=true,address="+n.tcp,
 			"--listener", "ws,allow_plaintext=true,allow_anonymous=true,address="+n.ws,
 			"--listener", "wss,allow_anonymous=true,address="+n.wss)

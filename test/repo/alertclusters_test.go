@@ -92,6 +92,7 @@ var (
 		"VersionsDiffer":        nil, // see clusterSeries
 		"ConnectorDown":         {gauge("connector_running", `connector="db"`, "0", "1"), gauge("connector_paused", `connector="db"`, "0", "1")},
 		"ConnectorBehind":       {gauge("connector_backlog_age_seconds", `connector="db"`, "900", "0")},
+		"ShareRefuses":          {flagged("share_refused_messages", `group="billing"`)},
 		"ConnectorRefuses":      {flagged("connector_refused_messages", `connector="db"`)},
 		"ConnectorLoses":        {growing("connector_outcome_messages", `connector="db",outcome="dropped"`)},
 		"SourceDown":            {flagged("node_sources_down", "")},

@@ -219,12 +219,13 @@ func (c *cluster) dial(ctx context.Context, node string) (net.Conn, error) {
 
 // crowd is the clients of a run.
 type crowd struct {
-	c       *cluster
-	pubs    []worker
-	devices []*history.Device
-	subs    []*history.Subscriber
-	acts    sync.WaitGroup
-	quit    context.CancelFunc
+	c        *cluster
+	pubs     []worker
+	devices  []*history.Device
+	subs     []*history.Subscriber
+	acts     sync.WaitGroup
+	quit     context.CancelFunc
+	careless *carelessPool
 }
 
 // willLate is how long a will may take that is due: a node that is gone is found
@@ -269,6 +270,12 @@ func (c *cluster) gather() (*crowd, error) {
 		c.fail("the pool gets no jobs: %v", err)
 	}
 	w.startTenants(ctx)
+	if c.plan.careless != nil {
+		var err error
+		if w.careless, err = c.startCarelessPool(ctx); err != nil {
+			c.fail("the careless pool gets no strategy: %v", err)
+		}
+	}
 	w.work(l)
 	return w, nil
 }
@@ -377,7 +384,7 @@ func (w *crowd) finish() error {
 	case len(w.c.plan.load.bearers) > 0:
 		time.Sleep(willLate) // wills that are due
 	}
-	errs = append(errs, w.recall(), w.c.readHistories())
+	errs = append(errs, w.recall(), await(carelessPatience, w.c.hasNoRetries), w.c.readHistories())
 	ctx, rested := context.WithTimeout(context.Background(), patience)
 	defer rested()
 	if err := history.AwaitQuiet(ctx, time.Second, w.subs...); err != nil {
@@ -388,6 +395,9 @@ func (w *crowd) finish() error {
 	}
 	for _, t := range w.c.tenants {
 		errs = append(errs, t.Finish(ctx, time.Second))
+	}
+	if w.careless != nil {
+		errs = append(errs, w.careless.finish())
 	}
 	return errors.Join(errs...)
 }

@@ -104,7 +104,9 @@ func founding(p *plan) ([]*raft.Log, error) {
 	logs := []*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}}
 	first := nodes()[0]
 	items := []*logpb.Item{{Kind: &logpb.Item_AclPut{AclPut: &logpb.AclPut{
-		Subject: "*", Rules: []*logpb.Rule{{Allow: true, Action: 3, Filter: "#"}, {Allow: true, Action: 2, Filter: "$history/#"}},
+		Subject: "*", Rules: []*logpb.Rule{
+			{Allow: true, Action: 3, Filter: "#"}, {Allow: true, Action: 2, Filter: "$history/#"}, {Allow: true, Action: 3, Filter: carelessTopics + "#"},
+		},
 	}}}}
 	items = append(items, p.tenantCommands()...)
 	for i, n := range nodes() {

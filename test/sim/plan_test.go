@@ -43,6 +43,7 @@ type plan struct {
 	degradation string // the fault of withDegradation, if any
 
 	strategy fsm.ShareStrategy // of the pool of workers; empty: there is none
+	careless *carelessPlan     // nil if there is no such pool
 }
 
 // step is a fault and when it comes, counted from the one before.
@@ -93,6 +94,7 @@ func newPlan(seed uint64) *plan {
 			p.withHistory(r) // from its own source, so that a seed keeps the rest of its plan
 		}
 		p.withPool()
+		p.withCarelessPool()
 		p.withDelayed()
 		p.withTenants()
 	}

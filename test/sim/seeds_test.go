@@ -78,7 +78,7 @@ func (p *plan) features() []string {
 		fmt.Sprint("keep dead ", p.keepDead), fmt.Sprint("snapshots ", p.snapshots), fmt.Sprint("non-voters ", p.serving),
 		fmt.Sprint("history ", p.historyBytes > 0), "pool " + string(p.strategy), fmt.Sprint("delayed ", p.minDelayed),
 		fmt.Sprint("tenants ", p.tenants), fmt.Sprint("degraded ", p.degradation != ""), fmt.Sprint("devices ", len(l.devices) > 0), fmt.Sprint("retained ", len(l.writers) > 0),
-		fmt.Sprint("wills ", len(l.bearers) > 0), fmt.Sprint("takeovers ", len(l.rivals) > 0),
+		fmt.Sprint("wills ", len(l.bearers) > 0), fmt.Sprint("takeovers ", len(l.rivals) > 0), fmt.Sprint("careless ", p.careless != nil),
 	}
 	for _, pub := range l.publishers {
 		all = append(all, fmt.Sprint("fills small volumes ", p.small && pub.Size >= 100_000), fmt.Sprint("fills batches ", pub.Window > 100))

@@ -17,6 +17,7 @@ export function relatedPage({ kind, about, node, reason, after_ns }) {
   if (kind === 'ca_certificate') return link(href('admin/certificates'), t('Show the certificates'));
   if (kind.startsWith('listener_') || kind === 'certificate_rejected') return link(href('cluster/listeners'), t('Show the listeners'));
   if (kind.startsWith('connector_')) return link(href('admin/connector', { name: about }), t('Show the connector'));
+  if (kind === 'share_refused') return link(href('pool', { name: about }), t('Show the worker pool'));
   if (kind.startsWith('backup_')) return link(href('admin/backups'), t('Show the backups'));
   if (kind === 'alarm_webhook_failed') return link(href('alarms/notifications'), t('Show the notifications'));
   if (kind === 'history_no_space' || kind.startsWith('history_') && !node) return link(href('admin/histories', { q: about }), t('Show the histories'));

@@ -33,6 +33,7 @@ export const { t, tn, tx } = catalogue({
   'Acknowledge alarm {id}': '确认告警 {id}',
   'Show the offline devices': '查看离线设备',
   'Show the certificates': '查看证书',
+  'Show the worker pool': '查看工作池',
   'Show the connector': '查看连接器',
   'Show the backups': '查看备份',
   'Show the nodes': '查看节点',

@@ -41,18 +41,28 @@ export async function remove(c) {
   return Boolean(done);
 }
 
-/** @param {string} name */
-export async function retry(name) {
+/**
+ * Repeats a request about rejected messages until none is left, and returns their number.
+ * @param {(upTo: number) => Promise<Schema<'ConnectorMoved'>>} step
+ */
+export async function moveAll(step) {
   let messages = 0, upTo = 0;
   for (;;) {
-    const moved = await api('POST', '/v1/connectors/{name}/retry', { path: { name }, body: { up_to: upTo } });
+    const moved = await step(upTo);
     messages += moved.messages;
     upTo = moved.up_to;
     if (moved.kept) toast(tn(moved.kept, '{n} message cannot be retried.', '{n} messages cannot be retried.'), true);
     if (moved.full) toast(t('Still rejected: {n}, because the queue is nearly full. Retry them when it has shrunk.', { n: count(moved.left ?? 0) }), true);
-    if (!moved.more) break;
+    if (!moved.more) return messages;
   }
-  toast(tn(messages, '{n} message is queued again.', '{n} messages are queued again.'));
+}
+
+/** @param {number} messages */
+export const reportRetried = messages => toast(tn(messages, '{n} message is queued again.', '{n} messages are queued again.'));
+
+/** @param {string} name */
+export async function retry(name) {
+  reportRetried(await moveAll(upTo => api('POST', '/v1/connectors/{name}/retry', { path: { name }, body: { up_to: upTo } })));
 }
 
 /** @param {string} name */

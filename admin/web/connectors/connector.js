@@ -1,14 +1,13 @@
 // One connector: its status, and the messages that its target rejected.
 import { api, isAbort, messageOf, poll } from '../lib/api.js';
-import { dialog } from '../lib/dialog.js';
 import { button, card, fill, h, heading, mark, name, notice, pairs, patch, tiles } from '../lib/dom.js';
-import { bytes, count, decode, payload, rate, time } from '../lib/format.js';
+import { bytes, count, rate, time } from '../lib/format.js';
 import { list } from '../lib/list.js';
 import { href } from '../lib/router.js';
 import { may } from '../lib/state.js';
-import { readable } from '../topics/payload.js';
-import { chips, rowButton } from '../manage/parts.js';
+import { chips } from '../manage/parts.js';
 import { discard, editLink, pauseLabel, pauseOrResume, remove, retry } from './actions.js';
+import { rejectedColumns } from './rejected.js';
 import { causeOf, detail, kindTitle, rejectionReason, stateOf, targetOf, unreadableReason, verbatim } from './words.js';
 import { t, tn, tx } from './zh.js';
 
@@ -56,26 +55,7 @@ const status = c => [
 ];
 
 /** @param {Rejected} m */
-function showMessage(m) {
-  const { text, hex, cut, shown } = readable(m);
-  return dialog(t('Rejected message'), [
-    pairs([
-      [t('Topic'), m.topic], [t('Reason'), rejectionReason(m.reason)], [t('Published'), time(m.time)], [t('Rejected at'), time(m.at)],
-      m.client && [t('Client ID'), m.client], ['QoS', m.qos], [t('Size'), bytes(m.size)],
-    ]),
-    h('h3', {}, hex ? t('Payload (hexadecimal)') : t('Payload')), h('pre', { class: 'payload', tabindex: 0 }, text),
-    cut && h('p', { class: 'hint' }, t('Only the first {size} are shown. The export has the whole payload.', { size: bytes(shown) })),
-  ], { wide: true });
-}
-
-/** @type {Column<Rejected>[]} */
-const columns = [
-  { name: t('Topic'), value: m => m.topic, cell: m => name(m.topic) },
-  { name: t('Rejected at'), value: m => new Date(m.at) },
-  { name: t('Reason'), class: 'words', phone: 'beneath', value: m => m.reason, cell: m => rejectionReason(m.reason) },
-  { name: t('Payload'), value: m => payload(decode(m.payload)).text, cell: m => name(readable(m).text.slice(0, 200)) },
-  { name: '', class: 'actions', cell: m => rowButton(t('View'), m.topic, () => showMessage(m)) },
-];
+const reasonOf = m => rejectionReason(m.reason);
 
 /**
  * @param {HTMLElement} box
@@ -89,7 +69,7 @@ export async function show(box, page) {
   const retryAll = button(t('Retry all'), () => retry(path.name).finally(refresh), { kind: 'primary' });
   const discardAll = button(t('Discard all'), () => discard(path.name).finally(refresh), { kind: 'danger' });
   const rejected = list(page, {
-    label: t('Rejected messages'), file: 'rejected-messages', columns, actions: [may('operator') && discardAll, may('admin') && retryAll],
+    label: t('Rejected messages'), file: 'rejected-messages', columns: rejectedColumns(reasonOf), actions: [may('operator') && discardAll, may('admin') && retryAll],
     load: ({ cursor, limit, exporting }, listSignal) => api('GET', '/v1/connectors/{name}/refused', { path, query: { cursor, limit, brief: !exporting }, signal: listSignal }),
     empty: [t('No messages were rejected'), t('Messages that the target rejects are kept here until they are retried or discarded.')],
   });

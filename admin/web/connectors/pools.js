@@ -10,6 +10,7 @@ import { list } from '../lib/list.js';
 import { href } from '../lib/router.js';
 import { may } from '../lib/state.js';
 import { adminActions, chips, dateOf, rowButton } from '../manage/parts.js';
+import { rejectedOfPool } from './poolrejected.js';
 import { t, tn } from './zh.js';
 
 /** @typedef {Schema<'ShareGroup'>} Pool */
@@ -37,6 +38,7 @@ const strategyOf = pool => strategies[pool.strategy]?.title ?? pool.strategy;
 function stateOf(pool) {
   if (!pool.member_count) return ['off', t('No members')];
   if (pool.queue_full) return ['critical', t('Dropping messages')];
+  if (pool.connected && pool.refused) return ['warning', t('Has rejected messages')];
   return pool.connected ? ['ok', t('Online')] : ['warning', t('All members offline')];
 }
 
@@ -122,10 +124,12 @@ const memberColumns = [
 /** @param {Pool} pool */
 const summary = pool => [
   pool.queue_full && notice('critical', t('The backlog is at a queue limit, so its oldest messages are dropped.')),
+  pool.order_per_filter && notice('notice', t('This pool has several topic filters, and messages stay in order only within each of them.')),
   tiles([
     { id: 'members', label: t('Members online'), value: connectedOf(pool), level: pool.member_count > 0 && !pool.connected && 'warning' },
     { id: 'waiting', label: t('Waiting for a member'), value: count(pool.waiting) },
     { id: 'held', label: t('Unacknowledged'), value: count(pool.backlog - pool.waiting), note: t('Given to members') },
+    { id: 'rejected', label: t('Rejected'), value: count(pool.refused ?? 0), level: pool.refused > 0 && 'warning' },
     { id: 'oldest', label: t('Oldest message'), value: time(pool.oldest, 'ago') },
   ]),
   card('', pairs([
@@ -151,9 +155,12 @@ export function showPool(box, page) {
       pool = group;
       change.hidden = false;
       patch(details, summary(group));
+      rejected.update(group);
     },
     empty: [t('No members'), t('Check that the workers subscribe to $share/NAME/FILTER with the name of this pool.')],
   });
+  const rejected = rejectedOfPool(page, path);
   page.setTitle(path.name);
-  fill(box, heading(name(path.name), t('Worker pool'), may('admin') && change), details, h('h2', {}, t('Members')), members.element);
+  fill(box, heading(name(path.name), t('Worker pool'), may('admin') && change), details, h('h2', {}, t('Members')), members.element,
+    rejected.section);
 }

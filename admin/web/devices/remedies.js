@@ -163,6 +163,17 @@ export const remedies = {
     zh: '查明客户端离线或缓慢的原因；如果离线这么久属于正常情况，请提高 queue.max_messages 或 queue.max_bytes',
   },
   share_ended: { pages: ['pools'], cause: '共享订阅组的消息随订阅或会话一起被删除', zh: '为成员使用持久会话，重启时不要取消订阅；最后一个成员离开后，积压即被删除' },
+  share_failed: {
+    pages: ['pools'], cause: '成员在处理消息时断开连接，该消息稍后会重试',
+    en: "read the workers' logs; the page of the pool lists the messages", zh: '查看成员的日志；工作池页面列出了这些消息',
+  },
+  share_refused: {
+    pages: ['pools'], cause: '成员反复处理失败的消息已被搁置',
+    en: 'inspect it on the page of the pool, and then retry or discard it', zh: '在工作池页面查看该消息，然后重试或丢弃',
+  },
+  ack_skipped: { pages: ['pools'], cause: '成员未确认部分消息，这些消息要等到它重新连接', zh: '查看该成员的日志，排除原因后重启它；如果任务只是耗时较长，则无需处理' },
+  window_stuck: { pages: ['pools'], cause: '成员的窗口被未确认的消息占满，已断开其连接', zh: '查看该成员的日志；如果它的任务确实需要这么久，请把它的 Receive Maximum 设为 10 以下' },
+  topic_alias: { pages: ['device'], cause: '主题别名无效', zh: '在每个节点上把 limits.topic_alias_maximum 设为 0，然后重启客户端；Paho Java 会重复使用上一次连接的别名' },
   share_full: {
     pages: ['pools', 'queueLimits'], cause: '共享订阅组的积压已满，最早的消息被丢弃',
     en: 'find the slow or offline members of the pool, and add workers; or raise queue.max_messages or queue.max_bytes',

@@ -15,7 +15,7 @@ func (a *App) shareCommand() *cobra.Command {
 		`Clients that subscribe to $share/GROUP/FILTER form a share group, and each message goes
 to one of them. Messages wait in the group's backlog until a member has room.`,
 		"  mqcluster share list\n  mqcluster share show billing\n  mqcluster share set billing --strategy topic",
-		shareListCommand, shareShowCommand, shareSetCommand)
+		shareListCommand, shareShowCommand, shareSetCommand, shareRefusedCommand)
 }
 
 func shareSetCommand(r *cli.Remote) *cobra.Command {
@@ -28,7 +28,10 @@ func shareSetCommand(r *cli.Remote) *cobra.Command {
   spread  a message goes to the member with the fewest unacknowledged ones (default)
   topic   the messages of one topic go to one member, in order
   client  the messages of one publisher go to one member, in order
-  first   all messages go to the member that has been connected for longest`,
+  first   all messages go to the member that has been connected for longest
+
+Messages stay in order only within one filter. If the order of several topics matters,
+subscribe to them with one filter.`,
 		Example: "  mqcluster share set billing --strategy topic",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			if strategy == "" {
@@ -83,7 +86,8 @@ func shareShowCommand(r *cli.Remote) *cobra.Command {
 		Use:   "show GROUP",
 		Short: "Show the members and the backlog of a share group",
 		Long: `Shows the backlog and the members for each filter of a share group. HELD counts the messages
-that a member has not acknowledged yet, and WINDOW is the most that it is given.`,
+that a member has not acknowledged yet, and WINDOW is the most that it is sent. A fast
+member holds more than that, because its node keeps the next ones ready.`,
 		Example: "  mqcluster share show billing",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			if err := api.CheckShareName(args[0]); err != nil {
@@ -97,6 +101,9 @@ that a member has not acknowledged yet, and WINDOW is the most that it is given.
 				}
 				for _, f := range g.Filters {
 					printShareFilter(&r.Output, f)
+				}
+				if g.OrderPerFilter {
+					fmt.Fprintln(r.Out, "\nNote: "+api.OrderPerFilterWarning+".")
 				}
 			})
 		}),
@@ -112,7 +119,16 @@ func printShareFilter(out *cli.Output, f api.ShareFilter) {
 	if state != "" {
 		backlog += "; " + state
 	}
-	fmt.Fprintf(out.Out, "\nfilter    %s\nbacklog   %s\n\n", cli.Printable(f.Filter), backlog)
+	fmt.Fprintf(out.Out, "\nfilter    %s\nbacklog   %s\n", cli.Printable(f.Filter), backlog)
+	if f.Refused+f.Retrying > 0 {
+		fmt.Fprintf(out.Out, "failed    %d set aside, %d waiting for another attempt; see mqcluster share refused\n", f.Refused, f.Retrying)
+	}
+	for _, m := range f.Members {
+		if m.Skipped > 0 {
+			fmt.Fprintf(out.Out, "skipped   %d by %s, which go back to the group when it reconnects\n", m.Skipped, cli.Printable(m.Client))
+		}
+	}
+	fmt.Fprintln(out.Out)
 	t := out.Table("CLIENT STATE NODE QOS HELD WINDOW PARTITIONS")
 	for _, m := range f.Members {
 		var window, partitions any = "", ""

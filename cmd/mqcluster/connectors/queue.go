@@ -57,11 +57,11 @@ mqcluster connector refused NAME --retry.`,
 			} else if count < 1 {
 				return cli.Usagef("--count is %d: use 1 or more", count)
 			}
-			sum, err := repeatUntilDone(func(sum connector.Moved) (connector.Moved, error) {
+			sum, err := RepeatUntilDone(func(sum connector.Moved) (connector.Moved, error) {
 				return c.SkipMessages(ctx, connector.Skip{Name: args[0], Count: count - sum.Messages, UpTo: sum.UpTo})
 			})
-			return showMoved(r, sum, err, "still waiting", func() {
-				fmt.Fprintf(r.Out, "%s of connector %s set aside\n", nMessages(sum.Messages), args[0])
+			return ShowMoved(r, sum, err, "still waiting", func() {
+				fmt.Fprintf(r.Out, "%s of connector %s set aside\n", CountMessages(sum.Messages), args[0])
 			})
 		}),
 	}
@@ -71,12 +71,12 @@ mqcluster connector refused NAME --retry.`,
 	return cmd
 }
 
-// repeatUntilDone repeats a skip or retry request until no messages remain, and returns the totals.
-func repeatUntilDone(step func(sum connector.Moved) (connector.Moved, error)) (sum connector.Moved, err error) {
+// RepeatUntilDone repeats a skip or retry request until no messages remain, and returns the totals.
+func RepeatUntilDone(step func(sum connector.Moved) (connector.Moved, error)) (sum connector.Moved, err error) {
 	for {
 		next, err := step(sum)
 		if err != nil && sum.Messages > 0 {
-			return sum, fmt.Errorf("after %s: %w", nMessages(sum.Messages), err)
+			return sum, fmt.Errorf("after %s: %w", CountMessages(sum.Messages), err)
 		}
 		next.Messages, next.Kept = next.Messages+sum.Messages, next.Kept+sum.Kept
 		if sum = next; err != nil || !sum.More {
@@ -85,15 +85,16 @@ func repeatUntilDone(step func(sum connector.Moved) (connector.Moved, error)) (s
 	}
 }
 
-// showMoved prints the result of a skip or retry. It fails if a limit left messages behind, so a script stops.
-func showMoved(r *cli.Remote, sum connector.Moved, err error, state string, printText func()) error {
+// ShowMoved prints the result of a skip or retry. It fails if a limit left messages behind, so a script stops.
+func ShowMoved(r *cli.Remote, sum connector.Moved, err error, state string, printText func()) error {
 	if err := r.Show(sum, err, printText); err != nil || sum.Full == "" {
 		return err
 	}
-	return fmt.Errorf("%s %s, because %s", nMessages(sum.Left), state, sum.Full)
+	return fmt.Errorf("%s %s, because %s", CountMessages(sum.Left), state, sum.Full)
 }
 
-func nMessages(n int) string {
+// CountMessages returns a text such as "2 messages".
+func CountMessages(n int) string {
 	if n == 1 {
 		return "1 message"
 	}
@@ -138,13 +139,13 @@ queue with their original time and position; other subscribers do not receive th
 }
 
 func retryRefused(ctx context.Context, r *cli.Remote, c *api.Client, name string) error {
-	sum, err := repeatUntilDone(func(sum connector.Moved) (connector.Moved, error) {
+	sum, err := RepeatUntilDone(func(sum connector.Moved) (connector.Moved, error) {
 		return c.RetryMessages(ctx, connector.Retry{Name: name, UpTo: sum.UpTo})
 	})
-	return showMoved(r, sum, err, "still rejected", func() {
-		fmt.Fprintf(r.Out, "%s of connector %s queued again\n", nMessages(sum.Messages), name)
+	return ShowMoved(r, sum, err, "still rejected", func() {
+		fmt.Fprintf(r.Out, "%s of connector %s queued again\n", CountMessages(sum.Messages), name)
 		if sum.Kept > 0 {
-			fmt.Fprintf(r.Out, "%s not queued: only messages that match an outbound bridge rule can be retried\n", nMessages(sum.Kept))
+			fmt.Fprintf(r.Out, "%s not queued: only messages that match an outbound bridge rule can be retried\n", CountMessages(sum.Kept))
 		}
 	})
 }

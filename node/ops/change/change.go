@@ -52,6 +52,15 @@ const PollInterval = 100 * time.Millisecond
 
 // Commit proposes a command with its audit record, and waits until every node with a lease has applied it.
 func (s *Service) Commit(ctx context.Context, item *logpb.Item) (api.Change, error) {
+	r, err := s.ProposeAudited(ctx, item)
+	if err != nil {
+		return api.Change{}, err
+	}
+	return s.AwaitApplied(ctx, r.Pos.Index())
+}
+
+// ProposeAudited proposes a command with its audit record, and returns the result once this node has applied it.
+func (s *Service) ProposeAudited(ctx context.Context, item *logpb.Item) (fsm.Result, error) {
 	confine(ctx, item)
 	if !hasSecret(item) {
 		item.By = s.Requester(ctx)
@@ -60,10 +69,7 @@ func (s *Service) Commit(ctx context.Context, item *logpb.Item) (api.Change, err
 	if item.By != nil && (err == nil || errors.Is(r.Err, fsm.ErrRefused)) {
 		api.AskedFrom(ctx).Note() // Apply has stored the audit record, even of a refusal.
 	}
-	if err != nil {
-		return api.Change{}, err
-	}
-	return s.AwaitApplied(ctx, r.Pos.Index())
+	return r, err
 }
 
 // confine marks the command of a request that is confined to a tenant, so that apply checks whose objects it changes.

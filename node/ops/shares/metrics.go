@@ -17,6 +17,8 @@ var (
 		"Unacknowledged messages of the share group, including those that its members hold.", []string{"group"}, nil)
 	ageDesc = prometheus.NewDesc("mqcluster_share_backlog_age_seconds",
 		"Age of the oldest unacknowledged message of the share group.", []string{"group"}, nil)
+	refusedDesc = prometheus.NewDesc("mqcluster_share_refused_messages",
+		"Messages on which the members of the share group have failed too often, and that wait for an operator.", []string{"group"}, nil)
 )
 
 // collector exports the backlogs of the first groups by name.
@@ -26,6 +28,7 @@ type collector struct{ *Service }
 func (collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- backlogDesc
 	ch <- ageDesc
+	ch <- refusedDesc
 }
 
 // Collect implements prometheus.Collector. It omits a group that it cannot measure completely.
@@ -48,5 +51,6 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		ch <- prometheus.MustNewConstMetric(backlogDesc, prometheus.GaugeValue, float64(g.Backlog), name)
 		ch <- prometheus.MustNewConstMetric(ageDesc, prometheus.GaugeValue, age, name)
+		ch <- prometheus.MustNewConstMetric(refusedDesc, prometheus.GaugeValue, float64(g.Refused), name)
 	}
 }

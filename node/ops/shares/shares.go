@@ -14,7 +14,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/node/ops/change"
 	"github.com/mqcluster/mqcluster/node/ops/listing"
@@ -31,7 +30,8 @@ type Service struct {
 // Register adds the operations to o, and registers the metrics.
 func (s *Service) Register(o *api.Operations) error {
 	o.SetShare, o.ListShares, o.ShowShare = s.SetShare, s.ListShares, s.ShowShare
-	o.ListShareMembers = s.ListShareMembers
+	o.ListShareMembers, o.ListShareRefused = s.ListShareMembers, s.ListShareRefused
+	o.RetryShareRefused, o.DiscardShareRefused = s.RetryShareRefused, s.DiscardShareRefused
 	return s.Registerer.Register(collector{s})
 }
 
@@ -41,11 +41,19 @@ func (s *Service) SetShare(ctx context.Context, r api.ShareRequest) (api.Change,
 		func(fsm.Objects) (Definition, error) {
 			return Definition{r.Strategy}, s.Changes.Cluster.CheckLevel(Kind.Remove(r.Name))
 		})
-	if err == nil && len(s.filtersByName()[r.Name]) == 0 {
+	switch filters := len(s.filtersByName()[r.Name]); {
+	case err != nil:
+	case hasOrderPerFilter(r.Strategy, filters):
+		out.Warnings = append(out.Warnings, api.OrderPerFilterWarning)
+	case filters == 0:
 		out.Warnings = append(out.Warnings, fmt.Sprintf("no member has joined share group %q: "+
 			"check that the name is as in the workers' filter, $share/NAME/FILTER", r.Name))
 	}
 	return out, err
+}
+
+func hasOrderPerFilter(strategy string, filters int) bool {
+	return filters > 1 && strategy != string(fsm.ShareSpread)
 }
 
 func (s *Service) objects() fsm.Objects { return s.Store.ObjectsFor(Kind.Object("")) }
@@ -100,9 +108,9 @@ func (s *Service) ListShares(ctx context.Context, q api.ShareQuery) (api.Page[ap
 
 // ShowShare returns the strategy, members and backlog of one share group.
 func (s *Service) ShowShare(ctx context.Context, name string) (api.ShareGroup, error) {
-	filters, found := s.filtersByName()[name]
-	if !found {
-		return api.ShareGroup{}, cmp.Or[error](api.CheckShareName(name), fault.ShareNotFound.New(name))
+	filters, err := s.filtersOf(name)
+	if err != nil {
+		return api.ShareGroup{}, err
 	}
 	return s.describe(ctx, name, filters)
 }
@@ -164,6 +172,8 @@ func (s *Service) describe(ctx context.Context, name string, filters []string) (
 		}
 		f := api.ShareFilter{Filter: filter, Members: []api.ShareMember{}}
 		f.Backlog, f.Waiting, f.Oldest, f.Full = int64(g.Waiting), int64(g.Waiting), s.Store.Wall(g.Oldest), g.Full
+		f.Retrying, f.Refused = int64(g.Retrying), int64(g.Refused)
+		out.Retrying, out.Refused = out.Retrying+f.Retrying, out.Refused+f.Refused
 		for _, m := range g.Members {
 			f.Members, f.Backlog = append(f.Members, toAPIMember(m, g.Strategy)), f.Backlog+int64(m.Held)
 			if !counted[m.Client] && m.Node != "" {
@@ -178,11 +188,12 @@ func (s *Service) describe(ctx context.Context, name string, filters []string) (
 		}
 	}
 	out.FilterCount, out.MemberCount = len(out.Filters), len(counted)
+	out.OrderPerFilter = hasOrderPerFilter(out.Strategy, out.FilterCount)
 	return out, nil
 }
 
 func toAPIMember(m fsm.ShareMember, strategy fsm.ShareStrategy) api.ShareMember {
-	out := api.ShareMember{Client: m.Client, Node: m.Node, QoS: int(m.QoS), Held: m.Held, Window: m.Window}
+	out := api.ShareMember{Client: m.Client, Node: m.Node, QoS: int(m.QoS), Held: m.Held, Skipped: m.Skipped, Window: m.Window}
 	switch {
 	case m.Leaving:
 		out.State = "leaving"

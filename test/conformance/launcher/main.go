@@ -47,7 +47,7 @@ func run(ctx context.Context, c *localcluster.Cluster, count int, tenants []stri
 	err = c.Launch(ctx, count, func(n *localcluster.Node) []string {
 		addresses[n.Name] = n.Clients
 		const open = "tcp,allow_plaintext=true,allow_anonymous=true,address="
-		flags := []string{"--limits.max-keep-alive", "60s", "--listener", open + n.Clients}
+		flags := []string{"--limits.max-keep-alive", "60s", "--limits.topic-alias-maximum", "64", "--listener", open + n.Clients}
 		if n == c.Nodes[0] {
 			for i, tenant := range tenants {
 				flags = append(flags, "--listener", open+listeners[i]+",tenant="+tenant)

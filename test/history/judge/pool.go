@@ -13,6 +13,12 @@ import (
 // qos2ReturnTime is how long the keys of an offline member wait for it to finish its QoS 2 messages.
 const qos2ReturnTime = 15 * time.Second
 
+// A message keeps its place in its key until it has failed this often, which includes a wait of firstRetryDelay.
+const (
+	failuresBeforePassing = 3
+	firstRetryDelay       = 5 * time.Second
+)
+
 // job is one delivery of a group's message at QoS 1 or 2.
 type job struct {
 	*history.Event
@@ -204,7 +210,7 @@ func (c *check) judgeKeyOrder(g *shared) {
 			continue // It may be the publisher's repetition, which has a later place in the log.
 		}
 		i := slices.IndexFunc(earlier[key], func(o *job) bool {
-			return (!again || o.conn == j.conn) && j.message.precedes(o.message) && !c.mayOvertake(o, j)
+			return (!again || o.conn == j.conn) && j.message.precedes(o.message) && !c.mayOvertake(o, j) && !g.mayHaveFailed(j.message, o.At)
 		})
 		if i >= 0 {
 			c.violate(RuleKeyOrder, []history.Event{j.message.first(), *earlier[key][i].Event, *j.Event},
@@ -212,6 +218,20 @@ func (c *check) judgeKeyOrder(g *shared) {
 		}
 		earlier[key] = append(earlier[key], j)
 	}
+}
+
+// mayHaveFailed reports whether later messages of its key may pass m at a time, because members have failed on it. That
+// takes three connections whose oldest unfinished job it was, or that had none while it may have been on its way.
+func (g *shared) mayHaveFailed(m *message, at time.Duration) bool {
+	attempts := 0
+	for _, cn := range g.conns {
+		jobs := g.jobsOf[cn]
+		oldest := slices.IndexFunc(jobs, func(j *job) bool { return j.done == forever })
+		if end := cn.endAt(); m.first().At < end && end < at && (oldest < 0 || jobs[oldest].message == m) {
+			attempts++
+		}
+	}
+	return attempts >= failuresBeforePassing && at-m.first().At >= firstRetryDelay-firstRetryDelay/logHaste
 }
 
 // mayOvertake reports whether a later message may reach another member before the QoS 2 message of j: its member

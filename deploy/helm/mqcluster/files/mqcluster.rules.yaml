@@ -615,6 +615,20 @@ groups:
           summary: 'connector {{ $labels.connector }} could not deliver some messages'
           description: 'mqcluster connector refused lists the messages and the reasons; --retry delivers them again.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterconnectorrefuses
+      - alert: MqclusterShareRefuses
+        expr: |
+          min by (job, namespace, cluster, mqcluster, group) (
+            mqcluster_share_refused_messages
+              * on (job, namespace, cluster, instance) group_left (mqcluster) mqcluster:member
+            or on (job, namespace, cluster, instance) mqcluster_share_refused_messages
+          ) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'share group {{ $labels.group }} has set aside messages on which its workers keep failing'
+          description: 'mqcluster share refused lists the messages; --retry delivers them again.'
+          runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclustersharerefuses
       - alert: MqclusterConnectorLoses
         expr: |
           max by (job, namespace, cluster, mqcluster, connector) (

@@ -1,0 +1,23 @@
+package alarm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mqcluster/mqcluster/api"
+)
+
+func TestRefusedMessagesOfShareGroupsRaiseFewAlarms(t *testing.T) {
+	refused := map[string]int{"billing": 2}
+	for i := range 100 {
+		refused[fmt.Sprint("x", i)] = 1
+	}
+	overview := new(api.Overview)
+	overview.Quorum = true
+	all := slices.DeleteFunc(Evaluate(overview, Inputs{ShareRefused: refused}), func(a api.Alarm) bool { return a.Kind != shareRefused })
+	if len(all) != 20 || all[0].About != "billing" || !strings.Contains(all[0].Text, "2 messages") {
+		t.Errorf("the alarms are %+v", all)
+	}
+}

@@ -1,0 +1,104 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/api/connector"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/connectors"
+)
+
+func shareRefusedCommand(r *cli.Remote) *cobra.Command {
+	var limit int
+	var position uint64
+	var discard, retry bool
+	var cmd *cobra.Command
+	cmd = &cobra.Command{
+		Use:   "refused GROUP",
+		Short: "List, retry or discard the messages on which workers keep failing",
+		Long: `Lists the messages that a share group has set aside, and those that wait for another
+attempt. --position selects one of them, and prints its payload. --retry returns the
+messages to the group's backlog; other subscribers do not receive them again. --clear
+discards them.`,
+		Example: "  mqcluster share refused billing\n  mqcluster share refused billing --position 52428801 > job.json\n" +
+			"  mqcluster share refused billing --retry",
+		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
+			if limit < 1 {
+				return cli.Usagef("--limit is %d: use 1 or more", limit)
+			}
+			if cmd.Flags().Changed("position") && position == 0 {
+				return cli.Usagef("--position is 0: use a value from the column POSITION")
+			}
+			if err := api.CheckShareName(args[0]); err != nil {
+				return err
+			}
+			selection := api.ShareSelection{Name: args[0], Position: position}
+			switch {
+			case retry:
+				return settleRefused(ctx, r, c.RetryShareRefused, selection, "queued again")
+			case discard:
+				return settleRefused(ctx, r, c.DiscardShareRefused, selection, "discarded")
+			case position != 0:
+				return printRefused(ctx, r, c, selection)
+			}
+			return listRefused(ctx, r, c, args[0], limit)
+		}),
+	}
+	cmd.Flags().IntVar(&limit, "limit", 100, "maximum number of messages to list")
+	cmd.Flags().Uint64Var(&position, "position", 0, "print, retry or discard only the message at this position")
+	cmd.Flags().BoolVar(&discard, "clear", false, "discard the messages")
+	cmd.Flags().BoolVar(&retry, "retry", false, "queue the messages for the workers again")
+	cmd.MarkFlagsMutuallyExclusive("clear", "retry", "limit")
+	return cmd
+}
+
+func listRefused(ctx context.Context, r *cli.Remote, c *api.Client, name string, limit int) error {
+	const maxPage = 1000
+	var all []api.ShareRefused
+	for q := (api.ShareRefusedQuery{Name: name}); ; {
+		q.Limit = min(limit-len(all), maxPage)
+		page, err := c.ListShareRefused(ctx, q)
+		if all, q.Cursor = append(all, page.Items...), page.Next; err == nil && page.Next != "" && len(all) < limit {
+			continue
+		}
+		err = cli.List(&r.Output, all, err, "POSITION PUBLISHED TOPIC PUBLISHER BYTES ATTEMPTS WORKER NEXT", func(m api.ShareRefused) []any {
+			next := "set aside"
+			if !m.RetryAt.IsZero() {
+				next = r.TimeText(m.RetryAt)
+			}
+			return []any{m.Position, r.TimeText(m.Time), m.Topic, m.Client, m.Size, m.Attempts, m.Member, next}
+		})
+		r.WarnAtLimit(len(all), limit, "raise --limit")
+		return err
+	}
+}
+
+// printRefused prints the payload of one message.
+func printRefused(ctx context.Context, r *cli.Remote, c *api.Client, s api.ShareSelection) error {
+	page, err := c.ListShareRefused(ctx, api.ShareRefusedQuery{Name: s.Name, Cursor: fmt.Sprint(s.Position - 1), Limit: 1})
+	if err != nil {
+		return err
+	}
+	if len(page.Items) == 0 || page.Items[0].Position != s.Position {
+		return api.NoRefusedMessageError(s)
+	}
+	var writeErr error
+	err = r.Show(page.Items[0], nil, func() { _, writeErr = r.PayloadOut().Write(page.Items[0].Payload) })
+	return cmp.Or(err, writeErr)
+}
+
+// settleRefused repeats a retry or a discard until no message is left.
+func settleRefused(ctx context.Context, r *cli.Remote, step api.Do[api.ShareSelection, connector.Moved], s api.ShareSelection, done string) error {
+	sum, err := connectors.RepeatUntilDone(func(sum connector.Moved) (connector.Moved, error) {
+		s.UpTo = sum.UpTo
+		return step(ctx, s)
+	})
+	return connectors.ShowMoved(r, sum, err, "still set aside", func() {
+		fmt.Fprintf(r.Out, "%s of share group %s %s\n", connectors.CountMessages(sum.Messages), cli.Printable(s.Name), done)
+	})
+}

@@ -1,0 +1,80 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+)
+
+// connectDevice connects a clean session whose will is a retained payload on the topic "state".
+func (r *tape) connectDevice(node, client, user, payload string) uint64 {
+	_, epoch := r.connect(node, &logpb.Claim{Client: client, User: user, Will: &logpb.Will{Topic: "state", Payload: []byte(payload), Qos: 1, Retain: true}})
+	return epoch
+}
+
+// willsAfterGrace ends the incarnation of node b, lets the grace period pass, and returns the wills that are published.
+func (r *tape) willsAfterGrace(aliveUntil uint64) (wills []*session.Message) {
+	r.events = nil
+	r.apply(&logpb.Entry{Command: &logpb.Entry_NodeDown{NodeDown: &logpb.NodeDown{Node: "b", Incarnation: r.inc["b"], AliveUntil: aliveUntil}}})
+	r.stamp += 61_000
+	r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{}}})
+	for _, e := range r.events {
+		if e.Kind == EventMessage && e.Message.Topic == "state" {
+			wills = append(wills, e.Message)
+		}
+	}
+	return wills
+}
+
+func TestDelayedWillsOfDevicesWithNewIDs(t *testing.T) {
+	for _, drained := range []bool{true, false} {
+		for name, c := range map[string]struct {
+			returns func(r *tape)
+			want    int // of the three devices' wills
+			retain  bool
+		}{
+			"none returns": {func(*tape) {}, 3, true},
+			"two return": {func(r *tape) {
+				r.connectDevice("a", "new1", "", "offline")
+				r.connectDevice("a", "new2", "", "offline")
+			}, 1, true},
+			// Its own will is the newer state then.
+			"a sibling reconnects": {func(r *tape) { r.connectDevice("a", "sibling", "", "offline") }, 3, false},
+			"another user":         {func(r *tape) { r.connectDevice("a", "new1", "other", "offline") }, 3, true},
+			"another payload, and a newer state": {func(r *tape) {
+				r.retain("a", "new1", r.connectDevice("a", "new1", "", "offline at 12:00"), "state", "online")
+			}, 3, false},
+		} {
+			r := newTape(t)
+			epochs := map[string]uint64{}
+			for _, client := range []string{"d1", "d2", "d3"} {
+				epochs[client] = r.connectDevice("b", client, "", "offline")
+			}
+			r.connectDevice("a", "sibling", "", "offline") // It is newer than they are, but not than their end.
+			aliveUntil := r.index
+			for client, epoch := range epochs {
+				if drained {
+					r.admin("b", &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: client, Epoch: epoch, Will: true, Grace: 60}}})
+				}
+			}
+			c.returns(r)
+			r.reopen()
+			wills := r.willsAfterGrace(aliveUntil)
+			if len(wills) != c.want || wills[0].Retain != c.retain {
+				t.Errorf("%s, drained %v: the wills are %v", name, drained, wills)
+			}
+			r.same()
+		}
+	}
+}
+
+// The device's own last message can be newer than what its node is known to have stored.
+func TestDelayedWillReplacesTheDevicesOwnState(t *testing.T) {
+	r := newTape(t)
+	epoch := r.connectDevice("b", "d1", "", "offline")
+	aliveUntil := r.index
+	r.retain("b", "d1", epoch, "state", "online")
+	wills := r.willsAfterGrace(aliveUntil)
+	wantValue(t, len(wills) == 1 && wills[0].Retain, true)
+}
