@@ -93,7 +93,7 @@ func parse() (options, error) {
 		o.versions[name] = file
 		return nil
 	})
-	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; with persistent sessions and random payloads: 64B, 1KiB, 16KiB and 500KB at full load, paced (1,000 messages/s), wait1 and wait2 (one publisher that waits, at QoS 1 and 2); sigkill, sigstop and sigterm, for the pause when the leader gets that signal; slow-leader and slow-follower, for the time until devices are served when its disk becomes slow (only with three-2ms); failover, of a fleet; quiet, a fleet that reports once a minute; powercut, the same while the leader and then all nodes are killed; storm, the same while all devices drop and return at once; powercut-large, a power cut with 33% of the devices and one with all; tenants, the quiet fleet without tenants and then with one for every 100 devices; logins, with generated passwords after all nodes were killed; sizing, for docs/operations/sizing.md; restart, of a node with a large state; and history, for reading from a history that grows tenfold (the last two only with one or three)")
+	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; with persistent sessions and random payloads: 64B, 1KiB, 16KiB and 500KB at full load, paced (1,000 messages/s), wait1 and wait2 (one publisher that waits, at QoS 1 and 2); sigkill, sigstop and sigterm, for the pause when the leader gets that signal; slow-leader and slow-follower, for the time until devices are served when its disk becomes slow (only with three-2ms); failover, of a fleet; quiet, a fleet that reports once a minute; powercut, the same while the leader and then all nodes are killed; storm, the same while all devices drop and return at once; powercut-large, a power cut with 33% of the devices and one with all; tenants, the quiet fleet without tenants and then with one for every 100 devices; workers, for consumers that drain a backlog; tags, for a session with 40,000 filters; logins, with generated passwords after all nodes were killed; sizing, for docs/operations/sizing.md; restart, of a node with a large state; and history, for reading from a history that grows tenfold (the last two only with one or three)")
 	flag.IntVar(&o.state, "state", 1_000_000, "restart: retained topics, and queued messages; history: recorded messages")
 	flag.IntVar(&o.rounds, "rounds", 0, "runs of each case against each target (default 3; -docs: as planned)")
 	flag.DurationVar(&o.each, "duration", 0, "how long a run publishes (default 3s; -docs: as planned)")
@@ -251,6 +251,10 @@ func (s *starter) fleetCases(name string, each time.Duration) []bench.Case {
 		return s.largePowercutCases(each)
 	case "tenants":
 		return []bench.Case{s.tenantsCase(each)}
+	case "workers":
+		return []bench.Case{workersCase()}
+	case "tags":
+		return []bench.Case{tagsCase()}
 	case "logins":
 		return []bench.Case{s.loginsCase()}
 	}
