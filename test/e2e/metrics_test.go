@@ -91,6 +91,7 @@ func TestSeriesExist(t *testing.T) {
 		p.Pub("x", 0, false, "x")
 		s.Messages(2, patience)
 		c.Nodes[0].CLI("connector", "set", c.file("hook.yaml", "name: hook\nfrom: [x]\nwebhook: {url: 'http://"+freeAddress(t)+"'}"))
+		c.Nodes[0].CLI("share", "set", "workers", "--strategy", "topic")
 		var texts []string
 		for _, n := range c.Nodes {
 			text, _ := n.scrape()

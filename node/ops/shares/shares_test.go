@@ -187,7 +187,7 @@ func TestMetricsAreBounded(t *testing.T) {
 		n.MustPropose(putCommand(fmt.Sprint("g", i), "topic"))
 	}
 	all, err := reg.Gather()
-	if err != nil || len(all) != 2 {
+	if err != nil || len(all) != 3 {
 		t.Fatalf("%d metrics, %v", len(all), err)
 	}
 	age, backlog := all[0].Metric, all[1].Metric
