@@ -87,7 +87,7 @@ func (r *route) refuseCredential(request any) error {
 		return nil
 	}
 	if redact.HasCredential(auditSubject(request) + " " + auditDetail(request)) {
-		return fault.Errorf(fault.Invalid, "an argument contains a token, an enrolment code or a private key, which others could read there: check the order of the arguments")
+		return fault.ArgumentIsSecret.New()
 	}
 	return nil
 }

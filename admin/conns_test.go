@@ -81,7 +81,7 @@ func TestWhoReadsNothing(t *testing.T) {
 			greedy.Source, other.Source = netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.2")
 			address, path := s.HealthAddr().String(), "/metrics"
 			if name == "api" {
-				address, path = s.APIAddr().String(), "/lib/sentences-zh.js"
+				address, path = s.APIAddr().String(), "/lib/errors-zh.js"
 			}
 			dial := func(from *memnet.Host) net.Conn {
 				c, err := from.DialContext(t.Context(), "tcp", address)

@@ -105,7 +105,8 @@ func (o deriver) putUser(ctx context.Context, r api.UserSet) (api.Change, error)
 	}
 	added := c
 	c, err = o.SetUser(ctx, r)
-	c.Warnings, c.GeneratedPassword = append(added.Warnings, c.Warnings...), added.GeneratedPassword
+	c.Warnings, c.WarningCodes = append(added.Warnings, c.Warnings...), append(added.WarningCodes, c.WarningCodes...)
+	c.GeneratedPassword = added.GeneratedPassword
 	return c, err
 }
 

@@ -23,7 +23,7 @@ func (f *fakeCluster) Overview(context.Context) (api.Overview, error) {
 	return api.Overview{
 		Status: api.Status{Alarms: []api.Alarm{{Level: api.AlarmWarning, Kind: "few_voters", Text: "one node votes"}}, Node: "a", Leader: "a", Quorum: true, Members: []api.Member{{Node: "a", Up: true, Role: api.RoleLeader}}},
 		At:     time.Unix(1, 0),
-		Nodes:  []api.NodeReport{{Member: api.Member{Node: "a"}, Ready: true, CertUntil: time.Unix(2, 0)}},
+		Nodes:  []api.NodeReport{{Member: api.Member{Node: "a", Ready: true}, CertUntil: time.Unix(2, 0)}},
 	}, nil
 }
 

@@ -150,7 +150,7 @@ func (r *route) execute(s *Server, w http.ResponseWriter, req *http.Request) (an
 	audited, err := r.resolveNoOp(result, err, stale)
 	done(audited)
 	if change, is := result.(api.ChangeResult); is && err == nil {
-		change.AddWarnings(warnings)
+		change.Warn(warnings...)
 	}
 	response := reflect.ValueOf(result).Elem().Interface()
 	if err == nil && r.Pages && (page.Sort != "" || page.Reverse) {

@@ -53,7 +53,7 @@ func (r *route) readPlain(w http.ResponseWriter, req *http.Request, memory *rese
 		*name = whole.Name
 	}
 	switch {
-	case err == nil, errors.As(err, new(*fault.Error)):
+	case err == nil, fault.KindOf(err) != "":
 		return err
 	case errors.As(err, new(bodyError)):
 		return fault.Errorf(fault.Invalid, "the request for %s was rejected: %v", r.Path[len("/v1/"):], err)
@@ -117,7 +117,7 @@ func (r *route) readREST(w http.ResponseWriter, req *http.Request, memory *reser
 		}
 	} else {
 		if req.Method == http.MethodPut || req.Method == http.MethodPost {
-			if err := r.decodeBody(w, req, memory, q); errors.As(err, new(*fault.Error)) {
+			if err := r.decodeBody(w, req, memory, q); fault.KindOf(err) != "" {
 				return err
 			} else if err != nil {
 				return fault.Errorf(fault.Invalid, "invalid request body: %v", err)
@@ -310,14 +310,14 @@ func copyPasswordText(q any) error {
 
 // passwordWarnings reports a password field that probably does not do what its sender meant. Plain
 // text such as "Welcome12345" can be valid base64. It is not refused, because MQTT passwords may be binary.
-func passwordWarnings(q any) []string {
+func passwordWarnings(q any) []error {
 	for _, p := range passwordsOf(q) {
 		switch password := *p.raw; {
 		case p.text != nil, password == nil:
 		case len(password) == 0:
-			return []string{"the field password is empty, so no password was set"}
+			return []error{fault.PasswordFieldEmpty.New()}
 		case !utf8.Valid(password) || bytes.ContainsFunc(password, unicode.IsControl):
-			return []string{"the password that was set is not UTF-8 text; in the API, the field password is base64, and password_text takes plain text"}
+			return []error{fault.PasswordNotText.New()}
 		}
 	}
 	return nil

@@ -1,5 +1,6 @@
-// Package alarm derives a cluster's alarms from what its nodes report, for status, doctor and the dashboard.
-// A Recorder writes their starts and ends to the Raft log, and a Notifier sends those to the webhook.
+// Package alarm is the only judge of a cluster's health. From what the nodes report, it derives the alarms (Evaluate), the
+// verdict that the commands and the dashboard show (Judge), and whether a node can be stopped (CheckStop).
+// A Recorder writes the alarms' starts and ends to the Raft log, and a Notifier sends those to the webhook.
 package alarm
 
 import (
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/problems"
@@ -16,8 +18,9 @@ import (
 // Inputs are the inputs, besides the cluster overview, from which alarms are derived.
 type Inputs struct {
 	Nodes   []NodeStatus // in the same order as the overview's nodes
-	Certs   []CertExpiry // client certificates that expire soon, the earliest first
-	CAUntil time.Time    // when the cluster's CA expires
+	Policy  *auth.Policy // has the descriptions of the users; may be nil
+	Limits  fsm.Limits
+	CAUntil time.Time // when the cluster's CA expires
 
 	Backups []api.BackupJob
 	// NeedsHistoryBackup is true if there are recorded messages that only a backup of the
@@ -41,9 +44,7 @@ type Inputs struct {
 // NodeStatus is what a member reports about itself. A member of an older version leaves it empty.
 type NodeStatus struct {
 	// Clock is a lower bound on how far its wall clock is ahead of that of the node that made the overview.
-	Clock time.Duration
-	// SlowSync is how long its disk takes for a synced write, if that is too long.
-	SlowSync  time.Duration
+	Clock     time.Duration
 	Listeners []Listener
 	CRLs      []Listener // listeners whose CRL is overdue
 	Rejected  []Listener // listeners that cannot use their changed TLS files
@@ -63,6 +64,13 @@ type NodeStatus struct {
 	SourcesDown map[string]string
 	// Webhook is the state of its alarm webhook.
 	Webhook WebhookStatus
+	// SlowAcksFor is how long its publishers have kept waiting for acknowledgements.
+	SlowAcksFor time.Duration
+	Elections   int // see Elections
+	MaxClients  int // 0 if there is no limit
+	LacksCAKey  bool
+	// RefusedUsers names the users whose clients it refuses for lack of memory, unless it refuses all.
+	RefusedUsers string
 	// Since is when it first saw each active alarm, by Key.
 	Since map[string]time.Time
 }
@@ -83,6 +91,8 @@ const (
 	// maxStartingLag is how many entries a node that is not ready may have left to apply, before that is the reason.
 	maxStartingLag = 10_000
 	maxClockSkew   = 2 * time.Second
+	// criticalClockSkew is enough for JWTs and new certificates to be refused.
+	criticalClockSkew = time.Minute
 )
 
 // Key identifies an alarm over time, independently of its level and text.
@@ -101,16 +111,8 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 		}
 	}
 	add := addAbout("")
-	up, voters := countVoters(o)
-	switch {
-	case o.Leader == "" && stoppedForLostEntries(o) && anyNodeHasLease(o), o.IsCutOffFromLeader(): // the others have a leader
-	case o.Leader == "" && up > voters/2:
-		add(api.AlarmWarning, "electing", "", "There is no leader, although a quorum of voters is reachable: an election is in progress, and no messages are acknowledged until it completes.")
-	case o.Leader == "":
-		add(api.AlarmCritical, "no_leader", "", "There is no leader, so no messages are acknowledged. Bring a quorum of voters back online.")
-	case !o.Quorum:
-		add(api.AlarmCritical, "no_quorum", "", "The cluster has lost quorum, so no messages are acknowledged. Bring a failed voter back online.")
-	}
+	health := Judge(&o.Status)
+	checkQuorum(add, o, health)
 	if o.Refusing {
 		add(api.AlarmCritical, "refusing_publishes", "", "Durable publishes are refused because disks are nearly full: free disk space on the nodes that report low space.")
 	}
@@ -121,7 +123,7 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 		checkClosedListeners(addAbout, &r)
 	}
 	for i, n := range f.Nodes {
-		checkNodeResources(add, o.Nodes[i].Node, &n)
+		checkNodeResources(add, &o.Nodes[i], &n)
 		checkListenerCerts(addAbout, o.At, o.Nodes[i].Node, &n)
 		if node := o.Nodes[i].Node; n.ApplyFailed != "" {
 			add(api.AlarmWarning, "apply_failed", node, "Node %s cannot apply its apply.file, so users, ACLs, settings and connectors may not match it: %s. It tries again automatically.", node, verbatim(n.ApplyFailed))
@@ -143,21 +145,21 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 	checkTenantQuotas(addAbout, f.Tenants)
 	checkTenantFloods(addAbout, f.Tenants)
 	checkShareGroups(addAbout, f.ShareRefused)
-	checkVotersAndVersions(add, o)
-	all = append(all, clientCertAlarms(o.At, f.Certs)...)
+	checkVotersAndVersions(add, o, health)
+	checkZones(add, o)
+	checkAcks(add, o, f.Nodes)
+	checkElections(add, f.Nodes)
+	checkTotalQueue(add, o, f.Limits)
+	checkCAKey(add, o, f.Nodes)
 	checkCAExpiry(add, o.At, f.CAUntil)
-	all = append(all, slices.Concat(clientAlarms(f.Nodes), connectorAlarms(o), authBackendAlarms(o, f.Nodes),
-		backupAlarms(o, f.Backups, f.NeedsHistoryBackup), fleetAlarms(f))...)
+	all = append(all, slices.Concat(clientAlarms(f.Nodes, f.Policy), connectorAlarms(o), authBackendAlarms(o, f.Nodes),
+		backupAlarms(o, f.Backups, f.NeedsHistoryBackup), fleetAlarms(f, o.At))...)
 	for i := range all {
 		setFirstSeen(&all[i], f.Nodes)
 		all[i].Silenced = isSilenced(&all[i], f.Options, o.At)
 	}
-	sortByLevel(all)
+	sortAndGroup(all)
 	return all
-}
-
-func sortByLevel(all []api.Alarm) {
-	slices.SortStableFunc(all, func(a, b api.Alarm) int { return api.AlarmRank(b.Level) - api.AlarmRank(a.Level) })
 }
 
 // removedRemedy says why a removed node cannot rejoin automatically, or else how to make it rejoin.
@@ -185,8 +187,12 @@ func setFirstSeen(a *api.Alarm, nodes []NodeStatus) {
 type addFunc func(level, kind, node, format string, args ...any)
 
 func checkNode(add addFunc, o *api.Overview, r *api.NodeReport) {
+	if !r.Up && r.Version == "" && o.Quorum {
+		add(api.AlarmCritical, nodeDown, r.Node, "Node %s has joined but has never started: start it. If the join failed, run it again, or remove the node with mqcluster leave %[1]s.", r.Node)
+		return
+	}
 	if !r.Up {
-		add(api.AlarmCritical, "node_down", r.Node, "Node %s is unreachable: check that its machine and its process are running.", r.Node)
+		add(api.AlarmCritical, nodeDown, r.Node, "Node %s is unreachable: check that its machine and its process are running.", r.Node)
 		return
 	}
 	switch r.Disk {
@@ -212,9 +218,6 @@ func checkNode(add addFunc, o *api.Overview, r *api.NodeReport) {
 		add(api.AlarmWarning, "no_lease", r.Node, "Node %s has no lease and cannot acknowledge messages: check that it can reach the leader.", r.Node)
 	case !r.Ready:
 		add(api.AlarmWarning, "not_ready", r.Node, "Node %s is not ready: unless it is still starting, check its server log.", r.Node)
-	}
-	if r.Refusing != "" {
-		add(api.AlarmWarning, "memory_short", r.Node, "Node %s is low on memory: %s. Add memory to the node, or raise limits.memory.", r.Node, translateRefusal(r.Refusing))
 	}
 	if left := r.CertUntil.Sub(o.At); !r.CertUntil.IsZero() && left < nodeCertWarningPeriod {
 		add(api.AlarmCritical, "node_certificate", r.Node, "The certificate of %s expires in %s and has not been renewed: check the node's clock and that it can reach the leader.", r.Node, daysOrHours(left))
@@ -247,17 +250,6 @@ func checkLinks(addAbout func(string) addFunc, o *api.Overview) {
 	}
 }
 
-// translateRefusal adds the Chinese to a node's report of which clients it refuses for lack of memory.
-func translateRefusal(text string) phrase {
-	if users, ok := strings.CutPrefix(text, "new clients and subscriptions are refused for the users that hold the most memory: "); ok {
-		return say("new clients and subscriptions are refused for the users that hold the most memory: %s", users)
-	}
-	if all := say("new clients are refused"); all.en == text {
-		return all
-	}
-	return verbatim(text)
-}
-
 // checkClosedListeners raises an alarm for each listener that is closed or still uses an old configuration.
 func checkClosedListeners(addAbout func(string) addFunc, r *api.NodeReport) {
 	for _, l := range r.Closed {
@@ -270,10 +262,21 @@ func checkClosedListeners(addAbout func(string) addFunc, r *api.NodeReport) {
 	}
 }
 
-// checkNodeResources raises the alarms about a node's disk, snapshots, configuration files and webhook.
-func checkNodeResources(add addFunc, node string, n *NodeStatus) {
-	if n.SlowSync > 0 {
-		add(api.AlarmWarning, "disk_slow", node, "The disk of %s takes %v per synced write, which delays acknowledgements: check what else is using the disk, or give the node a faster one.", node, n.SlowSync.Round(10*time.Millisecond))
+// checkNodeResources raises the alarms about a node's memory, connections, disk, snapshots, configuration files and webhook.
+func checkNodeResources(add addFunc, r *api.NodeReport, n *NodeStatus) {
+	node := r.Node
+	if r.Refusing != "" {
+		refused := say("new clients are refused")
+		if n.RefusedUsers != "" {
+			refused = say("new clients and subscriptions are refused for the users that hold the most memory: %s", n.RefusedUsers)
+		}
+		add(api.AlarmWarning, "memory_short", node, "Node %s is low on memory: %s. Add memory to the node, or raise limits.memory.", node, refused)
+	}
+	if n.MaxClients > 0 && r.Clients > n.MaxClients-n.MaxClients/10 {
+		add(api.AlarmWarning, "connections_near_limit", node, "Node %s has %d of at most %d clients, so it cannot take over those of a node that fails: raise limits.max_connections, or add a node.", node, r.Clients, n.MaxClients)
+	}
+	if r.SlowSync > 0 {
+		add(api.AlarmWarning, "disk_slow", node, "The disk of %s takes %v per synced write, which delays acknowledgements: check what else is using the disk, or give the node a faster one.", node, (time.Duration(r.SlowSync) * time.Millisecond).Round(10*time.Millisecond))
 	}
 	if n.SnapshotDamaged {
 		add(api.AlarmWarning, "snapshot_damaged", node, "A snapshot of %s was damaged: the node replaces it automatically, but check its server log and its disk.", node)
@@ -285,7 +288,7 @@ func checkNodeResources(add addFunc, node string, n *NodeStatus) {
 		add(api.AlarmNotice, "config_changed", node, "The configuration file of %s has changed: %s.", node, verbatim(n.ConfigFile))
 	}
 	if n.Webhook.Error != "" {
-		add(api.AlarmWarning, webhookFailed, node, "Node %s cannot call the alarm webhook: %s. Fix the cause, then send a test alarm (mqcluster alarm test).", node, explain(n.Webhook.Error))
+		add(api.AlarmWarning, webhookFailed, node, "Node %s cannot call the alarm webhook: %s. Fix the cause, then send a test alarm (mqcluster alarm test).", node, explain(n.Webhook.Error, n.Webhook.Code))
 	}
 }
 
@@ -305,40 +308,14 @@ func checkClocks(add addFunc, o *api.Overview, nodes []NodeStatus, cluster time.
 	median := min(max(cluster, all[(len(all)-1)/2]), all[len(all)/2])
 	for i, n := range nodes {
 		if off := n.Clock - median; o.Nodes[i].Up && off.Abs() > maxClockSkew {
-			word := say("ahead of")
+			level, word := api.AlarmWarning, say("ahead of")
+			if off.Abs() > criticalClockSkew {
+				level = api.AlarmCritical
+			}
 			if off < 0 {
 				word = say("behind")
 			}
-			add(api.AlarmWarning, "clock", o.Nodes[i].Node, "The clock of %s is %v %s the other nodes: enable time synchronisation on it, because certificates and JWTs are validated against that clock.", o.Nodes[i].Node, off.Abs().Round(time.Second), word)
+			add(level, "clock", o.Nodes[i].Node, "The clock of %s is %v %s the other nodes: enable time synchronisation on it, because certificates and JWTs are validated against that clock.", o.Nodes[i].Node, off.Abs().Round(time.Second), word)
 		}
-	}
-}
-
-// countVoters counts the voters that respond and take part in Raft, and all voters.
-func countVoters(o *api.Overview) (up, all int) {
-	for _, r := range o.Nodes {
-		if r.Votes() {
-			all++
-			if r.TakesPart() {
-				up++
-			}
-		}
-	}
-	return up, all
-}
-
-func checkVotersAndVersions(add addFunc, o *api.Overview) {
-	_, voters := countVoters(o)
-	versions := map[string]bool{}
-	for _, r := range o.Nodes {
-		if r.Version != "" {
-			versions[r.Version] = true
-		}
-	}
-	if voters < 3 {
-		add(api.AlarmWarning, "few_voters", "", "Only %s: the cluster cannot survive a node failure. Add nodes until there are three voters.", plural(voters, "voter", "voters"))
-	}
-	if len(versions) > 1 {
-		add(api.AlarmNotice, "mixed_versions", "", "The nodes are running %d different versions: finish the upgrade.", len(versions))
 	}
 }

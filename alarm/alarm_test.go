@@ -15,14 +15,29 @@ import (
 
 // healthy is a cluster of three that has no alarm.
 func healthy(now time.Time) *api.Overview {
-	o := &api.Overview{Status: api.Status{Leader: "a", Quorum: true}, At: now}
+	o := &api.Overview{Status: api.Status{Node: "a", Leader: "a", Quorum: true}, At: now}
 	for _, id := range []string{"a", "b", "c"} {
 		o.Nodes = append(o.Nodes, api.NodeReport{
-			Member: api.Member{Node: id, Role: api.RoleVoter, Up: true, Lease: 4000, Disk: "ok", Version: "v1"},
-			Ready:  true, CertUntil: now.Add(60 * 24 * time.Hour),
+			Member:    api.Member{Node: id, Role: api.RoleVoter, Up: true, Lease: 4000, Disk: "ok", Version: "v1", Ready: true},
+			CertUntil: now.Add(60 * 24 * time.Hour),
 		})
 	}
 	return o
+}
+
+// evaluate is Evaluate for an overview of which a test has only changed the nodes.
+func evaluate(o *api.Overview, f Inputs) []api.Alarm {
+	o.Members = nil
+	for _, r := range o.Nodes {
+		o.Members = append(o.Members, r.Member)
+	}
+	o.CriticalZones = o.FindCriticalZones()
+	return Evaluate(o, f)
+}
+
+// dueCerts is the leader's count of n certificates that expire at a time.
+func dueCerts(n int, at time.Time) *FleetCount {
+	return &FleetCount{Complete: true, Certs: Overdue{Count: n, Last: []LastHeard{{Name: "dev", At: -at.UnixMilli()}}}}
 }
 
 func TestAlarms(t *testing.T) {
@@ -30,7 +45,7 @@ func TestAlarms(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		spoil func(*api.Overview)
-		ends  []CertExpiry
+		fleet *FleetCount
 		want  []string // level, kind, node
 	}{
 		{name: "healthy", spoil: func(*api.Overview) {}},
@@ -41,7 +56,8 @@ func TestAlarms(t *testing.T) {
 			o.Leader, o.Quorum, o.Nodes[1].Up, o.Nodes[2].Up = "", false, false, false
 		}, nil, []string{"critical no_leader ", "critical node_down b", "critical node_down c"}},
 		{"an election", func(o *api.Overview) { o.Leader, o.Quorum = "", false }, nil, []string{"warning electing "}},
-		{"no quorum, and a leader that does not know yet", func(o *api.Overview) { o.Quorum = false }, nil, []string{"critical no_quorum "}},
+		{"no quorum, and a leader that does not know yet", func(o *api.Overview) { o.Nodes[1].Up, o.Nodes[2].Up = false, false },
+			nil, []string{"critical no_quorum ", "critical node_down b", "critical node_down c"}},
 		{"drained", func(o *api.Overview) { o.Nodes[1].Draining, o.Nodes[1].Ready = true, false }, nil, []string{"notice draining b"}},
 		{"not ready", func(o *api.Overview) { o.Nodes[1].Ready = false }, nil, []string{"warning not_ready b"}},
 		{"no lease", func(o *api.Overview) { o.Nodes[1].Ready, o.Nodes[1].Lease = false, 0 }, nil, []string{"warning no_lease b"}},
@@ -53,14 +69,20 @@ func TestAlarms(t *testing.T) {
 		{"disks", func(o *api.Overview) { o.Nodes[0].Disk, o.Nodes[1].Disk, o.Refusing = "low", "full", true }, nil, []string{"critical refusing_publishes ", "critical disk_full b", "warning disk_low a"}},
 		{"memory", func(o *api.Overview) { o.Nodes[1].Refusing = "new clients are refused" }, nil, []string{"warning memory_short b"}},
 		{"a node's certificate", func(o *api.Overview) { o.Nodes[0].CertUntil = now.Add(30 * time.Hour) }, nil, []string{"critical node_certificate a"}},
-		{"clients' certificates", func(*api.Overview) {}, []CertExpiry{{"dev1", now.Add(72 * time.Hour)}, {"dev2", now.Add(90 * time.Hour)}}, []string{"warning client_certificates "}},
+		{"clients' certificates", func(*api.Overview) {}, dueCerts(2, now.Add(72*time.Hour)), []string{"warning client_certificates "}},
+		{"all are drained", func(o *api.Overview) {
+			o.Nodes[0].Draining, o.Nodes[1].Draining, o.Nodes[2].Witness = true, true, true
+		}, nil, []string{"critical no_service ", "notice draining a", "notice draining b"}},
+		{"two rooms", func(o *api.Overview) { o.Nodes[0].Zone, o.Nodes[1].Zone, o.Nodes[2].Zone = "A", "A", "B" }, nil, []string{"warning zone_critical "}},
+		{"three rooms", func(o *api.Overview) { o.Nodes[0].Zone, o.Nodes[1].Zone, o.Nodes[2].Zone = "A", "B", "C" }, nil, nil},
+		{"an unknown version", func(o *api.Overview) { o.Nodes[2].Up, o.Nodes[2].Version = false, "" }, nil, []string{"critical node_down c"}},
 		{"two voters, and one that serves", func(o *api.Overview) { o.Nodes[2].Role = api.RoleServing }, nil, []string{"warning few_voters "}},
 		{"two voters of two versions", func(o *api.Overview) { o.Nodes = o.Nodes[:2]; o.Nodes[1].Version = "v2" }, nil, []string{"warning few_voters ", "notice mixed_versions "}},
 	} {
 		o := healthy(now)
 		tt.spoil(o)
 		var got []string
-		all := Evaluate(o, Inputs{Certs: tt.ends})
+		all := evaluate(o, Inputs{Nodes: make([]NodeStatus, len(o.Nodes)), Fleet: tt.fleet})
 		if all == nil {
 			t.Errorf("%s: the JSON would have null for a list", tt.name)
 		}
@@ -82,7 +104,7 @@ func TestWrongClockIsNamedWhileANodeIsDown(t *testing.T) {
 		o := healthy(time.Unix(1_000_000, 0))
 		o.Nodes[2].Up = false
 		var got []string
-		for _, a := range Evaluate(o, Inputs{Nodes: []NodeStatus{{}, {Clock: off}, {}}}) {
+		for _, a := range evaluate(o, Inputs{Nodes: []NodeStatus{{}, {Clock: off}, {}}}) {
 			if a.Kind == "clock" {
 				got = append(got, a.Node)
 			}
@@ -137,7 +159,7 @@ func TestTroubles(t *testing.T) {
 			}
 		}
 		got := ""
-		for _, a := range Evaluate(o, f) {
+		for _, a := range evaluate(o, f) {
 			got += a.Level + " " + a.Kind + ": " + a.Text
 			if !a.Since.Equal(now.Add(-time.Minute)) {
 				t.Errorf("%s: since %v", tt.name, a.Since)
@@ -165,7 +187,7 @@ func TestClocks(t *testing.T) {
 			f.Nodes[i].Clock = d
 		}
 		got := ""
-		for _, a := range Evaluate(healthy(now), f) {
+		for _, a := range evaluate(healthy(now), f) {
 			got += a.Kind + " " + a.Node
 		}
 		if got != tt.want {
@@ -205,7 +227,7 @@ func TestWatch(t *testing.T) {
 }
 
 func TestApplyCopiesDiffer(t *testing.T) {
-	all := Evaluate(healthy(time.Now()), Inputs{ApplyCopies: []string{"a 1", "b 2"}})
+	all := evaluate(healthy(time.Now()), Inputs{ApplyCopies: []string{"a 1", "b 2"}})
 	if len(all) != 1 || all[0].Kind != "apply_differs" || !strings.Contains(all[0].Text, "(a 1, b 2)") {
 		t.Errorf("got %v", all)
 	}

@@ -11,7 +11,7 @@ import (
 
 func TestAuditShort(t *testing.T) {
 	for reach, want := range map[fsm.AuditReach]bool{{}: false, {Actual: time.Hour, Wanted: 4320 * time.Hour}: true} {
-		all := Evaluate(&api.Overview{}, Inputs{Audit: reach})
+		all := evaluate(&api.Overview{}, Inputs{Audit: reach})
 		if slices.ContainsFunc(all, func(a api.Alarm) bool { return a.Kind == "audit_short" }) != want {
 			t.Errorf("%+v: %+v", reach, all)
 		}

@@ -1,9 +1,15 @@
 package alarm
 
 import (
+	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // caWarningPeriod is long enough to give every device a new CA before this one expires. doctor warns earlier.
@@ -29,12 +35,6 @@ func addCRLAlarm(add addFunc, now time.Time, node string, l Listener) {
 	}
 }
 
-// CertExpiry is the subject and expiry time of a client certificate that expires soon.
-type CertExpiry struct {
-	Subject string
-	At      time.Time
-}
-
 func checkListenerCerts(addAbout func(string) addFunc, now time.Time, node string, n *NodeStatus) {
 	for _, l := range n.CRLs {
 		addCRLAlarm(addAbout(l.Name), now, node, l)
@@ -53,18 +53,80 @@ func checkListenerCerts(addAbout func(string) addFunc, now time.Time, node strin
 	}
 }
 
-// clientCertAlarms returns one alarm for all client certificates that expire soon, if there are any.
-func clientCertAlarms(now time.Time, ends []CertExpiry) []api.Alarm {
-	if len(ends) == 0 {
+const clientCertificates = "client_certificates"
+
+// maxCertWarningPeriod is the longest time before its expiry at which a client certificate raises an alarm.
+const maxCertWarningPeriod = 14 * 24 * time.Hour
+
+// IsCertDue reports whether a client certificate, whose times are in Unix seconds, expires soon or just has. One that
+// expired long ago belongs to a device that is no longer in use.
+func IsCertDue(notBefore, notAfter int64, now time.Time) bool {
+	end := time.Unix(notAfter, 0)
+	return end.Sub(now).Abs() < mtls.WarningPeriod(time.Unix(notBefore, 0), end, maxCertWarningPeriod)
+}
+
+// HasDueCert reports whether d has last connected with a certificate that is due, and will need another.
+func (w *DeviceWatch) HasDueCert(d fsm.Device) bool {
+	c := d.GetCert()
+	return c != nil && IsCertDue(c.NotBefore, c.NotAfter, w.now) && !w.store.Revoked(c.Serial) &&
+		!w.isRetired(d.Client, d.User, time.Unix(c.NotAfter, 0)) && !w.store.IsSuperseded(d)
+}
+
+// countCerts counts the devices that use a certificate that is due. For a user of which no device is known to use a
+// certificate, the last one that the cluster has issued counts instead.
+func (c *fleetCounter) countCerts(ctx context.Context) error {
+	inUse := map[string]bool{} // by user
+	err := c.store.EachDevice(func(d fsm.Device) bool {
+		if d.Cert != nil && !c.store.Revoked(d.Cert.Serial) {
+			inUse[d.User] = true
+		}
+		if c.HasDueCert(d) {
+			c.Certs.add(LastHeard{d.Client, -d.Cert.NotAfter * 1000, d.User})
+		}
+		return ctx.Err() == nil
+	})
+	last := map[string]*logpb.Cert{}
+	for cert := range c.store.EachCert {
+		if cert.Kind == "client" && !cert.Revoked && !inUse[cert.Subject] && cert.NotAfter > last[cert.Subject].GetNotAfter() {
+			last[cert.Subject] = cert
+		}
+	}
+	for _, user := range slices.Sorted(maps.Keys(last)) {
+		if cert := last[user]; IsCertDue(cert.NotBefore, cert.NotAfter, c.now) && !c.isRetired("", user, time.Unix(cert.NotAfter, 0)) {
+			c.Certs.add(LastHeard{user, -cert.NotAfter * 1000, user})
+		}
+	}
+	return err
+}
+
+// clientCertAlarms returns one alarm for all client certificates that are due, if there are any.
+func clientCertAlarms(f Inputs, now time.Time) []api.Alarm {
+	due := f.Fleet.Certs
+	if due.Count == 0 {
 		return nil
 	}
-	first := ends[0]
-	text := say("%s will expire within 14 days, that of %q in %s: issue new ones.",
-		plural(len(ends), "client certificate", "client certificates"), first.Subject, daysOrHours(first.At.Sub(now)))
-	if !first.At.After(now) {
-		text = say("The certificate of %q has expired, and %s will expire within 14 days: issue new ones.", first.Subject, plural(len(ends)-1, "other", "others"))
+	first, end := quoteDevice(f.Policy, due.Last[0].Name, due.Last[0].User), fromMillis(-due.Last[0].At)
+	text := say("%s will expire within 14 days, that of %s in %s: install new ones (mqcluster device list --state certificate-due).",
+		plural(due.Count, "client certificate", "client certificates"), first, roughDuration(end.Sub(now)))
+	if !end.After(now) && due.Count == 1 {
+		text = say("The certificate of %s has expired: install a new one (mqcluster device list --state certificate-due).", first)
+	} else if !end.After(now) {
+		text = say("The certificate of %s has expired, and %s will expire within 14 days: install new ones (mqcluster device list --state certificate-due).",
+			first, plural(due.Count-1, "other", "others"))
 	}
-	a := newAlarm(api.AlarmWarning, "client_certificates", "", "", text)
-	a.Count = len(ends)
+	a := newAlarm(api.AlarmWarning, clientCertificates, "", "", text)
+	a.Count, a.Devices = due.Count, due.names()
 	return []api.Alarm{a}
+}
+
+// checkCAKey raises an alarm if no node that responds has the key of the cluster's CA.
+func checkCAKey(add addFunc, o *api.Overview, nodes []NodeStatus) {
+	for i, n := range nodes {
+		if o.Nodes[i].Up && !n.LacksCAKey {
+			return
+		}
+	}
+	if len(nodes) > 0 && o.Quorum {
+		add(api.AlarmWarning, "ca_key_missing", "", "No reachable node has the CA key, so certificates cannot be issued or renewed: bring a voter back, or restore the key from a backup that includes it.")
+	}
 }

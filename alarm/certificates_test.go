@@ -18,7 +18,7 @@ func TestExpiryAlarms(t *testing.T) {
 		"critical listener_crl":   {Nodes: []NodeStatus{{CRLs: []Listener{{Name: "tls", Until: in(-1)}}}}},
 	} {
 		got := ""
-		for _, a := range Evaluate(o, f) {
+		for _, a := range evaluate(o, f) {
 			if a.Kind == "ca_certificate" || a.Kind == "listener_crl" {
 				got += a.Level + " " + a.Kind
 			}

@@ -6,10 +6,56 @@ var chinese = map[string]string{
 		"节点 %s 已不再是集群成员：%s。",
 	"There is no leader, although a quorum of voters is reachable: an election is in progress, and no messages are acknowledged until it completes.": "" +
 		"多数投票节点可以访问，但集群暂时没有主节点：选举正在进行，完成之前不会确认任何消息。",
-	"There is no leader, so no messages are acknowledged. Bring a quorum of voters back online.": "" +
-		"集群没有主节点，因此无法确认任何消息。请让多数投票节点恢复在线。",
-	"The cluster has lost quorum, so no messages are acknowledged. Bring a failed voter back online.": "" +
-		"集群已失去多数派，因此无法确认任何消息。请恢复一个发生故障的投票节点。",
+	"There is no leader, so no messages are acknowledged. Bring a quorum of voters back online (missing: %s). Only if they are permanently lost, run mqcluster recover.": "" +
+		"集群没有主节点，因此无法确认任何消息。请让多数投票节点恢复在线（缺少：%s）。只有在它们永久丢失时，才运行 mqcluster recover。",
+	"The cluster has lost quorum, so no messages are acknowledged. Bring a failed voter back online (missing: %s).": "" +
+		"集群已失去多数派，因此无法确认任何消息。请恢复一个发生故障的投票节点（缺少：%s）。",
+	"Node %s has no contact with the leader, but other nodes have: check the network between it and the nodes that it cannot reach. Do not run mqcluster recover.": "" +
+		"节点 %s 与主节点失去联系，但其他节点没有：请检查它与无法访问的节点之间的网络。不要运行 mqcluster recover。",
+	"The cluster has a quorum, but no node takes clients: return a drained node to service (mqcluster drain --off), or bring back the nodes that are down or cut off.": "" +
+		"集群拥有多数派，但没有节点接受客户端：请让已疏散的节点恢复服务（mqcluster drain --off），或恢复已停止或被隔离的节点。",
+	"Node %s has joined but has never started: start it. If the join failed, run it again, or remove the node with mqcluster leave %[1]s.": "" +
+		"节点 %s 已加入，但从未启动：请启动它。如果加入失败，请重新加入，或用 mqcluster leave %[1]s 移除该节点。",
+	"The cluster would stop if it lost zone %s: %s.": "如果失去区域 %s，集群将停止：%s。",
+	"put voters in three zones; with two server rooms, add a node in a third place with mqcluster join --witness": "" +
+		"请把投票节点放在三个区域；如果只有两个机房，请用 mqcluster join --witness 在第三个地点添加节点",
+	"bring back the voters that are down":        "请恢复已停止的投票节点",
+	"repair the network between the other zones": "请修复其他区域之间的网络",
+	"set node.zone on the nodes that have none, because they may be there too": "" +
+		"请为尚未设置的节点设置 node.zone，因为它们也可能位于该区域",
+	"run nodes in two zones besides that of the witness": "请在见证节点所在区域之外的两个区域运行节点",
+	"Publishers on %s keep waiting more than a second for acknowledgements: check the disk, the CPU and the network of %s, and whether a client publishes far more than usual (mqcluster top).": "" +
+		"%s 上的发布方持续等待一秒以上才收到确认：请检查 %s 的磁盘、CPU 和网络，以及是否有客户端的发布量远超平时（mqcluster top）。",
+	"There were %d elections in 15 minutes, and each delays all messages: check the disks and the CPU of the voters, and for packet loss between them.": "" +
+		"15 分钟内进行了 %d 次选举，每次都会延迟所有消息：请检查投票节点的磁盘和 CPU，以及它们之间是否丢包。",
+	"Only %d of about %d clients are connected, and the others have lost their connections and stay away: check the load balancer, the firewall, DNS and the devices' network (mqcluster doctor --connect ADDRESS).": "" +
+		"约 %[2]d 个客户端中只有 %[1]d 个在线，其余的连接已中断且一直未恢复：请检查负载均衡器、防火墙、DNS 和设备所在的网络（mqcluster doctor --connect ADDRESS）。",
+	"The queue of %s (%s) has reached 80%% of its limit, at which the oldest messages are dropped: find out why they are offline or slow, end an unused session, or raise queue.max_messages and queue.max_bytes.": "" +
+		"%s（%s）的队列已达到上限的 80%%，达到上限后最早的消息将被丢弃：请查明其离线或缓慢的原因、结束不再使用的会话，或提高 queue.max_messages 和 queue.max_bytes。",
+	"All queues together have reached 80%% of the cluster's limit, at which the largest is trimmed: find it with mqcluster session list --sort queue, or raise queue.total_messages and queue.total_bytes.": "" +
+		"所有队列的总量已达到集群上限的 80%%，达到上限后最大的队列将被裁剪：请用 mqcluster session list --sort queue 找到它，或提高 queue.total_messages 和 queue.total_bytes。",
+	"%s will expire within 14 days, that of %s in %s: install new ones (mqcluster device list --state certificate-due).": "" +
+		"%s将在 14 天内过期，其中 %s 的证书还剩 %s：请安装新证书（mqcluster device list --state certificate-due）。",
+	"The certificate of %s has expired: install a new one (mqcluster device list --state certificate-due).": "" +
+		"%s 的证书已过期：请安装新证书（mqcluster device list --state certificate-due）。",
+	"Messages pile up for %s (%s), cut off for several minutes: restart the program, or end its session if it is no longer needed (mqcluster session end).": "" +
+		"%s（%s）已意外断开数分钟，消息正在堆积：请重启该程序；如果不再需要，请结束其会话（mqcluster session end）。",
+	"The certificate of %s has expired, and %s will expire within 14 days: install new ones (mqcluster device list --state certificate-due).": "" +
+		"%s 的证书已过期，另有 %s将在 14 天内过期：请安装新证书（mqcluster device list --state certificate-due）。",
+	"No reachable node has the CA key, so certificates cannot be issued or renewed: bring a voter back, or restore the key from a backup that includes it.": "" +
+		"可访问的节点都没有 CA 私钥，因此无法签发或续期证书：请恢复一个投票节点，或从包含该私钥的备份中恢复。",
+	"In share group %q, %s, the oldest for %v. %s (mqcluster share show).": "" +
+		"共享订阅组 %q 中，%s，最早的已等待 %v。%s（mqcluster share show）。",
+	"Its workers are too slow: speed them up, or add more": "" +
+		"其工作进程太慢：请加快处理速度，或增加工作进程",
+	"None of its workers is connected: start them before their sessions expire, which deletes the messages": "" +
+		"其工作进程都不在线：请在它们的会话过期之前启动它们，否则这些消息会被删除",
+	"They are held up by %s: read the log of that worker, and restart it": "" +
+		"消息卡在 %s：请查看该工作进程的日志并重启它",
+	"messages do not get through to %s%s: %s": "消息无法送达 %s%s：%s",
+	"Node %s has %d of at most %d clients, so it cannot take over those of a node that fails: raise limits.max_connections, or add a node.": "" +
+		"节点 %s 有 %d 个客户端，上限为 %d 个，因此无法接管故障节点的客户端：请提高 limits.max_connections，或添加节点。",
+	"clients": "个客户端",
 	"Durable publishes are refused because disks are nearly full: free disk space on the nodes that report low space.": "" +
 		"磁盘即将写满，需要持久化的消息发布被拒绝：请在报告空间不足的节点上释放磁盘空间。",
 	"Node %s cannot apply its apply.file, so users, ACLs, settings and connectors may not match it: %s. It tries again automatically.": "" +
@@ -86,11 +132,7 @@ var chinese = map[string]string{
 	"voters": "个投票节点",
 	"The nodes are running %d different versions: finish the upgrade.": "" +
 		"各节点正在运行 %d 个不同的版本：请完成升级。",
-	"The certificate of %q has expired, and %s will expire within 14 days: issue new ones.": "" +
-		"%q 的证书已过期，另有 %s将在 14 天内过期：请签发新证书。",
-	"others": "张证书",
-	"%s will expire within 14 days, that of %q in %s: issue new ones.": "" +
-		"%s将在 14 天内过期，其中 %q 的证书还剩 %s：请签发新证书。",
+	"others":                        "张证书",
 	"client certificates":           "张客户端证书",
 	"node %s":                       "节点 %s",
 	"job %s":                        "任务 %s",
@@ -221,102 +263,4 @@ var chinese = map[string]string{
 
 	"%s is being refused, %s%s":  "%s正被拒绝：%s%s",
 	"%s are being refused, %s%s": "%s正被拒绝：%s%s",
-}
-
-// chineseCauses has the Simplified Chinese of the causes of problems.Explain, and of the usual
-// reasons for which a TLS handshake fails.
-var chineseCauses = map[string]string{ //nolint:gosec // translations, not credentials
-	"a delayed message has an invalid delay or no topic":               "延迟消息的延迟时间无效或缺少主题",
-	"$delayed is not available until every node is upgraded":           "所有节点升级之后才能使用 $delayed",
-	"limit of delayed messages reached":                                "延迟消息已达到上限",
-	"a delayed message was overdue by more than delayed.max_late":      "延迟消息的逾期时间超过了 delayed.max_late",
-	"the publisher of a delayed message lost access before it was due": "延迟消息到期前，其发布者已失去权限",
-
-	"workers disconnect while they process a message, which is tried again later": "成员在处理消息时断开连接，该消息稍后会重试",
-	"a message on which workers keep failing was set aside":                       "成员反复处理失败的消息已被搁置",
-	"a worker has not acknowledged some messages, which wait until it reconnects": "成员未确认部分消息，这些消息要等到它重新连接",
-	"disconnected a worker whose window is full of unacknowledged messages":       "成员的窗口被未确认的消息占满，已断开其连接",
-	"invalid topic alias": "主题别名无效",
-
-	"wrong tenant":                "租户不匹配",
-	"the tenant is suspended":     "租户已暂停",
-	"a tenant's quota is used up": "租户的配额已用尽",
-	"throttled, because its tenant is filling a queue or history that others share": "因所属租户正在占满共用的队列或消息历史而被限速",
-
-	"wrong password": "密码错误",
-	"the authentication backend rejected the password or the account":           "认证后端拒绝了该密码或账号",
-	"the password was not tried, to protect the directory account from lockout": "为避免目录账号被锁定，未尝试该密码",
-	"the user name does not match the certificate":                              "用户名与证书不符",
-	"the user has expired":                  "用户已过期",
-	"unknown user":                          "用户不存在",
-	"no user name and password":             "未提供用户名和密码",
-	"the credentials are not valid":         "凭据无效",
-	"certificate enrolment failed":          "证书注册失败",
-	"the credentials cannot be verified":    "无法验证凭据",
-	"the user is disabled":                  "用户已禁用",
-	"too many logins failed":                "登录失败次数过多",
-	"too many concurrent logins":            "并发登录过多",
-	"the client ID belongs to another user": "该客户端 ID 属于其他用户",
-	"banned":                                "已被封禁",
-	"banned automatically, and rate-limited while a node is busy":                  "已被自动封禁，节点繁忙时还会被限速",
-	"banned automatically for connecting too often":                                "因连接过于频繁被自动封禁",
-	"the TLS handshake failed":                                                     "TLS 握手失败",
-	"closed the connection before identifying itself":                              "在表明身份之前关闭了连接",
-	"wrong WebSocket path":                                                         "WebSocket 路径错误",
-	"WebSocket origin not allowed":                                                 "WebSocket 来源不被允许",
-	"wrong WebSocket subprotocol":                                                  "WebSocket 子协议错误",
-	"not a WebSocket request":                                                      "不是 WebSocket 请求",
-	"no PROXY header from a load balancer":                                         "负载均衡器未发送 PROXY 头",
-	"two devices share a client ID":                                                "两台设备使用了相同的客户端 ID",
-	"packet exceeds the size limit":                                                "报文超过大小限制",
-	"CONNECT packet too large":                                                     "CONNECT 报文过大",
-	"not authorised to publish":                                                    "没有发布权限",
-	"not authorised to subscribe":                                                  "没有订阅权限",
-	"not authorised to join the group of a shared subscription":                    "无权加入共享订阅的组",
-	"not authorised to publish its last will":                                      "没有发布遗嘱消息的权限",
-	"reserved topic":                                                               "该主题由服务器保留",
-	"invalid $history filter":                                                      "$history 过滤器无效",
-	"no history records the topics of a $history filter":                           "$history 过滤器中的主题没有被记录",
-	"$history is not available until every node is upgraded":                       "所有节点升级完成之前无法使用 $history",
-	"the start of a $history subscription could not be found":                      "找不到 $history 订阅的起点",
-	"limit of 100 $history subscriptions per session reached":                      "已达到每个会话 100 个 $history 订阅的上限",
-	"too many topic levels":                                                        "主题层级过多",
-	"queue full, oldest messages dropped":                                          "队列已满，最早的消息被丢弃",
-	"messages of a share group deleted with a subscription or session":             "共享订阅组的消息随订阅或会话一起被删除",
-	"backlog of a share group full, oldest messages dropped":                       "共享订阅组的积压已满，最早的消息被丢弃",
-	"cluster-wide queue limit reached, oldest messages dropped":                    "已达到集群的队列总上限，最早的消息被丢弃",
-	"slow consumer, messages dropped":                                              "订阅端消费过慢，消息被丢弃",
-	"QoS 0 messages dropped when the link to another node broke":                   "与其他节点的链路中断时，QoS 0 消息被丢弃",
-	"QoS 0 messages dropped while being forwarded to another node":                 "QoS 0 消息在转发到其他节点时被丢弃",
-	"sent one copy for several subscription identifiers, which Node-RED discards":  "多个订阅标识符合用一份消息，Node-RED 会丢弃这样的消息",
-	"QoS 0 messages dropped because they arrived out of order":                     "QoS 0 消息因乱序到达被丢弃",
-	"disconnected for holding the largest share of a full backlog":                 "积压已满，该客户端占用最多，已被断开",
-	"stopped reading, disconnected":                                                "客户端停止读取，已被断开",
-	"the node is low on memory":                                                    "节点内存不足",
-	"the listener's connection rate limit was exceeded":                            "超过监听器的连接速率限制",
-	"connection limit reached":                                                     "已达到连接数上限",
-	"the node's open file limit is reached":                                        "节点已达到打开文件数上限",
-	"the machine's open file limit is reached":                                     "机器已达到打开文件数上限",
-	"too many unauthenticated connections":                                         "未认证的连接过多",
-	"disconnected for exceeding the Receive Maximum with QoS 2 messages in flight": "飞行中的 QoS 2 消息超过 Receive Maximum，已被断开",
-	"delayed by other unauthenticated connections":                                 "因其他未认证的连接而延迟",
-	"delayed by other TLS handshakes":                                              "因其他 TLS 握手而延迟",
-	"delayed because clients connect faster than the cluster can record them":      "因客户端连接的速度超过集群的记录速度而延迟",
-	"limit of user connections reached":                                            "已达到用户的连接数上限",
-	"limit of subscriptions reached":                                               "已达到订阅数上限",
-	"limit of shared groups reached":                                               "已达到共享订阅组数上限",
-	"throttled for exceeding its rate limit":                                       "超过速率限制，已被限速",
-	"the node was not serving clients at the time":                                 "节点当时未提供服务",
-	"timed out waiting for data from the client":                                   "等待客户端数据超时",
-	"protocol violation":                                                           "违反协议",
-	"the connection was lost":                                                      "连接中断",
-	"audit records are not reaching the syslog daemon":                             "审计记录未送达 syslog 守护进程",
-	"no password":                                                            "未提供密码",
-	"plain text on a TLS port":                                               "在 TLS 端口上收到明文",
-	"the peer rejected our certificate":                                      "对端拒绝了服务器的证书",
-	"the peer does not trust the issuer of our certificate":                  "对端不信任服务器证书的签发者",
-	"the peer reports that our certificate has expired":                      "对端报告服务器的证书已过期",
-	"client sent no certificate, or has none from a CA that is trusted here": "客户端未发送证书，或其证书不是由受信任的 CA 签发的",
-	"no TLS protocol version in common":                                      "没有双方都支持的 TLS 版本",
-	"no cipher in common with the peer":                                      "没有双方都支持的密码套件",
 }

@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
@@ -154,7 +155,7 @@ func TestEveryCauseIsTranslated(t *testing.T) {
 func TestAlarmsInBothLanguages(t *testing.T) {
 	o := healthy(time.Unix(1e9, 0))
 	kind, reason, what, remedy := problems.Explain(problems.QueueFull, "")
-	all := Evaluate(o, Inputs{
+	all := evaluate(o, Inputs{
 		Nodes: []NodeStatus{
 			{Listeners: []Listener{{Name: "tls", Until: o.At.Add(72 * time.Hour)}}},
 			{Troubles: []problems.Trouble{{Kind: kind, Reason: reason, What: what, Remedy: remedy, Whom: []uint32{1}, Names: []string{"%s"}, Count: 7}}},
@@ -176,14 +177,14 @@ func TestAlarmsInBothLanguages(t *testing.T) {
 }
 
 func TestCommonCausesAreTranslated(t *testing.T) {
-	for english, want := range map[string]string{
-		`table t lacks a column: run ALTER TABLE "t" ADD "$1" text`: `数据表 t 缺少一列，请执行 ALTER TABLE "t" ADD "$1" text`,
-		"the server returned 200 OK without the expected body":      "服务器返回了状态码 200，但响应内容不符合所选的格式",
-		"the server returned 502 Bad Gateway":                       "服务器返回了状态码 502",
-		"the server returned 200 OK with a web page":                "“the server returned 200 OK with a web page”",
+	for err, want := range map[error]string{
+		fault.PostgresColumnMissing.New("t", `ALTER TABLE "t" ADD "$1" text`): `数据表 t 缺少一列，请执行 ALTER TABLE "t" ADD "$1" text`,
+		fault.ServerBodyUnexpected.New(200, " OK"):                            "服务器返回了状态码 200，但响应内容不符合所选的格式",
+		fault.ServerStatus.New(502, " Bad Gateway"):                           "服务器返回了状态码 502",
+		fmt.Errorf("%w with a web page", fault.ServerStatus.New(200, " OK")):  "“the server returned 200 OK with a web page”",
 	} {
-		if got := explain(english); got.en != english || got.zh != want {
-			t.Errorf("%q gives %q", english, got.zh)
+		if got := explain(err.Error(), fault.CodedOf(err)); got.en != err.Error() || got.zh != want {
+			t.Errorf("%q gives %q", err, got.zh)
 		}
 	}
 }

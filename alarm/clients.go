@@ -2,13 +2,14 @@ package alarm
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
@@ -17,10 +18,14 @@ const (
 	messagesDropped = "messages_dropped"
 	clientIDFlaps   = "client_id_flaps"
 	auditLost       = "audit_lost"
+	consumerStalled = "consumer_stalled"
 )
 
+// minStrangerAttempts is how many refused connections to the mesh port raise an alarm.
+const minStrangerAttempts = 20
+
 // clientAlarms returns the alarms about problems of clients: one per reason, however many clients it affects.
-func clientAlarms(nodes []NodeStatus) (all []api.Alarm) {
+func clientAlarms(nodes []NodeStatus, policy *auth.Policy) (all []api.Alarm) {
 	var merged []problems.Trouble
 	for _, n := range nodes {
 		for _, t := range n.Troubles {
@@ -29,11 +34,16 @@ func clientAlarms(nodes []NodeStatus) (all []api.Alarm) {
 	}
 	for _, t := range merged {
 		add := func(level, kind, format string, args ...any) {
-			a := newAlarm(level, kind, "", "", say("%s. Remedy: %s (mqcluster problems).", say(format, args...), remedyOf(&t)))
+			symptom := say(format, args...)
+			a := newAlarm(level, kind, "", "", say("%s. Remedy: %s (mqcluster problems).", symptom, remedyOf(&t)))
+			a.Symptom, a.SymptomZH = symptom.en+".", symptom.zh+"。"
 			a.Reason, a.Since, a.Count = t.Reason, t.Since, len(t.Whom)
+			if !t.Addresses {
+				a.Devices = slices.DeleteFunc(slices.Clone(t.Names), func(name string) bool { return name != sanitize(name) })
+			}
 			all = append(all, a)
 		}
-		checkTrouble(add, &t)
+		checkTrouble(add, &t, affectedNames(&t, policy))
 	}
 	// Of several causes with the same reason, the first is recorded, so that must be the one that affects the most.
 	slices.SortStableFunc(all, func(a, b api.Alarm) int {
@@ -43,20 +53,27 @@ func clientAlarms(nodes []NodeStatus) (all []api.Alarm) {
 }
 
 // checkTrouble raises the alarm, if any, for a problem of clients, such as refusals or dropped messages.
-func checkTrouble(add func(level, kind, format string, args ...any), t *problems.Trouble) {
+func checkTrouble(add func(level, kind, format string, args ...any), t *problems.Trouble, names string) {
 	affected := plural(len(t.Whom), "device", "devices")
 	if t.Addresses {
 		affected = plural(len(t.Whom), "address", "addresses")
 	} else if t.Reason == problems.ShareFull || t.Reason == problems.ShareEnded || t.Reason == problems.ShareFailed {
 		affected = plural(len(t.Whom), "share group", "share groups")
 	}
-	level, what, names := api.AlarmWarning, causeOf(t), affectedNames(t)
+	level, what := api.AlarmWarning, causeOf(t)
 	if t.Reason == problems.NoConnect || t.Kind == problems.KindProtocol && t.Reason != "listener_proxy" {
 		level = api.AlarmNotice // it may be a port scanner
 	}
 	switch {
 	case t.Reason == problems.ShareRefused, t.Reason == problems.ShareFailed && !t.IsPersistent(): // see checkShareGroups
 	case t.Reason == problems.AckSkipped, t.Reason == problems.WindowStuck: // a message that fails again raises an alarm
+	case t.Reason == problems.LeftUnfinished && t.Last.Sub(t.Since) < time.Minute: // as during a failover
+	case t.Reason == problems.NotAcknowledging, t.Reason == problems.LeftUnfinished:
+		add(api.AlarmWarning, consumerStalled, "messages do not get through to %s%s: %s", affected, names, what)
+	case t.Reason == problems.Panic:
+		add(api.AlarmCritical, "panic", "%s%s", what, names)
+	case t.Reason == problems.MeshRefused && t.Count >= minStrangerAttempts:
+		add(level, "mesh_stranger", "%s%s", what, names)
 	case t.Reason == problems.ShareFailed:
 		add(level, shareFailing, "the workers of %s keep disconnecting while they process a message%s", affected, names)
 	case t.Kind == problems.KindQueue:
@@ -92,11 +109,11 @@ func remedyOf(t *problems.Trouble) phrase {
 }
 
 // affectedNames formats a few of the affected clients as a list in parentheses, or returns "".
-func affectedNames(t *problems.Trouble) string {
+func affectedNames(t *problems.Trouble, policy *auth.Policy) string {
 	var names []string
 	for _, n := range t.Names {
 		if n != "" {
-			names = append(names, fmt.Sprintf("%q", auth.Shorten(n, 64)))
+			names = append(names, quoteDevice(policy, n, t.Users[n]))
 		}
 	}
 	if len(names) == 0 {
@@ -120,7 +137,7 @@ func authBackendAlarms(o *api.Overview, nodes []NodeStatus) (all []api.Alarm) {
 		all = append(all, newAlarm(api.AlarmWarning, "source_down", "", name, say(
 			"Authentication backend %s cannot be used from %s: %s. Known users can log in until auth.sources.max_age has "+
 				"passed; new users and new passwords are refused. Fix the backend, then check it with mqcluster source test.",
-			name, strings.Join(where[name], ", "), explain(why[name]))))
+			name, strings.Join(where[name], ", "), explain(why[name], fault.Coded{}))))
 	}
 	return all
 }

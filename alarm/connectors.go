@@ -33,22 +33,22 @@ func connectorAlarms(o *api.Overview) (all []api.Alarm) {
 		case c.State == connector.Paused:
 			add(api.AlarmWarning, "connector_paused", "is paused. %s. Resume it when its target is ready (mqcluster connector resume %s).", queue, c.Name)
 		case c.Rejecting:
-			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Fix the target, or skip the bad messages (mqcluster connector skip %s).", connectorTarget(c.Target), explain(c.Problem), queue, c.Name)
+			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Fix the target, or skip the bad messages (mqcluster connector skip %s).", connectorTarget(&c), explain(c.Problem, c.ProblemCode), queue, c.Name)
 		case failing && c.AcceptedAhead > 0:
 			add(level, "connector_waiting", "keeps failing to deliver its oldest message to %s: %s. The target has accepted %s. "+
 				"The oldest is set aside after a few more are accepted, or you can skip it now (mqcluster connector skip %s).",
-				connectorTarget(c.Target), explain(c.Problem), plural(c.AcceptedAhead, "later message", "later messages"), c.Name)
+				connectorTarget(&c), explain(c.Problem, c.ProblemCode), plural(c.AcceptedAhead, "later message", "later messages"), c.Name)
 		case failing && c.Checking:
 			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. It is checking whether one message is the cause. "+
-				"Fix the target, or skip the oldest message (mqcluster connector skip %s).", connectorTarget(c.Target), explain(c.Problem), queue, c.Name)
+				"Fix the target, or skip the oldest message (mqcluster connector skip %s).", connectorTarget(&c), explain(c.Problem, c.ProblemCode), queue, c.Name)
 		case failing:
-			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Fix the cause; delivery is retried automatically.", connectorTarget(c.Target), explain(c.Problem), queue)
+			add(level, "connector_waiting", "cannot deliver to %s: %s. %s. Fix the cause; delivery is retried automatically.", connectorTarget(&c), explain(c.Problem, c.ProblemCode), queue)
 		case level == api.AlarmCritical && c.Throttled:
 			add(level, "connector_behind", "is falling behind at its rate of %s. %s. If the backlog does not shrink, raise the rate or send fewer messages.", c.RateLimit, queue)
 		case level == api.AlarmCritical:
 			add(level, "connector_behind", "is falling behind. %s. If the backlog does not shrink, speed up the target or split the topics across more connectors.", queue)
 		case c.State == connector.Running && c.Problem != "":
-			add(level, "connector_partial", "is only partly working: %s. Fix the cause, then pause and resume it (mqcluster connector pause %s).", explain(c.Problem), c.Name)
+			add(level, "connector_partial", "is only partly working: %s. Fix the cause, then pause and resume it (mqcluster connector pause %s).", explain(c.Problem, c.ProblemCode), c.Name)
 		}
 		if c.Refused > 0 {
 			add(api.AlarmWarning, "connector_refused", "could not deliver %s: look at the reasons, then retry or discard them (mqcluster connector refused %s).", plural(c.Refused, "message", "messages"), c.Name)

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 const (
@@ -24,8 +25,9 @@ const (
 
 // WebhookStatus is the status of a node's alarm webhook, as the node reports it to the others.
 type WebhookStatus struct {
-	Format string `json:"format,omitempty"` // "": it has none
-	Error  string `json:"error,omitempty"`  // of its last call
+	Format string      `json:"format,omitempty"` // "": it has none
+	Error  string      `json:"error,omitempty"`  // of its last call
+	Code   fault.Coded `json:"code,omitzero"`    // of that error
 	// RetryAt is when it would retry that call, in ms; 0 once no event waits for the retry.
 	RetryAt int64 `json:"retry_at,omitempty"`
 	// Busy is true during a pause that the server has asked for.
@@ -70,6 +72,7 @@ type Notifier struct {
 	outage   outageTracker
 	config   webhook.Config // the configuration to which the following fields apply
 	failure  string
+	code     fault.Coded // of the failure
 	failures int
 	retryAt  time.Time // zero once no event waits for the retry
 	busy     bool      // the server has asked for the pause until retryAt
@@ -104,7 +107,7 @@ func (n *Notifier) Status() WebhookStatus {
 	if c != n.config {
 		return w
 	}
-	if w.Error = n.failure; !n.retryAt.IsZero() {
+	if w.Error, w.Code = n.failure, n.code; !n.retryAt.IsZero() {
 		w.RetryAt, w.Busy, w.OutageUnsent = n.retryAt.UnixMilli(), n.busy && time.Now().Before(n.retryAt), w.Outage && !n.outage.sent
 	}
 	return w
@@ -255,7 +258,7 @@ func (n *Notifier) Call(ctx context.Context, events ...api.AlarmEvent) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if err == nil || c != n.config {
-		n.config, n.failure, n.failures, n.retryAt = c, "", 0, time.Time{}
+		n.config, n.failure, n.code, n.failures, n.retryAt = c, "", fault.Coded{}, 0, time.Time{}
 	}
 	if err == nil {
 		return nil
@@ -266,7 +269,7 @@ func (n *Notifier) Call(ctx context.Context, events ...api.AlarmEvent) error {
 		pause = min(max(pause, busy.For), maxRetryDelay)
 	}
 	n.sender.chosen, n.sender.sends = false, false // another node may be chosen now
-	n.failure, n.failures, n.retryAt = sanitize(err.Error()), n.failures+1, time.Now().Add(pause)
+	n.failure, n.code, n.failures, n.retryAt = sanitize(err.Error()), fault.CodedOf(err), n.failures+1, time.Now().Add(pause)
 	n.Log.Warn("failed to call the alarm webhook", "err", err)
 	return err
 }

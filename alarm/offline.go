@@ -33,6 +33,7 @@ type Overdue struct {
 type LastHeard struct {
 	Name string `json:"client"`
 	At   int64  `json:"at"`
+	User string `json:"user,omitempty"`
 }
 
 func (o *Overdue) add(d LastHeard) {
@@ -45,10 +46,17 @@ func (o *Overdue) add(d LastHeard) {
 	o.Last = o.Last[:min(len(o.Last), maxListedDevices)]
 }
 
-// FleetCount is the leader's count of offline devices and silent topics.
+// FleetCount is what the leader has found in the replicated state: offline devices, silent topics and the like.
 type FleetCount struct {
 	Roles     []Overdue `json:"roles,omitempty"`
 	Histories []Overdue `json:"histories,omitempty"`
+	// Complete is set by a leader that reports the following fields too.
+	Complete   bool           `json:"complete,omitempty"`
+	Certs      Overdue        `json:"certs,omitzero"` // the times are those of the expiries, negated so that the earliest is first
+	FullQueues Overdue        `json:"full_queues,omitzero"`
+	Consumers  Overdue        `json:"consumers,omitzero"` // those that are gone
+	Groups     []StalledGroup `json:"groups,omitempty"`
+	Gone       *ClientLoss    `json:"gone,omitempty"`
 	// Keep lists offline devices whose records must not expire.
 	Keep []string `json:"-"`
 }
@@ -56,12 +64,12 @@ type FleetCount struct {
 // maxKept limits FleetCount.Keep to what one Raft log entry should hold. The others follow with the next counts.
 const maxKept = 4096
 
-// CountFleet reads the records of the devices that have been offline for long, and the times of the watched topics.
-// It measures by clusterTime, in ms, so an outage of the cluster does not count. It may block on the disk.
+// CountFleet reads the records of the devices, the times of the watched topics and the backlogs. It measures by
+// clusterTime, in ms, so an outage of the cluster does not count. It may block on the disk.
 func CountFleet(ctx context.Context, store *fsm.Store, clusterTime int64, now time.Time) (*FleetCount, error) {
-	c := &fleetCounter{store: store, policy: store.Policy(), clusterTime: clusterTime, now: now}
-	c.silenced = SilencedDevices(store.AlarmOptions(), now)
-	err := cmp.Or(c.countDevices(ctx), c.countTopics(ctx), c.err, ctx.Err())
+	c := &fleetCounter{FleetCount: FleetCount{Complete: true}, DeviceWatch: NewDeviceWatch(store, now)}
+	c.clusterTime = clusterTime
+	err := cmp.Or(c.countDevices(ctx), c.countTopics(ctx), c.countCerts(ctx), c.countFullQueues(), c.countGoneConsumers(ctx), c.findStalledGroups(), c.Err, ctx.Err())
 	isEmpty := func(o Overdue) bool { return o.Count == 0 }
 	c.Roles, c.Histories = slices.DeleteFunc(c.Roles, isEmpty), slices.DeleteFunc(c.Histories, isEmpty)
 	return &c.FleetCount, err
@@ -69,79 +77,40 @@ func CountFleet(ctx context.Context, store *fsm.Store, clusterTime int64, now ti
 
 type fleetCounter struct {
 	FleetCount
-	store       *fsm.Store
-	policy      *auth.Policy
-	clusterTime int64
-	now         time.Time
-	silenced    []string
-	replaced    map[string]bool // by client ID; nil until isReplaced needs it
-	err         error           // of reading replaced
+	*DeviceWatch
 }
 
 func (c *fleetCounter) countDevices(ctx context.Context) error {
-	limits := c.store.Limits()
-	for _, w := range limits.WatchedRoles() {
-		c.Roles = append(c.Roles, Overdue{About: w.Role, After: w.After})
-	}
-	if len(c.Roles) == 0 {
+	if len(c.roles) == 0 {
 		return nil
 	}
-	least := slices.MinFunc(c.Roles, func(a, b Overdue) int { return cmp.Compare(a.After, b.After) }).After
-	if limits.DeviceMaxAge != 0 {
-		least = min(least, limits.DeviceMaxAge/2) // A record must be kept before it expires.
+	least := c.roles[0].After
+	for _, w := range c.roles {
+		c.Roles, least = append(c.Roles, Overdue{About: w.Role, After: w.After}), min(least, w.After)
+	}
+	if maxAge := c.store.Limits().DeviceMaxAge; maxAge != 0 {
+		least = min(least, maxAge/2) // A record must be kept before it expires.
 	}
 	return c.store.EachOfflineDevice(c.clusterTime-least.Milliseconds(), func(d fsm.Device) bool {
 		c.addDevice(d)
-		return ctx.Err() == nil && c.err == nil
+		return ctx.Err() == nil && c.Err == nil
 	})
 }
 
-func (c *fleetCounter) isWatched(d fsm.Device) bool {
-	return slices.ContainsFunc(c.Roles, func(o Overdue) bool { return d.HasRole(c.policy, o.About) })
-}
-
 func (c *fleetCounter) addDevice(d fsm.Device) {
-	if !c.isWatched(d) || c.isReplaced(d) {
-		return
+	isWatched := false
+	for i, role := range c.roles {
+		if !c.standsForDevice(d, role) {
+			continue
+		}
+		if isWatched = true; c.isOverdue(d, role) && !c.isRetired(d.Client, d.User, c.now) {
+			// An imported session that has not connected counts as offline since its import.
+			c.Roles[i].add(LastHeard{d.Client, cmp.Or(d.DisconnectedAt, d.FirstSeen), d.User})
+		}
 	}
-	if d.MayBeEvictedEarly() && len(c.Keep) < maxKept {
+	if isWatched && d.MayBeEvictedEarly() && len(c.Keep) < maxKept {
 		c.Keep = append(c.Keep, d.Client)
 	}
-	u, _ := c.policy.User(d.User)
-	// The expiry from an HTTP backend ends one login, which a living device would have renewed.
-	retired := u.Disabled || u.Expired(c.now) && u.Source != auth.FromHTTP
-	if retired || slices.Contains(c.silenced, d.Client) {
-		return
-	}
-	for i := range c.Roles {
-		if o := &c.Roles[i]; c.clusterTime-d.OfflineStamp >= o.After.Milliseconds() && d.HasRole(c.policy, o.About) {
-			// An imported session that has not connected counts as offline since its import.
-			o.add(LastHeard{d.Client, cmp.Or(d.DisconnectedAt, d.FirstSeen)})
-		}
-	}
-}
-
-// isReplaced reports whether d is an earlier client ID of a device that has taken a new one since.
-func (c *fleetCounter) isReplaced(d fsm.Device) bool {
-	if d.Persistent || d.User == "" {
-		return false
-	}
-	if c.replaced == nil {
-		byUser := map[string][]clientID{}
-		c.err = c.store.EachDevice(func(d fsm.Device) bool {
-			if c.isWatched(d) {
-				byUser[d.User] = append(byUser[d.User], clientIDOf(d))
-			}
-			return true
-		})
-		c.replaced = map[string]bool{}
-		for _, ids := range byUser {
-			for _, client := range replacedIDs(ids) {
-				c.replaced[client] = true
-			}
-		}
-	}
-	return c.replaced[d.Client]
 }
 
 func (c *fleetCounter) countTopics(ctx context.Context) error {
@@ -152,7 +121,7 @@ func (c *fleetCounter) countTopics(ctx context.Context) error {
 		silent := Overdue{About: h.Name, After: h.ExpectEvery}
 		err := c.store.EachWatchedTopic(h, func(t fsm.WatchedTopic) bool {
 			if h.IsSilent(t, c.clusterTime) {
-				silent.add(LastHeard{t.Topic, toMillis(c.store.Wall(t.Stamp))})
+				silent.add(LastHeard{Name: t.Topic, At: toMillis(c.store.Wall(t.Stamp))})
 			}
 			return ctx.Err() == nil
 		})
@@ -164,27 +133,30 @@ func (c *fleetCounter) countTopics(ctx context.Context) error {
 	return nil
 }
 
-// fleetAlarms returns one alarm for each role and history, however many of its devices or topics are overdue.
-func fleetAlarms(f Inputs) (all []api.Alarm) {
-	if f.Fleet == nil {
-		for _, rec := range f.Records {
-			if isFleetKind(rec.Kind) && rec.Ended == 0 {
-				all = append(all, FromRecord(rec))
-			}
+// fleetAlarms returns the alarms of the leader's count. While it does not report one, they are those that are recorded.
+func fleetAlarms(f Inputs, now time.Time) (all []api.Alarm) {
+	for _, rec := range f.Records {
+		isNewer := slices.Contains([]string{clientCertificates, queueNearLimit, shareStalled, clientsGone, consumerGone}, rec.Kind)
+		if rec.Ended == 0 && (f.Fleet == nil && isFleetKind(rec.Kind) || isNewer && (f.Fleet == nil || !f.Fleet.Complete)) {
+			all = append(all, FromRecord(rec))
 		}
+	}
+	if f.Fleet == nil {
 		return all
 	}
+	all = slices.Concat(all, clientLossAlarms(f.Fleet.Gone), clientCertAlarms(f, now), fullQueueAlarms(f, f.Fleet.FullQueues),
+		goneConsumerAlarms(f, f.Fleet.Consumers), stalledGroupAlarms(f, now))
 	for _, o := range f.Fleet.Roles {
 		a := newAlarm(api.AlarmWarning, devicesOffline, "", o.About, say(
 			"%s been offline for more than %s, in the role %s (%s): check power and network, or forget a retired device (mqcluster device forget).",
-			plural(o.Count, "device has", "devices have"), exactDuration(o.After), o.About, o.examples()))
+			plural(o.Count, "device has", "devices have"), exactDuration(o.After), o.About, o.examples(f.Policy)))
 		a.Count, a.Devices, a.Latest, a.After = o.Count, o.names(), fromMillis(o.Last[0].At), o.After
 		all = append(all, a)
 	}
 	for _, o := range f.Fleet.Histories {
 		a := newAlarm(api.AlarmWarning, topicsSilent, "", o.About, say(
 			"%s had no message for more than %s, in history %s (%s): check their sources, or forget a retired topic (mqcluster history forget).",
-			plural(o.Count, "topic has", "topics have"), exactDuration(o.After), o.About, o.examples()))
+			plural(o.Count, "topic has", "topics have"), exactDuration(o.After), o.About, o.examples(f.Policy)))
 		a.Count, a.Topics, a.Latest = o.Count, o.names(), fromMillis(o.Last[0].At)
 		all = append(all, a)
 	}
@@ -201,13 +173,27 @@ func (o *Overdue) names() (all []string) {
 }
 
 // examples returns the first few names for the text of an alarm.
-func (o *Overdue) examples() string {
+func (o *Overdue) examples(policy *auth.Policy) string {
 	var quoted []string
 	for _, d := range o.Last[:min(len(o.Last), maxNamedDevices)] {
-		quoted = append(quoted, fmt.Sprintf("%q", auth.Shorten(d.Name, 64)))
+		quoted = append(quoted, quoteDevice(policy, d.Name, d.User))
 	}
 	if o.Count > len(quoted) {
 		quoted = append(quoted, "…")
 	}
 	return strings.Join(quoted, ", ")
+}
+
+// quoteDevice returns the name of a device in quotes, followed by the description of its user, if that has one. Both are
+// shortened, so that several fit into a chat message. policy may be nil.
+func quoteDevice(policy *auth.Policy, name, user string) string {
+	const maxName, maxDescription = 64, 120 // bytes
+	text := fmt.Sprintf("%q", auth.Shorten(name, maxName))
+	if policy == nil {
+		return text
+	}
+	if u, _ := policy.User(user); u.Description != "" {
+		text += fmt.Sprintf(" [%q]", auth.Shorten(u.Description, maxDescription))
+	}
+	return text
 }

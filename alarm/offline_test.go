@@ -13,7 +13,7 @@ import (
 )
 
 // countDevices counts n devices of each user. The last of them went offline at last.
-func countDevices(n int, last time.Time) []Overdue {
+func (w *world) countDevices(n int, last time.Time) []Overdue {
 	users := []auth.User{
 		{Name: "s", Roles: []string{"sensor"}},
 		{Name: "lapsed-login", Source: auth.FromHTTP, Grant: &auth.Grant{Roles: []string{"valve"}}, Expires: last},
@@ -21,8 +21,9 @@ func countDevices(n int, last time.Time) []Overdue {
 		{Name: "disabled", Roles: []string{"sensor"}, Disabled: true},
 		{Name: "expired", Roles: []string{"sensor"}, Expires: last},
 	}
-	c := fleetCounter{policy: auth.NewPolicy(1, slices.Values(users), slices.Values([]auth.ACL{})), clusterTime: last.UnixMilli(), now: last.Add(time.Hour)}
-	c.replaced = map[string]bool{}
+	c := fleetCounter{DeviceWatch: NewDeviceWatch(w.store, last.Add(time.Hour))}
+	c.policy, c.clusterTime = auth.NewPolicy(1, slices.Values(users), slices.Values([]auth.ACL{})), last.UnixMilli()
+	c.roles = []fsm.WatchedRole{{Role: "sensor"}, {Role: "valve"}}
 	c.Roles = []Overdue{{About: "sensor", After: 90 * time.Minute}, {About: "valve", After: 90 * time.Minute}}
 	for _, u := range users {
 		for i := range n {
@@ -34,7 +35,7 @@ func countDevices(n int, last time.Time) []Overdue {
 
 func TestOfflineDevices(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.facts.Fleet = &FleetCount{Roles: countDevices(10_000, time.Now())}
+		w.facts.Fleet = &FleetCount{Roles: w.countDevices(10_000, time.Now())}
 		w.run(time.Minute)
 		w.wantCalls("a: started devices_offline//sensor, started devices_offline//valve")
 		a := FromRecord(w.store.Alarms()[0])
@@ -45,7 +46,7 @@ func TestOfflineDevices(t *testing.T) {
 		}
 		// Another one fails every step for seven minutes. Then nothing changes for an hour.
 		for range 7 * time.Minute / PollInterval {
-			w.facts.Fleet.Roles[0] = countDevices(1, time.Now())[0]
+			w.facts.Fleet.Roles[0] = w.countDevices(1, time.Now())[0]
 			w.run(PollInterval)
 		}
 		w.run(time.Hour)
@@ -66,7 +67,7 @@ func TestOfflineDevices(t *testing.T) {
 func TestManyDevicesGoingOfflineEscalateAtOnce(t *testing.T) {
 	inWorld(t, func(w *world) {
 		for _, n := range []int{1, 200} {
-			w.facts.Fleet = &FleetCount{Roles: countDevices(n, time.Now())[:1]}
+			w.facts.Fleet = &FleetCount{Roles: w.countDevices(n, time.Now())[:1]}
 			w.run(time.Minute)
 		}
 		w.wantCalls("a: started devices_offline//sensor", "a: escalated devices_offline//sensor")
@@ -126,21 +127,73 @@ func TestEachRoleHasItsThreshold(t *testing.T) {
 	})
 }
 
-func TestDeviceWithChangingClientIDsIsOneDevice(t *testing.T) {
+func TestRoleIsWatchedByUserOrByID(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.setThresholds("random=1h,shared=1h")
+		w.mustPropose(&logpb.Item{Kind: &logpb.Item_SettingPut{SettingPut: &logpb.SettingPut{Key: "alarms.offline_by_user", Value: "random"}}})
 		w.visit("random", "r1", "r2")
-		w.visit("shared", "dead", "alive", "other", "alive", "other")
+		w.visit("shared", "dead", "alive")
 		time.Sleep(50 * time.Minute) // advances synctest's clock
 		w.visit("random", "r3")
-		w.visit("shared", "new", "alive", "other")
+		w.visit("shared", "new", "alive") // The new device does not take the place of the dead one.
 		w.wantOverdue(20*time.Minute, "dead")
-		if keep := w.wantOverdue(time.Hour, "alive", "dead", "new", "other", "r3").Keep; !slices.Equal(keep, []string{"dead", "r3", "new"}) {
+		w.wantStates("asleep: alive new r3; overdue: dead")
+		if keep := w.wantOverdue(time.Hour, "alive", "dead", "new", "r3").Keep; !slices.Equal(keep, []string{"dead", "r3", "new"}) {
 			t.Errorf("the records to keep are %q", keep)
 		}
 		w.visit("random", "r4")
-		w.wantOverdue(0, "alive", "dead", "new", "other")
+		w.wantOverdue(0, "alive", "dead", "new")
+		w.wantStates("asleep: r4; overdue: alive dead new")
 	})
+}
+
+// wantStates checks what a list of the devices would show.
+func (w *world) wantStates(want string) {
+	w.t.Helper()
+	asleep, overdue, watch := "asleep:", "overdue:", NewDeviceWatch(w.store, time.Now())
+	err := w.store.EachDevice(func(d fsm.Device) bool {
+		if isAsleep, isOverdue := watch.Judge(d); isAsleep {
+			asleep += " " + d.Client
+		} else if isOverdue {
+			overdue += " " + d.Client
+		}
+		return true
+	})
+	if got := asleep + "; " + overdue; err != nil || got != want {
+		w.t.Errorf("got %q, want %q: %v", got, want, err)
+	}
+}
+
+func TestSilenceFromAnAlarmEndsWhenTheTroubleSpreads(t *testing.T) {
+	dead := func(names ...string) *FleetCount {
+		role := Overdue{About: "meter", After: time.Minute}
+		for _, name := range names {
+			role.add(LastHeard{Name: name, At: time.Now().UnixMilli()})
+		}
+		return &FleetCount{Roles: []Overdue{role}}
+	}
+	for _, c := range []struct {
+		then            []string
+		fromAlarm, ends bool
+	}{{[]string{"m1"}, true, false}, {[]string{"m1", "m2"}, true, true}, {[]string{"m2"}, true, true}, {[]string{"m1", "m2"}, false, false}} {
+		inWorld(t, func(w *world) {
+			w.facts.Fleet = dead("m1")
+			w.run(time.Minute)
+			w.wantCalls("a: started devices_offline//meter")
+			silence := &logpb.Silence{Kind: devicesOffline, About: "meter", Until: time.Now().Add(7 * 24 * time.Hour).UnixMilli()}
+			if c.fromAlarm {
+				silence.Alarm = ExtentOf(new(FromRecord(w.store.Alarms()[0])))
+			}
+			w.silence(silence)
+			w.facts.Fleet = dead(c.then...)
+			if w.run(time.Hour); c.ends {
+				w.wantCalls("a: escalated devices_offline//meter")
+			}
+			if w.wantCalls(); len(ActiveSilences(w.store.AlarmOptions(), time.Now())) == 0 != c.ends {
+				t.Errorf("%+v: the silences are %v", c, w.store.AlarmOptions())
+			}
+		})
+	}
 }
 
 func TestSilentTopicsAlarm(t *testing.T) {
@@ -148,7 +201,7 @@ func TestSilentTopicsAlarm(t *testing.T) {
 		w.mustPropose(&logpb.Item{Kind: &logpb.Item_HistoryPut{HistoryPut: &logpb.HistoryPut{Name: "meters", Filters: []string{"m/#"}, MaxBytes: 1 << 30, ExpectEvery: 900_000}}})
 		w.mustPropose(&logpb.Item{Kind: &logpb.Item_AdminPublish{AdminPublish: &logpb.AdminPublish{Topic: "m/7"}}})
 		w.wantOverdue(16 * time.Minute)
-		all := Evaluate(healthy(time.Now()), Inputs{Fleet: w.wantOverdue(time.Minute, "m/7")})
+		all := evaluate(healthy(time.Now()), Inputs{Fleet: w.wantOverdue(time.Minute, "m/7")})
 		if len(all) != 1 || all[0].About != "meters" || !slices.Equal(all[0].Topics, []string{"m/7"}) ||
 			!strings.HasPrefix(all[0].Text, `1 topic has had no message for more than 15 minutes, in history meters ("m/7")`) {
 			t.Errorf("got %+v", all)

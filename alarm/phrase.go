@@ -3,10 +3,9 @@ package alarm
 import (
 	"cmp"
 	"fmt"
-	"regexp"
-	"strings"
 	"time"
 
+	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
@@ -20,31 +19,31 @@ func (p phrase) String() string { return p.en }
 func verbatim(text string) phrase { return phrase{text, "“" + text + "”"} }
 
 // explain returns the cause of a failed connection in plain words, or else the error itself.
-func explain(errorText string) phrase {
-	if en, zh := fault.NetworkCause(errorText); en != "" {
+func explain(errorText string, coded fault.Coded) phrase {
+	if en, zh := fault.NetworkCause(errorText, coded); en != "" {
 		return phrase{en, zh}
 	}
-	for _, c := range commonCauses {
-		if c.english.MatchString(errorText) {
-			return phrase{errorText, c.english.ReplaceAllString(errorText, c.chinese)}
-		}
+	switch args := coded.Args; {
+	case args[fault.Before]+args[fault.After] != "":
+	case coded.Code == fault.PostgresColumnMissing:
+		return phrase{errorText, "数据表 " + args["table"] + " 缺少一列，请执行 " + args["statement"]}
+	case coded.Code == fault.ServerBodyUnexpected:
+		return phrase{errorText, "服务器返回了状态码 " + args["status"] + "，但响应内容不符合所选的格式"}
+	case coded.Code == fault.ServerStatus:
+		return phrase{errorText, "服务器返回了状态码 " + args["status"]}
 	}
 	return verbatim(errorText)
 }
 
-// commonCauses translates the errors of a target that can be reached, but does not take a message.
-var commonCauses = []struct {
-	english *regexp.Regexp
-	chinese string
-}{
-	{regexp.MustCompile(`^table (.+) lacks a column: run (ALTER TABLE .+)$`), "数据表 ${1} 缺少一列，请执行 ${2}"},
-	{regexp.MustCompile(`^the server returned (\d+)[\w ]* without the expected body$`), "服务器返回了状态码 ${1}，但响应内容不符合所选的格式"},
-	{regexp.MustCompile(`^the server returned (\d+)(?: [A-Z][\w-]*)*$`), "服务器返回了状态码 ${1}"},
-}
-
-// connectorTarget translates the words between the server and the table or topic of a connector.
-func connectorTarget(target string) phrase {
-	return phrase{target, strings.NewReplacer(", table ", " 的数据表 ", ", topic ", " 的主题 ").Replace(target)}
+// connectorTarget says where a connector delivers to.
+func connectorTarget(c *connector.State) phrase {
+	switch {
+	case c.TargetTable != "":
+		return phrase{c.Target, c.TargetServer + " 的数据表 " + c.TargetTable}
+	case c.TargetTopic != "":
+		return phrase{c.Target, c.TargetServer + " 的主题 " + c.TargetTopic}
+	}
+	return phrase{c.Target, c.Target}
 }
 
 // say is fmt.Sprintf in English and Chinese. The format must be a constant with an entry in chinese, which

@@ -98,7 +98,7 @@ func WithClearing(current []api.Alarm, records fsm.Alarms) []api.Alarm {
 			all = append(all, a)
 		}
 	}
-	sortByLevel(all)
+	sortAndGroup(all)
 	return all
 }
 

@@ -79,10 +79,10 @@ func (r *Recorder) startAlarms(o *api.Overview, cur map[string]*api.Alarm, recs 
 			starting[key] = was
 		}
 	}
-	for i := range o.Alarms {
-		a := &o.Alarms[i]
+	for _, one := range api.CausesFirst(o.Alarms) { // The webhook gets them in this order.
+		a := &one
 		key, kind := recordKey(a), kinds[a.Kind]
-		if cur[key] != a || active[key] != nil || kind.depends == onNoQuorum {
+		if cur[key].Order != a.Order || active[key] != nil || kind.depends == onNoQuorum {
 			continue
 		}
 		is := pendingStart{seen: r.starting[key].seen + 1, since: r.starting[key].since}

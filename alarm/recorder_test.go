@@ -73,14 +73,14 @@ func TestFlappingDoesNotFlood(t *testing.T) {
 func TestNoFalseEnd(t *testing.T) {
 	t.Run("its node is down, then restarts", func(t *testing.T) {
 		inWorld(t, func(w *world) {
-			w.facts.Nodes[2].SlowSync = time.Second
+			w.setSyncTime(time.Second)
 			w.run(time.Minute)
 			delete(w.nodes, "c")
 			w.run(time.Hour)
 			w.start("c")
-			w.facts.Nodes[2].SlowSync = 0 // not measured yet
+			w.setSyncTime(0) // not measured yet
 			w.run(time.Minute)
-			w.facts.Nodes[2].SlowSync = time.Second
+			w.setSyncTime(time.Second)
 			w.run(time.Hour)
 			w.wantPublished("started disk_slow/c", "started node_down/c", "ended node_down/c")
 		})

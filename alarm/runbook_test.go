@@ -13,7 +13,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/docs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/test/require"
 )
 
 // allKinds returns the kinds of this package, and those that a restore or a recovery records.
@@ -50,6 +52,28 @@ func TestEveryKindIsInTheRunbook(t *testing.T) {
 		slices.Sort(named)
 		if diff := cmp.Diff(allKinds(t), named); diff != "" {
 			t.Errorf("alarms (-) and the names in the headings of docs/%s (+):\n%s", page, diff)
+		}
+	}
+}
+
+// Whatever Prometheus can tell from a living node, a site without Prometheus learns from an alarm.
+func TestEveryAlertHasAnAlarm(t *testing.T) {
+	text, err := os.ReadFile("../docs/runbook.md")
+	require.NoError(t, err)
+	for _, heading := range regexp.MustCompile(`(?m)^### .+`).FindAllString(string(text), -1) {
+		if !regexp.MustCompile("`[a-z_]+`").MatchString(heading) && !strings.HasSuffix(heading, ": `MqclusterAlarm`") {
+			t.Errorf("%q has no alarm", heading)
+		}
+	}
+}
+
+func TestRunbookIsEmbedded(t *testing.T) {
+	for _, kind := range allKinds(t) {
+		for _, inChinese := range []bool{false, true} {
+			title, text, found := docs.Runbook(kind, inChinese)
+			if !found || hasChinese(title) != inChinese || hasChinese(text) != inChinese || strings.Contains(title+text, "<a id") || strings.Contains(text, "\n##") {
+				t.Errorf("the section for %s is %q: %q", kind, title, text)
+			}
 		}
 	}
 }

@@ -16,7 +16,7 @@ func TestRefusedMessagesOfShareGroupsRaiseFewAlarms(t *testing.T) {
 	}
 	overview := new(api.Overview)
 	overview.Quorum = true
-	all := slices.DeleteFunc(Evaluate(overview, Inputs{ShareRefused: refused}), func(a api.Alarm) bool { return a.Kind != shareRefused })
+	all := slices.DeleteFunc(evaluate(overview, Inputs{ShareRefused: refused}), func(a api.Alarm) bool { return a.Kind != shareRefused })
 	if len(all) != 20 || all[0].About != "billing" || !strings.Contains(all[0].Text, "2 messages") {
 		t.Errorf("the alarms are %+v", all)
 	}

@@ -34,10 +34,10 @@ func TestSilencedAlarmStartsWhenTheSilenceEnds(t *testing.T) {
 
 func TestSilenceHoldsBackAnEscalationButNotTheEnd(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.facts.Fleet = &FleetCount{Roles: countDevices(1, time.Now())[:1]}
+		w.facts.Fleet = &FleetCount{Roles: w.countDevices(1, time.Now())[:1]}
 		w.run(time.Minute)
 		w.silence(&logpb.Silence{Kind: devicesOffline, About: "sensor", Until: inAnHour()})
-		w.facts.Fleet.Roles = countDevices(200, time.Now())[:1]
+		w.facts.Fleet.Roles = w.countDevices(200, time.Now())[:1]
 		w.run(10 * time.Minute)
 		w.facts.Fleet.Roles = nil
 		w.run(time.Minute)

@@ -19,11 +19,11 @@ func TestSplitAlarms(t *testing.T) {
 	} {
 		o := healthy(time.Now())
 		o.Nodes[2].Up = tt.up
-		if all := Evaluate(o, tt.facts); len(all) != 1 || all[0].Kind != tt.kind || !strings.Contains(all[0].Text, tt.text) {
+		if all := evaluate(o, tt.facts); len(all) != 1 || all[0].Kind != tt.kind || !strings.Contains(all[0].Text, tt.text) {
 			t.Errorf("want only %s with %q, got %+v", tt.kind, tt.text, all)
 		}
 	}
-	if all := Evaluate(healthy(time.Now()), Inputs{Nodes: []NodeStatus{{Secret: "s1"}, {}, {Secret: "s1"}}}); len(all) > 0 {
+	if all := evaluate(healthy(time.Now()), Inputs{Nodes: []NodeStatus{{Secret: "s1"}, {}, {Secret: "s1"}}}); len(all) > 0 {
 		t.Errorf("a node without a secret raises %+v", all)
 	}
 }

@@ -1,7 +1,6 @@
 package alarm
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -40,7 +39,7 @@ func TestSpreadingAlarmLosesItsAcknowledgement(t *testing.T) {
 			f.Nodes[0].Troubles = []problems.Trouble{stray, fleet}
 		},
 		"expiring certificates": func(f *Inputs, n int) {
-			f.Certs = slices.Repeat([]CertExpiry{{Subject: "dev", At: time.Now().Add(time.Hour)}}, n)
+			f.Fleet = dueCerts(n, time.Now().Add(time.Hour))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -93,7 +92,7 @@ func TestChangingCountDoesNotFlood(t *testing.T) {
 func TestRecordOfAnEarlierReleaseStaysAcknowledged(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.facts.Nodes[0].Troubles = []problems.Trouble{troubleOf(problems.WrongPassword, 20)}
-		old := toRecord(&clientAlarms(w.facts.Nodes)[0], time.Now())
+		old := toRecord(&clientAlarms(w.facts.Nodes, nil)[0], time.Now())
 		old.Id, old.Count = 1, 0
 		if err := w.propose(t.Context(), PutCommand("site", old)); err != nil {
 			t.Fatal(err)

@@ -17,7 +17,7 @@ func TestTenantQuotaAlarm(t *testing.T) {
 	overview := new(api.Overview)
 	overview.Quorum = true
 	var about []string
-	for _, a := range Evaluate(overview, Inputs{Tenants: []api.Tenant{acme, suspended}}) {
+	for _, a := range evaluate(overview, Inputs{Tenants: []api.Tenant{acme, suspended}}) {
 		if a.Kind == "tenant_quota" {
 			about = append(about, a.About)
 		}
@@ -36,7 +36,7 @@ func TestTenantFloodAlarm(t *testing.T) {
 		"history all":        {FloodedHistory: "all"},
 	} {
 		tenant.Name, tenant.State = "acme", api.TenantActive
-		all := Evaluate(overview, Inputs{Tenants: []api.Tenant{tenant}})
+		all := evaluate(overview, Inputs{Tenants: []api.Tenant{tenant}})
 		if !slices.ContainsFunc(all, func(a api.Alarm) bool {
 			return a.Kind == "tenant_flood" && a.About == "acme" && strings.Contains(a.Text, want)
 		}) {

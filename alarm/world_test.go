@@ -134,7 +134,7 @@ func (w *world) overview(node string) (*api.Overview, []WebhookStatus) {
 	}
 	w.spoil(o)
 	facts.Options = w.store.AlarmOptions()
-	o.Alarms = Evaluate(o, facts)
+	o.Alarms = evaluate(o, facts)
 	return o, hooks
 }
 
@@ -150,6 +150,9 @@ func (w *world) run(d time.Duration) {
 			if o, hooks := w.overview(name); !n.stuck {
 				stalled := false
 				if name == w.leader && !w.old {
+					for _, id := range OutgrownSilences(o, w.store.AlarmOptions()) {
+						w.mustPropose(fsm.AlarmOptionsItem(&logpb.AlarmOptionsEdit{RemoveSilence: id}))
+					}
 					changes := w.recorder.Poll(o, w.store.Alarms())
 					stalled = len(changes) > 0 && w.propose(w.t.Context(), PutCommand("site", changes...)) != nil
 				}
@@ -178,6 +181,10 @@ func (w *world) wantCalls(want ...string) {
 }
 
 // setDisk sets the state of node c's disk.
+func (w *world) setSyncTime(d time.Duration) {
+	w.spoil = func(o *api.Overview) { o.Nodes[2].SlowSync = d.Milliseconds() }
+}
+
 func (w *world) setDisk(state string) {
 	w.spoil = func(o *api.Overview) { o.Nodes[2].Disk = state }
 }

@@ -57,6 +57,9 @@ type AclAnswer struct {
 	Rule    string `json:"rule"`              // the deciding rule; empty if no rule matched
 	Reason  string `json:"reason"`            // the decision in words
 	Warning string `json:"warning,omitempty"` // set if the user does not exist
+
+	ReasonCodes []Coded `json:"reason_codes,omitempty"` // the code of each clause of the reason
+	WarningCode Coded   `json:"warning_code,omitzero"`  // the code of the warning
 }
 
 // MaxAclCases is the largest number of cases in an AclTest.

@@ -2,16 +2,18 @@ package api
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 )
 
 // Alarms has the operations on alarms.
 type Alarms struct {
-	ListAlarms   Ask[AlarmList]              `rest:"GET /v1/alarms" does:"List the active alarms, worst first, the silences, and the nodes that have an alarm webhook."`
-	AlarmHistory Do[AlarmQuery, Page[Alarm]] `rest:"GET /v1/alarms/history" does:"List the recorded alarms, active and ended, newest first."`
-	AckAlarm     Do[AlarmAckRequest, Change] `rest:"POST /v1/alarms/{id}/ack" audit:"alarm/ack" role:"operator" defaults:"" does:"Acknowledge an active alarm."`
-	UnackAlarm   Do[string, Change]          `rest:"DELETE /v1/alarms/{id}/ack" audit:"alarm/unack" role:"operator" does:"Withdraw the acknowledgement of an active alarm."`
+	ListAlarms   Ask[AlarmList]                   `rest:"GET /v1/alarms" does:"List the active alarms, worst first, the silences, and the nodes that have an alarm webhook."`
+	AlarmHistory Do[AlarmQuery, Page[Alarm]]      `rest:"GET /v1/alarms/history" does:"List the recorded alarms, active and ended, newest first."`
+	AckAlarm     Do[AlarmAckRequest, Change]      `rest:"POST /v1/alarms/{id}/ack" audit:"alarm/ack" role:"operator" defaults:"" does:"Acknowledge an active alarm."`
+	UnackAlarm   Do[string, Change]               `rest:"DELETE /v1/alarms/{id}/ack" audit:"alarm/unack" role:"operator" does:"Withdraw the acknowledgement of an active alarm."`
+	Runbook      Do[RunbookQuery, RunbookSection] `rest:"GET /v1/runbook/{name}" does:"Get the section of the runbook that says what to do about an alarm."`
 	// A failed call is reported in the response, and is not an error.
 	TestAlarm Ask[AlarmTest] `rest:"POST /v1/alarms/test" audit:"alarm/test" role:"operator" does:"Publish a test alarm, and have every node that has an alarm webhook call it."`
 
@@ -48,20 +50,22 @@ type Alarm struct {
 	Kind  string `json:"kind"`           // a code for the condition, such as devices_offline
 	Node  string `json:"node,omitempty"` // the node that the alarm concerns, if any
 	// The connector, authentication backend, backup job, listener, role or history that it concerns, if any.
-	About   string    `json:"about,omitempty"`
-	Title   string    `json:"title,omitempty"`    // a short title in English
-	Text    string    `json:"text"`               // the cause and the remedy in English
-	TitleZH string    `json:"title_zh,omitempty"` // the title in Simplified Chinese
-	TextZH  string    `json:"text_zh,omitempty"`  // the text in Simplified Chinese
-	Reason  string    `json:"reason,omitempty"`   // for an alarm about clients: their reason in /v1/problems
-	Since   time.Time `json:"since,omitzero"`     // when the alarm began, if that is known
-	Ended   time.Time `json:"ended,omitzero"`     // when it ended; absent while it is active
+	About     string    `json:"about,omitempty"`
+	Title     string    `json:"title,omitempty"`      // a short title in English
+	Text      string    `json:"text"`                 // the cause and the remedy in English
+	TitleZH   string    `json:"title_zh,omitempty"`   // the title in Simplified Chinese
+	TextZH    string    `json:"text_zh,omitempty"`    // the text in Simplified Chinese
+	Symptom   string    `json:"symptom,omitempty"`    // for an alarm with a reason: the text without the remedy
+	SymptomZH string    `json:"symptom_zh,omitempty"` // the same in Simplified Chinese
+	Reason    string    `json:"reason,omitempty"`     // for an alarm about clients: their reason in /v1/problems
+	Since     time.Time `json:"since,omitzero"`       // when the alarm began, if that is known
+	Ended     time.Time `json:"ended,omitzero"`       // when it ended; absent while it is active
 
 	Runbook   string `json:"runbook_url,omitempty"`    // the URL of the section of the runbook that says what to do
 	RunbookZH string `json:"runbook_url_zh,omitempty"` // the same section of the runbook in Simplified Chinese
 
 	Count   int       `json:"count,omitempty"`   // for an alarm about devices, clients, certificates or topics: how many are affected
-	Devices []string  `json:"devices,omitempty"` // for devices_offline: the client IDs that went offline last, at most 10
+	Devices []string  `json:"devices,omitempty"` // for an alarm about devices: some of their client IDs, at most 10
 	Topics  []string  `json:"topics,omitempty"`  // for topics_silent: the topics that fell silent last, at most 10
 	Latest  time.Time `json:"latest,omitzero"`   // when the last of those devices or topics was last heard of
 	// For devices_offline, while its cause is observed: how long a device of the role may be offline.
@@ -72,6 +76,15 @@ type Alarm struct {
 	Clearing bool `json:"clearing,omitempty"`
 	// A silence selects the alarm, so it is not started and does not escalate.
 	Silenced bool `json:"silenced,omitempty"`
+
+	CausedBy string `json:"caused_by,omitempty"` // the kind of the active alarm that is its probable cause
+	// Its place, from 1, in a list of the active alarms in which each cause is followed by its effects.
+	Order int `json:"order,omitempty"`
+}
+
+// CausesFirst returns the active alarms in their Order.
+func CausesFirst(all []Alarm) []Alarm {
+	return slices.SortedStableFunc(slices.Values(all), func(a, b Alarm) int { return a.Order - b.Order })
 }
 
 // AlarmAck says who has taken responsibility for an alarm.
@@ -125,6 +138,8 @@ type Silence struct {
 	Until time.Time `json:"until,omitzero"` // when it ends; absent if it lasts until it is removed
 	By    string    `json:"by"`             // who set it, as in the audit log
 	Note  string    `json:"note,omitempty"` // the note for colleagues, if any
+	// The ID of the alarm from which it was made. It then ends early if that trouble spreads or gets worse.
+	Alarm string `json:"alarm,omitempty"`
 }
 
 // SilenceRequest sets a silence.

@@ -1,6 +1,9 @@
 package api
 
-import "fmt"
+import (
+	"fmt"
+	"github.com/mqcluster/mqcluster/internal/fault"
+)
 
 // Exported is the declarative file that describes a cluster.
 type Exported struct {
@@ -31,6 +34,12 @@ type ApplyEvent struct {
 type FileError struct {
 	Line    int    `json:"line"`    // the line number; 0 if it concerns the whole file
 	Message string `json:"message"` // the cause and the remedy
+	Coded
+}
+
+// FileErrorOf returns err as a mistake in a line.
+func FileErrorOf(line int, err error) FileError {
+	return FileError{line, err.Error(), fault.CodedOf(err)}
 }
 
 // In returns the error in the form that editors understand.
@@ -61,6 +70,7 @@ type AccessLoss struct {
 	Node         string `json:"node"`
 	Client       string `json:"client"`
 	User         string `json:"user"`
+	Offline      bool   `json:"offline,omitempty"`      // the device is not connected now, and loses access when it returns
 	Disconnected string `json:"disconnected,omitempty"` // why the connection would be closed; absent if it stays open
 	// Up to 10 filters that it could no longer publish to, whether or not it does so now.
 	Publish   []string `json:"publish,omitempty"`

@@ -60,6 +60,21 @@ type Cert struct {
 	NotBefore time.Time `json:"not_before"`
 	NotAfter  time.Time `json:"not_after"`
 	Revoked   bool      `json:"revoked"` // the certificate is revoked
+	// No listener accepts the client certificate, because its CA was retired or they trust only other CAs.
+	Untrusted bool `json:"untrusted,omitempty"`
+}
+
+// StateAt returns the state of the certificate at a time, as in ListedCert.
+func (c Cert) StateAt(now time.Time) string {
+	switch {
+	case c.Revoked:
+		return CertRevoked
+	case !c.NotAfter.After(now):
+		return CertExpired
+	case c.Untrusted:
+		return CertUntrusted
+	}
+	return CertValid
 }
 
 // NodeCertRequest asks a node to renew its certificates.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api/connector"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // Change is the result of a request that changes the cluster's state.
@@ -12,13 +13,22 @@ type Change struct {
 	Index uint64 `json:"index"` // the Raft log index of the change; 0 if nothing had to change
 	// The nodes with a lease that have not applied the change yet; each will apply it or lose its lease.
 	NotApplied []string `json:"not_applied"`
-	Warnings   []string `json:"warnings,omitempty"`  // parts of the change that are unlikely to do what was intended
-	NotFound   bool     `json:"not_found,omitempty"` // there was nothing to remove
+	Warned
+	NotFound bool `json:"not_found,omitempty"` // there was nothing to remove
 	// The new password of the user, if the request had generate_password.
 	GeneratedPassword string `json:"generated_password,omitempty"`
 }
 
-func (c *Change) AddWarnings(warnings []string) { c.Warnings = append(c.Warnings, warnings...) }
+// Warned is the part of a response that warns of a likely mistake.
+type Warned struct {
+	Warnings     []string `json:"warnings,omitempty"`      // parts of the change that are unlikely to do what was intended
+	WarningCodes []Coded  `json:"warning_codes,omitempty"` // the code of each warning, in the same order
+}
+
+// Warn adds warnings, with their codes.
+func (w *Warned) Warn(warnings ...error) {
+	w.Warnings, w.WarningCodes = append(w.Warnings, fault.Texts(warnings)...), append(w.WarningCodes, fault.CodesOf(warnings)...)
+}
 
 // Uncommitted reports whether the change added nothing to the Raft log.
 func (c *Change) Uncommitted() bool { return c.Index == 0 }
@@ -47,6 +57,7 @@ type Status struct {
 	Refusing     bool     `json:"refusing_publishes"` // messages cannot be stored, because disks are nearly full
 	Members      []Member `json:"members"`            // all nodes of the cluster
 	Alarms       []Alarm  `json:"alarms"`             // the active alarms, worst first
+	Health       Health   `json:"health"`             // the verdict on the cluster
 
 	Connectors []connector.State `json:"connectors,omitempty"` // the connectors and their status
 	// The zones whose loss would now stop the cluster. A member without a zone may be in any of them.
@@ -70,6 +81,8 @@ type Member struct {
 	Role        string `json:"role"`
 	ServingOnly bool   `json:"serving_only,omitempty"` // it is configured never to vote
 	Up          bool   `json:"up"`                     // it responded to this request
+	Ready       bool   `json:"ready"`                  // it is ready for clients
+	Draining    bool   `json:"draining"`
 	// Set if it responds, but has left Raft because it has entries that the cluster has lost.
 	LostEntries *IndexRange `json:"lost_entries,omitempty"`
 	Lease       int64       `json:"lease_ms"` // the time left on its lease; -1 if it did not respond
@@ -87,6 +100,8 @@ type Member struct {
 	Unreachable []string `json:"unreachable,omitempty"`
 	// It responds, but does not store in time what the leader sends, so the quorum cannot rely on it.
 	Lagging bool `json:"lagging,omitempty"`
+	// How long its disk takes for a synced write, if that is repeatedly slow.
+	SlowSync int64 `json:"slow_sync_ms,omitempty"`
 	// Why it gets no lease although it reaches the leader, one of: disk, cpu or network. It is much slower than the others.
 	Excluded string `json:"excluded,omitempty"`
 	TooOld   bool   `json:"too_old,omitempty"` // its version is too old for the cluster, so it gets no lease
@@ -97,6 +112,9 @@ func (m *Member) Votes() bool { return m.Role == RoleLeader || m.Role == RoleVot
 
 // TakesPart reports whether the member responds, and stores what the leader sends.
 func (m *Member) TakesPart() bool { return m.Up && m.LostEntries == nil && !m.Lagging }
+
+// TakesClients reports whether a client can connect to the member and stay there.
+func (m *Member) TakesClients() bool { return m.Up && m.Ready && !m.Draining && !m.Witness }
 
 // IndexRange is a range of Raft log entries, including both ends.
 type IndexRange struct {

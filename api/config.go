@@ -35,4 +35,5 @@ type ClosedListener struct {
 	Open    bool      `json:"open"`    // it is still open with its previous configuration
 	Problem string    `json:"problem"` // why it cannot be opened
 	Since   time.Time `json:"since"`   // when the problem began
+	Coded
 }

@@ -9,6 +9,10 @@ const (
 	// DeviceNeverConnected is the state of a user that has not connected. It has no client ID.
 	DeviceNeverConnected = "never_connected"
 	DeviceFlapping       = "flapping"
+	// DeviceOverdue, DeviceAsleep and DeviceCertDue are only for queries, like DeviceFlapping.
+	DeviceOverdue = "overdue"
+	DeviceAsleep  = "asleep"
+	DeviceCertDue = "certificate_due"
 	// DeviceQueued and DeviceInternal are only for queries with Sessions.
 	DeviceQueued   = "queued"
 	DeviceInternal = "internal"
@@ -16,9 +20,10 @@ const (
 
 // DeviceQuery asks for a page of devices.
 type DeviceQuery struct {
-	Search string `query:"q"` // return only devices whose client ID, user or address contains this text
-	// One of: online, offline, flapping, never_connected (users that have never connected), queued (with sessions: has
-	// queued messages) or internal (with sessions: connectors and imports); default: online and offline.
+	Search string `query:"q"` // return only devices whose client ID, user, description or address contains this text
+	// One of: online, offline, flapping, overdue, asleep, certificate_due, never_connected (users that have never
+	// connected), queued (with sessions: has queued messages) or internal (with sessions: connectors and imports); default:
+	// online and offline.
 	State string `query:"state"`
 	User  string `query:"user"` // return only devices of this user
 	Role  string `query:"role"` // return only devices that have this role, through their user or a JWT
@@ -61,6 +66,8 @@ type DeviceCounts struct {
 	Offline        int `json:"offline"`         // the number of devices that are not connected
 	Flapping       int `json:"flapping"`        // the number of devices that keep reconnecting
 	NeverConnected int `json:"never_connected"` // the number of users that have never connected
+	Overdue        int `json:"overdue"`         // how many of the offline devices have been so for longer than their role allows
+	Asleep         int `json:"asleep"`          // how many of them are in a watched role that allows them more time
 	// With sessions: the sessions of connectors and imports, which no other count includes.
 	Internal int `json:"internal,omitempty"`
 }
@@ -87,6 +94,13 @@ type Device struct {
 	Reconnects  int         `json:"reconnects"`                // the number of reconnects in the last hour
 	// It has reconnected at least 5 times in the last hour, and did not last leave with a normal DISCONNECT.
 	Flapping bool `json:"flapping"`
+	Overdue  bool `json:"overdue,omitempty"` // it has been offline for longer than its role allows
+	Asleep   bool `json:"asleep,omitempty"`  // it is offline, in a watched role that allows it more time
+
+	Description string `json:"description,omitempty"` // the description of its user
+	// When the certificate expires that it presented at its last connection, whichever CA issued it.
+	CertExpires time.Time `json:"certificate_expires,omitzero"`
+	CertDue     bool      `json:"certificate_due,omitempty"` // that is soon enough to raise an alarm
 
 	NoRecord bool           `json:"no_record,omitempty"` // the client has no device record, so only its session is known
 	Internal bool           `json:"internal,omitempty"`  // the session belongs to a connector or an import

@@ -15,6 +15,14 @@ type Checkup struct {
 	// The number of users whose password has a slow hash, unless they are disabled or have expired.
 	SlowHashes  int           `json:"slow_hashes,omitempty"`
 	HashingTime time.Duration `json:"hashing_time_ns,omitempty"` // how long all nodes together need to verify them
+	Advice      []Advice      `json:"advice,omitempty"`          // precautions that the cluster lacks
+}
+
+// Advice is a precaution that is missing. Unlike an alarm, it says nothing about the service at present.
+type Advice struct {
+	Check  string `json:"check"`  // the name of the check in mqcluster doctor
+	Found  string `json:"found"`  // what is missing, in words
+	Remedy string `json:"remedy"` // what to do about it
 }
 
 // PeerClock compares another node's clock with that of the responding node.

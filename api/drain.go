@@ -34,6 +34,7 @@ type DrainResult struct {
 	Leader   string   `json:"leader"`              // the ID of the leader afterwards; empty if it is unknown
 	Stopped  bool     `json:"stopped,omitempty"`   // the node is stopping
 	NotReady []string `json:"not_ready,omitempty"` // with off: why the node still serves no clients
+	Warnings []string `json:"warnings,omitempty"`  // with stop: as in the response of /v1/nodes/{node}/stop
 }
 
 // DrainHow sets the pace of a drain.
@@ -70,6 +71,8 @@ type DrainPlan struct {
 	Others   []ClientsOf `json:"others"`    // the other ready nodes, which will receive its clients
 	Timeout  int         `json:"timeout_s"` // the configured drain.timeout
 	Warnings []string    `json:"warnings"`  // reasons not to drain the node
+	// The code of each warning, in the same order.
+	WarningCodes []Coded `json:"warning_codes,omitempty"`
 }
 
 // ClientsOf is the number of clients of a node.

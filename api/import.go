@@ -36,11 +36,12 @@ func (b ImportBatch) AuditDetail() string {
 
 // ImportUser is a user to import.
 type ImportUser struct {
-	Name     string    `json:"name"`               // required; the user name
-	Hash     string    `json:"hash,omitempty"`     // the password hash; without it, the user has no password
-	Disabled bool      `json:"disabled,omitempty"` // the user cannot log in
-	Roles    []string  `json:"roles,omitempty"`
-	Expires  time.Time `json:"expires,omitzero"` // when its access ends; default: unchanged
+	Name        string    `json:"name"`               // required; the user name
+	Hash        string    `json:"hash,omitempty"`     // the password hash; without it, the user has no password
+	Disabled    bool      `json:"disabled,omitempty"` // the user cannot log in
+	Roles       []string  `json:"roles,omitempty"`
+	Expires     time.Time `json:"expires,omitzero"`      // when its access ends; default: unchanged
+	Description string    `json:"description,omitempty"` // what and where the device is; default: unchanged
 
 	Tenant string `json:"tenant,omitempty"` // the tenant that it belongs to, which must exist
 }
@@ -117,7 +118,7 @@ type ImportResult struct {
 
 // Check says why the user cannot be imported. apiRoles is that of the batch.
 func (u ImportUser) Check(apiRoles bool) error {
-	err := errors.Join(auth.ValidUser(u.Name), auth.ValidRoles(u.Roles))
+	err := errors.Join(auth.ValidUser(u.Name), auth.ValidRoles(u.Roles), auth.ValidDescription(u.Description))
 	if u.Hash != "" {
 		err = errors.Join(err, auth.ValidHash(u.Hash))
 	}

@@ -17,7 +17,8 @@ type Listener struct {
 	Path    string `json:"path,omitempty"` // for ws and wss: the URL path
 	Open    bool   `json:"open"`           // it accepts connections
 	// Why it cannot be opened as configured. If it is open, it still has its previous configuration.
-	Problem string `json:"problem,omitempty"`
+	Problem     string `json:"problem,omitempty"`
+	ProblemCode Coded  `json:"problem_code,omitzero"` // the code of the problem
 
 	Identity          string `json:"identity,omitempty"`            // the field of a client certificate that is the user name
 	RequireClientCert bool   `json:"require_client_cert,omitempty"` // it refuses clients without a certificate
@@ -28,8 +29,9 @@ type Listener struct {
 	CRLFile      string    `json:"crl_file,omitempty"`       // the revocation lists of those CAs
 	CRLExpires   time.Time `json:"crl_expires,omitzero"`     // when a CRL expires; absent until it is due for replacement
 	// Why its changed TLS files cannot be used. It keeps the previous ones, but would not open after a restart.
-	Rejected    string        `json:"rejected,omitempty"`
-	Certificate *ListenerCert `json:"certificate,omitempty"` // the certificate that it presents to most clients
+	Rejected     string        `json:"rejected,omitempty"`
+	RejectedCode Coded         `json:"rejected_code,omitzero"` // the code of that reason
+	Certificate  *ListenerCert `json:"certificate,omitempty"`  // the certificate that it presents to most clients
 }
 
 // ListenerCert is the certificate that a listener presents.

@@ -52,27 +52,29 @@ type UserDetail struct {
 
 // The states of a certificate.
 const (
-	CertValid   = "valid"
-	CertExpired = "expired"
-	CertRevoked = "revoked"
+	CertValid     = "valid"
+	CertExpired   = "expired"
+	CertRevoked   = "revoked"
+	CertUntrusted = "untrusted"
 )
 
 // CertQuery selects certificates.
 type CertQuery struct {
 	Kind      string `query:"kind"`           // one of: client, node, listener or unknown
-	State     string `query:"state"`          // one of: valid, expired or revoked
+	State     string `query:"state"`          // one of: valid, expired, revoked or untrusted
 	From      string `query:"expires_from"`   // return only certificates that expire at or after this RFC 3339 time
 	Before    string `query:"expires_before"` // return only certificates that expire before this RFC 3339 time
-	Unrenewed bool   `query:"unrenewed"`      // omit the certificates that have been renewed
+	Unrenewed bool   `query:"unrenewed"`      // omit the certificates that have been renewed and are no longer in use
 }
 
 // ListedCert is a certificate and its state.
 type ListedCert struct {
 	Cert
-	State string `json:"state"` // one of: valid, expired or revoked
+	State string `json:"state"` // one of: valid, expired, revoked or untrusted (no listener accepts it)
 	// The same name has a certificate of this kind that is not revoked and expires later.
 	Renewed bool `json:"renewed,omitempty"`
-	Due     bool `json:"due,omitempty"` // a valid client certificate expires soon enough to raise an alarm
+	InUse   bool `json:"in_use,omitempty"` // a device has presented it at its last connection
+	Due     bool `json:"due,omitempty"`    // a valid client certificate expires soon enough to raise an alarm
 }
 
 func (c ListedCert) PageKey() string { return c.Serial }
@@ -103,11 +105,11 @@ func (e AclEdit) AuditDetail() string { return Acl{Rules: e.After}.AuditDetail()
 type AclPreview struct {
 	After    []string     `json:"after"`    // the new rules, as they would be listed
 	Users    int          `json:"users"`    // the number of users that the subject applies to, connected or not
-	Affected int          `json:"affected"` // the number of connected clients that would lose access
+	Affected int          `json:"affected"` // the number of devices, connected or not, that would lose access
 	Losses   []AccessLoss `json:"losses"`   // up to 100 of those clients
 	Unasked  []string     `json:"unasked,omitempty"`
-	Warnings []string     `json:"warnings,omitempty"` // rules that are unlikely to do what was intended
-	Owner    string       `json:"owner,omitempty"`    // the owner of the applied file that manages the subject, if any
+	Warned
+	Owner string `json:"owner,omitempty"` // the owner of the applied file that manages the subject, if any
 }
 
 // The values of SheetRequest.Existing.
@@ -170,13 +172,14 @@ const SheetRefused = "refuse"
 // SheetRow is what an import would do with a row. A refused row has only line, action and reason with its code,
 // because any of its cells may be a misplaced password.
 type SheetRow struct {
-	Line    int      `json:"line"`             // the line number in the file
-	Action  string   `json:"action"`           // one of: add, change, none, skip or refuse
-	Reason  string   `json:"reason,omitempty"` // why the row is refused, worded to follow "line N"
-	Name    string   `json:"name,omitempty"`   // the user name
-	Roles   []string `json:"roles,omitempty"`
-	Expires string   `json:"expires,omitempty"` // an RFC 3339 time, or never
-	// What differs in an existing user, each one of: password, roles, expiry or certificate.
+	Line        int      `json:"line"`             // the line number in the file
+	Action      string   `json:"action"`           // one of: add, change, none, skip or refuse
+	Reason      string   `json:"reason,omitempty"` // why the row is refused, worded to follow "line N"
+	Name        string   `json:"name,omitempty"`   // the user name
+	Roles       []string `json:"roles,omitempty"`
+	Expires     string   `json:"expires,omitempty"`     // an RFC 3339 time, or never
+	Description string   `json:"description,omitempty"` // what and where the device is
+	// What differs in an existing user, each one of: password, roles, expiry, description or certificate.
 	Differs []string `json:"differs,omitempty"`
 	Coded
 }

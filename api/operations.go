@@ -86,6 +86,8 @@ type Cluster struct {
 	// The node refuses new clients until this is called with off.
 	Drain     Do[DrainRequest, DrainResult] `post:"drain" role:"operator" defaults:"" does:"Drain this node, and return once its clients have disconnected."`
 	PlanDrain Do[string, DrainPlan]         `rest:"GET /v1/nodes/{node}/drain" does:"Preview the effect of draining a node."`
+	// Only an admin is told why a node would not start again.
+	CheckStop Do[StopQuery, StopVerdict] `rest:"GET /v1/nodes/{node}/stop" does:"Check whether a node can be stopped now, and whether it will start again."`
 	// Repeating the request changes nothing.
 	BeginDrain Do[DrainHow, DrainPlan] `rest:"PUT /v1/nodes/{node}/drain" audit:"drain" role:"operator" defaults:"" does:"Start draining a node without waiting for its clients to disconnect."`
 	EndDrain   Do[DrainEnd, DrainPlan] `rest:"DELETE /v1/nodes/{node}/drain" audit:"drain" role:"operator" does:"Return a drained node to service."`

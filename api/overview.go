@@ -27,8 +27,6 @@ type Counts struct {
 // NodeReport is a member with the figures that it reports. They are zero if it is not up.
 type NodeReport struct {
 	Member
-	Draining bool `json:"draining"`
-	Ready    bool `json:"ready"` // it is ready for clients
 	// The number of Raft log entries that it is behind the foremost member.
 	Lag       uint64    `json:"lag"`
 	Uptime    int64     `json:"uptime_s"`            // how long its process has been running

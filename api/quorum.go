@@ -9,7 +9,7 @@ func (s *Status) SurvivesLoss(lost func(Member) bool) bool {
 	return slices.ContainsFunc(left, func(leader Member) bool {
 		reached := slices.DeleteFunc(slices.Clone(left), func(m Member) bool { return slices.Contains(leader.Unreachable, m.Node) })
 		return leader.Votes() && countVoters(reached) > countVoters(s.Members)/2 &&
-			slices.ContainsFunc(reached, func(m Member) bool { return !m.Witness })
+			slices.ContainsFunc(reached, func(m Member) bool { return m.TakesClients() })
 	})
 }
 

@@ -13,7 +13,7 @@ func TestCriticalZones(t *testing.T) {
 	} {
 		var members []Member
 		for word := range strings.FieldsSeq(layout) {
-			m := Member{Zone: strings.Trim(word, ".-?*"), Role: RoleVoter, Up: !strings.Contains(word, "-")}
+			m := Member{Zone: strings.Trim(word, ".-?*"), Role: RoleVoter, Ready: true, Up: !strings.Contains(word, "-")}
 			if m.Witness = strings.Contains(word, "*"); strings.Contains(word, "?") {
 				m.Role = RoleServing
 			}
@@ -27,9 +27,9 @@ func TestCriticalZones(t *testing.T) {
 
 func TestBrokenLinkMakesTheThirdZoneCritical(t *testing.T) {
 	s := Status{Members: []Member{
-		{Node: "a", Zone: "A", Role: RoleLeader, Up: true},
-		{Node: "b", Zone: "B", Role: RoleVoter, Up: true, Unreachable: []string{"c"}},
-		{Node: "c", Zone: "C", Role: RoleVoter, Up: true, Unreachable: []string{"b"}},
+		{Node: "a", Zone: "A", Role: RoleLeader, Up: true, Ready: true},
+		{Node: "b", Zone: "B", Role: RoleVoter, Up: true, Ready: true, Unreachable: []string{"c"}},
+		{Node: "c", Zone: "C", Role: RoleVoter, Up: true, Ready: true, Unreachable: []string{"b"}},
 	}}
 	if got := strings.Join(s.FindCriticalZones(), " "); got != "A" {
 		t.Errorf("got %q", got)

@@ -39,7 +39,7 @@ type (
 	AuditDetailer interface{ AuditDetail() string }
 	// ChangeResult is a pointer to a Change, or to a response that embeds one.
 	ChangeResult interface {
-		AddWarnings(warnings []string)
+		Warn(warnings ...error)
 		Uncommitted() bool
 	}
 )

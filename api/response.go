@@ -23,16 +23,7 @@ type Problem struct {
 }
 
 // Coded identifies the text beside it, for programs and translations.
-type Coded struct {
-	Code fault.Code `json:"code,omitempty"` // an error code, as in a Problem
-	Args fault.Args `json:"args,omitempty"` // the arguments of the code, by name
-}
-
-// CodedOf returns the code and the arguments of err, without secrets.
-func CodedOf(err error) Coded {
-	e := fault.Public(err)
-	return Coded{e.Code, e.Args}
-}
+type Coded = fault.Coded
 
 // HeaderStale is in the response to a read if the node may lack recent changes. Its value is the reason.
 const HeaderStale = "Mqcluster-Stale"

@@ -126,10 +126,6 @@ type ShareGroup struct {
 	OrderPerFilter bool `json:"order_per_filter,omitempty"`
 }
 
-// OrderPerFilterWarning explains ShareGroup.OrderPerFilter.
-const OrderPerFilterWarning = "the group has several filters, and messages stay in order only within each of them: " +
-	"subscribe with one filter that matches all messages whose order matters"
-
 // ShareBacklog counts the messages that no member has acknowledged yet.
 type ShareBacklog struct {
 	Backlog int64 `json:"backlog"` // the number of unacknowledged messages, including those that members hold

@@ -19,7 +19,8 @@ type UserAdd struct {
 	Generate     bool     `json:"generate_password,omitempty"` // generate a password, which only this response shows
 	Roles        []string `json:"roles,omitempty"`
 	// When its access ends: an RFC 3339 time, or a date for the end of that day in UTC; default: never.
-	Expires string `json:"expires,omitempty"`
+	Expires     string `json:"expires,omitempty"`
+	Description string `json:"description,omitempty"` // what and where the device is, in at most 200 characters
 }
 
 func (r UserAdd) WipeSecrets() { clear(r.Password) }
@@ -38,8 +39,9 @@ type UserSet struct {
 	Roles        *[]string `json:"roles,omitempty"`             // replaces all its roles
 	Quota        *Quota    `json:"limits,omitempty"`            // replaces all its limits
 	// When its access ends: an RFC 3339 time, a date for the end of that day in UTC, or never.
-	Expires   string `json:"expires,omitempty"`
-	IfVersion string `json:"if_version,omitempty"` // refuse the change unless the user still has this version
+	Expires     string  `json:"expires,omitempty"`
+	Description *string `json:"description,omitempty"` // what and where the device is; the empty text removes it
+	IfVersion   string  `json:"if_version,omitempty"`  // refuse the change unless the user still has this version
 }
 
 func (r UserSet) WipeSecrets() { clear(r.Password) }
@@ -63,6 +65,9 @@ func (r UserSet) AuditDetail() string {
 		parts = append(parts, "expires never")
 	} else if err == nil {
 		parts = append(parts, "expires "+at.UTC().Format(time.RFC3339))
+	}
+	if r.Description != nil {
+		parts = append(parts, "description")
 	}
 	return strings.Join(parts, ", ")
 }
@@ -90,11 +95,11 @@ func (q Quota) Check() error {
 		{"number of messages in flight", q.Inflight, 65535}, {"number of topic levels", q.TopicLevels, 65535},
 	} {
 		if l.v < 0 || l.v > l.most {
-			return fault.Errorf(fault.Invalid, "the %s %d is out of range: use 0 for no limit, or up to %d", l.name, l.v, l.most)
+			return fault.LimitOutOfRange.New(l.name, l.v, l.most)
 		}
 	}
 	if q.PacketSize != 0 && q.PacketSize < 64 {
-		return fault.Errorf(fault.Invalid, "the packet size %d is too small for any CONNECT: use at least 64", q.PacketSize)
+		return fault.PacketSizeTooSmall.New(q.PacketSize)
 	}
 	return nil
 }
@@ -113,10 +118,14 @@ type User struct {
 	Origin *Origin `json:"origin,omitempty"` // set if it comes from a backend or an enrolment
 
 	Tenant string `json:"tenant,omitempty"` // the tenant that it belongs to; absent for the park
+
+	Description string `json:"description,omitempty"` // what and where the device is
 }
 
-func (u User) PageKey() string          { return u.Name }
-func (u User) Matches(text string) bool { return contains(u.Name, text) }
+func (u User) PageKey() string { return u.Name }
+func (u User) Matches(text string) bool {
+	return contains(u.Name, text) || contains(u.Description, text)
+}
 
 // RoleUsage is a role of MQTT users, and how much it is used.
 type RoleUsage struct {

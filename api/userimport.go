@@ -47,7 +47,8 @@ type UserEntry struct {
 	NoPassword bool     `json:"no_password,omitempty"`
 	Roles      []string `json:"roles,omitempty"`
 	// When its access ends: an RFC 3339 time, a date for the end of that day in UTC, or never.
-	Expires string `json:"expires,omitempty"`
+	Expires     string `json:"expires,omitempty"`
+	Description string `json:"description,omitempty"` // what and where the device is, in at most 200 characters
 }
 
 // UserImportResult counts the users of an import.
@@ -73,7 +74,7 @@ const (
 type UserOutcome struct {
 	Name    string   `json:"name"`              // the user name
 	Action  string   `json:"action"`            // one of: add, change, none or skip
-	Differs []string `json:"differs,omitempty"` // what differs in an existing user, each one of: password, roles or expiry
+	Differs []string `json:"differs,omitempty"` // what differs in an existing user, each one of: password, roles, expiry or description
 }
 
 // Count adds an outcome to the totals.

@@ -40,7 +40,7 @@ func (b Ban) Err() error {
 	if b.Reason != "" {
 		why = " (" + b.Reason + ")"
 	}
-	return fmt.Errorf("%w: %s %q%s: see mqcluster ban list", ErrBanned, b.Kind, b.Value, why)
+	return fmt.Errorf("%w: %s %q%s", ErrBanned, b.Kind, b.Value, why)
 }
 
 const maxClientIDLen = 65535

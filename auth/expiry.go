@@ -1,9 +1,9 @@
 package auth
 
 import (
-	"errors"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/moment"
 )
 
@@ -22,7 +22,7 @@ func ParseExpiry(text string, zone *time.Location) (time.Time, error) {
 		at, ok = day.AddDate(0, 0, 1), true
 	}
 	if !ok || at.Unix() <= 0 {
-		return time.Time{}, errors.New("the expiry is not a valid date: use the form 2027-03-31 or 2027-03-31T18:00:00+01:00, or never")
+		return time.Time{}, fault.ExpiryInvalid.New()
 	}
 	if at.Year() >= 9999 { // spreadsheets and directories write "never" this way, and JSON has no later year
 		return time.Time{}, nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
@@ -21,6 +22,29 @@ type Explanation struct {
 	Index   int
 	// Why is a sentence for an operator.
 	Why string
+	// Reason has the clauses of Why with their codes, as errors.Join combines them.
+	Reason error
+}
+
+// Clauses returns the clauses of the reason.
+func (e Explanation) Clauses() []error {
+	if joined, is := e.Reason.(interface{ Unwrap() []error }); is {
+		return slices.Clone(joined.Unwrap())
+	}
+	return nil
+}
+
+// because returns e with this reason.
+func (e Explanation) because(clauses ...error) Explanation {
+	e.Why, e.Reason = strings.Join(fault.Texts(clauses), "; "), errors.Join(clauses...)
+	return e
+}
+
+// introduced returns the clauses of e, the first of them inside the sentence of a code.
+func (e Explanation) introduced(code fault.Code) []error {
+	clauses := e.Clauses()
+	clauses[0] = code.New(clauses[0])
+	return clauses
 }
 
 // String returns "allowed: " or "denied: " followed by the reason.
@@ -50,7 +74,7 @@ func (p *Policy) ExplainTo(w Who, action Action, target string) Explanation {
 		if join := p.explainRules(w, Join, group); !join.Allowed {
 			return join
 		} else if join.Rule != nil {
-			e.Why += "; " + join.Why
+			return e.because(append(e.Clauses(), join.Clauses()...)...)
 		}
 	}
 	return e
@@ -66,7 +90,7 @@ func (p *Policy) explainReplay(w Who, action Action, target string) Explanation 
 		err = playback.ErrShared
 	}
 	if err != nil {
-		return Explanation{Index: -1, Why: fmt.Sprintf("no client can %s %q: %v", action, target, err)}
+		return Explanation{Index: -1}.because(fault.AccessReplayInvalid.New(action, target, err))
 	}
 	outer := p.explainRules(w, action, target)
 	if !outer.Allowed {
@@ -74,11 +98,9 @@ func (p *Policy) explainReplay(w Who, action Action, target string) Explanation 
 	}
 	inner := p.explainRules(w, action, original)
 	if !inner.Allowed {
-		inner.Why = "a replay also needs permission for the original topics, and " + inner.Why
-		return inner
+		return inner.because(inner.introduced(fault.AccessReplayDenied)...)
 	}
-	outer.Why += "; for the original topics, " + inner.Why
-	return outer
+	return outer.because(append(outer.Clauses(), inner.introduced(fault.AccessReplayAllowed)...)...)
 }
 
 func (p *Policy) explainRules(w Who, action Action, target string) Explanation {
@@ -89,16 +111,16 @@ func (p *Policy) explainRules(w Who, action Action, target string) Explanation {
 		return p.ExplainTo(w, Subscribe, target)
 	}
 	user := w.User
-	who := fmt.Sprintf("user %q", user)
+	who := fault.WhoUser.New(user)
 	u, _ := p.User(user)
 	if u.Source != "" {
-		who += " (from " + u.Source + ")"
+		who = fault.WhoExternalUser.New(user, u.Source)
 	}
 	switch {
 	case user == "":
-		who = fmt.Sprintf("an anonymous client with client ID %q", w.ClientID)
+		who = fault.WhoAnonymous.New(w.ClientID)
 	case w.ClientID != "":
-		who += fmt.Sprintf(" as client %q", w.ClientID)
+		who = fault.WhoClient.New(who, w.ClientID)
 	}
 	e := Explanation{Index: -1}
 	inner := target
@@ -111,51 +133,47 @@ func (p *Policy) explainRules(w Who, action Action, target string) Explanation {
 		_, inner, _ = topics.SplitShared(target)
 	case Join:
 		if !isGroupName(target) {
-			err = errors.New("name of a group cannot be empty or contain /, + or #")
+			err = fault.GroupNameInvalid.New()
 		}
 	default:
 		err = fmt.Errorf("%v is unknown: use publish, subscribe or both", action)
 	}
 	if err != nil {
-		e.Why = fmt.Sprintf("cannot check %q: the %v", target, err)
-		return e
+		return e.because(fault.AccessUncheckable.New(target, err))
 	}
 	if of, ok := StateOf(target); ok && of == w.ClientID && action == Publish {
-		e.Allowed, e.Why = true, fmt.Sprintf("client %q may publish its connection state to this topic without a rule, as bridges do", of)
-		return e
+		e.Allowed = true
+		return e.because(fault.AccessOwnState.New(of))
 	}
 	if p.viewOf != "" && inner != target && tenancy.IsBroadcast(inner) {
-		e.Why = "no rule can allow a tenant's client a shared subscription to $park"
-		return e
+		return e.because(fault.AccessSharedBroadcast.New())
 	}
 	closedToTenant := p.viewOf != "" && tenancy.IsBroadcast(target)
 	if action == Publish && (Reserved(target) || topics.IsDelayed(target) || p.IsSparkplugCertificate(target) || closedToTenant) {
-		e.Why = fmt.Sprintf("%q has a prefix that is reserved for the server: no rule can allow a client to publish to it", target)
-		return e
+		return e.because(fault.AccessReserved.New(target))
 	}
 	sets, disabled := p.rulesetsFor(&w)
 	if disabled {
-		e.Why = fmt.Sprintf("user %q is disabled and has no permissions", user)
-		return e
+		return e.because(fault.AccessUserDisabled.New(user))
 	}
 	x := explainer{who: &w, action: action, target: inner}
-	doing := fmt.Sprintf("%s may not %s %q", who, action, target)
 	if !x.findDecidingRule(sets, &e) {
-		e.Why = doing + ": " + x.explainNoMatch(p, sets, user)
 		if e.Allowed = action == Join; e.Allowed {
-			e.Why = fmt.Sprintf("%s may join %q, because no join rule denies it%s", who, target, x.formatRemarks())
+			return e.because(x.withRemarks(fault.AccessJoinOpen.New(who, target))...)
 		}
-		return e
+		return e.because(x.explainNoMatch(p, sets, who, target)...)
+	}
+	rule := fault.RuleOfSubject.New(e.Index+1, e.Subject, e.Rule)
+	if role, is := strings.CutPrefix(e.Subject, rolePrefix); is && u.Grant != nil && slices.Contains(u.Grant.Roles, role) {
+		rule = fault.RuleOfExternalRole.New(e.Index+1, e.Subject, u.Source, e.Rule)
+	}
+	if x.expanded != "" {
+		rule = fault.RuleExpanded.New(rule, x.expanded)
 	}
 	if e.Allowed {
-		doing = fmt.Sprintf("%s may %s %q", who, action, target)
+		return e.because(x.withRemarks(fault.AccessAllowed.New(who, action, target, rule))...)
 	}
-	subject := e.Subject
-	if role, is := strings.CutPrefix(subject, rolePrefix); is && u.Grant != nil && slices.Contains(u.Grant.Roles, role) {
-		subject += " (a role from " + u.Source + ")"
-	}
-	e.Why = fmt.Sprintf("%s by rule %d of %s, %q%s", doing, e.Index+1, subject, e.Rule, x.formatRemarks())
-	return e
+	return e.because(x.withRemarks(fault.AccessDenied.New(who, action, target, rule))...)
 }
 
 // RulesOf returns the number of ACL rules that apply to a client, which is the most that ExplainTo scans.
@@ -177,12 +195,12 @@ type explainer struct {
 	skipped       remarks // rules that can never match this client
 	partialDenies remarks // deny rules that match only a part of the target filter
 	// overridden describes the first later rule that matches too, and would give the opposite result.
-	overridden string
+	overridden error
 }
 
 // remarks holds the first maxRemarks sentences of one kind for an Explanation, and counts the rest.
 type remarks struct {
-	text    []string
+	text    []error
 	omitted int
 }
 
@@ -197,12 +215,11 @@ func (n *remarks) tryReserve() bool {
 	return false
 }
 
-func (n *remarks) String() string {
-	out := strings.Join(n.text, "; ")
+func (n *remarks) clauses() []error {
 	if n.omitted > 0 {
-		out += fmt.Sprintf("; and %d others", n.omitted)
+		return append(n.text, fault.RulesOmitted.New(n.omitted))
 	}
-	return out
+	return n.text
 }
 
 // findDecidingRule stores the first rule that covers the target in e, and reports whether there is one. It
@@ -221,13 +238,13 @@ func (x *explainer) findDecidingRule(sets []*ruleset, e *Explanation) (found boo
 			filter, skipReason := expandFilter(r.Filter, x.who)
 			switch {
 			case found:
-				if skipReason == "" && r.Allow != e.Allowed && covers(filter, x.target) {
-					x.overridden = fmt.Sprintf("it takes precedence over rule %d of %s, %q, which would give the opposite result", i+1, s.acl.Subject, r)
+				if skipReason == nil && r.Allow != e.Allowed && covers(filter, x.target) {
+					x.overridden = fault.RuleOverrides.New(fault.RuleOfSubject.New(i+1, s.acl.Subject, r))
 					return true
 				}
-			case skipReason != "":
+			case skipReason != nil:
 				if x.skipped.tryReserve() {
-					x.skipped.text = append(x.skipped.text, fmt.Sprintf("rule %d of %s, %q, is skipped: %s", i+1, s.acl.Subject, r, skipReason))
+					x.skipped.text = append(x.skipped.text, fault.RuleSkipped.New(fault.RuleOfSubject.New(i+1, s.acl.Subject, r), skipReason))
 				}
 			case covers(filter, x.target):
 				decides := *r // a copy, which the caller may modify
@@ -238,7 +255,7 @@ func (x *explainer) findDecidingRule(sets []*ruleset, e *Explanation) (found boo
 				found = true
 			case !r.Allow && topics.Overlaps(filter, x.target):
 				if x.partialDenies.tryReserve() {
-					x.partialDenies.text = append(x.partialDenies.text, fmt.Sprintf("rule %d of %s, %q, blocks delivery of the messages it matches", i+1, s.acl.Subject, r))
+					x.partialDenies.text = append(x.partialDenies.text, fault.RuleBlocksPart.New(fault.RuleOfSubject.New(i+1, s.acl.Subject, r)))
 				}
 			}
 		}
@@ -257,37 +274,27 @@ func (x *explainer) relevantActions() Action {
 	return x.action
 }
 
-func (x *explainer) formatRemarks() string {
-	var b strings.Builder
-	if x.expanded != "" {
-		fmt.Fprintf(&b, " (expanded to %q)", x.expanded)
+// withRemarks returns the clause of a decision, followed by what the scan has noticed.
+func (x *explainer) withRemarks(decision error) []error {
+	all := slices.Concat([]error{decision}, x.skipped.clauses(), x.partialDenies.clauses())
+	if x.overridden != nil {
+		all = append(all, x.overridden)
 	}
-	for _, n := range []remarks{x.skipped, x.partialDenies} {
-		if len(n.text) > 0 {
-			b.WriteString("; " + n.String())
-		}
-	}
-	if x.overridden != "" {
-		b.WriteString("; " + x.overridden)
-	}
-	return b.String()
+	return all
 }
 
-// explainNoMatch returns the sentence that explains a denial by default, when no rule matched.
-func (x *explainer) explainNoMatch(p *Policy, sets []*ruleset, user string) string {
+// explainNoMatch returns the clauses that explain a denial by default, when no rule matched.
+func (x *explainer) explainNoMatch(p *Policy, sets []*ruleset, who error, target string) []error {
 	subjects := make([]string, 0, len(sets))
 	for _, s := range sets {
 		subjects = append(subjects, s.acl.Subject)
 	}
-	why := "no rule for " + strings.Join(subjects, ", ") + " matches, and access is denied by default"
+	all := []error{fault.AccessNoMatch.New(who, x.action, target, strings.Join(subjects, ", "))}
 	if len(sets) == 0 {
-		why = "there are no rules for the user, its roles or *, and access is denied by default"
+		all[0] = fault.AccessNoRules.New(who, x.action, target)
 	}
-	if _, known := p.User(user); !known && user != "" {
-		why += "; the user does not exist, so it has no roles"
+	if _, known := p.User(x.who.User); !known && x.who.User != "" {
+		all = append(all, fault.AccessUserUnknown.New())
 	}
-	if len(x.skipped.text) > 0 {
-		why += "; " + x.skipped.String()
-	}
-	return why
+	return append(all, x.skipped.clauses()...)
 }

@@ -119,6 +119,16 @@ func (r *Rights) MayReceive(topic string) bool {
 	return allowsTopic(r.receive, topic)
 }
 
+// MayReceiveFrom reports whether the client may subscribe to filter, and some rule lets it receive a part of what that matches.
+func (r *Rights) MayReceiveFrom(filter string) bool {
+	_, inner, _ := topics.SplitShared(filter)
+	name := r.readName(inner)
+	allowsPart := func(c compiledRule) bool {
+		return c.allow && (Covers(c.filter, name) || topics.Overlaps(c.filter, name))
+	}
+	return r.MaySubscribe(inner) && slices.ContainsFunc(r.receive, func(list []compiledRule) bool { return slices.ContainsFunc(list, allowsPart) })
+}
+
 // MayJoin reports whether the client may be a member of the shared subscriptions of a group. It may if no rule
 // matches, so that groups are open to all who can read their topics until an operator restricts them.
 func (r *Rights) MayJoin(group string) bool {
@@ -212,7 +222,7 @@ func compileRules(rules []Rule, w *Who) (out compiledRules) {
 	split := slices.ContainsFunc(rules, func(r Rule) bool { return r.Action == Receive || r.Action == Request })
 	for _, r := range rules {
 		filter, skipReason := expandFilter(r.Filter, w)
-		if skipReason != "" || r.Validate() != nil {
+		if skipReason != nil || r.Validate() != nil {
 			continue
 		}
 		c := compileRule(filter, r.Allow)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // CertFields are the fields of a client certificate that ACL placeholders can refer to. If a field occurs
@@ -105,9 +107,9 @@ func (w *Who) resolvePlaceholder(text string) (token, label, value string, lengt
 
 // expandFilter replaces the placeholders in an ACL filter with the client's names. If a name cannot be
 // substituted, the rule matches nothing and skipReason says why.
-func expandFilter(filter string, w *Who) (_, skipReason string) {
+func expandFilter(filter string, w *Who) (_ string, skipReason error) {
 	if !strings.Contains(filter, "%") {
-		return filter, ""
+		return filter, nil
 	}
 	var b strings.Builder
 	// A single pass ensures that a %c inside a substituted name is not expanded again.
@@ -124,7 +126,7 @@ func expandFilter(filter string, w *Who) (_, skipReason string) {
 			rest = rest[i+1:]
 			continue
 		}
-		if skipReason = whyNotSubstitutable(token, label, value); skipReason != "" {
+		if skipReason = whyNotSubstitutable(token, label, value); skipReason != nil {
 			return "", skipReason
 		}
 		b.WriteString(value)
@@ -133,22 +135,22 @@ func expandFilter(filter string, w *Who) (_, skipReason string) {
 	out := b.String()
 	if out[0] == '$' && filter[0] != '$' {
 		// Otherwise a client could gain access to $SYS by its choice of client ID.
-		return "", "a name that begins with $ cannot be substituted at the start of a filter"
+		return "", fault.PlaceholderDollar.New()
 	}
-	return out, ""
+	return out, nil
 }
 
-func whyNotSubstitutable(placeholder, label, name string) string {
+func whyNotSubstitutable(placeholder, label, name string) error {
 	multiLevel := placeholder == "%{"+placeholderUser+"}" || placeholder == "%{"+placeholderClient+"}"
 	switch {
 	case name == "":
-		return "the " + label + " for " + placeholder + " is empty"
+		return fault.PlaceholderEmpty.New(label, placeholder)
 	case multiLevel && !strings.ContainsAny(name, "+#\x00"):
-		return ""
+		return nil
 	case multiLevel:
-		return "a " + label + " that contains + or # cannot be substituted for " + placeholder
+		return fault.PlaceholderWildcard.New(label, placeholder)
 	case strings.ContainsAny(name, "/+#\x00"):
-		return "a " + label + " that contains /, + or # cannot be substituted for " + placeholder
+		return fault.PlaceholderSeparator.New(label, placeholder)
 	}
-	return ""
+	return nil
 }

@@ -27,7 +27,9 @@ func (p *Policy) AppliedRules(w Who) iter.Seq[AppliedRule] {
 				if err := r.Validate(); s.hasInvalidRule && err != nil {
 					a.Skipped = err.Error()
 				} else if w.Cert != (CertFields{}) || !strings.Contains(r.Filter, "%{cert.") {
-					a.Expanded, a.Skipped = expandFilter(r.Filter, &w)
+					if a.Expanded, err = expandFilter(r.Filter, &w); err != nil {
+						a.Skipped = err.Error()
+					}
 				}
 				if !yield(a) {
 					return

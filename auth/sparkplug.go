@@ -1,6 +1,10 @@
 package auth
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
+)
 
 // SparkplugCertificates is the prefix under which a Sparkplug Aware server retains a copy of each birth
 // message. The topic of the birth follows it.
@@ -35,8 +39,7 @@ func (on sparkplugAware) guardsCertificate(topic string, inTenant bool) bool {
 func (p *Policy) explainCertificate(w Who, certificate string) Explanation {
 	for _, action := range []Action{Subscribe, Receive} {
 		if e := p.explainRules(w, action, certificate[len(SparkplugCertificates):]); !e.Allowed {
-			e.Why = "a Sparkplug certificate also needs permission for the original topic, and " + e.Why
-			return e
+			return e.because(e.introduced(fault.AccessSparkplugDenied)...)
 		}
 	}
 	return p.explainRules(w, Receive, certificate)

@@ -41,6 +41,19 @@ type User struct {
 	Tenant string
 	// PerClient means that the passwords and the grant are those of one client ID; see Policy.AsClient.
 	PerClient bool
+	// Description tells people what and where the device is. It has no effect on access.
+	Description string
+}
+
+// MaxDescription is the most characters in the description of a user.
+const MaxDescription = 200
+
+// ValidDescription returns an error unless text can be the description of a user. The empty text means none.
+func ValidDescription(text string) error {
+	if !utf8.ValidString(text) || utf8.RuneCountInString(text) > MaxDescription || strings.ContainsFunc(text, unicode.IsControl) {
+		return fault.DescriptionInvalid.New(MaxDescription)
+	}
+	return nil
 }
 
 // These are the values of User.Source. FromBroker is a previous broker that users are being migrated from.
@@ -88,7 +101,7 @@ const maxRoles = 1000
 // ValidRoles checks the number of a user's roles, and each role's name.
 func ValidRoles(roles []string) error {
 	if len(roles) > maxRoles {
-		return fmt.Errorf("too many roles (%d): a user can have at most %d", len(roles), maxRoles)
+		return fault.RolesTooMany.New(len(roles), maxRoles)
 	}
 	for _, role := range roles {
 		if err := ValidRole(role); err != nil {

@@ -92,12 +92,13 @@ type Deps struct {
 
 // Broker serves the MQTT clients of one node until it is closed.
 type Broker struct {
-	cfg     atomic.Pointer[Config] // replaced by Configure
-	deps    Deps
-	log     *slog.Logger
-	m       *metrics
-	n       counters
-	latency stageLatency
+	cfg       atomic.Pointer[Config] // replaced by Configure
+	deps      Deps
+	log       *slog.Logger
+	m         *metrics
+	n         counters
+	latency   stageLatency
+	ackDelays ackDelays
 	// reachable is Routes.Reachable, whose method value would otherwise be allocated for each message.
 	reachable func(node string) bool
 

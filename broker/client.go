@@ -91,6 +91,7 @@ type client struct {
 	readerBlocked    atomic.Bool   // the reader is waiting for something other than the client
 	wakeOnSweep      atomic.Bool   // a message is waiting for the lease or for a timeout
 	skipCheckAt      atomic.Int64  // the tick at which checkSkipped is due, or 0
+	stallCheckAt     atomic.Int64  // the same for checkStalled
 	sweepRequested   atomic.Bool   // the next sweep will visit the connection
 	takeoverPending  atomic.Bool   // a newer connection is waiting for this one to end
 	proposals        atomic.Int32  // the client's commands in flight to the Raft log
@@ -103,6 +104,9 @@ type client struct {
 	droppedOvertaken atomic.Int32  // the same for QoS 0 messages that arrived out of order
 	refusedDelayed   atomic.Int32  // the same for delayed messages beyond the limits
 	singleCopies     atomic.Int32  // unreported messages that were sent with several subscription identifiers
+	droppedLarge     atomic.Int32  // the same for messages that exceed its Maximum Packet Size
+	droppedDenied    atomic.Int32  // the same for messages that it may not receive
+	deniedCheckedAt  atomic.Int64  // the tick of the last reportDeniedSubscriptions
 	skippedJobs      atomic.Int32
 	closeDeadline    atomic.Int64 // tick at which the socket is closed by force; 0 if none
 	flow             socketProgress

@@ -214,8 +214,11 @@ type connectorPermissions struct{}
 
 func (connectorPermissions) MayPublish(string) bool   { return true }
 func (connectorPermissions) MaySubscribe(string) bool { return false }
-func (connectorPermissions) MayJoin(string) bool      { return true }
-func (connectorPermissions) MayReceive(string) bool   { return true }
+
+// MayReceiveFrom returns true, because the server has made the subscriptions.
+func (connectorPermissions) MayReceiveFrom(string) bool { return true }
+func (connectorPermissions) MayJoin(string) bool        { return true }
+func (connectorPermissions) MayReceive(string) bool     { return true }
 
 // acksQoS0 reports whether s is a connector's own subscription, whose messages must be acknowledged even if
 // they were published at QoS 0.

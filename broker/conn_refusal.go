@@ -34,8 +34,8 @@ const (
 	refusedUnavailable = "unavailable"    // no lease, draining, or the claim failed
 	refusedTimeout     = "timeout"        // CONNECT or AUTH did not arrive in time
 	refusedProtocol    = "protocol"
-	refusedPublish     = "publish_denied"
-	refusedSubscribe   = "subscribe_denied"
+	refusedPublish     = problems.PublishDenied
+	refusedSubscribe   = problems.SubscribeDenied
 	refusedJoin        = "join_denied"
 	refusedWill        = "will"
 	refusedForeign     = "foreign_session"

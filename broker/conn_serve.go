@@ -105,6 +105,7 @@ func (c *client) run() {
 
 // cleanUp releases the session, closes the socket and unregisters the connection, once reading has ended.
 func (c *client) cleanUp() {
+	c.reportIfLeftUnfinished()
 	c.endSession()
 	c.reportDrops()            // the connection may end before the next sweep
 	c.in.topics = topicCache{} // a stale match that references c must not keep its subscribers alive too

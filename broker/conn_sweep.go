@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -125,6 +126,8 @@ func (c *client) reportDrops() {
 	c.reportDropCount(&c.droppedFull, problems.BufferFull, "dropping messages because the client is reading too slowly")
 	c.reportDropCount(&c.droppedForward, problems.ForwardFull, "dropping QoS 0 messages because another node is not keeping up")
 	c.reportDropCount(&c.droppedOvertaken, problems.OutOfOrder, "dropping QoS 0 messages because later messages from the same publisher were delivered first")
+	c.reportDropCount(&c.droppedLarge, problems.TooLarge, "dropping messages that exceed the client's Maximum Packet Size")
+	c.reportDeniedSubscriptions()
 	c.reportDropCount(&c.refusedDelayed, refusedDelayLimit, "refusing delayed messages because too many are waiting")
 	c.reportDropCount(&c.skippedJobs, problems.AckSkipped, "a member of a share group has not acknowledged some messages")
 	c.reportDropCount(&c.singleCopies, problems.SingleCopy, "sending one copy for several subscription identifiers")
@@ -145,6 +148,7 @@ func (c *client) sweepAt(now int64) {
 	c.disconnectIfAccessEnded()
 	c.enforceGroupRules()
 	c.checkSkipped(now)
+	c.checkStalled(now)
 	c.checkAlive(now)
 }
 
@@ -155,9 +159,7 @@ func (c *client) nextSweep() int64 {
 		return by
 	}
 	next := c.nextAliveCheck()
-	if at := c.skipCheckAt.Load(); at != 0 {
-		next = min(next, at)
-	}
+	next = min(next, cmp.Or(c.skipCheckAt.Load(), noSweep), cmp.Or(c.stallCheckAt.Load(), noSweep))
 	if c.hasPooledBuf.Load() && c.canInterruptRead() {
 		next = min(next, c.lastRead.Load()+int64(pooledBufTimeout))
 	}

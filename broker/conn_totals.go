@@ -36,4 +36,10 @@ func (c *client) countDroppedIn(reason string) {
 func (c *client) countDroppedOut(reason string, n int) {
 	c.totals.droppedOut.Add(int64(n))
 	c.b.m.countDropped(reason, n)
+	switch reason {
+	case dropTooLarge:
+		c.addToReport(&c.droppedLarge, n)
+	case dropDenied:
+		c.addToReport(&c.droppedDenied, n)
+	}
 }

@@ -55,10 +55,10 @@ type ackHistory struct {
 // noteAck records that the client has acknowledged f. The caller holds mu, and settles f afterwards.
 func (c *client) noteAck(f *inflightMessage) {
 	o := &c.out
-	if !f.durable && !f.skipped {
+	if o.lastAckAt = c.b.tick.Load(); !f.durable && !f.skipped {
 		return
 	}
-	o.acked = ackHistory{max(o.acked.newest, f.pos), c.b.tick.Load()}
+	o.acked = ackHistory{max(o.acked.newest, f.pos), o.lastAckAt}
 	if first, _ := o.unacked.firstUnsettled(); f.durable && first < f.pos {
 		c.scheduleSkipCheck()
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
@@ -360,6 +361,7 @@ func (c *client) beginDelivery(m *outMessage) bool {
 			o.member.begin(m.pos, time.Since(c.b.start))
 			c.scheduleSkipCheck()
 		}
+		c.scheduleStallCheck()
 		o.inflight.put(m.id, inflightMessage{
 			pos: m.pos, copyID: m.copyID, qos: m.qos, durable: m.durable, qos2Logged: m.qos2Logged,
 			isJob: m.isJob, skipped: m.skipped, size: int32(m.m.Size()), sentAt: c.b.tick.Load(),
@@ -433,6 +435,7 @@ func (c *client) recoverPanic() {
 		return
 	}
 	c.b.m.panics.Inc()
+	c.b.deps.Problems.Record(problems.Report{Reason: problems.Panic, Client: c.id, IsLogged: true})
 	c.b.log.Error("a connection panicked and was closed", "client", c.id, "err", r, "stack", string(debug.Stack()))
 	c.closeSocket()
 }

@@ -104,6 +104,7 @@ type Credentials struct {
 type Rights interface {
 	MayPublish(topic string) bool
 	MaySubscribe(filter string) bool
+	MayReceiveFrom(filter string) bool
 	MayJoin(group string) bool
 	// MayReceive is checked at delivery, with the topic of the message.
 	MayReceive(topic string) bool

@@ -166,7 +166,7 @@ func (c *client) rejectDeniedPublish(p *codec.PublishPacket, t *cachedTopic) {
 	case auth.Reserved(c.shortName(t.Name)):
 		c.reportRefusal(problems.Report{Reason: refusedPublish, Cause: problems.ReservedTopic, User: c.user, Detail: []any{"topic", shortenTopic(t.Name)}})
 	default:
-		c.recordRefusal(refusedPublish, "topic", shortenTopic(t.Name))
+		c.reportRefusal(problems.Report{Reason: refusedPublish, User: c.user, Topic: t.Name, Detail: []any{"topic", shortenTopic(t.Name)}})
 	}
 	if p.QoS == 0 {
 		return

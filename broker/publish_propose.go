@@ -24,6 +24,7 @@ type publishProposal struct {
 	traced    bool   // the result is reported to a trace
 	cost      int64  // charged to the user's in-flight quota
 	sampledAt int64  // time of submission, if it is a latency sample
+	submitted int64  // the tick of submission
 }
 
 func newPublishProposal(b *Broker) *publishProposal {
@@ -60,7 +61,7 @@ func (c *client) proposePublish(t *cachedTopic, p *codec.PublishPacket, traced b
 	if p.QoS > 0 {
 		s.ackSeq = c.reservePublishAck(p.QoS, p.PacketID)
 	}
-	s.sampledAt = c.b.latency.sample()
+	s.sampledAt, s.submitted = c.b.latency.sample(), c.b.tick.Load()
 	c.in.usedLog = true
 	c.publishes.Add(1)
 	c.proposals.Add(1)
@@ -111,6 +112,9 @@ func (s *publishProposal) onResult(r fsm.Result) {
 	}
 	s.c, s.pub.Payload, s.pub.Properties, s.pub.Expiry = nil, nil, nil, nil
 	s.b.latency.observe(s.b.latency.commit, s.sampledAt)
+	if qos > 0 && r.Err == nil {
+		s.b.ackDelays.note(s.submitted, s.b.tick.Load())
+	}
 	s.b.proposalPool.Put(s)
 	if traced {
 		c.traceCommitResult(topic, byte(qos), r)

@@ -64,6 +64,7 @@ type outgoing struct {
 	lastUnread session.Pos
 	unacked    ackTracker
 	acked      ackHistory
+	lastAckAt  int64          // the tick of the last acknowledgement of any message, or 0
 	qos0Spans  []session.Span // ranges in which QoS 0 messages were queued while the client was offline
 	chunkSize  int            // how many messages are read from the store at once
 

@@ -8,6 +8,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
@@ -24,6 +25,13 @@ func (c *client) claimSession(p *packets.Packet, w *session.Will, turn claimTurn
 	if b, ok := c.permissions().Rights.(Bearer); ok {
 		if cl.TokenRoles = b.Bearer().GetRoles(); cl.Will != nil {
 			cl.Will.Bearer = b.Bearer()
+		}
+	}
+	if len(c.info.Certificates) > 0 {
+		cert := c.info.Certificates[0]
+		const maxSerial = 64 // Another CA can choose any length.
+		cl.Cert = &logpb.PresentedCert{
+			Serial: auth.Shorten(cert.SerialNumber.Text(16), maxSerial), NotBefore: cert.NotBefore.Unix(), NotAfter: cert.NotAfter.Unix(),
 		}
 	}
 	r := c.takeOverAndClaim(cl, turn)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -226,7 +227,7 @@ func (c *client) newRefusalReporter() func(reason, filter string, detail ...any)
 			c.b.m.refusals[reason].Inc()
 			return
 		}
-		c.recordRefusal(reason, append([]any{"filter", shortenTopic(filter)}, detail...)...)
+		c.reportRefusal(problems.Report{Reason: reason, User: c.user, Topic: filter, Detail: append([]any{"filter", shortenTopic(filter)}, detail...)})
 	}
 }
 

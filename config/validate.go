@@ -268,8 +268,9 @@ func (c *Config) warnings() []string {
 	}
 	host, _, err := net.SplitHostPort(c.Health.Listen)
 	ip, notIP := netip.ParseAddr(host)
-	if err == nil && host != "localhost" && (notIP != nil || !ip.IsLoopback()) {
-		warnings = append(warnings, fmt.Sprintf("health.listen %s is reachable from other machines: metrics are served without authentication", c.Health.Listen))
+	// A load balancer must reach the port, so a private address is the normal case.
+	if err == nil && host != "localhost" && (notIP != nil || !ip.IsLoopback() && !ip.IsPrivate()) {
+		warnings = append(warnings, fmt.Sprintf("health.listen %s is reachable from other machines: metrics are served without authentication, so use a private address", c.Health.Listen))
 	}
 	return warnings
 }

@@ -27,7 +27,7 @@ const (
 // setBackfillStart copies the since setting of s into put. It fails if an existing connector has another.
 func (m *Manager) setBackfillStart(put *logpb.ConnectorPut, s *spec.Spec) error {
 	if old := m.Store.Connectors()[s.Name]; old != nil && m.specOf(old).Since != s.Since {
-		return fault.Errorf(fault.Conflict, "since cannot be added to or changed in an existing connector: use a new name, or remove %s first", s.Name)
+		return fault.ConnectorSinceChanged.New(s.Name)
 	}
 	since, err := s.SinceMillis(time.Now())
 	put.Level, put.Since = fsm.LevelHistory, &since
@@ -36,13 +36,13 @@ func (m *Manager) setBackfillStart(put *logpb.ConnectorPut, s *spec.Spec) error 
 
 // BackfillWarnings returns a warning for each filter of a new sink with a since setting that no history records. It
 // is not an error, because a file that creates the history along with the sink must be accepted.
-func (m *Manager) BackfillWarnings(put *logpb.ConnectorPut) (warnings []string) {
+func (m *Manager) BackfillWarnings(put *logpb.ConnectorPut) (warnings []error) {
 	if put.Since == nil || m.Store.Connectors()[put.Name] != nil {
 		return nil
 	}
 	for _, sub := range put.Subscriptions {
 		if errors.Is(m.History.Check(sub.Filter), playback.ErrNotRecorded) {
-			warnings = append(warnings, fmt.Sprintf("no history records %.80q, so since has no effect on it: see mqcluster history list", sub.Filter))
+			warnings = append(warnings, fault.ConnectorNoHistory.New(sub.Filter))
 		}
 	}
 	return warnings
@@ -83,10 +83,12 @@ func (r *runner) backfillReader() func(context.Context) (playback.Page, error) {
 	}
 }
 
+var errAwaitsSegment = errors.New("waiting for a history segment from another node")
+
 // awaitSegment sleeps briefly, and reports in the status that a history segment is being fetched.
 func (r *runner) awaitSegment(ctx context.Context) error {
-	r.status.withLock(func() { r.status.run.Problem = "waiting for a history segment from another node" })
-	defer r.status.withLock(func() { r.status.run.Problem = r.status.partialProblem })
+	r.status.withLock(func() { r.status.run.Problem, r.status.run.ProblemCode = describe(errAwaitsSegment) })
+	defer r.status.withLock(func() { r.status.run.Problem, r.status.run.ProblemCode = describe(r.status.partialProblem) })
 	cluster.Pause(ctx, minRetryDelay)
 	return ctx.Err()
 }

@@ -68,7 +68,7 @@ func CheckConflicts(s *spec.Spec, all map[string]*spec.Spec) error {
 		ours, other := s.MQTT, all[name].MQTT
 		switch {
 		case name == s.Name && (ours == nil) != (other == nil):
-			return fault.Errorf(fault.Conflict, "a connector cannot be changed from a bridge to a sink or vice versa: use another name, or remove %s first", name)
+			return fault.ConnectorKindChanged.New(name)
 		case name == s.Name || ours == nil || other == nil:
 		default:
 			if err := ours.CheckConflict(name, other); err != nil {
@@ -127,7 +127,7 @@ func (m *Manager) buildPut(ctx context.Context, s *spec.Spec, q connector.Reques
 	if loss, err := m.describeEditLoss(s); err != nil {
 		return nil, err
 	} else if loss != "" && !q.Force {
-		return nil, fault.Errorf(fault.Conflict, "%s, or use --force to discard them", loss)
+		return nil, fault.ConnectorEditLoses.New(loss)
 	}
 	var err error
 	if put.MaxMessages, put.MaxBytes, err = s.Queue.Limits(); err != nil {

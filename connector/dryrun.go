@@ -40,7 +40,7 @@ func (m *Manager) DryRun(ctx context.Context, q connector.TrialRequest) (t conne
 	if t.Loses, err = m.describeEditLoss(s); err != nil {
 		return t, err
 	}
-	t.Warnings = s.Map.Warnings()
+	t.Warnings, t.WarningCodes = fault.Texts(s.Map.Warnings()), fault.CodesOf(s.Map.Warnings())
 	tr, err := m.newTransformer(s)
 	if err != nil {
 		return t, err
@@ -57,7 +57,7 @@ func (m *Manager) DryRun(ctx context.Context, q connector.TrialRequest) (t conne
 			return t, err
 		}
 		if t.Sample, t.Filtered, t.Transient = toAPISample(&sample), out.Filtered, out.Transient; rejected != nil {
-			t.Rejected = oneLine(rejected.Error())
+			t.Rejected, t.RejectedCode = describe(rejected)
 		} else if !out.Filtered {
 			sample.At = samplePos
 			samples = append(samples, sample)
@@ -73,7 +73,8 @@ func (m *Manager) DryRun(ctx context.Context, q connector.TrialRequest) (t conne
 		}
 		t.RowCount = len(samples[i].Rows)
 	}
-	t.Found, t.Written, t.Unreadable = found.Found, found.Written[:min(len(found.Written), maxDryRunRows)], unread
+	t.Found, t.FoundCodes = found.Found(), fault.CodesOf(found.Findings)
+	t.Written, t.Unreadable = found.Written[:min(len(found.Written), maxDryRunRows)], unread
 	return addTargetError(t, &q, err)
 }
 
@@ -104,9 +105,10 @@ func addTargetError(t connector.Trial, q *connector.TrialRequest, err error) (co
 	case t.Sample == nil && !q.Report:
 		return t, fault.Errorf(fault.Conflict, "connector %s would not run on node %s: %s", q.Name, t.Node, oneLine(err.Error()))
 	case unfit:
-		t.Rejected = oneLine(err.Error())
+		t.Rejected, t.RejectedCode = describe(err)
 	default:
-		t.Problem, t.Cause = oneLine(err.Error()), causeOf(err.Error())
+		t.Problem, t.ProblemCode = describe(err)
+		t.Cause = causeOf(err.Error(), t.ProblemCode)
 	}
 	return t, nil
 }
@@ -143,9 +145,9 @@ func (m *Manager) sampleMessage(ctx context.Context, s *spec.Spec, q *connector.
 	}
 	switch err := topics.ValidTopic(given.Topic); {
 	case err != nil:
-		return sink.Message{}, fault.Errorf(fault.Invalid, "invalid message topic %.80q: the %v", given.Topic, err)
+		return sink.Message{}, fault.SampleTopicInvalid.New(given.Topic, err)
 	case !slices.ContainsFunc(s.From, func(filter string) bool { return topics.Match(filter, given.Topic) }):
-		return sink.Message{}, fault.Errorf(fault.Invalid, "the connector would not receive a message published to %.80q: no filter in from matches it", given.Topic)
+		return sink.Message{}, fault.SampleNotMatched.New(given.Topic)
 	case max(len(given.Payload), len(given.Birth)) > connector.MaxSample, slices.ContainsFunc(texts, func(text string) bool { return len(text) > 1<<16-1 }):
 		return sink.Message{}, fault.Errorf(fault.Invalid, "a dry run accepts a payload of up to %d MiB and properties of up to 65,535 bytes", connector.MaxSample>>20)
 	}
@@ -189,7 +191,7 @@ func (m *Manager) awaitSample(parent context.Context, filters []string, wait tim
 			return last, broker.ErrUnavailable
 		case <-ctx.Done():
 			if last.Topic == "" {
-				err = fault.Errorf(fault.Conflict, "nothing was published to the connector's filters within %v: wait longer, or specify a message", wait)
+				err = fault.SampleNotPublished.New(wait)
 			}
 			return last, cmp.Or(parent.Err(), err)
 		}

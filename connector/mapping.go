@@ -137,7 +137,7 @@ func (t *mappingTarget) mapBatch(batch []sink.Message) (b mappedBatch, err error
 		case err != nil:
 			return b, err
 		case rejected != nil:
-			b.outcomes[i], b.rejected[i] = &sink.RejectedError{Reason: rejected.Error(), Final: rejected.IsFinal()}, rejected
+			b.outcomes[i], b.rejected[i] = &sink.RejectedError{Reason: rejected, Final: rejected.IsFinal()}, rejected
 		case out.Filtered:
 			b.outcomes[i] = sink.ErrFiltered
 		default:
@@ -167,8 +167,9 @@ func (all *unreadableFields) add(m *sink.Message, u *mapping.Unreadable) {
 	if i < 0 {
 		i, *all = len(*all), append(*all, connector.Unreadable{})
 	}
+	reason, code := describe(u.Reason)
 	(*all)[i] = connector.Unreadable{
-		Field: u.Field, Count: (*all)[i].Count + 1, Reason: oneLine(u.Reason.Error()),
+		Field: u.Field, Count: (*all)[i].Count + 1, Reason: reason, ReasonCode: code,
 		Example: u.Example, Topic: auth.Shorten(m.Topic, 256), At: m.Time,
 	}
 }

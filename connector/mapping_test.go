@@ -51,7 +51,7 @@ func placed(at session.Pos, topic string, payload []byte) sink.Message {
 }
 
 func TestMappedMergesOutcomesAndCountsOnce(t *testing.T) {
-	away, full := errors.New("away"), &sink.RejectedError{Reason: "full"}
+	away, full := errors.New("away"), &sink.RejectedError{Reason: errors.New("full")}
 	target := &rowTarget{answers: []error{away, full, sink.Outcomes{away, away}, sink.Outcomes{full, nil}}}
 	m := newMapped(t, &mapping.Config{When: `topic != "skip"`, Fields: mapping.Fields{{Name: "t", From: "payload.t", Type: mapping.Float}}}, target)
 	batch := []sink.Message{placed(1, "skip", nil), placed(2, "a", []byte(`{"t":1}`)), placed(3, "a", []byte(`{`)), placed(4, "b", []byte(`{"t":"x"}`))}

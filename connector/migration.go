@@ -109,7 +109,7 @@ func (m *Manager) Remove(ctx context.Context, rec *logpb.Connector, remove func(
 		err = (&bridge.Bridge{Spec: s.MQTT, Cluster: m.clusterName(), ClientID: m.bridgeClientID(s.Name)}).EndSession(ctx)
 	}
 	if err != nil {
-		change.Warnings = append(change.Warnings, "the bridge's session on the old broker was not ended, and collects messages until a later move start discards it: "+oneLine(err.Error()))
+		change.Warn(fault.MoveSessionRemains.New(oneLine(err.Error())))
 	}
 	return change, nil
 }

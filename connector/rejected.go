@@ -3,6 +3,7 @@ package connector
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -29,6 +30,7 @@ const (
 	keyQoS     = "mqcluster-qos"
 	keyRetain  = "mqcluster-retain"
 	keyInbound = "mqcluster-inbound"
+	keyCode    = "mqcluster-code" // the code of the reason and its arguments, as JSON
 	keyReason  = "mqcluster-reason"
 	keyTopic   = "mqcluster-topic"
 )
@@ -37,7 +39,8 @@ const (
 type rejectedMessage struct {
 	sink.Message
 	reason  string
-	inbound bool // It came from a bridge's remote broker.
+	code    fault.Coded // of the reason
+	inbound bool        // It came from a bridge's remote broker.
 }
 
 // encode returns the record that adds r to the named connector's rejected queue, with its origin and the
@@ -50,6 +53,7 @@ func (r *rejectedMessage) encode(name string, pos session.Pos) *logpb.Rejection 
 	if topics.ValidTopic(topic) != nil {
 		topic = fsm.RefusedTopic(name)
 	}
+	code, _ := json.Marshal(r.code) // Strings can always be encoded.
 	var properties []byte
 	for _, p := range [][2]string{
 		{keyAt, strconv.FormatUint(uint64(r.At), 10)},
@@ -58,6 +62,7 @@ func (r *rejectedMessage) encode(name string, pos session.Pos) *logpb.Rejection 
 		{keyQoS, strconv.Itoa(int(r.QoS))},
 		{keyRetain, strconv.FormatBool(r.Retain)},
 		{keyInbound, strconv.FormatBool(r.inbound)},
+		{keyCode, string(code)},
 		{keyReason, oneLine(r.reason)},
 		{keyTopic, r.Topic},
 	} {
@@ -87,6 +92,8 @@ func decodeRejected(q fsm.Queued) rejectedMessage {
 			r.Retain = value == "true"
 		case keyInbound:
 			r.inbound = value == "true"
+		case keyCode:
+			_ = json.Unmarshal(v, &r.code) // The reason is enough.
 		case keyReason:
 			r.reason = value
 		case keyTopic:
@@ -122,7 +129,7 @@ func (m *Manager) ListRejected(ctx context.Context, q connector.RefusedQuery) (p
 	page.Next, err = PageOfRefused(ctx, view, []string{fsm.RefusedClient(q.Name)}, q, func(_ string, stored fsm.Queued, payload []byte) {
 		r := decodeRejected(stored)
 		page.Items = append(page.Items, connector.Refused{
-			At: m.Store.Wall(stored.Message.Stamp), Topic: r.Topic, Reason: r.reason, Payload: payload, Size: len(r.Payload),
+			At: m.Store.Wall(stored.Message.Stamp), Topic: r.Topic, Reason: r.reason, ReasonCode: r.code, Payload: payload, Size: len(r.Payload),
 			Time: m.Store.Wall(r.Stamp), Position: uint64(r.At), Client: r.Publisher, QoS: r.QoS, Retain: r.Retain, Inbound: r.inbound,
 		})
 	})

@@ -249,7 +249,7 @@ func (m *Manager) dryRunTarget(ctx context.Context, s *spec.Spec, samples []sink
 	switch {
 	case s.MQTT != nil:
 		b := &bridge.Bridge{Spec: s.MQTT, Cluster: m.clusterName(), ClientID: m.bridgeClientID(s.Name), Migration: m.newMigration(s.Name)}
-		t.Found, err = b.DryRun(ctx)
+		t.Findings, err = b.DryRun(ctx)
 	case s.Postgres != nil:
 		return postgres.DryRun(ctx, s, m.logID, samples)
 	case s.Kafka != nil:

@@ -51,14 +51,17 @@ func (r *runner) Settle(ctx context.Context, s sink.Settlement) error {
 		note.Backfill = &logpb.Backfill{After: uint64(p.After), Time: p.Millis, Messages: p.Messages, Gaps: p.Gaps, Done: p.Done}
 	}
 	for _, m := range s.Rejected {
-		note.Rejected = append(note.Rejected, (&rejectedMessage{Message: m.Message, reason: m.Reason}).encode(r.name, m.Pos()))
+		one := rejectedMessage{Message: m.Message}
+		one.reason, one.code = describe(m.Reason)
+		note.Rejected = append(note.Rejected, one.encode(r.name, m.Pos()))
 	}
 	return r.proposeSettlement(ctx, note)
 }
 
 // rejectForBridge adds a bridge's message to the rejected queue, and blocks until that is applied.
 func (r *runner) rejectForBridge(ctx context.Context, b bridge.Rejection) error {
-	one := rejectedMessage{Message: sink.Message{Message: *b.Message, At: b.At}, reason: b.Reason, inbound: b.Way == spec.In}
+	one := rejectedMessage{Message: sink.Message{Message: *b.Message, At: b.At}, inbound: b.Way == spec.In}
+	one.reason, one.code = describe(b.Reason)
 	stamps, err := r.m.Store.Moments([]session.Pos{b.At})
 	if one.Stamp = stamps[b.At]; err != nil {
 		return err

@@ -27,7 +27,7 @@ type runStatus struct {
 
 	mu             sync.Mutex
 	run            connector.Run
-	partialProblem string // why a part of the connection does not work
+	partialProblem error // why a part of the connection does not work
 	rejected       int64
 	sampledAt      time.Time
 	sampledCount   int64     // messages transferred until sampledAt
@@ -54,9 +54,7 @@ func (s *runStatus) setClaimed(node string) {
 // failed counts as running again only when it is idle or delivers, since every message may still fail.
 func (s *runStatus) setConnected(problem error, idle bool) {
 	s.withLock(func() {
-		if s.partialProblem, s.run.NextTry = "", (time.Time{}); problem != nil {
-			s.partialProblem = oneLine(problem.Error())
-		}
+		s.partialProblem, s.run.NextTry = problem, time.Time{}
 		s.run.Rejecting, s.run.Checking = s.run.Rejecting && !idle, s.run.Checking && !idle
 		if idle || s.run.State != connector.Waiting {
 			s.setRunningLocked()
@@ -72,7 +70,7 @@ func (s *runStatus) setRunningLocked() {
 		s.warned = false
 		s.log.Info("a connector has resumed delivery")
 	}
-	if s.run.Problem = s.partialProblem; s.run.State != connector.Running {
+	if s.run.Problem, s.run.ProblemCode = describe(s.partialProblem); s.run.State != connector.Running {
 		s.run.State, s.run.Since = connector.Running, time.Now()
 	}
 }
@@ -81,15 +79,15 @@ func (s *runStatus) setFailed(err error, next time.Time) {
 	s.withLock(func() {
 		_, ambiguous := errors.AsType[*sink.AmbiguousError](err)
 		s.run.Rejecting, s.run.Checking, s.run.AcceptedAhead = false, s.run.Checking && ambiguous, 0
-		s.setWaitingLocked(err.Error(), next)
+		s.setWaitingLocked(err, next)
 	})
 }
 
-// setRejecting records that the target rejects every message or, if reason is "", that it no longer does.
-func (s *runStatus) setRejecting(reason string, next time.Time) {
+// setRejecting records that the target rejects every message or, if reason is nil, that it no longer does.
+func (s *runStatus) setRejecting(reason error, next time.Time) {
 	s.withLock(func() {
-		if s.run.Rejecting, s.run.NextTry = reason != "", next; s.run.Rejecting {
-			s.setWaitingLocked("every message is rejected: "+reason, next)
+		if s.run.Rejecting, s.run.NextTry = reason != nil, next; s.run.Rejecting {
+			s.setWaitingLocked(fault.TargetRejectsAll.New(reason), next)
 		}
 		s.setRunningLocked()
 	})
@@ -100,7 +98,7 @@ func (s *runStatus) setChecking(failure error, ahead int, next time.Time) {
 	s.withLock(func() {
 		if s.run.AcceptedAhead = ahead; failure != nil {
 			s.run.Checking = true
-			s.setWaitingLocked(failure.Error(), next)
+			s.setWaitingLocked(failure, next)
 		} else if s.run.Checking {
 			s.run.Checking, s.run.NextTry = false, next
 			s.setRunningLocked()
@@ -108,8 +106,9 @@ func (s *runStatus) setChecking(failure error, ahead int, next time.Time) {
 	})
 }
 
-func (s *runStatus) setWaitingLocked(problem string, next time.Time) {
-	if s.run.Problem, s.run.NextTry = oneLine(problem), next; s.run.State != connector.Waiting {
+func (s *runStatus) setWaitingLocked(problem error, next time.Time) {
+	s.run.Problem, s.run.ProblemCode = describe(problem)
+	if s.run.NextTry = next; s.run.State != connector.Waiting {
 		s.run.State, s.run.Since = connector.Waiting, time.Now()
 	}
 	if !s.warned && time.Since(s.warnedAt) > time.Minute {
@@ -171,8 +170,20 @@ func oneLine(text string) string {
 	return auth.Shorten(strings.Join(words, " "), 400)
 }
 
-func causeOf(problem string) connector.Cause {
-	english, chinese := fault.NetworkCause(problem)
+// describe returns the text of err as one line, and its code with each argument as one line. Both are empty for nil.
+func describe(err error) (text string, coded fault.Coded) {
+	if err == nil {
+		return "", coded
+	}
+	coded = fault.CodedOf(err)
+	for name, value := range coded.Args {
+		coded.Args[name] = oneLine(value)
+	}
+	return oneLine(err.Error()), coded
+}
+
+func causeOf(problem string, coded fault.Coded) connector.Cause {
+	english, chinese := fault.NetworkCause(problem, coded)
 	return connector.Cause{English: english, Chinese: chinese}
 }
 
@@ -216,7 +227,8 @@ func (m *Manager) connectorState(rec *logpb.Connector, run connector.Run) (conne
 		MaxBytes:    int64(min(cmp.Or(rec.Put.MaxBytes, limits.TotalBytes), limits.TotalBytes)),
 	}
 	state.Kind, state.Target = s.DescribeTarget()
-	state.Cause = causeOf(run.Problem)
+	state.TargetServer, state.TargetTable, state.TargetTopic = s.TargetParts()
+	state.Cause = causeOf(run.Problem, run.ProblemCode)
 	state.Backfill = backfillState(rec.Backfill)
 	a, err := m.Store.Account(name)
 	if err != nil {

@@ -22,11 +22,11 @@ func TestStatus(t *testing.T) {
 		{func() { s.setFailed(errors.New("no\nroute"), time.Now()) }, connector.Waiting, "no route"},
 		{func() { s.setConnected(nil, false) }, connector.Waiting, "no route"}, // it may fail at each message
 		{func() { s.countWritten(1, 0) }, connector.Running, ""},
-		{func() { s.setRejecting("denied", time.Now()) }, connector.Waiting, "every message is rejected: denied"},
+		{func() { s.setRejecting(errors.New("denied"), time.Now()) }, connector.Waiting, "every message is rejected: denied"},
 		{func() { s.countWritten(1, 1); s.countRejected(1); s.setConnected(nil, false) }, connector.Waiting, "every message is rejected: denied"},
-		{func() { s.setRejecting("", time.Time{}) }, connector.Running, ""},
-		{func() { s.setRejecting("denied", time.Now()); s.setConnected(nil, true) }, connector.Running, ""},  // it was purged
-		{func() { s.setChecking(ambiguous, 1, time.Now()); s.countWritten(1, 0) }, connector.Waiting, "500"}, // a probe
+		{func() { s.setRejecting(nil, time.Time{}) }, connector.Running, ""},
+		{func() { s.setRejecting(errors.New("denied"), time.Now()); s.setConnected(nil, true) }, connector.Running, ""}, // it was purged
+		{func() { s.setChecking(ambiguous, 1, time.Now()); s.countWritten(1, 0) }, connector.Waiting, "500"},            // a probe
 		{func() { s.setFailed(ambiguous, time.Now()); s.setConnected(nil, false); s.countWritten(1, 0) }, connector.Waiting, "500"},
 		{func() { s.setChecking(nil, 0, time.Time{}) }, connector.Running, ""},
 		{func() { s.setChecking(ambiguous, 0, time.Now()); s.setConnected(nil, true) }, connector.Running, ""},
@@ -58,7 +58,7 @@ func TestBackOff(t *testing.T) {
 			}
 		}
 		for asked, want := range map[time.Duration]time.Duration{time.Second: maxRetryDelay, time.Minute: time.Minute, time.Hour: maxRequestedDelay} {
-			if r.scheduleRetry(errors.Join(&sink.BusyError{RetryAfter: asked})); time.Until(r.retryAt) != want {
+			if r.scheduleRetry(errors.Join(&sink.BusyError{Reason: errors.New("busy"), RetryAfter: asked})); time.Until(r.retryAt) != want {
 				t.Errorf("asked for %v, the next try is in %v", asked, time.Until(r.retryAt))
 			}
 		}

@@ -55,6 +55,9 @@ func (a *applier) applyAlarmOptionsEdit(actor string, c *logpb.AlarmOptionsEdit)
 			s.Id, o.Silences = o.LastSilence, append(o.Silences, s)
 		}
 	}
+	if c.UsualClients != nil {
+		o.UsualClients = *c.UsualClients
+	}
 	switch {
 	case c.RemoveWebhook:
 		o.Webhook = nil

@@ -142,13 +142,13 @@ func (a *applier) updateDevice(client string, e *logpb.DeviceEvent, change func(
 	a.putDevice(client, d)
 }
 
-func (a *applier) markDeviceOnline(client string, e *logpb.DeviceEvent, tokenRoles []string) {
+func (a *applier) markDeviceOnline(client string, e *logpb.DeviceEvent, tokenRoles []string, cert *logpb.PresentedCert) {
 	a.updateDevice(client, e, func(d *logpb.Device) {
 		if d.Connections > 0 {
 			d.Reconnects = countsAfterReconnect(d, e.Since)
 		}
 		d.Connections++
-		d.ConnectedAt, d.OfflineStamp, d.TokenRoles = e.Since, 0, tokenRoles
+		d.ConnectedAt, d.OfflineStamp, d.TokenRoles, d.Cert = e.Since, 0, tokenRoles, cert
 	})
 }
 
@@ -230,6 +230,10 @@ type Device struct {
 // Online reports whether the device has a connection.
 func (d Device) Online() bool { return d.OfflineStamp == 0 }
 
+// IsOneOff reports whether the client ID may never be used again: it is offline after its only connection, and has no
+// session. A device that takes a new ID at each start leaves such records behind.
+func (d Device) IsOneOff() bool { return !d.Online() && d.Connections <= 1 && !d.Persistent }
+
 // RecentReconnects counts the reconnects of the 50 to 60 minutes before now.
 func (d Device) RecentReconnects(now time.Time) (n int) {
 	counts, _ := recentReconnectCounts(d.Device, now.UnixMilli())
@@ -302,6 +306,15 @@ func (s *Store) UserConnectedAt(user string) (time.Time, error) {
 		return time.Time{}, err
 	}
 	return time.UnixMilli(int64(at)), nil
+}
+
+// IsSuperseded reports whether d is a one-off client ID whose user has connected since. It may block on the disk.
+func (s *Store) IsSuperseded(d Device) bool {
+	if !d.IsOneOff() {
+		return false
+	}
+	last, err := s.UserConnectedAt(d.User)
+	return err == nil && last.UnixMilli() > d.DisconnectedAt
 }
 
 // NeverConnected returns the names of the users that have not connected since the cluster reached

@@ -43,6 +43,7 @@ type deviceIndex struct {
 	watched []WatchedRole // parsed from the settings
 	// userConnections counts by user the connections whose client IDs get no record.
 	userConnections map[string]int
+	departures      int64 // see Store.Departures
 }
 
 func evictionClass(d *logpb.Device) byte {

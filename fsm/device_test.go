@@ -433,3 +433,41 @@ func TestDisconnectReasonsAreDistinct(t *testing.T) {
 		seen[r.String()], seen[r.Text()] = true, true
 	}
 }
+
+func TestDeparturesAreThoseOnPurpose(t *testing.T) {
+	r := newTape(t)
+	for _, tt := range []struct {
+		reason DisconnectReason
+		want   int64
+	}{{ReasonDisconnect, 1}, {ReasonKeepAlive, 0}, {ReasonKicked, 1}} {
+		before := r.store.Departures()
+		_, epoch := r.connect("b", &logpb.Claim{Client: "c"})
+		r.stamp += 3_600_000
+		if r.admin("b", releaseOf("c", epoch, tt.reason)); r.store.Departures()-before != tt.want {
+			t.Errorf("%v counts as %d departures, want %d", tt.reason, r.store.Departures()-before, tt.want)
+		}
+	}
+}
+
+func TestDeviceRecordHasTheLastCertificate(t *testing.T) {
+	r := newTape(t)
+	for _, cert := range []*logpb.PresentedCert{{NotAfter: 1000}, {NotAfter: 2000}, nil} {
+		r.connect("b", &logpb.Claim{Client: "c", Cert: cert})
+		if r.reopen(); !proto.Equal(r.device("c").Cert, cert) {
+			t.Errorf("after a connection with %v, the record has %v", cert, r.device("c").Cert)
+		}
+	}
+}
+
+func TestWasCutOff(t *testing.T) {
+	for _, tt := range []struct {
+		reason        DisconnectReason
+		stayed, quiet int64 // in seconds
+		want          bool
+	}{{ReasonReset, 61, 0, true}, {ReasonKeepAlive, 200, 90, true}, {ReasonKeepAlive, 95, 90, false}, {ReasonDisconnect, 200, 0, false}} {
+		d := Device{Device: &logpb.Device{ConnectedAt: 1000, DisconnectedAt: 1000 + tt.stayed*1000, OfflineStamp: 1, Reason: uint32(tt.reason), QuietMs: uint64(tt.quiet * 1000)}}
+		if d.WasCutOff() != tt.want {
+			t.Errorf("%+v: got %t", tt, !tt.want)
+		}
+	}
+}

@@ -101,15 +101,20 @@ func truncateText(text string) string {
 }
 
 // recordConnect adds a new connection of s to the timeline, the device record and the user's last connect.
-func (a *applier) recordConnect(s *sess, resumed bool) {
+// cert is nil if the client has presented no certificate.
+func (a *applier) recordConnect(s *sess, resumed bool, cert *logpb.PresentedCert) {
 	if !a.hasTimeline(s) {
 		return
 	}
 	e := a.newConnectionEvent(s)
 	e.Resumed = resumed
 	a.recordSessionEvent(s, DeviceConnected, e)
-	if id, has := a.deviceIDOf(s); has {
-		a.markDeviceOnline(id, e, s.rec.TokenRoles)
+	if a.reached < LevelV050 {
+		cert = nil
+	}
+	// A certificate can expire, so a user whose client ID gets no record then has one of its own.
+	if id, has := a.deviceIDOf(s); has || cert != nil && s.countsForUser {
+		a.markDeviceOnline(id, e, s.rec.TokenRoles, cert)
 	}
 	a.setUserLastConnect(s.rec.User, e.Since)
 }
@@ -123,6 +128,9 @@ func (a *applier) recordDisconnect(s *sess, reason DisconnectReason, rel *logpb.
 	e := a.newConnectionEvent(s)
 	e.Reason, e.Detail, e.QuietMs = uint32(reason), truncateText(rel.GetDetail()), rel.GetQuietMs()
 	a.recordSessionEvent(s, DeviceDisconnected, e)
+	if a.hasLeftOnPurpose(s, reason, int64(e.QuietMs)) {
+		a.devices.departures++
+	}
 	if id, has := a.deviceIDOf(s); has && (!s.countsForUser || a.devices.userConnections[s.rec.User] == 1) {
 		a.markDeviceOffline(id, e, s.rec.TokenRoles)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/units"
 )
 
@@ -22,30 +23,35 @@ const noOfflineRoles = "none"
 const maxOfflineRoles = 50
 
 // OfflineAlarmRoles returns the roles whose devices raise an alarm when they stay offline.
-func (l Limits) OfflineAlarmRoles() (roles []string) {
-	if l.OfflineRoles == noOfflineRoles {
+func (l Limits) OfflineAlarmRoles() []string { return rolesIn(l.OfflineRoles) }
+
+// rolesIn parses a setting that lists roles.
+func rolesIn(v string) (roles []string) {
+	if v == noOfflineRoles {
 		return nil
 	}
-	for role := range strings.SplitSeq(l.OfflineRoles, ",") {
+	for role := range strings.SplitSeq(v, ",") {
 		roles = append(roles, strings.TrimSpace(role))
 	}
 	slices.Sort(roles)
 	return slices.Compact(roles)
 }
 
-func (l *Limits) parseOfflineRoles(v string) (string, error) {
-	l.OfflineRoles = v
-	if roles := l.OfflineAlarmRoles(); len(roles) > maxOfflineRoles || auth.ValidRoles(roles) != nil {
-		return "", errors.New("is not a valid list of roles: use up to 50 role names separated by commas, " +
-			"such as sensor,valve, or none")
+func rolesSetting(to *string) settingParser {
+	return func(v string) (string, error) {
+		*to = v
+		if roles := rolesIn(v); len(roles) > maxOfflineRoles || auth.ValidRoles(roles) != nil {
+			return "", errors.New("is not a valid list of roles: use up to 50 role names separated by commas, " +
+				"such as sensor,valve, or none")
+		}
+		return v, nil
 	}
-	return v, nil
 }
 
 func (l *Limits) parseOfflineAfter(v string) (string, error) {
 	canonical, err := ageSetting(&l.OfflineAfter, true)(v)
 	if err != nil || l.OfflineAfter == 0 {
-		return "", errors.New("is not a valid duration: use at least 1s, such as 15m, 12h or 2d")
+		return "", fault.ValueNotDuration.New()
 	}
 	return canonical, nil
 }
@@ -81,6 +87,8 @@ func thresholdsIn(v string) (byRole map[string]time.Duration, valid bool) {
 type WatchedRole struct {
 	Role  string
 	After time.Duration
+	// ByUser means that a user counts as one device, whatever client IDs it uses. Otherwise each client ID is one.
+	ByUser bool
 }
 
 // WatchedRoles returns the roles of alarms.offline_roles and alarms.offline_thresholds, sorted.
@@ -92,7 +100,7 @@ func (l Limits) WatchedRoles() (all []WatchedRole) {
 	own, _ := thresholdsIn(l.OfflineThresholds)
 	maps.Copy(byRole, own)
 	for _, role := range sortedKeys(byRole) {
-		all = append(all, WatchedRole{role, byRole[role]})
+		all = append(all, WatchedRole{role, byRole[role], slices.Contains(rolesIn(l.OfflineByUser), role)})
 	}
 	return all
 }
@@ -103,12 +111,25 @@ func (d Device) HasRole(policy *auth.Policy, role string) bool {
 	return hasRole(u, d.TokenRoles, role)
 }
 
+// Who returns the identity of the device's last connection, as far as its record has it. That lacks the rules in a JWT, and
+// takes the common name of a certificate to be the user name.
+func (d Device) Who() auth.Who {
+	who := auth.Who{User: d.GetUser(), ClientID: d.Client}
+	if len(d.GetTokenRoles()) > 0 {
+		who.Grant = &auth.Grant{Roles: d.TokenRoles}
+	}
+	if d.GetCert() != nil {
+		who.Cert.CN = d.User
+	}
+	return who
+}
+
 func hasRole(u auth.User, tokenRoles []string, role string) bool {
 	return slices.Contains(u.Roles, role) || slices.Contains(tokenRoles, role) || u.Grant != nil && slices.Contains(u.Grant.Roles, role)
 }
 
 // UserDevicePrefix and a user's name are the ID of a record that stands for all those connections of the user whose
-// client IDs get no record, such as assigned ones. Only users with a watched role get one.
+// client IDs get no record, such as assigned ones. Only users with a watched role or a certificate get one.
 const UserDevicePrefix = "$user/"
 
 // deviceIDOf returns the ID of the device record that describes the connection of s, if there is to be one.
@@ -146,8 +167,7 @@ func (st *state) countUserConnection(s *sess) {
 // MayBeEvictedEarly reports whether the record of an offline device is among those that expire or are evicted first.
 func (d Device) MayBeEvictedEarly() bool { return evictionClass(d.Device) != classReconnected }
 
-// applyDeviceKeep moves records to the class that never expires. The leader chooses them, because it takes all the
-// records of a user to tell a dead device from a client ID that its device has replaced.
+// applyDeviceKeep moves records to the class that never expires. The leader chooses them.
 func (a *applier) applyDeviceKeep(c *logpb.DeviceKeep) {
 	for _, client := range c.Clients {
 		if d := a.takeDevice(client); d != nil {
@@ -155,4 +175,46 @@ func (a *applier) applyDeviceKeep(c *logpb.DeviceKeep) {
 			a.putDevice(client, d)
 		}
 	}
+}
+
+// WasCutOff reports whether an offline device had been at work for a minute when it lost its connection unexpectedly.
+func (d Device) WasCutOff() bool {
+	return !d.Online() && !isDeliberate(DisconnectReason(d.Reason)) && d.LastSeen()-d.ConnectedAt >= time.Minute.Milliseconds()
+}
+
+// isDeliberate reports whether the client or an operator has ended a connection.
+func isDeliberate(reason DisconnectReason) bool {
+	return slices.Contains([]DisconnectReason{
+		ReasonDisconnect, ReasonDisconnectWithWill, ReasonKicked, ReasonSessionEnded, ReasonAccessRevoked, ReasonBanned,
+	}, reason)
+}
+
+// A sleeping device often loses power without a DISCONNECT. A connection counts as that of such a device if it was in use
+// for less than minStay, or for less than both maxWakeTime and the time for which the device had been away before.
+const (
+	minStay     = 10 * time.Second
+	maxWakeTime = 5 * time.Minute
+)
+
+// hasLeftOnPurpose reports whether the client of s, whose connection has just ended, is not expected back at once.
+func (a *applier) hasLeftOnPurpose(s *sess, reason DisconnectReason, quietMs int64) bool {
+	inUse := a.now - s.rec.Since
+	switch reason {
+	case ReasonKeepAlive:
+		inUse -= quietMs
+	case ReasonClosed, ReasonReset, ReasonNetworkError:
+	default:
+		return isDeliberate(reason)
+	}
+	d := s.device
+	wasAwayLonger := d.GetDisconnectedAt() != 0 && d.ConnectedAt-d.DisconnectedAt > inUse
+	return inUse < minStay.Milliseconds() || inUse < maxWakeTime.Milliseconds() && wasAwayLonger
+}
+
+// Departures returns how many clients have left on purpose since the state was loaded: with DISCONNECT, to sleep, or
+// because an operator has removed them.
+func (s *Store) Departures() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state.devices.departures
 }

@@ -25,7 +25,7 @@ func goldenWatchedDevices(r *tape) {
 
 func TestWatchedRoles(t *testing.T) {
 	got := limitsOf(map[string]string{"alarms.offline_roles": "valve,sensor", "alarms.offline_thresholds": "valve=5m, a=b = 2d"}).WatchedRoles()
-	if want := []WatchedRole{{"a=b", 48 * time.Hour}, {"sensor", 15 * time.Minute}, {"valve", 5 * time.Minute}}; !slices.Equal(got, want) {
+	if want := []WatchedRole{{"a=b", 48 * time.Hour, false}, {"sensor", 15 * time.Minute, false}, {"valve", 5 * time.Minute, false}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	for _, value := range []string{"valve", "5m", "=5m", "valve=", "valve=0", "valve=5", "valve=5m,", "valve=5m,valve=6m", "valve=5m，meter=1d", "valve=-1h"} {

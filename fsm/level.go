@@ -71,7 +71,8 @@ const (
 	// LevelV050 is the level of release 0.5.0. Its nodes name their level when they ask for votes. It adds
 	// UserLearn.client, add_id and forget, UserPut.own, the records of tenants' removed users, Sparkplug births behind
 	// a prefix, and separate limits for the audit records of tenants' changes and publishes. It also adds ShareReturn,
-	// ShareSettle, Failure, prefetching, skipped acknowledgements, and the revision of delayed wills.
+	// ShareSettle, Failure, prefetching, skipped acknowledgements, and the revision of delayed wills. For
+	// alarms it adds User.description, Device.cert, Silence.alarm, usual_clients and the setting alarms.offline_by_user.
 	LevelV050 = 21
 )
 
@@ -204,6 +205,9 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 	case *logpb.Item_DeviceKeep:
 		return LevelV040, "keeping the record of a watched device"
 	case *logpb.Item_AlarmOptionsEdit:
+		if c := k.AlarmOptionsEdit; c != nil && (c.UsualClients != nil || c.PutSilence.GetAlarm() != nil) {
+			return LevelV050, "recording the extent of an alarm"
+		}
 		return LevelV040, "a silence or an alarm webhook for the cluster"
 	case *logpb.Item_HistoryRemove, *logpb.Item_HistorySeal, *logpb.Item_HistoryTrim, *logpb.Item_HistoryGap:
 		return LevelHistory, "message history"
@@ -278,6 +282,8 @@ func levelOfUser(c *logpb.UserPut) (uint32, string) {
 	switch {
 	case c.GetOwn():
 		return LevelV050, "recording that a person has chosen a password"
+	case c != nil && c.Description != nil:
+		return LevelV050, "a user's description"
 	case auth.IsFastHash(c.GetHash()):
 		return LevelV040, "the fast hash of a generated password"
 	case c.GetDeclared():

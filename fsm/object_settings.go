@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/units"
 )
 
@@ -39,6 +40,7 @@ type Limits struct {
 	// These define the alarm about offline devices: see WatchedRoles.
 	OfflineAfter                    time.Duration
 	OfflineRoles, OfflineThresholds string
+	OfflineByUser                   string
 	// Overlap is the value of SettingOverlap.
 	Overlap string
 	// DelayedMessages and DelayedBytes limit the delayed messages that wait. One that is overdue by more than
@@ -80,7 +82,9 @@ func settingKeys(l *Limits) []SettingKey {
 	return []SettingKey{
 		{"alarms.offline_after", "15m", LevelDashboard, l.parseOfflineAfter,
 			"how long a device of alarms.offline_roles can be offline before it raises an alarm, such as 90s or 2d"},
-		{"alarms.offline_roles", noOfflineRoles, LevelDashboard, l.parseOfflineRoles,
+		{"alarms.offline_by_user", noOfflineRoles, LevelV050, rolesSetting(&l.OfflineByUser),
+			"those of the watched roles in which a user counts as one device, because it changes its client ID, or none"},
+		{"alarms.offline_roles", noOfflineRoles, LevelDashboard, rolesSetting(&l.OfflineRoles),
 			"comma-separated roles whose devices raise an alarm when they stay offline, or none"},
 		{"alarms.offline_thresholds", noOfflineRoles, LevelV040, l.parseOfflineThresholds,
 			"further roles whose devices raise an alarm, each after its own time offline, such as valve=5m,meter=26h, or none"},
@@ -95,9 +99,9 @@ func settingKeys(l *Limits) []SettingKey {
 		{SettingBackupHistory, "off", LevelV040, switchSetting(new(bool)),
 			"whether backups include the history segments: on or off; without them, a restore loses all but the newest " +
 				"recorded messages; init and restore turn this on"},
-		{"clock.after_outage", "hold", 1, choiceSetting(new(string), "must be hold or follow", "hold", "follow"),
+		{"clock.after_outage", "hold", 1, choiceSetting(new(string), errors.New("must be hold or follow"), "hold", "follow"),
 			"whether the time during which all nodes are down counts towards expiry: hold (it does not) or follow (it does)"},
-		{SettingVoters, "5", LevelServing, choiceSetting(new(string), oddVoters, "3", "5"),
+		{SettingVoters, "5", LevelServing, choiceSetting(new(string), errors.New(oddVoters), "3", "5"),
 			"maximum number of voters: 3 or 5; additional nodes are non-voting"},
 		{"delayed.max_bytes", "256MiB", LevelV040, sizeSetting(&l.DelayedBytes, 1),
 			"maximum bytes of delayed messages that wait; further ones are refused"},
@@ -117,7 +121,7 @@ func settingKeys(l *Limits) []SettingKey {
 		{SettingPasswordMinLength, "0", LevelV040, l.parsePasswordMinLength,
 			"minimum number of characters in the password of a user with an api-* role; it never applies to devices"},
 		{"presence", presenceOff, LevelConnectors,
-			choiceSetting(&l.Presence, "must be off, on or retained", presenceOff, presenceOn, presenceRetained),
+			choiceSetting(&l.Presence, errors.New("must be off, on or retained"), presenceOff, presenceOn, presenceRetained),
 			"whether client connects and disconnects are published to $presence/CLIENT: off, on or retained"},
 		{"queue.max_age", "0", 1, ageSetting(&l.MaxAge, false),
 			"age at which queued messages are dropped, such as 7d; 0 means never"},
@@ -137,7 +141,7 @@ func settingKeys(l *Limits) []SettingKey {
 		{"sparkplug.aware", "off", LevelV040, switchSetting(&l.SparkplugAware),
 			"whether Sparkplug birth messages are retained under $sparkplug/certificates/: on or off; off deletes them"},
 		{SettingOverlap, "single", LevelV040,
-			choiceSetting(&l.Overlap, "must be separate or single", OverlapSeparate, "single"),
+			choiceSetting(&l.Overlap, errors.New("must be separate or single"), OverlapSeparate, "single"),
 			"what a client gets if subscriptions with identifiers overlap: separate (one copy for each identifier, which " +
 				"Node-RED needs) or single (one copy with all identifiers); a new cluster's default is separate"},
 	}
@@ -151,13 +155,13 @@ func CanonicalSetting(key, value string) (string, error) {
 		if k.Key == key {
 			canonical, err := k.parse(value)
 			if err != nil {
-				return value, fmt.Errorf("%s: %q %w", key, value, err)
+				return value, fault.SettingInvalid.New(key, value, err)
 			}
 			return canonical, nil
 		}
 		keys = append(keys, k.Key)
 	}
-	return value, fmt.Errorf("there is no setting %q: the settings are %s", key, strings.Join(keys, ", "))
+	return value, fault.SettingUnknown.New(key, strings.Join(keys, ", "))
 }
 
 // CheckSetting returns an error unless the value is valid and already in the form that is stored.
@@ -184,10 +188,10 @@ func limitsOf(settings map[string]string) (l Limits) {
 	return l
 }
 
-func choiceSetting(to *string, problem string, choices ...string) settingParser {
+func choiceSetting(to *string, problem error, choices ...string) settingParser {
 	return func(v string) (string, error) {
 		if *to = v; !slices.Contains(choices, v) {
-			return "", errors.New(problem)
+			return "", problem
 		}
 		return v, nil
 	}
@@ -196,14 +200,14 @@ func choiceSetting(to *string, problem string, choices ...string) settingParser 
 func switchSetting(to *bool) settingParser {
 	return func(v string) (string, error) {
 		*to = v == "on"
-		return choiceSetting(new(string), "must be on or off", "on", "off")(v)
+		return choiceSetting(new(string), fault.ValueNotSwitch.New(), "on", "off")(v)
 	}
 }
 
 func countSetting(to *uint64, what string) settingParser {
 	return func(v string) (_ string, err error) {
 		if *to, err = strconv.ParseUint(v, 10, 63); err != nil || *to == 0 {
-			return "", fmt.Errorf("is not a valid %s: use a whole number of at least 1", what)
+			return "", fault.ValueNotCount.New(what)
 		}
 		return v, nil
 	}
@@ -213,10 +217,10 @@ func sizeSetting(to *uint64, minSize units.Size) settingParser {
 	return func(v string) (string, error) {
 		size, err := units.ParseSize(v)
 		if err != nil {
-			return "", errors.New("is not a valid size: use a whole number and a unit, such as 64KiB or 1GiB")
+			return "", fault.ValueNotSize.New()
 		}
 		if size < minSize {
-			return "", fmt.Errorf("is not a valid size: use at least %s", minSize.Rounded())
+			return "", fault.ValueTooSmall.New(minSize.Rounded())
 		}
 		*to = uint64(size)
 		return size.Canonical(v), nil
@@ -228,7 +232,7 @@ func sizeSetting(to *uint64, minSize units.Size) settingParser {
 func ageSetting(to *time.Duration, storesDays bool) settingParser {
 	return func(v string) (_ string, err error) {
 		if *to, err = units.ParseDuration(v); err != nil || *to != 0 && *to < time.Second {
-			return "", errors.New("is not a valid age: use 0 for no limit, or a duration of at least 1s, such as 90m or 168h")
+			return "", fault.ValueNotAge.New()
 		}
 		_, hoursErr := time.ParseDuration(v)
 		_, daysErr := strconv.ParseUint(strings.TrimSuffix(v, "d"), 10, 16)

@@ -65,6 +65,9 @@ func (a *applier) applyUserPut(tenant string, c *logpb.UserPut, r *Result) error
 	if c.ExpiresAt != nil {
 		u.ExpiresAt = *c.ExpiresAt
 	}
+	if c.Description != nil {
+		u.Description = *c.Description
+	}
 	u.NoPassword = (u.NoPassword || c.NoPassword) && u.Hash == ""
 	if a.lacksPasswordAge(u) {
 		u.PasswordSetAt = a.wallTime()
@@ -121,7 +124,7 @@ func userOf(u *logpb.User) auth.User {
 		out.Source, out.Grant = o.Source, &auth.Grant{Roles: o.Roles, Rules: rulesOf(o.Rules)}
 		out.Aliases, out.Refusal = o.Aliases, o.Refusal
 	}
-	out.Tenant = u.Tenant
+	out.Tenant, out.Description = u.Tenant, u.Description
 	for _, p := range u.Passwords {
 		out.Passwords = append(out.Passwords, auth.Password{Hash: p.Hash, ID: p.Id})
 	}

@@ -110,7 +110,7 @@ func TestHungMemberHoldsOnlyItsWindow(t *testing.T) {
 	p := newPool(t, ShareSpread, 1, 2, "hung", "busy")
 	published := p.stamp
 	p.send(100, 1)
-	if g := p.status(); g.Waiting != 96 || g.Oldest != published || g.Members[0] != (ShareMember{Client: "busy", Node: "a", QoS: 1, Held: 2, Window: 2}) {
+	if g := p.status(); g.Waiting != 96 || g.Oldest != published || g.Members[0] != (ShareMember{Client: "busy", Node: "a", QoS: 1, Held: 2, Window: 2, Oldest: published}) {
 		t.Errorf("status: %+v", g)
 	}
 	p.join("new")

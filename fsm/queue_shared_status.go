@@ -29,13 +29,14 @@ type ShareGroup struct {
 
 // ShareMember is a member of a ShareGroup.
 type ShareMember struct {
-	Client string
-	Node   string // of its connection, empty if it has none
-	QoS    byte
+	Client, User string
+	Node         string // of its connection, empty if it has none
+	QoS          byte
 	// Held is the number of messages that it was given and has not acknowledged. Window is the most that it is sent,
 	// or 0 if there is no such limit: at QoS 0, and below LevelV040, where members hold the whole backlog.
 	Held, Window int
-	Skipped      int // how many of Held it has skipped
+	Skipped      int   // how many of Held it has skipped
+	Oldest       int64 // as in ShareGroup, of those that it holds
 	// Partitions is how many partitions it owns, under a strategy that keeps the order. ShareFirst has only one.
 	Partitions int
 	Leaving    bool // it has unsubscribed, and is finishing its messages
@@ -102,7 +103,7 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 			continue
 		}
 		member := ShareMember{
-			Client: m.sess.client, Node: m.sess.rec.Owner, QoS: m.sub.QoS, Partitions: owned[m.sess],
+			Client: m.sess.client, User: m.sess.rec.User, Node: m.sess.rec.Owner, QoS: m.sub.QoS, Partitions: owned[m.sess],
 			Leaving: m.sub.leaving, Suspended: m.sub.suspended,
 		}
 		if m.sub.QoS > 0 && s.state.hasShareWindows() {
@@ -111,7 +112,8 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 		for _, o := range m.sess.outbound {
 			if o.Share == filter && isSkipped(o) {
 				member.Held, member.Skipped = member.Held+1, member.Skipped+1
-				out.noteStamp(o.Message.GetStamp())
+				member.Oldest = earlierStamp(member.Oldest, o.Message.GetStamp())
+				out.Oldest = earlierStamp(out.Oldest, member.Oldest)
 			}
 		}
 		out.Members = append(out.Members, member)
@@ -149,17 +151,15 @@ func (v *view) measureShareGroup(g *ShareGroup, queues []shareQueue) (err error)
 		if err != nil {
 			return err
 		}
-		g.noteStamp(first.stamp)
+		if g.Oldest = earlierStamp(g.Oldest, first.stamp); !q.sess.isPlaceholder() {
+			g.Members[q.index].Oldest = earlierStamp(g.Members[q.index].Oldest, first.stamp)
+		}
 	}
 	return nil
 }
 
-// noteStamp updates Oldest for a message that was published at a cluster time, unless that is 0.
-func (g *ShareGroup) noteStamp(stamp int64) {
-	if stamp != 0 {
-		g.Oldest = min(cmp.Or(g.Oldest, stamp), stamp)
-	}
-}
+// earlierStamp returns the earlier of two cluster times, of which 0 means none.
+func earlierStamp(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
 // countRefused returns the length of a queue of refused messages. estimate includes those that an operator has removed
 // from its middle, and is returned for a long queue.

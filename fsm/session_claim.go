@@ -76,7 +76,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	rec.Inflight = nil
 	a.receiptsOnClaim(s)
 	a.putSession(s)
-	a.recordConnect(s, present)
+	a.recordConnect(s, present, c.Cert)
 	a.publishPresence(s, "")
 	a.recordMigratedUser(c.User)
 }

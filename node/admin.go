@@ -63,8 +63,8 @@ func (n *Node) openOperator(ctx context.Context) (err error) {
 		LoginFile: n.dir.Logins(),
 		Node: ops.Node{
 			Serving: n.listeners.isAnyOpen, Closed: n.listeners.problems, Admitting: n.admitting.Load, Admit: n.updateAdmission, Forming: n.forming.waitReason,
-			ConfigProblem: n.reload.drift.describe,
-			FilesWanted:   n.requiredFiles, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig,
+			ConfigProblem: n.reload.drift.describe, CheckRestart: n.checkRestart, RefusedUsers: n.pressure.refusedUsers,
+			FilesWanted: n.requiredFiles, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig,
 			Refusing: n.pressure.describeRefusals, RefusesAll: n.pressure.refusesAll, Memory: n.mem.usage, Dropped: n.queues.total.Load, Listeners: n.tls.list,
 			Rebuild: n.rebuild.restartDiverged, LastRebuild: n.rebuild.status,
 			Leave: n.markLeft, Stop: func() { n.stopOnce.Do(func() { close(n.stopAsked) }) },

@@ -20,6 +20,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/ca"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/node/login"
 	"github.com/mqcluster/mqcluster/node/ops"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -141,7 +142,7 @@ func (s *listenerSet) updateStatus() {
 		}
 		if p.problem != nil {
 			status.problems = append(status.problems, api.ClosedListener{
-				Name: p.wanted.Name, Address: p.wanted.Address, Open: p.open != nil, Problem: p.problem.Error(), Since: p.since,
+				Name: p.wanted.Name, Address: p.wanted.Address, Open: p.open != nil, Problem: p.problem.Error(), Since: p.since, Coded: fault.CodedOf(p.problem),
 			})
 		}
 	}
@@ -196,7 +197,7 @@ func loginBudget(memLimit uint64, configured int) (conns int, bytes int64) {
 func (s *listenerSet) open(ctx context.Context) error {
 	c := s.n.Config()
 	s.deps = listener.Deps{
-		Explain: mtls.Describe, Logger: s.n.log, Registerer: s.n.reg, Banned: s.isBanned, Refused: s.n.access.RecordRefusal, Problems: s.n.problems,
+		Explain: mtls.Classify, Logger: s.n.log, Registerer: s.n.reg, Banned: s.isBanned, Refused: s.n.access.RecordRefusal, Problems: s.n.problems,
 		Budget: listener.NewBudget(loginBudget(s.n.mem.limit, c.Limits.UnauthenticatedConnections)),
 		Admission: listener.NewAdmission(listener.AdmissionConfig{
 			Struggling:     func() bool { return !s.n.admitting.Load() || s.n.consensus.IsApplyBehind() },

@@ -102,13 +102,21 @@ func (s *memoryPressure) describeRefusals() string {
 	if s.refusesAll() {
 		return "new clients are refused"
 	}
+	if users := s.refusedUsers(); users != "" {
+		return "new clients and subscriptions are refused for the users that hold the most memory: " + users
+	}
+	return ""
+}
+
+// refusedUsers lists the users whose new clients are refused. It returns "" if none are, or all.
+func (s *memoryPressure) refusedUsers() string {
 	users := s.heavyUsers.Load()
-	if users == nil {
+	if users == nil || s.refusesAll() {
 		return ""
 	}
 	var names []string
 	for _, user := range slices.Sorted(maps.Keys(*users)) {
 		names = append(names, fmt.Sprintf("%q", auth.Shorten(user, 64)))
 	}
-	return "new clients and subscriptions are refused for the users that hold the most memory: " + strings.Join(names, ", ")
+	return strings.Join(names, ", ")
 }

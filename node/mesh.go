@@ -124,8 +124,9 @@ func (n *Node) openMesh(ctx context.Context) error {
 	}
 	n.loadMemberAddresses()
 	n.identity.SetAllowed(n.allowPeer)
+	n.problems = problems.New(n.log)
 	n.mesh, err = mesh.Open(ctx, mesh.Config{Node: n.Config().Node.ID, Listen: n.Config().Mesh.Listen}, mesh.Deps{
-		TLS: meshTLS{n.identity}, Logger: n.log, Registerer: n.reg, Addresses: n.addresses.lookup,
+		TLS: meshTLS{n.identity}, Logger: n.log, Registerer: n.reg, Addresses: n.addresses.lookup, Problems: n.problems,
 	})
 	if err != nil {
 		return err
@@ -219,7 +220,6 @@ func (n *Node) openCA(context.Context) (err error) {
 }
 
 func (n *Node) openAuthentication(ctx context.Context) (err error) {
-	n.problems = problems.New(n.log)
 	n.access, err = login.Open(ctx, login.Deps{
 		Config: n.Config, Cluster: n.cluster, Store: n.store, Secrets: &n.secrets, IsTrusted: n.identity.Trusts, MemoryLimit: n.mem.limit,
 		CheckUnrecorded: n.authority.CheckUnrecorded,

@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,7 +13,9 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // reloader applies a changed configuration to the running node. Most components call Node.Config whenever
@@ -41,6 +45,36 @@ func (n *Node) PlanConfig(ctx context.Context, q api.ConfigRequest) (api.ConfigR
 		out.Changes = append(out.Changes, *change)
 	}
 	return out, nil
+}
+
+// checkRestart returns why the node, or one of its listeners, would not start with the files as they are now. Unlike
+// mqcluster config check, it reads them as the user that runs the node.
+func (n *Node) checkRestart(ctx context.Context) error {
+	if n.deps.Reread == nil {
+		return nil
+	}
+	next, err := n.deps.Reread("", nil)
+	if err != nil {
+		return err
+	}
+	if _, err := next.CheckFiles(); err != nil {
+		return err
+	}
+	dir := datadir.Dir(next.DataDir)
+	record, err := dir.ReadRecord()
+	if err != nil {
+		return err
+	}
+	if id, err := mtls.CheckIdentity(dir.TLS(), record.ClusterID); err != nil {
+		return fmt.Errorf("the node's certificate files in %s cannot be used: %w", dir.TLS(), err)
+	} else if id != next.Node.ID {
+		return fmt.Errorf("the data directory %s belongs to node %s, not to node %s: correct node.id or data_dir", dir, id, next.Node.ID)
+	}
+	plan, err := n.PlanConfig(ctx, api.ConfigRequest{})
+	if i := slices.IndexFunc(plan.Changes, func(c api.ConfigChange) bool { return c.Problem != "" }); i >= 0 {
+		return errors.New(plan.Changes[i].Problem)
+	}
+	return err
 }
 
 // ApplyConfig reloads the configuration and applies the keys that can change at run time. It returns the

@@ -312,7 +312,7 @@ func checkValidity(cert *x509.Certificate, label string, now time.Time) error {
 // checkNotExpired checks only NotAfter, as is right for cluster certificates: see ignoreNotBefore.
 func checkNotExpired(cert *x509.Certificate, label string, now time.Time) error {
 	if now.After(cert.NotAfter) {
-		return failf(ErrExpired, "certificate expired at %s (%s): replace it with a new one", formatTime(cert.NotAfter), label)
+		return failHandshake(ErrExpired, "expired", "certificate expired at %s (%s): replace it with a new one", formatTime(cert.NotAfter), label)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func findCRLIssuer(source string, list *x509.RevocationList, cas []*x509.Certifi
 		if err == nil {
 			return ca, nil
 		}
-		problem = explainSignature(list.SignatureAlgorithm, err, "cRLSign")
+		_, problem = explainSignature(list.SignatureAlgorithm, err, "cRLSign")
 	}
 	return nil, failf(ErrUntrusted, "the CRL of %q in %s %s", list.Issuer.CommonName, source, problem)
 }
@@ -128,7 +128,7 @@ func (r *crlSet) checkChain(chain []*x509.Certificate, now time.Time) error {
 				return failf(ErrExpired, "%s cannot be checked, because %v", describeInChain(cert, chain[0]), err)
 			}
 			if l.serials[Serial(cert)] {
-				return failf(ErrRevoked, "%s (serial %s) was revoked by its CA: issue a new one",
+				return failHandshake(ErrRevoked, "revoked", "%s (serial %s) was revoked by its CA: issue a new one",
 					describeInChain(cert, chain[0]), Serial(cert))
 			}
 		}

@@ -37,6 +37,7 @@ type kindError struct {
 	kind  error
 	cause error
 	text  string
+	code  string // see Classify
 }
 
 func (f *kindError) Error() string { return f.text }
@@ -51,6 +52,14 @@ func (f *kindError) Unwrap() []error {
 // failf returns an error with the formatted message, which matches the sentinel error kind.
 func failf(kind error, format string, args ...any) error {
 	return &kindError{kind: kind, text: fmt.Sprintf(format, args...)}
+}
+
+// failWith returns an error like err, which also matches the sentinel error kind.
+func failWith(kind, err error) error { return &kindError{kind: kind, cause: err, text: err.Error()} }
+
+// failHandshake is like failf, for a cause that has a code for Classify.
+func failHandshake(kind error, code, format string, args ...any) error {
+	return &kindError{kind: kind, text: fmt.Sprintf(format, args...), code: code}
 }
 
 // formatTime formats t in UTC for error messages.

@@ -36,26 +36,34 @@ func verifyChain(certs []*x509.Certificate, roots *x509.CertPool, usage x509.Ext
 // Describe returns one sentence for the server log that explains a failed TLS handshake or, under TLS 1.3, a
 // failed first read after it. It returns "" only for a nil error.
 func Describe(err error) string {
+	_, text := Classify(err)
+	return text
+}
+
+// Classify is like Describe, and also returns a code for the causes that are common among devices, or else "".
+func Classify(err error) (code, text string) {
 	var known *kindError
 	var plain tls.RecordHeaderError
 	var op *net.OpError
 	var bad *tls.CertificateVerificationError
 	switch {
 	case err == nil:
-		return ""
+		return "", ""
 	case errors.As(err, &known):
-		return known.text
+		return known.code, known.text
 	case errors.As(err, &plain):
-		return describePlaintext(plain)
+		return "plain_text", describePlaintext(plain)
 	case errors.As(err, &op) && op.Op == "remote error":
 		return describeAlert(op.Err)
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
-		return "the peer did not complete the TLS handshake in time"
+		return "", "the peer did not complete the TLS handshake in time"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, net.ErrClosed),
 		errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		return "the peer closed the connection during the TLS handshake (load balancer health checks do this)"
+		return "", "the peer closed the connection during the TLS handshake (load balancer health checks do this)"
 	case errors.As(err, &bad) && len(bad.UnverifiedCertificates) > 0:
-		return explainVerifyError(bad.UnverifiedCertificates[0], bad.Err).Error()
+		if explained := explainVerifyError(bad.UnverifiedCertificates[0], bad.Err); errors.As(explained, &known) {
+			return known.code, known.text
+		}
 	}
 	return describeErrorText(err.Error())
 }
@@ -78,48 +86,49 @@ func describePlaintext(e tls.RecordHeaderError) string {
 
 // describeAlert explains a TLS alert received from the peer. It matches on the text, because crypto/tls does
 // not export the alert's type for TCP connections.
-func describeAlert(alert error) string {
+func describeAlert(alert error) (code, meaning string) {
 	text := strings.TrimPrefix(alert.Error(), "tls: ")
-	for _, a := range []struct{ alert, meaning string }{
-		{"bad certificate", "the peer rejected our certificate: configure it with the CA certificate, and check that it connects to a name listed in the certificate"},
-		{"unsupported certificate", "the peer does not support our type of certificate"},
-		{"revoked certificate", "the peer reports that our certificate was revoked"},
-		{"expired certificate", "the peer reports that our certificate has expired"},
-		{"unknown certificate authority", "the peer does not trust the issuer of our certificate: configure it with the CA certificate"},
-		{"unknown certificate", "the peer rejected our certificate"},
-		{"certificate required", "the peer requires a certificate, but we sent none"},
-		{"protocol version not supported", "the peer has no TLS protocol version in common with us"},
-		{"no application protocol", "the peer has no mesh protocol in common with us"},
-		{"handshake failure", "the peer has no cipher or key type in common with us"},
-		{"internal error", "the peer aborted the handshake: see its log for the reason"},
+	for _, a := range []struct{ alert, code, meaning string }{
+		{"bad certificate", "server_rejected", "the peer rejected our certificate: configure it with the CA certificate, and check that it connects to a name listed in the certificate"},
+		{"unsupported certificate", "", "the peer does not support our type of certificate"},
+		{"revoked certificate", "", "the peer reports that our certificate was revoked"},
+		{"expired certificate", "", "the peer reports that our certificate has expired"},
+		{"unknown certificate authority", "server_untrusted", "the peer does not trust the issuer of our certificate: configure it with the CA certificate"},
+		{"unknown certificate", "server_rejected", "the peer rejected our certificate"},
+		{"certificate required", "", "the peer requires a certificate, but we sent none"},
+		{"protocol version not supported", "no_common_version", "the peer has no TLS protocol version in common with us"},
+		{"no application protocol", "", "the peer has no mesh protocol in common with us"},
+		{"handshake failure", "", "the peer has no cipher or key type in common with us"},
+		{"internal error", "", "the peer aborted the handshake: see its log for the reason"},
 	} {
 		if text == a.alert {
-			return a.meaning
+			return a.code, a.meaning
 		}
 	}
-	return "the peer aborted the TLS handshake: " + text
+	return "", "the peer aborted the TLS handshake: " + text
 }
 
 // describeErrorText rewords those errors of crypto/tls that can be recognised only by their text. The result
 // is for display, and no code depends on it.
-func describeErrorText(text string) string {
+func describeErrorText(text string) (code, meaning string) {
 	// crypto/tls discards a certificate that it cannot parse, so its subject is not available.
 	if _, fault, ok := strings.Cut(text, "failed to parse client certificate: "); ok {
 		fault, _, _ = strings.Cut(strings.TrimPrefix(fault, "x509: "), ": ")
-		return fmt.Sprintf("a certificate of the client cannot be read (%.80s): %s; "+
-			"mqcluster cert show --file names its subject", fault, reissueRemedy(fault))
+		code, remedy := describeUnparsable(fault)
+		return code, fmt.Sprintf("a certificate of the client cannot be read (%.80s): %s; "+
+			"mqcluster cert show --file names its subject", fault, remedy)
 	}
-	for _, t := range []struct{ part, meaning string }{
-		{"client didn't provide a certificate", "client sent no certificate, or has none from a CA that is trusted here"},
-		{"offered only unsupported versions", "no TLS protocol version in common: the peer is too old; configure it to use TLS 1.2 or 1.3"},
-		{"server selected unsupported protocol version", "no TLS protocol version in common with the server"},
-		{"no cipher suite supported by both", "no cipher in common with the peer"},
-		{"unsupported application protocols", "no application protocol in common with the peer"},
-		{"invalid signature by the", "the peer does not have the private key for its certificate"},
+	for _, t := range []struct{ part, code, meaning string }{
+		{"client didn't provide a certificate", "no_certificate", "client sent no certificate, or has none from a CA that is trusted here"},
+		{"offered only unsupported versions", "no_common_version", "no TLS protocol version in common: the peer is too old; configure it to use TLS 1.2 or 1.3"},
+		{"server selected unsupported protocol version", "", "no TLS protocol version in common with the server"},
+		{"no cipher suite supported by both", "", "no cipher in common with the peer"},
+		{"unsupported application protocols", "", "no application protocol in common with the peer"},
+		{"invalid signature by the", "", "the peer does not have the private key for its certificate"},
 	} {
 		if strings.Contains(text, t.part) {
-			return t.meaning
+			return t.code, t.meaning
 		}
 	}
-	return strings.TrimPrefix(text, "tls: ")
+	return "", strings.TrimPrefix(text, "tls: ")
 }

@@ -103,6 +103,20 @@ func OpenIdentity(dir, clusterID string) (*Identity, error) {
 	return i, nil
 }
 
+// CheckIdentity returns the node ID that OpenIdentity would find, or its error. It changes no file, so the node can be running.
+func CheckIdentity(dir, clusterID string) (id string, err error) {
+	for _, next := range []bool{true, false} { // in the order in which Replace writes them
+		var m Material
+		if m, err = readMaterial(dir, next); err == nil {
+			_, id, err = parseMaterial(m, clusterID)
+		}
+		if err == nil {
+			break
+		}
+	}
+	return id, err
+}
+
 // RenewExpired signs and saves a new certificate for the node key in dir, with the names of the old one. It is
 // for a voter that holds the CA key and restarts after its certificate has expired, when no peer accepts it.
 func RenewExpired(dir string, ca *CA, lifetime time.Duration, now time.Time) (*Identity, error) {

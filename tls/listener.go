@@ -1,6 +1,7 @@
 package mtls
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -52,7 +53,7 @@ type Listener struct {
 	ticketKeys [][32]byte
 	state      atomic.Pointer[listenerState]
 
-	rejected atomic.Value // a string; only Watch stores it
+	rejected atomic.Pointer[error] // only Watch stores it
 }
 
 // listenerState is an immutable snapshot of a listener's certificates and TLS configuration, for handshakes.
@@ -200,16 +201,21 @@ func (l *Listener) Watch(ctx context.Context, interval time.Duration, report fun
 			report(err)
 		}
 		last = text
-		l.rejected.Store(text)
+		l.rejected.Store(&err)
 	}
 }
 
 // Rejected returns why Watch could not use the files when it last read them, or "". The listener then still
 // serves with the previous ones, but would fail to open after a restart.
 func (l *Listener) Rejected() string {
-	text, _ := l.rejected.Load().(string)
-	return text
+	if err := l.Rejection(); err != nil {
+		return err.Error()
+	}
+	return ""
 }
+
+// Rejection is like Rejected, but returns the error.
+func (l *Listener) Rejection() error { return *cmp.Or(l.rejected.Load(), new(error)) }
 
 // reloadIfChanged reloads the files if they differ from those in use. Rejected files are retried on every
 // call, because they may have been not yet valid, or only partly replaced.
@@ -283,7 +289,7 @@ func (s *listenerState) verifiedChains(state tls.ConnectionState) ([][]*x509.Cer
 func (l *Listener) verifyClient(s *listenerState, state tls.ConnectionState) error {
 	if len(state.PeerCertificates) == 0 {
 		if l.cfg.RequireClientCert {
-			return failf(ErrNoCertificate, "client sent no certificate: configure it with one from a CA that is trusted here")
+			return failHandshake(ErrNoCertificate, "no_certificate", "client sent no certificate: configure it with one from a CA that is trusted here")
 		}
 		return nil
 	}
@@ -301,7 +307,7 @@ func (l *Listener) verifyClient(s *listenerState, state tls.ConnectionState) err
 	}
 	serial := Serial(leaf)
 	if l.cfg.CheckUnrecorded != nil && l.cfg.CheckUnrecorded(serial, leaf) || l.cfg.Revoked != nil && l.cfg.Revoked(serial) {
-		return failf(ErrRevoked, "the certificate of %s (serial %s) was revoked: issue a new one with mqcluster cert issue", displayName(leaf), serial)
+		return failHandshake(ErrRevoked, "revoked", "the certificate of %s (serial %s) was revoked: issue a new one with mqcluster cert issue", displayName(leaf), serial)
 	}
 	return s.files.crls.check(chains, time.Now())
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 )
 
@@ -196,7 +197,7 @@ func (cfg ListenerConfig) parseKeyPair(raw *rawFiles) (*tls.Certificate, error) 
 func newKeyPair(certFile string, certs []*x509.Certificate, keyFile string, key crypto.Signer) (*tls.Certificate, error) {
 	certs = orderChain(certs, key.Public())
 	if !samePublicKey(certs[0].PublicKey, key.Public()) {
-		return nil, failf(ErrKeyMismatch, "key %s does not match the certificate in %s: set the key that the certificate was issued for", keyFile, certFile)
+		return nil, failWith(ErrKeyMismatch, fault.KeyMismatch.New(keyFile, certFile))
 	}
 	pair := &tls.Certificate{PrivateKey: key, Leaf: certs[0]}
 	for _, c := range certs {

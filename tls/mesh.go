@@ -109,7 +109,7 @@ func (i *Identity) verifyPeer(state tls.ConnectionState, protos []string, usage 
 	}
 	if f := i.allowed.Load(); f != nil && *f != nil {
 		if err := (*f)(id, Serial(state.PeerCertificates[0])); err != nil {
-			return "", &kindError{ErrRevoked, err, err.Error()}
+			return "", failWith(ErrRevoked, err)
 		}
 	}
 	return id, nil

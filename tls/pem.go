@@ -20,6 +20,7 @@ import (
 	"syscall"
 
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 const (
@@ -98,7 +99,7 @@ func openError(path string, err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		remedy = "make it readable by the user that mqcluster runs as"
 	}
-	return fmt.Errorf("cannot read %s (%w): %s", path, err, remedy)
+	return fault.FileUnreadable.New(path, err, remedy)
 }
 
 // ParseCertificates returns the certificates in PEM or DER data, in order, or an error if there are none. It
@@ -106,7 +107,7 @@ func openError(path string, err error) error {
 func ParseCertificates(source string, data []byte) ([]*x509.Certificate, error) {
 	all, err := decodeBlocks(source, data)
 	if err != nil {
-		return nil, failf(ErrNoCertificate, "%v", err)
+		return nil, failWith(ErrNoCertificate, err)
 	}
 	var certs []*x509.Certificate
 	for _, block := range all {
@@ -117,14 +118,15 @@ func ParseCertificates(source string, data []byte) ([]*x509.Certificate, error) 
 		if err != nil {
 			remedy := "copy the complete file again"
 			if subject, ok := readSubject(block.Bytes); ok {
-				remedy = fmt.Sprintf("it belongs to %q; %s", subject, reissueRemedy(err.Error()))
+				_, remedy = describeUnparsable(err.Error())
+				remedy = fmt.Sprintf("it belongs to %q; %s", subject, remedy)
 			}
 			return nil, fmt.Errorf("certificate %d of %s cannot be read (%w): %s", len(certs)+1, source, err, remedy)
 		}
 		certs = append(certs, cert)
 	}
 	if len(certs) == 0 {
-		return nil, failf(ErrNoCertificate, "file %s has no certificate: %s", source, suggestRemedy(source, all, pemCertificate))
+		return nil, failWith(ErrNoCertificate, fault.FileWithoutCertificate.New(source, suggestRemedy(source, all, pemCertificate)))
 	}
 	return certs, nil
 }
@@ -191,7 +193,7 @@ func parseAnyKey(source string, data, pass []byte) (crypto.Signer, error) {
 		}
 		return key, err
 	}
-	return nil, fmt.Errorf("file %s has no private key: %s", source, suggestRemedy(source, all, pemPrivateKey))
+	return nil, fault.FileWithoutKey.New(source, suggestRemedy(source, all, pemPrivateKey))
 }
 
 // parseKeyBlock decrypts and parses a PEM block as a private key. It returns nil, nil for another type.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 )
 
@@ -65,7 +66,7 @@ func decodeBlocks(source string, data []byte) ([]*pem.Block, error) {
 		out, beginLine = append(out, block), 0
 	}
 	if beginLine > 0 {
-		return nil, fmt.Errorf("the PEM block at line %d of %s is truncated or corrupt: copy the complete file again", beginLine, source)
+		return nil, fault.PEMCorrupt.New(beginLine, source)
 	}
 	return out, nil
 }

@@ -13,12 +13,12 @@ import (
 // The messages in this file have the form "cause: remedy". mqcluster problems splits them at the first colon,
 // and keeps 256 bytes.
 
-// reissueRemedy returns the remedy for a certificate that crypto/x509 cannot parse, given the error's text.
-func reissueRemedy(fault string) string {
+// describeUnparsable returns the code and the remedy for a certificate that crypto/x509 cannot parse, given the error's text.
+func describeUnparsable(fault string) (code, remedy string) {
 	if strings.Contains(fault, "elliptic curve") || strings.Contains(fault, "ECDSA parameters") {
-		return "reissue it with a key on the named curve P-256, P-384 or P-521, or an RSA or Ed25519 key"
+		return "unsupported_curve", "reissue it with a key on the named curve P-256, P-384 or P-521, or an RSA or Ed25519 key"
 	}
-	return "have its CA reissue it without that fault, such as a space in a URI"
+	return "unreadable", "have its CA reissue it without that fault, such as a space in a URI"
 }
 
 // displayName names a certificate in messages: by its common name, its subject, or else its serial number.
@@ -40,7 +40,7 @@ func describeInChain(cert, leaf *x509.Certificate) string {
 // explainVerifyError rewrites the error with which crypto/x509 or crypto/tls refused leaf as a message with
 // its subject and a remedy.
 func explainVerifyError(leaf *x509.Certificate, err error) error {
-	cert, kind, problem := leaf, ErrUntrusted, ""
+	cert, kind, code, problem := leaf, ErrUntrusted, "", ""
 	var invalid x509.CertificateInvalidError
 	var unknown x509.UnknownAuthorityError
 	switch text := err.Error(); {
@@ -50,16 +50,16 @@ func explainVerifyError(leaf *x509.Certificate, err error) error {
 			return cmp.Or(checkValidity(cert, describeInChain(cert, leaf), time.Now()), err)
 		}
 		if problem = explainInvalidCert(invalid); invalid.Reason == x509.IncompatibleUsage {
-			kind = ErrWrongKind
+			kind, code = ErrWrongKind, "wrong_usage"
 		}
 	case errors.As(err, &unknown) && unknown.Cert != nil:
-		cert = unknown.Cert
+		cert, code = unknown.Cert, "unknown_authority"
 		problem = fmt.Sprintf("was signed by unknown authority %q, which is not trusted or was retired: "+
 			"issue a certificate from a trusted CA, or add the CA to a listener's client_ca_file",
 			cmp.Or(cert.Issuer.CommonName, cert.Issuer.String()))
 		// crypto/x509 returns the same error if it has the CA but rejects the signature. Only the text differs.
 		if strings.Contains(text, "possibly because of") {
-			problem = explainSignature(cert.SignatureAlgorithm, err, "keyCertSign")
+			code, problem = explainSignature(cert.SignatureAlgorithm, err, "keyCertSign")
 		} else if bytes.Equal(cert.RawSubject, cert.RawIssuer) {
 			cert = leaf // the peer sent its root too, which is the unknown authority
 		}
@@ -68,9 +68,10 @@ func explainVerifyError(leaf *x509.Certificate, err error) error {
 	case strings.Contains(text, "keys are insecure"), strings.Contains(text, "unsupported public key"):
 		problem = "has an unsupported key: issue one with an ECDSA P-256 key, or an RSA key of at least 2048 bits"
 	default:
-		problem = "was refused, because " + describeErrorText(text)
+		code, problem = describeErrorText(text)
+		problem = "was refused, because " + problem
 	}
-	return &kindError{kind, err, describeInChain(cert, leaf) + " " + problem}
+	return &kindError{kind, err, describeInChain(cert, leaf) + " " + problem, code}
 }
 
 // explainInvalidCert returns the rest of a sentence that begins with e.Cert.
@@ -87,22 +88,22 @@ func explainInvalidCert(e x509.CertificateInvalidError) string {
 	return "violates a constraint of its CA: issue one that complies (" + e.Error() + ")"
 }
 
-// explainSignature returns the rest of a sentence that says why the signature of a known CA on a certificate or
+// explainSignature returns a code, and the rest of a sentence that says why the signature of a known CA on a certificate or
 // CRL was rejected. usage is the key usage that the CA needs. It matches on the text of err, because
 // x509.UnknownAuthorityError does not wrap its cause.
-func explainSignature(algorithm x509.SignatureAlgorithm, err error, usage string) string {
+func explainSignature(algorithm x509.SignatureAlgorithm, err error, usage string) (code, problem string) {
 	switch text := err.Error(); {
 	case strings.Contains(text, x509.ConstraintViolationError{}.Error()):
-		return "has an issuer that may not sign it: reissue the CA's certificate with the same key, " +
+		return "issuer_not_ca", "has an issuer that may not sign it: reissue the CA's certificate with the same key, " +
 			"basicConstraints CA:TRUE and the key usage " + usage
 	case strings.Contains(text, "insecure algorithm"):
-		return fmt.Sprintf("is signed with %s, which is insecure: have its CA reissue it with SHA-256", algorithm)
+		return "insecure_signature", fmt.Sprintf("is signed with %s, which is insecure: have its CA reissue it with SHA-256", algorithm)
 	case algorithm == x509.UnknownSignatureAlgorithm:
-		return "has an unsupported signature, such as RSA-PSS with a salt that is not as long as the hash: " +
+		return "unsupported_signature", "has an unsupported signature, such as RSA-PSS with a salt that is not as long as the hash: " +
 			"reissue it with SHA-256, for RSA-PSS with openssl's -sigopt rsa_pss_saltlen:digest"
 	case strings.Contains(text, x509.ErrUnsupportedAlgorithm.Error()):
-		return "has a CA with an unsupported key, such as one only for RSA-PSS: use a CA with an RSA, ECDSA or Ed25519 key"
+		return "", "has a CA with an unsupported key, such as one only for RSA-PSS: use a CA with an RSA, ECDSA or Ed25519 key"
 	}
-	return "was not signed by the key of the CA with its issuer's name: " +
+	return "", "was not signed by the key of the CA with its issuer's name: " +
 		"if the CA was created again, trust both of its certificates, or reissue it"
 }

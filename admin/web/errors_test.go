@@ -44,10 +44,31 @@ func TestErrorTextsMatchTheCodes(t *testing.T) {
 	}
 }
 
+// connectorCodes returns the codes for which the pages of connectors have their own words, which TestTranslations covers.
+func connectorCodes() (codes []fault.Code) {
+	source := string(loadAssets()["connectors/mistakes.js"].plain) + string(loadAssets()["connectors/words.js"].plain)
+	for _, m := range regexp.MustCompile(`(?m)^  (?:\[\[(.*?)\], |(\w+_\w+): )`).FindAllStringSubmatch(source, -1) {
+		for code := range strings.SplitSeq(m[1]+m[2], ", ") {
+			codes = append(codes, fault.Code(strings.Trim(code, "'")))
+		}
+	}
+	return codes
+}
+
+func TestConnectorPagesUseDeclaredCodes(t *testing.T) {
+	for _, code := range connectorCodes() {
+		if _, declared := fault.Definitions[code]; !declared {
+			t.Errorf("there is no code %s", code)
+		}
+	}
+}
+
 func TestEveryCodeHasChinese(t *testing.T) {
-	texts := errorTexts(t, "lib/errors-zh.js", "chinese")
+	texts, ofConnectors := errorTexts(t, "lib/errors-zh.js", "chinese"), connectorCodes()
+	isChinese := func(r rune) bool { return unicode.Is(unicode.Han, r) || r == '：' }
 	for code := range fault.Definitions {
-		if !strings.ContainsFunc(texts[code], func(r rune) bool { return unicode.Is(unicode.Han, r) }) {
+		_, cause := fault.NetworkCause("", fault.Coded{Code: code})
+		if !strings.ContainsFunc(texts[code]+cause, isChinese) && !slices.Contains(ofConnectors, code) {
 			t.Errorf("add a Chinese text for %s to lib/errors-zh.js", code)
 		}
 	}

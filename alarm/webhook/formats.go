@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"maps"
-	"path"
 	"strings"
 	"time"
 
@@ -87,7 +86,7 @@ func (c Config) chatMessages(events []api.AlarmEvent) []chatMessage {
 type chatMessage struct {
 	headline, text, footer string
 	colour                 string // of an Adaptive Card
-	// runbookURL is empty in the end of an alarm. runbookLabel names its page and section, for a reader who is offline.
+	// runbookURL is empty in the end of an alarm. runbookLabel is the command that prints it, for a reader who is offline.
 	runbookURL, runbookLabel string
 }
 
@@ -119,12 +118,12 @@ func toChatMessage(e api.AlarmEvent, chinese bool) chatMessage {
 	if e.Event == api.AlarmEnded {
 		// The text of the start, in the present tense, would read as if the cause persisted.
 		p.text = word("Ended at ", "恢复时间 ") + e.Ended.Local().Format(layout) + word(", after ", "，持续 ") + e.Ended.Sub(e.Since).Round(time.Second).String()
-		if len(e.Devices)+len(e.Topics) > 0 {
-			p.text += word(". The devices or topics are back, or are no longer watched (replaced, silenced or forgotten).",
-				"。相关设备或主题已恢复，或已不再受监视（被替换、静默或删除记录）。")
+		if !e.Latest.IsZero() {
+			p.text += word(". The devices or topics are back, or are no longer watched (silenced or forgotten).",
+				"。相关设备或主题已恢复，或已不再受监视（被静默或删除记录）。")
 		}
 	} else if p.runbookURL = word(e.Runbook, e.RunbookZH); p.runbookURL != "" {
-		p.runbookLabel = path.Base(p.runbookURL)
+		p.runbookLabel = "mqcluster runbook " + e.Kind
 	}
 	// Every message contains "mqcluster", which can serve as the keyword of a DingTalk or Feishu robot.
 	footer := []string{"mqcluster", word("cluster ", "集群 ") + escape.Line(e.Cluster), word("since ", "开始时间 ") + e.Since.Local().Format(layout)}
@@ -195,7 +194,7 @@ func feishuBody(messages []chatMessage) jsonObject {
 func joinMessages(messages []chatMessage) string {
 	var parts []string
 	for _, p := range messages {
-		parts = append(parts, strings.TrimSuffix(p.headline+"\n"+p.text+"\n"+p.footer+"\n"+p.runbookURL, "\n"))
+		parts = append(parts, strings.TrimSpace(p.headline+"\n"+p.text+"\n"+p.footer+"\n"+p.runbookLabel+"\n"+p.runbookURL))
 	}
 	return strings.Join(parts, "\n\n")
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/dial"
 	"github.com/mqcluster/mqcluster/internal/escape"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/httpreply"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -60,6 +61,8 @@ type BusyError struct {
 	For time.Duration
 }
 
+func (e *BusyError) Unwrap() error { return e.error }
+
 // Send makes one call with events that are within its Capacity. It reads the files each time, so a secret can
 // be replaced without a reload. No error contains the URL's path, query or password.
 func Send(ctx context.Context, c Config, events []api.AlarmEvent) error {
@@ -87,7 +90,7 @@ func Send(ctx context.Context, c Config, events []api.AlarmEvent) error {
 	req.Header.Set("Content-Type", "application/json; charset=utf-8")
 	resp, err := client.Do(req)
 	if e, is := errors.AsType[*url.Error](err); is && e.Timeout() {
-		return fmt.Errorf("the server did not respond within %v", Timeout)
+		return fault.ServerTimeout.New(Timeout)
 	} else if is {
 		return errors.New(redact(target, e.Err.Error())) // e itself has the URL
 	} else if err != nil {
@@ -194,21 +197,22 @@ func (c Config) checkResponse(target *url.URL, resp *http.Response) error {
 	if failure == nil {
 		return nil
 	}
-	reason := failure.Reason
+	var detail string
 	switch text := redact(target, failure.Body); {
 	case resp.StatusCode/100 == 3:
-		reason += " (redirects are not followed)"
+		detail = " (redirects are not followed)"
 	case failure.Kind == httpreply.WebPage:
-		reason += ": check the URL, and whether a proxy requires a login"
+		detail = ": check the URL, and whether a proxy requires a login"
 	case c.Format == DingTalk && strings.Contains(text, "310000"), c.Format == Feishu && feishuSecurityCodes.MatchString(text):
-		reason += " (" + text + "): check the signing secret, the node's clock, the keywords and the allowed addresses"
+		detail = " (" + text + "): check the signing secret, the node's clock, the keywords and the allowed addresses"
 	case text != "":
-		reason += " (" + text + ")"
+		detail = " (" + text + ")"
 	}
+	err := fmt.Errorf("%w%s", failure.Reason, detail)
 	if pause := dial.RetryAfter(resp); pause > 0 {
-		return &BusyError{errors.New(reason), pause}
+		return &BusyError{err, pause}
 	}
-	return errors.New(reason)
+	return err
 }
 
 // redact makes a server's text safe to log: one short line without the secrets of the URL.

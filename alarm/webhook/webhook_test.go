@@ -56,19 +56,19 @@ func TestBodies(t *testing.T) {
 		{Slack, "en", `{"text":"[Critical] &lt;@U1&gt;","mrkdwn":false,"blocks":[
 			{"type":"section","text":{"type":"plain_text","emoji":false,"text":"[Critical] <@U1>\n` + text + `"}},
 			{"type":"context","elements":[{"type":"plain_text","emoji":false,"text":"` + footer + `"},
-			{"type":"mrkdwn","text":"<` + runbook + `|runbook.md#listener_certificate>"}]}]}`},
+			{"type":"mrkdwn","text":"<` + runbook + `|mqcluster runbook k>"}]}]}`},
 		{Teams, "en", `{"type":"message","attachments":[{"contentType":"application/vnd.microsoft.card.adaptive","contentUrl":null,"content":{
 			"$schema":"http://adaptivecards.io/schemas/adaptive-card.json","type":"AdaptiveCard","version":"1.2","body":[
 			{"type":"RichTextBlock","inlines":[{"type":"TextRun","text":"[Critical] <@U1>","weight":"bolder","color":"attention"}]},
 			{"type":"RichTextBlock","inlines":[{"type":"TextRun","text":"` + text + `"}]},
 			{"type":"RichTextBlock","inlines":[{"type":"TextRun","text":"` + footer + `","size":"small","isSubtle":true}]},
-			{"type":"RichTextBlock","inlines":[{"type":"TextRun","text":"runbook.md#listener_certificate",
+			{"type":"RichTextBlock","inlines":[{"type":"TextRun","text":"mqcluster runbook k",
 			"selectAction":{"type":"Action.OpenUrl","url":"` + runbook + `"}}]}]}}]}`},
-		{DingTalk, "zh", `{"msgtype":"text","text":{"content":"[严重] 标题\n正文\nmqcluster · 集群 site · 开始时间 ` + since + ` · 告警 7\n` + runbookZH + `"}}`},
-		{WeCom, "en", `{"msgtype":"text","text":{"content":"[Critical] ＜@U1>\n` + strings.ReplaceAll(text, "<", "＜") + `\n` + footer + `\n` + runbook + `"}}`},
+		{DingTalk, "zh", `{"msgtype":"text","text":{"content":"[严重] 标题\n正文\nmqcluster · 集群 site · 开始时间 ` + since + ` · 告警 7\nmqcluster runbook k\n` + runbookZH + `"}}`},
+		{WeCom, "en", `{"msgtype":"text","text":{"content":"[Critical] ＜@U1>\n` + strings.ReplaceAll(text, "<", "＜") + `\n` + footer + `\nmqcluster runbook k\n` + runbook + `"}}`},
 		{Feishu, "en", `{"msg_type":"post","content":{"post":{"zh_cn":{"content":[[{"tag":"text","text":"[Critical] <@U1>"}],
 			[{"tag":"text","text":"` + text + `"}],[{"tag":"text","text":"` + footer + `"}],
-			[{"tag":"a","text":"runbook.md#listener_certificate","href":"` + runbook + `"}]]}}}}`},
+			[{"tag":"a","text":"mqcluster runbook k","href":"` + runbook + `"}]]}}}}`},
 	} {
 		bodies := make(chan []byte, 1)
 		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -1,7 +1,11 @@
 // Package connector defines the admin API's requests and responses for connectors.
 package connector
 
-import "time"
+import (
+	"time"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
+)
 
 // Request creates a connector, or replaces the one with this name.
 type Request struct {
@@ -26,12 +30,13 @@ const (
 type Run struct {
 	Node string `json:"node,omitempty"` // the node that runs the connector, if any
 	// One of: running, waiting (the target is unreachable or refuses, and is retried), starting or paused.
-	State     string    `json:"state"`
-	Since     time.Time `json:"since,omitzero"`      // when it entered this state
-	Problem   string    `json:"problem,omitempty"`   // the last error, or why a part of a running connector does not work
-	NextTry   time.Time `json:"next_try,omitzero"`   // when it next tries to reach its target
-	Rejecting bool      `json:"rejecting,omitempty"` // delivery is blocked, because the target rejects every message
-	Checking  bool      `json:"checking,omitempty"`  // a sink is checking whether one message is the cause of the problem
+	State       string      `json:"state"`
+	Since       time.Time   `json:"since,omitzero"`        // when it entered this state
+	Problem     string      `json:"problem,omitempty"`     // the last error, or why a part of a running connector does not work
+	ProblemCode fault.Coded `json:"problem_code,omitzero"` // the code of the problem
+	NextTry     time.Time   `json:"next_try,omitzero"`     // when it next tries to reach its target
+	Rejecting   bool        `json:"rejecting,omitempty"`   // delivery is blocked, because the target rejects every message
+	Checking    bool        `json:"checking,omitempty"`    // a sink is checking whether one message is the cause of the problem
 	// Later messages that the target has accepted while the oldest keeps failing. They still count as waiting.
 	AcceptedAhead int `json:"accepted_ahead,omitempty"`
 	// When a bridge last detected that the remote broker had lost its session.
@@ -62,6 +67,10 @@ type State struct {
 	QoS0   []string `json:"qos0,omitempty"` // the topic filters whose QoS 0 messages it queues too
 	// The rate in its definition, such as 20/m, if it has one.
 	RateLimit string `json:"rate_limit,omitempty"`
+	// The server in the target, if that has a table or a topic.
+	TargetServer string `json:"target_server,omitempty"`
+	TargetTable  string `json:"target_table,omitempty"` // the table in the target
+	TargetTopic  string `json:"target_topic,omitempty"` // the topic in the target
 	Run
 	Cause
 	Backlog      int64     `json:"backlog"`            // the number of queued messages
@@ -143,15 +152,16 @@ type RefusedQuery struct {
 
 // Refused is a message that a connector could not deliver.
 type Refused struct {
-	At       time.Time `json:"at"` // when the message was refused
-	Topic    string    `json:"topic"`
-	Reason   string    `json:"reason"` // why it was refused
-	Payload  []byte    `json:"payload"`
-	Size     int       `json:"size"`
-	Time     time.Time `json:"time"`             // when it was published
-	Position uint64    `json:"position"`         // its position in the Raft log, as in the at column of a table
-	Client   string    `json:"client,omitempty"` // the client ID of the publisher
-	QoS      byte      `json:"qos"`
-	Retain   bool      `json:"retain"`
-	Inbound  bool      `json:"inbound,omitempty"` // a bridge could not publish it into the cluster
+	At         time.Time   `json:"at"` // when the message was refused
+	Topic      string      `json:"topic"`
+	Reason     string      `json:"reason"`               // why it was refused
+	ReasonCode fault.Coded `json:"reason_code,omitzero"` // the code of the reason
+	Payload    []byte      `json:"payload"`
+	Size       int         `json:"size"`
+	Time       time.Time   `json:"time"`             // when it was published
+	Position   uint64      `json:"position"`         // its position in the Raft log, as in the at column of a table
+	Client     string      `json:"client,omitempty"` // the client ID of the publisher
+	QoS        byte        `json:"qos"`
+	Retain     bool        `json:"retain"`
+	Inbound    bool        `json:"inbound,omitempty"` // a bridge could not publish it into the cluster
 }

@@ -3,6 +3,8 @@ package connector
 import (
 	"encoding/json"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // TrialRequest asks for a dry run of a connector.
@@ -57,6 +59,11 @@ type Trial struct {
 	Rejected string   `json:"rejected,omitempty"` // why the message would be refused
 	Problem  string   `json:"problem,omitempty"`  // why the connector would not run
 	Cause
+
+	FoundCodes   []fault.Coded `json:"found_codes,omitempty"`   // the code of each clause of found
+	WarningCodes []fault.Coded `json:"warning_codes,omitempty"` // the code of each warning
+	RejectedCode fault.Coded   `json:"rejected_code,omitzero"`  // the code of rejected
+	ProblemCode  fault.Coded   `json:"problem_code,omitzero"`   // the code of the problem
 }
 
 // Unreadable counts the values of one field that a mapping could not read, and describes the last.
@@ -67,4 +74,6 @@ type Unreadable struct {
 	Example string    `json:"example,omitempty"` // that value, quoted and truncated; absent if it was missing
 	Topic   string    `json:"topic"`             // the topic of its message
 	At      time.Time `json:"at"`                // when it was encountered
+
+	ReasonCode fault.Coded `json:"reason_code,omitzero"` // the code of the reason
 }

@@ -23,6 +23,7 @@ const (
 	saltColumn
 	rolesColumn
 	expiresColumn
+	descriptionColumn
 	superuserColumn
 	numColumnKinds
 )
@@ -52,6 +53,8 @@ func kindOfTitle(title string) columnKind {
 		"gültigbis", "gueltigbis", "ablaufdatum", "verfallsdatum",
 		"有效期", "有效期至", "到期", "到期日", "到期日期", "到期时间", "过期日期", "过期时间":
 		return expiresColumn
+	case "description", "location", "beschreibung", "standort", "描述", "设备描述", "位置", "安装位置", "地点", "安装地点":
+		return descriptionColumn
 	case "issuperuser", "superuser", "超级用户":
 		return superuserColumn
 	}

@@ -64,12 +64,13 @@ func (o Options) Validate() error {
 
 // User is one row of a user file. An empty cell leaves its field nil or empty.
 type User struct {
-	Line     int
-	Name     string
-	Password []byte
-	Hash     string // in the format that auth.Verify accepts
-	Roles    []string
-	Expires  *time.Time // The zero time means never.
+	Line        int
+	Name        string
+	Password    []byte
+	Hash        string // in the format that auth.Verify accepts
+	Roles       []string
+	Expires     *time.Time // The zero time means never.
+	Description string
 }
 
 // LacksPassword reports whether the row has neither a password nor a hash.

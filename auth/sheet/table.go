@@ -2,6 +2,7 @@ package sheet
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -81,10 +82,28 @@ func (r *reader) parseRow(line int, h *header, record []cell) (u User, err error
 	if possibleOrders(expiry) == eitherOrder {
 		r.addRowNote(line, "the expiry is read as "+r.dateOrder.String()+", like the other dates in its column")
 	}
+	u.Description = r.readDescription(line, h, record)
 	if super := h.cell(record, superuserColumn).text; super == "1" || strings.EqualFold(super, "true") {
 		r.addRowNote(line, "a superuser is imported as an ordinary user: give it permissions with mqcluster acl set")
 	}
 	return u, nil
+}
+
+// readDescription joins the cells of the description columns into one line. It repairs what it can, because a fault in a
+// description is no reason to refuse a user.
+func (r *reader) readDescription(line int, h *header, record []cell) string {
+	var parts []string
+	for _, i := range h.columns[descriptionColumn] {
+		if i < len(record) && !record[i].empty() {
+			words := strings.FieldsFunc(unescapeFormulas(record[i].text), func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
+			parts = append(parts, strings.Join(words, " "))
+		}
+	}
+	text := []rune(strings.Join(parts, ", "))
+	if len(text) > auth.MaxDescription {
+		r.addRowNote(line, fmt.Sprintf("the description is cut to %d characters", auth.MaxDescription))
+	}
+	return string(text[:min(len(text), auth.MaxDescription)])
 }
 
 func parseName(c cell, hasSecretColumn bool) (string, error) {

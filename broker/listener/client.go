@@ -73,6 +73,7 @@ func (c *client) serve(nc net.Conn, run func()) {
 func (c *client) recoverPanic() {
 	if v := recover(); v != nil {
 		c.cfg.metrics.panics.Inc()
+		c.reportProblem(problems.Report{Reason: problems.Panic, IsLogged: true})
 		c.cfg.log.Error("connection ended in a panic", "remote", c.raw.remote, "err", fmt.Sprint(v), "stack", string(debug.Stack()))
 	}
 }
@@ -213,9 +214,9 @@ func (c *client) recordHandshakeFailure(err error) {
 // reportHandshakeError reports why a handshake failed. A connection that only opened and closed, such as a
 // load balancer's health check, is logged at debug level only.
 func (c *client) reportHandshakeError(reason string, err error) {
-	why := err.Error()
+	code, why := "", err.Error()
 	if c.l.deps.Explain != nil {
-		why = c.l.deps.Explain(err)
+		code, why = c.l.deps.Explain(err)
 	}
 	r := problems.Report{Reason: "listener_" + reason, Line: "a client was refused during the handshake"}
 	web, isWeb := errors.AsType[*upgradeError](err)
@@ -229,7 +230,7 @@ func (c *client) reportHandshakeError(reason string, err error) {
 		_, _, _, remedy := problems.Explain("", web.cause)
 		r.Cause, r.Detail, r.More = web.cause, []any{"err", web.text}, []any{"remedy", remedy}
 	case reason == reasonTLS:
-		r.Cause, r.More = why, []any{"err", why}
+		r.Cause, r.Code, r.More = why, code, []any{"err", why}
 	default:
 		r.Detail = []any{"err", why}
 	}

@@ -66,8 +66,8 @@ type Deps struct {
 	Budget *Budget
 	// Admission is shared too. With nil, the listener gets its own, which limits only handshakes.
 	Admission *Admission
-	// Explain describes a failed handshake in one sentence. With nil, the error's text is used.
-	Explain func(error) string
+	// Explain describes a failed handshake in one sentence, with a code if there is one. With nil, the error's text is used.
+	Explain func(error) (code, text string)
 	// Banned reports whether a client address is banned. It is called for every connection, with the address
 	// that a proxy gave, if there is one. It may be nil.
 	Banned func(netip.Addr) bool

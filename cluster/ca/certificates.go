@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -109,7 +110,7 @@ func (a *Authority) IssueCert(ctx context.Context, r api.CertRequest) (api.Issue
 		return api.IssuedCert{}, err
 	}
 	if r.Succeeds != "" && a.store.Revoked(r.Succeeds) {
-		return api.IssuedCert{}, fault.Errorf(fault.Conflict, "its certificate has been revoked in the meantime, so no new one was issued")
+		return api.IssuedCert{}, fault.CertificateRevokedMeanwhile.New()
 	}
 	r.Previous, r.Succeeds = nil, "" // an older leader would refuse the fields
 	if len(r.ServerNames) > 0 {
@@ -118,7 +119,9 @@ func (a *Authority) IssueCert(ctx context.Context, r api.CertRequest) (api.Issue
 		}
 		r.ServerNames = append(r.ServerNames, a.cfg().ServerNames...)
 	}
-	return a.issueRPC.CallLeader(ctx, issueRequest{CertRequest: r})
+	issued, err := a.issueRPC.CallLeader(ctx, issueRequest{CertRequest: r})
+	issued.Untrusted = issued.Kind == KindClient && a.AcceptedAfter(ctx) == math.MaxInt64
+	return issued, err
 }
 
 // RenewCert asks the leader for a client certificate that replaces the one with this serial number. From
@@ -131,10 +134,13 @@ func (a *Authority) RenewCert(ctx context.Context, r api.CertRequest, serial str
 }
 
 // ListCerts returns all certificates that are recorded in the replicated state.
-func (a *Authority) ListCerts(context.Context) ([]api.Cert, error) {
+func (a *Authority) ListCerts(ctx context.Context) ([]api.Cert, error) {
 	var out []api.Cert
+	after := a.AcceptedAfter(ctx)
 	for _, c := range a.store.Certs() {
-		out = append(out, ToAPICert(c))
+		one := ToAPICert(c)
+		one.Untrusted = c.Kind == KindClient && c.NotBefore <= after
+		out = append(out, one)
 	}
 	return out, nil
 }

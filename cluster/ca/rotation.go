@@ -143,6 +143,8 @@ type trustStatus struct {
 	// Older nodes send neither of the following.
 	OldConnections int  `json:"old_connections,omitempty"` // see api.CANode
 	OtherCAs       bool `json:"other_cas,omitempty"`       // one of its listeners has a client_ca_file
+	// Its listeners verify client certificates, but none of them trusts the cluster's CA.
+	RefusesOwn bool `json:"refuses_own,omitempty"`
 }
 
 // handleTrust returns this node's trustStatus. Only the leader may request that it fetch a CA key first.
@@ -159,6 +161,7 @@ func (a *Authority) handleTrust(ctx context.Context, r trustRequest) (trustStatu
 	t := trustStatus{Signer: a.identity.Pin(), Until: a.identity.NotAfter(), Held: a.keyring.pins(), Sealed: a.keyring.IsEncrypted()}
 	t.OtherCAs = slices.ContainsFunc(a.cfg().Listeners, func(l config.Listener) bool { return l.TLS.ClientCAFile != "" })
 	rec := a.TrustConfig()
+	t.RefusesOwn = a.refusesOwnCerts(rec)
 	for _, ca := range a.identity.CAs() {
 		t.Trusted = append(t.Trusted, mtls.PinOf(ca))
 		if rec.stage() != api.CASettled && mtls.PinOf(ca) != rec.Clients {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/backoff"
+	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
 // acceptLoop accepts connections until the listener is closed. It retries after other errors, such as a lack
@@ -51,6 +52,8 @@ func (m *Mesh) serveConn(raw net.Conn, slot *connSlot) {
 		}
 		m.metrics.handshakes.WithLabelValues("in", "refused").Inc()
 		m.refusalLog.warn(m.log, raw.RemoteAddr(), err)
+		host, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
+		m.deps.Problems.Record(problems.Report{Reason: problems.MeshRefused, Source: host, Detail: []any{"err", err}, IsLogged: true})
 		return
 	}
 	m.metrics.handshakes.WithLabelValues("in", "ok").Inc()
@@ -167,6 +170,7 @@ func (m *Mesh) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 
 func (m *Mesh) reportPanic(proto, peer string, v any) {
 	m.metrics.panics.WithLabelValues(proto).Inc()
+	m.deps.Problems.Record(problems.Report{Reason: problems.Panic, Source: peer, IsLogged: true})
 	m.log.Error("mesh: a handler panicked; its connection is closed",
 		"protocol", proto, "member", peer, "err", fmt.Sprint(v), "stack", string(debug.Stack()))
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
@@ -91,6 +92,8 @@ type Deps struct {
 	// Logger and Registerer may be nil.
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
+	// Problems records refused hosts and panics. It may be nil.
+	Problems *problems.Registry
 	// Addresses returns the mesh address (host:port) of a node.
 	Addresses func(node string) (addr string, ok bool)
 	// Dial and Listen let tests replace the network, for example to partition it. If nil, TCP is used.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/oauth2/clientcredentials"
 
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/iolock"
 )
 
@@ -82,6 +83,5 @@ func (s *Source) explainError(err error) error {
 		return fmt.Errorf("failed to get an access token from oauth.token_url: %w", err)
 	}
 	code := strings.ReplaceAll(refusal.ErrorCode, s.grant.ClientSecret, "")
-	return fmt.Errorf("oauth.token_url returned %s: check client_id, client_secret_file and scopes",
-		strings.TrimSpace(fmt.Sprintf("%d %.40s", refusal.Response.StatusCode, code)))
+	return fault.OAuthRefused.New(strings.TrimSpace(fmt.Sprintf("%d %.40s", refusal.Response.StatusCode, code)))
 }

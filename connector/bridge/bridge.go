@@ -15,6 +15,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
@@ -33,8 +34,8 @@ type Bridge struct {
 	// Reject moves a message to the connector's rejected queue, and blocks until that is in the Raft log.
 	Reject func(context.Context, Rejection) error
 	// OnRejecting receives the reason and the time of the next attempt while the remote broker rejects every
-	// message, and "" once it no longer does.
-	OnRejecting func(reason string, next time.Time)
+	// message, and nil once it no longer does.
+	OnRejecting func(reason error, next time.Time)
 	// PreviousRules are the rules of earlier versions whose messages may still be queued, newest first.
 	PreviousRules []spec.Rules
 	// OnForwarded is called for each message that has reached the other side.
@@ -77,8 +78,8 @@ const (
 )
 
 var (
-	errLogin     = errors.New("the remote broker refused the login")
-	errNoConnack = errors.New("the remote broker closed the connection without responding")
+	errLogin     = fault.BridgeLoginRefused.New()
+	errNoConnack = fault.BridgeClosedAtLogin.New()
 )
 
 // remoteConn is a connection to the remote broker after a successful CONNACK.
@@ -218,7 +219,7 @@ func (b *Bridge) loginWithVersion(ctx context.Context, version byte, h client.Co
 	if l.Connack, err = l.Connect(h); err != nil {
 		_ = conn.Close()
 		if ctx.Err() != nil {
-			return nil, errors.New("the remote broker did not respond to CONNECT")
+			return nil, fault.BridgeSilentAtLogin.New()
 		}
 		return nil, err
 	}
@@ -232,11 +233,11 @@ func (b *Bridge) loginWithVersion(ctx context.Context, version byte, h client.Co
 // checkRemote fails if the remote broker is this cluster, or does not support the QoS of an outgoing rule.
 func (b *Bridge) checkRemote(l *remoteConn) error {
 	if l.cluster == b.Cluster {
-		return errors.New("the address belongs to this cluster: a bridge must connect to a different broker")
+		return fault.BridgeToItself.New()
 	}
 	for _, r := range b.Spec.Topics {
 		if r.Direction&spec.Out != 0 && r.QoS > l.MaxQoS {
-			return fmt.Errorf("the remote broker supports at most QoS %d: lower the QoS in %q", l.MaxQoS, r)
+			return fault.BridgeQoSUnsupported.New(l.MaxQoS, r)
 		}
 	}
 	return nil

@@ -31,7 +31,7 @@ type Rejection struct {
 	Message *session.Message
 	Way     spec.Direction
 	At      session.Pos // in the connector's queue; 0 if it is not from there
-	Reason  string
+	Reason  error
 }
 
 // rejectionRun tracks consecutive rejections by the remote broker, across connections.
@@ -53,7 +53,7 @@ type heldMessage struct {
 	ack []byte
 }
 
-func (r *Relay) newRejection(m *session.Message, way spec.Direction, id uint16, reason string) Rejection {
+func (r *Relay) newRejection(m *session.Message, way spec.Direction, id uint16, reason error) Rejection {
 	out := Rejection{Message: m, Way: way, Reason: reason}
 	if way == spec.Out && m.QoS > 0 {
 		out.At = r.session.QueuePos(id)
@@ -104,7 +104,7 @@ func (r *Relay) endRejectionRun(ctx context.Context) error {
 	if d.length, d.resends = 0, 0; !stalled {
 		return r.rejectHeldLocked(ctx)
 	}
-	if r.OnRejecting("", time.Time{}); len(d.held) == 0 {
+	if r.OnRejecting(nil, time.Time{}); len(d.held) == 0 {
 		return nil
 	}
 	d.retriedUpTo = d.held[len(d.held)-1].At

@@ -17,6 +17,7 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -270,7 +271,7 @@ func (r *Relay) relayPublish(ctx context.Context, out []byte, k packet, truncate
 	}
 	switch {
 	case unfit != nil:
-		if err := r.Reject(ctx, r.newRejection(src, k.from.way, p.PacketID, unfit.Error())); err != nil {
+		if err := r.Reject(ctx, r.newRejection(src, k.from.way, p.PacketID, unfit)); err != nil {
 			return nil, err
 		}
 		return out, k.from.ackDropped(p.QoS, p.PacketID)
@@ -373,7 +374,7 @@ func (r *Relay) relayAck(ctx context.Context, out []byte, k packet) ([]byte, err
 		trySend(r.resendAcks, a)
 		return out, nil
 	case a.Reason >= 0x80:
-		rejection := r.newRejection(m.Message, k.to.way, a.PacketID, fmt.Sprintf("%s responded: %v", k.from.name, reason))
+		rejection := r.newRejection(m.Message, k.to.way, a.PacketID, fmt.Errorf("%s responded: %w", k.from.name, reason))
 		if held, err := r.rejectOrHold(ctx, rejection, a.Type, a.PacketID); held || err != nil {
 			return out, err
 		}
@@ -423,7 +424,7 @@ func (r *Relay) stopGracefully(ctx context.Context) error {
 	return errStopped
 }
 
-var errRemoteClosed = errors.New("the remote broker closed the connection")
+var errRemoteClosed = fault.BridgeClosed.New()
 
 // wrapIOError turns a read or write error of the remote side into a message for the operator.
 func (s *side) wrapIOError(err error) error {

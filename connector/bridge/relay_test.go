@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/mqcluster/mqcluster/connector/sink"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
@@ -339,8 +341,8 @@ func TestTrialNamesRefusedSubscription(t *testing.T) {
 			e.out <- rawmqtt.SubackPacket(5, rawmqtt.SUBACK, p.ID, 0x87)
 			return true
 		}))
-		const want = "logged in with MQTT 5; the remote broker refused a subscription to a/#: not authorized (0x87)"
-		if found, err := r.DryRun(r.t.Context()); found != want || err != nil {
+		const want = "logged in with MQTT 5; the remote broker refused the subscription to a/#: not authorized (0x87)"
+		if found, err := r.DryRun(r.t.Context()); strings.Join(fault.Texts(found), "; ") != want || err != nil {
 			r.t.Errorf("%q, %v", found, err)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -25,7 +26,7 @@ const (
 	drainTimeout = 30 * time.Second
 )
 
-var errNoResponse = errors.New("the remote broker did not respond")
+var errNoResponse = fault.BridgeSilent.New()
 
 // setUp brings the remote session's subscriptions and retained messages up to date, before any queued message
 // is sent. It records what the remote broker refuses in r.problem, and continues with the rest.
@@ -147,7 +148,7 @@ func (r *Relay) subscribeGroups(ctx context.Context, groups []filterGroup, had [
 			granted++
 			continue
 		}
-		if r.problem = fmt.Errorf("the remote broker refused the subscription to %s: %w", g.Filter, refusal); !g.isRuleFilter() {
+		if r.problem = fault.BridgeSubscriptionRefused.New(g.Filter, refusal); !g.isRuleFilter() {
 			r.problem = fmt.Errorf("%w; that filter combines overlapping topic lines, whose messages may now arrive twice", r.problem)
 		}
 		more, n, err := r.subscribeGroups(ctx, g.fallback(), had)
@@ -192,7 +193,7 @@ func (r *Relay) subscribe(ctx context.Context, s session.Subscription, had bool)
 		r.initial.wanted = append(r.initial.wanted, s.Filter)
 	}
 	if qos = min(qos, s.QoS); refusal == nil && qos < want {
-		r.problem = fmt.Errorf("the remote broker granted QoS %d for %s instead of %d", qos, s.Filter, want)
+		r.problem = fault.BridgeQoSLowered.New(qos, s.Filter, want)
 	}
 	return refusal, nil
 }

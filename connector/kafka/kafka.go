@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"net"
@@ -25,6 +24,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/bearer"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/internal/dial"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // Topic is a sink.Target that produces to one Kafka topic.
@@ -97,7 +97,7 @@ func (t *Topic) checkTopic(ctx context.Context, name string) error {
 	}
 	found := resp.Topics[0]
 	if found.ErrorCode != 0 {
-		return fmt.Errorf("create topic %s and allow the user to write to it: %w", name, kerr.ErrorForCode(found.ErrorCode))
+		return fault.KafkaTopicUnusable.New(name, kerr.ErrorForCode(found.ErrorCode))
 	}
 	t.readOnly = found.AuthorizedOperations > 0 && found.AuthorizedOperations&(1<<kmsg.ACLOperationWrite|1<<kmsg.ACLOperationAll) == 0
 	return nil

@@ -108,8 +108,8 @@ func TestRecords(t *testing.T) {
 		batch[0].Properties = codec.AppendUserProperty(codec.AppendUserProperty(nil, "unit", "C"), "mqcluster-at", "9")
 		for _, send := range []bool{false, true} {
 			trial, err := DryRun(t.Context(), s.Kafka, source, batch, send)
-			if diff := cmp.Diff(want, trial.Written); diff != "" || err != nil || !strings.Contains(trial.Found, "compression: none") {
-				t.Error(diff, err, trial.Found)
+			if diff := cmp.Diff(want, trial.Written); diff != "" || err != nil || !strings.Contains(trial.Found(), "compression: none") {
+				t.Error(diff, err, trial.Found())
 			}
 		}
 		var got []string

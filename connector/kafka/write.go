@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
@@ -42,7 +43,7 @@ func (t *Topic) Write(ctx context.Context, batch []sink.Message) error {
 			switch e := entries[i]; {
 			case err == nil:
 			case isRecordError(err) && n == 1:
-				outcomes[e.message] = &sink.RejectedError{Reason: err.Error()}
+				outcomes[e.message] = &sink.RejectedError{Reason: err}
 			case isRecordError(err), isAmbiguous(err) && n > 1:
 				again = append(again, e)
 			default:
@@ -101,6 +102,8 @@ func (t *Topic) explainError(ctx context.Context, err error) error {
 		return errors.New("the Kafka broker did not acknowledge the write in time")
 	case isAmbiguous(err):
 		return &sink.AmbiguousError{Err: err}
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return fault.KafkaTopicUnusable.New(t.client.OptValue(kgo.DefaultProduceTopic), err)
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		return fmt.Errorf("grant the user IdempotentWrite on the cluster, which Kafka requires before version 2.8: %w", err)
 	case t.compression != "none" && (errors.Is(err, kerr.UnsupportedForMessageFormat) || errors.Is(err, kerr.UnsupportedCompressionType)):
@@ -127,7 +130,7 @@ func (t *Topic) buildEntries(batch []sink.Message) ([]entry, sink.Outcomes) {
 		}
 		for _, e := range entries[before:] {
 			if size := m.Size() - len(m.Payload) + len(e.record.Value) + len(m.Publisher); size > maxRecordSize {
-				reason := fmt.Sprintf("the message is %d bytes long, but the record size limit is %d", size, maxRecordSize)
+				reason := fmt.Errorf("the message is %d bytes long, but the record size limit is %d", size, maxRecordSize)
 				entries, outcomes[i] = entries[:before], &sink.RejectedError{Reason: reason}
 				break
 			}
@@ -160,7 +163,7 @@ func DryRun(ctx context.Context, s *spec.Kafka, source int64, samples []sink.Mes
 	}
 	defer t.Close()
 	if t.readOnly {
-		return trial, fmt.Errorf("the user may not write to topic %s: grant it the Write operation", s.Topic)
+		return trial, fault.KafkaTopicReadOnly.New(s.Topic)
 	}
 	if _, _, err := t.client.ProducerID(ctx); errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return trial, t.explainError(ctx, err)
@@ -169,16 +172,16 @@ func DryRun(ctx context.Context, s *spec.Kafka, source int64, samples []sink.Mes
 	for _, e := range entries {
 		trial.Written = append(trial.Written, formatRecord(&e.record))
 	}
-	trial.Found = "logged in and found the topic"
+	trial.Findings = []error{fault.FoundTopic.New()}
 	if send && len(entries) > 0 {
-		trial.Found += fmt.Sprintf(", and sent %d record(s)", len(entries))
+		trial.Findings[0] = fault.FoundTopicAndSent.New(len(entries))
 		err = t.Write(ctx, samples)
 	} else if cmp.Or(outcomes...) != nil {
 		err = outcomes
 	}
 	// Even a sample that is sent may be too small to be compressed.
 	if t.compression != "none" {
-		trial.Found += fmt.Sprintf("; could not determine whether the broker accepts %s (Azure Event Hubs requires compression: none)", t.compression)
+		trial.Findings = append(trial.Findings, fault.FoundCompressionUnchecked.New(t.compression))
 	}
 	return trial, err
 }

@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/moment"
 )
 
@@ -96,7 +97,7 @@ func (all *Fields) UnmarshalYAML(n *yaml.Node) error {
 	for pair := range slices.Chunk(n.Content, 2) {
 		f := Field{Name: pair[0].Value}
 		if err := f.decodeYAML(pair[1]); err != nil {
-			return fmt.Errorf("line %d: field %.80q: %w", pair[0].Line, f.Name, err)
+			return fmt.Errorf("line %d: %w", pair[0].Line, fault.MapFieldInvalid.New(f.Name, err))
 		}
 		*all = append(*all, f)
 	}
@@ -176,7 +177,7 @@ func Compile(c *Config) (*Mapper, error) {
 	case len(columns) > maxFields:
 		return nil, fmt.Errorf("map.fields has more than %d fields", maxFields)
 	case len(columns) == 0 && (c.When == "" || c.Each != ""):
-		return nil, errors.New("map.fields is missing: define at least one field, such as temperature: payload.t float")
+		return nil, fault.MapFieldsMissing.New()
 	}
 	m.prefixed, m.hasDefaultFields = c.Prefixed, c.Sparkplug && len(c.Fields) == 0
 	m.skipsTransient = c.Sparkplug && !c.refersTo("item.transient")
@@ -186,7 +187,7 @@ func Compile(c *Config) (*Mapper, error) {
 	for _, column := range columns {
 		f, err := m.compileField(column)
 		if err != nil {
-			return nil, fmt.Errorf("field %.80q: %w", column.Name, err)
+			return nil, fault.MapFieldInvalid.New(column.Name, err)
 		}
 		m.fields = append(m.fields, f)
 		m.keepsPayload = m.keepsPayload || f.origin == fromPayload && f.path == "" && slices.Contains([]Kind{Null, String, Bytes}, f.wantKind)
@@ -198,16 +199,16 @@ func Compile(c *Config) (*Mapper, error) {
 func (m *Mapper) compileEachAndWhen(c *Config) (err error) {
 	switch {
 	case c.Sparkplug && c.Each != "":
-		return errors.New("map.each cannot be combined with map.sparkplug, which creates a row for each metric")
+		return fault.MapEachSparkplug.New()
 	case c.Sparkplug:
 		m.each = &source{origin: fromPayload, path: "metrics"}
 	case c.Each != "":
 		each, err := parseSource(c.Each)
 		if err != nil {
-			return fmt.Errorf("map.each: %w", err)
+			return fault.MapEachInvalid.New(err)
 		}
 		if m.each = &each; each.origin != fromPayload {
-			return errors.New("map.each must refer to an array or an object in the payload, such as payload.readings")
+			return fault.MapEachNotPayload.New()
 		}
 	}
 	if c.When == "" {
@@ -217,12 +218,12 @@ func (m *Mapper) compileEachAndWhen(c *Config) (err error) {
 		err = errNoEach
 	}
 	if err != nil {
-		return fmt.Errorf("map.when: %w", err)
+		return fault.MapWhenInvalid.New(err)
 	}
 	return nil
 }
 
-var errNoEach = errors.New("item, index and key require map.each")
+var errNoEach = fault.MapEachMissing.New()
 
 func (m *Mapper) compileField(c Field) (f field, err error) {
 	f = field{name: c.Name, wantKind: c.Type, required: c.Name == TimeField}
@@ -231,7 +232,7 @@ func (m *Mapper) compileField(c Field) (f field, err error) {
 	}
 	switch {
 	case c.Name == "" || len(c.Name) > maxNameLen || strings.ContainsFunc(c.Name, unicode.IsControl):
-		return f, fmt.Errorf("a name must be 1 to %d bytes long and contain no control characters", maxNameLen)
+		return f, fault.MapNameInvalid.New(maxNameLen)
 	case slices.ContainsFunc(m.fields, func(other field) bool { return other.name == c.Name }):
 		return f, errors.New("the name is used twice")
 	case (c.From == "") == (c.Expr == ""):
@@ -264,9 +265,9 @@ func newConverter(c Field) (how converter, err error) {
 	case c.Unit != "" && how.unit == 0:
 		return how, errors.New("unit must be an epoch time unit: s, ms, us or ns")
 	case c.Unit != "" && c.Format != "":
-		return how, errors.New("a time can have a unit or a format, but not both")
+		return how, fault.MapUnitAndFormat.New()
 	case c.Format+c.Zone != "" && c.Type != Time && c.Type != JSON:
-		return how, errors.New("format and zone apply only to the type time, or to json for an array of times")
+		return how, fault.MapNotTime.New()
 	}
 	if c.Decimal != "" {
 		how.decimal = c.Decimal[0]
@@ -276,7 +277,7 @@ func newConverter(c Field) (how converter, err error) {
 			return how, err
 		}
 		if c.Zone == "" && !hasOffset(c.Format) {
-			return how, errors.New("the format has no offset: set zone, such as Europe/Berlin or UTC")
+			return how, fault.MapZoneMissing.New()
 		}
 	}
 	if c.Zone != "" {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // converter converts values between kinds, using a field's settings for the notation of numbers and times.
@@ -22,9 +24,9 @@ type converter struct {
 }
 
 var (
-	errMissing = errors.New("the value is missing")
-	errNotText = errors.New("not UTF-8")
-	errNotBool = errors.New("not a boolean")
+	errMissing = fault.ValueMissing.New()
+	errNotText = fault.ValueNotUTF8.New()
+	errNotBool = fault.ValueNotBoolean.New()
 )
 
 // convert returns v as a value of kind k. Null stays null.
@@ -104,10 +106,10 @@ func (how converter) toBool(v Value) (Value, error) {
 }
 
 var (
-	errNotNumber      = errors.New("not a number")
-	errAmbiguousComma = errors.New(`the comma could be a decimal or a thousands separator: set decimal to "," or "."`)
-	errFraction       = errors.New("not a whole number")
-	errRange          = errors.New("out of range")
+	errNotNumber      = fault.ValueNotNumber.New()
+	errAmbiguousComma = fault.ValueCommaAmbiguous.New()
+	errFraction       = fault.ValueNotWhole.New()
+	errRange          = fault.ValueOutOfRange.New()
 )
 
 // maxNumberLen limits the characters of a number, and the magnitude of an exponent that is expanded.

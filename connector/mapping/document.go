@@ -2,16 +2,17 @@ package mapping
 
 import (
 	"encoding/json"
-	"errors"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // ErrNotJSON means that a field refers to the inside of a payload that is not JSON.
-var ErrNotJSON = errors.New("not JSON")
+var ErrNotJSON = fault.ValueNotJSON.New()
 
 // document is a JSON payload, in which placeholders replace any bare NaN or Infinity that the device wrote.
 type document struct {

@@ -10,6 +10,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/mqcluster/mqcluster/connector/sparkplug"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
@@ -117,7 +118,7 @@ func (m *Mapper) addItemRows(out *Output, s *scope) (rejected *Unreadable) {
 	case err != nil:
 		return newUnreadable("payload", s.payload, err)
 	case items.Type != gjson.JSON:
-		return newUnreadable("each", s.payload, errors.New("the payload has no array or object at that path"))
+		return newUnreadable("each", s.payload, fault.ValueNotIterable.New())
 	}
 	items.ForEach(func(key, item gjson.Result) bool {
 		pass := true

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/tidwall/gjson"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // origin is the part of a message that a field is read from.
@@ -75,7 +77,7 @@ func parseSource(from string) (s source, err error) {
 		err = fmt.Errorf("%s has no subfields", root)
 	}
 	if err != nil {
-		return s, fmt.Errorf("%.80q cannot be read: %w", from, err)
+		return s, fault.MapSourceInvalid.New(from, err)
 	}
 	return s, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/mqcluster/mqcluster/connector/sparkplug"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // QualityField is the name of the default field that holds the quality code of a Sparkplug metric.
@@ -21,12 +22,11 @@ func (c *Config) refersTo(path string) bool {
 }
 
 // Warnings describes the parts of c that are unlikely to do what was intended. c may be nil.
-func (c *Config) Warnings() []string {
+func (c *Config) Warnings() []error {
 	if c == nil || !c.Sparkplug || c.refersTo("item.quality") || c.refersTo("item.properties.Quality") {
 		return nil
 	}
-	return []string{"map.fields does not read item.quality, so bad and stale Sparkplug values are stored like good ones: " +
-		"add the field quality: item.quality, and its column to an existing table"}
+	return []error{fault.ConnectorIgnoresQuality.New()}
 }
 
 // decodeSparkplug replaces the Sparkplug payload with its JSON form, and resets the step budget.

@@ -2,24 +2,24 @@ package mapping
 
 import (
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/moment"
 )
 
 var (
-	errNotTime       = errors.New("neither ISO 8601 nor an epoch time: set format")
-	errNoZone        = errors.New("the time has no offset: set zone")
-	errNoUnit        = errors.New("this epoch time is not between 2000 and 2100 in any unit: set unit")
+	errNotTime       = fault.ValueNotTime.New()
+	errNoZone        = fault.ValueWithoutOffset.New()
+	errNoUnit        = fault.ValueUnitUnclear.New()
 	errNotMillis     = errors.New("in milliseconds this time is not between 2000 and 2100: check the clock of the edge node, or set unit")
 	errTimeRange     = errors.New("the time is outside the years 1 to 9999")
 	errAmbiguousTime = errors.New("this local time occurs twice, because the clocks go back")
 	errSkippedTime   = errors.New("this local time does not exist, because the clocks go forward")
 
-	errImplausibleTime = errors.New("the time is before 2001, or over a year after its arrival: check the device's clock")
+	errImplausibleTime = fault.ValueTimeImplausible.New()
 )
 
 func (how converter) toTime(v Value) (time.Time, error) {
@@ -28,7 +28,7 @@ func (how converter) toTime(v Value) (time.Time, error) {
 		t, err := time.ParseInLocation(how.format, text, time.UTC)
 		switch {
 		case err != nil:
-			return t, fmt.Errorf("not a time in the format %s", how.format)
+			return t, fault.ValueNotInFormat.New(how.format)
 		case hasOffset(how.format):
 			return t, nil
 		}
@@ -146,11 +146,11 @@ func checkFormat(format string) error {
 	back, err := time.Parse(format, sample.Format(format))
 	switch {
 	case err != nil || back.YearDay() != sample.YearDay() || back.Year() != sample.Year():
-		return fmt.Errorf("format %.60q lacks the year, month or day: write the reference time 2 January 2006, 15:04:05 in the device's format, such as 02.01.2006 15:04:05", format)
+		return fault.MapFormatWithoutDate.New(format)
 	case back.Hour() == sample.Hour()-12:
-		return fmt.Errorf("format %.60q has a 12-hour clock without PM: write the hour as 15, or add PM", format)
+		return fault.MapFormatWithoutPM.New(format)
 	case strings.Contains(format, "MST") && !hasOffset(format):
-		return fmt.Errorf("format %.60q has a zone abbreviation, which is ambiguous: write the device's letters literally and set zone", format)
+		return fault.MapFormatHasZoneName.New(format)
 	}
 	return nil
 }

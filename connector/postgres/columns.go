@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/sparkplug"
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // column is a table column for which the connector has a value: a standard one or a mapped field.
@@ -93,7 +94,7 @@ func (t *Table) matchColumns(l *layout) (fitted []column, err error) {
 		case taken:
 			return nil, fmt.Errorf("column %s of table %s would receive two values: rename one in the connector file", c.target.name, t.spec.Table)
 		case !has:
-			return nil, fmt.Errorf("table %s lacks a column: run ALTER TABLE %s ADD %s %s", t.spec.Table, t.name, quoteName(c.name), want)
+			return nil, fault.PostgresColumnMissing.New(t.spec.Table, fmt.Sprintf("ALTER TABLE %s ADD %s %s", t.name, quoteName(c.name), want))
 		case c.cell == noCell && (c.from == "source" || c.from == "at") && c.target.kind != "bigint",
 			c.cell == noCell && c.from == "time" && c.kind != mapping.Time && c.kind != mapping.String:
 			return nil, fmt.Errorf("column %s of table %s has type %s, but must be %s", c.name, t.spec.Table, c.target.kind, want)
@@ -150,7 +151,7 @@ func (t *Table) checkQualityColumn() error {
 	if t.layout.has(name) || !slices.ContainsFunc(t.wanted, func(c column) bool { return c.optional && c.name == name }) {
 		return nil
 	}
-	return fmt.Errorf("the Sparkplug quality is not stored: run ALTER TABLE %s ADD %s bigint", t.name, name)
+	return fault.PostgresQualityMissing.New(fmt.Sprintf("ALTER TABLE %s ADD %s bigint", t.name, name))
 }
 
 // markLostQuality counts each quality other than good as unreadable, if the table has no column for it.

@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/mapping"
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // DryRun does what Open and Write would do with the samples, in one transaction that it never commits.
@@ -29,24 +30,24 @@ func DryRun(ctx context.Context, s *spec.Spec, logID int64, samples []sink.Messa
 	if err != nil {
 		return trial, err
 	}
-	trial.Found = "logged in to PostgreSQL " + t.conn.ParameterStatus("server_version") + "; table " + t.spec.Table
-	switch {
-	case created:
-		trial.Found += " does not exist and will be created"
-	case t.layout.unlogged:
-		trial.Found += " is compatible, but is unlogged and would lose its rows in a crash"
-	default:
-		trial.Found += " is compatible"
+	table := fault.FoundTable
+	if created {
+		table = fault.FoundNoTable
+	} else if t.layout.unlogged {
+		table = fault.FoundUnloggedTable
 	}
+	trial.Findings = []error{fault.FoundPostgres.New(t.conn.ParameterStatus("server_version")), table.New(t.spec.Table)}
 	if missing := t.checkQualityColumn(); missing != nil {
-		trial.Found += "; " + missing.Error()
+		trial.Findings = append(trial.Findings, missing)
 	}
 	if len(samples) == 0 {
-		result, err := t.writeTestRow(ctx, len(s.Mapping().Columns()))
-		trial.Found += "; " + result
+		finding, err := t.writeTestRow(ctx, len(s.Mapping().Columns()))
+		if err == nil {
+			trial.Findings = append(trial.Findings, finding)
+		}
 		return trial, err
 	}
-	trial.Found += "; everything was rolled back"
+	trial.Findings = append(trial.Findings, fault.FoundRolledBack.New())
 	trial.Written, err = t.writeSamples(ctx, samples)
 	return trial, err
 }
@@ -111,7 +112,7 @@ func (t *Table) readBackQuery(ctx context.Context) (func(*sink.Message) string, 
 
 // writeTestRow inserts a synthetic row, with the current time in time fields and NULL in the others, and
 // describes the result. A table may rightly reject it, so only a fault that affects every row is an error.
-func (t *Table) writeTestRow(ctx context.Context, fields int) (result string, err error) {
+func (t *Table) writeTestRow(ctx context.Context, fields int) (finding, err error) {
 	m := sink.Message{At: 1, Time: time.Now(), Rows: []mapping.Row{make(mapping.Row, fields)}}
 	m.Topic, m.Publisher, m.QoS, m.Payload = "mqcluster/dry-run", "mqcluster", 1, []byte("{}")
 	for _, c := range t.encoder.columns {
@@ -121,10 +122,10 @@ func (t *Table) writeTestRow(ctx context.Context, fields int) (result string, er
 	}
 	insertErr := t.tryInsert(ctx, m)
 	if insertErr == nil {
-		return "a test row was written and rolled back", nil
+		return fault.FoundRowWritten.New(), nil
 	}
 	if err := t.classifyError(insertErr); !isRejected(err) && !isMissingPartition(insertErr) {
-		return "", err
+		return nil, err
 	}
 	found, err := t.conn.query(ctx, fmt.Sprintf(`SELECT
 		EXISTS (SELECT FROM pg_trigger WHERE tgrelid = ANY (tables) AND tgtype & 7 = 7), -- before the insert of each row
@@ -132,18 +133,18 @@ func (t *Table) writeTestRow(ctx context.Context, fields int) (result string, er
 			WHERE partrelid = ANY (tables) AND typcategory <> 'D')
 		FROM (SELECT array(SELECT relid::oid FROM pg_partition_tree(%[1]s)) || %[1]s::regclass::oid AS tables) tree`, quoteLiteral(t.name)))
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	triggered, partitionedByValue := isTrue(found[0][0]), isTrue(found[0][1])
 	if isMissingPartition(insertErr) && !partitionedByValue {
-		return "", t.classifyError(insertErr)
+		return nil, t.classifyError(insertErr)
 	}
 	// The server reports only the first fault of a row, so look for unfilled NOT NULL columns too.
 	i := slices.IndexFunc(t.layout.columns, func(a attribute) bool { return a.notNull && !a.hasDefault && !writesTo(t.encoder.columns, a.name) })
 	if i >= 0 && !triggered {
-		return "", t.notNullError(t.layout.columns[i].name)
+		return nil, t.notNullError(t.layout.columns[i].name)
 	}
-	return fmt.Sprintf("the table rejected a test row without values (%v), so try again with a message", insertErr), nil
+	return fault.FoundRowRejected.New(insertErr), nil
 }
 
 func isRejected(err error) bool {

@@ -52,8 +52,8 @@ func testDryRunAgreesWithWrite(t *testing.T, c *connector) {
 				c.SQL("CREATE TABLE " + tt.table + fmt.Sprintf(tt.create, keyColumns))
 			}
 			trial, err := DryRun(t.Context(), c.spec(), testLog, nil)
-			if (err == nil) != tt.works || !strings.Contains(fmt.Sprint(trial.Found, err), tt.says) {
-				t.Errorf("the dry run says %q and %v, want %q", trial.Found, err, tt.says)
+			if (err == nil) != tt.works || !strings.Contains(fmt.Sprint(trial.Found(), err), tt.says) {
+				t.Errorf("the dry run says %q and %v, want %q", trial.Found(), err, tt.says)
 			}
 			if tt.create == "" {
 				c.Wants("SELECT to_regclass('"+tt.table+"') IS NULL", "t")

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mqcluster/mqcluster/connector/sink"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // PostgreSQL error codes (SQLSTATE).
@@ -41,7 +42,7 @@ func (t *Table) classifyError(err error) error {
 	case e.Code == notNullViolation && e.ColumnName != "" && t.layout.has(e.ColumnName) && !writesTo(t.encoder.columns, e.ColumnName):
 		err = t.notNullError(e.ColumnName)
 	case e.Code == raisedByTrigger, hasClass(e, "22", "23", "54"):
-		return &sink.RejectedError{Reason: e.Message + " (SQLSTATE " + e.Code + ")"}
+		return &sink.RejectedError{Reason: fmt.Errorf("%s (SQLSTATE %s)", e.Message, e.Code)}
 	}
 	return &sink.AmbiguousError{Err: t.addPrivilegeHint(err)}
 }
@@ -64,7 +65,7 @@ func (t *Table) notNullError(column string) error {
 // addPrivilegeHint appends the required privileges to a permission error, and returns others unchanged.
 func (t *Table) addPrivilegeHint(err error) error {
 	if hasCode(err, insufficientPrivilege) {
-		return fmt.Errorf("%w: the user needs SELECT and INSERT on %s, and USAGE on its schema and its sequences", err, t.name)
+		return fault.PostgresPrivilegeMissing.New(err, t.name)
 	}
 	return err
 }

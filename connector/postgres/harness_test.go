@@ -120,7 +120,7 @@ func (c *connector) waits(err error, want string) {
 func (c *connector) rejects(table *Table, m sink.Message, want string) {
 	c.t.Helper()
 	err := table.Write(c.t.Context(), c.mapped(m))
-	if unfit, is := errors.AsType[*sink.RejectedError](err); !is || !strings.Contains(unfit.Reason, want) {
+	if unfit, is := errors.AsType[*sink.RejectedError](err); !is || !strings.Contains(unfit.Error(), want) {
 		c.t.Errorf("%q: got %v (rejected: %t), want it rejected with %q", m.Payload, err, is, want)
 	}
 }

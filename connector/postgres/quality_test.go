@@ -37,8 +37,8 @@ func testTableWithoutQuality(t *testing.T, c *connector) {
 	c.SQL(`CREATE TABLE released (group_id text, edge_node text, device text, metric text, value float8, text text, ` + keyColumns + `);
 		CREATE USER writer PASSWORD 'secret'; GRANT SELECT, INSERT ON released TO writer`)
 	c.user, c.more = "writer", "map: {sparkplug: true}"
-	if trial, err := DryRun(t.Context(), c.spec(), testLog, nil); err != nil || !strings.Contains(trial.Found, remedy) {
-		t.Errorf("the dry run gives %q, %v", trial.Found, err)
+	if trial, err := DryRun(t.Context(), c.spec(), testLog, nil); err != nil || !strings.Contains(trial.Found(), remedy) {
+		t.Errorf("the dry run gives %q, %v", trial.Found(), err)
 	}
 	table, batch := c.open(), goodAndBad(1)
 	c.write(table, batch...)

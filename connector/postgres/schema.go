@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // layout describes the table, as read from the PostgreSQL catalog.
@@ -84,7 +85,7 @@ func (t *Table) findOrCreate(ctx context.Context) (created bool, err error) {
 	}
 	t.name = names[1]
 	if _, err := t.conn.exec(ctx, t.createSQL()); err != nil {
-		return false, fmt.Errorf("table %s does not exist and cannot be created: %w", t.spec.Table, err)
+		return false, fault.PostgresTableMissing.New(t.spec.Table, err)
 	}
 	return true, nil
 }

@@ -44,7 +44,7 @@ type Settlement struct {
 // Rejection is a message to move to the rejected queue.
 type Rejection struct {
 	Message
-	Reason string
+	Reason error
 }
 
 // Feed reads the messages of a connector's session, writes them to a Target in batches and acknowledges them.
@@ -58,8 +58,8 @@ type Feed struct {
 	// OnWritten receives the number of delivered or filtered messages, and how many of them were not queued.
 	OnWritten func(all, unqueued int)
 	// OnRejecting receives the reason and the time of the next attempt while the target rejects every message,
-	// and "" once it no longer does.
-	OnRejecting func(reason string, next time.Time)
+	// and nil once it no longer does.
+	OnRejecting func(reason error, next time.Time)
 	// OnChecking receives the target's error while the feed checks whether one message is its cause, and nil at
 	// other times. ahead counts the later messages that the target has accepted while the oldest keeps failing.
 	OnChecking func(failure error, ahead int, next time.Time)
@@ -390,7 +390,7 @@ func (f *Feed) nextSettlement() (s Settlement, n int) {
 		case m.state == pending || m.state == suspected:
 			return s, n
 		case m.state == rejected:
-			s.Rejected, bytes = append(s.Rejected, Rejection{*m, m.reason}), bytes+m.Size()+len(m.reason)
+			s.Rejected, bytes = append(s.Rejected, Rejection{*m, m.reason}), bytes+m.Size()+2*len(m.reason.Error())
 		case m.pos == 0:
 		case m.state == filtered:
 			s.Filtered = append(s.Filtered, uint64(m.pos))

@@ -59,8 +59,14 @@ func newRig(t *testing.T, batch int, answer func([]Message) error) *rig {
 	context.AfterFunc(r.ctx, func() { _ = near.Close() })
 	r.feed = &Feed{
 		Target: rigTarget{r}, Queue: r, RetryClientID: retrier, WallTime: time.UnixMilli, Stop: r.stop, OnWritten: func(int, int) {},
-		OnRejecting: func(reason string, _ time.Time) { r.with(func() { r.reason = reason }) },
-		OnChecking:  func(failure error, ahead int, _ time.Time) { r.with(func() { r.checking, r.ahead = failure, ahead }) },
+		OnRejecting: func(reason error, _ time.Time) {
+			r.with(func() {
+				if r.reason = ""; reason != nil {
+					r.reason = reason.Error()
+				}
+			})
+		},
+		OnChecking: func(failure error, ahead int, _ time.Time) { r.with(func() { r.checking, r.ahead = failure, ahead }) },
 	}
 	return r
 }
@@ -192,12 +198,12 @@ func isBad(m Message) bool { return strings.HasPrefix(string(m.Payload), "bad") 
 
 func takesGood(batch []Message) error {
 	if slices.ContainsFunc(batch, isBad) {
-		return &RejectedError{Reason: "bad value"}
+		return &RejectedError{Reason: errors.New("bad value")}
 	}
 	return nil
 }
 
-func takesNothing([]Message) error { return &RejectedError{Reason: "no partition"} }
+func takesNothing([]Message) error { return &RejectedError{Reason: errors.New("no partition")} }
 
 func TestOrdinaryDeliveryWritesNothingToTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -349,7 +355,7 @@ func byPayload() func([]Message) error {
 	return func(batch []Message) error {
 		each := make(Outcomes, len(batch))
 		for i, m := range batch {
-			each[i] = map[string]error{"bad": &RejectedError{Reason: "bad"}, "down": errDown, "filtered": ErrFiltered}[string(m.Payload)]
+			each[i] = map[string]error{"bad": &RejectedError{Reason: errors.New("bad")}, "down": errDown, "filtered": ErrFiltered}[string(m.Payload)]
 			if string(m.Payload) == "held" && !tried[m.At] {
 				each[i], tried[m.At] = ErrNotTried, true
 			}

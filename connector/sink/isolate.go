@@ -3,6 +3,7 @@ package sink
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -133,7 +134,7 @@ func (f *Feed) probe(ctx context.Context, targetUp bool) (accepted bool, err err
 		}
 		for ; tries > 0 && m.state == pending; tries-- {
 			if _, err = f.writeBatch(ctx, i, 1); isAmbiguous(err) {
-				m.failed, m.reason = true, err.Error()
+				m.failed, m.reason = true, err
 			} else if err != nil {
 				return false, err
 			}
@@ -144,7 +145,7 @@ func (f *Feed) probe(ctx context.Context, targetUp bool) (accepted bool, err err
 		}
 		if m.state == pending && targetUp {
 			if m.strikes++; m.strikes == maxStrikes {
-				m.state, m.reason, f.hasBadMessages = rejected, "it kept failing while others were accepted: "+m.reason, true
+				m.state, m.reason, f.hasBadMessages = rejected, fmt.Errorf("it kept failing while others were accepted: %w", m.reason), true
 			}
 		}
 	}

@@ -29,7 +29,7 @@ const (
 // rejectionRun tracks consecutive rejections by the target.
 type rejectionRun struct {
 	length     int
-	reason     string // of the last rejection
+	reason     error // of the last rejection
 	due        time.Time
 	probes     int  // consecutive probes, for the backoff
 	turn       int  // selects the second message of a probe
@@ -41,7 +41,7 @@ func (d *rejectionRun) isStalled() bool { return d.length >= StallThreshold }
 
 // recordRejection marks m as rejected if final is set or m is being retried, which shows nothing new about
 // the target. Otherwise it marks m as suspected, and extends the run of rejections.
-func (f *Feed) recordRejection(m *Message, reason string, final bool) {
+func (f *Feed) recordRejection(m *Message, reason error, final bool) {
 	if m.state, m.reason = rejected, reason; final || m.Redelivered || m.retried {
 		return
 	}
@@ -74,7 +74,7 @@ func (f *Feed) resolveSuspects(first int) (again bool) {
 
 func (f *Feed) resetRejections() {
 	if f.run.reported {
-		f.OnRejecting("", time.Time{})
+		f.OnRejecting(nil, time.Time{})
 	}
 	f.run = rejectionRun{}
 }

@@ -6,9 +6,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/mqcluster/mqcluster/connector/mapping"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -32,10 +34,10 @@ type Message struct {
 	pos      session.Pos       // in the queue
 	backfill *BackfillProgress // nil unless it is part of a backfill
 	state    deliveryState
-	reason   string // why it was rejected
-	retried  bool   // It is being retried after a stall, so another rejection is final.
-	failed   bool   // A probe with it has ended in an *AmbiguousError.
-	probed   bool   // It was delivered as a probe, possibly ahead of older messages.
+	reason   error // why it was rejected
+	retried  bool  // It is being retried after a stall, so another rejection is final.
+	failed   bool  // A probe with it has ended in an *AmbiguousError.
+	probed   bool  // It was delivered as a probe, possibly ahead of older messages.
 	strikes  int
 }
 
@@ -52,13 +54,14 @@ type Target interface {
 
 // RejectedError means that the target rejects one of the messages, and would do so again if nothing changes.
 type RejectedError struct {
-	Reason string
+	Reason error
 	// Final means that no fix to the target or the connector's definition would help. The message then goes to
 	// the rejected queue, however many before it were rejected.
 	Final bool
 }
 
-func (e *RejectedError) Error() string { return e.Reason }
+func (e *RejectedError) Error() string { return e.Reason.Error() }
+func (e *RejectedError) Unwrap() error { return e.Reason }
 
 // AmbiguousError is a failure that may be caused by the target or by one of the messages, such as HTTP status
 // 500. The target must remain usable, so that the feed can find out by writing other messages.
@@ -93,22 +96,26 @@ func (o Outcomes) targetError() error {
 
 // BusyError means that the target has asked not to be contacted for RetryAfter.
 type BusyError struct {
-	Reason     string
+	Reason     error
 	RetryAfter time.Duration
 }
 
-func (e *BusyError) Error() string { return e.Reason }
+func (e *BusyError) Error() string { return e.Reason.Error() }
+func (e *BusyError) Unwrap() error { return e.Reason }
 
 // DryRunResult is returned by the DryRun function of each kind of sink. That takes sample messages along the
 // path of Open and Write as far as that can be undone, and undoes it. The samples are mapped and have an At;
 // if there are none, it checks what it can. Its error is one that Open or Write would return, and with a
 // *RejectedError or Outcomes the result is valid too.
 type DryRunResult struct {
-	// Found describes what was checked. It completes the sentence "Node a ...", without a full stop.
-	Found string
+	// Findings describe what was checked. The first completes the sentence "Node a ...".
+	Findings []error
 	// Written has one text, without secrets, for each row, request or record that was or would be written.
 	Written []string
 }
+
+// Found returns the findings as one text, without a full stop.
+func (r DryRunResult) Found() string { return strings.Join(fault.Texts(r.Findings), "; ") }
 
 // RedeliveryProperties returns the properties with which a rejected message is queued again: its own, after
 // its original position, time, QoS and publisher. No client can forge these, since none can use the retry ID.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/connector/mapping"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
@@ -26,7 +27,7 @@ func fullMatch(pattern, text string) bool {
 
 func (s *Spec) check() error {
 	if !fullMatch(`[A-Za-z0-9][A-Za-z0-9._-]{0,63}`, s.Name) {
-		return fmt.Errorf("invalid name %.80q: use up to 64 letters, digits, dots, dashes and underscores, such as name: history", s.Name)
+		return fault.ConnectorNameInvalid.New(s.Name)
 	}
 	var kinds []func() error
 	if s.MQTT != nil {
@@ -69,17 +70,17 @@ func (s *Spec) checkFilters() error {
 	case s.MQTT == nil && len(s.From) == 0:
 		return errors.New("from is missing: specify which messages to deliver, such as from: [plant/#]")
 	case len(s.Topics()) > maxFilters || len(s.QoS0) > maxFilters:
-		return fmt.Errorf("it has more than %d filters: use wildcards, or a second connector", maxFilters)
+		return fault.ConnectorFilterLimit.New(maxFilters)
 	}
 	for _, filter := range slices.Concat(s.From, s.QoS0) {
 		if err := checkFilter(filter); err != nil {
 			return err
 		}
 		if playback.HasHistoryPrefix(filter) {
-			return fmt.Errorf("filter %.80q is for MQTT clients only: name the original topics, and use since to start a sink in the past", filter)
+			return fault.ConnectorFilterReplay.New(filter)
 		}
 		if !slices.ContainsFunc(s.From, func(from string) bool { return topics.Covers(from, filter) }) {
-			return fmt.Errorf("qos0 contains %.80q, which no filter in from covers: narrow it", filter)
+			return fault.ConnectorQoS0Uncovered.New(filter)
 		}
 	}
 	return nil
@@ -87,10 +88,10 @@ func (s *Spec) checkFilters() error {
 
 func checkFilter(filter string) error {
 	if err := topics.ValidFilter(filter); err != nil {
-		return fmt.Errorf("filter %.80q cannot be used: the %w", filter, err)
+		return fault.ConnectorFilterInvalid.New(filter, err)
 	}
 	if _, _, shared := topics.SplitShared(filter); shared {
-		return fmt.Errorf("filter %.80q is a shared subscription, whose messages would be delivered twice after a failover: split the work by topic instead", filter)
+		return fault.ConnectorFilterShared.New(filter)
 	}
 	return nil
 }
@@ -126,10 +127,10 @@ func (s *Spec) checkBirths() error {
 		for _, need := range []string{filter, prefix + strings.Join(birth, "/")} {
 			covers := func(other string) bool { return topics.Covers(other, need) }
 			if !slices.ContainsFunc(s.From, covers) {
-				return fmt.Errorf("map.sparkplug needs the birth messages to resolve aliases: add %.80q to from", need)
+				return fault.ConnectorNeedsBirths.New(need)
 			}
 			if !slices.ContainsFunc(s.QoS0, covers) {
-				return fmt.Errorf("map.sparkplug requires QoS 0 messages on %.80q to be queued: remove qos0", need)
+				return fault.ConnectorNeedsQoS0.New(need)
 			}
 		}
 	}
@@ -143,7 +144,7 @@ func (s *Spec) checkSince() error {
 	case s.MQTT != nil:
 		return errors.New("since does not apply to a bridge, which would issue old commands again: remove it")
 	case s.Map != nil && s.Map.Sparkplug:
-		return errors.New("since cannot be combined with map.sparkplug, because the birth messages that explain older data are not stored: remove it")
+		return fault.ConnectorSinceSparkplug.New()
 	}
 	_, err := s.SinceMillis(time.Now())
 	return err

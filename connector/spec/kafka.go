@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"slices"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // Kafka configures a sink that produces a Kafka record for each message, or for each of its mapped rows.
@@ -30,9 +32,9 @@ func (k *Kafka) check() error {
 	}
 	switch hasToken := k.TokenFile != "" || k.OAuth != nil; {
 	case len(k.Brokers) == 0 || slices.ContainsFunc(k.Brokers, bad):
-		return errors.New("invalid kafka.brokers: use [HOST:PORT, HOST:PORT]")
+		return fault.KafkaBrokersInvalid.New()
 	case !fullMatch(`[A-Za-z0-9._-]{1,249}`, k.Topic):
-		return fmt.Errorf("invalid kafka.topic %.80q: Kafka allows only letters, digits, dots, dashes and underscores", k.Topic)
+		return fault.KafkaTopicInvalid.New(k.Topic)
 	case !fullMatch(`|plain|scram-sha-256|scram-sha-512|oauthbearer`, k.SASL):
 		return fmt.Errorf("invalid kafka.sasl %.20q: use plain, scram-sha-256, scram-sha-512 or oauthbearer", k.SASL)
 	case hasToken && k.SASL != OAuthBearer:

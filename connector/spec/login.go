@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/mqcluster/mqcluster/internal/dial"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // Login holds a connector's connection settings: its TLS certificates, credentials and proxy.
@@ -65,11 +66,11 @@ func (s *Spec) Login() *Login {
 func (l *Login) check(usesTLS bool, user string) error {
 	switch {
 	case (l.CertFile == "") != (l.KeyFile == ""):
-		return errors.New("cert_file and key_file must be used together: set both")
+		return fault.ConnectorKeyPairIncomplete.New()
 	case !usesTLS && l.CAFile+l.CertFile != "":
-		return errors.New("certificate files are set, but the connection does not use TLS: enable TLS, or remove the file settings")
+		return fault.ConnectorCertificatesUnused.New()
 	case l.PasswordFile != "" && user == "":
-		return errors.New("password_file requires a user")
+		return fault.ConnectorUserMissing.New()
 	}
 	return nil
 }
@@ -130,13 +131,13 @@ func (l *Login) TLS() (*tls.Config, error) {
 	c := &tls.Config{MinVersion: tls.VersionTLS12}
 	if l.CA != "" {
 		if c.RootCAs = x509.NewCertPool(); !c.RootCAs.AppendCertsFromPEM([]byte(l.CA)) {
-			return nil, errors.New("ca_file contains no PEM certificate")
+			return nil, fault.ConnectorCAInvalid.New()
 		}
 	}
 	if l.Cert != "" {
 		pair, err := tls.X509KeyPair([]byte(l.Cert), []byte(l.Secrets.Key))
 		if err != nil {
-			return nil, fmt.Errorf("cert_file and key_file must contain a PEM certificate and its unencrypted PEM key: %w", err)
+			return nil, fault.ConnectorKeyPairInvalid.New(err)
 		}
 		c.Certificates = []tls.Certificate{pair}
 	}
@@ -170,7 +171,7 @@ func (s *Spec) checkToken() error {
 	}
 	switch u, err := url.Parse(l.OAuth.TokenURL); {
 	case err != nil || !fullMatch(`https?`, u.Scheme) || u.Hostname() == "" || u.User != nil:
-		return errors.New("invalid oauth.token_url: use https://HOST/PATH, without credentials")
+		return fault.ConnectorTokenURLInvalid.New()
 	case l.OAuth.ClientID == "" || l.OAuth.ClientSecretFile == "":
 		return errors.New("oauth requires client_id and client_secret_file")
 	case l.OAuth.CAFile != "" && u.Scheme != "https":

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/internal/dial"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
@@ -45,7 +46,7 @@ func (m *MQTT) check() error {
 	_, secure, err := dial.BrokerAddress(m.Address)
 	switch {
 	case err != nil:
-		return fmt.Errorf("mqtt.address %w", err)
+		return fault.BridgeAddressInvalid.New(err)
 	case len(m.Topics) == 0:
 		return errors.New("mqtt.topics is missing: add a line such as - plant/# both 1")
 	case !fullMatch(`|5|3\.1\.1`, m.Version):
@@ -92,7 +93,7 @@ type Rules []Rule
 // UnmarshalText parses a rule. A word in double quotes may be empty or contain spaces.
 func (r *Rule) UnmarshalText(line []byte) error {
 	if err := r.parse(string(line)); err != nil {
-		return fmt.Errorf("topic line %.100q: %w", line, err)
+		return fault.BridgeTopicInvalid.New(string(line), err)
 	}
 	return nil
 }
@@ -113,11 +114,11 @@ func (r *Rule) parse(line string) error {
 	case qos < 0:
 		return errors.New("the QoS (third word) must be 0, 1 or 2")
 	case strings.ContainsAny(r.Local+r.Remote, "+#"):
-		return errors.New("a prefix must not contain wildcards")
+		return fault.BridgePrefixInvalid.New()
 	case strings.Contains(r.Pattern+r.Local+r.Remote, `"`):
 		return errors.New("quotes must enclose whole words")
 	case r.Direction&In != 0 && auth.Reserved(r.Filter(Out)):
-		return errors.New("the prefix of these topics is reserved in this cluster: give them a local prefix, such as office/")
+		return fault.BridgePrefixReserved.New()
 	}
 	return cmp.Or(checkFilter(r.Filter(Out)), checkFilter(r.Filter(In)))
 }
@@ -196,9 +197,9 @@ func (m *MQTT) loopsVia(other *MQTT) bool {
 func (m *MQTT) CheckConflict(name string, other *MQTT) error {
 	switch {
 	case m.loopsVia(other) || other.loopsVia(m):
-		return fmt.Errorf("together with connector %s, this would create a message loop: put both directions in one connector", name)
+		return fault.BridgeLoop.New(name)
 	case m.Address == other.Address && m.ClientID != "" && m.ClientID == other.ClientID:
-		return fmt.Errorf("connector %s uses the same client_id on that broker: choose a different one", name)
+		return fault.BridgeClientIDTaken.New(name)
 	}
 	return nil
 }

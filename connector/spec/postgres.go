@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/mqcluster/mqcluster/connector/mapping"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // Postgres configures a sink that writes a table row for each message, or for each of its mapped rows.
@@ -52,7 +53,7 @@ func Unquote(part string) (name string, quoted bool) {
 func (p *Postgres) check() error {
 	u, err := url.Parse(p.URL)
 	if err != nil || !fullMatch(`postgres(ql)?`, u.Scheme) || u.Hostname() == "" || len(u.Path) < 2 || u.User.Username()+p.User == "" {
-		return errors.New("invalid postgres.url: use postgres://USER@HOST/DATABASE")
+		return fault.PostgresURLInvalid.New()
 	}
 	if _, has := u.User.Password(); has {
 		return errors.New("postgres.url contains a password, which anyone could read: put it in a file and set password_file")
@@ -73,7 +74,7 @@ func (p *Postgres) check() error {
 func (p *Postgres) checkNames() error {
 	bad := func(part string) bool { name, _ := Unquote(part); return isInvalidName(name) }
 	if parts := p.TableParts(); parts == nil || slices.ContainsFunc(parts, bad) {
-		return fmt.Errorf("invalid postgres.table %.80q: use TABLE or SCHEMA.TABLE, each at most 63 bytes long", p.Table)
+		return fault.PostgresTableInvalid.New(p.Table)
 	}
 	source, at := p.KeyColumns()
 	if isInvalidName(source) || isInvalidName(at) || source == at || source == "time" || at == "time" {
@@ -137,15 +138,15 @@ func (p *Postgres) columnsAsMapping(section *mapping.Config) *mapping.Config {
 func (p *Postgres) checkFields(section *mapping.Config) error {
 	fields := section.Columns()
 	if len(p.Columns) > 0 && section != nil && (len(fields) > 0 || section.Each != "") {
-		return errors.New("postgres.columns and map both define the contents of a row: move the columns to map.fields")
+		return fault.PostgresColumnsAndMap.New()
 	}
 	source, at := p.KeyColumns()
 	for _, f := range fields {
 		switch {
 		case f.Name == source || f.Name == at:
-			return fmt.Errorf("field %s has the same name as a column that identifies a row: rename it, or set postgres.source_column and at_column", f.Name)
+			return fault.PostgresFieldReserved.New(f.Name)
 		case isInvalidName(f.Name):
-			return fmt.Errorf("field %.80q cannot be a column: a column name must be 1 to 63 bytes long", f.Name)
+			return fault.PostgresFieldTooLong.New(f.Name)
 		}
 	}
 	return nil

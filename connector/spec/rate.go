@@ -1,10 +1,11 @@
 package spec
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // Rate limits a bridge's outgoing messages or a webhook's requests. It is written as 100/s, 20/m or 75/h. A
@@ -31,7 +32,7 @@ func (r Rate) Limit() (count int, period time.Duration) {
 
 func (r Rate) check() error {
 	if !fullMatch(`|[1-9][0-9]{0,5}(/[smh])?`, string(r)) {
-		return fmt.Errorf("invalid rate %.40q: use 1 to 999999 per second, minute or hour, such as 100/s, 20/m or 75/h", r)
+		return fault.ConnectorRateInvalid.New(r)
 	}
 	return nil
 }

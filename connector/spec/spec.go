@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/mqcluster/mqcluster/connector/mapping"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/internal/units"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -94,12 +95,14 @@ func rewordYAMLError(err error) error {
 		return err
 	}
 	text := e.Errors[0]
+	if line, _, _ := strings.Cut(text, "cannot unmarshal "); strings.HasSuffix(text, " into time.Duration") {
+		return fmt.Errorf("%s%w", line, fault.ConnectorDurationInvalid.New())
+	}
 	for _, r := range [][2]string{
 		{`field (password|token|proxy_password|client_secret) not found.*`, "secrets are not allowed in this file: put the secret in a separate file and set ${1}_file"},
 		{`field rate not found.*`, "only bridges and webhooks have a rate: set it as mqtt.rate or webhook.rate, or remove it"},
 		{`field (.*) not found.*`, "unknown key $1: see mqcluster connector set --help"},
 		{`cannot unmarshal .* into (\[\].*|spec.Rules)`, "expected a list, such as [a, b]"},
-		{`cannot unmarshal .* into time.Duration`, "expected a duration, such as 30s"},
 		{`cannot unmarshal .*`, "the value has the wrong type: see mqcluster connector set --help"},
 	} {
 		text = regexp.MustCompile(r[0]).ReplaceAllString(text, r[1])
@@ -116,16 +119,29 @@ func (s *Spec) DescribeTarget() (kind, where string) {
 	case s.MQTT != nil:
 		return "mqtt", s.MQTT.Address
 	case s.Postgres != nil:
-		if u, err := url.Parse(s.Postgres.URL); err == nil {
-			where = u.Host + u.Path + ", "
-		}
-		return "postgres", where + "table " + s.Postgres.Table
+		server, table, _ := s.TargetParts()
+		return "postgres", strings.TrimPrefix(server+", table "+table, ", ")
 	case s.Kafka != nil:
-		return "kafka", strings.Join(s.Kafka.Brokers, " ") + ", topic " + s.Kafka.Topic
+		server, _, topic := s.TargetParts()
+		return "kafka", server + ", topic " + topic
 	case s.Webhook != nil:
 		return "webhook", s.Webhook.URL
 	}
 	return "unknown", ""
+}
+
+// TargetParts returns the server of a sink for PostgreSQL or Kafka, with its table or topic.
+func (s *Spec) TargetParts() (server, table, topic string) {
+	switch {
+	case s.Kafka != nil:
+		return strings.Join(s.Kafka.Brokers, " "), "", s.Kafka.Topic
+	case s.Postgres == nil:
+		return "", "", ""
+	}
+	if u, err := url.Parse(s.Postgres.URL); err == nil {
+		server = u.Host + u.Path
+	}
+	return server, s.Postgres.Table, ""
 }
 
 // Topics returns the filters of a sink or the topic rules of a bridge, as written in a connector file.
@@ -158,7 +174,7 @@ func (s *Spec) SinceMillis(now time.Time) (int64, error) {
 	}
 	t, err := moment.Parse(s.Since, now)
 	if err != nil {
-		return 0, fmt.Errorf("invalid since: %w, or earliest", err)
+		return 0, fault.ConnectorSinceInvalid.New(err)
 	}
 	return max(t.UnixMilli(), 0), nil
 }
@@ -175,11 +191,11 @@ func (q *Queue) Limits() (messages, bytes uint64, err error) {
 		return 0, 0, nil
 	}
 	if messages, err = strconv.ParseUint(q.MaxMessages, 10, 63); q.MaxMessages != "" && (err != nil || messages < 2) {
-		return 0, 0, fmt.Errorf("invalid queue.max_messages %.40q: use a whole number of at least 2, such as 1000000", q.MaxMessages)
+		return 0, 0, fault.ConnectorMaxMessagesInvalid.New(q.MaxMessages)
 	}
 	size, err := units.ParseSize(q.MaxBytes)
 	if q.MaxBytes != "" && (err != nil || size < units.KiB) {
-		return 0, 0, fmt.Errorf("invalid queue.max_bytes %.40q: use a size of at least 1KiB, such as 500MiB or 2GiB", q.MaxBytes)
+		return 0, 0, fault.ConnectorMaxBytesInvalid.New(q.MaxBytes)
 	}
 	return messages, uint64(size), nil
 }

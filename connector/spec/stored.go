@@ -1,9 +1,10 @@
 package spec
 
 import (
-	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // StoredPlaceholder is the placeholder for a secret in an exported connector. Applying it keeps the existing secret.
@@ -90,12 +91,12 @@ func (s *Spec) Redact() {
 func (s *Spec) KeepStoredSecrets(old *Spec, usesStored bool) error {
 	if w := s.Webhook; w != nil && w.Secrets.Path == storedPath {
 		if old == nil || old.Webhook == nil {
-			return fmt.Errorf("the path of webhook.url is %s, but this cluster has none stored: give the whole URL in url_file or url_env", StoredPlaceholder)
+			return fault.WebhookPathNotStored.New(StoredPlaceholder)
 		}
 		w.Secrets.Path, usesStored = old.Webhook.Secrets.Path, true
 	}
 	if usesStored && s.secretRecipients() != old.secretRecipients() {
-		return errors.New("its address changes, and stored secrets are never sent to a new address: replace each " + StoredPlaceholder + " with a reference to the secret")
+		return fault.ConnectorAddressChanged.New(StoredPlaceholder)
 	}
 	return nil
 }

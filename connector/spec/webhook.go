@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/httpreply"
 )
 
@@ -79,17 +80,17 @@ func (s *Spec) checkWebhook() error {
 	u, err := url.Parse(w.URL)
 	switch {
 	case err != nil || !fullMatch(`https?`, u.Scheme) || u.Hostname() == "":
-		return errors.New("invalid webhook.url: use https://HOST/PATH")
+		return fault.WebhookURLInvalid.New()
 	case u.User != nil:
-		return errors.New("webhook.url contains credentials: use user and password_file")
+		return fault.WebhookURLHasLogin.New()
 	case w.Timeout < 0 || w.Timeout > Duration(time.Minute):
-		return fmt.Errorf("invalid webhook.timeout %v: use at most 1m", w.Timeout)
+		return fault.WebhookTimeoutInvalid.New(w.Timeout)
 	case !fullMatch(`|POST|PUT|PATCH`, w.Method):
 		return fmt.Errorf("invalid webhook.method %.20q: use POST, PUT or PATCH", w.Method)
 	case w.Batch < 0 || w.Batch > maxBatch:
-		return fmt.Errorf("invalid webhook.batch %d: use 1 to %d messages", w.Batch, maxBatch)
+		return fault.WebhookBatchInvalid.New(w.Batch, maxBatch)
 	case w.Parallel < 0 || w.Parallel > maxParallel:
-		return fmt.Errorf("invalid webhook.parallel %d: use 1 to %d requests", w.Parallel, maxParallel)
+		return fault.WebhookParallelInvalid.New(w.Parallel, maxParallel)
 	case slices.ContainsFunc(w.Reject, func(status int) bool { return status < 400 || status > 599 }):
 		return errors.New("webhook.reject must list HTTP status codes from 400 to 599, such as [409]")
 	case w.UserProperties && w.Batch > 1:
@@ -125,13 +126,13 @@ func (w *Webhook) checkHeaders() error {
 		value, inline := w.Headers[given]
 		switch {
 		case !httpguts.ValidHeaderFieldName(name):
-			return errors.New("a webhook header has an invalid name: use NAME: VALUE, with only letters, digits and dashes in the name")
+			return fault.WebhookHeaderNameInvalid.New()
 		case seen[name]:
 			return fmt.Errorf("the webhook sets the header %s twice: remove one", name)
 		case fullMatch(reservedHeaders, name):
-			return fmt.Errorf("the header %s is set by the connector: remove it", name)
+			return fault.WebhookHeaderReserved.New(name)
 		case name == "Authorization" && (w.User != "" || w.TokenFile != "" || w.OAuth != nil):
-			return fmt.Errorf("user, token_file and oauth already set the header %s: use only one authentication method", name)
+			return fault.WebhookHeaderOfLogin.New(name)
 		case !inline && name == contentType:
 			return fmt.Errorf("%s is not a secret: move it to webhook.headers", name)
 		case !inline && w.HeaderFiles[given] == "":
@@ -150,10 +151,10 @@ func (w *Webhook) checkHeaders() error {
 
 func checkHeader(name, value string) error {
 	if strings.TrimSpace(value) == "" || len(value) > maxHeaderLen || !httpguts.ValidHeaderFieldValue(value) {
-		return fmt.Errorf("invalid value for the header %s: use a single line of 1 to %d bytes without control characters", name, maxHeaderLen)
+		return fault.WebhookHeaderValueInvalid.New(name, maxHeaderLen)
 	}
 	if kind, _, err := mime.ParseMediaType(value); name == contentType && (err != nil || !strings.Contains(kind, "/")) {
-		return fmt.Errorf("invalid %s %.80q: use a media type, such as application/json", name, value)
+		return fault.WebhookMediaTypeInvalid.New(name, value)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/body"
 	"github.com/mqcluster/mqcluster/connector/mapping"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // The formats of a webhook's body. FormatTemplate is implied by the key body.
@@ -66,7 +67,7 @@ func (s *Spec) checkWebhookBody() error {
 	case format != FormatInflux && (w.Influx.Measurement != "" || len(w.Influx.Tags) > 0):
 		return errors.New("webhook.influx requires format: influx")
 	case format == FormatPayload && (w.Batch > 1 || len(s.FieldNames()) > 0):
-		return errors.New("format payload sends a single payload unchanged: use json or ndjson with a batch or with map.fields")
+		return fault.WebhookFormatUnfit.New()
 	case format == FormatInflux:
 		return s.checkInflux()
 	case format == FormatTemplate:
@@ -84,20 +85,20 @@ func (s *Spec) checkInflux() error {
 	}
 	for i, tag := range in.Tags {
 		if !slices.Contains(fields, tag) || tag == mapping.TimeField || slices.Contains(in.Tags[:i], tag) {
-			return fmt.Errorf("invalid entry %.80q in webhook.influx.tags: each tag must be listed once and must be a field in map.fields other than time", tag)
+			return fault.InfluxTagInvalid.New(tag)
 		}
 	}
 	if !slices.ContainsFunc(fields, func(name string) bool { return name != mapping.TimeField && !slices.Contains(tags, name) }) {
-		return errors.New("format influx requires a field that is neither a tag nor the time: add one to map.fields, such as value: payload float")
+		return fault.InfluxFieldMissing.New()
 	}
 	// InfluxDB versions differ in how they read a backslash, and a line that begins with # is a comment.
 	for _, name := range append(fields, in.Measurement) {
 		if strings.ContainsAny(name, `\"`) || strings.ContainsFunc(name, unicode.IsControl) || strings.HasPrefix(name, "#") {
-			return fmt.Errorf("the name %.80q is not valid in line protocol: remove backslashes, quotes, control characters and any leading #", name)
+			return fault.InfluxNameInvalid.New(name)
 		}
 	}
 	if u, err := url.Parse(s.Webhook.URL); err == nil && !fullMatch(`|n|ns|nanosecond`, u.Query().Get("precision")) {
-		return errors.New("format influx writes times in nanoseconds: remove precision from webhook.url")
+		return fault.InfluxPrecisionSet.New()
 	}
 	return nil
 }
@@ -140,7 +141,7 @@ func (s *Spec) WebhookTemplate() (*body.Template, error) {
 		err = errors.New(".Messages requires a batch size greater than 1")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("webhook.body: %w", err)
+		return nil, fault.WebhookBodyInvalid.New(err)
 	}
 	return t, nil
 }

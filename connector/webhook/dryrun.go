@@ -15,6 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/internal/dial"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/httpreply"
 )
 
@@ -36,12 +37,12 @@ func DryRun(ctx context.Context, s *spec.Spec, source int64, samples []sink.Mess
 	h.client.Transport, h.sendPeriod = r, 1<<62 // Only ctx limits a dry run.
 	err = h.Write(ctx, samples)
 
-	t := sink.DryRunResult{Found: "connected to the server without sending a request", Written: r.requests}
+	t := sink.DryRunResult{Findings: []error{fault.FoundServer.New()}, Written: r.requests}
 	if h.onlyProxy {
-		t.Found = "connected to the proxy without sending a request"
+		t.Findings[0] = fault.FoundProxy.New()
 	}
 	if send && len(r.requests) > 0 {
-		t.Found = fmt.Sprintf("sent %d request(s), and the server returned %s", len(r.requests), strings.Join(r.statuses, ", "))
+		t.Findings[0] = fault.FoundResponse.New(len(r.requests), strings.Join(r.statuses, ", "))
 	}
 	if each, is := errors.AsType[sink.Outcomes](err); is {
 		for _, outcome := range each {

@@ -100,7 +100,7 @@ func (p *influxEncoder) appendLines(b []byte, m *sink.Message) ([]byte, error) {
 	for _, row := range m.Rows {
 		for i := range row {
 			if problem := row[i].Problem(); problem != nil {
-				return nil, &sink.RejectedError{Reason: "no field has a value for InfluxDB: " + problem.Error(), Final: p.sparkplug}
+				return nil, &sink.RejectedError{Reason: fmt.Errorf("no field has a value for InfluxDB: %w", problem), Final: p.sparkplug}
 			}
 		}
 	}

@@ -25,12 +25,12 @@ func (h *Hook) checkResponse(req *http.Request, resp *http.Response) error {
 	rejected := failure.Kind == httpreply.BadStatus && h.isRejection(code, mediaType)
 	// Quote the body only where it helps: InfluxDB explains its errors, but a generic error page does not.
 	if failure.Body != "" && failure.Kind != httpreply.WebPage && (rejected || inBody || h.encoder.format == spec.FormatInflux) {
-		reason += fmt.Sprintf(": %.200s", h.redact(req, failure.Body))
+		reason = fmt.Errorf("%w: %.200s", reason, h.redact(req, failure.Body))
 	}
 	if rejected {
 		return &sink.RejectedError{Reason: reason}
 	}
-	busy := &sink.BusyError{Reason: reason + remedyFor(failure.Kind, code, mediaType), RetryAfter: dial.RetryAfter(resp)}
+	busy := &sink.BusyError{Reason: fmt.Errorf("%w%s", reason, remedyFor(failure.Kind, code, mediaType)), RetryAfter: dial.RetryAfter(resp)}
 	if (code == http.StatusInternalServerError || code == http.StatusConflict || inBody) && busy.RetryAfter <= 0 {
 		return &sink.AmbiguousError{Err: busy} // A single message may be the cause.
 	}

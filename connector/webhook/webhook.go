@@ -24,6 +24,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/internal/dial"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/httpreply"
 	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
@@ -130,7 +131,7 @@ func (h *Hook) send(ctx context.Context, messages []*sink.Message) error {
 	}
 	resp, err := h.client.Do(req)
 	if e, is := errors.AsType[*url.Error](err); is && e.Timeout() {
-		return fmt.Errorf("the server did not respond within %v", h.client.Timeout)
+		return fault.ServerTimeout.New(h.client.Timeout)
 	} else if is {
 		return e.Err // Omit the URL, which is secret.
 	} else if err != nil {
@@ -146,7 +147,7 @@ func (h *Hook) newRequest(ctx context.Context, messages []*sink.Message) (*http.
 	if unfit, is := errors.AsType[*sink.RejectedError](err); is {
 		return nil, unfit
 	} else if err != nil {
-		return nil, &sink.RejectedError{Reason: err.Error()}
+		return nil, &sink.RejectedError{Reason: err}
 	}
 	req, err := http.NewRequestWithContext(ctx, cmp.Or(h.spec.Method, http.MethodPost), h.spec.URL+h.spec.Secrets.Path, bytes.NewReader(content))
 	if err != nil {

@@ -155,7 +155,7 @@ func TestStatuses(t *testing.T) {
 			n++
 			if err := write(t, s, fate, "a", code); fate == "f" {
 				each, _ := errors.AsType[sink.Outcomes](err)
-				if busy, is := errors.AsType[*sink.BusyError](each[0]); !is || busy.RetryAfter != 7*time.Second || !strings.Contains(busy.Reason, code) {
+				if busy, is := errors.AsType[*sink.BusyError](each[0]); !is || busy.RetryAfter != 7*time.Second || !strings.Contains(busy.Error(), code) {
 					t.Errorf("%s: %+v", code, each[0])
 				}
 			}
@@ -263,7 +263,7 @@ func TestTry(t *testing.T) {
 	s := sinktest.Spec(t, sinktest.Files{"k": "hush"},
 		"webhook: {url: '%s/hush', token_file: k, headers: {X-A: hush}, header_files: {X-B: k}, batch: 2, body: '[{{range .Messages}}{{.JSON}}{{end}}]'}", srv.URL)
 	trial, err := DryRun(t.Context(), s, source, sinktest.Messages(t, s, "a", "200"), false)
-	want := sink.DryRunResult{Found: "connected to the server without sending a request", Written: []string{"POST " + srv.URL + `/[hidden]
+	want := []string{"POST " + srv.URL + `/[hidden]
 Authorization: [hidden]
 Content-Type: application/json
 Idempotency-Key: "7-1"
@@ -271,8 +271,8 @@ User-Agent: mqcluster
 X-A: [hidden]
 X-B: [hidden]
 
-[200]`}}
-	if diff := cmp.Diff(want, trial); diff != "" || err != nil || len(srv.requests()) > 0 {
+[200]`}
+	if diff := cmp.Diff(want, trial.Written); diff != "" || trial.Found() != "connected to the server without sending a request" || err != nil || len(srv.requests()) > 0 {
 		t.Error(diff, err, srv.requests())
 	}
 	if _, err := DryRun(t.Context(), s, source, sinktest.Messages(t, s, "a", "no JSON"), false); sinktest.OutcomeLetters(err, 1) != "r" {
@@ -280,7 +280,7 @@ X-B: [hidden]
 	}
 	for code, fate := range map[string]string{"200": "d", "422": "r", "401": "f"} {
 		trial, err := DryRun(t.Context(), s, source, sinktest.Messages(t, s, "a", code), true)
-		if sinktest.OutcomeLetters(err, 1) != fate || !strings.HasSuffix(trial.Found, "returned "+code) {
+		if sinktest.OutcomeLetters(err, 1) != fate || !strings.HasSuffix(trial.Found(), "returned "+code) {
 			t.Errorf("%s: %+v, %v", code, trial, err)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"filippo.io/age"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // maxScryptWorkFactor limits the cost that a file may demand for trying a passphrase: 2^20 rounds in 1 GiB.
@@ -17,7 +19,7 @@ const maxScryptWorkFactor = 20
 func ParseRecipient(text string) (age.Recipient, error) {
 	all, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(text) + "\n"))
 	if err != nil || len(all) != 1 {
-		return nil, errors.New("is not a valid age recipient: use one that begins with age1, as printed by mqcluster backup keygen or age-keygen")
+		return nil, fault.RecipientInvalid.New()
 	}
 	return all[0], nil
 }

@@ -512,10 +512,12 @@ func (x *AlarmRevision) GetRevision() uint32 {
 
 // AlarmOptions is the one record that says which alarms are silenced, and where the others are sent (feature level 20).
 type AlarmOptions struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Silences      []*Silence             `protobuf:"bytes,1,rep,name=silences,proto3" json:"silences,omitempty"`                           // by ascending ID
-	LastSilence   uint64                 `protobuf:"varint,2,opt,name=last_silence,json=lastSilence,proto3" json:"last_silence,omitempty"` // the last ID that was assigned
-	Webhook       *AlarmWebhook          `protobuf:"bytes,3,opt,name=webhook,proto3" json:"webhook,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Silences    []*Silence             `protobuf:"bytes,1,rep,name=silences,proto3" json:"silences,omitempty"`                           // by ascending ID
+	LastSilence uint64                 `protobuf:"varint,2,opt,name=last_silence,json=lastSilence,proto3" json:"last_silence,omitempty"` // the last ID that was assigned
+	Webhook     *AlarmWebhook          `protobuf:"bytes,3,opt,name=webhook,proto3" json:"webhook,omitempty"`
+	// From level 21: roughly how many clients are connected while none is cut off. It outlasts a restart of all nodes.
+	UsualClients  uint32 `protobuf:"varint,4,opt,name=usual_clients,json=usualClients,proto3" json:"usual_clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -571,19 +573,29 @@ func (x *AlarmOptions) GetWebhook() *AlarmWebhook {
 	return nil
 }
 
+func (x *AlarmOptions) GetUsualClients() uint32 {
+	if x != nil {
+		return x.UsualClients
+	}
+	return 0
+}
+
 // Silence suppresses the alarms that match all of kind, node and about that are set, or else leaves one device out of
 // all alarms. Times are wall time in ms.
 type Silence struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
-	About         string                 `protobuf:"bytes,4,opt,name=about,proto3" json:"about,omitempty"`
-	Device        string                 `protobuf:"bytes,5,opt,name=device,proto3" json:"device,omitempty"`
-	Since         int64                  `protobuf:"varint,6,opt,name=since,proto3" json:"since,omitempty"`
-	Until         int64                  `protobuf:"varint,7,opt,name=until,proto3" json:"until,omitempty"` // 0: until it is removed
-	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`
-	Note          string                 `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Kind   string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Node   string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	About  string                 `protobuf:"bytes,4,opt,name=about,proto3" json:"about,omitempty"`
+	Device string                 `protobuf:"bytes,5,opt,name=device,proto3" json:"device,omitempty"`
+	Since  int64                  `protobuf:"varint,6,opt,name=since,proto3" json:"since,omitempty"`
+	Until  int64                  `protobuf:"varint,7,opt,name=until,proto3" json:"until,omitempty"` // 0: until it is removed
+	By     string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`
+	Note   string                 `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	// From level 21: the alarm from which the silence was made, as it was then. Only its level, count, devices and topics
+	// are set. The leader removes the silence when that alarm gets worse.
+	Alarm         *Alarm `protobuf:"bytes,10,opt,name=alarm,proto3" json:"alarm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -681,6 +693,13 @@ func (x *Silence) GetNote() string {
 	return ""
 }
 
+func (x *Silence) GetAlarm() *Alarm {
+	if x != nil {
+		return x.Alarm
+	}
+	return nil
+}
+
 // AlarmWebhook is the webhook that all nodes call.
 type AlarmWebhook struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -767,7 +786,8 @@ type AlarmOptionsEdit struct {
 	PutWebhook    *AlarmWebhook `protobuf:"bytes,3,opt,name=put_webhook,json=putWebhook,proto3" json:"put_webhook,omitempty"`
 	RemoveWebhook bool          `protobuf:"varint,4,opt,name=remove_webhook,json=removeWebhook,proto3" json:"remove_webhook,omitempty"`
 	// If set, put_webhook supplies only sealed, and is ignored unless the stored webhook has these bytes.
-	Reseals       []byte `protobuf:"bytes,5,opt,name=reseals,proto3" json:"reseals,omitempty"`
+	Reseals       []byte  `protobuf:"bytes,5,opt,name=reseals,proto3" json:"reseals,omitempty"`
+	UsualClients  *uint32 `protobuf:"varint,6,opt,name=usual_clients,json=usualClients,proto3,oneof" json:"usual_clients,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -837,6 +857,13 @@ func (x *AlarmOptionsEdit) GetReseals() []byte {
 	return nil
 }
 
+func (x *AlarmOptionsEdit) GetUsualClients() uint32 {
+	if x != nil && x.UsualClients != nil {
+		return *x.UsualClients
+	}
+	return 0
+}
+
 var File_fsm_logpb_alarm_proto protoreflect.FileDescriptor
 
 const file_fsm_logpb_alarm_proto_rawDesc = "" +
@@ -881,11 +908,12 @@ const file_fsm_logpb_alarm_proto_rawDesc = "" +
 	"\trevisions\x18\x01 \x03(\v2\x1f.mqcluster.log.v1.AlarmRevisionR\trevisions\";\n" +
 	"\rAlarmRevision\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\rR\brevision\"\xa2\x01\n" +
+	"\brevision\x18\x02 \x01(\rR\brevision\"\xc7\x01\n" +
 	"\fAlarmOptions\x125\n" +
 	"\bsilences\x18\x01 \x03(\v2\x19.mqcluster.log.v1.SilenceR\bsilences\x12!\n" +
 	"\flast_silence\x18\x02 \x01(\x04R\vlastSilence\x128\n" +
-	"\awebhook\x18\x03 \x01(\v2\x1e.mqcluster.log.v1.AlarmWebhookR\awebhook\"\xbf\x01\n" +
+	"\awebhook\x18\x03 \x01(\v2\x1e.mqcluster.log.v1.AlarmWebhookR\awebhook\x12#\n" +
+	"\rusual_clients\x18\x04 \x01(\rR\fusualClients\"\xee\x01\n" +
 	"\aSilence\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -895,13 +923,15 @@ const file_fsm_logpb_alarm_proto_rawDesc = "" +
 	"\x05since\x18\x06 \x01(\x03R\x05since\x12\x14\n" +
 	"\x05until\x18\a \x01(\x03R\x05until\x12\x0e\n" +
 	"\x02by\x18\b \x01(\tR\x02by\x12\x12\n" +
-	"\x04note\x18\t \x01(\tR\x04note\"\x8b\x01\n" +
+	"\x04note\x18\t \x01(\tR\x04note\x12-\n" +
+	"\x05alarm\x18\n" +
+	" \x01(\v2\x17.mqcluster.log.v1.AlarmR\x05alarm\"\x8b\x01\n" +
 	"\fAlarmWebhook\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\tR\x06format\x12\x1a\n" +
 	"\blanguage\x18\x02 \x01(\tR\blanguage\x12\x1b\n" +
 	"\tmin_level\x18\x03 \x01(\tR\bminLevel\x12\x12\n" +
 	"\x04host\x18\x04 \x01(\tR\x04host\x12\x16\n" +
-	"\x06sealed\x18\x05 \x01(\fR\x06sealed\"\xf7\x01\n" +
+	"\x06sealed\x18\x05 \x01(\fR\x06sealed\"\xb3\x02\n" +
 	"\x10AlarmOptionsEdit\x12:\n" +
 	"\vput_silence\x18\x01 \x01(\v2\x19.mqcluster.log.v1.SilenceR\n" +
 	"putSilence\x12%\n" +
@@ -909,7 +939,9 @@ const file_fsm_logpb_alarm_proto_rawDesc = "" +
 	"\vput_webhook\x18\x03 \x01(\v2\x1e.mqcluster.log.v1.AlarmWebhookR\n" +
 	"putWebhook\x12%\n" +
 	"\x0eremove_webhook\x18\x04 \x01(\bR\rremoveWebhook\x12\x18\n" +
-	"\areseals\x18\x05 \x01(\fR\aresealsB*Z(github.com/mqcluster/mqcluster/fsm/logpbb\x06proto3"
+	"\areseals\x18\x05 \x01(\fR\areseals\x12(\n" +
+	"\rusual_clients\x18\x06 \x01(\rH\x00R\fusualClients\x88\x01\x01B\x10\n" +
+	"\x0e_usual_clientsB*Z(github.com/mqcluster/mqcluster/fsm/logpbb\x06proto3"
 
 var (
 	file_fsm_logpb_alarm_proto_rawDescOnce sync.Once
@@ -942,13 +974,14 @@ var file_fsm_logpb_alarm_proto_depIdxs = []int32{
 	5, // 2: mqcluster.log.v1.AlarmNotified.revisions:type_name -> mqcluster.log.v1.AlarmRevision
 	7, // 3: mqcluster.log.v1.AlarmOptions.silences:type_name -> mqcluster.log.v1.Silence
 	8, // 4: mqcluster.log.v1.AlarmOptions.webhook:type_name -> mqcluster.log.v1.AlarmWebhook
-	7, // 5: mqcluster.log.v1.AlarmOptionsEdit.put_silence:type_name -> mqcluster.log.v1.Silence
-	8, // 6: mqcluster.log.v1.AlarmOptionsEdit.put_webhook:type_name -> mqcluster.log.v1.AlarmWebhook
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	0, // 5: mqcluster.log.v1.Silence.alarm:type_name -> mqcluster.log.v1.Alarm
+	7, // 6: mqcluster.log.v1.AlarmOptionsEdit.put_silence:type_name -> mqcluster.log.v1.Silence
+	8, // 7: mqcluster.log.v1.AlarmOptionsEdit.put_webhook:type_name -> mqcluster.log.v1.AlarmWebhook
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_alarm_proto_init() }
@@ -956,6 +989,7 @@ func file_fsm_logpb_alarm_proto_init() {
 	if File_fsm_logpb_alarm_proto != nil {
 		return
 	}
+	file_fsm_logpb_alarm_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -138,7 +138,8 @@ type Device struct {
 	TokenRoles []string `protobuf:"bytes,14,rep,name=token_roles,json=tokenRoles,proto3" json:"token_roles,omitempty"` // Claim.token_roles
 	Kept       bool     `protobuf:"varint,15,opt,name=kept,proto3" json:"kept,omitempty"`                              // by DeviceKeep
 	// The topic filters of clean sessions whose connections were left out of the receipts, because nothing was due to them.
-	IdleFilters   []string `protobuf:"bytes,16,rep,name=idle_filters,json=idleFilters,proto3" json:"idle_filters,omitempty"`
+	IdleFilters   []string       `protobuf:"bytes,16,rep,name=idle_filters,json=idleFilters,proto3" json:"idle_filters,omitempty"`
+	Cert          *PresentedCert `protobuf:"bytes,17,opt,name=cert,proto3" json:"cert,omitempty"` // Claim.cert
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -285,6 +286,74 @@ func (x *Device) GetIdleFilters() []string {
 	return nil
 }
 
+func (x *Device) GetCert() *PresentedCert {
+	if x != nil {
+		return x.Cert
+	}
+	return nil
+}
+
+// PresentedCert is the certificate with which a client has connected, whichever CA issued it.
+type PresentedCert struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Serial        string                 `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	NotBefore     int64                  `protobuf:"varint,2,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // wall time, s
+	NotAfter      int64                  `protobuf:"varint,3,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PresentedCert) Reset() {
+	*x = PresentedCert{}
+	mi := &file_fsm_logpb_device_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PresentedCert) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PresentedCert) ProtoMessage() {}
+
+func (x *PresentedCert) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_device_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PresentedCert.ProtoReflect.Descriptor instead.
+func (*PresentedCert) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PresentedCert) GetSerial() string {
+	if x != nil {
+		return x.Serial
+	}
+	return ""
+}
+
+func (x *PresentedCert) GetNotBefore() int64 {
+	if x != nil {
+		return x.NotBefore
+	}
+	return 0
+}
+
+func (x *PresentedCert) GetNotAfter() int64 {
+	if x != nil {
+		return x.NotAfter
+	}
+	return 0
+}
+
 // DeviceEvent is the body of a record in the device timeline. The record's topic
 // is the client ID.
 type DeviceEvent struct {
@@ -323,7 +392,7 @@ type DeviceEvent struct {
 
 func (x *DeviceEvent) Reset() {
 	*x = DeviceEvent{}
-	mi := &file_fsm_logpb_device_proto_msgTypes[3]
+	mi := &file_fsm_logpb_device_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -335,7 +404,7 @@ func (x *DeviceEvent) String() string {
 func (*DeviceEvent) ProtoMessage() {}
 
 func (x *DeviceEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_device_proto_msgTypes[3]
+	mi := &file_fsm_logpb_device_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -348,7 +417,7 @@ func (x *DeviceEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceEvent.ProtoReflect.Descriptor instead.
 func (*DeviceEvent) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{3}
+	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DeviceEvent) GetKind() uint32 {
@@ -504,7 +573,7 @@ type DeviceSubscription struct {
 
 func (x *DeviceSubscription) Reset() {
 	*x = DeviceSubscription{}
-	mi := &file_fsm_logpb_device_proto_msgTypes[4]
+	mi := &file_fsm_logpb_device_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +585,7 @@ func (x *DeviceSubscription) String() string {
 func (*DeviceSubscription) ProtoMessage() {}
 
 func (x *DeviceSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_device_proto_msgTypes[4]
+	mi := &file_fsm_logpb_device_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +598,7 @@ func (x *DeviceSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceSubscription.ProtoReflect.Descriptor instead.
 func (*DeviceSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{4}
+	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeviceSubscription) GetFilter() string {
@@ -576,7 +645,7 @@ const file_fsm_logpb_device_proto_rawDesc = "" +
 	"\x06client\x18\x01 \x01(\tR\x06client\"&\n" +
 	"\n" +
 	"DeviceKeep\x12\x18\n" +
-	"\aclients\x18\x01 \x03(\tR\aclients\"\xe3\x03\n" +
+	"\aclients\x18\x01 \x03(\tR\aclients\"\x98\x04\n" +
 	"\x06Device\x12\x1d\n" +
 	"\n" +
 	"first_seen\x18\x01 \x01(\x03R\tfirstSeen\x12!\n" +
@@ -600,7 +669,13 @@ const file_fsm_logpb_device_proto_rawDesc = "" +
 	"\vtoken_roles\x18\x0e \x03(\tR\n" +
 	"tokenRoles\x12\x12\n" +
 	"\x04kept\x18\x0f \x01(\bR\x04kept\x12!\n" +
-	"\fidle_filters\x18\x10 \x03(\tR\vidleFilters\"\x92\x04\n" +
+	"\fidle_filters\x18\x10 \x03(\tR\vidleFilters\x123\n" +
+	"\x04cert\x18\x11 \x01(\v2\x1f.mqcluster.log.v1.PresentedCertR\x04cert\"c\n" +
+	"\rPresentedCert\x12\x16\n" +
+	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x1d\n" +
+	"\n" +
+	"not_before\x18\x02 \x01(\x03R\tnotBefore\x12\x1b\n" +
+	"\tnot_after\x18\x03 \x01(\x03R\bnotAfter\"\x92\x04\n" +
 	"\vDeviceEvent\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x18\n" +
@@ -643,21 +718,23 @@ func file_fsm_logpb_device_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_device_proto_rawDescData
 }
 
-var file_fsm_logpb_device_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_fsm_logpb_device_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_fsm_logpb_device_proto_goTypes = []any{
 	(*DeviceForget)(nil),       // 0: mqcluster.log.v1.DeviceForget
 	(*DeviceKeep)(nil),         // 1: mqcluster.log.v1.DeviceKeep
 	(*Device)(nil),             // 2: mqcluster.log.v1.Device
-	(*DeviceEvent)(nil),        // 3: mqcluster.log.v1.DeviceEvent
-	(*DeviceSubscription)(nil), // 4: mqcluster.log.v1.DeviceSubscription
+	(*PresentedCert)(nil),      // 3: mqcluster.log.v1.PresentedCert
+	(*DeviceEvent)(nil),        // 4: mqcluster.log.v1.DeviceEvent
+	(*DeviceSubscription)(nil), // 5: mqcluster.log.v1.DeviceSubscription
 }
 var file_fsm_logpb_device_proto_depIdxs = []int32{
-	4, // 0: mqcluster.log.v1.DeviceEvent.subscriptions:type_name -> mqcluster.log.v1.DeviceSubscription
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 0: mqcluster.log.v1.Device.cert:type_name -> mqcluster.log.v1.PresentedCert
+	5, // 1: mqcluster.log.v1.DeviceEvent.subscriptions:type_name -> mqcluster.log.v1.DeviceSubscription
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_device_proto_init() }
@@ -671,7 +748,7 @@ func file_fsm_logpb_device_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_device_proto_rawDesc), len(file_fsm_logpb_device_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1915,7 +1915,8 @@ type Claim struct {
 	// How many unacknowledged messages the connection takes, or 0 if that is unknown. It is stored from level 20.
 	Window uint32 `protobuf:"varint,11,opt,name=window,proto3" json:"window,omitempty"`
 	// The roles that the client's JWT gives it. They are stored from level 20.
-	TokenRoles    []string `protobuf:"bytes,12,rep,name=token_roles,json=tokenRoles,proto3" json:"token_roles,omitempty"`
+	TokenRoles    []string       `protobuf:"bytes,12,rep,name=token_roles,json=tokenRoles,proto3" json:"token_roles,omitempty"`
+	Cert          *PresentedCert `protobuf:"bytes,13,opt,name=cert,proto3" json:"cert,omitempty"` // stored in the device record from level 21
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2030,6 +2031,13 @@ func (x *Claim) GetWindow() uint32 {
 func (x *Claim) GetTokenRoles() []string {
 	if x != nil {
 		return x.TokenRoles
+	}
+	return nil
+}
+
+func (x *Claim) GetCert() *PresentedCert {
+	if x != nil {
+		return x.Cert
 	}
 	return nil
 }
@@ -3032,7 +3040,8 @@ type UserPut struct {
 	// The hash was given in a file of mqcluster apply: see User.declared_hash.
 	Declared bool `protobuf:"varint,14,opt,name=declared,proto3" json:"declared,omitempty"`
 	// The person has chosen this password: see User.own_password.
-	Own           bool `protobuf:"varint,15,opt,name=own,proto3" json:"own,omitempty"`
+	Own           bool    `protobuf:"varint,15,opt,name=own,proto3" json:"own,omitempty"`
+	Description   *string `protobuf:"bytes,16,opt,name=description,proto3,oneof" json:"description,omitempty"` // from level 21
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3170,6 +3179,13 @@ func (x *UserPut) GetOwn() bool {
 		return x.Own
 	}
 	return false
+}
+
+func (x *UserPut) GetDescription() string {
+	if x != nil && x.Description != nil {
+		return *x.Description
+	}
+	return ""
 }
 
 // Quota limits what a user's clients may use. 0 means that the user has no limit of its own.
@@ -7568,6 +7584,7 @@ type User struct {
 	OwnPassword bool `protobuf:"varint,16,opt,name=own_password,json=ownPassword,proto3" json:"own_password,omitempty"`
 	// For a person: the hash of the last password that a declarative file may have given, once it has been replaced.
 	FileHash      string `protobuf:"bytes,17,opt,name=file_hash,json=fileHash,proto3" json:"file_hash,omitempty"`
+	Description   string `protobuf:"bytes,18,opt,name=description,proto3" json:"description,omitempty"`
 	Tenant        string `protobuf:"bytes,30,opt,name=tenant,proto3" json:"tenant,omitempty"` // empty for the park
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7718,6 +7735,13 @@ func (x *User) GetOwnPassword() bool {
 func (x *User) GetFileHash() string {
 	if x != nil {
 		return x.FileHash
+	}
+	return ""
+}
+
+func (x *User) GetDescription() string {
+	if x != nil {
+		return x.Description
 	}
 	return ""
 }
@@ -9097,7 +9121,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x02ou\x18\x03 \x01(\tR\x02ou\x12\x10\n" +
 	"\x03dns\x18\x04 \x01(\tR\x03dns\x12\x14\n" +
 	"\x05roles\x18\x05 \x03(\tR\x05roles\x12,\n" +
-	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xfe\x02\n" +
+	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xb3\x03\n" +
 	"\x05Claim\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1f\n" +
@@ -9113,7 +9137,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	" \x01(\x04R\tconnector\x12\x16\n" +
 	"\x06window\x18\v \x01(\rR\x06window\x12\x1f\n" +
 	"\vtoken_roles\x18\f \x03(\tR\n" +
-	"tokenRolesB\t\n" +
+	"tokenRoles\x123\n" +
+	"\x04cert\x18\r \x01(\v2\x1f.mqcluster.log.v1.PresentedCertR\x04certB\t\n" +
 	"\a_former\"\xee\x04\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
@@ -9197,7 +9222,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06copies\x18\x06 \x03(\v2\x15.mqcluster.log.v1.OutR\x06copies\x12\x18\n" +
 	"\askipped\x18\a \x01(\bR\askipped\x12\x12\n" +
 	"\x04qos1\x18\b \x01(\bR\x04qos1\x12\x14\n" +
-	"\x05share\x18\t \x01(\tR\x05share\"\xd0\x03\n" +
+	"\x05share\x18\t \x01(\tR\x05share\"\x87\x04\n" +
 	"\aUserPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\x04hash\x18\x02 \x01(\tH\x00R\x04hash\x88\x01\x01\x12\x1f\n" +
@@ -9216,10 +9241,12 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\vno_password\x18\r \x01(\bR\n" +
 	"noPassword\x12\x1a\n" +
 	"\bdeclared\x18\x0e \x01(\bR\bdeclared\x12\x10\n" +
-	"\x03own\x18\x0f \x01(\bR\x03ownB\a\n" +
+	"\x03own\x18\x0f \x01(\bR\x03own\x12%\n" +
+	"\vdescription\x18\x10 \x01(\tH\x03R\vdescription\x88\x01\x01B\a\n" +
 	"\x05_hashB\v\n" +
 	"\t_disabledB\r\n" +
-	"\v_expires_at\"\xef\x01\n" +
+	"\v_expires_atB\x0e\n" +
+	"\f_description\"\xef\x01\n" +
 	"\x05Quota\x12!\n" +
 	"\fmessage_rate\x18\x01 \x01(\rR\vmessageRate\x12\x1b\n" +
 	"\tbyte_rate\x18\x02 \x01(\x04R\bbyteRate\x12 \n" +
@@ -9600,7 +9627,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x05began\x18\xaa\x01 \x01(\x04R\x05began\".\n" +
 	"\x06Replay\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\fR\x05after\"\xca\x04\n" +
+	"\x05after\x18\x02 \x01(\fR\x05after\"\xec\x04\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\tR\x04hash\x12\x1a\n" +
@@ -9622,7 +9649,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\rdeclared_hash\x18\x0e \x01(\fR\fdeclaredHash\x12&\n" +
 	"\x0fpassword_set_at\x18\x0f \x01(\x03R\rpasswordSetAt\x12!\n" +
 	"\fown_password\x18\x10 \x01(\bR\vownPassword\x12\x1b\n" +
-	"\tfile_hash\x18\x11 \x01(\tR\bfileHash\x12\x16\n" +
+	"\tfile_hash\x18\x11 \x01(\tR\bfileHash\x12 \n" +
+	"\vdescription\x18\x12 \x01(\tR\vdescription\x12\x16\n" +
 	"\x06tenant\x18\x1e \x01(\tR\x06tenant\"l\n" +
 	"\bPassword\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\tR\x04hash\x12\x0e\n" +
@@ -9876,13 +9904,14 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*TenantRemove)(nil),        // 113: mqcluster.log.v1.TenantRemove
 	(*TenantMove)(nil),          // 114: mqcluster.log.v1.TenantMove
 	(*TenantUsage)(nil),         // 115: mqcluster.log.v1.TenantUsage
-	(*PlaybackProgress)(nil),    // 116: mqcluster.log.v1.PlaybackProgress
-	(*ReceiptReport)(nil),       // 117: mqcluster.log.v1.ReceiptReport
-	(*Playback)(nil),            // 118: mqcluster.log.v1.Playback
-	(*ReceiptNote)(nil),         // 119: mqcluster.log.v1.ReceiptNote
-	(*Alarm)(nil),               // 120: mqcluster.log.v1.Alarm
-	(*Backfill)(nil),            // 121: mqcluster.log.v1.Backfill
-	(*ReceiptConnection)(nil),   // 122: mqcluster.log.v1.ReceiptConnection
+	(*PresentedCert)(nil),       // 116: mqcluster.log.v1.PresentedCert
+	(*PlaybackProgress)(nil),    // 117: mqcluster.log.v1.PlaybackProgress
+	(*ReceiptReport)(nil),       // 118: mqcluster.log.v1.ReceiptReport
+	(*Playback)(nil),            // 119: mqcluster.log.v1.Playback
+	(*ReceiptNote)(nil),         // 120: mqcluster.log.v1.ReceiptNote
+	(*Alarm)(nil),               // 121: mqcluster.log.v1.Alarm
+	(*Backfill)(nil),            // 122: mqcluster.log.v1.Backfill
+	(*ReceiptConnection)(nil),   // 123: mqcluster.log.v1.ReceiptConnection
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	2,   // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -9959,79 +9988,80 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	30,  // 71: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
 	9,   // 72: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
 	12,  // 73: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	13,  // 74: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	19,  // 75: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	116, // 76: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	117, // 77: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	118, // 78: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
-	14,  // 79: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	18,  // 80: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	19,  // 81: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	116, // 82: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	117, // 83: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	119, // 84: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
-	22,  // 85: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	74,  // 86: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	22,  // 87: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
-	24,  // 88: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 89: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
-	30,  // 90: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
-	30,  // 91: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	31,  // 92: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	37,  // 93: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
-	36,  // 94: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
-	35,  // 95: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
-	36,  // 96: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
-	6,   // 97: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
-	38,  // 98: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	95,  // 99: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
-	28,  // 100: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	120, // 101: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
-	14,  // 102: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	59,  // 103: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	59,  // 104: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	62,  // 105: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
-	14,  // 106: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	71,  // 107: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	64,  // 108: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	68,  // 109: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
-	70,  // 110: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
-	69,  // 111: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
-	121, // 112: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
-	64,  // 113: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
-	59,  // 114: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
-	73,  // 115: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	56,  // 116: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 117: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	78,  // 118: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	13,  // 119: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	77,  // 120: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	122, // 121: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
-	56,  // 122: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 123: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	14,  // 124: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	79,  // 125: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	118, // 126: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
-	24,  // 127: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 128: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	81,  // 129: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
-	38,  // 130: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	96,  // 131: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
-	85,  // 132: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	30,  // 133: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	30,  // 134: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	30,  // 135: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	28,  // 136: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	62,  // 137: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
-	65,  // 138: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	71,  // 139: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	93,  // 140: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
-	121, // 141: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
-	142, // [142:142] is the sub-list for method output_type
-	142, // [142:142] is the sub-list for method input_type
-	142, // [142:142] is the sub-list for extension type_name
-	142, // [142:142] is the sub-list for extension extendee
-	0,   // [0:142] is the sub-list for field type_name
+	116, // 74: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
+	13,  // 75: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	19,  // 76: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	117, // 77: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	118, // 78: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	119, // 79: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
+	14,  // 80: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	18,  // 81: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	19,  // 82: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	117, // 83: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	118, // 84: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	120, // 85: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
+	22,  // 86: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	74,  // 87: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	22,  // 88: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
+	24,  // 89: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 90: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	30,  // 91: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	30,  // 92: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	31,  // 93: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	37,  // 94: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
+	36,  // 95: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
+	35,  // 96: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
+	36,  // 97: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
+	6,   // 98: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
+	38,  // 99: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	95,  // 100: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
+	28,  // 101: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	121, // 102: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
+	14,  // 103: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	59,  // 104: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	59,  // 105: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	62,  // 106: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
+	14,  // 107: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	71,  // 108: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	64,  // 109: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	68,  // 110: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
+	70,  // 111: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
+	69,  // 112: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
+	122, // 113: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
+	64,  // 114: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
+	59,  // 115: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
+	73,  // 116: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	56,  // 117: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 118: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	78,  // 119: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	13,  // 120: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	77,  // 121: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	123, // 122: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
+	56,  // 123: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 124: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	14,  // 125: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	79,  // 126: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	119, // 127: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
+	24,  // 128: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 129: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	81,  // 130: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	38,  // 131: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	96,  // 132: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
+	85,  // 133: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	30,  // 134: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	30,  // 135: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	30,  // 136: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	28,  // 137: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	62,  // 138: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
+	65,  // 139: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	71,  // 140: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	93,  // 141: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
+	122, // 142: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
+	143, // [143:143] is the sub-list for method output_type
+	143, // [143:143] is the sub-list for method input_type
+	143, // [143:143] is the sub-list for extension type_name
+	143, // [143:143] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }

@@ -48,6 +48,9 @@ func (d Dir) Rates() string { return filepath.Join(string(d), "rates") }
 // Logins returns the file of the dashboard logins that are valid on this node only. The node runs without it.
 func (d Dir) Logins() string { return filepath.Join(string(d), "logins.json") }
 
+// Refusals returns the file of the refusals of known devices that have not got through since. The node runs without it.
+func (d Dir) Refusals() string { return filepath.Join(string(d), "refusals.json") }
+
 // RefusedBind returns the file that records when an LDAP directory last refused the service account.
 func (d Dir) RefusedBind() string { return filepath.Join(string(d), "refused-bind.json") }
 

@@ -17,7 +17,7 @@ type Exposure struct {
 // privatePaths lists the key files, and every path that holds messages, password hashes or logins. The mode
 // of a directory protects the files in it, so the large directories are not searched.
 func (d Dir) privatePaths() []string {
-	paths := []string{d.TLS(), d.CA(), d.NextCA(), d.State(), d.Raft(), d.History(), d.Quarantine(), d.Removed(), d.Logins(), d.RefusedBind(), d.recordPath()}
+	paths := []string{d.TLS(), d.CA(), d.NextCA(), d.State(), d.Raft(), d.History(), d.Quarantine(), d.Removed(), d.Logins(), d.Refusals(), d.RefusedBind(), d.recordPath()}
 	for _, dir := range []string{d.TLS(), d.CA(), d.NextCA()} {
 		entries, _ := os.ReadDir(dir) // not every node has all three
 		for _, e := range entries {

@@ -37,7 +37,7 @@ func (d Dir) ResumeMoveToRemoved() error {
 		return nil
 	}
 	err := d.moveToRemoving(d.storeIDPath(), d.TLS(), d.CA(), d.NextCA(), d.State(), d.Raft(), d.rebuildPath(), d.SelfCheck(), d.membersPath(),
-		d.History(), d.Quarantine(), d.Rates(), d.Trends(), d.Logins(), d.RefusedBind())
+		d.History(), d.Quarantine(), d.Rates(), d.Trends(), d.Logins(), d.Refusals(), d.RefusedBind())
 	if err == nil {
 		err = errors.Join(os.RemoveAll(d.Removed()), os.Rename(d.removingPath(), d.Removed()), atomicfile.SyncDir(string(d)))
 	}

@@ -1,6 +1,7 @@
 package fault
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -19,7 +20,57 @@ const (
 	After  = "after"
 )
 
+// Coded identifies the text beside it, for programs and translations.
+type Coded struct {
+	Code Code `json:"code,omitempty"` // an error code, as in a Problem
+	Args Args `json:"args,omitempty"` // the arguments of the code, by name
+}
+
+// CodedOf returns the code and the arguments of err, without secrets. They are empty if err is nil or has no code.
+func CodedOf(err error) Coded {
+	if err == nil {
+		return Coded{}
+	}
+	if e := From(err); e.Code != "" {
+		return Coded{e.Code, e.Args.Redacted()}
+	}
+	return Coded{}
+}
+
+// CodesOf returns the code of each error.
+func CodesOf(errs []error) (all []Coded) {
+	for _, err := range errs {
+		all = append(all, CodedOf(err))
+	}
+	return all
+}
+
+// Texts returns the sentence of each error.
+func Texts(errs []error) (all []string) {
+	for _, err := range errs {
+		all = append(all, err.Error())
+	}
+	return all
+}
+
+// Find returns the arguments of a code, if c has that code, or has it as its reason at any depth.
+func (c Coded) Find(code Code) (args Args, found bool) {
+	for c.Code != code && c.Code != "" {
+		inner := Coded{Code(c.Args["reason.code"]), Args{}}
+		for name, value := range c.Args {
+			if name, nested := strings.CutPrefix(name, "reason."); nested {
+				inner.Args[name] = value
+			}
+		}
+		c = inner
+	}
+	return c.Args, c.Code == code
+}
+
 // Definition describes a code. Format takes the arguments as strings, in the order of Params.
+//
+// An argument that it has as %w is a sentence of its own. If that has a code, further arguments describe it: for the
+// argument reason, they are reason.code, and reason.NAME for each of its arguments.
 type Definition struct {
 	Kind   Kind
 	Format string
@@ -36,11 +87,29 @@ func declare(kind Kind, code Code, format string, params ...string) Code {
 
 // New returns an *Error with this code. The values are in the order of its declaration.
 func (c Code) New(values ...any) error {
-	d, args := Definitions[c], Args{}
+	d := Definitions[c]
+	e := &Error{Kind: d.Kind, Code: c, Args: Args{}}
 	for i, value := range values[:min(len(values), len(d.Params))] {
-		args[d.Params[i]] = fmt.Sprint(value)
+		name := d.Params[i]
+		e.Args[name] = fmt.Sprint(value)
+		if cause, is := value.(error); is && d.wraps(i) {
+			inner := From(cause)
+			if e.cause, e.Kind = cause, cmp.Or(e.Kind, inner.Kind); inner.Code != "" {
+				e.Args[name+".code"] = string(inner.Code)
+			}
+			for key, text := range inner.Args {
+				e.Args[name+"."+key] = text
+			}
+		}
 	}
-	return &Error{d.Kind, c, args, d.Sentence(args)}
+	e.Msg = d.Sentence(e.Args)
+	return e
+}
+
+// wraps reports whether the format has the argument with index i as %w.
+func (d Definition) wraps(i int) bool {
+	verbs := strings.Split(strings.ReplaceAll(d.Format, "%%", ""), "%")[1:]
+	return i < len(verbs) && strings.HasPrefix(verbs[i], "w")
 }
 
 // Sentence returns the English text for these arguments.
@@ -49,7 +118,7 @@ func (d Definition) Sentence(args Args) string {
 	for i, name := range d.Params {
 		values[i] = args[name]
 	}
-	return args[Before] + fmt.Sprintf(d.Format, values...) + args[After]
+	return args[Before] + fmt.Sprintf(strings.ReplaceAll(d.Format, "%w", "%s"), values...) + args[After]
 }
 
 // Redacted returns a copy, never nil, in which each value is valid UTF-8, is cut to 1,024 characters, and has

@@ -41,7 +41,7 @@ func TestCodeSurvivesWrapping(t *testing.T) {
 		{errors.New("disk"), Internal, "internal", Args{}},
 	} {
 		got := Public(c.err)
-		if want := (&Error{c.kind, c.code, c.args, c.err.Error()}); !reflect.DeepEqual(got, want) {
+		if want := (&Error{Kind: c.kind, Code: c.code, Args: c.args, Msg: c.err.Error()}); !reflect.DeepEqual(got, want) {
 			t.Errorf("got %#v, want %#v", got, want)
 		}
 		if d, ok := Definitions[got.Code]; ok && d.Sentence(got.Args) != got.Msg {
@@ -50,6 +50,27 @@ func TestCodeSurvivesWrapping(t *testing.T) {
 	}
 	if args := From(exists).Args; len(args) != 1 {
 		t.Errorf("wrapping has changed the original: %v", args)
+	}
+}
+
+func TestSentenceInsideAnotherKeepsItsCode(t *testing.T) {
+	inner := UserExists.New("ann")
+	err := AtLine.New(3, AtKey.New("users", fmt.Errorf("%w!", inner))) //nolint:revive // the text after it is the point
+	if want := `line 3: users: user "ann" exists already!`; err.Error() != want || !errors.Is(err, inner) || KindOf(err) != Conflict {
+		t.Errorf("got %q of the kind %q", err, KindOf(err))
+	}
+	coded := CodedOf(err)
+	if args, found := coded.Find(UserExists); coded.Code != AtLine || !found || args["name"] != "ann" || args[After] != "!" {
+		t.Errorf("the inner code is lost: %v", coded)
+	}
+	if _, found := coded.Find(NoLeader); found {
+		t.Error("a code was found that the error does not have")
+	}
+	if plain := CodedOf(AtLine.New(3, errors.New("disk"))); !reflect.DeepEqual(plain.Args, Args{"line": "3", "reason": "disk"}) {
+		t.Errorf("a reason without a code: %v", plain)
+	}
+	if quoted := ChangeUnconfirmed.New(inner); errors.Is(quoted, inner) || len(From(quoted).Args) != 1 {
+		t.Errorf("an argument that is not %%w was wrapped: %v", From(quoted).Args)
 	}
 }
 

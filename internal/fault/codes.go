@@ -1,7 +1,7 @@
 package fault
 
 // Codes and the names of their arguments are public, and audit records store them: add, but never rename. The
-// sentences can change freely. Every argument is a string, and only those named what and reason are English text.
+// sentences can change freely. Every argument is a string. Those named what, reason, remedy, who and rule can be English.
 
 // Errors of any request.
 var (
@@ -26,8 +26,9 @@ var (
 		"%s %.80q was changed by somebody else in the meantime: load it again, and repeat the edit", "kind", "name")
 	ObjectExists = declare(Conflict, "object_exists",
 		"%s %s already exists: edit it, or choose another name", "kind", "name")
-	ForceRequired  = declare(Conflict, "force_required", "%s: set force to confirm", "reason")
-	ApplyOvertaken = declare(Conflict, "apply_overtaken", "another apply was committed after this one was planned")
+	ForceRequired   = declare(Conflict, "force_required", "%w: set force to confirm", "reason")
+	RunbookNotFound = declare(NotFound, "runbook_not_found", "the runbook has no section %.80q: use the kind of an alarm, such as node_down", "name")
+	ApplyOvertaken  = declare(Conflict, "apply_overtaken", "another apply was committed after this one was planned")
 )
 
 // Users and bans.
@@ -36,9 +37,10 @@ var (
 	UserNotFound = declare(NotFound, "user_not_found", "there is no user %q: add it with mqcluster user add %[1]s; "+
 		"a user from an authentication backend is listed only after its first login, "+
 		"and can be blocked before then with mqcluster ban add user", "name")
-	UserChanged = declare(Conflict, "user_changed", "user %q was changed meanwhile", "name")
-	NameEmpty   = declare(Invalid, "name_empty", "the %s name is empty: give it 1 to %s bytes", "kind", "limit")
-	NameTooLong = declare(Invalid, "name_too_long",
+	DescriptionInvalid = declare(Invalid, "description_invalid", "a description must be one line of at most %s characters", "limit")
+	UserChanged        = declare(Conflict, "user_changed", "user %q was changed meanwhile", "name")
+	NameEmpty          = declare(Invalid, "name_empty", "the %s name is empty: give it 1 to %s bytes", "kind", "limit")
+	NameTooLong        = declare(Invalid, "name_too_long",
 		"the %s name %.20q... has %s bytes: give it at most %s", "kind", "name", "length", "limit")
 	NameNotUTF8 = declare(Invalid, "name_not_utf8", "the %s name %q is not UTF-8", "kind", "name")
 	NameControl = declare(Invalid, "name_control",
@@ -102,7 +104,7 @@ var (
 		"rule %.60q has no filter: add one after %s, such as sensors/%%c/#", "rule", "word")
 	ActionInvalid = declare(Invalid, "action_invalid", "unknown action %.40q: use publish, subscribe or both, "+
 		"or use request (SUBSCRIBE only) or receive (delivery only), or join for a group", "action")
-	FilterInvalid = declare(Invalid, "filter_invalid", "filter %.40q is not valid: the %s", "filter", "reason")
+	FilterInvalid = declare(Invalid, "filter_invalid", "filter %.40q is not valid: the %w", "filter", "reason")
 )
 
 // Members, tokens, alarms and declarative files.

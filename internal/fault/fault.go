@@ -30,6 +30,9 @@ const (
 	// Misdirected means that the request must go to another node. It is used only in RPCs between nodes.
 	Misdirected Kind = "misdirected"
 	Internal    Kind = "internal"
+
+	// noKind is for warnings, explanations, and errors whose kind the caller decides.
+	noKind Kind = ""
 )
 
 var httpStatuses = map[Kind]int{
@@ -52,7 +55,12 @@ type Error struct {
 	Code Code   `json:"code,omitempty"`
 	Args Args   `json:"args,omitempty"`
 	Msg  string `json:"error"`
+
+	cause error // the last argument that the format of the code has as %w
 }
+
+// Unwrap returns the error that the sentence contains, or nil.
+func (e *Error) Unwrap() error { return e.cause }
 
 // Error returns the sentence.
 func (e *Error) Error() string { return e.Msg }
@@ -97,7 +105,7 @@ func From(err error) *Error {
 func Public(err error) *Error {
 	e := From(err)
 	kind := cmp.Or(e.Kind, Internal)
-	return &Error{kind, cmp.Or(e.Code, Code(kind)), e.Args.Redacted(), redact.Text(e.Msg)}
+	return &Error{Kind: kind, Code: cmp.Or(e.Code, Code(kind)), Args: e.Args.Redacted(), Msg: redact.Text(e.Msg)}
 }
 
 // KindOfStatus returns the kind of an HTTP response that was not 200 OK.

@@ -3,6 +3,7 @@ package fault
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net"
@@ -19,7 +20,7 @@ func checkCause(t *testing.T, name string, err error, want string) {
 		t.Errorf("%s: there is no error", name)
 		return
 	}
-	english, chinese := NetworkCause(err.Error())
+	english, chinese := NetworkCause(err.Error(), CodedOf(err))
 	if !strings.Contains(english, want) || (english == "") != (want == "") || (chinese == "") != (want == "") {
 		t.Errorf("%s: %v has the cause %q and %q, want %q", name, err, english, chinese, want)
 	}
@@ -79,16 +80,17 @@ func TestNetworkCauseOfRealErrors(t *testing.T) {
 }
 
 func TestNetworkCauseOfAnswers(t *testing.T) {
-	for text, want := range map[string]string{
-		"EOF": "closed the connection",
-		"the server returned 401 Unauthorized: check the URL and the credentials":   "refuses the login",
-		`FATAL: password authentication failed for user "u" (SQLSTATE 28P01)`:       "refuses the login",
-		`FATAL: database "plant" does not exist (SQLSTATE 3D000)`:                   "database does not exist",
-		"the server returned 502 Bad Gateway: upstream connect: connection refused": "",
-		"every message is rejected: payload: unexpected EOF":                        "",
-		"table readings does not exist and cannot be created":                       "",
-		"": "",
+	for err, want := range map[error]string{
+		io.EOF: "closed the connection",
+		fmt.Errorf("%w: check the URL and the credentials", ServerStatus.New(401, " Unauthorized")):   "refuses the login",
+		TargetRejectsAll.New(ServerStatus.New(403, " Forbidden")):                                     "refuses the login",
+		errors.New(`FATAL: password authentication failed for user "u" (SQLSTATE 28P01)`):             "refuses the login",
+		errors.New(`FATAL: database "plant" does not exist (SQLSTATE 3D000)`):                         "database does not exist",
+		fmt.Errorf("%w: upstream connect: connection refused", ServerStatus.New(502, " Bad Gateway")): "",
+		TargetRejectsAll.New(errors.New("payload: unexpected EOF")):                                   "",
+		errors.New("table readings does not exist and cannot be created"):                             "",
+		errors.New(""): "",
 	} {
-		checkCause(t, text, errors.New(text), want)
+		checkCause(t, err.Error(), err, want)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // maxBody is how many bytes of a response are examined.
@@ -40,7 +42,7 @@ const (
 type Failure struct {
 	Kind Kind
 	// Reason contains no text from the server.
-	Reason string
+	Reason error
 	// Body may repeat secrets of the request, so redact it before showing it.
 	Body string
 }
@@ -50,9 +52,9 @@ func Check(response *http.Response, want Expect) *Failure {
 	code := response.StatusCode
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxBody))
 	body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\uFEFF")))
+	text := strings.TrimRight(" "+http.StatusText(code), " ")
 	fail := func(kind Kind, detail string) *Failure {
-		status := strings.TrimSpace(fmt.Sprintf("the server returned %d %s", code, http.StatusText(code)))
-		return &Failure{Kind: kind, Reason: status + detail, Body: string(body)}
+		return &Failure{Kind: kind, Reason: fmt.Errorf("%w%s", fault.ServerStatus.New(code, text), detail), Body: string(body)}
 	}
 	goodStatus := code/100 == 2
 	if len(want.Status) > 0 {
@@ -70,7 +72,7 @@ func Check(response *http.Response, want Expect) *Failure {
 	case reportsError(response, body):
 		return fail(BadBody, " with an error")
 	case want.Body != nil:
-		return fail(BadBody, " without the expected body")
+		return &Failure{Kind: BadBody, Reason: fault.ServerBodyUnexpected.New(code, text), Body: string(body)}
 	}
 	return nil
 }

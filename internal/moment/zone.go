@@ -1,9 +1,10 @@
 package moment
 
 import (
-	"fmt"
 	"time"
 	_ "time/tzdata" // A container has no time zone files.
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // LoadZone returns the zone with a name such as Europe/Berlin or UTC, or with an offset such as +01:00.
@@ -16,7 +17,7 @@ func LoadZone(name string) (*time.Location, error) {
 	}
 	zone, err := time.LoadLocation(name)
 	if err != nil || name == "Local" || name == "localtime" { // These differ from machine to machine.
-		return nil, fmt.Errorf("unknown zone %.60q: use a name such as Europe/Berlin or UTC, or an offset such as +01:00", name)
+		return nil, fault.ZoneUnknown.New(name)
 	}
 	return zone, nil
 }

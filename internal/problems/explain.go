@@ -39,6 +39,14 @@ const (
 	ShareRefused = "share_refused" // such a message was set aside
 	TopicAlias   = "topic_alias"   // a client has used a topic alias that it had not set on this connection
 
+	NotAcknowledging = "not_acknowledging" // a connected client has acknowledged nothing for minutes
+	LeftUnfinished   = "left_unfinished"   // a client keeps disconnecting before it has acknowledged anything
+	TooLarge         = "too_large"         // a message exceeded its subscriber's Maximum Packet Size
+	PublishDenied    = "publish_denied"
+	SubscribeDenied  = "subscribe_denied"
+	Panic            = "panic"        // a bug has ended a connection
+	MeshRefused      = "mesh_refused" // a host that is not a member has connected to the mesh port
+
 	TenantFlood = "tenant_flood" // a message was delayed, because its tenant floods a queue or history of the park
 
 	DelayedLate   = "delayed_late"   // a delayed message was overdue
@@ -196,9 +204,9 @@ func describeReason(reason string) (kind, what, remedy string) {
 // describeOtherReason continues describeReason, for permissions, queues, limits and connection failures.
 func describeOtherReason(reason string) (kind, what, remedy string) {
 	switch reason {
-	case "publish_denied":
+	case PublishDenied:
 		return KindPermission, "not authorised to publish", "if this should be allowed, add a rule with mqcluster acl set; mqcluster acl explain shows the deciding rule"
-	case "subscribe_denied":
+	case SubscribeDenied:
 		return KindPermission, "not authorised to subscribe", "if this should be allowed, add a rule with mqcluster acl set; mqcluster acl explain shows the deciding rule"
 	case "join_denied":
 		return KindPermission, "not authorised to join the group of a shared subscription",
@@ -248,6 +256,17 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindQueue, "cluster-wide queue limit reached, oldest messages dropped", "end unused sessions with mqcluster session end, or raise queue.total_messages and queue.total_bytes"
 	case BufferFull:
 		return KindQueue, "slow consumer, messages dropped", "find out why the client is slow, or give it a persistent session; limits.memory and limits.client_buffer limit the messages buffered for it"
+	case TooLarge:
+		return KindQueue, "messages dropped for exceeding the subscriber's Maximum Packet Size", "raise Maximum Packet Size in the client, or publish smaller messages"
+	case NotAcknowledging:
+		return KindProtocol, "connected, but not acknowledging its messages", "read the client's log and restart it; its messages stay queued"
+	case LeftUnfinished:
+		return KindProtocol, "keeps disconnecting before it acknowledges a message",
+			"read the client's log; mqcluster session show CLIENT lists the message on which it fails"
+	case Panic:
+		return KindNode, "a bug has ended a connection", "report the stack trace in the server log"
+	case MeshRefused:
+		return KindNode, "a host that is not a member connected to the mesh port", "stop a removed node, or close the port to other hosts"
 	case ForwardBroken:
 		return KindQueue, "QoS 0 messages dropped when the link to another node broke", "repair the network between the nodes, or publish with QoS 1"
 	case ForwardFull:
@@ -315,9 +334,10 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 	return "", "", ""
 }
 
-// minReportCount returns how many reports make a problem. A single session takeover is only a reconnect.
+// minReportCount returns how many reports make a problem. A single session takeover is only a reconnect, and
+// so is a single connection that ends with a message in flight.
 func minReportCount(reason string) int64 {
-	if reason == DuplicateID {
+	if reason == DuplicateID || reason == LeftUnfinished {
 		return 3
 	}
 	return 1

@@ -51,8 +51,13 @@ type Report struct {
 	Count int
 	// Detail and More are slog key-value pairs. Both are logged, but only Detail is stored.
 	Detail, More []any
-	// Line is the message in the server log; the default is "refused".
-	Line string
+	// Line is the message in the server log; the default is "refused". IsLogged means that the caller writes its own.
+	Line     string
+	IsLogged bool
+	// Topic is the topic or filter to which access was denied, if any.
+	Topic string
+	// Code identifies a Cause that is a text, if there is a code for it.
+	Code string
 }
 
 // An Entry summarises the reports with the same reason, cause, client, user and address.
@@ -71,6 +76,12 @@ type Entry struct {
 	First  time.Time `json:"first"`             // the time of the first occurrence
 	Since  time.Time `json:"since"`             // when the current series began; a pause of three minutes ends a series
 	Last   time.Time `json:"last"`              // the time of the last occurrence
+
+	Topic string `json:"topic,omitempty"` // the topic or filter to which access was last denied, unless it is long
+	Code  string `json:"code,omitempty"`  // for a failed TLS handshake: a code for the cause, such as expired
+
+	// LongestPause is the longest time between two reports.
+	LongestPause time.Duration `json:"-"`
 }
 
 // Registry is a node's bounded, in-memory registry of recent problems. It is safe for concurrent use, and a nil
@@ -102,7 +113,9 @@ type entryKey struct{ reason, cause, client, user string }
 type entry struct {
 	entryKey
 	source             *sourceState
-	detail             string
+	detail, topic      string
+	code               string // a constant
+	longestPause       time.Duration
 	detailUpdated      time.Time
 	count, lately      int64
 	first, since, last time.Time
@@ -148,7 +161,7 @@ func (b *Registry) Record(r Report) {
 		return
 	}
 	suppressed, shouldLog := b.record(&r)
-	if !shouldLog {
+	if !shouldLog || r.IsLogged {
 		return
 	}
 	args := append([]any{"reason", r.Reason, "source", r.Source}, r.More...)
@@ -178,18 +191,24 @@ func (b *Registry) record(r *Report) (suppressed int, shouldLog bool) {
 	e, ok := s.entries.Get(k)
 	if !ok {
 		e = b.addEntry(s, k, now)
+		e.code = r.Code
 	}
 	b.recent.Add(e, struct{}{})
 	n := int64(max(r.Count, 1))
+	if ok {
+		e.longestPause = max(e.longestPause, now.Sub(e.last))
+	}
 	if now.Sub(e.last) > QuietTimeout {
 		e.since, e.lately = now, 0
 	}
 	e.last, e.count, e.lately = now, e.count+n, e.lately+n
 	if now.Sub(e.detailUpdated) >= detailInterval {
 		e.detailUpdated = now
-		b.bytes -= len(e.detail)
-		e.detail = formatDetail(r.Detail)
-		b.bytes += len(e.detail)
+		b.bytes -= len(e.detail) + len(e.topic)
+		if e.detail, e.topic = formatDetail(r.Detail), ""; len(r.Topic) <= maxDetail {
+			e.topic = strings.Clone(r.Topic)
+		}
+		b.bytes += len(e.detail) + len(e.topic)
 	}
 	if e.count == n || b.bytes > maxBytes {
 		b.evictOverLimit(s)
@@ -225,7 +244,7 @@ func (b *Registry) evictOverLimit(s *sourceState) {
 func (b *Registry) removeEntry(e *entry) {
 	b.recent.Remove(e)
 	e.source.entries.Remove(e.entryKey)
-	b.bytes -= e.bytes + len(e.detail)
+	b.bytes -= e.bytes + len(e.detail) + len(e.topic)
 	if e.source.entries.Len() == 0 {
 		delete(b.sources, e.source.name)
 	}
@@ -274,7 +293,7 @@ func (b *Registry) Entries(yield func(Entry) bool) {
 		if e.lately >= minReportCount(e.reason) {
 			all = append(all, Entry{
 				Reason: e.reason, What: e.cause, Client: e.client, User: e.user, Source: e.source.name, Detail: e.detail,
-				Count: e.count, Lately: e.lately, First: e.first, Since: e.since, Last: e.last,
+				Count: e.count, Lately: e.lately, First: e.first, Since: e.since, Last: e.last, Topic: e.topic, Code: e.code, LongestPause: e.longestPause,
 			})
 		}
 	}
@@ -284,6 +303,21 @@ func (b *Registry) Entries(yield func(Entry) bool) {
 		if !yield(e) {
 			return
 		}
+	}
+}
+
+// Restore adds entries from an earlier run of the node, oldest first. Call it before the first report.
+func (b *Registry) Restore(entries []Entry) {
+	for _, saved := range entries {
+		b.record(&Report{Reason: saved.Reason, Client: saved.Client, User: saved.User, Source: saved.Source, Topic: saved.Topic, Detail: []any{"err", saved.Detail}})
+		b.mu.Lock()
+		if s := b.sources[saved.Source]; s != nil {
+			if e, ok := s.entries.Peek(entryKey{saved.Reason, "", saved.Client, saved.User}); ok {
+				e.count, e.lately, e.longestPause = saved.Count, saved.Lately, saved.LongestPause
+				e.first, e.since, e.last = saved.First, saved.Since, saved.Last
+			}
+		}
+		b.mu.Unlock()
 	}
 }
 

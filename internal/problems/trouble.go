@@ -3,6 +3,7 @@ package problems
 import (
 	"cmp"
 	"hash/fnv"
+	"maps"
 	"slices"
 	"time"
 )
@@ -21,6 +22,25 @@ type Trouble struct {
 	Count     int64     `json:"count"` // since Since
 	Since     time.Time `json:"since"`
 	Last      time.Time `json:"last"`
+	// Users has the user of each of Names that has one.
+	Users map[string]string `json:"users,omitempty"`
+	// Unresolved is set if a known device is affected, and has not got through since. It may have been long ago.
+	Unresolved bool `json:"unresolved,omitempty"`
+}
+
+// TroubleOf returns the Trouble that consists of one entry.
+func TroubleOf(e *Entry) Trouble {
+	name := cmp.Or(e.Client, e.Source)
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(name)) // it never fails
+	t := Trouble{
+		Kind: e.Kind, Reason: e.Reason, What: e.What, Remedy: e.Remedy, Whom: []uint32{h.Sum32()}, Names: []string{name},
+		Addresses: e.Client == "", Count: e.Lately, Since: e.Since, Last: e.Last,
+	}
+	if e.User != "" {
+		t.Users = map[string]string{name: e.User}
+	}
+	return t
 }
 
 const (
@@ -48,7 +68,6 @@ func (b *Registry) Troubles(ignored ...string) (all []Trouble) {
 	b.mu.Unlock()
 	for _, t := range groups {
 		t.Kind, t.Reason, t.What, t.Remedy = Explain(t.Reason, t.What)
-		t.Whom, t.Names = slices.Clone(t.Whom), slices.Clone(t.Names)
 		all = MergeTrouble(all, t)
 	}
 	return all
@@ -63,21 +82,18 @@ func (b *Registry) groupRecent(now time.Time, ignored []string) (groups []Troubl
 		if e.lately < minReportCount(e.reason) || slices.Contains(ignored, e.client) {
 			continue
 		}
-		name := cmp.Or(e.client, e.source.name)
-		h := fnv.New32a()
-		_, _ = h.Write([]byte(name)) // it never fails
-		groups = MergeTrouble(groups, Trouble{
-			Reason: e.reason, What: e.cause, Whom: []uint32{h.Sum32()}, Names: []string{name},
-			Addresses: e.client == "", Count: e.lately, Since: e.since, Last: e.last,
-		})
+		groups = MergeTrouble(groups, TroubleOf(&Entry{
+			Reason: e.reason, What: e.cause, Client: e.client, User: e.user, Source: e.source.name, Lately: e.lately, Since: e.since, Last: e.last,
+		}))
 	}
 	return groups
 }
 
-// MergeTrouble adds the clients and counts of t to the element of all with the same reason and text, or appends t.
+// MergeTrouble adds the clients and counts of t to the element of all with the same reason and text, or appends a copy of t.
 func MergeTrouble(all []Trouble, t Trouble) []Trouble {
 	i := slices.IndexFunc(all, func(o Trouble) bool { return o.Reason == t.Reason && o.What == t.What })
 	if i < 0 {
+		t.Whom, t.Names, t.Users = slices.Clone(t.Whom), slices.Clone(t.Names), maps.Clone(t.Users)
 		return append(all, t)
 	}
 	o := &all[i]
@@ -88,10 +104,13 @@ func MergeTrouble(all []Trouble, t Trouble) []Trouble {
 	}
 	for _, n := range t.Names {
 		if len(o.Names) < maxNames && !slices.Contains(o.Names, n) {
-			o.Names = append(o.Names, n)
+			if o.Names = append(o.Names, n); o.Users == nil {
+				o.Users = map[string]string{}
+			}
+			o.Users[n] = t.Users[n]
 		}
 	}
-	o.Addresses = o.Addresses && t.Addresses
+	o.Addresses, o.Unresolved = o.Addresses && t.Addresses, o.Unresolved || t.Unresolved
 	o.Count += t.Count
 	if t.Since.Before(o.Since) {
 		o.Since = t.Since
@@ -104,5 +123,5 @@ func MergeTrouble(all []Trouble, t Trouble) []Trouble {
 
 // IsPersistent reports whether the problem recurs, or affects many clients, and so may deserve an alarm.
 func (t *Trouble) IsPersistent() bool {
-	return len(t.Whom) >= minAffected || t.Count >= minRepeats*int64(len(t.Whom))
+	return t.Unresolved || len(t.Whom) >= minAffected || t.Count >= minRepeats*int64(len(t.Whom))
 }

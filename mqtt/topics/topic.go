@@ -1,9 +1,9 @@
 package topics
 
 import (
-	"errors"
-	"fmt"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 const (
@@ -18,25 +18,25 @@ const (
 
 // The errors that ValidTopic and ValidFilter wrap.
 var (
-	ErrEmpty     = errors.New("is empty")
-	ErrTooLong   = fmt.Errorf("is longer than %d bytes", MaxLength)
-	ErrTooDeep   = fmt.Errorf("has more than %d levels", MaxLevels)
-	ErrNUL       = errors.New("contains a NUL character")
-	ErrWildcard  = errors.New("contains a wildcard, which is allowed only in filters")
-	ErrMultiEnd  = errors.New("may contain # only as its last character and as a whole level")
-	ErrPlusLevel = errors.New("may contain + only as a whole level")
-	ErrShareName = errors.New("must have the form $share/NAME/FILTER, where NAME is not empty and contains no + or #")
-	ErrNested    = errors.New("contains a nested shared subscription")
+	ErrEmpty     = fault.TopicEmpty.New()
+	ErrTooLong   = fault.TopicTooLong.New(MaxLength)
+	ErrTooDeep   = fault.TopicTooDeep.New(MaxLevels)
+	ErrNUL       = fault.TopicHasNUL.New()
+	ErrWildcard  = fault.TopicHasWildcard.New()
+	ErrMultiEnd  = fault.FilterHashMisplaced.New()
+	ErrPlusLevel = fault.FilterPlusMisplaced.New()
+	ErrShareName = fault.FilterShareMalformed.New()
+	ErrNested    = fault.FilterShareNested.New()
 )
 
 // ValidTopic returns an error unless topic is a valid topic name for PUBLISH [MQTT-4.7.3-1], [MQTT-4.7.3-2],
 // [MQTT-3.3.2-2]. It does not check the UTF-8 encoding.
 func ValidTopic(topic string) error {
 	if err := checkText(topic); err != nil {
-		return fmt.Errorf("topic %w", err)
+		return fault.TopicMalformed.New(err)
 	}
 	if strings.ContainsAny(topic, "+#") {
-		return fmt.Errorf("topic %w", ErrWildcard)
+		return fault.TopicMalformed.New(ErrWildcard)
 	}
 	return nil
 }
@@ -45,26 +45,26 @@ func ValidTopic(topic string) error {
 // [MQTT-4.7.1-2], [MQTT-4.8.2-1], [MQTT-4.8.2-2]. It does not check the UTF-8 encoding.
 func ValidFilter(filter string) error {
 	if len(filter) > MaxLength {
-		return fmt.Errorf("filter %w", ErrTooLong)
+		return fault.FilterMalformed.New(ErrTooLong)
 	}
 	group, inner, shared := SplitShared(filter)
 	if shared {
 		// The group is checked for NUL here, and the inner filter in checkText.
 		if group == "" || strings.ContainsAny(group, "+#") || !strings.HasPrefix(filter[len(sharePrefix)+len(group):], "/") {
-			return fmt.Errorf("filter %w", ErrShareName)
+			return fault.FilterMalformed.New(ErrShareName)
 		}
 		if strings.IndexByte(group, 0) >= 0 {
-			return fmt.Errorf("filter %w", ErrNUL)
+			return fault.FilterMalformed.New(ErrNUL)
 		}
 		if strings.HasPrefix(inner, sharePrefix) {
-			return fmt.Errorf("filter %w", ErrNested)
+			return fault.FilterMalformed.New(ErrNested)
 		}
 	}
 	if err := checkText(inner); err != nil {
-		return fmt.Errorf("filter %w", err)
+		return fault.FilterMalformed.New(err)
 	}
 	if err := checkWildcards(inner); err != nil {
-		return fmt.Errorf("filter %w", err)
+		return fault.FilterMalformed.New(err)
 	}
 	return nil
 }

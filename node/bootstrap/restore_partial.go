@@ -94,7 +94,7 @@ func (w PartialRestore) addIfSelected(b *api.ImportBatch, p fsm.Part, backupTime
 		if p.User.ExpiresAt != 0 {
 			u.Expires = time.UnixMilli(p.User.ExpiresAt)
 		}
-		u.Tenant = p.User.Tenant
+		u.Tenant, u.Description = p.User.Tenant, p.User.Description
 		b.Users = append(b.Users, u)
 	case p.ACL != nil && w.ACLs:
 		acl := api.Acl{Subject: p.ACL.Subject}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/units"
 )
 
@@ -67,6 +68,10 @@ func (r *Reader) readValue(p Pair, what string, v reflect.Value, f field) {
 	switch into := v.Addr().Interface().(type) {
 	case *string:
 		*into, _ = r.Text(p.Value, what)
+	case **string:
+		if *into = new(""); p.Value.Tag != "!!str" || p.Value.Value != "" { // "" clears an optional text.
+			**into, _ = r.Text(p.Value, what)
+		}
 	case *bool:
 		*into = r.readBool(p.Value, what)
 	case **bool:
@@ -84,7 +89,7 @@ func (r *Reader) readValue(p Pair, what string, v reflect.Value, f field) {
 	case encoding.TextUnmarshaler:
 		if text, ok := r.Text(p.Value, what); ok {
 			if err := into.UnmarshalText([]byte(text)); err != nil {
-				r.Fail(p.Line, "%v", err)
+				r.Fail(p.Line, err)
 			}
 		}
 	case *[]string:
@@ -121,7 +126,7 @@ func (r *Reader) readStruct(entry Pair, what string, v reflect.Value) {
 		r.readValue(p, p.Key, value, fields[i])
 		if checker, is := object.(Checker); is {
 			if err := checker.Check(); err != nil {
-				r.Fail(p.Line, "%v", err)
+				r.Fail(p.Line, err)
 				value.SetZero() // The next key must not get this error too.
 			}
 		}
@@ -132,7 +137,7 @@ func parseScalar[T any](r *Reader, p Pair, parse func(string) (T, error)) T {
 	text, ok := r.Text(p.Value, p.Key)
 	value, err := parse(PlainNumber(text))
 	if ok && err != nil {
-		r.Fail(p.Line, "%s: %.60q %v", p.Key, text, err)
+		r.Fail(p.Line, fault.FileValueInvalid.New(p.Key, text, err))
 	}
 	return value
 }

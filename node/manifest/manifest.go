@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // MaxFile is the maximum size of a manifest in bytes, enough for about 100,000 users with password hashes.
@@ -112,7 +113,7 @@ func readFile[S AnySection](r *Reader, known []S, f *File, root *yaml.Node) {
 		case p.Key == "owner":
 			var ok bool
 			if f.Owner, ok = r.Text(p.Value, "owner"); ok && !regexp.MustCompile(ownerPattern).MatchString(f.Owner) {
-				r.Fail(p.Line, "invalid owner %.60q: use up to 100 letters, digits, dots, dashes, slashes and underscores", f.Owner)
+				r.Fail(p.Line, fault.OwnerInvalid.New(f.Owner))
 			}
 		case p.Key == "allow_mass_prune":
 			f.AllowMassPrune = r.readBool(p.Value, p.Key)
@@ -126,7 +127,7 @@ func readFile[S AnySection](r *Reader, known []S, f *File, root *yaml.Node) {
 		s.afterRead(r, f)
 	}
 	if len(f.sections) == 0 && len(r.errs) == 0 {
-		r.Fail(0, "the file has no section such as users or acls: check that it is complete")
+		r.Fail(0, fault.FileWithoutSection.New())
 	}
 }
 
@@ -135,7 +136,8 @@ const maxErrors = 1000
 // SortErrors sorts errors by line, drops duplicates, and replaces those beyond maxErrors with a count.
 func SortErrors(errs []api.FileError) []api.FileError {
 	slices.SortStableFunc(errs, func(a, b api.FileError) int { return cmp.Compare(a.Line, b.Line) })
-	if errs = slices.Compact(errs); len(errs) > maxErrors {
+	isSame := func(a, b api.FileError) bool { return a.Line == b.Line && a.Message == b.Message }
+	if errs = slices.CompactFunc(errs, isSame); len(errs) > maxErrors {
 		return append(errs[:maxErrors:maxErrors], api.FileError{Message: fmt.Sprintf("%d more errors are not shown", len(errs)-maxErrors)})
 	}
 	return errs
@@ -223,7 +225,7 @@ func (s *Section[T]) ReadNested(r *Reader, section Pair) []Entry[T] {
 func (s *Section[T]) readEntry(r *Reader, p Pair, object *T) {
 	if s.CheckName != nil {
 		if err := s.CheckName(p.Key); err != nil {
-			r.Fail(p.Line, "%v", err)
+			r.Fail(p.Line, err)
 		}
 	}
 	what := fmt.Sprintf("%s %.70q", s.Kind, p.Key)
@@ -235,7 +237,7 @@ func (s *Section[T]) readEntry(r *Reader, p Pair, object *T) {
 	}
 	if s.Validate != nil && !r.entryFailed() {
 		if err := s.Validate(p.Key, object); err != nil {
-			r.Fail(p.Line, "%v", err)
+			r.Fail(p.Line, err)
 		}
 	}
 }
@@ -248,7 +250,7 @@ func (s *Section[T]) ParseEntry(name, text string, resolve Resolver) (object T, 
 	}
 	var errs []error
 	for _, e := range SortErrors(r.errs) {
-		errs = append(errs, fmt.Errorf("line %d: %s", max(e.Line, 1), e.Message))
+		errs = append(errs, fault.AtLine.New(max(e.Line, 1), &fault.Error{Code: e.Code, Args: e.Args, Msg: e.Message}))
 	}
 	return object, errors.Join(errs...)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 )
 
@@ -18,7 +19,7 @@ func MapResolver(secrets map[string]string) Resolver {
 	return func(reference string) (string, error) {
 		text, ok := secrets[reference]
 		if !ok {
-			return "", fmt.Errorf("the request does not include %.200q in its secrets", reference)
+			return "", fault.SecretMissing.New(reference)
 		}
 		return text, nil
 	}
@@ -103,7 +104,7 @@ func (r *Reader) Secret(p Pair, kind string, oneLine bool) (string, bool) {
 		err = errors.New("the secret has more than one line: check that the reference is right")
 	}
 	if err != nil {
-		r.Fail(p.Line, "%s: %v", p.Key, err)
+		r.Fail(p.Line, fault.AtKey.New(p.Key, err))
 	}
 	return text, err == nil
 }

@@ -3,7 +3,6 @@ package manifest
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"regexp"
@@ -15,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 )
 
@@ -36,21 +36,19 @@ const (
 )
 
 // Fail records an error. Reading goes on, so that all errors of a file are reported together.
-func (r *Reader) Fail(line int, format string, args ...any) {
-	r.errs = append(r.errs, api.FileError{Line: line, Message: fmt.Sprintf(format, args...)})
-}
+func (r *Reader) Fail(line int, err error) { r.errs = append(r.errs, api.FileErrorOf(line, err)) }
 
 func (r *Reader) entryFailed() bool { return len(r.errs) > r.priorErrs }
 
 // countNode charges n to the size limit. It returns false, with an error, if a size or depth limit is exceeded.
 func (r *Reader) countNode(n *yaml.Node, depth int) bool {
 	if depth > maxDepth {
-		r.Fail(n.Line, "the value is nested too deeply: check for an alias that refers to itself")
+		r.Fail(n.Line, fault.YAMLTooDeep.New())
 		return false
 	}
 	before := r.visited
 	if r.visited += 1 + len(n.Content) + len(n.Value)/64; before <= r.limit && r.visited > r.limit {
-		r.Fail(n.Line, "the file has more than %d values once its aliases are expanded: split it", r.limit)
+		r.Fail(n.Line, fault.YAMLTooLarge.New(r.limit))
 	}
 	return r.visited <= r.limit
 }
@@ -59,7 +57,7 @@ func (r *Reader) countNode(n *yaml.Node, depth int) bool {
 func (r *Reader) parseDocument(data []byte) *yaml.Node {
 	text, err := textfile.ReadFrom(bytes.NewReader(data), MaxFile)
 	if err != nil {
-		r.Fail(0, "the file %v", err)
+		r.Fail(0, fault.FileNotText.New(err))
 		return nil
 	}
 	// YAML has three more line ends.
@@ -70,7 +68,7 @@ func (r *Reader) parseDocument(data []byte) *yaml.Node {
 		switch err := in.Decode(&doc); {
 		case errors.Is(err, io.EOF):
 			if root == nil {
-				r.Fail(0, "the file is empty: check that it is complete")
+				r.Fail(0, fault.FileEmpty.New())
 			}
 			return root
 		case err != nil:
@@ -78,7 +76,7 @@ func (r *Reader) parseDocument(data []byte) *yaml.Node {
 			return nil
 		case len(doc.Content) == 0 || isNull(doc.Content[0]):
 		case root != nil:
-			r.Fail(doc.Content[0].Line, "a second YAML document begins here: merge the two, or apply them as separate files with different owners")
+			r.Fail(doc.Content[0].Line, fault.YAMLSecondDocument.New())
 		default:
 			root = doc.Content[0]
 		}
@@ -100,24 +98,24 @@ func splitErrorLine(err error) (line int, message string) {
 // another line, so the common causes are looked for in every line.
 func (r *Reader) reportSyntaxError(text []byte, err error) {
 	line, message := splitErrorLine(err)
-	r.Fail(line, "invalid YAML at or after this point: %s", message)
+	r.Fail(line, fault.YAMLInvalid.New(message))
 	line = 0
 	for content := range strings.Lines(string(text)) {
 		line++
 		rest := strings.TrimLeft(content, " ")
 		switch {
 		case strings.HasPrefix(rest, "\t") && !bytes.HasPrefix(text, []byte("{")):
-			r.Fail(line, "the line is indented with a tab: use spaces")
+			r.Fail(line, fault.YAMLTab.New())
 		case strings.HasPrefix(rest, "*:"):
-			r.Fail(line, `the subject * must be quoted: write "*":`)
+			r.Fail(line, fault.YAMLStarUnquoted.New())
 		case strings.HasPrefix(rest, "```"):
-			r.Fail(line, "the line is part of a Markdown code fence: remove it")
+			r.Fail(line, fault.YAMLCodeFence.New())
 		case strings.Contains(rest, ":\u00a0") || strings.HasPrefix(rest, "\u00a0"):
-			r.Fail(line, "the line contains a no-break space: replace it with an ordinary one")
+			r.Fail(line, fault.YAMLNoBreakSpace.New())
 		case strings.HasPrefix(rest, "<<<<<<<"):
-			r.Fail(line, "the file has an unresolved merge conflict")
+			r.Fail(line, fault.YAMLMergeConflict.New())
 		case strings.ContainsFunc(rest, func(c rune) bool { return unicode.IsControl(c) && !unicode.IsSpace(c) }):
-			r.Fail(line, "the line contains a control character: remove it")
+			r.Fail(line, fault.YAMLControlCharacter.New())
 		}
 	}
 }
@@ -145,10 +143,10 @@ func (r *Reader) Pairs(n *yaml.Node, what string) []Pair { return r.pairsAt(n, w
 func (r *Reader) pairsAt(n *yaml.Node, what string, depth int) (all []Pair) {
 	switch n = resolveAlias(n); {
 	case isNull(n):
-		r.Fail(n.Line, "%s has no value: write {} if it is meant to be empty", what)
+		r.Fail(n.Line, fault.YAMLMapMissing.New(what))
 		return nil
 	case n.Kind != yaml.MappingNode:
-		r.Fail(n.Line, "%s must be a map, with lines of the form key: value", what)
+		r.Fail(n.Line, fault.YAMLNotMap.New(what))
 		return nil
 	case !r.countNode(n, depth):
 		return nil
@@ -166,9 +164,9 @@ func (r *Reader) pairsAt(n *yaml.Node, what string, depth int) (all []Pair) {
 				merged = append(merged, r.pairsAt(source, "the value of <<", depth+1)...)
 			}
 		case key.Kind != yaml.ScalarNode:
-			r.Fail(line, "a key in %s is a list or a map: put it in quotes", what)
+			r.Fail(line, fault.YAMLKeyNotText.New(what))
 		case first[key.Value] > 0:
-			r.Fail(line, "%.80q appears twice in %s, first on line %d: keep one", key.Value, what, first[key.Value])
+			r.Fail(line, fault.YAMLKeyTwice.New(key.Value, what, first[key.Value]))
 		default:
 			first[key.Value], all = line, append(all, Pair{key.Value, line, resolveAlias(kv[1])})
 		}
@@ -185,9 +183,9 @@ func (r *Reader) pairsAt(n *yaml.Node, what string, depth int) (all []Pair) {
 func (r *Reader) List(n *yaml.Node, what string) []*yaml.Node {
 	switch {
 	case isNull(n):
-		r.Fail(n.Line, "%s has no value: write [] if it is meant to be empty", what)
+		r.Fail(n.Line, fault.YAMLListMissing.New(what))
 	case n.Kind != yaml.SequenceNode:
-		r.Fail(n.Line, "%s must be a list: write [a, b], or one item per line after a dash", what)
+		r.Fail(n.Line, fault.YAMLNotList.New(what))
 	case r.countNode(n, 0):
 		return n.Content
 	}
@@ -198,11 +196,11 @@ func (r *Reader) List(n *yaml.Node, what string) []*yaml.Node {
 func (r *Reader) Text(n *yaml.Node, what string) (string, bool) {
 	switch n = resolveAlias(n); {
 	case n.Kind != yaml.ScalarNode:
-		r.Fail(n.Line, "%s must be a single value: put it in quotes if it contains a colon or brackets", what)
+		r.Fail(n.Line, fault.YAMLNotScalar.New(what))
 	case n.Value == "":
-		r.Fail(n.Line, "%s is empty: give it a value, in quotes if it begins with #", what)
+		r.Fail(n.Line, fault.YAMLValueMissing.New(what))
 	case !strings.HasPrefix(n.Tag, "!!") || n.Tag == "!!binary":
-		r.Fail(n.Line, "%s has a YAML tag, which is not supported: put the value in quotes if it begins with !", what)
+		r.Fail(n.Line, fault.YAMLTag.New(what))
 	default:
 		return n.Value, r.countNode(n, 0)
 	}
@@ -219,7 +217,7 @@ var (
 func (r *Reader) Line(n *yaml.Node, what string) (string, bool) {
 	text, ok := r.Text(n, what)
 	if ok && r.spansLines(n) {
-		r.Fail(n.Line, "%s continues on the next line: write it on one line, and indent all dashes equally", what)
+		r.Fail(n.Line, fault.YAMLContinued.New(what))
 		return text, false
 	}
 	return text, ok
@@ -254,7 +252,7 @@ func (r *Reader) readBool(n *yaml.Node, what string) bool {
 	text, ok := r.Text(n, what)
 	value, valid := ParseBool(text)
 	if ok && !valid {
-		r.Fail(n.Line, "%s must be true or false", what)
+		r.Fail(n.Line, fault.YAMLNotBoolean.New(what))
 	}
 	return value
 }
@@ -278,7 +276,7 @@ func parseCount(text string) (int, error) {
 }
 
 func (r *Reader) failUnknownKey(p Pair, what string, keys []string) {
-	r.Fail(p.Line, "unknown key %.60q in %s: check its indentation; the keys here are %s", p.Key, what, strings.Join(keys, ", "))
+	r.Fail(p.Line, fault.YAMLKeyUnknown.New(p.Key, what, strings.Join(keys, ", ")))
 }
 
 var (
@@ -337,7 +335,12 @@ func (r *Reader) Delegate(root *yaml.Node, what string, parse func(document []by
 	}
 	if err != nil {
 		line, message := splitErrorLine(err)
-		r.Fail(originalLine(root, text, line), "%s: %s", what, message)
+		inner := fault.From(err)
+		if before, has := inner.Args[fault.Before]; has {
+			inner.Args[fault.Before] = strings.TrimPrefix(before, strings.TrimSuffix(inner.Msg, message))
+		}
+		inner.Msg = message
+		r.Fail(originalLine(root, text, line), fault.AtKey.New(what, inner))
 	}
 }
 

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,13 +17,15 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/datadir"
+	"github.com/mqcluster/mqcluster/node/ops/access"
 	"github.com/mqcluster/mqcluster/node/ops/selfcheck"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // Checkup reports this node's file descriptors, history files, clock offsets, listener certificates and
-// password hashing time.
+// password hashing time, and the advice for the cluster.
 func (op *Operator) Checkup(ctx context.Context) (api.Checkup, error) {
 	out := api.Checkup{Now: time.Now(), Clocks: []api.PeerClock{}, Listeners: []api.ListenerCheckup{}}
 	var limit unix.Rlimit
@@ -43,7 +48,57 @@ func (op *Operator) Checkup(ctx context.Context) (api.Checkup, error) {
 	for _, l := range op.Node.Listeners() {
 		out.Listeners = append(out.Listeners, l.checkup())
 	}
+	out.Advice = op.advice(ctx)
 	return out, nil
+}
+
+// advice lists the precautions that the cluster lacks.
+func (op *Operator) advice(ctx context.Context) (all []api.Advice) {
+	add := func(check, found, remedy string) {
+		all = append(all, api.Advice{Check: check, Found: found, Remedy: remedy})
+	}
+	if len(op.backups.Jobs()) == 0 {
+		add("backup", "no backup schedule is configured", "set backup.directory and backup.recipient to create one")
+	}
+	if value, _ := op.Store.Setting(fsm.SettingBackupCAKey); value != "on" {
+		add("backup", "scheduled backups do not include the CA key: a restore would lock out devices and lose connector secrets",
+			"once every node is upgraded, run mqcluster setting set backup.ca_key on; anyone who can decrypt a backup can then issue certificates")
+	}
+	if s, _ := op.Authority.CAStatus(ctx); s.Stage != api.CASettled { // It never fails.
+		add("ca", fmt.Sprintf("a CA rotation is in stage %s, and %d client certificates were issued by the old CA", s.Stage, len(s.OldClients)),
+			"renew those certificates, then run mqcluster ca retire; see mqcluster ca status")
+	}
+	members := op.Store.Members()
+	var zoneless []string
+	for _, m := range members {
+		if m.Zone == "" {
+			zoneless = append(zoneless, m.Node)
+		}
+	}
+	if len(zoneless) > 0 && len(zoneless) < len(members) {
+		add("zones", "these nodes have no zone, so they may all be in one room: "+strings.Join(zoneless, ", "), "set node.zone on them")
+	}
+	for _, role := range op.unusedWatchedRoles() {
+		add("alarm", fmt.Sprintf("the role %q is watched, but no user or device has it", role),
+			"correct alarms.offline_roles or alarms.offline_thresholds with mqcluster setting set")
+	}
+	return all
+}
+
+// unusedWatchedRoles returns the watched roles that no user has, and that no device has had through a JWT.
+func (op *Operator) unusedWatchedRoles() (unused []string) {
+	for _, w := range op.Store.Limits().WatchedRoles() {
+		unused = append(unused, w.Role)
+	}
+	remove := func(used []string) {
+		unused = slices.DeleteFunc(unused, func(role string) bool { return slices.Contains(used, role) })
+	}
+	for u := range op.Store.Policy().EachUser {
+		remove(access.RolesOf(u))
+	}
+	// After an error, the roles that are left are reported.
+	_ = op.Store.EachDevice(func(d fsm.Device) bool { remove(d.TokenRoles); return len(unused) > 0 })
+	return unused
 }
 
 func (op *Operator) measureClockOffsets(ctx context.Context) []api.PeerClock {

@@ -2,12 +2,15 @@ package ops
 
 import (
 	"context"
-	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
@@ -112,9 +115,13 @@ func (op *Operator) Drain(ctx context.Context, r api.DrainRequest) (api.DrainRes
 	if r.Rate < 0 {
 		return api.DrainResult{}, fault.Errorf(fault.Invalid, "the rate is %d: specify the number of clients to disconnect per second", r.Rate)
 	}
+	var verdict api.StopVerdict
+	if r.Stop {
+		verdict, _ = op.CheckStop(ctx, api.StopQuery{Node: op.Cluster.Node()}) // It never fails.
+	}
 	sent := op.drain(ctx, drainOptions{timeout: r.Timeout, rate: r.Rate})
 	left := int(op.Broker.Stats().Connected)
-	out := api.DrainResult{Sent: sent, Left: left}
+	out := api.DrainResult{Sent: sent, Left: left, Warnings: verdict.Warnings}
 	out.Leader, _ = op.Cluster.Leader()
 	if r.Stop && left == 0 && op.drains.phase() == api.DrainDrained {
 		out.Stopped = true
@@ -199,27 +206,52 @@ func (op *Operator) handleDrain(_ context.Context, r drainRequest) (cluster.None
 	return cluster.None{}, nil
 }
 
+// CheckStop decides whether a node can be stopped now, and whether it will start again.
+func (op *Operator) CheckStop(ctx context.Context, q api.StopQuery) (api.StopVerdict, error) {
+	status, _ := op.queryMembers(ctx)
+	var problem string
+	if slices.ContainsFunc(status.Members, func(m api.Member) bool { return m.Node == q.Node && m.Up }) {
+		var err error
+		if problem, err = op.restartRPC.CallMember(ctx, q.Node, cluster.None{}); err != nil && op.Cluster.Member(q.Node).GetLevel() >= fsm.LevelV050 {
+			problem = "it has not checked its files: " + err.Error()
+		}
+	}
+	if problem != "" && !api.PrincipalFrom(ctx).Role.Includes(api.RoleAdmin) { // The error can quote the configuration.
+		problem = "its configuration or one of its files cannot be used; an admin is told why"
+	}
+	return alarm.CheckStop(&status, q, problem), nil
+}
+
+func (op *Operator) handleRestartCheck(ctx context.Context, _ cluster.None) (problem string, _ error) {
+	if err := op.Node.CheckRestart(ctx); err != nil {
+		problem = strings.Join(strings.Fields(err.Error()), " ")
+	}
+	return problem, nil
+}
+
 // PlanDrain previews a drain of a member: its clients, the nodes that can take them over, and any warnings.
 func (op *Operator) PlanDrain(ctx context.Context, node string) (api.DrainPlan, error) {
 	if op.Cluster.Member(node) == nil {
 		return api.DrainPlan{}, cluster.NotMemberError(node)
 	}
-	status, reports := op.queryMembers(ctx)
-	return planDrain(status, reports, node, op.Config().Drain.Timeout), nil
+	status, _ := op.queryMembers(ctx)
+	return planDrain(status, node, op.Config().Drain.Timeout), nil
 }
 
-func planDrain(s api.Status, reports []nodeStatus, node string, timeout time.Duration) api.DrainPlan {
+func planDrain(s api.Status, node string, timeout time.Duration) api.DrainPlan {
 	p := api.DrainPlan{Node: node, Leads: s.Leader == node, Others: []api.ClientsOf{}, Timeout: int(timeout.Seconds()), Warnings: []string{}}
-	warn := func(format string, args ...any) { p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...)) }
+	warn := func(warning error) {
+		p.Warnings, p.WarningCodes = append(p.Warnings, warning.Error()), append(p.WarningCodes, fault.CodedOf(warning))
+	}
 	readyVoters := 0
-	for i, m := range s.Members {
+	for _, m := range s.Members {
 		switch {
 		case m.Node == node:
-			p.Draining, p.Clients = reports[i].Draining, m.Clients
+			p.Draining, p.Clients = m.Draining, m.Clients
 			if !m.Up {
-				warn("Node %s is unreachable and cannot be drained.", node)
+				warn(fault.DrainUnreachable.New(node))
 			}
-		case m.Up && reports[i].Ready && !m.Witness:
+		case m.TakesClients():
 			p.Others = append(p.Others, api.ClientsOf{Node: m.Node, Clients: m.Clients})
 			if m.Votes() {
 				readyVoters++
@@ -228,11 +260,11 @@ func planDrain(s api.Status, reports []nodeStatus, node string, timeout time.Dur
 	}
 	switch {
 	case len(p.Others) == 0:
-		warn("No other node is ready: the clients will not be able to reconnect.")
+		warn(fault.DrainLeavesNone.New())
 	case p.Leads && readyVoters == 0:
-		warn("No other voter is ready: %s will remain the leader.", node)
+		warn(fault.DrainKeepsLeader.New(node))
 	case len(p.Others) == 1:
-		warn("Only %s will be left to serve clients: if it fails, no node can serve them.", p.Others[0].Node)
+		warn(fault.DrainLeavesOne.New(p.Others[0].Node))
 	}
 	return p
 }

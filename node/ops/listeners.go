@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -45,7 +46,7 @@ func describeListeners(c *config.Config, secure []Listener, closed []api.ClosedL
 	add := func(l api.Listener, certFile string) {
 		l.Open = true
 		if i := slices.IndexFunc(closed, func(c api.ClosedListener) bool { return c.Name == l.Name && c.Address == l.Address }); i >= 0 {
-			l.Open, l.Problem = closed[i].Open, closed[i].Problem
+			l.Open, l.Problem, l.ProblemCode = closed[i].Open, closed[i].Problem, closed[i].Coded
 		}
 		// A reload can rename a listener, which keeps its previous TLS state if the new one is unusable.
 		if i := slices.IndexFunc(secure, func(s Listener) bool { return s.Address == l.Address }); i >= 0 && l.Open {
@@ -80,6 +81,6 @@ func (l Listener) describeTLS(out *api.Listener, certFile string) {
 	if l.FromFile() {
 		out.Certificate.File, out.Certificate.Due = certFile, time.Until(s.NotAfter) < alarm.ListenerCertWarningPeriod
 	}
-	out.Rejected = l.Rejected()
+	out.Rejected, out.RejectedCode = l.Rejected(), fault.CodedOf(l.Rejection())
 	out.CRLExpires, _ = l.CRLOverdue(time.Now())
 }

@@ -71,10 +71,12 @@ type Node struct {
 	Admit func()
 	// ConfigProblem returns how the configuration file differs from the running configuration, or "".
 	ConfigProblem func() string
+	// CheckRestart returns why the node would not start again with its files as they are.
+	CheckRestart func(context.Context) error
 	// Refusing describes the clients that the node refuses because memory is low, or returns "".
-	// RefusesAll reports whether it refuses every new client.
-	Refusing   func() string
-	RefusesAll func() bool
+	// RefusesAll reports whether it refuses every new client, and RefusedUsers otherwise lists the users.
+	Refusing, RefusedUsers func() string
+	RefusesAll             func() bool
 	// Memory returns the bytes in use and the node's memory limit, which is 0 if there is none.
 	Memory func() (used, limit uint64)
 	// Dropped returns the number of messages that were dropped because of a queue limit.
@@ -149,10 +151,11 @@ type Operator struct {
 	clients *clients.Service
 	verify  *verify.Service
 
-	statusRPC *cluster.RPC[cluster.None, nodeStatus]
-	drainRPC  *cluster.RPC[drainRequest, cluster.None]
-	shedRPC   *cluster.RPC[shedRequest, shedResponse]
-	clockRPC  *cluster.RPC[api.ClockRequest, api.ClockReading]
+	statusRPC  *cluster.RPC[cluster.None, nodeStatus]
+	restartRPC *cluster.RPC[cluster.None, string]
+	drainRPC   *cluster.RPC[drainRequest, cluster.None]
+	shedRPC    *cluster.RPC[shedRequest, shedResponse]
+	clockRPC   *cluster.RPC[api.ClockRequest, api.ClockReading]
 
 	drains    drainTracker
 	rejoinErr atomic.Pointer[error] // see CannotRejoin
@@ -194,6 +197,7 @@ func Open(ctx context.Context, d Deps) (*Operator, error) {
 
 func (op *Operator) registerNodeOperations(o *api.Operations) {
 	op.statusRPC = cluster.Serve(op.Cluster, "/v1/node", op.handleStatus)
+	op.restartRPC = cluster.Serve(op.Cluster, "/v1/restart/check", op.handleRestartCheck)
 	op.drainRPC = cluster.Serve(op.Cluster, "/v1/drain", op.handleDrain)
 	op.shedRPC = cluster.Serve(op.Cluster, "/v1/shed", op.handleShed)
 	op.clockRPC = cluster.Serve(op.Cluster, "/v1/clock", op.handleClock)
@@ -203,7 +207,7 @@ func (op *Operator) registerNodeOperations(o *api.Operations) {
 	o.Status, o.Overview, o.Checkup = op.Status, op.Overview, op.Checkup
 	o.Verify, o.VerifyHistory, o.Debug = op.Verify, op.VerifyHistory, op.Debug
 	o.PlanDrain, o.BeginDrain, o.EndDrain = op.PlanDrain, op.BeginDrain, op.EndDrain
-	o.Drain, o.Leave, o.Balance = op.Drain, op.Leave, op.Balance
+	o.Drain, o.Leave, o.Balance, o.CheckStop = op.Drain, op.Leave, op.Balance, op.CheckStop
 	o.PlanConfig, o.ApplyConfig, o.Clock = op.Node.PlanConfig, op.Node.ApplyConfig, op.Clock
 }
 
@@ -257,7 +261,7 @@ func (op *Operator) openManagementServices(o *api.Operations) error {
 	op.Alarms = &alarms.Service{
 		Config: cfg, Cluster: c, Store: store, Logger: log, Registerer: reg,
 		Changes: changes, Started: op.Started, ClusterName: op.clusterName, Overview: op.overview,
-		Sealer: op.Authority, Clock: op.Consensus.Clock,
+		Sealer: op.Authority, Clock: op.Consensus.Clock, ProblemLog: op.ProblemLog, HasCAKey: op.Authority.HasKey,
 	}
 	op.Tenants = &tenants.Service{Cluster: c, Store: store, Broker: op.Broker, Changes: changes, Logger: log, Registerer: reg}
 	op.Apply = &apply.Service{

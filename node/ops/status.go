@@ -59,6 +59,12 @@ type nodeStatus struct {
 	Excluded    string `json:"excluded,omitempty"`
 	HashWorkers int    `json:"hash_workers,omitempty"`
 
+	SlowAcksFor  time.Duration `json:"slow_acks_for,omitempty"`
+	Elections    int           `json:"elections,omitempty"`
+	MaxClients   int           `json:"max_clients,omitempty"`
+	LacksCAKey   bool          `json:"lacks_ca_key,omitempty"`
+	RefusedUsers string        `json:"refused_users,omitempty"`
+
 	// Only the leader sends these. They are those of consensus.Status.
 	Lagging    []string      `json:"lagging,omitempty"`
 	TooOld     []string      `json:"too_old,omitempty"`
@@ -87,7 +93,12 @@ func (op *Operator) handleStatus(context.Context, cluster.None) (nodeStatus, err
 	s.DiskFree, s.DiskSize = op.Disk.Space()
 	s.MemoryUsed, s.MemoryLimit = op.Node.Memory()
 	s.ApplyFailed, s.ApplyCopy = op.Apply.FileStatus()
-	s.Alarms, s.Offline, s.Webhook = op.Alarms.Status()
+	s.SlowAcksFor, s.MaxClients, s.RefusedUsers = op.Broker.SlowAcksFor(), op.Config().Limits.MaxConnections, op.Node.RefusedUsers()
+	own := op.Alarms.Status()
+	s.Alarms, s.Offline, s.Webhook, s.Elections, s.LacksCAKey = own.FirstSeen, own.Fleet, own.Webhook, own.Elections, own.LacksCAKey
+	for _, t := range own.Unresolved {
+		s.Troubles = problems.MergeTrouble(s.Troubles, t)
+	}
 	return s, nil
 }
 
@@ -123,17 +134,11 @@ func (op *Operator) queryMembers(ctx context.Context) (api.Status, []nodeStatus)
 		wg.Go(func() { out.Members[i], reports[i] = op.queryMember(ctx, m, roles[m.Node]) })
 	}
 	wg.Wait()
-	markLeaderFindings(out.Members, reports)
-	up, all := 0, 0
-	for i, m := range members {
-		if m.Voter {
-			all++
-			if out.Members[i].TakesPart() {
-				up++
-			}
-		}
+	for i := range reports {
+		out.Members[i].SlowSync = reports[i].SlowSync
 	}
-	out.Quorum = st.Leader != "" && up > all/2
+	markLeaderFindings(out.Members, reports)
+	out.Quorum = alarm.Judge(&out).Quorum == api.QuorumOK
 	markBrokenLinks(&out, reports)
 	out.CriticalZones = out.FindCriticalZones()
 	return out, reports
@@ -243,7 +248,7 @@ func (op *Operator) overview(ctx context.Context) (api.Overview, []alarm.Webhook
 	for i, m := range status.Members {
 		t := reports[i]
 		r := api.NodeReport{
-			Member: m, Draining: t.Draining, Ready: t.Ready, Uptime: t.Uptime, CertUntil: t.CertUntil, Counters: t.Counters,
+			Member: m, Uptime: t.Uptime, CertUntil: t.CertUntil, Counters: t.Counters,
 			Refusing: t.Refusing, Capacity: t.Capacity, Connectors: countConnectorsOn(m.Node, internal),
 		}
 		if m.Up {
@@ -266,12 +271,13 @@ func (op *Operator) overview(ctx context.Context) (api.Overview, []alarm.Webhook
 	inputs.ApplyCopies = op.Apply.DifferingCopies(status.Members, copies, o.At)
 	o.Alarms = alarm.Evaluate(&o, inputs)
 	alarm.AttachRecords(o.Alarms, inputs.Records)
+	o.Health = alarm.Judge(&o.Status)
 	return o, hooks, err
 }
 
 // alarmInputs collects what alarm.Evaluate needs in addition to the overview.
 func (op *Operator) alarmInputs(reports []nodeStatus) alarm.Inputs {
-	f := alarm.Inputs{Backups: op.backups.Jobs(), Certs: op.access.ExpiringCerts(), CAUntil: op.earliestCAExpiry()}
+	f := alarm.Inputs{Backups: op.backups.Jobs(), CAUntil: op.earliestCAExpiry(), Policy: op.Store.Policy(), Limits: op.Store.Limits()}
 	f.Nodes = make([]alarm.NodeStatus, len(reports))
 	f.Audit, f.ShareRefused = op.Store.AuditReach(), shares.RefusedCounts(op.Store)
 	f.Tenants, _ = op.Tenants.ListTenants(op.ctx) // It never fails.
@@ -281,10 +287,11 @@ func (op *Operator) alarmInputs(reports []nodeStatus) alarm.Inputs {
 	for i, t := range reports {
 		f.Nodes[i] = alarm.NodeStatus{
 			SelfCheck: t.SelfCheck, History: t.History, Listeners: t.Listeners, CRLs: t.CRLs,
-			Clock: t.clockOffset, SlowSync: time.Duration(t.SlowSync) * time.Millisecond,
+			Clock:    t.clockOffset,
 			Rejected: t.Rejected, Troubles: t.Troubles, Since: t.Alarms, SourcesDown: t.Sources,
 			SnapshotDamaged: t.SnapshotDamaged, MembersFile: t.MembersFile, ConfigFile: t.ConfigFile,
-			ApplyFailed: t.ApplyFailed, Secret: t.SecretID, Webhook: t.Webhook,
+			ApplyFailed: t.ApplyFailed, Secret: t.SecretID, Webhook: t.Webhook, RefusedUsers: t.RefusedUsers,
+			SlowAcksFor: t.SlowAcksFor, Elections: t.Elections, MaxClients: t.MaxClients, LacksCAKey: t.LacksCAKey,
 		}
 	}
 	return f

@@ -36,6 +36,8 @@ var _ = register(
 		b.press(".card button")
 		b.until("the dialog", `document.querySelector('dialog[open] [name=url]')`)
 	}},
+	view{name: "alarms-runbook", path: "alarms/runbook?name=node_down", ready: says(".runbook li", "systemctl")},
+	view{name: "devices-overdue", path: "devices?state=overdue", seed: seedAlarms, ready: says("tbody", "alarms-valve-1"), showsMarkup: true},
 	view{name: "alarms-history", path: "alarms/history", seed: seedAlarms, ready: says("tbody", "duty"), showsMarkup: true},
 )
 
@@ -80,11 +82,50 @@ func seedAlarms(c *cluster) {
 	}
 	c.alarmsLose("alarms-meters", markup, alarmsDevice)
 	c.alarmsLose("alarms-valves", "alarms-valve", "alarms-valve-1", "alarms-valve-2", "alarms-valve-3", "alarms-valve-4")
+	c.cli(c.nodes[0], "user", "describe", "alarms-valves", "pump house, "+markup)
 	c.cli(c.nodes[0], "setting", "set", "alarms.offline_after", "1s")
 	c.cli(c.nodes[0], "setting", "set", "alarms.offline_roles", "alarms-valve,"+markup)
 	c.cli(c.nodes[0], "alarm", "silence", "--device", "alarms-valve-4", "--note", markup)
 	c.alarmID("alarms-valve")
 	c.api(c.token("admin")).want(200, c.nodes[0], "POST", "alarms/"+c.alarmID(markup)+"/ack", `{"note":`+js(markup)+`}`)
+}
+
+// A description is entered in the form, and then leads from an alarm to the device.
+func TestDescriptionAndSleepingDevices(t *testing.T) {
+	const where = "water meter, building 3, " + markup
+	c := startNodes(t, 1)
+	c.alarmsLose("meter", "meters", "meter-1")
+	c.alarmsLose("sensor", "sensors", "sensor-1")
+	b := c.open(t)
+	b.goTo("admin/users")
+	b.manageOpen("Edit meter")
+	b.submit(map[string]string{"description": where})
+	b.goTo("admin/users?q=building")
+	b.see("tbody", where)
+	c.cli(c.nodes[0], "setting", "set", "alarms.offline_thresholds", "meters=1s,sensors=1d")
+
+	b.goTo("overview")
+	b.see(".verdict", "1 device is overdue. 1 device is asleep.")
+	b.goTo("alarms")
+	b.see(offlineAlarm, "water meter, building 3")
+	b.click("Show the offline devices")
+	b.see("tbody", where)
+	b.goTo("devices")
+	b.seeRow(map[string]string{"Client ID": "meter-1", "State": "Overdue"})
+	b.seeRow(map[string]string{"Client ID": "sensor-1", "State": "Asleep"})
+	b.goTo("devices/meter-1")
+	b.see(".pairs", where)
+}
+
+func TestEffectIsShownUnderItsCause(t *testing.T) {
+	c := startCluster(t)
+	for _, n := range c.nodes {
+		c.cli(n, "drain")
+	}
+	b := c.open(t)
+	b.goTo("alarms")
+	b.see("[data-kind=draining] + [data-kind=no_service].effect .alarm-cause", "Probable cause")
+	checkViews(b, view{name: "alarms-cause", path: "alarms", ready: says(".alarm-cause", "n1")}, view{name: "overview-cause", path: "overview"})
 }
 
 // TestAlarmReachesPeople follows one alarm from its start to the history, without Prometheus.
@@ -123,8 +164,10 @@ func TestAlarmReachesPeople(t *testing.T) {
 	b.see(".open-alarms "+offlineAlarm+" h3", "Devices offline: valve")
 	b.see(offlineAlarm, `1 device has been offline for more than 1 second, in the role valve ("valve-17"): check power and network, or forget a retired device.`)
 	b.see(offlineAlarm+` a[href="#/devices/valve-17?tab=timeline"]`, "valve-17")
-	b.see(offlineAlarm+` a[href*="role=valve"][href*="offline_for=1s"]`, "Show the offline devices")
-	b.see(offlineAlarm+` a[href$="/docs/runbook.md#devices_offline"][rel~=noreferrer]`, "Runbook: devices_offline")
+	b.see(offlineAlarm+` a[href*="role=valve"][href*="state=overdue"]`, "Show the offline devices")
+	b.click("Runbook: devices_offline")
+	b.see(".runbook code", "mqcluster device")
+	b.goTo("alarms")
 	b.see(".health", "2 warnings") // a single node also has few_voters
 	id := c.alarmID("valve")
 	called("[Warning] Devices offline: valve")

@@ -108,7 +108,6 @@ func connectorWebhook(c *cluster, b *browser) {
 }
 
 // connectorChinese checks the cause of an outage, and that the server's refusals appear at their fields, in Chinese.
-// The dashboard recognises those by their English sentences, so this fails if one is reworded.
 func connectorChinese(c *cluster, _ *browser) {
 	b, nobody := c.open(c.t), setup.FreeAddress(c.t)
 	b.language("zh")

@@ -39,7 +39,7 @@ func TestProblemsLeadToTheirPages(t *testing.T) {
 
 	// Most causes are hard to provoke, so their links are made from the table.
 	for _, fault := range eval[[]string](b, `Promise.all(['remedies', 'problemlinks'].map(file => import('/devices/' + file + '.js')))
-		.then(([{ remedies, handshakes }, { problemLinks }]) => [...Object.entries(remedies), ...handshakes]
+		.then(([{ remedies, handshakes }, { problemLinks }]) => [...Object.entries(remedies), ...Object.entries(handshakes)]
 			.filter(([, r]) => !r.pages.length || !problemLinks({ client: 'c', user: 'u', address: '192.0.2.1' }, r.pages).every(a => a?.hash))
 			.map(([reason]) => reason))`) {
 		t.Errorf("%s lacks a link", fault)

@@ -232,7 +232,7 @@ func manageUserList(b *browser) {
 	b.click("Next")
 	b.until("the second page", `document.querySelector('tbody th').innerText === 'meter-51'`)
 	rows := manageCSV(b.t, b.download(func() { b.click("Export CSV") }))
-	if len(rows) != 501 || rows[10][0] != "meter-10" || !slices.Equal(rows[500], []string{"meter-500", "Enabled", "车间", "", "Yes"}) {
+	if len(rows) != 501 || rows[10][0] != "meter-10" || !slices.Equal(rows[500], []string{"meter-500", "Enabled", "车间", "", "Yes", ""}) {
 		b.t.Errorf("the export has %d rows, and ends with %q", len(rows), rows[len(rows)-1])
 	}
 }

@@ -84,7 +84,7 @@ func TestErrorsInChinese(t *testing.T) {
 	b.see("tbody", "用户“zh-twice”已存在")
 	b.seeRow(map[string]string{"操作者": "令牌 duty", "详情": "新密码，无角色"})
 
-	// These sentences of the server have no code.
+	// These sentences contain others, which have their own codes.
 	b.goTo("admin/settings?q=queue.max_bytes")
 	b.manageOpen("编辑 queue.max_bytes")
 	b.submit(map[string]string{"value": "lots"})
@@ -156,10 +156,10 @@ func manageACLs(c *cluster, b *browser) {
 
 	b.manageOpen("Edit role:mg-pump")
 	b.submit(map[string]string{"rules": "# pumps\nallow publish mg/#\nallow publish more/#"})
-	b.see("dialog .effect", "No connected client would lose access")
+	b.see("dialog .effect", "No known client would lose access")
 	// An edit after the preview needs another preview.
 	b.submit(map[string]string{"rules": "deny publish mg/level\ndeny subscribe mg/orders/#"})
-	b.see("dialog .effect", "2 connected clients would lose access")
+	b.see("dialog .effect", "2 clients would lose access")
 	b.see("dialog .effect", "apply to 3 users")
 	b.see("dialog .removed", "allow publish mg/#")
 	b.seeRow(map[string]string{"Client ID": "mg-pump-9", "Can no longer publish to": "mg/level", "No longer receives": "mg/orders/mg-pump-9"})

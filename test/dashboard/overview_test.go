@@ -39,6 +39,20 @@ func (b *browser) seeLegend(chart, series, value string) {
 	b.until(series+" "+value, fmt.Sprintf(`document.querySelector('[data-chart=%s] [data-series=%q] strong')?.innerText === %q`, chart, series, value))
 }
 
+func TestFirstSteps(t *testing.T) {
+	c := startNodes(t, 1, "--listener", "tls,name=secure,address=127.0.0.1:0")
+	b := c.open(t)
+	for _, words := range []string{"mqtt://" + c.nodes[0].Clients, "mqcluster import mosquitto", "There is no backup", "Nobody is notified of alarms"} {
+		b.see(".first-steps", words)
+	}
+	if got, want := b.download(func() { b.click("Download ca.pem") }), c.cli(c.nodes[0], "cert", "ca"); got != want {
+		t.Errorf("the CA file is\n%s\nwant\n%s", got, want)
+	}
+	checkViews(b, view{name: "overview-empty", path: "overview", ready: says(".first-steps", "ca.pem")})
+	c.connect("first", true)
+	b.until("the end of the first steps", `!document.querySelector('.first-steps').checkVisibility()`)
+}
+
 // TestSite follows a small site through a drain, the loss of a node and the loss of the quorum.
 func TestSite(t *testing.T) {
 	c := startCluster(t)

@@ -17,6 +17,7 @@ func startTenants(t *testing.T) *cluster {
 	for _, tenant := range []string{"acme", "neighbour"} {
 		user, password := tenant+".m1", "password of "+tenant
 		c.cli(c.nodes[0], "tenant", "set", tenant)
+		c.cli(c.nodes[0], "history", "set", tenant, "tenants/"+tenant+"/#")
 		c.cli(c.nodes[0], "acl", "set", "--tenant", tenant, "role:meters", "allow both "+tenant+"/#")
 		c.run(password, "user", "add", user, "--tenant", tenant, "--role", "meters", "--stdin", "--data-dir", c.nodes[0].Dir)
 		device, err := rawmqtt.Dial(t.Context(), c.nodes[0].Clients, nil, 5)
@@ -24,6 +25,8 @@ func startTenants(t *testing.T) *cluster {
 		t.Cleanup(func() { _ = device.Close() })
 		device.Timeout = patience
 		_, err = device.Connect(rawmqtt.Connect{Version: 5, ClientID: "d1", CleanStart: true, Username: &user, Password: &password})
+		setup.Must(t, err)
+		_, err = device.PublishAcked(rawmqtt.Publish{Topic: tenant + "/level", Payload: []byte("reading of " + tenant), QoS: 1, ID: 2, Retain: true})
 		setup.Must(t, err)
 		_, err = device.Subscribe(1, rawmqtt.Sub(tenant+"/#", 1), rawmqtt.Sub("closed-to-"+tenant, 1))
 		setup.Must(t, err)
@@ -87,6 +90,7 @@ func TestTenantSeesOnlyItsOwnPages(t *testing.T) {
 		"devices/d1": "New session", "devices/d1?tab=access": "acme/#", "devices/d1?tab=messages": "d1",
 		"problems": "closed-to-acme", "devices/d1?tab=problems": "closed-to-acme",
 		"admin/explain": "Check access", "admin/certificates": "Certificates", "admin/tokens": "acme-it",
+		"topics/retained": "reading of acme", "topics/recorded?filter=%23": "reading of acme", "tail": "Live tail",
 	} {
 		b.show(view{name: path, path: path})
 		b.see("main", want)
@@ -97,6 +101,12 @@ func TestTenantSeesOnlyItsOwnPages(t *testing.T) {
 			}
 		}
 	}
+	b.goTo("publish?topic=acme/valve")
+	b.fill("[name=payload]", "open")
+	b.click("Publish")
+	b.see(".publish-result", "d1")
+	b.goTo("topics/recorded?filter=acme/valve")
+	b.seeRow(map[string]string{"Topic": "acme/valve", "Publisher": "acme-it"})
 	b.goTo("admin/users")
 	b.manageOpen("Add user")
 	b.submit(map[string]string{"name": "acme.m2", "login": "typed", "password": "a second password"})
@@ -106,6 +116,9 @@ func TestTenantSeesOnlyItsOwnPages(t *testing.T) {
 	if len(refused) > 0 {
 		t.Errorf("the pages called operations that a tenant does not have: %q", refused)
 	}
+
+	checkViews(b, view{name: "tenant-retained", path: "topics/retained"}, view{name: "tenant-recorded", path: "topics/recorded?filter=%23"})
+	b.language("en")
 
 	c.cli(c.nodes[0], "tenant", "suspend", "acme")
 	b.goTo("overview")

@@ -123,6 +123,7 @@ func TestOneAlarmForOneDeadNode(t *testing.T) {
 		if ack, err := forger.PublishAcked(rawmqtt.Publish{Topic: "$alarms/critical/node_down", QoS: 1, ID: 1, Payload: []byte("{}")}); err != nil || ack.Reason < 0x80 {
 			t.Errorf("a client published an alarm: %v, %v", ack, err)
 		}
+		forger.Disconnect(0) // A client that stays would raise an alarm, because its message was dropped.
 		pager := n.Connect(persistent("pager", 3600))
 		pager.Sub(rawmqtt.Sub("$alarms/#", 1))
 		pager.Disconnect(0)

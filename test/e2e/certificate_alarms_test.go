@@ -35,7 +35,7 @@ func TestCertificateAlarms(t *testing.T) {
 		}
 		awaitMetric(`mqcluster_tls_certificate_days_left{certificate="listener:api.listen"} 0.0`)
 		says(t, n.CLI("status"), "certificate of listener api.listen of "+n.ID+" expires")
-		says(t, fmt.Sprint(n.doctor()), "certificate of listener api.listen expires")
+		says(t, fmt.Sprint(n.doctor()), "certificate of listener api.listen of "+n.ID+" expires")
 
 		setup.Must(t, os.Chmod(cert, 0o644))
 		awaitMetric(`mqcluster_cluster_alarms{alarm="certificate_rejected"} 2`)

@@ -104,7 +104,7 @@ func TestDoctor(t *testing.T) {
 				other.Kill()
 			}
 		}
-		await(t, patience, func() bool { all = n.doctor(); return found(all, "failure", "quorum", "cannot accept writes") },
+		await(t, patience, func() bool { all = n.doctor(); return found(all, "failure", "quorum", "no messages are acknowledged") },
 			func() string { return "a lost majority is not found" })
 		n.Kill()
 		if all := n.doctor(); !found(all, "failure", "node", "is not responding") || !found(all, "ok", "certificate", "valid until") {

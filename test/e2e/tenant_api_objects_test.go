@@ -156,6 +156,7 @@ func (o *ownedObjects) trafficCalls() map[string]tenantCall {
 		"Request":          {request: api.DeviceRequest{Message: message, ReplyTopic: "reply", Wait: 100}, shows: "timeout"},
 		"Tail":             {request: api.TailQuery{Filter: "#"}, shows: `"live"`},
 		"RecordedMessages": {request: api.RecordedQuery{Filter: "#"}, shows: o.marker},
+		"CountRetained":    {request: api.RetainedCountQuery{Filter: "#"}, shows: `"examples":["data/`},
 		"Retained":         {request: api.RetainedQuery{}, shows: o.marker},
 		"ListRetained":     {request: api.RetainedRequest{Filter: o.topic}, shows: o.marker},
 		"RetainedAt":       {request: o.topic, shows: o.marker},

@@ -13,11 +13,11 @@ import (
 // only from lower ranks.
 var ranks = [][]string{
 	{"cmd"}, {"node"}, {"connector", "history"}, {"cluster", "broker"}, {"admin", "alarm"}, {"config", "api"},
-	{"fsm"}, {"auth", "tls"}, {"mqtt"}, {"internal"},
+	{"fsm"}, {"auth", "tls"}, {"mqtt"}, {"internal", "docs"},
 }
 
 // apart are the top-level folders that the program does not import.
-var apart = []string{"deploy", "docs", "test", "tools"}
+var apart = []string{"deploy", "test", "tools"}
 
 // generated are the top-level folders that make targets create and git ignores.
 var generated = []string{"bin", "dist", "demo-data", "dev-data"}

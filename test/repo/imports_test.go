@@ -59,10 +59,10 @@ var commands = []string{
 // layers, lowest first. A folder that is in none of them fails the test: whoever
 // adds one says here what it stands on.
 var layers = []layer{
-	{dir: "mqtt/topics", pure: true},
+	{dir: "mqtt/topics", pure: true, uses: []string{"internal/fault"}},
 	{dir: "mqtt/session", pure: true},
 	{dir: "internal/units", pure: true},
-	{dir: "internal/moment", pure: true, uses: []string{"internal/units"}},
+	{dir: "internal/moment", pure: true, uses: []string{"internal/fault", "internal/units"}},
 	{dir: "internal/natural", pure: true},
 	{dir: "internal/sockets", pure: true, also: []string{"golang.org/x/sys/unix"}},
 	{dir: "internal/iolock", pure: true},
@@ -95,7 +95,8 @@ var layers = []layer{
 	// api imports no server: neither admin nor a library.
 	{dir: "api", pure: true, uses: []string{"auth", "mqtt/tenancy", "mqtt/topics", "internal/fault", "internal/natural", "internal/problems", "internal/sockets"}},
 	{dir: "admin", uses: append([]string{"api"}, core...)},
-	{dir: "alarm", uses: append([]string{"api", "internal/dial", "internal/escape", "internal/httpreply", "internal/textfile", "tls"}, core...)},
+	{dir: "docs", pure: true},
+	{dir: "alarm", uses: append([]string{"api", "docs", "internal/dial", "internal/escape", "internal/httpreply", "internal/textfile", "tls"}, core...)},
 	{dir: "tls", uses: append([]string{"internal/textfile"}, core...)},
 	{dir: "fsm/backup", uses: core},
 	{dir: "auth/mechanism", uses: append([]string{"internal/textfile"}, domain...)},
@@ -125,7 +126,7 @@ var layers = []layer{
 	{dir: "node/manifest", uses: append([]string{"api", "connector/spec", "internal/textfile"}, core...)},
 	{dir: "node/ops/explore", uses: append([]string{"api", "broker", "cluster", "connector/sparkplug", "mqtt/codec", "test/sparkplugtest"}, core...)},
 	{dir: "test/opstest", uses: append([]string{"node/ops/change", "api", "cluster"}, core...)},
-	{dir: "node/ops", uses: append([]string{"node/s3store", "test/opstest", "node/ops/explore", "auth/sheet", "history/receipts", "history", "node/manifest", "internal/textfile", "mqtt/codec", "connector/spec", "connector/mapping", "internal/dutycycle", "connector", "cluster/ca/est", "alarm", "admin/syslog", "node/login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "admin", "api", "tls", "fsm/backup", "internal/escape"}, core...)},
+	{dir: "node/ops", uses: append([]string{"docs", "node/s3store", "test/opstest", "node/ops/explore", "auth/sheet", "history/receipts", "history", "node/manifest", "internal/textfile", "mqtt/codec", "connector/spec", "connector/mapping", "internal/dutycycle", "connector", "cluster/ca/est", "alarm", "admin/syslog", "node/login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "admin", "api", "tls", "fsm/backup", "internal/escape"}, core...)},
 	{dir: "node", uses: append([]string{"alarm", "history", "mqtt/codec", "node/ops", "connector", "cluster/ca/est", "node/login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "cluster/gossip", "admin", "api", "tls", "fsm/backup", "auth/mechanism", "internal/escape", "internal/textfile"}, core...)},
 	// Programs that are started on this machine, and clusters of nodes among them.
 	{dir: "internal/poll", pure: true},
@@ -136,7 +137,7 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/bench", uses: []string{"cmd/mqcluster/cli", "mqtt/topics", "internal/textfile", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "cmd/mqcluster/demo", uses: []string{"cmd/mqcluster/cli", "api", "internal/poll", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	// The command line: what all verbs share, verbs of one subject each, and the program.
-	{dir: "cmd/mqcluster/cli", uses: []string{"internal/datadir", "config", "api", "internal/fault", "tls", "internal/escape", "internal/textfile"}},
+	{dir: "cmd/mqcluster/cli", uses: []string{"alarm", "internal/datadir", "config", "api", "internal/fault", "tls", "internal/escape", "internal/textfile"}},
 	{dir: "cmd/mqcluster/reference", uses: []string{"cmd/mqcluster/cli", "config", "fsm"}},
 	{dir: "cmd/mqcluster/access", uses: []string{"auth/sheet", "cmd/mqcluster/cli", "config", "api", "tls", "auth", "fsm", "internal/atomicfile", "internal/fault"}},
 	{dir: "cmd/mqcluster/certs", uses: []string{"cmd/mqcluster/cli", "api", "tls", "internal/atomicfile"}},
@@ -144,13 +145,13 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/migrate", uses: []string{"connector/spec", "internal/fault", "cmd/mqcluster/cli", "config", "api", "cmd/mqcluster/migrate/mosquitto", "internal/textfile", "fsm", "auth", "mqtt/topics", "mqtt/tenancy"}},
 	{dir: "cmd/mqcluster/dev", uses: []string{"cmd/mqcluster/cli", "config", "api", "internal/atomicfile", "internal/datadir", "internal/fault", "internal/textfile"}},
 	{dir: "cmd/mqcluster/devices", uses: []string{"cmd/mqcluster/cli", "api", "internal/fault"}},
-	{dir: "cmd/mqcluster/alarms", uses: []string{"cmd/mqcluster/cli", "api"}},
+	{dir: "cmd/mqcluster/alarms", uses: []string{"cmd/mqcluster/cli", "api", "docs", "internal/fault"}},
 	{dir: "cmd/mqcluster/tenant", uses: []string{"cmd/mqcluster/cli", "api", "auth/sheet"}},
 	{dir: "cmd/mqcluster/declare", uses: []string{"cmd/mqcluster/cli", "api", "node/manifest", "node/ops/kinds", "internal/fault"}},
 	{dir: "cmd/mqcluster/history", uses: []string{"cmd/mqcluster/cli", "auth/sheet", "internal/escape", "config", "api", "internal/fault"}},
 	{dir: "cmd/mqcluster/mqttclient", uses: []string{"cmd/mqcluster/cli", "tls"}},
-	{dir: "cmd/mqcluster/doctor", uses: []string{"cmd/mqcluster/cli", "cmd/mqcluster/mqttclient", "config", "api", "internal/datadir", "internal/fault", "internal/textfile", "node/manifest", "node/ops/kinds", "tls"}},
-	{dir: "cmd", uses: append([]string{"node/s3store", "history", "node", "internal/wakeup", "internal/problems", "node/bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/bench", "cmd/mqcluster/demo", "cmd/mqcluster/migrate/mosquitto", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
+	{dir: "cmd/mqcluster/doctor", uses: []string{"alarm", "cmd/mqcluster/cli", "cmd/mqcluster/mqttclient", "config", "api", "internal/datadir", "internal/fault", "internal/textfile", "node/manifest", "node/ops/kinds", "tls"}},
+	{dir: "cmd", uses: append([]string{"alarm", "node/s3store", "history", "node", "internal/wakeup", "internal/problems", "node/bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/bench", "cmd/mqcluster/demo", "cmd/mqcluster/migrate/mosquitto", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
 	// The simulation plugs the parts together without what needs a machine.
 	{dir: "test/sim", uses: append([]string{"cluster/raftlog", "broker", "cluster", "cluster/consensus", "history", "cluster/mesh", "history/receipts", "test"}, core...)},
 	// The park is an operator and 15,000 clients: it knows the program's verbs and

@@ -27,3 +27,4 @@ markdown_extensions:
 validation:
   anchors: warn
   nav: {omitted_files: ignore}
+exclude_docs: "*.go"

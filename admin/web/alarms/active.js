@@ -10,7 +10,7 @@ import { may } from '../lib/state.js';
 import { relatedPage, runbookLink } from './links.js';
 import { acknowledgement, describe, levelMark, levelOf } from './parts.js';
 import { silenceAlarm, silenceAll, silenceDevice, silenceList } from './silences.js';
-import { alarmTitle } from './text.js';
+import { alarmTitle, causesFirst } from './text.js';
 import { t, tn, tx } from './zh.js';
 
 /**
@@ -47,10 +47,10 @@ export function show(box, page) {
  * @param {() => Promise<void>} reload
  */
 function sections(list, reload) {
-  const all = list.items ?? [], silenced = all.filter(a => a.silenced);
+  const all = causesFirst(list.items), silenced = all.filter(a => a.silenced);
   const open = all.filter(a => !a.acknowledged && !a.silenced), acknowledged = all.filter(a => a.acknowledged && !a.silenced);
   /** @param {Schema<'Alarm'>[]} alarms */
-  const items = alarms => h('ul', { class: 'alarm-list' }, alarms.map(a => item(a, list.recorded, reload)));
+  const items = alarms => h('ul', { class: 'alarm-list' }, alarms.map(a => item(a, all.find(cause => cause.kind === a.caused_by), list.recorded, reload)));
   return [
     !list.recorded && notice('notice', t('Alarms cannot be acknowledged or published until every node is upgraded.')),
     !list.webhooks?.length && !list.cluster_webhook && notice('notice', tx('Nobody is notified of alarms. {link}', {
@@ -70,14 +70,16 @@ function sections(list, reload) {
 
 /**
  * @param {Schema<'Alarm'>} alarm
+ * @param {Schema<'Alarm'> | undefined} cause
  * @param {boolean} recorded
  * @param {() => Promise<void>} reload
  */
-function item(alarm, recorded, reload) {
+function item(alarm, cause, recorded, reload) {
   const { id, acknowledged: ack, devices, topics, silenced } = alarm, more = (alarm.count ?? 0) - ((devices ?? topics)?.length ?? 0);
-  return h('li', { class: `card alarm ${ack || silenced ? 'quiet' : levelOf(alarm)}`, 'data-kind': alarm.kind },
+  return h('li', { class: `card alarm ${ack || silenced ? 'quiet' : levelOf(alarm)} ${cause ? 'effect' : ''}`, 'data-kind': alarm.kind },
     h('div', { class: 'alarm-body' },
       h('div', { class: 'alarm-head' }, levelMark(alarm), h('h3', {}, alarmTitle(alarm)), alarm.clearing && chip(t('No longer observed'))),
+      cause && h('p', { class: 'alarm-cause' }, t('Probable cause: {title}', { title: alarmTitle(cause) })),
       h('p', {}, describe(alarm)),
       devices && h('p', { class: 'alarm-devices' },
         devices.map(client => deviceLink(client, 'timeline')), more > 0 && h('span', {}, tn(more, 'and {n} more device', 'and {n} more devices'))),

@@ -36,8 +36,9 @@ async function askForSilence(title, content, options, selector) {
 const effect = () => h('p', {}, t('Silenced alarms stay in this list, but nobody is notified of them. One whose cause outlasts the silence starts then.'));
 
 /** @param {Schema<'Alarm'>} alarm */
-export const silenceAlarm = alarm => askForSilence(t('Silence this alarm'), [h('p', {}, h('strong', {}, alarmTitle(alarm))), effect()], lengths,
-  () => ({ kind: alarm.kind, node: alarm.node, about: (alarm.reason ?? '') + (alarm.about ?? '') }));
+export const silenceAlarm = alarm => askForSilence(t('Silence this alarm'), [
+  h('p', {}, h('strong', {}, alarmTitle(alarm))), effect(), h('p', {}, t('The silence ends early if the trouble spreads or gets worse.')),
+], lengths, () => ({ alarm: alarm.id }));
 
 export const silenceAll = () => askForSilence(t('Silence all alarms'), effect(), lengths, () => ({}));
 

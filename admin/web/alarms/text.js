@@ -9,9 +9,8 @@ const quotedOrCommand = /"(?:[^"\\]|\\.)*"| ?[(（]mqcluster [^)）]*[)）]/g;
  * @param {Schema<'Alarm'>} alarm
  */
 export function alarmText(alarm) {
-  const text = language === 'zh' && alarm.text_zh || alarm.text;
-  const remedy = alarm.reason ? Math.max(text.lastIndexOf('. Remedy: '), text.lastIndexOf('。处理建议：')) : -1;
-  return (remedy < 0 ? text : text.slice(0, remedy + 1)).replace(quotedOrCommand, part => part.startsWith('"') ? part : '');
+  const text = language === 'zh' && (alarm.symptom_zh || alarm.text_zh) || alarm.symptom || alarm.text;
+  return text.replace(quotedOrCommand, part => part.startsWith('"') ? part : '');
 }
 
 /** @param {Schema<'Alarm'>} alarm */
@@ -19,3 +18,9 @@ export const alarmTitle = alarm => language === 'zh' && alarm.title_zh || alarm.
 
 /** @param {Schema<'Alarm'>} alarm */
 export const needsAttention = alarm => alarm.level !== 'notice' && !alarm.acknowledged && !alarm.silenced;
+
+/**
+ * Returns the alarms with each cause directly before its effects.
+ * @param {Schema<'Alarm'>[] | null | undefined} alarms
+ */
+export const causesFirst = alarms => (alarms ?? []).toSorted((a, b) => (a.order ?? 0) - (b.order ?? 0));

@@ -146,4 +146,10 @@ export const { t, tn, tx } = catalogue({
   'No topic is silent': '所有主题都有消息',
   'Each topic of this history has had a message within the expected interval.': '此历史记录中的每个主题都在预期间隔内收到过消息。',
   'These topics have had no message for longer than their history expects.': '这些主题没有消息的时间已超过其历史记录的预期间隔。',
+  'Probable cause: {title}': '可能的原因：{title}',
+  'Show the longest queues': '查看最长的队列',
+  'Show the devices': '查看设备',
+  'Runbook': '运维手册',
+  '← Active alarms': '← 当前告警',
+  'The silence ends early if the trouble spreads or gets worse.': '如果故障扩大或加重，静默会提前结束。',
 });

@@ -2,6 +2,7 @@
 import { api } from '../lib/api.js';
 import { dialog, toast } from '../lib/dialog.js';
 import { h, mark, notice } from '../lib/dom.js';
+import { warningsOf } from '../lib/errors.js';
 import { field, input, valueOf } from '../lib/form.js';
 import { duration, listOf } from '../lib/format.js';
 import { state } from '../lib/state.js';
@@ -20,23 +21,13 @@ function steps({ node, leads, clients: connections, others, timeout_s: timeout }
   ].filter(Boolean);
 }
 
-/**
- * The server's warnings are in English only, so those about too few nodes are derived from the plan.
- * @param {Schema<'DrainPlan'>} plan
- */
-function warnings(plan) {
-  const others = plan.others ?? [];
-  if (others.length > 1) return plan.warnings ?? [];
-  return [others.length ? t('Only {node} will be left to serve clients.', { node: others[0].node }) : t('No other node is ready: the clients will not be able to reconnect.')];
-}
-
 /** @param {string} node */
 export async function drain(node) {
   const plan = await api('GET', '/v1/nodes/{node}/drain', { path: { node } });
   const title = t('Drain {node}', { node });
   const started = await dialog(title, [
     h('ol', { class: 'steps' }, steps(plan).map(step => h('li', {}, step))),
-    warnings(plan).map(warning => notice('warning', mark('warning', warning))),
+    warningsOf(plan).map(warning => notice('warning', mark('warning', warning))),
     field(t('Clients per second'), input('rate', { type: 'number', min: 1, max: 10000 }), t('Optional. A rate replaces the time above.')),
   ], {
     label: title, danger: Boolean(plan.warnings?.length),

@@ -2,9 +2,9 @@
 import { api } from '../lib/api.js';
 import { dialog } from '../lib/dialog.js';
 import { button, fill, h, heading, mark, name, notice, pairs, patch } from '../lib/dom.js';
+import { sentence } from '../lib/errors.js';
 import { ago, compare, dateTime, time } from '../lib/format.js';
 import { list } from '../lib/list.js';
-import { sentence } from '../lib/sentences.js';
 import { t, tn, tx } from './zh.js';
 
 /** @typedef {Schema<'Listener'> & {node: string}} Listener */
@@ -36,22 +36,22 @@ function authentication(l) {
 /**
  * What is wrong with a listener, worst first.
  * @param {Listener} l
- * @returns {{level: Level, label: string, advice: string, cause?: string}[]}
+ * @returns {{level: Level, label: string, advice: string, cause?: Child}[]}
  */
-function problemsOf({ open, problem, rejected, certificate, crl_expires: crlExpires }) {
+function problemsOf({ open, problem, problem_code, rejected, rejected_code, certificate, crl_expires: crlExpires }) {
   /** @type {ReturnType<typeof problemsOf>} */
   const all = [];
-  /** @type {(level: Level, label: string, advice: string, cause?: string) => unknown} */
+  /** @type {(level: Level, label: string, advice: string, cause?: Child) => unknown} */
   const add = (level, label, advice, cause) => all.push({ level, label, advice, cause });
   const expired = isPast(certificate?.not_after), replace = t('Replace the certificate and key files on the node. It loads them within seconds.');
-  if (!open) add('critical', t('Closed'), t('The node cannot open it, and keeps trying.'), problem);
+  if (!open) add('critical', t('Closed'), t('The node cannot open it, and keeps trying.'), problem && sentence(problem, problem_code));
   if (expired) add('critical', t('Certificate expired'), certificate?.file ? replace : t('The node could not renew it. Check its server log.'));
   if (crlExpires) {
     add(isPast(crlExpires) ? 'critical' : 'warning', isPast(crlExpires) ? t('CRL expired') : t('CRL expires soon'),
       t('Replace the CRL file, which is valid until {time}. After that, the certificates of its CA are refused.', { time: dateTime(crlExpires) }));
   }
-  if (open && problem) add('warning', t('Old configuration'), t('Its new configuration cannot be used, so it keeps the previous one.'), problem);
-  if (rejected) add('warning', t('Files rejected'), t('It keeps its previous TLS files, but would not open after a restart. Correct the new ones.'), rejected);
+  if (open && problem) add('warning', t('Old configuration'), t('Its new configuration cannot be used, so it keeps the previous one.'), sentence(problem, problem_code));
+  if (rejected) add('warning', t('Files rejected'), t('It keeps its previous TLS files, but would not open after a restart. Correct the new ones.'), sentence(rejected, rejected_code));
   if (certificate?.due && !expired) add('warning', t('Certificate expires soon'), replace);
   return all;
 }
@@ -65,7 +65,7 @@ const stateOf = l => {
 /** @param {Listener} l */
 const problemNotices = l => problemsOf(l).map(({ level, label, advice, cause }) => notice(level,
   h('p', {}, h('strong', {}, tx('{listener} on {node}: {problem}.', { listener: name(l.name), node: name(l.node), problem: label })), ' ', advice),
-  cause && h('p', { class: 'hint' }, sentence(cause))));
+  cause && h('p', { class: 'hint' }, cause)));
 
 /** @param {Schema<'ListenerCert'>} cert */
 const sourceOf = cert => cert.file ? name(cert.file) : t('Cluster CA, renewed automatically');

@@ -5,7 +5,6 @@ import { nodeRate } from '../lib/rates.js';
 import { may, onOverview } from '../lib/state.js';
 import { table } from '../lib/table.js';
 import { drain, endDrain } from './drain.js';
-import { quorum } from './quorum.js';
 import { t, tn } from './zh.js';
 
 /** @typedef {Schema<'NodeReport'>} Member */
@@ -40,7 +39,8 @@ export function show(box, page) {
 
 /** @param {Schema<'Overview'>} o */
 function summary(o) {
-  const { voters, up, spare, electing } = quorum(o), nodes = o.nodes ?? [];
+  const { voters, voters_up: up, quorum } = o.health, nodes = o.nodes ?? [];
+  const electing = quorum === 'electing', spare = quorum === 'lost' ? -1 : o.health.tolerated_failures;
   const lag = Math.max(0, ...nodes.map(n => n.lag)), down = nodes.filter(n => !n.up).length;
   return tiles([
     {

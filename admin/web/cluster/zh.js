@@ -64,8 +64,6 @@ export const { t, tn, tx } = catalogue({
   'It has no clients to disconnect.': '该节点上没有需要断开的客户端。',
   'Clients can reconnect to {nodes}.': '客户端可以重连到 {nodes}。',
   'Sessions, queues and last wills are kept. The node keeps its vote and its data, and accepts no clients until you return it to service.': '会话、队列和遗嘱消息都会保留。节点保留投票权和数据，在恢复服务之前不再接受客户端。',
-  'Only {node} will be left to serve clients.': '届时将只剩 {node} 为客户端提供服务。',
-  'No other node is ready: the clients will not be able to reconnect.': '没有其他就绪的节点，客户端将无法重连。',
   'Clients per second': '每秒断开的客户端数',
   'Optional. A rate replaces the time above.': '可选。填写后按此速率断开，不再受上述时间限制。',
   '{node} is draining.': '正在疏散 {node}。',

@@ -49,13 +49,13 @@ const status = c => [
     c.backfill && [t('Backfill'), t('{state}; messages: {n}', { state: backfillStates[c.backfill.state] ?? c.backfill.state, n: count(c.backfill.messages) })],
     c.transient_metrics && [t('Transient metrics left out'), count(c.transient_metrics)],
     ...(c.unreadable ?? []).map(u => [t('Unreadable values'), tx('{n} in {field}, last on {topic}: {reason}', {
-      n: count(u.count), field: name(u.field), topic: name(u.topic), reason: [u.example && [verbatim(u.example), ': '], unreadableReason(u.reason)],
+      n: count(u.count), field: name(u.field), topic: name(u.topic), reason: [u.example && [verbatim(u.example), ': '], unreadableReason(u)],
     })]),
   ])),
 ];
 
 /** @param {Rejected} m */
-const reasonOf = m => rejectionReason(m.reason);
+const reasonOf = m => rejectionReason(m.reason, m.reason_code);
 
 /**
  * @param {HTMLElement} box

@@ -2,6 +2,7 @@
 import { api, ApiError, isAbort, messageOf } from '../lib/api.js';
 import { confirm, reportChange, toast } from '../lib/dialog.js';
 import { button, chip, fill, h, heading, notice } from '../lib/dom.js';
+import { chainOf } from '../lib/errors.js';
 import { valueOf } from '../lib/form.js';
 import { href } from '../lib/router.js';
 import { splitLines } from '../manage/parts.js';
@@ -10,15 +11,12 @@ import { formOf, kindOf } from './kinds.js';
 import { askBeforeLeaving } from './leaving.js';
 import { clearMistakes, mistakesOf, nameTaken, showMistakes } from './mistakes.js';
 import { trialCard } from './trial.js';
-import { detail, kinds, warningOf } from './words.js';
+import { detail, kinds } from './words.js';
 import { yamlEditor } from './yaml.js';
 import { t, tx } from './zh.js';
 
 /** @typedef {import('./definition.js').Submission} Submission */
 /** @typedef {import('./definition.js').Values} Values */
-
-/** @param {Schema<'Change'>} change */
-const report = change => reportChange({ ...change, warnings: change.warnings?.map(warningOf) });
 
 class Editor {
   unsaved = false;
@@ -140,7 +138,7 @@ class Editor {
 
   /** @param {Submission} submission */
   async create({ name, ...body }) {
-    const { index } = await api('PUT', '/v1/connectors/{name}', { path: { name }, body: { ...body, if_absent: true } }).then(report);
+    const { index } = await api('PUT', '/v1/connectors/{name}', { path: { name }, body: { ...body, if_absent: true } }).then(reportChange);
     if (!index) showMistakes([{ at: this.yaml ? null : this.form.querySelector('[name=name]'), words: nameTaken }], this.failure);
     return Boolean(index);
   }
@@ -152,12 +150,12 @@ class Editor {
   async update({ name, ...body }, version) {
     const path = { name };
     /** @param {boolean} force */
-    const put = force => api('PUT', '/v1/connectors/{name}/definition', { path, body: { ...body, if_version: version, force } }).then(report);
+    const put = force => api('PUT', '/v1/connectors/{name}/definition', { path, body: { ...body, if_version: version, force } }).then(reportChange);
     try {
       return Boolean(await put(false));
     } catch (error) {
       if (!(error instanceof ApiError) || error.kind !== 'conflict') throw error;
-      const loss = /^(.*), or use --force/s.exec(error.detail)?.[1];
+      const loss = chainOf(error).find(e => e.code === 'connector_edit_loses')?.args.reason;
       if (loss) {
         const words = h('p', {}, t('Saving this would discard queued messages.'), detail(loss));
         return Boolean(await confirm(t('Discard queued messages?'), words, t('Save and discard'), () => put(true)));

@@ -1,10 +1,11 @@
 // The dry run of a connector's form: it logs in to the target, and shows what would become of one message.
 import { api, events, request } from '../lib/api.js';
 import { button, card, fill, h, name, notice } from '../lib/dom.js';
+import { warningsOf } from '../lib/errors.js';
 import { checkbox, field, input, textarea } from '../lib/form.js';
 import { count, decode, payload as textOf } from '../lib/format.js';
 import { table } from '../lib/table.js';
-import { causeOf, detail, findingOf, rejectionReason, unreadableReason, verbatim, warningOf } from './words.js';
+import { causeOf, detail, findingsOf, rejectionReason, unreadableReason, verbatim } from './words.js';
 import { t, tn } from './zh.js';
 
 /** @typedef {{topic: string, payload?: string | null}} Sample */
@@ -62,18 +63,18 @@ function outcome(kind, response) {
   const trial = JSON.parse(response);
   const mapped = membersOf(new Map(membersOf(response)).get('rows') ?? '[]').map(([, row]) => row), written = trial.written ?? [];
   const isStored = kind === 'postgres' && written.length > 0, rows = isStored ? written : mapped;
-  const found = trial.found ? trial.found.split('; ').map(clause => [findingOf(clause), ' ']) : [];
+  const found = findingsOf(trial);
   // A bridge reports what it cannot subscribe to after its login.
   const level = trial.problem || trial.rejected ? 'off' : kind === 'mqtt' && found.length > 1 ? 'warning' : 'ok';
   return [
     trial.problem && notice('critical', t('The connector would not work.'), ' ', causeOf(trial), detail(trial.problem)),
-    trial.rejected && notice('critical', t('This message would be rejected.'), ' ', rejectionReason(trial.rejected)),
+    trial.rejected && notice('critical', t('This message would be rejected.'), ' ', rejectionReason(trial.rejected, trial.rejected_code)),
     found.length > 0 && notice(level, found, h('span', { class: 'under' }, t('Tested from node {node}.', { node: trial.node }))),
     trial.filtered && notice('notice', t('This message gives no row, so it would be left out.')),
     trial.loses && notice('warning', t('Saving this would discard queued messages.'), detail(trial.loses)),
-    trial.warnings?.map(warning => notice('warning', warningOf(warning))),
+    warningsOf(trial).map(warning => notice('warning', warning)),
     trial.unreadable?.map(u => notice('warning', tn(u.count, '{n} value of {field} cannot be read.', '{n} values of {field} cannot be read.', { field: u.field }),
-      ' ', u.example && [verbatim(u.example), ': '], unreadableReason(u.reason))),
+      ' ', u.example && [verbatim(u.example), ': '], unreadableReason(u))),
     rows.length > 0 && rowsTable(isStored ? t('Rows as PostgreSQL would store them') : t('Resulting rows'), rows, trial.row_count ?? 0),
     !isStored && written.length > 0 && [h('h3', {}, kind === 'kafka' ? t('Kafka records') : t('HTTP requests')), written.map(text => h('pre', { tabindex: 0 }, text))],
   ];

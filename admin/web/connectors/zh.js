@@ -53,8 +53,6 @@ export const { t, tn, tx } = catalogue({
   'A test row was written and rolled back.': '已写入一行测试数据并回滚。',
   'The table rejected a test row without values. Try again with a message.': '数据表拒绝了不含值的测试行。请用一条消息再试。',
   'Whether Kafka accepts the compression {compression} is not checked. Azure Event Hubs needs the compression None.': '尚未验证 Kafka 是否接受 {compression} 压缩。Azure Event Hubs 不接受压缩。',
-  'No history records {filter}, so there are no past messages to deliver for it.': '没有历史记录包含 {filter}，因此该过滤器没有过去的消息可以投递。',
-  'No field reads item.quality, so bad and stale Sparkplug values are stored like good ones.': '没有字段读取 item.quality，因此质量差或已过时的 Sparkplug 值会像正常值一样保存。',
   'The value is missing.': '缺少该值。',
   'It is not a number.': '不是数字。',
   'It is not a whole number.': '不是整数。',

@@ -33,7 +33,7 @@ export function bulkActions(state, finish) {
   return {
     key: d => d.client, name: d => sharedUser(d) ? t('{user} (without a client ID)', { user: sharedUser(d) }) : d.client, all: true,
     actions: [
-      may('operator') && state !== 'offline' && {
+      may('operator') && !['offline', 'overdue', 'asleep'].includes(state) && {
         label: t('Disconnect'), danger: true,
         title: n => tn(n, 'Disconnect {n} device', 'Disconnect {n} devices'),
         content: () => t('Their connections are closed and their last wills are published. Their sessions are kept, and they can reconnect immediately.'),

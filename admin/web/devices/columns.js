@@ -1,5 +1,5 @@
 // The columns of the device list, and the cells that the page of one device shares with it.
-import { h, link, mark, name } from '../lib/dom.js';
+import { descriptionOf, h, link, mark, name } from '../lib/dom.js';
 import { bytes, count, duration, protocol, time } from '../lib/format.js';
 import { href } from '../lib/router.js';
 import { outdated } from '../lib/state.js';
@@ -19,13 +19,13 @@ export const faint = words => h('span', { class: 'none' }, words);
 
 /** @param {Device} d */
 function stateWord(d) {
-  const state = d.state === 'online' ? t('Online') : t('Offline');
+  const state = d.state === 'online' ? t('Online') : d.overdue ? t('Overdue') : d.asleep ? t('Asleep') : t('Offline');
   return outdated() ? t('{state} (last known)', { state }) : state;
 }
 
 /** @param {Device} d @returns {Child} */
 export const stateOf = d => h('span', { class: 'states' },
-  mark(d.state === 'online' && !outdated() ? 'ok' : 'off', stateWord(d)), d.flapping && mark('warning', t('Flapping')));
+  mark(outdated() ? 'off' : d.state === 'online' ? 'ok' : d.overdue ? 'warning' : 'off', stateWord(d)), d.flapping && mark('warning', t('Flapping')));
 
 /** @param {Device} d @returns {Child} */
 export const lastSeenOf = d => [
@@ -77,7 +77,8 @@ const expiresOf = ({ session, state }) => !session || state === 'online' ? '–'
 
 /** @satisfies {Record<string, Column<Device>>} */
 const all = {
-  client: { name: t('Client ID'), class: 'id', sort: 'client', value: d => d.client, cell: clientOf },
+  client: { name: t('Client ID'), class: 'id', sort: 'client', value: d => d.client, cell: d => [clientOf(d), descriptionOf(d)] },
+  description: { name: t('Description'), value: d => d.description },
   state: { name: t('State'), value: stateWord, cell: stateOf },
   lastSeen: { name: t('Last seen'), class: 'nowrap', sort: 'last_seen', descending: true, value: d => dateOf(d.last_seen), cell: lastSeenOf },
   user: { name: t('User'), class: 'id', sort: 'user', value: d => d.user, cell: d => userOf(d.user) },
@@ -110,6 +111,9 @@ const all = {
     name: t('Session kept'), class: 'nowrap', sort: 'expiry', descending: true, value: d => d.session?.expiry_s,
     cell: d => d.session ? lifetimeOf(d.session.expiry_s) : '–',
   },
+  certificate: {
+    name: t('Certificate expires'), class: 'nowrap', value: d => dateOf(d.certificate_expires), cell: d => time(d.certificate_expires, 'dateTime'),
+  },
   expires: { name: t('Session expires'), class: 'nowrap', sort: 'expires', value: d => dateOf(d.session?.ends), cell: expiresOf },
 };
 
@@ -118,17 +122,23 @@ const shown = {
   '': ['client', 'state', 'lastSeen', 'user', 'address', 'node', 'reconnects', 'queued', 'expiry'],
   online: ['client', 'user', 'address', 'node', 'protocol', 'connected', 'subscriptions', 'inFlight', 'buffered', 'idle'],
   offline: ['client', 'lastSeen', 'reason', 'user', 'address', 'connections', 'queued', 'expires'],
+  overdue: ['client', 'lastSeen', 'reason', 'user', 'address', 'queued'],
+  asleep: ['client', 'lastSeen', 'reason', 'user', 'address', 'queued'],
+  certificate_due: ['client', 'state', 'certificate', 'lastSeen', 'user', 'address'],
   flapping: ['client', 'state', 'reconnects', 'reason', 'lastSeen', 'user', 'address', 'node'],
   queued: ['client', 'state', 'queued', 'bytes', 'oldest', 'user', 'subscriptions', 'expires'],
   internal: ['client', 'state', 'queued', 'bytes', 'oldest', 'node', 'subscriptions'],
 };
 
 /** The values that a closed row shows on a phone, after the client ID. @type {Record<string, (keyof typeof all)[] | undefined>} */
-const onPhone = { online: ['node', 'user'], offline: ['lastSeen', 'reason'], queued: ['queued', 'oldest'], internal: ['queued', 'state'] };
+const onPhone = {
+  online: ['node', 'user'], offline: ['lastSeen', 'reason'], overdue: ['lastSeen', 'reason'], asleep: ['lastSeen', 'reason'],
+  certificate_due: ['state', 'certificate'], queued: ['queued', 'oldest'], internal: ['queued', 'state'],
+};
 
 /** @type {Column<Device>[]} */
 const neverConnected = [
-  { name: t('User'), class: 'id', sort: 'user', value: d => d.user, cell: d => link(href('admin/users', { q: d.user }), name(d.user)) },
+  { name: t('User'), class: 'id', sort: 'user', value: d => d.user, cell: d => [link(href('admin/users', { q: d.user }), name(d.user)), descriptionOf(d)] },
   { name: t('Problems'), phone: 'beside', cell: d => link(href('problems', { q: d.user }), t('Search for this user')) },
 ];
 

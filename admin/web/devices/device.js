@@ -167,9 +167,11 @@ function details(d, s) {
     card(online ? t('Connection') : t('Last connection'), pairs([
       d.client.length > 120 && [t('Client ID'), h('pre', { class: 'whole', tabindex: '0' }, d.client)],
       [t('User'), d.user && !d.internal ? link(href('admin/users', { q: d.user }), name(d.user)) : userOf(d.user)],
+      d.description && [t('Description'), h('span', { translate: 'no' }, d.description)],
       [t('Address'), d.address ? name(d.address) : '–'],
       [t('Node'), [d.node ?? '–', online && !c && !sharedUser(d) && [' ', mark('warning', t('connection not confirmed'))]]],
       [t('Protocol'), d.protocol ? protocol(d.protocol) : '–'],
+      d.certificate_expires && [t('Certificate expires'), [time(d.certificate_expires, 'dateTime'), d.certificate_due && [' ', mark('warning', t('Renew it'))]]],
       c && [t('Listener'), c.listener ?? '–'],
       c && [t('Keep alive'), c.keep_alive_s ? duration(c.keep_alive_s) : t('None')],
       online && end && [t('Last disconnect'), [time(end.at, 'dateTime'), ' · ', disconnectReason(end.reason)]],

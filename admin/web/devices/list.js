@@ -15,9 +15,9 @@ import { connectionEvents } from './events.js';
 import { sharedUser } from './link.js';
 import { t, tn, tx } from './zh.js';
 
-/** @typedef {{label: string, hint: Child, empty: [string, string], sort?: string, count?: (c: Schema<'DeviceCounts'>) => number}} View */
+/** @typedef {{label: string, hint: Child, empty: [string, string], sort?: string, optional?: boolean, count?: (c: Schema<'DeviceCounts'>) => number}} View */
 
-/** The views of the list, by the state that they ask for. @type {Record<string, View>} */
+/** The views of the list, by the state that they ask for. An optional one has a tab only if it has devices. @type {Record<string, View>} */
 const views = {
   '': {
     label: t('All'), count: c => c.online + c.offline, hint: t('Every client ID that has connected or has a session.'),
@@ -30,6 +30,18 @@ const views = {
   offline: {
     label: t('Offline'), count: c => c.offline, hint: t('Devices that are not connected now, including those with clean sessions.'),
     empty: [t('No device is offline'), t('Every known device is connected.')],
+  },
+  overdue: {
+    label: t('Overdue'), count: c => c.overdue, optional: true, hint: t('Devices of a watched role that have been offline for longer than it allows.'),
+    empty: [t('No device is overdue'), t('The settings alarms.offline_roles and alarms.offline_thresholds name the watched roles.')],
+  },
+  asleep: {
+    label: t('Asleep'), count: c => c.asleep, optional: true, hint: t('Devices of a watched role that are offline, and still within the time that it allows.'),
+    empty: [t('No device is asleep'), t('The settings alarms.offline_roles and alarms.offline_thresholds name the watched roles.')],
+  },
+  certificate_due: {
+    label: t('Certificate expires soon'), optional: true, hint: t('Devices that last connected with a certificate that expires soon, whoever issued it.'),
+    empty: [t('No device needs a new certificate'), t('A device leaves this list when it connects with its new certificate.')],
   },
   flapping: {
     label: t('Flapping'), count: c => c.flapping, sort: 'reconnects',
@@ -73,7 +85,7 @@ export async function show(box, page) {
   const filters = filtersFor(state, page.query), toggle = filterToggle(filters, page.query);
   const devices = list(page, {
     label: t('Devices'), file: state ? 'devices-' + state : 'devices', every: refreshMs, empty: view.empty,
-    search: t('Search client ID, user or address'), filters, actions: toggle, bulk: bulkActions(state, acted),
+    search: t('Search client ID, user, description or address'), filters, actions: toggle, bulk: bulkActions(state, acted),
     columns: [...columnsFor(state), ...tenantColumn(), ...actionsFor(state, reload)],
     total: n => state === 'never_connected' ? tn(n, '{n} user', '{n} users') : state === 'internal' ? tn(n, '{n} session', '{n} sessions') : tn(n, '{n} device', '{n} devices'),
     load: async ({ q, cursor, limit, sort, reverse, filters: chosen }, signal) => {
@@ -137,9 +149,10 @@ function atLeast(value) {
  */
 function viewTabs(state, shared, answer) {
   const available = Object.entries(views).filter(([key]) => !scope.tenant || key !== 'internal')
-    .filter(([key]) => !answer?.no_records || (key !== 'flapping' && key !== 'never_connected'));
+    .filter(([key]) => !answer?.no_records || (key !== 'flapping' && key !== 'never_connected'))
+    .filter(([key, view]) => !view.optional || key === state || answer && view.count?.(answer.counts));
   /** @type {(key: string, n: number) => string} */
-  const figure = (key, n) => outdated() && ['online', 'offline', 'flapping'].includes(key) ? t('last known: {n}', { n: count(n) }) : count(n);
+  const figure = (key, n) => outdated() && ['online', 'offline', 'overdue', 'asleep', 'flapping'].includes(key) ? t('last known: {n}', { n: count(n) }) : count(n);
   return tabs(t('Devices by state'), available.map(([key, view]) => ({
     label: answer && view.count ? `${view.label} (${figure(key, view.count(answer.counts))})` : view.label,
     href: href('devices', { state: key, ...shared }), current: key === state,

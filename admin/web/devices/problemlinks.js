@@ -9,21 +9,11 @@ import { t } from './zh.js';
 /** @typedef {keyof ReturnType<typeof destinations>} Destination */
 
 /**
- * Splits a detail such as "topic a/b, the reason" into the topic or filter, and the rest. A topic can contain a
- * comma, so this splits only where the node is known to add something.
- * @param {Problem} p
- */
-export function deniedTopic({ kind, detail = '' }) {
-  const match = kind === 'right' ? /^(?:topic|filter) (.*?)(?:, ((?:needs|the) .*))?$/s.exec(detail) : null;
-  return match ? { topic: match[1], rest: match[2] ?? '' } : { topic: '', rest: detail };
-}
-
-/**
  * The label and the address of each page. The address is empty if the problem lacks the name that it needs.
  * @param {Problem} p
  */
 function destinations(p) {
-  const { client = '', user, address } = p, { topic } = deniedTopic(p);
+  const { client = '', user, address, topic = '' } = p;
   /** @param {string} [tab] */
   const device = tab => client && deviceHref(client, tab);
   /** @type {(action: string, subject: string) => string} */

@@ -8,7 +8,7 @@ import { problemKinds } from './codes.js';
 import { dateOf, faint } from './columns.js';
 import { technicalDetail } from './detail.js';
 import { receiverLink } from './link.js';
-import { deniedTopic, problemLinks } from './problemlinks.js';
+import { problemLinks } from './problemlinks.js';
 import { problemWords } from './problemwords.js';
 import { t, tn, tx } from './zh.js';
 
@@ -17,19 +17,17 @@ import { t, tn, tx } from './zh.js';
 /** The API returns at most this many, the newest first, and has no cursor. */
 const maxProblems = 1000;
 
-/** Some details end with a command for something that the row's links lead to. */
-const commandAdvice = /: [^:]*\bmqcluster (?:ban|user|cert issue)\b[^:]*$/;
-
 /** @param {string} words */
 const sentence = words => words.charAt(0).toUpperCase() + words.slice(1);
 
 /** @param {Problem} p @returns {Child} */
 function adviceOf(p) {
-  const { remedy, original, pages } = problemWords(p), { topic, rest } = deniedTopic(p);
+  const { remedy, original, pages } = problemWords(p), { topic, detail = '' } = p;
+  const rest = topic ? detail.slice(detail.indexOf(' ') + 1).replace(topic, '').replace(/^, /, '') : detail; // without the topic, which has its own line
   return [
     sentence(remedy),
     topic && h('span', { class: 'under' }, tx('Topic: {topic}', { topic: name(topic) })),
-    technicalDetail([original, rest.replace(commandAdvice, '')].filter(Boolean).join('; ')),
+    technicalDetail([original, rest].filter(Boolean).join('; ')),
     h('span', { class: 'fixes' }, problemLinks(p, pages)),
   ];
 }

@@ -18,6 +18,15 @@ export const remedies = {
     en: 'correct the password on the device, or give the user a new one',
     zh: '更正设备上的密码，或为该用户设置新密码',
   },
+  too_large: { pages: ['device'], cause: '消息超过订阅者的最大报文长度，已被丢弃', zh: '调高客户端的 Maximum Packet Size，或发布更小的消息' },
+  not_acknowledging: { pages: ['queue'], cause: '已连接，但不确认消息', zh: '查看客户端的日志并重启它；它的消息仍在队列中' },
+  left_unfinished: {
+    pages: ['queue'], cause: '总是在确认消息之前断开连接',
+    en: 'read the client’s log; the first message in its queue is the one on which it fails',
+    zh: '查看客户端的日志；其队列中的第一条消息就是导致失败的消息',
+  },
+  panic: { pages: ['nodes'], cause: '程序缺陷导致连接中断', zh: '请报告服务器日志中的堆栈信息' },
+  mesh_refused: { pages: ['nodes'], cause: '不是集群成员的主机连接了集群端口', zh: '停止已移除的节点，或对其他主机关闭该端口' },
   source_refuses: { pages: ['user'], cause: '认证后端拒绝了密码或账户', zh: '查看详情，然后更正设备上的密码或后端中的账户' },
   lockout_protection: {
     pages: ['logins'], cause: '为防止目录账户被锁定，未尝试该密码',
@@ -248,57 +257,53 @@ export const remedies = {
 };
 
 /**
- * Failed TLS handshakes share one code, so the common ones are known by their words.
- * @type {[string, Remedy][]}
+ * Failed TLS handshakes share one reason, and the common ones have a code as well.
+ * @type {Record<string, Remedy | undefined>}
  */
-export const handshakes = [
-  ['plain text on a TLS port', {
+export const handshakes = {
+  plain_text: {
     pages: ['listeners'], cause: '在 TLS 端口上收到明文',
     zh: '在客户端启用 TLS；如果是负载均衡器的 PROXY 头，把它的地址加入监听器的 proxy_from',
-  }],
-  ['does not trust the issuer', { pages: ['listeners'], cause: '设备不信任服务器证书的签发者', zh: '为设备配置签发监听器证书的 CA 的证书' }],
-  ['rejected our certificate', { pages: ['listeners'], cause: '设备拒绝了服务器证书', zh: '为设备配置 CA 证书，并确认它连接的名称在监听器的证书中' }],
-  ['sent no certificate', {
+  },
+  server_untrusted: { pages: ['listeners'], cause: '设备不信任服务器证书的签发者', zh: '为设备配置签发监听器证书的 CA 的证书' },
+  server_rejected: { pages: ['listeners'], cause: '设备拒绝了服务器证书', zh: '为设备配置 CA 证书，并确认它连接的名称在监听器的证书中' },
+  no_certificate: {
     pages: ['certificates', 'listeners'], cause: '客户端未提供证书',
     en: 'give the device a certificate from a CA that the listener trusts',
     zh: '为设备配置由本集群信任的 CA 签发的证书',
-  }],
-  ['signed by unknown authority', {
+  },
+  unknown_authority: {
     pages: ['certificates', 'listeners'], cause: '客户端证书的 CA 不受信任或已停用',
     zh: '为设备配置由本集群信任的 CA 签发的证书',
-  }],
-  ['which is insecure', { pages: ['certificates'], cause: '客户端证书的签名算法不安全', zh: '让 CA 用 SHA-256 重新签发' }],
-  ['has an unsupported signature', {
+  },
+  insecure_signature: { pages: ['certificates'], cause: '客户端证书的签名算法不安全', zh: '让 CA 用 SHA-256 重新签发' },
+  unsupported_signature: {
     pages: ['certificates'], cause: '不支持客户端证书的签名算法',
     zh: '用 SHA-256 重新签发；RSA-PSS 的盐长度须等于哈希长度',
-  }],
-  ['has an issuer that may not sign it', {
+  },
+  issuer_not_ca: {
     pages: ['certificates'], cause: '客户端证书的签发者无权签发证书',
     zh: '用同一密钥重新签发 CA 证书，并设置 CA:TRUE 和 keyCertSign',
-  }],
-  ['is not valid for this purpose', { pages: ['certificates'], cause: '证书不能用于客户端认证', zh: '签发扩展密钥用途包含 clientAuth 的证书' }],
-  ['unsupported elliptic curve', {
+  },
+  wrong_usage: { pages: ['certificates'], cause: '证书不能用于客户端认证', zh: '签发扩展密钥用途包含 clientAuth 的证书' },
+  unsupported_curve: {
     pages: ['certificates'], cause: '不支持客户端证书的椭圆曲线',
     zh: '改用 P-256、P-384、P-521、RSA 或 Ed25519 密钥重新签发',
-  }],
-  ['invalid ECDSA parameters', {
-    pages: ['certificates'], cause: '客户端证书的密钥未使用命名曲线',
-    zh: '改用 P-256、P-384、P-521、RSA 或 Ed25519 密钥重新签发',
-  }],
-  ['a certificate of the client cannot be read', {
+  },
+  unreadable: {
     pages: ['certificates'], cause: '无法解析客户端证书',
     en: 'have its CA correct and reissue it, for example without a space in a URI',
     zh: '让 CA 更正后重新签发，例如去掉 URI 中的空格',
-  }],
-  ['certificate expired at', {
+  },
+  expired: {
     pages: ['certificates'], cause: '客户端证书已过期',
     en: 'issue a new certificate, and install it on the device',
     zh: '为设备更换新证书',
-  }],
-  [') was revoked', {
+  },
+  revoked: {
     pages: ['certificates'], cause: '客户端证书已吊销',
     en: 'if the device should have access again, issue a new certificate',
     zh: '如果该设备应恢复访问，请为它签发新证书',
-  }],
-  ['no TLS protocol version in common', { pages: ['listeners'], cause: '没有双方都支持的 TLS 版本', zh: '把设备配置为使用 TLS 1.2 或 1.3' }],
-];
+  },
+  no_common_version: { pages: ['listeners'], cause: '没有双方都支持的 TLS 版本', zh: '把设备配置为使用 TLS 1.2 或 1.3' },
+};

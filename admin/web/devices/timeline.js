@@ -46,10 +46,13 @@ function detailOf(e) {
   ].filter(Boolean).join(' · ');
 }
 
+/** A device that sleeps between its readings ends each connection itself. @param {Entry} e */
+const isPlanned = e => e.reason === 'disconnect';
+
 /** @param {Entry} e @returns {Child} */
 function outageOf(e) {
   if (e.back === undefined) return '';
-  if (e.back === null) return mark('warning', t('Still offline'));
+  if (e.back === null) return mark(isPlanned(e) ? 'off' : 'warning', t('Still offline'));
   return [duration(secondsBetween(e.at, e.back)), h('span', { class: 'under' }, t('until {time}', { time: dateTime(e.back) }))];
 }
 
@@ -101,14 +104,15 @@ function availability(entries, newest) {
   const to = Math.max(newest ? Date.now() : latest, latest + 1);
   const outages = changes.filter(e => e.back !== undefined).map(e => {
     const start = Date.parse(e.at), end = e.back ? Date.parse(e.back) : to;
-    const bar = h('span', { title: `${dateTime(e.at)} · ${duration((end - start) / 1000)} · ${summaryOf(e)}` });
+    const bar = h('span', { class: isPlanned(e) && 'planned', title: `${dateTime(e.at)} · ${duration((end - start) / 1000)} · ${summaryOf(e)}` });
     bar.style.left = 100 * (start - from) / (to - from) + '%';
     bar.style.width = 100 * (end - start) / (to - from) + '%';
     return bar;
   });
   return h('figure', { class: 'availability' },
     h('div', { role: 'img', 'aria-label': t('Online and offline periods of the events below') }, outages),
-    h('figcaption', {}, h('span', {}, dateTime(from)), h('span', { class: 'states' }, mark('ok', t('Online')), mark('critical', t('Offline'))),
+    h('figcaption', {}, h('span', {}, dateTime(from)), h('span', { class: 'states' }, mark('ok', t('Online')), mark('critical', t('Offline')),
+      changes.some(isPlanned) && mark('off', t('Normal disconnect'))),
       h('span', {}, newest ? t('now') : dateTime(to))));
 }
 

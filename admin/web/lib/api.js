@@ -13,6 +13,7 @@ export class ApiError extends Error {
     super(errorText(problem) || detailText(problem) || t('The node responded with status {status}.', { status }));
     this.kind = problem?.kind ?? '';
     this.code = problem?.code ?? '';
+    this.args = problem?.args ?? {};
     this.status = status;
     /** The node's own sentence, in English. */
     this.detail = problem?.detail ?? '';

@@ -2,6 +2,7 @@
 import { ApiError, messageOf } from './api.js';
 import { dialog, reportChange, toast } from './dialog.js';
 import { button, fill, h, name, notice, text } from './dom.js';
+import { warningsOf } from './errors.js';
 import { count } from './format.js';
 import { t, tn } from './zh.js';
 
@@ -50,7 +51,7 @@ async function applyToAll(rows, job, stopped, onProgress) {
         /** @type {any} */
         const change = await job.each(row);
         for (const node of change?.not_applied ?? []) behind.add(node);
-        for (const warning of change?.warnings ?? []) warnings.add(warning);
+        for (const warning of warningsOf(change)) warnings.add(warning);
         outcome.done.push(row);
       } catch (error) {
         outcome.failures.push({ row, error });

@@ -2,8 +2,8 @@
 import { messageOf } from './api.js';
 import { h } from './element.js';
 import { formWithButtons, uniqueId } from './form.js';
+import { warningsOf } from './errors.js';
 import { listOf } from './format.js';
-import { translated } from './sentences.js';
 import { toast } from './toast.js';
 import { t } from './zh.js';
 
@@ -69,13 +69,13 @@ export const confirm = (title, words, label, run) =>
 
 /**
  * Shows the warnings of a change, and the nodes that have not applied it yet.
- * @template {{not_applied?: string[] | null, warnings?: string[] | null}} C
+ * @template {{not_applied?: string[] | null} & import('./errors.js').Warned} C
  * @param {C} change
  */
 export function reportChange(change) {
   if (change.not_applied?.length) {
     toast(t('Not yet applied on {nodes}. Each node applies the change before it serves clients again.', { nodes: listOf(change.not_applied) }), true);
   }
-  for (const warning of change.warnings ?? []) toast(t('Warning: {warning}', { warning: translated(warning) ?? warning }), true);
+  for (const warning of warningsOf(change)) toast(t('Warning: {warning}', { warning }), true);
   return change;
 }

@@ -5,7 +5,7 @@ import { isClosed } from './scope.js';
 import { toast } from './toast.js';
 import { t } from './zh.js';
 
-export { externalLink, fill, h, patch, svg, text } from './element.js';
+export { fill, h, patch, svg, text } from './element.js';
 
 /**
  * A client ID, topic or user name.
@@ -127,3 +127,9 @@ export function download(filename, content, type = 'application/octet-stream') {
   h('a', { href, download: filename }).click();
   setTimeout(() => URL.revokeObjectURL(href), 60000);
 }
+
+/**
+ * The description of a user or a device, which is a person's own text.
+ * @param {{description?: string}} described
+ */
+export const descriptionOf = ({ description }) => description ? h('span', { class: 'under', translate: 'no' }, description) : null;

@@ -50,18 +50,6 @@ export function h(tag, attributes, ...children) {
 }
 
 /**
- * A link to an HTTPS page of another site, which h refuses. It opens a new tab, and does not reveal the dashboard's
- * address. The URL must not come from a client.
- * @param {string} url
- * @param {...Child} children
- */
-export function externalLink(url, ...children) {
-  const e = h('a', { target: '_blank', rel: 'noopener noreferrer' }, ...children);
-  if (url.startsWith('https://')) e.href = url;
-  return e;
-}
-
-/**
  * @template {keyof SVGElementTagNameMap} T
  * @param {T} tag
  * @param {Attributes | null} [attributes]

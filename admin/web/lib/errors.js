@@ -1,7 +1,7 @@
-// Translates the server's errors by their codes, which docs/reference/errors.md lists.
+// Translates the server's errors, warnings and explanations by their codes, which docs/reference/errors.md lists.
+import { h } from './element.js';
 import { chinese, kinds } from './errors-zh.js';
 import { interpolate, language } from './i18n.js';
-import { translated } from './sentences.js';
 import { t } from './zh.js';
 
 /**
@@ -16,6 +16,12 @@ const english = {
   acl_exists: 'This subject already has rules. Edit the existing rules instead.',
   object_exists: 'A {kind} with this name already exists. Choose another name, or edit that {kind}.',
   ban_exists: 'This is already banned, for longer or with another reason. Lift that ban first.',
+  user_still_expired: 'the user still cannot log in, because it has expired',
+  user_still_banned: 'the user still cannot log in, because it is banned',
+  user_still_disabled: 'the user still cannot log in, because it is disabled or has expired',
+  apply_needs_force: '{reason}: if this is intended, select Force',
+  connector_no_history: 'No history records "{filter}", so there are no past messages to deliver for it.',
+  connector_ignores_quality: 'No field reads item.quality, so bad and stale Sparkplug values are stored like good ones.',
   sheet_changed: 'Nothing was imported, because somebody else has changed users of this sheet since the preview. Preview it again.',
   sheet_workbook: 'This file is a workbook. In the spreadsheet program, save the sheet as CSV.',
   sheet_empty: 'The file has no users. It needs a header row with a column such as name, and one row for each device.',
@@ -54,14 +60,36 @@ const english = {
 /** @typedef {{code?: string, args?: Record<string, string> | null} | null | undefined} Coded */
 
 /**
+ * Returns the code and the arguments of an argument that is a sentence of its own. Any other has no code.
+ * @param {Coded} coded
+ * @param {string} name
+ * @returns {{code?: string, args: Record<string, string>}}
+ */
+export function inner(coded, name) {
+  const own = Object.entries(coded?.args ?? {}).filter(([key]) => key.startsWith(name + '.'));
+  const { code, ...args } = Object.fromEntries(own.map(([key, value]) => [key.slice(name.length + 1), value]));
+  return { code, args };
+}
+
+/**
+ * Returns an error and the reasons inside it, the outermost first.
+ * @param {Coded} coded
+ * @returns {{code: string, args: Record<string, string>}[]}
+ */
+export const chainOf = coded => coded?.code ? [{ code: coded.code, args: coded.args ?? {} }, ...chainOf(inner(coded, 'reason'))] : [];
+
+/**
  * @param {Record<string, string>} texts by code
  * @param {Coded} coded
+ * @returns {string | undefined}
  */
 function render(texts, coded) {
   if (!coded?.code || !Object.hasOwn(texts, coded.code)) return undefined;
   const { before = '', after = '', ...values } = coded.args ?? {};
-  if (texts === chinese) values.kind = kinds.get(values.kind) ?? values.kind;
-  if (texts === chinese && values.reason) values.reason = translated(values.reason) ?? values.reason;
+  for (const [name, value] of Object.entries(values)) {
+    const word = texts === chinese && ['kind', 'operation', 'what'].includes(name) ? kinds.get(value) : undefined;
+    values[name] = word ?? render(texts, inner(coded, name)) ?? value;
+  }
   return before + interpolate(texts[coded.code], values).join('') + after;
 }
 
@@ -78,11 +106,27 @@ export const errorText = coded => render(language === 'zh' ? chinese : english, 
 export const outcomeText = coded => language === 'zh' ? render(chinese, coded) : undefined;
 
 /**
- * Returns the sentence of an error without a code. One that cannot be translated is quoted.
+ * Shows a sentence of the server. In Chinese, one without a translation is shown as a quotation.
+ * @param {string} text
+ * @param {Coded} [coded]
+ * @returns {Child}
+ */
+export const sentence = (text, coded) => errorText(coded) ?? (language === 'en' ? text : h('q', { lang: 'en' }, text));
+
+/** @typedef {{warnings?: string[] | null, warning_codes?: Coded[] | null}} Warned */
+
+/**
+ * Returns the warnings of a response in the page's language.
+ * @param {Warned | undefined} response
+ */
+export const warningsOf = response => (response?.warnings ?? []).map((text, i) => errorText(response?.warning_codes?.[i]) ?? text);
+
+/**
+ * Returns the sentence of an error that has no text here. In Chinese, it is quoted.
  * @param {{kind?: string, detail?: string} | null} problem
  */
 export function detailText(problem) {
   const detail = problem?.detail;
-  if (!detail || problem.kind === 'unreachable') return detail; // the dashboard itself words that one
-  return translated(detail) ?? t('The node responded: “{detail}”', { detail });
+  if (!detail || language === 'en' || problem.kind === 'unreachable') return detail; // the dashboard itself words that one
+  return t('The node responded: “{detail}”', { detail });
 }

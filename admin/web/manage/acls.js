@@ -2,11 +2,11 @@
 import { api } from '../lib/api.js';
 import { toast } from '../lib/dialog.js';
 import { fill, h, heading, name, notice } from '../lib/dom.js';
+import { warningsOf } from '../lib/errors.js';
 import { field, input, suggest, textarea, valueOf } from '../lib/form.js';
 import { count } from '../lib/format.js';
 import { list } from '../lib/list.js';
 import { roleNames } from '../lib/roles.js';
-import { sentence } from '../lib/sentences.js';
 import { lossesView } from './losses.js';
 import { adminActions, adminButton, managedNotice, paging, previewDialog, rowButton, splitLines } from './parts.js';
 import { t, tn, tx } from './zh.js';
@@ -93,7 +93,7 @@ function effectOf(before, p) {
     managedNotice(p.owner),
     lines.length ? h('ul', { class: 'difference', tabindex: 0, 'aria-label': t('Changed rules') }, lines)
       : h('p', {}, before.join('\n') === after.join('\n') ? t('The rules are unchanged.') : t('Only the order of the rules changes.')),
-    (p.warnings ?? []).map(warning => notice('warning', tx('Warning: {warning}', { warning: sentence(warning) }))),
+    warningsOf(p).map(warning => notice('warning', tx('Warning: {warning}', { warning }))),
     lossesView(p.affected, p.losses ?? [], p.unasked),
     h('p', { class: 'hint' }, tn(p.users, 'These rules apply to {n} user. Offline clients are not checked.', 'These rules apply to {n} users. Offline clients are not checked.')),
   ];

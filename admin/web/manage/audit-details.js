@@ -28,6 +28,7 @@ const historyChange = part => part.replace(/^(filters|max_age|max_bytes|qos0|rec
 function userChange(part) {
   const [key] = part.split(' ', 1), value = part.slice(key.length + 1);
   if (part === 'password') return t('new password');
+  if (part === 'description') return t('description');
   if (key === 'disabled') return value === 'true' ? t('disabled') : t('enabled');
   if (key === 'roles') return value ? t('roles {roles}', { roles: value }) : t('no roles');
   if (key === 'limits') return t('limits {limits}', { limits: value });

@@ -1,9 +1,8 @@
 // Who requested which change, and its outcome.
 import { api } from '../lib/api.js';
 import { fill, h, heading, mark } from '../lib/dom.js';
-import { outcomeText } from '../lib/errors.js';
+import { outcomeText, sentence } from '../lib/errors.js';
 import { list } from '../lib/list.js';
-import { sentence, translated } from '../lib/sentences.js';
 import { actorName, detailsOf, objectOf } from './audit-details.js';
 import { none, paging, wholeName } from './parts.js';
 import { t, tn, tx } from './zh.js';
@@ -15,7 +14,7 @@ const groups = [
 ];
 
 /** @param {Schema<'AuditRecord'>} r */
-const outcomeOf = r => r.refused ? t('Refused: {reason}', { reason: outcomeText(r) ?? translated(r.refused) ?? r.refused }) : t('Succeeded');
+const outcomeOf = r => r.refused ? t('Refused: {reason}', { reason: outcomeText(r) ?? r.refused }) : t('Succeeded');
 
 /** @param {Schema<'AuditRecord'>} r */
 const outcomeCell = r => r.refused

@@ -2,9 +2,9 @@
 import { api } from '../lib/api.js';
 import { dialog, toast } from '../lib/dialog.js';
 import { fill, h, heading, mark, name, notice, patch } from '../lib/dom.js';
+import { sentence } from '../lib/errors.js';
 import { ago, bytes, duration, time } from '../lib/format.js';
 import { list } from '../lib/list.js';
-import { sentence } from '../lib/sentences.js';
 import { downloadBackup } from './backup-download.js';
 import { adminActions, adminButton, dateOf, none, rowButton } from './parts.js';
 import { t, tn, tx } from './zh.js';

@@ -13,7 +13,8 @@ import { t, tn } from './zh.js';
 
 /** @type {(c: Cert) => [Level, string]} */
 const stateOf = c => c.state === 'revoked' ? ['off', t('Revoked')] : c.state === 'expired' ? ['off', t('Expired')]
-  : c.due ? ['warning', t('Expires soon')] : ['ok', c.renewed ? t('Valid, renewed') : t('Valid')];
+  : c.state === 'untrusted' ? ['critical', t('No listener accepts it')]
+    : c.due ? ['warning', c.renewed ? t('Renewed, but still in use') : t('Expires soon')] : ['ok', c.renewed ? t('Valid, renewed') : t('Valid')];
 
 /** @type {Record<string, string>} */
 const kinds = { client: t('Client'), node: t('Node'), listener: t('Listener') };
@@ -43,7 +44,7 @@ async function issue(old) {
   });
   if (!issued) return;
   download(fileNameOf(issued.subject) + '.zip', archiveOf([issued]), 'application/zip');
-  toast(t('The certificate was issued.'));
+  toast(issued.untrusted ? t('The certificate was issued, but no listener accepts it: each trusts only the CAs in its client_ca_file.') : t('The certificate was issued.'), issued.untrusted);
 }
 
 /** @param {Cert} c */
@@ -70,7 +71,7 @@ export function show(box, page) {
     { name: t('Serial number'), class: 'mono', value: c => c.serial },
     ...adminActions((/** @type {Cert} */ c) => c.kind === 'client' && c.state !== 'revoked' && [
       !c.renewed && rowButton(t('Renew'), c.subject, () => issue(c).finally(reload)),
-      c.state === 'valid' && dangerButton(t('Revoke'), c.subject, () => revoke(c).finally(reload)),
+      c.state !== 'expired' && dangerButton(t('Revoke'), c.subject, () => revoke(c).finally(reload)),
     ]),
   ];
   /** @type {(value: string, preset: string) => string} */
@@ -80,7 +81,7 @@ export function show(box, page) {
     bulk: may('admin') ? certificateBulk : undefined,
     filters: [
       { name: 'due', label: t('Due for renewal'), options: [['', t('Any expiry')], ...[14, 30, 90].map(n => [String(n), t('Due within {n} days', { n })]), ['next_month', t('Due next month')]] },
-      { name: 'state', label: t('Status'), options: [['', t('Valid')], ['expired', t('Expired')], ['revoked', t('Revoked')], ['all', t('Any status')]] },
+      { name: 'state', label: t('Status'), options: [['', t('Valid')], ['untrusted', t('No listener accepts it')], ['expired', t('Expired')], ['revoked', t('Revoked')], ['all', t('Any status')]] },
       { name: 'kind', label: t('Kind'), options: [['', kinds.client], ['node', kinds.node], ['listener', kinds.listener], ['all', t('Any kind')]] },
     ],
     load: (query, signal) => api('GET', '/v1/certs', {

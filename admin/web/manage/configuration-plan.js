@@ -2,9 +2,9 @@
 import { events, isAbort, messageOf } from '../lib/api.js';
 import { reportChange } from '../lib/dialog.js';
 import { button, h, mark, name, notice, tiles } from '../lib/dom.js';
+import { chainOf, sentence, warningsOf } from '../lib/errors.js';
 import { count, listOf } from '../lib/format.js';
 import { list } from '../lib/list.js';
-import { sentence, translated } from '../lib/sentences.js';
 import { table } from '../lib/table.js';
 import { lossesView } from './losses.js';
 import { none } from './parts.js';
@@ -23,7 +23,6 @@ import { t, tn } from './zh.js';
  */
 
 const errorsShown = 100;
-const missingSecret = /the request does not include "((?:file|env):[^"]+)" in its secrets$/;
 
 /**
  * @param {'/v1/apply' | '/v1/apply/plan'} path
@@ -36,7 +35,7 @@ export async function runFile(path, body, signal) {
   try {
     for await (const e of events('POST', path, { body, signal })) {
       for (const error of e.errors ?? []) {
-        const reference = missingSecret.exec(error.message)?.[1].replaceAll('\\\\', '\\');
+        const reference = chainOf(error).find(e => e.code === 'secret_missing')?.args.reference;
         if (reference) run.missingSecrets.push(reference);
         else run.errors.push(error);
       }
@@ -59,7 +58,7 @@ const kinds = { setting: t('Setting'), acl: t('ACL rules'), user: t('User'), con
 
 /** @param {string} detail */
 const detailLine = detail => h('li', { class: detail.startsWith('- ') ? 'removed' : detail.startsWith('+ ') && 'added' },
-  h('code', {}, detail.startsWith('password: ') && translated(detail) || detail));
+  h('code', {}, detail));
 
 /** @type {Column<Difference>[]} */
 const columns = [
@@ -94,7 +93,7 @@ const totals = result => [
     { id: 'removed', label: t('Removals'), value: count(result.removed), level: result.removed > 0 && 'critical' },
     { id: 'unchanged', label: t('Unchanged'), value: count(result.unchanged) },
   ]),
-  (result.warnings ?? []).map(warning => notice('warning', sentence(warning))),
+  warningsOf(result).map(warning => notice('warning', warning)),
 ];
 
 /** @typedef {{lines: string[], goTo: (line: number) => void}} Source */
@@ -106,7 +105,7 @@ const totals = result => [
 const errorTable = (errors, source) => errors.length > 0 && [
   table(t('Mistakes'), [
     { name: t('Line'), cell: e => !e.line ? t('Whole file') : source ? button(t('Line {n}', { n: e.line }), () => source.goTo(e.line), { kind: 'link' }) : e.line },
-    { name: t('Mistake'), class: 'words mistake', phone: 'beneath', cell: e => sentence(e.message) },
+    { name: t('Mistake'), class: 'words mistake', phone: 'beneath', cell: e => sentence(e.message, e) },
     { name: t('Content'), class: 'words mistake', phone: 'beneath', cell: e => source?.lines[e.line - 1] ? name(source.lines[e.line - 1].trim()) : none() },
   ], errors.slice(0, errorsShown)),
   errors.length > errorsShown && h('p', { class: 'hint' }, t('and {n} more', { n: count(errors.length - errorsShown) })),

@@ -1,18 +1,24 @@
 // Asks whether a user may do something, and shows the deciding rule.
 import { api } from '../lib/api.js';
 import { card, fill, h, heading, link, mark, name, pairs } from '../lib/dom.js';
+import { errorText, sentence } from '../lib/errors.js';
 import { field, form, input, select, valueOf } from '../lib/form.js';
 import { href } from '../lib/router.js';
-import { sentence } from '../lib/sentences.js';
 import { t } from './zh.js';
+
+/** @param {Schema<'AclAnswer'>} a */
+function reasonOf(a) {
+  const clauses = (a.reason_codes ?? []).map(errorText);
+  return clauses.length && clauses.every(Boolean) ? clauses.join('；') : sentence(a.reason);
+}
 
 /** @param {Schema<'AclAnswer'>} a */
 const answerCard = a => card(h('span', { class: 'verdict' }, a.allowed ? mark('ok', t('Allowed')) : mark('critical', t('Denied'))),
   pairs([
     [t('Deciding rule'), a.rule ? name(a.rule) : t('None')],
     a.subject && [t('Subject'), link(href('admin/acls', { q: a.subject }), name(a.subject))],
-    [t('Explanation'), sentence(a.reason)],
-    a.warning && [t('Note'), sentence(a.warning)],
+    [t('Explanation'), reasonOf(a)],
+    a.warning && [t('Note'), sentence(a.warning, a.warning_code)],
   ]));
 
 /**

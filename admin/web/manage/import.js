@@ -1,12 +1,11 @@
 // Importing a device sheet: the form and the preview. import-run.js takes over from there.
 import { events } from '../lib/api.js';
-import { button, card, fill, h, heading, mark, name, notice, text, tiles } from '../lib/dom.js';
+import { button, card, descriptionOf, fill, h, heading, mark, name, notice, text, tiles } from '../lib/dom.js';
 import { errorText } from '../lib/errors.js';
 import { checkbox, field, form, input, select, valueOf } from '../lib/form.js';
 import { count, listOf } from '../lib/format.js';
 import { list } from '../lib/list.js';
 import { KnownRoles, rolePicker } from '../lib/roles.js';
-import { translated } from '../lib/sentences.js';
 import { downloadCsv } from '../lib/csv.js';
 import { currentImport, SheetImport } from './import-run.js';
 import { certificateFields, chips, dayNs, expiryCell, none } from './parts.js';
@@ -152,12 +151,12 @@ const actions = {
 };
 
 /** @type {Record<string, string | undefined>} */
-const differences = { password: t('password'), roles: t('roles'), expiry: t('expiry'), certificate: t('certificate') };
+const differences = { password: t('password'), roles: t('roles'), expiry: t('expiry'), description: t('description'), certificate: t('certificate') };
 
 /** @param {Row} row */
 function detailsOf(row) {
   const what = listOf((row.differs ?? []).map(d => differences[d] ?? d));
-  if (row.action === 'refuse') return errorText(row) ?? t('This row {reason}', { reason: translated(row.reason ?? '') ?? row.reason });
+  if (row.action === 'refuse') return errorText(row) ?? t('This row {reason}', { reason: row.reason });
   if (row.action === 'change') return t('New {what}', { what });
   if (row.action === 'skip') return t('Exists with different {what}', { what });
   return row.action === 'none' ? t('Exists, and keeps its credentials') : '';
@@ -169,6 +168,7 @@ const columns = [
   { name: t('User'), phone: 'beneath', value: r => r.name, cell: r => r.name ? name(r.name) : none() },
   { name: t('Outcome'), phone: 'beside', value: r => actions[r.action][1], cell: r => mark(...actions[r.action]) },
   { name: t('Details'), class: 'words', value: detailsOf },
+  { name: t('Description'), class: 'words', value: r => r.description, cell: r => descriptionOf(r) ?? none() },
   { name: t('Roles'), value: r => r.roles?.join(', '), cell: r => chips(r.roles) },
   {
     name: t('Expires'), value: r => r.expires && r.expires !== 'never' ? new Date(r.expires) : null,

@@ -1,4 +1,4 @@
-// The connected clients that a change of rules or users would affect.
+// The clients, connected or not, that a change of rules or users would affect.
 import { h, name, notice } from '../lib/dom.js';
 import { count, listOf } from '../lib/format.js';
 import { table } from '../lib/table.js';
@@ -12,7 +12,7 @@ const filtersCell = filters => filters?.length ? filters.map(f => h('div', {}, n
 
 /** @type {Column<Schema<'AccessLoss'>>[]} */
 const columns = [
-  { name: t('Client ID'), cell: l => name(l.client) },
+  { name: t('Client ID'), cell: l => [name(l.client), l.offline && h('span', { class: 'under' }, t('offline'))] },
   { name: t('User'), cell: l => l.user ? name(l.user) : none() },
   { name: t('Can no longer publish to'), phone: 'beneath', cell: l => filtersCell(l.publish) },
   { name: t('No longer receives'), phone: 'beneath', cell: l => filtersCell(l.subscribe) },
@@ -30,8 +30,8 @@ const disconnectedColumn = { name: t('Is disconnected'), phone: 'beneath', value
 export function lossesView(affected, losses, unasked) {
   const shown = losses.slice(0, clientsShown);
   return [
-    affected ? notice('critical', tn(affected, '{n} connected client would lose access.', '{n} connected clients would lose access.'))
-      : notice('ok', t('No connected client would lose access.')),
+    affected ? notice('critical', tn(affected, '{n} client would lose access.', '{n} clients would lose access.'))
+      : notice('ok', t('No known client would lose access.')),
     unasked?.length ? notice('warning', t('The clients on {nodes} could not be checked.', { nodes: listOf(unasked) })) : null,
     shown.length > 0 && table(t('Affected clients'), shown.some(l => l.disconnected) ? [...columns, disconnectedColumn] : columns, shown),
     shown.length < affected && h('p', { class: 'hint' }, t('and {n} more', { n: count(affected - shown.length) })),

@@ -4,6 +4,7 @@
  */
 export const settingsInChinese = {
   'alarms.offline_after': 'alarms.offline_roles 中的设备离线多久后触发告警，例如 90s 或 2d。',
+  'alarms.offline_by_user': '受监视的角色中，因客户端 ID 会变化而按用户计为一台设备的角色，以逗号分隔；none 表示没有。',
   'alarms.offline_roles': '设备持续离线时需要告警的角色，以逗号分隔；none 表示不告警。',
   'alarms.offline_thresholds': '其他需要离线告警的角色及各自的离线时长，例如 valve=5m,meter=26h；none 表示没有。',
   'audit.max_age': '除最新的 10,000 条之外，审计日志中的更改和登录记录保留多久：至少 180d；0 表示只保留最新的记录。',

@@ -50,10 +50,15 @@ function expiryIn(data) {
 const showPassword = (user, password) => showOnce(t('Password of {name}', { name: user }), password,
   t('The password is shown only once. If it is lost, edit the user and generate another.'));
 
+/** @param {string} [value] */
+const descriptionField = value => field(t('Description (optional)'), input('description', { maxlength: 200, value }),
+  t('What and where the device is, such as “water meter, building 3, basement”. Alarms quote it.'));
+
 export async function addUser() {
   const roles = rolePicker('roles', t('Roles'));
   const added = await dialog(t('Add user'), [
     field(t('Name'), input('name', { required: true, value: scope.tenant && scope.tenant + '.' })),
+    descriptionField(),
     passwordFields([...newPasswordOptions, ['none', t('No password: logs in with a certificate')]]),
     roles.element,
     expiryFields([['', t('Never')]]),
@@ -62,7 +67,7 @@ export async function addUser() {
     async run(data) {
       const user = valueOf(data, 'name').trim();
       const change = await changed(api('POST', '/v1/user/add', {
-        body: { name: user, ...passwordIn(data), roles: await roles.read(), expires: expiryIn(data) },
+        body: { name: user, ...passwordIn(data), roles: await roles.read(), expires: expiryIn(data), description: valueOf(data, 'description').trim() || undefined },
       }));
       return { user, generated: change.generated_password };
     },
@@ -96,6 +101,7 @@ export async function editUser(user) {
   const roles = rolePicker('roles', t('Roles'), { value: u.roles }), quota = u.limits ?? {};
   const saved = await dialog(t('Edit {name}', { name: user }), [
     managedNotice(u.owner),
+    descriptionField(u.description),
     passwordFields([['keep', t('Do not change')], ...newPasswordOptions], t('A new password disconnects the clients that logged in with the old one.')),
     roles.element,
     expiryFields([...u.expires ? [['', dateTime(u.expires)], ['never', t('Never')]] : [['', t('Never')]], ['0', t('Now')]]),
@@ -103,9 +109,11 @@ export async function editUser(user) {
   ], {
     label: t('Save'),
     async run(data) {
+      const description = valueOf(data, 'description').trim();
       const change = await changed(api('POST', '/v1/user/set', {
         body: {
           name: user, if_version: u.version, ...passwordIn(data), expires: expiryIn(data), limits: limitsIn(data, quota),
+          description: description === (u.description ?? '') ? undefined : description,
           roles: roles.control.value === roles.control.defaultValue ? undefined : await roles.read(),
         },
       }));

@@ -1,7 +1,7 @@
 // The list of users.
 import { api } from '../lib/api.js';
 import { confirm, toast } from '../lib/dialog.js';
-import { fill, h, heading, link, mark, name } from '../lib/dom.js';
+import { descriptionOf, fill, h, heading, link, mark, name } from '../lib/dom.js';
 import { list } from '../lib/list.js';
 import { roleNames } from '../lib/roles.js';
 import { href } from '../lib/router.js';
@@ -53,12 +53,13 @@ export async function show(box, page) {
   await firstOverview(page.signal);
   /** @type {Column<User>[]} */
   const columns = [
-    { name: t('User'), sort: 'name', value: u => u.name, cell: u => link(href('devices', { user: u.name }), name(u.name)) },
+    { name: t('User'), sort: 'name', value: u => u.name, cell: u => [link(href('devices', { user: u.name }), name(u.name)), descriptionOf(u)] },
     ...tenantColumn(),
     { name: t('Status'), phone: 'beside', value: u => stateOf(u)[1], cell: u => mark(...stateOf(u)) },
     { name: t('Roles'), phone: 'beneath', sort: 'roles', value: u => rolesOf(u).join(', '), cell: u => chips(rolesOf(u)) },
     { name: t('Expires'), sort: 'expires', value: u => dateOf(u.expires), cell: u => expiryCell(u.expires) },
     { name: t('Has password'), value: passwordOf },
+    { name: t('Description'), only: 'csv', value: u => u.description },
     { name: t('Permissions'), cell: u => link(href('admin/explain', { user: u.name }), t('Check access')) },
     ...adminActions((/** @type {User} */ u) => [
       rowButton(t('Edit'), u.name, () => editUser(u.name).finally(reload)),

@@ -1,6 +1,5 @@
 // The first screen: is the site all right?
-import { alarmTitle, needsAttention } from '../alarms/text.js';
-import { quorum } from '../cluster/quorum.js';
+import { alarmTitle, causesFirst, needsAttention } from '../alarms/text.js';
 import { api, isAbort, messageOf, poll } from '../lib/api.js';
 import { fill, h, link, loading, mark, notice, patch, tiles } from '../lib/dom.js';
 import { bytes, count, rate, time } from '../lib/format.js';
@@ -8,7 +7,8 @@ import { clusterRate } from '../lib/rates.js';
 import { href } from '../lib/router.js';
 import { onChange, outdated, state } from '../lib/state.js';
 import { charts } from './charts.js';
-import { verdict } from './verdict.js';
+import { firstSteps } from './steps.js';
+import { isEmpty, verdict } from './verdict.js';
 import { t, tn, tx } from './zh.js';
 
 const alarmsShown = 4;
@@ -21,8 +21,8 @@ const levelNames = { critical: t('Critical'), warning: t('Warning') };
  * @param {Page} page
  */
 export function show(box, page) {
-  const summary = h('div', { class: 'stack' }, loading());
-  fill(box, h('h1', { class: 'hidden' }, t('Overview')), summary, charts(page));
+  const status = h('div', {}, loading()), steps = h('div', { hidden: true }), figures = h('div', { class: 'stack' });
+  fill(box, h('h1', { class: 'hidden' }, t('Overview')), h('div', { class: 'stack' }, status, steps, figures), charts(page));
 
   /** @type {Schema<'DeviceCounts'> | null} */
   let devices = null;
@@ -30,7 +30,10 @@ export function show(box, page) {
   const draw = () => {
     const o = state.overview;
     if (!o || !devices && !devicesError) return;
-    patch(summary, headline(o, devices), tiles([...deviceTiles(o, devices).map(lastKnown), ...loadTiles(o), ...connectorTiles(o), ifConnected(toleranceTile(o))]),
+    patch(status, headline(o, devices));
+    steps.hidden = outdated() || !isEmpty(devices);
+    if (!steps.hidden && !steps.firstChild) fill(steps, firstSteps(page));
+    patch(figures, tiles([...deviceTiles(o, devices).map(lastKnown), ...loadTiles(o), ...connectorTiles(o), ifConnected(toleranceTile(o))]),
       devicesError && state.connected && notice('warning', t('The devices could not be counted: {error}', { error: devicesError })));
   };
   onChange(page.signal, draw);
@@ -52,11 +55,11 @@ export function show(box, page) {
  */
 function headline(o, devices) {
   const { level, title, detail } = verdict(o, outdated() ? null : devices, state.connected);
-  const alarms = (o.alarms ?? []).filter(needsAttention), more = alarms.length - alarmsShown;
+  const alarms = causesFirst(o.alarms).filter(needsAttention), more = alarms.length - alarmsShown;
   return h('section', { class: `verdict ${level}`, 'aria-label': t('Status') },
     h('div', { class: 'line' }, h('h2', { 'aria-live': 'polite' }, mark(level, title)), h('p', {}, detail)),
     alarms.length > 0 && h('ul', { class: 'current-alarms' },
-      alarms.slice(0, alarmsShown).map(a => h('li', {},
+      alarms.slice(0, alarmsShown).map(a => h('li', { class: alarms.some(cause => cause.kind === a.caused_by) && 'effect' },
         mark(a.level === 'critical' ? 'critical' : 'warning', levelNames[a.level] ?? a.level),
         link(href('alarms'), alarmTitle(a)), a.since && time(a.since, 'ago'))),
       more > 0 && h('li', {}, h('span', {}), link(href('alarms'), tn(more, '{n} more alarm', '{n} more alarms')))));
@@ -89,8 +92,9 @@ const deviceTiles = (o, devices) => [
   },
   {
     id: 'offline', label: t('Devices offline'), value: devices ? count(devices.offline) : '–', href: href('devices', { state: 'offline' }),
-    level: Boolean(devices?.offline) && 'notice',
-    note: devices?.never_connected ? tn(devices.never_connected, '{n} user has never connected', '{n} users have never connected') : t('seen before, missing now'),
+    level: devices?.overdue ? 'warning' : devices !== null && devices.offline > devices.asleep && 'notice',
+    note: devices?.overdue || devices?.asleep ? t('{overdue} overdue, {asleep} asleep', { overdue: count(devices.overdue), asleep: count(devices.asleep) })
+      : devices?.never_connected ? tn(devices.never_connected, '{n} user has never connected', '{n} users have never connected') : t('seen before, missing now'),
   },
   {
     id: 'flapping', label: t('Flapping'), value: devices ? count(devices.flapping) : '–', href: href('devices', { state: 'flapping' }),
@@ -148,7 +152,7 @@ function connectorTiles(o) {
  * @returns {Tile}
  */
 function toleranceTile(o) {
-  const { spare } = quorum(o), nodes = o.nodes ?? [], up = share(nodes.filter(n => n.up).length, nodes.length);
+  const spare = o.health.quorum === 'lost' ? -1 : o.health.tolerated_failures, nodes = o.nodes ?? [], up = share(nodes.filter(n => n.up).length, nodes.length);
   const zones = o.critical_zones?.join(', ');
   const tolerated = zones ? t('cannot lose zone {zones}', { zones }) : tn(spare, 'tolerates {n} failure', 'tolerates {n} failures');
   return {

@@ -4,6 +4,7 @@ import { dialog } from '../lib/dialog.js';
 import { chip, h, link, name, notice, pairs } from '../lib/dom.js';
 import { bytes, dateTime, decode, duration, payload, time } from '../lib/format.js';
 import { href } from '../lib/router.js';
+import { scope } from '../lib/scope.js';
 import { table } from '../lib/table.js';
 import { visible } from '../lib/untrusted.js';
 import { difference } from './diff.js';
@@ -69,7 +70,7 @@ const longestShown = 87380;
 export const messageDialog = (m, facts, properties) => dialog(name(m.topic), h('div', { class: 'stack message-dialog' },
   pairs([...facts, [t('Publisher'), publisher(m.publisher)], ['QoS', m.qos], [t('Size'), bytes(sizeOf(m))]]),
   h('div', {}, payloadView({ payload: m.payload?.slice(0, longestShown), size: sizeOf(m), retain: m.retain })), propertiesView({ properties }),
-  link(href('topics', { topic: m.topic }), t('Open in the topic tree'))), { wide: true });
+  !scope.tenant && link(href('topics', { topic: m.topic }), t('Open in the topic tree'))), { wide: true });
 
 /** @param {Metric} metric */
 const metricName = metric => metric.name ?? t('Alias {alias}', { alias: metric.alias });

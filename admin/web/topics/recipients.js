@@ -5,6 +5,7 @@ import { api, isAbort, messageOf, sleep } from '../lib/api.js';
 import { button, fill, h, link, mark, name, notice, patch } from '../lib/dom.js';
 import { count, listOf } from '../lib/format.js';
 import { href } from '../lib/router.js';
+import { scope } from '../lib/scope.js';
 import { table } from '../lib/table.js';
 import { t, tn, tx } from './zh.js';
 
@@ -61,7 +62,7 @@ function verdict({ connected, queued, dropped, matched, unreachable, recipients,
  */
 export function recipientsView(report, retained, signal) {
   const recipients = report.recipients ?? [], total = report.connected + report.queued + report.dropped;
-  const clients = recipients.flatMap(r => report.receipts && r.client && !r.shortened && !r.client.startsWith(connectorPrefix) ? [r.client] : []);
+  const clients = recipients.flatMap(r => !scope.tenant && report.receipts && r.client && !r.shortened && !r.client.startsWith(connectorPrefix) ? [r.client] : []);
   /** @type {Map<string, Schema<'Receipt'>>} */
   let receipts = new Map();
   /** @param {Recipient} r */
@@ -106,6 +107,6 @@ export function recipientsView(report, retained, signal) {
   return h('div', { class: 'stack' }, verdict(report, retained), rows, problem,
     total > recipients.length && h('p', { class: 'hint' }, t('{shown} of {total} subscribers are listed.', { shown: count(recipients.length), total: count(total) })),
     clients.length > 0 && h('div', { class: 'buttons' }, button(t('Check receipts again'), check)),
-    total > 0 && !report.receipts && h('p', { class: 'hint' }, tx('This does not show whether the subscribers acknowledged the message. For that, record the topic in a {history} with receipts.',
+    total > 0 && !report.receipts && !scope.tenant && h('p', { class: 'hint' }, tx('This does not show whether the subscribers acknowledged the message. For that, record the topic in a {history} with receipts.',
       { history: link(href('admin/histories'), t('history')) })));
 }

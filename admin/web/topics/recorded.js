@@ -5,6 +5,7 @@ import { button, empty, fill, h, heading, link, mark, name, notice } from '../li
 import { clock, date, dateTime, time } from '../lib/format.js';
 import { list } from '../lib/list.js';
 import { href } from '../lib/router.js';
+import { scope } from '../lib/scope.js';
 import { filterField, queryForm } from './filter.js';
 import { messageDialog } from './message.js';
 import { formatControl, payloadColumns } from './payload.js';
@@ -39,7 +40,8 @@ const columns = [
 
 /** @param {string} filter */
 const notRecorded = filter => empty(t('No history records these topics'),
-  tx('Check the filter {filter}. An administrator can start recording under {page}.', { filter: name(filter), page: link(href('admin/histories'), t('Histories')) }));
+  scope.tenant ? tx('Check the filter {filter}. The park’s administrator can start recording.', { filter: name(filter) })
+    : tx('Check the filter {filter}. An administrator can start recording under {page}.', { filter: name(filter), page: link(href('admin/histories'), t('Histories')) }));
 
 /**
  * @param {Page} page

@@ -4,6 +4,7 @@ import { button, empty, fill, h, heading, link, mark, name, notice, text } from 
 import { input } from '../lib/form.js';
 import { bytes, clock, count } from '../lib/format.js';
 import { href } from '../lib/router.js';
+import { scope } from '../lib/scope.js';
 import { filterProblem } from './filter.js';
 import { payloadView, propertiesView, publisher } from './message.js';
 import { formatControl, preview } from './payload.js';
@@ -20,7 +21,7 @@ function row(m) {
   const topic = m.topic ?? '', body = h('div', { class: 'tail-body' });
   const expand = () => fill(body, payloadView(m), propertiesView(m), h('p', { class: 'message-details' },
     h('span', {}, tx('From {publisher}', { publisher: publisher(m.publisher) })), m.retain && h('span', {}, t('retained')),
-    link(href('topics', { topic }), t('Open in the topic tree'))));
+    !scope.tenant && link(href('topics', { topic }), t('Open in the topic tree'))));
   return h('li', {}, h('details', { ontoggle: expand }, h('summary', {},
     h('time', { datetime: m.at }, clock(m.at ?? '', true)), name(topic), h('span', { class: 'topic-value', translate: 'no' }, preview(m)),
     h('span', { class: 'num' }, m.qos), h('span', { class: 'num' }, bytes(m.size))), body));

@@ -212,4 +212,5 @@ export const { t, tn, tx } = catalogue({
   'Clear {topic}': '清除 {topic}',
   '{n} retained messages, {size}': '共 {n} 条保留消息，{size}',
   'A message is retained if it is published with the retain flag.': '发布时设置了保留标志的消息会显示在这里。',
+  'Check the filter {filter}. The park’s administrator can start recording.': '请检查过滤器 {filter}。园区管理员可以开始记录。',
 });

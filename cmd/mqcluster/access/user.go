@@ -25,7 +25,7 @@ func UserCommand(a *cli.Console) *cobra.Command {
 no permissions until an ACL rule grants them: see mqcluster acl. Every change takes
 effect immediately on every node, including for connected clients.`,
 		"  mqcluster user add dev1\n  mqcluster user list",
-		userAddCommand, userImportCommand, userPasswdCommand, userListCommand, userShowCommand, userDisableCommand, userEnableCommand, userExpireCommand, userRolesCommand, userLimitsCommand, userRemoveCommand)
+		userAddCommand, userImportCommand, userPasswdCommand, userListCommand, userShowCommand, userDisableCommand, userEnableCommand, userExpireCommand, userRolesCommand, userDescribeCommand, userLimitsCommand, userRemoveCommand)
 }
 
 // checkUserNameArg requires exactly one argument. A second one gets ErrPasswordArgument.
@@ -53,7 +53,7 @@ func userAddCommand(r *cli.Remote) *cobra.Command {
 	var password cli.PasswordFlags
 	var roles []string
 	var none bool
-	var expires string
+	var expires, description string
 	cmd := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Add a user",
@@ -69,7 +69,7 @@ listener that takes the user name from the certificate.`,
 			if err := cli.Exclusive(cmd, false, "no-password", "password-file", "stdin"); err != nil {
 				return err
 			}
-			request := api.UserAdd{Name: args[0], Roles: splitRoles(roles)}
+			request := api.UserAdd{Name: args[0], Roles: splitRoles(roles), Description: description}
 			if cmd.Flags().Changed("expires") {
 				at, err := parseExpiry(expires, time.Now().In(r.InputZone()))
 				if err != nil {
@@ -94,6 +94,7 @@ listener that takes the user name from the certificate.`,
 	password.AddFlags(cmd)
 	cmd.Flags().StringSliceVar(&roles, "role", nil, "role of the user (repeatable)")
 	cmd.Flags().StringVar(&expires, "expires", "", "when the user's access expires, in the format of mqcluster user expire")
+	cmd.Flags().StringVar(&description, "description", "", "what and where the device is, which alarms quote")
 	cmd.Flags().BoolVar(&none, "no-password", false, "allow login by certificate only")
 	return cmd
 }
@@ -183,11 +184,15 @@ func showUsers(cmd *cobra.Command, r *cli.Remote, name string) error {
 			}
 			defer fmt.Fprintf(r.Out, "\nFrom %s, as of %s, with roles %q and rules %q.\n", o.Source, r.TimeText(o.CheckedAt), o.Roles, o.Rules)
 		}
-		if slices.ContainsFunc(users, func(u api.User) bool { return !u.Expires.IsZero() }) {
-			return cli.ListWithTenants(&r.Output, users, err, "NAME STATE PASSWORD ROLES EXPIRES", tenantOfUser,
-				func(u api.User) []any { return append(userRow(u), r.TimeText(u.Expires)) })
+		header := "NAME STATE PASSWORD ROLES"
+		if slices.ContainsFunc(users, func(u api.User) bool { return u.Description != "" }) {
+			header += " EXPIRES DESCRIPTION"
+		} else if slices.ContainsFunc(users, func(u api.User) bool { return !u.Expires.IsZero() }) {
+			header += " EXPIRES"
 		}
-		return cli.ListWithTenants(&r.Output, users, err, "NAME STATE PASSWORD ROLES", tenantOfUser, userRow)
+		return cli.ListWithTenants(&r.Output, users, err, header, tenantOfUser, func(u api.User) []any {
+			return append(userRow(u), r.TimeText(u.Expires), u.Description)[:len(strings.Fields(header))]
+		})
 	})
 }
 
@@ -247,6 +252,19 @@ func userRolesCommand(r *cli.Remote) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			roles := splitRoles(args[1:])
 			return setUser(cmd, r, api.UserSet{Name: args[0], Roles: &roles}, "the roles of user "+args[0]+" are set")
+		},
+	}
+}
+
+func userDescribeCommand(r *cli.Remote) *cobra.Command {
+	return &cobra.Command{
+		Use:   "describe NAME TEXT",
+		Short: "Say what and where a user's device is",
+		Long: `Sets the description of a user, in at most 200 characters. Alarms quote it, and the lists
+of users and devices can be searched for it. An empty TEXT removes it.`,
+		Example: "  mqcluster user describe meter17 'water meter, building 3, basement'",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return setUser(cmd, r, api.UserSet{Name: args[0], Description: &args[1]}, "the description of user "+args[0]+" is set")
 		},
 	}
 }

@@ -46,8 +46,9 @@ func userImportCommand(r *cli.Remote) *cobra.Command {
 validated first: if any line is invalid or ambiguous, nothing is changed. It is safe to
 repeat an import.
 
-A table has a header with the columns name, password, and optionally roles and
-expires, in any order. Other columns are ignored. The separator can be a comma, a
+A table has a header with the columns name, password, and optionally roles, expires,
+description and location, in any order. The last two together become the user's
+description. Other columns are ignored. The separator can be a comma, a
 semicolon or a tab, and the encoding UTF-8, UTF-16 or GBK. A file without a header has
 lines of the form NAME:PASSWORD or NAME:HASH; empty lines and lines that begin with #
 are skipped.

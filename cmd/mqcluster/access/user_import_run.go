@@ -81,6 +81,7 @@ func (run *importRun) close() {
 // run performs the import. It makes every check before the first change, and saves each generated secret
 // before it sends it to the cluster.
 func (run *importRun) run(ctx context.Context) error {
+	run.dropUnsupportedDescriptions(ctx)
 	if err := run.markExistingUsers(ctx); err != nil {
 		return fmt.Errorf("nothing was imported: %w", err)
 	}
@@ -184,7 +185,31 @@ func (run *importRun) sendRows(ctx context.Context, r api.UserImport, rows []*im
 }
 
 func (row *importRow) apiEntry() api.UserEntry {
-	return api.UserEntry{Name: row.Name, Password: row.Password, Hash: row.Hash, NoPassword: row.LacksPassword(), Roles: row.Roles, Expires: row.Expiry()}
+	return api.UserEntry{
+		Name: row.Name, Password: row.Password, Hash: row.Hash, NoPassword: row.LacksPassword(), Roles: row.Roles, Expires: row.Expiry(),
+		Description: row.Description,
+	}
+}
+
+// dropUnsupportedDescriptions leaves the descriptions out if a node is too old for them, as versions before 0.5.0 did.
+func (run *importRun) dropUnsupportedDescriptions(ctx context.Context) {
+	i := slices.IndexFunc(run.rows, func(row *importRow) bool { return row.Description != "" })
+	if i < 0 {
+		return
+	}
+	one := api.UserEntry{Name: run.rows[i].Name, NoPassword: true}
+	fails := func() bool {
+		_, err := run.sendRows(ctx, api.UserImport{Users: []api.UserEntry{one}, DryRun: true}, run.rows[i:i+1])
+		return fault.KindOf(err) == fault.Invalid || fault.KindOf(err) == fault.Conflict
+	}
+	failsAnyway := fails()
+	if one.Description = run.rows[i].Description; failsAnyway || !fails() {
+		return
+	}
+	fmt.Fprintln(run.remote.Err, "warning: the descriptions are left out until every node is upgraded: import the file again then")
+	for _, row := range run.rows {
+		row.Description = ""
+	}
 }
 
 // checkFeatureLevel sends a dry run with one row of each kind that needs a feature level, so that a cluster

@@ -12,6 +12,8 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/docs"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 // pageSize is the largest page that the API returns.
@@ -24,6 +26,30 @@ func Command(c *cli.Console) *cobra.Command {
 $alarms/, and is sent to the alarm webhook.`,
 		"  mqcluster alarm list\n  mqcluster alarm ack 17 --note 'replacing the disk'\n  mqcluster alarm test",
 		listCommand, historyCommand, ackCommand, silenceCommand, unsilenceCommand, webhookCommand, testCommand)
+}
+
+// RunbookCommand returns mqcluster runbook.
+func RunbookCommand(c *cli.Console) *cobra.Command {
+	var lang language
+	cmd := &cobra.Command{
+		Use:   "runbook [NAME]",
+		Short: "Print what to do about an alarm",
+		Long: `Prints the section of the runbook for the kind of an alarm or the name of a Prometheus
+alert, or else the whole runbook. It is part of the binary, so it needs no node and no
+internet access.`,
+		Example: "  mqcluster runbook node_down\n  mqcluster runbook clients_gone --language zh",
+		RunE: func(_ *cobra.Command, args []string) error {
+			name := strings.Join(args, "")
+			title, text, found := docs.Runbook(name, lang == "zh")
+			if !found {
+				return fault.RunbookNotFound.New(name)
+			}
+			_, err := fmt.Fprintln(c.Out, strings.TrimSpace(title+"\n\n"+text))
+			return err
+		},
+	}
+	lang.addFlag(cmd)
+	return cmd
 }
 
 // language is the value of --language, "en" or "zh". It implements pflag.Value.
@@ -74,7 +100,8 @@ func listCommand(r *cli.Remote) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the active alarms",
-		Long: `Lists the active alarms, worst first, each with its cause and remedy. An alarm gets its ID
+		Long: `Lists the active alarms, each with its cause and remedy. Alarms that probably have one cause
+are listed together, the cause first, and the worst group comes first. An alarm gets its ID
 when the cluster records it, after about 15 seconds. It is marked as clearing while its
 cause is no longer observed but it has not ended yet. The silences follow.`,
 		Example: "  mqcluster alarm list\n  mqcluster alarm list --language zh",
@@ -91,9 +118,12 @@ func printList(r *cli.Remote, list api.AlarmList, lang *language) {
 	if len(list.Items) == 0 {
 		fmt.Fprintln(r.Out, lang.pick("There are no active alarms.", "当前没有告警。"))
 	}
-	for _, a := range list.Items {
+	for _, a := range api.CausesFirst(list.Items) {
 		title, text := lang.titleAndText(a)
 		var notes []string
+		if a.CausedBy != "" {
+			notes = append(notes, lang.pick("probably caused by ", "可能的起因 ")+a.CausedBy)
+		}
 		if !a.Since.IsZero() {
 			notes = append(notes, lang.pick("since ", "开始时间 ")+r.TimeText(a.Since))
 		}
@@ -109,7 +139,7 @@ func printList(r *cli.Remote, list api.AlarmList, lang *language) {
 		}
 		fmt.Fprintf(r.Out, "%-5s %s: %s\n      %s\n", cmp.Or(a.ID, "-"), lang.levelName(a.Level), cli.Printable(title), cli.Printable(text))
 		if link := lang.pick(a.Runbook, a.RunbookZH); link != "" { // An older node sends none.
-			fmt.Fprintf(r.Out, "      %s%s\n", lang.pick("Runbook: ", "运维手册："), cli.Printable(link))
+			fmt.Fprintf(r.Out, "      %s%s (mqcluster runbook %s)\n", lang.pick("Runbook: ", "运维手册："), cli.Printable(link), cli.Printable(a.Kind))
 		}
 		if len(notes) > 0 {
 			fmt.Fprintf(r.Out, "      (%s)\n", cli.Printable(strings.Join(notes, "; ")))

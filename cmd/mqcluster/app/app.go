@@ -140,7 +140,7 @@ func (a *App) helpGroups() []helpGroup {
 	return []helpGroup{
 		{"Cluster setup and migration", []*cobra.Command{a.devCommand(), a.initCommand(), a.joinCommand(), a.runCommand(), a.secretCommand(), a.restoreCommand(), migrate.Command(c), connectors.MoveCommand(c)}},
 		{"Monitoring and troubleshooting", []*cobra.Command{
-			a.statusCommand(), alarms.Command(c), a.healthCommand(), a.problemsCommand(), doctor.Command(c), a.topCommand(), a.traceCommand(), a.verifyCommand(), access.AuditCommand(c), a.debugCommand(),
+			a.statusCommand(), alarms.Command(c), alarms.RunbookCommand(c), a.healthCommand(), a.problemsCommand(), doctor.Command(c), a.topCommand(), a.traceCommand(), a.verifyCommand(), access.AuditCommand(c), a.debugCommand(),
 		}},
 		{"Node maintenance", []*cobra.Command{a.drainCommand(), a.balanceCommand(), a.leaveCommand(), a.recoverCommand(), a.upgradeCommand(), access.JoinTokenCommand(c)}},
 		{"Clients and messages", []*cobra.Command{

@@ -30,7 +30,10 @@ Use --rate to keep clients from all reconnecting at the same time. --timeout lim
 the time spent disconnecting clients. With --stop, the process exits when no clients
 remain. Otherwise, the node resumes serving after drain --off or a restart. If the
 command is interrupted, the node stays not ready and keeps its remaining clients: run
-drain again, or drain --off.`,
+drain again, or drain --off.
+
+If the stop would leave no client served, or the node would not start again, --stop
+prints a warning. On a terminal it then asks before it goes on, unless --yes is given.`,
 		Example: `  mqcluster drain
   mqcluster drain --rate 200 --stop
   mqcluster drain --off`,
@@ -40,9 +43,15 @@ drain again, or drain --off.`,
 	cmd.Flags().BoolVar(&request.Off, "off", false, "resume serving clients")
 	cmd.Flags().IntVar(&request.Rate, "rate", 0, "clients to disconnect per second (0: spread evenly over the timeout)")
 	cmd.Flags().BoolVar(&request.Stop, "stop", false, "stop the node after draining")
+	yes := cmd.Flags().Bool("yes", false, "with --stop, do not ask even if the stop ends the service")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if request.Rate < 0 || request.Off && (request.Stop || request.Rate > 0) {
 			return cli.Usagef("--rate must not be negative, and --off cannot be combined with --rate or --stop")
+		}
+		if request.Stop {
+			if err := confirmStop(cmd, r, *yes); err != nil {
+				return err
+			}
 		}
 		request.Timeout = r.Timeout * 9 / 10
 		if !request.Off {
@@ -63,6 +72,24 @@ drain again, or drain --off.`,
 		})
 	}
 	return cmd
+}
+
+// confirmStop warns if stopping the node has consequences, and then asks the operator if there is one at a terminal.
+func confirmStop(cmd *cobra.Command, r *cli.Remote, yes bool) error {
+	var verdict api.StopVerdict
+	if err := r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
+		verdict, err = checkStop(ctx, c, api.StopQuery{})
+		return err
+	}); err != nil {
+		return err
+	}
+	for _, warning := range verdict.Warnings {
+		fmt.Fprintln(r.Err, "warning:", cli.Printable(warning))
+	}
+	if len(verdict.Warnings) == 0 || yes || !r.CanAsk() {
+		return nil
+	}
+	return r.ConfirmByName("This stops node "+verdict.Node+" anyway", "node", verdict.Node)
 }
 
 func drainPhaseText(phase string) string {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 func (a *App) shareCommand() *cobra.Command {
@@ -103,7 +104,7 @@ member holds more than that, because its node keeps the next ones ready.`,
 					printShareFilter(&r.Output, f)
 				}
 				if g.OrderPerFilter {
-					fmt.Fprintln(r.Out, "\nNote: "+api.OrderPerFilterWarning+".")
+					fmt.Fprintln(r.Out, "\nNote: "+fault.ShareOrderPerFilter.New().Error()+".")
 				}
 			})
 		}),

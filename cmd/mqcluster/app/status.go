@@ -13,7 +13,6 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/connectors"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/doctor"
 )
 
 func (a *App) statusCommand() *cobra.Command {
@@ -41,7 +40,7 @@ With --check, the exit code is 1 unless this node is ready to serve clients. Wit
 	cmd.Flags().Lookup("watch").NoOptDefVal = "2s"
 	show := func(cmd *cobra.Command) error {
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
-			status, err := c.Status(ctx)
+			status, err := cli.FetchStatus(ctx, c)
 			if status.Members == nil {
 				status.Members = []api.Member{}
 			}
@@ -80,18 +79,7 @@ With --check, the exit code is 1 unless this node is ready to serve clients. Wit
 }
 
 func printStatus(r *cli.Remote, s api.Status) {
-	leader, quorum, ready := cmp.Or(s.Leader, "none known"), "yes: "+failureToleranceText(s.Members), "yes"
-	if back := doctor.MissingVoters(s); s.Removed {
-		quorum = "no: this node is no longer a cluster member"
-	} else if s.IsCutOffFromLeader() {
-		quorum = "no: " + doctor.CutOffText
-	} else if back != "" {
-		quorum = "no: bring back " + back
-	} else if !s.Quorum {
-		quorum = "no: there is no leader"
-	} else if len(s.BrokenLinks()) > 0 {
-		quorum = "yes: but some nodes cannot reach each other"
-	}
+	leader, quorum, ready := cmp.Or(s.Leader, "none known"), quorumText(s), "yes"
 	if !s.Ready() {
 		ready = "no: " + strings.Join(s.Reasons, "; ")
 	}
@@ -104,7 +92,7 @@ func printStatus(r *cli.Remote, s api.Status) {
 	if s.Refusing && s.Alarms == nil { // An older node reports no alarms.
 		fmt.Fprint(r.Out, "Durable publishes are being rejected: free up space on the disks that are low or full.\n\n")
 	}
-	for _, a := range s.Alarms {
+	for _, a := range api.CausesFirst(s.Alarms) {
 		since := ""
 		if !a.Since.IsZero() {
 			since = " since " + r.TimeText(a.Since)
@@ -112,9 +100,12 @@ func printStatus(r *cli.Remote, s api.Status) {
 		if a.Acknowledged != nil {
 			since += ", acknowledged by " + cli.Printable(a.Acknowledged.By)
 		}
+		if a.CausedBy != "" {
+			since += ", probably caused by " + cli.Printable(a.CausedBy)
+		}
 		fmt.Fprintf(r.Out, "%s%s: %s\n", strings.ToUpper(a.Level), since, cli.Printable(a.Text))
 		if a.Runbook != "" { // An older node sends no link.
-			fmt.Fprintf(r.Out, "  Runbook: %s\n", cli.Printable(a.Runbook))
+			fmt.Fprintf(r.Out, "  Runbook: %s (mqcluster runbook %s)\n", cli.Printable(a.Runbook), cli.Printable(a.Kind))
 		}
 	}
 	if len(s.Alarms) > 0 {
@@ -122,12 +113,6 @@ func printStatus(r *cli.Remote, s api.Status) {
 	}
 	for _, note := range s.Notes {
 		fmt.Fprintf(r.Out, "Note: %s.\n\n", note)
-	}
-	for _, link := range s.BrokenLinks() {
-		fmt.Fprintf(r.Out, "WARNING: %s, so fewer failures may be tolerated: check the network between them.\n\n", link)
-	}
-	if risk, remedy := doctor.ZoneRisk(s); risk != "" {
-		fmt.Fprintf(r.Out, "WARNING: %s: %s.\n\n", cli.Printable(risk), remedy)
 	}
 	printMembers(r, s.Members)
 	if len(s.Connectors) > 0 {
@@ -169,25 +154,26 @@ func printMembers(r *cli.Remote, members []api.Member) {
 	t.Flush()
 }
 
-// failureToleranceText describes how many more voters can fail before the cluster loses its quorum.
-func failureToleranceText(members []api.Member) string {
-	voters, up := 0, 0
-	for _, m := range members {
-		if m.Votes() {
-			voters++
-			if m.TakesPart() {
-				up++
-			}
-		}
-	}
-	switch spare := up - voters/2 - 1; {
-	case spare <= 0:
-		return "cannot tolerate a voter failure"
-	case up < voters:
-		return fmt.Sprintf("further voter failures tolerated: %d", spare)
-	case spare == 1:
-		return "can tolerate 1 voter failure"
+// quorumText says whether the cluster has a quorum, and how many more voters can fail.
+func quorumText(s api.Status) string {
+	switch h := s.Health; {
+	case h.Quorum == api.QuorumRemoved:
+		return "no: this node is no longer a cluster member"
+	case h.Quorum == api.QuorumCutOff:
+		return "no: this node has no contact with the leader, but other nodes have"
+	case h.MissingVoters() != "":
+		return "no: bring back " + h.MissingVoters()
+	case h.Quorum != api.QuorumOK:
+		return "no: there is no leader"
+	case h.Tolerated == 0 && len(s.BrokenLinks()) > 0:
+		return "yes: but some nodes cannot reach each other"
+	case h.Tolerated == 0:
+		return "yes: cannot tolerate a voter failure"
+	case h.VotersUp < h.Voters:
+		return fmt.Sprintf("yes: further voter failures tolerated: %d", h.Tolerated)
+	case h.Tolerated == 1:
+		return "yes: can tolerate 1 voter failure"
 	default:
-		return fmt.Sprintf("can tolerate %d voter failures", spare)
+		return fmt.Sprintf("yes: can tolerate %d voter failures", h.Tolerated)
 	}
 }

@@ -228,6 +228,7 @@ func writeCert(r *cli.Remote, issued api.IssuedCert, files []string, dir string)
 			return err
 		}
 	}
+	warnIfUntrusted(r, issued)
 	if r.JSON() {
 		return r.PrintJSON(struct {
 			api.Cert
@@ -244,11 +245,18 @@ func writeCert(r *cli.Remote, issued api.IssuedCert, files []string, dir string)
 	return nil
 }
 
+func warnIfUntrusted(r *cli.Remote, issued api.IssuedCert) {
+	if issued.Untrusted {
+		fmt.Fprintln(r.Err, "warning: no listener accepts this certificate, because they trust only the CAs in client_ca_file: "+
+			"add the output of mqcluster cert ca to that file, or have your own CA issue the certificate")
+	}
+}
+
 func certListCommand(r *cli.Remote) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List the issued certificates",
-		Long:    "Lists the client, node and server certificates that the cluster's CA has issued.",
+		Long:    "Lists the client, node and server certificates that the cluster's CA has issued. The state\nuntrusted means that no listener accepts a certificate, for example because its CA was retired.",
 		Example: "  mqcluster cert list -o json",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
 			certs, err := c.ListCerts(ctx)
@@ -259,18 +267,8 @@ func certListCommand(r *cli.Remote) *cobra.Command {
 
 func printCerts(r *cli.Remote, certs []api.Cert, err error) error {
 	return cli.List(&r.Output, certs, err, "SERIAL KIND SUBJECT STATE NOT-AFTER", func(c api.Cert) []any {
-		return []any{c.Serial, c.Kind, c.Subject, certState(c, time.Now()), r.TimeText(c.NotAfter)}
+		return []any{c.Serial, c.Kind, c.Subject, c.StateAt(time.Now()), r.TimeText(c.NotAfter)}
 	})
-}
-
-func certState(c api.Cert, now time.Time) string {
-	switch {
-	case c.Revoked:
-		return "revoked"
-	case now.After(c.NotAfter):
-		return "expired"
-	}
-	return "valid"
 }
 
 func certRevokeCommand(r *cli.Remote) *cobra.Command {

@@ -47,7 +47,7 @@ does not require a running node.`,
 					return fmt.Errorf("no certificate was issued for %s or with that serial number, or a restore has lost its record: see mqcluster cert list", cli.Printable(args[0]))
 				}
 				return cli.List(&r.Output, found, nil, "SERIAL KIND SUBJECT STATE NOT-BEFORE NOT-AFTER", func(c api.Cert) []any {
-					return []any{c.Serial, c.Kind, c.Subject, certState(c, time.Now()), r.TimeText(c.NotBefore), r.TimeText(c.NotAfter)}
+					return []any{c.Serial, c.Kind, c.Subject, c.StateAt(time.Now()), r.TimeText(c.NotBefore), r.TimeText(c.NotAfter)}
 				})
 			})
 		},

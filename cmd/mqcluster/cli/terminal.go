@@ -107,10 +107,16 @@ func (p *Progress) Clear() {
 	}
 }
 
+// CanAsk reports whether standard input is a terminal.
+func (a *Console) CanAsk() bool {
+	file, is := a.In.(*os.File)
+	return is && term.IsTerminal(int(file.Fd()))
+}
+
 // ConfirmByName says what a command is about to do, and returns an error unless the operator then types the name of the
 // object. Without a terminal, the error asks for --yes.
 func (a *Console) ConfirmByName(what, kind, name string) error {
-	if file, is := a.In.(*os.File); !is || !term.IsTerminal(int(file.Fd())) {
+	if !a.CanAsk() {
 		return errors.New(what + ": add --yes to confirm")
 	}
 	fmt.Fprintf(a.Err, "%s.\nType the name of the %s to continue: ", what, kind)

@@ -124,18 +124,22 @@ func (a *applyRun) printLosses() {
 		fmt.Fprintf(a.Out, "\nThe clients of %s could not be checked: see mqcluster status.\n", cli.Printable(strings.Join(r.Unasked, ", ")))
 	}
 	if r.Affected == 0 {
-		fmt.Fprintf(a.Out, "\nNo connected client%s would lose access.\n", map[bool]string{true: " of the other nodes"}[len(r.Unasked) > 0])
+		fmt.Fprintf(a.Out, "\nNo device%s would lose access.\n", map[bool]string{true: " of the other nodes"}[len(r.Unasked) > 0])
 		return
 	}
-	fmt.Fprintf(a.Out, "\nConnected clients that would lose access: %d\n", r.Affected)
+	fmt.Fprintf(a.Out, "\nDevices that would lose access: %d\n", r.Affected)
 	losses := r.Losses
 	if !a.Wide() {
 		losses = losses[:min(len(losses), maxShown)]
 	}
 	for _, l := range losses {
 		var lost []string
+		where, effect := "node "+l.Node, "disconnected"
+		if l.Offline {
+			where, effect = "offline", "refused"
+		}
 		if l.Disconnected != "" {
-			lost = append(lost, "disconnected, because "+l.Disconnected)
+			lost = append(lost, effect+", because "+l.Disconnected)
 		}
 		if len(l.Publish) > 0 {
 			lost = append(lost, "can no longer publish to "+strings.Join(l.Publish, ", "))
@@ -143,7 +147,7 @@ func (a *applyRun) printLosses() {
 		if len(l.Subscribe) > 0 {
 			lost = append(lost, "can no longer subscribe to "+strings.Join(l.Subscribe, ", "))
 		}
-		fmt.Fprintln(a.Out, cli.Printable(fmt.Sprintf("  %s (user %s, node %s): %s", l.Client, cmp.Or(l.User, "none"), l.Node, strings.Join(lost, "; "))))
+		fmt.Fprintln(a.Out, cli.Printable(fmt.Sprintf("  %s (user %s, %s): %s", l.Client, cmp.Or(l.User, "none"), where, strings.Join(lost, "; "))))
 	}
 	if more := r.Affected - len(losses); more > 0 {
 		fmt.Fprintf(a.Out, "  and %d more: -o wide lists up to 1000 per node\n", more)

@@ -4,6 +4,7 @@ package devices
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,8 +35,11 @@ func listCommand(r *cli.Remote) *cobra.Command {
 		Use:   "list [TEXT]",
 		Short: "List devices, online and offline",
 		Long: `Lists devices by client ID, with the reason for their last disconnect. TEXT restricts the
-list to devices whose client ID, user or address contains it. RECONNECTS counts those
-of the last hour. A ~ marks a time that the device's node did not report.`,
+list to devices whose client ID, user, description or address contains it. RECONNECTS
+counts those of the last hour. A ~ marks a time that the device's node did not report.
+
+An offline device of a watched role is asleep until the role's time has passed, and then
+overdue. certificate-due selects the devices whose certificate expires soon.`,
 		Example: `  mqcluster device list --offline-for 1h --role sensor
   mqcluster device list --sort reconnects --limit 20
   mqcluster device list --never-connected`,
@@ -60,7 +64,7 @@ of the last hour. A ~ marks a time that the device's node did not report.`,
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return listDevices(ctx, r, c, q) })
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&q.State, "state", "", "list only devices that are online, offline or flapping")
+	flags.StringVar(&q.State, "state", "", "list only devices that are online, offline, flapping, asleep, overdue or certificate-due")
 	flags.Var(cli.DurationFlag(&offlineFor), "offline-for", "list only devices that have been offline for at least this long")
 	flags.BoolVar(&never, "never-connected", false, "list the users that have never connected")
 	flags.StringVar(&q.User, "user", "", "list only devices of this user")
@@ -69,7 +73,7 @@ of the last hour. A ~ marks a time that the device's node did not report.`,
 	flags.StringVar(&q.Sort, "sort", "", "sort by client, user, last-seen, first-seen, reconnects or connections (default: client)")
 	flags.BoolVar(&q.Reverse, "reverse", false, "reverse the order")
 	flags.IntVar(&q.Limit, "limit", pageSize, "maximum number of devices to list")
-	cli.CompleteFlag(cmd, "state", "online", "offline", "flapping")
+	cli.CompleteFlag(cmd, "state", "online", "offline", "flapping", "asleep", "overdue", "certificate-due")
 	cli.CompleteFlag(cmd, "sort", "client", "user", "last-seen", "first-seen", "reconnects", "connections")
 	return cmd
 }
@@ -91,11 +95,17 @@ func listDevices(ctx context.Context, r *cli.Remote, c *api.Client, q api.Device
 	if q.State == api.DeviceNeverConnected {
 		err = cli.List(&r.Output, all, nil, "USER", func(d api.Device) []any { return []any{d.User} })
 	} else {
-		err = cli.List(&r.Output, all, nil, "CLIENT STATE LAST_SEEN USER ADDRESS NODE RECONNECTS LAST_DISCONNECT",
-			func(d api.Device) []any { return row(r, d) })
+		header := "CLIENT STATE LAST_SEEN USER ADDRESS NODE RECONNECTS LAST_DISCONNECT"
+		if slices.ContainsFunc(all, func(d api.Device) bool { return d.Description != "" }) {
+			header += " DESCRIPTION"
+		}
+		err = cli.List(&r.Output, all, nil, header, func(d api.Device) []any { return row(r, d)[:len(strings.Fields(header))] })
 	}
 	if n := page.Counts; !r.JSON() {
 		fmt.Fprintf(r.Err, "Online: %d, offline: %d, flapping: %d, users that never connected: %d.\n", n.Online, n.Offline, n.Flapping, n.NeverConnected)
+		if n.Asleep+n.Overdue > 0 {
+			fmt.Fprintf(r.Err, "Of the offline devices, asleep: %d, overdue: %d.\n", n.Asleep, n.Overdue)
+		}
 	}
 	if page.Next != "" {
 		fmt.Fprintf(r.Err, "Showing %d of %d: raise --limit, or add a filter.\n", len(all), page.Total)
@@ -111,7 +121,7 @@ func row(r *cli.Remote, d api.Device) []any {
 	if d.Disconnect != nil {
 		reason = d.Disconnect.Reason
 	}
-	return []any{d.Client, d.State, seen, d.User, d.Address, d.Node, d.Reconnects, reason}
+	return []any{d.Client, d.State, seen, d.User, d.Address, d.Node, d.Reconnects, reason, d.Description}
 }
 
 func forgetCommand(r *cli.Remote) *cobra.Command {

@@ -102,6 +102,11 @@ func printDevice(r *cli.Remote, d api.Device) {
 		}
 	}
 	state, seen := d.State, r.TimeText(d.LastSeen)
+	if d.Asleep {
+		state += ", asleep"
+	} else if d.Overdue {
+		state += ", overdue"
+	}
 	if d.Flapping {
 		state += ", flapping"
 	}
@@ -116,6 +121,8 @@ func printDevice(r *cli.Remote, d api.Device) {
 	line("state", state)
 	line("last seen", seen)
 	line("user", d.User)
+	line("description", d.Description)
+	line("cert. expires", r.TimeText(d.CertExpires))
 	line("address", d.Address)
 	line("node", d.Node)
 	line("protocol", map[int]string{3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5"}[d.Protocol])

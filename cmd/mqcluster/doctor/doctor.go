@@ -5,6 +5,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -40,6 +41,17 @@ func (f *findings) fail(check, found, remedy string) {
 	*f = append(*f, finding{check, findingFailure, found, remedy})
 }
 
+// reports reports whether a check has a warning or a failure.
+func (f findings) reports(check string) bool {
+	return slices.ContainsFunc(f, func(one finding) bool { return one.Check == check && one.State != findingOK })
+}
+
+func (f *findings) okUnlessReported(check, format string, args ...any) {
+	if !f.reports(check) {
+		f.ok(check, format, args...)
+	}
+}
+
 func (f findings) count(state string) (n int) {
 	for _, one := range f {
 		if one.State == state {
@@ -56,10 +68,11 @@ func Command(a *cli.Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Diagnose problems and suggest fixes",
-		Long: `Checks this machine, its node and the cluster: configuration, certificates (validity,
-chain, and names against the addresses in use), key file permissions, open file
-limits, clock skew, ports, disk sync latency, quorum, versions, unused ACL rules,
-and how long all users need to log in after an outage of all nodes.
+		Long: `Prints the cluster's alarms, as mqcluster status does, and the precautions that it lacks,
+such as a backup. It adds what only this machine can see: configuration, certificates
+(validity, chain, and names against the addresses in use), key file permissions, open
+file limits, ports, disk sync latency, authentication backends, unused ACL rules, and
+how long all users need to log in after an outage of all nodes.
 Each warning or failure includes a remedy. The command changes nothing.
 
 With --connect, it instead connects as a client and explains why the TLS handshake or

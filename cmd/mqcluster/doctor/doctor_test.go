@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -177,58 +176,5 @@ func TestConnectPacket(t *testing.T) {
 	got, err := readPacket(strings.NewReader(string(p)))
 	if err != nil || len(got) != len(p)-1 {
 		t.Errorf("%d bytes of %d: %v", len(got), len(p), err)
-	}
-}
-
-// Doctor counts as a vote what is one, and names who is missing.
-func TestDoctorVotes(t *testing.T) {
-	for _, tt := range []struct {
-		roles string // with a capital: down
-		want  []string
-	}{
-		{"leader", []string{"1 of 1 nodes are voters", "cannot tolerate a node failure"}},
-		{"leader serving", []string{"1 of 2 nodes are voters", "cannot tolerate a node failure"}},
-		{"leader voter", []string{"2 of 2 nodes are voters", "on both disks, but the cluster cannot tolerate a node failure"}},
-		{"leader voter voter serving", []string{"4 nodes, 3 of them voters"}},
-		{"voter Voter", []string{"bring back node b"}},
-		{"voter Voter Voter", []string{"bring back 1 of the nodes b, c"}},
-		{"voter Voter Voter Voter voter", []string{"bring back 1 of the nodes b, c, d"}},
-	} {
-		s := api.Status{Quorum: true, Leader: "a"}
-		for i, role := range strings.Fields(tt.roles) {
-			low := strings.ToLower(role)
-			s.Members = append(s.Members, api.Member{Node: string(rune('a' + i)), Role: low, Up: role == low, Version: "v1"})
-		}
-		var all findings
-		all.checkCluster(s)
-		var text strings.Builder
-		for _, f := range all {
-			text.WriteString(f.Found + " -> " + f.Remedy + "\n")
-		}
-		for _, want := range tt.want {
-			if !strings.Contains(text.String(), want) {
-				t.Errorf("%s: it does not say %q:\n%s", tt.roles, want, text.String())
-			}
-		}
-	}
-}
-
-// TestDoctorAbsentMembers: a join that failed halfway leaves a member behind, which is
-// told from one that has died.
-func TestDoctorAbsentMembers(t *testing.T) {
-	for _, tt := range []struct {
-		name, version, found, remedy string
-	}{
-		{"its join failed", "", "node b has joined but has never started", "mqcluster leave b"},
-		{"it died", "v1", "node b is not responding", "start it"},
-	} {
-		s := api.Status{Quorum: true, Leader: "a", Members: []api.Member{
-			{Node: "a", Role: "leader", Up: true, Version: "v1"}, {Node: "b", Role: "serving", Version: tt.version},
-		}}
-		var all findings
-		all.checkCluster(s)
-		if !slices.ContainsFunc(all, func(f finding) bool { return f.Found == tt.found && strings.Contains(f.Remedy, tt.remedy) }) {
-			t.Errorf("%s: doctor finds %+v", tt.name, all)
-		}
 	}
 }

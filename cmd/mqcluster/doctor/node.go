@@ -24,12 +24,10 @@ import (
 
 // These are the thresholds for warnings and failures.
 const (
-	certNotice   = 14 * 24 * time.Hour  // time to expiry of a certificate that is renewed manually
-	caNotice     = 365 * 24 * time.Hour // time to expiry of a CA
-	syncWarning  = 20 * time.Millisecond
-	syncFailure  = 200 * time.Millisecond
-	clockWarning = 2 * time.Second
-	clockFailure = time.Minute
+	certNotice  = 14 * 24 * time.Hour  // time to expiry of a certificate that is renewed manually
+	caNotice    = 365 * 24 * time.Hour // time to expiry of a CA
+	syncWarning = 20 * time.Millisecond
+	syncFailure = 200 * time.Millisecond
 )
 
 // checkNode checks the machine, the node and the cluster. Checks that need a running node come last, and
@@ -55,7 +53,8 @@ func checkNode(ctx context.Context, r *cli.Remote) (all findings) {
 	all.checkKeyProtection(config)
 	all.checkNodeCert(config)
 	all.checkSyncLatency(config.DataDir)
-	status, err := c.Status(ctx)
+	checkup, checkupErr := c.Checkup(ctx) // This comes first, because it reloads the listeners' files.
+	status, err := cli.FetchStatus(ctx, c)
 	if err != nil {
 		all.fail("node", "the node is not responding: "+err.Error(), "start it (mqcluster run, or systemctl start mqcluster); the server log shows why it stopped")
 		return all
@@ -68,11 +67,13 @@ func checkNode(ctx context.Context, r *cli.Remote) (all findings) {
 		all.fail("removed", "this node is no longer a cluster member: it was removed, replaced, or left out when the cluster was recovered", remedy)
 		return all
 	}
-	all.checkCluster(status)
-	all.checkAlarms(status.Alarms)
+	all.checkCluster(status, checkup.Advice)
 	all.checkPorts(ctx, config, status)
-	all.checkDiagnostics(ctx, c, status)
-	all.checkCAs(ctx, c)
+	if checkupErr != nil {
+		all.fail("node", "cannot get diagnostics from the node: "+checkupErr.Error(), "use an mqcluster binary of the same version as the node")
+	} else {
+		all.checkDiagnostics(checkup)
+	}
 	all.checkBackups(ctx, c, status.Alarms)
 	all.checkAuthBackends(ctx, c, api.SourceTest{})
 	all.checkDashboardLogins(ctx, c)

@@ -3,7 +3,6 @@ package access
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -45,7 +44,7 @@ func explainAccess(p *auth.Policy, q api.AclQuestion, action auth.Action) api.Ac
 		p = p.Within(u.Tenant)
 	}
 	e := p.ExplainTo(clientOf(q), action, q.Topic)
-	a := api.AclAnswer{Allowed: e.Allowed, Subject: e.Subject, Reason: e.Why}
+	a := api.AclAnswer{Allowed: e.Allowed, Subject: e.Subject, Reason: e.Why, ReasonCodes: fault.CodesOf(e.Clauses())}
 	if e.Rule != nil {
 		a.Rule = e.Rule.String()
 	}
@@ -151,7 +150,7 @@ func (s *Service) RollbackAcl(ctx context.Context, r api.AclRollback) (out api.A
 		return &logpb.Item{Kind: &logpb.Item_AclReplace{AclReplace: replace}}, nil
 	})
 	if _, exists := s.Store.Policy().ACL(r.Subject); r.Subject != "" && !exists && len(out.Changes) == 0 {
-		out.Warnings = []string{fmt.Sprintf("%.80q has no rules, and had none in version %d: check the spelling", r.Subject, *r.Version)}
+		out.Warn(fault.SubjectNeverHadRules.New(r.Subject, *r.Version))
 	}
 	return out, err
 }
@@ -190,7 +189,7 @@ func (s *Service) SetAcl(ctx context.Context, r api.Acl) (api.Change, error) {
 		return api.Change{NotApplied: []string{}, NotFound: true}, nil
 	}
 	change, err := s.Changes.Commit(ctx, ACLItem(a))
-	change.Warnings = s.aclWarnings(a)
+	change.Warn(s.aclWarnings(a)...)
 	return change, err
 }
 
@@ -199,7 +198,7 @@ func (s *Service) AddAcl(ctx context.Context, r api.Acl) (api.Change, error) {
 	return s.EditAcl(ctx, api.AclEdit{Subject: r.Subject, After: r.Rules})
 }
 
-func (s *Service) aclWarnings(a auth.ACL) []string {
+func (s *Service) aclWarnings(a auth.ACL) []error {
 	if len(a.Rules) == 0 {
 		return nil
 	}
@@ -213,7 +212,7 @@ func withinTenant(p *auth.Policy, a auth.ACL) (*auth.Policy, auth.ACL) {
 	return p.Within(tenant), auth.ACL{Subject: subject, Rules: a.Rules}
 }
 
-func (s *Service) subjectWarnings(subject string) []string {
+func (s *Service) subjectWarnings(subject string) []error {
 	return subjectWarnings(s.Store.Policy(), subject, s.ExternalLogins())
 }
 
@@ -238,7 +237,9 @@ func (s *Service) ExplainAcl(ctx context.Context, q api.AclQuestion) (api.AclAns
 	policy := s.policyOfUser(ctx, q.User)
 	answer := explainAccess(policy, q, action)
 	if q.User != "" {
-		answer.Warning = strings.Join(subjectWarnings(policy, auth.UserSubject(q.User), s.ExternalLogins()), "; ")
+		for _, warning := range subjectWarnings(policy, auth.UserSubject(q.User), s.ExternalLogins()) {
+			answer.Warning, answer.WarningCode = warning.Error(), fault.CodedOf(warning)
+		}
 	}
 	return answer, nil
 }
@@ -250,7 +251,7 @@ func checkACLEdit(e api.AclEdit, current []*logpb.Rule) (auth.ACL, error) {
 	case err != nil:
 		return a, fault.As(fault.Invalid, err)
 	case len(e.Before) == 0 && len(e.After) == 0:
-		return a, fault.Errorf(fault.Invalid, "no rules were given: specify at least one")
+		return a, fault.RulesMissing.New()
 	case len(e.Before) == 0 && len(current) > 0:
 		return a, fault.ACLExists.New(a.Subject)
 	case !slices.Equal(e.Before, ruleTexts(current)):
@@ -267,11 +268,11 @@ func (s *Service) EditAcl(ctx context.Context, e api.AclEdit) (api.Change, error
 		a, err = checkACLEdit(e, now.ACLs[e.Subject].GetRules())
 		return ACLItem(a), err
 	})
-	change.Warnings = s.aclWarnings(a)
+	change.Warn(s.aclWarnings(a)...)
 	return change, err
 }
 
-// PreviewAcl is a dry run of EditAcl: it reports which connected clients, on any node, would lose access.
+// PreviewAcl is a dry run of EditAcl: it reports which devices, connected or not, would lose access.
 func (s *Service) PreviewAcl(ctx context.Context, e api.AclEdit) (api.AclPreview, error) {
 	select {
 	case s.aclTestSlot <- struct{}{}:
@@ -289,11 +290,12 @@ func (s *Service) PreviewAcl(ctx context.Context, e api.AclEdit) (api.AclPreview
 	change := &logpb.ObjectChange{Kind: fsm.KindACL, Name: a.Subject, Items: []*logpb.Item{item}}
 	losses, unasked := s.PreviewLosses(ctx, &logpb.Apply{Changes: []*logpb.ObjectChange{change}})
 	policy, a := withinTenant(now.Policy, a)
-	return api.AclPreview{
+	preview := api.AclPreview{
 		After: ruleTexts(item.GetAclPut().Rules), Users: countUsersOfSubject(policy, a.Subject),
 		Owner: now.Owners[object], Losses: sortAndLimitLosses(losses.First), Affected: losses.Count, Unasked: unasked,
-		Warnings: append(ACLWarnings(a), joinWarnings(policy.WithACL(a), a)...),
-	}, nil
+	}
+	preview.Warn(append(ACLWarnings(a), joinWarnings(policy.WithACL(a), a)...)...)
+	return preview, nil
 }
 
 const (

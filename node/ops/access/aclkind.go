@@ -71,9 +71,9 @@ func readRules(r *manifest.Reader, entry manifest.Pair, what string) (rules []au
 		case err == nil:
 			rules = append(rules, rule)
 		case n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle) == 0 && len(strings.Fields(text)) == 2:
-			r.Fail(n.Line, `%v; if the filter is #, put the whole rule in quotes, or YAML reads it as a comment`, err)
+			r.Fail(n.Line, fault.RuleCutByComment.New(err))
 		default:
-			r.Fail(n.Line, "%v", err)
+			r.Fail(n.Line, err)
 		}
 	}
 	return rules
@@ -96,7 +96,7 @@ func reviewACL(p *resource.Plan, c *resource.Change, next *[]auth.Rule) error {
 	c.Details, c.Removes, c.Preset = ruleDifferences(was.Rules, acl.Rules), len(acl.Rules) == 0, isDefaultACL(was)
 	if len(c.Items) > 0 && len(p.Warnings) < MaxACLWarnings {
 		for _, warning := range ACLWarnings(acl) {
-			p.Warn(c.Line, c.Name+": "+warning)
+			p.Warn(c.Line, fault.AtKey.New(c.Name, warning))
 		}
 	}
 	return nil
@@ -133,9 +133,9 @@ func ruleDifferences(was, is []auth.Rule) (all []string) {
 	return all
 }
 
-func limitWarnings(all []string) []string {
+func limitWarnings(all []error) []error {
 	if len(all) > MaxACLWarnings {
-		return append(all[:MaxACLWarnings], fmt.Sprintf("%d more such warnings are not shown", len(all)-MaxACLWarnings))
+		return append(all[:MaxACLWarnings], fault.WarningsOmitted.New(len(all)-MaxACLWarnings))
 	}
 	return all
 }
@@ -176,7 +176,7 @@ func SubjectsAfter(p *resource.Plan) map[string]bool {
 	return used
 }
 
-func lostDenyRuleWarnings(p *resource.Plan, rules map[string][]auth.Rule, used map[string]bool) (all []string) {
+func lostDenyRuleWarnings(p *resource.Plan, rules map[string][]auth.Rule, used map[string]bool) (all []error) {
 	subjects := slices.Clone(p.Pruned[fsm.KindACL])
 	for _, e := range manifest.Entries[[]auth.Rule](p.File, fsm.KindACL) {
 		subjects = append(subjects, e.Name)
@@ -198,38 +198,36 @@ func lostDenyRuleWarnings(p *resource.Plan, rules map[string][]auth.Rule, used m
 			}
 		}
 		if len(lost) > 0 {
-			all = append(all, fmt.Sprintf("%s is still in use and loses deny rules, so its clients may gain access: %s", subject, resource.SummarizeNames(lost)))
+			all = append(all, fault.DenyRulesLost.New(subject, resource.SummarizeNames(lost)))
 		}
 	}
 	return all
 }
 
-func typoWarnings(p *resource.Plan, rules map[string][]auth.Rule, used map[string]bool) (all []string) {
-	warn := func(line int, format string, name string) {
-		all = append(all, fmt.Sprintf("line %d: ", line)+fmt.Sprintf(format, name))
-	}
+func typoWarnings(p *resource.Plan, rules map[string][]auth.Rule, used map[string]bool) (all []error) {
+	warn := func(line int, warning error) { all = append(all, fault.AtLine.New(line, warning)) }
 	padded := func(name string) bool { return strings.TrimSpace(name) != name }
 	for _, e := range manifest.Entries[[]auth.Rule](p.File, fsm.KindACL) {
 		switch _, name, _ := strings.Cut(e.Name, ":"); {
 		case padded(name):
-			warn(e.Line, "the name in subject %.80q begins or ends with white space, which is part of the name: remove it unless it is intended", e.Name)
+			warn(e.Line, fault.NamePadded.New("the name in subject", e.Name))
 		case len(e.Value) > 0 && !used[e.Name] && strings.HasSuffix(e.Name, auth.UserSubject(name)):
-			warn(e.Line, "there is no user %.80q in the file or the cluster: check the spelling of the subject", name)
+			warn(e.Line, fault.FileUserUnknown.New(name))
 		}
 	}
 	seen := map[string]bool{}
 	for _, e := range manifest.Entries[User](p.File, fsm.KindUser) {
 		if padded(e.Name) {
-			warn(e.Line, "user %.80q begins or ends with white space, which is part of the name: remove it unless it is intended", e.Name)
+			warn(e.Line, fault.NamePadded.New("user", e.Name))
 		}
 		for _, role := range e.Value.Roles {
 			subject := tenancy.Subject(e.Value.Tenant, auth.RoleSubject(role))
 			switch {
 			case seen[subject]:
 			case padded(role):
-				warn(e.Line, "role %.80q begins or ends with white space, which is part of the name: remove it unless it is intended", role)
+				warn(e.Line, fault.NamePadded.New("role", role))
 			case len(rules[subject]) == 0 && api.UserRole([]string{role}) == "":
-				warn(e.Line, "role %.80q has no rules in the file or the cluster: check its spelling here and under acls", role)
+				warn(e.Line, fault.FileRoleWithoutRules.New(role))
 			}
 			seen[subject] = true
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 func TestACLWarnings(t *testing.T) {
@@ -53,7 +54,7 @@ func TestACLWarnings(t *testing.T) {
 		strings.Repeat("allow both a; ", 30) + "allow both different":  "more rules have warnings",
 	} {
 		a, err := api.Acl{Subject: "role:r", Rules: strings.Split(rules, "; ")}.Parse()
-		if got := strings.Join(ACLWarnings(a), "\n"); err != nil || (got == "") != (want == "") || !strings.Contains(got, want) {
+		if got := strings.Join(fault.Texts(ACLWarnings(a)), "\n"); err != nil || (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: %q, %v; want %q", rules, got, err, want)
 		}
 	}

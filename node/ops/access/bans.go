@@ -31,7 +31,7 @@ func (s *Service) AddBan(ctx context.Context, r api.BanRequest) (api.Change, err
 		}
 		return &logpb.Item{Kind: &logpb.Item_BanPut{BanPut: put}}, nil
 	})
-	change.Warnings = s.banWarnings(put)
+	change.Warn(s.banWarnings(put)...)
 	return change, err
 }
 
@@ -42,17 +42,17 @@ func (s *Service) PutBan(ctx context.Context, r api.BanRequest) (api.Change, err
 		return api.Change{}, err
 	}
 	change, err := s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_BanPut{BanPut: put}})
-	change.Warnings = s.banWarnings(put)
+	change.Warn(s.banWarnings(put)...)
 	return change, err
 }
 
 // banWarnings returns a warning if the ban names a user or client ID that the cluster does not know.
-func (s *Service) banWarnings(put *logpb.BanPut) []string {
+func (s *Service) banWarnings(put *logpb.BanPut) []error {
 	switch {
 	case put.Kind == auth.BanUser:
 		return s.subjectWarnings(auth.UserSubject(put.Value))
 	case put.Kind == auth.BanClient && !s.isKnownClient(put.Value):
-		return []string{fmt.Sprintf("the cluster knows no client with the ID %.80q: check the spelling", put.Value)}
+		return []error{fault.ClientUnknown.New(put.Value)}
 	}
 	return nil
 }
@@ -62,22 +62,22 @@ func (s *Service) isKnownClient(client string) bool {
 	return found || err != nil || s.Store.Session(client) != nil
 }
 
-// remainingRefusal says why the subject of a ban cannot connect even without that ban, or returns "".
-func (s *Service) remainingRefusal(ban auth.Ban) string {
+// remainingRefusal says why the subject of a ban cannot connect even without that ban, or returns nil.
+func (s *Service) remainingRefusal(ban auth.Ban) error {
 	if u, known := s.Store.Policy().User(ban.Value); ban.Kind == auth.BanUser && known && (u.Disabled || u.Expired(time.Now())) {
-		return "the user still cannot log in, because it is disabled or has expired: see mqcluster user show"
+		return fault.UserStillDisabled.New()
 	}
 	network, err := netip.ParsePrefix(ban.Value)
 	if ban.Kind != auth.BanAddress || err != nil {
-		return ""
+		return nil //nolint:nilerr // the value is no network
 	}
 	for _, other := range s.Store.ListBans() {
 		wider, err := netip.ParsePrefix(other.Value)
 		if other.Kind == auth.BanAddress && err == nil && wider.Bits() < network.Bits() && wider.Contains(network.Addr()) {
-			return fmt.Sprintf("%s is still banned as part of %s: lift that ban to admit it", network, wider)
+			return fault.NetworkStillBanned.New(network, wider)
 		}
 	}
-	return ""
+	return nil
 }
 
 func parseBan(r api.BanRequest) (*logpb.BanPut, error) {
@@ -123,13 +123,13 @@ func (s *Service) RemoveBan(ctx context.Context, r api.BanRequest) (api.Change, 
 	for _, have := range s.Store.ListBans() {
 		if have.Kind == ban.Kind && have.Value == ban.Value {
 			change, err := s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_BanRemove{BanRemove: &logpb.BanRemove{Kind: ban.Kind, Value: ban.Value}}})
-			if refused != "" {
-				change.Warnings = append(change.Warnings, refused)
+			if refused != nil {
+				change.Warn(refused)
 			}
 			return change, err
 		}
 	}
-	if refused != "" && ban.Kind == auth.BanAddress {
+	if refused != nil && ban.Kind == auth.BanAddress {
 		return api.Change{}, fault.Errorf(fault.Conflict, "%s", refused)
 	}
 	return api.Change{}, fault.BanNotFound.New(ban.Kind, ban.Value)

@@ -3,10 +3,8 @@ package access
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"regexp"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/mqcluster/mqcluster/alarm"
@@ -52,20 +50,17 @@ func (s *Service) RevokeCert(ctx context.Context, serial string) (api.Change, er
 	if s.Authority.TrustsOtherCAs(ctx) {
 		expected, remedy = "if another CA issued it", ""
 	}
-	change.Warnings = append(change.Warnings, "the cluster has no record of a certificate with this serial number, "+
-		"which is expected "+expected+". If the number is mistyped, the certificate still works: "+
-		"compare it with mqcluster cert show --file"+remedy)
+	change.Warn(fault.SerialUnknown.New(expected, remedy))
 	return change, nil
 }
 
 // unlistedCertWarnings warns if revoking by user name would miss certificates whose records a restore or
 // recovery has lost. Call it before the revocation: the cluster may reach the feature level afterwards.
-func (s *Service) unlistedCertWarnings() []string {
+func (s *Service) unlistedCertWarnings() []error {
 	if s.Generation == "" || s.Cluster.HasLevel(fsm.LevelV040) {
 		return nil
 	}
-	return []string{fmt.Sprintf("this cluster was restored or recovered, and certificates that mqcluster cert list does not show still work: "+
-		"upgrade every node to feature level %d, then run mqcluster cert revoke --user", fsm.LevelV040)}
+	return []error{fault.CertificatesUnlisted.New(fsm.LevelV040)}
 }
 
 // revokeLostUserCerts revokes the certificates of a name that has no user, if a restore or a recovery may
@@ -87,10 +82,9 @@ func (s *Service) RevokeUserCerts(ctx context.Context, name string) (api.Change,
 	warnings := s.unlistedCertWarnings()
 	change, err := s.revokeCertsOf(ctx, name)
 	if err == nil && s.Authority.TrustsOtherCAs(ctx) {
-		warnings = append(warnings, fmt.Sprintf("this covers the %d listed certificates of %q. A listener trusts another CA "+
-			"(client_ca_file), whose certificates are not affected: %s", len(s.Store.CertsOf(name)), name, otherCARemedy))
+		warnings = append(warnings, fault.CertificatesOfOtherCA.New(len(s.Store.CertsOf(name)), name, otherCARemedy))
 	}
-	change.Warnings = warnings
+	change.Warn(warnings...)
 	return change, err
 }
 
@@ -115,16 +109,27 @@ func (s *Service) revokeCertsOf(ctx context.Context, name string) (api.Change, e
 }
 
 // FindCerts returns the issued certificates that match the kind, state and expiry period in q.
-func (s *Service) FindCerts(_ context.Context, q api.CertQuery) ([]api.ListedCert, error) {
-	return selectCerts(s.Store.Certs(), s.Store.Policy(), q, time.Now())
+func (s *Service) FindCerts(ctx context.Context, q api.CertQuery) ([]api.ListedCert, error) {
+	certs, _ := s.Authority.ListCerts(ctx) // It never fails.
+	inUse := map[string]bool{}
+	if err := s.Store.EachDevice(func(d fsm.Device) bool {
+		if d.Cert != nil && !s.Store.IsSuperseded(d) {
+			inUse[d.Cert.Serial] = true
+		}
+		return ctx.Err() == nil
+	}); err != nil {
+		return nil, err
+	}
+	return selectCerts(certs, inUse, s.Store.Policy(), q, time.Now())
 }
 
-func selectCerts(certs []*logpb.Cert, policy *auth.Policy, q api.CertQuery, now time.Time) ([]api.ListedCert, error) {
+// selectCerts returns those of certs that match q. inUse has the serial numbers that devices have last presented.
+func selectCerts(certs []api.Cert, inUse map[string]bool, policy *auth.Policy, q api.CertQuery, now time.Time) ([]api.ListedCert, error) {
 	from, fromErr := parseOptionalTime("expires_from", q.From)
 	before, beforeErr := parseOptionalTime("expires_before", q.Before)
 	if err := cmp.Or(fromErr, beforeErr,
 		listing.CheckChoice("kind", q.Kind, ca.KindClient, ca.KindNode, ca.KindListener, ca.KindUnknown),
-		listing.CheckChoice("state", q.State, api.CertValid, api.CertExpired, api.CertRevoked),
+		listing.CheckChoice("state", q.State, api.CertValid, api.CertExpired, api.CertRevoked, api.CertUntrusted),
 	); err != nil {
 		return nil, err
 	}
@@ -132,34 +137,25 @@ func selectCerts(certs []*logpb.Cert, policy *auth.Policy, q api.CertQuery, now 
 	last := make(map[holder]int64, len(certs))
 	for _, c := range certs {
 		if h := (holder{c.Kind, c.Subject}); !c.Revoked {
-			last[h] = max(last[h], c.NotAfter)
+			last[h] = max(last[h], c.NotAfter.Unix())
 		}
 	}
 	found := make([]api.ListedCert, 0, len(certs))
-	for _, rec := range certs {
-		c := api.ListedCert{Cert: ca.ToAPICert(rec), State: certState(rec, now), Renewed: rec.NotAfter < last[holder{rec.Kind, rec.Subject}]}
-		if q.Kind != "" && c.Kind != q.Kind || q.State != "" && c.State != q.State || q.Unrenewed && c.Renewed ||
+	for _, cert := range certs {
+		c := api.ListedCert{Cert: cert, State: cert.StateAt(now), InUse: inUse[cert.Serial]}
+		c.Renewed = c.Subject != "" && c.NotAfter.Unix() < last[holder{c.Kind, c.Subject}]
+		isReplaced := c.Renewed && !c.InUse
+		if q.Kind != "" && c.Kind != q.Kind || q.State != "" && c.State != q.State || q.Unrenewed && isReplaced ||
 			c.NotAfter.Before(from) || !before.IsZero() && !c.NotAfter.Before(before) {
 			continue
 		}
-		if c.Kind == ca.KindClient && c.State == api.CertValid && !c.Renewed &&
-			c.NotAfter.Sub(now) < mtls.WarningPeriod(c.NotBefore, c.NotAfter, maxCertWarningPeriod) {
+		if c.Kind == ca.KindClient && c.State == api.CertValid && !isReplaced && alarm.IsCertDue(c.NotBefore.Unix(), c.NotAfter.Unix(), now) {
 			u, _ := policy.User(c.Subject)
 			c.Due = !u.Expired(c.NotAfter)
 		}
 		found = append(found, c)
 	}
 	return found, nil
-}
-
-func certState(c *logpb.Cert, now time.Time) string {
-	switch {
-	case c.Revoked:
-		return api.CertRevoked
-	case c.NotAfter <= now.Unix():
-		return api.CertExpired
-	}
-	return api.CertValid
 }
 
 // parseOptionalTime parses the RFC 3339 parameter called name. An empty text gives the zero time.
@@ -172,50 +168,4 @@ func parseOptionalTime(name, text string) (time.Time, error) {
 		return at, fault.Errorf(fault.Invalid, "%s is %.80q: use a time such as 2027-03-01T00:00:00Z", name, text)
 	}
 	return at, nil
-}
-
-// expiringCertCache holds the last result of findExpiringCerts, for the cluster overview.
-type expiringCertCache struct {
-	mu       sync.Mutex
-	updated  time.Time
-	expiring []alarm.CertExpiry
-}
-
-const certCacheTTL = time.Minute
-
-// ExpiringCerts returns the client certificates that are due for an alarm.
-func (s *Service) ExpiringCerts() []alarm.CertExpiry {
-	c := &s.certs
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Since(c.updated) > certCacheTTL {
-		c.expiring, c.updated = findExpiringCerts(slices.Collect(s.Store.EachCert), s.Store.Policy(), time.Now()), time.Now()
-	}
-	return c.expiring
-}
-
-// maxCertWarningPeriod is the longest time before its expiry at which a client certificate raises an alarm.
-const maxCertWarningPeriod = 14 * 24 * time.Hour
-
-// findExpiringCerts returns each user's last unrevoked client certificate if it expires soon or just has.
-func findExpiringCerts(certs []*logpb.Cert, policy *auth.Policy, now time.Time) []alarm.CertExpiry {
-	last := map[string]*logpb.Cert{}
-	for _, c := range certs {
-		if c.Kind == ca.KindClient && !c.Revoked && c.NotAfter > last[c.Subject].GetNotAfter() {
-			last[c.Subject] = c
-		}
-	}
-	var ends []alarm.CertExpiry
-	for subject, c := range last {
-		at := time.Unix(c.NotAfter, 0)
-		if u, _ := policy.User(subject); u.Expired(at) {
-			continue // its access is meant to end
-		}
-		// A certificate that expired long ago belongs to a device that is no longer in use.
-		if at.Sub(now).Abs() < mtls.WarningPeriod(time.Unix(c.NotBefore, 0), at, maxCertWarningPeriod) {
-			ends = append(ends, alarm.CertExpiry{Subject: subject, At: at})
-		}
-	}
-	slices.SortFunc(ends, func(a, b alarm.CertExpiry) int { return a.At.Compare(b.At) })
-	return ends
 }

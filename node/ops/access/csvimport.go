@@ -81,7 +81,7 @@ func (s *Service) ImportSheet(ctx context.Context, q api.SheetRequest, yield fun
 	}
 	if run.result.Index > 0 {
 		if run.result.Change, err = s.Changes.AwaitApplied(ctx, run.result.Index); err != nil {
-			run.result.Warnings = append(run.result.Warnings, err.Error())
+			run.result.Warn(err)
 		}
 	}
 	_ = yield(api.SheetEvent{Done: run.doneRows, Total: run.doneRows, Result: &run.result}) // the change is made either way
@@ -97,6 +97,11 @@ func (s *Service) newCSVImport(ctx context.Context, q api.SheetRequest, yield fu
 		propose = s.proposeIfUnchanged(s.Store.Objects())
 	}
 	p, err := planCSV(q, s.Store, time.Now())
+	if err == nil && !s.Cluster.HasLevel(fsm.LevelV050) {
+		for i := range p.rows {
+			p.rows[i].Description = "" // Versions before 0.5.0 ignore that column.
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -209,7 +214,10 @@ func (run *csvImport) reportDryRunRow(row *csvRow, o api.UserOutcome, event *api
 		run.result.Revoked += len(row.revokes)
 	}
 	if run.listed[o.Action]++; run.listed[o.Action] <= api.MaxSheetListed {
-		event.Rows = append(event.Rows, api.SheetRow{Line: row.Line, Action: o.Action, Name: row.Name, Roles: row.Roles, Expires: row.Expiry(), Differs: o.Differs})
+		event.Rows = append(event.Rows, api.SheetRow{
+			Line: row.Line, Action: o.Action, Name: row.Name, Roles: row.Roles, Expires: row.Expiry(), Differs: o.Differs,
+			Description: row.Description,
+		})
 	}
 }
 
@@ -236,7 +244,9 @@ func (run *csvImport) importRows(ctx context.Context, rows []csvRow) ([]api.User
 			return outcomes, err
 		}
 		run.result.Index = max(run.result.Index, result.Index)
-		run.result.Warnings = slices.Compact(append(run.result.Warnings, result.Warnings...))
+		if len(run.result.Warnings) == 0 { // Each batch would give the same one.
+			run.result.Warned = result.Warned
+		}
 		for n, i := range at {
 			outcomes[i] = result.Users[n]
 		}
@@ -309,7 +319,7 @@ func planCSV(q api.SheetRequest, state userStore, now time.Time) (*csvPlan, erro
 	p.result.NotApplied, p.result.Refused = []string{}, faults.Count-len(faults.First)
 	for _, note := range s.Notes {
 		p.result.Notes = append(p.result.Notes, note.Error())
-		p.result.NoteCodes = append(p.result.NoteCodes, api.CodedOf(note))
+		p.result.NoteCodes = append(p.result.NoteCodes, fault.CodedOf(note))
 	}
 	for _, f := range faults.First {
 		p.refuseRow(f.Line, f.Err)
@@ -377,7 +387,7 @@ func (p *csvPlan) hasUnrequestedAPIRole(roles []string, rec *logpb.User) bool {
 
 func (p *csvPlan) refuseRow(line int, reason error) {
 	if p.result.Refused++; len(p.refused) < api.MaxSheetListed {
-		coded := api.CodedOf(fault.As(fault.Invalid, reason))
+		coded := fault.CodedOf(fault.Public(fault.As(fault.Invalid, reason)))
 		p.refused = append(p.refused, api.SheetRow{Line: line, Action: api.SheetRefused, Reason: reason.Error(), Coded: coded})
 	}
 }
@@ -388,7 +398,7 @@ func (p *csvPlan) planRow(u sheet.User, known bool, state userStore, now time.Ti
 	replace := p.Existing == api.ExistingReplace
 	row.newPassword = p.Passwords && u.LacksPassword() && (!known || replace)
 	if p.Certs && !row.untouched {
-		valid := slices.DeleteFunc(state.CertsOf(u.Name), func(c *logpb.Cert) bool { return certState(c, now) != api.CertValid })
+		valid := slices.DeleteFunc(state.CertsOf(u.Name), func(c *logpb.Cert) bool { return ca.ToAPICert(c).StateAt(now) != api.CertValid })
 		if row.issuesCert = !known || replace || len(valid) == 0; replace {
 			row.revokes = valid
 		}
@@ -399,7 +409,7 @@ func (p *csvPlan) planRow(u sheet.User, known bool, state userStore, now time.Ti
 // importEntry converts the row. While a password is yet to be generated, Password and NoPassword are unset.
 func (row *csvRow) importEntry() api.UserEntry {
 	return api.UserEntry{
-		Name: row.Name, Password: row.Password, Hash: row.Hash, Roles: row.Roles, Expires: row.Expiry(),
+		Name: row.Name, Password: row.Password, Hash: row.Hash, Roles: row.Roles, Expires: row.Expiry(), Description: row.Description,
 		NoPassword: row.LacksPassword() && !row.newPassword,
 	}
 }

@@ -7,8 +7,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -23,7 +25,7 @@ import (
 	"github.com/mqcluster/mqcluster/node/manifest"
 )
 
-// NodeLosses counts the connected clients that would lose access through a change, and lists the first ones.
+// NodeLosses counts the devices that would lose access through a change, and lists the first ones.
 type NodeLosses struct {
 	Count int              `json:"count"`
 	First []api.AccessLoss `json:"first"`
@@ -38,8 +40,8 @@ const (
 // maxLossRequestBytes limits the request for a preview of lost access, after decompression.
 const maxLossRequestBytes = 64 << 20
 
-// PreviewLosses returns the connected clients that would lose access through c, and the nodes that did not
-// respond. Every node checks its own clients, because only it knows how they logged in.
+// PreviewLosses returns the devices that would lose access through c, and the nodes that did not respond. Every node
+// checks its own clients, because only it knows how they logged in. This one also checks the devices that are offline.
 func (s *Service) PreviewLosses(ctx context.Context, c *logpb.Apply) (all NodeLosses, unasked []string) {
 	// Without hashes and compressed, the changes of 100,000 users fit into a request of the mesh.
 	access := new(logpb.Apply)
@@ -72,7 +74,40 @@ func (s *Service) PreviewLosses(ctx context.Context, c *logpb.Apply) (all NodeLo
 		}
 		all.First, all.Count = append(all.First, answer.Out.First...), all.Count+answer.Out.Count
 	}
+	if s.addOfflineLosses(ctx, access, &all) != nil && !slices.Contains(unasked, s.Cluster.Node()) {
+		unasked = append(unasked, s.Cluster.Node())
+	}
 	return all, unasked
+}
+
+// addOfflineLosses adds the devices that would lose access when they next connect, as far as their records and sessions
+// tell. It does not compare passwords, because the records do not say how a device logs in.
+func (s *Service) addOfflineLosses(ctx context.Context, c *logpb.Apply, all *NodeLosses) error {
+	now, listed := s.Store.Objects(), 0
+	next := now.PolicyAfter(c)
+	return cmp.Or(s.Store.EachOfflineDevice(math.MaxInt64, func(d fsm.Device) bool {
+		before, existed := now.Policy.User(d.User)
+		if before.Disabled || before.Expired(time.Now()) || s.Store.IsSuperseded(d) {
+			return true
+		}
+		client := login.AccessPreview{Who: d.Who()}
+		if after, exists := next.User(d.User); existed && !exists {
+			client.DisconnectReason = auth.ErrUnknownUser
+		} else if after.Disabled {
+			client.DisconnectReason = auth.ErrDisabled
+		}
+		filters := slices.Clone(d.IdleFilters)
+		for _, sub := range s.Store.Session(d.Client).GetSubscriptions() {
+			filters = append(filters, sub.Subscription.GetFilter())
+		}
+		if loss, is := accessLossOf(client, filters, now.Policy, next); is {
+			loss.Node, loss.Offline = d.Node, true
+			if all.Count, listed = all.Count+1, listed+1; listed <= maxLosses {
+				all.First = append(all.First, loss)
+			}
+		}
+		return ctx.Err() == nil
+	}), ctx.Err())
 }
 
 // previewLocalLosses is this node's part of PreviewLosses. packed is a logpb.Apply, compressed with gzip.
@@ -94,7 +129,12 @@ func (s *Service) previewLocalLosses(ctx context.Context, packed []byte) (out No
 		if ctx.Err() != nil {
 			return out, ctx.Err()
 		}
-		if loss, is := s.accessLossOf(client, now.Policy, next); is {
+		var filters []string
+		for _, sub := range s.Broker.Subscriptions(client.ClientID) {
+			filters = append(filters, sub.Filter)
+		}
+		if loss, is := accessLossOf(client, filters, now.Policy, next); is {
+			loss.Node = s.Cluster.Node()
 			if out.Count++; out.Count <= maxLosses {
 				out.First = append(out.First, loss)
 			}
@@ -116,23 +156,23 @@ func (s *Service) serialsRevokedBy(c *logpb.Apply) map[string]bool {
 	return revoked
 }
 
-func (s *Service) accessLossOf(client login.AccessPreview, now, next *auth.Policy) (loss api.AccessLoss, is bool) {
-	loss = api.AccessLoss{Node: s.Cluster.Node(), Client: auth.Shorten(client.ClientID, manifest.MaxDetail), User: client.User}
+func accessLossOf(client login.AccessPreview, subscriptions []string, now, next *auth.Policy) (loss api.AccessLoss, is bool) {
+	loss = api.AccessLoss{Client: auth.Shorten(client.ClientID, manifest.MaxDetail), User: client.User}
 	if client.DisconnectReason != nil {
 		loss.Disconnected = disconnectCause(client.DisconnectReason)
 		return loss, true
 	}
 	before, after := now.RightsOf(client.Who), next.RightsOf(client.Who)
 	loss.Publish = before.PublishLost(after)
-	for _, sub := range s.Broker.Subscriptions(client.ClientID) {
-		_, filter, _ := topics.SplitShared(sub.Filter)
+	for _, sub := range subscriptions {
+		_, filter, _ := topics.SplitShared(sub)
 		needs := []string{filter}
-		if _, inner, err := playback.Split(sub.Filter); err == nil {
+		if _, inner, err := playback.Split(sub); err == nil {
 			needs = append(needs, inner)
 		}
 		isLost := func(f string) bool { return !fsm.IsDeposit(f) && before.MaySubscribe(f) && !after.MaySubscribe(f) }
-		if isLost(sub.Filter) || slices.ContainsFunc(needs, isLost) {
-			loss.Subscribe = append(loss.Subscribe, sub.Filter)
+		if isLost(sub) || slices.ContainsFunc(needs, isLost) {
+			loss.Subscribe = append(loss.Subscribe, sub)
 			continue
 		}
 		for _, f := range needs {

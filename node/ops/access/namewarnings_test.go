@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
 func namesPolicy() *auth.Policy {
@@ -45,7 +46,7 @@ func TestSubjectWarnings(t *testing.T) {
 		{"role:nobody", `no user has the role "nobody"`, ""},
 	} {
 		for strangers, want := range map[bool]string{false: tt.want, true: tt.withStrangers} {
-			if got := subjectWarnings(namesPolicy(), tt.subject, strangers); !warnsOf(got, want) {
+			if got := subjectWarnings(namesPolicy(), tt.subject, strangers); !warnsOf(fault.Texts(got), want) {
 				t.Errorf("%q, strangers %v: %q, want %q", tt.subject, strangers, got, want)
 			}
 		}
@@ -71,7 +72,7 @@ func TestUserWarnings(t *testing.T) {
 		{&logpb.UserPut{Name: "old", Disabled: new(true)}, ""},
 		{&logpb.UserPut{Name: "barred", Disabled: new(false)}, "banned"},
 	} {
-		if got := userWarnings(namesPolicy(), tt.put, bans, time.Unix(2, 0)); !warnsOf(got, tt.want) {
+		if got := userWarnings(namesPolicy(), tt.put, bans, time.Unix(2, 0)); !warnsOf(fault.Texts(got), tt.want) {
 			t.Errorf("%v: %q, want %q", tt.put, got, tt.want)
 		}
 	}

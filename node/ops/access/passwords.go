@@ -21,11 +21,9 @@ const (
 	strongPasswordDistinct = 5
 )
 
-const weakPasswordWarning = "the password is weak for an administrator: use at least 12 varied characters, not counting the user name"
-
 // checkPassword refuses a password that is too short for a person, and warns of one that is weak for an administrator.
 // roles are those of the user before put. A device may have any password, and an empty one is not being set.
-func checkPassword(put *logpb.UserPut, roles []string, password []byte, minLength int) (warnings []string, err error) {
+func checkPassword(put *logpb.UserPut, roles []string, password []byte, minLength int) (warnings []error, err error) {
 	if put.GetSetRoles() {
 		roles = put.Roles
 	}
@@ -34,7 +32,7 @@ func checkPassword(put *logpb.UserPut, roles []string, password []byte, minLengt
 	case utf8.RuneCount(password) < minLength:
 		return nil, fault.PasswordTooShort.New(minLength)
 	case role == api.RoleAdmin && isWeakPassword(put.Name, string(password)):
-		return []string{weakPasswordWarning}, nil
+		return []error{fault.PasswordWeak.New()}, nil
 	}
 	return nil, nil
 }
@@ -46,7 +44,7 @@ func isWeakPassword(user, password string) bool {
 }
 
 // checkUserPassword is checkPassword with the stored user and the current setting.
-func (s *Service) checkUserPassword(put *logpb.UserPut, password []byte) (warnings []string, err error) {
+func (s *Service) checkUserPassword(put *logpb.UserPut, password []byte) (warnings []error, err error) {
 	u, _ := s.Store.Policy().User(put.GetName())
 	return checkPassword(put, u.Roles, password, s.Store.Limits().PasswordMinLength)
 }
@@ -91,10 +89,10 @@ func (s *Service) ChangeOwnPassword(ctx context.Context, name, version string, p
 			return nil, fault.UserChanged.New(name)
 		}
 		if now.Owners[object] != "" && !put.Own {
-			warnings = append(warnings, "a file manages this user: if it gives a password, applying it again restores that one")
+			warnings = append(warnings, fault.PasswordManaged.New())
 		}
 		return UserItem(put), nil
 	})
-	out.Warnings = warnings
+	out.Warn(warnings...)
 	return out, err
 }

@@ -33,9 +33,9 @@ func (s *Service) ImportUsers(ctx context.Context, r api.UserImport) (api.UserIm
 	if err != nil || out.Index == 0 {
 		return out, err
 	}
-	warnings := out.Warnings
+	warned := out.Warned
 	out.Change, err = s.Changes.AwaitApplied(ctx, out.Index)
-	out.Warnings = warnings
+	out.Warned = warned
 	return out, err
 }
 
@@ -130,7 +130,7 @@ func checkUserEntry(e api.UserEntry) error {
 		return errors.New("it has too many roles, or one that is not 1 to 255 bytes of UTF-8 without control characters")
 	}
 	_, err := parseExpiry(e.Expires)
-	return cmp.Or(err, auth.ValidPassword(e.Password))
+	return cmp.Or(err, auth.ValidPassword(e.Password), auth.ValidDescription(e.Description))
 }
 
 // checkImportLevel fails if a user in r needs a higher feature level than the cluster has. It ignores the
@@ -143,6 +143,9 @@ func (s *Service) checkImportLevel(r api.UserImport) error {
 		put := &logpb.UserPut{Hash: &e.Hash, NoPassword: e.NoPassword}
 		if at, _ := parseExpiry(e.Expires); at != nil && *at != 0 {
 			put.ExpiresAt = at
+		}
+		if e.Description != "" {
+			put.Description = &e.Description
 		}
 		if err := s.Cluster.CheckLevel(UserItem(put)); err != nil {
 			return err
@@ -182,8 +185,8 @@ func (s *Service) planImport(ctx context.Context, r api.UserImport, guardPasswor
 		if err != nil {
 			return nil, fmt.Errorf("user %d of the import: %w", i+1, err)
 		}
-		if len(weak) > 0 {
-			out.Warnings = weak
+		if len(out.Warnings) == 0 {
+			out.Warn(weak...)
 		}
 		out.Count(outcomes[i])
 		if put != nil {
@@ -215,6 +218,9 @@ func PlanUser(r api.UserImport, e api.UserEntry, u auth.User, known bool) (*logp
 	}
 	if at, _ := parseExpiry(e.Expires); at != nil && *at != expires {
 		put.ExpiresAt, differs = at, append(differs, "expiry")
+	}
+	if e.Description != "" && e.Description != u.Description {
+		put.Description, differs = &e.Description, append(differs, "description")
 	}
 	switch {
 	case !known:

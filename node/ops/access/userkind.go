@@ -31,6 +31,8 @@ type User struct {
 	PasswordEnv  string `yaml:"password_env,secret" doc:"Environment variable that contains the password."`
 	PasswordHash string `yaml:"password_hash,secret" doc:"An argon2id, bcrypt or Mosquitto hash of the password."`
 
+	Description *string `yaml:"description" doc:"What and where the device is. If omitted, an existing user keeps its own."`
+
 	Roles []string `yaml:"roles,flow" doc:"Roles, in the order in which their rules are checked."`
 	// Disabled is nil if the file does not say. Such a file does not undo mqcluster user disable.
 	Disabled *bool     `yaml:"disabled" doc:"If omitted, an existing user stays enabled or disabled."`
@@ -81,6 +83,9 @@ var UserKind = &resource.Kind[User]{
 		if !*u.Disabled {
 			u.Disabled = nil
 		}
+		if *u.Description == "" {
+			u.Description = nil
+		}
 		return u, nil
 	},
 	NotFound: fault.UserNotFound, Automatic: isExternalUser,
@@ -102,12 +107,14 @@ func isExternalUser(now fsm.Objects, name string) bool {
 func userFromRecord(rec *logpb.User) *User {
 	return &User{
 		Roles: rec.GetRoles(), Disabled: new(rec.GetDisabled()), Expires: expiry(rec.GetExpiresAt()),
-		Limits: QuotaOf(rec.GetQuota()), Tenant: rec.GetTenant(),
+		Limits: QuotaOf(rec.GetQuota()), Tenant: rec.GetTenant(), Description: new(rec.GetDescription()),
 	}
 }
 
-// Check validates the roles.
-func (u *User) Check() error { return auth.ValidRoles(u.Roles) }
+// Check validates the roles and the description.
+func (u *User) Check() error {
+	return cmp.Or(auth.ValidRoles(u.Roles), auth.ValidDescription(*cmp.Or(u.Description, new(""))))
+}
 
 // ReadKey reads p if it is a password key, and reports whether it is. Its errors quote nothing: the value may
 // be a password under the wrong key.
@@ -115,13 +122,12 @@ func (u *User) ReadKey(r *manifest.Reader, p manifest.Pair) bool {
 	another := u.PasswordFile != "" || u.PasswordEnv != "" || u.PasswordHash != ""
 	switch p.Key {
 	case "password":
-		r.Fail(p.Line, "passwords are not allowed in this file: use password_file, password_env or password_hash")
+		r.Fail(p.Line, fault.FileHasPassword.New())
 		return true
 	case "password_hash":
 		var ok bool
 		if u.PasswordHash, ok = r.Text(p.Value, p.Key); ok && auth.ValidHash(u.PasswordHash) != nil {
-			r.Fail(p.Line, "password_hash is damaged, too costly or of an unsupported kind: "+
-				"use an argon2id, bcrypt or Mosquitto hash, in quotes if it is inside { }")
+			r.Fail(p.Line, fault.FileHashInvalid.New())
 		}
 	case "password_file":
 		u.PasswordFile, u.password = p.Value.Value, readPassword(r, p, "file")
@@ -131,7 +137,7 @@ func (u *User) ReadKey(r *manifest.Reader, p manifest.Pair) bool {
 		return false
 	}
 	if another {
-		r.Fail(p.Line, "the user has more than one of password_file, password_env and password_hash: keep one")
+		r.Fail(p.Line, fault.FileHasTwoPasswords.New())
 	}
 	return true
 }
@@ -139,7 +145,7 @@ func (u *User) ReadKey(r *manifest.Reader, p manifest.Pair) bool {
 func readPassword(r *manifest.Reader, p manifest.Pair, source string) []byte {
 	text, _ := r.Secret(p, source, true)
 	if err := auth.ValidPassword([]byte(text)); err != nil {
-		r.Fail(p.Line, "%s: %v", p.Key, err)
+		r.Fail(p.Line, fault.AtKey.New(p.Key, err))
 	}
 	return []byte(text)
 }
@@ -172,7 +178,7 @@ func compareUser(_ context.Context, p *resource.Plan, c *resource.Change, next *
 	if rec == nil || len(c.Details) > 0 {
 		put := &logpb.UserPut{
 			Name: c.Name, Update: rec != nil, NoPassword: rec == nil && !newHash,
-			Roles: next.Roles, SetRoles: true, Disabled: next.Disabled, ExpiresAt: new(int64(next.Expires)),
+			Roles: next.Roles, SetRoles: true, Disabled: next.Disabled, ExpiresAt: new(int64(next.Expires)), Description: next.Description,
 		}
 		if newHash {
 			put.Hash, put.Scram, put.Declared = new(secret.hash), secret.scram, next.PasswordHash != ""
@@ -189,9 +195,9 @@ func compareUser(_ context.Context, p *resource.Plan, c *resource.Change, next *
 		c.Items, c.Details = append(c.Items, UserItem(keys)), append(c.Details, "SCRAM keys: added")
 	}
 	if rec == nil && !newHash {
-		c.Note = "these new users have no password, so they can log in only with a certificate or JWT"
+		c.Note = fault.UsersWithoutPassword.New()
 	} else if next.Disabled == nil && rec.GetDisabled() {
-		c.Note = "these users stay disabled; to enable them, write disabled: false"
+		c.Note = fault.UsersStayDisabled.New()
 	}
 	return nil
 }

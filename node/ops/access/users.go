@@ -4,7 +4,6 @@ package access
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -42,7 +41,6 @@ type Service struct {
 
 	lossesRPC   *cluster.RPC[[]byte, NodeLosses]
 	aclTestSlot chan struct{} // held while rules are tested, so that one test runs at a time
-	certs       expiringCertCache
 }
 
 // Register adds the operations to o and serves their RPCs.
@@ -70,14 +68,16 @@ func (s *Service) AddUser(ctx context.Context, r api.UserAdd) (api.Change, error
 	}
 	put := &logpb.UserPut{Name: r.Name, Roles: r.Roles, SetRoles: true, Create: true}
 	put.NoPassword = len(r.Password) == 0 && !r.Generate && s.Cluster.HasLevel(fsm.LevelAccess)
+	if r.Description != "" {
+		put.Description = &r.Description
+	}
 	if err := setExpiry(put, r.Expires); err != nil {
 		return api.Change{}, err
 	}
 	c, err := s.commitUser(ctx, put, api.UserSet{Password: r.Password, Generate: r.Generate})
 	for _, t := range s.Store.Tenants().List() {
 		if prefix := tenancy.UserPrefix(t.Name); t.Name != api.TenantFrom(ctx) && strings.HasPrefix(r.Name, prefix) {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("names that begin with %q are for tenant %s, but this user is not in it: "+
-				"if it should be, remove it and add it with --tenant %[2]s", prefix, t.Name))
+			c.Warn(fault.UserOutsideTenant.New(prefix, t.Name))
 		}
 	}
 	return c, err
@@ -85,7 +85,7 @@ func (s *Service) AddUser(ctx context.Context, r api.UserAdd) (api.Change, error
 
 // SetUser changes those fields of an existing user that the request has.
 func (s *Service) SetUser(ctx context.Context, r api.UserSet) (api.Change, error) {
-	put := &logpb.UserPut{Name: r.Name, Disabled: r.Disabled, Update: true}
+	put := &logpb.UserPut{Name: r.Name, Disabled: r.Disabled, Description: r.Description, Update: true}
 	if r.Roles != nil {
 		put.Roles, put.SetRoles = *r.Roles, true
 	}
@@ -162,7 +162,7 @@ func (s *Service) commitUser(ctx context.Context, put *logpb.UserPut, r api.User
 	if err != nil {
 		return out, err
 	}
-	if err := auth.ValidRoles(put.Roles); err != nil {
+	if err := cmp.Or(auth.ValidRoles(put.Roles), auth.ValidDescription(put.GetDescription())); err != nil {
 		return out, fault.As(fault.Invalid, err)
 	}
 	password := r.Password
@@ -181,7 +181,7 @@ func (s *Service) commitUser(ctx context.Context, put *logpb.UserPut, r api.User
 	}
 	if err == nil {
 		out.GeneratedPassword = generated
-		out.Warnings = append(userWarnings(s.policyOfUser(ctx, put.Name), put, s.Store.ListBans, time.Now()), weak...)
+		out.Warn(append(userWarnings(s.policyOfUser(ctx, put.Name), put, s.Store.ListBans, time.Now()), weak...)...)
 	}
 	return out, err
 }
@@ -202,14 +202,12 @@ func (s *Service) RemoveUser(ctx context.Context, name string) (api.Change, erro
 		return change, cmp.Or(s.revokeLostUserCerts(ctx, name), err)
 	}
 	if s.Config().AllowsUnknownUsers() && s.Store.Policy().TenantOfName(name) == "" {
-		warnings = append(warnings, "a listener has allow_unknown_users, so a certificate with this name that is not "+
-			"revoked still logs in, without the user's roles and limits: to block it, add the user again and disable it")
+		warnings = append(warnings, fault.RemovedUserCertificateWorks.New())
 	}
 	if s.Config().Auth.JWT.On() {
-		warnings = append(warnings, "a JWT needs no user, so one with this name stays valid, without the user's roles and limits: "+
-			"to block it, use mqcluster ban add user")
+		warnings = append(warnings, fault.RemovedUserJWTWorks.New())
 	}
-	change.Warnings = warnings
+	change.Warn(warnings...)
 	return change, err
 }
 
@@ -264,7 +262,7 @@ func isUserInState(u auth.User, state string, now time.Time) bool {
 }
 
 func (s *Service) toAPIUser(rec *logpb.User, u auth.User) api.User {
-	shown := api.User{Name: rec.Name, Disabled: rec.Disabled, Scram: rec.Scram != "", Roles: rec.Roles, Quota: QuotaOf(rec.Quota)}
+	shown := api.User{Name: rec.Name, Disabled: rec.Disabled, Scram: rec.Scram != "", Roles: rec.Roles, Quota: QuotaOf(rec.Quota), Description: rec.Description}
 	shown.Tenant, shown.HasPassword = rec.Tenant, rec.Hash != "" || u.Borrowed() && s.Store.Policy().HasPassword(u)
 	if u.Grant != nil {
 		shown.Origin = &api.Origin{

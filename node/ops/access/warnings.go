@@ -1,7 +1,6 @@
 package access
 
 import (
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 )
 
@@ -30,64 +30,64 @@ var (
 )
 
 // ACLWarnings describes the valid rules that are unlikely to do what their author meant.
-func ACLWarnings(a auth.ACL) (all []string) {
+func ACLWarnings(a auth.ACL) (all []error) {
 	compared := 0
 	for i, r := range a.Rules {
 		why := ruleWarning(a.Subject, r)
-		if compared += i * (len(r.Filter) + 16); why == "" && compared < maxComparedFilterBytes {
+		if compared += i * (len(r.Filter) + 16); why == nil && compared < maxComparedFilterBytes {
 			if by := findCoveringRule(a.Rules[:i], r); by >= 0 {
-				why = fmt.Sprintf("never matches, because rule %d, %.80q, comes first and covers it: change the order or remove it", by+1, a.Rules[by])
+				why = fault.RuleCovered.New(by+1, a.Rules[by])
 			}
 		}
-		if why == "" {
+		if why == nil {
 			continue
 		}
 		if len(all) == MaxACLWarnings {
-			return append(all, "more rules have warnings")
+			return append(all, fault.RuleWarningsOmitted.New())
 		}
-		all = append(all, fmt.Sprintf("rule %d, %.80q, %s", i+1, r, why))
+		all = append(all, fault.RuleWarning.New(i+1, r, why))
 	}
 	return all
 }
 
-// ruleWarning says what is wrong with a rule by itself, or returns "".
-func ruleWarning(subject string, r auth.Rule) string {
+// ruleWarning says what is wrong with a rule by itself, or returns nil.
+func ruleWarning(subject string, r auth.Rule) error {
 	foreign := foreignPlaceholder.FindStringSubmatch(r.Filter)
 	unknown := unknownPlaceholder(r.Filter)
 	switch {
 	case exactMatch.MatchString(r.Filter):
-		return "matches eq as part of the topic: remove it; a rule applies to every topic that its filter covers"
+		return fault.RuleHasEq.New()
 	case quotedFilter.MatchString(r.Filter):
-		return "matches the quotes as part of the topic: remove them"
+		return fault.RuleHasQuotes.New()
 	case foreign != nil:
 		if foreign[1] != "" {
 			foreign[0] = foreign[1]
 		}
-		return fmt.Sprintf("matches %.40q as plain text: %s", foreign[0], placeholderAdvice(foreign[0]))
+		return fault.RulePlaceholderUnknown.New(foreign[0], placeholderAdvice(foreign[0]))
 	case unknown != "":
-		return fmt.Sprintf("matches %q as plain text: %s", unknown, placeholderAdvice(unknown))
+		return fault.RulePlaceholderUnknown.New(unknown, placeholderAdvice(unknown))
 	case r.Action == auth.Join && strings.Contains(r.Filter, "*"):
-		return "matches * as plain text: name one group, or use # for all groups"
+		return fault.RuleGroupHasStar.New()
 	case slices.Contains(strings.Split(r.Filter, "/"), "*"):
-		return "matches * as plain text: use + for one level and # for all remaining levels"
+		return fault.RuleHasStar.New()
 	case !r.Allow && r.Filter == "#" && (r.Action == auth.Subscribe || r.Action == auth.Request):
-		return "denies every subscription that no earlier rule allows, not only one to # itself"
+		return fault.RuleDeniesAll.New()
 	case r.Action == auth.Publish && auth.Reserved(r.Filter):
-		return "never matches: its prefix is reserved, and no client can publish there"
+		return fault.RuleReserved.New()
 	case r.Allow && r.Action == auth.Both && auth.Reserved(r.Filter):
-		return "allows subscribing only: its prefix is reserved, and no client can publish there"
+		return fault.RuleHalfReserved.New()
 	case playback.HasHistoryPrefix(r.Filter) && !canMatchReplay(r.Filter):
-		return "never matches: replayed topics have the form $history/FROM/OFFSET/TOPIC, so write $history/+/+/ before the original filter"
+		return fault.RuleMissesReplay.New()
 	case r.Allow && strings.HasPrefix(r.Filter, "$queue/"):
-		return "applies to ordinary topics: $queue does not create a shared subscription in mqcluster; subscribe to $share/GROUP/FILTER and write the rule for FILTER"
+		return fault.RuleHasQueue.New()
 	case subject == auth.Anonymous && (strings.Contains(r.Filter, "%u") || strings.Contains(r.Filter, "%{user}")):
-		return "never matches: an anonymous client has no user name"
+		return fault.RuleAnonymousUser.New()
 	}
-	return ""
+	return nil
 }
 
 // joinWarnings warns if a allows joining a group while no rule of p denies joining any. p already includes a.
-func joinWarnings(p *auth.Policy, a auth.ACL) []string {
+func joinWarnings(p *auth.Policy, a auth.ACL) []error {
 	if !slices.ContainsFunc(a.Rules, func(r auth.Rule) bool { return r.Action == auth.Join }) {
 		return nil
 	}
@@ -97,7 +97,7 @@ func joinWarnings(p *auth.Policy, a auth.ACL) []string {
 			return nil
 		}
 	}
-	return []string{"allow join restricts no one by itself: to close the group to others, add deny join GROUP to the rules of *"}
+	return []error{fault.JoinNotRestricted.New()}
 }
 
 // canMatchReplay reports whether a filter below $history can match a replayed topic.
@@ -127,18 +127,18 @@ func unknownPlaceholder(filter string) string {
 }
 
 // placeholderAdvice says what to write in place of another broker's placeholder.
-func placeholderAdvice(foreign string) string {
+func placeholderAdvice(foreign string) error {
 	switch name := strings.ToLower(strings.Trim(foreign, "${}")); {
 	case name == "cert_common_name" || name == "cert.cn" || name == "cn":
-		return "use %{cert.cn} for the common name of the certificate"
+		return fault.UseCommonName.New()
 	case foreign == "%C": // EMQX 4
-		return "use %c for the client ID, or %{cert.cn} for the common name of the certificate"
+		return fault.UseClientOrCommonName.New()
 	case foreign == "%d" || strings.HasPrefix(name, "cert"):
-		return "use %{cert.cn}, %{cert.o}, %{cert.ou} or %{cert.san.dns} for a name in the certificate"
+		return fault.UseCertificateField.New()
 	case foreign == "%a" || name == "peerhost" || name == "ipaddress":
-		return "there is no placeholder for the client's address; use %u for the user name or %c for the client ID"
+		return fault.NoAddressPlaceholder.New()
 	}
-	return "use %u for the user name and %c for the client ID"
+	return fault.UseUserOrClient.New()
 }
 
 // findCoveringRule returns the index of the earlier rule after which r can no longer match, or -1.
@@ -177,7 +177,7 @@ func trimSubjectPrefix(name string) string {
 
 // subjectWarnings warns of an ACL subject that applies to no user. If admitsUnknown is set, clients can have
 // names and roles that the cluster does not store, so only a likely typo gets a warning.
-func subjectWarnings(p *auth.Policy, subject string, admitsUnknown bool) []string {
+func subjectWarnings(p *auth.Policy, subject string, admitsUnknown bool) []error {
 	name, ofUser := strings.CutPrefix(subject, auth.UserSubject(""))
 	role, ofRole := strings.CutPrefix(subject, auth.RoleSubject(""))
 	if _, exists := p.User(name); ofUser && exists || !ofUser && !ofRole {
@@ -197,17 +197,17 @@ func subjectWarnings(p *auth.Policy, subject string, admitsUnknown bool) []strin
 			}
 		}
 	}
-	problem := fmt.Sprintf("there is no user %.80q", name)
+	problem := fault.UserUnknown.New(name)
 	if ofRole {
-		problem = fmt.Sprintf("no user has the role %.80q", role)
+		problem = fault.RoleUnused.New(role)
 	}
 	switch {
 	case len(meant) > 0:
-		return []string{fmt.Sprintf("%s: did you mean %.80q?", problem, slices.Min(meant))}
+		return []error{fault.NameSimilar.New(problem, slices.Min(meant))}
 	case strings.Contains(subject, "*"):
-		return []string{problem + ": * is not a wildcard in a name; use a role, or the subject * for all clients"}
+		return []error{fault.NameHasStar.New(problem)}
 	case !admitsUnknown:
-		return []string{problem + " yet: check the spelling"}
+		return []error{fault.NameUnknown.New(problem)}
 	}
 	return nil
 }
@@ -221,7 +221,7 @@ func RolesOf(u auth.User) []string {
 }
 
 // userWarnings describes why a change of a user may not have the intended effect. p already includes put.
-func userWarnings(p *auth.Policy, put *logpb.UserPut, bans func() []*logpb.Ban, now time.Time) (all []string) {
+func userWarnings(p *auth.Policy, put *logpb.UserPut, bans func() []*logpb.Ban, now time.Time) (all []error) {
 	if put.Create {
 		all = newUserNameWarnings(p, put.Name)
 	}
@@ -232,28 +232,28 @@ func userWarnings(p *auth.Policy, put *logpb.UserPut, bans func() []*logpb.Ban, 
 		return all
 	}
 	if u, _ := p.User(put.Name); u.Expired(now) {
-		all = append(all, "the user still cannot log in, because it has expired: change that with mqcluster user expire")
+		all = append(all, fault.UserStillExpired.New())
 	}
 	if slices.ContainsFunc(bans(), func(b *logpb.Ban) bool { return b.Kind == auth.BanUser && b.Value == put.Name }) {
-		all = append(all, "the user still cannot log in, because it is banned: see mqcluster ban list")
+		all = append(all, fault.UserStillBanned.New())
 	}
 	return all
 }
 
-func newUserNameWarnings(p *auth.Policy, name string) []string {
+func newUserNameWarnings(p *auth.Policy, name string) []error {
 	for u := range p.EachUser {
 		if u.Name != name && areNamesSimilar(u.Name, name) {
-			return []string{fmt.Sprintf("%.80q is a new user, and the existing user %.80q is unchanged: remove the new one if its name is a typo", name, u.Name)}
+			return []error{fault.UserSimilar.New(name, u.Name)}
 		}
 	}
 	if strings.TrimSpace(name) != name {
-		return []string{fmt.Sprintf("user %.80q begins or ends with white space, which is part of the name: remove it unless it is intended", name)}
+		return []error{fault.NamePadded.New("user", name)}
 	}
 	return nil
 }
 
 // roleWarnings warns only of a likely typo, because users often get a role before it has rules.
-func roleWarnings(p *auth.Policy, role string) []string {
+func roleWarnings(p *auth.Policy, role string) []error {
 	if _, hasRules := p.ACL(auth.RoleSubject(role)); hasRules {
 		return nil
 	}
@@ -266,5 +266,5 @@ func roleWarnings(p *auth.Policy, role string) []string {
 	if len(meant) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("role %.80q has no rules: did you mean %.80q?", role, slices.Min(meant))}
+	return []error{fault.RoleSimilar.New(role, slices.Min(meant))}
 }

@@ -21,11 +21,13 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/docs"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/metricset"
 	"github.com/mqcluster/mqcluster/internal/moment"
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/node/ops/change"
 	"github.com/mqcluster/mqcluster/node/ops/listing"
 	"github.com/mqcluster/mqcluster/node/ops/messages"
@@ -42,6 +44,8 @@ type Service struct {
 	Started     time.Time
 	ClusterName func() string
 	Sealer      Sealer
+	ProblemLog  *problems.Registry
+	HasCAKey    func() bool
 	// Clock reads the cluster time on the leader.
 	Clock func() (consensus.ClockReading, error)
 	// Overview returns the cluster overview with its active alarms, and each node's webhook status in order.
@@ -51,16 +55,20 @@ type Service struct {
 	active       alarm.Tracker
 	recorder     alarm.Recorder // only WatchAlarms uses it
 	notifier     *alarm.Notifier
+	elections    alarm.Elections // likewise
+	refusals     savedRefusals   // likewise
 	fleet        fleetCache
+	local        atomic.Pointer[NodeStatus]     // what WatchAlarms has last found out
 	secrets      atomic.Pointer[webhookSecrets] // of the cluster's webhook, once they are decrypted
 	leaderSeenAt time.Time                      // when WatchAlarms last saw a leader
 }
 
 // Register adds the operations to o and serves their RPCs.
 func (s *Service) Register(o *api.Operations) error {
+	s.restoreRefusals()
 	s.testRPC = cluster.Serve(s.Cluster, "/v1/alarm/test", s.handleWebhookTest)
 	o.ListAlarms, o.AlarmHistory, o.AckAlarm = s.ListAlarms, s.AlarmHistory, s.AckAlarm
-	o.UnackAlarm, o.TestAlarm = s.UnackAlarm, s.TestAlarm
+	o.UnackAlarm, o.TestAlarm, o.Runbook = s.UnackAlarm, s.TestAlarm, runbook
 	o.SilenceAlarms, o.RemoveSilence = s.SilenceAlarms, s.RemoveSilence
 	o.SetAlarmWebhook, o.RemoveAlarmWebhook = s.SetAlarmWebhook, s.RemoveAlarmWebhook
 	return errors.Join(s.initNotifierAndMetrics(), s.Registerer.Register(s.active.Collector()))
@@ -272,10 +280,32 @@ func (s *Service) ReportHalt(ctx context.Context, cause error) {
 	s.notifier.ReportHalt(ctx, cause, time.Since(s.Started))
 }
 
-// Status returns when this node first saw each active alarm, its count of the fleet if it is the
-// leader, and its webhook status.
-func (s *Service) Status() (map[string]time.Time, *alarm.FleetCount, alarm.WebhookStatus) {
-	return s.active.FirstSeen(), s.fleet.count.Load(), s.notifier.Status()
+// NodeStatus is what this service adds to the node's report about itself.
+type NodeStatus struct {
+	FirstSeen  map[string]time.Time // of each active alarm
+	Fleet      *alarm.FleetCount    // nil unless the node is the leader
+	Webhook    alarm.WebhookStatus
+	Elections  int
+	LacksCAKey bool
+	Unresolved []problems.Trouble
+}
+
+// Status returns the node's status. It does not block, so a node with a slow disk still responds.
+func (s *Service) Status() (own NodeStatus) {
+	if local := s.local.Load(); local != nil {
+		own = *local
+	}
+	own.FirstSeen, own.Fleet, own.Webhook = s.active.FirstSeen(), s.fleet.count.Load(), s.notifier.Status()
+	return own
+}
+
+// runbook returns a section of the runbook.
+func runbook(_ context.Context, q api.RunbookQuery) (api.RunbookSection, error) {
+	title, text, found := docs.Runbook(q.Name, q.Language == "zh")
+	if !found {
+		return api.RunbookSection{}, fault.RunbookNotFound.New(q.Name)
+	}
+	return api.RunbookSection{Title: title, Markdown: text}, listing.CheckChoice("language", q.Language, "en", "zh")
 }
 
 // recordAlarms proposes the starts and ends of alarms if this node is the leader. It reports whether the
@@ -287,6 +317,11 @@ func (s *Service) recordAlarms(ctx context.Context, o *api.Overview) (stalled bo
 	}
 	if !o.Quorum {
 		return false // most nodes did not respond, so the overview proves nothing
+	}
+	for _, id := range alarm.OutgrownSilences(o, s.Store.AlarmOptions()) {
+		if err := s.Cluster.Propose(ctx, fsm.AlarmOptionsItem(&logpb.AlarmOptionsEdit{RemoveSilence: id})); err == nil {
+			s.Logger.Info("a silence has ended, because the trouble has spread", "silence", id)
+		}
 	}
 	changes := s.recorder.Poll(o, s.Store.Alarms())
 	if len(changes) == 0 {
@@ -318,6 +353,10 @@ func (s *Service) WatchAlarms(ctx context.Context) {
 	if err != nil || ctx.Err() != nil {
 		return
 	}
+	s.local.Store(&NodeStatus{
+		Elections: s.elections.Poll(&o), LacksCAKey: !s.HasCAKey(), Unresolved: s.watchRefusals(o.At),
+	})
+	s.watchClients(ctx, &o)
 	s.notifier.Observe(&o, hooks, s.recordAlarms(ctx, &o))
 	logRole := alarm.PeerLogs
 	switch {

@@ -3,7 +3,6 @@ package alarms
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -29,6 +28,11 @@ func (s *Service) SilenceAlarms(ctx context.Context, r api.SilenceRequest) (out 
 	if put.Node != "" && s.Cluster.Member(put.Node) == nil {
 		return out, fault.Errorf(fault.NotFound, "there is no node %.80q: see mqcluster status", put.Node)
 	}
+	if put.Alarm != nil {
+		if put.Alarm, err = s.currentExtent(ctx, put.Alarm); err != nil {
+			return out, err
+		}
+	}
 	if out.Change, err = s.Changes.Commit(ctx, fsm.AlarmOptionsItem(&logpb.AlarmOptionsEdit{PutSilence: put})); err != nil {
 		return out, err
 	}
@@ -37,14 +41,29 @@ func (s *Service) SilenceAlarms(ctx context.Context, r api.SilenceRequest) (out 
 	if i < 0 {
 		return out, fault.Errorf(fault.Conflict, "the silence was not stored, because the cluster has %d already: end some first", fsm.MaxSilences)
 	}
-	out.Silence = toAPISilence(all[i])
+	if out.Silence = toAPISilence(all[i]); r.Alarm != "" && put.Alarm == nil {
+		out.Warn(fault.SilenceHidesSpread.New())
+	}
 	if _, known, err := s.Store.Device(put.Device); put.Device != "" && !known && err == nil {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("no client has connected with the ID %.80q yet: check its spelling", put.Device))
+		out.Warn(fault.SilenceClientUnknown.New(put.Device))
 	}
 	if !s.isWatched(put.Kind, put.About) {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("%.80q is not a watched role or history, so no such alarm can be silenced: check its spelling", put.About))
+		out.Warn(fault.SilenceSubjectUnknown.New(put.About))
 	}
 	return out, nil
+}
+
+// currentExtent updates the extent of a recorded alarm, whose record can be minutes old. It returns nil if the cluster
+// cannot store one yet.
+func (s *Service) currentExtent(ctx context.Context, recorded *logpb.Alarm) (*logpb.Alarm, error) {
+	if !s.Cluster.HasLevel(fsm.LevelV050) {
+		return nil, nil
+	}
+	o, _, err := s.Overview(ctx)
+	if i := slices.IndexFunc(o.Alarms, func(a api.Alarm) bool { return a.ID == strconv.FormatUint(recorded.Id, 10) }); i >= 0 {
+		return alarm.ExtentOf(&o.Alarms[i]), err
+	}
+	return recorded, err
 }
 
 // isWatched reports false for a role or a history about which no alarm of this kind can start.
@@ -87,7 +106,7 @@ func newSilence(r api.SilenceRequest, records fsm.Alarms, now time.Time) (*logpb
 		if rec == nil {
 			return nil, fault.Errorf(fault.NotFound, "there is no alarm %.80q: use the number that mqcluster alarm list shows", r.Alarm)
 		}
-		put.Kind, put.Node, put.About = rec.Kind, rec.Node, rec.Reason+rec.About
+		put.Kind, put.Node, put.About, put.Alarm = rec.Kind, rec.Node, rec.Reason+rec.About, alarm.ExtentOf(new(alarm.FromRecord(rec)))
 	}
 	return put, checkNote(r.Note)
 }
@@ -112,6 +131,9 @@ func toAPISilence(rec *logpb.Silence) api.Silence {
 	out := api.Silence{
 		ID: strconv.FormatUint(rec.Id, 10), Since: time.UnixMilli(rec.Since).UTC(), By: rec.By, Note: rec.Note,
 		SilenceSelector: api.SilenceSelector{Kind: rec.Kind, Node: rec.Node, About: rec.About, Device: rec.Device},
+	}
+	if rec.Alarm != nil {
+		out.Alarm = strconv.FormatUint(rec.Alarm.Id, 10)
 	}
 	if rec.Until != 0 {
 		out.Until = time.UnixMilli(rec.Until).UTC()

@@ -49,10 +49,10 @@ func (s *Service) SetAlarmWebhook(ctx context.Context, r api.AlarmWebhookRequest
 	}
 	change, err := s.Changes.Commit(ctx, item)
 	if s.decryptWebhook(); s.Config().Alarms.Webhook.URLFile != "" {
-		change.Warnings = append(change.Warnings, "it replaces the webhook of alarms.webhook.url_file, which is no longer called")
+		change.Warn(fault.WebhookReplacesFile.New())
 	}
 	if format := edit.PutWebhook.Format; r.URL != "" && r.Secret == "" && (format == webhook.DingTalk || format == webhook.Feishu) {
-		change.Warnings = append(change.Warnings, "calls will not be signed, because no secret was given with the URL")
+		change.Warn(fault.WebhookUnsigned.New())
 	}
 	return change, err
 }

@@ -121,7 +121,7 @@ func (yield eventSink) reject(errs []api.FileError) error {
 		errs[i].Message = redact.Text(errs[i].Message)
 	}
 	err := sendInChunks(yield, errs, func(some []api.FileError) api.ApplyEvent { return api.ApplyEvent{Errors: some} })
-	return cmp.Or(err, fault.Errorf(fault.Invalid, "the file was rejected, and nothing was changed"))
+	return cmp.Or(err, fault.FileRejected.New())
 }
 
 // acquireApplySlot waits until no other file is in progress on this node.
@@ -168,8 +168,7 @@ func (p *applyPlan) execute(ctx context.Context, yield eventSink) error {
 	for i, step := range splitIntoSteps(p.changes, p.stepChanges, p.ExternalLogins()) {
 		item := p.stepCommand(i, step)
 		if items = append(items, item); proto.Size(item) > maxStepBytes {
-			p.fail(0, "%d changes have to take effect together, and they exceed the limit of %d MiB: "+
-				"change the rules of roles, * and anonymous in one apply, and the users in another", len(step), maxStepBytes>>20)
+			p.fail(0, fault.ApplyStepTooLarge.New(len(step), maxStepBytes>>20))
 		}
 	}
 	if p.dryRun {
@@ -206,7 +205,7 @@ func (p *applyPlan) preview(ctx context.Context, yield eventSink) error {
 	}
 	item := p.stepCommand(0, p.changes)
 	if err := p.Cluster.CheckLevel(item); err != nil {
-		p.fail(0, "%v", err)
+		p.fail(0, err)
 	}
 	if len(p.errs) > 0 {
 		return cmp.Or(p.sendDifferences(yield), yield.reject(manifest.SortErrors(p.errs)))

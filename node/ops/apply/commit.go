@@ -44,7 +44,7 @@ func (s *Service) planAndExecute(ctx context.Context, job applyJob, file *manife
 // commit proposes the steps in order. Each is conditional on the version that the one before it leaves.
 func (p *applyPlan) commit(ctx context.Context, steps []*logpb.Item, asked *api.Asked, yield eventSink) error {
 	if p.partlyApplied {
-		p.result.Warnings = append(p.result.Warnings, "another change interrupted this one, so the counts omit its first steps")
+		p.result.Warn(fault.ApplyInterrupted.New())
 	}
 	for i, step := range steps {
 		yield.progress("committing %d changes: step %d of %d", len(p.changes), i+1, len(steps))

@@ -32,19 +32,24 @@ type applyPlan struct {
 
 	// kept and pruned count the owner's objects.
 	kept, pruned int
-	// warned has the objects that a warning is about, by its text.
-	warned map[string][]string
+	// warned has the warnings that are followed by the objects that they are about, by their text.
+	warned map[string]objectsWarning
 	// listed has the names in each section that the file has, by kind.
 	listed map[string]map[string]bool
 	// fileRecord, if set, is stored as the copy of apply.file that is in effect.
 	fileRecord *logpb.AppliedFile
 }
 
+type objectsWarning struct {
+	warning error
+	objects []string
+}
+
 func (s *Service) buildPlan(ctx context.Context, job applyJob, file *manifest.File, yield eventSink) (*applyPlan, error) {
 	if err := s.Changes.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	p := &applyPlan{Service: s, applyJob: job, file: file, warned: map[string][]string{}, listed: map[string]map[string]bool{}}
+	p := &applyPlan{Service: s, applyJob: job, file: file, warned: map[string]objectsWarning{}, listed: map[string]map[string]bool{}}
 	p.result.Owner, p.result.NotApplied = job.owner, []string{}
 	// Hashing passwords can take minutes, so the state is read afterwards.
 	if err := s.passwords.Hash(ctx, file, s.Store, job.dryRun, yield.progress); err != nil {
@@ -53,7 +58,7 @@ func (s *Service) buildPlan(ctx context.Context, job applyJob, file *manifest.Fi
 	p.now = s.Store.Objects()
 	shared := &resource.Plan{
 		File: file, Now: p.now, Store: s.Store, Pruned: map[string][]string{}, Force: job.force, ExternalLogins: s.ExternalLogins(),
-		Fail: func(line int, err error) { p.fail(line, "%v", err) },
+		Fail: p.fail,
 	}
 	for _, kind := range s.Kinds {
 		name, section, listed := kind.Listed(file)
@@ -70,38 +75,36 @@ func (s *Service) buildPlan(ctx context.Context, job applyJob, file *manifest.Fi
 		kind.CheckFile(ctx, shared)
 	}
 	if err := s.Store.CheckTenants(&logpb.Apply{Changes: p.changes}); err != nil && len(p.errs) == 0 {
-		p.fail(0, "%v", err)
+		p.fail(0, err)
 	}
 	if p.kept == 0 && p.pruned > 0 && !p.skipMassPruneCheck() {
 		p.refuseMassPrune(fmt.Sprintf("all %d objects", p.pruned))
 	}
-	p.result.Warnings = append(p.result.Warnings, shared.Warnings...)
+	p.result.Warn(shared.Warnings...)
 	for _, text := range slices.Sorted(maps.Keys(p.warned)) {
-		p.result.Warnings = append(p.result.Warnings, text+": "+resource.SummarizeNames(p.warned[text]))
+		p.result.Warn(fault.AtObjects.New(p.warned[text].warning, resource.SummarizeNames(p.warned[text].objects)))
 	}
 	return p, nil
 }
 
-func (p *applyPlan) fail(line int, format string, args ...any) {
-	p.errs = append(p.errs, api.FileError{Line: line, Message: fmt.Sprintf(format, args...)})
-}
+func (p *applyPlan) fail(line int, err error) { p.errs = append(p.errs, api.FileErrorOf(line, err)) }
 
-func (p *applyPlan) addWarning(o fsm.Object, warning string) {
-	p.warned[warning] = append(p.warned[warning], o.Kind+" "+o.Name)
+func (p *applyPlan) addWarning(o fsm.Object, warning error) {
+	p.warned[warning.Error()] = objectsWarning{warning, append(p.warned[warning.Error()].objects, o.Kind+" "+o.Name)}
 }
 
 // addChange adds an object's change to the plan, or an error if it needs --force or has another owner.
 func (p *applyPlan) addChange(c *resource.Change) {
 	switch {
 	case c.Err != nil:
-		p.fail(c.Line, "%s %q: %v", c.Kind, c.Name, c.Err)
+		p.fail(c.Line, fault.AtObject.New(c.Kind, c.Name, c.Err))
 		return
-	case c.Loss != "" && !p.force:
-		p.fail(c.Line, "%s: use --force, or first make this change with mqcluster %s", c.Loss, c.Kind)
-	case c.Loss != "":
-		p.result.Warnings = append(p.result.Warnings, c.Loss)
+	case c.Loss != nil && !p.force:
+		p.fail(c.Line, fault.ApplyNeedsForce.New(c.Loss, c.Kind))
+	case c.Loss != nil:
+		p.result.Warn(c.Loss)
 	}
-	if c.Note != "" {
+	if c.Note != nil {
 		p.addWarning(c.Object, c.Note)
 	}
 	owner, exists, removes := p.now.Owners[c.Object], c.Version != "", c.Removes || c.Pruned
@@ -113,13 +116,12 @@ func (p *applyPlan) addChange(c *resource.Change) {
 	case adopts:
 		c.Details = append(c.Details, fmt.Sprintf("owner: %s -> %s", cmp.Or(owner, "none"), p.owner))
 	case owner != "" && len(c.Items) > 0:
-		p.fail(c.Line, "%s %q belongs to owner %s, and this file (owner %s) would change it: "+
-			"change it in that owner's file, or take it over with --adopt", c.Kind, c.Name, owner, p.owner)
+		p.fail(c.Line, fault.ApplyOtherOwner.New(c.Kind, c.Name, owner, p.owner))
 		return
 	case owner != "":
-		p.addWarning(c.Object, "these objects belong to owner "+owner+", whose file can change or prune them")
+		p.addWarning(c.Object, fault.ObjectsOfOtherOwner.New(owner))
 	case exists && p.prune && !removes && !c.Preset:
-		p.addWarning(c.Object, "these objects were not created by apply, and will not be pruned unless you take them over with --adopt")
+		p.addWarning(c.Object, fault.ObjectsUnowned.New())
 	}
 	if len(c.Items) == 0 && !adopts {
 		p.result.Unchanged++
@@ -167,10 +169,10 @@ func (p *applyPlan) pruneSection(kind, section string, listed map[string]bool) [
 	for _, name := range gone {
 		switch o := (fsm.Object{Kind: kind, Name: name}); {
 		case !p.hasSectionOf(o) && p.prune:
-			p.addWarning(o, "these objects were not pruned, because their whole section is missing from the file; to remove them, write the section as {}")
+			p.addWarning(o, fault.ObjectsWithoutSection.New())
 		case !p.hasSectionOf(o):
 		case !p.prune:
-			p.addWarning(o, "these objects of owner "+p.owner+" are not in the file, and --prune would remove them")
+			p.addWarning(o, fault.ObjectsPrunable.New(p.owner))
 		}
 	}
 	unlisted := len(gone)
@@ -200,8 +202,7 @@ func (p *applyPlan) hasSectionOf(o fsm.Object) bool {
 func (p *applyPlan) refuseOwnerlessPrune(kind string, listed map[string]bool) bool {
 	for o, owner := range p.now.Owners {
 		if o.Kind == kind && !listed[o.Name] && p.hasSectionOf(o) && (owner == defaultOwner || owner == applyFileKey) {
-			p.fail(0, "pruning requires an owner, so that it cannot remove the objects of another file: add a line such as \"owner: plant\" to the file and apply it once with --adopt; "+
-				"to prune what files without an owner have created, write \"owner: %s\", or \"owner: %s\" if a node applied them", defaultOwner, applyFileKey)
+			p.fail(0, fault.PruneNeedsOwner.New(defaultOwner, applyFileKey))
 			return true
 		}
 	}
@@ -214,8 +215,7 @@ func (p *applyPlan) skipMassPruneCheck() bool {
 }
 
 func (p *applyPlan) refuseMassPrune(what string) {
-	p.fail(0, "pruning would remove %s of owner %s: check that the file is complete and that no other file has the same owner; "+
-		"if this is intended, use --force or add allow_mass_prune: true", what, p.owner)
+	p.fail(0, fault.PruneTooMany.New(what, p.owner))
 }
 
 // auditDetail describes the changes for the audit log, removals first, as far as a record has space.

@@ -130,7 +130,7 @@ func (s *Service) backupHeader(state *fsm.Copy) backup.Header {
 func (s *Service) exportCAs(settings map[string]string) (out *backup.CA, err error) {
 	all, err := s.Authority.ExportCAs(settings)
 	if node := s.Cluster.Node(); err != nil && !s.Cluster.Member(node).GetVoter() {
-		return nil, fault.Errorf(fault.Conflict, "node %s is not a voter, and only voters have the CA key: take backups on a voter", node)
+		return nil, fault.BackupNeedsVoter.New(node)
 	}
 	if err != nil {
 		return nil, fault.Errorf(fault.Conflict, "%s", err)
@@ -162,7 +162,7 @@ func (s *Service) abortOnLowDisk(ctx context.Context, put func(k, v []byte) erro
 				return err
 			}
 			if state := s.Disk.State(); state > initial || state == consensus.DiskFull {
-				return fault.Errorf(fault.Unavailable, "the disk of node %s is nearly full, and the node needs the remaining space: free some disk space, or write the backup to another disk", s.Cluster.Node())
+				return fault.BackupDiskFull.New(s.Cluster.Node())
 			}
 		}
 		return put(k, v)

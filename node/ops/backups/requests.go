@@ -65,8 +65,7 @@ func (s *Service) StartBackup(ctx context.Context, node string) (api.Change, err
 func (s *Service) handleStart(context.Context, cluster.None) (cluster.None, error) {
 	sched := s.running.Load()
 	if sched == nil {
-		return cluster.None{}, fault.Errorf(fault.Conflict,
-			"node %s has no backup schedule: set backup.directory and backup.recipient in its configuration", s.Cluster.Node())
+		return cluster.None{}, fault.BackupNotScheduled.New(s.Cluster.Node())
 	}
 	sched.requested.Store(true)
 	return cluster.None{}, nil

@@ -46,7 +46,7 @@ func (s *Service) Register(o *api.Operations) {
 
 // SetConnector creates or replaces a bridge or sink. With IfAbsent, it leaves an existing one unchanged.
 func (s *Service) SetConnector(ctx context.Context, q connectorapi.Request) (api.Change, error) {
-	var warnings []string
+	var warnings []error
 	object := fsm.Object{Kind: fsm.KindConnector, Name: q.Name}
 	change, err := s.Changes.EditLatest(ctx, object, func(now fsm.Objects) (*logpb.Item, error) {
 		if q.IfAbsent && now.Connectors[q.Name] != nil {
@@ -61,7 +61,7 @@ func (s *Service) SetConnector(ctx context.Context, q connectorapi.Request) (api
 	if def, invalid := spec.Parse([]byte(q.Text)); invalid == nil && err == nil {
 		warnings = append(warnings, def.Map.Warnings()...)
 	}
-	change.Warnings = warnings
+	change.Warn(warnings...)
 	return change, err
 }
 
@@ -88,7 +88,7 @@ func (s *Service) PauseConnector(ctx context.Context, name string) (api.Change, 
 	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
 	if cluster.Await(ctx, change.PollInterval, func() bool { return s.Store.Holder(fsm.ConnectorClient(name)).Node == "" }) != nil {
-		out.Warnings = append(out.Warnings, "its node has not confirmed the pause yet, so one more write may arrive")
+		out.Warn(fault.ConnectorPauseUnconfirmed.New())
 	}
 	return out, nil
 }

@@ -126,8 +126,7 @@ func reviewRemoval(p *resource.Plan, c *resource.Change, next *Definition) error
 	}
 	a, err := p.Store.Account(c.Name)
 	if err == nil && a.Waiting+a.Rejected > 0 {
-		c.Loss = fmt.Sprintf("removing connector %s discards %d undelivered and %d refused messages",
-			c.Name, a.Waiting, a.Rejected)
+		c.Loss = fault.LossOfConnector.New(c.Name, a.Waiting, a.Rejected)
 	}
 	return err
 }
@@ -209,7 +208,7 @@ func readDefinition(r *manifest.Reader, entry manifest.Pair, what string) (d Def
 		switch p.Key {
 		case "name": // so that the file of connector set can be pasted
 			if p.Value.Value != entry.Key {
-				r.Fail(p.Line, "name differs from the key of %s: remove it", what)
+				r.Fail(p.Line, fault.FileNameDiffers.New(what))
 			}
 		case "mqtt", "postgres", "kafka", "webhook":
 			root.Content = append(root.Content, manifest.TextNode(p.Key, p.Line), w.copySection(p))
@@ -251,7 +250,7 @@ func (w secretResolver) copySection(section manifest.Pair) *yaml.Node {
 			value = w.Copy(p.Value)
 		}
 		if other := given[key]; other != "" {
-			w.Fail(p.Line, "%s and %s are alternatives: keep one", other, p.Key)
+			w.Fail(p.Line, fault.FileKeysConflict.New(other, p.Key))
 		}
 		given[key], out.Content = p.Key, append(out.Content, manifest.TextNode(key, p.Line), value)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/cluster"
@@ -73,7 +74,7 @@ func (s *Service) ShowDevice(ctx context.Context, client string) (api.Device, er
 		return api.Device{}, err
 	}
 	one := []api.Device{toAPIDevice(d, time.Now())}
-	one[0].Tenant, _ = s.Store.Policy().SplitClientID(client)
+	describe(&one[0], d, s.Store.Policy(), alarm.NewDeviceWatch(s.Store, time.Now()))
 	s.fillConnections(ctx, one)
 	return one[0], nil
 }
@@ -114,6 +115,18 @@ func toAPIDevice(d fsm.Device, now time.Time) api.Device {
 	return out
 }
 
+// describe adds to out what its record d does not say by itself.
+func describe(out *api.Device, d fsm.Device, policy *auth.Policy, watch *alarm.DeviceWatch) {
+	// The user may have been removed, and somebody in another tenant may have its name now.
+	if u, _ := policy.User(d.User); u.Tenant == tenantOf(policy, d) {
+		out.Description = u.Description
+	}
+	if out.Tenant = tenantOf(policy, d); d.Cert != nil {
+		out.CertExpires, out.CertDue = time.Unix(d.Cert.NotAfter, 0).UTC(), watch.HasDueCert(d)
+	}
+	out.Asleep, out.Overdue = watch.Judge(d)
+}
+
 // fillConnections fetches from the nodes of the online devices what the Raft log does not record: the time of
 // the last packet and, if Session is set, the state of the connection.
 func (s *Service) fillConnections(ctx context.Context, devices []api.Device) {
@@ -149,11 +162,14 @@ type countCache struct {
 	asOf   deviceChanges // at the last scan
 }
 
-// deviceChanges differs after any connect, disconnect, removal of a device record or change of the users.
+// deviceChanges differs after any connect, disconnect, removal of a device record or change of the users, the
+// settings or the silences.
 type deviceChanges struct {
 	claims          int64
 	online, offline int
 	policy          uint64
+	limits          fsm.Limits
+	silences        *logpb.AlarmOptions
 }
 
 // scanPauseFactor is the pause after a scan as a multiple of its duration, which limits scans to 1% of a core.
@@ -173,7 +189,7 @@ func (s *countCache) get(maxAge time.Duration, scan func() (api.DeviceCounts, er
 	return s.counts, s.err
 }
 
-// ScannedDevices returns the numbers of flapping devices and of users that have never connected.
+// ScannedDevices returns the numbers of flapping, asleep and overdue devices, and of users that have never connected.
 // They can be maxAge old, or up to a minute in a large fleet.
 func (s *Service) ScannedDevices(maxAge time.Duration) (api.DeviceCounts, error) {
 	if s.Store.Reached() < fsm.LevelHistory {
@@ -182,17 +198,16 @@ func (s *Service) ScannedDevices(maxAge time.Duration) (api.DeviceCounts, error)
 	return s.countCache.get(maxAge, func() (api.DeviceCounts, error) {
 		cache, changes := &s.countCache, deviceChanges{claims: s.Store.Claims(), policy: s.Store.Policy().Version()}
 		changes.online, changes.offline = s.Store.DeviceCounts()
-		if changes == cache.asOf && cache.err == nil && cache.counts.Flapping == 0 { // time alone can only end flapping
+		changes.limits, changes.silences = s.Store.Limits(), s.Store.AlarmOptions()
+		if changes == cache.asOf && cache.err == nil && cache.counts.Flapping+cache.counts.Asleep == 0 { // Time alone changes only those.
 			return cache.counts, nil
 		}
 		cache.asOf = changes
 		users, err := s.Store.NeverConnected()
 		counts, now := api.DeviceCounts{NeverConnected: len(users)}, time.Now()
-		if err == nil {
+		if watch := alarm.NewDeviceWatch(s.Store, now); err == nil {
 			err = s.Store.EachDevice(func(d fsm.Device) bool {
-				if d.Flapping(now) {
-					counts.Flapping++
-				}
+				countDevice(&counts, d, watch, now, "")
 				return true
 			})
 		}
@@ -207,6 +222,8 @@ func (s *Service) CountDevices(context.Context) (api.DeviceCounts, error) {
 	}
 	counts, err := s.ScannedDevices(time.Second)
 	counts.Online, counts.Offline = s.Store.DeviceCounts()
+	counts.Overdue = min(counts.Overdue, counts.Offline)
+	counts.Asleep = min(counts.Asleep, counts.Offline-counts.Overdue)
 	return counts, err
 }
 
@@ -240,7 +257,7 @@ func (s *Service) DeviceSummary(ctx context.Context, client string) (api.DeviceS
 	one := []api.Device{{Client: client}}
 	if found {
 		one[0], out.Device = row.toAPI(time.Now()), &one[0]
-		one[0].Tenant, _ = s.Store.Policy().SplitClientID(client)
+		describe(&one[0], row.Device, s.Store.Policy(), alarm.NewDeviceWatch(s.Store, time.Now()))
 		s.fillConnections(ctx, one)
 	}
 	if row.session != nil {

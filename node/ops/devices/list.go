@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
@@ -25,7 +26,7 @@ import (
 
 // ListDevices returns a filtered, sorted page of devices. It scans all records, holding two pages at most.
 func (s *Service) ListDevices(ctx context.Context, q api.DeviceQuery) (api.DevicePage, error) {
-	l, err := newDeviceListing(q, s.Store.Policy(), time.Now())
+	l, err := newDeviceListing(q, s.Store.Policy(), alarm.NewDeviceWatch(s.Store, time.Now()), time.Now())
 	noRecords := s.checkFeatureLevel()
 	if !q.Sessions || q.State == api.DeviceFlapping || q.State == api.DeviceNeverConnected {
 		err = cmp.Or(err, noRecords)
@@ -38,7 +39,7 @@ func (s *Service) ListDevices(ctx context.Context, q api.DeviceQuery) (api.Devic
 	} else {
 		err = s.eachRecord(q.Tenant, listing.UntilCancelled(ctx, l.addDevice))
 	}
-	if err = cmp.Or(err, ctx.Err()); err == nil && noRecords == nil {
+	if err = cmp.Or(err, l.watch.Err, ctx.Err()); err == nil && noRecords == nil {
 		var users []string
 		users, err = s.Store.NeverConnected()
 		for _, name := range users {
@@ -82,6 +83,7 @@ type positionedRow struct {
 type deviceListing struct {
 	api.DeviceQuery
 	policy     *auth.Policy
+	watch      *alarm.DeviceWatch
 	now        time.Time
 	offlineFor time.Duration
 	after      *sortPosition
@@ -93,14 +95,14 @@ type deviceListing struct {
 	cutoff *sortPosition
 }
 
-func newDeviceListing(q api.DeviceQuery, policy *auth.Policy, now time.Time) (l *deviceListing, err error) {
+func newDeviceListing(q api.DeviceQuery, policy *auth.Policy, watch *alarm.DeviceWatch, now time.Time) (l *deviceListing, err error) {
 	q.Search = strings.ToLower(q.Search)
-	l = &deviceListing{DeviceQuery: q, policy: policy, now: now}
+	l = &deviceListing{DeviceQuery: q, policy: policy, watch: watch, now: now}
 	var reasons []string
 	for _, r := range fsm.DisconnectReasons() {
 		reasons = append(reasons, r.String())
 	}
-	states := []string{api.DeviceOnline, api.DeviceOffline, api.DeviceFlapping, api.DeviceNeverConnected}
+	states := []string{api.DeviceOnline, api.DeviceOffline, api.DeviceFlapping, api.DeviceNeverConnected, api.DeviceOverdue, api.DeviceAsleep, api.DeviceCertDue}
 	orders := []string{"client", "user", "node", "address", "last_seen", "first_seen", "connected", "reconnects", "connections", "protocol"}
 	if q.Sessions {
 		states = append(states, api.DeviceQueued, api.DeviceInternal)
@@ -137,25 +139,26 @@ func newDeviceListing(q api.DeviceQuery, policy *auth.Policy, now time.Time) (l 
 // matchesFilters applies the tenant, user, node, search and role filters, which also restrict the counts.
 func (l *deviceListing) matchesFilters(d fsm.Device) bool {
 	if l.Tenant != "" {
-		if !listing.MatchesTenant(l.Tenant, l.tenantOf(d)) {
+		if !listing.MatchesTenant(l.Tenant, tenantOf(l.policy, d)) {
 			return false
 		}
 		_, d.Client = l.policy.SplitClientID(d.Client) // A search must not match the prefix that all of them have.
 	}
+	u, _ := l.policy.User(d.User)
 	if l.User != "" && d.User != l.User || l.Node != "" && d.Node != l.Node ||
-		!listing.ContainsFold(d.Client, l.Search) && !listing.ContainsFold(d.User, l.Search) && !listing.ContainsFold(d.Address, l.Search) {
+		!slices.ContainsFunc([]string{d.Client, d.User, d.Address, u.Description}, func(text string) bool { return listing.ContainsFold(text, l.Search) }) {
 		return false
 	}
 	return l.Role == "" || d.HasRole(l.policy, l.Role)
 }
 
 // tenantOf returns the tenant of a device, or of a user that has never connected.
-func (l *deviceListing) tenantOf(d fsm.Device) string {
+func tenantOf(policy *auth.Policy, d fsm.Device) string {
 	if d.Client == "" {
-		u, _ := l.policy.User(d.User)
+		u, _ := policy.User(d.User)
 		return u.Tenant
 	}
-	tenant, _ := l.policy.SplitClientID(d.Client)
+	tenant, _ := policy.SplitClientID(d.Client)
 	return tenant
 }
 
@@ -176,16 +179,10 @@ func (l *deviceListing) countAndMatch(d deviceRow) bool {
 		l.counts.Internal++
 		return l.State == api.DeviceInternal
 	}
-	state, count, flapping := api.DeviceOffline, &l.counts.Offline, d.Flapping(l.now)
-	if d.Online() {
-		state, count = api.DeviceOnline, &l.counts.Online
-	}
-	if *count++; flapping {
-		l.counts.Flapping++
-	}
+	isInState := countDevice(&l.counts, d.Device, l.watch, l.now, l.State) || l.State == api.DeviceCertDue && l.watch.HasDueCert(d.Device)
 	switch {
 	case l.State == api.DeviceQueued && d.session == nil:
-	case l.State != "" && l.State != api.DeviceQueued && l.State != state && (l.State != api.DeviceFlapping || !flapping):
+	case l.State != "" && l.State != api.DeviceQueued && !isInState:
 	case l.Reason != "" && (d.DisconnectedAt == 0 || fsm.DisconnectReason(d.Reason).String() != l.Reason):
 	// An imported session that has not connected counts as offline since its import.
 	case l.OfflineFor != "" && (d.Online() || l.now.Sub(time.UnixMilli(cmp.Or(d.DisconnectedAt, d.FirstSeen))) < l.offlineFor):
@@ -193,6 +190,23 @@ func (l *deviceListing) countAndMatch(d deviceRow) bool {
 		return true
 	}
 	return false
+}
+
+// countDevice adds d to the count of each state that it is in, and reports whether wanted is one of them.
+func countDevice(counts *api.DeviceCounts, d fsm.Device, watch *alarm.DeviceWatch, now time.Time, wanted string) (isWanted bool) {
+	count := func(n *int, state string, is bool) {
+		if is {
+			*n++
+			isWanted = isWanted || state == wanted
+		}
+	}
+	asleep, overdue := watch.Judge(d)
+	count(&counts.Online, api.DeviceOnline, d.Online())
+	count(&counts.Offline, api.DeviceOffline, !d.Online())
+	count(&counts.Flapping, api.DeviceFlapping, d.Flapping(now))
+	count(&counts.Asleep, api.DeviceAsleep, asleep)
+	count(&counts.Overdue, api.DeviceOverdue, overdue)
+	return isWanted
 }
 
 func (l *deviceListing) addNeverConnectedUser(name string) {
@@ -293,7 +307,7 @@ func (l *deviceListing) page() api.DevicePage {
 			break
 		}
 		page.Items = append(page.Items, d.toAPI(l.now))
-		page.Items[i].Tenant = l.tenantOf(d.Device)
+		describe(&page.Items[i], d.Device, l.policy, l.watch)
 		bytesLeft -= max(len(d.Client)+len(d.User)-2*fsm.MaxDeviceID, 0)
 	}
 	return page

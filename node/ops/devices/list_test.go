@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
@@ -19,7 +20,7 @@ import (
 
 func devicePageOf(q api.DeviceQuery, now time.Time, devices []fsm.Device, never ...string) (api.DevicePage, error) {
 	policy := auth.NewPolicy(1, slices.Values([]auth.User{{Name: "pump", Roles: []string{"plant"}}, {Name: "spare10", Roles: []string{"plant"}}}), slices.Values([]auth.ACL{}))
-	l, err := newDeviceListing(q, policy, now)
+	l, err := newDeviceListing(q, policy, new(alarm.DeviceWatch), now)
 	if err != nil {
 		return api.DevicePage{}, err
 	}

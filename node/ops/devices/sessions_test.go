@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
@@ -36,7 +37,7 @@ func serviceWith(t *testing.T, items ...*logpb.Item) *Service {
 func pageWithSessions(t *testing.T, svc *Service, q api.DeviceQuery) api.DevicePage {
 	t.Helper()
 	q.Sessions, q.Limit = true, 100
-	l, err := newDeviceListing(q, svc.Store.Policy(), time.Now())
+	l, err := newDeviceListing(q, svc.Store.Policy(), new(alarm.DeviceWatch), time.Now())
 	if err == nil {
 		err = svc.listWithSessions(t.Context(), l)
 	}

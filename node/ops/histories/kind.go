@@ -3,7 +3,6 @@ package histories
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -91,31 +90,29 @@ func reviewHistory(p *resource.Plan, c *resource.Change, next *Definition) error
 	old := catalogue.History(c.Name)
 	if next == nil {
 		if n := catalogue.Stream(old.Messages).Count; n > 0 {
-			c.Loss = fmt.Sprintf("removing history %s deletes all its messages (%d)", c.Name, n)
+			c.Loss = fault.LossOfHistory.New(c.Name, n)
 		}
 	}
 	if next == nil || len(c.Items) == 0 {
 		return nil
 	}
-	warn := func(text string) { p.Warnings = append(p.Warnings, "history "+c.Name+" "+text) }
 	if next.QoS0 && slices.Contains(next.Filters, "#") {
-		warn("records every topic, so all QoS 0 messages go through the Raft log and cost as much as QoS 1: " +
-			"to avoid that, narrow the filter or turn off its qos0 option")
+		p.Warn(0, fault.HistoryRecordsAll.New(c.Name))
 	}
 	if manifest.Lookup(p.File, fsm.KindSetting, "presence", p.Store.Limits().Presence) == "off" &&
 		slices.ContainsFunc(next.Filters, func(f string) bool { return strings.HasPrefix(f, "$presence/") }) {
-		warn("records $presence topics, but the setting presence is off: run mqcluster setting set presence on")
+		p.Warn(0, fault.HistoryWithoutPresence.New(c.Name))
 	}
 	if old == nil {
 		return nil
 	}
 	for _, was := range old.Filters {
 		if !slices.ContainsFunc(next.Filters, func(f string) bool { return topics.Covers(f, was.Filter) }) {
-			warn(fmt.Sprintf("stops recording the filter %.80q: its messages remain until a limit deletes them", was.Filter))
+			p.Warn(0, fault.HistoryDropsFilter.New(c.Name, was.Filter))
 		}
 	}
 	if loss := countDeletedMessages(catalogue, old, uint64(next.MaxBytes), ageCutoff(next.MaxAge, now), now); loss.Messages > 0 {
-		c.Loss = fmt.Sprintf("the new limits of history %s delete %s", c.Name, loss)
+		c.Loss = fault.LossByHistoryLimits.New(c.Name, loss)
 	}
 	return nil
 }
@@ -152,7 +149,7 @@ type NodeSpace struct {
 }
 
 // diskWarning returns a warning if the histories cannot all reach their limits on the fullest disk.
-func diskWarning(c *fsm.Catalogue, histories []*logpb.HistoryPut, disks []NodeSpace) []string {
+func diskWarning(c *fsm.Catalogue, histories []*logpb.HistoryPut, disks []NodeSpace) []error {
 	var limits, used uint64
 	for _, put := range histories {
 		limits += min(put.MaxBytes, 1<<58) // so that the sum fits a Size
@@ -167,7 +164,5 @@ func diskWarning(c *fsm.Catalogue, histories []*logpb.HistoryPut, disks []NodeSp
 	if limits <= used+fullest.Bytes {
 		return nil
 	}
-	return []string{fmt.Sprintf("the histories may grow to %s on every node, but node %s has space for only %s, "+
-		"so it will delete old messages early: lower the maximum size, or enlarge the disks",
-		config.Size(limits).Rounded(), fullest.Node, config.Size(used+fullest.Bytes).Rounded())}
+	return []error{fault.HistoriesExceedDisk.New(config.Size(limits).Rounded(), fullest.Node, config.Size(used+fullest.Bytes).Rounded())}
 }

@@ -142,20 +142,26 @@ func (i *importer) importUsers(users []api.ImportUser, apiRoles bool) []api.Impo
 		if !u.Expires.IsZero() {
 			expiresAt = new(u.Expires.UnixMilli())
 		}
-		if old, ok := policy.User(u.Name); ok {
+		old, exists := policy.User(u.Name)
+		var description *string
+		if u.Description != "" && u.Description != old.Description {
+			description = &u.Description
+		}
+		if exists {
 			switch {
-			case old.Hash == u.Hash && slices.Equal(old.Roles, u.Roles) && old.Disabled == u.Disabled && (expiresAt == nil || old.Expires.Equal(u.Expires)):
+			case old.Hash == u.Hash && slices.Equal(old.Roles, u.Roles) && old.Disabled == u.Disabled && description == nil &&
+				(expiresAt == nil || old.Expires.Equal(u.Expires)):
 				w.setOutcome(at, api.ImportSame, "")
 			case i.overwrite:
 				i.submit(w, at, api.ImportChanged, &logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{
-					Name: u.Name, Hash: &u.Hash, Disabled: &u.Disabled, Roles: u.Roles, SetRoles: true, ExpiresAt: expiresAt,
+					Name: u.Name, Hash: &u.Hash, Disabled: &u.Disabled, Roles: u.Roles, SetRoles: true, ExpiresAt: expiresAt, Description: description,
 				}}, Tenant: u.Tenant})
 			default:
-				w.setOutcome(at, api.ImportKept, "the user already exists with a changed or rehashed password, or with different roles, and was left unchanged")
+				w.setOutcome(at, api.ImportKept, "the user already exists with a changed or rehashed password, or with different roles or another description, and was left unchanged")
 			}
 			continue
 		}
-		put := &logpb.UserPut{Name: u.Name, Roles: u.Roles, SetRoles: true, Create: true, ExpiresAt: expiresAt}
+		put := &logpb.UserPut{Name: u.Name, Roles: u.Roles, SetRoles: true, Create: true, ExpiresAt: expiresAt, Description: description}
 		if u.Hash != "" {
 			put.Hash = &u.Hash
 		}

@@ -195,22 +195,22 @@ func (s *Service) ListLogins(ctx context.Context) ([]api.LoginInfo, error) {
 // EndLogins ends all dashboard sessions of a name, beginning with the local ones, which need no quorum.
 func (s *Service) EndLogins(ctx context.Context, name string) (api.Change, error) {
 	var local int
-	var warnings []string
+	var warnings []error
 	for _, resp := range s.endRPC.CallAll(ctx, name) {
 		if local += resp.Out; resp.Err != nil {
-			warnings = append(warnings, fmt.Sprintf("node %s did not answer, so any session that it created without a quorum is still valid there: repeat this when it responds", resp.Node))
+			warnings = append(warnings, fault.LoginsNotEnded.New(resp.Node))
 		}
 	}
 	change, err := s.endStoredLogins(ctx, name)
 	switch {
 	case err != nil:
-		return change, fmt.Errorf("%s: %w", strings.Join(append(warnings, fmt.Sprintf("sessions ended on single nodes: %d; those stored in the cluster may still be valid", local)), "; "), err)
+		return change, fmt.Errorf("%s: %w", strings.Join(append(fault.Texts(warnings), fmt.Sprintf("sessions ended on single nodes: %d; those stored in the cluster may still be valid", local)), "; "), err)
 	case change.Index == 0 && local > 0:
 		change.Index = s.Store.AppliedIndex() // 0 would mean that nothing has changed
 	case change.Index == 0 && len(warnings) == 0:
 		return change, fault.Errorf(fault.NotFound, "%q has no dashboard session: see mqcluster login list", name)
 	}
-	change.Warnings = warnings
+	change.Warn(warnings...)
 	return change, nil
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/node/manifest"
 )
 
@@ -38,15 +39,15 @@ type Plan struct {
 	ExternalLogins bool
 	// Fail rejects the file because of a line, or as a whole for line 0.
 	Fail     func(line int, err error)
-	Warnings []string
+	Warnings []error
 }
 
 // Warn adds a warning about a line of the file. The line of a single edit is 0.
-func (p *Plan) Warn(line int, text string) {
+func (p *Plan) Warn(line int, warning error) {
 	if line > 0 {
-		text = fmt.Sprintf("line %d: %s", line, text)
+		warning = fault.AtLine.New(line, warning)
 	}
-	p.Warnings = append(p.Warnings, text)
+	p.Warnings = append(p.Warnings, warning)
 }
 
 // Prunes reports whether pruning removes an object.
@@ -64,10 +65,10 @@ type Change struct {
 	Items   []*logpb.Item
 	Details []string
 	Err     error
-	// Loss is a sentence about data that the change deletes. Such a change needs force.
-	Loss string
+	// Loss describes data that the change deletes. Such a change needs force.
+	Loss error
 	// Note is a warning that is given once, followed by the objects that have it.
-	Note string
+	Note error
 
 	// Pruned means that the file does not list the object, and Removes that its entry asks for its removal.
 	Pruned, Removes bool

@@ -114,7 +114,7 @@ func (k *Kind[T]) Set(ctx context.Context, changes *change.Service, q Request,
 		}
 		return item, err
 	})
-	out.Warnings = p.Warnings
+	out.Warn(p.Warnings...)
 	return out, err
 }
 
@@ -147,7 +147,7 @@ func (k *Kind[T]) planEdit(ctx context.Context, p *Plan, name string, next *T) (
 	switch {
 	case c.Err != nil:
 		return nil, fault.As(cmp.Or(fault.KindOf(c.Err), fault.Invalid), c.Err)
-	case c.Loss != "" && !p.Force:
+	case c.Loss != nil && !p.Force:
 		return nil, fault.ForceRequired.New(c.Loss)
 	case len(c.Items) > 0:
 		item = c.Items[0]

@@ -3,13 +3,16 @@ package settings
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"maps"
 	"reflect"
 	"regexp"
+	"slices"
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/node/manifest"
 	"github.com/mqcluster/mqcluster/node/ops/access"
 	"github.com/mqcluster/mqcluster/node/ops/resource"
@@ -91,18 +94,20 @@ func warnOfUnknownRoles(_ context.Context, p *resource.Plan) {
 		switch {
 		case e.Value == "":
 			continue
-		case e.Name == "alarms.offline_roles":
+		case e.Name == "alarms.offline_roles", e.Name == "alarms.offline_by_user":
 			limits.OfflineRoles = e.Value
 		case e.Name == "alarms.offline_thresholds":
 			limits.OfflineThresholds = e.Value
 		default:
 			continue
 		}
-		used := access.SubjectsAfter(p)
+		subjects := slices.Collect(maps.Keys(access.SubjectsAfter(p)))
 		for _, w := range limits.WatchedRoles() {
-			if !used[auth.RoleSubject(w.Role)] {
-				p.Warn(e.Line, fmt.Sprintf("no user has the role %q in %s: check its spelling; a role from an "+
-					"authentication backend or an enrolment code counts once a device has logged in with it; a role in a JWT is watched, but not known here", w.Role, e.Name))
+			if !slices.ContainsFunc(subjects, func(subject string) bool {
+				_, short := tenancy.SplitSubject(subject) // A watched role includes the tenants' roles of that name.
+				return short == auth.RoleSubject(w.Role)
+			}) {
+				p.Warn(e.Line, fault.WatchedRoleUnused.New(w.Role, e.Name))
 			}
 		}
 	}

@@ -4,7 +4,6 @@ package shares
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 	"github.com/mqcluster/mqcluster/node/ops/change"
 	"github.com/mqcluster/mqcluster/node/ops/listing"
@@ -44,10 +44,9 @@ func (s *Service) SetShare(ctx context.Context, r api.ShareRequest) (api.Change,
 	switch filters := len(s.filtersByName()[r.Name]); {
 	case err != nil:
 	case hasOrderPerFilter(r.Strategy, filters):
-		out.Warnings = append(out.Warnings, api.OrderPerFilterWarning)
+		out.Warn(fault.ShareOrderPerFilter.New())
 	case filters == 0:
-		out.Warnings = append(out.Warnings, fmt.Sprintf("no member has joined share group %q: "+
-			"check that the name is as in the workers' filter, $share/NAME/FILTER", r.Name))
+		out.Warn(fault.ShareUnused.New(r.Name))
 	}
 	return out, err
 }

@@ -141,7 +141,8 @@ func (s scope) problems(ctx context.Context, q problems.Query) (problems.List, e
 	list, err := s.Park.Problems(ctx, q)
 	short := strings.NewReplacer(s.SystemPrefix, "", s.Prefix, "")
 	list.Items = keep(list.Items, func(p *problems.Problem) bool {
-		if p.Client, p.Detail = s.shortClient(p.Client), short.Replace(p.Detail); p.Kind != problems.KindPermission {
+		p.Client, p.Detail, p.Topic = s.shortClient(p.Client), short.Replace(p.Detail), short.Replace(p.Topic)
+		if p.Kind != problems.KindPermission {
 			p.Detail = ""
 		}
 		return p.Client != ""

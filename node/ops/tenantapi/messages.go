@@ -21,7 +21,7 @@ func (d Deps) addMessages(o *api.Operations) {
 	o.Retained, o.RetainedAt, o.ClearRetained = do(d, scope.retained), do(d, scope.retainedAt), do(d, scope.clearRetained)
 	o.RecordedMessages, o.Tail = do(d, scope.recordedMessages), d.tail
 	o.Request, o.ListDelayed, o.CancelDelayed = do(d, scope.request), do(d, scope.listDelayed), unchanged(d, d.Park.CancelDelayed)
-	o.ClearDelayed = do(d, scope.clearDelayed)
+	o.ClearDelayed, o.CountRetained = do(d, scope.clearDelayed), do(d, scope.countRetained)
 }
 
 // shortenMessage translates the names of a message, and reports whether the tenant may see it.
@@ -179,6 +179,13 @@ func (s scope) retained(ctx context.Context, q api.RetainedQuery) (page api.Page
 	page.Next = translateCursor(page.Next, s.shortTopic)
 	page.Items = keep(page.Items, func(m *api.RetainedMessage) bool { return s.shortenMessage(&m.Topic, &m.Publisher) })
 	return page, err
+}
+
+func (s scope) countRetained(ctx context.Context, q api.RetainedCountQuery) (api.RetainedCount, error) {
+	q.Filter = s.Filter(cmp.Or(q.Filter, "#"))
+	found, err := s.Park.CountRetained(ctx, q)
+	found.Examples = keep(found.Examples, func(topic *string) bool { *topic = s.shortTopic(*topic); return *topic != "" })
+	return found, err
 }
 
 // translateCursor translates the topic in a cursor of retained messages. The service refuses an invalid cursor.

@@ -145,7 +145,7 @@ func (s *Service) compare(ctx context.Context, p *resource.Plan, c *resource.Cha
 	if was, is := old.Quotas.GetQueueBytes(), put.Quotas.QueueBytes; is != 0 && (was == 0 || is < was) {
 		queued, err := s.queuedRPC.CallLeader(ctx, cluster.None{})
 		if queued[c.Name] > is {
-			c.Loss = fmt.Sprintf("tenant %s has %s of queued messages, and the new quota drops the oldest", c.Name, units.Size(queued[c.Name]).Rounded())
+			c.Loss = fault.LossByTenantQuota.New(c.Name, units.Size(queued[c.Name]).Rounded())
 		}
 		return fault.As(fault.Unavailable, err)
 	}
@@ -162,7 +162,7 @@ func warnOfUserNames(p *resource.Plan, c *resource.Change) {
 		}
 	}
 	if slices.Sort(names); len(names) > 0 {
-		p.Warn(c.Line, fmt.Sprintf("names that begin with %q are for tenant %s: move or rename the users %s", prefix, c.Name, resource.SummarizeNames(names)))
+		p.Warn(c.Line, fault.UsersHaveTenantPrefix.New(prefix, c.Name, resource.SummarizeNames(names)))
 	}
 }
 
@@ -181,7 +181,7 @@ func reviewPrefix(p *resource.Plan, c *resource.Change, n *tenancy.Namespace) (e
 		}
 		for _, h := range p.Now.Catalogue.Overlapping(prefix + "+/#") {
 			if p.Now.Catalogue.Stream(h.Messages).Count > 0 {
-				c.Loss = fmt.Sprintf("history %s may have recorded messages under %s, which tenant %s could read", h.Name, prefix, n.Name)
+				c.Loss = fault.TenantWouldReadHistory.New(h.Name, prefix, n.Name)
 			}
 		}
 	}
@@ -210,9 +210,9 @@ func checkTenants(_ context.Context, p *resource.Plan) {
 	}
 	limits := p.Store.Limits()
 	if limits.RetainedBytes != 0 && retained > limits.RetainedBytes {
-		p.Warn(0, "the tenants' retained_bytes add up to more than the setting retained.max_bytes, at which everybody's new topics are refused")
+		p.Warn(0, fault.RetainedQuotasTooLarge.New())
 	}
 	if queued > limits.TotalBytes {
-		p.Warn(0, "the tenants' queue_bytes add up to more than the setting queue.total_bytes, at which the tenant with the most loses messages")
+		p.Warn(0, fault.QueueQuotasTooLarge.New())
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 )
@@ -63,7 +64,7 @@ func (m *move) warnings(ctx context.Context) (all []string) {
 	readers, unreachable := m.findReaders(ctx, readersQuery{m.tenant.Prefix, slices.Collect(maps.Keys(published)), m.command.Users})
 	warn("these readers in the park need the prefix "+m.tenant.Prefix+" to get the users' messages", readers)
 	warn("these nodes did not say which of their clients read the users' messages", unreachable)
-	all = slices.Concat(all, m.restrictions.warnings(), describeReach(m.Store.ObjectsFor(fsm.Object{}), m.tenant.Namespace))
+	all = slices.Concat(all, m.restrictions.warnings(), fault.Texts(describeReach(m.Store.ObjectsFor(fsm.Object{}), m.tenant.Namespace)))
 	if m.DryRun && !m.DiscardQueues && m.result.Queued > 0 {
 		all = append(all, "the move would be refused, because the users have queued messages: let them receive those, or use --discard-queues")
 	}

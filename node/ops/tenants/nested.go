@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/node/manifest"
 	"github.com/mqcluster/mqcluster/node/ops/access"
@@ -46,7 +47,7 @@ func flatten(r *manifest.Reader, f *manifest.File) {
 	lines := map[string]int{}
 	for _, u := range manifest.Entries[access.User](f, fsm.KindUser) {
 		if line, taken := lines[u.Name]; taken {
-			r.Fail(u.Line, "user %.80q is also in line %d, but user names must be unique in the cluster: rename one", u.Name, line)
+			r.Fail(u.Line, fault.FileUserTwice.New(u.Name, line))
 		}
 		lines[u.Name] = u.Line
 	}

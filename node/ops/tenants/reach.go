@@ -8,15 +8,16 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // describeReach returns warnings that name every rule, connector and history of the park that reaches a tenant's topics.
-func describeReach(now fsm.Objects, n *tenancy.Namespace) (warnings []string) {
-	warn := func(format string, names []string) {
+func describeReach(now fsm.Objects, n *tenancy.Namespace) (warnings []error) {
+	warn := func(code fault.Code, names []string) {
 		if slices.Sort(names); len(names) > 0 {
-			warnings = append(warnings, fmt.Sprintf(format, n.Name, strings.Join(names, ", ")))
+			warnings = append(warnings, code.New(n.Name, strings.Join(names, ", ")))
 		}
 	}
 	var connectors, histories []string
@@ -30,9 +31,9 @@ func describeReach(now fsm.Objects, n *tenancy.Namespace) (warnings []string) {
 			histories = append(histories, h.Name)
 		}
 	}
-	warn("rules of the park allow access to the topics of tenant %s: see %s", reachingRules(now.Policy, n))
-	warn("connectors of the park send the messages of tenant %s elsewhere: see %s", connectors)
-	warn("histories of the park record the messages of tenant %s: see %s", histories)
+	warn(fault.ParkRulesReachTenant, reachingRules(now.Policy, n))
+	warn(fault.ParkConnectorsReachTenant, connectors)
+	warn(fault.ParkHistoriesReachTenant, histories)
 	return warnings
 }
 

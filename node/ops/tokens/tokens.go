@@ -121,7 +121,7 @@ func (s *Service) CreateAPIToken(ctx context.Context, r api.APITokenRequest) (ap
 	case !r.Role.Valid():
 		return api.APIToken{}, fault.Errorf(fault.Invalid, "the role is %q: use viewer, operator or admin", r.Role)
 	case r.Name == "" || len(r.Name) > maxTokenNameBytes || auth.ValidUser(r.Name) != nil:
-		return api.APIToken{}, fault.Errorf(fault.Invalid, "the name of an API token must be 1 to %d bytes of text: name the person or application that uses it", maxTokenNameBytes)
+		return api.APIToken{}, fault.APITokenNameInvalid.New(maxTokenNameBytes)
 	case r.TTL < 0:
 		return api.APIToken{}, fault.Errorf(fault.Invalid, "the lifetime of an API token must not be negative")
 	}

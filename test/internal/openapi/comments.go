@@ -20,7 +20,7 @@ import (
 const commentsFile = "api/openapi_comments.json"
 
 // wirePackages are the directories that declare the types of requests and responses.
-var wirePackages = []string{"api", "api/connector", "internal/problems"}
+var wirePackages = []string{"api", "api/connector", "internal/fault", "internal/problems"}
 
 // comment is an entry of commentsFile. The documentation of package api explains the conventions.
 type comment struct {

@@ -1,0 +1,235 @@
+package alarm
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+)
+
+// The alarms in this file say that clients are harmed, or soon will be, whatever the cause.
+
+const (
+	acksSlow          = "acks_slow"
+	clientsGone       = "clients_gone"
+	consumerGone      = "consumer_gone"
+	frequentElections = "frequent_elections"
+	queueNearLimit    = "queue_near_limit"
+)
+
+// minSlowAckTime is how long acknowledgements must have been slow, so that a failover raises no alarm.
+const minSlowAckTime = time.Minute
+
+// checkAcks raises an alarm if publishers keep waiting for their acknowledgements. It names the nodes that are known to be
+// slow, or else the leader, through which every message goes.
+func checkAcks(add addFunc, o *api.Overview, nodes []NodeStatus) {
+	var waiting, slow []string
+	for i, n := range nodes {
+		r := &o.Nodes[i]
+		if n.SlowAcksFor >= minSlowAckTime {
+			waiting = append(waiting, r.Node)
+		}
+		if r.SlowSync > 0 || r.Lagging || r.Excluded != "" {
+			slow = append(slow, r.Node)
+		}
+	}
+	if len(waiting) > 0 {
+		add(api.AlarmWarning, acksSlow, "", "Publishers on %s keep waiting more than a second for acknowledgements: check the disk, the CPU and the network of %s, and whether a client publishes far more than usual (mqcluster top).",
+			strings.Join(waiting, ", "), cmp.Or(strings.Join(slow, ", "), o.Leader, waiting[0]))
+	}
+}
+
+// More than maxElections within electionWindow raise an alarm.
+const (
+	maxElections   = 4
+	electionWindow = 15 * time.Minute
+)
+
+// Elections counts the recent elections in which the previous leader was neither stopped nor drained. The zero value is
+// ready.
+type Elections struct {
+	leader string
+	term   uint64
+	times  []time.Time
+}
+
+// Poll notes the leader of an overview, and returns the count.
+func (e *Elections) Poll(o *api.Overview) int {
+	if o.Leader != "" && o.Term != e.term {
+		if slices.ContainsFunc(o.Nodes, func(r api.NodeReport) bool {
+			return r.Node == e.leader && r.Up && !r.Draining && time.Duration(r.Uptime)*time.Second > time.Minute
+		}) {
+			e.times = append(e.times, o.At)
+		}
+		e.leader, e.term = o.Leader, o.Term
+	}
+	e.times = slices.DeleteFunc(e.times, func(at time.Time) bool { return o.At.Sub(at) > electionWindow })
+	return len(e.times)
+}
+
+func checkElections(add addFunc, nodes []NodeStatus) {
+	most := 0
+	for _, n := range nodes {
+		most = max(most, n.Elections)
+	}
+	if most > maxElections {
+		add(api.AlarmWarning, frequentElections, "", "There were %d elections in 15 minutes, and each delays all messages: check the disks and the CPU of the voters, and for packet loss between them.", most)
+	}
+}
+
+const (
+	// Most clients are gone if more than half of the usual number, and at least minGone, have been away for goneSteps polls.
+	minGone   = 5
+	goneSteps = int(time.Minute / PollInterval)
+	// usualSteps is the period whose highest count becomes the usual one, so that a fleet can shrink slowly.
+	usualSteps = int(time.Hour / PollInterval)
+	// acceptGoneAfter is the age at which the alarm ends if somebody has acknowledged or silenced it.
+	acceptGoneAfter = 24 * time.Hour
+)
+
+// ClientLoss describes that most clients are gone.
+type ClientLoss struct {
+	Usual     int `json:"usual"`
+	Connected int `json:"connected"`
+}
+
+// ClientWatch follows on the leader how many clients should be connected. A client that leaves on purpose lowers that
+// number, and one that is cut off does not. The zero value is ready.
+type ClientWatch struct {
+	usual, last, highest int
+	departures           int64
+	steps, stepsGone     int
+}
+
+// Poll takes the number of connected clients and fsm.Store.Departures, and returns the loss if there is one.
+func (w *ClientWatch) Poll(clients int, departures int64, options *logpb.AlarmOptions, records fsm.Alarms, now time.Time) *ClientLoss {
+	active := records.Active()[clientsGone]
+	if w.steps++; w.steps == 1 {
+		w.usual, w.last, w.departures = int(options.GetUsualClients()), clients, departures
+	}
+	if w.stepsGone == 0 {
+		w.usual -= max(min(w.last-clients, int(departures-w.departures)), 0)
+	}
+	w.usual, w.highest, w.last, w.departures = max(w.usual, clients), max(w.highest, clients), clients, departures
+	if active != nil && now.Sub(fromMillis(active.Since)) > acceptGoneAfter &&
+		(active.AcknowledgedAt != 0 || isSilenced(&api.Alarm{Kind: clientsGone}, options, now)) {
+		w.usual = clients
+	}
+	if 2*clients >= w.usual || w.usual-clients < minGone {
+		if w.stepsGone = 0; w.steps%usualSteps == 0 {
+			w.usual, w.highest = min(w.usual, w.highest), clients
+		}
+		return nil
+	}
+	if w.stepsGone++; w.stepsGone <= goneSteps && active == nil {
+		return nil
+	}
+	return &ClientLoss{w.usual, clients}
+}
+
+// Unsaved returns the usual number of clients if it differs enough from the stored one to be worth a Raft log entry.
+func (w *ClientWatch) Unsaved(options *logpb.AlarmOptions) (usual uint32, isDue bool) {
+	stored := int(options.GetUsualClients())
+	higher, lower := max(w.usual, stored), min(w.usual, stored)
+	return uint32(w.usual), higher >= minGone && higher-lower > higher/4
+}
+
+func clientLossAlarms(loss *ClientLoss) []api.Alarm {
+	if loss == nil {
+		return nil
+	}
+	a := newAlarm(api.AlarmCritical, clientsGone, "", "", say("Only %d of about %d clients are connected, and the others have lost their connections and stay away: "+
+		"check the load balancer, the firewall, DNS and the devices' network (mqcluster doctor --connect ADDRESS).", loss.Connected, loss.Usual))
+	a.Count = loss.Usual - loss.Connected
+	return []api.Alarm{a}
+}
+
+// A client is a consumer, and not a device that gets a command now and then, if its queue has grown by minConsumerRate
+// messages a minute while it was away. It is missed after maxConsumerAbsence.
+const (
+	minConsumerRate    = 10
+	maxConsumerAbsence = 3 * time.Minute
+)
+
+// countGoneConsumers finds the consumers that were cut off and have not come back.
+func (c *fleetCounter) countGoneConsumers(ctx context.Context) error {
+	if messages, _, _ := c.store.Stored(); float64(messages) < minConsumerRate*maxConsumerAbsence.Minutes() {
+		return nil
+	}
+	absent := map[string]LastHeard{}
+	err := c.store.EachOfflineDevice(c.clusterTime, func(d fsm.Device) bool {
+		if d.Persistent && d.WasCutOff() && c.now.Sub(fromMillis(d.LastSeen())) >= maxConsumerAbsence && !c.isRetired(d.Client, d.User, c.now) {
+			absent[d.Client] = LastHeard{d.Client, d.LastSeen(), d.User}
+		}
+		return ctx.Err() == nil
+	})
+	backlogs, backlogErr := c.store.Backlogs(slices.Sorted(maps.Keys(absent)))
+	for _, b := range backlogs {
+		if d := absent[b.Client]; float64(b.Messages) >= minConsumerRate*c.now.Sub(fromMillis(d.At)).Minutes() {
+			c.Consumers.add(d)
+		}
+	}
+	return cmp.Or(err, backlogErr)
+}
+
+func goneConsumerAlarms(f Inputs, gone Overdue) []api.Alarm {
+	if gone.Count == 0 {
+		return nil
+	}
+	a := newAlarm(api.AlarmWarning, consumerGone, "", "", say("Messages pile up for %s (%s), cut off for several minutes: "+
+		"restart the program, or end its session if it is no longer needed (mqcluster session end).", plural(gone.Count, "client", "clients"), gone.examples(f.Policy)))
+	a.Count, a.Devices = gone.Count, gone.names()
+	return []api.Alarm{a}
+}
+
+// isNearLimit reports whether used is at least 80% of a limit.
+func isNearLimit(used, limit uint64) bool { return limit > 0 && used >= limit-limit/5 }
+
+// countFullQueues finds the sessions whose queues are near their limit.
+func (c *fleetCounter) countFullQueues() error {
+	limits := c.store.Limits()
+	// A message counts once for each filter that matches it, so a queue can be some times larger than what is stored.
+	const maxOverlap = 4
+	if messages, bytes, _ := c.store.Stored(); !isNearLimit(maxOverlap*uint64(max(messages, 0)), limits.MaxMessages) &&
+		!isNearLimit(maxOverlap*uint64(max(bytes, 0)), limits.MaxBytes) {
+		return nil
+	}
+	var clients []string
+	users := map[string]string{}
+	for s := range c.store.SessionsWithPrefix("") {
+		if !slices.Contains(c.silenced, s.Client) {
+			clients, users[s.Client] = append(clients, s.Client), s.User
+		}
+	}
+	backlogs, err := c.store.Backlogs(clients)
+	for _, b := range backlogs {
+		if !b.Unlimited && (isNearLimit(b.Messages, limits.MaxMessages) || isNearLimit(b.Bytes, limits.MaxBytes)) {
+			c.FullQueues.add(LastHeard{Name: b.Client, User: users[b.Client]})
+		}
+	}
+	return err
+}
+
+func fullQueueAlarms(f Inputs, full Overdue) []api.Alarm {
+	if full.Count == 0 {
+		return nil
+	}
+	a := newAlarm(api.AlarmWarning, queueNearLimit, "", "", say("The queue of %s (%s) has reached 80%% of its limit, at which the oldest messages are dropped: "+
+		"find out why they are offline or slow, end an unused session, or raise queue.max_messages and queue.max_bytes.",
+		plural(full.Count, "client", "clients"), full.examples(f.Policy)))
+	a.Count, a.Devices = full.Count, full.names()
+	return []api.Alarm{a}
+}
+
+func checkTotalQueue(add addFunc, o *api.Overview, limits fsm.Limits) {
+	if isNearLimit(uint64(max(o.Counts.Stored, 0)), limits.TotalMessages) || isNearLimit(uint64(max(o.Counts.StoredBytes, 0)), limits.TotalBytes) {
+		add(api.AlarmWarning, "queues_near_limit", "", "All queues together have reached 80%% of the cluster's limit, at which the largest is trimmed: "+
+			"find it with mqcluster session list --sort queue, or raise queue.total_messages and queue.total_bytes.")
+	}
+}
