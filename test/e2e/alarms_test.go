@@ -251,7 +251,7 @@ func machineFaults(t *testing.T, c *Cluster, n *Node, disks bool) {
 		run(operatorFault{name: "a slow disk", make: func(t *testing.T) { slowDisk(t, n) },
 			says: []string{"The disk of " + n.ID + " takes", "which delays acknowledgements", "a faster one"}})
 		run(operatorFault{name: "a full disk", make: func(t *testing.T) { fillDisks(t, diskReserve/2, victim) },
-			says: []string{"The disk of " + victim.ID + " is full", "cannot serve clients", "free some disk space"}, doctor: []string{"the disk of node " + victim.ID + " is full", "free up disk space"}})
+			says: []string{"The disk of " + victim.ID + " is full", "cannot serve clients", "free some disk space"}, doctor: []string{"The disk of " + victim.ID + " is full", "runbook disk_full"}})
 		victim.Disk.Empty()
 		victim.WaitReady(patience)
 	} else {
@@ -261,7 +261,7 @@ func machineFaults(t *testing.T, c *Cluster, n *Node, disks bool) {
 		says: []string{"Node " + victim.ID + " is drained", "until it is returned to service"}})
 	victim.CLI("drain", "--off")
 	run(operatorFault{name: "a dead node", make: func(*testing.T) { victim.Kill() },
-		says: []string{"Node " + victim.ID + " is unreachable", "check that its machine and its process are running"}, doctor: []string{"node " + victim.ID + " is not responding", "start it"}})
+		says: []string{"Node " + victim.ID + " is unreachable", "check that its machine and its process are running"}, doctor: []string{"Node " + victim.ID + " is unreachable", "runbook node_down"}})
 	await(t, patience, func() bool { _, err := n.TryCLI("", "leave", victim.ID); return err == nil }, func() string { return "a dead node cannot be removed" })
 	victim.Start()
 	t.Run("a removed node", func(t *testing.T) {
@@ -275,7 +275,7 @@ func machineFaults(t *testing.T, c *Cluster, n *Node, disks bool) {
 				other.Kill()
 			}
 		}
-	}, says: []string{"no messages are acknowledged", "Bring"}, doctor: []string{"cannot accept writes", "bring back"}})
+	}, says: []string{"no messages are acknowledged", "Bring"}, doctor: []string{"no messages are acknowledged", "Bring"}})
 }
 
 // slowDisk has some synced writes of a node take a third of a second.

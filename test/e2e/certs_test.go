@@ -112,7 +112,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 				t.Errorf("half of %s ended what was in force", name)
 			}
 			out, err := n.TryCLI("", "doctor")
-			if err == nil || !strings.Contains(out, "cannot be loaded, so the previous ones are still in use") {
+			if err == nil || !strings.Contains(out, "cannot use its changed certificate files") {
 				t.Errorf("doctor says nothing of %s: %v\n%s", name, err, out)
 			}
 			replaceFile(t, p.path(name), good)

@@ -121,6 +121,7 @@ func newAlarmFleet(t *testing.T, size int) *alarmFleet {
 		}
 	}
 	n.CLI("setting", "set", "alarms.offline_thresholds", strings.Join(thresholds, ","))
+	n.CLI("setting", "set", "alarms.offline_by_user", "random-id")
 	n.CLI("acl", "set", "*", "deny publish forbidden", "allow both #")
 	n.CLI("history", "set", "meters", "meters/#", "--max-age", "30d", "--expect-every", fleetRound.String())
 	f.gateway = n.Connect(rawmqtt.Connect{ClientID: "gateway", CleanStart: true})

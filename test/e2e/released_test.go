@@ -182,7 +182,7 @@ func testReleasedData(t *testing.T, release string) {
 	// A cluster that is older than the setting keeps the CA key out of its backups until the operator decides.
 	says(t, fmt.Sprint(killed.doctor()), "mqcluster setting set backup.ca_key on")
 	killed.CLI("setting", "set", "backup.ca_key", "on")
-	if all := killed.doctor(); found(all, "warning", "backup", "") {
+	if all := killed.doctor(); strings.Contains(fmt.Sprint(all), "backup.ca_key") {
 		t.Errorf("after following the advice: %+v", all)
 	}
 }
