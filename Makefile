@@ -598,7 +598,7 @@ licences: ## check the dependencies' licences and write docs/reference/licences.
 MKDOCS_VERSION := 9.7.6
 MKDOCS := $(BIN)/mkdocs-$(MKDOCS_VERSION)/bin/mkdocs
 # The pages, and the other files that they link to. A Go file among them would become a package below bin.
-SITE_FILES := '*.md' ':!:*testdata/*' docs LICENSE NOTICE deploy/container deploy/grafana deploy/haproxy \
+SITE_FILES := '*.md' ':!:*testdata/*' ':!:*.go' docs LICENSE NOTICE deploy/container deploy/grafana deploy/haproxy \
   'deploy/helm/mqcluster/values.*' tools/api-changes.txt
 
 .PHONY: site

@@ -27,4 +27,3 @@ markdown_extensions:
 validation:
   anchors: warn
   nav: {omitted_files: ignore}
-exclude_docs: "*.go"
