@@ -195,7 +195,7 @@ func findHeader(text string) *header {
 // validate rejects a header that has duplicate columns, lacks a required password column, or follows a user.
 func (h *header) validate(o Options) error {
 	for kind, at := range h.columns {
-		if kind := columnKind(kind); len(at) > 1 && (kind == h.nameKind() || kind >= passwordColumn) {
+		if kind := columnKind(kind); len(at) > 1 && (kind == h.nameKind() || kind >= passwordColumn && kind != descriptionColumn) {
 			return fmt.Errorf("line %d is a header in which %s and %s have the same meaning: rename or remove one; the title username takes precedence over other names",
 				h.line, h.describeColumn(at[0]), h.describeColumn(at[1]))
 		}
