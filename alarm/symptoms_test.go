@@ -186,8 +186,9 @@ func TestRefusalOfAKnownDeviceStands(t *testing.T) {
 func TestCertificateInUseIsWatched(t *testing.T) {
 	const day = 24 * time.Hour
 	inWorld(t, func(w *world) {
+		now := time.Now()
 		issue := func(user string, lasts time.Duration) *logpb.PresentedCert {
-			c := &logpb.PresentedCert{Serial: fmt.Sprint(user, lasts), NotBefore: time.Now().Unix() - 300, NotAfter: time.Now().Add(lasts).Unix()}
+			c := &logpb.PresentedCert{Serial: fmt.Sprint(user, lasts), NotBefore: now.Unix() - 300, NotAfter: now.Add(lasts).Unix()}
 			if user != "own-ca" {
 				w.mustPropose(&logpb.Item{Kind: &logpb.Item_CertPut{CertPut: &logpb.CertPut{Serial: c.Serial, Subject: user, Kind: "client", NotBefore: c.NotBefore, NotAfter: c.NotAfter}}})
 			}
@@ -198,14 +199,14 @@ func TestCertificateInUseIsWatched(t *testing.T) {
 		}
 		want := func(after time.Duration, names ...string) {
 			t.Helper()
-			time.Sleep(after) // advances synctest's clock
-			count, err := CountFleet(t.Context(), w.store, time.Now().UnixMilli(), time.Now())
+			now = now.Add(after)
+			count, err := CountFleet(t.Context(), w.store, now.UnixMilli(), now)
 			require.NoError(t, err)
 			if got := slices.Sorted(slices.Values(count.Certs.names())); !slices.Equal(got, names) {
 				t.Errorf("after %v, the certificates of %q are due, want %q", after, got, names)
 			}
 		}
-		w.mustPropose(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "guest", ExpiresAt: new(time.Now().Add(365 * day).UnixMilli())}}})
+		w.mustPropose(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "guest", ExpiresAt: new(now.Add(365 * day).UnixMilli())}}})
 		for _, user := range []string{"renewed", "own-ca", "guest"} {
 			connect(user, user, issue(user, 365*day))
 		}

@@ -99,7 +99,7 @@ func TestEndReadsAsResolved(t *testing.T) {
 	if p := toChatMessage(e, false); p.headline != "[Resolved] <@U1>" || !strings.HasSuffix(p.text, "after 1m30s") || p.colour != "good" || p.runbookURL != "" {
 		t.Errorf("got %+v", p)
 	}
-	e.Devices = []string{"valve-17"}
+	e.Devices, e.Latest = []string{"valve-17"}, e.Since
 	if p := toChatMessage(e, false); !strings.Contains(p.text, "or are no longer watched") {
 		t.Errorf("the end claims that the device is back: %+v", p)
 	}
