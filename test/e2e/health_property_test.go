@@ -39,8 +39,8 @@ type siteFault struct {
 }
 
 var siteFaults = []siteFault{
-	{"a node dies", false, func(_ *meterSite, nodes []*Node) { nodes[0].Kill() }},
-	{"two nodes die", true, func(_ *meterSite, nodes []*Node) { nodes[0].Kill(); nodes[1].Kill() }},
+	{"a node dies", false, func(_ *meterSite, nodes []*Node) { killAll(nodes[:1]) }},
+	{"two nodes die", true, func(_ *meterSite, nodes []*Node) { killAll(nodes[:2]) }},
 	{"a node is isolated", false, func(s *meterSite, nodes []*Node) { s.Links.Isolate(nodes[0]) }},
 	{"a link breaks", false, func(s *meterSite, nodes []*Node) { s.Links.Cut(nodes[0], nodes[1]) }},
 	{"a disk is slow", false, func(s *meterSite, nodes []*Node) { s.Bubble().Disk(nodes[0].ID).SetLatency(2 * time.Second) }},
@@ -62,6 +62,14 @@ var siteFaults = []siteFault{
 		s.change("", "acl", "set", "user:backend", "allow request #", "allow receive metres/#")
 	}},
 	{"the meters' password changes", true, func(s *meterSite, _ []*Node) { s.change("another password\n", "user", "passwd", "meter", "--stdin") }},
+}
+
+func killAll(nodes []*Node) {
+	for _, n := range nodes {
+		if n.Running() {
+			n.Kill()
+		}
+	}
 }
 
 func drainAll(nodes []*Node) {
