@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"github.com/hashicorp/raft"
-	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 )
 
 // checksumStore is raft.db with a checksum on every entry and value. bbolt itself detects corruption only in
@@ -60,7 +60,7 @@ func (s *checksumStore) StoreLogs(logs []*raft.Log) error {
 // GetLog reads an entry from raft.db and verifies its checksum. It returns ErrDamaged for a corrupt entry.
 func (s *checksumStore) GetLog(index uint64, l *raft.Log) error {
 	switch err := s.boltFile.GetLog(index, l); {
-	case errors.Is(err, raft.ErrLogNotFound), errors.Is(err, bbolt.ErrDatabaseNotOpen):
+	case errors.Is(err, raft.ErrLogNotFound), errors.Is(err, bolterrors.ErrDatabaseNotOpen):
 		return err
 	case err != nil:
 		return Damagedf("%s: entry %d: %w", s.path, index, err)
