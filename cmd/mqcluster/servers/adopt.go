@@ -40,12 +40,31 @@ func lostSettings(old, next *config.Loaded, ownListeners bool) (lost []string) {
 			continue
 		}
 		for _, network := range was.ProxyFrom {
-			if !slices.ContainsFunc(next.Listeners[i].ProxyFrom, func(p netip.Prefix) bool { return p.Overlaps(network) }) {
+			if !coversNetwork(next.Listeners[i].ProxyFrom, network) {
 				lost = append(lost, "the load balancer "+network.String())
 			}
 		}
 	}
 	return lost
+}
+
+// coversNetwork reports whether every address that a host of network can have is in one of the prefixes.
+func coversNetwork(prefixes []netip.Prefix, network netip.Prefix) bool {
+	network = network.Masked()
+	if slices.ContainsFunc(prefixes, func(p netip.Prefix) bool { return p.Bits() <= network.Bits() && p.Contains(network.Addr()) }) {
+		return true
+	}
+	const mostHostBits = 8 // The prefixes of single hosts do not add up to more.
+	hostBits, address := network.Addr().BitLen()-network.Bits(), network.Addr()
+	if hostBits > 1 {
+		address = address.Next() // The first address names the network.
+	}
+	for ; network.Contains(address); address = address.Next() {
+		if hostBits > mostHostBits || !slices.ContainsFunc(prefixes, func(p netip.Prefix) bool { return p.Contains(address) }) {
+			return false
+		}
+	}
+	return true
 }
 
 func portOf(l config.Listener) string {

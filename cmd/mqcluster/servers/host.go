@@ -77,8 +77,17 @@ func needRestart(changes []api.ConfigChange) bool {
 // runsPackage reports whether the package is installed, and the node's process is its program. Version numbers would
 // not do, because two builds can share one.
 func runsPackage(ctx context.Context) bool {
-	return haveSameContent(packedProgram, installedProgram) &&
-		haveSameContent(packedProgram, "/proc/"+unitProperty(ctx, nodeUnit, "MainPID")+"/exe")
+	return hasPackage() && haveSameContent(packedProgram, "/proc/"+unitProperty(ctx, nodeUnit, "MainPID")+"/exe")
+}
+
+// hasPackage reports whether the host has the package's program and its unit, which deb and rpm put in different places.
+func hasPackage() bool {
+	for _, dir := range []string{"/lib/systemd/system/", "/usr/lib/systemd/system/"} {
+		if packed := packageDir + "/root" + dir + nodeUnit; exists(packed) && !haveSameContent(packed, dir+nodeUnit) {
+			return false
+		}
+	}
+	return haveSameContent(packedProgram, installedProgram)
 }
 
 func exists(path string) bool {

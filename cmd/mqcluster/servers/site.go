@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/mqcluster/mqcluster/config"
 )
 
 // The ports of every node.
@@ -79,7 +81,7 @@ func (s *site) validate() error {
 	for _, name := range s.names() {
 		_, err := parseIPv4(s.Hosts[name])
 		check(err == nil, "host %s: %v", name, err)
-		check(namePattern.MatchString(name), "the host name %q may have only lower-case letters, digits, dots, hyphens and underscores", name)
+		check(config.ValidNodeID(name), "the host name %q may have only lower-case letters, digits and hyphens, because it becomes the node ID", name)
 		check(owners[s.Hosts[name]] == "", "host %s and %s are both %s: give each its own address", name, owners[s.Hosts[name]], s.Hosts[name])
 		owners[s.Hosts[name]] = "host " + name
 	}

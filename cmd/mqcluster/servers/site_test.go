@@ -108,6 +108,8 @@ func TestLostSettings(t *testing.T) {
 		{strings.Replace(secure, "kind: tls", "kind: tls, identity: cn", 1), nothing, "the listener on port 8883"},
 		{strings.Replace(secure, "]", ", {kind: wss, address: ':8884'}]", 1), nothing, "the listener on port 8884"},
 		{strings.Replace(secure, "kind: tls", "kind: tls, proxy_from: [10.0.0.0/30, 10.0.0.20/32]", 1), nothing, "the load balancer 10.0.0.20/32"},
+		{strings.Replace(secure, "kind: tls", "kind: tls, proxy_from: [10.0.0.0/24]", 1), nothing, "the load balancer 10.0.0.0/24"},
+		{strings.Replace(secure, "kind: tls", "kind: tls, proxy_from: [10.0.0.0/24]", 1), `"balancers": ["10.0.0.0/16"]`, ""},
 	} {
 		s, next := configOf(t, "a", tt.variables)
 		if got := strings.Join(lostSettings(loadConfig(t, common+tt.old), next, s.Settings["listeners"] != nil), ", "); got != tt.want {

@@ -165,10 +165,10 @@ func (h *host) awaitSafeStop(ctx context.Context) error {
 	})
 }
 
-// install writes the node's files, and installs the package unless the host has its program.
+// install writes the node's files, and installs the package unless the host has it.
 func (h *host) install(ctx context.Context, w *wanted) error {
 	undo, err := w.writeFiles(ctx)
-	if err != nil || haveSameContent(packedProgram, installedProgram) && unitProperty(ctx, nodeUnit, "LoadState") == "loaded" {
+	if err != nil || hasPackage() && unitProperty(ctx, nodeUnit, "LoadState") == "loaded" {
 		return err
 	}
 	h.say("installing the package")

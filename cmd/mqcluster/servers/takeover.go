@@ -73,7 +73,12 @@ func takeOver(ctx context.Context, out io.Writer, c *api.Client, address netip.A
 			tickle(client)
 		}
 	}
-	err = await(ctx, out, nodeTimeout, func() error { return cmp.Or(eachConnected(ctx, c, add), eachOrphaned(ctx, c, add)) })
+	err = await(ctx, out, nodeTimeout, func() error {
+		if !holds(address) {
+			return nil // The loop below ends at once too.
+		}
+		return cmp.Or(eachConnected(ctx, c, add), eachOrphaned(ctx, c, add))
+	})
 	fmt.Fprintf(out, "telling %d clients that %s has moved\n", len(clients), address)
 	for i, pause := range repeatPauses {
 		// If the address moves on, this process ends, so that the next takeover on this host can begin.

@@ -8,8 +8,8 @@ variable "hosts" {
     error_message = "List at least three hosts: fewer do not survive the loss of one."
   }
   validation {
-    condition     = alltrue([for name in keys(var.hosts) : can(regex("^[a-z0-9][a-z0-9._-]*$", name))])
-    error_message = "A name may have only lower-case letters, digits, dots, hyphens and underscores."
+    condition     = alltrue([for name in keys(var.hosts) : can(regex("^[a-z0-9]([a-z0-9-]*[a-z0-9])?$", name))])
+    error_message = "A name may have only lower-case letters, digits and hyphens, because it becomes the node ID."
   }
   validation {
     condition     = alltrue([for address in values(var.hosts) : can(cidrnetmask("${address}/32"))])
