@@ -113,7 +113,7 @@ func (m *Manager) buildPut(ctx context.Context, s *spec.Spec, q connector.Reques
 	if put.Births && strings.Contains(q.Text, mapping.QualityField) {
 		put.Level, newer = fsm.LevelV040, "the Sparkplug field quality"
 	}
-	if put.Births && s.Mapping().Prefixed {
+	if put.Births && len(s.Mapping().Prefixed) > 0 {
 		put.Level, newer = fsm.LevelV050, "Sparkplug topics behind a prefix"
 	}
 	if err := m.Cluster.CheckLevel(item); err != nil && newer != "" {

@@ -31,8 +31,8 @@ type Config struct {
 	// the fields that it does not store as values. Both matter only with Sparkplug.
 	Points bool     `yaml:"-" json:"-"`
 	Tags   []string `yaml:"-" json:"-"`
-	// Prefixed also decodes Sparkplug topics that have a prefix, such as a tenant's.
-	Prefixed bool `yaml:"-" json:"-"`
+	// Prefixed has the filters under which Sparkplug topics are decoded even if they have a prefix, such as a tenant's.
+	Prefixed []string `yaml:"-" json:"-"`
 }
 
 // Fields lists the fields of a row. In YAML it is a map by name, whose order is preserved.

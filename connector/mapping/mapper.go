@@ -5,6 +5,7 @@ package mapping
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidwall/gjson"
@@ -33,7 +34,7 @@ type Mapper struct {
 	keepsPayload   bool
 	points         bool
 	tags           []string
-	prefixed       bool
+	prefixed       []string
 	// hasDefaultFields means that the fields are Sparkplug's, whose topic levels count from the end of any prefix.
 	hasDefaultFields bool
 }
@@ -66,7 +67,8 @@ func (m *Mapper) Map(in Input) (out Output, rejected *Unreadable) {
 	pass := true
 	if m.sparkplug {
 		prefix, _, _ := topics.CutSparkplug(in.Topic)
-		if pass = sparkplug.HasMetrics(in.Topic) && (prefix == "" || m.prefixed); m.hasDefaultFields {
+		matches := func(filter string) bool { return topics.Match(filter, in.Topic) }
+		if pass = sparkplug.HasMetrics(in.Topic) && (prefix == "" || slices.ContainsFunc(m.prefixed, matches)); m.hasDefaultFields {
 			s.prefixLen = len(prefix)
 		}
 	}

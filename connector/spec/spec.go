@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/url"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -237,6 +236,10 @@ func (s *Spec) Mapping() *mapping.Config {
 	if s.Webhook != nil && s.Webhook.Format == FormatInflux {
 		effective.Points, effective.Tags = true, s.Webhook.Influx.Tags
 	}
-	effective.Prefixed = s.Map.Sparkplug && slices.ContainsFunc(s.From, topics.NamesSparkplugPrefix)
+	for _, filter := range s.From {
+		if s.Map.Sparkplug && topics.NamesSparkplugPrefix(filter) {
+			effective.Prefixed = append(effective.Prefixed, filter)
+		}
+	}
 	return &effective
 }

@@ -86,7 +86,7 @@ func TestSparkplugInATenant(t *testing.T) {
 			defer mu.Unlock()
 			bodies[r.URL.Path] += string(body)
 		}))
-		for name, filter := range map[string]string{"park": "#", "acme": "tenants/acme/spBv1.0/#"} {
+		for name, filter := range map[string]string{"park": "#', 'tenants/other/spBv1.0/#", "acme": "tenants/acme/spBv1.0/#"} {
 			n.CLI("connector", "set", s.file("c.yaml", fmt.Sprintf("{name: %s, from: ['%s'], map: {sparkplug: true}, webhook: {url: '%s/%[1]s'}}", name, filter, sink.URL)))
 		}
 		// The birth gives the metric temp the alias 1, and the data has only that alias.
