@@ -1,5 +1,6 @@
 # Runs .ci/run: the default stages and infrastructure for every change, and long and release each week and on request.
-# The weekly run draws new seeds for the randomised tests; all others use the fixed one.
+# The weekly run draws new seeds for the randomised tests; all others use the fixed one. It also looks for known
+# vulnerabilities, which appear without any change here.
 name: CI
 
 on:
@@ -43,7 +44,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod would select 1.26.0, without the security fixes since.
+          check-latest: true
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -65,3 +67,18 @@ jobs:
           terraform init -input=false
           echo "TF_PLUGIN_DIR=$PWD/.terraform/providers" >>"$GITHUB_ENV"
       - run: .ci/run ${{ matrix.stages }}
+
+  vuln:
+    name: make vuln
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: 1.26.x
+          check-latest: true
+      - run: make vuln

@@ -24,10 +24,12 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: 1.26.x # go.mod would select 1.26.0, without the security fixes since.
+          check-latest: true
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - run: make vuln
       - run: make dist
       - name: Check that the tag is the version in the source
         run: test "$GITHUB_REF_NAME" = "v$(bin/mqcluster version -o json | jq -r .version)"
