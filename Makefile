@@ -84,8 +84,8 @@ PLATFORMS ?= linux/arm64 linux/arm darwin/arm64
 DEMO_FLAGS ?=
 UP_FLAGS ?=
 BENCH_FLAGS ?= -bound S1:one:0.4 -bound S2:one:0.4 -bound S3:three:20000/s
-FLEET_CLIENTS ?= $(or $(PARK_CLIENTS),15000)
-FLEET_FLAGS ?= $(PARK_FLAGS)
+FLEET_CLIENTS ?= 15000
+FLEET_FLAGS ?=
 BENCH_DOCS_FLAGS ?=
 POWERCUT_DEVICES ?= 100000
 POWERCUT_FLAGS ?=
@@ -430,8 +430,7 @@ quickstart: build ## run the commands in docs/get-started/cluster.md and the oth
 failures: build ## break that cluster and run the procedures in docs/operations/disaster-recovery.md (needs haproxy, mosquitto-clients)
 	test/quickstart.sh $(PROGRAM) failures
 
-.PHONY: fleet park
-park: fleet ## alias for fleet
+.PHONY: fleet
 fleet: build ## run 15,000 clients on three nodes behind HAProxy, with a node failure and a reconnect storm; FLEET_CLIENTS, FLEET_FLAGS (needs haproxy)
 	$(GO) run ./test/fleet -mqcluster $(PROGRAM) -clients $(FLEET_CLIENTS) $(FLEET_FLAGS)
 
@@ -485,7 +484,7 @@ bench-tools: ## install RabbitMQ from conda-forge into bin/rabbitmq, for the ben
 	test/bench/install-rabbitmq.sh $(BIN)/rabbitmq
 
 .PHONY: bench-docs
-bench-docs: build bench-tools ## update docs/benchmarks.md, the sizing model and the README's figures (about 18 minutes on an idle machine); BENCH_DOCS_FLAGS (needs mosquitto)
+bench-docs: build bench-tools ## update docs/benchmarks.md, the sizing model and the README's figures (about 30 minutes on an idle machine); BENCH_DOCS_FLAGS (needs mosquitto)
 	$(GO) run ./test/bench -mqcluster $(PROGRAM) -rabbitmq $(BIN)/rabbitmq -docs docs/benchmarks.md $(BENCH_DOCS_FLAGS)
 	UPDATE=1 $(GO) test -count=1 -run '^TestReadmeFigures$$' ./test/repo
 

@@ -25,8 +25,8 @@ type habits struct {
 	RetryMin, RetryMax time.Duration // the wait before another attempt to connect
 }
 
-// parkHabits are those of a real park if speed is 1.
-func parkHabits(speed int) habits {
+// usualHabits are those of a real site if speed is 1.
+func usualHabits(speed int) habits {
 	second := time.Second / time.Duration(speed)
 	return habits{Arrival: 10 * second, Interval: 60 * second, RetryMin: second, RetryMax: 5 * second}
 }

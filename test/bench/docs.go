@@ -24,18 +24,19 @@ type section struct {
 // plan is what docs/benchmarks.md shows. RabbitMQ's sections are adjacent, so it starts only once.
 func plan() []section {
 	const peers, all = "rabbitmq,three", "rabbitmq,three,three-2ms,three-10ms"
+	const fullLoad = 30 * time.Second // A shorter run has few snapshots, and overstates the rate.
 	return []section{
 		{"quiet", "mosquitto,three", 1, 20 * time.Second},
 		{"powercut", "mosquitto,three", 1, 3 * time.Second},
 		{"logins", "three", 3, 0},
 		{"paced", all, 3, 4 * time.Second},
 		{"wait1", all, 3, 2 * time.Second},
-		{"64B", peers, 3, 6 * time.Second},
-		{"1KiB", peers, 3, 6 * time.Second},
-		{"16KiB", all, 3, 6 * time.Second},
-		{"500KB", peers, 3, 6 * time.Second},
+		{"64B", peers, 3, fullLoad},
+		{"1KiB", peers, 3, fullLoad},
+		{"16KiB", all, 3, fullLoad},
+		{"500KB", peers, 3, fullLoad},
 		{"wait2", "three,three-2ms,three-10ms", 3, 2 * time.Second},
-		{"O5k", "three", 3, 4 * time.Second},
+		{"O5k", "three", 3, fullLoad},
 		{"idle", "one", 1, 0},
 		{"idleTLS", "one", 1, 0},
 		{"sizing", "three", 1, 5 * time.Second},

@@ -19,7 +19,7 @@ import (
 // sizingCosts are the model from which the sample's sizing figures are computed.
 var sizingCosts = []float64{12, 3, 0.5, 4, 2, 0.25}
 
-var parkFigures = []load.Figure{
+var fleetFigures = []load.Figure{
 	{Name: "devices", Value: 15_000}, {Name: "steady CPU", Value: 45}, {Name: "connect CPU", Value: 500},
 	{Name: "memory per device", Value: 48}, {Name: "peak anonymous memory", Value: 250}, {Name: "memory", Value: 32},
 	{Name: "outage 99%", Value: 12}, {Name: "outage all", Value: 14}, {Name: "leader worst delay", Value: 3},
@@ -39,7 +39,7 @@ func sample(t *testing.T) *results {
 		var rows []bench.Row
 		for i, k := range cases {
 			figures := []load.Figure{{Name: "peak memory", Value: 512}, {Name: "pause", Value: 950}, {Name: "age", Value: 120}}
-			figures = append(figures, parkFigures...)
+			figures = append(figures, fleetFigures...)
 			if sec.suite == "sizing" {
 				for _, name := range resources {
 					figures = append(figures, load.Figure{Name: name, Value: dot(sizingCosts, sizingLoads[i].terms())})
@@ -187,7 +187,7 @@ func TestRepeatingASectionReplacesOnlyItsRows(t *testing.T) {
 	}
 }
 
-func TestRenderWithoutThePark(t *testing.T) {
+func TestRenderWithoutTheFleet(t *testing.T) {
 	r := sample(t)
 	r.LargePowercut = nil
 	for _, section := range []string{"quiet", "powercut", "logins", largePowercut} {
@@ -221,5 +221,13 @@ func TestPagesShowTheStoredResults(t *testing.T) {
 	page, sizing, targets, err := rendered(t, r)
 	if diff := cmp.Diff([]string{page, sizing, targets}, readPages(t, "../..")); err != nil || diff != "" {
 		t.Errorf("run go run ./test/bench -docs docs/benchmarks.md -render: %v\n%s", err, diff)
+	}
+}
+
+func TestRounded(t *testing.T) {
+	for v, want := range map[float64]string{0: "0", 0.141: "0.14", 5.84: "5.8", 73.4: "73", 999: "1,000", 2607: "2,600", 125_938: "130,000"} {
+		if got := rounded(v); got != want {
+			t.Errorf("%v: got %s, want %s", v, got, want)
+		}
 	}
 }

@@ -92,12 +92,12 @@ func TestGeneratorsDetectPlantedFaults(t *testing.T) {
 		t.Run(tt.fault, func(t *testing.T) {
 			t.Parallel()
 			b := &faultyBroker{fault: tt.fault, sessions: map[string]bool{}}
-			all, err := startGenerators(devices, []string{b.listen(t)}, parkHabits(1000), accounts{})
+			all, err := startGenerators(devices, []string{b.listen(t)}, usualHabits(1000), accounts{})
 			defer all.close()
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := &park{devices: devices, generators: all, began: time.Now(), printed: time.Now()}
+			p := &quietFleet{devices: devices, generators: all, began: time.Now(), printed: time.Now()}
 			step := func(o order, what string, done func() bool) {
 				t.Helper()
 				if err := p.sample(t.Context(), o); err != nil {

@@ -127,7 +127,7 @@ func parse() (options, error) {
 	if *speed < 1 || *speed > 1000 || *speed > 1 && o.docs != "" {
 		return o, errors.New("-speed must be from 1 to 1000, and 1 with -docs")
 	}
-	o.habits = parkHabits(*speed)
+	o.habits = usualHabits(*speed)
 	o.snapshots, o.spread = o.snapshots || o.docs != "", o.spread || o.docs != ""
 	for name := range o.commands {
 		if !slices.Contains(strings.Split(o.targets, ","), name) {
@@ -244,7 +244,7 @@ func (s *starter) fleetCases(name string, each time.Duration) []bench.Case {
 	case "quiet":
 		return []bench.Case{s.quietCase(each)}
 	case "powercut":
-		return []bench.Case{s.powercutCase(name, cmp.Or(s.devices, parkDevices), each)}
+		return []bench.Case{s.powercutCase(name, cmp.Or(s.devices, quietDevices), each)}
 	case "storm":
 		return []bench.Case{s.stormCase(each)}
 	case largePowercut:

@@ -17,7 +17,7 @@ const profileSlice = 12 * time.Second
 
 // quietCase measures what it costs to connect a fleet, and then to serve it for the given time.
 func (s *starter) quietCase(length time.Duration) bench.Case {
-	return s.parkCase("quiet", cmp.Or(s.devices, parkDevices), func(ctx context.Context, p *park, report *load.Report) error {
+	return s.quietFleetCase("quiet", cmp.Or(s.devices, quietDevices), func(ctx context.Context, p *quietFleet, report *load.Report) error {
 		_, empty := p.usage()
 		if err := p.measureConnect(ctx, report); err != nil {
 			return err
@@ -36,7 +36,7 @@ func (s *starter) quietCase(length time.Duration) bench.Case {
 	})
 }
 
-func (p *park) measureConnect(ctx context.Context, report *load.Report) error {
+func (p *quietFleet) measureConnect(ctx context.Context, report *load.Report) error {
 	defer p.begin(ctx, connectPhase, profileSlice)()
 	before, _ := p.usage()
 	began := time.Now()
@@ -50,7 +50,7 @@ func (p *park) measureConnect(ctx context.Context, report *load.Report) error {
 	return err
 }
 
-func (p *park) measureSteady(ctx context.Context, report *load.Report, length time.Duration) error {
+func (p *quietFleet) measureSteady(ctx context.Context, report *load.Report, length time.Duration) error {
 	const commitIndex = "mqcluster_consensus_commit_index"
 	_, first, err := p.leader(ctx)
 	if err = errors.Join(err, p.sample(ctx, order{})); err != nil {

@@ -27,6 +27,7 @@ func (r *results) render(page string) error {
 	t, err := template.New("").Funcs(template.FuncMap{
 		"number":  number,
 		"whole":   whole,
+		"rounded": rounded,
 		"count":   load.Thousands,
 		"integer": func(n int) string { return load.Thousands(int64(n)) },
 		"percent": func(r *result) float64 { return r.CPU * r.Rate / 1e4 },
@@ -87,6 +88,15 @@ func number(v float64) string {
 		return fmt.Sprintf("%.1f", v)
 	}
 	return fmt.Sprintf("%.2f", v)
+}
+
+// rounded keeps two significant digits, because rates and times differ by a tenth or more between runs.
+func rounded(v float64) string {
+	if v < 100 {
+		return number(v)
+	}
+	unit := math.Pow10(int(math.Log10(v)) - 1)
+	return whole(math.Round(v/unit) * unit)
 }
 
 // label is a case or a target, and what the page calls it.

@@ -61,7 +61,7 @@ func (s *starter) measureFleet(ctx context.Context, t bench.Target, groups int, 
 	if err != nil {
 		return load.Report{}, cost, err
 	}
-	story := func(ctx context.Context, p *park, report *load.Report) error {
+	story := func(ctx context.Context, p *quietFleet, report *load.Report) error {
 		before, _ := p.usage()
 		if err := errors.Join(p.measureConnect(ctx, report), p.hold(ctx, s.habits.Arrival/2)); err != nil {
 			return err
@@ -75,7 +75,7 @@ func (s *starter) measureFleet(ctx context.Context, t bench.Target, groups int, 
 		cost = fleetCost{(connected - before).Seconds(), 100 * (after - connected).Seconds() / report.Seconds, float64(memory) / (1 << 20)}
 		return p.finish(ctx, report, true)
 	}
-	report, err := s.parkCaseWith(fmt.Sprint("tenants-", asTenants), len(accounts.Users), accounts, story).Run(ctx, t, load.Config{})
+	report, err := s.quietFleetCaseWith(fmt.Sprint("tenants-", asTenants), len(accounts.Users), accounts, story).Run(ctx, t, load.Config{})
 	return report, cost, err
 }
 

@@ -10,7 +10,7 @@ import (
 
 // audit subscribes to all retained states and returns how many sensors have one that
 // is older than the last that was acknowledged, or none.
-func (p *park) audit(ctx context.Context, acked map[stream]uint32) (stale int, err error) {
+func (p *fleet) audit(ctx context.Context, acked map[stream]uint32) (stale int, err error) {
 	c, err := rawmqtt.Dial(ctx, p.balancers.addresses[0], p.auditor, version)
 	if err != nil {
 		return 0, err
@@ -21,7 +21,7 @@ func (p *park) audit(ctx context.Context, acked map[stream]uint32) (stale int, e
 	if err != nil || ack.Reason != 0 {
 		return 0, fmt.Errorf("the auditor was not let in (%v): %w", ack, err)
 	}
-	if _, err := c.Subscribe(1, rawmqtt.Subscription{Filter: "park/+/+/state"}); err != nil {
+	if _, err := c.Subscribe(1, rawmqtt.Subscription{Filter: "fleet/+/+/state"}); err != nil {
 		return 0, fmt.Errorf("the auditor cannot subscribe: %w", err)
 	}
 	wanted := map[stream]uint32{}

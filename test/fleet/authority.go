@@ -17,7 +17,7 @@ type authority struct {
 }
 
 func newAuthority() (a authority, err error) {
-	ca, err := mtls.NewCA("park", time.Now())
+	ca, err := mtls.NewCA("fleet", time.Now())
 	if err == nil {
 		a.Cert, a.Key, err = ca.PEM()
 	}

@@ -40,7 +40,7 @@ func startBalancers(ctx context.Context, c *localcluster.Cluster, clients int) (
 		servers = append(servers, haproxy.Server{Name: n.Name, Address: n.Clients, HealthPort: port})
 	}
 	threads := 2
-	if clients >= largePark {
+	if clients >= largeFleet {
 		threads = 1 // there are more balancers than cores
 	}
 	for i := range (clients + perBalancer - 1) / perBalancer {

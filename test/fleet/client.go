@@ -36,7 +36,7 @@ const (
 	sessionExpiry = 3600
 )
 
-// client is one client of the park, over all its connections. What mu guards is
+// client is one client of the fleet, over all its connections. What mu guards is
 // written by its goroutine and read by others; all else belongs to its goroutine.
 type client struct {
 	w      *worker

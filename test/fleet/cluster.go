@@ -9,7 +9,7 @@ import (
 
 // found makes three nodes and waits until they serve. deviceCA is whose certificates
 // their listeners want.
-func (p *park) found(ctx context.Context, deviceCA string) error {
+func (p *fleet) found(ctx context.Context, deviceCA string) error {
 	p.cluster = localcluster.Cluster{Program: p.program, Dir: p.dir}
 	for _, name := range []string{"a", "b", "c"} {
 		n, err := p.cluster.Add(name)
@@ -32,7 +32,7 @@ func (p *park) found(ctx context.Context, deviceCA string) error {
 }
 
 // victim is the leader, and how many clients it serves.
-func (p *park) victim(ctx context.Context) (*localcluster.Node, int, error) {
+func (p *fleet) victim(ctx context.Context) (*localcluster.Node, int, error) {
 	v, err := p.cluster.Nodes[0].Status(ctx)
 	if err != nil {
 		return nil, 0, err

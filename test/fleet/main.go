@@ -14,9 +14,9 @@ import (
 	"time"
 )
 
-// largePark is the number of clients from which the balancer and the generators are set up for
+// largeFleet is the number of clients from which the balancer and the generators are set up for
 // a saturated machine.
-const largePark = 30_000
+const largeFleet = 30_000
 
 // options are the flags.
 type options struct {
@@ -77,7 +77,7 @@ func parseFlags() (o options, err error) {
 		return o, err
 	}
 	if o.dir == "" {
-		o.dir, err = os.MkdirTemp("", "mqcluster-park-")
+		o.dir, err = os.MkdirTemp("", "mqcluster-fleet-")
 	} else {
 		err = os.Mkdir(o.dir, 0o700)
 	}
@@ -88,13 +88,13 @@ func parseFlags() (o options, err error) {
 	return o, err
 }
 
-// run runs the park. Its directory stays where something went wrong.
+// run runs the fleet. Its directory stays where something went wrong.
 func run(ctx context.Context) error {
 	o, err := parseFlags()
 	if err != nil {
 		return err
 	}
-	p := &park{options: o}
+	p := &fleet{options: o}
 	err = p.story(ctx)
 	p.close()
 	switch {

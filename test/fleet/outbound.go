@@ -27,7 +27,7 @@ type outbound struct {
 	acked   uint32
 }
 
-// window is the nodes' Receive Maximum. A commander of a large park has more streams than that.
+// window is the nodes' Receive Maximum. A commander of a large fleet has more streams than that.
 const window = 1024
 
 // agenda is a heap of streams, by look: a commander has thousands.

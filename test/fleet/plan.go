@@ -23,7 +23,7 @@ type plan struct {
 // session, which is owed every message of its area.
 const watchers = 4
 
-// commanders are clients beside the park's: they send the commands.
+// commanders are clients beside the fleet's: they send the commands.
 const commanders = 4
 
 // stormShare is how many clients there are for each that takes part in the storm.
@@ -136,9 +136,9 @@ func (p *plan) topic(s stream) string {
 	case r == device:
 		return "command/" + p.name(n)
 	case s%2 == 1:
-		return fmt.Sprintf("park/area%d/%s/state", k%p.areas(), p.name(n))
+		return fmt.Sprintf("fleet/area%d/%s/state", k%p.areas(), p.name(n))
 	}
-	return fmt.Sprintf("park/area%d/%s/reading", k%p.areas(), p.name(n))
+	return fmt.Sprintf("fleet/area%d/%s/reading", k%p.areas(), p.name(n))
 }
 
 // filters are what client n subscribes to.
@@ -147,7 +147,7 @@ func (p *plan) filters(n int) []string {
 	case device:
 		return []string{p.topic(commands(n))}
 	case dashboard:
-		area := fmt.Sprintf("park/area%d/+/", k%p.areas())
+		area := fmt.Sprintf("fleet/area%d/+/", k%p.areas())
 		return []string{area + "reading", area + "state"}
 	}
 	return nil
@@ -192,9 +192,9 @@ func (p *plan) every(s stream) time.Duration {
 
 // rules are the access rules of the roles.
 var rules = map[role][]string{
-	sensor:    {"allow publish park/+/%u/+"},
+	sensor:    {"allow publish fleet/+/%u/+"},
 	device:    {"allow subscribe command/%u"},
-	dashboard: {"allow subscribe park/#"},
+	dashboard: {"allow subscribe fleet/#"},
 	commander: {"allow publish command/#"},
 }
 

@@ -14,7 +14,7 @@ func testPlan(clients int) *plan {
 		CommandEvery: 3 * time.Second, Secret: []byte("secret")}
 }
 
-// The default park has the documented mix of clients.
+// The default fleet has the documented mix of clients.
 func TestPlanOfTheBars(t *testing.T) {
 	p := testPlan(15000)
 	got := []int{p.sensors(), p.devices(), p.dashboards(), p.areas(), p.stormers()}

@@ -25,7 +25,7 @@ func (c *card) verdict(ok bool, check, format string, args ...any) {
 }
 
 // verdicts settles the accounts and prints what came of every check.
-func (p *park) verdicts(ctx context.Context) error {
+func (p *fleet) verdicts(ctx context.Context) error {
 	a, j, err := p.settle(ctx)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (p *park) verdicts(ctx context.Context) error {
 }
 
 // settle waits until nothing is missing, or for as long as it may.
-func (p *park) settle(ctx context.Context) (a account, j judgement, err error) {
+func (p *fleet) settle(ctx context.Context) (a account, j judgement, err error) {
 	err = poll.Await(ctx, settleLimit, "nothing is missing", func() (bool, error) {
 		a, err = p.workers.account()
 		if err != nil {
@@ -71,7 +71,7 @@ func (p *park) settle(ctx context.Context) (a account, j judgement, err error) {
 	return a, j, err
 }
 
-func (p *park) judgeAccount(c *card, j judgement, s status, stale int) {
+func (p *fleet) judgeAccount(c *card, j judgement, s status, stale int) {
 	c.verdict(j.lost == 0 && s.Forgotten == 0 && j.published > 0, "nothing acknowledged is lost",
 		"%d messages acknowledged, %d deliveries owed to %d persistent sessions and %d unbroken subscriptions, %d lost, %d sessions forgotten, %d duplicates",
 		j.published, j.owed, j.persistent, j.unbroken, j.lost, s.Forgotten, j.duplicates)
@@ -83,7 +83,7 @@ func (p *park) judgeAccount(c *card, j judgement, s status, stale int) {
 }
 
 // judgeOutage returns the time of the outage.
-func (p *park) judgeOutage(c *card, outages []outage) span {
+func (p *fleet) judgeOutage(c *card, outages []outage) span {
 	from, last, count := p.killed, p.killed, 0
 	for _, o := range outages {
 		down, up := time.Unix(0, o.Down), time.Unix(0, o.Up)
@@ -99,7 +99,7 @@ func (p *park) judgeOutage(c *card, outages []outage) span {
 	return span{from, last}
 }
 
-func (p *park) printLatency(s *samples, kill span) {
+func (p *fleet) printLatency(s *samples, kill span) {
 	apart := append([]span{kill}, p.storms...)
 	for _, k := range []kind{delivered, acknowledged} {
 		fmt.Printf("        %s outside the outage and the storms: %s\n", k, quantiles(s.pick(k, true, nil, apart)))
@@ -132,7 +132,7 @@ func quantiles(sorted []uint32) string {
 }
 
 // printUsage tells how much of the machine the parts had in each phase.
-func (p *park) printUsage() {
+func (p *fleet) printUsage() {
 	for i := 1; i < len(p.usage); i++ {
 		a, b := p.usage[i-1], p.usage[i]
 		took := b.at.Sub(a.at).Seconds()

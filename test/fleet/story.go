@@ -31,8 +31,8 @@ const (
 	stopLimit = 20 * time.Second
 )
 
-// park is one run.
-type park struct {
+// fleet is one run.
+type fleet struct {
 	options
 	cluster   localcluster.Cluster
 	balancers balancers
@@ -48,7 +48,7 @@ type park struct {
 }
 
 // story is the whole plan from the first node to the verdicts.
-func (p *park) story(ctx context.Context) error {
+func (p *fleet) story(ctx context.Context) error {
 	p.began = time.Now()
 	for _, part := range []func(context.Context) error{
 		p.build, p.open, p.steadyState, p.killNode, p.restartNode, p.storm, p.halt,
@@ -61,12 +61,12 @@ func (p *park) story(ctx context.Context) error {
 	return p.verdicts(ctx)
 }
 
-func (p *park) say(format string, args ...any) {
+func (p *fleet) say(format string, args ...any) {
 	fmt.Printf("%7.1f s  %s\n", time.Since(p.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
 // build starts the nodes, makes the users and their rules, and starts the balancers.
-func (p *park) build(ctx context.Context) error {
+func (p *fleet) build(ctx context.Context) error {
 	if _, err := process.Find("haproxy"); err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (p *park) build(ctx context.Context) error {
 }
 
 // open waits until every client has logged in for the first time.
-func (p *park) open(ctx context.Context) error {
+func (p *fleet) open(ctx context.Context) error {
 	began := time.Now()
 	limit := time.Minute + time.Duration(p.plan.all())*perLogin
 	err := poll.Await(ctx, limit, "all clients are connected", func() (bool, error) {
@@ -139,7 +139,7 @@ func (p *park) open(ctx context.Context) error {
 }
 
 // pass lets time go by under load.
-func (p *park) pass(ctx context.Context, d time.Duration) error {
+func (p *fleet) pass(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -149,7 +149,7 @@ func (p *park) pass(ctx context.Context, d time.Duration) error {
 }
 
 // died is an error if something ended that should not have.
-func (p *park) died() error {
+func (p *fleet) died() error {
 	errs := []error{p.cluster.ExitError()}
 	for _, b := range p.balancers.processes {
 		if err := b.ExitError(); err != nil {
@@ -159,7 +159,7 @@ func (p *park) died() error {
 	return errors.Join(errs...)
 }
 
-func (p *park) steadyState(ctx context.Context) error {
+func (p *fleet) steadyState(ctx context.Context) error {
 	if err := p.pass(ctx, p.steady); err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (p *park) steadyState(ctx context.Context) error {
 }
 
 // killNode kills the leader and waits until all its clients are back.
-func (p *park) killNode(ctx context.Context) error {
+func (p *fleet) killNode(ctx context.Context) error {
 	victim, clients, err := p.victim(ctx)
 	if err != nil {
 		return err
@@ -190,7 +190,7 @@ func (p *park) killNode(ctx context.Context) error {
 }
 
 // back waits until so many connections have ended and every client has one again.
-func (p *park) back(ctx context.Context, downs int) error {
+func (p *fleet) back(ctx context.Context, downs int) error {
 	began := time.Now()
 	err := poll.Await(ctx, backLimit, "all clients are connected again", func() (bool, error) {
 		s, err := p.workers.status()
@@ -203,7 +203,7 @@ func (p *park) back(ctx context.Context, downs int) error {
 }
 
 // restartNode starts the node again that was killed.
-func (p *park) restartNode(ctx context.Context) error {
+func (p *fleet) restartNode(ctx context.Context) error {
 	for _, n := range p.cluster.Nodes {
 		if n.Process() != nil {
 			continue
@@ -223,7 +223,7 @@ func (p *park) restartNode(ctx context.Context) error {
 
 // storm has a third of the clients reconnect at once, as often as is wanted: what one of
 // them does to the others depends much on what the machine does in the same second.
-func (p *park) storm(ctx context.Context) error {
+func (p *fleet) storm(ctx context.Context) error {
 	for range p.repeat {
 		before, err := p.workers.status()
 		if err != nil {
@@ -255,7 +255,7 @@ func (p *park) storm(ctx context.Context) error {
 }
 
 // halt ends the publishing and waits for the last acknowledgement.
-func (p *park) halt(ctx context.Context) error {
+func (p *fleet) halt(ctx context.Context) error {
 	if err := p.workers.tell(opHalt); err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (p *park) halt(ctx context.Context) error {
 }
 
 // failures tells how connections failed and how the nodes see it.
-func (p *park) failures() error {
+func (p *fleet) failures() error {
 	if p.workers == nil {
 		return nil
 	}
@@ -287,12 +287,12 @@ func failureText(failures map[string]int) string {
 	return strings.Join(lines, "; ")
 }
 
-func (p *park) close() {
+func (p *fleet) close() {
 	if err := p.workers.close(); err != nil {
-		fmt.Fprintln(os.Stderr, "park: a generator process:", err)
+		fmt.Fprintln(os.Stderr, "fleet: a generator process:", err)
 	}
 	p.balancers.close()
 	if err := p.cluster.Stop(stopLimit); err != nil {
-		fmt.Fprintln(os.Stderr, "park:", err)
+		fmt.Fprintln(os.Stderr, "fleet:", err)
 	}
 }

@@ -17,7 +17,7 @@ type usage struct {
 }
 
 // mark notes it.
-func (p *park) mark(phase string) {
+func (p *fleet) mark(phase string) {
 	u := usage{phase: phase, at: time.Now()}
 	for _, n := range p.cluster.Nodes {
 		u.nodes += cpuTime(n.Process().PID())
@@ -32,7 +32,7 @@ func (p *park) mark(phase string) {
 }
 
 // passwords tells how each node checked the passwords since it was started.
-func (p *park) passwords(ctx context.Context) (string, error) {
+func (p *fleet) passwords(ctx context.Context) (string, error) {
 	var parts []string
 	for _, n := range p.cluster.Nodes {
 		m, err := n.Metrics(ctx)

@@ -16,7 +16,7 @@ const auditor = "auditor"
 
 // makeUsers sets the rules, and has each node import its share of the users: a node hashes
 // passwords on half of the cores only.
-func (p *park) makeUsers(ctx context.Context) error {
+func (p *fleet) makeUsers(ctx context.Context) error {
 	began := time.Now()
 	all := p.cluster.Nodes
 	for r, lines := range rules {
@@ -48,7 +48,7 @@ func (p *park) makeUsers(ctx context.Context) error {
 }
 
 // importUsers has a node import a file of users for each role.
-func (p *park) importUsers(ctx context.Context, node, dir string, users map[role][]string) error {
+func (p *fleet) importUsers(ctx context.Context, node, dir string, users map[role][]string) error {
 	for r, names := range users {
 		var text bytes.Buffer
 		for _, name := range names {

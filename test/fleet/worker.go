@@ -173,8 +173,8 @@ func (w *worker) serve(ctx context.Context, q request, r *reply) error {
 		w.halted.Store(true)
 		w.poke()
 	case opStorm:
-		// A large park leaves no processor idle.
-		if p := &w.order.Plan; w.order.Worker < p.stormy() && p.Clients < largePark {
+		// A large fleet leaves no processor idle.
+		if p := &w.order.Plan; w.order.Worker < p.stormy() && p.Clients < largeFleet {
 			var err error
 			if w.spread, err = crowd(); err != nil {
 				return err

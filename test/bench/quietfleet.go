@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	parkDevices = 15_000 // the default of quiet and powercut
+	quietDevices = 15_000 // the default of quiet and powercut
 	// returnWithin ends a run whose devices do not all come online. It is no target: 100,000 devices on seven nodes
 	// that share two cores need several minutes, and more on a busy machine.
 	returnWithin = 30 * time.Minute
@@ -34,8 +34,8 @@ type server interface {
 	Start() error
 }
 
-// park is a fleet of quiet devices on a target, and what has been observed of both.
-type park struct {
+// quietFleet is a fleet of quiet devices on a target, and what has been observed of both.
+type quietFleet struct {
 	devices    int
 	generators generators
 	servers    []server
@@ -66,15 +66,15 @@ func (r *onlineRecord) observe(online int) {
 // excuse makes the fall up to the next observation not count.
 func (r *onlineRecord) excuse() { r.peak = 0 }
 
-// parkCase runs a story on a new target, with the collectors connected and the devices not yet started.
-func (s *starter) parkCase(name string, devices int, story func(context.Context, *park, *load.Report) error) bench.Case {
-	return s.parkCaseWith(name, devices, accounts{}, story)
+// quietFleetCase runs a story on a new target, with the collectors connected and the devices not yet started.
+func (s *starter) quietFleetCase(name string, devices int, story func(context.Context, *quietFleet, *load.Report) error) bench.Case {
+	return s.quietFleetCaseWith(name, devices, accounts{}, story)
 }
 
-// parkCaseWith is parkCase for devices that log in.
-func (s *starter) parkCaseWith(name string, devices int, a accounts, story func(context.Context, *park, *load.Report) error) bench.Case {
+// quietFleetCaseWith is quietFleetCase for devices that log in.
+func (s *starter) quietFleetCaseWith(name string, devices int, a accounts, story func(context.Context, *quietFleet, *load.Report) error) bench.Case {
 	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (report load.Report, err error) {
-		p := &park{devices: devices, began: time.Now(), printed: time.Now(), phase: "start"}
+		p := &quietFleet{devices: devices, began: time.Now(), printed: time.Now(), phase: "start"}
 		if c := s.clusters[t.Name]; c != nil {
 			p.nodes = c.Nodes
 			for _, n := range c.Nodes {
@@ -107,7 +107,7 @@ func (s *starter) parkCaseWith(name string, devices int, a accounts, story func(
 }
 
 // close kills the servers first, so that the wills of the whole fleet do not burden the next run.
-func (p *park) close() {
+func (p *quietFleet) close() {
 	p.scrapes.Wait()
 	for _, s := range p.servers {
 		s.Kill()
@@ -115,10 +115,10 @@ func (p *park) close() {
 	p.generators.close()
 }
 
-func (p *park) hasCollectors() bool { return p.now.Collectors == len(p.generators) }
+func (p *quietFleet) hasCollectors() bool { return p.now.Collectors == len(p.generators) }
 
 // sample sends an order to the load processes, and records their answer and the servers' memory.
-func (p *park) sample(ctx context.Context, o order) error {
+func (p *quietFleet) sample(ctx context.Context, o order) error {
 	u, err := p.generators.send(o)
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func (p *park) sample(ctx context.Context, o order) error {
 }
 
 // await samples until the condition holds.
-func (p *park) await(ctx context.Context, timeout time.Duration, what string, done func() bool) error {
+func (p *quietFleet) await(ctx context.Context, timeout time.Duration, what string, done func() bool) error {
 	for began := time.Now(); ; {
 		if err := p.sample(ctx, order{}); err != nil || done() {
 			return err
@@ -162,13 +162,13 @@ func (p *park) await(ctx context.Context, timeout time.Duration, what string, do
 }
 
 // hold samples for a while.
-func (p *park) hold(ctx context.Context, d time.Duration) error {
+func (p *quietFleet) hold(ctx context.Context, d time.Duration) error {
 	began := time.Now()
 	return p.await(ctx, d+time.Minute, "hold", func() bool { return time.Since(began) >= d })
 }
 
 // awaitDevices returns how long after since 99% of the devices were online, and all of them.
-func (p *park) awaitDevices(ctx context.Context, since time.Time) (most, all time.Duration, err error) {
+func (p *quietFleet) awaitDevices(ctx context.Context, since time.Time) (most, all time.Duration, err error) {
 	err = p.await(ctx, returnWithin, "all devices connect", func() bool {
 		if most == 0 && p.now.Online*100 >= p.devices*99 {
 			most = time.Since(since)
@@ -182,7 +182,7 @@ func (p *park) awaitDevices(ctx context.Context, since time.Time) (most, all tim
 }
 
 // finish stops the readings, waits for those in transit, and judges the run.
-func (p *park) finish(ctx context.Context, report *load.Report, stores bool) error {
+func (p *quietFleet) finish(ctx context.Context, report *load.Report, stores bool) error {
 	p.phase = "finish"
 	if err := p.sample(ctx, order{Stop: true}); err != nil {
 		return err
@@ -202,7 +202,7 @@ func (p *park) finish(ctx context.Context, report *load.Report, stores bool) err
 }
 
 // usage adds up the CPU time and the anonymous memory of the servers.
-func (p *park) usage() (cpu time.Duration, memory int64) {
+func (p *quietFleet) usage() (cpu time.Duration, memory int64) {
 	for _, s := range p.servers {
 		u, _ := process.UsageOf(s.Process().PID()) // sample reports a process that has ended
 		cpu, memory = cpu+u.CPU, memory+u.Own
@@ -210,7 +210,7 @@ func (p *park) usage() (cpu time.Duration, memory int64) {
 	return cpu, memory
 }
 
-func (p *park) scrape(ctx context.Context, n *localcluster.Node) (map[string]float64, error) {
+func (p *quietFleet) scrape(ctx context.Context, n *localcluster.Node) (map[string]float64, error) {
 	m, err := n.Metrics(ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -218,14 +218,14 @@ func (p *park) scrape(ctx context.Context, n *localcluster.Node) (map[string]flo
 	return m, err
 }
 
-func (p *park) highestTerm() float64 {
+func (p *quietFleet) highestTerm() float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.term
 }
 
 // leader returns the index of the leader and its metrics, which are nil for another broker.
-func (p *park) leader(ctx context.Context) (index int, metrics map[string]float64, err error) {
+func (p *quietFleet) leader(ctx context.Context) (index int, metrics map[string]float64, err error) {
 	if p.nodes == nil {
 		return 0, nil, nil
 	}
@@ -241,7 +241,7 @@ func (p *park) leader(ctx context.Context) (index int, metrics map[string]float6
 
 // begin starts a phase. With -cpuprofile, it profiles the nodes in slices of the given length until
 // end is called, which waits for the last slice.
-func (p *park) begin(ctx context.Context, phase string, slice time.Duration) (end func()) {
+func (p *quietFleet) begin(ctx context.Context, phase string, slice time.Duration) (end func()) {
 	p.phase, p.delays = phase, nil
 	if p.profiles == "" {
 		return func() {}
@@ -264,7 +264,7 @@ func (p *park) begin(ctx context.Context, phase string, slice time.Duration) (en
 }
 
 // quantiles summarises the delays of this phase's readings.
-func (p *park) quantiles() *load.Quantiles {
+func (p *quietFleet) quantiles() *load.Quantiles {
 	n := len(p.delays)
 	if n == 0 {
 		return new(load.Quantiles)
