@@ -150,7 +150,7 @@ func faultKinds() []*faultKind {
 	}
 }
 
-// chaosSeed is E2E_SEED, or one that is new every time.
+// chaosSeed is E2E_SEED, or else the tests' common seed.
 func chaosSeed(t *testing.T) uint64 {
 	t.Helper()
 	s := os.Getenv("E2E_SEED")

@@ -25,6 +25,7 @@ type fileKind struct {
 	// These rule out ways of damage that would change nothing.
 	empty       bool // the file has no content
 	writtenOnce bool // the file has no older version
+	periodic    bool // the file has an older version only if its node ran when a period ended
 }
 
 // fileKinds must cover every file in a data directory. The files ca.crt and ca.key change only when
@@ -39,7 +40,7 @@ var fileKinds = []fileKind{
 	{name: "mqcluster.yaml", pattern: "mqcluster.yaml"},
 	{name: "lock", pattern: "LOCK", empty: true, writtenOnce: true},
 	{name: "rates", pattern: "rates"},
-	{name: "trends", pattern: "trends"},
+	{name: "trends", pattern: "trends", periodic: true},
 
 	{name: "tls-ca.crt", pattern: "tls/ca.crt", writtenOnce: true},
 	{name: "tls-node.crt", pattern: "tls/node.crt"},
@@ -217,6 +218,8 @@ func revertTarget(t *testing.T, d damageTarget) string {
 			}
 		}
 	}
-	t.Fatalf("there is no older version of %s", d.file)
-	return ""
+	if !d.kind.periodic {
+		t.Fatalf("there is no older version of %s", d.file)
+	}
+	return "left as it is, because it has not changed since it was created"
 }

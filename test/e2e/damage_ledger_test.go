@@ -96,6 +96,8 @@ func (l *ledger) wantDelivered(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
 		n.connectWhenServing(clean("probe")).Disconnect(0)
+		// A CONNECT from before a loss of quorum is answered right after the election, before the node has its next lease.
+		n.WaitReady(patience)
 		if err := l.read(n); err != nil {
 			t.Fatalf("node %s: %v", n.ID, err)
 		}
