@@ -102,4 +102,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"client sent no certificate, or has none from a CA that is trusted here": "客户端未发送证书，或其证书不是由受信任的 CA 签发的",
 	"no TLS protocol version in common":                                      "没有双方都支持的 TLS 版本",
 	"no cipher in common with the peer":                                      "没有双方都支持的密码套件",
+
+	"uses EMQX's $queue/ or client events, but compatibility.emqx is off": "使用了 EMQX 的 $queue/ 或客户端事件，但 compatibility.emqx 未开启",
+	"subscribed to a system topic of EMQX that is never published":        "订阅了永远不会发布的 EMQX 系统主题",
 }

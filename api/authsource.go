@@ -18,6 +18,7 @@ type SourceTest struct {
 	Password     []byte  `json:"password,omitempty"`
 	PasswordText *string `json:"password_text,omitempty"`
 	ClientID     string  `json:"client_id,omitempty"` // the client ID to send to the backends
+	Address      string  `json:"address,omitempty"`   // the client's IP address, for ${peerhost}; 192.0.2.1 if empty
 }
 
 // The results of a SourceAnswer.

@@ -67,6 +67,8 @@ type Deps struct {
 	// SeparateCopies reports whether a client gets one copy of a message for each subscription identifier. It may
 	// be nil, and must be cheap.
 	SeparateCopies func() bool
+	// EMQX reports whether the setting compatibility.emqx is on. It may be nil, and must be cheap.
+	EMQX func() bool
 	// CanDelay reports whether all members support delayed messages. nil means always. It must be cheap.
 	CanDelay func() bool
 	// Migration is notified of clients that log in during a migration from another broker. It may be nil.
@@ -190,6 +192,9 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	}
 	if deps.SeparateCopies == nil {
 		deps.SeparateCopies = func() bool { return false }
+	}
+	if deps.EMQX == nil {
+		deps.EMQX = func() bool { return false }
 	}
 	if deps.Level == nil {
 		deps.Level = func() uint32 { return fsm.Level }

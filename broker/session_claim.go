@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"net"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
@@ -21,6 +22,10 @@ func (c *client) claimSession(p *packets.Packet, w *session.Will, turn claimTurn
 	cl := &logpb.Claim{
 		Client: c.id, User: c.user, CleanStart: p.Connect.Clean, Expiry: c.expiry,
 		Protocol: uint32(c.version), Will: willRecord(w), Address: c.info.Remote.String(), Window: uint32(c.window),
+		KeepAlive: uint32(p.Connect.Keepalive),
+	}
+	if local, ok := c.conn.LocalAddr().(*net.TCPAddr); ok {
+		cl.Port = uint32(local.AddrPort().Port())
 	}
 	if b, ok := c.permissions().Rights.(Bearer); ok {
 		if cl.TokenRoles = b.Bearer().GetRoles(); cl.Will != nil {
@@ -38,6 +43,7 @@ func (c *client) claimSession(p *packets.Packet, w *session.Will, turn claimTurn
 	switch {
 	case r.Err == nil:
 		c.in.connected = true
+		c.reportEMQXFilters(r.Claim.Subscriptions)
 		return r.Claim, c.resumeGroups(r.Claim.Subscriptions)
 	case errors.Is(r.Err, fsm.ErrForeignSession):
 		c.recordRefusal(refusedForeign)

@@ -80,6 +80,7 @@ func (c *client) handleSubscribe(burst []*packets.Packet) error {
 			transient = append(transient, r)
 		}
 	}
+	c.reportEMQXFilters(subscriptionsOf(slices.Concat(durable, transient)))
 	var retained []*retainedDelivery
 	if len(transient) > 0 {
 		var err error
@@ -119,7 +120,7 @@ func (c *client) filtersOf(burst []*packets.Packet) (all packets.Subscriptions) 
 			if ids := p.Properties.SubscriptionIdentifier; len(ids) > 0 {
 				f.Identifier = ids[0]
 			}
-			f.Filter = c.namespace.Filter(f.Filter)
+			f.Filter = c.storedFilter(p.FixedHeader.Type, f.Filter)
 			all = append(all, f)
 		}
 	}
@@ -146,8 +147,9 @@ func (c *client) checkFilters(burst []*packets.Packet) []filterRequest {
 		}
 		r.shared, r.durable = shared, shared || c.subsInLog
 		if c.bridge {
-			r.NoLocal, r.RetainAsPublished = !shared, true
+			r.NoLocal, r.RetainAsPublished = true, true
 		}
+		r.NoLocal = r.NoLocal && !shared // The codec refuses it with $share, but not with $queue.
 		if r.history = playback.HasHistoryPrefix(inner); r.history {
 			r.QoS, r.reason = min(r.QoS, 1), replays.checkRequest(&r)
 		}
@@ -227,7 +229,11 @@ func (c *client) newRefusalReporter() func(reason, filter string, detail ...any)
 			c.b.m.refusals[reason].Inc()
 			return
 		}
-		c.reportRefusal(problems.Report{Reason: reason, User: c.user, Topic: filter, Detail: append([]any{"filter", shortenTopic(filter)}, detail...)})
+		r := problems.Report{Reason: reason, User: c.user, Topic: filter, Detail: append([]any{"filter", shortenTopic(filter)}, detail...)}
+		if reason == refusedSubscribe {
+			r.Cause = c.emqxProblem(filter) // A rule would only make the subscription fail silently.
+		}
+		c.reportRefusal(r)
 	}
 }
 

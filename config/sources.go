@@ -50,6 +50,8 @@ type HTTPSource struct {
 	URL          string   `yaml:"url" live:"for new logins" help:"URL to which logins are sent: https, or http for no encryption"`
 	CAFile       string   `yaml:"ca_file" kind:"path" live:"for new logins" help:"PEM file of the CAs trusted for the service (default: the system CAs)"`
 	TokenFile    string   `yaml:"token_file" kind:"path" live:"for new logins" help:"file containing a bearer token to send in the Authorization header"`
+	HeadersFile  string   `yaml:"headers_file" kind:"path" live:"for new logins" help:"file of further request headers, one NAME: VALUE on each line"`
+	Fields       []string `yaml:"fields" live:"for new logins" help:"fields of a login request, each NAME=VALUE; a value, and the query of url, can contain ${username}, ${password}, ${clientid} and ${peerhost} (default: username, password and clientid)"`
 	GoAuth       string   `yaml:"go_auth" live:"for new logins" help:"for a service written for mosquitto-go-auth, its http_response_mode: status, text or json"`
 	EMQX         bool     `yaml:"emqx" live:"for new logins" help:"the service responds in the format of EMQX 5 HTTP authentication, with result allow, deny or ignore"`
 	Method       string   `yaml:"method" default:"POST" live:"for new logins" help:"HTTP method: POST, PUT or GET"`
@@ -115,6 +117,7 @@ func (h *HTTPSource) validate(v *validator) {
 	for _, key := range [][2]string{{"url", h.URL}, {"superuser_url", h.SuperuserURL}, {"acl_url", h.ACLURL}} {
 		v.check(key[1] == "" || isURL(key[1], "http", "https"), "auth.sources.http.%s is invalid: use https://HOST/PATH, without credentials", key[0])
 	}
+	h.validateTemplates(v)
 	v.check(slices.Contains([]string{"", "status", "text", "json"}, h.GoAuth), "auth.sources.http.go_auth is %q: use status, text or json", h.GoAuth)
 	v.check(h.GoAuth == "" || !h.EMQX, "auth.sources.http has both go_auth and emqx: set the one that the service was written for")
 	method := strings.ToUpper(h.Method)
@@ -142,6 +145,9 @@ func (s *Sources) checkFiles() (warnings []string) {
 		if _, err := os.ReadFile(f[1]); f[1] != "" && err != nil {
 			warnings = append(warnings, fmt.Sprintf("auth.sources.%s cannot be used, so that authentication backend cannot be queried: %v", f[0], err))
 		}
+	}
+	if _, err := s.HTTP.ReadHeaders(); err != nil {
+		warnings = append(warnings, fmt.Sprintf("that authentication backend cannot be queried: %v", err))
 	}
 	return warnings
 }

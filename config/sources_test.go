@@ -22,6 +22,12 @@ func TestSourceKeys(t *testing.T) {
 		"lockout_window is":             func(l *LDAPSource, _ *HTTPSource) { l.LockoutWindow = 0 },
 		"both go_auth and emqx":         func(_ *LDAPSource, h *HTTPSource) { h.GoAuth, h.EMQX = "json", true },
 		"method is":                     func(_ *LDAPSource, h *HTTPSource) { h.Method = "DELETE" },
+		"placeholder before its query":  func(_ *LDAPSource, h *HTTPSource) { h.URL += "/${username}" },
+		"url has an unknown":            func(_ *LDAPSource, h *HTTPSource) { h.URL += "/?cn=${cert_common_name}" },
+		"fields[0] is invalid":          func(_ *LDAPSource, h *HTTPSource) { h.Fields = []string{"user: ${username}"} },
+		"fields[1] is invalid":          func(_ *LDAPSource, h *HTTPSource) { h.Fields = []string{"a=1", "a=2"} },
+		"fields[0] has an unknown":      func(_ *LDAPSource, h *HTTPSource) { h.Fields = []string{"user=%u"} },
+		"fields[1] has an unknown":      func(_ *LDAPSource, h *HTTPSource) { h.Fields = []string{"a=${peerhost}", "b=${peername}"} },
 		"form cannot":                   func(_ *LDAPSource, h *HTTPSource) { h.Method, h.Form = "GET", true },
 	} {
 		c := base

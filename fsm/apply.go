@@ -339,7 +339,7 @@ func (a *applier) applyCommand(from owner, it *logpb.Item, topic *topics.Topic[t
 		a.applyClaim(from, k.Claim, &r)
 	case *logpb.Item_Release:
 		a.connectionChanges++
-		a.applyRelease(k.Release, &r)
+		a.applyRelease(k.Release, nil, &r)
 	case *logpb.Item_Subscribe:
 		a.applySubscribe(k.Subscribe, &r)
 	case *logpb.Item_Unsubscribe:

@@ -32,6 +32,8 @@ type Limits struct {
 	Scram bool
 	// SparkplugAware enables the retained copies of Sparkplug birth messages.
 	SparkplugAware bool
+	// EMQX enables EMQX's $queue/ subscriptions and client events.
+	EMQX bool
 	// Presence says whether connects and disconnects are published: "off", "on" or "retained".
 	Presence string
 	// DeviceMaxAge (0: none) and DeviceMaxBytes limit the device events, MaxDevices the device records.
@@ -103,6 +105,9 @@ func settingKeys(l *Limits) []SettingKey {
 			"whether the time during which all nodes are down counts towards expiry: hold (it does not) or follow (it does)"},
 		{SettingVoters, "5", LevelServing, choiceSetting(new(string), errors.New(oddVoters), "3", "5"),
 			"maximum number of voters: 3 or 5; additional nodes are non-voting"},
+		{"compatibility.emqx", "off", LevelV050, switchSetting(&l.EMQX),
+			"whether $queue/FILTER is a shared subscription, and EMQX's connected and disconnected events are published " +
+				"under $SYS/brokers/: on or off"},
 		{"delayed.max_bytes", "256MiB", LevelV040, sizeSetting(&l.DelayedBytes, 1),
 			"maximum bytes of delayed messages that wait; further ones are refused"},
 		{"delayed.max_late", "5m", LevelV040, ageSetting(&l.DelayedMaxLate, true),

@@ -70,6 +70,9 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	if a.level >= LevelV040 {
 		rec.TokenRoles = c.TokenRoles
 	}
+	if a.reached >= LevelV050 {
+		rec.Port = c.Port
+	}
 	from.epoch, from.address = rec.Epoch, rec.Address
 	a.setOwner(s, &from)
 	r.Claim = a.newClaimResult(s, present)
@@ -78,6 +81,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	a.putSession(s)
 	a.recordConnect(s, present, c.Cert)
 	a.publishPresence(s, "")
+	a.publishEMQXConnected(s, c)
 	a.recordMigratedUser(c.User)
 }
 

@@ -7,8 +7,9 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
-// applyRelease applies a disconnect record: the last acknowledgements of a connection, and how it ended.
-func (a *applier) applyRelease(c *logpb.Release, r *Result) {
+// applyRelease applies a disconnect record: the last acknowledgements of a connection, and how it ended. next is
+// the claim that carries the record, or nil.
+func (a *applier) applyRelease(c *logpb.Release, next *logpb.Claim, r *Result) {
 	s := a.sessionAtEpoch(c.Client, c.Epoch, r)
 	a.recordFinalReceipts(s, c)
 	if s == nil {
@@ -23,6 +24,7 @@ func (a *applier) applyRelease(c *logpb.Release, r *Result) {
 	default:
 		a.publishPresence(s, offlineLeft)
 	}
+	a.publishEMQXDisconnected(s, disconnectReasonOf(c), next.GetCleanStart())
 	a.countExpired(s, c.Expired, session.Pos(c.Cursor))
 	a.acknowledgeUpTo(s, session.Pos(c.Cursor))
 	a.advanceRetained(s, c.Replayed)
@@ -136,6 +138,7 @@ func (a *applier) applySessionEnd(c *logpb.SessionEnd, r *Result) {
 	if s.rec.Owner != "" {
 		a.receiptsOnDisconnect(s, nil)
 		a.publishPresence(s, offlineEnded)
+		a.publishEMQXDisconnected(s, ReasonSessionEnded, false)
 		a.recordDisconnect(s, ReasonSessionEnded, nil)
 	}
 	a.recordSessionEnd(s, SessionEndedByOperator)

@@ -54,6 +54,7 @@ func (a *applier) recordNodeLoss(s *sess) {
 	if a.shouldPublishPresence(s) {
 		a.publishInternal(at, a.presenceMessage(s, offlineNodeDown, a.now))
 	}
+	a.publishEMQXDisconnected(s, ReasonNodeDied, false)
 }
 
 // presenceMessage builds the JSON message that says whether a client is online. It uses no JSON library,
@@ -94,18 +95,21 @@ const maxPresenceTopic = 1024
 const presencePrefix = "$presence/"
 
 // storedPresenceTopic returns the presence topic of s, within the namespace of its tenant.
-func (st *state) storedPresenceTopic(s *sess) string {
+func (st *state) storedPresenceTopic(s *sess) string { return st.storedClientTopic(presencePrefix, s) }
+
+// storedClientTopic returns the clientTopic of s, within the namespace of its tenant.
+func (st *state) storedClientTopic(prefix string, s *sess) string {
 	if t := st.tenants.OfClient(s.client); t != nil {
 		_, short := tenancy.SplitClientID(s.client)
-		return t.Namespace.Topic(presenceTopic(short))
+		return t.Namespace.Topic(clientTopic(prefix, short))
 	}
-	return presenceTopic(s.client)
+	return clientTopic(prefix, s.client)
 }
 
-// presenceTopic returns the $presence topic of a client, with its ID percent-encoded as one level. That covers
+// clientTopic returns prefix followed by a client ID, which is percent-encoded as one level. That covers
 // control characters and non-characters, because client libraries disconnect on those [MQTT 5, 1.5.4].
-func presenceTopic(client string) string {
-	b := []byte(presencePrefix)
+func clientTopic(prefix, client string) string {
+	b := []byte(prefix)
 	for _, r := range client {
 		switch {
 		case len(b) >= maxPresenceTopic:

@@ -59,7 +59,7 @@ func TestPresence(t *testing.T) {
 
 func TestPresenceOfLongIDs(t *testing.T) {
 	id := strings.Repeat("/", 65_000)
-	if a, b := presenceTopic(id+"a"), presenceTopic(id+"b"); a == b || topics.ValidTopic(a) != nil {
+	if a, b := clientTopic(presencePrefix, id+"a"), clientTopic(presencePrefix, id+"b"); a == b || topics.ValidTopic(a) != nil {
 		t.Errorf("%s\n%s", a, b)
 	}
 }

@@ -101,7 +101,7 @@ func (a *applier) endPreviousConn(s *sess, c *logpb.Claim, r *Result) *sess {
 		return s
 	}
 	if c.Ended != nil && c.Ended.Epoch == s.rec.Epoch {
-		a.applyRelease(c.Ended, new(Result))
+		a.applyRelease(c.Ended, c, new(Result))
 		s = a.sessions[c.Client]
 	} else {
 		a.takeOver(s, c.CleanStart)
@@ -116,6 +116,7 @@ func (a *applier) takeOver(s *sess, cleanStart bool) {
 	a.notifySessionLost(s, EndTakenOver)
 	a.receiptsOnDisconnect(s, nil)
 	a.publishPresence(s, offlineLost)
+	a.publishEMQXDisconnected(s, ReasonTakenOver, cleanStart)
 	// Anything up to this position may have been sent to the previous connection.
 	s.rec.Horizon = uint64(a.takePos())
 	a.recordDisconnect(s, ReasonTakenOver, nil)

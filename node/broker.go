@@ -42,6 +42,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		DefaultAliases: n.store.DefaultTopicAliases,
 		Receipts:       n.store.ReceiptFilters,
 		SeparateCopies: n.store.SeparateCopies,
+		EMQX:           func() bool { return n.store.Limits().EMQX },
 		CanDelay:       n.store.CanDelay,
 
 		Tenants: n.store.Tenants, OwnerOf: n.access.OwnerOf, CheckTenantClient: n.store.CheckTenantClient,

@@ -26,6 +26,9 @@ func decodeText(data []byte, encoding string) (document, error) {
 	if bytes.HasPrefix(data, []byte("PK\x03\x04")) || bytes.HasPrefix(data, []byte("\xd0\xcf\x11\xe0")) {
 		return document{}, fault.SheetWorkbook.New()
 	}
+	if isEMQXBackup(data) {
+		return document{}, fault.SheetArchive.New()
+	}
 	unicode := bytes.IndexByte(data, 0) >= 0
 	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
 		unicode = unicode || bytes.HasPrefix(data, []byte(mark))

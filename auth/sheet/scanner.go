@@ -15,6 +15,9 @@ type cell struct {
 
 func (c cell) empty() bool { return strings.TrimSpace(c.text) == "" }
 
+// isNull reports whether the cell is what a database writes for a missing value.
+func (c cell) isNull() bool { return !c.quoted && (c.text == "NULL" || c.text == `\N`) }
+
 // scanner splits text into CSV records [RFC 4180]. It replaces encoding/csv, which neither reports whether a
 // field was quoted nor allows spaces around the quotes.
 type scanner struct {

@@ -1,5 +1,5 @@
 // Package sheet parses lists of users for import: CSV tables saved by a spreadsheet or another broker, and
-// NAME:PASSWORD lines. It also writes CSV that is safe to open in a spreadsheet.
+// NAME:PASSWORD lines, and EMQX's JSON files. It also writes CSV that is safe to open in a spreadsheet.
 //
 // A file that could be read in two ways is rejected. Errors and notes give line and column numbers but never
 // the content of a row, because any cell may be a misplaced password.
@@ -114,7 +114,7 @@ const maxFaults = 1000
 // Sheet is a parsed user file.
 type Sheet struct {
 	Users []User
-	// Format is FormatLines or FormatTable.
+	// Format is FormatLines, FormatTable or, for a file from EMQX, "json".
 	Format string
 	// Notes are warnings about what was ignored or assumed. They have the type error only to carry codes.
 	Notes []error
@@ -158,10 +158,13 @@ func Inspect(data []byte, o Options) (*Sheet, Faults, error) {
 	return s, r.faults, err
 }
 
-// detectAndRead parses doc as a table or as NAME:PASSWORD lines, and detects which unless o.Format is set.
+// detectAndRead parses doc as a table, as NAME:PASSWORD lines or as JSON, and detects which unless o.Format is set.
 func detectAndRead(doc document, o Options) (*reader, error) {
 	if o.Format == FormatLines {
 		return readLines(doc, o), nil
+	}
+	if o.Format == "" && beginsAsJSON.MatchString(doc.text) {
+		return readJSON(doc, o)
 	}
 	h := findHeader(doc.text)
 	if o.Format == FormatTable {

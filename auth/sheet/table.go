@@ -15,6 +15,8 @@ import (
 // separators are the characters that may separate cells. A name that contains one may include a password.
 const separators = ",;\t|，；"
 
+const superuserNote = "a superuser is imported as an ordinary user: give it permissions with mqcluster acl set"
+
 var macAddressPrefix = regexp.MustCompile(`^[[:xdigit:]]{2}(:[[:xdigit:]]{2}){5,7}\b`)
 
 func readTable(doc document, h *header, o Options) (*reader, error) {
@@ -84,7 +86,7 @@ func (r *reader) parseRow(line int, h *header, record []cell) (u User, err error
 	}
 	u.Description = r.readDescription(line, h, record)
 	if super := h.cell(record, superuserColumn).text; super == "1" || strings.EqualFold(super, "true") {
-		r.addRowNote(line, "a superuser is imported as an ordinary user: give it permissions with mqcluster acl set")
+		r.addRowNote(line, superuserNote)
 	}
 	return u, nil
 }
@@ -125,7 +127,12 @@ func parseName(c cell, hasSecretColumn bool) (string, error) {
 func (r *reader) readRowSecret(line int, h *header, record []cell, u *User) error {
 	c, hash := h.cell(record, passwordColumn), h.cell(record, hashColumn)
 	s := secret{salt: h.cell(record, saltColumn).text, inHashColumn: !hash.empty()}
+	if h.cell(record, saltColumn).isNull() {
+		s.salt = ""
+	}
 	switch {
+	case c.isNull() || hash.isNull():
+		return errors.New("has a database's NULL in place of the password: empty the cell, or quote it if that is the password")
 	case s.inHashColumn && !c.empty():
 		return errors.New("has both a password and a hash: keep one")
 	case s.inHashColumn:

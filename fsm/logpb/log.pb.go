@@ -1915,8 +1915,11 @@ type Claim struct {
 	// How many unacknowledged messages the connection takes, or 0 if that is unknown. It is stored from level 20.
 	Window uint32 `protobuf:"varint,11,opt,name=window,proto3" json:"window,omitempty"`
 	// The roles that the client's JWT gives it. They are stored from level 20.
-	TokenRoles    []string       `protobuf:"bytes,12,rep,name=token_roles,json=tokenRoles,proto3" json:"token_roles,omitempty"`
-	Cert          *PresentedCert `protobuf:"bytes,13,opt,name=cert,proto3" json:"cert,omitempty"` // stored in the device record from level 21
+	TokenRoles []string       `protobuf:"bytes,12,rep,name=token_roles,json=tokenRoles,proto3" json:"token_roles,omitempty"`
+	Cert       *PresentedCert `protobuf:"bytes,13,opt,name=cert,proto3" json:"cert,omitempty"` // stored in the device record from level 21
+	// For the setting compatibility.emqx: the client's keep alive in seconds, and the port that it connected to.
+	KeepAlive     uint32 `protobuf:"varint,14,opt,name=keep_alive,json=keepAlive,proto3" json:"keep_alive,omitempty"`
+	Port          uint32 `protobuf:"varint,15,opt,name=port,proto3" json:"port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2040,6 +2043,20 @@ func (x *Claim) GetCert() *PresentedCert {
 		return x.Cert
 	}
 	return nil
+}
+
+func (x *Claim) GetKeepAlive() uint32 {
+	if x != nil {
+		return x.KeepAlive
+	}
+	return 0
+}
+
+func (x *Claim) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
 }
 
 // Release records that a connection has ended.
@@ -7005,7 +7022,8 @@ type Session struct {
 	// If the end of a node or a drain has delayed the will: the last log index at which its client was surely connected.
 	WillAfter uint64 `protobuf:"varint,26,opt,name=will_after,json=willAfter,proto3" json:"will_after,omitempty"`
 	// The connection did not find a session, and has not been taken for the return of a client with another ID.
-	NewClient     bool `protobuf:"varint,27,opt,name=new_client,json=newClient,proto3" json:"new_client,omitempty"`
+	NewClient     bool   `protobuf:"varint,27,opt,name=new_client,json=newClient,proto3" json:"new_client,omitempty"`
+	Port          uint32 `protobuf:"varint,28,opt,name=port,proto3" json:"port,omitempty"` // Claim.port of the last connection
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7234,6 +7252,13 @@ func (x *Session) GetNewClient() bool {
 		return x.NewClient
 	}
 	return false
+}
+
+func (x *Session) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
 }
 
 // Former is the pending will of a connection that was taken over, until its node reports how it ended.
@@ -9121,7 +9146,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x02ou\x18\x03 \x01(\tR\x02ou\x12\x10\n" +
 	"\x03dns\x18\x04 \x01(\tR\x03dns\x12\x14\n" +
 	"\x05roles\x18\x05 \x03(\tR\x05roles\x12,\n" +
-	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xb3\x03\n" +
+	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xe6\x03\n" +
 	"\x05Claim\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1f\n" +
@@ -9138,7 +9163,10 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06window\x18\v \x01(\rR\x06window\x12\x1f\n" +
 	"\vtoken_roles\x18\f \x03(\tR\n" +
 	"tokenRoles\x123\n" +
-	"\x04cert\x18\r \x01(\v2\x1f.mqcluster.log.v1.PresentedCertR\x04certB\t\n" +
+	"\x04cert\x18\r \x01(\v2\x1f.mqcluster.log.v1.PresentedCertR\x04cert\x12\x1d\n" +
+	"\n" +
+	"keep_alive\x18\x0e \x01(\rR\tkeepAlive\x12\x12\n" +
+	"\x04port\x18\x0f \x01(\rR\x04portB\t\n" +
 	"\a_former\"\xee\x04\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
@@ -9568,7 +9596,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\areceipt\x18\n" +
 	" \x01(\x04R\areceipt\x12\x1a\n" +
 	"\bdeadline\x18\v \x01(\x03R\bdeadline\x123\n" +
-	"\afailure\x18\f \x01(\v2\x19.mqcluster.log.v1.FailureR\afailure\"\xb0\a\n" +
+	"\afailure\x18\f \x01(\v2\x19.mqcluster.log.v1.FailureR\afailure\"\xc4\a\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -9602,7 +9630,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"will_after\x18\x1a \x01(\x04R\twillAfter\x12\x1d\n" +
 	"\n" +
-	"new_client\x18\x1b \x01(\bR\tnewClient\"\xe5\x01\n" +
+	"new_client\x18\x1b \x01(\bR\tnewClient\x12\x12\n" +
+	"\x04port\x18\x1c \x01(\rR\x04port\"\xe5\x01\n" +
 	"\x06Former\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +

@@ -3,7 +3,16 @@ package fault
 // Errors and notes about a whole file of users.
 var (
 	SheetWorkbook = declare(Invalid, "sheet_workbook", "the file is a workbook or an archive: save the sheet as CSV")
-	SheetEmpty    = declare(Invalid, "sheet_empty",
+	SheetArchive  = declare(Invalid, "sheet_archive", "the file is an archive or a database table, such as the data export of EMQX 5, "+
+		"whose users cannot be read: let the old broker verify each password once, with mqcluster move start or auth.sources.broker")
+	SheetWithoutPasswords = declare(Invalid, "sheet_without_passwords", "the file is a user list from EMQX's REST API, which has "+
+		"no passwords: let the old broker verify each password once, with mqcluster move start or auth.sources.broker")
+	SheetJSONInvalid = declare(Invalid, "sheet_json_invalid", "the file is JSON, but incomplete or invalid at line %s: export it again", "line")
+	SheetJSONUnknown = declare(Invalid, "sheet_json_unknown", "the file is JSON, but neither a data export of EMQX 4 nor a user list "+
+		"for EMQX 5: save the users as CSV, or use mqcluster apply for its own files")
+	SheetWithoutUsers = declare(Invalid, "sheet_without_users", "this data export of EMQX 4 has no MQTT users, so they are in another "+
+		"database: export that table as CSV, or let the old broker verify each password once, with mqcluster move start or auth.sources.broker")
+	SheetEmpty = declare(Invalid, "sheet_empty",
 		"there are no users to import: the file must contain one NAME:PASSWORD per line, or a table with a header")
 	SheetNotGBK  = declare(Invalid, "sheet_not_gbk", "the file is UTF-8 or UTF-16, not GBK: omit --encoding")
 	SheetNotText = declare(Invalid, "sheet_not_text", "the file is neither UTF-8 nor GBK: %s", "reason")

@@ -49,6 +49,9 @@ const (
 
 	TenantFlood = "tenant_flood" // a message was delayed, because its tenant floods a queue or history of the park
 
+	EMQXOff   = "emqx_off"   // a subscription needs the setting compatibility.emqx
+	EMQXTopic = "emqx_topic" // a subscription is to a system topic of EMQX that has no equivalent
+
 	DelayedLate   = "delayed_late"   // a delayed message was overdue
 	DelayedDenied = "delayed_denied" // its publisher had lost access
 
@@ -262,7 +265,7 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindProtocol, "connected, but not acknowledging its messages", "read the client's log and restart it; its messages stay queued"
 	case LeftUnfinished:
 		return KindProtocol, "keeps disconnecting before it acknowledges a message",
-			"read the client's log; mqcluster session show CLIENT lists the message on which it fails"
+			"read the client's log; mqcluster session show CLIENT --messages lists the message on which it fails"
 	case Panic:
 		return KindNode, "a bug has ended a connection", "report the stack trace in the server log"
 	case MeshRefused:
@@ -276,6 +279,12 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 	case SingleCopy:
 		return KindProtocol, "sent one copy for several subscription identifiers, which Node-RED discards",
 			"if the client misses messages, run mqcluster setting set subscriptions.overlap separate once all nodes are upgraded"
+	case EMQXOff:
+		return KindProtocol, "uses EMQX's $queue/ or client events, but compatibility.emqx is off",
+			"run mqcluster setting set compatibility.emqx on, and restart the client so that it subscribes again"
+	case EMQXTopic:
+		return KindProtocol, "subscribed to a system topic of EMQX that is never published",
+			"only $SYS/brokers/+/clients/+/connected and disconnected exist: write + for the node, and use /metrics for statistics"
 	case BacklogFull:
 		return KindLimit, "disconnected for holding the largest share of a full backlog", "find out why the client is slow, or raise limits.memory, an eighth of which is used to buffer messages"
 	case Stalled:

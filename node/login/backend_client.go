@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
@@ -27,6 +28,21 @@ const (
 // storesPerClient reports whether the answers of the named backend are stored for each client ID.
 func (b *Backends) storesPerClient(backendName string) bool {
 	return backendName == auth.FromHTTP && b.cluster.HasLevel(fsm.LevelV050)
+}
+
+// storesPerAddress reports whether the named backend is sent the client's address. Its answers then hold only for that
+// address, so backend.Login.PasswordAtAddress is hashed, and a login from elsewhere matches no stored password.
+func (b *Backends) storesPerAddress(backendName string) bool {
+	return backendName == auth.FromHTTP && b.cfg().Auth.Sources.HTTP.SendsAddress()
+}
+
+// storedForm returns what the stored hashes of u were made from, if the password of c is right. u may be unknown, and then
+// counts as the HTTP backend's, so that a refusal at one address is not taken for a wrong password at another.
+func (b *Backends) storedForm(u auth.User, c broker.Credentials) []byte {
+	if (u.Name == "" || u.Source == auth.FromHTTP) && b.storesPerAddress(auth.FromHTTP) {
+		return newBackendLogin(c).PasswordAtAddress()
+	}
+	return c.Password
 }
 
 // findUser returns the user that a login name refers to, as its backend has answered for this client ID.

@@ -35,10 +35,14 @@ type loginRequest struct {
 	Insist bool `json:"insist,omitempty"`
 }
 
-// dedupKey returns a key that is equal for requests which get the same answer. Only an HTTP backend sees the client ID.
+// dedupKey returns a key that is equal for requests which get the same answer. Only an HTTP backend sees the client ID
+// and the address.
 func (b *Backends) dedupKey(q loginRequest) string {
 	client := ""
 	if slices.ContainsFunc(b.candidatesFor(b.store.Policy().Find(q.User)), func(s *backend.Backend) bool { return s.Name == auth.FromHTTP }) {
+		if b.storesPerAddress(auth.FromHTTP) {
+			q.Password = q.PasswordAtAddress()
+		}
 		if u, _ := b.findUser(q.User, q.ClientID); u.PerClient {
 			client = q.ClientID // Even an assigned ID may get a login of its own.
 		} else {
@@ -53,6 +57,8 @@ func (b *Backends) dedupKey(q loginRequest) string {
 type loginResponse struct {
 	Version uint64 `json:"version,omitempty"`
 	Proved  bool   `json:"proved,omitempty"`
+	// AtAddress means that the password was stored as backend.Login.PasswordAtAddress.
+	AtAddress bool `json:"at_address,omitempty"`
 	// User is the name as the backend spells it. Nodes below feature level 13 omit it.
 	User string `json:"user,omitempty"`
 	// Confirmed is the Raft log position at which an already stored password got a new alias or another client.
@@ -99,6 +105,8 @@ func (b *Backends) loginViaHomeNode(ctx context.Context, q loginRequest) (loginR
 		return v, fmt.Errorf("%w: %w", auth.ErrUnavailable, err)
 	case v.Refusal != "":
 		return v, refusalError(v)
+	case v.Proved && v.AtAddress:
+		b.cache.Remember(cmp.Or(v.User, q.User), v.Version, q.PasswordAtAddress())
 	case v.Proved:
 		b.cache.Remember(cmp.Or(v.User, q.User), v.Version, q.Password)
 	}
@@ -139,13 +147,19 @@ func (b *Backends) serveLogin(ctx context.Context, q loginRequest) (loginRespons
 
 // queryInOrder tries the backends in order, and stores the login at the first that accepts it. The result is
 // Denied only if all of them refuse: one that is unavailable might have accepted.
+//
+// The old broker's acceptance makes the user a local one, about whom no backend is asked again. So it is not asked if an
+// earlier backend may own the user.
 func (b *Backends) queryInOrder(q loginRequest) (v loginResponse) {
 	u, known := b.findUser(q.User, q.ClientID)
 	if u.LastChange() > q.Version && !q.Insist {
 		return loginResponse{Version: u.LastChange()}
 	}
-	worst := backend.ErrDenied
+	worst, mayBeOwned := backend.ErrDenied, false
 	for _, s := range b.candidatesFor(u, known) {
+		if s.Name == auth.FromBroker && mayBeOwned {
+			continue
+		}
 		err := s.Authenticate(b.ctx, q.Login, false, func(account backend.Account) (err error) {
 			name := cmp.Or(account.Name, q.User)
 			if known && strings.EqualFold(name, u.Name) {
@@ -157,6 +171,7 @@ func (b *Backends) queryInOrder(q loginRequest) (v loginResponse) {
 		if err == nil {
 			return v
 		}
+		mayBeOwned = mayBeOwned || !errors.Is(err, backend.ErrDenied) || errors.Is(err, backend.ErrDeniedFinally)
 		if u.Borrowed() && isAccountRefusal(u, q.User, err) {
 			if u.Refusal == "" {
 				err = b.verifyRefusal(s, "", err)
@@ -212,6 +227,11 @@ func (b *Backends) storeLogin(backendName, name string, q loginRequest, account 
 // storePassword proposes learn with the password of q.
 func (b *Backends) storePassword(tenant string, learn *logpb.UserLearn, q loginRequest, g auth.Grant) (v loginResponse, err error) {
 	auditDetail := "a password, " + g.String()
+	atAddress := b.storesPerAddress(learn.Origin.Source)
+	if atAddress {
+		q.Password = q.PasswordAtAddress()
+		auditDetail += ", from " + q.Address
+	}
 	p, err := b.hashPassword(learn.Origin.Source, learn.Name, q.Password)
 	switch {
 	case err != nil:
@@ -229,7 +249,7 @@ func (b *Backends) storePassword(tenant string, learn *logpb.UserLearn, q loginR
 		b.cache.Remember(learn.Name, p.ID, q.Password)
 		b.lastStored.Add(learn.Name, p)
 	}
-	return loginResponse{Proved: true, Version: p.ID, User: learn.Name, Confirmed: uint64(at)}, err
+	return loginResponse{Proved: true, Version: p.ID, AtAddress: atAddress, User: learn.Name, Confirmed: uint64(at)}, err
 }
 
 func newUserLearn(u auth.User, backendName string, g auth.Grant) *logpb.UserLearn {

@@ -79,7 +79,8 @@ func (b *Backends) confirmAccess(ctx context.Context, e authResult) (time.Time, 
 		accepted, maxAgeFrom = e.confirmed, accepted
 	}
 	expired := hasExpired(passwordExpiry(record, e.passwordID), time.Now())
-	if time.Since(accepted) < responseTTL(c) && record.GetOrigin().GetRefusal() == "" && !expired {
+	// A time from the Raft log can be slightly ahead of this node's clock, which must not count as recent if remember is 0.
+	if max(time.Since(accepted), 0) < responseTTL(c) && record.GetOrigin().GetRefusal() == "" && !expired {
 		return accepted, nil
 	}
 	if e.login == nil && !s.CanLookup() {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"reflect"
 	"slices"
 	"sync"
@@ -142,6 +143,9 @@ func (a *Authenticator) TestSources(ctx context.Context, q api.SourceTest) ([]ap
 	if q.User != "" && (auth.ValidUser(q.User) != nil || len(q.Password) == 0) {
 		return nil, fault.Errorf(fault.Invalid, "a test requires both a user name and a password, or neither")
 	}
+	if _, err := netip.ParseAddr(q.Address); err != nil && q.Address != "" {
+		return nil, fault.Errorf(fault.Invalid, "%.80q is not an IP address: give the client's address without a port", q.Address)
+	}
 	c, all := &a.cfg().Auth.Sources, slices.Clone(a.Backends.active())
 	inForce := len(all)
 	for _, name := range []string{auth.FromLDAP, auth.FromHTTP, auth.FromBroker} {
@@ -154,7 +158,8 @@ func (a *Authenticator) TestSources(ctx context.Context, q api.SourceTest) ([]ap
 		out, began := api.SourceAnswer{Source: s.Name, InForce: i < inForce, Result: api.Answers}, time.Now()
 		err := s.Probe(context.WithoutCancel(ctx))
 		if err == nil && q.User != "" {
-			err = a.Backends.testLogin(ctx, s, backend.Login{User: q.User, Password: q.Password, ClientID: q.ClientID}, &out)
+			l := backend.Login{User: q.User, Password: q.Password, ClientID: q.ClientID, Address: cmp.Or(q.Address, backend.ExampleAddress)}
+			err = a.Backends.testLogin(ctx, s, l, &out)
 		} else if err == nil {
 			err = s.DownReason()
 		}

@@ -36,20 +36,21 @@ func sentClientID(c broker.Credentials) string {
 func (a *Authenticator) verifyPasswordThrottled(ctx context.Context, c broker.Credentials) (authResult, error) {
 	u, _ := a.findUser(c.Username, c.ClientID)
 	try, passwords := &passwordAttempt{storedVersion: passwordsVersion(u)}, u.ValidPasswords()
+	password := a.Backends.storedForm(u, c)
 	// Guesses count against the user under any spelling. A backend may refuse only one spelling.
 	l := auth.Login{
 		Address: problems.Source(c.Address.Addr()), User: cmp.Or(u.Name, c.Username), Client: sentClientID(c),
-		Tenant: a.store.Policy().TenantOfName(c.Username), Secret: a.cache.Fingerprint(c.Password, c.Username, try.storedVersion),
+		Tenant: a.store.Policy().TenantOfName(c.Username), Secret: a.cache.Fingerprint(password, c.Username, try.storedVersion),
 	}
 	cached := 0
 	for _, p := range passwords {
 		if auth.IsFastHash(p.Hash) { // The right password needs no hashing worker, so it counts as cached.
 			cached++
-			right, _ := auth.Verify(p.Hash, c.Password) // verifyPassword reports a damaged hash
+			right, _ := auth.Verify(p.Hash, password) // verifyPassword reports a damaged hash
 			l.Cached = l.Cached || right
 		} else if a.cache.Has(auth.Credential{User: u.Name, Version: p.ID}) {
 			cached++
-			l.Cached = l.Cached || a.cache.Known(u.Name, p.ID, c.Password)
+			l.Cached = l.Cached || a.cache.Known(u.Name, p.ID, password)
 		}
 	}
 	var err error
@@ -117,7 +118,7 @@ func (a *Authenticator) verifyPassword(ctx context.Context, c broker.Credentials
 		}
 		canQuery := len(backends) > 0 && !u.Disabled && !u.Expired(time.Now()) && auth.ValidUser(c.Username) == nil
 		if u.Hash != "" || !canQuery {
-			id, err := try.matchStored(ctx, a.verifier, u, c.Password)
+			id, err := try.matchStored(ctx, a.verifier, u, a.Backends.storedForm(u, c))
 			switch {
 			case err == nil:
 				return a.acceptPassword(u, id, c), nil
@@ -166,7 +167,7 @@ func (a *Authenticator) acceptPassword(u auth.User, id uint64, c broker.Credenti
 
 // newBackendLogin converts the credentials. It copies the password, which points into a packet's buffer.
 func newBackendLogin(c broker.Credentials) *backend.Login {
-	return &backend.Login{User: c.Username, Password: slices.Clone(c.Password), ClientID: c.ClientID}
+	return &backend.Login{User: c.Username, Password: slices.Clone(c.Password), ClientID: c.ClientID, Address: c.Address.Addr().Unmap().String()}
 }
 
 // backendRefusalError converts err, the reason why no backend accepted a password, to the login's error.
@@ -174,6 +175,8 @@ func (a *Authenticator) backendRefusalError(ctx context.Context, u auth.User, c 
 	switch {
 	case errors.Is(err, auth.ErrTenant):
 		return err
+	case u.Source == auth.FromHTTP && a.Backends.storesPerAddress(u.Source) && !errors.Is(err, backend.ErrDenied):
+		return err // The password may be right, and only the address new. The throttle still counts the attempt.
 	case u.Hash != "" && !errors.Is(err, auth.ErrBusy):
 		// This also applies while the backend is down, so that guesses still count as failed logins.
 		return fmt.Errorf("%w (%s)", auth.ErrSource, err.Error())

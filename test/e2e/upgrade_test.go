@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mqcluster/mqcluster/test/rawmqtt"
 )
 
 func TestUpgradeFromSecondRelease(t *testing.T) {
@@ -37,7 +39,7 @@ func TestUpgradeFromThirdRelease(t *testing.T) {
 func TestUpgradeFromLastRelease(t *testing.T) {
 	t.Parallel()
 	runUpgrade(releasedCluster(t, lastRelease, "64"), feature{"snapshots", upgradeSnapshots}, feature{"rollback", upgradeRollback},
-		feature{"aliases", upgradeAliases})
+		feature{"aliases", upgradeAliases}, feature{"emqx", upgradeEMQX})
 }
 
 // A feature is a subtest of a rolling upgrade. It starts while all nodes run the release.
@@ -144,14 +146,31 @@ func (n *Node) awaitNewestLevel() {
 	}, func() string { return fmt.Sprintf("the feature levels are %+v", status) })
 }
 
-// upgradeRollback finds a rollback permitted until the last node is upgraded. After that, the release can neither
-// serve nor join.
 func upgradeAliases(t *testing.T, u *rollingUpgrade) {
 	if count := u.await(nodeUpgraded, 1).offeredAliases(); count != 64 {
 		t.Errorf("an upgraded node offers %d topic aliases", count)
 	}
 }
 
+// upgradeEMQX can turn the setting on only after the last node. A client that connected earlier then has its event.
+func upgradeEMQX(t *testing.T, u *rollingUpgrade) {
+	turnOn := []string{"setting", "set", "compatibility.emqx", "on"}
+	n := u.await(nodeUpgraded, 1)
+	n.refusesCLI(turnOn, "compatibility.emqx", "level")
+	n = u.await(nodeUpgraded, 2)
+	device := n.Connect(clean("emqx-device"))
+	n.CLI(turnOn...)
+	n.CLI("acl", "set", "user:"+user, "allow both #", "allow subscribe $SYS/#")
+	backend := n.Connect(clean("emqx-backend"))
+	backend.Sub(rawmqtt.Sub("$queue/$SYS/brokers/+/clients/emqx-device/+", 1))
+	u.must(device.Disconnect(0))
+	if _, e := backend.nextEMQXEvent(); e.Reason != "normal" || e.SockPort == 0 {
+		t.Errorf("the event is %+v", e)
+	}
+}
+
+// upgradeRollback finds a rollback permitted until the last node is upgraded. After that, the release can neither
+// serve nor join.
 func upgradeRollback(t *testing.T, u *rollingUpgrade) {
 	release := u.Nodes[0].Program
 	check := []string{"upgrade", "--check", "--to", release}

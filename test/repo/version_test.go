@@ -15,6 +15,8 @@ func TestVersionCopies(t *testing.T) {
 	for file, copies := range map[string][]string{
 		"deploy/helm/mqcluster/Chart.yaml": {"\nversion: VERSION\n", "\nappVersion: \"VERSION\"\n"},
 		"deploy/container/compose.yaml":    {"image: mqcluster:${TAG:-VERSION}\n"},
+		"README.md":                        {"version VERSION."},
+		"README.zh-CN.md":                  {" VERSION。"},
 		"docs/get-started/install.md":      {"`mqcluster:VERSION`", "`mqcluster-VERSION.tgz`"},
 		"docs/operations/upgrade.md":       {"\n| VERSION |"},
 		"docs/internals/releases.md":       {"\n| VERSION |"},
@@ -23,6 +25,20 @@ func TestVersionCopies(t *testing.T) {
 			if want := strings.ReplaceAll(text, "VERSION", m[1]); !strings.Contains(read(t, file), want) {
 				t.Errorf("%s does not contain %q", file, want)
 			}
+		}
+	}
+}
+
+func TestWorkflowsUseTheNewestPatchOfGo(t *testing.T) {
+	minor := regexp.MustCompile(`(?m)^go (\d+\.\d+)`).FindStringSubmatch(read(t, "go.mod"))[1]
+	newest := regexp.MustCompile(`with:\s+go-version: ` + regexp.QuoteMeta(minor) + `\.x\b.*\s+check-latest: true`)
+	for _, file := range []string{".github/workflows/ci.yml", ".github/workflows/release.yml"} {
+		text := read(t, file)
+		if setups := strings.Count(text, "actions/setup-go"); setups == 0 || len(newest.FindAllString(text, -1)) != setups {
+			t.Errorf("%s: each setup-go needs go-version: %s.x and check-latest: true", file, minor)
+		}
+		if !strings.Contains(text, "- run: make vuln\n") {
+			t.Errorf("%s does not run make vuln", file)
 		}
 	}
 }

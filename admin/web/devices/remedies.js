@@ -205,6 +205,15 @@ export const remedies = {
     en: 'if the client misses messages, set subscriptions.overlap to separate once all nodes are upgraded',
     zh: '如果客户端收不到消息，请在所有节点升级后把 subscriptions.overlap 设为 separate',
   },
+  emqx_off: {
+    pages: ['device'], cause: '使用了 EMQX 的 $queue/ 或客户端事件，但 compatibility.emqx 未开启',
+    en: 'turn on the setting compatibility.emqx, and restart the client so that it subscribes again',
+    zh: '开启设置 compatibility.emqx，然后重启客户端，使其重新订阅',
+  },
+  emqx_topic: {
+    pages: ['device'], cause: '订阅了永远不会发布的 EMQX 系统主题',
+    zh: '只有 $SYS/brokers/+/clients/+/connected 和 disconnected：节点名请写 +，统计数据请使用 /metrics',
+  },
   backlog_full: { pages: ['device'], cause: '积压已满，该客户端因占用最多被断开', zh: '查明客户端缓慢的原因，或提高 limits.memory（其中八分之一用于缓冲消息）' },
   stalled: {
     pages: ['timeline'], cause: '停止读取，已被断开',

@@ -95,6 +95,6 @@ function effectOf(before, p) {
       : h('p', {}, before.join('\n') === after.join('\n') ? t('The rules are unchanged.') : t('Only the order of the rules changes.')),
     warningsOf(p).map(warning => notice('warning', tx('Warning: {warning}', { warning }))),
     lossesView(p.affected, p.losses ?? [], p.unasked),
-    h('p', { class: 'hint' }, tn(p.users, 'These rules apply to {n} user. Offline clients are not checked.', 'These rules apply to {n} users. Offline clients are not checked.')),
+    h('p', { class: 'hint' }, tn(p.users, 'These rules apply to {n} user.', 'These rules apply to {n} users.')),
   ];
 }

@@ -29,6 +29,7 @@ export const settingsInChinese = {
   'queue.total_bytes': '每个节点为所有会话保存的最大字节数；积压最多的队列最先被裁剪。存储卷较小时默认值更低，为 storage.low 以上空间的三分之一。',
   'queue.total_messages': '每个节点为所有会话保存的最大消息条数；积压最多的队列最先被裁剪。',
   'retained.max_bytes': '每个节点磁盘上保留消息的最大字节数；超出后，新主题的消息不再保留。',
+  'compatibility.emqx': '是否把 $queue/过滤器 视为共享订阅，并在 $SYS/brokers/ 下发布 EMQX 的 connected 和 disconnected 事件：on 或 off。',
   'sparkplug.aware': '是否将 Sparkplug 的 birth 消息保留在 $sparkplug/certificates/ 下：on 或 off。关闭后这些保留消息将被删除。',
   'subscriptions.overlap': '带标识符的订阅相互重叠时客户端收到几份消息：separate（每个标识符一份，Node-RED 需要此值）或 single（一份，带有全部标识符）。新集群默认为 separate。',
 };

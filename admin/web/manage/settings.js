@@ -25,6 +25,7 @@ const onOff = ['on', 'off'];
  */
 const choices = {
   'auth.scram': onOff, 'backup.ca_key': onOff, 'backup.history': onOff, 'queue.qos0': onOff, 'clock.after_outage': ['hold', 'follow'], 'cluster.voters': ['3', '5'], presence: ['off', 'on', 'retained'],
+  'compatibility.emqx': onOff,
   'sparkplug.aware': onOff,
   'subscriptions.overlap': ['separate', 'single'],
 };

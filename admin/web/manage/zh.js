@@ -42,7 +42,7 @@ export const { t, tn, tx } = catalogue({
   'No known client would lose access.': '没有已知的客户端会失去访问权限。',
   'The clients on {nodes} could not be checked.': '无法检查 {nodes} 上的客户端。',
   'Affected clients': '受影响的客户端',
-  'These rules apply to {n} users. Offline clients are not checked.': '这些规则适用于 {n} 个用户。离线客户端未检查。',
+  'These rules apply to {n} users.': '这些规则适用于 {n} 个用户。',
   'Refused: {reason}': '已拒绝：{reason}',
   'Succeeded': '成功',
   'Time': '时间',

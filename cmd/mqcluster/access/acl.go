@@ -26,13 +26,14 @@ A rule matches nothing if the value is missing or contains
 /, + or #. %{user} and %{client} work like %u and %c, but also accept values with /.
 
 The first matching rule decides. The user's own rules are checked first, in order, then
-the rules in its JWT, then the rules of its roles in order, and finally the rules of *.
+the rules in its JWT or from its authentication backend, then the rules of its roles in
+order, and finally the rules of *.
 Anything that no rule allows is denied, except that a client may join the GROUP of
 $share/GROUP/FILTER unless a join rule denies it. In such a rule, # stands for all groups.
 
 A subscribe rule controls both the subscription and the delivery of its messages;
 request controls SUBSCRIBE only, and receive controls delivery only. Roles are called
-groups in some other brokers. A user can have any number of roles, and their order
+groups in some other brokers. A user can have up to 1,000 roles, and their order
 determines their priority.`,
 		"  mqcluster acl set user:dev1 'allow publish sensors/%c/#' 'allow subscribe commands/%c/#'\n  mqcluster acl explain dev1 publish sensors/dev1/t --client dev1",
 		aclSetCommand, aclGetCommand, aclExplainCommand, aclTestCommand, aclHistoryCommand, aclDiffCommand, aclRollbackCommand)

@@ -43,6 +43,7 @@ no backend accepts the user.`,
 	}
 	password.AddFlags(cmd)
 	cmd.Flags().StringVar(&q.ClientID, "client", "mqcluster-test", "client ID to send to an authentication service")
+	cmd.Flags().StringVar(&q.Address, "client-address", "", "IP address to send to an authentication service as ${peerhost} (default: 192.0.2.1)")
 	return cmd
 }
 

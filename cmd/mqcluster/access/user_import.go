@@ -53,8 +53,10 @@ semicolon or a tab, and the encoding UTF-8, UTF-16 or GBK. A file without a head
 lines of the form NAME:PASSWORD or NAME:HASH; empty lines and lines that begin with #
 are skipped.
 
-Mosquitto, VerneMQ, bcrypt and argon2id hashes are recognised automatically. A table from
-EMQX needs --hash-algorithm, and --salt-position or --iterations.
+Mosquitto, VerneMQ, bcrypt and argon2id hashes are recognised automatically, and so is the
+JSON data export of EMQX 4. A table from EMQX, or a JSON user list for EMQX 5, needs
+--hash-algorithm, and --salt-position or --iterations. In a message about a JSON file,
+"line N" means its Nth user.
 
 A user that already exists with different settings is skipped unless you specify
 --existing update. The exception is a file of NAME:PASSWORD lines that contains no hashes

@@ -38,8 +38,10 @@ the node is running. Then stop the survivors and run recover on the one with the
 Raft log position. It shows which data may be lost, asks you to type the cluster name,
 and makes this node the only member. Every entry in its Raft log is kept. Anything that
 the lost nodes acknowledged after its last entry is lost, and their clients' sessions
-can be resumed on other nodes. Start the node with run. Then empty the data directories
-of all other nodes, including survivors, and add them with join.
+can be resumed on other nodes. If the cluster records histories, copy history/*.sst from
+the other survivors to this node now, because it may lack some. Start the node with run.
+Then empty the data directories of all other nodes, including survivors, and add them
+with join.
 
 If a bug makes every node stop at the same Raft log entry, --before INDEX continues from
 the entry before that one. It lists what it discards, which no node has acknowledged,

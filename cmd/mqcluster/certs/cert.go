@@ -280,7 +280,7 @@ func certRevokeCommand(r *cli.Remote) *cobra.Command {
 certificates that the cluster's CA issued to a user. Clients that use them are
 disconnected on every node before the command returns. Use --user for a stolen device
 with such a certificate, because it may have renewed it. The user and its password are
-kept. user rm also revokes these certificates.
+kept, so change a stolen password too. user rm also revokes these certificates.
 
 --user does not affect certificates of your own CA (client_ca_file). Lock such a device
 out with user disable, ban add user, or a CRL. Its serial number can be blocked only if

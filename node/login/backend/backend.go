@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +27,17 @@ type Login struct {
 	User     string `json:"user"`
 	Password []byte `json:"password"`
 	ClientID string `json:"client_id"`
+	// Address is the client's IP address.
+	Address string `json:"address,omitempty"`
+}
+
+// ExampleAddress is sent for a login that no client has made. It is reserved for documentation [RFC 5737], whereas a
+// service may trust the loopback address.
+const ExampleAddress = "192.0.2.1"
+
+// PasswordAtAddress returns what is hashed in place of the password if the backend may decide by the address.
+func (l Login) PasswordAtAddress() []byte {
+	return slices.Concat(l.Password, []byte{0}, []byte(l.Address))
 }
 
 // ErrDenied means that the backend responded and refused the login. Other errors say nothing about the user.
@@ -37,6 +49,12 @@ var ErrNoLookup = errors.New("the backend cannot look up a user without the pass
 // ErrAccountDenied wraps ErrDenied for a cause other than the password: the account is missing, disabled,
 // expired or filtered out. None of its passwords is valid in that case.
 var ErrAccountDenied = fmt.Errorf("%w", ErrDenied)
+
+// ErrDeniedFinally wraps ErrDenied if the backend may know the user, so that the old broker must not overrule it.
+var ErrDeniedFinally = fmt.Errorf("%w", ErrDenied)
+
+// errIgnored is the ErrDenied by which an HTTP service leaves the login to others.
+var errIgnored = fmt.Errorf("%w", ErrDenied)
 
 // errNoSuchUser is the ErrAccountDenied that means that a directory did not find the account.
 var errNoSuchUser = fmt.Errorf("%w", ErrAccountDenied)
@@ -89,7 +107,8 @@ var ErrAcceptsAll = errors.New("the backend accepts a made-up user with a made-u
 
 // Probe tries a random user name and password. It returns nil if the backend refuses them, as it should.
 func (check CheckFunc) Probe(ctx context.Context) error {
-	_, err := check(ctx, Login{User: "mqcluster-probe-" + strings.ToLower(rand.Text()[:8]), Password: []byte(rand.Text()), ClientID: "mqcluster-probe"})
+	user := "mqcluster-probe-" + strings.ToLower(rand.Text()[:8])
+	_, err := check(ctx, Login{User: user, Password: []byte(rand.Text()), ClientID: "mqcluster-probe", Address: ExampleAddress})
 	switch {
 	case errors.Is(err, ErrDenied):
 		return nil

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strings"
@@ -31,13 +32,43 @@ const maxResponseBytes = 64 << 10
 
 type requestFields map[string]any
 
-func (s *httpBackend) check(ctx context.Context, l Login) (a Account, err error) {
-	login := requestFields{"username": l.User, "password": string(l.Password), "clientid": l.ClientID}
+// fillIn replaces the placeholders of a template with the values of l, each passed through escape. It makes one pass, so
+// a placeholder in a value stays text.
+func (l Login) fillIn(template string, escape func(string) string) string {
+	return strings.NewReplacer("${username}", escape(l.User), "${password}", escape(string(l.Password)),
+		"${clientid}", escape(l.ClientID), "${peerhost}", escape(l.Address)).Replace(template)
+}
+
+// loginRequest returns the URL and the fields with which the service is asked about l.
+func (s *httpBackend) loginRequest(l Login) (endpoint string, fields requestFields) {
+	endpoint = l.fillIn(s.URL, url.QueryEscape)
+	if len(s.Fields) == 0 {
+		return endpoint, requestFields{"username": l.User, "password": string(l.Password), "clientid": l.ClientID}
+	}
+	fields = requestFields{}
+	for _, field := range s.Fields {
+		name, template, _ := strings.Cut(field, "=")
+		fields[name] = l.fillIn(template, func(value string) string { return value })
+	}
+	return endpoint, fields
+}
+
+func (s *httpBackend) check(ctx context.Context, l Login) (Account, error) {
+	a, err := s.ask(ctx, l)
+	// The old broker sees a node's address, so it cannot repeat a decision by the client's.
+	if errors.Is(err, ErrDenied) && !errors.Is(err, errIgnored) && s.SendsAddress() {
+		err = errorOfKind(ErrDeniedFinally, "%v", err)
+	}
+	return a, err
+}
+
+func (s *httpBackend) ask(ctx context.Context, l Login) (a Account, err error) {
 	if s.GoAuth != "" {
-		a.Grant, err = s.checkAsGoAuth(ctx, l, login)
+		a.Grant, err = s.checkAsGoAuth(ctx, l)
 		return a, err
 	}
-	status, body, err := s.send(ctx, s.URL, login)
+	endpoint, login := s.loginRequest(l)
+	status, body, err := s.send(ctx, endpoint, login)
 	switch {
 	case err != nil:
 		return a, err
@@ -103,9 +134,10 @@ func checkBodyForDenial(body []byte) error {
 			words = append(words, fmt.Sprint(value))
 		}
 	}
+	denials := map[string]error{"deny": ErrDeniedFinally, "ignore": errIgnored, "false": ErrDenied}
 	for _, word := range words {
-		if word = strings.ToLower(strings.TrimSpace(word)); word == "deny" || word == "ignore" || word == "false" {
-			return fmt.Errorf("%w (the service responded with %q)", ErrDenied, word)
+		if word = strings.ToLower(strings.TrimSpace(word)); denials[word] != nil {
+			return fmt.Errorf("%w (the service responded with %q)", denials[word], word)
 		}
 	}
 	return nil
@@ -168,8 +200,9 @@ func (s *httpBackend) newRequest(ctx context.Context, endpoint string, fields re
 	for key, value := range fields {
 		form.Set(key, fmt.Sprint(value))
 	}
-	// mosquitto-go-auth sends JSON in the body even of a GET, and a form by POST whatever its method.
-	inQuery := method == http.MethodGet && s.GoAuth == ""
+	// mosquitto-go-auth sends JSON in the body even of a GET, and a form by POST whatever its method. Its fields are
+	// fixed, so a service with other ones was written for EMQX 4, which responds in the same way.
+	inQuery := method == http.MethodGet && (s.GoAuth == "" || len(s.Fields) > 0)
 	switch {
 	case inQuery:
 		body = nil
@@ -188,6 +221,11 @@ func (s *httpBackend) newRequest(ctx context.Context, endpoint string, fields re
 		req.Header.Set("Content-Type", kind)
 	}
 	req.Header.Set("User-Agent", "mqcluster")
+	headers, err := s.ReadHeaders()
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(req.Header, headers)
 	token, err := readSecretFile(s.TokenFile)
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)

@@ -125,8 +125,9 @@ const (
 
 // checkAsGoAuth checks a login at a service written for the mosquitto-go-auth plugin. That can only allow or
 // deny, not list a user's permissions, so it is queried once, at login, about each of the configured filters.
-func (s *httpBackend) checkAsGoAuth(ctx context.Context, l Login, login requestFields) (g auth.Grant, err error) {
-	if err := s.callGoAuth(ctx, s.URL, login); err != nil {
+func (s *httpBackend) checkAsGoAuth(ctx context.Context, l Login) (g auth.Grant, err error) {
+	endpoint, login := s.loginRequest(l)
+	if err := s.callGoAuth(ctx, endpoint, login); err != nil {
 		return g, err
 	}
 	if s.SuperuserURL != "" {

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -170,4 +171,51 @@ func FuzzAnswers(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestRequestWithOwnFields(t *testing.T) {
+	// A placeholder or a separator in a value must stay text.
+	l := Login{User: "a&ip=1", Password: []byte(`"${peerhost}`), ClientID: "c 1", Address: "2001:db8::1"}
+	fields := []string{"u=${username}", "p=${password}", "from=site:${peerhost}"}
+	const query = "from=site%3A2001%3Adb8%3A%3A1&p=%22%24%7Bpeerhost%7D&u=a%26ip%3D1"
+	for want, c := range map[string]config.HTTPSource{
+		`POST /?c=c+1 {"from":"site:2001:db8::1","p":"\"${peerhost}","u":"a\u0026ip=1"}`: {EMQX: true},
+		"POST /?c=c+1 " + query:      {GoAuth: "status", Form: true},
+		"GET /?c=c+1&" + query + " ": {GoAuth: "status", Method: "GET"},
+	} {
+		c.URL, c.Fields = "http://192.0.2.1/?c=${clientid}", fields
+		s := &httpBackend{HTTPSource: c}
+		endpoint, values := s.loginRequest(l)
+		r, err := s.newRequest(t.Context(), endpoint, values)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(r.Body)
+		if got := fmt.Sprintf("%s %s %s", r.Method, r.URL.RequestURI(), body); got != want || err != nil {
+			t.Errorf("got %s, want %s: %v", got, want, err)
+		}
+	}
+}
+
+func TestRefusalsThatTheOldBrokerMustNotOverrule(t *testing.T) {
+	for _, c := range []struct {
+		status                    int
+		body                      string
+		isFinal, isFinalByAddress bool
+	}{
+		{200, `{"result":"deny"}`, true, true},
+		{200, `{"result":"ignore"}`, false, false},
+		{403, "", false, true},
+	} {
+		for field, want := range map[string]bool{"a=b": c.isFinal, "ip=${peerhost}": c.isFinalByAddress} {
+			s := serve(t, "emqx", config.HTTPSource{Fields: []string{"user=${username}", field}}, func(w http.ResponseWriter, _ string) {
+				w.WriteHeader(c.status)
+				_, _ = io.WriteString(w, c.body)
+			})
+			_, err := s.check(t.Context(), Login{User: "anna"})
+			if !errors.Is(err, ErrDenied) || errors.Is(err, ErrDeniedFinally) != want {
+				t.Errorf("%d %s with %s: %v; want final: %t", c.status, c.body, field, err, want)
+			}
+		}
+	}
 }

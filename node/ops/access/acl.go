@@ -15,6 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/natural"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // ACLItem returns the Raft command that replaces the rules of a subject. Without rules, it removes the ACL.
@@ -36,6 +37,14 @@ func clientOf(q api.AclQuestion) auth.Who {
 		w.Grant = &auth.Grant{Roles: q.Roles}
 	}
 	return w
+}
+
+// translateQueue changes a question about a subscription to $queue/FILTER as the broker changes that subscription.
+func (s *Service) translateQueue(q *api.AclQuestion) {
+	action, _ := auth.ParseAction(q.Action) // The caller reports an invalid action.
+	if (action == auth.Subscribe || action == auth.Request) && s.Store.Limits().EMQX {
+		q.Topic, _ = topics.QueueAsShared(q.Topic)
+	}
 }
 
 // explainAccess returns whether p allows the client in q the action on q's topic, and which rule decides.
@@ -62,6 +71,9 @@ func (s *Service) TestAcl(ctx context.Context, t api.AclTest) ([]api.AclCaseResu
 		defer func() { <-s.aclTestSlot }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
+	}
+	for i := range t.Cases {
+		s.translateQueue(&t.Cases[i].AclQuestion)
 	}
 	return testACL(ctx, s.Store.Policy(), t)
 }
@@ -235,6 +247,7 @@ func (s *Service) ExplainAcl(ctx context.Context, q api.AclQuestion) (api.AclAns
 		return api.AclAnswer{}, fault.As(fault.Invalid, err)
 	}
 	policy := s.policyOfUser(ctx, q.User)
+	s.translateQueue(&q)
 	answer := explainAccess(policy, q, action)
 	if q.User != "" {
 		for _, warning := range subjectWarnings(policy, auth.UserSubject(q.User), s.ExternalLogins()) {

@@ -304,7 +304,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} has no connection to a node that is up'
-          description: 'QoS 0 messages do not reach the clients of that node.'
+          description: 'QoS 0 messages for the clients of that node go through the Raft log, which is slower.'
           runbook_url: https://github.com/mqcluster/mqcluster/blob/main/docs/runbook.md#mqclusterpeersapart
       - alert: MqclusterGossipApart
         expr: 'mqcluster_gossip_alive_peers < on (job, namespace, cluster, instance) (sum by (job, namespace, cluster, instance) (mqcluster_cluster_members{state="up"}) - 1)'
