@@ -484,7 +484,7 @@ bench-tools: ## install RabbitMQ from conda-forge into bin/rabbitmq, for the ben
 	test/bench/install-rabbitmq.sh $(BIN)/rabbitmq
 
 .PHONY: bench-docs
-bench-docs: build bench-tools ## update docs/benchmarks.md, the sizing model and the README's figures (about 30 minutes on an idle machine); BENCH_DOCS_FLAGS (needs mosquitto)
+bench-docs: build bench-tools ## update docs/benchmarks.md, the sizing model and the README's figures (about 35 minutes on an idle machine); BENCH_DOCS_FLAGS (needs mosquitto)
 	$(GO) run ./test/bench -mqcluster $(PROGRAM) -rabbitmq $(BIN)/rabbitmq -docs docs/benchmarks.md $(BENCH_DOCS_FLAGS)
 	UPDATE=1 $(GO) test -count=1 -run '^TestReadmeFigures$$' ./test/repo
 
