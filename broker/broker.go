@@ -41,7 +41,7 @@ type Deps struct {
 	Registerer  prometheus.Registerer
 	NodeID      string
 	// EndForTakeover calls Broker.EndForTakeover on another node, to take over a session. It may be nil.
-	EndForTakeover func(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error)
+	EndForTakeover func(ctx context.Context, node string, t Takeover) (*logpb.Release, error)
 	// ClusterTime returns the cluster time of the last entry applied on this node, in milliseconds. It must not
 	// block. If it is nil, the wall clock is used.
 	ClusterTime func() int64

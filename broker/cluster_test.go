@@ -185,10 +185,10 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 	return c
 }
 
-func (c *cluster) endForTakeover(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error) {
+func (c *cluster) endForTakeover(ctx context.Context, node string, t Takeover) (*logpb.Release, error) {
 	for _, n := range c.nodes {
 		if n.id == node && !n.dead.Load() && ctx.Err() == nil {
-			if r, err := n.broker.EndForTakeover(ctx, client, user, epoch); !c.losesAnswer.Swap(false) {
+			if r, err := n.broker.EndForTakeover(ctx, t); !c.losesAnswer.Swap(false) {
 				return r, err
 			}
 		}

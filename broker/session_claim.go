@@ -134,7 +134,7 @@ func (c *client) takeOverAndClaim(cl *logpb.Claim, turn claimTurn) (r fsm.Result
 			deadline = time.Now().Add(takeoverTimeout)
 		}
 		ctx, cancel := context.WithDeadline(c.b.ctx, deadline)
-		epoch, ended := c.endPreviousConn(ctx)
+		epoch, ended := c.endPreviousConn(ctx, cl.CleanStart)
 		if cl.Former, cl.Ended = &epoch, ended; ctx.Err() != nil {
 			cl.Former = nil
 		}

@@ -24,11 +24,22 @@ const takeoverTimeout = time.Second
 // from the Raft log then was never acknowledged.
 const takeoverFlushTimeout = takeoverTimeout * 3 / 4
 
+// Takeover is a new connection's request to end the previous connection of its client. Nodes send it to each other as JSON.
+type Takeover struct {
+	Client string `json:"client"`
+	// Epoch identifies the previous connection by the Raft log position at which it acquired the session.
+	Epoch session.Pos `json:"epoch"`
+	// User and CleanStart are those of the new connection.
+	User       string `json:"user"`
+	CleanStart bool   `json:"clean_start,omitempty"`
+}
+
 // pendingDisconnect tracks the disconnect record of a closed connection until the Raft log has it.
 type pendingDisconnect struct {
 	release         *logpb.Release
 	nothingInFlight bool          // the connection had no other command in flight
 	forTakeover     bool          // a new claim will carry the record
+	nextCleanStart  bool          // that claim asks for a clean start
 	ready           chan struct{} // closed by releaseSession, once the fields above are final
 	done            chan struct{} // closed when the record is applied or no longer needed
 }
@@ -61,6 +72,7 @@ func (b *Broker) trackDisconnectLocked(k connKey) *pendingDisconnect {
 // over. done may be nil. It runs when the proposal has a result, or at once in the second case.
 func (b *Broker) releaseSession(c *client, rel *logpb.Release, done func()) {
 	e := b.trackDisconnect(c)
+	rel.NextCleanStart = e.nextCleanStart
 	e.release, e.nothingInFlight = rel, c.proposals.Load() == 0
 	if e.forTakeover && e.nothingInFlight {
 		// Proposing the record here too would only make the claim wait behind it.
@@ -129,18 +141,18 @@ func (b *Broker) awaitDisconnects() {
 	b.log.Warn("the node is stopping before all disconnects were recorded in the Raft log: the last wills of those clients will be published when the node is marked as down")
 }
 
-// EndForTakeover ends the local connection that claimed the session of id at epoch, because the client has
-// reconnected, as user, to this or another node. Input that has already arrived is handled first. EndForTakeover
+// EndForTakeover ends the local connection that t names, because its client has reconnected to this or
+// another node. Input that has already arrived is handled first. EndForTakeover
 // returns nil once all of that and the disconnect record are applied. If only the record is missing, or
 // takeoverFlushTimeout has passed, it returns the record for the new claim to carry. It also returns nil if
 // the connection has already ended, or belongs to another user and is left open.
-func (b *Broker) EndForTakeover(ctx context.Context, id, user string, epoch session.Pos) (*logpb.Release, error) {
+func (b *Broker) EndForTakeover(ctx context.Context, t Takeover) (*logpb.Release, error) {
 	late := time.NewTimer(takeoverFlushTimeout)
 	defer late.Stop()
-	if err := b.awaitApplied(ctx, epoch.Index()); err != nil {
+	if err := b.awaitApplied(ctx, t.Epoch.Index()); err != nil {
 		return nil, err
 	}
-	e := b.beginTakeover(ctx, connKey{id, uint64(epoch)}, user)
+	e := b.beginTakeover(ctx, t)
 	if e == nil {
 		return nil, nil
 	}
@@ -164,17 +176,18 @@ func (b *Broker) EndForTakeover(ctx context.Context, id, user string, epoch sess
 	}
 }
 
-// beginTakeover starts to close the connection k for a newer one of user, and returns its pendingDisconnect.
-// It returns nil if k has ended completely, is a connector, or belongs to another user.
-func (b *Broker) beginTakeover(ctx context.Context, k connKey, user string) *pendingDisconnect {
+// beginTakeover starts to close the connection that t names, and returns its pendingDisconnect.
+// It returns nil if that connection has ended completely, is a connector, or belongs to another user.
+func (b *Broker) beginTakeover(ctx context.Context, t Takeover) *pendingDisconnect {
+	k := connKey{t.Client, uint64(t.Epoch)}
 	b.mu.Lock()
 	e, c := b.disconnects[k], b.clients[k.client]
-	if e != nil || c == nil || c.epoch != k.epoch || c.inProcess != nil || c.user != "" && c.user != user {
+	if e != nil || c == nil || c.epoch != k.epoch || c.inProcess != nil || c.user != "" && c.user != t.User {
 		b.mu.Unlock()
 		return e
 	}
 	e = b.trackDisconnectLocked(k)
-	e.forTakeover = true
+	e.forTakeover, e.nextCleanStart = true, t.CleanStart
 	b.mu.Unlock()
 	c.yieldSession(ctx)
 	return e
@@ -194,20 +207,21 @@ func (b *Broker) awaitApplied(ctx context.Context, index uint64) error {
 
 // endPreviousConn calls EndForTakeover on the node where the session of c's client ID is connected, if it is. It
 // returns that connection's epoch, and its disconnect record if the new claim must carry it.
-func (c *client) endPreviousConn(ctx context.Context) (epoch uint64, ended *logpb.Release) {
+func (c *client) endPreviousConn(ctx context.Context, cleanStart bool) (epoch uint64, ended *logpb.Release) {
 	h := c.b.deps.Log.Holder(c.id)
+	t := Takeover{Client: c.id, Epoch: h.Epoch, User: c.user, CleanStart: cleanStart}
 	var err error
 	switch {
 	case h.Node == "":
 		return 0, nil
 	case h.Node == c.b.deps.NodeID:
-		ended, err = c.b.EndForTakeover(ctx, c.id, c.user, h.Epoch)
+		ended, err = c.b.EndForTakeover(ctx, t)
 	case c.b.deps.EndForTakeover != nil:
-		ended, err = c.b.deps.EndForTakeover(ctx, h.Node, c.id, c.user, h.Epoch)
+		ended, err = c.b.deps.EndForTakeover(ctx, h.Node, t)
 		if err != nil && ctx.Err() == nil {
 			// Retry once, because only the link may have failed. Without a response the will is published
 			// even after a DISCONNECT.
-			ended, err = c.b.deps.EndForTakeover(ctx, h.Node, c.id, c.user, h.Epoch)
+			ended, err = c.b.deps.EndForTakeover(ctx, h.Node, t)
 		}
 	}
 	if err != nil {

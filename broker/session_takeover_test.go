@@ -3,12 +3,15 @@ package broker
 import (
 	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
@@ -236,4 +239,28 @@ func testLateClaimGivesWay(t *testing.T) {
 	c.nodes[0].releaseHeld()
 	late.closed(0)
 	since.quiet()
+}
+
+// A connection with a publish in flight submits its own disconnect record, ahead of the claim that has ended it.
+func TestEMQXReasonOfABusyTakeover(t *testing.T) {
+	for reason, options := range map[string][]option{"discarded": nil, "takenover": {persistent}} {
+		runOnVirtualTime(t, reason, func(t *testing.T) {
+			c := newCluster(t, 2, Config{})
+			c.putSetting("compatibility.emqx", "on")
+			c.commit(&logpb.Item{Kind: &logpb.Item_AclPut{AclPut: &logpb.AclPut{
+				Subject: auth.Everyone, Rules: []*logpb.Rule{{Allow: true, Action: 3, Filter: "#"}, {Allow: true, Action: 3, Filter: "$SYS/#"}},
+			}}})
+			watcher := connect(t, c.nodes[0], 5, "watcher").subscribe(sub("$SYS/brokers/+/clients/d/disconnected", 0))
+			old := connect(t, c.nodes[0], 5, "d", persistent)
+			resume := make(chan struct{})
+			c.submit(submitted{done: func(fsm.Result) { <-resume }}) // The log waits here.
+			old.write(old.frame("t", "x", codec.PublishOptions{QoS: 1, Retain: true, PacketID: 1}))
+			c.settle()
+			time.AfterFunc(takeoverFlushTimeout/2, func() { close(resume) })
+			connect(t, c.nodes[1], 5, "d", options...)
+			if event := string(watcher.message().Payload); !strings.Contains(event, `"reason":"`+reason+`"`) {
+				t.Errorf("got %s", event)
+			}
+		})
+	}
 }

@@ -73,7 +73,7 @@ const (
 	// a prefix, and separate limits for the audit records of tenants' changes and publishes. It also adds ShareReturn,
 	// ShareSettle, Failure, prefetching, skipped acknowledgements, and the revision of delayed wills. For
 	// alarms it adds User.description, Device.cert, Silence.alarm, usual_clients and the setting alarms.offline_by_user.
-	// It adds the setting compatibility.emqx, with Session.port.
+	// It adds the setting compatibility.emqx, with Session.port and Release.next_clean_start.
 	LevelV050 = 21
 )
 

@@ -24,7 +24,11 @@ func (a *applier) applyRelease(c *logpb.Release, next *logpb.Claim, r *Result) {
 	default:
 		a.publishPresence(s, offlineLeft)
 	}
-	a.publishEMQXDisconnected(s, disconnectReasonOf(c), next.GetCleanStart())
+	cleanStart := c.NextCleanStart
+	if next != nil { // It may be a later claim than the one that the connection was ended for.
+		cleanStart = next.CleanStart
+	}
+	a.publishEMQXDisconnected(s, disconnectReasonOf(c), cleanStart)
 	a.countExpired(s, c.Expired, session.Pos(c.Cursor))
 	a.acknowledgeUpTo(s, session.Pos(c.Cursor))
 	a.advanceRetained(s, c.Replayed)

@@ -40,13 +40,7 @@ func (a *applier) publishEMQXDisconnected(s *sess, why DisconnectReason, cleanSt
 	a.publishEMQXEvent(s, "disconnected", stamp, fields)
 }
 
-func (a *applier) hasEMQXEvents(s *sess) bool {
-	if !a.limits.EMQX {
-		return false
-	}
-	c, _ := a.visible.connectorForClient(s.client)
-	return c == nil
-}
+func (a *applier) hasEMQXEvents(s *sess) bool { return a.limits.EMQX && !a.isConnectorSession(s) }
 
 func (a *applier) unixMillis(stamp int64) int64 { return toWallTime(a.wallOffsets, stamp).UnixMilli() }
 

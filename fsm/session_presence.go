@@ -32,11 +32,12 @@ const (
 )
 
 func (a *applier) shouldPublishPresence(s *sess) bool {
-	if a.limits.Presence == presenceOff {
-		return false
-	}
+	return a.limits.Presence != presenceOff && !a.isConnectorSession(s)
+}
+
+func (a *applier) isConnectorSession(s *sess) bool {
 	c, _ := a.visible.connectorForClient(s.client)
-	return c == nil
+	return c != nil
 }
 
 // publishPresence publishes, if presence is enabled, that s is online (why is empty) or offline for that reason.

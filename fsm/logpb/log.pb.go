@@ -2083,11 +2083,12 @@ type Release struct {
 	Receipts *ReceiptReport `protobuf:"bytes,170,opt,name=receipts,proto3" json:"receipts,omitempty"` // present while any history keeps receipts
 	// From level 21: the oldest message of a share group that was sent and not acknowledged, and last_job as in
 	// SessionProgress.
-	UnfinishedJob uint64 `protobuf:"varint,11,opt,name=unfinished_job,json=unfinishedJob,proto3" json:"unfinished_job,omitempty"`
-	LastJob       uint64 `protobuf:"varint,12,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
-	Applied       uint64 `protobuf:"varint,13,opt,name=applied,proto3" json:"applied,omitempty"` // with grace: the log index that the node had applied when the connection ended
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	UnfinishedJob  uint64 `protobuf:"varint,11,opt,name=unfinished_job,json=unfinishedJob,proto3" json:"unfinished_job,omitempty"`
+	LastJob        uint64 `protobuf:"varint,12,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
+	Applied        uint64 `protobuf:"varint,13,opt,name=applied,proto3" json:"applied,omitempty"`                                       // with grace: the log index that the node had applied when the connection ended
+	NextCleanStart bool   `protobuf:"varint,14,opt,name=next_clean_start,json=nextCleanStart,proto3" json:"next_clean_start,omitempty"` // after a takeover: the new connection asks for a clean start
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Release) Reset() {
@@ -2244,6 +2245,13 @@ func (x *Release) GetApplied() uint64 {
 		return x.Applied
 	}
 	return 0
+}
+
+func (x *Release) GetNextCleanStart() bool {
+	if x != nil {
+		return x.NextCleanStart
+	}
+	return false
 }
 
 type Inflight struct {
@@ -9167,7 +9175,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"keep_alive\x18\x0e \x01(\rR\tkeepAlive\x12\x12\n" +
 	"\x04port\x18\x0f \x01(\rR\x04portB\t\n" +
-	"\a_former\"\xee\x04\n" +
+	"\a_former\"\x98\x05\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -9187,7 +9195,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\breceipts\x18\xaa\x01 \x01(\v2\x1f.mqcluster.log.v1.ReceiptReportR\breceipts\x12%\n" +
 	"\x0eunfinished_job\x18\v \x01(\x04R\runfinishedJob\x12\x19\n" +
 	"\blast_job\x18\f \x01(\x04R\alastJob\x12\x18\n" +
-	"\aapplied\x18\r \x01(\x04R\aappliedB\t\n" +
+	"\aapplied\x18\r \x01(\x04R\aapplied\x12(\n" +
+	"\x10next_clean_start\x18\x0e \x01(\bR\x0enextCleanStartB\t\n" +
 	"\a_expiry\"M\n" +
 	"\bInflight\x12\x10\n" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\x1b\n" +

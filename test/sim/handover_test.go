@@ -10,18 +10,13 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // protoHandOver carries one question for the end of a client's connection, which the
 // nodes of the program ask over HTTP/2.
 const protoHandOver = "handover"
-
-type handOverRequest struct {
-	Client, User string
-	Epoch        session.Pos
-}
 
 type handOverAnswer struct {
 	Release []byte // nil for none
@@ -31,7 +26,7 @@ type handOverAnswer struct {
 var errDown = errors.New("the node is down")
 
 // handOver is the broker's EndForTakeover on another node.
-func (p *process) handOver(ctx context.Context, node, client, user string, epoch session.Pos) (*logpb.Release, error) {
+func (p *process) handOver(ctx context.Context, node string, t broker.Takeover) (*logpb.Release, error) {
 	up := false
 	for _, m := range p.store.Members() {
 		up = up || m.Node == node && m.Incarnation != 0
@@ -46,7 +41,7 @@ func (p *process) handOver(ctx context.Context, node, client, user string, epoch
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	var a handOverAnswer
-	if err := errors.Join(gob.NewEncoder(conn).Encode(handOverRequest{client, user, epoch}), gob.NewDecoder(conn).Decode(&a)); err != nil {
+	if err := errors.Join(gob.NewEncoder(conn).Encode(t), gob.NewDecoder(conn).Decode(&a)); err != nil {
 		return nil, fmt.Errorf("ask %s: %w", node, err)
 	}
 	if a.Failed != "" {
@@ -61,7 +56,7 @@ func (p *process) handOver(ctx context.Context, node, client, user string, epoch
 
 func (p *process) serveHandOver(conn net.Conn) {
 	defer conn.Close()
-	var r handOverRequest
+	var r broker.Takeover
 	if gob.NewDecoder(conn).Decode(&r) != nil {
 		return
 	}
@@ -72,7 +67,7 @@ func (p *process) serveHandOver(conn net.Conn) {
 		cancel()
 	})
 	var a handOverAnswer
-	rel, err := p.broker.EndForTakeover(ctx, r.Client, r.User, r.Epoch)
+	rel, err := p.broker.EndForTakeover(ctx, r)
 	if err == nil && rel != nil {
 		a.Release, err = proto.Marshal(rel)
 	}
