@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/mqcluster/mqcluster/internal/dial"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 )
 
@@ -61,8 +62,8 @@ func (h *HTTPSource) ReadHeaders() (http.Header, error) {
 			problem = "is not a header: use NAME: VALUE, without quotes"
 		case strings.Contains(value, "${"):
 			problem = "has a placeholder, which only fields and url can have"
-		case name == "Host" || strings.HasPrefix(name, "Content-"):
-			problem = "sets Host or a Content- header: remove it, because those follow from url and form"
+		case dial.IsTransportHeader(name) || strings.HasPrefix(name, "Content-"):
+			problem = "sets a header such as Host, Connection or Content-Type: remove it, because the node sets those itself"
 		case name == "Authorization" && h.TokenFile != "":
 			problem = "sets Authorization, as token_file does: remove one of them"
 		}

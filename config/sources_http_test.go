@@ -14,7 +14,9 @@ func TestReadHeaders(t *testing.T) {
 		"a: 1\nhidden":                "line 2 of auth.sources.http.headers_file is not a header",
 		`"X-Key" = "hidden:1"`:        "is not a header",
 		"X-User: hidden${username}":   "has a placeholder",
-		"content-type: text/hidden":   "Content- header",
+		"content-type: text/hidden":   "the node sets those",
+		"transfer-encoding: hidden":   "the node sets those",
+		"connection: hidden":          "the node sets those",
 		"authorization: Basic hidden": "as token_file does",
 	} {
 		h := HTTPSource{HeadersFile: filepath.Join(t.TempDir(), "headers"), TokenFile: "token"}

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/mqcluster/mqcluster/internal/dial"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/httpreply"
 )
@@ -113,8 +114,8 @@ func (w *Webhook) loadSecrets(read func(name string) (string, error)) error {
 const (
 	contentType  = "Content-Type"
 	maxHeaderLen = 16 << 10 // bytes in a value
-	// reservedHeaders matches the headers that belong to the connection or that identify the message.
-	reservedHeaders = `Host|Connection|Keep-Alive|Content-Length|Content-Encoding|Transfer-Encoding|Te|Trailer|Upgrade|Expect|Proxy-.*|Idempotency-Key|Mqtt-.*|Mqcluster-.*`
+	// messageHeaders matches the headers that identify the message.
+	messageHeaders = `Idempotency-Key|Mqtt-.*|Mqcluster-.*`
 )
 
 // checkHeaders validates the custom headers and sets w.ContentType. Its errors never quote a secret value,
@@ -129,7 +130,7 @@ func (w *Webhook) checkHeaders() error {
 			return fault.WebhookHeaderNameInvalid.New()
 		case seen[name]:
 			return fmt.Errorf("the webhook sets the header %s twice: remove one", name)
-		case fullMatch(reservedHeaders, name):
+		case dial.IsTransportHeader(name) || fullMatch(messageHeaders, name):
 			return fault.WebhookHeaderReserved.New(name)
 		case name == "Authorization" && (w.User != "" || w.TokenFile != "" || w.OAuth != nil):
 			return fault.WebhookHeaderOfLogin.New(name)

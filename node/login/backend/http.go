@@ -30,6 +30,9 @@ type httpBackend struct {
 // maxResponseBytes limits what one user can add to the Raft log and to the memory of every node.
 const maxResponseBytes = 64 << 10
 
+// denials has the words with which a response's body refuses a login.
+var denials = map[string]error{"deny": ErrDeniedFinally, "ignore": errIgnored, "false": ErrDenied}
+
 type requestFields map[string]any
 
 // fillIn replaces the placeholders of a template with the values of l, each passed through escape. It makes one pass, so
@@ -134,7 +137,6 @@ func checkBodyForDenial(body []byte) error {
 			words = append(words, fmt.Sprint(value))
 		}
 	}
-	denials := map[string]error{"deny": ErrDeniedFinally, "ignore": errIgnored, "false": ErrDenied}
 	for _, word := range words {
 		if word = strings.ToLower(strings.TrimSpace(word)); denials[word] != nil {
 			return fmt.Errorf("%w (the service responded with %q)", denials[word], word)
