@@ -195,23 +195,28 @@ func (m *MessageReader) locateLast(ctx context.Context, s historySet, count int)
 // locateOffset returns the cursor after the message at offset. If that message was trimmed, or a recovered or
 // restored cluster has reused its position, it falls back on the offset's time and reports a gap.
 func (m *MessageReader) locateOffset(ctx context.Context, s historySet, offset playback.Offset) (playback.Cursor, error) {
-	found, c := false, m.store.Catalogue()
+	found, mayBeTrimmed, c := false, false, m.store.Catalogue()
 	q := fsm.StreamQuery{After: fsm.Offset{Pos: offset.Pos}.Prev(), Before: fsm.Offset{Pos: offset.Pos + 1}, Limit: 1}
 	for _, h := range c.Histories {
 		stream := c.Stream(h.Messages)
 		found = found || stream.Trimmed.Pos == offset.Pos && stream.TrimmedTime == offset.Millis
+		mayBeTrimmed = mayBeTrimmed || stream.Trimmed.Pos >= offset.Pos
 		q.Streams = append(q.Streams, h.Messages)
 	}
 	_, err := m.search(ctx, q, func(r *fsm.StreamRecord) bool {
 		found = found || r.Time == offset.Millis
 		return false
 	})
+	after := max(offset.Pos, s.created)
 	if err != nil || found {
-		return playback.Cursor{After: max(offset.Pos, s.created)}, err
+		return playback.Cursor{After: after}, err
 	}
-	at, err := m.locateTime(ctx, s, offset.Millis)
-	at.Gap = true
-	return at, err
+	// The reader also needs the later messages that have earlier times, because a clock was wrong. So nothing is skipped.
+	byTime, err := m.locateTime(ctx, s, offset.Millis)
+	if mayBeTrimmed {
+		byTime.After = min(byTime.After, after)
+	}
+	return playback.Cursor{After: byTime.After, Gap: true}, err
 }
 
 // search calls yield for the records of a query until it returns false, and reports whether it passed a gap.

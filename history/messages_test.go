@@ -281,3 +281,28 @@ func TestStartByTimeAfterAWrongClock(t *testing.T) {
 		t.Errorf("until a5: %q, %v", text, err)
 	}
 }
+
+// A reader that continues after an offset has seen none of the later messages, whatever times they have.
+func TestTrimmedOffsetBeforeAWrongClock(t *testing.T) {
+	r := newRecorder(t)
+	r.record("a")
+	wrongBy := func(d time.Duration, payloads string) {
+		r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{Ahead: new(d.Milliseconds())}}})
+		r.publish(payloads)
+	}
+	trimTo := func(payload string) {
+		r.item(fsm.TrimItem(r.store.Catalogue().History("a").Messages, fsm.Offset{Pos: r.offsets[payload].Pos}))
+	}
+	r.publish("a1 a2")
+	trimTo("a2")
+	r.publish("a3")
+	wrongBy(-time.Hour, "a4")
+	r.want("gap a3 a4", r.locate(r.offsets["a1"].String(), "#"), "#")
+	restored := playback.Offset{Millis: r.offsets["a3"].Millis, Pos: 1 << 40}
+	r.want("gap a3 a4", r.locate(restored.String(), "#"), "#")
+
+	trimTo("a4")
+	r.publish("a5")
+	wrongBy(0, "a6")
+	r.want("gap a5 a6", r.locate(r.offsets["a1"].String(), "#"), "#")
+}
