@@ -27,6 +27,7 @@ type renewBackoff struct {
 	mu          iolock.Mutex
 	failures    int       // consecutive unusable certificates
 	retryAt     time.Time // the end of the delay after the last failure
+	notBefore   time.Time // when the last certificate becomes valid; zero if it could not be installed
 	lastAttempt time.Time // only renewIfDue uses it, without mu
 }
 
@@ -42,6 +43,10 @@ var errRenewBackoff = errors.New("the last certificate that the leader signed wa
 // recordResult extends the backoff if installing a new certificate failed with err, or if leaf is not valid
 // yet, and otherwise resets it. It returns err with a remedy. The caller holds mu.
 func (r *renewBackoff) recordResult(leaf *x509.Certificate, err error) error {
+	r.notBefore = time.Time{}
+	if err == nil {
+		r.notBefore = leaf.NotBefore
+	}
 	if now := time.Now(); err != nil || now.Before(leaf.NotBefore) {
 		r.retryAt = now.Add(backoff.Policy{First: minRenewDelay, Max: maxRenewDelay}.Delay(r.failures))
 		r.failures++
@@ -52,6 +57,13 @@ func (r *renewBackoff) recordResult(leaf *x509.Certificate, err error) error {
 		return fmt.Errorf("the certificate that the leader just signed cannot be used on this node; check this machine's clock and disk: %w", err)
 	}
 	return nil
+}
+
+// isWaiting reports whether a renewal must wait. clusterWall is the time on which the voters' clocks agree, or zero if it
+// is unknown. The wait ends if those clocks have been set back to before the last certificate. The caller holds mu.
+func (r *renewBackoff) isWaiting(clusterWall time.Time) bool {
+	wasSetBack := !clusterWall.IsZero() && clusterWall.Before(r.notBefore)
+	return r.failures > 0 && time.Now().Before(r.retryAt) && !wasSetBack
 }
 
 // renewRequest asks the leader to sign a certificate for the calling node.
@@ -82,7 +94,11 @@ func (a *Authority) handleRenew(ctx context.Context, r renewRequest) ([]byte, er
 
 // requestCert asks the leader to sign this node's mesh or listener certificate. The caller holds renewal.mu.
 func (a *Authority) requestCert(ctx context.Context, key crypto.Signer, forClients bool) ([]byte, error) {
-	if a.renewal.failures > 0 && time.Now().Before(a.renewal.retryAt) {
+	var clusterWall time.Time
+	if _, known := a.store.Ahead(); known {
+		clusterWall = a.store.Wall(a.store.Stamp())
+	}
+	if a.renewal.isWaiting(clusterWall) {
 		return nil, errRenewBackoff
 	}
 	csr, err := mtls.NewNodeRequest(key)

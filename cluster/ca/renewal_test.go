@@ -15,7 +15,7 @@ func TestRenewerPauses(t *testing.T) {
 		var r renewBackoff
 		asked := 0
 		try := func(ahead time.Duration, err error) {
-			if r.failures > 0 && time.Now().Before(r.retryAt) {
+			if r.isWaiting(time.Now().Add(ahead)) {
 				return
 			}
 			asked++
@@ -39,6 +39,24 @@ func TestRenewerPauses(t *testing.T) {
 		try(-time.Hour, nil)
 		if asked != 3 {
 			t.Errorf("asked %d times, want once after the pause and again at once", asked)
+		}
+	})
+}
+
+func TestRenewalWaitEndsWhenTheVotersClocksAreSetBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r renewBackoff
+		now := time.Now()
+		postdated := &x509.Certificate{NotBefore: now.Add(48 * time.Hour)}
+		_ = r.recordResult(postdated, nil)
+		if !r.isWaiting(postdated.NotBefore.Add(time.Minute)) || !r.isWaiting(time.Time{}) {
+			t.Error("asks again although the next certificate would be no better")
+		}
+		if r.isWaiting(now) {
+			t.Error("waits although the voters' clocks are correct now")
+		}
+		if _ = r.recordResult(postdated, errors.New("the disk is full")); !r.isWaiting(now) {
+			t.Error("asks again at once although the certificate could not be installed")
 		}
 	})
 }

@@ -51,6 +51,12 @@ func TestNodeCertificatesRenew(t *testing.T) {
 		c.WaitWhole()
 	}
 	// The clocks were ahead, it turns out, and are set right while the nodes run.
+	// The first node to be corrected renews its certificate in vain, because the other clocks are still ahead.
+	first := c.Followers()[0]
+	serial := served(t, first.TLS, nil).SerialNumber
+	first.ShiftWall(0)
+	await(t, patience, func() bool { return served(t, first.TLS, nil).SerialNumber.Cmp(serial) != 0 },
+		func() string { return "node " + first.ID + " does not renew a certificate of the future" })
 	for _, n := range c.Nodes {
 		n.ShiftWall(0)
 	}
