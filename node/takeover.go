@@ -40,6 +40,9 @@ func (t *sessionTakeover) endRemote(ctx context.Context, node string, request br
 	if m == nil || m.Incarnation == 0 || m.Incarnation == t.refusals.Recent() || t.n.store.Level() < fsm.LevelHandover {
 		return nil, errPeerUnavailable
 	}
+	if t.n.store.Level() < fsm.LevelV050 {
+		request.CleanStart = false // An older node refuses a request with a field that it does not know.
+	}
 	got, err := t.rpc.CallNode(ctx, node, request)
 	if t.refusals.Record(m.Incarnation, err); err != nil || got.Release == nil {
 		return nil, err
