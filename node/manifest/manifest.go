@@ -95,8 +95,8 @@ func Parse[S AnySection](sections []S, data []byte, resolve Resolver, maxValues 
 	if root := r.parseDocument(data); root != nil {
 		readFile(r, sections, f, root)
 	}
-	if len(r.errs) > 0 {
-		return nil, SortErrors(r.errs)
+	if r.errs.total > 0 {
+		return nil, r.errs.sorted()
 	}
 	return f, nil
 }
@@ -126,21 +126,9 @@ func readFile[S AnySection](r *Reader, known []S, f *File, root *yaml.Node) {
 	for _, s := range known {
 		s.afterRead(r, f)
 	}
-	if len(f.sections) == 0 && len(r.errs) == 0 {
+	if len(f.sections) == 0 && r.errs.total == 0 {
 		r.Fail(0, fault.FileWithoutSection.New())
 	}
-}
-
-const maxErrors = 1000
-
-// SortErrors sorts errors by line, drops duplicates, and replaces those beyond maxErrors with a count.
-func SortErrors(errs []api.FileError) []api.FileError {
-	slices.SortStableFunc(errs, func(a, b api.FileError) int { return cmp.Compare(a.Line, b.Line) })
-	isSame := func(a, b api.FileError) bool { return a.Line == b.Line && a.Message == b.Message }
-	if errs = slices.CompactFunc(errs, isSame); len(errs) > maxErrors {
-		return append(errs[:maxErrors:maxErrors], api.FileError{Message: fmt.Sprintf("%d more errors are not shown", len(errs)-maxErrors)})
-	}
-	return errs
 }
 
 // Marshal returns the sections as YAML, without secrets. The same objects give the same bytes.
@@ -229,7 +217,7 @@ func (s *Section[T]) readEntry(r *Reader, p Pair, object *T) {
 		}
 	}
 	what := fmt.Sprintf("%s %.70q", s.Kind, p.Key)
-	if r.priorErrs = len(r.errs); s.Read != nil {
+	if r.priorErrs = r.errs.total; s.Read != nil {
 		*object = s.Read(r, p, what)
 	} else {
 		*object = s.Default
@@ -249,7 +237,7 @@ func (s *Section[T]) ParseEntry(name, text string, resolve Resolver) (object T, 
 		s.readEntry(r, Pair{Key: name, Value: root, Line: 1}, &object)
 	}
 	var errs []error
-	for _, e := range SortErrors(r.errs) {
+	for _, e := range r.errs.sorted() {
 		errs = append(errs, fault.AtLine.New(max(e.Line, 1), &fault.Error{Code: e.Code, Args: e.Args, Msg: e.Message}))
 	}
 	return object, errors.Join(errs...)

@@ -22,7 +22,7 @@ import (
 // errors, takes quadratic time for a long map, and reads the names no and 007 as a boolean and a number.
 type Reader struct {
 	resolve   Resolver
-	errs      []api.FileError
+	errs      errorList
 	priorErrs int // how many of errs came before the current entry
 	visited   int
 	limit     int      // of visited
@@ -36,9 +36,9 @@ const (
 )
 
 // Fail records an error. Reading goes on, so that all errors of a file are reported together.
-func (r *Reader) Fail(line int, err error) { r.errs = append(r.errs, api.FileErrorOf(line, err)) }
+func (r *Reader) Fail(line int, err error) { r.errs.add(api.FileErrorOf(line, err)) }
 
-func (r *Reader) entryFailed() bool { return len(r.errs) > r.priorErrs }
+func (r *Reader) entryFailed() bool { return r.errs.total > r.priorErrs }
 
 // countNode charges n to the size limit. It returns false, with an error, if a size or depth limit is exceeded.
 func (r *Reader) countNode(n *yaml.Node, depth int) bool {
