@@ -54,17 +54,17 @@ type reservation struct {
 	held int64
 }
 
-// reserve replaces the reservation with one for a body of the given bytes and elements. It fails
+// reserve enlarges the reservation, if necessary, for a body of the given bytes and elements. It fails
 // immediately if the request could never fit, and waits while other requests hold the memory.
 func (r *reservation) reserve(ctx context.Context, bytes, elements int) error {
-	r.release()
 	if elements > r.maxElements() {
 		return fault.Errorf(fault.Invalid, "the request has about %d elements, and this node's memory allows %d: split the request, or raise limits.memory", elements, r.maxElements())
 	}
 	need := min(max(int64(bytes)*memoryPerByte, int64(elements)*memoryPerElement), r.size)
-	if need < minReservedMemory {
+	if need < minReservedMemory || need <= r.held {
 		return nil
 	}
+	r.release() // or two requests could each wait for what the other holds
 	ctx, cancel := context.WithTimeout(ctx, reserveTimeout)
 	defer cancel()
 	if r.free.Acquire(ctx, need) != nil {

@@ -84,9 +84,29 @@ func TestLargeRequestsShareTheMemory(t *testing.T) {
 		reserve(second, 1<<20, 1, fault.Unavailable)
 		go first.release()
 		reserve(second, 8<<20, 1, "")
+		second.release()
 		m.fits = func(bytes int64) bool { return bytes < 1<<20 }
 		reserve(second, 8<<20, 1, fault.Unavailable)
+		second.release()
 		reserve(second, 1<<20, 1, "") // a full node can still be repaired
+	})
+}
+
+// A decoded request that waited again would take memory that nothing counts.
+func TestSufficientReservationIsKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newRequestMemory(256 << 20)
+		decoded, next := &reservation{requestMemory: m}, &reservation{requestMemory: m}
+		require.NoError(t, decoded.reserve(t.Context(), 8<<20, 1))
+		admitted := make(chan error, 1)
+		go func() { admitted <- next.reserve(t.Context(), 8<<20, 1) }()
+		synctest.Wait()
+		require.NoError(t, decoded.reserve(t.Context(), 0, m.maxElements()))
+		if synctest.Wait(); len(admitted) > 0 {
+			t.Error("the next request was admitted before the first had finished")
+		}
+		decoded.release()
+		require.NoError(t, <-admitted)
 	})
 }
 

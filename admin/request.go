@@ -73,6 +73,15 @@ func (r *route) readLimitedBody(w http.ResponseWriter, req *http.Request, memory
 
 // decodeBody fills q from the body, and reserves the memory that the request will need.
 func (r *route) decodeBody(w http.ResponseWriter, req *http.Request, memory *reservation, q any) error {
+	if err := r.decodeJSON(w, req, memory, q); err != nil {
+		return err
+	}
+	// This can wait for other requests. By now the body is garbage, so only q takes memory meanwhile.
+	return memory.reserve(req.Context(), 0, fileElements(q))
+}
+
+// decodeJSON fills q from the body, and reserves the memory for the body and for its JSON elements.
+func (r *route) decodeJSON(w http.ResponseWriter, req *http.Request, memory *reservation, q any) error {
 	body, err := r.readLimitedBody(w, req, memory.requestMemory)
 	defer clear(body) // it may hold a secret
 	if err != nil {
@@ -85,17 +94,10 @@ func (r *route) decodeBody(w http.ResponseWriter, req *http.Request, memory *res
 		}
 		return nil
 	}
-	elements := countElements(body)
-	if err := memory.reserve(req.Context(), len(body), elements); err != nil {
+	if err := memory.reserve(req.Context(), len(body), countElements(body)); err != nil {
 		return err
 	}
-	if err := decodeStrict(body, q); err != nil {
-		return err
-	}
-	if inFile := fileElements(q); inFile > elements {
-		return memory.reserve(req.Context(), len(body), inFile)
-	}
-	return nil
+	return decodeStrict(body, q)
 }
 
 // readREST fills q from the path, the query and the body of a request, and refuses unknown parameters.
