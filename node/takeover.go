@@ -40,10 +40,7 @@ func (t *sessionTakeover) endRemote(ctx context.Context, node string, request br
 	if m == nil || m.Incarnation == 0 || m.Incarnation == t.refusals.Recent() || t.n.store.Level() < fsm.LevelHandover {
 		return nil, errPeerUnavailable
 	}
-	if t.n.store.Level() < fsm.LevelV050 {
-		request.CleanStart = false // An older node refuses a request with a field that it does not know.
-	}
-	got, err := t.rpc.CallNode(ctx, node, request)
+	got, err := t.rpc.CallNode(ctx, node, takeoverForLevel(request, t.n.store.Level()))
 	if t.refusals.Record(m.Incarnation, err); err != nil || got.Release == nil {
 		return nil, err
 	}
@@ -52,6 +49,14 @@ func (t *sessionTakeover) endRemote(ctx context.Context, node string, request br
 		return nil, fmt.Errorf("read how the connection ended: %w", err)
 	}
 	return r, nil
+}
+
+// takeoverForLevel omits the fields that a node at this feature level does not know, because it would refuse the request.
+func takeoverForLevel(request broker.Takeover, level uint32) broker.Takeover {
+	if level < fsm.LevelV050 {
+		request.CleanStart = false
+	}
+	return request
 }
 
 // handleRequest serves endRemote: it ends the local connection of a client that has reconnected elsewhere.
