@@ -64,6 +64,17 @@ func (r *recorder) item(it *logpb.Item) {
 	r.apply(&logpb.Entry{Command: &logpb.Entry_Pack{Pack: &logpb.Pack{Node: "a", Incarnation: r.store.Members()[0].Incarnation, Number: r.pack, Items: []*logpb.Item{it}}}})
 }
 
+// publishWithClockError publishes while the wall clock is ahead by d.
+func (r *recorder) publishWithClockError(d time.Duration, payloads string) {
+	r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{Ahead: new(d.Milliseconds())}}})
+	r.publish(payloads)
+}
+
+// trimThrough deletes the messages of history a, up to and including the one with this payload.
+func (r *recorder) trimThrough(payload string) {
+	r.item(fsm.TrimItem(r.store.Catalogue().History("a").Messages, fsm.Offset{Pos: r.offsets[payload].Pos}))
+}
+
 // record creates a history of name/#.
 func (r *recorder) record(name string) {
 	r.item(&logpb.Item{Kind: &logpb.Item_HistoryPut{HistoryPut: &logpb.HistoryPut{Name: name, Filters: []string{name + "/#"}, MaxBytes: 1 << 20}}})
@@ -154,7 +165,7 @@ func TestMessagesReportWhatIsMissing(t *testing.T) {
 	r.publish("a1")
 	behind := r.want("a1", playback.Cursor{}, "a/#")
 	r.publish("a2")
-	r.item(fsm.TrimItem(r.store.Catalogue().History("a").Messages, fsm.Offset{Pos: r.offsets["a2"].Pos}))
+	r.trimThrough("a2")
 	pending := r.want("gap", behind, "a/#")
 	r.publish("a3")
 	r.want("gap a3", pending, "a/#")
@@ -191,7 +202,7 @@ func TestEarliestIsOvertakenLikeAnyCursor(t *testing.T) {
 	r.publish("a1")
 	filled := r.locate("earliest", "a/#")
 	r.publish("a2")
-	r.item(fsm.TrimItem(r.store.Catalogue().History("a").Messages, fsm.Offset{Pos: r.offsets["a2"].Pos}))
+	r.trimThrough("a2")
 	r.publish("a3")
 	for _, at := range []playback.Cursor{empty, filled} {
 		r.want("gap a3", at, "a/#")
@@ -254,15 +265,11 @@ func TestStartByTimeAfterAWrongClock(t *testing.T) {
 	r := newRecorder(t)
 	r.record("a")
 	r.record("b")
-	wrongBy := func(d time.Duration, payloads string) {
-		r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{Ahead: new(d.Milliseconds())}}})
-		r.publish(payloads)
-	}
 	r.publish("a1")
-	wrongBy(8*time.Hour, "a2")
-	wrongBy(0, "a3 b1 a4 a5")
-	wrongBy(-8*time.Hour, "a6")
-	wrongBy(0, "a7")
+	r.publishWithClockError(8*time.Hour, "a2")
+	r.publishWithClockError(0, "a3 b1 a4 a5")
+	r.publishWithClockError(-8*time.Hour, "a6")
+	r.publishWithClockError(0, "a7")
 	from := time.UnixMilli(r.offsets["a5"].Millis).UTC().Format(time.RFC3339Nano)
 	at := r.locate(from, "#")
 	r.want("a2 a5 a7", at, "#")
@@ -286,23 +293,16 @@ func TestStartByTimeAfterAWrongClock(t *testing.T) {
 func TestTrimmedOffsetBeforeAWrongClock(t *testing.T) {
 	r := newRecorder(t)
 	r.record("a")
-	wrongBy := func(d time.Duration, payloads string) {
-		r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{Ahead: new(d.Milliseconds())}}})
-		r.publish(payloads)
-	}
-	trimTo := func(payload string) {
-		r.item(fsm.TrimItem(r.store.Catalogue().History("a").Messages, fsm.Offset{Pos: r.offsets[payload].Pos}))
-	}
 	r.publish("a1 a2")
-	trimTo("a2")
+	r.trimThrough("a2")
 	r.publish("a3")
-	wrongBy(-time.Hour, "a4")
+	r.publishWithClockError(-time.Hour, "a4")
 	r.want("gap a3 a4", r.locate(r.offsets["a1"].String(), "#"), "#")
 	restored := playback.Offset{Millis: r.offsets["a3"].Millis, Pos: 1 << 40}
 	r.want("gap a3 a4", r.locate(restored.String(), "#"), "#")
 
-	trimTo("a4")
+	r.trimThrough("a4")
 	r.publish("a5")
-	wrongBy(0, "a6")
+	r.publishWithClockError(0, "a6")
 	r.want("gap a5 a6", r.locate(r.offsets["a1"].String(), "#"), "#")
 }
