@@ -13,9 +13,15 @@ import (
 )
 
 // TestPlantedFaults shows that the checker finds what it is there for: programs
-// with a fault, built with a tag that no release has, are run through what the
-// real one passes in TestKillNode, and the checker must complain.
+// with a fault, built with a tag that no release has, lose a node under load,
+// and the checker must complain.
 func TestPlantedFaults(t *testing.T) {
+	// The pause before the leader's death must not cause a violation by itself.
+	t.Run("none", func(t *testing.T) {
+		if report := runWithKill(t, "", 1, killLeaderWithUnreplicatedEntries, judge.Options{}); !report.OK() {
+			t.Error(report)
+		}
+	})
 	for _, tt := range []struct {
 		tag string
 		qos byte
@@ -24,44 +30,55 @@ func TestPlantedFaults(t *testing.T) {
 		rules []string
 		// settled is for repetitions of what the client acknowledged long before.
 		settled time.Duration
-		victim  func(leader, follower *Node) *Node
+		kill    func(run *Run, leader *Node, followers []*Node)
 	}{
-		{"plant_ack_before_commit", 1, []string{judge.RuleDurable, judge.RuleFailover, judge.RuleSubscribe}, 0, func(l, _ *Node) *Node { return l }},
-		{"plant_forget_cursor", 1, []string{judge.RuleRepeat}, 2 * time.Second, func(_, f *Node) *Node { return f }},
-		{"plant_forget_cursor", 2, []string{judge.RuleOnce, judge.RuleRepeat}, 0, func(_, f *Node) *Node { return f }},
+		{"plant_ack_before_commit", 1, []string{judge.RuleDurable, judge.RuleFailover, judge.RuleSubscribe}, 0, killLeaderWithUnreplicatedEntries},
+		{"plant_forget_cursor", 1, []string{judge.RuleRepeat}, 2 * time.Second, killFirstFollower},
+		{"plant_forget_cursor", 2, []string{judge.RuleOnce, judge.RuleRepeat}, 0, killFirstFollower},
 	} {
 		t.Run(tt.tag+"/QoS"+string('0'+rune(tt.qos)), func(t *testing.T) {
 			faulty := variant(t, tt.tag, func() []string { return []string{"-tags", tt.tag} })
-			const tries = 3 // what is under way when the node dies is chance
-			for range tries {
-				report := faultyRun(t, faulty, tt.qos, tt.victim, judge.Options{Settled: tt.settled})
-				for _, v := range report.Violations {
-					if slices.Contains(tt.rules, v.Rule) {
-						t.Logf("found %d violations, the first: %s: %s", len(report.Violations), v.Rule, v.Text)
-						return
-					}
+			report := runWithKill(t, faulty, tt.qos, tt.kill, judge.Options{Settled: tt.settled})
+			for _, v := range report.Violations {
+				if slices.Contains(tt.rules, v.Rule) {
+					t.Logf("found %d violations, the first: %s: %s", len(report.Violations), v.Rule, v.Text)
+					return
 				}
-				t.Logf("nothing found: %s", report)
 			}
-			t.Errorf("the checker found nothing in %d runs with %s", tries, tt.tag)
+			t.Errorf("the checker did not find %s: %s", tt.tag, report)
 		})
 	}
 }
 
-// faultyRun publishes on the leader to a persistent session on a follower, kills
-// one of the two and returns what the checker says.
-func faultyRun(t *testing.T, faulty string, qos byte, victim func(leader, follower *Node) *Node, o judge.Options) *judge.Report {
+func killFirstFollower(run *Run, _ *Node, followers []*Node) { run.KillNode(followers[0]) }
+
+// killLeaderWithUnreplicatedEntries pauses the followers shortly before it kills the leader, so that the
+// newest messages die with the leader. Otherwise replication is often complete at the moment of the kill.
+func killLeaderWithUnreplicatedEntries(run *Run, leader *Node, followers []*Node) {
+	for _, n := range followers {
+		n.Pause()
+	}
+	time.Sleep(300 * time.Millisecond)
+	run.KillNode(leader)
+	for _, n := range followers {
+		n.Resume()
+	}
+}
+
+// runWithKill publishes on the leader to a persistent session on the first follower,
+// calls kill halfway through and returns what the checker says. An empty program is the real one.
+func runWithKill(t *testing.T, program string, qos byte, kill func(*Run, *Node, []*Node), o judge.Options) *judge.Report {
 	t.Helper()
-	c := NewCluster(t, Options{Program: faulty})
-	leader, follower := c.Leader(), c.Followers()[0]
+	c := NewCluster(t, Options{Program: program})
+	leader, followers := c.Leader(), c.Followers()
 	run := c.Record(t)
-	sub := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(follower), Name: "sub", Expiry: 3600,
+	sub := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(followers[0]), Name: "sub", Expiry: 3600,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load", qos)}})
 	const count = 15_000
 	pub := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(leader), Name: "pub", Expiry: 3600, QoS: qos,
 		Topics: []string{"load"}, Rate: 3000, Window: 500, Size: 128, Count: count})
 	awaitAcked(t, pub, count/2, patience)
-	run.KillNode(victim(leader, follower))
+	kill(run, leader, followers)
 	run.Wait(pub, patience)
 	run.Finish(sub)
 	return judge.Check(run.Events(), o)
