@@ -61,7 +61,7 @@ DESTDIR ?=
 
 # Options of the test targets: PKGS selects the packages for unit, race, cover and fuzz;
 # RUN and SKIP are go test's -run and -skip; REPORT is a file name prefix for the output of
-# go test -json, which test/internal/counts reads; TESTFLAGS holds any other flags.
+# go test -json, which test/support/counts reads; TESTFLAGS holds any other flags.
 PKGS ?= ./...
 RUN ?=
 SKIP ?=
@@ -165,7 +165,7 @@ $(RACE_PROGRAM):
 
 .PHONY: $(BIN)/counts
 $(BIN)/counts:
-	$(GO) build -o $@ ./test/internal/counts
+	$(GO) build -o $@ ./test/support/counts
 
 .PHONY: run
 run: build ## run a single node with TLS, a user and the dashboard, kept in dev-data; RUN_FLAGS='--port 18883'
@@ -544,7 +544,7 @@ $(TOFU):
 
 .PHONY: check-scripts
 check-scripts: ## check the scripts that run on users' servers with shellcheck (needs Debian's shellcheck)
-	shellcheck deploy/terraform/roots/servers/*.sh deploy/packages/debian/* deploy/packages/rpm/* test/machine/boot.sh
+	shellcheck deploy/terraform/roots/servers/*.sh deploy/packages/debian/* deploy/packages/rpm/* test/support/machine/boot.sh
 
 # Where the chart's tests get Helm and Kubernetes from. Empty: install nothing and use PATH.
 HELM_TOOLS ?= $(BIN)/kubernetes
@@ -570,7 +570,7 @@ endif
 
 .PHONY: check-dashboard
 check-dashboard: $(WEB_TOOLS) ## type-check the dashboard against the OpenAPI document, and lint it (needs npm)
-	$(GO) run ./test/internal/openapi | node tools/dashboard/types.mjs
+	$(GO) run ./test/support/openapi | node tools/dashboard/types.mjs
 	$(dir $(WEB_TOOLS)).bin/tsc -p tools/dashboard
 	$(dir $(WEB_TOOLS)).bin/oxlint --deny-warnings -c tools/dashboard/oxlintrc.json admin/web
 
@@ -604,7 +604,7 @@ check-api: $(TOOLS)/apidiff ## check that node, fsm, auth and tls keep the expor
 .PHONY: gen
 gen: build $(TOOLS)/buf $(TOOLS)/protoc-gen-go ## generate the Protocol Buffers code, the API's descriptions, the HAProxy files and the reference pages in docs
 	$(TOOLS)/buf generate
-	$(GO) run ./test/internal/openapi comments
+	$(GO) run ./test/support/openapi comments
 	$(PROGRAM) docs docs/reference
 	$(PROGRAM) apply --schema > docs/reference/apply.schema.json
 	UPDATE=1 $(GO) test -count=1 -run '^TestFilesInDeploy$$' ./internal/haproxy

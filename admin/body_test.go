@@ -13,7 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/admin/httplimit"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/ratelimit"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // Who sends much waits, and who sends little does not; one principal leaves slots for

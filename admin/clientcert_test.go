@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // An untrusted certificate passes the handshake, proves nothing anywhere, and is no obstacle to

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin/logins"
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func (s *secured) login(token string) []*http.Cookie {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func TestEveryNameSurvivesARoute(t *testing.T) {

@@ -22,8 +22,8 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/test/memnet"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/memnet"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -9,5 +9,5 @@
 //   - "one of: a, b (a remark) or c" enumerates its values;
 //   - units are added for names that end in _ns, _ms, _s and _bytes, and base64 for a []byte.
 //
-// A field without a comment gets the description of its name from test/internal/openapi/shared.go.
+// A field without a comment gets the description of its name from test/support/openapi/shared.go.
 package api

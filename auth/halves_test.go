@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // TestHalves: request decides on subscriptions and receive on deliveries, in the

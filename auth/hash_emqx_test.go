@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // The sums are from Python's hashlib and from libxcrypt, of emqxPassword.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // As mosquitto_passwd of 2.0.11 wrote them, of "p$1" and "p2".

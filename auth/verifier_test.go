@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/test/require"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/require"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 )

@@ -28,8 +28,8 @@ import (
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/test/memnet"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/memnet"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // cluster is several nodes in one process. Each has a real fsm.Store behind a fake Raft log, which has no faults

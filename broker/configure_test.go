@@ -6,7 +6,7 @@ import (
 	"github.com/mochi-mqtt/server/v2/packets"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // A client was told what it may send when it came, and that holds for as long as it stays.

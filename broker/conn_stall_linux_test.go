@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // device is a subscriber of its own client id that reads only when a test says so. Time

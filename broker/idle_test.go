@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/mqtt/codec"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // A client that was busy and falls silent gives its large buffer back, and loses

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // say sends bytes over a connection of its own and returns as many as are wanted of

@@ -9,7 +9,7 @@ import (
 
 	mtls "github.com/mqcluster/mqcluster/tls"
 
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func TestBootstrapProblems(t *testing.T) {

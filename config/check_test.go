@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/require"
-	"github.com/mqcluster/mqcluster/test/testcert"
+	"github.com/mqcluster/mqcluster/test/support/require"
+	"github.com/mqcluster/mqcluster/test/support/testcert"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

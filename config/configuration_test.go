@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // write puts text into a file of a new directory and returns both paths.

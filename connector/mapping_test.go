@@ -12,7 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/mapping"
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 // rowTarget answers each Write with the next of its answers, and then with nil.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/mapping"
 	"github.com/mqcluster/mqcluster/connector/sink"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 func TestTransientMetricsCountOnce(t *testing.T) {

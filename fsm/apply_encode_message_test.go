@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/crashfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // script is a log that touches every kind of record, with the state that it

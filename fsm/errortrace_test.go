@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 const storedErrorsFile = "testdata/stored-errors.txt"

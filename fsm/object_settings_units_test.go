@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/units"
-	"github.com/mqcluster/mqcluster/test/quantities"
+	"github.com/mqcluster/mqcluster/test/support/quantities"
 )
 
 func TestSettingDefaults(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
 // Whatever the edits, the list has the newest subscription of each filter in order, and a list

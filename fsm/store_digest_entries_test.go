@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 	"pgregory.net/rapid"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 const day = 24 * time.Hour

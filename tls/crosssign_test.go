@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func crossSigned(t *testing.T) (old, next *CA, cross *x509.Certificate) {

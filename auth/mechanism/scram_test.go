@@ -9,7 +9,7 @@ import (
 	"github.com/xdg-go/scram"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func server(t *testing.T, users map[string]string) ScramServer {

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mqcluster/mqcluster/internal/problems"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // backlogLength asks the kernel, which reports it in place of the selective acknowledgements of a listening socket.

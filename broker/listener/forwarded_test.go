@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/problems"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // upgrade sends a WebSocket request with the given header lines, and returns the status of the response.

@@ -19,9 +19,9 @@ import (
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/sockets"
-	"github.com/mqcluster/mqcluster/test/memnet"
-	"github.com/mqcluster/mqcluster/test/require"
-	"github.com/mqcluster/mqcluster/test/testcert"
+	"github.com/mqcluster/mqcluster/test/support/memnet"
+	"github.com/mqcluster/mqcluster/test/support/require"
+	"github.com/mqcluster/mqcluster/test/support/testcert"
 )
 
 // harness is a listener whose Serve echoes and tells what it was given.

@@ -22,7 +22,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/internal/sockets"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

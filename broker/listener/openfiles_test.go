@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/problems"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func TestRefusalNamesTheLimit(t *testing.T) {

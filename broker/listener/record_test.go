@@ -9,7 +9,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // wiretap notes what arrives.

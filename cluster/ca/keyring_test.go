@@ -13,7 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/datadir"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

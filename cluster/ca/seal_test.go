@@ -7,7 +7,7 @@ import (
 
 	mtls "github.com/mqcluster/mqcluster/tls"
 
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // A secret opens with its CA and under its name, and in no other way.

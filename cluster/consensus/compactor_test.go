@@ -14,7 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/raftlog"
 	"github.com/mqcluster/mqcluster/cluster/snapshot"
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 const mib = 1 << 20

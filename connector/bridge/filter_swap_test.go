@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // edited gives the bridge a session with an old filter, and notes each SUBSCRIBE and UNSUBSCRIBE.

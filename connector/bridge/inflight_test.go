@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 func TestStopFinishesWhatIsUnderWay(t *testing.T) {

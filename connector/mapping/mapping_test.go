@@ -15,7 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/sparkplug"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 var received = time.Date(2026, 12, 28, 12, 0, 0, 0, time.UTC)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/sparkplug"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 func TestQualityAndTransientMetrics(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 func TestUnreadableMetrics(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 func TestRowTimeIsComparedWithArrival(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/mapping"
 	"github.com/mqcluster/mqcluster/connector/sink"
-	"github.com/mqcluster/mqcluster/test/pgtest"
+	"github.com/mqcluster/mqcluster/test/support/pgtest"
 )
 
 // BenchmarkMappedRows maps and writes a backlog, and then has one plain COPY load the same rows,

@@ -14,7 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/test/pgtest"
+	"github.com/mqcluster/mqcluster/test/support/pgtest"
 )
 
 const (

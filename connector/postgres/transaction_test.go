@@ -7,7 +7,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/pgtest"
+	"github.com/mqcluster/mqcluster/test/support/pgtest"
 )
 
 func TestCommitIsDurableBehindPgBouncer(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 const data = "spBv1.0/g/DDATA/n/d"

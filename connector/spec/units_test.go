@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/mqcluster/mqcluster/internal/units"
-	"github.com/mqcluster/mqcluster/test/quantities"
+	"github.com/mqcluster/mqcluster/test/support/quantities"
 )
 
 // releasedQueueBytes is how b515b8a reads queue.max_bytes. Do not change it.

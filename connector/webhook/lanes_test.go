@@ -17,7 +17,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/sink/sinktest"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
 // counting has n messages that go round the topics, with their index as the payload.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/sink/sinktest"
-	"github.com/mqcluster/mqcluster/test/daemon"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	"github.com/mqcluster/mqcluster/test/support/daemon"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 func TestTinyproxy(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/quantities"
+	"github.com/mqcluster/mqcluster/test/support/quantities"
 )
 
 // TestReleasedMeanings compares the grammar with the parsers of configuration keys, flags and query

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/mqtt/topics"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 	"pgregory.net/rapid"
 )
 

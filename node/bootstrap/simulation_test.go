@@ -14,7 +14,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/cluster/membership"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
 // The simulation runs the real discoverer and decide in virtual time. The network, the disks and the cluster

@@ -14,8 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/mqcluster/mqcluster/test/fakeaws"
-	"github.com/mqcluster/mqcluster/test/internal/load"
+	"github.com/mqcluster/mqcluster/test/support/fakeaws"
+	"github.com/mqcluster/mqcluster/test/support/load"
 )
 
 // TestAWS takes a cluster in AWS through its life: made, used, a machine replaced,

@@ -10,7 +10,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // backUp has node b make a backup now. It waits until that is complete, and returns its key.
@@ -121,7 +121,7 @@ func (s *site) backUpHistory() (last string) {
 
 // restore loses all data and follows the README: clients that trust the old CA get in.
 // The restored node also writes to the documented directory from inside its systemd unit.
-func (s *site) restore(key string, clients history.Endpoint) {
+func (s *site) restore(key string, clients transcript.Endpoint) {
 	s.t.Helper()
 	file := "s3://" + s.output("bucket") + "/" + key
 	s.on("a", "sh", "-c", "echo "+s.backupKey.String()+" >/run/backup.key")
@@ -144,11 +144,11 @@ func (s *site) restore(key string, clients history.Endpoint) {
 		s.t.Errorf("%d of %d recorded messages were restored", n, recordedMessages)
 	}
 
-	rec, err := history.Open("")
+	rec, err := transcript.Open("")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	p := history.StartPublisher(s.t.Context(), rec, history.PublisherConfig{Endpoint: clients, Name: "returning", QoS: 1, Topics: []string{"x"}, Rate: 10, Window: 1, Size: 64})
+	p := transcript.StartPublisher(s.t.Context(), rec, transcript.PublisherConfig{Endpoint: clients, Name: "returning", QoS: 1, Topics: []string{"x"}, Rate: 10, Window: 1, Size: 64})
 	await(s.t, "a client with the old CA and password publishes", func() error {
 		if p.Acked() == 0 {
 			return errors.New("nothing is acknowledged")

@@ -7,14 +7,14 @@ import (
 	"crypto/x509"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 const password = "of-the-load-and-secret"
 
 // admit makes the user of the clients, and returns how they connect: to the balancer,
 // by its name, trusting what ca_command prints.
-func (s *site) admit() history.Endpoint {
+func (s *site) admit() transcript.Endpoint {
 	s.t.Helper()
 	s.on("a", "sh", "-c", "echo "+password+" | mqcluster user add load --stdin")
 	s.on("a", "mqcluster", "acl", "set", "user:load", "allow both #")
@@ -24,5 +24,5 @@ func (s *site) admit() history.Endpoint {
 		s.t.Fatalf("ca_command printed no certificate: %q", pem)
 	}
 	name, port, _ := strings.Cut(s.output("endpoint"), ":")
-	return history.Endpoint{Addresses: []string{s.balancer + ":" + port}, TLS: &tls.Config{RootCAs: pool, ServerName: name}, Version: 5, Username: "load", Password: password}
+	return transcript.Endpoint{Addresses: []string{s.balancer + ":" + port}, TLS: &tls.Config{RootCAs: pool, ServerName: name}, Version: 5, Username: "load", Password: password}
 }

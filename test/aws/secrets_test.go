@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/fakeaws"
+	"github.com/mqcluster/mqcluster/test/support/fakeaws"
 )
 
 // secret is how a join token, a password's hash, a private key, the password of the

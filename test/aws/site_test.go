@@ -26,7 +26,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
-	"github.com/mqcluster/mqcluster/test/fakeaws"
+	"github.com/mqcluster/mqcluster/test/support/fakeaws"
 )
 
 // patience bounds every wait; it is no bar.

@@ -20,8 +20,8 @@ import (
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/process"
-	"github.com/mqcluster/mqcluster/test/internal/virtualclock"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/virtualclock"
 )
 
 // The targets of the case failover.

@@ -9,9 +9,9 @@ import (
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 const (
@@ -35,7 +35,7 @@ func (s *starter) slowDiskCase(name string, onLeader bool) bench.Case {
 		if onLeader {
 			victim = leader
 		}
-		rec, err := history.Open("")
+		rec, err := transcript.Open("")
 		if err != nil {
 			return report, err
 		}
@@ -44,7 +44,7 @@ func (s *starter) slowDiskCase(name string, onLeader bool) bench.Case {
 			return report, err
 		}
 		err = pause(ctx, time.Second)
-		began := rec.Add(history.Event{Kind: history.FaultBegin}).At
+		began := rec.Add(transcript.Event{Kind: transcript.FaultBegin}).At
 		if err = errors.Join(err, failDisk(s.clusters[t.Name], victim), pause(ctx, failingFor), finish()); err != nil {
 			return report, err
 		}
@@ -59,22 +59,22 @@ func (s *starter) slowDiskCase(name string, onLeader bool) bench.Case {
 }
 
 // startRecordedLoad starts a subscriber, and a publisher on each node. finish waits for the last message, and ends them.
-func startRecordedLoad(ctx context.Context, rec *history.Recorder, nodes []*localcluster.Node) (finish func() error, err error) {
-	endpoint := func(first int) (e history.Endpoint) {
+func startRecordedLoad(ctx context.Context, rec *transcript.Recorder, nodes []*localcluster.Node) (finish func() error, err error) {
+	endpoint := func(first int) (e transcript.Endpoint) {
 		for i := range nodes {
 			e.Addresses = append(e.Addresses, nodes[(first+i)%len(nodes)].Clients)
 		}
 		return e
 	}
-	sub, err := history.StartSubscriber(ctx, rec, history.SubscriberConfig{
+	sub, err := transcript.StartSubscriber(ctx, rec, transcript.SubscriberConfig{
 		Endpoint: endpoint(1), Name: "sub", Expiry: 3600, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load", 1)},
 	})
 	if err != nil {
 		return nil, err
 	}
-	var pubs []*history.Publisher
+	var pubs []*transcript.Publisher
 	for i := range nodes {
-		pubs = append(pubs, history.StartPublisher(ctx, rec, history.PublisherConfig{
+		pubs = append(pubs, transcript.StartPublisher(ctx, rec, transcript.PublisherConfig{
 			Endpoint: endpoint(i), Name: fmt.Sprint("pub", i), Topics: []string{"load"}, QoS: 1, Rate: 50, Window: 1000, Size: 64, Expiry: 3600,
 		}))
 	}
@@ -85,20 +85,20 @@ func startRecordedLoad(ctx context.Context, rec *history.Recorder, nodes []*loca
 		for _, p := range pubs {
 			err = errors.Join(err, p.Stop(ctx))
 		}
-		return errors.Join(err, history.AwaitQuiet(ctx, time.Second, sub))
+		return errors.Join(err, transcript.AwaitQuiet(ctx, time.Second, sub))
 	}, nil
 }
 
 // lastSlowAck returns when the last acknowledgement came that took longer than promptAck.
-func lastSlowAck(events []history.Event) (last time.Duration) {
+func lastSlowAck(events []transcript.Event) (last time.Duration) {
 	due := map[string]time.Duration{}
 	for _, e := range events {
 		switch _, sent := due[e.Message]; {
-		case e.Kind == history.FaultBegin:
+		case e.Kind == transcript.FaultBegin:
 			last = e.At
-		case e.Kind == history.PublishSent && !sent:
+		case e.Kind == transcript.PublishSent && !sent:
 			due[e.Message] = e.Due
-		case e.Kind == history.PublishAcked && e.At-due[e.Message] > promptAck:
+		case e.Kind == transcript.PublishAcked && e.At-due[e.Message] > promptAck:
 			last = e.At
 		}
 	}

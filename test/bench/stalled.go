@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // startStalled starts three nodes. The subscribers' node also has a persistent session that subscribes to all

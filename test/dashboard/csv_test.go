@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // checkCSVCells holds the dashboard's CSV to the examples that the Go writer is tested with.

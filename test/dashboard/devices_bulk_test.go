@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // The device list: its bulk actions, its links, and names that look alike.

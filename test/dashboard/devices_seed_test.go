@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // The devices that the tests of the Devices tab look at.

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // The jobs that are about files: backups, the applied file, and a listener's certificate.

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // device is a client with as much of MQTT 3.1.1 as this test needs.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // poolJoin connects a worker that holds two messages at a time, and acknowledges none. Its session ends with the test.

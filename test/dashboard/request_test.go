@@ -5,7 +5,7 @@ package dashboard
 import (
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 var _ = register(view{name: "device-request", path: devicePath(markup, "problems"), showsMarkup: true, open: func(b *browser) {

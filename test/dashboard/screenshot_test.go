@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // TestSiteScreenshot runs a small plant for as long as README_SCREENSHOT says, and saves its overview.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 var browserZone = time.FixedZone("UTC+8", 8*3600)

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 func topicRow(topic string) string { return `.topic-row[data-topic=` + js(topic) + `]` }

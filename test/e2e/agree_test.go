@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // TestRetainedAgrees writes retained messages to the same topics on all nodes at the
@@ -124,14 +124,14 @@ func TestSubackMeansSubscribed(t *testing.T) {
 			inprocess.Run(t, fmt.Sprintf("QoS %d", qos), func(t *testing.T) {
 				c := NewCluster(t, Options{})
 				run := c.Record(t)
-				var pubs []*history.Publisher
+				var pubs []*transcript.Publisher
 				for i, n := range c.Nodes {
-					pubs = append(pubs, run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("pub-%d", i), Expiry: 60, QoS: qos,
+					pubs = append(pubs, run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("pub-%d", i), Expiry: 60, QoS: qos,
 						Topics: []string{fmt.Sprintf("suback/%d/a", i), fmt.Sprintf("suback/%d/b", i)}, Rate: 300, Window: 50, Size: 64}))
 				}
-				var subs []*history.Subscriber
+				var subs []*transcript.Subscriber
 				for i := range scaled(12) {
-					cfg := history.SubscriberConfig{Endpoint: c.Endpoint(c.Nodes[i%len(c.Nodes)]), Name: fmt.Sprintf("sub-%d", i),
+					cfg := transcript.SubscriberConfig{Endpoint: c.Endpoint(c.Nodes[i%len(c.Nodes)]), Name: fmt.Sprintf("sub-%d", i),
 						// Distinct filters, so that each is a new route.
 						Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub(fmt.Sprintf("suback/%d/#", (i+1)%len(c.Nodes)), qos),
 							rawmqtt.Sub(fmt.Sprintf("suback/%d/+", (i+2)%len(c.Nodes)), qos)}}
@@ -139,7 +139,7 @@ func TestSubackMeansSubscribed(t *testing.T) {
 						cfg.Expiry = 60
 					}
 					subs = append(subs, run.Subscribe(cfg))
-					awaitEvents(t, run, history.PublishSent, 50)
+					awaitEvents(t, run, transcript.PublishSent, 50)
 				}
 				for _, p := range pubs {
 					if err := p.Stop(inprocess.Context(t)); err != nil {
@@ -154,7 +154,7 @@ func TestSubackMeansSubscribed(t *testing.T) {
 }
 
 // awaitEvents waits for n more events of a kind.
-func awaitEvents(t *testing.T, r *Run, kind history.Kind, n int) {
+func awaitEvents(t *testing.T, r *Run, kind transcript.Kind, n int) {
 	t.Helper()
 	count := func() (k int) {
 		for _, e := range r.Events() {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
 )
 
 // setAlarmWebhook starts a server, and makes it the webhook of the whole cluster.

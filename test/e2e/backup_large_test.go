@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // publishAll publishes the numbers from 0 to count, by several clients of which each has

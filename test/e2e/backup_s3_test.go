@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/s3test"
+	"github.com/mqcluster/mqcluster/test/support/s3test"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // s3Site is a node that keeps one scheduled backup in a real object store.

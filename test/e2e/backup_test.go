@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // Backup is the part of backup -o json and restore --dry-run -o json that the tests
@@ -136,9 +136,9 @@ func TestBackup(t *testing.T) {
 
 		// Load while the backup runs, none of which may be held up by it.
 		run := c.Record(t)
-		keep := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(c.Nodes[0]), Name: "keep", Expiry: 3600,
+		keep := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(c.Nodes[0]), Name: "keep", Expiry: 3600,
 			Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load/#", 1)}})
-		load := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(c.Nodes[1]), Name: "load", Expiry: 3600, QoS: 1,
+		load := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(c.Nodes[1]), Name: "load", Expiry: 3600, QoS: 1,
 			Topics: []string{"load/a", "load/b"}, Rate: 500, Window: 50, Size: 128})
 		awaitAcked(t, load, 500, patience)
 		// Acknowledged by another node just before: it is in the backup of this one.

@@ -39,7 +39,7 @@ while IFS= read -r line; do
   for plan in 1 2 3 4 5; do
     (cd test/e2e && MQCLUSTER_BIN=$dir/mqcluster CHAOS_KINDS=$kinds CHAOS_PLANS=1 CHAOS_DURATION=${CHAOS_DURATION:-40s} \
       E2E_SEED=$((${E2E_SEED:-1} + plan - 1)) "$dir/e2e" -test.run '^TestChaosPlan$' -test.v >"$dir/$tag.$plan" 2>&1) || true
-    [ -z "${CHAOS_HISTORY:-}" ] || cp "$dir/$tag.$plan" "$CHAOS_HISTORY/"
+    [ -z "${CHAOS_TRANSCRIPTS:-}" ] || cp "$dir/$tag.$plan" "$CHAOS_TRANSCRIPTS/"
     found=$(grep -m1 -E "^ +($rules)[^:]*: " "$dir/$tag.$plan" | sed -E 's/^ +//' | cut -c1-150) || true
     [ -z "$found" ] || break
   done

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // probing writes to a disk aside and tells how long that took.

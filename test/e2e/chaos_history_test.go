@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 const chaosHistory = "chaos"
@@ -22,12 +22,12 @@ func (l *crowd) recordHistory() {
 	first.CLI("setting", "set", "devices.max_bytes", "4MiB") // segments are sealed, but not trimmed
 	l.x.run.RecordHistory(first, chaosHistory, "256KiB", "chaos/2/#", "chaos/rival/#", "few/#", "will/#")
 
-	roam := func(c *history.SubscriberConfig) { c.Roam, c.Up, c.Away = true, 4*time.Second, 2*time.Second }
-	sleep := func(c *history.SubscriberConfig) { c.Up, c.Away = time.Second, 15*time.Second } // a trim may overtake it
-	byOffset := func(c *history.SubscriberConfig) { c.ByOffset = true }
-	l.subscribe("replay-roaming", l.at(0, 5), 3600, sub(history.ReplayFilter("earliest", "#"), 1), roam)
-	l.subscribe("replay-clean", l.at(1, 4), 0, sub(history.ReplayFilter("earliest", "chaos/2/1/#"), 1), roam, byOffset)
-	l.subscribe("replay-late", l.at(2, 4), 3600, sub(history.ReplayFilter("latest", "chaos/2/2/+"), 1), sleep)
+	roam := func(c *transcript.SubscriberConfig) { c.Roam, c.Up, c.Away = true, 4*time.Second, 2*time.Second }
+	sleep := func(c *transcript.SubscriberConfig) { c.Up, c.Away = time.Second, 15*time.Second } // a trim may overtake it
+	byOffset := func(c *transcript.SubscriberConfig) { c.ByOffset = true }
+	l.subscribe("replay-roaming", l.at(0, 5), 3600, sub(transcript.ReplayFilter("earliest", "#"), 1), roam)
+	l.subscribe("replay-clean", l.at(1, 4), 0, sub(transcript.ReplayFilter("earliest", "chaos/2/1/#"), 1), roam, byOffset)
+	l.subscribe("replay-late", l.at(2, 4), 3600, sub(transcript.ReplayFilter("latest", "chaos/2/2/+"), 1), sleep)
 }
 
 // receiptClients has one subscriber of each kind.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // TestLateQoS0 has a node hang while a client publishes to it, and the client go on

@@ -11,21 +11,21 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // crowd is the clients of a plan, some hundreds of messages a second in all.
 type crowd struct {
 	x    *chaos
-	subs []*history.Subscriber
-	pubs []*history.Publisher
+	subs []*transcript.Subscriber
+	pubs []*transcript.Publisher
 	// others are retained writers and readers, bearers of wills, rivals, and who
 	// changes users.
 	others     []stopper
-	devices    []*history.Device
-	tenants    []*history.Tenant
+	devices    []*transcript.Device
+	tenants    []*transcript.Tenant
 	states     []string // topics of the devices
 	minDelayed int      // how many delayed messages must arrive
 }
@@ -51,14 +51,14 @@ func startLoad(x *chaos, p plan) *crowd {
 
 // at is an endpoint whose first address is that of one of the nodes, in turn, and
 // whose version is 5 or 3.1.1.
-func (l *crowd) at(i int, version byte) history.Endpoint {
+func (l *crowd) at(i int, version byte) transcript.Endpoint {
 	e := l.x.Endpoint(l.x.Nodes[i%3])
 	e.Version = version
 	return e
 }
 
-func (l *crowd) subscribe(name string, e history.Endpoint, expiry uint32, subs []rawmqtt.Subscription, how ...func(*history.SubscriberConfig)) {
-	c := history.SubscriberConfig{Endpoint: e, Name: name, Expiry: expiry, Subscriptions: subs}
+func (l *crowd) subscribe(name string, e transcript.Endpoint, expiry uint32, subs []rawmqtt.Subscription, how ...func(*transcript.SubscriberConfig)) {
+	c := transcript.SubscriberConfig{Endpoint: e, Name: name, Expiry: expiry, Subscriptions: subs}
 	for _, set := range how {
 		set(&c)
 	}
@@ -75,12 +75,12 @@ func (l *crowd) subscribers() {
 		l.subscribe(fmt.Sprintf("keep-old-%d", i), l.at(i, 4), 3600, sub(fmt.Sprintf("chaos/+/%d/#", i), 2))
 		l.subscribe(fmt.Sprintf("clean-%d", i), l.at(i, 5-byte(i%2)), 0, sub("chaos/#", byte(1+i%2)))
 	}
-	away := func(c *history.SubscriberConfig) { c.Up, c.Away = 4*time.Second, 3*time.Second }
-	roam := func(c *history.SubscriberConfig) { c.Roam = true }
+	away := func(c *transcript.SubscriberConfig) { c.Up, c.Away = 4*time.Second, 3*time.Second }
+	roam := func(c *transcript.SubscriberConfig) { c.Roam = true }
 	l.subscribe("offline", l.at(0, 5), 3600, sub("chaos/#", 1), away)
 	l.subscribe("offline-old", l.at(1, 4), 3600, sub("chaos/+/2/#", 2), away)
 	l.subscribe("roaming", l.at(2, 5), 3600, sub("chaos/#", 2), away, roam)
-	one := func(c *history.SubscriberConfig) { c.ReceiveMaximum = 1 }
+	one := func(c *transcript.SubscriberConfig) { c.ReceiveMaximum = 1 }
 	// One at a time is two commits for each message: it gets few.
 	l.subscribe("one-at-a-time", l.at(1, 5), 3600, sub("few/#", 2), one, roam)
 	for _, qos := range []byte{1, 2} {
@@ -96,12 +96,12 @@ func (l *crowd) subscribers() {
 }
 
 func (l *crowd) publishers() {
-	l.pubs = append(l.pubs, l.x.run.Publish(history.PublisherConfig{Endpoint: l.at(2, 5), Name: "pub-few", Expiry: 3600, QoS: 2, Rate: 2, Window: 30,
+	l.pubs = append(l.pubs, l.x.run.Publish(transcript.PublisherConfig{Endpoint: l.at(2, 5), Name: "pub-few", Expiry: 3600, QoS: 2, Rate: 2, Window: 30,
 		Size: 64, IDs: 40, Topics: []string{"few/a"}}))
 	for i := range 3 {
 		for qos, rate := range []float64{15, 40, 25} {
 			for version := byte(4); version <= 5; version++ {
-				l.pubs = append(l.pubs, l.x.run.Publish(history.PublisherConfig{Endpoint: l.at(i, version),
+				l.pubs = append(l.pubs, l.x.run.Publish(transcript.PublisherConfig{Endpoint: l.at(i, version),
 					Name: fmt.Sprintf("pub-%d-%d-v%d", i, qos, version), Expiry: 3600, QoS: byte(qos), Mixed: i == 2, Rate: rate, Window: 30, Size: 64,
 					Topics: []string{fmt.Sprintf("chaos/%d/%d/a", i, qos), fmt.Sprintf("chaos/%d/%d/b", i, qos)}}))
 			}
@@ -118,7 +118,7 @@ func (l *crowd) delayed(p plan) {
 	l.minDelayed = 50
 	l.subscribe("later", l.at(0, 5), 3600, sub("later/#", 2))
 	for i, qos := range []byte{2, 2, 1} {
-		l.pubs = append(l.pubs, l.x.run.Publish(history.PublisherConfig{Endpoint: l.at(i, 5-byte(i%2)), Name: fmt.Sprint("pub-later-", i),
+		l.pubs = append(l.pubs, l.x.run.Publish(transcript.PublisherConfig{Endpoint: l.at(i, 5-byte(i%2)), Name: fmt.Sprint("pub-later-", i),
 			Expiry: 3600, QoS: qos, Delay: uint32(1 + 2*i), Rate: 5, Window: 30, Size: 64, Topics: []string{fmt.Sprint("later/", i)}}))
 	}
 }
@@ -135,9 +135,9 @@ func (l *crowd) retained() {
 	l.subscribe("watcher-clean", l.at(1, 5), 0, sub("state/#", 2))
 	for i := range 3 {
 		l.others = append(l.others,
-			history.StartRetainedWriter(l.x.t.Context(), l.x.run.Recorder, history.RetainedWriterConfig{Endpoint: l.at(i, 5-byte(i%2)),
+			transcript.StartRetainedWriter(l.x.t.Context(), l.x.run.Recorder, transcript.RetainedWriterConfig{Endpoint: l.at(i, 5-byte(i%2)),
 				Name: fmt.Sprintf("writer-%d", i), Topics: topics, QoS: byte(1 + i%2), Rate: 4}),
-			history.StartRetainedReader(l.x.t.Context(), l.x.run.Recorder, history.RetainedReaderConfig{Endpoint: l.at(i+1, 5),
+			transcript.StartRetainedReader(l.x.t.Context(), l.x.run.Recorder, transcript.RetainedReaderConfig{Endpoint: l.at(i+1, 5),
 				Name: fmt.Sprintf("reader-%d", i), Topics: topics, QoS: 1, Rate: 3, Clean: i == 2}))
 	}
 }
@@ -148,7 +148,7 @@ func (l *crowd) wills() {
 		l.subscribe(fmt.Sprintf("witness-%d", i), l.at(i, 5), 3600, sub("will/#", byte(1+i)))
 	}
 	for i := range 6 {
-		l.others = append(l.others, history.StartWillBearer(l.x.t.Context(), l.x.run.Recorder, history.WillBearerConfig{Endpoint: l.at(i, 5-byte(i/5)),
+		l.others = append(l.others, transcript.StartWillBearer(l.x.t.Context(), l.x.run.Recorder, transcript.WillBearerConfig{Endpoint: l.at(i, 5-byte(i/5)),
 			Name: fmt.Sprintf("bearer-%d", i), Topic: fmt.Sprintf("will/%d", i), QoS: byte(i % 3),
 			Delay: uint32(i%2) * willDelay, Expiry: uint32(i/2) * 5, Stay: 2 * time.Second}))
 	}
@@ -160,10 +160,10 @@ func (l *crowd) device() {
 		l.subscribe(fmt.Sprintf("viewer-%d", qos), l.at(int(qos), 5), 3600, sub("device/#", qos))
 	}
 	for i := range 5 {
-		cfg := history.DeviceConfig{Endpoint: l.at(i, 5-byte(i/3)), Name: fmt.Sprintf("device-%d", i), State: fmt.Sprintf("device/%d/state", i),
+		cfg := transcript.DeviceConfig{Endpoint: l.at(i, 5-byte(i/3)), Name: fmt.Sprintf("device-%d", i), State: fmt.Sprintf("device/%d/state", i),
 			Value: fmt.Sprintf("device/%d/value", i), QoS: byte(i % 2), Expiry: uint32(i%3/2) * 600, Stay: time.Second / 2}
 		cfg.Roam = i > 1
-		l.devices = append(l.devices, history.StartDevice(l.x.t.Context(), l.x.run.Recorder, cfg))
+		l.devices = append(l.devices, transcript.StartDevice(l.x.t.Context(), l.x.run.Recorder, cfg))
 		l.states = append(l.states, cfg.State, cfg.Value)
 	}
 }
@@ -176,7 +176,7 @@ func (l *crowd) lastStates() {
 	for _, n := range l.x.Running() {
 		e := l.x.Endpoint()
 		e.Addresses = []string{n.TLS}
-		if err := history.ReadRetained(ctx, l.x.run.Recorder, history.RetainedReaderConfig{Endpoint: e, Name: "last-" + n.ID, Topics: l.states, QoS: 1}); err != nil {
+		if err := transcript.ReadRetained(ctx, l.x.run.Recorder, transcript.RetainedReaderConfig{Endpoint: e, Name: "last-" + n.ID, Topics: l.states, QoS: 1}); err != nil {
 			l.x.t.Error(err)
 		}
 	}
@@ -197,7 +197,7 @@ const (
 // rivals fight for one client id.
 func (l *crowd) rivals() {
 	for i := range 2 {
-		l.others = append(l.others, history.StartRival(l.x.t.Context(), l.x.run.Recorder, history.RivalConfig{Endpoint: l.at(i, 5),
+		l.others = append(l.others, transcript.StartRival(l.x.t.Context(), l.x.run.Recorder, transcript.RivalConfig{Endpoint: l.at(i, 5),
 			Name: fmt.Sprintf("rival-%d", i), ClientID: "rival", Topic: "chaos/rival/2/a", QoS: byte(1 + l.x.random.IntN(2)), Expiry: 600, Rate: 20}))
 	}
 }
@@ -205,7 +205,7 @@ func (l *crowd) rivals() {
 // users has a user changed at one node after the other.
 func (l *crowd) users() {
 	turn := 0
-	l.others = append(l.others, history.StartUserDriver(l.x.t.Context(), l.x.run.Recorder, history.UserDriverConfig{Endpoint: l.at(0, 5),
+	l.others = append(l.others, transcript.StartUserDriver(l.x.t.Context(), l.x.run.Recorder, transcript.UserDriverConfig{Endpoint: l.at(0, 5),
 		Name: "users", User: "guest", Rate: 0.5, Run: func(ctx context.Context, stdin string, args ...string) error {
 			turn++
 			_, err := runProgram(ctx, l.x.t, "", nil, stdin, append(args, "--data-dir", l.x.Nodes[turn%3].Dir, "--timeout", "10s")...)
@@ -277,7 +277,7 @@ func (l *crowd) stop() {
 			}
 		})
 	}
-	if err := history.AwaitQuiet(ctx, quietEnough, l.subs...); err != nil {
+	if err := transcript.AwaitQuiet(ctx, quietEnough, l.subs...); err != nil {
 		l.x.t.Error(err)
 	}
 	wg.Wait()

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // token makes a join token.

@@ -6,9 +6,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // startTenants adds two tenants, whose clients have equal IDs and topics.
@@ -20,7 +20,7 @@ func (l *crowd) startTenants() {
 		_, err := n.TryCLI(name+"-password\n", "user", "add", name, "--tenant", name, "--stdin")
 		setup.Must(l.x.t, err)
 		ctx, cancel := context.WithTimeout(l.x.t.Context(), patience)
-		t, err := history.StartTenant(ctx, l.x.run.Recorder, name, func() history.Endpoint {
+		t, err := transcript.StartTenant(ctx, l.x.run.Recorder, name, func() transcript.Endpoint {
 			turn++
 			e := l.at(turn, 5-byte(turn%2))
 			e.Username, e.Password = name, name+"-password"

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // TestChaosPlan runs a cluster under plans of faults, with clients of every kind,
@@ -161,9 +161,9 @@ func (x *chaos) repair() {
 	}
 }
 
-// keep writes the history to the folder that CHAOS_HISTORY names, if it does.
+// keep writes the transcript to the folder that CHAOS_TRANSCRIPTS names, if it does.
 func (x *chaos) keep(p plan) {
-	dir := os.Getenv("CHAOS_HISTORY")
+	dir := os.Getenv("CHAOS_TRANSCRIPTS")
 	if dir == "" {
 		return
 	}

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
 )
 
 // callSocket sends JSON to a node's admin socket, and returns the status, or 0 after a failure.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
 )
 
 // TestConnectorTDengine: the mock answers 500 as taosAdapter does, both during an outage and to a request with

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // bridgeFarAway returns an address that leads to another over a link with a delay.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/pgtest"
+	"github.com/mqcluster/mqcluster/test/support/pgtest"
 )
 
 // TestConnectorPostgresTableFaults: behind PgBouncer, a connector waits while its table is at

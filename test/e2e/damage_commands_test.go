@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // No command deletes the data in a directory that has lost its node.json.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // The names of the copies that a damageFixture keeps of each data directory.

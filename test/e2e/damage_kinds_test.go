@@ -12,7 +12,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // A fileKind is a row of the damage matrix.

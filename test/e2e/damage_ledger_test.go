@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // ledgerSessions is how often a ledger can be read. Each reading empties the queue of one session.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // A voter that has lost its Raft log must not help a stale node to win an election. It waits for the

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"text/tabwriter"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // defaultCells are the cells that run unless -run names subtests of TestDamageMatrix.

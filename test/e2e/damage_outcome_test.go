@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // A damageOutcome is how a cell of the matrix ended.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // fillSnapshot publishes messages and waits until the snapshot of every node contains them.

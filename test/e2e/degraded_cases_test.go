@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // keepBusy has a client of n publish fifty messages a second, until the test ends.
 func keepBusy(c *Cluster, n *Node) {
-	c.Record(c.t).Publish(history.PublisherConfig{Endpoint: c.Endpoint(n), Name: "busy", Expiry: 3600, QoS: 1, Topics: []string{"busy"}, Rate: 50, Window: 1000})
+	c.Record(c.t).Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(n), Name: "busy", Expiry: 3600, QoS: 1, Topics: []string{"busy"}, Rate: 50, Window: 1000})
 }
 
 func hasAlarm(kind, node string) func(api.Status) bool {
@@ -104,7 +104,7 @@ func TestLeaderThatLargeBatchesDoNotReach(t *testing.T) {
 			c.Bubble().Network.Link(leader.ID, n.ID).SetMTU(1400)
 			c.Bubble().Network.Link(n.ID, leader.ID).SetMTU(1400)
 		}
-		camera := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(followers...), Name: "camera", Expiry: 3600, QoS: 1,
+		camera := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(followers...), Name: "camera", Expiry: 3600, QoS: 1,
 			Topics: []string{"picture"}, Rate: 1, Window: 1, Size: 2000})
 		if time.Sleep(recoveryTime); camera.Acked() == 0 {
 			t.Errorf("nothing was acknowledged within %v", recoveryTime)

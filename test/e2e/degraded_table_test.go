@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/degrade"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/degrade"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 const (
@@ -48,11 +48,11 @@ func TestDegradedNodes(t *testing.T) {
 func testDegraded(t *testing.T, fault degrade.Fault, severity degrade.Severity, place string) {
 	c, serving, victims := degradedSite(t, place)
 	run := c.Record(t)
-	sub := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(serving[len(serving)-1]), Name: "sub", Expiry: 3600,
+	sub := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(serving[len(serving)-1]), Name: "sub", Expiry: 3600,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load", 1)}})
-	var pubs []*history.Publisher
+	var pubs []*transcript.Publisher
 	for _, n := range serving {
-		pubs = append(pubs, run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(n), Name: "pub-" + n.ID, Expiry: 3600, QoS: 1,
+		pubs = append(pubs, run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(n), Name: "pub-" + n.ID, Expiry: 3600, QoS: 1,
 			Topics: []string{"load"}, Rate: degradedRate, Window: 100, Size: degradedSize}))
 	}
 	time.Sleep(2 * time.Second)
@@ -153,7 +153,7 @@ func (c *Cluster) countChanges() (sum changeCounts) {
 	return sum
 }
 
-func sumAcked(pubs []*history.Publisher) (sum int) {
+func sumAcked(pubs []*transcript.Publisher) (sum int) {
 	for _, p := range pubs {
 		sum += p.Acked()
 	}

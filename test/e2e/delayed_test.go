@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 func (n *Node) delayedMessages(filter string) (all []api.DelayedMessage) {
@@ -25,7 +25,7 @@ func TestDelayedMessagesSurviveTheLeader(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := NewCluster(t, Options{})
 		run, leader, n := c.Record(t), c.Leader(), c.Followers()[0]
-		s := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(leader), Name: "lamp", Expiry: 3600, Subscriptions: sub("lamp/#", 2)})
+		s := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(leader), Name: "lamp", Expiry: 3600, Subscriptions: sub("lamp/#", 2)})
 
 		// This message is not recorded, so the judge would report its arrival.
 		n.Connect(clean("other")).Pub("$delayed/4/lamp/cancelled", 2, false, "cancelled")
@@ -34,7 +34,7 @@ func TestDelayedMessagesSurviveTheLeader(t *testing.T) {
 		_, err := n.TryCLI("", "delayed", "cancel", position)
 		says(t, fmt.Sprint(err), "no delayed message waits")
 
-		run.Wait(run.Publish(history.PublisherConfig{
+		run.Wait(run.Publish(transcript.PublisherConfig{
 			Endpoint: c.Endpoint(n), Name: "timer", Topics: []string{"lamp/off"}, QoS: 2, Delay: 4, Count: 1000, Rate: 1000, Window: 100, Expiry: 3600,
 		}), patience)
 		waiting := n.delayedMessages("#")

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // devReady ends the output of a start of mqcluster dev.

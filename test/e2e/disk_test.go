@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // The marks of a disk of the test's size: see storage.low and storage.reserve.
@@ -58,9 +58,9 @@ func TestDiskFull(t *testing.T) {
 	run := c.Record(t)
 	followers := c.Followers()
 	full, other := followers[0], followers[1]
-	keep := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(other), Name: "keep", Expiry: 3600,
+	keep := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(other), Name: "keep", Expiry: 3600,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("full/#", 1)}})
-	load := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(other), Name: "load", Expiry: 3600, QoS: 1,
+	load := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(other), Name: "load", Expiry: 3600, QoS: 1,
 		Topics: []string{"full/a", "full/b"}, Rate: 300, Window: 50, Size: 128})
 	awaitAcked(t, load, 300, patience)
 
@@ -168,9 +168,9 @@ func TestDiskHung(t *testing.T) {
 				hung, others = others[0], []*Node{hung, others[1]}
 			}
 			run := c.Record(t)
-			keep := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(others[0]), Name: who + "-keep", Expiry: 3600,
+			keep := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(others[0]), Name: who + "-keep", Expiry: 3600,
 				Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("hung/#", 1)}})
-			load := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(others[1]), Name: who + "-load", Expiry: 3600, QoS: 1,
+			load := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(others[1]), Name: who + "-load", Expiry: 3600, QoS: 1,
 				Topics: []string{"hung/a"}, Rate: 300, Window: 50, Size: 128})
 			awaitAcked(t, load, 300, patience)
 			earlier := fileContent(t, hung.LogFile)

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // workingAgain is how long after its reconnect a client may wait until it works.
@@ -51,9 +51,9 @@ func TestKillProcess(t *testing.T) {
 func killUnderLoad(t *testing.T, c *Cluster, victim, publisher, subscriber *Node, qos byte, count int) {
 	const rate = 1000
 	run := c.Record(t)
-	sub := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(subscriber), Name: t.Name() + "-sub", Expiry: 3600,
+	sub := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(subscriber), Name: t.Name() + "-sub", Expiry: 3600,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load/#", qos)}})
-	pub := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(publisher), Name: t.Name() + "-pub", Expiry: 3600, QoS: qos,
+	pub := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(publisher), Name: t.Name() + "-pub", Expiry: 3600, QoS: qos,
 		Topics: []string{"load/a", "load/b", "load/c"}, Rate: rate, Window: 200, Size: 128, Count: count})
 	awaitAcked(t, pub, count/3, time.Duration(count/rate)*time.Second+patience)
 	t.Logf("kill %s", victim.ID)
@@ -61,11 +61,11 @@ func killUnderLoad(t *testing.T, c *Cluster, victim, publisher, subscriber *Node
 	run.Wait(pub, time.Duration(count/rate)*time.Second+patience)
 	run.Finish(sub)
 	run.Judge(judge.Options{MinAcked: count - count/22, MinOwed: count - count/22})
-	kill := run.fault(history.Killed)
+	kill := run.fault(transcript.Killed)
 	for _, who := range []struct {
 		name string
-		kind history.Kind
-	}{{t.Name() + "-pub", history.PublishAcked}, {t.Name() + "-sub", history.Received}} {
+		kind transcript.Kind
+	}{{t.Name() + "-pub", transcript.PublishAcked}, {t.Name() + "-sub", transcript.Received}} {
 		outage, again := run.Gap(who.name, kill, who.kind)
 		t.Logf("%s: at most %v without %q around the kill", who.name, outage.Round(time.Millisecond), who.kind)
 		checkDuration(t, who.name+" works again after reconnecting", again, workingAgain)

@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // Ways to take too much of the API and of the health port.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // Ways to take too much by connecting and logging in.

@@ -21,8 +21,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // greedyWay acts as one peer until it has done its worst, or ctx ends. What it opens stays

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // Ways to take too much with topics, filters and messages.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // flood writes the same bytes until ctx ends, times is reached, or nobody takes them.

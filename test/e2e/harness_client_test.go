@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/sockets"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // Client is a raw client that fails its test when a step fails.
@@ -127,14 +127,14 @@ func payloads(got []*rawmqtt.Packet) string {
 }
 
 // Endpoint is where a recorded client connects: first to the given nodes.
-func (c *Cluster) Endpoint(first ...*Node) history.Endpoint {
-	return history.Endpoint{Addresses: c.Addresses(first...), TLS: c.ClientTLS, Version: 5, Username: user, Password: password,
+func (c *Cluster) Endpoint(first ...*Node) transcript.Endpoint {
+	return transcript.Endpoint{Addresses: c.Addresses(first...), TLS: c.ClientTLS, Version: 5, Username: user, Password: password,
 		Stack: sockets.StackOf(inprocess.Context(c.t))}
 }
 
 // Run is a recorded run over a cluster.
 type Run struct {
-	*history.Recorder
+	*transcript.Recorder
 	t *testing.T
 	c *Cluster
 }
@@ -142,29 +142,29 @@ type Run struct {
 // Record starts a run.
 func (c *Cluster) Record(t *testing.T) *Run {
 	t.Helper()
-	rec, err := history.Open("")
+	rec, err := transcript.Open("")
 	setup.Must(t, err)
 	return &Run{rec, t, c}
 }
 
 // Subscribe starts a recorded subscriber.
-func (r *Run) Subscribe(cfg history.SubscriberConfig) *history.Subscriber {
+func (r *Run) Subscribe(cfg transcript.SubscriberConfig) *transcript.Subscriber {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	s, err := history.StartSubscriber(ctx, r.Recorder, cfg)
+	s, err := transcript.StartSubscriber(ctx, r.Recorder, cfg)
 	setup.Must(r.t, err)
 	r.t.Cleanup(s.Disconnect)
 	return s
 }
 
 // Publish starts a recorded publisher.
-func (r *Run) Publish(cfg history.PublisherConfig) *history.Publisher {
-	return history.StartPublisher(r.t.Context(), r.Recorder, cfg)
+func (r *Run) Publish(cfg transcript.PublisherConfig) *transcript.Publisher {
+	return transcript.StartPublisher(r.t.Context(), r.Recorder, cfg)
 }
 
 // Wait waits until a publisher has everything acknowledged.
-func (r *Run) Wait(p *history.Publisher, limit time.Duration) {
+func (r *Run) Wait(p *transcript.Publisher, limit time.Duration) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
@@ -175,11 +175,11 @@ func (r *Run) Wait(p *history.Publisher, limit time.Duration) {
 
 // Finish waits until the subscriber has heard nothing for a while, has it leave
 // and notes that everything owed must have come.
-func (r *Run) Finish(subs ...*history.Subscriber) {
+func (r *Run) Finish(subs ...*transcript.Subscriber) {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(len(subs))*patience)
 	defer cancel()
-	if err := history.AwaitQuiet(ctx, 1500*time.Millisecond, subs...); err != nil {
+	if err := transcript.AwaitQuiet(ctx, 1500*time.Millisecond, subs...); err != nil {
 		r.t.Error(err)
 	}
 	for _, s := range subs {
@@ -211,14 +211,14 @@ func (r *Run) KillNode(n *Node) {
 // time between two events of the kind that ends within ten seconds after the
 // fault; again is the time from its first CONNECT after the fault to the first
 // event of the kind after that, or the outage if it kept its connection.
-func (r *Run) Gap(client string, fault history.Event, kind history.Kind) (outage, again time.Duration) {
+func (r *Run) Gap(client string, fault transcript.Event, kind transcript.Kind) (outage, again time.Duration) {
 	r.t.Helper()
 	var asked, last time.Duration
 	for _, e := range r.Events() {
-		if e.History != client || e.At > fault.At+10*time.Second {
+		if e.Transcript != client || e.At > fault.At+10*time.Second {
 			continue
 		}
-		if e.Kind == history.ConnectSent && asked == 0 && e.At > fault.At {
+		if e.Kind == transcript.ConnectSent && asked == 0 && e.At > fault.At {
 			asked = e.At
 		}
 		if e.Kind != kind {
@@ -242,7 +242,7 @@ func (r *Run) Gap(client string, fault history.Event, kind history.Kind) (outage
 }
 
 // fault is the newest event of a kind, such as a kill.
-func (r *Run) fault(kind history.Kind) history.Event {
+func (r *Run) fault(kind transcript.Kind) transcript.Event {
 	r.t.Helper()
 	events := r.Events()
 	for i := len(events) - 1; i >= 0; i-- {
@@ -251,11 +251,11 @@ func (r *Run) fault(kind history.Kind) history.Event {
 		}
 	}
 	r.t.Fatalf("the run has no event %q", kind)
-	return history.Event{}
+	return transcript.Event{}
 }
 
 // awaitAcked waits until a publisher has so many messages acknowledged.
-func awaitAcked(t *testing.T, p *history.Publisher, n int, limit time.Duration) {
+func awaitAcked(t *testing.T, p *transcript.Publisher, n int, limit time.Duration) {
 	t.Helper()
 	await(t, limit, func() bool { return p.Acked() >= n }, func() string {
 		return fmt.Sprintf("%d messages are acknowledged, not %d", p.Acked(), n)

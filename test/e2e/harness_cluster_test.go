@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/localcluster"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // The user that every cluster has; it may do everything.

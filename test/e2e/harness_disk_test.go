@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // disk is a file system of its own for one node, an ext4 image on a loop device,

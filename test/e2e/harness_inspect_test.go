@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // These methods query a node as an operator does, and add the results to the run for the judge.
@@ -34,9 +34,9 @@ func (r *Run) decode(text string, into any) {
 	}
 }
 
-func (r *Run) offset(text string) history.Offset {
+func (r *Run) offset(text string) transcript.Offset {
 	r.t.Helper()
-	at, ok := history.ParseOffset(text)
+	at, ok := transcript.ParseOffset(text)
 	if !ok {
 		r.t.Fatalf("%q is not an offset", text)
 	}
@@ -75,7 +75,7 @@ func (r *Run) InspectReceipts(n *Node, client, since string) {
 	r.t.Helper()
 	asked := r.Inspect(n.ID)
 	for _, item := range r.receipts(n, client, "#", since) {
-		asked.Answered(client, r.offset(item.Offset), history.Answer(item.Answer), item.Reason)
+		asked.Answered(client, r.offset(item.Offset), transcript.Answer(item.Answer), item.Reason)
 	}
 }
 
@@ -85,11 +85,11 @@ func (r *Run) InspectTimeline(n *Node, client string) {
 	asked := r.Inspect(n.ID)
 	var shown struct{ Events []json.RawMessage }
 	r.decode(n.CLI("device", "show", client, "--limit", "1000000", "-o", "json"), &shown)
-	var entries []history.TimelineEntry
+	var entries []transcript.TimelineEntry
 	for _, text := range slices.Backward(shown.Events) {
 		var e struct{ Kind string }
 		r.decode(string(text), &e)
-		entries = append(entries, history.TimelineEntry{Text: strings.Join(strings.Fields(string(text)), " "), Connect: e.Kind == "connected"})
+		entries = append(entries, transcript.TimelineEntry{Text: strings.Join(strings.Fields(string(text)), " "), Connect: e.Kind == "connected"})
 	}
 	asked.Timeline(client, entries)
 }

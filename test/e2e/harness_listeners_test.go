@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // need skips a test whose program is not installed; in CI that is a failure.
@@ -133,8 +133,8 @@ func (l login) must(t *testing.T, o rawmqtt.Connect) *Client {
 // to show that it disturbs nobody.
 type pair struct {
 	*Run
-	pub *history.Publisher
-	sub *history.Subscriber
+	pub *transcript.Publisher
+	sub *transcript.Subscriber
 }
 
 // startPair starts them, at QoS 1 and rate messages a second.
@@ -143,9 +143,9 @@ func (c *Cluster) startPair(t *testing.T, pub, sub *Node, rate float64) *pair {
 	run := c.Record(t)
 	topic := "pair/" + strings.ReplaceAll(t.Name(), "/", "-")
 	p := &pair{Run: run}
-	p.sub = run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(sub), Name: topic + "-sub", Expiry: 3600,
+	p.sub = run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(sub), Name: topic + "-sub", Expiry: 3600,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub(topic, 1)}})
-	p.pub = run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(pub), Name: topic + "-pub", Expiry: 3600, QoS: 1,
+	p.pub = run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(pub), Name: topic + "-pub", Expiry: 3600, QoS: 1,
 		Topics: []string{topic}, Rate: rate, Window: 200, Size: 64})
 	awaitAcked(t, p.pub, 1, patience)
 	return p
@@ -164,8 +164,8 @@ func (p *pair) finish(atLeast int) {
 	p.Finish(p.sub)
 	p.Judge(judge.Options{MinAcked: atLeast, MinOwed: atLeast})
 	for _, e := range p.Events() {
-		if e.Kind == history.Lost {
-			p.t.Errorf("%s lost its connection after %v: %s", e.History, e.At, e.Note)
+		if e.Kind == transcript.Lost {
+			p.t.Errorf("%s lost its connection after %v: %s", e.Transcript, e.At, e.Note)
 		}
 	}
 }

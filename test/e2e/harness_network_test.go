@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/sockets"
-	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
 )
 
 // The functions of this file use the test's network: the one in memory under inprocess.Test, and otherwise the real one.

@@ -5,7 +5,7 @@ package e2e
 import (
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/pgtest"
+	"github.com/mqcluster/mqcluster/test/support/pgtest"
 )
 
 // database is a PostgreSQL whose password lies among the cluster's files.

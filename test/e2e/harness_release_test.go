@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // The commits that were released. A test that depends on what a release lacks names it by its number.

@@ -21,8 +21,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // terraforms is the folder of the product's terraform, as the tests see it.
@@ -287,6 +287,6 @@ func (s *site) admit() {
 }
 
 // endpoint is the balancer.
-func (s *site) endpoint(version byte) history.Endpoint {
-	return history.Endpoint{Addresses: []string{s.front}, TLS: s.tls, Version: version, Username: user, Password: password}
+func (s *site) endpoint(version byte) transcript.Endpoint {
+	return transcript.Endpoint{Addresses: []string{s.front}, TLS: s.tls, Version: version, Username: user, Password: password}
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/internal/virtualclock"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/virtualclock"
 )
 
 // parallelWithShiftedClock is t.Parallel for a test that uses Options.Wall. It builds the binary

@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 func newImportTarget(t *testing.T) *Node {

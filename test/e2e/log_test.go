@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // TestLogWhileAPeerIsDown: who reads the log of a healthy node finds a line when a peer goes

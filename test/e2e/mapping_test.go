@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 type mappingState struct {

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // token makes a join token.
@@ -57,9 +57,9 @@ func (c *Cluster) awaitVoters(voting, members int) {
 // the members, and judges.
 func (c *Cluster) underLoad(t *testing.T, stays *Node, change func(run *Run)) {
 	run := c.Record(t)
-	sub := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(stays), Name: t.Name() + "-sub", Expiry: 3600,
+	sub := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(stays), Name: t.Name() + "-sub", Expiry: 3600,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("members/#", 1)}})
-	pub := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(stays), Name: t.Name() + "-pub", Expiry: 3600, QoS: 1,
+	pub := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(stays), Name: t.Name() + "-pub", Expiry: 3600, QoS: 1,
 		Topics: []string{"members/a"}, Rate: 200, Window: 50, Size: 64})
 	awaitAcked(t, pub, 200, patience)
 	change(run)

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // mover is a device that publishes at QoS 2, at the broker that it is pointed to.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // TestSystemdHearsWhatReadyzSays runs a node with the socket that systemd would give

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
 )
 
 func TestPeoplesPasswords(t *testing.T) {

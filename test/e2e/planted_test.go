@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // TestPlantedFaults shows that the checker finds what it is there for: programs
@@ -72,10 +72,10 @@ func runWithKill(t *testing.T, program string, qos byte, kill func(*Run, *Node, 
 	c := NewCluster(t, Options{Program: program})
 	leader, followers := c.Leader(), c.Followers()
 	run := c.Record(t)
-	sub := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(followers[0]), Name: "sub", Expiry: 3600,
+	sub := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(followers[0]), Name: "sub", Expiry: 3600,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load", qos)}})
 	const count = 15_000
-	pub := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(leader), Name: "pub", Expiry: 3600, QoS: qos,
+	pub := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(leader), Name: "pub", Expiry: 3600, QoS: qos,
 		Topics: []string{"load"}, Rate: 3000, Window: 500, Size: 128, Count: count})
 	awaitAcked(t, pub, count/2, patience)
 	kill(run, leader, followers)

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // TestQueueSurvives queues messages for a session that is away, kills a node and
@@ -47,11 +47,11 @@ func queueAndKill(t *testing.T, c *Cluster, victim, last, resumeOn, publishOn *N
 	run := c.Record(t)
 	at := c.Endpoint()
 	at.Addresses = []string{last.TLS, resumeOn.TLS}
-	sub := run.Subscribe(history.SubscriberConfig{Endpoint: at, Name: t.Name() + "-sub", Expiry: 3600,
+	sub := run.Subscribe(transcript.SubscriberConfig{Endpoint: at, Name: t.Name() + "-sub", Expiry: 3600,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("queue/#", 1)}})
 	sub.Disconnect()
 	start := time.Now()
-	pub := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(publishOn), Name: t.Name() + "-pub", Expiry: 3600, QoS: 1,
+	pub := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(publishOn), Name: t.Name() + "-pub", Expiry: 3600, QoS: 1,
 		Topics: []string{"queue/a", "queue/b"}, Window: 500, Size: 256, Count: count})
 	run.Wait(pub, 4*patience)
 	t.Logf("%d messages queued in %v; kill %s, resume on %s", count, time.Since(start).Round(time.Millisecond), victim.ID, resumeOn.ID)

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // TestAllKilled kills all nodes at once and starts them in every order: the
@@ -96,11 +96,11 @@ func partition(t *testing.T, c *Cluster, victim *Node) {
 		}
 	}
 	run := c.Record(t)
-	sub := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(other), Name: "sub", Expiry: 3600,
+	sub := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(other), Name: "sub", Expiry: 3600,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("cut/#", 1)}})
-	pubs := map[string]*history.Publisher{}
+	pubs := map[string]*transcript.Publisher{}
 	for name, n := range map[string]*Node{"inside": victim, "outside": other} {
-		pubs[name] = run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(n), Name: name, Expiry: 3600, QoS: 1,
+		pubs[name] = run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(n), Name: name, Expiry: 3600, QoS: 1,
 			Topics: []string{"cut/" + name}, Rate: 300, Window: 100, Size: 64})
 		awaitAcked(t, pubs[name], 200, patience)
 	}
@@ -149,12 +149,12 @@ func TestRollingRestart(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := NewCluster(t, Options{})
 		run := c.Record(t)
-		var subs []*history.Subscriber
-		var pubs []*history.Publisher
+		var subs []*transcript.Subscriber
+		var pubs []*transcript.Publisher
 		for i, n := range c.Nodes {
-			subs = append(subs, run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("sub-%d", i), Expiry: 3600,
+			subs = append(subs, run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("sub-%d", i), Expiry: 3600,
 				Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("rolling/#", byte(1+i%2))}}))
-			pubs = append(pubs, run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("pub-%d", i), Expiry: 3600, QoS: byte(1 + i%2),
+			pubs = append(pubs, run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(n), Name: fmt.Sprintf("pub-%d", i), Expiry: 3600, QoS: byte(1 + i%2),
 				Topics: []string{fmt.Sprintf("rolling/%d", i)}, Rate: 200, Window: 50, Size: 128}))
 		}
 		for range scaled(1) {

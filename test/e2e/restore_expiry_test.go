@@ -5,7 +5,7 @@ package e2e
 import (
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
 )
 
 // A user that is restored into a running cluster does not gain access for ever.

@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // markedSecret is a secret, and the part of it that must not appear anywhere.

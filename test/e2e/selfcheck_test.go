@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 const keptMessages = 150
@@ -72,9 +72,9 @@ func TestDifferenceIsRepaired(t *testing.T) {
 			keepMessages(good)
 			stopCaughtUp(bad)
 			run := c.Record(t)
-			sub := run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(c.Nodes[2]), Name: "sub", Expiry: 3600,
+			sub := run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(c.Nodes[2]), Name: "sub", Expiry: 3600,
 				Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load", 1)}})
-			pub := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(good), Name: "pub", Expiry: 3600, QoS: 1,
+			pub := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(good), Name: "pub", Expiry: 3600, QoS: 1,
 				Topics: []string{"load"}, Rate: 100, Window: 20, Size: 64})
 			bad.flip(t, tt.record)
 			bad.Start()

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // orderRound connects a device that sends a random mix of QoS levels and retained messages and

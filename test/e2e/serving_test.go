@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // roles are those of all members, by the word of the leader.
@@ -61,12 +61,12 @@ func TestServingNodes(t *testing.T) {
 		c.awaitRoles("n1 voter, n2 voter, n3 voter, n4 serving, n5 serving")
 
 		run := c.Record(t)
-		var subs []*history.Subscriber
+		var subs []*transcript.Subscriber
 		for _, n := range []*Node{may, never} {
-			subs = append(subs, run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(n), Name: "serving-sub-" + n.ID, Expiry: 3600,
+			subs = append(subs, run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(n), Name: "serving-sub-" + n.ID, Expiry: 3600,
 				Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("serving/#", 1)}}))
 		}
-		pub := run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(never), Name: "serving-pub", Expiry: 3600, QoS: 1,
+		pub := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(never), Name: "serving-pub", Expiry: 3600, QoS: 1,
 			Topics: []string{"serving/a"}, Rate: 200, Window: 50, Size: 64})
 		more := func() { t.Helper(); awaitAcked(t, pub, pub.Acked()+200, patience) }
 		more()

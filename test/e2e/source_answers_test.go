@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
 )
 
 // otherBrokersService knows the users whose names begin with anna. The path says how it answers.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
 )
 
 // deviceRegistry is a service for EMQX that decides by the client ID. The meters share one password, and each door has

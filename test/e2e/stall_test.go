@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // TestStalledNode stops a node's process under load, for less and for longer than
@@ -42,15 +42,15 @@ func TestStalledNode(t *testing.T) {
 func stallUnderLoad(t *testing.T, c *Cluster, victim, publisher, subscriber *Node, stall time.Duration, qos byte) {
 	run := c.Record(t)
 	filter := []rawmqtt.Subscription{rawmqtt.Sub("stall/#", qos)}
-	subs := []*history.Subscriber{
-		run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(subscriber), Name: t.Name() + "-keep", Expiry: 3600, Subscriptions: filter}),
-		run.Subscribe(history.SubscriberConfig{Endpoint: c.Endpoint(victim), Name: t.Name() + "-victims", Expiry: 3600, Subscriptions: filter}),
+	subs := []*transcript.Subscriber{
+		run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(subscriber), Name: t.Name() + "-keep", Expiry: 3600, Subscriptions: filter}),
+		run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(victim), Name: t.Name() + "-victims", Expiry: 3600, Subscriptions: filter}),
 	}
-	load := func(name string, n *Node) *history.Publisher {
-		return run.Publish(history.PublisherConfig{Endpoint: c.Endpoint(n), Name: t.Name() + "-" + name, Expiry: 3600, QoS: qos,
+	load := func(name string, n *Node) *transcript.Publisher {
+		return run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(n), Name: t.Name() + "-" + name, Expiry: 3600, QoS: qos,
 			Topics: []string{"stall/" + name}, Rate: 500, Window: 100, Size: 128})
 	}
-	pubs := []*history.Publisher{load("pub", publisher), load("victims-pub", victim)}
+	pubs := []*transcript.Publisher{load("pub", publisher), load("victims-pub", victim)}
 	for _, p := range pubs {
 		awaitAcked(t, p, 500, patience)
 	}

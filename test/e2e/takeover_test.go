@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // TestTakeover connects with a client id on one node and again on another: the
@@ -66,7 +66,7 @@ func kicked(t *testing.T, c *Client, version byte) {
 			reason = p.Reason
 		}
 	}
-	if version == 5 && reason != history.TakenOver {
+	if version == 5 && reason != transcript.TakenOver {
 		t.Errorf("the first connection got %v, not a DISCONNECT with 0x8E", got)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
 )
 
 // identitySite is a node with two tenants and every way to log in.

@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 func TestTenantRefusalsChangeNothing(t *testing.T) {

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // The load of TestTerraformChanges: in all 2,000 messages a second at QoS 1, each
@@ -142,29 +142,29 @@ func (s *site) spread() map[string]int {
 type siteCrowd struct {
 	s    *site
 	run  *Run
-	subs []*history.Subscriber
-	pubs []*history.Publisher
+	subs []*transcript.Subscriber
+	pubs []*transcript.Publisher
 }
 
 func (s *site) startCrowd() *siteCrowd {
 	s.t.Helper()
-	rec, err := history.Open("")
+	rec, err := transcript.Open("")
 	setup.Must(s.t, err)
 	c := &siteCrowd{s: s, run: &Run{rec, s.t, nil}}
 	// Each device has a user of its own, as devices have: a node that cannot know
 	// their passwords computes a hash for each.
 	s.addUsers(siteSubscribers + sitePublishers)
-	at := func(i, version int) history.Endpoint {
+	at := func(i, version int) transcript.Endpoint {
 		e := s.endpoint(4 + byte(version%2))
 		e.Username = deviceName(i)
 		return e
 	}
 	for i := range siteSubscribers {
-		c.subs = append(c.subs, c.run.Subscribe(history.SubscriberConfig{Endpoint: at(i, i), Name: fmt.Sprintf("sub-%d", i), Expiry: 3600,
+		c.subs = append(c.subs, c.run.Subscribe(transcript.SubscriberConfig{Endpoint: at(i, i), Name: fmt.Sprintf("sub-%d", i), Expiry: 3600,
 			Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub(fmt.Sprintf("site/%d/#", i), 1)}}))
 	}
 	for i := range sitePublishers {
-		c.pubs = append(c.pubs, c.run.Publish(history.PublisherConfig{Endpoint: at(siteSubscribers+i, i/2), Name: fmt.Sprintf("pub-%d", i), Expiry: 3600, QoS: 1,
+		c.pubs = append(c.pubs, c.run.Publish(transcript.PublisherConfig{Endpoint: at(siteSubscribers+i, i/2), Name: fmt.Sprintf("pub-%d", i), Expiry: 3600, QoS: 1,
 			Topics: []string{fmt.Sprintf("site/%d/%d", i%siteSubscribers, i)}, Rate: siteRate, Window: 200, Size: 64}))
 	}
 	c.more(2 * time.Second)
@@ -212,7 +212,7 @@ func (c *siteCrowd) more(d time.Duration) {
 
 // mark notes that a change begins and returns when.
 func (c *siteCrowd) mark(name string) time.Duration {
-	return c.run.Add(history.Event{Kind: history.Mark, Note: name}).At
+	return c.run.Add(transcript.Event{Kind: transcript.Mark, Note: name}).At
 }
 
 // judgeAway fails if a client was without a connection for too long since start. Whom the
@@ -244,19 +244,19 @@ type absence struct {
 	still          map[string]time.Duration // who has none, since when
 }
 
-func absences(events iter.Seq[history.Event], start time.Duration) absence {
+func absences(events iter.Seq[transcript.Event], start time.Duration) absence {
 	a := absence{still: map[string]time.Duration{}}
 	for e := range events {
 		switch {
 		case e.At < start:
-		case e.Kind == history.Lost:
-			a.still[e.History] = e.At
+		case e.Kind == transcript.Lost:
+			a.still[e.Transcript] = e.At
 			a.times++
-		case e.Kind == history.Connected && a.still[e.History] > 0:
-			if gap := e.At - a.still[e.History]; gap > a.longest {
-				a.longest, a.who, a.since = gap, e.History, a.still[e.History]
+		case e.Kind == transcript.Connected && a.still[e.Transcript] > 0:
+			if gap := e.At - a.still[e.Transcript]; gap > a.longest {
+				a.longest, a.who, a.since = gap, e.Transcript, a.still[e.Transcript]
 			}
-			delete(a.still, e.History)
+			delete(a.still, e.Transcript)
 		}
 	}
 	return a
@@ -270,12 +270,12 @@ func (c *siteCrowd) judgeOnce(change string, start time.Duration) {
 	for e := range c.run.EachEvent {
 		switch {
 		case e.At < start:
-		case e.Kind == history.Refused:
+		case e.Kind == transcript.Refused:
 			c.s.t.Errorf("%s: a client was refused: %v", change, e)
-		case e.Kind == history.Lost:
-			if lost[e.History]++; lost[e.History] == 2 {
-				c.s.t.Errorf("%s: %s lost its connection a second time", change, e.History)
-				c.show(e.History, start)
+		case e.Kind == transcript.Lost:
+			if lost[e.Transcript]++; lost[e.Transcript] == 2 {
+				c.s.t.Errorf("%s: %s lost its connection a second time", change, e.Transcript)
+				c.show(e.Transcript, start)
 			}
 		}
 	}
@@ -286,8 +286,8 @@ func (c *siteCrowd) judgeOnce(change string, start time.Duration) {
 func (c *siteCrowd) show(name string, since time.Duration) {
 	for e := range c.run.EachEvent {
 		switch {
-		case e.History != name || e.At < since || e.At > since+10*time.Second:
-		case e.Kind == history.Lost, e.Kind == history.ConnectSent, e.Kind == history.Refused, e.Kind == history.Connected:
+		case e.Transcript != name || e.At < since || e.At > since+10*time.Second:
+		case e.Kind == transcript.Lost, e.Kind == transcript.ConnectSent, e.Kind == transcript.Refused, e.Kind == transcript.Connected:
 			c.s.t.Log(e)
 		}
 	}

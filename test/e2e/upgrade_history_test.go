@@ -10,10 +10,10 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // upgradeHistory keeps the cluster under load. Nothing is lost, and history, replay, devices and receipts wait for the last node.
@@ -36,7 +36,7 @@ func upgradeHistory(t *testing.T, rolling *rollingUpgrade) {
 
 	u.checkDevices("valve", "panel", "keep-0", "pub-1")
 	u.run.RecordHistory(first, "plant", "64KiB", "plant/#")
-	u.subscribe("reader", last, 3600, history.ReplayFilter("earliest", "plant/#"))
+	u.subscribe("reader", last, 3600, transcript.ReplayFilter("earliest", "plant/#"))
 	u.run.AwaitTrim(first, "plant")
 	u.finish()
 	u.checkReceipts(stayed)
@@ -46,12 +46,12 @@ func upgradeHistory(t *testing.T, rolling *rollingUpgrade) {
 type loadedUpgrade struct {
 	*rollingUpgrade
 	run  *Run
-	subs []*history.Subscriber
-	pubs []*history.Publisher
+	subs []*transcript.Subscriber
+	pubs []*transcript.Publisher
 }
 
 func (u *loadedUpgrade) subscribe(name string, n *Node, expiry uint32, filter string) {
-	u.subs = append(u.subs, u.run.Subscribe(history.SubscriberConfig{Endpoint: u.Endpoint(n), Name: name, Expiry: expiry, Subscriptions: sub(filter, 2)}))
+	u.subs = append(u.subs, u.run.Subscribe(transcript.SubscriberConfig{Endpoint: u.Endpoint(n), Name: name, Expiry: expiry, Subscriptions: sub(filter, 2)}))
 }
 
 func (u *loadedUpgrade) startLoad() {
@@ -59,7 +59,7 @@ func (u *loadedUpgrade) startLoad() {
 		u.subscribe(fmt.Sprint("keep-", i), n, 3600, fmt.Sprintf("plant/%d/#", i))
 	}
 	for i := range u.Nodes {
-		u.pubs = append(u.pubs, u.run.Publish(history.PublisherConfig{
+		u.pubs = append(u.pubs, u.run.Publish(transcript.PublisherConfig{
 			Endpoint: u.Endpoint(u.Nodes[(i+1)%len(u.Nodes)]), Name: fmt.Sprint("pub-", i), Expiry: 3600,
 			QoS: byte(1 + i%2), Topics: []string{fmt.Sprintf("plant/%d/value", i)}, Rate: 100, Size: 64,
 		}))
@@ -98,7 +98,7 @@ func (u *loadedUpgrade) checkRefusals(n *Node) {
 	}
 	reader := n.Connect(persistent("early-reader", 3600))
 	defer reader.Disconnect(0)
-	ack, err := reader.Subscribe(1, rawmqtt.Sub(history.ReplayFilter("earliest", "plant/#"), 1))
+	ack, err := reader.Subscribe(1, rawmqtt.Sub(transcript.ReplayFilter("earliest", "plant/#"), 1))
 	if err != nil || ack.Reasons[0] < 0x80 {
 		u.t.Errorf("a subscription to $history before the last node is upgraded: %v, %v", ack, err)
 	}

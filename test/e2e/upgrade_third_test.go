@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 const unitsFile = `

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // willCase is one client with a will.
@@ -210,7 +210,7 @@ func connectOne(t *testing.T, o rawmqtt.Connect, nodes []*Node) *Client {
 // happens, and is not what these tests judge.
 type clusterClock struct {
 	run *Run
-	p   *history.Publisher
+	p   *transcript.Publisher
 }
 
 // startClock has a client publish all the time through the nodes.
@@ -221,7 +221,7 @@ func (c *Cluster) startClock(t *testing.T, nodes []*Node) *clusterClock {
 	for _, n := range nodes {
 		at.Addresses = append(at.Addresses, n.TLS)
 	}
-	p := run.Publish(history.PublisherConfig{Endpoint: at, Name: "clock", Expiry: 60, QoS: 1, Topics: []string{"clock"}, Rate: 20, Window: 1})
+	p := run.Publish(transcript.PublisherConfig{Endpoint: at, Name: "clock", Expiry: 60, QoS: 1, Topics: []string{"clock"}, Rate: 20, Window: 1})
 	awaitAcked(t, p, 3, patience)
 	return &clusterClock{run, p}
 }
@@ -237,7 +237,7 @@ func (k *clusterClock) end() {
 
 // now is the time of the run.
 func (k *clusterClock) now() time.Duration {
-	return k.run.Add(history.Event{Kind: history.Mark, Note: "now"}).At
+	return k.run.Add(transcript.Event{Kind: transcript.Mark, Note: "now"}).At
 }
 
 // stood is for how long the cluster stood still within a span of time.
@@ -245,7 +245,7 @@ func (k *clusterClock) stood(from, to time.Duration) (sum time.Duration) {
 	const usual = 250 * time.Millisecond // between two acknowledgements
 	last := from
 	for _, e := range k.run.Events() {
-		if e.At <= from || e.Kind != history.PublishAcked && e.At < to {
+		if e.At <= from || e.Kind != transcript.PublishAcked && e.At < to {
 			continue
 		}
 		if silence := min(e.At, to) - last; silence > usual {

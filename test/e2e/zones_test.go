@@ -12,11 +12,11 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/process"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/inprocess"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // routedSite has a subnet for each place and a network namespace for each node. The test's own namespace routes between
@@ -111,14 +111,14 @@ func TestEachPlaceCanBeLost(t *testing.T) {
 	says(t, fmt.Sprint(witness.doctor()), "survives the loss of any one zone")
 
 	r := c.Record(t)
-	var subscribers []*history.Subscriber
-	var publishers []*history.Publisher
+	var subscribers []*transcript.Subscriber
+	var publishers []*transcript.Publisher
 	for i := range at.Addresses {
 		at.Addresses = slices.Concat(at.Addresses[1:], at.Addresses[:1])
-		subscribers = append(subscribers, r.Subscribe(history.SubscriberConfig{
+		subscribers = append(subscribers, r.Subscribe(transcript.SubscriberConfig{
 			Endpoint: at, Name: fmt.Sprint("sub-", i), Expiry: 3600, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load", 1)},
 		}))
-		publishers = append(publishers, r.Publish(history.PublisherConfig{
+		publishers = append(publishers, r.Publish(transcript.PublisherConfig{
 			Endpoint: at, Name: fmt.Sprint("pub-", i), Expiry: 3600, QoS: 1, Topics: []string{"load"}, Rate: 50, Window: 20, Size: 64,
 		}))
 	}

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // logIn makes the requests of a browser through the API's Service. Each has a new connection, so it can reach any pod.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/s3test"
+	"github.com/mqcluster/mqcluster/test/support/s3test"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 const disasterPassword = "a password for disasters"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // patience limits every wait. It is far above the usual times, for the sake of busy machines.

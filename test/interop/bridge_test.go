@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // bridge has a mosquitto at the edge with the shortest section that its manual shows for a

@@ -25,9 +25,9 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/process"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
-	"github.com/mqcluster/mqcluster/test/testcert"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	"github.com/mqcluster/mqcluster/test/support/testcert"
 )
 
 // fleetSite is a plant with its own CA, and the node that replaces its Mosquitto.

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // answerIn is how long an answer may take that a script waits for. What a broker does by

@@ -24,8 +24,8 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/process"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // webPage is a client that sends the headers of a browser.

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/process"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
-	sp "github.com/mqcluster/mqcluster/test/sparkplugtest"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/setup"
+	sp "github.com/mqcluster/mqcluster/test/support/sparkplugtest"
 )
 
 // Each subtest in this file is named for an assertion about MQTT servers in chapter 10 of Sparkplug 3.0.

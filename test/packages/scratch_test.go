@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
-	"github.com/mqcluster/mqcluster/test/machine"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/machine"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // patience bounds every wait; it is no bar.

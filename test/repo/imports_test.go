@@ -37,7 +37,7 @@ const lru = "github.com/hashicorp/golang-lru/v2"
 var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
 
 // forAllTests are the helpers that every test may use.
-var forAllTests = []string{"internal/poll", "test/degrade", "test/memnet", "test/require", "test/seed", "test/testcert", "test/virtualtime"}
+var forAllTests = []string{"internal/poll", "test/support/degrade", "test/support/memnet", "test/support/require", "test/support/seed", "test/support/testcert", "test/support/virtualtime"}
 
 // domain is what every part above it may use.
 var domain = []string{"mqtt/topics", "mqtt/session", "auth"}
@@ -116,18 +116,18 @@ var layers = []layer{
 	{dir: "node/login/openid", uses: []string{"auth", "auth/mechanism", "config", "tls", "internal/textfile"}},
 	{dir: "cluster/ca/est", uses: append([]string{"cluster/ca", "cluster", "api", "tls"}, core...)},
 	{dir: "node/login", uses: append([]string{"mqtt/codec", "node/login/backend", "node/login/openid", "cluster/ca", "cluster", "config", "broker", "auth/mechanism", "admin", "api", "tls"}, core...)},
-	{dir: "connector/sparkplug", uses: []string{"mqtt/topics", "test/sparkplugtest"}},
-	{dir: "connector/mapping", uses: []string{"connector/sparkplug", "mqtt/codec", "mqtt/session", "mqtt/topics", "test/sparkplugtest"}},
+	{dir: "connector/sparkplug", uses: []string{"mqtt/topics", "test/support/sparkplugtest"}},
+	{dir: "connector/mapping", uses: []string{"connector/sparkplug", "mqtt/codec", "mqtt/session", "mqtt/topics", "test/support/sparkplugtest"}},
 	{dir: "connector/body", pure: true},
 	{dir: "connector/spec", uses: append([]string{"connector/body", "connector/mapping", "internal/dial", "internal/httpreply"}, domain...)},
-	{dir: "connector/postgres", uses: []string{"connector/mapping", "connector/sink", "connector/sparkplug", "connector/spec", "internal/dial", "mqtt/session", "test/pgtest", "test/sparkplugtest"}},
-	{dir: "connector/webhook", uses: []string{"connector", "connector/body", "connector/mapping", "connector/sparkplug", "connector/spec", "internal/dial", "internal/httpreply", "mqtt/codec", "test/daemon", "test/sparkplugtest"}},
-	{dir: "connector", uses: slices.Concat(connectorParts, []string{"internal/dutycycle", "mqtt/codec", "mqtt/client", "internal/dial", "test/rawmqtt", "cluster", "broker", "api", "test/sparkplugtest"}, core)},
+	{dir: "connector/postgres", uses: []string{"connector/mapping", "connector/sink", "connector/sparkplug", "connector/spec", "internal/dial", "mqtt/session", "test/support/pgtest", "test/support/sparkplugtest"}},
+	{dir: "connector/webhook", uses: []string{"connector", "connector/body", "connector/mapping", "connector/sparkplug", "connector/spec", "internal/dial", "internal/httpreply", "mqtt/codec", "test/support/daemon", "test/support/sparkplugtest"}},
+	{dir: "connector", uses: slices.Concat(connectorParts, []string{"internal/dutycycle", "mqtt/codec", "mqtt/client", "internal/dial", "test/support/rawmqtt", "cluster", "broker", "api", "test/support/sparkplugtest"}, core)},
 	{dir: "admin/syslog", uses: append([]string{"api", "internal/escape", "internal/process"}, core...)},
 	{dir: "node/manifest", uses: append([]string{"api", "connector/spec", "internal/textfile"}, core...)},
-	{dir: "node/ops/explore", uses: append([]string{"api", "broker", "cluster", "connector/sparkplug", "mqtt/codec", "test/sparkplugtest"}, core...)},
-	{dir: "test/opstest", uses: append([]string{"node/ops/change", "api", "cluster"}, core...)},
-	{dir: "node/ops", uses: append([]string{"docs", "node/s3store", "test/opstest", "node/ops/explore", "auth/sheet", "history/receipts", "history", "node/manifest", "internal/textfile", "mqtt/codec", "connector/spec", "connector/mapping", "internal/dutycycle", "connector", "cluster/ca/est", "alarm", "admin/syslog", "node/login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "admin", "api", "tls", "fsm/backup", "internal/escape"}, core...)},
+	{dir: "node/ops/explore", uses: append([]string{"api", "broker", "cluster", "connector/sparkplug", "mqtt/codec", "test/support/sparkplugtest"}, core...)},
+	{dir: "test/support/opstest", uses: append([]string{"node/ops/change", "api", "cluster"}, core...)},
+	{dir: "node/ops", uses: append([]string{"docs", "node/s3store", "test/support/opstest", "node/ops/explore", "auth/sheet", "history/receipts", "history", "node/manifest", "internal/textfile", "mqtt/codec", "connector/spec", "connector/mapping", "internal/dutycycle", "connector", "cluster/ca/est", "alarm", "admin/syslog", "node/login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "admin", "api", "tls", "fsm/backup", "internal/escape"}, core...)},
 	{dir: "node", uses: append([]string{"alarm", "history", "mqtt/codec", "node/ops", "connector", "cluster/ca/est", "node/login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "cluster/gossip", "admin", "api", "tls", "fsm/backup", "auth/mechanism", "internal/escape", "internal/textfile"}, core...)},
 	// Programs that are started on this machine, and clusters of nodes among them.
 	{dir: "internal/poll", pure: true},
@@ -160,16 +160,16 @@ var layers = []layer{
 	// The park is an operator and 15,000 clients: it knows the program's verbs and
 	// ports, and of its packages what makes certificates.
 	{dir: "test/fleet", uses: []string{"test", "internal/haproxy", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
-	{dir: "test/memnet"},
-	{dir: "test/inprocess", uses: []string{"cmd/mqcluster/app", "cmd/mqcluster/cli", "node", "config", "cluster/consensus", "cluster/raftlog", "internal/process", "internal/localcluster", "tls"}},
-	{dir: "test/degrade", uses: []string{"test/memnet"}},
-	{dir: "test/require"},
-	{dir: "test/seed"},
-	{dir: "test/virtualtime"},
-	{dir: "test/testcert"},
-	{dir: "test/internal/openapi", uses: []string{"api"}},
+	{dir: "test/support/memnet"},
+	{dir: "test/support/inprocess", uses: []string{"cmd/mqcluster/app", "cmd/mqcluster/cli", "node", "config", "cluster/consensus", "cluster/raftlog", "internal/process", "internal/localcluster", "tls"}},
+	{dir: "test/support/degrade", uses: []string{"test/support/memnet"}},
+	{dir: "test/support/require"},
+	{dir: "test/support/seed"},
+	{dir: "test/support/virtualtime"},
+	{dir: "test/support/testcert"},
+	{dir: "test/support/openapi", uses: []string{"api"}},
 	{dir: "test/helm", uses: []string{"test", "internal/seqcheck", "internal/poll"}},
-	{dir: "test", uses: []string{"test/inprocess", "internal/process", "internal/localcluster"}},
+	{dir: "test", uses: []string{"test/support/inprocess", "internal/process", "internal/localcluster"}},
 	{dir: "test/bench", uses: []string{"test", "cmd/mqcluster/bench", "internal/localcluster", "internal/poll", "internal/process", "tls"}},
 	{dir: "deploy"},
 }
@@ -177,12 +177,12 @@ var layers = []layer{
 // homes says which folders may import a library: those that wrap it. The longest
 // path that fits a package counts. Tests may import any.
 var homes = map[string][]string{
-	"github.com/hashicorp/raft":               {"cluster/consensus", "cluster/raftlog", "fsm", "cluster/snapshot", "test/opstest", "test/inprocess"},
+	"github.com/hashicorp/raft":               {"cluster/consensus", "cluster/raftlog", "fsm", "cluster/snapshot", "test/support/opstest", "test/support/inprocess"},
 	"github.com/hashicorp/raft-boltdb":        {"cluster/consensus", "cluster/raftlog"},
-	"github.com/minio/minio-go/v7":            {"node/s3store", "test/s3test"},
+	"github.com/minio/minio-go/v7":            {"node/s3store", "test/support/s3test"},
 	"filippo.io/age":                          {"fsm/backup"},
 	"github.com/hashicorp/memberlist":         {"cluster/gossip"},
-	"github.com/cockroachdb/pebble":           {"fsm", "cluster/snapshot", "history", "test/opstest"},
+	"github.com/cockroachdb/pebble":           {"fsm", "cluster/snapshot", "history", "test/support/opstest"},
 	"github.com/mochi-mqtt/server":            {}, // the server: docs/adr/0001
 	"github.com/mochi-mqtt/server/v2/packets": {"broker", "mqtt/codec", "mqtt/client"},
 	"github.com/coder/websocket":              {"broker/listener", "internal/dial"},
@@ -207,7 +207,7 @@ var homes = map[string][]string{
 	"github.com/google/go-cmp":                {},
 	"github.com/rogpeppe/go-internal":         {},
 	"go.uber.org/goleak":                      {},
-	"pgregory.net/rapid":                      {"test/seed"},
+	"pgregory.net/rapid":                      {"test/support/seed"},
 }
 
 // vague names say nothing of what a package does.
@@ -276,11 +276,11 @@ func TestLayersRefuse(t *testing.T) {
 		{file: "node/node.go", path: module + "/cmd/mqcluster"},
 		{file: "broker/listener/websocket.go", path: "github.com/coder/websocket", ok: true},
 		{file: "broker/conn_serve.go", path: "github.com/coder/websocket"},
-		{file: "test/e2e/queue_test.go", path: module + "/test/history", test: true, ok: true},
+		{file: "test/e2e/queue_test.go", path: module + "/test/support/transcript", test: true, ok: true},
 		{file: "test/e2e/queue_test.go", path: module + "/mqtt/session", test: true},
 		{file: "cmd/mqcluster/bench/run.go", path: module + "/mqtt/codec"},
 		{file: "cmd/mqcluster/app/wire.go", path: module + "/node", ok: true},
-		{file: "cmd/mqcluster/app/wire.go", path: module + "/test/history"},
+		{file: "cmd/mqcluster/app/wire.go", path: module + "/test/support/transcript"},
 	} {
 		s := source{path: tt.file, dir: filepath.Dir(tt.file), test: tt.test}
 		reason := layerOf(s.dir).refuses(s, tt.path)
@@ -304,7 +304,7 @@ func (l *layer) refuses(s source, path string) string {
 		if slices.Contains(everywhere, dir) && (!l.pure || l.dir == "auth") {
 			return ""
 		}
-		if dir == "test/quantities" && s.test {
+		if dir == "test/support/quantities" && s.test {
 			return "" // Several layers compare their parsers with the released ones.
 		}
 		if dir == "api" && s.dir == "test/e2e" {

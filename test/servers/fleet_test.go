@@ -13,14 +13,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/internal/load"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/load"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/require"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // admit creates the user dev with a password and a certificate, and returns how it connects to the addresses.
-func (l *lab) admit(addresses ...string) history.Endpoint {
+func (l *lab) admit(addresses ...string) transcript.Endpoint {
 	l.t.Helper()
 	l.on("a", `umask 077; printf 'name,password\ndev,\n' >users.csv; mqcluster user import users.csv --generate-passwords --dir secrets
 		mqcluster acl set user:dev 'allow both #'; mqcluster cert issue dev`)
@@ -28,7 +28,7 @@ func (l *lab) admit(addresses ...string) history.Endpoint {
 	require.NoError(l.t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(l.on("a", "cat ca.pem")))
-	at := history.Endpoint{
+	at := transcript.Endpoint{
 		// Few devices have Go's default key exchange, which is post-quantum.
 		TLS:      &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{cert}, CurvePreferences: []tls.CurveID{tls.X25519}},
 		Username: "dev", Password: l.on("a", `tail -n 1 secrets/passwords.csv | cut -d , -f 2`),
@@ -43,7 +43,7 @@ func (l *lab) admit(addresses ...string) history.Endpoint {
 // without a reset never comes back.
 type fleet struct {
 	*lab
-	at      history.Endpoint
+	at      transcript.Endpoint
 	devices []device
 	// firstAccepted is the time of the first CONNACK since it was 0, in Unix nanoseconds.
 	firstAccepted atomic.Int64
@@ -56,7 +56,7 @@ type device struct {
 }
 
 // startFleet connects devices to the first address of at. One that loses its connection tries again within two seconds.
-func (l *lab) startFleet(at history.Endpoint, size int) *fleet {
+func (l *lab) startFleet(at transcript.Endpoint, size int) *fleet {
 	l.t.Helper()
 	f := &fleet{lab: l, at: at, devices: make([]device, size)}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -189,16 +189,16 @@ func (f *fleet) undisturbed(what string, do func()) {
 // withoutWills checks that no last will is published while something is done.
 func (f *fleet) withoutWills(what string, do func()) {
 	f.t.Helper()
-	recorder, err := history.Open("")
+	recorder, err := transcript.Open("")
 	require.NoError(f.t, err)
-	watcher, err := history.StartSubscriber(f.t.Context(), recorder, history.SubscriberConfig{
+	watcher, err := transcript.StartSubscriber(f.t.Context(), recorder, transcript.SubscriberConfig{
 		Endpoint: f.at, Name: fmt.Sprint("wills-", time.Now().UnixNano()), Expiry: 600, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("will/#", 1)},
 	})
 	require.NoError(f.t, err)
 	defer watcher.Stop()
 	do()
 	f.awaitCommand()
-	require.NoError(f.t, history.AwaitQuiet(f.t.Context(), time.Second, watcher))
+	require.NoError(f.t, transcript.AwaitQuiet(f.t.Context(), time.Second, watcher))
 	if n := watcher.Count(); n != 0 {
 		f.t.Errorf("%s: %d last wills were published", what, n)
 	}
@@ -210,7 +210,7 @@ type traffic struct {
 	*load.Load
 }
 
-func (l *lab) startTraffic(at history.Endpoint) traffic {
+func (l *lab) startTraffic(at transcript.Endpoint) traffic {
 	l.t.Helper()
 	const quietDevices = 20
 	return traffic{l.startFleet(at, quietDevices), load.Start(l.t, at)}

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
-	"github.com/mqcluster/mqcluster/test/internal/setup"
-	"github.com/mqcluster/mqcluster/test/machine"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/machine"
+	"github.com/mqcluster/mqcluster/test/support/require"
+	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // patience only guards against a hang.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/test/machine"
+	"github.com/mqcluster/mqcluster/test/support/machine"
 )
 
 // imageVariable passes the path of the hosts' Debian to the test process inside the network namespace.

@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/require"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/require"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
 // site is an operator's copy of the module.

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // clientHost is the machine that the clients run on.
@@ -19,15 +19,15 @@ const clientHost = "clients"
 
 // load is who is there and what they do.
 type load struct {
-	publishers  []history.PublisherConfig
-	opening     []history.PublisherConfig // these finish before the others begin
-	subscribers []history.SubscriberConfig
+	publishers  []transcript.PublisherConfig
+	opening     []transcript.PublisherConfig // these finish before the others begin
+	subscribers []transcript.SubscriberConfig
 	acts        []act // of the subscriber with the same number
-	writers     []history.RetainedWriterConfig
-	readers     []history.RetainedReaderConfig
-	bearers     []history.WillBearerConfig
-	rivals      []history.RivalConfig
-	devices     []history.DeviceConfig
+	writers     []transcript.RetainedWriterConfig
+	readers     []transcript.RetainedReaderConfig
+	bearers     []transcript.WillBearerConfig
+	rivals      []transcript.RivalConfig
+	devices     []transcript.DeviceConfig
 	inflight    int
 	progress    time.Duration
 }
@@ -113,9 +113,9 @@ func drawLoad(r *rand.Rand) load {
 	return w.load
 }
 
-func (w *crew) endpoint() history.Endpoint {
+func (w *crew) endpoint() transcript.Endpoint {
 	// MQTT 3.1 does not tell whether there was a session, which the judge must know.
-	at := history.Endpoint{Version: []byte{4, 5, 5}[w.IntN(3)], Timeout: 2 * time.Second}
+	at := transcript.Endpoint{Version: []byte{4, 5, 5}[w.IntN(3)], Timeout: 2 * time.Second}
 	for _, k := range w.Perm(5) {
 		at.Addresses = append(at.Addresses, nodes()[k])
 	}
@@ -125,7 +125,7 @@ func (w *crew) endpoint() history.Endpoint {
 func (w *crew) qos() byte { return byte(1 + w.IntN(2)) }
 
 func (w *crew) publisher(i int) {
-	p := history.PublisherConfig{
+	p := transcript.PublisherConfig{
 		Endpoint: w.endpoint(), Name: fmt.Sprintf("p%d", i), QoS: w.qos(), Rate: float64(5 + w.IntN(30)),
 		Window: []int{1, 5, 50}[w.IntN(3)], Size: 16, Expiry: []uint32{0, 3600, 3600}[w.IntN(3)],
 	}
@@ -145,7 +145,7 @@ func (w *crew) subscriber(i int) {
 	if i == 0 {
 		filters = filters[:3] // somebody gets everything, whatever becomes of his node
 	}
-	s := history.SubscriberConfig{
+	s := transcript.SubscriberConfig{
 		Endpoint: w.endpoint(), Name: fmt.Sprintf("s%d", i), Expiry: []uint32{3600, 3600, 3600, 0}[w.IntN(4)],
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub(filters[w.IntN(len(filters))], w.qos())},
 	}
@@ -159,14 +159,14 @@ func (w *crew) subscriber(i int) {
 	w.listen(s, a)
 }
 
-func (w *crew) listen(s history.SubscriberConfig, a act) {
+func (w *crew) listen(s transcript.SubscriberConfig, a act) {
 	w.load.subscribers, w.load.acts = append(w.load.subscribers, s), append(w.load.acts, a)
 }
 
 func (w *crew) group() {
 	qos := w.qos()
 	for i := range 2 + w.IntN(2) {
-		w.listen(history.SubscriberConfig{
+		w.listen(transcript.SubscriberConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprintf("g%d", i), Expiry: 3600,
 			Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("$share/g/t/#", qos)},
 		}, act(w.IntN(2)))
@@ -176,10 +176,10 @@ func (w *crew) group() {
 func (w *crew) retained() {
 	topics := []string{"r/0", "r/1"}
 	for i := range 1 + w.IntN(2) {
-		w.load.writers = append(w.load.writers, history.RetainedWriterConfig{
+		w.load.writers = append(w.load.writers, transcript.RetainedWriterConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprintf("w%d", i), Topics: topics, QoS: w.qos(), Rate: 8, ClearEvery: 4,
 		})
-		w.load.readers = append(w.load.readers, history.RetainedReaderConfig{
+		w.load.readers = append(w.load.readers, transcript.RetainedReaderConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprintf("r%d", i), Topics: topics, QoS: w.qos(), Rate: 5, Clean: w.IntN(2) == 0,
 		})
 	}
@@ -187,17 +187,17 @@ func (w *crew) retained() {
 
 func (w *crew) wills() {
 	for i := range 1 + w.IntN(2) {
-		b := history.WillBearerConfig{
+		b := transcript.WillBearerConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprintf("b%d", i), Topic: fmt.Sprintf("will/%d", i), QoS: w.qos(),
 			Delay: uint32(w.IntN(2)), Stay: between(w.Rand, 50*time.Millisecond, 500*time.Millisecond),
 		}
 		b.Expiry = []uint32{0, b.Delay + 1, 3600}[w.IntN(3)]
 		for range 5 {
-			b.Ends = append(b.Ends, history.End(w.IntN(5)))
+			b.Ends = append(b.Ends, transcript.End(w.IntN(5)))
 		}
 		w.load.bearers = append(w.load.bearers, b)
 	}
-	w.listen(history.SubscriberConfig{
+	w.listen(transcript.SubscriberConfig{
 		Endpoint: w.endpoint(), Name: "heir", Expiry: 3600, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("will/#", 2)},
 	}, act(w.IntN(2)))
 }
@@ -205,7 +205,7 @@ func (w *crew) wills() {
 func (w *crew) fight() {
 	expiry := []uint32{0, 3600}[w.IntN(2)]
 	for i := range 2 {
-		w.load.rivals = append(w.load.rivals, history.RivalConfig{
+		w.load.rivals = append(w.load.rivals, transcript.RivalConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprintf("x%d", i), ClientID: "x", Topic: "t/x", QoS: w.qos(), Expiry: expiry,
 			Rate: 20, Stay: between(w.Rand, 50*time.Millisecond, 500*time.Millisecond),
 		})
@@ -221,8 +221,8 @@ func (c *cluster) dial(ctx context.Context, node string) (net.Conn, error) {
 type crowd struct {
 	c        *cluster
 	pubs     []worker
-	devices  []*history.Device
-	subs     []*history.Subscriber
+	devices  []*transcript.Device
+	subs     []*transcript.Subscriber
 	acts     sync.WaitGroup
 	quit     context.CancelFunc
 	careless *carelessPool
@@ -246,10 +246,10 @@ func (c *cluster) gather() (*crowd, error) {
 	l := &c.plan.load
 	run, quit := context.WithCancel(context.Background())
 	w.quit = quit
-	var subs []*history.Subscriber
+	var subs []*transcript.Subscriber
 	for _, cfg := range l.subscribers {
 		cfg.Dial = c.dial
-		s, err := history.StartSubscriber(ctx, c.rec, cfg)
+		s, err := transcript.StartSubscriber(ctx, c.rec, cfg)
 		if err != nil {
 			w.leave()
 			return nil, err
@@ -285,27 +285,27 @@ func (w *crowd) work(l *load) {
 	ctx, rec := context.Background(), w.c.rec
 	for _, cfg := range l.publishers {
 		cfg.Dial = w.c.dial
-		w.pubs = append(w.pubs, history.StartPublisher(ctx, rec, cfg))
+		w.pubs = append(w.pubs, transcript.StartPublisher(ctx, rec, cfg))
 	}
 	for _, cfg := range l.writers {
 		cfg.Dial = w.c.dial
-		w.pubs = append(w.pubs, history.StartRetainedWriter(ctx, rec, cfg))
+		w.pubs = append(w.pubs, transcript.StartRetainedWriter(ctx, rec, cfg))
 	}
 	for _, cfg := range l.readers {
 		cfg.Dial = w.c.dial
-		w.pubs = append(w.pubs, history.StartRetainedReader(ctx, rec, cfg))
+		w.pubs = append(w.pubs, transcript.StartRetainedReader(ctx, rec, cfg))
 	}
 	for _, cfg := range l.bearers {
 		cfg.Dial = w.c.dial
-		w.pubs = append(w.pubs, history.StartWillBearer(ctx, rec, cfg))
+		w.pubs = append(w.pubs, transcript.StartWillBearer(ctx, rec, cfg))
 	}
 	for _, cfg := range l.rivals {
 		cfg.Dial = w.c.dial
-		w.pubs = append(w.pubs, history.StartRival(ctx, rec, cfg))
+		w.pubs = append(w.pubs, transcript.StartRival(ctx, rec, cfg))
 	}
 	for _, cfg := range l.devices {
 		cfg.Dial = w.c.dial
-		w.devices = append(w.devices, history.StartDevice(ctx, rec, cfg))
+		w.devices = append(w.devices, transcript.StartDevice(ctx, rec, cfg))
 	}
 }
 
@@ -319,7 +319,7 @@ func rest(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func (w *crowd) roam(ctx context.Context, s *history.Subscriber, n uint64) {
+func (w *crowd) roam(ctx context.Context, s *transcript.Subscriber, n uint64) {
 	r := rand.New(rand.NewPCG(w.c.plan.seed, 100+n))
 	for rest(ctx, between(r, 100*time.Millisecond, time.Second)) {
 		s.Disconnect()
@@ -330,7 +330,7 @@ func (w *crowd) roam(ctx context.Context, s *history.Subscriber, n uint64) {
 
 // takeOver lets other connections claim the client id of a subscriber. What the
 // last of them holds in the end is judged.
-func (w *crowd) takeOver(ctx context.Context, i int, cfg history.SubscriberConfig) {
+func (w *crowd) takeOver(ctx context.Context, i int, cfg transcript.SubscriberConfig) {
 	r := rand.New(rand.NewPCG(w.c.plan.seed, 200+uint64(i)))
 	cfg.ClientID = cfg.Name
 	for n := 1; rest(ctx, between(r, 100*time.Millisecond, time.Second)); n++ {
@@ -338,7 +338,7 @@ func (w *crowd) takeOver(ctx context.Context, i int, cfg history.SubscriberConfi
 		cfg.Addresses = append(cfg.Addresses[1:len(cfg.Addresses):len(cfg.Addresses)], cfg.Addresses[0])
 		// One that cannot come in time leaves the id to the one before.
 		wait, cancel := context.WithTimeout(context.Background(), patience)
-		s, err := history.StartSubscriber(wait, w.c.rec, cfg)
+		s, err := transcript.StartSubscriber(wait, w.c.rec, cfg)
 		cancel()
 		if err != nil {
 			continue
@@ -354,7 +354,7 @@ func (w *crowd) takeOver(ctx context.Context, i int, cfg history.SubscriberConfi
 	cfg.Name = cfg.ClientID + ".last"
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	s, err := history.StartSubscriber(ctx, w.c.rec, cfg)
+	s, err := transcript.StartSubscriber(ctx, w.c.rec, cfg)
 	if err != nil {
 		w.c.fail("nobody holds the client id in the end: %v", err)
 		return
@@ -387,7 +387,7 @@ func (w *crowd) finish() error {
 	errs = append(errs, w.recall(), await(carelessPatience, w.c.hasNoRetries), w.c.readHistories())
 	ctx, rested := context.WithTimeout(context.Background(), patience)
 	defer rested()
-	if err := history.AwaitQuiet(ctx, time.Second, w.subs...); err != nil {
+	if err := transcript.AwaitQuiet(ctx, time.Second, w.subs...); err != nil {
 		errs = append(errs, fmt.Errorf("a subscriber does not come to rest: %w", err))
 	}
 	for _, s := range w.subs {

@@ -20,18 +20,18 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // cluster is five nodes, of which some may be down.
 type cluster struct {
-	tenants []*history.Tenant
+	tenants []*transcript.Tenant
 
 	plan  *plan
 	dir   string // This directory holds the Raft logs.
 	net   *network
 	trace *trace
-	rec   *history.Recorder
+	rec   *transcript.Recorder
 	began time.Time
 
 	reaper sync.WaitGroup // of processes that were killed
@@ -61,7 +61,7 @@ func storeOf(node string) string { return "store-" + node }
 func addressOf(node string) string { return node + ":7883" }
 
 func newCluster(p *plan, dir string) (*cluster, error) {
-	rec, err := history.Open("")
+	rec, err := transcript.Open("")
 	if err != nil {
 		return nil, err
 	}

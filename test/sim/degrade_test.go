@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/degrade"
+	"github.com/mqcluster/mqcluster/test/support/degrade"
 )
 
 // Publishers must be served promptly from recoveryTime after a node became slow, until the fault ends. That is longer

@@ -5,8 +5,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // delayedWait is how long the last delayed message may take: the longest delay, and the error of the log's wall time.
@@ -20,12 +20,12 @@ func (p *plan) withDelayed() {
 		return
 	}
 	for qos := byte(1); qos <= 2; qos++ {
-		w.load.publishers = append(w.load.publishers, history.PublisherConfig{
+		w.load.publishers = append(w.load.publishers, transcript.PublisherConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprint("later", qos), Topics: []string{fmt.Sprint("later/", qos)}, QoS: qos,
 			Delay: uint32(1 + w.IntN(2)), Rate: 10, Window: 5, Size: 16, Expiry: 3600,
 		})
 	}
-	w.listen(history.SubscriberConfig{
+	w.listen(transcript.SubscriberConfig{
 		Endpoint: w.endpoint(), Name: "awaits", Expiry: 3600, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("later/#", 2)},
 	}, act(w.IntN(2)))
 	p.load, p.minDelayed = w.load, 2

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cluster/consensus"
-	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/support/memnet"
 )
 
 // The faults of this file only delay. One TCP connection can wait for a retransmission while

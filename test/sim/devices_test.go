@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // withDevices adds devices to half of the plans. They are drawn from a source of their
@@ -27,18 +27,18 @@ func (p *plan) withDevices() {
 // both in the order of the log: who takes everything with QoS 0.
 func (w *crew) devices() {
 	for i := range 1 + w.IntN(3) {
-		d := history.DeviceConfig{
+		d := transcript.DeviceConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprintf("d%d", i), State: fmt.Sprintf("device/%d/state", i), Value: fmt.Sprintf("device/%d/value", i),
 			QoS: byte(w.IntN(2)), Expiry: []uint32{0, 0, 3600}[w.IntN(3)], Stay: between(w.Rand, 50*time.Millisecond, 500*time.Millisecond),
 		}
 		d.Roam = w.IntN(2) == 0
 		for range 5 {
-			d.Ends = append(d.Ends, history.End(w.IntN(5)))
+			d.Ends = append(d.Ends, transcript.End(w.IntN(5)))
 		}
 		w.load.devices = append(w.load.devices, d)
 	}
 	for qos := range byte(2) {
-		w.listen(history.SubscriberConfig{
+		w.listen(transcript.SubscriberConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprintf("viewer%d", qos), Expiry: 3600, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("device/#", qos)},
 		}, act(w.IntN(2)))
 	}
@@ -73,11 +73,11 @@ func (w *crowd) readStates() error {
 	errs := make([]error, len(nodes()))
 	var all sync.WaitGroup
 	for i, n := range nodes() {
-		cfg := history.RetainedReaderConfig{Endpoint: history.Endpoint{Addresses: []string{n}, Timeout: 2 * time.Second, Dial: w.c.dial}, Name: "last-" + n, QoS: 1}
+		cfg := transcript.RetainedReaderConfig{Endpoint: transcript.Endpoint{Addresses: []string{n}, Timeout: 2 * time.Second, Dial: w.c.dial}, Name: "last-" + n, QoS: 1}
 		for _, d := range w.c.plan.load.devices {
 			cfg.Topics = append(cfg.Topics, d.State, d.Value)
 		}
-		all.Go(func() { errs[i] = history.ReadRetained(ctx, w.c.rec, cfg) })
+		all.Go(func() { errs[i] = transcript.ReadRetained(ctx, w.c.rec, cfg) })
 	}
 	all.Wait()
 	return errors.Join(errs...)

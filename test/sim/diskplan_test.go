@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // diskKinds are the faults of disks, by their values of SIM_FAULTS.
@@ -50,7 +50,7 @@ func (p *plan) withDiskFaults() {
 // withLargeEntries adds messages that make journal records of several pages, and others that go to segments. The
 // history does not record their topics.
 func (p *plan) withLargeEntries(r *rand.Rand) {
-	if slices.ContainsFunc(p.load.publishers, func(c history.PublisherConfig) bool { return c.Size > 5000 && c.Size < 16<<10 }) {
+	if slices.ContainsFunc(p.load.publishers, func(c transcript.PublisherConfig) bool { return c.Size > 5000 && c.Size < 16<<10 }) {
 		return // Its packs already have all sizes.
 	}
 	w := crew{Rand: r, load: p.load}
@@ -58,12 +58,12 @@ func (p *plan) withLargeEntries(r *rand.Rand) {
 		size int
 		rate float64
 	}{{4200 + r.IntN(6000), 4}, {17_000, 1.5}} {
-		w.load.publishers = append(w.load.publishers, history.PublisherConfig{
+		w.load.publishers = append(w.load.publishers, transcript.PublisherConfig{
 			Endpoint: w.endpoint(), Name: fmt.Sprintf("large%d", i), Topics: []string{"large"}, QoS: 1,
 			Rate: kind.rate, Size: kind.size, Window: 2, Expiry: 3600,
 		})
 	}
-	w.listen(history.SubscriberConfig{
+	w.listen(transcript.SubscriberConfig{
 		Endpoint: w.endpoint(), Name: "collector", Expiry: 3600, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("large", 1)},
 	}, stays)
 	p.load = w.load

@@ -14,9 +14,9 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/history/receipts"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 const (
@@ -38,13 +38,13 @@ func (p *plan) withHistory(r *rand.Rand) {
 	w := crew{Rand: r, load: p.load}
 	if w.IntN(3) > 0 {
 		// Without this one, the segments are compressed so well that most runs end before a trim.
-		w.load.publishers = append(w.load.publishers, history.PublisherConfig{
+		w.load.publishers = append(w.load.publishers, transcript.PublisherConfig{
 			Endpoint: w.endpoint(), Name: "noise", Topics: []string{"t/noise"}, QoS: 1, Rate: 8, Size: 3000, Noise: true, Expiry: 3600,
 		})
 	}
-	reader := func(name, from, filter string, expiry uint32) history.SubscriberConfig {
-		return history.SubscriberConfig{
-			Endpoint: w.endpoint(), Name: name, Expiry: expiry, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub(history.ReplayFilter(from, filter), 1)},
+	reader := func(name, from, filter string, expiry uint32) transcript.SubscriberConfig {
+		return transcript.SubscriberConfig{
+			Endpoint: w.endpoint(), Name: name, Expiry: expiry, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub(transcript.ReplayFilter(from, filter), 1)},
 		}
 	}
 	w.listen(reader("follower", "earliest", "#", 3600), act(w.IntN(2)))
@@ -53,7 +53,7 @@ func (p *plan) withHistory(r *rand.Rand) {
 	late.Roam, late.ByOffset, late.Up, late.Away = true, late.Expiry == 0, time.Second, between(r, 500*time.Millisecond, 6*time.Second)
 	w.listen(late, stays)
 	// This one misses messages, because its session ends while it is away.
-	w.listen(history.SubscriberConfig{
+	w.listen(transcript.SubscriberConfig{
 		Endpoint: w.endpoint(), Name: "visitor", Expiry: uint32(w.IntN(2)), Up: 500 * time.Millisecond, Away: 2 * time.Second,
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("t/#", byte(w.IntN(3)))},
 	}, stays)
@@ -110,7 +110,7 @@ func (p *process) askReceipts(ctx context.Context, client string, since int64) e
 			return err
 		}
 		for _, r := range page.Receipts {
-			asked.Answered(client, offsetOf(r.Time, fsm.Offset{Pos: r.Pos}), history.Answer(r.Answer), string(r.Reason))
+			asked.Answered(client, offsetOf(r.Time, fsm.Offset{Pos: r.Pos}), transcript.Answer(r.Answer), string(r.Reason))
 		}
 		if q.After = page.Next; q.After == 0 {
 			return nil
@@ -123,8 +123,8 @@ func (p *process) barrier(ctx context.Context) error {
 	return p.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{}}})
 }
 
-func offsetOf(millis int64, at fsm.Offset) history.Offset {
-	return history.Offset{Millis: millis, Pos: history.PositionAt(at.Pos.Index(), at.Pos.Item())}
+func offsetOf(millis int64, at fsm.Offset) transcript.Offset {
+	return transcript.Offset{Millis: millis, Pos: transcript.PositionAt(at.Pos.Index(), at.Pos.Item())}
 }
 
 // readHistories reads the whole history on every node, after one of them has lost its files.
@@ -247,12 +247,12 @@ func (c *cluster) askAboutClients() error {
 
 func (p *process) readTimeline(ctx context.Context, client string) error {
 	asked := p.c.rec.Inspect(p.name)
-	var entries []history.TimelineEntry
+	var entries []transcript.TimelineEntry
 	var broken error
 	_, _, err := p.history.Scan(ctx, fsm.StreamQuery{Streams: []fsm.StreamID{fsm.DeviceStream}, Topic: client}, func(r fsm.StreamRecord) bool {
 		e := new(logpb.DeviceEvent)
 		broken = proto.Unmarshal(r.Body, e)
-		entries = append(entries, history.TimelineEntry{
+		entries = append(entries, transcript.TimelineEntry{
 			Text: fmt.Sprint(r.Offset, " ", r.Time, " ", e), Connect: fsm.DeviceEventKind(e.Kind) == fsm.DeviceConnected,
 		})
 		return broken == nil

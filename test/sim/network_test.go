@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/support/memnet"
 )
 
 // These are the delays of a healthy link.

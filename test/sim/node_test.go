@@ -25,7 +25,7 @@ import (
 	segments "github.com/mqcluster/mqcluster/history" // history is the clients' log
 	"github.com/mqcluster/mqcluster/history/receipts"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/test/memnet"
+	"github.com/mqcluster/mqcluster/test/support/memnet"
 )
 
 // protoMQTT is what clients dial.

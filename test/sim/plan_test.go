@@ -11,7 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/test/history"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 // plan is a schedule: what a seed has decided before anything runs. Which node
@@ -74,7 +74,7 @@ func newPlan(seed uint64) *plan {
 	}
 	p.load = drawLoad(r)
 	p.memtable = 64 << 10
-	if slices.ContainsFunc(p.load.publishers, func(c history.PublisherConfig) bool { return c.Size > 1000 }) {
+	if slices.ContainsFunc(p.load.publishers, func(c transcript.PublisherConfig) bool { return c.Size > 1000 }) {
 		p.fsync, p.memtable = 0, 4<<20
 	}
 	if r.IntN(3) == 0 {

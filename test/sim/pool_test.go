@@ -10,8 +10,8 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
 
 const (
@@ -37,7 +37,7 @@ func (p *plan) withPool() {
 		w.worker(i, qos)
 	}
 	for i := range 2 {
-		source := history.PublisherConfig{Endpoint: w.endpoint(), Name: fmt.Sprintf("j%d", i), QoS: max(qos, w.qos()), Rate: 15, Size: 16, Expiry: 3600}
+		source := transcript.PublisherConfig{Endpoint: w.endpoint(), Name: fmt.Sprintf("j%d", i), QoS: max(qos, w.qos()), Rate: 15, Size: 16, Expiry: 3600}
 		if i == 1 && w.IntN(3) == 0 {
 			source.QoS = 1
 		}
@@ -54,21 +54,21 @@ func (p *plan) withPool() {
 // worker adds a member of the pool. The first never gives up its subscription, so the backlog is never deleted. The
 // second begins by hanging, and the third by leaving.
 func (w *crew) worker(i int, qos byte) {
-	s := history.SubscriberConfig{
+	s := transcript.SubscriberConfig{
 		Endpoint: w.endpoint(), Name: fmt.Sprintf("worker%d", i), Expiry: []uint32{0, 3600}[w.IntN(2)],
 		Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("$share/"+poolName+"/jobs/#", qos)},
 		Up:            between(w.Rand, 300*time.Millisecond, 900*time.Millisecond), Away: between(w.Rand, 20*time.Millisecond, 600*time.Millisecond),
-		Work: &history.Work{JobTime: between(w.Rand, 5*time.Millisecond, 80*time.Millisecond), HangTime: hangTime},
+		Work: &transcript.Work{JobTime: between(w.Rand, 5*time.Millisecond, 80*time.Millisecond), HangTime: hangTime},
 	}
 	s.Roam, s.ReceiveMaximum = true, []uint16{1, 3, 100}[w.IntN(3)]
-	acts := []history.WorkerAct{history.Quits, history.Crashes, history.Hangs, history.Leaves, history.Leaves}
+	acts := []transcript.WorkerAct{transcript.Quits, transcript.Crashes, transcript.Hangs, transcript.Leaves, transcript.Leaves}
 	switch i {
 	case 0:
 		s.Expiry, s.Up, acts = 3600, 3*s.Up, acts[:3]
 	case 1:
-		s.Work.Acts, s.Up = []history.WorkerAct{history.Hangs}, s.Up/3
+		s.Work.Acts, s.Up = []transcript.WorkerAct{transcript.Hangs}, s.Up/3
 	case 2:
-		s.Work.Acts, s.Up = []history.WorkerAct{history.Leaves}, s.Up/2
+		s.Work.Acts, s.Up = []transcript.WorkerAct{transcript.Leaves}, s.Up/2
 	}
 	for range 4 {
 		s.Work.Acts = append(s.Work.Acts, acts[w.IntN(len(acts))])
@@ -96,10 +96,10 @@ func (c *cluster) openPool() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	var sources []*history.Publisher
+	var sources []*transcript.Publisher
 	for _, cfg := range c.plan.load.opening {
 		cfg.Dial = c.dial
-		sources = append(sources, history.StartPublisher(ctx, c.rec, cfg))
+		sources = append(sources, transcript.StartPublisher(ctx, c.rec, cfg))
 	}
 	time.Sleep(hangTime) // until shortly before the worker that hangs goes on
 	var errs []error

@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/virtualtime"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
+	"github.com/mqcluster/mqcluster/test/support/virtualtime"
 )
 
 func TestMain(m *testing.M) {

@@ -10,9 +10,9 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
-	"github.com/mqcluster/mqcluster/test/history"
-	"github.com/mqcluster/mqcluster/test/history/judge"
-	"github.com/mqcluster/mqcluster/test/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
+	"github.com/mqcluster/mqcluster/test/support/transcript"
+	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
 
 // withTenants adds two tenants to half of the plans, unless a subscriber of the park would receive their messages, which
@@ -48,7 +48,7 @@ func (p *process) ownerOf(c broker.Credentials) tenancy.Owner {
 func (w *crowd) startTenants(ctx context.Context) {
 	random := crew{Rand: rand.New(rand.NewPCG(w.c.plan.seed, 65))}
 	for _, name := range w.c.plan.tenants {
-		t, err := history.StartTenant(ctx, w.c.rec, name, func() history.Endpoint {
+		t, err := transcript.StartTenant(ctx, w.c.rec, name, func() transcript.Endpoint {
 			e := random.endpoint()
 			e.Username, e.Dial = name, w.c.dial
 			return e

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/mqcluster/mqcluster/internal/units"
-	"github.com/mqcluster/mqcluster/test/quantities"
+	"github.com/mqcluster/mqcluster/test/support/quantities"
 )
 
 func TestSeconds(t *testing.T) {

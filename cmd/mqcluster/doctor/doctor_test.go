@@ -17,7 +17,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
-	"github.com/mqcluster/mqcluster/test/testcert"
+	"github.com/mqcluster/mqcluster/test/support/testcert"
 )
 
 func authority(t *testing.T, name string) tls.Certificate {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/datadir"
-	"github.com/mqcluster/mqcluster/test/require"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/require"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
 func addressOf(name string) string { return fmt.Sprint("10.0.0.", name[0]-'a'+1) }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
 // userTable is a backend whose users are all connected to the node.

@@ -16,7 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/test/opstest"
+	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 // sheetSite imports sheets into a store, with cheap hashes and certificates.

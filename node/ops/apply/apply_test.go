@@ -30,9 +30,9 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 	"github.com/mqcluster/mqcluster/node/ops/settings"
 	"github.com/mqcluster/mqcluster/node/ops/tenants"
-	"github.com/mqcluster/mqcluster/test/opstest"
-	"github.com/mqcluster/mqcluster/test/seed"
-	"github.com/mqcluster/mqcluster/test/testcert"
+	"github.com/mqcluster/mqcluster/test/support/opstest"
+	"github.com/mqcluster/mqcluster/test/support/seed"
+	"github.com/mqcluster/mqcluster/test/support/testcert"
 )
 
 // site is a Service in a cluster of one node.

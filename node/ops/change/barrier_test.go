@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/test/opstest"
+	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func TestBarrierRepeatsOnlyAnUnknownOutcome(t *testing.T) {

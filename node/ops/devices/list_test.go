@@ -15,7 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/test/seed"
+	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
 func devicePageOf(q api.DeviceQuery, now time.Time, devices []fsm.Device, never ...string) (api.DevicePage, error) {

@@ -16,7 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/node/ops/clients"
 	"github.com/mqcluster/mqcluster/node/ops/messages"
-	"github.com/mqcluster/mqcluster/test/opstest"
+	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func connectedItem(client, address string) *logpb.Item {

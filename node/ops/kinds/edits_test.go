@@ -16,7 +16,7 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/connectors"
 	"github.com/mqcluster/mqcluster/node/ops/histories"
 	"github.com/mqcluster/mqcluster/node/ops/settings"
-	"github.com/mqcluster/mqcluster/test/opstest"
+	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 // editor changes an object to a content that depends on n, on condition that it has not changed since it

@@ -10,7 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/node/ops/clients"
 	"github.com/mqcluster/mqcluster/node/ops/messages"
-	"github.com/mqcluster/mqcluster/test/opstest"
+	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 // A list ends when nobody waits for it, and is there for who does.

@@ -7,7 +7,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/test/opstest"
+	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func TestListAndCancelDelayed(t *testing.T) {

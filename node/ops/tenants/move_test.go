@@ -9,8 +9,8 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/test/opstest"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/opstest"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 func TestMoveDoesNotDropDelayedMessagesUnasked(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/testcert"
+	"github.com/mqcluster/mqcluster/test/support/testcert"
 )
 
 func openNull(t *testing.T, c NullConfig) *NullBroker {

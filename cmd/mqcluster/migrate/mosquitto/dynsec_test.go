@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/test/require"
+	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
 // TestParseDynsec reads a file that the plugin of 2.0.11 wrote.
