@@ -8,7 +8,7 @@ import (
 )
 
 // Level is the highest feature level that this binary supports.
-const Level = LevelV050
+const Level = LevelV060
 
 // A feature level names the commands and behaviour that a cluster may use once every member supports them.
 // The first version is level 1, and each comment lists what its level adds.
@@ -75,6 +75,8 @@ const (
 	// alarms it adds User.description, Device.cert, Silence.alarm, usual_clients and the setting alarms.offline_by_user.
 	// It adds the setting compatibility.emqx, with Session.port and Release.next_clean_start.
 	LevelV050 = 21
+	// LevelV060 is the level of release 0.6.0. It adds no command yet.
+	LevelV060 = 22
 )
 
 // LevelRevocation is the name that LevelV040 had in release 0.4.0.
