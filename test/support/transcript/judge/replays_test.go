@@ -35,7 +35,7 @@ func (s *script) pubs(numbers ...int) *script {
 }
 
 // inspect adds the results of one query to a node.
-func (s *script) inspect(node string, results ...history.Event) *script {
+func (s *script) inspect(node string, results ...transcript.Event) *script {
 	asked := s.add("", 0, transcript.Event{Kind: transcript.Inspected, Node: node}).at
 	for _, e := range results {
 		e.Node, e.Due = node, asked
@@ -44,7 +44,7 @@ func (s *script) inspect(node string, results ...history.Event) *script {
 	return s
 }
 
-func (s *script) storedAs(node string, records ...history.Event) *script {
+func (s *script) storedAs(node string, records ...transcript.Event) *script {
 	return s.inspect(node, append(records, transcript.Event{Kind: transcript.StoredAll})...)
 }
 
