@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -86,32 +87,46 @@ func TestGoldenSnapshot(t *testing.T) {
 	}
 }
 
-// releasedGolden is the format of release 0.4.0, and releasedGoldenSum the SHA-256 of its files in 4c379b4.
-const (
-	releasedGolden    = "v14"
-	releasedGoldenSum = "d61585a68b09fc0f1c8871f9d110f7935795bf6a85beb670367a860205685789"
-)
+// releasedFormat is a folder of testdata that a release wrote.
+type releasedFormat struct {
+	name     string
+	level    uint32 // the number that the release announces
+	constant uint32 // the constant that must keep that number
+	sum      string // SHA-256 of the files in the release's commit
+}
 
-// TestReleasedLevelIsFrozen checks that TestGoldenLog replays the released log at level 20, and that a command
-// which is not in that log needs a later level. A node of 0.4.0 would halt at it.
+// releasedFormats are those of 0.4.0 (4c379b4) and 0.5.0 (66ec7b7).
+var releasedFormats = []releasedFormat{
+	{"v14", 20, LevelV040, "d61585a68b09fc0f1c8871f9d110f7935795bf6a85beb670367a860205685789"},
+	{"v15", 21, LevelV050, "f6b2c66e0fed35944242a5b3410999b7431ddf9d28525dfc0962cf93c0830c85"},
+}
+
+// TestReleasedLevelIsFrozen checks that TestGoldenLog replays each released log at its level, and that a command
+// which is not in that log needs a later level. A node of that release would halt at it.
 func TestReleasedLevelIsFrozen(t *testing.T) {
-	dir, sum := filepath.Join("testdata", releasedGolden), sha256.New()
+	for _, format := range releasedFormats {
+		t.Run(format.name, func(t *testing.T) { checkFrozen(t, format) })
+	}
+}
+
+func checkFrozen(t *testing.T, format releasedFormat) {
+	dir, sum := filepath.Join("testdata", format.name), sha256.New()
 	for _, name := range []string{"log.bin", "snapshot.tar", "state.txt"} {
 		sum.Write([]byte(readText(t, filepath.Join(dir, name))))
 	}
-	if fmt.Sprintf("%x", sum.Sum(nil)) != releasedGoldenSum {
+	if fmt.Sprintf("%x", sum.Sum(nil)) != format.sum {
 		t.Errorf("%s has changed: restore it, and raise goldenVersion", dir)
 	}
 	s, log := newTape(t).open(vfs.NewMem()), filepath.Join(dir, "log.bin")
-	if s.ApplyBatch(readLogs(t, log)); s.Reached() != 20 || LevelV040 != 20 {
-		t.Errorf("the log reaches level %d, and LevelV040 is %d; want 20", s.Reached(), LevelV040)
+	if s.ApplyBatch(readLogs(t, log)); s.Reached() != format.level || format.constant != format.level {
+		t.Errorf("the log reaches level %d, and the release's constant is %d; want %d", s.Reached(), format.constant, format.level)
 	}
 	released, kinds := commandsIn(t, log), new(logpb.Item).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
 		kind, item := kinds.Get(i), new(logpb.Item)
 		item.ProtoReflect().Set(kind, item.ProtoReflect().NewField(kind))
-		if level, _ := LevelOf(item); released[kind.FullName()] != (level <= LevelV040) {
-			t.Errorf("%s needs level %d, but level %d has exactly the commands of %s", kind.Name(), level, LevelV040, log)
+		if level, _ := LevelOf(item); released[kind.FullName()] != (level <= format.level) {
+			t.Errorf("%s needs level %d, but level %d has exactly the commands of %s", kind.Name(), level, format.level, log)
 		}
 	}
 }
@@ -184,7 +199,7 @@ func readLogs(t testing.TB, path string) (logs []*raft.Log) {
 }
 
 func writeGolden(t *testing.T) {
-	if goldenVersion == releasedGolden {
+	if slices.ContainsFunc(releasedFormats, func(f releasedFormat) bool { return f.name == goldenVersion }) {
 		t.Fatalf("%s is released: raise goldenVersion, and add the new folder to testdata/README.md", goldenVersion)
 	}
 	r := newTape(t)
