@@ -28,7 +28,7 @@ func TestReleasedAPI(t *testing.T) {
 			now[k] = append(now[k], "audit="+r.Audit, "audit=") // a route may begin to be audited
 		}
 	}
-	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4"} {
+	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4", "66ec7b7"} {
 		t.Run(release, func(t *testing.T) { checkPromises(t, release, now) })
 	}
 }

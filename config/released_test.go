@@ -17,7 +17,7 @@ func TestReleasedKeys(t *testing.T) {
 	for _, k := range ListenerKeys() {
 		have["listener "+k.Name] = true
 	}
-	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4"} {
+	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4", "66ec7b7"} {
 		text, err := os.ReadFile("testdata/keys-" + release + ".txt")
 		require.NoError(t, err)
 		for key := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {

@@ -91,7 +91,7 @@ func TestIndexListsEveryPage(t *testing.T) {
 }
 
 func TestManualSpeaksOfVersions(t *testing.T) {
-	internal := regexp.MustCompile(`(?i)feature\s+levels?|功能级别|\b(c8092ea|799edd5|b515b8a|4c379b4)`)
+	internal := regexp.MustCompile(`(?i)feature\s+levels?|功能级别|\b(c8092ea|799edd5|b515b8a|4c379b4|66ec7b7)`)
 	// These generated pages quote what the program prints, which includes its feature level.
 	quoting := []string{"docs/reference/cli.md", "docs/reference/errors.md"}
 	for _, page := range manualPages(t) {

@@ -11,7 +11,7 @@ import (
 
 // Scripts were written against the commands and flags of each release.
 func TestReleasedVerbs(t *testing.T) {
-	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4"} {
+	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4", "66ec7b7"} {
 		t.Run(release, func(t *testing.T) { checkCommands(t, release) })
 	}
 }
