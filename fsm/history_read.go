@@ -21,8 +21,7 @@ type HistoryView struct {
 	// The view has every record at or before Pos, and none after it.
 	Pos session.Pos
 
-	gen  *generation
-	snap *pebble.Snapshot
+	records snapshotReader
 }
 
 // HistoryView returns the current view. It does not take the apply lock, so an observer may call it.
@@ -31,16 +30,12 @@ func (s *Store) HistoryView() *HistoryView {
 	s.historyViewsMu.RLock()
 	defer s.historyViewsMu.RUnlock()
 	// In this order, each is at least as new as the one before.
-	applied, c, gen := s.applied.Load(), s.Catalogue(), s.acquireGeneration()
-	return &HistoryView{Catalogue: c, Pos: session.At(max(applied, c.index)+1, 0) - 1, gen: gen, snap: gen.db.NewSnapshot()}
+	applied, c, records := s.applied.Load(), s.Catalogue(), s.newPebbleSnapshot()
+	return &HistoryView{Catalogue: c, Pos: session.At(max(applied, c.index)+1, 0) - 1, records: records}
 }
 
 // Close releases the view. It is not idempotent.
-func (v *HistoryView) Close() error {
-	err := v.snap.Close()
-	v.gen.release()
-	return err
-}
+func (v *HistoryView) Close() error { return v.records.close() }
 
 // Scan holds the criteria that select records of one segment. The zero value selects all, oldest first.
 type Scan struct {
@@ -69,7 +64,11 @@ const maxMissesBeforeIndex = 8
 
 // Scan calls yield for the selected records of an open or closed segment of this view, until yield
 // returns false. The record's Body is valid only during the call. Scan does not apply Stream.Cutoff.
-func (v *HistoryView) Scan(seg *Segment, q Scan, yield func(Record) bool) (err error) {
+func (v *HistoryView) Scan(seg *Segment, q Scan, yield func(Record) bool) error {
+	return v.records.scanSegment(seg, q, yield)
+}
+
+func (p *pebbleSnapshot) scanSegment(seg *Segment, q Scan, yield func(Record) bool) error {
 	if !seg.isInState() {
 		return fmt.Errorf("history segment %s is not in the state", seg.First)
 	}
@@ -87,7 +86,7 @@ func (v *HistoryView) Scan(seg *Segment, q Scan, yield func(Record) bool) (err e
 	if lo >= hi || q.From.Compare(q.To) > 0 {
 		return nil
 	}
-	it, err := v.snap.NewIter(&pebble.IterOptions{LowerBound: streamKey(keyRecord, seg.Stream, q.From), UpperBound: streamKey(keyRecord, seg.Stream, q.To.Next())})
+	it, err := p.snap.NewIter(&pebble.IterOptions{LowerBound: streamKey(keyRecord, seg.Stream, q.From), UpperBound: streamKey(keyRecord, seg.Stream, q.To.Next())})
 	if err != nil {
 		return fmt.Errorf("read the history: %w", err)
 	}

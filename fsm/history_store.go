@@ -113,7 +113,7 @@ func (st *state) rebuildCatalogue() {
 	all := &st.streams
 	c := &Catalogue{
 		Histories: st.histories, Streams: make([]*Stream, len(all.list)), index: st.applied,
-		recordedQoS0: all.qos0Histories, removals: all.removals, changed: make(chan struct{}),
+		removals: all.removals, changed: make(chan struct{}),
 	}
 	for i, s := range all.list {
 		if s.published == nil {
@@ -128,7 +128,7 @@ func (st *state) rebuildCatalogue() {
 		c.reshaped = st.visible.catalogue.reshaped
 	}
 	all.changed, all.reshaped = false, false
-	st.updateVisible(func(t *visibleState) { t.catalogue = c })
+	st.updateVisible(func(t *visibleState) { t.catalogue, t.recordedQoS0 = c, all.qos0Histories })
 }
 
 // streamKeySize is the length of the key of a record or a segment: kind, stream, position and N.
@@ -253,7 +253,7 @@ func (st *state) finishLoadingStreams(db pebble.Reader) error {
 			s.Count += seg.Count
 			s.Bytes += seg.Size()
 			if seg.isInState() {
-				if err := seg.rebuildTopicIndex(db); err != nil {
+				if err := rebuildTopicIndex(db, seg); err != nil {
 					return fmt.Errorf("history segment %s of stream %d: %w", seg.First, s.ID, err)
 				}
 			}
@@ -264,7 +264,7 @@ func (st *state) finishLoadingStreams(db pebble.Reader) error {
 	return nil
 }
 
-func (s *Segment) rebuildTopicIndex(db pebble.Reader) (err error) {
+func rebuildTopicIndex(db pebble.Reader, s *Segment) (err error) {
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: streamKey(keyRecord, s.Stream, s.First), UpperBound: streamKey(keyRecord, s.Stream, s.Last.Next())})
 	if err != nil {
 		return err

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"sort"
 	"time"
-
-	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // A stream is an ordered sequence of records, divided into segments. Apply appends to the open
@@ -216,9 +214,7 @@ type Catalogue struct {
 	Histories []*History // by name
 	Streams   []*Stream  // by ID
 
-	index uint64 // of the last entry that changed it
-	// recordedQoS0 has the histories that record QoS 0, by filter; nil if there are none.
-	recordedQoS0      *topics.Snapshot[*History]
+	index             uint64 // of the last entry that changed it
 	removals          []removedHistory
 	changed, reshaped chan struct{}
 }

@@ -129,7 +129,7 @@ func (s *sess) closedOfflineSpans() (l []session.Span) {
 // Sparkplug certificate, or queued for a connector or an offline session. It is safe for concurrent use and does not block.
 func (s *Store) Queues(topic string) bool {
 	t := s.visible.Load()
-	if matchHistory(t.catalogue.recordedQoS0, topic) != nil || t.certificateTopic(topic) != "" {
+	if matchHistory(t.recordedQoS0, topic) != nil || t.certificateTopic(topic) != "" {
 		return true
 	}
 	if t.connectorQoS0 != nil && len(t.connectorQoS0.Match(make([][]string, 0, 4), topic)) > 0 {

@@ -32,7 +32,7 @@ func (a *applier) pickMembers(shared [][]*group, p session.Pos, m *session.Messa
 	for _, g := range a.shared {
 		plan := a.planOf(g)
 		if m.QoS == 0 || plan.hasQoS0 {
-			to, found := plan.strategy.choose(g.memberList(), m.Topic, m.Publisher, uint64(p), a.reached)
+			to, found := chooseByStrategy(plan.strategy, g.memberList(), m.Topic, m.Publisher, uint64(p), a.reached)
 			if found && (m.QoS == 0 || to.sub.QoS == 0) {
 				picks = append(picks, to.pick())
 				continue

@@ -168,7 +168,7 @@ func (s *sess) hasUnfinishedQoS2() bool {
 func (p *dispatchPlan) ownerOf(partition int) groupMember {
 	at := &p.partitions[partition]
 	if at.owner.sess == nil {
-		at.owner, _ = p.strategy.ownerOf(p.workers, partition, p.level)
+		at.owner, _ = partitionOwner(p.strategy, p.workers, partition, p.level)
 	}
 	return at.owner
 }

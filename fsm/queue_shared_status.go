@@ -89,7 +89,7 @@ func (s *Store) shareMembers(filter string) (out *ShareGroup, queues []shareQueu
 	out = &ShareGroup{Strategy: s.state.visible.strategyOf(g)}
 	owned := map[*sess]int{}
 	for i := range out.Strategy.partitionCount() {
-		owner, _ := out.Strategy.ownerOf(g.memberList(), i, s.state.reached)
+		owner, _ := partitionOwner(out.Strategy, g.memberList(), i, s.state.reached)
 		owned[owner.sess]++
 	}
 	for _, m := range g.memberList() {

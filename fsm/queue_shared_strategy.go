@@ -91,10 +91,10 @@ func (s ShareStrategy) partitionOf(topic, publisher string) int {
 	return 0
 }
 
-// ownerOf returns the online member that gets the messages of a partition, under a strategy that keeps the order.
+// partitionOwner returns the online member that gets the messages of a partition, under a strategy that keeps the order.
 // Members with QoS 1 or 2 come before those with QoS 0, and last among them those whose window is full of skipped
 // messages. level is the feature level that the cluster has reached. It takes no lock.
-func (s ShareStrategy) ownerOf(members []groupMember, partition int, level uint32) (best groupMember, found bool) {
+func partitionOwner(s ShareStrategy, members []groupMember, partition int, level uint32) (best groupMember, found bool) {
 	var bestClass, bestRank uint64
 	for _, m := range members {
 		o := m.sess.owner.Load()
@@ -123,11 +123,11 @@ func (s ShareStrategy) ownerOf(members []groupMember, partition int, level uint3
 	return best, found
 }
 
-// choose returns the member for a message that is not queued, whatever the members have waiting. As in
+// chooseByStrategy returns the member for a message that is not queued, whatever the members have waiting. As in
 // chooseMember, the member is offline only if all are. It takes no lock.
-func (s ShareStrategy) choose(members []groupMember, topic, publisher string, seed uint64, level uint32) (groupMember, bool) {
+func chooseByStrategy(s ShareStrategy, members []groupMember, topic, publisher string, seed uint64, level uint32) (groupMember, bool) {
 	if s != ShareSpread {
-		if owner, found := s.ownerOf(members, s.partitionOf(topic, publisher), level); found {
+		if owner, found := partitionOwner(s, members, s.partitionOf(topic, publisher), level); found {
 			return owner, true
 		}
 	}

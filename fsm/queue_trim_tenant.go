@@ -14,7 +14,7 @@ import (
 const sessionsPerPlanPause = 2000
 
 // tenantOfSession returns the tenant whose quota the queue of s counts towards, or "".
-func (ts Tenants) tenantOfSession(s *sess) string {
+func tenantOfSession(ts Tenants, s *sess) string {
 	name, _ := tenancy.SplitClientID(s.client)
 	if subs := s.subList(); s.isPlaceholder() && len(subs) > 0 {
 		group, _, _ := topics.SplitShared(subs[0].Filter)
@@ -30,7 +30,7 @@ func (ts Tenants) tenantOfSession(s *sess) string {
 func (s *Store) TenantOfQueue(client string) string {
 	v := s.visible.Load()
 	if found := v.session(client); found != nil {
-		return v.tenants.tenantOfSession(found)
+		return tenantOfSession(v.tenants, found)
 	}
 	return ""
 }
@@ -42,7 +42,7 @@ func (p *trimPlanner) backloggedByTenant() map[string][]*sess {
 	p.t.store.mu.Unlock()
 	all := map[string][]*sess{}
 	for s := range sessions {
-		name := p.v.visible.tenants.tenantOfSession(s)
+		name := tenantOfSession(p.v.visible.tenants, s)
 		all[name] = append(all[name], s)
 	}
 	return all

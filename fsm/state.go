@@ -71,6 +71,8 @@ type state struct {
 	births map[string]*birthIndex // by connector
 
 	usage map[string][]*logpb.UsageDay // by tenant, oldest first; the slices are never changed in place
+	// dueIntakes has the intakes of each tenant that have grown since its last check for a flood; not stored.
+	dueIntakes map[*tenantCounts][]*intake
 
 	histories []*History // by name; never changed in place
 	streams   streamSet
@@ -162,6 +164,8 @@ type visibleState struct {
 	connectors map[string]*logpb.Connector // never changed in place
 	// connectorQoS0 maps a filter to the connector sessions that queue its QoS 0 messages; nil if none do.
 	connectorQoS0 *topics.Snapshot[[]string]
+	// recordedQoS0 has the histories of catalogue that record QoS 0, by filter; nil if there are none.
+	recordedQoS0 *topics.Snapshot[*History]
 
 	shareStrategies map[string]ShareStrategy // by group name; never changed in place
 
@@ -192,6 +196,7 @@ func newState(node string) *state {
 		pendingGroups: map[string]int64{},
 		newClients:    newClientIndex(),
 		usage:         map[string][]*logpb.UsageDay{},
+		dueIntakes:    map[*tenantCounts][]*intake{},
 
 		node:        node,
 		sessions:    map[string]*sess{},

@@ -18,33 +18,56 @@ import (
 // nodes. It never blocks apply, but the disk space of its records is not freed until it is closed.
 type Copy struct {
 	Summary
+	records snapshotReader
+}
+
+// snapshotReader is how a Copy and a HistoryView hold their pebbleSnapshot. It is an interface so that the packages
+// that use them do not compile Pebble's generic types again; see docs/internals/architecture.md.
+type snapshotReader interface {
+	eachForBackup(f func(k, v []byte) error) error
+	eachComparable(step func() error, yield func(k, v []byte) error) (faults []string, err error)
+	scanSegment(seg *Segment, q Scan, yield func(Record) bool) error
+	close() error
+}
+
+// pebbleSnapshot is a snapshot of the database of gen, which stays open until the snapshot is closed.
+type pebbleSnapshot struct {
 	gen  *generation
 	snap *pebble.Snapshot
 }
 
+func (s *Store) newPebbleSnapshot() *pebbleSnapshot {
+	gen := s.acquireGeneration()
+	return &pebbleSnapshot{gen: gen, snap: gen.db.NewSnapshot()}
+}
+
+func (p *pebbleSnapshot) close() error {
+	err := p.snap.Close()
+	p.gen.release()
+	return err
+}
+
 // Copy returns a point-in-time copy of the current state, which the caller must close. It does not block.
 func (s *Store) Copy() (*Copy, error) {
-	gen := s.acquireGeneration()
-	c := &Copy{gen: gen, snap: gen.db.NewSnapshot()}
+	records := s.newPebbleSnapshot()
+	c := &Copy{records: records}
 	// Every Pebble batch includes the applied index, so the summary matches the other records.
 	var err error
-	if c.Summary, err = readSummary(c.snap); err != nil {
+	if c.Summary, err = readSummary(records.snap); err != nil {
 		err = errors.Join(err, c.Close())
 	}
 	return c, err
 }
 
 // Close releases the copy's Pebble snapshot. It must be called only once.
-func (c *Copy) Close() error {
-	err := c.snap.Close()
-	c.gen.release()
-	return err
-}
+func (c *Copy) Close() error { return c.records.close() }
 
 // Each calls f, in key order, for every record that belongs in a backup, until f returns an error. It omits
 // members, tokens and the like, because a restore creates a new cluster. f must not keep k or v.
-func (c *Copy) Each(f func(k, v []byte) error) (err error) {
-	it, err := c.snap.NewIter(nil)
+func (c *Copy) Each(f func(k, v []byte) error) error { return c.records.eachForBackup(f) }
+
+func (p *pebbleSnapshot) eachForBackup(f func(k, v []byte) error) (err error) {
+	it, err := p.snap.NewIter(nil)
 	if err != nil {
 		return fmt.Errorf("read the state: %w", err)
 	}
@@ -195,8 +218,7 @@ func CutItem(name string) *logpb.Item {
 // Cut is a pending request for a point-in-time copy of the state, taken right after the Raft log entry that
 // contains CutItem(name). All nodes that wait for it copy the same log index, while apply continues.
 type Cut struct {
-	store  *Store
-	name   string
+	cancel func() // removes the request from the store
 	result chan cutResult
 }
 
@@ -207,7 +229,14 @@ type cutResult struct {
 
 // Cut requests a copy of the state as of the next CutItem(name) that is applied. The caller must close it.
 func (s *Store) Cut(name string) *Cut {
-	c := &Cut{store: s, name: name, result: make(chan cutResult, 1)}
+	c := &Cut{result: make(chan cutResult, 1)}
+	c.cancel = func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.pendingCuts[name] == c {
+			delete(s.pendingCuts, name)
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pendingCuts == nil {
@@ -230,11 +259,7 @@ func (c *Cut) Wait(ctx context.Context) (*Copy, error) {
 
 // Close cancels the request, and closes a copy that Wait has not returned. It is idempotent.
 func (c *Cut) Close() error {
-	c.store.mu.Lock()
-	if c.store.pendingCuts[c.name] == c {
-		delete(c.store.pendingCuts, c.name)
-	}
-	c.store.mu.Unlock()
+	c.cancel()
 	select {
 	case t := <-c.result:
 		if t.copy != nil {

@@ -73,7 +73,7 @@ func hashRecord(k, v []byte) (s Sum) {
 // the scan, and stops if step returns an error.
 func (c *Copy) Digest(step func() error) (*Digest, error) {
 	d := &Digest{Index: c.Applied, Parts: make([]Sum, DigestParts)}
-	faults, err := c.eachComparable(step, func(k, v []byte) error {
+	faults, err := c.records.eachComparable(step, func(k, v []byte) error {
 		d.Records++
 		d.Bytes += uint64(len(k) + len(v))
 		d.Parts[DigestPart(k)].xor(hashRecord(k, v))
@@ -92,7 +92,7 @@ func (c *Copy) Sums(step func() error, parts []int, f func(k []byte, s Sum) erro
 			in[p] = true
 		}
 	}
-	_, err := c.eachComparable(step, func(k, v []byte) error {
+	_, err := c.records.eachComparable(step, func(k, v []byte) error {
 		if !in[DigestPart(k)] {
 			return nil
 		}
@@ -124,12 +124,12 @@ type liveQueue struct {
 // eachComparable calls yield, in key order, for every record that must be equal on all nodes at this log index.
 // It omits acknowledged messages and postings (queue index entries), which each node deletes in its own time,
 // and the values of postings, which are local. faults lists the inconsistencies that it finds.
-func (c *Copy) eachComparable(step func() error, yield func(k, v []byte) error) (faults []string, err error) {
-	x := digestScan{snap: c.snap, queues: map[uint64]liveQueue{}, step: step, yield: yield}
+func (p *pebbleSnapshot) eachComparable(step func() error, yield func(k, v []byte) error) (faults []string, err error) {
+	x := digestScan{snap: p.snap, queues: map[uint64]liveQueue{}, step: step, yield: yield}
 	if err := x.loadLiveQueues(); err != nil {
 		return nil, fmt.Errorf("read the subscriptions: %w", err)
 	}
-	it, err := c.snap.NewIter(nil)
+	it, err := p.snap.NewIter(nil)
 	if err != nil {
 		return nil, fmt.Errorf("read the state: %w", err)
 	}

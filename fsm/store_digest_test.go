@@ -155,7 +155,7 @@ func TestDigestMissesNoRecord(t *testing.T) {
 	require.NoError(t, err)
 	defer copied.Close()
 	var keys [][]byte
-	_, err = copied.eachComparable(noStep, func(k, _ []byte) error {
+	_, err = copied.records.eachComparable(noStep, func(k, _ []byte) error {
 		keys = append(keys, slices.Clone(k))
 		return nil
 	})

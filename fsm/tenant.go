@@ -195,6 +195,9 @@ func (a *applier) storeTenant(name string, rec *logpb.Tenant) {
 }
 
 func (st *state) setTenant(name string, rec *logpb.Tenant) {
+	if old := st.tenants.Get(name); old != nil && rec == nil {
+		delete(st.dueIntakes, old.counts)
+	}
 	st.tenants = st.tenants.with(name, rec)
 	st.updateVisible(func(t *visibleState) { t.tenants = st.tenants })
 }

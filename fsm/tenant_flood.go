@@ -34,14 +34,14 @@ func (t *Tenant) Flood() *Flood { return t.counts.throttled.Load() }
 
 // floodWatch is what a node knows about the floods of one tenant. The apply lock guards it.
 type floodWatch struct {
-	due       []*intake // those that have grown since the last check
 	unchecked Volume
 	current   *currentFlood
 }
 
-func (w *floodWatch) markDue(in *intake) {
+// markIntakeDue makes the next checkIntakes of t examine in.
+func (st *state) markIntakeDue(t *Tenant, in *intake) {
 	if !in.isDue {
-		in.isDue, w.due = true, append(w.due, in)
+		in.isDue, st.dueIntakes[t.counts] = true, append(st.dueIntakes[t.counts], in)
 	}
 }
 
@@ -56,7 +56,7 @@ type currentFlood struct {
 // checkIntakes restarts the due intakes of t whose messages have left, and throttles t if the others are a flood.
 func (st *state) checkIntakes(t *Tenant, db pebble.Reader) {
 	w, targets := &t.counts.floods, map[floodTarget]bool{}
-	for _, in := range w.due {
+	for _, in := range st.dueIntakes[t.counts] {
 		in.isDue = false
 		isKept := false
 		if in.filter != nil {
@@ -72,8 +72,8 @@ func (st *state) checkIntakes(t *Tenant, db pebble.Reader) {
 			in.restart()
 		}
 	}
-	clear(w.due)
-	w.due, w.unchecked = w.due[:0], Volume{}
+	delete(st.dueIntakes, t.counts)
+	w.unchecked = Volume{}
 	st.updateThrottle(t, st.now)
 	for target := range targets {
 		if w.current != nil {

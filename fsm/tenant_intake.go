@@ -43,7 +43,7 @@ type Intake struct {
 type intake struct {
 	Intake
 	filter *filter
-	isDue  bool // it is in floodWatch.due
+	isDue  bool // it is in state.dueIntakes
 }
 
 func (in *intake) restart() { in.First, in.Volume = 0, Volume{} }
@@ -91,7 +91,7 @@ func (a *applier) countIntake(t *Tenant, at session.Pos, v Volume, filters []*fi
 			in.First, in.FirstAt = at, a.now
 		}
 		in.add(v)
-		w.markDue(in)
+		a.markIntakeDue(t, in)
 		isCounted = true
 	}
 	for _, f := range filters {
@@ -191,7 +191,7 @@ func (s *Store) AdoptIntakes(all []Intake) {
 		}
 		if in.First == 0 || other.First < in.First {
 			in.Intake = other
-			st.tenants.Get(other.Tenant).counts.floods.markDue(in)
+			st.markIntakeDue(st.tenants.Get(other.Tenant), in)
 		}
 	}
 	for _, t := range st.tenants.byName {
