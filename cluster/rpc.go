@@ -20,22 +20,37 @@ import (
 
 // RPC is an RPC method that every member serves. It is created once, at start-up, and can then be called
 // on one member, on the leader or on all members. A call to this node runs the handler without the network.
+//
+// It has function fields instead of methods, which would be compiled again in every package that can reach an RPC.
 type RPC[In, Out any] struct {
+	// CallNode calls the RPC on a node, even if the replicated state says that the node is down.
+	CallNode func(ctx context.Context, node string, in In) (Out, error)
+	// CallMember calls the RPC on a member. It fails at once if the replicated state says that the member is down.
+	CallMember func(ctx context.Context, node string, in In) (Out, error)
+	// CallLeader calls the RPC on the current Raft leader, which may be this node.
+	CallLeader func(ctx context.Context, in In) (Out, error)
+	// CallAll calls the RPC on all members concurrently, including those that are down, and waits for at most two
+	// seconds. The responses are sorted by node ID.
+	CallAll func(ctx context.Context, in In) []Response[Out]
+	// CallAllWithin calls the RPC on all members concurrently, even those that are down, and waits up to timeout.
+	CallAllWithin func(ctx context.Context, timeout time.Duration, in In) []Response[Out]
+	// CallAllUp calls the RPC on all members concurrently, and waits until they respond, time out or ctx ends.
+	// Members that the replicated state says are down are not called, and get an error at once.
+	CallAllUp func(ctx context.Context, in In) []Response[Out]
+	// WithSlowTimeout raises the RPC's timeout to SlowTimeout and returns the RPC. It is for handlers that need
+	// seconds of CPU on a small or busy machine, for example to generate or encrypt a key.
+	WithSlowTimeout func() *RPC[In, Out]
+}
+
+// endpoint is the part of an RPC that does not depend on its types, and so is compiled only once.
+type endpoint struct {
 	c           *Cluster
 	proto, path string
-	handler     func(context.Context, In) (Out, error)
 	timeout     time.Duration
 }
 
 // SlowTimeout limits a slow RPC. It is just under the 30 seconds after which the mesh and the CLI give up.
 const SlowTimeout = 28 * time.Second
-
-// WithSlowTimeout raises the RPC's timeout to SlowTimeout and returns q. It is for handlers that need seconds of CPU
-// on a small or busy machine, for example to generate or encrypt a key.
-func (q *RPC[In, Out]) WithSlowTimeout() *RPC[In, Out] {
-	q.timeout = SlowTimeout
-	return q
-}
 
 // None is the request or response type of an RPC that has no arguments or no result.
 type None struct{}
@@ -48,28 +63,75 @@ func Serve[In, Out any](c *Cluster, path string, handler func(context.Context, I
 
 // ServeOn is like Serve, but uses the given mesh protocol instead of the control protocol.
 func ServeOn[In, Out any](c *Cluster, proto, path string, handler func(context.Context, In) (Out, error)) *RPC[In, Out] {
-	mux := c.muxes[proto]
+	e := &endpoint{c, proto, path, Timeout}
+	e.register(func(w http.ResponseWriter, r *http.Request) {
+		if in := new(In); readRequest(w, r, in) {
+			out, err := handler(withCaller(r.Context(), mesh.PeerFrom(r.Context())), *in)
+			writeResponse(w, out, err)
+		}
+	})
+	q := &RPC[In, Out]{}
+	q.CallNode = func(ctx context.Context, node string, in In) (out Out, err error) {
+		if node == c.node {
+			return handler(withCaller(ctx, node), in)
+		}
+		err = e.callPeer(ctx, node, in, &out)
+		return out, err
+	}
+	q.CallMember = func(ctx context.Context, node string, in In) (out Out, err error) {
+		if err := c.checkUp(node); err != nil {
+			return out, err
+		}
+		return q.CallNode(ctx, node, in)
+	}
+	q.CallLeader = func(ctx context.Context, in In) (out Out, err error) {
+		leader, ok := c.readyLeader(ctx)
+		if !ok {
+			return out, ErrNoLeader
+		}
+		return q.CallNode(ctx, leader, in)
+	}
+	q.CallAll = func(ctx context.Context, in In) []Response[Out] { return q.CallAllWithin(ctx, broadcastTimeout, in) }
+	q.CallAllWithin = func(ctx context.Context, timeout time.Duration, in In) []Response[Out] {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return callEachMember(ctx, c, q.CallNode, in)
+	}
+	q.CallAllUp = func(ctx context.Context, in In) []Response[Out] { return callEachMember(ctx, c, q.CallMember, in) }
+	q.WithSlowTimeout = func() *RPC[In, Out] {
+		e.timeout = SlowTimeout
+		return q
+	}
+	return q
+}
+
+func (e *endpoint) register(handler http.HandlerFunc) {
+	mux := e.c.muxes[e.proto]
 	if mux == nil {
 		mux = http.NewServeMux()
-		c.muxes[proto] = mux
-		c.net.ServeHTTP(proto, mux)
+		e.c.muxes[e.proto] = mux
+		e.c.net.ServeHTTP(e.proto, mux)
 	}
-	mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
-		var in In
-		dec := json.NewDecoder(r.Body)
-		dec.DisallowUnknownFields()
-		if err := dec.Decode(&in); err != nil {
-			writeJSON(w, http.StatusBadRequest, map[string]string{"error": "the request cannot be read: " + err.Error()})
-			return
-		}
-		out, err := handler(withCaller(r.Context(), mesh.PeerFrom(r.Context())), in)
-		if err != nil {
-			writeJSON(w, fault.KindOf(err).Status(), fault.From(err))
-			return
-		}
-		writeJSON(w, http.StatusOK, out)
-	})
-	return &RPC[In, Out]{c, proto, path, handler, Timeout}
+	mux.Handle("POST "+e.path, handler)
+}
+
+// readRequest decodes the body of r into in. If it cannot, it responds with an error and returns false.
+func readRequest(w http.ResponseWriter, r *http.Request, in any) bool {
+	dec := json.NewDecoder(r.Body)
+	dec.DisallowUnknownFields()
+	err := dec.Decode(in)
+	if err != nil {
+		writeJSON(w, http.StatusBadRequest, map[string]string{"error": "the request cannot be read: " + err.Error()})
+	}
+	return err == nil
+}
+
+func writeResponse(w http.ResponseWriter, out any, err error) {
+	if err != nil {
+		writeJSON(w, fault.KindOf(err).Status(), fault.From(err))
+		return
+	}
+	writeJSON(w, http.StatusOK, out)
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {
@@ -91,24 +153,21 @@ func Caller(ctx context.Context) string {
 	return node
 }
 
-// CallNode calls the RPC on a node, even if the replicated state says that the node is down.
-func (q *RPC[In, Out]) CallNode(ctx context.Context, node string, in In) (Out, error) {
-	if node == q.c.node {
-		return q.handler(withCaller(ctx, node), in)
-	}
-	out, err := post[Out](ctx, q.timeout, q.c.net.HTTPClient(node, q.proto), "http://"+node+q.path, in)
+// callPeer sends in to another node, and decodes its response into out.
+func (e *endpoint) callPeer(ctx context.Context, node string, in, out any) error {
+	err := post(ctx, e.timeout, e.c.net.HTTPClient(node, e.proto), "http://"+node+e.path, in, out)
 	if err != nil && fault.KindOf(err) == "" {
 		err = &noResponseError{node, err}
 	}
-	return out, err
+	return err
 }
 
-// CallMember calls the RPC on a member. It fails at once if the replicated state says that the member is down.
-func (q *RPC[In, Out]) CallMember(ctx context.Context, node string, in In) (out Out, err error) {
-	if m := q.c.Member(node); node != q.c.node && (m == nil || m.Incarnation == 0) {
-		return out, fault.NodeDown.New(node)
+// checkUp returns an error if node is another node, and the replicated state does not say that it is up.
+func (c *Cluster) checkUp(node string) error {
+	if m := c.Member(node); node != c.node && (m == nil || m.Incarnation == 0) {
+		return fault.NodeDown.New(node)
 	}
-	return q.CallNode(ctx, node, in)
+	return nil
 }
 
 // ErrNoLeader is returned by a call to the leader while this node knows of none.
@@ -116,28 +175,25 @@ var ErrNoLeader = fault.NoLeader.New()
 
 const leaderPollInterval = 50 * time.Millisecond
 
-// CallLeader calls the RPC on the current Raft leader, which may be this node.
-func (q *RPC[In, Out]) CallLeader(ctx context.Context, in In) (out Out, err error) {
-	if q.c.IsLeader() {
-		return q.CallNode(ctx, q.c.node, in)
+// readyLeader returns the current Raft leader. That is this node only if it is ready to act as leader.
+func (c *Cluster) readyLeader(ctx context.Context) (leader string, ok bool) {
+	if c.IsLeader() {
+		return c.node, true
 	}
-	leader, ok := q.c.Leader()
-	if ok && leader == q.c.node {
+	leader, ok = c.Leader()
+	if ok && leader == c.node {
 		// This node has just been elected, and will be ready to act as leader in a moment.
 		within, cancel := context.WithTimeout(ctx, broadcastTimeout)
 		defer cancel()
 		_ = Await(within, leaderPollInterval, func() bool {
-			leader, ok = q.c.Leader()
-			return q.c.IsLeader() || leader != q.c.node
+			leader, ok = c.Leader()
+			return c.IsLeader() || leader != c.node
 		})
-		if q.c.IsLeader() {
-			return q.CallNode(ctx, q.c.node, in)
+		if c.IsLeader() {
+			return c.node, true
 		}
 	}
-	if !ok || leader == q.c.node {
-		return out, ErrNoLeader
-	}
-	return q.CallNode(ctx, leader, in)
+	return leader, ok && leader != c.node
 }
 
 // Response is one member's response or error, from an RPC that was called on all members.
@@ -150,27 +206,8 @@ type Response[Out any] struct {
 // broadcastTimeout limits a call to all members, and the wait for a newly elected leader to become ready.
 const broadcastTimeout = 2 * time.Second
 
-// CallAll calls the RPC on all members concurrently, including those that are down, and waits for at most two
-// seconds. The responses are sorted by node ID.
-func (q *RPC[In, Out]) CallAll(ctx context.Context, in In) []Response[Out] {
-	return q.CallAllWithin(ctx, broadcastTimeout, in)
-}
-
-// CallAllWithin calls the RPC on all members concurrently, even those that are down, and waits up to timeout.
-func (q *RPC[In, Out]) CallAllWithin(ctx context.Context, timeout time.Duration, in In) []Response[Out] {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return q.callEachMember(ctx, q.CallNode, in)
-}
-
-// CallAllUp calls the RPC on all members concurrently, and waits until they respond, time out or ctx ends.
-// Members that the replicated state says are down are not called, and get an error at once.
-func (q *RPC[In, Out]) CallAllUp(ctx context.Context, in In) []Response[Out] {
-	return q.callEachMember(ctx, q.CallMember, in)
-}
-
-func (q *RPC[In, Out]) callEachMember(ctx context.Context, call func(context.Context, string, In) (Out, error), in In) []Response[Out] {
-	members := q.c.Members()
+func callEachMember[In, Out any](ctx context.Context, c *Cluster, call func(context.Context, string, In) (Out, error), in In) []Response[Out] {
+	members := c.Members()
 	all := make([]Response[Out], len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
@@ -203,29 +240,30 @@ const maxResponseBytes = 16 << 20
 
 // Post calls an RPC with the caller's own HTTP client, for a machine that is not a member. An error response
 // is returned as a *fault.Error.
-func Post[Out any](ctx context.Context, c *http.Client, url string, in any) (Out, error) {
-	return post[Out](ctx, Timeout, c, url, in)
+func Post[Out any](ctx context.Context, c *http.Client, url string, in any) (out Out, err error) {
+	err = post(ctx, Timeout, c, url, in, &out)
+	return out, err
 }
 
-func post[Out any](ctx context.Context, timeout time.Duration, c *http.Client, url string, in any) (out Out, err error) {
+func post(ctx context.Context, timeout time.Duration, c *http.Client, url string, in, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	body, err := json.Marshal(in)
 	if err != nil {
-		return out, err
+		return err
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
-		return out, err
+		return err
 	}
 	resp, err := c.Do(req)
 	if err != nil {
-		return out, err
+		return err
 	}
 	defer resp.Body.Close()
 	data, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
-		return out, err
+		return err
 	}
 	if resp.StatusCode != http.StatusOK {
 		e := &fault.Error{}
@@ -233,7 +271,7 @@ func post[Out any](ctx context.Context, timeout time.Duration, c *http.Client, u
 			e = &fault.Error{Msg: "the node returned " + resp.Status}
 		}
 		e.Kind = fault.KindOfStatus(resp.StatusCode) // older nodes send only the sentence
-		return out, e
+		return e
 	}
-	return out, json.Unmarshal(data, &out)
+	return json.Unmarshal(data, out)
 }
