@@ -58,7 +58,7 @@ func LoginKey(client string) string {
 // LoginKeyOf is LoginKey, unless an assigned ID has a login under its own name. It gets one if its password has other
 // permissions than the shared login.
 func (p *Policy) LoginKeyOf(user, client string) string {
-	if _, own := p.clientLogins.get(clientLoginName(user, client)); own {
+	if _, own := lookup(p.clientLogins, clientLoginName(user, client)); own {
 		return client
 	}
 	return LoginKey(client)
@@ -84,9 +84,9 @@ func (p *Policy) WithClientLogins(all iter.Seq[ClientLogin]) *Policy {
 // open connection can be affected, because a program with random client IDs adds a login whenever it connects.
 func (p *Policy) WithClientLogin(l ClientLogin) *Policy {
 	name := clientLoginName(l.User, l.Client)
-	old, _ := p.clientLogins.get(name)
+	old, _ := lookup(p.clientLogins, name)
 	next := p.countValidClients(l.User, l.validPasswords()-old.validPasswords())
-	next.clientLogins = p.clientLogins.with(name, &l)
+	next.clientLogins = withEntry(p.clientLogins, name, &l)
 	if u, _ := p.User(l.User); old != nil || u.Grant == nil || u.Grant.String() != l.Grant.String() {
 		next.version++
 	}
@@ -96,31 +96,31 @@ func (p *Policy) WithClientLogin(l ClientLogin) *Policy {
 // WithoutClientLogin returns the next version of the policy, without the login that has this LoginKey.
 func (p *Policy) WithoutClientLogin(user, key string) *Policy {
 	name := clientLoginName(user, key)
-	old, _ := p.clientLogins.get(name)
+	old, _ := lookup(p.clientLogins, name)
 	next := p.countValidClients(user, -old.validPasswords())
-	next.version, next.clientLogins = p.version+1, p.clientLogins.without(name)
+	next.version, next.clientLogins = p.version+1, withoutEntry(p.clientLogins, name)
 	return next
 }
 
 // countValidClients returns a copy of the policy in which the user has delta more clients with a valid password.
 func (p *Policy) countValidClients(user string, delta int) *Policy {
 	next := *p
-	if n, _ := p.validClients.get(user); n+delta == 0 {
-		next.validClients = p.validClients.without(user)
+	if n, _ := lookup(p.validClients, user); n+delta == 0 {
+		next.validClients = withoutEntry(p.validClients, user)
 	} else if delta != 0 {
-		next.validClients = p.validClients.with(user, n+delta)
+		next.validClients = withEntry(p.validClients, user, n+delta)
 	}
 	return &next
 }
 
 // EachClientLogin yields all stored logins, in no particular order. They are read-only.
 func (p *Policy) EachClientLogin(yield func(ClientLogin) bool) {
-	p.clientLogins.each(func(_ string, l *ClientLogin) bool { return yield(*l) })
+	eachEntry(p.clientLogins, func(_ string, l *ClientLogin) bool { return yield(*l) })
 }
 
 // HasPassword reports whether u, or one of its clients, has a valid password.
 func (p *Policy) HasPassword(u User) bool {
-	clients, _ := p.validClients.get(u.Name)
+	clients, _ := lookup(p.validClients, u.Name)
 	return u.Hash != "" || clients > 0
 }
 
@@ -142,6 +142,6 @@ func (p *Policy) clientLoginOf(u *User, client string) *ClientLogin {
 	if u.Source != FromHTTP {
 		return nil
 	}
-	l, _ := p.clientLogins.get(clientLoginName(u.Name, p.LoginKeyOf(u.Name, client)))
+	l, _ := lookup(p.clientLogins, clientLoginName(u.Name, p.LoginKeyOf(u.Name, client)))
 	return l
 }

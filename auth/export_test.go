@@ -51,7 +51,7 @@ func (s shards[V]) all() iter.Seq[V] {
 				entries = append(entries, sh.entries...)
 			}
 		}
-		slices.SortFunc(entries, func(a, b entry[V]) int { return a.compare(b.name) })
+		slices.SortFunc(entries, func(a, b entry[V]) int { return compareEntry(a, b.name) })
 		for _, e := range entries {
 			if !yield(e.value) {
 				return

@@ -47,7 +47,7 @@ type Memory struct {
 
 	mu      sync.Mutex
 	key     cacheKey
-	entries *simplelru.LRU[Credential, *Entry]
+	entries simplelru.LRUCache[Credential, *Entry]
 	slots   []*Entry // the same entries in an order that logins do not change, for Page
 }
 

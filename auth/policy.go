@@ -78,21 +78,21 @@ func (p *Policy) Version() uint64 { return p.version }
 func (p *Policy) WithUser(u User) *Policy {
 	aliases := p.aliasesWithout(u.Name)
 	for _, alias := range u.Aliases {
-		aliases = aliases.with(alias, u.Name)
+		aliases = withEntry(aliases, alias, u.Name)
 	}
 	restricted := p.restrictedWithout(u.Name)
 	if u.isRestrictedBackendUser() {
-		restricted = restricted.with(strings.ToLower(u.Name), u.Name)
+		restricted = withEntry(restricted, strings.ToLower(u.Name), u.Name)
 	}
 	next := *p
-	next.version, next.users, next.aliases, next.restricted = p.version+1, p.users.with(u.Name, u.clone()), aliases, restricted
+	next.version, next.users, next.aliases, next.restricted = p.version+1, withEntry(p.users, u.Name, u.clone()), aliases, restricted
 	return &next
 }
 
 // WithoutUser returns the next version of the policy, without that user. The user's ACL rules are kept.
 func (p *Policy) WithoutUser(name string) *Policy {
 	next := *p
-	next.version, next.users = p.version+1, p.users.without(name)
+	next.version, next.users = p.version+1, withoutEntry(p.users, name)
 	next.aliases, next.restricted = p.aliasesWithout(name), p.restrictedWithout(name)
 	return &next
 }
@@ -104,8 +104,8 @@ func (u User) isRestrictedBackendUser() bool {
 
 // restrictedWithout returns the index of disabled or expiring backend users, without the named user.
 func (p *Policy) restrictedWithout(name string) shards[string] {
-	if owner, _ := p.restricted.get(strings.ToLower(name)); owner == name {
-		return p.restricted.without(strings.ToLower(name))
+	if owner, _ := lookup(p.restricted, strings.ToLower(name)); owner == name {
+		return withoutEntry(p.restricted, strings.ToLower(name))
 	}
 	return p.restricted
 }
@@ -113,7 +113,7 @@ func (p *Policy) restrictedWithout(name string) shards[string] {
 // Namesake looks up name, ignoring case, among the users from an authentication backend that are disabled or
 // have an expiry date. A backend may treat both spellings as the same account.
 func (p *Policy) Namesake(name string) (User, bool) {
-	owner, ok := p.restricted.get(strings.ToLower(name))
+	owner, ok := lookup(p.restricted, strings.ToLower(name))
 	if !ok {
 		return User{}, false
 	}
@@ -125,8 +125,8 @@ func (p *Policy) aliasesWithout(name string) shards[string] {
 	aliases := p.aliases
 	u, _ := p.User(name)
 	for _, alias := range u.Aliases {
-		if owner, _ := aliases.get(alias); owner == name {
-			aliases = aliases.without(alias)
+		if owner, _ := lookup(aliases, alias); owner == name {
+			aliases = withoutEntry(aliases, alias)
 		}
 	}
 	return aliases
@@ -138,16 +138,16 @@ func (p *Policy) WithACL(a ACL) *Policy {
 	next := new(*p)
 	next.version, a.Subject = p.version+1, tenancy.Subject(p.viewOf, a.Subject)
 	if len(a.Rules) == 0 {
-		next.acls = p.acls.without(a.Subject)
+		next.acls = withoutEntry(p.acls, a.Subject)
 	} else {
-		next.acls = p.acls.with(a.Subject, newRuleset(a))
+		next.acls = withEntry(p.acls, a.Subject, newRuleset(a))
 	}
 	return next
 }
 
 // User returns the user of that name. Its Roles are read-only.
 func (p *Policy) User(name string) (User, bool) {
-	u, ok := p.users.get(name)
+	u, ok := lookup(p.users, name)
 	if !ok || !p.shows(u.Tenant) {
 		return User{}, false
 	}
@@ -159,7 +159,7 @@ func (p *Policy) Find(name string) (User, bool) {
 	if u, ok := p.User(name); ok {
 		return u, true
 	}
-	if owner, ok := p.aliases.get(strings.ToLower(name)); ok {
+	if owner, ok := lookup(p.aliases, strings.ToLower(name)); ok {
 		return p.User(owner)
 	}
 	return User{}, false
@@ -167,12 +167,12 @@ func (p *Policy) Find(name string) (User, bool) {
 
 // EachUser yields all users, in no particular order. Their Roles are read-only.
 func (p *Policy) EachUser(yield func(User) bool) {
-	p.users.each(func(_ string, u *User) bool { return !p.shows(u.Tenant) || yield(*u) })
+	eachEntry(p.users, func(_ string, u *User) bool { return !p.shows(u.Tenant) || yield(*u) })
 }
 
 // EachSubject yields the subjects that have rules, in no particular order.
 func (p *Policy) EachSubject(yield func(string) bool) {
-	p.acls.each(func(subject string, _ *ruleset) bool {
+	eachEntry(p.acls, func(subject string, _ *ruleset) bool {
 		if !p.isView {
 			return yield(subject)
 		}
@@ -183,7 +183,7 @@ func (p *Policy) EachSubject(yield func(string) bool) {
 
 // ACL returns the subject's rules, which are read-only.
 func (p *Policy) ACL(subject string) (ACL, bool) {
-	s, ok := p.acls.get(tenancy.Subject(p.viewOf, subject))
+	s, ok := lookup(p.acls, tenancy.Subject(p.viewOf, subject))
 	if !ok {
 		return ACL{}, false
 	}
@@ -201,12 +201,12 @@ const TokenSubject = "token"
 // rulesetsFor returns the ACLs that apply to a client, in evaluation order. A client without a user name gets
 // those of Anonymous and Everyone. A disabled user gets none.
 func (p *Policy) rulesetsFor(w *Who) (sets []*ruleset, disabled bool) {
-	u, known := p.users.get(w.User)
+	u, known := lookup(p.users, w.User)
 	if known = known && p.shows(u.Tenant); known && u.Disabled {
 		return nil, true
 	}
 	add := func(subject string) {
-		if s, ok := p.acls.get(tenancy.Subject(p.viewOf, subject)); ok {
+		if s, ok := lookup(p.acls, tenancy.Subject(p.viewOf, subject)); ok {
 			sets = append(sets, s)
 		}
 	}

@@ -51,9 +51,9 @@ func (p *Policy) WithFormerUsers(all map[string]string) *Policy {
 func (p *Policy) WithFormerUser(name, tenant string) *Policy {
 	next := *p
 	if tenant == "" {
-		next.former = p.former.without(name)
+		next.former = withoutEntry(p.former, name)
 	} else {
-		next.former = p.former.with(name, tenant)
+		next.former = withEntry(p.former, name, tenant)
 	}
 	return &next
 }
@@ -64,7 +64,7 @@ func (p *Policy) TenantOfName(name string) string {
 	if u, known := p.Find(name); known {
 		return u.Tenant
 	}
-	if tenant, removed := p.former.get(name); removed {
+	if tenant, removed := lookup(p.former, name); removed {
 		return tenant
 	}
 	tenant, _, _ := strings.Cut(name, ".")
@@ -97,7 +97,7 @@ func (p *Policy) viewFor(w *Who) (view *Policy, namespace *tenancy.Namespace, ok
 		return p, nil, true
 	}
 	tenant, short := tenancy.SplitClientID(w.ClientID)
-	u, known := p.users.get(w.User)
+	u, known := lookup(p.users, w.User)
 	if ok = !known || u.Tenant == tenant; tenant == "" {
 		return p, nil, ok
 	}

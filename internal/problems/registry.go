@@ -92,7 +92,7 @@ type Registry struct {
 
 	mu      sync.Mutex
 	sources map[string]*sourceState
-	recent  *simplelru.LRU[*entry, struct{}]
+	recent  simplelru.LRUCache[*entry, struct{}]
 	bytes   int
 	lines   int       // server log lines written since counted
 	counted time.Time // the start of the current LogInterval
@@ -104,7 +104,7 @@ type Registry struct {
 // sourceState holds the entries and the server log throttles of one client address.
 type sourceState struct {
 	name      string
-	entries   *simplelru.LRU[entryKey, *entry]
+	entries   simplelru.LRUCache[entryKey, *entry]
 	throttles []logThrottle
 }
 

@@ -16,7 +16,7 @@ type Keyed[K comparable] struct {
 	burst int
 
 	mu      sync.Mutex
-	buckets *simplelru.LRU[K, *rate.Limiter]
+	buckets simplelru.LRUCache[K, *rate.Limiter]
 }
 
 // New returns buckets of size burst that refill at limit, for at most keys keys.
