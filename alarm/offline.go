@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
 // An alarm lists up to maxListedDevices client IDs or topics, and its text names up to maxNamedDevices of them.
@@ -64,9 +66,33 @@ type FleetCount struct {
 // maxKept limits FleetCount.Keep to what one Raft log entry should hold. The others follow with the next counts.
 const maxKept = 4096
 
+// State is the part of fsm.Store that the alarms on devices, queues and refused logins read.
+type State interface {
+	AlarmOptions() *logpb.AlarmOptions
+	Backlogs(clients []string) ([]fsm.Backlog, error)
+	Catalogue() *fsm.Catalogue
+	Device(client string) (d fsm.Device, found bool, err error)
+	EachCert(yield func(*logpb.Cert) bool)
+	EachDevice(yield func(fsm.Device) bool) error
+	EachOfflineDevice(before int64, yield func(fsm.Device) bool) error
+	EachWatchedTopic(h *fsm.History, yield func(fsm.WatchedTopic) bool) error
+	IsSuperseded(d fsm.Device) bool
+	Limits() fsm.Limits
+	Policy() *auth.Policy
+	Revoked(serial string) bool
+	SessionsWithPrefix(prefix string) iter.Seq[fsm.SessionBrief]
+	ShareFilters() []string
+	ShareGroup(filter string) (*fsm.ShareGroup, error)
+	Stamp() int64
+	Stored() (messages, bytes int64, ok bool)
+	Tenants() fsm.Tenants
+	UserConnectedAt(user string) (time.Time, error)
+	Wall(stamp int64) time.Time
+}
+
 // CountFleet reads the records of the devices, the times of the watched topics and the backlogs. It measures by
 // clusterTime, in ms, so an outage of the cluster does not count. It may block on the disk.
-func CountFleet(ctx context.Context, store *fsm.Store, clusterTime int64, now time.Time) (*FleetCount, error) {
+func CountFleet(ctx context.Context, store State, clusterTime int64, now time.Time) (*FleetCount, error) {
 	c := &fleetCounter{FleetCount: FleetCount{Complete: true}, DeviceWatch: NewDeviceWatch(store, now)}
 	c.clusterTime = clusterTime
 	err := cmp.Or(c.countDevices(ctx), c.countTopics(ctx), c.countCerts(ctx), c.countFullQueues(), c.countGoneConsumers(ctx), c.findStalledGroups(), c.Err, ctx.Err())

@@ -11,7 +11,7 @@ import (
 // DeviceWatch decides which offline devices are overdue, for the alarm and for lists of devices. It describes one moment,
 // and is not safe for concurrent use.
 type DeviceWatch struct {
-	store       *fsm.Store
+	store       State
 	policy      *auth.Policy
 	roles       []fsm.WatchedRole
 	clusterTime int64
@@ -26,7 +26,7 @@ type DeviceWatch struct {
 
 // NewDeviceWatch returns the watch for the wall time now. It measures by the cluster time, so an outage of the cluster
 // does not count.
-func NewDeviceWatch(store *fsm.Store, now time.Time) *DeviceWatch {
+func NewDeviceWatch(store State, now time.Time) *DeviceWatch {
 	stamp := store.Stamp()
 	return &DeviceWatch{
 		store: store, policy: store.Policy(), roles: store.Limits().WatchedRoles(), now: now,

@@ -14,7 +14,7 @@ const maxReportInterval = 26 * time.Hour
 
 // UnresolvedRefusals returns the refusals of known devices that have not got through since, oldest first. A device that reports once a
 // day is refused too rarely for problems.Registry.Troubles, and yet loses everything. It may block on the disk.
-func UnresolvedRefusals(registry *problems.Registry, store *fsm.Store, now time.Time) (all []problems.Entry) {
+func UnresolvedRefusals(registry *problems.Registry, store State, now time.Time) (all []problems.Entry) {
 	var entries []problems.Entry
 	silenced := SilencedDevices(store.AlarmOptions(), now)
 	registry.Entries(func(e problems.Entry) bool {
@@ -57,7 +57,7 @@ func isUnintendedRefusal(e *problems.Entry) bool {
 
 // isUnresolved reports whether the client of e is a known device that has neither connected again, nor been given the
 // permission that it lacked, nor stopped trying. recurs is true if its user was refused in the same way some time before.
-func isUnresolved(store *fsm.Store, e *problems.Entry, recurs bool, now time.Time) bool {
+func isUnresolved(store State, e *problems.Entry, recurs bool, now time.Time) bool {
 	d, found, err := store.Device(e.Client)
 	connectedAt := fromMillis(d.GetConnectedAt())
 	switch {

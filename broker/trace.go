@@ -92,7 +92,7 @@ const (
 // than they are read, the oldest are lost. It lacks the early steps of messages that predate it.
 type Trace struct {
 	TraceOptions
-	b     *Broker
+	stop  func() // removes the trace from its broker
 	steps eventRing[Step]
 	rate  int
 
@@ -110,7 +110,8 @@ type storedKey struct {
 
 // Trace starts a trace of the messages that o selects. The caller must close it.
 func (b *Broker) Trace(o TraceOptions) *Trace {
-	t := &Trace{TraceOptions: o, b: b, rate: maxTraceRate, steps: eventRing[Step]{capacity: maxTraceSteps}, stored: map[storedKey]Step{}}
+	t := &Trace{TraceOptions: o, rate: maxTraceRate, steps: eventRing[Step]{capacity: maxTraceSteps}, stored: map[storedKey]Step{}}
+	t.stop = func() { b.removeTrace(t) }
 	if o.Payload > 0 {
 		t.rate, t.steps.capacity = maxPayloadRate, maxPayloadSteps
 	}
@@ -124,8 +125,9 @@ func (b *Broker) Trace(o TraceOptions) *Trace {
 }
 
 // Close ends the trace. It may be called more than once.
-func (t *Trace) Close() {
-	b := t.b
+func (t *Trace) Close() { t.stop() }
+
+func (b *Broker) removeTrace(t *Trace) {
 	b.subMu.Lock()
 	defer b.subMu.Unlock()
 	all := b.allTraces()

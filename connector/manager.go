@@ -23,8 +23,10 @@ import (
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/connector/takeover"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
+	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
 // Sealer encrypts and decrypts the secrets of connectors, so that the Raft log never has them in plain text.
@@ -33,16 +35,54 @@ type Sealer interface {
 	Unseal(name string, sealed []byte) ([]byte, error)
 }
 
+// State is the part of fsm.Store that connectors read.
+type State interface {
+	birthStore
+	bridge.Store
+	Account(name string) (fsm.Account, error)
+	Backlogs(clients []string) ([]fsm.Backlog, error)
+	ConnectedWills(topic string, payload []byte) int
+	Connectors() map[string]*logpb.Connector
+	Cursor(client string) session.Pos
+	EachSession(yield func(fsm.SessionBrief) bool)
+	EditLoses(put *logpb.ConnectorPut) bool
+	Holder(client string) fsm.Holder
+	Limits() fsm.Limits
+	Moments(positions []session.Pos) (map[session.Pos]int64, error)
+	Reached() uint32
+	Session(client string) *logpb.Session
+	Stamp() int64
+	Stored() (messages, bytes int64, ok bool)
+	TrimmedAt(name string) (int64, error)
+	Users() []*logpb.User
+}
+
+// Broker is the part of broker.Broker that connectors use, apart from their sessions.
+type Broker interface {
+	Config() *broker.Config
+	Trace(o broker.TraceOptions) *broker.Trace
+}
+
+// SessionConn is the MQTT connection to a connector's session: a broker.InProcessClient opened with origins.
+type SessionConn interface {
+	bridge.SessionConn
+	ClosedByBroker() bool
+	Epoch() uint64
+	Expired(upTo session.Pos) []uint64
+}
+
 // Deps holds the dependencies of a Manager.
 type Deps struct {
 	// ClusterID survives the recover command, which changes Generation.
 	ClusterID, Generation string
 
 	Cluster *cluster.Cluster
-	Store   *fsm.Store
-	Broker  *broker.Broker
+	Store   State
+	Broker  Broker
 	Sealer  Sealer
 	History playback.Source
+	// OpenSession claims a connector's session, as broker.Broker.OpenInProcess does, and gives the client its Cursor.
+	OpenSession func(ctx context.Context, name string, version uint64, pacer *ratelimit.Pacer, cursor func() session.Pos) (SessionConn, error)
 	// HasLease reports whether this node holds its lease, and so may serve.
 	HasLease   func() bool
 	Logger     *slog.Logger

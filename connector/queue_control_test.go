@@ -22,6 +22,7 @@ import (
 // desk is a Manager on a store without a cluster, with the connector k.
 type desk struct {
 	*Manager
+	store *fsm.Store
 	t     *testing.T
 	index uint64
 }
@@ -34,7 +35,7 @@ func newDesk(t *testing.T, file string) *desk {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = store.Close() })
-	d := &desk{Manager: &Manager{Deps: Deps{Store: store}}, t: t}
+	d := &desk{Manager: &Manager{Deps: Deps{Store: store}}, store: store, t: t}
 	d.specCache.Store(new(map[string]cachedSpec))
 	d.entry(&logpb.Entry{Command: &logpb.Entry_NodeUp{NodeUp: &logpb.NodeUp{Node: "a", Level: fsm.Level}}})
 	d.set(file)
@@ -48,11 +49,11 @@ func (d *desk) entry(e *logpb.Entry) {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	d.Store.Apply(&raft.Log{Index: d.index, Type: raft.LogCommand, Data: data})
+	d.store.Apply(&raft.Log{Index: d.index, Type: raft.LogCommand, Data: data})
 }
 
 func (d *desk) apply(item *logpb.Item) {
-	d.entry(&logpb.Entry{Command: &logpb.Entry_Pack{Pack: &logpb.Pack{Node: "a", Incarnation: d.Store.Members()[0].Incarnation, Number: d.index, Items: []*logpb.Item{item}}}})
+	d.entry(&logpb.Entry{Command: &logpb.Entry_Pack{Pack: &logpb.Pack{Node: "a", Incarnation: d.store.Members()[0].Incarnation, Number: d.index, Items: []*logpb.Item{item}}}})
 }
 
 func (d *desk) set(file string) {

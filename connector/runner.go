@@ -47,10 +47,10 @@ type runner struct {
 	migration *bridge.Migration // nil for other connectors
 	pacer     *ratelimit.Pacer  // nil without a rate
 
-	bridge      *bridge.Bridge          // nil for a sink
-	transformer *transformer            // nil without a mapping
-	local       *broker.InProcessClient // the current connection to the session
-	startSingle bool                    // passes sink.Feed.StartSingle to the next feed
+	bridge      *bridge.Bridge // nil for a sink
+	transformer *transformer   // nil without a mapping
+	local       SessionConn    // the current connection to the session
+	startSingle bool           // passes sink.Feed.StartSingle to the next feed
 	failures    int
 	retryAt     time.Time
 
@@ -60,7 +60,7 @@ type runner struct {
 // link is an open connection to a sink's target or a bridge's remote broker. Run transfers messages between
 // it and the connector's session until either fails, and closes both.
 type link interface {
-	Run(*broker.InProcessClient) error
+	Run(bridge.SessionConn) error
 }
 
 func (r *runner) storedConnector() *logpb.Connector { return r.m.Store.Connectors()[r.name] }
@@ -74,12 +74,12 @@ func (r *runner) run(ctx context.Context) {
 		sessionPacer = nil // A webhook's rate counts requests, not messages.
 	}
 	for r.stopping.Err() == nil {
-		local, err := r.m.Broker.OpenInProcess(ctx, r.name, r.version, true, sessionPacer)
+		local, err := r.m.OpenSession(ctx, r.name, r.version, sessionPacer, r.Cursor)
 		if err != nil {
 			r.status.log.Debug("leaving a connector to another node", "err", err)
 			return
 		}
-		r.local, local.Cursor = local, r.Cursor
+		r.local = local
 		r.status.setClaimed(r.m.Cluster.Node())
 		l := r.connectWithRetry(local.Context())
 		if l == nil || !r.m.HasLease() { // The node may have been suspended, and have lost the session.

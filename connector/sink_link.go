@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/connector/bridge"
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
@@ -30,7 +29,7 @@ func (r *runner) newSinkLink(target sink.Target, strict bool) *sinkLink {
 	}}
 }
 
-func (f *sinkLink) Run(local *broker.InProcessClient) error {
+func (f *sinkLink) Run(local bridge.SessionConn) error {
 	defer func() { f.r.startSingle, f.r.ambiguousFailures = f.StartSingle, f.Failures }()
 	return f.Feed.Run(local)
 }

@@ -26,6 +26,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
@@ -59,9 +60,18 @@ type Disk interface {
 	Thresholds() (low, reserve uint64)
 }
 
+// State is the part of fsm.Store that a Service reads.
+type State interface {
+	Catalogue() *fsm.Catalogue
+	Files() (names []string, bytes uint64, err error)
+	HeadBytes() uint64
+	HistoryView() *fsm.HistoryView
+	Reached() uint32
+}
+
 // Deps are the dependencies of a Service. Disk, Logger and Registerer are optional.
 type Deps struct {
-	Store      *fsm.Store
+	Store      State
 	Cluster    *cluster.Cluster
 	Consensus  Consensus
 	Disk       Disk
@@ -71,7 +81,7 @@ type Deps struct {
 
 // Service writes, repairs and reads the segment files of one node. It is safe for concurrent use.
 type Service struct {
-	store     *fsm.Store
+	store     State
 	cluster   *cluster.Cluster
 	consensus Consensus
 	disk      Disk
@@ -86,7 +96,7 @@ type Service struct {
 	recheckRPC    *cluster.RPC[string, cluster.None]
 	verifyRPC     *cluster.RPC[string, verifyProgress]
 
-	indexCache  *lru.Cache[indexCacheKey, segment.Selection]
+	indexCache  simplelru.LRUCache[indexCacheKey, segment.Selection]
 	readSlots   chan struct{}
 	fetchLimit  *rate.Limiter
 	evictionLog rate.Sometimes

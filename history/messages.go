@@ -18,7 +18,7 @@ import (
 // MessageReader reads the messages of all histories as one sequence, for subscribers of $history, for
 // sinks and for the API. It implements playback.Source.
 type MessageReader struct {
-	store *fsm.Store
+	store State
 	read  func(fsm.StreamQuery) (fsm.StreamPage, error)
 	// searchSlot lets one search read at a time, so that a reconnect storm takes at most one core.
 	searchSlot chan struct{}

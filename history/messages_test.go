@@ -22,6 +22,7 @@ type recorder struct {
 	t           *testing.T
 	index, pack uint64
 	now         time.Time
+	store       *fsm.Store
 	offsets     map[string]playback.Offset // by payload
 }
 
@@ -41,7 +42,7 @@ func newRecorder(t *testing.T) *recorder {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = store.Close() })
-	r.MessageReader = NewMessageReader(&Service{store: store})
+	r.store, r.MessageReader = store, NewMessageReader(&Service{store: store})
 	if err := r.Check("a"); !errors.Is(err, playback.ErrNotUpgraded) {
 		t.Fatalf("before the level is reached: %v", err)
 	}

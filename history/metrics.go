@@ -41,7 +41,7 @@ func newMetrics(reg prometheus.Registerer, s *Service) (*metrics, error) {
 
 // streamCollector exports Prometheus metrics for each stream of the catalogue, the same on every node.
 type streamCollector struct {
-	store   *fsm.Store
+	store   State
 	metrics []streamMetric
 }
 
@@ -51,7 +51,7 @@ type streamMetric struct {
 	value func(*fsm.Stream) uint64
 }
 
-func newStreamCollector(store *fsm.Store) streamCollector {
+func newStreamCollector(store State) streamCollector {
 	metric := func(name, help string, kind prometheus.ValueType, value func(*fsm.Stream) uint64) streamMetric {
 		return streamMetric{prometheus.NewDesc(metricPrefix+name, help, []string{"history", "kind"}, nil), kind, value}
 	}

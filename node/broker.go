@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/connector"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/ratelimit"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
@@ -77,13 +78,23 @@ func (n *Node) openConnectors(ctx context.Context) error {
 	}
 	n.connectors, err = connector.Open(ctx, connector.Deps{
 		ClusterID: m.ClusterID, Generation: m.Generation, Cluster: n.cluster, Store: n.store, Broker: n.broker, Sealer: n.authority, History: n.recorded,
-		HasLease: n.hasLease, Logger: n.log, Registerer: n.reg,
+		OpenSession: n.openConnectorSession, HasLease: n.hasLease, Logger: n.log, Registerer: n.reg,
 	})
 	if err != nil {
 		return err
 	}
 	n.onClose("connectors", n.connectors.Close)
 	return nil
+}
+
+func (n *Node) openConnectorSession(ctx context.Context, name string, version uint64, pacer *ratelimit.Pacer,
+	cursor func() session.Pos) (connector.SessionConn, error) {
+	conn, err := n.broker.OpenInProcess(ctx, name, version, true, pacer)
+	if err != nil {
+		return nil, err
+	}
+	conn.Cursor = cursor
+	return conn, nil
 }
 
 // brokerLog implements broker.Log: the store serves its reads, and its proposals go to consensus.

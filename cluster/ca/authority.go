@@ -18,21 +18,40 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
+
+// State is the part of fsm.Store that an Authority reads.
+type State interface {
+	Ahead() (d time.Duration, ok bool)
+	AlarmOptions() *logpb.AlarmOptions
+	AppliedIndex() uint64
+	Audit(f func(*logpb.Audit) bool) error
+	Cert(serial string) *logpb.Cert
+	Certs() []*logpb.Cert
+	Connectors() map[string]*logpb.Connector
+	EachCert(yield func(*logpb.Cert) bool)
+	NameRevoked(name string, notBefore time.Time) bool
+	Policy() *auth.Policy
+	Revoked(serial string) bool
+	Setting(key string) (string, bool)
+	Stamp() int64
+	Wall(stamp int64) time.Time
+}
 
 // Deps are the dependencies of an Authority.
 type Deps struct {
 	Config    func() *config.Config // returns the current configuration, which a reload may change
 	Cluster   *cluster.Cluster
 	Consensus *consensus.Consensus
-	Store     *fsm.Store
+	Store     State
 	Identity  *mtls.Identity
 	Keyring   *Keyring
 	Secrets   *Secrets
@@ -51,7 +70,7 @@ type Authority struct {
 	cfg           func() *config.Config
 	cluster       *cluster.Cluster
 	consensus     *consensus.Consensus
-	store         *fsm.Store
+	store         State
 	identity      *mtls.Identity
 	keyring       *Keyring
 	secrets       *Secrets

@@ -15,17 +15,24 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/cluster/mesh"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/iolock"
 )
+
+// State is the part of fsm.Store that a Manager reads.
+type State interface {
+	CheckNodeLevel(level uint32) error
+	Setting(key string) (string, bool)
+	Tokens() []*logpb.Token
+}
 
 // Deps are the dependencies of a Manager.
 type Deps struct {
 	Config    func() *config.Config // returns the current configuration, which a reload may change
 	Cluster   *cluster.Cluster
 	Consensus *consensus.Consensus
-	Store     *fsm.Store
+	Store     State
 	Authority *ca.Authority
 	Mesh      *mesh.Mesh
 	// OnAddress is called with an address at which a node has presented its certificate.
@@ -44,7 +51,7 @@ type Manager struct {
 	cfg          func() *config.Config
 	cluster      *cluster.Cluster
 	consensus    *consensus.Consensus
-	store        *fsm.Store
+	store        State
 	authority    *ca.Authority
 	mesh         *mesh.Mesh
 	onAddress    func(node, address string)

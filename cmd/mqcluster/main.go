@@ -6,13 +6,12 @@ import (
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/app"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
-	"github.com/mqcluster/mqcluster/node"
 )
 
 func main() {
 	console := &cli.Console{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Env: os.Environ()}
 	ctx, stop := app.SignalContext()
-	code := app.New(console, readBuild(), node.Open).Main(ctx, os.Args[1:])
+	code := app.New(console, readBuild(), app.OpenNode).Main(ctx, os.Args[1:])
 	stop()
 	os.Exit(code)
 }

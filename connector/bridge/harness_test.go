@@ -175,7 +175,7 @@ func (r *rig) connect() error {
 		r.near = newEnd(theirs, func(e *end, p *rawmqtt.Packet) { r.with(func() { r.engine(e, p) }) })
 	})
 	go func() {
-		err := relay.run(fakeDoor{ours, r})
+		err := relay.Run(fakeDoor{ours, r})
 		r.with(func() { r.ended, r.window = err, 0 })
 	}()
 	return r.after(3 * time.Second)

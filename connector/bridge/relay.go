@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/connector/sink"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -28,7 +27,7 @@ import (
 type Relay struct {
 	*Bridge
 	link          *remoteConn
-	session       sessionConn
+	session       SessionConn
 	local, remote side
 	outSubs       []session.Subscription // the filters of the connector's local session
 	mig           migrationConn
@@ -59,8 +58,8 @@ type Relay struct {
 	warnDowngrade sync.Once
 }
 
-// sessionConn is what a relay needs of a broker.InProcessClient, whose messages begin with a codec.Origin.
-type sessionConn interface {
+// SessionConn is what a relay needs of a broker.InProcessClient, whose messages begin with a codec.Origin.
+type SessionConn interface {
 	net.Conn
 	Context() context.Context
 	MaxPacket() int
@@ -109,9 +108,7 @@ func (b *Bridge) Connect(ctx context.Context) (*Relay, error) {
 }
 
 // Run relays until either side fails, and closes both. The next connection resends what was in flight.
-func (r *Relay) Run(conn *broker.InProcessClient) error { return r.run(conn) }
-
-func (r *Relay) run(conn sessionConn) error {
+func (r *Relay) Run(conn SessionConn) error {
 	ctx, cancel := context.WithCancelCause(conn.Context())
 	defer cancel(nil)
 	r.session = conn

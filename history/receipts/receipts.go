@@ -139,9 +139,16 @@ type Reader interface {
 	Changed() <-chan struct{}
 }
 
+// State is the part of fsm.Store that a Service reads.
+type State interface {
+	Catalogue() *fsm.Catalogue
+	Device(client string) (d fsm.Device, found bool, err error)
+	ReceiptState(client string) fsm.ReceiptState
+}
+
 // Service answers queries for delivery receipts. It is safe for concurrent use.
 type Service struct {
-	store      *fsm.Store
+	store      State
 	reader     Reader
 	readBudget int // maxEvidenceReads, except in tests
 }
@@ -150,7 +157,7 @@ type Service struct {
 const maxEvidenceReads = 200
 
 // New returns a Service that takes the current state from store, and recorded evidence from reader.
-func New(store *fsm.Store, reader Reader) *Service {
+func New(store State, reader Reader) *Service {
 	return &Service{store: store, reader: reader, readBudget: maxEvidenceReads}
 }
 

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -24,16 +25,34 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/ca"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
+// State is the part of fsm.Store that logins read.
+type State interface {
+	APIToken(id string) *logpb.ApiToken
+	AppliedIndex() uint64
+	Bans() *auth.Bans
+	ClientLogin(user, client string) *logpb.User
+	IsPasswordExpired(name string, now time.Time) bool
+	Limits() fsm.Limits
+	Members() []*logpb.Member
+	Policy() *auth.Policy
+	Revoked(serial string) bool
+	Secret(name string) []byte
+	Tenants() fsm.Tenants
+	User(name string) *logpb.User
+	Wall(stamp int64) time.Time
+}
+
 // Deps holds the dependencies of Open.
 type Deps struct {
 	Config  func() *config.Config // returns the current configuration
 	Cluster *cluster.Cluster
-	Store   *fsm.Store
+	Store   State
 	Secrets *ca.Secrets
 	// IsTrusted reports whether a certificate was issued by a CA that the cluster currently trusts.
 	IsTrusted func(*x509.Certificate) bool
@@ -59,7 +78,7 @@ type shared struct {
 	ctx      context.Context //nolint:containedctx // it ends with Close
 	cfg      func() *config.Config
 	cluster  *cluster.Cluster
-	store    *fsm.Store
+	store    State
 	log      *slog.Logger
 	verifier *auth.Verifier
 	cache    *auth.Memory

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/singleflight"
 
@@ -37,8 +38,8 @@ type Backends struct {
 
 	clients       backendCache
 	dashboardLDAP ldapClientCache
-	inFlight      singleflight.Group                // merges identical concurrent backend requests
-	lastStored    *lru.Cache[string, auth.Password] // by user; see hashPassword
+	inFlight      singleflight.Group                        // merges identical concurrent backend requests
+	lastStored    simplelru.LRUCache[string, auth.Password] // by user; see hashPassword
 	loginRPC      *cluster.RPC[loginRequest, loginResponse]
 	lockoutRPC    *cluster.RPC[backend.Login, backend.LockoutStatus]
 	sampleRPC     *cluster.RPC[string, backend.Sample]

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/mqcluster/mqcluster/admin"
@@ -40,7 +41,7 @@ type Dashboard struct {
 
 	oidc         openid.Client
 	ldapLoginRPC *cluster.RPC[backend.Login, ldapLoginResponse]
-	confirmed    *lru.Cache[string, confirmation] // keyed by login time and subject
+	confirmed    simplelru.LRUCache[string, confirmation] // keyed by login time and subject
 	lookups      singleflight.Group
 }
 

@@ -15,16 +15,17 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin/syslog"
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/ca"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/cluster/diskspace"
 	"github.com/mqcluster/mqcluster/cluster/membership"
-	"github.com/mqcluster/mqcluster/cluster/mesh/forward"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/connector"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/history"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/problems"
@@ -97,6 +98,69 @@ type Listener struct {
 	Name, Address string
 }
 
+// State is the part of fsm.Store that the operations on nodes and the services read.
+type State interface {
+	access.State
+	alarms.State
+	apply.State
+	backups.State
+	change.State
+	clients.State
+	connectors.State
+	devices.State
+	explore.State
+	histories.State
+	imports.State
+	logins.State
+	messages.State
+	selfcheck.State
+	settings.State
+	shares.State
+	stats.State
+	tenantapi.State
+	tenants.State
+	tokens.State
+	trace.State
+	verify.State
+	AlarmOptions() *logpb.AlarmOptions
+	Alarms() fsm.Alarms
+	AuditReach() fsm.AuditReach
+	Catalogue() *fsm.Catalogue
+	EachDevice(yield func(fsm.Device) bool) error
+	EachSession(yield func(fsm.SessionBrief) bool)
+	Limits() fsm.Limits
+	Members() []*logpb.Member
+	Policy() *auth.Policy
+	Reached() uint32
+	Setting(key string) (string, bool)
+	Stored() (messages, bytes int64, ok bool)
+}
+
+// Broker is the part of broker.Broker that the operations on nodes and the services use.
+type Broker interface {
+	access.Broker
+	clients.Broker
+	devices.Broker
+	explore.Broker
+	messages.Broker
+	stats.Broker
+	tenantapi.Broker
+	tenants.Broker
+	trace.Broker
+	AnnounceDrain(permanent bool)
+	Drain(ctx context.Context, rate int) error
+	ShedClients(ctx context.Context, n int) int
+	SlowAcksFor() time.Duration
+	Stats() broker.Stats
+	Undrain()
+}
+
+// Forwarder is the part of forward.Forwarder that the services use.
+type Forwarder interface {
+	messages.Forwarder
+	trace.Forwarder
+}
+
 // Deps has the node's components and the facts about it that an Operator needs.
 type Deps struct {
 	Config  func() *config.Config // returns the running configuration, which a reload can change
@@ -111,9 +175,9 @@ type Deps struct {
 
 	Cluster    *cluster.Cluster
 	Consensus  *consensus.Consensus
-	Store      *fsm.Store
-	Broker     *broker.Broker
-	Forwarder  *forward.Forwarder
+	Store      State
+	Broker     Broker
+	Forwarder  Forwarder
 	Authority  *ca.Authority
 	Auth       *login.Authenticator
 	Connectors *connector.Manager
@@ -239,7 +303,7 @@ func (op *Operator) openManagementServices(o *api.Operations) error {
 		Authority: op.Authority, Auth: op.Auth, Changes: changes, ExternalLogins: op.Auth.AdmitsUnknownUsers,
 	}
 	op.Devices = &devices.Service{
-		Cluster: c, Store: store, History: op.History, Changes: changes, Access: op.access, Clients: op.clients,
+		Cluster: c, Store: store, Broker: op.Broker, History: op.History, Changes: changes, Access: op.access, Clients: op.clients,
 	}
 	op.backups = &backups.Service{
 		Config: cfg, Version: op.Version, Generation: op.Generation, Cluster: c, Consensus: op.Consensus, Store: store,

@@ -47,10 +47,20 @@ type Authority interface {
 	RenewCert(ctx context.Context, r api.CertRequest, serial string) (api.IssuedCert, error)
 }
 
+// State is the part of fsm.Store that enrolment reads.
+type State interface {
+	Bans() *auth.Bans
+	Cert(serial string) *logpb.Cert
+	MayEnrol(c *logpb.Enrol, key []byte, now time.Time) error
+	MayRenew(subject, serial string, key []byte) error
+	Policy() *auth.Policy
+	User(name string) *logpb.User
+}
+
 // Deps are the dependencies of Handler.
 type Deps struct {
 	Cluster   Cluster
-	Store     *fsm.Store
+	Store     State
 	Authority Authority
 	Problems  *problems.Registry
 }

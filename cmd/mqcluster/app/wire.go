@@ -19,8 +19,8 @@ import (
 	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
 
-// New returns the command line with its real dependencies. open is node.Open, or a test's wrapper of it.
-func New(console *cli.Console, build Build, open func(context.Context, config.Config, node.Deps) (*node.Node, error)) *App {
+// New returns the command line with its real dependencies. open is OpenNode, or a test's wrapper of it.
+func New(console *cli.Console, build Build, open func(context.Context, config.Config, node.Deps) (Node, error)) *App {
 	app := &App{Console: console, Build: build, NotifyReload: notifyHangups}
 	app.Build.Level = fsm.Level
 	app.Init = func(ctx context.Context, config config.Config) (bootstrap.InitResult, error) {
@@ -40,6 +40,18 @@ func New(console *cli.Console, build Build, open func(context.Context, config.Co
 	}
 	app.Extra = append(app.Extra, func() *cobra.Command { return bench.Command() }, demo.Command)
 	return app
+}
+
+// OpenNode is node.Open with an interface as its result. A package that mentions a node.Node compiles the generic
+// types of all its components again, so only this one does, and the function is not inlined into its callers.
+//
+//go:noinline
+func OpenNode(ctx context.Context, cfg config.Config, deps node.Deps) (Node, error) {
+	n, err := node.Open(ctx, cfg, deps)
+	if err != nil {
+		return nil, err
+	}
+	return n, nil
 }
 
 // errorLogger logs only errors, to standard error, for commands that work on a stopped node.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
@@ -215,7 +216,7 @@ type Hasher interface {
 type FilePasswords struct {
 	Hasher
 	key   []byte
-	cache *lru.Cache[string, hashedPassword] // by user
+	cache simplelru.LRUCache[string, hashedPassword] // by user
 }
 
 // hashedPassword is the hash and SCRAM keys of a password, and the HMAC that identifies it in the cache.
@@ -235,8 +236,15 @@ func NewFilePasswords(h Hasher) *FilePasswords {
 	return &FilePasswords{Hasher: h, key: []byte(rand.Text()), cache: known}
 }
 
+// PasswordState is the part of fsm.Store that FilePasswords reads.
+type PasswordState interface {
+	Limits() fsm.Limits
+	Policy() *auth.Policy
+	User(name string) *logpb.User
+}
+
 // Hash hashes the passwords of a file. The result is the existing hash where a password is unchanged.
-func (s *FilePasswords) Hash(ctx context.Context, f *manifest.File, store *fsm.Store, dryRun bool,
+func (s *FilePasswords) Hash(ctx context.Context, f *manifest.File, store PasswordState, dryRun bool,
 	progress func(format string, args ...any)) error {
 	users := manifest.Entries[User](f, fsm.KindUser)
 	var todo []*manifest.Entry[User]

@@ -12,13 +12,13 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/auth/sheet"
-	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/ca"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/node/login"
 	"github.com/mqcluster/mqcluster/node/ops/change"
@@ -26,13 +26,41 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	ACLs() []*logpb.Acl
+	Cert(serial string) *logpb.Cert
+	CertsOf(subject string) []*logpb.Cert
+	Device(client string) (d fsm.Device, found bool, err error)
+	EachDevice(yield func(fsm.Device) bool) error
+	EachOfflineDevice(before int64, yield func(fsm.Device) bool) error
+	IsSuperseded(d fsm.Device) bool
+	Limits() fsm.Limits
+	ListBans() []*logpb.Ban
+	Objects() fsm.Objects
+	ObjectsFor(one fsm.Object) fsm.Objects
+	Policy() *auth.Policy
+	Session(client string) *logpb.Session
+	Tenants() fsm.Tenants
+	User(name string) *logpb.User
+	UserConnectedAt(user string) (time.Time, error)
+	Users() []*logpb.User
+	Versions() []*logpb.AclVersion
+	Wall(stamp int64) time.Time
+}
+
+// Broker is the part of broker.Broker that the service uses.
+type Broker interface {
+	Subscriptions(client string) []session.Subscription
+}
+
 // Service manages who may connect, and what they may do.
 type Service struct {
 	Config     func() *config.Config
 	Generation string
 	Cluster    *cluster.Cluster
-	Store      *fsm.Store
-	Broker     *broker.Broker
+	Store      State
+	Broker     Broker
 	Authority  *ca.Authority
 	Auth       *login.Authenticator
 	Changes    *change.Service

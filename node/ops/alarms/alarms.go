@@ -33,11 +33,20 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/messages"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	alarm.State
+	Alarms() fsm.Alarms
+	Departures() int64
+	DeviceCounts() (online, offline int)
+	Pauses() []fsm.Pause
+}
+
 // Service watches, records and lists alarms.
 type Service struct {
 	Config      func() *config.Config
 	Cluster     *cluster.Cluster
-	Store       *fsm.Store
+	Store       State
 	Logger      *slog.Logger
 	Registerer  prometheus.Registerer
 	Changes     *change.Service

@@ -26,12 +26,21 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	access.PasswordState
+	change.ObjectState
+	Applies() *logpb.ApplyState
+	CheckTenants(c *logpb.Apply) error
+	Objects() fsm.Objects
+}
+
 // Service implements apply, which turns a manifest file into Raft log commands, and export, its reverse.
 type Service struct {
 	Config     func() *config.Config
 	Cluster    *cluster.Cluster
 	Term       func() uint64 // of Raft
-	Store      *fsm.Store
+	Store      State
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 	Changes    *change.Service

@@ -65,7 +65,7 @@ func newSite(t testing.TB, level uint32) *site {
 func (s *site) newKinds() []resource.AnyKind {
 	return kinds.All(s.Connectors, func(context.Context) []histories.NodeSpace {
 		return []histories.NodeSpace{{Node: "a", Bytes: 100 << 30}, {Node: "b", Bytes: 10 << 30}}
-	}, &tenants.Service{Cluster: s.Cluster, Store: s.Store})
+	}, &tenants.Service{Cluster: s.Cluster, Store: s.node.Store})
 }
 
 // init adds what a new cluster has.
@@ -251,7 +251,7 @@ func TestAdoptUnowned(t *testing.T) {
 	s.writes(0, file, "prune")
 	s.writes(1, head+"settings: {}\nusers: {b: {}}", "prune", "1 removed")
 	s.hasUsers("b r unlisted")
-	if value, _ := s.Store.Setting(fsm.SettingBackupCAKey); value != "on" {
+	if value, _ := s.node.Store.Setting(fsm.SettingBackupCAKey); value != "on" {
 		t.Errorf("backup.ca_key is %q", value)
 	}
 }
@@ -346,7 +346,7 @@ func TestApplyACLsAndSettings(t *testing.T) {
 	s.writes(1, "settings: {presence: on}\nacls: {role:a: [allow both a, deny both b, allow both c], role:b: ['allow both ${username}']}", "", "line 2: role:b: rule 1")
 	s.writes(1, "settings: {}\nacls: {role:a: [allow both a, allow both c, deny both b], role:b: []}", "prune",
 		"remove setting presence", "[- deny both b - allow both c + allow both c + deny both b]", "remove acl role:b")
-	if versions := s.Store.Versions(); len(versions) != 2 || len(s.Store.Objects().Owners) != 1 {
+	if versions := s.node.Store.Versions(); len(versions) != 2 || len(s.Store.Objects().Owners) != 1 {
 		t.Errorf("versions %v, owners %v", versions, s.Store.Objects().Owners)
 	}
 }
@@ -478,7 +478,7 @@ func TestExportRoundTrip(t *testing.T) {
 			s, empty := newSite(t, fsm.Level), newSite(t, fsm.Level)
 			empty.init()
 			fillAtRandom(s, random.New(random.NewPCG(seed, 0)))
-			connectors += len(s.Store.Connectors())
+			connectors += len(s.node.Store.Connectors())
 			exported := s.text()
 			s.writes(0, exported, "prune ownerless")
 			empty.writes(1, exported, "")

@@ -23,7 +23,7 @@ func TestWebhookExpectNeedsItsLevel(t *testing.T) {
 func TestConnectorEditKeepsStoredSecrets(t *testing.T) {
 	s := newSite(t, fsm.Level)
 	s.writes(1, "connectors:\n  hook:\n    from: [first]\n    webhook:\n      url: https://192.0.2.1/secret-path\n      token_env: A\n", "")
-	editor := &connectors.Service{Store: s.Store, Connectors: s.Connectors, Changes: s.Changes}
+	editor := &connectors.Service{Store: s.node.Store, Connectors: s.Connectors, Changes: s.Changes}
 	d, err := editor.ConnectorDefinition(t.Context(), "hook")
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestConnectorEditKeepsStoredSecrets(t *testing.T) {
 	if _, err := edit("first", "second"); err != nil {
 		t.Fatal(err)
 	}
-	if put := s.Store.Connectors()["hook"].Put; !strings.Contains(string(put.Spec), "second") ||
+	if put := s.node.Store.Connectors()["hook"].Put; !strings.Contains(string(put.Spec), "second") ||
 		!strings.Contains(string(put.Sealed), "secret-a") || !strings.Contains(string(put.Sealed), "secret-path") {
 		t.Errorf("after the edit: %v", put)
 	}

@@ -29,6 +29,15 @@ import (
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	Catalogue() *fsm.Catalogue
+	Copy() (*fsm.Copy, error)
+	Setting(key string) (string, bool)
+	Settings() map[string]string
+	Wall(stamp int64) time.Time
+}
+
 // Service makes the backups of one node.
 type Service struct {
 	Config     func() *config.Config
@@ -36,7 +45,7 @@ type Service struct {
 	Generation string
 	Cluster    *cluster.Cluster
 	Consensus  *consensus.Consensus
-	Store      *fsm.Store
+	Store      State
 	Authority  *ca.Authority
 	Identity   *mtls.Identity
 	Disk       *diskspace.Volume

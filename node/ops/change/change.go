@@ -21,10 +21,28 @@ import (
 	"github.com/mqcluster/mqcluster/internal/redact"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	ObjectState
+	Ahead() (d time.Duration, ok bool)
+	AppliedIndex() uint64
+	Audit(f func(*logpb.Audit) bool) error
+	Stamp() int64
+	Wall(stamp int64) time.Time
+}
+
+// ObjectState is the part of fsm.Store that is read to check a change to a stored object.
+type ObjectState interface {
+	Account(name string) (fsm.Account, error)
+	Limits() fsm.Limits
+	ObjectsFor(one fsm.Object) fsm.Objects
+	View() fsm.View
+}
+
 // Service commits changes on behalf of API requests. It implements admin.Auditor.
 type Service struct {
 	Cluster *cluster.Cluster
-	Store   *fsm.Store
+	Store   State
 	Logger  *slog.Logger
 	Syslog  *syslog.Sink // nil if audit.syslog is not set
 	// WaitApplied and AwaitEnforced run on the leader. Each returns the nodes that are still behind.

@@ -14,18 +14,51 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
+	"github.com/mqcluster/mqcluster/mqtt/playback"
+	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/node/ops/change"
 	"github.com/mqcluster/mqcluster/node/ops/listing"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	Ahead() (d time.Duration, ok bool)
+	Backlogs(clients []string) ([]fsm.Backlog, error)
+	Briefs(names []string) []fsm.SessionBrief
+	Connectors() map[string]*logpb.Connector
+	Counts() fsm.Counts
+	EachSession(yield func(fsm.SessionBrief) bool)
+	Limits() fsm.Limits
+	Members() []*logpb.Member
+	Moments(positions []session.Pos) (map[session.Pos]int64, error)
+	Ranked(clients []string, o fsm.QueueOrder, cursor string) ([]fsm.Backlog, error)
+	Session(client string) *logpb.Session
+	Stamp() int64
+	UnderWay(client string) (sending, receiving int)
+	View() fsm.View
+	Waiting(client string, limit int) (messages int, bytes int64, err error)
+	WaitsWith(client string) []string
+	Wall(stamp int64) time.Time
+}
+
+// Broker is the part of broker.Broker that the service uses.
+type Broker interface {
+	ClientEvents(ctx context.Context, after uint64, limit int) (events []broker.ClientEvent, last, missed uint64)
+	ClientStates(ids []string) []broker.ClientState
+	Kick(client string, reason byte) bool
+	ReplayCursors(client string) map[string]playback.Cursor
+	Subscriptions(client string) []session.Subscription
+}
+
 // Service lists and manages the clients of all nodes.
 type Service struct {
 	Cluster    *cluster.Cluster
-	Store      *fsm.Store
-	Broker     *broker.Broker
+	Store      State
+	Broker     Broker
 	ProblemLog *problems.Registry
 	Logger     *slog.Logger
 	Changes    *change.Service

@@ -23,7 +23,7 @@ const (
 
 // expiryScan finds expired messages for one request.
 type expiryScan struct {
-	store     *fsm.Store
+	store     State
 	view      fsm.View
 	now       int64 // cluster time
 	bytesLeft int

@@ -24,10 +24,20 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	Account(name string) (fsm.Account, error)
+	AppliedIndex() uint64
+	Connectors() map[string]*logpb.Connector
+	Holder(client string) fsm.Holder
+	ObjectsFor(one fsm.Object) fsm.Objects
+	Reached() uint32
+}
+
 // Service manages connectors and their queues.
 type Service struct {
 	Cluster    *cluster.Cluster
-	Store      *fsm.Store
+	Store      State
 	Connectors *connector.Manager
 	Changes    *change.Service
 	// Runs returns, by connector name, the runtime status that the nodes report.

@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -22,10 +23,31 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/clients"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	alarm.State
+	Briefs(names []string) []fsm.SessionBrief
+	CertsOf(subject string) []*logpb.Cert
+	Claims() int64
+	DeviceCounts() (online, offline int)
+	EachDeviceAfter(client string, yield func(fsm.Device) bool) error
+	NeverConnected() ([]string, error)
+	Reached() uint32
+	User(name string) *logpb.User
+	View() fsm.View
+}
+
+// Broker is the part of broker.Broker that the service uses.
+type Broker interface {
+	Config() *broker.Config
+	LastValues(capacity int, wall func(stamp int64) time.Time) *broker.LastValues
+}
+
 // Service lists, describes and forgets devices.
 type Service struct {
 	Cluster *cluster.Cluster
-	Store   *fsm.Store
+	Store   State
+	Broker  Broker
 	History *history.Service
 	Changes *change.Service
 	Access  *access.Service

@@ -76,8 +76,7 @@ func (s *topicSearch) DeviceTopics(ctx context.Context, q api.DeviceTopicsQuery)
 
 func (s *topicSearch) handleLiveTopics(_ context.Context, client string) (liveTopics, error) {
 	// Like the explorer, this allows a 16th of the node's memory, which is half of the backlog's share.
-	b := s.Clients.Broker
-	values := b.LastValues(min(maxLastValuesBytes, b.Config().MaxBacklog/2), s.Store.Wall)
+	values := s.Broker.LastValues(min(maxLastValuesBytes, s.Broker.Config().MaxBacklog/2), s.Store.Wall)
 	var found topicSet
 	values.Each(time.Now(), func(topic string, t *broker.TopicState, _, _ broker.Traffic) {
 		v := &t.Last

@@ -86,7 +86,7 @@ func publishFilters(policy *auth.Policy, who auth.Who) []string {
 }
 
 // searchRetained adds the client's retained messages that match filter. partial means that it did not read all.
-func searchRetained(ctx context.Context, store *fsm.Store, filter, client string, found *topicSet) (partial bool, err error) {
+func searchRetained(ctx context.Context, store State, filter, client string, found *topicSet) (partial bool, err error) {
 	view, began, read := store.View(), time.Now(), 0
 	err = view.Retained(filter, nil, view.Pos(), func(pos session.Pos, m *session.Message) bool {
 		if m.Publisher == client {

@@ -12,12 +12,15 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
@@ -34,11 +37,30 @@ type HistoryReader interface {
 	Read(fsm.StreamQuery) (fsm.StreamPage, error)
 }
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	Absent(e fsm.Event, f func(client string, qos byte))
+	Birth(connector, topic string, before session.Pos, found func(at session.Pos, payload []byte)) error
+	Catalogue() *fsm.Catalogue
+	Connectors() map[string]*logpb.Connector
+	Members() []*logpb.Member
+	RetainedLevels(under string, yield func(level string, m *session.Message, below bool) bool) error
+	View() fsm.View
+	Wall(stamp int64) time.Time
+}
+
+// Broker is the part of broker.Broker that the service uses.
+type Broker interface {
+	LastValues(capacity int, wall func(stamp int64) time.Time) *broker.LastValues
+	Recipients(ev *fsm.Event, yield func(broker.Recipient))
+	Trace(o broker.TraceOptions) *broker.Trace
+}
+
 // Deps are the components that a Service uses.
 type Deps struct {
 	Cluster *cluster.Cluster
-	Store   *fsm.Store
-	Broker  *broker.Broker
+	Store   State
+	Broker  Broker
 	History HistoryReader
 	// RoutesSynced returns a channel that is closed when the peers know this node's filters.
 	RoutesSynced func() <-chan struct{}
@@ -55,7 +77,7 @@ type Service struct {
 	expectRPC  *cluster.RPC[expectRequest, cluster.None]
 	collectRPC *cluster.RPC[collectRequest, recipients]
 
-	scanCache *lru.Cache[scanKey, *scan]
+	scanCache simplelru.LRUCache[scanKey, *scan]
 	// These semaphores limit the concurrent scans, series requests and watches.
 	scanSlots, seriesSlots, watchSlots chan struct{}
 	expected                           expectations

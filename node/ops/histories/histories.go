@@ -11,11 +11,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/history"
+	"github.com/mqcluster/mqcluster/history/receipts"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/internal/units"
@@ -24,10 +26,21 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	receipts.State
+	EachDeviceAfter(client string, yield func(fsm.Device) bool) error
+	EachWatchedTopic(h *fsm.History, yield func(fsm.WatchedTopic) bool) error
+	Limits() fsm.Limits
+	Policy() *auth.Policy
+	Tenants() fsm.Tenants
+	Wall(stamp int64) time.Time
+}
+
 // Service manages and reads histories.
 type Service struct {
 	Cluster    *cluster.Cluster
-	Store      *fsm.Store
+	Store      State
 	History    *history.Service
 	Recorded   *history.MessageReader
 	Registerer prometheus.Registerer

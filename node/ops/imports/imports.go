@@ -25,10 +25,20 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/messages"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	Objects() fsm.Objects
+	Policy() *auth.Policy
+	Session(client string) *logpb.Session
+	Tenants() fsm.Tenants
+	Versions() []*logpb.AclVersion
+	View() fsm.View
+}
+
 // Service imports the data of a migration.
 type Service struct {
 	Cluster *cluster.Cluster
-	Store   *fsm.Store
+	Store   State
 	Changes *change.Service
 }
 

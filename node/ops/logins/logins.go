@@ -29,11 +29,20 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/change"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	AppliedIndex() uint64
+	Login(id string) *logpb.ApiToken
+	Logins() []*logpb.ApiToken
+	Setting(key string) (string, bool)
+	Wall(stamp int64) time.Time
+}
+
 // Service manages dashboard sessions. It implements admin.LoginStore.
 type Service struct {
 	Config  func() *config.Config
 	Cluster *cluster.Cluster
-	Store   *fsm.Store
+	Store   State
 	Auth    *login.Authenticator
 	Logger  *slog.Logger
 	Changes *change.Service

@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/mqcluster/mqcluster/api"
@@ -16,7 +17,6 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
-	"github.com/mqcluster/mqcluster/cluster/mesh/forward"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -29,13 +29,38 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/listing"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	EachDelayed(due int64, pos uint64, f func(*logpb.Delayed) bool) error
+	Holder(client string) fsm.Holder
+	Policy() *auth.Policy
+	RetainedLevels(under string, yield func(level string, m *session.Message, below bool) bool) error
+	Tenants() fsm.Tenants
+	View() fsm.View
+	Wall(stamp int64) time.Time
+}
+
+// Broker is the part of broker.Broker that the service uses.
+type Broker interface {
+	Config() *broker.Config
+	ExpectReply(match broker.ReplyMatch) (replies <-chan *session.Message, stop func())
+	TopicRates(prefix string, limit int) (rates []broker.TopicRate, measured time.Duration, other float64, more bool)
+	Trace(o broker.TraceOptions) *broker.Trace
+}
+
+// Forwarder is the part of forward.Forwarder that the service uses.
+type Forwarder interface {
+	AllRoutes() map[string][]string
+	Synced() <-chan struct{}
+}
+
 // Service publishes and reads messages for an operator.
 type Service struct {
 	Cluster   *cluster.Cluster
 	Consensus *consensus.Consensus
-	Store     *fsm.Store
-	Broker    *broker.Broker
-	Forwarder *forward.Forwarder
+	Store     State
+	Broker    Broker
+	Forwarder Forwarder
 	Explorer  *explore.Service
 	Changes   *change.Service
 

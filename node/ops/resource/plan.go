@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/node/manifest"
+	"github.com/mqcluster/mqcluster/node/ops/change"
 )
 
 // AnyKind is a Kind of any type, as apply and export use it.
@@ -31,7 +32,7 @@ type AnyKind interface {
 type Plan struct {
 	File  *manifest.File
 	Now   fsm.Objects
-	Store *fsm.Store
+	Store change.ObjectState
 	// Pruned has the sorted names of the objects that pruning removes, for the kinds planned so far.
 	Pruned map[string][]string
 	Force  bool

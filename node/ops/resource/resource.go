@@ -45,8 +45,13 @@ type Kind[T any] struct {
 	CheckAll func(ctx context.Context, p *Plan)
 }
 
+// State is the part of fsm.Store that Load reads.
+type State interface {
+	ObjectsFor(one fsm.Object) fsm.Objects
+}
+
 // Load returns the state of one object, as fsm.Store.ObjectsFor does, or a NotFound error.
-func (k *Kind[T]) Load(store *fsm.Store, name string) (fsm.Objects, error) {
+func (k *Kind[T]) Load(store State, name string) (fsm.Objects, error) {
 	now := store.ObjectsFor(k.Object(name))
 	return now, k.CheckExists(now, name)
 }

@@ -12,9 +12,14 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	Settings() map[string]string
+}
+
 // Service lists and changes settings.
 type Service struct {
-	Store   *fsm.Store
+	Store   State
 	Changes *change.Service
 }
 

@@ -129,7 +129,7 @@ func (s *Service) checkRoom(filters []string) (left int, full string, _ error) {
 
 // RefusedCounts returns the number of refused messages of each share group that has some, by name. It leaves out what it
 // cannot read, because a node whose store fails has an alarm of its own.
-func RefusedCounts(store *fsm.Store) map[string]int {
+func RefusedCounts(store State) map[string]int {
 	counts := map[string]int{}
 	for _, filter := range store.ShareFiltersWithRefused() {
 		if g, err := store.ShareGroup(filter); err == nil && g != nil && g.Refused > 0 {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -20,9 +21,22 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	AppliedIndex() uint64
+	FailureQueues(name string) map[string]int64
+	Limits() fsm.Limits
+	ObjectsFor(one fsm.Object) fsm.Objects
+	ShareFilters() []string
+	ShareFiltersWithRefused() []string
+	ShareGroup(filter string) (*fsm.ShareGroup, error)
+	View() fsm.View
+	Wall(stamp int64) time.Time
+}
+
 // Service describes share groups and sets their strategies.
 type Service struct {
-	Store      *fsm.Store
+	Store      State
 	Changes    *change.Service
 	Registerer prometheus.Registerer
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/membership"
-	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/node/ops/clients"
 	"github.com/mqcluster/mqcluster/node/ops/listing"
@@ -21,11 +21,25 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/trends"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	AppliedIndex() uint64
+	DeviceCounts() (online, offline int)
+	Members() []*logpb.Member
+	Stored() (messages, bytes int64, ok bool)
+}
+
+// Broker is the part of broker.Broker that the service uses.
+type Broker interface {
+	Stats() broker.Stats
+	TopPublishers(limit int) (clients map[string]int64, topics map[string]int64)
+}
+
 // Service records the load of this node and of the cluster, and reports it through the API.
 type Service struct {
 	Cluster *cluster.Cluster
-	Store   *fsm.Store
-	Broker  *broker.Broker
+	Store   State
+	Broker  Broker
 	Members *membership.Manager
 	Logger  *slog.Logger
 	Clients *clients.Service

@@ -11,17 +11,33 @@ import (
 	"strings"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/broker"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
+// State is the part of fsm.Store that the adapters read.
+type State interface {
+	Cert(serial string) *logpb.Cert
+	CertsOf(subject string) []*logpb.Cert
+	EachCert(yield func(*logpb.Cert) bool)
+	Policy() *auth.Policy
+	Tenants() fsm.Tenants
+}
+
+// Broker is the part of broker.Broker that the adapters use.
+type Broker interface {
+	ChargeTenant(t *fsm.Tenant, size int) (exceeded string)
+	CountTenantMessage(name string, payloadBytes int)
+}
+
 // Deps has what the adapters use.
 type Deps struct {
 	Park   *api.Operations
-	Store  *fsm.Store
-	Broker *broker.Broker
+	Store  State
+	Broker Broker
 	// CatchUp waits until the store has all that the leader has applied.
 	CatchUp func(context.Context) error
 	// CountRefusals counts what a quota has refused.

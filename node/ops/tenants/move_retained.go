@@ -24,7 +24,7 @@ const copyBatchBytes = 1 << 20
 // retainedCopier copies retained messages of the park into a tenant. A move runs it before and after the users change
 // sides, because their devices keep publishing. A copy never replaces what a device has retained in the tenant since.
 type retainedCopier struct {
-	store       *fsm.Store
+	store       State
 	tenant      *fsm.Tenant
 	filters     []string
 	clusterTime func() int64

@@ -7,26 +7,58 @@ import (
 	"context"
 	"log/slog"
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/iolock"
+	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/node/ops/change"
 	"github.com/mqcluster/mqcluster/node/ops/listing"
 	"github.com/mqcluster/mqcluster/node/ops/resource"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	AppliedIndex() uint64
+	Bans() *auth.Bans
+	Catalogue() *fsm.Catalogue
+	CheckTenantMove(c *logpb.TenantMove) error
+	Connectors() map[string]*logpb.Connector
+	EachDelayed(due int64, pos uint64, f func(*logpb.Delayed) bool) error
+	EachSession(yield func(fsm.SessionBrief) bool)
+	Limits() fsm.Limits
+	ListBans() []*logpb.Ban
+	NextRemovalStep(t *fsm.Tenant) (*logpb.TenantRemove, error)
+	Objects() fsm.Objects
+	ObjectsFor(one fsm.Object) fsm.Objects
+	Policy() *auth.Policy
+	Session(client string) *logpb.Session
+	Tenants() fsm.Tenants
+	Usage() map[string][]*logpb.UsageDay
+	View() fsm.View
+	Waiting(client string, limit int) (messages int, bytes int64, err error)
+	Wall(stamp int64) time.Time
+}
+
+// Broker is the part of broker.Broker that the service uses.
+type Broker interface {
+	Subscriptions(client string) []session.Subscription
+	TenantTraffic(name string) broker.TenantTraffic
+}
+
 // Service manages the tenants.
 type Service struct {
 	Cluster    *cluster.Cluster
-	Store      *fsm.Store
-	Broker     *broker.Broker
+	Store      State
+	Broker     Broker
 	Changes    *change.Service
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer

@@ -16,7 +16,6 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/ca/est"
 	"github.com/mqcluster/mqcluster/cluster/membership"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
@@ -25,10 +24,20 @@ import (
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	APIToken(id string) *logpb.ApiToken
+	APITokens() []*logpb.ApiToken
+	Audit(f func(*logpb.Audit) bool) error
+	Login(id string) *logpb.ApiToken
+	Tokens() []*logpb.Token
+	Wall(stamp int64) time.Time
+}
+
 // Service creates, lists and revokes tokens.
 type Service struct {
 	Config   func() *config.Config
-	Store    *fsm.Store
+	Store    State
 	Identity *mtls.Identity
 	Changes  *change.Service
 }

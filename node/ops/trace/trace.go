@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/mesh/forward"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/iolock"
@@ -18,12 +19,30 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	Absent(e fsm.Event, f func(client string, qos byte))
+	Members() []*logpb.Member
+}
+
+// Broker is the part of broker.Broker that the service uses.
+type Broker interface {
+	IsTopicTraced(topic string) bool
+	Trace(o broker.TraceOptions) *broker.Trace
+	TraceStep(s broker.Step)
+}
+
+// Forwarder is the part of forward.Forwarder that the service uses.
+type Forwarder interface {
+	TraceDrops(forward.DropTracer)
+}
+
 // Service runs the message traces that are requested on this node, and serves those of other nodes.
 type Service struct {
 	Cluster   *cluster.Cluster
-	Store     *fsm.Store
-	Broker    *broker.Broker
-	Forwarder *forward.Forwarder
+	Store     State
+	Broker    Broker
+	Forwarder Forwarder
 	Running   context.Context //nolint:containedctx // it ends all traces when the node closes
 
 	beginRPC, endRPC *cluster.RPC[rpcRequest, cluster.None]

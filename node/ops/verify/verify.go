@@ -15,15 +15,23 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
+
+// State is the part of fsm.Store that the service reads.
+type State interface {
+	CheckTables(step func() error) error
+	Cut(name string) *fsm.Cut
+	Members() []*logpb.Member
+}
 
 // Service coordinates the verifications that start on this node, and hashes its state for any coordinator.
 type Service struct {
 	ctx     context.Context //nolint:containedctx // jobs outlive the calls that begin them
 	cluster *cluster.Cluster
-	store   *fsm.Store
+	store   State
 	raftLog RaftLog
 	log     *slog.Logger
 
@@ -41,7 +49,7 @@ type RaftLog interface {
 }
 
 // Serve creates the service and registers its RPCs. Its jobs are cancelled when ctx ends.
-func Serve(ctx context.Context, c *cluster.Cluster, store *fsm.Store, raftLog RaftLog, log *slog.Logger) *Service {
+func Serve(ctx context.Context, c *cluster.Cluster, store State, raftLog RaftLog, log *slog.Logger) *Service {
 	svc := &Service{ctx: ctx, cluster: c, store: store, raftLog: raftLog, log: log, jobs: map[string]*job{}}
 	svc.beginRPC = cluster.Serve(c, "/v1/verify/begin", svc.handleBegin)
 	svc.pollRPC = cluster.Serve(c, "/v1/verify/poll", svc.handlePoll)

@@ -44,15 +44,15 @@ func Command(ctx context.Context, env []string, stdin io.Reader, stdout, stderr 
 	return nil
 }
 
-// openNode is node.Open with leases that follow the virtual clock.
-func openNode(ctx context.Context, cfg config.Config, deps node.Deps) (*node.Node, error) {
+// openNode is app.OpenNode with leases that follow the virtual clock.
+func openNode(ctx context.Context, cfg config.Config, deps node.Deps) (app.Node, error) {
 	deps.Now = func() time.Duration { return time.Since(time.Unix(0, 0)) }
 	deps.NewServerKeys = func() ([]crypto.Signer, error) {
 		keys, _ := serverKeys.LoadOrStore(cfg.Node.ID, sync.OnceValues(mtls.NewServerKeys))
 		shared, err := keys.(func() ([]crypto.Signer, error))()
 		return slices.Clone(shared), err
 	}
-	return node.Open(ctx, cfg, deps)
+	return app.OpenNode(ctx, cfg, deps)
 }
 
 // serverKeys lets the nodes of all tests that have one ID share their first RSA key, which is costly to generate.

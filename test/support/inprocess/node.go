@@ -66,7 +66,7 @@ type instance struct {
 	ctx       context.Context
 	terminate context.CancelFunc
 	hangups   atomic.Pointer[chan<- os.Signal]
-	node      atomic.Pointer[node.Node]
+	node      atomic.Pointer[aborter]
 
 	crashOnce sync.Once
 	crashing  chan struct{} // closed when crash has set the two fields below
@@ -75,6 +75,9 @@ type instance struct {
 	crashed   chan struct{} // closed when the files are as the crash leaves them
 	offline   chan struct{} // closed when nothing that the instance does has an effect any more
 }
+
+// aborter is the part of node.Node that a crash needs.
+type aborter interface{ Abort() error }
 
 func (b *Bubble) newInstance(name, dir string, log *os.File) *instance {
 	i := &instance{
@@ -146,7 +149,7 @@ func (i *instance) run(env, args []string) int {
 	// Only now may a pending write return. It is not in the copy, so no peer may hear that it was stored.
 	close(i.offline)
 	if n := i.node.Load(); n != nil {
-		_ = n.Abort() // A crashed node may fail in any way.
+		_ = (*n).Abort() // A crashed node may fail in any way.
 	}
 	i.terminate()
 	<-returned
@@ -159,7 +162,7 @@ func (i *instance) run(env, args []string) int {
 }
 
 // open is openNode with the instance's disk, and with a fatal error as a crash.
-func (i *instance) open(ctx context.Context, cfg config.Config, deps node.Deps) (*node.Node, error) {
+func (i *instance) open(ctx context.Context, cfg config.Config, deps node.Deps) (app.Node, error) {
 	deps.Storage = &consensus.Storage{Wrap: func(log raftlog.LogStore) raftlog.LogStore {
 		return delayedLog{log, func() { i.disk.write(i.offline) }}
 	}, BeforeApply: func() { time.Sleep(time.Duration(i.disk.apply.Load())) }}
@@ -170,7 +173,9 @@ func (i *instance) open(ctx context.Context, cfg config.Config, deps node.Deps) 
 		i.crash(1, errors.Is(err, node.ErrRebuild) && ctx.Err() == nil)
 	}
 	n, err := openNode(ctx, cfg, deps)
-	i.node.Store(n)
+	if err == nil {
+		i.node.Store(new(n.(aborter)))
+	}
 	return n, err
 }
 
