@@ -20,8 +20,8 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connector/bridge"
+	"github.com/mqcluster/mqcluster/connector/sessionimport"
 	"github.com/mqcluster/mqcluster/connector/spec"
-	"github.com/mqcluster/mqcluster/connector/takeover"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/ratelimit"
@@ -98,7 +98,7 @@ type Manager struct {
 	flushRPC    *cluster.RPC[cluster.None, cluster.None]
 	testRPC     *cluster.RPC[cluster.None, api.Proof]
 	drainingRPC *cluster.RPC[cluster.None, []string]
-	importer    *takeover.Importer
+	importer    *sessionimport.Importer
 	specCache   atomic.Pointer[map[string]cachedSpec]
 
 	mu           sync.Mutex

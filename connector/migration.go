@@ -15,8 +15,8 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connector/bridge"
+	"github.com/mqcluster/mqcluster/connector/sessionimport"
 	"github.com/mqcluster/mqcluster/connector/spec"
-	"github.com/mqcluster/mqcluster/connector/takeover"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -63,7 +63,7 @@ func (m *Manager) initMigration() {
 	m.flowsRPC = cluster.Serve(m.Cluster, "/v1/flows", m.serveFlows)
 	m.flushRPC = cluster.Serve(m.Cluster, "/v1/move/flush", m.serveFlush)
 	m.testRPC = cluster.Serve(m.Cluster, "/v1/move/proof", m.serveTest)
-	m.importer = takeover.New(takeover.Deps{Cluster: takeoverCluster{m}, OldBroker: m.takeoverSource, Flush: m.awaitBridgeFlush, Logger: m.Logger})
+	m.importer = sessionimport.New(sessionimport.Deps{Cluster: importCluster{m}, OldBroker: m.importSource, Flush: m.awaitBridgeFlush, Logger: m.Logger})
 	m.drainingRPC = cluster.Serve(m.Cluster, "/v1/move/draining", func(context.Context, cluster.None) ([]string, error) {
 		return m.importer.Draining(), nil
 	})

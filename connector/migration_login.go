@@ -9,7 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connector/bridge"
-	"github.com/mqcluster/mqcluster/connector/takeover"
+	"github.com/mqcluster/mqcluster/connector/sessionimport"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -18,8 +18,8 @@ import (
 // Arrive starts to import the session of a client that logs in during a migration. See broker.Migration.
 func (m *Manager) Arrive(a broker.Arrival) func(*fsm.Claimed) bool { return m.importer.Arrive(a) }
 
-// takeoverSource returns the old broker of the migration, or nil if sessions must not be imported from it.
-func (m *Manager) takeoverSource() *takeover.OldBroker {
+// importSource returns the old broker of the migration, or nil if sessions must not be imported from it.
+func (m *Manager) importSource() *sessionimport.OldBroker {
 	rec := m.Store.Connectors()[fsm.MoveConnector]
 	if rec == nil || isPausedByRestore(rec) {
 		return nil
@@ -29,7 +29,7 @@ func (m *Manager) takeoverSource() *takeover.OldBroker {
 	if s == nil || s.LeaveSessions || s.Cert != "" && s.User == "" {
 		return nil
 	}
-	return &takeover.OldBroker{
+	return &sessionimport.OldBroker{
 		Version: rec.Version, BridgeUser: s.User, BridgeClientID: cmp.Or(s.ClientID, m.bridgeClientID(fsm.MoveConnector)),
 		CanImportQueues: m.Cluster.HasLevel(fsm.LevelAccess), MaxMessageSize: m.Broker.Config().MaxPacketSize,
 		Dial: m.oldBrokerDialer(s), IsTestTopic: bridge.IsTestTopic,
@@ -85,12 +85,12 @@ func (m *Manager) retainedMessage(topic string) (found *session.Message) {
 	return found
 }
 
-// takeoverCluster adapts a Manager to takeover.Cluster, which documents the methods.
-type takeoverCluster struct{ *Manager }
+// importCluster adapts a Manager to sessionimport.Cluster, which documents the methods.
+type importCluster struct{ *Manager }
 
-func (c takeoverCluster) Session(client string) *logpb.Session { return c.Store.Session(client) }
+func (c importCluster) Session(client string) *logpb.Session { return c.Store.Session(client) }
 
-func (c takeoverCluster) PredatesMigration(s *logpb.Session) bool {
+func (c importCluster) PredatesMigration(s *logpb.Session) bool {
 	began := c.Store.Session(fsm.ConnectorClient(fsm.MoveConnector)).GetIncarnation()
 	if s == nil || s.Incarnation > began {
 		return false
@@ -102,14 +102,14 @@ func (c takeoverCluster) PredatesMigration(s *logpb.Session) bool {
 	return repeated || err != nil
 }
 
-func (c takeoverCluster) Deposit(ctx context.Context, put *logpb.SessionPut) error {
+func (c importCluster) Deposit(ctx context.Context, put *logpb.SessionPut) error {
 	return c.Cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_SessionPut{SessionPut: put}})
 }
 
-func (c takeoverCluster) AwaitForwarded(ctx context.Context) error {
+func (c importCluster) AwaitForwarded(ctx context.Context) error {
 	upTo := c.Store.AppliedIndex()
 	var failed error
-	err := cluster.Await(ctx, takeover.PollInterval, func() bool {
+	err := cluster.Await(ctx, sessionimport.PollInterval, func() bool {
 		view := c.Store.View()
 		oldest, err := view.Queue(nil, fsm.ConnectorClient(fsm.MoveConnector), 0, 1)
 		failed = errors.Join(err, view.Close())

@@ -1,10 +1,10 @@
-// Package takeover imports a client's session from the old broker during a live migration. When the client
+// Package sessionimport imports a client's session from the old broker during a live migration. When the client
 // logs in here, the node logs in there with the same client ID and credentials. That closes any connection
 // that the client has left open, and fetches its queue.
 //
 // Nothing records which clients have migrated. The session on the old broker is ended last, so the node that
 // gets the client's next login repeats an interrupted import.
-package takeover
+package sessionimport
 
 import (
 	"context"
