@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/moment"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -105,7 +106,7 @@ func clientCertAlarms(f Inputs, now time.Time) []api.Alarm {
 	if due.Count == 0 {
 		return nil
 	}
-	first, end := quoteDevice(f.Policy, due.Last[0].Name, due.Last[0].User), fromMillis(-due.Last[0].At)
+	first, end := quoteDevice(f.Policy, due.Last[0].Name, due.Last[0].User), moment.FromMillis(-due.Last[0].At)
 	text := say("%s will expire within 14 days, that of %s in %s: install new ones (mqcluster device list --state certificate-due).",
 		plural(due.Count, "client certificate", "client certificates"), first, roughDuration(end.Sub(now)))
 	if !end.After(now) && due.Count == 1 {

@@ -14,6 +14,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/moment"
 )
 
 const (
@@ -222,7 +223,7 @@ func (n *Notifier) pendingEvents(cluster string) (events []pendingEvent) {
 
 // shouldSend reports whether an alarm has the webhook's minimum level and changed within deliveryTimeout.
 func (n *Notifier) shouldSend(rec *logpb.Alarm) bool {
-	return api.AlarmRank(rec.Level) >= api.AlarmRank(n.Config().MinLevel) && time.Since(fromMillis(rec.Changed)) < deliveryTimeout
+	return api.AlarmRank(rec.Level) >= api.AlarmRank(n.Config().MinLevel) && time.Since(moment.FromMillis(rec.Changed)) < deliveryTimeout
 }
 
 // proposeAccepted records in the Raft log which alarm revisions the webhook has accepted.

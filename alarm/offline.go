@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/moment"
 )
 
 // An alarm lists up to maxListedDevices client IDs or topics, and its text names up to maxNamedDevices of them.
@@ -176,14 +177,14 @@ func fleetAlarms(f Inputs, now time.Time) (all []api.Alarm) {
 		a := newAlarm(api.AlarmWarning, devicesOffline, "", o.About, say(
 			"%s been offline for more than %s, in the role %s (%s): check power and network, or forget a retired device (mqcluster device forget).",
 			plural(o.Count, "device has", "devices have"), exactDuration(o.After), o.About, o.examples(f.Policy)))
-		a.Count, a.Devices, a.Latest, a.After = o.Count, o.names(), fromMillis(o.Last[0].At), o.After
+		a.Count, a.Devices, a.Latest, a.After = o.Count, o.names(), moment.FromMillis(o.Last[0].At), o.After
 		all = append(all, a)
 	}
 	for _, o := range f.Fleet.Histories {
 		a := newAlarm(api.AlarmWarning, topicsSilent, "", o.About, say(
 			"%s had no message for more than %s, in history %s (%s): check their sources, or forget a retired topic (mqcluster history forget).",
 			plural(o.Count, "topic has", "topics have"), exactDuration(o.After), o.About, o.examples(f.Policy)))
-		a.Count, a.Topics, a.Latest = o.Count, o.names(), fromMillis(o.Last[0].At)
+		a.Count, a.Topics, a.Latest = o.Count, o.names(), moment.FromMillis(o.Last[0].At)
 		all = append(all, a)
 	}
 	return all

@@ -12,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/moment"
 )
 
 const maxTextBytes = 2000
@@ -33,13 +34,6 @@ func toMillis(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-func fromMillis(ms int64) time.Time {
-	if ms == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(ms).UTC()
-}
-
 // toRecord returns the first revision of an alarm, without an ID.
 func toRecord(a *api.Alarm, now time.Time) *logpb.Alarm {
 	rec := &logpb.Alarm{
@@ -59,7 +53,7 @@ func FromRecord(rec *logpb.Alarm) api.Alarm {
 	a := api.Alarm{
 		Level: rec.Level, Kind: rec.Kind, Node: rec.Node, About: rec.About, Reason: rec.Reason,
 		Title: rec.Title, Text: rec.Text, TitleZH: rec.TitleZh, TextZH: rec.TextZh,
-		Ended: fromMillis(rec.Ended), Count: int(rec.Count), Devices: rec.Devices, Topics: rec.Topics, Latest: fromMillis(rec.Latest),
+		Ended: moment.FromMillis(rec.Ended), Count: int(rec.Count), Devices: rec.Devices, Topics: rec.Topics, Latest: moment.FromMillis(rec.Latest),
 	}
 	copyRecordFields(&a, rec)
 	return withRunbook(a)
@@ -67,11 +61,11 @@ func FromRecord(rec *logpb.Alarm) api.Alarm {
 
 // copyRecordFields copies the ID, the start time and the acknowledgement from rec to a.
 func copyRecordFields(a *api.Alarm, rec *logpb.Alarm) {
-	if a.Since = fromMillis(rec.Since); rec.Id != 0 {
+	if a.Since = moment.FromMillis(rec.Since); rec.Id != 0 {
 		a.ID = strconv.FormatUint(rec.Id, 10)
 	}
 	if rec.AcknowledgedAt != 0 {
-		a.Acknowledged = &api.AlarmAck{By: rec.AcknowledgedBy, At: fromMillis(rec.AcknowledgedAt), Note: rec.Note}
+		a.Acknowledged = &api.AlarmAck{By: rec.AcknowledgedBy, At: moment.FromMillis(rec.AcknowledgedAt), Note: rec.Note}
 	}
 }
 
@@ -127,7 +121,7 @@ func eventOf(cluster string, rec *logpb.Alarm) api.AlarmEvent {
 // TestEvent returns the event that mqcluster alarm test sends.
 func TestEvent(cluster, node, actor string, now time.Time) api.AlarmEvent {
 	a := newAlarm(api.AlarmNotice, testKind, node, "", say("This is a test, requested by %s: no action is needed.", sanitize(actor)))
-	a.Since = fromMillis(now.UnixMilli())
+	a.Since = moment.FromMillis(now.UnixMilli())
 	return api.AlarmEvent{Event: api.AlarmTested, Cluster: cluster, Key: recordKey(&a), Alarm: a}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
@@ -159,7 +160,7 @@ func escalation(rec *logpb.Alarm, a *api.Alarm, lowest int, now time.Time) *logp
 // hasSpread reports whether an alarm affects clearly more devices than its record says, or than it did at its
 // lowest since then. Otherwise one device whose alarm is acknowledged would hide the same fault in all others.
 func hasSpread(rec *logpb.Alarm, a *api.Alarm, lowest int, now time.Time) bool {
-	due := now.Sub(fromMillis(rec.Changed)) >= minEscalationInterval
+	due := now.Sub(moment.FromMillis(rec.Changed)) >= minEscalationInterval
 	surgedFrom := func(count int) bool { return a.Count >= max(2*count, count+minSurge) }
 	if isFleetKind(rec.Kind) {
 		return surgedFrom(int(rec.Count)) || due && (toMillis(a.Latest) > rec.Latest || a.Count > int(rec.Count))
@@ -182,7 +183,7 @@ func stepsToEnd(o *api.Overview, rec *logpb.Alarm) (steps int, observable bool) 
 		everyNode := kind.depends == onAnyNode || kind.depends == onAllNodes
 		ownNode := n.Node == rec.Node && (kind.depends == onNodeUp || kind.depends == onNodeMemory)
 		uptime := time.Duration(n.Uptime) * time.Second
-		restarted := uptime < problems.QuietTimeout && o.At.Add(-uptime).After(fromMillis(rec.Changed))
+		restarted := uptime < problems.QuietTimeout && o.At.Add(-uptime).After(moment.FromMillis(rec.Changed))
 		switch {
 		case !everyNode && !ownNode:
 		case !n.Up && kind.depends != onAnyNode:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
@@ -59,7 +60,7 @@ func isUnintendedRefusal(e *problems.Entry) bool {
 // permission that it lacked, nor stopped trying. recurs is true if its user was refused in the same way some time before.
 func isUnresolved(store State, e *problems.Entry, recurs bool, now time.Time) bool {
 	d, found, err := store.Device(e.Client)
-	connectedAt := fromMillis(d.GetConnectedAt())
+	connectedAt := moment.FromMillis(d.GetConnectedAt())
 	switch {
 	case err != nil:
 		return false

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
@@ -74,7 +75,7 @@ func stalledGroupAlarms(f Inputs, now time.Time) (all []api.Alarm) {
 			cause = say("They are held up by %s: read the log of that worker, and restart it", g.Holders.examples(f.Policy))
 		}
 		a := newAlarm(api.AlarmWarning, shareStalled, "", g.Name, say("In share group %q, %s, the oldest for %v. %s (mqcluster share show).",
-			g.Name, plural(g.Backlog, "message is queued", "messages are queued"), roughDuration(now.Sub(fromMillis(g.Oldest))), cause))
+			g.Name, plural(g.Backlog, "message is queued", "messages are queued"), roughDuration(now.Sub(moment.FromMillis(g.Oldest))), cause))
 		a.Devices = g.Holders.names()
 		all = append(all, a)
 	}

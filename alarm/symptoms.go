@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/moment"
 )
 
 // The alarms in this file say that clients are harmed, or soon will be, whatever the cause.
@@ -117,7 +118,7 @@ func (w *ClientWatch) Poll(clients int, departures int64, options *logpb.AlarmOp
 		w.usual -= max(min(w.last-clients, int(departures-w.departures)), 0)
 	}
 	w.usual, w.highest, w.last, w.departures = max(w.usual, clients), max(w.highest, clients), clients, departures
-	if active != nil && now.Sub(fromMillis(active.Since)) > acceptGoneAfter &&
+	if active != nil && now.Sub(moment.FromMillis(active.Since)) > acceptGoneAfter &&
 		(active.AcknowledgedAt != 0 || isSilenced(&api.Alarm{Kind: clientsGone}, options, now)) {
 		w.usual = clients
 	}
@@ -164,14 +165,14 @@ func (c *fleetCounter) countGoneConsumers(ctx context.Context) error {
 	}
 	absent := map[string]LastHeard{}
 	err := c.store.EachOfflineDevice(c.clusterTime, func(d fsm.Device) bool {
-		if d.Persistent && d.WasCutOff() && c.now.Sub(fromMillis(d.LastSeen())) >= maxConsumerAbsence && !c.isRetired(d.Client, d.User, c.now) {
+		if d.Persistent && d.WasCutOff() && c.now.Sub(moment.FromMillis(d.LastSeen())) >= maxConsumerAbsence && !c.isRetired(d.Client, d.User, c.now) {
 			absent[d.Client] = LastHeard{d.Client, d.LastSeen(), d.User}
 		}
 		return ctx.Err() == nil
 	})
 	backlogs, backlogErr := c.store.Backlogs(slices.Sorted(maps.Keys(absent)))
 	for _, b := range backlogs {
-		if d := absent[b.Client]; float64(b.Messages) >= minConsumerRate*c.now.Sub(fromMillis(d.At)).Minutes() {
+		if d := absent[b.Client]; float64(b.Messages) >= minConsumerRate*c.now.Sub(moment.FromMillis(d.At)).Minutes() {
 			c.Consumers.add(d)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/mqcluster/mqcluster/internal/spelling"
 )
 
 // EnvPrefix is the prefix of the environment variables that set configuration keys.
@@ -86,36 +88,12 @@ func closestMatch(text string, candidates []string) string {
 	best, distance := "", 1+max(2, len(text)/3)
 	for _, candidate := range candidates {
 		// A key may have been written with dashes or in capitals.
-		d := editDistance(strings.ToLower(strings.ReplaceAll(text, "-", "_")), candidate)
+		d := spelling.Distance(strings.ToLower(strings.ReplaceAll(text, "-", "_")), candidate)
 		if d < distance {
 			best, distance = candidate, d
 		}
 	}
 	return best
-}
-
-// editDistance counts the byte insertions, deletions, replacements and adjacent swaps that turn a into b.
-func editDistance(a, b string) int {
-	before, last := make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range last {
-		last[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		row := make([]int, len(b)+1)
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			row[j] = min(row[j-1]+1, last[j]+1, last[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				row[j] = min(row[j], before[j-2]+1)
-			}
-		}
-		before, last = last, row
-	}
-	return last[len(b)]
 }
 
 // ListenerKeys lists the keys of one listener. Only Name and Help are set.

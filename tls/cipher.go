@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/mqcluster/mqcluster/internal/spelling"
 )
 
 // parseMinVersion parses the minimum TLS version of a listener. The empty string means 1.2.
@@ -54,7 +56,7 @@ func parseCiphers(names []string) ([]uint16, error) {
 func unsupportedCipherError(name string, supported []*tls.CipherSuite) error {
 	named := func(s *tls.CipherSuite) bool { return s.Name == name }
 	nearest := slices.MinFunc(supported, func(a, b *tls.CipherSuite) int {
-		return editDistance(normalizeCipher(name), normalizeCipher(a.Name)) - editDistance(normalizeCipher(name), normalizeCipher(b.Name))
+		return spelling.Distance(normalizeCipher(name), normalizeCipher(a.Name)) - spelling.Distance(normalizeCipher(name), normalizeCipher(b.Name))
 	}).Name
 	switch {
 	case slices.ContainsFunc(tls.CipherSuites(), named):
@@ -72,25 +74,4 @@ func normalizeCipher(name string) string {
 		name = strings.ReplaceAll(name, noise, "")
 	}
 	return name
-}
-
-// editDistance returns the Levenshtein distance between two ASCII strings.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(cost, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }

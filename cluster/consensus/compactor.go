@@ -58,7 +58,7 @@ func newCompactor(c *Consensus, logs raft.LogStore, storage *Storage) (*compacto
 	k.currentBudget()
 	log.onStored = func() {
 		if k.bytesAfterSnapshot() >= k.step.Load() {
-			signal(k.wake)
+			wakeup.Signal(k.wake)
 		}
 	}
 	return k, nil
@@ -144,7 +144,7 @@ func (k *compactor) persistentFailure() error {
 // requestSnapshot asks for a snapshot without waiting for it.
 func (k *compactor) requestSnapshot() {
 	k.requested.Store(true)
-	signal(k.wake)
+	wakeup.Signal(k.wake)
 }
 
 // requestTruncation asks for the Raft log to be truncated through a damaged entry that has been applied. It
@@ -156,7 +156,7 @@ func (k *compactor) requestTruncation(index uint64) bool {
 			return false
 		}
 		if k.damaged.CompareAndSwap(known, index) {
-			signal(k.wake)
+			wakeup.Signal(k.wake)
 			return true
 		}
 	}
@@ -282,13 +282,5 @@ func (k *compactor) compactAtStartup() {
 	due := k.isSnapshotUrgent() && !k.c.diskSpace().isCritical()
 	if err := k.compact(due, k.c.snapshotWithoutRaft); err != nil {
 		k.c.log.Warn("failed to compact the Raft log; will retry", "err", err)
-	}
-}
-
-// signal wakes the receiver of c, a channel of capacity 1, without blocking.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

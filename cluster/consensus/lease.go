@@ -118,7 +118,7 @@ func (c *Consensus) leaseLeft() time.Duration {
 	return max(0, time.Duration(c.leaseClient.expiresAt.Load())-c.now())
 }
 
-func (l *leaseClient) requestRenewal() { signal(l.renewNow) }
+func (l *leaseClient) requestRenewal() { wakeup.Signal(l.renewNow) }
 
 // setIncarnation records the node's current incarnation. A lease is valid only for the one it was granted to.
 func (l *leaseClient) setIncarnation(incarnation uint64) {

@@ -360,6 +360,6 @@ func (g *leaseGranter) pushToStreams() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for ch := range g.streams {
-		signal(ch)
+		wakeup.Signal(ch)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -84,7 +85,7 @@ func newProposer(c *Consensus) *proposer {
 	return p
 }
 
-func (p *proposer) wakeSender() { signal(p.wake) }
+func (p *proposer) wakeSender() { wakeup.Signal(p.wake) }
 
 // submit is enqueue, except that it passes an error to done.
 func (p *proposer) submit(ctx context.Context, broken *atomic.Bool, item *logpb.Item, done func(fsm.Result)) {

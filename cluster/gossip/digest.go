@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 // Digest summarises the topic filters for which a node wants QoS 0 messages (its route log in package
@@ -66,7 +68,7 @@ func (e eventDelegate) NotifyUpdate(n *memberlist.Node) {
 	e.g.mu.Lock()
 	defer e.g.mu.Unlock()
 	e.g.received[n.Name] = d
-	signal(e.g.digestReceived)
+	wakeup.Signal(e.g.digestReceived)
 }
 
 func (e eventDelegate) NotifyJoin(n *memberlist.Node) { e.NotifyUpdate(n) }

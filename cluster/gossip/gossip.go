@@ -140,15 +140,7 @@ func (g *Gossip) SetDigest(d Digest) {
 		return
 	}
 	g.digest = d
-	signal(g.digestChanged)
-}
-
-// signal wakes the receiver of ch, which has capacity 1, without blocking.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
+	wakeup.Signal(g.digestChanged)
 }
 
 // announceLoop broadcasts this node's digest when it changes, at most once per digestInterval.

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 const (
@@ -200,18 +202,10 @@ func (s *Store) addPending(logs []*raft.Log) {
 	for _, l := range logs {
 		s.pendingBytes += entryHeaderSize + len(l.Data)
 	}
-	signal(s.hasPending)
+	wakeup.Signal(s.hasPending)
 	if s.pendingBytes >= flushBytes || len(s.pending) >= flushEntries ||
 		s.pendingBytes >= earlyFlushBytes && time.Now().After(s.earlyFlushAt) {
-		signal(s.flushNow)
-	}
-}
-
-// signal sends to a channel of capacity 1 without blocking. It does nothing if the channel is full.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		wakeup.Signal(s.flushNow)
 	}
 }
 

@@ -3,6 +3,8 @@ package sink
 import (
 	"context"
 	"sync"
+
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 const maxBufferBytes = 4 << 20
@@ -21,13 +23,6 @@ type readBuffer struct {
 
 func newReadBuffer(limit int) *readBuffer {
 	return &readBuffer{limit: limit, filled: make(chan struct{}, 1), emptied: make(chan struct{}, 1)}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // fill adds messages from read, pausing while the buffer is full, until read fails or ctx ends.
@@ -53,7 +48,7 @@ func (t *readBuffer) put(m Message, err error) (full bool) {
 		t.messages, t.bytes = append(t.messages, m), t.bytes+m.Size()
 	}
 	t.mu.Unlock()
-	signal(t.filled)
+	wakeup.Signal(t.filled)
 	return t.isFull()
 }
 
@@ -65,7 +60,7 @@ func (t *readBuffer) isFull() bool {
 
 // takeAll empties the buffer, appending its messages to to. It also returns the error that ended fill.
 func (t *readBuffer) takeAll(to []Message) ([]Message, error) {
-	defer signal(t.emptied)
+	defer wakeup.Signal(t.emptied)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	to = append(to, t.messages...)

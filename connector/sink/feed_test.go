@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/client"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -84,7 +85,7 @@ func (r *rig) Close() error             { r.cancel(); return nil }
 // size of the first batch would depend on the scheduler.
 func (r *rig) SetWindow(n int) {
 	r.with(func() { r.window = n })
-	signal(r.sent)
+	wakeup.Signal(r.sent)
 	if !r.started {
 		r.started = true
 		time.Sleep(time.Nanosecond) // synctest's clock advances only when all goroutines wait
@@ -142,7 +143,7 @@ func (r *rig) run() {
 		for frame, err := r.engine.ReadPacket(); err == nil; frame, err = r.engine.ReadPacket() {
 			ack, _ := client.ParseAck(frame)
 			r.with(func() { r.acked = append(r.acked, int(ack.PacketID)) })
-			signal(r.sent)
+			wakeup.Signal(r.sent)
 		}
 	}()
 	go func() { r.ended <- r.feed.Run(r) }()
@@ -163,7 +164,7 @@ func (r *rig) frames() (b []byte) {
 
 func (r *rig) add(all ...session.Message) {
 	r.with(func() { r.queue = append(r.queue, all...) })
-	signal(r.sent)
+	wakeup.Signal(r.sent)
 	synctest.Wait()
 }
 

@@ -87,6 +87,14 @@ func ParseIn(text string, now time.Time, zone *time.Location) (time.Time, error)
 	return instants[0], nil // If the clocks change at midnight, this is still the start of the day.
 }
 
+// FromMillis converts a stored wall time in milliseconds to UTC. It returns the zero time for 0, which means unknown.
+func FromMillis(ms int64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms).UTC()
+}
+
 // resolveDay returns a day as a date. No day means today.
 func resolveDay(day string, now time.Time) string {
 	y, m, d := now.Date()

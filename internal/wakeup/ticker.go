@@ -1,5 +1,5 @@
-// Package wakeup aligns periodic timers, so that an idle process wakes up less often. At ordinary load,
-// waking threads costs a node more CPU than its work does.
+// Package wakeup wakes goroutines, and aligns periodic timers so that an idle process wakes up less often. At
+// ordinary load, waking threads costs a node more CPU than its work does.
 package wakeup
 
 import (

@@ -34,7 +34,7 @@ type layer struct {
 const lru = "github.com/hashicorp/golang-lru/v2"
 
 // everywhere are the helpers that auth and every layer that is not pure may use.
-var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
+var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/spelling", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
 
 // forAllTests are the helpers that every test may use.
 var forAllTests = []string{"internal/poll", "test/support/degrade", "test/support/memnet", "test/support/require", "test/support/seed", "test/support/testcert", "test/support/virtualtime"}
@@ -65,6 +65,7 @@ var layers = []layer{
 	{dir: "internal/units", pure: true},
 	{dir: "internal/moment", pure: true, uses: []string{"internal/fault", "internal/units"}},
 	{dir: "internal/natural", pure: true},
+	{dir: "internal/spelling", pure: true},
 	{dir: "internal/sockets", pure: true, also: []string{"golang.org/x/sys/unix"}},
 	{dir: "internal/iolock", pure: true},
 	{dir: "internal/redact", pure: true},
@@ -89,7 +90,7 @@ var layers = []layer{
 	{dir: "internal/dutycycle", pure: true},
 	{dir: "broker", uses: append([]string{"mqtt/codec", "mqtt/client"}, core...)},
 	{dir: "cluster/snapshot", uses: []string{"internal/atomicfile"}},
-	{dir: "cluster/raftlog", uses: []string{"internal/atomicfile"}},
+	{dir: "cluster/raftlog", uses: []string{"internal/atomicfile", "internal/wakeup"}},
 	{dir: "cluster/consensus", uses: append([]string{"cluster/raftlog", "cluster/snapshot"}, core...)},
 	{dir: "cluster/mesh", uses: core},
 	{dir: "cluster/gossip", uses: core},

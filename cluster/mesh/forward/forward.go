@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -377,7 +378,7 @@ func (f *Forwarder) beginHandler() bool {
 func (f *Forwarder) SetApplied(index uint64) {
 	f.appliedIndex.Store(index)
 	if f.held.Load() > 0 {
-		signal(f.checkHeld)
+		wakeup.Signal(f.checkHeld)
 	}
 }
 

@@ -3,6 +3,8 @@ package forward
 import (
 	"sync"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 // holdQueue delays a peer's messages until this node has applied their publisher's previous message from the
@@ -46,7 +48,7 @@ func (h *holdQueue) deliverOrHold(p *peer, batch []Delivery) {
 	}
 	// An index that was applied during this call has not woken releaseLoop for the messages just added.
 	if len(h.items) > 0 {
-		signal(p.f.checkHeld)
+		wakeup.Signal(p.f.checkHeld)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 // inbound is the receiving state for one peer that outlives a connection: its routes and its held messages.
@@ -46,7 +48,7 @@ func (f *Forwarder) HandleConn(from string, c net.Conn) {
 	if !p.in.replaceConn(cancel) {
 		return
 	}
-	signal(p.redial) // the peer is evidently up, so skip the dial backoff
+	wakeup.Signal(p.redial) // the peer is evidently up, so skip the dial backoff
 	select {
 	case p.in.readLock <- struct{}{}:
 	case <-ctx.Done():

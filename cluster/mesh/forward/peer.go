@@ -35,15 +35,7 @@ type peer struct {
 	canSendDelta bool   // the peer can continue from sentVersion without a snapshot
 }
 
-func (p *peer) wakeWriter() { signal(p.work) }
-
-// signal wakes the receiver of ch, which has capacity 1, without blocking.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
+func (p *peer) wakeWriter() { wakeup.Signal(p.work) }
 
 // run maintains the outgoing stream, redialling with backoff, until ctx ends. It then closes both directions.
 func (p *peer) run(ctx context.Context) {

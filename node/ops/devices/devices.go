@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/history"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/moment"
 	"github.com/mqcluster/mqcluster/node/ops/access"
 	"github.com/mqcluster/mqcluster/node/ops/change"
 	"github.com/mqcluster/mqcluster/node/ops/clients"
@@ -109,14 +110,6 @@ func (s *Service) ForgetDevice(ctx context.Context, client string) (api.Change, 
 	return s.Changes.Commit(ctx, forgetDeviceCommand(client))
 }
 
-// fromMillis converts wall time in milliseconds, where 0 means unknown.
-func fromMillis(ms int64) time.Time {
-	if ms == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(ms).UTC()
-}
-
 func toAPIDevice(d fsm.Device, now time.Time) api.Device {
 	if d.Client == "" {
 		return api.Device{State: api.DeviceNeverConnected, User: d.User}
@@ -124,7 +117,7 @@ func toAPIDevice(d fsm.Device, now time.Time) api.Device {
 	reason := fsm.DisconnectReason(d.Reason)
 	out := api.Device{
 		Client: d.Client, State: api.DeviceOffline, User: d.User, Address: d.Address, Node: d.Node, Protocol: int(d.Protocol),
-		FirstSeen: fromMillis(d.FirstSeen), LastSeen: fromMillis(d.LastSeen()), ConnectedAt: fromMillis(d.ConnectedAt),
+		FirstSeen: moment.FromMillis(d.FirstSeen), LastSeen: moment.FromMillis(d.LastSeen()), ConnectedAt: moment.FromMillis(d.ConnectedAt),
 		Approximate: d.Online() || !reason.Observed(),
 		Connections: d.Connections, Reconnects: d.RecentReconnects(now), Flapping: d.Flapping(now),
 	}
@@ -132,7 +125,7 @@ func toAPIDevice(d fsm.Device, now time.Time) api.Device {
 		out.State = api.DeviceOnline
 	}
 	if d.DisconnectedAt != 0 {
-		out.Disconnect = &api.Disconnect{At: fromMillis(d.DisconnectedAt), Reason: reason.String(), Text: reason.Text()}
+		out.Disconnect = &api.Disconnect{At: moment.FromMillis(d.DisconnectedAt), Reason: reason.String(), Text: reason.Text()}
 	}
 	return out
 }
@@ -167,7 +160,7 @@ func (s *Service) fillConnections(ctx context.Context, devices []api.Device) {
 		if !c.Known {
 			continue
 		}
-		d.LastSeen, d.Approximate = fromMillis(max(start-c.Quiet, d.ConnectedAt.UnixMilli())), false
+		d.LastSeen, d.Approximate = moment.FromMillis(max(start-c.Quiet, d.ConnectedAt.UnixMilli())), false
 		if sess := d.Session; sess != nil {
 			sess.Connection, sess.Subscriptions = &c.Traffic, max(sess.Subscriptions, c.Subscriptions)
 		}

@@ -91,7 +91,7 @@ func (p *timelinePage) add(r fsm.StreamRecord) bool {
 	for _, sub := range e.Subscriptions {
 		sub.Filter, _ = p.namespace.Short(sub.Filter)
 	}
-	out := toAPIDeviceEvent(e, fromMillis(r.Time))
+	out := toAPIDeviceEvent(e, moment.FromMillis(r.Time))
 	if r.Gap {
 		p.gap, p.nextConnect = true, nil
 	}
@@ -143,9 +143,9 @@ func toAPIDeviceEvent(e *logpb.DeviceEvent, at time.Time) api.DeviceEvent {
 		out.Kind = api.EventConnected
 	case fsm.DeviceDisconnected:
 		reason := fsm.DisconnectReason(e.Reason)
-		out.Kind, out.Reason, out.ConnectedAt = api.EventDisconnected, reason.String(), fromMillis(e.Since)
+		out.Kind, out.Reason, out.ConnectedAt = api.EventDisconnected, reason.String(), moment.FromMillis(e.Since)
 		if reason.Observed() {
-			out.LastSeen = fromMillis(max(at.UnixMilli()-int64(e.QuietMs), e.Since))
+			out.LastSeen = moment.FromMillis(max(at.UnixMilli()-int64(e.QuietMs), e.Since))
 		}
 	case fsm.DeviceSubscribed:
 		out.Kind = api.EventSubscribed
@@ -211,7 +211,7 @@ func describeEvent(out api.DeviceEvent, e *logpb.DeviceEvent) string {
 		_, text := sessionEndNames(fsm.SessionEndCause(e.Reason))
 		return text
 	}
-	switch since := fromMillis(e.Since).Format(time.RFC3339); {
+	switch since := moment.FromMillis(e.Since).Format(time.RFC3339); {
 	case e.Node != "":
 		return "recording began; online since " + since + " " + describePeer(out.Peer)
 	case e.Epoch != 0:
