@@ -19,8 +19,9 @@ const (
 	secondRelease = "799edd53837f82a2ce3fcd2b24a9e6c0fa6060f4"
 	thirdRelease  = "b515b8a3233279331f38b04816bdb918ed9c99b4"
 	fourthRelease = "4c379b4c1acb47de7db263da95d7a249764612c8"
+	fifthRelease  = "66ec7b7f9d4988e3a2de2ba73564882c3c2d049f"
 
-	lastRelease = fourthRelease
+	lastRelease = fifthRelease
 )
 
 // previous is the version that every build of an earlier commit reports.

@@ -92,6 +92,7 @@ func TestSeriesExist(t *testing.T) {
 		s.Messages(2, patience)
 		c.Nodes[0].CLI("connector", "set", c.file("hook.yaml", "name: hook\nfrom: [x]\nwebhook: {url: 'http://"+freeAddress(t)+"'}"))
 		c.Nodes[0].CLI("share", "set", "workers", "--strategy", "topic")
+		c.Nodes[0].CLI("tenant", "set", "acme")
 		var texts []string
 		for _, n := range c.Nodes {
 			text, _ := n.scrape()
@@ -114,7 +115,7 @@ func TestSeriesExist(t *testing.T) {
 				t.Error("a client id is a label")
 			}
 		}
-		for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4"} {
+		for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4", "66ec7b7"} {
 			released := fileContent(t, filepath.Join("testdata", "metrics-"+release+".txt"))
 			for name := range strings.FieldsSeq(string(released)) {
 				if !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "# TYPE "+name+" ") }) {

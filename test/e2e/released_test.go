@@ -122,7 +122,7 @@ func (c *Cluster) snapshotEverything() {
 // killed and two are stopped. This program opens them whole.
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{firstRelease, secondRelease, thirdRelease, fourthRelease} {
+	for _, release := range []string{firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease} {
 		t.Run(release[:7], func(t *testing.T) {
 			t.Parallel()
 			testReleasedData(t, release)
@@ -160,7 +160,7 @@ func testReleasedData(t *testing.T, release string) {
 	killed.CLI("verify")
 	restored := v.restore(path).Nodes[0]
 	overlap := "single"
-	if release == fourthRelease {
+	if release == fourthRelease || release == fifthRelease {
 		overlap = "separate" // A cluster keeps the default of the release that created it.
 	}
 	for _, n := range []*Node{killed, restored} {

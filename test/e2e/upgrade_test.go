@@ -36,10 +36,15 @@ func TestUpgradeFromThirdRelease(t *testing.T) {
 	)
 }
 
+func TestUpgradeFromFourthRelease(t *testing.T) {
+	t.Parallel()
+	runUpgrade(releasedCluster(t, fourthRelease, "64"), feature{"snapshots", upgradeSnapshots}, feature{"rollback", upgradeRollback},
+		feature{"aliases", upgradeAliases}, feature{"emqx", upgradeEMQX})
+}
+
 func TestUpgradeFromLastRelease(t *testing.T) {
 	t.Parallel()
-	runUpgrade(releasedCluster(t, lastRelease, "64"), feature{"snapshots", upgradeSnapshots}, feature{"rollback", upgradeRollback},
-		feature{"aliases", upgradeAliases}, feature{"emqx", upgradeEMQX})
+	runUpgrade(releasedCluster(t, lastRelease, "64"), feature{"snapshots", upgradeSnapshots}, feature{"rollback", upgradeRollback})
 }
 
 // A feature is a subtest of a rolling upgrade. It starts while all nodes run the release.
