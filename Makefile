@@ -59,7 +59,7 @@ PREVIOUS_DEB = $(BIN)/releases/$(lastword $(RELEASES))/mqcluster_$(HOST_ARCH).de
 PREFIX ?= /usr/local
 DESTDIR ?=
 
-# Options of the test targets: PKGS selects the packages for unit, race, cover and fuzz;
+# Options of the test targets: PKGS selects the packages for unit, integration, race, cover and fuzz;
 # RUN and SKIP are go test's -run and -skip; REPORT is a file name prefix for the output of
 # go test -json, which test/support/counts reads; TESTFLAGS holds any other flags.
 PKGS ?= ./...
@@ -75,7 +75,8 @@ RUN_FLAGS ?=
 RACE_INTEGRATION ?= ^Test(ConnectorWebhook|SourceAnswersOfOtherBrokers|Tokens|Takeover|DrainTakenBack|LeaderWithAHungDiskIsReplaced)$$
 RACE_E2E ?= ^Test(ConnectorBridgeOnce|ConnectorKafka|ConnectorPostgresRows|Enrolment|KillProcess|TwoNodes)$$
 # The packages of race-quick: those whose goroutines carry messages, the state and the node.
-RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/mesh/... ./cluster/raftlog ./connector ./connector/bridge ./fsm/... ./node/...
+RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/mesh/... ./cluster/raftlog ./connector ./connector/bridge ./fsm ./fsm/backup \
+  ./node ./node/bootstrap ./node/login/... ./node/s3store ./node/ops $(addprefix ./node/ops/,alarms backups change clients explore trace verify)
 # Unit tests that race-quick leaves out: they are sequential, and slow with the race detector.
 RACE_SKIP ?= ^Test(DamagedLog|AuditIsKeptByAge|RevocationsAreBounded|SettingUnits|ManySessionsOnOneFilter|HandingOnIsTheSameOnAllNodes|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan)$$
 # The commits of the earlier releases, oldest first. check-api protects their exported Go names.
@@ -118,14 +119,20 @@ SIM_SEED ?=
 test_flags = $(if $(RUN),-run '$(RUN)') $(if $(SKIP),-skip '$(SKIP)') $(TESTFLAGS)
 # $(call gotest,arguments,name): run go test; if REPORT is set, write the output to REPORT.name. Otherwise RUN must select a test.
 gotest = $(if $(REPORT),,$(if $(RUN),'$(CURDIR)/tools/expect-tests.sh')) $(GO) test $(if $(REPORT),-json) $(1) $(if $(REPORT),> $(REPORT).$(2))
-# $(call units,packages): those that start no real nodes, as test/e2e, test/interop, test/packages, test/aws, test/servers and test/helm do.
-units = $$($(GO) list $(1) | grep -v -e '/test/e2e' -e '/test/interop$$' -e '/test/packages' -e '/test/aws$$' -e '/test/servers$$' -e '/test/helm')
-# Those of RACE_PKGS whose code or tests start goroutines.
-concurrency = ^\s*go |\.Go\(|AfterFunc\(|httptest\.New\w*Server
-concurrent = $$(for dir in $$($(GO) list -f '{{.Dir}}' $(call units,$(RACE_PKGS))); do if grep -qE '$(concurrency)' "$$dir"/*.go; then echo "$$dir"; fi; done)
+# $(call gotest_progress,flags,packages): like gotest for the unit layer, but print a line for each package as it ends.
+gotest_progress = packages=($(2)); $(GO) test -json $(1) "$${packages[@]}" | $(if $(REPORT),tee $(REPORT).unit |) \
+  $(BIN)/counts -progress $${\#packages[@]} $(if $(REPORT),-details=false -closing=false,-slowest=5)
+# $(call tested,packages): those that have tests.
+tested = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1)
+# $(call units,packages): those whose tests start no whole nodes.
+units = $$($(call tested,$(1)) | grep -vE '/test/(integration|e2e|interop|packages|aws|servers|helm)(/|$$)')
+integration_packages = ./test/integration/...
+# The packages and the pattern of the tests that only test-all runs.
+expensive_packages = $$(awk '/^[a-z]/ && !seen[$$1]++ { print "./" $$1 }' test/expensive.txt)
+expensive_tests = ^($(shell awk '/^[a-z]/ { print $$2 }' test/expensive.txt | paste -sd '|' -))$$
+# The tests with whole nodes, of both layers, one package at a time.
+whole_nodes = -p 1 $(integration_packages) ./test/e2e
 e2e = MQCLUSTER_BIN=$(abspath $(PROGRAM)) WEED_BIN=$(abspath $(WEED))
-# The tests of test/e2e that run their nodes inside the test, as a pattern for -run.
-in_process = $(shell test/e2e/in-process.sh)
 # Tests that do not measure memory spend a quarter of their CPU time on garbage collection without this.
 # The limit keeps the largest of them from growing to five times their data.
 fewer_collections = GOGC=400 GOMEMLIMIT=3GiB
@@ -134,7 +141,7 @@ new_seed = TEST_SEED=$${TEST_SEED:-random}
 # $(call conda,directory,package): install a program from conda-forge.
 conda = micromamba create --yes --quiet --prefix $(abspath $(1)) --override-channels --channel conda-forge $(2)
 
-EVERYDAY := build run demo test unit integration e2e format lint gen
+EVERYDAY := build run demo test test-all unit integration e2e format lint gen
 
 .PHONY: help
 help: ## list the targets, the everyday ones first
@@ -270,31 +277,38 @@ $(BIN)/syft-$(SYFT_VERSION)/bin/syft:
 ##
 
 .PHONY: test
-test: unit integration smoke ## run unit, integration and smoke (needs only Go; tests that need another program are skipped without it)
+test: smoke $(BIN)/counts ## run the smoke test, and the unit and integration tests that are not in test/expensive.txt (needs only Go)
+	@export $(fewer_collections); $(call gotest_progress,-timeout 20m $(if $(RUN),-run '$(RUN)') -skip '$(expensive_tests)$(if $(SKIP),|$(SKIP))' $(TESTFLAGS),\
+	  $$($(call tested,$(integration_packages))) $(call units,./...))
+
+.PHONY: test-all
+test-all: test $(BIN)/counts ## run make test, and then the expensive unit and integration tests (needs only Go)
+	@export $(fewer_collections); $(call gotest_progress,-timeout 45m -run '$(expensive_tests)' $(if $(SKIP),-skip '$(SKIP)') $(TESTFLAGS),$(expensive_packages))
 
 .PHONY: unit
-unit: ## run the unit tests; PKGS, RUN
+unit: ## run the unit tests, also the expensive ones; PKGS, RUN
 	$(fewer_collections) $(call gotest,-timeout 20m $(test_flags) $(call units,$(PKGS)),unit)
 
 .PHONY: integration
-integration: build ## run the tests whose nodes run inside the test, on virtual time; RUN
-	$(fewer_collections) $(e2e) $(call gotest,-count=1 -timeout 45m $(if $(RUN),,-run '$(in_process)') $(test_flags) ./test/e2e,integration)
+integration: ## run the tests whose nodes run inside the test, on virtual time, also the expensive ones; PKGS, RUN
+	$(fewer_collections) $(call gotest,-timeout 45m $(test_flags) $(if $(filter ./...,$(PKGS)),$(integration_packages),$(PKGS)),integration)
 
 .PHONY: smoke
 smoke: build ## run one end-to-end test with real processes
-	$(e2e) $(call gotest,-count=1 -timeout 5m -run '$(SMOKE)' ./test/e2e,smoke)
+	$(e2e) $(call gotest,-count=1 -timeout 5m -run '$(SMOKE)' $(TESTFLAGS) ./test/e2e,smoke)
 
 .PHONY: race
 race: ## run the unit tests with the race detector (needs a C compiler); PKGS, RUN
 	CGO_ENABLED=1 $(call gotest,-race -timeout 15m $(test_flags) $(call units,$(PKGS)),race)
 
 .PHONY: race-quick
-race-quick: ## run the short form of the core's unit tests with the race detector (needs a C compiler); RACE_PKGS=./... for all with concurrency
-	CGO_ENABLED=1 $(call gotest,-race -short -timeout 30m -skip '$(RACE_SKIP)' $(TESTFLAGS) $(concurrent),race)
+race-quick: ## run the short form of the core's unit tests with the race detector (needs a C compiler); RACE_PKGS=./... for all
+	CGO_ENABLED=1 $(call gotest,-race -short -timeout 30m -skip '$(RACE_SKIP)' $(TESTFLAGS) $(call units,$(RACE_PKGS)),race)
 
 .PHONY: race-integration
-race-integration: build ## run some integration tests with the race detector (needs a C compiler); RACE_INTEGRATION
-	CGO_ENABLED=1 $(e2e) $(call gotest,-race -count=1 -timeout 30m -run '$(RACE_INTEGRATION)' $(TESTFLAGS) ./test/e2e,race-integration)
+race-integration: ## run some integration tests with the race detector (needs a C compiler); RACE_INTEGRATION
+	CGO_ENABLED=1 $(call gotest,-race -count=1 -timeout 30m -run '$(RACE_INTEGRATION)' $(TESTFLAGS) \
+	  $(addprefix ./test/integration/,access cluster messaging),race-integration)
 
 .PHONY: releases
 releases: ## build the earlier releases for the compatibility tests, into the user's cache directory
@@ -304,12 +318,11 @@ releases: ## build the earlier releases for the compatibility tests, into the us
 precompile: ## compile the tests into the build cache, with and without the race detector, but do not run them
 	$(GO) list -export -test $(PKGS) >/dev/null
 	$(GO) list -C test/dashboard -export -test ./... >/dev/null
-	CGO_ENABLED=1 $(GO) list -race -export -test $(concurrent) >/dev/null
+	CGO_ENABLED=1 $(GO) list -race -export -test $(call units,$(RACE_PKGS)) >/dev/null
 
 .PHONY: e2e
 e2e: build $(WEED) ## run the tests with real processes (needs root, micromamba and the packages in .ci/needs); RUN, SKIP, E2E_LONG=1
-	$(e2e) $(call gotest,-count=1 -timeout 45m -parallel $(E2E_PARALLEL) \
-	  $(if $(RUN),$(test_flags),-skip '$(in_process)$(if $(SKIP),|$(SKIP))' $(TESTFLAGS)) ./test/e2e,e2e)
+	$(e2e) $(call gotest,-count=1 -timeout 45m -parallel $(E2E_PARALLEL) $(test_flags) ./test/e2e,e2e)
 
 .PHONY: e2e-race
 e2e-race: $(RACE_PROGRAM) ## run some end-to-end tests on nodes built with the race detector (needs a C compiler); RACE_E2E
@@ -361,8 +374,8 @@ chaos: build ## run 20 fault plans on real clusters (80 minutes); CHAOS_PLANS, C
 	  $(call gotest,-count=1 -v -timeout 4h -run '^TestChaosPlan$$' ./test/e2e,chaos)
 
 .PHONY: degraded
-degraded: build ## cross slow disks, CPUs and links with the places where they can be, and print the table; CELLS=FAULT/SEVERITY/PLACE
-	$(fewer_collections) E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestDegradedNodes$$/$(CELLS)' ./test/e2e,degraded)
+degraded: ## cross slow disks, CPUs and links with the places where they can be, and print the table; CELLS=FAULT/SEVERITY/PLACE
+	$(fewer_collections) E2E_LONG=1 $(call gotest,-count=1 -v -timeout 1h -run '^TestDegradedNodes$$/$(CELLS)' ./test/integration/cluster,degraded)
 
 .PHONY: damage
 damage: build ## damage each kind of file in a data directory in each way; CELLS=KIND/WAY/ROLE/PEERS, DAMAGE_CLUSTERS, DAMAGE_SEED
@@ -397,17 +410,17 @@ backlog: build ## measure disk usage and bytes written for a 3 GB backlog; BACKL
 
 .PHONY: connectors
 connectors: build ## run the long fault tests of bridges, sinks and presence (20 minutes; needs mosquitto, postgresql)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 2 -run '^Test(Connector|Presence)' ./test/e2e,connectors)
+	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 2 -run '^Test(Connector|Presence)' $(whole_nodes),connectors)
 
 .PHONY: sources
 sources: build ## test authentication backends under faults, migrating 5,000 devices and 500 sessions, and 500 enrolments (10 minutes; needs slapd, mosquitto)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 1 -run '^Test(Source|MoveWithoutAStop|MoveSessions|Enrolment)' ./test/e2e,sources)
+	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 1 -run '^Test(Source|MoveWithoutAStop|MoveSessions|Enrolment)' $(whole_nodes),sources)
 
 .PHONY: history
 history: build $(MQTTJS) ## test history, replay, devices and receipts at full size (needs root, mosquitto-clients, npm)
 	E2E_LONG=1 $(call gotest,-count=1 -v -timeout 10m -run '^TestRandomIDsEvictNoRealDevice$$' ./fsm,history-fsm)
 	E2E_LONG=1 $(call gotest,-count=1 -v -timeout 30m -run '^TestHistory' ./history,history-segments)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 2h -parallel 1 -run '^Test(History|Receipts|DeviceRecords)' ./test/e2e,history)
+	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 2h -parallel 1 -run '^Test(History|Receipts|DeviceRecords)' $(whole_nodes),history)
 	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestHistory' ./test/interop,history-interop)
 
 .PHONY: samba
@@ -461,10 +474,11 @@ conformance: build ## run the Eclipse Paho test suites, also while nodes are kil
 
 .PHONY: fuzz
 fuzz: ## fuzz every decoder for FUZZTIME (5s) each; PKGS
-	for dir in $$($(GO) list -f '{{.Dir}}' $(PKGS)); do \
-	  for target in $$(grep -hso '^func Fuzz[A-Za-z0-9_]*' "$$dir"/*_test.go | cut -c6-); do \
-	    echo "== $${dir#$(CURDIR)/} $$target"; \
-	    $(GO) test -C "$$dir" -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) .; \
+	for package in $(call units,$(PKGS)); do \
+	  targets=$$($(GO) test -list '^Fuzz' "$$package" | awk '/^Fuzz/'); \
+	  for target in $$targets; do \
+	    echo "== $$package $$target"; \
+	    $(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) "$$package"; \
 	  done; \
 	done
 

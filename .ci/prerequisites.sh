@@ -81,7 +81,7 @@ preflight() {
   done
   require "a git working tree" "run CI in a clone of the repository" git rev-parse HEAD
 
-  if selected unit e2e interop deploy infrastructure long release; then
+  if selected unit race e2e interop deploy infrastructure long release; then
     packages=$(missing_packages | tr '\n' ' ')
     require "Debian packages: $packages" "run a stage as root, which installs them, or run apt-get install $packages" test -z "$packages"
   fi

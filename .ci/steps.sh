@@ -73,10 +73,20 @@ stage_times() {
     END { for (i = 1; i <= n; i++) printf "%-8s %5d  %s\n", order[i], sum[order[i]], steps[order[i]] }' "$times"
 }
 
+# slowest_tests COUNT prints the slowest tests of all steps. finish judges their results.
+slowest_tests() {
+  echo "== the $1 slowest tests; those that ran in parallel shared their time"
+  bin/counts -details=false -closing=false -slowest="$1" "$reports"/report.* 2>/dev/null || true
+}
+
 # finish prints the summary and exits.
 finish() {
   local failed status=0
   failed=$(steps fail | paste -sd ' ')
+  if passed build; then
+    { stage_times; slowest_tests 200; } >bin/ci-times.txt
+    slowest_tests 20
+  fi
   stage_times
   echo "== all: $SECONDS s${failed:+, failed: $failed}"
   if passed build; then

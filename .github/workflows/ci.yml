@@ -1,4 +1,5 @@
-# Runs .ci/run: the default stages and infrastructure for every change, and long and release each week and on request.
+# Runs each stage of .ci/run as a job of its own: the default stages and infrastructure for every change, and long and
+# release each week and on request.
 # The weekly run draws new seeds for the randomised tests; all others use the fixed one. It also looks for known
 # vulnerabilities, which appear without any change here.
 name: CI
@@ -17,12 +18,15 @@ permissions:
 
 jobs:
   run:
-    name: .ci/run ${{ matrix.stages }}
+    name: .ci/run ${{ matrix.stage }}
     strategy:
       fail-fast: false
       matrix:
-        # The empty string selects the default stages. A release runs all of them.
-        stages: ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch') && '["", "infrastructure"]' || '["", "infrastructure", "long", "release"]') }}
+        # A release runs all stages.
+        stage: >-
+          ${{ fromJSON((github.event_name == 'pull_request' || github.event_name == 'push' && github.ref_type == 'branch')
+          && '["static", "unit", "race", "e2e", "interop", "deploy", "infrastructure"]'
+          || '["static", "unit", "race", "e2e", "interop", "deploy", "infrastructure", "long", "release"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # The stages need Debian, root, namespaces and loop devices.
@@ -36,7 +40,7 @@ jobs:
       - name: Install what the actions need
         run: |
           apt-get update
-          apt-get install --yes --no-install-recommends bzip2 ca-certificates curl git make unzip
+          apt-get install --yes --no-install-recommends bzip2 ca-certificates curl git make unzip zstd
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
@@ -46,6 +50,27 @@ jobs:
         with:
           go-version: 1.26.x # go.mod would select 1.26.0, without the security fixes since.
           check-latest: true
+          cache: false # Its cache is saved once for each go.sum, and all stages would share it.
+      # Each stage compiles different things, so each continues from its own newest cache.
+      - name: Cache Go's modules and builds
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/go/pkg/mod
+            ~/.cache/go-build
+          key: go-${{ matrix.stage }}-${{ hashFiles('go.sum', 'tools/go.sum') }}-${{ github.sha }}
+          restore-keys: |
+            go-${{ matrix.stage }}-${{ hashFiles('go.sum', 'tools/go.sum') }}-
+            go-${{ matrix.stage }}-
+      - name: Cache the binaries of the earlier releases
+        if: contains(fromJSON('["e2e", "infrastructure", "long"]'), matrix.stage)
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/mqcluster/releases
+          key: releases-${{ hashFiles('test/e2e/release_fixture_test.go') }}
+          restore-keys: releases-
+      - name: Forget the cached results of tests
+        run: go clean -testcache
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -54,6 +79,7 @@ jobs:
         with:
           terraform_wrapper: false
       - name: Install version 5 of Terraform's AWS provider
+        if: matrix.stage == 'infrastructure' || matrix.stage == 'release'
         run: |
           mkdir /opt/provider
           cd /opt/provider
@@ -66,7 +92,14 @@ jobs:
           END
           terraform init -input=false
           echo "TF_PLUGIN_DIR=$PWD/.terraform/providers" >>"$GITHUB_ENV"
-      - run: .ci/run ${{ matrix.stages }}
+      - run: .ci/run ${{ matrix.stage }}
+      - name: Keep the list of the slowest tests
+        if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: times-${{ matrix.stage }}
+          path: bin/ci-times.txt
+          if-no-files-found: ignore
 
   vuln:
     name: make vuln

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -19,14 +20,14 @@ const (
 
 // ageing is a cluster on a virtual clock, with devices that never reconnect.
 type ageing struct {
-	*Cluster
+	*harness.Cluster
 	day      int
 	skipped  time.Duration
 	jumped   time.Time // by the real clock
 	failures float64   // of backups, before the last jump
 	backups  string
 	names    []string
-	devices  []*Client
+	devices  []*harness.Client
 	sleeper  string          // connects once after each jump, each time to another node
 	serials  map[string]bool // of the certificates that the listeners have shown
 }
@@ -38,12 +39,12 @@ type ageing struct {
 // It is the longest parallel test. The name of this file sorts first because go test, in
 // practice, resumes the first parallel test before the others.
 func TestAgeing(t *testing.T) {
-	parallelWithShiftedClock(t)
-	days, jump := whole(24, 400), 8 // certificates are renewed 10 days before they expire
-	v := newVault(t)
-	a := &ageing{jumped: time.Now(), backups: filepath.Join(v.dir, "scheduled"), serials: map[string]bool{}}
-	a.Cluster = NewCluster(t, Options{Wall: true, Flags: slices.Concat(cheap, []string{
-		"--backup.directory", a.backups, "--backup.recipient", v.recipient, "--backup.keep", fmt.Sprint(backupsKept),
+	harness.ParallelWithShiftedClock(t)
+	days, jump := harness.Sized(24, 400), 8 // certificates are renewed 10 days before they expire
+	v := harness.NewVault(t)
+	a := &ageing{jumped: time.Now(), backups: filepath.Join(v.Dir, "scheduled"), serials: map[string]bool{}}
+	a.Cluster = harness.NewCluster(t, harness.Options{Wall: true, Flags: slices.Concat(harness.CheapHashes, []string{
+		"--backup.directory", a.backups, "--backup.recipient", v.Recipient, "--backup.keep", fmt.Sprint(backupsKept),
 	})})
 	a.ClientTLS.Time = a.now
 	a.connectDevices(30)
@@ -66,11 +67,11 @@ func TestAgeing(t *testing.T) {
 	if got, want := a.hashed(), len(a.names)+1; got != want {
 		t.Errorf("%d passwords were hashed for %d users", got, want)
 	}
-	if out, err := command(t, "", "restore", a.backupsOf(a.Nodes[0])[backupsKept-1], "--key-file", v.key, "--dry-run"); err != nil {
+	if out, err := harness.Command(t, "", "restore", a.backupsOf(a.Nodes[0])[backupsKept-1], "--key-file", v.Key, "--dry-run"); err != nil {
 		t.Errorf("the newest backup: %v\n%s", err, out)
 	}
 	var records []struct{}
-	decode(t, a.Nodes[0].CLI("cert", "list", "-o", "json"), &records)
+	harness.DecodeJSON(t, a.Nodes[0].CLI("cert", "list", "-o", "json"), &records)
 	// Each node has three certificates, renewed every 20 days and listed for 60.
 	if most := len(a.Nodes) * 3 * 5; len(records) > most {
 		t.Errorf("%d certificates are listed, want at most %d", len(records), most)
@@ -87,7 +88,7 @@ func (a *ageing) skip(d time.Duration) {
 	a.Advance(a.skipped)
 }
 
-func (a *ageing) hashed() int { return int(a.sum(hashedPasswords)) }
+func (a *ageing) hashed() int { return int(a.sum(harness.HashedPasswords)) }
 
 func (a *ageing) sum(metric string) (sum float64) {
 	for _, n := range a.Running() {
@@ -97,19 +98,19 @@ func (a *ageing) sum(metric string) (sum float64) {
 }
 
 // connect uses no keep alive, because nothing can be sent during a jump.
-func (a *ageing) connect(n *Node, name string) *Client {
-	a.t.Helper()
-	o := persistent(name, 30*24*3600)
+func (a *ageing) connect(n *harness.Node, name string) *harness.Client {
+	a.T.Helper()
+	o := harness.Persistent(name, 30*24*3600)
 	o.KeepAlive = 0
-	c, err := n.as(name).insist(a.t, o)
+	c, err := n.As(name).Insist(a.T, o)
 	if err != nil || c.Present != (a.day > 0) {
-		a.t.Fatalf("day %d: %s did not get its session at %s: %v", a.day, name, n.ID, err)
+		a.T.Fatalf("day %d: %s did not get its session at %s: %v", a.day, name, n.ID, err)
 	}
 	return c
 }
 
 func (a *ageing) connectDevices(count int) {
-	names := a.addDevices(count + 1)
+	names := a.AddDevices(count + 1)
 	a.sleeper, a.names = names[0], names[1:]
 	for i, name := range a.names {
 		a.devices = append(a.devices, a.connect(a.Nodes[i%len(a.Nodes)], name))
@@ -126,7 +127,7 @@ func (a *ageing) exchange() {
 	sleeper.Disconnect(0)
 	for _, d := range a.devices {
 		// A failover may deliver the previous message again.
-		for string(d.Messages(1, patience)[0].Payload) != want {
+		for string(d.Messages(1, harness.Patience)[0].Payload) != want {
 		}
 	}
 }
@@ -138,16 +139,16 @@ func (a *ageing) awaitLogTime() {
 	}
 	var out string
 	var err error
-	await(a.t, patience, func() bool {
+	harness.Await(a.T, harness.Patience, func() bool {
 		_, _ = a.Nodes[0].TryCLI("", "clock", "step") // refused during an election, and when it is done
 		if out, err = a.Nodes[0].TryCLI("", "clock", "show", "-o", "json"); err == nil {
-			decode(a.t, out, &clock)
+			harness.DecodeJSON(a.T, out, &clock)
 		}
 		return a.now().Sub(clock.Log).Abs() < time.Minute
 	}, func() string { return fmt.Sprintf("day %d: log time is behind: %s %v", a.day, out, err) })
 }
 
-func (a *ageing) backupsOf(n *Node) []string {
+func (a *ageing) backupsOf(n *harness.Node) []string {
 	files, _ := filepath.Glob(filepath.Join(a.backups, "*-"+n.ID+"-*.mqb")) // the pattern is valid
 	return files
 }
@@ -156,7 +157,7 @@ func (a *ageing) backupsOf(n *Node) []string {
 func (a *ageing) awaitChores() {
 	for _, n := range a.Nodes {
 		var err error
-		await(a.t, patience, func() bool {
+		harness.Await(a.T, harness.Patience, func() bool {
 			a.skipBackupPause()
 			err = a.pending(n)
 			return err == nil
@@ -174,12 +175,12 @@ func (a *ageing) skipBackupPause() {
 	}
 }
 
-func (a *ageing) pending(n *Node) error {
+func (a *ageing) pending(n *harness.Node) error {
 	newest := time.Unix(int64(n.Metric("mqcluster_backup_last_success_timestamp_seconds")), 0)
 	if files := a.backupsOf(n); a.now().Sub(newest) > time.Hour || len(files) != min(1+a.day, backupsKept) {
 		return fmt.Errorf("the newest backup is of %v, the files are %v", newest, files)
 	}
-	conn, err := dialTLS(a.t, n.TLS, a.ClientTLS)
+	conn, err := harness.DialTLS(a.T, n.TLS, a.ClientTLS)
 	if err != nil {
 		return err
 	}
@@ -190,7 +191,7 @@ func (a *ageing) pending(n *Node) error {
 	if leaf.NotAfter.Before(soon) {
 		return fmt.Errorf("the listener's certificate expires on %v", leaf.NotAfter)
 	}
-	for _, m := range n.authorities().Nodes {
+	for _, m := range n.Authorities().Nodes {
 		if m.Node == n.ID && m.Until.Before(soon) {
 			return fmt.Errorf("the node's certificate expires on %v", m.Until)
 		}
@@ -212,7 +213,7 @@ func (a *ageing) failOver() {
 	}
 	a.exchange()
 	if got := a.hashed() - before; got != 0 {
-		a.t.Errorf("the failover of %d devices on day %d hashed %d passwords", moved, a.day, got)
+		a.T.Errorf("the failover of %d devices on day %d hashed %d passwords", moved, a.day, got)
 	}
 	victim.Restart()
 	a.WaitWhole()

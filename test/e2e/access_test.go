@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-ldap/ldap/v3"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -71,10 +72,10 @@ func accessLosses(s *accessSite) []accessLoss {
 		{name: "removed", applies: ownUser, do: func(h *holder) { cli("user", "rm", h.name) }},
 		{name: "replaced", applies: ownUser, do: func(h *holder) {
 			cli("user", "rm", h.name)
-			s.addUser(h.name, "a new user's")
+			s.AddUser(h.name, "a new user's")
 		}},
 		{name: "new-password", applies: with(byPassword | byScram), do: func(h *holder) {
-			cli("user", "passwd", h.name, "--password-file", s.file("new", "another"))
+			cli("user", "passwd", h.name, "--password-file", s.File("new", "another"))
 		}},
 		{name: "user-banned", applies: with(anyUser | byToken), do: func(h *holder) { cli("ban", "add", "user", h.name) }},
 		{name: "client-banned", applies: with(), do: func(h *holder) { cli("ban", "add", "client", h.name) }},
@@ -82,22 +83,22 @@ func accessLosses(s *accessSite) []accessLoss {
 		{name: "all-revoked", applies: with(byCertificate), do: func(h *holder) { cli("cert", "revoke", "--user", h.name) }},
 		{name: "account-removed", applies: with(ofSource), do: func(h *holder) {
 			if s.accounts.Delete(h.name); h.is(ldapUser) {
-				s.must(s.root.Del(ldap.NewDelRequest(h.dn(), nil)))
+				s.Must(s.root.Del(ldap.NewDelRequest(h.dn(), nil)))
 			}
 		}},
 		{name: "password-reset", applies: with(ldapUser, byPassword), do: func(h *holder) {
 			_, err := s.root.PasswordModify(ldap.NewPasswordModifyRequest(h.dn(), "", "another"))
-			s.must(err)
+			s.Must(err)
 		}},
 		{name: "account-locked", applies: with(ldapUser), do: func(h *holder) {
 			change := ldap.NewModifyRequest(h.dn(), nil)
 			change.Add("pwdAccountLockedTime", []string{"000001010000Z"})
-			s.must(s.root.Modify(change))
+			s.Must(s.root.Modify(change))
 		}},
 		{name: "left-group", applies: with(ldapUser), connected: true, do: func(h *holder) {
 			change := ldap.NewModifyRequest(staffGroup, nil)
 			change.Delete("member", []string{h.dn()})
-			s.must(s.root.Modify(change))
+			s.Must(s.root.Modify(change))
 		}},
 	}
 }
@@ -124,8 +125,8 @@ func TestAccessEnds(t *testing.T) {
 	}
 	s.loseAccess(before, keep)
 
-	s.killAll()
-	s.startAll()
+	s.KillAll()
+	s.StartAll()
 	s.WaitWhole()
 	for i, h := range before {
 		h.wantRefused(s.Nodes[i%len(s.Nodes)])
@@ -135,7 +136,7 @@ func TestAccessEnds(t *testing.T) {
 	// An outage ends nobody's access until max_age has passed, and then only that of the sources' users.
 	s.directory.kill()
 	s.service.Close()
-	await(t, patience, func() bool {
+	harness.Await(t, harness.Patience, func() bool {
 		for _, h := range keep {
 			h.connect(s.Nodes[0])
 		}
@@ -161,8 +162,8 @@ func TestAccessEnds(t *testing.T) {
 
 // loseAccess connects all clients, takes the access of some away, and checks both kinds.
 func (s *accessSite) loseAccess(lose, keep []*holder) {
-	s.t.Helper()
-	node := func(i int) *Node { return s.Nodes[i%len(s.Nodes)] }
+	s.T.Helper()
+	node := func(i int) *harness.Node { return s.Nodes[i%len(s.Nodes)] }
 	for i, h := range slices.Concat(lose, keep) {
 		if h.loss.brief {
 			h.issue()
@@ -183,42 +184,42 @@ func (s *accessSite) loseAccess(lose, keep []*holder) {
 	}
 	for i, h := range keep {
 		if !h.works(h.conn) {
-			s.t.Errorf("%s has lost its access without a cause", h.name)
+			s.T.Errorf("%s has lost its access without a cause", h.name)
 		}
 		h.connect(node(i + 1))
 	}
 }
 
 func (h *holder) wantEnded() {
-	h.t.Helper()
+	h.T.Helper()
 	if h.loss.connected {
-		await(h.t, patience, func() bool { return !h.works(h.conn) }, func() string { return h.name + " keeps its permissions" })
+		harness.Await(h.T, harness.Patience, func() bool { return !h.works(h.conn) }, func() string { return h.name + " keeps its permissions" })
 		if err := h.conn.Ping(); err != nil {
-			h.t.Errorf("%s has lost its connection with its group: %v", h.name, err)
+			h.T.Errorf("%s has lost its connection with its group: %v", h.name, err)
 		}
-	} else if _, err := h.conn.AwaitClose(briefLife + patience); err != nil {
-		h.t.Fatalf("%s stays connected: %v", h.name, err)
+	} else if _, err := h.conn.AwaitClose(briefLife + harness.Patience); err != nil {
+		h.T.Fatalf("%s stays connected: %v", h.name, err)
 	}
 }
 
 // wantRefused accepts only a refusal of the credentials, not that of a node which cannot answer.
-func (h *holder) wantRefused(n *Node) {
-	h.t.Helper()
+func (h *holder) wantRefused(n *harness.Node) {
+	h.T.Helper()
 	c, ack, err := h.login(n)
 	switch {
 	case c != nil && (!h.loss.connected || h.works(c)):
-		h.t.Errorf("%s is admitted at %s", h.name, n.ID)
+		h.T.Errorf("%s is admitted at %s", h.name, n.ID)
 	case c != nil:
 	case h.loss.connected:
-		h.t.Errorf("%s cannot log in without its group: %v %v", h.name, ack, err)
-	case ack != nil && ack.Reason != badLogin && ack.Reason != 0x8a:
-		h.t.Errorf("%s is answered %v", h.name, ack)
+		h.T.Errorf("%s cannot log in without its group: %v %v", h.name, ack, err)
+	case ack != nil && ack.Reason != harness.BadLogin && ack.Reason != 0x8a:
+		h.T.Errorf("%s is answered %v", h.name, ack)
 	case ack == nil && (!h.is(byCertificate) || errors.Is(err, rawmqtt.ErrTimeout)):
-		h.t.Errorf("%s gets no answer: %v", h.name, err)
+		h.T.Errorf("%s gets no answer: %v", h.name, err)
 	}
 }
 
 // briefLife leaves a loaded machine time to connect.
 const briefLife = 15 * time.Second
 
-func (h *holder) dn() string { return fmt.Sprintf("uid=%s,%s", h.name, ldapPeople) }
+func (h *holder) dn() string { return fmt.Sprintf("uid=%s,%s", h.name, harness.LDAPPeople) }

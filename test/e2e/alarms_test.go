@@ -5,13 +5,9 @@ package e2e
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -19,10 +15,10 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
-	"github.com/mqcluster/mqcluster/test/support/testcert"
 )
 
 // namedWithin is how soon everything that an operator looks at names a fault.
@@ -39,7 +35,7 @@ type operatorFault struct {
 }
 
 // named waits until status, doctor and the overview, which the dashboard shows, name a fault.
-func (n *Node) named(t *testing.T, f *operatorFault, since time.Time) {
+func named(n *harness.Node, t *testing.T, f *operatorFault, since time.Time) {
 	t.Helper()
 	missing := ""
 	holds := func(where, text string, says []string) bool {
@@ -55,64 +51,33 @@ func (n *Node) named(t *testing.T, f *operatorFault, since time.Time) {
 	if doctor == nil {
 		doctor = f.says
 	}
-	await(t, patience, func() bool {
+	harness.Await(t, harness.Patience, func() bool {
 		text, _ := n.TryCLI("", "status")
-		if !holds("status", text, f.says) || !holds("the overview", n.alarms(t), f.says) {
+		if !holds("status", text, f.says) || !holds("the overview", n.Alarms(t), f.says) {
 			return false
 		}
 		var all strings.Builder
-		for _, one := range n.doctor() {
+		for _, one := range n.Doctor() {
 			if one.State != "ok" {
 				fmt.Fprintf(&all, "%s: %s\n", one.Found, one.Remedy)
 			}
 		}
 		return holds("doctor", all.String(), doctor)
 	}, func() string { return missing })
-	checkDuration(t, "until the fault is named", time.Since(since), namedWithin)
-}
-
-// alarms are those of the overview, a line each.
-func (n *Node) alarms(t *testing.T) string {
-	t.Helper()
-	resp, err := n.socketClient().Get("http://node/v1/overview")
-	if err != nil {
-		return err.Error()
-	}
-	defer resp.Body.Close()
-	var o struct{ Alarms []struct{ Text string } }
-	if err := json.NewDecoder(resp.Body).Decode(&o); err != nil {
-		return err.Error()
-	}
-	text := ""
-	for _, a := range o.Alarms {
-		text += a.Text + "\n"
-	}
-	return text
-}
-
-// endingCertificate writes one for 127.0.0.1 that ends at a moment.
-func endingCertificate(t *testing.T, dir string, end time.Time) (cert, key string) {
-	t.Helper()
-	certPEM, keyPEM := testcert.PEM(t, testcert.Issue(t, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "ending"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: end.Add(-time.Hour), NotAfter: end, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}, nil))
-	path := filepath.Join(dir, "ending.pem")
-	replaceFile(t, path, append(certPEM, keyPEM...))
-	return path, path
+	harness.CheckDuration(t, "until the fault is named", time.Since(since), namedWithin)
 }
 
 // TestFaultsAreNamed makes the faults that an operator meets, and looks where he looks: each is
 // named there with its cause, how far it reaches and what to do.
 func TestFaultsAreNamed(t *testing.T) {
 	t.Parallel()
-	disks := mayMount() == ""
+	disks := harness.MayMount() == ""
 	dir := t.TempDir()
-	cert, _ := endingCertificate(t, dir, time.Now().Add(time.Hour))
-	at := map[*Node]map[string]string{}
-	c := NewCluster(t, Options{Disks: disks, Listeners: func(n *Node) []string {
+	cert, _ := harness.EndingCertificate(t, dir, time.Now().Add(time.Hour))
+	at := map[*harness.Node]map[string]string{}
+	c := harness.NewCluster(t, harness.Options{Disks: disks, Listeners: func(n *harness.Node) []string {
 		if at[n] == nil {
-			at[n] = map[string]string{"ws": freeAddress(t), "balanced": freeAddress(t), "own": freeAddress(t)}
+			at[n] = map[string]string{"ws": harness.FreeAddress(t), "balanced": harness.FreeAddress(t), "own": harness.FreeAddress(t)}
 		}
 		return []string{
 			"ws,allow_plaintext=true,address=" + at[n]["ws"],
@@ -125,23 +90,23 @@ func TestFaultsAreNamed(t *testing.T) {
 	t.Run("a listener's certificate ends", func(t *testing.T) {
 		c.In(t)
 		end := time.Now().Add(6 * time.Second)
-		endingCertificate(t, dir, end)
-		n.named(t, &operatorFault{says: []string{"certificate of listener", "has expired", n.ID, "replace the certificate file"}}, end)
+		harness.EndingCertificate(t, dir, end)
+		named(n, t, &operatorFault{says: []string{"certificate of listener", "has expired", n.ID, "replace the certificate file"}}, end)
 	})
 	machineFaults(t, c, n, disks)
 }
 
 // clientFaults are those of devices: each hits others at a node.
-func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
-	c.addUser("sensors", "the new password")
+func clientFaults(t *testing.T, c *harness.Cluster, n *harness.Node, at map[string]string) {
+	c.AddUser("sensors", "the new password")
 	other := c.Leader()
 	refuse := func(who string, user string, times int) {
 		for i := range times {
-			l := login{address: n.Plain, user: user, pass: "the old password"}
+			l := harness.Login{Address: n.Plain, User: user, Pass: "the old password"}
 			if i%2 == 1 {
-				l.address = other.Plain
+				l.Address = other.Plain
 			}
-			if _, ack, err := l.connect(t, clean(fmt.Sprintf("%s-%d", who, i))); err == nil && ack.Reason == 0 {
+			if _, ack, err := l.Connect(t, harness.Clean(fmt.Sprintf("%s-%d", who, i))); err == nil && ack.Reason == 0 {
 				t.Errorf("%s is let in", who)
 			}
 		}
@@ -160,37 +125,37 @@ func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
 		}, says: []string{"1 address is being refused", "rejected our certificate", "127.0.0.1", "configure it with the CA certificate"}},
 		{name: "a queue at its limit", make: func(t *testing.T) {
 			n.CLI("setting", "set", "queue.max_messages", "100")
-			away := n.Connect(persistent("sleeper", 3600))
+			away := n.Connect(harness.Persistent("sleeper", 3600))
 			away.Sub(rawmqtt.Sub("queue/#", 1))
 			away.Disconnect(0)
-			p := n.Connect(clean("writer"))
+			p := n.Connect(harness.Clean("writer"))
 			for range 400 {
 				p.Pub("queue/1", 1, false, "x")
 			}
 		}, says: []string{"messages dropped for 1 device: queue full", "sleeper", "queue.max_messages"}},
 		{name: "two devices with one client id", make: func(t *testing.T) {
 			for i := range 8 {
-				login{address: []string{n.Plain, other.Plain}[i%2], user: user, pass: password}.must(t, clean("twin"))
+				harness.Login{Address: []string{n.Plain, other.Plain}[i%2], User: harness.User, Pass: harness.Password}.Must(t, harness.Clean("twin"))
 			}
 		}, says: []string{`("twin")`, "two devices share a client ID", "a unique client ID"}},
 		{name: "a packet over the limit", make: func(t *testing.T) {
 			for range 3 {
-				p := n.Connect(clean("camera"))
+				p := n.Connect(harness.Clean("camera"))
 				_ = p.Send([]byte{0x30, 0xff, 0xff, 0xff, 0x7f}) // PUBLISH of 256 MiB
-				_, _ = p.AwaitClose(patience)
+				_, _ = p.AwaitClose(harness.Patience)
 			}
 		}, says: []string{"1 device is being refused, packet exceeds the size limit", "camera", "limits.max_packet_size"}},
 		{name: "a missing right", make: func(t *testing.T) {
 			n.CLI("acl", "set", "user:sensors", "deny publish plant/secret")
-			p := login{address: n.Plain, user: "sensors", pass: "the new password"}.must(t, clean("valve"))
+			p := harness.Login{Address: n.Plain, User: "sensors", Pass: "the new password"}.Must(t, harness.Clean("valve"))
 			for range 3 {
-				_, _ = p.PublishAcked(rawmqtt.Publish{Topic: "plant/secret", QoS: 1, ID: p.next(), Payload: []byte("x")})
+				_, _ = p.PublishAcked(rawmqtt.Publish{Topic: "plant/secret", QoS: 1, ID: p.Next(), Payload: []byte("x")})
 			}
 		}, says: []string{"1 device is being refused, not authorised to publish", "valve", "mqcluster acl explain"}},
 		{name: "a closed topic", make: func(t *testing.T) {
-			p := n.Connect(clean("bridge"))
+			p := n.Connect(harness.Clean("bridge"))
 			for range 3 {
-				_, _ = p.PublishAcked(rawmqtt.Publish{Topic: "$SYS/mine", QoS: 1, ID: p.next(), Payload: []byte("x")})
+				_, _ = p.PublishAcked(rawmqtt.Publish{Topic: "$SYS/mine", QoS: 1, ID: p.Next(), Payload: []byte("x")})
 			}
 		}, says: []string{"1 device is being refused, reserved topic", "bridge", "reserved"}},
 		{name: "a WebSocket with a wrong path", make: func(t *testing.T) { web(t, "ws://"+at["ws"]+"/wrong", nil) },
@@ -200,24 +165,24 @@ func clientFaults(t *testing.T, c *Cluster, n *Node, at map[string]string) {
 		}, says: []string{"1 address is being refused, WebSocket origin", "127.0.0.1", "allowed_origins"}},
 		{name: "a balancer without PROXY", make: func(t *testing.T) {
 			for range 3 {
-				conn, err := dialTCP(t, at["balanced"])
+				conn, err := harness.DialTCP(t, at["balanced"])
 				setup.Must(t, err)
 				_, _ = io.WriteString(conn, "\x10\x0c\x00\x04MQTT\x04\x02\x00\x3c\x00\x00")
-				silent(t, conn, patience)
+				harness.AwaitClosed(t, conn, harness.Patience)
 				conn.Close()
 			}
 		}, says: []string{"1 address is being refused, no PROXY header", "127.0.0.1", "send-proxy-v2"}},
 		{name: "a banned client", make: func(*testing.T) {
 			n.CLI("ban", "add", "client", "outcast")
 			for range 3 {
-				_, _, _ = n.TryConnect(clean("outcast"))
+				_, _, _ = n.TryConnect(harness.Clean("outcast"))
 			}
 		}, says: []string{"1 device is being refused, banned", "outcast", "mqcluster ban remove"}},
 	} {
 		t.Run(f.name, func(t *testing.T) {
 			c.In(t)
 			f.make(t)
-			n.named(t, &f, time.Now())
+			named(n, t, &f, time.Now())
 		})
 	}
 }
@@ -234,13 +199,13 @@ func web(t *testing.T, url string, header http.Header) {
 }
 
 // machineFaults are those of nodes. The last ones leave no cluster.
-func machineFaults(t *testing.T, c *Cluster, n *Node, disks bool) {
+func machineFaults(t *testing.T, c *harness.Cluster, n *harness.Node, disks bool) {
 	run := func(f operatorFault) {
 		t.Run(f.name, func(t *testing.T) {
 			c.In(t)
 			begin := time.Now()
 			f.make(t)
-			n.named(t, &f, begin)
+			named(n, t, &f, begin)
 		})
 	}
 	victim := c.Followers()[0]
@@ -253,20 +218,20 @@ func machineFaults(t *testing.T, c *Cluster, n *Node, disks bool) {
 		run(operatorFault{name: "a full disk", make: func(t *testing.T) { fillDisks(t, diskReserve/2, victim) },
 			says: []string{"The disk of " + victim.ID + " is full", "cannot serve clients", "free some disk space"}, doctor: []string{"The disk of " + victim.ID + " is full", "runbook disk_full"}})
 		victim.Disk.Empty()
-		victim.WaitReady(patience)
+		victim.WaitReady(harness.Patience)
 	} else {
-		skipPart(t, "disk faults", mayMount())
+		skipPart(t, "disk faults", harness.MayMount())
 	}
 	run(operatorFault{name: "a drained node", make: func(*testing.T) { victim.CLI("drain") },
 		says: []string{"Node " + victim.ID + " is drained", "until it is returned to service"}})
 	victim.CLI("drain", "--off")
 	run(operatorFault{name: "a dead node", make: func(*testing.T) { victim.Kill() },
 		says: []string{"Node " + victim.ID + " is unreachable", "check that its machine and its process are running"}, doctor: []string{"Node " + victim.ID + " is unreachable", "runbook node_down"}})
-	await(t, patience, func() bool { _, err := n.TryCLI("", "leave", victim.ID); return err == nil }, func() string { return "a dead node cannot be removed" })
+	harness.Await(t, harness.Patience, func() bool { _, err := n.TryCLI("", "leave", victim.ID); return err == nil }, func() string { return "a dead node cannot be removed" })
 	victim.Start()
 	t.Run("a removed node", func(t *testing.T) {
 		c.In(t)
-		victim.named(t, &operatorFault{says: []string{"Node " + victim.ID + " is no longer a member of the cluster", "empty its data directory"},
+		named(victim, t, &operatorFault{says: []string{"Node " + victim.ID + " is no longer a member of the cluster", "empty its data directory"},
 			doctor: []string{"this node is no longer a cluster member", "empty its data directory"}}, time.Now())
 	})
 	run(operatorFault{name: "no majority", make: func(*testing.T) {
@@ -279,9 +244,9 @@ func machineFaults(t *testing.T, c *Cluster, n *Node, disks bool) {
 }
 
 // slowDisk has some synced writes of a node take a third of a second.
-func slowDisk(t *testing.T, n *Node) {
+func slowDisk(t *testing.T, n *harness.Node) {
 	t.Helper()
-	p := n.Connect(clean("slow"))
+	p := n.Connect(harness.Clean("slow"))
 	for range 5 {
 		n.Disk.Freeze()
 		var wait sync.WaitGroup

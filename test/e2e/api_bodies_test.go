@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/mqcluster/mqcluster/test/harness"
 )
 
 // What docs/reference/api.md allows a request with limits.memory at 256 MiB.
@@ -46,15 +48,15 @@ func (r bodyRoute) String() string { return r.method + " " + r.path }
 
 // bodySite is one small node, with an API client.
 type bodySite struct {
-	*Cluster
-	node *Node
+	*harness.Cluster
+	node *harness.Node
 	url  string
 	http *http.Client
 }
 
 func (s *bodySite) send(token, method, path, body string) (status int, answer string) {
 	path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.NewReplacer("{kind}", "client", "{subject}", "role:scratch").Replace(path), "scratch")
-	r, err := http.NewRequestWithContext(s.t.Context(), method, s.url+path, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(s.T.Context(), method, s.url+path, strings.NewReader(body))
 	if err != nil {
 		return 0, err.Error()
 	}
@@ -89,7 +91,7 @@ func (s *bodySite) routes() (all []bodyRoute) {
 		Components struct{ Schemas map[string]bodySchema }
 	}
 	_, text := s.send("", "GET", "/v1/openapi.json", "")
-	s.must(json.Unmarshal([]byte(text), &document))
+	s.Must(json.Unmarshal([]byte(text), &document))
 	for path, methods := range document.Paths {
 		for method, operation := range methods {
 			body := operation.RequestBody
@@ -162,9 +164,9 @@ func (s *bodySite) connectMeanwhile() (stop func()) {
 				return
 			case <-tick:
 			}
-			c, _, err := s.node.TryConnect(clean("device"))
+			c, _, err := s.node.TryConnect(harness.Clean("device"))
 			if err != nil {
-				s.t.Errorf("a device was refused: %v", err)
+				s.T.Errorf("a device was refused: %v", err)
 				return
 			}
 			_ = c.Disconnect(0) // only the login matters
@@ -173,8 +175,8 @@ func (s *bodySite) connectMeanwhile() (stop func()) {
 	return sync.OnceFunc(func() {
 		close(done)
 		device.Wait()
-		if s.t.Logf("%d devices connected meanwhile", connects); connects == 0 {
-			s.t.Error("no device connected")
+		if s.T.Logf("%d devices connected meanwhile", connects); connects == 0 {
+			s.T.Error("no device connected")
 		}
 	})
 }
@@ -182,13 +184,13 @@ func (s *bodySite) connectMeanwhile() (stop func()) {
 // Every route gets an empty body, bodies at its limit, and one byte more.
 func TestRequestBodies(t *testing.T) {
 	t.Parallel()
-	address := freeAddress(t)
-	c := NewCluster(t, Options{Nodes: 1, Flags: append([]string{"--limits.memory", "256MiB", "--api.listen", address}, cheap...)})
-	s := &bodySite{Cluster: c, node: c.Nodes[0], url: "https://" + address, http: httpClient(t, c.ClientTLS)}
+	address := harness.FreeAddress(t)
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: append([]string{"--limits.memory", "256MiB", "--api.listen", address}, harness.CheapHashes...)})
+	s := &bodySite{Cluster: c, node: c.Nodes[0], url: "https://" + address, http: harness.HTTPClient(t, c.ClientTLS)}
 	s.node.CLI("acl", "set", "role:scratch", "allow publish plant/#")
 	s.node.CLI("retained", "set", "scratch", "kept")
 	// A new node replaces its mesh key in its first seconds, which adds a certificate to the list.
-	awaitLog(t, s.node, "a certificate was renewed")
+	harness.AwaitLog(t, s.node, "a certificate was renewed")
 	before := s.stored()
 	stop := s.connectMeanwhile()
 	defer stop()
@@ -225,7 +227,7 @@ func TestRequestBodies(t *testing.T) {
 	if diff := cmp.Diff(before, s.stored()); diff != "" {
 		t.Errorf("the stored state has changed (-before +after):\n%.5000s", diff)
 	}
-	if log := s.node.tail(100_000); strings.Contains(log, "refusing all new clients") {
+	if log := s.node.Tail(100_000); strings.Contains(log, "refusing all new clients") {
 		t.Error("the node refused new clients")
 	}
 
@@ -246,7 +248,7 @@ func TestRequestBodies(t *testing.T) {
 // sendLargeOnesTogether sends the costliest requests that change nothing, many at once.
 func (s *bodySite) sendLargeOnesTogether(routes []bodyRoute) {
 	// The node serves them one after another, so the last one waits for all.
-	s.http.Timeout = 4 * patience
+	s.http.Timeout = 4 * harness.Patience
 	var senders sync.WaitGroup
 	for _, r := range routes {
 		if !slices.Contains([]string{"/v1/acl/test", "/v1/apply/plan", "/v1/user-sheets/plan"}, r.path) {
@@ -257,7 +259,7 @@ func (s *bodySite) sendLargeOnesTogether(routes []bodyRoute) {
 			for _, body := range []string{body, strings.TrimSpace(body), strings.TrimSpace(body)} {
 				senders.Go(func() {
 					if status, answer := s.send(token, r.method, r.path, body); status == 0 || status == http.StatusInternalServerError {
-						s.t.Errorf("%s beside others: status %d, %.200s", r, status, answer)
+						s.T.Errorf("%s beside others: status %d, %.200s", r, status, answer)
 					}
 				})
 			}

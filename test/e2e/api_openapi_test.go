@@ -22,6 +22,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -48,8 +49,8 @@ type specOperation struct {
 
 // specSite is a node with a client that knows only its OpenAPI document, and values to fill in.
 type specSite struct {
-	*peopleSite
-	node   *Node
+	*harness.PeopleSite
+	node   *harness.Node
 	token  string
 	target string // the URL of a webhook
 	http   *http.Client
@@ -67,7 +68,7 @@ func (s *specSite) connector() string {
 }
 
 // sampleValues are valid values by field name. The objects that they name exist.
-var sampleValues = keys{
+var sampleValues = harness.Fields{
 	"name": "probe", "tenant": "probe", "user": "probe", "client": "probe", "group": "probe", "subject": "role:probe", "id": "999999",
 	"topic": "probe/a", "filter": "probe/#", "action": "publish", "role": "viewer", "key": "queue.max_age",
 	"kind": "user", "value": "127.9.9.9", "what": "build.txt", "position": "1.0", "before": "1h", "strategy": "topic",
@@ -76,108 +77,108 @@ var sampleValues = keys{
 }
 
 // prepareRoute brings about the state that a route needs, and returns the values that replace sampleValues.
-func (s *specSite) prepareRoute(route string) (values keys) {
+func (s *specSite) prepareRoute(route string) (values harness.Fields) {
 	var made struct{ ID, Serial, Version string }
 	create := func(method, path string, body any) {
 		var response string
-		await(s.t, time.Minute, func() bool { // The test sends requests faster than a token's rate limit allows.
-			response = s.askAs(s.token, method, path, body)
+		harness.Await(s.T, time.Minute, func() bool { // The test sends requests faster than a token's rate limit allows.
+			response = s.AskAs(s.token, method, path, body)
 			return !strings.HasPrefix(response, "status 429")
 		}, func() string { return response })
 		text, ok := strings.CutPrefix(response, "status 200: ")
 		if !ok {
-			s.t.Fatalf("%s %s: %s", method, path, response)
+			s.T.Fatalf("%s %s: %s", method, path, response)
 		}
-		s.must(json.Unmarshal([]byte(text), &made))
+		s.Must(json.Unmarshal([]byte(text), &made))
 	}
 	switch route {
 	case "POST /v1/acl/add", "POST /v1/user/add":
-		return keys{"name": "added", "subject": "role:added"}
+		return harness.Fields{"name": "added", "subject": "role:added"}
 	case "POST /v1/acl/preview", "GET /v1/acl/preview", "POST /v1/acls/{subject}/edit":
-		return keys{"subject": "role:edited"}
+		return harness.Fields{"subject": "role:edited"}
 	case "POST /v1/acl/rollback":
 		var versions []struct{ Version uint64 }
-		s.node.decodeCLI(&versions, "acl", "history")
-		return keys{"version": versions[len(versions)-1].Version}
+		s.node.DecodeCLI(&versions, "acl", "history")
+		return harness.Fields{"version": versions[len(versions)-1].Version}
 	case "POST /v1/request":
-		return keys{"reply_topic": "probe/reply"}
+		return harness.Fields{"reply_topic": "probe/reply"}
 	case "POST /v1/session/password":
-		create("PUT", "users/person", keys{"password_text": "before", "roles": []string{"api-viewer"}})
-		return keys{"user": "person", "password": "before", "new_password": "after"}
+		create("PUT", "users/person", harness.Fields{"password_text": "before", "roles": []string{"api-viewer"}})
+		return harness.Fields{"user": "person", "password": "before", "new_password": "after"}
 	case "POST /v1/user/remove":
-		return keys{"name": "added"}
+		return harness.Fields{"name": "added"}
 	case "POST /v1/session/end", "POST /v1/session/kick":
-		s.node.Connect(persistent("ended", 3600))
-		return keys{"name": "ended"}
+		s.node.Connect(harness.Persistent("ended", 3600))
+		return harness.Fields{"name": "ended"}
 	case "POST /v1/token/revoke":
 		create("POST", "token/create", nil)
-		return keys{"name": made.ID}
+		return harness.Fields{"name": made.ID}
 	case "POST /v1/cert/revoke":
-		create("POST", "cert/issue", keys{"name": "probe"})
-		return keys{"name": made.Serial}
+		create("POST", "cert/issue", harness.Fields{"name": "probe"})
+		return harness.Fields{"name": made.Serial}
 	case "POST /v1/backup-file":
 		key, err := age.GenerateX25519Identity()
-		s.must(err)
-		return keys{"recipient": key.Recipient().String()}
+		s.Must(err)
+		return harness.Fields{"recipient": key.Recipient().String()}
 	case "POST /v1/import":
-		return keys{"name": "imported", "client": "imported"}
+		return harness.Fields{"name": "imported", "client": "imported"}
 	case "PUT /v1/connectors/{name}", "POST /v1/connectors/{name}/trial":
-		return keys{"text": "name: probe\n" + s.connector()}
+		return harness.Fields{"text": "name: probe\n" + s.connector()}
 	case "PUT /v1/connectors/{name}/definition":
 		create("GET", "connectors/probe/definition", nil)
-		return keys{"text": s.connector(), "if_version": made.Version}
+		return harness.Fields{"text": s.connector(), "if_version": made.Version}
 	}
 	if strings.HasPrefix(route, "DELETE ") {
-		return keys{"name": "absent", "user": "absent", "client": "absent", "subject": "role:absent", "topic": "absent"}
+		return harness.Fields{"name": "absent", "user": "absent", "client": "absent", "subject": "role:absent", "topic": "absent"}
 	}
 	return nil
 }
 
 // alternatives lists the objects that need more than their required fields, as their descriptions say.
 // Each alternative must work by itself.
-func (s *specSite) alternatives(at string) []keys {
+func (s *specSite) alternatives(at string) []harness.Fields {
 	switch at {
 	case "POST /v1/session":
-		return []keys{{"token": s.token}, {"user": "probe", "password": "secret"}}
+		return []harness.Fields{{"token": s.token}, {"user": "probe", "password": "secret"}}
 	case "POST /v1/tenants/{name}/move":
-		return []keys{{"users": []string{"probe"}, "dry_run": true}, {"roles": []string{"api-viewer"}, "dry_run": true}}
+		return []harness.Fields{{"users": []string{"probe"}, "dry_run": true}, {"roles": []string{"api-viewer"}, "dry_run": true}}
 	case "POST /v1/request":
-		return []keys{{"wait_ms": 1}} // only to save the default wait
+		return []harness.Fields{{"wait_ms": 1}} // only to save the default wait
 	case "PUT /v1/alarms/webhook":
-		return []keys{{"url": s.target}}
+		return []harness.Fields{{"url": s.target}}
 	case "POST /v1/silences":
-		return []keys{{"for_ns": time.Hour}, {"device": "probe"}}
+		return []harness.Fields{{"for_ns": time.Hour}, {"device": "probe"}}
 	case "GET /v1/receipts/missed":
-		return []keys{{"topic": "probe/a"}}
+		return []harness.Fields{{"topic": "probe/a"}}
 	case "POST /v1/trace":
-		return []keys{{"client": "probe"}, {"filter": "probe/#"}}
+		return []harness.Fields{{"client": "probe"}, {"filter": "probe/#"}}
 	case "PUT /v1/retained/{topic}":
-		return []keys{{"text": "1"}, {"payload": []byte("1")}}
+		return []harness.Fields{{"text": "1"}, {"payload": []byte("1")}}
 	case "POST /v1/setting/set":
-		return []keys{{"value": "24h"}, {"unset": true}}
+		return []harness.Fields{{"value": "24h"}, {"unset": true}}
 	case "PUT /v1/backup-jobs/{name}":
-		return []keys{{"interval_ns": time.Hour}, {"forget": true}}
+		return []harness.Fields{{"interval_ns": time.Hour}, {"forget": true}}
 	case "POST /v1/user/import users":
-		return []keys{{"no_password": true}, {"password_text": "secret"}}
+		return []harness.Fields{{"no_password": true}, {"password_text": "secret"}}
 	case "POST /v1/import retained":
-		return []keys{{"payload": []byte("1")}}
+		return []harness.Fields{{"payload": []byte("1")}}
 	case "POST /v1/import sessions queue", "POST /v1/import sessions incoming":
-		return []keys{{"qos": 2, "packet_id": 1}}
+		return []harness.Fields{{"qos": 2, "packet_id": 1}}
 	}
-	return []keys{{}}
+	return []harness.Fields{{}}
 }
 
 // companions returns the other fields that a value of an enumeration needs.
-func companions(at, name string, value any) keys {
+func companions(at, name string, value any) harness.Fields {
 	switch {
 	case at == "GET /v1/devices":
-		return keys{"sessions": true}
+		return harness.Fields{"sessions": true}
 	case value == "cpu.pprof":
-		return keys{"seconds": 1}
+		return harness.Fields{"seconds": 1}
 	case value == "table":
-		return keys{"file": []byte("name,password\nsheet,secret\n")}
+		return harness.Fields{"file": []byte("name,password\nsheet,secret\n")}
 	case name == "salt_position":
-		return keys{"hash_algorithm": "sha256", "file": []byte("user_id,password_hash\nhashed," + strings.Repeat("ab", 32) + "\n")}
+		return harness.Fields{"hash_algorithm": "sha256", "file": []byte("user_id,password_hash\nhashed," + strings.Repeat("ab", 32) + "\n")}
 	}
 	return nil
 }
@@ -189,7 +190,7 @@ type specResult struct {
 }
 
 // send makes a request, repeats it while the node asks for that, and validates the response.
-func (s *specSite) send(route string, parameters keys, body any) (result specResult) {
+func (s *specSite) send(route string, parameters harness.Fields, body any) (result specResult) {
 	method, path, _ := strings.Cut(route, " ")
 	pointer := "/paths/" + strings.ReplaceAll(path, "/", "~1") + "/" + strings.ToLower(method)
 	query := url.Values{}
@@ -204,21 +205,21 @@ func (s *specSite) send(route string, parameters keys, body any) (result specRes
 	if body != nil {
 		var err error
 		text, err = json.Marshal(body)
-		s.must(err)
+		s.Must(err)
 	}
 	if !poll.Until(time.Minute, 50*time.Millisecond, func() bool {
-		address := "https://" + s.web[s.node] + path + "?" + query.Encode()
-		r, err := http.NewRequestWithContext(s.t.Context(), method, address, bytes.NewReader(text))
-		s.must(err)
+		address := "https://" + s.Web[s.node] + path + "?" + query.Encode()
+		r, err := http.NewRequestWithContext(s.T.Context(), method, address, bytes.NewReader(text))
+		s.Must(err)
 		r.Header.Set("Authorization", "Bearer "+s.token)
 		r.Header.Set("Sec-Fetch-Site", "same-origin")
 		response, err := s.http.Do(r)
-		s.must(err)
+		s.Must(err)
 		defer response.Body.Close()
 		result = s.read(route, pointer, response)
 		return result.status != http.StatusTooManyRequests && result.status != http.StatusServiceUnavailable
 	}) {
-		s.t.Fatalf("%s: %v", route, result)
+		s.T.Fatalf("%s: %v", route, result)
 	}
 	return result
 }
@@ -227,7 +228,7 @@ func (s *specSite) read(route, pointer string, response *http.Response) specResu
 	result, kind := specResult{status: response.StatusCode}, response.Header.Get("Content-Type")
 	if strings.HasSuffix(kind, "json") {
 		text, err := io.ReadAll(response.Body)
-		s.must(err)
+		s.Must(err)
 		if result.text = string(text); result.status != http.StatusOK {
 			s.validate(route, "/components/schemas/Problem", result.text)
 			return result
@@ -252,7 +253,7 @@ func (s *specSite) read(route, pointer string, response *http.Response) specResu
 		}
 		if result.text = data; event == "problem" {
 			var problem struct{ Status int }
-			s.must(json.Unmarshal([]byte(data), &problem))
+			s.Must(json.Unmarshal([]byte(data), &problem))
 			s.validate(route, "/components/schemas/Problem", data)
 			return specResult{problem.Status, data}
 		}
@@ -261,17 +262,17 @@ func (s *specSite) read(route, pointer string, response *http.Response) specResu
 			return result
 		}
 	}
-	s.must(lines.Err())
+	s.Must(lines.Err())
 	return result
 }
 
 func (s *specSite) validate(route, pointer, text string) {
 	schema, err := s.closed.Compile("openapi.json#" + pointer)
-	s.must(err)
+	s.Must(err)
 	value, err := jsonschema.UnmarshalJSON(strings.NewReader(text))
-	s.must(err)
+	s.Must(err)
 	if err := schema.Validate(value); err != nil {
-		s.t.Errorf("%s: %v\n%.500s", route, err, text)
+		s.T.Errorf("%s: %v\n%.500s", route, err, text)
 	}
 }
 
@@ -282,8 +283,8 @@ func (s *specSite) resolve(schema specSchema) specSchema {
 	return schema
 }
 
-func merged(all ...keys) keys {
-	out := keys{}
+func merged(all ...harness.Fields) harness.Fields {
+	out := harness.Fields{}
 	for _, some := range all {
 		maps.Copy(out, some)
 	}
@@ -291,18 +292,18 @@ func merged(all ...keys) keys {
 }
 
 // requiredOnly returns an object with just the required fields of a schema.
-func (s *specSite) requiredOnly(schema specSchema, values keys) keys {
-	object := keys{}
+func (s *specSite) requiredOnly(schema specSchema, values harness.Fields) harness.Fields {
+	object := harness.Fields{}
 	for _, name := range schema.Required {
 		if object[name] = values[name]; values[name] == nil {
-			s.t.Fatalf("there is no sample value for the required field %s", name)
+			s.T.Fatalf("there is no sample value for the required field %s", name)
 		}
 	}
 	return object
 }
 
 // checkObject tries the fields of an object, and those of the objects in it. send puts it into a request.
-func (s *specSite) checkObject(at string, schema specSchema, values keys, send func(keys) specResult) {
+func (s *specSite) checkObject(at string, schema specSchema, values harness.Fields, send func(harness.Fields) specResult) {
 	least, alternatives := s.requiredOnly(schema, values), s.alternatives(at)
 	valid := merged(least, alternatives[0])
 	// A schema that responses use too is open, and requires what they always have. That is exact only for a whole body.
@@ -313,26 +314,28 @@ func (s *specSite) checkObject(at string, schema specSchema, values keys, send f
 		without := merged(valid)
 		delete(without, name)
 		if s.omitted++; send(without).status < 400 {
-			s.t.Errorf("%s: %s is required, but the server accepts a request without it", at, name)
+			s.T.Errorf("%s: %s is required, but the server accepts a request without it", at, name)
 		}
 	}
 	for _, alternative := range alternatives {
 		// A refusal above proves something only if this request succeeds. Without required fields, it must just be valid.
 		got := send(merged(least, alternative))
 		if got.status == http.StatusBadRequest || got.status >= 500 || len(schema.Required) > 0 && got.status >= 400 {
-			s.t.Errorf("%s with only the required fields and %v: %v", at, alternative, got)
+			s.T.Errorf("%s with only the required fields and %v: %v", at, alternative, got)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(schema.Properties)) {
 		field := schema.Properties[name]
-		with := func(value any) specResult { return send(merged(valid, companions(at, name, value), keys{name: value})) }
+		with := func(value any) specResult {
+			return send(merged(valid, companions(at, name, value), harness.Fields{name: value}))
+		}
 		switch {
 		case field.Enum != nil:
 			s.checkEnum(at+" "+name, field.Enum, with)
 		case field.Ref != "":
-			s.checkObject(at+" "+name, s.resolve(field), values, func(o keys) specResult { return with(o) })
+			s.checkObject(at+" "+name, s.resolve(field), values, func(o harness.Fields) specResult { return with(o) })
 		case field.Items != nil && field.Items.Ref != "":
-			s.checkObject(at+" "+name, s.resolve(*field.Items), values, func(o keys) specResult { return with([]keys{o}) })
+			s.checkObject(at+" "+name, s.resolve(*field.Items), values, func(o harness.Fields) specResult { return with([]harness.Fields{o}) })
 		}
 	}
 }
@@ -345,12 +348,12 @@ func (s *specSite) checkEnum(at string, values []string, with func(any) specResu
 	}
 	refusal := with("nonsense")
 	if refusal.status < 400 {
-		s.t.Errorf("%s accepts a value outside its enumeration", at)
+		s.T.Errorf("%s accepts a value outside its enumeration", at)
 	}
 	if offered := offeredValues.FindStringSubmatch(refusal.text); offered != nil {
 		for value := range strings.SplitSeq(offered[1], ", ") {
 			if !slices.Contains(values, value) {
-				s.t.Errorf("%s: the server offers %s, which the enumeration lacks", at, value)
+				s.T.Errorf("%s: the server offers %s, which the enumeration lacks", at, value)
 			}
 		}
 	}
@@ -360,14 +363,14 @@ func (s *specSite) checkEnum(at string, values []string, with func(any) specResu
 		}
 		got := with(value)
 		if s.enumCases++; got.status == http.StatusBadRequest {
-			s.t.Errorf("%s refuses %s: %v", at, value, got)
+			s.T.Errorf("%s refuses %s: %v", at, value, got)
 		}
 	}
 }
 
 func (s *specSite) checkOperation(route string, o specOperation) {
-	values := merged(sampleValues, keys{"node": s.node.ID}, s.prepareRoute(route))
-	parameters, inPath := specSchema{Properties: map[string]specSchema{}}, keys{}
+	values := merged(sampleValues, harness.Fields{"node": s.node.ID}, s.prepareRoute(route))
+	parameters, inPath := specSchema{Properties: map[string]specSchema{}}, harness.Fields{}
 	for _, p := range o.Parameters {
 		switch {
 		case p.In == "path":
@@ -380,10 +383,10 @@ func (s *specSite) checkOperation(route string, o specOperation) {
 	}
 	content, hasBody := o.RequestBody.Content["application/json"]
 	if !hasBody || strings.HasPrefix(o.RequestBody.Description, "Ignored") {
-		s.checkObject(route, parameters, values, func(p keys) specResult { return s.send(route, merged(inPath, p), nil) })
+		s.checkObject(route, parameters, values, func(p harness.Fields) specResult { return s.send(route, merged(inPath, p), nil) })
 		return
 	}
-	s.checkObject(route, s.resolve(content.Schema), values, func(body keys) specResult { return s.send(route, inPath, body) })
+	s.checkObject(route, s.resolve(content.Schema), values, func(body harness.Fields) specResult { return s.send(route, inPath, body) })
 }
 
 // makeTraffic gives the streams something to report until stop is called.
@@ -398,7 +401,7 @@ func (s *specSite) makeTraffic() (stop func()) {
 			case <-tick:
 			}
 			// After a failure, the stream waits for the next attempt.
-			if c, _, err := s.node.TryConnect(clean("noise")); err == nil {
+			if c, _, err := s.node.TryConnect(harness.Clean("noise")); err == nil {
 				_ = c.Publish(rawmqtt.Publish{Topic: "probe/a", Payload: []byte("1")})
 				_ = c.Disconnect(0)
 			}
@@ -414,30 +417,30 @@ func (s *specSite) makeTraffic() (stop func()) {
 // is left out, and takes exactly the enumerated values. Its responses have only what the document describes.
 func TestOpenAPIMatchesTheServer(t *testing.T) {
 	t.Parallel()
-	site, n := newAPISite(t)
-	s := &specSite{peopleSite: site, node: n, token: n.newAPIToken("spec", "admin"), http: httpClient(t, site.ClientTLS)}
+	site, n := harness.NewAPISite(t)
+	s := &specSite{PeopleSite: site, node: n, token: n.NewAPIToken("spec", "admin"), http: harness.HTTPClient(t, site.ClientTLS)}
 	s.http.Timeout = 2 * time.Minute
-	target := startHTTPServer(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	target := harness.StartHTTPServer(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	s.target = target.URL
 
-	document := strings.TrimPrefix(s.askAs("", "GET", "openapi.json", nil), "status 200: ")
-	s.must(json.Unmarshal([]byte(document), &s.spec))
+	document := strings.TrimPrefix(s.AskAs("", "GET", "openapi.json", nil), "status 200: ")
+	s.Must(json.Unmarshal([]byte(document), &s.spec))
 	closed, err := jsonschema.UnmarshalJSON(strings.NewReader(strings.NewReplacer(
 		`"type":"object"`, `"type":"object","unevaluatedProperties":false`, `"x-extensible-enum":`, `"enum":`).Replace(document)))
-	s.must(err)
+	s.Must(err)
 	s.closed = jsonschema.NewCompiler()
 	s.closed.AssertFormat()
-	s.must(s.closed.AddResource("openapi.json", closed))
+	s.Must(s.closed.AddResource("openapi.json", closed))
 
-	n.Connect(persistent("probe", 3600)).Sub(rawmqtt.Subscription{Filter: "probe/#", Options: 1})
-	for path, body := range map[string]keys{
+	n.Connect(harness.Persistent("probe", 3600)).Sub(rawmqtt.Subscription{Filter: "probe/#", Options: 1})
+	for path, body := range map[string]harness.Fields{
 		"users/probe":        {"password_text": "secret", "roles": []string{"api-viewer"}},
 		"histories/probe":    {"filters": []string{"probe/#"}, "receipts": true, "expect_every_ns": time.Hour},
 		"connectors/probe":   {"text": "name: probe\n" + s.connector()},
 		"retained/probe%2Fa": {"text": "1"},
 		"tenants/probe":      {},
 	} {
-		says(t, s.askAs(s.token, "PUT", path, body), "status 200")
+		harness.Says(t, s.AskAs(s.token, "PUT", path, body), "status 200")
 	}
 	stop := s.makeTraffic()
 	defer stop()

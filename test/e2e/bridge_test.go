@@ -12,18 +12,16 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
-
-// asPublished keeps RETAIN as the publisher set it.
-const asPublished = 0x08
 
 // TestBridge has Debian's mosquitto at the edge, with what its manual shows and no more:
 // each message arrives once on the other side, in both directions, and what was retained
 // is; also after the node that the bridge was connected to is killed.
 func TestBridge(t *testing.T) {
-	need(t, "mosquitto")
+	harness.Need(t, "mosquitto")
 	t.Parallel()
 	for _, tt := range []struct {
 		name   string
@@ -38,7 +36,7 @@ func TestBridge(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c := NewCluster(t, Options{Nodes: tt.nodes})
+			c := harness.NewCluster(t, harness.Options{Nodes: tt.nodes})
 			c.Nodes[0].CLI("acl", "set", "*", "allow both #", "allow subscribe $SYS/#")
 			b := newBridged(t, c, tt.secure, tt.more)
 			b.up()
@@ -46,7 +44,7 @@ func TestBridge(t *testing.T) {
 			c.Nodes[0].Kill()
 			if tt.nodes == 1 {
 				c.Nodes[0].Start()
-				c.Nodes[0].WaitReady(patience)
+				c.Nodes[0].WaitReady(harness.Patience)
 				b.connect() // whoever watches there was cut, too
 			} else {
 				b.exchange("meanwhile", []kind{{1, false}, {2, false}}) // it waits for the bridge
@@ -62,26 +60,26 @@ func TestBridge(t *testing.T) {
 // gets everything.
 type bridged struct {
 	t           *testing.T
-	c           *Cluster
+	c           *harness.Cluster
 	edge        *realMosquitto
-	near, far   *Client // at the edge, at the cluster
-	watch       *Client // of the bridge's state
+	near, far   *harness.Client // at the edge, at the cluster
+	watch       *harness.Client // of the bridge's state
 	state       string
 	connections int
 }
 
-func newBridged(t *testing.T, c *Cluster, secure bool, more string) *bridged {
+func newBridged(t *testing.T, c *harness.Cluster, secure bool, more string) *bridged {
 	t.Helper()
 	host, err := os.Hostname()
 	setup.Must(t, err)
-	b := &bridged{t: t, c: c, edge: &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}, state: "$SYS/broker/connection/" + host + ".hq/state"}
+	b := &bridged{t: t, c: c, edge: &realMosquitto{t: t, dir: t.TempDir(), address: harness.FreeAddress(t)}, state: "$SYS/broker/connection/" + host + ".hq/state"}
 	var addresses []string
 	for _, n := range c.Nodes {
 		addresses = append(addresses, n.Plain)
 	}
 	if secure {
 		addresses = c.Addresses()
-		more += fmt.Sprintf("bridge_cafile %s\nremote_username %s\nremote_password %s\n", c.Nodes[0].path("tls", "ca.crt"), user, password)
+		more += fmt.Sprintf("bridge_cafile %s\nremote_username %s\nremote_password %s\n", c.Nodes[0].Path("tls", "ca.crt"), harness.User, harness.Password)
 	}
 	_, port, err := net.SplitHostPort(b.edge.address)
 	setup.Must(t, err)
@@ -108,11 +106,11 @@ func (b *bridged) connect() {
 	b.watch = b.listen(n.Plain, "$SYS/broker/connection/#")
 }
 
-func (b *bridged) listen(address, filter string) *Client {
+func (b *bridged) listen(address, filter string) *harness.Client {
 	b.t.Helper()
 	b.connections++
-	c := login{address: address}.must(b.t, clean(fmt.Sprint("client-", b.connections)))
-	c.Sub(rawmqtt.Subscription{Filter: filter, Options: 2 | asPublished})
+	c := harness.Login{Address: address}.Must(b.t, harness.Clean(fmt.Sprint("client-", b.connections)))
+	c.Sub(rawmqtt.Subscription{Filter: filter, Options: 2 | harness.AsPublished})
 	return c
 }
 
@@ -124,7 +122,7 @@ func (b *bridged) up() {
 	probe := fmt.Sprint("probe/", b.connections)
 	b.listen(b.edge.address, "none").Pub(probe, 2, false, "x")
 	for topic := ""; topic != probe; {
-		topic = b.far.Messages(1, patience)[0].Topic
+		topic = b.far.Messages(1, harness.Patience)[0].Topic
 	}
 }
 
@@ -134,7 +132,7 @@ func (b *bridged) down() { b.t.Helper(); b.says("0") }
 func (b *bridged) says(want string) {
 	b.t.Helper()
 	for {
-		m := b.watch.Messages(1, 2*patience)[0]
+		m := b.watch.Messages(1, 2*harness.Patience)[0]
 		if m.Topic != b.state || !m.Retain {
 			b.t.Errorf("the bridge says %v, want it on %s", m, b.state)
 		}
@@ -175,9 +173,9 @@ func (b *bridged) exchange(round string, kinds []kind) {
 		}
 	}()
 	collect := func(n int, done func(m *rawmqtt.Packet) bool) {
-		for side, c := range map[string]*Client{"edge": b.near, "cluster": b.far} {
+		for side, c := range map[string]*harness.Client{"edge": b.near, "cluster": b.far} {
 			for left := n; left > 0; {
-				m := c.Messages(1, patience)[0]
+				m := c.Messages(1, harness.Patience)[0]
 				if strings.HasPrefix(m.Topic, round+"/") { // and not what was retained before
 					got[side][fmt.Sprintf("%s %d %v", m.Topic, m.QoS, m.Retain)]++
 				}
@@ -202,7 +200,7 @@ func (b *bridged) exchange(round string, kinds []kind) {
 		}
 	}
 	for side, address := range sides {
-		for _, m := range b.listen(address, round+"/#").Messages(retained, patience) {
+		for _, m := range b.listen(address, round+"/#").Messages(retained, harness.Patience) {
 			if !m.Retain || !strings.HasSuffix(m.Topic, "/true") {
 				b.t.Errorf("%s, at the %s: %v is retained", round, side, m)
 			}

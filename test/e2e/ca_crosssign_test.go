@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -20,13 +21,13 @@ type firstCA struct {
 	pool           *x509.CertPool
 }
 
-func (n *Node) firstCA(t *testing.T) firstCA {
+func keepFirstCA(n *harness.Node, t *testing.T) firstCA {
 	t.Helper()
 	dir := t.TempDir()
 	f := firstCA{filepath.Join(dir, "ca.pem"), filepath.Join(dir, "trust.p12"), x509.NewCertPool()}
 	all := []byte(n.CLI("cert", "ca"))
 	setup.Must(t, os.WriteFile(f.file, all, 0o600))
-	_, err := shell(t, 4*patience, "keytool", "-importcert", "-noprompt", "-file", f.file, "-keystore", f.keystore, "-storepass", "secret")
+	_, err := harness.Shell(t, 4*harness.Patience, "keytool", "-importcert", "-noprompt", "-file", f.file, "-keystore", f.keystore, "-storepass", "secret")
 	setup.Must(t, err)
 	block, _ := pem.Decode(all)
 	setup.Must(t, os.WriteFile(f.file, pem.EncodeToMemory(block), 0o600))
@@ -34,8 +35,8 @@ func (n *Node) firstCA(t *testing.T) firstCA {
 	return f
 }
 
-func (f firstCA) dial(n *Node) error {
-	conn, err := dialTLS(n.t, n.TLS, &tls.Config{RootCAs: f.pool})
+func (f firstCA) dial(n *harness.Node) error {
+	conn, err := harness.DialTLS(n.T, n.TLS, &tls.Config{RootCAs: f.pool})
 	if err == nil {
 		conn.Close()
 	}
@@ -43,18 +44,18 @@ func (f firstCA) dial(n *Node) error {
 }
 
 // check connects with Go, OpenSSL, Node.js and Java, which must all succeed or all fail.
-func (f firstCA) check(t *testing.T, step string, n *Node, want bool) {
+func (f firstCA) check(t *testing.T, step string, n *harness.Node, want bool) {
 	t.Helper()
 	host, port, _ := net.SplitHostPort(n.TLS)
 	results := map[string]error{"go": f.dial(n)}
 	for _, args := range [][]string{
-		{"mosquitto_sub", "-h", host, "-p", port, "--cafile", f.file, "-u", user, "-P", password, "-t", "t", "-E"},
+		{"mosquitto_sub", "-h", host, "-p", port, "--cafile", f.file, "-u", harness.User, "-P", harness.Password, "-t", "t", "-E"},
 		{"node", "-e", `const [, host, port, ca] = process.argv;
 			tls.connect({ host, port, ca: fs.readFileSync(ca) }, () => process.exit(0))`, host, port, f.file},
 		{"java", "-XX:TieredStopAtLevel=1", "-Djavax.net.ssl.trustStore=" + f.keystore,
 			"-Djavax.net.ssl.trustStorePassword=secret", "testdata/Handshake.java", host, port},
 	} {
-		_, results[args[0]] = shell(t, 4*patience, args[0], args[1:]...)
+		_, results[args[0]] = harness.Shell(t, 4*harness.Patience, args[0], args[1:]...)
 	}
 	for client, err := range results {
 		if (err == nil) != want {
@@ -65,18 +66,18 @@ func (f firstCA) check(t *testing.T, step string, n *Node, want bool) {
 
 // TestRotationForClientsThatReadOneCA follows the guide with clients that keep the first certificate of ca.pem.
 func TestRotationForClientsThatReadOneCA(t *testing.T) {
-	need(t, "java", "keytool", "node", "mosquitto_sub")
+	harness.Need(t, "java", "keytool", "node", "mosquitto_sub")
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
+	c := harness.NewCluster(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
-	old := n.firstCA(t)
+	old := keepFirstCA(n, t)
 	n.CLI("ca", "rotate")
-	next := n.firstCA(t)
+	next := keepFirstCA(n, t)
 	old.check(t, "the old file, during the overlap", n, true)
 	next.check(t, "the new file, during the overlap", n, true)
 
-	certFile, _, _ := c.certificate(user)
-	for _, path := range []string{n.path("tls", "ca.crt"), filepath.Join(filepath.Dir(certFile), "ca.pem")} {
+	certFile, _, _ := c.Certificate(harness.User)
+	for _, path := range []string{n.Path("tls", "ca.crt"), filepath.Join(filepath.Dir(certFile), "ca.pem")} {
 		if text, err := os.ReadFile(path); err != nil || string(text) != n.CLI("cert", "ca") {
 			t.Errorf("%s differs from the output of cert ca: %v", path, err)
 		}
@@ -84,12 +85,12 @@ func TestRotationForClientsThatReadOneCA(t *testing.T) {
 	n.Stop()
 	n.Start()
 	c.WaitWhole()
-	joined := c.add()
+	joined := c.Add()
 	setup.Must(t, c.Join(joined, c.Token)) // a token that pins the old CA
 	joined.Start()
 	c.WaitWhole()
 	for _, n := range c.Nodes {
-		await(t, patience, func() bool { return next.dial(n) == nil }, func() string { return n.ID + ": " + next.dial(n).Error() })
+		harness.Await(t, harness.Patience, func() bool { return next.dial(n) == nil }, func() string { return n.ID + ": " + next.dial(n).Error() })
 	}
 
 	n.CLI("ca", "retire")

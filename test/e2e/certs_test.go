@@ -6,11 +6,8 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
-	"encoding/pem"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -30,24 +27,17 @@ func served(t *testing.T, address string, config *tls.Config) *x509.Certificate 
 	if config != nil {
 		lax.Certificates = config.Certificates
 	}
-	conn, err := dialTLS(t, address, lax)
+	conn, err := harness.DialTLS(t, address, lax)
 	setup.Must(t, err)
 	defer conn.Close()
 	return conn.ConnectionState().PeerCertificates[0]
-}
-
-// replaceFile puts a file in the place of another in one step.
-func replaceFile(t *testing.T, path string, text []byte) {
-	t.Helper()
-	setup.Must(t, os.WriteFile(path+".new", text, 0o600))
-	setup.Must(t, os.Rename(path+".new", path))
 }
 
 // TestCertificateFilesAreReloaded changes certificate, key, CA bundle and CRL of a
 // listener while clients are connected: what is good is in force within seconds, what
 // is bad is told and the old stays, and nobody loses a connection.
 func TestCertificateFilesAreReloaded(t *testing.T) {
-	need(t, "openssl")
+	harness.Need(t, "openssl")
 	t.Parallel()
 	p, second := newPark(t, "First CA"), newPark(t, "Second CA")
 	p.server("server", "ec", "IP:127.0.0.1")
@@ -56,26 +46,26 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	p.revoke()
 	second.client("device", "device")
 	second.revoke()
-	c := newListening(t, 1, func(n *Node) []string { return p.listener("server", n.TLS, ",require_client_cert=true") })
+	c := harness.NewListening(t, 1, func(n *harness.Node) []string { return p.listener("server", n.TLS, ",require_client_cert=true") })
 	n := c.Nodes[0]
 	roots := p.roots()
-	as := func(pair tls.Certificate) login {
-		return login{n.TLS, &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}}, user, password}
+	as := func(pair tls.Certificate) harness.Login {
+		return harness.Login{Address: n.TLS, TLS: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}}, User: harness.User, Pass: harness.Password}
 	}
-	there := as(p.pair("device")).must(t, clean("there"))
-	works := func(l login) bool {
-		conn, ack, err := l.connect(t, clean("visitor"))
+	there := as(p.pair("device")).Must(t, harness.Clean("there"))
+	works := func(l harness.Login) bool {
+		conn, ack, err := l.Connect(t, harness.Clean("visitor"))
 		if err == nil {
 			conn.Close()
 		}
 		return err == nil && ack.Reason == 0
 	}
 	says := func(text string) func() string {
-		return func() string { return text + "; the node's log:\n" + n.tail(10) }
+		return func() string { return text + "; the node's log:\n" + n.Tail(10) }
 	}
 	said := func(text string) { // in the log, after what was there
 		t.Helper()
-		await(t, patience, func() bool { return strings.Contains(n.Log(), text) }, says("the log does not say "+text))
+		harness.Await(t, harness.Patience, func() bool { return strings.Contains(n.Log(), text) }, says("the log does not say "+text))
 	}
 	old := served(t, n.TLS, nil)
 
@@ -85,17 +75,17 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 			before[f], _ = os.ReadFile(p.path(f))
 		}
 		p.server("server2", "rsa", "IP:127.0.0.1")
-		text := fileContent(t, p.path("server2.crt"))
-		replaceFile(t, p.path("server.crt"), text)
+		text := harness.FileContent(t, p.path("server2.crt"))
+		harness.ReplaceFile(t, p.path("server.crt"), text)
 		said("does not match the certificate")
 		if !served(t, n.TLS, nil).Equal(old) || !works(as(p.pair("device"))) {
 			t.Error("half of a pair ended what was in force")
 		}
 		for _, f := range []string{"server.key", "server.pass"} {
-			text := fileContent(t, p.path(strings.Replace(f, "server", "server2", 1)))
-			replaceFile(t, p.path(f), text)
+			text := harness.FileContent(t, p.path(strings.Replace(f, "server", "server2", 1)))
+			harness.ReplaceFile(t, p.path(f), text)
 		}
-		took := await(t, patience, func() bool { return !served(t, n.TLS, nil).Equal(old) }, says("the new certificate is not served"))
+		took := harness.Await(t, harness.Patience, func() bool { return !served(t, n.TLS, nil).Equal(old) }, says("the new certificate is not served"))
 		t.Logf("served after %v", took.Round(time.Millisecond))
 		if !works(as(p.pair("device"))) {
 			t.Error("the new pair does not work")
@@ -104,10 +94,10 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	t.Run("a damaged file is not used", func(t *testing.T) {
 		now := served(t, n.TLS, nil)
 		for _, name := range []string{"server.crt", "ca.crt", "ca.crl"} {
-			good := fileContent(t, p.path(name))
+			good := harness.FileContent(t, p.path(name))
 			mark := len(n.Log())
-			replaceFile(t, p.path(name), good[:len(good)/2])
-			await(t, patience, func() bool { return strings.Contains(n.Log()[mark:], "cannot use the changed certificate files") }, says("the log says nothing of "+name))
+			harness.ReplaceFile(t, p.path(name), good[:len(good)/2])
+			harness.Await(t, harness.Patience, func() bool { return strings.Contains(n.Log()[mark:], "cannot use the changed certificate files") }, says("the log says nothing of "+name))
 			if !served(t, n.TLS, nil).Equal(now) || !works(as(p.pair("device"))) {
 				t.Errorf("half of %s ended what was in force", name)
 			}
@@ -115,7 +105,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 			if err == nil || !strings.Contains(out, "cannot use its changed certificate files") {
 				t.Errorf("doctor says nothing of %s: %v\n%s", name, err, out)
 			}
-			replaceFile(t, p.path(name), good)
+			harness.ReplaceFile(t, p.path(name), good)
 		}
 	})
 	t.Run("a CRL", func(t *testing.T) {
@@ -124,7 +114,7 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 			t.Fatal("a certificate that is not revoked yet is refused")
 		}
 		p.revoke("lost")
-		await(t, patience, func() bool { return !works(lost) }, says("a certificate of the new CRL is accepted"))
+		harness.Await(t, harness.Patience, func() bool { return !works(lost) }, says("a certificate of the new CRL is accepted"))
 	})
 	t.Run("a bundle with a second CA", func(t *testing.T) {
 		by := as(second.pair("device"))
@@ -139,9 +129,9 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 			if err != nil || err2 != nil {
 				t.Fatal(err, err2)
 			}
-			replaceFile(t, p.path(name), append(one, two...))
+			harness.ReplaceFile(t, p.path(name), append(one, two...))
 		}
-		await(t, patience, func() bool { return works(by) }, says("a certificate of the new CA is refused"))
+		harness.Await(t, harness.Patience, func() bool { return works(by) }, says("a certificate of the new CA is refused"))
 	})
 	if err := there.Ping(); err != nil {
 		t.Errorf("the client that was there before has lost its connection: %v", err)
@@ -153,15 +143,15 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 // to another node each time: TLS sessions resume, certificates are checked all the
 // same, and one that was revoked is refused.
 func TestSessionsResumeAnywhere(t *testing.T) {
-	need(t, "haproxy")
+	harness.Need(t, "haproxy")
 	t.Parallel()
-	c := newListening(t, 3, func(n *Node) []string {
+	c := harness.NewListening(t, 3, func(n *harness.Node) []string {
 		return []string{"--listener", "tls,require_client_cert=true,identity=cn,address=" + n.TLS}
 	})
-	_, _, pair := c.certificate(user)
+	_, _, pair := c.Certificate(harness.User)
 	config := c.ClientTLS.Clone()
 	config.Certificates = []tls.Certificate{pair}
-	front := balancer(t, c, "roundrobin", config, func(n *Node) string { return n.TLS })
+	front := balancer(t, c, "roundrobin", config, func(n *harness.Node) string { return n.TLS })
 	const reconnects = 200
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		t.Run(tls.VersionName(version), func(t *testing.T) {
@@ -170,13 +160,13 @@ func TestSessionsResumeAnywhere(t *testing.T) {
 			own.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 			resumed, nodes := 0, map[string]int{}
 			for i := range reconnects + 1 {
-				cl := login{address: front, tls: own}.must(t, clean("resumes"))
+				cl := harness.Login{Address: front, TLS: own}.Must(t, harness.Clean("resumes"))
 				state := cl.Conn.(*tls.Conn).ConnectionState()
 				if i > 0 && state.DidResume {
 					resumed++
 				}
 				if i%20 == 0 {
-					nodes[sessionOf(t, c.Nodes[0], "resumes").Node]++
+					nodes[harness.SessionOf(t, c.Nodes[0], "resumes").Node]++
 				}
 				cl.Disconnect(0)
 				cl.Close()
@@ -192,63 +182,22 @@ func TestSessionsResumeAnywhere(t *testing.T) {
 		})
 	}
 	t.Run("a certificate that was revoked in between", func(t *testing.T) {
-		_, _, pair := c.certificate("second")
-		c.addUser("second", "unused password of second")
+		_, _, pair := c.Certificate("second")
+		c.AddUser("second", "unused password of second")
 		own := c.ClientTLS.Clone()
 		own.Certificates = []tls.Certificate{pair}
 		own.ClientSessionCache = tls.NewLRUClientSessionCache(1)
-		by := login{address: front, tls: own}
+		by := harness.Login{Address: front, TLS: own}
 		for range 2 {
-			by.must(t, clean("second")).Disconnect(0)
+			by.Must(t, harness.Clean("second")).Disconnect(0)
 		}
 		c.Nodes[0].CLI("cert", "revoke", fmt.Sprintf("%x", pair.Leaf.SerialNumber))
 		for range 6 { // every node, with tickets and without
-			if _, ack, err := by.connect(t, clean("second")); err == nil {
+			if _, ack, err := by.Connect(t, harness.Clean("second")); err == nil {
 				t.Errorf("got in: %v", ack)
 			}
 		}
 	})
-}
-
-// authorities is ca status -o json.
-type authorities struct {
-	Stage string `json:"stage"`
-	CAs   []struct {
-		Pin          string `json:"pin"`
-		SignsNodes   bool   `json:"signs_nodes"`
-		SignsClients bool   `json:"signs_clients"`
-	} `json:"cas"`
-	Nodes []struct {
-		Node    string    `json:"node"`
-		Error   string    `json:"error"`
-		Trusted []string  `json:"trusted"`
-		Signer  string    `json:"signer"`
-		Until   time.Time `json:"not_after"`
-		Holds   []string  `json:"holds"`
-		Sealed  bool      `json:"sealed"`
-	} `json:"nodes"`
-	OldClients []struct {
-		Subject string `json:"subject"`
-	} `json:"old_clients"`
-}
-
-func (n *Node) authorities() (a authorities) {
-	n.t.Helper()
-	setup.Must(n.t, json.Unmarshal([]byte(n.CLI("ca", "status", "-o", "json")), &a))
-	return a
-}
-
-// bundle is what cert ca prints.
-func (n *Node) bundle() (pool *x509.CertPool, certs []*x509.Certificate) {
-	n.t.Helper()
-	pool = x509.NewCertPool()
-	for block, rest := pem.Decode([]byte(n.CLI("cert", "ca"))); block != nil; block, rest = pem.Decode(rest) {
-		cert, err := x509.ParseCertificate(block.Bytes)
-		setup.Must(n.t, err)
-		pool.AddCert(cert)
-		certs = append(certs, cert)
-	}
-	return pool, certs
 }
 
 // TestCARotation replaces the cluster's CA under load, with keys that are sealed on
@@ -258,15 +207,15 @@ func TestCARotation(t *testing.T) {
 	t.Parallel()
 	passFile := filepath.Join(t.TempDir(), "ca.pass")
 	setup.Must(t, os.WriteFile(passFile, []byte("a passphrase of this test alone\n"), 0o600))
-	c := newListening(t, 3, func(n *Node) []string {
+	c := harness.NewListening(t, 3, func(n *harness.Node) []string {
 		return []string{"--listener", "tls,address=" + n.TLS, "--listener", "tls,require_client_cert=true,identity=cn,address=" + n.Plain, "--ca.pass-file", passFile}
 	})
 	n := c.Nodes[1]
-	awaitStage := func(stage string, keys int) authorities {
+	awaitStage := func(stage string, keys int) harness.Authorities {
 		t.Helper()
-		var a authorities
-		await(t, patience, func() bool {
-			a = n.authorities()
+		var a harness.Authorities
+		harness.Await(t, harness.Patience, func() bool {
+			a = n.Authorities()
 			ok := a.Stage == stage
 			for _, one := range a.Nodes {
 				ok = ok && one.Error == "" && len(one.Holds) == keys && one.Sealed
@@ -276,48 +225,48 @@ func TestCARotation(t *testing.T) {
 		return a
 	}
 	first := awaitStage("settled", 1)
-	oldPool, _ := n.bundle()
-	certFile, _, oldPair := c.certificate(user)
-	by := func(pool *x509.CertPool, pair tls.Certificate, n *Node) login {
-		return login{address: n.Plain, tls: &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{pair}}}
+	oldPool, _ := n.Bundle()
+	certFile, _, oldPair := c.Certificate(harness.User)
+	by := func(pool *x509.CertPool, pair tls.Certificate, n *harness.Node) harness.Login {
+		return harness.Login{Address: n.Plain, TLS: &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{pair}}}
 	}
-	load := c.startPair(t, c.Nodes[0], c.Nodes[2], 200)
-	connected := by(oldPool, oldPair, c.Nodes[2]).must(t, clean("old"))
+	load := c.StartPair(t, c.Nodes[0], c.Nodes[2], 200)
+	connected := by(oldPool, oldPair, c.Nodes[2]).Must(t, harness.Clean("old"))
 
 	n.CLI("ca", "rotate")
 	both := awaitStage("overlap", 2)
 	if len(both.CAs) != 2 || !both.CAs[0].SignsNodes || both.CAs[0].SignsClients || !both.CAs[1].SignsClients {
 		t.Errorf("in the overlap: %+v", both.CAs)
 	}
-	says(t, n.CLI("ca", "rotate"), "already in progress")
-	bothPool, certs := n.bundle()
+	harness.Says(t, n.CLI("ca", "rotate"), "already in progress")
+	bothPool, certs := n.Bundle()
 	if len(certs) != 2 {
 		t.Errorf("cert ca prints %d certificates", len(certs))
 	}
 	for _, node := range c.Nodes {
 		// Clients that know nothing of it go on, and old and new certificates work.
-		by(oldPool, oldPair, node).must(t, clean("by-old"))
+		by(oldPool, oldPair, node).Must(t, harness.Clean("by-old"))
 	}
-	n.refusesCLI([]string{"ca", "retire"}, "client certificates from the CA being retired")
-	newDir := c.files("new")
-	n.CLI("cert", "issue", user, "--dir", newDir)
-	_, _, newPair := c.loadCertificate(filepath.Join(newDir, user+".pem"), filepath.Join(newDir, user+".key"))
+	n.RefusesCLI([]string{"ca", "retire"}, "client certificates from the CA being retired")
+	newDir := c.Files("new")
+	n.CLI("cert", "issue", harness.User, "--dir", newDir)
+	_, _, newPair := c.LoadCertificate(filepath.Join(newDir, harness.User+".pem"), filepath.Join(newDir, harness.User+".key"))
 	if newPair.Leaf.CheckSignatureFrom(certs[0]) != nil {
 		t.Error("a client certificate of the overlap is not of the new CA")
 	}
 	for _, node := range c.Nodes {
-		by(oldPool, newPair, node).must(t, clean("by-new"))
+		by(oldPool, newPair, node).Must(t, harness.Clean("by-new"))
 	}
-	out := n.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile), "--revoke-old")
+	out := n.CLI("cert", "renew", harness.User, "--dir", filepath.Dir(certFile), "--revoke-old")
 	if _, err := connected.AwaitClose(3 * time.Second); err != nil {
 		t.Errorf("the client of a certificate that was revoked is still there: %v", err)
 	}
-	_, _, renewed := c.loadCertificate(certFile, strings.TrimSuffix(certFile, ".pem")+".key")
+	_, _, renewed := c.LoadCertificate(certFile, strings.TrimSuffix(certFile, ".pem")+".key")
 	if renewed.Leaf.CheckSignatureFrom(certs[0]) != nil || renewed.Leaf.Equal(oldPair.Leaf) {
 		t.Errorf("cert renew did not take the new CA: %s", out)
 	}
-	says(t, n.CLI("cert", "renew", user, "--dir", filepath.Dir(certFile)), "not due yet")
-	stay := by(bothPool, renewed, c.Nodes[0]).must(t, clean("stays"))
+	harness.Says(t, n.CLI("cert", "renew", harness.User, "--dir", filepath.Dir(certFile)), "not due yet")
+	stay := by(bothPool, renewed, c.Nodes[0]).Must(t, harness.Clean("stays"))
 
 	start := time.Now()
 	n.CLI("ca", "retire")
@@ -326,14 +275,14 @@ func TestCARotation(t *testing.T) {
 	if len(after.CAs) != 1 || after.CAs[0].Pin == first.CAs[0].Pin {
 		t.Errorf("afterwards: %+v, before %+v", after.CAs, first.CAs)
 	}
-	newPool, certs := n.bundle()
+	newPool, certs := n.Bundle()
 	for _, node := range c.Nodes {
 		if leaf := served(t, node.TLS, nil); leaf.CheckSignatureFrom(certs[0]) != nil {
 			t.Errorf("node %s serves a certificate of the old CA", node.ID)
 		}
-		by(newPool, renewed, node).must(t, clean("by-new"))
-		for name, l := range map[string]login{"the old certificate": by(newPool, oldPair, node), "the old CA": by(oldPool, renewed, node)} {
-			if _, ack, err := l.connect(t, clean("too-old")); err == nil {
+		by(newPool, renewed, node).Must(t, harness.Clean("by-new"))
+		for name, l := range map[string]harness.Login{"the old certificate": by(newPool, oldPair, node), "the old CA": by(oldPool, renewed, node)} {
+			if _, ack, err := l.Connect(t, harness.Clean("too-old")); err == nil {
 				t.Errorf("%s works at node %s: %v", name, node.ID, ack)
 			}
 		}
@@ -341,40 +290,40 @@ func TestCARotation(t *testing.T) {
 	if err := stay.Ping(); err != nil {
 		t.Errorf("a client with a certificate of the new CA lost its connection: %v", err)
 	}
-	load.finish(500)
+	load.Verify(500)
 
 	// What is on disk is whole: all come back, and another one joins.
 	for _, node := range c.Nodes {
 		node.Stop()
 	}
-	c.startAll()
+	c.StartAll()
 	c.WaitWhole()
-	c.trust()
+	c.Trust()
 	token := strings.TrimSpace(n.CLI("token", "create", "--quiet"))
-	fourth := c.add()
-	_, err := command(t, "", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.bare("--listener", "tls,address="+fourth.TLS)...)...)
+	fourth := c.Add()
+	_, err := harness.Command(t, "", append([]string{"join", c.Nodes[0].Advertise, "--token", token}, fourth.BareFlags("--listener", "tls,address="+fourth.TLS)...)...)
 	setup.Must(t, err)
 	fourth.Start()
-	fourth.WaitReady(patience)
-	c.keysOutsideTheLog(passFile)
+	fourth.WaitReady(harness.Patience)
+	keysOutsideTheLog(c, passFile)
 }
 
 // keysOutsideTheLog opens the CA's key, and looks for it in everything else that the
 // nodes have on disk.
-func (c *Cluster) keysOutsideTheLog(passFile string) {
-	c.t.Helper()
-	file := c.Nodes[0].path("ca", "ca.key")
+func keysOutsideTheLog(c *harness.Cluster, passFile string) {
+	c.T.Helper()
+	file := c.Nodes[0].Path("ca", "ca.key")
 	der, err := exec.Command("openssl", "pkey", "-in", file, "-passin", "file:"+passFile, "-outform", "DER").Output()
 	if err != nil {
-		c.t.Fatalf("openssl does not open %s: %v", file, err)
+		c.T.Fatalf("openssl does not open %s: %v", file, err)
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(der)
 	if err != nil {
 		parsed, err = x509.ParseECPrivateKey(der)
-		setup.Must(c.t, err)
+		setup.Must(c.T, err)
 	}
 	scalar, err := parsed.(interface{ Bytes() ([]byte, error) }).Bytes()
-	setup.Must(c.t, err)
+	setup.Must(c.T, err)
 	files := 0
 	for _, n := range c.Nodes {
 		err := filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
@@ -387,101 +336,26 @@ func (c *Cluster) keysOutsideTheLog(passFile string) {
 			}
 			files++
 			if bytes.Contains(text, scalar) {
-				c.t.Errorf("%s holds the CA's key in clear text", path)
+				c.T.Errorf("%s holds the CA's key in clear text", path)
 			}
 			return nil
 		})
-		setup.Must(c.t, err)
+		setup.Must(c.T, err)
 	}
-	c.t.Logf("the CA's key is in clear text in none of %d files", files)
-}
-
-// TestLeaveCompromised takes a voter out that somebody else may have: it is out at
-// once, up or not, and the CA whose key it held is being replaced.
-func TestLeaveCompromised(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		c := NewCluster(t, Options{})
-		victim := c.Leader() // the worst one
-		rest := c.Followers()
-		pair := c.startPair(t, rest[0], rest[1], 100)
-		kept := c.files("stolen")
-		setup.Must(t, os.CopyFS(kept, os.DirFS(victim.path("tls"))))
-		out := rest[0].CLI("leave", victim.ID, "--compromised")
-		says(t, out, "ca retire")
-		victim.WaitReadyz(http.StatusServiceUnavailable, patience) // nobody has to tell it
-		var a authorities
-		await(t, patience, func() bool {
-			a = rest[1].authorities()
-			ok := a.Stage == "overlap" && len(a.Nodes) == 2
-			for _, n := range a.Nodes {
-				ok = ok && len(n.Trusted) == 2
-			}
-			return ok
-		}, func() string { return fmt.Sprintf("no rotation is under way: %+v", a) })
-		says(t, rest[1].CLI("ca", "status"), "not cross-signed") // or the stolen key would outlast ca retire
-		// What was stolen opens the mesh no more.
-		_, _, stolen := c.loadCertificate(filepath.Join(kept, "node.crt"), filepath.Join(kept, "node.key"))
-		config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"mqc-control/1"}, Certificates: []tls.Certificate{stolen}}
-		if said := knock(t, rest[0].Mesh, config, []byte("POST /v1/ca HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")); len(said) > 0 {
-			t.Errorf("the mesh answers the certificate that was stolen: %q", said)
-		}
-		rest[0].CLI("ca", "retire")
-		if a := rest[0].authorities(); a.Stage != "settled" {
-			t.Errorf("after ca retire: %+v", a)
-		}
-		pair.finish(200)
-	})
-}
-
-// firstTicket is a TLS session cache that keeps offering the first ticket that it was given.
-type firstTicket struct{ state *tls.ClientSessionState }
-
-func (f *firstTicket) Get(string) (*tls.ClientSessionState, bool) { return f.state, f.state != nil }
-
-func (f *firstTicket) Put(_ string, state *tls.ClientSessionState) {
-	if f.state == nil {
-		f.state = state
-	}
-}
-
-// A compromised node knows the keys of the TLS session tickets, and could forge one for any client certificate.
-func TestCompromisedTicketKeysAreReplaced(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		c := newListening(t, 3, func(n *Node) []string { return []string{"--listener", "tls,address=" + n.TLS} })
-		leader, victim, follower := c.Leader(), c.Followers()[0], c.Followers()[1]
-		config := c.ClientTLS.Clone()
-		// With TLS 1.2, the ticket arrives during the handshake.
-		config.MaxVersion, config.ClientSessionCache = tls.VersionTLS12, new(firstTicket)
-		resumes := func(n *Node) bool {
-			conn, err := dialTLS(t, n.TLS, config)
-			setup.Must(t, err)
-			defer conn.Close()
-			return conn.ConnectionState().DidResume
-		}
-		await(t, patience, func() bool {
-			config.ClientSessionCache = new(firstTicket)
-			return !resumes(victim) && resumes(leader) && resumes(follower)
-		}, func() string { return "the nodes do not share their ticket keys" })
-
-		leader.CLI("leave", victim.ID, "--compromised")
-		if resumes(leader) {
-			t.Error("the leader accepts a ticket of the compromised node")
-		}
-		await(t, patience, func() bool { return !resumes(follower) }, func() string { return "a follower accepts a ticket of the compromised node" })
-	})
+	c.T.Logf("the CA's key is in clear text in none of %d files", files)
 }
 
 // TestListenerTLSIsModern looks at a listener as a scan of it would: nothing below TLS
 // 1.2, no suite without forward secrecy and authenticated encryption, no compression,
 // no renegotiation.
 func TestListenerTLSIsModern(t *testing.T) {
-	need(t, "openssl")
+	harness.Need(t, "openssl")
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
+	c := harness.NewCluster(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
 	try := func(config *tls.Config) (tls.ConnectionState, error) {
 		config.RootCAs = c.ClientTLS.RootCAs
-		conn, err := dialTLS(t, n.TLS, config)
+		conn, err := harness.DialTLS(t, n.TLS, config)
 		if err != nil {
 			return tls.ConnectionState{}, err
 		}
@@ -493,7 +367,7 @@ func TestListenerTLSIsModern(t *testing.T) {
 			t.Errorf("%s: %v", tls.VersionName(version), err)
 		}
 	}
-	await(t, patience, func() bool { return n.pinned()[1] != "" }, func() string { return "the node has no RSA certificate" })
+	harness.Await(t, harness.Patience, func() bool { return pinned(n)[1] != "" }, func() string { return "the node has no RSA certificate" })
 	good := 0
 	for _, s := range append(tls.CipherSuites(), tls.InsecureCipherSuites()...) {
 		state, err := try(&tls.Config{MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{s.ID}})
@@ -521,7 +395,7 @@ func TestListenerTLSIsModern(t *testing.T) {
 		var said lockedBuffer
 		cmd.Stdout, cmd.Stderr = &said, &said
 		setup.Must(t, cmd.Start())
-		await(t, patience, func() bool { return strings.Contains(said.String(), "Verify return code") }, said.String)
+		harness.Await(t, harness.Patience, func() bool { return strings.Contains(said.String(), "Verify return code") }, said.String)
 		if !strings.Contains(said.String(), "Compression: NONE") {
 			t.Error("the connection is compressed")
 		}
@@ -530,7 +404,7 @@ func TestListenerTLSIsModern(t *testing.T) {
 		if err := cmd.Wait(); err == nil {
 			t.Error("openssl renegotiated")
 		}
-		says(t, said.String(), "RENEGOTIATING", "alert")
+		harness.Says(t, said.String(), "RENEGOTIATING", "alert")
 	})
 }
 
@@ -538,7 +412,7 @@ func TestListenerTLSIsModern(t *testing.T) {
 // connected to the others is cut when the command returns, and the command names the
 // node that has not got it. When that is back, its clients are cut too.
 func TestChangesAreEverywhere(t *testing.T) {
-	c := NewCluster(t, Options{Proxy: true})
+	c := harness.NewCluster(t, harness.Options{Proxy: true})
 	const secret = "a password that is changed"
 	for i, tt := range []struct {
 		name   string
@@ -553,18 +427,18 @@ func TestChangesAreEverywhere(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c.In(t)
 			who := strings.ReplaceAll(tt.name, " ", "-")
-			c.addUser(who, secret)
+			c.AddUser(who, secret)
 			leader := c.Leader()
-			var others []*Node
+			var others []*harness.Node
 			for _, n := range c.Nodes {
 				if n != leader {
 					others = append(others, n)
 				}
 			}
 			cut, at := others[i%2], others[1-i%2] // A node that is cut off again and again stays out for longer each time.
-			clients := map[*Node]*Client{}
+			clients := map[*harness.Node]*harness.Client{}
 			for _, n := range c.Nodes {
-				clients[n] = login{n.TLS, c.ClientTLS, who, secret}.must(t, clean(who+"-"+n.ID))
+				clients[n] = harness.Login{Address: n.TLS, TLS: c.ClientTLS, User: who, Pass: secret}.Must(t, harness.Clean(who+"-"+n.ID))
 				clients[n].Sub(rawmqtt.Sub("everywhere/"+who, 1))
 			}
 			c.Links.Isolate(cut)
@@ -574,7 +448,7 @@ func TestChangesAreEverywhere(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), "not yet applied on "+cut.ID) {
 				t.Errorf("the command does not name %s: %v", cut.ID, err)
 			}
-			constrained := func(n *Node) {
+			constrained := func(n *harness.Node) {
 				t.Helper()
 				if !tt.denies {
 					if _, err := clients[n].AwaitClose(time.Second); err != nil {
@@ -582,21 +456,21 @@ func TestChangesAreEverywhere(t *testing.T) {
 					}
 					return
 				}
-				w := login{leader.TLS, c.ClientTLS, user, password}.must(t, clean("writer-"+who))
+				w := harness.Login{Address: leader.TLS, TLS: c.ClientTLS, User: harness.User, Pass: harness.Password}.Must(t, harness.Clean("writer-"+who))
 				w.Pub("everywhere/"+who, 1, false, "not for you")
 				clients[n].Quiet(300 * time.Millisecond)
 			}
 			constrained(leader)
 			constrained(at)
 			c.Links.Heal()
-			cut.WaitReady(patience)
+			cut.WaitReady(harness.Patience)
 			c.WaitWhole()
 			if tt.denies {
 				// A client that was sent away while the node was cut off is constrained too.
 				if clients[cut].Ping() == nil {
 					constrained(cut)
 				}
-			} else if _, err := clients[cut].AwaitClose(patience); err != nil {
+			} else if _, err := clients[cut].AwaitClose(harness.Patience); err != nil {
 				t.Errorf("the client on the node that was cut off is still connected: %v", err)
 			}
 			// With all there, the command returns when all have it, and says nothing.
@@ -610,7 +484,7 @@ func TestChangesAreEverywhere(t *testing.T) {
 	t.Run("certificate revoked while a node hangs", func(t *testing.T) {
 		c.In(t)
 		at, hung := c.Leader(), c.Followers()[1]
-		_, _, pair := c.certificate("hung")
+		_, _, pair := c.Certificate("hung")
 		config := c.ClientTLS.Clone()
 		config.Certificates = []tls.Certificate{pair}
 		hung.Pause()
@@ -620,24 +494,5 @@ func TestChangesAreEverywhere(t *testing.T) {
 			t.Errorf("the command does not name %s: %v", hung.ID, err)
 		}
 		c.WaitWhole()
-	})
-}
-
-// TestLeaderFetchesTheKey: a node that leads without the CA's key gets it from another voter.
-func TestLeaderFetchesTheKey(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		c := NewCluster(t, Options{})
-		holds := func(n *Node) {
-			await(t, patience, func() bool {
-				_, err := os.Stat(n.path("ca", "ca.key"))
-				return err == nil
-			}, func() string { return "node " + n.ID + " has no key of the CA" })
-		}
-		for _, n := range c.Nodes {
-			holds(n)
-		}
-		leader := c.Leader()
-		setup.Must(t, os.Rename(leader.path("ca"), leader.path("gone")))
-		holds(leader)
 	})
 }

@@ -9,13 +9,14 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // probing writes to a disk aside and tells how long that took.
-func probing(d *disk) <-chan time.Duration {
+func probing(d *harness.Disk) <-chan time.Duration {
 	took := make(chan time.Duration, 1)
-	go func() { took <- d.probe() }()
+	go func() { took <- d.Probe() }()
 	return took
 }
 
@@ -36,7 +37,7 @@ func (x *chaos) slowDisk(f fault) {
 	}
 	x.say("frozen %d times for %v in all, slowest write %v", freezes, frozen, slowest.Round(time.Millisecond))
 	if slowest < 100*time.Millisecond {
-		x.t.Errorf("%v took no effect: the slowest write took %v", f, slowest)
+		x.T.Errorf("%v took no effect: the slowest write took %v", f, slowest)
 	}
 }
 
@@ -56,18 +57,18 @@ func (x *chaos) hungDisk(f fault) {
 		code, _ := n.Ready()
 		x.say("%s says %d", n.ID, code)
 		if code == 200 {
-			x.t.Errorf("%v: %s is ready without a disk", f, n.ID)
+			x.T.Errorf("%v: %s is ready without a disk", f, n.ID)
 		}
 	}
 	n.Disk.Thaw()
 	lasted := time.Since(start)
 	x.say("for %.1f s", lasted.Seconds())
 	if wrote := <-took; wrote < f.lasts-100*time.Millisecond {
-		x.t.Errorf("%v took no effect: a write took %v", f, wrote)
+		x.T.Errorf("%v took no effect: a write took %v", f, wrote)
 	}
 }
 
-func (x *chaos) others(n *Node) (out []*Node) {
+func (x *chaos) others(n *harness.Node) (out []*harness.Node) {
 	for _, o := range x.Running() {
 		if o != n {
 			out = append(out, o)
@@ -77,8 +78,8 @@ func (x *chaos) others(n *Node) (out []*Node) {
 }
 
 // serve waits until nodes are ready under a leader other than the lost one.
-func (x *chaos) serve(lost *Node, nodes []*Node) {
-	took := await(x.t, patience, func() bool {
+func (x *chaos) serve(lost *harness.Node, nodes []*harness.Node) {
+	took := harness.Await(x.T, harness.Patience, func() bool {
 		for _, n := range nodes {
 			s, err := n.Status()
 			if code, _ := n.Ready(); code != 200 || err != nil || s.Leader == "" || s.Leader == lost.ID {
@@ -95,18 +96,18 @@ func (x *chaos) serve(lost *Node, nodes []*Node) {
 func (x *chaos) fullDisk(f fault) {
 	n := x.anyone(f)
 	x.begin(n)
-	_, all := n.Disk.space()
+	_, all := n.Disk.Space()
 	reserve := min(256<<20, all/4)
-	setup.Must(x.t, n.Disk.Fill(reserve/2))
+	setup.Must(x.T, n.Disk.Fill(reserve/2))
 	pid := n.PID()
 	x.last(f)
-	free, _ := n.Disk.space()
+	free, _ := n.Disk.Space()
 	x.say("%d of %d MB free", free>>20, all>>20)
 	if free >= reserve { // the node may have given some back itself
-		x.t.Errorf("%v took no effect: %d bytes are free", f, free)
+		x.T.Errorf("%v took no effect: %d bytes are free", f, free)
 	}
 	if !n.Running() || n.PID() != pid {
-		x.t.Errorf("%v: %s died of it", f, n.ID)
+		x.T.Errorf("%v: %s died of it", f, n.ID)
 		x.mayEnd[n] = true
 	}
 	n.Disk.Empty()
@@ -118,15 +119,15 @@ func (x *chaos) crammedDisk(f fault) {
 	n := x.anyone(f)
 	x.begin(n)
 	x.mayEnd[n] = true
-	setup.Must(x.t, n.Disk.Fill(0))
-	path := filepath.Join(n.Disk.mount, "more")
+	setup.Must(x.T, n.Disk.Fill(0))
+	path := filepath.Join(n.Disk.Mount, "more")
 	if err := os.WriteFile(path, make([]byte, 1<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
-		x.t.Errorf("%v took no effect: writing more: %v", f, err)
+		x.T.Errorf("%v took no effect: writing more: %v", f, err)
 	}
 	x.last(f)
 	x.say("process lives: %t", n.Running())
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		x.t.Fatal(err)
+		x.T.Fatal(err)
 	}
 	n.Disk.Empty()
 }

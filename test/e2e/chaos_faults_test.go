@@ -8,16 +8,18 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/harness"
 )
 
 // chaos is a cluster under a plan.
 type chaos struct {
-	*Cluster
-	run    *Run
+	*harness.Cluster
+	run    *harness.Run
 	random *rand.Rand
 	// mayEnd are nodes that may have ended by themselves, as they should when
 	// their disk fails: whoever runs them starts them again.
-	mayEnd map[*Node]bool
+	mayEnd map[*harness.Node]bool
 	// The present fault: its name in the history, whether the history knows of
 	// it yet, and what it did, for the log.
 	name  string
@@ -37,7 +39,7 @@ func (x *chaos) say(format string, args ...any) {
 }
 
 // begin tells the history, just before the present fault, which nodes it hits.
-func (x *chaos) begin(victims ...*Node) {
+func (x *chaos) begin(victims ...*harness.Node) {
 	var at []string
 	for _, n := range victims {
 		at = append(at, n.TLS)
@@ -48,7 +50,7 @@ func (x *chaos) begin(victims ...*Node) {
 }
 
 // start starts a node that does not run, and tells the history.
-func (x *chaos) start(n *Node) {
+func (x *chaos) start(n *harness.Node) {
 	x.run.Restart(n.TLS)
 	n.Start()
 }
@@ -57,20 +59,20 @@ func (x *chaos) start(n *Node) {
 func (x *chaos) last(f fault) { time.Sleep(f.lasts) }
 
 // follower is one of the followers.
-func (x *chaos) follower(f fault) *Node {
+func (x *chaos) follower(f fault) *harness.Node {
 	all := x.Followers()
 	return all[f.pick%len(all)]
 }
 
 // pair is the leader and a follower, as of one moment.
-func (x *chaos) pair(f fault) []*Node {
+func (x *chaos) pair(f fault) []*harness.Node {
 	leader := x.Leader()
 	followers := x.others(leader)
-	return []*Node{leader, followers[f.pick%len(followers)]}
+	return []*harness.Node{leader, followers[f.pick%len(followers)]}
 }
 
 // anyone is the leader in one of three cases and a follower else.
-func (x *chaos) anyone(f fault) *Node {
+func (x *chaos) anyone(f fault) *harness.Node {
 	if f.pick%3 == 0 {
 		return x.Leader()
 	}
@@ -78,7 +80,7 @@ func (x *chaos) anyone(f fault) *Node {
 }
 
 // kill is kill -9; a dead process takes effect by itself.
-func (x *chaos) kill(f fault, victims ...*Node) {
+func (x *chaos) kill(f fault, victims ...*harness.Node) {
 	x.begin(victims...)
 	for _, n := range victims {
 		x.run.KillNode(n)
@@ -100,7 +102,7 @@ func (x *chaos) killAgain(f fault) {
 	}
 }
 
-func (x *chaos) pause(f fault, n *Node) {
+func (x *chaos) pause(f fault, n *harness.Node) {
 	x.begin(n)
 	x.hang(n)
 	x.last(f)
@@ -108,11 +110,11 @@ func (x *chaos) pause(f fault, n *Node) {
 }
 
 // hang stops the process and shows that it answers nobody.
-func (x *chaos) hang(n *Node) {
+func (x *chaos) hang(n *harness.Node) {
 	n.Pause()
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID()))
 	if err != nil || !strings.Contains(string(stat), ") T ") {
-		await(x.t, time.Second, func() bool {
+		harness.Await(x.T, time.Second, func() bool {
 			stat, err = os.ReadFile(fmt.Sprintf("/proc/%d/stat", n.PID()))
 			return err == nil && strings.Contains(string(stat), ") T ")
 		}, func() string { return fmt.Sprintf("%s does not hang: %s %v", n.ID, stat, err) })
@@ -139,7 +141,7 @@ func (x *chaos) stop(f fault) {
 }
 
 // end is SIGTERM.
-func (x *chaos) end(n *Node) {
+func (x *chaos) end(n *harness.Node) {
 	x.run.Drain(n.TLS)
 	n.Stop()
 }
@@ -150,14 +152,14 @@ func (x *chaos) rolling(fault) {
 		start := time.Now()
 		x.end(n)
 		x.start(n)
-		n.WaitReady(patience)
+		n.WaitReady(harness.Patience)
 		x.WaitWhole()
 		x.say("%s in %.1f s", n.ID, time.Since(start).Seconds())
 	}
 }
 
 // isolate cuts nodes from all others.
-func (x *chaos) isolate(f fault, victims ...*Node) {
+func (x *chaos) isolate(f fault, victims ...*harness.Node) {
 	x.begin(victims...)
 	for _, n := range victims {
 		x.Links.Isolate(n)
@@ -188,7 +190,7 @@ func (x *chaos) oneLink(f fault) {
 	x.apart(f)
 }
 
-func (x *chaos) bridge(f fault, ends ...*Node) {
+func (x *chaos) bridge(f fault, ends ...*harness.Node) {
 	x.begin(ends[:2]...)
 	x.Links.Cut(ends[0], ends[1])
 	x.apart(f)
@@ -196,27 +198,27 @@ func (x *chaos) bridge(f fault, ends ...*Node) {
 
 // apart lets cut links last, shows that they carried nothing and, if it lasted
 // longer than a lease, that the nodes which are cut off said so; then it heals.
-func (x *chaos) apart(f fault, off ...*Node) {
+func (x *chaos) apart(f fault, off ...*harness.Node) {
 	const settle = 100 * time.Millisecond // what was on its way may still arrive
 	time.Sleep(settle)
-	before, cut := x.proxy.Carried()
+	before, cut := x.Proxy.Carried()
 	links := 0
 	time.Sleep(f.lasts - settle)
 	for _, n := range off {
 		code, body := n.Ready()
 		x.say("%s says %d", n.ID, code)
 		if f.lasts > lease+toll && code != 503 {
-			x.t.Errorf("%v: %s is cut off for longer than a lease and /readyz says %d (%s)", f, n.ID, code, body)
+			x.T.Errorf("%v: %s is cut off for longer than a lease and /readyz says %d (%s)", f, n.ID, code, body)
 		}
 	}
-	after, _ := x.proxy.Carried()
+	after, _ := x.Proxy.Carried()
 	for l, is := range cut {
 		if !is {
 			continue
 		}
 		links++
 		if after[l] != before[l] {
-			x.t.Errorf("%v took no effect: the link from %s to %s carried %d bytes", f, l.from, l.to, after[l]-before[l])
+			x.T.Errorf("%v took no effect: the link from %s to %s carried %d bytes", f, l.From, l.To, after[l]-before[l])
 		}
 	}
 	carried := false
@@ -224,13 +226,13 @@ func (x *chaos) apart(f fault, off ...*Node) {
 		carried = carried || before[l] > 0
 	}
 	if links == 0 || !carried {
-		x.t.Errorf("%v took no effect: %d links are cut, of %d that carried something", f, links, len(before))
+		x.T.Errorf("%v took no effect: %d links are cut, of %d that carried something", f, links, len(before))
 	}
 	x.Links.Heal()
 }
 
 // stepClocks shifts wall clocks by an hour and later back.
-func (x *chaos) stepClocks(f fault, victims ...*Node) {
+func (x *chaos) stepClocks(f fault, victims ...*harness.Node) {
 	step := time.Hour
 	if f.pick%2 == 0 {
 		step = -step
@@ -240,7 +242,7 @@ func (x *chaos) stepClocks(f fault, victims ...*Node) {
 		for _, n := range victims {
 			n.ShiftWall(d)
 			if got := n.WallShift(); got != d {
-				x.t.Errorf("%v took no effect: the clock of %s is %v beside the machine's, not %v", f, n.ID, got, d)
+				x.T.Errorf("%v took no effect: the clock of %s is %v beside the machine's, not %v", f, n.ID, got, d)
 			}
 			x.say("%s %v", n.ID, d)
 		}
@@ -249,7 +251,7 @@ func (x *chaos) stepClocks(f fault, victims ...*Node) {
 	x.last(f)
 	for _, n := range victims {
 		if code, body := n.Ready(); code != 200 {
-			x.t.Errorf("%v: /readyz of %s says %d (%s); nobody needs the wall clock to serve", f, n.ID, code, body)
+			x.T.Errorf("%v: /readyz of %s says %d (%s); nobody needs the wall clock to serve", f, n.ID, code, body)
 		}
 	}
 	shift(0)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
 )
@@ -25,9 +26,9 @@ func (l *crowd) recordHistory() {
 	roam := func(c *transcript.SubscriberConfig) { c.Roam, c.Up, c.Away = true, 4*time.Second, 2*time.Second }
 	sleep := func(c *transcript.SubscriberConfig) { c.Up, c.Away = time.Second, 15*time.Second } // a trim may overtake it
 	byOffset := func(c *transcript.SubscriberConfig) { c.ByOffset = true }
-	l.subscribe("replay-roaming", l.at(0, 5), 3600, sub(transcript.ReplayFilter("earliest", "#"), 1), roam)
-	l.subscribe("replay-clean", l.at(1, 4), 0, sub(transcript.ReplayFilter("earliest", "chaos/2/1/#"), 1), roam, byOffset)
-	l.subscribe("replay-late", l.at(2, 4), 3600, sub(transcript.ReplayFilter("latest", "chaos/2/2/+"), 1), sleep)
+	l.subscribe("replay-roaming", l.at(0, 5), 3600, harness.Subscriptions(transcript.ReplayFilter("earliest", "#"), 1), roam)
+	l.subscribe("replay-clean", l.at(1, 4), 0, harness.Subscriptions(transcript.ReplayFilter("earliest", "chaos/2/1/#"), 1), roam, byOffset)
+	l.subscribe("replay-late", l.at(2, 4), 3600, harness.Subscriptions(transcript.ReplayFilter("latest", "chaos/2/2/+"), 1), sleep)
 }
 
 // receiptClients has one subscriber of each kind.
@@ -37,7 +38,7 @@ func receiptClients() []string {
 
 // askReceipts asks about recent messages while the load continues, before they are trimmed.
 func (l *crowd) askReceipts(since time.Duration) {
-	l.x.t.Helper()
+	l.x.T.Helper()
 	clients, nodes := receiptClients(), l.x.Running()
 	for _, i := range l.x.random.Perm(len(clients))[:3] {
 		l.x.run.InspectReceipts(nodes[i%len(nodes)], clients[i], since.Round(time.Second).String())
@@ -46,14 +47,14 @@ func (l *crowd) askReceipts(since time.Duration) {
 
 // inspect runs after the clients have left. One node first loses its segments, and has to fetch them.
 func (l *crowd) inspect() {
-	t, nodes := l.x.t, l.x.Running()
+	t, nodes := l.x.T, l.x.Running()
 	t.Helper()
-	nodes[0].awaitIntactHistory()
+	nodes[0].AwaitIntactHistory()
 	// A node whose disk was full may still lack segments. The one with the fewest has no last copy.
 	const held, fetched = "mqcluster_history_segments", "mqcluster_history_segments_fetched_total"
-	victim := slices.MinFunc(nodes, func(a, b *Node) int { return cmp.Compare(a.Metric(held), b.Metric(held)) })
+	victim := slices.MinFunc(nodes, func(a, b *harness.Node) int { return cmp.Compare(a.Metric(held), b.Metric(held)) })
 	before := victim.Metric(fetched)
-	files, err := filepath.Glob(victim.path("history", "*.sst"))
+	files, err := filepath.Glob(victim.Path("history", "*.sst"))
 	setup.Must(t, err)
 	for _, file := range files {
 		if err := os.Remove(file); err != nil && !os.IsNotExist(err) {
@@ -69,7 +70,7 @@ func (l *crowd) inspect() {
 	for i, client := range receiptClients() {
 		l.x.run.InspectReceipts(nodes[i%len(nodes)], client, "2000-01-01")
 	}
-	victim.awaitIntactHistory()
+	victim.AwaitIntactHistory()
 	if victim.Metric(fetched) == before {
 		t.Errorf("%s lost %d segments and has fetched none", victim.ID, len(files))
 	}

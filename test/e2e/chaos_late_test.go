@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -14,37 +15,37 @@ import (
 // on, must not arrive after what was published since.
 func TestLateQoS0(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{})
+	c := harness.NewCluster(t, harness.Options{})
 	hung := c.Followers()[0]
-	var others []*Node
+	var others []*harness.Node
 	for _, n := range c.Nodes {
 		if n != hung {
 			others = append(others, n)
 		}
 	}
-	sub := others[0].Connect(clean("late-sub"))
+	sub := others[0].Connect(harness.Clean("late-sub"))
 	sub.Sub(rawmqtt.Sub("late", 0))
-	before := hung.Connect(clean("late-pub"))
+	before := hung.Connect(harness.Clean("late-pub"))
 	before.Pub("late", 0, false, "first")
-	if got := payloads(sub.Messages(1, patience)); got != "first" {
+	if got := harness.Payloads(sub.Messages(1, harness.Patience)); got != "first" {
 		t.Fatalf("got %q", got)
 	}
 
 	hung.Pause()
 	before.Pub("late", 0, false, "late")
-	after := others[1].Connect(clean("late-pub"))
+	after := others[1].Connect(harness.Clean("late-pub"))
 	after.Pub("late", 0, false, "second")
-	if got := payloads(sub.Messages(1, patience)); got != "second" {
+	if got := harness.Payloads(sub.Messages(1, harness.Patience)); got != "second" {
 		t.Fatalf("got %q", got)
 	}
 	hung.Resume()
-	hung.WaitReady(patience)
-	if _, err := before.AwaitClose(patience); err != nil {
+	hung.WaitReady(harness.Patience)
+	if _, err := before.AwaitClose(harness.Patience); err != nil {
 		t.Error(err)
 	}
 	sub.Quiet(2 * time.Second)
 	after.Pub("late", 0, false, "third")
-	if got := payloads(sub.Messages(1, patience)); got != "third" {
+	if got := harness.Payloads(sub.Messages(1, harness.Patience)); got != "third" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
 	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
@@ -65,24 +66,20 @@ func (l *crowd) subscribe(name string, e transcript.Endpoint, expiry uint32, sub
 	l.subs = append(l.subs, l.x.run.Subscribe(c))
 }
 
-func sub(filter string, qos byte) []rawmqtt.Subscription {
-	return []rawmqtt.Subscription{rawmqtt.Sub(filter, qos)}
-}
-
 func (l *crowd) subscribers() {
 	for i := range 3 {
-		l.subscribe(fmt.Sprintf("keep-%d", i), l.at(i, 5), 3600, sub("chaos/#", 2))
-		l.subscribe(fmt.Sprintf("keep-old-%d", i), l.at(i, 4), 3600, sub(fmt.Sprintf("chaos/+/%d/#", i), 2))
-		l.subscribe(fmt.Sprintf("clean-%d", i), l.at(i, 5-byte(i%2)), 0, sub("chaos/#", byte(1+i%2)))
+		l.subscribe(fmt.Sprintf("keep-%d", i), l.at(i, 5), 3600, harness.Subscriptions("chaos/#", 2))
+		l.subscribe(fmt.Sprintf("keep-old-%d", i), l.at(i, 4), 3600, harness.Subscriptions(fmt.Sprintf("chaos/+/%d/#", i), 2))
+		l.subscribe(fmt.Sprintf("clean-%d", i), l.at(i, 5-byte(i%2)), 0, harness.Subscriptions("chaos/#", byte(1+i%2)))
 	}
 	away := func(c *transcript.SubscriberConfig) { c.Up, c.Away = 4*time.Second, 3*time.Second }
 	roam := func(c *transcript.SubscriberConfig) { c.Roam = true }
-	l.subscribe("offline", l.at(0, 5), 3600, sub("chaos/#", 1), away)
-	l.subscribe("offline-old", l.at(1, 4), 3600, sub("chaos/+/2/#", 2), away)
-	l.subscribe("roaming", l.at(2, 5), 3600, sub("chaos/#", 2), away, roam)
+	l.subscribe("offline", l.at(0, 5), 3600, harness.Subscriptions("chaos/#", 1), away)
+	l.subscribe("offline-old", l.at(1, 4), 3600, harness.Subscriptions("chaos/+/2/#", 2), away)
+	l.subscribe("roaming", l.at(2, 5), 3600, harness.Subscriptions("chaos/#", 2), away, roam)
 	one := func(c *transcript.SubscriberConfig) { c.ReceiveMaximum = 1 }
 	// One at a time is two commits for each message: it gets few.
-	l.subscribe("one-at-a-time", l.at(1, 5), 3600, sub("few/#", 2), one, roam)
+	l.subscribe("one-at-a-time", l.at(1, 5), 3600, harness.Subscriptions("few/#", 2), one, roam)
 	for _, qos := range []byte{1, 2} {
 		for i := range 4 {
 			expiry := uint32(3600)
@@ -90,7 +87,7 @@ func (l *crowd) subscribers() {
 				expiry = 0
 			}
 			l.subscribe(fmt.Sprintf("shared-%d-%d", qos, i), l.at(i, 5-byte(i%2)), expiry,
-				sub(fmt.Sprintf("$share/g%d/chaos/#", qos), qos))
+				harness.Subscriptions(fmt.Sprintf("$share/g%d/chaos/#", qos), qos))
 		}
 	}
 }
@@ -116,7 +113,7 @@ func (l *crowd) delayed(p plan) {
 		return
 	}
 	l.minDelayed = 50
-	l.subscribe("later", l.at(0, 5), 3600, sub("later/#", 2))
+	l.subscribe("later", l.at(0, 5), 3600, harness.Subscriptions("later/#", 2))
 	for i, qos := range []byte{2, 2, 1} {
 		l.pubs = append(l.pubs, l.x.run.Publish(transcript.PublisherConfig{Endpoint: l.at(i, 5-byte(i%2)), Name: fmt.Sprint("pub-later-", i),
 			Expiry: 3600, QoS: qos, Delay: uint32(1 + 2*i), Rate: 5, Window: 30, Size: 64, Topics: []string{fmt.Sprint("later/", i)}}))
@@ -131,13 +128,13 @@ func (l *crowd) retained() {
 	for i := range retainedTopics {
 		topics = append(topics, fmt.Sprintf("state/%d", i))
 	}
-	l.subscribe("watcher", l.at(0, 5), 3600, sub("state/#", 1))
-	l.subscribe("watcher-clean", l.at(1, 5), 0, sub("state/#", 2))
+	l.subscribe("watcher", l.at(0, 5), 3600, harness.Subscriptions("state/#", 1))
+	l.subscribe("watcher-clean", l.at(1, 5), 0, harness.Subscriptions("state/#", 2))
 	for i := range 3 {
 		l.others = append(l.others,
-			transcript.StartRetainedWriter(l.x.t.Context(), l.x.run.Recorder, transcript.RetainedWriterConfig{Endpoint: l.at(i, 5-byte(i%2)),
+			transcript.StartRetainedWriter(l.x.T.Context(), l.x.run.Recorder, transcript.RetainedWriterConfig{Endpoint: l.at(i, 5-byte(i%2)),
 				Name: fmt.Sprintf("writer-%d", i), Topics: topics, QoS: byte(1 + i%2), Rate: 4}),
-			transcript.StartRetainedReader(l.x.t.Context(), l.x.run.Recorder, transcript.RetainedReaderConfig{Endpoint: l.at(i+1, 5),
+			transcript.StartRetainedReader(l.x.T.Context(), l.x.run.Recorder, transcript.RetainedReaderConfig{Endpoint: l.at(i+1, 5),
 				Name: fmt.Sprintf("reader-%d", i), Topics: topics, QoS: 1, Rate: 3, Clean: i == 2}))
 	}
 }
@@ -145,10 +142,10 @@ func (l *crowd) retained() {
 // wills has clients die in every way.
 func (l *crowd) wills() {
 	for i := range 2 {
-		l.subscribe(fmt.Sprintf("witness-%d", i), l.at(i, 5), 3600, sub("will/#", byte(1+i)))
+		l.subscribe(fmt.Sprintf("witness-%d", i), l.at(i, 5), 3600, harness.Subscriptions("will/#", byte(1+i)))
 	}
 	for i := range 6 {
-		l.others = append(l.others, transcript.StartWillBearer(l.x.t.Context(), l.x.run.Recorder, transcript.WillBearerConfig{Endpoint: l.at(i, 5-byte(i/5)),
+		l.others = append(l.others, transcript.StartWillBearer(l.x.T.Context(), l.x.run.Recorder, transcript.WillBearerConfig{Endpoint: l.at(i, 5-byte(i/5)),
 			Name: fmt.Sprintf("bearer-%d", i), Topic: fmt.Sprintf("will/%d", i), QoS: byte(i % 3),
 			Delay: uint32(i%2) * willDelay, Expiry: uint32(i/2) * 5, Stay: 2 * time.Second}))
 	}
@@ -157,32 +154,32 @@ func (l *crowd) wills() {
 // device has devices come and go, and come to other nodes.
 func (l *crowd) device() {
 	for qos := range byte(2) {
-		l.subscribe(fmt.Sprintf("viewer-%d", qos), l.at(int(qos), 5), 3600, sub("device/#", qos))
+		l.subscribe(fmt.Sprintf("viewer-%d", qos), l.at(int(qos), 5), 3600, harness.Subscriptions("device/#", qos))
 	}
 	for i := range 5 {
 		cfg := transcript.DeviceConfig{Endpoint: l.at(i, 5-byte(i/3)), Name: fmt.Sprintf("device-%d", i), State: fmt.Sprintf("device/%d/state", i),
 			Value: fmt.Sprintf("device/%d/value", i), QoS: byte(i % 2), Expiry: uint32(i%3/2) * 600, Stay: time.Second / 2}
 		cfg.Roam = i > 1
-		l.devices = append(l.devices, transcript.StartDevice(l.x.t.Context(), l.x.run.Recorder, cfg))
+		l.devices = append(l.devices, transcript.StartDevice(l.x.T.Context(), l.x.run.Recorder, cfg))
 		l.states = append(l.states, cfg.State, cfg.Value)
 	}
 }
 
 // lastStates reads on every node what is retained of the devices, which stay.
 func (l *crowd) lastStates() {
-	l.x.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	l.x.T.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), harness.Patience)
 	defer cancel()
 	for _, n := range l.x.Running() {
 		e := l.x.Endpoint()
 		e.Addresses = []string{n.TLS}
 		if err := transcript.ReadRetained(ctx, l.x.run.Recorder, transcript.RetainedReaderConfig{Endpoint: e, Name: "last-" + n.ID, Topics: l.states, QoS: 1}); err != nil {
-			l.x.t.Error(err)
+			l.x.T.Error(err)
 		}
 	}
 	for _, d := range l.devices {
 		if err := d.Stop(ctx); err != nil {
-			l.x.t.Error(err)
+			l.x.T.Error(err)
 		}
 	}
 }
@@ -197,7 +194,7 @@ const (
 // rivals fight for one client id.
 func (l *crowd) rivals() {
 	for i := range 2 {
-		l.others = append(l.others, transcript.StartRival(l.x.t.Context(), l.x.run.Recorder, transcript.RivalConfig{Endpoint: l.at(i, 5),
+		l.others = append(l.others, transcript.StartRival(l.x.T.Context(), l.x.run.Recorder, transcript.RivalConfig{Endpoint: l.at(i, 5),
 			Name: fmt.Sprintf("rival-%d", i), ClientID: "rival", Topic: "chaos/rival/2/a", QoS: byte(1 + l.x.random.IntN(2)), Expiry: 600, Rate: 20}))
 	}
 }
@@ -205,17 +202,17 @@ func (l *crowd) rivals() {
 // users has a user changed at one node after the other.
 func (l *crowd) users() {
 	turn := 0
-	l.others = append(l.others, transcript.StartUserDriver(l.x.t.Context(), l.x.run.Recorder, transcript.UserDriverConfig{Endpoint: l.at(0, 5),
+	l.others = append(l.others, transcript.StartUserDriver(l.x.T.Context(), l.x.run.Recorder, transcript.UserDriverConfig{Endpoint: l.at(0, 5),
 		Name: "users", User: "guest", Rate: 0.5, Run: func(ctx context.Context, stdin string, args ...string) error {
 			turn++
-			_, err := runProgram(ctx, l.x.t, "", nil, stdin, append(args, "--data-dir", l.x.Nodes[turn%3].Dir, "--timeout", "10s")...)
+			_, err := harness.RunProgram(ctx, l.x.T, "", nil, stdin, append(args, "--data-dir", l.x.Nodes[turn%3].Dir, "--timeout", "10s")...)
 			return err
 		}}))
 }
 
 // await waits until the publishers have so many more messages acknowledged.
 func (l *crowd) await(more int) {
-	l.x.t.Helper()
+	l.x.T.Helper()
 	acked := func() (sum int) {
 		for _, p := range l.pubs {
 			sum += p.Acked()
@@ -223,14 +220,14 @@ func (l *crowd) await(more int) {
 		return sum
 	}
 	want := acked() + more
-	await(l.x.t, patience, func() bool { return acked() >= want }, func() string {
+	harness.Await(l.x.T, harness.Patience, func() bool { return acked() >= want }, func() string {
 		return fmt.Sprintf("%d of the publishers' messages are acknowledged, not %d", acked(), want)
 	})
 }
 
 // stop ends the clients: who sends first, then who waits for it.
 func (l *crowd) stop() {
-	l.x.t.Helper()
+	l.x.T.Helper()
 	all := l.others
 	for _, p := range l.pubs {
 		all = append(all, p)
@@ -238,47 +235,47 @@ func (l *crowd) stop() {
 	var wg sync.WaitGroup
 	for _, s := range all {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
+			ctx, cancel := context.WithTimeout(context.Background(), harness.Patience)
 			defer cancel()
 			if err := s.Stop(ctx); err != nil {
-				l.x.t.Error(err)
+				l.x.T.Error(err)
 			}
 		})
 	}
 	wg.Wait()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), harness.Patience)
 	defer cancel()
 	for _, d := range l.devices {
 		if err := d.Settle(ctx); err != nil {
-			l.x.t.Error(err)
+			l.x.T.Error(err)
 		}
 	}
 	time.Sleep(willLate + max(willDelay, willGrace)*time.Second) // for wills that are due
 	l.lastStates()
 	// Together, so that a cluster that does not come back is not waited for by each.
-	ctx, cancel = context.WithTimeout(context.Background(), patience)
+	ctx, cancel = context.WithTimeout(context.Background(), harness.Patience)
 	defer cancel()
 	for _, s := range l.subs {
 		if err := s.Stay(ctx); err != nil {
-			l.x.t.Error(err)
+			l.x.T.Error(err)
 		}
 	}
 	// A job whose workers went away twice waits before its next attempt.
-	await(l.x.t, 3*patience, func() bool {
-		groups, err := l.x.Leader().adminOf("").ListShares(context.Background(), api.ShareQuery{})
+	harness.Await(l.x.T, 3*harness.Patience, func() bool {
+		groups, err := l.x.Leader().AdminOf("").ListShares(context.Background(), api.ShareQuery{})
 		return err == nil && !slices.ContainsFunc(groups.Items, func(g api.ShareGroup) bool { return g.Retrying+g.Refused > 0 })
 	}, func() string { return "a share group still has failed jobs" })
-	ctx, cancel = context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel = context.WithTimeout(context.Background(), 2*harness.Patience)
 	defer cancel()
 	for _, t := range l.tenants {
 		wg.Go(func() {
 			if err := t.Finish(ctx, quietEnough); err != nil {
-				l.x.t.Error(err)
+				l.x.T.Error(err)
 			}
 		})
 	}
 	if err := transcript.AwaitQuiet(ctx, quietEnough, l.subs...); err != nil {
-		l.x.t.Error(err)
+		l.x.T.Error(err)
 	}
 	wg.Wait()
 	for _, s := range l.subs {
@@ -299,7 +296,7 @@ const willLate = 12 * time.Second
 func (l *crowd) options(p plan) judge.Options {
 	seconds := int(p.duration / time.Second)
 	var maxSilence time.Duration // not checked
-	if checksTime(l.x.t) || os.Getenv("CHAOS_PLANS") != "" {
+	if harness.ChecksTime(l.x.T) || os.Getenv("CHAOS_PLANS") != "" {
 		maxSilence = 3 * time.Second
 	}
 	return judge.Options{MinAcked: 50 * seconds, MinOwed: 150 * seconds, MinShare: 0.5, MinDelayed: l.minDelayed,

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -16,14 +17,14 @@ func (x *chaos) token() string {
 }
 
 // wipe deletes what a node that does not run has on its disk.
-func (x *chaos) wipe(n *Node) {
-	setup.Must(x.t, os.RemoveAll(n.Dir))
+func (x *chaos) wipe(n *harness.Node) {
+	setup.Must(x.T, os.RemoveAll(n.Dir))
 }
 
 // member waits until the cluster counts a node among its members, or not.
-func (x *chaos) member(n *Node, want bool) {
+func (x *chaos) member(n *harness.Node, want bool) {
 	is := !want
-	await(x.t, patience, func() bool {
+	harness.Await(x.T, harness.Patience, func() bool {
 		s, err := x.Leader().Status()
 		if err != nil {
 			return false
@@ -37,24 +38,24 @@ func (x *chaos) member(n *Node, want bool) {
 }
 
 // leave takes a node out of the cluster and deletes its data.
-func (x *chaos) leave(n *Node) {
+func (x *chaos) leave(n *harness.Node) {
 	x.run.Drain(n.TLS)
 	var err error
-	await(x.t, patience, func() bool {
+	harness.Await(x.T, harness.Patience, func() bool {
 		// On a busy machine there may be no leader for a moment: told to try again.
 		_, err = n.TryCLI("", "leave")
 		return err == nil
 	}, func() string { return err.Error() })
-	n.AwaitExit(patience)
+	n.AwaitExit(harness.Patience)
 	x.member(n, false)
 	x.wipe(n)
 }
 
 // join has an empty node join.
-func (x *chaos) join(n *Node) {
-	setup.Must(x.t, x.Join(n, x.token()))
+func (x *chaos) join(n *harness.Node) {
+	setup.Must(x.T, x.Join(n, x.token()))
 	x.start(n)
-	n.WaitReady(patience)
+	n.WaitReady(harness.Patience)
 	x.member(n, true)
 }
 
@@ -77,7 +78,7 @@ func (x *chaos) fourth(f fault) {
 			return
 		}
 	}
-	x.t.Fatal("there is no spare node")
+	x.T.Fatal("there is no spare node")
 }
 
 // replace kills a node, deletes its disk and gives its place to an empty one of
@@ -89,15 +90,15 @@ func (x *chaos) replace(f fault) {
 	x.run.KillNode(n)
 	x.wipe(n)
 	at := x.others(n)[0]
-	args := append([]string{"join", at.Advertise, "--token", token, "--replace", n.ID}, n.flags(x.options.Flags)...)
+	args := append([]string{"join", at.Advertise, "--token", token, "--replace", n.ID}, n.AllFlags(x.Options.Flags)...)
 	var err error
-	took := await(x.t, patience, func() bool {
+	took := harness.Await(x.T, harness.Patience, func() bool {
 		// Refused while the dead one may hold a lease.
-		_, err = command(x.t, "", args...)
+		_, err = harness.Command(x.T, "", args...)
 		return err == nil
 	}, func() string { return err.Error() })
 	x.say("admitted after %v", took.Round(100*time.Millisecond))
 	x.start(n)
-	n.WaitReady(patience)
+	n.WaitReady(harness.Patience)
 	x.member(n, true)
 }

@@ -9,12 +9,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
 // fault is something bad that befalls the cluster at its time. Which node it
@@ -148,20 +145,6 @@ func faultKinds() []*faultKind {
 		{"a fourth node joins and leaves", 2000 * ms, 5000 * ms, (*chaos).fourth, 0},
 		{"kill -9 of a follower while another hangs", 1000 * ms, 4000 * ms, (*chaos).killWhileHung, 0},
 	}
-}
-
-// chaosSeed is E2E_SEED, or else the tests' common seed.
-func chaosSeed(t *testing.T) uint64 {
-	t.Helper()
-	s := os.Getenv("E2E_SEED")
-	if s == "" {
-		return seed.Get(t)
-	}
-	given, err := strconv.ParseUint(s, 10, 64)
-	if err != nil {
-		t.Fatalf("E2E_SEED: %v", err)
-	}
-	return given
 }
 
 // chaosSetting reads a variable that a run may be given.

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
 )
@@ -24,7 +25,7 @@ import (
 // successive seeds from E2E_SEED, and CHAOS_DURATION how long each goes on;
 // CHAOS_KINDS, a regular expression, narrows the kinds of faults.
 func TestChaosPlan(t *testing.T) {
-	seed := chaosSeed(t)
+	seed := harness.ChaosSeed(t)
 	plans := chaosSetting(t, "CHAOS_PLANS", 2, strconv.Atoi)
 	duration := chaosSetting(t, "CHAOS_DURATION", 25*time.Second, time.ParseDuration)
 	have := abilities(t)
@@ -63,7 +64,7 @@ func row(p plan, r *judge.Report, failed bool) string {
 // abilities tells which faults this machine and program allow. Each one that is unavailable
 // shows as a skipped subtest.
 func abilities(t *testing.T) (have ability) {
-	if why := mayMount(); why == "" {
+	if why := harness.MayMount(); why == "" {
 		have |= needDisks
 	} else {
 		skipPart(t, "disk faults", why)
@@ -73,7 +74,7 @@ func abilities(t *testing.T) (have ability) {
 	} else {
 		skipPart(t, "clock steps", "CHAOS_CLOCK is not set")
 	}
-	if keys, err := command(t, "", "config", "keys"); err != nil {
+	if keys, err := harness.Command(t, "", "config", "keys"); err != nil {
 		t.Fatal(err)
 	} else if strings.Contains(keys, "storage.reserve") {
 		have |= needReserve
@@ -102,11 +103,11 @@ func able(kinds []*faultKind, have ability, want *regexp.Regexp) (out []*faultKi
 // does not come back, what its clients lost is judged all the same.
 func runPlan(t *testing.T, p plan, have ability, befell map[string]int) (report *judge.Report) {
 	t.Logf("%v", p)
-	c := NewCluster(t, Options{Proxy: true, Disks: have&needDisks != 0, Wall: have&needWall != 0, Flags: []string{"--drain.isolated-after", "2s",
+	c := harness.NewCluster(t, harness.Options{Proxy: true, Disks: have&needDisks != 0, Wall: have&needWall != 0, Flags: []string{"--drain.isolated-after", "2s",
 		"--drain.grace", fmt.Sprintf("%ds", willGrace),
 		// Small, so that nodes come back by a snapshot and not by the log alone.
 		"--raft.snapshot-interval", "1s", "--raft.snapshot-threshold", "300", "--raft.trailing-logs", "50"}})
-	c.add() // a spare, whose address clients know
+	c.Add() // a spare, whose address clients know
 	x := &chaos{Cluster: c, run: c.Record(t), random: rand.New(rand.NewPCG(p.seed, 1))}
 	l := startLoad(x, p)
 	stop := sync.OnceFunc(l.stop)
@@ -144,7 +145,7 @@ func runPlan(t *testing.T, p plan, have ability, befell map[string]int) (report 
 	if t.Logf("%d snapshots during load", snapshots); snapshots == 0 {
 		t.Error("no node took a snapshot during load")
 	}
-	noGhosts(t, c)
+	harness.CheckNoneConnected(t, c)
 	return report
 }
 
@@ -155,7 +156,7 @@ func (x *chaos) repair() {
 		if n.Disk != nil {
 			n.Disk.Thaw()
 		}
-		if n.Running() && n.paused {
+		if n.Running() && n.Paused {
 			n.Resume()
 		}
 	}
@@ -168,11 +169,11 @@ func (x *chaos) keep(p plan) {
 		return
 	}
 	f, err := os.Create(filepath.Join(dir, fmt.Sprintf("%d.jsonl", p.seed)))
-	setup.Must(x.t, err)
+	setup.Must(x.T, err)
 	defer f.Close()
 	enc := json.NewEncoder(f)
 	for _, e := range x.run.Events() {
-		setup.Must(x.t, enc.Encode(e))
+		setup.Must(x.T, enc.Encode(e))
 	}
 }
 
@@ -181,34 +182,34 @@ const longestProbation = 320 * time.Second
 
 // befall has one fault befall the cluster and waits until it is well again, by itself.
 func (x *chaos) befall(i int, f fault, now time.Duration) {
-	x.t.Helper()
-	x.name, x.begun, x.said, x.mayEnd = fmt.Sprintf("%d %s", i+1, f.kind.name), false, nil, map[*Node]bool{}
+	x.T.Helper()
+	x.name, x.begun, x.said, x.mayEnd = fmt.Sprintf("%d %s", i+1, f.kind.name), false, nil, map[*harness.Node]bool{}
 	members := x.Running()
 	f.kind.do(x, f)
 	if !x.begun {
-		x.t.Fatalf("%v: the history was not told", f)
+		x.T.Fatalf("%v: the history was not told", f)
 	}
 	start := time.Now()
 	x.revive(members)
 	x.awaitRecovery()
 	x.WaitWhole()
 	x.run.FaultEnd(x.name)
-	x.t.Logf("%6.1f s  %s, %.1f s: %s; whole again after %.1f s", now.Seconds(), x.name, f.lasts.Seconds(), strings.Join(x.said, ", "), time.Since(start).Seconds())
+	x.T.Logf("%6.1f s  %s, %.1f s: %s; whole again after %.1f s", now.Seconds(), x.name, f.lasts.Seconds(), strings.Join(x.said, ", "), time.Since(start).Seconds())
 }
 
 // awaitRecovery waits until every node has caught up, and has been granted a lease since. Being ready is not enough:
 // after a fault that was shorter than its lease, a node can still lose that lease for having fallen behind.
 func (x *chaos) awaitRecovery() {
-	x.t.Helper()
+	x.T.Helper()
 	const applied, leaseLeft = "mqcluster_consensus_applied_index", "mqcluster_consensus_lease_remaining_seconds"
 	target := x.Leader().Metric(applied)
 	for _, n := range x.Running() {
-		await(x.t, patience, func() bool { return n.Metric(applied) >= target },
+		harness.Await(x.T, harness.Patience, func() bool { return n.Metric(applied) >= target },
 			func() string { return fmt.Sprintf("%s: %s does not reach index %.0f", x.name, n.ID, target) })
 	}
 	caughtUp := time.Now()
 	for _, n := range x.Running() {
-		await(x.t, patience+longestProbation, func() bool {
+		harness.Await(x.T, harness.Patience+longestProbation, func() bool {
 			oldLeaseLeft := max(lease-time.Since(caughtUp), 0)
 			return n.Metric(leaseLeft) > oldLeaseLeft.Seconds()
 		}, func() string { return fmt.Sprintf("%s: %s gets no new lease", x.name, n.ID) })
@@ -217,15 +218,15 @@ func (x *chaos) awaitRecovery() {
 
 // revive waits until all are ready. Those that may have ended by themselves are
 // started again, as whoever runs them would.
-func (x *chaos) revive(members []*Node) {
-	x.t.Helper()
+func (x *chaos) revive(members []*harness.Node) {
+	x.T.Helper()
 	last := ""
-	await(x.t, patience, func() bool {
+	harness.Await(x.T, harness.Patience, func() bool {
 		ready := true
 		for _, n := range members {
 			if !n.Running() {
 				if !x.mayEnd[n] {
-					x.t.Fatalf("%s: %s has ended by itself:\n%s", x.name, n.ID, n.tail(5))
+					x.T.Fatalf("%s: %s has ended by itself:\n%s", x.name, n.ID, n.Tail(5))
 				}
 				x.say("%s ended by itself", n.ID)
 				x.start(n)
@@ -237,24 +238,4 @@ func (x *chaos) revive(members []*Node) {
 		}
 		return ready
 	}, func() string { return x.name + ": not all came back: " + last })
-}
-
-// noGhosts fails if the cluster believes that a client is connected, when all have
-// gone: such a session would never end and its will never fire.
-func noGhosts(t *testing.T, c *Cluster) {
-	t.Helper()
-	var ghosts []string
-	await(t, patience, func() bool {
-		var sessions []struct{ Client, Node string }
-		setup.Must(t, json.Unmarshal([]byte(c.Nodes[0].CLI("session", "list", "-o", "json")), &sessions))
-		ghosts = nil
-		for _, s := range sessions {
-			if s.Node != "" {
-				ghosts = append(ghosts, s.Client+" on "+s.Node)
-			}
-		}
-		return len(ghosts) == 0
-	}, func() string {
-		return "all clients have gone, and these count as connected: " + strings.Join(ghosts, ", ")
-	})
 }

@@ -24,6 +24,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -35,14 +36,16 @@ import (
 // such bytes would be found. The loopback is that of a network namespace, so that
 // nothing that others say is judged, or displaces what should be.
 func TestNoClearText(t *testing.T) {
-	need(t, "tcpdump")
+	harness.Need(t, "tcpdump")
 	t.Parallel() // it waits for a snapshot most of the time
 	if !inOwnNetwork(t) {
 		return
 	}
-	control := NewCluster(t, Options{Nodes: 1})
+	control := harness.NewCluster(t, harness.Options{Nodes: 1})
 	settings := []string{"--raft.snapshot-interval", "1s", "--raft.snapshot-threshold", "200", "--raft.trailing-logs", "20"}
-	tlsOnly := func(n *Node) []string { return append([]string{"--listener", "tls,address=" + n.TLS}, settings...) }
+	tlsOnly := func(n *harness.Node) []string {
+		return append([]string{"--listener", "tls,address=" + n.TLS}, settings...)
+	}
 
 	// The ports must be known before the capture starts, and the capture has to
 	// start before the cluster does.
@@ -50,62 +53,62 @@ func TestNoClearText(t *testing.T) {
 	setup.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	capture := startCapture(t, filepath.Join(dir, "lo.pcap"))
-	c := newListening(t, 3, tlsOnly)
+	c := harness.NewListening(t, 3, tlsOnly)
 
 	marker := func(what string) string { return "MARK" + what + strings.ToUpper(rand.Text()[:16]) }
 	topic, payload, secret := "t/"+marker("topic"), marker("payload"), marker("password")
-	c.addUser("marked", secret)
-	sub := login{c.Nodes[1].TLS, c.ClientTLS, "marked", secret}.must(t, persistent("marked-sub", 3600))
+	c.AddUser("marked", secret)
+	sub := harness.Login{Address: c.Nodes[1].TLS, TLS: c.ClientTLS, User: "marked", Pass: secret}.Must(t, harness.Persistent("marked-sub", 3600))
 	sub.Sub(rawmqtt.Sub(topic+"/#", 2))
-	pub := login{c.Nodes[0].TLS, c.ClientTLS, "marked", secret}.must(t, clean("marked-pub"))
+	pub := harness.Login{Address: c.Nodes[0].TLS, TLS: c.ClientTLS, User: "marked", Pass: secret}.Must(t, harness.Clean("marked-pub"))
 	for qos := range byte(3) {
 		for i := range 30 {
 			pub.Pub(fmt.Sprintf("%s/%d", topic, i), qos, i%3 == 0, payload)
 		}
 	}
-	sub.Messages(90, patience)
-	third := login{c.Nodes[2].TLS, c.ClientTLS, "marked", secret}.must(t, clean("marked-third"))
+	sub.Messages(90, harness.Patience)
+	third := harness.Login{Address: c.Nodes[2].TLS, TLS: c.ClientTLS, User: "marked", Pass: secret}.Must(t, harness.Clean("marked-third"))
 	third.Sub(rawmqtt.Sub(topic+"/#", 1))
-	third.Messages(10, patience)
+	third.Messages(10, harness.Patience)
 	sub.Close()
 	for i := range 500 {
 		pub.Pub(fmt.Sprintf("%s/%d", topic, i%100), 1, true, payload)
 	}
-	_, _, pair := c.certificate("marked")
+	_, _, pair := c.Certificate("marked")
 
 	// A node that joins after the log was cut gets a snapshot, with all of it.
 	leader := c.Leader()
-	await(t, 90*time.Second, func() bool { return strings.Contains(leader.Log(), "snapshot complete") },
+	harness.Await(t, 90*time.Second, func() bool { return strings.Contains(leader.Log(), "snapshot complete") },
 		func() string { return "the leader took no snapshot" })
 	token := strings.TrimSpace(c.Nodes[2].CLI("token", "create", "--quiet"))
-	fourth := c.add()
-	if out, err := command(t, "", append([]string{"join", c.Nodes[1].Mesh, "--token", token}, fourth.bare(tlsOnly(fourth)...)...)...); err != nil {
+	fourth := c.Add()
+	if out, err := harness.Command(t, "", append([]string{"join", c.Nodes[1].Mesh, "--token", token}, fourth.BareFlags(tlsOnly(fourth)...)...)...); err != nil {
 		t.Fatal(err, out)
 	}
 	fourth.Start()
-	fourth.WaitReady(patience)
-	late := login{fourth.TLS, c.ClientTLS, "marked", secret}.must(t, clean("marked-late"))
+	fourth.WaitReady(harness.Patience)
+	late := harness.Login{Address: fourth.TLS, TLS: c.ClientTLS, User: "marked", Pass: secret}.Must(t, harness.Clean("marked-late"))
 	late.Sub(rawmqtt.Sub(topic+"/#", 1))
-	late.Messages(100, patience)
+	late.Messages(100, harness.Patience)
 	if !regexp.MustCompile(`(?i)snapshot.*(restor|install)|(restor|install).*snapshot`).MatchString(fourth.Log()) {
 		t.Error("the fourth node's log tells of no snapshot that it was sent")
 	}
 	c.Nodes[1].Stop()
 	c.Nodes[1].Restart()
-	resumed := login{c.Nodes[2].TLS, c.ClientTLS, "marked", secret}.must(t, persistent("marked-sub", 3600))
+	resumed := harness.Login{Address: c.Nodes[2].TLS, TLS: c.ClientTLS, User: "marked", Pass: secret}.Must(t, harness.Persistent("marked-sub", 3600))
 	if !resumed.Present {
 		t.Error("the session is gone")
 	}
-	resumed.Messages(500, patience)
+	resumed.Messages(500, harness.Patience)
 
 	// The control, over the plaintext listener.
-	control.addUser("control", "CONTROLPASSWORD1234")
-	plain := login{control.Nodes[0].Plain, nil, "control", "CONTROLPASSWORD1234"}.must(t, clean("control"))
+	control.AddUser("control", "CONTROLPASSWORD1234")
+	plain := harness.Login{Address: control.Nodes[0].Plain, TLS: nil, User: "control", Pass: "CONTROLPASSWORD1234"}.Must(t, harness.Clean("control"))
 	plain.Sub(rawmqtt.Sub("CONTROLTOPIC1234/#", 1))
 	for range 20 {
 		plain.Pub("CONTROLTOPIC1234/x", 1, false, "CONTROLPAYLOAD1234")
 	}
-	plain.Messages(20, patience)
+	plain.Messages(20, harness.Patience)
 
 	plain.Pub("CONTROLTOPIC1234/x", 1, false, "CONTROLEND1234")
 	raw := capture.stop("CONTROLEND1234")
@@ -249,7 +252,7 @@ func startCapture(t *testing.T, file string) *capture {
 		_ = c.cmd.Process.Kill() // it has ended already when all went well
 		<-c.exited
 	})
-	await(t, patience, func() bool {
+	harness.Await(t, harness.Patience, func() bool {
 		select {
 		case <-c.exited:
 			if os.Getenv("CI") == "" && strings.Contains(c.said.String(), "permission") {
@@ -266,20 +269,20 @@ func startCapture(t *testing.T, file string) *capture {
 // stop ends the capture when it has what was said last, and returns it.
 func (c *capture) stop(last string) []byte {
 	c.t.Helper()
-	await(c.t, patience, func() bool {
+	harness.Await(c.t, harness.Patience, func() bool {
 		raw, err := os.ReadFile(c.file)
 		return err == nil && bytes.Contains(raw[max(0, len(raw)-8<<20):], []byte(last))
 	}, func() string { return "the capture has no " + last })
 	setup.Must(c.t, c.cmd.Process.Signal(os.Interrupt))
 	select {
 	case <-c.exited:
-	case <-time.After(patience):
+	case <-time.After(harness.Patience):
 		c.t.Fatal("tcpdump does not end")
 	}
 	if !regexp.MustCompile(`(?m)^0 packets dropped by kernel`).MatchString(c.said.String()) {
 		c.t.Errorf("the capture is not whole: %s", c.said)
 	}
-	raw := fileContent(c.t, c.file)
+	raw := harness.FileContent(c.t, c.file)
 	return raw
 }
 

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"io"
 	"os"
 	"path/filepath"
@@ -11,25 +10,28 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // TestCLI runs the operator's verbs against a real cluster, each change on one
 // node and the question on another.
 func TestCLI(t *testing.T) {
-	need(t, "mosquitto_sub")
+	harness.Need(t, "mosquitto_sub")
 	t.Parallel()
-	c := NewCluster(t, Options{Program: program}) // With a named binary, every command is a process.
+	c := harness.NewCluster(t, harness.Options{Program: harness.Program}) // With a named binary, every command is a process.
 	a, b := c.Nodes[0], c.Nodes[1]
-	at := func(pass string) login { return login{b.TLS, c.ClientTLS, "dev", pass} }
+	at := func(pass string) harness.Login {
+		return harness.Login{Address: b.TLS, TLS: c.ClientTLS, User: "dev", Pass: pass}
+	}
 	reason := func(pass string) byte {
 		t.Helper()
-		_, ack, err := at(pass).connect(t, clean("dev"))
+		_, ack, err := at(pass).Connect(t, harness.Clean("dev"))
 		setup.Must(t, err)
 		return ack.Reason
 	}
 	t.Run("user", func(t *testing.T) {
-		c.addUser("dev", "one")
+		c.AddUser("dev", "one")
 		if _, err := a.TryCLI("one\n", "user", "add", "dev", "--stdin"); err == nil {
 			t.Error("a user was added twice")
 		}
@@ -50,7 +52,7 @@ func TestCLI(t *testing.T) {
 			Name     string `json:"name"`
 			Disabled bool   `json:"disabled"`
 		}
-		decode(t, b.CLI("user", "list", "-o", "json"), &users)
+		harness.DecodeJSON(t, b.CLI("user", "list", "-o", "json"), &users)
 		if len(users) != 2 || users[0].Name != "dev" || !users[0].Disabled {
 			t.Errorf("user list: %+v", users)
 		}
@@ -70,7 +72,7 @@ func TestCLI(t *testing.T) {
 		}
 	})
 	t.Run("acl", func(t *testing.T) {
-		c.addUser("dev", "one")
+		c.AddUser("dev", "one")
 		a.CLI("acl", "set", "user:dev", "allow publish up/%u/%c", "deny both #")
 		if got := strings.TrimSpace(b.CLI("acl", "get", "user:dev")); got != "allow publish up/%u/%c\ndeny both #" {
 			t.Errorf("acl get: %q", got)
@@ -108,7 +110,7 @@ func TestCLI(t *testing.T) {
 			Kind    string `json:"kind"`
 			Serial  string `json:"serial"`
 		}
-		decode(t, b.CLI("cert", "list", "-o", "json"), &certs)
+		harness.DecodeJSON(t, b.CLI("cert", "list", "-o", "json"), &certs)
 		kinds := map[string]int{}
 		for _, x := range certs {
 			kinds[x.Kind]++
@@ -122,7 +124,7 @@ func TestCLI(t *testing.T) {
 			ID    string `json:"id"`
 			Token string `json:"token"`
 		}
-		decode(t, a.CLI("token", "create", "--uses", "2", "--ttl", "30m", "-o", "json"), &made)
+		harness.DecodeJSON(t, a.CLI("token", "create", "--uses", "2", "--ttl", "30m", "-o", "json"), &made)
 		list := func() string { return b.CLI("token", "list", "-o", "json") }
 		if made.Token == "" || !strings.Contains(list(), made.ID) {
 			t.Errorf("token %+v is not in %s", made, list())
@@ -146,23 +148,23 @@ func TestCLI(t *testing.T) {
 	})
 	t.Run("config", func(t *testing.T) {
 		a.CLI("config", "check")
-		says(t, a.CLI("config", "show"), a.TLS)
+		harness.Says(t, a.CLI("config", "show"), a.TLS)
 		// What passes the check must not keep a node from starting.
 		for _, memory := range []string{"64KiB", "1GiB"} {
-			if _, err := command(t, "", "config", "check", "--data-dir", a.Dir, "--auth.argon2-memory", memory); err == nil {
+			if _, err := harness.Command(t, "", "config", "check", "--data-dir", a.Dir, "--auth.argon2-memory", memory); err == nil {
 				t.Errorf("config check accepts auth.argon2_memory %s, and a node does not start with it", memory)
 			}
 		}
 		file := filepath.Join(t.TempDir(), "wrong.yaml")
 		setup.Must(t, os.WriteFile(file, []byte("limits:\n  max_packet_sice: 1MiB\n"), 0o600))
-		if _, err := command(t, "", "config", "check", "--config", file); err == nil || !strings.Contains(err.Error(), "max_packet_size") {
+		if _, err := harness.Command(t, "", "config", "check", "--config", file); err == nil || !strings.Contains(err.Error(), "max_packet_size") {
 			t.Errorf("an unknown key: %v", err)
 		}
 	})
 	t.Run("$SYS", func(t *testing.T) { sysValues(t, c) })
 	t.Run("health", func(t *testing.T) {
 		for path, want := range map[string]string{"/livez": "", "/readyz": `"ready":true`, "/metrics": "mqcluster_broker_connections"} {
-			r, err := httpClient(t, nil).Get("http://" + a.Health + path)
+			r, err := harness.HTTPClient(t, nil).Get("http://" + a.Health + path)
 			setup.Must(t, err)
 			body, err := io.ReadAll(r.Body)
 			r.Body.Close()
@@ -174,20 +176,20 @@ func TestCLI(t *testing.T) {
 }
 
 // sysValues looks at $SYS with mosquitto_sub.
-func sysValues(t *testing.T, c *Cluster) {
+func sysValues(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	n := c.Nodes[1]
 	n.CLI("acl", "set", "*", "allow both #", "allow subscribe $SYS/#") // # alone does not match what begins with $
 	_, port, _ := strings.Cut(n.TLS, ":")
 	subscribe := func(filter string) string {
 		// It ends after two seconds with an exit code of its own.
-		out, _ := shell(t, patience, "mosquitto_sub", "-h", "127.0.0.1", "-p", port, "--cafile", n.path("tls", "ca.crt"),
-			"-u", user, "-P", password, "-t", filter, "-W", "2", "-F", "%t %r %p")
+		out, _ := harness.Shell(t, harness.Patience, "mosquitto_sub", "-h", "127.0.0.1", "-p", port, "--cafile", n.Path("tls", "ca.crt"),
+			"-u", harness.User, "-P", harness.Password, "-t", filter, "-W", "2", "-F", "%t %r %p")
 		return out
 	}
 	// The values of the start know no leader; later ones come every ten seconds.
 	var out string
-	await(t, patience, func() bool {
+	harness.Await(t, harness.Patience, func() bool {
 		out = subscribe("$SYS/broker/#") + subscribe("$SYS/cluster/#")
 		return strings.Contains(out, "$SYS/cluster/leader 1 ")
 	}, func() string { return "$SYS/cluster/leader is not retained: " + out })
@@ -206,12 +208,5 @@ func sysValues(t *testing.T, c *Cluster) {
 	}
 	if all := subscribe("#"); strings.Contains(all, "$SYS") {
 		t.Error("# has matched $SYS")
-	}
-}
-
-func decode(t *testing.T, text string, v any) {
-	t.Helper()
-	if err := json.Unmarshal([]byte(text), v); err != nil {
-		t.Fatalf("%v in %q", err, text)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -77,7 +78,7 @@ func (c *composition) inside(service string, args ...string) (env, translated []
 
 func (c *composition) exec(service string, args ...string) (string, error) {
 	env, args := c.inside(service, args...)
-	return process.Output(c.t.Context(), env, "", program, args...)
+	return process.Output(c.t.Context(), env, "", harness.Program, args...)
 }
 
 func (c *composition) must(service string, args ...string) string {
@@ -92,7 +93,7 @@ func (c *composition) must(service string, args ...string) string {
 func (c *composition) start(service string, args ...string) {
 	c.t.Helper()
 	env, args := c.inside(service, args...)
-	p, err := process.Start(filepath.Join(c.dir, service+".log"), env, program, args...)
+	p, err := process.Start(filepath.Join(c.dir, service+".log"), env, harness.Program, args...)
 	setup.Must(c.t, err)
 	c.running[service] = p
 }
@@ -118,7 +119,7 @@ func (c *composition) awaitOneCluster() (id string) {
 	c.t.Helper()
 	for node := range composeHosts {
 		var status localcluster.Status
-		await(c.t, 2*patience, func() bool {
+		harness.Await(c.t, 2*harness.Patience, func() bool {
 			out, err := c.exec(node, "status", "--check", "-o", "json")
 			if err != nil || json.Unmarshal([]byte(out), &status) != nil {
 				return false

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -24,8 +25,8 @@ func bridgeFarAway(t *testing.T, address string) string {
 			}
 		}
 	}
-	return bridgeServer(t, func(near net.Conn) {
-		if far, err := dialTCP(t, address); err == nil {
+	return harness.BridgeServer(t, func(near net.Conn) {
+		if far, err := harness.DialTCP(t, address); err == nil {
 			go carry(far, near)
 			carry(near, far)
 		}
@@ -35,7 +36,7 @@ func bridgeFarAway(t *testing.T, address string) string {
 // bridgeStream publishes numbers at QoS 2 for as long as f runs, and returns how many.
 func bridgeStream(t *testing.T, address, topic string, f func()) int {
 	t.Helper()
-	c, stop, count := speaker(t, address), make(chan struct{}), make(chan int, 1)
+	c, stop, count := harness.ConnectPublisher(t, address), make(chan struct{}), make(chan int, 1)
 	go func() {
 		n := 0
 		defer func() { count <- n }()
@@ -47,7 +48,7 @@ func bridgeStream(t *testing.T, address, topic string, f func()) int {
 			}
 			err := c.Publish(rawmqtt.Publish{Topic: topic, QoS: 2, ID: 1, Payload: []byte(strconv.Itoa(n))})
 			for p := new(rawmqtt.Packet); err == nil && p.Type != rawmqtt.PUBCOMP; {
-				p, err = c.Read(patience)
+				p, err = c.Read(harness.Patience)
 			}
 			if err != nil {
 				return // the count tells
@@ -63,54 +64,54 @@ func bridgeStream(t *testing.T, address, topic string, f func()) int {
 }
 
 // wantsEachOnce reads the numbers below n, in any order.
-func (c *Client) wantsEachOnce(topic string, n int) {
-	c.t.Helper()
+func wantsEachOnce(c *harness.Client, topic string, n int) {
+	c.T.Helper()
 	if n == 0 {
-		c.t.Fatal("nothing was published")
+		c.T.Fatal("nothing was published")
 	}
 	var want []string
 	for i := range n {
 		want = append(want, topic+"="+strconv.Itoa(i))
 	}
-	c.wants(want...)
+	c.Wants(want...)
 }
 
 // TestConnectorBridgeSkipWhileBusy: no message is both delivered and set aside.
 func TestConnectorBridgeSkipWhileBusy(t *testing.T) {
 	t.Parallel()
-	c, m := NewCluster(t, Options{Nodes: 1}), startMosquitto(t, "set_tcp_nodelay true\nmax_queued_messages 0\n")
-	c.setConnector("b", "mqtt: {address: 'tcp://%s', topics: [x/# out 2]}", bridgeFarAway(t, m.address))
-	n, far := c.Nodes[0], listen(t, m.address, "x/#")
+	c, m := harness.NewCluster(t, harness.Options{Nodes: 1}), startMosquitto(t, "set_tcp_nodelay true\nmax_queued_messages 0\n")
+	c.SetConnector("b", "mqtt: {address: 'tcp://%s', topics: [x/# out 2]}", bridgeFarAway(t, m.address))
+	n, far := c.Nodes[0], harness.ConnectSubscriber(t, m.address, "x/#")
 	sent := bridgeStream(t, n.Plain, "x/x", func() {
 		delivered := 0
 		for _, paused := range []bool{false, true, false} {
-			delivered = c.awaitQueueCounts("b", "more delivered", func(q queueCounts) bool { return q.Delivered > delivered+30 }).Delivered
+			delivered = c.AwaitQueueCounts("b", "more delivered", func(q harness.QueueCounts) bool { return q.Delivered > delivered+30 }).Delivered
 			if paused {
 				n.CLI("connector", "pause", "b")
 			}
 			n.CLI("connector", "skip", "b", "--count", "5")
 			if paused {
-				says(t, n.CLI("connector", "show", "b"), "paused")
+				harness.Says(t, n.CLI("connector", "show", "b"), "paused")
 				n.CLI("connector", "resume", "b")
 			}
 		}
 	})
 	n.CLI("connector", "refused", "b", "--retry")
-	c.wantQueueCounts("b", queueCounts{Delivered: sent})
-	far.wantsEachOnce("x/x", sent)
+	c.WantQueueCounts("b", harness.QueueCounts{Delivered: sent})
+	wantsEachOnce(far, "x/x", sent)
 }
 
 // TestConnectorBridgeEditWhileBusy: a message that matches the old and the new filter comes in once.
 func TestConnectorBridgeEditWhileBusy(t *testing.T) {
 	t.Parallel()
-	c, m := NewCluster(t, Options{Nodes: 1}), startMosquitto(t, "set_tcp_nodelay true\nmax_queued_messages 0\n")
+	c, m := harness.NewCluster(t, harness.Options{Nodes: 1}), startMosquitto(t, "set_tcp_nodelay true\nmax_queued_messages 0\n")
 	const file = "mqtt: {address: 'tcp://%s', topics: [%s in 2]}"
-	address, near := bridgeFarAway(t, m.address), listen(t, c.Nodes[0].Plain, "x/#")
-	c.setConnector("b", file, address, "x/#")
+	address, near := bridgeFarAway(t, m.address), harness.ConnectSubscriber(t, c.Nodes[0].Plain, "x/#")
+	c.SetConnector("b", file, address, "x/#")
 	sent := bridgeStream(t, m.address, "x/x", func() {
 		for _, filter := range []string{"x/+", "x/x", "x/#"} {
-			c.setConnector("b", file, address, filter)
+			c.SetConnector("b", file, address, filter)
 		}
 	})
-	near.wantsEachOnce("x/x", sent)
+	wantsEachOnce(near, "x/x", sent)
 }

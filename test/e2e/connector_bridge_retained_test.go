@@ -10,13 +10,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // bridgePair is a node with the bridge "b" to a Mosquitto, over a link that can be taken down.
 type bridgePair struct {
-	*Cluster
+	*harness.Cluster
 	far  *realMosquitto
 	wire *wire
 }
@@ -24,34 +25,34 @@ type bridgePair struct {
 func newBridgePair(t *testing.T, conf string) *bridgePair {
 	t.Helper()
 	m := startMosquitto(t, "set_tcp_nodelay true\n"+conf)
-	return &bridgePair{NewCluster(t, Options{Nodes: 1}), m, newWire(t, m.address)}
+	return &bridgePair{harness.NewCluster(t, harness.Options{Nodes: 1}), m, newWire(t, m.address)}
 }
 
 func (b *bridgePair) set(keys string) {
-	b.t.Helper()
-	b.setConnector("b", "mqtt: {address: 'tcp://%s', keep_alive: 4s, %s}", b.wire.address, keys)
+	b.T.Helper()
+	b.SetConnector("b", "mqtt: {address: 'tcp://%s', keep_alive: 4s, %s}", b.wire.address, keys)
 }
 
 // outage runs f while the link is down, and returns when the bridge has caught up.
 func (b *bridgePair) outage(f func()) {
-	b.t.Helper()
-	b.drained("b")
+	b.T.Helper()
+	b.AwaitDrained("b")
 	b.wire.down.Store(true)
-	b.awaitConnector("b", func(s connectorState) bool { return s.State == "waiting" })
+	b.AwaitConnector("b", func(s harness.ConnectorState) bool { return s.State == "waiting" })
 	f()
 	b.wire.down.Store(false)
-	b.drained("b")
+	b.AwaitDrained("b")
 }
 
 // bridgeValues returns the retained messages of a broker. Its own message marks their end.
 func bridgeValues(t *testing.T, address string) map[string]string {
 	t.Helper()
-	c, values := speaker(t, address), map[string]string{}
+	c, values := harness.ConnectPublisher(t, address), map[string]string{}
 	defer c.Close()
 	c.Sub(rawmqtt.Sub("#", 0))
 	_ = c.Publish(rawmqtt.Publish{Topic: "end", Payload: []byte(".")}) // reading tells
 	for {
-		m := c.Messages(1, patience)[0]
+		m := c.Messages(1, harness.Patience)[0]
 		if m.Topic == "end" {
 			return values
 		}
@@ -66,7 +67,7 @@ func (b *bridgePair) agree(t *testing.T, want map[string]string) {
 	t.Helper()
 	for side, address := range map[string]string{"here": b.Nodes[0].Plain, "there": b.far.address} {
 		var got map[string]string
-		await(t, patience, func() bool { got = bridgeValues(t, address); return maps.Equal(got, want) },
+		harness.Await(t, harness.Patience, func() bool { got = bridgeValues(t, address); return maps.Equal(got, want) },
 			func() string {
 				return fmt.Sprintf("%s are %d values, want %d: %.600s", side, len(got), len(want), fmt.Sprint(got))
 			})
@@ -90,7 +91,7 @@ func TestConnectorBridgeOutage(t *testing.T) {
 	bridgeVersions(t, func(t *testing.T, version string) {
 		b := newBridgePair(t, "")
 		b.set(version + "topics: [plant/# both 1, log/# in 1, live/# both 0]")
-		here, there := speaker(t, b.Nodes[0].Plain), speaker(t, b.far.address)
+		here, there := harness.ConnectPublisher(t, b.Nodes[0].Plain), harness.ConnectPublisher(t, b.far.address)
 		want := map[string]string{}
 		for _, topic := range []string{"plant/setpoint", "plant/job", "plant/mode", "plant/both", "plant/zero", "plant/same", "live/ours"} {
 			here.Pub(topic, 1, true, "old")
@@ -100,26 +101,26 @@ func TestConnectorBridgeOutage(t *testing.T) {
 		there.Pub("live/theirs", 1, true, "old")
 		want["plant/theirs"], want["live/theirs"] = "old", "old"
 		b.agree(t, want)
-		var near *Client
+		var near *harness.Client
 		b.outage(func() {
 			here.Pub("plant/zero", 0, true, "new")
 			here.Pub("live/ours", 1, true, "new")
 			here.Pub("plant/setpoint", 1, true, "new")
 			here.Pub("plant/job", 1, true, "")
 			here.Pub("plant/both", 1, true, "ours")
-			there.pubMany(0, 1000, func(int) (string, string) { return "log/a", "more than a window" })
+			there.PubMany(0, 1000, func(int) (string, string) { return "log/a", "more than a window" })
 			there.Pub("plant/both", 1, true, "theirs")
 			there.Pub("plant/mode", 1, true, "new")
 			there.Pub("plant/theirs", 1, true, "")
 			there.Pub("live/theirs", 1, true, "new")
-			near = speaker(t, b.Nodes[0].Plain)
+			near = harness.ConnectPublisher(t, b.Nodes[0].Plain)
 			near.Sub(rawmqtt.Subscription{Filter: "plant/#", Options: 1 | 32}) // without retained messages
 		})
-		near.wants("plant/both=theirs", "plant/mode=new", "plant/theirs=")
+		near.Wants("plant/both=theirs", "plant/mode=new", "plant/theirs=")
 		b.agree(t, map[string]string{
 			"plant/setpoint": "new", "plant/mode": "new", "plant/both": "ours", "plant/zero": "new", "plant/same": "old", "live/ours": "new", "live/theirs": "new",
 		})
-		if s := b.drained("b"); s.Refused != 0 || s.Problem != "" {
+		if s := b.AwaitDrained("b"); s.Refused != 0 || s.Problem != "" {
 			t.Errorf("%+v", s)
 		}
 	})
@@ -131,7 +132,7 @@ func TestConnectorBridgeRestores(t *testing.T) {
 	t.Parallel()
 	bridgeVersions(t, func(t *testing.T, version string) {
 		b := newBridgePair(t, "max_packet_size 2000\n")
-		here, want := speaker(t, b.Nodes[0].Plain), map[string]string{"up/zero": "0", "plant/ours": "1", "plant/theirs": "2"}
+		here, want := harness.ConnectPublisher(t, b.Nodes[0].Plain), map[string]string{"up/zero": "0", "plant/ours": "1", "plant/theirs": "2"}
 		here.Pub("up/zero", 0, true, "0")
 		for i := range 300 {
 			want[fmt.Sprint("up/", i)] = "x"
@@ -139,7 +140,7 @@ func TestConnectorBridgeRestores(t *testing.T) {
 		}
 		b.set(version + "topics: [up/# out 1, plant/# both 2]")
 		here.Pub("plant/ours", 2, true, "1")
-		speaker(t, b.far.address).Pub("plant/theirs", 1, true, "2")
+		harness.ConnectPublisher(t, b.far.address).Pub("plant/theirs", 1, true, "2")
 		b.agree(t, want)
 
 		b.outage(func() {
@@ -163,21 +164,21 @@ func TestConnectorBridgeOverlap(t *testing.T) {
 	t.Parallel()
 	bridgeVersions(t, func(t *testing.T, version string) {
 		b := newBridgePair(t, "allow_duplicate_messages true\n")
-		here, there := speaker(t, b.Nodes[0].Plain), speaker(t, b.far.address)
+		here, there := harness.ConnectPublisher(t, b.Nodes[0].Plain), harness.ConnectPublisher(t, b.far.address)
 		here.Pub("up/a/kept", 2, true, "0")
 		there.Pub("plant/orders/kept", 2, true, "0")
-		near, far := listen(t, b.Nodes[0].Plain, "#"), listen(t, b.far.address, "up/#")
-		near.wants("up/a/kept=0")
+		near, far := harness.ConnectSubscriber(t, b.Nodes[0].Plain, "#"), harness.ConnectSubscriber(t, b.far.address, "up/#")
+		near.Wants("up/a/kept=0")
 		b.set(version + "topics: [plant/orders/# in 2, up/a/# out 2, up/# out 2]")
-		near.wants("plant/orders/kept=0")
-		far.wants("up/a/kept=0")
+		near.Wants("plant/orders/kept=0")
+		far.Wants("up/a/kept=0")
 		b.set(version + "topics: [plant/# in 1, plant/orders/# in 2, hall/+/temp in 2, hall/1/+ in 2, up/a/# out 2, up/# out 2]")
 		for _, topic := range []string{"hall/2/door", "plant/orders/1", "plant/a", "hall/1/temp", "hall/2/temp", "hall/1/door"} {
 			there.Pub(topic, 2, false, "1")
 		}
-		near.wants("plant/orders/1=1", "plant/a=1", "hall/1/temp=1", "hall/2/temp=1", "hall/1/door=1")
+		near.Wants("plant/orders/1=1", "plant/a=1", "hall/1/temp=1", "hall/2/temp=1", "hall/1/door=1")
 		here.Pub("up/a/b", 2, false, "2")
-		far.wants("up/a/b=2")
+		far.Wants("up/a/b=2")
 	})
 }
 
@@ -189,7 +190,7 @@ func TestConnectorBridgeOlderSave(t *testing.T) {
 		dir := t.TempDir()
 		b := newBridgePair(t, "persistence true\npersistence_location "+dir+"/\n")
 		b.set(version + "topics: [up/# out 1, plant/# both 1]")
-		here, file := speaker(t, b.Nodes[0].Plain), filepath.Join(dir, "mosquitto.db")
+		here, file := harness.ConnectPublisher(t, b.Nodes[0].Plain), filepath.Join(dir, "mosquitto.db")
 		publish := func(values map[string]string) {
 			for topic, payload := range values {
 				here.Pub(topic, 1, true, payload)
@@ -201,7 +202,7 @@ func TestConnectorBridgeOlderSave(t *testing.T) {
 		var save []byte
 		b.outage(func() {
 			b.far.stop()
-			save = fileContent(t, file)
+			save = harness.FileContent(t, file)
 			b.far.start()
 		})
 		want := map[string]string{"up/set": "new", "up/gone": "", "up/added": "new", "plant/set": "new", "plant/gone": "", "plant/added": "new"}
@@ -223,7 +224,7 @@ func TestConnectorBridgeSkipsValues(t *testing.T) {
 	t.Parallel()
 	b := newBridgePair(t, "")
 	b.set("version: 3.1.1, topics: [plant/# both 1]")
-	here := speaker(t, b.Nodes[0].Plain)
+	here := harness.ConnectPublisher(t, b.Nodes[0].Plain)
 	here.Pub("plant/set", 1, true, "old")
 	here.Pub("plant/gone", 1, true, "old")
 	b.agree(t, map[string]string{"plant/set": "old", "plant/gone": "old"})

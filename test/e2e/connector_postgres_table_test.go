@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/pgtest"
 )
 
@@ -13,12 +14,12 @@ import (
 // fault, and then writes every message.
 func TestConnectorPostgresTableFaults(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
+	c := harness.NewCluster(t, harness.Options{Nodes: 1})
 	d := startPostgres(t, c)
 	d.psql("CREATE TABLE h (time timestamptz, source bigint, at bigint, payload bytea, UNIQUE (source, at, time)) PARTITION BY RANGE (time)")
-	c.setConnector("history", "from: [plant/#]\npostgres: {url: 'postgres://%s@%s/postgres?sslmode=disable', password_file: history.password, table: h}", pgtest.User, d.Bouncer())
-	p := speaker(t, c.Nodes[0].Plain)
-	publish := func() { p.pubMany(0, 100, func(int) (string, string) { return "plant/a", "21.5" }) }
+	c.SetConnector("history", "from: [plant/#]\npostgres: {url: 'postgres://%s@%s/postgres?sslmode=disable', password_file: history.password, table: h}", pgtest.User, d.Bouncer())
+	p := harness.ConnectPublisher(t, c.Nodes[0].Plain)
+	publish := func() { p.PubMany(0, 100, func(int) (string, string) { return "plant/a", "21.5" }) }
 	for _, step := range []struct{ fault, problem, repair string }{
 		{"SELECT", "create the partition", "CREATE TABLE ever PARTITION OF h DEFAULT"},
 		{"ALTER TABLE h ALTER payload TYPE text USING convert_from(payload, 'UTF8')", "", ""},
@@ -26,10 +27,12 @@ func TestConnectorPostgresTableFaults(t *testing.T) {
 	} {
 		d.psql(step.fault)
 		if publish(); step.problem != "" {
-			c.awaitConnector("history", func(s connectorState) bool { return strings.Contains(s.Problem, step.problem) && s.Backlog == 100 })
+			c.AwaitConnector("history", func(s harness.ConnectorState) bool {
+				return strings.Contains(s.Problem, step.problem) && s.Backlog == 100
+			})
 			d.psql(step.repair)
 		}
-		if s := c.drained("history"); s.Refused != 0 {
+		if s := c.AwaitDrained("history"); s.Refused != 0 {
 			t.Fatalf("after %s: %+v", step.fault, s)
 		}
 	}

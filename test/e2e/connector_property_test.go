@@ -10,12 +10,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/harness"
 )
 
 // queueModel drives a connector to PostgreSQL and knows what must become of each message. A message
 // is a number, and the table rejects those that end in 07 until the end.
 type queueModel struct {
-	*Cluster
+	*harness.Cluster
 	d      *database
 	link   *wire
 	random *rand.Rand
@@ -27,20 +29,20 @@ type queueModel struct {
 }
 
 func (m *queueModel) cli(args ...string) {
-	m.t.Helper()
+	m.T.Helper()
 	m.Running()[0].CLI(append([]string{"connector", args[0], "h"}, args[1:]...)...)
 }
 
 func (m *queueModel) set() {
-	m.editQueueConnector("h", "from: [%s]\n%s%s  columns: {n: payload.n}", m.from, m.limit, m.d.section(m.link.address, "readings"))
+	m.EditQueueConnector("h", "from: [%s]\n%s%s  columns: {n: payload.n}", m.from, m.limit, m.d.section(m.link.address, "readings"))
 }
 
-func (m *queueModel) publisher() *Client {
-	return speaker(m.t, m.Nodes[m.random.IntN(len(m.Nodes))].Plain)
+func (m *queueModel) publisher() *harness.Client {
+	return harness.ConnectPublisher(m.T, m.Nodes[m.random.IntN(len(m.Nodes))].Plain)
 }
 
 func (m *queueModel) publish(n int) {
-	m.publisher().pubMany(m.next, m.next+n, func(i int) (string, string) {
+	m.publisher().PubMany(m.next, m.next+n, func(i int) (string, string) {
 		if m.from != "other" {
 			m.rows = append(m.rows, i)
 		}
@@ -49,11 +51,11 @@ func (m *queueModel) publish(n int) {
 	m.next += n
 }
 
-func (m *queueModel) accounted() queueCounts {
-	m.t.Helper()
+func (m *queueModel) accounted() harness.QueueCounts {
+	m.T.Helper()
 	all := len(m.rows) + m.expired + m.dropped
-	return m.awaitQueueCounts("h", fmt.Sprintf("%d in all, %d expired, %d dropped", all, m.expired, m.dropped), func(q queueCounts) bool {
-		return q.sum() == all && q.Expired == m.expired && q.Dropped == m.dropped
+	return m.AwaitQueueCounts("h", fmt.Sprintf("%d in all, %d expired, %d dropped", all, m.expired, m.dropped), func(q harness.QueueCounts) bool {
+		return q.Sum() == all && q.Expired == m.expired && q.Dropped == m.dropped
 	})
 }
 
@@ -62,7 +64,7 @@ func (m *queueModel) drain() {
 	m.link.down.Store(false)
 	m.cli("pause")
 	m.cli("resume")
-	m.awaitQueueCounts("h", "none that waits", func(q queueCounts) bool { return q.Waiting == 0 })
+	m.AwaitQueueCounts("h", "none that waits", func(q harness.QueueCounts) bool { return q.Waiting == 0 })
 }
 
 // lose has messages expire and overflow. None is on its way then, so it is known which are lost.
@@ -74,19 +76,19 @@ func (m *queueModel) lose() {
 	before := len(m.rows)
 	m.publish(2100)
 	all := len(m.rows) + m.expired + m.dropped
-	lost := m.awaitQueueCounts("h", "a trim", func(q queueCounts) bool { return q.sum() == all && q.Waiting <= 2000 }).Dropped - m.dropped
+	lost := m.AwaitQueueCounts("h", "a trim", func(q harness.QueueCounts) bool { return q.Sum() == all && q.Waiting <= 2000 }).Dropped - m.dropped
 	m.rows, m.dropped, m.limit = slices.Delete(m.rows, before, before+lost), m.dropped+lost, ""
 	m.set()
-	m.publisher().pubQueueExpiring("plant/0/temp", `{"n":-1}`)
+	m.publisher().PubQueueExpiring("plant/0/temp", `{"n":-1}`)
 	m.expired++
-	time.Sleep(queueLifetime)
+	time.Sleep(harness.QueueLifetime)
 	m.drain()
 }
 
 func (m *queueModel) kill() {
 	n := m.Nodes[m.random.IntN(len(m.Nodes))]
-	var s connectorState
-	if m.ask(&s, "connector", "show", "h"); s.Node != "" {
+	var s harness.ConnectorState
+	if m.Ask(&s, "connector", "show", "h"); s.Node != "" {
 		n = m.Node(s.Node)
 	}
 	m.publish(300)
@@ -100,7 +102,7 @@ func (m *queueModel) kill() {
 // In the end the table has exactly the delivered ones, in the order in which they were published.
 func TestConnectorQueueAccountsForEveryMessage(t *testing.T) {
 	t.Parallel()
-	seed, c := chaosSeed(t), NewCluster(t, Options{})
+	seed, c := harness.ChaosSeed(t), harness.NewCluster(t, harness.Options{})
 	t.Logf("E2E_SEED=%d", seed)
 	m := &queueModel{Cluster: c, d: startPostgres(t, c), random: rand.New(rand.NewPCG(seed, 0)), from: "plant/#"}
 	m.link = newWire(t, m.d.address)
@@ -122,7 +124,7 @@ func TestConnectorQueueAccountsForEveryMessage(t *testing.T) {
 		"kill":   m.kill,
 		"lose":   m.lose,
 	}
-	plan := slices.Repeat(strings.Fields("edit edit edit edit pause resume resume outage return return cut crash skip skip retry retry kill kill lose"), whole(1, 6))
+	plan := slices.Repeat(strings.Fields("edit edit edit edit pause resume resume outage return return cut crash skip skip retry retry kill kill lose"), harness.Sized(1, 6))
 	m.random.Shuffle(len(plan), func(i, j int) { plan[i], plan[j] = plan[j], plan[i] })
 	for _, step := range plan {
 		m.publish(1 + m.random.IntN(200))
@@ -142,12 +144,12 @@ func TestConnectorQueueAccountsForEveryMessage(t *testing.T) {
 }
 
 func (m *queueModel) wantRows(rows []int, rejected int) {
-	m.t.Helper()
-	m.wantQueueCounts("h", queueCounts{Delivered: len(rows), Rejected: rejected, Expired: m.expired, Dropped: m.dropped})
+	m.T.Helper()
+	m.WantQueueCounts("h", harness.QueueCounts{Delivered: len(rows), Rejected: rejected, Expired: m.expired, Dropped: m.dropped})
 	got := strings.Fields(m.d.psql("SELECT n FROM readings ORDER BY at"))
 	for i, n := range rows {
 		if i >= len(got) || got[i] != strconv.Itoa(n) {
-			m.t.Fatalf("row %d of %d is not message %d", i, len(got), n)
+			m.T.Fatalf("row %d of %d is not message %d", i, len(got), n)
 		}
 	}
 	m.d.wants("SELECT count(*) FROM readings", strconv.Itoa(len(rows)))

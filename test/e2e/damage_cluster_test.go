@@ -4,14 +4,13 @@ package e2e
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
-	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -24,7 +23,7 @@ const statusInterval = 100 * time.Millisecond
 
 var (
 	// quickFailover shortens leases and password checks. With a shorter heartbeat, a busy machine loses its leaders.
-	quickFailover = slices.Concat([]string{"--raft.lease", "2s"}, cheap)
+	quickFailover = slices.Concat([]string{"--raft.lease", "2s"}, harness.CheapHashes)
 	// frequentSnapshots also keeps so little of the log that a node which is behind needs a snapshot.
 	frequentSnapshots = []string{
 		"--raft.snapshot-threshold", "64", "--raft.snapshot-interval", "100ms", "--raft.trailing-logs", "10",
@@ -32,44 +31,20 @@ var (
 )
 
 // newDamageCluster starts a cluster whose nodes may rebuild themselves.
-func newDamageCluster(t *testing.T, nodes int, flags ...string) *Cluster {
+func newDamageCluster(t *testing.T, nodes int, flags ...string) *harness.Cluster {
 	t.Helper()
-	return NewCluster(t, Options{Nodes: nodes, Rebuilds: true, Flags: slices.Concat(quickFailover, flags)})
+	return harness.NewCluster(t, harness.Options{Nodes: nodes, Rebuilds: true, Flags: slices.Concat(quickFailover, flags)})
 }
 
 // others returns all nodes except the given ones.
-func (c *Cluster) others(except ...*Node) []*Node {
-	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return slices.Contains(except, n) })
+func others(c *harness.Cluster, except ...*harness.Node) []*harness.Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return slices.Contains(except, n) })
 }
 
-// killAll kills every node, as a power cut would.
-func (c *Cluster) killAll() {
-	c.t.Helper()
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-}
-
-// startAll starts every node, and does not wait until they are ready.
-func (c *Cluster) startAll() {
-	c.t.Helper()
-	for _, n := range c.Nodes {
-		n.Start()
-	}
-}
-
-// checkReady passes if /readyz says that the node accepts clients.
-func (n *Node) checkReady() error {
-	if code, body := n.Ready(); code != http.StatusOK {
-		return fmt.Errorf("/readyz of node %s says %d %s", n.ID, code, body)
-	}
-	return nil
-}
-
-func (n *Node) serving() bool { return n.checkReady() == nil }
+func serving(n *harness.Node) bool { return n.CheckReady() == nil }
 
 // logLine returns the last line of the server log that contains the text, or "" if there is none.
-func (n *Node) logLine(text string) string {
+func logLine(n *harness.Node, text string) string {
 	for _, line := range slices.Backward(strings.Split(n.Log(), "\n")) {
 		if strings.Contains(line, text) {
 			return line
@@ -78,66 +53,39 @@ func (n *Node) logLine(text string) string {
 	return ""
 }
 
-// statusAlarm is the part of an alarm in status -o json that the tests read.
-type statusAlarm struct{ Level, Kind, Node, Text string }
-
-// alarmStatus is a Status with its alarms.
-type alarmStatus struct {
-	Status
-	Alarms []statusAlarm
-}
-
-func (n *Node) socketStatus() (status alarmStatus, err error) {
-	err = n.DecodeStatus(inprocess.Context(n.t), &status)
-	return status, err
-}
-
-// checkAllVote passes if every node that has been added is ready and votes.
-func (c *Cluster) checkAllVote() error {
-	for _, n := range c.Nodes {
-		if err := n.checkReady(); err != nil {
-			return err
-		}
-	}
-	if status, err := c.Nodes[0].socketStatus(); err != nil || status.Voters() != len(c.Nodes) {
-		return fmt.Errorf("not all nodes vote: %+v, error %v", status, err)
-	}
-	return nil
-}
-
-func (c *Cluster) awaitAllVote() {
-	c.t.Helper()
-	setup.Must(c.t, poll.UntilNil(patience, statusInterval, c.checkAllVote))
+func awaitAllVote(c *harness.Cluster) {
+	c.T.Helper()
+	setup.Must(c.T, poll.UntilNil(harness.Patience, statusInterval, c.CheckAllVote))
 }
 
 // findAlarm looks for an alarm about a node in the status at n. The error says what is there instead.
-func (n *Node) findAlarm(kind string, about *Node) (statusAlarm, error) {
-	status, err := n.socketStatus()
+func findAlarm(n *harness.Node, kind string, about *harness.Node) (harness.StatusAlarm, error) {
+	status, err := n.SocketStatus()
 	if err != nil {
-		return statusAlarm{}, err
+		return harness.StatusAlarm{}, err
 	}
 	for _, alarm := range status.Alarms {
 		if alarm.Kind == kind && alarm.Node == about.ID {
 			return alarm, nil
 		}
 	}
-	return statusAlarm{}, fmt.Errorf("node %s shows no alarm %s about %s, but %+v", n.ID, kind, about.ID, status.Alarms)
+	return harness.StatusAlarm{}, fmt.Errorf("node %s shows no alarm %s about %s, but %+v", n.ID, kind, about.ID, status.Alarms)
 }
 
 // awaitAlarmAbout waits until the status at n has the alarm. The node that it is about must keep running.
-func (n *Node) awaitAlarmAbout(kind string, about *Node) (alarm statusAlarm) {
-	n.t.Helper()
-	err := poll.UntilNil(2*patience, statusInterval, func() (err error) {
-		setup.Must(n.t, about.ExitError())
-		alarm, err = n.findAlarm(kind, about)
+func awaitAlarmAbout(n *harness.Node, kind string, about *harness.Node) (alarm harness.StatusAlarm) {
+	n.T.Helper()
+	err := poll.UntilNil(2*harness.Patience, statusInterval, func() (err error) {
+		setup.Must(n.T, about.ExitError())
+		alarm, err = findAlarm(n, kind, about)
 		return err
 	})
-	setup.Must(n.t, err)
+	setup.Must(n.T, err)
 	return alarm
 }
 
 // awaitRebuiltFromPeers waits until the node reports that it was rebuilt with the data of other nodes.
-func (n *Node) awaitRebuiltFromPeers() {
-	n.t.Helper()
-	says(n.t, n.awaitAlarmAbout("node_rebuilt", n).Text, "was rebuilt from its peers")
+func awaitRebuiltFromPeers(n *harness.Node) {
+	n.T.Helper()
+	harness.Says(n.T, awaitAlarmAbout(n, "node_rebuilt", n).Text, "was rebuilt from its peers")
 }

@@ -10,29 +10,30 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // No command deletes the data in a directory that has lost its node.json.
 func TestDamageLostNodeRecord(t *testing.T) {
 	t.Parallel()
-	c, other, v := newDamageCluster(t, 1), newDamageCluster(t, 1), newVault(t)
-	backup, _ := v.take(other.Nodes[0], "other.mqb")
+	c, other, v := newDamageCluster(t, 1), newDamageCluster(t, 1), harness.NewVault(t)
+	backup, _ := v.Take(other.Nodes[0], "other.mqb")
 	n := c.Nodes[0]
 	messages := newLedger(n, "ledger")
 	messages.recordHistory(n)
 	messages.publish(n, 30, 4000)
-	await(t, patience, func() bool { return len(segmentFiles(n)) > 0 }, func() string { return "no history segment is sealed" })
+	harness.Await(t, harness.Patience, func() bool { return len(harness.SegmentFiles(n)) > 0 }, func() string { return "no history segment is sealed" })
 	n.Stop()
-	intact, record := filepath.Join(c.dir, "intact"), fileContent(t, n.path("node.json"))
+	intact, record := filepath.Join(c.Dir, "intact"), harness.FileContent(t, n.Path("node.json"))
 	copyDataDir(t, n.Dir, intact)
 
 	// The name n1 is taken in the other cluster, which would be another reason to refuse the join.
-	flags := n.flags([]string{"--node", "n2"})
+	flags := n.AllFlags([]string{"--node", "n2"})
 	commands := [][]string{
 		slices.Concat([]string{"init"}, flags),
 		slices.Concat([]string{"join", other.Nodes[0].Advertise, "--token", other.Token}, flags),
-		slices.Concat([]string{"restore", backup, "--key-file", v.key}, flags),
+		slices.Concat([]string{"restore", backup, "--key-file", v.Key}, flags),
 		{"run", "--data-dir", n.Dir},
 	}
 	for _, tt := range []struct {
@@ -47,11 +48,11 @@ func TestDamageLostNodeRecord(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			copyDataDir(t, intact, n.Dir)
 			for _, name := range append(tt.lost, "node.json") {
-				setup.Must(t, os.RemoveAll(n.path(name)))
+				setup.Must(t, os.RemoveAll(n.Path(name)))
 			}
 			before := fileDigests(t, n.Dir)
 			for _, args := range commands {
-				_, err := n.command("", args...)
+				_, err := n.Command("", args...)
 				if err == nil || !strings.Contains(err.Error(), "node.json") {
 					t.Errorf("%s does not refuse the directory for its missing node.json: %v", args[0], err)
 				} else if args[0] == "run" && strings.Contains(err.Error(), "mqcluster init") {
@@ -64,7 +65,7 @@ func TestDamageLostNodeRecord(t *testing.T) {
 		})
 	}
 
-	setup.Must(t, os.WriteFile(n.path("node.json"), record, 0o600))
+	setup.Must(t, os.WriteFile(n.Path("node.json"), record, 0o600))
 	n.Restart()
 	messages.wantDelivered(t, n)
 }

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -29,13 +30,6 @@ func listFiles(t *testing.T, dir string) (files []string) {
 		return err
 	}))
 	return files
-}
-
-func fileContent(t *testing.T, path string) []byte {
-	t.Helper()
-	data, err := os.ReadFile(path)
-	setup.Must(t, err)
-	return data
 }
 
 func fileStat(t *testing.T, path string) *syscall.Stat_t {
@@ -55,7 +49,7 @@ func fileDigests(t *testing.T, dir string) map[string][sha256.Size]byte {
 	t.Helper()
 	digests := map[string][sha256.Size]byte{}
 	for _, file := range listFiles(t, dir) {
-		digests[file] = sha256.Sum256(fileContent(t, filepath.Join(dir, file)))
+		digests[file] = sha256.Sum256(harness.FileContent(t, filepath.Join(dir, file)))
 	}
 	return digests
 }
@@ -83,7 +77,7 @@ func copyDataDir(t *testing.T, from, to string) {
 		}
 		copies[stat.Ino] = target
 		// The journals are mostly zeros, which need not be written.
-		data := fileContent(t, source)
+		data := harness.FileContent(t, source)
 		return errors.Join(os.WriteFile(target, data[:usedLength(data)], mode), os.Truncate(target, int64(len(data))))
 	}))
 }
@@ -108,12 +102,12 @@ func overwriteAt(t *testing.T, path string, offset int, data []byte) {
 
 func flipBit(t *testing.T, path string, offset, bit int) {
 	t.Helper()
-	overwriteAt(t, path, offset, []byte{fileContent(t, path)[offset] ^ 1<<bit})
+	overwriteAt(t, path, offset, []byte{harness.FileContent(t, path)[offset] ^ 1<<bit})
 }
 
 // sharedTable returns the largest table that the state shares with the snapshot, or "" if there is none.
-func (n *Node) sharedTable() (path string, size int64) {
-	tables, _ := filepath.Glob(n.path("raft", "snapshots", "*[0-9]", "files", "*.sst")) // The pattern is valid.
+func sharedTable(n *harness.Node) (path string, size int64) {
+	tables, _ := filepath.Glob(n.Path("raft", "snapshots", "*[0-9]", "files", "*.sst")) // The pattern is valid.
 	for _, table := range tables {
 		info, err := os.Stat(table) // A running node may have replaced its snapshot.
 		if err == nil && info.Sys().(*syscall.Stat_t).Nlink > 1 && info.Size() > size {
@@ -124,36 +118,36 @@ func (n *Node) sharedTable() (path string, size int64) {
 }
 
 // flipSharedTable damages the state and the snapshot with one flipped bit.
-func flipSharedTable(n *Node) {
-	n.t.Helper()
-	path, size := n.sharedTable()
-	await(n.t, patience, func() bool {
+func flipSharedTable(n *harness.Node) {
+	n.T.Helper()
+	path, size := sharedTable(n)
+	harness.Await(n.T, harness.Patience, func() bool {
 		if path == "" { // A compaction has replaced the state's tables since the snapshot.
-			n.cluster.snapshotEverything()
-			path, size = n.sharedTable()
+			snapshotEverything(n.Cluster)
+			path, size = sharedTable(n)
 		}
 		return path != ""
 	}, func() string { return "the state of node " + n.ID + " shares no table with its snapshot" })
-	flipBit(n.t, path, int(size/2), 0)
+	flipBit(n.T, path, int(size/2), 0)
 }
 
 // storeID returns the ID under which the node's Raft log votes.
-func (n *Node) storeID() string {
-	n.t.Helper()
+func storeID(n *harness.Node) string {
+	n.T.Helper()
 	var record struct{ Store string }
-	setup.Must(n.t, json.Unmarshal(fileContent(n.t, n.path("node.json")), &record))
+	setup.Must(n.T, json.Unmarshal(harness.FileContent(n.T, n.Path("node.json")), &record))
 	if record.Store == "" {
-		n.t.Fatalf("the node.json of node %s has no store ID", n.ID)
+		n.T.Fatalf("the node.json of node %s has no store ID", n.ID)
 	}
 	return record.Store
 }
 
 // wantNoQuarantine fails the test if one of the nodes has moved files aside.
-func wantNoQuarantine(t *testing.T, nodes ...*Node) {
+func wantNoQuarantine(t *testing.T, nodes ...*harness.Node) {
 	t.Helper()
 	for _, n := range nodes {
-		if fileExists(n.path("quarantine")) {
-			t.Errorf("node %s has moved files to its quarantine: %v", n.ID, listFiles(t, n.path("quarantine")))
+		if fileExists(n.Path("quarantine")) {
+			t.Errorf("node %s has moved files to its quarantine: %v", n.ID, listFiles(t, n.Path("quarantine")))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -148,7 +149,7 @@ var loopbackAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 // the bytes that were written last, because most of a journal and of raft.db is no longer needed.
 func (d damageTarget) chooseOffset(t *testing.T) int {
 	t.Helper()
-	data := fileContent(t, d.path())
+	data := harness.FileContent(t, d.path())
 	data = data[:usedLength(data)]
 	// A changed address could make the node dial something that is not part of the test.
 	for _, address := range loopbackAddress.FindAllIndex(data, -1) {
@@ -199,7 +200,7 @@ func flipTarget(t *testing.T, d damageTarget) string {
 // revertTarget gives the file the content of its newest earlier version. A numbered file that was never
 // rewritten gets the content of an earlier file of its kind. A marker's content is its name.
 func revertTarget(t *testing.T, d damageTarget) string {
-	current := fileContent(t, d.path())
+	current := harness.FileContent(t, d.path())
 	kind := fileKind{pattern: d.kind.pattern} // The copies have other hard links.
 	for _, dir := range d.earlier {
 		files := kind.find(t, dir)
@@ -207,7 +208,7 @@ func revertTarget(t *testing.T, d damageTarget) string {
 			files = append(files, d.file)
 		}
 		for _, file := range slices.Backward(files) {
-			content, name := fileContent(t, filepath.Join(dir, file)), filepath.Base(file)
+			content, name := harness.FileContent(t, filepath.Join(dir, file)), filepath.Base(file)
 			switch {
 			case d.kind.empty && name != filepath.Base(d.file):
 				setup.Must(t, os.Rename(d.path(), filepath.Join(filepath.Dir(d.path()), name)))

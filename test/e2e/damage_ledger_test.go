@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -31,11 +32,11 @@ type ledger struct {
 }
 
 // newLedger creates the offline sessions.
-func newLedger(n *Node, name string) *ledger {
-	n.t.Helper()
+func newLedger(n *harness.Node, name string) *ledger {
+	n.T.Helper()
 	l := &ledger{name: name}
 	for i := range ledgerSessions {
-		s := n.connectWhenServing(l.session(i))
+		s := n.ConnectWhenServing(l.session(i))
 		s.Sub(rawmqtt.Sub(name+"/#", 1))
 		s.Disconnect(0)
 	}
@@ -43,10 +44,10 @@ func newLedger(n *Node, name string) *ledger {
 }
 
 // recordHistory must be called before the first message is published. A segment is sealed every 64 KiB.
-func (l *ledger) recordHistory(n *Node) {
-	n.t.Helper()
+func (l *ledger) recordHistory(n *harness.Node) {
+	n.T.Helper()
 	n.CLI("history", "set", l.name, l.name+"/#", "--max-bytes", "1MiB")
-	n.allowReplay()
+	n.AllowReplay()
 	l.recorded = true
 }
 
@@ -57,7 +58,9 @@ func (l *ledger) clone() *ledger {
 	return &c
 }
 
-func (l *ledger) session(i int) rawmqtt.Connect { return persistent(fmt.Sprint(l.name, "-", i), 86400) }
+func (l *ledger) session(i int) rawmqtt.Connect {
+	return harness.Persistent(fmt.Sprint(l.name, "-", i), 86400)
+}
 
 func (l *ledger) topic(number int) string { return fmt.Sprint(l.name, "/", number) }
 
@@ -71,9 +74,9 @@ func (l *ledger) payload(number, size int) []byte {
 }
 
 // publish returns when the node has acknowledged count more messages of the given size.
-func (l *ledger) publish(n *Node, count, size int) {
-	n.t.Helper()
-	p := n.connectWhenServing(clean(l.name + "-publisher"))
+func (l *ledger) publish(n *harness.Node, count, size int) {
+	n.T.Helper()
+	p := n.ConnectWhenServing(harness.Clean(l.name + "-publisher"))
 	defer p.Disconnect(0)
 	for range count {
 		l.publishOne(p, size)
@@ -81,23 +84,23 @@ func (l *ledger) publish(n *Node, count, size int) {
 }
 
 // publishOne publishes the next message and waits for its acknowledgement.
-func (l *ledger) publishOne(p *Client, size int) {
-	p.t.Helper()
+func (l *ledger) publishOne(p *harness.Client, size int) {
+	p.T.Helper()
 	number := len(l.sizes)
-	message := rawmqtt.Publish{Topic: l.topic(number), QoS: 1, ID: p.next(), Retain: true, Payload: l.payload(number, size)}
+	message := rawmqtt.Publish{Topic: l.topic(number), QoS: 1, ID: p.Next(), Retain: true, Payload: l.payload(number, size)}
 	if ack, err := p.PublishAcked(message); err != nil || ack.Reason >= 0x80 {
-		p.t.Fatalf("the message on %s is not acknowledged: packet %v, error %v", message.Topic, ack, err)
+		p.T.Fatalf("the message on %s is not acknowledged: packet %v, error %v", message.Topic, ack, err)
 	}
 	l.sizes = append(l.sizes, size)
 }
 
 // wantDelivered fails the test unless each node delivers every acknowledged message.
-func (l *ledger) wantDelivered(t *testing.T, nodes ...*Node) {
+func (l *ledger) wantDelivered(t *testing.T, nodes ...*harness.Node) {
 	t.Helper()
 	for _, n := range nodes {
-		n.connectWhenServing(clean("probe")).Disconnect(0)
+		n.ConnectWhenServing(harness.Clean("probe")).Disconnect(0)
 		// A CONNECT from before a loss of quorum is answered right after the election, before the node has its next lease.
-		n.WaitReady(patience)
+		n.WaitReady(harness.Patience)
 		if err := l.read(n); err != nil {
 			t.Fatalf("node %s: %v", n.ID, err)
 		}
@@ -106,19 +109,19 @@ func (l *ledger) wantDelivered(t *testing.T, nodes ...*Node) {
 }
 
 // read receives the queue of an unused session, the retained messages and the history.
-func (l *ledger) read(n *Node) error {
+func (l *ledger) read(n *harness.Node) error {
 	if l.readings == ledgerSessions {
-		n.t.Fatalf("the ledger can be read only %d times", ledgerSessions)
+		n.T.Fatalf("the ledger can be read only %d times", ledgerSessions)
 	}
 	l.readings++
 	if err := l.receive(n, l.session(l.readings-1), ""); err != nil {
 		return fmt.Errorf("queued messages: %w", err)
 	}
-	if err := l.receive(n, clean(l.name+"-retained"), l.name+"/#"); err != nil {
+	if err := l.receive(n, harness.Clean(l.name+"-retained"), l.name+"/#"); err != nil {
 		return fmt.Errorf("retained messages: %w", err)
 	}
 	if l.recorded {
-		if err := l.receive(n, clean(l.name+"-history"), "$history/earliest/+/"+l.name+"/#"); err != nil {
+		if err := l.receive(n, harness.Clean(l.name+"-history"), "$history/earliest/+/"+l.name+"/#"); err != nil {
 			return fmt.Errorf("history: %w", err)
 		}
 	}
@@ -126,7 +129,7 @@ func (l *ledger) read(n *Node) error {
 }
 
 // receive reads until every acknowledged message has arrived. Without a filter, it resumes a session.
-func (l *ledger) receive(n *Node, connect rawmqtt.Connect, filter string) error {
+func (l *ledger) receive(n *harness.Node, connect rawmqtt.Connect, filter string) error {
 	c, ack, err := n.TryConnect(connect)
 	if err != nil || ack.Reason != 0 {
 		return fmt.Errorf("%w: CONNACK %v, error %v", errInterrupted, ack, err)
@@ -141,7 +144,7 @@ func (l *ledger) receive(n *Node, connect rawmqtt.Connect, filter string) error 
 		}
 	}
 	for delivered := map[int]bool{}; len(delivered) < len(l.sizes); {
-		p, err := c.Read(patience)
+		p, err := c.Read(harness.Patience)
 		switch {
 		case errors.Is(err, rawmqtt.ErrTimeout):
 			return fmt.Errorf("%d acknowledged, %d delivered", len(l.sizes), len(delivered))
@@ -158,18 +161,4 @@ func (l *ledger) receive(n *Node, connect rawmqtt.Connect, filter string) error 
 		delivered[number] = true
 	}
 	return nil
-}
-
-// connectWhenServing waits until the node accepts the client. A node refuses clients during an election.
-func (n *Node) connectWhenServing(connect rawmqtt.Connect) (c *Client) {
-	n.t.Helper()
-	var ack *rawmqtt.Packet
-	var err error
-	await(n.t, patience, func() bool {
-		c, ack, err = n.TryConnect(connect)
-		return err == nil && ack.Reason == 0
-	}, func() string {
-		return fmt.Sprintf("node %s does not accept %s: %v %v", n.ID, connect.ClientID, ack, err)
-	})
-	return c
 }

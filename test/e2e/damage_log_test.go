@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -33,16 +34,16 @@ func TestDamageLostLog(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c := NewCluster(t, Options{Program: tt.program, Rebuilds: true, Flags: quickFailover})
+			c := harness.NewCluster(t, harness.Options{Program: tt.program, Rebuilds: true, Flags: quickFailover})
 			victim, intact, stale := c.Nodes[tt.victim], c.Nodes[1-tt.victim], c.Nodes[2]
 			messages := newLedger(intact, "ledger")
 			stale.Kill()
 			messages.publish(intact, 50, 100)
 			intact.Kill()
 			victim.Kill()
-			store := victim.storeID()
+			store := storeID(victim)
 			for _, dir := range tt.lost {
-				setup.Must(t, os.RemoveAll(victim.path(dir)))
+				setup.Must(t, os.RemoveAll(victim.Path(dir)))
 			}
 			for _, n := range c.Nodes {
 				n.Program = ""
@@ -50,22 +51,22 @@ func TestDamageLostLog(t *testing.T) {
 
 			victim.Start()
 			stale.Start()
-			await(t, patience, func() bool {
-				if stale.serving() {
+			harness.Await(t, harness.Patience, func() bool {
+				if serving(stale) {
 					t.Fatal("the stale node serves clients, with the vote of a node that has lost its log")
 				}
-				return victim.logLine(rebuildWaiting) != ""
+				return logLine(victim, rebuildWaiting) != ""
 			}, func() string { return "the node without a log does not say that it waits" })
-			says(t, victim.logLine(rebuildWaiting), "raft.db")
+			harness.Says(t, logLine(victim, rebuildWaiting), "raft.db")
 			wantNoQuarantine(t, victim)
-			if victim.storeID() != store || fileExists(victim.path("raft", "raft.db")) {
+			if storeID(victim) != store || fileExists(victim.Path("raft", "raft.db")) {
 				t.Error("the node changed its store ID or created a log before the others had a quorum")
 			}
 
 			intact.Start()
-			victim.awaitRebuiltFromPeers()
-			c.awaitAllVote()
-			if victim.storeID() == store {
+			awaitRebuiltFromPeers(victim)
+			awaitAllVote(c)
+			if storeID(victim) == store {
 				t.Error("the node votes under the store ID of the log that it lost")
 			}
 			wantNoQuarantine(t, intact, stale)
@@ -93,14 +94,14 @@ func TestDamageTornJournalWrite(t *testing.T) {
 
 // publishUntilJournalIsReused pauses the node when its last write was a record of several pages at the
 // start of a journal file that was full before. It returns that file and its previous first page.
-func publishUntilJournalIsReused(n *Node, messages *ledger) (journal string, oldPage []byte) {
-	t := n.t
+func publishUntilJournalIsReused(n *harness.Node, messages *ledger) (journal string, oldPage []byte) {
+	t := n.T
 	t.Helper()
 	// Larger entries go to segment files. These fill a journal file with about 500 records.
 	const size, limit = 15_000, 5000
-	journals := []string{n.path("raft", "journal-0"), n.path("raft", "journal-1")}
+	journals := []string{n.Path("raft", "journal-0"), n.Path("raft", "journal-1")}
 	pages := [][]byte{firstPage(t, journals[0]), firstPage(t, journals[1])}
-	p, switches := n.Connect(clean("publisher")), 0
+	p, switches := n.Connect(harness.Clean("publisher")), 0
 	for range limit {
 		messages.publishOne(p, size)
 		for i, journal := range journals {
@@ -112,7 +113,7 @@ func publishUntilJournalIsReused(n *Node, messages *ledger) (journal string, old
 				continue
 			}
 			n.Pause()
-			if isOneLongRecord(fileContent(t, journal)) {
+			if isOneLongRecord(harness.FileContent(t, journal)) {
 				return journal, oldPage
 			}
 			n.Resume() // One of the node's own entries came before or after the message.
@@ -150,9 +151,9 @@ func TestDamageUnneededLogBytes(t *testing.T) {
 	messages := newLedger(n, "ledger")
 	messages.publish(n, 20, 20_000)
 	messages.publish(n, 100, 100)
-	c.snapshotEverything()
+	snapshotEverything(c)
 	n.Stop()
-	intact := filepath.Join(c.dir, "intact")
+	intact := filepath.Join(c.Dir, "intact")
 	copyDataDir(t, n.Dir, intact)
 
 	for _, tt := range []struct {
@@ -165,8 +166,8 @@ func TestDamageUnneededLogBytes(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c.In(t)
 			copyDataDir(t, intact, n.Dir)
-			path := n.path("raft", tt.file)
-			if used := usedLength(fileContent(t, path)); used <= tt.offset {
+			path := n.Path("raft", tt.file)
+			if used := usedLength(harness.FileContent(t, path)); used <= tt.offset {
 				t.Fatalf("only %d bytes of %s were ever written", used, tt.file)
 			}
 			flipBit(t, path, tt.offset, 0)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"text/tabwriter"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -75,7 +76,7 @@ func damageCells(seed int) (cells []damageCell) {
 // The subtests are named KIND/WAY/ROLE/PEERS. Use -run TestDamageMatrix/ to run all of them.
 func TestDamageMatrix(t *testing.T) {
 	t.Parallel()
-	seed := sizeFromEnv(t, "DAMAGE_SEED", 1)
+	seed := harness.SizeFromEnv(t, "DAMAGE_SEED", 1)
 	cells := damageCells(seed)
 	if !regexp.MustCompile(`DamageMatrix\$?/`).MatchString(flag.Lookup("test.run").Value.String()) {
 		cells = slices.DeleteFunc(cells, func(c damageCell) bool { return !slices.Contains(defaultCells, c.name()) })
@@ -91,7 +92,7 @@ func TestDamageMatrix(t *testing.T) {
 
 	var counts outcomeCounts
 	var workers sync.WaitGroup
-	for range sizeFromEnv(t, "DAMAGE_CLUSTERS", 2) {
+	for range harness.SizeFromEnv(t, "DAMAGE_CLUSTERS", 2) {
 		fixture := newDamageFixture(t)
 		workers.Go(func() {
 			for cell := range queue {
@@ -111,12 +112,12 @@ func TestDamageMatrix(t *testing.T) {
 func (c damageCell) run(t *testing.T, f *damageFixture, seed int) damageOutcome {
 	d := &damagedNode{t: t, messages: f.start(t)}
 	if c.oneDown {
-		d.down = f.others(f.awaitLeader())[0]
+		d.down = others(f.Cluster, f.awaitLeader())[0]
 		d.down.Kill()
 	}
 	publishMixed(d.messages, f.Running()[0])
 	leader := f.awaitLeader()
-	d.Node, d.intact = f.others(leader, d.down)[0], leader
+	d.Node, d.intact = others(f.Cluster, leader, d.down)[0], leader
 	if c.leader {
 		d.Node, d.intact = d.intact, d.Node
 	}
@@ -126,7 +127,7 @@ func (c damageCell) run(t *testing.T, f *damageFixture, seed int) damageOutcome 
 		d.Stop()
 	}
 	setup.Must(t, d.CheckLog())
-	d.clearLog() // From here on, the log shows only how the node reacts to the damage.
+	clearLog(d.Node) // From here on, the log shows only how the node reacts to the damage.
 
 	wantKnownFiles(t, d.Dir)
 	name := fnv.New64a()
@@ -136,7 +137,7 @@ func (c damageCell) run(t *testing.T, f *damageFixture, seed int) damageOutcome 
 	t.Logf("node %s (killed: %t): %s was %s", d.ID, c.killed, d.file, c.way.damage(t, target))
 
 	// Without its configuration file the node would listen on the default addresses, so these are flags.
-	addresses := d.settings([]string{"--mesh.listen", d.Mesh, "--mesh.advertise", d.Advertise, "--health.listen", d.Health})
+	addresses := d.Settings([]string{"--mesh.listen", d.Mesh, "--mesh.advertise", d.Advertise, "--health.listen", d.Health})
 	setup.Must(t, d.StartWith(append([]string{"run", "--data-dir", d.Dir}, addresses...)...))
 	outcome := d.observe()
 	t.Logf("outcome: %s", outcome)

@@ -2,7 +2,11 @@
 
 package e2e
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/mqcluster/mqcluster/test/harness"
+)
 
 // Three of five voters are up. One of them was down while the other two joined, and does not know them.
 func TestDamageStaleVoterList(t *testing.T) {
@@ -11,9 +15,9 @@ func TestDamageStaleVoterList(t *testing.T) {
 	oldest, stale := c.Nodes[:2], c.Nodes[2]
 	messages := newLedger(oldest[0], "ledger")
 	stale.Kill()
-	oldest[0].connectWhenServing(clean("probe")).Disconnect(0)
-	added := c.grow(2)
-	c.awaitVoters(5, 5)
+	oldest[0].ConnectWhenServing(harness.Clean("probe")).Disconnect(0)
+	added := c.Grow(2)
+	c.AwaitVoters(5, 5)
 	for _, n := range added {
 		messages.publish(n, 25, 100)
 	}

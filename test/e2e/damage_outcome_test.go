@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -39,11 +40,11 @@ var (
 
 // A damagedNode is a node that was started with one damaged file.
 type damagedNode struct {
-	*Node
+	*harness.Node
 	t        *testing.T
-	file     string // is relative to the data directory
-	intact   *Node  // keeps running, and has every acknowledged message
-	down     *Node  // lacks the last acknowledged messages; it is nil if all nodes are up
+	file     string        // is relative to the data directory
+	intact   *harness.Node // keeps running, and has every acknowledged message
+	down     *harness.Node // lacks the last acknowledged messages; it is nil if all nodes are up
 	messages *ledger
 }
 
@@ -53,7 +54,7 @@ func (d *damagedNode) observe() damageOutcome {
 	t := d.t
 	t.Helper()
 	// The first reading comes before verify, which could hide wrong data by causing a repair.
-	if d.awaitServing(d.checkReady) {
+	if d.awaitServing(d.CheckReady) {
 		if err := d.messages.read(d.Node); err != nil && !errors.Is(err, errInterrupted) {
 			t.Fatalf("the damaged node, before verify: %v", err)
 		}
@@ -67,7 +68,7 @@ func (d *damagedNode) observe() damageOutcome {
 	}
 	serves := d.awaitServing(d.checkWhole)
 
-	others := d.cluster.others(d.Node)
+	others := others(d.Cluster, d.Node)
 	wantNoQuarantine(t, others...)
 	d.messages.wantDelivered(t, others...)
 	if !serves {
@@ -75,7 +76,7 @@ func (d *damagedNode) observe() damageOutcome {
 		return outcomeStopped
 	}
 	d.messages.wantDelivered(t, d.Node)
-	if repairLine.MatchString(d.Log()) || fileExists(d.path("quarantine")) ||
+	if repairLine.MatchString(d.Log()) || fileExists(d.Path("quarantine")) ||
 		d.Metric("mqcluster_history_segments_fetched_total") > 0 {
 		return outcomeRepaired
 	}
@@ -86,13 +87,13 @@ func (d *damagedNode) observe() damageOutcome {
 // waits for the node that is down. A node that does none of these fails the test.
 func (d *damagedNode) awaitServing(check func() error) (serves bool) {
 	d.t.Helper()
-	err := poll.UntilNil(patience, statusInterval, func() error {
+	err := poll.UntilNil(harness.Patience, statusInterval, func() error {
 		setup.Must(d.t, d.intact.ExitError())
 		if !d.Running() {
 			return nil
 		}
-		if line := d.logLine(rebuildWaiting); line != "" && d.down != nil && !d.serving() {
-			says(d.t, line, filepath.Base(d.file))
+		if line := logLine(d.Node, rebuildWaiting); line != "" && d.down != nil && !serving(d.Node) {
+			harness.Says(d.t, line, filepath.Base(d.file))
 			return nil
 		}
 		err := check()
@@ -108,12 +109,12 @@ func (d *damagedNode) awaitServing(check func() error) (serves bool) {
 // checkVerified has the running nodes read all their files. It passes if the damaged node finds no damage
 // and agrees with the intact one. The exit code of verify cannot tell that while a node is down.
 func (d *damagedNode) checkVerified() error {
-	if err := d.checkReady(); err != nil {
+	if err := d.CheckReady(); err != nil {
 		return err
 	}
 	out, err := d.intact.TryCLI("", "verify", "--history", "-o", "json")
 	var report struct {
-		Verification
+		harness.Verification
 		History struct {
 			Nodes []struct {
 				Node, Error string
@@ -140,7 +141,7 @@ func (d *damagedNode) checkVerified() error {
 
 // checkWhole passes if all three nodes vote, have read all their files without finding damage, and agree.
 func (d *damagedNode) checkWhole() error {
-	if err := d.cluster.checkAllVote(); err != nil {
+	if err := d.Cluster.CheckAllVote(); err != nil {
 		return err
 	}
 	if out, err := d.intact.TryCLI("", "verify", "--history"); err != nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -30,33 +31,33 @@ func TestDamageRevertedDisk(t *testing.T) {
 			t.Parallel()
 			c := newDamageCluster(t, 3)
 			correct, reverted, stale := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-			reverted.awaitCA()
+			reverted.AwaitCA()
 			messages := newLedger(correct, "ledger")
 			// The leader must keep its quorum during the copy. After an election, the entries that get lost
 			// would have a term that the reverted voters use again.
-			image := filepath.Join(c.dir, "image")
+			image := filepath.Join(c.Dir, "image")
 			reverted.Pause()
 			copyDataDir(t, reverted.Dir, image)
 			reverted.Resume()
 			c.WaitWhole()
 			stale.Kill()
 			messages.publish(correct, 1, 100)
-			firstLost := correct.appliedIndex()
+			firstLost := appliedIndex(correct)
 			messages.publish(correct, 50, 100)
-			lastLost := correct.appliedIndex()
+			lastLost := appliedIndex(correct)
 			if tt.killed {
-				correct.awaitCommitRecorded()
+				awaitCommitRecorded(correct)
 				messages.publish(correct, 1, 100)
-				correct.awaitCommitRecorded() // The second record shows that the first one is durable.
+				awaitCommitRecorded(correct) // The second record shows that the first one is durable.
 				correct.Kill()
 			} else {
 				correct.Stop()
 			}
 			reverted.Kill()
-			store, log, files := correct.storeID(), correct.inspect(), listFiles(t, correct.Dir)
+			store, log, files := storeID(correct), correct.Inspect(), listFiles(t, correct.Dir)
 
 			copyDataDir(t, image, reverted.Dir)
-			for _, n := range []*Node{reverted, stale} {
+			for _, n := range []*harness.Node{reverted, stale} {
 				if tt.snapshot {
 					setup.Must(t, n.StartWith(append([]string{"run", "--data-dir", n.Dir}, frequentSnapshots...)...))
 				} else {
@@ -66,36 +67,36 @@ func TestDamageRevertedDisk(t *testing.T) {
 			later := newLedger(stale, "later")
 			later.publish(stale, 100, 100)
 			if tt.snapshot {
-				c.snapshotEverything()
+				snapshotEverything(c)
 			}
 
 			// The second start shows that the node remembers what it found.
 			for range 2 {
 				correct.Start()
-				for _, n := range []*Node{correct, stale} {
-					wantLostRange(t, n.awaitAlarmAbout("entries_lost", correct), firstLost, lastLost)
+				for _, n := range []*harness.Node{correct, stale} {
+					wantLostRange(t, awaitAlarmAbout(n, "entries_lost", correct), firstLost, lastLost)
 					status, _ := n.TryCLI("", "status") // The exit code reflects the health of the cluster.
-					says(t, status, "has lost the committed Raft log entries")
+					harness.Says(t, status, "has lost the committed Raft log entries")
 				}
-				if _, ack, err := correct.TryConnect(clean("refused")); correct.serving() || err == nil && ack.Reason == 0 {
+				if _, ack, err := correct.TryConnect(harness.Clean("refused")); serving(correct) || err == nil && ack.Reason == 0 {
 					t.Error("the node serves clients although it contradicts the leader")
 				}
-				says(t, stale.CLI("status"), "cannot tolerate a voter failure", "stopped")
-				await(t, patience, func() bool {
+				harness.Says(t, stale.CLI("status"), "cannot tolerate a voter failure", "stopped")
+				harness.Await(t, harness.Patience, func() bool {
 					_, err := stale.TryCLI("", "leave", correct.ID)
 					if err == nil {
 						t.Fatal("leave removes the node that has the only copy")
 					}
 					return strings.Contains(err.Error(), "entries_lost")
 				}, func() string { return "leave does not say why it refuses" })
-				stale.checkReports(t, []reportCase{{"verify", true, "has stopped to preserve them"}})
+				stale.CheckReports(t, []harness.ReportCase{{Command: "verify", Fails: true, Want: "has stopped to preserve them"}})
 				correct.Stop()
 			}
 			wantNoQuarantine(t, c.Nodes...)
 			wantDataFiles(correct, files)
-			now := correct.inspect()
-			if correct.storeID() != store || now.LastIndex != log.LastIndex || now.LastTerm != log.LastTerm {
-				t.Errorf("the store %s with the log %+v has become %s with %+v", store, log, correct.storeID(), now)
+			now := correct.Inspect()
+			if storeID(correct) != store || now.LastIndex != log.LastIndex || now.LastTerm != log.LastTerm {
+				t.Errorf("the store %s with the log %+v has become %s with %+v", store, log, storeID(correct), now)
 			}
 			later.wantDelivered(t, stale)
 
@@ -104,27 +105,27 @@ func TestDamageRevertedDisk(t *testing.T) {
 			correct.CLI("recover", "--yes")
 			correct.Restart()
 			if tt.rejoin {
-				c.rejoinEmpty(reverted, stale)
+				rejoinEmpty(c, reverted, stale)
 			}
 			messages.wantDelivered(t, c.Running()...)
 		})
 	}
 }
 
-func (n *Node) appliedIndex() uint64 {
-	n.t.Helper()
-	status, err := n.socketStatus()
-	setup.Must(n.t, err)
+func appliedIndex(n *harness.Node) uint64 {
+	n.T.Helper()
+	status, err := n.SocketStatus()
+	setup.Must(n.T, err)
 	return status.AppliedIndex
 }
 
 // awaitCommitRecorded waits until raft.db says that the entries which the node has applied are committed.
 // A node writes that about once a second. The record is visible in the file before its transaction has ended.
-func (n *Node) awaitCommitRecorded() {
-	n.t.Helper()
-	index, record := n.appliedIndex(), regexp.MustCompile(`"last":(\d+)`)
-	await(n.t, patience, func() bool {
-		return slices.ContainsFunc(record.FindAllSubmatch(fileContent(n.t, n.path("raft", "raft.db")), -1), func(m [][]byte) bool {
+func awaitCommitRecorded(n *harness.Node) {
+	n.T.Helper()
+	index, record := appliedIndex(n), regexp.MustCompile(`"last":(\d+)`)
+	harness.Await(n.T, harness.Patience, func() bool {
+		return slices.ContainsFunc(record.FindAllSubmatch(harness.FileContent(n.T, n.Path("raft", "raft.db")), -1), func(m [][]byte) bool {
 			last, err := strconv.ParseUint(string(m[1]), 10, 64)
 			return err == nil && last >= index
 		})
@@ -132,7 +133,7 @@ func (n *Node) awaitCommitRecorded() {
 }
 
 // wantLostRange checks that the alarm is critical and names a range that includes first and last.
-func wantLostRange(t *testing.T, alarm statusAlarm, first, last uint64) {
+func wantLostRange(t *testing.T, alarm harness.StatusAlarm, first, last uint64) {
 	t.Helper()
 	named := regexp.MustCompile(`\b(\d+) to (\d+)\b`).FindStringSubmatch(alarm.Text)
 	if named == nil || alarm.Level != "critical" {
@@ -147,23 +148,23 @@ func wantLostRange(t *testing.T, alarm statusAlarm, first, last uint64) {
 
 // wantDataFiles checks that the files which hold the log and the state are still in place. Pebble
 // replaces its other files whenever it is opened.
-func wantDataFiles(n *Node, files []string) {
-	n.t.Helper()
+func wantDataFiles(n *harness.Node, files []string) {
+	n.T.Helper()
 	for _, file := range files {
-		if (strings.HasPrefix(file, "raft/") || strings.HasSuffix(file, ".sst")) && !fileExists(n.path(file)) {
-			n.t.Errorf("node %s has moved or deleted %s", n.ID, file)
+		if (strings.HasPrefix(file, "raft/") || strings.HasSuffix(file, ".sst")) && !fileExists(n.Path(file)) {
+			n.T.Errorf("node %s has moved or deleted %s", n.ID, file)
 		}
 	}
 }
 
 // rejoinEmpty deletes the data of stopped nodes and joins them to the running ones.
-func (c *Cluster) rejoinEmpty(nodes ...*Node) {
-	c.t.Helper()
-	token := c.Leader().token(len(nodes))
+func rejoinEmpty(c *harness.Cluster, nodes ...*harness.Node) {
+	c.T.Helper()
+	token := c.Leader().Token(len(nodes))
 	for _, n := range nodes {
-		n.wipe()
-		setup.Must(c.t, c.Join(n, token))
+		n.Wipe()
+		setup.Must(c.T, c.Join(n, token))
 		n.Restart()
 	}
-	c.awaitAllVote()
+	awaitAllVote(c)
 }

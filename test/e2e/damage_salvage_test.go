@@ -8,22 +8,23 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // A single node has no peer to repair its Raft log, but its state has every acknowledged message.
 func TestDamageLogOfSingleNode(t *testing.T) {
 	t.Parallel()
-	for name, loseLog := range map[string]func(*Node){
-		"stopped": func(n *Node) {
+	for name, loseLog := range map[string]func(*harness.Node){
+		"stopped": func(n *harness.Node) {
 			n.Stop()
-			setup.Must(n.t, os.Truncate(n.path("raft", "raft.db"), diskPage))
+			setup.Must(n.T, os.Truncate(n.Path("raft", "raft.db"), diskPage))
 			n.Start()
 		},
-		"running": func(n *Node) {
-			setup.Must(n.t, os.Remove(n.path("raft", "raft.db")))
+		"running": func(n *harness.Node) {
+			setup.Must(n.T, os.Remove(n.Path("raft", "raft.db")))
 			if out, err := n.TryCLI("", "verify"); err == nil {
-				n.t.Fatalf("verify finds nothing:\n%s", out)
+				n.T.Fatalf("verify finds nothing:\n%s", out)
 			}
 		},
 	} {
@@ -34,14 +35,14 @@ func TestDamageLogOfSingleNode(t *testing.T) {
 			messages.recordHistory(n)
 			messages.publish(n, 40, 4000)
 			loseLog(n)
-			await(t, patience, func() bool { return !n.Running() }, func() string { return "the node runs without its Raft log" })
-			says(t, n.logLine("mqcluster: "), "raft.db", "mqcluster recover")
+			harness.Await(t, harness.Patience, func() bool { return !n.Running() }, func() string { return "the node runs without its Raft log" })
+			harness.Says(t, logLine(n, "mqcluster: "), "raft.db", "mqcluster recover")
 
-			says(t, n.CLI("recover", "--yes"), "Raft log is damaged")
+			harness.Says(t, n.CLI("recover", "--yes"), "Raft log is damaged")
 			n.Restart()
 			messages.publish(n, 5, 100)
 			messages.wantDelivered(t, n)
-			if kept, _ := filepath.Glob(n.path("quarantine", "raft-*", "journal-0")); len(kept) != 1 {
+			if kept, _ := filepath.Glob(n.Path("quarantine", "raft-*", "journal-0")); len(kept) != 1 {
 				t.Errorf("the damaged log was not kept: %v", listFiles(t, n.Dir))
 			}
 		})
@@ -56,19 +57,19 @@ func TestDamageLateVolume(t *testing.T) {
 	messages.publish(c.Nodes[0], 20, 100)
 	for _, n := range c.Nodes {
 		n.Kill()
-		setup.Must(t, os.Rename(n.path("raft"), filepath.Join(c.dir, "volume-"+n.ID)))
+		setup.Must(t, os.Rename(n.Path("raft"), filepath.Join(c.Dir, "volume-"+n.ID)))
 	}
 	for _, n := range c.Nodes {
 		n.Start()
-		await(t, patience, func() bool { return n.logLine(rebuildWaiting) != "" }, func() string { return "the node does not wait" })
+		harness.Await(t, harness.Patience, func() bool { return logLine(n, rebuildWaiting) != "" }, func() string { return "the node does not wait" })
 		_, body := n.Ready()
-		says(t, body, "waiting to be rebuilt")
+		harness.Says(t, body, "waiting to be rebuilt")
 	}
 	for _, n := range c.Nodes {
 		n.Kill()
-		setup.Must(t, os.Rename(filepath.Join(c.dir, "volume-"+n.ID), n.path("raft")))
+		setup.Must(t, os.Rename(filepath.Join(c.Dir, "volume-"+n.ID), n.Path("raft")))
 	}
-	c.startAll()
+	c.StartAll()
 	c.WaitWhole()
 	wantNoQuarantine(t, c.Nodes...)
 	messages.wantDelivered(t, c.Nodes...)
@@ -82,9 +83,9 @@ func TestDamageIdentityOfSingleNode(t *testing.T) {
 	for _, file := range []string{"node.json", "tls/node.key", "tls"} {
 		messages.publish(n, 10, 100)
 		n.Kill()
-		setup.Must(t, os.RemoveAll(n.path(file)))
-		_, err := n.command("", "run", "--data-dir", n.Dir)
-		says(t, fmt.Sprint(err), filepath.Base(file), "mqcluster recover")
+		setup.Must(t, os.RemoveAll(n.Path(file)))
+		_, err := n.Command("", "run", "--data-dir", n.Dir)
+		harness.Says(t, fmt.Sprint(err), filepath.Base(file), "mqcluster recover")
 		n.CLI("recover", "--yes")
 		n.Restart()
 		messages.wantDelivered(t, n)

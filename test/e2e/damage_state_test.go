@@ -10,21 +10,22 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // fillSnapshot publishes messages and waits until the snapshot of every node contains them.
-func (c *Cluster) fillSnapshot() *ledger {
-	c.t.Helper()
+func fillSnapshot(c *harness.Cluster) *ledger {
+	c.T.Helper()
 	leader := c.Leader()
 	messages := newLedger(leader, "ledger")
 	const count, messageSize = 40, 4000
 	messages.publish(leader, count, messageSize)
 	// A compaction that follows a snapshot replaces the state's tables. The next snapshot shares the new ones.
-	await(c.t, patience, func() bool {
-		c.snapshotEverything()
-		return !slices.ContainsFunc(c.Running(), func(n *Node) bool {
-			_, size := n.sharedTable()
+	harness.Await(c.T, harness.Patience, func() bool {
+		snapshotEverything(c)
+		return !slices.ContainsFunc(c.Running(), func(n *harness.Node) bool {
+			_, size := sharedTable(n)
 			return size < messageSize
 		})
 	}, func() string { return "the state of a node shares no table of messages with its snapshot" })
@@ -32,10 +33,10 @@ func (c *Cluster) fillSnapshot() *ledger {
 }
 
 // wantSameLog checks that a node whose state was rebuilt has kept its Raft log and its vote.
-func wantSameLog(n *Node, store string) {
-	n.t.Helper()
-	if n.storeID() != store || fileExists(n.path("quarantine", "raft", "raft.db")) {
-		n.t.Errorf("node %s gave up its intact log: its store was %s and is %s", n.ID, store, n.storeID())
+func wantSameLog(n *harness.Node, store string) {
+	n.T.Helper()
+	if storeID(n) != store || fileExists(n.Path("quarantine", "raft", "raft.db")) {
+		n.T.Errorf("node %s gave up its intact log: its store was %s and is %s", n.ID, store, storeID(n))
 	}
 }
 
@@ -43,28 +44,28 @@ func wantSameLog(n *Node, store string) {
 // voters are left, so the cluster needs the leader's log and the third node's state.
 func TestDamageFoundDuringReplacement(t *testing.T) {
 	t.Parallel()
-	c := emptyCluster(t, Options{Rebuilds: true})
+	c := harness.EmptyCluster(t, harness.Options{Rebuilds: true})
 	for range 3 {
-		c.add()
+		c.Add()
 	}
-	run := sameCommand(c.newSecret("secret"), c.Nodes, slices.Concat(quickFailover, frequentSnapshots)...)
+	run := harness.SameCommand(c.NewSecret("secret"), c.Nodes, slices.Concat(quickFailover, frequentSnapshots)...)
 	for _, n := range c.Nodes {
-		n.launch(run...)
+		n.Launch(run...)
 	}
-	c.awaitAllVote()
-	c.prepare()
-	messages := c.fillSnapshot()
+	awaitAllVote(c)
+	c.Prepare()
+	messages := fillSnapshot(c)
 	for _, n := range c.Nodes {
-		n.awaitCA()
+		n.AwaitCA()
 	}
 	leader := c.Leader()
-	replaced, store := c.others(leader)[0], leader.storeID()
+	replaced, store := others(c, leader)[0], storeID(leader)
 
 	flipSharedTable(leader)
-	replaced.loseVolume()
-	replaced.launch(run...)
-	leader.awaitRebuiltFromPeers()
-	c.awaitAllVote()
+	replaced.LoseVolume()
+	replaced.Launch(run...)
+	awaitRebuiltFromPeers(leader)
+	awaitAllVote(c)
 	wantSameLog(leader, store)
 	messages.wantDelivered(t, c.Nodes...)
 }
@@ -89,15 +90,15 @@ func TestDamageFoundByVerify(t *testing.T) {
 			for _, n := range down {
 				n.Kill()
 			}
-			messages := c.fillSnapshot()
+			messages := fillSnapshot(c)
 			running := append(c.Followers(), c.Leader())
 			if tt.leader {
 				slices.Reverse(running)
 			}
 			damaged, intact := running[:tt.damaged], running[tt.damaged]
-			stores := map[*Node]string{}
+			stores := map[*harness.Node]string{}
 			for _, n := range damaged {
-				stores[n] = n.storeID()
+				stores[n] = storeID(n)
 				flipSharedTable(n)
 			}
 
@@ -105,14 +106,14 @@ func TestDamageFoundByVerify(t *testing.T) {
 				t.Fatalf("verify finds nothing:\n%s", out)
 			}
 			for _, n := range damaged {
-				n.awaitRebuiltFromPeers()
+				awaitRebuiltFromPeers(n)
 				wantSameLog(n, stores[n])
 			}
 			messages.wantDelivered(t, running...)
 			for _, n := range down {
 				n.Restart()
 			}
-			c.awaitAllVote()
+			awaitAllVote(c)
 			intact.CLI("verify")
 			wantNoQuarantine(t, intact)
 		})
@@ -123,20 +124,20 @@ func TestDamageFoundByVerify(t *testing.T) {
 func TestDamageManifestOfRunningNode(t *testing.T) {
 	t.Parallel()
 	c := newDamageCluster(t, 3, frequentSnapshots...)
-	messages := c.fillSnapshot()
+	messages := fillSnapshot(c)
 	leader := c.Leader()
-	victim := c.others(leader)[0]
-	store := victim.storeID()
-	damageFiles(t, victim.path("state", "state-*", "MANIFEST-*"), func(path string) error {
-		flipBit(t, path, len(fileContent(t, path))/2, 0)
+	victim := others(c, leader)[0]
+	store := storeID(victim)
+	damageFiles(t, victim.Path("state", "state-*", "MANIFEST-*"), func(path string) error {
+		flipBit(t, path, len(harness.FileContent(t, path))/2, 0)
 		return nil
 	})
 
 	messages.publish(leader, 100, 100) // This makes a snapshot due.
-	victim.awaitAlarmAbout("node_rebuilt", victim)
-	c.awaitAllVote()
+	awaitAlarmAbout(victim, "node_rebuilt", victim)
+	awaitAllVote(c)
 	wantSameLog(victim, store)
-	c.snapshotEverything()
+	snapshotEverything(c)
 	messages.wantDelivered(t, c.Nodes...)
 }
 
@@ -146,19 +147,19 @@ func TestDamageFailingSnapshots(t *testing.T) {
 	c := newDamageCluster(t, 1, frequentSnapshots...)
 	n := c.Nodes[0]
 	// A file takes the place of the directory, because permissions do not stop root.
-	snapshots, aside := n.path("raft", "snapshots"), filepath.Join(c.dir, "snapshots")
+	snapshots, aside := n.Path("raft", "snapshots"), filepath.Join(c.Dir, "snapshots")
 	setup.Must(t, os.Rename(snapshots, aside))
 	setup.Must(t, os.WriteFile(snapshots, nil, 0o600))
 	messages := newLedger(n, "ledger")
 	messages.publish(n, 100, 100)
-	n.awaitAlarmAbout("snapshot_failing", n)
+	awaitAlarmAbout(n, "snapshot_failing", n)
 	messages.wantDelivered(t, n)
 
 	setup.Must(t, os.Remove(snapshots))
 	setup.Must(t, os.Rename(aside, snapshots))
-	c.snapshotEverything()
-	setup.Must(t, poll.UntilNil(patience, statusInterval, func() error {
-		if alarm, err := n.findAlarm("snapshot_failing", n); err == nil {
+	snapshotEverything(c)
+	setup.Must(t, poll.UntilNil(harness.Patience, statusInterval, func() error {
+		if alarm, err := findAlarm(n, "snapshot_failing", n); err == nil {
 			return fmt.Errorf("the alarm outlasts a successful snapshot: %+v", alarm)
 		}
 		return nil

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -72,7 +73,7 @@ func (term *terminal) logIn(link string) int {
 func openLink(t *testing.T, config *tls.Config, link string) int {
 	t.Helper()
 	base, token, _ := strings.Cut(link, "/#token=")
-	client := httpClient(t, config)
+	client := harness.HTTPClient(t, config)
 	defer client.CloseIdleConnections()
 	answer, err := client.Post(base+"/v1/session", "application/json", strings.NewReader(`{"token":"`+token+`"}`))
 	setup.Must(t, err)
@@ -91,7 +92,7 @@ func (term *terminal) stop(signal syscall.Signal) {
 // a year later, when the directory has moved and its ports are taken.
 func TestDev(t *testing.T) {
 	t.Parallel()
-	need(t, "mosquitto_sub")
+	harness.Need(t, "mosquitto_sub")
 	if !inOwnNetwork(t) {
 		return
 	}
@@ -103,7 +104,7 @@ func TestDev(t *testing.T) {
 	if strings.Count(sockets, " 127.0.0.1:") != 4 || strings.Count(sockets, "\n") != 4 {
 		t.Errorf("want four ports, all of the loopback:\n%s", sockets)
 	}
-	says(t, d.run(d.dir, "bin/mqcluster doctor || true"), "node dev is the leader") // A busy disk is a failure.
+	harness.Says(t, d.run(d.dir, "bin/mqcluster doctor || true"), "node dev is the leader") // A busy disk is a failure.
 	d.refused("bin/mqcluster status", "add --data-dir dev-data")
 	d.refused("bin/mqcluster dev", "already running in "+d.dir)
 	d.run(d.dir, "bin/mqcluster acl set user:dev 'allow both hello/#' --data-dir dev-data")
@@ -127,7 +128,7 @@ func TestDev(t *testing.T) {
 	d.env = append(d.env, "PATH="+d.path("bin")+":"+os.Getenv("PATH"), "MQCLUSTER_CONFIG="+d.path("real.yaml"), "MQCLUSTER_NODE_ID=real")
 	second := d.dev("mqcluster dev --data-dir ../moved")
 	second.awaitText("127.0.0.1:8883 is in use: using 127.0.0.1:8885")
-	says(t, d.run("/", second.printed("mosquitto_sub")+" -i away -c -q 1 -C 2 -W 30"), "hello/kept queued", "hello/kept retained")
+	harness.Says(t, d.run("/", second.printed("mosquitto_sub")+" -i away -c -q 1 -C 2 -W 30"), "hello/kept queued", "hello/kept retained")
 	second.paste()
 	if audit := d.run(d.dir, "mqcluster audit list --config ../moved/mqcluster.yaml --data-dir ../moved -o json"); strings.Contains(audit, `"refused"`) {
 		t.Errorf("a restart causes refusals:\n%s", audit)
@@ -174,7 +175,7 @@ func (d *desk) expireCertificate(dir string) {
 // result then run side by side.
 func TestDevInterrupted(t *testing.T) {
 	t.Parallel()
-	need(t, "mosquitto_sub")
+	harness.Need(t, "mosquitto_sub")
 	if !inOwnNetwork(t) {
 		return
 	}
@@ -184,7 +185,7 @@ func TestDevInterrupted(t *testing.T) {
 		line := "bin/mqcluster dev --data-dir " + dir
 		for _, file := range []string{"LOCK", "raft", "tls/node.crt", "node.json", "password"} {
 			term := d.start(d.dir, line)
-			await(t, 2*patience, func() bool {
+			harness.Await(t, 2*harness.Patience, func() bool {
 				_, err := os.Stat(d.path(dir + "/" + file))
 				// The file can be left from the previous start. Until env has run, the signal may be ignored.
 				name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", term.cmd.Process.Pid))
@@ -221,7 +222,7 @@ func TestDevBesideRealNode(t *testing.T) {
 	}
 
 	d.start(d.dir, init.printed("mqcluster run"))
-	await(t, patience, func() bool { return d.start(d.dir, "mqcluster status --check --data-dir 'real node'").wait() == 0 }, func() string { return "the node is not ready" })
+	harness.Await(t, harness.Patience, func() bool { return d.start(d.dir, "mqcluster status --check --data-dir 'real node'").wait() == 0 }, func() string { return "the node is not ready" })
 	// Without a terminal there is no prompt for the password.
 	d.run(d.dir, "echo secret > password")
 	for _, step := range []string{
@@ -239,7 +240,7 @@ func TestDevBesideRealNode(t *testing.T) {
 // subscriber prints next.
 func TestFirstMessageTutorial(t *testing.T) {
 	t.Parallel()
-	need(t, "make", "mosquitto_pub", "openssl")
+	harness.Need(t, "make", "mosquitto_pub", "openssl")
 	if !inOwnNetwork(t) {
 		return
 	}

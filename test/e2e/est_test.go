@@ -10,13 +10,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/harness"
 )
 
 // estSite is one node with EST, and the scripts of docs/guides/enrolment.md.
 type estSite struct {
-	*Node
+	*harness.Node
 	t   *testing.T
-	c   *Cluster
+	c   *harness.Cluster
 	api string
 
 	curlEnrol, curlRenew, pkiEnrol, pkiRenew string
@@ -24,11 +26,11 @@ type estSite struct {
 
 func newESTSite(t *testing.T) *estSite {
 	t.Helper()
-	need(t, "curl", "openssl", "mosquitto_pub")
-	page := fileContent(t, "../../docs/guides/enrolment.md")
+	harness.Need(t, "curl", "openssl", "mosquitto_pub")
+	page := harness.FileContent(t, "../../docs/guides/enrolment.md")
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	s := &estSite{t: t, api: freeAddress(t), curlEnrol: blocks[0][1], curlRenew: blocks[1][1], pkiEnrol: blocks[2][1], pkiRenew: blocks[3][1]}
-	s.c = newUntouched(t, 1, func(n *Node) []string {
+	s := &estSite{t: t, api: harness.FreeAddress(t), curlEnrol: blocks[0][1], curlRenew: blocks[1][1], pkiEnrol: blocks[2][1], pkiRenew: blocks[3][1]}
+	s.c = harness.NewUntouched(t, 1, func(n *harness.Node) []string {
 		return []string{"--drain.delay", "0s", "--api.listen", s.api, "--listener", "tls,require_client_cert=true,identity=cn,address=" + n.TLS}
 	})
 	s.Node = s.c.Nodes[0]
@@ -42,8 +44,8 @@ func (s *estSite) code(flags ...string) string {
 
 // try runs a script in the folder of a device, which gets ca.pem once. It returns what went wrong.
 func (s *estSite) try(device, script string) string {
-	dir := s.c.files(device)
-	_, err := shell(s.t, patience, "sh", "-c", fmt.Sprintf("cd %s; rm -f answer; [ -f ca.pem ] || cp %s ca.pem; NAME=s-1 API=https://%s\n%s", dir, s.path("tls", "ca.crt"), s.api, script))
+	dir := s.c.Files(device)
+	_, err := harness.Shell(s.t, harness.Patience, "sh", "-c", fmt.Sprintf("cd %s; rm -f answer; [ -f ca.pem ] || cp %s ca.pem; NAME=s-1 API=https://%s\n%s", dir, s.Path("tls", "ca.crt"), s.api, script))
 	if err == nil {
 		return ""
 	}
@@ -97,21 +99,21 @@ func TestCertificatesBelongToTheirUser(t *testing.T) {
 	}
 
 	// A certificate from before its user exists works, and its key is not renewed once revoked.
-	dir := filepath.Join(s.c.files("early"), "new", "folder")
+	dir := filepath.Join(s.c.Files("early"), "new", "folder")
 	s.CLI("cert", "issue", "device", "--dir", dir)
 	s.CLI("user", "add", "device", "--no-password")
 	s.run("early/new/folder", s.publish(), "")
 	s.CLI("cert", "revoke", "--user", "device")
 	_, err := s.TryCLI("", "cert", "renew", "device", "--dir", dir, "--force")
-	says(t, fmt.Sprint(err), "add --new-key")
+	harness.Says(t, fmt.Sprint(err), "add --new-key")
 	_, err = s.TryCLI("", "cert", "renew", "device", "--dir", dir)
-	says(t, fmt.Sprint(err), "was revoked", "--force --new-key")
+	harness.Says(t, fmt.Sprint(err), "was revoked", "--force --new-key")
 
 	if os.Getenv("E2E_LONG") != "" { // a certificate from a code lives a minute at least
 		s.run("off", "NAME=s-2 CODE="+s.code("--lifetime", "1m")+"\n"+s.curlEnrol, "")
 		again := "CODE=" + s.code() + "\n" + strings.Replace(request, "curl ", "curl --cert device.pem --key device.key ", 1)
 		s.run("off", again, "already")
-		await(t, time.Minute+patience, func() bool { time.Sleep(time.Second); return s.try("off", again) == "" },
+		harness.Await(t, time.Minute+harness.Patience, func() bool { time.Sleep(time.Second); return s.try("off", again) == "" },
 			func() string { return "a device with an expired certificate cannot enrol" })
 		s.run("off", s.publish(), "")
 	}
@@ -119,7 +121,7 @@ func TestCertificatesBelongToTheirUser(t *testing.T) {
 
 func TestESTAcrossCARotation(t *testing.T) {
 	t.Parallel()
-	need(t, "pki")
+	harness.Need(t, "pki")
 	s := newESTSite(t)
 	code := "CODE=" + s.code() + "\n"
 	s.run("pki", code+s.pkiEnrol, "")

@@ -10,14 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
-)
-
-// The fleet wakes once in a round, by which the cluster's clock is stepped.
-const (
-	fleetRound     = 6 * time.Hour
-	gatewayTopics  = 50
-	alarmPollDelay = 6 * time.Second // The leader has counted the fleet again within this time.
 )
 
 // fleetWays has the ways to log in and to behave, by the role of the devices that use them.
@@ -42,9 +36,9 @@ type fleetDevice struct {
 
 type alarmFleet struct {
 	*accessSite
-	hook        *alarmHook
+	hook        *harness.AlarmHook
 	devices     []*fleetDevice
-	gateway     *Client
+	gateway     *harness.Client
 	silentTopic int // the one on which the gateway no longer publishes, or -1
 	round       int
 }
@@ -52,11 +46,11 @@ type alarmFleet struct {
 // TestFleetAlarms runs a healthy fleet for a virtual week, or a slice of that without E2E_LONG=1, and then plants faults.
 func TestFleetAlarms(t *testing.T) {
 	t.Parallel()
-	f := newAlarmFleet(t, whole(40, 1000))
-	for range whole(2, 28) {
+	f := newAlarmFleet(t, harness.Sized(40, 1000))
+	for range harness.Sized(2, 28) {
 		f.sleep()
 		// At this point every sleeper has been away for as long as it ever is.
-		time.Sleep(alarmPollDelay)
+		time.Sleep(harness.AlarmPollDelay)
 		if conditions := f.conditions(); len(conditions) > 0 {
 			t.Fatalf("round %d: a healthy fleet has the conditions %q", f.round, conditions)
 		}
@@ -64,17 +58,17 @@ func TestFleetAlarms(t *testing.T) {
 	}
 	f.wantEvents()
 
-	bench := f.Nodes[0].Connect(clean("test-bench"))
+	bench := f.Nodes[0].Connect(harness.Clean("test-bench"))
 	misbehave := func() {
 		for range 5 {
-			bench.mayPublish(map[string]bool{"forbidden": false})
+			bench.MayPublish(map[string]bool{"forbidden": false})
 		}
 	}
 	misbehave()
 	want := []string{"started clients_refused"}
 	f.wantEvents(want...)
-	all := f.hook.all()
-	first := all[slices.IndexFunc(all, func(e alarmEvent) bool { return strings.HasPrefix(e.Key, "clients_refused") })]
+	all := f.hook.All()
+	first := all[slices.IndexFunc(all, func(e harness.AlarmEvent) bool { return strings.HasPrefix(e.Key, "clients_refused") })]
 	f.Nodes[1].CLI("alarm", "ack", first.ID, "--note", "only the test bench")
 
 	for role := range fleetWays {
@@ -93,7 +87,7 @@ func TestFleetAlarms(t *testing.T) {
 	if strings.Count(list, "1 device has been offline") != len(fleetWays) || strings.Contains(list, "acknowledged") {
 		t.Errorf("each role must have one offline device, and no alarm may be acknowledged:\n%s", list)
 	}
-	says(t, list, `1 topic has had no message for more than 6 hours, in history meters ("meters/7")`, `"$user/empty-id-0"`)
+	harness.Says(t, list, `1 topic has had no message for more than 6 hours, in history meters ("meters/7")`, `"$user/empty-id-0"`)
 }
 
 func newAlarmFleet(t *testing.T, size int) *alarmFleet {
@@ -101,7 +95,7 @@ func newAlarmFleet(t *testing.T, size int) *alarmFleet {
 	f.serviceRoles = []string{"service"}
 	f.configure("max_age", "1h")
 	n := f.Nodes[0]
-	f.hook = n.setAlarmWebhook()
+	f.hook = n.SetAlarmWebhook()
 	var thresholds []string
 	for role, traits := range fleetWays {
 		sheet := "name,password,roles\n"
@@ -112,18 +106,18 @@ func newAlarmFleet(t *testing.T, size int) *alarmFleet {
 			sheet += fmt.Sprintf("%s,pw-%[1]s,%s\n", d.name, role)
 		}
 		if traits&localUser != 0 {
-			n.CLI("user", "import", f.file(role+".csv", sheet))
+			n.CLI("user", "import", f.File(role+".csv", sheet))
 		}
 	}
 	for _, d := range f.devices {
 		if d.issue(); d.is(byToken) {
-			d.token = f.issuer.token(t, keys{"sub": d.name, "roles": []string{d.role}})
+			d.token = f.issuer.Token(t, harness.Fields{"sub": d.name, "roles": []string{d.role}})
 		}
 	}
 	n.CLI("setting", "set", "alarms.offline_thresholds", strings.Join(thresholds, ","))
 	n.CLI("setting", "set", "alarms.offline_by_user", "random-id")
 	n.CLI("acl", "set", "*", "deny publish forbidden", "allow both #")
-	n.CLI("history", "set", "meters", "meters/#", "--max-age", "30d", "--expect-every", fleetRound.String())
+	n.CLI("history", "set", "meters", "meters/#", "--max-age", "30d", "--expect-every", harness.FleetRound.String())
 	f.gateway = n.Connect(rawmqtt.Connect{ClientID: "gateway", CleanStart: true})
 	f.wake()
 	return f
@@ -131,13 +125,13 @@ func newAlarmFleet(t *testing.T, size int) *alarmFleet {
 
 func (f *alarmFleet) sleep() {
 	f.round++
-	f.Nodes[0].CLI("clock", "step", "--by", fleetRound.String())
+	f.Nodes[0].CLI("clock", "step", "--by", harness.FleetRound.String())
 }
 
 // wake has every living device report, each time to another node. The gateway goes first, because the leader counts
 // a topic as silent a tenth of its interval later.
 func (f *alarmFleet) wake() {
-	for i := range gatewayTopics {
+	for i := range harness.GatewayTopics {
 		if i != f.silentTopic {
 			f.gateway.Pub(fmt.Sprint("meters/", i), 1, false, "1")
 		}
@@ -148,31 +142,31 @@ func (f *alarmFleet) wake() {
 		case d.dead, d.role == "mains" && d.conn != nil && (i+f.round)%4 != 0:
 			continue
 		case d.role == "battery":
-			o.Properties = persistent("", 30*24*3600).Properties
+			o.Properties = harness.Persistent("", 30*24*3600).Properties
 			fallthrough
 		case d.role == "mains":
-			d.replace(n.as(d.name).must(f.t, o).Client)
+			d.replace(n.As(d.name).Must(f.T, o).Client)
 			continue
 		case d.role == "empty-id":
-			d.replace(n.as(d.name).must(f.t, clean("")).Client)
+			d.replace(n.As(d.name).Must(f.T, harness.Clean("")).Client)
 		case d.role == "random-id":
-			d.replace(n.as(d.name).must(f.t, clean(rand.Text())).Client)
+			d.replace(n.As(d.name).Must(f.T, harness.Clean(rand.Text())).Client)
 		default:
 			d.connect(n)
 		}
-		f.must(d.conn.Disconnect(0))
+		f.Must(d.conn.Disconnect(0))
 		_ = d.conn.Close() // Disconnect may have closed it.
 	}
 }
 
 // replace reports over a new connection, and closes the socket of the one that it has taken over.
 func (d *fleetDevice) replace(conn *rawmqtt.Client) {
-	d.t.Helper()
+	d.T.Helper()
 	if d.conn != nil {
 		_ = d.conn.Close() // The broker has closed it.
 	}
 	if d.conn = conn; !d.works(conn) {
-		d.t.Fatalf("%s cannot publish", d.name)
+		d.T.Fatalf("%s cannot publish", d.name)
 	}
 }
 
@@ -181,7 +175,7 @@ func (f *alarmFleet) kill(role string) {
 	d := f.devices[slices.IndexFunc(f.devices, func(d *fleetDevice) bool { return d.role == role })]
 	d.dead = true
 	_ = d.conn.Close() // A sleeper has closed it.
-	await(f.t, patience, func() bool {
+	harness.Await(f.T, harness.Patience, func() bool {
 		return !strings.Contains(f.Leader().CLI("device", "list", "--user", d.name, "--state", "online"), d.name)
 	}, func() string { return d.name + " is still online" })
 }
@@ -190,20 +184,20 @@ func (f *alarmFleet) kill(role string) {
 func (f *alarmFleet) plantOtherFaults() {
 	n := f.Nodes[0]
 	for range 6 {
-		n.Connect(clean("twin")).Pub("open", 1, false, "1")
+		n.Connect(harness.Clean("twin")).Pub("open", 1, false, "1")
 	}
 	n.CLI("history", "set", "bulk", "bulk", "--max-age", "30d", "--max-bytes", "64KiB")
-	n.publishBulk(100, 4096, "bulk")
+	n.PublishBulk(100, 4096, "bulk")
 	// Five more devices escalate the alarm once. With twenty, a poll in their midst would make it escalate twice.
 	for i := range 5 {
-		n.Connect(clean(fmt.Sprint("refused-", i))).mayPublish(map[string]bool{"forbidden": false})
+		n.Connect(harness.Clean(fmt.Sprint("refused-", i))).MayPublish(map[string]bool{"forbidden": false})
 	}
 }
 
 // conditions returns the kinds that alarm list shows, except for those that a busy test machine causes.
 func (f *alarmFleet) conditions() (kinds []string) {
 	var list struct{ Items []struct{ Kind, Text string } }
-	decode(f.t, f.Leader().CLI("alarm", "list", "-o", "json"), &list)
+	harness.DecodeJSON(f.T, f.Leader().CLI("alarm", "list", "-o", "json"), &list)
 	for _, a := range list.Items {
 		if a.Kind != "disk_slow" {
 			kinds = append(kinds, a.Kind+": "+a.Text)
@@ -214,11 +208,11 @@ func (f *alarmFleet) conditions() (kinds []string) {
 
 // wantEvents waits until the webhook has had exactly these events in all, in any order, and no other is pending.
 func (f *alarmFleet) wantEvents(want ...string) {
-	f.t.Helper()
+	f.T.Helper()
 	want = slices.Sorted(slices.Values(want))
 	var got []string
-	await(f.t, 4*patience, func() bool {
-		got = alarmLines(f.hook.all())
+	harness.Await(f.T, 4*harness.Patience, func() bool {
+		got = harness.AlarmLines(f.hook.All())
 		for i, line := range got {
 			if strings.Contains(line, " client") {
 				got[i], _, _ = strings.Cut(line, "/") // the reason
@@ -231,6 +225,6 @@ func (f *alarmFleet) wantEvents(want ...string) {
 	})
 	started := slices.DeleteFunc(got, func(line string) bool { return !strings.HasPrefix(line, "started") })
 	if conditions := f.conditions(); len(conditions) != len(started) {
-		f.t.Fatalf("%d alarms have started, but the conditions are %q", len(started), conditions)
+		f.T.Fatalf("%d alarms have started, but the conditions are %q", len(started), conditions)
 	}
 }

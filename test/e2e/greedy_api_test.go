@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -46,12 +47,12 @@ func listsFast(ctx context.Context, p *greedyPeer) error {
 
 // listingsNotRead asks for the longest listing of retained messages on many connections.
 func listingsNotRead(ctx context.Context, p *greedyPeer) error {
-	raw, err := p.connect(ctx, clean("greedy-retains"))
+	raw, err := p.connect(ctx, harness.Clean("greedy-retains"))
 	if err != nil {
 		return err
 	}
 	p.publishAll(ctx, raw, 100, func(i int) rawmqtt.Publish {
-		return rawmqtt.Publish{Topic: fmt.Sprint("greedy/listed/", i), QoS: 1, Retain: true, Payload: megabyte[:100_000]}
+		return rawmqtt.Publish{Topic: fmt.Sprint("greedy/listed/", i), QoS: 1, Retain: true, Payload: harness.MegabytePayload[:100_000]}
 	})
 	p.each(ctx, 32, func(int) {
 		if conn, err := p.dialTLS(ctx, p.API); err == nil {
@@ -87,12 +88,12 @@ func streamsNotRead(ctx context.Context, p *greedyPeer) error {
 		}
 	})
 	p.again(ctx, 10, func(i, round int) error {
-		raw, err := p.connect(ctx, clean(fmt.Sprintf("greedy-%d-%d", i, round)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprintf("greedy-%d-%d", i, round)))
 		if err != nil {
 			return err
 		}
 		for range 100 {
-			_ = raw.Publish(rawmqtt.Publish{Topic: "greedy/watched", Payload: megabyte[:5000]})
+			_ = raw.Publish(rawmqtt.Publish{Topic: "greedy/watched", Payload: harness.MegabytePayload[:5000]})
 		}
 		return raw.Disconnect(0)
 	})

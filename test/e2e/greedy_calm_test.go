@@ -17,13 +17,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // greedyNode is a node alone, with little memory.
 type greedyNode struct {
-	*Node
+	*harness.Node
 	ws, api string // addresses
 	token   string // of a viewer
 }
@@ -32,8 +33,8 @@ type greedyNode struct {
 // names, and whose rights end at a topic of that name.
 func newGreedyNode(t *testing.T, settings ...string) *greedyNode {
 	t.Helper()
-	g := &greedyNode{ws: freeAddress(t), api: freeAddress(t)}
-	c := newListening(t, 1, func(n *Node) []string {
+	g := &greedyNode{ws: harness.FreeAddress(t), api: harness.FreeAddress(t)}
+	c := harness.NewListening(t, 1, func(n *harness.Node) []string {
 		return []string{
 			"--limits.memory", "512MiB", "--limits.topic-alias-maximum", "64", "--api.listen", g.api, "--listener", "tls,address=" + n.TLS,
 			"--listener", "tcp,allow_plaintext=true,address=" + n.Plain, "--listener", "ws,allow_plaintext=true,address=" + g.ws,
@@ -45,7 +46,7 @@ func newGreedyNode(t *testing.T, settings ...string) *greedyNode {
 		g.CLI(append([]string{"setting", "set"}, strings.Fields(s)...)...)
 	}
 	for _, name := range []string{"greedy", "calm"} {
-		c.addUser(name, name)
+		c.AddUser(name, name)
 		g.CLI("acl", "set", "user:"+name, "allow both "+name+"/#")
 	}
 	g.token = strings.TrimSpace(g.CLI("api-token", "create", "--name", "greedy", "--role", "viewer", "--quiet"))
@@ -81,12 +82,12 @@ const calmTopic = "calm/news"
 const calmWait = 10 * time.Second
 
 func (n *greedyNode) startCalm(patience time.Duration) *calm {
-	n.t.Helper()
-	at := login{address: n.TLS, tls: n.cluster.ClientTLS, user: "calm", pass: "calm"}
-	c := &calm{n: n, patience: patience, pub: at.must(n.t, clean("calm-pub")).Client, sub: at.must(n.t, clean("calm-sub")).Client}
+	n.T.Helper()
+	at := harness.Login{Address: n.TLS, TLS: n.Cluster.ClientTLS, User: "calm", Pass: "calm"}
+	c := &calm{n: n, patience: patience, pub: at.Must(n.T, harness.Clean("calm-pub")).Client, sub: at.Must(n.T, harness.Clean("calm-sub")).Client}
 	_, err := c.sub.Subscribe(1, rawmqtt.Sub(calmTopic, 1))
-	setup.Must(n.t, err)
-	news, endNews := context.WithCancel(n.t.Context())
+	setup.Must(n.T, err)
+	news, endNews := context.WithCancel(n.T.Context())
 	visits, endVisits := context.WithCancel(news)
 	c.endNews, c.endVisits = endNews, endVisits
 	c.news.Go(func() { c.publish(news) })
@@ -160,12 +161,12 @@ func (c *calm) welcome(ctx context.Context) {
 
 // visit connects, subscribes, gets one message and leaves.
 func (c *calm) visit(id string) error {
-	raw, err := rawmqtt.Dial(context.Background(), c.n.TLS, c.n.cluster.ClientTLS, 5)
+	raw, err := rawmqtt.Dial(context.Background(), c.n.TLS, c.n.Cluster.ClientTLS, 5)
 	if err != nil {
 		return err
 	}
 	defer raw.Close()
-	o, name := clean(id), "calm"
+	o, name := harness.Clean(id), "calm"
 	o.Username, o.Password = &name, &name
 	if ack, err := raw.Connect(o); err != nil || ack.Reason != 0 {
 		return cmp.Or(err, fmt.Errorf("%v", ack))
@@ -237,7 +238,7 @@ func (n *greedyNode) wellbeing() (faults []string) {
 	operator := &http.Client{Timeout: calmWait, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", n.path("admin.sock"))
+			return (&net.Dialer{}).DialContext(ctx, "unix", n.Path("admin.sock"))
 		},
 	}}
 	if _, err := fetched(operator, "http://node/v1/status"); err != nil {

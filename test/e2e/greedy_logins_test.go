@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -63,7 +64,7 @@ func handshakesFast(ctx context.Context, p *greedyPeer) error {
 
 func connectsFast(ctx context.Context, p *greedyPeer) error {
 	p.again(ctx, 50, func(i, _ int) error {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i)))
 		if err != nil {
 			return err
 		}
@@ -75,7 +76,7 @@ func connectsFast(ctx context.Context, p *greedyPeer) error {
 // takeovers has many connections with one client id, each of which ends the one before.
 func takeovers(ctx context.Context, p *greedyPeer) error {
 	p.again(ctx, 50, func(int, int) error {
-		_, err := p.connect(ctx, persistent("greedy-one", 3600))
+		_, err := p.connect(ctx, harness.Persistent("greedy-one", 3600))
 		return err
 	})
 	return nil
@@ -89,7 +90,7 @@ func wrongPasswords(ctx context.Context, p *greedyPeer) error {
 			return err
 		}
 		defer conn.Close()
-		o, name, wrong := clean(""), fmt.Sprintf("greedy%d", round%100), fmt.Sprint("wrong", i, round)
+		o, name, wrong := harness.Clean(""), fmt.Sprintf("greedy%d", round%100), fmt.Sprint("wrong", i, round)
 		o.Username, o.Password = &name, &wrong
 		ack, err := rawmqtt.New(conn, 5).Connect(o)
 		if err == nil {
@@ -124,13 +125,13 @@ func upgradesSilent(ctx context.Context, p *greedyPeer) error {
 // framesSlow logs in over WebSocket and sends a frame of 1 MB bit by bit.
 func framesSlow(ctx context.Context, p *greedyPeer) error {
 	const bit = 50_000
-	message := rawmqtt.Publish{Topic: "greedy/web", Payload: megabyte}.Packet(5)
+	message := rawmqtt.Publish{Topic: "greedy/web", Payload: harness.MegabytePayload}.Packet(5)
 	p.each(ctx, 500, func(i int) {
 		conn, err := p.dial(ctx, p.WS)
 		if err != nil {
 			return
 		}
-		login := greedyLogin(clean(fmt.Sprint("greedy-web-", i))).Packet()
+		login := greedyLogin(harness.Clean(fmt.Sprint("greedy-web-", i))).Packet()
 		if _, err := conn.Write(append([]byte(upgrade), webFrame(login)...)); err != nil {
 			return
 		}
@@ -165,7 +166,7 @@ func connectWithWills(ctx context.Context, p *greedyPeer, count int, value strin
 		will.Properties = append(will.Properties, rawmqtt.User("w", value))
 	}
 	p.each(ctx, 400, func(i int) {
-		o := clean(fmt.Sprint("greedy-", i))
+		o := harness.Clean(fmt.Sprint("greedy-", i))
 		o.Will = will
 		_, _ = p.connect(ctx, o)
 	})
@@ -175,8 +176,8 @@ func connectWithWills(ctx context.Context, p *greedyPeer, count int, value strin
 // willsAtOnce has many clients with wills, and cuts them all, again and again.
 func willsAtOnce(ctx context.Context, p *greedyPeer) error {
 	p.again(ctx, 200, func(i, _ int) error {
-		o := clean(fmt.Sprint("greedy-", i))
-		o.Will = &rawmqtt.Will{Topic: "greedy/will", QoS: 1, Retain: true, Payload: megabyte[:10_000]}
+		o := harness.Clean(fmt.Sprint("greedy-", i))
+		o.Will = &rawmqtt.Will{Topic: "greedy/will", QoS: 1, Retain: true, Payload: harness.MegabytePayload[:10_000]}
 		raw, err := p.connect(ctx, o)
 		if err != nil {
 			return err
@@ -191,7 +192,7 @@ func manySessions(ctx context.Context, p *greedyPeer) error {
 	tail := strings.Repeat("f", 1000)
 	p.each(ctx, 20, func(c int) {
 		for i := 0; i < 100 && ctx.Err() == nil; i++ {
-			raw, err := p.connect(ctx, persistent(fmt.Sprintf("greedy-%d-%d", c, i), 3600))
+			raw, err := p.connect(ctx, harness.Persistent(fmt.Sprintf("greedy-%d-%d", c, i), 3600))
 			if err != nil {
 				continue
 			}

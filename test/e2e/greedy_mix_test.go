@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -20,7 +21,7 @@ import (
 // stays within its memory, no message between calm clients is lost, and a new client that
 // is refused gets in if it keeps trying for five seconds.
 func TestGreedyMix(t *testing.T) {
-	if !long() {
+	if !harness.Long() {
 		t.Skip("takes ten minutes: set E2E_LONG")
 	}
 	length, err := time.ParseDuration(cmp.Or(os.Getenv("GREEDY_FOR"), "10m"))
@@ -79,10 +80,10 @@ func TestGreedyNames(t *testing.T) {
 	t.Parallel()
 	const sessions, most = 200, 1_000_000
 	n := newGreedyNode(t)
-	at := login{address: n.TLS, tls: n.cluster.ClientTLS, user: "greedy", pass: "greedy"}
+	at := harness.Login{Address: n.TLS, TLS: n.Cluster.ClientTLS, User: "greedy", Pass: "greedy"}
 	tail := strings.Repeat("i", 60_000)
 	for i := range sessions {
-		c := at.must(t, persistent(fmt.Sprintf("%d-%s", i, tail), 3600))
+		c := at.Must(t, harness.Persistent(fmt.Sprintf("%d-%s", i, tail), 3600))
 		_, err := c.Subscribe(1, rawmqtt.Sub("greedy/ids", 1))
 		setup.Must(t, err)
 		_ = c.Disconnect(0)

@@ -21,6 +21,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -180,22 +181,22 @@ type peerProcess struct {
 
 // startPeer starts the process of a greedy peer.
 func (n *greedyNode) startPeer(row greedyRow, source string) *peerProcess {
-	n.t.Helper()
-	ca := fileContent(n.t, n.path("tls", "ca.crt"))
+	n.T.Helper()
+	ca := harness.FileContent(n.T, n.Path("tls", "ca.crt"))
 	config, err := json.Marshal(&greedyPeer{
 		Row: row.name, Source: source, TLS: n.TLS, Plain: n.Plain, WS: n.ws, API: n.api, Health: n.Health, CA: ca, Token: n.token, For: greedyFor,
 	})
-	setup.Must(n.t, err)
+	setup.Must(n.T, err)
 	p := &peerProcess{cmd: exec.Command("nice", "-n", "10", os.Args[0]), lines: make(chan string, 100), limit: greedyFor + 10*time.Second}
 	p.cmd.Env = append(os.Environ(), greedyVariable+"="+string(config))
 	p.cmd.Stderr = os.Stderr
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	p.stdin, err = p.cmd.StdinPipe()
-	setup.Must(n.t, err)
+	setup.Must(n.T, err)
 	out, err := p.cmd.StdoutPipe()
-	setup.Must(n.t, err)
-	setup.Must(n.t, p.cmd.Start())
-	n.t.Cleanup(p.end)
+	setup.Must(n.T, err)
+	setup.Must(n.T, p.cmd.Start())
+	n.T.Cleanup(p.end)
 	go func() {
 		defer close(p.lines)
 		for s := bufio.NewScanner(out); s.Scan(); {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/harness"
 )
 
 // greedyRow is one way in which one peer can take too much of a node. The peer runs in a
@@ -80,7 +82,7 @@ const greedyFor = 5 * time.Second
 // Each row runs once, on a new node. Latency depends on the machine, so it is only reported.
 func TestGreedy(t *testing.T) {
 	for i, row := range greedyRows() {
-		if !row.quick && !long() {
+		if !row.quick && !harness.Long() {
 			continue
 		}
 		t.Run(row.name, func(t *testing.T) {
@@ -105,32 +107,32 @@ const greedyMemory = 512 << 20
 // judge stops the calm clients and the memory watch. It fails the test for a crash, a panic, a
 // failed probe, a lost message, a new client that was not served, or a memory overrun.
 func (n *greedyNode) judge(calm *calm, memory *memoryWatch) {
-	n.t.Helper()
+	n.T.Helper()
 	probes := n.probe()
 	late, newcomers := calm.stop()
 	peak := memory.stop()
 	if len(late) == 0 || len(newcomers) == 0 {
-		n.t.Fatal("the run ended before the calm clients had started")
+		n.T.Fatal("the run ended before the calm clients had started")
 	}
-	n.t.Logf("messages p50 %v p99 %v max %v; %d newcomers, the slowest %v; probes %v; %v", ms(late[len(late)/2]), ms(late[len(late)*99/100]),
+	n.T.Logf("messages p50 %v p99 %v max %v; %d newcomers, the slowest %v; probes %v; %v", ms(late[len(late)/2]), ms(late[len(late)*99/100]),
 		ms(late[len(late)-1]), len(newcomers), ms(newcomers[len(newcomers)-1].took), ms(probes), peak)
 	if lost := calm.missing(); lost > 0 {
-		n.t.Errorf("%d of %d messages between calm clients were lost", lost, len(late))
+		n.T.Errorf("%d of %d messages between calm clients were lost", lost, len(late))
 	}
 	if failed := slices.DeleteFunc(slices.Clone(newcomers), func(c newcomer) bool { return c.err == nil }); len(failed) > 0 {
-		n.t.Errorf("%d of %d new clients were not served, for example: %v", len(failed), len(newcomers), failed[0].err)
+		n.T.Errorf("%d of %d new clients were not served, for example: %v", len(failed), len(newcomers), failed[0].err)
 	}
 	if peak.anon >= greedyMemory {
-		n.t.Errorf("the node took %v", peak)
+		n.T.Errorf("the node took %v", peak)
 	}
 }
 
 // probe fails the test unless the node is healthy, and returns how long the probes took.
 func (n *greedyNode) probe() time.Duration {
-	n.t.Helper()
+	n.T.Helper()
 	start := time.Now()
 	for _, fault := range n.wellbeing() {
-		n.t.Error(fault)
+		n.T.Error(fault)
 	}
 	return time.Since(start)
 }

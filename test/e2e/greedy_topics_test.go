@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -39,7 +40,7 @@ func (p *greedyPeer) publishBatches(ctx context.Context, raw *rawmqtt.Client, ba
 
 func smallPublishes(ctx context.Context, p *greedyPeer) error {
 	p.each(ctx, 50, func(i int) {
-		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i))); err == nil {
+		if raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i))); err == nil {
 			p.publishBatches(ctx, raw, 1e6, func(int) rawmqtt.Publish {
 				return rawmqtt.Publish{Topic: "greedy/small", Payload: []byte("small")}
 			})
@@ -51,7 +52,7 @@ func smallPublishes(ctx context.Context, p *greedyPeer) error {
 func distinctTopics(ctx context.Context, p *greedyPeer) error {
 	tail := strings.Repeat("t", 980)
 	p.each(ctx, 10, func(c int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", c)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", c)))
 		for i := 0; err == nil && i < 20_000 && ctx.Err() == nil; i += 100 {
 			var out []byte
 			for j := range 100 {
@@ -69,7 +70,7 @@ func distinctTopics(ctx context.Context, p *greedyPeer) error {
 func longAliases(ctx context.Context, p *greedyPeer) error {
 	tail := strings.Repeat("a", 65_000)
 	p.each(ctx, 200, func(c int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", c)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", c)))
 		for i := 1; err == nil && i <= 64 && ctx.Err() == nil; i++ {
 			err = raw.Publish(rawmqtt.Publish{
 				Topic: fmt.Sprintf("greedy/%d/%d/%s", c, i, tail), Properties: []rawmqtt.Property{rawmqtt.Int(rawmqtt.TopicAlias, uint32(i))},
@@ -83,7 +84,7 @@ func longAliases(ctx context.Context, p *greedyPeer) error {
 func longRetained(ctx context.Context, p *greedyPeer) error {
 	tail := strings.Repeat("r", 1500)
 	p.each(ctx, 10, func(c int) {
-		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", c))); err == nil {
+		if raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", c))); err == nil {
 			p.publishBatches(ctx, raw, 10, func(i int) rawmqtt.Publish {
 				return rawmqtt.Publish{Topic: fmt.Sprintf("greedy/%d/%d/%s", c, i, tail), Retain: true, Payload: []byte("r")}
 			})
@@ -94,7 +95,7 @@ func longRetained(ctx context.Context, p *greedyPeer) error {
 
 func subscribeFast(ctx context.Context, p *greedyPeer) error {
 	p.each(ctx, 50, func(i int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i)))
 		filter := fmt.Sprint("greedy/+/", i)
 		for err == nil && ctx.Err() == nil {
 			if _, err = raw.Subscribe(1, rawmqtt.Sub(filter, 1)); err == nil {
@@ -108,15 +109,15 @@ func subscribeFast(ctx context.Context, p *greedyPeer) error {
 
 // retainedAgain asks for all retained messages again and again, and reads them.
 func retainedAgain(ctx context.Context, p *greedyPeer) error {
-	raw, err := p.connect(ctx, clean("greedy-retains"))
+	raw, err := p.connect(ctx, harness.Clean("greedy-retains"))
 	if err != nil {
 		return err
 	}
 	p.publishBatches(ctx, raw, 10, func(i int) rawmqtt.Publish {
-		return rawmqtt.Publish{Topic: fmt.Sprint("greedy/kept/", i), Retain: true, Payload: megabyte[:1000]}
+		return rawmqtt.Publish{Topic: fmt.Sprint("greedy/kept/", i), Retain: true, Payload: harness.MegabytePayload[:1000]}
 	})
 	p.each(ctx, 50, func(i int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i)))
 		if err != nil {
 			return
 		}
@@ -138,7 +139,7 @@ func retainedAgain(ctx context.Context, p *greedyPeer) error {
 
 // retainedInVain has all retained messages looked through for filters that match none.
 func retainedInVain(ctx context.Context, p *greedyPeer) error {
-	raw, err := p.connect(ctx, clean("greedy-retains"))
+	raw, err := p.connect(ctx, harness.Clean("greedy-retains"))
 	if err != nil {
 		return err
 	}
@@ -150,7 +151,7 @@ func retainedInVain(ctx context.Context, p *greedyPeer) error {
 		subs = append(subs, rawmqtt.Sub(fmt.Sprint("greedy/+/none", i), 0))
 	}
 	p.each(ctx, 20, func(i int) {
-		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i))); err == nil {
+		if raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i))); err == nil {
 			if _, err := raw.Subscribe(1, subs...); err == nil {
 				p.did("clients with 1000 filters")
 			}
@@ -167,7 +168,7 @@ func manyFilters(ctx context.Context, p *greedyPeer) error {
 	}
 	packet := rawmqtt.SubscribePacket(5, 1, nil, subs...)
 	p.each(ctx, 20, func(i int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i)))
 		for err == nil && ctx.Err() == nil {
 			if err = raw.Send(packet); err == nil {
 				_, err = raw.Await(rawmqtt.SUBACK, 1)
@@ -186,7 +187,7 @@ func paddedSubscribes(ctx context.Context, p *greedyPeer) error {
 		padding = append(padding, rawmqtt.User("p", strings.Repeat("p", 60_000)))
 	}
 	p.each(ctx, 3, func(c int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", c)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", c)))
 		for i := 0; err == nil && i < 300 && ctx.Err() == nil; i++ {
 			if err = raw.Send(rawmqtt.SubscribePacket(5, 1, padding, rawmqtt.Sub(fmt.Sprintf("greedy/%d/%d", c, i), 0))); err == nil {
 				_, err = raw.Await(rawmqtt.SUBACK, 1)
@@ -202,7 +203,7 @@ func topicsCounted(ctx context.Context, p *greedyPeer) error {
 	go p.asks(ctx, 1, "https://"+p.API, "/v1/top")
 	tail := strings.Repeat("t", 60_000)
 	p.again(ctx, 10, func(c, round int) error {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", c)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", c)))
 		for i := 0; err == nil && ctx.Err() == nil; i++ {
 			err = raw.Publish(rawmqtt.Publish{Topic: fmt.Sprintf("greedy/%d/%d/%d/%s", c, round, i, tail)})
 			p.did("topics")
@@ -215,7 +216,7 @@ func topicsCounted(ctx context.Context, p *greedyPeer) error {
 // manyGroups has each message go to thousands of groups.
 func manyGroups(ctx context.Context, p *greedyPeer) error {
 	p.each(ctx, 20, func(c int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", c)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", c)))
 		if err != nil {
 			return
 		}
@@ -233,9 +234,9 @@ func manyGroups(ctx context.Context, p *greedyPeer) error {
 			}
 		}()
 	})
-	if raw, err := p.connect(ctx, clean("greedy-pub")); err == nil {
+	if raw, err := p.connect(ctx, harness.Clean("greedy-pub")); err == nil {
 		p.publishAll(ctx, raw, 1000, func(int) rawmqtt.Publish {
-			return rawmqtt.Publish{Topic: "greedy/shared", QoS: 1, Payload: megabyte[:1000]}
+			return rawmqtt.Publish{Topic: "greedy/shared", QoS: 1, Payload: harness.MegabytePayload[:1000]}
 		})
 	}
 	return nil
@@ -245,7 +246,7 @@ func manyGroups(ctx context.Context, p *greedyPeer) error {
 func manyWildcards(ctx context.Context, p *greedyPeer) error {
 	const levels = 14
 	p.each(ctx, 16, func(c int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", c)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", c)))
 		if err != nil {
 			return
 		}
@@ -262,7 +263,7 @@ func manyWildcards(ctx context.Context, p *greedyPeer) error {
 		}
 	})
 	p.each(ctx, 10, func(c int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-pub-", c)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-pub-", c)))
 		if err != nil {
 			return
 		}
@@ -284,7 +285,7 @@ func hugeProperties(ctx context.Context, p *greedyPeer) error {
 		properties = append(properties, rawmqtt.User("p", strings.Repeat("p", 60_000)))
 	}
 	p.each(ctx, 10, func(i int) {
-		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i))); err == nil {
+		if raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i))); err == nil {
 			p.publishAll(ctx, raw, 200, func(int) rawmqtt.Publish {
 				return rawmqtt.Publish{Topic: "greedy/absent", QoS: 1, Properties: properties}
 			})
@@ -297,7 +298,7 @@ func hugeProperties(ctx context.Context, p *greedyPeer) error {
 func pingsNotRead(ctx context.Context, p *greedyPeer) error {
 	pings := bytes.Repeat([]byte{rawmqtt.PINGREQ << 4, 0}, 50_000)
 	p.each(ctx, 100, func(i int) {
-		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i))); err == nil {
+		if raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i))); err == nil {
 			p.flood(ctx, raw, pings, 1e6)
 		}
 	})
@@ -307,7 +308,7 @@ func pingsNotRead(ctx context.Context, p *greedyPeer) error {
 // neverAcknowledged has messages sent to sessions that read and acknowledge none.
 func neverAcknowledged(ctx context.Context, p *greedyPeer) error {
 	p.each(ctx, 100, func(i int) {
-		raw, err := p.connect(ctx, persistent(fmt.Sprint("greedy-", i), 3600))
+		raw, err := p.connect(ctx, harness.Persistent(fmt.Sprint("greedy-", i), 3600))
 		if err != nil {
 			return
 		}
@@ -318,9 +319,9 @@ func neverAcknowledged(ctx context.Context, p *greedyPeer) error {
 			}
 		}()
 	})
-	if raw, err := p.connect(ctx, clean("greedy-pub")); err == nil {
+	if raw, err := p.connect(ctx, harness.Clean("greedy-pub")); err == nil {
 		p.publishAll(ctx, raw, 1000, func(int) rawmqtt.Publish {
-			return rawmqtt.Publish{Topic: "greedy/unacked", QoS: 1, Payload: megabyte[:20_000]}
+			return rawmqtt.Publish{Topic: "greedy/unacked", QoS: 1, Payload: harness.MegabytePayload[:20_000]}
 		})
 	}
 	return nil

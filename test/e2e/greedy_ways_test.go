@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -21,9 +22,6 @@ func (p *greedyPeer) flood(ctx context.Context, raw *rawmqtt.Client, what []byte
 		}
 	}
 }
-
-// megabyte is a payload that, with its topic, just fits into a packet.
-var megabyte = bytes.Repeat([]byte("m"), 1_000_000)
 
 // publishAll publishes n messages of QoS 1 or more, as fast as they are taken, and reads
 // the acknowledgements.
@@ -61,12 +59,12 @@ func (p *greedyPeer) publishAll(ctx context.Context, raw *rawmqtt.Client, n int,
 }
 
 func pagesNotRead(ctx context.Context, p *greedyPeer) error {
-	raw, err := p.connect(ctx, clean("greedy-retains"))
+	raw, err := p.connect(ctx, harness.Clean("greedy-retains"))
 	if err != nil {
 		return err
 	}
 	p.publishAll(ctx, raw, 1000, func(i int) rawmqtt.Publish {
-		return rawmqtt.Publish{Topic: fmt.Sprintf("greedy/page/%d", i), QoS: 1, Retain: true, Payload: megabyte[:2000]}
+		return rawmqtt.Publish{Topic: fmt.Sprintf("greedy/page/%d", i), QoS: 1, Retain: true, Payload: harness.MegabytePayload[:2000]}
 	})
 	asks := bytes.Repeat(p.request("GET", "/v1/retained?limit=1000", ""), 50)
 	p.each(ctx, 256, func(int) {
@@ -105,7 +103,7 @@ func healthIdle(ctx context.Context, p *greedyPeer) error {
 
 // absent makes a session that has subscribed and is not there.
 func (p *greedyPeer) absent(ctx context.Context, id string, subs ...rawmqtt.Subscription) error {
-	raw, err := p.connect(ctx, persistent(id, 3600))
+	raw, err := p.connect(ctx, harness.Persistent(id, 3600))
 	if err != nil {
 		return err
 	}
@@ -120,8 +118,10 @@ func megabytesForAbsent(ctx context.Context, p *greedyPeer) error {
 		return err
 	}
 	p.each(ctx, 3, func(i int) {
-		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i))); err == nil {
-			p.publishAll(ctx, raw, 100, func(int) rawmqtt.Publish { return rawmqtt.Publish{Topic: "greedy/absent", QoS: 1, Payload: megabyte} })
+		if raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i))); err == nil {
+			p.publishAll(ctx, raw, 100, func(int) rawmqtt.Publish {
+				return rawmqtt.Publish{Topic: "greedy/absent", QoS: 1, Payload: harness.MegabytePayload}
+			})
 		}
 	})
 	return nil
@@ -131,7 +131,7 @@ func longFilters(ctx context.Context, p *greedyPeer) error {
 	const filters, together = 1000, 17 // as many as a packet has room for
 	tail := strings.Repeat("f", 60_000)
 	p.each(ctx, 3, func(s int) {
-		raw, err := p.connect(ctx, persistent(fmt.Sprint("greedy-", s), 3600))
+		raw, err := p.connect(ctx, harness.Persistent(fmt.Sprint("greedy-", s), 3600))
 		for i := 0; err == nil && i < filters && ctx.Err() == nil; i += together {
 			var subs []rawmqtt.Subscription
 			for j := i; j < min(i+together, filters); j++ {
@@ -150,7 +150,7 @@ func longFilters(ctx context.Context, p *greedyPeer) error {
 
 // scramSilent begins logins and says no more, as many as it may and then again.
 func scramSilent(ctx context.Context, p *greedyPeer) error {
-	o := clean("greedy-scram")
+	o := harness.Clean("greedy-scram")
 	o.Version = 5
 	o.Properties = append(o.Properties, rawmqtt.Text(rawmqtt.AuthMethod, "SCRAM-SHA-256"), rawmqtt.Text(rawmqtt.AuthData, "n,,n=greedy,r=nonce"))
 	begin := o.Packet()
@@ -210,9 +210,9 @@ func ruleTests(ctx context.Context, p *greedyPeer) error {
 }
 
 func lastByteMissing(ctx context.Context, p *greedyPeer) error {
-	packet := rawmqtt.Publish{Topic: "greedy/part", QoS: 1, ID: 1, Payload: megabyte}.Packet(5)
+	packet := rawmqtt.Publish{Topic: "greedy/part", QoS: 1, ID: 1, Payload: harness.MegabytePayload}.Packet(5)
 	p.each(ctx, 500, func(i int) {
-		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-", i))); err == nil && raw.Send(packet[:len(packet)-1]) == nil {
+		if raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-", i))); err == nil && raw.Send(packet[:len(packet)-1]) == nil {
 			p.did("packets but for a byte")
 		}
 	})
@@ -220,20 +220,20 @@ func lastByteMissing(ctx context.Context, p *greedyPeer) error {
 }
 
 func fatWills(ctx context.Context, p *greedyPeer) error {
-	return connectWithWills(ctx, p, 16, string(megabyte[:60_000]))
+	return connectWithWills(ctx, p, 16, string(harness.MegabytePayload[:60_000]))
 }
 
 func subscribersNotReading(ctx context.Context, p *greedyPeer) error {
 	const subscribers = 200
 	p.each(ctx, subscribers, func(i int) {
-		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-sub-", i))); err == nil {
+		if raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-sub-", i))); err == nil {
 			_, _ = raw.Subscribe(1, rawmqtt.Sub(fmt.Sprint("greedy/slow/", i), 1))
 		}
 	})
 	p.each(ctx, 4, func(i int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-pub-", i)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-pub-", i)))
 		for j := i; err == nil && ctx.Err() == nil; j += 4 {
-			err = raw.Publish(rawmqtt.Publish{Topic: fmt.Sprint("greedy/slow/", j%subscribers), Payload: megabyte[:100_000]})
+			err = raw.Publish(rawmqtt.Publish{Topic: fmt.Sprint("greedy/slow/", j%subscribers), Payload: harness.MegabytePayload[:100_000]})
 			p.did("messages of 100 kB")
 		}
 	})
@@ -243,14 +243,14 @@ func subscribersNotReading(ctx context.Context, p *greedyPeer) error {
 // imagesNotRead sends each of many clean sessions large messages of its own, at QoS 0 and 1.
 func imagesNotRead(ctx context.Context, p *greedyPeer) error {
 	const subscribers = 200
-	image := bytes.Repeat(megabyte, 4)
+	image := bytes.Repeat(harness.MegabytePayload, 4)
 	p.each(ctx, subscribers, func(i int) {
-		if raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-sub-", i))); err == nil {
+		if raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-sub-", i))); err == nil {
 			_, _ = raw.Subscribe(1, rawmqtt.Sub(fmt.Sprint("greedy/image/", i), 1))
 		}
 	})
 	p.each(ctx, 2, func(qos int) {
-		raw, err := p.connect(ctx, clean(fmt.Sprint("greedy-pub-", qos)))
+		raw, err := p.connect(ctx, harness.Clean(fmt.Sprint("greedy-pub-", qos)))
 		for j := 0; err == nil && ctx.Err() == nil; j++ {
 			// Three each, because the kernel takes about one.
 			_, err = raw.PublishAcked(rawmqtt.Publish{Topic: fmt.Sprint("greedy/image/", j/3%subscribers), QoS: byte(qos), ID: 1, Payload: image})
@@ -265,8 +265,10 @@ func neverReleased(ctx context.Context, p *greedyPeer) error {
 		return err
 	}
 	p.each(ctx, 4, func(i int) {
-		if raw, err := p.connect(ctx, persistent(fmt.Sprint("greedy-", i), 3600)); err == nil {
-			p.publishAll(ctx, raw, 100, func(int) rawmqtt.Publish { return rawmqtt.Publish{Topic: "greedy/held", QoS: 2, Payload: megabyte} })
+		if raw, err := p.connect(ctx, harness.Persistent(fmt.Sprint("greedy-", i), 3600)); err == nil {
+			p.publishAll(ctx, raw, 100, func(int) rawmqtt.Publish {
+				return rawmqtt.Publish{Topic: "greedy/held", QoS: 2, Payload: harness.MegabytePayload}
+			})
 		}
 	})
 	return nil
@@ -280,7 +282,7 @@ func longClientIDs(ctx context.Context, p *greedyPeer) error {
 			if ctx.Err() != nil {
 				return
 			}
-			if raw, err := p.connect(ctx, persistent(fmt.Sprintf("%d-%d-%s", c, i, tail), 3600)); err == nil {
+			if raw, err := p.connect(ctx, harness.Persistent(fmt.Sprintf("%d-%d-%s", c, i, tail), 3600)); err == nil {
 				_, _ = raw.Subscribe(1, rawmqtt.Sub("greedy/ids", 1))
 			}
 		}

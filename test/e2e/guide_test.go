@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -145,7 +146,7 @@ func tls12(t *testing.T) string {
 // runWith runs a program with more in its environment.
 func runWith(t *testing.T, env, name string, args ...string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = append(os.Environ(), env)
@@ -155,7 +156,7 @@ func runWith(t *testing.T, env, name string, args ...string) (string, error) {
 
 // balancer puts HAProxy, which passes TCP on, before addresses of the nodes, and
 // waits until a client with the configuration reaches one.
-func balancer(t *testing.T, c *Cluster, balance string, config *tls.Config, of func(*Node) string) (front string) {
+func balancer(t *testing.T, c *harness.Cluster, balance string, config *tls.Config, of func(*harness.Node) string) (front string) {
 	t.Helper()
 	return haproxy(t, c, "  balance "+balance+"\n", "", config, of)
 }
@@ -163,9 +164,9 @@ func balancer(t *testing.T, c *Cluster, balance string, config *tls.Config, of f
 // haproxy runs HAProxy before addresses of the nodes, with options of its section and
 // of its servers, until the test ends, and waits until a client with the configuration
 // reaches one.
-func haproxy(t *testing.T, c *Cluster, section, server string, config *tls.Config, of func(*Node) string) (front string) {
+func haproxy(t *testing.T, c *harness.Cluster, section, server string, config *tls.Config, of func(*harness.Node) string) (front string) {
 	t.Helper()
-	front = freeAddress(t)
+	front = harness.FreeAddress(t)
 	text := "global\n  maxconn 2000\ndefaults\n  mode tcp\n  timeout connect 2s\n  timeout client 1h\n  timeout server 1h\n" +
 		"listen mqtt\n  bind " + front + "\n" + section + "  option httpchk GET /readyz\n" +
 		"  default-server check inter 300ms fall 2 rise 1 " + server + " on-marked-down shutdown-sessions\n"
@@ -187,8 +188,8 @@ func haproxy(t *testing.T, c *Cluster, section, server string, config *tls.Confi
 			t.Logf("haproxy: %s", said.String())
 		}
 	})
-	await(t, patience, func() bool {
-		conn, err := dialTLS(t, front, config)
+	harness.Await(t, harness.Patience, func() bool {
+		conn, err := harness.DialTLS(t, front, config)
 		if err == nil {
 			conn.Close()
 		}
@@ -202,7 +203,7 @@ func haproxy(t *testing.T, c *Cluster, section, server string, config *tls.Confi
 // through a balancer. Who must not get in is refused by the proper alert or code, and
 // the node's log and doctor say why.
 func TestGuide(t *testing.T) {
-	need(t, "openssl", "mosquitto_pub", "mosquitto_sub", "haproxy")
+	harness.Need(t, "openssl", "mosquitto_pub", "mosquitto_sub", "haproxy")
 	t.Parallel()
 	p := newPark(t, "Park CA")
 	foreign := newPark(t, "Foreign CA")
@@ -214,21 +215,21 @@ func TestGuide(t *testing.T) {
 	p.client("expired", "device", "-startdate", "20200101000000Z", "-enddate", "20200201000000Z")
 	foreign.client("device", "device")
 	p.revoke("revoked")
-	other, cluster := map[*Node]string{}, map[*Node]string{}
-	c := newListening(t, 3, func(n *Node) []string {
-		other[n], cluster[n] = freeAddress(t), freeAddress(t)
+	other, cluster := map[*harness.Node]string{}, map[*harness.Node]string{}
+	c := harness.NewListening(t, 3, func(n *harness.Node) []string {
+		other[n], cluster[n] = harness.FreeAddress(t), harness.FreeAddress(t)
 		flags := p.listener("rsa", n.TLS, ",require_client_cert=true,ciphers=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384")
 		flags = append(flags, p.listener("ec", n.Plain, ",require_client_cert=true,ciphers=TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384")...)
 		flags = append(flags, p.listener("other", other[n], "")...)
 		return append(flags, "--listener", "tls,require_client_cert=true,address="+cluster[n])
 	})
 	const secret = `pa$$w0rd $HOME $1`
-	c.addUser("plc", secret)
+	c.AddUser("plc", secret)
 	env := tls12(t)
 	welcome := &tls.Config{RootCAs: p.roots(), Certificates: []tls.Certificate{p.pair("device")}}
 	at := map[string]string{
-		"rsa through the balancer": balancer(t, c, "roundrobin", welcome, func(n *Node) string { return n.TLS }),
-		"ec through the balancer":  balancer(t, c, "roundrobin", welcome, func(n *Node) string { return n.Plain }),
+		"rsa through the balancer": balancer(t, c, "roundrobin", welcome, func(n *harness.Node) string { return n.TLS }),
+		"ec through the balancer":  balancer(t, c, "roundrobin", welcome, func(n *harness.Node) string { return n.Plain }),
 	}
 	for _, n := range c.Nodes {
 		at["rsa at "+n.ID], at["ec at "+n.ID] = n.TLS, n.Plain
@@ -238,7 +239,7 @@ func TestGuide(t *testing.T) {
 			suite := map[bool]string{true: "ECDHE-RSA-AES256-GCM-SHA384", false: "ECDHE-ECDSA-AES256-GCM-SHA384"}[strings.HasPrefix(name, "rsa")]
 			out, _ := runWith(t, "LC_ALL=C", "openssl", "s_client", "-connect", address, "-tls1_2", "-CAfile", p.path("ca.crt"),
 				"-cert", p.path("device.crt"), "-key", p.path("device.key"), "-verify_return_error")
-			says(t, out, suite, "Verify return code: 0")
+			harness.Says(t, out, suite, "Verify return code: 0")
 			host, port, _ := net.SplitHostPort(address)
 			args := []string{"-h", host, "-p", port, "-t", "guide/" + strings.ReplaceAll(name, " ", "-"), "-q", "1", "--tls-version", "tlsv1.2",
 				"--cafile", p.path("ca.crt"), "--cert", p.path("device.crt"), "--key", p.path("device.key"), "--ciphers", suite, "-u", "plc", "-P", secret}
@@ -250,7 +251,7 @@ func TestGuide(t *testing.T) {
 			}
 		})
 	}
-	t.Run("refused", func(t *testing.T) { c.guideRefusals(t, p, foreign, secret, other, cluster) })
+	t.Run("refused", func(t *testing.T) { guideRefusals(c, t, p, foreign, secret, other, cluster) })
 }
 
 // refusal is somebody who must not get in.
@@ -267,9 +268,9 @@ type refusal struct {
 	log, doctor      string // what each has to say; log "" where the client refuses
 }
 
-func (c *Cluster) guideRefusals(t *testing.T, p, foreign *park, secret string, other, cluster map[*Node]string) {
+func guideRefusals(c *harness.Cluster, t *testing.T, p, foreign *park, secret string, other, cluster map[*harness.Node]string) {
 	n := c.Nodes[1]
-	certFile, keyFile, pair := c.certificate("plc")
+	certFile, keyFile, pair := c.Certificate("plc")
 	n.CLI("cert", "revoke", fmt.Sprintf("%x", pair.Leaf.SerialNumber))
 	ca, clusterCA := p.path("ca.crt"), filepath.Join(filepath.Dir(certFile), "ca.pem")
 	device, deviceKey := p.path("device.crt"), p.path("device.key")
@@ -301,20 +302,20 @@ func (c *Cluster) guideRefusals(t *testing.T, p, foreign *park, secret string, o
 				t.Logf("mosquitto_pub: %s", strings.TrimSpace(out))
 			}
 			if tt.log != "" {
-				await(t, patience, func() bool { return strings.Contains(n.Log(), tt.log) },
-					func() string { return "the log does not say " + tt.log + ":\n" + n.tail(20) })
+				harness.Await(t, harness.Patience, func() bool { return strings.Contains(n.Log(), tt.log) },
+					func() string { return "the log does not say " + tt.log + ":\n" + n.Tail(20) })
 			}
 			doctor := []string{"doctor", "--connect", tt.address, "--cafile", tt.ca, "-u", tt.user, "--password-file", "-"}
 			if tt.cert != "" {
 				doctor = append(doctor, "--cert", tt.cert, "--key", tt.key)
 			}
-			out, err := command(t, tt.pass+"\n", doctor...)
+			out, err := harness.Command(t, tt.pass+"\n", doctor...)
 			if err == nil || !strings.Contains(out+err.Error(), tt.doctor) {
 				t.Errorf("doctor does not say %q: %v\n%s", tt.doctor, err, out)
 			}
 		})
 	}
-	out, err := command(t, secret+"\n", "doctor", "--connect", n.TLS, "--cafile", ca, "--cert", device, "--key", deviceKey, "-u", "plc", "--password-file", "-")
+	out, err := harness.Command(t, secret+"\n", "doctor", "--connect", n.TLS, "--cafile", ca, "--cert", device, "--key", deviceKey, "-u", "plc", "--password-file", "-")
 	if err != nil || !strings.Contains(out, "CONNECT as plc was accepted") {
 		t.Errorf("doctor of who may come in: %v\n%s", err, out)
 	}
@@ -337,9 +338,9 @@ func (r refusal) byCode(t *testing.T) {
 		}
 		alert := map[uint16]string{tls.VersionTLS12: r.alert12, tls.VersionTLS13: r.alert13}[version]
 		for mqtt, code := range map[byte]byte{4: r.code3, 5: r.code5} {
-			o := clean("refused")
+			o := harness.Clean("refused")
 			o.Version, o.Properties = mqtt, nil
-			_, ack, err := login{r.address, config, r.user, r.pass}.connect(t, o)
+			_, ack, err := harness.Login{Address: r.address, TLS: config, User: r.user, Pass: r.pass}.Connect(t, o)
 			switch {
 			case code != 0:
 				if err != nil || ack.Reason != code {

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -33,8 +34,8 @@ type attack struct {
 
 // hostiles is a cluster under attack, with what an attacker may have got hold of.
 type hostiles struct {
-	*Cluster
-	n       *Node
+	*harness.Cluster
+	n       *harness.Node
 	clients map[string]*tls.Certificate // that are no member's
 	used    string                      // a token that a node has joined by
 }
@@ -46,20 +47,20 @@ type hostiles struct {
 func TestHostilePeers(t *testing.T) {
 	// Where others listen without TLS is the listener that takes users from
 	// certificates.
-	c := newListening(t, 3, func(n *Node) []string {
-		return append([]string{"--listener", "tls,address=" + n.TLS, "--listener", "tls,require_client_cert=true,identity=cn,address=" + n.Plain}, cheap...)
+	c := harness.NewListening(t, 3, func(n *harness.Node) []string {
+		return append([]string{"--listener", "tls,address=" + n.TLS, "--listener", "tls,require_client_cert=true,identity=cn,address=" + n.Plain}, harness.CheapHashes...)
 	})
 	h := &hostiles{Cluster: c, n: c.Nodes[0], clients: map[string]*tls.Certificate{"no certificate": nil}}
-	_, _, client := c.certificate("device")
+	_, _, client := c.Certificate("device")
 	h.clients["a client's certificate"] = &client
 	former := h.formerMember(t)
 	h.clients["a former member's certificate"] = &former
-	pair := c.startPair(t, c.Nodes[0], c.Nodes[1], 200)
+	pair := c.StartPair(t, c.Nodes[0], c.Nodes[1], 200)
 	users := c.Nodes[2].CLI("user", "list", "-o", "json")
 	for _, a := range [][]attack{h.mesh(), h.ports(former), h.joins(), h.admin(), h.names()} {
 		for _, one := range a {
 			t.Run(one.name, func(t *testing.T) {
-				says(t, one.try(t), one.want)
+				harness.Says(t, one.try(t), one.want)
 			})
 		}
 	}
@@ -76,24 +77,24 @@ func TestHostilePeers(t *testing.T) {
 			t.Errorf("%s is %v", name, v)
 		}
 	}
-	pair.finish(1000)
+	pair.Verify(1000)
 }
 
 // formerMember has a node join and leave again, and keeps its certificate.
 func (h *hostiles) formerMember(t *testing.T) tls.Certificate {
 	t.Helper()
 	h.used = strings.TrimSpace(h.n.CLI("token", "create", "--quiet"))
-	fourth := h.add()
+	fourth := h.Add()
 	setup.Must(t, h.Join(fourth, h.used))
-	kept := h.files("former")
-	setup.Must(t, os.CopyFS(kept, os.DirFS(fourth.path("tls"))))
+	kept := h.Files("former")
+	setup.Must(t, os.CopyFS(kept, os.DirFS(fourth.Path("tls"))))
 	fourth.Start()
-	fourth.WaitReady(patience)
+	fourth.WaitReady(harness.Patience)
 	fourth.CLI("leave")
-	fourth.AwaitExit(patience)
+	fourth.AwaitExit(harness.Patience)
 	h.Nodes = h.Nodes[:len(h.Nodes)-1]
 	h.WaitWhole()
-	_, _, cert := h.loadCertificate(filepath.Join(kept, "node.crt"), filepath.Join(kept, "node.key"))
+	_, _, cert := h.LoadCertificate(filepath.Join(kept, "node.crt"), filepath.Join(kept, "node.key"))
 	return cert
 }
 
@@ -110,12 +111,12 @@ func (h *hostiles) mesh() (all []attack) {
 			config.Certificates, control.Certificates = []tls.Certificate{*cert}, []tls.Certificate{*cert}
 		}
 		all = append(all, attack{"a forged snapshot with " + name, func(t *testing.T) string {
-			before := refusals(h.n)
-			said := knock(t, h.n.Mesh, config, snapshot)
-			await(t, patience, func() bool { return refusals(h.n) > before }, func() string { return "the refusal is not counted" })
+			before := harness.MeshRefusals(h.n)
+			said := harness.Knock(t, h.n.Mesh, config, snapshot)
+			harness.Await(t, harness.Patience, func() bool { return harness.MeshRefusals(h.n) > before }, func() string { return "the refusal is not counted" })
 			return fmt.Sprintf("said %q", said)
 		}, `said ""`}, attack{"the CA key with " + name, func(t *testing.T) string {
-			said := knock(t, h.n.Mesh, control, []byte("POST /v1/ca HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}"))
+			said := harness.Knock(t, h.n.Mesh, control, []byte("POST /v1/ca HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}"))
 			return fmt.Sprintf("said %q", said)
 		}, `said ""`})
 	}
@@ -124,12 +125,12 @@ func (h *hostiles) mesh() (all []attack) {
 
 // ports are attacks on the ports for clients with what belongs to the mesh.
 func (h *hostiles) ports(former tls.Certificate) (all []attack) {
-	_, _, node := h.loadCertificate(h.Nodes[1].path("tls", "node.crt"), h.Nodes[1].path("tls", "node.key"))
+	_, _, node := h.LoadCertificate(h.Nodes[1].Path("tls", "node.crt"), h.Nodes[1].Path("tls", "node.key"))
 	for name, cert := range map[string]tls.Certificate{"a node's": node, "a former node's": former} {
 		all = append(all, attack{name + " certificate in the place of a user's", func(t *testing.T) string {
 			config := h.ClientTLS.Clone()
 			config.Certificates = []tls.Certificate{cert}
-			_, ack, err := login{address: h.n.Plain, tls: config}.connect(t, clean("as-node"))
+			_, ack, err := harness.Login{Address: h.n.Plain, TLS: config}.Connect(t, harness.Clean("as-node"))
 			if err != nil || ack.Reason >= 0x80 {
 				return "refused"
 			}
@@ -137,7 +138,7 @@ func (h *hostiles) ports(former tls.Certificate) (all []attack) {
 		}, "refused"}, attack{name + " certificate beside a wrong password", func(t *testing.T) string {
 			config := h.ClientTLS.Clone()
 			config.Certificates = []tls.Certificate{cert}
-			_, ack, err := login{h.n.TLS, config, user, "wrong"}.connect(t, clean("as-node"))
+			_, ack, err := harness.Login{Address: h.n.TLS, TLS: config, User: harness.User, Pass: "wrong"}.Connect(t, harness.Clean("as-node"))
 			if err != nil {
 				return "refused with 0x86: by TLS"
 			}
@@ -152,7 +153,7 @@ func (h *hostiles) joins() []attack {
 	join := func(token string) func(t *testing.T) string {
 		return func(t *testing.T) string {
 			h.In(t)
-			if err := h.Join(h.outsider("evil"), token); err != nil {
+			if err := h.Join(h.Outsider("evil"), token); err != nil {
 				return err.Error()
 			}
 			return "joined"
@@ -165,8 +166,8 @@ func (h *hostiles) joins() []attack {
 		{"join with a NUL in the token", join(parts[0] + "." + parts[1] + ".\n" + parts[2]), "token"},
 		{"join under the name of a path", func(t *testing.T) string {
 			h.In(t)
-			n := h.outsider("evil")
-			n.rename("../../evil")
+			n := h.Outsider("evil")
+			n.Rename("../../evil")
 			return fmt.Sprint(h.Join(n, strings.TrimSpace(h.n.CLI("token", "create", "--quiet"))))
 		}, "node.id"},
 	}
@@ -176,7 +177,7 @@ func (h *hostiles) joins() []attack {
 func (h *hostiles) admin() []attack {
 	get := func(method, path string) func(*testing.T) string {
 		return func(t *testing.T) string {
-			conn, err := dialTCP(h.t, h.n.Health)
+			conn, err := harness.DialTCP(h.T, h.n.Health)
 			setup.Must(t, err)
 			defer conn.Close()
 			fmt.Fprintf(conn, "%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}", method, path)
@@ -198,13 +199,13 @@ func (h *hostiles) admin() []attack {
 				t.Skip("only root can be somebody else")
 			}
 			// Where the directory stops nobody, the socket itself has to.
-			for _, dir := range []string{h.dir, h.n.Dir} {
+			for _, dir := range []string{h.Dir, h.n.Dir} {
 				info, err := os.Stat(dir)
 				setup.Must(t, err)
 				setup.Must(t, os.Chmod(dir, 0o755))
 				defer func() { _ = os.Chmod(dir, info.Mode()) }()
 			}
-			cmd := exec.Command(program, "user", "list", "--admin.socket", h.n.path("admin.sock"))
+			cmd := exec.Command(harness.Program, "user", "list", "--admin.socket", h.n.Path("admin.sock"))
 			cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 			out, err := cmd.CombinedOutput()
 			if err == nil {
@@ -232,15 +233,15 @@ func (h *hostiles) names() []attack {
 		}
 	}
 	with := func(name, secret, id string) rawmqtt.Connect {
-		o := clean(id)
+		o := harness.Clean(id)
 		o.Username, o.Password = &name, &secret
 		return o
 	}
 	packet := func(p rawmqtt.Publish) func(*testing.T) string {
 		return func(t *testing.T) string {
-			cl := h.n.Connect(clean("nul"))
+			cl := h.n.Connect(harness.Clean("nul"))
 			setup.Must(t, cl.Publish(p))
-			got, err := cl.AwaitClose(patience)
+			got, err := cl.AwaitClose(harness.Patience)
 			if err != nil || len(got) == 0 {
 				return fmt.Sprint("not closed: ", got, err)
 			}
@@ -253,18 +254,18 @@ func (h *hostiles) names() []attack {
 			return fmt.Sprint(out, err)
 		}
 	}
-	dir := h.files("issued")
+	dir := h.Files("issued")
 	return []attack{
 		{"a user name of 64 KB", connect(with(long, "x", "long")), "0x86"},
-		{"a password of 64 KB", connect(with(user, long, "long")), "0x86"},
-		{"a client id of 64 KB and a wrong password", connect(with(user, "x", long)), "0x86"},
+		{"a password of 64 KB", connect(with(harness.User, long, "long")), "0x86"},
+		{"a client id of 64 KB and a wrong password", connect(with(harness.User, "x", long)), "0x86"},
 		{"a NUL in the user name", connect(with(bad, "x", "nul")), "0x81"},
-		{"a NUL in the client id", connect(with(user, password, bad)), "0x81"},
+		{"a NUL in the client id", connect(with(harness.User, harness.Password, bad)), "0x81"},
 		{"a user name that is not UTF-8", connect(with("a\xff", "x", "utf8")), "0x81"},
 		{"a user name that is a path", connect(with("../../etc/passwd", "x", "path")), "0x86"},
 		{"a NUL in a topic", packet(rawmqtt.Publish{Topic: bad, QoS: 1, ID: 1}), "0x"},
 		{"a topic below $SYS", func(t *testing.T) string {
-			p, err := h.n.Connect(clean("sys")).PublishAcked(rawmqtt.Publish{Topic: "$SYS/broker/version", QoS: 1, ID: 1, Payload: []byte("x")})
+			p, err := h.n.Connect(harness.Clean("sys")).PublishAcked(rawmqtt.Publish{Topic: "$SYS/broker/version", QoS: 1, ID: 1, Payload: []byte("x")})
 			if err != nil {
 				return err.Error()
 			}
@@ -273,7 +274,7 @@ func (h *hostiles) names() []attack {
 		{"a user with a name of 64 KB", cli("user", "add", long, "--stdin"), "give it at most 255"},
 		{"a certificate for a path", func(t *testing.T) string {
 			said := cli("cert", "issue", "../../outside", "--dir", filepath.Join(dir, "a", "b"))(t)
-			found, err := filepath.Glob(filepath.Join(h.dir, "*outside*"))
+			found, err := filepath.Glob(filepath.Join(h.Dir, "*outside*"))
 			more, _ := filepath.Glob(filepath.Join(dir, "*outside*"))
 			if len(found)+len(more) > 0 || err != nil {
 				return fmt.Sprint("files outside of the directory: ", found, more, err)
@@ -304,7 +305,7 @@ func (h *hostiles) halfOpen(t *testing.T) {
 	for s := range sources {
 		all.Go(func() {
 			// An address that is not among those of others, for its ports and its ban.
-			d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 9, byte(s+1))}, Timeout: patience}
+			d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 9, byte(s+1))}, Timeout: harness.Patience}
 			for range conns / sources {
 				conn, err := d.DialContext(t.Context(), "tcp", h.n.TLS)
 				if err != nil {
@@ -324,7 +325,7 @@ func (h *hostiles) halfOpen(t *testing.T) {
 			go func() { all.Wait(); close(done) }()
 		}
 		at := time.Now()
-		cl := h.n.Connect(clean(fmt.Sprint("meanwhile", tries)))
+		cl := h.n.Connect(harness.Clean(fmt.Sprint("meanwhile", tries)))
 		worst = max(worst, time.Since(at))
 		cl.Disconnect(0)
 		select {
@@ -339,10 +340,10 @@ func (h *hostiles) halfOpen(t *testing.T) {
 	if open.Load() < conns/2 {
 		t.Errorf("only %d of %d connections were opened, which shows nothing", open.Load(), conns)
 	}
-	checkDuration(t, "the slowest login", worst, 10*time.Second)
+	harness.CheckDuration(t, "the slowest login", worst, 10*time.Second)
 	held.Range(func(c, _ any) bool { return c.(net.Conn).Close() == nil })
 	// While messages flow on a busy machine, the node works off as few as 75 handshakes per second and core.
-	await(t, patience+conns/75*time.Second, func() bool { return h.n.Metric("go_goroutines") < rest+50 }, func() string {
+	harness.Await(t, harness.Patience+conns/75*time.Second, func() bool { return h.n.Metric("go_goroutines") < rest+50 }, func() string {
 		return fmt.Sprintf("%v goroutines, %v before", h.n.Metric("go_goroutines"), rest)
 	})
 }

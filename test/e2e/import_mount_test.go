@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -32,12 +33,12 @@ var mountedTopics = []string{"rw/x", "rw/secret", "ro", "outside", "$aws/x", "$a
 // TestImportMountPoint compares a client of an imported tenant with the same client under Mosquitto's mount point.
 func TestImportMountPoint(t *testing.T) {
 	t.Parallel()
-	need(t, "mosquitto", "mosquitto_passwd")
+	harness.Need(t, "mosquitto", "mosquitto_passwd")
 	check := func(_ any, err error) {
 		t.Helper()
 		setup.Must(t, err)
 	}
-	m, mounted := &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}, freeAddress(t)
+	m, mounted := &realMosquitto{t: t, dir: t.TempDir(), address: harness.FreeAddress(t)}, harness.FreeAddress(t)
 	listener := func(address, user string) string {
 		host, port, _ := strings.Cut(address, ":")
 		file := filepath.Join(m.dir, user)
@@ -69,7 +70,7 @@ func TestImportMountPoint(t *testing.T) {
 	}
 	m.stop()
 
-	n := newUntouched(t, 1, func(n *Node) []string {
+	n := harness.NewUntouched(t, 1, func(n *harness.Node) []string {
 		return []string{"--listener", "tcp,allow_plaintext=true,tenant=site-a,address=" + n.Plain}
 	}).Nodes[0]
 	for _, want := range []string{
@@ -77,7 +78,7 @@ func TestImportMountPoint(t *testing.T) {
 		"0 users, 0 subjects with rules, 0 retained messages, 0 sessions with 0 messages",
 	} {
 		out := n.CLI("import", "mosquitto", "--config", conf)
-		says(t, out, want, " 0 not supported.")
+		harness.Says(t, out, want, " 0 not supported.")
 		if strings.Contains(out, "gets no quotas") && strings.Contains(out, "the tenant exists") {
 			t.Errorf("the report calls the tenant both new and existing:\n%s", out)
 		}

@@ -11,13 +11,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
-func newImportTarget(t *testing.T) *Node {
+func newImportTarget(t *testing.T) *harness.Node {
 	t.Helper()
-	return newUntouched(t, 1, func(n *Node) []string {
+	return harness.NewUntouched(t, 1, func(n *harness.Node) []string {
 		return []string{"--listener", "tcp,allow_plaintext=true,address=" + n.Plain, "--auth.argon2_memory", "1MiB", "--auth.argon2_time", "1"}
 	}).Nodes[0]
 }
@@ -33,19 +34,19 @@ func (m *realMosquitto) configure(more string) string {
 // publish to recipes/a.
 func sharedRights(t *testing.T, address string) (got []string) {
 	t.Helper()
-	ann, root := login{address, nil, "ann", "x"}.must(t, clean("ann")), login{address, nil, "root", "x"}.must(t, clean("root"))
+	ann, root := harness.Login{Address: address, TLS: nil, User: "ann", Pass: "x"}.Must(t, harness.Clean("ann")), harness.Login{Address: address, TLS: nil, User: "root", Pass: "x"}.Must(t, harness.Clean("root"))
 	topics := []string{"jobs/1", "secret/1", "meters/1", "meters/end"}
 	for _, filter := range []string{"jobs/+", "secret/+", "meters/+"} {
-		_, err := ann.Subscribe(ann.next(), rawmqtt.Sub("$share/pool/"+filter, 1))
+		_, err := ann.Subscribe(ann.Next(), rawmqtt.Sub("$share/pool/"+filter, 1))
 		setup.Must(t, err)
 	}
 	for _, topic := range topics {
 		root.Pub(topic, 1, false, "v")
 	}
 	for len(got) == 0 || got[len(got)-1] != "meters/end" {
-		got = append(got, ann.Messages(1, patience)[0].Topic)
+		got = append(got, ann.Messages(1, harness.Patience)[0].Topic)
 	}
-	ack, err := ann.PublishAcked(rawmqtt.Publish{Topic: "recipes/a", QoS: 1, ID: ann.next()})
+	ack, err := ann.PublishAcked(rawmqtt.Publish{Topic: "recipes/a", QoS: 1, ID: ann.Next()})
 	setup.Must(t, err)
 	return append(got, fmt.Sprint("publishes ", ack.Reason < 0x80))
 }
@@ -53,7 +54,7 @@ func sharedRights(t *testing.T, address string) (got []string) {
 // TestImportSharedRules: rules with $share mean what they mean in the real Mosquitto.
 func TestImportSharedRules(t *testing.T) {
 	t.Parallel()
-	need(t, "mosquitto", "mosquitto_passwd")
+	harness.Need(t, "mosquitto", "mosquitto_passwd")
 	for name, conf := range map[string]func(t *testing.T, m *realMosquitto) string{
 		"an ACL file": func(t *testing.T, m *realMosquitto) string {
 			m.write(m.dir+"/acl", "user root\ntopic #\nuser ann\ntopic read $share/pool/jobs/+\ntopic deny $share/#\ntopic read $share/+/secret/#\n"+
@@ -74,7 +75,7 @@ func TestImportSharedRules(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m, n := &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}, newImportTarget(t)
+			m, n := &realMosquitto{t: t, dir: t.TempDir(), address: harness.FreeAddress(t)}, newImportTarget(t)
 			file := m.configure(conf(t, m))
 			m.start()
 			defer m.stop()
@@ -92,12 +93,12 @@ func TestImportSharedRules(t *testing.T) {
 // loaded, and for the database that it has written.
 func TestImportDryRunForetells(t *testing.T) {
 	t.Parallel()
-	need(t, "mosquitto", "mosquitto_passwd")
+	harness.Need(t, "mosquitto", "mosquitto_passwd")
 	n, deep, failures := newImportTarget(t), strings.Repeat("a/", 150)+"a", 0
 	for seed := range uint64(8) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		pick := func(from ...string) string { return from[random.IntN(len(from))] }
-		m := &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}
+		m := &realMosquitto{t: t, dir: t.TempDir(), address: harness.FreeAddress(t)}
 		acl := "pattern readwrite #\n"
 		for i := range 3 {
 			acl += fmt.Sprintf("user %s%d-%d\n", pick("u", "u", "u", "u", "u", "u", "u", strings.Repeat("n", 300)), seed, i)
@@ -108,7 +109,7 @@ func TestImportDryRunForetells(t *testing.T) {
 		m.write(m.dir+"/acl", acl)
 		conf := m.configure("allow_anonymous true\npersistence true\npersistence_location " + m.dir + "/\nacl_file " + m.dir + "/acl\n")
 		m.start()
-		c := login{address: m.address}.must(t, persistent(fmt.Sprint("c", seed), 3600))
+		c := harness.Login{Address: m.address}.Must(t, harness.Persistent(fmt.Sprint("c", seed), 3600))
 		c.Sub(rawmqtt.Sub(pick("b", "b/"+deep), 1))
 		c.Pub(pick(fmt.Sprint("r/", seed), deep), 1, true, "v")
 		m.stop()
@@ -132,21 +133,21 @@ func TestImportDryRunForetells(t *testing.T) {
 // TestImportKeptRulesDoNotWiden: the cluster has other rules for ann, so her deny rule is not imported.
 func TestImportKeptRulesDoNotWiden(t *testing.T) {
 	t.Parallel()
-	need(t, "mosquitto_passwd")
-	m, n := &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}, newImportTarget(t)
+	harness.Need(t, "mosquitto_passwd")
+	m, n := &realMosquitto{t: t, dir: t.TempDir(), address: harness.FreeAddress(t)}, newImportTarget(t)
 	m.write(m.dir+"/acl", "user ann\ntopic deny recipes/#\npattern readwrite recipes/#\n")
 	conf := m.configure("password_file " + m.passwords(t) + "\nacl_file " + m.dir + "/acl\n")
 	n.CLI("acl", "set", "user:ann", "allow publish a")
 	out, err := n.TryCLI("", "import", "mosquitto", "--config", conf)
-	says(t, fmt.Sprint(err), "exit status 1", "*, user:ann")
-	says(t, out, "mqcluster acl set 'user:ann' --clear")
+	harness.Says(t, fmt.Sprint(err), "exit status 1", "*, user:ann")
+	harness.Says(t, out, "mqcluster acl set 'user:ann' --clear")
 	if rules := n.CLI("acl", "get", "*"); strings.Contains(rules, "recipes") {
 		t.Errorf("* has %s", rules)
 	}
-	login{n.Plain, nil, "ann", "x"}.hears(t, badLogin)
+	harness.Login{Address: n.Plain, TLS: nil, User: "ann", Pass: "x"}.Hears(t, harness.BadLogin)
 
 	n.CLI("acl", "set", "user:ann", "--clear")
 	n.CLI("import", "mosquitto", "--config", conf)
-	says(t, n.CLI("acl", "get"), "deny publish recipes/#", "allow publish recipes/#")
-	login{n.Plain, nil, "ann", "x"}.must(t, clean("ann"))
+	harness.Says(t, n.CLI("acl", "get"), "deny publish recipes/#", "allow publish recipes/#")
+	harness.Login{Address: n.Plain, TLS: nil, User: "ann", Pass: "x"}.Must(t, harness.Clean("ann"))
 }

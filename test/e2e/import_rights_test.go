@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -86,7 +87,7 @@ func rightsRole() string {
 // mosquitto, in a cluster that was just made.
 func TestImportRights(t *testing.T) {
 	t.Parallel()
-	need(t, "mosquitto", "mosquitto_passwd")
+	harness.Need(t, "mosquitto", "mosquitto_passwd")
 	for _, tt := range []struct {
 		name string
 		conf func(m *realMosquitto) string
@@ -104,7 +105,7 @@ func TestImportRights(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			m := &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}
+			m := &realMosquitto{t: t, dir: t.TempDir(), address: harness.FreeAddress(t)}
 			host, port, _ := strings.Cut(m.address, ":")
 			conf := filepath.Join(m.dir, "m.conf")
 			m.write(conf, fmt.Sprintf("listener %s %s # all\n%spersistence true\npersistence_location %s/\nuser root\n", port, host, tt.conf(m), m.dir))
@@ -112,7 +113,7 @@ func TestImportRights(t *testing.T) {
 			m.retain(rightsTopics)
 			want := rightsAt(t, m.address)
 			m.stop()
-			c := newUntouched(t, 1, func(n *Node) []string {
+			c := harness.NewUntouched(t, 1, func(n *harness.Node) []string {
 				return []string{"--listener", "tcp,allow_plaintext=true,allow_anonymous=true,address=" + n.Plain, "--auth.argon2_memory", "1MiB", "--auth.argon2_time", "1"}
 			})
 			out := c.Nodes[0].CLI("import", "mosquitto", "--config", conf)
@@ -220,7 +221,7 @@ func (m *realMosquitto) passwords(t *testing.T) string {
 // dynsec makes the plugin's file with the same users.
 func (m *realMosquitto) dynsec(t *testing.T) string {
 	t.Helper()
-	hashed := fileContent(t, m.passwords(t))
+	hashed := harness.FileContent(t, m.passwords(t))
 	var clients []string
 	for line := range strings.Lines(string(hashed)) {
 		name, hash, _ := strings.Cut(strings.TrimSpace(line), ":")

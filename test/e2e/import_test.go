@@ -18,6 +18,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
@@ -70,7 +71,7 @@ var importTopics = []string{
 // itself goes on to do.
 func TestImportMosquitto(t *testing.T) {
 	t.Parallel()
-	need(t, "mosquitto", "mosquitto_passwd")
+	harness.Need(t, "mosquitto", "mosquitto_passwd")
 	m := newMosquitto(t)
 	m.start()
 	m.fill()
@@ -80,11 +81,11 @@ func TestImportMosquitto(t *testing.T) {
 	want := observeAll(t, m.address)
 	m.stop()
 
-	out, err := command(t, "", "import", "mosquitto", "--config", conf, "--dry-run")
+	out, err := harness.Command(t, "", "import", "mosquitto", "--config", conf, "--dry-run")
 	if err != nil || !strings.Contains(out, "Nothing was changed") || !strings.Contains(out, fmt.Sprint(importUsers*importRetained+len(importTopics), " retained messages")) {
 		t.Fatalf("%v: %.2000s", err, out)
 	}
-	c := newUntouched(t, 3, func(n *Node) []string {
+	c := harness.NewUntouched(t, 3, func(n *harness.Node) []string {
 		return []string{"--listener", "tcp,allow_plaintext=true,allow_anonymous=true,address=" + n.Plain,
 			"--auth.argon2_memory", "1MiB", "--auth.argon2_time", "1"}
 	})
@@ -189,7 +190,7 @@ func dialAs(address, user, pass string, o rawmqtt.Connect) (*rawmqtt.Client, *ra
 	if err != nil {
 		return nil, nil, err
 	}
-	raw.AutoAck, raw.Timeout = true, patience
+	raw.AutoAck, raw.Timeout = true, harness.Patience
 	if user != "" {
 		o.Username, o.Password = &user, &pass
 	}
@@ -257,7 +258,7 @@ func observe(address, user, pass, id string, queue *int) (string, error) {
 
 func message(c *rawmqtt.Client) (*rawmqtt.Packet, error) {
 	for {
-		p, err := c.Read(patience)
+		p, err := c.Read(harness.Patience)
 		if err != nil || p.Type == rawmqtt.PUBLISH {
 			return p, err
 		}
@@ -318,7 +319,7 @@ type realMosquitto struct {
 
 func newMosquitto(t *testing.T) *realMosquitto {
 	t.Helper()
-	m := &realMosquitto{t: t, dir: t.TempDir(), address: freeAddress(t)}
+	m := &realMosquitto{t: t, dir: t.TempDir(), address: harness.FreeAddress(t)}
 	plain := [2]strings.Builder{}
 	for i := range importUsers {
 		fmt.Fprintf(&plain[i%2], "u%04d:secret %d\n", i, i)
@@ -332,7 +333,7 @@ func newMosquitto(t *testing.T) *realMosquitto {
 		if out, err := exec.CommandContext(t.Context(), "mosquitto_passwd", "-H", kind, "-U", file).CombinedOutput(); err != nil {
 			t.Fatalf("mosquitto_passwd: %v: %s", err, out)
 		}
-		hashed := fileContent(t, file)
+		hashed := harness.FileContent(t, file)
 		all = append(all, hashed...)
 	}
 	m.write(filepath.Join(m.dir, "passwd"), string(all))
@@ -365,7 +366,7 @@ func (m *realMosquitto) start() {
 	m.cmd = exec.Command("mosquitto", "-c", filepath.Join(m.dir, "m.conf"))
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	setup.Must(m.t, m.cmd.Start())
-	await(m.t, patience, func() bool {
+	harness.Await(m.t, harness.Patience, func() bool {
 		c, err := rawmqtt.Dial(inprocess.Context(m.t), m.address, nil, 4)
 		return err == nil && c.Close() == nil
 	}, func() string { return "mosquitto does not listen" })

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -27,9 +28,9 @@ type jam struct {
 	packs, over chan struct{}
 }
 
-func (j *jam) delay(s *meshStream, request bool, size int) {
+func (j *jam) delay(s *harness.MeshStream, request bool, size int) {
 	switch {
-	case s.from == j.leader && s.speaks("mqc-raft"):
+	case s.From == j.leader && s.Speaks("mqc-raft"):
 		if !request {
 			select {
 			case <-j.answer:
@@ -38,12 +39,12 @@ func (j *jam) delay(s *meshStream, request bool, size int) {
 		} else if j.mute.Load() {
 			<-j.over
 		}
-	case s.to != j.leader:
-	case s.speaks("mqc-pack"):
+	case s.To != j.leader:
+	case s.Speaks("mqc-pack"):
 		<-j.packs
-	case s.speaks("mqc-lease"):
+	case s.Speaks("mqc-lease"):
 		<-j.over
-	case !s.speaks("mqc-raft") || !s.greeted():
+	case !s.Speaks("mqc-raft") || !s.Greeted():
 	case request && size == j.heartbeat:
 		j.beating.Store(s, true)
 	case request:
@@ -76,30 +77,30 @@ func (j *jam) clear() (heard bool) {
 }
 
 // heartbeatSize is the most frequent size of a raft request in an idle cluster.
-func heartbeatSize(t *testing.T, w *meshProxy) int {
+func heartbeatSize(t *testing.T, w *harness.MeshProxy) int {
 	var mu sync.Mutex
 	var found atomic.Int64
 	seen := map[int]int{}
-	w.Delay(func(s *meshStream, request bool, size int) {
+	w.Delay(func(s *harness.MeshStream, request bool, size int) {
 		mu.Lock()
 		defer mu.Unlock()
-		if request && s.speaks("mqc-raft") {
+		if request && s.Speaks("mqc-raft") {
 			if seen[size]++; seen[size] == 16 {
 				found.CompareAndSwap(0, int64(size))
 			}
 		}
 	})
-	await(t, patience, func() bool { return found.Load() != 0 }, func() string { return "no heartbeats pass the proxy" })
+	harness.Await(t, harness.Patience, func() bool { return found.Load() != 0 }, func() string { return "no heartbeats pass the proxy" })
 	return int(found.Load())
 }
 
 // connectDuringJam jams the leader while a device connects to each follower.
-func connectDuringJam(t *testing.T, c *Cluster, round int) (devices []*Client, heard bool) {
+func connectDuringJam(t *testing.T, c *harness.Cluster, round int) (devices []*harness.Client, heard bool) {
 	leader, followers := c.Leader(), c.Followers()
-	last := leader.Connect(clean(fmt.Sprint("last-", round)))
-	j := &jam{leader: leader.ID, heartbeat: heartbeatSize(t, c.proxy),
+	last := leader.Connect(harness.Clean(fmt.Sprint("last-", round)))
+	j := &jam{leader: leader.ID, heartbeat: heartbeatSize(t, c.Proxy),
 		answer: make(chan struct{}, 6), heard: make(chan struct{}, 1), packs: make(chan struct{}), over: make(chan struct{})}
-	c.proxy.Delay(j.delay)
+	c.Proxy.Delay(j.delay)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		// It only puts more answers in flight.
@@ -107,10 +108,10 @@ func connectDuringJam(t *testing.T, c *Cluster, round int) (devices []*Client, h
 	})
 	time.Sleep(150 * time.Millisecond)
 	j.mute.Store(true)
-	devices = make([]*Client, len(followers))
+	devices = make([]*harness.Client, len(followers))
 	for i, n := range followers {
 		wg.Go(func() {
-			d, ack, err := n.TryConnect(clean(fmt.Sprintf("device-%d-%s", round, n.ID)))
+			d, ack, err := n.TryConnect(harness.Clean(fmt.Sprintf("device-%d-%s", round, n.ID)))
 			if err != nil || ack.Reason != 0 {
 				t.Errorf("a device connects to %s during the jam: %v %v", n.ID, ack, err)
 			}
@@ -129,16 +130,16 @@ func connectDuringJam(t *testing.T, c *Cluster, round int) (devices []*Client, h
 // each node, and all nodes have the same state.
 func TestJammedLeader(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{Proxy: true})
+	c := harness.NewCluster(t, harness.Options{Proxy: true})
 	// A jam counts if the old leader heard of its successor while the packs were held.
-	for round, counted := 0, 0; counted < scaled(3); round++ {
-		if round == scaled(12) {
+	for round, counted := 0, 0; counted < harness.Scaled(3); round++ {
+		if round == harness.Scaled(12) {
 			t.Fatalf("only %d of %d jams had the intended order", counted, round)
 		}
 		topic := fmt.Sprint("jam/", round)
-		var subscribers []*Client
+		var subscribers []*harness.Client
 		for _, n := range c.Nodes {
-			s := n.Connect(clean(fmt.Sprintf("subscriber-%d-%s", round, n.ID)))
+			s := n.Connect(harness.Clean(fmt.Sprintf("subscriber-%d-%s", round, n.ID)))
 			s.Sub(rawmqtt.Subscription{Filter: topic, Options: 1})
 			subscribers = append(subscribers, s)
 		}
@@ -153,7 +154,7 @@ func TestJammedLeader(t *testing.T) {
 		}
 		t.Logf("jam %d: intended order %t, %d messages acknowledged", round, heard, len(acked))
 		for i, s := range subscribers {
-			if got := payloads(s.Messages(len(acked), patience)); got != strings.Join(acked, " ") {
+			if got := harness.Payloads(s.Messages(len(acked), harness.Patience)); got != strings.Join(acked, " ") {
 				t.Fatalf("the subscriber on %s received %s", c.Nodes[i].ID, got)
 			}
 		}

@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"context"
-	"crypto/tls"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -16,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -26,12 +24,12 @@ import (
 // and a subscriber notice nothing.
 func TestMutatedStreams(t *testing.T) {
 	// A password would cost more than all else of a stream.
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--auth.argon2-memory", "1MiB", "--auth.argon2-time", "1", "--limits.topic-alias-maximum", "64"}})
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: []string{"--auth.argon2-memory", "1MiB", "--auth.argon2-time", "1", "--limits.topic-alias-maximum", "64"}})
 	n := c.Nodes[0]
-	pair := c.startPair(t, n, n, 100)
+	pair := c.StartPair(t, n, n, 100)
 	seeds := validStreams()
 	count, bound := 20_000, 40*time.Second
-	if long() {
+	if harness.Long() {
 		count, bound = 100_000, 20*time.Minute
 	}
 	rest := n.Metric("go_goroutines")
@@ -76,22 +74,22 @@ func TestMutatedStreams(t *testing.T) {
 		}
 	}
 	var left float64
-	await(t, patience, func() bool { left = n.Metric("go_goroutines"); return left <= rest+3 },
+	harness.Await(t, harness.Patience, func() bool { left = n.Metric("go_goroutines"); return left <= rest+3 },
 		func() string { return "there are goroutines left" })
 	t.Logf("%v goroutines before, %v after", rest, left)
-	pair.finish(500)
+	pair.Verify(500)
 }
 
 // throw sends a stream on a connection of its own and reads until the node has
 // closed it.
 func throw(address string, from *net.TCPAddr, stream []byte) (answer []byte, err error) {
-	d := net.Dialer{LocalAddr: from, Timeout: patience}
+	d := net.Dialer{LocalAddr: from, Timeout: harness.Patience}
 	conn, err := d.Dial("tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(harness.Patience)); err != nil {
 		return nil, err
 	}
 	// The node may close at any time, which is its good right.
@@ -191,7 +189,7 @@ func mutate(rnd *rand.Rand, seeds [][][]byte) []byte {
 func TestAnnouncedSize(t *testing.T) {
 	t.Parallel() // The node needs its own process, because the metric counts the allocations of the whole process.
 	const conns = 20
-	c := NewCluster(t, Options{Nodes: 1})
+	c := harness.NewCluster(t, harness.Options{Nodes: 1})
 	n := c.Nodes[0]
 	announce := func(head ...byte) func(int) []byte { return func(int) []byte { return head } }
 	for _, tt := range []struct {
@@ -207,7 +205,7 @@ func TestAnnouncedSize(t *testing.T) {
 			held := func() []net.Conn {
 				var all []net.Conn
 				for i := range conns {
-					conn, err := dialTCP(t, n.Plain)
+					conn, err := harness.DialTCP(t, n.Plain)
 					setup.Must(t, err)
 					_, _ = conn.Write(tt.send(i))
 					all = append(all, conn)
@@ -238,121 +236,5 @@ func TestAnnouncedSize(t *testing.T) {
 				t.Errorf("%d connections cost %.0f bytes, 1 MB is the bar", conns, used)
 			}
 		})
-	}
-}
-
-// TestSilentConnections opens connections that say nothing, or not enough, and
-// expects that each is closed after limits.connect_timeout.
-func TestSilentConnections(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		var ws, wss string
-		c := newListening(t, 1, func(n *Node) []string {
-			ws, wss = freeAddress(t), freeAddress(t)
-			return []string{"--listener", "tls,address=" + n.TLS, "--listener", "tcp,allow_plaintext=true,address=" + n.Plain,
-				"--listener", "ws,allow_plaintext=true,address=" + ws, "--listener", "wss,address=" + wss, "--limits.connect-timeout", "10s"}
-		})
-		n := c.Nodes[0]
-		connect := rawmqtt.Connect{Version: 5, ClientID: "silent", CleanStart: true}.Packet()
-		upgrade := "GET /mqtt HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +
-			"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\r\n"
-		var all sync.WaitGroup
-		var mu sync.Mutex
-		results := map[string]func(*testing.T){}
-		for _, tt := range []struct {
-			name, address string
-			tls           bool
-			text          string
-			slowly        bool // one byte a second
-		}{
-			{name: "tcp, nothing", address: n.Plain},
-			{name: "tcp, half a CONNECT", address: n.Plain, text: string(connect[:len(connect)/2])},
-			{name: "tcp, one byte", address: n.Plain, text: string(connect[:1])},
-			{name: "tcp, a CONNECT byte by byte", address: n.Plain, text: string(connect), slowly: true},
-			{name: "tls, nothing", address: n.TLS},
-			{name: "tls, half a hello", address: n.TLS, text: "\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"},
-			{name: "tls, hands shaken", address: n.TLS, tls: true},
-			{name: "tls, half a CONNECT", address: n.TLS, tls: true, text: string(connect[:len(connect)/2])},
-			{name: "ws, nothing", address: ws},
-			{name: "ws, half a request", address: ws, text: upgrade[:40]},
-			{name: "ws, a request byte by byte", address: ws, text: upgrade, slowly: true},
-			{name: "ws, hands shaken", address: ws, text: upgrade},
-			{name: "wss, nothing", address: wss},
-			{name: "wss, TLS only", address: wss, tls: true},
-			{name: "wss, hands shaken", address: wss, tls: true, text: upgrade},
-			{name: "health, nothing", address: n.Health},
-			{name: "health, half a request", address: n.Health, text: "GET /readyz HT"},
-		} {
-			// Not parallel subtests: of those only as many run as there are cores.
-			all.Go(func() {
-				after, err := c.patienceWith(tt.address, tt.tls, tt.slowly, tt.text)
-				mu.Lock()
-				defer mu.Unlock()
-				results[tt.name] = func(t *testing.T) {
-					if err != nil {
-						t.Fatal(err)
-					}
-					t.Logf("closed after %v", after.Round(time.Millisecond))
-					if after > 12*time.Second {
-						t.Errorf("closed after %v, 10 s are the bar", after)
-					}
-					if after < 3*time.Second {
-						t.Errorf("closed after %v: a slow client would have no chance", after)
-					}
-				}
-			})
-		}
-		all.Wait()
-		for name, judge := range results {
-			inprocess.Run(t, name, judge)
-		}
-	})
-}
-
-// patienceWith tells how long a node keeps a connection that says only text.
-func (c *Cluster) patienceWith(address string, secure, slowly bool, text string) (time.Duration, error) {
-	start := time.Now()
-	conn, err := dialTCP(c.t, address)
-	if err != nil {
-		return 0, err
-	}
-	defer conn.Close()
-	if secure {
-		config := c.ClientTLS.Clone()
-		config.ServerName = "127.0.0.1"
-		secured := tls.Client(conn, config)
-		if err := secured.HandshakeContext(c.t.Context()); err != nil {
-			return 0, err
-		}
-		conn = secured
-	}
-	ctx, cancel := context.WithCancel(c.t.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer cancel()
-	if slowly {
-		wg.Go(func() { trickle(ctx, conn, text) })
-	} else if _, err := conn.Write([]byte(text)); err != nil {
-		return 0, err
-	}
-	if err := conn.SetReadDeadline(start.Add(20 * time.Second)); err != nil {
-		return 0, err
-	}
-	_, _ = io.Copy(io.Discard, conn) // the deadline or the end
-	return time.Since(start), nil
-}
-
-// trickle writes a byte a second.
-func trickle(ctx context.Context, conn net.Conn, text string) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for i := range len(text) {
-		if _, err := conn.Write([]byte{text[i]}); err != nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
 	}
 }

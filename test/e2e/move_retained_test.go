@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -16,19 +17,19 @@ import (
 const defaultQueue = "max_queued_messages 1000\n"
 
 // retainMany publishes n retained messages below cfg/ at QoS 1.
-func (c *Client) retainMany(n int) {
-	c.t.Helper()
+func retainMany(c *harness.Client, n int) {
+	c.T.Helper()
 	for i := range n {
 		c.Pub(fmt.Sprint("cfg/", i), 1, true, "v")
 	}
 }
 
 // wantRetained checks that a node has the messages of retainMany, with their QoS.
-func wantRetained(t *testing.T, c *Client, n int) {
+func wantRetained(t *testing.T, c *harness.Client, n int) {
 	t.Helper()
 	c.Sub(rawmqtt.Sub("cfg/#", 1))
 	seen := map[string]bool{}
-	for _, p := range c.Messages(n, 2*patience) {
+	for _, p := range c.Messages(n, 2*harness.Patience) {
 		if seen[p.Topic] || !p.Retain || p.QoS != 1 {
 			t.Fatalf("unexpected %v", p)
 		}
@@ -41,10 +42,10 @@ type retainedReport struct {
 }
 
 func (s *moveSite) wantCheck(copied, kept, missing int) {
-	s.t.Helper()
+	s.T.Helper()
 	var r retainedReport
-	if s.ask(&r, "move", "status"); r.Retained.Copied != copied || r.Retained.Kept != kept || r.Retained.Missing != missing {
-		s.t.Fatalf("move status says %+v, want %d copied, %d kept and %d missing", r.Retained, copied, kept, missing)
+	if s.Ask(&r, "move", "status"); r.Retained.Copied != copied || r.Retained.Kept != kept || r.Retained.Missing != missing {
+		s.T.Fatalf("move status says %+v, want %d copied, %d kept and %d missing", r.Retained, copied, kept, missing)
 	}
 }
 
@@ -52,25 +53,25 @@ func TestMoveCopiesAllRetained(t *testing.T) {
 	t.Parallel()
 	const values = 5000
 	s := newMoveSite(t, 1, defaultQueue)
-	n, there := s.Nodes[0], plainly(s.old.address, "control").must(t, clean("fills"))
-	there.retainMany(values)
+	n, there := s.Nodes[0], plainly(s.old.address, "control").Must(t, harness.Clean("fills"))
+	retainMany(there, values)
 	unfit := strings.Repeat("a/", 150) + "a" // Mosquitto allows 200 levels, and the cluster 128.
 	there.Pub(unfit, 1, true, "v")
 	s.start()
 	s.wantCheck(values, 0, 1)
-	says(t, n.CLI("move", "status"), "1 are missing: a/a/")
-	wantRetained(t, plainly(n.Plain, "control").must(t, clean("reads")), values)
+	harness.Says(t, n.CLI("move", "status"), "1 are missing: a/a/")
+	wantRetained(t, plainly(n.Plain, "control").Must(t, harness.Clean("reads")), values)
 
 	// Without the refused messages, only the check of the retained ones can object.
 	n.CLI("connector", "refused", "move", "--clear")
 	n.CLI("connector", "pause", "move")
 	n.CLI("connector", "resume", "move")
-	s.awaitConnector("move", func(c connectorState) bool { return c.State == "running" })
+	s.AwaitConnector("move", func(c harness.ConnectorState) bool { return c.State == "running" })
 	_, err := n.TryCLI("", "move", "finish", "--quiet", "0s")
-	says(t, fmt.Sprint(err), "1 retained messages of the old broker are missing", "--force")
+	harness.Says(t, fmt.Sprint(err), "1 retained messages of the old broker are missing", "--force")
 
 	s.old.stop()
-	says(t, n.CLI("move", "finish", "--force"), "Check this before you shut down the old broker")
+	harness.Says(t, n.CLI("move", "finish", "--force"), "Check this before you shut down the old broker")
 }
 
 // TestMoveOverSlowLink: Mosquitto drops part of the list too, once the socket and its queue are full.
@@ -78,17 +79,17 @@ func TestMoveOverSlowLink(t *testing.T) {
 	t.Parallel()
 	const values = 1500
 	s := newMoveSite(t, 1, "max_queued_messages 10\npersistence true\npersistence_location "+t.TempDir()+"/\n")
-	n, there := s.Nodes[0], plainly(s.old.address, "control").must(t, clean("fills"))
+	n, there := s.Nodes[0], plainly(s.old.address, "control").Must(t, harness.Clean("fills"))
 	for i := range values {
 		there.Pub(fmt.Sprint("cfg/", i), 1, true, strings.Repeat("v", 12<<10))
 	}
 	s.way.slow.Store(true)
 	s.start()
-	says(t, n.CLI("move", "status"), "More may be missing")
+	harness.Says(t, n.CLI("move", "status"), "More may be missing")
 	_, err := n.TryCLI("", "move", "finish", "--quiet", "0s")
-	says(t, fmt.Sprint(err), "max_queued_messages", "--force")
+	harness.Says(t, fmt.Sprint(err), "max_queued_messages", "--force")
 
-	conf := fileContent(s.t, s.old.dir+"/m.conf")
+	conf := harness.FileContent(s.T, s.old.dir+"/m.conf")
 	s.old.write(s.old.dir+"/m.conf", string(conf)+"max_queued_messages 2000\n")
 	s.old.stop()
 	s.old.start()
@@ -104,12 +105,12 @@ func TestMoveStartAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newMoveSite(t, 1, "")
-			n, there := s.Nodes[0], plainly(s.old.address, "control").must(t, clean("there"))
+			n, there := s.Nodes[0], plainly(s.old.address, "control").Must(t, harness.Clean("there"))
 			for _, topic := range []string{"valve/setpoint", "plant/job", "valve/state"} {
 				there.Pub(topic, 1, true, "old")
 			}
 			s.start(first...)
-			here := plainly(n.Plain, "control").must(t, clean("here"))
+			here := plainly(n.Plain, "control").Must(t, harness.Clean("here"))
 			switch name {
 			case "after finish":
 				n.CLI("move", "finish", "--quiet", "0s")
@@ -130,12 +131,12 @@ func TestMoveStartAgain(t *testing.T) {
 			s.start()
 			s.wantCheck(2, 2, 0)
 			there.Pub("marker", 1, false, ".")
-			if got := here.Messages(1, patience)[0]; got.Topic != "marker" {
+			if got := here.Messages(1, harness.Patience)[0]; got.Topic != "marker" {
 				t.Errorf("the second start delivered %v", got)
 			}
 			here.Sub(rawmqtt.Sub("valve/+", 1))
 			got := map[string]string{}
-			for _, p := range here.Messages(3, patience) {
+			for _, p := range here.Messages(3, harness.Patience) {
 				got[p.Topic] = string(p.Payload)
 			}
 			if want := map[string]string{"valve/setpoint": "new", "valve/state": "late", "valve/late": "late"}; !maps.Equal(got, want) {
@@ -148,10 +149,10 @@ func TestMoveStartAgain(t *testing.T) {
 func TestMoveFinishEndsSession(t *testing.T) {
 	t.Parallel()
 	b := newBridgePair(t, "")
-	b.setConnector("move", "mqtt: {address: 'tcp://%s', client_id: mover, topics: ['# both 2']}", b.far.address)
-	b.drained("move")
+	b.SetConnector("move", "mqtt: {address: 'tcp://%s', client_id: mover, topics: ['# both 2']}", b.far.address)
+	b.AwaitDrained("move")
 	b.Nodes[0].CLI("move", "finish", "--quiet", "0s")
-	c, ack, err := dialAs(b.far.address, "", "", persistent("mover", 60))
+	c, ack, err := dialAs(b.far.address, "", "", harness.Persistent("mover", 60))
 	setup.Must(t, err)
 	defer c.Close()
 	if ack.SessionPresent {
@@ -164,12 +165,12 @@ func TestConnectorBridgeCopiesAllRetained(t *testing.T) {
 	bridgeVersions(t, func(t *testing.T, version string) {
 		const values = 1500
 		b := newBridgePair(t, defaultQueue)
-		speaker(t, b.far.address).retainMany(values)
+		retainMany(harness.ConnectPublisher(t, b.far.address), values)
 		b.set(version + "topics: [cfg/# in 1]")
-		if s := b.drained("b"); s.Problem != "" {
+		if s := b.AwaitDrained("b"); s.Problem != "" {
 			t.Error(s.Problem)
 		}
-		wantRetained(t, speaker(t, b.Nodes[0].Plain), values)
+		wantRetained(t, harness.ConnectPublisher(t, b.Nodes[0].Plain), values)
 	})
 }
 
@@ -177,14 +178,14 @@ func TestConnectorBridgeCopiesAllRetained(t *testing.T) {
 func TestRetainedCannotBeListed(t *testing.T) {
 	t.Parallel()
 	s := newMoveSite(t, 1, "use_username_as_clientid true\n")
-	plainly(s.old.address, "control").must(t, clean("fills")).retainMany(30)
-	s.setConnector("b", "mqtt: {address: 'tcp://%s', user: control, password_file: '%s', window: 10, topics: [cfg/# in 1]}", s.old.address, s.file("control", "pw-control"))
-	s.awaitConnector("b", func(c connectorState) bool {
+	retainMany(plainly(s.old.address, "control").Must(t, harness.Clean("fills")), 30)
+	s.SetConnector("b", "mqtt: {address: 'tcp://%s', user: control, password_file: '%s', window: 10, topics: [cfg/# in 1]}", s.old.address, s.File("control", "pw-control"))
+	s.AwaitConnector("b", func(c harness.ConnectorState) bool {
 		return c.State == "running" && strings.Contains(c.Problem, "does not allow the bridge a second connection")
 	})
 
 	s.start()
-	s.drained("move")
+	s.AwaitDrained("move")
 	_, err := s.Nodes[0].TryCLI("", "move", "finish", "--quiet", "0s")
-	says(t, fmt.Sprint(err), "retained messages", "connection", "--force")
+	harness.Says(t, fmt.Sprint(err), "retained messages", "connection", "--force")
 }

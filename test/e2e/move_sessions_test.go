@@ -12,13 +12,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // moveSite is a cluster and the Mosquitto that its devices come from.
 type moveSite struct {
-	*Cluster
+	*harness.Cluster
 	old *realMosquitto
 	// way leads from the cluster to the old broker.
 	way *wire
@@ -26,14 +27,14 @@ type moveSite struct {
 
 func newMoveSite(t *testing.T, nodes int, conf string, users ...string) *moveSite {
 	t.Helper()
-	need(t, "mosquitto_passwd")
-	s := &moveSite{Cluster: NewCluster(t, Options{Nodes: nodes, Flags: cheap})}
+	harness.Need(t, "mosquitto_passwd")
+	s := &moveSite{Cluster: harness.NewCluster(t, harness.Options{Nodes: nodes, Flags: harness.CheapHashes})}
 	var lines strings.Builder
 	for _, name := range append([]string{"bridge", "control"}, users...) {
 		fmt.Fprintf(&lines, "%s:pw-%[1]s\n", name)
 	}
-	passwords := s.file("passwords", lines.String())
-	_, err := shell(t, patience, "mosquitto_passwd", "-U", passwords)
+	passwords := s.File("passwords", lines.String())
+	_, err := harness.Shell(t, harness.Patience, "mosquitto_passwd", "-U", passwords)
 	setup.Must(t, err)
 	s.old = startMosquitto(t, "log_type error\nset_tcp_nodelay true\npassword_file "+passwords+"\n"+conf)
 	s.way = newWire(t, s.old.address)
@@ -41,39 +42,41 @@ func newMoveSite(t *testing.T, nodes int, conf string, users ...string) *moveSit
 }
 
 func (s *moveSite) startArgs(flags ...string) []string {
-	return append([]string{"move", "start", "tcp://" + s.way.address, "--user", "bridge", "--password-file", s.file("pw", "pw-bridge")}, flags...)
+	return append([]string{"move", "start", "tcp://" + s.way.address, "--user", "bridge", "--password-file", s.File("pw", "pw-bridge")}, flags...)
 }
 
 func (s *moveSite) start(flags ...string) { s.Nodes[0].CLI(s.startArgs(flags...)...) }
 
 // plainly is the login of a user at a listener without TLS.
-func plainly(address, name string) login { return login{address, nil, name, "pw-" + name} }
+func plainly(address, name string) harness.Login {
+	return harness.Login{Address: address, TLS: nil, User: name, Pass: "pw-" + name}
+}
 
 // awaitTakeovers returns when no node is fetching a queue any more.
 func (s *moveSite) awaitTakeovers() {
-	s.t.Helper()
+	s.T.Helper()
 	var r struct{ Draining []string }
-	await(s.t, 2*patience, func() bool {
-		s.ask(&r, "move", "status")
+	harness.Await(s.T, 2*harness.Patience, func() bool {
+		s.Ask(&r, "move", "status")
 		return len(r.Draining) == 0
 	}, func() string { return fmt.Sprintf("%d sessions are still being taken over", len(r.Draining)) })
 }
 
 // wantStatus reads the retained status of devices at both brokers, once all that was published has crossed.
 func (s *moveSite) wantStatus(devices int, want string) {
-	s.t.Helper()
-	here, there := plainly(s.Nodes[0].Plain, "control").must(s.t, clean("status-here")), plainly(s.old.address, "control").must(s.t, clean("status-there"))
-	for i, way := range [][2]*Client{{there, here}, {here, there}} {
+	s.T.Helper()
+	here, there := plainly(s.Nodes[0].Plain, "control").Must(s.T, harness.Clean("status-here")), plainly(s.old.address, "control").Must(s.T, harness.Clean("status-there"))
+	for i, way := range [][2]*harness.Client{{there, here}, {here, there}} {
 		topic := fmt.Sprint("marker/", i)
 		way[1].Sub(rawmqtt.Sub(topic, 1))
 		way[0].Pub(topic, 1, false, "")
-		way[1].Messages(1, patience)
+		way[1].Messages(1, harness.Patience)
 	}
-	for _, c := range []*Client{here, there} {
+	for _, c := range []*harness.Client{here, there} {
 		c.Sub(rawmqtt.Sub("status/#", 0))
-		for _, p := range c.Messages(devices, patience) {
+		for _, p := range c.Messages(devices, harness.Patience) {
 			if string(p.Payload) != want {
-				s.t.Errorf("%s is %q at %s", p.Topic, p.Payload, c.Conn.RemoteAddr())
+				s.T.Errorf("%s is %q at %s", p.Topic, p.Payload, c.Conn.RemoteAddr())
 			}
 		}
 	}
@@ -83,7 +86,7 @@ func (s *moveSite) wantStatus(devices int, want string) {
 type appliance struct {
 	name    string
 	version byte
-	conn    *Client
+	conn    *harness.Client
 	got     map[int]bool
 }
 
@@ -92,7 +95,7 @@ func newAppliance(name string, version byte) *appliance {
 }
 
 func (a *appliance) options() rawmqtt.Connect {
-	o := persistent(a.name, 3600)
+	o := harness.Persistent(a.name, 3600)
 	o.Version, o.KeepAlive = a.version, 0
 	o.Will = &rawmqtt.Will{Topic: "status/" + a.name, Payload: []byte("offline"), QoS: 1, Retain: true}
 	return o
@@ -101,14 +104,14 @@ func (a *appliance) options() rawmqtt.Connect {
 // connect does what a device does when it starts. It leaves an earlier connection open, as a power cut would.
 func (a *appliance) connect(t *testing.T, address, status string) (err error) {
 	t.Helper()
-	if a.conn, err = plainly(address, a.name).insist(t, a.options()); err != nil {
+	if a.conn, err = plainly(address, a.name).Insist(t, a.options()); err != nil {
 		return err
 	}
-	if a.conn.Timeout = patience; !a.conn.Present {
-		_, err = a.conn.Subscribe(a.conn.next(), rawmqtt.Sub("cmd/"+a.name, 1))
+	if a.conn.Timeout = harness.Patience; !a.conn.Present {
+		_, err = a.conn.Subscribe(a.conn.Next(), rawmqtt.Sub("cmd/"+a.name, 1))
 	}
 	if err == nil {
-		_, err = a.conn.PublishAcked(rawmqtt.Publish{Topic: "status/" + a.name, QoS: 1, ID: a.conn.next(), Retain: true, Payload: []byte(status)})
+		_, err = a.conn.PublishAcked(rawmqtt.Publish{Topic: "status/" + a.name, QoS: 1, ID: a.conn.Next(), Retain: true, Payload: []byte(status)})
 	}
 	return err
 }
@@ -134,27 +137,27 @@ func (a *appliance) read(limit time.Duration, done func() bool) error {
 
 // watchStatus fails the test if a device is reported offline after it has said "moved".
 func (s *moveSite) watchStatus() {
-	o := clean("watcher")
+	o := harness.Clean("watcher")
 	o.KeepAlive = 0
-	c, moved := login{address: s.Nodes[0].Plain}.must(s.t, o), map[string]bool{}
+	c, moved := harness.Login{Address: s.Nodes[0].Plain}.Must(s.T, o), map[string]bool{}
 	c.Sub(rawmqtt.Sub("status/#", 1))
 	var reads sync.WaitGroup
 	reads.Go(func() {
-		for p, err := c.Read(time.Hour); err == nil && s.t.Context().Err() == nil; p, err = c.Read(time.Hour) {
+		for p, err := c.Read(time.Hour); err == nil && s.T.Context().Err() == nil; p, err = c.Read(time.Hour) {
 			if moved[p.Topic] && string(p.Payload) != "moved" {
-				s.t.Errorf("%s is %q while the device is connected here", p.Topic, p.Payload)
+				s.T.Errorf("%s is %q while the device is connected here", p.Topic, p.Payload)
 			}
 			moved[p.Topic] = moved[p.Topic] || string(p.Payload) == "moved"
 		}
 	})
-	s.t.Cleanup(func() { _ = c.Close(); reads.Wait() })
+	s.T.Cleanup(func() { _ = c.Close(); reads.Wait() })
 }
 
 // TestMoveSessions moves persistent subscribers with wills while commands are published on both sides.
 func TestMoveSessions(t *testing.T) {
 	t.Parallel()
-	const limit = 10 * patience
-	devices, names := make([]*appliance, whole(30, 500)), []string{}
+	const limit = 10 * harness.Patience
+	devices, names := make([]*appliance, harness.Sized(30, 500)), []string{}
 	for i := range devices {
 		devices[i] = newAppliance(fmt.Sprintf("dev%03d", i), byte(4+i%2))
 		names = append(names, devices[i].name)
@@ -196,10 +199,10 @@ func TestMoveSessions(t *testing.T) {
 	var over atomic.Bool
 	all.Go(func() {
 		defer stopped.Store(true)
-		sides := []*Client{plainly(s.old.address, "control").must(t, clean("control-there")), plainly(s.Nodes[1].Plain, "control").must(t, clean("control-here"))}
+		sides := []*harness.Client{plainly(s.old.address, "control").Must(t, harness.Clean("control-there")), plainly(s.Nodes[1].Plain, "control").Must(t, harness.Clean("control-here"))}
 		for last := 3; last > 0 && t.Context().Err() == nil; rounds.Add(1) {
 			began, round := time.Now(), int(rounds.Load())
-			sides[round%2].pubMany(0, len(devices), func(i int) (string, string) { return "cmd/" + names[i], strconv.Itoa(round) })
+			sides[round%2].PubMany(0, len(devices), func(i int) (string, string) { return "cmd/" + names[i], strconv.Itoa(round) })
 			if time.Sleep(500*time.Millisecond - time.Since(began)); over.Load() {
 				last-- // some rounds after the old sessions have ended
 			}
@@ -212,7 +215,7 @@ func TestMoveSessions(t *testing.T) {
 	s.wantStatus(len(devices), "moved")
 	t.Logf("%d devices have all of %d commands", len(devices), int(rounds.Load())*len(devices))
 	for _, d := range devices {
-		if plainly(s.old.address, d.name).must(t, persistent(d.name, 0)).Present {
+		if plainly(s.old.address, d.name).Must(t, harness.Persistent(d.name, 0)).Present {
 			t.Errorf("%s still has a session at the old broker", d.name)
 		}
 	}
@@ -220,18 +223,18 @@ func TestMoveSessions(t *testing.T) {
 
 // queued returns a device that is off, with 20 commands waiting at the old broker.
 func (s *moveSite) queued(flags ...string) *appliance {
-	s.t.Helper()
+	s.T.Helper()
 	d := newAppliance("dev", 4)
-	s.must(errors.Join(d.connect(s.t, s.old.address, "online"), d.conn.Disconnect(0)))
+	s.Must(errors.Join(d.connect(s.T, s.old.address, "online"), d.conn.Disconnect(0)))
 	s.start(flags...)
-	login{address: s.Nodes[0].Plain}.must(s.t, clean("")).pubMany(0, 20, func(i int) (string, string) { return "cmd/dev", strconv.Itoa(i) })
-	s.drained("move")
+	harness.Login{Address: s.Nodes[0].Plain}.Must(s.T, harness.Clean("")).PubMany(0, 20, func(i int) (string, string) { return "cmd/dev", strconv.Itoa(i) })
+	s.AwaitDrained("move")
 	return d
 }
 
 func (s *moveSite) wantQueue(d *appliance) {
-	s.t.Helper()
-	s.must(d.read(2*patience, func() bool { return len(d.got) == 20 }))
+	s.T.Helper()
+	s.Must(d.read(2*harness.Patience, func() bool { return len(d.got) == 20 }))
 }
 
 func TestMoveQueueSurvives(t *testing.T) {
@@ -241,22 +244,22 @@ func TestMoveQueueSurvives(t *testing.T) {
 		do   func(*moveSite, *appliance)
 	}{
 		"the password check, where the user name is the client ID": {"use_username_as_clientid true\n", func(s *moveSite, d *appliance) {
-			plainly(s.Nodes[0].Plain, d.name).hears(s.t, 0)
+			plainly(s.Nodes[0].Plain, d.name).Hears(s.T, 0)
 		}},
 		"a login that is cut, and a crash": {"", func(s *moveSite, d *appliance) {
-			s.must(plainly(s.Nodes[0].Plain, d.name).must(s.t, d.options()).Close())
+			s.Must(plainly(s.Nodes[0].Plain, d.name).Must(s.T, d.options()).Close())
 			s.Nodes[0].Kill()
 			s.Nodes[0].Restart()
 		}},
 		"a rule here that denies them at first": {"", func(s *moveSite, d *appliance) {
 			s.Nodes[0].CLI("acl", "set", "user:dev", "deny subscribe cmd/#")
-			s.must(plainly(s.Nodes[0].Plain, d.name).must(s.t, d.options()).Disconnect(0))
+			s.Must(plainly(s.Nodes[0].Plain, d.name).Must(s.T, d.options()).Disconnect(0))
 			_, err := s.Nodes[0].TryCLI("", "move", "finish", "--quiet", "0s")
-			says(s.t, fmt.Sprint(err), "not been completely fetched", d.name)
+			harness.Says(s.T, fmt.Sprint(err), "not been completely fetched", d.name)
 			s.Nodes[0].CLI("acl", "set", "user:dev", "--clear")
 		}},
 		"an old broker that is unreachable at the login": {"", func(s *moveSite, d *appliance) {
-			s.addUser(d.name, "pw-"+d.name)
+			s.AddUser(d.name, "pw-"+d.name)
 			s.way.down.Store(true)
 		}},
 	} {
@@ -265,7 +268,7 @@ func TestMoveQueueSurvives(t *testing.T) {
 			s := newMoveSite(t, 1, c.conf, "dev")
 			d := s.queued()
 			c.do(s, d)
-			s.must(d.connect(t, s.Nodes[0].Plain, "moved"))
+			s.Must(d.connect(t, s.Nodes[0].Plain, "moved"))
 			s.way.down.Store(false)
 			s.wantQueue(d)
 		})
@@ -278,26 +281,26 @@ func TestMoveLateWill(t *testing.T) {
 	s, d := newMoveSite(t, 1, "", "dev"), newAppliance("dev", 4)
 	s.start("--sessions=false")
 	s.watchStatus()
-	s.must(d.connect(t, s.old.address, "online"))
-	left, there := d.conn, plainly(s.old.address, "control").must(t, clean("waits"))
+	s.Must(d.connect(t, s.old.address, "online"))
+	left, there := d.conn, plainly(s.old.address, "control").Must(t, harness.Clean("waits"))
 	s.wantStatus(1, "online")
-	s.must(d.connect(t, s.Nodes[0].Plain, "moved"))
+	s.Must(d.connect(t, s.Nodes[0].Plain, "moved"))
 	there.Sub(rawmqtt.Sub("status/dev", 0))
-	s.must(left.Close())
-	for string(there.Messages(1, patience)[0].Payload) != "offline" {
+	s.Must(left.Close())
+	for string(there.Messages(1, harness.Patience)[0].Payload) != "offline" {
 		continue
 	}
 	s.wantStatus(1, "moved")
 
 	// The same words from somebody else, and not retained, are a message like any other.
-	here := plainly(s.Nodes[0].Plain, "control").must(t, clean("commanded"))
-	o := clean("valve")
+	here := plainly(s.Nodes[0].Plain, "control").Must(t, harness.Clean("commanded"))
+	o := harness.Clean("valve")
 	o.Will = &rawmqtt.Will{Topic: "valve", Payload: []byte("close")}
-	plainly(s.Nodes[0].Plain, "control").must(t, o)
+	plainly(s.Nodes[0].Plain, "control").Must(t, o)
 	here.Sub(rawmqtt.Sub("valve", 1))
 	there.Pub("valve", 1, false, "close")
 	there.Pub("valve", 1, true, "close")
-	here.Messages(2, patience)
+	here.Messages(2, harness.Patience)
 }
 
 // TestMoveReleasesQoS2 has a device that got a message at the old broker and moves before the PUBREL.
@@ -305,16 +308,16 @@ func TestMoveReleasesQoS2(t *testing.T) {
 	t.Parallel()
 	s := newMoveSite(t, 1, "", "dev")
 	s.start()
-	there := plainly(s.old.address, "dev").must(t, persistent("dev", 3600))
+	there := plainly(s.old.address, "dev").Must(t, harness.Persistent("dev", 3600))
 	there.Sub(rawmqtt.Sub("cmd", 2))
 	there.AutoAck = false
-	plainly(s.old.address, "control").must(t, clean("")).Pub("cmd", 2, false, "once")
-	id := there.Messages(1, patience)[0].ID
-	s.must(there.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREC, id, 0)))
+	plainly(s.old.address, "control").Must(t, harness.Clean("")).Pub("cmd", 2, false, "once")
+	id := there.Messages(1, harness.Patience)[0].ID
+	s.Must(there.Send(rawmqtt.AckPacket(5, rawmqtt.PUBREC, id, 0)))
 	_, err := there.Await(rawmqtt.PUBREL, id) // which the device is taken to have missed
-	s.must(errors.Join(err, there.Close()))
-	_, err = plainly(s.Nodes[0].Plain, "dev").must(t, persistent("dev", 3600)).Await(rawmqtt.PUBREL, id)
-	s.must(err)
+	s.Must(errors.Join(err, there.Close()))
+	_, err = plainly(s.Nodes[0].Plain, "dev").Must(t, harness.Persistent("dev", 3600)).Await(rawmqtt.PUBREL, id)
+	s.Must(err)
 }
 
 func TestMoveChecksBeforeItTrusts(t *testing.T) {
@@ -332,17 +335,17 @@ func TestMoveChecksBeforeItTrusts(t *testing.T) {
 		s.old.start()
 	}
 	_, err := n.TryCLI("", s.startArgs()...)
-	says(t, fmt.Sprint(err), "did not deliver it to the bridge")
+	harness.Says(t, fmt.Sprint(err), "did not deliver it to the bridge")
 
 	allow("readwrite")
 	s.start()
 	n.CLI("user", "add", "plc", "--no-password")
-	n.as("plc").hears(t, badLogin) // its namesake's password is not its own
+	n.As("plc").Hears(t, harness.BadLogin) // its namesake's password is not its own
 
 	allow("write")
-	await(t, patience, func() bool {
+	harness.Await(t, harness.Patience, func() bool {
 		_, err = n.TryCLI("", "move", "finish", "--quiet", "0s")
 		return err == nil || strings.Contains(err.Error(), "did not deliver it to the bridge")
 	}, func() string { return fmt.Sprint("move finish says: ", err) })
-	says(t, fmt.Sprint(err), "--force")
+	harness.Says(t, fmt.Sprint(err), "--force")
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -18,8 +19,8 @@ import (
 // waits, too, and says that it stops.
 func TestSystemdHearsWhatReadyzSays(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 3})
-	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(c.dir, "notify"), Net: "unixgram"})
+	c := harness.NewCluster(t, harness.Options{Nodes: 3})
+	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(c.Dir, "notify"), Net: "unixgram"})
 	setup.Must(t, err)
 	defer socket.Close()
 	for _, n := range c.Nodes {
@@ -27,14 +28,14 @@ func TestSystemdHearsWhatReadyzSays(t *testing.T) {
 	}
 	const watchdog = 400 * time.Millisecond
 	n := c.Nodes[0]
-	n.Env = []string{"NOTIFY_SOCKET=" + filepath.Join(c.dir, "notify"), "WATCHDOG_USEC=400000"}
+	n.Env = []string{"NOTIFY_SOCKET=" + filepath.Join(c.Dir, "notify"), "WATCHDOG_USEC=400000"}
 	n.Start()
 	n.Env = nil
 
 	// hear reads until one has the text, and returns all that came.
 	hear := func(want string) (all []string) {
 		t.Helper()
-		setup.Must(t, socket.SetReadDeadline(time.Now().Add(patience)))
+		setup.Must(t, socket.SetReadDeadline(time.Now().Add(harness.Patience)))
 		for text := make([]byte, 4096); ; {
 			count, err := socket.Read(text)
 			if err != nil {
@@ -54,7 +55,7 @@ func TestSystemdHearsWhatReadyzSays(t *testing.T) {
 			t.Fatalf("a node without a majority says it is ready: %q", all)
 		}
 	}
-	checkDuration(t, "ten watchdog notifications", time.Since(start), 10*watchdog)
+	harness.CheckDuration(t, "ten watchdog notifications", time.Since(start), 10*watchdog)
 	if code, _ := n.Ready(); code != http.StatusServiceUnavailable {
 		t.Errorf("/readyz says %d without a majority", code)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -16,13 +17,13 @@ import (
 func TestOpenFileLimit(t *testing.T) {
 	// The script is written before t.Parallel: while another test forks, a new file may be too busy to run.
 	limited := filepath.Join(t.TempDir(), "mqcluster")
-	setup.Must(t, os.WriteFile(limited, fmt.Appendf(nil, "#!/bin/sh\nulimit -n 400 && exec %q \"$@\"\n", program), 0o700))
+	setup.Must(t, os.WriteFile(limited, fmt.Appendf(nil, "#!/bin/sh\nulimit -n 400 && exec %q \"$@\"\n", harness.Program), 0o700))
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1, Program: limited, Flags: cheap})
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Program: limited, Flags: harness.CheapHashes})
 	n := c.Nodes[0]
 	refused := 0
 	for i := range 310 {
-		if reason, _ := (siteDevice{address: "127.0.0.1", id: fmt.Sprint("device", i)}).connect(t, n.Plain); reason != 0 {
+		if reason, _ := (harness.SiteDevice{Address: "127.0.0.1", ID: fmt.Sprint("device", i)}).Connect(t, n.Plain); reason != 0 {
 			refused++
 		}
 	}
@@ -32,12 +33,12 @@ func TestOpenFileLimit(t *testing.T) {
 		t.Errorf("%d clients were refused, and the metric counts %v", refused, counted)
 	}
 	var alarms string
-	await(t, patience, func() bool {
+	harness.Await(t, harness.Patience, func() bool {
 		alarms = n.CLI("alarm", "list")
 		return strings.Contains(alarms, "open file limit")
 	}, func() string { return "no alarm:\n" + alarms })
 	for where, text := range map[string]string{
-		"problems": n.CLI("problems", "-o", "json"), "alarms": n.CLI("alarm", "list", "-o", "json"), "log": n.tail(20),
+		"problems": n.CLI("problems", "-o", "json"), "alarms": n.CLI("alarm", "list", "-o", "json"), "log": n.Tail(20),
 	} {
 		if !strings.Contains(text, "raise LimitNOFILE") || strings.Contains(text, "raise max_connections") {
 			t.Errorf("%s gives the wrong advice:\n%s", where, text)

@@ -12,8 +12,9 @@ import (
 
 	"github.com/eclipse/paho.golang/autopaho"
 	"github.com/eclipse/paho.golang/paho"
-	mqtt "github.com/eclipse/paho.mqtt.golang"
+	"github.com/eclipse/paho.mqtt.golang"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -22,7 +23,7 @@ import (
 // was acknowledged fails to reach the other.
 func TestPahoClients(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{})
+	c := harness.NewCluster(t, harness.Options{})
 	victim := c.Followers()[0]
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -40,14 +41,14 @@ func TestPahoClients(t *testing.T) {
 		}
 		// A write that meets the end of the connection is an error of the library's:
 		// an application publishes again.
-		await(t, patience, func() bool {
+		harness.Await(t, harness.Patience, func() bool {
 			token := old.Publish("paho/v3", 1, false, fmt.Sprint(i))
-			return token.WaitTimeout(patience) && token.Error() == nil
+			return token.WaitTimeout(harness.Patience) && token.Error() == nil
 		}, func() string { return fmt.Sprintf("message %d of MQTT 3.1.1 is not acknowledged", i) })
 		publish5(ctx, t, modern, i)
 	}
 	for version, other := range map[string]string{"v3": "paho/v5", "v5": "paho/v3"} {
-		await(t, patience, func() bool { return inbox[version].count(other) >= count }, func() string {
+		harness.Await(t, harness.Patience, func() bool { return inbox[version].count(other) >= count }, func() string {
 			return fmt.Sprintf("the client of %s has %d of %d messages of %s", version, inbox[version].count(other), count, other)
 		})
 	}
@@ -77,25 +78,25 @@ func (b *inbox) count(topic string) int {
 	return len(b.got[topic])
 }
 
-func paho3(t *testing.T, c *Cluster, first *Node, in *inbox) mqtt.Client {
+func paho3(t *testing.T, c *harness.Cluster, first *harness.Node, in *inbox) mqtt.Client {
 	t.Helper()
-	o := mqtt.NewClientOptions().SetClientID("paho3").SetUsername(user).SetPassword(password).SetTLSConfig(c.ClientTLS).
+	o := mqtt.NewClientOptions().SetClientID("paho3").SetUsername(harness.User).SetPassword(harness.Password).SetTLSConfig(c.ClientTLS).
 		SetCleanSession(false).SetAutoReconnect(true).SetMaxReconnectInterval(time.Second).SetConnectTimeout(5 * time.Second).
 		SetDefaultPublishHandler(func(_ mqtt.Client, m mqtt.Message) { in.add(m.Topic(), m.Payload()) })
 	for _, a := range c.Addresses(first) {
 		o.AddBroker("ssl://" + a)
 	}
 	client := mqtt.NewClient(o)
-	if token := client.Connect(); !token.WaitTimeout(patience) || token.Error() != nil {
+	if token := client.Connect(); !token.WaitTimeout(harness.Patience) || token.Error() != nil {
 		t.Fatal(token.Error())
 	}
-	if token := client.Subscribe("paho/#", 1, nil); !token.WaitTimeout(patience) || token.Error() != nil {
+	if token := client.Subscribe("paho/#", 1, nil); !token.WaitTimeout(harness.Patience) || token.Error() != nil {
 		t.Fatal(token.Error())
 	}
 	return client
 }
 
-func paho5(ctx context.Context, t *testing.T, c *Cluster, first *Node, in *inbox) *autopaho.ConnectionManager {
+func paho5(ctx context.Context, t *testing.T, c *harness.Cluster, first *harness.Node, in *inbox) *autopaho.ConnectionManager {
 	t.Helper()
 	var servers []*url.URL
 	for _, a := range c.Addresses(first) {
@@ -104,7 +105,7 @@ func paho5(ctx context.Context, t *testing.T, c *Cluster, first *Node, in *inbox
 	m, err := autopaho.NewConnection(ctx, autopaho.ClientConfig{
 		ServerUrls: servers, TlsCfg: c.ClientTLS, KeepAlive: 20, SessionExpiryInterval: 600,
 		ReconnectBackoff: func(int) time.Duration { return 200 * time.Millisecond },
-		ConnectUsername:  user, ConnectPassword: []byte(password), ConnectTimeout: 5 * time.Second,
+		ConnectUsername:  harness.User, ConnectPassword: []byte(harness.Password), ConnectTimeout: 5 * time.Second,
 		ClientConfig: paho.ClientConfig{ClientID: "paho5", OnPublishReceived: []func(paho.PublishReceived) (bool, error){
 			func(p paho.PublishReceived) (bool, error) {
 				in.add(p.Packet.Topic, p.Packet.Payload)

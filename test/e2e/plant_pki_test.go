@@ -9,12 +9,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
 // TestPlantPKI presents unusual certificates from openssl to a node and to Mosquitto.
 func TestPlantPKI(t *testing.T) {
-	need(t, "openssl", "mosquitto_pub")
+	harness.Need(t, "openssl", "mosquitto_pub")
 	t.Parallel()
 	p := &park{t, t.TempDir()}
 	run := func(format string, args ...any) { p.openssl(strings.Fields(fmt.Sprintf(format, args...))...) }
@@ -50,21 +51,21 @@ func TestPlantPKI(t *testing.T) {
 	run("ca -config ca.cnf -keyfile bare.key -cert bare.crt -gencrl -out bare.crl")
 	run("ca -config ca.cnf -keyfile ca.key -cert ca.crt -revoke revoked.crt")
 	run("ca -config ca.cnf -keyfile ca.key -cert ca.crt -gencrl -out ca.crl")
-	_, err := shell(t, patience, "sh", "-c", "cd "+p.dir+"; cat ca.crt bare.crt pss.crt > cas; cat ca.crl bare.crl > crls")
+	_, err := harness.Shell(t, harness.Patience, "sh", "-c", "cd "+p.dir+"; cat ca.crt bare.crt pss.crt > cas; cat ca.crl bare.crl > crls")
 	setup.Must(t, err)
 	setup.Must(t, os.Chmod(p.path("device.key"), 0o600))
 
-	c := newListening(t, 1, func(n *Node) []string {
+	c := harness.NewListening(t, 1, func(n *harness.Node) []string {
 		return []string{"--listener", fmt.Sprintf("tls,address=%s,require_client_cert=true,cert_file=%[2]s/server.crt,"+
 			"key_file=%[2]s/device.key,client_ca_file=%[2]s/cas,crl_file=%[2]s/crls", n.TLS, p.dir)}
 	})
-	n, control := c.Nodes[0], freeAddress(t)
+	n, control := c.Nodes[0], harness.FreeAddress(t)
 	startMosquitto(t, listenerLine(control)+fmt.Sprintf("require_certificate true\ncertfile %[1]s/server.crt\n"+
 		"keyfile %[1]s/device.key\ncafile %[1]s/cas\ncrlfile %[1]s/crls\n", p.dir))
 	publish := func(address, name string) error {
 		host, port, _ := net.SplitHostPort(address)
-		_, err := shell(t, patience, "mosquitto_pub", "-h", host, "-p", port, "--cafile", p.path("ca.crt"), "--insecure",
-			"--cert", p.path(name+".crt"), "--key", p.path("device.key"), "-u", user, "-P", password, "-t", "t", "-n", "-q", "1")
+		_, err := harness.Shell(t, harness.Patience, "mosquitto_pub", "-h", host, "-p", port, "--cafile", p.path("ca.crt"), "--insecure",
+			"--cert", p.path(name+".crt"), "--key", p.path("device.key"), "-u", harness.User, "-P", harness.Password, "-t", "t", "-n", "-q", "1")
 		return err
 	}
 	refused := func(name, reason string) {
@@ -72,10 +73,10 @@ func TestPlantPKI(t *testing.T) {
 		if publish(n.TLS, name) == nil {
 			t.Errorf("%s is accepted", name)
 		}
-		await(t, patience, func() bool { return strings.Contains(n.CLI("problems", "-o", "wide"), reason) },
+		harness.Await(t, harness.Patience, func() bool { return strings.Contains(n.CLI("problems", "-o", "wide"), reason) },
 			func() string { return "problems does not say " + reason + ":\n" + n.CLI("problems", "-o", "wide") })
 	}
-	await(t, patience, func() bool { return publish(control, "plain") == nil }, func() string { return "mosquitto does not serve TLS" })
+	harness.Await(t, harness.Patience, func() bool { return publish(control, "plain") == nil }, func() string { return "mosquitto does not serve TLS" })
 	for _, d := range devices {
 		if err := publish(control, d.name); (err != nil) != (d.name == "revoked") {
 			t.Errorf("%s at Mosquitto: %v", d.name, err)
@@ -87,7 +88,7 @@ func TestPlantPKI(t *testing.T) {
 		}
 	}
 	refused("of-pss", `"of-pss" has a CA with an unsupported key`)
-	_, err = command(t, "", "cert", "revoke", "--data-dir", n.path(), "--", longSerial)
+	_, err = harness.Command(t, "", "cert", "revoke", "--data-dir", n.Path(), "--", longSerial)
 	setup.Must(t, err)
 	refused("negative", `"negative" (serial -a0102030405060708090a0b0c0d0e0f) was revoked`)
 }

@@ -11,8 +11,9 @@ import (
 	"strings"
 	"sync"
 
-	mqtt "github.com/eclipse/paho.mqtt.golang"
+	"github.com/eclipse/paho.mqtt.golang"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -21,7 +22,7 @@ import (
 type loggingDevice struct {
 	*receiptFleet
 	id   string
-	conn *Client
+	conn *harness.Client
 	log  map[string]string // by topic: received, unreleased (only PUBREC), acknowledged or refused
 	held []*rawmqtt.Packet // commands that came while take waited for a PUBREL
 	// want are the answers that must occur, as ANSWER/REASON.
@@ -36,10 +37,10 @@ func (f *receiptFleet) device(id string, want ...string) *loggingDevice {
 	return d
 }
 
-func (d *loggingDevice) connectTo(n *Node, keep bool, props ...rawmqtt.Property) *loggingDevice {
-	o := clean(d.id)
+func (d *loggingDevice) connectTo(n *harness.Node, keep bool, props ...rawmqtt.Property) *loggingDevice {
+	o := harness.Clean(d.id)
 	if keep {
-		o = persistent(d.id, 3600)
+		o = harness.Persistent(d.id, 3600)
 	}
 	o.Properties = append(o.Properties, props...)
 	d.conn = n.Connect(o)
@@ -96,14 +97,14 @@ func (d *loggingDevice) read(command bool) (p *rawmqtt.Packet) {
 		p, d.held = d.held[0], d.held[1:]
 		return p
 	}
-	p, err := d.conn.Read(patience)
+	p, err := d.conn.Read(harness.Patience)
 	setup.Must(d.t, err)
 	return p
 }
 
 // drain logs whatever arrives until the connection is closed.
 func (d *loggingDevice) drain() *loggingDevice {
-	rest, err := d.conn.AwaitClose(patience)
+	rest, err := d.conn.AwaitClose(harness.Patience)
 	setup.Must(d.t, err)
 	for _, p := range rest {
 		if p.Type == rawmqtt.PUBLISH && d.log[p.Topic] == "" {
@@ -117,13 +118,13 @@ func (d *loggingDevice) drain() *loggingDevice {
 func (d *loggingDevice) leave() *loggingDevice {
 	setup.Must(d.t, d.conn.Send(rawmqtt.DisconnectPacket(5, 0)))
 	d.drain()
-	await(d.t, patience, func() bool { return !slices.Contains(d.connected(), d.id) }, func() string { return d.id + " is still online" })
+	harness.Await(d.t, harness.Patience, func() bool { return !slices.Contains(d.connected(), d.id) }, func() string { return d.id + " is still online" })
 	return d
 }
 
 // awaitAnswer waits until n commands have an answer with the given reason.
 func (d *loggingDevice) awaitAnswer(reason string, n int) *loggingDevice {
-	await(d.t, patience, func() bool {
+	harness.Await(d.t, harness.Patience, func() bool {
 		return strings.Count(fmt.Sprint(d.receipts(d.id)), " "+reason+"}") >= n
 	}, func() string { return fmt.Sprintf("%s: %v, want %d times %s", d.id, d.receipts(d.id), n, reason) })
 	return d
@@ -148,7 +149,7 @@ func (f *receiptFleet) scriptedDevices() {
 	f.node.CLI("session", "purge", "purged")
 
 	d := f.device("unsubscribes", "sent/unconfirmed", "no/unsubscribed").connect(keep, window).subscribe().command(nil).take(4, "received")
-	_, err := d.conn.Unsubscribe(d.conn.next(), "cmd/unsubscribes/#")
+	_, err := d.conn.Unsubscribe(d.conn.Next(), "cmd/unsubscribes/#")
 	setup.Must(f.t, err)
 	d.leave()
 
@@ -173,7 +174,7 @@ func (f *receiptFleet) scriptedDevices() {
 // awaitQueued waits until at most n commands are still queued, whatever became of the others.
 func (d *loggingDevice) awaitQueued(n int) *loggingDevice {
 	queued := func() int { return len(d.receipts(d.id, "--answer", "queued")) }
-	await(d.t, patience, func() bool { return queued() <= n }, func() string { return fmt.Sprintf("%d commands for %s are queued", queued(), d.id) })
+	harness.Await(d.t, harness.Patience, func() bool { return queued() <= n }, func() string { return fmt.Sprintf("%d commands for %s are queued", queued(), d.id) })
 	return d
 }
 
@@ -195,13 +196,13 @@ func (f *receiptFleet) stockClients() {
 
 	d := f.device("paho", "yes/acknowledged").connect(true).subscribe().leave().command(nil)
 	var mu sync.Mutex
-	o := mqtt.NewClientOptions().AddBroker("tls://" + n.TLS).SetClientID(d.id).SetUsername(user).SetPassword(password).SetTLSConfig(f.cluster.ClientTLS)
+	o := mqtt.NewClientOptions().AddBroker("tls://" + n.TLS).SetClientID(d.id).SetUsername(harness.User).SetPassword(harness.Password).SetTLSConfig(f.cluster.ClientTLS)
 	paho := mqtt.NewClient(o.SetCleanSession(false).SetDefaultPublishHandler(func(_ mqtt.Client, m mqtt.Message) {
 		mu.Lock()
 		defer mu.Unlock()
 		d.log[m.Topic()] = "acknowledged"
 	}))
-	if token := paho.Connect(); !token.WaitTimeout(patience) || token.Error() != nil {
+	if token := paho.Connect(); !token.WaitTimeout(harness.Patience) || token.Error() != nil {
 		f.t.Fatalf("paho does not connect: %v", token.Error())
 	}
 	d.awaitAnswer("acknowledged", f.each)
@@ -213,8 +214,8 @@ func (f *receiptFleet) stockClients() {
 	host, port, err := net.SplitHostPort(n.TLS)
 	setup.Must(f.t, err)
 	var printed strings.Builder
-	cmd := exec.CommandContext(f.t.Context(), "stdbuf", "-oL", "mosquitto_sub", "-h", host, "-p", port, "--cafile", n.path("tls", "ca.crt"),
-		"-u", user, "-P", password, "-i", m.id, "-c", "-q", "2", "-t", "cmd/mosquitto/#", "-d")
+	cmd := exec.CommandContext(f.t.Context(), "stdbuf", "-oL", "mosquitto_sub", "-h", host, "-p", port, "--cafile", n.Path("tls", "ca.crt"),
+		"-u", harness.User, "-P", harness.Password, "-i", m.id, "-c", "-q", "2", "-t", "cmd/mosquitto/#", "-d")
 	cmd.Stdout = &printed
 	setup.Must(f.t, cmd.Start())
 	m.awaitAnswer("acknowledged", f.each)

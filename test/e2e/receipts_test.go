@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -18,9 +19,9 @@ import (
 // devices logged. E2E_LONG=1 sends 10,000.
 func TestReceipts(t *testing.T) {
 	t.Parallel()
-	need(t, "mosquitto_sub")
-	c := NewCluster(t, Options{})
-	f := newReceiptFleet(t, c, whole(40, 500))
+	harness.Need(t, "mosquitto_sub")
+	c := harness.NewCluster(t, harness.Options{})
+	f := newReceiptFleet(t, c, harness.Sized(40, 500))
 	f.scriptedDevices()
 	f.stockClients()
 	if wrong := f.judge(); len(wrong) > 0 {
@@ -32,18 +33,18 @@ func TestReceipts(t *testing.T) {
 	}
 
 	first := f.receipts("acknowledges")[0]
-	says(t, f.node.CLI("receipt", "acknowledges", "--at", first.Offset), "cmd/acknowledges/0", "yes", "acknowledged at", "user "+user)
-	says(t, f.node.CLI("receipt", "offline", "--limit", "1"), "no", "offline since", "DISCONNECT")
-	says(t, f.node.CLI("receipt", "mistyped"), "no device record")
-	f.node.refusesCLI([]string{"receipt", "offline", "--topic", "plant/#"}, "no history records")
+	harness.Says(t, f.node.CLI("receipt", "acknowledges", "--at", first.Offset), "cmd/acknowledges/0", "yes", "acknowledged at", "user "+harness.User)
+	harness.Says(t, f.node.CLI("receipt", "offline", "--limit", "1"), "no", "offline since", "DISCONNECT")
+	harness.Says(t, f.node.CLI("receipt", "mistyped"), "no device record")
+	f.node.RefusesCLI([]string{"receipt", "offline", "--topic", "plant/#"}, "no history records")
 }
 
 // The check must notice a build that takes the session's cursor for an acknowledgement.
 func TestReceiptsPlantedCursor(t *testing.T) {
 	const tag = "plant_cursor_means_yes"
-	faulty := variant(t, tag, func() []string { return []string{"-tags", tag} })
+	faulty := harness.Variant(t, tag, func() []string { return []string{"-tags", tag} })
 	t.Parallel()
-	f := newReceiptFleet(t, NewCluster(t, Options{Nodes: 1, Program: faulty}), 12)
+	f := newReceiptFleet(t, harness.NewCluster(t, harness.Options{Nodes: 1, Program: faulty}), 12)
 	f.scriptedDevices()
 	wrong := slices.DeleteFunc(f.judge(), func(s string) bool { return !strings.HasPrefix(s, "wrong yes") })
 	if len(wrong) == 0 {
@@ -55,20 +56,20 @@ func TestReceiptsPlantedCursor(t *testing.T) {
 // receiptFleet sends each device its own commands, on cmd/DEVICE/NUMBER.
 type receiptFleet struct {
 	t        *testing.T
-	cluster  *Cluster
-	node     *Node // serves the sender and the queries
-	sender   *Client
+	cluster  *harness.Cluster
+	node     *harness.Node // serves the sender and the queries
+	sender   *harness.Client
 	each     int // commands for one device
 	commands int
 	devices  []*loggingDevice
 }
 
-func newReceiptFleet(t *testing.T, c *Cluster, each int) *receiptFleet {
+func newReceiptFleet(t *testing.T, c *harness.Cluster, each int) *receiptFleet {
 	f := &receiptFleet{t: t, cluster: c, node: c.Leader(), each: each}
 	// The limit is low enough for segments to be sealed, and high enough for none to be trimmed.
 	f.node.CLI("history", "set", "commands", "cmd/#", "--receipts", "--max-bytes", fmt.Sprint(max(each*12, 256), "KiB"))
-	f.node.CLI("acl", "set", "user:"+user, "deny receive cmd/denied/#", "allow both #")
-	f.sender = f.node.Connect(clean("sender"))
+	f.node.CLI("acl", "set", "user:"+harness.User, "deny receive cmd/denied/#", "allow both #")
+	f.sender = f.node.Connect(harness.Clean("sender"))
 	return f
 }
 
@@ -76,7 +77,7 @@ func newReceiptFleet(t *testing.T, c *Cluster, each int) *receiptFleet {
 func (f *receiptFleet) send(name string, change func(*rawmqtt.Publish)) {
 	var open []rawmqtt.Publish
 	for i := range f.each {
-		p := rawmqtt.Publish{Topic: fmt.Sprintf("cmd/%s/%d", name, i), QoS: byte(1 + i%2), ID: f.sender.next(), Payload: []byte("open")}
+		p := rawmqtt.Publish{Topic: fmt.Sprintf("cmd/%s/%d", name, i), QoS: byte(1 + i%2), ID: f.sender.Next(), Payload: []byte("open")}
 		if change != nil {
 			change(&p)
 		}
@@ -118,7 +119,7 @@ func (f *receiptFleet) connected() (clients []string) {
 // judge returns the answers that contradict a device's log, or are not among those expected of it.
 func (f *receiptFleet) judge() (wrong []string) {
 	// The answer for a connected client can still change, so wait for the releases.
-	await(f.t, patience, func() bool { return len(f.connected()) == 1 }, func() string { return fmt.Sprint("connected: ", f.connected()) })
+	harness.Await(f.t, harness.Patience, func() bool { return len(f.connected()) == 1 }, func() string { return fmt.Sprint("connected: ", f.connected()) })
 	total := map[string]int{}
 	for _, d := range f.devices {
 		list, seen := f.receipts(d.id, d.flags...), map[string]bool{}

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -20,7 +21,7 @@ import (
 // codeBlocks returns the blocks of a page of the manual that are in a language.
 func codeBlocks(t *testing.T, page, language string) (blocks []string) {
 	t.Helper()
-	text := fileContent(t, "../../docs/"+page)
+	text := harness.FileContent(t, "../../docs/"+page)
 	for _, rest := range strings.Split(string(text), "```"+language+"\n")[1:] {
 		block, _, _ := strings.Cut(rest, "```")
 		blocks = append(blocks, block)
@@ -29,52 +30,52 @@ func codeBlocks(t *testing.T, page, language string) (blocks []string) {
 }
 
 // runRecipe runs commands of the manual in the cluster's directory. Its ssh runs the remote command on this machine.
-func (c *Cluster) runRecipe(script string, env ...string) {
-	c.t.Helper()
-	setup.Must(c.t, os.WriteFile(filepath.Join(c.dir, "ssh"), []byte("#!/bin/sh\nshift\nexec sh -c \"$*\"\n"), 0o700))
-	env = append(env, "PATH="+c.dir+":"+filepath.Dir(program)+":"+os.Getenv("PATH"))
-	_, err := process.Output(c.t.Context(), env, "", "bash", "-eo", "pipefail", "-c", "cd "+c.dir+"\n"+script)
-	setup.Must(c.t, err)
+func runRecipe(c *harness.Cluster, script string, env ...string) {
+	c.T.Helper()
+	setup.Must(c.T, os.WriteFile(filepath.Join(c.Dir, "ssh"), []byte("#!/bin/sh\nshift\nexec sh -c \"$*\"\n"), 0o700))
+	env = append(env, "PATH="+c.Dir+":"+filepath.Dir(harness.Program)+":"+os.Getenv("PATH"))
+	_, err := process.Output(c.T.Context(), env, "", "bash", "-eo", "pipefail", "-c", "cd "+c.Dir+"\n"+script)
+	setup.Must(c.T, err)
 }
 
 func TestStandbyRecipe(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
-	first, standby := c.Nodes[0], c.add()
+	c := harness.NewCluster(t, harness.Options{Nodes: 1})
+	first, standby := c.Nodes[0], c.Add()
 	blocks := codeBlocks(t, "operations/zones.md", "sh")
-	c.runRecipe(strings.NewReplacer("10.0.0.1:7883", first.Advertise, "MQ1.…", c.Token+" "+strings.Join(standby.flags(nil), " "),
+	runRecipe(c, strings.NewReplacer("10.0.0.1:7883", first.Advertise, "MQ1.…", c.Token+" "+strings.Join(standby.AllFlags(nil), " "),
 		"/var/lib/mqcluster -c", first.Dir+" -c", "/var/lib/mqcluster", standby.Dir).Replace(blocks[0]))
 	standby.Restart()
-	sleeper := first.Connect(persistent("sleeper", 3600))
+	sleeper := first.Connect(harness.Persistent("sleeper", 3600))
 	sleeper.Sub(rawmqtt.Sub("orders", 1))
 	sleeper.Disconnect(0)
-	first.Connect(clean("office")).Pub("orders", 1, false, "open")
+	first.Connect(harness.Clean("office")).Pub("orders", 1, false, "open")
 	first.CLI("user", "add", "marker", "--no-password") // This waits until the standby has applied it.
 	first.Kill()
 	standby.Kill()
 
-	c.runRecipe(blocks[1], "MQCLUSTER_DATA_DIR="+standby.Dir)
+	runRecipe(c, blocks[1], "MQCLUSTER_DATA_DIR="+standby.Dir)
 	standby.Restart()
-	next := c.add()
-	setup.Must(t, c.Join(next, standby.token(1)))
+	next := c.Add()
+	setup.Must(t, c.Join(next, standby.Token(1)))
 	next.Restart()
-	says(t, queued(t, next, "sleeper", 1)[0], "open")
+	harness.Says(t, harness.QueuedPayloads(t, next, "sleeper", 1)[0], "open")
 }
 
 // startPebble starts an ACME server that accepts every challenge. It returns its URL, the CA file for that URL, and the
 // root of the certificates that it issues.
-func (c *Cluster) startPebble() (url, caFile string, roots *x509.CertPool) {
-	cert, key, caFile := c.serverCertificate()
-	acme, management := freeAddress(c.t), freeAddress(c.t)
+func startPebble(c *harness.Cluster) (url, caFile string, roots *x509.CertPool) {
+	cert, key, caFile := c.ServerCertificate()
+	acme, management := harness.FreeAddress(c.T), harness.FreeAddress(c.T)
 	config := fmt.Sprintf(`{"pebble": {"listenAddress": %q, "managementListenAddress": %q, "certificate": %q, "privateKey": %q}}`,
 		acme, management, cert, key)
 	env := []string{"PEBBLE_VA_ALWAYS_VALID=1", "PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0"}
-	pebble, err := process.Start(filepath.Join(c.dir, "pebble.log"), env, "pebble", "-config", c.file("pebble.json", config))
-	setup.Must(c.t, err)
-	c.t.Cleanup(pebble.Kill)
+	pebble, err := process.Start(filepath.Join(c.Dir, "pebble.log"), env, "pebble", "-config", c.File("pebble.json", config))
+	setup.Must(c.T, err)
+	c.T.Cleanup(pebble.Kill)
 	roots = x509.NewCertPool()
-	await(c.t, 2*patience, func() bool {
-		response, err := httpClient(c.t, c.ClientTLS).Get("https://" + management + "/roots/0")
+	harness.Await(c.T, 2*harness.Patience, func() bool {
+		response, err := harness.HTTPClient(c.T, c.ClientTLS).Get("https://" + management + "/roots/0")
 		if err != nil {
 			return false
 		}
@@ -87,34 +88,34 @@ func (c *Cluster) startPebble() (url, caFile string, roots *x509.CertPool) {
 
 func TestPublicCertificateRecipe(t *testing.T) {
 	t.Parallel()
-	need(t, "lego", "pebble")
+	harness.Need(t, "lego", "pebble")
 	if !inOwnNetwork(t) {
 		return
 	}
 	const page = "guides/public-certificate.md"
-	c := NewCluster(t, Options{Nodes: 1})
-	url, caFile, roots := c.startPebble()
-	local := strings.NewReplacer("/etc/mqcluster", c.dir, "-o mqcluster", "", "0.0.0.0", "127.0.0.1",
+	c := harness.NewCluster(t, harness.Options{Nodes: 1})
+	url, caFile, roots := startPebble(c)
+	local := strings.NewReplacer("/etc/mqcluster", c.Dir, "-o mqcluster", "", "0.0.0.0", "127.0.0.1",
 		"--dns rfc2136", "--http --http.port 127.0.0.1:8080 --server "+url, "--days 30", "--days 9999 --no-random-sleep")
 	blocks, trust := codeBlocks(t, page, "sh"), "LEGO_CA_CERTIFICATES="+caFile
-	setup.Must(t, os.WriteFile(filepath.Join(c.dir, "deploy-certificate"), []byte(local.Replace(blocks[0])), 0o700))
-	c.runRecipe(local.Replace(blocks[1]), trust)
+	setup.Must(t, os.WriteFile(filepath.Join(c.Dir, "deploy-certificate"), []byte(local.Replace(blocks[0])), 0o700))
+	runRecipe(c, local.Replace(blocks[1]), trust)
 
 	n := c.Nodes[0]
 	n.Stop()
-	config := c.file("public.yaml", local.Replace(codeBlocks(t, page, "yaml")[0]))
-	setup.Must(t, n.StartWith(append([]string{"run"}, n.bare("--config", config)...)...))
-	n.WaitReady(patience)
+	config := c.File("public.yaml", local.Replace(codeBlocks(t, page, "yaml")[0]))
+	setup.Must(t, n.StartWith(append([]string{"run"}, n.BareFlags("--config", config)...)...))
+	n.WaitReady(harness.Patience)
 	n.TLS, c.ClientTLS = "127.0.0.1:8883", &tls.Config{RootCAs: roots, ServerName: "mqtt.example.org"}
 	serial := func(address string) string {
-		conn, err := dialTLS(t, address, c.ClientTLS)
+		conn, err := harness.DialTLS(t, address, c.ClientTLS)
 		setup.Must(t, err)
 		defer conn.Close()
 		return conn.ConnectionState().PeerCertificates[0].SerialNumber.String()
 	}
-	client, old := n.Connect(clean("stays")), serial(n.TLS)
-	c.runRecipe(local.Replace(blocks[2]), trust)
-	await(t, patience, func() bool { return serial(n.TLS) != old && serial("127.0.0.1:9443") != old },
+	client, old := n.Connect(harness.Clean("stays")), serial(n.TLS)
+	runRecipe(c, local.Replace(blocks[2]), trust)
+	harness.Await(t, harness.Patience, func() bool { return serial(n.TLS) != old && serial("127.0.0.1:9443") != old },
 		func() string { return "the old certificate is still served" })
 	client.Pub("still", 1, false, "connected")
 }

@@ -6,18 +6,20 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/harness"
 )
 
 // TestNodeCertificatesRenew has the wall clocks of all nodes go on by more than a
 // certificate of a node lives, in steps: every node renews its own in time, and the
 // mesh never needs one that has expired.
 func TestNodeCertificatesRenew(t *testing.T) {
-	parallelWithShiftedClock(t)
-	c := NewCluster(t, Options{Wall: true})
+	harness.ParallelWithShiftedClock(t)
+	c := harness.NewCluster(t, harness.Options{Wall: true})
 	const day = 24 * time.Hour
 	until := func() map[string]time.Time {
 		out := map[string]time.Time{}
-		for _, n := range c.Nodes[0].authorities().Nodes {
+		for _, n := range c.Nodes[0].Authorities().Nodes {
 			if n.Error == "" {
 				out[n.Node] = n.Until
 			}
@@ -26,7 +28,7 @@ func TestNodeCertificatesRenew(t *testing.T) {
 	}
 	before := until()
 	steps := []time.Duration{21 * day}
-	if long() {
+	if harness.Long() {
 		steps = append(steps, 42*day) // a minute more: what was renewed is renewed, too
 	}
 	for _, at := range steps {
@@ -34,7 +36,7 @@ func TestNodeCertificatesRenew(t *testing.T) {
 			n.ShiftWall(at)
 		}
 		var now map[string]time.Time
-		took := await(t, 3*time.Minute, func() bool {
+		took := harness.Await(t, 3*time.Minute, func() bool {
 			now = until()
 			renewed := len(now) == len(c.Nodes)
 			for node, end := range now {
@@ -55,13 +57,13 @@ func TestNodeCertificatesRenew(t *testing.T) {
 	first := c.Followers()[0]
 	serial := served(t, first.TLS, nil).SerialNumber
 	first.ShiftWall(0)
-	await(t, patience, func() bool { return served(t, first.TLS, nil).SerialNumber.Cmp(serial) != 0 },
+	harness.Await(t, harness.Patience, func() bool { return served(t, first.TLS, nil).SerialNumber.Cmp(serial) != 0 },
 		func() string { return "node " + first.ID + " does not renew a certificate of the future" })
 	for _, n := range c.Nodes {
 		n.ShiftWall(0)
 	}
 	for _, n := range c.Nodes {
-		await(t, patience, func() bool { return served(t, n.TLS, nil).NotBefore.Before(time.Now()) },
+		harness.Await(t, harness.Patience, func() bool { return served(t, n.TLS, nil).NotBefore.Before(time.Now()) },
 			func() string { return "node " + n.ID + " shows a certificate of the future" })
 	}
 }

@@ -7,25 +7,26 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // Clients that come for one reply, each on a topic of its own, leave no memory behind. They are
 // more than the node could hold at once.
 func TestSubscribersThatLeftAreForgotten(t *testing.T) {
-	n := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.memory", "96MiB"}}).Nodes[0]
+	n := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: []string{"--limits.memory", "96MiB"}}).Nodes[0]
 	for i := range 5000 {
 		var err error
-		await(t, 2*patience, func() bool {
-			err = n.oneReply(fmt.Sprint("asks", i))
+		harness.Await(t, 2*harness.Patience, func() bool {
+			err = oneReply(n, fmt.Sprint("asks", i))
 			return err == nil
 		}, func() string { return fmt.Sprintf("client %d: %v", i, err) })
 	}
 }
 
 // oneReply has a client get one message and leave.
-func (n *Node) oneReply(id string) error {
-	raw, _, err := n.try(id, nil)
+func oneReply(n *harness.Node, id string) error {
+	raw, _, err := try(n, id, nil)
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -28,16 +29,16 @@ import (
 type markedSecret struct{ text, mark string }
 
 // markedSecrets returns one of each kind. Those that the node can issue are real.
-func markedSecrets(s *peopleSite, n *Node) []markedSecret {
+func markedSecrets(s *harness.PeopleSite, n *harness.Node) []markedSecret {
 	var join, code struct{ Token, Code string }
-	n.decodeCLI(&join, "token", "create")
-	n.decodeCLI(&code, "enrolment", "create", "sensors")
-	s.addPerson("dora", "api-viewer")
-	cookie := s.logIn("dora", "pw-dora", "viewer").http.Jar.Cookies(&url.URL{Scheme: "https", Host: s.web[n]})[0].Value
-	bootstrap, err := command(n.t, "", "secret")
-	s.must(err)
+	n.DecodeCLI(&join, "token", "create")
+	n.DecodeCLI(&code, "enrolment", "create", "sensors")
+	s.AddPerson("dora", "api-viewer")
+	cookie := s.LogIn("dora", "pw-dora", "viewer").HTTP.Jar.Cookies(&url.URL{Scheme: "https", Host: s.Web[n]})[0].Value
+	bootstrap, err := harness.Command(n.T, "", "secret")
+	s.Must(err)
 	bootstrap = strings.TrimSpace(bootstrap)
-	token, key, signature, password := n.newAPIToken("marked", "admin"), "k"+rand.Text(), rand.Text(), "p"+rand.Text()
+	token, key, signature, password := n.NewAPIToken("marked", "admin"), "k"+rand.Text(), rand.Text(), "p"+rand.Text()
 	return []markedSecret{
 		{token, token[16:26]}, {join.Token, join.Token[48:58]}, {code.Code, code.Code[5:15]},
 		{cookie, cookie[len(cookie)-16:]}, {bootstrap, bootstrap[len(bootstrap)-16:]},
@@ -71,7 +72,7 @@ type apiSchema struct {
 }
 
 // validArguments take a request past the checks of the arguments that do not have the secret.
-var validArguments = keys{
+var validArguments = harness.Fields{
 	"name": "probe", "user": "probe", "client": "probe", "value": "probe", "group": "probe", "subject": "user:probe",
 	"kind": "user", "topic": "probe/a", "filter": "probe/#", "action": "publish", "role": "viewer", "key": "queue.max_age",
 	"id": "1", "node": "absent", "what": "build.txt", "rules": []string{"allow both probe/#"}, "filters": []string{"probe/#"},
@@ -96,18 +97,18 @@ func (d *apiDocument) bodies(s *apiSchema, at, text string, yield func(at string
 	case s.Items != nil:
 		d.bodies(s.Items, at, text, func(at string, item any) { yield(at, []any{item}) })
 	case strings.Contains(kind, "object"):
-		yield(at+".key", keys{text: "x"}) // an unknown field, unless it is a map
+		yield(at+".key", harness.Fields{text: "x"}) // an unknown field, unless it is a map
 		if bytes.HasPrefix(s.AdditionalProperties, []byte("{")) {
-			yield(at+".value", keys{"x": text})
+			yield(at+".value", harness.Fields{"x": text})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
-		d.bodies(s.Properties[name], at+"."+name, text, func(at string, value any) { yield(at, s.validBody(keys{name: value})) })
+		d.bodies(s.Properties[name], at+"."+name, text, func(at string, value any) { yield(at, s.validBody(harness.Fields{name: value})) })
 	}
 }
 
 // validBody adds the valid arguments that body lacks.
-func (s *apiSchema) validBody(body keys) keys {
+func (s *apiSchema) validBody(body harness.Fields) harness.Fields {
 	for name := range s.Properties {
 		if valid, ok := validArguments[name]; ok && body[name] == nil {
 			body[name] = valid
@@ -162,36 +163,36 @@ func (d *apiDocument) requests(text string) (all []markedRequest) {
 // documents puts the secret into the files that some operations take as one argument.
 func documents(text string) (all []markedRequest) {
 	for _, format := range []string{"%q: 1", "owner: %q", "users:\n  %q: {}", "acls:\n  '*': [%q]", "settings:\n  queue.max_age: %q"} {
-		all = append(all, markedRequest{format, "POST", "/v1/apply", keys{"text": fmt.Sprintf(format, text)}})
+		all = append(all, markedRequest{format, "POST", "/v1/apply", harness.Fields{"text": fmt.Sprintf(format, text)}})
 	}
 	for _, format := range []string{"%q: 1", "name: %q", "name: probe\nfrom: [a]\nbridge:\n  url: %q\n  unknown: 1"} {
-		all = append(all, markedRequest{format, "PUT", "/v1/connectors/probe", keys{"text": fmt.Sprintf(format, text)}})
+		all = append(all, markedRequest{format, "PUT", "/v1/connectors/probe", harness.Fields{"text": fmt.Sprintf(format, text)}})
 	}
 	return append(all, markedRequest{"unknown route", "GET", "/v1/absent/" + url.PathEscape(text), nil})
 }
 
 // errorsOf sends a request and returns the errors in its response. A successful response may
 // repeat an argument to its sender.
-func errorsOf(c *Cluster, socket *http.Client, q markedRequest) string {
+func errorsOf(c *harness.Cluster, socket *http.Client, q markedRequest) string {
 	var body []byte
 	if q.body != nil {
 		var err error
 		body, err = json.Marshal(q.body)
-		c.must(err)
+		c.Must(err)
 	}
-	endless, limit := q.path == "/v1/trace" || strings.HasPrefix(q.path, "/v1/watch/"), patience
+	endless, limit := q.path == "/v1/trace" || strings.HasPrefix(q.path, "/v1/watch/"), harness.Patience
 	if endless {
 		limit = 50 * time.Millisecond
 	}
-	ctx, cancel := context.WithTimeout(c.t.Context(), limit)
+	ctx, cancel := context.WithTimeout(c.T.Context(), limit)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, q.method, "http://node"+q.path, bytes.NewReader(body))
-	c.must(err)
+	c.Must(err)
 	answer, err := socket.Do(r)
 	if err != nil && endless {
 		return ""
 	}
-	c.must(err)
+	c.Must(err)
 	defer answer.Body.Close()
 	text, _ := io.ReadAll(answer.Body) // a stream ends with the timeout
 	if answer.StatusCode != http.StatusOK {
@@ -234,11 +235,11 @@ func receiveSyslog(t *testing.T) (address string, received func() string) {
 func TestNoSecretIsRecorded(t *testing.T) {
 	t.Parallel()
 	daemon, syslog := receiveSyslog(t)
-	s, n := newAPISite(t, "--log.level", "debug", "--audit.syslog", "udp:"+daemon)
-	viewer := n.newAPIToken("guest", "viewer")
+	s, n := harness.NewAPISite(t, "--log.level", "debug", "--audit.syslog", "udp:"+daemon)
+	viewer := n.NewAPIToken("guest", "viewer")
 	var doc apiDocument
-	s.must(json.Unmarshal([]byte(strings.TrimPrefix(s.askAs("", "GET", "openapi.json", nil), "status 200: ")), &doc))
-	socket := n.socketClient()
+	s.Must(json.Unmarshal([]byte(strings.TrimPrefix(s.AskAs("", "GET", "openapi.json", nil), "status 200: ")), &doc))
+	socket := n.SocketClient()
 	arbitrary := markedSecret{"any-pass-" + rand.Text()[:12], ""}
 	arbitrary.mark = arbitrary.text[9:]
 	secrets := append(markedSecrets(s, n), arbitrary, markedSecret{mark: base64.StdEncoding.EncodeToString([]byte(arbitrary.text))[12:]})
@@ -257,8 +258,8 @@ func TestNoSecretIsRecorded(t *testing.T) {
 			check(q.at, errorsOf(s.Cluster, socket, q))
 			sent++
 		}
-		check("status 403", s.askAs(viewer, "DELETE", "users/"+url.PathEscape(secret.text), nil))
-		check("login", s.askAs("", "POST", "session", keys{secret.text: "x"}))
+		check("status 403", s.AskAs(viewer, "DELETE", "users/"+url.PathEscape(secret.text), nil))
+		check("login", s.AskAs("", "POST", "session", harness.Fields{secret.text: "x"}))
 		for _, args := range [][]string{{secret.text}, {"status", "--timeout", secret.text}, {"status", "--api", secret.text}, {"user", "rm", "--", secret.text}} {
 			printed, err := n.TryCLI("", args...)
 			check(fmt.Sprint("the command ", args[:len(args)-1]), fmt.Sprint(printed, err))
@@ -275,7 +276,7 @@ func TestNoSecretIsRecorded(t *testing.T) {
 	audit := n.CLI("audit", "list", "--limit", "10000", "-o", "json")
 	for where, text := range map[string]string{"audit log": audit, "server log": n.Log(), "syslog": syslog()} {
 		check(where, text)
-		says(t, text, "[hidden]")
+		harness.Says(t, text, "[hidden]")
 	}
 	t.Logf("%d paths, %d requests with a recognisable secret, %d fields for secrets", len(doc.Paths), sent, fields)
 	if sent < 300*(len(secrets)-2) || fields < 10 {

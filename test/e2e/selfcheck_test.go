@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
@@ -18,42 +18,32 @@ import (
 const keptMessages = 150
 
 // keepMessages stores messages that are both retained and queued for an absent session.
-func keepMessages(n *Node) {
-	s := n.Connect(persistent("absent", 3600))
+func keepMessages(n *harness.Node) {
+	s := n.Connect(harness.Persistent("absent", 3600))
 	s.Sub(rawmqtt.Sub("kept/#", 1))
 	s.Disconnect(0)
-	p := n.Connect(clean("keeper"))
+	p := n.Connect(harness.Clean("keeper"))
 	for i := range keptMessages {
 		p.Pub(fmt.Sprint("kept/", i), 1, true, fmt.Sprint("value ", i))
 	}
 	p.Disconnect(0)
 }
 
-func wantKeptMessages(t *testing.T, n *Node) {
+func wantKeptMessages(t *testing.T, n *harness.Node) {
 	t.Helper()
-	s := n.Connect(clean("reader"))
+	s := n.Connect(harness.Clean("reader"))
 	s.Sub(rawmqtt.Sub("kept/#", 1))
-	values := lastByTopic(s, keptMessages)
-	for i, p := range n.Connect(persistent("absent", 3600)).Messages(keptMessages, patience) {
+	values := harness.LastByTopic(s, keptMessages)
+	for i, p := range n.Connect(harness.Persistent("absent", 3600)).Messages(keptMessages, harness.Patience) {
 		if want := fmt.Sprint("value ", i); string(p.Payload) != want || values[p.Topic] != want {
 			t.Errorf("%s: queued %q and retained %q, want %q", p.Topic, p.Payload, values[p.Topic], want)
 		}
 	}
 }
 
-// awaitAlarm waits until the status at n has the text.
-func awaitAlarm(t *testing.T, n *Node, text string) {
-	t.Helper()
-	var status string
-	await(t, 3*patience, func() bool {
-		status, _ = n.TryCLI("", "status", "-o", "json")
-		return strings.Contains(status, text)
-	}, func() string { return fmt.Sprintf("no alarm %q in %s", text, status) })
-}
-
 // stopCaughtUp stops a node that has applied all that was acknowledged.
-func stopCaughtUp(n *Node) {
-	n.Connect(clean("last")).Disconnect(0)
+func stopCaughtUp(n *harness.Node) {
+	n.Connect(harness.Clean("last")).Disconnect(0)
 	n.Stop()
 }
 
@@ -67,7 +57,7 @@ func TestDifferenceIsRepaired(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			c := NewCluster(t, Options{Rebuilds: true, Flags: []string{"--storage.verify-interval", tt.interval}})
+			c := harness.NewCluster(t, harness.Options{Rebuilds: true, Flags: []string{"--storage.verify-interval", tt.interval}})
 			bad, good := c.Nodes[0], c.Nodes[1]
 			keepMessages(good)
 			stopCaughtUp(bad)
@@ -76,11 +66,11 @@ func TestDifferenceIsRepaired(t *testing.T) {
 				Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("load", 1)}})
 			pub := run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(good), Name: "pub", Expiry: 3600, QoS: 1,
 				Topics: []string{"load"}, Rate: 100, Window: 20, Size: 64})
-			bad.flip(t, tt.record)
+			bad.FlipByte(t, tt.record)
 			bad.Start()
 
-			awaitAlarm(t, good, "Node "+bad.ID+" was rebuilt from its peers")
-			awaitAlarm(t, good, tt.reason)
+			harness.AwaitAlarm(t, good, "Node "+bad.ID+" was rebuilt from its peers")
+			harness.AwaitAlarm(t, good, tt.reason)
 			c.WaitWhole()
 			if err := pub.Stop(t.Context()); err != nil {
 				t.Error(err)
@@ -91,13 +81,13 @@ func TestDifferenceIsRepaired(t *testing.T) {
 				t.Errorf("after the rebuild: %+v", v)
 			}
 			for _, n := range c.Nodes {
-				if _, err := os.Stat(n.path("quarantine", "raft", "raft.db")); (err == nil) != (n == bad) {
+				if _, err := os.Stat(n.Path("quarantine", "raft", "raft.db")); (err == nil) != (n == bad) {
 					t.Errorf("the quarantine of %s: %v", n.ID, err)
 				}
 			}
 			good.Stop() // the rebuilt node's vote is needed now
 			wantKeptMessages(t, bad)
-			if err := os.RemoveAll(bad.path("quarantine")); err != nil || bad.Metric("mqcluster_node_rebuilt") != 0 {
+			if err := os.RemoveAll(bad.Path("quarantine")); err != nil || bad.Metric("mqcluster_node_rebuilt") != 0 {
 				t.Errorf("the alarm outlasts the old files: %v", err)
 			}
 		})
@@ -106,13 +96,13 @@ func TestDifferenceIsRepaired(t *testing.T) {
 
 func TestNoQuorumOverwritesNothing(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 2, Flags: []string{"--storage.verify-interval", "2s"}})
+	c := harness.NewCluster(t, harness.Options{Nodes: 2, Flags: []string{"--storage.verify-interval", "2s"}})
 	good, bad := c.Nodes[0], c.Nodes[1]
 	keepMessages(good)
 	stopCaughtUp(bad)
-	bad.flip(t, "rkept")
+	bad.FlipByte(t, "rkept")
 	bad.Restart()
-	awaitAlarm(t, good, "replicas_differ")
+	harness.AwaitAlarm(t, good, "replicas_differ")
 	if v, _ := good.Verify(); len(v.Differences) != 1 {
 		t.Errorf("each node should have kept its own record: %+v", v)
 	}
@@ -162,23 +152,23 @@ func TestDamagedStateIsRebuilt(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			o := Options{Nodes: tt.nodes, Rebuilds: true}
+			o := harness.Options{Nodes: tt.nodes, Rebuilds: true}
 			if tt.snapshot {
 				o.Flags = []string{"--raft.snapshot-threshold", "120", "--raft.snapshot-interval", "100ms", "--raft.trailing-logs", "10"}
 			}
-			c := NewCluster(t, o)
+			c := harness.NewCluster(t, o)
 			n := c.Nodes[tt.nodes-1]
 			keepMessages(n)
-			await(t, patience, func() bool {
-				found, _ := filepath.Glob(n.path("raft", "snapshots", "*[0-9]"))
+			harness.Await(t, harness.Patience, func() bool {
+				found, _ := filepath.Glob(n.Path("raft", "snapshots", "*[0-9]"))
 				return !tt.snapshot || len(found) > 0
 			}, func() string { return "no snapshot" })
 			n.Stop()
 			for _, pattern := range tt.files {
-				damageFiles(t, n.path(pattern), tt.damage)
+				damageFiles(t, n.Path(pattern), tt.damage)
 			}
 			n.Start()
-			awaitAlarm(t, n, "Node "+n.ID+" was rebuilt from "+tt.source)
+			harness.AwaitAlarm(t, n, "Node "+n.ID+" was rebuilt from "+tt.source)
 			c.WaitWhole()
 			wantKeptMessages(t, n)
 		})

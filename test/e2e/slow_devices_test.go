@@ -20,6 +20,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -55,20 +56,20 @@ func (l narrowLink) dial(ctx context.Context) (net.Conn, error) {
 }
 
 // subscribe connects a clean session that reads nothing until a test does.
-func (l narrowLink) subscribe(t *testing.T, id string, keepAlive uint16, s rawmqtt.Subscription) *Client {
+func (l narrowLink) subscribe(t *testing.T, id string, keepAlive uint16, s rawmqtt.Subscription) *harness.Client {
 	t.Helper()
 	conn, err := l.dial(t.Context())
 	setup.Must(t, err)
-	c := &Client{Client: rawmqtt.New(conn, 4), t: t}
-	c.AutoAck, c.Timeout = true, patience
+	c := &harness.Client{Client: rawmqtt.New(conn, 4), T: t}
+	c.AutoAck, c.Timeout = true, harness.Patience
 	t.Cleanup(func() { c.Close() })
-	o := rawmqtt.Connect{Version: 4, ClientID: id, CleanStart: true, KeepAlive: keepAlive, Username: new(user), Password: new(password)}
+	o := rawmqtt.Connect{Version: 4, ClientID: id, CleanStart: true, KeepAlive: keepAlive, Username: new(harness.User), Password: new(harness.Password)}
 	if ack, err := c.Connect(o); err != nil || ack.Reason != 0 {
 		t.Fatal(id, ack, err)
 	}
 	// Only SUBACK is read, and nothing of a retained message behind it.
 	suback := make([]byte, 5)
-	if err := errors.Join(c.Send(rawmqtt.SubscribePacket(4, 1, nil, s)), conn.SetReadDeadline(time.Now().Add(patience))); err != nil {
+	if err := errors.Join(c.Send(rawmqtt.SubscribePacket(4, 1, nil, s)), conn.SetReadDeadline(time.Now().Add(harness.Patience))); err != nil {
 		t.Fatal(id, err)
 	}
 	if _, err := io.ReadFull(conn, suback); err != nil || suback[0]>>4 != rawmqtt.SUBACK || suback[4] != s.Options {
@@ -86,10 +87,10 @@ func firmware() []byte {
 
 // download reads the first message of a connection, at 60 kB/s for a while and then at once.
 // meanwhile, if not nil, is sent after each of the slow reads.
-func download(c *Client, m rawmqtt.Publish, slowFor time.Duration, meanwhile []byte) error {
+func download(c *harness.Client, m rawmqtt.Publish, slowFor time.Duration, meanwhile []byte) error {
 	const step, pause = 6000, 100 * time.Millisecond
 	got := make([]byte, len(m.Packet(c.Version)))
-	if err := c.Conn.SetReadDeadline(time.Now().Add(slowFor + 2*patience)); err != nil {
+	if err := c.Conn.SetReadDeadline(time.Now().Add(slowFor + 2*harness.Patience)); err != nil {
 		return err
 	}
 	for at, steps := 0, int(slowFor/pause); at < len(got); steps-- {
@@ -123,19 +124,19 @@ func defaultMosquitto(t *testing.T) string {
 // without a keep alive is disconnected, and problems says so.
 func TestSlowImage(t *testing.T) {
 	t.Parallel()
-	need(t, "haproxy")
+	harness.Need(t, "haproxy")
 	stall, slowFor := "6s", 9*time.Second
-	if long() {
+	if harness.Long() {
 		stall, slowFor = "30s", time.Minute
 	}
-	web := freeAddress(t)
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.stall-timeout", stall},
-		Listeners: func(*Node) []string { return []string{"ws,allow_plaintext=true,address=" + web} }})
+	web := harness.FreeAddress(t)
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: []string{"--limits.stall-timeout", stall},
+		Listeners: func(*harness.Node) []string { return []string{"ws,allow_plaintext=true,address=" + web} }})
 	n, control := c.Nodes[0], defaultMosquitto(t)
 	tcp, secure, ws := narrowLink{address: n.Plain}, narrowLink{address: n.TLS, tls: c.ClientTLS}, narrowLink{address: web, web: true}
-	proxied := narrowLink{address: haproxy(t, c, "", "", c.ClientTLS, func(n *Node) string { return n.TLS }), tls: c.ClientTLS}
+	proxied := narrowLink{address: haproxy(t, c, "", "", c.ClientTLS, func(n *harness.Node) string { return n.TLS }), tls: c.ClientTLS}
 	m := rawmqtt.Publish{Topic: "ota", QoS: 1, ID: 1, Payload: firmware()}
-	for _, u := range []*Client{n.Connect(clean("updater")), login{address: control}.must(t, clean("updater"))} {
+	for _, u := range []*harness.Client{n.Connect(harness.Clean("updater")), harness.Login{Address: control}.Must(t, harness.Clean("updater"))} {
 		u.Pub(m.Topic, 1, true, string(m.Payload))
 	}
 	ota, ping := rawmqtt.Sub(m.Topic, 1), []byte{rawmqtt.PINGREQ << 4, 0}
@@ -163,9 +164,9 @@ func TestSlowImage(t *testing.T) {
 	}
 	devices.Wait()
 	var told string
-	await(t, patience, func() bool { told = n.CLI("problems", "-o", "json"); return strings.Contains(told, "stalled") }, func() string { return told })
-	says(t, told, `"deaf"`)
-	says(t, n.Log(), "is not reading its messages")
+	harness.Await(t, harness.Patience, func() bool { told = n.CLI("problems", "-o", "json"); return strings.Contains(told, "stalled") }, func() string { return told })
+	harness.Says(t, told, `"deaf"`)
+	harness.Says(t, n.Log(), "is not reading its messages")
 	if got := n.Metric("mqcluster_broker_stalled_total"); got != 1 {
 		t.Errorf("%v clients were disconnected as stalled: %s", got, told)
 	}
@@ -178,32 +179,32 @@ func TestSlowImage(t *testing.T) {
 // less than an image for each device.
 func TestSlowFleet(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 2, Flags: []string{"--limits.memory", "512MiB"}})
+	c := harness.NewCluster(t, harness.Options{Nodes: 2, Flags: []string{"--limits.memory", "512MiB"}})
 	control := defaultMosquitto(t)
 	for _, b := range []struct {
 		name     string
 		from, to string
 	}{{"mqcluster", c.Nodes[0].Plain, c.Nodes[1].Plain}, {"mosquitto", control, control}} {
-		updater := login{address: b.from, user: user, pass: password}
+		updater := harness.Login{Address: b.from, User: harness.User, Pass: harness.Password}
 		t.Run(b.name+", chunks", func(t *testing.T) {
 			const chunks = 128
 			chunk := func(i int) string { return strings.Repeat(fmt.Sprintf("%4d", i), 16<<10) }
-			gateway, u := narrowLink{address: b.to}.subscribe(t, "gateway", 600, rawmqtt.Sub("fw/#", 1)), updater.must(t, clean("updater"))
+			gateway, u := narrowLink{address: b.to}.subscribe(t, "gateway", 600, rawmqtt.Sub("fw/#", 1)), updater.Must(t, harness.Clean("updater"))
 			for i := range chunks {
 				u.Pub(fmt.Sprint("fw/", i), 1, false, chunk(i))
 			}
-			for i, p := range gateway.Messages(chunks, patience) {
+			for i, p := range gateway.Messages(chunks, harness.Patience) {
 				if string(p.Payload) != chunk(i) {
 					t.Fatalf("%s came in place of chunk %d", p.Topic, i)
 				}
 			}
 		})
 		t.Run(b.name+", one image for 24", func(t *testing.T) {
-			var fleet []*Client
+			var fleet []*harness.Client
 			for i := range 24 {
 				fleet = append(fleet, narrowLink{address: b.to}.subscribe(t, fmt.Sprint("device-", i), 600, rawmqtt.Sub("ota/#", byte(i%2))))
 			}
-			u, image := updater.must(t, clean("updater")), firmware()
+			u, image := updater.Must(t, harness.Clean("updater")), firmware()
 			u.Pub("ota/image", 1, false, string(image))
 			u.Pub("ota/signature", 1, false, "signed")
 			u.Pub("ota/install", 1, false, "now")
@@ -211,7 +212,7 @@ func TestSlowFleet(t *testing.T) {
 				if err := download(d, rawmqtt.Publish{Topic: "ota/image", QoS: byte(i % 2), ID: 1, Payload: image}, 0, nil); err != nil {
 					t.Fatalf("device %d: %v", i, err)
 				}
-				if got := payloads(d.Messages(2, patience)); got != "signed now" {
+				if got := harness.Payloads(d.Messages(2, harness.Patience)); got != "signed now" {
 					t.Errorf("device %d got %q after the image", i, got)
 				}
 			}

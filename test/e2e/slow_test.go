@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -19,7 +20,7 @@ import (
 // and blocked. The target "stalled" of test/bench measures their latency.
 func TestSlowReader(t *testing.T) {
 	// A node that waited for the slow reader would otherwise go on when it disconnects it.
-	c := NewCluster(t, Options{Flags: []string{"--limits.stall-timeout", "1h"}})
+	c := harness.NewCluster(t, harness.Options{Flags: []string{"--limits.stall-timeout", "1h"}})
 	here, there := c.Nodes[0], c.Nodes[1]
 	for _, qos := range []byte{0, 1} {
 		for _, keep := range []bool{false, true} {
@@ -27,7 +28,7 @@ func TestSlowReader(t *testing.T) {
 				s := stall(t, here, qos, keep)
 				defer s.end()
 				exchange(t, qos, here, there)
-				await(t, patience, func() bool { return here.Metric("mqcluster_broker_connections") == 1 },
+				harness.Await(t, harness.Patience, func() bool { return here.Metric("mqcluster_broker_connections") == 1 },
 					func() string { return "the slow reader is not the only client left on its node" })
 				if here.Metric("mqcluster_broker_queued_bytes") == 0 {
 					t.Error("no message waits for the slow reader, so it was not blocked")
@@ -44,17 +45,17 @@ func TestSlowReaderIsBounded(t *testing.T) {
 	// Up to 192 MiB of garbage would hide what this is about.
 	t.Setenv("GOGC", "25")
 	// The memory limit fixes the size of the caches, for which the bound below allows.
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.client-buffer", "2MiB", "--limits.memory", "256MiB"}})
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: []string{"--limits.client-buffer", "2MiB", "--limits.memory", "256MiB"}})
 	n := c.Nodes[0]
-	pub := n.Connect(clean("flood"))
+	pub := n.Connect(harness.Clean("flood"))
 	// What a flood itself costs the process (the store's tables, the collector's
 	// slack) is not the slow reader's.
-	sub := n.Connect(clean("quick"))
+	sub := n.Connect(harness.Clean("quick"))
 	sub.Sub(rawmqtt.Sub("elsewhere", 1))
 	var quick sync.WaitGroup
 	quick.Go(func() {
 		for {
-			if _, err := sub.Read(patience); err != nil {
+			if _, err := sub.Read(harness.Patience); err != nil {
 				return
 			}
 		}
@@ -88,7 +89,7 @@ func TestSlowReaderIsBounded(t *testing.T) {
 }
 
 // flood publishes so many bytes in messages of a size.
-func flood(t *testing.T, pub *Client, topic string, qos byte, total, size int) {
+func flood(t *testing.T, pub *harness.Client, topic string, qos byte, total, size int) {
 	t.Helper()
 	payload := make([]byte, size)
 	for i := range total / size {
@@ -108,14 +109,14 @@ func flood(t *testing.T, pub *Client, topic string, qos byte, total, size int) {
 // stalled is a subscriber that does not read.
 type stalled struct {
 	t    *testing.T
-	node *Node
+	node *harness.Node
 	conn *rawmqtt.Client
 	keep bool
 }
 
 // stall subscribes to the topics of exchange, stops reading and has its socket
 // filled.
-func stall(t *testing.T, n *Node, qos byte, keep bool) *stalled {
+func stall(t *testing.T, n *harness.Node, qos byte, keep bool) *stalled {
 	t.Helper()
 	// A small receive buffer, so that it is full soon.
 	d := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
@@ -129,11 +130,11 @@ func stall(t *testing.T, n *Node, qos byte, keep bool) *stalled {
 	setup.Must(t, err)
 	raw := rawmqtt.New(conn, 5)
 	t.Cleanup(func() { raw.Close() })
-	o := clean("stalled")
+	o := harness.Clean("stalled")
 	if keep {
-		o = persistent("stalled", 3600)
+		o = harness.Persistent("stalled", 3600)
 	}
-	o.Username, o.Password = new(user), new(password)
+	o.Username, o.Password = new(harness.User), new(harness.Password)
 	o.KeepAlive = 0
 	if ack, err := raw.Connect(o); err != nil || ack.Reason != 0 {
 		t.Fatal(ack, err)
@@ -145,9 +146,9 @@ func stall(t *testing.T, n *Node, qos byte, keep bool) *stalled {
 }
 
 // fill publishes more than a socket and the buffer behind it take.
-func fill(t *testing.T, n *Node, qos byte) {
+func fill(t *testing.T, n *harness.Node, qos byte) {
 	t.Helper()
-	filler := n.Connect(clean("filler"))
+	filler := n.Connect(harness.Clean("filler"))
 	flood(t, filler, "fill", qos, 12<<20, 64<<10)
 	filler.Disconnect(0)
 }
@@ -157,25 +158,25 @@ func (s *stalled) end() {
 	s.t.Helper()
 	s.conn.Close()
 	if s.keep {
-		o := clean("stalled")
+		o := harness.Clean("stalled")
 		s.node.Connect(o).Disconnect(0)
 	}
 }
 
 // exchange has a publisher and a subscriber on each node, and checks that each subscriber gets all messages of
 // every publisher, in order.
-func exchange(t *testing.T, qos byte, nodes ...*Node) {
+func exchange(t *testing.T, qos byte, nodes ...*harness.Node) {
 	t.Helper()
 	const messages = 500 // of each publisher
 	var clients sync.WaitGroup
 	for i, n := range nodes {
-		sub := n.Connect(clean(fmt.Sprintf("load-sub-%d", i)))
+		sub := n.Connect(harness.Clean(fmt.Sprintf("load-sub-%d", i)))
 		sub.Sub(rawmqtt.Sub("load/#", qos))
 		clients.Go(func() {
 			defer sub.Disconnect(0)
 			next := map[string]int{} // by topic
 			for range messages * len(nodes) {
-				p, err := sub.Read(patience)
+				p, err := sub.Read(harness.Patience)
 				if err != nil || p.Type != rawmqtt.PUBLISH || string(p.Payload) != strconv.Itoa(next[p.Topic]) {
 					t.Errorf("a subscriber beside the slow reader, after %v: %v %v", next, p, err)
 					return
@@ -185,7 +186,7 @@ func exchange(t *testing.T, qos byte, nodes ...*Node) {
 		})
 	}
 	for i, n := range nodes {
-		pub := n.Connect(clean(fmt.Sprintf("load-pub-%d", i)))
+		pub := n.Connect(harness.Clean(fmt.Sprintf("load-pub-%d", i)))
 		clients.Go(func() {
 			defer pub.Disconnect(0)
 			var err error

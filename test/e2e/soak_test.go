@@ -9,6 +9,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/mqcluster/mqcluster/test/harness"
 )
 
 const (
@@ -21,15 +23,15 @@ const (
 type soakGauge struct {
 	name  string
 	slack float64 // allowed rise from the third quarter of the run to the fourth
-	read  func(*Node) float64
+	read  func(*harness.Node) float64
 }
 
 func soakGauges() []soakGauge {
 	return []soakGauge{
-		{"disk MB", 100, func(n *Node) float64 { free, all := n.Disk.space(); return float64(all-free) / 1e6 }},
-		{"heap MB", 24, func(n *Node) float64 { return n.Metric("mqcluster_node_memory_used_bytes") / 1e6 }},
-		{"goroutines", soakVisitors, func(n *Node) float64 { return n.Metric("go_goroutines") }},
-		{"descriptors", soakVisitors / 2, func(n *Node) float64 { return n.Metric("process_open_fds") }},
+		{"disk MB", 100, func(n *harness.Node) float64 { free, all := n.Disk.Space(); return float64(all-free) / 1e6 }},
+		{"heap MB", 24, func(n *harness.Node) float64 { return n.Metric("mqcluster_node_memory_used_bytes") / 1e6 }},
+		{"goroutines", soakVisitors, func(n *harness.Node) float64 { return n.Metric("go_goroutines") }},
+		{"descriptors", soakVisitors / 2, func(n *harness.Node) float64 { return n.Metric("process_open_fds") }},
 	}
 }
 
@@ -51,7 +53,7 @@ type soakSeries struct {
 
 type soakRun struct {
 	t       *testing.T
-	c       *Cluster
+	c       *harness.Cluster
 	load    *soakLoad
 	began   time.Time
 	samples map[soakSeries][]float64
@@ -60,15 +62,15 @@ type soakRun struct {
 // TestSoak passes traffic through small volumes while nodes restart; make soak sets the
 // sizes. A restart would hide a leak of memory, so the last node runs throughout.
 func TestSoak(t *testing.T) {
-	if why := mayMount(); why != "" && os.Getenv("SOAK_MB") != "" {
+	if why := harness.MayMount(); why != "" && os.Getenv("SOAK_MB") != "" {
 		t.Fatalf("make soak needs volumes: %s", why) // a skip would look like success
 	}
 	mustMount(t)
 	t.Parallel()
-	bytes, clients := sizeFromEnv(t, "SOAK_MB", 60)*1e6, sizeFromEnv(t, "SOAK_CLIENTS", 1500)
-	rounds := int64(sizeFromEnv(t, "SOAK_RESTARTS", 2))
+	bytes, clients := harness.SizeFromEnv(t, "SOAK_MB", 60)*1e6, harness.SizeFromEnv(t, "SOAK_CLIENTS", 1500)
+	rounds := int64(harness.SizeFromEnv(t, "SOAK_RESTARTS", 2))
 	// A visitor that leaves just as its node drains keeps its session for drain.grace, which must end before finish counts.
-	c := NewCluster(t, Options{Disks: true, DiskSize: soakVolume, Flags: []string{"--drain.grace", "2s"}})
+	c := harness.NewCluster(t, harness.Options{Disks: true, DiskSize: soakVolume, Flags: []string{"--drain.grace", "2s"}})
 	witness := c.Nodes[2]
 	// Device records and events grow until they reach their limits. These limits are reached in
 	// the first half of a run, so that any growth in the second half is a leak.
@@ -91,7 +93,7 @@ func TestSoak(t *testing.T) {
 		}
 		r.runTo(at(4))
 		victim.Start()
-		took := victim.WaitReadyz(200, 2*patience)
+		took := victim.WaitReadyz(200, 2*harness.Patience)
 		t.Logf("%s is ready %v after the start that followed %s", victim.ID, took.Round(100*time.Millisecond), how)
 		r.runTo(at(10))
 		r.report(witness)
@@ -109,7 +111,7 @@ func soakDevices(clients int64) int64 { return clients/4 + 2*soakStreams }
 func (r *soakRun) runTo(goal int64) {
 	r.t.Helper()
 	for last := int64(-1); last < goal; {
-		await(r.t, 3*patience, func() bool { return r.load.progress() > last || r.load.ctx.Err() != nil },
+		harness.Await(r.t, 3*harness.Patience, func() bool { return r.load.progress() > last || r.load.ctx.Err() != nil },
 			func() string { return fmt.Sprintf("the load is stuck at %d of 1000", last) })
 		if err := context.Cause(r.load.ctx); err != nil {
 			r.report(r.c.Running()...)
@@ -127,7 +129,7 @@ func (r *soakRun) runTo(goal int64) {
 	}
 }
 
-func (r *soakRun) report(nodes ...*Node) {
+func (r *soakRun) report(nodes ...*harness.Node) {
 	for _, n := range nodes {
 		line := fmt.Sprintf("%v: %d MB, %d client IDs; %s", time.Since(r.began).Round(time.Second), r.load.published.Load()/1e6, r.load.visited.Load(), n.ID)
 		for _, g := range soakGauges() {
@@ -139,7 +141,7 @@ func (r *soakRun) report(nodes ...*Node) {
 
 // finish checks that every message arrived and that the visitors left nothing behind but
 // device records, up to their limit.
-func (r *soakRun) finish(witness *Node) {
+func (r *soakRun) finish(witness *harness.Node) {
 	l := r.load
 	if l.wg.Wait(); l.ctx.Err() != nil {
 		r.t.Fatal(context.Cause(l.ctx))
@@ -152,13 +154,13 @@ func (r *soakRun) finish(witness *Node) {
 	r.t.Logf("%d messages acknowledged, %d received, %d repeated; %d connections broken", acked, received, l.repeats.Load(), l.reconnects.Load())
 	for _, name := range []string{"sessions", "subscriptions", "filters"} {
 		var got float64
-		await(r.t, patience, func() bool { got = witness.Metric("mqcluster_cluster_" + name); return got == soakStreams },
+		harness.Await(r.t, harness.Patience, func() bool { got = witness.Metric("mqcluster_cluster_" + name); return got == soakStreams },
 			func() string {
 				return fmt.Sprintf("%.0f %s are left, want %d:\n%s", got, name, soakStreams, witness.CLI("session", "list", "--output", "json"))
 			})
 	}
 	var devices float64
-	await(r.t, patience, func() bool {
+	harness.Await(r.t, harness.Patience, func() bool {
 		devices = witness.Metric(`mqcluster_cluster_devices{state="online"}`) + witness.Metric(`mqcluster_cluster_devices{state="offline"}`)
 		return int64(devices) == soakDevices(l.clients)
 	}, func() string {
@@ -169,7 +171,7 @@ func (r *soakRun) finish(witness *Node) {
 }
 
 // judge holds every node to a flat disk, and the one that never restarted to all gauges.
-func (r *soakRun) judge(witness *Node) {
+func (r *soakRun) judge(witness *harness.Node) {
 	for _, n := range r.c.Nodes {
 		gauges := soakGauges()
 		if n != witness {

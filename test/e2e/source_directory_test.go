@@ -12,6 +12,7 @@ import (
 
 	"github.com/go-ldap/ldap/v3"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
@@ -34,68 +35,68 @@ func office() string {
 	} {
 		entries = append(entries, fmt.Sprintf("dn: uid=%s,ou=people,SUFFIX\nobjectClass: account\nobjectClass: simpleSecurityObject\n%suserPassword: pw-%[1]s", name, more))
 	}
-	return strings.ReplaceAll(strings.Join(entries, "\n\n")+"\n", "SUFFIX", ldapSuffix)
+	return strings.ReplaceAll(strings.Join(entries, "\n\n")+"\n", "SUFFIX", harness.LDAPSuffix)
 }
 
 func TestSourceDirectoryClient(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{Nodes: 1})
-	n, d := c.Nodes[0], startSlapdWith(t, c, "overlay ppolicy\nppolicy_default cn=policy,"+ldapSuffix+"\n", office())
+	c := harness.NewCluster(t, harness.Options{Nodes: 1})
+	n, d := c.Nodes[0], startSlapdWith(t, c, "overlay ppolicy\nppolicy_default cn=policy,"+harness.LDAPSuffix+"\n", office())
 	root, err := ldap.DialURL("ldaps://"+d.secure, ldap.DialWithTLSConfig(&tls.Config{RootCAs: c.ClientTLS.RootCAs}))
 	if err == nil {
 		defer root.Close()
-		err = root.Bind("cn=mqcluster,"+ldapSuffix, "secret")
+		err = root.Bind("cn=mqcluster,"+harness.LDAPSuffix, "secret")
 	}
 	setup.Must(t, err)
 	wantFailures := func(user string, want int) {
 		t.Helper()
-		r, err := root.Search(&ldap.SearchRequest{BaseDN: "uid=" + user + "," + ldapPeople, Filter: "(objectClass=*)", Attributes: []string{"pwdFailureTime"}})
+		r, err := root.Search(&ldap.SearchRequest{BaseDN: "uid=" + user + "," + harness.LDAPPeople, Filter: "(objectClass=*)", Attributes: []string{"pwdFailureTime"}})
 		setup.Must(t, err)
 		if got := len(r.Entries[0].GetAttributeValues("pwdFailureTime")); got != want {
 			t.Errorf("the directory counts %d failures of %s, want %d", got, user, want)
 		}
 	}
 	test := func(user, password string) string {
-		text, _ := commandBoth(t, "source", "test", user, "--password-file", c.file("pw", password), "-o", "wide", "--data-dir", n.Dir)
+		text, _ := harness.CommandBoth(t, "source", "test", user, "--password-file", c.File("pw", password), "-o", "wide", "--data-dir", n.Dir)
 		return text
 	}
 	hanging, err := net.Listen("tcp", "127.0.0.1:0")
 	setup.Must(t, err)
 	defer hanging.Close()
-	passwordFile := c.file("svc.password", "pw-svc")
-	c.setSources(keys{"order": []string{"ldap"}, "timeout": "8s", "ldap": keys{
+	passwordFile := c.File("svc.password", "pw-svc")
+	c.SetSources(harness.Fields{"order": []string{"ldap"}, "timeout": "8s", "ldap": harness.Fields{
 		"url": "ldaps://" + hanging.Addr().String(), "fallback_urls": []string{"ldap://" + d.plain}, "ca_file": d.ca,
-		"bind_dn": "uid=svc," + ldapPeople, "password_file": passwordFile, "base_dn": ldapPeople, "group_base_dn": ldapGroups,
+		"bind_dn": "uid=svc," + harness.LDAPPeople, "password_file": passwordFile, "base_dn": harness.LDAPPeople, "group_base_dn": harness.LDAPGroups,
 	}})
 
 	for _, name := range []string{"Bob", "bob@example.org", `EXAMPLE\BOB`} {
-		says(t, test(name, "pw-Bob"), `["listed" "primary" "unique" "ring"]`)
+		harness.Says(t, test(name, "pw-Bob"), `["listed" "primary" "unique" "ring"]`)
 	}
-	says(t, test("locked", "pw-locked"), "the account is locked")
-	says(t, test("old", "pw-old"), "the password has expired")
+	harness.Says(t, test("locked", "pw-locked"), "the account is locked")
+	harness.Says(t, test("old", "pw-old"), "the password has expired")
 
-	n.as("anna").hears(t, 0)
+	n.As("anna").Hears(t, 0)
 	for i := range 8 {
-		login{n.TLS, c.ClientTLS, []string{"anna", "ANNA"}[i%2], "stale"}.hears(t, badLogin)
+		harness.Login{Address: n.TLS, TLS: c.ClientTLS, User: []string{"anna", "ANNA"}[i%2], Pass: "stale"}.Hears(t, harness.BadLogin)
 	}
 	wantFailures("anna", 1)
 	for i := range 5 {
 		test("carl", fmt.Sprint("guess", i))
 	}
 	wantFailures("carl", 3)
-	says(t, test("carl", "another"), "lockout")
+	harness.Says(t, test("carl", "another"), "lockout")
 
 	// The password that was refused becomes the right one.
-	_, err = root.PasswordModify(ldap.NewPasswordModifyRequest("uid=anna,"+ldapPeople, "", "stale"))
+	_, err = root.PasswordModify(ldap.NewPasswordModifyRequest("uid=anna,"+harness.LDAPPeople, "", "stale"))
 	setup.Must(t, err)
-	login{n.TLS, c.ClientTLS, "anna", "stale"}.hears(t, 0)
+	harness.Login{Address: n.TLS, TLS: c.ClientTLS, User: "anna", Pass: "stale"}.Hears(t, 0)
 
-	_, err = root.PasswordModify(ldap.NewPasswordModifyRequest("uid=svc,"+ldapPeople, "", "rotated"))
+	_, err = root.PasswordModify(ldap.NewPasswordModifyRequest("uid=svc,"+harness.LDAPPeople, "", "rotated"))
 	setup.Must(t, err)
 	for range 6 {
-		says(t, test("Bob", "pw-Bob"), "bind_dn cannot log in")
+		harness.Says(t, test("Bob", "pw-Bob"), "bind_dn cannot log in")
 	}
 	wantFailures("svc", 1)
 	setup.Must(t, os.WriteFile(passwordFile, []byte("rotated"), 0o600))
-	says(t, test("Bob", "pw-Bob"), "accepts")
+	harness.Says(t, test("Bob", "pw-Bob"), "accepts")
 }

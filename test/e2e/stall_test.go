@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
 	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
@@ -16,19 +17,19 @@ import (
 // lost, and what it had under way does not come late or twice.
 func TestStalledNode(t *testing.T) {
 	t.Parallel()
-	c := NewCluster(t, Options{})
+	c := harness.NewCluster(t, harness.Options{})
 	for _, tt := range []struct {
 		name  string
-		which func(leader, publisher, subscriber *Node) *Node
+		which func(leader, publisher, subscriber *harness.Node) *harness.Node
 		stall time.Duration
 		qos   byte
 	}{
-		{"subscriber's follower, 2 s", func(_, _, s *Node) *Node { return s }, 2 * time.Second, 1},
-		{"subscriber's follower, 7 s", func(_, _, s *Node) *Node { return s }, 7 * time.Second, 1},
-		{"publisher's follower, 2 s", func(_, p, _ *Node) *Node { return p }, 2 * time.Second, 1},
-		{"publisher's follower, 7 s", func(_, p, _ *Node) *Node { return p }, 7 * time.Second, 1},
-		{"publisher's follower, 7 s, QoS 2", func(_, p, _ *Node) *Node { return p }, 7 * time.Second, 2},
-		{"leader, 7 s", func(l, _, _ *Node) *Node { return l }, 7 * time.Second, 1},
+		{"subscriber's follower, 2 s", func(_, _, s *harness.Node) *harness.Node { return s }, 2 * time.Second, 1},
+		{"subscriber's follower, 7 s", func(_, _, s *harness.Node) *harness.Node { return s }, 7 * time.Second, 1},
+		{"publisher's follower, 2 s", func(_, p, _ *harness.Node) *harness.Node { return p }, 2 * time.Second, 1},
+		{"publisher's follower, 7 s", func(_, p, _ *harness.Node) *harness.Node { return p }, 7 * time.Second, 1},
+		{"publisher's follower, 7 s, QoS 2", func(_, p, _ *harness.Node) *harness.Node { return p }, 7 * time.Second, 2},
+		{"leader, 7 s", func(l, _, _ *harness.Node) *harness.Node { return l }, 7 * time.Second, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c.In(t)
@@ -39,20 +40,20 @@ func TestStalledNode(t *testing.T) {
 	}
 }
 
-func stallUnderLoad(t *testing.T, c *Cluster, victim, publisher, subscriber *Node, stall time.Duration, qos byte) {
+func stallUnderLoad(t *testing.T, c *harness.Cluster, victim, publisher, subscriber *harness.Node, stall time.Duration, qos byte) {
 	run := c.Record(t)
 	filter := []rawmqtt.Subscription{rawmqtt.Sub("stall/#", qos)}
 	subs := []*transcript.Subscriber{
 		run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(subscriber), Name: t.Name() + "-keep", Expiry: 3600, Subscriptions: filter}),
 		run.Subscribe(transcript.SubscriberConfig{Endpoint: c.Endpoint(victim), Name: t.Name() + "-victims", Expiry: 3600, Subscriptions: filter}),
 	}
-	load := func(name string, n *Node) *transcript.Publisher {
+	load := func(name string, n *harness.Node) *transcript.Publisher {
 		return run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(n), Name: t.Name() + "-" + name, Expiry: 3600, QoS: qos,
 			Topics: []string{"stall/" + name}, Rate: 500, Window: 100, Size: 128})
 	}
 	pubs := []*transcript.Publisher{load("pub", publisher), load("victims-pub", victim)}
 	for _, p := range pubs {
-		awaitAcked(t, p, 500, patience)
+		harness.AwaitAcked(t, p, 500, harness.Patience)
 	}
 	run.Mark("stall " + victim.ID)
 	victim.Pause()
@@ -60,14 +61,14 @@ func stallUnderLoad(t *testing.T, c *Cluster, victim, publisher, subscriber *Nod
 	victim.Resume()
 	run.Mark("resumed " + victim.ID)
 	for _, p := range pubs {
-		awaitAcked(t, p, p.Acked()+scaled(500), patience)
+		harness.AwaitAcked(t, p, p.Acked()+harness.Scaled(500), harness.Patience)
 	}
 	for _, p := range pubs {
 		if err := p.Stop(t.Context()); err != nil {
 			t.Error(err)
 		}
 	}
-	victim.WaitReady(patience)
+	victim.WaitReady(harness.Patience)
 	run.Finish(subs...)
 	// The hung connection of a stalled node cannot be told at once.
 	run.Judge(judge.Options{MinAcked: 2000, MinOwed: 2000, TakeoverGrace: stall + 3*time.Second})

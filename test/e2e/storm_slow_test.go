@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -59,14 +60,14 @@ func (m modem) connect(ctx context.Context, address string, slow time.Duration) 
 	modemPause(ctx, slow/2)
 	o := rawmqtt.Connect{Version: 4, ClientID: m.id, CleanStart: true}
 	if m.session {
-		o = persistent(m.id, 3600)
+		o = harness.Persistent(m.id, 3600)
 	}
 	o.KeepAlive = 1200
-	if name := user; m.password != "" {
+	if name := harness.User; m.password != "" {
 		o.Username, o.Password = &name, &m.password
 	}
 	raw := rawmqtt.New(conn, o.Version)
-	raw.Timeout = patience
+	raw.Timeout = harness.Patience
 	ack, err := raw.Connect(o)
 	if err == nil && ack.Reason != 0 {
 		err = fmt.Errorf("refused with %d", ack.Reason)
@@ -135,7 +136,7 @@ func (f *modems) close() {
 // fewPlaces has a node run out of places for logins: with E2E_LONG by its memory, which gives
 // it 2,048, else by the key.
 func fewPlaces() []string {
-	if long() {
+	if harness.Long() {
 		return []string{"--limits.memory", "1GiB"}
 	}
 	return []string{"--limits.unauthenticated-connections", "100"}
@@ -143,18 +144,18 @@ func fewPlaces() []string {
 
 // reconnectBesideTraffic has 1,000 sessions (10,000 with E2E_LONG) reconnect to a node at once, as after a load
 // balancer's restart. All get back in, and 50 other clients lose no message and no connection.
-func reconnectBesideTraffic(t *testing.T, n *Node) {
-	resuming := n.cluster.ClientTLS.Clone()
+func reconnectBesideTraffic(t *testing.T, n *harness.Node) {
+	resuming := n.Cluster.ClientTLS.Clone()
 	resuming.ClientSessionCache = tls.NewLRUClientSessionCache(0)
 	var fleet modems
-	for i := range scaled(1000) {
-		fleet.all = append(fleet.all, modem{fmt.Sprint("storm", i), natAddress(i), password, resuming, true})
+	for i := range harness.Scaled(1000) {
+		fleet.all = append(fleet.all, modem{fmt.Sprint("storm", i), natAddress(i), harness.Password, resuming, true})
 	}
 	atOnce := func(int) (string, time.Duration) { return n.TLS, 0 }
 	fleet.connect(t, atOnce)
 	defer fleet.close()
-	w := n.work(t, 25)
-	await(t, patience, func() bool { return w.received.Load() > 500 }, func() string { return "the other clients receive nothing" })
+	w := work(n, t, 25)
+	harness.Await(t, harness.Patience, func() bool { return w.received.Load() > 500 }, func() string { return "the other clients receive nothing" })
 	before := w.cut()
 	fleet.connect(t, atOnce)
 	during := w.cut()
@@ -169,10 +170,10 @@ func reconnectBesideTraffic(t *testing.T, n *Node) {
 func TestStormAfterFailover(t *testing.T) {
 	t.Parallel()
 	size, staleTries := 400, 1
-	if long() {
+	if harness.Long() {
 		size, staleTries = 10_000, 15 // longer than abuse.window
 	}
-	c := NewCluster(t, Options{Flags: fewPlaces()})
+	c := harness.NewCluster(t, harness.Options{Flags: fewPlaces()})
 	lost, others := c.Nodes[0], c.Nodes[1:]
 	reconnectBesideTraffic(t, lost)
 	slowly := func(int) (string, time.Duration) {
@@ -180,7 +181,7 @@ func TestStormAfterFailover(t *testing.T) {
 	}
 	var fleet modems
 	for i := range size - size/100 {
-		fleet.all = append(fleet.all, modem{fmt.Sprint("modem", i), natAddress(i), password, c.ClientTLS, false})
+		fleet.all = append(fleet.all, modem{fmt.Sprint("modem", i), natAddress(i), harness.Password, c.ClientTLS, false})
 	}
 	fleet.connect(t, func(int) (string, time.Duration) { return lost.TLS, 0 })
 
@@ -204,7 +205,7 @@ func TestStormAfterFailover(t *testing.T) {
 		})
 	}
 	fleet.connect(t, slowly)
-	await(t, 5*time.Minute, func() bool { return refused.Load() >= int64(staleTries*size/100) }, func() string { return "the stale devices get no answer" })
+	harness.Await(t, 5*time.Minute, func() bool { return refused.Load() >= int64(staleTries*size/100) }, func() string { return "the stale devices get no answer" })
 
 	for i, raw := range fleet.conns {
 		if err := raw.Ping(); err != nil {
@@ -222,7 +223,7 @@ func TestStormAfterFailover(t *testing.T) {
 // TestSlowDevices has devices do at a node what they can do at Mosquitto.
 func TestSlowDevices(t *testing.T) {
 	t.Parallel()
-	n := NewCluster(t, Options{Nodes: 1, Flags: fewPlaces()}).Nodes[0]
+	n := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: fewPlaces()}).Nodes[0]
 	brokers := map[string]string{"mqcluster": n.Plain, "mosquitto": startMosquitto(t, "").address}
 	// Not parallel subtests: of those only as many run as there are cores.
 	var all sync.WaitGroup
@@ -238,7 +239,7 @@ func TestSlowDevices(t *testing.T) {
 
 func lateConnect(t *testing.T, address string) {
 	late := 12 * time.Second
-	if long() {
+	if harness.Long() {
 		late = time.Minute
 	}
 	f := modems{all: []modem{{id: "late", from: natAddress(1)}}}
@@ -248,7 +249,7 @@ func lateConnect(t *testing.T, address string) {
 // slowSite is more devices than the node has places, which each need 3 s for their CONNECT.
 func slowSite(t *testing.T, address string) {
 	var f modems
-	for i := range scaled(300) {
+	for i := range harness.Scaled(300) {
 		f.all = append(f.all, modem{id: fmt.Sprint("slow", i), from: natAddress(0)})
 	}
 	f.connect(t, func(int) (string, time.Duration) { return address, 3 * time.Second })
@@ -266,8 +267,8 @@ func sleeperGetsNoProbes(t *testing.T, address string) {
 		return fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], a.Port())
 	}
 	ends, timer := hex(address)+" "+hex(raw.Conn.LocalAddr().String()), "not found"
-	await(t, patience, func() bool {
-		table := fileContent(t, "/proc/net/tcp")
+	harness.Await(t, harness.Patience, func() bool {
+		table := harness.FileContent(t, "/proc/net/tcp")
 		for line := range strings.Lines(string(table)) {
 			if strings.Contains(line, ends) {
 				timer = strings.Fields(line)[5]

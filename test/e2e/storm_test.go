@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -23,12 +24,12 @@ import (
 // the others have left it lets clients in again.
 func TestMemoryIsBounded(t *testing.T) {
 	const limit = 96 << 20
-	c := NewCluster(t, Options{Nodes: 1, Flags: []string{"--limits.memory", "96MiB"}})
+	c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: []string{"--limits.memory", "96MiB"}})
 	n := c.Nodes[0]
 	_, port, err := net.SplitHostPort(n.TLS)
 	setup.Must(t, err)
 	refused := fmt.Sprintf(`mqcluster_listener_refused_total{listener="tls-%s",reason="memory"}`, port)
-	w := n.work(t, 10)
+	w := work(n, t, 10)
 	var crowd []*rawmqtt.Client
 	defer func() {
 		for _, one := range crowd {
@@ -37,7 +38,7 @@ func TestMemoryIsBounded(t *testing.T) {
 	}()
 	for most := 8000; n.Metric(refused) == 0; {
 		for range 50 {
-			raw, _, err := n.try(fmt.Sprint("crowd", len(crowd)), nil)
+			raw, _, err := try(n, fmt.Sprint("crowd", len(crowd)), nil)
 			if err != nil {
 				break
 			}
@@ -50,17 +51,17 @@ func TestMemoryIsBounded(t *testing.T) {
 	there, peak := len(crowd), n.Metric("process_resident_memory_bytes")
 	before := w.received.Load()
 	for range 200 {
-		if raw, _, err := n.try("late", nil); err == nil {
+		if raw, _, err := try(n, "late", nil); err == nil {
 			raw.Close()
 		}
 	}
-	await(t, patience, func() bool { return w.received.Load() > before+100 }, func() string { return "those that were there do not go on" })
+	harness.Await(t, harness.Patience, func() bool { return w.received.Load() > before+100 }, func() string { return "those that were there do not go on" })
 	for _, one := range crowd {
 		one.Close()
 	}
 	crowd = nil
-	again := await(t, 2*patience, func() bool {
-		raw, _, err := n.try("again", nil)
+	again := harness.Await(t, 2*harness.Patience, func() bool {
+		raw, _, err := try(n, "again", nil)
 		if err == nil {
 			raw.Close()
 		}
@@ -75,16 +76,16 @@ func TestMemoryIsBounded(t *testing.T) {
 }
 
 // try connects with a persistent session and says whether it was there.
-func (n *Node) try(id string, config *tls.Config) (*rawmqtt.Client, bool, error) {
+func try(n *harness.Node, id string, config *tls.Config) (*rawmqtt.Client, bool, error) {
 	if config == nil {
-		config = n.cluster.ClientTLS
+		config = n.Cluster.ClientTLS
 	}
 	raw, err := rawmqtt.Dial(context.Background(), n.TLS, config, 5)
 	if err != nil {
 		return nil, false, err
 	}
-	o := persistent(id, 3600)
-	name, secret := user, password
+	o := harness.Persistent(id, 3600)
+	name, secret := harness.User, harness.Password
 	o.Username, o.Password = &name, &secret
 	ack, err := raw.Connect(o)
 	if err == nil && ack.Reason != 0 {
@@ -100,7 +101,7 @@ func (n *Node) try(id string, config *tls.Config) (*rawmqtt.Client, bool, error)
 // worked is pairs of clients that exchange QoS 1 messages at a steady pace, 20 a
 // second each.
 type worked struct {
-	subs, pubs []*Client
+	subs, pubs []*harness.Client
 	stop       chan struct{}
 	publishers sync.WaitGroup
 	readers    sync.WaitGroup
@@ -114,13 +115,13 @@ type worked struct {
 	seen  []uint64 // by pair, the next number
 }
 
-func (n *Node) work(t *testing.T, pairs int) *worked {
+func work(n *harness.Node, t *testing.T, pairs int) *worked {
 	t.Helper()
 	w := &worked{stop: make(chan struct{}), sent: make([]uint64, pairs), seen: make([]uint64, pairs), start: time.Now(), fails: make(chan string, 4*pairs)}
 	for i := range pairs {
-		s := n.Connect(persistent(fmt.Sprint("worker-s", i), 3600))
+		s := n.Connect(harness.Persistent(fmt.Sprint("worker-s", i), 3600))
 		s.Sub(rawmqtt.Sub(fmt.Sprint("work/", i), 1))
-		w.subs, w.pubs = append(w.subs, s), append(w.pubs, n.Connect(persistent(fmt.Sprint("worker-p", i), 3600)))
+		w.subs, w.pubs = append(w.subs, s), append(w.pubs, n.Connect(harness.Persistent(fmt.Sprint("worker-p", i), 3600)))
 	}
 	for i := range pairs {
 		w.readers.Go(func() { w.read(i) })
@@ -154,7 +155,7 @@ func (w *worked) publish(i int) {
 // ended, or the connection ends.
 func (w *worked) read(i int) {
 	for {
-		p, err := w.subs[i].Read(patience)
+		p, err := w.subs[i].Read(harness.Patience)
 		if err != nil {
 			w.fails <- fmt.Sprintf("subscriber %d: %v", i, err)
 			return

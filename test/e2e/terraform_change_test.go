@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
@@ -46,7 +47,7 @@ func TestTerraformChanges(t *testing.T) {
 		once bool // no client is sent away twice or refused
 	}{
 		{"upgrade", func() {
-			s.values["program"] = absolute(t, program)
+			s.values["program"] = absolute(t, harness.Program)
 			s.apply()
 			c.run.Drain(s.front)
 			s.must(s.run("bash", append([]string{"../../rolling-replace.sh", ".", "--"}, s.options()...)...))
@@ -61,9 +62,9 @@ func TestTerraformChanges(t *testing.T) {
 		}, false},
 		{"drain", func() {
 			c.run.Drain(s.front)
-			t.Log(s.must(command(t, "", "drain", "--data-dir", s.disk("n2"))))
+			t.Log(s.must(harness.Command(t, "", "drain", "--data-dir", s.disk("n2"))))
 			c.more(3 * time.Second)
-			s.must(command(t, "", "drain", "--off", "--data-dir", s.disk("n2")))
+			s.must(harness.Command(t, "", "drain", "--off", "--data-dir", s.disk("n2")))
 		}, true},
 		{"replace", func() {
 			c.run.Drain(s.front)
@@ -93,7 +94,7 @@ func TestTerraformChanges(t *testing.T) {
 }
 
 // between is for how long there is load only, after a change.
-func between() time.Duration { return time.Duration(scaled(1)) * time.Second }
+func between() time.Duration { return time.Duration(harness.Scaled(1)) * time.Second }
 
 // judgeVersion fails unless every node is of the previous build, or none.
 func (s *site) judgeVersion(old bool) {
@@ -115,7 +116,7 @@ const evenly = 3
 func (s *site) judgeSpread(change string) {
 	s.t.Helper()
 	var got map[string]int
-	await(s.t, patience, func() bool {
+	harness.Await(s.t, harness.Patience, func() bool {
 		got = s.spread()
 		fewest, most := siteSubscribers+sitePublishers, 0
 		for _, n := range got {
@@ -141,7 +142,7 @@ func (s *site) spread() map[string]int {
 // siteCrowd is the load.
 type siteCrowd struct {
 	s    *site
-	run  *Run
+	run  *harness.Run
 	subs []*transcript.Subscriber
 	pubs []*transcript.Publisher
 }
@@ -150,7 +151,7 @@ func (s *site) startCrowd() *siteCrowd {
 	s.t.Helper()
 	rec, err := transcript.Open("")
 	setup.Must(s.t, err)
-	c := &siteCrowd{s: s, run: &Run{rec, s.t, nil}}
+	c := &siteCrowd{s: s, run: &harness.Run{Recorder: rec, T: s.t, C: nil}}
 	// Each device has a user of its own, as devices have: a node that cannot know
 	// their passwords computes a hash for each.
 	s.addUsers(siteSubscribers + sitePublishers)
@@ -181,7 +182,7 @@ func (s *site) addUsers(n int) {
 	for range 4 {
 		wg.Go(func() {
 			for name := range next {
-				if _, err := command(s.t, password+"\n", "user", "add", name, "--stdin", "--data-dir", s.disk("n1")); err != nil {
+				if _, err := harness.Command(s.t, harness.Password+"\n", "user", "add", name, "--stdin", "--data-dir", s.disk("n1")); err != nil {
 					s.t.Error(err)
 				}
 			}
@@ -205,7 +206,7 @@ func (c *siteCrowd) acked() (sum int) {
 func (c *siteCrowd) more(d time.Duration) {
 	c.s.t.Helper()
 	want := c.acked() + int(siteRate*sitePublishers*d.Seconds())
-	await(c.s.t, patience, func() bool { return c.acked() >= want }, func() string {
+	harness.Await(c.s.t, harness.Patience, func() bool { return c.acked() >= want }, func() string {
 		return fmt.Sprintf("%d messages are acknowledged, not %d", c.acked(), want)
 	})
 }
@@ -220,7 +221,7 @@ func (c *siteCrowd) mark(name string) time.Duration {
 func (c *siteCrowd) judgeAway(change string, start time.Duration) {
 	c.s.t.Helper()
 	var a absence
-	await(c.s.t, patience, func() bool { a = absences(c.run.EachEvent, start); return len(a.still) == 0 }, func() string {
+	harness.Await(c.s.t, harness.Patience, func() bool { a = absences(c.run.EachEvent, start); return len(a.still) == 0 }, func() string {
 		for name, at := range a.still {
 			c.show(name, at)
 		}
@@ -229,7 +230,7 @@ func (c *siteCrowd) judgeAway(change string, start time.Duration) {
 	if a.times == 0 {
 		c.s.t.Errorf("%s: no client lost its connection: it shows nothing", change)
 	}
-	if a.longest > longestAway && checksTime(c.s.t) {
+	if a.longest > longestAway && harness.ChecksTime(c.s.t) {
 		c.s.t.Errorf("%s: a client was without a connection for %v, more than %v", change, a.longest, longestAway)
 		c.show(a.who, a.since)
 	}
@@ -297,7 +298,7 @@ func (c *siteCrowd) show(name string, since time.Duration) {
 func (c *siteCrowd) finish() {
 	c.s.t.Helper()
 	for _, p := range c.pubs {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), harness.Patience)
 		if err := p.Stop(ctx); err != nil {
 			c.s.t.Error(err)
 		}
@@ -305,7 +306,7 @@ func (c *siteCrowd) finish() {
 	}
 	c.run.Finish(c.subs...)
 	options := judge.Options{MinAcked: 50_000, MinOwed: 50_000}
-	if checksTime(c.s.t) {
+	if harness.ChecksTime(c.s.t) {
 		options.MinShare, options.MaxSilence = 0.95, longestAway
 	}
 	c.run.Judge(options)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
@@ -26,13 +27,13 @@ import (
 // retained message says stays. No secret is seen on the way.
 func TestTerraformLife(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, program)
+	s := newSite(t, harness.Program)
 	s.values["dashboard_port"] = strconv.Itoa(freePorts(t, 5))
 	stop := s.watchSecrets()
 	s.apply()
 	s.admit()
-	l := login{s.front, s.tls, user, password}
-	l.must(t, clean("writer")).Pub("life", 1, true, "kept")
+	l := harness.Login{Address: s.front, TLS: s.tls, User: harness.User, Pass: harness.Password}
+	l.Must(t, harness.Clean("writer")).Pub("life", 1, true, "kept")
 	for _, step := range []struct {
 		voters string
 		how    []string
@@ -50,9 +51,9 @@ func TestTerraformLife(t *testing.T) {
 			t.Errorf("after %s nodes and %v these vote (-want +got):\n%s", step.voters, step.how, diff)
 		}
 	}
-	reader := l.must(t, clean("reader"))
+	reader := l.Must(t, harness.Clean("reader"))
 	reader.Sub(rawmqtt.Sub("life", 1))
-	if got := payloads(reader.Messages(1, patience)); got != "kept" {
+	if got := harness.Payloads(reader.Messages(1, harness.Patience)); got != "kept" {
 		t.Errorf("the retained message is %q", got)
 	}
 	link := s.must(s.run("bash", "-c", s.must(s.terraform("output", "-raw", "dashboard_command"))))
@@ -78,7 +79,7 @@ func (s *site) voting() string {
 }
 
 // secret is how a join token, a password's hash and a key look.
-var secret = regexp.MustCompile(`MQA1\.|MQ1\.[A-Za-z0-9_-]{8}|argon2id|PRIVATE KEY|` + regexp.QuoteMeta(password))
+var secret = regexp.MustCompile(`MQA1\.|MQ1\.[A-Za-z0-9_-]{8}|argon2id|PRIVATE KEY|` + regexp.QuoteMeta(harness.Password))
 
 // watchSecrets looks at the arguments of all processes until stop is called.
 func (s *site) watchSecrets() (stop func()) {
@@ -145,7 +146,7 @@ func (s *site) noSecrets() {
 	more, _ := filepath.Glob(filepath.Join(s.dir, "log", "*"))
 	rest, _ := filepath.Glob(filepath.Join(s.dir, "run", "*"))
 	for _, file := range append(append(files, more...), rest...) {
-		text := fileContent(s.t, file)
+		text := harness.FileContent(s.t, file)
 		texts[file] = string(text)
 	}
 	for name, text := range texts {
@@ -162,7 +163,7 @@ func TestTerraformHalfFailed(t *testing.T) {
 	t.Parallel()
 	for _, then := range []string{"destroy", "apply"} {
 		t.Run(then, func(t *testing.T) {
-			s := newSite(t, program)
+			s := newSite(t, harness.Program)
 			first, err := strconv.Atoi(s.values["node_port"])
 			setup.Must(t, err)
 			// The client port of n3.
@@ -188,7 +189,7 @@ func TestTerraformHalfFailed(t *testing.T) {
 			taken.Close()
 			s.apply()
 			// They are well when they are up; their votes come a moment later.
-			await(t, patience, func() bool { return s.voting() == "n1 n2 n3" }, func() string { return s.voting() + " vote" })
+			harness.Await(t, harness.Patience, func() bool { return s.voting() == "n1 n2 n3" }, func() string { return s.voting() + " vote" })
 		})
 	}
 }
@@ -197,11 +198,11 @@ func TestTerraformHalfFailed(t *testing.T) {
 // since: that one is not ended.
 func TestTerraformForeignProcess(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, program)
+	s := newSite(t, harness.Program)
 	s.values["voters"] = "1"
 	s.apply()
 	file := filepath.Join(s.dir, "run", "n1.pid")
-	text := fileContent(t, file)
+	text := harness.FileContent(t, file)
 	s.kill("n1")
 	// This process, with the time at which another one began.
 	fields := strings.Fields(string(text))

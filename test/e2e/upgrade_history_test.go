@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
@@ -23,13 +24,13 @@ func upgradeHistory(t *testing.T, rolling *rollingUpgrade) {
 	first := u.awaitReplaced(0)
 
 	// These two stay connected while the cluster reaches the new feature level.
-	stayed := map[string]*Client{}
-	for _, o := range []rawmqtt.Connect{persistent("valve", 3600), clean("panel")} {
+	stayed := map[string]*harness.Client{}
+	for _, o := range []rawmqtt.Connect{harness.Persistent("valve", 3600), harness.Clean("panel")} {
 		o.KeepAlive = 0
 		stayed[o.ClientID] = first.Connect(o)
 		stayed[o.ClientID].Sub(rawmqtt.Sub("cmd/#", 1))
 	}
-	first.allowReplay()
+	first.AllowReplay()
 	u.checkRefusals(first)
 	u.checkRefusals(u.awaitReplaced(1))
 	last := u.awaitReplaced(2)
@@ -45,13 +46,13 @@ func upgradeHistory(t *testing.T, rolling *rollingUpgrade) {
 // loadedUpgrade is a cluster under load that is being upgraded.
 type loadedUpgrade struct {
 	*rollingUpgrade
-	run  *Run
+	run  *harness.Run
 	subs []*transcript.Subscriber
 	pubs []*transcript.Publisher
 }
 
-func (u *loadedUpgrade) subscribe(name string, n *Node, expiry uint32, filter string) {
-	u.subs = append(u.subs, u.run.Subscribe(transcript.SubscriberConfig{Endpoint: u.Endpoint(n), Name: name, Expiry: expiry, Subscriptions: sub(filter, 2)}))
+func (u *loadedUpgrade) subscribe(name string, n *harness.Node, expiry uint32, filter string) {
+	u.subs = append(u.subs, u.run.Subscribe(transcript.SubscriberConfig{Endpoint: u.Endpoint(n), Name: name, Expiry: expiry, Subscriptions: harness.Subscriptions(filter, 2)}))
 }
 
 func (u *loadedUpgrade) startLoad() {
@@ -69,15 +70,15 @@ func (u *loadedUpgrade) startLoad() {
 
 // more waits until every publisher has made progress.
 func (u *loadedUpgrade) more() {
-	u.t.Helper()
+	u.T.Helper()
 	for _, p := range u.pubs {
-		awaitAcked(u.t, p, p.Acked()+20, patience)
+		harness.AwaitAcked(u.T, p, p.Acked()+20, harness.Patience)
 	}
 }
 
 // awaitReplaced waits until a node is upgraded. The publishers must make progress without it, and afterwards.
-func (u *loadedUpgrade) awaitReplaced(node int) *Node {
-	u.t.Helper()
+func (u *loadedUpgrade) awaitReplaced(node int) *harness.Node {
+	u.T.Helper()
 	n := u.await(aboutToStop, node)
 	u.run.Drain(n.TLS)
 	u.await(nodeStopped, node)
@@ -89,57 +90,57 @@ func (u *loadedUpgrade) awaitReplaced(node int) *Node {
 }
 
 // checkRefusals runs on an upgraded node while another one is not.
-func (u *loadedUpgrade) checkRefusals(n *Node) {
-	u.t.Helper()
+func (u *loadedUpgrade) checkRefusals(n *harness.Node) {
+	u.T.Helper()
 	for _, args := range [][]string{
 		{"history", "set", "plant", "plant/#"}, {"history", "read", "plant/#"}, {"device", "list"}, {"device", "show", "valve"}, {"receipt", "valve"},
 	} {
-		n.refusesCLI(args, "upgrade", "every node")
+		n.RefusesCLI(args, "upgrade", "every node")
 	}
-	reader := n.Connect(persistent("early-reader", 3600))
+	reader := n.Connect(harness.Persistent("early-reader", 3600))
 	defer reader.Disconnect(0)
 	ack, err := reader.Subscribe(1, rawmqtt.Sub(transcript.ReplayFilter("earliest", "plant/#"), 1))
 	if err != nil || ack.Reasons[0] < 0x80 {
-		u.t.Errorf("a subscription to $history before the last node is upgraded: %v, %v", ack, err)
+		u.T.Errorf("a subscription to $history before the last node is upgraded: %v, %v", ack, err)
 	}
-	says(u.t, n.CLI("problems"), "early-reader", "upgrade")
+	harness.Says(u.T, n.CLI("problems"), "early-reader", "upgrade")
 	// The dashboard lists clients by their sessions until there are device records.
 	for _, path := range []string{"devices?sessions=true&q=valve", "devices/valve/summary"} {
-		says(u.t, u.readAPI(n, path), `"client":"valve","state":"online"`, `"no_record":true`, `"no_records":true`)
+		harness.Says(u.T, u.readAPI(n, path), `"client":"valve","state":"online"`, `"no_record":true`, `"no_records":true`)
 	}
 }
 
 // readAPI returns the body of a response from a node's admin socket.
-func (u *loadedUpgrade) readAPI(n *Node, path string) string {
-	u.t.Helper()
+func (u *loadedUpgrade) readAPI(n *harness.Node, path string) string {
+	u.T.Helper()
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", n.path("admin.sock"))
+		return new(net.Dialer).DialContext(ctx, "unix", n.Path("admin.sock"))
 	}
-	client := &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
+	client := &http.Client{Timeout: harness.Patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
 	response, err := client.Get("http://node/v1/" + path)
-	setup.Must(u.t, err)
+	setup.Must(u.T, err)
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
-	setup.Must(u.t, err)
+	setup.Must(u.T, err)
 	return string(body)
 }
 
 // checkDevices requires every node to list these clients as online.
 func (u *loadedUpgrade) checkDevices(clients ...string) {
-	u.t.Helper()
+	u.T.Helper()
 	for _, n := range u.Nodes {
 		var text string
-		await(u.t, patience, func() bool {
+		harness.Await(u.T, harness.Patience, func() bool {
 			var err error
 			if text, err = n.TryCLI("", "device", "list", "-o", "json"); err != nil {
 				text = err.Error()
 				return false
 			}
 			var devices []struct{ Client, State, User string }
-			u.run.decode(text, &devices)
+			u.run.Decode(text, &devices)
 			online := map[string]bool{}
 			for _, d := range devices {
-				online[d.Client] = d.State == "online" && d.User == user
+				online[d.Client] = d.State == "online" && d.User == harness.User
 			}
 			for _, client := range clients {
 				if !online[client] {
@@ -153,12 +154,12 @@ func (u *loadedUpgrade) checkDevices(clients ...string) {
 
 // finish ends the load and has the run judged. No node has failed, so no receipt may be unknown.
 func (u *loadedUpgrade) finish() {
-	u.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	u.T.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), harness.Patience)
 	defer cancel()
 	for _, p := range u.pubs {
 		if err := p.Stop(ctx); err != nil {
-			u.t.Error(err)
+			u.T.Error(err)
 		}
 	}
 	u.run.Finish(u.subs...)
@@ -167,23 +168,23 @@ func (u *loadedUpgrade) finish() {
 		u.run.InspectReceipts(n, fmt.Sprint("keep-", i), "1h")
 		u.run.InspectTimeline(n, "reader")
 	}
-	u.Nodes[0].awaitIntactHistory()
+	u.Nodes[0].AwaitIntactHistory()
 	u.run.Judge(judge.Options{MinAcked: 400, MinOwed: 400, MinStored: 100, MinReplayed: 100, MinYes: 20, MinNo: 20, MinTimelines: 3, Faultless: true})
 }
 
 // checkReceipts sends a command to clients that connected and subscribed before the upgrade was complete.
-func (u *loadedUpgrade) checkReceipts(stayed map[string]*Client) {
-	u.t.Helper()
+func (u *loadedUpgrade) checkReceipts(stayed map[string]*harness.Client) {
+	u.T.Helper()
 	n := u.Nodes[0]
 	n.CLI("history", "set", "commands", "cmd/#", "--receipts")
-	n.Connect(clean("operator")).Pub("cmd/all", 1, false, "open")
+	n.Connect(harness.Clean("operator")).Pub("cmd/all", 1, false, "open")
 	for id, client := range stayed {
-		client.Messages(1, patience)
-		var got []receiptItem
-		await(u.t, patience, func() bool {
-			got = u.run.receipts(n, id, "cmd/#", "1h")
+		client.Messages(1, harness.Patience)
+		var got []harness.ReceiptItem
+		harness.Await(u.T, harness.Patience, func() bool {
+			got = u.run.Receipts(n, id, "cmd/#", "1h")
 			if len(got) != 1 || got[0].Answer == "no" {
-				u.t.Fatalf("%s has acknowledged the command, but its receipts are %+v", id, got)
+				u.T.Fatalf("%s has acknowledged the command, but its receipts are %+v", id, got)
 			}
 			return got[0].Answer == "yes"
 		}, func() string { return fmt.Sprintf("the receipt of %s is %+v", id, got) })

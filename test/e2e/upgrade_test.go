@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -63,7 +64,7 @@ const (
 
 // A rollingUpgrade is one feature's view of a rolling upgrade.
 type rollingUpgrade struct {
-	*Cluster
+	*harness.Cluster
 	resume chan struct{}
 	// paused receives the step that the subtest waits for, and is closed when the subtest ends.
 	paused  chan int
@@ -72,8 +73,8 @@ type rollingUpgrade struct {
 
 // runUpgrade upgrades the nodes in order, and runs the features as subtests alongside. They take turns in the given
 // order, so only one uses the cluster at a time, but each must use names and topics of its own.
-func runUpgrade(c *Cluster, features ...feature) {
-	t := c.t
+func runUpgrade(c *harness.Cluster, features ...feature) {
+	t := c.T
 	var waiting []*rollingUpgrade
 	awaitPause := func(u *rollingUpgrade) {
 		var running bool
@@ -114,7 +115,7 @@ func runUpgrade(c *Cluster, features ...feature) {
 		n.Program = ""
 		n.Restart()
 		if c.WaitWhole(); n == last {
-			n.awaitNewestLevel()
+			awaitNewestLevel(n)
 		} else {
 			last.CLI("verify") // Both versions compare the states.
 		}
@@ -125,8 +126,8 @@ func runUpgrade(c *Cluster, features ...feature) {
 }
 
 // await lets the upgrade and the other features run until the node with this index reaches a step, and returns the node.
-func (u *rollingUpgrade) await(step, node int) *Node {
-	t := u.t
+func (u *rollingUpgrade) await(step, node int) *harness.Node {
+	t := u.T
 	u.paused <- node*stepsPerNode + step
 	_, reached := <-u.resume
 	if u.In(t); !reached {
@@ -136,8 +137,8 @@ func (u *rollingUpgrade) await(step, node int) *Node {
 }
 
 // awaitNewestLevel waits until every member has announced the feature level of this node's program.
-func (n *Node) awaitNewestLevel() {
-	n.t.Helper()
+func awaitNewestLevel(n *harness.Node) {
+	n.T.Helper()
 	type level struct {
 		Level int `json:"feature_level"`
 	}
@@ -145,14 +146,14 @@ func (n *Node) awaitNewestLevel() {
 		level
 		Members []level
 	}
-	await(n.t, patience, func() bool {
-		n.decodeCLI(&status, "status")
+	harness.Await(n.T, harness.Patience, func() bool {
+		n.DecodeCLI(&status, "status")
 		return status.Level > 0 && !slices.ContainsFunc(status.Members, func(m level) bool { return m != status.level })
 	}, func() string { return fmt.Sprintf("the feature levels are %+v", status) })
 }
 
 func upgradeAliases(t *testing.T, u *rollingUpgrade) {
-	if count := u.await(nodeUpgraded, 1).offeredAliases(); count != 64 {
+	if count := u.await(nodeUpgraded, 1).OfferedAliases(); count != 64 {
 		t.Errorf("an upgraded node offers %d topic aliases", count)
 	}
 }
@@ -161,15 +162,15 @@ func upgradeAliases(t *testing.T, u *rollingUpgrade) {
 func upgradeEMQX(t *testing.T, u *rollingUpgrade) {
 	turnOn := []string{"setting", "set", "compatibility.emqx", "on"}
 	n := u.await(nodeUpgraded, 1)
-	n.refusesCLI(turnOn, "compatibility.emqx", "level")
+	n.RefusesCLI(turnOn, "compatibility.emqx", "level")
 	n = u.await(nodeUpgraded, 2)
-	device := n.Connect(clean("emqx-device"))
+	device := n.Connect(harness.Clean("emqx-device"))
 	n.CLI(turnOn...)
-	n.CLI("acl", "set", "user:"+user, "allow both #", "allow subscribe $SYS/#")
-	backend := n.Connect(clean("emqx-backend"))
+	n.CLI("acl", "set", "user:"+harness.User, "allow both #", "allow subscribe $SYS/#")
+	backend := n.Connect(harness.Clean("emqx-backend"))
 	backend.Sub(rawmqtt.Sub("$queue/$SYS/brokers/+/clients/emqx-device/+", 1))
-	u.must(device.Disconnect(0))
-	if _, e := backend.nextEMQXEvent(); e.Reason != "normal" || e.SockPort == 0 {
+	u.Must(device.Disconnect(0))
+	if _, e := backend.NextEMQXEvent(); e.Reason != "normal" || e.SockPort == 0 {
 		t.Errorf("the event is %+v", e)
 	}
 }
@@ -180,14 +181,14 @@ func upgradeRollback(t *testing.T, u *rollingUpgrade) {
 	release := u.Nodes[0].Program
 	check := []string{"upgrade", "--check", "--to", release}
 	out, _ := u.await(nodeUpgraded, 1).TryCLI("", check...)
-	says(t, out, "going back is possible")
+	harness.Says(t, out, "going back is possible")
 
 	first, last := u.Nodes[0], u.await(nodeUpgraded, 2)
-	last.refusesCLI(check, "failed checks: feature level")
+	last.RefusesCLI(check, "failed checks: feature level")
 	last.Stop()
 	last.Program = release
 	last.Start()
-	first.awaitStatus("the alarm", hasAlarm("version_too_old", last.ID))
+	first.AwaitStatus("the alarm", harness.HasAlarm("version_too_old", last.ID))
 	if code, _ := last.Ready(); code != 503 {
 		t.Errorf("/readyz of the old node says %d", code)
 	}
@@ -196,25 +197,25 @@ func upgradeRollback(t *testing.T, u *rollingUpgrade) {
 	last.Restart()
 	u.WaitWhole()
 
-	joiner := u.add()
+	joiner := u.Add()
 	token := strings.TrimSpace(first.CLI("token", "create", "--quiet"))
-	refusal, _ := exec.CommandContext(t.Context(), release, append([]string{"join", first.Advertise, "--token", token}, joiner.flags(nil)...)...).CombinedOutput()
-	says(t, string(refusal), "too old for this cluster")
+	refusal, _ := exec.CommandContext(t.Context(), release, append([]string{"join", first.Advertise, "--token", token}, joiner.AllFlags(nil)...)...).CombinedOutput()
+	harness.Says(t, string(refusal), "too old for this cluster")
 }
 
 // upgradeSnapshots has a released leader send a snapshot to this program, and this program send one to a released follower.
 func upgradeSnapshots(t *testing.T, u *rollingUpgrade) {
-	catchUp := func(n *Node, name string, restart func()) {
+	catchUp := func(n *harness.Node, name string, restart func()) {
 		// Until the stopped node's lease expires, a change reports that it is not applied there.
-		await(t, patience, func() bool {
+		harness.Await(t, harness.Patience, func() bool {
 			_, err := u.Leader().TryCLI("", "setting", "set", "queue.max_messages", "4321")
 			return err == nil
 		}, func() string { return "changes still wait for " + n.ID })
 		d := writeDataset(u.Leader(), name, 60)
-		u.snapshotEverything()
+		snapshotEverything(u.Cluster)
 		logged := len(n.Log())
 		restart()
-		says(t, n.Log()[logged:], "Installed remote snapshot")
+		harness.Says(t, n.Log()[logged:], "Installed remote snapshot")
 		n.Kill() // What it received must also open from its disk.
 		n.Restart()
 		u.WaitWhole()
@@ -225,5 +226,5 @@ func upgradeSnapshots(t *testing.T, u *rollingUpgrade) {
 	last := u.await(aboutToStop, 2)
 	last.Stop()
 	catchUp(last, "new-to-old", func() { last.Restart(); u.WaitWhole() })
-	says(t, last.CLI("status"), "2 different versions")
+	harness.Says(t, last.CLI("status"), "2 different versions")
 }

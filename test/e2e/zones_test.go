@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/internal/process"
-	"github.com/mqcluster/mqcluster/test/support/inprocess"
+	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
@@ -22,20 +21,20 @@ import (
 // routedSite has a subnet for each place and a network namespace for each node. The test's own namespace routes between
 // the places, and its clients reach all of them, even one that is cut off from the others.
 type routedSite struct {
-	*Cluster
-	nodesAt map[string][]*Node
+	*harness.Cluster
+	nodesAt map[string][]*harness.Node
 }
 
 var places = []string{"east", "west", "gate"}
 
 func (c routedSite) shell(format string, args ...any) {
-	c.t.Helper()
-	_, err := process.Output(c.t.Context(), nil, "", "sh", "-ec", fmt.Sprintf(format, args...))
-	setup.Must(c.t, err)
+	c.T.Helper()
+	_, err := process.Output(c.T.Context(), nil, "", "sh", "-ec", fmt.Sprintf(format, args...))
+	setup.Must(c.T, err)
 }
 
 func newRoutedSite(t *testing.T) routedSite {
-	c := routedSite{emptyCluster(t, Options{}), map[string][]*Node{}}
+	c := routedSite{harness.EmptyCluster(t, harness.Options{}), map[string][]*harness.Node{}}
 	c.shell("echo 1 >/proc/sys/net/ipv4/ip_forward") // of this namespace
 	for i, place := range places {
 		c.shell("ip link add %s up type bridge; ip address add 10.0.%d.254/24 dev %[1]s", place, i)
@@ -43,21 +42,21 @@ func newRoutedSite(t *testing.T) routedSite {
 	return c
 }
 
-func (c routedSite) addAt(place string, flags ...string) *Node {
-	n, subnet := c.add(), fmt.Sprint("10.0.", slices.Index(places, place))
+func (c routedSite) addAt(place string, flags ...string) *harness.Node {
+	n, subnet := c.Add(), fmt.Sprint("10.0.", slices.Index(places, place))
 	host := fmt.Sprint(subnet, ".", len(c.Nodes))
 	holder, err := process.Start(n.Dir+".netns", nil, "unshare", "--net", "sh", "-c", "echo ready; exec sleep 3600")
-	setup.Must(c.t, err)
-	c.t.Cleanup(holder.Kill)
-	await(c.t, patience, func() bool { text, _ := os.ReadFile(n.Dir + ".netns"); return len(text) > 0 }, func() string { return "no namespace" })
+	setup.Must(c.T, err)
+	c.T.Cleanup(holder.Kill)
+	harness.Await(c.T, harness.Patience, func() bool { text, _ := os.ReadFile(n.Dir + ".netns"); return len(text) > 0 }, func() string { return "no namespace" })
 	enter := fmt.Sprint("nsenter --net --target ", holder.PID())
 	c.shell("ip link add %s up master %s type veth peer name eth0 netns %d", n.ID, place, holder.PID())
 	c.shell("%s sh -ec 'ip link set lo up; ip link set eth0 up; ip address add %s/24 dev eth0; ip route add default via %s.254'", enter, host, subnet)
-	n.Program = c.file(n.ID+".sh", fmt.Sprintf("#!/bin/sh\nexec %s '%s' \"$@\"\n", enter, program))
-	setup.Must(c.t, os.Chmod(n.Program, 0o700))
+	n.Program = c.File(n.ID+".sh", fmt.Sprintf("#!/bin/sh\nexec %s '%s' \"$@\"\n", enter, harness.Program))
+	setup.Must(c.T, os.Chmod(n.Program, 0o700))
 	n.Mesh, n.Advertise, n.Health, n.TLS, n.Plain = host+":7883", host+":7883", host+":9883", host+":8883", host+":1883"
-	setup.Must(c.t, c.local.InitOrJoin(c.t.Context(), n.Node, n.settings(append(flags, "--node.zone", place))...))
-	n.WaitReady(patience)
+	setup.Must(c.T, c.Local.InitOrJoin(c.T.Context(), n.Node, n.Settings(append(flags, "--node.zone", place))...))
+	n.WaitReady(harness.Patience)
 	c.nodesAt[place] = append(c.nodesAt[place], n)
 	return n
 }
@@ -72,24 +71,6 @@ func (c routedSite) changeCut(action, place string) {
 	}
 }
 
-func (n *Node) awaitStatus(what string, is func(api.Status) bool) {
-	n.t.Helper()
-	var s api.Status
-	await(n.t, 2*patience, func() bool {
-		var err error
-		s, err = n.adminOf("").Status(inprocess.Context(n.t))
-		return err == nil && s.Quorum && is(s)
-	}, func() string { return fmt.Sprintf("want %s, got %+v", what, s) })
-}
-
-func (n *Node) awaitCriticalZones(want ...string) {
-	n.t.Helper()
-	slices.Sort(want)
-	n.awaitStatus(fmt.Sprint("the critical zones ", want), func(s api.Status) bool {
-		return slices.Equal(s.CriticalZones, want) && !slices.ContainsFunc(s.Members, func(m api.Member) bool { return m.Zone == "" })
-	})
-}
-
 func TestEachPlaceCanBeLost(t *testing.T) {
 	t.Parallel()
 	if !inOwnNetwork(t) {
@@ -101,14 +82,14 @@ func TestEachPlaceCanBeLost(t *testing.T) {
 		c.WaitWhole()
 	}
 	first := c.Nodes[0]
-	first.awaitCriticalZones("east")
-	says(t, first.CLI("status"), "would stop if it lost zone east", "join --witness")
-	c.prepare()
+	first.AwaitCriticalZones("east")
+	harness.Says(t, first.CLI("status"), "would stop if it lost zone east", "join --witness")
+	c.Prepare()
 	at := c.Endpoint()
 	witness := c.addAt("gate", "--witness")
 	c.WaitWhole()
-	first.awaitCriticalZones()
-	says(t, fmt.Sprint(witness.doctor()), "survives the loss of any one zone")
+	first.AwaitCriticalZones()
+	harness.Says(t, fmt.Sprint(witness.Doctor()), "survives the loss of any one zone")
 
 	r := c.Record(t)
 	var subscribers []*transcript.Subscriber
@@ -126,98 +107,22 @@ func TestEachPlaceCanBeLost(t *testing.T) {
 		r.FaultBegin(place, at.Addresses...)
 		c.changeCut("add", place)
 		survivor := c.nodesAt[places[(i+1)%2]][0]
-		survivor.awaitStatus("a leader in a room", func(s api.Status) bool {
+		survivor.AwaitStatus("a leader in a room", func(s api.Status) bool {
 			return s.Leader != witness.ID && !slices.Contains(c.nodesAt[place], c.Node(s.Leader))
 		})
-		survivor.awaitCriticalZones(slices.Delete(slices.Clone(places), i, i+1)...)
+		survivor.AwaitCriticalZones(slices.Delete(slices.Clone(places), i, i+1)...)
 		for _, p := range publishers {
-			awaitAcked(t, p, p.Acked()+50, 2*patience)
+			harness.AwaitAcked(t, p, p.Acked()+50, 2*harness.Patience)
 		}
 		c.changeCut("del", place)
 		c.WaitWhole()
 		r.FaultEnd(place)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	for _, p := range publishers {
 		setup.Must(t, p.Stop(ctx))
 	}
 	r.Finish(subscribers...)
 	r.Judge(judge.Options{MinAcked: 600, MinOwed: 2400})
-}
-
-func TestWitness(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		c := NewCluster(t, Options{Nodes: 2, Flags: []string{"--node.zone", "east"}})
-		west := c.joinWith("--node.zone", "west")
-		c.WaitWhole()
-		witness := c.joinWith("--witness")
-		var east, spare *Node
-		west.awaitStatus("one voter in each zone", func(s api.Status) bool {
-			if east, spare = c.Nodes[0], c.Nodes[1]; s.Members[1].Votes() {
-				east, spare = spare, east
-			}
-			return len(s.Members) == 4 && s.Members[0].Votes() != s.Members[1].Votes() && s.Members[3].Votes()
-		})
-		witness.CLI("config", "apply")
-		if conn, err := dialTCP(t, witness.TLS); err == nil {
-			conn.Close()
-			t.Error("the witness listens for clients")
-		}
-		for i := range 6 {
-			name := fmt.Sprint("hook", i)
-			if c.setConnector(name, "from: [none]\nwebhook: {url: 'http://%s/livez'}", west.Health); c.owner(name) == witness {
-				t.Errorf("the witness runs %s", name)
-			}
-		}
-
-		// Of the survivors, only the witness has the last message. So it must lead first.
-		spare.Kill()
-		west.Stop()
-		east.awaitStatus("the leader "+east.ID, func(s api.Status) bool { return s.Leader == east.ID && s.Ready() })
-		east.Connect(clean("last")).Pub("last", 1, true, "kept")
-		east.Kill()
-		west.Restart()
-		west.awaitStatus("the leader "+west.ID, func(s api.Status) bool { return s.Leader == west.ID })
-		says(t, west.CLI("retained", "get", "last"), "kept")
-
-		// After a recovery, the witness is an ordinary node.
-		west.Kill()
-		witness.Kill()
-		witness.CLI("recover", "--yes")
-		witness.Restart()
-		reader := witness.Connect(clean("reader"))
-		reader.Sub(rawmqtt.Sub("last", 1))
-		says(t, payloads(reader.Messages(1, patience)), "kept")
-		witness.awaitStatus("no witness", func(s api.Status) bool { return !s.Members[0].Witness })
-	})
-}
-
-func TestBrokenLinkIsNotCalledSafe(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		c := emptyCluster(t, Options{})
-		c.launch(3, func(n *Node) []string { return n.settings([]string{"--node.zone", strings.ToUpper(n.ID)}) })
-		c.prepare()
-		leader, others := c.Leader(), c.Followers()
-		c.Links.Cut(others[0], others[1])
-		leader.awaitCriticalZones(leader.ID)
-		out, err := commandBoth(t, "upgrade", "--check", "--data-dir", leader.Dir)
-		says(t, fmt.Sprint(out, err), "repair the network", "exit status 1")
-
-		c.Links.Heal()
-		leader = c.Leader()
-		others = c.Followers()
-		c.Links.Cut(leader, others[0])
-		await(t, patience, func() bool { out = others[0].CLI("status"); return strings.Contains(out, "but other nodes have") }, func() string { return out })
-		if strings.Contains(out, "an election is in progress") {
-			t.Errorf("the cluster has a leader, but status says:\n%s", out)
-		}
-
-		// A leave that must be refused disconnects no client.
-		others[0].Kill()
-		client := others[1].Connect(clean("stays"))
-		_, err = others[1].TryCLI("", "leave")
-		says(t, fmt.Sprint(err), "would have no quorum")
-		client.Pub("still", 1, false, "connected")
-	})
 }

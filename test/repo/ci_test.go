@@ -18,7 +18,7 @@ func TestSelectedTestsExist(t *testing.T) {
 	e2e := testSource(t, "test/e2e/*_test.go")
 	for _, list := range []struct{ file, start, source string }{
 		{"Makefile", "SMOKE ?= ", e2e},
-		{"Makefile", "RACE_INTEGRATION ?= ", e2e},
+		{"Makefile", "RACE_INTEGRATION ?= ", raceIntegrationSource(t)},
 		{"Makefile", "RACE_E2E ?= ", e2e},
 		{"Makefile", "RACE_SKIP ?= ", allTestSource(t)},
 		{".ci/run", "sensitive=", e2e},
@@ -29,6 +29,68 @@ func TestSelectedTestsExist(t *testing.T) {
 			}
 		}
 	}
+}
+
+// raceIntegrationSource returns the tests of the packages that make race-integration runs.
+func raceIntegrationSource(t *testing.T) (source string) {
+	t.Helper()
+	m := regexp.MustCompile(`\./test/integration/,([a-z ]+)\),race-integration`).FindStringSubmatch(read(t, "Makefile"))
+	if m == nil {
+		t.Fatal("the Makefile names no packages for race-integration")
+	}
+	for subject := range strings.FieldsSeq(m[1]) {
+		source += testSource(t, "test/integration/"+subject+"/*_test.go")
+	}
+	return source
+}
+
+// TestExpensiveTestsRun: make test skips a listed name in every package, and make test-all runs it only in the
+// packages that are listed. So a name that two packages use must be listed for both.
+func TestExpensiveTestsRun(t *testing.T) {
+	listed := map[string][]string{}
+	for line := range strings.Lines(read(t, "test/expensive.txt")) {
+		if f := strings.Fields(line); len(f) > 0 && f[0] != "#" {
+			if len(f) != 2 {
+				t.Fatalf("test/expensive.txt: write PACKAGE TEST instead of %q", line)
+			}
+			listed[f[1]] = append(listed[f[1]], f[0])
+		}
+	}
+	declared := map[string][]string{}
+	declaration := regexp.MustCompile(`\nfunc ((?:Test|Fuzz)\w+)\(`)
+	for _, s := range sources(t) {
+		if s.test && !below(s.dir, "test/e2e") {
+			for _, m := range declaration.FindAllStringSubmatch(read(t, s.path), -1) {
+				declared[m[1]] = append(declared[m[1]], s.dir)
+			}
+		}
+	}
+	for name, dirs := range listed {
+		slices.Sort(dirs)
+		if slices.Sort(declared[name]); !slices.Equal(dirs, declared[name]) {
+			t.Errorf("test/expensive.txt lists %s for %v, but it is declared in %v", name, dirs, declared[name])
+		}
+	}
+}
+
+// TestWorkflowRunsEveryStage: the workflow names the stages one by one, so a new stage could be left out.
+func TestWorkflowRunsEveryStage(t *testing.T) {
+	workflow := read(t, ".github/workflows/ci.yml")
+	stages := append(defaultStages(t), "infrastructure")
+	for _, list := range [][]string{stages, slices.Concat(stages, []string{"long", "release"})} {
+		if want := `'["` + strings.Join(list, `", "`) + `"]'`; !strings.Contains(workflow, want) {
+			t.Errorf("the workflow's matrix lacks %s", want)
+		}
+	}
+}
+
+func defaultStages(t *testing.T) []string {
+	t.Helper()
+	m := regexp.MustCompile(`(?m)^default=\((.+)\)$`).FindStringSubmatch(read(t, ".ci/run"))
+	if m == nil {
+		t.Fatal(".ci/run has no list of stages")
+	}
+	return strings.Fields(m[1])
 }
 
 func TestLongStageListsExistingTests(t *testing.T) {
@@ -62,7 +124,7 @@ func TestGuaranteesAreTestedByDefault(t *testing.T) {
 // that compile a variant of the program. One that is missing costs every CI run minutes.
 func TestReleaseStageHasTheVariants(t *testing.T) {
 	var want []string
-	compiles := regexp.MustCompile(`\b(variant|parallelWithShiftedClock|shiftedProgram)\(|\bWall: +true`)
+	compiles := regexp.MustCompile(`\b(Variant|ParallelWithShiftedClock|ShiftedProgram)\(|\bWall: +true`)
 	for _, m := range regexp.MustCompile(`(?ms)^func Test(\w+)\(.*?^}`).FindAllStringSubmatch(testSource(t, "test/e2e/*_test.go"), -1) {
 		if compiles.MatchString(m[0]) {
 			want = append(want, m[1])
@@ -78,7 +140,7 @@ func TestReleaseStageHasTheVariants(t *testing.T) {
 
 func allTestSource(t *testing.T) string {
 	t.Helper()
-	return testSource(t, "*/*_test.go") + testSource(t, "*/*/*_test.go") + testSource(t, "cmd/*/*/*_test.go")
+	return testSource(t, "*/*_test.go") + testSource(t, "*/*/*_test.go") + testSource(t, "*/*/*/*_test.go")
 }
 
 // testSource returns the concatenated files that match a pattern.
@@ -123,15 +185,11 @@ func TestStageTimesPrecedeTheCounts(t *testing.T) {
 }
 
 func TestUnknownStageListsTheStages(t *testing.T) {
-	all := regexp.MustCompile(`(?m)^default=\((.+)\)$`).FindStringSubmatch(read(t, ".ci/run"))
-	if all == nil {
-		t.Fatal(".ci/run has no list of stages")
-	}
 	out, err := exec.CommandContext(t.Context(), "bash", filepath.Join(root, ".ci/run"), "preflight", "nonsense").CombinedOutput()
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 2 {
 		t.Fatalf("got %v, want exit code 2:\n%s", err, out)
 	}
-	for _, stage := range append(strings.Fields(all[1]), "preflight", "infrastructure", "long", "release") {
+	for _, stage := range append(defaultStages(t), "preflight", "infrastructure", "long", "release") {
 		if !strings.Contains(string(out), "\n  "+stage+" ") {
 			t.Errorf("stage %s is not listed:\n%s", stage, out)
 		}

@@ -39,6 +39,9 @@ var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/mo
 // forAllTests are the helpers that every test may use.
 var forAllTests = []string{"internal/poll", "test/support/degrade", "test/support/memnet", "test/support/require", "test/support/seed", "test/support/testcert", "test/support/virtualtime"}
 
+// wholeNodes are the tests that use whole nodes as a user does, and their harness.
+var wholeNodes = []string{"test/e2e", "test/integration", "test/harness"}
+
 // domain is what every part above it may use.
 var domain = []string{"mqtt/topics", "mqtt/session", "auth"}
 
@@ -183,19 +186,19 @@ var homes = map[string][]string{
 	"github.com/minio/minio-go/v7":            {"node/s3store", "test/support/s3test"},
 	"filippo.io/age":                          {"fsm/backup"},
 	"github.com/hashicorp/memberlist":         {"cluster/gossip"},
-	"github.com/cockroachdb/pebble":           {"fsm", "cluster/snapshot", "history", "test/support/opstest"},
+	"github.com/cockroachdb/pebble":           {"fsm", "cluster/snapshot", "history", "test/support/opstest", "test/harness"},
 	"github.com/mochi-mqtt/server":            {}, // the server: docs/adr/0001
 	"github.com/mochi-mqtt/server/v2/packets": {"broker", "mqtt/codec", "mqtt/client"},
 	"github.com/coder/websocket":              {"broker/listener", "internal/dial"},
 	"github.com/pires/go-proxyproto":          {"broker/listener", "admin", "cmd/mqcluster/demo"},
 	"software.sslmate.com/src/go-pkcs12":      {"tls"},
 	"github.com/spf13/cobra":                  {"cmd"},
-	"github.com/xdg-go/scram":                 {"auth/mechanism", "cmd/mqcluster/mqttclient"},
+	"github.com/xdg-go/scram":                 {"auth/mechanism", "cmd/mqcluster/mqttclient", "test/harness"},
 	"github.com/golang-jwt/jwt/v5":            {"auth/mechanism"},
 	"github.com/MicahParks/jwkset":            {"auth/mechanism"},
-	"go.yaml.in/yaml":                         {"config", "connector/spec", "connector/mapping", "node/manifest", "node/ops/access", "node/ops/connectors", "node/ops/kinds", "cmd/mqcluster/access", "cmd/mqcluster/servers"},
+	"go.yaml.in/yaml":                         {"config", "connector/spec", "connector/mapping", "node/manifest", "node/ops/access", "node/ops/connectors", "node/ops/kinds", "cmd/mqcluster/access", "cmd/mqcluster/servers", "test/harness"},
 	"github.com/jackc/pgx/v5":                 {"connector/postgres"},
-	"github.com/go-ldap/ldap/v3":              {"node/login/backend"},
+	"github.com/go-ldap/ldap/v3":              {"node/login/backend", "test/harness"},
 	"github.com/tidwall/gjson":                {"connector/mapping", "node/ops/explore", "node/ops"},
 	"github.com/expr-lang/expr":               {"connector/mapping"},
 	"golang.org/x/oauth2":                     {"connector/bearer", "node/login/openid"},
@@ -308,7 +311,7 @@ func (l *layer) refuses(s source, path string) string {
 		if dir == "test/support/quantities" && s.test {
 			return "" // Several layers compare their parsers with the released ones.
 		}
-		if dir == "api" && s.dir == "test/e2e" {
+		if dir == "api" && slices.ContainsFunc(wholeNodes, func(d string) bool { return below(s.dir, d) }) {
 			return "" // It has no server code, and the tests of tenants must call every operation in its table.
 		}
 		if slices.Contains(forAllTests, dir) && (s.test || below(s.dir, "test")) {

@@ -3,6 +3,7 @@
 // why, and a closing line "N passed, N failed, N skipped". A test that ran in
 // several files counts once, by its worst run. It exits with 1 if anything
 // failed, did not build, or if no test ran; with -skips also for a skip that is not listed.
+// With -progress it reads a running go test from standard input, and shows how far that is.
 package main
 
 import (
@@ -27,11 +28,18 @@ func main() {
 	slowest := flag.Int("slowest", 0, "print the durations of this many of the slowest tests")
 	skips := flag.String("skips", "", "file that lists the allowed skips; any other skip counts as a failure")
 	complete := flag.Bool("complete", false, `with -skips, a test that "* *" lets skip must have run in another file`)
+	packages := flag.Int("progress", 0, "read standard input, and print the progress of a run of this many packages")
 	flag.Parse()
 	s := newSummary()
 	if *skips != "" {
 		var err error
 		if s.allowed, err = readSkips(*skips); err != nil {
+			fmt.Fprintln(os.Stderr, "counts:", err)
+			os.Exit(1)
+		}
+	}
+	if *packages > 0 {
+		if err := s.follow(os.Stdin, os.Stdout, *packages); err != nil {
 			fmt.Fprintln(os.Stderr, "counts:", err)
 			os.Exit(1)
 		}
@@ -92,6 +100,7 @@ type summary struct {
 	allowed  *skipList // nil allows every skip
 	phase    string    // of the file that is being read: its extension
 	deferred []id      // skipped under "* *", which relies on another phase to run them
+	progress *progress // nil unless a run is being followed
 }
 
 func newSummary() *summary {
@@ -111,6 +120,13 @@ func (s *summary) readFile(path string) error {
 	return nil
 }
 
+// follow reads a run of so many packages as it happens, and prints its progress to w.
+func (s *summary) follow(r io.Reader, w io.Writer, packages int) error {
+	s.progress = startProgress(w, packages)
+	defer func() { s.progress.stop(); s.progress = nil }()
+	return s.read(r)
+}
+
 // read takes one run. A test without an end in it counts as failed: its process
 // was ended.
 func (s *summary) read(r io.Reader) error {
@@ -126,6 +142,9 @@ func (s *summary) read(r io.Reader) error {
 			return fmt.Errorf("a line is not a valid go test -json event: %w", err)
 		}
 		run.take(e)
+		if s.progress != nil {
+			s.progress.take(e)
+		}
 	}
 	run.end()
 	return lines.Err()

@@ -9,8 +9,6 @@ package inprocess
 
 import (
 	"path"
-	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -62,11 +60,6 @@ func Of(t testing.TB) *Bubble {
 // the nodes compare it with the modification times of files, and at a whole minute, so that their periodic work has
 // the same phase in every run. The test fails if a goroutine outlives it.
 func Test(t *testing.T, f func(*testing.T)) {
-	// test/e2e/in-process.sh finds the tests for "make test" by reading their source.
-	test, _, _ := strings.Cut(t.Name(), "/")
-	if pc, _, _, _ := runtime.Caller(1); !strings.Contains(runtime.FuncForPC(pc).Name()+".", "."+test+".") {
-		t.Fatalf("call inprocess.Test in %s itself, not in a helper, or make test leaves it out", test)
-	}
 	t.Parallel() // So the test must not call it too.
 	defer bubbles.Delete(t.Name())
 	virtualtime.Test(t, time.Now().Truncate(time.Minute).Add(time.Minute), func(inner *testing.T) {
