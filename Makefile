@@ -445,7 +445,7 @@ failures: build ## break that cluster and run the procedures in docs/operations/
 
 .PHONY: fleet
 fleet: build ## run 15,000 clients on three nodes behind HAProxy, with a node failure and a reconnect storm; FLEET_CLIENTS, FLEET_FLAGS (needs haproxy)
-	$(GO) run ./test/fleet -mqcluster $(PROGRAM) -clients $(FLEET_CLIENTS) $(FLEET_FLAGS)
+	$(GO) run ./test/bench -mqcluster $(PROGRAM) -suite fleet -targets haproxy -rounds 1 -clients $(FLEET_CLIENTS) $(FLEET_FLAGS)
 
 .PHONY: powercut
 powercut: build ## kill the leader and then all of seven nodes, under 33,000 and then 100,000 devices; POWERCUT_DEVICES, POWERCUT_FLAGS (needs 20,000 open files)

@@ -7,16 +7,15 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"sync/atomic"
 	"time"
 
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
-const (
-	keepAlive      = 60 * time.Second
-	connectTimeout = 30 * time.Second // from dialling until the CONNACK
-)
+const readingSize = 100
+
+// devicesPerGenerator keeps a load process below a limit of 20,000 open files.
+const devicesPerGenerator = 15_000
 
 // habits are the intervals of a fleet's devices.
 type habits struct {
@@ -31,98 +30,103 @@ func usualHabits(speed int) habits {
 	return habits{Arrival: 10 * second, Interval: 60 * second, RetryMin: second, RetryMax: 5 * second}
 }
 
+// accounts are the logins of a fleet's devices, which are anonymous without them.
+type accounts struct {
+	Users  [][]string // the name and the password of each device
+	Prefix string     // what the collector's filter needs in front of the devices' topics
+}
+
+// quietShare is one load process's part of a quiet fleet.
+type quietShare struct {
+	Devices  int
+	Habits   habits
+	Accounts accounts
+}
+
+// quietShares divides the devices among as many load processes as they need.
+func quietShares(devices int, addrs []string, h habits, a accounts) (all []share) {
+	n := (devices + devicesPerGenerator - 1) / devicesPerGenerator
+	for i := range n {
+		part := &quietShare{Devices: (devices + i) / n, Habits: h, Accounts: a}
+		if a.Users != nil {
+			part.Accounts.Users, a.Users = a.Users[:part.Devices], a.Users[part.Devices:]
+		}
+		all = append(all, share{Number: i, Addrs: addrs, Quiet: part})
+	}
+	return all
+}
+
+// quietPopulation is the devices of a load process, without their collector.
+type quietPopulation []*quietDevice
+
+// newQuietPopulation creates the devices and starts their collector.
+func newQuietPopulation(ctx context.Context, g *generator) (all quietPopulation) {
+	// The collectors' indexes are beyond those of the devices, and differ so that they start on different nodes.
+	collector := newQuietDevice(g, devicesPerGenerator+g.Number, fmt.Sprint("collector-", g.Number),
+		fmt.Sprintf("%sreadings/%d/+", g.Quiet.Accounts.Prefix, g.Number), 64<<10)
+	collector.collector = true
+	collector.inbox = &inbox{Name: collector.login.ClientID, Persistent: true, Streams: map[stream]*arrivals{}}
+	for i := range g.Quiet.Devices {
+		id, s := fmt.Sprintf("device-%d-%d", g.Number, i), stream(g.Number*devicesPerGenerator+i)
+		d := newQuietDevice(g, i, id, "commands/"+id, 64)
+		if users := g.Quiet.Accounts.Users; users != nil {
+			d.login.Username, d.login.Password = &users[i][0], &users[i][1]
+		}
+		d.outbox = g.ledger.publishTo(s, fmt.Sprintf("readings/%d/%d", g.Number, i))
+		collector.inbox.Streams[s] = new(arrivals)
+		all = append(all, d)
+	}
+	g.ledger.subscribe(collector.inbox)
+	go collector.run(ctx, 0)
+	return all
+}
+
+func (all quietPopulation) follow(ctx context.Context, o order) error {
+	if o.Start {
+		for _, d := range all {
+			d.due = time.Now().Add(rand.N(d.g.Quiet.Habits.Interval))
+			go d.run(ctx, rand.N(d.g.Quiet.Habits.Arrival))
+		}
+	}
+	if o.Drop {
+		for _, d := range all {
+			d.drop()
+		}
+	}
+	return nil
+}
+
 // quietDevice is a client with a persistent session, a will and one subscription. It either sends
-// readings, or is the collector, which receives those of its load process. It has one goroutine,
-// and a smaller buffer than rawmqtt.Client, because a hundred thousand share the broker's machine.
+// readings, or is the collector, which receives those of its load process.
 type quietDevice struct {
-	g          *generator
-	index      int
-	id, filter string
-	collector  bool
+	client
+	index          int
+	outbox         *outbox
+	due            time.Time
+	sequence       uint32
+	unacknowledged *rawmqtt.Publish
+}
 
-	accepted, subscribed bool // at any time so far
-	due                  time.Time
-	sequence             uint32
-	unacknowledged       *rawmqtt.Publish
-
-	conn     net.Conn
-	shared   atomic.Value // conn, for other goroutines
-	buffer   []byte
-	unread   []byte // the part of buffer that is not yet parsed
-	acks     []byte // sent before the next read
-	lastSent time.Time
+func newQuietDevice(g *generator, index int, id, filter string, bufferSize int) *quietDevice {
+	will := &rawmqtt.Will{Topic: "status/" + id, Payload: []byte("offline"), QoS: 1}
+	return &quietDevice{index: index, client: client{
+		g:     g,
+		login: rawmqtt.Connect{Version: 4, ClientID: id, KeepAlive: uint16(keepAlive / time.Second), Will: will},
+		// Each device has its own source address, so the ephemeral ports do not run out.
+		source:           net.IPv4(127, byte(1+g.Number), byte(index/250), byte(1+index%250)),
+		filters:          []string{filter},
+		subscribeTimeout: keepAlive,
+		buffer:           make([]byte, bufferSize),
+	}}
 }
 
 // run keeps the device connected until the context ends.
 func (d *quietDevice) run(ctx context.Context, delay time.Duration) {
-	h := d.g.Habits
+	h := d.g.Quiet.Habits
 	for node := d.index % len(d.g.Addrs); pause(ctx, delay) == nil; node = rand.N(len(d.g.Addrs)) {
-		d.visit(ctx, node)
+		d.visit(ctx, node, d.serve)
 		delay = h.RetryMin + rand.N(h.RetryMax-h.RetryMin)
 	}
-}
-
-// visit connects to a node, and returns when the connection has failed.
-func (d *quietDevice) visit(ctx context.Context, node int) {
-	d.g.ledger.countAttempt()
-	deadline := time.Now().Add(connectTimeout)
-	// Each device has its own source address, so the ephemeral ports do not run out.
-	source := &net.TCPAddr{IP: net.IPv4(127, byte(1+d.g.Number), byte(d.index/250), byte(1+d.index%250))}
-	dialer := net.Dialer{Deadline: deadline, LocalAddr: source, KeepAlive: -1, Control: sharePorts}
-	conn, err := dialer.DialContext(ctx, "tcp", d.g.Addrs[node])
-	if err != nil {
-		d.g.ledger.fail(err)
-		return
-	}
-	defer conn.Close()
-	attempt := d.g.ledger.attempt(node, d.collector)
-	d.conn, d.unread, d.acks = conn, nil, nil
-	d.shared.Store(conn)
-	if err := d.logIn(deadline); err != nil {
-		d.g.ledger.fail(err)
-		return
-	}
-	d.g.ledger.connect(attempt)
-	_ = d.serve() // the device connects again whatever the cause
-	d.g.ledger.disconnect(attempt)
-}
-
-// drop closes the device's connection without a DISCONNECT, so that its will is published.
-func (d *quietDevice) drop() {
-	if conn, ok := d.shared.Load().(net.Conn); ok {
-		_ = conn.Close() // It may have ended already.
-	}
-}
-
-// logIn sends the CONNECT, and subscribes unless the session has the subscription.
-func (d *quietDevice) logIn(deadline time.Time) error {
-	will := &rawmqtt.Will{Topic: "status/" + d.id, Payload: []byte("offline"), QoS: 1}
-	connect := rawmqtt.Connect{ClientID: d.id, KeepAlive: uint16(keepAlive / time.Second), Will: will}
-	if users := d.g.Accounts.Users; users != nil && !d.collector {
-		connect.Username, connect.Password = &users[d.index][0], &users[d.index][1]
-	}
-	ack, err := d.request(connect.Packet(), rawmqtt.CONNACK, deadline)
-	if err != nil {
-		return err
-	}
-	if ack.Reason != 0 {
-		return fmt.Errorf("refused with code %d", ack.Reason)
-	}
-	if d.accepted && !ack.SessionPresent {
-		d.g.ledger.loseSession()
-		d.subscribed = false
-	}
-	if d.accepted = true; d.subscribed {
-		return nil
-	}
-	subscribe := rawmqtt.SubscribePacket(4, 1, nil, rawmqtt.Sub(d.filter, 1))
-	if ack, err = d.request(subscribe, rawmqtt.SUBACK, time.Now().Add(keepAlive)); err != nil {
-		return err
-	}
-	if d.subscribed = len(ack.Reasons) == 1 && ack.Reasons[0] == 1; !d.subscribed {
-		return fmt.Errorf("the subscription was answered with %v", ack.Reasons)
-	}
-	return nil
 }
 
 // serve sends readings and pings until the connection fails, or an answer takes a whole keep alive.
@@ -134,12 +138,12 @@ func (d *quietDevice) serve() error {
 			if _, err := d.request(packet, rawmqtt.PUBACK, time.Now().Add(keepAlive)); err != nil {
 				return err
 			}
-			d.g.ledger.acknowledge(d.index)
+			d.g.ledger.acknowledge(d.outbox)
 			d.unacknowledged = nil
 		}
 		// A reading that falls due while the device is offline or waiting is not taken.
 		for now := time.Now(); !d.collector && d.due.Before(now); {
-			d.due = d.due.Add(d.g.Habits.Interval)
+			d.due = d.due.Add(d.g.Quiet.Habits.Interval)
 		}
 		wake := d.lastSent.Add(keepAlive)
 		reading := !d.collector && !d.due.After(wake)
@@ -161,67 +165,8 @@ func (d *quietDevice) serve() error {
 }
 
 func (d *quietDevice) takeReading() {
-	if payload := d.g.ledger.newReading(d.index, time.Now()); payload != nil {
+	if payload := d.g.ledger.newMessage(d.outbox, time.Now()); payload != nil {
 		d.sequence++
-		d.unacknowledged = &rawmqtt.Publish{Topic: fmt.Sprintf("readings/%d/%d", d.g.Number, d.index), Payload: payload,
-			QoS: 1, ID: uint16(2 + d.sequence%60000)}
-	}
-}
-
-func (d *quietDevice) send(packets []byte) error {
-	d.lastSent = time.Now()
-	_, err := d.conn.Write(packets)
-	return err
-}
-
-func (d *quietDevice) request(packet []byte, answer byte, deadline time.Time) (*rawmqtt.Packet, error) {
-	if err := d.send(packet); err != nil {
-		return nil, err
-	}
-	return d.await(answer, deadline)
-}
-
-// await reads until a packet of the given type arrives. It records and acknowledges messages meanwhile.
-func (d *quietDevice) await(kind byte, deadline time.Time) (*rawmqtt.Packet, error) {
-	if err := d.conn.SetReadDeadline(deadline); err != nil {
-		return nil, err
-	}
-	for {
-		frame, err := d.nextFrame()
-		if err != nil {
-			return nil, err
-		}
-		p, err := rawmqtt.Parse(frame, 4)
-		if err != nil || p.Type == kind {
-			return p, err
-		}
-		if p.Type == rawmqtt.PUBLISH {
-			d.g.ledger.receive(p.Payload, time.Now())
-			d.acks = append(d.acks, rawmqtt.AckPacket(4, rawmqtt.PUBACK, p.ID, 0)...)
-		}
-	}
-}
-
-// nextFrame returns a packet that is valid until the next call.
-func (d *quietDevice) nextFrame() ([]byte, error) {
-	for {
-		if frame, err := rawmqtt.SplitFrame(d.unread); frame != nil || err != nil {
-			d.unread = d.unread[len(frame):]
-			return frame, err
-		}
-		if len(d.acks) > 0 {
-			if err := d.send(d.acks); err != nil {
-				return nil, err
-			}
-			d.acks = d.acks[:0]
-		}
-		kept := copy(d.buffer, d.unread)
-		if kept == len(d.buffer) {
-			return nil, errors.New("a packet is larger than any that the device expects")
-		}
-		n, err := d.conn.Read(d.buffer[kept:])
-		if d.unread = d.buffer[:kept+n]; err != nil {
-			return nil, err
-		}
+		d.unacknowledged = &rawmqtt.Publish{Topic: d.outbox.Topic, Payload: payload, QoS: 1, ID: uint16(2 + d.sequence%60000)}
 	}
 }

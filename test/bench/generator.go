@@ -6,50 +6,53 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"sync"
-	"time"
 )
 
 // generatorVariable makes this program a load process, which is controlled through its standard input.
 const generatorVariable = "MQCLUSTER_BENCH_GENERATOR"
 
-// devicesPerGenerator keeps a load process below a limit of 20,000 open files.
-const devicesPerGenerator = 15_000
-
 // share is one load process's part of a fleet.
 type share struct {
-	Number, Devices int
-	Addrs           []string
-	Habits          habits
-	Accounts        accounts
-}
-
-// accounts are the logins of a fleet's devices, which are anonymous without them.
-type accounts struct {
-	Users  [][]string // the name and the password of each device
-	Prefix string     // what the collector's filter needs in front of the devices' topics
+	Number int
+	Addrs  []string
+	// One of these is set.
+	Quiet *quietShare
+	Busy  *busyShare
 }
 
 // order is a request to a load process. Each is answered with an update, even an empty one.
 type order struct {
 	Start  bool  // connect the devices
-	Drop   bool  // close the connections of the devices, which then connect again
+	Drop   bool  // close the connections of the devices, or of a third of a busy fleet, which then connect again
 	Killed []int // indexes of nodes
-	Stop   bool  // take no more readings
+	Stop   bool  // publish no more messages
+
+	// These are for a busy fleet.
+	Prepare   bool // collect garbage for the last time
+	Publish   bool // begin to publish
+	StormOver bool // the dropped clients are back
 }
 
+// update is the state of a load process, or of all together.
 type update struct {
-	Counts counts
-	Delays []time.Duration
+	Counts   counts
+	Timings  []timing       // since the previous update
+	Failures map[string]int // why connections ended or did not begin
+	Messages messageRecord  // empty until the order to stop
 }
 
+// generator is what the clients of a load process have in common.
 type generator struct {
 	share
-	ledger  *ledger
-	devices []*quietDevice
+	ledger *ledger
+}
+
+// population is the clients of a load process.
+type population interface {
+	follow(context.Context, order) error
 }
 
 // runAsGenerator does not return in a load process.
@@ -64,50 +67,42 @@ func runAsGenerator() {
 	os.Exit(0)
 }
 
-// generate follows orders until its input ends. The devices end with the process.
+// generate follows orders until its input ends. The clients end with the process.
 func generate(in *gob.Decoder, out *gob.Encoder) error {
 	g, ctx := new(generator), context.Background()
 	if err := in.Decode(&g.share); err != nil {
 		return err
 	}
-	g.ledger = newLedger(len(g.Addrs), g.Devices)
-	// The collectors' indexes are beyond those of the devices, and differ so that they start on different nodes.
-	collector := &quietDevice{g: g, index: devicesPerGenerator + g.Number, id: fmt.Sprint("collector-", g.Number),
-		filter: fmt.Sprintf("%sreadings/%d/+", g.Accounts.Prefix, g.Number), collector: true, buffer: make([]byte, 64<<10)}
-	go collector.run(ctx, 0)
+	clients, err := g.populate(ctx)
+	if err != nil {
+		return err
+	}
 	for {
 		var o order
 		if err := in.Decode(&o); err != nil {
 			return err
 		}
-		if o.Start {
-			g.startDevices(ctx)
-		}
-		if o.Drop {
-			for _, d := range g.devices {
-				d.drop()
-			}
+		if err := clients.follow(ctx, o); err != nil {
+			return err
 		}
 		if o.Stop {
 			g.ledger.stop()
 		}
 		g.ledger.forget(o.Killed)
-		var u update
-		u.Counts, u.Delays = g.ledger.take()
-		if err := out.Encode(u); err != nil {
+		if err := out.Encode(g.ledger.take()); err != nil {
 			return err
 		}
 	}
 }
 
-func (g *generator) startDevices(ctx context.Context) {
-	for i := range g.Devices {
-		id := fmt.Sprintf("device-%d-%d", g.Number, i)
-		d := &quietDevice{g: g, index: i, id: id, filter: "commands/" + id, buffer: make([]byte, 64),
-			due: time.Now().Add(rand.N(g.Habits.Interval))}
-		g.devices = append(g.devices, d)
-		go d.run(ctx, rand.N(g.Habits.Arrival))
+// populate creates the ledger and the clients.
+func (g *generator) populate(ctx context.Context) (population, error) {
+	if g.Busy != nil {
+		g.ledger = newLedger(len(g.Addrs), busyPayloadSize)
+		return newBusyPopulation(g)
 	}
+	g.ledger = newLedger(len(g.Addrs), readingSize)
+	return newQuietPopulation(ctx, g), nil
 }
 
 // generatorProcess is a load process as its parent sees it.
@@ -119,15 +114,13 @@ type generatorProcess struct {
 
 type generators []generatorProcess
 
-// startGenerators starts this program as often as the devices need. The caller closes the result
-// even after an error.
-func startGenerators(devices int, addrs []string, h habits, a accounts) (all generators, err error) {
+// startGenerators starts this program once for each share. The caller closes the result even after an error.
+func startGenerators(shares []share) (all generators, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	n := (devices + devicesPerGenerator - 1) / devicesPerGenerator
-	for i := range n {
+	for i, part := range shares {
 		cmd := exec.Command(self)
 		cmd.Env, cmd.Stderr = append(os.Environ(), generatorVariable+"=1"), os.Stderr
 		in, inErr := cmd.StdinPipe()
@@ -139,10 +132,6 @@ func startGenerators(devices int, addrs []string, h habits, a accounts) (all gen
 			return all, fmt.Errorf("start a load process: %w", err)
 		}
 		all = append(all, generatorProcess{cmd, gob.NewEncoder(in), gob.NewDecoder(out)})
-		part := share{Number: i, Devices: (devices + i) / n, Addrs: addrs, Habits: h, Accounts: a}
-		if a.Users != nil {
-			part.Accounts.Users, a.Users = a.Users[:part.Devices], a.Users[part.Devices:]
-		}
 		if err := all[i].in.Encode(part); err != nil {
 			return all, err
 		}
@@ -165,11 +154,29 @@ func (all generators) send(o order) (sum update, err error) {
 	if err := errors.Join(errs...); err != nil {
 		return sum, fmt.Errorf("a load process has ended: %w", err)
 	}
+	return addUpdates(updates...), nil
+}
+
+// addUpdates also finds the missing messages, because a publisher and its subscribers can be in different processes.
+func addUpdates(updates ...update) update {
+	sum := update{Failures: map[string]int{}}
 	for _, u := range updates {
 		sum.Counts.add(u.Counts)
-		sum.Delays = append(sum.Delays, u.Delays...)
+		sum.Timings = append(sum.Timings, u.Timings...)
+		sum.Messages.merge(u.Messages)
+		for cause, n := range u.Failures {
+			sum.Failures[cause] += n
+		}
 	}
-	return sum, nil
+	sum.Counts.Missing = sum.Messages.findLosses().lost
+	return sum
+}
+
+func (all generators) pids() (pids []int) {
+	for _, g := range all {
+		pids = append(pids, g.cmd.Process.Pid)
+	}
+	return pids
 }
 
 func (all generators) close() {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"net"
 	"strings"
 	"sync"
@@ -20,23 +21,30 @@ type faultyBroker struct {
 	readings, subscribes int
 }
 
-func (b *faultyBroker) listen(t *testing.T) string {
+// answerFunc handles a packet of the client with this ID, and reports whether the connection stays open.
+type answerFunc func(c *rawmqtt.Client, id string, p *rawmqtt.Packet) bool
+
+// serveMQTT returns the address of a server that lasts until the test ends. It uses TLS unless config is nil.
+func serveMQTT(t *testing.T, config *tls.Config, answer answerFunc) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+	if config != nil {
+		l = tls.NewListener(l, config)
+	}
 	var wg sync.WaitGroup
 	t.Cleanup(func() { l.Close(); wg.Wait() })
 	wg.Go(func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-			wg.Go(func() { b.serve(rawmqtt.New(conn, 4)) })
+			wg.Go(func() { serveClient(rawmqtt.New(conn, 4), answer) })
 		}
 	})
 	return l.Addr().String()
 }
 
-func (b *faultyBroker) serve(c *rawmqtt.Client) {
+func serveClient(c *rawmqtt.Client, answer answerFunc) {
 	defer c.Close()
 	var id string
 	for {
@@ -47,7 +55,7 @@ func (b *faultyBroker) serve(c *rawmqtt.Client) {
 		if p.Type == rawmqtt.CONNECT {
 			id = p.Connect.ClientID
 		}
-		if !b.answer(c, id, p) {
+		if !answer(c, id, p) {
 			return
 		}
 	}
@@ -92,12 +100,12 @@ func TestGeneratorsDetectPlantedFaults(t *testing.T) {
 		t.Run(tt.fault, func(t *testing.T) {
 			t.Parallel()
 			b := &faultyBroker{fault: tt.fault, sessions: map[string]bool{}}
-			all, err := startGenerators(devices, []string{b.listen(t)}, usualHabits(1000), accounts{})
+			all, err := startGenerators(quietShares(devices, []string{serveMQTT(t, nil, b.answer)}, usualHabits(1000), accounts{}))
 			defer all.close()
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := &quietFleet{devices: devices, generators: all, began: time.Now(), printed: time.Now()}
+			p := &fleetRun{devices: devices, generators: all, began: time.Now(), printed: time.Now()}
 			step := func(o order, what string, done func() bool) {
 				t.Helper()
 				if err := p.sample(t.Context(), o); err != nil {

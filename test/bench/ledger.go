@@ -1,15 +1,14 @@
 package main
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"strings"
 	"sync"
 	"time"
 )
-
-const readingSize = 100
 
 // counts are the state of a fleet, or of one load process's part of it.
 type counts struct {
@@ -17,10 +16,12 @@ type counts struct {
 	// An attempt to connect is refused if it fails before its timeout. Dropped counts the
 	// connections that ended although their node was not killed.
 	Attempts, Refused, TimedOut, Dropped int
-	SessionsLost                         int
-	Sent, Acknowledged, Received         int // readings, each counted once
-	Missing                              int // acknowledged and not received
-	Duplicates, Stray                    int // Stray messages are not a reading that was sent
+	SessionsLost, Resumed                int // MQTT sessions, and TLS sessions
+	Sent, Acknowledged                   int // messages, each counted once
+	Received                             int // messages, each counted once for each subscriber
+	Missing                              int // acknowledged and not received; known only after the order to stop
+	Duplicates, Stray                    int // Stray messages were not sent, or not to their receiver
+	Disorder                             int // first arrivals after a later message of their stream
 }
 
 func (c *counts) add(o counts) {
@@ -31,12 +32,13 @@ func (c *counts) add(o counts) {
 	c.TimedOut += o.TimedOut
 	c.Dropped += o.Dropped
 	c.SessionsLost += o.SessionsLost
+	c.Resumed += o.Resumed
 	c.Sent += o.Sent
 	c.Acknowledged += o.Acknowledged
 	c.Received += o.Received
-	c.Missing += o.Missing
 	c.Duplicates += o.Duplicates
 	c.Stray += o.Stray
+	c.Disorder += o.Disorder
 }
 
 // judge fails if the final counts show a broken promise. A broker that stores nothing makes no
@@ -50,23 +52,25 @@ func (c counts) judge(devices int, stores bool) error {
 	}
 	check(c.Online < devices, "%d of %d devices are not online", devices-c.Online, devices)
 	check(c.Acknowledged == 0, "no reading was acknowledged, so a loss could not show")
-	check(c.Stray > 0, "%d messages arrived that no device had sent", c.Stray)
+	check(c.Stray > 0, "%d messages arrived that no device had sent to their receiver", c.Stray)
 	check(stores && c.Missing > 0, "%d of %d acknowledged readings were lost", c.Missing, c.Acknowledged)
 	check(stores && c.SessionsLost > 0, "%d sessions were not present when their clients returned", c.SessionsLost)
 	return errors.Join(errs...)
 }
 
-// ledger accounts for the connections and readings of one load process.
+// ledger accounts for the connections and messages of one load process.
 type ledger struct {
+	payloadSize int
+
 	mu       sync.Mutex
 	counts   counts
 	nodes    []nodeAccount
-	readings [][]readingState // by device and sequence number
-	delays   []time.Duration  // since they were last taken
-	stopped  bool             // no more readings are taken
+	failures map[string]int // why connections ended or did not begin
+	outboxes map[stream]*outbox
+	inboxes  []*inbox
+	timings  []timing // since they were last taken
+	stopped  bool     // no more messages are published
 }
-
-type readingState struct{ acknowledged, received bool }
 
 // nodeAccount counts the clients of a node. Its generation rises when the node is killed.
 type nodeAccount struct{ generation, devices, collectors int }
@@ -77,8 +81,8 @@ type attempt struct {
 	collector        bool
 }
 
-func newLedger(nodes, devices int) *ledger {
-	return &ledger{nodes: make([]nodeAccount, nodes), readings: make([][]readingState, devices)}
+func newLedger(nodes, payloadSize int) *ledger {
+	return &ledger{payloadSize: payloadSize, nodes: make([]nodeAccount, nodes), failures: map[string]int{}, outboxes: map[stream]*outbox{}}
 }
 
 func (l *ledger) countAttempt() {
@@ -97,6 +101,7 @@ func (l *ledger) attempt(node int, collector bool) attempt {
 func (l *ledger) fail(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.failures[reason(err)]++
 	var failure net.Error
 	if errors.As(err, &failure) && failure.Timeout() {
 		l.counts.TimedOut++
@@ -105,12 +110,32 @@ func (l *ledger) fail(err error) {
 	}
 }
 
-func (l *ledger) connect(a attempt)    { l.changeOnline(a, 1) }
-func (l *ledger) disconnect(a attempt) { l.changeOnline(a, -1) }
+// reason is the text of an error without its addresses, so that equal failures can be counted.
+func reason(err error) string {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return strings.ReplaceAll(err.Error(), op.Error(), op.Op+": "+op.Err.Error())
+	}
+	return err.Error()
+}
 
-func (l *ledger) changeOnline(a attempt, by int) {
+func (l *ledger) connect(a attempt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.changeOnline(a, 1)
+}
+
+// disconnect records the end of a connection. The inbox is nil unless the client expects messages.
+func (l *ledger) disconnect(a attempt, in *inbox, cause error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.changeOnline(a, -1)
+	l.failures[reason(cause)]++
+	if in != nil {
+		in.Interrupted = true
+	}
+}
+
+func (l *ledger) changeOnline(a attempt, by int) {
 	n := &l.nodes[a.node]
 	switch {
 	case n.generation != a.generation:
@@ -140,20 +165,38 @@ func (l *ledger) loseSession() {
 	l.counts.SessionsLost++
 }
 
-// newReading returns the payload of a device's next reading, or nil after stop.
-func (l *ledger) newReading(device int, now time.Time) []byte {
+func (l *ledger) resumeTLS() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.counts.Resumed++
+}
+
+// publishTo registers a stream that a client of this process publishes.
+func (l *ledger) publishTo(s stream, topic string) *outbox {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.outboxes[s] = &outbox{Topic: topic, stream: s}
+	return l.outboxes[s]
+}
+
+// subscribe registers a subscriber of this process. From then on, only the ledger may use the inbox.
+func (l *ledger) subscribe(in *inbox) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.inboxes = append(l.inboxes, in)
+}
+
+// newMessage returns the payload of a stream's next message, or nil after stop.
+func (l *ledger) newMessage(out *outbox, now time.Time) []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.stopped {
 		return nil
 	}
-	payload := make([]byte, readingSize)
-	binary.BigEndian.PutUint32(payload, uint32(device))
-	binary.BigEndian.PutUint32(payload[4:], uint32(len(l.readings[device])))
-	binary.BigEndian.PutUint64(payload[8:], uint64(now.UnixNano()))
-	l.readings[device] = append(l.readings[device], readingState{})
+	h := header{stream: out.stream, sequence: out.sent, sent: now.UnixNano()}
+	out.sent++
 	l.counts.Sent++
-	return payload
+	return h.payload(l.payloadSize)
 }
 
 func (l *ledger) stop() {
@@ -162,55 +205,64 @@ func (l *ledger) stop() {
 	l.stopped = true
 }
 
-// acknowledge records the PUBACK of a device's latest reading.
-func (l *ledger) acknowledge(device int) {
+// acknowledge records the PUBACK of a stream's latest message.
+func (l *ledger) acknowledge(out *outbox) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &l.readings[device][len(l.readings[device])-1]
-	r.acknowledged = true
+	out.Acknowledged = out.sent
 	l.counts.Acknowledged++
-	if !r.received {
-		l.counts.Missing++
-	}
 }
 
-func (l *ledger) receive(payload []byte, now time.Time) {
+// receive records the arrival of a message. The inbox is nil if the client expects none.
+func (l *ledger) receive(in *inbox, topic string, payload []byte, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := l.find(payload)
+	h, a := l.find(in, topic, payload)
 	switch {
-	case r == nil:
+	case a == nil:
 		l.counts.Stray++
-	case r.received:
-		l.counts.Duplicates++
-	default:
-		r.received = true
+	case a.Flow.Record(h.sequence):
 		l.counts.Received++
-		if r.acknowledged {
-			l.counts.Missing--
+		if h.sequence+1 < a.Flow.Next {
+			l.counts.Disorder++
 		}
-		l.delays = append(l.delays, now.Sub(time.Unix(0, int64(binary.BigEndian.Uint64(payload[8:])))))
+		l.timings = append(l.timings, newTiming(deliveryTime, a.storm, time.Unix(0, h.sent), now))
+	default:
+		l.counts.Duplicates++
 	}
 }
 
-func (l *ledger) find(payload []byte) *readingState {
-	if len(payload) != readingSize {
-		return nil
+// find returns the arrivals that a message belongs to, or nil for a stray message.
+func (l *ledger) find(in *inbox, topic string, payload []byte) (header, *arrivals) {
+	h, ok := parseHeader(payload, l.payloadSize)
+	if !ok || in == nil {
+		return h, nil
 	}
-	device, sequence := int(binary.BigEndian.Uint32(payload)), int(binary.BigEndian.Uint32(payload[4:]))
-	if device >= len(l.readings) || sequence >= len(l.readings[device]) {
-		return nil
+	a, out := in.Streams[h.stream], l.outboxes[h.stream]
+	if a == nil || a.topic != "" && a.topic != topic || out != nil && h.sequence >= out.sent {
+		return h, nil
 	}
-	return &l.readings[device][sequence]
+	return h, a
 }
 
-// take returns the counts, and the delays of the readings that arrived since the last call.
-func (l *ledger) take() (c counts, delays []time.Duration) {
+func (l *ledger) addTiming(t timing) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	c, delays, l.delays = l.counts, l.delays, nil
+	l.timings = append(l.timings, t)
+}
+
+// take returns the state of this process, with the timings since the last call.
+func (l *ledger) take() update {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	u := update{Counts: l.counts, Timings: l.timings, Failures: maps.Clone(l.failures)}
+	l.timings = nil
 	for _, n := range l.nodes {
-		c.Online, c.Collectors = c.Online+n.devices, c.Collectors+n.collectors
+		u.Counts.Online += n.devices
+		u.Counts.Collectors += n.collectors
 	}
-	return c, delays
+	if l.stopped {
+		u.Messages = copyMessages(l.outboxes, l.inboxes)
+	}
+	return u
 }

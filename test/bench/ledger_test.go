@@ -10,27 +10,46 @@ import (
 )
 
 func TestLedgerAccountsForReadings(t *testing.T) {
-	l, now := newLedger(1, 2), time.Now()
-	early := l.newReading(0, now) // arrives before its PUBACK, and twice
-	l.receive(early, now.Add(time.Second))
-	l.acknowledge(0)
-	l.receive(early, now)
-	l.newReading(0, now) // is lost, although a later one arrives
-	l.acknowledge(0)
-	late := l.newReading(0, now)
-	l.acknowledge(0)
-	l.receive(late, now.Add(2*time.Second))
-	l.newReading(1, now) // is never acknowledged, so nothing was promised
-	l.receive([]byte("offline"), now)
-	l.receive([]byte(strings.Repeat("x", readingSize)), now)
+	l, now := newLedger(1, readingSize), time.Now()
+	first, second := l.publishTo(0, "first"), l.publishTo(1, "second")
+	in := &inbox{Persistent: true, Streams: map[stream]*arrivals{0: {}, 1: {}}}
+	l.subscribe(in)
+	early := l.newMessage(first, now) // arrives before its PUBACK, and twice
+	l.receive(in, "first", early, now.Add(time.Second))
+	l.acknowledge(first)
+	l.receive(in, "first", early, now)
+	l.newMessage(first, now) // is lost, although a later one arrives
+	l.acknowledge(first)
+	late := l.newMessage(first, now)
+	l.acknowledge(first)
+	l.receive(in, "first", late, now.Add(2*time.Second))
+	l.newMessage(second, now) // is never acknowledged, so nothing was promised
+	l.receive(in, "first", []byte("offline"), now)
+	l.receive(in, "first", []byte(strings.Repeat("x", readingSize)), now)
 	l.stop()
-	if l.newReading(1, now) != nil {
+	if l.newMessage(second, now) != nil {
 		t.Error("a reading was taken after stop")
 	}
-	got, delays := l.take()
+	got := addUpdates(l.take())
 	want := counts{Sent: 4, Acknowledged: 3, Received: 2, Missing: 1, Duplicates: 1, Stray: 2}
-	if got != want || fmt.Sprint(delays) != "[1s 2s]" {
-		t.Errorf("got %+v and %v, want %+v", got, delays, want)
+	if got.Counts != want || len(got.Timings) != 2 || got.Timings[0].Took != time.Second || got.Timings[1].Took != 2*time.Second {
+		t.Errorf("got %+v and %v, want %+v", got.Counts, got.Timings, want)
+	}
+}
+
+func TestLedgerFindsDisorderAndStrayMessages(t *testing.T) {
+	l, now := newLedger(1, readingSize), time.Now()
+	out, other := l.publishTo(0, "topic"), l.publishTo(1, "topic")
+	in := &inbox{Streams: map[stream]*arrivals{0: {topic: "topic"}}}
+	first, second := l.newMessage(out, now), l.newMessage(out, now)
+	l.receive(in, "topic", second, now)
+	l.receive(in, "topic", first, now)
+	l.receive(in, "another topic", first, now)
+	l.receive(nil, "topic", first, now) // at a client that expects nothing
+	l.receive(in, "topic", l.newMessage(other, now), now)
+	l.receive(in, "topic", header{sequence: 2, sent: 1}.payload(readingSize), now) // was not sent
+	if got, want := l.take().Counts, (counts{Sent: 3, Received: 2, Disorder: 1, Stray: 4}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
@@ -43,19 +62,19 @@ func TestLedgerDoesNotCountAKillAsDroppedConnections(t *testing.T) {
 	}
 	l.forget([]int{0})
 	l.connect(slow) // its CONNACK was sent before the kill
-	if got, _ := l.take(); got.Online != 2 {
+	if got := l.take().Counts; got.Online != 2 {
 		t.Errorf("%d devices are online after the kill, want 2", got.Online)
 	}
 	l.connect(l.attempt(0, false))
 	for _, a := range []attempt{killed, slow, dropped} {
-		l.disconnect(a)
+		l.disconnect(a, nil, io.EOF)
 	}
 	l.countAttempt()
 	l.fail(io.EOF)
 	l.countAttempt()
 	l.fail(os.ErrDeadlineExceeded)
 	want := counts{Online: 2, Collectors: 1, Attempts: 2, Refused: 1, TimedOut: 1, Dropped: 1}
-	if got, _ := l.take(); got != want {
+	if got := l.take().Counts; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -1,5 +1,5 @@
 // Command bench starts mqcluster and other brokers on free ports of the loopback interface, and
-// compares them with package bench. make bench and make bench-docs run it.
+// compares them with package bench. make bench, make bench-docs and make fleet run it.
 //
 //	go run ./test/bench -mqcluster bin/mqcluster -suite S1,S2 -bound S1:one:0.4
 //	go run ./test/bench -targets rabbitmq,three,three-10ms -suite 16KiB,wait1
@@ -8,6 +8,7 @@
 //	go run ./test/bench -version old=/tmp/mqcluster -targets three@old,three -rounds 9
 //	go run ./test/bench -targets aged-fleet -suite failover -rounds 1 -age 61m -real-age
 //	go run ./test/bench -targets mosquitto,three -suite quiet,powercut -rounds 1 -duration 20s
+//	go run ./test/bench -targets haproxy -suite fleet -rounds 1 -clients 600 -steady 10s
 //	go run ./test/bench -docs docs/benchmarks.md -suite 500KB
 package main
 
@@ -19,6 +20,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,6 +43,9 @@ func main() {
 		os.Exit(1)
 	}
 }
+
+// defaultState is the size of the state in the cases restart and history.
+const defaultState = 1_000_000
 
 // options are the flags.
 type options struct {
@@ -66,6 +71,8 @@ type options struct {
 	spread               bool
 	keep                 bool
 	habits               habits
+	directory            string // for data and logs; empty means a temporary one
+	busy                 busyOptions
 }
 
 func parse() (options, error) {
@@ -74,7 +81,7 @@ func parse() (options, error) {
 	flag.StringVar(&o.mosquitto, "mosquitto", "mosquitto", "the peer; also looked for in /usr/sbin")
 	flag.StringVar(&o.nats, "nats", "nats-server", "the peer; also looked for in /usr/sbin")
 	flag.StringVar(&o.rabbitmq, "rabbitmq", "bin/rabbitmq", "the conda environment with RabbitMQ, which make bench-tools installs")
-	flag.StringVar(&o.targets, "targets", "mosquitto,nats,one,three", "what to compare: mosquitto, nats, null (a broker that does nothing: the load generator's ceiling, a bare TLS server), one (a node), watched (a node whose metrics are read every second while a trace follows one pair of clients), three (nodes, publishers and subscribers on different ones unless -spread is given), stalled (three, and a subscriber of all messages that never reads), seven (nodes), three-2ms (three with a 2 ms round trip between nodes and 2 ms added to each sync), three-10ms (10 ms and 5 ms), rabbitmq (three nodes with quorum queues), young-fleet and aged-fleet (three nodes for the case failover), recording (three nodes with a history of all messages), receipts (the same with delivery receipts); ratios are to the first, in some cases to null")
+	flag.StringVar(&o.targets, "targets", "mosquitto,nats,one,three", "what to compare: mosquitto, nats, null (a broker that does nothing: the load generator's ceiling, a bare TLS server), one (a node), watched (a node whose metrics are read every second while a trace follows one pair of clients), three (nodes, publishers and subscribers on different ones unless -spread is given), stalled (three, and a subscriber of all messages that never reads), seven (nodes), three-2ms (three with a 2 ms round trip between nodes and 2 ms added to each sync), three-10ms (10 ms and 5 ms), rabbitmq (three nodes with quorum queues), young-fleet and aged-fleet (three nodes for the case failover), haproxy (three nodes behind HAProxy, for the case fleet), recording (three nodes with a history of all messages), receipts (the same with delivery receipts); ratios are to the first, in some cases to null")
 	o.commands = map[string]string{}
 	flag.Func("peer", "name=COMMAND: one more broker to compare; in the command, split at spaces, {port} is where it shall listen on 127.0.0.1 and {dir} a directory of its own; a script must exec the broker; repeatable", func(s string) error {
 		name, command, ok := strings.Cut(s, "=")
@@ -93,8 +100,9 @@ func parse() (options, error) {
 		o.versions[name] = file
 		return nil
 	})
-	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; with persistent sessions and random payloads: 64B, 1KiB, 16KiB and 500KB at full load, paced (1,000 messages/s), wait1 and wait2 (one publisher that waits, at QoS 1 and 2); sigkill, sigstop and sigterm, for the pause when the leader gets that signal; slow-leader and slow-follower, for the time until devices are served when its disk becomes slow (only with three-2ms); failover, of a fleet; quiet, a fleet that reports once a minute; powercut, the same while the leader and then all nodes are killed; storm, the same while all devices drop and return at once; powercut-large, a power cut with 33% of the devices and one with all; tenants, the quiet fleet without tenants and then with one for every 100 devices; workers, for consumers that drain a backlog; tags, for a session with 40,000 filters; logins, with generated passwords after all nodes were killed; sizing, for docs/operations/sizing.md; restart, of a node with a large state; and history, for reading from a history that grows tenfold (the last two only with one or three)")
-	flag.IntVar(&o.state, "state", 1_000_000, "restart: retained topics, and queued messages; history: recorded messages")
+	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; with persistent sessions and random payloads: 64B, 1KiB, 16KiB and 500KB at full load, paced (1,000 messages/s), wait1 and wait2 (one publisher that waits, at QoS 1 and 2); sigkill, sigstop and sigterm, for the pause when the leader gets that signal; slow-leader and slow-follower, for the time until devices are served when its disk becomes slow (only with three-2ms); failover, of a fleet; fleet, a busy fleet with certificates and passwords while the leader is killed and a third reconnects at once (only with haproxy); quiet, a fleet that reports once a minute; powercut, the same while the leader and then all nodes are killed; storm, the same while all devices drop and return at once; powercut-large, a power cut with 33% of the devices and one with all; tenants, the quiet fleet without tenants and then with one for every 100 devices; workers, for consumers that drain a backlog; tags, for a session with 40,000 filters; logins, with generated passwords after all nodes were killed; sizing, for docs/operations/sizing.md; restart, of a node with a large state; and history, for reading from a history that grows tenfold (the last two only with one or three)")
+	o.state = defaultState
+	flag.Func("state", "restart: retained topics, and queued messages; history: recorded messages (default 1000000); fleet: the time between two retained states of a sensor (default 1m)", o.setState)
 	flag.IntVar(&o.rounds, "rounds", 0, "runs of each case against each target (default 3; -docs: as planned)")
 	flag.DurationVar(&o.each, "duration", 0, "how long a run publishes (default 3s; -docs: as planned)")
 	flag.StringVar(&o.docs, "docs", "", "run the cases of docs/benchmarks.md, and write this page (.md), results.json in a directory of its name, the tables in operations/sizing.md beside it, and the targets in test/bench/README.md; with -suite, repeat only those cases")
@@ -103,6 +111,8 @@ func parse() (options, error) {
 	speed := flag.Int("speed", 1, "quiet and powercut: make the devices arrive, report and retry this many times as fast, for short tests")
 	flag.BoolVar(&o.spread, "spread", false, "spread publishers and subscribers over all nodes, as a load balancer does (always with -docs)")
 	flag.BoolVar(&o.keep, "keep", false, "keep the brokers' logs even if the run succeeds")
+	flag.StringVar(&o.directory, "dir", "", "the directory to create for data and logs (default: one in the temporary directory)")
+	o.busy.addFlags()
 	flag.DurationVar(&o.age, "age", 2*time.Hour, "failover: how long the devices of aged-fleet have been connected")
 	flag.BoolVar(&o.realAge, "real-age", false, "failover: wait for -age, instead of advancing a virtual clock")
 	flag.BoolVar(&o.snapshots, "snapshots", false, "extend each full-load run of 64B, 1KiB, 16KiB and 500KB until every node has taken a snapshot (always with -docs)")
@@ -134,7 +144,26 @@ func parse() (options, error) {
 			o.targets += "," + name
 		}
 	}
-	return o, nil
+	busy := slices.Contains(strings.Split(o.suite, ","), "fleet")
+	if busy && o.state != defaultState || !busy && o.busy.plan.StateEvery != defaultStateEvery {
+		return o, errors.New("-state must be a duration such as 5s for the case fleet, and a count for the others")
+	}
+	err := o.busy.complete()
+	return o, err
+}
+
+// setState takes the value of -state, which is a count for some cases and a duration for another.
+func (o *options) setState(text string) error {
+	if count, err := strconv.ParseInt(text, 0, 0); err == nil {
+		o.state = int(count)
+		return nil
+	}
+	every, err := time.ParseDuration(text)
+	if err != nil {
+		return errors.New("it must be a count such as 1000, or a duration such as 5s")
+	}
+	o.busy.plan.StateEvery = every
+	return nil
 }
 
 func parseBound(s string) (bench.Bound, error) {
@@ -241,6 +270,8 @@ func (s *starter) fleetCases(name string, each time.Duration) []bench.Case {
 		return []bench.Case{s.slowDiskCase(name, name == "slow-leader")}
 	case "failover":
 		return []bench.Case{s.failoverCase()}
+	case "fleet":
+		return []bench.Case{s.busyCase()}
 	case "quiet":
 		return []bench.Case{s.quietCase(each)}
 	case "powercut":
@@ -261,12 +292,23 @@ func (s *starter) fleetCases(name string, each time.Duration) []bench.Case {
 	return nil
 }
 
+// makeDirectory creates the directory of a run. It must not exist, because a successful run deletes it.
+func makeDirectory(path string) (string, error) {
+	if path == "" {
+		return os.MkdirTemp("", "mqcluster-bench-")
+	}
+	if err := os.Mkdir(path, 0o700); err != nil {
+		return "", fmt.Errorf("-dir must name a directory that does not exist yet: %w", err)
+	}
+	return filepath.Abs(path)
+}
+
 func run(ctx context.Context) (err error) {
 	o, err := parse()
 	if err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp("", "mqcluster-bench-")
+	dir, err := makeDirectory(o.directory)
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 type pki struct {
 	ca, cert, key string // PEM files: the authority, the server's certificate and its key
 	client        *tls.Config
+	authority     *mtls.CA // also signs the certificates of the busy fleet
 }
 
 func newPKI(dir string) (*pki, error) {
@@ -27,6 +28,7 @@ func newPKI(dir string) (*pki, error) {
 	if err != nil {
 		return nil, err
 	}
+	p.authority = ca
 	serverCert, serverKey, serverErr := ca.Issue(mtls.Profile{Kind: mtls.KindServer, Names: []string{"127.0.0.1"}}, now)
 	clientCert, clientKey, clientErr := ca.Issue(mtls.Profile{Kind: mtls.KindClient, Name: "client"}, now)
 	if err := errors.Join(serverErr, clientErr); err != nil {

@@ -23,7 +23,7 @@ var powercutPhases = []string{connectPhase, leaderPhase, outagePhase}
 // powercutCase connects a fleet, kills the leader, and then kills all nodes. Killed nodes are started
 // again immediately. After each phase the fleet runs undisturbed for the given time.
 func (s *starter) powercutCase(name string, devices int, rest time.Duration) bench.Case {
-	return s.quietFleetCase(name, devices, func(ctx context.Context, p *quietFleet, report *load.Report) error {
+	return s.quietFleetCase(name, devices, func(ctx context.Context, p *fleetRun, report *load.Report) error {
 		var terms, leases float64
 		var err error
 		for _, phase := range powercutPhases {
@@ -103,7 +103,7 @@ func (o outcome) addTo(report *load.Report, phase string) {
 	report.AddFigure(phase+" lost leases", "", o.leases)
 }
 
-func (p *quietFleet) runPhase(ctx context.Context, phase string, rest time.Duration) (o outcome, err error) {
+func (p *fleetRun) runPhase(ctx context.Context, phase string, rest time.Duration) (o outcome, err error) {
 	leader, _, err := p.leader(ctx)
 	if err != nil {
 		return o, err
@@ -144,7 +144,7 @@ func (p *quietFleet) runPhase(ctx context.Context, phase string, rest time.Durat
 }
 
 // kill sends SIGKILL to the servers with these indexes, and waits until they have ended.
-func (p *quietFleet) kill(ctx context.Context, victims []int) error {
+func (p *fleetRun) kill(ctx context.Context, victims []int) error {
 	if len(victims) == 0 {
 		return nil
 	}
@@ -169,7 +169,7 @@ func (p *quietFleet) kill(ctx context.Context, victims []int) error {
 }
 
 // lostLeases counts the leases that have expired so far. It reads the logs, because a kill resets the metrics.
-func (p *quietFleet) lostLeases() int {
+func (p *fleetRun) lostLeases() int {
 	var logs strings.Builder
 	for _, n := range p.nodes {
 		logs.WriteString(n.Log())

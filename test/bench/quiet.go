@@ -17,7 +17,7 @@ const profileSlice = 12 * time.Second
 
 // quietCase measures what it costs to connect a fleet, and then to serve it for the given time.
 func (s *starter) quietCase(length time.Duration) bench.Case {
-	return s.quietFleetCase("quiet", cmp.Or(s.devices, quietDevices), func(ctx context.Context, p *quietFleet, report *load.Report) error {
+	return s.quietFleetCase("quiet", cmp.Or(s.devices, quietDevices), func(ctx context.Context, p *fleetRun, report *load.Report) error {
 		_, empty := p.usage()
 		if err := p.measureConnect(ctx, report); err != nil {
 			return err
@@ -36,7 +36,7 @@ func (s *starter) quietCase(length time.Duration) bench.Case {
 	})
 }
 
-func (p *quietFleet) measureConnect(ctx context.Context, report *load.Report) error {
+func (p *fleetRun) measureConnect(ctx context.Context, report *load.Report) error {
 	defer p.begin(ctx, connectPhase, profileSlice)()
 	before, _ := p.usage()
 	began := time.Now()
@@ -50,7 +50,7 @@ func (p *quietFleet) measureConnect(ctx context.Context, report *load.Report) er
 	return err
 }
 
-func (p *quietFleet) measureSteady(ctx context.Context, report *load.Report, length time.Duration) error {
+func (p *fleetRun) measureSteady(ctx context.Context, report *load.Report, length time.Duration) error {
 	const commitIndex = "mqcluster_consensus_commit_index"
 	_, first, err := p.leader(ctx)
 	if err = errors.Join(err, p.sample(ctx, order{})); err != nil {
@@ -65,8 +65,8 @@ func (p *quietFleet) measureSteady(ctx context.Context, report *load.Report, len
 	after, _ := p.usage()
 	report.Seconds, report.Latency = time.Since(began).Seconds(), p.quantiles()
 	_, last, err := p.leader(ctx)
-	report.DeliveryRate = float64(len(p.delays)) / report.Seconds
-	report.CPUPerMessage = float64((after - before).Microseconds()) / float64(max(len(p.delays), 1))
+	report.DeliveryRate = float64(report.Latency.Count) / report.Seconds
+	report.CPUPerMessage = float64((after - before).Microseconds()) / float64(max(report.Latency.Count, 1))
 	report.AddFigure("steady CPU", "% of a core", 100*(after-before).Seconds()/report.Seconds)
 	report.AddFigure("Raft entries", "per second", (last[commitIndex]-first[commitIndex])/report.Seconds)
 	return err

@@ -22,22 +22,24 @@ const readyIn = 30 * time.Second
 // starter starts brokers and ends them.
 type starter struct {
 	options
-	dir      string
-	pki      *pki
-	starts   int
-	ends     map[string]func() error // of each target
-	clusters map[string]*localcluster.Cluster
-	others   map[string]*otherBroker
-	networks map[string]*network // of the targets that have a profile
-	dirs     map[string]string
-	pids     map[string][]int
-	rabbit   *rabbit // while it runs
-	shifted  string  // mqcluster with a virtual clock, once it is built
+	dir       string
+	pki       *pki
+	starts    int
+	ends      map[string]func() error // of each target
+	clusters  map[string]*localcluster.Cluster
+	others    map[string]*otherBroker
+	networks  map[string]*network           // of the targets that have a profile
+	balancers map[string][]*process.Process // of the target haproxy
+	dirs      map[string]string
+	pids      map[string][]int
+	rabbit    *rabbit // while it runs
+	shifted   string  // mqcluster with a virtual clock, once it is built
 }
 
 func newStarter(o options, dir string) *starter {
 	return &starter{options: o, dir: dir, ends: map[string]func() error{}, clusters: map[string]*localcluster.Cluster{},
-		others: map[string]*otherBroker{}, networks: map[string]*network{}, dirs: map[string]string{}, pids: map[string][]int{}}
+		others: map[string]*otherBroker{}, networks: map[string]*network{}, balancers: map[string][]*process.Process{},
+		dirs: map[string]string{}, pids: map[string][]int{}}
 }
 
 // start starts a target in a directory of its own. Its Restart ends it and starts it again.
@@ -97,6 +99,8 @@ func (s *starter) startIn(ctx context.Context, name, dir string) (bench.Target, 
 		return s.startRecording(ctx, name, dir)
 	case "receipts":
 		return s.startRecording(ctx, name, dir, "--receipts")
+	case balancedTarget:
+		return s.startBalanced(ctx, dir)
 	case rabbitTarget:
 		return s.startRabbit(ctx, dir)
 	}
@@ -114,11 +118,15 @@ func (s *starter) close(except ...string) error {
 	return errors.Join(errs...)
 }
 
-// end ends the processes of a target and deletes its data, which can take gigabytes. The logs stay.
+// end ends the processes of a target and deletes its data, which can take gigabytes. The logs stay,
+// and so does the data of the busy fleet, which may explain a lost message.
 func (s *starter) end(target string) error {
 	errs := []error{s.ends[target]()}
 	delete(s.ends, target)
 	delete(s.pids, target)
+	if target == balancedTarget {
+		return errs[0]
+	}
 	entries, err := os.ReadDir(s.dirs[target])
 	for _, e := range entries {
 		if e.IsDir() {
@@ -136,10 +144,8 @@ func (s *starter) settle() {
 	poll.Until(3*time.Second, window, func() bool {
 		var cpu time.Duration
 		for _, pids := range s.pids {
-			for _, pid := range pids {
-				u, _ := process.UsageOf(pid) // a process that has ended uses nothing
-				cpu += u.CPU
-			}
+			used, _ := usageOf(pids)
+			cpu += used
 		}
 		used := cpu - before
 		before = cpu

@@ -15,7 +15,7 @@ import (
 // No node is sick, so it fails if the leader changes, a node loses its lease or any other connection ends.
 func (s *starter) stormCase(rest time.Duration) bench.Case {
 	devices := cmp.Or(s.devices, 33_000)
-	return s.quietFleetCase("storm", devices, func(ctx context.Context, p *quietFleet, report *load.Report) error {
+	return s.quietFleetCase("storm", devices, func(ctx context.Context, p *fleetRun, report *load.Report) error {
 		if _, err := p.runPhase(ctx, connectPhase, rest); err != nil {
 			return err
 		}

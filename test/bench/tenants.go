@@ -61,7 +61,7 @@ func (s *starter) measureFleet(ctx context.Context, t bench.Target, groups int, 
 	if err != nil {
 		return load.Report{}, cost, err
 	}
-	story := func(ctx context.Context, p *quietFleet, report *load.Report) error {
+	story := func(ctx context.Context, p *fleetRun, report *load.Report) error {
 		before, _ := p.usage()
 		if err := errors.Join(p.measureConnect(ctx, report), p.hold(ctx, s.habits.Arrival/2)); err != nil {
 			return err

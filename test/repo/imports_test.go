@@ -161,9 +161,6 @@ var layers = []layer{
 	{dir: "cmd", uses: append([]string{"alarm", "node/s3store", "history", "node", "internal/wakeup", "internal/problems", "node/bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/bench", "cmd/mqcluster/demo", "cmd/mqcluster/migrate/mosquitto", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
 	// The simulation plugs the parts together without what needs a machine.
 	{dir: "test/sim", uses: append([]string{"cluster/raftlog", "broker", "cluster", "cluster/consensus", "history", "cluster/mesh", "history/receipts", "test"}, core...)},
-	// The park is an operator and 15,000 clients: it knows the program's verbs and
-	// ports, and of its packages what makes certificates.
-	{dir: "test/fleet", uses: []string{"test", "internal/haproxy", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "test/support/memnet"},
 	{dir: "test/support/inprocess", uses: []string{"cmd/mqcluster/app", "cmd/mqcluster/cli", "node", "config", "cluster/consensus", "cluster/raftlog", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "test/support/degrade", uses: []string{"test/support/memnet"}},
@@ -174,7 +171,7 @@ var layers = []layer{
 	{dir: "test/support/openapi", uses: []string{"api"}},
 	{dir: "test/helm", uses: []string{"test", "internal/seqcheck", "internal/poll"}},
 	{dir: "test", uses: []string{"test/support/inprocess", "internal/process", "internal/localcluster"}},
-	{dir: "test/bench", uses: []string{"test", "cmd/mqcluster/bench", "internal/localcluster", "internal/poll", "internal/process", "tls"}},
+	{dir: "test/bench", uses: []string{"test", "cmd/mqcluster/bench", "internal/haproxy", "internal/localcluster", "internal/poll", "internal/process", "internal/seqcheck", "tls"}},
 	{dir: "deploy"},
 }
 

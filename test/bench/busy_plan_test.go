@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func testPlan(clients int) *plan {
-	return &plan{Clients: clients, Workers: 4, ReadingEvery: time.Second, StateEvery: 2 * time.Second,
+func testPlan(clients int) *busyPlan {
+	return &busyPlan{Clients: clients, Generators: 4, ReadingEvery: time.Second, StateEvery: 2 * time.Second,
 		CommandEvery: 3 * time.Second, Secret: []byte("secret")}
 }
 
@@ -72,30 +72,14 @@ func matches(filter, topic string) bool {
 	return slices.EqualFunc(f, t, func(a, b string) bool { return a == b || a == "+" })
 }
 
-func FuzzParseHeader(f *testing.F) {
-	f.Add(header{7, 1, 12345}.payload())
-	f.Add([]byte{})
-	f.Add(make([]byte, payloadSize))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		h, ok := parseHeader(b)
-		if !ok {
-			return
-		}
-		again, ok := parseHeader(h.payload())
-		if !ok || again != h {
-			t.Errorf("%+v became %+v, %t", h, again, ok)
-		}
-	})
-}
-
 // Who storms shares no generator with anybody else, and each has about as many.
 func TestWorkers(t *testing.T) {
 	for _, workers := range []int{1, 2, 4, 7} {
 		p := testPlan(15000)
-		p.Workers = workers
+		p.Generators = workers
 		of, stormy := make([]int, workers), make([]int, workers)
 		for n := range p.all() {
-			w := p.worker(n)
+			w := p.generator(n)
 			of[w]++
 			if p.storms(n) {
 				stormy[w]++

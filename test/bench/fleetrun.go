@@ -34,18 +34,22 @@ type server interface {
 	Start() error
 }
 
-// quietFleet is a fleet of quiet devices on a target, and what has been observed of both.
-type quietFleet struct {
+// fleetRun is a fleet on a target, and what has been observed of both.
+type fleetRun struct {
 	devices    int
 	generators generators
 	servers    []server
 	nodes      []*localcluster.Node // nil unless the target is mqcluster
+	balancers  []*process.Process   // in front of the nodes, if any
 	profiles   string               // the directory for CPU profiles, if any
 
 	began, printed time.Time
 	phase          string
 	now            counts
-	delays         []time.Duration // of the readings that arrived in this phase
+	failures       map[string]int // why connections ended or did not begin
+	messages       messageRecord  // empty until the order to stop
+	timings        []timing
+	phaseStart     int // the index of this phase's first timing
 	online         onlineRecord
 	killed         []incarnation
 	memory         int64 // the most anonymous memory that one process had
@@ -66,48 +70,58 @@ func (r *onlineRecord) observe(online int) {
 // excuse makes the fall up to the next observation not count.
 func (r *onlineRecord) excuse() { r.peak = 0 }
 
+// fleetStory is what a case does with a fleet.
+type fleetStory func(context.Context, *fleetRun, *load.Report) error
+
 // quietFleetCase runs a story on a new target, with the collectors connected and the devices not yet started.
-func (s *starter) quietFleetCase(name string, devices int, story func(context.Context, *quietFleet, *load.Report) error) bench.Case {
+func (s *starter) quietFleetCase(name string, devices int, story fleetStory) bench.Case {
 	return s.quietFleetCaseWith(name, devices, accounts{}, story)
 }
 
 // quietFleetCaseWith is quietFleetCase for devices that log in.
-func (s *starter) quietFleetCaseWith(name string, devices int, a accounts, story func(context.Context, *quietFleet, *load.Report) error) bench.Case {
-	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (report load.Report, err error) {
-		p := &quietFleet{devices: devices, began: time.Now(), printed: time.Now(), phase: "start"}
-		if c := s.clusters[t.Name]; c != nil {
-			p.nodes = c.Nodes
-			for _, n := range c.Nodes {
-				p.servers = append(p.servers, n)
+func (s *starter) quietFleetCaseWith(name string, devices int, a accounts, story fleetStory) bench.Case {
+	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (load.Report, error) {
+		return s.runFleet(ctx, name, t, devices, quietShares(devices, t.Addrs, s.habits, a), func(ctx context.Context, p *fleetRun, report *load.Report) error {
+			if err := p.await(ctx, readyIn, "the collectors connect", p.hasCollectors); err != nil {
+				return err
 			}
-		} else if other := s.others[t.Name]; other != nil {
-			p.servers = []server{other}
-		} else {
-			return report, errors.New("this case needs mqcluster, or a broker of one process")
-		}
-		if s.profiles != "" {
-			p.profiles = filepath.Join(s.profiles, name+"-"+t.Name)
-		}
-		s.settle()
-		p.generators, err = startGenerators(devices, t.Addrs, s.habits, a)
-		defer p.close()
-		if err != nil {
-			return report, err
-		}
-		if err := p.await(ctx, readyIn, "the collectors connect", p.hasCollectors); err != nil {
-			return report, err
-		}
-		report.AddFigure("devices", "", float64(devices))
-		err = story(ctx, p, &report)
-		for _, n := range p.nodes {
-			err = errors.Join(err, n.CheckLog())
-		}
-		return report, err
+			report.AddFigure("devices", "", float64(devices))
+			return story(ctx, p, report)
+		})
 	}}
 }
 
+// runFleet starts a load process for each share and runs the story. Afterwards it kills the target.
+func (s *starter) runFleet(ctx context.Context, name string, t bench.Target, devices int, shares []share, story fleetStory) (report load.Report, err error) {
+	p := &fleetRun{devices: devices, began: time.Now(), printed: time.Now(), phase: "start"}
+	if c := s.clusters[t.Name]; c != nil {
+		p.nodes, p.balancers = c.Nodes, s.balancers[t.Name]
+		for _, n := range c.Nodes {
+			p.servers = append(p.servers, n)
+		}
+	} else if other := s.others[t.Name]; other != nil {
+		p.servers = []server{other}
+	} else {
+		return report, errors.New("this case needs mqcluster, or a broker of one process")
+	}
+	if s.profiles != "" {
+		p.profiles = filepath.Join(s.profiles, name+"-"+t.Name)
+	}
+	s.settle()
+	p.generators, err = startGenerators(shares)
+	defer p.close()
+	if err != nil {
+		return report, err
+	}
+	err = story(ctx, p, &report)
+	for _, n := range p.nodes {
+		err = errors.Join(err, n.CheckLog())
+	}
+	return report, err
+}
+
 // close kills the servers first, so that the wills of the whole fleet do not burden the next run.
-func (p *quietFleet) close() {
+func (p *fleetRun) close() {
 	p.scrapes.Wait()
 	for _, s := range p.servers {
 		s.Kill()
@@ -115,15 +129,16 @@ func (p *quietFleet) close() {
 	p.generators.close()
 }
 
-func (p *quietFleet) hasCollectors() bool { return p.now.Collectors == len(p.generators) }
+func (p *fleetRun) hasCollectors() bool { return p.now.Collectors == len(p.generators) }
 
 // sample sends an order to the load processes, and records their answer and the servers' memory.
-func (p *quietFleet) sample(ctx context.Context, o order) error {
+func (p *fleetRun) sample(ctx context.Context, o order) error {
 	u, err := p.generators.send(o)
 	if err != nil {
 		return err
 	}
-	p.now, p.delays = u.Counts, append(p.delays, u.Delays...)
+	p.now, p.failures, p.messages = u.Counts, u.Failures, u.Messages
+	p.timings = append(p.timings, u.Timings...)
 	p.online.observe(p.now.Online)
 	for _, s := range p.servers {
 		if err := s.Process().ExitError(); err != nil {
@@ -132,11 +147,16 @@ func (p *quietFleet) sample(ctx context.Context, o order) error {
 		usage, _ := process.UsageOf(s.Process().PID()) // a killed process uses nothing
 		p.memory = max(p.memory, usage.Own)
 	}
+	for _, b := range p.balancers {
+		if err := b.ExitError(); err != nil {
+			return fmt.Errorf("haproxy %w", err)
+		}
+	}
 	if time.Since(p.printed) >= printEvery {
 		p.printed = time.Now()
-		fmt.Fprintf(os.Stderr, "%4.0f s %-8s online %d, attempts %d, refused %d, timed out %d, dropped %d, term %.0f, readings awaited %d, peak %d MiB\n",
+		fmt.Fprintf(os.Stderr, "%4.0f s %-8s online %d, attempts %d, refused %d, timed out %d, dropped %d, term %.0f, sent %d, received %d, peak %d MiB\n",
 			time.Since(p.began).Seconds(), p.phase, p.now.Online, p.now.Attempts, p.now.Refused, p.now.TimedOut, p.now.Dropped,
-			p.highestTerm(), p.now.Sent-p.now.Received, p.memory>>20)
+			p.highestTerm(), p.now.Sent, p.now.Received, p.memory>>20)
 		if p.phase != steadyPhase { // scraping would add to the CPU time of a light load
 			for _, n := range p.nodes {
 				p.scrapes.Go(func() { _, _ = p.scrape(ctx, n) }) // a saturated node may answer late
@@ -147,7 +167,7 @@ func (p *quietFleet) sample(ctx context.Context, o order) error {
 }
 
 // await samples until the condition holds.
-func (p *quietFleet) await(ctx context.Context, timeout time.Duration, what string, done func() bool) error {
+func (p *fleetRun) await(ctx context.Context, timeout time.Duration, what string, done func() bool) error {
 	for began := time.Now(); ; {
 		if err := p.sample(ctx, order{}); err != nil || done() {
 			return err
@@ -162,13 +182,13 @@ func (p *quietFleet) await(ctx context.Context, timeout time.Duration, what stri
 }
 
 // hold samples for a while.
-func (p *quietFleet) hold(ctx context.Context, d time.Duration) error {
+func (p *fleetRun) hold(ctx context.Context, d time.Duration) error {
 	began := time.Now()
 	return p.await(ctx, d+time.Minute, "hold", func() bool { return time.Since(began) >= d })
 }
 
 // awaitDevices returns how long after since 99% of the devices were online, and all of them.
-func (p *quietFleet) awaitDevices(ctx context.Context, since time.Time) (most, all time.Duration, err error) {
+func (p *fleetRun) awaitDevices(ctx context.Context, since time.Time) (most, all time.Duration, err error) {
 	err = p.await(ctx, returnWithin, "all devices connect", func() bool {
 		if most == 0 && p.now.Online*100 >= p.devices*99 {
 			most = time.Since(since)
@@ -182,12 +202,16 @@ func (p *quietFleet) awaitDevices(ctx context.Context, since time.Time) (most, a
 }
 
 // finish stops the readings, waits for those in transit, and judges the run.
-func (p *quietFleet) finish(ctx context.Context, report *load.Report, stores bool) error {
+func (p *fleetRun) finish(ctx context.Context, report *load.Report, stores bool) error {
+	return p.finishWithin(ctx, drainWithin, report, stores)
+}
+
+func (p *fleetRun) finishWithin(ctx context.Context, timeout time.Duration, report *load.Report, stores bool) error {
 	p.phase = "finish"
 	if err := p.sample(ctx, order{Stop: true}); err != nil {
 		return err
 	}
-	err := p.await(ctx, drainWithin, "all readings are acknowledged and delivered", func() bool {
+	err := p.await(ctx, timeout, "all readings are acknowledged and delivered", func() bool {
 		return p.now.Online == p.devices && p.now.Acknowledged == p.now.Sent && (p.now.Missing == 0 || !stores)
 	})
 	c := p.now
@@ -198,19 +222,31 @@ func (p *quietFleet) finish(ctx context.Context, report *load.Report, stores boo
 	report.AddFigure("lost", "readings", float64(c.Missing))
 	report.AddFigure("repeated", "readings", float64(c.Duplicates)) // QoS 1 allows that after a reconnect
 	report.AddFigure("sessions lost", "", float64(c.SessionsLost))
+	if stores {
+		report.Notes = append(report.Notes, p.messages.findLosses().examples...)
+	}
 	return errors.Join(err, c.judge(p.devices, stores))
 }
 
 // usage adds up the CPU time and the anonymous memory of the servers.
-func (p *quietFleet) usage() (cpu time.Duration, memory int64) {
+func (p *fleetRun) usage() (cpu time.Duration, memory int64) {
+	var pids []int
 	for _, s := range p.servers {
-		u, _ := process.UsageOf(s.Process().PID()) // sample reports a process that has ended
+		pids = append(pids, s.Process().PID())
+	}
+	return usageOf(pids)
+}
+
+// usageOf adds up the CPU time and the anonymous memory of processes.
+func usageOf(pids []int) (cpu time.Duration, memory int64) {
+	for _, pid := range pids {
+		u, _ := process.UsageOf(pid) // a process that has ended uses nothing
 		cpu, memory = cpu+u.CPU, memory+u.Own
 	}
 	return cpu, memory
 }
 
-func (p *quietFleet) scrape(ctx context.Context, n *localcluster.Node) (map[string]float64, error) {
+func (p *fleetRun) scrape(ctx context.Context, n *localcluster.Node) (map[string]float64, error) {
 	m, err := n.Metrics(ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -218,14 +254,14 @@ func (p *quietFleet) scrape(ctx context.Context, n *localcluster.Node) (map[stri
 	return m, err
 }
 
-func (p *quietFleet) highestTerm() float64 {
+func (p *fleetRun) highestTerm() float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.term
 }
 
 // leader returns the index of the leader and its metrics, which are nil for another broker.
-func (p *quietFleet) leader(ctx context.Context) (index int, metrics map[string]float64, err error) {
+func (p *fleetRun) leader(ctx context.Context) (index int, metrics map[string]float64, err error) {
 	if p.nodes == nil {
 		return 0, nil, nil
 	}
@@ -241,8 +277,8 @@ func (p *quietFleet) leader(ctx context.Context) (index int, metrics map[string]
 
 // begin starts a phase. With -cpuprofile, it profiles the nodes in slices of the given length until
 // end is called, which waits for the last slice.
-func (p *quietFleet) begin(ctx context.Context, phase string, slice time.Duration) (end func()) {
-	p.phase, p.delays = phase, nil
+func (p *fleetRun) begin(ctx context.Context, phase string, slice time.Duration) (end func()) {
+	p.phase, p.phaseStart = phase, len(p.timings)
 	if p.profiles == "" {
 		return func() {}
 	}
@@ -264,12 +300,6 @@ func (p *quietFleet) begin(ctx context.Context, phase string, slice time.Duratio
 }
 
 // quantiles summarises the delays of this phase's readings.
-func (p *quietFleet) quantiles() *load.Quantiles {
-	n := len(p.delays)
-	if n == 0 {
-		return new(load.Quantiles)
-	}
-	slices.Sort(p.delays)
-	at := func(percent int) float64 { return milliseconds(p.delays[(n-1)*percent/100]) }
-	return &load.Quantiles{Count: uint64(n), P50: at(50), P90: at(90), P99: at(99), Max: at(100)}
+func (p *fleetRun) quantiles() *load.Quantiles {
+	return summarise(p.timings[p.phaseStart:], func(t timing) bool { return t.Kind == deliveryTime })
 }

@@ -10,12 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// crowd has this process do with one of its processors, until the function that it returns
-// is called; and from now on it gets one only when nobody else wants it. Linux does not always
-// see that a processor is as good as idle which only such a
-// process has: with two of them others were seen to queue, eleven of them, for
-// the other one.
-func crowd() (spread func() error, err error) {
+// yieldProcessors confines this process to one processor until restore is called, and from now on
+// lets it run only when no other process wants to. Linux does not always treat a processor as idle
+// when only such a process runs on it, so without the confinement others queue for the remaining one.
+func yieldProcessors() (restore func() error, err error) {
 	var all, one unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &all); err != nil {
 		return nil, fmt.Errorf("ask for the processors: %w", err)
@@ -26,11 +24,11 @@ func crowd() (spread func() error, err error) {
 			one.Set(n)
 		}
 	}
-	return func() error { return onto(&all) }, onto(&one)
+	return func() error { return runWhenIdle(&all) }, runWhenIdle(&one)
 }
 
-// onto has all threads run on some processors when those are idle; later ones do as those that start them.
-func onto(set *unix.CPUSet) error {
+// runWhenIdle has all threads run on some processors when those are idle; later ones do as those that start them.
+func runWhenIdle(set *unix.CPUSet) error {
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		return fmt.Errorf("list the threads: %w", err)
