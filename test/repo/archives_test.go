@@ -27,6 +27,7 @@ var allowancesMB = map[string]float64{
 	"node":                 20, // connects all components
 	"node/bootstrap":       11, // opens the store of a stopped node
 	"cmd/mqcluster/app":    16, // calls node.Open
+	"test/harness":         11, // changes records in the Pebble files of a stopped node
 	"test/support/opstest": 11, // opens a store for the tests of services
 }
 
