@@ -79,6 +79,7 @@ type Authority struct {
 	newServerKeys func() ([]crypto.Signer, error)
 	log           *slog.Logger
 
+	trust        trustCache
 	renewal      renewBackoff
 	lastKeyCheck time.Time    // when fetchMissingKey last checked the key files
 	rotateMu     iolock.Mutex // serialises changes to the TrustConfig

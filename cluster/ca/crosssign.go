@@ -39,8 +39,8 @@ func (r TrustConfig) isCrossSigned() bool { return len(r.Cross) > 0 && r.stage()
 
 // crossCertificate returns the cross-certificate, or nil if there is none or it has expired.
 func (r TrustConfig) crossCertificate(now time.Time) *x509.Certificate {
-	certs, err := mtls.ParseCertificates("the cross-certificate", r.Cross)
-	if err != nil || now.After(certs[0].NotAfter) {
+	certs := r.parsedCross.certsIn(r.Cross)
+	if len(certs) == 0 || now.After(certs[0].NotAfter) {
 		return nil
 	}
 	return certs[0]

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/datadir"
@@ -145,7 +146,7 @@ func TestCARecord(t *testing.T) {
 		t.Error(diff)
 	}
 	last, err := r.withOnly(next.Pin())
-	if diff := cmp.Diff(NewTrustConfig(next), last); err != nil || diff != "" {
+	if diff := cmp.Diff(NewTrustConfig(next), last, cmpopts.IgnoreUnexported(last)); err != nil || diff != "" {
 		t.Error(err, diff)
 	}
 	if _, err := r.withOnly("another"); err == nil {

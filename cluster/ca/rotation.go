@@ -44,6 +44,8 @@ type TrustConfig struct {
 	// Cross is the old CA's cross-certificate from the new one, in PEM. It stays after the rotation, for
 	// listeners whose cert_file has not been renewed yet.
 	Cross []byte `json:"cross,omitempty"`
+
+	parsedTrusted, parsedCross parsedPEM // set by trustCache, and ignored once Trusted or Cross has changed
 }
 
 // NewTrustConfig returns the TrustConfig of a cluster that has a single CA.
@@ -60,7 +62,7 @@ func (r TrustConfig) Command() *logpb.Item {
 // stage returns the stage of the CA rotation, which is api.CASettled if none is in progress.
 func (r TrustConfig) stage() string {
 	switch {
-	case len(r.pins()) < 2:
+	case len(r.certs()) < 2:
 		return api.CASettled
 	case r.Nodes == r.Clients:
 		return api.CASwitching
@@ -69,10 +71,7 @@ func (r TrustConfig) stage() string {
 }
 
 // certs returns the certificates in Trusted, which this package wrote or the node's identity has validated.
-func (r TrustConfig) certs() []*x509.Certificate {
-	certs, _ := mtls.ParseCertificates("the list of trusted CAs", r.Trusted)
-	return certs
-}
+func (r TrustConfig) certs() []*x509.Certificate { return r.parsedTrusted.certsIn(r.Trusted) }
 
 // pins returns the public key hashes of the trusted CAs.
 func (r TrustConfig) pins() (out []string) {
@@ -95,8 +94,8 @@ func (r TrustConfig) withOnly(pin string) (TrustConfig, error) {
 // TrustConfig returns the replicated CA configuration. A cluster created by an older version has none stored
 // and a single CA, so it is then derived from this node's own certificate.
 func (a *Authority) TrustConfig() TrustConfig {
-	var r TrustConfig
-	if text, ok := a.store.Setting(settingCA); ok && json.Unmarshal([]byte(text), &r) == nil && len(r.Trusted) > 0 {
+	text, _ := a.store.Setting(settingCA)
+	if r, ok := a.trust.decode(text); ok {
 		return r
 	}
 	pin := a.identity.Pin()
