@@ -21,6 +21,9 @@ const (
 	maxJoinBodyBytes = 128 << 10
 	// The client closes an idle connection before the server does, so that no request races with the close.
 	httpClientIdleTimeout = 90 * time.Second
+	// maxIdleConns is how many connections to a peer stay open. The periodic tasks of a node run on the same tick,
+	// so several call a peer at once, and each call that finds no open connection costs a TLS handshake.
+	maxIdleConns = 4
 )
 
 type peerKey struct{}
@@ -138,7 +141,7 @@ func (m *Mesh) HTTPClient(peer, proto string) *http.Client {
 				return m.Dial(ctx, peer, proto)
 			},
 			MaxConnsPerHost:        16,
-			MaxIdleConnsPerHost:    2,
+			MaxIdleConnsPerHost:    maxIdleConns,
 			IdleConnTimeout:        httpClientIdleTimeout,
 			ResponseHeaderTimeout:  httpReadTimeout,
 			MaxResponseHeaderBytes: maxHeaderBytes,

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -350,6 +351,34 @@ func TestHTTP(t *testing.T) {
 			if code, body := post(many, 3); code != 200 || body != "a:xxx" {
 				t.Errorf("HTTP/2: %d %q", code, body)
 			}
+		}
+	})
+}
+
+// The periodic tasks of an idle node call a peer at the same time: alarms, trends, volumes and the split-brain check.
+func TestHTTPKeepsConnectionsForPeriodicCalls(t *testing.T) {
+	const tasks = 4
+	virtual(t, func(t *testing.T, network *testNetwork) {
+		a, b := network.open(Config{Node: "a"}), network.open(Config{Node: "b"})
+		b.ServeHTTP(ProtoControl, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) }))
+		b.Start()
+		for range 5 {
+			var calls sync.WaitGroup
+			for range tasks {
+				calls.Go(func() {
+					resp, err := a.HTTPClient("b", ProtoControl).Get("http://b/")
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					resp.Body.Close()
+				})
+			}
+			calls.Wait()
+			time.Sleep(10 * time.Second)
+		}
+		if n := value(t, a.metrics.handshakes.WithLabelValues("out", "ok")); n != tasks {
+			t.Errorf("%v handshakes for %d tasks", n, tasks)
 		}
 	})
 }
