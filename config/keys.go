@@ -121,8 +121,11 @@ type Difference struct {
 func (c *Config) Differences(next *Config) (all []Difference) {
 	was, is := reflect.ValueOf(c).Elem(), reflect.ValueOf(next).Elem()
 	for _, key := range Keys() {
-		d := Difference{key, formatValue(was.FieldByIndex(key.index)), formatValue(is.FieldByIndex(key.index))}
-		if d.Old != d.New {
+		before, after := was.FieldByIndex(key.index), is.FieldByIndex(key.index)
+		if before.Comparable() && before.Equal(after) {
+			continue // Formatting is slow, and a running node compares its configuration every few seconds.
+		}
+		if d := (Difference{key, formatValue(before), formatValue(after)}); d.Old != d.New {
 			all = append(all, d)
 		}
 	}

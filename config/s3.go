@@ -20,10 +20,12 @@ type S3 struct {
 	VirtualHost     bool   `yaml:"virtual_host" help:"put the bucket into the host name instead of the path; false: use the path, as MinIO and SeaweedFS expect, except for the clouds of Amazon, Google, Alibaba, Tencent and Huawei"`
 }
 
+var regionPattern = regexp.MustCompile(`^[\w-]*$`)
+
 func (s *S3) validate(v *validator) {
 	_, err := ParseS3Endpoint(s.Endpoint)
 	v.check(s.Endpoint == "" || err == nil, "%v", err)
-	v.check(regexp.MustCompile(`^[\w-]*$`).MatchString(s.Region), "backup.s3.region is %q: use a name such as eu-central-1", s.Region)
+	v.check(regionPattern.MatchString(s.Region), "backup.s3.region is %q: use a name such as eu-central-1", s.Region)
 	v.check(!s.IAMRole || s.CredentialsFile == "", "backup.s3 has both iam_role and credentials_file: keep only one")
 }
 

@@ -3,29 +3,57 @@ package config
 import (
 	"reflect"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/mqcluster/mqcluster/internal/units"
 )
 
+// fieldTags are the tags of a struct field that every Load reads.
+type fieldTags struct {
+	name, defaultText, seconds, bounds, zero string
+	choices                                  []string
+}
+
+// tagsByType caches the results of tagsOf. Finding a tag is slow, and a running node loads its configuration every
+// few seconds to detect changes.
+var tagsByType sync.Map
+
+// tagsOf returns the tags of each field of a struct type. The caller must not change them.
+func tagsOf(t reflect.Type) []fieldTags {
+	if cached, ok := tagsByType.Load(t); ok {
+		return cached.([]fieldTags)
+	}
+	var all []fieldTags
+	for field := range t.Fields() {
+		tag := field.Tag.Get
+		all = append(all, fieldTags{
+			name: yamlName(field), defaultText: tag("default"), seconds: tag("seconds"), bounds: tag("bounds"), zero: tag("zero"),
+			choices: strings.Fields(tag("choice")),
+		})
+	}
+	tagsByType.Store(t, all)
+	return all
+}
+
 // checkTags validates each field of the struct s, recursively, against its choice, seconds and bounds tags.
 // prefix is prepended to the key names in messages.
 func (v *validator) checkTags(prefix string, s reflect.Value) {
-	for field, value := range s.Fields() {
-		name := prefix + yamlName(field)
+	for i, tags := range tagsOf(s.Type()) {
+		name, value := prefix+tags.name, s.Field(i)
 		if value.Kind() == reflect.Struct {
 			v.checkTags(name+".", value)
 			continue
 		}
-		if choice := field.Tag.Get("choice"); choice != "" {
-			v.checkOneOf(name, value.String(), strings.Fields(choice)...)
+		if len(tags.choices) > 0 {
+			v.checkOneOf(name, value.String(), tags.choices...)
 		}
-		if most := field.Tag.Get("seconds"); most != "" {
+		if most := tags.seconds; most != "" {
 			d := time.Duration(value.Int())
 			v.check(d%time.Second == 0 && inRange(value, "0", most), "%s is %s: use whole seconds, at most %s", name, units.FormatDuration(d), most)
 		}
-		if bounds := field.Tag.Get("bounds"); bounds != "" {
-			v.checkRange(name, value, bounds, field.Tag.Get("zero"))
+		if tags.bounds != "" {
+			v.checkRange(name, value, tags.bounds, tags.zero)
 		}
 	}
 }
@@ -34,6 +62,9 @@ func (v *validator) checkTags(prefix string, s reflect.Value) {
 // zero is not empty, 0 is allowed too, and zero describes its meaning.
 func (v *validator) checkRange(name string, value reflect.Value, bounds, zero string) {
 	low, high, _ := strings.Cut(bounds, "..")
+	if zero != "" && value.IsZero() || inRange(value, low, high) {
+		return
+	}
 	want := low + " to " + high
 	switch {
 	case high == "":
@@ -46,7 +77,7 @@ func (v *validator) checkRange(name string, value reflect.Value, bounds, zero st
 	if zero != "" {
 		want += ", or 0 for " + zero
 	}
-	v.check(zero != "" && value.IsZero() || inRange(value, low, high), "%s is %s: use %s", name, formatValue(value), want)
+	v.check(false, "%s is %s: use %s", name, formatValue(value), want)
 }
 
 // inRange reports whether low <= value <= high. The limits are parsed as value's type; "" means no limit.
@@ -75,11 +106,11 @@ func Defaults() Config {
 }
 
 func setDefaults(s reflect.Value) {
-	for field, value := range s.Fields() {
-		if value.Kind() == reflect.Struct {
+	for i, tags := range tagsOf(s.Type()) {
+		if value := s.Field(i); value.Kind() == reflect.Struct {
 			setDefaults(value)
-		} else if text := field.Tag.Get("default"); text != "" {
-			mustSet(value, text)
+		} else if tags.defaultText != "" {
+			mustSet(value, tags.defaultText)
 		}
 	}
 }

@@ -302,11 +302,13 @@ func (c *Config) validatePorts(v *validator) {
 	}
 }
 
+var schemePattern = regexp.MustCompile(`^\s*[A-Za-z][A-Za-z0-9+.-]*://`)
+
 // CheckPath rejects a URL where a file or directory is expected: s3://bucket would otherwise be a local
 // directory named "s3:". The error text is meant to follow the name of the key. It omits the rest of the URL,
 // which may hold a password.
 func CheckPath(path string) error {
-	if scheme := regexp.MustCompile(`^\s*[A-Za-z][A-Za-z0-9+.-]*://`).FindString(path); scheme != "" {
+	if scheme := schemePattern.FindString(path); scheme != "" {
 		return fmt.Errorf("is a URL (%s...), but only local paths are supported: specify a path on this machine, such as a mounted network share", scheme)
 	}
 	return nil
