@@ -90,13 +90,13 @@ func (c *Conn) IsHalfOpen() bool {
 
 // SetReadDeadline implements net.Conn.
 func (c *Conn) SetReadDeadline(t time.Time) error {
-	c.in.update(func(s *Stream) { s.reader.deadline = t })
+	c.in.setDeadline(&c.in.reader, t)
 	return nil
 }
 
 // SetWriteDeadline implements net.Conn.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
-	c.out.update(func(s *Stream) { s.writer.deadline = t })
+	c.out.setDeadline(&c.out.writer, t)
 	return nil
 }
 

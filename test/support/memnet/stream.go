@@ -92,6 +92,15 @@ func (s *Stream) update(change func(*Stream)) {
 	s.writer.signal()
 }
 
+// setDeadline sets the deadline of the stream's reader or writer. Unlike update, it does not wake the other end,
+// because nodes set a deadline for nearly every message.
+func (s *Stream) setDeadline(w *waiter, t time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w.deadline = t
+	w.signal()
+}
+
 // Hold keeps data from arriving until Release, as when TCP waits for a retransmission. Holds can be nested.
 func (s *Stream) Hold() { s.update(func(s *Stream) { s.holds++ }) }
 
