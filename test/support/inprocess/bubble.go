@@ -37,6 +37,7 @@ type Bubble struct {
 	Network *memnet.Network
 
 	outer    *testing.T // the test outside the bubble, which can have subtests
+	inner    *testing.T
 	client   *memnet.Host
 	lastPort atomic.Int32
 	disks    sync.Map      // by node
@@ -70,7 +71,7 @@ func Test(t *testing.T, f func(*testing.T)) {
 
 // newBubble returns a Bubble that ends with t.
 func newBubble(outer, t *testing.T) *Bubble {
-	b := &Bubble{Network: memnet.New(linkLatency, 0), outer: outer, waiting: make(chan struct{}, 1)}
+	b := &Bubble{Network: memnet.New(linkLatency, 0), outer: outer, inner: t, waiting: make(chan struct{}, 1)}
 	b.Network.SetWindow(socketBuffers)
 	b.client = b.Network.NewHost(ClientHost)
 	t.Cleanup(func() {
@@ -83,6 +84,9 @@ func newBubble(outer, t *testing.T) *Bubble {
 	})
 	return b
 }
+
+// hasPassed reports whether the test function has returned without a failure, so that only its cleanups remain.
+func (b *Bubble) hasPassed() bool { return b.inner.Context().Err() != nil && !b.inner.Failed() }
 
 // Run is t.Run, also in a Bubble, where t.Run is not allowed. There f must not call t.Parallel.
 func Run(t *testing.T, name string, f func(*testing.T)) bool {

@@ -142,8 +142,11 @@ func (i *instance) run(env, args []string) int {
 	// Goroutines cannot be killed. So the files are copied while all goroutines are blocked, and are put back
 	// after the node has stopped without a network, which can take a second of virtual time.
 	i.bubble.Wait()
-	copied := i.dir + ".crashed"
-	err := copyDir(i.dir, copied)
+	copied, keep := i.dir+".crashed", !i.bubble.hasPassed() // Nobody reads the files of a test that has passed.
+	var err error
+	if keep {
+		err = copyDir(i.dir, copied)
+	}
 	close(i.crashed)
 	i.host.Kill()
 	// Only now may a pending write return. It is not in the copy, so no peer may hear that it was stored.
@@ -153,7 +156,7 @@ func (i *instance) run(env, args []string) int {
 	}
 	i.terminate()
 	<-returned
-	if !errors.Is(err, fs.ErrNotExist) {
+	if keep && !errors.Is(err, fs.ErrNotExist) {
 		if err := errors.Join(err, os.RemoveAll(i.dir), os.Rename(copied, i.dir)); err != nil {
 			i.bubble.outer.Errorf("cannot keep the files of a crashed node: %v", err)
 		}
