@@ -111,6 +111,8 @@ const (
 	EventShareFailed
 	// EventShareRefused is like EventShareFailed, for a message that gets no further attempt.
 	EventShareRefused
+	// EventSetting reports that a cluster setting was stored or removed.
+	EventSetting
 )
 
 // EndReason says why a connection lost its session.

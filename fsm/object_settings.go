@@ -262,6 +262,7 @@ func (a *applier) applySettingPut(c *logpb.SettingPut) {
 		a.settings[c.Key] = c.Value
 		a.set(namedKey(keySetting, c.Key), []byte(c.Value))
 	}
+	a.emit(Event{Kind: EventSetting})
 	a.reloadLimits()
 	a.enforceStreamSize(a.streams.byID[DeviceStream])
 	a.syncRetainedPresence(presence)

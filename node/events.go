@@ -17,9 +17,12 @@ func (n *Node) dispatchEvents(events []fsm.Event) {
 		case fsm.EventPolicy:
 			n.broker.Apply(e)
 			n.access.PolicyChanged()
+		case fsm.EventSetting:
+			n.authority.RecheckTrust()
 		case fsm.EventRestored:
 			n.broker.Apply(e)
 			n.consensus.HandleEvent(e)
+			n.authority.RecheckTrust()
 		case fsm.EventMessage:
 			n.operator.Traces.TraceOfflineSessions(e)
 			n.operator.Explorer.RecordRecipients(e)

@@ -80,6 +80,7 @@ type Authority struct {
 	log           *slog.Logger
 
 	trust        trustCache
+	trustWake    chan struct{} // see RecheckTrust
 	renewal      renewBackoff
 	lastKeyCheck time.Time    // when fetchMissingKey last checked the key files
 	rotateMu     iolock.Mutex // serialises changes to the TrustConfig
@@ -106,7 +107,7 @@ func Open(d Deps) (*Authority, error) {
 	a := &Authority{
 		cfg: d.Config, cluster: d.Cluster, consensus: d.Consensus, store: d.Store, identity: d.Identity,
 		keyring: d.Keyring, secrets: d.Secrets, onTrustChange: d.OnTrustChange, log: d.Logger, certGauge: newCertGauge(),
-		countClients: d.CountClients, newServerKeys: d.NewServerKeys,
+		countClients: d.CountClients, newServerKeys: d.NewServerKeys, trustWake: make(chan struct{}, 1),
 	}
 	c := d.Cluster
 	a.keyRPC = cluster.Serve(c, "/v1/ca", a.handleKeyRequest).WithSlowTimeout()
@@ -124,13 +125,13 @@ func Open(d Deps) (*Authority, error) {
 func (a *Authority) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
+	all.Go(func() { wakeup.OnSignal(ctx, trustPollInterval, a.trustWake, a.applyTrustConfig) })
 	for _, task := range []struct {
 		every time.Duration
 		do    func(context.Context)
 	}{
 		{time.Second, a.distributeSecrets},
 		{voterPollInterval, a.fetchMissingKey},
-		{trustPollInterval, a.applyTrustConfig},
 		{trustPollInterval, a.runLeaderTasks},
 		{time.Second, a.renewIfDue},
 		{time.Second, a.recordPresentedCerts},

@@ -90,6 +90,7 @@ func (a *Authority) fetchKeyFrom(ctx context.Context, node, pin string) error {
 		a.log.Warn("failed to save a CA key; will retry", "err", err)
 		return err
 	}
+	a.RecheckTrust() // The key comes with the sender's copy of the CA certificate, which may be outdated.
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -102,14 +103,19 @@ func (a *Authority) TrustConfig() TrustConfig {
 	return TrustConfig{Trusted: a.identity.Material().CA, Nodes: pin, Clients: pin}
 }
 
-// applyTrustConfig updates this node's trusted CAs, own certificates and CA keys to match the TrustConfig.
-func (a *Authority) applyTrustConfig(ctx context.Context) {
+// RecheckTrust tells the Authority that the TrustConfig or the keyring may have changed. It does not block.
+func (a *Authority) RecheckTrust() { wakeup.Signal(a.trustWake) }
+
+// applyTrustConfig updates this node's trusted CAs, own certificates and CA keys to match the TrustConfig. It returns
+// how long that remains true without a call of RecheckTrust, or 0 if something is left to do.
+func (a *Authority) applyTrustConfig(ctx context.Context) (idle time.Duration) {
 	r := a.TrustConfig()
-	a.identity.SetCrossCertificate(r.crossCertificate(time.Now()))
+	cross := r.crossCertificate(time.Now())
+	a.identity.SetCrossCertificate(cross)
 	if !isSamePEM(r.Trusted, a.identity.Material().CA) {
 		if err := a.identity.Replace(nil, nil, r.Trusted); err != nil {
 			a.log.Warn("failed to load the cluster's current trusted CAs; will retry", "err", err)
-			return
+			return 0
 		}
 		a.log.Info("the CAs that this node trusts have changed", "authorities", len(a.identity.CAs()))
 		a.onTrustChange()
@@ -119,11 +125,19 @@ func (a *Authority) applyTrustConfig(ctx context.Context) {
 	}
 	// Until the node is up, its state can be older than its keys, or empty during a rebuild.
 	if a.consensus.Incarnation() == 0 {
-		return
+		return 0
 	}
 	if err := errors.Join(a.keyring.updateCerts(a.identity.CAs()), a.keyring.removeAllExcept(r.pins())); err != nil {
 		a.log.Warn("the CA keys on this disk do not match the cluster's CAs; will retry", "err", err)
+		return 0
 	}
+	if _, signer := a.identity.Server(); signer != r.Nodes || a.identity.Pin() != r.Nodes {
+		return 0
+	}
+	if cross != nil {
+		return min(trustRecheckInterval, time.Until(cross.NotAfter))
+	}
+	return trustRecheckInterval
 }
 
 // trustRequest asks a node for its trustStatus. If Fetch is set, a voter first fetches the key of the CA with
@@ -286,8 +300,12 @@ const (
 	trustWaitTimeout = 10 * time.Second
 )
 
-// trustPollInterval is how often a node applies the TrustConfig, and the leader runs its CA tasks.
+// trustPollInterval is how often a node tries to apply a changed TrustConfig, and the leader runs its CA tasks.
 const trustPollInterval = time.Second
+
+// trustRecheckInterval is how often a node applies an unchanged TrustConfig, for what has no event: the key of an
+// abandoned rotation times out, the wall clock is set, or somebody changes the key files.
+const trustRecheckInterval = time.Minute
 
 // awaitTrust polls until done is true for every member's trustStatus, and returns the members for which it is
 // not. It gives up after trustWaitTimeout, and does not wait for members that are recorded as down.

@@ -23,3 +23,23 @@ func TestTicksFallTogether(t *testing.T) {
 		}
 	})
 }
+
+func TestOnSignalSkipsIdleTicks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		midnight, wake := time.Now(), make(chan struct{}, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
+		defer cancel()
+		time.AfterFunc(10300*time.Millisecond, func() { Signal(wake) })
+		var got []float64
+		OnSignal(ctx, time.Second, wake, func(context.Context) time.Duration {
+			if got = append(got, time.Since(midnight).Seconds()); len(got) == 2 {
+				return 0
+			}
+			return time.Minute
+		})
+		// The start, the tick after the signal, a retry, and the end of an idle minute.
+		if want := []float64{0, 11, 12, 72}; !slices.Equal(got, want) {
+			t.Errorf("calls at %v s, want %v", got, want)
+		}
+	})
+}

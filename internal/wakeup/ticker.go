@@ -38,6 +38,20 @@ func Every(ctx context.Context, d time.Duration, do func(context.Context)) {
 	}
 }
 
+// OnSignal is like Every for a task that is mostly idle. do returns how long it has nothing to do, and the ticks of
+// that time are skipped, unless wake is signalled. A result of 0 means the next tick, as for a retry.
+func OnSignal(ctx context.Context, d time.Duration, wake <-chan struct{}, do func(context.Context) (idle time.Duration)) {
+	Every(ctx, d, func(ctx context.Context) {
+		if idle := do(ctx); idle > d {
+			select {
+			case <-ctx.Done():
+			case <-wake:
+			case <-time.After(idle - d/2): // The tick that follows is the one at the end of that time.
+			}
+		}
+	})
+}
+
 // UntilNextTick returns the time until the next wall clock multiple of d.
 func UntilNextTick(d time.Duration) time.Duration {
 	now := time.Now()
