@@ -58,8 +58,9 @@ func TestExpensiveTestsRun(t *testing.T) {
 	}
 	declared := map[string][]string{}
 	declaration := regexp.MustCompile(`\nfunc ((?:Test|Fuzz)\w+)\(`)
+	otherLayers := regexp.MustCompile(`^test/(e2e|interop|packages|aws|servers|helm)(/|$)`)
 	for _, s := range sources(t) {
-		if s.test && !below(s.dir, "test/e2e") {
+		if s.test && !otherLayers.MatchString(s.dir) {
 			for _, m := range declaration.FindAllStringSubmatch(read(t, s.path), -1) {
 				declared[m[1]] = append(declared[m[1]], s.dir)
 			}
