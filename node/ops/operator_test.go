@@ -23,7 +23,7 @@ func TestEveryOperationIsDone(t *testing.T) {
 	op, err := Open(t.Context(), Deps{
 		Config: func() *config.Config { return cfg }, Node: Node{PlanConfig: configure, ApplyConfig: configure},
 		// Not n.Cluster, which already serves the RPC of n.Changes.
-		Cluster: cluster.New("a", n, n.Store, n), Store: n.Store,
+		Cluster: cluster.New("a", n, n.Store, n), Store: n.Store, Forwarder: struct{ Forwarder }{},
 		Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 	})
 	if err != nil {
