@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -72,6 +73,20 @@ func TestCompiledPackagesStaySmall(t *testing.T) {
 	for dir := range allowancesMB {
 		if !seen[dir] {
 			t.Errorf("allowancesMB lists %s, which is not a package", dir)
+		}
+	}
+}
+
+// A small package can hold the broker and stay within its allowance, so the rule itself is checked too.
+func TestOnlyTheNodeHoldsTheStoreAndTheBroker(t *testing.T) {
+	for name, holders := range map[string][]string{
+		"*fsm.Store":     {"node", "node/bootstrap", "test/support/opstest"},
+		"*broker.Broker": {"node"},
+	} {
+		for _, s := range sources(t) {
+			if !s.test && !slices.Contains(holders, s.dir) && strings.Contains(read(t, s.path), name) {
+				t.Errorf(`%s mentions %s: declare an interface with the methods that it calls; see "Build time" in docs/internals/architecture.md`, s.path, name)
+			}
 		}
 	}
 }
