@@ -460,7 +460,11 @@ func (f *fakeNode) RotateCA(context.Context, api.CARequest) (api.CAResult, error
 	return api.CAResult{Change: api.Change{NotApplied: []string{"b"}}, Stage: api.CAOverlap}, nil
 }
 
-func (f *fakeNode) RetireCA(context.Context, api.CARequest) (api.CAResult, error) {
+// RetireCA leaves out node b if it is forced.
+func (f *fakeNode) RetireCA(_ context.Context, r api.CARequest) (api.CAResult, error) {
+	if r.Force {
+		return api.CAResult{Change: api.Change{NotApplied: []string{"b"}}, Stage: api.CASettled}, nil
+	}
 	return api.CAResult{Stage: api.CASettled}, nil
 }
 

@@ -108,8 +108,8 @@ certificates, because clients do not trust the new CA yet. It is safe to run the
 again.
 
 Every node must be reachable, because a node that misses the rotation would trust only
-the old CA. --force continues without unreachable nodes, which must then join the cluster
-again.
+the old CA. --force continues without unreachable nodes. If one of them does not catch up
+before the old CA is retired, it must join the cluster again.
 
 The new CA cross-signs the old one, so that a client needs only one of the two. Use
 --no-cross-sign if the old CA's key may be stolen, or if devices use wolfSSL.
@@ -128,7 +128,7 @@ Use --rsa for devices that verify certificates but support only RSA signatures.`
 				} else if !out.CrossSigned {
 					done += "\n" + notCrossSigned
 				}
-				return printRotationResult(r, out, err, done)
+				return printRotationResult(r, out, err, done, nodesResume)
 			})
 		},
 	}
@@ -149,7 +149,8 @@ connected with one are disconnected. The old CA's key is removed from the voters
 safe to run the command again.
 
 Without --force, the command refuses to run while a valid client certificate from the old
-CA has not been renewed, a client is connected with one, or a node is unreachable.`,
+CA has not been renewed, a client is connected with one, or a node is unreachable. With
+--force, a node that gets no certificate from the new CA in time must join the cluster again.`,
 		Example: "  mqcluster ca retire\n  mqcluster ca retire --force",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, _ []string) error {
 			out, err := c.RetireCA(ctx, request)
@@ -160,18 +161,27 @@ CA has not been renewed, a client is connected with one, or a node is unreachabl
 			case out.Stage != api.CASettled:
 				done = "nodes are getting certificates from the new CA; the old CA will be retired automatically when every node has one: see mqcluster ca status"
 			}
-			return printRotationResult(r, out, err, done)
+			if request.Force {
+				return printRotationResult(r, out, err, done, nodesRejoin)
+			}
+			return printRotationResult(r, out, err, done, nodesResume)
 		}),
 	}
 	cmd.Flags().BoolVar(&request.Force, "force", false, "invalidate client certificates from the old CA, and continue without unreachable nodes")
 	return cmd
 }
 
+// These say what becomes of a node that has missed a step of a rotation.
+const (
+	nodesResume = "each node resumes automatically when it is reachable again"
+	nodesRejoin = "a node that has no certificate from the new CA when the old one is retired must leave and join the cluster again"
+)
+
 // printRotationResult prints the result of a CA rotation step, and fails if a node has not applied it yet.
-func printRotationResult(r *cli.Remote, out api.CAResult, err error, done string) error {
+func printRotationResult(r *cli.Remote, out api.CAResult, err error, done, missed string) error {
 	err = r.Show(out, err, func() { fmt.Fprintln(r.Out, done) })
 	if err == nil && len(out.NotApplied) > 0 {
-		return fmt.Errorf("not yet complete on %s: each node resumes automatically when it is reachable again; check mqcluster ca status", strings.Join(out.NotApplied, ", "))
+		return fmt.Errorf("not yet complete on %s: %s; check mqcluster ca status", strings.Join(out.NotApplied, ", "), missed)
 	}
 	return err
 }
