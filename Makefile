@@ -121,7 +121,7 @@ test_flags = $(if $(RUN),-run '$(RUN)') $(if $(SKIP),-skip '$(SKIP)') $(TESTFLAG
 gotest = $(if $(REPORT),,$(if $(RUN),'$(CURDIR)/tools/expect-tests.sh')) $(GO) test $(if $(REPORT),-json) $(1) $(if $(REPORT),> $(REPORT).$(2))
 # $(call gotest_progress,flags,packages): like gotest for the unit layer, but print a line for each package as it ends.
 gotest_progress = packages=($(2)); $(GO) test -json $(1) "$${packages[@]}" | $(if $(REPORT),tee $(REPORT).unit |) \
-  $(BIN)/counts -progress $${\#packages[@]} $(if $(REPORT),-details=false -closing=false,-slowest=5)
+  $(BIN)/counts -progress $${\#packages[@]} $(if $(REPORT),-details=false -closing=false,-slowest=5 -brief)
 # $(call tested,packages): those that have tests.
 tested = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1)
 # $(call units,packages): those whose tests start no whole nodes.
@@ -277,16 +277,22 @@ $(BIN)/syft-$(SYFT_VERSION)/bin/syft:
 ##
 
 .PHONY: test
-test: smoke $(BIN)/counts ## run the smoke test, and the unit and integration tests that are not in test/expensive.txt (needs only Go)
-	@export $(fewer_collections); $(call gotest_progress,-timeout 20m $(if $(RUN),-run '$(RUN)') -skip '$(expensive_tests)$(if $(SKIP),|$(SKIP))' $(TESTFLAGS),\
+test: $(if $(RUN),,smoke) $(BIN)/counts ## run the smoke test, and the unit and integration tests that are not in test/expensive.txt (needs only Go); RUN also selects expensive ones
+	@export $(fewer_collections); $(call gotest_progress,-timeout 20m $(if $(RUN),$(test_flags),-skip '$(expensive_tests)$(if $(SKIP),|$(SKIP))' $(TESTFLAGS)),\
 	  $$($(call tested,$(integration_packages))) $(call units,./...))
 
 .PHONY: test-all
 test-all: test $(BIN)/counts ## run make test, and then the expensive unit and integration tests (needs only Go)
-	@export $(fewer_collections); $(call gotest_progress,-timeout 45m -run '$(expensive_tests)' $(if $(SKIP),-skip '$(SKIP)') $(TESTFLAGS),$(expensive_packages))
+ifeq ($(RUN),)
+	@export $(fewer_collections); $(call gotest_progress,-timeout 45m -run '$(expensive_tests)' $(test_flags),$(expensive_packages))
+endif
+
+.PHONY: valid-pkgs
+valid-pkgs:
+	@test -n "$(call units,$(PKGS))" || { echo 'PKGS=$(PKGS) has no unit tests; for those with whole nodes, use make integration or make e2e' >&2; exit 2; }
 
 .PHONY: unit
-unit: ## run the unit tests, also the expensive ones; PKGS, RUN
+unit: valid-pkgs ## run the unit tests, also the expensive ones; PKGS, RUN
 	$(fewer_collections) $(call gotest,-timeout 20m $(test_flags) $(call units,$(PKGS)),unit)
 
 .PHONY: integration
@@ -298,7 +304,7 @@ smoke: build ## run one end-to-end test with real processes
 	$(e2e) $(call gotest,-count=1 -timeout 5m -run '$(SMOKE)' $(TESTFLAGS) ./test/e2e,smoke)
 
 .PHONY: race
-race: ## run the unit tests with the race detector (needs a C compiler); PKGS, RUN
+race: valid-pkgs ## run the unit tests with the race detector (needs a C compiler); PKGS, RUN
 	CGO_ENABLED=1 $(call gotest,-race -timeout 15m $(test_flags) $(call units,$(PKGS)),race)
 
 .PHONY: race-quick
@@ -473,7 +479,7 @@ conformance: build ## run the Eclipse Paho test suites, also while nodes are kil
 	$(e2e) python3 test/conformance/run.py '$(PAHO)'
 
 .PHONY: fuzz
-fuzz: ## fuzz every decoder for FUZZTIME (5s) each; PKGS
+fuzz: valid-pkgs ## fuzz every decoder for FUZZTIME (5s) each; PKGS
 	for package in $(call units,$(PKGS)); do \
 	  targets=$$($(GO) test -list '^Fuzz' "$$package" | awk '/^Fuzz/'); \
 	  for target in $$targets; do \
@@ -483,7 +489,7 @@ fuzz: ## fuzz every decoder for FUZZTIME (5s) each; PKGS
 	done
 
 .PHONY: cover
-cover: ## write the coverage of the unit tests to bin/cover.html; PKGS
+cover: valid-pkgs ## write the coverage of the unit tests to bin/cover.html; PKGS
 	@mkdir -p $(BIN)
 	$(GO) test -timeout 5m -coverpkg=./... -coverprofile=$(BIN)/cover.out $(call units,$(PKGS))
 	$(GO) tool cover -html=$(BIN)/cover.out -o $(BIN)/cover.html

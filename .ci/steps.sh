@@ -75,7 +75,7 @@ stage_times() {
 
 # slowest_tests COUNT prints the slowest tests of all steps. finish judges their results.
 slowest_tests() {
-  echo "== the $1 slowest tests; those that ran in parallel shared their time"
+  printf '== of all steps, '
   bin/counts -details=false -closing=false -slowest="$1" "$reports"/report.* 2>/dev/null || true
 }
 

@@ -56,10 +56,13 @@ func main() {
 	if *details {
 		s.details(os.Stdout)
 	}
+	if *slowest > 0 {
+		fmt.Println("the slowest tests, by elapsed time, which parallel tests share:")
+		s.slow(os.Stdout, *slowest)
+	}
 	if *brief {
 		s.brief(os.Stdout)
 	}
-	s.slow(os.Stdout, *slowest)
 	if *closing {
 		fmt.Println(s.closing())
 	}

@@ -23,10 +23,11 @@ type progress struct {
 	timer   *time.Timer // nil after stop
 	done    int
 	running map[string]int // how many tests of each running package have ended
+	cached  map[string]bool
 }
 
 func startProgress(w io.Writer, total int) *progress {
-	p := &progress{w: w, total: total, start: time.Now(), running: map[string]int{}}
+	p := &progress{w: w, total: total, start: time.Now(), running: map[string]int{}, cached: map[string]bool{}}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.timer = time.AfterFunc(progressInterval, p.printRunning)
@@ -48,10 +49,16 @@ func (p *progress) take(e event) {
 	switch {
 	case e.Action == "start":
 		p.running[pkg] = 0
+	case e.Test == "" && strings.HasPrefix(e.Output, "ok ") && strings.Contains(e.Output, "\t(cached)"):
+		p.cached[pkg] = true
 	case ended && e.Test == "":
 		delete(p.running, pkg)
 		p.done++
-		p.printf("%s %s (%.1f s)", e.Action, pkg, e.Elapsed)
+		took := fmt.Sprintf("%.1f s", e.Elapsed)
+		if p.cached[pkg] {
+			took = "cached"
+		}
+		p.printf("%s %s (%s)", e.Action, pkg, took)
 	case ended && !strings.Contains(e.Test, "/"):
 		p.running[pkg]++
 		if e.Action == "fail" {

@@ -14,7 +14,7 @@ import (
 func TestProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		p := startProgress(&out, 2)
+		p := startProgress(&out, 3)
 		time.Sleep(progressInterval + time.Second)
 		for _, e := range []event{
 			{Action: "start", Package: module + "fsm"},
@@ -28,13 +28,16 @@ func TestProgress(t *testing.T) {
 		}
 		time.Sleep(progressInterval + time.Second)
 		p.take(event{Action: "pass", Package: module + "fsm", Elapsed: 16})
+		p.take(event{Action: "output", Package: module + "tls", Output: "ok  \t" + module + "tls\t(cached)\n"})
+		p.take(event{Action: "pass", Package: module + "tls"})
 		p.stop()
 		time.Sleep(time.Hour)
-		want := `[0:15 0/2] compiling
-[0:16 0/2] fail auth TestB
-[0:16 1/2] fail auth (1.5 s)
-[0:31 1/2] running fsm (1 tests done)
-[0:32 2/2] pass fsm (16.0 s)
+		want := `[0:15 0/3] compiling
+[0:16 0/3] fail auth TestB
+[0:16 1/3] fail auth (1.5 s)
+[0:31 1/3] running fsm (1 tests done)
+[0:32 2/3] pass fsm (16.0 s)
+[0:32 3/3] pass tls (cached)
 `
 		if diff := cmp.Diff(want, out.String()); diff != "" {
 			t.Errorf("the progress differs (-want +got):\n%s", diff)
