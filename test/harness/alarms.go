@@ -35,11 +35,11 @@ func (n *Node) Alarms(t *testing.T) string {
 	if err := json.NewDecoder(resp.Body).Decode(&o); err != nil {
 		return err.Error()
 	}
-	text := ""
+	var text strings.Builder
 	for _, a := range o.Alarms {
-		text += a.Text + "\n"
+		text.WriteString(a.Text + "\n")
 	}
-	return text
+	return text.String()
 }
 
 // EndingCertificate writes one for 127.0.0.1 that ends at a moment.

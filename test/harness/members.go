@@ -134,8 +134,12 @@ func (c *Cluster) CheckAllVote() error {
 			return err
 		}
 	}
-	if status, err := c.Nodes[0].SocketStatus(); err != nil || status.Voters() != len(c.Nodes) {
-		return fmt.Errorf("not all nodes vote: %+v, error %v", status, err)
+	status, err := c.Nodes[0].SocketStatus()
+	if err != nil {
+		return fmt.Errorf("ask for the status: %w", err)
+	}
+	if status.Voters() != len(c.Nodes) {
+		return fmt.Errorf("not all nodes vote: %+v", status)
 	}
 	return nil
 }
