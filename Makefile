@@ -120,7 +120,8 @@ test_flags = $(if $(RUN),-run '$(RUN)') $(if $(SKIP),-skip '$(SKIP)') $(TESTFLAG
 # $(call gotest,arguments,name): run go test; if REPORT is set, write the output to REPORT.name. Otherwise RUN must select a test.
 gotest = $(if $(REPORT),,$(if $(RUN),'$(CURDIR)/tools/expect-tests.sh')) $(GO) test $(if $(REPORT),-json) $(1) $(if $(REPORT),> $(REPORT).$(2))
 # $(call gotest_progress,flags,packages): like gotest for the unit layer, but print a line for each package as it ends.
-gotest_progress = packages=($(2)); $(GO) test -json $(1) "$${packages[@]}" | $(if $(REPORT),tee $(REPORT).unit |) \
+# One package more than there are cores keeps them busy while a test waits.
+gotest_progress = packages=($(2)); $(GO) test -json -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) $(1) "$${packages[@]}" | $(if $(REPORT),tee $(REPORT).unit |) \
   $(BIN)/counts -progress $${\#packages[@]} $(if $(REPORT),-details=false -closing=false,-slowest=5 -brief)
 # $(call tested,packages): those that have tests.
 tested = $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1)
