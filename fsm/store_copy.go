@@ -218,7 +218,8 @@ func CutItem(name string) *logpb.Item {
 // Cut is a pending request for a point-in-time copy of the state, taken right after the Raft log entry that
 // contains CutItem(name). All nodes that wait for it copy the same log index, while apply continues.
 type Cut struct {
-	cancel func() // removes the request from the store
+	store  interface{ cancelCut(*Cut) } // not a *Store, for the reason given at snapshotReader
+	name   string
 	result chan cutResult
 }
 
@@ -229,14 +230,7 @@ type cutResult struct {
 
 // Cut requests a copy of the state as of the next CutItem(name) that is applied. The caller must close it.
 func (s *Store) Cut(name string) *Cut {
-	c := &Cut{result: make(chan cutResult, 1)}
-	c.cancel = func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.pendingCuts[name] == c {
-			delete(s.pendingCuts, name)
-		}
-	}
+	c := &Cut{store: s, name: name, result: make(chan cutResult, 1)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pendingCuts == nil {
@@ -257,9 +251,17 @@ func (c *Cut) Wait(ctx context.Context) (*Copy, error) {
 	}
 }
 
+func (s *Store) cancelCut(c *Cut) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pendingCuts[c.name] == c {
+		delete(s.pendingCuts, c.name)
+	}
+}
+
 // Close cancels the request, and closes a copy that Wait has not returned. It is idempotent.
 func (c *Cut) Close() error {
-	c.cancel()
+	c.store.cancelCut(c)
 	select {
 	case t := <-c.result:
 		if t.copy != nil {
