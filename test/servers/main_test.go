@@ -21,6 +21,8 @@ const imageVariable = "SERVERS_IMAGE"
 // imageOptions are those of mmdebstrap. The copy of keepalived's package stands for a site's installation media.
 var imageOptions = []string{
 	"--variant=apt", "--include=systemd,dbus,openssh-server,sudo,haproxy,keepalived,iproute2,nftables,procps,rpm,cpio,openssl",
+	"--include=ufw,mosquitto,mosquitto-clients",
+	`--customize-hook=chroot "$1" systemctl disable mosquitto`,
 	`--customize-hook=mkdir "$1/media/packages" && cd "$1/media/packages" && apt-get download -qq keepalived`,
 	`--customize-hook=cd "$1/etc" && : >resolv.conf && : >apt/sources.list && : >machine-id && rm -f hostname && echo 127.0.0.1 localhost >hosts`,
 }
