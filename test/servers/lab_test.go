@@ -86,12 +86,54 @@ func (l *lab) sshCommand(user string) string {
 // boot starts a host, with the disk that it had before.
 func (l *lab) boot(name string) {
 	l.t.Helper()
-	namespace := filepath.Join(l.dir, name+".net")
-	l.local(fmt.Sprintf(`touch %s && unshare --net=%[1]s true
-		nsenter --net=%[1]s ip link add eth0 address 02:00:00:00:00:%02x type veth peer name %s netns %d
-		nsenter --net=%[1]s sh -c 'ip address add %[5]s/24 dev eth0 && ip link set eth0 up && ip route add default via %[6]s100'`,
-		namespace, name[0], l.port(name), os.Getpid(), l.address(name), l.network))
+	l.addCable(name)
+	l.giveAddress(name)
+	l.startMachine(name)
+}
+
+// bootLate starts hosts that have an endpoint, and gives them their addresses only after keepalived has tried to use them.
+// That happens after a power cut, if the switch boots more slowly than the servers wait for it.
+func (l *lab) bootLate(names ...string) {
+	l.t.Helper()
+	for _, name := range names {
+		l.addCable(name)
+		l.startMachine(name)
+	}
+	for _, name := range names {
+		l.awaitOn(name, "journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show --value -p InvocationID keepalived) --grep 'FAULT'")
+	}
+	for _, name := range names {
+		l.giveAddress(name)
+	}
+}
+
+// reboot shuts a host down cleanly, and boots it again.
+func (l *lab) reboot(name string) {
+	l.t.Helper()
+	_, _ = l.try(name, "systemctl start --no-block --job-mode=replace-irreversibly exit.target") // The shutdown may end the command.
+	if !poll.Until(patience, 100*time.Millisecond, func() bool { return !l.machines[name].Running() }) {
+		l.t.Fatalf("%s does not shut down", name)
+	}
+	l.powerOff(name)
+	l.boot(name)
+}
+
+// addCable creates a host's network namespace, with an interface that has no address yet.
+func (l *lab) addCable(name string) {
+	l.t.Helper()
+	l.local(fmt.Sprintf(`touch %s.net && unshare --net=%[1]s.net true
+		nsenter --net=%[1]s.net ip link add eth0 up address 02:00:00:00:00:%02x type veth peer name %s netns %d`, name, name[0], l.port(name), os.Getpid()))
 	l.plugIn(name)
+}
+
+func (l *lab) giveAddress(name string) {
+	l.t.Helper()
+	l.local(fmt.Sprintf("nsenter --net=%s.net sh -c 'ip address add %s/24 dev eth0 && ip route add default via %s100'", name, l.address(name), l.network))
+}
+
+func (l *lab) startMachine(name string) {
+	l.t.Helper()
+	namespace := filepath.Join(l.dir, name+".net")
 	m, err := machine.Boot(machine.Config{
 		Dir: filepath.Join(l.dir, name), Image: os.Getenv(imageVariable), Network: []string{"nsenter", "--net=" + namespace},
 		Name:  "localhost",   // sudo looks the name up.

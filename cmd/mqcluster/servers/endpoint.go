@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"text/template"
+	"time"
 
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/haproxy"
@@ -41,6 +42,22 @@ type endpoint struct {
 	healthPort string
 	// meshAddress tells this host from one that has replaced it under the same name.
 	meshAddress string
+	// pause is how long a host may stand still, as for the snapshot of a virtual machine, before it counts as failed.
+	pause time.Duration
+}
+
+const (
+	defaultPause = 3 * time.Second
+	minPause     = time.Second
+	maxPause     = 10 * time.Second
+)
+
+// checkPause returns an error unless an endpoint can tolerate pauses of this length.
+func checkPause(pause time.Duration) error {
+	if pause < minPause || pause > maxPause {
+		return fmt.Errorf("the tolerated pause is %v: choose between %v and %v", pause, minPause, maxPause)
+	}
+	return nil
 }
 
 // newEndpoint checks that a node's configuration suits a floating address, and takes the ports from it. The other nodes
@@ -56,7 +73,7 @@ func newEndpoint(address netip.Addr, servers []server, cfg *config.Config) (*end
 	if slices.ContainsFunc(servers, func(s server) bool { return s.addr == address }) {
 		return nil, fmt.Errorf("%s is the address of a node: choose an unused address of the same network", address)
 	}
-	e := &endpoint{address: address, own: servers[i], servers: servers, meshAddress: cfg.Mesh.Advertise}
+	e := &endpoint{address: address, own: servers[i], servers: servers, meshAddress: cfg.Mesh.Advertise, pause: defaultPause}
 	health, port, _ := net.SplitHostPort(cfg.Health.Listen)
 	if e.healthPort = port; port == "" || health != e.own.addr.String() && !isWildcard(health) {
 		return nil, fmt.Errorf("the other hosts must reach the health port: set health.listen to %s:9883, and restart the node", e.own.addr)
