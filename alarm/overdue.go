@@ -62,6 +62,10 @@ func (w *DeviceWatch) isRetired(client, user string, at time.Time) bool {
 // standsForDevice reports whether d is a device of a role. In a role that is watched by user, only one record of each
 // user is: one that is online, or else the last to go offline.
 func (w *DeviceWatch) standsForDevice(d fsm.Device, role fsm.WatchedRole) bool {
+	hasNamed := func(r fsm.WatchedRole) bool { return r.Role != fsm.AnyRole && d.HasRole(w.policy, r.Role) }
+	if role.Role == fsm.AnyRole && slices.ContainsFunc(w.roles, hasNamed) {
+		return false // Its own role may allow it more time.
+	}
 	if has := d.HasRole(w.policy, role.Role); !has || !role.ByUser {
 		return has
 	}

@@ -60,6 +60,17 @@ type AclAnswer struct {
 
 	ReasonCodes []Coded `json:"reason_codes,omitempty"` // the code of each clause of the reason
 	WarningCode Coded   `json:"warning_code,omitzero"`  // the code of the warning
+
+	Partial bool         `json:"partial,omitempty"` // it is allowed, but some of the topics that the filter matches are withheld
+	Request *AclDecision `json:"request,omitempty"` // for subscribe: whether the SUBSCRIBE is accepted
+	Receive *AclDecision `json:"receive,omitempty"` // for subscribe: whether any of the messages may be delivered
+}
+
+// AclDecision is the decision on one half of a subscription.
+type AclDecision struct {
+	Allowed bool   `json:"allowed"` // this half is allowed
+	Subject string `json:"subject"` // the subject of the deciding rule; empty if no rule matched
+	Rule    string `json:"rule"`    // the deciding rule; empty if no rule matched
 }
 
 // MaxAclCases is the largest number of cases in an AclTest.
@@ -74,7 +85,8 @@ type AclTest struct {
 // AclCase is a question with its expected answer.
 type AclCase struct {
 	AclQuestion
-	Allowed bool `json:"allowed"` // the action is expected to be allowed
+	Allowed bool `json:"allowed"`           // the action is expected to be allowed, wholly or in part
+	Partial bool `json:"partial,omitempty"` // with allowed: some topics of the filter are expected to be withheld
 }
 
 // AclCaseResult is the result of one test case. Results are in the order of the cases.

@@ -44,12 +44,26 @@ type IssuedCert struct {
 	Cert
 	CertPEM []byte `json:"cert_pem"` // the certificate in PEM
 	KeyPEM  []byte `json:"key_pem"`  // the private key in PEM; null if the request had a csr
-	CAPEM   []byte `json:"ca_pem"`   // the certificates of the trusted CAs in PEM
+	CAPEM   []byte `json:"ca_pem"`   // the CAs with which a device verifies the listeners, in PEM
+	Warned
 }
 
-// CACerts has the certificates of the trusted CAs.
+// CACerts has the certificates of the trusted CAs, and warns if the files that the cluster issues would not connect.
 type CACerts struct {
-	PEM []byte `json:"pem"` // the certificates in PEM
+	PEM []byte `json:"pem"` // the certificates of the cluster's own CAs in PEM
+	// The ca.pem of a device in PEM: it also has the CAs of listeners that present a certificate of another CA.
+	DevicePEM []byte `json:"device_pem,omitempty"`
+	// A node has no listener that takes the user name from an issued certificate, so a device needs a password too.
+	NeedsPassword bool `json:"needs_password,omitempty"`
+	Warned
+}
+
+// ForDevices returns DevicePEM, or PEM if the node is too old to send that.
+func (c CACerts) ForDevices() []byte {
+	if len(c.DevicePEM) == 0 {
+		return c.PEM
+	}
+	return c.DevicePEM
 }
 
 // Cert is a certificate that the cluster CA issued.

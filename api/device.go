@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/mqcluster/mqcluster/internal/problems"
+)
 
 // The states of a Device. A query can also ask for DeviceFlapping.
 const (
@@ -124,6 +128,10 @@ type DeviceSummary struct {
 	// Its session, if any, with at most 1000 subscriptions and an empty filters list.
 	Session *SessionDetail `json:"session,omitempty"`
 	Bans    []Ban          `json:"bans"` // the bans on its client ID, its user and its last address
+	// The newest refusal of a connection since its last login, on any node. One without a client is a failed handshake
+	// from its last address.
+	Refusal *problems.Problem `json:"last_refusal,omitempty"`
+	Unasked []string          `json:"unasked,omitempty"` // the nodes that did not report their refusals
 	// The cluster is below feature level 17, so there is no timeline and there are no receipts.
 	NoRecords bool `json:"no_records,omitempty"`
 }

@@ -25,6 +25,8 @@ type Listener struct {
 	AllowUnknownUsers bool   `json:"allow_unknown_users,omitempty"` // it accepts a certificate whose name has no user
 	AllowAnonymous    bool   `json:"allow_anonymous,omitempty"`     // it accepts clients without a user name
 
+	TrustClusterCA bool `json:"trust_cluster_ca,omitempty"` // it trusts the cluster's CA besides those of client_ca_file
+
 	ClientCAFile string    `json:"client_ca_file,omitempty"` // the CAs of client certificates; absent for the cluster's CA
 	CRLFile      string    `json:"crl_file,omitempty"`       // the revocation lists of those CAs
 	CRLExpires   time.Time `json:"crl_expires,omitzero"`     // when a CRL expires; absent until it is due for replacement

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"strings"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api/connector"
@@ -12,7 +13,7 @@ import (
 type Management struct {
 	FindUsers Do[UserQuery, []User]       `pages:"/v1/users" does:"List the users."`
 	ShowUser  Do[string, UserDetail]      `rest:"GET /v1/users/{user}" does:"Get a user with its version."`
-	FindCerts Do[CertQuery, []ListedCert] `pages:"/v1/certs" does:"List the certificates that the cluster issued, by kind, state and expiry."`
+	FindCerts Do[CertQuery, []ListedCert] `pages:"/v1/certs" does:"List the certificates that the cluster issued or that devices present, by kind, state and expiry."`
 
 	// It needs an admin, because it reveals whether a password is right. The last event has the result, or is a
 	// problem.
@@ -75,13 +76,17 @@ type ListedCert struct {
 	Renewed bool `json:"renewed,omitempty"`
 	InUse   bool `json:"in_use,omitempty"` // a device has presented it at its last connection
 	Due     bool `json:"due,omitempty"`    // a valid client certificate expires soon enough to raise an alarm
+	// For a certificate that the cluster has not issued: the client ID of a device that presented it at its last
+	// connection. The subject is then the user name of that device.
+	PresentedBy string `json:"presented_by,omitempty"`
 }
 
-func (c ListedCert) PageKey() string { return c.Serial }
+// PageKey includes the device, because two other CAs can use the same serial number.
+func (c ListedCert) PageKey() string { return strings.TrimSuffix(c.Serial+" "+c.PresentedBy, " ") }
 
 // Matches accepts only the beginning of a serial number, and only a long text: a search for 17 means a name.
 func (c ListedCert) Matches(text string) bool {
-	return contains(c.Subject, text) || len(text) >= 8 && contains(c.Serial[:min(len(c.Serial), len(text))], text)
+	return contains(c.Subject, text) || contains(c.PresentedBy, text) || len(text) >= 8 && contains(c.Serial[:min(len(c.Serial), len(text))], text)
 }
 
 // AclEdit replaces the rules of a subject, unless somebody else has changed them.
@@ -162,7 +167,7 @@ type SheetEvent struct {
 	Total       int               `json:"total"`                 // the number of valid rows
 	Rows        []SheetRow        `json:"rows,omitempty"`        // for a plan: the rows, up to 1000 for each action
 	Credentials []SheetCredential `json:"credentials,omitempty"` // for an import: the generated credentials
-	CAPEM       string            `json:"ca_pem,omitempty"`      // the trusted CAs in PEM, with the first certificates
+	CAPEM       string            `json:"ca_pem,omitempty"`      // the ca.pem of the devices, with the first certificates
 	Result      *SheetResult      `json:"result,omitempty"`      // the totals, in the last event
 }
 

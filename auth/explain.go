@@ -253,7 +253,7 @@ func (x *explainer) findDecidingRule(sets []*ruleset, e *Explanation) (found boo
 					x.expanded = filter
 				}
 				found = true
-			case !r.Allow && topics.Overlaps(filter, x.target):
+			case !r.Allow && r.Action != Request && topics.Overlaps(filter, x.target):
 				if x.partialDenies.tryReserve() {
 					x.partialDenies.text = append(x.partialDenies.text, fault.RuleBlocksPart.New(fault.RuleOfSubject.New(i+1, s.acl.Subject, r)))
 				}

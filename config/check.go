@@ -75,10 +75,11 @@ func (c *Config) checkListenerFiles() (warnings []string, problems Problems) {
 	return warnings, problems
 }
 
-// Files returns a TLS listener configuration in which only the file paths are set.
+// Files returns a TLS listener configuration in which only the sources of its certificates are set.
 func (t *ListenerTLS) Files() mtls.ListenerConfig {
 	return mtls.ListenerConfig{
 		CertFile: t.CertFile, KeyFile: t.KeyFile, KeyPassFile: t.KeyPassFile, ClientCAFile: t.ClientCAFile, CRLFile: t.CRLFile,
+		TrustClusterCA: t.TrustClusterCA,
 	}
 }
 

@@ -248,6 +248,7 @@ type ListenerTLS struct {
 	KeyFile           string   `yaml:"key_file" kind:"path" help:"PEM private key for cert_file"`
 	KeyPassFile       string   `yaml:"key_pass_file" kind:"path" help:"file containing the passphrase of key_file"`
 	ClientCAFile      string   `yaml:"client_ca_file" kind:"path" help:"PEM file of the CAs trusted for client certificates (default: the cluster CA)"`
+	TrustClusterCA    bool     `yaml:"trust_cluster_ca" help:"with client_ca_file: also accept the client certificates that the cluster issues"`
 	CRLFile           string   `yaml:"crl_file" kind:"path" help:"PEM file of the CRLs for client_ca_file, one per CA"`
 	RequireClientCert bool     `yaml:"require_client_cert" help:"refuse clients without a certificate"`
 	MinVersion        string   `yaml:"min_version" help:"minimum TLS version: 1.2 or 1.3 (default 1.2)"`

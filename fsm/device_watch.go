@@ -19,6 +19,9 @@ import (
 // noOfflineRoles is the value of the setting alarms.offline_roles that turns the offline alarm off.
 const noOfflineRoles = "none"
 
+// AnyRole stands for every user among the watched roles, so that users without a role can be watched.
+const AnyRole = "*"
+
 // maxOfflineRoles bounds the roles in alarms.offline_roles, because each role has its own alarm.
 const maxOfflineRoles = 50
 
@@ -106,9 +109,10 @@ func (l Limits) WatchedRoles() (all []WatchedRole) {
 }
 
 // HasRole reports whether the device has a role, through its user or through the JWT of its last connection.
+// Each device that is not anonymous has AnyRole.
 func (d Device) HasRole(policy *auth.Policy, role string) bool {
 	u, _ := policy.User(d.User)
-	return hasRole(u, d.TokenRoles, role)
+	return role == AnyRole && d.User != "" || hasRole(u, d.TokenRoles, role)
 }
 
 // Who returns the identity of the device's last connection, as far as its record has it. That lacks the rules in a JWT, and
@@ -141,7 +145,9 @@ func (a *applier) deviceIDOf(s *sess) (id string, has bool) {
 		return "", false
 	}
 	u, _ := a.policy.User(s.rec.User)
-	watched := slices.ContainsFunc(a.devices.watched, func(w WatchedRole) bool { return hasRole(u, s.rec.TokenRoles, w.Role) })
+	watched := slices.ContainsFunc(a.devices.watched, func(w WatchedRole) bool {
+		return w.Role == AnyRole && a.level >= LevelV060 || hasRole(u, s.rec.TokenRoles, w.Role)
+	})
 	id = UserDevicePrefix + s.rec.User
 	return id, watched || a.findDevice(id) != nil
 }

@@ -75,7 +75,7 @@ const (
 	// alarms it adds User.description, Device.cert, Silence.alarm, usual_clients and the setting alarms.offline_by_user.
 	// It adds the setting compatibility.emqx, with Session.port and Release.next_clean_start.
 	LevelV050 = 21
-	// LevelV060 is the level of release 0.6.0. It adds no command yet.
+	// LevelV060 is the level of release 0.6.0. It adds the setting sys.scope, and the records of users that AnyRole watches.
 	LevelV060 = 22
 )
 

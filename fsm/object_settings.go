@@ -45,6 +45,8 @@ type Limits struct {
 	OfflineByUser                   string
 	// Overlap is the value of SettingOverlap.
 	Overlap string
+	// SysScope says what the $SYS/broker topics count: "node", or SysScopeCluster.
+	SysScope string
 	// DelayedMessages and DelayedBytes limit the delayed messages that wait. One that is overdue by more than
 	// DelayedMaxLate is dropped; 0 means never.
 	DelayedMessages, DelayedBytes uint64
@@ -87,7 +89,7 @@ func settingKeys(l *Limits) []SettingKey {
 		{"alarms.offline_by_user", noOfflineRoles, LevelV050, rolesSetting(&l.OfflineByUser),
 			"those of the watched roles in which a user counts as one device, because it changes its client ID, or none"},
 		{"alarms.offline_roles", noOfflineRoles, LevelDashboard, rolesSetting(&l.OfflineRoles),
-			"comma-separated roles whose devices raise an alarm when they stay offline, or none"},
+			"comma-separated roles whose devices raise an alarm when they stay offline, or none; * stands for all users without another watched role"},
 		{"alarms.offline_thresholds", noOfflineRoles, LevelV040, l.parseOfflineThresholds,
 			"further roles whose devices raise an alarm, each after its own time offline, such as valve=5m,meter=26h, or none"},
 		{"audit.max_age", "0", LevelV040, l.parseAuditMaxAge,
@@ -149,6 +151,8 @@ func settingKeys(l *Limits) []SettingKey {
 			choiceSetting(&l.Overlap, errors.New("must be separate or single"), OverlapSeparate, "single"),
 			"what a client gets if subscriptions with identifiers overlap: separate (one copy for each identifier, which " +
 				"Node-RED needs) or single (one copy with all identifiers); a new cluster's default is separate"},
+		{"sys.scope", "node", LevelV060, choiceSetting(&l.SysScope, errors.New("must be node or cluster"), "node", SysScopeCluster),
+			"what the $SYS/broker/ topics count: node (the subscriber's node) or cluster (all nodes, like a single Mosquitto)"},
 	}
 }
 
@@ -309,6 +313,9 @@ const SettingBackupHistory = "backup.history"
 // SettingOverlap says how many copies of a message a client gets if subscriptions with identifiers overlap. Its
 // default is OverlapSeparate in a new cluster. Older clusters keep the single copy that their clients expect.
 const SettingOverlap, OverlapSeparate = "subscriptions.overlap", "separate"
+
+// SysScopeCluster is the value of the setting sys.scope with which the $SYS/broker topics count all nodes.
+const SysScopeCluster = "cluster"
 
 // SettingNoTopicAliases is a record that a new cluster has, and whose value is ignored. Some client libraries lose track
 // of topic aliases when they reconnect, so the nodes then offer none unless they are configured to.

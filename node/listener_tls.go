@@ -43,6 +43,18 @@ func (s *tlsListeners) isRevokedByCRL(c *config.Listener, chain []*x509.Certific
 	return slices.ContainsFunc(s.clients, func(l ops.Listener) bool { return l.Address == c.Address && l.IsRevokedByCRL(chain) })
 }
 
+// at returns the MQTT listener with a configured address, or nil.
+func (s *tlsListeners) at(address string) *mtls.Listener {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.clients {
+		if l.Address == address {
+			return l.Listener
+		}
+	}
+	return nil
+}
+
 func (s *tlsListeners) setAPI(l *mtls.Listener, address string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

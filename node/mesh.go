@@ -214,7 +214,7 @@ func (n *Node) openCA(context.Context) (err error) {
 		Config: n.Config, Cluster: n.cluster, Consensus: n.consensus, Store: n.store, Identity: n.identity, Keyring: n.keyring, Secrets: &n.secrets,
 		OnTrustChange: func() { n.access.TrustedCAsChanged() },
 		CountClients:  func(issuer *x509.Certificate) int { return n.access.CountClientsOf(issuer) },
-		NewServerKeys: n.deps.NewServerKeys, Logger: n.log, Registerer: n.reg,
+		ListenerAt:    n.tls.at, NewServerKeys: n.deps.NewServerKeys, Logger: n.log, Registerer: n.reg,
 	})
 	return err
 }

@@ -10,19 +10,18 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// publishSys updates the $SYS topics: this node's statistics under Mosquitto's names, and $SYS/cluster.
-func (n *Node) publishSys(context.Context) {
-	st := n.broker.Stats()
+// publishSys updates the $SYS topics: the statistics of this node or of all under Mosquitto's names, and $SYS/cluster.
+func (n *Node) publishSys(ctx context.Context) {
+	st, nodes := n.operator.Stats.Sys(ctx, n.store.Limits().SysScope)
 	counts := n.store.Counts()
 	set := func(topic string, v any) { n.broker.SetSys("$SYS/"+topic, fmt.Append(nil, v)) }
-	total := n.operator.Stats.Counters()
-	in, out := total.In, total.Out
+	in, out := st.In, st.Out
 	stored, storedBytes, _ := n.store.Stored()
 	offline := int64(counts.Sessions - counts.Connected)
 	for topic, v := range map[string]int64{
 		"broker/clients/connected":          st.Connected,
 		"broker/clients/active":             st.Connected,
-		"broker/clients/maximum":            st.ConnectedMax,
+		"broker/clients/maximum":            st.Peak,
 		"broker/clients/total":              st.Connected + offline,
 		"broker/clients/disconnected":       offline,
 		"broker/clients/inactive":           offline,
@@ -30,13 +29,13 @@ func (n *Node) publishSys(context.Context) {
 		"broker/messages/sent":              out,
 		"broker/publish/messages/received":  in,
 		"broker/publish/messages/sent":      out,
-		"broker/publish/messages/dropped":   total.Dropped,
+		"broker/publish/messages/dropped":   st.Dropped,
 		"broker/store/messages/count":       stored,
 		"broker/store/messages/bytes":       storedBytes,
 		"broker/bytes/received":             st.BytesIn,
 		"broker/bytes/sent":                 st.BytesOut,
 		"broker/subscriptions/count":        st.Subscriptions,
-		"broker/shared_subscriptions/count": st.SharedSubscriptions,
+		"broker/shared_subscriptions/count": st.Shared,
 		"broker/connections/refused":        st.Refused,
 		"cluster/sessions":                  int64(counts.Sessions),
 		"cluster/sessions/connected":        int64(counts.Connected),
@@ -46,8 +45,12 @@ func (n *Node) publishSys(context.Context) {
 		set(topic, v)
 	}
 	connects := st.Connects + st.Refused
-	n.loads.update(time.Now(), map[string]int64{
-		"messages/received": in, "messages/sent": out, "publish/received": in, "publish/sent": out, "publish/dropped": total.Dropped,
+	now := time.Now()
+	if nodes != n.loads.nodes { // The totals have jumped, so this interval has no rate.
+		n.loads.nodes, n.loads.at = nodes, now
+	}
+	n.loads.update(now, map[string]int64{
+		"messages/received": in, "messages/sent": out, "publish/received": in, "publish/sent": out, "publish/dropped": st.Dropped,
 		"bytes/received": st.BytesIn, "bytes/sent": st.BytesOut, "connections": connects, "sockets": connects,
 	}, func(topic, value string) { set(topic, value) })
 	set("broker/version", "mqcluster version "+n.deps.Version)
@@ -71,6 +74,7 @@ func upOrDown(m *logpb.Member) string {
 // It is not safe for concurrent use.
 type sysLoads struct {
 	at      time.Time
+	nodes   int // how many nodes last includes
 	last    map[string]int64
 	average map[string][3]float64 // of 1, 5 and 15 minutes
 }

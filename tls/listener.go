@@ -20,8 +20,10 @@ type ListenerConfig struct {
 	// KeyFile is empty, the key is in CertFile. KeyPassFile holds the passphrase of an encrypted key.
 	CertFile, KeyFile, KeyPassFile string
 	// ClientCAFile holds the CAs that verify client certificates; the default is the cluster's CA. If CRLFile is
-	// set, it must hold a valid CRL for each of these CAs.
+	// set, it must hold a valid CRL for each of these CAs, except the cluster's.
 	ClientCAFile, CRLFile string
+	// TrustClusterCA adds the cluster's current CAs to those of ClientCAFile.
+	TrustClusterCA bool
 	// RequestClientCert asks clients for a certificate, and verifies it if they send one. RequireClientCert also
 	// refuses clients that send none.
 	RequestClientCert, RequireClientCert bool
@@ -243,6 +245,11 @@ func (l *Listener) rebuildState(files *listenerFiles) *listenerState {
 	}
 	if s.roots == nil && s.identity != nil {
 		s.roots = s.identity.roots
+	} else if l.cfg.TrustClusterCA && s.identity != nil {
+		s.roots = s.roots.Clone()
+		for _, ca := range s.identity.cas {
+			s.roots.AddCert(ca)
+		}
 	}
 	s.config = &tls.Config{
 		MinVersion:       version,
@@ -309,5 +316,12 @@ func (l *Listener) verifyClient(s *listenerState, state tls.ConnectionState) err
 	if l.cfg.CheckUnrecorded != nil && l.cfg.CheckUnrecorded(serial, leaf) || l.cfg.Revoked != nil && l.cfg.Revoked(serial) {
 		return failHandshake(ErrRevoked, "revoked", "the certificate of %s (serial %s) was revoked: issue a new one with mqcluster cert issue", displayName(leaf), serial)
 	}
+	if s.files.crls != nil && s.isClusterCA(chains[0][len(chains[0])-1]) && !s.files.crls.isListed(leaf) {
+		return nil // The cluster's CA publishes no CRL.
+	}
 	return s.files.crls.check(chains, time.Now())
+}
+
+func (s *listenerState) isClusterCA(c *x509.Certificate) bool {
+	return s.identity != nil && slices.ContainsFunc(s.identity.cas, func(ca *x509.Certificate) bool { return samePublicKey(ca.PublicKey, c.PublicKey) })
 }

@@ -19,9 +19,10 @@ import (
 
 // listenerFiles holds the parsed certificate, CA and CRL files of a listener.
 type listenerFiles struct {
-	pair  *tls.Certificate // nil if the node's identity is used
-	roots *x509.CertPool   // nil if the cluster's CAs verify clients
-	crls  *crlSet          // nil without a CRL file
+	pair  *tls.Certificate    // nil if the node's identity is used
+	roots *x509.CertPool      // nil if the cluster's CAs verify clients
+	cas   []*x509.Certificate // the contents of roots
+	crls  *crlSet             // nil without a CRL file
 	sum   [sha256.Size]byte
 }
 
@@ -152,7 +153,7 @@ func (cfg ListenerConfig) parseFiles(raw *rawFiles) (*listenerFiles, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.roots = x509.NewCertPool()
+	f.roots, f.cas = x509.NewCertPool(), cas
 	for _, ca := range cas {
 		adaptClientCA(ca)
 		f.roots.AddCert(ca)

@@ -2,6 +2,7 @@ package sheet
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -129,6 +130,15 @@ func (h *header) isCertain() bool {
 	return false
 }
 
+// passwordWord matches a title that may be meant for passwords, such as "new password".
+var passwordWord = regexp.MustCompile(`(?i)pass|pw|secret|hash|kennwort|密码|口令`)
+
+// onlyDescribesUsers reports whether a table without a password column has something to update, and no column that
+// its author may take for one.
+func (h *header) onlyDescribesUsers() bool {
+	return h.isCertain() && !slices.ContainsFunc(h.titles, func(c cell) bool { return passwordWord.MatchString(c.text) })
+}
+
 // confirmsEncoding reports whether a known title is non-ASCII, so that a wrong encoding would garble it.
 func (h *header) confirmsEncoding() bool {
 	return slices.ContainsFunc(h.titles, func(c cell) bool {
@@ -200,9 +210,10 @@ func (h *header) validate(o Options) error {
 				h.line, h.describeColumn(at[0]), h.describeColumn(at[1]))
 		}
 	}
-	if !h.hasSecret() && !o.PasswordOptional {
+	if !h.hasSecret() && !o.PasswordOptional && (!o.EmptyPasswordCells || !h.onlyDescribesUsers()) {
 		return fmt.Errorf("line %d is a header without a password column: "+
-			"add one, or use --generate-passwords, --generate-certs or --no-password", h.line)
+			"add one, or use --generate-passwords, --generate-certs or --no-password; "+
+			"to change only the roles, expiry or location of existing users, use --existing update", h.line)
 	}
 	return h.checkNoUserAbove()
 }

@@ -37,7 +37,7 @@ type Options struct {
 	Hashes           auth.EMQX
 	// PasswordOptional accepts rows that have neither a password nor a hash.
 	PasswordOptional bool
-	// EmptyPasswordCells accepts such rows only in a table that has a password column. The caller must reject
+	// EmptyPasswordCells accepts such rows only in a table that has something to update. The caller must reject
 	// those that are new users, with ErrNoPassword.
 	EmptyPasswordCells bool
 	// Zone is the time zone of expiry dates that have none. nil means the local zone.

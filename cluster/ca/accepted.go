@@ -41,16 +41,27 @@ func (a *Authority) AcceptedAfter(ctx context.Context) int64 {
 // refusesOwnCerts reports whether this node's listeners verify client certificates, but only against other CAs.
 func (a *Authority) refusesOwnCerts(rec TrustConfig) (refuses bool) {
 	for _, l := range a.cfg().Listeners {
-		if !l.TLS.RequireClientCert && l.Identity != config.IdentityCN && l.Identity != config.IdentitySAN {
-			continue
+		if acceptsOwnCerts(l, rec) {
+			return false
 		}
-		trusted, err := mtls.ReadCertificates(l.TLS.ClientCAFile)
-		if err != nil || slices.ContainsFunc(trusted, func(c *x509.Certificate) bool { return mtls.PinOf(c) == rec.Clients }) {
-			return false // It has no such file, or one that has an alarm of its own.
-		}
-		refuses = true
+		refuses = refuses || asksForCerts(l)
 	}
 	return refuses
+}
+
+func takesNameFromCert(l config.Listener) bool {
+	return l.Identity == config.IdentityCN || l.Identity == config.IdentitySAN
+}
+
+func asksForCerts(l config.Listener) bool { return l.TLS.RequireClientCert || takesNameFromCert(l) }
+
+// acceptsOwnCerts reports whether a listener asks for client certificates, and trusts those that the cluster issues now.
+func acceptsOwnCerts(l config.Listener, rec TrustConfig) bool {
+	if !asksForCerts(l) {
+		return false
+	}
+	trusted, err := mtls.ReadCertificates(l.TLS.ClientCAFile) // After an error it has no such file, or an alarm of its own.
+	return err != nil || l.TLS.TrustClusterCA || slices.ContainsFunc(trusted, func(c *x509.Certificate) bool { return mtls.PinOf(c) == rec.Clients })
 }
 
 // HasKey reports whether this node has the key of a CA. It may block on the disk.

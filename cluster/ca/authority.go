@@ -59,6 +59,8 @@ type Deps struct {
 	OnTrustChange func()
 	// CountClients returns how many of this node's clients are connected with a certificate of the issuer.
 	CountClients func(issuer *x509.Certificate) int
+	// ListenerAt returns the open TLS listener for MQTT with a configured address, or nil.
+	ListenerAt func(address string) *mtls.Listener
 	// NewServerKeys, if not nil, replaces mtls.NewServerKeys for the node's first keys. It is for tests.
 	NewServerKeys func() ([]crypto.Signer, error)
 	Logger        *slog.Logger
@@ -76,6 +78,7 @@ type Authority struct {
 	secrets       *Secrets
 	onTrustChange func()
 	countClients  func(issuer *x509.Certificate) int
+	listenerAt    func(address string) *mtls.Listener
 	newServerKeys func() ([]crypto.Signer, error)
 	log           *slog.Logger
 
@@ -92,6 +95,9 @@ type Authority struct {
 
 	unrecorded unrecordedCerts
 
+	listeners    listenerCache
+	listenersRPC *cluster.RPC[cluster.None, []listenerTrust]
+
 	keyRPC     *cluster.RPC[keyRequest, keyResponse]
 	issueRPC   *cluster.RPC[issueRequest, api.IssuedCert]
 	renewRPC   *cluster.RPC[renewRequest, []byte]
@@ -107,7 +113,7 @@ func Open(d Deps) (*Authority, error) {
 	a := &Authority{
 		cfg: d.Config, cluster: d.Cluster, consensus: d.Consensus, store: d.Store, identity: d.Identity,
 		keyring: d.Keyring, secrets: d.Secrets, onTrustChange: d.OnTrustChange, log: d.Logger, certGauge: newCertGauge(),
-		countClients: d.CountClients, newServerKeys: d.NewServerKeys, trustWake: make(chan struct{}, 1),
+		countClients: d.CountClients, listenerAt: d.ListenerAt, newServerKeys: d.NewServerKeys, trustWake: make(chan struct{}, 1),
 	}
 	c := d.Cluster
 	a.keyRPC = cluster.Serve(c, "/v1/ca", a.handleKeyRequest).WithSlowTimeout()
@@ -116,6 +122,7 @@ func Open(d Deps) (*Authority, error) {
 	a.trustRPC = cluster.Serve(c, "/v1/trust", a.handleTrust).WithSlowTimeout()
 	a.rotateRPC = cluster.Serve(c, "/v1/rotate", a.handleRotate).WithSlowTimeout()
 	a.retireRPC = cluster.Serve(c, "/v1/retire", a.handleRetire).WithSlowTimeout()
+	a.listenersRPC = cluster.Serve(c, "/v1/listener-trust", a.handleListeners)
 	a.sealRPC = cluster.Serve(c, "/v1/seal", a.handleSeal)
 	a.secretsRPC = cluster.Serve(c, "/v1/secrets", func(context.Context, cluster.None) ([]byte, error) { return a.secrets.encode(), nil })
 	return a, d.Registerer.Register(a.certGauge)

@@ -120,8 +120,19 @@ func (a *Authority) IssueCert(ctx context.Context, r api.CertRequest) (api.Issue
 		r.ServerNames = append(r.ServerNames, a.cfg().ServerNames...)
 	}
 	issued, err := a.issueRPC.CallLeader(ctx, issueRequest{CertRequest: r})
-	issued.Untrusted = issued.Kind == KindClient && a.AcceptedAfter(ctx) == math.MaxInt64
-	return issued, err
+	if err != nil {
+		return issued, err
+	}
+	u, exists := a.store.Policy().User(r.Name)
+	cas := judgeListeners(issued.CAPEM, a.allListeners(ctx), u.Tenant)
+	if issued.CAPEM = cas.DevicePEM; issued.Kind == KindClient {
+		issued.Untrusted, issued.Warned = a.AcceptedAfter(ctx) == math.MaxInt64, cas.Warned
+		// A user with a role for the API presents its certificate there.
+		if cas.NeedsPassword && exists && u.Hash == "" && !u.Borrowed() && api.UserRole(u.Roles) == "" {
+			issued.Warn(fault.PasswordAlsoNeeded.New())
+		}
+	}
+	return issued, nil
 }
 
 // RenewCert asks the leader for a client certificate that replaces the one with this serial number. From
@@ -154,11 +165,6 @@ func ToAPICert(c *logpb.Cert) api.Cert {
 		Serial: c.Serial, Subject: c.Subject, Kind: c.Kind, Revoked: c.Revoked,
 		NotBefore: time.Unix(c.NotBefore, 0), NotAfter: time.Unix(c.NotAfter, 0),
 	}
-}
-
-// CA returns the certificates of the trusted CAs in PEM.
-func (a *Authority) CA(context.Context) (api.CACerts, error) {
-	return api.CACerts{PEM: a.TrustConfig().Trusted}, nil
 }
 
 // SignNode signs and records the mesh certificate of a joining node, and returns it in PEM.

@@ -48,6 +48,9 @@ var (
 		"a Sparkplug certificate also needs permission for the original topic, and %w", "reason")
 	RuleSkipped          = declare(noKind, "rule_skipped", "%w, is skipped: %w", "rule", "reason")
 	RuleBlocksPart       = declare(noKind, "rule_blocks_part", "%w, blocks delivery of the messages it matches", "rule")
+	ReceivesOnly         = declare(noKind, "receives_only", "it receives only %q, by %w", "filter", "rule")
+	ReceivesAlso         = declare(noKind, "receives_also", "and %q, by %w", "filter", "rule")
+	OnlyRequestAllowed   = declare(noKind, "only_request_allowed", "the subscription is accepted, but gets no messages: %w", "reason")
 	RuleOverrides        = declare(noKind, "rule_overrides", "it takes precedence over %w, which would give the opposite result", "rule")
 	RulesOmitted         = declare(noKind, "rules_omitted", "and %s others", "count")
 	PlaceholderDollar    = declare(noKind, "placeholder_dollar", "a name that begins with $ cannot be substituted at the start of a filter")
@@ -124,6 +127,12 @@ var (
 		"still work: upgrade every node to feature level %s, then run mqcluster cert revoke --user", "level")
 	CertificatesOfOtherCA = declare(noKind, "certificates_of_other_ca",
 		"this covers the %s listed certificates of %q. A listener trusts another CA (client_ca_file), whose certificates are not affected: %s", "count", "user", "remedy")
+	IssuedNotAccepted = declare(noKind, "issued_not_accepted", "certificates that the cluster issues cannot connect to %s, "+
+		"where only the CAs in client_ca_file are trusted: set tls.trust_cluster_ca on the listener, or have your own CA issue them", "listeners")
+	ServerCAUnknown = declare(noKind, "server_ca_unknown", "ca.pem cannot verify %s, because the CA of the server certificate is unknown: "+
+		"append that CA's certificates, up to the root, to the listener's cert_file", "listeners")
+	PasswordAlsoNeeded = declare(noKind, "password_also_needed", "a user without a password cannot log in, because no listener "+
+		"takes the user name from its certificate: give it a password, or set identity: cn on the listener")
 	SubjectNeverHadRules = declare(noKind, "subject_never_had_rules",
 		"%.80q has no rules, and had none in version %s: check the spelling", "subject", "version")
 	RulesMissing   = declare(Invalid, "rules_missing", "no rules were given: specify at least one")

@@ -93,6 +93,7 @@ func (op *Operator) unusedWatchedRoles() (unused []string) {
 	remove := func(used []string) {
 		unused = slices.DeleteFunc(unused, func(role string) bool { return slices.Contains(used, role) })
 	}
+	remove([]string{fsm.AnyRole})
 	for u := range op.Store.Policy().EachUser {
 		remove(access.RolesOf(u))
 	}

@@ -59,7 +59,7 @@ func describeListeners(c *config.Config, secure []Listener, closed []api.ClosedL
 			Name: l.Name, Kind: l.Kind, Address: l.Address, Path: l.Path,
 			Identity: l.Identity, RequireClientCert: l.TLS.RequireClientCert,
 			AllowUnknownUsers: l.AllowUnknown, AllowAnonymous: l.AllowAnonymous,
-			ClientCAFile: l.TLS.ClientCAFile, CRLFile: l.TLS.CRLFile,
+			ClientCAFile: l.TLS.ClientCAFile, CRLFile: l.TLS.CRLFile, TrustClusterCA: l.TLS.TrustClusterCA,
 		}, l.TLS.CertFile)
 	}
 	if c.API.Listen != "" {

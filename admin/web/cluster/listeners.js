@@ -81,7 +81,7 @@ function showDetails(l) {
       [t('Authentication'), authentication(l)],
       namesUserByCert(l) && [t('User name from'), l.identity === 'cn' ? t('The certificate’s common name') : t('The certificate’s alternative name')],
       namesUserByCert(l) && [t('Names without a user'), l.allow_unknown_users ? t('Accepted') : t('Refused')],
-      checksClients && [t('Client CA'), l.client_ca_file ? name(l.client_ca_file) : t('Cluster CA')],
+      checksClients && [t('Client CA'), l.client_ca_file ? [name(l.client_ca_file), l.trust_cluster_ca && [' + ', t('Cluster CA')]] : t('Cluster CA')],
       l.client_ca_file && ['CRL', l.crl_file ? name(l.crl_file) : t('None')],
     ]),
     cert && [h('h3', {}, t('Certificate')), pairs([

@@ -11,7 +11,7 @@ import { disconnectReason } from './codes.js';
 import { expiredOf, lastSeenOf, lifetimeOf, queueOf, stateOf, userOf } from './columns.js';
 import { deviceHref, sharedUser } from './link.js';
 import { showMessages } from './messages.js';
-import { problemList } from './problems.js';
+import { problemList, refusalNotice } from './problems.js';
 import { sendRequest } from './request.js';
 import { showSubscriptions } from './subscriptions.js';
 import { showTimeline } from './timeline.js';
@@ -122,10 +122,11 @@ function actionButtons(client, shared, done) {
 }
 
 /** @param {string} client @param {string} user of a shared record @param {Summary} summary @returns {Child} */
-function notices(client, user, { device, bans, no_records }) {
+function notices(client, user, { device, bans, no_records, last_refusal }) {
   /** @type {Record<string, string>} */
   const kinds = { client: t('The client ID is banned.'), user: t('Its user is banned.'), address: t('Its last address is banned.') };
   return [
+    last_refusal && refusalNotice(last_refusal),
     (bans ?? []).map(b => notice(b.automatic ? 'warning' : 'critical', kinds[b.kind] ?? b.kind, ' ',
       b.automatic && [t('A node imposed the ban automatically.'), ' '], b.reason && [tx('Reason: {reason}.', { reason: h('span', { translate: 'no' }, b.reason) }), ' '],
       b.expires_at && [t('The ban expires at {time}.', { time: dateTime(b.expires_at) }), ' '], link(href('admin/bans', { q: b.value }), t('Show the ban')))),

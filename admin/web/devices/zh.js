@@ -509,4 +509,7 @@ export const { t, tn, tx } = catalogue({
   'No device needs a new certificate': '没有设备需要新证书',
   'A device leaves this list when it connects with its new certificate.': '设备使用新证书连接后，会从此列表中消失。',
   'Search client ID, user or address': '搜索客户端 ID、用户或地址',
+  'Refused: {cause}': '连接被拒绝：{cause}',
+  'At {time}, on node {node}, from {address}.': '时间 {time}，节点 {node}，来自 {address}。',
+  'This may have been another client at the same address.': '也可能是同一地址上的其他客户端。',
 });

@@ -79,7 +79,7 @@ export class KnownRoles {
  * Call read when the form is submitted: it throws while a new name is not confirmed.
  * @param {string} name of the text control; the confirmation is the checkbox NAME_new
  * @param {string} label
- * @param {{value?: readonly string[] | null, hint?: string, required?: boolean}} [options]
+ * @param {{value?: readonly string[] | null, hint?: string, required?: boolean, wildcard?: boolean}} [options] wildcard: * needs no confirmation
  */
 export function rolePicker(name, label, options = {}) {
   const picker = new RolePicker(name, label, options);
@@ -96,10 +96,10 @@ class RolePicker {
   /**
    * @param {string} name
    * @param {string} label
-   * @param {{value?: readonly string[] | null, hint?: string, required?: boolean}} options
+   * @param {{value?: readonly string[] | null, hint?: string, required?: boolean, wildcard?: boolean}} options
    */
-  constructor(name, label, { value, hint, required }) {
-    this.initial = splitRoles((value ?? []).join(','));
+  constructor(name, label, { value, hint, required, wildcard }) {
+    this.initial = splitRoles((value ?? []).join(',')).concat(wildcard ? ['*'] : []);
     this.control = input(name, { value: (value ?? []).join(', '), required, oninput: () => this.update() });
     this.element = field(label, this.control, hint ?? t('Choose roles, or type them with commas between them.'));
     this.element.append(this.offers, this.warning);

@@ -1,6 +1,7 @@
 // Renewing and revoking many certificates at once.
 import { api } from '../lib/api.js';
 import { button, download, h, notice } from '../lib/dom.js';
+import { warningsOf } from '../lib/errors.js';
 import { valueOf } from '../lib/form.js';
 import { count, decode } from '../lib/format.js';
 import { certificateFields, dayNs } from './parts.js';
@@ -14,6 +15,18 @@ import { t, tn } from './zh.js';
 export const issueCert = (name, data, succeeds) => api('POST', '/v1/cert/issue', {
   body: { name, succeeds, lifetime_ns: Number(valueOf(data, 'days')) * dayNs, algorithm: valueOf(data, 'algorithm') },
 });
+
+/** Says why a device could not connect with the files that the cluster would issue now. */
+export async function issueWarnings() {
+  const cas = await api('GET', '/v1/cert/ca');
+  return [
+    warningsOf(cas).map(warning => notice('warning', warning)),
+    cas.needs_password && notice('notice', t('The device will need its user name and password as well.')),
+  ];
+}
+
+/** @param {Cert} c */
+export const isManaged = c => c.kind === 'client' && c.state !== 'revoked' && !c.presented_by;
 
 /** @param {string} subject */
 export const fileNameOf = subject => subject.replace(/^\.|^ca$|[/\\:]/gi, '_');
@@ -71,17 +84,18 @@ function renewal(data) {
 /** @type {BulkOptions<Cert>} */
 export const certificateBulk = {
   key: c => c.serial, name: c => c.subject, all: true,
-  selectable: c => c.kind === 'client' && c.state !== 'revoked',
+  selectable: isManaged,
   actions: [
     {
       label: t('Renew'), confirm: t('Issue and download'), prepare: renewal,
       title: n => tn(n, 'Renew {n} certificate', 'Renew {n} certificates'),
       done: n => tn(n, '{n} certificate was renewed.', '{n} certificates were renewed.'),
-      content(certs) {
+      async content(certs) {
         if (certs.length > pairsPerArchive) throw new Error(t('Select at most {n} certificates at a time.', { n: count(pairsPerArchive) }));
         const renewed = certs.filter(c => c.renewed).length;
         return [
           renewed > 0 && notice('warning', tn(renewed, '{n} of them has already been renewed, and gets another successor.', '{n} of them have already been renewed, and get another successor.')),
+          await issueWarnings(),
           certificateFields(),
           h('p', { class: 'hint' }, t('The new certificates and their keys are downloaded once, in one ZIP archive. Earlier certificates stay valid.')),
         ];

@@ -1,11 +1,13 @@
-// The certificates that the cluster issued, by expiry.
+// The certificates that the cluster issued or that devices present, by expiry.
+import { deviceHref } from '../devices/link.js';
 import { api } from '../lib/api.js';
 import { confirm, dialog, toast } from '../lib/dialog.js';
-import { download, fill, h, heading, mark, name } from '../lib/dom.js';
+import { download, fill, h, heading, link, mark, name } from '../lib/dom.js';
+import { warningsOf } from '../lib/errors.js';
 import { field, input, valueOf } from '../lib/form.js';
 import { list } from '../lib/list.js';
 import { may } from '../lib/state.js';
-import { archiveOf, certificateBulk, fileNameOf, issueCert } from './certificate-bulk.js';
+import { archiveOf, certificateBulk, fileNameOf, isManaged, issueCert, issueWarnings } from './certificate-bulk.js';
 import { adminActions, adminButton, certificateFields, changed, dangerButton, dayMs, paging, rowButton } from './parts.js';
 import { t, tn } from './zh.js';
 
@@ -35,6 +37,7 @@ function dueQuery(due) {
 async function issue(old) {
   const subject = old?.subject;
   const issued = await dialog(subject ? t('Renew the certificate of {name}', { name: subject }) : t('Issue a certificate'), [
+    await issueWarnings(),
     !subject && field(t('User'), input('name', { required: true })),
     certificateFields(),
     h('p', { class: 'hint' }, t('The certificate and its new key are downloaded once. If the file is lost, revoke the certificate and issue another. Earlier certificates stay valid.')),
@@ -44,7 +47,8 @@ async function issue(old) {
   });
   if (!issued) return;
   download(fileNameOf(issued.subject) + '.zip', archiveOf([issued]), 'application/zip');
-  toast(issued.untrusted ? t('The certificate was issued, but no listener accepts it: each trusts only the CAs in its client_ca_file.') : t('The certificate was issued.'), issued.untrusted);
+  toast(t('The certificate was issued.'));
+  for (const warning of warningsOf(issued)) toast(warning, true);
 }
 
 /** @param {Cert} c */
@@ -62,14 +66,15 @@ async function revoke(c) {
 export function show(box, page) {
   /** @type {Column<Cert>[]} */
   const columns = [
-    { name: t('Name'), sort: 'name', value: c => c.subject, cell: c => name(c.subject) },
+    { name: t('Name'), sort: 'name', value: c => c.subject, cell: c => c.presented_by ? link(deviceHref(c.presented_by), name(c.subject || c.presented_by)) : name(c.subject) },
     { name: t('Status'), phone: 'beside', value: c => stateOf(c)[1], cell: c => mark(...stateOf(c)) },
     { name: t('Days left'), num: true, phone: 'beneath', value: c => c.state === 'valid' ? Math.max(0, Math.floor((Date.parse(c.not_after) - Date.now()) / dayMs)) : null },
     { name: t('Expires'), sort: 'expires', value: c => new Date(c.not_after) },
     { name: t('Valid from'), sort: 'issued', value: c => new Date(c.not_before) },
-    { name: t('Kind'), value: c => kinds[c.kind] ?? c.kind },
+    { name: t('Kind'), value: c => c.presented_by ? t('Client, other CA') : kinds[c.kind] ?? c.kind },
     { name: t('Serial number'), class: 'mono', value: c => c.serial },
-    ...adminActions((/** @type {Cert} */ c) => c.kind === 'client' && c.state !== 'revoked' && [
+    { name: t('Client ID'), only: 'csv', value: c => c.presented_by },
+    ...adminActions((/** @type {Cert} */ c) => isManaged(c) && [
       !c.renewed && rowButton(t('Renew'), c.subject, () => issue(c).finally(reload)),
       c.state !== 'expired' && dangerButton(t('Revoke'), c.subject, () => revoke(c).finally(reload)),
     ]),
@@ -92,7 +97,7 @@ export function show(box, page) {
     empty: [t('There are no valid client certificates'), t('An administrator can issue one here, or many by importing a device sheet.')],
   });
   fill(box,
-    heading(t('Certificates'), t('The certificates that the cluster issued, the next to expire first. Nodes renew their own automatically.'),
+    heading(t('Certificates'), t('The certificates that the cluster issued or that devices present, the next to expire first. Nodes renew their own automatically.'),
       adminButton(t('Issue a certificate'), () => issue().finally(reload))),
     element);
 }

@@ -1,7 +1,7 @@
 // Importing a device sheet: the form and the preview. import-run.js takes over from there.
 import { events } from '../lib/api.js';
 import { button, card, descriptionOf, fill, h, heading, mark, name, notice, text, tiles } from '../lib/dom.js';
-import { errorText } from '../lib/errors.js';
+import { errorText, warningsOf } from '../lib/errors.js';
 import { checkbox, field, form, input, select, valueOf } from '../lib/form.js';
 import { count, listOf } from '../lib/format.js';
 import { list } from '../lib/list.js';
@@ -90,9 +90,13 @@ function sheetFields(rolesField) {
 }
 
 function formatCard() {
-  const example = [['name', 'password', 'roles', 'expires'], ['sensor-1', '', 'device', ''], ['valve-17', '', 'device', `${new Date().getFullYear() + 1}-12-31`]];
+  const example = [
+    ['name', 'password', 'roles', 'expires', 'location'],
+    ['sensor-1', '', 'device', '', 'B2-101'],
+    ['valve-17', '', 'device', `${new Date().getFullYear() + 1}-12-31`, 'B3'],
+  ];
   return card(t('What the sheet looks like'),
-    h('p', {}, t('Save the sheet as CSV. The first row names the columns, in English or Chinese. Only the name is required, and other columns are ignored.')),
+    h('p', {}, t('Save the sheet as CSV. The first row names the columns, in English or Chinese. Only the name is required. A location or description is shown with the device and in its alarms. Unknown columns are ignored.')),
     h('pre', {}, example.map(row => row.join(',')).join('\n')),
     h('p', { class: 'hint' }, t('UTF-8, UTF-16 and GBK are recognised, as are Mosquitto password files and user tables from EMQX.')),
     h('p', {}, button(t('Download a template'), () => downloadCsv('devices', example))));
@@ -197,6 +201,7 @@ function previewCard(page, rows, result, roleWarning, start) {
       { id: 'refused', label: t('Refused'), value: count(refused), level: refused > 0 && 'critical' },
     ]),
     (result.notes ?? []).map((note, i) => notice('notice', errorText(result.note_codes?.[i]) ?? note)),
+    warningsOf(result).map(warning => notice('warning', warning)),
     roleWarning,
     verdict(result, start),
     rows.length < added + changed + unchanged + skipped + refused && h('p', { class: 'hint' }, t('The table lists the first 1,000 rows of each outcome.')),

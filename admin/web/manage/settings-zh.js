@@ -5,7 +5,7 @@
 export const settingsInChinese = {
   'alarms.offline_after': 'alarms.offline_roles 中的设备离线多久后触发告警，例如 90s 或 2d。',
   'alarms.offline_by_user': '受监视的角色中，因客户端 ID 会变化而按用户计为一台设备的角色，以逗号分隔；none 表示没有。',
-  'alarms.offline_roles': '设备持续离线时需要告警的角色，以逗号分隔；none 表示不告警。',
+  'alarms.offline_roles': '设备持续离线时需要告警的角色，以逗号分隔；none 表示不告警；* 代表没有其他受监视角色的所有用户。',
   'alarms.offline_thresholds': '其他需要离线告警的角色及各自的离线时长，例如 valve=5m,meter=26h；none 表示没有。',
   'audit.max_age': '除最新的 10,000 条之外，审计日志中的更改和登录记录保留多久：至少 180d；0 表示只保留最新的记录。',
   'auth.scram': '是否允许客户端使用 SCRAM-SHA-256 登录：on 或 off。开启后每个密码会额外保存一份哈希，数据一旦泄露，它比 argon2id 更容易被破解。',
@@ -32,4 +32,5 @@ export const settingsInChinese = {
   'compatibility.emqx': '是否把 $queue/过滤器 视为共享订阅，并在 $SYS/brokers/ 下发布 EMQX 的 connected 和 disconnected 事件：on 或 off。',
   'sparkplug.aware': '是否将 Sparkplug 的 birth 消息保留在 $sparkplug/certificates/ 下：on 或 off。关闭后这些保留消息将被删除。',
   'subscriptions.overlap': '带标识符的订阅相互重叠时客户端收到几份消息：separate（每个标识符一份，Node-RED 需要此值）或 single（一份，带有全部标识符）。新集群默认为 separate。',
+  'sys.scope': '$SYS/broker/ 主题的统计范围：node（订阅者所在的节点）或 cluster（所有节点，与单台 Mosquitto 一致）。',
 };

@@ -28,6 +28,7 @@ const choices = {
   'compatibility.emqx': onOff,
   'sparkplug.aware': onOff,
   'subscriptions.overlap': ['separate', 'single'],
+  'sys.scope': ['node', 'cluster'],
 };
 
 /**
@@ -47,7 +48,7 @@ function readable(value) {
  */
 function valueField(s) {
   if (s.key === 'alarms.offline_roles') {
-    const picker = rolePicker('value', t('Roles'), { value: s.value === 'none' ? [] : splitRoles(s.value) });
+    const picker = rolePicker('value', t('Roles'), { value: s.value === 'none' ? [] : splitRoles(s.value), wildcard: true });
     return [picker.element, async data => valueOf(data, 'value').trim() !== 'none' && (await picker.read()).join(',') || 'none'];
   }
   const options = choices[s.key]?.map(value => [value, value]);

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 )
 
@@ -135,17 +136,21 @@ format that acl set --file reads.`,
 func aclExplainCommand(r *cli.Remote) *cobra.Command {
 	var client, cert string
 	cmd := &cobra.Command{
-		Use:   "explain USER publish|subscribe|join TOPIC",
+		Use:   "explain USER publish|subscribe|request|receive|join TOPIC",
 		Short: "Check whether a user has a permission, and show the deciding rule",
 		Long: `Checks whether a user, connected with a given client ID, may publish to a topic, subscribe
 to a filter or join a group. Shows the rule that decides, and the first later rule that would
-have given the opposite result. Use '' as USER for an anonymous client.`,
+have given the opposite result. Use '' as USER for an anonymous client.
+
+A subscription has two halves: request (the SUBSCRIBE is accepted) and receive (messages
+are delivered). subscribe checks both. A filter of which only some topics are delivered
+is "allowed in part".`,
 		Example: `  mqcluster acl explain dev1 publish sensors/dev1/t --client dev1
   mqcluster acl explain dev1 publish plant/7/t --client dev1 --cert dev1.pem
   mqcluster acl explain dev1 subscribe 'sensors/#' -o json`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[1] != "publish" && args[1] != "subscribe" && args[1] != "join" {
-				return cli.Usagef("unknown action %q: use publish, subscribe or join", args[1])
+			if action, err := auth.ParseAction(args[1]); err != nil || action == auth.Both {
+				return cli.Usagef("unknown action %q: use publish, subscribe, request, receive or join", args[1])
 			}
 			question := api.AclQuestion{User: args[0], Client: client, Action: args[1], Topic: args[2]}
 			if cert != "" {
@@ -158,6 +163,9 @@ have given the opposite result. Use '' as USER for an anonymous client.`,
 				answer, err := c.ExplainAcl(ctx, question)
 				return r.Show(answer, err, func() {
 					verdict := map[bool]string{true: "allowed", false: "denied"}[answer.Allowed]
+					if answer.Partial {
+						verdict = "allowed in part"
+					}
 					switch {
 					case answer.Reason != "":
 						fmt.Fprintf(r.Out, "%s: %s\n", verdict, cli.Printable(answer.Reason))

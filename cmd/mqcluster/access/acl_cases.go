@@ -50,6 +50,10 @@ unexpected result. It changes nothing. The file is a YAML list:
   - {subject: anonymous, action: publish, topic: plant/x, expected: deny}
   - {subject: user:gw, action: publish, topic: plant/hall7/t, cert: {ou: hall7}, expected: allow}
 
+subscribe is allowed if the SUBSCRIBE is accepted and messages are delivered; the actions
+request and receive test one of these halves. If only some topics of a filter are
+delivered, expect partial; allow passes too, with a warning.
+
 The cert key accepts cn, o, ou and san.dns, and the roles key lists the roles that a
 JWT would supply. The --rules file maps subjects to lists of rules. For the test, these
 replace the current rules of those subjects; all other subjects keep their rules:
@@ -93,6 +97,8 @@ func reportACLTest(r *cli.Remote, cases []api.AclCase, results []api.AclCaseResu
 	for i, result := range results {
 		if !result.Passed {
 			failed++
+		} else if result.Partial && !cases[i].Partial {
+			fmt.Fprintf(r.Err, "warning: case %d is allowed only in part: %s\n", i+1, cli.Printable(result.Reason))
 		}
 		if !result.Passed || r.JSON() {
 			lines = append(lines, line{i + 1, result.Passed, cases[i], result.Reason})
@@ -100,8 +106,12 @@ func reportACLTest(r *cli.Remote, cases []api.AclCase, results []api.AclCaseResu
 	}
 	err := r.Show(lines, nil, func() {
 		for _, l := range lines {
+			expected := map[bool]string{true: "allow", false: "deny"}[l.Allowed]
+			if l.Partial {
+				expected = "partial"
+			}
 			fmt.Fprintf(r.Out, "case %d failed: expected %s for %s %q, but %s\n",
-				l.Case, map[bool]string{true: "allow", false: "deny"}[l.Allowed], l.Action, l.Topic, cli.Printable(l.Reason))
+				l.Case, expected, l.Action, l.Topic, cli.Printable(l.Reason))
 		}
 		if failed == 0 {
 			fmt.Fprintf(r.Out, "%d cases passed\n", len(results))
@@ -144,12 +154,12 @@ func readCases(a *cli.Console, path string) ([]api.AclCase, error) {
 		if !named {
 			user = ""
 		}
-		if c.Expected != "allow" && c.Expected != "deny" {
-			return nil, fmt.Errorf("case %d: expected is %q: use allow or deny", i+1, c.Expected)
+		if c.Expected != "allow" && c.Expected != "deny" && c.Expected != "partial" {
+			return nil, fmt.Errorf("case %d: expected is %q: use allow, deny or partial", i+1, c.Expected)
 		}
 		out = append(out, api.AclCase{
 			AclQuestion: api.AclQuestion{User: user, Client: c.Client, Action: c.Action, Topic: c.Topic, Cert: api.AclCert(c.Cert), Roles: c.Roles},
-			Allowed:     c.Expected == "allow",
+			Allowed:     c.Expected != "deny", Partial: c.Expected == "partial",
 		})
 	}
 	return out, nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -219,6 +220,14 @@ certificates have all expired or been revoked.`,
 		Example: "  mqcluster enrolment create sensors --uses 500 --ttl 7d --prefix sensor-",
 		RunE: r.RunE(func(ctx context.Context, c *api.Client, args []string) error {
 			q.Group = args[0]
+			cas, err := c.CA(ctx)
+			if err != nil {
+				return err
+			}
+			if cas.NeedsPassword {
+				cas.Warn(fault.PasswordAlsoNeeded.New())
+			}
+			r.PrintWarnings(cas.Warned)
 			code, err := c.CreateCode(ctx, q)
 			return r.Show(code, err, func() {
 				fmt.Fprintln(r.Out, code.Secret)

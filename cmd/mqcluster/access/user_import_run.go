@@ -27,7 +27,8 @@ type importRun struct {
 	remote       *cli.Remote
 	client       *api.Client
 	progress     *cli.Progress
-	files        *importDir // nil if nothing is generated
+	files        *importDir  // nil if nothing is generated
+	cas          api.CACerts // set if certificates are generated
 	keepExisting bool
 	rows         []*importRow
 	fresh        []*importRow // those whose passwords this run has generated
@@ -131,7 +132,7 @@ func callNode[Q, A any](ctx context.Context, run *importRun, do api.Do[Q, A], re
 // markExistingUsers marks the rows that have no password and name an existing user. A new user without a
 // password is an error, unless a flag says how it logs in.
 func (run *importRun) markExistingUsers(ctx context.Context) error {
-	if run.PasswordOptional && !run.passwords || !slices.ContainsFunc(run.rows, (*importRow).LacksPassword) {
+	if run.noPassword && !run.certs || !slices.ContainsFunc(run.rows, (*importRow).LacksPassword) {
 		return nil
 	}
 	users, err := callNode(ctx, run, run.client.ListUsers, "")
@@ -148,7 +149,7 @@ func (run *importRun) markExistingUsers(ctx context.Context) error {
 		case !row.LacksPassword():
 		case exists[row.Name]:
 			row.nameTaken, row.keepsPassword = run.keepExisting, !run.keepExisting
-		case !run.passwords:
+		case !run.PasswordOptional:
 			errs = append(errs, fmt.Errorf("line %d is a new user and %w", row.Line, sheet.ErrNoPassword))
 		}
 	}
@@ -361,6 +362,10 @@ func (run *importRun) sendBatches(ctx context.Context) error {
 	return nil
 }
 
+func (row *importRow) isNewWithoutPassword() bool {
+	return row.LacksPassword() && !row.nameTaken && !row.keepsPassword
+}
+
 func (row *importRow) skipped() bool { return row.outcome.Action == api.UserSkipped }
 
 func (run *importRun) printResult() error {
@@ -380,6 +385,9 @@ func (run *importRun) printResult() error {
 	run.warnAboutRows("the password in "+passwordsFile+" does not work, because the user has another one: do not give it to a device", func(row *importRow) bool {
 		return row.wasSaved && row.skipped() && slices.Contains(row.outcome.Differs, "password")
 	})
+	unprinted := total.Warned
+	total.Warnings = slices.Concat(run.cas.Warnings, total.Warnings)
+	total.WarningCodes = slices.Concat(run.cas.WarningCodes, total.WarningCodes)
 	err := r.Show(total, nil, func() {
 		if run.dryRun {
 			run.printPlan()
@@ -389,9 +397,7 @@ func (run *importRun) printResult() error {
 	if err != nil {
 		return err
 	}
-	for _, warning := range total.Warnings {
-		fmt.Fprintln(run.remote.Err, "warning:", cli.Printable(warning))
-	}
+	r.PrintWarnings(unprinted)
 	return cli.CheckApplied(total.Change)
 }
 

@@ -8,17 +8,20 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth/sheet"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -149,9 +152,14 @@ func (run *importRun) prepareCerts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := run.files.checkSavedCA(cas.PEM); err != nil {
+	if err := run.files.checkSavedCA(cas.ForDevices()); err != nil {
 		return err
 	}
+	if cas.NeedsPassword && !run.passwords && slices.ContainsFunc(run.rows, (*importRow).isNewWithoutPassword) {
+		cas.Warn(fault.PasswordAlsoNeeded.New())
+	}
+	run.cas = cas
+	run.remote.PrintWarnings(cas.Warned)
 	certs, err := run.client.ListCerts(ctx)
 	if err != nil {
 		return err
@@ -170,12 +178,15 @@ func (run *importRun) prepareCerts(ctx context.Context) error {
 	return nil
 }
 
+// checkSavedCA refuses a ca.pem that must not be replaced by current: one that has other CAs, or is the site's own file.
 func (d *importDir) checkSavedCA(current []byte) error {
 	if there, err := d.exists(caFile); !there {
 		return err
 	}
-	saved, err := os.ReadFile(d.pathOf(caFile))
-	if err == nil && !bytes.Equal(saved, current) {
+	saved, err := mtls.ReadCertificates(d.pathOf(caFile))
+	isOther := func(c *x509.Certificate) bool { return !bytes.Contains(current, mtls.MarshalCertificates(c)) }
+	isOfCluster := func(c *x509.Certificate) bool { return mtls.Summarize(c).Cluster != "" }
+	if err != nil || slices.ContainsFunc(saved, isOther) || !slices.ContainsFunc(saved, isOfCluster) {
 		err = fmt.Errorf("%s is not the cluster's current CA: move it elsewhere, or choose another --dir", d.pathOf(caFile))
 	}
 	return err
@@ -213,8 +224,12 @@ func (run *importRun) issueCerts(ctx context.Context) error {
 			rows = append(rows, row)
 		}
 	}
-	if run.result.Certificates = len(rows); run.dryRun {
+	isResumed := slices.ContainsFunc(run.rows, func(row *importRow) bool { return row.hasCert }) // Its ca.pem may lack a CA.
+	if run.result.Certificates = len(rows); run.dryRun || len(rows) == 0 && !isResumed {
 		return nil
+	}
+	if err := mtls.WritePrivate(run.files.pathOf(caFile), run.cas.ForDevices()); err != nil {
+		return err
 	}
 	for done, row := range rows {
 		run.progress.Update("certificates: %d of %d", done, len(rows))
@@ -239,9 +254,6 @@ func (run *importRun) issueCert(ctx context.Context, name string) error {
 	}
 	issued, err := callNode(ctx, run, run.client.IssueCert, api.CertRequest{Name: name, Lifetime: run.lifetime, CSR: request})
 	if err != nil {
-		return err
-	}
-	if err := d.createIfMissing(caFile, func() ([]byte, error) { return issued.CAPEM, nil }); err != nil {
 		return err
 	}
 	return d.createIfMissing(name+".pem", func() ([]byte, error) { return issued.CertPEM, nil })

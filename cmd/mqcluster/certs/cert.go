@@ -3,6 +3,7 @@
 package certs
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/x509"
@@ -36,6 +37,7 @@ type issueOptions struct {
 	dir, csr string
 	rsa      int
 	force    bool
+	dryRun   bool
 	server   bool
 	names    []string
 }
@@ -49,7 +51,8 @@ func certIssueCommand(r *cli.Remote) *cobra.Command {
 directory, which is created if necessary. The private key is not stored anywhere else.
 Existing files are replaced only with --force, except that a ca.pem from this cluster is
 always updated. With --dir -, the files are written to standard output as a tar archive
-instead, so that the key is never stored on the node.
+instead, so that the key is never stored on the node. ca.pem also has the CA of a
+listener's cert_file. The command warns if a device could not connect with the files.
 
 With --csr, the private key stays where it was generated. The certificate is issued for
 the public key in the request (PKCS#10), the rest of the request is ignored, and no
@@ -70,6 +73,9 @@ certificate also includes the names in --names and in the node's server_names.`,
 			if err := cli.Exclusive(cmd, false, "csr", "rsa", "algorithm"); err != nil {
 				return err
 			}
+			if err := cli.Exclusive(cmd, false, "server", "dry-run"); err != nil {
+				return err
+			}
 			if len(o.names) > 0 && !o.server {
 				return cli.Usagef("--names applies only to server certificates: add --server")
 			}
@@ -86,6 +92,7 @@ certificate also includes the names in --names and in the node's server_names.`,
 	cmd.Flags().StringVar(&o.csr, "csr", "", "file with a certificate signing request (CSR) for an existing key, or - for standard input")
 	cmd.Flags().StringVar(&o.dir, "dir", ".", "directory to write the files to, or - for a tar archive on standard output")
 	cmd.Flags().BoolVar(&o.force, "force", false, "overwrite existing files")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, dryRunHelp)
 	return cmd
 }
 
@@ -103,6 +110,9 @@ func issueCert(cmd *cobra.Command, r *cli.Remote, o *issueOptions) error {
 			return err
 		}
 		files = files[:1]
+	}
+	if o.dryRun {
+		return previewCert(cmd, r)
 	}
 	if o.dir == "-" {
 		return issueArchive(cmd, r, o.request, base)
@@ -126,6 +136,21 @@ func issueCert(cmd *cobra.Command, r *cli.Remote, o *issueOptions) error {
 		}
 		defer clear(issued.KeyPEM)
 		return writeCert(r, issued, files, o.dir)
+	})
+}
+
+const dryRunHelp = "issue nothing, and only check whether the listeners would accept a client with the files"
+
+func previewCert(cmd *cobra.Command, r *cli.Remote) error {
+	return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
+		cas, err := c.CA(ctx)
+		r.PrintWarnings(cas.Warned)
+		return r.Show(cas, err, func() {
+			if cas.NeedsPassword {
+				fmt.Fprintln(r.Out, "The device will need its user name and password as well.")
+			}
+			fmt.Fprintln(r.Out, "This was a dry run: nothing was issued.")
+		})
 	})
 }
 
@@ -183,8 +208,8 @@ func prepareFiles(files []string, dir string) error {
 	return nil
 }
 
-// checkCAOverwrite returns an error if file exists and holds anything but CAs of this cluster, such as the
-// ca.pem of another broker.
+// checkCAOverwrite returns an error if file exists and is not a ca.pem that this cluster has issued, such as that of
+// another broker, or the site's own CA alone.
 func checkCAOverwrite(ctx context.Context, c *api.Client, file string) error {
 	exists := checkOverwrite([]string{file}, false)
 	if exists == nil {
@@ -199,10 +224,14 @@ func checkCAOverwrite(ctx context.Context, c *api.Client, file string) error {
 		return err
 	}
 	have, err := mtls.ReadCertificates(file)
-	if err != nil || slices.ContainsFunc(have, func(ca *x509.Certificate) bool {
+	isOurs := func(ca *x509.Certificate) bool {
 		s := mtls.Summarize(ca)
-		return !slices.ContainsFunc(ours, ca.Equal) && (s.Kind != "ca" || s.Cluster != mtls.Summarize(ours[0]).Cluster)
-	}) {
+		return slices.ContainsFunc(ours, ca.Equal) || s.Kind == "ca" && s.Cluster == mtls.Summarize(ours[0]).Cluster
+	}
+	wouldBeLost := func(ca *x509.Certificate) bool {
+		return !isOurs(ca) && !bytes.Contains(current.DevicePEM, mtls.MarshalCertificates(ca))
+	}
+	if err != nil || !slices.ContainsFunc(have, isOurs) || slices.ContainsFunc(have, wouldBeLost) {
 		return fmt.Errorf("file %s exists and is not this cluster's CA: choose another --dir, or use --force to replace it", file)
 	}
 	return nil
@@ -232,10 +261,11 @@ func writeCert(r *cli.Remote, issued api.IssuedCert, files []string, dir string)
 	if r.JSON() {
 		return r.PrintJSON(struct {
 			api.Cert
+			api.Warned
 			CertFile string `json:"cert_file"`
 			KeyFile  string `json:"key_file,omitempty"`
 			CAFile   string `json:"ca_file"`
-		}{issued.Cert, files[0], key, ca})
+		}{issued.Cert, issued.Warned, files[0], key, ca})
 	}
 	fmt.Fprintf(r.Out, "certificate  %s\n", files[0])
 	if key != "" {
@@ -246,7 +276,8 @@ func writeCert(r *cli.Remote, issued api.IssuedCert, files []string, dir string)
 }
 
 func warnIfUntrusted(r *cli.Remote, issued api.IssuedCert) {
-	if issued.Untrusted {
+	r.PrintWarnings(issued.Warned)
+	if issued.Untrusted && len(issued.Warnings) == 0 { // A node before 0.6.0 sends no warnings.
 		fmt.Fprintln(r.Err, "warning: no listener accepts this certificate, because they trust only the CAs in client_ca_file: "+
 			"add the output of mqcluster cert ca to that file, or have your own CA issue the certificate")
 	}
@@ -316,7 +347,8 @@ blocked, with a warning, because the cluster cannot check that you typed it corr
 }
 
 func certCACommand(r *cli.Remote) *cobra.Command {
-	return &cobra.Command{
+	var forDevices bool
+	cmd := &cobra.Command{
 		Use:     "ca",
 		Short:   "Print the cluster's CA certificates",
 		Long:    "Prints the CA certificates that clients need to trust the nodes, in PEM format. During a\nCA rotation, the output contains both the old and the new CA.",
@@ -326,10 +358,16 @@ func certCACommand(r *cli.Remote) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if forDevices {
+				r.PrintWarnings(cas.Warned)
+				cas.PEM = cas.ForDevices()
+			}
 			if _, err := r.Out.Write(cas.PEM); err != nil {
 				return fmt.Errorf("cannot print the result: %w", err)
 			}
 			return nil
 		}),
 	}
+	cmd.Flags().BoolVar(&forDevices, "devices", false, "print the ca.pem that cert issue writes, which also has the CA of a listener's cert_file")
+	return cmd
 }

@@ -101,6 +101,7 @@ func showFile(r *cli.Remote, file string) error {
 }
 
 type renewOptions struct {
+	dryRun    bool
 	request   api.CertRequest
 	rsa       int
 	dir       string
@@ -136,6 +137,9 @@ out devices that have pinned the old keys.`,
 			if o.node == (len(args) == 1) {
 				return cli.Usagef("specify the name of a certificate, or --this-node for this node's certificates: see %s --help", cmd.CommandPath())
 			}
+			if err := cli.Exclusive(cmd, false, "this-node", "dry-run"); err != nil {
+				return err
+			}
 			if o.node {
 				return renewNodeCerts(cmd, r, o.newKey)
 			}
@@ -153,6 +157,7 @@ out devices that have pinned the old keys.`,
 	addKeyFlags(cmd, &o.request, &o.rsa)
 	cmd.Flags().StringVar(&o.dir, "dir", ".", "directory that contains the certificate and key")
 	cmd.Flags().BoolVar(&o.force, "force", false, "renew even if renewal is not due")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, dryRunHelp)
 	cmd.Flags().BoolVar(&o.newKey, "new-key", false, "generate a new key")
 	cmd.Flags().BoolVar(&o.node, "this-node", false, "renew the certificates of this node")
 	cmd.Flags().BoolVar(&o.revokeOld, "revoke-old", false, "revoke the old certificate")
@@ -184,6 +189,9 @@ func renewCert(cmd *cobra.Command, r *cli.Remote, o *renewOptions) error {
 		o.request.ServerNames = append(s.DNSNames, s.Addresses...)
 	default:
 		return fmt.Errorf("file %s is not a cluster-issued certificate for %s: issue one with mqcluster cert issue", files[0], cli.Printable(o.request.Name))
+	}
+	if o.dryRun {
+		return previewCert(cmd, r)
 	}
 	if !o.newKey {
 		if o.request.CSR, err = mtls.RequestFor(files[1]); err != nil {

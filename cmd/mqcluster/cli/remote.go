@@ -153,10 +153,15 @@ func (r *Remote) ShowChangeAs(v any, change api.Change, err error, done string) 
 	if err := r.Show(v, err, func() { fmt.Fprintln(r.Out, Printable(redact.Text(done))) }); err != nil {
 		return err
 	}
-	for _, warning := range change.Warnings {
+	r.PrintWarnings(change.Warned)
+	return CheckApplied(change)
+}
+
+// PrintWarnings prints the warnings of a response to standard error.
+func (r *Remote) PrintWarnings(w api.Warned) {
+	for _, warning := range w.Warnings {
 		fmt.Fprintln(r.Err, "warning:", Printable(redact.Text(warning)))
 	}
-	return CheckApplied(change)
 }
 
 // CheckApplied returns an error if some node has not yet applied a committed change. An operator who disables

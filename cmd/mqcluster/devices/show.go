@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/problems"
 )
 
 // report is the output of device show. Device is nil for a client ID that has only a timeline.
@@ -18,6 +20,9 @@ type report struct {
 	Events []api.DeviceEvent `json:"events"`
 	More   bool              `json:"more_events,omitempty"`
 	Gap    bool              `json:"gap,omitempty"`
+
+	Refusal *problems.Problem `json:"last_refusal,omitempty"`
+	Unasked []string          `json:"unasked,omitempty"`
 }
 
 func showCommand(r *cli.Remote) *cobra.Command {
@@ -26,7 +31,8 @@ func showCommand(r *cli.Remote) *cobra.Command {
 		Use:   "show CLIENT",
 		Short: "Show a device and its timeline",
 		Long: `Shows a device's record and its timeline, newest first: connects, disconnects with their
-reasons, subscriptions of a persistent session, dropped messages and the end of a session.`,
+reasons, subscriptions of a persistent session, dropped messages and the end of a session.
+If a node has refused the device since its last login, the newest refusal comes first.`,
 		Example: "  mqcluster device show valve17\n  mqcluster device show valve17 --since 3d --limit 500 -o json",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -37,7 +43,7 @@ reasons, subscriptions of a persistent session, dropped messages and the end of 
 			return err
 		}
 		return r.Call(cmd, func(ctx context.Context, c *api.Client) error {
-			found, err := fetchReport(ctx, c, q)
+			found, err := fetchReport(ctx, r, c, q)
 			return r.Show(found, err, func() { found.print(r) })
 		})
 	}
@@ -47,7 +53,7 @@ reasons, subscriptions of a persistent session, dropped messages and the end of 
 	return cmd
 }
 
-func fetchReport(ctx context.Context, c *api.Client, q api.TimelineQuery) (report, error) {
+func fetchReport(ctx context.Context, r *cli.Remote, c *api.Client, q api.TimelineQuery) (report, error) {
 	out := report{Events: []api.DeviceEvent{}}
 	d, missing := c.ShowDevice(ctx, q.Client)
 	if missing == nil {
@@ -55,6 +61,11 @@ func fetchReport(ctx context.Context, c *api.Client, q api.TimelineQuery) (repor
 	} else if !errors.Is(missing, fault.ErrNotFound) {
 		return out, missing
 	}
+	summary, err := c.DeviceSummary(ctx, q.Client)
+	if err != nil && !errors.Is(err, fault.ErrNotFound) { // An older node has no summaries.
+		return out, err
+	}
+	out.Refusal, out.Unasked = summary.Refusal, summary.Unasked
 	// A page may end two events early, to keep a takeover together with its cause.
 	limit := q.Limit
 	q.Limit = min(limit, pageSize-2) + 2
@@ -70,6 +81,9 @@ func fetchReport(ctx context.Context, c *api.Client, q api.TimelineQuery) (repor
 	}
 	out.More = q.Cursor != "" || len(out.Events) > limit
 	if out.Events = out.Events[:min(len(out.Events), limit)]; len(out.Events) == 0 {
+		if missing != nil && out.Refusal != nil {
+			return out, fmt.Errorf("%w; it was refused at %s: %s", missing, cli.Printable(describeRefusal(r, out.Refusal)), cli.Printable(out.Refusal.Remedy))
+		}
 		return out, missing
 	}
 	return out, nil
@@ -78,8 +92,9 @@ func fetchReport(ctx context.Context, c *api.Client, q api.TimelineQuery) (repor
 func (found report) print(r *cli.Remote) {
 	if found.Device == nil {
 		fmt.Fprintln(r.Out, "This client ID has a timeline, but no device record.")
+		printRefusal(r, found.Refusal)
 	} else {
-		printDevice(r, *found.Device)
+		printDevice(r, *found.Device, found.Refusal)
 	}
 	fmt.Fprintln(r.Out)
 	t := r.Table("TIME EVENT DETAILS")
@@ -87,6 +102,9 @@ func (found report) print(r *cli.Remote) {
 		t.Row(r.TimeText(e.At), e.Kind, e.Text)
 	}
 	t.Flush()
+	if len(found.Unasked) > 0 {
+		fmt.Fprintf(r.Err, "Refusals may be missing: %s did not respond.\n", strings.Join(found.Unasked, ", "))
+	}
 	if found.Gap {
 		fmt.Fprintln(r.Err, "Events may be missing: a part of the timeline was trimmed or lost.")
 	}
@@ -95,12 +113,30 @@ func (found report) print(r *cli.Remote) {
 	}
 }
 
-func printDevice(r *cli.Remote, d api.Device) {
-	line := func(label, text string) {
-		if text != "" {
-			fmt.Fprintf(r.Out, "%-17s%s\n", label, cli.Printable(text))
-		}
+func printField(r *cli.Remote, label, text string) {
+	if text != "" {
+		fmt.Fprintf(r.Out, "%-17s%s\n", label, cli.Printable(text))
 	}
+}
+
+func describeRefusal(r *cli.Remote, p *problems.Problem) string {
+	from := p.Source
+	if p.Client == "" && p.User == "" {
+		from += ", possibly another client there"
+	}
+	return fmt.Sprintf("%s, %s (on node %s, from %s)", r.TimeText(p.Last), p.What, p.Node, from)
+}
+
+func printRefusal(r *cli.Remote, p *problems.Problem) {
+	if p != nil {
+		printField(r, "refused", describeRefusal(r, p))
+		printField(r, "detail", p.Detail)
+		printField(r, "remedy", p.Remedy)
+	}
+}
+
+func printDevice(r *cli.Remote, d api.Device, refusal *problems.Problem) {
+	line := func(label, text string) { printField(r, label, text) }
 	state, seen := d.State, r.TimeText(d.LastSeen)
 	if d.Asleep {
 		state += ", asleep"
@@ -119,6 +155,7 @@ func printDevice(r *cli.Remote, d api.Device) {
 	}
 	line("client", d.Client)
 	line("state", state)
+	printRefusal(r, refusal)
 	line("last seen", seen)
 	line("user", d.User)
 	line("description", d.Description)

@@ -42,22 +42,9 @@ func clientOf(q api.AclQuestion) auth.Who {
 // translateQueue changes a question about a subscription to $queue/FILTER as the broker changes that subscription.
 func (s *Service) translateQueue(q *api.AclQuestion) {
 	action, _ := auth.ParseAction(q.Action) // The caller reports an invalid action.
-	if (action == auth.Subscribe || action == auth.Request) && s.Store.Limits().EMQX {
+	if (action == auth.Subscribe || action == auth.Request || action == auth.Receive) && s.Store.Limits().EMQX {
 		q.Topic, _ = topics.QueueAsShared(q.Topic)
 	}
-}
-
-// explainAccess returns whether p allows the client in q the action on q's topic, and which rule decides.
-func explainAccess(p *auth.Policy, q api.AclQuestion, action auth.Action) api.AclAnswer {
-	if u, _ := p.User(q.User); u.Tenant != "" { // The topic is the one that the user's devices use.
-		p = p.Within(u.Tenant)
-	}
-	e := p.ExplainTo(clientOf(q), action, q.Topic)
-	a := api.AclAnswer{Allowed: e.Allowed, Subject: e.Subject, Reason: e.Why, ReasonCodes: fault.CodesOf(e.Clauses())}
-	if e.Rule != nil {
-		a.Rule = e.Rule.String()
-	}
-	return a
 }
 
 // maxEvaluatedRules limits the rules that all cases of one ACL test evaluate together, to some seconds of CPU
@@ -110,7 +97,7 @@ func testACL(ctx context.Context, policy *auth.Policy, t api.AclTest) ([]api.Acl
 			return nil, fault.Errorf(fault.Invalid, "case %d: %w", i+1, err)
 		}
 		a := explainAccess(policy, c.AclQuestion, action)
-		out = append(out, api.AclCaseResult{AclAnswer: a, Passed: a.Allowed == c.Allowed})
+		out = append(out, api.AclCaseResult{AclAnswer: a, Passed: a.Allowed == c.Allowed && (a.Partial || !c.Partial)})
 	}
 	return out, nil
 }

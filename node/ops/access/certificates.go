@@ -108,23 +108,39 @@ func (s *Service) revokeCertsOf(ctx context.Context, name string) (api.Change, e
 	}
 }
 
-// FindCerts returns the issued certificates that match the kind, state and expiry period in q.
+// FindCerts returns the certificates that match the kind, state and expiry period in q, among those that the cluster has
+// issued and those that devices have last presented.
 func (s *Service) FindCerts(ctx context.Context, q api.CertQuery) ([]api.ListedCert, error) {
-	certs, _ := s.Authority.ListCerts(ctx) // It never fails.
-	inUse := map[string]bool{}
+	issued, _ := s.Authority.ListCerts(ctx) // It never fails.
+	certs, bySerial := make([]api.ListedCert, len(issued)), make(map[string]int, len(issued))
+	for i, c := range issued {
+		certs[i].Cert, bySerial[c.Serial] = c, i
+	}
+	listed := map[api.Cert]bool{}
 	if err := s.Store.EachDevice(func(d fsm.Device) bool {
-		if d.Cert != nil && !s.Store.IsSuperseded(d) {
-			inUse[d.Cert.Serial] = true
+		if d.Cert == nil || s.Store.IsSuperseded(d) {
+			return ctx.Err() == nil
+		}
+		i, hasRecord := bySerial[d.Cert.Serial]
+		c := api.Cert{
+			Serial: d.Cert.Serial, Subject: d.User, Kind: ca.KindClient, Revoked: hasRecord && certs[i].Revoked,
+			NotBefore: time.Unix(d.Cert.NotBefore, 0), NotAfter: time.Unix(d.Cert.NotAfter, 0),
+		}
+		if hasRecord && certs[i].Kind != ca.KindUnknown {
+			certs[i].InUse = true
+		} else if !listed[c] {
+			listed[c] = true
+			certs = append(certs, api.ListedCert{Cert: c, InUse: true, PresentedBy: d.Client})
 		}
 		return ctx.Err() == nil
 	}); err != nil {
 		return nil, err
 	}
-	return selectCerts(certs, inUse, s.Store.Policy(), q, time.Now())
+	return selectCerts(certs, s.Store.Policy(), q, time.Now())
 }
 
-// selectCerts returns those of certs that match q. inUse has the serial numbers that devices have last presented.
-func selectCerts(certs []api.Cert, inUse map[string]bool, policy *auth.Policy, q api.CertQuery, now time.Time) ([]api.ListedCert, error) {
+// selectCerts returns those of certs that match q, with their states.
+func selectCerts(certs []api.ListedCert, policy *auth.Policy, q api.CertQuery, now time.Time) ([]api.ListedCert, error) {
 	from, fromErr := parseOptionalTime("expires_from", q.From)
 	before, beforeErr := parseOptionalTime("expires_before", q.Before)
 	if err := cmp.Or(fromErr, beforeErr,
@@ -136,13 +152,13 @@ func selectCerts(certs []api.Cert, inUse map[string]bool, policy *auth.Policy, q
 	type holder struct{ kind, subject string }
 	last := make(map[holder]int64, len(certs))
 	for _, c := range certs {
-		if h := (holder{c.Kind, c.Subject}); !c.Revoked {
+		if h := (holder{c.Kind, c.Subject}); !c.Revoked && c.PresentedBy == "" { // Devices with different certificates can share a user.
 			last[h] = max(last[h], c.NotAfter.Unix())
 		}
 	}
 	found := make([]api.ListedCert, 0, len(certs))
-	for _, cert := range certs {
-		c := api.ListedCert{Cert: cert, State: cert.StateAt(now), InUse: inUse[cert.Serial]}
+	for _, c := range certs {
+		c.State = c.StateAt(now)
 		c.Renewed = c.Subject != "" && c.NotAfter.Unix() < last[holder{c.Kind, c.Subject}]
 		isReplaced := c.Renewed && !c.InUse
 		if q.Kind != "" && c.Kind != q.Kind || q.State != "" && c.State != q.State || q.Unrenewed && isReplaced ||

@@ -25,6 +25,12 @@ func TestSelectCerts(t *testing.T) {
 		cert("renewed", "client", 10, false), cert("renewed", "client", 300, false), cert("march", "client", 35, false),
 		cert("uninstalled", "client", 3, false), cert("uninstalled", "client", 300, false), cert("retired", "client", 100, false),
 	}
+	var listed []api.ListedCert
+	for _, c := range certs {
+		listed = append(listed, api.ListedCert{Cert: c, InUse: c.Serial == "uninstalled3"})
+	}
+	// Another CA's certificate of the same user does not count as a renewal.
+	listed = append(listed, api.ListedCert{Cert: cert("due", "client", 400, false), InUse: true, PresentedBy: "second"})
 	for q, want := range map[api.CertQuery]string{
 		{State: "expired"}:   "gone false false;",
 		{State: "revoked"}:   "due false false;",
@@ -34,7 +40,7 @@ func TestSelectCerts(t *testing.T) {
 		{Kind: "client", From: "2027-02-01T00:00:00Z", Before: "2027-03-01T00:00:00Z"}:                  "due false true;renewed true false;",
 		{Kind: "client", From: "2027-02-01T00:00:00Z", Before: "2027-03-01T00:00:00Z", Unrenewed: true}: "due false true;",
 	} {
-		found, err := selectCerts(certs, map[string]bool{"uninstalled3": true}, auth.NewPolicy(1, slices.Values([]auth.User{}), slices.Values([]auth.ACL{})), q, now)
+		found, err := selectCerts(listed, auth.NewPolicy(1, slices.Values([]auth.User{}), slices.Values([]auth.ACL{})), q, now)
 		var got strings.Builder
 		for _, c := range found {
 			fmt.Fprintf(&got, "%s %v %v;", c.Subject, c.Renewed, c.Due)
@@ -44,7 +50,7 @@ func TestSelectCerts(t *testing.T) {
 		}
 	}
 	for _, q := range []api.CertQuery{{Kind: "x"}, {State: "x"}, {From: "soon"}} {
-		if _, err := selectCerts(certs, nil, nil, q, now); fault.KindOf(err) != fault.Invalid {
+		if _, err := selectCerts(listed, nil, q, now); fault.KindOf(err) != fault.Invalid {
 			t.Errorf("%+v: %v", q, err)
 		}
 	}

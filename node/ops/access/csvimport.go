@@ -43,6 +43,7 @@ type csvImport struct {
 	doneRows int
 	listed   map[string]int // by action
 	sentCA   bool
+	warned   bool // result has the warnings of a batch
 }
 
 // PlanSheet is a dry run of ImportSheet: it streams to yield what would happen to the rows.
@@ -80,7 +81,9 @@ func (s *Service) ImportSheet(ctx context.Context, q api.SheetRequest, yield fun
 		return fault.Errorf(fault.Conflict, "the import stopped after %d of %d rows: %v", run.doneRows, len(run.rows), err)
 	}
 	if run.result.Index > 0 {
-		if run.result.Change, err = s.Changes.AwaitApplied(ctx, run.result.Index); err != nil {
+		warned := run.result.Warned
+		run.result.Change, err = s.Changes.AwaitApplied(ctx, run.result.Index)
+		if run.result.Warned = warned; err != nil {
 			run.result.Warn(err)
 		}
 	}
@@ -109,6 +112,10 @@ func (s *Service) newCSVImport(ctx context.Context, q api.SheetRequest, yield fu
 		if err := s.checkImportLevel(api.UserImport{Users: []api.UserEntry{p.rows[i].importEntry()}}); err != nil {
 			return nil, err
 		}
+	}
+	if q.Certs {
+		cas, _ := s.Authority.CA(ctx) // It never fails.
+		p.warnAboutCerts(cas)
 	}
 	importUsers := func(ctx context.Context, r api.UserImport) (api.UserImportResult, error) {
 		return s.commitImport(ctx, r, true, propose)
@@ -144,6 +151,14 @@ func (s *Service) revokeReplacedCerts(ctx context.Context, row *csvRow) error {
 		}
 	}
 	return nil
+}
+
+// warnAboutCerts says why the certificates of the plan would not connect.
+func (p *csvPlan) warnAboutCerts(cas api.CACerts) {
+	p.result.Warned = cas.Warned
+	if cas.NeedsPassword && slices.ContainsFunc(p.rows, func(row csvRow) bool { return !row.exists && row.importEntry().NoPassword }) {
+		p.result.Warn(fault.PasswordAlsoNeeded.New())
+	}
 }
 
 func (p *csvPlan) checkImportable() error {
@@ -244,8 +259,10 @@ func (run *csvImport) importRows(ctx context.Context, rows []csvRow) ([]api.User
 			return outcomes, err
 		}
 		run.result.Index = max(run.result.Index, result.Index)
-		if len(run.result.Warnings) == 0 { // Each batch would give the same one.
-			run.result.Warned = result.Warned
+		if !run.warned && len(result.Warnings) > 0 { // Each batch would give the same one.
+			run.warned = true
+			run.result.Warnings = append(run.result.Warnings, result.Warnings...)
+			run.result.WarningCodes = append(run.result.WarningCodes, result.WarningCodes...)
 		}
 		for n, i := range at {
 			outcomes[i] = result.Users[n]

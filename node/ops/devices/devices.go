@@ -262,7 +262,7 @@ func (s *Service) findRow(client string) (row deviceRow, found bool, err error) 
 	return deviceRow{Device: d}, found, nil
 }
 
-// DeviceSummary returns the record, session and bans of a client ID, even an unknown one, which may be banned.
+// DeviceSummary returns the record, session, refusal and bans of a client ID, even an unknown one, which may be banned.
 func (s *Service) DeviceSummary(ctx context.Context, client string) (api.DeviceSummary, error) {
 	out := api.DeviceSummary{NoRecords: s.checkFeatureLevel() != nil}
 	row, found, err := s.findRow(client)
@@ -284,6 +284,7 @@ func (s *Service) DeviceSummary(ctx context.Context, client string) (api.DeviceS
 			return out, err
 		}
 	}
+	out.Refusal, out.Unasked = s.findRefusal(ctx, one[0])
 	bans, err := s.Access.ListBans(ctx)
 	out.Bans = matchingBans(one[0], bans)
 	return out, err

@@ -103,7 +103,7 @@ func warnOfUnknownRoles(_ context.Context, p *resource.Plan) {
 		}
 		subjects := slices.Collect(maps.Keys(access.SubjectsAfter(p)))
 		for _, w := range limits.WatchedRoles() {
-			if !slices.ContainsFunc(subjects, func(subject string) bool {
+			if w.Role != fsm.AnyRole && !slices.ContainsFunc(subjects, func(subject string) bool {
 				_, short := tenancy.SplitSubject(subject) // A watched role includes the tenants' roles of that name.
 				return short == auth.RoleSubject(w.Role)
 			}) {

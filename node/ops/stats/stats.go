@@ -53,7 +53,9 @@ type Service struct {
 	topRPC    *cluster.RPC[cluster.None, api.TopNode]
 	ratesRPC  *cluster.RPC[cluster.None, []api.Sample]
 	trendsRPC *cluster.RPC[[]trends.Gap, trends.Buckets]
+	sysRPC    *cluster.RPC[cluster.None, SysCounters]
 
+	sys          sysSum // only Sys uses it
 	samples      *samples.Ring
 	lastCounters api.Counters // only SampleRates uses it
 	trends       *trends.Store
@@ -74,6 +76,7 @@ func (s *Service) Register(o *api.Operations) {
 	s.topRPC = cluster.Serve(s.Cluster, "/v1/top", s.localTop)
 	s.ratesRPC = cluster.Serve(s.Cluster, "/v1/rates", s.recentSamples)
 	s.trendsRPC = cluster.Serve(s.Cluster, "/v1/trends", s.bucketsInGaps)
+	s.sysRPC = cluster.Serve(s.Cluster, "/v1/sys", s.localSys)
 	o.Top, o.History, o.Trends = s.Top, s.History, s.Trends
 }
 

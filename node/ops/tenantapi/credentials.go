@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster/ca"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -103,7 +104,13 @@ func (s scope) listCerts(ctx context.Context) ([]api.Cert, error) {
 
 func (s scope) findCerts(ctx context.Context, q api.CertQuery) ([]api.ListedCert, error) {
 	all, err := s.Park.FindCerts(ctx, q)
-	return keep(all, func(c *api.ListedCert) bool { return s.ownsCert(c.Kind, c.Subject) }), err
+	return keep(all, func(c *api.ListedCert) bool {
+		if c.PresentedBy == "" || c.PresentedBy == fsm.UserDevicePrefix+c.Subject {
+			return s.ownsCert(c.Kind, c.Subject)
+		}
+		c.PresentedBy = s.shortClient(c.PresentedBy)
+		return c.PresentedBy != ""
+	}), err
 }
 
 func (s scope) createCode(ctx context.Context, q api.CodeRequest) (api.Code, error) {

@@ -53,6 +53,9 @@ func (s scope) shortenDevice(d *api.Device) { d.Client = s.shortClient(d.Client)
 
 func (s scope) shortenSummary(d *api.DeviceSummary) {
 	d.Bans = []api.Ban{} // They are the park's, and that of an address can be about a neighbour.
+	if d.Refusal != nil && !s.shortenProblem(d.Refusal) {
+		d.Refusal = nil
+	}
 	if d.Device != nil {
 		s.shortenDevice(d.Device)
 	}
@@ -135,20 +138,22 @@ func (s scope) receipts(ctx context.Context, q api.ReceiptQuery) (api.ReceiptPag
 	return page, err
 }
 
-// problems shows details only for denied topics. Those of a login or a ban can name other tenants and the park's backends.
 func (s scope) problems(ctx context.Context, q problems.Query) (problems.List, error) {
 	q.Prefix, q.Client = tenancy.ClientID(s.Name, q.Prefix), s.storedClient(q.Client)
 	list, err := s.Park.Problems(ctx, q)
-	short := strings.NewReplacer(s.SystemPrefix, "", s.Prefix, "")
-	list.Items = keep(list.Items, func(p *problems.Problem) bool {
-		p.Client, p.Detail, p.Topic = s.shortClient(p.Client), short.Replace(p.Detail), short.Replace(p.Topic)
-		if p.Kind != problems.KindPermission {
-			p.Detail = ""
-		}
-		return p.Client != ""
-	})
+	list.Items = keep(list.Items, s.shortenProblem)
 	for i := range list.Missing {
 		list.Missing[i].Why = "it has not reported its problems"
 	}
 	return list, err
+}
+
+// shortenProblem keeps details only for denied topics. Those of a login or a ban can name other tenants and the park's backends.
+func (s scope) shortenProblem(p *problems.Problem) (isOwn bool) {
+	short := strings.NewReplacer(s.SystemPrefix, "", s.Prefix, "")
+	p.Client, p.Detail, p.Topic = s.shortClient(p.Client), short.Replace(p.Detail), short.Replace(p.Topic)
+	if p.Kind != problems.KindPermission {
+		p.Detail = ""
+	}
+	return p.Client != ""
 }

@@ -1,0 +1,35 @@
+package stats
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/cluster"
+)
+
+func TestSysSum(t *testing.T) {
+	type response = cluster.Response[SysCounters]
+	reports := func(node string, run, clients, in int64) response {
+		return response{Node: node, Out: SysCounters{Counters: api.Counters{Connected: clients, In: in}, Started: time.Unix(run, 0)}}
+	}
+	silent := response{Node: "b", Err: cluster.ErrNoResponse}
+	var sum sysSum
+	for _, step := range []struct {
+		name        string
+		b           response
+		up          bool
+		clients, in int64
+	}{
+		{"up", reports("b", 1, 5, 100), true, 6, 110},
+		{"slow", silent, true, 6, 110},
+		{"cut off", silent, false, 1, 110},
+		{"back", reports("b", 1, 2, 120), true, 3, 130},
+		{"restarted", reports("b", 2, 0, 200), true, 1, 330},
+	} {
+		sum.update([]response{reports("a", 1, 1, 10), step.b}, func(string) bool { return step.up })
+		if sum.Connected != step.clients || sum.In != step.in || sum.Peak != 6 {
+			t.Errorf("%s: %+v", step.name, sum.SysCounters)
+		}
+	}
+}
