@@ -34,7 +34,7 @@ func TestImportLoginOptions(t *testing.T) {
 		{"per_listener_settings true\nlistener 1883\nacl_file a\n" + identity + "acl_file b\n", "identity ignore_username", true},
 	} {
 		p := plan(t, memoryFiles{"m.conf": tt.conf, "a": "pattern readwrite #\n", "b": "pattern read %u\n", "d": "{}"})
-		text := p.listenerYAML(&p.cfg.Listeners[len(p.cfg.Listeners)-1])
+		text := p.listenerYAML(&p.cfg.Listeners[len(p.cfg.Listeners)-1], "", p.files.Path)
 		if got := strings.Join(keys.FindAllString(text, -1), " "); got != tt.want {
 			t.Errorf("%q: got %q, want %q", tt.conf, got, tt.want)
 		}

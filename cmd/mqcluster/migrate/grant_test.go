@@ -122,7 +122,7 @@ func TestImportPorts(t *testing.T) {
 		if !strings.Contains(text, want) || want == "" && strings.Contains(text, "9883") {
 			t.Errorf("%q: want %q in\n%s", conf, want, text)
 		}
-		if why := checkFragment(text); why != "" {
+		if why := (placement{}).check(text); why != "" {
 			t.Errorf("%q: a node refuses\n%s\n%s", conf, text, why)
 		}
 	}

@@ -5,6 +5,7 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"runtime/debug"
 	"slices"
@@ -35,7 +36,15 @@ Mosquitto first, because it writes its database when it shuts down.
 
 The report has one line for each line that was read, marked "taken" (imported), "not
 needed" (with the reason) or "not supported" (with an alternative). It ends with a
-suggested fragment of mqcluster.yaml that passes config check.
+suggested fragment of mqcluster.yaml that passes config check. Imported passwords share
+one line, except with -o json.
+
+--write-config prepares servers that take over Mosquitto's --address as their floating
+address. It imports nothing and needs no cluster. The directory receives the listeners'
+certificates and keys, settings.tfvars for the Terraform module, and settings.sh with the
+cluster settings. With --hosts, it also receives each server's mqcluster.yaml, as
+NAME.yaml. Copy the directory into the module's directory, or into /etc/mqcluster. No
+file is overwritten. If a listener had to be left out, the exit code is 1.
 
 If Mosquitto ran in a container, the paths in its configuration differ from those on this
 machine. Use --map to map a path to a local directory, or --root to resolve all paths
@@ -57,6 +66,7 @@ to are denied access, and the exit code is 1, also in a dry run.
 
 The size limit is 256 MiB for text files and 2 GiB for the database.`,
 		Example: `  mqcluster import mosquitto --config /etc/mosquitto/mosquitto.conf --dry-run
+  mqcluster import mosquitto --config /etc/mosquitto/mosquitto.conf --write-config imported --address 10.0.0.10
   mqcluster import mosquitto --config /etc/mosquitto/mosquitto.conf
   mqcluster import mosquitto --config mosquitto/config/mosquitto.conf --map /mosquitto=./mosquitto`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(r.Console, r, cmd) },
@@ -65,6 +75,9 @@ The size limit is 256 MiB for text files and 2 GiB for the database.`,
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "print the report and change nothing")
 	cmd.Flags().StringVar(&o.root, "root", "", "directory under which the paths in the configuration are resolved")
 	cmd.Flags().StringArrayVar(&o.maps, "map", nil, "PATH=FOLDER: map PATH in the configuration to the local directory FOLDER (repeatable)")
+	cmd.Flags().StringVar(&o.site.dir, "write-config", "", "write the servers' configuration to this directory, and import nothing")
+	cmd.Flags().StringVar(&o.site.address, "address", "", "with --write-config: the IPv4 address at which devices reach Mosquitto")
+	cmd.Flags().StringSliceVar(&o.site.hosts, "hosts", nil, "with --write-config: NAME=ADDRESS,... of servers that are set up without Terraform")
 	return cmd
 }
 
@@ -72,11 +85,15 @@ type importOptions struct {
 	config, root string
 	maps         []string
 	dryRun       bool
+	site         site
 }
 
 func (o *importOptions) run(a *cli.Console, r *cli.Remote, cmd *cobra.Command) error {
 	if o.config == "" {
 		return cli.Usagef("no configuration file was specified: use --config, for example --config /etc/mosquitto/mosquitto.conf")
+	}
+	if err := o.site.validate(o.dryRun); err != nil {
+		return err
 	}
 	files, err := newDiskFiles(o.config, o.root, o.maps)
 	if err != nil {
@@ -91,7 +108,13 @@ func (o *importOptions) run(a *cli.Console, r *cli.Remote, cmd *cobra.Command) e
 		return err
 	}
 	report := importReport{Fragment: p.configFragment(), Settings: p.settingCommands(), Stricter: p.stricterLimits(), DryRun: o.dryRun}
-	if !o.dryRun {
+	if o.site.dir != "" {
+		if err := o.site.writeConfig(p); err != nil {
+			return err
+		}
+		report.Written, report.DryRun = o.site.written, true
+	}
+	if !report.DryRun {
 		err := r.Call(cmd, func(_ context.Context, c *api.Client) error {
 			// --timeout applies to each batch.
 			return p.send(c, show, func() (context.Context, func()) { return context.WithTimeout(cmd.Context(), r.Timeout) })
@@ -104,5 +127,5 @@ func (o *importOptions) run(a *cli.Console, r *cli.Remote, cmd *cobra.Command) e
 	p.mergeTenantReports()
 	report.Lines, report.Taken = append(p.notes, p.outcomes...), p.imported
 	report.Denied = slices.Sorted(maps.Keys(p.denied))
-	return cmp.Or(report.print(r), report.deniedError())
+	return cmp.Or(report.print(r), errors.Join(report.deniedError(), o.site.omittedError()))
 }

@@ -163,7 +163,7 @@ log_type all
 			t.Errorf("%s is not in what the node reads:\n%s", want, read)
 		}
 	}
-	want := []string{"mqcluster setting set queue.max_messages 77", "mqcluster setting set queue.qos0 on"}
+	want := []string{"mqcluster setting set queue.max_messages 77", "mqcluster setting set queue.qos0 on", "mqcluster setting set sys.scope cluster"}
 	if diff := cmp.Diff(want, p.settingCommands()); diff != "" {
 		t.Error(diff)
 	}

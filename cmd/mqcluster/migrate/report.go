@@ -22,6 +22,8 @@ type importReport struct {
 	Taken    map[string]int   `json:"taken,omitempty"` // numbers of new objects, by kind
 	// Denied are the subjects whose rules cannot be imported.
 	Denied []string `json:"denied,omitempty"`
+	// Written are the files of --write-config.
+	Written []string `json:"written,omitempty"`
 }
 
 // deniedError returns an error if some clients will not have the access that they had.
@@ -42,19 +44,26 @@ func (i *importReport) print(r *cli.Remote) error {
 	counts := map[mosquitto.Verdict]int{}
 	for _, n := range i.Lines {
 		counts[n.Verdict]++
+	}
+	for _, n := range summarizePasswords(i.Lines) {
 		fmt.Fprintln(w, cli.Printable(n.String()))
 	}
 	fmt.Fprintln(w, "\nLimits that are stricter in mqcluster (for the full list, see docs/reference/limits.md):")
 	for _, l := range i.Stricter {
 		fmt.Fprintf(w, "  %s: %s (mosquitto: %s)\n", l.Limit, l.Here, l.Mosquitto)
 	}
-	fmt.Fprintf(w, "\n# Suggested mqcluster.yaml fragment for each node:\n%s", i.Fragment)
+	if len(i.Written) > 0 {
+		fmt.Fprintf(w, "\nWritten: %s\n", cli.Printable(strings.Join(i.Written, ", ")))
+	} else {
+		fmt.Fprintln(w, "\n# For servers that share a floating address, use --write-config instead of this fragment.")
+		fmt.Fprintf(w, "# Suggested mqcluster.yaml fragment for each node:\n%s", i.Fragment)
+	}
 	for _, s := range i.Settings {
 		fmt.Fprintf(w, "# Then: %s\n", s)
 	}
 	fmt.Fprintf(w, "\n%d lines taken, %d not needed, %d not supported.\n", counts[mosquitto.Taken], counts[mosquitto.NotNeeded], counts[mosquitto.NotSupported])
 	if i.DryRun {
-		fmt.Fprintln(w, "Nothing was changed.")
+		fmt.Fprintln(w, map[bool]string{true: "Nothing was imported.", false: "Nothing was changed."}[len(i.Written) > 0])
 		return w.Flush()
 	}
 	fmt.Fprintf(w, "Imported: %d users, %d subjects with rules, %d retained messages, %d sessions with %d messages.\n",
@@ -66,6 +75,21 @@ func (i *importReport) print(r *cli.Remote) error {
 		fmt.Fprintf(w, "%d bridges were imported as connectors: see mqcluster connector list.\n", n)
 	}
 	return w.Flush()
+}
+
+// summarizePasswords replaces the lines of the passwords that are simply imported with one line for each file.
+func summarizePasswords(notes []mosquitto.Note) (out []mosquitto.Note) {
+	index, count := map[string]int{}, map[string]int{} // by file
+	for _, n := range notes {
+		if n.Why != mosquitto.PasswordKept {
+			out = append(out, n)
+		} else if count[n.File]++; count[n.File] == 1 {
+			index[n.File], out = len(out), append(out, n)
+		} else {
+			out[index[n.File]] = mosquitto.Note{File: n.File, Text: fmt.Sprint(count[n.File], " users"), Verdict: n.Verdict, Why: n.Why}
+		}
+	}
+	return out
 }
 
 // stricterLimit is a limit that is stricter with the suggested configuration than in the imported Mosquitto.

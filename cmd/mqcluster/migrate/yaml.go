@@ -15,9 +15,43 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
-// configFragment returns the part of mqcluster.yaml that is equivalent to mosquitto.conf. Anything that a node
-// would refuse is commented out, with the reason.
+// placement is how a node differs from Mosquitto's machine.
+type placement struct {
+	path func(name string) string // where the node finds a file that mosquitto.conf names
+	dir  string                   // where relative paths start on this machine
+	// floating is Mosquitto's address, if HAProxy takes it over. The node then listens on own, and proxies are the
+	// networks of all servers. The Terraform module adds these two itself.
+	floating, own string
+	proxies       []string
+}
+
+// addressYAML returns the keys that say where a listener accepts clients, and why it cannot be used, if so. A listener
+// that only some network could reach often has weaker rules, so it is never moved to the floating address.
+func (at placement) addressYAML(l *mosquitto.Listener) (text, why string) {
+	host := strings.Trim(cmp.Or(l.Host, map[bool]string{true: "127.0.0.1", false: "0.0.0.0"}[l.Local]), "[]")
+	switch ip := net.ParseIP(host); {
+	case at.floating == "" || ip.IsLoopback() || host == "localhost":
+	case l.Interface != "" || host != at.floating && !ip.IsUnspecified():
+		why = fmt.Sprintf("it was open only on %q, and more clients might reach it at %s", cmp.Or(l.Interface, host), at.floating)
+		fallthrough
+	default:
+		host = at.own
+		if len(at.proxies) > 0 {
+			text = "    proxy_from: [" + strings.Join(at.proxies, ", ") + "]\n"
+		}
+	}
+	return fmt.Sprintf("    address: %q\n%s", net.JoinHostPort(host, strconv.Itoa(l.Port)), text), why
+}
+
+// configFragment returns the configuration for a node that takes Mosquitto's place on this machine.
 func (p *importPlan) configFragment() string {
+	text, omitted := p.configFor(placement{path: p.files.Path})
+	return text + omitted
+}
+
+// configFor returns the part of mqcluster.yaml that is equivalent to mosquitto.conf. Anything that a node
+// would refuse is in omitted, as comments with the reason.
+func (p *importPlan) configFor(at placement) (text, omitted string) {
 	var used, refused strings.Builder
 	for _, m := range p.withMounts() {
 		for i := range m.cfg.Listeners {
@@ -25,11 +59,12 @@ func (p *importPlan) configFragment() string {
 			if l.Unix != "" || l.HTTP {
 				continue
 			}
-			text := m.listenerYAML(l)
+			address, why := at.addressYAML(l)
+			text := m.listenerYAML(l, address, at.path)
 			if m != p || len(p.tenants) > 0 { // Mosquitto did not accept the tenants' users on the park's listeners either.
 				text += "    tenant: " + strconv.Quote(cmp.Or(m.tenant, tenancy.Park)) + "\n"
 			}
-			why := checkFragment("listeners:\n" + used.String() + text)
+			why = cmp.Or(why, at.check("listeners:\n"+used.String()+text))
 			if m.mountErr != nil {
 				why = "its mount_point is not supported; see the report"
 			}
@@ -37,8 +72,7 @@ func (p *importPlan) configFragment() string {
 				used.WriteString(text)
 				continue
 			}
-			refused.WriteString("# Correct this listener and add it: " + strings.ReplaceAll(why, "\n", "\n# ") + "\n#" +
-				strings.TrimSuffix(strings.ReplaceAll(text, "\n", "\n#"), "#"))
+			refused.WriteString(commentOut("Correct this listener and add it: "+why, text))
 		}
 	}
 	out := used.String()
@@ -46,13 +80,17 @@ func (p *importPlan) configFragment() string {
 		out = "listeners:\n" + out
 	}
 	rest := p.limitsYAML() + p.logYAML()
-	if why := checkFragment(out + rest); why != "" {
-		rest = "# Correct these settings and add them: " + strings.ReplaceAll(why, "\n", "\n# ") + "\n#" + strings.TrimSuffix(strings.ReplaceAll(rest, "\n", "\n#"), "#")
+	if why := at.check(out + rest); why != "" {
+		return out, refused.String() + commentOut("Correct these settings and add them: "+why, rest)
 	}
-	return out + refused.String() + rest
+	return rest + out, refused.String() // The listeners come last, so that an omitted one can be added in place.
 }
 
-func (p *importPlan) listenerYAML(l *mosquitto.Listener) string {
+func commentOut(why, text string) string {
+	return "# " + strings.ReplaceAll(why, "\n", "\n# ") + "\n#" + strings.TrimSuffix(strings.ReplaceAll(text, "\n", "\n#"), "#")
+}
+
+func (p *importPlan) listenerYAML(l *mosquitto.Listener, address string, path func(string) string) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	secure := l.CertFile != "" || l.PSK
@@ -60,9 +98,8 @@ func (p *importPlan) listenerYAML(l *mosquitto.Listener) string {
 	if l.WebSocket {
 		kind = map[bool]string{true: "wss", false: "ws"}[secure]
 	}
-	host := cmp.Or(l.Host, map[bool]string{true: "127.0.0.1", false: "0.0.0.0"}[l.Local])
 	line("  - kind: %s", kind)
-	line("    address: %s", strconv.Quote(net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(l.Port))))
+	b.WriteString(address)
 	if l.WebSocket && len(l.Origins) > 0 {
 		origins, _ := json.Marshal(l.Origins) // cannot fail for strings
 		line("    allowed_origins: %s", origins)
@@ -92,13 +129,14 @@ func (p *importPlan) listenerYAML(l *mosquitto.Listener) string {
 		return b.String()
 	}
 	line("    tls:")
-	line("      cert_file: %s", strconv.Quote(p.files.Path(l.CertFile)))
-	line("      key_file: %s", strconv.Quote(p.files.Path(l.KeyFile)))
+	line("      cert_file: %s", strconv.Quote(path(l.CertFile)))
+	line("      key_file: %s", strconv.Quote(path(l.KeyFile)))
 	if l.CAFile != "" {
-		line("      client_ca_file: %s", strconv.Quote(p.files.Path(l.CAFile)))
+		line("      client_ca_file: %s", strconv.Quote(path(l.CAFile)))
+		line("      trust_cluster_ca: true # also accept the certificates that the cluster issues")
 	}
 	if l.CAFile != "" && l.CRLFile != "" {
-		line("      crl_file: %s", strconv.Quote(p.files.Path(l.CRLFile)))
+		line("      crl_file: %s", strconv.Quote(path(l.CRLFile)))
 	}
 	if l.RequireCert {
 		line("      require_client_cert: true")
@@ -147,7 +185,7 @@ func (p *importPlan) logYAML() string {
 	return text
 }
 
-// settingCommands returns the mqcluster commands that apply Mosquitto's queue options as cluster settings.
+// settingCommands returns the mqcluster commands that give the cluster Mosquitto's queue options and its meaning of $SYS.
 func (p *importPlan) settingCommands() (out []string) {
 	limits := p.cfg.Limits
 	if limits.MaxQueuedMessages > 0 {
@@ -159,21 +197,18 @@ func (p *importPlan) settingCommands() (out []string) {
 	if limits.QueueQoS0 {
 		out = append(out, "mqcluster setting set queue.qos0 on")
 	}
-	return out
+	return append(out, "mqcluster setting set sys.scope cluster")
 }
 
-// checkFragment validates a part of mqcluster.yaml as config check does. It returns the error text, or "".
-func checkFragment(text string) string {
+// check validates a part of mqcluster.yaml as config check does. It returns the error text, or "".
+func (at placement) check(text string) string {
 	dir, err := os.MkdirTemp("", "mqcluster-import-")
 	if err != nil {
 		return err.Error()
 	}
 	defer os.RemoveAll(dir)
-	file := filepath.Join(dir, config.FileName)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		return err.Error()
-	}
-	loaded, err := config.Load(config.Input{File: file, Flags: map[string][]string{"data_dir": {dir}, "node.id": {"a"}}})
+	file := filepath.Join(cmp.Or(at.dir, dir), config.FileName)
+	loaded, err := config.Load(config.Input{File: file, Text: []byte(text + "\n"), Flags: map[string][]string{"data_dir": {dir}, "node.id": {"a"}}})
 	if err == nil {
 		_, err = loaded.CheckFiles()
 	}

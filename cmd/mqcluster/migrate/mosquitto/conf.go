@@ -60,7 +60,9 @@ type Listener struct {
 	Line int // where the listener is defined; 0 for Mosquitto's default listener
 	Port int
 	Host string
-	Unix string // the path of a Unix socket, used instead of Port
+	// Interface is the value of bind_interface.
+	Interface string
+	Unix      string // the path of a Unix socket, used instead of Port
 	// Local is set if the file configures no listener, in which case Mosquitto listens on loopback only.
 	Local          bool
 	WebSocket      bool

@@ -44,6 +44,11 @@ func (p *confParser) setDefaultAddress(value string) (Verdict, string) {
 	return Taken, "the address of a listener"
 }
 
+func (p *confParser) setInterface(value string) (Verdict, string) {
+	p.current.Interface = value
+	return NotSupported, "a listener binds to an address, not an interface: set address to the interface's IP address"
+}
+
 func (p *confParser) setMountPoint(value string) (Verdict, string) {
 	if value == "" {
 		return NotSupported, "the prefix is missing: mosquitto also rejects this line; correct it"

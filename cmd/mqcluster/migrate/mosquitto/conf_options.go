@@ -181,7 +181,7 @@ var listenerOptions = map[string]option{
 	"listener":                      handler((*confParser).startListener),
 	"port":                          handler((*confParser).setDefaultPort),
 	"bind_address":                  handler((*confParser).setDefaultAddress),
-	"bind_interface":                fixed(NotSupported, "a listener binds to an address, not an interface: set address to the interface's IP address"),
+	"bind_interface":                handler((*confParser).setInterface),
 	"socket_domain":                 handler((*confParser).setSocketDomain),
 	"protocol":                      handler((*confParser).setProtocol),
 	"http_dir":                      fixed(NotSupported, "static files are not served: run a web server in front of or alongside the WebSocket port"),

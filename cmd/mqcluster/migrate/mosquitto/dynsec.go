@@ -273,7 +273,7 @@ func (r *dynsecReader) readClients() {
 		}
 		seen[c.Username] = true
 		out := DynsecClient{Name: c.Username, Disabled: c.Disabled, ClientID: c.ClientID}
-		v, why := Taken, "the existing password keeps working and is rehashed with argon2id at the next login"
+		v, why := Taken, PasswordKept
 		switch {
 		case c.Encoded != "":
 			out.Hash = c.Encoded

@@ -7,6 +7,9 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 )
 
+// PasswordKept is the Note.Why of a user that is imported with its password.
+const PasswordKept = "the existing password keeps working and is rehashed with argon2id at the next login"
+
 // Password is one user's entry in a Mosquitto password file.
 type Password struct {
 	Line int
@@ -48,7 +51,7 @@ func ParsePasswords(file string, data []byte) ([]Password, []Note) {
 			out = append(out, p)
 		}
 		noteOf[name] = len(notes)
-		notes = append(notes, newNote(file, n, text, Taken, "the existing password keeps working and is rehashed with argon2id at the next login"))
+		notes = append(notes, newNote(file, n, text, Taken, PasswordKept))
 		notes[len(notes)-1].Key = UserKey(name)
 	}
 	return out, notes

@@ -1,0 +1,138 @@
+package migrate
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/internal/atomicfile"
+)
+
+// site writes the configuration of servers that take over Mosquitto's address.
+type site struct {
+	dir, address string
+	hosts        []string // NAME=ADDRESS
+
+	written []string
+	omitted string // comments about what the configuration lacks
+}
+
+func (s *site) validate(dryRun bool) error {
+	switch {
+	case s.dir == "" && s.address == "" && len(s.hosts) == 0:
+		return nil
+	case s.dir == "" || dryRun:
+		return cli.Usagef("to write the servers' configuration, use --write-config DIR without --dry-run: it imports nothing")
+	case !isMachineAddress(s.address):
+		return cli.Usagef("--write-config needs the IPv4 address at which devices reach Mosquitto, such as --address 10.0.0.10")
+	}
+	used := []string{s.address}
+	for _, host := range s.hosts {
+		name, address, _ := strings.Cut(host, "=")
+		if !config.ValidNodeID(name) || !isMachineAddress(address) || slices.Contains(used, name) || slices.Contains(used, address) {
+			return cli.Usagef("invalid %q in --hosts: give each server its own node ID and IPv4 address, other than Mosquitto's, such as a=10.0.0.1", host)
+		}
+		used = append(used, name, address)
+	}
+	return nil
+}
+
+func isMachineAddress(text string) bool {
+	addr, err := netip.ParseAddr(text)
+	return err == nil && addr.Is4() && addr.IsGlobalUnicast()
+}
+
+// writeConfig fills the directory. Paths in the configuration begin with the directory's name, so they are right both
+// in the module's directory and in /etc/mqcluster.
+func (s *site) writeConfig(p *importPlan) error {
+	dir, err := filepath.Abs(s.dir)
+	if err := errors.Join(err, os.MkdirAll(dir, 0o700)); err != nil {
+		return err
+	}
+	copies, err := s.copyFiles(p, filepath.Base(dir))
+	if err != nil {
+		return err
+	}
+	// The copies are checked, and not the originals, because a node refuses a key that others may read.
+	at := placement{floating: s.address, dir: filepath.Dir(dir), path: func(name string) string { return copies[name] }}
+	text, omitted := p.configFor(at)
+	s.omitted = omitted
+	variables, err := moduleVariables(text)
+	if err != nil {
+		return err
+	}
+	problems := []error{s.write("settings.tfvars", variables+omitted), s.write("settings.sh", strings.Join(p.settingCommands(), "\n")+"\n")}
+	for _, host := range s.hosts {
+		_, address, _ := strings.Cut(host, "=")
+		at.proxies = append(at.proxies, address+"/32")
+	}
+	for _, host := range s.hosts {
+		var name string
+		name, at.own, _ = strings.Cut(host, "=")
+		text, omitted := p.configFor(at)
+		problems = append(problems, s.write(name+".yaml", fmt.Sprintf(nodeKeys, name, s.address, at.own)+text+omitted))
+	}
+	return errors.Join(problems...)
+}
+
+// nodeKeys are those that endpoint install needs, besides the listeners.
+const nodeKeys = `node: {id: %q}
+server_names: [%s]
+mesh: {advertise: "%s:7883"}
+health: {listen: "%[3]s:9883"}
+`
+
+// copyFiles copies the listeners' files, and returns the path of each copy below prefix, by its name in mosquitto.conf.
+func (s *site) copyFiles(p *importPlan, prefix string) (map[string]string, error) {
+	copies := map[string]string{"": ""}
+	for _, m := range p.withMounts() {
+		for _, l := range m.cfg.Listeners {
+			for _, name := range []string{l.CertFile, l.KeyFile, l.CAFile, l.CRLFile} {
+				if _, done := copies[name]; done {
+					continue
+				}
+				content, err := p.files.ReadFile(name)
+				if err != nil {
+					return nil, fmt.Errorf("cannot copy a file of listener %d: run the command as root, or use --map if the file is elsewhere: %w", l.Port, err)
+				}
+				base := filepath.Base(name)
+				for slices.Contains(s.written, filepath.Join(s.dir, base)) {
+					base = fmt.Sprint(l.Port, "-", base)
+				}
+				if err := s.write(base, string(content)); err != nil {
+					return nil, err
+				}
+				copies[name] = prefix + "/" + base
+			}
+		}
+	}
+	return copies, nil
+}
+
+// write creates a file that only its owner can read, unless the file already has this content.
+func (s *site) write(name, content string) error {
+	path := filepath.Join(s.dir, name)
+	s.written = append(s.written, path)
+	old, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return atomicfile.Write(path, 0o600, []byte(content))
+	}
+	if err == nil && string(old) != content {
+		return fmt.Errorf("%s exists with other content: delete it, or choose another directory", path)
+	}
+	return err
+}
+
+func (s *site) omittedError() error {
+	if s.omitted == "" {
+		return nil
+	}
+	return fmt.Errorf("a part of the configuration was left out, so some devices may not get in: see the comments at the end of %s", s.written[len(s.written)-1])
+}
