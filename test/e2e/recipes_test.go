@@ -95,7 +95,7 @@ func TestPublicCertificateRecipe(t *testing.T) {
 	const page = "guides/public-certificate.md"
 	c := harness.NewCluster(t, harness.Options{Nodes: 1})
 	url, caFile, roots := startPebble(c)
-	local := strings.NewReplacer("/etc/mqcluster", c.Dir, "-o mqcluster", "", "0.0.0.0", "127.0.0.1",
+	local := strings.NewReplacer("/etc/mqcluster", c.Dir, "-o mqcluster", "", "0.0.0.0", "127.0.0.1", "10.0.0.1:", "127.0.0.1:",
 		"--dns rfc2136", "--http --http.port 127.0.0.1:8080 --server "+url, "--days 30", "--days 9999 --no-random-sleep")
 	blocks, trust := codeBlocks(t, page, "sh"), "LEGO_CA_CERTIFICATES="+caFile
 	setup.Must(t, os.WriteFile(filepath.Join(c.Dir, "deploy-certificate"), []byte(local.Replace(blocks[0])), 0o700))
@@ -106,7 +106,8 @@ func TestPublicCertificateRecipe(t *testing.T) {
 	config := c.File("public.yaml", local.Replace(codeBlocks(t, page, "yaml")[0]))
 	setup.Must(t, n.StartWith(append([]string{"run"}, n.BareFlags("--config", config)...)...))
 	n.WaitReady(harness.Patience)
-	n.TLS, c.ClientTLS = "127.0.0.1:8883", &tls.Config{RootCAs: roots, ServerName: "mqtt.example.org"}
+	device, _ := n.TenantCertificate("", harness.User)
+	n.TLS, c.ClientTLS = "127.0.0.1:8883", &tls.Config{RootCAs: roots, ServerName: "mqtt.example.org", Certificates: device.Certificates}
 	serial := func(address string) string {
 		conn, err := harness.DialTLS(t, address, c.ClientTLS)
 		setup.Must(t, err)

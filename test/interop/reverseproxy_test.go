@@ -199,7 +199,7 @@ func startTraefik(t *testing.T, node string, pairs ...string) string {
 func startBehindProxy(t *testing.T, more string) (*localcluster.Node, string) {
 	t.Helper()
 	address := setup.FreeAddress(t)
-	n := startWithConfig(t, proxyRecipe(t, "The listener", "0.0.0.0:8080", address, "10.0.0.10/", "127.0.0.1/")+more)
+	n := startWithConfig(t, proxyRecipe(t, "The listener", "10.0.0.1:8080", address, "10.0.0.20/32, 10.0.0.0/30", "127.0.0.1/32")+more)
 	mustRun(t, n, "secret\n", "user", "add", "page", "--stdin")
 	return n, address
 }

@@ -29,14 +29,17 @@ mesh:
   advertise: 10.0.0.1:7883
 listeners:
   - kind: tls
-    address: 0.0.0.0:8883
+    address: 10.0.0.1:8883
+    proxy_from: [10.0.0.0/30]
+    tls: {require_client_cert: true}
 server_names: [mqtt.example.org]
 health:
   listen: 10.0.0.1:9883
 api:
-  listen: 10.0.0.1:9443
+  listen: 0.0.0.0:9443
 backup:
-  directory: /var/backups/mqcluster
+  # The packaged service may write here. The user mqcluster must own the directory.
+  directory: /mnt/backup
   # Replace this with the public key that "mqcluster backup keygen" prints.
   recipient: age1...
 `
@@ -44,7 +47,9 @@ backup:
 const essentialsIntro = `## Essential keys
 
 Most deployments set only these ten keys in ´mqcluster.yaml´. The defaults of the others are a
-good starting point.
+good starting point. The example is for the tutorial's first server, so
+[adapt its listener](../guides/clients.md#adapt-a-listener-example). Terraform overwrites
+´mqcluster.yaml´, so with Terraform change its variables instead.
 
 `
 
@@ -79,7 +84,7 @@ const listenerSection = `
 ### Listener keys
 
 Each element of ´listeners´ accepts these keys. On the command line, write them as one flag:
-´--listener tls,address=0.0.0.0:8883,require_client_cert=true´.
+´--listener tls,address=10.0.0.1:8883,proxy_from=10.0.0.0/30,require_client_cert=true´.
 
 | key | description |
 |---|---|
