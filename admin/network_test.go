@@ -239,8 +239,9 @@ func TestRolesOfRoutes(t *testing.T) {
 		"POST /v1/alarms/{id}/ack": api.RoleOperator, "DELETE /v1/alarms/{id}/ack": api.RoleOperator, "POST /v1/alarms/test": api.RoleOperator,
 		"POST /v1/silences": api.RoleOperator, "DELETE /v1/silences/{id}": api.RoleOperator,
 
-		"GET /v1/login-test":  api.RoleAdmin,                                        // it reads the directory
-		"GET /v1/export":      api.RoleOperator,                                     // it has the whole definitions of connectors
+		"GET /v1/login-test":     api.RoleAdmin,    // it reads the directory
+		"GET /v1/export":         api.RoleOperator, // it has the whole definitions of connectors
+		"GET /v1/config/devices": api.RoleAdmin, "POST /v1/config/devices": api.RoleAdmin,
 		"GET /v1/config/plan": api.RoleAdmin, "POST /v1/config/plan": api.RoleAdmin, // it reads files that the request names
 		"GET /v1/source/test": api.RoleAdmin, "POST /v1/source/test": api.RoleAdmin, // it tries passwords without a limit
 		"GET /v1/verify/history": api.RoleOperator, "POST /v1/verify/history": api.RoleOperator,

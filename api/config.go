@@ -14,6 +14,8 @@ type ConfigResult struct {
 	Changes  []ConfigChange `json:"changes"`  // the keys and listeners that differ
 	Warnings []string       `json:"warnings"` // parts of the configuration that are likely to be mistakes
 	InForce  []byte         `json:"in_force"` // the whole configuration in effect before the request, in YAML
+
+	Devices LockoutReport `json:"devices,omitzero"` // whether the devices can still log in
 }
 
 // ConfigChange is a key or a listener that differs from the configuration in effect.

@@ -97,6 +97,8 @@ type Cluster struct {
 	PlanConfig  Do[ConfigRequest, ConfigResult] `get:"config/plan" role:"admin" limit:"4MiB" defaults:"" does:"Preview the changes that config/apply would make."`
 	ApplyConfig Do[ConfigRequest, ConfigResult] `post:"config/apply" limit:"4MiB" defaults:"" does:"Reload this node's configuration and apply the settings that can change at run time."`
 
+	GroupDevices Do[ProfileRequest, []DeviceGroup] `get:"config/devices" role:"admin" defaults:"" does:"Group the connected and recently seen devices by how they connect and log in."`
+
 	// With a name, only the setting with that key is returned.
 	ListSettings Do[string, []Setting]           `get:"setting/list" defaults:"" does:"List the cluster's settings."`
 	SetSetting   Do[SettingChange, Change]       `post:"setting/set" does:"Change a cluster setting."`

@@ -36,6 +36,9 @@ type ConnInfo struct {
 	OnAuthenticated func()
 	// AwaitTurn blocks until the client may claim its session; see listener.Info. It may be nil.
 	AwaitTurn func(gaveUp func() bool) (endTurn func())
+	// Profile returns Claim.profile. It is called once after the login, with the user name and password of the CONNECT.
+	// It may be nil.
+	Profile func(Credentials) []byte
 }
 
 // client is one MQTT connection. Plain fields are set during the handshake and not changed later, unless a

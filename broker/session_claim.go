@@ -39,6 +39,12 @@ func (c *client) claimSession(p *packets.Packet, w *session.Will, turn claimTurn
 			Serial: auth.Shorten(cert.SerialNumber.Text(16), maxSerial), NotBefore: cert.NotBefore.Unix(), NotAfter: cert.NotAfter.Unix(),
 		}
 	}
+	if c.info.Profile != nil {
+		sent := c.credentials()
+		sent.Username, sent.Password = string(p.Connect.Username), p.Connect.Password
+		cl.Profile = c.info.Profile(sent)
+		c.info.Profile = nil // It holds the state of the handshake.
+	}
 	r := c.takeOverAndClaim(cl, turn)
 	switch {
 	case r.Err == nil:

@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"net"
 	"os"
 	"path/filepath"
@@ -106,6 +107,11 @@ func (a *Auth) HashCost() auth.Params {
 
 // On reports whether clients can log in with a JWT.
 func (j *JWT) On() bool { return j.JWKSURL != "" || j.JWKSFile != "" }
+
+// ClaimsHash returns a checksum of the keys that decide which claims a JWT needs. It is stored, and is never 0.
+func (j *JWT) ClaimsHash() uint32 {
+	return crc32.ChecksumIEEE([]byte(j.Issuer+"\n"+j.Audience+"\n"+j.UserClaim)) | 1
+}
 
 // CAs loads the CAs that are trusted for the server of jwks_url. It returns nil for the system's CAs.
 func (j *JWT) CAs() (*x509.CertPool, error) {

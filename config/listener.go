@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -83,7 +84,36 @@ func FormatListener(l Listener) string {
 	return strings.Join(parts, ",")
 }
 
+// ListenerDifferences compares two results of FormatListener, and returns "key: old -> new" for each key that differs.
+func ListenerDifferences(old, next string) (all []string) {
+	var keys []string
+	parse := func(text string) map[string]string {
+		values := map[string]string{}
+		for part := range strings.SplitSeq("kind="+text, ",") {
+			key, value, _ := strings.Cut(part, "=")
+			values[key] = strings.TrimPrefix(values[key]+" "+value, " ")
+			if !slices.Contains(keys, key) {
+				keys = append(keys, key)
+			}
+		}
+		return values
+	}
+	a, b := parse(old), parse(next)
+	for _, key := range keys {
+		if a[key] != b[key] {
+			all = append(all, fmt.Sprintf("%s: %s -> %s", key, cmp.Or(a[key], "none"), cmp.Or(b[key], "none")))
+		}
+	}
+	return all
+}
+
 // AllowsUnknownUsers reports whether any listener accepts certificates whose names have no user.
 func (c *Config) AllowsUnknownUsers() bool {
 	return slices.ContainsFunc(c.Listeners, func(l Listener) bool { return l.AllowUnknown })
 }
+
+// HasIdentity reports whether the listener takes user names from client certificates.
+func (l *Listener) HasIdentity() bool { return l.Identity == IdentityCN || l.Identity == IdentitySAN }
+
+// AsksForCertificate reports whether the listener asks clients for a certificate.
+func (l *Listener) AsksForCertificate() bool { return l.TLS.RequireClientCert || l.HasIdentity() }

@@ -142,13 +142,14 @@ func (a *applier) updateDevice(client string, e *logpb.DeviceEvent, change func(
 	a.putDevice(client, d)
 }
 
-func (a *applier) markDeviceOnline(client string, e *logpb.DeviceEvent, tokenRoles []string, cert *logpb.PresentedCert) {
+func (a *applier) markDeviceOnline(client string, e *logpb.DeviceEvent, tokenRoles []string, cert *logpb.PresentedCert, profile []byte) {
 	a.updateDevice(client, e, func(d *logpb.Device) {
 		if d.Connections > 0 {
 			d.Reconnects = countsAfterReconnect(d, e.Since)
 		}
 		d.Connections++
 		d.ConnectedAt, d.OfflineStamp, d.TokenRoles, d.Cert = e.Since, 0, tokenRoles, cert
+		d.Profile = profile
 	})
 }
 
@@ -200,6 +201,9 @@ func (a *applier) setUserLastConnect(user string, wallMs int64) {
 func (a *applier) deleteUserLastConnect(user string) {
 	if a.reached >= LevelHistory {
 		a.del(namedKey(keyUserSeen, user))
+	}
+	if a.reached >= LevelV060 {
+		a.del(namedKey(keyProfile, user))
 	}
 }
 

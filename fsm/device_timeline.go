@@ -101,20 +101,25 @@ func truncateText(text string) string {
 }
 
 // recordConnect adds a new connection of s to the timeline, the device record and the user's last connect.
-// cert is nil if the client has presented no certificate.
-func (a *applier) recordConnect(s *sess, resumed bool, cert *logpb.PresentedCert) {
+func (a *applier) recordConnect(s *sess, resumed bool, c *logpb.Claim) {
 	if !a.hasTimeline(s) {
 		return
 	}
 	e := a.newConnectionEvent(s)
 	e.Resumed = resumed
 	a.recordSessionEvent(s, DeviceConnected, e)
+	cert, profile := c.Cert, c.Profile
+	if a.reached < LevelV060 {
+		profile = nil
+	}
 	if a.reached < LevelV050 {
 		cert = nil
 	}
 	// A certificate can expire, so a user whose client ID gets no record then has one of its own.
 	if id, has := a.deviceIDOf(s); has || cert != nil && s.countsForUser {
-		a.markDeviceOnline(id, e, s.rec.TokenRoles, cert)
+		a.markDeviceOnline(id, e, s.rec.TokenRoles, cert, profile)
+	} else if len(profile) > 0 {
+		a.setUserProfile(c, e)
 	}
 	a.setUserLastConnect(s.rec.User, e.Since)
 }

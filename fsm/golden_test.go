@@ -27,7 +27,7 @@ import (
 // wrote. They are never changed once the version is released: every later one
 // reads them, and comes to the same state. UPDATE_GOLDEN=1 writes those of this
 // version.
-const goldenVersion = "v15"
+const goldenVersion = "v16"
 
 func golden(name string) string { return filepath.Join("testdata", goldenVersion, name) }
 
@@ -409,6 +409,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenSilentTopics(r)
 	goldenAlarmOptions(r)
 	goldenDelayed(r)
+	goldenProfiles(r)
 	goldenTenants(r)
 	goldenClientLogins(r)
 	r.admin("a", loginItem("session", "anna", r.stamp+60_000, r.stamp+180_000))

@@ -76,6 +76,7 @@ const (
 	// It adds the setting compatibility.emqx, with Session.port and Release.next_clean_start.
 	LevelV050 = 21
 	// LevelV060 is the level of release 0.6.0. It adds the setting sys.scope, and the records of users that AnyRole watches.
+	// It stores Claim.profile, in the device record or for the user.
 	LevelV060 = 22
 )
 

@@ -79,7 +79,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	rec.Inflight = nil
 	a.receiptsOnClaim(s)
 	a.putSession(s)
-	a.recordConnect(s, present, c.Cert)
+	a.recordConnect(s, present, c)
 	a.publishPresence(s, "")
 	a.publishEMQXConnected(s, c)
 	a.recordMigratedUser(c.User)

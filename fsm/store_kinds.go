@@ -55,6 +55,7 @@ const (
 	keyDevice       = 'd' // client
 	keyOffline      = 'f' // class, ms, client
 	keyUserSeen     = 'U' // name
+	keyProfile      = 'P' // name of the user; or 0, port
 	keyTopicTime    = 'V' // stream of messages, topic
 	keyAlarm        = 'A' // id
 	keyAlarmOptions = 'N' // "alarms": there is one record
@@ -241,6 +242,8 @@ func kindOf(prefix byte) recordKind {
 			load: func(st *state, k string, v any) { st.loadDevice(k, v.(*logpb.Device)) }, loadsLast: true}
 	case keyOffline:
 		return recordKind{name: "offline time of device", fixedBytes: -(offlineKeyPrefixLen - 1), decode: decodeEmpty}
+	case keyProfile:
+		return recordKind{name: "profile of user", decode: decodeProto[logpb.Device]}
 	case keyUserSeen:
 		return recordKind{name: "last connect of user", decode: decodeNumber}
 	case keyAlarm:

@@ -104,7 +104,7 @@ func TestRestoreOfEveryKind(t *testing.T) {
 	fates := map[byte]fate{
 		keyUser: fateSame, keyACL: fateSame, keySetting: fateSame, keyBan: fateSame, keySecret: fateSame, keyOwner: fateSame,
 		keyShare: fateSame, keyAlarmOptions: fateSame, keyTopicTime: fateSame,
-		keyAudit: fateSame, keyUserSeen: fateSame, keyWallOffset: fateSame, keyApplies: fateSame,
+		keyAudit: fateSame, keyUserSeen: fateSame, keyProfile: fateSame, keyWallOffset: fateSame, keyApplies: fateSame,
 		keyRetained: fateSameButPresence, keyExpiry: fateSame, keyMessage: fateExtended, keyPosting: fateExtended,
 		keySubscription: fateSame, keyCursor: fateSame, keyOutbound: fateSame, keyReceived: fateSame, keyParkedWill: fateSame,
 		keyConnector: fateSame, keyBirth: fateSame, keyHistory: fateSame, keyRemoval: fateSame, keyDelayed: fateSame,

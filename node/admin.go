@@ -69,7 +69,7 @@ func (n *Node) openOperator(ctx context.Context) (err error) {
 		Node: ops.Node{
 			Serving: n.listeners.isAnyOpen, Closed: n.listeners.problems, Admitting: n.admitting.Load, Admit: n.updateAdmission, Forming: n.forming.waitReason,
 			ConfigProblem: n.reload.drift.describe, CheckRestart: n.checkRestart, RefusedUsers: n.pressure.refusedUsers,
-			FilesWanted: n.requiredFiles, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig,
+			FilesWanted: n.requiredFiles, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig, GroupDevices: n.groupDevices,
 			Refusing: n.pressure.describeRefusals, RefusesAll: n.pressure.refusesAll, Memory: n.mem.usage, Dropped: n.queues.total.Load, Listeners: n.tls.list,
 			Rebuild: n.rebuild.restartDiverged, LastRebuild: n.rebuild.status,
 			Leave: n.markLeft, Stop: func() { n.stopOnce.Do(func() { close(n.stopAsked) }) },
@@ -78,6 +78,7 @@ func (n *Node) openOperator(ctx context.Context) (err error) {
 		Connectors: n.connectors, Auth: n.access, Members: n.members, Identity: n.identity, Disk: n.disk,
 		History: n.history, Recorded: n.recorded, ProblemLog: n.problems, Logger: n.log, Registerer: n.reg,
 	}
+	n.reload.connections = cluster.Serve(n.cluster, "/v1/profiles", n.groupConnections)
 	n.takeover.rpc = cluster.ServeOn(n.cluster, mesh.ProtoHandOver, "/v1/handover", n.takeover.handleRequest)
 	if n.operator, err = ops.Open(ctx, d); err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/iolock"
 	"github.com/mqcluster/mqcluster/node/login"
 	"github.com/mqcluster/mqcluster/node/ops"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -30,8 +30,9 @@ import (
 // raises an alarm, continues without it or with its previous configuration, and retries.
 type listenerSet struct {
 	n        *Node
-	mu       sync.Mutex // serialises changes to the listeners
+	mu       iolock.Mutex // serialises changes to the listeners
 	all      []*clientListener
+	obsolete []*clientListener // no longer configured; see replaceObsolete
 	deps     listener.Deps
 	lastConn atomic.Uint64 // the latest ConnInfo.Number
 	closed   bool
@@ -49,6 +50,7 @@ type listenerStatus struct {
 // clientListener is one configured MQTT listener, which may be open or waiting for a retry.
 type clientListener struct {
 	wanted  config.Listener
+	active  config.Listener    // what it serves with, if it is open
 	open    *listener.Listener // nil until it is open
 	unwatch func()             // removes it from tlsListeners
 
@@ -86,7 +88,7 @@ func (s *listenerSet) reconcile(ctx context.Context, p *clientListener) {
 
 func (s *listenerSet) openOrReconfigure(ctx context.Context, p *clientListener) error {
 	c := p.wanted // a copy, because connections keep a pointer to it
-	service := listener.Service{Serve: s.connHandler(&c)}
+	var service listener.Service
 	var t *mtls.Listener
 	if c.Secure() {
 		var err error
@@ -95,6 +97,7 @@ func (s *listenerSet) openOrReconfigure(ctx context.Context, p *clientListener) 
 		}
 		service.TLS = t.Config
 	}
+	service.Serve = s.connHandler(&c, t)
 	if p.open == nil {
 		deps := s.deps
 		deps.Service = service
@@ -110,7 +113,7 @@ func (s *listenerSet) openOrReconfigure(ctx context.Context, p *clientListener) 
 	if p.unwatch != nil {
 		p.unwatch()
 	}
-	p.unwatch = func() {}
+	p.active, p.unwatch = c, func() {}
 	if t != nil {
 		p.unwatch = s.n.tls.add(ops.Listener{Listener: t, Name: c.Name, Address: c.Address})
 	} else {
@@ -121,25 +124,29 @@ func (s *listenerSet) openOrReconfigure(ctx context.Context, p *clientListener) 
 
 // retry is the periodic task that tries again to open or reconfigure failed listeners whose backoff is over.
 func (s *listenerSet) retry(ctx context.Context) {
-	if !s.mu.TryLock() {
-		return // a change is in progress
-	}
+	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.closed {
+		return
+	}
+	isDue := func(p *clientListener) bool { return p.problem != nil && !time.Now().Before(p.retryAt) }
+	var closed []*clientListener
+	if slices.ContainsFunc(s.all, isDue) || !slices.ContainsFunc(s.all, func(p *clientListener) bool { return p.open == nil }) {
+		closed = s.replaceObsolete(ctx)
+	}
 	for _, p := range s.all {
-		if p.problem != nil && !s.closed && !time.Now().Before(p.retryAt) {
+		if isDue(p) {
 			s.reconcile(ctx, p)
 		}
 	}
 	s.updateStatus()
+	s.drain(ctx, closed)
 }
 
 // updateStatus publishes a new listenerStatus. The caller holds s.mu.
 func (s *listenerSet) updateStatus() {
-	status := &listenerStatus{}
+	status := &listenerStatus{open: len(s.openListeners())}
 	for _, p := range s.all {
-		if p.open != nil {
-			status.open++
-		}
 		if p.problem != nil {
 			status.problems = append(status.problems, api.ClosedListener{
 				Name: p.wanted.Name, Address: p.wanted.Address, Open: p.open != nil, Problem: p.problem.Error(), Since: p.since, Coded: fault.CodedOf(p.problem),
@@ -155,7 +162,7 @@ func (s *listenerSet) close() error {
 	defer s.mu.Unlock()
 	s.closed = true
 	var errs []error
-	for _, p := range s.all {
+	for _, p := range s.openListeners() {
 		errs = append(errs, p.close())
 	}
 	return errors.Join(errs...)
@@ -232,7 +239,7 @@ func (s *listenerSet) configFor(c *config.Listener) listener.Config {
 
 // connHandler returns a listener's handler for new connections. The handler performs the MQTT handshake, and
 // returns a function that serves the connection until it ends, or nil if the client was refused.
-func (s *listenerSet) connHandler(l *config.Listener) func(context.Context, net.Conn, listener.Info) func() {
+func (s *listenerSet) connHandler(l *config.Listener, t *mtls.Listener) func(context.Context, net.Conn, listener.Info) func() {
 	return func(ctx context.Context, c net.Conn, info listener.Info) (run func()) {
 		ci := broker.ConnInfo{Listener: info.Listener, Addr: info.Addr, Remote: info.Remote, Number: s.lastConn.Add(1),
 			OnCredentials: info.OnCredentials, OnAuthenticated: info.OnAuthenticated, AwaitTurn: info.AwaitTurn}
@@ -241,6 +248,9 @@ func (s *listenerSet) connHandler(l *config.Listener) func(context.Context, net.
 		}
 		ci.UserFromCert, _ = login.CertificateUser(l, ci.Certificates) // the login reports the error
 		ci.IgnoreUsername, ci.UsernameAsClientID = l.IgnoreUsername, l.UsernameAsID
+		ci.Profile = func(sent broker.Credentials) []byte {
+			return s.n.access.CompleteProfile(sent, newProfile(c, &info, l, t))
+		}
 		forget := s.n.access.TrackConn(c, ci, l)
 		serve := s.n.broker.Serve(ctx, c, ci)
 		if serve == nil {

@@ -2,14 +2,12 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"reflect"
 	"slices"
 	"sync"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/broker/listener"
 	"github.com/mqcluster/mqcluster/config"
 )
 
@@ -41,7 +39,7 @@ func (s *listenerSet) plan(next []config.Listener) (all []listenerChange) {
 	if s.witness {
 		return nil
 	}
-	left := slices.Clone(s.all)
+	left := slices.Concat(s.obsolete, s.all)
 	take := func(is func(p *clientListener) bool) *clientListener {
 		i := slices.IndexFunc(left, is)
 		if i < 0 {
@@ -96,38 +94,57 @@ func (s *listenerSet) describe(c *listenerChange) *api.ConfigChange {
 	return &out
 }
 
+// preview returns the changes that applyPlan would make. The caller holds s.mu.
+func (s *listenerSet) preview(ctx context.Context, next []config.Listener) (changes []api.ConfigChange) {
+	for _, c := range s.plan(next) {
+		change := s.describe(&c)
+		if change == nil {
+			continue
+		}
+		if c.next != nil {
+			change.Problem = errorText(s.checkCanOpen(ctx, c.next))
+		}
+		changes = append(changes, *change)
+	}
+	return changes
+}
+
 // applyPlan opens, reconfigures and closes listeners according to plan, drains the closed ones and returns
 // the changes. If force is set, it also reconfigures unchanged listeners. The caller holds s.mu.
 func (s *listenerSet) applyPlan(ctx context.Context, plan []listenerChange, force bool) (changes []api.ConfigChange) {
 	reports := make([]*api.ConfigChange, len(plan))
-	var closed []*clientListener
-	for i := range plan {
-		c := &plan[i]
-		// Close first, because a new listener may need the same port.
-		if reports[i] = s.describe(c); c.current != nil && !c.keepsSocket() {
-			if err := c.current.close(); err != nil {
-				s.n.log.Warn("a listener did not close cleanly", "err", err)
+	s.all, s.obsolete = nil, nil
+	for i, c := range plan {
+		reports[i] = s.describe(&c)
+		p := c.current
+		if !c.keepsSocket() {
+			if p != nil && p.open != nil {
+				s.obsolete = append(s.obsolete, p)
 			}
-			closed = append(closed, c.current)
+			p = &clientListener{}
+		}
+		if c.next != nil {
+			p.wanted = *c.next
+			s.all = append(s.all, p)
 		}
 	}
-	s.all = nil
-	for i := range plan {
-		c := &plan[i]
-		if c.next != nil {
-			p := c.current
-			if !c.keepsSocket() {
-				p = &clientListener{}
-			}
-			if p.wanted = *c.next; reports[i] != nil || force {
-				s.reconcile(ctx, p)
-			}
-			if s.all = append(s.all, p); reports[i] != nil {
-				reports[i].Problem = errorText(p.problem)
-			}
+	closed := s.replaceObsolete(ctx)
+	for i, p := range s.all { // They are in the order of the plan.
+		isNewAndOpen := p.open != nil && p != plan[i].current
+		if !isNewAndOpen && (reports[i] != nil || force) {
+			s.reconcile(ctx, p)
 		}
 		if reports[i] != nil {
-			changes = append(changes, *reports[i])
+			reports[i].Problem = errorText(p.problem)
+		}
+	}
+	for i, report := range reports {
+		if slices.Contains(s.obsolete, plan[i].current) {
+			report.Clients = 0
+			report.Effect += " once all new listeners are open, and serves at " + plan[i].current.active.Address + " until then"
+		}
+		if report != nil {
+			changes = append(changes, *report)
 		}
 	}
 	s.updateStatus()
@@ -154,21 +171,6 @@ func (s *listenerSet) drain(ctx context.Context, closed []*clientListener) {
 			}
 		})
 	}
-}
-
-// checkCanOpen returns an error if a listener could not load its certificates or bind its address.
-func (s *listenerSet) checkCanOpen(ctx context.Context, c *config.Listener) error {
-	if c.Secure() {
-		if _, err := s.n.tls.openForClients(c); err != nil {
-			return fmt.Errorf("listener %s: %w", c.Name, err)
-		}
-	}
-	for _, p := range s.all {
-		if p.open != nil && portOf(p.wanted.Address) == portOf(c.Address) {
-			return nil // this node holds the port, and will release it in time
-		}
-	}
-	return listener.CheckBind(ctx, s.configFor(c))
 }
 
 func errorText(err error) string {

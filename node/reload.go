@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -24,9 +25,12 @@ import (
 type reloader struct {
 	n     *Node
 	drift configDrift
+	// connections asks a node how its clients have logged in.
+	connections *cluster.RPC[api.ProfileRequest, []api.DeviceGroup]
 }
 
-// PlanConfig reports what ApplyConfig would change, and which listeners would fail to open. It is a dry run.
+// PlanConfig reports what ApplyConfig would change, which listeners would fail to open, and which devices would be
+// locked out. It is a dry run.
 func (n *Node) PlanConfig(ctx context.Context, q api.ConfigRequest) (api.ConfigResult, error) {
 	n.listeners.mu.Lock()
 	defer n.listeners.mu.Unlock()
@@ -34,16 +38,8 @@ func (n *Node) PlanConfig(ctx context.Context, q api.ConfigRequest) (api.ConfigR
 	if err != nil {
 		return out, err
 	}
-	for _, c := range n.listeners.plan(next.Listeners) {
-		change := n.listeners.describe(&c)
-		if change == nil {
-			continue
-		}
-		if c.next != nil {
-			change.Problem = errorText(n.listeners.checkCanOpen(ctx, c.next))
-		}
-		out.Changes = append(out.Changes, *change)
-	}
+	out.Changes = append(out.Changes, n.listeners.preview(ctx, next.Listeners)...)
+	out.Devices = n.checkLockouts(ctx, &next.Config)
 	return out, nil
 }
 
@@ -70,11 +66,13 @@ func (n *Node) checkRestart(ctx context.Context) error {
 	} else if id != next.Node.ID {
 		return fmt.Errorf("the data directory %s belongs to node %s, not to node %s: correct node.id or data_dir", dir, id, next.Node.ID)
 	}
-	plan, err := n.PlanConfig(ctx, api.ConfigRequest{})
-	if i := slices.IndexFunc(plan.Changes, func(c api.ConfigChange) bool { return c.Problem != "" }); i >= 0 {
-		return errors.New(plan.Changes[i].Problem)
+	n.listeners.mu.Lock()
+	defer n.listeners.mu.Unlock()
+	changes := n.listeners.preview(ctx, next.Listeners)
+	if i := slices.IndexFunc(changes, func(c api.ConfigChange) bool { return c.Problem != "" }); i >= 0 {
+		return errors.New(changes[i].Problem)
 	}
-	return err
+	return nil
 }
 
 // ApplyConfig reloads the configuration and applies the keys that can change at run time. It returns the
@@ -90,12 +88,16 @@ func (n *Node) ApplyConfig(ctx context.Context, q api.ConfigRequest) (api.Config
 	if err != nil {
 		return out, err
 	}
+	out.Devices = n.checkLockouts(ctx, &next.Config)
 	timeoutChanged := next.Limits.ConnectTimeout != n.Config().Limits.ConnectTimeout // the listeners use it too
 	if err := n.reload.apply(n.Config().Adopt(&next.Config)); err != nil {
 		return out, fmt.Errorf("nothing was changed: %w", err)
 	}
 	out.Changes = append(out.Changes, n.listeners.applyPlan(ctx, n.listeners.plan(next.Listeners), timeoutChanged)...)
 	n.reload.drift.reset()
+	for _, l := range out.Devices.Lockouts {
+		n.log.Warn("the new configuration locks devices out", "devices", l.Devices, "examples", l.Examples, "reason", l.Reason)
+	}
 	for _, c := range out.Changes {
 		if c.Restart {
 			n.log.Warn("a changed setting requires a restart and was not applied", "key", c.Key, "old", c.Old, "new", c.New)

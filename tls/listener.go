@@ -150,6 +150,14 @@ func (l *Listener) Leaf() *x509.Certificate {
 	return l.currentState().served[0].Leaf
 }
 
+// Chain returns Leaf and the other certificates of its file. The caller must not modify them.
+func (l *Listener) Chain() []*x509.Certificate {
+	if chain := l.currentState().files.chain; chain != nil {
+		return chain
+	}
+	return []*x509.Certificate{l.Leaf()}
+}
+
 // FromFile reports whether the listener's certificate comes from a file, which the operator must renew.
 func (l *Listener) FromFile() bool { return l.cfg.CertFile != "" }
 

@@ -22,6 +22,7 @@ type listenerFiles struct {
 	pair  *tls.Certificate    // nil if the node's identity is used
 	roots *x509.CertPool      // nil if the cluster's CAs verify clients
 	cas   []*x509.Certificate // the contents of roots
+	chain []*x509.Certificate // the certificates of pair
 	crls  *crlSet             // nil without a CRL file
 	sum   [sha256.Size]byte
 }
@@ -145,6 +146,7 @@ func (cfg ListenerConfig) parseFiles(raw *rawFiles) (*listenerFiles, error) {
 			return nil, err
 		}
 		f.pair = pair
+		f.chain, _ = x509.ParseCertificates(slices.Concat(pair.Certificate...)) // They have been parsed before.
 	}
 	if cfg.ClientCAFile == "" {
 		return f, nil

@@ -337,6 +337,10 @@ func (c *client) handshake() (net.Conn, Info, error) {
 	}
 	c.slot.markHandshakeDone()
 	info.Accepted, info.Remote = c.accepted, c.raw.remote
+	info.Destination, info.ForwardedFor = c.raw.destination, c.forwarded
+	if peer := remoteOf(c.raw.Conn).Addr(); c.cfg.isTrustedProxy(peer) && !c.forwarded {
+		info.Proxy = peer
+	}
 	return nc, info, nil
 }
 

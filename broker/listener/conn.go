@@ -22,6 +22,8 @@ type tcpConn struct {
 	remote netip.AddrPort
 	// remoteMu guards remote against a refusal on another goroutine while the handshake may still change it.
 	remoteMu sync.Mutex
+	// destination is the address that the client dialled, if a PROXY header gave it.
+	destination netip.Addr
 	// buffered is data that was read in search of the PROXY header. Only the reader uses it.
 	buffered []byte
 	core     *corePermit   // set during the TLS handshake; only the reader uses it

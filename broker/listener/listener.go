@@ -30,6 +30,10 @@ type Info struct {
 	Listener, Addr string
 	// Remote is the client's address, as a proxy in ProxyFrom gave it, or else from the socket.
 	Remote netip.AddrPort
+	// Proxy is the address that sent a PROXY header, and Destination the one that the client dialled according to it.
+	Proxy, Destination netip.Addr
+	// ForwardedFor is set if Remote is from X-Forwarded-For.
+	ForwardedFor bool
 	// TLS is nil without TLS.
 	TLS *tls.ConnectionState
 	// Protocol is Config.Kind: tcp, tls, ws or wss.
@@ -145,7 +149,8 @@ func (l *Listener) start(ctx context.Context) {
 func bindError(cfg *Config, err error) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("listener %s: %s is in use: stop the program that listens there or choose another port: %w", cfg.Name, cfg.Address, err)
+		return fmt.Errorf("listener %s: %s is in use: see ss -ltnp; beside a load balancer, listen on this node's own address and not on 0.0.0.0; "+
+			"otherwise free the port or choose another: %w", cfg.Name, cfg.Address, err)
 	case errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("listener %s: permission denied for binding %s: choose a port above 1023 or grant CAP_NET_BIND_SERVICE: %w", cfg.Name, cfg.Address, err)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):

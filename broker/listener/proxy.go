@@ -35,7 +35,8 @@ func (c *tcpConn) readProxy() error {
 	if h.Command.IsLocal() {
 		return nil
 	}
-	if src, _, ok := h.TCPAddrs(); ok {
+	if src, dst, ok := h.TCPAddrs(); ok {
+		c.destination = dst.AddrPort().Addr().Unmap()
 		p := src.AddrPort()
 		c.setRemote(netip.AddrPortFrom(p.Addr().Unmap(), p.Port()))
 	}

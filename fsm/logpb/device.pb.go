@@ -139,7 +139,8 @@ type Device struct {
 	Kept       bool     `protobuf:"varint,15,opt,name=kept,proto3" json:"kept,omitempty"`                              // by DeviceKeep
 	// The topic filters of clean sessions whose connections were left out of the receipts, because nothing was due to them.
 	IdleFilters   []string       `protobuf:"bytes,16,rep,name=idle_filters,json=idleFilters,proto3" json:"idle_filters,omitempty"`
-	Cert          *PresentedCert `protobuf:"bytes,17,opt,name=cert,proto3" json:"cert,omitempty"` // Claim.cert
+	Cert          *PresentedCert `protobuf:"bytes,17,opt,name=cert,proto3" json:"cert,omitempty"`       // Claim.cert
+	Profile       []byte         `protobuf:"bytes,18,opt,name=profile,proto3" json:"profile,omitempty"` // Claim.profile
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -293,6 +294,229 @@ func (x *Device) GetCert() *PresentedCert {
 	return nil
 }
 
+func (x *Device) GetProfile() []byte {
+	if x != nil {
+		return x.Profile
+	}
+	return nil
+}
+
+// Profile is what a client needs from a node's configuration in order to log in. It has nothing that is particular
+// to one device, so that a fleet has few distinct profiles. Package node/lockout defines its checksums.
+type Profile struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Listener    string                 `protobuf:"bytes,1,opt,name=listener,proto3" json:"listener,omitempty"` // its name
+	Kind        string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	Port        uint32                 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
+	Local       []byte                 `protobuf:"bytes,4,opt,name=local,proto3" json:"local,omitempty"`             // the node's IP address
+	Proxy       []byte                 `protobuf:"bytes,5,opt,name=proxy,proto3" json:"proxy,omitempty"`             // the IP address that sent a PROXY header
+	Destination []byte                 `protobuf:"bytes,6,opt,name=destination,proto3" json:"destination,omitempty"` // the IP address to which the client connected, according to that header
+	// The name or address that the client dialled, if the server's certificate has it. If it is not known what the
+	// client dialled, server_names is a checksum of that certificate's names instead.
+	ServerName      string   `protobuf:"bytes,7,opt,name=server_name,json=serverName,proto3" json:"server_name,omitempty"`
+	ServerNames     uint32   `protobuf:"fixed32,8,opt,name=server_names,json=serverNames,proto3" json:"server_names,omitempty"`
+	ServerCa        uint64   `protobuf:"fixed64,9,opt,name=server_ca,json=serverCa,proto3" json:"server_ca,omitempty"`            // the last issuer in the server's chain
+	ClientCas       []uint64 `protobuf:"fixed64,10,rep,packed,name=client_cas,json=clientCas,proto3" json:"client_cas,omitempty"` // the CAs of which any verifies the client's certificate
+	Cipher          uint32   `protobuf:"varint,11,opt,name=cipher,proto3" json:"cipher,omitempty"`                                // 0 unless the client uses TLS 1.2
+	HasUsername     bool     `protobuf:"varint,12,opt,name=has_username,json=hasUsername,proto3" json:"has_username,omitempty"`
+	UserInCn        bool     `protobuf:"varint,13,opt,name=user_in_cn,json=userInCn,proto3" json:"user_in_cn,omitempty"` // this field of its certificate is the name of its user
+	UserInSan       bool     `protobuf:"varint,14,opt,name=user_in_san,json=userInSan,proto3" json:"user_in_san,omitempty"`
+	CertificateOnly bool     `protobuf:"varint,15,opt,name=certificate_only,json=certificateOnly,proto3" json:"certificate_only,omitempty"` // it has no other credentials
+	OtherUsername   bool     `protobuf:"varint,16,opt,name=other_username,json=otherUsername,proto3" json:"other_username,omitempty"`       // the name in its CONNECT is not that of its user
+	Anonymous       bool     `protobuf:"varint,17,opt,name=anonymous,proto3" json:"anonymous,omitempty"`
+	Jwt             uint32   `protobuf:"fixed32,18,opt,name=jwt,proto3" json:"jwt,omitempty"`       // config.JWT.ClaimsHash; 0 without a JWT
+	Backend         string   `protobuf:"bytes,19,opt,name=backend,proto3" json:"backend,omitempty"` // the backend that verifies its password
+	Tenant          string   `protobuf:"bytes,20,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Path            string   `protobuf:"bytes,21,opt,name=path,proto3" json:"path,omitempty"`                                      // of a WebSocket listener
+	ForwardedFor    bool     `protobuf:"varint,22,opt,name=forwarded_for,json=forwardedFor,proto3" json:"forwarded_for,omitempty"` // a proxy gave its address in X-Forwarded-For
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Profile) Reset() {
+	*x = Profile{}
+	mi := &file_fsm_logpb_device_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Profile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Profile) ProtoMessage() {}
+
+func (x *Profile) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_device_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Profile.ProtoReflect.Descriptor instead.
+func (*Profile) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Profile) GetListener() string {
+	if x != nil {
+		return x.Listener
+	}
+	return ""
+}
+
+func (x *Profile) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Profile) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *Profile) GetLocal() []byte {
+	if x != nil {
+		return x.Local
+	}
+	return nil
+}
+
+func (x *Profile) GetProxy() []byte {
+	if x != nil {
+		return x.Proxy
+	}
+	return nil
+}
+
+func (x *Profile) GetDestination() []byte {
+	if x != nil {
+		return x.Destination
+	}
+	return nil
+}
+
+func (x *Profile) GetServerName() string {
+	if x != nil {
+		return x.ServerName
+	}
+	return ""
+}
+
+func (x *Profile) GetServerNames() uint32 {
+	if x != nil {
+		return x.ServerNames
+	}
+	return 0
+}
+
+func (x *Profile) GetServerCa() uint64 {
+	if x != nil {
+		return x.ServerCa
+	}
+	return 0
+}
+
+func (x *Profile) GetClientCas() []uint64 {
+	if x != nil {
+		return x.ClientCas
+	}
+	return nil
+}
+
+func (x *Profile) GetCipher() uint32 {
+	if x != nil {
+		return x.Cipher
+	}
+	return 0
+}
+
+func (x *Profile) GetHasUsername() bool {
+	if x != nil {
+		return x.HasUsername
+	}
+	return false
+}
+
+func (x *Profile) GetUserInCn() bool {
+	if x != nil {
+		return x.UserInCn
+	}
+	return false
+}
+
+func (x *Profile) GetUserInSan() bool {
+	if x != nil {
+		return x.UserInSan
+	}
+	return false
+}
+
+func (x *Profile) GetCertificateOnly() bool {
+	if x != nil {
+		return x.CertificateOnly
+	}
+	return false
+}
+
+func (x *Profile) GetOtherUsername() bool {
+	if x != nil {
+		return x.OtherUsername
+	}
+	return false
+}
+
+func (x *Profile) GetAnonymous() bool {
+	if x != nil {
+		return x.Anonymous
+	}
+	return false
+}
+
+func (x *Profile) GetJwt() uint32 {
+	if x != nil {
+		return x.Jwt
+	}
+	return 0
+}
+
+func (x *Profile) GetBackend() string {
+	if x != nil {
+		return x.Backend
+	}
+	return ""
+}
+
+func (x *Profile) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Profile) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *Profile) GetForwardedFor() bool {
+	if x != nil {
+		return x.ForwardedFor
+	}
+	return false
+}
+
 // PresentedCert is the certificate with which a client has connected, whichever CA issued it.
 type PresentedCert struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -305,7 +529,7 @@ type PresentedCert struct {
 
 func (x *PresentedCert) Reset() {
 	*x = PresentedCert{}
-	mi := &file_fsm_logpb_device_proto_msgTypes[3]
+	mi := &file_fsm_logpb_device_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -317,7 +541,7 @@ func (x *PresentedCert) String() string {
 func (*PresentedCert) ProtoMessage() {}
 
 func (x *PresentedCert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_device_proto_msgTypes[3]
+	mi := &file_fsm_logpb_device_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -330,7 +554,7 @@ func (x *PresentedCert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresentedCert.ProtoReflect.Descriptor instead.
 func (*PresentedCert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{3}
+	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PresentedCert) GetSerial() string {
@@ -392,7 +616,7 @@ type DeviceEvent struct {
 
 func (x *DeviceEvent) Reset() {
 	*x = DeviceEvent{}
-	mi := &file_fsm_logpb_device_proto_msgTypes[4]
+	mi := &file_fsm_logpb_device_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +628,7 @@ func (x *DeviceEvent) String() string {
 func (*DeviceEvent) ProtoMessage() {}
 
 func (x *DeviceEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_device_proto_msgTypes[4]
+	mi := &file_fsm_logpb_device_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +641,7 @@ func (x *DeviceEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceEvent.ProtoReflect.Descriptor instead.
 func (*DeviceEvent) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{4}
+	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DeviceEvent) GetKind() uint32 {
@@ -573,7 +797,7 @@ type DeviceSubscription struct {
 
 func (x *DeviceSubscription) Reset() {
 	*x = DeviceSubscription{}
-	mi := &file_fsm_logpb_device_proto_msgTypes[5]
+	mi := &file_fsm_logpb_device_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -585,7 +809,7 @@ func (x *DeviceSubscription) String() string {
 func (*DeviceSubscription) ProtoMessage() {}
 
 func (x *DeviceSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_device_proto_msgTypes[5]
+	mi := &file_fsm_logpb_device_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -598,7 +822,7 @@ func (x *DeviceSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeviceSubscription.ProtoReflect.Descriptor instead.
 func (*DeviceSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{5}
+	return file_fsm_logpb_device_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DeviceSubscription) GetFilter() string {
@@ -645,7 +869,7 @@ const file_fsm_logpb_device_proto_rawDesc = "" +
 	"\x06client\x18\x01 \x01(\tR\x06client\"&\n" +
 	"\n" +
 	"DeviceKeep\x12\x18\n" +
-	"\aclients\x18\x01 \x03(\tR\aclients\"\x98\x04\n" +
+	"\aclients\x18\x01 \x03(\tR\aclients\"\xb2\x04\n" +
 	"\x06Device\x12\x1d\n" +
 	"\n" +
 	"first_seen\x18\x01 \x01(\x03R\tfirstSeen\x12!\n" +
@@ -670,7 +894,35 @@ const file_fsm_logpb_device_proto_rawDesc = "" +
 	"tokenRoles\x12\x12\n" +
 	"\x04kept\x18\x0f \x01(\bR\x04kept\x12!\n" +
 	"\fidle_filters\x18\x10 \x03(\tR\vidleFilters\x123\n" +
-	"\x04cert\x18\x11 \x01(\v2\x1f.mqcluster.log.v1.PresentedCertR\x04cert\"c\n" +
+	"\x04cert\x18\x11 \x01(\v2\x1f.mqcluster.log.v1.PresentedCertR\x04cert\x12\x18\n" +
+	"\aprofile\x18\x12 \x01(\fR\aprofile\"\x81\x05\n" +
+	"\aProfile\x12\x1a\n" +
+	"\blistener\x18\x01 \x01(\tR\blistener\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04port\x18\x03 \x01(\rR\x04port\x12\x14\n" +
+	"\x05local\x18\x04 \x01(\fR\x05local\x12\x14\n" +
+	"\x05proxy\x18\x05 \x01(\fR\x05proxy\x12 \n" +
+	"\vdestination\x18\x06 \x01(\fR\vdestination\x12\x1f\n" +
+	"\vserver_name\x18\a \x01(\tR\n" +
+	"serverName\x12!\n" +
+	"\fserver_names\x18\b \x01(\aR\vserverNames\x12\x1b\n" +
+	"\tserver_ca\x18\t \x01(\x06R\bserverCa\x12\x1d\n" +
+	"\n" +
+	"client_cas\x18\n" +
+	" \x03(\x06R\tclientCas\x12\x16\n" +
+	"\x06cipher\x18\v \x01(\rR\x06cipher\x12!\n" +
+	"\fhas_username\x18\f \x01(\bR\vhasUsername\x12\x1c\n" +
+	"\n" +
+	"user_in_cn\x18\r \x01(\bR\buserInCn\x12\x1e\n" +
+	"\vuser_in_san\x18\x0e \x01(\bR\tuserInSan\x12)\n" +
+	"\x10certificate_only\x18\x0f \x01(\bR\x0fcertificateOnly\x12%\n" +
+	"\x0eother_username\x18\x10 \x01(\bR\rotherUsername\x12\x1c\n" +
+	"\tanonymous\x18\x11 \x01(\bR\tanonymous\x12\x10\n" +
+	"\x03jwt\x18\x12 \x01(\aR\x03jwt\x12\x18\n" +
+	"\abackend\x18\x13 \x01(\tR\abackend\x12\x16\n" +
+	"\x06tenant\x18\x14 \x01(\tR\x06tenant\x12\x12\n" +
+	"\x04path\x18\x15 \x01(\tR\x04path\x12#\n" +
+	"\rforwarded_for\x18\x16 \x01(\bR\fforwardedFor\"c\n" +
 	"\rPresentedCert\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x1d\n" +
 	"\n" +
@@ -718,18 +970,19 @@ func file_fsm_logpb_device_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_device_proto_rawDescData
 }
 
-var file_fsm_logpb_device_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_fsm_logpb_device_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_fsm_logpb_device_proto_goTypes = []any{
 	(*DeviceForget)(nil),       // 0: mqcluster.log.v1.DeviceForget
 	(*DeviceKeep)(nil),         // 1: mqcluster.log.v1.DeviceKeep
 	(*Device)(nil),             // 2: mqcluster.log.v1.Device
-	(*PresentedCert)(nil),      // 3: mqcluster.log.v1.PresentedCert
-	(*DeviceEvent)(nil),        // 4: mqcluster.log.v1.DeviceEvent
-	(*DeviceSubscription)(nil), // 5: mqcluster.log.v1.DeviceSubscription
+	(*Profile)(nil),            // 3: mqcluster.log.v1.Profile
+	(*PresentedCert)(nil),      // 4: mqcluster.log.v1.PresentedCert
+	(*DeviceEvent)(nil),        // 5: mqcluster.log.v1.DeviceEvent
+	(*DeviceSubscription)(nil), // 6: mqcluster.log.v1.DeviceSubscription
 }
 var file_fsm_logpb_device_proto_depIdxs = []int32{
-	3, // 0: mqcluster.log.v1.Device.cert:type_name -> mqcluster.log.v1.PresentedCert
-	5, // 1: mqcluster.log.v1.DeviceEvent.subscriptions:type_name -> mqcluster.log.v1.DeviceSubscription
+	4, // 0: mqcluster.log.v1.Device.cert:type_name -> mqcluster.log.v1.PresentedCert
+	6, // 1: mqcluster.log.v1.DeviceEvent.subscriptions:type_name -> mqcluster.log.v1.DeviceSubscription
 	2, // [2:2] is the sub-list for method output_type
 	2, // [2:2] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
@@ -748,7 +1001,7 @@ func file_fsm_logpb_device_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_device_proto_rawDesc), len(file_fsm_logpb_device_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1920,6 +1920,7 @@ type Claim struct {
 	// For the setting compatibility.emqx: the client's keep alive in seconds, and the port that it connected to.
 	KeepAlive     uint32 `protobuf:"varint,14,opt,name=keep_alive,json=keepAlive,proto3" json:"keep_alive,omitempty"`
 	Port          uint32 `protobuf:"varint,15,opt,name=port,proto3" json:"port,omitempty"`
+	Profile       []byte `protobuf:"bytes,16,opt,name=profile,proto3" json:"profile,omitempty"` // an encoded Profile, stored from level 22
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2057,6 +2058,13 @@ func (x *Claim) GetPort() uint32 {
 		return x.Port
 	}
 	return 0
+}
+
+func (x *Claim) GetProfile() []byte {
+	if x != nil {
+		return x.Profile
+	}
+	return nil
 }
 
 // Release records that a connection has ended.
@@ -9154,7 +9162,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x02ou\x18\x03 \x01(\tR\x02ou\x12\x10\n" +
 	"\x03dns\x18\x04 \x01(\tR\x03dns\x12\x14\n" +
 	"\x05roles\x18\x05 \x03(\tR\x05roles\x12,\n" +
-	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\xe6\x03\n" +
+	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\x80\x04\n" +
 	"\x05Claim\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1f\n" +
@@ -9174,7 +9182,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04cert\x18\r \x01(\v2\x1f.mqcluster.log.v1.PresentedCertR\x04cert\x12\x1d\n" +
 	"\n" +
 	"keep_alive\x18\x0e \x01(\rR\tkeepAlive\x12\x12\n" +
-	"\x04port\x18\x0f \x01(\rR\x04portB\t\n" +
+	"\x04port\x18\x0f \x01(\rR\x04port\x12\x18\n" +
+	"\aprofile\x18\x10 \x01(\fR\aprofileB\t\n" +
 	"\a_former\"\x98\x05\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +

@@ -37,6 +37,7 @@ type State interface {
 	AppliedIndex() uint64
 	Bans() *auth.Bans
 	ClientLogin(user, client string) *logpb.User
+	Device(client string) (d fsm.Device, found bool, err error)
 	IsPasswordExpired(name string, now time.Time) bool
 	Limits() fsm.Limits
 	Members() []*logpb.Member

@@ -75,6 +75,7 @@ type connRecord struct {
 	serial   string              // of cert
 	client   string              // the stored ID; empty before the login
 	owner    tenancy.Owner
+	profile  []byte // see CompleteProfile
 	authResult
 	admitted  bool      // the login succeeded
 	revoked   bool      // it has lost its access, and is being disconnected

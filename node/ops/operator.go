@@ -68,6 +68,8 @@ type Node struct {
 	FilesWanted func() uint64
 	// PlanConfig previews a reload of the node's configuration, and ApplyConfig performs it.
 	PlanConfig, ApplyConfig api.Do[api.ConfigRequest, api.ConfigResult]
+	// GroupDevices reports how the devices of the cluster connect and log in.
+	GroupDevices api.Do[api.ProfileRequest, []api.DeviceGroup]
 	// Admit re-evaluates immediately whether the broker may accept clients.
 	Admit func()
 	// ConfigProblem returns how the configuration file differs from the running configuration, or "".
@@ -272,6 +274,7 @@ func (op *Operator) registerNodeOperations(o *api.Operations) {
 	o.Verify, o.VerifyHistory, o.Debug = op.Verify, op.VerifyHistory, op.Debug
 	o.PlanDrain, o.BeginDrain, o.EndDrain = op.PlanDrain, op.BeginDrain, op.EndDrain
 	o.Drain, o.Leave, o.Balance, o.CheckStop = op.Drain, op.Leave, op.Balance, op.CheckStop
+	o.GroupDevices = op.Node.GroupDevices
 	o.PlanConfig, o.ApplyConfig, o.Clock = op.Node.PlanConfig, op.Node.ApplyConfig, op.Clock
 }
 

@@ -20,8 +20,9 @@ import (
 func TestEveryOperationIsDone(t *testing.T) {
 	n, cfg := opstest.NewNode(t, fsm.Level), &config.Config{DataDir: t.TempDir()}
 	configure := func(context.Context, api.ConfigRequest) (r api.ConfigResult, _ error) { return r, nil }
+	group := func(context.Context, api.ProfileRequest) ([]api.DeviceGroup, error) { return nil, nil }
 	op, err := Open(t.Context(), Deps{
-		Config: func() *config.Config { return cfg }, Node: Node{PlanConfig: configure, ApplyConfig: configure},
+		Config: func() *config.Config { return cfg }, Node: Node{PlanConfig: configure, ApplyConfig: configure, GroupDevices: group},
 		// Not n.Cluster, which already serves the RPC of n.Changes.
 		Cluster: cluster.New("a", n, n.Store, n), Store: n.Store, Forwarder: struct{ Forwarder }{},
 		Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),

@@ -37,7 +37,7 @@ const lru = "github.com/hashicorp/golang-lru/v2"
 var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/spelling", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
 
 // forAllTests are the helpers that every test may use.
-var forAllTests = []string{"internal/poll", "test/support/degrade", "test/support/memnet", "test/support/require", "test/support/seed", "test/support/testcert", "test/support/virtualtime"}
+var forAllTests = []string{"internal/poll", "test/support/degrade", "test/support/memnet", "test/support/require", "test/support/seed", "test/support/terminal", "test/support/testcert", "test/support/virtualtime"}
 
 // wholeNodes are the tests that use whole nodes as a user does, and their harness.
 var wholeNodes = []string{"test/e2e", "test/integration", "test/harness"}
@@ -128,11 +128,12 @@ var layers = []layer{
 	{dir: "connector/webhook", uses: []string{"connector", "connector/body", "connector/mapping", "connector/sparkplug", "connector/spec", "internal/dial", "internal/httpreply", "mqtt/codec", "test/support/daemon", "test/support/sparkplugtest"}},
 	{dir: "connector", uses: slices.Concat(connectorParts, []string{"internal/dutycycle", "mqtt/codec", "mqtt/client", "internal/dial", "test/support/rawmqtt", "cluster", "broker", "api", "test/support/sparkplugtest"}, core)},
 	{dir: "admin/syslog", uses: append([]string{"api", "internal/escape", "internal/process"}, core...)},
+	{dir: "node/lockout", uses: append([]string{"api", "cluster/ca", "config", "tls"}, core...)},
 	{dir: "node/manifest", uses: append([]string{"api", "connector/spec", "internal/textfile"}, core...)},
 	{dir: "node/ops/explore", uses: append([]string{"api", "broker", "cluster", "connector/sparkplug", "mqtt/codec", "test/support/sparkplugtest"}, core...)},
 	{dir: "test/support/opstest", uses: append([]string{"node/ops/change", "api", "cluster"}, core...)},
 	{dir: "node/ops", uses: append([]string{"docs", "node/s3store", "test/support/opstest", "node/ops/explore", "auth/sheet", "history/receipts", "history", "node/manifest", "internal/textfile", "mqtt/codec", "connector/spec", "connector/mapping", "internal/dutycycle", "connector", "cluster/ca/est", "alarm", "admin/syslog", "node/login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "admin", "api", "tls", "fsm/backup", "internal/escape"}, core...)},
-	{dir: "node", uses: append([]string{"alarm", "history", "mqtt/codec", "node/ops", "connector", "cluster/ca/est", "node/login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "cluster/gossip", "admin", "api", "tls", "fsm/backup", "auth/mechanism", "internal/escape", "internal/textfile"}, core...)},
+	{dir: "node", uses: append([]string{"node/lockout", "alarm", "history", "mqtt/codec", "node/ops", "connector", "cluster/ca/est", "node/login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "cluster/gossip", "admin", "api", "tls", "fsm/backup", "auth/mechanism", "internal/escape", "internal/textfile"}, core...)},
 	// Programs that are started on this machine, and clusters of nodes among them.
 	{dir: "internal/poll", pure: true},
 	{dir: "internal/haproxy", pure: true},
@@ -150,7 +151,7 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/connectors", uses: []string{"cmd/mqcluster/cli", "api", "connector/spec", "fsm", "auth", "mqtt/topics", "internal/fault", "internal/problems", "internal/textfile"}},
 	{dir: "cmd/mqcluster/migrate", uses: []string{"connector/spec", "internal/atomicfile", "internal/fault", "cmd/mqcluster/cli", "config", "api", "cmd/mqcluster/migrate/mosquitto", "internal/textfile", "fsm", "auth", "mqtt/topics", "mqtt/tenancy"}},
 	{dir: "cmd/mqcluster/dev", uses: []string{"cmd/mqcluster/cli", "config", "api", "internal/atomicfile", "internal/datadir", "internal/fault", "internal/textfile"}},
-	{dir: "cmd/mqcluster/servers", uses: []string{"cmd/mqcluster/cli", "config", "api", "fsm/backup", "tls", "internal/atomicfile", "internal/datadir", "internal/haproxy", "internal/poll"}},
+	{dir: "cmd/mqcluster/servers", uses: []string{"node/lockout", "cmd/mqcluster/cli", "config", "api", "fsm/backup", "tls", "internal/atomicfile", "internal/datadir", "internal/haproxy", "internal/poll"}},
 	{dir: "cmd/mqcluster/devices", uses: []string{"cmd/mqcluster/cli", "api", "internal/fault"}},
 	{dir: "cmd/mqcluster/alarms", uses: []string{"cmd/mqcluster/cli", "api", "docs", "internal/fault"}},
 	{dir: "cmd/mqcluster/tenant", uses: []string{"cmd/mqcluster/cli", "api", "auth/sheet"}},

@@ -1,41 +1,15 @@
 package mqttclient
 
 import (
-	"fmt"
 	"io"
 	"os"
 	"testing"
 
 	"github.com/eclipse/paho.golang/paho"
-	"golang.org/x/sys/unix"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/test/support/terminal"
 )
-
-// openTerminal returns the two ends of a terminal: what is written to program is read
-// from person.
-func openTerminal(t *testing.T) (person, program *os.File) {
-	t.Helper()
-	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Skip("this machine has no terminals:", err)
-	}
-	t.Cleanup(func() { _ = person.Close() })
-	fd := int(person.Fd())
-	if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
-		t.Fatal(err)
-	}
-	n, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	program, err = os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = program.Close() })
-	return person, program
-}
 
 // TestPayloadsToTerminal: sub gives a program the payload as it is, and a terminal none
 // of what would move its cursor. A topic is one word of a line for both.
@@ -49,7 +23,7 @@ func TestPayloadsToTerminal(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	person, program := openTerminal(t)
+	person, program := terminal.Open(t)
 	reader, pipe, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

@@ -74,7 +74,7 @@ The node reads the first of these files that exists:
 4. ´/etc/mqcluster/mqcluster.yaml´, which the packages install, if the data directory is
    ´/var/lib/mqcluster´.
 
-´mqcluster config apply´ reloads the configuration of a running node. The "on reload" column
+´mqcluster config apply´ [reloads the configuration](../operations/change-configuration.md) of a running node. The "on reload" column
 shows when a new value takes effect. If it is empty, the change requires a restart.
 
 ## Node keys

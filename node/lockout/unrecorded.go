@@ -1,0 +1,83 @@
+package lockout
+
+import (
+	"net/netip"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+)
+
+// checkUnrecorded judges devices whose last login was before release 0.6.0. It assumes that they need everything that a
+// listener accepts today. Removing a listener counts only if they cannot have used one that stays.
+func (c *Change) checkUnrecorded(g *api.DeviceGroup, certsKnown bool) []obstacle {
+	candidates := slices.DeleteFunc(slices.Clone(c.current), func(l *listener) bool {
+		return g.Anonymous && !l.AllowAnonymous || g.HasCertificate && !l.AsksForCertificate() ||
+			certsKnown && !g.HasCertificate && l.TLS.RequireClientCert || l.host.IsLoopback() && len(l.ProxyFrom) == 0 && !sourceOf(g).IsLoopback()
+	})
+	if l := listenerNamed(c.current, g.Listener); l != nil {
+		candidates = []*listener{l}
+	}
+	var found, removed []obstacle
+	for _, l := range candidates {
+		next := listenerAt(c.next, l.host, l.port, true)
+		if next == nil {
+			removed = append(removed, c.obstacles(g, nil, l, nil)...)
+			continue
+		}
+		for _, p := range assumeProfiles(g, l, next, certsKnown) {
+			added, _ := c.compare(g, p, l, next)
+			found = append(found, added...)
+		}
+	}
+	if len(removed) == len(candidates) {
+		found = removed
+	}
+	for i := range found {
+		found[i].uncertain = true
+	}
+	return found
+}
+
+// assumeProfiles returns a profile for each way in which the devices can have logged in at l.
+func assumeProfiles(g *api.DeviceGroup, l, next *listener, certsKnown bool) (all []*logpb.Profile) {
+	base := &logpb.Profile{
+		Kind: l.Kind, Path: l.Path, ServerCa: l.rootCA(), ServerNames: hashNames(l.names), Tenant: l.Tenant,
+		Anonymous: g.Anonymous, HasUsername: !g.Anonymous, OtherUsername: l.IgnoreUsername,
+		UserInCn: l.Identity == config.IdentityCN, UserInSan: l.Identity == config.IdentitySAN,
+	}
+	if len(l.ProxyFrom) > 0 && !slices.ContainsFunc(l.ProxyFrom, next.overlapsProxies) {
+		base.Proxy = l.ProxyFrom[0].Addr().AsSlice()
+	}
+	add := func(change func(p *logpb.Profile)) {
+		p := proto.CloneOf(base)
+		change(p)
+		all = append(all, p)
+	}
+	mustHaveCert := g.HasCertificate || l.TLS.RequireClientCert
+	if mustHaveCert || !certsKnown && l.AsksForCertificate() {
+		for _, ca := range l.clientCAs {
+			add(func(p *logpb.Profile) { p.ClientCas, p.CertificateOnly = []uint64{ca}, l.HasIdentity() })
+		}
+	}
+	if mustHaveCert {
+		base.ClientCas = l.clientCAs
+	}
+	if l.auth.JWT.On() && !g.Anonymous {
+		add(func(p *logpb.Profile) { p.Jwt = l.auth.JWT.ClaimsHash() })
+	}
+	for _, backend := range l.auth.Sources.Order {
+		if backend != auth.FromBroker && !g.Anonymous { // The cluster keeps the passwords that an old broker has accepted.
+			add(func(p *logpb.Profile) { p.Backend = backend })
+		}
+	}
+	return append(all, base)
+}
+
+func (l *listener) overlapsProxies(network netip.Prefix) bool {
+	return slices.ContainsFunc(l.ProxyFrom, network.Overlaps)
+}
