@@ -39,6 +39,8 @@ type Inputs struct {
 	ShareRefused map[string]int // the number of refused messages of each share group that has some
 	// ClusterClock is the wall time by which the cluster goes, measured like NodeStatus.Clock.
 	ClusterClock time.Duration
+	// NoStandbyFor is how long no host has been seen that could take the floating address.
+	NoStandbyFor time.Duration
 }
 
 // NodeStatus is what a member reports about itself. A member of an older version leaves it empty.
@@ -147,6 +149,7 @@ func Evaluate(o *api.Overview, f Inputs) []api.Alarm {
 	checkShareGroups(addAbout, f.ShareRefused)
 	checkVotersAndVersions(add, o, health)
 	checkZones(add, o)
+	checkEndpoint(add, o, f.NoStandbyFor)
 	checkAcks(add, o, f.Nodes)
 	checkElections(add, f.Nodes)
 	checkTotalQueue(add, o, f.Limits)

@@ -16,6 +16,12 @@ var chinese = map[string]string{
 		"集群拥有多数派，但没有节点接受客户端：请让已疏散的节点恢复服务（mqcluster drain --off），或恢复已停止或被隔离的节点。",
 	"Node %s has joined but has never started: start it. If the join failed, run it again, or remove the node with mqcluster leave %[1]s.": "" +
 		"节点 %s 已加入，但从未启动：请启动它。如果加入失败，请重新加入，或用 mqcluster leave %[1]s 移除该节点。",
+	"Several hosts (%s) hold the floating address %s, so connections break: check that keepalived runs on them, and that VRRP (IP protocol 112) passes between them.": "" +
+		"多台主机（%s）同时持有浮动地址 %s，连接会因此中断：请检查这些主机上的 keepalived 是否在运行，以及 VRRP（IP 协议 112）能否在它们之间通过。",
+	"No host holds the floating address %s, so devices cannot connect: check keepalived and HAProxy, and repair them with terraform apply or mqcluster endpoint install.": "" +
+		"没有主机持有浮动地址 %s，设备无法连接：请检查 keepalived 和 HAProxy，并用 terraform apply 或 mqcluster endpoint install 修复。",
+	"No other host could take the floating address %s if its holder failed: check keepalived and HAProxy on the other hosts, and repair them with terraform apply or mqcluster endpoint install.": "" +
+		"如果持有者发生故障，没有其他主机能接管浮动地址 %s：请检查其他主机上的 keepalived 和 HAProxy，并用 terraform apply 或 mqcluster endpoint install 修复。",
 	"The cluster would stop if it lost zone %s: %s.": "如果失去区域 %s，集群将停止：%s。",
 	"put voters in three zones; with two server rooms, add a node in a third place with mqcluster join --witness": "" +
 		"请把投票节点放在三个区域；如果只有两个机房，请用 mqcluster join --witness 在第三个地点添加节点",

@@ -62,6 +62,8 @@ type Status struct {
 	Connectors []connector.State `json:"connectors,omitempty"` // the connectors and their status
 	// The zones whose loss would now stop the cluster. A member without a zone may be in any of them.
 	CriticalZones []string `json:"critical_zones,omitempty"`
+	// The floating address, as seen within the last seconds; absent if the hosts share none.
+	Endpoint *FloatingAddress `json:"endpoint,omitempty"`
 }
 
 // The roles of a Member. A serving node has no vote, because there are enough voters or it is configured

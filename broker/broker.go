@@ -42,6 +42,9 @@ type Deps struct {
 	NodeID      string
 	// EndForTakeover calls Broker.EndForTakeover on another node, to take over a session. It may be nil.
 	EndForTakeover func(ctx context.Context, node string, t Takeover) (*logpb.Release, error)
+	// EndpointInterrupted reports whether the cluster's floating address may have broken a connection that worked at the
+	// given time. It may block briefly, and may be nil.
+	EndpointInterrupted func(ctx context.Context, worked time.Time) bool
 	// ClusterTime returns the cluster time of the last entry applied on this node, in milliseconds. It must not
 	// block. If it is nil, the wall clock is used.
 	ClusterTime func() int64

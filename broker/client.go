@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
@@ -88,6 +89,8 @@ type client struct {
 	keepAlive        int64         // 1.5 times the keep alive, in ns; 0 if it is off
 	accepted         atomic.Bool   // CONNACK is queued, so keepAlive applies
 	lastRead         atomic.Int64  // tick of the last read
+	lastReadIndex    atomic.Uint64 // the Raft index that was applied at that time
+	openedAt         time.Duration // since Broker.start
 	hasPooledBuf     atomic.Bool   // the reader holds a pooled buffer
 	controlFull      atomic.Bool   // more than maxControlBytes bytes wait in out.control
 	largeBufSize     atomic.Int64  // size of the read buffer while it holds a large packet
@@ -175,5 +178,6 @@ func newClient(b *Broker, conn net.Conn, info ConnInfo) *client {
 	c := &client{b: b, cfg: cfg, conn: conn, info: info, done: make(chan struct{}), maxPacketIn: cfg.MaxPacketSize, receiveMax: cfg.ReceiveMaximum}
 	c.cond.L = &c.mu
 	c.lastRead.Store(b.tick.Load())
+	c.openedAt = time.Since(b.start)
 	return c
 }

@@ -286,7 +286,7 @@ func (c *client) sendConnack(connack *packets.Packet) error {
 
 // startSending marks the client as accepted and starts its writer, with connack as the first output.
 func (c *client) startSending(connack []byte) error {
-	c.lastRead.Store(c.b.tick.Load())
+	c.noteRead()
 	c.accepted.Store(true)
 	c.b.n.connects.Add(1)
 	c.mu.Lock()

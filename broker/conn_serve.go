@@ -185,7 +185,7 @@ func (c *client) readMore() error {
 		}
 	}
 	if n > 0 {
-		c.lastRead.Store(c.b.tick.Load())
+		c.noteRead()
 		c.b.n.bytesIn.Add(int64(n))
 		c.totals.bytesIn.Add(int64(n))
 		in.sampledAt = c.b.latency.sample()
@@ -321,4 +321,10 @@ func (c *client) markReaderBlocked() (done func()) {
 		c.lastRead.Store(c.b.tick.Load())
 		c.readerBlocked.Store(false)
 	}
+}
+
+// noteRead records that the client is alive.
+func (c *client) noteRead() {
+	c.lastRead.Store(c.b.tick.Load())
+	c.lastReadIndex.Store(c.b.appliedIndex.Load())
 }

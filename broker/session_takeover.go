@@ -72,6 +72,7 @@ func (b *Broker) trackDisconnectLocked(k connKey) *pendingDisconnect {
 // over. done may be nil. It runs when the proposal has a result, or at once in the second case.
 func (b *Broker) releaseSession(c *client, rel *logpb.Release, done func()) {
 	e := b.trackDisconnect(c)
+	c.addEndpointGrace(rel)
 	rel.NextCleanStart = e.nextCleanStart
 	e.release, e.nothingInFlight = rel, c.proposals.Load() == 0
 	if e.forTakeover && e.nothingInFlight {

@@ -191,7 +191,7 @@ type Drain struct {
 	Delay         time.Duration `yaml:"delay" default:"5s" bounds:"0..10m" live:"at once" help:"delay between /readyz failing and the first client being disconnected, so that load balancers can react; 0: no delay"`
 	Timeout       time.Duration `yaml:"timeout" default:"10s" live:"at once" help:"time allowed for disconnecting clients on shutdown or drain; 0: no time is allowed"`
 	IsolatedAfter time.Duration `yaml:"isolated_after" default:"8s" live:"at once" help:"time without a lease after which the node disconnects its clients"`
-	Grace         time.Duration `yaml:"grace" default:"1m" seconds:"49710d" live:"at once" help:"minimum time for which the last wills and session expiry of drained clients are delayed; 0: no extra delay"`
+	Grace         time.Duration `yaml:"grace" default:"1m" seconds:"49710d" live:"at once" help:"minimum time for which the last wills and session expiry of clients are delayed after a drain or a move of the floating address; 0: no extra delay"`
 	Reference     string        `yaml:"reference" live:"at once" help:"Server Reference sent to MQTT 5 clients that the node redirects to another server; empty: none"`
 }
 

@@ -48,6 +48,8 @@ func (a *applier) applyAdminCommand(it *logpb.Item, r *Result) error {
 		r.Err = a.applyConnectorNote(k.ConnectorNote, r)
 	case *logpb.Item_MemberPut:
 		a.applyMemberPut(k.MemberPut)
+	case *logpb.Item_MemberEndpoint:
+		r.Err = a.applyMemberEndpoint(k.MemberEndpoint)
 	case *logpb.Item_MemberPlace:
 		r.Err = a.applyMemberPlace(k.MemberPlace)
 	case *logpb.Item_MemberRemove:

@@ -418,6 +418,7 @@ func goldenLog(r *tape) []*raft.Log {
 	r.apply(&logpb.Entry{Command: &logpb.Entry_Tick{Tick: &logpb.Tick{Ahead: &ahead, Since: r.stamp - 1000}}})
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "joins", Store: "store-j", Address: "j:1", Level: LevelJoining}}})
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPlace{MemberPlace: &logpb.MemberPlace{Node: "joins", Store: "store-j", Zone: "gate", Witness: true}}})
+	r.setWillGrace("joins", 60)
 	// Last: a member that has not told its level yet takes that of all back.
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberPut{MemberPut: &logpb.MemberPut{Node: "serves", Store: "store-s", Address: "s:1", ServingOnly: true}}})
 	return r.logs

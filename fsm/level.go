@@ -77,6 +77,7 @@ const (
 	LevelV050 = 21
 	// LevelV060 is the level of release 0.6.0. It adds the setting sys.scope, and the records of users that AnyRole watches.
 	// It stores Claim.profile, in the device record or for the user.
+	// MemberEndpoint records the floating address, with which the wills of a failed node's clients are delayed.
 	LevelV060 = 22
 )
 
@@ -125,6 +126,8 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 			return LevelV040, "revoking a certificate of which the cluster has no record"
 		}
 		return LevelAccess, "revoking a user's certificates"
+	case *logpb.Item_MemberEndpoint:
+		return LevelV060, "recording the floating address"
 	case *logpb.Item_MemberPlace:
 		return LevelV040, "a zone or a witness"
 	case *logpb.Item_ShareReturn, *logpb.Item_ShareSettle:

@@ -20,7 +20,7 @@ func TestLevelOfEveryKind(t *testing.T) {
 		"connector_put": LevelConnectors, "connector_remove": LevelConnectors, "connector_note": LevelConnectors,
 		"user_learn": LevelConnectors, "enrol": LevelConnectors, "cert_revoke": LevelAccess, "apply": LevelApply,
 		"history_put": LevelHistory, "history_remove": LevelHistory, "history_seal": LevelHistory, "history_trim": LevelHistory, "history_gap": LevelHistory,
-		"device_forget": LevelHistory, "resume": LevelV040, "share_put": LevelV040, "member_place": LevelV040,
+		"device_forget": LevelHistory, "resume": LevelV040, "share_put": LevelV040, "member_endpoint": LevelV060, "member_place": LevelV040,
 		"delayed_put": LevelV040, "delayed_cancel": LevelV040, "share_return": LevelV050, "share_settle": LevelV050,
 		"tenant_put": LevelV040, "tenant_suspend": LevelV040, "tenant_remove": LevelV040,
 		"tenant_move": LevelV040, "tenant_usage": LevelV040,

@@ -41,6 +41,17 @@ func (a *applier) applyMemberPlace(c *logpb.MemberPlace) error {
 	return nil
 }
 
+func (a *applier) applyMemberEndpoint(c *logpb.MemberEndpoint) error {
+	m := a.members[c.Node]
+	if m == nil {
+		return refused(fault.MemberNotFound, c.Node)
+	}
+	rec := proto.CloneOf(m.rec)
+	rec.Endpoint, rec.WillGrace = c.Address, c.Grace
+	a.putMember(m, rec)
+	return nil
+}
+
 func (a *applier) applyMemberRemove(c *logpb.MemberRemove) error {
 	m := a.members[c.Node]
 	if m == nil || (c.Store != "" && m.rec.Store != c.Store) {

@@ -90,7 +90,16 @@ func (a *applier) disconnectAfterNodeDown(s *sess) {
 	if m := a.members[s.rec.Owner]; m != nil {
 		aliveUntil = cmp.Or(m.rec.AliveUntil, aliveUntil)
 	}
-	a.setOffline(s, disconnectOptions{fireWill: true, aliveUntil: aliveUntil})
+	a.setOffline(s, disconnectOptions{fireWill: true, grace: a.graceAfterNodeLoss(s), aliveUntil: aliveUntil})
+}
+
+// graceAfterNodeLoss returns the seconds by which the will of s is delayed if its node cannot say how the connection ended.
+// That is 0 unless the cluster has a floating address, whose holder fails together with its node.
+func (a *applier) graceAfterNodeLoss(s *sess) uint32 {
+	if m := a.members[s.rec.Owner]; m != nil && s.rec.Will != nil {
+		return m.rec.WillGrace
+	}
+	return 0
 }
 
 // catchUpSession records the pending disconnect and fires the overdue timers of the session that a command is about

@@ -111,7 +111,7 @@ func (a *applier) endPreviousConn(s *sess, c *logpb.Claim, r *Result) *sess {
 }
 
 // takeOver ends the connection that holds s in favour of a new one. Its will fires, unless it has a delay and
-// the session is resumed [MQTT-3.1.3-9].
+// the session is resumed [MQTT-3.1.3-9], or its node grants a grace period.
 func (a *applier) takeOver(s *sess, cleanStart bool) {
 	a.notifySessionLost(s, EndTakenOver)
 	a.receiptsOnDisconnect(s, nil)
@@ -122,6 +122,9 @@ func (a *applier) takeOver(s *sess, cleanStart bool) {
 	a.recordDisconnect(s, ReasonTakenOver, nil)
 	a.recordDisconnectIndex(s)
 	a.dropQueuedQoS0(s)
+	if a.graceAfterNodeLoss(s) > 0 {
+		s.rec.Will = nil // The client is back even before its node is marked as down.
+	}
 	if w := s.rec.Will; w != nil && (w.Delay == 0 || cleanStart || s.rec.Expiry == 0) {
 		a.fireOrParkWill(s)
 	}

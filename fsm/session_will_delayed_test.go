@@ -78,3 +78,39 @@ func TestDelayedWillReplacesTheDevicesOwnState(t *testing.T) {
 	wills := r.willsAfterGrace(aliveUntil)
 	wantValue(t, len(wills) == 1 && wills[0].Retain, true)
 }
+
+func (r *tape) setWillGrace(node string, seconds uint32) {
+	r.admin("a", &logpb.Item{Kind: &logpb.Item_MemberEndpoint{MemberEndpoint: &logpb.MemberEndpoint{Node: node, Address: "10.0.0.10:8883", Grace: seconds}}})
+}
+
+// The grace period also covers connections that are older than the endpoint, as after an upgrade.
+func TestWillGraceOfFailedNode(t *testing.T) {
+	for grace, want := range map[uint32]struct{ atOnce, later int }{0: {3, 0}, 60: {0, 1}} {
+		r := newTape(t)
+		for _, client := range []string{"early", "late", "gone"} {
+			r.connectDevice("b", client, "", client)
+		}
+		r.setWillGrace("b", grace)
+		r.reopen()
+		atOnce := 0
+		countWills := func() {
+			for _, e := range r.events {
+				if e.Kind == EventMessage && e.Message.Topic == "state" {
+					atOnce++
+				}
+			}
+			r.events = nil
+		}
+		r.connectDevice("a", "early", "", "early")
+		countWills()
+		r.apply(&logpb.Entry{Command: &logpb.Entry_NodeDown{NodeDown: &logpb.NodeDown{Node: "b", Incarnation: r.inc["b"]}}})
+		countWills()
+		r.stamp += 59_000
+		r.connectDevice("a", "late", "", "late")
+		countWills()
+		if later := r.willsAfterGrace(0); atOnce != want.atOnce || len(later) != want.later {
+			t.Errorf("grace %d: %d wills at once, and later %v", grace, atOnce, later)
+		}
+		r.same()
+	}
+}

@@ -67,7 +67,8 @@ func (n *Node) openOperator(ctx context.Context) (err error) {
 		Config: n.Config, Version: n.deps.Version, Started: n.started, JoinedName: n.joinedName, StoreID: n.storeID, Generation: n.generation,
 		LoginFile: n.dir.Logins(),
 		Node: ops.Node{
-			Serving: n.listeners.isAnyOpen, Closed: n.listeners.problems, Admitting: n.admitting.Load, Admit: n.updateAdmission, Forming: n.forming.waitReason,
+			Endpoint: n.endpoint.Status,
+			Serving:  n.listeners.isAnyOpen, Closed: n.listeners.problems, Admitting: n.admitting.Load, Admit: n.updateAdmission, Forming: n.forming.waitReason,
 			ConfigProblem: n.reload.drift.describe, CheckRestart: n.checkRestart, RefusedUsers: n.pressure.refusedUsers,
 			FilesWanted: n.requiredFiles, PlanConfig: n.PlanConfig, ApplyConfig: n.ApplyConfig, GroupDevices: n.groupDevices,
 			Refusing: n.pressure.describeRefusals, RefusesAll: n.pressure.refusesAll, Memory: n.mem.usage, Dropped: n.queues.total.Load, Listeners: n.tls.list,

@@ -46,6 +46,8 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		EMQX:           func() bool { return n.store.Limits().EMQX },
 		CanDelay:       n.store.CanDelay,
 
+		EndpointInterrupted: n.endpoint.InterruptedSince,
+
 		Tenants: n.store.Tenants, OwnerOf: n.access.OwnerOf, CheckTenantClient: n.store.CheckTenantClient,
 		TenantOfName:  func(user string) string { return n.store.Policy().TenantOfName(user) },
 		OnTenantQuota: func(tenant, quota string) { n.operator.Tenants.CountRefusals(tenant, quota, 1) },

@@ -26,7 +26,7 @@ func (n *Node) registerMetrics(context.Context) error {
 		&certExpiryCollector{n: n, days: prometheus.NewDesc("mqcluster_tls_certificate_days_left",
 			"Days until a certificate expires, for the node, the CA, each listener and api.cert_file.", []string{"certificate"}, nil)},
 	}
-	for _, g := range slices.Concat(n.gauges(), n.selfCheckGauges(), n.deviceGauges()) {
+	for _, g := range slices.Concat(n.gauges(), n.selfCheckGauges(), n.deviceGauges(), n.endpointGauges()) {
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "mqcluster_" + g.name, Help: g.help, ConstLabels: g.labels}, g.value))
 	}
 	for what, visits := range map[string]func() uint64{

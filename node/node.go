@@ -32,10 +32,12 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/history"
 	"github.com/mqcluster/mqcluster/internal/datadir"
+	"github.com/mqcluster/mqcluster/internal/floating"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/node/bootstrap"
 	"github.com/mqcluster/mqcluster/node/login"
 	"github.com/mqcluster/mqcluster/node/ops"
+	"github.com/mqcluster/mqcluster/node/ops/endpoint"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -60,6 +62,8 @@ type Deps struct {
 	Storage *consensus.Storage
 	// NewServerKeys is that of ca.Deps.
 	NewServerKeys func() ([]crypto.Signer, error)
+	// ReadEndpoint, if not nil, replaces the host's report on the floating address, for such tests.
+	ReadEndpoint func(context.Context) floating.Report
 }
 
 // Node is one running member of the cluster, with all of its components.
@@ -90,6 +94,7 @@ type Node struct {
 	recorded        *history.MessageReader
 	operator        *ops.Operator
 	haltOperator    atomic.Pointer[ops.Operator] // operator, for rebuilder.halt, which can run before it exists
+	endpoint        *endpoint.Service
 	takeover        sessionTakeover
 	routes          *forward.Forwarder
 	gossip          *gossip.Gossip
@@ -194,6 +199,7 @@ func openOnce(ctx context.Context, cfg config.Config, deps Deps, damage *bootstr
 		{"authority", n.openCA},
 		{"members", n.openMembership},
 		{"access", n.openAuthentication},
+		{"endpoint", n.openEndpoint},
 		{"broker", n.openBroker},
 		{"connectors", n.openConnectors},
 		{"shortage", n.pressure.start},

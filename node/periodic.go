@@ -39,6 +39,8 @@ func (n *Node) startPeriodicTasks(context.Context) error {
 		{minListenDelay, n.listeners.retry},
 		{time.Second, n.members.ContactPeers},
 		{time.Second, n.members.RecordZone},
+		{time.Second, n.recordEndpoint},
+		{time.Second, n.endpoint.Poll},
 		{time.Second, n.members.ApplyMembersFile},
 		{configPollInterval, n.reload.checkFile},
 		{2 * time.Second, n.access.Backends.ProbeDue},

@@ -508,6 +508,7 @@ type Item struct {
 	//	*Item_MemberPut
 	//	*Item_MemberRemove
 	//	*Item_MemberPlace
+	//	*Item_MemberEndpoint
 	//	*Item_CertPut
 	//	*Item_SettingPut
 	//	*Item_SessionEnd
@@ -756,6 +757,15 @@ func (x *Item) GetMemberPlace() *MemberPlace {
 	if x != nil {
 		if x, ok := x.Kind.(*Item_MemberPlace); ok {
 			return x.MemberPlace
+		}
+	}
+	return nil
+}
+
+func (x *Item) GetMemberEndpoint() *MemberEndpoint {
+	if x != nil {
+		if x, ok := x.Kind.(*Item_MemberEndpoint); ok {
+			return x.MemberEndpoint
 		}
 	}
 	return nil
@@ -1245,6 +1255,10 @@ type Item_MemberPlace struct {
 	MemberPlace *MemberPlace `protobuf:"bytes,320,opt,name=member_place,json=memberPlace,proto3,oneof"`
 }
 
+type Item_MemberEndpoint struct {
+	MemberEndpoint *MemberEndpoint `protobuf:"bytes,321,opt,name=member_endpoint,json=memberEndpoint,proto3,oneof"`
+}
+
 type Item_CertPut struct {
 	CertPut *CertPut `protobuf:"bytes,28,opt,name=cert_put,json=certPut,proto3,oneof"`
 }
@@ -1452,6 +1466,8 @@ func (*Item_MemberPut) isItem_Kind() {}
 func (*Item_MemberRemove) isItem_Kind() {}
 
 func (*Item_MemberPlace) isItem_Kind() {}
+
+func (*Item_MemberEndpoint) isItem_Kind() {}
 
 func (*Item_CertPut) isItem_Kind() {}
 
@@ -4908,6 +4924,67 @@ func (x *MemberPlace) GetWitness() bool {
 	return false
 }
 
+// MemberEndpoint sets Member.endpoint and Member.will_grace.
+type MemberEndpoint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Grace         uint32                 `protobuf:"varint,3,opt,name=grace,proto3" json:"grace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberEndpoint) Reset() {
+	*x = MemberEndpoint{}
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberEndpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberEndpoint) ProtoMessage() {}
+
+func (x *MemberEndpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberEndpoint.ProtoReflect.Descriptor instead.
+func (*MemberEndpoint) Descriptor() ([]byte, []int) {
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *MemberEndpoint) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *MemberEndpoint) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *MemberEndpoint) GetGrace() uint32 {
+	if x != nil {
+		return x.Grace
+	}
+	return 0
+}
+
 type MemberRemove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -4918,7 +4995,7 @@ type MemberRemove struct {
 
 func (x *MemberRemove) Reset() {
 	*x = MemberRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4930,7 +5007,7 @@ func (x *MemberRemove) String() string {
 func (*MemberRemove) ProtoMessage() {}
 
 func (x *MemberRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[48]
+	mi := &file_fsm_logpb_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4943,7 +5020,7 @@ func (x *MemberRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRemove.ProtoReflect.Descriptor instead.
 func (*MemberRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{48}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *MemberRemove) GetNode() string {
@@ -4979,7 +5056,7 @@ type CertPut struct {
 
 func (x *CertPut) Reset() {
 	*x = CertPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4991,7 +5068,7 @@ func (x *CertPut) String() string {
 func (*CertPut) ProtoMessage() {}
 
 func (x *CertPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[49]
+	mi := &file_fsm_logpb_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5004,7 +5081,7 @@ func (x *CertPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertPut.ProtoReflect.Descriptor instead.
 func (*CertPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{49}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CertPut) GetSerial() string {
@@ -5082,7 +5159,7 @@ type CertRevoke struct {
 
 func (x *CertRevoke) Reset() {
 	*x = CertRevoke{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5094,7 +5171,7 @@ func (x *CertRevoke) String() string {
 func (*CertRevoke) ProtoMessage() {}
 
 func (x *CertRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[50]
+	mi := &file_fsm_logpb_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5107,7 +5184,7 @@ func (x *CertRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertRevoke.ProtoReflect.Descriptor instead.
 func (*CertRevoke) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{50}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CertRevoke) GetSubject() string {
@@ -5135,7 +5212,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5147,7 +5224,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[51]
+	mi := &file_fsm_logpb_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5160,7 +5237,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{51}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Resume) GetNotice() *Alarm {
@@ -5180,7 +5257,7 @@ type SettingPut struct {
 
 func (x *SettingPut) Reset() {
 	*x = SettingPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5192,7 +5269,7 @@ func (x *SettingPut) String() string {
 func (*SettingPut) ProtoMessage() {}
 
 func (x *SettingPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[52]
+	mi := &file_fsm_logpb_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5205,7 +5282,7 @@ func (x *SettingPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingPut.ProtoReflect.Descriptor instead.
 func (*SettingPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{52}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SettingPut) GetKey() string {
@@ -5233,7 +5310,7 @@ type SharePut struct {
 
 func (x *SharePut) Reset() {
 	*x = SharePut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5245,7 +5322,7 @@ func (x *SharePut) String() string {
 func (*SharePut) ProtoMessage() {}
 
 func (x *SharePut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[53]
+	mi := &file_fsm_logpb_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5258,7 +5335,7 @@ func (x *SharePut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharePut.ProtoReflect.Descriptor instead.
 func (*SharePut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{53}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SharePut) GetName() string {
@@ -5288,7 +5365,7 @@ type ShareReturn struct {
 
 func (x *ShareReturn) Reset() {
 	*x = ShareReturn{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5300,7 +5377,7 @@ func (x *ShareReturn) String() string {
 func (*ShareReturn) ProtoMessage() {}
 
 func (x *ShareReturn) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[54]
+	mi := &file_fsm_logpb_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5313,7 +5390,7 @@ func (x *ShareReturn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareReturn.ProtoReflect.Descriptor instead.
 func (*ShareReturn) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{54}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ShareReturn) GetClient() string {
@@ -5352,7 +5429,7 @@ type ShareSettle struct {
 
 func (x *ShareSettle) Reset() {
 	*x = ShareSettle{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5364,7 +5441,7 @@ func (x *ShareSettle) String() string {
 func (*ShareSettle) ProtoMessage() {}
 
 func (x *ShareSettle) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[55]
+	mi := &file_fsm_logpb_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5377,7 +5454,7 @@ func (x *ShareSettle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareSettle.ProtoReflect.Descriptor instead.
 func (*ShareSettle) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{55}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ShareSettle) GetName() string {
@@ -5428,7 +5505,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5440,7 +5517,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[56]
+	mi := &file_fsm_logpb_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5453,7 +5530,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{56}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Failure) GetAttempts() uint32 {
@@ -5522,7 +5599,7 @@ type SessionEnd struct {
 
 func (x *SessionEnd) Reset() {
 	*x = SessionEnd{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5534,7 +5611,7 @@ func (x *SessionEnd) String() string {
 func (*SessionEnd) ProtoMessage() {}
 
 func (x *SessionEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[57]
+	mi := &file_fsm_logpb_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5547,7 +5624,7 @@ func (x *SessionEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnd.ProtoReflect.Descriptor instead.
 func (*SessionEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{57}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SessionEnd) GetClient() string {
@@ -5583,7 +5660,7 @@ type SessionPut struct {
 
 func (x *SessionPut) Reset() {
 	*x = SessionPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5595,7 +5672,7 @@ func (x *SessionPut) String() string {
 func (*SessionPut) ProtoMessage() {}
 
 func (x *SessionPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[58]
+	mi := &file_fsm_logpb_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5608,7 +5685,7 @@ func (x *SessionPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPut.ProtoReflect.Descriptor instead.
 func (*SessionPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{58}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SessionPut) GetClient() string {
@@ -5701,7 +5778,7 @@ type Deposit struct {
 
 func (x *Deposit) Reset() {
 	*x = Deposit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5713,7 +5790,7 @@ func (x *Deposit) String() string {
 func (*Deposit) ProtoMessage() {}
 
 func (x *Deposit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[59]
+	mi := &file_fsm_logpb_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5726,7 +5803,7 @@ func (x *Deposit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deposit.ProtoReflect.Descriptor instead.
 func (*Deposit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{59}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Deposit) GetTopic() string {
@@ -5814,7 +5891,7 @@ type ApiTokenPut struct {
 
 func (x *ApiTokenPut) Reset() {
 	*x = ApiTokenPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5826,7 +5903,7 @@ func (x *ApiTokenPut) String() string {
 func (*ApiTokenPut) ProtoMessage() {}
 
 func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[60]
+	mi := &file_fsm_logpb_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5839,7 +5916,7 @@ func (x *ApiTokenPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenPut.ProtoReflect.Descriptor instead.
 func (*ApiTokenPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{60}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ApiTokenPut) GetId() string {
@@ -5893,7 +5970,7 @@ type ApiTokenRemove struct {
 
 func (x *ApiTokenRemove) Reset() {
 	*x = ApiTokenRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5905,7 +5982,7 @@ func (x *ApiTokenRemove) String() string {
 func (*ApiTokenRemove) ProtoMessage() {}
 
 func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[61]
+	mi := &file_fsm_logpb_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5918,7 +5995,7 @@ func (x *ApiTokenRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiTokenRemove.ProtoReflect.Descriptor instead.
 func (*ApiTokenRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{61}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ApiTokenRemove) GetId() string {
@@ -5943,7 +6020,7 @@ type Login struct {
 
 func (x *Login) Reset() {
 	*x = Login{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5955,7 +6032,7 @@ func (x *Login) String() string {
 func (*Login) ProtoMessage() {}
 
 func (x *Login) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[62]
+	mi := &file_fsm_logpb_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5968,7 +6045,7 @@ func (x *Login) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Login.ProtoReflect.Descriptor instead.
 func (*Login) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{62}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Login) GetVia() string {
@@ -6024,7 +6101,7 @@ type LoginRenew struct {
 
 func (x *LoginRenew) Reset() {
 	*x = LoginRenew{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6036,7 +6113,7 @@ func (x *LoginRenew) String() string {
 func (*LoginRenew) ProtoMessage() {}
 
 func (x *LoginRenew) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[63]
+	mi := &file_fsm_logpb_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6049,7 +6126,7 @@ func (x *LoginRenew) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRenew.ProtoReflect.Descriptor instead.
 func (*LoginRenew) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{63}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LoginRenew) GetId() string {
@@ -6085,7 +6162,7 @@ type AdminPublish struct {
 
 func (x *AdminPublish) Reset() {
 	*x = AdminPublish{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6097,7 +6174,7 @@ func (x *AdminPublish) String() string {
 func (*AdminPublish) ProtoMessage() {}
 
 func (x *AdminPublish) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[64]
+	mi := &file_fsm_logpb_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6110,7 +6187,7 @@ func (x *AdminPublish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminPublish.ProtoReflect.Descriptor instead.
 func (*AdminPublish) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{64}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *AdminPublish) GetTopic() string {
@@ -6201,7 +6278,7 @@ type ConnectorPut struct {
 
 func (x *ConnectorPut) Reset() {
 	*x = ConnectorPut{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6213,7 +6290,7 @@ func (x *ConnectorPut) String() string {
 func (*ConnectorPut) ProtoMessage() {}
 
 func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[65]
+	mi := &file_fsm_logpb_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6226,7 +6303,7 @@ func (x *ConnectorPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorPut.ProtoReflect.Descriptor instead.
 func (*ConnectorPut) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{65}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ConnectorPut) GetName() string {
@@ -6308,7 +6385,7 @@ type ConnectorRemove struct {
 
 func (x *ConnectorRemove) Reset() {
 	*x = ConnectorRemove{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6320,7 +6397,7 @@ func (x *ConnectorRemove) String() string {
 func (*ConnectorRemove) ProtoMessage() {}
 
 func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[66]
+	mi := &file_fsm_logpb_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6333,7 +6410,7 @@ func (x *ConnectorRemove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorRemove.ProtoReflect.Descriptor instead.
 func (*ConnectorRemove) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{66}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ConnectorRemove) GetName() string {
@@ -6364,7 +6441,7 @@ type ConnectorNote struct {
 
 func (x *ConnectorNote) Reset() {
 	*x = ConnectorNote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6376,7 +6453,7 @@ func (x *ConnectorNote) String() string {
 func (*ConnectorNote) ProtoMessage() {}
 
 func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[67]
+	mi := &file_fsm_logpb_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6389,7 +6466,7 @@ func (x *ConnectorNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorNote.ProtoReflect.Descriptor instead.
 func (*ConnectorNote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{67}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ConnectorNote) GetName() string {
@@ -6475,7 +6552,7 @@ type Settlement struct {
 
 func (x *Settlement) Reset() {
 	*x = Settlement{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6487,7 +6564,7 @@ func (x *Settlement) String() string {
 func (*Settlement) ProtoMessage() {}
 
 func (x *Settlement) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[68]
+	mi := &file_fsm_logpb_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6500,7 +6577,7 @@ func (x *Settlement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settlement.ProtoReflect.Descriptor instead.
 func (*Settlement) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{68}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Settlement) GetEpoch() uint64 {
@@ -6563,7 +6640,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6575,7 +6652,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[69]
+	mi := &file_fsm_logpb_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6588,7 +6665,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{69}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Rejection) GetAt() uint64 {
@@ -6618,7 +6695,7 @@ type Retry struct {
 
 func (x *Retry) Reset() {
 	*x = Retry{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6630,7 +6707,7 @@ func (x *Retry) String() string {
 func (*Retry) ProtoMessage() {}
 
 func (x *Retry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[70]
+	mi := &file_fsm_logpb_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6643,7 +6720,7 @@ func (x *Retry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retry.ProtoReflect.Descriptor instead.
 func (*Retry) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{70}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Retry) GetAt() uint64 {
@@ -6681,7 +6758,7 @@ type Remote struct {
 
 func (x *Remote) Reset() {
 	*x = Remote{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6693,7 +6770,7 @@ func (x *Remote) String() string {
 func (*Remote) ProtoMessage() {}
 
 func (x *Remote) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[71]
+	mi := &file_fsm_logpb_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6706,7 +6783,7 @@ func (x *Remote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remote.ProtoReflect.Descriptor instead.
 func (*Remote) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{71}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Remote) GetCluster() string {
@@ -6753,7 +6830,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6765,7 +6842,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[72]
+	mi := &file_fsm_logpb_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6778,7 +6855,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{72}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Trim) GetReason() uint32 {
@@ -6821,7 +6898,7 @@ type SessionTrim struct {
 
 func (x *SessionTrim) Reset() {
 	*x = SessionTrim{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6833,7 +6910,7 @@ func (x *SessionTrim) String() string {
 func (*SessionTrim) ProtoMessage() {}
 
 func (x *SessionTrim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[73]
+	mi := &file_fsm_logpb_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6846,7 +6923,7 @@ func (x *SessionTrim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionTrim.ProtoReflect.Descriptor instead.
 func (*SessionTrim) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{73}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SessionTrim) GetClient() string {
@@ -6891,7 +6968,7 @@ type Message struct {
 
 func (x *Message) Reset() {
 	*x = Message{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6903,7 +6980,7 @@ func (x *Message) String() string {
 func (*Message) ProtoMessage() {}
 
 func (x *Message) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[74]
+	mi := &file_fsm_logpb_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6916,7 +6993,7 @@ func (x *Message) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Message.ProtoReflect.Descriptor instead.
 func (*Message) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{74}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Message) GetTopic() string {
@@ -7046,7 +7123,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7058,7 +7135,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[75]
+	mi := &file_fsm_logpb_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7071,7 +7148,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{75}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Session) GetClient() string {
@@ -7296,7 +7373,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7308,7 +7385,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[76]
+	mi := &file_fsm_logpb_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7321,7 +7398,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{76}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Former) GetClient() string {
@@ -7391,7 +7468,7 @@ type Span struct {
 
 func (x *Span) Reset() {
 	*x = Span{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7403,7 +7480,7 @@ func (x *Span) String() string {
 func (*Span) ProtoMessage() {}
 
 func (x *Span) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[77]
+	mi := &file_fsm_logpb_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7416,7 +7493,7 @@ func (x *Span) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Span.ProtoReflect.Descriptor instead.
 func (*Span) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{77}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Span) GetFrom() uint64 {
@@ -7453,7 +7530,7 @@ type SessionSubscription struct {
 
 func (x *SessionSubscription) Reset() {
 	*x = SessionSubscription{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7465,7 +7542,7 @@ func (x *SessionSubscription) String() string {
 func (*SessionSubscription) ProtoMessage() {}
 
 func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[78]
+	mi := &file_fsm_logpb_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7478,7 +7555,7 @@ func (x *SessionSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSubscription.ProtoReflect.Descriptor instead.
 func (*SessionSubscription) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{78}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SessionSubscription) GetSubscription() *Subscription {
@@ -7557,7 +7634,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7569,7 +7646,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[79]
+	mi := &file_fsm_logpb_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7582,7 +7659,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{79}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Replay) GetAt() uint64 {
@@ -7633,7 +7710,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7645,7 +7722,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[80]
+	mi := &file_fsm_logpb_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7658,7 +7735,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{80}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *User) GetName() string {
@@ -7806,7 +7883,7 @@ type Password struct {
 
 func (x *Password) Reset() {
 	*x = Password{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7818,7 +7895,7 @@ func (x *Password) String() string {
 func (*Password) ProtoMessage() {}
 
 func (x *Password) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[81]
+	mi := &file_fsm_logpb_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7831,7 +7908,7 @@ func (x *Password) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Password.ProtoReflect.Descriptor instead.
 func (*Password) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{81}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Password) GetHash() string {
@@ -7876,7 +7953,7 @@ type Ban struct {
 
 func (x *Ban) Reset() {
 	*x = Ban{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7888,7 +7965,7 @@ func (x *Ban) String() string {
 func (*Ban) ProtoMessage() {}
 
 func (x *Ban) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[82]
+	mi := &file_fsm_logpb_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7901,7 +7978,7 @@ func (x *Ban) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ban.ProtoReflect.Descriptor instead.
 func (*Ban) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{82}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Ban) GetKind() string {
@@ -7962,7 +8039,7 @@ type Audit struct {
 
 func (x *Audit) Reset() {
 	*x = Audit{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7974,7 +8051,7 @@ func (x *Audit) String() string {
 func (*Audit) ProtoMessage() {}
 
 func (x *Audit) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[83]
+	mi := &file_fsm_logpb_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7987,7 +8064,7 @@ func (x *Audit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Audit.ProtoReflect.Descriptor instead.
 func (*Audit) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{83}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Audit) GetPos() uint64 {
@@ -8045,7 +8122,7 @@ type AclVersion struct {
 
 func (x *AclVersion) Reset() {
 	*x = AclVersion{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8057,7 +8134,7 @@ func (x *AclVersion) String() string {
 func (*AclVersion) ProtoMessage() {}
 
 func (x *AclVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[84]
+	mi := &file_fsm_logpb_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8070,7 +8147,7 @@ func (x *AclVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclVersion.ProtoReflect.Descriptor instead.
 func (*AclVersion) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{84}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *AclVersion) GetVersion() uint64 {
@@ -8112,7 +8189,7 @@ type AclChange struct {
 
 func (x *AclChange) Reset() {
 	*x = AclChange{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8124,7 +8201,7 @@ func (x *AclChange) String() string {
 func (*AclChange) ProtoMessage() {}
 
 func (x *AclChange) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[85]
+	mi := &file_fsm_logpb_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8137,7 +8214,7 @@ func (x *AclChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclChange.ProtoReflect.Descriptor instead.
 func (*AclChange) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{85}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *AclChange) GetSubject() string {
@@ -8171,7 +8248,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8183,7 +8260,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[86]
+	mi := &file_fsm_logpb_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8196,7 +8273,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{86}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Acl) GetSubject() string {
@@ -8229,7 +8306,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8241,7 +8318,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[87]
+	mi := &file_fsm_logpb_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8254,7 +8331,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{87}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Token) GetId() string {
@@ -8329,7 +8406,7 @@ type ApiToken struct {
 
 func (x *ApiToken) Reset() {
 	*x = ApiToken{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8341,7 +8418,7 @@ func (x *ApiToken) String() string {
 func (*ApiToken) ProtoMessage() {}
 
 func (x *ApiToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[88]
+	mi := &file_fsm_logpb_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8354,7 +8431,7 @@ func (x *ApiToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiToken.ProtoReflect.Descriptor instead.
 func (*ApiToken) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{88}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ApiToken) GetId() string {
@@ -8414,28 +8491,32 @@ func (x *ApiToken) GetTenant() string {
 }
 
 type Member struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Store         string                 `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	Voter         bool                   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
-	Incarnation   uint64                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // 0: down
-	Nonce         string                 `protobuf:"bytes,6,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	NextPack      uint64                 `protobuf:"varint,7,opt,name=next_pack,json=nextPack,proto3" json:"next_pack,omitempty"`
-	Level         uint32                 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
-	Version       string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
-	JoinedAt      int64                  `protobuf:"varint,10,opt,name=joined_at,json=joinedAt,proto3" json:"joined_at,omitempty"`
-	ServingOnly   bool                   `protobuf:"varint,11,opt,name=serving_only,json=servingOnly,proto3" json:"serving_only,omitempty"`
-	Zone          string                 `protobuf:"bytes,12,opt,name=zone,proto3" json:"zone,omitempty"`
-	Witness       bool                   `protobuf:"varint,13,opt,name=witness,proto3" json:"witness,omitempty"`
-	AliveUntil    uint64                 `protobuf:"varint,14,opt,name=alive_until,json=aliveUntil,proto3" json:"alive_until,omitempty"` // as in NodeDown, of the last incarnation that ended; from level 21
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Node        string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Store       string                 `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
+	Address     string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	Voter       bool                   `protobuf:"varint,4,opt,name=voter,proto3" json:"voter,omitempty"`
+	Incarnation uint64                 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"` // 0: down
+	Nonce       string                 `protobuf:"bytes,6,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	NextPack    uint64                 `protobuf:"varint,7,opt,name=next_pack,json=nextPack,proto3" json:"next_pack,omitempty"`
+	Level       uint32                 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`
+	Version     string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
+	JoinedAt    int64                  `protobuf:"varint,10,opt,name=joined_at,json=joinedAt,proto3" json:"joined_at,omitempty"`
+	ServingOnly bool                   `protobuf:"varint,11,opt,name=serving_only,json=servingOnly,proto3" json:"serving_only,omitempty"`
+	Zone        string                 `protobuf:"bytes,12,opt,name=zone,proto3" json:"zone,omitempty"`
+	Witness     bool                   `protobuf:"varint,13,opt,name=witness,proto3" json:"witness,omitempty"`
+	AliveUntil  uint64                 `protobuf:"varint,14,opt,name=alive_until,json=aliveUntil,proto3" json:"alive_until,omitempty"` // as in NodeDown, of the last incarnation that ended; from level 21
+	// From level 22: the floating address that its host shares, with a port, and the seconds that its clients have to
+	// reconnect before their wills are published, if it fails. Both are empty in a cluster without such an address.
+	Endpoint      string `protobuf:"bytes,15,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
+	WillGrace     uint32 `protobuf:"varint,16,opt,name=will_grace,json=willGrace,proto3" json:"will_grace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[89]
+	mi := &file_fsm_logpb_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8447,7 +8528,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[89]
+	mi := &file_fsm_logpb_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8460,7 +8541,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{89}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Member) GetNode() string {
@@ -8561,6 +8642,20 @@ func (x *Member) GetAliveUntil() uint64 {
 	return 0
 }
 
+func (x *Member) GetEndpoint() string {
+	if x != nil {
+		return x.Endpoint
+	}
+	return ""
+}
+
+func (x *Member) GetWillGrace() uint32 {
+	if x != nil {
+		return x.WillGrace
+	}
+	return 0
+}
+
 type Cert struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Serial        string                 `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
@@ -8577,7 +8672,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[90]
+	mi := &file_fsm_logpb_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8589,7 +8684,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[90]
+	mi := &file_fsm_logpb_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8602,7 +8697,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{90}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Cert) GetSerial() string {
@@ -8673,7 +8768,7 @@ type NameRevocation struct {
 
 func (x *NameRevocation) Reset() {
 	*x = NameRevocation{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[91]
+	mi := &file_fsm_logpb_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8685,7 +8780,7 @@ func (x *NameRevocation) String() string {
 func (*NameRevocation) ProtoMessage() {}
 
 func (x *NameRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[91]
+	mi := &file_fsm_logpb_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8698,7 +8793,7 @@ func (x *NameRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameRevocation.ProtoReflect.Descriptor instead.
 func (*NameRevocation) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{91}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *NameRevocation) GetAt() int64 {
@@ -8731,7 +8826,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[92]
+	mi := &file_fsm_logpb_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8743,7 +8838,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[92]
+	mi := &file_fsm_logpb_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8756,7 +8851,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{92}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Connector) GetPut() *ConnectorPut {
@@ -8818,7 +8913,7 @@ type FormerSpec struct {
 
 func (x *FormerSpec) Reset() {
 	*x = FormerSpec{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[93]
+	mi := &file_fsm_logpb_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8830,7 +8925,7 @@ func (x *FormerSpec) String() string {
 func (*FormerSpec) ProtoMessage() {}
 
 func (x *FormerSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[93]
+	mi := &file_fsm_logpb_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8843,7 +8938,7 @@ func (x *FormerSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerSpec.ProtoReflect.Descriptor instead.
 func (*FormerSpec) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{93}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *FormerSpec) GetSpec() []byte {
@@ -8887,7 +8982,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_fsm_logpb_log_proto_msgTypes[94]
+	mi := &file_fsm_logpb_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8899,7 +8994,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_logpb_log_proto_msgTypes[94]
+	mi := &file_fsm_logpb_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8912,7 +9007,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{94}
+	return file_fsm_logpb_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Ledger) GetFrom() uint64 {
@@ -9042,7 +9137,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1f\n" +
 	"\valive_until\x18\x03 \x01(\x04R\n" +
-	"aliveUntil\"\xce\x1f\n" +
+	"aliveUntil\"\x9c \n" +
 	"\x04Item\x125\n" +
 	"\apublish\x18\x01 \x01(\v2\x19.mqcluster.log.v1.PublishH\x00R\apublish\x12/\n" +
 	"\x05claim\x18\x02 \x01(\v2\x17.mqcluster.log.v1.ClaimH\x00R\x05claim\x125\n" +
@@ -9064,7 +9159,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"member_put\x18\x1a \x01(\v2\x1b.mqcluster.log.v1.MemberPutH\x00R\tmemberPut\x12E\n" +
 	"\rmember_remove\x18\x1b \x01(\v2\x1e.mqcluster.log.v1.MemberRemoveH\x00R\fmemberRemove\x12C\n" +
-	"\fmember_place\x18\xc0\x02 \x01(\v2\x1d.mqcluster.log.v1.MemberPlaceH\x00R\vmemberPlace\x126\n" +
+	"\fmember_place\x18\xc0\x02 \x01(\v2\x1d.mqcluster.log.v1.MemberPlaceH\x00R\vmemberPlace\x12L\n" +
+	"\x0fmember_endpoint\x18\xc1\x02 \x01(\v2 .mqcluster.log.v1.MemberEndpointH\x00R\x0ememberEndpoint\x126\n" +
 	"\bcert_put\x18\x1c \x01(\v2\x19.mqcluster.log.v1.CertPutH\x00R\acertPut\x12?\n" +
 	"\vsetting_put\x18\x1d \x01(\v2\x1c.mqcluster.log.v1.SettingPutH\x00R\n" +
 	"settingPut\x12?\n" +
@@ -9429,7 +9525,11 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x12\x18\n" +
-	"\awitness\x18\x04 \x01(\bR\awitness\"8\n" +
+	"\awitness\x18\x04 \x01(\bR\awitness\"T\n" +
+	"\x0eMemberEndpoint\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05grace\x18\x03 \x01(\rR\x05grace\"8\n" +
 	"\fMemberRemove\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\"\xf6\x01\n" +
@@ -9759,7 +9859,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"created_at\x18\x06 \x01(\x03R\tcreatedAt\x12.\n" +
 	"\x05login\x18\xdc\x01 \x01(\v2\x17.mqcluster.log.v1.LoginR\x05login\x12\x16\n" +
-	"\x06tenant\x18\x1e \x01(\tR\x06tenant\"\xf6\x02\n" +
+	"\x06tenant\x18\x1e \x01(\tR\x06tenant\"\xb1\x03\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05store\x18\x02 \x01(\tR\x05store\x12\x18\n" +
@@ -9776,7 +9876,10 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04zone\x18\f \x01(\tR\x04zone\x12\x18\n" +
 	"\awitness\x18\r \x01(\bR\awitness\x12\x1f\n" +
 	"\valive_until\x18\x0e \x01(\x04R\n" +
-	"aliveUntil\"\xd5\x01\n" +
+	"aliveUntil\x12\x1a\n" +
+	"\bendpoint\x18\x0f \x01(\tR\bendpoint\x12\x1d\n" +
+	"\n" +
+	"will_grace\x18\x10 \x01(\rR\twillGrace\"\xd5\x01\n" +
 	"\x04Cert\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x12\n" +
@@ -9833,7 +9936,7 @@ func file_fsm_logpb_log_proto_rawDescGZIP() []byte {
 	return file_fsm_logpb_log_proto_rawDescData
 }
 
-var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_fsm_logpb_log_proto_msgTypes = make([]protoimpl.MessageInfo, 98)
 var file_fsm_logpb_log_proto_goTypes = []any{
 	(*Entry)(nil),               // 0: mqcluster.log.v1.Entry
 	(*Packs)(nil),               // 1: mqcluster.log.v1.Packs
@@ -9883,82 +9986,83 @@ var file_fsm_logpb_log_proto_goTypes = []any{
 	(*TokenRevoke)(nil),         // 45: mqcluster.log.v1.TokenRevoke
 	(*MemberPut)(nil),           // 46: mqcluster.log.v1.MemberPut
 	(*MemberPlace)(nil),         // 47: mqcluster.log.v1.MemberPlace
-	(*MemberRemove)(nil),        // 48: mqcluster.log.v1.MemberRemove
-	(*CertPut)(nil),             // 49: mqcluster.log.v1.CertPut
-	(*CertRevoke)(nil),          // 50: mqcluster.log.v1.CertRevoke
-	(*Resume)(nil),              // 51: mqcluster.log.v1.Resume
-	(*SettingPut)(nil),          // 52: mqcluster.log.v1.SettingPut
-	(*SharePut)(nil),            // 53: mqcluster.log.v1.SharePut
-	(*ShareReturn)(nil),         // 54: mqcluster.log.v1.ShareReturn
-	(*ShareSettle)(nil),         // 55: mqcluster.log.v1.ShareSettle
-	(*Failure)(nil),             // 56: mqcluster.log.v1.Failure
-	(*SessionEnd)(nil),          // 57: mqcluster.log.v1.SessionEnd
-	(*SessionPut)(nil),          // 58: mqcluster.log.v1.SessionPut
-	(*Deposit)(nil),             // 59: mqcluster.log.v1.Deposit
-	(*ApiTokenPut)(nil),         // 60: mqcluster.log.v1.ApiTokenPut
-	(*ApiTokenRemove)(nil),      // 61: mqcluster.log.v1.ApiTokenRemove
-	(*Login)(nil),               // 62: mqcluster.log.v1.Login
-	(*LoginRenew)(nil),          // 63: mqcluster.log.v1.LoginRenew
-	(*AdminPublish)(nil),        // 64: mqcluster.log.v1.AdminPublish
-	(*ConnectorPut)(nil),        // 65: mqcluster.log.v1.ConnectorPut
-	(*ConnectorRemove)(nil),     // 66: mqcluster.log.v1.ConnectorRemove
-	(*ConnectorNote)(nil),       // 67: mqcluster.log.v1.ConnectorNote
-	(*Settlement)(nil),          // 68: mqcluster.log.v1.Settlement
-	(*Rejection)(nil),           // 69: mqcluster.log.v1.Rejection
-	(*Retry)(nil),               // 70: mqcluster.log.v1.Retry
-	(*Remote)(nil),              // 71: mqcluster.log.v1.Remote
-	(*Trim)(nil),                // 72: mqcluster.log.v1.Trim
-	(*SessionTrim)(nil),         // 73: mqcluster.log.v1.SessionTrim
-	(*Message)(nil),             // 74: mqcluster.log.v1.Message
-	(*Session)(nil),             // 75: mqcluster.log.v1.Session
-	(*Former)(nil),              // 76: mqcluster.log.v1.Former
-	(*Span)(nil),                // 77: mqcluster.log.v1.Span
-	(*SessionSubscription)(nil), // 78: mqcluster.log.v1.SessionSubscription
-	(*Replay)(nil),              // 79: mqcluster.log.v1.Replay
-	(*User)(nil),                // 80: mqcluster.log.v1.User
-	(*Password)(nil),            // 81: mqcluster.log.v1.Password
-	(*Ban)(nil),                 // 82: mqcluster.log.v1.Ban
-	(*Audit)(nil),               // 83: mqcluster.log.v1.Audit
-	(*AclVersion)(nil),          // 84: mqcluster.log.v1.AclVersion
-	(*AclChange)(nil),           // 85: mqcluster.log.v1.AclChange
-	(*Acl)(nil),                 // 86: mqcluster.log.v1.Acl
-	(*Token)(nil),               // 87: mqcluster.log.v1.Token
-	(*ApiToken)(nil),            // 88: mqcluster.log.v1.ApiToken
-	(*Member)(nil),              // 89: mqcluster.log.v1.Member
-	(*Cert)(nil),                // 90: mqcluster.log.v1.Cert
-	(*NameRevocation)(nil),      // 91: mqcluster.log.v1.NameRevocation
-	(*Connector)(nil),           // 92: mqcluster.log.v1.Connector
-	(*FormerSpec)(nil),          // 93: mqcluster.log.v1.FormerSpec
-	(*Ledger)(nil),              // 94: mqcluster.log.v1.Ledger
-	nil,                         // 95: mqcluster.log.v1.AuditPut.ArgsEntry
-	nil,                         // 96: mqcluster.log.v1.Audit.ArgsEntry
-	(*DelayedPut)(nil),          // 97: mqcluster.log.v1.DelayedPut
-	(*DelayedCancel)(nil),       // 98: mqcluster.log.v1.DelayedCancel
-	(*HistoryPut)(nil),          // 99: mqcluster.log.v1.HistoryPut
-	(*HistoryRemove)(nil),       // 100: mqcluster.log.v1.HistoryRemove
-	(*HistorySeal)(nil),         // 101: mqcluster.log.v1.HistorySeal
-	(*HistoryTrim)(nil),         // 102: mqcluster.log.v1.HistoryTrim
-	(*HistoryGap)(nil),          // 103: mqcluster.log.v1.HistoryGap
-	(*HistoryForget)(nil),       // 104: mqcluster.log.v1.HistoryForget
-	(*DeviceForget)(nil),        // 105: mqcluster.log.v1.DeviceForget
-	(*DeviceKeep)(nil),          // 106: mqcluster.log.v1.DeviceKeep
-	(*AlarmPut)(nil),            // 107: mqcluster.log.v1.AlarmPut
-	(*AlarmAck)(nil),            // 108: mqcluster.log.v1.AlarmAck
-	(*AlarmNotified)(nil),       // 109: mqcluster.log.v1.AlarmNotified
-	(*AlarmOptionsEdit)(nil),    // 110: mqcluster.log.v1.AlarmOptionsEdit
-	(*TenantPut)(nil),           // 111: mqcluster.log.v1.TenantPut
-	(*TenantSuspend)(nil),       // 112: mqcluster.log.v1.TenantSuspend
-	(*TenantRemove)(nil),        // 113: mqcluster.log.v1.TenantRemove
-	(*TenantMove)(nil),          // 114: mqcluster.log.v1.TenantMove
-	(*TenantUsage)(nil),         // 115: mqcluster.log.v1.TenantUsage
-	(*PresentedCert)(nil),       // 116: mqcluster.log.v1.PresentedCert
-	(*PlaybackProgress)(nil),    // 117: mqcluster.log.v1.PlaybackProgress
-	(*ReceiptReport)(nil),       // 118: mqcluster.log.v1.ReceiptReport
-	(*Playback)(nil),            // 119: mqcluster.log.v1.Playback
-	(*ReceiptNote)(nil),         // 120: mqcluster.log.v1.ReceiptNote
-	(*Alarm)(nil),               // 121: mqcluster.log.v1.Alarm
-	(*Backfill)(nil),            // 122: mqcluster.log.v1.Backfill
-	(*ReceiptConnection)(nil),   // 123: mqcluster.log.v1.ReceiptConnection
+	(*MemberEndpoint)(nil),      // 48: mqcluster.log.v1.MemberEndpoint
+	(*MemberRemove)(nil),        // 49: mqcluster.log.v1.MemberRemove
+	(*CertPut)(nil),             // 50: mqcluster.log.v1.CertPut
+	(*CertRevoke)(nil),          // 51: mqcluster.log.v1.CertRevoke
+	(*Resume)(nil),              // 52: mqcluster.log.v1.Resume
+	(*SettingPut)(nil),          // 53: mqcluster.log.v1.SettingPut
+	(*SharePut)(nil),            // 54: mqcluster.log.v1.SharePut
+	(*ShareReturn)(nil),         // 55: mqcluster.log.v1.ShareReturn
+	(*ShareSettle)(nil),         // 56: mqcluster.log.v1.ShareSettle
+	(*Failure)(nil),             // 57: mqcluster.log.v1.Failure
+	(*SessionEnd)(nil),          // 58: mqcluster.log.v1.SessionEnd
+	(*SessionPut)(nil),          // 59: mqcluster.log.v1.SessionPut
+	(*Deposit)(nil),             // 60: mqcluster.log.v1.Deposit
+	(*ApiTokenPut)(nil),         // 61: mqcluster.log.v1.ApiTokenPut
+	(*ApiTokenRemove)(nil),      // 62: mqcluster.log.v1.ApiTokenRemove
+	(*Login)(nil),               // 63: mqcluster.log.v1.Login
+	(*LoginRenew)(nil),          // 64: mqcluster.log.v1.LoginRenew
+	(*AdminPublish)(nil),        // 65: mqcluster.log.v1.AdminPublish
+	(*ConnectorPut)(nil),        // 66: mqcluster.log.v1.ConnectorPut
+	(*ConnectorRemove)(nil),     // 67: mqcluster.log.v1.ConnectorRemove
+	(*ConnectorNote)(nil),       // 68: mqcluster.log.v1.ConnectorNote
+	(*Settlement)(nil),          // 69: mqcluster.log.v1.Settlement
+	(*Rejection)(nil),           // 70: mqcluster.log.v1.Rejection
+	(*Retry)(nil),               // 71: mqcluster.log.v1.Retry
+	(*Remote)(nil),              // 72: mqcluster.log.v1.Remote
+	(*Trim)(nil),                // 73: mqcluster.log.v1.Trim
+	(*SessionTrim)(nil),         // 74: mqcluster.log.v1.SessionTrim
+	(*Message)(nil),             // 75: mqcluster.log.v1.Message
+	(*Session)(nil),             // 76: mqcluster.log.v1.Session
+	(*Former)(nil),              // 77: mqcluster.log.v1.Former
+	(*Span)(nil),                // 78: mqcluster.log.v1.Span
+	(*SessionSubscription)(nil), // 79: mqcluster.log.v1.SessionSubscription
+	(*Replay)(nil),              // 80: mqcluster.log.v1.Replay
+	(*User)(nil),                // 81: mqcluster.log.v1.User
+	(*Password)(nil),            // 82: mqcluster.log.v1.Password
+	(*Ban)(nil),                 // 83: mqcluster.log.v1.Ban
+	(*Audit)(nil),               // 84: mqcluster.log.v1.Audit
+	(*AclVersion)(nil),          // 85: mqcluster.log.v1.AclVersion
+	(*AclChange)(nil),           // 86: mqcluster.log.v1.AclChange
+	(*Acl)(nil),                 // 87: mqcluster.log.v1.Acl
+	(*Token)(nil),               // 88: mqcluster.log.v1.Token
+	(*ApiToken)(nil),            // 89: mqcluster.log.v1.ApiToken
+	(*Member)(nil),              // 90: mqcluster.log.v1.Member
+	(*Cert)(nil),                // 91: mqcluster.log.v1.Cert
+	(*NameRevocation)(nil),      // 92: mqcluster.log.v1.NameRevocation
+	(*Connector)(nil),           // 93: mqcluster.log.v1.Connector
+	(*FormerSpec)(nil),          // 94: mqcluster.log.v1.FormerSpec
+	(*Ledger)(nil),              // 95: mqcluster.log.v1.Ledger
+	nil,                         // 96: mqcluster.log.v1.AuditPut.ArgsEntry
+	nil,                         // 97: mqcluster.log.v1.Audit.ArgsEntry
+	(*DelayedPut)(nil),          // 98: mqcluster.log.v1.DelayedPut
+	(*DelayedCancel)(nil),       // 99: mqcluster.log.v1.DelayedCancel
+	(*HistoryPut)(nil),          // 100: mqcluster.log.v1.HistoryPut
+	(*HistoryRemove)(nil),       // 101: mqcluster.log.v1.HistoryRemove
+	(*HistorySeal)(nil),         // 102: mqcluster.log.v1.HistorySeal
+	(*HistoryTrim)(nil),         // 103: mqcluster.log.v1.HistoryTrim
+	(*HistoryGap)(nil),          // 104: mqcluster.log.v1.HistoryGap
+	(*HistoryForget)(nil),       // 105: mqcluster.log.v1.HistoryForget
+	(*DeviceForget)(nil),        // 106: mqcluster.log.v1.DeviceForget
+	(*DeviceKeep)(nil),          // 107: mqcluster.log.v1.DeviceKeep
+	(*AlarmPut)(nil),            // 108: mqcluster.log.v1.AlarmPut
+	(*AlarmAck)(nil),            // 109: mqcluster.log.v1.AlarmAck
+	(*AlarmNotified)(nil),       // 110: mqcluster.log.v1.AlarmNotified
+	(*AlarmOptionsEdit)(nil),    // 111: mqcluster.log.v1.AlarmOptionsEdit
+	(*TenantPut)(nil),           // 112: mqcluster.log.v1.TenantPut
+	(*TenantSuspend)(nil),       // 113: mqcluster.log.v1.TenantSuspend
+	(*TenantRemove)(nil),        // 114: mqcluster.log.v1.TenantRemove
+	(*TenantMove)(nil),          // 115: mqcluster.log.v1.TenantMove
+	(*TenantUsage)(nil),         // 116: mqcluster.log.v1.TenantUsage
+	(*PresentedCert)(nil),       // 117: mqcluster.log.v1.PresentedCert
+	(*PlaybackProgress)(nil),    // 118: mqcluster.log.v1.PlaybackProgress
+	(*ReceiptReport)(nil),       // 119: mqcluster.log.v1.ReceiptReport
+	(*Playback)(nil),            // 120: mqcluster.log.v1.Playback
+	(*ReceiptNote)(nil),         // 121: mqcluster.log.v1.ReceiptNote
+	(*Alarm)(nil),               // 122: mqcluster.log.v1.Alarm
+	(*Backfill)(nil),            // 123: mqcluster.log.v1.Backfill
+	(*ReceiptConnection)(nil),   // 124: mqcluster.log.v1.ReceiptConnection
 }
 var file_fsm_logpb_log_proto_depIdxs = []int32{
 	2,   // 0: mqcluster.log.v1.Entry.pack:type_name -> mqcluster.log.v1.Pack
@@ -9976,7 +10080,7 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	17,  // 12: mqcluster.log.v1.Item.progress:type_name -> mqcluster.log.v1.Progress
 	20,  // 13: mqcluster.log.v1.Item.rel:type_name -> mqcluster.log.v1.Rel
 	21,  // 14: mqcluster.log.v1.Item.outbound:type_name -> mqcluster.log.v1.Outbound
-	54,  // 15: mqcluster.log.v1.Item.share_return:type_name -> mqcluster.log.v1.ShareReturn
+	55,  // 15: mqcluster.log.v1.Item.share_return:type_name -> mqcluster.log.v1.ShareReturn
 	23,  // 16: mqcluster.log.v1.Item.user_put:type_name -> mqcluster.log.v1.UserPut
 	29,  // 17: mqcluster.log.v1.Item.user_remove:type_name -> mqcluster.log.v1.UserRemove
 	31,  // 18: mqcluster.log.v1.Item.acl_put:type_name -> mqcluster.log.v1.AclPut
@@ -9984,131 +10088,132 @@ var file_fsm_logpb_log_proto_depIdxs = []int32{
 	44,  // 20: mqcluster.log.v1.Item.token_spend:type_name -> mqcluster.log.v1.TokenSpend
 	45,  // 21: mqcluster.log.v1.Item.token_revoke:type_name -> mqcluster.log.v1.TokenRevoke
 	46,  // 22: mqcluster.log.v1.Item.member_put:type_name -> mqcluster.log.v1.MemberPut
-	48,  // 23: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
+	49,  // 23: mqcluster.log.v1.Item.member_remove:type_name -> mqcluster.log.v1.MemberRemove
 	47,  // 24: mqcluster.log.v1.Item.member_place:type_name -> mqcluster.log.v1.MemberPlace
-	49,  // 25: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
-	52,  // 26: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
-	57,  // 27: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
-	72,  // 28: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
-	58,  // 29: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
-	40,  // 30: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
-	41,  // 31: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
-	39,  // 32: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
-	32,  // 33: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
-	42,  // 34: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
-	60,  // 35: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
-	61,  // 36: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
-	64,  // 37: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
-	65,  // 38: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
-	66,  // 39: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
-	67,  // 40: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
-	25,  // 41: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
-	27,  // 42: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
-	50,  // 43: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
-	33,  // 44: mqcluster.log.v1.Item.apply:type_name -> mqcluster.log.v1.Apply
-	51,  // 45: mqcluster.log.v1.Item.resume:type_name -> mqcluster.log.v1.Resume
-	53,  // 46: mqcluster.log.v1.Item.share_put:type_name -> mqcluster.log.v1.SharePut
-	97,  // 47: mqcluster.log.v1.Item.delayed_put:type_name -> mqcluster.log.v1.DelayedPut
-	98,  // 48: mqcluster.log.v1.Item.delayed_cancel:type_name -> mqcluster.log.v1.DelayedCancel
-	55,  // 49: mqcluster.log.v1.Item.share_settle:type_name -> mqcluster.log.v1.ShareSettle
-	99,  // 50: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
-	100, // 51: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
-	101, // 52: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
-	102, // 53: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
-	103, // 54: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
-	104, // 55: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
-	105, // 56: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
-	106, // 57: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
-	107, // 58: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
-	108, // 59: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
-	109, // 60: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
-	110, // 61: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
-	63,  // 62: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
-	111, // 63: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
-	112, // 64: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
-	113, // 65: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
-	114, // 66: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
-	115, // 67: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
-	38,  // 68: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
-	7,   // 69: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
-	10,  // 70: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
-	30,  // 71: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
-	9,   // 72: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
-	12,  // 73: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
-	116, // 74: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
-	13,  // 75: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
-	19,  // 76: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
-	117, // 77: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	118, // 78: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	119, // 79: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
-	14,  // 80: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	18,  // 81: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
-	19,  // 82: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
-	117, // 83: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
-	118, // 84: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
-	120, // 85: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
-	22,  // 86: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
-	74,  // 87: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
-	22,  // 88: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
-	24,  // 89: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 90: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
-	30,  // 91: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
-	30,  // 92: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
-	31,  // 93: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
-	37,  // 94: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
-	36,  // 95: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
-	35,  // 96: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
-	36,  // 97: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
-	6,   // 98: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
-	38,  // 99: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
-	95,  // 100: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
-	28,  // 101: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	121, // 102: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
-	14,  // 103: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	59,  // 104: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
-	59,  // 105: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
-	62,  // 106: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
-	14,  // 107: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
-	71,  // 108: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
-	64,  // 109: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
-	68,  // 110: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
-	70,  // 111: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
-	69,  // 112: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
-	122, // 113: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
-	64,  // 114: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
-	59,  // 115: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
-	73,  // 116: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
-	56,  // 117: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 118: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
-	78,  // 119: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
-	13,  // 120: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
-	77,  // 121: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
-	123, // 122: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
-	56,  // 123: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
-	9,   // 124: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
-	14,  // 125: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
-	79,  // 126: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
-	119, // 127: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
-	24,  // 128: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
-	26,  // 129: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
-	81,  // 130: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
-	38,  // 131: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
-	96,  // 132: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
-	85,  // 133: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
-	30,  // 134: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
-	30,  // 135: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
-	30,  // 136: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
-	28,  // 137: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
-	62,  // 138: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
-	65,  // 139: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
-	71,  // 140: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
-	93,  // 141: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
-	122, // 142: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
-	143, // [143:143] is the sub-list for method output_type
-	143, // [143:143] is the sub-list for method input_type
-	143, // [143:143] is the sub-list for extension type_name
-	143, // [143:143] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	48,  // 25: mqcluster.log.v1.Item.member_endpoint:type_name -> mqcluster.log.v1.MemberEndpoint
+	50,  // 26: mqcluster.log.v1.Item.cert_put:type_name -> mqcluster.log.v1.CertPut
+	53,  // 27: mqcluster.log.v1.Item.setting_put:type_name -> mqcluster.log.v1.SettingPut
+	58,  // 28: mqcluster.log.v1.Item.session_end:type_name -> mqcluster.log.v1.SessionEnd
+	73,  // 29: mqcluster.log.v1.Item.trim:type_name -> mqcluster.log.v1.Trim
+	59,  // 30: mqcluster.log.v1.Item.session_put:type_name -> mqcluster.log.v1.SessionPut
+	40,  // 31: mqcluster.log.v1.Item.ban_put:type_name -> mqcluster.log.v1.BanPut
+	41,  // 32: mqcluster.log.v1.Item.ban_remove:type_name -> mqcluster.log.v1.BanRemove
+	39,  // 33: mqcluster.log.v1.Item.audit_put:type_name -> mqcluster.log.v1.AuditPut
+	32,  // 34: mqcluster.log.v1.Item.acl_replace:type_name -> mqcluster.log.v1.AclReplace
+	42,  // 35: mqcluster.log.v1.Item.secret_put:type_name -> mqcluster.log.v1.SecretPut
+	61,  // 36: mqcluster.log.v1.Item.api_token_put:type_name -> mqcluster.log.v1.ApiTokenPut
+	62,  // 37: mqcluster.log.v1.Item.api_token_remove:type_name -> mqcluster.log.v1.ApiTokenRemove
+	65,  // 38: mqcluster.log.v1.Item.admin_publish:type_name -> mqcluster.log.v1.AdminPublish
+	66,  // 39: mqcluster.log.v1.Item.connector_put:type_name -> mqcluster.log.v1.ConnectorPut
+	67,  // 40: mqcluster.log.v1.Item.connector_remove:type_name -> mqcluster.log.v1.ConnectorRemove
+	68,  // 41: mqcluster.log.v1.Item.connector_note:type_name -> mqcluster.log.v1.ConnectorNote
+	25,  // 42: mqcluster.log.v1.Item.user_learn:type_name -> mqcluster.log.v1.UserLearn
+	27,  // 43: mqcluster.log.v1.Item.enrol:type_name -> mqcluster.log.v1.Enrol
+	51,  // 44: mqcluster.log.v1.Item.cert_revoke:type_name -> mqcluster.log.v1.CertRevoke
+	33,  // 45: mqcluster.log.v1.Item.apply:type_name -> mqcluster.log.v1.Apply
+	52,  // 46: mqcluster.log.v1.Item.resume:type_name -> mqcluster.log.v1.Resume
+	54,  // 47: mqcluster.log.v1.Item.share_put:type_name -> mqcluster.log.v1.SharePut
+	98,  // 48: mqcluster.log.v1.Item.delayed_put:type_name -> mqcluster.log.v1.DelayedPut
+	99,  // 49: mqcluster.log.v1.Item.delayed_cancel:type_name -> mqcluster.log.v1.DelayedCancel
+	56,  // 50: mqcluster.log.v1.Item.share_settle:type_name -> mqcluster.log.v1.ShareSettle
+	100, // 51: mqcluster.log.v1.Item.history_put:type_name -> mqcluster.log.v1.HistoryPut
+	101, // 52: mqcluster.log.v1.Item.history_remove:type_name -> mqcluster.log.v1.HistoryRemove
+	102, // 53: mqcluster.log.v1.Item.history_seal:type_name -> mqcluster.log.v1.HistorySeal
+	103, // 54: mqcluster.log.v1.Item.history_trim:type_name -> mqcluster.log.v1.HistoryTrim
+	104, // 55: mqcluster.log.v1.Item.history_gap:type_name -> mqcluster.log.v1.HistoryGap
+	105, // 56: mqcluster.log.v1.Item.history_forget:type_name -> mqcluster.log.v1.HistoryForget
+	106, // 57: mqcluster.log.v1.Item.device_forget:type_name -> mqcluster.log.v1.DeviceForget
+	107, // 58: mqcluster.log.v1.Item.device_keep:type_name -> mqcluster.log.v1.DeviceKeep
+	108, // 59: mqcluster.log.v1.Item.alarm_put:type_name -> mqcluster.log.v1.AlarmPut
+	109, // 60: mqcluster.log.v1.Item.alarm_ack:type_name -> mqcluster.log.v1.AlarmAck
+	110, // 61: mqcluster.log.v1.Item.alarm_notified:type_name -> mqcluster.log.v1.AlarmNotified
+	111, // 62: mqcluster.log.v1.Item.alarm_options_edit:type_name -> mqcluster.log.v1.AlarmOptionsEdit
+	64,  // 63: mqcluster.log.v1.Item.login_renew:type_name -> mqcluster.log.v1.LoginRenew
+	112, // 64: mqcluster.log.v1.Item.tenant_put:type_name -> mqcluster.log.v1.TenantPut
+	113, // 65: mqcluster.log.v1.Item.tenant_suspend:type_name -> mqcluster.log.v1.TenantSuspend
+	114, // 66: mqcluster.log.v1.Item.tenant_remove:type_name -> mqcluster.log.v1.TenantRemove
+	115, // 67: mqcluster.log.v1.Item.tenant_move:type_name -> mqcluster.log.v1.TenantMove
+	116, // 68: mqcluster.log.v1.Item.tenant_usage:type_name -> mqcluster.log.v1.TenantUsage
+	38,  // 69: mqcluster.log.v1.Item.by:type_name -> mqcluster.log.v1.By
+	7,   // 70: mqcluster.log.v1.Item.condition:type_name -> mqcluster.log.v1.Condition
+	10,  // 71: mqcluster.log.v1.Will.bearer:type_name -> mqcluster.log.v1.Bearer
+	30,  // 72: mqcluster.log.v1.Bearer.rules:type_name -> mqcluster.log.v1.Rule
+	9,   // 73: mqcluster.log.v1.Claim.will:type_name -> mqcluster.log.v1.Will
+	12,  // 74: mqcluster.log.v1.Claim.ended:type_name -> mqcluster.log.v1.Release
+	117, // 75: mqcluster.log.v1.Claim.cert:type_name -> mqcluster.log.v1.PresentedCert
+	13,  // 76: mqcluster.log.v1.Release.inflight:type_name -> mqcluster.log.v1.Inflight
+	19,  // 77: mqcluster.log.v1.Release.replayed:type_name -> mqcluster.log.v1.Replayed
+	118, // 78: mqcluster.log.v1.Release.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	119, // 79: mqcluster.log.v1.Release.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	120, // 80: mqcluster.log.v1.Subscription.start:type_name -> mqcluster.log.v1.Playback
+	14,  // 81: mqcluster.log.v1.Subscribe.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	18,  // 82: mqcluster.log.v1.Progress.sessions:type_name -> mqcluster.log.v1.SessionProgress
+	19,  // 83: mqcluster.log.v1.SessionProgress.replayed:type_name -> mqcluster.log.v1.Replayed
+	118, // 84: mqcluster.log.v1.SessionProgress.playbacks:type_name -> mqcluster.log.v1.PlaybackProgress
+	119, // 85: mqcluster.log.v1.SessionProgress.receipts:type_name -> mqcluster.log.v1.ReceiptReport
+	121, // 86: mqcluster.log.v1.SessionProgress.note:type_name -> mqcluster.log.v1.ReceiptNote
+	22,  // 87: mqcluster.log.v1.Outbound.marks:type_name -> mqcluster.log.v1.Out
+	75,  // 88: mqcluster.log.v1.Out.message:type_name -> mqcluster.log.v1.Message
+	22,  // 89: mqcluster.log.v1.Out.copies:type_name -> mqcluster.log.v1.Out
+	24,  // 90: mqcluster.log.v1.UserPut.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 91: mqcluster.log.v1.UserLearn.origin:type_name -> mqcluster.log.v1.Origin
+	30,  // 92: mqcluster.log.v1.Origin.rules:type_name -> mqcluster.log.v1.Rule
+	30,  // 93: mqcluster.log.v1.AclPut.rules:type_name -> mqcluster.log.v1.Rule
+	31,  // 94: mqcluster.log.v1.AclReplace.acls:type_name -> mqcluster.log.v1.AclPut
+	37,  // 95: mqcluster.log.v1.Apply.changes:type_name -> mqcluster.log.v1.ObjectChange
+	36,  // 96: mqcluster.log.v1.Apply.file:type_name -> mqcluster.log.v1.AppliedFile
+	35,  // 97: mqcluster.log.v1.ApplyState.owners:type_name -> mqcluster.log.v1.OwnerVersion
+	36,  // 98: mqcluster.log.v1.ApplyState.file:type_name -> mqcluster.log.v1.AppliedFile
+	6,   // 99: mqcluster.log.v1.ObjectChange.items:type_name -> mqcluster.log.v1.Item
+	38,  // 100: mqcluster.log.v1.AuditPut.by:type_name -> mqcluster.log.v1.By
+	96,  // 101: mqcluster.log.v1.AuditPut.args:type_name -> mqcluster.log.v1.AuditPut.ArgsEntry
+	28,  // 102: mqcluster.log.v1.TokenPut.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	122, // 103: mqcluster.log.v1.Resume.notice:type_name -> mqcluster.log.v1.Alarm
+	14,  // 104: mqcluster.log.v1.SessionPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	60,  // 105: mqcluster.log.v1.SessionPut.deposits:type_name -> mqcluster.log.v1.Deposit
+	60,  // 106: mqcluster.log.v1.SessionPut.incoming:type_name -> mqcluster.log.v1.Deposit
+	63,  // 107: mqcluster.log.v1.ApiTokenPut.login:type_name -> mqcluster.log.v1.Login
+	14,  // 108: mqcluster.log.v1.ConnectorPut.subscriptions:type_name -> mqcluster.log.v1.Subscription
+	72,  // 109: mqcluster.log.v1.ConnectorNote.remote:type_name -> mqcluster.log.v1.Remote
+	65,  // 110: mqcluster.log.v1.ConnectorNote.refused:type_name -> mqcluster.log.v1.AdminPublish
+	69,  // 111: mqcluster.log.v1.ConnectorNote.settlement:type_name -> mqcluster.log.v1.Settlement
+	71,  // 112: mqcluster.log.v1.ConnectorNote.retries:type_name -> mqcluster.log.v1.Retry
+	70,  // 113: mqcluster.log.v1.Settlement.rejected:type_name -> mqcluster.log.v1.Rejection
+	123, // 114: mqcluster.log.v1.Settlement.backfill:type_name -> mqcluster.log.v1.Backfill
+	65,  // 115: mqcluster.log.v1.Rejection.refused:type_name -> mqcluster.log.v1.AdminPublish
+	60,  // 116: mqcluster.log.v1.Retry.message:type_name -> mqcluster.log.v1.Deposit
+	74,  // 117: mqcluster.log.v1.Trim.sessions:type_name -> mqcluster.log.v1.SessionTrim
+	57,  // 118: mqcluster.log.v1.Message.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 119: mqcluster.log.v1.Session.will:type_name -> mqcluster.log.v1.Will
+	79,  // 120: mqcluster.log.v1.Session.subscriptions:type_name -> mqcluster.log.v1.SessionSubscription
+	13,  // 121: mqcluster.log.v1.Session.inflight:type_name -> mqcluster.log.v1.Inflight
+	78,  // 122: mqcluster.log.v1.Session.zero:type_name -> mqcluster.log.v1.Span
+	124, // 123: mqcluster.log.v1.Session.receipts:type_name -> mqcluster.log.v1.ReceiptConnection
+	57,  // 124: mqcluster.log.v1.Session.failure:type_name -> mqcluster.log.v1.Failure
+	9,   // 125: mqcluster.log.v1.Former.will:type_name -> mqcluster.log.v1.Will
+	14,  // 126: mqcluster.log.v1.SessionSubscription.subscription:type_name -> mqcluster.log.v1.Subscription
+	80,  // 127: mqcluster.log.v1.SessionSubscription.replay:type_name -> mqcluster.log.v1.Replay
+	120, // 128: mqcluster.log.v1.SessionSubscription.playback:type_name -> mqcluster.log.v1.Playback
+	24,  // 129: mqcluster.log.v1.User.quota:type_name -> mqcluster.log.v1.Quota
+	26,  // 130: mqcluster.log.v1.User.origin:type_name -> mqcluster.log.v1.Origin
+	82,  // 131: mqcluster.log.v1.User.passwords:type_name -> mqcluster.log.v1.Password
+	38,  // 132: mqcluster.log.v1.Audit.by:type_name -> mqcluster.log.v1.By
+	97,  // 133: mqcluster.log.v1.Audit.args:type_name -> mqcluster.log.v1.Audit.ArgsEntry
+	86,  // 134: mqcluster.log.v1.AclVersion.changes:type_name -> mqcluster.log.v1.AclChange
+	30,  // 135: mqcluster.log.v1.AclChange.before:type_name -> mqcluster.log.v1.Rule
+	30,  // 136: mqcluster.log.v1.AclChange.after:type_name -> mqcluster.log.v1.Rule
+	30,  // 137: mqcluster.log.v1.Acl.rules:type_name -> mqcluster.log.v1.Rule
+	28,  // 138: mqcluster.log.v1.Token.enrolment:type_name -> mqcluster.log.v1.Enrolment
+	63,  // 139: mqcluster.log.v1.ApiToken.login:type_name -> mqcluster.log.v1.Login
+	66,  // 140: mqcluster.log.v1.Connector.put:type_name -> mqcluster.log.v1.ConnectorPut
+	72,  // 141: mqcluster.log.v1.Connector.remote:type_name -> mqcluster.log.v1.Remote
+	94,  // 142: mqcluster.log.v1.Connector.formers:type_name -> mqcluster.log.v1.FormerSpec
+	123, // 143: mqcluster.log.v1.Connector.backfill:type_name -> mqcluster.log.v1.Backfill
+	144, // [144:144] is the sub-list for method output_type
+	144, // [144:144] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	144, // [144:144] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_log_proto_init() }
@@ -10150,6 +10255,7 @@ func file_fsm_logpb_log_proto_init() {
 		(*Item_MemberPut)(nil),
 		(*Item_MemberRemove)(nil),
 		(*Item_MemberPlace)(nil),
+		(*Item_MemberEndpoint)(nil),
 		(*Item_CertPut)(nil),
 		(*Item_SettingPut)(nil),
 		(*Item_SessionEnd)(nil),
@@ -10201,17 +10307,17 @@ func file_fsm_logpb_log_proto_init() {
 	file_fsm_logpb_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[25].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[33].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[59].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[64].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[60].OneofWrappers = []any{}
 	file_fsm_logpb_log_proto_msgTypes[65].OneofWrappers = []any{}
-	file_fsm_logpb_log_proto_msgTypes[67].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[66].OneofWrappers = []any{}
+	file_fsm_logpb_log_proto_msgTypes[68].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_logpb_log_proto_rawDesc), len(file_fsm_logpb_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   97,
+			NumMessages:   98,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

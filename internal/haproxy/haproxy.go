@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"strings"
 	"text/template"
+	"time"
 )
 
 // MonitorPort is the port of 127.0.0.1 at which HAProxy answers 200 while its host may hold the floating address.
@@ -37,7 +38,16 @@ type Config struct {
 	// With Floating, MeshAddress is that of this host's node, and Peers are the other nodes with the addresses of their health ports.
 	MeshAddress string
 	Peers       []Server
-	Sections    []Section
+	// Pause is how long a node's host may stand still without losing its clients; 0 means about a second.
+	Pause    time.Duration
+	Sections []Section
+}
+
+// Fall returns the number of failed checks after which a node is down. The last of them begins after Pause.
+func (c Config) Fall() int {
+	// A check of a silent host waits for inter, and the next one follows after fastinter.
+	const failedCheck = 700 * time.Millisecond
+	return 2 + int(c.Pause/failedCheck)
 }
 
 // Section is one port for clients.

@@ -64,6 +64,8 @@ type Node struct {
 	Forming func() string
 	// Closed returns the listeners that could not be opened as configured.
 	Closed func() []api.ClosedListener
+	// Endpoint returns the state of the floating address or nil, and for how long it has had no standby.
+	Endpoint func() (*api.FloatingAddress, time.Duration)
 	// FilesWanted returns how many file descriptors the node's limits require, or 0 if clients are unlimited.
 	FilesWanted func() uint64
 	// PlanConfig previews a reload of the node's configuration, and ApplyConfig performs it.

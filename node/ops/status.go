@@ -259,6 +259,7 @@ func (op *Operator) overview(ctx context.Context) (api.Overview, []alarm.Webhook
 	var err error
 	o.Connectors, err = op.Connectors.States(mergeConnectorRuns(reports))
 	inputs := op.alarmInputs(reports)
+	o.Endpoint, inputs.NoStandbyFor = op.Node.Endpoint()
 	o.Tenants = len(inputs.Tenants)
 	hooks, copies := make([]alarm.WebhookStatus, len(reports)), make([]string, len(reports))
 	inputs.Records, inputs.Options, inputs.Histories = op.Store.Alarms(), op.Store.AlarmOptions(), op.Store.Catalogue()

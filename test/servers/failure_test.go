@@ -23,9 +23,10 @@ func TestFailures(t *testing.T) {
 		l.on(name, statefulFirewall)
 	}
 	tr := l.startTraffic(l.admit(l.floating()))
+	survives := func(what string, fault func()) { tr.withoutWills(what, func() { tr.survives(what, fault) }) }
 	// cut cuts a host off and reconnects it. Then the clients are spread, so that each node has some for the next fault.
 	cut := func(what, name string, how func(string)) {
-		tr.survives(what, func() { how(name) })
+		survives(what, func() { how(name) })
 		l.await("the host that is cut off gives up the address", func() error {
 			if holders := l.holders(); len(holders) != 1 || holders[0] == name {
 				return fmt.Errorf("%v hold it", holders)
@@ -48,25 +49,23 @@ func TestFailures(t *testing.T) {
 	cut("another host's cable after a reload", l.other(l.holder()), l.unplug)
 
 	holder := l.holder()
-	tr.survives("a planned move", func() { l.on(holder, "systemctl stop keepalived") })
+	survives("a planned move", func() { l.on(holder, "systemctl stop keepalived") })
 	tr.undisturbed("the return after a planned move", func() { l.on(holder, "systemctl start keepalived"); l.awaitStandby(holder) })
 	holder = l.holder()
-	tr.survives("a frozen HAProxy", func() { l.on(holder, "pkill -STOP haproxy") })
+	survives("a frozen HAProxy", func() { l.on(holder, "pkill -STOP haproxy") })
 	l.on(holder, "pkill -CONT haproxy")
 	l.awaitStandby(holder)
 
-	tr.survives("a power cut of all hosts", func() {
+	survives("a power cut of all hosts, and a late network", func() {
 		for _, name := range names {
 			l.unplug(name)
 		}
 		for _, name := range names {
 			l.powerOff(name)
 		}
-		for _, name := range names {
-			l.boot(name)
-		}
+		l.bootLate(names...)
 	})
-	l.holder()
+	l.awaitEndpoint()
 	tr.finish()
 }
 

@@ -91,7 +91,7 @@ func (l *lab) boot(name string) {
 	l.startMachine(name)
 }
 
-// bootLate starts hosts that have an endpoint, and gives them their addresses only after keepalived has tried to use them.
+// bootLate starts hosts that have an endpoint, and gives them their addresses only after their services have started.
 // That happens after a power cut, if the switch boots more slowly than the servers wait for it.
 func (l *lab) bootLate(names ...string) {
 	l.t.Helper()
@@ -100,8 +100,9 @@ func (l *lab) bootLate(names ...string) {
 		l.startMachine(name)
 	}
 	for _, name := range names {
-		l.awaitOn(name, "journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show --value -p InvocationID keepalived) --grep 'FAULT'")
+		l.awaitOn(name, "systemctl show --value -p SubState keepalived | grep -E 'start-pre|running'")
 	}
+	time.Sleep(7 * time.Second) // keepalived would open its sockets within this time.
 	for _, name := range names {
 		l.giveAddress(name)
 	}
@@ -257,7 +258,8 @@ func (l *lab) other(name string) string {
 func (l *lab) awaitStandby(name string) {
 	l.t.Helper()
 	l.awaitOn(name, "mqcluster status --check && /usr/libexec/keepalived/mqcluster-check")
-	l.awaitOn(name, "journalctl -u keepalived -o cat --grep 'Entering .* STATE' | tail -n 1 | grep -E 'BACKUP|MASTER'")
+	l.awaitOn(name, `# An endpoint of release 0.5.0 records no state.
+		{ cat /run/mqcluster-endpoint/keepalived || journalctl -u keepalived -o cat --grep 'Entering .* STATE'; } | tail -n 1 | grep -E 'BACKUP|MASTER'`)
 }
 
 // fingerprint describes what a refused apply must leave as it is: the configuration, the packages and the processes.

@@ -25,6 +25,7 @@ export function show(box, page) {
     patch(content, summary(o),
       o.critical_zones && notice('warning', t('The cluster would stop if it lost any of these zones: {zones}. Keep voters running in three places.', { zones: o.critical_zones.join(', ') })),
       table(t('Nodes'), nodes.some(n => n.zone) ? columns.toSpliced(3, 0, zoneColumn) : columns, nodes, { row: n => ({ 'data-node': n.node }) }),
+      o.endpoint && endpointCard(o.endpoint),
       h('h2', {}, t('Replication')),
       table(t('Replication'), raftColumns, nodes),
       card(t('Raft, as seen by {node}', { node: o.node }), pairs([
@@ -58,6 +59,21 @@ function summary(o) {
     },
     { id: 'sessions', label: t('Sessions'), value: count(o.counts.client_sessions), note: tn(o.counts.subscriptions, '{n} stored subscription', '{n} stored subscriptions') },
   ]);
+}
+
+/** @param {Schema<'FloatingAddress'>} endpoint */
+function endpointCard({ address, hosts, holders }) {
+  /** @type {Record<string, () => Child>} */
+  const states = {
+    holder: () => mark((holders ?? []).length > 1 ? 'critical' : 'ok', t('Holds the address')),
+    standby: () => mark('ok', t('Can take the address')),
+    fault: () => mark('warning', t('Network or HAProxy not ready')),
+    stopped: () => mark('warning', t('keepalived is stopped')),
+    installing: () => mark('notice', t('Being installed')),
+    outdated: () => mark('notice', t('Installed by an older version')),
+    unknown: () => mark('warning', t('Its node does not respond')),
+  };
+  return card(t('Floating address {address}', { address }), pairs((hosts ?? []).map(host => [host.node, states[host.state]?.() ?? host.state])));
 }
 
 /** @param {Member} n */

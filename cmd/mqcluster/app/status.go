@@ -86,9 +86,13 @@ func printStatus(r *cli.Remote, s api.Status) {
 	if s.Draining {
 		ready += " (" + drainPhaseText(s.DrainPhase) + ")"
 	}
-	fmt.Fprintf(r.Out, "cluster  %s (%s)\nnode     %s, version %s\nleader   %s\nquorum   %s\nready    %s\nlog      term %d, last %d, committed %d, applied %d, feature level %d\n\n",
+	fmt.Fprintf(r.Out, "cluster  %s (%s)\nnode     %s, version %s\nleader   %s\nquorum   %s\nready    %s\nlog      term %d, last %d, committed %d, applied %d, feature level %d\n",
 		s.ClusterID, cli.Printable(s.ClusterName), s.Node, s.Release(), leader, quorum, ready,
 		s.Term, s.LastIndex, s.CommitIndex, s.AppliedIndex, s.Level)
+	if s.Endpoint != nil {
+		fmt.Fprintf(r.Out, "endpoint %s\n", cli.Printable(endpointText(s.Endpoint)))
+	}
+	fmt.Fprintln(r.Out)
 	if s.Refusing && s.Alarms == nil { // An older node reports no alarms.
 		fmt.Fprint(r.Out, "Durable publishes are being rejected: free up space on the disks that are low or full.\n\n")
 	}
@@ -152,6 +156,15 @@ func printMembers(r *cli.Remote, members []api.Member) {
 		t.Row(cells...)
 	}
 	t.Flush()
+}
+
+// endpointText returns the floating address, and the state of each host that shares it.
+func endpointText(e *api.FloatingAddress) string {
+	var hosts []string
+	for _, h := range e.Hosts {
+		hosts = append(hosts, h.Node+" "+h.State)
+	}
+	return e.Address + ": " + strings.Join(hosts, ", ")
 }
 
 // quorumText says whether the cluster has a quorum, and how many more voters can fail.

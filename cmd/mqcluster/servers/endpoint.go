@@ -13,11 +13,12 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/internal/floating"
 	"github.com/mqcluster/mqcluster/internal/haproxy"
 )
 
 const (
-	haproxyFile    = "/etc/haproxy/haproxy.cfg"
+	haproxyFile    = floating.HAProxyFile
 	keepalivedFile = "/etc/keepalived/keepalived.conf"
 	// SELinux confines keepalived's scripts unless they are in this directory.
 	checkScript    = "/usr/libexec/keepalived/mqcluster-check"
@@ -103,9 +104,12 @@ func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUns
 
 // platform is what the files need to know about the host.
 type platform struct {
-	networkInterface string
+	// VRRP uses networkInterface, which has the host's own address. The devices may be on another one.
+	networkInterface, floatingInterface string
+
 	openFiles        int  // the limit that HAProxy can get
 	legacyHAProxy    bool // before version 2.3
+	legacyKeepalived bool // before version 2.2.3
 }
 
 const (
@@ -119,7 +123,7 @@ const (
 func (e *endpoint) haproxyConfig(p platform) (file, error) {
 	c := haproxy.Config{
 		Comment: endpointComment, Service: true, MaxConn: min(maxConnections, (p.openFiles-spareFiles)/2), Legacy: p.legacyHAProxy,
-		Source: e.own.addr.String(), Floating: e.own.name, MeshAddress: e.meshAddress,
+		Source: e.own.addr.String(), Floating: e.own.name, MeshAddress: e.meshAddress, Pause: e.pause,
 	}
 	for _, port := range e.ports {
 		section := haproxy.Section{Name: "mqtt-" + port, Bind: net.JoinHostPort(e.address.String(), port)}
@@ -148,15 +152,29 @@ func (e *endpoint) keepalivedConfig(p platform) (file, error) {
 	for _, s := range e.peers() {
 		peers = append(peers, s.addr)
 	}
+	interval, missed := e.advertisements(p)
 	var text strings.Builder
 	err := template.Must(template.New("keepalived.conf").Parse(keepalivedTemplate)).Execute(&text, map[string]any{
-		"Comment": endpointComment, "Check": checkScript, "Takeover": takeoverScript,
+		"Comment": endpointComment, "Check": checkScript, "Takeover": takeoverScript, "Record": floating.RecordScript,
+		"Interval": fmt.Sprintf("%.2f", interval.Seconds()), "Missed": missed, "FloatingInterface": p.floatingInterface,
 		"Interface": p.networkInterface, "Own": e.own.addr, "Peers": peers, "Address": e.address,
 		"RouterID": max(1, e.address.As4()[3]),
-		// The priorities are far apart, so that the standby hosts do not take the address at the same moment.
-		"Priority": 250 - slices.Index(e.servers, e.own)*240/len(e.servers),
+		// The priorities are far apart, so that the standby hosts do not take the address at the same moment. Even the
+		// highest adds a wait, in which a standby that was itself paused hears the next advertisement.
+		"Priority": 200 - slices.Index(e.servers, e.own)*190/len(e.servers),
 	})
 	return file{keepalivedFile, text.String(), 0o644}, err
+}
+
+// advertisements returns how often the holder advertises, and after how many missed advertisements a standby takes the address.
+// A pause can begin just before one is due, so the first does not count. The shorter the interval, the sooner after the
+// tolerated pause the address moves.
+func (e *endpoint) advertisements(p platform) (interval time.Duration, missed int) {
+	const usualInterval, margin = 400 * time.Millisecond, 200 * time.Millisecond
+	if p.legacyKeepalived { // It always waits for three.
+		return (e.pause + margin) / 2, 3
+	}
+	return usualInterval, 1 + int((e.pause+margin+usualInterval-1)/usualInterval)
 }
 
 // scripts returns the scripts that keepalived runs. The check runs every second, so it starts no further program.
@@ -167,7 +185,9 @@ func (e *endpoint) scripts(program string) []file {
 printf 'GET / HTTP/1.0\r\n\r\n' >&3
 read -r -t 3 _ status _ <&3 && [ "$status" = 200 ]
 `, 0o755},
-		{takeoverScript, header + fmt.Sprintf("flock --nonblock /run/mqcluster-takeover.lock %s endpoint takeover %s %s 2>&1 | logger --tag mqcluster-takeover\n",
-			strconv.Quote(program), e.address, strings.Join(e.ports, " ")), 0o755},
+		{floating.RecordScript, header + recordScript, 0o755},
+		{takeoverScript, header + `[ "$1" != again ] || ` + floating.RecordScript + " keepalived MASTER\n" +
+			fmt.Sprintf("flock --nonblock /run/mqcluster-takeover.lock %s endpoint takeover %s %s 2>&1 | logger --tag mqcluster-takeover\n",
+				strconv.Quote(program), e.address, strings.Join(e.ports, " ")), 0o755},
 	}
 }

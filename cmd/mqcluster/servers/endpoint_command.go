@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -32,7 +33,8 @@ its name in server_names.`,
 }
 
 func installCommand(r *cli.Remote) *cobra.Command {
-	return &cobra.Command{
+	var pause time.Duration
+	cmd := &cobra.Command{
 		Use:   "install ADDRESS",
 		Short: "Configure and start HAProxy and keepalived on this host",
 		Long: `Writes ` + haproxyFile + ` and ` + keepalivedFile + ` for the cluster's
@@ -41,13 +43,18 @@ them from the host's package sources. It refuses if either already has another j
 if a machine outside the cluster has the address.
 
 Run it on every host except a witness. After a node has joined or left, run it again on
-every host, and on a new host last. That disconnects no client.`,
+every host, and on a new host last. That disconnects no client. It also repairs a host
+that mqcluster status shows as neither the holder nor a standby.`,
 		Example: "  mqcluster endpoint install 10.0.0.10",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := checkPause(pause); err != nil {
+				return cli.Usagef("--tolerated-pause: %v", err)
+			}
 			e, err := endpointOfNode(cmd, r, args[0])
 			if err != nil {
 				return err
 			}
+			e.pause = pause
 			program, err := os.Executable()
 			if err != nil {
 				return err
@@ -63,6 +70,8 @@ every host, and on a new host last. That disconnects no client.`,
 			})
 		},
 	}
+	cli.DurationVar(cmd.Flags(), &pause, "tolerated-pause", defaultPause, "how long a host may stand still before it counts as failed; use the same on all hosts")
+	return cmd
 }
 
 // endpointOfNode derives the endpoint from the local node's configuration and its cluster's members.

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/floating"
 )
 
 // endpointServices are named like their programs and their packages. keepalived is stopped first, so that the address
@@ -25,20 +27,21 @@ const (
 )
 
 var (
-	openFilesPattern     = regexp.MustCompile(`Max open files +\d+ +(\d+)`)
-	legacyHAProxyPattern = regexp.MustCompile(`version (1\.|2\.[012]\.)`)
-	floatingPattern      = regexp.MustCompile(`virtual_ipaddress \{\s+([\d.]+)/32`)
-	proxySectionPattern  = regexp.MustCompile(`(?m)^\s*(listen|frontend)\s`)
+	openFilesPattern        = regexp.MustCompile(`Max open files +\d+ +(\d+)`)
+	legacyHAProxyPattern    = regexp.MustCompile(`version (1\.|2\.[012]\.)`)
+	legacyKeepalivedPattern = regexp.MustCompile(`Keepalived v(1\.|2\.[01]\.|2\.2\.[012]\b)`)
+	floatingPattern         = regexp.MustCompile(`virtual_ipaddress \{\s+([\d.]+)/32`)
+	proxySectionPattern     = regexp.MustCompile(`(?m)^\s*(listen|frontend)\s`)
 )
 
-// readPlatform finds the facts of this host. Without HAProxy, it assumes a current version.
+// readPlatform finds the facts of this host. For a missing program, it assumes a current version.
 func (e *endpoint) readPlatform(ctx context.Context) (p platform, err error) {
-	name, network, found := findInterface(e.own.addr)
+	name, _, found := findInterface(e.own.addr)
 	if !found {
 		return p, fmt.Errorf("no network interface has the address %s", e.own.addr)
 	}
-	if !network.Contains(e.address) {
-		return p, fmt.Errorf("the floating address %s is not in this host's network %s: all hosts must share one layer 2 network with it", e.address, network)
+	if p.floatingInterface, err = e.floatingInterface(); err != nil {
+		return p, err
 	}
 	p.networkInterface, p.openFiles = name, 2*maxConnections+spareFiles
 	limits, _ := os.ReadFile("/proc/1/limits") // A service cannot get more than systemd has.
@@ -47,6 +50,8 @@ func (e *endpoint) readPlatform(ctx context.Context) (p platform, err error) {
 	}
 	version, _ := run(ctx, "haproxy", "-v")
 	p.legacyHAProxy = legacyHAProxyPattern.MatchString(version)
+	version, _ = run(ctx, "sh", "-c", "keepalived --version 2>&1")
+	p.legacyKeepalived = legacyKeepalivedPattern.MatchString(version)
 	return p, nil
 }
 
@@ -104,27 +109,27 @@ func installServices(ctx context.Context, onlyDownload bool) error {
 	return nil
 }
 
-// files returns the wanted files of this host.
+// files returns the wanted files of this host. The scripts include the units' drop-ins.
 func (e *endpoint) files(ctx context.Context, program string) (haproxy, keepalived file, scripts []file, err error) {
 	p, err := e.readPlatform(ctx)
 	haproxy, haproxyErr := e.haproxyConfig(p)
 	keepalived, keepalivedErr := e.keepalivedConfig(p)
-	return haproxy, keepalived, e.scripts(program), errors.Join(err, haproxyErr, keepalivedErr)
+	return haproxy, keepalived, append(e.scripts(program), e.dropIns(p)...), errors.Join(err, haproxyErr, keepalivedErr)
 }
 
 // isCurrent reports whether install has nothing to do.
 func (e *endpoint) isCurrent(ctx context.Context, program string) bool {
 	haproxy, keepalived, scripts, err := e.files(ctx, program)
 	return err == nil && isRunningWith(ctx, "haproxy", haproxy) && isRunningWith(ctx, "keepalived", keepalived) &&
-		!slices.ContainsFunc(scripts, func(f file) bool { return !f.isCurrent() })
+		!slices.ContainsFunc(scripts, func(f file) bool { return !f.isCurrent() }) && e.checkState(ctx) == nil
 }
 
 func isRunningWith(ctx context.Context, unit string, f file) bool {
 	return f.isCurrent() && isActive(ctx, unit) && isEnabled(ctx, unit)
 }
 
-// install makes this host one of those that share the address, and returns when some host holds it. program is the
-// path of mqcluster. It can be repeated, and disconnects no client.
+// install makes this host one of those that share the address, or repairs it. It returns when this host holds the address,
+// or could take it from another. program is the path of mqcluster. It can be repeated, and disconnects no client.
 func (e *endpoint) install(ctx context.Context, progress io.Writer, program string) error {
 	if err := installServices(ctx, false); err != nil {
 		return err
@@ -136,14 +141,38 @@ func (e *endpoint) install(ctx context.Context, progress io.Writer, program stri
 	if err != nil {
 		return err
 	}
+	// The nodes raise no alarm about a host that is being installed.
+	if err := errors.Join(record(ctx, "install", "START"), systemctl(ctx, "daemon-reload")); err != nil {
+		return err
+	}
+	defer func() { _ = record(context.WithoutCancel(ctx), "install", "END") }() // The start also expires.
+	if err := e.startHAProxy(ctx, progress, haproxy); err != nil {
+		return err
+	}
+	return e.startKeepalived(ctx, progress, keepalived)
+}
+
+func (e *endpoint) startHAProxy(ctx context.Context, progress io.Writer, haproxy file) error {
+	if _, err := run(ctx, checkScript); err != nil && haproxy.isCurrent() && !holds(e.address) {
+		// It may hang, and has no clients. The first call fails if it does not run, and any other problem shows below.
+		_ = systemctl(ctx, "kill", "--signal=KILL", "haproxy")
+		_ = systemctl(ctx, "stop", "haproxy")
+	}
 	if !isRunningWith(ctx, "haproxy", haproxy) {
 		if err := configureService(ctx, "haproxy", haproxy); err != nil {
 			return err
 		}
 	}
-	err = await(ctx, progress, serviceTimeout, func() error { _, err := run(ctx, checkScript); return err })
+	err := await(ctx, progress, serviceTimeout, func() error { _, err := run(ctx, checkScript); return err })
 	if err != nil {
 		return withJournal(ctx, "haproxy", fmt.Errorf("HAProxy does not run, or reaches no node's port %s: check the firewall and SELinux", e.healthPort))
+	}
+	return nil
+}
+
+func (e *endpoint) startKeepalived(ctx context.Context, progress io.Writer, keepalived file) error {
+	if err := e.resetKeepalived(ctx); err != nil {
+		return err
 	}
 	if !isRunningWith(ctx, "keepalived", keepalived) {
 		if err := e.checkHolderIsHeard(); err != nil {
@@ -153,7 +182,10 @@ func (e *endpoint) install(ctx context.Context, progress io.Writer, program stri
 			return err
 		}
 	}
-	err = await(ctx, progress, serviceTimeout, func() error {
+	err := await(ctx, progress, serviceTimeout, func() error {
+		if err := e.checkState(ctx); err != nil {
+			return err
+		}
 		if owner, err := e.otherOwner(); err != nil || owner != "" || holds(e.address) {
 			return err
 		}
@@ -167,7 +199,10 @@ func (e *endpoint) install(ctx context.Context, progress io.Writer, program stri
 
 // otherOwner returns the MAC address of another machine that has the floating address, or "".
 func (e *endpoint) otherOwner() (string, error) {
-	name, _, _ := findInterface(e.own.addr)
+	name, err := e.floatingInterface()
+	if err != nil {
+		return "", err
+	}
 	return findOwner(name, e.address)
 }
 
@@ -218,5 +253,9 @@ func removeEndpoint(ctx context.Context) error {
 			}
 		}
 	}
-	return errors.Join(os.RemoveAll(checkScript), os.RemoveAll(takeoverScript))
+	var err error
+	for _, path := range []string{checkScript, takeoverScript, floating.RecordScript, floating.RunDir, keepalivedDropIn, haproxyDropIn} {
+		err = errors.Join(err, os.RemoveAll(path))
+	}
+	return errors.Join(err, systemctl(ctx, "daemon-reload"))
 }

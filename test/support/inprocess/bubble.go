@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/floating"
 	"github.com/mqcluster/mqcluster/test/support/memnet"
 	"github.com/mqcluster/mqcluster/test/support/virtualtime"
 )
@@ -36,12 +37,13 @@ type Bubble struct {
 	// Network connects the nodes, each on a host with its name, and ClientHost.
 	Network *memnet.Network
 
-	outer    *testing.T // the test outside the bubble, which can have subtests
-	inner    *testing.T
-	client   *memnet.Host
-	lastPort atomic.Int32
-	disks    sync.Map      // by node
-	waiting  chan struct{} // holds a value during synctest.Wait, which only one goroutine may call
+	outer     *testing.T // the test outside the bubble, which can have subtests
+	inner     *testing.T
+	client    *memnet.Host
+	endpoints atomic.Pointer[func(node string) floating.Report]
+	lastPort  atomic.Int32
+	disks     sync.Map      // by node
+	waiting   chan struct{} // holds a value during synctest.Wait, which only one goroutine may call
 }
 
 // bubbles holds the running Bubbles by the names of their tests.

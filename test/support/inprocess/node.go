@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/app"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/internal/floating"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/process"
 	"github.com/mqcluster/mqcluster/internal/sockets"
@@ -175,6 +176,7 @@ func (i *instance) open(ctx context.Context, cfg config.Config, deps node.Deps) 
 		i.host.Kill()
 		i.crash(1, errors.Is(err, node.ErrRebuild) && ctx.Err() == nil)
 	}
+	deps.ReadEndpoint = func(context.Context) floating.Report { return i.bubble.readEndpoint(cfg.Node.ID) }
 	n, err := openNode(ctx, cfg, deps)
 	if err == nil {
 		i.node.Store(new(n.(aborter)))

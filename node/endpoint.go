@@ -1,0 +1,44 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/floating"
+	"github.com/mqcluster/mqcluster/node/ops/endpoint"
+)
+
+func (n *Node) openEndpoint(context.Context) error {
+	read := n.deps.ReadEndpoint
+	if read == nil {
+		read = func(ctx context.Context) floating.Report {
+			return floating.Local().Read(ctx, n.Config().Mesh.Advertise)
+		}
+	}
+	n.endpoint = endpoint.Serve(n.cluster, read)
+	return nil
+}
+
+// recordEndpoint updates this node's member record. During an upgrade, that fails until every member supports it.
+func (n *Node) recordEndpoint(ctx context.Context) {
+	if !n.hasLease() {
+		return
+	}
+	if err := n.endpoint.Record(ctx, n.Config().Drain.Grace); err != nil {
+		n.log.Debug("failed to record the node's endpoint; will retry", "err", err)
+	}
+}
+
+func (n *Node) endpointGauges() []gauge {
+	isAmong := func(hosts func(*api.FloatingAddress) []string) func() float64 {
+		return func() float64 {
+			e, _ := n.endpoint.Status()
+			return boolMetric(e != nil && slices.Contains(hosts(e), n.Config().Node.ID))
+		}
+	}
+	return []gauge{
+		{"node_endpoint_holder", "1 if this node's host holds the floating address.", nil, isAmong(func(e *api.FloatingAddress) []string { return e.Holders })},
+		{"node_endpoint_standby", "1 if this node's host could take the floating address.", nil, isAmong(func(e *api.FloatingAddress) []string { return e.Standbys })},
+	}
+}
