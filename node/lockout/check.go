@@ -18,21 +18,29 @@ func (c *Change) Check(groups []api.DeviceGroup) api.LockoutReport {
 	caused, existing := findings{}, findings{}
 	// Records tell who has a certificate only from release 0.5.0 on.
 	certsKnown := slices.ContainsFunc(groups, func(g api.DeviceGroup) bool { return g.Profile == nil && g.HasCertificate })
+	var unrecorded []*api.DeviceGroup
+	repaired := map[*listener]bool{}
 	for i := range groups {
 		g, p := &groups[i], new(logpb.Profile)
 		report.Checked += g.Devices
 		if len(g.Profile) == 0 || proto.Unmarshal(g.Profile, p) != nil {
 			report.Unrecorded += g.Devices
-			caused.add(g, c.checkUnrecorded(g, certsKnown))
+			unrecorded = append(unrecorded, g)
 			continue
 		}
 		if current, next := c.listenersOf(g, p); current != nil {
 			added, kept := c.compare(g, p, current, next)
 			caused.add(g, added)
+			if len(added)+len(kept) == 0 && len(c.obstacles(g, p, current, current)) > 0 {
+				repaired[current] = true
+			}
 			if g.Node == c.node { // Another node may differ on purpose.
 				existing.add(g, kept)
 			}
 		}
+	}
+	for _, g := range unrecorded {
+		caused.add(g, c.checkUnrecorded(g, certsKnown, repaired))
 	}
 	report.Lockouts, report.Existing = caused.list(), existing.list()
 	return report

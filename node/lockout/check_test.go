@@ -103,3 +103,13 @@ func TestMonthlyMeterIsRecent(t *testing.T) {
 		t.Error("the limit is not 35 days")
 	}
 }
+
+func TestGoingBackLocksOutNoUnrecordedDevice(t *testing.T) {
+	const good, bad = "tls,address=:8883,identity=cn", "tls,address=:8883,identity=san"
+	profile, err := proto.Marshal(&logpb.Profile{Kind: "tls", Port: 8883, ClientCas: []uint64{clientCAID(&x509.Certificate{})}, UserInCn: true})
+	require.NoError(t, err)
+	groups := []api.DeviceGroup{{DeviceCount: CountOne("old", false), HasCertificate: true}, {DeviceCount: CountOne("new", false), Profile: profile}}
+	if forth, back := changeOf(t, good, bad).Check(groups), changeOf(t, bad, good).Check(groups); len(forth.Lockouts) != 2 || len(back.Lockouts) != 0 {
+		t.Errorf("the mistake: %v; going back: %v", forth.Lockouts, back.Lockouts)
+	}
+}

@@ -13,8 +13,9 @@ import (
 )
 
 // checkUnrecorded judges devices whose last login was before release 0.6.0. It assumes that they need everything that a
-// listener accepts today. Removing a listener counts only if they cannot have used one that stays.
-func (c *Change) checkUnrecorded(g *api.DeviceGroup, certsKnown bool) []obstacle {
+// listener accepts today. Removing a listener counts only if they cannot have used one that stays. A repaired listener,
+// at which the change lets recorded devices in again, is wrong today and tells nothing of what devices need.
+func (c *Change) checkUnrecorded(g *api.DeviceGroup, certsKnown bool, repaired map[*listener]bool) []obstacle {
 	candidates := slices.DeleteFunc(slices.Clone(c.current), func(l *listener) bool {
 		return g.Anonymous && !l.AllowAnonymous || g.HasCertificate && !l.AsksForCertificate() ||
 			certsKnown && !g.HasCertificate && l.TLS.RequireClientCert || l.host.IsLoopback() && len(l.ProxyFrom) == 0 && !sourceOf(g).IsLoopback()
@@ -24,6 +25,9 @@ func (c *Change) checkUnrecorded(g *api.DeviceGroup, certsKnown bool) []obstacle
 	}
 	var found, removed []obstacle
 	for _, l := range candidates {
+		if repaired[l] {
+			continue
+		}
 		next := listenerAt(c.next, l.host, l.port, true)
 		if next == nil {
 			removed = append(removed, c.obstacles(g, nil, l, nil)...)
