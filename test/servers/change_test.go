@@ -129,10 +129,6 @@ limits: {max_inflight: 500}
 	s := l.newSite("abc")
 	s.refuses("has values that the variables lack: limits.max_inflight")
 	s.vars["settings"] = map[string]any{"limits": map[string]any{"max_inflight": 500}}
-	s.vars["package"] = os.Getenv("PREVIOUS_DEB")
-	s.refuses("the package is too old for this module")
-
-	s.vars["package"] = os.Getenv("DEB")
 	tr.withoutWills("the upgrade", func() {
 		interrupted := s.applyWithInterruptions()
 		for _, step := range []string{"update on a", "update on b", "update on c", "endpoint on a"} {

@@ -26,9 +26,12 @@ func TestRefusals(t *testing.T) {
 
 	// Bytes 18 and 19 of an ELF file name its processor, here one that no server has.
 	l.local(`dpkg-deb --raw-extract "$DEB" foreign && printf '\x04\x00' | dd of=foreign/usr/bin/mqcluster bs=1 seek=18 conv=notrunc status=none
-		dpkg-deb -Znone --build foreign foreign.deb && rm -r foreign`)
+		dpkg-deb -Znone --build foreign foreign.deb`)
 	s.vars["package"] = l.dir + "/foreign.deb"
 	s.refuses("use a package for the architecture")
+	// Like the releases before 0.5.0, this program has no command for the module.
+	l.local("cp /bin/true foreign/usr/bin/mqcluster && dpkg-deb -Znone --build foreign foreign.deb && rm -r foreign")
+	s.refuses("the package is too old for this module")
 	s.vars["package"] = os.Getenv("DEB")
 
 	// A namespace has no wall clock of its own.
@@ -45,7 +48,7 @@ func TestRefusals(t *testing.T) {
 	s.vars["settings"] = map[string]any{"limits": map[string]any{"max_inflihgt": 5}}
 	s.refuses("max_inflihgt")
 	s.vars["settings"] = map[string]any{"auth": map[string]any{"jwt": map[string]any{"jwks_file": "missing.json"}}}
-	s.refuses("missing.json, the value of auth.jwt.jwks_file, cannot be copied")
+	s.refuses("missing.json, which auth.jwt.jwks_file names, cannot be read")
 	delete(s.vars, "settings")
 
 	l.on("a", `printf 'listen other\n  bind :8883\n' >>/etc/haproxy/haproxy.cfg; systemctl restart haproxy`)
@@ -73,9 +76,9 @@ func TestRefusals(t *testing.T) {
 
 	s.vars["settings"] = map[string]any{"api": map[string]any{"listen": l.network + "99:9443"}}
 	s.refuses("does not belong to this machine")
-	// Only the service finds that it may not use this port. The apply must stop at the first node, and the next one must repair it.
+	// Only the service finds that another program has this port. The apply must stop at the first node, and the next one must repair it.
 	process := l.on("b", "pgrep -x mqcluster")
-	s.vars["settings"] = map[string]any{"api": map[string]any{"listen": "0.0.0.0:443"}}
+	s.vars["settings"] = map[string]any{"api": map[string]any{"listen": "0.0.0.0:22"}}
 	s.fails("the node cannot open its listener")
 	delete(s.vars, "settings")
 	if s.apply(); l.on("b", "pgrep -x mqcluster") != process {

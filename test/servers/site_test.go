@@ -96,11 +96,27 @@ func (s *site) apply() (steps []string) {
 	}
 	s.t.Logf("apply took %v:\n%s", time.Since(start).Round(time.Second), strings.Join(lines, "\n"))
 	for _, m := range stepLine.FindAllStringSubmatch(out, -1) {
-		if !strings.HasPrefix(m[1], "connect") {
+		if !strings.HasPrefix(m[1], "connect") && !strings.HasPrefix(m[1], "check_") {
 			steps = append(steps, m[1])
 		}
 	}
 	return steps
+}
+
+// preview runs preview.sh, which must succeed and change nothing.
+func (s *site) preview() string {
+	s.t.Helper()
+	snapshot := func() string {
+		return s.fingerprint() + s.local("cat "+s.root+"/terraform.tfstate 2>/dev/null || true")
+	}
+	before := snapshot()
+	cmd := exec.CommandContext(s.t.Context(), s.root+"/preview.sh", "-no-color")
+	cmd.Env = append(s.command("plan").Env, "TERRAFORM="+s.program)
+	out, err := cmd.CombinedOutput()
+	if s.t.Log(s.must(string(out), err)); snapshot() != before {
+		s.t.Error("the preview has changed a host or the state")
+	}
+	return string(out)
 }
 
 // fails runs an apply that must fail for a reason that has the given text.

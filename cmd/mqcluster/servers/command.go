@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -29,7 +30,7 @@ const protocol = "1"
 // Command returns the command that apply.sh runs on the hosts. level is the feature level of this binary.
 func Command(a *cli.Console, level uint32) *cobra.Command {
 	return &cobra.Command{
-		Use:     "servers PROTOCOL HOST ACTION [NODE]",
+		Use:     "servers PROTOCOL HOST ACTION [ARGUMENT]",
 		Short:   "Carry out one action of the Terraform module for a site's own servers",
 		Long:    "The script of deploy/terraform/roots/servers runs this command on the hosts. It is not a public interface.",
 		Example: "  mqcluster servers 1 a inspect",
@@ -67,11 +68,12 @@ func (w prefixWriter) Write(line []byte) (int, error) {
 }
 
 // do carries out an action. Its answer goes to the standard output, and its progress to the standard error.
-func (h *host) do(ctx context.Context, a *cli.Console, level uint32, action, node string) error {
+func (h *host) do(ctx context.Context, a *cli.Console, level uint32, action, argument string) error {
 	switch action {
 	case "files":
-		printPairs(a.Out, h.files)
-		return nil
+		applied, err := h.readApplyFile()
+		printPairs(a.Out, h.transfers(applied))
+		return err
 	case "inspect":
 		return json.NewEncoder(a.Out).Encode(h.inspect(ctx))
 	case "former", "plan", "verify":
@@ -81,11 +83,13 @@ func (h *host) do(ctx context.Context, a *cli.Console, level uint32, action, nod
 		}
 		return s.answer(a, action)
 	case "invite":
-		return h.invite(ctx, node, a.RawOut())
+		return h.invite(ctx, argument, a.RawOut())
 	case "retire":
 		return h.retire(ctx)
 	case "forget":
-		return h.forget(ctx, node)
+		return h.forget(ctx, argument)
+	case "check_alarms":
+		return h.checkAlarms(ctx, strings.Split(argument, ","))
 	case "balance":
 		h.balance(ctx)
 		return nil
@@ -95,8 +99,10 @@ func (h *host) do(ctx context.Context, a *cli.Console, level uint32, action, nod
 		return err
 	}
 	perform := map[string]func(context.Context, *wanted) error{
-		"create": h.create, "start": h.start, "update": h.update, "backup": h.backUp, "endpoint": h.configureEndpoint, "connect": h.connect,
-		"join": func(ctx context.Context, w *wanted) error { return h.join(ctx, w, a.In) },
+		"create": h.create, "start": h.start, "update": h.update, "backup": h.backUp, "endpoint": h.configureEndpoint,
+		"check_apply_file": h.awaitApplyFile,
+		"connect":          func(ctx context.Context, w *wanted) error { return h.connect(ctx, w, strings.Split(argument, ",")) },
+		"join":             func(ctx context.Context, w *wanted) error { return h.join(ctx, w, a.In) },
 	}[action]
 	if perform == nil {
 		return cli.Usagef("there is no action %q", action)
@@ -114,7 +120,7 @@ func printPairs(out io.Writer, pairs map[string]string) {
 	}
 }
 
-// readSurvey reads a sequence of reports, which must cover every wanted host.
+// readSurvey reads a sequence of reports. A host that could not be reached has none.
 func readSurvey(s *site, level uint32, in io.Reader) (*survey, error) {
 	text, err := io.ReadAll(in)
 	if err != nil {
@@ -128,11 +134,6 @@ func readSurvey(s *site, level uint32, in io.Reader) (*survey, error) {
 		}
 		all.reports[r.Host] = r
 	}
-	for _, name := range s.names() {
-		if _, ok := all.reports[name]; !ok {
-			return nil, fmt.Errorf("there is no report of host %s", name)
-		}
-	}
 	return all, nil
 }
 
@@ -142,11 +143,7 @@ func (s *survey) answer(a *cli.Console, question string) error {
 	case "former":
 		printPairs(a.Out, s.formerHosts())
 	case "plan":
-		for _, name := range s.names() {
-			for _, warning := range s.reports[name].Warnings {
-				fmt.Fprintf(a.Err, "%s: warning: %s\n", name, warning)
-			}
-		}
+		s.printChanges(a.Err)
 		steps, err := s.plan()
 		for _, one := range steps {
 			fmt.Fprintln(a.Out, one)
@@ -161,7 +158,10 @@ func (s *survey) answer(a *cli.Console, question string) error {
 		for _, alarm := range cluster.Alarms {
 			fmt.Fprintf(a.Err, "alarm %s: %s\n", alarm.Kind, cli.Printable(alarm.Text))
 		}
-		fmt.Fprintf(a.Err, "all %d nodes are ready and run version %s\n", len(s.Hosts), cluster.Release())
+		fmt.Fprintf(a.Err, "the nodes %s are ready and run version %s\n", strings.Join(s.reached(), ", "), cluster.Release())
+		for _, name := range s.unreached() {
+			fmt.Fprintf(a.Err, "warning: host %s is down and keeps its old files and secrets: run terraform apply again as soon as it returns\n", name)
+		}
 		if holder != "" {
 			fmt.Fprintf(a.Err, "host %s holds %s, and a TLS connection through it works\n", holder, s.Address)
 		}

@@ -22,13 +22,17 @@ const (
 )
 
 // connect checks what this host can see of the service: that the members have their votes, that it reaches every node as a
-// load balancer must, and that a TLS handshake through the floating address arrives at a node of this cluster.
-func (h *host) connect(ctx context.Context, w *wanted) error {
-	if err := await(ctx, h.progress, settleTimeout, func() error { return h.checkMembers(ctx) }); err != nil {
+// load balancer must, and that a TLS handshake through the floating address arrives at a node of this cluster. It
+// leaves out the hosts that are down.
+func (h *host) connect(ctx context.Context, w *wanted, down []string) error {
+	if err := await(ctx, h.progress, settleTimeout, func() error { return h.checkMembers(ctx, down) }); err != nil {
 		return err
 	}
 	return await(ctx, h.progress, connectTimeout, func() error {
 		for _, s := range h.servers() {
+			if slices.Contains(down, s.name) {
+				continue
+			}
 			ports := []string{clientPort}
 			if w.endpoint != nil {
 				ports = append(slices.Clone(w.endpoint.ports), healthPort)
@@ -48,10 +52,10 @@ func (h *host) connect(ctx context.Context, w *wanted) error {
 	})
 }
 
-func (h *host) checkMembers(ctx context.Context) error {
+func (h *host) checkMembers(ctx context.Context, down []string) error {
 	status, err := h.status(ctx)
 	for _, m := range status.Members {
-		if !m.Up || !m.Ready || m.Role == api.RoleNonVoter {
+		if (!m.Up || !m.Ready || m.Role == api.RoleNonVoter) && !slices.Contains(down, m.Node) {
 			return fmt.Errorf("node %s is not ready, or has not caught up", m.Node)
 		}
 	}

@@ -2,11 +2,13 @@ package servers
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -20,10 +22,17 @@ import (
 // facts is what the inspection of a host has found. It has no secrets.
 type facts struct {
 	// Problems are reasons to change nothing on any host.
-	Problems []string        `json:"problems"`
-	Warnings []string        `json:"warnings"`
-	Record   *datadir.Record `json:"record"` // nil if the host has no node
-	Status   *api.Status     `json:"status"` // nil if no node answers
+	Problems []string `json:"problems"`
+	Warnings []string `json:"warnings"`
+	// Lockouts say which devices could no longer log in, and Changes which keys and files differ.
+	Lockouts []string `json:"lockouts"`
+	Changes  []string `json:"changes"`
+	// AwaitsApplyFile is set if apply.file changes, and its effect can be checked.
+	AwaitsApplyFile bool         `json:"awaits_apply_file"`
+	Backup          backupAccess `json:"backup"`
+
+	Record *datadir.Record `json:"record"` // nil if the host has no node
+	Status *api.Status     `json:"status"` // nil if no node answers
 	// RunsPackage is set if the node's process is the program of the wanted package.
 	RunsPackage bool `json:"runs_package"`
 	// NeedsRestart is set if the running node is expected to be restarted.
@@ -80,6 +89,10 @@ func (h *host) inspect(ctx context.Context) (f facts) {
 		return f
 	}
 	h.inspectNode(ctx, w, &f)
+	h.inspectCertificates(w, &f)
+	if slices.ContainsFunc(w.outdatedSecrets(), func(s secret) bool { return s.ofApplyFile }) {
+		h.inspectApplyFile(ctx, w.applyFile, &f)
+	}
 	if w.endpoint == nil {
 		f.EndpointIsCurrent = true
 		f.addProblem(checkAddressIsKept(""))
@@ -96,22 +109,61 @@ func (h *host) inspect(ctx context.Context) (f facts) {
 
 func (h *host) inspectNode(ctx context.Context, w *wanted, f *facts) {
 	warnings, err := w.checkFiles()
-	f.Warnings = warnings
+	f.Warnings, f.Changes = append(warnings, h.ipv6Warnings()...), w.fileChanges()
 	f.addProblem(err)
 	f.addProblem(h.checkExistingConfig(w, f.Record != nil))
-	if dir := w.backupDir(); dir != "" && !exists(dir) {
-		f.addProblem(fmt.Errorf("the backup directory %s does not exist: mount a share or a second disk there", dir))
-	}
+	user := findAccount(ctx, w.backupDir())
+	f.addProblem(user.checkReadable(ctx, w.hostFiles))
+	f.Backup, err = user.checkBackupDir(ctx, w.backupDir())
+	f.addProblem(err)
 	// A node that is starting may have opened some ports before it answers.
-	f.addProblem(checkPorts(w.cfg, f.Status != nil || unitProperty(ctx, nodeUnit, "SubState") == "start"))
+	f.addProblem(checkPorts(w.addresses(), f.Status != nil || unitProperty(ctx, nodeUnit, "SubState") == "start"))
 	if f.Status == nil {
 		return
 	}
 	changes, err := h.pendingChanges(ctx, w.config)
 	f.RunsPackage = runsPackage(ctx)
-	f.NeedsRestart = !f.RunsPackage || err != nil || needRestart(changes)
-	f.NodeIsCurrent = f.RunsPackage && err == nil && len(changes) == 0 && checkListeners(f.Status) == nil &&
-		w.filesAreCurrent() && w.hasServerNames() && isEnabled(ctx, nodeUnit)
+	f.NeedsRestart = !f.RunsPackage || err != nil || needRestart(changes) || processIsOutdated(ctx, w)
+	f.NodeIsCurrent = !f.NeedsRestart && len(changes) == 0 && checkListeners(f.Status) == nil &&
+		w.filesAreCurrent() && w.hasServerNames() && isEnabled(ctx, nodeUnit) && !f.Backup.NeedsOwner
+	if !f.NodeIsCurrent && len(f.Problems) == 0 {
+		lockouts, err := h.findLockouts(ctx, w)
+		if f.Lockouts = append(f.Lockouts, lockouts...); err != nil {
+			f.Lockouts = append(f.Lockouts, "it is unknown whether the devices would still get in: "+err.Error())
+		}
+	}
+}
+
+// inspectCertificates compares the site's own certificates with the names in the variables, which needs no known device.
+// A certificate that is in use already locks nobody out.
+func (h *host) inspectCertificates(w *wanted, f *facts) {
+	for _, l := range w.cfg.Listeners {
+		certs, err := mtls.ReadCertificates(l.TLS.CertFile)
+		if err != nil { // The listener has none, or checkFiles reports the error.
+			continue
+		}
+		inUse := f.Record != nil && haveSameContent(l.TLS.CertFile, strings.Replace(l.TLS.CertFile, requestDir, configDir, 1))
+		switch err := h.checkCertificateNames(certs[0]); {
+		case err == nil:
+		case inUse || len(h.ServerNames) == 0:
+			f.Warnings = append(f.Warnings, fmt.Sprintf("port %s: %v", portOf(l), err))
+		default:
+			f.Lockouts = append(f.Lockouts, fmt.Sprintf("port %s: %v", portOf(l), err))
+		}
+	}
+}
+
+// checkCertificateNames returns an error if a certificate has none of the names at which devices connect. Like OpenSSL, it
+// accepts the common name of a certificate without DNS names.
+func (s *site) checkCertificateNames(cert *x509.Certificate) error {
+	names := slices.DeleteFunc(append(slices.Clone(s.ServerNames), s.Address), func(name string) bool { return name == "" })
+	matches := func(name string) bool {
+		return cert.VerifyHostname(name) == nil || len(cert.DNSNames) == 0 && strings.EqualFold(cert.Subject.CommonName, name)
+	}
+	if len(names) == 0 || slices.ContainsFunc(names, matches) {
+		return nil
+	}
+	return fmt.Errorf("cert_file suits neither server_names nor address: %w", mtls.CheckName(cert, names[0]))
 }
 
 // checkFiles opens the files that the wanted configuration names, and the CA key with its passphrase.
@@ -158,15 +210,8 @@ func (h *host) checkExistingConfig(w *wanted, hasNode bool) error {
 
 // checkPorts returns an error if the node could not open one of its addresses. Unless the node itself runs, that includes
 // a port that is in use, such as by the broker that is to be replaced.
-func checkPorts(cfg *config.Loaded, nodeRuns bool) error {
-	addresses := []string{cfg.Mesh.Listen, cfg.Health.Listen, cfg.API.Listen}
-	for _, l := range cfg.Listeners {
-		addresses = append(addresses, l.Address)
-	}
+func checkPorts(addresses []string, nodeRuns bool) error {
 	for _, address := range addresses {
-		if address == "" {
-			continue
-		}
 		l, err := net.Listen("tcp", address)
 		switch inUse := errors.Is(err, syscall.EADDRINUSE); {
 		case err == nil:

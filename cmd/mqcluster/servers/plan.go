@@ -26,7 +26,7 @@ type step struct{ host, action, argument string }
 
 func (s step) String() string { return strings.TrimSpace(s.host + " " + s.action + " " + s.argument) }
 
-// survey is a site with the inspections of its hosts, and of those former hosts that could be reached. All decisions
+// survey is a site with the inspections of those of its wanted and former hosts that could be reached. All decisions
 // that concern more than one host are functions of it.
 type survey struct {
 	*site
@@ -35,9 +35,18 @@ type survey struct {
 	level uint32
 }
 
+// reached returns the wanted hosts that were inspected, and unreached the others.
+func (s *survey) reached() []string {
+	return slices.DeleteFunc(s.names(), func(name string) bool { return !s.isReached(name) })
+}
+
+func (s *survey) unreached() []string { return slices.DeleteFunc(s.names(), s.isReached) }
+
+func (s *survey) isReached(name string) bool { return s.reports[name].Host != "" }
+
 // withData returns the wanted hosts that have a node.
 func (s *survey) withData() []string {
-	return slices.DeleteFunc(s.names(), func(name string) bool { return s.reports[name].Record == nil })
+	return slices.DeleteFunc(s.reached(), func(name string) bool { return s.reports[name].Record == nil })
 }
 
 // cluster returns the status of a wanted host's node that has a quorum, preferably the leader's, or nil.
@@ -99,26 +108,49 @@ func (s *survey) plan() ([]step, error) {
 		return nil, errors.New("nothing was changed, because:\n  - " + strings.Join(problems, "\n  - "))
 	}
 	steps := s.nodeSteps()
-	first := s.servers()[0].name
+	servers := slices.DeleteFunc(s.reached(), func(name string) bool { return name == s.Witness })
+	first := servers[0]
 	// A node that has started has no clients.
 	starts := slices.ContainsFunc(steps, func(one step) bool {
 		return one.action == "join" || one.action == "start" || one.action == "update" && s.reports[one.host].NeedsRestart
 	})
-	// A new keepalived would take the address unless the holder already advertises to it, so the running ones come first.
-	for _, running := range []bool{true, false} {
-		for _, name := range s.names() {
-			if r := s.reports[name]; r.HasEndpoint == running && !r.EndpointIsCurrent {
-				steps = append(steps, step{name, "endpoint", ""})
-			}
-		}
+	// The users must exist before the address leads devices to a new cluster.
+	if slices.ContainsFunc(s.reached(), s.changesApplyFile) {
+		steps = append(steps, step{first, "check_apply_file", ""})
 	}
+	steps = append(steps, s.endpointSteps()...)
 	if starts && s.cluster() != nil && s.Address != "" {
 		steps = append(steps, step{first, "balance", ""})
 	}
-	for _, server := range s.servers() {
-		steps = append(steps, step{server.name, "connect", ""})
+	for _, name := range servers {
+		steps = append(steps, step{name, "connect", strings.Join(s.unreached(), ",")})
 	}
-	return steps, nil
+	return append(steps, step{first, "check_alarms", strings.Join(s.excusedAlarms(), ",")}), nil
+}
+
+// endpointSteps begins with a holder, which may have kept the address without keepalived. New hosts come last, because their
+// keepalived would take the address unless the holder already advertises to it.
+func (s *survey) endpointSteps() []step {
+	var holders, standbys, added []step
+	for _, name := range s.reached() {
+		switch r, one := s.reports[name], (step{name, "endpoint", ""}); {
+		case r.EndpointIsCurrent:
+		case r.Holds:
+			holders = append(holders, one)
+		case r.HasEndpoint:
+			standbys = append(standbys, one)
+		default:
+			added = append(added, one)
+		}
+	}
+	return slices.Concat(holders, standbys, added)
+}
+
+// changesApplyFile reports whether a host's new copy of apply.file makes the leader apply it. The copy of a host that joins or
+// returns does not, and the cluster may have been changed by hand since the leader applied the file.
+func (s *survey) changesApplyFile(name string) bool {
+	cluster := s.cluster()
+	return s.reports[name].AwaitsApplyFile && (cluster == nil || cluster.Leader == name)
 }
 
 // nodeSteps orders the work so that the cluster is as strong as it can be before a working node is stopped.
@@ -138,7 +170,7 @@ func (s *survey) nodeSteps() (steps []step) {
 		steps = append(steps, step{contact, "create", ""})
 	}
 	var joins, updates []step
-	for _, name := range s.names() {
+	for _, name := range s.reached() {
 		r := s.reports[name]
 		switch {
 		case !s.isMember(name):
@@ -175,7 +207,7 @@ func (s *survey) verify() (holder string, err error) {
 	var problems []error
 	var holders []string
 	cluster := s.cluster()
-	for _, name := range s.names() {
+	for _, name := range s.reached() {
 		r := s.reports[name]
 		if r.Holds {
 			holders = append(holders, name)

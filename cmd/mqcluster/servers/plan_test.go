@@ -72,11 +72,16 @@ func (w world) unreachable(name string) world {
 }
 
 func outdated(r *report)         { r.RunsPackage, r.NodeIsCurrent, r.NeedsRestart = false, false, true }
+func changedLive(r *report)      { r.NodeIsCurrent = false }
+func changedApplyFile(r *report) { r.NodeIsCurrent, r.AwaitsApplyFile = false, true }
+func locksOut(r *report)         { r.NodeIsCurrent, r.Lockouts = false, []string{"30 devices"} }
 func outdatedEndpoint(r *report) { r.EndpointIsCurrent = false }
 
 func TestPlan(t *testing.T) {
 	witness := newWorld("abc", "")
 	witness.Witness = "a"
+	allowed := newWorld("abc", "abc")
+	allowed.AllowLockout = true
 	for name, tt := range map[string]struct {
 		world world
 		want  string
@@ -89,7 +94,13 @@ func TestPlan(t *testing.T) {
 		"the address moves during the inspection": {
 			newWorld("abc", "abc").edit("a", func(r *report) { r.Holds = false }).edit("bc", func(r *report) { r.OtherOwner = "a" }), "",
 		},
-		"upgrade again": {newWorld("abc", "abc").edit("c", outdated), "c update, a balance"},
+		"a live change without a host":             {newWorld("abc", "abc").edit("bc", changedLive).stopped("a").unreachable("a"), "b update, c update"},
+		"a killed keepalived has left the address": {newWorld("abc", "abc").edit("a", func(r *report) { r.OtherOwner = "c" }).edit("c", outdatedEndpoint), "c endpoint"},
+		"an allowed lockout":                       {allowed.edit("a", locksOut), "a update"},
+		"separate backup disks":                    {newWorld("abc", "abc").edit("abc", func(r *report) { r.Backup = backupAccess{r.Host, r.Host, true} }), ""},
+		"the leader's apply.file":                  {newWorld("abc", "abc").edit("b", changedApplyFile), "b update, a check_apply_file"},
+		"a follower's apply.file":                  {newWorld("abc", "abc").edit("c", changedApplyFile), "c update"},
+		"upgrade again":                            {newWorld("abc", "abc").edit("c", outdated), "c update, a balance"},
 		"a node that is not ready is updated first": {
 			newWorld("abc", "abc").edit("ac", outdated).edit("c", func(r *report) { r.Status.Serving = false }), "c update, a update, a balance",
 		},
@@ -118,7 +129,7 @@ func TestPlan(t *testing.T) {
 		steps, err := tt.world.plan()
 		var got []string
 		for _, one := range steps {
-			if one.action != "connect" {
+			if one.action != "connect" && one.action != "check_alarms" {
 				got = append(got, one.String())
 			}
 		}
@@ -137,6 +148,12 @@ func TestRefusals(t *testing.T) {
 		}),
 		"10.0.0.10 is in use":        newWorld("abc", "").edit("a", func(r *report) { r.OtherOwner = "x" }),
 		"MAC address is y":           healthy().edit("bc", func(r *report) { r.OtherOwner = "a" }).edit("a", func(r *report) { r.OtherOwner = "y" }),
+		"host a, b: 30 devices":      healthy().edit("ab", locksOut),
+		"c (10.0.0.3) cannot be":     healthy().unreachable("c"),
+		"b (10.0.0.2) cannot be":     newWorld("abc", "").unreachable("b"),
+		"would restart, add":         healthy().edit("a", outdated).stopped("c").unreachable("c"),
+		"add or remove a node":       newWorld("abcd", "abc").stopped("c").unreachable("c"),
+		"have different numbers":     healthy().edit("ab", func(r *report) { r.Backup = backupAccess{"share", r.Host, true} }),
 		"a and c both hold":          healthy().edit("a", func(r *report) { r.OtherOwner = "c" }),
 		"c has plant (2)":            healthy().edit("c", func(r *report) { r.Record.ClusterID = "2" }),
 		"host c has the data of":     healthy().edit("c", func(r *report) { r.Record.Node = "x" }),
@@ -184,6 +201,8 @@ func TestPlansKeepTheData(t *testing.T) {
 				w.stopped(name)
 			case 1:
 				w.reinstalled(name)
+			case 3:
+				w.stopped(name).unreachable(name)
 			case 2:
 				w.edit(name, outdated)
 				fallthrough
@@ -201,6 +220,8 @@ func TestPlansKeepTheData(t *testing.T) {
 		for _, s := range steps {
 			r := w.reports[s.host]
 			switch {
+			case !w.isReached(s.host), len(w.unreached()) > 0 && (s.action == "create" || s.action == "retire" || s.action == "update" && r.NeedsRestart):
+				t.Fatalf("with %v down: %v", w.unreached(), steps)
 			case s.action == "create" && len(w.withData()) > 0:
 				t.Fatalf("a second cluster: %v", steps)
 			case s.action == "join" && r.Record != nil:

@@ -14,7 +14,14 @@ const maxClockDifference = 2
 
 // refusals lists the reasons to change nothing.
 func (s *survey) refusals() []string {
-	all := slices.Concat(s.hostProblems(), s.clockProblems(), s.addressProblems())
+	if problems := s.unreachedProblems(); len(problems) > 0 {
+		return problems
+	}
+	all := slices.Concat(s.byHost(func(r report) []string { return r.Problems }), s.clockProblems(), s.addressProblems(), s.shareProblems())
+	if lockouts := s.lockouts(); len(lockouts) > 0 && !s.AllowLockout {
+		all = append(all, "devices would be locked out; correct the variables and files, or accept this with -var allow_lockout=true:\n      "+
+			strings.Join(lockouts, "\n      "))
+	}
 	if problems := s.dataProblems(); len(problems) > 0 {
 		return append(all, problems...) // The hosts have no one cluster whose members could be judged.
 	}
@@ -31,11 +38,48 @@ func (s *survey) refusals() []string {
 	return all
 }
 
-// hostProblems names each problem once, with all hosts that have it.
-func (s *survey) hostProblems() (all []string) {
+// unreachedProblems lets an apply go on without a host only if that is a member which is down, and if no node stops, joins or leaves.
+func (s *survey) unreachedProblems() (all []string) {
+	for _, name := range s.unreached() {
+		var member *api.Member
+		if cluster := s.cluster(); cluster != nil {
+			member = findMember(cluster, name)
+		}
+		problem := fmt.Sprintf("host %s (%s) cannot be reached", name, s.Hosts[name])
+		if member == nil || member.Up || member.Address != s.Hosts[name]+":"+meshPort {
+			all = append(all, problem+": check its address and ssh_command")
+			continue
+		}
+		for _, one := range s.nodeSteps() {
+			if one.action != "start" && (one.action != "update" || s.reports[one.host].NeedsRestart) {
+				all = append(all, problem+", and this change would restart, add or remove a node: first repair the host, or replace it in hosts")
+				break
+			}
+		}
+	}
+	return all
+}
+
+// shareProblems checks that giving the backup directory to one host's user does not take it from another's.
+func (s *survey) shareProblems() []string {
+	for _, name := range s.reached() {
+		for _, other := range s.reached() {
+			if a, b := s.reports[name].Backup, s.reports[other].Backup; a.NeedsOwner && a.Identity == b.Identity && a.UID != b.UID {
+				return []string{fmt.Sprintf("the hosts %s and %s share the backup directory %v, but their users %s have different numbers: %s",
+					name, other, lookup(s.Settings, "backup.directory"), nodeUser, sameUIDRemedy)}
+			}
+		}
+	}
+	return nil
+}
+
+func (s *survey) lockouts() []string { return s.byHost(func(r report) []string { return r.Lockouts }) }
+
+// byHost names each problem once, with all hosts that have it.
+func (s *survey) byHost(problems func(report) []string) (all []string) {
 	hosts := map[string][]string{}
-	for _, name := range s.names() {
-		for _, problem := range s.reports[name].Problems {
+	for _, name := range s.reached() {
+		for _, problem := range problems(s.reports[name]) {
 			if hosts[problem] = append(hosts[problem], name); len(hosts[problem]) == 1 {
 				all = append(all, problem)
 			}
@@ -52,8 +96,8 @@ func (s *survey) clockProblems() []string {
 	// These bound how far a host is ahead of the operator's machine. The extra second is for the truncation of the times.
 	atLeast := func(name string) int64 { return s.reports[name].Ended - s.reports[name].Received - 1 }
 	atMost := func(name string) int64 { return s.reports[name].Started - s.reports[name].Sent + 1 }
-	ahead := slices.MaxFunc(s.names(), func(a, b string) int { return int(atLeast(a) - atLeast(b)) })
-	behind := slices.MinFunc(s.names(), func(a, b string) int { return int(atMost(a) - atMost(b)) })
+	ahead := slices.MaxFunc(s.reached(), func(a, b string) int { return int(atLeast(a) - atLeast(b)) })
+	behind := slices.MinFunc(s.reached(), func(a, b string) int { return int(atMost(a) - atMost(b)) })
 	if difference := atLeast(ahead) - atMost(behind); difference >= maxClockDifference {
 		return []string{fmt.Sprintf("the clock of host %s is at least %d s ahead of that of host %s: synchronise the clocks with NTP", ahead, difference, behind)}
 	}
@@ -69,11 +113,12 @@ func (s *survey) addressProblems() []string {
 			hostOf[mac] = name
 		}
 	}
-	for _, name := range s.names() {
+	for _, name := range s.reached() {
 		switch r := s.reports[name]; {
 		case r.OtherOwner == "":
 		case hostOf[r.OtherOwner] == "":
 			return []string{fmt.Sprintf("the address %s is in use by another machine, whose MAC address is %s: free it there, or choose another", s.Address, r.OtherOwner)}
+		case !r.EndpointIsCurrent || !s.reports[hostOf[r.OtherOwner]].EndpointIsCurrent: // The plan repairs that endpoint.
 		case r.Holds:
 			return []string{fmt.Sprintf("the hosts %s and %s both hold %s: allow VRRP (IP protocol 112) between the hosts", name, hostOf[r.OtherOwner], s.Address)}
 		}

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -23,6 +24,9 @@ const (
 	apiPort    = "9443"
 	healthPort = "9883"
 )
+
+// leaseMargin is how much longer than a pause the lease must last, so that the paused node keeps its clients.
+const leaseMargin = 2 * time.Second
 
 // minHosts is the smallest cluster that survives the loss of a host.
 const minHosts = 3
@@ -39,15 +43,21 @@ type site struct {
 	Backup      map[string]any    `yaml:"backup"`
 	Webhook     map[string]any    `yaml:"alarm_webhook"`
 
+	ToleratedPause string `yaml:"tolerated_pause"` // empty for the default
+	AllowLockout   bool   `yaml:"allow_lockout"`
+
 	// files maps the name of each file on the hosts to its path on the operator's machine.
 	files map[string]string
+	// hostFiles has the absolute paths, by their keys.
+	hostFiles map[string]string
+	pause     time.Duration
 }
 
 var namePattern = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]*$`)
 
 // parseSite decodes and validates a site. The JSON is read as YAML, so that integers stay integers.
 func parseSite(text []byte) (*site, error) {
-	s := &site{files: map[string]string{}}
+	s := &site{files: map[string]string{}, hostFiles: map[string]string{}, pause: defaultPause}
 	if err := yaml.Unmarshal(text, s); err != nil {
 		return nil, fmt.Errorf("a variable has the wrong type: %w", err)
 	}
@@ -93,6 +103,14 @@ func (s *site) validate() error {
 		_, err := netip.ParsePrefix(network)
 		check(err == nil, "balancers has %q, which is not a network such as 10.0.0.20/32", network)
 	}
+	if s.ToleratedPause != "" {
+		var err error
+		s.pause, err = time.ParseDuration(s.ToleratedPause)
+		check(err == nil, "tolerated_pause is %q, which is not a time such as 3s", s.ToleratedPause)
+		if err == nil {
+			problems = append(problems, checkPause(s.pause))
+		}
+	}
 	return errors.Join(problems...)
 }
 
@@ -130,7 +148,9 @@ func (s *site) collectFiles(prefix string, value any) {
 			switch {
 			case item == nil:
 				delete(value, key)
-			case strings.HasSuffix(key, "file") && local != "" && !path.IsAbs(local) && namePattern.MatchString(prefix+key):
+			case strings.HasSuffix(key, "file") && path.IsAbs(local):
+				s.hostFiles[prefix+key] = local
+			case strings.HasSuffix(key, "file") && local != "" && namePattern.MatchString(prefix+key):
 				s.files[prefix+key], value[key] = local, path.Join(filesDir, prefix+key)
 			default:
 				s.collectFiles(prefix+key+".", item)
@@ -194,15 +214,30 @@ func (s *site) nodeConfig(name, passFile string) (string, error) {
 		problems = append(problems, errors.New("settings must not have bootstrap or mesh.members_file, because the module adds and removes the nodes"))
 	}
 	// The wildcard includes the floating address, so the dashboard needs no load balancer and sees the browsers' addresses.
-	_ = set(settings, "api.listen", "0.0.0.0:"+apiPort) // These two are defaults, which a value in settings overrides.
+	_ = set(settings, "api.listen", "0.0.0.0:"+apiPort) // These are defaults, which a value in settings overrides.
 	if passFile != "" {
 		_ = set(settings, "ca.pass_file", passFile)
+	}
+	if s.pause > defaultPause {
+		_ = set(settings, "raft.lease", (s.pause + leaseMargin).String())
 	}
 	if name == s.Witness {
 		delete(settings, "backup") // Its link is the narrowest.
 	}
 	text, err = yaml.Marshal(settings)
 	return configComment + string(text), errors.Join(append(problems, err)...)
+}
+
+// ipv6Warnings names the listeners that ask for IPv6, which bindListeners does not give them.
+func (s *site) ipv6Warnings() (all []string) {
+	listeners, _ := s.Settings["listeners"].([]any)
+	for _, item := range listeners {
+		l, _ := item.(map[string]any)
+		if address, _ := l["address"].(string); strings.HasPrefix(address, "[::]:") {
+			all = append(all, "the listener "+address+" takes only IPv4 clients, at the addresses in hosts and address")
+		}
+	}
+	return all
 }
 
 // bindListeners gives each listener with a wildcard address the host's own, and lets it accept the load balancers.

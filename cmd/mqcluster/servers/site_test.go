@@ -57,6 +57,9 @@ func TestNodeConfig(t *testing.T) {
 	if _, witness := configOf(t, "c", variables); witness.Backup.Directory != "" {
 		t.Error("the witness writes backups")
 	}
+	if _, cfg := configOf(t, "a", `"tolerated_pause": "6s"`); cfg.Raft.Lease.Seconds() != 8 {
+		t.Errorf("a pause of 6 s has the lease %v", cfg.Raft.Lease)
+	}
 	if _, cfg := configOf(t, "a", `"settings": null`); !cfg.Listeners[0].TLS.RequireClientCert {
 		t.Error("the default listener accepts clients without a certificate")
 	}
@@ -67,6 +70,8 @@ func TestInvalidVariables(t *testing.T) {
 		`"witness": "x"`:                                     "witness names x",
 		`"zones": {"x": "east"}`:                             "zones names x",
 		`"balancers": ["10.0.0.20"]`:                         "not a network",
+		`"tolerated_pause": "3"`:                             "not a time such as 3s",
+		`"tolerated_pause": "1h"`:                            "choose between",
 		`"settings": []`:                                     "wrong type",
 		`"settings": {"node": {"id": "x"}}`:                  "must not have node.id",
 		`"settings": {"mesh": 1}`:                            "settings.mesh must be a map",

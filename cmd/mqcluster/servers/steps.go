@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -112,7 +111,7 @@ func (h *host) start(ctx context.Context, w *wanted) error {
 // update changes a running member. It restarts the node only if it must, and only when the others can do without it.
 func (h *host) update(ctx context.Context, w *wanted) error {
 	if !runsPackage(ctx) {
-		if err := h.awaitSafeStop(ctx); err != nil {
+		if err := h.awaitSafeStop(ctx, w); err != nil {
 			return err
 		}
 		if err := h.install(ctx, w); err != nil {
@@ -131,15 +130,8 @@ func (h *host) update(ctx context.Context, w *wanted) error {
 	if err != nil {
 		return err
 	}
-	var keys []string
-	for _, c := range changes {
-		keys = append(keys, c.Key)
-	}
-	if len(keys) > 0 {
-		h.say("changing %s", strings.Join(slices.Compact(keys), ", "))
-	}
-	if needRestart(changes) {
-		if err := h.awaitSafeStop(ctx); err != nil {
+	if needRestart(changes) || processIsOutdated(ctx, w) {
+		if err := h.awaitSafeStop(ctx, w); err != nil {
 			return err
 		}
 		return h.restart(ctx, w)
@@ -150,14 +142,16 @@ func (h *host) update(ctx context.Context, w *wanted) error {
 	return h.finish(ctx, w)
 }
 
-func (h *host) awaitSafeStop(ctx context.Context) error {
+func (h *host) awaitSafeStop(ctx context.Context, w *wanted) error {
 	h.say("checking that the cluster can do without this node")
 	return await(ctx, h.progress, settleTimeout, func() error {
 		out, err := run(ctx, packedProgram, "upgrade", "--check", "--to", packedProgram, "--output", "json")
 		var checks []api.StopCheck
 		_ = json.Unmarshal([]byte(out), &checks) // Without a list, err tells why.
 		for _, c := range checks {
-			if !c.OK {
+			if !c.OK && c.Check == "starts again" && w.hasLowPort() && lacksBindCapability(ctx) {
+				err = nil // The running process cannot know that the next one may open the port.
+			} else if !c.OK {
 				return fmt.Errorf("it is not safe to stop the node: %s: %s", c.Found, c.Remedy)
 			}
 		}
@@ -230,7 +224,7 @@ func (h *host) finish(ctx context.Context, w *wanted) error {
 		h.say("renewing the node's certificate for the new names")
 		err = await(ctx, h.progress, settleTimeout, func() error { _, err := run(ctx, installedProgram, "cert", "renew", "--this-node"); return err })
 	}
-	if err := errors.Join(err, systemctl(ctx, "enable", nodeUnit), h.removeUnusedFiles()); err != nil {
+	if err := errors.Join(err, systemctl(ctx, "enable", nodeUnit), w.removeUnusedFiles()); err != nil {
 		return err
 	}
 	h.say("the node is ready, with version %s", version)

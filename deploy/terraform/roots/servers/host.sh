@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# usage: host.sh RUN lock OPERATOR | has SHA256 | stage SHA256 FORMAT | receive NAME | inspect HOST | run HOST ACTION [NODE]
+# usage: host.sh RUN lock OPERATOR | has SHA256 | stage SHA256 FORMAT | receive NAME | receive-files | inspect HOST | run HOST ACTION [ARGUMENT]
 #
 # The part of apply.sh that runs on a host, as root. RUN identifies one run of apply.sh.
 # This file is sent inside single quotes, so it must not contain any.
@@ -15,6 +15,22 @@ run=$1 command=$2
 shift 2
 
 fail() { echo "$*" >&2; exit 1; }
+
+# packed ARGUMENT... runs the program of the package. If /var is mounted noexec, neither it nor the scripts of a deb could run.
+# Their two directories are then executable in a mount namespace that only this command has.
+packed() {
+  local dir mounts=
+  for dir in $package /var/lib/dpkg; do
+    case $(findmnt --noheadings --output OPTIONS --target "$dir" || true) in
+    *noexec*) mounts+="mount --bind $dir $dir && mount -o remount,bind,exec $dir && " ;;
+    esac
+  done
+  if [ -z "$mounts" ]; then
+    $program "$@"
+  else
+    unshare --mount --propagation slave sh -c "$mounts exec \"\$@\"" - $program "$@"
+  fi 9>&-
+}
 
 # Descriptor 8 is locked while an operator is at work, and descriptor 9 while one of the commands is.
 exec 9>>$request.step.lock
@@ -52,11 +68,12 @@ stage)
   # rpm2cpio exits with 1 because nFPM records the size of the files as that of the archive. cpio notices any real failure.
   rpm) cpio --extract --make-directories --no-absolute-filenames --directory $package/root < <(rpm2cpio $package/package.rpm) 2>/dev/null ;;
   esac || fail "this host cannot unpack the package: use a deb for Debian and Ubuntu, and an rpm for the RHEL family"
-  $program version >/dev/null 2>&1 || fail "the program in the package does not run here: use a package for the architecture $(uname -m)"
-  $program servers --help | grep -q PROTOCOL || fail "the package is too old for this module: use version 0.5.0 or later"
+  packed version >/dev/null || fail "the program in the package does not run here: if the error above is about its format, use a package for the architecture $(uname -m)"
+  packed servers --help | grep -q PROTOCOL || fail "the package is too old for this module: use version 0.5.0 or later"
   echo "$1" >$package/sha256
   ;;
 receive) cat >"$request/$1" ;;
-inspect) printf "\"started\":%s,\"facts\":%s,\"ended\":%s" "$(date +%s)" "$($program servers 1 "$1" inspect 9>&-)" "$(date +%s)" ;;
-run) $program servers 1 "$@" 9>&- ;;
+receive-files) while read -r name size; do head --bytes "$size" >"$request/files/$name"; done ;;
+inspect) printf "\"started\":%s,\"facts\":%s,\"ended\":%s" "$(date +%s)" "$(packed servers 1 "$1" inspect)" "$(date +%s)" ;;
+run) packed servers 1 "$@" ;;
 esac

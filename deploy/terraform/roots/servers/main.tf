@@ -6,10 +6,33 @@ terraform {
 }
 
 locals {
-  ca_file = abspath("${path.root}/ca.pem")
+  ca_file = abspath("${path.root}/mqcluster-output/ca.pem")
   servers = [for name, address in var.hosts : address if name != var.witness]
   # Clients use the first of these: a DNS name, the floating address, or else a node.
   client_host = concat(var.server_names, compact([var.address]), local.servers)[0]
+
+  site = {
+    hosts           = var.hosts
+    address         = var.address
+    server_names    = var.server_names
+    balancers       = var.balancers
+    zones           = var.zones
+    witness         = var.witness
+    backup          = var.backup
+    alarm_webhook   = var.alarm_webhook
+    settings        = var.settings
+    tolerated_pause = var.tolerated_pause
+    allow_lockout   = var.allow_lockout
+  }
+  # preview.sh reads this too.
+  environment = {
+    HOSTS          = join("\n", [for name, address in var.hosts : "${name} ${address}"])
+    PACKAGE        = pathexpand(var.package)
+    PACKAGE_SHA256 = filesha256(pathexpand(var.package))
+    SSH_COMMAND    = var.ssh_command
+    CA_FILE        = local.ca_file
+    SITE           = jsonencode(local.site)
+  }
 }
 
 # One resource handles all hosts, because Terraform cannot order the instances of for_each.
@@ -21,23 +44,6 @@ resource "terraform_data" "cluster" {
   provisioner "local-exec" {
     interpreter = ["bash"]
     command     = "${path.module}/apply.sh"
-    environment = {
-      HOSTS          = join("\n", [for name, address in var.hosts : "${name} ${address}"])
-      PACKAGE        = pathexpand(var.package)
-      PACKAGE_SHA256 = filesha256(pathexpand(var.package))
-      SSH_COMMAND    = var.ssh_command
-      CA_FILE        = local.ca_file
-      SITE = jsonencode({
-        hosts         = var.hosts
-        address       = var.address
-        server_names  = var.server_names
-        balancers     = var.balancers
-        zones         = var.zones
-        witness       = var.witness
-        backup        = var.backup
-        alarm_webhook = var.alarm_webhook
-        settings      = var.settings
-      })
-    }
+    environment = local.environment
   }
 }

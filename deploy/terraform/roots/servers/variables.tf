@@ -84,3 +84,15 @@ variable "settings" {
   type        = any
   default     = {}
 }
+
+variable "tolerated_pause" {
+  description = "How long the holder of the floating address may pause, as for a snapshot, before the address moves; null: 3s."
+  type        = string
+  default     = null
+}
+
+variable "allow_lockout" {
+  description = "Apply a change although it locks devices out. Pass it with -var, so that it holds for one apply only."
+  type        = bool
+  default     = false
+}
