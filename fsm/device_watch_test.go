@@ -80,6 +80,19 @@ func TestOlderMemberRecordsNeitherUsersNorTokenRoles(t *testing.T) {
 	}
 }
 
+// For an older member, * is the name of a role.
+func TestAnyRoleRecordsUsersFromItsLevel(t *testing.T) {
+	for level, want := range map[uint32][]string{LevelV050: nil, LevelV060: {UserDevicePrefix + "freezer"}} {
+		r := newTape(t)
+		r.set("alarms.offline_roles", AnyRole)
+		r.level = level
+		r.up("b")
+		r.connect("a", &logpb.Claim{Client: assignedID("A"), User: "freezer"})
+		r.connect("a", &logpb.Claim{Client: assignedID("B")})
+		r.wantDevices(want...)
+	}
+}
+
 func TestKeptRecordDoesNotExpire(t *testing.T) {
 	r := newTape(t)
 	r.visit(ReasonKeepAlive, "dead", "tool")

@@ -44,6 +44,8 @@ type importRow struct {
 	keepsPassword bool
 	// nameTaken is set if the row has no password and names an existing user that must not be changed.
 	nameTaken bool
+	// certOnly is set if the user will have no password after the import.
+	certOnly bool
 	// generated is set if the password is not from the file. Such a password must never replace an existing one.
 	generated bool
 	wasSaved  bool // An earlier run generated the password.
@@ -139,15 +141,17 @@ func (run *importRun) markExistingUsers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	exists := make(map[string]bool, len(users))
+	hasPassword := make(map[string]bool, len(users))
 	for _, u := range users {
-		exists[u.Name] = true
+		hasPassword[u.Name] = u.HasPassword
 	}
 	var errs []error
 	for _, row := range run.rows {
+		has, exists := hasPassword[row.Name]
+		row.certOnly = row.LacksPassword() && !has && (exists || !run.passwords)
 		switch {
 		case !row.LacksPassword():
-		case exists[row.Name]:
+		case exists:
 			row.nameTaken, row.keepsPassword = run.keepExisting, !run.keepExisting
 		case !run.PasswordOptional:
 			errs = append(errs, fmt.Errorf("line %d is a new user and %w", row.Line, sheet.ErrNoPassword))
@@ -360,10 +364,6 @@ func (run *importRun) sendBatches(ctx context.Context) error {
 		done += len(batch)
 	}
 	return nil
-}
-
-func (row *importRow) isNewWithoutPassword() bool {
-	return row.LacksPassword() && !row.nameTaken && !row.keepsPassword
 }
 
 func (row *importRow) skipped() bool { return row.outcome.Action == api.UserSkipped }

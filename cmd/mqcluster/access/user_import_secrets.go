@@ -155,7 +155,7 @@ func (run *importRun) prepareCerts(ctx context.Context) error {
 	if err := run.files.checkSavedCA(cas.ForDevices()); err != nil {
 		return err
 	}
-	if cas.NeedsPassword && !run.passwords && slices.ContainsFunc(run.rows, (*importRow).isNewWithoutPassword) {
+	if cas.NeedsPassword && slices.ContainsFunc(run.rows, func(row *importRow) bool { return row.certOnly }) {
 		cas.Warn(fault.PasswordAlsoNeeded.New())
 	}
 	run.cas = cas

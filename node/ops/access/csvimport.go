@@ -115,7 +115,7 @@ func (s *Service) newCSVImport(ctx context.Context, q api.SheetRequest, yield fu
 	}
 	if q.Certs {
 		cas, _ := s.Authority.CA(ctx) // It never fails.
-		p.warnAboutCerts(cas)
+		p.warnAboutCerts(cas, s.Store)
 	}
 	importUsers := func(ctx context.Context, r api.UserImport) (api.UserImportResult, error) {
 		return s.commitImport(ctx, r, true, propose)
@@ -154,9 +154,12 @@ func (s *Service) revokeReplacedCerts(ctx context.Context, row *csvRow) error {
 }
 
 // warnAboutCerts says why the certificates of the plan would not connect.
-func (p *csvPlan) warnAboutCerts(cas api.CACerts) {
+func (p *csvPlan) warnAboutCerts(cas api.CACerts, state userStore) {
 	p.result.Warned = cas.Warned
-	if cas.NeedsPassword && slices.ContainsFunc(p.rows, func(row csvRow) bool { return !row.exists && row.importEntry().NoPassword }) {
+	certOnly := func(row csvRow) bool {
+		return row.issuesCert && row.importEntry().NoPassword && len(state.User(row.Name).GetHash()) == 0
+	}
+	if cas.NeedsPassword && slices.ContainsFunc(p.rows, certOnly) {
 		p.result.Warn(fault.PasswordAlsoNeeded.New())
 	}
 }

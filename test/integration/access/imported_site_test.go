@@ -66,7 +66,20 @@ func TestIssuedFilesAtSiteWithOwnCA(t *testing.T) {
 			}
 		}
 		harness.Says(t, printed(n, "enrolment", "create", "meters"), refusal, "without a password")
-		harness.Says(t, printed(n, "user", "import", fileWith(t, "name,roles\nbare,x\n"), "--generate-certs", "--dir", dir, "--dry-run"), "without a password")
+		n.CLI("user", "add", "bare", "--no-password")
+		harness.Says(t, printed(n, "cert", "issue", "bare", "--dir", dir), "without a password")
+		for user, want := range map[string]bool{"new": true, "bare": true, "meter": false} {
+			sheet := "name,roles\n" + user + ",x\n"
+			command, planned := printed(n, "user", "import", fileWith(t, sheet), "--generate-certs", "--dir", dir, "--dry-run"), ""
+			request := api.SheetRequest{File: []byte(sheet), Certs: true, Existing: api.ExistingReplace}
+			// The client reports the end of any stream as an error. The warnings are in the last event.
+			_ = n.AdminOf("").PlanSheet(inprocess.Context(t), request, func(e api.SheetEvent) error { planned += harness.AsJSON(e); return nil })
+			for _, out := range []string{command, planned} {
+				if harness.Says(t, out, refusal); strings.Contains(out, "without a password") != want {
+					t.Errorf("the preview for %s: %s", user, out)
+				}
+			}
+		}
 		harness.Says(t, n.CLI("cert", "ca", "--devices"), string(harness.FileContent(t, site.CAFile)))
 		if _, own := n.Bundle(); len(own) != 1 {
 			t.Errorf("cert ca, whose output goes into client_ca_file, prints %d CAs", len(own))
