@@ -29,8 +29,8 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 			return
 		}
 	}
-	if s != nil && s.rec.Owner == "" && s.rec.Will != nil && (s.rec.Will.Delay == 0 || s.rec.Expiry == 0) {
-		// Such a will is still pending only during the grace period of a drain, and the client is back in time.
+	if s != nil && s.rec.Owner == "" && s.rec.Will != nil && (s.rec.Will.Delay == 0 || s.rec.Expiry == 0 || a.isBackWithinGrace(s, from.node)) {
+		// Such a will is pending because of a grace period, and the client is back in time.
 		s.rec.Will = nil
 	}
 	// A session that ends with its connection cannot be resumed [MQTT-3.1.2-6]. takeOver leaves its record.

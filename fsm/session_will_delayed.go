@@ -97,3 +97,10 @@ func (a *applier) originOfRetained(topic string) retainedOrigin {
 	}
 	return retainedOrigin{at, m.Publisher}
 }
+
+// isBackWithinGrace reports whether a client whose connection the cluster has ended returns to a node in time. In a cluster
+// with a floating address, that cancels even a will with a delay of its own, which a clean start would publish.
+func (a *applier) isBackWithinGrace(s *sess, node string) bool {
+	m := a.members[node]
+	return m != nil && m.rec.WillGrace > 0 && s.rec.WillAfter != 0 && a.now < s.rec.Since+int64(m.rec.WillGrace)*1000
+}

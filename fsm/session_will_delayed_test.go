@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -112,5 +113,23 @@ func TestWillGraceOfFailedNode(t *testing.T) {
 			t.Errorf("grace %d: %d wills at once, and later %v", grace, atOnce, later)
 		}
 		r.same()
+	}
+}
+
+func TestWillGraceCoversACleanStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		grace     uint32
+		awayMs    int64
+		published bool
+	}{"in time": {60, 59_000, false}, "too late": {60, 61_000, true}, "the device's own fault": {0, 1000, true}} {
+		r := newTape(t)
+		r.setWillGrace("a", 60)
+		_, epoch := r.connect("b", &logpb.Claim{Client: "d", Expiry: 600, Will: &logpb.Will{Topic: "state", Payload: []byte("offline"), Qos: 1, Retain: true, Delay: 300}})
+		r.admin("b", &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: "d", Epoch: epoch, Will: true, Grace: c.grace}}})
+		r.stamp += c.awayMs
+		r.connect("a", &logpb.Claim{Client: "d", CleanStart: true})
+		if got := slices.ContainsFunc(r.events, func(e Event) bool { return e.Kind == EventMessage && e.Message.Topic == "state" }); got != c.published {
+			t.Errorf("%s: published is %v", name, got)
+		}
 	}
 }
