@@ -42,7 +42,7 @@ type LockoutReport struct {
 // Lockout is a set of devices that cannot log in for one reason.
 type Lockout struct {
 	DeviceCount
-	Kind      string `json:"kind"`                // one of: listener, proxy, tls, server_name, server_ca, client_certificate or login
+	Kind      string `json:"kind"`                // one of: listener, proxy, tls, server_name, server_ca, client_certificate, login or limit
 	Reason    string `json:"reason"`              // the reason in words
 	Uncertain bool   `json:"uncertain,omitempty"` // it depends on something that the cluster does not know of the devices
 }

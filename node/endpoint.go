@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/floating"
 	"github.com/mqcluster/mqcluster/node/ops/endpoint"
 )
@@ -28,6 +30,19 @@ func (n *Node) recordEndpoint(ctx context.Context) {
 	if err := n.endpoint.Record(ctx, n.Config().Drain.Grace); err != nil {
 		n.log.Debug("failed to record the node's endpoint; will retry", "err", err)
 	}
+}
+
+// newPortWarnings names the new listeners that HAProxy does not offer at the floating address yet.
+func (n *Node) newPortWarnings(next []config.Listener) (all []string) {
+	e, _ := n.endpoint.Status()
+	for _, l := range next {
+		hasPort := func(old config.Listener) bool { return portOf(old.Address) == portOf(l.Address) }
+		if e != nil && !slices.ContainsFunc(n.Config().Listeners, hasPort) {
+			all = append(all, fmt.Sprintf("to offer port %s at the floating address, repeat mqcluster endpoint install %s on every host once all nodes listen on it",
+				portOf(l.Address), e.Address))
+		}
+	}
+	return all
 }
 
 func (n *Node) endpointGauges() []gauge {

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker/listener"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
@@ -61,10 +63,13 @@ func (n *Node) groupDevices(ctx context.Context, q api.ProfileRequest) ([]api.De
 			inUse[string(g.Profile)] = true
 		}
 	}
+	seen, earliest := map[string]bool{}, time.Now().UnixMilli()
 	add := func(d fsm.Device) {
+		seen[d.User], earliest = true, min(earliest, cmp.Or(d.FirstSeen, earliest))
 		counted := d.Online() && answered[d.Node] && (d.Profile == nil || inUse[string(d.Profile)])
 		connected := d.Online() && !answered[d.Node]
-		if !counted && d.Connections > 0 && (connected || lockout.IsRecent(time.UnixMilli(d.LastSeen()))) {
+		// An imported session counts from its import.
+		if !counted && (connected || lockout.IsRecent(time.UnixMilli(max(d.LastSeen(), d.FirstSeen)))) {
 			groups.Add(n.groupOf(d, connected))
 		}
 	}
@@ -75,6 +80,14 @@ func (n *Node) groupDevices(ctx context.Context, q api.ProfileRequest) ([]api.De
 		add(d)
 		return true
 	})
+	// A sleeping device without a persistent session leaves only its password in an import. Its first login replaces that hash.
+	if lockout.IsRecent(time.UnixMilli(earliest)) {
+		for u := range n.store.Policy().EachUser {
+			if !seen[u.Name] && !u.Disabled && auth.Foreign(u.Hash) {
+				groups.Add(api.DeviceGroup{DeviceCount: lockout.CountOne(fsm.UserDevicePrefix+u.Name, false)})
+			}
+		}
+	}
 	return groups.All, err
 }
 
@@ -87,6 +100,15 @@ func (n *Node) checkLockouts(ctx context.Context, next *config.Config) api.Locko
 		own = n.identity.Leaf()
 	}
 	change := lockout.ReadChange(&current, next, own, n.identity.CAs())
+	for _, m := range n.cluster.Members() {
+		if !m.Witness {
+			change.Nodes++
+		}
+		floating, err := netip.ParseAddrPort(m.Endpoint)
+		if host, hostErr := netip.ParseAddrPort(m.Address); err == nil && hostErr == nil {
+			change.FloatingAddress, change.Holders = floating.Addr(), append(change.Holders, host.Addr())
+		}
+	}
 	groups, err := n.groupDevices(ctx, change.Request())
 	if err != nil { // This must not prevent a reload, which may be the repair.
 		n.log.Warn("cannot check whether the configuration locks devices out", "err", err)

@@ -127,6 +127,7 @@ func (r *reloader) loadAndCompare(q api.ConfigRequest) (*config.Loaded, api.Conf
 		return nil, out, fault.Errorf(fault.Invalid, "nothing was changed: %w", err)
 	}
 	out.Warnings = append(next.Warnings, out.Warnings...)
+	out.Warnings = append(out.Warnings, r.n.newPortWarnings(next.Listeners)...)
 	for _, d := range r.n.Config().Differences(&next.Config) {
 		c := api.ConfigChange{Key: d.Name, Old: d.Old, New: d.New, Effect: d.Live}
 		if c.Restart = d.Live == ""; c.Restart {

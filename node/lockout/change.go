@@ -17,23 +17,31 @@ import (
 
 // Change has the current and the next listeners of one node.
 type Change struct {
-	// FloatingAddress may be set by a caller that keeps proxy_from in step with the hosts that can hold this address.
+	// FloatingAddress is set if the cluster has one. Holders are the hosts that can hold it; a caller that keeps proxy_from
+	// in step with them lists none.
 	FloatingAddress netip.Addr
+	Holders         []netip.Addr
+	// Nodes is the number of nodes that take clients.
+	Nodes int
 
 	node          string
 	current, next []*listener
+	// limit is limits.max_connections if the change lowers it, and otherwise 0.
+	limit int
 }
 
 // listener is the configuration of a listener, with the contents of its files.
 type listener struct {
 	*config.Listener
-	auth *config.Auth
-	host netip.Addr // invalid for a wildcard or a host name
-	port uint32
+	auth       *config.Auth
+	healthPort string     // empty if other hosts cannot reach it
+	host       netip.Addr // invalid for a wildcard or a host name
+	port       uint32
 	// names are those of its certificate. chosenNames leaves out those that a node adds by itself.
 	names, chosenNames []string
 	// These are nil if their file cannot be read, which is reported as a listener that cannot be opened.
 	issuers, clientCAs []uint64
+	keyTypes           []string // of cert_file, as in the name of a cipher suite
 }
 
 // ReadChange reads the files that two configurations name. own is the certificate that the node presents by default.
@@ -44,7 +52,7 @@ func ReadChange(current, next *config.Config, own *x509.Certificate, clusterCAs 
 	added = slices.DeleteFunc(added, func(name string) bool { return slices.Contains(configured, name) })
 	read := func(c *config.Config) (all []*listener) {
 		for i := range c.Listeners {
-			l := &listener{Listener: &c.Listeners[i], auth: &c.Auth}
+			l := &listener{Listener: &c.Listeners[i], auth: &c.Auth, healthPort: publicPort(c.Health.Listen)}
 			l.names, l.chosenNames, l.issuers = append(ca.ServerNames(*c), added...), c.ServerNames, ownIssuers
 			l.parseAddress()
 			l.readFiles(clusterCAs)
@@ -52,7 +60,19 @@ func ReadChange(current, next *config.Config, own *x509.Certificate, clusterCAs 
 		}
 		return all
 	}
-	return &Change{node: current.Node.ID, current: read(current), next: read(next)}
+	change := &Change{node: current.Node.ID, current: read(current), next: read(next)}
+	if was, is := current.Limits.MaxConnections, next.Limits.MaxConnections; was == 0 || is < was {
+		change.limit = is
+	}
+	return change
+}
+
+func publicPort(address string) string {
+	host, port, _ := net.SplitHostPort(address) // The address may be empty.
+	if host == "localhost" || net.ParseIP(host).IsLoopback() {
+		return ""
+	}
+	return port
 }
 
 func (l *listener) parseAddress() {
@@ -72,6 +92,11 @@ func (l *listener) readFiles(clusterCAs []*x509.Certificate) {
 		l.names, l.issuers = nil, nil
 		if chain, err := mtls.ReadCertificates(l.TLS.CertFile); err == nil {
 			l.names, l.issuers = describeChain(chain)
+			for _, c := range chain {
+				if !c.IsCA {
+					l.keyTypes = append(l.keyTypes, "_"+c.PublicKeyAlgorithm.String()+"_")
+				}
+			}
 		}
 		l.chosenNames = l.names
 	}

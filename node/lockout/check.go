@@ -40,10 +40,23 @@ func (c *Change) Check(groups []api.DeviceGroup) api.LockoutReport {
 		}
 	}
 	for _, g := range unrecorded {
-		caused.add(g, c.checkUnrecorded(g, certsKnown, repaired))
+		caused.add(g, c.checkUnrecorded(g, certsKnown && !isImported(g), repaired))
 	}
+	c.checkLimit(groups, caused)
 	report.Lockouts, report.Existing = caused.list(), existing.list()
 	return report
+}
+
+// checkLimit assumes that every node gets the same limit. It cannot tell which of the connected devices would be too many.
+func (c *Change) checkLimit(groups []api.DeviceGroup, caused findings) {
+	var all api.DeviceCount
+	for _, g := range groups {
+		addCount(&all, g.DeviceCount)
+	}
+	if room := c.limit * c.Nodes; room > 0 && all.Connected > room {
+		all.Devices, all.Connected = all.Connected-room, all.Connected-room
+		caused[possible("limit", "with this limits.max_connections on every node, the cluster takes %d clients", room)] = all
+	}
 }
 
 // listenersOf returns the listener of this node that a device reaches before and after the change. Either may be nil.

@@ -56,21 +56,24 @@ func TestCheck(t *testing.T) {
 		group               api.DeviceGroup
 		current, next, want string
 	}{
-		"reordered and renamed":                     {onB, own + plain, plain + " " + own + ",connect_rate=5", ""},
-		"another node's device loses its port":      {onB, own + plain, plain, "listener"},
-		"moved to the loopback":                     {onB, own, loop, "listener"},
-		"moved back":                                {onB, loop, own, ""},
-		"the other network changes":                 {onB, second + " " + own, second + ",require_client_cert " + own, ""},
-		"its own network changes":                   {onB, second + " " + own, second + " " + own + ",require_client_cert", "client_certificate"},
-		"a cipher is removed":                       {onB, own, own + ",ciphers=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "tls"},
-		"the user name becomes the ID":              {onB, own, own + ",username_as_client_id", "login"},
-		"a former holder of the address is removed": {proxied("10.0.0.10"), own + ",proxy_from=10.0.0.0/30", own + ",proxy_from=10.0.0.0/31", ""},
-		"another balancer is removed":               {proxied("10.0.0.20"), own + ",proxy_from=10.0.0.0/30", own + ",proxy_from=10.0.0.0/31", "proxy"},
-		"unrecorded, and may use what stays":        {api.DeviceGroup{}, own + plain, own, ""},
-		"unrecorded and anonymous":                  {api.DeviceGroup{Anonymous: true}, own + plain, own, "listener"},
-		"unrecorded, from the wildcard":             {api.DeviceGroup{}, "tls,address=:8883", own, ""},
-		"unrecorded, without proxy_from":            {api.DeviceGroup{}, own + ",proxy_from=10.0.0.3/32", own, "proxy"},
-		"unrecorded, without identity":              {api.DeviceGroup{HasCertificate: true}, own + ",identity=cn", own, "login"},
+		"reordered and renamed":                       {onB, own + plain, plain + " " + own + ",connect_rate=5", ""},
+		"another node's device loses its port":        {onB, own + plain, plain, "listener"},
+		"moved to the loopback":                       {onB, own, loop, "listener"},
+		"moved back":                                  {onB, loop, own, ""},
+		"the other network changes":                   {onB, second + " " + own, second + ",require_client_cert " + own, ""},
+		"its own network changes":                     {onB, second + " " + own, second + " " + own + ",require_client_cert", "client_certificate"},
+		"a cipher is removed":                         {onB, own, own + ",ciphers=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "tls"},
+		"the user name becomes the ID":                {onB, own, own + ",username_as_client_id", "login"},
+		"a former holder of the address is removed":   {proxied("10.0.0.10"), own + ",proxy_from=10.0.0.0/30", own + ",proxy_from=10.0.0.0/31", ""},
+		"another balancer is removed":                 {proxied("10.0.0.20"), own + ",proxy_from=10.0.0.0/30", own + ",proxy_from=10.0.0.0/31", "proxy"},
+		"unrecorded, and may use what goes":           {api.DeviceGroup{}, own + plain, own, "listener"},
+		"unrecorded, and cannot use what goes":        {api.DeviceGroup{HasCertificate: true}, own + ",identity=cn" + plain, own + ",identity=cn", ""},
+		"imported without its user name":              {api.DeviceGroup{Anonymous: true}, own + ",identity=cn", own, "login"},
+		"imported, and the floating address is added": {api.DeviceGroup{}, own, own + ",proxy_from=10.0.0.0/30", ""},
+		"unrecorded and anonymous":                    {api.DeviceGroup{Anonymous: true}, own + plain, own, "listener"},
+		"unrecorded, from the wildcard":               {api.DeviceGroup{}, "tls,address=:8883", own, ""},
+		"unrecorded, without proxy_from":              {api.DeviceGroup{}, own + ",proxy_from=10.0.0.3/32", own, "proxy"},
+		"unrecorded, without identity":                {api.DeviceGroup{HasCertificate: true}, own + ",identity=cn", own, "login"},
 	} {
 		c.group.DeviceCount = CountOne("meter", false)
 		for next, want := range map[string]string{c.next: c.want, c.current: ""} {
@@ -83,6 +86,36 @@ func TestCheck(t *testing.T) {
 			if got != want {
 				t.Errorf("%s, to %s: %+v, want %q", name, next, report, want)
 			}
+		}
+	}
+}
+
+func TestEndpointKeyAndLimit(t *testing.T) {
+	profile, err := proto.Marshal(&logpb.Profile{
+		Kind: "tls", Port: 8883, Proxy: ip("10.0.0.1"), Destination: ip("10.0.0.10"), Cipher: uint32(tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256),
+	})
+	require.NoError(t, err)
+	for name, tt := range map[string]struct {
+		edit func(*Change)
+		want string
+	}{
+		"a standby is left out":   {func(c *Change) { c.next[0].ProxyFrom = []netip.Prefix{netip.MustParsePrefix("10.0.0.1/32")} }, "30 proxy"},
+		"the health port goes":    {func(c *Change) { c.current[0].healthPort = publicPort(":9883") }, "30 proxy"},
+		"the health port returns": {func(c *Change) { c.next[0].healthPort = publicPort(":9883") }, ""},
+		"only an RSA key":         {func(c *Change) { c.next[0].keyTypes = []string{"_RSA_"} }, "30 tls"},
+		"both types of key":       {func(c *Change) { c.next[0].keyTypes = []string{"_RSA_", "_ECDSA_"} }, ""},
+		"too few connections":     {func(c *Change) { c.limit = 9 }, "3 limit"},
+		"enough connections":      {func(c *Change) { c.limit = 10 }, ""},
+	} {
+		const listener = "tls,address=10.0.0.1:8883,proxy_from=10.0.0.0/30"
+		c, got := changeOf(t, listener, listener), ""
+		c.Nodes, c.FloatingAddress, c.Holders = 3, addressOf(ip("10.0.0.10")), []netip.Addr{addressOf(ip("10.0.0.1")), addressOf(ip("10.0.0.2"))}
+		tt.edit(c)
+		for _, l := range c.Check([]api.DeviceGroup{{DeviceCount: api.DeviceCount{Devices: 30, Connected: 30}, Profile: profile}}).Lockouts {
+			got += fmt.Sprint(l.Devices, " ", l.Kind)
+		}
+		if got != tt.want {
+			t.Errorf("%s: got %q, want %q", name, got, tt.want)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func (c *Change) obstacles(g *api.DeviceGroup, p *logpb.Profile, current, l *lis
 	case l.Web() && path.Clean(l.Path) != path.Clean(p.Path):
 		all = append(all, certain("listener", "the path is no longer %s", p.Path))
 	default:
-		all = append(all, c.checkProxy(g, p, l), checkLogin(g, p, l), checkTenant(p, l))
+		all = append(all, c.checkProxy(g, p, l), c.checkEndpoint(p, current, l), checkLogin(g, p, l), checkTenant(p, l))
 		if l.Secure() {
 			all = append(all, checkCipher(p, l), checkServerName(p, current, l), checkServerCA(p, current, l), checkClientCertificate(p, current, l))
 		}
@@ -62,6 +62,20 @@ func (c *Change) checkProxy(g *api.DeviceGroup, p *logpb.Profile, l *listener) o
 	return obstacle{}
 }
 
+// checkEndpoint judges the way through the floating address, whichever host holds it.
+func (c *Change) checkEndpoint(p *logpb.Profile, current, l *listener) obstacle {
+	if len(c.Holders) == 0 || addressOf(p.Destination) != c.FloatingAddress || len(l.ProxyFrom) == 0 {
+		return obstacle{}
+	}
+	if current.healthPort != "" && l.healthPort != current.healthPort {
+		return certain("proxy", "HAProxy sends them only to nodes whose health.listen it reaches on port %s", current.healthPort)
+	}
+	if missing := slices.DeleteFunc(slices.Clone(c.Holders), l.isProxy); len(missing) > 0 {
+		return certain("proxy", "proxy_from lacks hosts that can hold the floating address: %v", missing)
+	}
+	return obstacle{}
+}
+
 func checkCipher(p *logpb.Profile, l *listener) obstacle {
 	switch name := tls.CipherSuiteName(uint16(p.Cipher)); {
 	case p.Cipher == 0:
@@ -69,6 +83,8 @@ func checkCipher(p *logpb.Profile, l *listener) obstacle {
 		return certain("tls", "min_version is 1.3, and they use TLS 1.2")
 	case !slices.Contains(l.TLS.Ciphers, name) && (len(l.TLS.Ciphers) > 0 || strings.Contains(name, "_CBC_")):
 		return possible("tls", "ciphers lacks %s, which they use", name)
+	case l.keyTypes != nil && !slices.ContainsFunc(l.keyTypes, func(key string) bool { return strings.Contains(name, key) }):
+		return possible("tls", "the server's certificate has another type of key than %s needs, which they use", name)
 	}
 	return obstacle{}
 }

@@ -12,34 +12,35 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// checkUnrecorded judges devices whose last login was before release 0.6.0. It assumes that they need everything that a
-// listener accepts today. Removing a listener counts only if they cannot have used one that stays. A repaired listener,
-// at which the change lets recorded devices in again, is wrong today and tells nothing of what devices need.
+// isImported reports whether the devices have only connected to another broker so far. A missing user name may then be unknown.
+func isImported(g *api.DeviceGroup) bool { return g.Address == "" }
+
+// checkUnrecorded judges devices whose last login was at another broker, or before release 0.6.0. It assumes that they need
+// every listener that they can have used, and everything that it accepts today. A repaired listener, at which the change lets
+// recorded devices in again, is wrong today and tells nothing of what devices need.
 func (c *Change) checkUnrecorded(g *api.DeviceGroup, certsKnown bool, repaired map[*listener]bool) []obstacle {
 	candidates := slices.DeleteFunc(slices.Clone(c.current), func(l *listener) bool {
-		return g.Anonymous && !l.AllowAnonymous || g.HasCertificate && !l.AsksForCertificate() ||
-			certsKnown && !g.HasCertificate && l.TLS.RequireClientCert || l.host.IsLoopback() && len(l.ProxyFrom) == 0 && !sourceOf(g).IsLoopback()
+		isLocalOnly := l.host.IsLoopback() && len(l.ProxyFrom) == 0
+		return g.HasCertificate && !l.AsksForCertificate() || certsKnown && !g.HasCertificate && l.TLS.RequireClientCert ||
+			!isImported(g) && (g.Anonymous && !l.AllowAnonymous || isLocalOnly && !sourceOf(g).IsLoopback())
 	})
 	if l := listenerNamed(c.current, g.Listener); l != nil {
 		candidates = []*listener{l}
 	}
-	var found, removed []obstacle
+	var found []obstacle
 	for _, l := range candidates {
 		if repaired[l] {
 			continue
 		}
 		next := listenerAt(c.next, l.host, l.port, true)
 		if next == nil {
-			removed = append(removed, c.obstacles(g, nil, l, nil)...)
+			found = append(found, c.obstacles(g, nil, l, nil)...)
 			continue
 		}
 		for _, p := range assumeProfiles(g, l, next, certsKnown) {
 			added, _ := c.compare(g, p, l, next)
 			found = append(found, added...)
 		}
-	}
-	if len(removed) == len(candidates) {
-		found = removed
 	}
 	for i := range found {
 		found[i].uncertain = true
@@ -49,9 +50,10 @@ func (c *Change) checkUnrecorded(g *api.DeviceGroup, certsKnown bool, repaired m
 
 // assumeProfiles returns a profile for each way in which the devices can have logged in at l.
 func assumeProfiles(g *api.DeviceGroup, l, next *listener, certsKnown bool) (all []*logpb.Profile) {
+	anonymous := g.Anonymous && l.AllowAnonymous
 	base := &logpb.Profile{
 		Kind: l.Kind, Path: l.Path, ServerCa: l.rootCA(), ServerNames: hashNames(l.names), Tenant: l.Tenant,
-		Anonymous: g.Anonymous, HasUsername: !g.Anonymous, OtherUsername: l.IgnoreUsername,
+		Anonymous: anonymous, HasUsername: !anonymous, OtherUsername: l.IgnoreUsername,
 		UserInCn: l.Identity == config.IdentityCN, UserInSan: l.Identity == config.IdentitySAN,
 	}
 	if len(l.ProxyFrom) > 0 && !slices.ContainsFunc(l.ProxyFrom, next.overlapsProxies) {
@@ -71,11 +73,11 @@ func assumeProfiles(g *api.DeviceGroup, l, next *listener, certsKnown bool) (all
 	if mustHaveCert {
 		base.ClientCas = l.clientCAs
 	}
-	if l.auth.JWT.On() && !g.Anonymous {
+	if l.auth.JWT.On() && !anonymous {
 		add(func(p *logpb.Profile) { p.Jwt = l.auth.JWT.ClaimsHash() })
 	}
 	for _, backend := range l.auth.Sources.Order {
-		if backend != auth.FromBroker && !g.Anonymous { // The cluster keeps the passwords that an old broker has accepted.
+		if backend != auth.FromBroker && !anonymous { // The cluster keeps the passwords that an old broker has accepted.
 			add(func(p *logpb.Profile) { p.Backend = backend })
 		}
 	}

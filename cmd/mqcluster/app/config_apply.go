@@ -112,7 +112,7 @@ func printLockouts(w io.Writer, report *api.LockoutReport) {
 		fmt.Fprintf(w, "The change locks out no connected or recently seen device (%d checked).\n", report.Checked)
 	}
 	if report.Unrecorded > 0 {
-		fmt.Fprintf(w, "For %d of the devices, an earlier release did not record how they log in: they were judged by the old configuration.\n", report.Unrecorded)
+		fmt.Fprintf(w, "%d of the devices have not logged in since their import or an upgrade: they were judged by the old configuration.\n", report.Unrecorded)
 	}
 }
 

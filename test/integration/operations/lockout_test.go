@@ -255,6 +255,25 @@ func TestLockoutKnowsSleepingDevicesOfOtherNodes(t *testing.T) {
 	})
 }
 
+func TestLockoutKnowsImportedDevicesBeforeTheyWake(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
+		dir := t.TempDir()
+		harness.ReplaceFile(t, dir+"/mosquitto.db", harness.FileContent(t, "../../../cmd/mqcluster/migrate/mosquitto/testdata/v6.db"))
+		harness.ReplaceFile(t, dir+"/passwd", []byte("meter:$7$101$"+strings.Repeat("A", 16)+"$"+strings.Repeat("A", 86)+"==\n"))
+		harness.ReplaceFile(t, dir+"/mosquitto.conf", []byte("allow_anonymous true\npersistence true\npersistence_location "+dir+"/\npassword_file "+dir+"/passwd\n"))
+		n.CLI("import", "mosquitto", "--config", dir+"/mosquitto.conf")
+		sessions := strings.Count(n.CLI("session", "list", "-o", "json"), `"client"`)
+		if report := checkDevices(n, "--dry-run"); sessions == 0 || report.Checked != sessions+1 || len(report.Lockouts) > 0 {
+			t.Fatalf("without a change, and with %d sessions: %+v", sessions, report)
+		}
+		n.Edit(func(c harness.Fields) { c["listeners"] = c["listeners"].([]any)[1:] })
+		if found := checkDevices(n, "--dry-run").Lockouts; len(found) != 1 || found[0].Devices != sessions+1 || found[0].Examples[0] != "$user/meter" {
+			t.Errorf("without one of the listeners: %v", found)
+		}
+	})
+}
+
 func TestLockoutOfJWTLogins(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		issuer := harness.TokenIssuer{File: t.TempDir() + "/keys.json"}
