@@ -126,6 +126,7 @@ func TestByHand(t *testing.T) {
 	if _, err := l.try("b", install); !strings.Contains(fmt.Sprint(err), "IP protocol 112") || len(l.holders()) != 1 {
 		t.Errorf("with VRRP blocked, %v hold the address: %v", l.holders(), err)
 	}
+	l.on("b", "! grep mqcluster /etc/haproxy/haproxy.cfg")
 	l.on("b", "nft flush ruleset; "+install)
 	l.on("c", install+"; "+install)
 	tr := l.startTraffic(l.admit(l.floating()))

@@ -131,6 +131,12 @@ func isRunningWith(ctx context.Context, unit string, f file) bool {
 // install makes this host one of those that share the address, or repairs it. It returns when this host holds the address,
 // or could take it from another. program is the path of mqcluster. It can be repeated, and disconnects no client.
 func (e *endpoint) install(ctx context.Context, progress io.Writer, program string) error {
+	// A refusal must leave no part of an endpoint behind, for which the nodes would raise an alarm.
+	if !hasEndpoint() {
+		if err := e.checkHolderIsHeard(); err != nil {
+			return err
+		}
+	}
 	if err := installServices(ctx, false); err != nil {
 		return err
 	}

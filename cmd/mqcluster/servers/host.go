@@ -36,6 +36,8 @@ const (
 	passphraseFile = configDir + "/ca.passphrase"
 	copiesDir      = configDir + "/" + filesDir
 	dropInFile     = "/etc/systemd/system/" + nodeUnit + ".d/terraform.conf"
+	// proposedFile names a configuration in a dry run. Given the name of its own file, the node would read that instead.
+	proposedFile = configDir + "/proposed.yaml"
 	// requestTimeout limits one request to the local node.
 	requestTimeout = 30 * time.Second
 )
@@ -60,7 +62,7 @@ func (h *host) status(ctx context.Context) (api.Status, error) {
 func (h *host) pendingChanges(ctx context.Context, f file) ([]api.ConfigChange, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	plan, err := h.client.PlanConfig(ctx, api.ConfigRequest{File: f.path, Text: []byte(f.text)})
+	plan, err := h.client.PlanConfig(ctx, api.ConfigRequest{File: proposedFile, Text: []byte(f.text)})
 	return plan.Changes, err
 }
 

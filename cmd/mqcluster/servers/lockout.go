@@ -31,6 +31,7 @@ func (h *host) findLockouts(ctx context.Context, w *wanted) ([]string, error) {
 		return nil, fmt.Errorf("cannot compare the configuration with that of the running node: %w", err)
 	}
 	change.FloatingAddress, _ = netip.ParseAddr(h.Address) // A site with its own load balancer has none.
+	change.Nodes = len(h.servers())
 	groups, err := h.client.GroupDevices(ctx, change.Request())
 	if errors.Is(err, fault.ErrNotFound) {
 		groups, err = h.groupListedDevices(ctx, change.Request())
@@ -47,7 +48,7 @@ func (h *host) findLockouts(ctx context.Context, w *wanted) ([]string, error) {
 
 func (h *host) readChange(ctx context.Context, w *wanted) (*lockout.Change, error) {
 	// Only the configuration in effect is needed. The node's file may be broken, and it may not know the wanted keys.
-	plan, err := h.client.PlanConfig(ctx, api.ConfigRequest{File: config.PackagedFile, Text: fmt.Appendf(nil, "node: {id: %q}", h.name)})
+	plan, err := h.client.PlanConfig(ctx, api.ConfigRequest{File: proposedFile, Text: fmt.Appendf(nil, "node: {id: %q}", h.name)})
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +81,7 @@ func (h *host) groupListedDevices(ctx context.Context, request api.ProfileReques
 		}
 		for _, d := range page.Items {
 			online := d.State == api.DeviceOnline
-			if d.Internal || !online && !lockout.IsRecent(d.LastSeen) {
+			if d.Internal || !online && !lockout.IsRecent(d.LastSeen) && !lockout.IsRecent(d.FirstSeen) {
 				continue
 			}
 			g := api.DeviceGroup{
