@@ -519,8 +519,8 @@ bench-tenants: build ## fail if 200 tenants of 100 devices cost over a quarter m
 	  -bound 'tenants.connect CPU ratio:three:1.25' -bound 'tenants.steady CPU ratio:three:1.25' -bound 'tenants.memory ratio:three:1.25' $(BENCH_TENANTS_FLAGS)
 
 .PHONY: bench-compare
-bench-compare: $(TOOLS)/benchstat ## compare the Go benchmarks of revision BASE (HEAD) and the working tree; PKGS, BENCH, COUNT
-	GO='$(GO)' BENCHSTAT='$(abspath $(TOOLS)/benchstat)' tools/bench-compare.sh '$(BASE)' '$(BENCH)' '$(COUNT)' $(PKGS)
+bench-compare: valid-pkgs $(TOOLS)/benchstat ## compare the Go benchmarks of revision BASE (HEAD) and the working tree; PKGS, BENCH, COUNT
+	GO='$(GO)' BENCHSTAT='$(abspath $(TOOLS)/benchstat)' tools/bench-compare.sh '$(BASE)' '$(BENCH)' '$(COUNT)' $(call units,$(PKGS))
 
 ##
 

@@ -18,9 +18,12 @@ git archive "$base" | tar -x -C "$tmp/tree"
 
 # build SIDE FOLDER PACKAGE makes one test binary, if the package has benchmarks.
 build() {
-  local side=$1 folder=$2 package=$3
-  grep -qs '^func Benchmark' "$folder/$package"/*_test.go || return 0
-  "$go" test -C "$folder" -c -o "$tmp/$side/${package//\//_}" "./$package"
+  local folder=$2 package=$3 binary=$tmp/$1/${3//\//_} listed
+  [ -d "$folder/$package" ] || return 0
+  "$go" test -C "$folder" -c -vet=off -ldflags '-s -w' -o "$binary" "./$package"
+  [ -x "$binary" ] || return 0
+  listed=$(cd "$folder/$package" && "$binary" -test.list '^Benchmark')
+  [[ $listed == *Benchmark* ]] || rm "$binary"
 }
 
 root=$PWD
@@ -29,8 +32,9 @@ while read -r dir; do
   package=${dir#"$root"}
   package=${package#/}
   build work "$root" "${package:-.}"
+  [ -x "$tmp/work/${package//\//_}" ] || continue
   build base "$tmp/tree" "${package:-.}"
-  [ -x "$tmp/work/${package//\//_}" ] && packages+=("$package")
+  packages+=("$package")
 done < <("$go" list -f '{{.Dir}}' "$@")
 
 for _ in $(seq "$count"); do
