@@ -127,7 +127,8 @@ func TestSiteWithItsOwnFiles(t *testing.T) {
 	at := s.useOwnCA()
 	settings, siteCA := s.vars["settings"].(map[string]any), string(readFile(t, s.root+"/ca.pem"))
 	settings["apply"] = map[string]any{"file": "users.yaml"}
-	s.write("users.yaml", "users: {dev: {password_file: 密码/dev 1}, guest: {password_file: guest}}\nacls: {'user:dev': ['allow both #']}\n")
+	const good = "users: {dev: {password_file: 密码/dev 1}, guest: {password_file: guest}}\nacls: {'*': ['allow both #']}\n"
+	s.write("users.yaml", good)
 	guest := at
 	at.Password, guest.Username, guest.Password = "password-of-dev", "guest", "first-password"
 	s.write("guest", guest.Password)
@@ -152,6 +153,10 @@ func TestSiteWithItsOwnFiles(t *testing.T) {
 		s.write("ca.pem", string(readFile(t, s.output("ca_file"))))
 		s.refuses("devices would be locked out")
 		s.write("ca.pem", siteCA)
+
+		s.write("users.yaml", strings.Replace(good, "both #", "both other/#", 1))
+		s.refuses("clients lose access through apply.file")
+		s.write("users.yaml", good)
 
 		s.issue("server", "DNS:intranet.example.org")
 		s.refuses("devices would be locked out")
@@ -199,7 +204,6 @@ func TestSiteWithItsOwnFiles(t *testing.T) {
 	tr.finish()
 
 	t.Log("only the node can tell that a variable of its environment is missing")
-	good := string(readFile(t, s.root+"/users.yaml"))
 	s.write("users.yaml", strings.Replace(good, "password_file: guest", "password_env: GUEST", 1))
 	s.fails("the apply has caused the alarm apply_failed")
 	s.write("users.yaml", good)

@@ -1,17 +1,20 @@
 package servers
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 	"github.com/mqcluster/mqcluster/node/manifest"
 	"github.com/mqcluster/mqcluster/node/ops/kinds"
@@ -108,8 +111,33 @@ func (a *applyFile) request() (api.ApplyRequest, error) {
 	return q, err
 }
 
+// applyPlan is the node's dry run of apply.file.
+type applyPlan struct {
+	api.ApplyResult
+	differences []api.ObjectChange
+	losses      []api.AccessLoss // of the first few of the affected clients
+}
+
+// lockouts reports the clients that lose access through a shared rule or a setting. A change of a user, or of its own rules,
+// says whom it concerns, and so is taken as intended.
+func (p *applyPlan) lockouts() []string {
+	named := map[string]bool{}
+	for _, d := range p.differences {
+		if user, isUser := strings.CutPrefix(d.Name, "user:"); d.Kind == "user" || d.Kind == "acl" && isUser {
+			named[user] = true
+		}
+	}
+	i := slices.IndexFunc(p.losses, func(l api.AccessLoss) bool { return !named[l.User] })
+	if i < 0 {
+		return nil
+	}
+	l := p.losses[i]
+	what := cmp.Or(l.Disconnected, strings.Join(slices.Concat(l.Publish, l.Subscribe), ", "))
+	return []string{fmt.Sprintf("%d clients lose access through %s, such as %q: %s", p.Affected, applyFileKey, l.Client, cli.Printable(what))}
+}
+
 // planApplyFile asks the node what the file would change in the cluster.
-func (h *host) planApplyFile(ctx context.Context, q api.ApplyRequest) (result api.ApplyResult, err error) {
+func (h *host) planApplyFile(ctx context.Context, q api.ApplyRequest) (result applyPlan, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	var mistakes []string
@@ -118,8 +146,9 @@ func (h *host) planApplyFile(ctx context.Context, q api.ApplyRequest) (result ap
 		for _, mistake := range e.Errors {
 			mistakes = append(mistakes, mistake.Message) // Its line is not that of the operator's file.
 		}
+		result.differences, result.losses = append(result.differences, e.Differences...), append(result.losses, e.Losses...)
 		if e.Result != nil {
-			result = *e.Result
+			result.ApplyResult = *e.Result
 			return errComplete
 		}
 		return nil
@@ -133,15 +162,16 @@ func (h *host) planApplyFile(ctx context.Context, q api.ApplyRequest) (result ap
 	return result, err
 }
 
-// inspectApplyFile checks a changed apply.file. The leader also compares it with the cluster, unless it is of an older
+// inspectApplyFile checks a changed apply.file. The node also compares it with the cluster, unless it is of an older
 // version, which may not understand the file.
 func (h *host) inspectApplyFile(ctx context.Context, a *applyFile, f *facts) {
 	q, err := a.request()
 	f.AwaitsApplyFile = !a.usesEnvironment
-	if err == nil && f.AwaitsApplyFile && f.RunsPackage && f.Status.Leader == h.name {
-		var result api.ApplyResult
+	if err == nil && f.AwaitsApplyFile && f.RunsPackage && f.Status.Quorum {
+		var result applyPlan
 		result, err = h.planApplyFile(ctx, q)
 		f.Changes = append(f.Changes, fmt.Sprintf("the objects of %s: %s; %d clients lose access", applyFileKey, result.Summary(), result.Affected))
+		f.Lockouts = append(f.Lockouts, result.lockouts()...)
 	}
 	f.addProblem(err)
 }

@@ -63,6 +63,15 @@ func TestApplyFileHasTheLeadersOwner(t *testing.T) {
 	}
 }
 
+func TestLockoutsOfApplyFile(t *testing.T) {
+	for object, want := range map[[2]string]int{{"user", "dev"}: 0, {"acl", "user:dev"}: 0, {"acl", "*"}: 1, {"acl", "role:dev"}: 1} {
+		p := applyPlan{differences: []api.ObjectChange{{Kind: object[0], Name: object[1]}}, losses: []api.AccessLoss{{Client: "meter", User: "dev"}}}
+		if got := p.lockouts(); len(got) != want {
+			t.Errorf("a change of %v: %q", object, got)
+		}
+	}
+}
+
 func TestCertificateNames(t *testing.T) {
 	s, _ := configOf(t, "a", `"server_names": ["mqtt.example.org"]`)
 	subject := pkix.Name{CommonName: "mqtt.example.org"}
