@@ -553,7 +553,7 @@ servers = DEB='$(abspath $(BIN)/goreleaser/mqcluster_$(HOST_ARCH).deb)' RPM='$(a
   PREVIOUS_DEB='$(abspath $(PREVIOUS_DEB))' TOFU='$(abspath $(TOFU))' PATH="$$PATH:/usr/sbin:/sbin"
 
 .PHONY: check-servers
-check-servers: linux-packages $(TOFU) $(if $(filter ^TestCreate,$(RUN)),,$(PREVIOUS_DEB)) ## deploy, break and change a cluster on hosts in namespaces (needs root, terraform, mmdebstrap, micromamba); RUN
+check-servers: linux-packages $(TOFU) $(if $(filter ^TestMoveFromMosquitto,$(RUN)),,$(PREVIOUS_DEB)) ## deploy, break and change a cluster on hosts in namespaces (needs root, terraform, mmdebstrap, micromamba); RUN
 	$(servers) $(call gotest,-count=1 -timeout 1h -parallel 2 $(test_flags) ./test/servers,check-servers)
 
 .PHONY: bench-servers

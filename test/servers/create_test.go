@@ -27,7 +27,7 @@ func (l *lab) tutorial(pattern string) (found []string) {
 	return found
 }
 
-// TestCreate is the part of these tests that the default run of CI has.
+// TestCreate follows the tutorial with Terraform.
 func TestCreate(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, "abc")
