@@ -95,7 +95,7 @@ func TestPublicCertificateRecipe(t *testing.T) {
 	const page = "guides/public-certificate.md"
 	c := harness.NewCluster(t, harness.Options{Nodes: 1})
 	url, caFile, roots := startPebble(c)
-	local := strings.NewReplacer("/etc/mqcluster", c.Dir, "-o mqcluster", "", "0.0.0.0", "127.0.0.1", "10.0.0.1:", "127.0.0.1:",
+	local := strings.NewReplacer("/etc/mqcluster", c.Dir, "-o mqcluster", "", "0.0.0.0:", "127.0.0.1:", "10.0.0.1:", "127.0.0.1:",
 		"--dns rfc2136", "--http --http.port 127.0.0.1:8080 --server "+url, "--days 30", "--days 9999 --no-random-sleep")
 	blocks, trust := codeBlocks(t, page, "sh"), "LEGO_CA_CERTIFICATES="+caFile
 	setup.Must(t, os.WriteFile(filepath.Join(c.Dir, "deploy-certificate"), []byte(local.Replace(blocks[0])), 0o700))
