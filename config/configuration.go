@@ -235,7 +235,7 @@ type Listener struct {
 	ProxyFrom      []netip.Prefix `yaml:"proxy_from" help:"source networks, in CIDR notation, that must send a PROXY protocol header or, for ws and wss, X-Forwarded-For"`
 	MaxConnections int            `yaml:"max_connections" bounds:"0.." help:"maximum number of connections on this listener; 0: no per-listener limit"`
 	ConnectRate    int            `yaml:"connect_rate" bounds:"0.." help:"maximum new connections per second; 0: unlimited"`
-	Path           string         `yaml:"path" help:"URL path for ws and wss (default /mqtt, which clients may omit)"`
+	Path           string         `yaml:"path" help:"URL path for ws and wss, or /* for every path (default /mqtt, which clients may omit)"`
 	AllowedOrigins []string       `yaml:"allowed_origins" help:"origins allowed for ws and wss in addition to the listener's own host, including file:// and null; * allows any"`
 
 	Tenant string `yaml:"tenant" help:"accept only clients of this tenant, or with park of none; anonymous clients then belong to it"`

@@ -30,6 +30,7 @@ func (n *Node) publishSys(ctx context.Context) {
 		"broker/publish/messages/received":  in,
 		"broker/publish/messages/sent":      out,
 		"broker/publish/messages/dropped":   st.Dropped,
+		"broker/messages/stored":            stored,
 		"broker/store/messages/count":       stored,
 		"broker/store/messages/bytes":       storedBytes,
 		"broker/bytes/received":             st.BytesIn,

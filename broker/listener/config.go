@@ -112,7 +112,7 @@ func (c Config) validateWebSocket() error {
 // matchesPath reports whether this listener serves MQTT at the URL path that a WebSocket client requested.
 func (c Config) matchesPath(requested string) bool {
 	requested, right := path.Clean("/"+requested), path.Clean(c.Path)
-	return requested == right || requested == "/" && right == defaultPath
+	return requested == right || requested == "/" && right == defaultPath || right == "/*"
 }
 
 func (c Config) isTLS() bool { return c.Kind == KindTLS || c.Kind == KindWSS }

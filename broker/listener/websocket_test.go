@@ -130,6 +130,7 @@ func TestWebSocketPath(t *testing.T) {
 		{"/broker/", "/broker/", http.StatusSwitchingProtocols},
 		{"/broker", "/mqtt", http.StatusNotFound},
 		{"/broker", "/", http.StatusNotFound},
+		{"/*", "/ws/v1", http.StatusSwitchingProtocols},
 		{"/", "/", http.StatusSwitchingProtocols},
 	} {
 		t.Run(tt.path+" "+tt.asked, func(t *testing.T) {

@@ -35,7 +35,7 @@ func (c *Change) obstacles(g *api.DeviceGroup, p *logpb.Profile, current, l *lis
 		all = append(all, certain("listener", "nothing listens at the address that they use"))
 	case l.Kind != p.Kind:
 		all = append(all, certain("listener", "they use %s, but the kind is %s", p.Kind, l.Kind))
-	case l.Web() && path.Clean(l.Path) != path.Clean(p.Path):
+	case l.Web() && l.Path != "/*" && path.Clean(l.Path) != path.Clean(p.Path):
 		all = append(all, certain("listener", "the path is no longer %s", p.Path))
 	default:
 		all = append(all, c.checkProxy(g, p, l), c.checkEndpoint(p, current, l), checkLogin(g, p, l), checkTenant(p, l))

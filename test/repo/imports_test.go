@@ -150,7 +150,7 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/access", uses: []string{"auth/sheet", "cmd/mqcluster/cli", "config", "api", "tls", "auth", "fsm", "internal/atomicfile", "internal/fault"}},
 	{dir: "cmd/mqcluster/certs", uses: []string{"cmd/mqcluster/cli", "api", "tls", "internal/atomicfile"}},
 	{dir: "cmd/mqcluster/connectors", uses: []string{"cmd/mqcluster/cli", "api", "connector/spec", "fsm", "auth", "mqtt/topics", "internal/fault", "internal/problems", "internal/textfile"}},
-	{dir: "cmd/mqcluster/migrate", uses: []string{"connector/spec", "internal/atomicfile", "internal/fault", "cmd/mqcluster/cli", "config", "api", "cmd/mqcluster/migrate/mosquitto", "internal/textfile", "fsm", "auth", "mqtt/topics", "mqtt/tenancy"}},
+	{dir: "cmd/mqcluster/migrate", uses: []string{"connector/spec", "internal/atomicfile", "internal/fault", "cmd/mqcluster/cli", "config", "api", "cmd/mqcluster/migrate/mosquitto", "internal/textfile", "fsm", "auth", "tls", "mqtt/topics", "mqtt/tenancy"}},
 	{dir: "cmd/mqcluster/dev", uses: []string{"cmd/mqcluster/cli", "config", "api", "internal/atomicfile", "internal/datadir", "internal/fault", "internal/textfile"}},
 	{dir: "cmd/mqcluster/servers", uses: []string{"internal/floating", "node/lockout", "cmd/mqcluster/cli", "config", "api", "fsm/backup", "tls", "internal/atomicfile", "internal/datadir", "internal/haproxy", "internal/poll", "internal/textfile", "node/manifest", "node/ops/kinds"}},
 	{dir: "cmd/mqcluster/devices", uses: []string{"cmd/mqcluster/cli", "api", "internal/fault", "internal/problems"}},

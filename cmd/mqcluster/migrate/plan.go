@@ -72,6 +72,7 @@ func planImport(file string, files importFiles, now time.Time) (*importPlan, err
 		if len(m.cfg.Listeners) > 0 {
 			m.planAccess()
 			m.planOrigins()
+			m.planChains()
 		}
 	}
 	p.planTenants()

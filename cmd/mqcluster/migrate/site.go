@@ -1,6 +1,8 @@
 package migrate
 
 import (
+	"bytes"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,10 +11,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // site writes the configuration of servers that take over Mosquitto's address.
@@ -102,6 +107,9 @@ func (s *site) copyFiles(p *importPlan, prefix string) (map[string]string, error
 				if err != nil {
 					return nil, fmt.Errorf("cannot copy a file of listener %d: run the command as root, or use --map if the file is elsewhere: %w", l.Port, err)
 				}
+				if chain := p.missingChain(&l); name == l.CertFile && chain != nil {
+					content = slices.Concat(bytes.TrimSpace(content), []byte("\n"), mtls.MarshalCertificates(chain...))
+				}
 				base := filepath.Base(name)
 				for slices.Contains(s.written, filepath.Join(s.dir, base)) {
 					base = fmt.Sprint(l.Port, "-", base)
@@ -114,6 +122,43 @@ func (s *site) copyFiles(p *importPlan, prefix string) (map[string]string, error
 		}
 	}
 	return copies, nil
+}
+
+// missingChain returns the intermediate CAs that Mosquitto sends from cafile, as OpenSSL does if certfile has only one certificate.
+func (p *importPlan) missingChain(l *mosquitto.Listener) (chain []*x509.Certificate) {
+	if l.CertFile == "" || l.CAFile == "" {
+		return nil
+	}
+	read := func(name string) []*x509.Certificate {
+		content, _ := p.files.ReadFile(name) // An unusable file is reported with the listener.
+		certs, _ := mtls.ParseCertificates(name, content)
+		return certs
+	}
+	own, cas := read(l.CertFile), read(l.CAFile)
+	if len(own) != 1 {
+		return nil
+	}
+	for last := own[0]; ; {
+		i := slices.IndexFunc(cas, func(ca *x509.Certificate) bool {
+			hasKey := last.AuthorityKeyId == nil || ca.SubjectKeyId == nil || bytes.Equal(last.AuthorityKeyId, ca.SubjectKeyId)
+			return bytes.Equal(ca.RawSubject, last.RawIssuer) && hasKey && time.Now().Before(ca.NotAfter)
+		})
+		if i < 0 || bytes.Equal(cas[i].RawSubject, cas[i].RawIssuer) {
+			return chain
+		}
+		last = cas[i]
+		chain, cas = append(chain, last), slices.Delete(cas, i, i+1)
+	}
+}
+
+// planChains tells the operator, who will renew these certificates, of their intermediate CAs.
+func (p *importPlan) planChains() {
+	for _, l := range p.cfg.Listeners {
+		if p.missingChain(&l) != nil {
+			p.addNote(mosquitto.Taken, fmt.Sprint("the certificate chain of port ", l.Port), "a node sends only what is in cert_file: "+
+				"append the intermediate certificates of cafile to it, also after each renewal; --write-config does that in its copy")
+		}
+	}
 }
 
 // write creates a file that only its owner can read, unless the file already has this content.

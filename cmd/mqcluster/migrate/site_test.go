@@ -1,7 +1,9 @@
 package migrate
 
 import (
+	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,6 +17,7 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/test/support/require"
 	"github.com/mqcluster/mqcluster/test/support/testcert"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 const (
@@ -87,6 +90,27 @@ func TestWrittenConfigWorksOnAnotherMachine(t *testing.T) {
 	}
 }
 
+func TestCertificateGetsItsChainFromTheCAFile(t *testing.T) {
+	enterMosquitto(t, securePort)
+	var issuer *tls.Certificate
+	var chain []string // from the root to the server
+	for _, name := range []string{"root", "upper", "lower", "server"} {
+		issued := testcert.Issue(t, &x509.Certificate{Subject: pkix.Name{CommonName: name}, IsCA: name != "server", BasicConstraintsValid: true}, issuer)
+		_, key := testcert.PEM(t, issued)
+		issuer, chain = &issued, append(chain, string(mtls.MarshalCertificates(issued.Leaf)))
+		require.NoError(t, os.WriteFile("one/server.key", key, 0o600))
+	}
+	require.NoError(t, os.WriteFile("one/server.pem", []byte(strings.TrimSpace(chain[3])), 0o600))
+	require.NoError(t, os.WriteFile("one/ca.pem", []byte(contentOf(t, "two/ca.pem")+strings.Join(chain[:3], "")), 0o600))
+	runImport(t, 0, writeConfig)
+	if got := contentOf(t, loadServer(t, ".").Listeners[0].TLS.CertFile); got != chain[3]+chain[2]+chain[1] {
+		t.Errorf("want the server's certificate and both intermediate ones, got:\n%s", got)
+	}
+	if out := runImport(t, 0, "--dry-run"); !strings.Contains(out, "append the intermediate") {
+		t.Error(out)
+	}
+}
+
 func TestOnlyListenersOfTheAddressGoBehindHAProxy(t *testing.T) {
 	const proxied = "10.0.0.2:1883[10.0.0.1/32 10.0.0.2/32 10.0.0.3/32]"
 	for bind, want := range map[string]string{
@@ -111,7 +135,7 @@ func TestModuleVariables(t *testing.T) {
 	runImport(t, 0, "--write-config imported --address 10.0.0.10")
 	_, got, _ := strings.Cut(strings.Join(strings.Fields(contentOf(t, "imported/settings.tfvars")), " "), "settings = ")
 	want := `{ limits = { max_keep_alive = "600s" } listeners = [ ` +
-		`{ address = ":9001" allow_plaintext = true allowed_origins = [ "*", ] kind = "ws" max_connections = 2000000 }, ` +
+		`{ address = ":9001" allow_plaintext = true allowed_origins = [ "*", ] kind = "ws" max_connections = 2000000 path = "/*" }, ` +
 		`{ address = ":8883" kind = "tls" name = "main" tls = { require_client_cert = true } }, ] }`
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

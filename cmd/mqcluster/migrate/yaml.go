@@ -100,6 +100,9 @@ func (p *importPlan) listenerYAML(l *mosquitto.Listener, address string, path fu
 	}
 	line("  - kind: %s", kind)
 	b.WriteString(address)
+	if l.WebSocket {
+		line(`    path: "/*"`)
+	}
 	if l.WebSocket && len(l.Origins) > 0 {
 		origins, _ := json.Marshal(l.Origins) // cannot fail for strings
 		line("    allowed_origins: %s", origins)

@@ -96,7 +96,7 @@ func (p *confParser) setProtocol(value string) (Verdict, string) {
 		return NotSupported, why
 	case "websockets":
 		p.current.WebSocket = true
-		return Taken, "kind wss or ws of the listener; its path is /mqtt, whereas mosquitto accepts any path"
+		return Taken, "kind wss or ws of the listener, with the path /*, because mosquitto accepts any path"
 	}
 	return NotSupported, "the value must be mqtt, websockets or http_api: mosquitto also rejects this line; correct it"
 }
