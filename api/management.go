@@ -66,6 +66,8 @@ type CertQuery struct {
 	From      string `query:"expires_from"`   // return only certificates that expire at or after this RFC 3339 time
 	Before    string `query:"expires_before"` // return only certificates that expire before this RFC 3339 time
 	Unrenewed bool   `query:"unrenewed"`      // omit the certificates that have been renewed and are no longer in use
+	// Also list the certificates of other CAs that devices have presented.
+	Presented bool `query:"presented"`
 }
 
 // ListedCert is a certificate and its state.

@@ -90,7 +90,7 @@ export function show(box, page) {
       { name: 'kind', label: t('Kind'), options: [['', kinds.client], ['node', kinds.node], ['listener', kinds.listener], ['all', t('Any kind')]] },
     ],
     load: (query, signal) => api('GET', '/v1/certs', {
-      query: { ...paging(query, 'expires'), ...dueQuery(query.filters.due), state: chosen(query.filters.state, 'valid'), kind: chosen(query.filters.kind, 'client') },
+      query: { presented: true, ...paging(query, 'expires'), ...dueQuery(query.filters.due), state: chosen(query.filters.state, 'valid'), kind: chosen(query.filters.kind, 'client') },
       signal,
     }),
     total: n => tn(n, '{n} certificate', '{n} certificates'),

@@ -109,7 +109,7 @@ func (s *Service) revokeCertsOf(ctx context.Context, name string) (api.Change, e
 }
 
 // FindCerts returns the certificates that match the kind, state and expiry period in q, among those that the cluster has
-// issued and those that devices have last presented.
+// issued and, on request, those that devices have last presented.
 func (s *Service) FindCerts(ctx context.Context, q api.CertQuery) ([]api.ListedCert, error) {
 	issued, _ := s.Authority.ListCerts(ctx) // It never fails.
 	certs, bySerial := make([]api.ListedCert, len(issued)), make(map[string]int, len(issued))
@@ -126,9 +126,9 @@ func (s *Service) FindCerts(ctx context.Context, q api.CertQuery) ([]api.ListedC
 			Serial: d.Cert.Serial, Subject: d.User, Kind: ca.KindClient, Revoked: hasRecord && certs[i].Revoked,
 			NotBefore: time.Unix(d.Cert.NotBefore, 0), NotAfter: time.Unix(d.Cert.NotAfter, 0),
 		}
-		if hasRecord && certs[i].Kind != ca.KindUnknown {
+		if hasRecord && (certs[i].Kind != ca.KindUnknown || !q.Presented) {
 			certs[i].InUse = true
-		} else if !listed[c] {
+		} else if q.Presented && !listed[c] {
 			listed[c] = true
 			certs = append(certs, api.ListedCert{Cert: c, InUse: true, PresentedBy: d.Client})
 		}

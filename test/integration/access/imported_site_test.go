@@ -129,7 +129,10 @@ func TestPresentedCertificatesAndRefusals(t *testing.T) {
 		try("m2", "fresh", "pw-fresh", 300)
 		try("t1", "acme.device", "pw-acme.device", 7)
 		for tenant, want := range map[string]int{"": 2, "acme": 1, "other": 0} {
-			found, err := n.AdminOf(tenant).FindCerts(ctx, api.CertQuery{})
+			if issued, err := n.AdminOf(tenant).FindCerts(ctx, api.CertQuery{}); err != nil || slices.ContainsFunc(issued, func(c api.ListedCert) bool { return c.PresentedBy != "" }) {
+				t.Errorf("without being asked, the list has certificates of other CAs: %v, %v", issued, err)
+			}
+			found, err := n.AdminOf(tenant).FindCerts(ctx, api.CertQuery{Presented: true})
 			found = slices.DeleteFunc(found, func(c api.ListedCert) bool { return !c.Due })
 			if err != nil || len(found) != want || want == 1 && found[0].PresentedBy != "t1" {
 				t.Errorf("due for %q: %+v, %v", tenant, found, err)
