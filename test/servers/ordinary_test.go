@@ -205,7 +205,7 @@ func TestSiteWithItsOwnFiles(t *testing.T) {
 
 	t.Log("only the node can tell that a variable of its environment is missing")
 	s.write("users.yaml", strings.Replace(good, "password_file: guest", "password_env: GUEST", 1))
-	s.fails("the apply has caused the alarm apply_failed")
+	s.fails("the apply ends with the alarm apply_failed")
 	s.write("users.yaml", good)
 
 	s.write("ca.pem", string(readFile(t, s.output("ca_file"))))

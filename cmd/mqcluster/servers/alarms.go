@@ -50,7 +50,7 @@ func causedAlarms(status *api.Status, excused []string) (all error) {
 			continue
 		}
 		if slices.Contains(configurationAlarms, a.Kind) || slices.Contains(outsideAlarms, a.Kind) {
-			all = errors.Join(all, fmt.Errorf("the apply has caused the alarm %s: %s", a.Kind, cli.Printable(a.Text)))
+			all = errors.Join(all, fmt.Errorf("the apply ends with the alarm %s: %s", a.Kind, cli.Printable(a.Text)))
 		}
 	}
 	return all

@@ -118,12 +118,12 @@ type applyPlan struct {
 	losses      []api.AccessLoss // of the first few of the affected clients
 }
 
-// lockouts reports the clients that lose access through a shared rule or a setting. A change of a user, or of its own rules,
-// says whom it concerns, and so is taken as intended.
+// lockouts reports the clients that lose access through a shared rule, a setting or a removal, which a mistyped name also
+// causes. A new password or new rules for one user are taken as intended.
 func (p *applyPlan) lockouts() []string {
 	named := map[string]bool{}
 	for _, d := range p.differences {
-		if user, isUser := strings.CutPrefix(d.Name, "user:"); d.Kind == "user" || d.Kind == "acl" && isUser {
+		if user, isUser := strings.CutPrefix(d.Name, "user:"); d.Action != api.ActionRemove && (d.Kind == "user" || d.Kind == "acl" && isUser) {
 			named[user] = true
 		}
 	}
@@ -170,7 +170,7 @@ func (h *host) inspectApplyFile(ctx context.Context, a *applyFile, f *facts) {
 	if err == nil && f.AwaitsApplyFile && f.RunsPackage && f.Status.Quorum {
 		var result applyPlan
 		result, err = h.planApplyFile(ctx, q)
-		f.Changes = append(f.Changes, fmt.Sprintf("the objects of %s: %s; %d clients lose access", applyFileKey, result.Summary(), result.Affected))
+		f.Changes = append(f.Changes, fmt.Sprintf("the objects of %s: %s; %d clients are known to lose access", applyFileKey, result.Summary(), result.Affected))
 		f.Lockouts = append(f.Lockouts, result.lockouts()...)
 	}
 	f.addProblem(err)

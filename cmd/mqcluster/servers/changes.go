@@ -15,10 +15,13 @@ func (w *wanted) fileChanges() (all []string) {
 	old, _ := os.ReadFile(w.config.path) // On a new host, all keys are added.
 	all = changedKeys(string(old), w.config.text)
 	const mostFiles = 20
-	outdated := w.outdatedSecrets()
-	for _, c := range outdated[:min(len(outdated), mostFiles)] {
-		all = append(all, "the file "+c.source+" is written")
+	var outdated []string
+	for _, s := range w.outdatedSecrets() {
+		outdated = append(outdated, "the file "+s.source+" is written")
 	}
+	slices.Sort(outdated)
+	outdated = slices.Compact(outdated) // Several listeners can name one file.
+	all = append(all, outdated[:min(len(outdated), mostFiles)]...)
 	if len(outdated) > mostFiles {
 		all = append(all, fmt.Sprintf("%d more files are written", len(outdated)-mostFiles))
 	}

@@ -69,6 +69,9 @@ func TestLockoutsOfApplyFile(t *testing.T) {
 		if got := p.lockouts(); len(got) != want {
 			t.Errorf("a change of %v: %q", object, got)
 		}
+		if p.differences[0].Action = api.ActionRemove; len(p.lockouts()) != 1 {
+			t.Errorf("the removal of %v is not reported", object)
+		}
 	}
 }
 
