@@ -220,8 +220,11 @@ func (c *client) reportHandshakeError(reason string, err error) {
 	}
 	r := problems.Report{Reason: "listener_" + reason, Line: "a client was refused during the handshake"}
 	web, isWeb := errors.AsType[*upgradeError](err)
+	// The load balancers' own hosts test the way through them, and hang up once they have the certificate.
+	from := c.raw.remote.Addr()
+	isCheck := c.raw.destination.IsValid() && (c.cfg.isTrustedProxy(from) || from == c.raw.destination)
 	switch {
-	case (isPeerClosed(err) || errors.Is(err, net.ErrClosed)) && (reason != reasonTLS || !c.raw.tail.received):
+	case (isPeerClosed(err) || errors.Is(err, net.ErrClosed)) && (reason != reasonTLS || !c.raw.tail.received || isCheck):
 		c.cfg.log.Debug("handshake failed", "remote", c.raw.remote, "err", why)
 		return
 	case isPeerClosed(err):

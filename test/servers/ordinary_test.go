@@ -143,6 +143,10 @@ func TestSiteWithItsOwnFiles(t *testing.T) {
 		t.Fatalf("the site's ca.pem was overwritten, or the second apply has the steps %v", steps)
 	}
 
+	if problems := l.on("a", "mqcluster problems --kind tls"); strings.Contains(problems, l.network) {
+		t.Errorf("the module's own handshakes count as refused devices:\n%s", problems)
+	}
+
 	tr.undisturbed("refused changes", func() {
 		s.vars["setings"] = settings
 		delete(s.vars, "settings")

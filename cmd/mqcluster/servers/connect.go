@@ -3,6 +3,7 @@ package servers
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -62,22 +63,14 @@ func (h *host) checkMembers(ctx context.Context, down []string) error {
 	return err
 }
 
-// checkHandshake sends no client certificate and no CONNECT, because the cluster has no account for this purpose.
+// checkHandshake hangs up as soon as it has verified the node's certificate. The cluster has no account for this purpose, and
+// would count a complete handshake as a refused device.
 func (h *host) checkHandshake(ctx context.Context, listeners []config.Listener) error {
 	main := listeners[slices.IndexFunc(listeners, func(l config.Listener) bool { return portOf(l) == clientPort })]
 	roots, err := mtls.ReadPool(dataDir + "/tls/ca.crt")
-	settings := &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
+	var own []*x509.Certificate
 	if main.TLS.CertFile != "" {
-		// The operator's certificate need not have the address, so it is compared instead. Nothing is sent afterwards.
-		own, readErr := mtls.ReadCertificates(main.TLS.CertFile)
-		err = readErr
-		settings.InsecureSkipVerify = true //nolint:gosec // VerifyConnection checks the certificate.
-		settings.VerifyConnection = func(s tls.ConnectionState) error {
-			if !s.PeerCertificates[0].Equal(own[0]) {
-				return errors.New("the certificate is not the one in the listener's cert_file")
-			}
-			return nil
-		}
+		own, err = mtls.ReadCertificates(main.TLS.CertFile)
 	}
 	if err != nil {
 		return err
@@ -85,10 +78,24 @@ func (h *host) checkHandshake(ctx context.Context, listeners []config.Listener) 
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	address := net.JoinHostPort(h.Address, clientPort)
-	conn, err := sockets.DialTLS(ctx, address, settings)
+	conn, err := sockets.Dial(ctx, "tcp", address)
 	if err != nil {
 		return fmt.Errorf("a connection through %s fails: %w", address, err)
 	}
-	_ = conn.Close()
+	defer conn.Close()
+	errVerified := errors.New("the certificate is right")
+	err = tls.Client(conn, &tls.Config{
+		RootCAs: roots, ServerName: h.Address, MinVersion: tls.VersionTLS12,
+		InsecureSkipVerify: own != nil, //nolint:gosec // The operator's certificate need not have the address, so it is compared instead.
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if own != nil && !slices.ContainsFunc(own, s.PeerCertificates[0].Equal) {
+				return errors.New("the certificate is not the one in the listener's cert_file")
+			}
+			return errors.Join(errVerified, conn.Close())
+		},
+	}).HandshakeContext(ctx)
+	if !errors.Is(err, errVerified) {
+		return fmt.Errorf("a TLS handshake through %s fails: %w", address, err)
+	}
 	return nil
 }

@@ -216,6 +216,6 @@ func (w *wanted) removeUnusedFiles() error {
 		if err != nil || entry.IsDir() || used[path] {
 			return err
 		}
-		return os.Remove(path)
+		return os.Remove(path) //nolint:gosec // Only root can write to these directories.
 	})
 }
