@@ -205,8 +205,8 @@ func TestHandingOnIsTheSameOnAllNodes(t *testing.T) {
 // until it has them all.
 func BenchmarkComeBack(b *testing.B) {
 	const waiting = 100_000
+	// The timer includes the preparation. Otherwise there would be thousands of iterations, and each keeps its store.
 	for b.Loop() {
-		b.StopTimer()
 		c := newCrew(b, 1, "m1", "m2")
 		c.goes("m1", "m2")
 		var items []*logpb.Item
@@ -220,9 +220,9 @@ func BenchmarkComeBack(b *testing.B) {
 		}
 		entries, longest, total := 0, time.Duration(0), time.Duration(0)
 		claim := c.entry(c.pack("a", &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: "m2", Expiry: session.Never}}}))
-		b.StartTimer()
+		claimed := time.Now()
 		c.store.Apply(claim)
-		b.StopTimer()
+		b.ReportMetric(float64(time.Since(claimed).Nanoseconds()), "ns/op")
 		for {
 			if due, ok := c.store.Due(); !ok || due > c.stamp {
 				break
@@ -239,6 +239,5 @@ func BenchmarkComeBack(b *testing.B) {
 		b.ReportMetric(float64(entries), "entries")
 		b.ReportMetric(float64(longest.Microseconds())/1000, "ms/longest")
 		b.ReportMetric(float64(total.Microseconds())/1000, "ms/all")
-		b.StartTimer()
 	}
 }

@@ -3,7 +3,7 @@
 #
 # Runs the Go benchmarks of the commit BASE and those of the work tree in turn,
 # COUNT times each, so that what the machine does meanwhile meets both, and
-# compares them. BENCHTIME (200ms) is how long one benchmark runs.
+# compares them. BENCHTIME (200ms) is how long one benchmark runs. SKIP leaves benchmarks out.
 set -euo pipefail
 
 base=$1 bench=$2 count=$3
@@ -15,6 +15,10 @@ trap 'rm -rf "$tmp"' EXIT
 
 mkdir "$tmp/tree" "$tmp/base" "$tmp/work"
 git archive "$base" | tar -x -C "$tmp/tree"
+
+# Up to release 0.5.0, this benchmark fills the memory unless BENCHTIME is a count, such as 1x.
+skip=${SKIP:-}
+if git merge-base --is-ancestor "$base" 66ec7b7f && [[ ${BENCHTIME:-} != *x ]]; then skip+="${skip:+|}^BenchmarkComeBack$"; fi
 
 # build SIDE FOLDER PACKAGE makes one test binary, if the package has benchmarks.
 build() {
@@ -44,7 +48,7 @@ for _ in $(seq "$count"); do
       folder=$root/$package
       [ "$side" = base ] && folder=$tmp/tree/$package
       [ -x "$binary" ] || continue
-      (cd "$folder" && "$binary" -test.run '^$' -test.bench "$bench" -test.benchmem -test.benchtime "${BENCHTIME:-200ms}") |
+      (cd "$folder" && "$binary" -test.run '^$' -test.skip "$skip" -test.bench "$bench" -test.benchmem -test.benchtime "${BENCHTIME:-200ms}") |
         sed "s,^pkg: .*,pkg: $package," >>"$tmp/$side.txt"
     done
   done
