@@ -84,8 +84,8 @@ func (f Operation) bindClient(c *Client, r *Endpoint) {
 		}
 		result := reflect.New(answer)
 		into := result.Interface()
-		if r.Pages { // only the first page is read, so ask for the largest
-			q, into = PageQuery{Limit: MaxPageSize}, &struct{ Items any }{into}
+		if r.Pages {
+			into = &struct{ Items any }{into}
 		}
 		err := c.call(ctx, r, q, into)
 		return []reflect.Value{result.Elem(), errorValue(err)}
@@ -170,6 +170,9 @@ func decodeError(text []byte) *fault.Error {
 // Encode returns the path, with its query, and the body that carry the request q.
 func (r *Endpoint) Encode(q any) (_ string, body []byte, err error) {
 	path, query := strings.Replace(r.Path, "...}", "}", 1), url.Values{}
+	if r.Pages { // A client reads only the first page, so it asks for the largest.
+		query.Set("limit", fmt.Sprint(MaxPageSize))
+	}
 	fill := func(part, text string) {
 		if text == "." || text == ".." || text == "/" {
 			query.Set(part, text)
