@@ -117,6 +117,10 @@ func TestEndpointKeyAndLimit(t *testing.T) {
 		if got != tt.want {
 			t.Errorf("%s: got %q, want %q", name, got, tt.want)
 		}
+		imported := c.Check([]api.DeviceGroup{{DeviceCount: CountOne("meter", false)}}).Lockouts
+		if (len(imported) > 0) != strings.HasSuffix(tt.want, "proxy") {
+			t.Errorf("%s, for an imported device: %v", name, imported)
+		}
 	}
 }
 

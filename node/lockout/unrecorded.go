@@ -38,6 +38,9 @@ func (c *Change) checkUnrecorded(g *api.DeviceGroup, certsKnown bool, repaired m
 			continue
 		}
 		for _, p := range assumeProfiles(g, l, next, certsKnown) {
+			if len(l.ProxyFrom) > 0 && len(c.Holders) > 0 {
+				p.Destination = c.FloatingAddress.AsSlice()
+			}
 			added, _ := c.compare(g, p, l, next)
 			found = append(found, added...)
 		}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -158,7 +159,10 @@ func printConfigChanges(r *cli.Remote, result *api.ConfigResult, dry bool) {
 		}
 		fmt.Fprintln(r.Out, cli.Printable(fmt.Sprintf("%s: %s; %s", key, what, effect)))
 	}
-	printLockouts(r.Out, &result.Devices)
+	// Nothing is known of a listener whose files cannot be read, so there is no all-clear then.
+	if len(result.Devices.Lockouts) > 0 || !slices.ContainsFunc(result.Changes, func(c api.ConfigChange) bool { return c.Problem != "" }) {
+		printLockouts(r.Out, &result.Devices)
+	}
 	if dry {
 		fmt.Fprintln(r.Out, "\nNothing was changed.")
 	}
