@@ -13,9 +13,8 @@ import (
 	"strconv"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
+	"github.com/mqcluster/mqcluster/internal/filelock"
 )
 
 // Dir is the path of a node's data directory.
@@ -155,11 +154,11 @@ func (d Dir) Lock() (unlock func() error, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock the data directory: %w", err)
 	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := filelock.TryLock(f); err != nil {
 		_ = f.Close()
 		return nil, fmt.Errorf("the data directory %s %w: stop it first", d, ErrInUse)
 	}
-	return f.Close, nil
+	return func() error { return filelock.Close(f) }, nil
 }
 
 // NewID returns 64 random bits in hexadecimal.

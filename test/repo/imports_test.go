@@ -34,7 +34,7 @@ type layer struct {
 const lru = "github.com/hashicorp/golang-lru/v2"
 
 // everywhere are the helpers that auth and every layer that is not pure may use.
-var everywhere = []string{"internal/backoff", "internal/ratelimit", "internal/moment", "internal/natural", "internal/spelling", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
+var everywhere = []string{"internal/backoff", "internal/filelock", "internal/ratelimit", "internal/moment", "internal/natural", "internal/spelling", "internal/redact", "internal/fault", "internal/units", "internal/iolock", "internal/sockets", "mqtt/playback", "mqtt/tenancy"}
 
 // forAllTests are the helpers that every test may use.
 var forAllTests = []string{"internal/poll", "test/support/degrade", "test/support/memnet", "test/support/require", "test/support/seed", "test/support/terminal", "test/support/testcert", "test/support/virtualtime"}
@@ -71,6 +71,7 @@ var layers = []layer{
 	{dir: "internal/spelling", pure: true},
 	{dir: "internal/sockets", pure: true, also: []string{"golang.org/x/sys/unix"}},
 	{dir: "internal/iolock", pure: true},
+	{dir: "internal/filelock", pure: true},
 	{dir: "internal/redact", pure: true},
 	{dir: "mqtt/playback", pure: true, uses: []string{"internal/moment", "mqtt/session", "mqtt/topics"}},
 	{dir: "auth/sheet", pure: true, also: []string{"golang.org/x/text"}, uses: []string{"auth", "internal/fault", "internal/fault", "internal/textfile"}},

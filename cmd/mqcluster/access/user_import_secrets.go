@@ -15,13 +15,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth/sheet"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/filelock"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -63,7 +63,7 @@ func (d *importDir) createAndLock() (err error) {
 		return err
 	}
 	// Some network file systems cannot lock a directory, which is no reason to refuse them.
-	if err := syscall.Flock(int(d.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+	if err := filelock.TryLock(d.lock); errors.Is(err, filelock.ErrLocked) {
 		return errors.New("another import is writing to it")
 	}
 	probe, err := os.CreateTemp(d.path, ".probe.*"+atomicfile.Partial)
@@ -78,7 +78,7 @@ func (d *importDir) createAndLock() (err error) {
 func (d *importDir) close() {
 	clear(d.passwords)
 	if d.lock != nil {
-		_ = d.lock.Close() // It was opened only for reading.
+		_ = filelock.Close(d.lock) // It was opened only for reading.
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/filelock"
 )
 
 // markerFile shows that the demo created a directory, and may therefore empty it.
@@ -59,7 +60,7 @@ func (w *workdir) lockMarker() error {
 	if err != nil {
 		return fmt.Errorf("cannot write to directory %s: choose another with --dir: %w", w.path, err)
 	}
-	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := filelock.TryLock(file); err != nil {
 		file.Close()
 		return fmt.Errorf("a demo is already running in %s: stop it, or choose another directory with --dir", w.path)
 	}
@@ -102,7 +103,7 @@ func (w *workdir) Close() error {
 	if w.lock == nil {
 		return nil
 	}
-	err := w.lock.Close()
+	err := filelock.Close(w.lock)
 	w.lock = nil
 	return err
 }

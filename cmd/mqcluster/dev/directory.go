@@ -7,11 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
 	"github.com/mqcluster/mqcluster/internal/datadir"
+	"github.com/mqcluster/mqcluster/internal/filelock"
 )
 
 // The files that this command adds to a node's data directory.
@@ -50,7 +50,7 @@ func openDirectory(path string) (*directory, error) {
 
 // lockAndMark locks the directory and marks it as created by mqcluster dev. It refuses one with other contents.
 func (d *directory) lockAndMark() error {
-	if err := syscall.Flock(int(d.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+	if err := filelock.TryLock(d.lock); errors.Is(err, filelock.ErrLocked) {
 		return fmt.Errorf("mqcluster dev is already running in %s: use that node, stop it with Ctrl-C, or start a second one with another --data-dir", d.path)
 	} else if err != nil {
 		return fmt.Errorf("cannot lock %s (%w): choose a local directory with --data-dir", d.path, err)
@@ -87,7 +87,7 @@ func (d *directory) lockAndMark() error {
 
 func (d *directory) join(name string) string { return filepath.Join(d.path, name) }
 
-func (d *directory) close() error { return errors.Join(d.removeSocketDir(), d.lock.Close()) }
+func (d *directory) close() error { return errors.Join(d.removeSocketDir(), filelock.Close(d.lock)) }
 
 func createIfMissing(path, text string) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
