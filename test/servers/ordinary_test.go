@@ -151,6 +151,9 @@ func TestSiteWithItsOwnFiles(t *testing.T) {
 		s.vars["setings"] = settings
 		delete(s.vars, "settings")
 		s.refuses("devices would be locked out")
+		s.vars["allow_lockout"] = true
+		s.refuses("is removed, and the module has no variable setings")
+		delete(s.vars, "allow_lockout")
 		s.vars["settings"] = settings
 		delete(s.vars, "setings")
 

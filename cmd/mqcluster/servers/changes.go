@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -31,6 +32,17 @@ func (w *wanted) fileChanges() (all []string) {
 	return all
 }
 
+const isRemoved = " is removed"
+
+// checkUnknownVariables returns an error if a misspelt variable may be the cause of a change. Terraform only warns about one.
+func (s *site) checkUnknownVariables(changes []string) error {
+	i := slices.IndexFunc(changes, func(change string) bool { return strings.HasSuffix(change, isRemoved) })
+	if i < 0 || len(s.UnknownVariables) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s, and the module has no variable %s: correct the name, or delete the variable", changes[i], strings.Join(s.UnknownVariables, " or "))
+}
+
 // changedKeys compares the texts of two configuration files.
 func changedKeys(old, next string) (all []string) {
 	was, is := flattenYAML(old), flattenYAML(next)
@@ -42,7 +54,7 @@ func changedKeys(old, next string) (all []string) {
 		case was[key] == "":
 			all = append(all, key+" is added")
 		case is[key] == "":
-			all = append(all, key+" is removed")
+			all = append(all, key+isRemoved)
 		default:
 			all = append(all, key+" changes")
 		}

@@ -27,6 +27,17 @@ func TestChangedKeys(t *testing.T) {
 	}
 }
 
+func TestUnknownVariableIsRefusedOnlyWithARemoval(t *testing.T) {
+	misspelt, err := parseSite(siteWith(`"unknown_variables": ["bakup"]`))
+	require.NoError(t, err)
+	removal := changedKeys("backup: {keep: 3}", "log: {format: json}")
+	if err := misspelt.checkUnknownVariables(removal); err == nil || !strings.Contains(err.Error(), "backup.keep is removed, and the module has no variable bakup") {
+		t.Errorf("a misspelt variable: %v", err)
+	}
+	require.NoError(t, misspelt.checkUnknownVariables(changedKeys("backup: {keep: 3}", "backup: {keep: 4}")))
+	require.NoError(t, new(site).checkUnknownVariables(removal))
+}
+
 func TestFilesOfApplyFile(t *testing.T) {
 	s, _ := configOf(t, "a", `"settings": {"apply": {"file": "plant/users.yaml"}}`)
 	a, err := parseApplyFile("users.yaml", []byte(`

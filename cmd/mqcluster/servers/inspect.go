@@ -90,6 +90,7 @@ func (h *host) inspect(ctx context.Context) (f facts) {
 	}
 	h.inspectNode(ctx, w, &f)
 	h.inspectCertificates(w, &f)
+	f.addProblem(h.checkUnknownVariables(f.Changes))
 	if slices.ContainsFunc(w.outdatedSecrets(), func(s secret) bool { return s.ofApplyFile }) {
 		h.inspectApplyFile(ctx, w.applyFile, &f)
 	}
@@ -137,12 +138,18 @@ func (h *host) inspectNode(ctx context.Context, w *wanted, f *facts) {
 // inspectCertificates compares the site's own certificates with the names in the variables, which needs no known device.
 // A certificate that is in use already locks nobody out.
 func (h *host) inspectCertificates(w *wanted, f *facts) {
+	var installed []config.Listener
+	if old, err := config.Load(config.Input{File: config.PackagedFile}); err == nil {
+		installed = old.Listeners
+	}
 	for _, l := range w.cfg.Listeners {
 		certs, err := mtls.ReadCertificates(l.TLS.CertFile)
 		if err != nil { // The listener has none, or checkFiles reports the error.
 			continue
 		}
-		inUse := f.Record != nil && haveSameContent(l.TLS.CertFile, strings.Replace(l.TLS.CertFile, requestDir, configDir, 1))
+		inUse := f.Record != nil && slices.ContainsFunc(installed, func(old config.Listener) bool {
+			return portOf(old) == portOf(l) && haveSameContent(l.TLS.CertFile, old.TLS.CertFile)
+		})
 		switch err := h.checkCertificateNames(certs[0]); {
 		case err == nil:
 		case inUse || len(h.ServerNames) == 0:

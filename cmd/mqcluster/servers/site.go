@@ -9,6 +9,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -45,6 +46,8 @@ type site struct {
 
 	ToleratedPause string `yaml:"tolerated_pause"` // empty for the default
 	AllowLockout   bool   `yaml:"allow_lockout"`
+	// UnknownVariables are set in the module's tfvars files, but are none of its variables.
+	UnknownVariables []string `yaml:"unknown_variables"`
 
 	// files maps the name of each file on the hosts to its path on the operator's machine.
 	files map[string]string
@@ -140,7 +143,7 @@ func (s *site) collectFiles(prefix string, value any) {
 	switch value := value.(type) {
 	case []any:
 		for i, item := range value {
-			s.collectFiles(fmt.Sprint(prefix, i, "."), item)
+			s.collectFiles(prefix+itemName(i, item)+".", item)
 		}
 	case map[string]any:
 		for key, item := range value {
@@ -157,6 +160,18 @@ func (s *site) collectFiles(prefix string, value any) {
 			}
 		}
 	}
+}
+
+var notInNames = regexp.MustCompile(`[^a-z0-9.]`)
+
+// itemName names a listener by its address. A running node reads its files again when they change, so a name from the
+// position would give it the certificate of a listener that is inserted before its own.
+func itemName(position int, item any) string {
+	section, _ := item.(map[string]any)
+	if address, ok := section["address"].(string); ok {
+		return "at" + notInNames.ReplaceAllString(strings.ToLower(address), "-")
+	}
+	return strconv.Itoa(position)
 }
 
 // lookup returns the value of a dotted key, or nil.

@@ -48,8 +48,8 @@ func TestNodeConfig(t *testing.T) {
 	}
 	want := []any{
 		"b", "east", []string{"10.0.0.10", "mqtt.example.org", "10.0.0.2"}, 2000000, 7, passphraseFile,
-		"10.0.0.2:8883", "[10.0.1.0/24 10.0.0.1/32 10.0.0.2/32]", "/etc/mqcluster/files/listeners.0.tls.client_ca_file", "/srv/crl.pem", "127.0.0.1:1883", 0,
-		map[string]string{"alarms.webhook.url_file": "../secrets/hook url", "listeners.0.tls.client_ca_file": "ca.pem"},
+		"10.0.0.2:8883", "[10.0.1.0/24 10.0.0.1/32 10.0.0.2/32]", "/etc/mqcluster/files/listeners.at-8883.tls.client_ca_file", "/srv/crl.pem", "127.0.0.1:1883", 0,
+		map[string]string{"alarms.webhook.url_file": "../secrets/hook url", "listeners.at-8883.tls.client_ca_file": "ca.pem"},
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
@@ -62,6 +62,21 @@ func TestNodeConfig(t *testing.T) {
 	}
 	if _, cfg := configOf(t, "a", `"settings": null`); !cfg.Listeners[0].TLS.RequireClientCert {
 		t.Error("the default listener accepts clients without a certificate")
+	}
+}
+
+func TestInsertedListenerLeavesTheFilesOfOthers(t *testing.T) {
+	const devices = `{"kind": "tls", "address": ":8883", "tls": {"client_ca_file": "devices.pem"}}`
+	before, _ := configOf(t, "a", `"settings": {"listeners": [`+devices+`]}`)
+	after, _ := configOf(t, "a", `"settings": {"listeners": [{"kind": "tls", "address": ":443", "tls": {"client_ca_file": "apps.pem"}},
+		{"kind": "tls", "address": "[::1]:8883", "tls": {"client_ca_file": "local.pem"}}, `+devices+`]}`)
+	for name, source := range before.files {
+		if after.files[name] != source {
+			t.Errorf("the copy %s of %s becomes one of %s", name, source, after.files[name])
+		}
+	}
+	if len(before.files) != 1 || len(after.files) != 3 {
+		t.Errorf("the files are %v and then %v", before.files, after.files)
 	}
 }
 

@@ -20,6 +20,18 @@ locals {
   ))
 }
 
+# Terraform only warns about a misspelt variable, and then uses the default. A parent module's files have other variables.
+locals {
+  variable_files = abspath(path.root) == abspath(path.module) ? fileset(path.module, "{terraform,*.auto}.{tfvars,tfvars.json}") : []
+  assigned_names = flatten([for name in local.variable_files : try(
+    keys(jsondecode(file("${path.module}/${name}"))),
+    regexall("(?m)^([\\w-]+)\\s*=", file("${path.module}/${name}")),
+  )])
+  # The keys inside a value need not be indented.
+  known_names       = concat(["package", "ssh_command"], flatten(regexall("\"([\\w-]+)\":", jsonencode(local.site))))
+  unknown_variables = [for name in local.assigned_names : name if !contains(local.known_names, name)]
+}
+
 resource "terraform_data" "changes" {
   # A checksum would let a reader of the plan test guesses of a password. So it is hidden, and the state has only a part of it.
   triggers_replace = merge(local.site, jsondecode(replace(local.configuration, "/${local.secret_value}/", "$1\"(hidden)\"")), {

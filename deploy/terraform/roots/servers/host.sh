@@ -38,7 +38,7 @@ exec 9>>$request.step.lock
 if [ "$command" = lock ]; then
   exec 8>>$request.lock
   flock --wait 5 8 || fail "another terraform apply is at work here, started by $(cat $request/operator)"
-  flock --nonblock 9 || { echo "waiting for a step of an interrupted run to end" >&2; flock 9; }
+  flock --wait 5 9 || { echo "waiting for a step of an interrupted run to end" >&2; flock 9; }
   rm -rf $request
   mkdir -p $request/files
   echo "$run" >$request/run

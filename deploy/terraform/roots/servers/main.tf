@@ -31,7 +31,7 @@ locals {
     PACKAGE_SHA256 = filesha256(pathexpand(var.package))
     SSH_COMMAND    = var.ssh_command
     CA_FILE        = local.ca_file
-    SITE           = jsonencode(local.site)
+    SITE           = jsonencode(merge(local.site, { unknown_variables = local.unknown_variables }))
   }
 }
 
