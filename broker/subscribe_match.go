@@ -286,7 +286,7 @@ func (b *Broker) addSubscription(tx *topics.Tx[*filterEntry], c *client, s sessi
 		old.Subscription, old.durable = s, durable
 		return true
 	}
-	b.n.subscriptions.Add(1)
+	b.countSubscription(s.Filter, 1)
 	c.filterBytes += len(s.Filter)
 	if isSharedFilter(s.Filter) {
 		if c.sharedSubs == nil {
@@ -294,7 +294,6 @@ func (b *Broker) addSubscription(tx *topics.Tx[*filterEntry], c *client, s sessi
 		}
 		n := &subscription{Subscription: s, c: c, durable: durable}
 		c.subs, c.sharedSubs[s.Filter] = append(c.subs, n), n
-		b.n.sharedSubscriptions.Add(1)
 		return false
 	}
 	e, ok := tx.Get(s.Filter)
@@ -312,6 +311,17 @@ func (b *Broker) addSubscription(tx *topics.Tx[*filterEntry], c *client, s sessi
 	c.subs = append(c.subs, n)
 	e.subs = append(e.subs, n)
 	return false
+}
+
+// countSubscription leaves out the subscriptions that an import has made for a session's queue.
+func (b *Broker) countSubscription(filter string, delta int64) {
+	if fsm.IsDeposit(filter) {
+		return
+	}
+	b.n.subscriptions.Add(delta)
+	if isSharedFilter(filter) {
+		b.n.sharedSubscriptions.Add(delta)
+	}
 }
 
 // removeSubscription removes c's subscription to filter from this node's tables. It submits nothing.
@@ -334,10 +344,9 @@ func (b *Broker) removeSubscription(c *client, filter string) (existed bool) {
 
 // unlinkSubscription removes s from the trie and the counters, but not from its client. The caller holds subMu.
 func (b *Broker) unlinkSubscription(tx *topics.Tx[*filterEntry], s *subscription) {
-	b.n.subscriptions.Add(-1)
+	b.countSubscription(s.Filter, -1)
 	e := s.entry
 	if e == nil {
-		b.n.sharedSubscriptions.Add(-1)
 		return
 	}
 	last := len(e.subs) - 1

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -201,6 +202,8 @@ func counted(t testing.TB, s *Store) {
 		want.Subscriptions += len(o.subList())
 		if o.rec.Owner != "" {
 			want.Connected++
+		} else {
+			want.OfflineSubscriptions += len(slices.DeleteFunc(slices.Clone(o.subList()), func(n *sub) bool { return IsDeposit(n.Filter) }))
 		}
 		if o.rec.Owner == s.cfg.Node && o.isLost() { // it counts until its disconnect is recorded, but Owned omits it
 			want.Here++

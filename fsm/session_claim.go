@@ -154,6 +154,7 @@ func (a *applier) setOwner(s *sess, o *owner) {
 	}
 	a.indexWill(s)
 	a.countTenantConnection(s, -1)
+	a.countOfflineSubs(s, -1)
 	if s.rec.Owner != "" {
 		a.countConnected(s.rec.Owner, -1)
 	}
@@ -163,6 +164,7 @@ func (a *applier) setOwner(s *sess, o *owner) {
 		s.rec.Owner, s.rec.OwnerIncarnation = o.node, o.incarnation
 	}
 	a.countTenantConnection(s, 1)
+	a.countOfflineSubs(s, 1)
 	a.countUserConnection(s)
 }
 

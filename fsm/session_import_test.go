@@ -61,6 +61,7 @@ func TestSessionPut(t *testing.T) {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Error(diff)
 		}
+		wantValue(t, s.Counts().OfflineSubscriptions, 2) // The deposits do not count.
 	}
 	check(s)
 	again := newTape(t).open(fs)

@@ -11,7 +11,8 @@ type subSet struct {
 	all *subTree
 	// These are the shared subscriptions, and those with an unfinished retained delivery.
 	shared, retaining *subTree
-	count             int
+	// count includes the deposits, which the client has not asked for.
+	count, deposits int
 }
 
 // with returns a copy of the set in which n is the subscription of a filter. If n is nil, that is removed.
@@ -29,11 +30,15 @@ func (s subSet) with(filter string, n *sub) subSet {
 	s.all = update(s.all, func(*sub) bool { return true })
 	s.shared = update(s.shared, (*sub).isShared)
 	s.retaining = update(s.retaining, func(n *sub) bool { return n.retained != nil })
+	added := 0
 	if old != nil {
-		s.count--
+		added--
 	}
 	if n != nil {
-		s.count++
+		added++
+	}
+	if s.count += added; IsDeposit(filter) {
+		s.deposits += added
 	}
 	return s
 }
@@ -206,9 +211,17 @@ func (st *state) setSubs(s *sess, set subSet) {
 	if !s.isPlaceholder() {
 		st.subscriptions += set.count - s.subSet().count
 	}
+	st.countOfflineSubs(s, -1)
 	s.subs.Store(&set)
+	st.countOfflineSubs(s, 1)
 	st.watch.markDue(s)
 	s.isLoadKnown = false
+}
+
+func (st *state) countOfflineSubs(s *sess, sign int) {
+	if set := s.subSet(); s.rec.Owner == "" && !s.isPlaceholder() {
+		st.offlineSubscriptions += sign * (set.count - set.deposits)
+	}
 }
 
 // attachSub adds or replaces one subscription in memory, in the session's set and in the index for matching.

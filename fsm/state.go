@@ -50,7 +50,7 @@ type state struct {
 	reached uint32
 
 	// These counters serve Counts. The placeholder sessions of share groups are in sessions, but are no clients.
-	placeholders, connected, connectedHere, subscriptions int
+	placeholders, connected, connectedHere, subscriptions, offlineSubscriptions int
 
 	term     uint64 // of the last entry that was applied since the state was loaded; not stored
 	claims   int64  // connects applied since the state was loaded; not stored

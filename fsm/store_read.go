@@ -165,6 +165,8 @@ type Counts struct {
 	Sessions, Connected, Subscriptions, Filters, Groups int
 	// Here is how many of the Connected sessions are on this node.
 	Here int
+	// OfflineSubscriptions are those that the clients of offline sessions have made.
+	OfflineSubscriptions int
 }
 
 // Counts returns the current numbers of sessions, subscriptions, filters and share groups, without a scan.
@@ -174,7 +176,7 @@ func (s *Store) Counts() Counts {
 	st := s.state
 	return Counts{
 		Sessions: len(st.sessions) - st.placeholders, Connected: st.connected, Subscriptions: st.subscriptions,
-		Filters: len(st.filters), Groups: len(st.groups), Here: st.connectedHere,
+		Filters: len(st.filters), Groups: len(st.groups), Here: st.connectedHere, OfflineSubscriptions: st.offlineSubscriptions,
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/membership"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/node/ops/clients"
@@ -24,6 +25,7 @@ import (
 // State is the part of fsm.Store that the service reads.
 type State interface {
 	AppliedIndex() uint64
+	Counts() fsm.Counts
 	DeviceCounts() (online, offline int)
 	Members() []*logpb.Member
 	Stored() (messages, bytes int64, ok bool)

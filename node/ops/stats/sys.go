@@ -33,7 +33,7 @@ func (s *Service) Sys(ctx context.Context, scope string) (sum SysCounters, nodes
 	}
 	ctx, cancel := context.WithTimeout(ctx, listing.NodeTimeout)
 	defer cancel()
-	s.sys.update(s.sysRPC.CallAllUp(ctx, cluster.None{}), func(node string) bool { return s.Cluster.Member(node).GetIncarnation() != 0 })
+	s.sys.update(s.sysRPC.CallAllUp(ctx, cluster.None{}), s.Store.Counts(), func(node string) bool { return s.Cluster.Member(node).GetIncarnation() != 0 })
 	return s.sys.SysCounters, len(s.sys.last)
 }
 
@@ -43,24 +43,31 @@ type sysSum struct {
 	last map[string]SysCounters
 }
 
-// update takes a response or an error from each member. The clients of one that is only slow still count.
-func (s *sysSum) update(members []cluster.Response[SysCounters], isUp func(node string) bool) {
+// update takes a response or an error from each member. The clients of one that is only slow still count, but
+// not a second time when they have connected elsewhere: the replicated counts are the limit then.
+func (s *sysSum) update(members []cluster.Response[SysCounters], replicated fsm.Counts, isUp func(node string) bool) {
 	if s.last == nil {
 		s.last = map[string]SysCounters{}
 	}
-	s.Connected, s.Subscriptions, s.Shared = 0, 0, 0
+	s.Connected, s.Subscriptions, s.Shared = 0, int64(replicated.OfflineSubscriptions), 0
+	isComplete := true
 	for _, m := range members {
 		if m.Err == nil {
 			s.addGrowth(s.last[m.Node], m.Out)
 			s.last[m.Node] = m.Out
 		}
+		isComplete = isComplete && m.Err == nil
 		if c := s.last[m.Node]; m.Err == nil || isUp(m.Node) {
 			s.Connected += c.Connected
 			s.Subscriptions += c.Subscriptions
 			s.Shared += c.Shared
-			s.Peak = max(s.Peak, s.Connected, c.Peak)
+			s.Peak = max(s.Peak, c.Peak)
 		}
 	}
+	if !isComplete {
+		s.Connected = min(s.Connected, int64(replicated.Connected))
+	}
+	s.Peak = max(s.Peak, s.Connected)
 }
 
 func (s *sysSum) addGrowth(before, now SysCounters) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/fsm"
 )
 
 func TestSysSum(t *testing.T) {
@@ -27,9 +28,16 @@ func TestSysSum(t *testing.T) {
 		{"back", reports("b", 1, 2, 120), true, 3, 130},
 		{"restarted", reports("b", 2, 0, 200), true, 1, 330},
 	} {
-		sum.update([]response{reports("a", 1, 1, 10), step.b}, func(string) bool { return step.up })
+		sum.update([]response{reports("a", 1, 1, 10), step.b}, fsm.Counts{Connected: 6}, func(string) bool { return step.up })
 		if sum.Connected != step.clients || sum.In != step.in || sum.Peak != 6 {
 			t.Errorf("%s: %+v", step.name, sum.SysCounters)
 		}
+	}
+
+	up := func(string) bool { return true }
+	sum.update([]response{reports("a", 1, 1, 10), reports("b", 2, 5, 200)}, fsm.Counts{Connected: 6}, up)
+	sum.update([]response{reports("a", 1, 6, 10), silent}, fsm.Counts{Connected: 6, OfflineSubscriptions: 4}, up)
+	if sum.Connected != 6 || sum.Peak != 6 || sum.Subscriptions != 4 {
+		t.Errorf("after the clients of a silent node have moved: %+v", sum.SysCounters)
 	}
 }
