@@ -75,7 +75,6 @@ func CountOne(client string, connected bool) api.DeviceCount {
 func addCount(sum *api.DeviceCount, more api.DeviceCount) {
 	sum.Devices += more.Devices
 	sum.Connected += more.Connected
-	examples := slices.Concat(sum.Examples, more.Examples)
-	slices.Sort(examples)
+	examples := slices.Compact(slices.Sorted(slices.Values(slices.Concat(sum.Examples, more.Examples))))
 	sum.Examples = examples[:min(len(examples), maxExamples)]
 }

@@ -43,7 +43,7 @@ func reachingRules(policy *auth.Policy, n *tenancy.Namespace) (rules []string) {
 	for subject := range park.EachSubject {
 		acl, _ := park.ACL(subject)
 		for _, r := range acl.Rules {
-			if filter := strings.Replace(widestFilter(r), "$+/", tenancy.Root, 1); r.Allow && r.Action != auth.Join && overlapsTenant(filter, n) {
+			if filter := strings.Replace(widestFilter(r), "$+/", tenancy.Root, 1); r.Allow && r.Action != auth.Join && r.Action != auth.Request && overlapsTenant(filter, n) {
 				rules = append(rules, fmt.Sprintf("%s (%s)", subject, r))
 			}
 		}
