@@ -7,8 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
+	"os"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"time"
 
@@ -52,8 +55,9 @@ func (m *Mesh) serveConn(raw net.Conn, slot *connSlot) {
 		}
 		m.metrics.handshakes.WithLabelValues("in", "refused").Inc()
 		m.refusalLog.warn(m.log, raw.RemoteAddr(), err)
-		host, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
-		m.deps.Problems.Record(problems.Report{Reason: problems.MeshRefused, Source: host, Detail: []any{"err", err}, IsLogged: true})
+		if host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()); m.isStranger(host, err) {
+			m.deps.Problems.Record(problems.Report{Reason: problems.MeshRefused, Source: host, Detail: []any{"err", err}, IsLogged: true})
+		}
 		return
 	}
 	m.metrics.handshakes.WithLabelValues("in", "ok").Inc()
@@ -65,6 +69,21 @@ func (m *Mesh) serveConn(raw net.Conn, slot *connSlot) {
 	}()
 	h(c.peer, c)
 }
+
+// isStranger reports whether a failed handshake shows that a host is no member. One that timed out or was given up does not:
+// members cause those behind a bad link, or while this node is paused. Neither does one from the address of a member.
+func (m *Mesh) isStranger(host string, err error) bool {
+	_, isNetworkError := errors.AsType[*net.OpError](err) // That includes the peer's refusal of this node's certificate.
+	if isNetworkError || slices.ContainsFunc(unfinishedHandshakes, func(e error) bool { return errors.Is(err, e) }) {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	// Nodes that share a machine share its loopback address with all other programs.
+	return net.ParseIP(host).IsLoopback() || !slices.Contains(slices.Collect(maps.Values(m.peerIPs)), host)
+}
+
+var unfinishedHandshakes = []error{io.EOF, io.ErrUnexpectedEOF, os.ErrDeadlineExceeded, context.DeadlineExceeded, context.Canceled, ErrClosed}
 
 // serverHandshake authenticates an incoming connection, tracks it, and returns it with the handler of its
 // protocol. It releases slot if the peer has authenticated as a node.
