@@ -76,6 +76,13 @@ func (a *applier) storeAlarm(rec *logpb.Alarm) {
 }
 
 func (a *applier) applyAlarmPut(c *logpb.AlarmPut) {
+	for _, change := range c.Clearing {
+		if old := a.visible.alarms.Find(change.Id); old != nil && old.Ended == 0 {
+			rec := proto.CloneOf(old)
+			rec.ClearingSince = change.ClearingSince
+			a.storeAlarm(rec)
+		}
+	}
 	for _, change := range c.Changes {
 		if rec := a.visible.alarms.mergeRevision(change.Alarm); rec != nil {
 			a.storeAlarm(rec)

@@ -224,7 +224,10 @@ func (a *applier) takePos() session.Pos {
 	return p
 }
 
-func (a *applier) emit(e Event) { a.events = append(a.events, e) }
+func (a *applier) emit(e Event) {
+	a.events = append(a.events, e)
+	a.accessChanged = a.accessChanged || e.Kind == EventPolicy
+}
 
 // errUnknownCommand halts a node whose version is too old for an entry of the Raft log.
 var errUnknownCommand = errors.New("it contains a command that this version does not support: install the version that the other nodes run")

@@ -88,7 +88,8 @@ const (
 	// EventMembers reports that a member was added, changed, came up or went down.
 	EventMembers
 	// EventAssigned (Client, Pos) reports that an older message was added to the client's queue. It has Message
-	// and one of Picks if that comes from a share group. Otherwise the queue must be read again.
+	// and one of Picks if that comes from a share group, and Number is then its Failure.AloneUntil. Otherwise the queue
+	// must be read again.
 	EventAssigned
 	// EventPackGap (Number) reports that a command batch of this node's current incarnation arrived out of
 	// order and was refused. Number is the batch that apply expects next.

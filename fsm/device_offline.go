@@ -44,6 +44,8 @@ type deviceIndex struct {
 	// userConnections counts by user the connections whose client IDs get no record.
 	userConnections map[string]int
 	departures      int64 // see Store.Departures
+	timeouts        int64 // see Store.Timeouts
+	lastQuietMs     int64 // likewise
 }
 
 func evictionClass(d *logpb.Device) byte {

@@ -135,6 +135,8 @@ func (a *applier) recordDisconnect(s *sess, reason DisconnectReason, rel *logpb.
 	a.recordSessionEvent(s, DeviceDisconnected, e)
 	if a.hasLeftOnPurpose(s, reason, int64(e.QuietMs)) {
 		a.devices.departures++
+	} else if reason == ReasonKeepAlive || reason == ReasonStalled || reason == ReasonNetworkError {
+		a.devices.timeouts, a.devices.lastQuietMs = a.devices.timeouts+1, int64(e.QuietMs)
 	}
 	if id, has := a.deviceIDOf(s); has && (!s.countsForUser || a.devices.userConnections[s.rec.User] == 1) {
 		a.markDeviceOffline(id, e, s.rec.TokenRoles)

@@ -224,3 +224,11 @@ func (s *Store) Departures() int64 {
 	defer s.mu.Unlock()
 	return s.state.devices.departures
 }
+
+// Timeouts returns how many other connections have ended in silence since the state was loaded, and for how long the last of
+// them had been silent.
+func (s *Store) Timeouts() (count int64, lastQuiet time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.state.devices.timeouts, time.Duration(s.state.devices.lastQuietMs) * time.Millisecond
+}

@@ -483,7 +483,10 @@ func goldenFailures(r *tape) {
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_ShareSettle{ShareSettle: &logpb.ShareSettle{Name: "failing", To: 1, Retry: true}}})
 	epoch := r.connectDevice("a", "f-old", "dev1", "offline")
 	r.admin("a", &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Client: "f-old", Epoch: epoch, Will: true, Grace: 60}}})
-	r.connectDevice("a", "f-new", "dev1", "offline")
+	epoch = r.connectDevice("a", "f-new", "dev1", "offline")
+	r.release("a", &logpb.Release{Client: "f-new", Epoch: epoch, Will: true, Grace: 60})
+	r.release("a", &logpb.Release{Client: "f-new", Epoch: epoch, WithdrawWill: true})
+	p.leave("f-worker", ReasonClosed)
 }
 
 const goldenGroup = "$share/late/l/#"

@@ -78,6 +78,8 @@ const (
 	// LevelV060 is the level of release 0.6.0. It adds the setting sys.scope, and the records of users that AnyRole watches.
 	// It stores Claim.profile, in the device record or for the user.
 	// MemberEndpoint records the floating address, with which the wills of a failed node's clients are delayed.
+	// An arrival cancels a delayed will at once (Session.arrival), and so does Release.withdraw_will. With Release.newest_job,
+	// only a job that was alone in flight has a failed attempt. It adds Alarm.clearing_since.
 	LevelV060 = 22
 )
 
@@ -112,9 +114,14 @@ func LevelOf(item *logpb.Item) (level uint32, what string) {
 
 func levelOfKind(item *logpb.Item) (uint32, string) {
 	switch k := item.Kind.(type) {
-	case *logpb.Item_Publish, *logpb.Item_Release, *logpb.Item_Subscribe, *logpb.Item_Unsubscribe, *logpb.Item_Progress,
+	case *logpb.Item_Publish, *logpb.Item_Subscribe, *logpb.Item_Unsubscribe, *logpb.Item_Progress,
 		*logpb.Item_Rel, *logpb.Item_Outbound, *logpb.Item_SessionEnd, *logpb.Item_Trim,
 		*logpb.Item_TokenSpend, *logpb.Item_TokenRevoke, *logpb.Item_MemberRemove:
+		return 1, ""
+	case *logpb.Item_Release:
+		if k.Release.GetWithdrawWill() {
+			return LevelV060, "withdrawing a delayed will"
+		}
 		return 1, ""
 	case *logpb.Item_UserRemove:
 		if k.UserRemove.GetRevokeCerts() {
@@ -221,6 +228,9 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 	case *logpb.Item_DeviceForget:
 		return LevelHistory, "keeping device records"
 	case *logpb.Item_AlarmPut, *logpb.Item_AlarmAck, *logpb.Item_AlarmNotified:
+		if len(item.GetAlarmPut().GetClearing()) > 0 {
+			return LevelV060, "recording that an alarm is clearing"
+		}
 		return LevelDashboard, "recording alarms"
 	case *logpb.Item_BanPut, *logpb.Item_BanRemove:
 		return LevelIdentity, "a ban"

@@ -6,15 +6,18 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
-// If a member's connection ends through its own fault, the oldest message that it was sent has had a failed attempt.
-// After the second, the message waits on a placeholder of its own before each further one. It is refused, and waits for an
-// operator, once it has failed often enough on members that complete other jobs. So an outage in which every job fails
-// refuses nothing.
+// If a member's connection ends through its own fault, a message that was its only job in flight has had a failed attempt.
+// If there were several, they are suspects, and are sent one at a time from then on. After its second attempt, a message
+// waits on a placeholder of its own before each further one. It is refused, and waits for an operator, once it has failed
+// often enough on members that complete other jobs. So an outage in which every job fails refuses nothing. Below LevelV060,
+// the oldest job in flight has the attempt.
 
 // These decide what apply stores, so changing one needs a feature level. Times are in ms of cluster time.
 const (
@@ -25,6 +28,12 @@ const (
 	maxConfirmedFailures = 3
 	// maxOrderedAttempts is after how many attempts later messages of its partition pass it in any case.
 	maxOrderedAttempts = 20
+	// firstIsolation is for how long suspects are sent one at a time. It doubles with each crash that they were part of.
+	// Without a limit, one broken connection would stop a worker that acknowledges in batches for hours.
+	firstIsolation = 120_000
+	maxDoublings   = 8
+	// minSuspiciousDisconnects is after how many normal disconnects, at least, a job is suspected of causing them.
+	minSuspiciousDisconnects = 5
 )
 
 // refusedPrefix is the part of the ID of a group's queue of refused messages that precedes the text of the group.
@@ -45,7 +54,9 @@ func isClientsFault(c *logpb.Release) bool {
 // failureOf returns the record of the failed attempts of a message that s holds, or nil.
 func (s *sess) failureOf(w postedMessage) *logpb.Failure {
 	if f := s.rec.Failure; f != nil && session.Pos(f.Pos) == w.pos {
-		return &logpb.Failure{Attempts: f.Attempts, Confirmed: f.Confirmed, At: f.At, Stamp: f.Stamp, Client: f.Client, Unordered: f.Unordered}
+		f = proto.CloneOf(f)
+		f.Pos = 0
+		return f
 	}
 	return w.msg.Failure
 }
@@ -53,7 +64,7 @@ func (s *sess) failureOf(w postedMessage) *logpb.Failure {
 // nextFailure returns the record that follows last, which may be nil, after an attempt by s.
 func (a *applier) nextFailure(s *sess, last *logpb.Failure, confirmed bool) *logpb.Failure {
 	f := &logpb.Failure{
-		Attempts: last.GetAttempts() + 1, Confirmed: last.GetConfirmed(), Unordered: last.GetUnordered(),
+		Attempts: last.GetAttempts() + 1, Confirmed: last.GetConfirmed(), Unordered: last.GetUnordered(), Disconnects: last.GetDisconnects(),
 		At: a.precedingPos(), Stamp: a.now, Client: s.client,
 	}
 	if confirmed {
@@ -71,40 +82,114 @@ func (a *applier) recordFailures(s *sess, c *logpb.Release) {
 		return
 	}
 	a.returnSkipped(s, true)
-	p := session.Pos(c.UnfinishedJob)
-	if p == 0 || !s.canReassign()(p) {
-		return
-	}
-	for _, n := range s.sharedSubs() {
-		m := groupMember{s, n}
-		if i, found := a.heldBy(m).search(p); found {
-			a.recordFailure(m, a.heldBy(m).list[i])
-			return
-		}
+	oldest, newest := session.Pos(c.UnfinishedJob), session.Pos(c.NewestJob)
+	m, job, found := a.findJob(s, oldest)
+	hasLeft := a.reached >= LevelV060 && disconnectReasonOf(c) == ReasonDisconnect
+	switch {
+	case hasLeft && (!found || !a.countDisconnect(m, job)):
+	case newest > oldest:
+		a.isolateJobs(s, newest, hasLeft)
+	case found:
+		a.recordFailure(m, job, hasLeft)
 	}
 }
 
-// recordFailure counts a failed attempt of a message that m holds, and takes it from m unless it is the first.
-func (a *applier) recordFailure(m groupMember, held heldMessage) {
-	s, g := m.sess, m.sub.filter.group
-	stored, _ := a.readSharedBacklog(m.sub, held.pos-1, &reassignBudget{1, math.MaxInt}, anyPos)
-	if len(stored) == 0 {
-		return // The store has failed.
+// findJob returns the message that s holds at p for a share group, if it can go to another member.
+func (a *applier) findJob(s *sess, p session.Pos) (_ groupMember, _ postedMessage, found bool) {
+	if p == 0 || !s.canReassign()(p) {
+		return groupMember{}, postedMessage{}, false
 	}
-	last := s.failureOf(stored[0])
-	hasWaited := last.GetAttempts() >= immediateAttempts
-	f := a.nextFailure(s, last, hasWaited && s.rec.LastJob > last.At)
-	f.Unordered = f.Unordered || hasWaited && a.mayBePassed(g, held, last)
-	f.Pos, s.rec.Failure = uint64(held.pos), f
-	if f.Attempts < immediateAttempts {
+	for _, n := range s.sharedSubs() {
+		if _, found := a.heldBy(groupMember{s, n}).search(p); found {
+			// It is missing only if the store has failed.
+			if stored, _ := a.readSharedBacklog(n, p-1, &reassignBudget{1, math.MaxInt}, anyPos); len(stored) > 0 {
+				return groupMember{s, n}, stored[0], true
+			}
+		}
+	}
+	return groupMember{}, postedMessage{}, false
+}
+
+// countDisconnect counts that m has left normally before it finished a job. It reports whether that has happened to the job
+// more often than two deployments of the group's members can explain.
+func (a *applier) countDisconnect(m groupMember, job postedMessage) (isSuspicious bool) {
+	f := cloneFailure(m.sess.failureOf(job))
+	f.Disconnects++
+	f.Pos, m.sess.rec.Failure = uint64(job.pos), f
+	members := 0
+	for _, other := range m.sub.filter.group.memberList() {
+		if other.isSubscribed() {
+			members++
+		}
+	}
+	return int(f.Disconnects) > max(minSuspiciousDisconnects, 2*members)
+}
+
+func cloneFailure(f *logpb.Failure) *logpb.Failure {
+	return proto.CloneOf(cmp.Or(f, new(logpb.Failure)))
+}
+
+// isolateJobs returns the jobs of s up to newest to their groups as suspects. If the member has left normally, they all get
+// the count of disconnects of the oldest, which is in the session.
+func (a *applier) isolateJobs(s *sess, newest session.Pos, hasLeft bool) {
+	ofOldest := s.rec.Failure
+	for _, n := range s.sharedSubs() {
+		m := groupMember{s, n}
+		canReassign := s.canReassign()
+		if !a.hasWindow(n) || !slices.ContainsFunc(a.heldBy(m).list, func(h heldMessage) bool { return h.pos <= newest && canReassign(h.pos) }) {
+			continue
+		}
+		s.rec.Failure = nil // It would replace the record that is made here.
+		g, to := n.filter.group, groupMember{}
+		m = a.returnLaterJobs(m, func(p session.Pos) bool { return p > newest })
+		isSuspect := func(p session.Pos) bool { return p <= newest }
+		a.reassignFrom(m, isSuspect, &reassignBudget{maxBulkMessages, maxBulkBytes}, func(msg *logpb.Message) groupMember {
+			f := cloneFailure(msg.Failure)
+			f.AloneUntil = max(f.AloneUntil, a.now+int64(firstIsolation)<<min(f.Crashes, maxDoublings))
+			if f.Crashes++; hasLeft {
+				f.Disconnects = ofOldest.Disconnects
+			}
+			if msg.Failure = f; to.sess == nil {
+				to = a.newEmptyPlaceholder(g, nil)
+			}
+			return to
+		})
+	}
+}
+
+// returnLaterJobs returns the messages of m that must wait behind a failed one to a group that keeps the order. They move
+// first, as takeOverInOrder expects. It returns m as it is afterwards.
+func (a *applier) returnLaterJobs(m groupMember, isLater func(session.Pos) bool) groupMember {
+	if a.visible.strategyOf(m.sub.filter.group) != ShareSpread {
+		a.returnToGroup(m, isLater, new(reassignBudget))
+		m.sub = m.sess.findSub(m.sub.Filter)
+	}
+	return m
+}
+
+// recordFailure counts a failed attempt of a message that m holds, and takes it from m. If m has left normally, the attempt
+// only delays the message: it is neither passed nor refused.
+func (a *applier) recordFailure(m groupMember, job postedMessage, hasLeft bool) {
+	s, g := m.sess, m.sub.filter.group
+	held := a.heldBy(m)
+	i, _ := held.search(job.pos)
+	last := s.failureOf(job)
+	counts := last.GetAttempts() >= immediateAttempts && !hasLeft
+	f := a.nextFailure(s, last, counts && s.rec.LastJob > last.At)
+	f.Unordered = f.Unordered || counts && a.mayBePassed(g, held.list[i], last)
+	f.Pos, s.rec.Failure = uint64(job.pos), f
+	if a.reached >= LevelV060 {
+		f.AloneUntil = math.MaxInt64
+	} else if f.Attempts < immediateAttempts {
 		return
 	}
-	if !f.Unordered && a.visible.strategyOf(g) != ShareSpread {
-		// The later messages must wait behind it. They move first, as takeOverInOrder expects.
-		a.returnToGroup(m, func(p session.Pos) bool { return p != held.pos }, new(reassignBudget))
-		m.sub = s.findSub(m.sub.Filter)
+	if !f.Unordered {
+		m = a.returnLaterJobs(m, func(p session.Pos) bool { return p != job.pos })
 	}
-	a.reassignFrom(m, func(p session.Pos) bool { return p == held.pos }, &reassignBudget{1, math.MaxInt}, func(msg *logpb.Message) groupMember {
+	a.reassignFrom(m, func(p session.Pos) bool { return p == job.pos }, &reassignBudget{1, math.MaxInt}, func(msg *logpb.Message) groupMember {
+		if f.Attempts < immediateAttempts {
+			return a.newEmptyPlaceholder(g, nil)
+		}
 		return a.queueForFailed(g, msg, f)
 	})
 	s.rec.Failure = nil
@@ -141,7 +226,6 @@ func (a *applier) queueForFailed(g *group, m *logpb.Message, f *logpb.Failure) g
 	if f.Confirmed < maxConfirmedFailures {
 		e.Kind = EventShareFailed
 		a.emit(e)
-		const maxDoublings = 8
 		delay := min(int64(firstRetryDelay)<<min(f.Attempts-immediateAttempts, maxDoublings), maxRetryDelay)
 		return a.newEmptyPlaceholder(g, &logpb.Failure{Unordered: f.Unordered, RetryAt: a.now + delay})
 	}

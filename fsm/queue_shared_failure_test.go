@@ -212,3 +212,44 @@ func TestFirstHasOneActiveMemberForAllFilters(t *testing.T) {
 	p.publish("b", "pub", p.publisher, "other/x", "2", 1)
 	p.has("m1", "a.1", "2")
 }
+
+// leave ends a member's connection while all that it holds is in flight, and connects it again.
+func (p *pool) leave(member string, reason DisconnectReason) {
+	held := p.held(member)
+	p.admin("a", &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{
+		Client: member, Epoch: p.epochs[member], Reason: uint32(reason), UnfinishedJob: uint64(held[0].Pos), NewestJob: uint64(held[len(held)-1].Pos),
+	}}})
+	_, p.epochs[member] = p.connect("a", &logpb.Claim{Client: member, Expiry: session.Never, Window: p.window})
+}
+
+func TestCrashAmongSeveralJobsBlamesNone(t *testing.T) {
+	for _, strategy := range ShareStrategies() {
+		p := newPool(t, strategy, 1, 3, "m1")
+		p.job("a.1", "a.2", "a.3", "a.4")
+		for crashes := range 3 {
+			p.leave("m1", ReasonClosed)
+			p.has("m1", "a.1", "a.2", "a.3")
+			for _, q := range p.held("m1") {
+				if left := q.Failure.GetAloneUntil() - p.stamp; q.Failure.GetAttempts() != 0 || left > firstIsolation<<crashes || left < firstIsolation<<crashes-1000 {
+					t.Errorf("%s, after %d crashes: %v", strategy, crashes+1, q.Failure)
+				}
+			}
+		}
+		p.same()
+		equal(t, "done", p.finishAll("m1")["m1"], []string{"a.1", "a.2", "a.3", "a.4"})
+	}
+}
+
+func TestNormalDisconnectsOnlyDelayAJob(t *testing.T) {
+	p := newPool(t, ShareFirst, 1, 1, "m1")
+	p.job("a.1", "a.2")
+	for disconnects := 1; disconnects <= 2*maxOrderedAttempts; disconnects++ {
+		p.has("m1", "a.1")
+		p.leave("m1", ReasonDisconnect)
+		wantValue(t, len(p.failed()) == 1, disconnects >= minSuspiciousDisconnects+immediateAttempts)
+		p.stamp += maxRetryDelay
+		p.job(fmt.Sprint("a.later", disconnects))
+	}
+	wantValue(t, p.status().Refused, 0)
+	p.same()
+}

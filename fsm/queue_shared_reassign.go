@@ -193,9 +193,10 @@ func (a *applier) reassignMessage(w postedMessage, from *sess, to groupMember, m
 	if a.hasShareWindows() && !to.sess.isPlaceholder() {
 		a.addHeld(to, p, m)
 	}
-	a.enqueueFailed(p, m, []*filter{to.sub.filter}, from.failureOf(w))
+	failure := from.failureOf(w)
+	a.enqueueFailed(p, m, []*filter{to.sub.filter}, failure)
 	a.collectMove(moves, w, from, to, p)
 	if to.sess.rec.Owner == a.node {
-		a.emit(Event{Kind: EventAssigned, Client: to.sess.client, Pos: p, Message: m, Picks: []Pick{to.pick()}})
+		a.emit(Event{Kind: EventAssigned, Client: to.sess.client, Pos: p, Message: m, Picks: []Pick{to.pick()}, Number: uint64(failure.GetAloneUntil())})
 	}
 }

@@ -60,7 +60,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 		rec.User = c.User
 	}
 	rec.Expiry = c.Expiry
-	rec.ExpiresAt, rec.WillAt, rec.WillAfter, rec.Prefetch = 0, 0, 0, 0
+	rec.ExpiresAt, rec.WillAt, rec.WillAfter, rec.Arrival, rec.Prefetch = 0, 0, 0, 0, 0
 	rec.Will, rec.NewClient = c.Will, c.Will != nil && previous == nil && a.reached >= LevelV050
 	rec.Protocol, rec.Address = c.Protocol, c.Address
 	rec.Since = a.now
@@ -75,6 +75,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	}
 	from.epoch, from.address = rec.Epoch, rec.Address
 	a.setOwner(s, &from)
+	a.matchArrival(s)
 	r.Claim = a.newClaimResult(s, present)
 	rec.Inflight = nil
 	a.receiptsOnClaim(s)

@@ -10,6 +10,10 @@ import (
 // applyRelease applies a disconnect record: the last acknowledgements of a connection, and how it ended. next is
 // the claim that carries the record, or nil.
 func (a *applier) applyRelease(c *logpb.Release, next *logpb.Claim, r *Result) {
+	if c.WithdrawWill {
+		a.withdrawWill(c)
+		return
+	}
 	s := a.sessionAtEpoch(c.Client, c.Epoch, r)
 	a.recordFinalReceipts(s, c)
 	if s == nil {
@@ -60,11 +64,17 @@ func (a *applier) setOffline(s *sess, d disconnectOptions) {
 	rec.Since = a.now
 	a.recordDisconnectIndex(s)
 	a.returnSkipped(s, false)
-	if rec.NewClient, rec.Prefetch = false, 0; !d.fireWill {
+	if rec.Prefetch = 0; !d.fireWill {
 		rec.Will = nil
 	}
 	if rec.Will != nil && (d.grace > 0 || d.aliveUntil != 0) && a.reached >= LevelV050 {
 		rec.WillAfter = cmp.Or(d.aliveUntil, a.index)
+	}
+	if rec.WillAfter == 0 || a.reached < LevelV060 {
+		rec.NewClient, rec.Arrival = false, 0
+	}
+	if a.indexWill(s); a.reached >= LevelV060 {
+		a.matchDelayedWill(s)
 	}
 	expiry := max(rec.Expiry, d.grace)
 	if expiry == 0 {

@@ -90,6 +90,9 @@ func (a *applier) disconnectAfterNodeDown(s *sess) {
 	if m := a.members[s.rec.Owner]; m != nil {
 		aliveUntil = cmp.Or(m.rec.AliveUntil, aliveUntil)
 	}
+	if a.arrivedAsNodeFailed(s) {
+		s.rec.NewClient = false
+	}
 	a.setOffline(s, disconnectOptions{fireWill: true, grace: a.graceAfterNodeLoss(s), aliveUntil: aliveUntil})
 }
 

@@ -32,7 +32,8 @@ type sess struct {
 	trimCache   queueStart    // used only by the Trimmer
 	willKey     uint64        // its key in connectedWills, 0 for none
 	device      *logpb.Device // the client's device record, or nil if that is not known
-	asNewClient *newClient    // its entry in state.newClients, or nil
+	asArrival   *willEntry    // its entry in state.arrivals, or nil
+	asDelayed   *willEntry    // its entry in state.delayedWills, or nil
 	// ledger is shared by the two sessions of a connector; nil for clients, and below LevelQueues.
 	ledger *ledger
 	// pickedAt is the position of the last message that a share group queued for the session when it was published.

@@ -17,8 +17,9 @@ import (
 
 // fireWill publishes the will of s, if it has one, and clears it so that it fires only once.
 func (a *applier) fireWill(s *sess) {
+	a.matchDelayedWill(s)
 	w, after := s.rec.Will, s.rec.WillAfter
-	s.rec.Will, s.rec.WillAt, s.rec.WillAfter = nil, 0, 0
+	a.clearWill(s)
 	if w != nil && after != 0 {
 		w = a.reviseDelayedWill(s, w, after)
 	}

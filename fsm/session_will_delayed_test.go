@@ -133,3 +133,69 @@ func TestWillGraceCoversACleanStart(t *testing.T) {
 		}
 	}
 }
+
+func (r *tape) release(node string, rel *logpb.Release) {
+	r.admin(node, &logpb.Item{Kind: &logpb.Item_Release{Release: rel}})
+}
+
+// A device takes a new client ID for each connection. Its first is at node b, which fails or is drained.
+func TestArrivalCancelsADelayedWill(t *testing.T) {
+	moves := func(r *tape, client string) {
+		r.release("a", &logpb.Release{Client: client, Epoch: r.connectDevice("a", client, "", "offline"), Will: true, Grace: 60})
+	}
+	for _, drained := range []bool{true, false} {
+		for name, c := range map[string]struct {
+			then func(r *tape)
+			want int
+		}{
+			"it moves twice more, and stays":   {func(r *tape) { moves(r, "d2"); moves(r, "d3"); r.connectDevice("a", "d4", "", "offline") }, 0},
+			"it moves twice more, and is lost": {func(r *tape) { moves(r, "d2"); r.reopen(); moves(r, "d3") }, 1},
+		} {
+			r := newTape(t)
+			r.setWillGrace("b", 60)
+			epoch := r.connectDevice("b", "d1", "", "offline")
+			aliveUntil := r.index
+			if drained {
+				r.release("b", &logpb.Release{Client: "d1", Epoch: epoch, Will: true, Grace: 60})
+			}
+			c.then(r)
+			r.reopen()
+			if wills := r.willsAfterGrace(aliveUntil); len(wills) != c.want {
+				t.Errorf("%s, drained %v: the wills are %v", name, drained, wills)
+			}
+			r.same()
+		}
+	}
+}
+
+func TestDeviceThatReturnsAndLeavesGetsNoWill(t *testing.T) {
+	r := newTape(t)
+	r.release("b", &logpb.Release{Client: "d1", Epoch: r.connectDevice("b", "d1", "", "offline"), Will: true, Grace: 60})
+	r.reopen()
+	r.release("a", &logpb.Release{Client: "d2", Epoch: r.connectDevice("a", "d2", "", "offline")})
+	wantValue(t, len(r.willsAfterGrace(0)), 0)
+	r.same()
+}
+
+// The last device connects after its node was last known to work, so it looks like the return of its neighbour.
+func TestNeighboursOnAFailedNodeAllGetTheirWills(t *testing.T) {
+	for _, last := range []string{"a", "z"} { // The wills are recorded in the order of the IDs.
+		r := newTape(t)
+		r.setWillGrace("b", 60)
+		r.connectDevice("b", "m", "", "offline")
+		aliveUntil := r.index
+		r.connectDevice("b", last, "", "offline")
+		wantValue(t, len(r.willsAfterGrace(aliveUntil)), 2)
+	}
+}
+
+func TestOnlyItsOwnConnectionWithdrawsAWill(t *testing.T) {
+	for offset, want := range []int{0, 1} {
+		r := newTape(t)
+		epoch := r.connectDevice("b", "d", "", "offline")
+		r.release("b", &logpb.Release{Client: "d", Epoch: epoch, Will: true, Grace: 60})
+		r.release("b", &logpb.Release{Client: "d", Epoch: epoch - uint64(offset), WithdrawWill: true})
+		wantValue(t, len(r.willsAfterGrace(0)), want)
+		r.same()
+	}
+}

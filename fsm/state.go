@@ -57,6 +57,8 @@ type state struct {
 	commands uint64 // the same for all commands
 	// connectionChanges is the same for connects and disconnects together.
 	connectionChanges uint64
+	// accessChanged is set from an EventPolicy until its change is visible.
+	accessChanged bool
 
 	revokedNames int // the size of visible.revocations
 
@@ -86,9 +88,9 @@ type state struct {
 	timers timers
 	// lost queues the lost connections for their disconnect. The at of each is its disconnectRank, not a time.
 	lost timers
-	// newClients indexes the connections that may be the return of a client whose will is delayed.
-	newClients *btree.BTreeG[*newClient]
-	stepSize   int // the constant, or Config.StepSize
+	// arrivals indexes the connections that may be the return of a client whose will is delayed, and delayedWills those wills.
+	arrivals, delayedWills *btree.BTreeG[*willEntry]
+	stepSize               int // the constant, or Config.StepSize
 	// retainedDue is at or before the cluster time of the next expiry of a retained message; 0 for none.
 	retainedDue int64
 	stored      *queueTotals
@@ -194,7 +196,8 @@ func newState(node string) *state {
 		clientLogins:  map[string]map[string]*logpb.User{},
 		formerUsers:   map[string]string{},
 		pendingGroups: map[string]int64{},
-		newClients:    newClientIndex(),
+		arrivals:      newWillIndex(),
+		delayedWills:  newWillIndex(),
 		usage:         map[string][]*logpb.UsageDay{},
 		dueIntakes:    map[*tenantCounts][]*intake{},
 

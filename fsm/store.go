@@ -85,6 +85,7 @@ type Store struct {
 	clusterTime       atomic.Int64
 	commands          atomic.Uint64 // state.commands
 	connectionChanges atomic.Uint64
+	accessChanges     atomic.Uint64
 	halted            error // why no more entries are applied; guarded by mu
 	policy            atomic.Pointer[auth.Policy]
 	visible           atomic.Pointer[visibleState]
@@ -185,6 +186,10 @@ func (s *Store) installState(gen *generation, st *state) {
 func (s *Store) makeVisible() {
 	old := s.visible.Swap(s.state.visible)
 	s.policy.Store(s.state.policy) // A reader that finds a new version here looks up its tenant's rates again.
+	if s.state.accessChanged {
+		s.state.accessChanged = false
+		s.accessChanges.Add(1)
+	}
 	s.dueAt.Store(s.state.nextDue())
 	s.clusterTime.Store(s.state.now)
 	s.commands.Store(s.state.commands)
@@ -195,6 +200,10 @@ func (s *Store) makeVisible() {
 		old.catalogue.notifyReplaced(s.state.visible.catalogue)
 	}
 }
+
+// AccessVersion changes with the users, the rules, the bans and the revoked certificates, before AppliedIndex does.
+// It does not block.
+func (s *Store) AccessVersion() uint64 { return s.Policy().Version() + s.accessChanges.Load() }
 
 // Close flushes what is applied and closes the store. It is idempotent.
 func (s *Store) Close() error {

@@ -117,8 +117,8 @@ func (st *state) loadSession(client string, r *logpb.Session) {
 		s.owner.Store(&owner{node: r.Owner, incarnation: r.OwnerIncarnation, epoch: r.Epoch, address: r.Address})
 		st.countConnected(r.Owner, 1)
 		st.countUserConnection(s)
-		st.indexWill(s)
 	}
+	st.indexWill(s)
 	st.addSession(s)
 	if r.Owner == "" {
 		st.timers.add(r.WillAt, client)

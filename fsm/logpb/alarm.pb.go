@@ -49,7 +49,8 @@ type Alarm struct {
 	AcknowledgedBy string   `protobuf:"bytes,20,opt,name=acknowledged_by,json=acknowledgedBy,proto3" json:"acknowledged_by,omitempty"`
 	AcknowledgedAt int64    `protobuf:"varint,21,opt,name=acknowledged_at,json=acknowledgedAt,proto3" json:"acknowledged_at,omitempty"` // 0: it is not acknowledged
 	Note           string   `protobuf:"bytes,22,opt,name=note,proto3" json:"note,omitempty"`
-	Topics         []string `protobuf:"bytes,23,rep,name=topics,proto3" json:"topics,omitempty"` // like devices, for an alarm about topics
+	Topics         []string `protobuf:"bytes,23,rep,name=topics,proto3" json:"topics,omitempty"`                                     // like devices, for an alarm about topics
+	ClearingSince  int64    `protobuf:"varint,24,opt,name=clearing_since,json=clearingSince,proto3" json:"clearing_since,omitempty"` // from level 22: since when its condition has been absent, or 0
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -245,10 +246,19 @@ func (x *Alarm) GetTopics() []string {
 	return nil
 }
 
+func (x *Alarm) GetClearingSince() int64 {
+	if x != nil {
+		return x.ClearingSince
+	}
+	return 0
+}
+
 // AlarmPut starts, escalates or ends alarms.
 type AlarmPut struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Changes       []*AlarmChange         `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Changes []*AlarmChange         `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// From level 22: new values of clearing_since, which make no revision. Only that field and id are set.
+	Clearing      []*Alarm `protobuf:"bytes,2,rep,name=clearing,proto3" json:"clearing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -286,6 +296,13 @@ func (*AlarmPut) Descriptor() ([]byte, []int) {
 func (x *AlarmPut) GetChanges() []*AlarmChange {
 	if x != nil {
 		return x.Changes
+	}
+	return nil
+}
+
+func (x *AlarmPut) GetClearing() []*Alarm {
+	if x != nil {
+		return x.Clearing
 	}
 	return nil
 }
@@ -868,7 +885,7 @@ var File_fsm_logpb_alarm_proto protoreflect.FileDescriptor
 
 const file_fsm_logpb_alarm_proto_rawDesc = "" +
 	"\n" +
-	"\x15fsm/logpb/alarm.proto\x12\x10mqcluster.log.v1\"\xb7\x04\n" +
+	"\x15fsm/logpb/alarm.proto\x12\x10mqcluster.log.v1\"\xde\x04\n" +
 	"\x05Alarm\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\rR\brevision\x12\x10\n" +
@@ -893,9 +910,11 @@ const file_fsm_logpb_alarm_proto_rawDesc = "" +
 	"\x0facknowledged_by\x18\x14 \x01(\tR\x0eacknowledgedBy\x12'\n" +
 	"\x0facknowledged_at\x18\x15 \x01(\x03R\x0eacknowledgedAt\x12\x12\n" +
 	"\x04note\x18\x16 \x01(\tR\x04note\x12\x16\n" +
-	"\x06topics\x18\x17 \x03(\tR\x06topics\"C\n" +
+	"\x06topics\x18\x17 \x03(\tR\x06topics\x12%\n" +
+	"\x0eclearing_since\x18\x18 \x01(\x03R\rclearingSince\"x\n" +
 	"\bAlarmPut\x127\n" +
-	"\achanges\x18\x01 \x03(\v2\x1d.mqcluster.log.v1.AlarmChangeR\achanges\"l\n" +
+	"\achanges\x18\x01 \x03(\v2\x1d.mqcluster.log.v1.AlarmChangeR\achanges\x123\n" +
+	"\bclearing\x18\x02 \x03(\v2\x17.mqcluster.log.v1.AlarmR\bclearing\"l\n" +
 	"\vAlarmChange\x12-\n" +
 	"\x05alarm\x18\x01 \x01(\v2\x17.mqcluster.log.v1.AlarmR\x05alarm\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x18\n" +
@@ -970,18 +989,19 @@ var file_fsm_logpb_alarm_proto_goTypes = []any{
 }
 var file_fsm_logpb_alarm_proto_depIdxs = []int32{
 	2, // 0: mqcluster.log.v1.AlarmPut.changes:type_name -> mqcluster.log.v1.AlarmChange
-	0, // 1: mqcluster.log.v1.AlarmChange.alarm:type_name -> mqcluster.log.v1.Alarm
-	5, // 2: mqcluster.log.v1.AlarmNotified.revisions:type_name -> mqcluster.log.v1.AlarmRevision
-	7, // 3: mqcluster.log.v1.AlarmOptions.silences:type_name -> mqcluster.log.v1.Silence
-	8, // 4: mqcluster.log.v1.AlarmOptions.webhook:type_name -> mqcluster.log.v1.AlarmWebhook
-	0, // 5: mqcluster.log.v1.Silence.alarm:type_name -> mqcluster.log.v1.Alarm
-	7, // 6: mqcluster.log.v1.AlarmOptionsEdit.put_silence:type_name -> mqcluster.log.v1.Silence
-	8, // 7: mqcluster.log.v1.AlarmOptionsEdit.put_webhook:type_name -> mqcluster.log.v1.AlarmWebhook
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	0, // 1: mqcluster.log.v1.AlarmPut.clearing:type_name -> mqcluster.log.v1.Alarm
+	0, // 2: mqcluster.log.v1.AlarmChange.alarm:type_name -> mqcluster.log.v1.Alarm
+	5, // 3: mqcluster.log.v1.AlarmNotified.revisions:type_name -> mqcluster.log.v1.AlarmRevision
+	7, // 4: mqcluster.log.v1.AlarmOptions.silences:type_name -> mqcluster.log.v1.Silence
+	8, // 5: mqcluster.log.v1.AlarmOptions.webhook:type_name -> mqcluster.log.v1.AlarmWebhook
+	0, // 6: mqcluster.log.v1.Silence.alarm:type_name -> mqcluster.log.v1.Alarm
+	7, // 7: mqcluster.log.v1.AlarmOptionsEdit.put_silence:type_name -> mqcluster.log.v1.Silence
+	8, // 8: mqcluster.log.v1.AlarmOptionsEdit.put_webhook:type_name -> mqcluster.log.v1.AlarmWebhook
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_fsm_logpb_alarm_proto_init() }

@@ -2111,8 +2111,13 @@ type Release struct {
 	LastJob        uint64 `protobuf:"varint,12,opt,name=last_job,json=lastJob,proto3" json:"last_job,omitempty"`
 	Applied        uint64 `protobuf:"varint,13,opt,name=applied,proto3" json:"applied,omitempty"`                                       // with grace: the log index that the node had applied when the connection ended
 	NextCleanStart bool   `protobuf:"varint,14,opt,name=next_clean_start,json=nextCleanStart,proto3" json:"next_clean_start,omitempty"` // after a takeover: the new connection asks for a clean start
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// From level 22: the newest message of a share group that was sent and not acknowledged.
+	NewestJob uint64 `protobuf:"varint,15,opt,name=newest_job,json=newestJob,proto3" json:"newest_job,omitempty"`
+	// From level 22: the end of the connection is recorded already, but the client had sent a normal DISCONNECT meanwhile.
+	// Only client and epoch are set besides.
+	WithdrawWill  bool `protobuf:"varint,16,opt,name=withdraw_will,json=withdrawWill,proto3" json:"withdraw_will,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Release) Reset() {
@@ -2274,6 +2279,20 @@ func (x *Release) GetApplied() uint64 {
 func (x *Release) GetNextCleanStart() bool {
 	if x != nil {
 		return x.NextCleanStart
+	}
+	return false
+}
+
+func (x *Release) GetNewestJob() uint64 {
+	if x != nil {
+		return x.NewestJob
+	}
+	return 0
+}
+
+func (x *Release) GetWithdrawWill() bool {
+	if x != nil {
+		return x.WithdrawWill
 	}
 	return false
 }
@@ -5498,7 +5517,12 @@ type Failure struct {
 	Unordered bool   `protobuf:"varint,6,opt,name=unordered,proto3" json:"unordered,omitempty"` // later messages of its partition do not wait for it
 	Pos       uint64 `protobuf:"varint,7,opt,name=pos,proto3" json:"pos,omitempty"`             // only in a Session: the position of the message
 	// Only in a placeholder's Session: the cluster time in ms before which the message goes to no member.
-	RetryAt       int64 `protobuf:"varint,8,opt,name=retry_at,json=retryAt,proto3" json:"retry_at,omitempty"`
+	RetryAt int64 `protobuf:"varint,8,opt,name=retry_at,json=retryAt,proto3" json:"retry_at,omitempty"`
+	// The rest is stored from level 22.
+	Crashes uint32 `protobuf:"varint,9,opt,name=crashes,proto3" json:"crashes,omitempty"` // how often it was in flight together with other messages when its member failed
+	// The cluster time in ms up to which it is to be the only job in flight on its connection.
+	AloneUntil    int64  `protobuf:"varint,10,opt,name=alone_until,json=aloneUntil,proto3" json:"alone_until,omitempty"`
+	Disconnects   uint32 `protobuf:"varint,11,opt,name=disconnects,proto3" json:"disconnects,omitempty"` // how often it was the oldest job of a member that sent a normal DISCONNECT
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5585,6 +5609,27 @@ func (x *Failure) GetPos() uint64 {
 func (x *Failure) GetRetryAt() int64 {
 	if x != nil {
 		return x.RetryAt
+	}
+	return 0
+}
+
+func (x *Failure) GetCrashes() uint32 {
+	if x != nil {
+		return x.Crashes
+	}
+	return 0
+}
+
+func (x *Failure) GetAloneUntil() int64 {
+	if x != nil {
+		return x.AloneUntil
+	}
+	return 0
+}
+
+func (x *Failure) GetDisconnects() uint32 {
+	if x != nil {
+		return x.Disconnects
 	}
 	return 0
 }
@@ -7115,8 +7160,10 @@ type Session struct {
 	// If the end of a node or a drain has delayed the will: the last log index at which its client was surely connected.
 	WillAfter uint64 `protobuf:"varint,26,opt,name=will_after,json=willAfter,proto3" json:"will_after,omitempty"`
 	// The connection did not find a session, and has not been taken for the return of a client with another ID.
-	NewClient     bool   `protobuf:"varint,27,opt,name=new_client,json=newClient,proto3" json:"new_client,omitempty"`
-	Port          uint32 `protobuf:"varint,28,opt,name=port,proto3" json:"port,omitempty"` // Claim.port of the last connection
+	NewClient bool   `protobuf:"varint,27,opt,name=new_client,json=newClient,proto3" json:"new_client,omitempty"`
+	Port      uint32 `protobuf:"varint,28,opt,name=port,proto3" json:"port,omitempty"` // Claim.port of the last connection
+	// From level 22, with new_client: the epoch of an earlier connection of the device, which counts in place of its own.
+	Arrival       uint64 `protobuf:"varint,29,opt,name=arrival,proto3" json:"arrival,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7350,6 +7397,13 @@ func (x *Session) GetNewClient() bool {
 func (x *Session) GetPort() uint32 {
 	if x != nil {
 		return x.Port
+	}
+	return 0
+}
+
+func (x *Session) GetArrival() uint64 {
+	if x != nil {
+		return x.Arrival
 	}
 	return 0
 }
@@ -9280,7 +9334,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"keep_alive\x18\x0e \x01(\rR\tkeepAlive\x12\x12\n" +
 	"\x04port\x18\x0f \x01(\rR\x04port\x12\x18\n" +
 	"\aprofile\x18\x10 \x01(\fR\aprofileB\t\n" +
-	"\a_former\"\x98\x05\n" +
+	"\a_former\"\xdc\x05\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -9301,7 +9355,10 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x0eunfinished_job\x18\v \x01(\x04R\runfinishedJob\x12\x19\n" +
 	"\blast_job\x18\f \x01(\x04R\alastJob\x12\x18\n" +
 	"\aapplied\x18\r \x01(\x04R\aapplied\x12(\n" +
-	"\x10next_clean_start\x18\x0e \x01(\bR\x0enextCleanStartB\t\n" +
+	"\x10next_clean_start\x18\x0e \x01(\bR\x0enextCleanStart\x12\x1d\n" +
+	"\n" +
+	"newest_job\x18\x0f \x01(\x04R\tnewestJob\x12#\n" +
+	"\rwithdraw_will\x18\x10 \x01(\bR\fwithdrawWillB\t\n" +
 	"\a_expiry\"M\n" +
 	"\bInflight\x12\x10\n" +
 	"\x03pos\x18\x01 \x01(\x04R\x03pos\x12\x1b\n" +
@@ -9565,7 +9622,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x14\n" +
-	"\x05retry\x18\x04 \x01(\bR\x05retry\"\xcc\x01\n" +
+	"\x05retry\x18\x04 \x01(\bR\x05retry\"\xa9\x02\n" +
 	"\aFailure\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\rR\battempts\x12\x1c\n" +
 	"\tconfirmed\x18\x02 \x01(\rR\tconfirmed\x12\x0e\n" +
@@ -9574,7 +9631,12 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06client\x18\x05 \x01(\tR\x06client\x12\x1c\n" +
 	"\tunordered\x18\x06 \x01(\bR\tunordered\x12\x10\n" +
 	"\x03pos\x18\a \x01(\x04R\x03pos\x12\x19\n" +
-	"\bretry_at\x18\b \x01(\x03R\aretryAt\"$\n" +
+	"\bretry_at\x18\b \x01(\x03R\aretryAt\x12\x18\n" +
+	"\acrashes\x18\t \x01(\rR\acrashes\x12\x1f\n" +
+	"\valone_until\x18\n" +
+	" \x01(\x03R\n" +
+	"aloneUntil\x12 \n" +
+	"\vdisconnects\x18\v \x01(\rR\vdisconnects\"$\n" +
 	"\n" +
 	"SessionEnd\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\"\xe8\x02\n" +
@@ -9714,7 +9776,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\areceipt\x18\n" +
 	" \x01(\x04R\areceipt\x12\x1a\n" +
 	"\bdeadline\x18\v \x01(\x03R\bdeadline\x123\n" +
-	"\afailure\x18\f \x01(\v2\x19.mqcluster.log.v1.FailureR\afailure\"\xc4\a\n" +
+	"\afailure\x18\f \x01(\v2\x19.mqcluster.log.v1.FailureR\afailure\"\xde\a\n" +
 	"\aSession\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x14\n" +
@@ -9749,7 +9811,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"will_after\x18\x1a \x01(\x04R\twillAfter\x12\x1d\n" +
 	"\n" +
 	"new_client\x18\x1b \x01(\bR\tnewClient\x12\x12\n" +
-	"\x04port\x18\x1c \x01(\rR\x04port\"\xe5\x01\n" +
+	"\x04port\x18\x1c \x01(\rR\x04port\x12\x18\n" +
+	"\aarrival\x18\x1d \x01(\x04R\aarrival\"\xe5\x01\n" +
 	"\x06Former\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
