@@ -130,7 +130,11 @@ func (c *client) addSessionProgress(rel *logpb.Release) {
 	rel.Replayed, rel.Playbacks = o.takeScanProgress(true), o.replays.takeCursors(true)
 	rel.Receipts = c.finalReceiptReport()
 	if o.member != nil {
-		rel.Unsent, rel.UnfinishedJob, rel.LastJob = o.member.unsent, uint64(o.unfinishedJob()), uint64(o.member.finished)
+		oldest, newest := o.unfinishedJobs()
+		rel.Unsent, rel.UnfinishedJob, rel.LastJob = o.member.unsent, uint64(oldest), uint64(o.member.finished)
+		if c.b.deps.Level() >= fsm.LevelV060 {
+			rel.NewestJob = uint64(newest)
+		}
 	}
 	if rel.Grace > 0 {
 		rel.Applied = c.b.appliedIndex.Load()
@@ -229,6 +233,7 @@ func (c *client) endSession() {
 	}
 	lost, takenOver := o.sessionLost, o.end.reason == codec.ReasonSessionTakenOver
 	due := !o.released && !lost
+	withdraws := o.released && end.grace > 0 && c.in.gotDisconnect && !rel.Will && b.deps.Level() >= fsm.LevelV060
 	if due {
 		c.addSessionProgress(rel)
 		c.addDisconnectReason(rel, end)
@@ -251,6 +256,9 @@ func (c *client) endSession() {
 		c.submitQoS2States()
 		c.flushMesh()
 		b.releaseSession(c, rel, nil)
+	case withdraws: // The client's DISCONNECT has crossed that of a drain. A will that it asks for stays delayed.
+		withdrawal := &logpb.Release{Client: c.id, Epoch: c.epoch, WithdrawWill: true}
+		b.deps.Log.Submit(&logpb.Item{Kind: &logpb.Item_Release{Release: withdrawal}}, func(fsm.Result) {})
 	case lost:
 		b.finishDisconnect(connKey{c.id, c.epoch})
 		c.submitLateReceipts()

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
 
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 	"github.com/mqcluster/mqcluster/test/support/require"
 )
@@ -80,5 +82,40 @@ func testDrainThatIsCancelled(t *testing.T) {
 		p.quiet()
 		n.broker.Undrain()
 		connect(t, n, 5, "q")
+	}
+}
+
+// The node has recorded the end of a drained connection, but has not told the client yet, when its DISCONNECT arrives.
+func TestDisconnectThatCrossesADrain(t *testing.T) {
+	const asksForWill = 0x04
+	for name, tt := range map[string]struct {
+		reason            byte
+		returns, wantWill bool
+	}{
+		"normal":                      {},
+		"with a will":                 {reason: asksForWill, wantWill: true},
+		"with a will, and it returns": {reason: asksForWill, returns: true},
+	} {
+		runOnVirtualTime(t, name, func(t *testing.T) {
+			c := newCluster(t, 2, Config{DrainGrace: 5})
+			n, watcher := c.nodes[0], connect(t, c.nodes[1], 5, "watcher").subscribe(sub("will", 1))
+			p := connect(t, n, 5, "p", persistent, withWill("will", "gone", 1, false))
+			n.hold(func(it *logpb.Item) bool { return it.GetRelease() != nil })
+			drained := make(chan error)
+			go func() { drained <- n.broker.Drain(t.Context(), 0) }()
+			n.awaitHeld(1)
+			p.send(&packets.Packet{FixedHeader: packets.FixedHeader{Type: packets.Disconnect}, ReasonCode: tt.reason})
+			c.settle()
+			n.releaseHeld()
+			require.NoError(t, <-drained)
+			if watcher.quiet(); tt.returns {
+				connect(t, c.nodes[1], 5, "p", persistent)
+			}
+			time.Sleep(6 * time.Second)
+			if watcher.publish("tick", "", 1, false); tt.wantWill {
+				watcher.wantMessages("will", "gone")
+			}
+			watcher.quiet()
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 // than its window and its prefetch, and learns from the progress reports when it has room again.
 type memberState struct {
 	prefetcher
+	suspects suspects
 	// busy is set while messages may be waiting for room, so that acknowledgements are reported without delay.
 	busy bool
 	// acknowledged lists the settled messages that the cursor had not passed, and that are not reported yet.
@@ -36,6 +38,11 @@ func (b *Broker) deliverAssigned(ev *fsm.Event) {
 		b.progress.countLargePayload(ev.Message)
 		mg := mergedSubs{denied: !c.permissions().MayReceive(ev.Message.Topic), busy: true}
 		mg.add(ev.Picks[0].Subscription, true)
+		if ev.Number != 0 {
+			c.mu.Lock()
+			c.markSuspect(ev.Pos, int64(ev.Number))
+			c.mu.Unlock()
+		}
 		c.offer(ev.Pos, &mg, &packetCache{m: ev.Message, oneReceiver: true})
 	}
 }
@@ -50,14 +57,14 @@ func (c *client) markMember(pos session.Pos, busy bool) {
 	c.watchUnsent()
 }
 
-// unfinishedJob returns the position of the oldest shared message that is in flight and not skipped, or 0.
-func (o *outgoing) unfinishedJob() (oldest session.Pos) {
+// unfinishedJobs returns the positions of the oldest and the newest shared message that is in flight and not skipped, or 0.
+func (o *outgoing) unfinishedJobs() (oldest, newest session.Pos) {
 	for _, f := range o.inflight.all() {
-		if f.isJob && !f.skipped && (oldest == 0 || f.pos < oldest) {
-			oldest = f.pos
+		if f.isJob && !f.skipped {
+			oldest, newest = min(cmp.Or(oldest, f.pos), f.pos), max(newest, f.pos)
 		}
 	}
-	return oldest
+	return oldest, newest
 }
 
 // reportRoom schedules a progress report for a member that has settled the message at pos. The caller holds mu.

@@ -261,6 +261,9 @@ func (c *client) canSendNext(leased *bool) bool {
 	if o.replays != nil {
 		c.enqueueFromHistory()
 	}
+	if o.queue.len() > 0 && o.queue.at(0).isJob && c.mustWaitForSuspect(o.queue.at(0)) && !o.passJobs() {
+		return false
+	}
 	if o.queue.len() > 0 && o.isReturned(o.queue.at(0)) {
 		return true // beginDelivery discards it.
 	}

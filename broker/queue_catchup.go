@@ -131,6 +131,7 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 	isJob := false
 	if f := q.Subscriptions[0].Filter; isSharedFilter(f) && !fsm.IsDeposit(f) {
 		c.markMember(q.Pos, true)
+		c.markSuspect(q.Pos, q.Failure.GetAloneUntil())
 		// Below fsm.LevelV040, another subscription could queue it at the same position.
 		isJob = !slices.ContainsFunc(q.Subscriptions[1:], func(s session.Subscription) bool { return s.QoS > 0 })
 	}

@@ -35,6 +35,7 @@ import (
 type State interface {
 	APIToken(id string) *logpb.ApiToken
 	AppliedIndex() uint64
+	AccessVersion() uint64
 	Bans() *auth.Bans
 	ClientLogin(user, client string) *logpb.User
 	Device(client string) (d fsm.Device, found bool, err error)
@@ -262,7 +263,7 @@ func (a *Authenticator) Quota(user string) auth.Quota {
 }
 
 // Version returns a number that changes whenever an earlier result of Rights or Quota may be out of date.
-func (a *Authenticator) Version() uint64 { return a.store.Policy().Version() }
+func (a *Authenticator) Version() uint64 { return a.store.AccessVersion() }
 
 // APIToken returns the name, role and secret hash of the API token with this ID, if there is one.
 func (a *Authenticator) APIToken(id string) (admin.APITokenRecord, bool) {

@@ -17,7 +17,8 @@ import (
 func Check(events []transcript.Event, o Options) *Report {
 	c := &check{options: o.withDefaults(), messages: map[string]*message{}, groups: map[string]*shared{},
 		byKey: map[connKey]*conn{}, byClient: map[string][]*conn{}, clears: map[string][]*message{}, matching: map[[2]string]bool{},
-		drains: map[string][]time.Duration{}, stops: map[string][]time.Duration{}, resets: map[string][]time.Duration{}, seen: map[string]time.Duration{}}
+		drains: map[string][]time.Duration{}, restarts: map[string][]time.Duration{},
+		stops: map[string][]time.Duration{}, resets: map[string][]time.Duration{}, seen: map[string]time.Duration{}}
 	c.events = events
 	byTime := func(a, b transcript.Event) int { return cmp.Compare(a.At, b.At) }
 	if !slices.IsSortedFunc(events, byTime) {
@@ -66,6 +67,7 @@ type check struct {
 	windows  []window
 	seen     map[string]time.Duration   // when each message was first received by whomever
 	drains   map[string][]time.Duration // by node
+	restarts map[string][]time.Duration // likewise
 	stops    map[string][]time.Duration // likewise, of Stopping
 	resets   map[string][]time.Duration // likewise
 	marks    []time.Duration            // when anything was done to the cluster that has no window

@@ -42,6 +42,7 @@ func (c *check) collectWindows() {
 			begin("killed "+e.Node, window{node: e.Node, from: e.At, to: forever, killed: true})
 		case transcript.Restarted:
 			end("killed "+e.Node, e.At)
+			c.restarts[e.Node] = append(c.restarts[e.Node], e.At)
 		case transcript.Draining:
 			c.drains[e.Node] = append(c.drains[e.Node], e.At)
 		case transcript.Stopping:

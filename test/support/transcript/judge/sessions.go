@@ -269,10 +269,11 @@ func (c *check) expired(st *clientState, cn *conn) bool {
 }
 
 // drained reports whether a connection may have ended by a drain of its node, and
-// when that began.
+// when that began. A node accepts connections for a while after it was told to stop, so that lasts until its restart.
 func (c *check) drained(cn *conn) (since time.Duration, is bool) {
 	for _, at := range c.drains[cn.node()] {
-		if at >= cn.asked.At && at <= cn.endAt() {
+		wasOver := slices.ContainsFunc(c.restarts[cn.node()], func(restart time.Duration) bool { return at < restart && restart <= cn.asked.At })
+		if at <= cn.endAt() && !wasOver {
 			return at, true
 		}
 	}

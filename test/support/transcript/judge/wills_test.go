@@ -55,6 +55,12 @@ func TestCheckWills(t *testing.T) {
 		return s.add("b", 2, transcript.Event{Kind: transcript.ConnectSent, Version: 5, Clean: true, Node: "c", Message: "b/will-2", Topic: "w", QoS: 1}).
 			pass(second).add("b", 2, transcript.Event{Kind: transcript.Connected, Node: "c"}).sees("b/will-1").last()
 	}
+	// askedFor has b connect to node a again, send DISCONNECT with a will that never comes, and return at node c.
+	askedFor := func(s *script) *script {
+		return s.pass(second).bears("a", "b", 2, 0, 60, true).pass(second).
+			add("b", 2, transcript.Event{Kind: transcript.Disconnected, Reason: transcript.WithWill, Expiry: 60}).
+			pass(second).bears("c", "b", 3, 0, 60, true).left("b", 3, 60).last()
+	}
 	rule(t, []ruling{
 		{"DISCONNECT", begun(0, 0).left("b", 1, 0).last(), nil, Options{}},
 		{"DISCONNECT, and fired", begun(0, 0).left("b", 1, 0).sees("b/will-1").last(), broken, Options{}},
@@ -129,6 +135,8 @@ func TestCheckWills(t *testing.T) {
 			bears("c", "b", 2, 0, 60, true).left("b", 2, 60).last(), broken, Options{}},
 		{"node cut off, and not fired", begun(0, 60).fault("a").pass(10*second).lost("b", 1, shuttingDown).last(), nil, Options{}},
 
+		{"asked for while a drain ends it, and back in time", askedFor(begun(0, 60).left("b", 1, 60).noted(transcript.Draining, "a")), nil, Options{}},
+		{"asked for after a drain and a restart", askedFor(begun(0, 60).left("b", 1, 60).noted(transcript.Draining, "a").noted(transcript.Restarted, "a")), broken, Options{}},
 		{"drained, and back in time", begun(0, 60).noted(transcript.Draining, "a").lost("b", 1, shuttingDown).pass(second).bears("c", "b", 2, 0, 60, true).left("b", 2, 60).last(), nil, Options{}},
 		{"drained, back in time, and fired", begun(0, 60).noted(transcript.Draining, "a").lost("b", 1, shuttingDown).pass(second).bears("c", "b", 2, 0, 60, true).left("b", 2, 60).
 			sees("b/will-1").last(), broken, Options{}},
