@@ -83,12 +83,12 @@ func AttachRecords(current []api.Alarm, records fsm.Alarms) {
 }
 
 // WithClearing returns current plus the recorded alarms whose condition is gone but that have not ended yet.
-func WithClearing(current []api.Alarm, records fsm.Alarms) []api.Alarm {
+func WithClearing(current []api.Alarm, records fsm.Alarms, options *logpb.AlarmOptions, now time.Time) []api.Alarm {
 	all, present := slices.Clone(current), indexByKey(current)
 	for _, rec := range records {
 		if rec.Ended == 0 && present[rec.Key] == nil {
 			a := FromRecord(rec)
-			a.Clearing = true
+			a.Clearing, a.Silenced = true, isSilenced(&a, options, now)
 			all = append(all, a)
 		}
 	}

@@ -40,7 +40,8 @@ const (
 )
 
 // Recorder decides on the leader when alarms start, escalate and end. The zero value is ready. It holds only
-// counts of polls, so a new leader starts with a new one, and waits a little longer.
+// counts of polls, so a new leader starts with a new one, and waits a little longer. A long wait for an end continues from
+// the record.
 type Recorder struct {
 	starting map[string]pendingStart // by key
 	ending   map[uint64]pendingEnd   // by ID
@@ -60,8 +61,8 @@ type pendingStart struct {
 
 // pendingEnd counts the polls for which the condition of an active alarm has been absent.
 type pendingEnd struct {
-	steps int
-	since time.Time
+	steps, needed int
+	since         time.Time
 }
 
 // Poll compares the alarms of an overview with the records, and returns the revisions to propose.
@@ -70,6 +71,21 @@ func (r *Recorder) Poll(o *api.Overview, records fsm.Alarms) []*logpb.Alarm {
 	present := indexByKey(o.Alarms)
 	changes := slices.Concat(r.escalateOrEnd(o, present, records), r.startAlarms(o, present, records))
 	return changes[:min(len(changes), maxChanges)]
+}
+
+// Clearing returns the changes that tell the next leader how long the last Poll has been waiting for the end of each alarm. It
+// leaves out waits that are too short to matter.
+func (r *Recorder) Clearing(records fsm.Alarms) (changes []*logpb.Alarm) {
+	for _, rec := range records {
+		var since int64
+		if f := r.ending[rec.Id]; f.needed > endSteps {
+			since = f.since.UnixMilli()
+		}
+		if rec.Ended == 0 && rec.ClearingSince != since {
+			changes = append(changes, &logpb.Alarm{Id: rec.Id, ClearingSince: since})
+		}
+	}
+	return changes
 }
 
 // startAlarms returns new records for the conditions that have now been present for long enough.
@@ -132,10 +148,15 @@ func (r *Recorder) escalateOrEnd(o *api.Overview, cur map[string]*api.Alarm, rec
 			continue
 		}
 		f := r.ending[rec.Id]
-		if f.steps++; f.steps == 1 {
+		if f.needed = max(need, flapDampingSteps(rec, recs)); f.steps == 0 {
 			f.since = o.At
+			if r.ending == nil && rec.ClearingSince != 0 { // This leader still sees for itself that the condition is absent.
+				f.since = moment.FromMillis(min(rec.ClearingSince, o.At.UnixMilli()))
+				f.steps = min(int(o.At.Sub(f.since)/PollInterval), f.needed-endSteps)
+			}
 		}
-		if ending[rec.Id] = f; f.steps >= max(need, flapDampingSteps(rec, recs)) {
+		f.steps++
+		if ending[rec.Id] = f; f.steps >= f.needed {
 			next := proto.CloneOf(rec)
 			next.Revision, next.Changed, next.Ended = rec.Revision+1, o.At.UnixMilli(), max(f.since.UnixMilli(), rec.Since)
 			changes = append(changes, next)

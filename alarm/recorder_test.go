@@ -70,6 +70,32 @@ func TestFlappingDoesNotFlood(t *testing.T) {
 	}
 }
 
+func TestNewLeaderContinuesTheWaitForAnEnd(t *testing.T) {
+	for _, returns := range []bool{false, true} {
+		inWorld(t, func(w *world) {
+			for _, pause := range []time.Duration{time.Minute, 2 * time.Minute, 3 * time.Minute} { // The third alarm needs four minutes.
+				w.published = nil
+				w.setDisk("low")
+				w.run(time.Minute)
+				w.setDisk("ok")
+				w.run(pause)
+			}
+			w.wantPublished("started disk_low/c")
+			if returns {
+				w.setDisk("low")
+				w.run(PollInterval)
+				w.setDisk("ok")
+			}
+			w.elect("b")
+			if w.run(time.Minute + PollInterval); returns {
+				w.wantPublished()
+				w.run(3 * time.Minute)
+			}
+			w.wantPublished("ended disk_low/c")
+		})
+	}
+}
+
 func TestNoFalseEnd(t *testing.T) {
 	t.Run("its node is down, then restarts", func(t *testing.T) {
 		inWorld(t, func(w *world) {
@@ -134,10 +160,11 @@ func TestListOfActiveAlarms(t *testing.T) {
 		_ = w.propose(t.Context(), &logpb.Item{Kind: &logpb.Item_AlarmAck{AlarmAck: &logpb.AlarmAck{Id: 1, Note: "soon"}}})
 		o, _ := w.overview("b")
 		AttachRecords(o.Alarms, w.store.Alarms())
-		if all := WithClearing(o.Alarms, w.store.Alarms()); len(all) != 1 || all[0].ID != "1" || all[0].Clearing || all[0].Acknowledged == nil || all[0].Acknowledged.Note != "soon" {
+		if all := WithClearing(o.Alarms, w.store.Alarms(), nil, o.At); len(all) != 1 || all[0].ID != "1" || all[0].Clearing || all[0].Acknowledged == nil || all[0].Acknowledged.Note != "soon" {
 			t.Errorf("while it persists: %+v", all)
 		}
-		if all := WithClearing(nil, w.store.Alarms()); len(all) != 1 || !all[0].Clearing {
+		silences := &logpb.AlarmOptions{Silences: []*logpb.Silence{{Kind: "disk_low"}}}
+		if all := WithClearing(nil, w.store.Alarms(), silences, o.At); len(all) != 1 || !all[0].Clearing || !all[0].Silenced {
 			t.Errorf("when it is not observed: %+v", all)
 		}
 	})

@@ -10,7 +10,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/moment"
 )
 
@@ -82,73 +81,6 @@ func checkElections(add addFunc, nodes []NodeStatus) {
 	if most > maxElections {
 		add(api.AlarmWarning, frequentElections, "", "There were %d elections in 15 minutes, and each delays all messages: check the disks and the CPU of the voters, and for packet loss between them.", most)
 	}
-}
-
-const (
-	// Most clients are gone if more than half of the usual number, and at least minGone, have been away for goneSteps polls.
-	minGone   = 5
-	goneSteps = int(time.Minute / PollInterval)
-	// usualSteps is the period whose highest count becomes the usual one, so that a fleet can shrink slowly.
-	usualSteps = int(time.Hour / PollInterval)
-	// acceptGoneAfter is the age at which the alarm ends if somebody has acknowledged or silenced it.
-	acceptGoneAfter = 24 * time.Hour
-)
-
-// ClientLoss describes that most clients are gone.
-type ClientLoss struct {
-	Usual     int `json:"usual"`
-	Connected int `json:"connected"`
-}
-
-// ClientWatch follows on the leader how many clients should be connected. A client that leaves on purpose lowers that
-// number, and one that is cut off does not. The zero value is ready.
-type ClientWatch struct {
-	usual, last, highest int
-	departures           int64
-	steps, stepsGone     int
-}
-
-// Poll takes the number of connected clients and fsm.Store.Departures, and returns the loss if there is one.
-func (w *ClientWatch) Poll(clients int, departures int64, options *logpb.AlarmOptions, records fsm.Alarms, now time.Time) *ClientLoss {
-	active := records.Active()[clientsGone]
-	if w.steps++; w.steps == 1 {
-		w.usual, w.last, w.departures = int(options.GetUsualClients()), clients, departures
-	}
-	if w.stepsGone == 0 {
-		w.usual -= max(min(w.last-clients, int(departures-w.departures)), 0)
-	}
-	w.usual, w.highest, w.last, w.departures = max(w.usual, clients), max(w.highest, clients), clients, departures
-	if active != nil && now.Sub(moment.FromMillis(active.Since)) > acceptGoneAfter &&
-		(active.AcknowledgedAt != 0 || isSilenced(&api.Alarm{Kind: clientsGone}, options, now)) {
-		w.usual = clients
-	}
-	if 2*clients >= w.usual || w.usual-clients < minGone {
-		if w.stepsGone = 0; w.steps%usualSteps == 0 {
-			w.usual, w.highest = min(w.usual, w.highest), clients
-		}
-		return nil
-	}
-	if w.stepsGone++; w.stepsGone <= goneSteps && active == nil {
-		return nil
-	}
-	return &ClientLoss{w.usual, clients}
-}
-
-// Unsaved returns the usual number of clients if it differs enough from the stored one to be worth a Raft log entry.
-func (w *ClientWatch) Unsaved(options *logpb.AlarmOptions) (usual uint32, isDue bool) {
-	stored := int(options.GetUsualClients())
-	higher, lower := max(w.usual, stored), min(w.usual, stored)
-	return uint32(w.usual), higher >= minGone && higher-lower > higher/4
-}
-
-func clientLossAlarms(loss *ClientLoss) []api.Alarm {
-	if loss == nil {
-		return nil
-	}
-	a := newAlarm(api.AlarmCritical, clientsGone, "", "", say("Only %d of about %d clients are connected, and the others have lost their connections and stay away: "+
-		"check the load balancer, the firewall, DNS and the devices' network (mqcluster doctor --connect ADDRESS).", loss.Connected, loss.Usual))
-	a.Count = loss.Usual - loss.Connected
-	return []api.Alarm{a}
 }
 
 // A client is a consumer, and not a device that gets a command now and then, if its queue has grown by minConsumerRate

@@ -42,7 +42,7 @@ func TestClientWatch(t *testing.T) {
 		for _, p := range c.phases {
 			departures += int64(p.left)
 			for range p.lasts / PollInterval {
-				loss = w.Poll(p.clients, departures, options, nil, time.Time{})
+				loss = w.Poll(ClientCounts{Connected: p.clients, Departures: departures}, options, nil, time.Time{})
 				if usual, isDue := w.Unsaved(options); isDue {
 					options.UsualClients = usual
 				}
@@ -51,11 +51,52 @@ func TestClientWatch(t *testing.T) {
 		// The next leader comes to the same result.
 		var next ClientWatch
 		for range goneSteps {
-			next.Poll(c.phases[len(c.phases)-1].clients, 0, options, nil, time.Time{})
+			next.Poll(ClientCounts{Connected: c.phases[len(c.phases)-1].clients}, options, nil, time.Time{})
 		}
-		again := next.Poll(c.phases[len(c.phases)-1].clients, 0, options, nil, time.Time{})
+		again := next.Poll(ClientCounts{Connected: c.phases[len(c.phases)-1].clients}, options, nil, time.Time{})
 		if loss != nil != c.gone || again != nil != c.gone && name != "for a failover" {
 			t.Errorf("%s: the loss is %+v, and %+v for the next leader", name, loss, again)
+		}
+	}
+}
+
+func TestClientsThatLeaveOneByOne(t *testing.T) {
+	const keepAlive = time.Minute
+	for name, c := range map[string]struct {
+		from, to int
+		over     time.Duration
+		timeOut  bool // their connections time out, instead of being closed
+		gone     bool
+	}{
+		"machines are switched off":             {30, 10, 100 * time.Second, false, false},
+		"all machines are switched off":         {30, 0, 150 * time.Second, false, false},
+		"a large factory is switched off":       {10_000, 50, 5 * time.Minute, false, false},
+		"machines lose their power":             {30, 10, 100 * time.Second, true, false},
+		"all machines lose their power":         {30, 0, 5 * time.Minute, true, false},
+		"the load balancer ends":                {30, 3, PollInterval, false, true},
+		"the load balancer's host falls silent": {30, 3, keepAlive, true, true},
+		"that of a large site falls silent":     {10_000, 50, keepAlive, true, true},
+	} {
+		var w ClientWatch
+		counts, options, gone := ClientCounts{LastQuiet: keepAlive * 3 / 2}, new(logpb.AlarmOptions), false
+		poll := func(clients, times int) {
+			if counts.Connected = clients; c.timeOut {
+				counts.Timeouts = int64(c.from - clients)
+			}
+			for range times {
+				gone = w.Poll(counts, options, nil, time.Time{}) != nil || gone
+			}
+		}
+		poll(c.from, 100)
+		steps := int(c.over / PollInterval)
+		for step := 1; step <= steps; step++ {
+			poll(c.from-(c.from-c.to)*step/steps, 1)
+		}
+		if poll(c.to, 2*usualSteps); gone != c.gone {
+			t.Errorf("%s: gone is %v", name, gone)
+		}
+		if poll(0, 2*goneSteps); c.to >= minGone && !gone {
+			t.Errorf("%s: a load balancer that fails in the night is not noticed", name)
 		}
 	}
 }
@@ -68,7 +109,7 @@ func TestAcknowledgedLossEndsAfterADay(t *testing.T) {
 		gone         bool
 	}{{25 * time.Hour, 0, true}, {time.Hour, 1, true}, {25 * time.Hour, 1, false}} {
 		records := fsm.Alarms{{Key: clientsGone, Since: now.Add(-c.age).UnixMilli(), AcknowledgedAt: c.acknowledged}}
-		if loss := new(ClientWatch).Poll(0, 0, options, records, now); loss != nil != c.gone {
+		if loss := new(ClientWatch).Poll(ClientCounts{}, options, records, now); loss != nil != c.gone {
 			t.Errorf("%+v: the loss is %+v", c, loss)
 		}
 	}

@@ -153,8 +153,10 @@ func (w *world) run(d time.Duration) {
 					for _, id := range OutgrownSilences(o, w.store.AlarmOptions()) {
 						w.mustPropose(fsm.AlarmOptionsItem(&logpb.AlarmOptionsEdit{RemoveSilence: id}))
 					}
-					changes := w.recorder.Poll(o, w.store.Alarms())
-					stalled = len(changes) > 0 && w.propose(w.t.Context(), PutCommand("site", changes...)) != nil
+					command := PutCommand("site", w.recorder.Poll(o, w.store.Alarms())...)
+					put := command.GetAlarmPut()
+					put.Clearing = w.recorder.Clearing(w.store.Alarms())
+					stalled = len(put.Changes)+len(put.Clearing) > 0 && w.propose(w.t.Context(), command) != nil
 				}
 				n.Observe(o, hooks, stalled)
 			}

@@ -38,6 +38,7 @@ type State interface {
 	alarm.State
 	Alarms() fsm.Alarms
 	Departures() int64
+	Timeouts() (count int64, lastQuiet time.Duration)
 	DeviceCounts() (online, offline int)
 	Pauses() []fsm.Pause
 }
@@ -107,13 +108,13 @@ func (s *Service) checkFeatureLevel() error {
 // ListAlarms returns the active alarms, including those that are clearing, the silences and the webhooks.
 func (s *Service) ListAlarms(ctx context.Context) (api.AlarmList, error) {
 	o, hooks, err := s.Overview(ctx)
-	list := api.AlarmList{Items: alarm.WithClearing(o.Alarms, s.Store.Alarms()), Webhooks: []api.AlarmWebhook{}, Recorded: s.canRecordAlarms()}
+	options := s.Store.AlarmOptions()
+	list := api.AlarmList{Items: alarm.WithClearing(o.Alarms, s.Store.Alarms(), options, o.At), Webhooks: []api.AlarmWebhook{}, Recorded: s.canRecordAlarms()}
 	for i, hook := range hooks {
 		if hook.Format != "" {
 			list.Webhooks = append(list.Webhooks, api.AlarmWebhook{Node: o.Nodes[i].Node, Format: hook.Format, Error: hook.Error})
 		}
 	}
-	options := s.Store.AlarmOptions()
 	for _, rec := range alarm.ActiveSilences(options, o.At) {
 		list.Silences = append(list.Silences, toAPISilence(rec))
 	}
@@ -336,10 +337,15 @@ func (s *Service) recordAlarms(ctx context.Context, o *api.Overview) (stalled bo
 	if len(changes) == 0 {
 		changes = alarm.Downtime(o, s.Store.Pauses(), s.Store.Alarms(), s.Store.AlarmOptions())
 	}
-	if len(changes) == 0 && !s.isLogIdle() { // Otherwise the empty command shows that the cluster was up until now.
+	command := alarm.PutCommand(o.ClusterName, changes...)
+	put := command.GetAlarmPut()
+	if s.Cluster.HasLevel(fsm.LevelV060) {
+		put.Clearing = s.recorder.Clearing(s.Store.Alarms())
+	}
+	if len(put.Changes)+len(put.Clearing) == 0 && !s.isLogIdle() { // Otherwise the empty command shows that the cluster was up until now.
 		return false
 	}
-	err := s.Cluster.Propose(ctx, alarm.PutCommand(o.ClusterName, changes...))
+	err := s.Cluster.Propose(ctx, command)
 	if err != nil {
 		s.Logger.Debug("failed to record alarms; retrying", "err", err)
 	}

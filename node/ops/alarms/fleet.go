@@ -70,7 +70,9 @@ func (s *Service) watchClients(ctx context.Context, o *api.Overview) {
 		return
 	}
 	count := *last
-	w.gone = w.clients.Poll(o.Counts.Clients, s.Store.Departures(), options, s.Store.Alarms(), o.At)
+	clients := alarm.ClientCounts{Connected: o.Counts.Clients, Departures: s.Store.Departures()}
+	clients.Timeouts, clients.LastQuiet = s.Store.Timeouts()
+	w.gone = w.clients.Poll(clients, options, s.Store.Alarms(), o.At)
 	count.Gone = w.gone
 	w.count.Store(&count)
 	if usual, isDue := w.clients.Unsaved(options); isDue && s.Cluster.HasLevel(fsm.LevelV050) {
