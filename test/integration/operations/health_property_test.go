@@ -52,7 +52,10 @@ var siteFaults = []siteFault{
 	}},
 	{"two nodes stay drained", false, func(_ *meterSite, nodes []*harness.Node) { drainAll(nodes[:2]) }},
 	{"all nodes stay drained", true, func(_ *meterSite, nodes []*harness.Node) { drainAll(nodes) }},
-	{"the load balancer stops", true, func(s *meterSite, _ []*harness.Node) { s.setTrouble("", cutOff) }},
+	{"the load balancer stops", true, func(s *meterSite, _ []*harness.Node) {
+		s.setTrouble("", cutOff)
+		s.background.SetCutOff(true)
+	}},
 	{"the collector hangs", true, func(s *meterSite, _ []*harness.Node) { s.setTrouble("collector", hung) }},
 	{"the collector crashes", true, func(s *meterSite, _ []*harness.Node) { s.setTrouble("collector", cutOff) }},
 	{"a worker hangs", false, func(s *meterSite, _ []*harness.Node) { s.setTrouble("worker-0", hung) }},
@@ -158,9 +161,10 @@ const (
 // meterSite has meters whose readings go to a collector, and to a pool of two workers.
 type meterSite struct {
 	*harness.Cluster
-	ctx     context.Context //nolint:containedctx // it ends the clients
-	start   time.Time
-	repairs atomic.Int32
+	background *harness.Site
+	ctx        context.Context //nolint:containedctx // it ends the clients
+	start      time.Time
+	repairs    atomic.Int32
 
 	mu       sync.Mutex
 	troubles map[string]clientTrouble // by a prefix of the client ID
@@ -175,6 +179,7 @@ func newMeterSite(t *testing.T, rng *rand.Rand) *meterSite {
 	s.Nodes[0].CLI("acl", "set", "user:"+harness.User, "allow both #")
 	s.Nodes[0].CLI("acl", "set", "*", "--clear")
 	s.setRules()
+	s.background = s.StartSite(harness.SiteOptions{Devices: 3, Period: readingPeriod, Sleepers: 2, ScriptPause: readingPeriod})
 	ctx, cancel := context.WithCancel(inprocess.Context(t))
 	var clients sync.WaitGroup
 	t.Cleanup(func() { cancel(); clients.Wait() })
@@ -234,6 +239,7 @@ func (s *meterSite) repair() {
 		n.CLI("drain", "--off")
 	}
 	s.WaitWhole()
+	s.background.SetCutOff(false)
 	s.setRules()
 	s.change(harness.Password+"\n", "user", "passwd", "meter", "--stdin")
 	s.mu.Lock()
