@@ -13,7 +13,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -119,6 +121,32 @@ func wantTexts(t *testing.T, out string, texts ...string) {
 	}
 }
 
+// wantTrustedCertificate makes handshakes while change runs. Those with a node that restarts may fail in other ways.
+func wantTrustedCertificate(t *testing.T, at transcript.Endpoint, change func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	var polling sync.WaitGroup
+	defer polling.Wait()
+	defer cancel()
+	polling.Go(func() {
+		accepted := 0
+		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			conn, err := (&tls.Dialer{Config: at.TLS}).DialContext(ctx, "tcp", at.Addresses[0])
+			if err == nil {
+				accepted++
+				_ = conn.Close()
+			} else if _, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err); isUntrusted {
+				t.Errorf("after %d good handshakes: %v", accepted, err)
+				return
+			}
+		}
+		if accepted == 0 {
+			t.Error("no handshake has succeeded")
+		}
+	})
+	change()
+}
+
 // TestSiteWithItsOwnFiles keeps a CA, a certificate and the users beside the module, and makes the usual mistakes with them.
 func TestSiteWithItsOwnFiles(t *testing.T) {
 	t.Parallel()
@@ -209,6 +237,14 @@ func TestSiteWithItsOwnFiles(t *testing.T) {
 	}
 	require.NoError(t, logInSixTimes(t.Context(), guest))
 	tr.finish()
+
+	t.Log("a listener with another certificate is inserted before that of the devices")
+	s.issue("apps", "DNS:apps.example.org")
+	s.vars["server_names"] = []string{"apps.example.org"}
+	settings["listeners"] = append([]any{map[string]any{"kind": "tls", "address": ":8884", "tls": map[string]any{
+		"cert_file": "apps.pem", "key_file": "apps.key",
+	}}}, settings["listeners"].([]any)...)
+	wantTrustedCertificate(t, guest, func() { s.apply() })
 
 	t.Log("only the node can tell that a variable of its environment is missing")
 	s.write("users.yaml", strings.Replace(good, "password_file: guest", "password_env: GUEST", 1))
