@@ -79,9 +79,10 @@ func TestPools(t *testing.T) {
 	}
 }
 
-// poolFail has a worker disconnect twice on a job. That then waits for another attempt, because the worker stays offline.
+// poolFail has a worker crash twice on a job. That then waits for another attempt, because the worker stays offline.
 func (c *cluster) poolFail(client, filter, topic, job string) {
 	c.t.Helper()
+	const unspecifiedError = 0x80 // A normal DISCONNECT is no failure.
 	worker := c.poolJoin(client, filter)
 	c.managePublish(topic, job)
 	for attempt := range 2 {
@@ -94,7 +95,7 @@ func (c *cluster) poolFail(client, filter, topic, job string) {
 		}
 		worker.Timeout = patience
 		_, err = worker.Await(rawmqtt.PUBLISH, 0)
-		setup.Must(c.t, errors.Join(err, worker.Send(rawmqtt.DisconnectPacket(5, 0))))
+		setup.Must(c.t, errors.Join(err, worker.Send(rawmqtt.DisconnectPacket(5, unspecifiedError))))
 		_, err = worker.AwaitClose(patience)
 		setup.Must(c.t, errors.Join(err, worker.Close()))
 	}
