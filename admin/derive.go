@@ -115,7 +115,7 @@ func (o deriver) putRetained(ctx context.Context, m api.Message) (api.Published,
 	if topics.IsDelayed(m.Topic) {
 		return api.Published{}, fault.DelayUnsupported.New(m.Topic)
 	}
-	m.Retain = true
+	m.Retain, m.AwaitAllNodes = true, true
 	if m.Text != "" {
 		if len(m.Payload) > 0 {
 			return api.Published{}, fault.Errorf(fault.Invalid, "payload and text are both set: specify only one")
@@ -138,7 +138,7 @@ func (o deriver) deleteRetained(ctx context.Context, topic string) (api.Publishe
 	if _, err := o.RetainedAt(ctx, topic); err != nil {
 		return api.Published{}, err
 	}
-	return o.Publish(ctx, api.Message{Topic: topic, Retain: true})
+	return o.Publish(ctx, api.Message{Topic: topic, Retain: true, AwaitAllNodes: true})
 }
 
 // These limit one response of ListRetained.

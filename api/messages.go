@@ -18,6 +18,9 @@ type Message struct {
 	Expiry  *uint32 `json:"expiry_s,omitempty"` // the message expiry interval; default: none
 
 	Properties *MessageProperties `json:"properties,omitempty"`
+
+	// AwaitAllNodes delays the response until every node has applied the message, as for any other change.
+	AwaitAllNodes bool `json:"-"`
 }
 
 // AuditPublish is the operation in the audit record of a message that is not retained.

@@ -127,7 +127,8 @@ func (s *Service) checkDiskSpace() error {
 	return nil
 }
 
-// Publish validates a message and publishes it through the Raft log. It returns when this node has applied it.
+// Publish validates a message and publishes it through the Raft log. It returns when this node has applied it,
+// or all nodes, if the message asks for that.
 func (s *Service) Publish(ctx context.Context, m api.Message) (api.Published, error) {
 	if topics.IsDelayed(m.Topic) {
 		return s.publishDelayed(ctx, m)
@@ -136,6 +137,9 @@ func (s *Service) Publish(ctx context.Context, m api.Message) (api.Published, er
 		return api.Published{}, err
 	}
 	r, err := s.proposeMessage(ctx, m)
+	if err == nil && m.AwaitAllNodes {
+		_, err = s.Changes.AwaitApplied(ctx, r.Pos.Index())
+	}
 	if err != nil {
 		return api.Published{}, err
 	}
