@@ -111,7 +111,7 @@ func TestDisconnectThatCrossesADrain(t *testing.T) {
 			if watcher.quiet(); tt.returns {
 				connect(t, c.nodes[1], 5, "p", persistent)
 			}
-			time.Sleep(6 * time.Second)
+			time.Sleep(6 * time.Second) // outlasts the grace of 5 s
 			if watcher.publish("tick", "", 1, false); tt.wantWill {
 				watcher.wantMessages("will", "gone")
 			}

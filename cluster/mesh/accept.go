@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"os"
 	"runtime/debug"
@@ -79,8 +78,12 @@ func (m *Mesh) isStranger(host string, err error) bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// Nodes that share a machine share its loopback address with all other programs.
-	return net.ParseIP(host).IsLoopback() || !slices.Contains(slices.Collect(maps.Values(m.peerIPs)), host)
+	for _, ip := range m.peerIPs {
+		if ip == host {
+			return net.ParseIP(host).IsLoopback() // Nodes that share a machine share that address with all other programs.
+		}
+	}
+	return true
 }
 
 var unfinishedHandshakes = []error{io.EOF, io.ErrUnexpectedEOF, os.ErrDeadlineExceeded, context.DeadlineExceeded, context.Canceled, ErrClosed}

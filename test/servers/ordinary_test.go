@@ -130,7 +130,7 @@ func wantTrustedCertificate(t *testing.T, at transcript.Endpoint, change func())
 	defer cancel()
 	polling.Go(func() {
 		accepted := 0
-		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) { // paces the handshakes
 			conn, err := (&tls.Dialer{Config: at.TLS}).DialContext(ctx, "tcp", at.Addresses[0])
 			if err == nil {
 				accepted++

@@ -32,7 +32,7 @@ func TestRollingRestartPublishesNoWill(t *testing.T) {
 			time.Sleep(20 * time.Second) // A device moves several times within drain.grace.
 			wantNoHarm(t, s, "the restart of "+n.ID, n)
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // outlasts drain.grace, after which a false will would be published
 		wantNoHarm(t, s, "the end of the grace period")
 		s.Finish()
 	})

@@ -43,7 +43,7 @@ func TestBadJobAmongConcurrentOnes(t *testing.T) {
 					}})
 				publishRounds(source, keys, 0, 15, 0) // a backlog that fills every window
 				publishRounds(source, keys, 15, rounds, 8*time.Second)
-				time.Sleep(time.Minute)
+				time.Sleep(time.Minute) // The workers finish, and further crashes would show.
 				done, crashes := w.Result()
 				var refused []api.ShareRefused
 				n.DecodeCLI(&refused, "share", "refused", "pool")
@@ -64,10 +64,10 @@ func TestDeploymentsKeepTheOrder(t *testing.T) {
 			Work: func(string) (time.Duration, harness.JobEnd) { return 20 * time.Second, harness.JobDone }})
 		publishRounds(source, 1, 0, 4, 0)
 		for i := range 2 * w.Count {
-			time.Sleep(10 * time.Second)
+			time.Sleep(10 * time.Second) // half a job, so that each restart interrupts one
 			w.Restart(i % w.Count)
 		}
-		time.Sleep(85 * time.Second)
+		time.Sleep(85 * time.Second) // four jobs of 20 s
 		if done, _ := w.Result(); len(done) != 4 || !slices.IsSorted(done) {
 			t.Errorf("the jobs were done in the order %v", done)
 		}
@@ -89,7 +89,7 @@ func TestJobOnWhichWorkersKeepLeavingIsNoticed(t *testing.T) {
 				return time.Second, harness.JobDone
 			}})
 		publishRounds(source, 1, 0, 10, 0)
-		time.Sleep(5 * time.Minute)
+		time.Sleep(5 * time.Minute) // The workers leave many times.
 		harness.Says(t, n.CLI("alarm", "list"), "keep disconnecting")
 		var waiting []api.ShareRefused
 		harness.Await(t, harness.Patience, func() bool {
@@ -102,7 +102,7 @@ func TestJobOnWhichWorkersKeepLeavingIsNoticed(t *testing.T) {
 		position := fmt.Sprint(waiting[0].Position)
 		harness.Says(t, n.CLI("share", "refused", "pool", "--position", position), bad)
 		n.CLI("share", "refused", "pool", "--position", position, "--clear")
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second) // six jobs of 1 s
 		if done, _ := w.Result(); len(done) != 9 || !slices.IsSorted(done) {
 			t.Errorf("after the job was discarded: %v", done)
 		}
@@ -121,7 +121,7 @@ func TestSuspectsHoldBackOnlyJobsAndNotForLong(t *testing.T) {
 		publishRounds(source, 1, 0, 3, 0)
 		worker.Messages(3, harness.Patience)
 		worker.Close()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // The node records the broken connection, so that the next is no takeover.
 
 		worker = n.Connect(o)
 		worker.AutoAck = false
