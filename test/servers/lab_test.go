@@ -262,12 +262,15 @@ func (l *lab) awaitStandby(name string) {
 		{ cat /run/mqcluster-endpoint/keepalived || journalctl -u keepalived -o cat --grep 'Entering .* STATE'; } | tail -n 1 | grep -E 'BACKUP|MASTER'`)
 }
 
-// fingerprint describes what a refused apply must leave as it is: the configuration, the packages and the processes.
+// fingerprint describes what a refused apply must leave as it is: the configuration, the packages, and the last start and reload of
+// each service. A list of processes would also have short-lived ones, such as the fork of keepalived that starts a check.
 func (l *lab) fingerprint() string {
 	var all []string
 	for name := range l.machines {
-		all = append(all, name+" "+l.on(name, `{ find /etc /usr/bin /usr/sbin /usr/libexec -type f -printf '%p %T@\n'; ls /var/lib/mqcluster/node.json || true
-			pgrep --exact 'mqcluster|haproxy|keepalived' || true; } 2>&1 | sort | sha256sum`))
+		for line := range strings.SplitSeq(l.on(name, `{ find /etc /usr/bin /usr/sbin /usr/libexec -type f -printf '%p %T@\n'; ls /var/lib/mqcluster/node.json || true
+			systemctl show --property MainPID,ExecReload mqcluster haproxy keepalived; } 2>&1`), "\n") {
+			all = append(all, name+" "+line)
+		}
 	}
 	slices.Sort(all)
 	return strings.Join(all, "\n")

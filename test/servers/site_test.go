@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/mqcluster/mqcluster/test/support/require"
 	"github.com/mqcluster/mqcluster/test/support/seed"
 )
@@ -132,8 +134,8 @@ func (s *site) refuses(reason string) {
 	s.t.Helper()
 	before := s.fingerprint()
 	s.fails(reason)
-	if after := s.fingerprint(); after != before {
-		s.t.Errorf("the refusal %q has changed a host:\n%s\n%s", reason, before, after)
+	if diff := cmp.Diff(before, s.fingerprint()); diff != "" {
+		s.t.Errorf("the refusal %q has changed a host:\n%s", reason, diff)
 	}
 }
 
