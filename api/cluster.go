@@ -106,7 +106,11 @@ type Member struct {
 	SlowSync int64 `json:"slow_sync_ms,omitempty"`
 	// Why it gets no lease although it reaches the leader, one of: disk, cpu or network. It is much slower than the others.
 	Excluded string `json:"excluded,omitempty"`
-	TooOld   bool   `json:"too_old,omitempty"` // its version is too old for the cluster, so it gets no lease
+	// How soon its exclusion ends if it keeps up from now on.
+	ReturnsIn int64 `json:"returns_in_ms,omitempty"`
+	// Why it keeps its clients but takes no new ones, one of: disk, cpu or network. It is much slower than the others.
+	Late   string `json:"late,omitempty"`
+	TooOld bool   `json:"too_old,omitempty"` // its version is too old for the cluster, so it gets no lease
 }
 
 // Votes reports whether the member's vote counts.
@@ -204,8 +208,8 @@ type Readiness struct {
 	Draining bool     `json:"draining"`
 	Reasons  []string `json:"reasons,omitempty"` // why the node is not ready
 	Removed  bool     `json:"removed,omitempty"` // it is no longer a member of the cluster
-	// Memory is low, so new clients are refused. The node stays ready, because many load balancers close the connections
-	// to a node that is not.
+	// Memory is low or the node is late, so new clients are refused. The node stays ready, because many load balancers close
+	// the connections to a node that is not.
 	Refusing bool     `json:"refusing_clients,omitempty"`
 	Notes    []string `json:"notes,omitempty"` // what an operator should know even if the node is ready
 }

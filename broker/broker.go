@@ -55,6 +55,9 @@ type Deps struct {
 	// DiskLow reports whether disk space is so low that messages which need storing are refused. nil means
 	// never. It must be cheap.
 	DiskLow func() bool
+	// IsLate reports whether the node is so much slower than the others that new clients should go there. LacksChange
+	// reports whether it knows of a change that it has not applied, and must be cheap. For both, nil means never.
+	IsLate, LacksChange func() bool
 	// RetainedFull reports whether the retained messages have reached their limit, so that no new topic may
 	// get one. nil means never. It must be cheap.
 	RetainedFull func() bool
@@ -181,8 +184,10 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	if deps.Log == nil || deps.Auth == nil {
 		return nil, errors.New("the broker needs a log and an authenticator")
 	}
-	if deps.DiskLow == nil {
-		deps.DiskLow = func() bool { return false }
+	for _, condition := range []*func() bool{&deps.DiskLow, &deps.IsLate, &deps.LacksChange} {
+		if *condition == nil {
+			*condition = func() bool { return false }
+		}
 	}
 	if deps.RetainedFull == nil {
 		deps.RetainedFull = func() bool { return false }

@@ -1,6 +1,10 @@
 package broker
 
-import "github.com/mqcluster/mqcluster/auth"
+import (
+	"time"
+
+	"github.com/mqcluster/mqcluster/auth"
+)
 
 // A denied message is acknowledged and dropped, or skipped in the session's queue. That must not happen to the messages
 // of a client whose user is disabled or whose tenant is suspended, because it may come back for them. Such a client keeps
@@ -39,4 +43,24 @@ func (c *client) disconnectIfAccessEnded() bool {
 
 func (why KickReason) closeInfo() closeInfo {
 	return closeInfo{reason: why.Code, will: true, cause: why.Reason, detail: why.Detail}
+}
+
+// maxChangePause limits the pause between two checks of awaitChange. A healthy node needs only the first, shortest one.
+const maxChangePause = 100 * time.Millisecond
+
+// awaitChange blocks the reader until the node has applied the changes that it knows of, so that the next packet is judged by
+// the new rules (P11). It returns false if the connection is closed first.
+func (c *client) awaitChange() bool {
+	c.flushBatch()
+	defer c.markReaderBlocked()()
+	for pause := time.Millisecond; c.b.deps.LacksChange(); pause = min(2*pause, maxChangePause) {
+		c.mu.Lock()
+		closing := c.out.closing
+		c.mu.Unlock()
+		if closing {
+			return false
+		}
+		time.Sleep(pause)
+	}
+	return true
 }

@@ -184,6 +184,9 @@ func (c *client) admit(p *packets.Packet, will *session.Will) (*session.Will, er
 	if !b.isAvailable() {
 		return nil, c.refuseUnavailable("this node is not part of a quorum or is draining: connect to another node, or try again")
 	}
+	if b.deps.IsLate() {
+		return nil, c.refuseUnavailable("this node is much slower than the others at the moment: connect to another node, or try again")
+	}
 	if c.hasHungUp(0) {
 		c.b.deps.Problems.Record(problems.Report{Reason: problems.WaitedForCluster, Line: "a client gave up waiting"})
 		return nil, errWaitedTooLong

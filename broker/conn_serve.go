@@ -228,6 +228,9 @@ func (c *client) handlePacket(frame []byte) error {
 	typ := codec.FrameType(frame)
 	switch typ {
 	case codec.TypePublish:
+		if c.b.deps.LacksChange() && !c.awaitChange() {
+			return errDone
+		}
 		return c.handlePublish(frame)
 	case codec.TypePuback, codec.TypePubrec, codec.TypePubrel, codec.TypePubcomp:
 		var a codec.AckPacket
@@ -246,7 +249,9 @@ func (c *client) handlePacket(frame []byte) error {
 	}
 	switch typ {
 	case codec.TypeSubscribe:
-		c.flushBatch()
+		if c.flushBatch(); c.b.deps.LacksChange() && !c.awaitChange() {
+			return errDone
+		}
 		return c.handleSubscribe(c.readBurst(p))
 	case codec.TypeUnsubscribe:
 		c.flushBatch()

@@ -47,6 +47,8 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		CanDelay:       n.store.CanDelay,
 
 		EndpointInterrupted: n.endpoint.InterruptedSince,
+		IsLate:              func() bool { return n.consensus.Standing().Late != "" },
+		LacksChange:         n.consensus.LacksChange,
 
 		Tenants: n.store.Tenants, OwnerOf: n.access.OwnerOf, CheckTenantClient: n.store.CheckTenantClient,
 		TenantOfName:  func(user string) string { return n.store.Policy().TenantOfName(user) },

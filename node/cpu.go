@@ -25,37 +25,48 @@ const (
 	minStormConnects = 100
 )
 
-// cpuMonitor detects that the machine has little spare CPU while messages are flowing.
+// cpuMonitor detects that the machine has little spare CPU while messages are flowing or clients are connecting.
 type cpuMonitor struct {
-	messages, connects int64
-	last               cpuTime // zero without traffic
-	busyPolls          int     // consecutive polls with little spare CPU and no connection storm
-	busy               bool
+	counts    activity
+	last      cpuTime // zero without traffic
+	busyPolls int     // consecutive polls with little spare CPU and no connection storm
+	busy      bool
+	saturated bool // there is a connection storm, and little spare CPU
 }
+
+// activity has the running totals of this node's messages, of the cluster's connections, and of the attempts to connect to
+// this node. Those show a storm even if few of its clients get as far as the Raft log.
+type activity struct{ messages, connects, attempts int64 }
 
 // cpuTime is the time of all processors since boot, in kernel ticks.
 type cpuTime struct{ spare, all uint64 }
 
-// cpuMonitorTask returns the periodic task that makes proposal batches linger longer while the CPU is busy.
+// cpuMonitorTask returns the periodic task that makes proposal batches linger longer while the CPU is busy, and
+// tells the leader when logins saturate it.
 func (n *Node) cpuMonitorTask() func(context.Context) {
 	var m cpuMonitor
+	read := readCPUTime
+	if n.deps.IdleCPU {
+		read = func() cpuTime { return cpuTime{} }
+	}
 	return func(context.Context) {
-		n.consensus.SetBusy(m.poll(n.broker.MessageCount(), n.store.Claims(), readCPUTime))
+		n.consensus.SetBusy(m.poll(activity{n.broker.MessageCount(), n.store.Claims(), int64(n.broker.ConnectionAttempts())}, read))
+		n.consensus.SetSaturated(m.saturated)
 	}
 }
 
-// poll reports whether the machine is busy, given the running totals of this node's messages and of the
-// cluster's connections. A connection storm does not count: handshakes use any free CPU, including what
-// longer batching would save.
-func (m *cpuMonitor) poll(messages, connects int64, read func() cpuTime) bool {
+// poll reports whether the machine is busy. A connection storm does not count: handshakes use any free CPU, including
+// what longer batching would save.
+func (m *cpuMonitor) poll(counts activity, read func() cpuTime) bool {
+	storm := max(counts.connects-m.counts.connects, counts.attempts-m.counts.attempts) >= minStormConnects
 	var now cpuTime
-	if messages-m.messages >= minTraffic {
+	if storm || counts.messages-m.counts.messages >= minTraffic {
 		now = read()
 	}
-	before, storm := m.last, connects-m.connects >= minStormConnects
-	m.messages, m.connects, m.last = messages, connects, now
+	before := m.last
+	m.counts, m.last = counts, now
 	if before.all == 0 || now.all <= before.all {
-		m.busyPolls, m.busy = 0, false
+		m.busyPolls, m.busy, m.saturated = 0, false, false
 		return false
 	}
 	// Linux's iowait counter can decrease.
@@ -64,6 +75,7 @@ func (m *cpuMonitor) poll(messages, connects int64, read func() cpuTime) bool {
 		m.busyPolls = 0
 	}
 	m.busy = m.busyPolls >= minBusyPolls || m.busy && spare <= notBusyAbove
+	m.saturated = storm && (spare < busyBelow || m.saturated && spare <= notBusyAbove)
 	return m.busy
 }
 

@@ -37,7 +37,7 @@ func TestBusyMachine(t *testing.T) {
 		{1000, 0, 0, false},
 	} {
 		messages, claims, now = messages+look.messages, claims+look.claims, cpuTime{now.spare + look.spare, now.all + 100}
-		got := p.poll(messages, claims, func() cpuTime {
+		got := p.poll(activity{messages, claims, 0}, func() cpuTime {
 			if look.messages < minTraffic {
 				t.Errorf("look %d: a node without traffic asks the kernel", i)
 			}
@@ -47,8 +47,24 @@ func TestBusyMachine(t *testing.T) {
 			t.Errorf("look %d, %d%% spare: busy is %v", i, look.spare, got)
 		}
 	}
-	if p.poll(messages+1000, claims, func() cpuTime { return cpuTime{} }) {
+	if p.poll(activity{messages + 1000, claims, 0}, func() cpuTime { return cpuTime{} }) {
 		t.Error("a machine that does not tell is busy")
+	}
+}
+
+func TestSaturationNeedsLoginsAndABusyMachine(t *testing.T) {
+	var p cpuMonitor
+	var counts activity
+	now := cpuTime{spare: 5000, all: 10_000}
+	for i, poll := range []struct {
+		attempts int64
+		spare    uint64 // of 100
+		want     bool
+	}{{500, 0, false}, {500, 90, false}, {500, 30, false}, {500, 5, true}, {500, 30, true}, {500, 50, false}, {500, 0, true}, {10, 0, false}} {
+		counts.attempts, now = counts.attempts+poll.attempts, cpuTime{now.spare + poll.spare, now.all + 100}
+		if p.poll(counts, func() cpuTime { return now }); p.saturated != poll.want {
+			t.Errorf("poll %d, %+v: saturated is %v", i, poll, p.saturated)
+		}
 	}
 }
 

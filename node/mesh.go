@@ -150,6 +150,7 @@ func (n *Node) openForwarder(ctx context.Context) (err error) {
 	n.routes, err = forward.Open(ctx, forward.Config{Node: n.Config().Node.ID, TopicSlots: cacheSizesFor(n.mem.limit).topics}, forward.Deps{
 		Network: n.mesh, Logger: n.log, Registerer: n.reg,
 		Deliver: n.deliverRemote, Applied: n.observed.Load,
+		MustHold:    func() bool { return n.consensus.LacksChange() }, // Consensus is opened later, but before the mesh starts.
 		CanSendAsOf: func() bool { return n.store.Level() >= fsm.LevelLeft },
 		CanFlush:    func() bool { return n.store.Level() >= fsm.LevelOrder },
 	})
@@ -194,7 +195,7 @@ func (n *Node) openConsensus(ctx context.Context) error {
 		FSM: n.store, State: n.store, Network: n.mesh, Fatal: n.rebuild.halt,
 		Logger: n.log, Registerer: n.reg, NextDue: n.store.Due, ShouldStepClock: n.shouldStepClockAfterOutage, WallOffset: n.store.Ahead,
 		OnAddress: n.addresses.addHint, OnSecrets: n.secrets.Receive, DiskState: n.disk.State, Space: n.disk.SpaceAndThresholds, Tables: n.store,
-		Now: n.deps.Now, Storage: n.deps.Storage,
+		Now: n.deps.Now, Wall: n.deps.Wall, Storage: n.deps.Storage,
 	})
 	if err != nil {
 		return err

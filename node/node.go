@@ -56,14 +56,17 @@ type Deps struct {
 	// Attend runs wait, a step of Open that can block indefinitely, and meanwhile answers health checks with
 	// the reasons that wait reports. It is optional.
 	Attend func(wait func(report func(reasons []string)) error) error
-	// Now and Storage are those of consensus.Deps, for tests that run a node on virtual time. Such tests replace
+	// Now, Wall and Storage are those of consensus.Deps, for tests that run a node on virtual time. Such tests replace
 	// the network through the context of Open; see package sockets.
 	Now     func() time.Duration
+	Wall    func() time.Time
 	Storage *consensus.Storage
 	// NewServerKeys is that of ca.Deps.
 	NewServerKeys func() ([]crypto.Signer, error)
 	// ReadEndpoint, if not nil, replaces the host's report on the floating address, for such tests.
 	ReadEndpoint func(context.Context) floating.Report
+	// IdleCPU makes the machine count as idle, for such tests, whose time has nothing to do with its load.
+	IdleCPU bool
 }
 
 // Node is one running member of the cluster, with all of its components.

@@ -109,7 +109,7 @@ func (n *Node) updateAdmission() {
 
 // reportClients tells the leader whether this node has clients, and whether it could take those of another.
 func (n *Node) reportClients(context.Context) {
-	n.consensus.SetClients(n.broker.Stats().Connected > 0, n.operator.AcceptsClients(), n.broker.ConnectionAttempts())
+	n.consensus.SetClients(n.broker.Stats().Connected > 0, n.operator.AcceptsClients())
 }
 
 // checkLinks sends QoS 0 messages through the Raft log to running peers that this node cannot reach, and reports

@@ -26,11 +26,11 @@ func (g *leaseGranter) checkLag(h *leaseHolder) {
 	h.lag = applyLag{target: fastest, checkedAt: h.renewedAt, behind: h.applied < h.lag.target}
 }
 
-// isAnyBehind reports whether a node that is still renewing its lease applies too slowly. One without clients counts
-// only if the cluster is overloaded, and so needs it. The caller holds mu.
+// isAnyBehind reports whether a node that is still renewing its lease applies too slowly for its load. The caller
+// holds mu.
 func (g *leaseGranter) isAnyBehind(now time.Duration) bool {
-	for node, h := range g.holders {
-		if h.lag.behind && (!h.empty || g.progress.isOverloaded(node)) && now-h.renewedAt < 2*g.c.cfg.renewInterval() {
+	for _, h := range g.holders {
+		if h.lag.behind && h.takesLoad && now-h.renewedAt < 2*g.c.cfg.renewInterval() {
 			return true
 		}
 	}

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"slices"
+	"sync"
 	"testing"
 )
 
@@ -14,10 +15,20 @@ func TestSlowApplyIsReportedToAll(t *testing.T) {
 				return !slices.ContainsFunc([]*testNode{leader, slow, other}, func(n *testNode) bool { return n.IsApplyBehind() != behind })
 			}
 		}
-		resume := slow.fsm.apply.pause()
+		othersTakeClients := func(accepted bool) {
+			leader.SetClients(true, accepted)
+			other.SetClients(true, accepted)
+		}
+		othersTakeClients(false)
+		resume := sync.OnceFunc(slow.fsm.apply.pause())
+		defer resume()
 		_, err := leader.Propose(t.Context(), publish("x", 1))
 		noError(t, err)
 		eventually(t, "all nodes know that one is behind", allReport(true))
+		othersTakeClients(true)
+		eventually(t, "a node that takes no new clients slows no logins", allReport(false))
+		othersTakeClients(false)
+		eventually(t, "it takes clients again, and is still behind", allReport(true))
 		resume()
 		// The state never sees a barrier, so it must not count as missing.
 		noError(t, leader.raft.Barrier(0).Error())

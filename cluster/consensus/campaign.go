@@ -10,9 +10,6 @@ import (
 // Raft elects any voter whose log is long enough, as soon as the leader has been silent for a moment. This file
 // decides when a node had better wait (DESIGN.md, "Elections under load").
 
-// stormTimeoutFactor is how many times longer a follower waits for its leader in a lasting storm.
-const stormTimeoutFactor = 4
-
 var errApplyBehind = errors.New("this node leaves the election to the others, because it has entries to apply first")
 
 // campaignWatch is the state of one node's decisions. Only leaseGranter.watchProgress uses it.
@@ -25,7 +22,7 @@ type campaignWatch struct {
 }
 
 // update decides whether this node would ask for votes now, and after how long a silence of the leader.
-func (w *campaignWatch) update(lastingStorm bool) {
+func (w *campaignWatch) update() {
 	c := w.c
 	// A new leader grants no lease until it has applied its whole log, so the node that is least behind goes first.
 	c.trans.leavesElection.Store(time.Since(c.raft.LastContact()) < min(w.applyLag(), c.cfg.Lease))
@@ -34,7 +31,7 @@ func (w *campaignWatch) update(lastingStorm bool) {
 	if leader, ok := c.Leader(); ok {
 		w.ledLast = leader == c.cfg.Node
 	}
-	if patient := lastingStorm && !w.ledLast; patient != w.patient {
+	if patient := c.self.saturated.Load() && c.Standing().Overloaded && !w.ledLast; patient != w.patient {
 		w.setPatient(patient)
 	}
 }
@@ -55,7 +52,7 @@ func (w *campaignWatch) applyLag() time.Duration {
 func (w *campaignWatch) setPatient(patient bool) {
 	c, factor := w.c, time.Duration(1)
 	if w.patient = patient; patient {
-		factor = stormTimeoutFactor
+		factor = overloadFactor
 	}
 	config := c.raft.ReloadableConfig()
 	config.HeartbeatTimeout, config.ElectionTimeout = factor*c.cfg.HeartbeatTimeout, factor*c.cfg.ElectionTimeout

@@ -44,12 +44,13 @@ func TestLeaderOutlastsAStallInAStorm(t *testing.T) {
 	virtual(t, func(t *testing.T) {
 		c := newReadyCluster(t, 3, nil)
 		leader := c.leader()
-		for attempts := range uint64(15) {
+		saturate := func(is bool) {
 			for _, n := range c.nodes {
-				n.SetClients(true, true, 1000*attempts)
+				n.SetSaturated(is)
 			}
-			time.Sleep(200 * time.Millisecond) // 5,000 attempts a second, for longer than a lease
+			time.Sleep(2 * leader.cfg.Lease) // until all have heard the leader's verdict
 		}
+		saturate(true)
 		for range 5 {
 			c.isolate(leader)
 			eventually(t, "the leader steps down", func() bool { return !leader.IsLeader() })
@@ -60,7 +61,7 @@ func TestLeaderOutlastsAStallInAStorm(t *testing.T) {
 			time.Sleep(time.Second) // until all have reported to it
 		}
 
-		time.Sleep(2 * stormAftermath) // until the storm is over
+		saturate(false)
 		for _, n := range c.nodes {
 			if got := n.raft.ReloadableConfig().HeartbeatTimeout; got != n.cfg.HeartbeatTimeout {
 				t.Errorf("after the storm, %s waits %v for a leader", n.name, got)

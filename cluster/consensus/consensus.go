@@ -48,8 +48,6 @@ type State interface {
 	Level() uint32
 	// Commands returns a running count of the commands applied. It may start again from 0.
 	Commands() uint64
-	// ConnectionChanges is like Commands, but counts only the connects and disconnects of clients.
-	ConnectionChanges() uint64
 }
 
 // Network opens connections to peers by node ID. Dial returns once the peer's certificate is verified.
@@ -205,6 +203,8 @@ type Consensus struct {
 	leader        leaderInfo
 	leaderChanged chan struct{} // closed and replaced when leader changes
 	leaderNotify  chan bool
+	// announced is the last heartbeat whose term raft had not reached when it arrived.
+	announced atomic.Pointer[raft.AppendEntriesRequest]
 	// heartbeatsRequested is set while raft works on a call of requestHeartbeats.
 	heartbeatsRequested atomic.Bool
 

@@ -54,8 +54,8 @@ func TestLargeBatchCrossesThinLinks(t *testing.T) {
 			link.SetBandwidth(100 << 10)
 		}
 		for _, n := range c.nodes {
-			n.rememberGivingWay()              // Another leader would have to begin again.
-			n.SetClients(true, n == sender, 0) // Otherwise its clients would be moved while they wait.
+			n.rememberGivingWay(CauseNetwork) // Another leader would have to begin again.
+			n.SetClients(true, n == sender)   // Otherwise its clients would be moved while they wait.
 		}
 		time.Sleep(2 * time.Second) // until the leader has these reports
 		_, err := sender.Propose(t.Context(), largePublish(size))
@@ -74,7 +74,7 @@ func TestOverloadedNodeOutlastsItsLease(t *testing.T) {
 		c.isolate(silent)
 		time.Sleep(leader.cfg.renewInterval()) // until its last request has arrived
 		leader.granter.mu.Lock()
-		leader.granter.holders[silent.name].grace = leader.granter.progress.grace
+		leader.granter.holders[silent.name].grace = 2 * leader.cfg.Lease
 		leader.granter.mu.Unlock()
 		if time.Sleep(3 * leader.cfg.Lease / 2); silent.HasLease() { // past its lease, and within the grace
 			t.Error("the node still has a lease")
@@ -83,25 +83,6 @@ func TestOverloadedNodeOutlastsItsLease(t *testing.T) {
 		if c.waitForLeases(); silent.Incarnation() != incarnation {
 			t.Error("its incarnation has ended")
 		}
-	})
-}
-
-func TestNodeCatchesUpBeforeItServesInAStorm(t *testing.T) {
-	virtual(t, func(t *testing.T) {
-		c := newReadyCluster(t, 3, func(cfg *Config) { cfg.Lease = 5 * time.Second })
-		leader, late := c.leader(), c.followers()[0]
-		late.crash()
-		_, err := leader.Propose(t.Context(), largePublish(2<<20))
-		noError(t, err)
-		time.Sleep(15 * time.Second) // until that entry is as old as half the limit
-		leader.SetClients(true, true, 1_000_000)
-		time.Sleep(time.Second) // until the leader has noticed the storm
-		c.network.Link(leader.name, late.name).SetBandwidth(100 << 10)
-		c.restart(late, true)
-		if time.Sleep(15 * time.Second); leader.findMember(late.name).GetIncarnation() != 0 { // The transfer takes 20 s.
-			t.Error("the node has an incarnation before it has the entry")
-		}
-		c.waitForLeases()
 	})
 }
 

@@ -22,7 +22,7 @@ type fakeFSM struct {
 	discard atomic.Bool // items are applied and not kept, for benchmarks
 	apply   gate        // lets a test pause apply
 
-	commands, connectionChanges atomic.Uint64
+	commands atomic.Uint64
 
 	mu sync.Mutex
 	fakeState
@@ -166,8 +166,6 @@ func (f *fakeFSM) Stamp() int64 {
 func (f *fakeFSM) Level() uint32 { return fsm.Level }
 
 func (f *fakeFSM) Commands() uint64 { return f.commands.Load() }
-
-func (f *fakeFSM) ConnectionChanges() uint64 { return f.connectionChanges.Load() }
 
 func (f *fakeFSM) Members() []*logpb.Member {
 	f.mu.Lock()

@@ -24,7 +24,7 @@ var errGaveWay = errors.New("this node has given up leadership, because it is sl
 // giveWay ends this node's leadership. It sends nothing more in its term, and asks the best voter to start an
 // election at once. Only leaseGranter.watchProgress calls it.
 func (c *Consensus) giveWay(lead *leadership, cause Cause) {
-	if c.trans.silentTerm.Load() >= lead.term || c.hasJustResigned() {
+	if leader, _ := c.Leader(); leader != c.cfg.Node || c.trans.silentTerm.Load() >= lead.term || c.hasJustResigned() {
 		return
 	}
 	c.log.Warn("giving up leadership, because other nodes would probably lead faster", "cause", cause)
@@ -32,13 +32,7 @@ func (c *Consensus) giveWay(lead *leadership, cause Cause) {
 	lead.paused.Store(true)
 	c.pauseCampaigns()
 	c.trans.silentTerm.Store(lead.term)
-	switch {
-	case cause == CauseNetwork:
-		c.rememberGivingWay()
-		c.leaseClient.dropLease() // If it cannot reach the next leader, its clients need not wait for this one to expire.
-	case (cause == CauseCPU || c.store.sustainedWrite() >= c.cfg.renewInterval()) && c.granter.isReplaceable(c.cfg.Node):
-		c.setExcluded(cause) // It would take too long to hear that from the next leader.
-	}
+	c.rememberGivingWay(cause)
 	if !sleep(lead.ctx, c.cfg.ElectionTimeout/25) { // The appends in flight decide who has the longest log.
 		return
 	}
@@ -55,7 +49,7 @@ func (c *Consensus) giveWay(lead *leadership, cause Cause) {
 
 // resignIfCutOff is called when a leadership has ended. If that was for lack of contact with the others, which can
 // form a quorum, this node leaves the election to them: behind a lossy link, it would win and fail again and again.
-// Such a link can have silenced one of them some leases earlier. In a storm the cause is more likely the load, which
+// Such a link can have silenced one of them some leases earlier. In overload the cause is more likely the load, which
 // another leader would have too.
 func (c *Consensus) resignIfCutOff(lead *leadership) {
 	if lead == nil || lead.paused.Load() || c.raft.CurrentTerm() != lead.term {
@@ -70,7 +64,7 @@ func (c *Consensus) resignIfCutOff(lead *leadership) {
 		}
 	}
 	// After a very short term, it may not have heard from them again.
-	if !p.view.storm && (others > len(p.view.voters)/2 || c.hasJustResigned() && p.now-p.began < p.lease) {
+	if !p.isOverloaded() && (others > len(p.view.voters)/2 || c.hasJustResigned() && p.now-p.began < p.lease) {
 		c.pauseCampaigns()
 	}
 }
@@ -109,10 +103,4 @@ func (c *Consensus) refuseLateTransfer(rpc raft.RPC) bool {
 	}
 	rpc.Respond(nil, errors.New("another node is the leader by now"))
 	return true
-}
-
-func (g *leaseGranter) isReplaceable(node string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.progress.isReplaceable(node)
 }

@@ -22,6 +22,9 @@ func (c *Consensus) answerHeartbeats() {
 	answered := make(chan *raft.AppendEntriesRequest, 1)
 	c.trans.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+		if ok && req.Term > c.raft.CurrentTerm() {
+			c.announced.Store(req)
+		}
 		if !ok || !c.isFromCurrentLeader(req) {
 			c.passToMainLoop(rpc)
 			return

@@ -125,10 +125,15 @@ func (c *Consensus) watchLeader() {
 // refreshLeader reads the leader from raft. On a change it wakes the waiters and reroutes the proposer.
 func (c *Consensus) refreshLeader() {
 	address, id := c.raft.LeaderWithID()
+	term := c.raft.CurrentTerm()
+	// Raft learns of a new leader only when this node's disk responds. The lease must be renewed there before that.
+	if req := c.announced.Load(); req != nil && req.Term > term {
+		address, id, term = raft.ServerAddress(req.Addr), raft.ServerID(req.ID), req.Term
+	}
 	var now leaderInfo
 	now.node, _ = splitID(id)
 	if now.node != "" {
-		now.term = c.raft.CurrentTerm()
+		now.term = term
 	}
 	if lead := c.lead.Load(); lead != nil && now.node == c.cfg.Node {
 		now.ready = true

@@ -94,6 +94,7 @@ type leaseClient struct {
 	quorumDiskLow atomic.Bool   // the leader's last decision
 	applyBehind   atomic.Bool   // likewise
 	renewNow      chan struct{} // triggers a request at once
+	required      atomic.Uint64 // the highest index that a leader has waited for this node to apply
 
 	mu             sync.Mutex
 	incarnation    uint64 // this node's current one
@@ -112,6 +113,19 @@ func newLeaseClient(c *Consensus) *leaseClient {
 func (c *Consensus) HasLease() bool {
 	until := c.leaseClient.expiresAt.Load()
 	return until != 0 && int64(c.now()) < until && c.store.failure.Load() == nil && c.lost.Load() == nil
+}
+
+// LacksChange reports whether this node has been told of an operator's change that it has not applied yet. The change may
+// have ended a client's access, so the node must pass on no message meanwhile (P11). It is cheap.
+func (c *Consensus) LacksChange() bool {
+	return c.leaseClient.required.Load() > c.deps.State.AppliedIndex()
+}
+
+// require makes LacksChange true until this node has applied a committed index.
+func (l *leaseClient) require(index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.required.Store(max(l.required.Load(), index))
 }
 
 func (c *Consensus) leaseLeft() time.Duration {
@@ -221,6 +235,7 @@ func (v *leaseRenewer) handleResponse(a leaseResponse, poll *time.Ticker) error 
 	}
 	if a.Want > v.wantIndex {
 		v.wantIndex = a.Want
+		v.l.require(a.Want)
 		poll.Reset(appliedPollInterval)
 	}
 	if v.again || (a.Seq == 0 && a.Want == 0) {
@@ -307,8 +322,7 @@ func (l *leaseClient) applyResponse(a leaseResponse, sentAt time.Duration) {
 		return // This node granted it to itself before it gave way.
 	}
 	if a.Excluded != "" || a.Granted > 0 {
-		l.c.self.late.Store(a.Late)
-		l.c.setExcluded(a.Excluded)
+		l.c.applyVerdict(a.verdict)
 	}
 	l.mu.Lock()
 	if a.Granted > 0 {

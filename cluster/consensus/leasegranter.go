@@ -25,7 +25,8 @@ type leaseHolder struct {
 	aliveUntil uint64
 	// endedAt is when the leader decided that the incarnation is over, or 0. It grants it no lease after that.
 	endedAt time.Duration
-	empty   bool // it has no clients
+	// takesLoad means that fewer logins would help it to catch up: it has clients and takes more, or is saturated.
+	takesLoad bool
 }
 
 // leaseGranter is the leader's side of leases: it grants them, and marks a node down when its lease expires.
@@ -218,15 +219,12 @@ func (g *leaseGranter) handleRequest(ctx context.Context, lead *leadership, node
 	if r.Room == DiskFull {
 		return refuse(errDiskFull.Error())
 	}
-	judged, mustCatchUp := g.judgeRequest(node, r)
+	judged := g.judgeRequest(node, r)
 	if judged.Excluded != "" {
 		return leaseResponse{Seq: r.Seq, Refused: "the node is much slower than the others", verdict: judged}
 	}
 	m := g.c.findMember(node)
 	if m == nil || m.Incarnation == 0 || m.Nonce != r.Nonce {
-		if mustCatchUp {
-			return refuse("the node has yet to catch up")
-		}
 		if err := g.proposeNodeUp(ctx, lead, node, r); err != nil {
 			return refuse(err.Error())
 		}
@@ -244,7 +242,8 @@ func (g *leaseGranter) handleRequest(ctx context.Context, lead *leadership, node
 	if h == nil || h.incarnation != m.Incarnation || h.endedAt != 0 || g.c.lead.Load() != lead {
 		return refuse("the lease expired")
 	}
-	h.renewedAt, h.granted, h.applied, h.empty = g.c.now(), true, max(h.applied, r.Applied), r.Empty
+	h.renewedAt, h.granted, h.applied = g.c.now(), true, max(h.applied, r.Applied)
+	h.takesLoad = !r.Empty && !judged.Late || g.progress.isSaturated(node)
 	h.grace = g.progress.graceOf(node)
 	g.checkLag(h)
 	g.wakeWaitersLocked()

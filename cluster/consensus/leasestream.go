@@ -71,6 +71,7 @@ func (c *Consensus) WaitApplied(ctx context.Context, index uint64) (missing []st
 	g.mu.Lock()
 	g.wantIndex = max(g.wantIndex, index)
 	g.mu.Unlock()
+	c.leaseClient.require(index)
 	g.pushToStreams()
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()

@@ -87,6 +87,20 @@ func (m *metrics) registerGauges(c *Consensus) error {
 		return boolToFloat(c.compactor.persistentFailure() != nil)
 	})
 	m.Add(newMemberCollector(c))
+	for _, cause := range []Cause{CauseDisk, CauseCPU, CauseNetwork} {
+		add := func(name, help string, of func(Standing) Cause) {
+			opts := prometheus.GaugeOpts{Name: metricPrefix + name, Help: help, ConstLabels: prometheus.Labels{"cause": string(cause)}}
+			m.Add(prometheus.NewGaugeFunc(opts, func() float64 { return boolToFloat(of(c.Standing()) == cause) }))
+		}
+		add("late", "1 while this node takes no new clients because it is much slower than the others, by cause.", func(s Standing) Cause { return s.Late })
+		add("excluded", "1 while this node gets no lease because it is much slower than the others, by cause.", func(s Standing) Cause { return s.Excluded })
+	}
+	m.GaugeFunc("exclusion_remaining_seconds", "Time after which this excluded node serves again if it keeps up from now on.", func() float64 {
+		return c.Standing().ReturnsIn.Seconds()
+	})
+	m.GaugeFunc("overloaded", "1 while a quorum of the voters is busy, so that the leader gives slow nodes more time.", func() float64 {
+		return boolToFloat(c.Standing().Overloaded)
+	})
 	m.GaugeFunc("lease_remaining_seconds", "Time remaining on this node's lease.", func() float64 { return c.leaseLeft().Seconds() })
 	m.GaugeFunc("gather_seconds", "Maximum time that a message waits to be batched into a write: raft.gather, or longer while the machine is busy.", func() float64 {
 		return c.proposer.linger.maxDelay().Seconds()

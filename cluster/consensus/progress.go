@@ -7,8 +7,8 @@ import (
 )
 
 // A node that answers is not always a node that works. The leader therefore measures how long each node would keep
-// a client waiting, and compares that with a quorum of the voters. It excludes a node that is much slower, and gives
-// way if it is the cause itself. DESIGN.md has the reasons; this file has the rules, and no clock or lock of its own.
+// a client waiting, and compares that with a quorum of the voters. docs/operations/slow-nodes.md states the rules,
+// and DESIGN.md has the reasons. This file has no clock or lock of its own.
 
 // Cause is why a node is slower than the others.
 type Cause string
@@ -20,53 +20,27 @@ const (
 	CauseNetwork Cause = "network" // neither of these
 )
 
-// selfReport is what a node says about itself in each lease request. Nodes before 0.5.0 leave it empty.
-type selfReport struct {
-	// Process identifies this run of the program. Unlike the nonce, it outlasts the loss of a lease.
-	Process string `json:"process,omitempty"`
-	// Waiting is for how long its oldest batch has been in flight.
-	Waiting time.Duration `json:"waiting,omitempty"`
-	// Write is how long its last write to the Raft log took, or the current one if that is longer.
-	Write time.Duration `json:"write,omitempty"`
-	// Busy means that applying entries takes more than 1/slowFactor of its time.
-	Busy bool `json:"busy,omitempty"`
-	// Empty means that no client is connected to it, and Closed that it would accept none even with a lease.
-	Empty  bool `json:"empty,omitempty"`
-	Closed bool `json:"closed,omitempty"`
-	// Excluded is set from its exclusion until its next lease, so that the next leader knows of it.
-	Excluded Cause `json:"excluded,omitempty"`
-	// GaveWay means that it recently gave up leadership without knowing that it was the cause.
-	GaveWay bool `json:"gave_way,omitempty"`
-	// Resigned means that it gave way, or lost contact with the quorum as the leader, within the last few leases.
-	Resigned bool `json:"resigned,omitempty"`
-}
-
 const (
 	// slowFactor is how many times slower than a quorum a node must be to count as slow.
 	slowFactor = 4
-	// recoveryDivisor is how much more slowly a patience meter empties than it fills.
+	// recoveryDivisor is how much more slowly a meter empties than it fills.
 	recoveryDivisor = 4
-	// maxProbationDoublings limits the probation of a node that is excluded again and again to 64 leases.
-	maxProbationDoublings = 6
+	// overloadFactor multiplies the time that a node is given while the cluster is overloaded.
+	overloadFactor = 4
 )
 
 // progressLimits are the durations of the rules. All follow from the lease; the comments give those for 5 s.
 type progressLimits struct {
-	lease     time.Duration // 5 s
-	delay     time.Duration // 1 s: the time between two reports, and the least delay that counts as slow
+	lease     time.Duration
+	delay     time.Duration // 1 s: the time between two reports, and the least delay that counts as late
 	write     time.Duration // 200 ms: the least time per write for which a leader gives way
-	patience  time.Duration // 3 s: for how long a node may be slow
-	overload  time.Duration // 30 s: the delay that load can explain
-	grace     time.Duration // 10 s: for how long after its lease an overloaded node may be silent
-	probation time.Duration // 5 s: for how long an excluded node must be well, the first time
-	memory    time.Duration // 10 min: for how long an exclusion lengthens the next probation
+	patience  time.Duration // 3 s: for how long a node may be late
+	stall     time.Duration // 8 s: for how long after its first delay a node keeps its clients in any case
+	exclusion time.Duration // 30 s: the least time for which a node is excluded
 }
 
 func limitsFor(lease time.Duration) progressLimits {
-	return progressLimits{
-		lease: lease, delay: lease / 5, write: lease / 25, patience: 3 * lease / 5, overload: 6 * lease, grace: 2 * lease,
-		probation: lease, memory: 120 * lease,
-	}
+	return progressLimits{lease: lease, delay: lease / 5, write: lease / 25, patience: 3 * lease / 5, stall: 8 * lease / 5, exclusion: 6 * lease}
 }
 
 // meter adds up the time for which a condition holds. It also fills if the condition comes and goes.
@@ -95,19 +69,15 @@ type nodeProgress struct {
 	peakWrite time.Duration
 	// serving means that it has its current incarnation. A node that is still catching up to that has no clients.
 	serving bool
-	// overloaded means that it was serving and busy in a storm at that time, and that two voters were busy.
-	overloaded bool
 
-	slow meter
-	sick bool // slow has filled since its last request
-	// pardonedUntil is until when a further loss of its lease by silence leads to a probation.
-	pardonedUntil time.Duration
+	late         meter
+	delayedSince time.Duration // when the first delay began that late still counts
+	isDue        bool          // it is to be excluded at its next request
 
-	excluded   Cause
-	inherited  bool // the node reported that exclusion, which was made before this term
-	exclusions int
-	excludedAt time.Duration
-	unwellAt   time.Duration
+	excluded      Cause
+	excludedUntil time.Duration
+	// blamedForLink means that this leader has excluded it for a link of which the other end is the leader's.
+	blamedForLink bool
 }
 
 // leaderView is what progressJudge.update needs besides the nodes' reports.
@@ -116,12 +86,11 @@ type leaderView struct {
 	voters []string
 	// commitDelay is for how long the oldest entry that is not committed has been in the leader's log.
 	commitDelay time.Duration
-	// write is how long the leader's writes take, if several in a row were slow.
-	write time.Duration
-	storm bool // far more clients connect and disconnect than usual
+	// write is how long the leader's writes take if several in a row were slow, and latestWrite how long the last one did.
+	write, latestWrite time.Duration
 }
 
-// progressJudge decides, for one term of a leader, which nodes get no lease and when the leader gives way.
+// progressJudge decides, for one term of a leader, which nodes take no clients and when the leader gives way.
 type progressJudge struct {
 	progressLimits
 	nodes      map[string]*nodeProgress
@@ -141,37 +110,33 @@ func newProgressJudge(self string, limits progressLimits, now time.Duration) *pr
 // applied.
 func (j *progressJudge) record(node string, r selfReport, lag time.Duration, serving bool, now time.Duration) {
 	n := j.nodes[node]
-	if n == nil || n.Process != r.Process {
-		if n = (&nodeProgress{reportedAt: now}); r.Resigned {
-			n.reportedAt = j.began
-		}
+	if n == nil || n.Process != r.Process { // A new leader continues what the last one has told the node.
+		n = &nodeProgress{late: meter(min(r.DelayedFor, j.patience)), delayedSince: now - r.DelayedFor}
 		if j.nodes[node] = n; r.Excluded != "" {
-			j.exclude(n, r.Excluded)
-			n.inherited = true
+			n.excluded, n.excludedUntil, n.late = r.Excluded, now+r.ReturnsIn, meter(j.patience)
 		}
 	}
-	// One outage is no sign of a lasting fault. An older version does not say whether it has restarted.
-	if now-n.reportedAt > j.lease && (now >= n.pardonedUntil || r.Process == "") {
-		n.sick, n.slow, n.pardonedUntil = false, 0, now+j.memory
-		n.exclusions, n.excludedAt = 1, now
-	}
-	n.selfReport, n.reportedAt, n.lateBy = r, now, max(lag, r.Waiting)
+	// The time before this term says nothing about a node, because all have waited for the election.
+	n.selfReport, n.reportedAt, n.lateBy = r, now, min(max(lag, r.Waiting), now-j.began)
 	n.peakWrite, n.serving = max(n.peakWrite, r.Write), serving
-	n.overloaded = serving && r.Busy && j.view.storm && now < j.overloadedUntil
+	j.checkExclusion(n)
 }
 
-// delayOf returns for how long the node has been keeping its clients waiting. That grows while a report is overdue.
-func (j *progressJudge) delayOf(n *nodeProgress) time.Duration {
-	return n.lateBy + max(j.now-n.reportedAt-j.delay, 0)
+// overdue returns for how long the node's next report has been overdue.
+func (j *progressJudge) overdue(n *nodeProgress) time.Duration {
+	return max(j.now-n.reportedAt-j.delay, 0)
 }
+
+// delayOf returns for how long the node has been keeping its clients waiting.
+func (j *progressJudge) delayOf(n *nodeProgress) time.Duration { return n.lateBy + j.overdue(n) }
 
 // isHeard reports whether the node still asks for leases.
 func (j *progressJudge) isHeard(n *nodeProgress) bool {
 	return n != nil && j.now-n.reportedAt <= j.lease
 }
 
-// isBusy takes a node of an older version for busy, so that it is neither excluded for load nor expected to lead better.
-func (n *nodeProgress) isBusy() bool { return n.Busy || n.Process == "" }
+// isOverloaded reports whether a quorum of the voters has been busy within the last lease.
+func (j *progressJudge) isOverloaded() bool { return j.now < j.overloadedUntil }
 
 // update advances the judgement to now, and returns why the leader should give way, or "".
 func (j *progressJudge) update(view leaderView, now time.Duration) Cause {
@@ -179,16 +144,19 @@ func (j *progressJudge) update(view leaderView, now time.Duration) Cause {
 	j.view, j.now = view, now
 	j.quorumDelay = max(j.measureQuorum(), view.commitDelay, 2*view.write)
 	j.peakDelay = decay(j.peakDelay, j.quorumDelay, step, j.lease)
-	if j.countVoters(func(_ string, n *nodeProgress) bool { return n.Busy }) > 1 {
-		j.overloadedUntil = now + 2*j.lease
+	if j.countVoters(func(_ string, n *nodeProgress) bool { return n.Busy }) > len(view.voters)/2 {
+		j.overloadedUntil = now + j.lease
 	}
 	for _, n := range j.nodes {
 		n.peakWrite = decay(n.peakWrite, n.Write, step, j.lease)
-		delay, limit := j.delayOf(n), j.delayLimit(n)
-		n.sick = n.slow.update(n.serving && delay > limit, step, j.patience) || n.sick
-		if max(delay, n.Write) > min(limit, now-j.began)/2 { // A new leader sees no delay from before its term.
-			n.unwellAt = now
+		if !j.isHeard(n) {
+			continue // Its meter stays as it is, so one outage excludes nobody, but a second one soon after does.
 		}
+		if n.late == 0 {
+			n.delayedSince = n.reportedAt - n.lateBy
+		}
+		n.late.update(j.isLate(n), step, j.patience)
+		j.checkExclusion(n)
 	}
 	return j.judgeLeader(step)
 }
@@ -208,19 +176,32 @@ func (j *progressJudge) measureQuorum() time.Duration {
 	return 0
 }
 
-// delayLimit returns the delay above which a node counts as slow.
-func (j *progressJudge) delayLimit(n *nodeProgress) time.Duration {
-	if n.overloaded && n.Write < j.delay {
-		return math.MaxInt64 // All nodes admit fewer clients until it has caught up.
-	}
+// isLate reports whether the node is much slower than a quorum. It is the one measure for refusing new clients, for an
+// exclusion and for the return.
+func (j *progressJudge) isLate(n *nodeProgress) bool {
 	limit := max(j.delay, slowFactor*j.peakDelay)
-	if n.Resigned { // The peak is from the time in which it led.
-		limit = max(j.delay, slowFactor*j.quorumDelay)
+	switch {
+	case !n.serving && n.excluded == "":
+		return false
+	case !j.isOverloaded() || n.Write >= j.delay:
+	case n.Saturated:
+		return false // All nodes admit fewer clients until it has caught up.
+	case n.isBusy():
+		limit = max(limit, overloadFactor*j.stall) // Moving its clients would only add to the load.
 	}
-	if j.view.storm && n.Write < j.delay || j.now < j.overloadedUntil && n.isBusy() {
-		return max(limit, j.overload) // Moving its clients would only add to the load.
+	return j.delayOf(n) > limit
+}
+
+// hasFullMeter reports whether the node has been late for as long as it may be.
+func (j *progressJudge) hasFullMeter(n *nodeProgress) bool {
+	return time.Duration(n.late) >= j.patience
+}
+
+// checkExclusion marks a node for exclusion if it is known to be still late when a single stall would be over.
+func (j *progressJudge) checkExclusion(n *nodeProgress) {
+	if j.isLate(n) && j.hasFullMeter(n) && n.reportedAt+j.overdue(n)-n.delayedSince >= j.stall {
+		n.isDue = true
 	}
-	return limit
 }
 
 // countVoters counts the voters that are heard and for which is returns true.
@@ -242,12 +223,12 @@ func (j *progressJudge) othersFormQuorum(is func(*nodeProgress) bool) bool {
 
 // judgeLeader returns why the leader should give way, or "". It gives way only to a quorum that does not need it.
 func (j *progressJudge) judgeLeader(step time.Duration) Cause {
-	write, storm := j.view.write, j.view.storm
-	slowDisk := (write >= j.delay || write >= j.write && !storm) &&
+	write := j.view.write
+	slowDisk := (write >= j.delay || write >= j.write && !j.isOverloaded()) &&
 		j.othersFormQuorum(func(n *nodeProgress) bool { return n.excluded == "" && slowFactor*n.peakWrite <= write })
-	// If commits are slow although the others have nothing to do, the leader's link or all links are at fault. Only
-	// another leader can show which, so that is tried once.
-	mayBeLink := !storm && j.countVoters(func(_ string, n *nodeProgress) bool { return n.GaveWay }) == 0 &&
+	// If commits are slow although no disk is and the others have nothing to do, the leader's link or all links are at
+	// fault. Only another leader can show which, so that is tried once.
+	mayBeLink := j.view.latestWrite < j.delay && j.countVoters(func(_ string, n *nodeProgress) bool { return n.GaveWay }) == 0 &&
 		j.othersFormQuorum(func(n *nodeProgress) bool {
 			return !n.isBusy() && n.peakWrite < j.write && (n.excluded == "" || j.wasJustBlamed(n))
 		})
@@ -256,88 +237,67 @@ func (j *progressJudge) judgeLeader(step time.Duration) Cause {
 		return CauseDisk
 	case j.slowCommits.update(mayBeLink && j.quorumDelay > j.delay, step, j.patience), mayBeLink && j.isSecondLinkSlow():
 		return CauseNetwork
-	case own != nil && own.sick:
-		own.sick = false
-		if !storm && j.othersFormQuorum(func(n *nodeProgress) bool { return n.excluded == "" && j.delayOf(n) <= j.delay }) {
-			return CauseCPU // It has the entries, and does not apply them.
-		}
+	case own != nil && j.hasFullMeter(own) &&
+		j.othersFormQuorum(func(n *nodeProgress) bool { return n.excluded == "" && j.delayOf(n) <= j.delay }):
+		return CauseCPU // It has the entries, and does not apply them.
 	}
 	return ""
 }
 
-// wasJustBlamed reports whether a node was recently excluded for its link, of which the other end is the leader's.
 func (j *progressJudge) wasJustBlamed(n *nodeProgress) bool {
-	return n.excluded == CauseNetwork && !n.Resigned && j.now-n.excludedAt <= resignIntervalLeases*j.lease
+	return n.blamedForLink && j.now < n.excludedUntil
 }
 
-// isSecondLinkSlow reports whether another node is becoming slow just after one was excluded for its link.
-// An earlier leader's exclusion says nothing about the links of this one.
+// isSecondLinkSlow reports whether another node is late soon after one was excluded for its link.
 func (j *progressJudge) isSecondLinkSlow() bool {
 	var first, second bool
 	for node, n := range j.nodes {
-		first = first || j.wasJustBlamed(n) && !n.inherited
-		second = second || node != j.view.self && n.excluded == "" && j.isHeard(n) && time.Duration(n.slow) >= j.delay
+		first = first || j.wasJustBlamed(n)
+		second = second || node != j.view.self && n.excluded == "" && j.isHeard(n) && time.Duration(n.late) >= j.delay
 	}
 	return first && second
 }
 
-// admit decides on the lease request that was just recorded. It returns why the node gets no lease, or "".
-func (j *progressJudge) admit(node string) Cause {
-	n := j.nodes[node]
+// admit decides on the lease request that was just recorded.
+func (j *progressJudge) admit(node string) verdict {
+	n, replaceable := j.nodes[node], j.isReplaceable(node)
 	switch {
-	case node == j.view.self:
-		n.excluded = "" // A leader that is slow gives way instead.
-		return ""
-	case !n.Closed && !j.isReplaceable(node) && j.now-j.began > j.delay: // By then, the others have reported.
+	case node == j.view.self: // A leader that is slow gives way instead.
 		n.excluded = ""
-	case n.excluded == "" && (n.sick || j.isConfirmedCause(n)):
-		j.exclude(n, j.causeOf(n))
-	case n.excluded != "" && j.now-n.unwellAt >= j.probation<<min(n.exclusions-1, maxProbationDoublings):
-		n.excluded, n.excludedAt, n.slow = "", j.now, 0
+	case !n.Closed && !replaceable && j.now-j.began > j.delay: // By then, the others have reported.
+		n.excluded = ""
+	case n.excluded == "" && n.isDue && planted != laggingNodeStays:
+		n.excluded, n.excludedUntil = j.causeOf(n), j.now+j.exclusion
+		n.blamedForLink = n.excluded == CauseNetwork && n.delayedSince >= j.began
+	case n.late == 0 && j.now >= n.excludedUntil:
+		n.excluded = ""
 	}
-	n.sick = false
-	return n.excluded
+	n.isDue = false
+	v := verdict{Excluded: n.excluded, Slow: j.quorumDelay > j.delay, Overloaded: j.isOverloaded()}
+	if n.late > 0 {
+		v.DelayedFor = j.now - n.delayedSince
+	}
+	if n.excluded != "" {
+		v.ReturnsIn = max(n.excludedUntil-j.now, recoveryDivisor*time.Duration(n.late))
+	} else if v.Late = replaceable && j.isLate(n); v.Late {
+		v.LateCause = j.causeOf(n)
+	}
+	return v
 }
 
-// isConfirmedCause reports whether a node that has just given way for slow commits is still slow, and the others are not.
-func (j *progressJudge) isConfirmedCause(n *nodeProgress) bool {
-	return n.Resigned && n.GaveWay && j.now-j.began > j.delay && j.quorumDelay <= j.delay && j.delayOf(n) > j.delayLimit(n)
+// isSaturated reports whether logins use all the CPU time of a node in an overloaded cluster.
+func (j *progressJudge) isSaturated(node string) bool {
+	n := j.nodes[node]
+	return n != nil && n.serving && n.Saturated && j.isOverloaded()
 }
 
-// graceOf returns for how long a node keeps its incarnation after its lease has expired. An overloaded node can miss
+// graceOf returns for how long a node keeps its incarnation after its lease has expired. A saturated node can miss
 // its renewals and be well, and the wills and reconnects of all its clients would add to the load.
 func (j *progressJudge) graceOf(node string) time.Duration {
-	if j.isOverloaded(node) {
-		return j.grace
+	if j.isSaturated(node) {
+		return (overloadFactor - 1) * j.lease
 	}
 	return 0
-}
-
-func (j *progressJudge) isOverloaded(node string) bool {
-	n := j.nodes[node]
-	return n != nil && n.overloaded
-}
-
-// mustCatchUp reports whether a node that has just reported is too far behind to begin serving. In a storm it gains
-// little on the others, so it would take clients only to be excluded.
-func (j *progressJudge) mustCatchUp(node string) bool {
-	n := j.nodes[node]
-	return n != nil && j.view.storm && node != j.view.self &&
-		j.delayOf(n) > max(j.delayLimit(n), j.overload)/2 && j.isReplaceable(node)
-}
-
-// isLate reports whether a node that has just reported is on its way to an exclusion.
-func (j *progressJudge) isLate(node string) bool {
-	n := j.nodes[node]
-	return node != j.view.self && j.delayOf(n) > j.delayLimit(n) && j.isReplaceable(node)
-}
-
-func (j *progressJudge) exclude(n *nodeProgress, cause Cause) {
-	if j.now-n.excludedAt > j.memory {
-		n.exclusions = 0
-	}
-	n.excluded, n.inherited, n.excludedAt, n.unwellAt = cause, false, j.now, j.now
-	n.exclusions++
 }
 
 func (j *progressJudge) causeOf(n *nodeProgress) Cause {
@@ -353,7 +313,7 @@ func (j *progressJudge) causeOf(n *nodeProgress) Cause {
 // isReplaceable reports whether another node would take the clients of this one, and serve them in time.
 func (j *progressJudge) isReplaceable(node string) bool {
 	for other, n := range j.nodes {
-		if other != node && j.isHeard(n) && n.serving && !n.Closed && n.excluded == "" && !n.sick {
+		if other != node && j.isHeard(n) && n.serving && !n.Closed && n.excluded == "" && !(j.hasFullMeter(n) && j.isLate(n)) {
 			return true
 		}
 	}
@@ -364,5 +324,5 @@ func (j *progressJudge) isReplaceable(node string) bool {
 // the leader's own writes take.
 func (j *progressJudge) wouldLeadBadly(node string, write time.Duration) bool {
 	n := j.nodes[node]
-	return n != nil && (n.excluded != "" || n.peakWrite >= max(j.write, slowFactor*write))
+	return n != nil && (n.excluded != "" || j.isLate(n) || n.peakWrite >= max(j.write, slowFactor*write))
 }

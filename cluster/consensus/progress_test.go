@@ -10,8 +10,9 @@ import (
 // condition is how a node of a judgeRun is doing.
 type condition struct {
 	selfReport
-	lag    time.Duration
-	silent bool
+	lag       time.Duration
+	silent    bool
+	stalledAt time.Duration // if set, the lag has been growing since then
 }
 
 // judgeRun drives a progressJudge whose leader is a, with the default lease. The voters are a, b and c.
@@ -19,6 +20,7 @@ type judgeRun struct {
 	*progressJudge
 	view       leaderView
 	conditions map[string]condition
+	verdicts   map[string]verdict
 	// excludedAt and gaveWayAt are the first times at which that happened. changes counts exclusions and returns.
 	excludedAt map[string]time.Duration
 	gaveWayAt  time.Duration
@@ -29,9 +31,9 @@ type judgeRun struct {
 func newJudgeRun() *judgeRun {
 	r := &judgeRun{
 		progressJudge: newProgressJudge("a", limitsFor(5*time.Second), 0), view: leaderView{self: "a", voters: []string{"a", "b", "c"}},
-		conditions: map[string]condition{"a": {}, "b": {}, "c": {}}, excludedAt: map[string]time.Duration{},
+		conditions: map[string]condition{"a": {}, "b": {}, "c": {}}, excludedAt: map[string]time.Duration{}, verdicts: map[string]verdict{},
 	}
-	r.pass(10 * time.Second)
+	r.pass(time.Minute)
 	return r
 }
 
@@ -46,9 +48,12 @@ func (r *judgeRun) pass(d time.Duration) {
 			if c.silent || now%time.Second != 0 {
 				continue
 			}
-			c.Process += "1"
+			if c.Process += "1"; c.stalledAt != 0 {
+				c.lag = now - c.stalledAt
+			}
 			r.record(node, c.selfReport, c.lag, true, now)
-			if before := r.nodes[node].excluded; (r.admit(node) == "") != (before == "") {
+			before := r.nodes[node].excluded
+			if r.verdicts[node] = r.admit(node); (r.verdicts[node].Excluded == "") != (before == "") {
 				if r.changes++; r.excludedAt[node] == 0 {
 					r.excludedAt[node] = now
 				}
@@ -57,151 +62,171 @@ func (r *judgeRun) pass(d time.Duration) {
 	}
 }
 
+// stall stops c for a time, and then lets it keep up for another.
+func (r *judgeRun) stall(d, then time.Duration) {
+	r.conditions["c"] = condition{stalledAt: r.now}
+	r.pass(d)
+	r.conditions["c"] = condition{}
+	r.pass(then)
+}
+
 func TestWhoIsExcluded(t *testing.T) {
 	const s = time.Second
 	type conditions = map[string]condition
-	lagging, busy := condition{lag: 10 * s}, condition{selfReport{Busy: true}, 0, false}
-	slowDisk, closed := condition{selfReport{Write: 2 * s}, 4 * s, false}, condition{selfReport{Closed: true}, 0, false}
+	with := func(r selfReport, lag time.Duration) condition { return condition{selfReport: r, lag: lag} }
+	isBusy, isSaturated := selfReport{Busy: true}, selfReport{Busy: true, Saturated: true}
+	lagging, busy, closed := condition{lag: 10 * s}, with(isBusy, 0), with(selfReport{Closed: true}, 0)
 	for name, tt := range map[string]struct {
 		conditions conditions
-		storm      bool
 		want       Cause // for c
 	}{
 		"nothing is wrong":              {},
 		"a little behind":               {conditions: conditions{"c": {lag: s}}},
-		"steadily behind":               {conditions: conditions{"c": {lag: 1200 * time.Millisecond}}, want: CauseNetwork},
-		"far behind":                    {conditions: conditions{"c": lagging}, want: CauseNetwork},
-		"its batches do not arrive":     {conditions: conditions{"c": {selfReport: selfReport{Waiting: 10 * s}}}, want: CauseNetwork},
-		"a slow disk":                   {conditions: conditions{"c": slowDisk}, want: CauseDisk},
-		"starved of CPU":                {conditions: conditions{"c": {busy.selfReport, 10 * s, false}}, want: CauseCPU},
+		"steadily behind":               {conditions{"c": {lag: 1200 * time.Millisecond}}, CauseNetwork},
+		"far behind":                    {conditions{"c": lagging}, CauseNetwork},
+		"its batches do not arrive":     {conditions{"c": {selfReport: selfReport{Waiting: 10 * s}}}, CauseNetwork},
+		"a slow disk":                   {conditions{"c": with(selfReport{Write: 2 * s}, 4*s)}, CauseDisk},
+		"starved of CPU":                {conditions{"c": with(isBusy, 10*s)}, CauseCPU},
+		"only it is saturated":          {conditions{"c": with(isSaturated, 10*s)}, CauseCPU},
 		"the quorum needs it":           {conditions: conditions{"b": {silent: true}, "c": lagging}},
 		"all are slow":                  {conditions: conditions{"a": {lag: 3 * s}, "b": {lag: 4 * s}, "c": lagging}},
-		"overload":                      {conditions: conditions{"a": busy, "c": {busy.selfReport, 10 * s, false}}},
-		"hopelessly behind in overload": {conditions: conditions{"a": busy, "c": {busy.selfReport, 40 * s, false}}, want: CauseCPU},
-		"a thin link in overload":       {conditions: conditions{"a": busy, "b": busy, "c": lagging}, want: CauseNetwork},
-		"far behind in a storm":         {conditions: conditions{"c": {busy.selfReport, 40 * s, false}}, storm: true, want: CauseCPU},
-		"overload in a storm":           {conditions: conditions{"a": busy, "c": {busy.selfReport, 40 * s, false}}, storm: true},
-		"a storm":                       {conditions: conditions{"c": lagging}, storm: true},
-		"a slow disk in a storm":        {conditions: conditions{"c": slowDisk}, storm: true, want: CauseDisk},
+		"overload":                      {conditions: conditions{"a": busy, "c": with(isBusy, 10*s)}},
+		"hopelessly behind in overload": {conditions{"a": busy, "c": with(isBusy, 40*s)}, CauseCPU},
+		"a thin link in overload":       {conditions{"a": busy, "b": busy, "c": lagging}, CauseNetwork},
+		"saturated in overload":         {conditions: conditions{"a": busy, "c": with(isSaturated, 40*s)}},
+		"a slow disk in overload":       {conditions{"a": busy, "c": with(selfReport{Busy: true, Saturated: true, Write: 2 * s}, 4*s)}, CauseDisk},
 		"the last that takes clients":   {conditions: conditions{"a": closed, "b": closed, "c": lagging}},
 	} {
 		r := newJudgeRun()
 		began := r.now
 		maps.Copy(r.conditions, tt.conditions)
-		r.view.storm = tt.storm
-		r.pass(time.Minute)
-		if got := r.nodes["c"].excluded; got != tt.want || r.changes != min(len(tt.want), 1) || r.excludedAt["c"]-began > 6*s {
+		r.pass(2 * time.Minute)
+		if got := r.nodes["c"].excluded; got != tt.want || r.changes != min(len(tt.want), 1) || r.excludedAt["c"]-began > 9*s || r.verdicts["c"].Late {
 			t.Errorf("%s: excluded for %q after %v, with %d changes; want %q", name, got, r.excludedAt["c"]-began, r.changes, tt.want)
 		}
 	}
 }
 
-func TestOnlyAnOverloadedNodeHasGrace(t *testing.T) {
-	busy := condition{selfReport: selfReport{Busy: true}}
+func TestStallsThatExclude(t *testing.T) {
+	const s = time.Second
+	for name, tt := range map[string]struct {
+		stall, then time.Duration
+		times       int
+		want        bool
+	}{
+		"one of 7.8 s":                 {7800 * time.Millisecond, time.Minute, 1, false},
+		"one of 9 s":                   {9 * s, s, 1, true},
+		"7 s every 20 s":               {7 * s, 13 * s, 20, false},
+		"7 s every 12 s":               {7 * s, 5 * s, 2, true},
+		"2 s every 10 s":               {2 * s, 8 * s, 100, false},
+		"3.5 s every 6 s, three times": {3600 * time.Millisecond, 2400 * time.Millisecond, 3, true},
+	} {
+		for phase := time.Duration(0); phase < s; phase += 200 * time.Millisecond {
+			r := newJudgeRun()
+			r.pass(phase)
+			for range tt.times {
+				r.stall(tt.stall, tt.then)
+			}
+			if got := r.changes > 0; got != tt.want {
+				t.Errorf("%s, %v after a report: excluded is %v", name, phase, got)
+			}
+		}
+	}
+}
+
+func TestLateNodeTakesNoClientsAtOnce(t *testing.T) {
+	r := newJudgeRun()
+	r.conditions["c"] = condition{selfReport: selfReport{Write: 2 * time.Second}, stalledAt: r.now}
+	if r.pass(2 * time.Second); !r.verdicts["c"].Late || r.verdicts["c"].LateCause != CauseDisk || r.verdicts["b"].Late {
+		t.Errorf("during the stall: %+v", r.verdicts)
+	}
+	r.conditions["c"] = condition{}
+	if r.pass(time.Second); r.verdicts["c"].Late {
+		t.Errorf("after the stall: %+v", r.verdicts)
+	}
+}
+
+func TestOnlyASecondOutageExcludes(t *testing.T) {
+	r := newJudgeRun()
+	for outage := range 2 {
+		r.conditions["c"] = condition{silent: true}
+		r.pass(20 * time.Second)
+		r.conditions["c"] = condition{}
+		if r.pass(4 * time.Second); r.changes != outage {
+			t.Errorf("%d exclusions after outage %d", r.changes, outage+1)
+		}
+	}
+}
+
+func TestOnlyASaturatedNodeHasGrace(t *testing.T) {
+	busy, saturated := condition{selfReport: selfReport{Busy: true}}, condition{selfReport: selfReport{Busy: true, Saturated: true}}
 	type conditions = map[string]condition
 	for name, tt := range map[string]struct {
-		conditions              conditions
-		stormBefore, stormAfter bool // before and after c falls silent
-		want                    time.Duration
+		conditions conditions
+		want       time.Duration
 	}{
-		"overload in a storm":          {conditions{"a": busy, "c": busy}, true, true, 10 * time.Second},
-		"overload alone":               {conditions{"a": busy, "c": busy}, false, false, 0},
-		"only it is busy":              {conditions{"c": busy}, true, true, 0},
-		"only the others are busy":     {conditions{"a": busy, "b": busy}, true, true, 0},
-		"its failure causes the storm": {conditions{"a": busy, "b": busy, "c": busy}, false, true, 0},
+		"saturated in overload":   {conditions{"a": busy, "c": saturated}, 15 * time.Second},
+		"overload without logins": {conditions{"a": busy, "c": busy}, 0},
+		"only it is saturated":    {conditions{"c": saturated}, 0},
+		"only the others are so":  {conditions{"a": saturated, "b": saturated}, 0},
 	} {
 		r := newJudgeRun()
 		maps.Copy(r.conditions, tt.conditions)
-		r.view.storm = tt.stormBefore
-		r.pass(5 * time.Second)
-		r.conditions["c"], r.view.storm = condition{silent: true}, tt.stormAfter
-		if r.pass(6 * time.Second); r.graceOf("c") != tt.want {
+		if r.pass(5 * time.Second); r.graceOf("c") != tt.want {
 			t.Errorf("%s: the grace is %v, want %v", name, r.graceOf("c"), tt.want)
 		}
 	}
 }
 
-func TestWhoMustCatchUp(t *testing.T) {
-	const s = time.Second
-	type conditions = map[string]condition
-	closed := condition{selfReport: selfReport{Closed: true}}
-	for name, tt := range map[string]struct {
-		conditions  conditions
-		storm, want bool // for c
-	}{
-		"far behind in a storm":       {conditions{"c": {lag: 20 * s}}, true, true},
-		"a little behind in a storm":  {conditions{"c": {lag: 10 * s}}, true, false},
-		"far behind without a storm":  {conditions{"c": {lag: 20 * s}}, false, false},
-		"all are behind":              {conditions{"a": {lag: 15 * s}, "b": {lag: 15 * s}, "c": {lag: 20 * s}}, true, false},
-		"no other node takes clients": {conditions{"a": closed, "b": closed, "c": {lag: 20 * s}}, true, false},
-	} {
-		r := newJudgeRun()
-		maps.Copy(r.conditions, tt.conditions)
-		r.view.storm = tt.storm
-		if r.pass(2 * s); r.mustCatchUp("c") != tt.want {
-			t.Errorf("%s: got %v", name, !tt.want)
-		}
-	}
-}
-
-// A new leader measures a node's lag from the start of its term.
-func TestNewLeaderKeepsAnExclusionInAStorm(t *testing.T) {
+// The time of an exclusion never grows, and the verdict foretells its end.
+func TestReturnIsBounded(t *testing.T) {
 	r := newJudgeRun()
-	r.progressJudge, r.view.storm = newProgressJudge("a", r.progressLimits, r.now), true
-	for began := r.now; r.now-began < time.Minute; {
-		r.conditions["c"] = condition{selfReport: selfReport{Excluded: CauseCPU}, lag: r.now - began + time.Second}
-		if r.pass(time.Second); r.nodes["c"].excluded == "" {
-			t.Fatalf("the node has a lease again after %v", r.now-began)
-		}
-	}
-}
-
-func TestProbationGrows(t *testing.T) {
-	r := newJudgeRun()
-	// probation makes c slow, or silent, for ten seconds, and returns how long it then waits for its lease.
-	probation := func(fault condition) time.Duration {
-		r.conditions["c"] = fault
-		r.pass(10 * time.Second)
-		r.conditions["c"] = condition{}
-		began := r.now
-		for r.pass(time.Second); r.nodes["c"].excluded != "" && r.now-began < time.Hour; {
+	for _, tt := range []struct{ fault, want time.Duration }{{10, 28}, {10, 28}, {600, 12}, {10, 28}} {
+		r.stall(tt.fault*time.Second, 0)
+		began, foretold := r.now, r.verdicts["c"].ReturnsIn
+		for r.nodes["c"].excluded != "" && r.now-began < time.Hour {
 			r.pass(time.Second)
 		}
-		return r.now - began - time.Second
-	}
-	silent, lagging := condition{silent: true}, condition{lag: time.Minute}
-	got := []time.Duration{probation(silent), probation(silent), probation(lagging), probation(lagging)}
-	r.pass(r.memory)
-	got = append(got, probation(lagging))
-	if want := []time.Duration{0, 10e9, 20e9, 40e9, 5e9}; !slices.Equal(got, want) {
-		t.Errorf("the probations took %v, want %v", got, want)
+		if took := r.now - began; (took-tt.want*time.Second).Abs() > time.Second || (took-foretold).Abs() > 2*time.Second {
+			t.Errorf("after a fault of %d s, the return took %v, and %v was foretold", tt.fault, took, foretold)
+		}
 	}
 
-	r.conditions["c"] = lagging
-	r.pass(10 * time.Second)
+	r.stall(10*time.Second, 0)
 	r.conditions["a"], r.conditions["b"] = condition{selfReport: selfReport{Closed: true}}, condition{selfReport: selfReport{Closed: true}}
 	if r.pass(time.Second); r.nodes["c"].excluded != "" {
 		t.Error("the node stays excluded although no other takes clients")
 	}
 }
 
-// The delays that a leader has caused are no excuse for it under its successor.
-func TestFormerLeaderIsJudgedByThePresent(t *testing.T) {
-	for _, resigned := range []bool{false, true} {
+func TestNewLeaderContinuesTheVerdict(t *testing.T) {
+	const s = time.Second
+	for name, tt := range map[string]struct {
+		condition        condition
+		excluded, serves time.Duration // when it is excluded, and when it serves again; 0 means never
+	}{
+		"excluded, and well by now":   {condition{selfReport: selfReport{Excluded: CauseCPU, ReturnsIn: 20 * s}}, 0, 21 * s},
+		"excluded, and still behind":  {condition{selfReport: selfReport{Excluded: CauseCPU}, lag: time.Hour}, 0, 0},
+		"it gave way, and stays slow": {condition{selfReport: selfReport{DelayedFor: 5 * s, Waiting: 5 * s}}, 4 * s, 0},
+		"it is slow only from now on": {condition{selfReport: selfReport{Waiting: 5 * s}}, 8 * s, 0},
+	} {
 		r := newJudgeRun()
-		r.peakDelay, r.conditions["c"] = 8*time.Second, condition{selfReport: selfReport{Resigned: resigned}, lag: 5 * time.Second}
-		if r.pass(5 * time.Second); (r.nodes["c"].excluded != "") != resigned {
-			t.Errorf("resigned: %v, and excluded for %q", resigned, r.nodes["c"].excluded)
+		began := r.now
+		r.progressJudge, r.conditions["c"] = newProgressJudge("a", r.progressLimits, began), tt.condition
+		var excluded, serves time.Duration
+		for wasExcluded := tt.condition.Excluded != ""; r.now-began < time.Minute; {
+			r.pass(s)
+			is := r.nodes["c"].excluded != ""
+			if is && !wasExcluded {
+				excluded = r.now - began
+			} else if wasExcluded && !is {
+				serves = r.now - began
+			}
+			wasExcluded = is
 		}
-	}
-}
-
-func TestLeaderThatGaveWayIsExcludedAtOnceIfItStaysSlow(t *testing.T) {
-	r := newJudgeRun()
-	r.conditions["b"] = condition{lag: 1500 * time.Millisecond}
-	r.conditions["c"] = condition{selfReport: selfReport{Resigned: true, GaveWay: true, Waiting: 5 * time.Second}}
-	if r.pass(time.Second); r.nodes["c"].excluded == "" || r.nodes["b"].excluded != "" || !r.isLate("b") || r.isLate("a") {
-		t.Errorf("want c excluded and b only late: %+v, %+v", r.nodes["c"], r.nodes["b"])
+		if excluded != tt.excluded || serves != tt.serves {
+			t.Errorf("%s: excluded after %v, and serves after %v", name, excluded, serves)
+		}
 	}
 }
 
@@ -210,7 +235,7 @@ func TestLeaderGivesWayWhenASecondLinkIsSlow(t *testing.T) {
 	r := newJudgeRun()
 	stuck := condition{selfReport: selfReport{Waiting: 4 * time.Second}}
 	r.conditions["b"] = stuck
-	if r.pass(5 * time.Second); r.nodes["b"].excluded != CauseNetwork || r.cause != "" {
+	if r.pass(6 * time.Second); r.nodes["b"].excluded != CauseNetwork || r.cause != "" {
 		t.Fatalf("b is excluded for %q, and the leader gave way for %q", r.nodes["b"].excluded, r.cause)
 	}
 	r.conditions["b"], r.conditions["c"] = condition{}, stuck
@@ -225,7 +250,7 @@ func TestLeaderStaysAfterAnEarlierLeadersExclusion(t *testing.T) {
 	delete(r.nodes, "b") // as at the start of a term
 	r.conditions["b"] = condition{selfReport: selfReport{Excluded: CauseNetwork}}
 	r.conditions["c"] = condition{selfReport: selfReport{Waiting: 4 * time.Second}}
-	if r.pass(5 * time.Second); r.nodes["c"].excluded != CauseNetwork || r.cause != "" {
+	if r.pass(6 * time.Second); r.nodes["c"].excluded != CauseNetwork || r.cause != "" {
 		t.Errorf("c is excluded for %q, and the leader gave way for %q", r.nodes["c"].excluded, r.cause)
 	}
 }
@@ -241,21 +266,21 @@ func TestWhenTheLeaderGivesWay(t *testing.T) {
 	}{
 		"nothing is wrong":             {},
 		"a slow disk":                  {view: leaderView{write: s / 4}, want: CauseDisk},
-		"a slow disk in a storm":       {view: leaderView{write: s / 4, storm: true}},
-		"a very slow disk in a storm":  {view: leaderView{write: 2 * s, storm: true}, want: CauseDisk},
+		"a slow disk in overload":      {view: leaderView{write: s / 4}, conditions: conditions{"b": busy, "c": busy}},
+		"a very slow disk in overload": {view: leaderView{write: 2 * s}, conditions: conditions{"b": busy, "c": busy}, want: CauseDisk},
+		"one write that hangs":         {view: leaderView{latestWrite: 7 * s, commitDelay: 7 * s}},
 		"all disks are slow":           {view: leaderView{write: s, commitDelay: s}, conditions: conditions{"b": slowDisk, "c": slowDisk}},
 		"the quorum needs the leader":  {view: leaderView{write: 2 * s}, conditions: conditions{"c": {silent: true}}},
 		"it does not apply":            {conditions: conditions{"a": {lag: 10 * s}}, want: CauseCPU},
-		"it does not apply in a storm": {view: leaderView{storm: true}, conditions: conditions{"a": {lag: 40 * s}}},
+		"it is behind in overload":     {conditions: conditions{"a": {selfReport: busy.selfReport, lag: 20 * s}, "b": busy}},
 		"slow commits":                 {view: leaderView{commitDelay: 5 * s}, want: CauseNetwork},
-		"slow commits in a storm":      {view: leaderView{commitDelay: 5 * s, storm: true}},
 		"slow commits in overload":     {view: leaderView{commitDelay: 5 * s}, conditions: conditions{"b": busy}},
 		"another leader did not help":  {view: leaderView{commitDelay: 5 * s}, conditions: conditions{"b": {selfReport: selfReport{GaveWay: true}}}},
 	} {
 		r := newJudgeRun()
 		began := r.now
 		maps.Copy(r.conditions, tt.conditions)
-		r.view.write, r.view.commitDelay, r.view.storm = tt.view.write, tt.view.commitDelay, tt.view.storm
+		r.view.write, r.view.commitDelay, r.view.latestWrite = tt.view.write, tt.view.commitDelay, tt.view.latestWrite
 		if r.pass(time.Minute); r.cause != tt.want || r.gaveWayAt-began > 6*s {
 			t.Errorf("%s: it gave way for %q after %v, want %q", name, r.cause, r.gaveWayAt-began, tt.want)
 		}
@@ -274,25 +299,5 @@ func TestTimeline(t *testing.T) {
 	}
 	if line.add(20, 100, 50); len(line) != 1 || line.lag(0, 100) != 97 {
 		t.Errorf("after the old values were forgotten: %v", line)
-	}
-}
-
-func TestStormDetector(t *testing.T) {
-	var d stormDetector
-	var count uint64
-	now := time.Hour
-	for _, phase := range []struct {
-		rate    uint64
-		seconds int
-		want    bool
-	}{{20, 60, false}, {2000, 1, true}, {0, 10, true}, {0, 20, false}, {300, 10, true}, {300, 600, true}, {300, 1200, false}, {3000, 2, true}} {
-		storm := false
-		for range phase.seconds {
-			count, now = count+phase.rate, now+time.Second
-			storm = d.update(count, now)
-		}
-		if storm != phase.want {
-			t.Errorf("after %d s at %d a second: storm is %v", phase.seconds, phase.rate, storm)
-		}
 	}
 }

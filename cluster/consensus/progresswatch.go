@@ -25,13 +25,11 @@ func newProgressWatch(c *Consensus) progressWatch {
 // watchProgress judges the nodes while this node leads, and gives up leadership if it is the slow one. It also
 // decides when this node asks for votes. It has a goroutine of its own, because leaseGranter.run waits for the disk.
 func (g *leaseGranter) watchProgress() {
-	var storms stormDetector
 	campaign := campaignWatch{c: g.c}
 	for range wakeup.Ticks(g.c.ctx, min(wakeup.BaseInterval, g.c.cfg.renewInterval()/5)) {
-		storm := storms.update(g.c.deps.State.ConnectionChanges()+g.c.self.attempts.Load(), g.c.now())
-		campaign.update(storm && storms.length() >= g.c.cfg.Lease)
+		campaign.update()
 		if lead := g.c.lead.Load(); lead != nil {
-			if cause := g.judgeProgress(storm); cause != "" && planted != leaderStays {
+			if cause := g.judgeProgress(); cause != "" && planted != leaderStays {
 				g.c.giveWay(lead, cause)
 			}
 		}
@@ -39,9 +37,9 @@ func (g *leaseGranter) watchProgress() {
 }
 
 // judgeProgress updates the judgement of all nodes, and returns why this leader should give way, or "".
-func (g *leaseGranter) judgeProgress(storm bool) Cause {
+func (g *leaseGranter) judgeProgress() Cause {
 	c, servers := g.c, g.c.Servers()
-	view := leaderView{self: c.cfg.Node, write: c.store.sustainedWrite(), storm: storm}
+	view := leaderView{self: c.cfg.Node, write: c.store.sustainedWrite(), latestWrite: c.store.latestWrite()}
 	for _, s := range servers {
 		if s.Voter {
 			view.voters = append(view.voters, s.Node)
@@ -53,7 +51,7 @@ func (g *leaseGranter) judgeProgress(storm bool) Cause {
 	maps.DeleteFunc(p.nodes, func(node string, _ *nodeProgress) bool {
 		return !slices.ContainsFunc(servers, func(s Server) bool { return s.Node == node })
 	})
-	p.appended.add(max(c.store.lastCommand.Load(), c.deps.State.AppliedIndex()), now, now-2*p.overload)
+	p.appended.add(max(c.store.lastCommand.Load(), c.deps.State.AppliedIndex()), now, now-2*overloadFactor*p.stall)
 	p.committed.add(commit, now, now-2*p.lease)
 	view.commitDelay = p.appended.lag(commit, now)
 	return p.update(view, now)
@@ -61,16 +59,21 @@ func (g *leaseGranter) judgeProgress(storm bool) Cause {
 
 // verdict is what a lease response says about progress.
 type verdict struct {
-	// Excluded is why the node is refused although it could have a lease.
-	Excluded Cause `json:"excluded,omitempty"`
-	// Late means that the node is much slower than the others, but not yet for long. Slow means that a quorum is slow.
-	Late bool `json:"late,omitempty"`
-	Slow bool `json:"slow,omitempty"`
+	// Excluded is why the node is refused although it could have a lease. ReturnsIn is when that ends if it keeps up.
+	Excluded  Cause         `json:"excluded,omitempty"`
+	ReturnsIn time.Duration `json:"returns_in,omitempty"`
+	// Late means that the node is much slower than the others, and is to take no new clients. Release 0.5.0 gives no cause.
+	Late      bool  `json:"late,omitempty"`
+	LateCause Cause `json:"late_cause,omitempty"`
+	// DelayedFor is how long ago the delays began that still count against the node, or 0.
+	DelayedFor time.Duration `json:"delayed_for,omitempty"`
+	// Slow means that a quorum is slow, and Overloaded that one is busy.
+	Slow       bool `json:"slow,omitempty"`
+	Overloaded bool `json:"overloaded,omitempty"`
 }
 
-// judgeRequest records the report in a lease request, and judges it. mustCatchUp means that the node is to get no new
-// incarnation yet.
-func (g *leaseGranter) judgeRequest(node string, r leaseRequest) (v verdict, mustCatchUp bool) {
+// judgeRequest records the report in a lease request, and judges it.
+func (g *leaseGranter) judgeRequest(node string, r leaseRequest) verdict {
 	current := g.c.findMember(node).GetIncarnation()
 	g.mu.Lock()
 	p, now := &g.progress, g.c.now()
@@ -78,11 +81,7 @@ func (g *leaseGranter) judgeRequest(node string, r leaseRequest) (v verdict, mus
 	g.clocks[node] = clockReport{time.Duration(r.Wall)*time.Millisecond - now, now}
 	p.record(node, r.selfReport, p.appended.lag(r.Applied, now), r.Incarnation != 0 && r.Incarnation == current, now)
 	before := p.nodes[node].excluded
-	if planted != laggingNodeStays {
-		v.Excluded = p.admit(node)
-	}
-	v.Late, v.Slow = p.isLate(node), p.quorumDelay > p.delay
-	mustCatchUp = p.mustCatchUp(node)
+	v := p.admit(node)
 	g.mu.Unlock()
 	switch cause := v.Excluded; {
 	case cause != "" && before == "":
@@ -91,7 +90,7 @@ func (g *leaseGranter) judgeRequest(node string, r leaseRequest) (v verdict, mus
 	case cause == "" && before != "":
 		g.c.log.Info("a node that was excluded gets a lease again", "member", node)
 	}
-	return v, mustCatchUp
+	return v
 }
 
 // laggingServers returns the servers that have not stored an entry which was committed a lease ago. The loss of

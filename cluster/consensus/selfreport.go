@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,15 +10,50 @@ import (
 // gaveWayLeases is for how many leases of quick commits a node still reports that it gave way.
 const gaveWayLeases = 60
 
+// selfReport is what a node says about itself in each lease request. Nodes before 0.5.0 leave it empty.
+type selfReport struct {
+	// Process identifies this run of the program. Unlike the nonce, it outlasts the loss of a lease.
+	Process string `json:"process,omitempty"`
+	// Waiting is for how long its oldest batch has been in flight.
+	Waiting time.Duration `json:"waiting,omitempty"`
+	// Write is how long its last write to the Raft log took, or the current one if that is longer.
+	Write time.Duration `json:"write,omitempty"`
+	// Saturated means that many clients are connecting, and that its machine has no CPU time to spare. Busy means
+	// either that, or that applying entries takes more than 1/slowFactor of its time.
+	Saturated bool `json:"saturated,omitempty"`
+	Busy      bool `json:"busy,omitempty"`
+	// Empty means that no client is connected to it, and Closed that it would accept none even with a lease.
+	Empty  bool `json:"empty,omitempty"`
+	Closed bool `json:"closed,omitempty"`
+	// These repeat the last verdict, so that the next leader knows of it.
+	Excluded   Cause         `json:"excluded,omitempty"`
+	ReturnsIn  time.Duration `json:"returns_in,omitempty"`
+	DelayedFor time.Duration `json:"delayed_for,omitempty"`
+	// GaveWay means that it recently gave up leadership without knowing that it was the cause.
+	GaveWay bool `json:"gave_way,omitempty"`
+}
+
+// isBusy takes a node of an older version for busy, so that it is neither excluded for load nor expected to lead better.
+func (r *selfReport) isBusy() bool { return r.Busy || r.Process == "" }
+
+// Standing is what the leader has last decided about this node.
+type Standing struct {
+	// Late is why the node takes no new clients, and Excluded why it gets no lease. At most one is set.
+	Late, Excluded Cause
+	// ReturnsIn is when an exclusion ends if the node keeps up from now on.
+	ReturnsIn time.Duration
+	// Overloaded means that a quorum of the voters is busy.
+	Overloaded bool
+}
+
 // selfMonitor collects a node's selfReport, and keeps what the leader has decided about the node.
 type selfMonitor struct {
-	process       string
-	empty, closed atomic.Bool
-	attempts      atomic.Uint64
-	late          atomic.Bool // according to the last response
+	process                  string
+	empty, closed, saturated atomic.Bool
 
 	mu           sync.Mutex
-	excluded     Cause
+	standing     Standing
+	delayedSince time.Duration // see verdict.DelayedFor; 0 if there is no such delay
 	gaveWayUntil time.Duration
 	// busy is the result for the time up to checkedAt, when apply had taken applyTime in all.
 	busy      bool
@@ -26,50 +62,67 @@ type selfMonitor struct {
 }
 
 // SetClients tells the leader, with the next lease request, whether this node has clients and whether it would
-// accept new ones. The leader never excludes the last node that would. attempts is the running count of the
-// connections that clients have opened to it, which shows a storm before any of them has reached the Raft log.
-func (c *Consensus) SetClients(connected, accepted bool, attempts uint64) {
-	c.self.attempts.Store(attempts)
+// accept new ones. The leader never excludes the last node that would.
+func (c *Consensus) SetClients(connected, accepted bool) {
 	c.self.empty.Store(!connected)
 	c.self.closed.Store(!accepted)
+}
+
+// SetSaturated sets whether many clients are connecting while the machine has no CPU time to spare.
+func (c *Consensus) SetSaturated(saturated bool) { c.self.saturated.Store(saturated) }
+
+// Standing returns what the leader has last decided about this node.
+func (c *Consensus) Standing() Standing {
+	c.self.mu.Lock()
+	defer c.self.mu.Unlock()
+	return c.self.standing
 }
 
 // ShouldEvacuate reports whether this node has lost its lease after the leader found it much slower than the others,
 // which are ready for its clients. Those have already waited, and should not also wait for the lease to return.
 func (c *Consensus) ShouldEvacuate() bool {
-	return c.Excluded() != "" || c.self.late.Load() && !c.HasLease()
+	s := c.Standing()
+	return s.Excluded != "" || s.Late != "" && !c.HasLease()
 }
 
-// Excluded returns why this node gets no lease although it reaches the leader, or "".
-func (c *Consensus) Excluded() Cause {
-	c.self.mu.Lock()
-	defer c.self.mu.Unlock()
-	return c.self.excluded
-}
-
-// setExcluded records that this node is excluded, and ends its lease at once. With "" it records the contrary.
-func (c *Consensus) setExcluded(cause Cause) {
+// applyVerdict records what the leader has decided. An exclusion ends the lease at once.
+func (c *Consensus) applyVerdict(v verdict) {
+	next := Standing{Excluded: v.Excluded, ReturnsIn: v.ReturnsIn, Overloaded: v.Overloaded}
+	if v.Late {
+		next.Late = cmp.Or(v.LateCause, CauseNetwork)
+	}
 	m := &c.self
 	m.mu.Lock()
-	before := m.excluded
-	if m.excluded = cause; cause != "" && c.hasJustResigned() {
+	before := m.standing
+	if m.standing, m.delayedSince = next, 0; v.DelayedFor > 0 {
+		m.delayedSince = c.now() - v.DelayedFor
+	}
+	if v.Excluded != "" && c.hasJustResigned() {
 		m.gaveWayUntil = 0 // It was the cause, so the next leader may give way in its turn.
 	}
 	m.mu.Unlock()
-	if cause == "" {
-		return
+	if v.Excluded != "" {
+		c.leaseClient.dropLease()
 	}
-	c.leaseClient.dropLease()
-	if before == "" {
-		c.log.Warn("this node is much slower than the others, and serves no clients until it keeps up", "cause", cause)
+	switch {
+	case next.Excluded != "" && before.Excluded == "":
+		c.log.Warn("this node is much slower than the others, and serves no clients until it keeps up", "cause", next.Excluded)
+	case next.Late != "" && before.Late == "":
+		c.log.Info("this node is late, and takes no new clients until it keeps up", "cause", next.Late)
 	}
 }
 
-// rememberGivingWay makes this node report for a while that it gave way.
-func (c *Consensus) rememberGivingWay() {
-	c.self.mu.Lock()
-	defer c.self.mu.Unlock()
-	c.self.gaveWayUntil = c.now() + gaveWayLeases*c.cfg.Lease
+// rememberGivingWay makes this node report to the next leader for how long it has been slow. If it does not know that
+// it was the cause, it also reports for a while that it gave way.
+func (c *Consensus) rememberGivingWay(cause Cause) {
+	m, limits := &c.self, limitsFor(c.cfg.Lease)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.delayedSince = c.now() - limits.patience - limits.delay
+	if cause == CauseNetwork {
+		m.gaveWayUntil = c.now() + gaveWayLeases*c.cfg.Lease
+		m.standing.Late = cause // If it cannot reach the next leader, its clients leave when its lease ends.
+	}
 }
 
 // prolongGivingWay makes this node go on reporting that it gave way, if it still does.
@@ -91,8 +144,11 @@ func (c *Consensus) newSelfReport() selfReport {
 		spent := c.metrics.applyClock.total()
 		m.busy, m.checkedAt, m.applyTime = slowFactor*(spent-m.applyTime) > elapsed, time.Now(), spent
 	}
-	r.Busy, r.Excluded, r.GaveWay = m.busy, m.excluded, c.now() < m.gaveWayUntil
-	r.Resigned = c.hasJustResigned()
+	r.Saturated = m.saturated.Load()
+	r.Busy, r.GaveWay = m.busy || r.Saturated, c.now() < m.gaveWayUntil
+	if r.Excluded, r.ReturnsIn = m.standing.Excluded, m.standing.ReturnsIn; m.delayedSince != 0 {
+		r.DelayedFor = c.now() - m.delayedSince
+	}
 	return r
 }
 

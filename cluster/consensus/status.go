@@ -39,8 +39,7 @@ type Status struct {
 	// PeerRefusal is the ErrPeerRefused with which the other nodes refuse this one while it has no lease. It is
 	// nil if they accept it or do not respond.
 	PeerRefusal error
-	// Excluded is why the leader refuses this node a lease, if that is because it is much slower than the others.
-	Excluded Cause
+	Standing
 
 	// The remaining fields are set only on the leader.
 
@@ -90,7 +89,7 @@ func (c *Consensus) Status() Status {
 		BatchesInFlight: b.InFlight, CommandsQueued: b.Items, Servers: c.Servers(),
 		Disk: c.deps.DiskState(), QuorumDiskLow: c.IsQuorumDiskLow(), SlowSync: c.metrics.store.slowDuration(time.Now()),
 		SnapshotDamage: c.snaps.recentDamage(), LogDamage: c.recentLogDamage(), SnapshotFailure: c.compactor.persistentFailure(),
-		AwaitsSnapshot: c.awaitsSnapshot(), LostEntries: c.lost.Load(), Excluded: c.Excluded(),
+		AwaitsSnapshot: c.awaitsSnapshot(), LostEntries: c.lost.Load(), Standing: c.Standing(),
 	}
 	if !s.Leased {
 		s.PeerRefusal = c.handshakes.refusalReason()

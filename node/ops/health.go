@@ -70,6 +70,13 @@ func (op *Operator) Ready() api.Readiness {
 	if r.Refusing = op.Node.RefusesAll(); r.Refusing {
 		r.Notes = append(r.Notes, "memory is low, and new clients are refused")
 	}
+	if st.Late != "" && r.Lease {
+		r.Refusing = true
+		r.Notes = append(r.Notes, fmt.Sprintf("the node is late (%s), and takes no new clients until it keeps up", st.Late))
+	}
+	if st.Overloaded && r.Lease {
+		r.Notes = append(r.Notes, "a quorum of the voters is busy, so slow nodes are given more time")
+	}
 	return r
 }
 

@@ -75,7 +75,7 @@ func TestWhyStale(t *testing.T) {
 		want   string
 	}{
 		{consensus.Status{Leased: true, CommitIndex: 5, AppliedIndex: 5}, ""},
-		{consensus.Status{Leader: "b", CommitIndex: 5, AppliedIndex: 5, Excluded: consensus.CauseDisk}, "much slower than the others (disk)"},
+		{consensus.Status{Leader: "b", CommitIndex: 5, AppliedIndex: 5, Standing: consensus.Standing{Excluded: consensus.CauseDisk}}, "much slower than the others (disk)"},
 		{consensus.Status{Leader: "b", CommitIndex: 5, AppliedIndex: 5}, "no lease"},
 		{consensus.Status{CommitIndex: 5, AppliedIndex: 5, LostEntries: &consensus.LostEntries{First: 4, Last: 5}}, "entries_lost"},
 	} {

@@ -61,7 +61,7 @@ func (op *Operator) queryMember(ctx context.Context, m *logpb.Member, role strin
 	}
 	out.Up, out.Applied, out.Clients, out.Version, out.Lease = true, s.Applied, s.Clients, s.Version, s.Lease
 	out.Disk, out.Closed, out.LostEntries, out.Excluded = s.Disk, s.Closed, s.SelfCheck.LostEntries, s.Excluded
-	out.Ready, out.Draining = s.Ready, s.Draining
+	out.Ready, out.Draining, out.Late, out.ReturnsIn = s.Ready, s.Draining, s.Late, s.ReturnsIn
 	return out, s
 }
 

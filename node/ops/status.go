@@ -57,6 +57,8 @@ type nodeStatus struct {
 	ConfigFile  string `json:"config_file,omitempty"`
 	SecretID    string `json:"secret_id,omitempty"`
 	Excluded    string `json:"excluded,omitempty"`
+	Late        string `json:"late,omitempty"`
+	ReturnsIn   int64  `json:"returns_in_ms,omitempty"`
 	HashWorkers int    `json:"hash_workers,omitempty"`
 
 	SlowAcksFor  time.Duration `json:"slow_acks_for,omitempty"`
@@ -89,6 +91,7 @@ func (op *Operator) handleStatus(context.Context, cluster.None) (nodeStatus, err
 	}
 	s.Troubles = op.ProblemLog.Troubles(alarm.SilencedDevices(op.Store.AlarmOptions(), time.Now())...)
 	s.Excluded, s.Lagging, s.TooOld, s.WallOffset = string(st.Excluded), st.Lagging, st.TooOld, st.WallOffset
+	s.Late, s.ReturnsIn = string(st.Late), st.ReturnsIn.Milliseconds()
 	s.HashWorkers = op.Auth.HashWorkers()
 	s.DiskFree, s.DiskSize = op.Disk.Space()
 	s.MemoryUsed, s.MemoryLimit = op.Node.Memory()

@@ -83,6 +83,9 @@ type Deps struct {
 	Deliver func(from string, batch []Delivery)
 	// Applied returns the last Raft index that this node has applied and delivered. If nil, no message is held.
 	Applied func() uint64
+	// MustHold reports whether no message may be delivered, however long it has waited, because this node lacks a change
+	// that may forbid it. It can end only when Applied grows. nil means never.
+	MustHold func() bool
 	// CanSendAsOf reports whether every peer understands frames that include the sender's applied Raft index. Early
 	// versions do not. If it is nil, they all do.
 	CanSendAsOf func() bool
@@ -127,6 +130,9 @@ func Open(_ context.Context, cfg Config, deps Deps) (*Forwarder, error) {
 	cfg.setDefaults()
 	if deps.Logger == nil {
 		deps.Logger = slog.New(slog.DiscardHandler)
+	}
+	if deps.MustHold == nil {
+		deps.MustHold = func() bool { return false }
 	}
 	if deps.Applied == nil {
 		deps.Applied = func() uint64 { return ^uint64(0) }

@@ -37,10 +37,11 @@ func (s *sender) Dropped(n int)   { s.lost.Add(int64(n)) }
 // end is a node of a test and what it was given.
 type end struct {
 	*Forwarder
-	sender sender
-	mu     sync.Mutex
-	got    []Delivery
-	gap    chan struct{} // if not nil, Deliver waits for it
+	mustHold atomic.Bool
+	sender   sender
+	mu       sync.Mutex
+	got      []Delivery
+	gap      chan struct{} // if not nil, Deliver waits for it
 }
 
 type dialer struct {
@@ -90,8 +91,9 @@ func (w *wires) node(t testing.TB, cfg Config, applied func() uint64) *end {
 	t.Helper()
 	e := &end{}
 	f, err := Open(t.Context(), cfg, Deps{
-		Network: dialer{w, cfg.Node},
-		Applied: applied,
+		Network:  dialer{w, cfg.Node},
+		Applied:  applied,
+		MustHold: e.mustHold.Load,
 		Deliver: func(_ string, batch []Delivery) {
 			if e.gap != nil {
 				<-e.gap

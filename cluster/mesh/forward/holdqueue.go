@@ -39,9 +39,12 @@ func (h *holdQueue) deliverOrHold(p *peer, batch []Delivery) {
 	if h.closed {
 		return
 	}
-	applied := p.f.applied()
-	if len(h.items) > 0 || hasUnappliedIndex(batch, applied) {
-		batch = h.holdUnapplied(p.f, batch, applied)
+	applied, least := p.f.applied(), uint64(0)
+	if p.f.deps.MustHold() {
+		least = applied + 1
+	}
+	if len(h.items) > 0 || least > 0 || hasUnappliedIndex(batch, applied) {
+		batch = h.holdUnapplied(p.f, batch, applied, least)
 	}
 	if len(batch) > 0 {
 		p.f.deps.Deliver(p.id, batch)
@@ -57,12 +60,15 @@ const overflowTimeout = time.Second
 
 // awaitCapacity blocks the stream while more than Config.MaxHeld messages are held. A fast publisher can
 // cause that in the few milliseconds by which this node lags the publisher's node. After overflowTimeout it
-// delivers them all, because QoS 0 must not depend on the Raft log's progress.
+// delivers them all, because QoS 0 must not depend on the Raft log's progress, unless Deps.MustHold forbids that.
 func (h *holdQueue) awaitCapacity(p *peer) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for waited := time.Duration(0); len(h.items) > p.f.cfg.MaxHeld; waited += time.Millisecond {
-		if waited >= overflowTimeout {
+		if p.f.ctx.Err() != nil {
+			return
+		}
+		if waited >= overflowTimeout && !p.f.deps.MustHold() {
 			p.f.metrics.holdExpired.Add(float64(len(h.items)))
 			h.releaseLocked(p, ^uint64(0), time.Time{})
 			return
@@ -94,8 +100,8 @@ func hasUnappliedIndex(batch []Delivery, applied uint64) bool {
 }
 
 // holdUnapplied queues the messages whose Raft index exceeds applied, or whose publisher already has held
-// messages. It returns the others, reusing the memory of batch. h.mu is held.
-func (h *holdQueue) holdUnapplied(f *Forwarder, batch []Delivery, applied uint64) []Delivery {
+// messages. A lower index counts as least. It returns the others, reusing the memory of batch. h.mu is held.
+func (h *holdQueue) holdUnapplied(f *Forwarder, batch []Delivery, applied, least uint64) []Delivery {
 	if h.pubs == nil {
 		h.pubs = map[string]*heldPublisher{}
 	}
@@ -105,7 +111,7 @@ func (h *holdQueue) holdUnapplied(f *Forwarder, batch []Delivery, applied uint64
 	for _, d := range batch {
 		pub := h.pubs[d.Message.Publisher]
 		if pub == nil {
-			if d.Index <= applied {
+			if max(d.Index, least) <= applied {
 				pass = append(pass, d)
 				continue
 			}
@@ -113,7 +119,7 @@ func (h *holdQueue) holdUnapplied(f *Forwarder, batch []Delivery, applied uint64
 			h.pubs[d.Message.Publisher] = pub
 		}
 		pub.n++
-		pub.index = max(pub.index, d.Index)
+		pub.index = max(pub.index, d.Index, least)
 		if len(h.items) == 0 || pub.index < h.minIndex {
 			h.minIndex = pub.index
 		}
@@ -129,6 +135,9 @@ func (h *holdQueue) holdUnapplied(f *Forwarder, batch []Delivery, applied uint64
 func (h *holdQueue) releaseDue(p *peer) time.Time {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if len(h.items) > 0 && p.f.deps.MustHold() {
+		return time.Now().Add(wakeup.BaseInterval)
+	}
 	return h.releaseLocked(p, p.f.applied(), time.Now())
 }
 

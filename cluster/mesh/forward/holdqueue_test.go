@@ -75,6 +75,26 @@ func TestHoldIsBoundedInTime(t *testing.T) {
 	})
 }
 
+func TestMissingChangeHoldsAllMessages(t *testing.T) {
+	pair(t, Config{MaxHeld: 3}, func(t *testing.T, a, b *end, applied *atomic.Uint64) {
+		applied.Store(4)
+		b.mustHold.Store(true)
+		a.send(messages("t", "p", 0, 5), 0, 0)
+		time.Sleep(3 * overflowTimeout)
+		b.wantPayloads(t, "")
+		applied.Store(5)
+		b.mustHold.Store(false)
+		b.SetApplied(5)
+		time.Sleep(time.Second)
+		b.wantPayloads(t, "0 1 2 3 4")
+
+		b.mustHold.Store(true)
+		a.send(messages("t", "p", 5, 6), 0, 0)
+		time.Sleep(2 * holdTimeout)
+		b.wantPayloads(t, "")
+	})
+}
+
 func TestHoldIsBoundedInNumber(t *testing.T) {
 	pair(t, Config{MaxHeld: 3}, func(t *testing.T, a, b *end, _ *atomic.Uint64) {
 		a.send(messages("t", "p", 0, 3), 9, 0)

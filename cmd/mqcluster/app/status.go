@@ -119,6 +119,7 @@ func printStatus(r *cli.Remote, s api.Status) {
 		fmt.Fprintf(r.Out, "Note: %s.\n\n", note)
 	}
 	printMembers(r, s.Members)
+	printSlowMembers(r, s.Members)
 	if len(s.Connectors) > 0 {
 		fmt.Fprintln(r.Out)
 		connectors.PrintTable(r, s.Connectors)
@@ -156,6 +157,18 @@ func printMembers(r *cli.Remote, members []api.Member) {
 		t.Row(cells...)
 	}
 	t.Flush()
+}
+
+// printSlowMembers says which nodes take no clients because they are slow, and when that ends.
+func printSlowMembers(r *cli.Remote, members []api.Member) {
+	for _, m := range members {
+		switch wait := time.Duration(m.ReturnsIn) * time.Millisecond; {
+		case m.Late != "":
+			fmt.Fprintf(r.Out, "\n%s is late (%s): it keeps its clients, and takes new ones as soon as it has caught up.\n", m.Node, cli.Printable(m.Late))
+		case m.Excluded != "" && wait > 0: // A leader of release 0.5.0 gives no time.
+			fmt.Fprintf(r.Out, "\n%s is excluded (%s): it serves again in %v if it keeps up.\n", m.Node, cli.Printable(m.Excluded), max(wait.Round(time.Second), time.Second))
+		}
+	}
 }
 
 // endpointText returns the floating address, and the state of each host that shares it.

@@ -37,6 +37,7 @@ func TestLaggingNodeServesNobody(t *testing.T) {
 		if p, err := banned.Read(time.Second); err == nil && p.Type == rawmqtt.PUBLISH {
 			t.Errorf("the banned client received %q", p.Payload)
 		}
+		slow.WaitReadyz(503, 8*time.Second)
 		code, body := slow.Ready()
 		if harness.Says(t, body, `"caught_up":false`, "much slower than the others (disk)"); code != 503 {
 			t.Errorf("/readyz says %d", code)
