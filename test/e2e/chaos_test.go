@@ -109,6 +109,7 @@ func runPlan(t *testing.T, p plan, have ability, befell map[string]int) (report 
 		"--raft.snapshot-interval", "1s", "--raft.snapshot-threshold", "300", "--raft.trailing-logs", "50"}})
 	c.Add() // a spare, whose address clients know
 	x := &chaos{Cluster: c, run: c.Record(t), random: rand.New(rand.NewPCG(p.seed, 1))}
+	site := c.StartSite(harness.SmallSite)
 	l := startLoad(x, p)
 	stop := sync.OnceFunc(l.stop)
 	settle := func() *judge.Report {
@@ -135,6 +136,7 @@ func runPlan(t *testing.T, p plan, have ability, befell map[string]int) (report 
 	}
 	l.await(200)
 	x.run.AwaitTrim(x.Leader(), chaosHistory)
+	site.Finish()
 	stop()
 	l.inspect()
 	report = settle()

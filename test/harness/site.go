@@ -28,6 +28,9 @@ type SiteOptions struct {
 	Balancer bool
 }
 
+// SmallSite is cheap enough for the background of any test.
+var SmallSite = SiteOptions{Devices: 9, Period: 2 * time.Second, Sleepers: 10, ScriptPause: time.Second}
+
 // Site is the ordinary traffic of a site, as the background of a fault. Besides the clients of SiteOptions, it has concurrent
 // workers that process each device's readings in order, and a monitor of the wills. Its topics begin with site/.
 type Site struct {

@@ -48,7 +48,7 @@ func testDegraded(t *testing.T, fault degrade.Fault, severity degrade.Severity, 
 		pubs = append(pubs, run.Publish(transcript.PublisherConfig{Endpoint: c.Endpoint(n), Name: "pub-" + n.ID, Expiry: 3600, QoS: 1,
 			Topics: []string{"load"}, Rate: harness.DegradedRate, Window: 100, Size: harness.DegradedSize}))
 	}
-	time.Sleep(2 * time.Second)
+	site := c.StartSite(harness.SmallSite)
 	before := countChanges(c)
 
 	limit := 5 * time.Second
@@ -83,6 +83,7 @@ func testDegraded(t *testing.T, fault degrade.Fault, severity degrade.Severity, 
 		time.Sleep(harness.RecoveryTime) // A packet that was lost just before the fault ended can still stall the subscriber's node.
 	}
 	run.Finish(sub)
+	site.Finish()
 	stats := run.Judge(judge.Options{MinAcked: 50, MinOwed: 50, FaultGrace: harness.Patience}).Stats
 	leaders, leases := after.leaders-before.leaders, after.lostLeases-before.lostLeases
 	t.Logf("| %s | %s | %s | %v | %d | %d | %d |", fault.Name, severity, place, stats.Wait.Round(10*time.Millisecond), stats.Acked, leaders, leases)

@@ -43,6 +43,7 @@ type Bubble struct {
 	endpoints atomic.Pointer[func(node string) floating.Report]
 	lastPort  atomic.Int32
 	disks     sync.Map      // by node
+	clocks    sync.Map      // likewise
 	waiting   chan struct{} // holds a value during synctest.Wait, which only one goroutine may call
 }
 
@@ -109,4 +110,12 @@ func (b *Bubble) Wait() {
 	b.waiting <- struct{}{}
 	defer func() { <-b.waiting }()
 	synctest.Wait()
+}
+
+// StepClock moves the wall clock from which a node takes its part in the cluster's time. It outlasts restarts of the node.
+func (b *Bubble) StepClock(node string, by time.Duration) { b.clockOffset(node).Add(int64(by)) }
+
+func (b *Bubble) clockOffset(node string) *atomic.Int64 {
+	offset, _ := b.clocks.LoadOrStore(node, new(atomic.Int64))
+	return offset.(*atomic.Int64)
 }

@@ -177,6 +177,8 @@ func (i *instance) open(ctx context.Context, cfg config.Config, deps node.Deps) 
 		i.crash(1, errors.Is(err, node.ErrRebuild) && ctx.Err() == nil)
 	}
 	deps.ReadEndpoint = func(context.Context) floating.Report { return i.bubble.readEndpoint(cfg.Node.ID) }
+	deps.IdleCPU = true
+	deps.Wall = func() time.Time { return time.Now().Add(time.Duration(i.bubble.clockOffset(cfg.Node.ID).Load())) }
 	n, err := openNode(ctx, cfg, deps)
 	if err == nil {
 		i.node.Store(new(n.(aborter)))
