@@ -67,6 +67,8 @@ type nodeProgress struct {
 	// lateBy is for how long it had had something outstanding at that time.
 	lateBy    time.Duration
 	peakWrite time.Duration
+	// batchesLost means that its batches do not reach the leader, although its reports do and it keeps up with the log.
+	batchesLost bool
 	// serving means that it has its current incarnation. A node that is still catching up to that has no clients.
 	serving bool
 
@@ -76,8 +78,6 @@ type nodeProgress struct {
 
 	excluded      Cause
 	excludedUntil time.Duration
-	// blamedForLink means that this leader has excluded it for a link of which the other end is the leader's.
-	blamedForLink bool
 }
 
 // leaderView is what progressJudge.update needs besides the nodes' reports.
@@ -119,6 +119,7 @@ func (j *progressJudge) record(node string, r selfReport, lag time.Duration, ser
 	// The time before this term says nothing about a node, because all have waited for the election.
 	n.selfReport, n.reportedAt, n.lateBy = r, now, min(max(lag, r.Waiting), now-j.began)
 	n.peakWrite, n.serving = max(n.peakWrite, r.Write), serving
+	n.batchesLost = n.lateBy > max(j.delay, slowFactor*lag)
 	j.checkExclusion(n)
 }
 
@@ -226,36 +227,23 @@ func (j *progressJudge) judgeLeader(step time.Duration) Cause {
 	write := j.view.write
 	slowDisk := (write >= j.delay || write >= j.write && !j.isOverloaded()) &&
 		j.othersFormQuorum(func(n *nodeProgress) bool { return n.excluded == "" && slowFactor*n.peakWrite <= write })
-	// If commits are slow although no disk is and the others have nothing to do, the leader's link or all links are at
-	// fault. Only another leader can show which, so that is tried once.
+	// If batches are not committed although no disk is slow and the others have nothing to do, a link is at fault. Only
+	// another leader can show whether it is this one's, so that is tried once.
+	stuck := j.quorumDelay > j.delay || j.countVoters(func(node string, n *nodeProgress) bool {
+		return node != j.view.self && n.batchesLost && j.overdue(n) < j.delay
+	}) > 0
 	mayBeLink := j.view.latestWrite < j.delay && j.countVoters(func(_ string, n *nodeProgress) bool { return n.GaveWay }) == 0 &&
-		j.othersFormQuorum(func(n *nodeProgress) bool {
-			return !n.isBusy() && n.peakWrite < j.write && (n.excluded == "" || j.wasJustBlamed(n))
-		})
+		j.othersFormQuorum(func(n *nodeProgress) bool { return !n.isBusy() && n.peakWrite < j.write && n.excluded == "" })
 	switch own := j.nodes[j.view.self]; {
 	case j.slowDisk.update(slowDisk, step, j.patience):
 		return CauseDisk
-	case j.slowCommits.update(mayBeLink && j.quorumDelay > j.delay, step, j.patience), mayBeLink && j.isSecondLinkSlow():
+	case j.slowCommits.update(mayBeLink && stuck, step, j.patience):
 		return CauseNetwork
 	case own != nil && j.hasFullMeter(own) &&
 		j.othersFormQuorum(func(n *nodeProgress) bool { return n.excluded == "" && j.delayOf(n) <= j.delay }):
 		return CauseCPU // It has the entries, and does not apply them.
 	}
 	return ""
-}
-
-func (j *progressJudge) wasJustBlamed(n *nodeProgress) bool {
-	return n.blamedForLink && j.now < n.excludedUntil
-}
-
-// isSecondLinkSlow reports whether another node is late soon after one was excluded for its link.
-func (j *progressJudge) isSecondLinkSlow() bool {
-	var first, second bool
-	for node, n := range j.nodes {
-		first = first || j.wasJustBlamed(n)
-		second = second || node != j.view.self && n.excluded == "" && j.isHeard(n) && time.Duration(n.late) >= j.delay
-	}
-	return first && second
 }
 
 // admit decides on the lease request that was just recorded.
@@ -268,7 +256,6 @@ func (j *progressJudge) admit(node string) verdict {
 		n.excluded = ""
 	case n.excluded == "" && n.isDue && planted != laggingNodeStays:
 		n.excluded, n.excludedUntil = j.causeOf(n), j.now+j.exclusion
-		n.blamedForLink = n.excluded == CauseNetwork && n.delayedSince >= j.began
 	case n.late == 0 && j.now >= n.excludedUntil:
 		n.excluded = ""
 	}

@@ -230,35 +230,11 @@ func TestNewLeaderContinuesTheVerdict(t *testing.T) {
 	}
 }
 
-// Large batches do not reach the leader. The client that sends one moves from follower to follower.
-func TestLeaderGivesWayWhenASecondLinkIsSlow(t *testing.T) {
-	r := newJudgeRun()
-	stuck := condition{selfReport: selfReport{Waiting: 4 * time.Second}}
-	r.conditions["b"] = stuck
-	if r.pass(6 * time.Second); r.nodes["b"].excluded != CauseNetwork || r.cause != "" {
-		t.Fatalf("b is excluded for %q, and the leader gave way for %q", r.nodes["b"].excluded, r.cause)
-	}
-	r.conditions["b"], r.conditions["c"] = condition{}, stuck
-	if r.pass(3 * time.Second); r.nodes["c"].excluded != "" || r.cause != CauseNetwork {
-		t.Errorf("c is excluded for %q, and the leader gave way for %q", r.nodes["c"].excluded, r.cause)
-	}
-}
-
-// The last leader, c, has a bad link, for which it has blamed b.
-func TestLeaderStaysAfterAnEarlierLeadersExclusion(t *testing.T) {
-	r := newJudgeRun()
-	delete(r.nodes, "b") // as at the start of a term
-	r.conditions["b"] = condition{selfReport: selfReport{Excluded: CauseNetwork}}
-	r.conditions["c"] = condition{selfReport: selfReport{Waiting: 4 * time.Second}}
-	if r.pass(6 * time.Second); r.nodes["c"].excluded != CauseNetwork || r.cause != "" {
-		t.Errorf("c is excluded for %q, and the leader gave way for %q", r.nodes["c"].excluded, r.cause)
-	}
-}
-
 func TestWhenTheLeaderGivesWay(t *testing.T) {
 	const s = time.Second
 	type conditions = map[string]condition
 	slowDisk, busy := condition{selfReport: selfReport{Write: s}}, condition{selfReport: selfReport{Busy: true}}
+	stuck := condition{selfReport: selfReport{Waiting: 4 * s}}
 	for name, tt := range map[string]struct {
 		view       leaderView
 		conditions conditions
@@ -275,6 +251,9 @@ func TestWhenTheLeaderGivesWay(t *testing.T) {
 		"it is behind in overload":     {conditions: conditions{"a": {selfReport: busy.selfReport, lag: 20 * s}, "b": busy}},
 		"slow commits":                 {view: leaderView{commitDelay: 5 * s}, want: CauseNetwork},
 		"slow commits in overload":     {view: leaderView{commitDelay: 5 * s}, conditions: conditions{"b": busy}},
+		"batches do not arrive":        {conditions: conditions{"b": stuck}, want: CauseNetwork},
+		"nor at the next leader":       {conditions: conditions{"b": stuck, "c": {selfReport: selfReport{GaveWay: true}}}},
+		"a follower is behind":         {conditions: conditions{"b": {selfReport: stuck.selfReport, lag: 4 * s}}},
 		"another leader did not help":  {view: leaderView{commitDelay: 5 * s}, conditions: conditions{"b": {selfReport: selfReport{GaveWay: true}}}},
 	} {
 		r := newJudgeRun()

@@ -236,7 +236,7 @@ func TestRollingRestartPublishesNoWill(t *testing.T) {
 		c := harness.NewCluster(t, harness.Options{})
 		s := c.StartSite(harness.SiteOptions{Devices: 60, Period: 10 * time.Second, ScriptPause: time.Second, Balancer: true})
 		rollingRestart(t, c, s)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // outlasts drain.grace, after which a false will would be published
 		wantNoHarm(t, s, "the end of the grace period")
 		s.Finish()
 	})
