@@ -435,7 +435,7 @@ func TestChangesAreEverywhere(t *testing.T) {
 					others = append(others, n)
 				}
 			}
-			cut, at := others[i%2], others[1-i%2] // A node that is cut off again and again stays out for longer each time.
+			cut, at := others[i%2], others[1-i%2] // A node that is cut off twice in a row is excluded.
 			clients := map[*harness.Node]*harness.Client{}
 			for _, n := range c.Nodes {
 				clients[n] = harness.Login{Address: n.TLS, TLS: c.ClientTLS, User: who, Pass: secret}.Must(t, harness.Clean(who+"-"+n.ID))

@@ -184,15 +184,23 @@ func (n *Node) ask(path string) (code int, body string) {
 	return r.StatusCode, strings.TrimSpace(string(text))
 }
 
-// WaitReady waits until /readyz says 200.
+// WaitReady waits until /readyz says 200. One exclusion does not count towards the limit.
 func (n *Node) WaitReady(limit time.Duration) {
 	n.T.Helper()
-	n.WaitReadyz(http.StatusOK, limit)
+	n.awaitReadyz(limit, "ready", func(code int, body string) bool {
+		return code == http.StatusOK || strings.Contains(body, "much slower than the others")
+	})
+	n.WaitReadyz(http.StatusOK, ExclusionTime+limit)
 }
 
 // WaitReadyz waits until /readyz answers with the code and returns how long that
 // took.
 func (n *Node) WaitReadyz(code int, limit time.Duration) time.Duration {
+	n.T.Helper()
+	return n.awaitReadyz(limit, fmt.Sprint(code), func(got int, _ string) bool { return got == code })
+}
+
+func (n *Node) awaitReadyz(limit time.Duration, want string, is func(code int, body string) bool) time.Duration {
 	n.T.Helper()
 	var last int
 	var body string
@@ -201,8 +209,8 @@ func (n *Node) WaitReadyz(code int, limit time.Duration) time.Duration {
 			n.T.Fatalf("node %s has ended", n.ID)
 		}
 		last, body = n.Ready()
-		return last == code
-	}, func() string { return fmt.Sprintf("node %s: /readyz says %d (%s), not %d", n.ID, last, body, code) })
+		return is(last, body)
+	}, func() string { return fmt.Sprintf("node %s: /readyz says %d (%s), not %s", n.ID, last, body, want) })
 }
 
 // Metric returns the value of a metric without labels, or the sum over labels.

@@ -31,7 +31,9 @@ func ChaosSeed(t *testing.T) uint64 {
 const (
 	// RecoveryTime is the 15 s of P13.
 	RecoveryTime = 15 * time.Second
-	DegradedTime = 40 * time.Second
+	// ExclusionTime is for how long a node is excluded that has been late for too long, or twice in a row.
+	ExclusionTime = 30 * time.Second
+	DegradedTime  = 40 * time.Second
 	// Each node has a publisher with this rate and size. A message does not fit into one packet.
 	DegradedRate, DegradedSize = 8, 1500
 )
