@@ -66,6 +66,7 @@ func (c *Consensus) resignIfCutOff(lead *leadership) {
 	// After a very short term, it may not have heard from them again.
 	if !p.isOverloaded() && (others > len(p.view.voters)/2 || c.hasJustResigned() && p.now-p.began < p.lease) {
 		c.pauseCampaigns()
+		c.rememberDelay(p.delay) // The outage counts against it, as it would against a follower.
 	}
 }
 

@@ -112,13 +112,20 @@ func (c *Consensus) applyVerdict(v verdict) {
 	}
 }
 
+// rememberDelay makes this node tell the next leader that its delay began d ago.
+func (c *Consensus) rememberDelay(d time.Duration) {
+	c.self.mu.Lock()
+	defer c.self.mu.Unlock()
+	c.self.delayedSince = c.now() - d
+}
+
 // rememberGivingWay makes this node report to the next leader for how long it has been slow. If it does not know that
 // it was the cause, it also reports for a while that it gave way.
 func (c *Consensus) rememberGivingWay(cause Cause) {
 	m, limits := &c.self, limitsFor(c.cfg.Lease)
+	c.rememberDelay(limits.patience + limits.delay)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.delayedSince = c.now() - limits.patience - limits.delay
 	if cause == CauseNetwork {
 		m.gaveWayUntil = c.now() + gaveWayLeases*c.cfg.Lease
 		m.standing.Late = cause // If it cannot reach the next leader, its clients leave when its lease ends.

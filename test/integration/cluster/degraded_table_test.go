@@ -142,7 +142,7 @@ func countChanges(c *harness.Cluster) (sum changeCounts) {
 		log := n.Log()
 		sum.leaders += strings.Count(log, "this node is now the leader")
 		// An exclusion that is followed by the expiry of the lease counts once.
-		sum.lostLeases += max(strings.Count(log, "this node is much slower"), strings.Count(log, " incarnation=0"))
+		sum.lostLeases += max(strings.Count(log, "serves no clients until it keeps up"), strings.Count(log, " incarnation=0"))
 	}
 	return sum
 }
