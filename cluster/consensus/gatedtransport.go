@@ -26,9 +26,11 @@ type gatedTransport struct {
 
 	// silentTerm is the last term in which this node gave way, and resignedAt is when it last did that or lost
 	// contact as the leader, by Consensus.now. It asks for no votes for campaignPause after that.
-	silentTerm    atomic.Uint64
-	resignedAt    atomic.Int64
-	campaignPause atomic.Int64
+	silentTerm atomic.Uint64
+	// otherDisksHang keeps a leader with a stalled write from falling silent. See diskcheck.go.
+	otherDisksHang atomic.Bool
+	resignedAt     atomic.Int64
+	campaignPause  atomic.Int64
 	// leavesElection is set while nodes that have applied more should ask for votes first; see campaignWatch.
 	leavesElection atomic.Bool
 
@@ -93,7 +95,7 @@ func (t *gatedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddre
 		*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: req.Term, LastLog: req.PrevLogEntry, Success: true}
 		return nil
 	}
-	if t.store.isStalled() {
+	if t.store.isStalled() && !t.otherDisksHang.Load() {
 		return errDiskStalled
 	}
 	sentAt := t.contactTracker.now()

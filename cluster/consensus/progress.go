@@ -43,6 +43,9 @@ func limitsFor(lease time.Duration) progressLimits {
 	return progressLimits{lease: lease, delay: lease / 5, write: lease / 25, patience: 3 * lease / 5, stall: 8 * lease / 5, exclusion: 6 * lease}
 }
 
+// slowWrite is the time of a write from which a disk explains a delay.
+func (l progressLimits) slowWrite() time.Duration { return l.delay / 2 }
+
 // meter adds up the time for which a condition holds. It also fills if the condition comes and goes.
 type meter time.Duration
 
@@ -88,6 +91,8 @@ type leaderView struct {
 	commitDelay time.Duration
 	// write is how long the leader's writes take if several in a row were slow, and latestWrite how long the last one did.
 	write, latestWrite time.Duration
+	// currentWrite is how long its write in progress has taken, or 0. All nodes wait for that.
+	currentWrite time.Duration
 }
 
 // progressJudge decides, for one term of a leader, which nodes take no clients and when the leader gives way.
@@ -116,8 +121,8 @@ func (j *progressJudge) record(node string, r selfReport, lag time.Duration, ser
 			n.excluded, n.excludedUntil, n.late = r.Excluded, now+r.ReturnsIn, meter(j.patience)
 		}
 	}
-	// The time before this term says nothing about a node, because all have waited for the election.
-	n.selfReport, n.reportedAt, n.lateBy = r, now, min(max(lag, r.Waiting), now-j.began)
+	// All have waited for the election, so the time before this term counts only if the node's own disk has taken it.
+	n.selfReport, n.reportedAt, n.lateBy = r, now, min(max(lag, r.Waiting), max(now-j.began, r.Write))
 	n.peakWrite, n.serving = max(n.peakWrite, r.Write), serving
 	n.batchesLost = n.lateBy > max(j.delay, slowFactor*lag)
 	j.checkExclusion(n)
@@ -143,7 +148,7 @@ func (j *progressJudge) isOverloaded() bool { return j.now < j.overloadedUntil }
 func (j *progressJudge) update(view leaderView, now time.Duration) Cause {
 	step := min(now-j.now, j.delay) // A longer step means that the leader itself was paused.
 	j.view, j.now = view, now
-	j.quorumDelay = max(j.measureQuorum(), view.commitDelay, 2*view.write)
+	j.quorumDelay = max(j.measureQuorum(), view.commitDelay, view.currentWrite, 2*view.write)
 	j.peakDelay = decay(j.peakDelay, j.quorumDelay, step, j.lease)
 	if j.countVoters(func(_ string, n *nodeProgress) bool { return n.Busy }) > len(view.voters)/2 {
 		j.overloadedUntil = now + j.lease
@@ -260,7 +265,7 @@ func (j *progressJudge) admit(node string) verdict {
 		n.excluded = ""
 	}
 	n.isDue = false
-	v := verdict{Excluded: n.excluded, Slow: j.quorumDelay > j.delay, Overloaded: j.isOverloaded()}
+	v := verdict{Excluded: n.excluded, Slow: j.quorumDelay > j.delay, Overloaded: j.isOverloaded(), CheckDisk: j.view.currentWrite >= j.write}
 	if n.late > 0 {
 		v.DelayedFor = j.now - n.delayedSince
 	}
@@ -289,7 +294,7 @@ func (j *progressJudge) graceOf(node string) time.Duration {
 
 func (j *progressJudge) causeOf(n *nodeProgress) Cause {
 	switch {
-	case n.peakWrite >= j.delay/2:
+	case n.peakWrite >= j.slowWrite():
 		return CauseDisk
 	case n.Busy:
 		return CauseCPU

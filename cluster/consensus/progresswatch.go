@@ -28,10 +28,10 @@ func (g *leaseGranter) watchProgress() {
 	campaign := campaignWatch{c: g.c}
 	for range wakeup.Ticks(g.c.ctx, min(wakeup.BaseInterval, g.c.cfg.renewInterval()/5)) {
 		campaign.update()
-		if lead := g.c.lead.Load(); lead != nil {
-			if cause := g.judgeProgress(); cause != "" && planted != leaderStays {
-				g.c.giveWay(lead, cause)
-			}
+		if lead := g.c.lead.Load(); lead == nil {
+			g.c.trans.otherDisksHang.Store(false)
+		} else if cause := g.judgeProgress(); cause != "" && planted != leaderStays {
+			g.c.giveWay(lead, cause)
 		}
 	}
 }
@@ -40,6 +40,7 @@ func (g *leaseGranter) watchProgress() {
 func (g *leaseGranter) judgeProgress() Cause {
 	c, servers := g.c, g.c.Servers()
 	view := leaderView{self: c.cfg.Node, write: c.store.sustainedWrite(), latestWrite: c.store.latestWrite()}
+	view.currentWrite, _, _ = c.store.writes.recent()
 	for _, s := range servers {
 		if s.Voter {
 			view.voters = append(view.voters, s.Node)
@@ -54,7 +55,9 @@ func (g *leaseGranter) judgeProgress() Cause {
 	p.appended.add(max(c.store.lastCommand.Load(), c.deps.State.AppliedIndex()), now, now-2*overloadFactor*p.stall)
 	p.committed.add(commit, now, now-2*p.lease)
 	view.commitDelay = p.appended.lag(commit, now)
-	return p.update(view, now)
+	cause := p.update(view, now)
+	c.trans.otherDisksHang.Store(p.doOtherDisksHang())
+	return cause
 }
 
 // verdict is what a lease response says about progress.
@@ -70,6 +73,8 @@ type verdict struct {
 	// Slow means that a quorum is slow, and Overloaded that one is busy.
 	Slow       bool `json:"slow,omitempty"`
 	Overloaded bool `json:"overloaded,omitempty"`
+	// CheckDisk means that the leader is waiting for its own disk. See diskcheck.go.
+	CheckDisk bool `json:"check_disk,omitempty"`
 }
 
 // judgeRequest records the report in a lease request, and judges it.

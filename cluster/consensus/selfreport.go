@@ -50,6 +50,8 @@ type Standing struct {
 type selfMonitor struct {
 	process                  string
 	empty, closed, saturated atomic.Bool
+	checksDisk               atomic.Bool
+	diskCheck                stopwatch
 
 	mu           sync.Mutex
 	standing     Standing
@@ -104,6 +106,9 @@ func (c *Consensus) applyVerdict(v verdict) {
 	if v.Excluded != "" {
 		c.leaseClient.dropLease()
 	}
+	if v.CheckDisk && !c.IsLeader() {
+		c.checkOwnDisk()
+	}
 	switch {
 	case next.Excluded != "" && before.Excluded == "":
 		c.log.Warn("this node is much slower than the others, and serves no clients until it keeps up", "cause", next.Excluded)
@@ -144,7 +149,8 @@ func (c *Consensus) prolongGivingWay() {
 
 func (c *Consensus) newSelfReport() selfReport {
 	m := &c.self
-	r := selfReport{Process: m.process, Waiting: c.proposer.longestWait(), Write: c.store.latestWrite(), Empty: m.empty.Load(), Closed: m.closed.Load()}
+	check, _, _ := m.diskCheck.recent()
+	r := selfReport{Process: m.process, Waiting: c.proposer.longestWait(), Write: max(c.store.latestWrite(), check), Empty: m.empty.Load(), Closed: m.closed.Load()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if elapsed := time.Since(m.checkedAt); elapsed >= c.cfg.renewInterval()/2 {

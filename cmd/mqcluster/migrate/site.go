@@ -36,7 +36,7 @@ func (s *site) validate(dryRun bool) error {
 	case s.dir == "" || dryRun:
 		return cli.Usagef("to write the servers' configuration, use --write-config DIR without --dry-run: it imports nothing")
 	case !isMachineAddress(s.address):
-		return cli.Usagef("--write-config needs the IPv4 address at which devices reach Mosquitto, such as --address 10.0.0.10")
+		return cli.Usagef("--write-config needs the IPv4 address at which devices reach Mosquitto, which cannot be a loopback address, such as --address 10.0.0.10")
 	}
 	used := []string{s.address}
 	for _, host := range s.hosts {

@@ -8,6 +8,8 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,7 +66,7 @@ func TestWeekOfRoutineCostsNothing(t *testing.T) {
 		redeploy := func() {
 			for i := range s.Workers.Count {
 				s.Workers.Restart(i)
-				time.Sleep(10 * time.Second)
+				time.Sleep(10 * time.Second) // between two steps of the deployment
 			}
 		}
 		for day, event := range []func(){
@@ -77,14 +79,14 @@ func TestWeekOfRoutineCostsNothing(t *testing.T) {
 				o.KeepAlive = 0
 				machines[i] = c.Nodes[i%3].Connect(o)
 			}
-			time.Sleep(3 * time.Minute)
+			time.Sleep(3 * time.Minute) // the working day
 			for _, m := range machines {
 				m.Pub("machines", 1, false, "last")
 				m.Close()
-				time.Sleep(3 * time.Second)
+				time.Sleep(3 * time.Second) // one machine after another
 			}
 			stall(c.Nodes[day%3], 7*time.Second)
-			time.Sleep(2 * time.Minute)
+			time.Sleep(2 * time.Minute) // the night
 			wantNoHarm(t, s, fmt.Sprint("day ", day+1))
 		}
 		s.Finish()
@@ -104,9 +106,52 @@ func TestOneStallDisconnectsNobody(t *testing.T) {
 				// The stalls begin at different phases of the lease renewals.
 				for _, ms := range []time.Duration{2400, 3000, 3600, 5000, 6300, 7000, 7000, 7000} {
 					stall(nodeAt(c, place), ms*time.Millisecond)
-					time.Sleep(20300 * time.Millisecond)
+					time.Sleep(20300 * time.Millisecond) // The node makes up for being late.
 					wantNoHarm(t, s, fmt.Sprint("a stall of ", ms*time.Millisecond))
 				}
+				s.Finish()
+			})
+		})
+	}
+}
+
+// A snapshot of shared storage stops all disks at once.
+func TestStallOfAllDisksDisconnectsNobody(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := harness.NewCluster(t, harness.Options{})
+		s, before := c.StartSite(balanced(harness.SmallSite)), countChanges(c)
+		for _, ms := range []time.Duration{3000, 6300, 7000, 7000, 7000} {
+			var stalls sync.WaitGroup
+			for _, n := range c.Nodes {
+				stalls.Go(func() { stall(n, ms*time.Millisecond) })
+			}
+			stalls.Wait()
+			time.Sleep(20300 * time.Millisecond) // The next stall begins at another phase of the lease renewals.
+			wantNoHarm(t, s, fmt.Sprint("a stall of ", ms*time.Millisecond))
+		}
+		if after := countChanges(c); after != before {
+			t.Errorf("the counts went from %+v to %+v", before, after)
+		}
+		for _, n := range c.Nodes {
+			if strings.Contains(n.Log(), "this node is late") {
+				t.Errorf("%s was late, although the others were no faster", n.ID)
+			}
+		}
+		s.Finish()
+	})
+}
+
+// The node is excluded before its process exits, which a hanging disk can prevent. Its devices return in time to cancel their wills.
+func TestLongStallMovesTheDevices(t *testing.T) {
+	for _, place := range []string{"follower", "leader"} {
+		t.Run(place, func(t *testing.T) {
+			inprocess.Test(t, func(t *testing.T) {
+				c := harness.NewCluster(t, harness.Options{})
+				s, n := c.StartSite(balanced(harness.SmallSite)), nodeAt(c, place)
+				stall(n, 9900*time.Millisecond)
+				harness.Says(t, n.Log(), "serves no clients until it keeps up")
+				time.Sleep(90 * time.Second) // outlasts drain.grace
+				wantNoHarm(t, s, "the stall", n)
 				s.Finish()
 			})
 		})
@@ -130,7 +175,7 @@ func TestLateNodeKeepsItsClientsAndTheRules(t *testing.T) {
 		honest.Sub(rawmqtt.Sub("down", 0))
 		other.Sub(rawmqtt.Sub("up", 1))
 		keepBusy(c, leader)
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // until entries are flowing
 
 		disk := c.Bubble().Disk(late.ID)
 		disk.Hang()
@@ -172,7 +217,7 @@ func TestStarvedNodeBesideLogins(t *testing.T) {
 			inprocess.Test(t, func(t *testing.T) {
 				c := harness.NewCluster(t, harness.Options{})
 				s := c.StartSite(harness.SiteOptions{Devices: 30, Period: 2 * time.Second, Sleepers: 200, ScriptPause: 20 * time.Millisecond, Balancer: true})
-				time.Sleep(10 * time.Second)
+				time.Sleep(10 * time.Second) // until the sleepers have woken once
 				starved := degrade.Faults()[1]
 				starved.Run(degradeTargets(c, []*harness.Node{nodeAt(c, place)}), degrade.Severe, 25*time.Second, time.Second, 0)
 				if harm := s.TakeHarm(); harm.Wait > harness.RecoveryTime || len(harm.Disconnects) != 1 {
@@ -189,14 +234,14 @@ func TestFailoverAfterLogins(t *testing.T) {
 		c := harness.NewCluster(t, harness.Options{})
 		s := c.StartSite(harness.SiteOptions{Devices: 9, Period: time.Second, ScriptPause: 10 * time.Millisecond, Balancer: true})
 		for range 3 {
-			time.Sleep(6 * time.Second)
+			time.Sleep(6 * time.Second) // a few seconds of short logins
 			old, others := c.Leader(), c.Followers()
 			began := time.Now()
 			old.Kill()
 			others[0].AwaitStatus("a new leader", func(s api.Status) bool { return s.Leader != "" && s.Leader != old.ID })
 			// Patient followers would need 2 s at the least to notice, and as long again to elect.
 			took := time.Since(began)
-			time.Sleep(8 * time.Second)
+			time.Sleep(8 * time.Second) // outlasts the leases
 			if at := slices.Collect(maps.Keys(s.TakeHarm().Disconnects)); took > 3*time.Second || slices.ContainsFunc(at, func(id string) bool { return id != old.ID }) {
 				t.Errorf("the failover from %s took %v, with disconnects at %v", old.ID, took, at)
 			}
@@ -215,7 +260,7 @@ func TestNodeReturnsAfterBackup(t *testing.T) {
 		n := c.Followers()[0]
 		for range 6 {
 			stall(n, 6*time.Second)
-			time.Sleep(4 * time.Second)
+			time.Sleep(4 * time.Second) // too short to make up for the stall
 		}
 		status, _ := c.Leader().TryCLI("", "status")
 		harness.Says(t, status, n.ID+" is excluded (disk): it serves again in ")
@@ -224,7 +269,7 @@ func TestNodeReturnsAfterBackup(t *testing.T) {
 		}
 		for i := range 5 {
 			stall(n, 2*time.Second)
-			if time.Sleep(18 * time.Second); i > 0 && n.HealthCode("/readyz?draining=404") != 200 {
+			if time.Sleep(18 * time.Second); i > 0 && n.HealthCode("/readyz?draining=404") != 200 { // three pauses a minute
 				t.Errorf("the node is out of service %d s after the backup", 20*(i+1))
 			}
 		}
