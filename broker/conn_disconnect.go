@@ -52,8 +52,11 @@ type closeInfo struct {
 func (b *Broker) connectionLost(err error) closeInfo {
 	s := closeInfo{will: true}
 	s.cause, s.detail = classifyNetError(err)
-	if b.leaving.Load() { // a load balancer that knows of the drain may have closed it
+	switch { // In these cases, a load balancer may have closed it just before this node would have.
+	case b.leaving.Load():
 		s.grace, s.detail = b.Config().DrainGrace, "its node was being drained"
+	case b.deps.IsLate() && !b.deps.Log.Leased():
+		s.grace, s.detail = b.Config().DrainGrace, "its node was much slower than the others"
 	}
 	return s
 }

@@ -47,7 +47,7 @@ func (n *Node) openBroker(ctx context.Context) (err error) {
 		CanDelay:       n.store.CanDelay,
 
 		EndpointInterrupted: n.endpoint.InterruptedSince,
-		IsLate:              func() bool { return n.consensus.Standing().Late != "" },
+		IsLate:              n.consensus.IsLate,
 		LacksChange:         n.consensus.LacksChange,
 
 		Tenants: n.store.Tenants, OwnerOf: n.access.OwnerOf, CheckTenantClient: n.store.CheckTenantClient,

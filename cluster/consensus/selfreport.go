@@ -80,12 +80,15 @@ func (c *Consensus) Standing() Standing {
 	return c.self.standing
 }
 
+// IsLate reports whether the leader has found this node much slower than the others, whether or not it is excluded yet.
+func (c *Consensus) IsLate() bool {
+	s := c.Standing()
+	return s.Late != "" || s.Excluded != ""
+}
+
 // ShouldEvacuate reports whether this node has lost its lease after the leader found it much slower than the others,
 // which are ready for its clients. Those have already waited, and should not also wait for the lease to return.
-func (c *Consensus) ShouldEvacuate() bool {
-	s := c.Standing()
-	return s.Excluded != "" || s.Late != "" && !c.HasLease()
-}
+func (c *Consensus) ShouldEvacuate() bool { return c.IsLate() && !c.HasLease() }
 
 // applyVerdict records what the leader has decided. An exclusion ends the lease at once.
 func (c *Consensus) applyVerdict(v verdict) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/degrade"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
@@ -156,6 +157,26 @@ func TestLongStallMovesTheDevices(t *testing.T) {
 			})
 		})
 	}
+}
+
+// HAProxy closes the connections of an excluded node, and can be quicker than the node itself.
+func TestExcludedNodeDelaysTheWillsOfBrokenConnections(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := harness.NewCluster(t, harness.Options{})
+		leader, slow, o := c.Leader(), c.Followers()[0], harness.Clean("device")
+		o.KeepAlive, o.Will = 0, &rawmqtt.Will{Topic: "state", Payload: []byte("offline"), QoS: 1}
+		device, monitor := slow.Connect(o), leader.Connect(harness.Clean("monitor"))
+		monitor.Sub(rawmqtt.Sub("state", 1))
+		keepBusy(c, leader)
+		c.Bubble().Disk(slow.ID).SetLatency(2 * time.Second)
+		if !poll.Until(harness.Patience, 10*time.Millisecond, func() bool { return slow.HealthCode("/readyz") == 503 }) {
+			t.Fatal("the node is not excluded")
+		}
+		device.Close()
+		monitor.Quiet(time.Second)
+		leader.Connect(o)
+		monitor.Quiet(10 * time.Second)
+	})
 }
 
 func nodeAt(c *harness.Cluster, place string) *harness.Node {
