@@ -23,6 +23,9 @@ const (
 	minBusyPolls = 3
 	// minStormConnects new connections between two polls count as a connection storm.
 	minStormConnects = 100
+	// maxStormPause is for how many polls a saturated machine stays so without such connections. A cluster that is behind
+	// admits few clients, and those that time out return in waves.
+	maxStormPause = 8
 )
 
 // cpuMonitor detects that the machine has little spare CPU while messages are flowing or clients are connecting.
@@ -32,6 +35,7 @@ type cpuMonitor struct {
 	busyPolls int     // consecutive polls with little spare CPU and no connection storm
 	busy      bool
 	saturated bool // there is a connection storm, and little spare CPU
+	calmPolls int  // since the last one with a storm
 }
 
 // activity has the running totals of this node's messages, of the cluster's connections, and of the attempts to connect to
@@ -60,7 +64,7 @@ func (n *Node) cpuMonitorTask() func(context.Context) {
 func (m *cpuMonitor) poll(counts activity, read func() cpuTime) bool {
 	storm := max(counts.connects-m.counts.connects, counts.attempts-m.counts.attempts) >= minStormConnects
 	var now cpuTime
-	if storm || counts.messages-m.counts.messages >= minTraffic {
+	if storm || m.saturated || counts.messages-m.counts.messages >= minTraffic {
 		now = read()
 	}
 	before := m.last
@@ -75,7 +79,10 @@ func (m *cpuMonitor) poll(counts activity, read func() cpuTime) bool {
 		m.busyPolls = 0
 	}
 	m.busy = m.busyPolls >= minBusyPolls || m.busy && spare <= notBusyAbove
-	m.saturated = storm && (spare < busyBelow || m.saturated && spare <= notBusyAbove)
+	if m.calmPolls++; storm {
+		m.calmPolls = 0
+	}
+	m.saturated = storm && spare < busyBelow || m.saturated && spare <= notBusyAbove && m.calmPolls <= maxStormPause
 	return m.busy
 }
 

@@ -38,7 +38,7 @@ func TestBusyMachine(t *testing.T) {
 	} {
 		messages, claims, now = messages+look.messages, claims+look.claims, cpuTime{now.spare + look.spare, now.all + 100}
 		got := p.poll(activity{messages, claims, 0}, func() cpuTime {
-			if look.messages < minTraffic {
+			if look.messages < minTraffic && !p.saturated {
 				t.Errorf("look %d: a node without traffic asks the kernel", i)
 			}
 			return now
@@ -60,7 +60,12 @@ func TestSaturationNeedsLoginsAndABusyMachine(t *testing.T) {
 		attempts int64
 		spare    uint64 // of 100
 		want     bool
-	}{{500, 0, false}, {500, 90, false}, {500, 30, false}, {500, 5, true}, {500, 30, true}, {500, 50, false}, {500, 0, true}, {10, 0, false}} {
+	}{
+		{500, 0, false}, {500, 90, false}, {500, 30, false}, {500, 5, true}, {500, 30, true}, {500, 50, false}, {500, 0, true},
+		// A pause between two waves of logins counts only while the machine stays busy, and not without limit.
+		{10, 0, true}, {10, 50, false}, {10, 0, false}, {500, 0, false}, {500, 0, true},
+		{0, 0, true}, {0, 0, true}, {0, 0, true}, {0, 0, true}, {0, 0, true}, {0, 0, true}, {0, 0, true}, {0, 0, true}, {0, 0, false},
+	} {
 		counts.attempts, now = counts.attempts+poll.attempts, cpuTime{now.spare + poll.spare, now.all + 100}
 		if p.poll(counts, func() cpuTime { return now }); p.saturated != poll.want {
 			t.Errorf("poll %d, %+v: saturated is %v", i, poll, p.saturated)

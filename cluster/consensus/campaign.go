@@ -31,7 +31,7 @@ func (w *campaignWatch) update() {
 	if leader, ok := c.Leader(); ok {
 		w.ledLast = leader == c.cfg.Node
 	}
-	if patient := c.self.saturated.Load() && c.Standing().Overloaded && !w.ledLast; patient != w.patient {
+	if patient := c.self.saturated.Load() && !w.ledLast; patient != w.patient {
 		w.setPatient(patient)
 	}
 }

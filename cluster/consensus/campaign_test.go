@@ -48,7 +48,7 @@ func TestLeaderOutlastsAStallInAStorm(t *testing.T) {
 			for _, n := range c.nodes {
 				n.SetSaturated(is)
 			}
-			time.Sleep(2 * leader.cfg.Lease) // until all have heard the leader's verdict
+			time.Sleep(time.Second) // until all have changed their timeouts
 		}
 		saturate(true)
 		for range 5 {

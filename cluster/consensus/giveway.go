@@ -49,8 +49,8 @@ func (c *Consensus) giveWay(lead *leadership, cause Cause) {
 
 // resignIfCutOff is called when a leadership has ended. If that was for lack of contact with the others, which can
 // form a quorum, this node leaves the election to them: behind a lossy link, it would win and fail again and again.
-// Such a link can have silenced one of them some leases earlier. In overload the cause is more likely the load, which
-// another leader would have too.
+// Such a link can have silenced one of them some leases earlier. On a saturated machine the cause is more likely the load,
+// which another leader would have too.
 func (c *Consensus) resignIfCutOff(lead *leadership) {
 	if lead == nil || lead.paused.Load() || c.raft.CurrentTerm() != lead.term {
 		return
@@ -64,7 +64,7 @@ func (c *Consensus) resignIfCutOff(lead *leadership) {
 		}
 	}
 	// After a very short term, it may not have heard from them again.
-	if !p.isOverloaded() && (others > len(p.view.voters)/2 || c.hasJustResigned() && p.now-p.began < p.lease) {
+	if !c.self.saturated.Load() && (others > len(p.view.voters)/2 || c.hasJustResigned() && p.now-p.began < p.lease) {
 		c.pauseCampaigns()
 		c.rememberDelay(p.delay) // The outage counts against it, as it would against a follower.
 	}
