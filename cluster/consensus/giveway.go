@@ -32,7 +32,9 @@ func (c *Consensus) giveWay(lead *leadership, cause Cause) {
 	lead.paused.Store(true)
 	c.pauseCampaigns()
 	c.trans.silentTerm.Store(lead.term)
-	c.rememberGivingWay(cause)
+	if c.rememberGivingWay(cause); cause == CauseNetwork {
+		c.leaseClient.dropLease() // If it cannot reach the next leader, its clients need not wait for this lease to expire.
+	}
 	if !sleep(lead.ctx, c.cfg.ElectionTimeout/25) { // The appends in flight decide who has the longest log.
 		return
 	}

@@ -136,7 +136,6 @@ func (c *Consensus) rememberGivingWay(cause Cause) {
 	defer m.mu.Unlock()
 	if cause == CauseNetwork {
 		m.gaveWayUntil = c.now() + gaveWayLeases*c.cfg.Lease
-		m.standing.Late = cause // If it cannot reach the next leader, its clients leave when its lease ends.
 	}
 }
 
