@@ -179,9 +179,6 @@ func (x *chaos) keep(p plan) {
 	}
 }
 
-// longestProbation is for how long a node that has failed again and again can be kept from serving.
-const longestProbation = 320 * time.Second
-
 // befall has one fault befall the cluster and waits until it is well again, by itself.
 func (x *chaos) befall(i int, f fault, now time.Duration) {
 	x.T.Helper()
@@ -211,15 +208,15 @@ func (x *chaos) awaitRecovery() {
 	}
 	caughtUp := time.Now()
 	for _, n := range x.Running() {
-		harness.Await(x.T, harness.Patience+longestProbation, func() bool {
+		harness.Await(x.T, harness.Patience+harness.ExclusionTime, func() bool {
 			oldLeaseLeft := max(lease-time.Since(caughtUp), 0)
 			return n.Metric(leaseLeft) > oldLeaseLeft.Seconds()
 		}, func() string { return fmt.Sprintf("%s: %s gets no new lease", x.name, n.ID) })
 	}
 }
 
-// revive waits until all are ready. Those that may have ended by themselves are
-// started again, as whoever runs them would.
+// revive waits until all are ready, which after a long fault includes an exclusion. Those that may have ended by
+// themselves are started again, as whoever runs them would.
 func (x *chaos) revive(members []*harness.Node) {
 	x.T.Helper()
 	last := ""
@@ -234,10 +231,13 @@ func (x *chaos) revive(members []*harness.Node) {
 				x.start(n)
 			}
 			code, body := n.Ready()
-			if code != 200 {
+			if !harness.IsReadyOrExcluded(code, body) {
 				last, ready = fmt.Sprintf("%s says %d (%s)", n.ID, code, body), false
 			}
 		}
 		return ready
 	}, func() string { return x.name + ": not all came back: " + last })
+	for _, n := range members {
+		n.WaitReady(harness.Patience)
+	}
 }

@@ -187,10 +187,13 @@ func (n *Node) ask(path string) (code int, body string) {
 // WaitReady waits until /readyz says 200. One exclusion does not count towards the limit.
 func (n *Node) WaitReady(limit time.Duration) {
 	n.T.Helper()
-	n.awaitReadyz(limit, "ready", func(code int, body string) bool {
-		return code == http.StatusOK || strings.Contains(body, "much slower than the others")
-	})
+	n.awaitReadyz(limit, "ready", IsReadyOrExcluded)
 	n.WaitReadyz(http.StatusOK, ExclusionTime+limit)
+}
+
+// IsReadyOrExcluded reports whether an answer of /readyz says that the node is ready, or that the leader has excluded it.
+func IsReadyOrExcluded(code int, body string) bool {
+	return code == http.StatusOK || strings.Contains(body, "much slower than the others")
 }
 
 // WaitReadyz waits until /readyz answers with the code and returns how long that
