@@ -81,6 +81,12 @@ func begun(qos byte) *script {
 	return (&script{}).up("p", 1, transcript.Never, false).up("s", 1, transcript.Never, false).sub("s", 1, "t", qos)
 }
 
+// sentTwice has a connection of s get p/2 at QoS 0, and then the p/1 that p sends again on a new connection.
+func sentTwice(s *script, conn int) *script {
+	return s.sent("p", 1, 2, 1, false).got("s", conn, 2, 0, false).lost("p", 1, 0).up("p", 2, transcript.Never, true).
+		sent("p", 2, 1, 1, true).got("s", conn, 1, 0, false)
+}
+
 func TestCheck(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -150,6 +156,9 @@ func TestCheck(t *testing.T) {
 		{"a repetition that began before the subscription", (&script{}).up("p", 1, 100, false).sent("p", 1, 1, 1, false).sent("p", 1, 2, 1, false).
 			up("s", 1, 100, false).sub("s", 1, "t", 1).got("s", 1, 2, 1, false).lost("p", 1, 0).up("p", 2, 100, true).sent("p", 2, 1, 1, true).
 			acked("p", 2, 1).got("s", 1, 1, 1, false), nil},
+		{"missed at QoS 0 while away, and sent again by the publisher", sentTwice(begun(0).left("s", 1, transcript.Never).
+			sent("p", 1, 1, 1, false).up("s", 2, transcript.Never, true), 2), nil},
+		{"missed at QoS 0 while connected, and sent again by the publisher", sentTwice(begun(0).sent("p", 1, 1, 1, false), 1), []string{RuleOrder}},
 		{"repetition out of order", begun(1).pub("p", 1, 1, 1).pub("p", 1, 2, 1).got("s", 1, 1, 1, false).got("s", 1, 2, 1, false).
 			lost("s", 1, 0).up("s", 2, transcript.Never, true).got("s", 2, 2, 1, true).got("s", 2, 1, 1, true), []string{RuleOrder}},
 		{"repetition of a suffix", begun(1).pub("p", 1, 1, 1).pub("p", 1, 2, 1).pub("p", 1, 3, 1).got("s", 1, 1, 1, false).

@@ -71,10 +71,16 @@ func (c *check) judgeDeliveries(s *session) {
 
 // joinedBetween reports whether e may be no more than the publisher's repetition of
 // a message that was sent, and may have been in the log, before the session was
-// subscribed: to others it is a repetition, and as far back in their order.
+// subscribed, or at QoS 0 before it was connected: to others it is a repetition,
+// and as far back in their order.
 func (s *session) joinedBetween(m *message, e transcript.Event) bool {
 	if len(m.sent) < 2 || m.sent[1].At > e.At {
 		return false
+	}
+	if e.QoS == 0 && slices.ContainsFunc(s.conns, func(cn *conn) bool {
+		return cn.asked.Transcript == e.Transcript && cn.asked.Conn == e.Conn && cn.up != nil && m.first().At < cn.up.At
+	}) {
+		return true
 	}
 	return !slices.ContainsFunc(s.subs, func(b *sub) bool { return b.since < m.first().At && transcript.Matches(b.plain, e.Topic) })
 }
