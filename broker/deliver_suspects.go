@@ -24,7 +24,7 @@ func (c *client) markSuspect(pos session.Pos, until int64) {
 	if s.until == nil {
 		s.until = map[session.Pos]int64{}
 	}
-	s.until[pos], s.newest = until, max(s.newest, pos)
+	s.until[pos], s.newest = max(s.until[pos], until), max(s.newest, pos)
 }
 
 // mustWaitForSuspect reports whether the job next must not be sent yet, because it or a job in flight is a suspect. The caller

@@ -54,6 +54,7 @@ func (c *client) restoreOutgoing(cl *fsm.Claimed) {
 	o.readPos, o.cursor = cl.Cursor, cl.Cursor
 	o.behind = cl.Present
 	o.qos0Spans = cl.Zero
+	c.markSuspect(cl.Suspect, cl.AloneUntil)
 	if n := len(cl.Inflight) + len(cl.Outbound); n > 0 {
 		o.resumed, o.resumedRetained = map[session.Pos][]session.Out{}, map[session.Pos]session.Out{}
 		o.reservedIDs = make(map[uint16]session.Inflight, n)

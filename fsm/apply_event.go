@@ -70,6 +70,9 @@ type Claimed struct {
 	Outbound []session.Out      // by position
 	Inflight []session.Inflight // by position
 	Received []uint16           // packet IDs of incoming QoS 2 messages that await PUBREL
+	// Suspect is a job in the session's queue that must be sent alone until the cluster time AloneUntil, in ms.
+	Suspect    session.Pos
+	AloneUntil int64
 }
 
 // EventKind says what happened, and so which fields of an Event are set.

@@ -89,6 +89,10 @@ func (a *applier) recordFailures(s *sess, c *logpb.Release) {
 	case hasLeft && (!found || !a.countDisconnect(m, job)):
 	case newest > oldest:
 		a.isolateJobs(s, newest, hasLeft)
+		if found && a.keepsJobs(m) { // A session has room for one record, so only its oldest job becomes a suspect.
+			s.rec.Failure = a.asSuspect(s.failureOf(job))
+			s.rec.Failure.Pos = uint64(job.pos)
+		}
 	case found:
 		a.recordFailure(m, job, hasLeft)
 	}
@@ -129,6 +133,20 @@ func cloneFailure(f *logpb.Failure) *logpb.Failure {
 	return proto.CloneOf(cmp.Or(f, new(logpb.Failure)))
 }
 
+// keepsJobs reports whether the jobs that m had in flight stay in its session. Its unfinished QoS 2 messages do, and are sent
+// first when it returns, so they would overtake an earlier job that went back to a group that keeps the order.
+func (a *applier) keepsJobs(m groupMember) bool {
+	return a.reached >= LevelV060 && a.visible.strategyOf(m.sub.filter.group) != ShareSpread && m.sess.hasUnfinishedQoS2()
+}
+
+// asSuspect returns the record that follows last, which may be nil, after a crash among several jobs.
+func (a *applier) asSuspect(last *logpb.Failure) *logpb.Failure {
+	f := cloneFailure(last)
+	f.AloneUntil = max(f.AloneUntil, a.now+int64(firstIsolation)<<min(f.Crashes, maxDoublings))
+	f.Crashes++
+	return f
+}
+
 // isolateJobs returns the jobs of s up to newest to their groups as suspects. If the member has left normally, they all get
 // the count of disconnects of the oldest, which is in the session.
 func (a *applier) isolateJobs(s *sess, newest session.Pos, hasLeft bool) {
@@ -136,7 +154,8 @@ func (a *applier) isolateJobs(s *sess, newest session.Pos, hasLeft bool) {
 	for _, n := range s.sharedSubs() {
 		m := groupMember{s, n}
 		canReassign := s.canReassign()
-		if !a.hasWindow(n) || !slices.ContainsFunc(a.heldBy(m).list, func(h heldMessage) bool { return h.pos <= newest && canReassign(h.pos) }) {
+		if !a.hasWindow(n) || a.keepsJobs(m) ||
+			!slices.ContainsFunc(a.heldBy(m).list, func(h heldMessage) bool { return h.pos <= newest && canReassign(h.pos) }) {
 			continue
 		}
 		s.rec.Failure = nil // It would replace the record that is made here.
@@ -144,9 +163,8 @@ func (a *applier) isolateJobs(s *sess, newest session.Pos, hasLeft bool) {
 		m = a.returnLaterJobs(m, func(p session.Pos) bool { return p > newest })
 		isSuspect := func(p session.Pos) bool { return p <= newest }
 		a.reassignFrom(m, isSuspect, &reassignBudget{maxBulkMessages, maxBulkBytes}, func(msg *logpb.Message) groupMember {
-			f := cloneFailure(msg.Failure)
-			f.AloneUntil = max(f.AloneUntil, a.now+int64(firstIsolation)<<min(f.Crashes, maxDoublings))
-			if f.Crashes++; hasLeft {
+			f := a.asSuspect(msg.Failure)
+			if hasLeft {
 				f.Disconnects = ofOldest.Disconnects
 			}
 			if msg.Failure = f; to.sess == nil {
@@ -181,6 +199,9 @@ func (a *applier) recordFailure(m groupMember, job postedMessage, hasLeft bool) 
 	if a.reached >= LevelV060 {
 		f.AloneUntil = math.MaxInt64
 	} else if f.Attempts < immediateAttempts {
+		return
+	}
+	if f.Attempts <= immediateAttempts && a.keepsJobs(m) { // Later messages may pass it only from its third attempt on.
 		return
 	}
 	if !f.Unordered {

@@ -117,6 +117,8 @@ func (a *applier) newClaimResult(s *sess, present bool) *Claimed {
 		Left:        s.rec.Left,
 		Zero:        s.closedOfflineSpans(),
 		Playbacks:   s.historyReplays(),
+		Suspect:     session.Pos(s.rec.Failure.GetPos()),
+		AloneUntil:  s.rec.Failure.GetAloneUntil(),
 	}
 	for _, n := range s.subList() {
 		if !n.leaving {

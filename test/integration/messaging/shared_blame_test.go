@@ -134,3 +134,32 @@ func TestSuspectsHoldBackOnlyJobsAndNotForLong(t *testing.T) {
 		}
 	})
 }
+
+// A QoS 2 message stays with its worker, and must not overtake the job that the worker has crashed on.
+func TestSuspectStaysAheadOfAQoS2Message(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
+		n.CLI("share", "set", "pool", "--strategy", "topic")
+		o := harness.Persistent("worker", 3600)
+		worker, source := n.Connect(o), n.Connect(harness.Clean("source"))
+		worker.Sub(rawmqtt.Sub("$share/pool/jobs/#", 2))
+		worker.AutoAck = false
+		source.Pub("jobs/a", 1, false, "first")
+		source.Pub("jobs/a", 2, false, "second")
+		worker.Messages(2, harness.Patience)
+		for crashes := 1; crashes <= 3; crashes++ { // among two jobs, and then the first and the second attempt
+			worker.Close()
+			time.Sleep(time.Second) // The node records the broken connection, so that the next is no takeover.
+			worker = n.Connect(o)
+			worker.AutoAck = crashes == 3
+			want := "first"
+			if worker.AutoAck {
+				want = "first second"
+			}
+			if got := harness.Payloads(worker.Messages(len(strings.Fields(want)), time.Second)); got != want {
+				t.Fatalf("after %d crashes, the worker received %q, want %q", crashes, got, want)
+			}
+			worker.Quiet(time.Second)
+		}
+	})
+}
