@@ -17,7 +17,7 @@ func TestPanicHaltsAndNamesTheEntry(t *testing.T) {
 	r.allow("anonymous", "allow both #")
 
 	var halts []error
-	s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: vfs.NewMem()}, Deps{Halt: func(err error) { halts = append(halts, err) }})
+	s, err := Open(t.Context(), Config{Dir: "state", Node: "a", FS: vfs.NewMem(), KeepDead: true}, Deps{Halt: func(err error) { halts = append(halts, err) }})
 	require.NoError(t, err)
 	defer closeStore(t, s)
 	s.ApplyBatch(r.logs[:before])

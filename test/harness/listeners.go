@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -215,12 +216,13 @@ type listedSession struct {
 func SessionOf(t *testing.T, n *Node, client string) listedSession {
 	t.Helper()
 	var all []listedSession
-	setup.Must(t, json.Unmarshal([]byte(n.CLI("session", "list", "--prefix", client, "-o", "json")), &all))
-	for _, s := range all {
-		if s.Client == client {
-			return s
-		}
-	}
-	t.Fatalf("session list has no %q", client)
-	return listedSession{}
+	i := -1
+	// A node answers from its own state, and may apply a connection to another node after that one has sent CONNACK.
+	Await(t, Patience, func() bool {
+		all = nil
+		setup.Must(t, json.Unmarshal([]byte(n.CLI("session", "list", "--prefix", client, "-o", "json")), &all))
+		i = slices.IndexFunc(all, func(s listedSession) bool { return s.Client == client })
+		return i >= 0
+	}, func() string { return fmt.Sprintf("session list has no %q", client) })
+	return all[i]
 }
