@@ -114,6 +114,8 @@ func newAlarmFleet(t *testing.T, size int) *alarmFleet {
 			d.token = f.issuer.Token(t, harness.Fields{"sub": d.name, "roles": []string{d.role}})
 		}
 	}
+	// issue has logged in without a client ID. If that connection ended in a watched role, it would count as another device.
+	harness.CheckNoneConnected(t, f.Cluster)
 	n.CLI("setting", "set", "alarms.offline_thresholds", strings.Join(thresholds, ","))
 	n.CLI("setting", "set", "alarms.offline_by_user", "random-id")
 	n.CLI("acl", "set", "*", "deny publish forbidden", "allow both #")
