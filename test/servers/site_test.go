@@ -140,6 +140,7 @@ func (s *site) refuses(reason string) {
 }
 
 // applyUntil starts an apply, and calls act when the script announces a step for which wanted is true. It reports whether there was one.
+// If the script goes on to another step before act has ended it, wanted is called for that one too.
 func (s *site) applyUntil(wanted func(step string) bool, act func(*exec.Cmd)) bool {
 	s.t.Helper()
 	cmd := s.command("apply", "-auto-approve")
@@ -151,6 +152,12 @@ func (s *site) applyUntil(wanted func(step string) bool, act func(*exec.Cmd)) bo
 		lines = append(lines, scanner.Text())
 		if m := stepLine.FindStringSubmatch(scanner.Text()); m != nil && wanted(m[1]) {
 			act(cmd)
+			for scanner.Scan() {
+				if later := stepLine.FindStringSubmatch(scanner.Text()); later != nil {
+					m = later
+				}
+			}
+			wanted(m[1])
 			_ = cmd.Wait() // act ends it.
 			return true
 		}
