@@ -216,7 +216,7 @@ func (x *chaos) awaitRecovery() {
 }
 
 // revive waits until all are ready, which after a long fault includes an exclusion. Those that may have ended by
-// themselves are started again, as whoever runs them would.
+// themselves are started again, as a service manager would do.
 func (x *chaos) revive(members []*harness.Node) {
 	x.T.Helper()
 	last := ""
