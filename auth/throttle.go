@@ -38,6 +38,8 @@ const (
 	// long a client is denied the reserve budgets after a failed opaque (SCRAM) login.
 	wrongPasswordTTL = 24 * time.Hour
 	opaqueFailureTTL = time.Hour
+	// refusedDeviceWindows is for how many windows a device counts as refused after its last refusal; see Login.ByClient.
+	refusedDeviceWindows = 10
 )
 
 // Throttle limits the rate of password guesses, without locking out the devices that share a user or an
@@ -88,6 +90,10 @@ type Login struct {
 	Opaque bool
 	// Cached means that the password cache confirms the password. It only lets the login skip the queue.
 	Cached bool
+	// ByClient means that a backend decides by Client, and that the device may compute a new password, or even a new user
+	// name, for each attempt. Its retries are then recognised by its address and client ID. Only its first refusal is
+	// charged to the usual budgets, and later ones to those of refused devices.
+	ByClient bool
 }
 
 // NewThrottle returns a Throttle with full budgets and no recorded logins.
@@ -221,7 +227,7 @@ func (t *Throttle) chooseBudgets(trial *Trial) error {
 	if pays(usual) {
 		return nil
 	}
-	if failed := l.Opaque && t.hasEntry(tableGuesses, l.Secret); !failed {
+	if failed := l.Opaque && t.hasEntry(tableGuesses, l.Secret); !failed && !t.isRefusedDevice(l) {
 		known := t.cfg.PerUser > 0 && t.hasEntry(tableClients, userClientID(l.User, l.Client))
 		if known && pays(t.appendBudget(nil, hashID("clients", netip.Addr{}, l.User), t.cfg.PerUser, 1)) {
 			return nil
@@ -242,6 +248,9 @@ func (t *Throttle) chooseBudgets(trial *Trial) error {
 // address sends no other credentials for this user. Other credentials overwrite the record, so an attacker
 // who poses as a retrying device gets one try. The caller holds mu.
 func (t *Throttle) recordRefused(l Login) (retry, seen bool) {
+	if l.ByClient {
+		l.User, l.Secret = "", l.deviceID()
+	}
 	this := refusedLogin{secret: l.Secret}
 	byClient, byUser, bySecret := hashID("retry", l.Address, l.User, l.Client), userAddressID(l.Address, l.User), addressSecretID(l.Address, l.Secret)
 	last := t.refused.get(byUser)
@@ -295,6 +304,9 @@ func (trial *Trial) recordOutcome(o Outcome) (guess, charged bool) {
 		if t.hasEntry(tableGuesses, l.Secret) { // the client or its account has been corrected
 			t.tables[tableGuesses].put(l.Secret, 0)
 		}
+		if t.isRefusedDevice(l) {
+			t.tables[tableGuesses].put(l.deviceID(), 0)
+		}
 		return false, false
 	}
 	if o == Wrong && !l.Opaque {
@@ -311,7 +323,9 @@ func (trial *Trial) recordOutcome(o Outcome) (guess, charged bool) {
 	if !guess && !l.Opaque {
 		return false, false
 	}
-	t.applyAndShare(n)
+	if t.applyAndShare(n); l.ByClient {
+		t.applyAndShare(Note{Table: tableGuesses, ID: l.deviceID(), For: refusedDeviceWindows * t.cfg.Window})
+	}
 	return guess, len(n.Budgets) > 0
 }
 

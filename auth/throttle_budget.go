@@ -47,6 +47,11 @@ func (t *Throttle) chargeGuess(table *recentMap[time.Duration], budgets []Budget
 // address before gets separate budgets, which failures elsewhere and those of other users do not affect.
 func (t *Throttle) budgetsOf(l Login) (usual, reserve []Budget) {
 	c, site := &t.cfg, userAddressID(l.Address, l.User)
+	if t.isRefusedDevice(l) {
+		usual = t.appendBudget(nil, l.deviceID(), c.PerUser, 1)
+		usual = t.appendBudget(usual, hashID("refused devices of user", netip.Addr{}, l.User), reserveFactor*c.PerUser, 1)
+		return t.appendBudget(usual, l.addressID("refused devices"), reserveFactor*c.PerAddress, 1), nil
+	}
 	reserve = t.appendBudget(nil, hashID("site reserve", l.Address, l.User), reserveFactor*c.PerUser, reserveWindows)
 	if t.hasEntry(tableUserAddresses, site) {
 		return t.appendBudget(nil, site, c.PerUser, 1), reserve

@@ -13,7 +13,7 @@ type Table uint8
 
 const (
 	tableBudgets       Table = iota
-	tableGuesses             // fingerprints of wrong credentials
+	tableGuesses             // fingerprints of wrong credentials, and refused devices
 	tableUserAddresses       // (user, address) pairs that have logged in
 	tableClients             // (user, client ID) pairs that have logged in
 	tableAddresses           // addresses from which any client has logged in
@@ -61,6 +61,13 @@ func (l Login) addressID(kind string) uint64 {
 		return hashID(kind, l.Address)
 	}
 	return hashID(kind, l.Address, l.Tenant)
+}
+
+// deviceID is the key of the device that makes a login with ByClient.
+func (l Login) deviceID() uint64 { return hashID("device", l.Address, l.Client, l.Tenant) }
+
+func (t *Throttle) isRefusedDevice(l Login) bool {
+	return l.ByClient && t.hasEntry(tableGuesses, l.deviceID())
 }
 
 func userAddressID(address netip.Addr, user string) uint64 { return hashID("site", address, user) }
