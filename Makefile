@@ -393,6 +393,10 @@ damage: build ## damage each kind of file in a data directory in each way; CELLS
 greedy: build ## check that a small node keeps serving while one client abuses it, in each known way and then at random; GREEDY_FOR (10m)
 	E2E_LONG=1 GREEDY_FOR='$(GREEDY_FOR)' $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestGreedy' ./test/e2e,greedy)
 
+.PHONY: bench-logins
+bench-logins: build ## measure a small node's memory and state after 100,000 logins with random client IDs and 600 rules each; RUN=TestRandomClientIDs/cache
+	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 2h -parallel 1 -run '$(or $(RUN),^TestRandomClientIDs$$)' ./test/e2e,bench-logins)
+
 .PHONY: storm
 storm: build ## check that 10,000 slow devices behind four addresses reconnect after their node fails (needs 12,000 open files, mosquitto)
 	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 30m -parallel 1 $(TESTFLAGS) -run '^Test(StormAfterFailover|SlowDevices)$$' ./test/e2e,storm)

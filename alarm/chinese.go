@@ -244,8 +244,8 @@ var chinese = map[string]string{
 		"节点 %s 正在从%s重建（原因：%s）：请保持其他节点运行。如果其磁盘放不下第二份数据，请将 %s 移到别处。",
 	"Node %s was rebuilt from %s at %s (%s): check its disk and memory, then delete the old files in %s to clear this alarm.": "" +
 		"节点 %[1]s 已于 %[3]s 从%[2]s重建（%[4]s）：请检查其磁盘和内存，然后删除 %[5]s 中的旧文件，此告警即恢复。",
-	"Authentication backend %s cannot be used from %s: %s. Known users can log in until auth.sources.max_age has passed; new users and new passwords are refused. Fix the backend, then check it with mqcluster source test.": "" +
-		"认证后端 %s 在节点 %s 上不可用：%s。在 auth.sources.max_age 到期之前，已知用户仍可登录；新用户和新密码会被拒绝。修复后端之后，请用 mqcluster source test 验证。",
+	"Authentication backend %s cannot be used from %s: %s. Users with a cached password can log in until auth.sources.max_age has passed; all its other logins are refused. Fix the backend, then check it with mqcluster source test.": "" +
+		"认证后端 %s 在节点 %s 上不可用：%s。在 auth.sources.max_age 到期之前，密码已缓存的用户仍可登录；该后端的其他登录都会被拒绝。修复后端之后，请用 mqcluster source test 验证。",
 	"and both sides may be acknowledging messages": "两侧可能都在确认消息",
 	"which therefore serves no clients":            "后者因此不再为客户端提供服务",
 	"The cluster was recovered on node %[1]s without node %[2]s, %[3]s: choose one side. To keep the recovered cluster, back up this side if you need its data, stop all its nodes, empty their data directories and join them to node %[1]s. To keep this side, stop all nodes of the recovered cluster and run mqcluster leave %[1]s here.": "" +

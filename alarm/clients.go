@@ -136,8 +136,8 @@ func authBackendAlarms(o *api.Overview, nodes []NodeStatus) (all []api.Alarm) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(where)) {
 		all = append(all, newAlarm(api.AlarmWarning, "source_down", "", name, say(
-			"Authentication backend %s cannot be used from %s: %s. Known users can log in until auth.sources.max_age has "+
-				"passed; new users and new passwords are refused. Fix the backend, then check it with mqcluster source test.",
+			"Authentication backend %s cannot be used from %s: %s. Users with a cached password can log in until auth.sources.max_age "+
+				"has passed; all its other logins are refused. Fix the backend, then check it with mqcluster source test.",
 			name, strings.Join(where[name], ", "), explain(why[name], fault.Coded{}))))
 	}
 	return all

@@ -87,7 +87,7 @@ func (p *Policy) WithClientLogin(l ClientLogin) *Policy {
 	old, _ := lookup(p.clientLogins, name)
 	next := p.countValidClients(l.User, l.validPasswords()-old.validPasswords())
 	next.clientLogins = withEntry(p.clientLogins, name, &l)
-	if u, _ := p.User(l.User); old != nil || u.Grant == nil || u.Grant.String() != l.Grant.String() {
+	if u, _ := p.User(l.User); old != nil || u.Grant == nil || !u.Grant.Equal(l.Grant) {
 		next.version++
 	}
 	return next

@@ -24,6 +24,8 @@ var (
 	// ErrSource means that the user's authentication backend (a directory or an HTTP service) rejected the
 	// password or the account. It is wrapped with the reason.
 	ErrSource = errors.New("the user's authentication backend rejected the login")
+	// ErrAnswer means that an HTTP backend has answered with something that cannot be applied, such as an invalid rule.
+	ErrAnswer = errors.New("the answer cannot be applied")
 	// ErrWrongPassword means that the password does not match the user's hash, or that the user has none.
 	ErrWrongPassword = errors.New("the password is wrong: check it, or set a new one with \"mqcluster user passwd\"")
 	// ErrProof means that a credential such as a JWT or a SCRAM proof is invalid. It is wrapped with the reason.

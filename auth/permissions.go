@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -12,7 +11,7 @@ import (
 // Rights are the compiled ACL permissions of one client under one Policy. They are immutable and safe for
 // concurrent use, and no check allocates.
 type Rights struct {
-	publish   [][]compiledRule // one list per subject, in evaluation order
+	publish   [][]compiledRule // one list per run of rules, in evaluation order
 	subscribe [][]compiledRule
 	receive   [][]compiledRule
 	join      [][]compiledRule
@@ -30,23 +29,10 @@ type Who struct {
 	Cert     CertFields // empty without a client certificate
 	// Grant holds the roles and rules from the client's JWT, or is nil.
 	Grant *Grant
+	// Answer holds the roles and rules that an HTTP backend has given this connection alone, or is nil. It takes the place
+	// of any grant that is stored for the user.
+	Answer *Grant
 }
-
-// Grant holds extra roles and ACL rules that a JWT or an authentication backend gives a user. It is read-only.
-type Grant struct {
-	Roles []string // evaluated after the user's own roles
-	Rules []Rule   // evaluated after the user's own rules; see Policy for the full order
-}
-
-// RuleTexts returns the rules in the text form that ParseRule accepts.
-func (g *Grant) RuleTexts() (all []string) {
-	for _, r := range g.Rules {
-		all = append(all, r.String())
-	}
-	return all
-}
-
-func (g *Grant) String() string { return fmt.Sprintf("roles %q and rules %q", g.Roles, g.RuleTexts()) }
 
 // RightsOf compiles the ACL permissions of a client. A user that the policy does not know, such as one named
 // only by a certificate, gets the rules for its name and those of Everyone. A disabled user gets none.
@@ -63,24 +49,29 @@ func (p *Policy) RightsOf(w Who) *Rights {
 	}
 	r.sparkplugAware, r.namespace, r.hasTenants = p.sparkplugAware, namespace, p.HasTenants()
 	for _, s := range sets {
-		c := s.compiledRules
-		if s.hasPlaceholders {
-			c = compileRules(s.acl.Rules, &w)
-		}
-		if len(c.publish) > 0 {
-			r.publish = append(r.publish, c.publish)
-		}
-		if len(c.subscribe) > 0 {
-			r.subscribe = append(r.subscribe, c.subscribe)
-		}
-		if len(c.receive) > 0 {
-			r.receive = append(r.receive, c.receive)
-		}
-		if len(c.join) > 0 {
-			r.join = append(r.join, c.join)
+		for _, run := range s.runs {
+			if run.withPlaceholders != nil {
+				run.compiledRules = compileRules(run.withPlaceholders, &w)
+			}
+			r.add(run.compiledRules)
 		}
 	}
 	return r
+}
+
+func (r *Rights) add(c compiledRules) {
+	if len(c.publish) > 0 {
+		r.publish = append(r.publish, c.publish)
+	}
+	if len(c.subscribe) > 0 {
+		r.subscribe = append(r.subscribe, c.subscribe)
+	}
+	if len(c.receive) > 0 {
+		r.receive = append(r.receive, c.receive)
+	}
+	if len(c.join) > 0 {
+		r.join = append(r.join, c.join)
+	}
 }
 
 // MayPublish reports whether the ACLs let the client publish to topic, or name it in a will.
@@ -182,30 +173,47 @@ func allowsTopic(lists [][]compiledRule, topic string) bool {
 	return false
 }
 
-// ruleset is the ACL of one subject, with its compiled form if that is the same for all clients.
+// ruleset is the ACL of one subject, compiled as far as it is the same for all clients.
 type ruleset struct {
 	acl ACL
-	// hasPlaceholders means that the rules must be compiled for each client.
-	hasPlaceholders bool
 	// hasInvalidRule can be true only for rules that were stored before rules were validated.
 	hasInvalidRule bool
+	runs           []ruleRun
+}
+
+// ruleRun is a sequence of rules that either all have placeholders, and are compiled for each client, or that all
+// clients share in compiled form.
+type ruleRun struct {
+	withPlaceholders []Rule
 	compiledRules
 }
 
-// compiledRules holds the rules of one subject, grouped by the operation that they decide.
+// compiledRules holds rules, grouped by the operation that they decide.
 type compiledRules struct {
 	publish, subscribe, receive, join []compiledRule
 }
 
 func newRuleset(a ACL) *ruleset {
-	_, a.Subject = tenancy.SplitSubject(a.Subject)
-	s := &ruleset{acl: ACL{Subject: a.Subject, Rules: slices.Clone(a.Rules)}}
-	for _, r := range a.Rules {
-		s.hasPlaceholders = s.hasPlaceholders || hasPlaceholder(r.Filter)
-		s.hasInvalidRule = s.hasInvalidRule || r.Validate() != nil
-	}
-	if !s.hasPlaceholders {
-		s.compiledRules = compileRules(s.acl.Rules, &Who{})
+	s := compileRuleset(slices.Clone(a.Rules))
+	_, s.acl.Subject = tenancy.SplitSubject(a.Subject)
+	return s
+}
+
+// compileRuleset returns a ruleset without a subject, which keeps rules.
+func compileRuleset(rules []Rule) *ruleset {
+	s := &ruleset{acl: ACL{Rules: rules}, hasInvalidRule: slices.ContainsFunc(rules, func(r Rule) bool { return r.Validate() != nil })}
+	for len(rules) > 0 {
+		perClient := hasPlaceholder(rules[0].Filter)
+		end := slices.IndexFunc(rules, func(r Rule) bool { return hasPlaceholder(r.Filter) != perClient })
+		if end < 0 {
+			end = len(rules)
+		}
+		if perClient {
+			s.runs = append(s.runs, ruleRun{withPlaceholders: rules[:end]})
+		} else {
+			s.runs = append(s.runs, ruleRun{compiledRules: compileRules(rules[:end], &Who{})})
+		}
+		rules = rules[end:]
 	}
 	return s
 }

@@ -216,7 +216,7 @@ func (p *Policy) rulesetsFor(w *Who) (sets []*ruleset, disabled bool) {
 		add(UserSubject(w.User))
 	}
 	if w.Grant != nil && len(w.Grant.Rules) > 0 {
-		sets = append(sets, newRuleset(ACL{Subject: TokenSubject, Rules: w.Grant.Rules}))
+		sets = append(sets, w.Grant.rulesetAs(TokenSubject))
 	}
 	if known {
 		for _, role := range u.Roles {
@@ -224,13 +224,16 @@ func (p *Policy) rulesetsFor(w *Who) (sets []*ruleset, disabled bool) {
 		}
 	}
 	// The backend's grant comes after the user's own rules and roles, so that an operator can override it.
-	if known && u.Grant != nil {
-		grant := u.Grant
+	grant, source := w.Answer, FromHTTP
+	if grant == nil && known {
+		grant, source = u.Grant, u.Source
 		if l := p.clientLoginOf(u, w.ClientID); l != nil {
 			grant = l.Grant
 		}
+	}
+	if grant != nil {
 		if len(grant.Rules) > 0 {
-			sets = append(sets, newRuleset(ACL{Subject: "source:" + u.Source, Rules: grant.Rules}))
+			sets = append(sets, grant.rulesetAs("source:"+source))
 		}
 		for _, role := range grant.Roles {
 			add(RoleSubject(role))

@@ -78,7 +78,7 @@ func (c *client) recordLoginFailure(claimedUser string, err error) {
 		reason, cause string
 	}{
 		{auth.ErrTenant, refusedTenant, ""}, {auth.ErrSuspended, refusedSuspended, ""},
-		{auth.ErrUsernameMismatch, refusedCredentials, problems.WrongUsername},
+		{auth.ErrUsernameMismatch, refusedCredentials, problems.WrongUsername}, {auth.ErrAnswer, refusedCredentials, problems.UnusableAnswer},
 		{auth.ErrUnknownUser, refusedCredentials, problems.UnknownUser}, {auth.ErrWrongPassword, refusedCredentials, problems.WrongPassword},
 		{auth.ErrNoCredentials, refusedCredentials, problems.NoCredentials}, {auth.ErrProof, refusedCredentials, problems.InvalidProof},
 		{auth.ErrSource, refusedCredentials, problems.BackendRefused}, {auth.ErrExpired, refusedDisabled, problems.Expired},

@@ -110,10 +110,14 @@ type Rights interface {
 	MayReceive(topic string) bool
 }
 
-// Bearer is implemented by Rights that depend on more than the user and client ID, such as a token. The
-// result, which may be nil, is stored with the will, so that the will can be authorized when it is due.
+// Bearer is implemented by Rights that depend on more than the user and client ID, such as a token.
 type Bearer interface {
-	Bearer() *logpb.Bearer
+	// Bearer returns what is stored with a will or a delayed message, so that it can be authorized when it is due. topic is
+	// the name that the client uses for it. The result may be nil.
+	Bearer(topic string) *logpb.Bearer
+	// OwnsClientID reports whether the login has decided who owns the client ID, so that the client may take over the
+	// session of another user.
+	OwnsClientID() bool
 }
 
 // Authenticator verifies credentials and provides the permissions and quotas of users.

@@ -68,7 +68,7 @@ func (c *client) delayedItem(seconds uint32, target string, p *codec.PublishPack
 		d.Expiry = new(p.Expiry)
 	}
 	if b, ok := c.permissions().Rights.(Bearer); ok {
-		if d.Bearer, err = proto.Marshal(b.Bearer()); err != nil {
+		if d.Bearer, err = proto.Marshal(b.Bearer(c.shortName(target))); err != nil {
 			return nil, fmt.Errorf("encode the client's permissions: %w", err)
 		}
 	}

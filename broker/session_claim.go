@@ -28,8 +28,9 @@ func (c *client) claimSession(p *packets.Packet, w *session.Will, turn claimTurn
 		cl.Port = uint32(local.AddrPort().Port())
 	}
 	if b, ok := c.permissions().Rights.(Bearer); ok {
-		if cl.TokenRoles = b.Bearer().GetRoles(); cl.Will != nil {
-			cl.Will.Bearer = b.Bearer()
+		bearer := b.Bearer(c.shortName(cl.Will.GetTopic()))
+		if cl.TokenRoles, cl.OwnsClient = bearer.GetRoles(), b.OwnsClientID(); cl.Will != nil {
+			cl.Will.Bearer = bearer
 		}
 	}
 	if len(c.info.Certificates) > 0 {
@@ -140,7 +141,7 @@ func (c *client) takeOverAndClaim(cl *logpb.Claim, turn claimTurn) (r fsm.Result
 			deadline = time.Now().Add(takeoverTimeout)
 		}
 		ctx, cancel := context.WithDeadline(c.b.ctx, deadline)
-		epoch, ended := c.endPreviousConn(ctx, cl.CleanStart)
+		epoch, ended := c.endPreviousConn(ctx, cl)
 		if cl.Former, cl.Ended = &epoch, ended; ctx.Err() != nil {
 			cl.Former = nil
 		}

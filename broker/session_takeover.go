@@ -29,9 +29,10 @@ type Takeover struct {
 	Client string `json:"client"`
 	// Epoch identifies the previous connection by the Raft log position at which it acquired the session.
 	Epoch session.Pos `json:"epoch"`
-	// User and CleanStart are those of the new connection.
+	// The rest is as in the claim of the new connection.
 	User       string `json:"user"`
 	CleanStart bool   `json:"clean_start,omitempty"`
+	OwnsClient bool   `json:"owns_client,omitempty"`
 }
 
 // pendingDisconnect tracks the disconnect record of a closed connection until the Raft log has it.
@@ -183,7 +184,7 @@ func (b *Broker) beginTakeover(ctx context.Context, t Takeover) *pendingDisconne
 	k := connKey{t.Client, uint64(t.Epoch)}
 	b.mu.Lock()
 	e, c := b.disconnects[k], b.clients[k.client]
-	if e != nil || c == nil || c.epoch != k.epoch || c.inProcess != nil || c.user != "" && c.user != t.User {
+	if e != nil || c == nil || c.epoch != k.epoch || c.inProcess != nil || c.user != "" && c.user != t.User && !t.OwnsClient {
 		b.mu.Unlock()
 		return e
 	}
@@ -208,9 +209,9 @@ func (b *Broker) awaitApplied(ctx context.Context, index uint64) error {
 
 // endPreviousConn calls EndForTakeover on the node where the session of c's client ID is connected, if it is. It
 // returns that connection's epoch, and its disconnect record if the new claim must carry it.
-func (c *client) endPreviousConn(ctx context.Context, cleanStart bool) (epoch uint64, ended *logpb.Release) {
+func (c *client) endPreviousConn(ctx context.Context, cl *logpb.Claim) (epoch uint64, ended *logpb.Release) {
 	h := c.b.deps.Log.Holder(c.id)
-	t := Takeover{Client: c.id, Epoch: h.Epoch, User: c.user, CleanStart: cleanStart}
+	t := Takeover{Client: c.id, Epoch: h.Epoch, User: c.user, CleanStart: cl.CleanStart, OwnsClient: cl.OwnsClient}
 	var err error
 	switch {
 	case h.Node == "":

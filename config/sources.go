@@ -54,12 +54,15 @@ type HTTPSource struct {
 	Fields       []string `yaml:"fields" live:"for new logins" help:"fields of a login request, each NAME=VALUE; a value, and the query of url, can contain ${username}, ${password}, ${clientid} and ${peerhost} (default: username, password and clientid)"`
 	GoAuth       string   `yaml:"go_auth" live:"for new logins" help:"for a service written for mosquitto-go-auth, its http_response_mode: status, text or json"`
 	EMQX         bool     `yaml:"emqx" live:"for new logins" help:"the service responds in the format of EMQX 5 HTTP authentication, with result allow, deny or ignore"`
+	EMQX4        bool     `yaml:"emqx4" live:"for new logins" help:"the service was written for the HTTP authentication of EMQX 4, and accepts a login with status 200"`
 	Method       string   `yaml:"method" default:"POST" live:"for new logins" help:"HTTP method: POST, PUT or GET"`
 	Form         bool     `yaml:"form" live:"for new logins" help:"send a form instead of JSON, like http_params_mode form"`
-	SuperuserURL string   `yaml:"superuser_url" live:"for new logins" help:"with go_auth: URL that checks whether the user is a superuser"`
+	SuperuserURL string   `yaml:"superuser_url" live:"for new logins" help:"with go_auth or emqx4: URL that checks whether the user is a superuser"`
 	ACLURL       string   `yaml:"acl_url" live:"for new logins" help:"with go_auth: URL that checks the filters in acl_filters"`
 	ACLFilters   []string `yaml:"acl_filters" live:"for new logins" help:"topic filters checked against acl_url at login; %u stands for the user name"`
 	TenantField  string   `yaml:"tenant_field" live:"for new logins" help:"field of the JSON response that must name the user's tenant, or park; empty: all users are the park's"`
+
+	PerConnection bool `yaml:"per_connection" live:"for new logins" help:"ask the service once for each connection, and cache nothing: for passwords or user names that a device signs for one login"`
 }
 
 // BrokerSource configures the MQTT broker that clients are migrating from as an authentication backend.
@@ -120,10 +123,12 @@ func (h *HTTPSource) validate(v *validator) {
 	h.validateTemplates(v)
 	v.check(slices.Contains([]string{"", "status", "text", "json"}, h.GoAuth), "auth.sources.http.go_auth is %q: use status, text or json", h.GoAuth)
 	v.check(h.GoAuth == "" || !h.EMQX, "auth.sources.http has both go_auth and emqx: set the one that the service was written for")
+	v.check(!h.EMQX4 || h.GoAuth == "" && !h.EMQX, "auth.sources.http has emqx4 together with go_auth or emqx: set only the one that the service was written for")
 	method := strings.ToUpper(h.Method)
 	v.check(slices.Contains([]string{"", "POST", "PUT", "GET"}, method), "auth.sources.http.method is %q: use POST, PUT or GET", h.Method)
 	v.check(method != "GET" || !h.Form, "auth.sources.http.form cannot be sent with method GET: remove one of them")
-	v.check(h.GoAuth != "" || h.SuperuserURL+h.ACLURL == "", "auth.sources.http.superuser_url and acl_url apply only to mosquitto-go-auth: set go_auth")
+	v.check(h.GoAuth != "" || h.ACLURL == "", "auth.sources.http.acl_url applies only to mosquitto-go-auth: set go_auth")
+	v.check(h.GoAuth != "" || h.EMQX4 || h.SuperuserURL == "", "auth.sources.http.superuser_url applies only to mosquitto-go-auth and EMQX 4: set go_auth or emqx4")
 	v.check((h.ACLURL == "") == (len(h.ACLFilters) == 0) && len(h.ACLFilters) <= maxACLFilters, "auth.sources.http.acl_url and 1 to %d acl_filters must be set together: the service is queried at login, not for each message", maxACLFilters)
 	for _, filter := range h.ACLFilters {
 		v.check(topics.ValidFilter(filter) == nil && !strings.Contains(strings.ReplaceAll(filter, "%u", ""), "%"),

@@ -35,9 +35,16 @@ func (h *HTTPSource) validateTemplates(v *validator) {
 }
 
 // SendsAddress reports whether a login request contains the client's address.
-func (h *HTTPSource) SendsAddress() bool {
-	hasAddress := func(text string) bool { return strings.Contains(text, "${peerhost}") }
-	return hasAddress(h.URL) || slices.ContainsFunc(h.Fields, hasAddress)
+func (h *HTTPSource) SendsAddress() bool { return h.hasPlaceholder("${peerhost}") }
+
+// SendsClientID reports whether a login request contains the client ID.
+func (h *HTTPSource) SendsClientID() bool {
+	return len(h.Fields) == 0 || h.hasPlaceholder("${clientid}")
+}
+
+func (h *HTTPSource) hasPlaceholder(placeholder string) bool {
+	has := func(text string) bool { return strings.Contains(text, placeholder) }
+	return has(h.URL) || slices.ContainsFunc(h.Fields, has)
 }
 
 // ReadHeaders returns the headers in HeadersFile, if that is set. Its errors do not quote the file, which holds secrets.

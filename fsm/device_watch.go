@@ -154,8 +154,12 @@ func (a *applier) deviceIDOf(s *sess) (id string, has bool) {
 
 // countUserConnection updates userConnections after s has gained or lost a connection.
 func (st *state) countUserConnection(s *sess) {
+	st.setUserConnection(s, s.rec.Owner != "" && s.rec.User != "" && !st.tenants.HasDeviceRecord(s.client))
+}
+
+// setUserConnection sets whether s counts in the userConnections of its user.
+func (st *state) setUserConnection(s *sess, counts bool) {
 	x, user := &st.devices, s.rec.User
-	counts := s.rec.Owner != "" && user != "" && !st.tenants.HasDeviceRecord(s.client)
 	switch {
 	case counts == s.countsForUser:
 	case counts && x.userConnections == nil:

@@ -412,6 +412,7 @@ func goldenLog(r *tape) []*raft.Log {
 	goldenProfiles(r)
 	goldenTenants(r)
 	goldenClientLogins(r)
+	goldenAnswers(r)
 	r.admin("a", loginItem("session", "anna", r.stamp+60_000, r.stamp+180_000))
 	r.admin("a", renewItem("session", r.stamp+120_000))
 	ahead := int64(90_000)

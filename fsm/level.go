@@ -80,6 +80,8 @@ const (
 	// MemberEndpoint records the floating address, with which the wills of a failed node's clients are delayed.
 	// An arrival cancels a delayed will at once (Session.arrival), and so does Release.withdraw_will. With Release.newest_job,
 	// only a job that was alone in flight has a failed attempt. It adds Alarm.clearing_since.
+	// It stores equal answers of an HTTP backend once (Origin.answer), removes such a backend's user with its last login, and
+	// adds Claim.owns_client and Bearer.is_answer.
 	LevelV060 = 22
 )
 
@@ -154,6 +156,9 @@ func levelOfKind(item *logpb.Item) (uint32, string) {
 		}
 		return 1, ""
 	case *logpb.Item_Claim:
+		if k.Claim.GetOwnsClient() || k.Claim.GetWill().GetBearer().GetIsAnswer() {
+			return LevelV060, "a login that an HTTP backend has decided for one connection"
+		}
 		if k.Claim.GetWill().GetBearer() != nil {
 			return LevelIdentity, "a last will authorized by a certificate or JWT"
 		}

@@ -89,8 +89,8 @@ func (a *applier) storeUser(u *logpb.User) {
 	a.countTenantUser(a.users[u.Name], -1)
 	a.countTenantUser(u, 1)
 	a.forgetFormerUser(u.Name)
+	a.storeWithAnswer(userKey(u), u, a.users[u.Name])
 	a.users[u.Name] = u
-	a.setProto(userKey(u), u)
 }
 
 func (a *applier) applyUserRemove(c *logpb.UserRemove) error {
@@ -104,6 +104,7 @@ func (a *applier) applyUserRemove(c *logpb.UserRemove) error {
 	a.countTenantUser(a.users[c.Name], -1)
 	a.rememberFormerUser(a.users[c.Name])
 	a.forgetAllClientLogins(c.Name)
+	a.releaseAnswer(a.users[c.Name].Origin.GetAnswer())
 	a.del(userKey(a.users[c.Name]))
 	delete(a.users, c.Name)
 	a.disown(Object{KindUser, c.Name})
@@ -121,7 +122,7 @@ func userOf(u *logpb.User) auth.User {
 		out.Expires = time.UnixMilli(u.ExpiresAt)
 	}
 	if o := u.Origin; o != nil {
-		out.Source, out.Grant = o.Source, &auth.Grant{Roles: o.Roles, Rules: rulesOf(o.Rules)}
+		out.Source, out.Grant = o.Source, auth.SharedGrant(o.Answer, func() auth.Grant { return grantIn(o) })
 		out.Aliases, out.Refusal = o.Aliases, o.Refusal
 	}
 	out.Tenant, out.Description = u.Tenant, u.Description
@@ -164,9 +165,7 @@ const (
 // applyUserLearn stores what an authentication backend, such as LDAP, has reported about a user.
 func (a *applier) applyUserLearn(tenant string, c *logpb.UserLearn, at session.Pos) error {
 	if len(c.Forget) > 0 {
-		a.forgetClientLogins(c.Name, c.Forget...)
-		a.emit(Event{Kind: EventPolicy})
-		return nil
+		return a.applyForgetLogins(c)
 	}
 	if c.Client != nil {
 		return a.applyClientLearn(tenant, c, at)

@@ -21,7 +21,7 @@ func clientLoginKey(user, client string) []byte {
 
 func (st *state) loadClientLogin(k string, rec *logpb.User) {
 	user, client, _ := strings.Cut(k, "\x00")
-	st.setClientLogin(user, client, rec)
+	st.setClientLogin(user, client, st.resolveAnswer(rec))
 }
 
 func (st *state) setClientLogin(user, client string, rec *logpb.User) {
@@ -53,6 +53,43 @@ func (s *Store) ClientLogin(user, client string) *logpb.User {
 	return s.state.clientLogins[user][client]
 }
 
+// StoredLogin describes what is stored for a user's login with one auth.LoginKey.
+type StoredLogin struct {
+	User, Client, Tenant string
+	// CheckedAt is the cluster time at which the backend last accepted it.
+	CheckedAt int64
+	// Connected means that a connection depends on this login, and UserConnected that its user has any connection.
+	Connected, UserConnected bool
+	// Answer is the auth.Grant.Digest under which its grant is shared, or "".
+	Answer string
+}
+
+// StoredLogins returns all stored logins, in no particular order.
+func (s *Store) StoredLogins() (all []StoredLogin) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := s.state
+	if len(st.clientLogins) == 0 {
+		return nil
+	}
+	users, logins := map[string]bool{}, map[[2]string]bool{}
+	for _, session := range st.sessions {
+		if user := session.rec.User; session.rec.Owner != "" && st.clientLogins[user] != nil {
+			_, client := st.policy.SplitClientID(session.client)
+			users[user], logins[[2]string{user, st.policy.LoginKeyOf(user, client)}] = true, true
+		}
+	}
+	for user, byClient := range st.clientLogins {
+		for client, rec := range byClient {
+			all = append(all, StoredLogin{
+				User: user, Client: client, Tenant: st.users[user].GetTenant(), CheckedAt: rec.CheckedAt,
+				Connected: logins[[2]string{user, client}], UserConnected: users[user], Answer: rec.Origin.GetAnswer(),
+			})
+		}
+	}
+	return all
+}
+
 // applyClientLearn stores what an HTTP backend has reported about the login of a user with one client ID.
 func (a *applier) applyClientLearn(tenant string, c *logpb.UserLearn, at session.Pos) error {
 	user, old := a.users[c.Name], a.clientLogins[c.Name][*c.Client]
@@ -78,8 +115,8 @@ func (a *applier) applyClientLearn(tenant string, c *logpb.UserLearn, at session
 	if login.Origin = c.Origin; c.Drop == 0 {
 		login.CheckedAt = a.now
 	}
+	a.storeWithAnswer(clientLoginKey(c.Name, *c.Client), login, old)
 	a.setClientLogin(c.Name, *c.Client, login)
-	a.setProto(clientLoginKey(c.Name, *c.Client), login)
 	isNewGrant := old == nil || !isSameGrant(old.Origin, c.Origin)
 	if version := a.policy.Version(); isNewGrant || c.Add != "" || c.Drop != 0 {
 		if a.policy = a.policy.WithClientLogin(clientLoginOf(c.Name, *c.Client, login)); a.policy.Version() != version {
@@ -112,12 +149,31 @@ func (a *applier) updateUserOfClient(tenant string, c *logpb.UserLearn, at sessi
 	a.storeUserAndUpdatePolicy(u)
 }
 
+// applyForgetLogins deletes logins that are old or beyond a limit. From LevelV060, the user goes with its last login,
+// unless an operator has changed it or it has a certificate. Otherwise a device that signs a new user name for each
+// connection would leave any number of users behind.
+func (a *applier) applyForgetLogins(c *logpb.UserLearn) error {
+	hadLogins := len(a.clientLogins[c.Name]) > 0
+	a.forgetClientLogins(c.Name, c.Forget...)
+	a.emit(Event{Kind: EventPolicy})
+	u := a.users[c.Name]
+	if a.reached < LevelV060 || !hadLogins || len(a.clientLogins[c.Name]) > 0 || len(a.clientCerts(c.Name)) > 0 {
+		return nil
+	}
+	learned := &logpb.User{Name: u.Name, Tenant: u.Tenant, Version: u.Version, Origin: u.Origin, CheckedAt: u.CheckedAt, MovedAt: u.MovedAt}
+	if !proto.Equal(u, learned) {
+		return nil
+	}
+	return a.applyUserRemove(&logpb.UserRemove{Name: c.Name})
+}
+
 // forgetClientLogins deletes those of a user's logins that exist. Their connections lose their access.
 func (a *applier) forgetClientLogins(user string, clients ...string) {
 	for _, client := range clients {
 		if a.clientLogins[user][client] == nil {
 			continue
 		}
+		a.releaseAnswer(a.clientLogins[user][client].Origin.GetAnswer())
 		if delete(a.clientLogins[user], client); len(a.clientLogins[user]) == 0 {
 			delete(a.clientLogins, user)
 		}

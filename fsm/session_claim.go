@@ -16,7 +16,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	if r.Err = a.checkConnectorClaim(c, s); r.Err != nil {
 		return
 	}
-	if s != nil && a.isOtherUsersSession(s, c.User) {
+	if s != nil && !c.OwnsClient && a.isOtherUsersSession(s, c.User) {
 		r.Err = ErrForeignSession
 		return
 	}
@@ -57,6 +57,7 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	rec := s.rec
 	rec.Epoch = uint64(r.Pos)
 	if rec.User != c.User { // Account reads a connector's user, which never changes, without the lock.
+		a.setUserConnection(s, false) // setOwner counts it for the new user.
 		rec.User = c.User
 	}
 	rec.Expiry = c.Expiry

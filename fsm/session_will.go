@@ -97,8 +97,10 @@ func identityOf(user, client string, b *logpb.Bearer) auth.Who {
 		return w
 	}
 	w.Cert = auth.CertFields{CN: b.Cn, O: b.O, OU: b.Ou, DNS: b.Dns}
-	if len(b.Roles)+len(b.Rules) > 0 {
-		w.Grant = &auth.Grant{Roles: b.Roles, Rules: rulesOf(b.Rules)}
+	if grant := (&auth.Grant{Roles: b.Roles, Rules: rulesOf(b.Rules)}); b.IsAnswer {
+		w.Answer = grant
+	} else if len(b.Roles)+len(b.Rules) > 0 {
+		w.Grant = grant
 	}
 	return w
 }

@@ -22,6 +22,7 @@ type state struct {
 	objectRecords
 
 	clientLogins map[string]map[string]*logpb.User // by user and auth.LoginKey
+	answers      map[string]*storedAnswer          // by auth.Grant.Digest
 	formerUsers  map[string]string                 // the tenants of removed users, by user name
 
 	sessions    map[string]*sess
@@ -194,6 +195,7 @@ func newState(node string) *state {
 	return &state{
 		objectRecords: newObjectRecords(),
 		clientLogins:  map[string]map[string]*logpb.User{},
+		answers:       map[string]*storedAnswer{},
 		formerUsers:   map[string]string{},
 		pendingGroups: map[string]int64{},
 		arrivals:      newWillIndex(),

@@ -29,6 +29,7 @@ const (
 	keyDelayed      = 'l' // due wall time in ms, pos
 	keyUser         = 'u' // name
 	keyClientLogin  = 'I' // name of the user, 0, auth.LoginKey
+	keyAnswer       = 'E' // auth.Grant.Digest; it must sort before the users and logins that refer to it
 	keyACL          = 'a' // subject
 	keyToken        = 't' // id
 	keyAPIToken     = 'y' // id
@@ -159,10 +160,13 @@ func kindOf(prefix byte) recordKind {
 		return kindOf(keyAPIToken).ofTenant()
 	case keyUser:
 		return recordKind{name: "user", decode: decodeProto[logpb.User], count: func(c *Contents) *int { return &c.Users },
-			load: func(st *state, k string, v any) { st.users[k] = v.(*logpb.User) }}
+			load: func(st *state, k string, v any) { st.users[k] = st.resolveAnswer(v.(*logpb.User)) }}
 	case keyClientLogin:
 		return recordKind{name: "login of user and client", hasClient: true, decode: decodeProto[logpb.User],
 			load: func(st *state, k string, v any) { st.loadClientLogin(k, v.(*logpb.User)) }}
+	case keyAnswer:
+		return recordKind{name: "answer of the HTTP backend", decode: decodeProto[logpb.Origin],
+			load: func(st *state, k string, v any) { st.answers[k] = &storedAnswer{grant: v.(*logpb.Origin)} }}
 	case keyFormerUser:
 		return recordKind{name: "tenant of removed user", decode: decodeText,
 			load: func(st *state, k string, v any) { st.formerUsers[k] = v.(string) }}

@@ -159,7 +159,7 @@ func (t *TokenVerifier) tokenFromClaims(claims jwt.MapClaims) (out Token, err er
 	}
 	grant, err := t.grantFromClaims(Claims(claims))
 	if len(grant.Rules)+len(grant.Roles) > 0 {
-		out.Grant = &grant
+		out.Grant = grant.Shared()
 	}
 	return out, err
 }

@@ -1827,13 +1827,15 @@ func (x *Will) GetBearer() *Bearer {
 
 // Bearer holds the names in a client's certificate, and the roles and rules that its JWT grants.
 type Bearer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cn            string                 `protobuf:"bytes,1,opt,name=cn,proto3" json:"cn,omitempty"`
-	O             string                 `protobuf:"bytes,2,opt,name=o,proto3" json:"o,omitempty"`
-	Ou            string                 `protobuf:"bytes,3,opt,name=ou,proto3" json:"ou,omitempty"`
-	Dns           string                 `protobuf:"bytes,4,opt,name=dns,proto3" json:"dns,omitempty"`
-	Roles         []string               `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
-	Rules         []*Rule                `protobuf:"bytes,6,rep,name=rules,proto3" json:"rules,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cn    string                 `protobuf:"bytes,1,opt,name=cn,proto3" json:"cn,omitempty"`
+	O     string                 `protobuf:"bytes,2,opt,name=o,proto3" json:"o,omitempty"`
+	Ou    string                 `protobuf:"bytes,3,opt,name=ou,proto3" json:"ou,omitempty"`
+	Dns   string                 `protobuf:"bytes,4,opt,name=dns,proto3" json:"dns,omitempty"`
+	Roles []string               `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
+	Rules []*Rule                `protobuf:"bytes,6,rep,name=rules,proto3" json:"rules,omitempty"`
+	// From level 22: the roles and rules are not a JWT's, but an HTTP backend's answer for one connection.
+	IsAnswer      bool `protobuf:"varint,7,opt,name=is_answer,json=isAnswer,proto3" json:"is_answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1910,6 +1912,13 @@ func (x *Bearer) GetRules() []*Rule {
 	return nil
 }
 
+func (x *Bearer) GetIsAnswer() bool {
+	if x != nil {
+		return x.IsAnswer
+	}
+	return false
+}
+
 // Claim acquires a session for a CONNECT, and resumes or replaces it. Its position is the session's new epoch.
 type Claim struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1934,9 +1943,11 @@ type Claim struct {
 	TokenRoles []string       `protobuf:"bytes,12,rep,name=token_roles,json=tokenRoles,proto3" json:"token_roles,omitempty"`
 	Cert       *PresentedCert `protobuf:"bytes,13,opt,name=cert,proto3" json:"cert,omitempty"` // stored in the device record from level 21
 	// For the setting compatibility.emqx: the client's keep alive in seconds, and the port that it connected to.
-	KeepAlive     uint32 `protobuf:"varint,14,opt,name=keep_alive,json=keepAlive,proto3" json:"keep_alive,omitempty"`
-	Port          uint32 `protobuf:"varint,15,opt,name=port,proto3" json:"port,omitempty"`
-	Profile       []byte `protobuf:"bytes,16,opt,name=profile,proto3" json:"profile,omitempty"` // an encoded Profile, stored from level 22
+	KeepAlive uint32 `protobuf:"varint,14,opt,name=keep_alive,json=keepAlive,proto3" json:"keep_alive,omitempty"`
+	Port      uint32 `protobuf:"varint,15,opt,name=port,proto3" json:"port,omitempty"`
+	Profile   []byte `protobuf:"bytes,16,opt,name=profile,proto3" json:"profile,omitempty"` // an encoded Profile, stored from level 22
+	// From level 22: an HTTP backend has given the client ID to this connection, so the session may be another user's.
+	OwnsClient    bool `protobuf:"varint,17,opt,name=owns_client,json=ownsClient,proto3" json:"owns_client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2081,6 +2092,13 @@ func (x *Claim) GetProfile() []byte {
 		return x.Profile
 	}
 	return nil
+}
+
+func (x *Claim) GetOwnsClient() bool {
+	if x != nil {
+		return x.OwnsClient
+	}
+	return false
 }
 
 // Release records that a connection has ended.
@@ -3487,8 +3505,10 @@ type Origin struct {
 	Rules    []*Rule                `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
 	Lifetime int64                  `protobuf:"varint,4,opt,name=lifetime,proto3" json:"lifetime,omitempty"` // of an enrolled device's certificates, ms
 	// Other names under which the user has logged in, in lower case, such as anna@example.org.
-	Aliases       []string `protobuf:"bytes,5,rep,name=aliases,proto3" json:"aliases,omitempty"`
-	Refusal       string   `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"` // why the backend refuses the account; empty while it does not
+	Aliases []string `protobuf:"bytes,5,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	Refusal string   `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"` // why the backend refuses the account; empty while it does not
+	// From level 22: the key of the record that has the roles and rules, which are then omitted on disk.
+	Answer        string `protobuf:"bytes,7,opt,name=answer,proto3" json:"answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3561,6 +3581,13 @@ func (x *Origin) GetAliases() []string {
 func (x *Origin) GetRefusal() string {
 	if x != nil {
 		return x.Refusal
+	}
+	return ""
+}
+
+func (x *Origin) GetAnswer() string {
+	if x != nil {
+		return x.Answer
 	}
 	return ""
 }
@@ -9305,14 +9332,15 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06expiry\x18\x06 \x01(\rH\x00R\x06expiry\x88\x01\x01\x12\x14\n" +
 	"\x05delay\x18\a \x01(\rR\x05delay\x120\n" +
 	"\x06bearer\x18\b \x01(\v2\x18.mqcluster.log.v1.BearerR\x06bearerB\t\n" +
-	"\a_expiry\"\x8c\x01\n" +
+	"\a_expiry\"\xa9\x01\n" +
 	"\x06Bearer\x12\x0e\n" +
 	"\x02cn\x18\x01 \x01(\tR\x02cn\x12\f\n" +
 	"\x01o\x18\x02 \x01(\tR\x01o\x12\x0e\n" +
 	"\x02ou\x18\x03 \x01(\tR\x02ou\x12\x10\n" +
 	"\x03dns\x18\x04 \x01(\tR\x03dns\x12\x14\n" +
 	"\x05roles\x18\x05 \x03(\tR\x05roles\x12,\n" +
-	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\"\x80\x04\n" +
+	"\x05rules\x18\x06 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\x12\x1b\n" +
+	"\tis_answer\x18\a \x01(\bR\bisAnswer\"\xa1\x04\n" +
 	"\x05Claim\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1f\n" +
@@ -9333,7 +9361,9 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\n" +
 	"keep_alive\x18\x0e \x01(\rR\tkeepAlive\x12\x12\n" +
 	"\x04port\x18\x0f \x01(\rR\x04port\x12\x18\n" +
-	"\aprofile\x18\x10 \x01(\fR\aprofileB\t\n" +
+	"\aprofile\x18\x10 \x01(\fR\aprofile\x12\x1f\n" +
+	"\vowns_client\x18\x11 \x01(\bR\n" +
+	"ownsClientB\t\n" +
 	"\a_former\"\xdc\x05\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
@@ -9470,14 +9500,15 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	" \x01(\x04R\x05addId\x12\x16\n" +
 	"\x06forget\x18\v \x03(\tR\x06forgetB\a\n" +
 	"\x05_hashB\t\n" +
-	"\a_client\"\xb4\x01\n" +
+	"\a_client\"\xcc\x01\n" +
 	"\x06Origin\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12,\n" +
 	"\x05rules\x18\x03 \x03(\v2\x16.mqcluster.log.v1.RuleR\x05rules\x12\x1a\n" +
 	"\blifetime\x18\x04 \x01(\x03R\blifetime\x12\x18\n" +
 	"\aaliases\x18\x05 \x03(\tR\aaliases\x12\x18\n" +
-	"\arefusal\x18\x06 \x01(\tR\arefusal\"t\n" +
+	"\arefusal\x18\x06 \x01(\tR\arefusal\x12\x16\n" +
+	"\x06answer\x18\a \x01(\tR\x06answer\"t\n" +
 	"\x05Enrol\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x19\n" +

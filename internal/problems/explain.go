@@ -78,17 +78,20 @@ const (
 	OpenFiles   = "listener_open_files"   // the process has too few file descriptors for another client
 	SystemFiles = "listener_system_files" // the machine has none left
 
-	UnknownUser    = "unknown_user"
-	WrongPassword  = "wrong_password"
-	WrongUsername  = "username_mismatch" // the user name differs from the one in the certificate
-	BackendRefused = "source_refuses"    // an authentication backend rejected the password or the account
-	Expired        = "user_expired"
-	LockoutGuard   = "lockout_protection" // the password was not tried at the LDAP directory
-	NoCredentials  = "no_credentials"
-	NoPassword     = "no_password" // a user name came with an empty password, or none
-	InvalidProof   = "proof"
-	Enrolment      = "enrolment"
-	Unverifiable   = "unchecked" // the authentication backend or the JWT keys are unavailable
+	UnknownUser      = "unknown_user"
+	WrongPassword    = "wrong_password"
+	WrongUsername    = "username_mismatch" // the user name differs from the one in the certificate
+	BackendRefused   = "source_refuses"    // an authentication backend rejected the password or the account
+	UnusableAnswer   = "source_answer"     // an HTTP backend's answer cannot be applied
+	RecheckFailed    = "recheck_failed"    // a backend gave no verdict, so its cached answer was used
+	AnswersForgotten = "answers_deleted"   // cached answers of an HTTP backend were beyond their limit
+	Expired          = "user_expired"
+	LockoutGuard     = "lockout_protection" // the password was not tried at the LDAP directory
+	NoCredentials    = "no_credentials"
+	NoPassword       = "no_password" // a user name came with an empty password, or none
+	InvalidProof     = "proof"
+	Enrolment        = "enrolment"
+	Unverifiable     = "unchecked" // the authentication backend or the JWT keys are unavailable
 )
 
 // noConnectRemedy names the likely causes when a client disconnects between the TLS handshake and CONNECT.
@@ -138,6 +141,14 @@ func describeReason(reason string) (kind, what, remedy string) {
 		return KindLogin, "wrong password", "correct the password on the device, or set a new one with mqcluster user passwd"
 	case BackendRefused:
 		return KindLogin, "the authentication backend rejected the password or the account", "check the detail, then correct the password on the device or the account in the backend"
+	case UnusableAnswer:
+		return KindLogin, "the authentication backend's answer cannot be applied", "change the service so that it no longer sends what the detail names"
+	case RecheckFailed:
+		return KindNode, "the authentication backend could not confirm a login, so its cached answer was used",
+			"fix the fault that the detail names; to end a user's access meanwhile, run mqcluster user disable"
+	case AnswersForgotten:
+		return KindNode, "the oldest cached answers of the HTTP backend were deleted, so their clients cannot log in during an outage",
+			"give this user's clients a fixed ID and user name, or set auth.sources.http.per_connection, or raise limits.memory"
 	case LockoutGuard:
 		return KindLogin, "the password was not tried, to protect the directory account from lockout", "find the device that sends wrong passwords for this user; mqcluster source test shows when the limit ends and how to lift it"
 	case Expired:

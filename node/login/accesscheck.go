@@ -26,6 +26,8 @@ type authResult struct {
 	token               *mechanism.Token // nil without a JWT
 	// login holds the password of a backend's user, kept so that the backend can recheck it.
 	login *backend.Login
+	// answer is nil unless an HTTP backend was asked for this connection alone.
+	answer *connectionAnswer
 	// confirmed is when the user's backend last accepted these credentials.
 	confirmed time.Time
 	// expires is when the backend's acceptance of this login expires. The zero time means never.
@@ -98,7 +100,7 @@ func (f accessState) checkAccess(p *connRecord) (until time.Time, err error) {
 		return until, err
 	}
 	name := p.user
-	if u, _ := f.policy.User(name); u.Borrowed() { // a ban of any spelling counts
+	if u, _ := f.policy.User(name); u.Borrowed() || p.answer != nil { // a ban of any spelling counts
 		name = cmp.Or(f.bans.Spelling(name), name)
 		for _, alias := range u.Aliases {
 			name = cmp.Or(f.bans.Spelling(alias), name)
@@ -141,6 +143,10 @@ func (f accessState) checkIdentity(p *connRecord) (until time.Time, err error) {
 	}
 	u, known := f.policy.User(p.user)
 	switch {
+	case p.answer != nil:
+		if err := f.checkAnswerApplies(u, known); err != nil {
+			return until, err
+		}
 	case !known && (p.user == "" || p.token != nil): // a JWT's issuer keeps its own users
 		return until, nil
 	case !known && p.byCertificate && p.listener.AllowUnknown:
@@ -150,8 +156,8 @@ func (f accessState) checkIdentity(p *connRecord) (until time.Time, err error) {
 	case !known:
 		return until, auth.ErrUnknownUser
 	}
-	if u.Borrowed() {
-		if other, ok := f.policy.Namesake(u.Name); ok && other.Name != u.Name {
+	if u.Borrowed() || p.answer != nil {
+		if other, ok := f.policy.Namesake(p.user); ok && other.Name != p.user {
 			if until = earlier(until, other.Expires); f.checkUserActive(other) != nil {
 				return until, fmt.Errorf("the name belongs to user %q: %w", other.Name, f.checkUserActive(other))
 			}
@@ -177,7 +183,7 @@ func (f accessState) checkUser(u auth.User, e authResult) error {
 	switch {
 	case f.checkUserActive(u) != nil:
 		return f.checkUserActive(u)
-	case u.Borrowed() && listed && u.Refusal != "":
+	case u.Borrowed() && listed && u.Refusal != "" && e.answer == nil:
 		return fmt.Errorf("%w: %s", auth.ErrSource, u.Refusal)
 	case e.passwordID == 0:
 		return nil
@@ -217,13 +223,7 @@ func (a *Authenticator) PreviewAccess(policy *auth.Policy, revoked map[string]bo
 	next.policy, next.isRevoked = policy, func(serial string) bool { return revoked[serial] || now.isRevoked(serial) }
 	var all []AccessPreview
 	for _, p := range a.conns.copyAdmitted() {
-		one := AccessPreview{Who: auth.Who{User: p.user, ClientID: p.client}}
-		if p.cert != nil {
-			one.Cert = certFields(p.cert)
-		}
-		if p.token != nil {
-			one.Grant = p.token.Grant
-		}
+		one := AccessPreview{Who: p.who()}
 		_, one.DisconnectReason = next.checkAccess(&p)
 		all = append(all, one)
 	}

@@ -45,6 +45,7 @@ type State interface {
 	Policy() *auth.Policy
 	Revoked(serial string) bool
 	Secret(name string) []byte
+	StoredLogins() []fsm.StoredLogin
 	Tenants() fsm.Tenants
 	User(name string) *logpb.User
 	Wall(stamp int64) time.Time
@@ -62,7 +63,7 @@ type Deps struct {
 	CheckUnrecorded func(serial string, cert *x509.Certificate) bool
 	// IsRevokedByCRL reports whether the listener's current CRLs revoke a client's chain. It must not block.
 	IsRevokedByCRL func(*config.Listener, []*x509.Certificate) bool
-	// MemoryLimit is the node's memory limit in bytes, which sizes the password cache.
+	// MemoryLimit is the node's memory limit in bytes, which sizes the password cache and the stored logins.
 	MemoryLimit uint64
 	// Kick disconnects the client if it is connected from remote, and reports whether it was.
 	Kick func(client string, remote netip.AddrPort, why broker.KickReason) bool
@@ -216,6 +217,8 @@ func (a *Authenticator) verifyCredentials(ctx context.Context, c broker.Credenti
 		return e, err
 	case !c.HasUsername && l != nil && l.AllowAnonymous:
 		return authResult{}, nil
+	case c.Username != "" && a.Backends.asksPerConnection(c.Username):
+		return a.verifyPerConnection(ctx, c)
 	case c.Username == "" || len(c.Password) == 0:
 		return authResult{}, auth.ErrNoCredentials
 	}
@@ -232,7 +235,8 @@ func (a *Authenticator) completeLogin(ctx context.Context, c broker.Credentials,
 	}
 	if e.login != nil {
 		e.expires = passwordExpiry(a.Backends.storedAnswer(e), e.passwordID)
-		if s := a.Backends.backendOf(e.user); s != nil {
+		// The refusal of a password that has expired is no sign of an outage.
+		if s := a.Backends.backendOf(e.user); s != nil && e.expires.IsZero() {
 			s.RememberLogin(*e.login)
 		}
 	}

@@ -33,6 +33,8 @@ type loginRequest struct {
 	Version uint64 `json:"version"`
 	// Insist forces a backend query even if the user has changed since Version.
 	Insist bool `json:"insist,omitempty"`
+	// Only, if it is set, names the one backend to query.
+	Only string `json:"only,omitempty"`
 }
 
 // dedupKey returns a key that is equal for requests which get the same answer. Only an HTTP backend sees the client ID
@@ -49,7 +51,7 @@ func (b *Backends) dedupKey(q loginRequest) string {
 			client = auth.LoginKey(q.ClientID)
 		}
 	}
-	return fmt.Sprintf("%d %t %x %q %q", q.Version, q.Insist, sha256.Sum256(q.Password), q.User, client)
+	return fmt.Sprintf("%d %t %q %x %q %q", q.Version, q.Insist, q.Only, sha256.Sum256(q.Password), q.User, client)
 }
 
 // loginResponse is the result of a loginRequest. Without a Refusal, the user changed at the Raft log position
@@ -69,6 +71,7 @@ type loginResponse struct {
 	Withheld  bool   `json:"withheld,omitempty"` // a case of Busy: not tried, to prevent an account lockout
 
 	WrongTenant bool `json:"wrong_tenant,omitempty"` // a case of Denied
+	Unusable    bool `json:"unusable,omitempty"`     // a case of Denied: the answer cannot be applied
 }
 
 // position returns the Raft log position that a node must have applied to see the reported change.
@@ -83,6 +86,8 @@ func (r refusalError) Unwrap() error {
 	switch {
 	case r.WrongTenant:
 		return auth.ErrTenant
+	case r.Unusable:
+		return errors.Join(backend.ErrDenied, auth.ErrAnswer)
 	case r.Denied:
 		return backend.ErrDenied
 	case r.Withheld:
@@ -145,19 +150,39 @@ func (b *Backends) serveLogin(ctx context.Context, q loginRequest) (loginRespons
 	}
 }
 
-// queryInOrder tries the backends in order, and stores the login at the first that accepts it. The result is
-// Denied only if all of them refuse: one that is unavailable might have accepted.
-//
-// The old broker's acceptance makes the user a local one, about whom no backend is asked again. So it is not asked if an
-// earlier backend may own the user.
+// backendOrder collects the errors of the backends that have not accepted a login so far.
+type backendOrder struct {
+	worst      error
+	mayBeOwned bool
+}
+
+// skips reports whether s must not be asked. The old broker's acceptance makes the user a local one, about whom no backend
+// is asked again. So it is not asked if an earlier backend may own the user.
+func (o *backendOrder) skips(s *backend.Backend) bool {
+	return s.Name == auth.FromBroker && o.mayBeOwned
+}
+
+func (o *backendOrder) record(err error) {
+	o.mayBeOwned = o.mayBeOwned || !errors.Is(err, backend.ErrDenied) || errors.Is(err, backend.ErrDeniedFinally)
+	// A later refusal must not hide why an answer could not be applied.
+	hidesAnswer := errors.Is(o.worst, auth.ErrAnswer) && errors.Is(err, backend.ErrDenied)
+	if o.worst == nil || errors.Is(o.worst, backend.ErrDenied) && !hidesAnswer {
+		o.worst = err
+	}
+}
+
+// result returns ErrDenied only if all backends have refused: one that is unavailable might have accepted.
+func (o *backendOrder) result() error { return cmp.Or(o.worst, backend.ErrDenied) }
+
+// queryInOrder tries the backends in order, and stores the login at the first that accepts it.
 func (b *Backends) queryInOrder(q loginRequest) (v loginResponse) {
 	u, known := b.findUser(q.User, q.ClientID)
 	if u.LastChange() > q.Version && !q.Insist {
 		return loginResponse{Version: u.LastChange()}
 	}
-	worst, mayBeOwned := backend.ErrDenied, false
+	var order backendOrder
 	for _, s := range b.candidatesFor(u, known) {
-		if s.Name == auth.FromBroker && mayBeOwned {
+		if order.skips(s) || q.Only != "" && s.Name != q.Only {
 			continue
 		}
 		err := s.Authenticate(b.ctx, q.Login, false, func(account backend.Account) (err error) {
@@ -171,7 +196,6 @@ func (b *Backends) queryInOrder(q loginRequest) (v loginResponse) {
 		if err == nil {
 			return v
 		}
-		mayBeOwned = mayBeOwned || !errors.Is(err, backend.ErrDenied) || errors.Is(err, backend.ErrDeniedFinally)
 		if u.Borrowed() && isAccountRefusal(u, q.User, err) {
 			if u.Refusal == "" {
 				err = b.verifyRefusal(s, "", err)
@@ -180,13 +204,12 @@ func (b *Backends) queryInOrder(q loginRequest) (v loginResponse) {
 				b.storeRefusal(u, err)
 			}
 		}
-		if errors.Is(worst, backend.ErrDenied) {
-			worst = err
-		}
+		order.record(err)
 	}
+	worst := order.result()
 	return loginResponse{
 		Refusal: worst.Error(), Denied: errors.Is(worst, backend.ErrDenied), WrongTenant: errors.Is(worst, auth.ErrTenant),
-		Busy: errors.Is(worst, auth.ErrBusy), Withheld: errors.Is(worst, auth.ErrWithheld),
+		Busy: errors.Is(worst, auth.ErrBusy), Withheld: errors.Is(worst, auth.ErrWithheld), Unusable: errors.Is(worst, auth.ErrAnswer),
 	}
 }
 
@@ -217,7 +240,7 @@ func (b *Backends) storeLogin(backendName, name string, q loginRequest, account 
 		// Perhaps only the spelling is new. A second hash of the same password would evict another password.
 		if id, err := b.verifier.Match(b.ctx, u, q.Password); err == nil {
 			learn.Confirm = id
-			at, err := b.proposeUserLearn(tenant, learn, fmt.Sprintf("the name %q, %s", q.User, &g))
+			at, err := b.proposeUserLearn(tenant, learn, fmt.Sprintf("the name %q, %s", q.User, describeGrant(&g)))
 			return loginResponse{Proved: true, Version: id, User: name, Confirmed: uint64(at)}, err
 		}
 	}
@@ -226,7 +249,7 @@ func (b *Backends) storeLogin(backendName, name string, q loginRequest, account 
 
 // storePassword proposes learn with the password of q.
 func (b *Backends) storePassword(tenant string, learn *logpb.UserLearn, q loginRequest, g auth.Grant) (v loginResponse, err error) {
-	auditDetail := "a password, " + g.String()
+	auditDetail := "a password, " + describeGrant(&g)
 	atAddress := b.storesPerAddress(learn.Origin.Source)
 	if atAddress {
 		q.Password = q.PasswordAtAddress()
@@ -248,8 +271,19 @@ func (b *Backends) storePassword(tenant string, learn *logpb.UserLearn, q loginR
 	if p.ID = cmp.Or(p.ID, uint64(at)); err == nil && learn.Client != nil {
 		b.cache.Remember(learn.Name, p.ID, q.Password)
 		b.lastStored.Add(learn.Name, p)
+		b.limitStoredLogins(learn.Name, *learn.Client)
 	}
 	return loginResponse{Proved: true, Version: p.ID, AtAddress: atAddress, User: learn.Name, Confirmed: uint64(at)}, err
+}
+
+// describeGrant returns the beginning of a grant, for the audit log, which has a record for each stored login.
+func describeGrant(g *auth.Grant) string {
+	const maxRules, maxBytes = 20, 1000
+	text := auth.Shorten((&auth.Grant{Roles: g.Roles, Rules: g.Rules[:min(len(g.Rules), maxRules)]}).String(), maxBytes)
+	if len(g.Rules) > maxRules {
+		text += fmt.Sprintf(" and %d more", len(g.Rules)-maxRules)
+	}
+	return text
 }
 
 func newUserLearn(u auth.User, backendName string, g auth.Grant) *logpb.UserLearn {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +17,8 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/node/login/backend"
 )
 
@@ -27,6 +30,9 @@ const recheckRetryDelay = 30 * time.Second
 
 // errPasswordNeeded refuses a connection whose backend recheck is due but needs a password that it lacks.
 var errPasswordNeeded = errors.New("the user's authentication backend cannot be queried without the password")
+
+// errGrantNotStored ends an access whose permissions the backend has changed, because the old ones would otherwise stay.
+var errGrantNotStored = errors.New("the authentication backend has changed the permissions, and they could not be stored")
 
 // responseTTL returns how long a backend's response is used without querying the backend again.
 func responseTTL(c *config.Sources) time.Duration {
@@ -53,6 +59,9 @@ func (b *Backends) RecheckUsers(ctx context.Context) {
 		}
 		checks.Go(func() error {
 			confirmed, err := b.confirmAccess(ctx, e)
+			if errors.Is(err, auth.ErrAnswer) { // The device may not try again, so no login would report it.
+				b.reportRecheck(problems.UnusableAnswer, e, err)
+			}
 			if lost, end := b.conns.finishRecheck(p, confirmed, err); end && ctx.Err() == nil {
 				b.disconnect(lost)
 			}
@@ -66,7 +75,7 @@ func (b *Backends) RecheckUsers(ctx context.Context) {
 // the backend last accepted the login, and an error if the client has no access.
 func (b *Backends) confirmAccess(ctx context.Context, e authResult) (time.Time, error) {
 	s, c := b.backendOf(e.user), &b.cfg().Auth.Sources
-	if s == nil || e.passwordID == 0 && !s.CanLookup() {
+	if s == nil || s.PerConnection || e.passwordID == 0 && !s.CanLookup() {
 		return time.Now(), nil
 	}
 	record := b.storedAnswer(e)
@@ -89,8 +98,9 @@ func (b *Backends) confirmAccess(ctx context.Context, e authResult) (time.Time, 
 	if why := record.GetOrigin().GetRefusal(); why != "" && !b.guard.throttle.AskAboutRefused(e.user) {
 		return accepted, fmt.Errorf("%w: %s", auth.ErrSource, why)
 	}
-	err := s.DownReason()
-	if err == nil {
+	err, reportAs := s.DownReason(), authResult{} // An outage is reported once, and not for each client.
+	if err == nil || errors.Is(err, backend.ErrUndecided) {
+		reportAs = e
 		if err = b.awaitRecheck(ctx, s, e); ctx.Err() != nil {
 			return accepted, context.Cause(ctx)
 		}
@@ -100,6 +110,8 @@ func (b *Backends) confirmAccess(ctx context.Context, e authResult) (time.Time, 
 		return time.Now(), nil
 	case errors.Is(err, backend.ErrDenied):
 		return accepted, fmt.Errorf("%w: %w", auth.ErrSource, err)
+	case errors.Is(err, errGrantNotStored):
+		return accepted, fmt.Errorf("%w: %w", auth.ErrUnavailable, err)
 	case s.Name == auth.FromLDAP && e.login != nil && hasNewerPassword(record, e.passwordID):
 		return accepted, fmt.Errorf("%w: the user has a newer password, and authentication backend %s cannot confirm this one: %s", auth.ErrUnavailable, s.Name, err.Error())
 	case expired:
@@ -107,7 +119,20 @@ func (b *Backends) confirmAccess(ctx context.Context, e authResult) (time.Time, 
 	case c.MaxAge > 0 && time.Since(maxAgeFrom) >= c.MaxAge:
 		return accepted, fmt.Errorf("%w: authentication backend %s has not confirmed the user for longer than auth.sources.max_age (%v): %s", auth.ErrUnavailable, s.Name, c.MaxAge, err.Error())
 	}
+	b.reportRecheck(problems.RecheckFailed, reportAs, fmt.Errorf("%s: %w", s.Name, err))
 	return accepted, nil
+}
+
+// reportRecheck records the error of a recheck as a problem of the login e.
+func (b *Backends) reportRecheck(reason string, e authResult, err error) {
+	r := problems.Report{Reason: reason, User: e.user, Detail: []any{"err", err}, Line: "failed to recheck a login"}
+	if e.login != nil {
+		tenant := b.store.Policy().TenantOfName(e.user)
+		address, _ := netip.ParseAddr(e.login.Address) // It was formatted from an address.
+		r.Client, r.Source = tenancy.ClientID(tenant, e.login.ClientID), problems.Source(address).String()
+	}
+	r.More = []any{"client", r.Client, "user", r.User}
+	b.guard.problems.Record(r)
 }
 
 // lastConfirmations returns when the backend last accepted this login, and the time from which max_age
@@ -209,17 +234,21 @@ func (b *Backends) recheckUser(s *backend.Backend, u auth.User, e authResult) er
 		if _, err := b.tenantOfAccount(s.Name, u.Name, account); err != nil {
 			return err
 		}
-		learn, auditDetail := newUserLearn(u, s.Name, account.Grant), account.String()
+		learn, auditDetail := newUserLearn(u, s.Name, account.Grant), describeGrant(&account.Grant)
 		if e.login != nil && b.cluster.HasLevel(fsm.LevelAccess) {
 			learn.Confirm, learn.ExpiresAt = e.passwordID, expiryMillis(account)
 		}
 		if e.login != nil && b.storesPerClient(s.Name) {
 			learn.Client = new(b.loginKeyOf(e))
 		}
-		if auditDetail == u.Grant.String() && u.Refusal == "" {
+		unchanged := u.Grant != nil && account.Equal(u.Grant)
+		if unchanged && u.Refusal == "" {
 			auditDetail = ""
 		}
 		_, err := b.proposeUserLearn(u.Tenant, learn, auditDetail)
+		if err != nil && !unchanged && !b.hasGrant(e, &account.Grant) {
+			return fmt.Errorf("%w: %s", errGrantNotStored, err.Error())
+		}
 		return err
 	}
 	if e.login != nil {
@@ -230,6 +259,14 @@ func (b *Backends) recheckUser(s *backend.Backend, u auth.User, e authResult) er
 		return err
 	}
 	return keep(account)
+}
+
+// hasGrant reports whether g is stored for a login, as it is if another node has just received the same answer.
+func (b *Backends) hasGrant(e authResult, g *auth.Grant) bool {
+	policy := b.store.Policy()
+	u, _ := policy.User(e.user)
+	stored := e.asClient(policy, u).Grant
+	return stored != nil && stored.Equal(g)
 }
 
 // enforceRefusal proposes to refuse the account or to remove one password, unless the backend refuses everyone. It returns
@@ -289,6 +326,9 @@ func (b *Backends) verifyRefusal(s *backend.Backend, user string, refusal error)
 	if errors.Is(refusal, auth.ErrTenant) {
 		return refusal // The backend itself has accepted the user.
 	}
+	if b.cfg().Auth.Sources.Remember == 0 {
+		return refusal // The operator wants the backend to decide every login.
+	}
 	if user != "" && !b.hasAccess(s, user) {
 		return refusal // it has been refused before
 	}
@@ -331,7 +371,7 @@ func (b *Backends) serveSample(ctx context.Context, backendName string) (backend
 	caller := cluster.Caller(ctx)
 	byPeer := caller != "" && caller != b.cluster.Node() // this node has already checked its own users
 	for _, s := range b.active() {
-		if s.Name == backendName && byPeer {
+		if s.Name == backendName && byPeer && !s.PerConnection {
 			return b.sampleNode(ctx, s), nil
 		}
 	}

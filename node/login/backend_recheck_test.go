@@ -65,6 +65,7 @@ func TestSpellingsShareAHomeNode(t *testing.T) {
 func TestRefusalKeepsItsKindBetweenNodes(t *testing.T) {
 	for want, v := range map[error]loginResponse{
 		backend.ErrDenied: {Denied: true}, auth.ErrBusy: {Busy: true}, auth.ErrWithheld: {Busy: true, Withheld: true}, auth.ErrUnavailable: {},
+		auth.ErrAnswer: {Denied: true, Unusable: true},
 	} {
 		if err := refusalError(v); !errors.Is(err, want) || errors.Is(err, auth.ErrWithheld) != v.Withheld {
 			t.Errorf("%+v is not %v", v, want)

@@ -38,6 +38,8 @@ type Backends struct {
 
 	clients       backendCache
 	dashboardLDAP ldapClientCache
+	limits        loginLimits
+	growth        loginGrowth
 	inFlight      singleflight.Group                        // merges identical concurrent backend requests
 	lastStored    simplelru.LRUCache[string, auth.Password] // by user; see hashPassword
 	loginRPC      *cluster.RPC[loginRequest, loginResponse]
@@ -123,7 +125,7 @@ func (b *Backends) downReasons() map[string]string {
 }
 
 func (a *Authenticator) openBackends(d Deps) error {
-	b := &Backends{shared: &a.shared, conns: &a.conns, disconnect: a.disconnect, oldBroker: d.OldBroker}
+	b := &Backends{shared: &a.shared, conns: &a.conns, disconnect: a.disconnect, oldBroker: d.OldBroker, limits: loginLimitsFor(d.MemoryLimit)}
 	if b.oldBroker == nil {
 		b.oldBroker = func() (uint64, func(context.Context) (net.Conn, error)) { return 0, nil }
 	}
@@ -141,7 +143,7 @@ func (a *Authenticator) openBackends(d Deps) error {
 // TestSources probes every configured authentication backend, enabled or not, and tries the login in q if
 // there is one. It stores no user.
 func (a *Authenticator) TestSources(ctx context.Context, q api.SourceTest) ([]api.SourceAnswer, error) {
-	if q.User != "" && (auth.ValidUser(q.User) != nil || len(q.Password) == 0) {
+	if q.User != "" && !a.cfg().Auth.Sources.HTTP.PerConnection && (auth.ValidUser(q.User) != nil || len(q.Password) == 0) {
 		return nil, fault.Errorf(fault.Invalid, "a test requires both a user name and a password, or neither")
 	}
 	if _, err := netip.ParseAddr(q.Address); err != nil && q.Address != "" {
@@ -158,7 +160,8 @@ func (a *Authenticator) TestSources(ctx context.Context, q api.SourceTest) ([]ap
 	for i, s := range all {
 		out, began := api.SourceAnswer{Source: s.Name, InForce: i < inForce, Result: api.Answers}, time.Now()
 		err := s.Probe(context.WithoutCancel(ctx))
-		if err == nil && q.User != "" {
+		// Only a service that is asked for each connection gets an empty password. To a directory it means an anonymous bind.
+		if (err == nil || errors.Is(err, backend.ErrUndecided)) && q.User != "" && (s.PerConnection || len(q.Password) > 0) {
 			l := backend.Login{User: q.User, Password: q.Password, ClientID: q.ClientID, Address: cmp.Or(q.Address, backend.ExampleAddress)}
 			err = a.Backends.testLogin(ctx, s, l, &out)
 		} else if err == nil {

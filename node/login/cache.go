@@ -74,7 +74,9 @@ func (a *Authenticator) refreshLoop() {
 		applied := a.store.AppliedIndex() // read before the policy, which is then at least as new
 		a.dropOutdatedPasswords(applied, a.store.Policy())
 		a.refreshConnected()
-		a.Backends.forgetOldLogins(a.ctx)
+		if a.cluster.IsLeader() {
+			a.Backends.forgetLogins(a.ctx)
+		}
 	}
 }
 

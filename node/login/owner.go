@@ -9,6 +9,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/node/login/backend"
 )
@@ -72,6 +73,8 @@ func (f accessState) ownerOfConn(p *connRecord) (tenancy.Owner, error) {
 		certName = p.cert.Subject.CommonName
 	}
 	switch known := len(claims) > 0; {
+	case p.answer != nil:
+		claims = append(claims, claimOfRecord("the account", p.answer.tenant))
 	case p.token != nil && p.token.TenantMissing && !known:
 		return tenancy.Owner{}, fmt.Errorf("%w: the JWT lacks the claim of auth.jwt.tenant_claim", auth.ErrTenant)
 	case p.token != nil && p.token.TenantMissing:
@@ -135,6 +138,9 @@ func (a *Authenticator) OwnerOfCaller(p api.Principal) tenancy.Owner {
 func (b *Backends) tenantOfAccount(backendName, user string, account backend.Account) (string, error) {
 	f, c := b.policyState(), &b.cfg().Auth.Sources
 	claims, err := f.appendUser(nil, "the user", user), error(nil)
+	if user == fsm.ConnectorUser {
+		return "", fmt.Errorf("%w: the user name %s is reserved for connectors", backend.ErrDeniedFinally, user)
+	}
 	switch groups := tenantGroups(c, account.Roles); {
 	case backendName == auth.FromHTTP && c.HTTP.TenantField != "":
 		claims = append(claims, ownerClaim{"the account", tenancy.OwnerNamed(account.Tenant)})

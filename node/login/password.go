@@ -59,7 +59,7 @@ func (a *Authenticator) verifyPasswordThrottled(ctx context.Context, c broker.Cr
 	}
 	outcome := auth.Unchecked
 	defer func() { a.guard.endPasswordCheck(c, try.Trial, outcome) }()
-	e, err := a.verifyPassword(ctx, c, try)
+	e, err := a.verifyPassword(ctx, c, try, "")
 	// A cached password succeeds while hashing is busy, so "busy" reveals as much to a guesser as "wrong".
 	switch missed := cached > 0 && !l.Cached; {
 	case err == nil && try.Probe:
@@ -106,8 +106,8 @@ func (try *passwordAttempt) allowBackendQuery() error {
 }
 
 // verifyPassword compares the password with the user's stored hashes. If none matches, it queries the
-// authentication backends that may know the user.
-func (a *Authenticator) verifyPassword(ctx context.Context, c broker.Credentials, try *passwordAttempt) (authResult, error) {
+// authentication backends that may know the user, or the one that only names.
+func (a *Authenticator) verifyPassword(ctx context.Context, c broker.Credentials, try *passwordAttempt, only string) (authResult, error) {
 	// A concurrent login may have stored a password while this one was waiting. If that is a different
 	// password, the second round forces a backend query.
 	for _, insist := range []bool{false, true} {
@@ -135,8 +135,10 @@ func (a *Authenticator) verifyPassword(ctx context.Context, c broker.Credentials
 		if err := try.allowBackendQuery(); err != nil {
 			return authResult{}, err
 		}
-		v, err := a.Backends.loginViaHomeNode(ctx, loginRequest{Login: *newBackendLogin(c), Version: u.LastChange(), Insist: insist})
-		if err != nil {
+		v, err := a.Backends.loginViaHomeNode(ctx, loginRequest{Login: *newBackendLogin(c), Version: u.LastChange(), Insist: insist, Only: only})
+		if err != nil && only != "" { // The caller goes on to the next backend.
+			return authResult{}, err
+		} else if err != nil {
 			return authResult{}, a.backendRefusalError(ctx, u, c, try, err)
 		}
 		if v.Proved {
@@ -175,6 +177,8 @@ func (a *Authenticator) backendRefusalError(ctx context.Context, u auth.User, c 
 	switch {
 	case errors.Is(err, auth.ErrTenant):
 		return err
+	case errors.Is(err, auth.ErrAnswer):
+		return fmt.Errorf("%w: %w", auth.ErrSource, err)
 	case u.Source == auth.FromHTTP && a.Backends.storesPerAddress(u.Source) && !errors.Is(err, backend.ErrDenied):
 		return err // The password may be right, and only the address new. The throttle still counts the attempt.
 	case u.Hash != "" && !errors.Is(err, auth.ErrBusy):

@@ -3,6 +3,7 @@ package login
 import (
 	"google.golang.org/protobuf/proto"
 
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -31,6 +32,8 @@ func (a *Authenticator) CompleteProfile(c broker.Credentials, p *logpb.Profile) 
 	p.CertificateOnly = login.byCertificate && !hasPassword
 	if login.token != nil {
 		p.Jwt = a.cfg().Auth.JWT.ClaimsHash()
+	} else if login.answer != nil {
+		p.Backend = auth.FromHTTP
 	} else if u.Borrowed() {
 		p.Backend = u.Source
 	}

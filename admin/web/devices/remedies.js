@@ -27,6 +27,18 @@ export const remedies = {
   },
   panic: { pages: ['nodes'], cause: '程序缺陷导致连接中断', zh: '请报告服务器日志中的堆栈信息' },
   mesh_refused: { pages: ['nodes'], cause: '不是集群成员的主机连接了集群端口', zh: '停止已移除的节点，或对其他主机关闭该端口' },
+  source_answer: { pages: ['user'], cause: '无法应用认证后端的应答', zh: '修改该服务，使其不再发送详情中指出的内容' },
+  recheck_failed: {
+    pages: ['user'],
+    cause: '认证后端无法确认登录，因此使用了缓存的应答',
+    en: 'fix the fault that the detail names; to end a user’s access meanwhile, disable the user',
+    zh: '排除详情中指出的故障；如需在此期间终止某个用户的访问，请禁用该用户',
+  },
+  answers_deleted: {
+    pages: ['user'],
+    cause: 'HTTP 后端最旧的缓存应答已被删除，相应的客户端在后端故障期间无法登录',
+    zh: '为该用户的客户端设置固定的 ID 和用户名，或设置 auth.sources.http.per_connection，或提高 limits.memory',
+  },
   source_refuses: { pages: ['user'], cause: '认证后端拒绝了密码或账户', zh: '查看详情，然后更正设备上的密码或后端中的账户' },
   lockout_protection: {
     pages: ['logins'], cause: '为防止目录账户被锁定，未尝试该密码',

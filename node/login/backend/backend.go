@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -52,6 +53,17 @@ var ErrAccountDenied = fmt.Errorf("%w", ErrDenied)
 
 // ErrDeniedFinally wraps ErrDenied if the backend may know the user, so that the old broker must not overrule it.
 var ErrDeniedFinally = fmt.Errorf("%w", ErrDenied)
+
+// errUnusable refuses a login because its answer cannot be applied. The client might otherwise do more than the backend allows.
+var errUnusable = errors.Join(ErrDeniedFinally, auth.ErrAnswer)
+
+func unusableError(format string, args ...any) error {
+	return errorOfKind(errUnusable, "%v: %s", auth.ErrAnswer, fmt.Sprintf(format, args...))
+}
+
+// ErrUndecided means that a service for EMQX has responded with status 500. It may have failed, or respond so to every
+// unknown user, which EMQX takes for a refusal. So this error of a probe does not keep logins from the service.
+var ErrUndecided = statusError(http.StatusInternalServerError)
 
 // errIgnored is the ErrDenied by which an HTTP service leaves the login to others.
 var errIgnored = fmt.Errorf("%w", ErrDenied)
@@ -97,7 +109,9 @@ func (m *BindTracker) NewBackend(name string, c *config.Sources) *Backend {
 	case name == auth.FromLDAP:
 		return newLDAPBackend(c.LDAP, m).toBackend(c.Requests, c.Timeout)
 	case name == auth.FromHTTP:
-		return newBackend(name, (&httpBackend{HTTPSource: c.HTTP, maxRequests: c.Requests}).check, c.Requests, c.Timeout)
+		g := newBackend(name, (&httpBackend{HTTPSource: c.HTTP, maxRequests: c.Requests}).check, c.Requests, c.Timeout)
+		g.PerConnection = c.HTTP.PerConnection
+		return g
 	}
 	return New(name, checkAtBrokerURL(c.Broker.URL, c.Broker.CAFile), c.Requests, c.Timeout)
 }
@@ -110,6 +124,11 @@ func (check CheckFunc) Probe(ctx context.Context) error {
 	user := "mqcluster-probe-" + strings.ToLower(rand.Text()[:8])
 	_, err := check(ctx, Login{User: user, Password: []byte(rand.Text()), ClientID: "mqcluster-probe", Address: ExampleAddress})
 	switch {
+	case errors.Is(err, auth.ErrAnswer): // Such an answer for everybody, as from a maintenance page, is no refusal.
+		return errors.New(err.Error())
+	case errors.Is(err, ErrUndecided):
+		return fmt.Errorf("%w for a made-up user; if it does so for every unknown user, it counts as working once it has accepted "+
+			"a login, or mqcluster source test USER", err)
 	case errors.Is(err, ErrDenied):
 		return nil
 	case err == nil:

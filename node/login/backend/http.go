@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -59,37 +60,57 @@ func (s *httpBackend) loginRequest(l Login) (endpoint string, fields requestFiel
 func (s *httpBackend) check(ctx context.Context, l Login) (Account, error) {
 	a, err := s.ask(ctx, l)
 	// The old broker sees a node's address, so it cannot repeat a decision by the client's.
-	if errors.Is(err, ErrDenied) && !errors.Is(err, errIgnored) && s.SendsAddress() {
+	if errors.Is(err, ErrDenied) && !errors.Is(err, errIgnored) && !errors.Is(err, ErrDeniedFinally) && s.SendsAddress() {
 		err = errorOfKind(ErrDeniedFinally, "%v", err)
 	}
 	return a, err
 }
 
 func (s *httpBackend) ask(ctx context.Context, l Login) (a Account, err error) {
-	if s.GoAuth != "" {
-		a.Grant, err = s.checkAsGoAuth(ctx, l)
-		return a, err
-	}
 	endpoint, login := s.loginRequest(l)
 	status, body, err := s.send(ctx, endpoint, login)
 	switch {
 	case err != nil:
-		return a, err
 	case s.EMQX:
 		a, err = parseEMQXResponse(status, body, time.Now())
+	case s.EMQX4:
+		err = parseEMQX4Response(status, body)
+	case s.GoAuth != "":
+		err = s.parseGoAuthResponse(status, body)
 	default:
 		a.Grant, err = parseNativeResponse(status, body, l.User)
 	}
-	var fields map[string]any
-	if s.TenantField != "" && json.Unmarshal(body, &fields) == nil {
-		a.Tenant, _ = fields[s.TenantField].(string)
+	if err == nil {
+		a.Tenant, err = s.parseCommonFields(body)
+	}
+	if err == nil && (s.EMQX4 || s.GoAuth != "") {
+		a.Grant, err = s.askForPermissions(ctx, l)
+	}
+	if err != nil {
+		return Account{}, err
 	}
 	if auth.IsAssignedID(l.ClientID) { // The answer is stored for all assigned IDs, so it must not name this one.
 		for i := range a.Rules {
 			a.Rules[i].Filter = strings.ReplaceAll(a.Rules[i].Filter, l.ClientID, "%c")
 		}
 	}
-	return a, err
+	return a, nil
+}
+
+// parseCommonFields returns the tenant that an accepting response names. It refuses the fields with which a service for
+// EMQX keeps clients apart, in every mode, because the clients would share their topics or sessions here.
+func (s *httpBackend) parseCommonFields(body []byte) (tenant string, err error) {
+	var fields map[string]any
+	_ = json.Unmarshal(bytes.TrimPrefix(body, []byte("\ufeff")), &fields) // Any other body has no fields.
+	for _, name := range []string{"mountpoint", "clientid_override"} {
+		if value := fields[name]; value != nil && value != "" && name != s.TenantField {
+			return "", unusableError("it has the field %s, which is not supported: keep clients apart with tenants or ACL rules", name)
+		}
+	}
+	if s.TenantField != "" {
+		tenant, _ = fields[s.TenantField].(string)
+	}
+	return tenant, nil
 }
 
 // parseNativeResponse parses the response of a service that was written for mqcluster.
@@ -104,7 +125,7 @@ func parseNativeResponse(status int, body []byte, user string) (g auth.Grant, er
 	case status != http.StatusOK:
 		return g, statusError(status)
 	case json.Unmarshal(body, &answer) != nil || answer.User == "":
-		return g, errors.New(`the response is not {"user":…,"roles":[…],"rules":[…]}: set emqx for an EMQX service, or go_auth for a mosquitto-go-auth service`)
+		return g, unusableError(`it is not {"user":…,"roles":[…],"rules":[…]}: set emqx or emqx4 for an EMQX service, or go_auth for a mosquitto-go-auth service`)
 	case answer.User != user:
 		return g, fmt.Errorf("%w (the service spells the name %.80q)", ErrDenied, answer.User)
 	}
@@ -114,12 +135,15 @@ func parseNativeResponse(status int, body []byte, user string) (g auth.Grant, er
 	for _, text := range answer.Rules {
 		rule, err := auth.ParseRule(text)
 		if err != nil {
-			return g, fmt.Errorf("the response contains an invalid rule: %w", err)
+			return g, unusableError("it contains an invalid rule: %v", err)
 		}
 		g.Rules = append(g.Rules, rule)
 	}
+	if err := auth.ValidRoles(answer.Roles); err != nil {
+		return g, unusableError("%v", err)
+	}
 	g.Roles = answer.Roles
-	return g, auth.ValidRoles(g.Roles)
+	return g, nil
 }
 
 // checkBodyForDenial returns ErrDenied if body denies the login in the convention of any supported broker.
@@ -155,7 +179,15 @@ func deniedStatusError(status int) error {
 }
 
 func superuserGrant() auth.Grant {
-	return auth.Grant{Rules: []auth.Rule{{Allow: true, Action: auth.Both, Filter: "#"}, {Allow: true, Action: auth.Subscribe, Filter: "$SYS/#"}}}
+	return auth.Grant{Rules: rulesForAllTopics(true)}
+}
+
+// rulesForAllTopics allows or denies what EMQX means by all topics, which include those that begin with $.
+func rulesForAllTopics(allow bool) []auth.Rule {
+	return []auth.Rule{
+		{Allow: allow, Action: auth.Both, Filter: "#"}, {Allow: allow, Action: auth.Both, Filter: "$+/#"},
+		{Allow: allow, Action: auth.Subscribe, Filter: "$SYS/#"},
+	}
 }
 
 func statusError(status int) error {
@@ -180,17 +212,31 @@ func (s *httpBackend) send(ctx context.Context, endpoint string, fields requestF
 	if err != nil {
 		s.client.Store(nil)
 		client.CloseIdleConnections()
-		err = errors.Unwrap(err) // without the URL, whose query may be secret
-		if advice := certificateAdvice(err); advice != "" {
-			err = fmt.Errorf("%s: %w", advice, err)
-		}
-		return 0, nil, err
+		return 0, nil, transportError(errors.Unwrap(err)) // without the URL
 	}
 	defer answer.Body.Close()
-	if body, err = io.ReadAll(io.LimitReader(answer.Body, maxResponseBytes+1)); len(body) > maxResponseBytes {
-		err = fmt.Errorf("the response is larger than %d bytes: assign roles to users instead of returning so many rules", maxResponseBytes)
+	switch body, err = io.ReadAll(io.LimitReader(answer.Body, maxResponseBytes+1)); {
+	case err != nil:
+		err = transportError(err)
+	case len(body) > maxResponseBytes && answer.StatusCode/100 == 2: // With any other status, the body does not matter.
+		err = unusableError("it is larger than %d bytes: assign roles to users instead of returning so many rules", maxResponseBytes)
 	}
 	return answer.StatusCode, body, err
+}
+
+// transportError returns err only if it is about the connection. The other errors of package http quote the response, which
+// may repeat the URL, and with it a password.
+func transportError(err error) error {
+	var network net.Error
+	ended := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, context.Canceled)
+	isTLS := strings.HasPrefix(err.Error(), "tls: ") || errors.Is(err, http.ErrSchemeMismatch) // Most have no type of their own.
+	switch {
+	case isTLS && certificateAdvice(err) != "":
+		return fmt.Errorf("%s: %w", certificateAdvice(err), err)
+	case isTLS, ended, errors.As(err, &network):
+		return err
+	}
+	return errors.New("the service did not send a valid HTTP response")
 }
 
 func (s *httpBackend) newRequest(ctx context.Context, endpoint string, fields requestFields) (*http.Request, error) {

@@ -3,11 +3,13 @@ package backend
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/internal/iolock"
 )
 
@@ -55,6 +57,15 @@ func (r *outageDetector) err() error {
 	return nil
 }
 
+// refusesAll is outageDetector.err, with the remedy for a service whose passwords are valid for one login only.
+func (g *Backend) refusesAll() error {
+	err := g.outage.err()
+	if err != nil && g.Name == auth.FromHTTP {
+		return fmt.Errorf("%w; if the devices' passwords expire, set auth.sources.http.per_connection", err)
+	}
+	return err
+}
+
 // allowLogin rate-limits new logins during an outage. Some must pass, because an accepted one ends it.
 func (r *outageDetector) allowLogin() bool {
 	r.mu.Lock()
@@ -71,6 +82,9 @@ func (r *outageDetector) allowLogin() bool {
 
 // RememberLogin keeps a successful login, including its password, for SampleKnownUsers.
 func (g *Backend) RememberLogin(l Login) {
+	if g.PerConnection {
+		return
+	}
 	r := &g.outage
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,9 +125,10 @@ func (g *Backend) SampleKnownUsers(ctx context.Context, connected []Login) (s Sa
 }
 
 // mayBeOutage reports whether err is a refusal that a broken backend could also give. A backend that reports
-// an account as disabled, locked or expired has found the account, so it works.
+// an account as disabled, locked or expired has found the account, so it works. So does one whose answer
+// cannot be applied, because it has just passed a probe.
 func mayBeOutage(err error) bool {
-	return errors.Is(err, errNoSuchUser) || errors.Is(err, ErrDenied) && !errors.Is(err, ErrAccountDenied)
+	return errors.Is(err, errNoSuchUser) || errors.Is(err, ErrDenied) && !errors.Is(err, ErrAccountDenied) && !errors.Is(err, auth.ErrAnswer)
 }
 
 // VerifyRefusal returns refusal, the backend's response for a known user, if it is genuine, or
@@ -140,7 +155,7 @@ func (g *Backend) VerifyRefusal(refusal error, sample func() Sample) error {
 			r.setRefused(s.Refused)
 		}
 	}
-	if err := r.err(); err != nil {
+	if err := g.refusesAll(); err != nil {
 		return g.wrapError(err)
 	}
 	return refusal
@@ -186,7 +201,7 @@ func (g *Backend) recordAccepted(began time.Time) {
 // callAboutUser wraps call with outage detection. An acceptance ends an outage. During one, a refusal says
 // nothing about the user and is returned as auth.ErrUnavailable.
 func (g *Backend) callAboutUser(ctx context.Context, wait bool, query func(context.Context) (Account, error), onAccept func(Account) error) error {
-	began, down := time.Now(), g.outage.err()
+	began, down := time.Now(), g.refusesAll()
 	err := g.call(ctx, wait, query, func(a Account) error {
 		g.recordAccepted(began)
 		down = nil // a refusal by onAccept is not the backend's

@@ -22,7 +22,10 @@ const (
 // the backend is down or has not recently passed a probe (refused a made-up user). Only a failed probe marks
 // it down; otherwise anyone who knows a user name that triggers an error could do so.
 type Backend struct {
-	Name    string
+	Name string
+	// PerConnection means that the backend is asked once for each connection, and that nothing of a login is stored.
+	PerConnection bool
+
 	check   func(context.Context, Login) (Account, error)
 	lookup  func(context.Context, string) (Account, error)      // nil if the backend needs the password
 	groups  func(context.Context, []string) (Account, error)    // set together with lookup
@@ -38,9 +41,11 @@ type Backend struct {
 	mu           sync.Mutex
 	inFlight     int       // number of requests
 	lastProgress time.Time // the last response, or the first request after an idle period
-	lastProbeOK  time.Time // when the backend last passed a probe
+	lastProbeOK  time.Time // when the last probe that the backend passed began
 	suspect      bool      // a request has failed since lastProbeOK
 	probeErr     error
+	// failsForUnknown means that the backend has accepted a login while its probes ended with ErrUndecided.
+	failsForUnknown bool
 }
 
 // New returns a Backend that runs at most requests calls of check at once, each limited to timeout.
@@ -96,7 +101,7 @@ func (g *Backend) CanLookup() bool { return g.lookup != nil }
 
 // call takes a request slot, probes the backend if due, runs query, and passes its result to onSuccess.
 func (g *Backend) call(ctx context.Context, wait bool, query func(context.Context) (Account, error), onSuccess func(Account) error) error {
-	if err := g.lastProbeError(); err != nil {
+	if err := unlessUndecided(g.lastProbeError()); err != nil {
 		return g.wrapError(err)
 	}
 	waited, err := g.acquireSlot(ctx, wait)
@@ -108,8 +113,9 @@ func (g *Backend) call(ctx context.Context, wait bool, query func(context.Contex
 	// Only an acceptance depends on a recent probe. A recheck asks first, so that a probe cannot make a refusal come too late.
 	probeLast := wait && g.hasPassedProbe()
 	if !probeLast {
-		err = g.ensureProbed(ctx)
+		err = unlessUndecided(g.ensureProbed(ctx))
 	}
+	began := time.Now()
 	if err == nil {
 		err = g.runRequest(ctx, g.timeout-waited, func(ctx context.Context) (err error) {
 			account, err = query(ctx)
@@ -117,7 +123,11 @@ func (g *Backend) call(ctx context.Context, wait bool, query func(context.Contex
 		})
 	}
 	if err == nil && probeLast {
-		err = g.ensureProbed(ctx)
+		err = unlessUndecided(g.ensureProbed(ctx))
+	}
+	// An answer that cannot be applied is about this user only if the backend still refuses a made-up one properly.
+	if errors.Is(err, auth.ErrAnswer) || err == nil && g.noteAcceptanceIfUndecided() {
+		err = cmp.Or(unlessUndecided(g.probeUnlessPassedSince(ctx, began)), err)
 	}
 	if down := g.lastProbeError(); err == nil && errors.Is(down, ErrAcceptsAll) {
 		err = down // a probe detected it while this request was in flight
@@ -126,6 +136,23 @@ func (g *Backend) call(ctx context.Context, wait bool, query func(context.Contex
 		return g.wrapError(err)
 	}
 	return onSuccess(account)
+}
+
+func unlessUndecided(err error) error {
+	if errors.Is(err, ErrUndecided) {
+		return nil
+	}
+	return err
+}
+
+// noteAcceptanceIfUndecided reports whether the last probe ended with ErrUndecided, and if so lets such probes pass from
+// now on. The caller must then probe again, because the backend may have recovered into accepting everybody.
+func (g *Backend) noteAcceptanceIfUndecided() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	undecided := errors.Is(g.probeErr, ErrUndecided)
+	g.failsForUnknown = g.failsForUnknown || undecided
+	return undecided
 }
 
 // acquireSlot takes a request slot and returns the waiting time to deduct from the request's timeout. Without
@@ -202,6 +229,21 @@ func (g *Backend) ensureProbed(ctx context.Context) error {
 	return g.probeLocked(context.WithoutCancel(ctx)) // a client's disconnect must not mark the backend down
 }
 
+// probeUnlessPassedSince probes the backend, unless it has passed a probe that began after since.
+func (g *Backend) probeUnlessPassedSince(ctx context.Context, since time.Time) error {
+	if !lockContext(ctx, g.probing) {
+		return auth.ErrBusy
+	}
+	defer func() { <-g.probing }()
+	g.mu.Lock()
+	passed := g.probeErr == nil && g.lastProbeOK.After(since)
+	g.mu.Unlock()
+	if passed {
+		return nil
+	}
+	return g.probeLocked(context.WithoutCancel(ctx))
+}
+
 func (g *Backend) hasPassedProbe() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -225,6 +267,7 @@ func (g *Backend) Probe(ctx context.Context) error {
 }
 
 func (g *Backend) probeLocked(ctx context.Context) error {
+	began := time.Now()
 	err := g.runRequest(ctx, g.timeout, CheckFunc(func(ctx context.Context, l Login) (auth.Grant, error) {
 		account, err := g.check(ctx, l)
 		return account.Grant, err
@@ -234,8 +277,13 @@ func (g *Backend) probeLocked(ctx context.Context) error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if err == nil {
+		g.failsForUnknown = false
+	} else if g.failsForUnknown {
+		err = unlessUndecided(err)
+	}
 	if g.probeErr, g.suspect = err, err != nil; err == nil {
-		g.lastProbeOK = time.Now()
+		g.lastProbeOK = began
 	}
 	return err
 }
@@ -258,7 +306,7 @@ func (g *Backend) NeedsProbe() bool {
 }
 
 // DownReason returns the error of the last Probe, or ErrRefusesAll, or nil if the backend is usable.
-func (g *Backend) DownReason() error { return cmp.Or(g.lastProbeError(), g.outage.err()) }
+func (g *Backend) DownReason() error { return cmp.Or(g.lastProbeError(), g.refusesAll()) }
 
 func (g *Backend) lastProbeError() error {
 	g.mu.Lock()

@@ -29,7 +29,8 @@ func ask(t *testing.T, g *Backend, user, password string) (kept Account, err err
 func verdict(err error) string {
 	var kinds []string
 	for name, is := range map[string]bool{
-		"yes": err == nil, "account": errors.Is(err, ErrAccountDenied), "no": errors.Is(err, ErrDenied) && !errors.Is(err, ErrAccountDenied),
+		"yes": err == nil, "account": errors.Is(err, ErrAccountDenied), "unusable": errors.Is(err, ErrDeniedFinally) && errors.Is(err, auth.ErrAnswer),
+		"no":   errors.Is(err, ErrDenied) && !errors.Is(err, ErrAccountDenied) && !errors.Is(err, auth.ErrAnswer),
 		"busy": errors.Is(err, auth.ErrBusy), "unknown": errors.Is(err, auth.ErrUnavailable),
 	} {
 		if is {

@@ -1,0 +1,90 @@
+package login
+
+import (
+	"cmp"
+	"crypto/x509"
+	"unicode/utf8"
+
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/broker"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+)
+
+// Rights returns a logged-in client's permissions, taking its certificate, its JWT and its backend's answer into account.
+// If the client has lost its access under the same policy, the broker learns that instead of permissions that deny its messages.
+func (a *Authenticator) Rights(c broker.Credentials, user string) broker.Rights {
+	f, err := a.policyState(), errConnClosed
+	var w auth.Who
+	var ownsClientID bool
+	a.conns.read(c, func(p *connRecord) {
+		_, err = f.checkAccess(p)
+		w, ownsClientID = p.who(), p.answer != nil && p.answer.ownsClientID
+	})
+	if err != nil {
+		return broker.AccessEnded(kickReason(err))
+	}
+	w.User, w.ClientID = user, c.ClientID // An anonymous client may have no login in its record.
+	r := f.policy.RightsOf(w)
+	if w.Cert == (auth.CertFields{}) && w.Grant == nil && w.Answer == nil || !a.cluster.HasLevel(fsm.LevelIdentity) {
+		return r
+	}
+	if w.Answer != nil && !a.cluster.HasLevel(fsm.LevelV060) { // An older node knows only the rules of a JWT.
+		w.Grant, w.Answer, ownsClientID = w.Answer, nil, false
+	}
+	_, w.ClientID = f.policy.SplitClientID(w.ClientID)
+	return &bearerRights{r, w, ownsClientID}
+}
+
+// who returns what the permissions of a connection depend on.
+func (p *connRecord) who() auth.Who {
+	w := auth.Who{User: p.user, ClientID: p.client}
+	if p.cert != nil {
+		w.Cert = certFields(p.cert)
+	}
+	if p.token != nil {
+		w.Grant = p.token.Grant
+	}
+	if p.answer != nil {
+		w.Answer = p.answer.grant
+	}
+	return w
+}
+
+// bearerRights are permissions that also depend on the client's certificate, JWT or backend's answer.
+type bearerRights struct {
+	*auth.Rights
+	who          auth.Who // with the client ID that the client sent
+	ownsClientID bool
+}
+
+var _ broker.Bearer = (*bearerRights)(nil)
+
+// Bearer returns the certificate fields, roles and rules that decide later whether the client may publish to topic.
+func (r *bearerRights) Bearer(topic string) *logpb.Bearer {
+	w := r.who
+	b := &logpb.Bearer{Cn: w.Cert.CN, O: w.Cert.O, Ou: w.Cert.OU, Dns: w.Cert.DNS, IsAnswer: w.Answer != nil}
+	if grant := cmp.Or(w.Answer, w.Grant); grant != nil {
+		b.Roles, b.Rules = grant.Roles, fsm.RuleRecords(grant.RulesAbout(w, topic))
+	}
+	return b
+}
+
+// OwnsClientID reports whether an HTTP backend has allowed the client its ID.
+func (r *bearerRights) OwnsClientID() bool { return r.ownsClientID }
+
+// maxCertFieldLen is the maximum length in bytes of a certificate field that ACL rules may use.
+const maxCertFieldLen = 255
+
+// certFields extracts the certificate fields for ACL placeholders. One that is too long or not UTF-8 is "".
+func certFields(c *x509.Certificate) auth.CertFields {
+	first := func(all ...string) string {
+		if len(all) == 0 || len(all[0]) > maxCertFieldLen || !utf8.ValidString(all[0]) {
+			return ""
+		}
+		return all[0]
+	}
+	return auth.CertFields{
+		CN: first(c.Subject.CommonName), O: first(c.Subject.Organization...), OU: first(c.Subject.OrganizationalUnit...), DNS: first(c.DNSNames...),
+	}
+}
