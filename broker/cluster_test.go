@@ -599,9 +599,11 @@ type fakeRights struct{ denied func(bool, string) bool }
 
 func (r fakeRights) MayPublish(t string) bool     { return !r.denied(true, t) }
 func (r fakeRights) MaySubscribe(f string) bool   { return !r.denied(false, f) }
-func (r fakeRights) MayReceiveFrom(f string) bool { return r.MaySubscribe(f) }
+func (r fakeRights) MayReceiveFrom(f string) bool { return r.MayReceive(f) }
 func (r fakeRights) MayJoin(g string) bool        { return !r.denied(false, "join "+g) }
-func (r fakeRights) MayReceive(t string) bool     { return !r.denied(false, t) }
+func (r fakeRights) MayReceive(t string) bool {
+	return !r.denied(false, t) && !r.denied(false, "receive "+t)
+}
 
 // deny changes the policy of a node.
 func (n *node) deny(f func(publish bool, topic string) bool) {

@@ -184,12 +184,6 @@ func (c *client) settleSkipped(states []*logpb.Out) {
 	}
 }
 
-// endSkipped schedules the deletion of the stored state of a skipped QoS 1 message. The caller holds mu.
-func (c *client) endSkipped(id uint16, f *inflightMessage) {
-	c.out.qos2States = append(c.out.qos2States, f.qos2State(id, session.OutDone))
-	c.b.progress.add(c)
-}
-
 // resumeSkipped prepares to send a message again that the client skipped on an earlier connection. subs are
 // the subscriptions that affect how a message is encoded. The caller holds mu.
 func (c *client) resumeSkipped(out session.Out, subs []session.Subscription) {

@@ -221,7 +221,10 @@ func (c *client) fillBuffer(b []byte) []byte {
 			c.cond.Broadcast()
 		}
 	}
-	if o.closing || c.accessEnded.Load() != nil {
+	if o.closing {
+		return b
+	}
+	if c.refreshChecks(); c.accessEnded.Load() != nil {
 		return b
 	}
 	var sent [3]int
@@ -229,6 +232,9 @@ func (c *client) fillBuffer(b []byte) []byte {
 		if c.canSendQoS0() {
 			b = c.appendNextQoS0(b, &sent[0])
 		} else if o.pending.canPop() {
+			if c.stopAtDeniedJob(&o.pending.q.at(0).outMessage) {
+				break
+			}
 			m := o.pending.pop()
 			b = c.appendAndCount(b, &m.outMessage, m.dropped || c.dropLateRequest(&m.outMessage), &sent)
 		} else if !c.canSendNext(&leased) {
@@ -236,6 +242,8 @@ func (c *client) fillBuffer(b []byte) []byte {
 				c.wakeOnSweep.Store(true)
 				c.requestSweep()
 			}
+			break
+		} else if c.stopAtDeniedJob(o.queue.at(0)) {
 			break
 		} else if m := o.queue.pop(); c.beginDelivery(&m) {
 			b = c.appendAndCount(b, &m, false, &sent)
@@ -285,10 +293,10 @@ func (c *client) canSendNext(leased *bool) bool {
 	return true
 }
 
-// appendAndCount appends m's packet to b and counts it in sent by QoS, unless the session's stored queue has
-// dropped it. Either way m stops counting towards the send queue.
+// appendAndCount appends m's packet to b and counts it in sent by QoS, unless it has been dropped or the client
+// may not receive it. Either way m stops counting towards the send queue.
 func (c *client) appendAndCount(b []byte, m *outMessage, dropped bool, sent *[3]int) []byte {
-	if !dropped {
+	if !dropped && !c.withhold(m) {
 		b = c.appendEncoded(b, m)
 		c.afterWrite(m)
 		sent[m.qos]++
@@ -303,8 +311,9 @@ func (c *client) appendNextQoS0(b []byte, sent *int) []byte {
 	o := &c.out
 	p := o.popQoS0()
 	c.b.latency.observe(c.b.latency.deliver, p.queuedAt)
+	shared := p.sharedData()
 	b, n := c.appendQoS0Entry(b, &p)
-	o.charge.releaseShared(p.sharedData())
+	o.charge.releaseShared(shared)
 	*sent += n
 	return b
 }
@@ -350,7 +359,7 @@ func (c *client) beginDelivery(m *outMessage) bool {
 	// A message that an earlier connection sent is sent again even after its expiry [MQTT-4.4.0-1], except for a request.
 	if (m.id == 0 || m.m.Deadline != 0) && c.b.isExpired(m.m) {
 		delete(o.reservedIDs, m.id)
-		c.dropExpiredMessage(m)
+		c.dropMessage(dropExpired, m)
 		o.releaseBytes(m)
 		return false
 	}
@@ -381,11 +390,11 @@ func (c *client) beginDelivery(m *outMessage) bool {
 	return false
 }
 
-// dropExpiredMessage records that m is not sent because it has expired, and settles it.
-func (c *client) dropExpiredMessage(m *outMessage) {
-	c.countDrop(dropExpired, m.m, m.pos)
-	if m.skipped {
-		c.endSkipped(m.id, &inflightMessage{pos: m.pos, copyID: m.copyID, qos: m.qos, skipped: true})
+// dropMessage records why m, which has left the send queue, is not sent, and settles it.
+func (c *client) dropMessage(reason string, m *outMessage) {
+	c.countDrop(reason, m.m, m.pos)
+	if m.skipped || m.qos2Logged && m.id != 0 {
+		c.endOutState(m.id, &inflightMessage{pos: m.pos, copyID: m.copyID, qos: m.qos, skipped: m.skipped})
 	}
 	if m.durable {
 		c.recordIfExpired(m.m, m.pos)
@@ -394,12 +403,18 @@ func (c *client) dropExpiredMessage(m *outMessage) {
 	if m.retained != nil {
 		c.settleRetained(m.retained)
 	}
+	if m.replayed != nil {
+		c.settleReplayed(m.replayed)
+	}
 }
 
-// appendQoS0Entry appends p's packets to b and returns their number, which is 0 if the message has expired.
+// appendQoS0Entry appends p's packets to b and returns their number, without those that are expired or denied.
 func (c *client) appendQoS0Entry(b []byte, p *qos0Entry) ([]byte, int) {
 	if p.m != nil && c.b.isExpired(p.m) {
 		c.countDrop(dropExpired, p.m, 0)
+		return b, 0
+	}
+	if c.withholdQoS0(p) {
 		return b, 0
 	}
 	c.traceQoS0(StepDelivered, p, "")

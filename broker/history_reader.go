@@ -270,5 +270,5 @@ func (p *historyReplay) newOutMessage(r *playback.Record) (m outMessage, lost bo
 		c.countDroppedOut(dropTooLarge, 1)
 		return m, true
 	}
-	return outMessage{m: &msg, qos: p.QoS, ids: ids, replayed: &replayAck{replay: p, before: r.Before()}}, false
+	return outMessage{m: &msg, qos: p.QoS, ids: ids, replayed: &replayAck{replay: p, topic: orig.Topic, before: r.Before()}}, false
 }

@@ -64,6 +64,7 @@ type historyReplay struct {
 // replayAck tracks a history replay's message until it is acknowledged. before is the cursor just before it.
 type replayAck struct {
 	replay *historyReplay
+	topic  string // of the recorded message
 	before playback.Cursor
 	done   bool
 }

@@ -150,7 +150,7 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 		mg := &copies[i]
 		msg := outMessage{
 			m: q.Message, pos: q.Pos, copyID: mg.copyID(), qos: mg.deliveryQoS(q.Message), durable: true,
-			retain: q.Message.Retain && mg.keepRetain, ids: mg.subIDs(), shared: mg.shared, isJob: isJob,
+			retain: q.Message.Retain && mg.keepRetain, ids: mg.subIDs(), shared: mg.shared, isJob: isJob && !mg.denied,
 		}
 		msg.dup = q.Pos <= c.dupHorizon && msg.qos > 0
 		due := mg.matched && (msg.qos > 0 || o.isQueuedQoS0(q.Pos))
@@ -165,6 +165,7 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 			c.recordReceipt(q.Message, fsm.OutcomeExtraCopy)
 		}
 		extra = extra || due
+		// If it has a packet ID, the writer checks the permissions, because it may have to complete a QoS 2 exchange.
 		if due && (msg.id != 0 || c.checkDeliverable(q.Message, msg.qos, mg)) {
 			msg.qos2Logged = msg.qos == 2
 			c.pushMessage(msg)
@@ -237,9 +238,7 @@ func (c *client) discardResumed() {
 				delete(o.reservedIDs, r.PacketID)
 			}
 			if r.State == session.OutSent {
-				f := inflightMessage{pos: pos, copyID: r.Copy}
-				o.qos2States = append(o.qos2States, f.qos2State(r.PacketID, session.OutDone))
-				c.b.progress.add(c)
+				c.releaseWithoutPublish(r.PacketID, inflightMessage{pos: pos, copyID: r.Copy, qos: 2, qos2Logged: true})
 			}
 		}
 	}

@@ -32,6 +32,7 @@ func (o *outgoing) appendMessage(q *fifo[outMessage], m outMessage) {
 
 // appendDeferred moves the messages that waited for a retained delivery to the send queues, in order.
 func (o *outgoing) appendDeferred(qos0 *fifo[qos0Entry], queue *fifo[outMessage]) {
+	o.checks.perms = nil // Their new numbers do not show under which permissions they were queued.
 	for qos0.len() > 0 || queue.len() > 0 {
 		if queue.len() == 0 || qos0.len() > 0 && isSeqBefore(qos0.at(0).seq, queue.at(0).seq) {
 			o.appendQoS0(&o.qos0, qos0.pop())

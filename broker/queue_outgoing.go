@@ -44,6 +44,7 @@ type outgoing struct {
 	queue       fifo[outMessage]
 	queueBytes  int  // size of the messages in queue, pending and the deferred queues
 	inHasQueued bool // the client is in Broker.hasQueued
+	checks      queuedChecks
 
 	// sending is the large payload or QoS 0 entry being written, and rest its part beyond the write buffer.
 	sending, rest []byte
@@ -344,7 +345,7 @@ func (c *client) handlePuback(id uint16, reason byte) {
 	c.recordAck(&f, reason)
 	c.noteAck(&f)
 	if f.skipped {
-		c.endSkipped(id, &f)
+		c.endOutState(id, &f)
 	}
 	if f.durable {
 		c.settle(f.pos, f.copyID)

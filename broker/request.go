@@ -138,6 +138,6 @@ func (c *client) dropLateRequest(m *outMessage) bool {
 	if m.qos > 0 {
 		c.out.inflight.remove(m.id)
 	}
-	c.dropExpiredMessage(m)
+	c.dropMessage(dropExpired, m)
 	return true
 }

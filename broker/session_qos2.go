@@ -103,10 +103,7 @@ func (c *client) handlePubrec(id uint16, reason byte) {
 		c.endQoS2(id, f)
 	case f.pubrelWaits: // a repeated PUBREC gets no PUBREL before the state is applied
 	case f.qos2Logged && !f.received && c.isResumable():
-		f.received, f.pubrelWaits = true, true
-		o.inflight.put(id, f)
-		o.qos2States = append(o.qos2States, f.qos2State(id, session.OutReceived))
-		o.pubrels = append(o.pubrels, id)
+		o.queuePubrel(id, f)
 		c.in.qos2Pending = true
 	default:
 		f.received = true
@@ -114,6 +111,14 @@ func (c *client) handlePubrec(id uint16, reason byte) {
 		o.control = codec.AppendAck(o.control, c.version, codec.TypePubrel, id, 0)
 		c.wakeWriter()
 	}
+}
+
+// queuePubrel puts an outgoing QoS 2 message into the state "received". PUBREL follows once submitQoS2States has stored that.
+func (o *outgoing) queuePubrel(id uint16, f inflightMessage) {
+	f.received, f.pubrelWaits = true, true
+	o.inflight.put(id, f)
+	o.qos2States = append(o.qos2States, f.qos2State(id, session.OutReceived))
+	o.pubrels = append(o.pubrels, id)
 }
 
 // handlePubcomp completes an outgoing QoS 2 message and records its delivery receipt.
@@ -140,16 +145,19 @@ func (c *client) endQoS2(id uint16, f inflightMessage) {
 	o.inflight.remove(id)
 	c.noteAck(&f)
 	if f.qos2Logged {
-		o.qos2States = append(o.qos2States, f.qos2State(id, session.OutDone))
-		c.b.progress.add(c)
-		if !f.durable {
-			delete(o.loggedRetained, f.pos)
-		}
+		c.endOutState(id, &f)
 	}
 	if f.durable {
 		c.settle(f.pos, f.copyID)
 	}
 	c.wakeIfSendable()
+}
+
+// endOutState schedules the final state of a QoS 2 or skipped message for the Raft log. The caller holds mu.
+func (c *client) endOutState(id uint16, f *inflightMessage) {
+	c.out.qos2States = append(c.out.qos2States, f.qos2State(id, session.OutDone))
+	c.b.progress.add(c)
+	delete(c.out.loggedRetained, f.pos)
 }
 
 // qos2State returns the Raft log record that puts this outgoing QoS 2 message into state s.

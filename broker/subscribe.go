@@ -160,7 +160,8 @@ func (c *client) checkFilters(burst []*packets.Packet) []filterRequest {
 			refuse(refusedLevels, f.Filter)
 		case topics.ValidFilter(f.Filter) != nil:
 			r.reason = codec.ReasonTopicFilterInvalid
-		case !r.history && !perms.MaySubscribe(inner), shared && c.tenant != nil && tenancy.IsBroadcast(inner):
+		case !r.history && !perms.MaySubscribe(inner), shared && !perms.MayReceiveFrom(inner),
+			shared && c.tenant != nil && tenancy.IsBroadcast(inner):
 			r.reason = c.deniedReasonCode()
 			refuse(refusedSubscribe, f.Filter)
 		case shared && !perms.MayJoin(group):

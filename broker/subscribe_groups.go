@@ -50,6 +50,10 @@ func (c *client) resumeGroups(subs []session.Subscription) error {
 	return nil
 }
 
+var groupRulesChanged = KickReason{
+	Code: codec.ReasonNotAuthorized, Reason: fsm.ReasonAccessRevoked, Detail: "the ACL rules for one of its shared subscriptions have changed",
+}
+
 // enforceGroupRules disconnects a member whose permission for one of its shared subscriptions has changed. The other
 // members then get its messages, which it would otherwise take or drop, and its next connection is checked by
 // resumeGroups. It does not block. The caller must not hold mu.
@@ -61,10 +65,7 @@ func (c *client) enforceGroupRules() {
 	perms := c.permissions()
 	for _, filter := range c.sharedFilters() {
 		if mayShare(perms, filter) == slices.Contains(c.suspended, filter) {
-			c.disconnect(closeInfo{
-				reason: codec.ReasonNotAuthorized, will: true, cause: fsm.ReasonAccessRevoked,
-				detail: "the ACL rules for one of its shared subscriptions have changed",
-			})
+			c.disconnect(groupRulesChanged.closeInfo())
 		}
 	}
 	c.groupPerms.CompareAndSwap(checked, perms)
@@ -77,8 +78,9 @@ func (c *client) sharedFilters() []string {
 	return slices.DeleteFunc(slices.Collect(maps.Keys(c.sharedSubs)), fsm.IsDeposit)
 }
 
-// mayShare reports whether perms allow a shared subscription.
+// mayShare reports whether perms allow a shared subscription. A member that could receive nothing through it would take
+// the messages of the others, and drop them.
 func mayShare(perms Rights, filter string) bool {
 	group, inner, _ := topics.SplitShared(filter)
-	return perms.MayJoin(group) && perms.MaySubscribe(inner)
+	return perms.MayJoin(group) && perms.MayReceiveFrom(inner)
 }

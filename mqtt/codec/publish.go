@@ -2,6 +2,7 @@ package codec
 
 import (
 	"encoding/binary"
+	"iter"
 	"slices"
 
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -233,6 +234,20 @@ func PacketIDOffset(frame []byte) int {
 	}
 	i++
 	return i + 2 + int(binary.BigEndian.Uint16(frame[i:]))
+}
+
+// PublishTopics yields each of the packets that AppendPublish encoded into frames, with its topic.
+func PublishTopics(frames []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(frame, topic []byte) bool) {
+		for rest := frames; len(rest) > 0; {
+			remaining, n := binary.Uvarint(rest[1:])
+			body, size := rest[1+n:], 1+n+int(remaining)
+			if !yield(rest[:size], body[2:][:binary.BigEndian.Uint16(body)]) {
+				return
+			}
+			rest = rest[size:]
+		}
+	}
 }
 
 // PayloadBytes returns the total size of the payloads in QoS 0 packets that AppendPublish encoded.
