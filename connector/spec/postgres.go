@@ -68,6 +68,9 @@ func (p *Postgres) check() error {
 	if !fullMatch(`|verify-full|verify-ca|require|disable`, mode) {
 		return fmt.Errorf("postgres.url has the unsupported sslmode=%.20s: use verify-full, verify-ca, require or disable", mode)
 	}
+	if mode == "verify-ca" && p.CAFile == "" {
+		return fault.PostgresCAMissing.New()
+	}
 	return cmp.Or(p.checkNames(), p.Login.check(mode != "disable", u.User.Username()+p.User))
 }
 

@@ -65,6 +65,8 @@ func TestRefusals(t *testing.T) {
 		sink + "webhook: {url: 'https://u:hush@h'}":    "contains credentials",
 		sink + "postgres: {url: 'postgres://u:hush@h/d', table: t}":                          "contains a password",
 		sink + "postgres: {url: 'postgres://u@h/d?passfile=f', table: t}":                    "parameter \"passfile\"",
+		sink + "postgres: {url: 'postgres://u@h/d?sslmode=verify-ca', table: t}":             "set ca_file",
+		sink + "postgres: {url: 'postgres://u@h/d?sslrootcert=system', table: t}":            "parameter \"sslrootcert\"",
 		sink + "postgres: {url: 'postgres://u@h/d?sslmode=prefer', table: t}":                "sslmode=prefer",
 		sink + "postgres: {url: 'postgres://u@h/d', table: t, columns: {a: topic.0}}":        "starting at 1",
 		sink + "postgres: {url: 'postgres://u@h/d', table: t, columns: {a: payload text);}}": "the supported types are",

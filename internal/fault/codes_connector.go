@@ -53,7 +53,9 @@ var (
 	KafkaBrokersInvalid = declare(noKind, "kafka_brokers_invalid", "invalid kafka.brokers: use [HOST:PORT, HOST:PORT]")
 	KafkaTopicInvalid   = declare(noKind, "kafka_topic_invalid",
 		"invalid kafka.topic %.80q: Kafka allows only letters, digits, dots, dashes and underscores", "topic")
-	PostgresURLInvalid   = declare(noKind, "postgres_url_invalid", "invalid postgres.url: use postgres://USER@HOST/DATABASE")
+	PostgresURLInvalid = declare(noKind, "postgres_url_invalid", "invalid postgres.url: use postgres://USER@HOST/DATABASE")
+	PostgresCAMissing  = declare(noKind, "postgres_ca_missing",
+		"postgres.url has sslmode=verify-ca, which needs the server's own CA, because anyone can get a certificate from a public one: set ca_file, or use sslmode=verify-full")
 	PostgresTableInvalid = declare(noKind, "postgres_table_invalid",
 		"invalid postgres.table %.80q: use TABLE or SCHEMA.TABLE, each at most 63 bytes long", "table")
 	PostgresColumnsAndMap = declare(noKind, "postgres_columns_and_map",

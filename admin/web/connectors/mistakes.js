@@ -37,6 +37,7 @@ const refusals = [
   [['bridge_address_invalid'], 'mqtt.address', t('Enter an address such as tls://HOST:8883, wss://HOST/mqtt or tcp://HOST:1883, without a user or a query.')],
   [['bridge_client_id_taken'], 'mqtt.client_id', t('Another bridge uses this client ID at the same broker.')],
   [['postgres_url_invalid'], 'postgres.server', t('Enter only the host and the port, such as db.example.org:5432.')],
+  [['postgres_ca_missing'], 'postgres.server', t('To verify only the CA, provide the CA certificate of the server. Otherwise verify the name too.')],
   [['postgres_table_invalid'], 'postgres.table', t('Enter table or schema.table, each at most 63 bytes long.')],
   [['kafka_brokers_invalid'], 'kafka.brokers', t('Enter each broker as HOST:PORT, on a line of its own.')],
   [['kafka_topic_invalid'], 'kafka.topic', t('Kafka allows only letters, digits, dots, dashes and underscores.')],

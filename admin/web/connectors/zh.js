@@ -302,6 +302,7 @@ export const { t, tn, tx } = catalogue({
   'Enter 1 to 999999 per second, minute or hour, such as 100/s, 20/m or 75/h.': '请输入每秒、每分钟或每小时 1 至 999999 条，例如 100/s、20/m 或 75/h。',
   'Enter an address such as tls://HOST:8883, wss://HOST/mqtt or tcp://HOST:1883, without a user or a query.': '请填写 tls://主机:8883、wss://主机/mqtt 或 tcp://主机:1883 这样的地址，不要包含用户名或查询参数。',
   'Another bridge uses this client ID at the same broker.': '另一个桥接已在同一个 Broker 上使用此客户端 ID。',
+  'To verify only the CA, provide the CA certificate of the server. Otherwise verify the name too.': '仅验证 CA 时，请提供服务器的 CA 证书；否则请同时验证名称。',
   'Enter table or schema.table, each at most 63 bytes long.': '请填写“表名”或“模式.表名”，每部分最多 63 字节。',
   'Enter each broker as HOST:PORT, on a line of its own.': '请按“主机:端口”的格式填写，每行一个。',
   'Kafka allows only letters, digits, dots, dashes and underscores.': 'Kafka 只允许字母、数字、点、连字符和下划线。',
