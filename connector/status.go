@@ -18,6 +18,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/redact"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 )
 
@@ -164,9 +165,9 @@ func (s *runStatus) updateRate(now time.Time) {
 	})
 }
 
-// oneLine turns text from another server into a short line that is valid in a table and in an MQTT string.
+// oneLine turns text from another server into a short line without secrets that is valid in a table and in an MQTT string.
 func oneLine(text string) string {
-	words := strings.FieldsFunc(strings.ToValidUTF8(text, "?"), func(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) })
+	words := strings.FieldsFunc(strings.ToValidUTF8(redact.Text(text), "?"), func(r rune) bool { return !unicode.IsGraphic(r) || unicode.IsSpace(r) })
 	return auth.Shorten(strings.Join(words, " "), 400)
 }
 

@@ -2,7 +2,9 @@ package connector
 
 import (
 	"errors"
+	"io"
 	"log/slog"
+	"net/url"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,4 +65,11 @@ func TestBackOff(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestStatusHidesTheQueryOfAURL(t *testing.T) {
+	err := &url.Error{Op: "Post", URL: "https://127.0.0.1/token?key=hush", Err: io.EOF}
+	if got, _ := describe(err); got != `Post "https://127.0.0.1/token?[hidden]": EOF` {
+		t.Error(got)
+	}
 }

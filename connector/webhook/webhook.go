@@ -133,6 +133,9 @@ func (h *Hook) send(ctx context.Context, messages []*sink.Message) error {
 	if e, is := errors.AsType[*url.Error](err); is && e.Timeout() {
 		return fault.ServerTimeout.New(h.client.Timeout)
 	} else if is {
+		if text := h.redact(req, e.Err.Error()); text != e.Err.Error() {
+			return errors.New(text) // It quotes a malformed response that echoes the request.
+		}
 		return e.Err // Omit the URL, which is secret.
 	} else if err != nil {
 		return err

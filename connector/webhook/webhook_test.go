@@ -182,11 +182,17 @@ func TestErrorsHaveNoSecrets(t *testing.T) {
 		if r.Body == "abort" {
 			panic(http.ErrAbortHandler)
 		}
+		if r.Body == "echo" { // as a server of another protocol does
+			conn, _, _ := http.NewResponseController(w).Hijack()
+			fmt.Fprintf(conn, "%s %s HTTP/1.1\r\n\r\n", r.Method, r.URI)
+			conn.Close()
+			return
+		}
 		key := r.Header.Get("X-Key")
 		http.Error(w, fmt.Sprint("bad: ", r.URI, " ", r.URI[4:14], " ", r.Header["Authorization"], key, " ", key[4:]), http.StatusBadRequest)
 	})
 	s := sinktest.Spec(t, sinktest.Files{"t": "hushtoken", "k": "Key hushheader"}, "webhook: {url: '%s/in/hushpath01?k=hush', token_file: t, header_files: {X-Key: k}}", srv.URL)
-	for payload, fate := range map[string]string{"1": "r", "abort": "f"} {
+	for payload, fate := range map[string]string{"1": "r", "abort": "f", "echo": "f"} {
 		if err := write(t, s, fate, "a", payload); strings.Contains(err.Error(), "hush") || fate == "r" && !strings.Contains(err.Error(), "bad: [hidden]") {
 			t.Error(err)
 		}

@@ -42,6 +42,20 @@ var patterns = []pattern{
 // slash unless it could be a port. If the @ was cut off, a quotation mark ends the password.
 var urlPassword = regexp.MustCompile(`(://[^\s"/:\[]*:)(?:(?:[^\s"/]+|[^\s"\d][^\s"]*)(@)|[^\s"\\/\d][^\s"\\/@\]]{7,}(\\*"))`)
 
+// urlQuery has the text before a query as its first group. The URL may be only a path, as in a request that a server has
+// echoed. The query may contain escapes, and does not include punctuation at its end.
+var urlQuery = regexp.MustCompile(`((?:://|["\s]/)[^\s"?]*\?)((?:[^\s"\\]|\\+[ux])*[^\s"\\:,;.)])`)
+
+// publicQuery is the usual query of a PostgreSQL URL. Any other may hold a key, under any name.
+var publicQuery = regexp.MustCompile(`^sslmode=[a-z-]+$`)
+
+func hideQuery(url string) string {
+	if parts := urlQuery.FindStringSubmatch(url); !publicQuery.MatchString(parts[2]) {
+		return parts[1] + placeholder
+	}
+	return url
+}
+
 const placeholder = "[hidden]"
 
 // Text returns text with each secret replaced by [hidden].
@@ -54,6 +68,9 @@ func Text(text string) string {
 	}
 	if strings.Contains(text, "://") {
 		text = urlPassword.ReplaceAllString(text, "${1}"+placeholder+"${2}${3}")
+	}
+	if strings.Contains(text, "?") {
+		text = urlQuery.ReplaceAllStringFunc(text, hideQuery)
 	}
 	return text
 }

@@ -13,14 +13,19 @@ import (
 
 func TestText(t *testing.T) {
 	for text, want := range map[string]string{
-		`no token "MQA1.k3f5a7bcde.AbC-_9"`:                 `no token "MQA1.k3f5a7bcde.[hidden]"`,
-		`"-----BEGIN PRIVATE KEY-----\x0aMIGH\x0aAgEA\x0a"`: `"-----BEGIN PRIVATE KEY-----[hidden]"`,
-		"postgres://app:s3cret@db:5432/plant":               "postgres://app:[hidden]@db:5432/plant",
-		"postgres://app:p@ss@db/plant":                      "postgres://app:[hidden]@db/plant",
-		"redis://:ab/cd@db and jo@example.org":              "redis://:[hidden]@db and jo@example.org",
-		`the URL "https://app:cut-short" is bad`:            `the URL "https://app:[hidden]" is bad`,
+		`no token "MQA1.k3f5a7bcde.AbC-_9"`:                   `no token "MQA1.k3f5a7bcde.[hidden]"`,
+		`"-----BEGIN PRIVATE KEY-----\x0aMIGH\x0aAgEA\x0a"`:   `"-----BEGIN PRIVATE KEY-----[hidden]"`,
+		"postgres://app:s3cret@db:5432/plant":                 "postgres://app:[hidden]@db:5432/plant",
+		"postgres://app:p@ss@db/plant":                        "postgres://app:[hidden]@db/plant",
+		"redis://:ab/cd@db and jo@example.org":                "redis://:[hidden]@db and jo@example.org",
+		`the URL "https://app:cut-short" is bad`:              `the URL "https://app:[hidden]" is bad`,
+		`old="" new="https://auth/check?key=k&v=1" clients=0`: `old="" new="https://auth/check?[hidden]" clients=0`,
+		`{"err":"Get \"https://auth?k=1\u0026key=k\": EOF"}`:  `{"err":"Get \"https://auth?[hidden]\": EOF"}`,
+		"https://app:s3cret@auth/keys?k: connection refused":  "https://app:[hidden]@auth/keys?[hidden]: connection refused",
+		`malformed HTTP status code "/check?password=p"`:      `malformed HTTP status code "/check?[hidden]"`,
+		"postgres://app@db/plant?sslmode=require&password=p":  "postgres://app@db/plant?[hidden]",
 	} {
-		if got := Text(text); got != want {
+		if got := Text(text); got != want || Text(got) != got {
 			t.Errorf("Text(%q) = %q, want %q", text, got, want)
 		}
 	}
@@ -32,6 +37,7 @@ func TestOrdinaryTextIsKept(t *testing.T) {
 		`invalid --api "https://host:port"`, `"https://[2001:db8::1]:9443"`, "https://host:8443/users/jo@example.org",
 		"serial 5f1c0e8a9b7d4c3e2f1a0b9c8d7e6f5a4b3c2d1e", "production.mqcluster-headless.svc.cluster.local",
 		"the file must begin with -----BEGIN PRIVATE KEY-----: convert it",
+		"postgres://app@db/plant?sslmode=verify-full", "is the proxy at https://host/path? Check it", "the topic plant/a?b=c",
 	} {
 		if got := Text(text); got != text || HasCredential(text) {
 			t.Errorf("%q became %q, or counts as a credential", text, got)

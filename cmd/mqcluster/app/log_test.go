@@ -25,3 +25,18 @@ func TestLogOfForeignText(t *testing.T) {
 		}
 	}
 }
+
+func TestLogHidesTheQueryOfAURL(t *testing.T) {
+	for _, asJSON := range []bool{false, true} {
+		var out string
+		log := slog.New(newLineHandler(func(_ slog.Level, line []byte) error {
+			out = string(line)
+			return nil
+		}, slog.LevelInfo, asJSON, true))
+		const address = "https://127.0.0.1/check?v=1&key=hush"
+		log.Info("configuration changed", "old", address+strings.Repeat("x", maxLogValue)+"hush", "new", address)
+		if strings.Contains(out, "hush") || strings.Count(out, "/check?[hidden]") != 2 {
+			t.Errorf("JSON %v: %s", asJSON, out)
+		}
+	}
+}
