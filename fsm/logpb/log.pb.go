@@ -3126,8 +3126,10 @@ type UserPut struct {
 	// The hash was given in a file of mqcluster apply: see User.declared_hash.
 	Declared bool `protobuf:"varint,14,opt,name=declared,proto3" json:"declared,omitempty"`
 	// The person has chosen this password: see User.own_password.
-	Own           bool    `protobuf:"varint,15,opt,name=own,proto3" json:"own,omitempty"`
-	Description   *string `protobuf:"bytes,16,opt,name=description,proto3,oneof" json:"description,omitempty"` // from level 21
+	Own         bool    `protobuf:"varint,15,opt,name=own,proto3" json:"own,omitempty"`
+	Description *string `protobuf:"bytes,16,opt,name=description,proto3,oneof" json:"description,omitempty"` // from level 21
+	// An operator adds this very user, so it may have a name that belongs to a tenant. From level 22.
+	TakeName      bool `protobuf:"varint,17,opt,name=take_name,json=takeName,proto3" json:"take_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3272,6 +3274,13 @@ func (x *UserPut) GetDescription() string {
 		return *x.Description
 	}
 	return ""
+}
+
+func (x *UserPut) GetTakeName() bool {
+	if x != nil {
+		return x.TakeName
+	}
+	return false
 }
 
 // Quota limits what a user's clients may use. 0 means that the user has no limit of its own.
@@ -9451,7 +9460,7 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"\x06copies\x18\x06 \x03(\v2\x15.mqcluster.log.v1.OutR\x06copies\x12\x18\n" +
 	"\askipped\x18\a \x01(\bR\askipped\x12\x12\n" +
 	"\x04qos1\x18\b \x01(\bR\x04qos1\x12\x14\n" +
-	"\x05share\x18\t \x01(\tR\x05share\"\x87\x04\n" +
+	"\x05share\x18\t \x01(\tR\x05share\"\xa4\x04\n" +
 	"\aUserPut\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\x04hash\x18\x02 \x01(\tH\x00R\x04hash\x88\x01\x01\x12\x1f\n" +
@@ -9471,7 +9480,8 @@ const file_fsm_logpb_log_proto_rawDesc = "" +
 	"noPassword\x12\x1a\n" +
 	"\bdeclared\x18\x0e \x01(\bR\bdeclared\x12\x10\n" +
 	"\x03own\x18\x0f \x01(\bR\x03own\x12%\n" +
-	"\vdescription\x18\x10 \x01(\tH\x03R\vdescription\x88\x01\x01B\a\n" +
+	"\vdescription\x18\x10 \x01(\tH\x03R\vdescription\x88\x01\x01\x12\x1b\n" +
+	"\ttake_name\x18\x11 \x01(\bR\btakeNameB\a\n" +
 	"\x05_hashB\v\n" +
 	"\t_disabledB\r\n" +
 	"\v_expires_atB\x0e\n" +
