@@ -95,7 +95,7 @@ func (o deriver) putUser(ctx context.Context, r api.UserSet) (api.Change, error)
 	if !errors.Is(err, fault.ErrNotFound) || r.IfVersion != "" {
 		return c, err
 	}
-	add := api.UserAdd{Name: r.Name, Password: r.Password, Generate: r.Generate, Expires: r.Expires}
+	add := api.UserAdd{Name: r.Name, Password: r.Password, Generate: r.Generate, Expires: r.Expires, Implicit: true}
 	if r.Roles != nil {
 		add.Roles = *r.Roles
 	}

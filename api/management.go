@@ -167,7 +167,7 @@ func (SheetRequest) AuditSubject() string { return "sheet" }
 type SheetEvent struct {
 	Done        int               `json:"done"`                  // the number of rows processed so far
 	Total       int               `json:"total"`                 // the number of valid rows
-	Rows        []SheetRow        `json:"rows,omitempty"`        // for a plan: the rows, up to 1000 for each action
+	Rows        []SheetRow        `json:"rows,omitempty"`        // the rows of a plan, or the new users that an import skips; up to 1000 for each action
 	Credentials []SheetCredential `json:"credentials,omitempty"` // for an import: the generated credentials
 	CAPEM       string            `json:"ca_pem,omitempty"`      // the ca.pem of the devices, with the first certificates
 	Result      *SheetResult      `json:"result,omitempty"`      // the totals, in the last event
@@ -181,7 +181,7 @@ const SheetRefused = "refuse"
 type SheetRow struct {
 	Line        int      `json:"line"`             // the line number in the file
 	Action      string   `json:"action"`           // one of: add, change, none, skip or refuse
-	Reason      string   `json:"reason,omitempty"` // why the row is refused, worded to follow "line N"
+	Reason      string   `json:"reason,omitempty"` // why the row is refused, worded to follow "line N", or why a new user is skipped
 	Name        string   `json:"name,omitempty"`   // the user name
 	Roles       []string `json:"roles,omitempty"`
 	Expires     string   `json:"expires,omitempty"`     // an RFC 3339 time, or never

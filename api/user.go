@@ -21,6 +21,8 @@ type UserAdd struct {
 	// When its access ends: an RFC 3339 time, or a date for the end of that day in UTC; default: never.
 	Expires     string `json:"expires,omitempty"`
 	Description string `json:"description,omitempty"` // what and where the device is, in at most 200 characters
+	// Implicit is set if the request only asks that the user exist. It then cannot take a name from a tenant.
+	Implicit bool `json:"-"`
 }
 
 func (r UserAdd) WipeSecrets() { clear(r.Password) }

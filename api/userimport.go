@@ -57,8 +57,8 @@ type UserImportResult struct {
 	Added     int `json:"added"`             // the number of new users
 	Changed   int `json:"changed"`           // the number of updated users
 	Unchanged int `json:"unchanged"`         // the number that already had this password, roles and expiry
-	Skipped   int `json:"skipped,omitempty"` // the number of existing users that differ and were kept
-	// With dry_run or keep_existing: the outcomes, in the order of the request.
+	Skipped   int `json:"skipped,omitempty"` // the number of users that differ and were kept, or whose name is a tenant's
+	// With dry_run or keep_existing, or if a user was skipped: the outcomes, in the order of the request.
 	Users []UserOutcome `json:"users,omitempty"`
 }
 
@@ -75,6 +75,8 @@ type UserOutcome struct {
 	Name    string   `json:"name"`              // the user name
 	Action  string   `json:"action"`            // one of: add, change, none or skip
 	Differs []string `json:"differs,omitempty"` // what differs in an existing user, each one of: password, roles, expiry or description
+	Reason  string   `json:"reason,omitempty"`  // why a user that does not exist is skipped
+	Coded
 }
 
 // Count adds an outcome to the totals.

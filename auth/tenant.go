@@ -64,6 +64,12 @@ func (p *Policy) TenantOfName(name string) string {
 	if u, known := p.Find(name); known {
 		return u.Tenant
 	}
+	return p.TenantOfUnusedName(name)
+}
+
+// TenantOfUnusedName is TenantOfName for a name that no user has. It ignores aliases, so all nodes get the same result
+// even if two users have had the same one.
+func (p *Policy) TenantOfUnusedName(name string) string {
 	if tenant, removed := lookup(p.former, name); removed {
 		return tenant
 	}

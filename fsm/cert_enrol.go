@@ -43,7 +43,7 @@ func (st *state) checkEnrolment(c *logpb.Enrol, now time.Time) (retry bool, err 
 	}
 	retry = slices.ContainsFunc(t.KeyHashes, func(h []byte) bool { return bytes.Equal(h, c.KeyHash) })
 	enrolled := u.GetOrigin().GetSource() == auth.FromEnrolment
-	switch tenantErr := st.checkTenantEnrolment(t, u); {
+	switch tenantErr := st.checkTenantEnrolment(t, c.Name); {
 	case t.ExpiresAt <= st.now:
 		err = refused(fault.EnrolCodeExpired)
 	case retry && (!enrolled || u.Disabled || !c.Replace && st.hasRevokedCert(c.Name)):

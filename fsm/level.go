@@ -82,6 +82,7 @@ const (
 	// only a job that was alone in flight has a failed attempt. It adds Alarm.clearing_since.
 	// It stores equal answers of an HTTP backend once (Origin.answer), removes such a backend's user with its last login, and
 	// adds Claim.owns_client and Bearer.is_answer.
+	// A new user cannot have a name that belongs to another tenant, except with UserPut.take_name.
 	LevelV060 = 22
 )
 
@@ -302,6 +303,8 @@ func levelOfApply(c *logpb.Apply) uint32 {
 
 func levelOfUser(c *logpb.UserPut) (uint32, string) {
 	switch {
+	case c.GetTakeName():
+		return LevelV060, "giving a tenant's user name a new owner"
 	case c.GetOwn():
 		return LevelV050, "recording that a person has chosen a password"
 	case c != nil && c.Description != nil:

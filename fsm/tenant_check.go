@@ -84,9 +84,13 @@ func (x *tenantCheck) add(it *logpb.Item) (err error) {
 			x.tenants, err = x.tenants.After(k.TenantPut)
 		}
 	case *logpb.Item_UserPut:
-		x.addUser(it.Tenant, k.UserPut.Name)
+		if x.addUser(it.Tenant, k.UserPut.Name); !k.UserPut.Update && !k.UserPut.TakeName {
+			err = x.st.checkNewUser(it.Tenant, k.UserPut.Name)
+		}
 	case *logpb.Item_UserLearn:
-		x.addUser(it.Tenant, k.UserLearn.Name)
+		if x.addUser(it.Tenant, k.UserLearn.Name); len(k.UserLearn.Forget) == 0 {
+			err = x.st.checkNewUser(it.Tenant, k.UserLearn.Name)
+		}
 	case *logpb.Item_UserRemove:
 		x.users[x.st.users[k.UserRemove.Name].GetTenant()]--
 	case *logpb.Item_AclPut:
@@ -141,13 +145,13 @@ func (a *applier) checkCodeLimit(tenant string) error {
 	return nil
 }
 
-// checkTenantEnrolment returns an error if the tenant of a code keeps it from enrolling u, which is nil for a new name.
-func (st *state) checkTenantEnrolment(code *logpb.Token, u *logpb.User) error {
-	switch t := st.tenants.Get(code.Tenant); {
+// checkTenantEnrolment returns an error if the tenant of a code, or that of the name, keeps a device from enrolling.
+func (st *state) checkTenantEnrolment(code *logpb.Token, name string) error {
+	switch t, u := st.tenants.Get(code.Tenant), st.users[name]; {
 	case t != nil && t.Suspended:
 		return refused(fault.TenantSuspended, t.Name)
 	case u == nil:
-		return t.CheckUsers(1)
+		return cmp.Or(st.checkNewUser(code.Tenant, name), t.CheckUsers(1))
 	case u.Tenant != code.Tenant:
 		return refused(fault.EnrolNameTaken, u.Name)
 	}

@@ -172,7 +172,7 @@ func TestRemovedUsersNameStaysItsTenants(t *testing.T) {
 		r.mustApply(tenantUser("acme", name))
 		r.mustApply(&logpb.Item{Kind: &logpb.Item_UserRemove{UserRemove: &logpb.UserRemove{Name: name}}})
 	}
-	r.mustApply(tenantUser("", "reused"))
+	r.mustApply(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "reused", TakeName: true}}})
 	r.mustApply(&logpb.Item{Kind: &logpb.Item_UserRemove{UserRemove: &logpb.UserRemove{Name: "reused"}}})
 	r.mustApply(tenantItem("unused", nil))
 	r.mustApply(tenantUser("unused", "unused.m"))

@@ -237,6 +237,8 @@ var (
 	TenantUserName = declare(Invalid, "tenant_user_name", "the names of this tenant's new users must begin with %q", "prefix")
 	TenantDiffers  = declare(Conflict, "tenant_differs",
 		"user %.80q belongs to another tenant or to the park: only mqcluster tenant move moves a user, and only out of the park", "name")
+	TenantOwnsName = declare(Conflict, "tenant_owns_name", "the name %.80q belongs to tenant %s, even without a user: "+
+		"use another name, or give this one a new owner with mqcluster user add", "name", "tenant")
 	TenantMoveQueued = declare(Conflict, "tenant_move_queued", "client %.80q has queued messages, which a move cannot keep, so no user "+
 		"was moved: let the client receive them, or use --discard-queues", "client")
 	TenantMoveDelayed = declare(Conflict, "tenant_move_delayed", "user %.80q has delayed messages, which a move cannot keep, so no user "+

@@ -67,7 +67,7 @@ func (s *TrafficSite) CheckEndings(selects func(method string) bool) {
 			}
 			d := &trafficDevice{TrafficSite: s, method: method, tenant: "acme", name: "acme." + ending.name + "." + method + "-meters"}
 			if ending.undo == nil {
-				d.tenant = ""
+				d.tenant, d.name = "", strings.TrimPrefix(d.name, "acme.")
 			}
 			d.issue()
 			d.checkEnding(ending)

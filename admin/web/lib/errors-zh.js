@@ -32,6 +32,7 @@ export const chinese = {
   tenant_active: '租户 {name} 仍在使用：请先暂停，再删除。',
   tenant_quota: '租户 {name} 将超出 {quota} 的上限 {limit}：请先删除一部分。',
   tenant_user_name: '该租户新用户的名称必须以“{prefix}”开头。',
+  tenant_owns_name: '名称 {name} 属于租户 {tenant}，即使没有对应的用户：请改用其他名称，或单独添加该用户，使名称改换归属。',
   tenant_differs: '用户 {name} 属于其他租户或园区：只有园区的用户才能迁入租户。',
   tenant_move_delayed: '用户 {name} 有延迟消息，迁移无法保留它们，因此没有迁移任何用户：请等待其到期、取消它们，或选择丢弃队列。',
   tenant_move_queued: '客户端 {client} 有排队消息，迁移无法保留它们，因此没有迁移任何用户：请让客户端先接收，或选择丢弃队列。',

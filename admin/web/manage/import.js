@@ -162,7 +162,7 @@ function detailsOf(row) {
   const what = listOf((row.differs ?? []).map(d => differences[d] ?? d));
   if (row.action === 'refuse') return errorText(row) ?? t('This row {reason}', { reason: row.reason });
   if (row.action === 'change') return t('New {what}', { what });
-  if (row.action === 'skip') return t('Exists with different {what}', { what });
+  if (row.action === 'skip') return row.reason ? errorText(row) ?? row.reason : t('Exists with different {what}', { what });
   return row.action === 'none' ? t('Exists, and keeps its credentials') : '';
 }
 

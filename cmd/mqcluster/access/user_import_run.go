@@ -374,11 +374,16 @@ func (run *importRun) printResult() error {
 		if row.outcome.Action != "" && (run.dryRun || row.skipped()) {
 			total.Users = append(total.Users, row.outcome)
 		}
+		if row.outcome.Reason != "" {
+			fmt.Fprintf(r.Err, "warning: line %d: skipped because %s\n", row.Line, cli.Printable(row.outcome.Reason))
+		}
 	}
 	run.warnAboutRows("the expiry time has passed, so the user cannot log in", func(row *importRow) bool {
 		return row.Expires != nil && !row.skipped() && auth.User{Expires: *row.Expires}.Expired(time.Now())
 	})
-	run.warnAboutRows("skipped because the user already exists with different settings, or another import has just added it: use --existing update to change it (empty cells keep their current values)", (*importRow).skipped)
+	run.warnAboutRows("skipped because the user already exists with different settings, or another import has just added it: use --existing update to change it (empty cells keep their current values)", func(row *importRow) bool {
+		return row.skipped() && row.outcome.Reason == ""
+	})
 	run.warnAboutRows("the user already exists and keeps its current password, even if "+passwordsFile+" lists another: use mqcluster user passwd to change it", func(row *importRow) bool {
 		return run.passwords && row.keepsPassword
 	})

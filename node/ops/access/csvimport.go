@@ -212,8 +212,8 @@ func (run *csvImport) processBatch(ctx context.Context, rows []csvRow, event *ap
 			run.result.Passwords++
 			credentials[i].Password = string(row.Password)
 		}
-		if run.dryRun {
-			run.reportDryRunRow(row, o, event)
+		if run.dryRun || o.Reason != "" {
+			run.reportRow(row, o, event)
 		}
 	}
 	if run.dryRun {
@@ -226,7 +226,8 @@ func (run *csvImport) processBatch(ctx context.Context, rows []csvRow, event *ap
 	return err
 }
 
-func (run *csvImport) reportDryRunRow(row *csvRow, o api.UserOutcome, event *api.SheetEvent) {
+// reportRow lists a row that is not imported, because this is a dry run or it is skipped.
+func (run *csvImport) reportRow(row *csvRow, o api.UserOutcome, event *api.SheetEvent) {
 	if row.issuesCert {
 		run.result.Certificates++
 		run.result.Revoked += len(row.revokes)
@@ -234,7 +235,7 @@ func (run *csvImport) reportDryRunRow(row *csvRow, o api.UserOutcome, event *api
 	if run.listed[o.Action]++; run.listed[o.Action] <= api.MaxSheetListed {
 		event.Rows = append(event.Rows, api.SheetRow{
 			Line: row.Line, Action: o.Action, Name: row.Name, Roles: row.Roles, Expires: row.Expiry(), Differs: o.Differs,
-			Description: row.Description,
+			Description: row.Description, Reason: o.Reason, Coded: o.Coded,
 		})
 	}
 }

@@ -27,7 +27,7 @@ func (s *Service) ImportUsers(ctx context.Context, r api.UserImport) (api.UserIm
 	// Without the local login a password gives no access to the API, and scripts that import a
 	// password file may include users who have an API role for their certificate.
 	out, err := s.commitImport(ctx, r, s.Config().API.Login.Local, s.proposeUsers)
-	if !r.DryRun && !r.KeepExisting {
+	if !r.DryRun && !r.KeepExisting && out.Skipped == 0 {
 		out.Users = nil
 	}
 	if err != nil || out.Index == 0 {
@@ -157,10 +157,14 @@ func (s *Service) checkImportLevel(r api.UserImport) error {
 // planImport returns the commands of an import, and records the outcomes in out. It computes only as many
 // hashes at a time as logins may, so that an import leaves the other cores to the clients.
 func (s *Service) planImport(ctx context.Context, r api.UserImport, guardPasswords bool, out *api.UserImportResult) ([]*logpb.Item, error) {
-	policy := s.Store.Policy()
+	policy, tenant := s.Store.Policy(), api.TenantFrom(ctx)
 	puts, outcomes := make([]*logpb.UserPut, len(r.Users)), make([]api.UserOutcome, len(r.Users))
 	err := change.InParallel(ctx, len(r.Users), s.Auth.HashWorkers(), func(_ context.Context, i int) (err error) {
 		e := r.Users[i]
+		if err := fsm.CheckNewUser(policy, tenant, e.Name); err != nil {
+			outcomes[i] = api.UserOutcome{Name: e.Name, Action: api.UserSkipped, Reason: err.Error(), Coded: fault.CodedOf(err)}
+			return nil
+		}
 		u, known := policy.User(e.Name)
 		if len(e.Password) > 0 && e.Hash == "" && (known || !r.DryRun) {
 			if e.Hash, err = s.Auth.HashUnlessSame(u.Hash, e.Password); err != nil {

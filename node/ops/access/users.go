@@ -89,13 +89,14 @@ func (s *Service) Register(o *api.Operations) {
 	o.CAStatus, o.RotateCA, o.RetireCA = s.Authority.CAStatus, s.Authority.RotateCA, s.Authority.RetireCA
 }
 
-// AddUser creates a user. It fails if the name is taken.
+// AddUser creates a user. It fails if a user has the name. It is the only way to give a tenant's name to another owner.
 func (s *Service) AddUser(ctx context.Context, r api.UserAdd) (api.Change, error) {
 	if err := auth.ValidUser(r.Name); err != nil {
 		return api.Change{}, fault.As(fault.Invalid, err)
 	}
 	put := &logpb.UserPut{Name: r.Name, Roles: r.Roles, SetRoles: true, Create: true}
 	put.NoPassword = len(r.Password) == 0 && !r.Generate && s.Cluster.HasLevel(fsm.LevelAccess)
+	put.TakeName = !r.Implicit && s.Cluster.HasLevel(fsm.LevelV060)
 	if r.Description != "" {
 		put.Description = &r.Description
 	}

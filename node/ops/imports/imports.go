@@ -191,13 +191,11 @@ func (i *importer) checkTenantOf(u api.ImportUser) error {
 	policy := i.Store.Policy()
 	if old, exists := policy.User(u.Name); exists && old.Tenant != u.Tenant {
 		return fault.TenantDiffers.New(u.Name)
-	} else if tenant := policy.TenantOfName(u.Name); !exists && tenant != "" && u.Tenant == "" {
-		return fmt.Errorf("the name belongs to tenant %s: to give it to the park, use mqcluster user add", tenant)
 	}
 	if u.Tenant != "" && i.Store.Tenants().Get(u.Tenant) == nil {
 		return fault.TenantNotFound.New(u.Tenant)
 	}
-	return nil
+	return fsm.CheckNewUser(policy, u.Tenant, u.Name)
 }
 
 // checkTenantPrefix refuses a tenant's retained message unless its topic belongs to that tenant here too.

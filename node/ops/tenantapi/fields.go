@@ -72,7 +72,7 @@ var shownFields = map[string]string{ //nolint:gosec // names of fields, not cred
 	"api.User":                "Name Disabled HasPassword Scram Roles Quota Expires LastConnect Origin Tenant Description",
 	"api.UserDetail":          "User Version Owner",
 	"api.UserImportResult":    "Change Added Changed Unchanged Skipped Users",
-	"api.UserOutcome":         "Name Action Differs",
+	"api.UserOutcome":         "Name Action Differs Reason Coded",
 	"api.UserProperty":        "Name Value",
 	"api.RetainedCount":       "Count Bytes Examples",
 	"api.Warned":              "Warnings WarningCodes",
