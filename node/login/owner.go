@@ -160,6 +160,9 @@ func (b *Backends) tenantOfAccount(backendName, user string, account backend.Acc
 		return "", fmt.Errorf("%w: %w", backend.ErrDenied, err)
 	}
 	tenant, _ := owner.Tenant()
+	if err := fsm.CheckNewUser(f.policy, tenant, user); err != nil { // A refusal by apply would count as an outage.
+		return "", fmt.Errorf("%w: %w: %w", backend.ErrDenied, auth.ErrTenant, err)
+	}
 	return tenant, nil
 }
 

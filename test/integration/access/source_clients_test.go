@@ -126,3 +126,22 @@ func TestSourceRespectsTenants(t *testing.T) {
 		}
 	})
 }
+
+func TestSourceCannotGiveARemovedDeviceToThePark(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: harness.CheapHashes})
+		useRegistry(c, "1h", "tenant")
+		n := c.Nodes[0]
+		n.CLI("tenant", "set", "acme", "--yes")
+		meter := harness.Login{Address: n.Plain, User: "park.meters", Pass: "product-key"} // The registry names the park.
+		meter.Must(t, harness.Clean("m1"))
+		n.CLI("tenant", "move", "acme", "--user", meter.User, "--yes")
+		n.CLI("user", "rm", meter.User)
+		meter.IsNotAdmitted(t, "m1")
+		n.RefusesCLI([]string{"source", "test", meter.User, "--password-file", c.File("key", meter.Pass)})
+
+		c.Succeeds(n.AdminOf("").AddUser(inprocess.Context(t), api.UserAdd{Name: meter.User}))
+		n.CLI("user", "rm", meter.User)
+		meter.Must(t, harness.Clean("m2"))
+	})
+}
