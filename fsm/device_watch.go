@@ -112,7 +112,8 @@ func (l Limits) WatchedRoles() (all []WatchedRole) {
 // Each device that is not anonymous has AnyRole.
 func (d Device) HasRole(policy *auth.Policy, role string) bool {
 	u, _ := policy.User(d.User)
-	return role == AnyRole && d.User != "" || hasRole(u, d.TokenRoles, role)
+	_, client := policy.SplitClientID(d.Client)
+	return role == AnyRole && d.User != "" || hasRole(policy.AsClient(u, client), d.TokenRoles, role)
 }
 
 // Who returns the identity of the device's last connection, as far as its record has it. That lacks the rules in a JWT, and
