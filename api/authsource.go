@@ -5,7 +5,7 @@ import "time"
 // Origin describes a user that an authentication backend or an enrolment has created.
 type Origin struct {
 	Source    string    `json:"source"`            // one of: ldap, http, broker or enrolment
-	Roles     []string  `json:"roles,omitempty"`   // the roles that the source granted
+	Roles     []string  `json:"roles,omitempty"`   // the roles that the source granted to any client of the user
 	Rules     []string  `json:"rules,omitempty"`   // the ACL rules that the source granted
 	CheckedAt time.Time `json:"checked_at"`        // when the source was last consulted
 	Refusal   string    `json:"refusal,omitempty"` // why the source refuses the user, if it does

@@ -19,7 +19,6 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/datadir"
-	"github.com/mqcluster/mqcluster/node/ops/access"
 	"github.com/mqcluster/mqcluster/node/ops/selfcheck"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
@@ -94,8 +93,10 @@ func (op *Operator) unusedWatchedRoles() (unused []string) {
 		unused = slices.DeleteFunc(unused, func(role string) bool { return slices.Contains(used, role) })
 	}
 	remove([]string{fsm.AnyRole})
-	for u := range op.Store.Policy().EachUser {
-		remove(access.RolesOf(u))
+	policy := op.Store.Policy()
+	roles := policy.Roles()
+	for u := range policy.EachUser {
+		remove(roles.Of(u))
 	}
 	// After an error, the roles that are left are reported.
 	_ = op.Store.EachDevice(func(d fsm.Device) bool { remove(d.TokenRoles); return len(unused) > 0 })

@@ -318,8 +318,9 @@ func sortAndLimitLosses(all []api.AccessLoss) []api.AccessLoss {
 func countUsersOfSubject(p *auth.Policy, subject string) (n int) {
 	role, ofRole := strings.CutPrefix(subject, auth.RoleSubject(""))
 	name, ofUser := strings.CutPrefix(subject, auth.UserSubject(""))
+	roles := p.Roles()
 	for u := range p.EachUser {
-		if subject == auth.Everyone || ofUser && u.Name == name || ofRole && hasRole(u, role) {
+		if subject == auth.Everyone || ofUser && u.Name == name || ofRole && roles.Has(u, role) {
 			n++
 		}
 	}

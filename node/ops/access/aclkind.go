@@ -168,9 +168,10 @@ func SubjectsAfter(p *resource.Plan) map[string]bool {
 		replaced[e.Name] = true
 		add(e.Value.Tenant, e.Name, e.Value.Roles)
 	}
+	roles := p.Now.Policy.Roles()
 	for u := range p.Now.Policy.EachUser {
 		if !replaced[u.Name] && !p.Prunes(fsm.KindUser, u.Name) {
-			add(u.Tenant, u.Name, RolesOf(u))
+			add(u.Tenant, u.Name, roles.Of(u))
 		}
 	}
 	return used

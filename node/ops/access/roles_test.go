@@ -26,3 +26,27 @@ func TestListRoles(t *testing.T) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }
+
+func TestRolesOfEveryClientCount(t *testing.T) {
+	n := opstest.NewNode(t, fsm.Level)
+	n.LogIn("fleet", "m1", "meter")
+	n.LogIn("fleet", "m2", "meter", "base")
+	n.LogIn("fleet", "panel", "base")
+	s := &Service{Store: n.Store}
+	if roles, _ := s.ListRoles(t.Context()); len(roles) != 2 || !slices.Contains(roles, api.RoleUsage{Name: "meter", Users: 1}) {
+		t.Errorf("the roles are %v", roles)
+	}
+	if users, _ := s.FindUsers(t.Context(), api.UserQuery{Role: "meter"}); len(users) != 1 {
+		t.Errorf("the role's users are %v", users)
+	}
+	// mqcluster doctor looks for unused rules in this list.
+	if users, _ := s.ListUsers(t.Context(), ""); !slices.Equal(users[0].Origin.Roles, []string{"base", "meter"}) {
+		t.Errorf("the user is listed with %q", users[0].Origin.Roles)
+	}
+	if warnings := subjectWarnings(n.Store.Policy(), "role:meter", false); len(warnings) > 0 {
+		t.Errorf("rules for the role get the warnings %q", warnings)
+	}
+	if users := countUsersOfSubject(n.Store.Policy(), "role:meter"); users != 1 {
+		t.Errorf("a change of the role's rules concerns %d users", users)
+	}
+}

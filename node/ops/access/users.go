@@ -247,9 +247,10 @@ func (s *Service) ListUsers(ctx context.Context, name string) (out []api.User, _
 		return []api.User{detail.User}, err
 	}
 	records, policy := s.Store.Users(), s.Store.Policy()
+	roles := policy.Roles()
 	for _, rec := range records {
 		u, _ := policy.User(rec.Name)
-		out = append(out, s.toAPIUser(rec, u))
+		out = append(out, s.toAPIUser(rec, u, roles))
 	}
 	return out, nil
 }
@@ -261,20 +262,17 @@ func (s *Service) FindUsers(_ context.Context, q api.UserQuery) ([]api.User, err
 	}
 	// Unlike Users, Objects does not sort while it holds the store's lock, which would delay Raft apply.
 	objects, now := s.Store.Objects(), time.Now()
-	found := make([]api.User, 0, len(objects.Users))
+	found, roles := make([]api.User, 0, len(objects.Users)), objects.Policy.Roles()
 	for name, rec := range objects.Users {
 		if !listing.MatchesTenant(q.Tenant, rec.Tenant) {
 			continue
 		}
-		if u, _ := objects.Policy.User(name); (q.Role == "" || hasRole(u, q.Role)) && isUserInState(u, q.State, now) {
-			found = append(found, s.toAPIUser(rec, u))
+		if u, _ := objects.Policy.User(name); (q.Role == "" || roles.Has(u, q.Role)) && isUserInState(u, q.State, now) {
+			found = append(found, s.toAPIUser(rec, u, roles))
 		}
 	}
 	return found, nil
 }
-
-// hasRole reports whether u has a role, of its own or from an authentication backend.
-func hasRole(u auth.User, role string) bool { return slices.Contains(RolesOf(u), role) }
 
 func isUserInState(u auth.User, state string, now time.Time) bool {
 	switch state {
@@ -290,12 +288,12 @@ func isUserInState(u auth.User, state string, now time.Time) bool {
 	return true
 }
 
-func (s *Service) toAPIUser(rec *logpb.User, u auth.User) api.User {
+func (s *Service) toAPIUser(rec *logpb.User, u auth.User, roles *auth.RoleIndex) api.User {
 	shown := api.User{Name: rec.Name, Disabled: rec.Disabled, Scram: rec.Scram != "", Roles: rec.Roles, Quota: QuotaOf(rec.Quota), Description: rec.Description}
 	shown.Tenant, shown.HasPassword = rec.Tenant, rec.Hash != "" || u.Borrowed() && s.Store.Policy().HasPassword(u)
 	if u.Grant != nil {
 		shown.Origin = &api.Origin{
-			Source: u.Source, Roles: u.Grant.Roles, Rules: u.Grant.RuleTexts(),
+			Source: u.Source, Roles: roles.Granted(u), Rules: u.Grant.RuleTexts(),
 			CheckedAt: s.Store.Wall(rec.CheckedAt), Refusal: u.Refusal,
 		}
 	}
@@ -313,7 +311,7 @@ func (s *Service) ShowUser(_ context.Context, name string) (api.UserDetail, erro
 	}
 	u, _ := now.Policy.User(name)
 	object := UserKind.Object(name)
-	detail := api.UserDetail{User: s.toAPIUser(now.Users[name], u), Version: now.Version(object), Owner: now.Owners[object]}
+	detail := api.UserDetail{User: s.toAPIUser(now.Users[name], u, now.Policy.Roles()), Version: now.Version(object), Owner: now.Owners[object]}
 	at, err := s.Store.UserConnectedAt(name)
 	detail.LastConnect = at.UTC()
 	return detail, err

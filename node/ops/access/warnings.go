@@ -184,14 +184,15 @@ func subjectWarnings(p *auth.Policy, subject string, admitsUnknown bool) []error
 		return nil
 	}
 	var meant []string
+	roles := p.Roles()
 	for u := range p.EachUser {
-		if ofRole && hasRole(u, role) {
+		if ofRole && roles.Has(u, role) {
 			return nil
 		}
 		if areNamesSimilar(u.Name, subject) {
 			meant = append(meant, auth.UserSubject(u.Name))
 		}
-		for _, held := range RolesOf(u) {
+		for _, held := range roles.Of(u) {
 			if areNamesSimilar(held, subject) && !slices.Contains(meant, auth.RoleSubject(held)) {
 				meant = append(meant, auth.RoleSubject(held))
 			}
@@ -210,14 +211,6 @@ func subjectWarnings(p *auth.Policy, subject string, admitsUnknown bool) []error
 		return []error{fault.NameUnknown.New(problem)}
 	}
 	return nil
-}
-
-// RolesOf returns a user's own roles, and those from its authentication backend or enrolment.
-func RolesOf(u auth.User) []string {
-	if u.Grant == nil {
-		return u.Roles
-	}
-	return slices.Concat(u.Roles, u.Grant.Roles)
 }
 
 // userWarnings describes why a change of a user may not have the intended effect. p already includes put.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
@@ -13,16 +14,18 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
-	"github.com/mqcluster/mqcluster/node/ops/access"
 )
 
 // move is one run of mqcluster tenant move. Each step looks at what is left to do, so a second run completes the first.
 type move struct {
 	*Service
 	api.TenantMove
-	tenant  *fsm.Tenant
-	policy  *auth.Policy
-	users   map[string]auth.User // all that are selected, including those that an earlier run has moved
+	tenant *fsm.Tenant
+	policy *auth.Policy
+	users  map[string]auth.User // all that are selected, including those that an earlier run has moved
+	roles  *auth.RoleIndex
+	// grants has, for each selected user, the distinct grants of its clients, by their text.
+	grants  map[string]map[string]*auth.Grant
 	command *logpb.TenantMove
 	copier  retainedCopier
 	result  api.TenantMoved
@@ -58,7 +61,7 @@ func (s *Service) MoveToTenant(ctx context.Context, q api.TenantMove, yield func
 
 // selectUsers finds the users that the request names, and builds the command that moves them.
 func (m *move) selectUsers() error {
-	m.users = map[string]auth.User{}
+	m.users, m.roles = map[string]auth.User{}, m.policy.Roles()
 	for _, name := range m.Users {
 		u, exists := m.policy.User(name)
 		if !exists {
@@ -69,7 +72,7 @@ func (m *move) selectUsers() error {
 	for _, role := range m.Roles {
 		found := false
 		for u := range m.policy.EachUser {
-			if (u.Tenant == "" || u.Tenant == m.Name) && slices.Contains(access.RolesOf(u), role) {
+			if (u.Tenant == "" || u.Tenant == m.Name) && m.roles.Has(u, role) {
 				m.users[u.Name], found = u, true
 			}
 		}
@@ -85,7 +88,7 @@ func (m *move) selectUsers() error {
 	for _, name := range slices.Sorted(maps.Keys(m.users)) {
 		if u := m.users[name]; u.Tenant != m.Name {
 			m.command.Users = append(m.command.Users, name)
-			for _, subject := range subjectsOf(u) {
+			for _, subject := range m.subjectsOf(u) {
 				subjects[subject] = true
 			}
 		}
@@ -96,7 +99,38 @@ func (m *move) selectUsers() error {
 		return !inPark || inTenant
 	})
 	m.result.Users, m.result.Subjects = len(m.command.Users), len(m.command.Subjects)
+	m.collectGrants()
 	return nil
+}
+
+func (m *move) collectGrants() {
+	m.grants = map[string]map[string]*auth.Grant{}
+	for l := range m.policy.EachClientLogin {
+		if _, selected := m.users[l.User]; selected {
+			if m.grants[l.User] == nil {
+				m.grants[l.User] = map[string]*auth.Grant{}
+			}
+			m.grants[l.User][l.Grant.String()] = l.Grant
+		}
+	}
+}
+
+// eachClient yields each user that is moved, and again with each grant that an HTTP backend has given one of its clients.
+// With it comes a version of p in which the client ID anyClient has those permissions.
+func (m *move) eachClient(p *auth.Policy) iter.Seq2[auth.User, *auth.Policy] {
+	return func(yield func(auth.User, *auth.Policy) bool) {
+		for _, name := range m.command.Users {
+			u := m.users[name]
+			if !yield(u, p) {
+				return
+			}
+			for _, grant := range m.grants[name] {
+				if u.Grant = grant; !yield(u, p.WithUser(u)) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func (m *move) checkRetained() (err error) {
@@ -105,9 +139,9 @@ func (m *move) checkRetained() (err error) {
 	return err
 }
 
-func subjectsOf(u auth.User) []string {
+func (m *move) subjectsOf(u auth.User) []string {
 	all := []string{auth.UserSubject(u.Name)}
-	for _, role := range access.RolesOf(u) {
+	for _, role := range m.roles.Of(u) {
 		all = append(all, auth.RoleSubject(role))
 	}
 	return all

@@ -47,9 +47,9 @@ func (m *move) planRestrictions() error {
 
 func (m *move) planDenyRules(now fsm.Objects) error {
 	used, moved := map[string]bool{}, map[string]bool{}
-	for _, name := range m.command.Users {
-		moved[auth.UserSubject(name)] = true
-		for r := range now.Policy.AppliedRules(auth.Who{User: name, ClientID: anyClient}) {
+	for u, policy := range m.eachClient(now.Policy) {
+		moved[auth.UserSubject(u.Name)] = true
+		for r := range policy.AppliedRules(auth.Who{User: u.Name, ClientID: anyClient}) {
 			if r.Allow && r.Action != auth.Join {
 				used[widestFilter(r.Rule)] = true
 			}
@@ -72,7 +72,7 @@ func (m *move) planDenyRules(now fsm.Objects) error {
 func (m *move) planJoinRules(now fsm.Objects) error {
 	subjects := map[string]bool{auth.Everyone: true}
 	for _, name := range m.command.Users {
-		for _, subject := range subjectsOf(m.users[name]) {
+		for _, subject := range m.subjectsOf(m.users[name]) {
 			_, isCopied := slices.BinarySearch(m.command.Subjects, subject)
 			subjects[subject] = !isCopied
 		}

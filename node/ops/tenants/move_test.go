@@ -1,30 +1,63 @@
 package tenants
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/node/ops/access"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
-func TestMoveDoesNotDropDelayedMessagesUnasked(t *testing.T) {
+// moveSite is a node with the tenant acme.
+type moveSite struct {
+	*opstest.Node
+	t       *testing.T
+	service *Service
+}
+
+func newMoveSite(t *testing.T) moveSite {
 	n := opstest.NewNode(t, fsm.Level)
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_TenantPut{TenantPut: &logpb.TenantPut{Name: "acme", Prefix: "acme/"}}})
+	s := &Service{Cluster: n.Cluster, Store: n.Store, Changes: n.Changes, Broker: new(broker.Broker), Registerer: prometheus.NewRegistry()}
+	require.NoError(t, s.Register(new(api.Operations)))
+	return moveSite{n, t, s}
+}
+
+func (n moveSite) setRules(subject string, rules ...string) {
+	acl, err := api.Acl{Subject: subject, Rules: rules}.Parse()
+	require.NoError(n.t, err)
+	n.MustPropose(access.ACLItem(acl))
+}
+
+// move moves users to acme, and returns the warnings.
+func (n moveSite) move(q api.TenantMove) (warnings []string) {
+	q.Name = "acme"
+	require.NoError(n.t, n.service.MoveToTenant(n.t.Context(), q, func(e api.TenantMoveEvent) error {
+		if e.Result != nil {
+			warnings = e.Result.Warnings
+		}
+		return nil
+	}))
+	return warnings
+}
+
+func TestMoveDoesNotDropDelayedMessagesUnasked(t *testing.T) {
+	n := newMoveSite(t)
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "m1"}}})
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{Client: "d1", User: "m1"}}})
 	put := &logpb.DelayedPut{Seconds: 600, Epoch: n.Store.Session("d1").Epoch, Message: &logpb.Delayed{Topic: "a", Client: "d1"}}
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_DelayedPut{DelayedPut: put}})
-	s := &Service{Cluster: n.Cluster, Store: n.Store, Changes: n.Changes, Broker: new(broker.Broker), Registerer: prometheus.NewRegistry()}
-	require.NoError(t, s.Register(new(api.Operations)))
 	for _, discard := range []bool{false, true} {
 		q := api.TenantMove{Name: "acme", Users: []string{"m1"}, DiscardQueues: discard}
-		err := s.MoveToTenant(t.Context(), q, func(api.TenantMoveEvent) error { return nil })
+		err := n.service.MoveToTenant(t.Context(), q, func(api.TenantMoveEvent) error { return nil })
 		if u, _ := n.Store.Policy().User("m1"); (err == nil) != discard || (u.Tenant == "acme") != discard {
 			t.Errorf("with discard %t, the user is in %q: %v", discard, u.Tenant, err)
 		}
@@ -32,5 +65,36 @@ func TestMoveDoesNotDropDelayedMessagesUnasked(t *testing.T) {
 		if err := n.Store.EachDelayed(0, 0, func(*logpb.Delayed) bool { kept = true; return false }); err != nil || kept == discard {
 			t.Errorf("with discard %t, the message is kept: %t (%v)", discard, kept, err)
 		}
+	}
+}
+
+func TestMoveCarriesTheRolesOfEveryClient(t *testing.T) {
+	for name, q := range map[string]api.TenantMove{"by name": {Users: []string{"fleet"}}, "by role": {Roles: []string{"meter"}}} {
+		t.Run(name, func(t *testing.T) {
+			n := newMoveSite(t)
+			n.setRules("role:base", "allow both plant/#")
+			n.setRules("role:guest", "deny publish plant/valve")
+			n.setRules("role:meter", "allow publish meters/#")
+			n.setRules("role:pump", "allow publish pumps/#")
+			n.setRules("acme/role:pump", "allow publish wells/#")
+			n.setRules("role:staff", "deny both meters/#", "allow both #")
+			n.LogIn("fleet", "kiosk", "guest", "base")
+			n.LogIn("fleet", "m1", "meter")
+			n.LogIn("fleet", "p1", "pump")
+			n.LogIn("fleet", "panel", "base")
+
+			warnings := strings.Join(n.move(q), "\n")
+			for _, want := range []string{"may not publish to: pumps/#", "access to: wells/#", "role:staff (deny both acme/meters/#)"} {
+				if !strings.Contains(warnings, want) {
+					t.Errorf("%q is not among the warnings:\n%s", want, warnings)
+				}
+			}
+			may := func(client, topic string) bool {
+				return n.Store.Policy().RightsOf(auth.Who{User: "fleet", ClientID: "$tenant/acme/" + client}).MayPublish("acme/" + topic)
+			}
+			if kiosk, meter, panel := may("kiosk", "plant/valve"), may("m1", "meters/1"), may("panel", "plant/valve"); kiosk || !meter || !panel {
+				t.Errorf("may publish: the kiosk %t, the meter %t, the panel %t", kiosk, meter, panel)
+			}
+		})
 	}
 }

@@ -34,22 +34,22 @@ func (m *move) warnings(ctx context.Context) (all []string) {
 	}
 	var publish, receive, gained, people, external []string
 	published := map[string]bool{}
-	for _, name := range m.command.Users {
-		u, who := m.users[name], auth.Who{User: name, ClientID: anyClient}
+	for u, before := range m.eachClient(m.policy) {
+		who := auth.Who{User: u.Name, ClientID: anyClient}
 		u.Tenant = m.Name
-		was, is := m.policy.RightsOf(who), after.WithUser(u).RightsOf(who)
+		was, is := before.RightsOf(who), after.WithUser(u).RightsOf(who)
 		publish, receive = append(publish, was.PublishLost(is)...), append(receive, was.ReceiveLost(is, "")...)
 		gained = append(append(gained, is.PublishLost(was)...), is.ReceiveLost(was, "")...)
-		for r := range m.policy.AppliedRules(who) {
+		for r := range before.AppliedRules(who) {
 			if r.Allow && r.Action&auth.Publish != 0 {
 				published[widestFilter(r.Rule)] = true
 			}
 		}
 		if api.UserRole(u.Roles) != "" {
-			people = append(people, name)
+			people = append(people, u.Name)
 		}
 		if u.Borrowed() {
-			external = append(external, name)
+			external = append(external, u.Name)
 		}
 	}
 	warn("in the tenant, the users may not publish to", publish)
@@ -78,7 +78,7 @@ func (m *move) usersWithCopiedRoles() (names []string) {
 		return found
 	}
 	for u := range m.policy.Within(m.Name).EachUser {
-		if slices.ContainsFunc(subjectsOf(u), isCopied) {
+		if slices.ContainsFunc(m.subjectsOf(u), isCopied) {
 			names = append(names, u.Name)
 		}
 	}

@@ -136,6 +136,13 @@ func (n *Node) MustPropose(item *logpb.Item) {
 	}
 }
 
+// LogIn stores the roles that an HTTP backend has given one client of a user.
+func (n *Node) LogIn(user, client string, roles ...string) {
+	n.t.Helper()
+	c := &logpb.UserLearn{Name: user, Client: &client, Add: "hash", Origin: &logpb.Origin{Source: "http", Roles: roles}}
+	n.MustPropose(&logpb.Item{Kind: &logpb.Item_UserLearn{UserLearn: c}})
+}
+
 // Publish publishes messages of 1,000 bytes at a wall time.
 func (n *Node) Publish(topic string, count int, at time.Time) {
 	publish := &logpb.AdminPublish{Topic: topic, Payload: make([]byte, 1000), Qos: 1}
