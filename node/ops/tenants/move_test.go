@@ -1,6 +1,7 @@
 package tenants
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -96,5 +97,27 @@ func TestMoveCarriesTheRolesOfEveryClient(t *testing.T) {
 				t.Errorf("may publish: the kiosk %t, the meter %t, the panel %t", kiosk, meter, panel)
 			}
 		})
+	}
+}
+
+func TestMoveNamesTheParksEnrolmentCodes(t *testing.T) {
+	n := newMoveSite(t)
+	n.MustPropose(access.UserItem(&logpb.UserPut{Name: "meter-1"}))
+	for _, c := range []struct {
+		id, tenant, prefix string
+		expires            int64
+	}{
+		{"fits", "", "meter-", 1 << 60}, {"whole", "", "meter-1", 1 << 60}, {"longer", "", "meter-10", 1 << 60},
+		{"other", "", "lamp-", 1 << 60}, {"tenants", "acme", "meter-", 1 << 60}, {"expired", "", "meter-", 0},
+	} {
+		put := &logpb.TokenPut{Id: c.id, Uses: 1, ExpiresAt: c.expires, Enrolment: &logpb.Enrolment{Group: "g", Prefix: c.prefix}}
+		n.MustPropose(&logpb.Item{Tenant: c.tenant, Kind: &logpb.Item_TokenPut{TokenPut: put}})
+	}
+	n.MustPropose(&logpb.Item{Kind: &logpb.Item_TokenPut{TokenPut: &logpb.TokenPut{Id: "join", Uses: 1, ExpiresAt: 1 << 60}}})
+	warnings := n.move(api.TenantMove{Users: []string{"meter-1"}, DryRun: true})
+	if !slices.ContainsFunc(warnings, func(w string) bool {
+		return strings.Contains(w, "enrolment revoke") && strings.HasSuffix(w, ": fits, whole")
+	}) {
+		t.Errorf("the warnings are %q", warnings)
 	}
 }

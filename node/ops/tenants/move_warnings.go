@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
@@ -61,6 +62,8 @@ func (m *move) warnings(ctx context.Context) (all []string) {
 	}
 	warn("these users have an API role, which then applies only to the tenant", people)
 	warn("the authentication backend must name the tenant for these users", external)
+	warn("devices that have these enrolment codes could still join the park under another name; unless other devices need them, "+
+		"use mqcluster enrolment revoke", m.fittingCodes())
 	readers, unreachable := m.findReaders(ctx, readersQuery{m.tenant.Prefix, slices.Collect(maps.Keys(published)), m.command.Users})
 	warn("these readers in the park need the prefix "+m.tenant.Prefix+" to get the users' messages", readers)
 	warn("these nodes did not say which of their clients read the users' messages", unreachable)
@@ -70,6 +73,20 @@ func (m *move) warnings(ctx context.Context) (all []string) {
 	}
 	return append(all, "sessions are not moved, so the devices must subscribe again. The backlogs of share groups, $history cursors, "+
 		"timelines and the original retained messages stay in the park, and so do the old device records until mqcluster device forget")
+}
+
+// fittingCodes returns the IDs of the park's usable enrolment codes whose prefix fits a user that is moved.
+func (m *move) fittingCodes() (ids []string) {
+	users, now := m.command.Users, m.Changes.ClusterTime()
+	for _, t := range m.Store.Tokens() {
+		if t.Enrolment == nil || t.Tenant != "" || t.ExpiresAt <= now || len(t.KeyHashes) >= int(t.Uses) {
+			continue
+		}
+		if i, _ := slices.BinarySearch(users, t.Enrolment.Prefix); i < len(users) && strings.HasPrefix(users[i], t.Enrolment.Prefix) {
+			ids = append(ids, t.Id)
+		}
+	}
+	return ids
 }
 
 func (m *move) usersWithCopiedRoles() (names []string) {

@@ -42,6 +42,7 @@ type State interface {
 	Policy() *auth.Policy
 	Session(client string) *logpb.Session
 	Tenants() fsm.Tenants
+	Tokens() []*logpb.Token
 	Usage() map[string][]*logpb.UsageDay
 	View() fsm.View
 	Waiting(client string, limit int) (messages int, bytes int64, err error)
