@@ -19,30 +19,34 @@ type readersQuery struct {
 	Users     []string `json:"users"`     // sorted
 }
 
-// misses reports whether a reader with this filter will miss messages.
-func (q *readersQuery) misses(filter string) bool {
-	_, filter, _ = topics.SplitShared(filter)
-	if topics.Overlaps(filter, q.Prefix+"#") && !strings.HasPrefix(filter, "+") {
-		return false
+// matcher returns a function that reports whether a reader with a filter will miss messages.
+func (q *readersQuery) matcher() func(filter string) bool {
+	published := topics.NewFilterSet(q.Published)
+	return func(filter string) bool {
+		_, filter, _ = topics.SplitShared(filter)
+		if topics.Overlaps(filter, q.Prefix+"#") && !strings.HasPrefix(filter, "+") {
+			return false
+		}
+		return published.Overlaps(filter)
 	}
-	return slices.ContainsFunc(q.Published, func(published string) bool { return topics.Overlaps(filter, published) })
 }
 
 // findReaders names the histories, connectors and sessions that q asks for, and the nodes that did not answer.
 func (s *Service) findReaders(ctx context.Context, q readersQuery) (names, unreachable []string) {
+	misses := q.matcher()
 	for _, h := range s.Store.Catalogue().Histories {
-		if slices.ContainsFunc(h.Put().Filters, q.misses) {
+		if slices.ContainsFunc(h.Put().Filters, misses) {
 			names = append(names, "history "+h.Name)
 		}
 	}
 	for name, c := range s.Store.Connectors() {
-		if slices.ContainsFunc(c.Put.Subscriptions, func(sub *logpb.Subscription) bool { return q.misses(sub.Filter) }) {
+		if slices.ContainsFunc(c.Put.Subscriptions, func(sub *logpb.Subscription) bool { return misses(sub.Filter) }) {
 			names = append(names, "connector "+name)
 		}
 	}
 	names = append(names, s.sessionsThatStay(q, func(client string) bool {
 		return slices.ContainsFunc(s.Store.Session(client).GetSubscriptions(), func(sub *logpb.SessionSubscription) bool {
-			return q.misses(sub.Subscription.Filter)
+			return misses(sub.Subscription.Filter)
 		})
 	})...)
 	// The subscriptions of a clean session may be known only to its node.
@@ -55,8 +59,9 @@ func (s *Service) findReaders(ctx context.Context, q readersQuery) (names, unrea
 }
 
 func (s *Service) handleReaders(_ context.Context, q readersQuery) ([]string, error) {
+	misses := q.matcher()
 	return s.sessionsThatStay(q, func(client string) bool {
-		return slices.ContainsFunc(s.Broker.Subscriptions(client), func(sub session.Subscription) bool { return q.misses(sub.Filter) })
+		return slices.ContainsFunc(s.Broker.Subscriptions(client), func(sub session.Subscription) bool { return misses(sub.Filter) })
 	}), nil
 }
 

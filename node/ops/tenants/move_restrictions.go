@@ -20,7 +20,7 @@ import (
 // restrictions are the park's deny rules, bans and strategies that name the topics, client IDs and groups of the users
 // that are moved. A move changes those names, so it first copies the restrictions to the new ones.
 type restrictions struct {
-	usedFilters []string // what the rules allow the users
+	usedFilters *topics.FilterSet // what the rules allow the users
 	// edits has, by stored subject, the function that adds the copies to its rules.
 	edits    map[string]ruleEdit
 	commands []*logpb.Item
@@ -55,7 +55,7 @@ func (m *move) planDenyRules(now fsm.Objects) error {
 			}
 		}
 	}
-	m.restrictions.usedFilters = slices.Collect(maps.Keys(used))
+	m.restrictions.usedFilters = topics.NewFilterSet(slices.Collect(maps.Keys(used)))
 	for _, subject := range slices.Sorted(now.Policy.Within("").EachSubject) {
 		if moved[subject] {
 			continue
@@ -115,9 +115,13 @@ func (m *move) planEdit(now fsm.Objects, subject string, edit ruleEdit) error {
 // withDenyCopies is the ruleEdit for a subject of the park. Each rule that denies topics of the users, or a group, is
 // followed by a copy with the name that this has in the tenant.
 func (m *move) withDenyCopies(rules []auth.Rule) (all, added []auth.Rule) {
+	exists := make(map[auth.Rule]bool, len(rules))
+	for _, r := range rules {
+		exists[r] = true
+	}
 	for _, r := range rules {
 		all = append(all, r)
-		if renamed, needed := m.renameRule(r); needed && !r.Allow && !slices.Contains(rules, renamed) {
+		if renamed, needed := m.renameRule(r); needed && !r.Allow && !exists[renamed] {
 			all, added = append(all, renamed), append(added, renamed)
 		}
 	}
@@ -133,9 +137,8 @@ func (m *move) renameRule(r auth.Rule) (renamed auth.Rule, needed bool) {
 		return renamed, tenant == "" && r.Filter != "#"
 	}
 	renamed.Filter = m.tenant.Namespace.Topic(r.Filter)
-	isUsed := func(filter string) bool { return topics.Overlaps(filter, widestFilter(r)) }
 	inTenant := m.Store.Tenants().OfTopic(r.Filter) != nil
-	return renamed, !inTenant && !auth.Covers(r.Filter, renamed.Filter) && slices.ContainsFunc(m.restrictions.usedFilters, isUsed)
+	return renamed, !inTenant && !auth.Covers(r.Filter, renamed.Filter) && m.restrictions.usedFilters.Overlaps(widestFilter(r))
 }
 
 // planBans copies each of the operators' bans of a client ID, because any of the users could connect with it.

@@ -1,6 +1,7 @@
 package tenants
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -119,5 +120,24 @@ func TestMoveNamesTheParksEnrolmentCodes(t *testing.T) {
 		return strings.Contains(w, "enrolment revoke") && strings.HasSuffix(w, ": fits, whole")
 	}) {
 		t.Errorf("the warnings are %q", warnings)
+	}
+}
+
+func TestMoveDoesLinearWork(t *testing.T) {
+	allocations := func(users int) float64 {
+		n, q := newMoveSite(t), api.TenantMove{DryRun: true}
+		n.setRules("role:scada", "allow both #")
+		for i := range users {
+			name := fmt.Sprint("m", i)
+			n.MustPropose(access.UserItem(&logpb.UserPut{Name: name}))
+			n.setRules("user:"+name, "deny both site/"+name+"/config", "allow both site/"+name+"/#")
+			if i%2 == 0 {
+				q.Users = append(q.Users, name)
+			}
+		}
+		return testing.AllocsPerRun(1, func() { n.move(q) })
+	}
+	if small, large := allocations(60), allocations(600); large > 15*small {
+		t.Errorf("ten times the users need %.0f allocations instead of %.0f", large, small)
 	}
 }
