@@ -75,7 +75,8 @@ var (
 	RuleMissesReplay       = declare(noKind, "rule_misses_replay",
 		"never matches: replayed topics have the form $history/FROM/OFFSET/TOPIC, so write $history/+/+/ before the original filter")
 	RuleHasQueue = declare(noKind, "rule_has_queue",
-		"applies to ordinary topics: write the rule for FILTER, and subscribe to $share/GROUP/FILTER, or to $queue/FILTER with the setting compatibility.emqx")
+		"does not apply to shared subscriptions: write the rule for FILTER, which covers $share/GROUP/FILTER, and $queue/FILTER with the "+
+			"setting compatibility.emqx; to forbid only the latter, write deny join $queue")
 	RuleAnonymousUser     = declare(noKind, "rule_anonymous_user", "never matches: an anonymous client has no user name")
 	UseCommonName         = declare(noKind, "use_common_name", "use %%{cert.cn} for the common name of the certificate")
 	UseClientOrCommonName = declare(noKind, "use_client_or_common_name",

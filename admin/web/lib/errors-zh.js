@@ -217,7 +217,7 @@ export const chinese = {
   rule_reserved: '永远不会匹配：该前缀是保留的，客户端不能向其发布',
   rule_half_reserved: '只允许订阅：该前缀是保留的，客户端不能向其发布',
   rule_misses_replay: '永远不会匹配：回放主题的形式是 $history/FROM/OFFSET/TOPIC，请在原过滤器前写上 $history/+/+/',
-  rule_has_queue: '只适用于普通主题：请为过滤器本身编写规则，并订阅 $share/组名/过滤器，或在开启设置 compatibility.emqx 后订阅 $queue/过滤器',
+  rule_has_queue: '不适用于共享订阅：请为过滤器本身编写规则，它也适用于 $share/组名/过滤器，以及开启设置 compatibility.emqx 后的 $queue/过滤器；如果只想禁止后者，请写 deny join $queue',
   rule_anonymous_user: '永远不会匹配：匿名客户端没有用户名',
   use_common_name: '请用 %{cert.cn} 表示证书的通用名称',
   use_client_or_common_name: '请用 %c 表示客户端 ID，或用 %{cert.cn} 表示证书的通用名称',

@@ -38,6 +38,8 @@ func TestACLWarnings(t *testing.T) {
 		"allow subscribe a/#; deny both #":                             "",
 		"allow both $history/#":                                        "prefix is reserved",
 		"allow publish $alarms/x":                                      "prefix is reserved",
+		"deny subscribe $queue/#":                                      "write the rule for FILTER",
+		"deny subscribe $queued/#; deny join $queue":                   "",
 		"allow subscribe $queue/jobs":                                  "$share/GROUP/FILTER",
 		"allow both #; allow both $aws/#; allow both $+/#":             "",
 		"allow both $+/#; deny both $aws/#":                            "never matches",

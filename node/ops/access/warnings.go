@@ -78,7 +78,7 @@ func ruleWarning(subject string, r auth.Rule) error {
 		return fault.RuleHalfReserved.New()
 	case playback.HasHistoryPrefix(r.Filter) && !canMatchReplay(r.Filter):
 		return fault.RuleMissesReplay.New()
-	case r.Allow && strings.HasPrefix(r.Filter, "$queue/"):
+	case strings.HasPrefix(r.Filter, "$queue/"):
 		return fault.RuleHasQueue.New()
 	case subject == auth.Anonymous && (strings.Contains(r.Filter, "%u") || strings.Contains(r.Filter, "%{user}")):
 		return fault.RuleAnonymousUser.New()
