@@ -87,7 +87,7 @@ func TestOtherEMQXFilesAreNamed(t *testing.T) {
 
 func TestNullFromADatabase(t *testing.T) {
 	o := Options{Hashes: auth.EMQX{Algorithm: "sha256", SaltPosition: auth.SaltSuffix}}
-	for _, null := range []string{"NULL", `\N`} {
+	for _, null := range []string{"NULL", `\N`, "null", "Null", "[NULL]", "(null)", "<null>"} {
 		s, err := Read([]byte("user_id,password_hash,salt\na,"+sha256Hex("secret")+","+null), o)
 		if err != nil {
 			t.Fatal(err)
@@ -100,6 +100,19 @@ func TestNullFromADatabase(t *testing.T) {
 		}
 		if _, err := Read([]byte("name,password\na,\""+null+"\""), Options{}); err != nil {
 			t.Errorf("a quoted %s: %v", null, err)
+		}
+		s, err = Read([]byte("user_id,password_hash,salt\na,"+sha256Hex("secret"+null)+`,"`+null+`"`), o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if right, _ := auth.Verify(s.Users[0].Hash, []byte("secret")); !right || len(s.Notes) != 1 {
+			t.Errorf("a quoted %s is the salt: %t, with the notes %q", null, right, s.Notes)
+		}
+		s, err = Read([]byte("name,password,roles,location\nnull,nullable"+strings.Repeat(","+null, 2)), Options{})
+		if err != nil {
+			t.Errorf("%s in the other columns: %v", null, err)
+		} else if u := s.Users[0]; u.Name != "null" || u.Roles != nil || u.Description != "" {
+			t.Errorf("%s in the other columns: %+v", null, u)
 		}
 	}
 	if _, err := Read([]byte(emqx4Export(toBase64(emqx4Salt+sha256Hex("")))), Options{Hashes: auth.EMQX{Algorithm: Plain}}); err == nil {

@@ -18,9 +18,17 @@ type document struct {
 	text string
 	// guessedEncoding is set if the file is not Unicode and the operator did not specify its encoding.
 	guessedEncoding string
-	// doubtful is set if the file was read as GBK but does not look Chinese.
-	doubtful bool
+	confidence      confidence
 }
+
+// confidence says how sure it is that a file was read in the right encoding, and so which cells may be other than ASCII.
+type confidence int
+
+const (
+	confirmed confidence = iota // all cells
+	likely                      // only descriptions, since a garbled name or password would lock a device out
+	unlikely                    // none
+)
 
 func decodeText(data []byte, encoding string) (document, error) {
 	if bytes.HasPrefix(data, []byte("PK\x03\x04")) || bytes.HasPrefix(data, []byte("\xd0\xcf\x11\xe0")) {
@@ -61,7 +69,7 @@ func decodeText(data []byte, encoding string) (document, error) {
 	if encoding == GBK {
 		return document{text: string(text)}, nil
 	}
-	return document{text: string(text), guessedEncoding: "GBK", doubtful: !looksChinese(data)}, nil
+	return document{text: string(text), guessedEncoding: "GBK", confidence: judgeGBK(data)}, nil
 }
 
 // decodeWindows1252 decodes data, and reports whether a column title such as "gültig bis" confirms the
@@ -84,25 +92,35 @@ func isWesternKey(b byte) bool {
 	return b >= 0xdf || strings.ContainsRune("ÄÖÜÅÆØÉÑÇ§°²³´µ£¡¿", rune(b))
 }
 
-// looksChinese distinguishes GBK from Windows-1252 and damaged UTF-8, which often decode as GBK too but give
-// rare or isolated characters. Chinese text has words, and nearly always stays within GB 2312, where both
-// bytes are 0xA1 or above. A run of umlauts in a password has that shape too, so it does not count as a word.
-func looksChinese(data []byte) bool {
-	run, western, word := 0, true, false
+// judgeGBK distinguishes GBK from Windows-1252 and damaged UTF-8, which often decode as GBK too but give rare or isolated
+// characters. Chinese text nearly always stays within GB 2312, where both bytes are 0xA1 or above. Two umlauts have that
+// shape too, so they count for neither side. GBK is confirmed by a word if no character is rare, and is likely if
+// common characters outnumber rare ones.
+func judgeGBK(data []byte) confidence {
+	var common, rare, run int
+	western, word := true, false
 	for i := 0; i < len(data); i++ {
 		if data[i] < utf8.RuneSelf {
 			run, western = 0, true
 			continue
 		}
-		if data[i] < 0xa1 || data[i] > 0xf7 || i+1 == len(data) || data[i+1] < 0xa1 {
-			return false
+		switch {
+		case data[i] < 0xa1 || data[i] > 0xf7 || i+1 == len(data) || data[i+1] < 0xa1:
+			rare++
+		case !isWesternKey(data[i]) || !isWesternKey(data[i+1]):
+			common, western = common+1, false
 		}
-		western = western && isWesternKey(data[i]) && isWesternKey(data[i+1])
 		i++
 		run++
 		word = word || run >= 2 && !western
 	}
-	return word
+	switch {
+	case word && rare == 0:
+		return confirmed
+	case common > rare:
+		return likely
+	}
+	return unlikely
 }
 
 func isASCII(text string) bool {

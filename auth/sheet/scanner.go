@@ -2,6 +2,7 @@ package sheet
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -15,8 +16,24 @@ type cell struct {
 
 func (c cell) empty() bool { return strings.TrimSpace(c.text) == "" }
 
-// isNull reports whether the cell is what a database writes for a missing value.
-func (c cell) isNull() bool { return !c.quoted && (c.text == "NULL" || c.text == `\N`) }
+// spellsNull reports whether the text is what databases and their tools write for a missing value: \N, or NULL in any
+// letter case, with or without brackets.
+func (c cell) spellsNull() bool {
+	return c.text == `\N` || slices.ContainsFunc([]string{"NULL", "[NULL]", "(NULL)", "<NULL>"}, func(null string) bool {
+		return strings.EqualFold(c.text, null)
+	})
+}
+
+// isNull reports whether the cell has no value. Quotes make any text a value.
+func (c cell) isNull() bool { return !c.quoted && c.spellsNull() }
+
+// value returns the text of the cell, or "" for a database's NULL.
+func (c cell) value() string {
+	if c.isNull() {
+		return ""
+	}
+	return c.text
+}
 
 // scanner splits text into CSV records [RFC 4180]. It replaces encoding/csv, which neither reports whether a
 // field was quoted nor allows spaces around the quotes.

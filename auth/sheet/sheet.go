@@ -193,11 +193,11 @@ const maxListedFaults = 10
 type reader struct {
 	Sheet
 	Options
-	doubtful  bool           // The encoding is an unconfirmed guess.
-	lineOf    map[string]int // by user name
-	dateOrder dateOrder      // of the expiry column
-	faults    Faults
-	rowNotes  []rowNote
+	confidence confidence
+	lineOf     map[string]int // by user name
+	dateOrder  dateOrder      // of the expiry column
+	faults     Faults
+	rowNotes   []rowNote
 }
 
 // rowNote is a warning that applies to count rows, beginning at firstLine.
@@ -207,7 +207,7 @@ type rowNote struct {
 }
 
 func newReader(doc document, format string, o Options) *reader {
-	r := &reader{Sheet: Sheet{Format: format}, Options: o, doubtful: doc.doubtful, lineOf: map[string]int{}}
+	r := &reader{Sheet: Sheet{Format: format}, Options: o, confidence: doc.confidence, lineOf: map[string]int{}}
 	if doc.guessedEncoding != "" {
 		r.Notes = append(r.Notes, fault.NoteEncoding.New(doc.guessedEncoding))
 	}
@@ -245,7 +245,7 @@ func (r *reader) checkUser(u User) error {
 		return errors.New("has a password longer than the MQTT limit of 65535 bytes: shorten it")
 	case u.LacksPassword() && !r.PasswordOptional && (!r.EmptyPasswordCells || r.Sheet.Format != FormatTable):
 		return ErrNoPassword
-	case r.doubtful && !isASCII(text):
+	case r.confidence != confirmed && !isASCII(text):
 		return fault.RowEncoding.New()
 	}
 	return nil

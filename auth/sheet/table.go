@@ -20,8 +20,10 @@ const superuserNote = "a superuser is imported as an ordinary user: give it perm
 var macAddressPrefix = regexp.MustCompile(`^[[:xdigit:]]{2}(:[[:xdigit:]]{2}){5,7}\b`)
 
 func readTable(doc document, h *header, o Options) (*reader, error) {
-	doc.doubtful = doc.doubtful && !h.confirmsEncoding()
-	if err := h.checkTitleEncoding(doc.doubtful); err != nil {
+	if h.confirmsEncoding() {
+		doc.confidence = confirmed
+	}
+	if err := h.checkTitleEncoding(doc.confidence != confirmed); err != nil {
 		return nil, err
 	}
 	if err := h.validate(o); err != nil {
@@ -74,7 +76,7 @@ func (r *reader) parseRow(line int, h *header, record []cell) (u User, err error
 	if err := r.readRowSecret(line, h, record, &u); err != nil {
 		return u, err
 	}
-	if u.Roles, err = parseRoles(unescapeFormulas(h.cell(record, rolesColumn).text)); err != nil {
+	if u.Roles, err = parseRoles(unescapeFormulas(h.cell(record, rolesColumn).value())); err != nil {
 		return u, err
 	}
 	expiry := strings.TrimSpace(h.cell(record, expiresColumn).text)
@@ -96,12 +98,18 @@ func (r *reader) parseRow(line int, h *header, record []cell) (u User, err error
 func (r *reader) readDescription(line int, h *header, record []cell) string {
 	var parts []string
 	for _, i := range h.columns[descriptionColumn] {
-		if i < len(record) && !record[i].empty() {
+		if i < len(record) && !record[i].empty() && !record[i].isNull() {
 			words := strings.FieldsFunc(unescapeFormulas(record[i].text), func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
 			parts = append(parts, strings.Join(words, " "))
 		}
 	}
-	text := []rune(strings.Join(parts, ", "))
+	joined := strings.Join(parts, ", ")
+	if r.confidence == unlikely && !isASCII(joined) {
+		r.addRowNote(line, "the description is left out, because it may not be GBK: save the file as UTF-8 (in Excel, CSV UTF-8), "+
+			"or, if it is Chinese, confirm with --encoding gbk; then import it with --existing update")
+		return ""
+	}
+	text := []rune(joined)
 	if len(text) > auth.MaxDescription {
 		r.addRowNote(line, fmt.Sprintf("the description is cut to %d characters", auth.MaxDescription))
 	}
@@ -125,10 +133,10 @@ func parseName(c cell, hasSecretColumn bool) (string, error) {
 }
 
 func (r *reader) readRowSecret(line int, h *header, record []cell, u *User) error {
-	c, hash := h.cell(record, passwordColumn), h.cell(record, hashColumn)
-	s := secret{salt: h.cell(record, saltColumn).text, inHashColumn: !hash.empty()}
-	if h.cell(record, saltColumn).isNull() {
-		s.salt = ""
+	c, hash, salt := h.cell(record, passwordColumn), h.cell(record, hashColumn), h.cell(record, saltColumn)
+	s := secret{salt: salt.value(), inHashColumn: !hash.empty()}
+	if salt.quoted && salt.spellsNull() {
+		r.addRowNote(line, "the salt is a database's NULL in quotes, and is used as text: empty the cell if there is no salt")
 	}
 	switch {
 	case c.isNull() || hash.isNull():
