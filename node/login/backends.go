@@ -22,6 +22,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/redact"
 	"github.com/mqcluster/mqcluster/node/login/backend"
 )
 
@@ -118,7 +119,7 @@ func (b *Backends) downReasons() map[string]string {
 	down := map[string]string{}
 	for _, s := range b.active() {
 		if err := s.DownReason(); err != nil {
-			down[s.Name] = auth.Shorten(err.Error(), 400)
+			down[s.Name] = auth.Shorten(redact.Text(err.Error()), 400)
 		}
 	}
 	return down
@@ -168,7 +169,7 @@ func (a *Authenticator) TestSources(ctx context.Context, q api.SourceTest) ([]ap
 			err = s.DownReason()
 		}
 		if err != nil {
-			if out.Result, out.Detail = api.Fails, err.Error(); errors.Is(err, backend.ErrDenied) || errors.Is(err, auth.ErrWithheld) {
+			if out.Result, out.Detail = api.Fails, redact.Text(err.Error()); errors.Is(err, backend.ErrDenied) || errors.Is(err, auth.ErrWithheld) {
 				out.Result = api.Refuses
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/redact"
 	"github.com/mqcluster/mqcluster/node/login/backend"
 	"github.com/mqcluster/mqcluster/node/login/openid"
 )
@@ -43,7 +44,7 @@ func (a *Authenticator) TestLogin(ctx context.Context, q api.LoginTest) ([]api.L
 
 func newLoginCheck(method, detail string, err error) api.LoginCheck {
 	if err != nil {
-		return api.LoginCheck{Method: method, Result: api.LoginFails, Detail: err.Error()}
+		return api.LoginCheck{Method: method, Result: api.LoginFails, Detail: redact.Text(err.Error())}
 	}
 	return api.LoginCheck{Method: method, Result: api.LoginWorks, Detail: detail}
 }
@@ -54,7 +55,7 @@ func (d *Dashboard) testLocalLogin(name string) api.LoginCheck {
 	}
 	_, role, err := d.localUser(name)
 	if err != nil {
-		return api.LoginCheck{Method: "local", Result: api.LoginRefuses, Detail: err.Error()}
+		return api.LoginCheck{Method: "local", Result: api.LoginRefuses, Detail: redact.Text(err.Error())}
 	}
 	return api.LoginCheck{Method: "local", Result: api.LoginAccepts, Role: role, Detail: "the user has the role api-" + string(role)}
 }
@@ -96,7 +97,7 @@ func (d *Dashboard) testLDAPUser(ctx context.Context, s *backend.Backend, name s
 		err = errNoRole("api.login.ldap", account.Roles)
 	}
 	if err != nil {
-		return api.LoginCheck{Method: "ldap", Result: api.LoginRefuses, Detail: err.Error()}
+		return api.LoginCheck{Method: "ldap", Result: api.LoginRefuses, Detail: redact.Text(err.Error())}
 	}
 	detail := fmt.Sprintf("%s is in the group %q", account.Name, group)
 	switch h := d.backends.lockoutStatus(ctx, backend.Login{User: name}); {
