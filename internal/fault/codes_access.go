@@ -32,8 +32,10 @@ var (
 		"%w may not %s %q: no rule for %s matches, and access is denied by default", "who", "operation", "topic", "subjects")
 	AccessNoRules = declare(noKind, "access_no_rules",
 		"%w may not %s %q: there are no rules for the user, its roles or *, and access is denied by default", "who", "operation", "topic")
-	AccessJoinOpen     = declare(noKind, "access_join_open", "%w may join %q, because no join rule denies it", "who", "group")
-	AccessUserUnknown  = declare(noKind, "access_user_unknown", "the user does not exist, so it has no roles")
+	AccessJoinOpen      = declare(noKind, "access_join_open", "%w may join %q, because no join rule denies it", "who", "group")
+	AccessUserUnknown   = declare(noKind, "access_user_unknown", "the user does not exist, so it has no roles")
+	AccessAnswerMissing = declare(noKind, "access_answer_missing",
+		"this omits the rules that the HTTP backend gives each connection, which come before those of *: mqcluster source test shows them")
 	AccessUserDisabled = declare(noKind, "access_user_disabled", "user %q is disabled and has no permissions", "user")
 	AccessOwnState     = declare(noKind, "access_own_state",
 		"client %q may publish its connection state to this topic without a rule, as bridges do", "client")

@@ -144,7 +144,7 @@ func (a *Authenticator) openBackends(d Deps) error {
 // TestSources probes every configured authentication backend, enabled or not, and tries the login in q if
 // there is one. It stores no user.
 func (a *Authenticator) TestSources(ctx context.Context, q api.SourceTest) ([]api.SourceAnswer, error) {
-	if q.User != "" && !a.cfg().Auth.Sources.HTTP.PerConnection && (auth.ValidUser(q.User) != nil || len(q.Password) == 0) {
+	if q.User != "" && (auth.ValidUser(q.User) != nil && !a.cfg().Auth.Sources.HTTP.PerConnection || len(q.Password) == 0) {
 		return nil, fault.Errorf(fault.Invalid, "a test requires both a user name and a password, or neither")
 	}
 	if _, err := netip.ParseAddr(q.Address); err != nil && q.Address != "" {
@@ -161,8 +161,7 @@ func (a *Authenticator) TestSources(ctx context.Context, q api.SourceTest) ([]ap
 	for i, s := range all {
 		out, began := api.SourceAnswer{Source: s.Name, InForce: i < inForce, Result: api.Answers}, time.Now()
 		err := s.Probe(context.WithoutCancel(ctx))
-		// Only a service that is asked for each connection gets an empty password. To a directory it means an anonymous bind.
-		if (err == nil || errors.Is(err, backend.ErrUndecided)) && q.User != "" && (s.PerConnection || len(q.Password) > 0) {
+		if (err == nil || errors.Is(err, backend.ErrUndecided)) && q.User != "" {
 			l := backend.Login{User: q.User, Password: q.Password, ClientID: q.ClientID, Address: cmp.Or(q.Address, backend.ExampleAddress)}
 			err = a.Backends.testLogin(ctx, s, l, &out)
 		} else if err == nil {

@@ -185,6 +185,7 @@ export const chinese = {
   access_no_match: '{who}不能{operation}“{topic}”：{subjects} 的规则都不匹配，因此默认拒绝',
   access_no_rules: '{who}不能{operation}“{topic}”：该用户、其角色和 * 都没有规则，因此默认拒绝',
   access_join_open: '{who}可以加入“{group}”，因为没有 join 规则拒绝',
+  access_answer_missing: '此结果未考虑 HTTP 后端为每个连接返回的规则，这些规则先于 * 的规则生效。',
   access_user_unknown: '该用户不存在，因此没有角色',
   access_user_disabled: '用户“{user}”已被禁用，没有任何权限',
   access_own_state: '客户端“{client}”可以像桥接一样向此主题发布自己的连接状态，无需规则',

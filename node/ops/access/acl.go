@@ -240,6 +240,10 @@ func (s *Service) ExplainAcl(ctx context.Context, q api.AclQuestion) (api.AclAns
 		for _, warning := range subjectWarnings(policy, auth.UserSubject(q.User), s.ExternalLogins()) {
 			answer.Warning, answer.WarningCode = warning.Error(), fault.CodedOf(warning)
 		}
+		if u, known := policy.User(q.User); s.Config().Auth.Sources.HTTP.PerConnection && (!known || u.Source == auth.FromHTTP) {
+			warning := fault.AccessAnswerMissing.New()
+			answer.Warning, answer.WarningCode = warning.Error(), fault.CodedOf(warning)
+		}
 	}
 	return answer, nil
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
@@ -169,7 +170,9 @@ func TestServiceDecidesAboutAnyCredentials(t *testing.T) {
 		plainLogin(n, "token-a", "").Must(t, empty)
 		plainLogin(n, "token-b", "").Must(t, harness.Clean("none"))
 		plainLogin(n, "token"+strings.Repeat("x", 4000), "x").Must(t, harness.Clean("long")).MayPublish(map[string]bool{"up/1": true, "down/1": false})
-		harness.Says(t, n.CLI("source", "test", "token-c", "--password-file", c.File("empty", "")), "accept", "up/#")
+		harness.Says(t, n.CLI("source", "test", "token-c", "--password-file", c.File("any", "x")), "accept", "up/#")
+		explained, _ := harness.CommandBoth(t, "acl", "explain", "token-c", "publish", "up/1", "--data-dir", n.Dir) // It exits with 1.
+		harness.Says(t, explained, "omits the rules that the HTTP backend gives")
 		for _, user := range []string{"stranger", "$connect", harness.User} {
 			plainLogin(n, user, "wrong").IsNotAdmitted(t, "other")
 			plainLogin(n, user, "").IsNotAdmitted(t, "other")
@@ -262,11 +265,9 @@ func TestFailedRechecksNeverWidenAccess(t *testing.T) {
 				t.Errorf("after the answer %s, a login gets %v, %v", user, ack, err)
 			}
 			for _, client := range []string{"stays " + user, "returns " + user} {
-				var listed struct {
-					Problems []struct{ Reason, Detail string }
-				}
+				var listed problems.List
 				n.DecodeCLI(&listed, "problems", client)
-				if all := listed.Problems; len(all) != 1 || !strings.Contains(all[0].Detail, user) || (all[0].Reason == "recheck_failed") != usesCache {
+				if all := listed.Items; len(all) != 1 || !strings.Contains(all[0].Detail, user) || (all[0].Reason == "recheck_failed") != usesCache {
 					t.Errorf("the problems of %s are %+v", client, all)
 				}
 			}
@@ -337,7 +338,7 @@ func TestEMQXPermissionsCoverDollarTopics(t *testing.T) {
 		c := harness.NewCluster(t, harness.Options{Nodes: 1})
 		startPlatform(c, func(q loginQuestion) harness.Fields {
 			return map[string]harness.Fields{
-				"root": {"result": "allow", "is_superuser": true}, "device": {"result": "allow"},
+				"root": {"result": "allow", "is_superuser": true}, "thing": {"result": "allow"},
 				"limited": {"result": "allow", "acl": harness.Fields{"pub": []string{"own"}}},
 			}[q.Username]
 		}).use(c, "1h", perConnection())
@@ -347,7 +348,7 @@ func TestEMQXPermissionsCoverDollarTopics(t *testing.T) {
 		translation := readEMQXGuide(t, "`\\{allow, all\\}\\.` \\| `'(.*)'` \\|")[0]
 		n.CLI(append([]string{"acl", "set"}, strings.Split(translation, "' '")...)...)
 		plainLogin(n, "limited", "x").Must(t, harness.Clean("limited")).MayPublish(map[string]bool{"own": true, "other": false, "$thing/up/1": false})
-		plainLogin(n, "device", "x").Must(t, harness.Clean("device")).Pub("$thing/up/1", 1, false, "21")
+		plainLogin(n, "thing", "x").Must(t, harness.Clean("device")).Pub("$thing/up/1", 1, false, "21")
 		backend.Wants("$thing/up/1=21")
 		backend.MayPublish(map[string]bool{"$ota/1": true, "$SYS/x": false})
 	})
