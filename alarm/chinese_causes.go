@@ -28,6 +28,7 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 
 	"wrong password": "密码错误",
 	"the authentication backend rejected the password or the account":           "认证后端拒绝了该密码或账号",
+	"the authentication backend's answer cannot be applied":                     "无法应用认证后端的应答",
 	"the password was not tried, to protect the directory account from lockout": "为避免目录账号被锁定，未尝试该密码",
 	"the user name does not match the certificate":                              "用户名与证书不符",
 	"the user has expired":                  "用户已过期",
@@ -102,6 +103,10 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"client sent no certificate, or has none from a CA that is trusted here": "客户端未发送证书，或其证书不是由受信任的 CA 签发的",
 	"no TLS protocol version in common":                                      "没有双方都支持的 TLS 版本",
 	"no cipher in common with the peer":                                      "没有双方都支持的密码套件",
+
+	"the authentication backend could not confirm a login, so its cached answer was used": "认证后端无法确认登录，因此使用了缓存的应答",
+	"the oldest cached answers of the HTTP backend were deleted, so their clients cannot log in during an outage": "" +
+		"HTTP 后端最旧的缓存应答已被删除，相应的客户端在后端故障期间无法登录",
 
 	"uses EMQX's $queue/ or client events, but compatibility.emqx is off": "使用了 EMQX 的 $queue/ 或客户端事件，但 compatibility.emqx 未开启",
 	"subscribed to a system topic of EMQX that is never published":        "订阅了永远不会发布的 EMQX 系统主题",

@@ -137,3 +137,22 @@ func TestClaimThatOwnsItsClientID(t *testing.T) {
 		t.Errorf("the users have the connections %v", counts)
 	}
 }
+
+func TestAnswersOfTheEarlierLevel(t *testing.T) {
+	r := newSinkTape(t, LevelV050)
+	r.allow("*") // This removes its rules.
+	for _, user := range []string{"app", "forgotten"} {
+		r.mustApply(addLogin(user, "c1", longAnswer("t")))
+	}
+	if r.mustApply(forgetLogins("forgotten", "c1")); len(r.store.state.answers) > 0 || r.store.User("forgotten") == nil {
+		t.Error("the state differs from that of a node at this level")
+	}
+	r.upgrade()
+	r.mustApply(addLogin("app", "c2", longAnswer("t")))
+	r.mustApply(forgetLogins("app", "c2"))
+	for s := range r.beforeAndAfterRestart {
+		if !s.Policy().RightsOf(auth.Who{User: "app", ClientID: "c1"}).MayPublish("t/5") {
+			t.Error("the login from before the upgrade has lost its permissions")
+		}
+	}
+}

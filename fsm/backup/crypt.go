@@ -17,7 +17,7 @@ const maxScryptWorkFactor = 20
 
 // ParseRecipient parses an age public key (age1…) to encrypt backups to. No node needs to know its secret key.
 func ParseRecipient(text string) (age.Recipient, error) {
-	all, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(text) + "\n"))
+	all, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(text) + "\n")) //nolint:staticcheck // Operators have X25519 keys.
 	if err != nil || len(all) != 1 {
 		return nil, fault.RecipientInvalid.New()
 	}
@@ -60,7 +60,7 @@ func PassphraseKey(text []byte) (Key, error) {
 
 // GenerateKey generates an age key pair. It returns the content of the secret key file, and the public key.
 func GenerateKey() (secret []byte, recipient string, err error) {
-	id, err := age.GenerateX25519Identity()
+	id, err := age.GenerateX25519Identity() //nolint:staticcheck // Older age programs read only X25519 keys.
 	if err != nil {
 		return nil, "", fmt.Errorf("generate a key: %w", err)
 	}

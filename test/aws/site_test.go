@@ -101,7 +101,7 @@ func newSite(t *testing.T) *site {
 			t.Error(err)
 		}
 	})
-	if s.backupKey, err = age.GenerateX25519Identity(); err != nil {
+	if s.backupKey, err = age.GenerateX25519Identity(); err != nil { //nolint:staticcheck // Operators have such keys.
 		t.Fatal(err)
 	}
 	url, sum := s.servePackage()

@@ -117,7 +117,7 @@ func (s *specSite) prepareRoute(route string) (values harness.Fields) {
 		create("POST", "cert/issue", harness.Fields{"name": "probe"})
 		return harness.Fields{"name": made.Serial}
 	case "POST /v1/backup-file":
-		key, err := age.GenerateX25519Identity()
+		key, err := age.GenerateX25519Identity() //nolint:staticcheck // Operators have such keys.
 		s.Must(err)
 		return harness.Fields{"recipient": key.Recipient().String()}
 	case "POST /v1/import":

@@ -42,13 +42,14 @@ func serviceWithManyRules(ownRule bool) http.HandlerFunc {
 // TestRandomClientIDs has a program log in with a new client ID each time, at a node with the least memory.
 func TestRandomClientIDs(t *testing.T) {
 	const memory = 128 << 20
+	// Different answers reach their limit within 200 logins, so more of them add nothing.
 	for name, load := range map[string]struct {
 		perConnection, ownRule, ownUser bool
 		logins                          int
 	}{
 		"cache":             {logins: harness.Sized(1000, 100_000)},
-		"different answers": {ownRule: true, logins: harness.Sized(1000, 100_000)},
-		"different users":   {ownRule: true, ownUser: true, logins: harness.Sized(500, 20_000)},
+		"different answers": {ownRule: true, logins: harness.Sized(500, 10_000)},
+		"different users":   {ownRule: true, ownUser: true, logins: harness.Sized(500, 10_000)},
 		"per connection":    {perConnection: true, ownRule: true, ownUser: true, logins: harness.Sized(1000, 100_000)},
 	} {
 		t.Run(name, func(t *testing.T) {

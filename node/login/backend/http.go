@@ -100,10 +100,9 @@ func (s *httpBackend) ask(ctx context.Context, l Login) (a Account, err error) {
 // parseCommonFields returns the tenant that an accepting response names. It refuses the fields with which a service for
 // EMQX keeps clients apart, in every mode, because the clients would share their topics or sessions here.
 func (s *httpBackend) parseCommonFields(body []byte) (tenant string, err error) {
-	var fields map[string]any
-	_ = json.Unmarshal(bytes.TrimPrefix(body, []byte("\ufeff")), &fields) // Any other body has no fields.
+	fields, _ := scalarFields(body) // Any other body has no fields.
 	for _, name := range []string{"mountpoint", "clientid_override"} {
-		if value := fields[name]; value != nil && value != "" && name != s.TenantField {
+		if value := fields[name]; value != nil && fmt.Sprint(value) != "" && name != s.TenantField {
 			return "", unusableError("it has the field %s, which is not supported: keep clients apart with tenants or ACL rules", name)
 		}
 	}
@@ -151,8 +150,8 @@ func parseNativeResponse(status int, body []byte, user string) (g auth.Grant, er
 func checkBodyForDenial(body []byte) error {
 	body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff")))
 	words := []string{strings.Trim(string(body), `"`)}
-	var object map[string]any
-	if json.Unmarshal(body, &object) != nil {
+	object, isJSON := scalarFields(body)
+	if !isJSON {
 		form, _ := url.ParseQuery(string(body)) // a partial result is enough
 		words = append(words, form["result"]...)
 	}
@@ -167,6 +166,25 @@ func checkBodyForDenial(body []byte) error {
 		}
 	}
 	return nil
+}
+
+// scalarFields returns the fields of a JSON object, and whether body is one. A field that is a list or an object stays
+// undecoded, because it may have hundreds of rules.
+func scalarFields(body []byte) (fields map[string]any, isObject bool) {
+	var raw map[string]json.RawMessage
+	if json.Unmarshal(bytes.TrimPrefix(body, []byte("\ufeff")), &raw) != nil {
+		return nil, false
+	}
+	fields = make(map[string]any, len(raw))
+	for name, text := range raw {
+		var value any = text
+		if text[0] != '[' && text[0] != '{' {
+			value = nil
+			_ = json.Unmarshal(text, &value) // It is valid.
+		}
+		fields[name] = value
+	}
+	return fields, true
 }
 
 // isDenialStatus reports whether an HTTP status denies the login: any 4xx but 408 and 429, which signal load.

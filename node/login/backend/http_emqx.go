@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -112,8 +111,8 @@ func parseEMQXTopics(byAction map[string]any) (rules []auth.Rule, err error) {
 
 // checkFieldNames refuses an unknown field unless it is null, because it may be a condition, such as ipaddr.
 func checkFieldNames(fields map[string]any, known ...string) error {
-	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if fields[name] != nil && !slices.Contains(known, name) {
+	for name, value := range fields {
+		if value != nil && !slices.Contains(known, name) {
 			return fmt.Errorf("the field %.40q is not supported", name)
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/inprocess"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
@@ -265,7 +264,9 @@ func TestFailedRechecksNeverWidenAccess(t *testing.T) {
 				t.Errorf("after the answer %s, a login gets %v, %v", user, ack, err)
 			}
 			for _, client := range []string{"stays " + user, "returns " + user} {
-				var listed problems.List
+				var listed struct {
+					Items []struct{ Reason, Detail string }
+				}
 				n.DecodeCLI(&listed, "problems", client)
 				if all := listed.Items; len(all) != 1 || !strings.Contains(all[0].Detail, user) || (all[0].Reason == "recheck_failed") != usesCache {
 					t.Errorf("the problems of %s are %+v", client, all)
