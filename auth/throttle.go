@@ -38,7 +38,7 @@ const (
 	// long a client is denied the reserve budgets after a failed opaque (SCRAM) login.
 	wrongPasswordTTL = 24 * time.Hour
 	opaqueFailureTTL = time.Hour
-	// refusedDeviceWindows is for how many windows a device counts as refused after its last refusal; see Login.ByClient.
+	// refusedDeviceWindows is for how many windows a device counts as refused after its last attempt; see Login.ByClient.
 	refusedDeviceWindows = 10
 )
 
@@ -227,9 +227,10 @@ func (t *Throttle) chooseBudgets(trial *Trial) error {
 	if pays(usual) {
 		return nil
 	}
-	if failed := l.Opaque && t.hasEntry(tableGuesses, l.Secret); !failed && !t.isRefusedDevice(l) {
-		known := t.cfg.PerUser > 0 && t.hasEntry(tableClients, userClientID(l.User, l.Client))
-		if known && pays(t.appendBudget(nil, hashID("clients", netip.Addr{}, l.User), t.cfg.PerUser, 1)) {
+	if t.isRefusedDevice(l) { // It must not return to the usual budgets because it was throttled for so long.
+		t.applyNote(t.refusedDeviceNote(l))
+	} else if failed := l.Opaque && t.hasEntry(tableGuesses, l.Secret); !failed {
+		if known := t.knownClientBudgets(l); known != nil && pays(known) {
 			return nil
 		}
 		if retry, seen := t.recordRefused(l); (retry || seen && !l.Opaque) && pays(reserve) {
@@ -307,6 +308,9 @@ func (trial *Trial) recordOutcome(o Outcome) (guess, charged bool) {
 		if t.isRefusedDevice(l) {
 			t.tables[tableGuesses].put(l.deviceID(), 0)
 		}
+		if l.ByClient {
+			t.renew(Note{Table: tableClients, ID: l.deviceID(), For: loginTTL})
+		}
 		return false, false
 	}
 	if o == Wrong && !l.Opaque {
@@ -324,7 +328,7 @@ func (trial *Trial) recordOutcome(o Outcome) (guess, charged bool) {
 		return false, false
 	}
 	if t.applyAndShare(n); l.ByClient {
-		t.applyAndShare(Note{Table: tableGuesses, ID: l.deviceID(), For: refusedDeviceWindows * t.cfg.Window})
+		t.applyAndShare(t.refusedDeviceNote(l))
 	}
 	return guess, len(n.Budgets) > 0
 }
@@ -382,9 +386,7 @@ func (t *Throttle) Succeeded(address netip.Addr, user, client string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, n := range notes {
-		if t.tables[n.Table].get(n.ID) < t.elapsed()+n.For-reshareInterval {
-			t.applyAndShare(n)
-		}
+		t.renew(n)
 	}
 }
 

@@ -62,3 +62,15 @@ func (t *Throttle) budgetsOf(l Login) (usual, reserve []Budget) {
 	reserve = t.appendBudget(reserve, hashID("user reserve", netip.Addr{}, l.User), 2*reserveFactor*c.PerUser, reserveWindows)
 	return usual, t.appendBudget(reserve, l.addressID("address reserve"), reserveFactor*c.PerAddress, reserveWindows)
 }
+
+// knownClientBudgets returns the budgets for a client that has logged in before, or nil. A device that is known only by its
+// address and client ID also pays from a budget of its own, or it could try any number of other users' names.
+func (t *Throttle) knownClientBudgets(l Login) (budgets []Budget) {
+	if !t.hasEntry(tableClients, userClientID(l.User, l.Client)) {
+		if !l.ByClient || !t.hasEntry(tableClients, l.deviceID()) {
+			return nil
+		}
+		budgets = t.appendBudget(nil, l.deviceID(), t.cfg.PerUser, 1)
+	}
+	return t.appendBudget(budgets, hashID("clients", netip.Addr{}, l.User), t.cfg.PerUser, 1)
+}

@@ -58,3 +58,26 @@ func TestGuessingByClientIDIsBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestThousandsOfRemovedDevicesAtOneAddress(t *testing.T) {
+	withThrottles(t, 1, func(t *testing.T, c *throttles) {
+		logIn := func(client, password string) error {
+			return c.signs(fmt.Sprint(client, ";", c.turn.Load()), client, password)
+		}
+		if err := logIn("known", rightPassword); err != nil {
+			t.Fatal(err)
+		}
+		for round := range 60 {
+			for i := range 3000 {
+				_ = logIn(fmt.Sprint("removed", i), "wrong") // It is refused or throttled.
+			}
+			if err := logIn("known", rightPassword); err != nil {
+				t.Fatalf("round %d: a device that has logged in before gets %v", round, err)
+			}
+			time.Sleep(30 * time.Second)
+		}
+		if err := logIn("new", rightPassword); err != nil {
+			t.Errorf("after all have been refused once, a new device gets %v", err)
+		}
+	})
+}

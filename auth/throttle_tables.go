@@ -15,7 +15,7 @@ const (
 	tableBudgets       Table = iota
 	tableGuesses             // fingerprints of wrong credentials, and refused devices
 	tableUserAddresses       // (user, address) pairs that have logged in
-	tableClients             // (user, client ID) pairs that have logged in
+	tableClients             // (user, client ID) pairs and devices that have logged in
 	tableAddresses           // addresses from which any client has logged in
 	// Tables is the number of tables.
 	Tables
@@ -70,6 +70,10 @@ func (t *Throttle) isRefusedDevice(l Login) bool {
 	return l.ByClient && t.hasEntry(tableGuesses, l.deviceID())
 }
 
+func (t *Throttle) refusedDeviceNote(l Login) Note {
+	return Note{Table: tableGuesses, ID: l.deviceID(), For: refusedDeviceWindows * t.cfg.Window}
+}
+
 func userAddressID(address netip.Addr, user string) uint64 { return hashID("site", address, user) }
 
 func userClientID(user, client string) uint64 { return hashID("client", netip.Addr{}, user, client) }
@@ -90,6 +94,13 @@ func (t *Throttle) applyAndShare(n Note) {
 	t.applyNote(n)
 	if t.share != nil {
 		t.share(n)
+	}
+}
+
+// renew applies and shares n, unless that was done within reshareInterval. The caller holds mu.
+func (t *Throttle) renew(n Note) {
+	if t.tables[n.Table].get(n.ID) < t.elapsed()+n.For-reshareInterval {
+		t.applyAndShare(n)
 	}
 }
 

@@ -329,8 +329,11 @@ type Profile struct {
 	Tenant          string   `protobuf:"bytes,20,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Path            string   `protobuf:"bytes,21,opt,name=path,proto3" json:"path,omitempty"`                                      // of a WebSocket listener
 	ForwardedFor    bool     `protobuf:"varint,22,opt,name=forwarded_for,json=forwardedFor,proto3" json:"forwarded_for,omitempty"` // a proxy gave its address in X-Forwarded-For
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Its backend was asked for this connection alone. uncacheable means that it sent no password, or a name that no user can have.
+	PerConnection bool `protobuf:"varint,23,opt,name=per_connection,json=perConnection,proto3" json:"per_connection,omitempty"`
+	Uncacheable   bool `protobuf:"varint,24,opt,name=uncacheable,proto3" json:"uncacheable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Profile) Reset() {
@@ -513,6 +516,20 @@ func (x *Profile) GetPath() string {
 func (x *Profile) GetForwardedFor() bool {
 	if x != nil {
 		return x.ForwardedFor
+	}
+	return false
+}
+
+func (x *Profile) GetPerConnection() bool {
+	if x != nil {
+		return x.PerConnection
+	}
+	return false
+}
+
+func (x *Profile) GetUncacheable() bool {
+	if x != nil {
+		return x.Uncacheable
 	}
 	return false
 }
@@ -895,7 +912,7 @@ const file_fsm_logpb_device_proto_rawDesc = "" +
 	"\x04kept\x18\x0f \x01(\bR\x04kept\x12!\n" +
 	"\fidle_filters\x18\x10 \x03(\tR\vidleFilters\x123\n" +
 	"\x04cert\x18\x11 \x01(\v2\x1f.mqcluster.log.v1.PresentedCertR\x04cert\x12\x18\n" +
-	"\aprofile\x18\x12 \x01(\fR\aprofile\"\x81\x05\n" +
+	"\aprofile\x18\x12 \x01(\fR\aprofile\"\xca\x05\n" +
 	"\aProfile\x12\x1a\n" +
 	"\blistener\x18\x01 \x01(\tR\blistener\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -922,7 +939,9 @@ const file_fsm_logpb_device_proto_rawDesc = "" +
 	"\abackend\x18\x13 \x01(\tR\abackend\x12\x16\n" +
 	"\x06tenant\x18\x14 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04path\x18\x15 \x01(\tR\x04path\x12#\n" +
-	"\rforwarded_for\x18\x16 \x01(\bR\fforwardedFor\"c\n" +
+	"\rforwarded_for\x18\x16 \x01(\bR\fforwardedFor\x12%\n" +
+	"\x0eper_connection\x18\x17 \x01(\bR\rperConnection\x12 \n" +
+	"\vuncacheable\x18\x18 \x01(\bR\vuncacheable\"c\n" +
 	"\rPresentedCert\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x1d\n" +
 	"\n" +

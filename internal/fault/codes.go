@@ -35,8 +35,8 @@ var (
 var (
 	UserExists   = declare(Conflict, "user_exists", "user %q exists already", "name")
 	UserNotFound = declare(NotFound, "user_not_found", "there is no user %q: add it with mqcluster user add %[1]s; "+
-		"a user from an authentication backend is listed only after its first login, "+
-		"and can be blocked before then with mqcluster ban add user", "name")
+		"a user from an authentication backend is listed only after its first login, or never with per_connection, "+
+		"but can be blocked with mqcluster ban add user", "name")
 	DescriptionInvalid = declare(Invalid, "description_invalid", "a description must be one line of at most %s characters", "limit")
 	UserChanged        = declare(Conflict, "user_changed", "user %q was changed meanwhile", "name")
 	NameEmpty          = declare(Invalid, "name_empty", "the %s name is empty: give it 1 to %s bytes", "kind", "limit")

@@ -150,6 +150,10 @@ func checkLogin(g *api.DeviceGroup, p *logpb.Profile, l *listener) obstacle {
 		return possible("login", "they log in with a JWT, and auth.jwt has another issuer, audience or user_claim")
 	case p.Backend != "" && !slices.Contains(l.auth.Sources.Order, p.Backend):
 		return certain("login", "they log in through %s, which is not in auth.sources.order", p.Backend)
+	case p.Uncacheable && !l.auth.Sources.HTTP.PerConnection:
+		return certain("login", "auth.sources.http.per_connection is not set, and they send no password or a very long user name")
+	case p.PerConnection && !l.auth.Sources.HTTP.PerConnection:
+		return possible("login", "auth.sources.http.per_connection is not set, and their passwords may expire or their user names change")
 	}
 	return obstacle{}
 }

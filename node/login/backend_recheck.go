@@ -89,7 +89,7 @@ func (b *Backends) confirmAccess(ctx context.Context, e authResult) (time.Time, 
 	}
 	expired := hasExpired(passwordExpiry(record, e.passwordID), time.Now())
 	// A time from the Raft log can be slightly ahead of this node's clock, which must not count as recent if remember is 0.
-	if max(time.Since(accepted), 0) < responseTTL(c) && record.GetOrigin().GetRefusal() == "" && !expired {
+	if max(time.Since(accepted), 0) < responseTTL(c) && record.GetOrigin().GetRefusal() == "" && !expired && !b.mayBeSuperseded(s, accepted) {
 		return accepted, nil
 	}
 	if e.login == nil && !s.CanLookup() {

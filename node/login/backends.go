@@ -54,6 +54,8 @@ type backendCache struct {
 	config           *config.Sources
 	oldBrokerVersion uint64
 	all              []*backend.Backend
+	// askedPerConnectionUntil is when the HTTP backend was last replaced while it had per_connection.
+	askedPerConnectionUntil time.Time
 	// binds outlives configuration changes, which must not reset the count of failed binds.
 	binds backend.BindTracker
 }
@@ -66,6 +68,9 @@ func (b *Backends) active() []*backend.Backend {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.oldBrokerVersion != version || s.config != c && !reflect.DeepEqual(s.config, c) {
+		if s.config != nil && s.config.HTTP.PerConnection {
+			s.askedPerConnectionUntil = time.Now()
+		}
 		s.all = nil
 		for _, name := range c.Order {
 			s.all = append(s.all, b.clients.binds.NewBackend(name, c))
@@ -76,6 +81,14 @@ func (b *Backends) active() []*backend.Backend {
 	}
 	s.config, s.oldBrokerVersion = c, version
 	return s.all
+}
+
+// mayBeSuperseded reports whether backend s may have given an answer for one connection, which is not cached, after the
+// answer of that time.
+func (b *Backends) mayBeSuperseded(s *backend.Backend, answered time.Time) bool {
+	b.clients.mu.Lock()
+	defer b.clients.mu.Unlock()
+	return s.Name == auth.FromHTTP && answered.Before(b.clients.askedPerConnectionUntil)
 }
 
 // candidatesFor returns the active backends that may authenticate u: all of them if u is unknown.

@@ -33,7 +33,8 @@ func (a *Authenticator) CompleteProfile(c broker.Credentials, p *logpb.Profile) 
 	if login.token != nil {
 		p.Jwt = a.cfg().Auth.JWT.ClaimsHash()
 	} else if login.answer != nil {
-		p.Backend = auth.FromHTTP
+		p.Backend, p.PerConnection = auth.FromHTTP, true
+		p.Uncacheable = len(c.Password) == 0 || auth.ValidUser(login.user) != nil
 	} else if u.Borrowed() {
 		p.Backend = u.Source
 	}

@@ -38,13 +38,15 @@ Each node keeps a few thousand entries in memory. They are lost when it restarts
 		}
 		q.Kind = cmp.Or(kindAliases[q.Kind], q.Kind)
 		list, err := c.Problems(ctx, q)
-		return r.Show(list, err, func() { printProblems(r, list) })
+		return r.Show(list, err, func() { printProblems(r, list, q) })
 	})
 	return cmd
 }
 
-func printProblems(r *cli.Remote, list problems.List) {
-	if len(list.Items) == 0 {
+func printProblems(r *cli.Remote, list problems.List, q problems.Query) {
+	if len(list.Items) == 0 && q.Search+q.Kind != "" {
+		fmt.Fprintln(r.Out, "The nodes have no record of rejected clients or dropped messages that matches.")
+	} else if len(list.Items) == 0 {
 		fmt.Fprintln(r.Out, "The nodes have no record of rejected clients or dropped messages.")
 	} else {
 		t := r.Table("CLIENT USER ADDRESS NODE TIMES FIRST LAST PROBLEM")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +28,8 @@ func parseEMQX4Response(status int, body []byte) error {
 	return fmt.Errorf("%w (%w)", ErrDeniedFinally, statusError(status))
 }
 
+var emqxForm = regexp.MustCompile(`^(?:is_superuser=(\w*)&result=allow|result=allow(?:&is_superuser=(\w*))?)$`)
+
 // parseEMQXResponse parses the response of a service that was written for the HTTP authentication of EMQX 5.
 // In EMQX, "ignore" passes the login to the next authenticator, as a refusal does here.
 func parseEMQXResponse(status int, body []byte, now time.Time) (a Account, err error) {
@@ -48,6 +51,10 @@ func parseEMQXResponse(status int, body []byte, now time.Time) (a Account, err e
 		Superuser any    `json:"is_superuser"`
 		ExpireAt  *int64 `json:"expire_at"`
 		ACL       any
+	}
+	// EMQX also takes a form, in which no field but these two can be valid.
+	if form := emqxForm.FindSubmatch(body); form != nil {
+		body = fmt.Appendf(nil, `{"result":"allow","is_superuser":"%s%s"}`, form[1], form[2])
 	}
 	var wrongType *json.UnmarshalTypeError
 	switch err := json.Unmarshal(body, &answer); {
@@ -156,6 +163,13 @@ func appendEMQXRule(rules []auth.Rule, fields map[string]any) ([]auth.Rule, erro
 			return nil, fmt.Errorf("topic %.60q: %w", text, err)
 		}
 		rules = append(rules, rule)
+		// Up to EMQX 5.8.0, a leading wildcard also matches a level that begins with $, and from 5.8.2 it does not. Each rule
+		// gets the meaning that permits less.
+		if !rule.Allow && strings.HasPrefix(rule.Filter, "#") {
+			rules = append(rules, auth.Rule{Action: rule.Action, Filter: "$+/#"})
+		} else if !rule.Allow && strings.HasPrefix(rule.Filter, "+") {
+			rules = append(rules, auth.Rule{Action: rule.Action, Filter: "$" + rule.Filter})
+		}
 	}
 	return rules, nil
 }

@@ -59,9 +59,9 @@ func (s *Service) proposeUsers(ctx context.Context, puts []*logpb.Item) (index u
 // the other nodes. With guardPasswords, it refuses a new password for a user who keeps an API role.
 func (s *Service) commitImport(ctx context.Context, r api.UserImport, guardPasswords bool, propose userProposer) (api.UserImportResult, error) {
 	out := api.UserImportResult{Change: api.Change{NotApplied: []string{}}}
-	for _, e := range r.Users {
+	for i, e := range r.Users {
 		if u, exists := s.Store.Policy().User(e.Name); exists && u.Tenant != api.TenantFrom(ctx) {
-			return out, fault.TenantDiffers.New(e.Name)
+			return out, fmt.Errorf("user %d of the import: %w; delete the rows of all such users", i+1, fault.TenantDiffers.New(e.Name))
 		}
 	}
 	puts, err := s.planImport(ctx, r, guardPasswords, &out)

@@ -235,6 +235,27 @@ func TestOperatorControlsAConnectionsAnswer(t *testing.T) {
 	})
 }
 
+func TestSwitchingBackToTheCache(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: harness.CheapHashes})
+		p := startPlatform(c, func(q loginQuestion) harness.Fields { return allowIf(q.Password == "right") })
+		p.use(c, "1h", harness.Fields{})
+		n := c.Nodes[0]
+		c.Must(plainLogin(n, "removed", "right").Must(t, harness.Clean("removed")).Close())
+		p.use(c, "1h", perConnection())
+		p.decide.Store(new(func(q loginQuestion) harness.Fields { return allowIf(q.Username == "token" || q.Username == "signed") }))
+		plainLogin(n, "token", "").Must(t, idle(harness.Clean("token")))
+		plainLogin(n, "signed", "x").Must(t, idle(harness.Clean("signed")))
+		time.Sleep(time.Minute) // The cached answer is older than the change, but within remember.
+		n.Edit(func(file harness.Fields) {
+			file["auth"].(harness.Fields)["sources"].(harness.Fields)["http"].(harness.Fields)["per_connection"] = false
+		})
+		applied, _ := harness.CommandBoth(t, "config", "apply", "--data-dir", n.Dir) // The text tells the result.
+		harness.Says(t, applied, "they send no password", "their passwords may expire")
+		plainLogin(n, "removed", "right").IsNotAdmitted(t, "removed")
+	})
+}
+
 func TestFailedRechecksNeverWidenAccess(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := harness.NewCluster(t, harness.Options{Nodes: 1, Flags: harness.CheapHashes})
@@ -341,6 +362,7 @@ func TestEMQXPermissionsCoverDollarTopics(t *testing.T) {
 			return map[string]harness.Fields{
 				"root": {"result": "allow", "is_superuser": true}, "thing": {"result": "allow"},
 				"limited": {"result": "allow", "acl": harness.Fields{"pub": []string{"own"}}},
+				"denied":  {"result": "allow", "acl": []harness.Fields{{"permission": "deny", "action": "all", "topic": "#"}}},
 			}[q.Username]
 		}).use(c, "1h", perConnection())
 		n := c.Nodes[0]
@@ -349,6 +371,7 @@ func TestEMQXPermissionsCoverDollarTopics(t *testing.T) {
 		translation := readEMQXGuide(t, "`\\{allow, all\\}\\.` \\| `'(.*)'` \\|")[0]
 		n.CLI(append([]string{"acl", "set"}, strings.Split(translation, "' '")...)...)
 		plainLogin(n, "limited", "x").Must(t, harness.Clean("limited")).MayPublish(map[string]bool{"own": true, "other": false, "$thing/up/1": false})
+		plainLogin(n, "denied", "x").Must(t, harness.Clean("denied")).MayPublish(map[string]bool{"other": false, "$thing/up/1": false})
 		plainLogin(n, "thing", "x").Must(t, harness.Clean("device")).Pub("$thing/up/1", 1, false, "21")
 		backend.Wants("$thing/up/1=21")
 		backend.MayPublish(map[string]bool{"$ota/1": true, "$SYS/x": false})
@@ -376,9 +399,13 @@ func TestEMQXWebhookRecipe(t *testing.T) {
 		n, recipe := c.Nodes[0], readEMQXGuide(t, "(name: client-events\n[^`]*url: )\\S+([^`]*)```")
 		n.CLI("setting", "set", "compatibility.emqx", "on")
 		n.CLI("connector", "set", c.File("client-events.yaml", recipe[0]+receiver.URL+recipe[1]))
+		n.AddTenants("acme")
+		forTenant := strings.NewReplacer("client-events", "acme-events", "$SYS", "$tenant/acme/$SYS").Replace(recipe[0])
+		n.CLI("connector", "set", c.File("acme-events.yaml", forTenant+receiver.URL+recipe[1]))
 		clients := []string{"d1", `a/"b"`, "0042", "电表"}
-		for _, client := range clients {
-			c.Must(n.Connect(harness.Clean(client)).Close())
+		logins := []harness.Login{n.DeviceOf("acme"), {Address: n.TLS, TLS: c.ClientTLS, User: harness.User, Pass: harness.Password}}
+		for i, client := range clients {
+			c.Must(logins[min(i, 1)].Must(t, harness.Clean(client)).Close())
 			time.Sleep(time.Second) // The events of one client come before those of the next.
 		}
 		c.AwaitDrained("client-events")
@@ -389,7 +416,7 @@ func TestEMQXWebhookRecipe(t *testing.T) {
 		}
 		for i, e := range got {
 			kind, reason := []string{"connected", "disconnected"}[i%2], []string{"", "tcp_closed"}[i%2]
-			want := event{"client." + kind, "client_" + kind, clients[i/2], harness.User, e.Peername, reason, n.ID, e.Timestamp}
+			want := event{"client." + kind, "client_" + kind, clients[i/2], logins[min(i/2, 1)].User, e.Peername, reason, n.ID, e.Timestamp}
 			if e != want || !regexp.MustCompile(`^[0-9.]+:0$`).MatchString(e.Peername) || time.Since(time.UnixMilli(e.Timestamp)).Abs() > time.Hour {
 				t.Errorf("got %+v, want %+v", e, want)
 			}
