@@ -45,7 +45,7 @@ Each node keeps a few thousand entries in memory. They are lost when it restarts
 
 func printProblems(r *cli.Remote, list problems.List, q problems.Query) {
 	if len(list.Items) == 0 && q.Search+q.Kind != "" {
-		fmt.Fprintln(r.Out, "The nodes have no record of rejected clients or dropped messages that matches.")
+		fmt.Fprintln(r.Out, "No record of a rejected client or a dropped message matches.")
 	} else if len(list.Items) == 0 {
 		fmt.Fprintln(r.Out, "The nodes have no record of rejected clients or dropped messages.")
 	} else {
