@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -44,6 +45,9 @@ func (r *Relay) retainedCheckLoop(ctx context.Context) error {
 		}
 		asked := r.mig.check.Load()
 		result, err := r.checkRetained(ctx)
+		if err != nil && ctx.Err() != nil { // The result can still be read until the next relay has started.
+			err = errors.New("the bridge lost its connection during the check: the old broker may allow its user only one connection")
+		}
 		if result.CheckedAt = time.Now(); err != nil {
 			result.Problem = err.Error()
 		}
