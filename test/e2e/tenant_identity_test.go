@@ -179,12 +179,19 @@ func (s *identitySite) checkEnrolment() {
 		s.Cluster.Must(err)
 		return code.Secret
 	}
-	for tenant, other := range map[string]string{"acme": "", "": "acme"} {
+	if _, err := s.enrol(newCode(""), request.Prefix+"park"); err == nil {
+		s.T.Error("a code of the park enrolled a name that belongs to a tenant")
+	}
+	// A device of the park has a tenant's prefix only if it is older than the tenant.
+	for tenant, other := range map[string]string{"acme": "", "": "later"} {
 		owner := cmp.Or(tenant, "park")
+		request.Prefix = cmp.Or(tenant, other) + ".s-"
 		name := request.Prefix + owner
 		l, err := s.enrol(newCode(tenant), name)
 		s.Cluster.Must(err)
-		s.expect(l, owner)
+		if s.expect(l, owner); other != "" {
+			s.AddTenants(other)
+		}
 		// Without a valid certificate, only its tenant keeps the name from being enrolled with a new code.
 		s.Cluster.Succeeds(s.AdminOf("").RevokeUserCerts(inprocess.Context(s.T), name))
 		if _, err := s.enrol(newCode(other), name); err == nil {
