@@ -219,29 +219,28 @@ func (g *Backend) ensureProbed(ctx context.Context) error {
 	if known, err := g.cachedProbeResult(); known {
 		return err
 	}
-	if !lockContext(ctx, g.probing) {
-		return auth.ErrBusy
-	}
-	defer func() { <-g.probing }()
-	if known, err := g.cachedProbeResult(); known {
-		return err
-	}
-	return g.probeLocked(context.WithoutCancel(ctx)) // a client's disconnect must not mark the backend down
+	return g.probeUnlessKnown(ctx, g.cachedProbeResult)
 }
 
 // probeUnlessPassedSince probes the backend, unless it has passed a probe that began after since.
 func (g *Backend) probeUnlessPassedSince(ctx context.Context, since time.Time) error {
+	return g.probeUnlessKnown(ctx, func() (bool, error) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		return g.probeErr == nil && g.lastProbeOK.After(since), nil
+	})
+}
+
+// probeUnlessKnown waits for any probe in progress, and then probes the backend unless result knows the outcome.
+func (g *Backend) probeUnlessKnown(ctx context.Context, result func() (known bool, down error)) error {
 	if !lockContext(ctx, g.probing) {
 		return auth.ErrBusy
 	}
 	defer func() { <-g.probing }()
-	g.mu.Lock()
-	passed := g.probeErr == nil && g.lastProbeOK.After(since)
-	g.mu.Unlock()
-	if passed {
-		return nil
+	if known, err := result(); known {
+		return err
 	}
-	return g.probeLocked(context.WithoutCancel(ctx))
+	return g.probeLocked(context.WithoutCancel(ctx)) // a client's disconnect must not mark the backend down
 }
 
 func (g *Backend) hasPassedProbe() bool {
