@@ -105,12 +105,16 @@ func (m *move) selectUsers() error {
 
 func (m *move) collectGrants() {
 	m.grants = map[string]map[string]*auth.Grant{}
+	texts := map[*auth.Grant]string{} // Thousands of logins may share one long grant.
 	for l := range m.policy.EachClientLogin {
 		if _, selected := m.users[l.User]; selected {
 			if m.grants[l.User] == nil {
 				m.grants[l.User] = map[string]*auth.Grant{}
 			}
-			m.grants[l.User][l.Grant.String()] = l.Grant
+			if texts[l.Grant] == "" {
+				texts[l.Grant] = l.Grant.String()
+			}
+			m.grants[l.User][texts[l.Grant]] = l.Grant
 		}
 	}
 }
