@@ -27,7 +27,7 @@ func TestRefusedDevicesLeaveTheBudgetsToOthers(t *testing.T) {
 					if err := c.signs(userOf(100*round+99), fmt.Sprint("new", round), rightPassword); err != nil {
 						t.Fatalf("round %d: a new device gets %v", round, err)
 					}
-					time.Sleep(2 * time.Second)
+					time.Sleep(2 * time.Second) // The devices retry at this interval, in virtual time.
 				}
 			})
 		})
@@ -50,7 +50,7 @@ func TestGuessingByClientIDIsBounded(t *testing.T) {
 		const minutes = 20
 		for i, end := 0, time.Now().Add(minutes*time.Minute); time.Now().Before(end); i++ {
 			_ = c.signs("product", fmt.Sprint("guess", i%500), "wrong") // Only the count matters.
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond)                           // The attacker guesses far faster than the budgets refill.
 		}
 		// These are the ordinary budget, the retry budget and that of refused devices.
 		if got, limit := c.checked.Load(), int64(20+200+200+minutes*(20+4+200)); got > limit {
@@ -74,7 +74,7 @@ func TestThousandsOfRemovedDevicesAtOneAddress(t *testing.T) {
 			if err := logIn("known", rightPassword); err != nil {
 				t.Fatalf("round %d: a device that has logged in before gets %v", round, err)
 			}
-			time.Sleep(30 * time.Second)
+			time.Sleep(30 * time.Second) // The devices retry at this interval, in virtual time.
 		}
 		if err := logIn("new", rightPassword); err != nil {
 			t.Errorf("after all have been refused once, a new device gets %v", err)

@@ -113,7 +113,7 @@ func TestDeniedMessageIsNotSentAgain(t *testing.T) {
 				if kind == "skipped" {
 					p.publish("open", "acknowledged", qos, false)
 					s.wantMessages("open", "acknowledged")
-					time.Sleep(3 * skipTimeout)
+					time.Sleep(3 * skipTimeout) // The unacknowledged messages count as skipped, in virtual time.
 				}
 				if p.publish("open", "in flight", qos, false); kind == "node failure" {
 					c.crash(first)
