@@ -435,6 +435,10 @@ func (n *node) Queues(topic string) bool                      { return n.store.Q
 func (n *node) Groups(topic string, last *fsm.GroupCount) int { return n.store.Groups(topic, last) }
 func (n *node) GroupsOf(filter string) int                    { return n.store.GroupsOf(filter) }
 
+func (n *node) HasUnreachableMember(topic string, reachable func(string) bool) bool {
+	return n.store.HasUnreachableMember(topic, reachable)
+}
+
 func (n *node) PickMembers(topic, publisher string, reachable func(string) bool) []fsm.Pick {
 	return n.store.PickMembers(topic, publisher, reachable)
 }

@@ -36,6 +36,8 @@ type Log interface {
 	// PickMembers chooses a member of each shared subscription group that matches a QoS 0 message to topic. It
 	// prefers members on reachable nodes.
 	PickMembers(topic, publisher string, reachable func(node string) bool) []fsm.Pick
+	// HasUnreachableMember reports whether such a group has an online member on a node that is not reachable.
+	HasUnreachableMember(topic string, reachable func(node string) bool) bool
 	// Groups estimates how many shared subscription groups match topic, and caches the result in last. It
 	// does not block.
 	Groups(topic string, last *fsm.GroupCount) int
@@ -52,12 +54,12 @@ type Routes interface {
 	// The broker calls them for the first and the last subscription to a filter.
 	AddFilter(filter string)
 	RemoveFilter(filter string)
-	// Synced returns a channel that is closed when all connected peers know of every earlier AddFilter, or after
+	// Synced returns a channel that is closed when all running peers know of every earlier AddFilter, or after
 	// 300 ms.
 	Synced() <-chan struct{}
-	// AwaitApplied waits until all connected peers have applied the Raft log up to index, for 300 ms at most.
+	// AwaitApplied waits until all running peers have applied the Raft log up to index, for 300 ms at most.
 	AwaitApplied(index uint64)
-	// Reachable reports whether node is this one or a connected peer. It does not block.
+	// Reachable reports whether node is this one, or a peer that the mesh reaches. It does not block.
 	Reachable(node string) bool
 	// MatchPeers returns the bit set of peers that want messages to topic. Version increases whenever an earlier
 	// result may be out of date. Neither blocks.

@@ -46,7 +46,7 @@ func (c *client) mustFollowLog() bool {
 // needsDetour reports whether a plain QoS 0 message to t may have a receiver on a node that only the Raft log reaches.
 func (b *Broker) needsDetour(t *cachedTopic) bool {
 	peers, all := b.deps.Routes.Detour()
-	return peers != 0 && (all || b.interestedPeers(&t.Value, t.Name)&peers != 0 || b.deps.Log.Groups(t.Name, &t.Value.groups) > 0)
+	return peers != 0 && (all || b.interestedPeers(&t.Value, t.Name)&peers != 0 || b.deps.Log.HasUnreachableMember(t.Name, b.reachable))
 }
 
 // publishDone records that a message of the client was applied at index, or failed if index is 0. It wakes a

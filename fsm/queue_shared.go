@@ -139,6 +139,21 @@ func (s *Store) PickMembers(topic, publisher string, reachable func(node string)
 	return picks
 }
 
+// HasUnreachableMember reports whether a share group that matches topic has an online member on a node that is not
+// reachable. It is safe for concurrent use and does not block.
+func (s *Store) HasUnreachableMember(topic string, reachable func(node string) bool) bool {
+	for _, groups := range s.visible.Load().shared.Load().Match(nil, topic) {
+		for _, g := range groups {
+			for _, m := range g.memberList() {
+				if o := m.sess.owner.Load(); o != nil && m.takesMessages() && !reachable(o.node) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
 // deletePosting removes w from the queue of f, and deletes the message too if it was queued on no other filter.
 func (a *applier) deletePosting(f *filter, w postedMessage) {
 	a.singleDelete(postingKey(f.id, w.pos))

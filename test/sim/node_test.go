@@ -310,6 +310,10 @@ func (p *process) Quota(string) auth.Quota { return auth.Quota{} }
 
 func (p *process) Version() uint64 { return p.store.Policy().Version() }
 
+func (p *process) HasUnreachableMember(topic string, reachable func(string) bool) bool {
+	return p.store.HasUnreachableMember(topic, reachable)
+}
+
 func (p *process) PickMembers(topic, publisher string, reachable func(string) bool) []fsm.Pick {
 	return p.store.PickMembers(topic, publisher, reachable)
 }
