@@ -153,6 +153,11 @@ func (n *Node) openForwarder(ctx context.Context) (err error) {
 		MustHold:    func() bool { return n.consensus.LacksChange() }, // Consensus is opened later, but before the mesh starts.
 		CanSendAsOf: func() bool { return n.store.Level() >= fsm.LevelLeft },
 		CanFlush:    func() bool { return n.store.Level() >= fsm.LevelOrder },
+		Incarnation: n.incarnationOf,
+		CanDetour: func() bool {
+			_, hasLeader := n.consensus.Leader()
+			return hasLeader && n.hasLease()
+		},
 	})
 	if err != nil {
 		return err
@@ -160,6 +165,17 @@ func (n *Node) openForwarder(ctx context.Context) (err error) {
 	n.mesh.Handle(mesh.ProtoForward, n.routes.HandleConn)
 	n.onClose("routes", n.routes.Close)
 	return nil
+}
+
+// incarnationOf returns the number of a node's current run, or 0 if the Raft log or gossip says that the node is down.
+func (n *Node) incarnationOf(node string) uint64 {
+	if node == n.Config().Node.ID {
+		return uint64(n.consensus.Incarnation()) // The state may still list an earlier process of this node.
+	}
+	if !n.gossip.IsAlive(node) {
+		return 0
+	}
+	return n.cluster.Member(node).GetIncarnation()
 }
 
 // deliverRemote passes the QoS 0 messages that a peer has forwarded to the local broker.
@@ -242,13 +258,15 @@ func (n *Node) openAuthentication(ctx context.Context) (err error) {
 func (n *Node) openGossip(context.Context) (err error) {
 	n.gossip, err = gossip.Open(gossip.Deps{
 		Node: n.Config().Node.ID, Network: n.mesh, Members: n.addresses.members, Logger: n.log, Registerer: n.reg,
-		OnDigest: n.checkRouteDigest,
+		OnDigest: n.checkRouteDigest, OnRecord: n.routes.ReceiveRecord,
+		Incarnation: func() uint64 { return uint64(n.consensus.Incarnation()) },
 	})
 	if err != nil {
 		return err
 	}
 	n.mesh.Handle(mesh.ProtoGossip, n.gossip.HandleConn)
 	n.onClose("gossip", n.gossip.Close)
+	n.routes.StartGossip(n.gossip.Announce)
 	return nil
 }
 
@@ -262,7 +280,7 @@ func (n *Node) startMesh(context.Context) error {
 
 // checkRouteDigest compares the digest that a peer gossips of its routes with this node's copy of them.
 func (n *Node) checkRouteDigest(node string, d gossip.Digest) {
-	n.routes.CheckDigest(node, d.Incarnation, d.Version, d.Hash)
+	n.routes.CheckDigest(node, d.LogID, d.Version, d.Hash)
 }
 
 // loadMemberAddresses fills the address book from the replicated state, and returns the other members' IDs.
@@ -288,12 +306,13 @@ func (n *Node) disconnectIfRemoved(peer string) {
 	}
 }
 
-// onMembersChanged updates the address book and the forwarder's peers, disconnects removed members, and
+// onMembersChanged updates the address book and the peers of the forwarder and of gossip, disconnects removed members, and
 // checks whether this node was removed. It runs on the apply goroutine.
 func (n *Node) onMembersChanged() {
 	before := n.addresses.members()
 	peers := n.loadMemberAddresses()
 	n.routes.SetPeers(peers)
+	n.gossip.MembersChanged()
 	for peer := range before {
 		if _, still := n.addresses.lookupMember(peer); !still {
 			// Wait, because the response to a node that is leaving is still in flight.

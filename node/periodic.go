@@ -97,6 +97,9 @@ func (n *Node) updateAdmission() {
 		n.rebuild.finish()
 		n.served.Store(true)
 	}
+	if admit && !n.admitting.Load() {
+		n.checkLinks(n.ctx) // A link may have been broken since before the start, and the first message needs the detour.
+	}
 	// A draining node keeps its lease, and disconnects its clients at its own pace.
 	n.broker.SetServing(admit)
 	if n.admitting.Store(admit); !admit && n.consensus.ShouldEvacuate() {
@@ -112,13 +115,10 @@ func (n *Node) reportClients(context.Context) {
 	n.consensus.SetClients(n.broker.Stats().Connected > 0, n.operator.AcceptsClients())
 }
 
-// checkLinks sends QoS 0 messages through the Raft log to running peers that this node cannot reach, and reports
-// those that were lost before.
+// checkLinks gossips this node's routes, sends QoS 0 messages through the Raft log to running peers that this node cannot
+// reach, and reports those that were lost before.
 func (n *Node) checkLinks(context.Context) {
-	n.routes.CheckLinks(func(node string) bool {
-		_, hasLeader := n.consensus.Leader()
-		return hasLeader && n.hasLease() && n.cluster.Member(node).GetIncarnation() != 0 && n.gossip.IsAlive(node)
-	}, func(node string, messages int) {
+	n.routes.CheckLinks(func(node string, messages int) {
 		n.problems.Record(problems.Report{
 			Reason: problems.ForwardBroken, Count: messages, Detail: []any{"to", node}, More: []any{"messages", messages},
 			Line: "QoS 0 messages were lost, or may have been, when the link to another node broke",
@@ -174,8 +174,8 @@ func (n *Node) clearTopicCaches(context.Context) {
 
 // gossipRouteDigest publishes a hash of this node's routes, with which peers verify their copies.
 func (n *Node) gossipRouteDigest(context.Context) {
-	incarnation, version, hash := n.routes.Digest()
-	n.gossip.SetDigest(gossip.Digest{Incarnation: incarnation, Version: version, Hash: hash})
+	logID, version, hash := n.routes.Digest()
+	n.gossip.SetDigest(gossip.Digest{LogID: logID, Version: version, Hash: hash})
 }
 
 // runLeaderTasks creates missing cluster secrets and promotes or demotes voters, if this node is the leader.

@@ -12,8 +12,8 @@ import (
 // Digest summarises the topic filters for which a node wants QoS 0 messages (its route log in package
 // forward), so that peers can detect a stale copy. The fields are encoded in this order.
 type Digest struct {
-	Incarnation, Version, Hash uint64
-	_                          [12]byte // unused, but early versions require these bytes
+	LogID, Version, Hash uint64
+	_                    [12]byte // unused, but early versions require these bytes
 }
 
 // digestFormat is the first byte of an encoded digest. Later formats append fields, which older nodes skip.
@@ -37,22 +37,16 @@ func decodeDigest(b []byte) (d Digest, err error) {
 	return d, err
 }
 
-// metaDelegate gives memberlist this node's digest as its node metadata. Nothing else is gossiped, because
-// large or frequent data has its own mesh streams.
-type metaDelegate struct{ g *Gossip }
+// delegate gives memberlist this node's digest as its node metadata, and the nodes' records as its user messages.
+type delegate struct{ g *Gossip }
 
-var _ memberlist.Delegate = metaDelegate{}
+var _ memberlist.Delegate = delegate{}
 
-func (m metaDelegate) NodeMeta(int) []byte {
-	m.g.mu.Lock()
-	defer m.g.mu.Unlock()
-	return m.g.digest.encode()
+func (d delegate) NodeMeta(int) []byte {
+	d.g.mu.Lock()
+	defer d.g.mu.Unlock()
+	return d.g.digest.encode()
 }
-
-func (metaDelegate) NotifyMsg([]byte)                {}
-func (metaDelegate) GetBroadcasts(int, int) [][]byte { return nil }
-func (metaDelegate) LocalState(bool) []byte          { return nil }
-func (metaDelegate) MergeRemoteState([]byte, bool)   {}
 
 // eventDelegate receives the digests of other nodes from memberlist. memberlist holds its lock during these
 // calls, so they only store the digest for deliverLoop.

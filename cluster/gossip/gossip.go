@@ -1,8 +1,8 @@
-// Package gossip detects which nodes are alive, and spreads a digest of each node's QoS 0 routes.
+// Package gossip detects which nodes are alive, and spreads each node's QoS 0 routes: a record with their changes, and a digest.
 // It runs memberlist over the mesh. TLS authenticates the sender, so nothing is encrypted or signed again. A
 // node's address is derived from its ID, so that no packet can use a name other than the certificate's.
 //
-// Gossip only tells a broken link from a dead node. Leases and membership are decided through Raft.
+// Gossip tells a broken link from a dead node, but leases and membership are decided through Raft.
 package gossip
 
 import (
@@ -35,9 +35,12 @@ const (
 	probeInterval = time.Second
 	probeTimeout  = 500 * time.Millisecond
 	suspicionMult = 4
+	// indirectChecks is how many nodes are asked to probe a peer that does not respond. It means all of them, because the
+	// leader may be the only one that reaches the peer.
+	indirectChecks = 64
 
 	gossipInterval   = wakeup.BaseInterval // between rounds that spread updates
-	pushPullInterval = 30 * time.Second    // between full state exchanges with a peer
+	pushPullInterval = time.Minute         // between full state exchanges with a peer
 	rejoinInterval   = 4 * time.Second     // between attempts to contact members that are not alive, ±25%
 	digestInterval   = time.Second         // minimum between announcements of this node's digest
 	streamTimeout    = 5 * time.Second     // for each dial and each exchange
@@ -57,6 +60,12 @@ type Deps struct {
 	// OnDigest receives the digests of other nodes, one at a time. If a node's digest changes quickly, only
 	// the latest is reported. It may block, which delays only other digests.
 	OnDigest func(node string, d Digest)
+	// Incarnation returns the number of this node's run, which is greater than that of each earlier run, or 0 while the node
+	// has none. It must not block.
+	Incarnation func() uint64
+	// OnRecord receives what other nodes announce, each time something newer than before. It must not block or keep body. If
+	// it returns an error, the record counts as malformed, and is not passed on.
+	OnRecord func(node string, body []byte) error
 }
 
 // Gossip is this node's memberlist instance. It is safe for concurrent use.
@@ -66,11 +75,14 @@ type Gossip struct {
 	metrics   *metrics
 	transport *transport
 	list      *memberlist.Memberlist
+	records   recordSet
 
 	ctx       context.Context
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
 	closeOnce sync.Once
+
+	membersChanged chan struct{} // wakes rejoinLoop; capacity 1
 
 	mu             sync.Mutex
 	digest         Digest
@@ -90,8 +102,11 @@ func Open(deps Deps) (*Gossip, error) {
 	}
 	g := &Gossip{
 		deps: deps, log: deps.Logger, metrics: met, received: map[string]Digest{},
-		digestChanged: make(chan struct{}, 1), digestReceived: make(chan struct{}, 1),
+		digestChanged: make(chan struct{}, 1), digestReceived: make(chan struct{}, 1), membersChanged: make(chan struct{}, 1),
 	}
+	g.records.newest = map[string]record{}
+	g.records.queue.NumNodes = func() int { return len(deps.Members()) }
+	g.records.queue.RetransmitMult = memberlist.DefaultLANConfig().RetransmitMult
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.transport = newTransport(g.ctx, deps, met)
 	time.Sleep(wakeup.UntilNextTick(gossipInterval)) // aligns memberlist's tickers with ours, so the process wakes less often
@@ -120,9 +135,10 @@ func (g *Gossip) memberlistConfig() *memberlist.Config {
 	c.AdvertiseAddr, c.AdvertisePort = c.BindAddr, virtualPort
 	c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = probeInterval, probeTimeout, suspicionMult
 	c.GossipInterval, c.PushPullInterval, c.TCPTimeout = gossipInterval, pushPullInterval, streamTimeout
+	c.IndirectChecks, c.UDPBufferSize = indirectChecks, maxBroadcastBytes
 	c.EnableCompression = false
 	c.RequireNodeNames = true
-	c.Events, c.Alive, c.Delegate = eventDelegate{g}, memberFilter{g.transport}, metaDelegate{g}
+	c.Events, c.Alive, c.Delegate = eventDelegate{g}, memberFilter{g.transport}, delegate{g}
 	c.Logger = slog.NewLogLogger(g.log.Handler(), slog.LevelDebug)
 	c.Logger.SetPrefix("gossip: ")
 	return c
@@ -166,29 +182,33 @@ func (g *Gossip) announceLoop() {
 // rejoinLoop periodically contacts the members that memberlist does not consider alive. That is needed at
 // start-up, and after a network partition, which memberlist never heals by itself.
 func (g *Gossip) rejoinLoop() {
-	const atOnce = 4
+	var contacting sync.Map // A member that hangs must not delay the contact with another.
 	for {
-		var wg sync.WaitGroup
-		limit := make(chan struct{}, atOnce)
 		for _, id := range g.missingMembers() {
-			wg.Go(func() {
-				limit <- struct{}{}
-				defer func() { <-limit }()
+			if _, busy := contacting.LoadOrStore(id, true); busy {
+				continue
+			}
+			g.wg.Go(func() {
+				defer contacting.Delete(id)
 				g.metrics.rejoins.Inc()
 				if _, err := g.list.Join([]string{joinTarget(id)}); err != nil {
 					g.log.Debug("gossip: no contact", "member", id, "err", err)
 				}
 			})
 		}
-		wg.Wait()
 		quarter := rejoinInterval / 4
 		select {
 		case <-time.After(3*quarter + rand.N(2*quarter+1)):
+		case <-g.membersChanged:
 		case <-g.ctx.Done():
 			return
 		}
 	}
 }
+
+// MembersChanged makes gossip contact new members at once. After a crash, a node learns of all members only from the Raft
+// log, and would otherwise serve clients for seconds before it knows which of them are alive. It does not block.
+func (g *Gossip) MembersChanged() { wakeup.Signal(g.membersChanged) }
 
 // missingMembers returns the IDs of the cluster members that memberlist does not consider alive.
 func (g *Gossip) missingMembers() (ids []string) {

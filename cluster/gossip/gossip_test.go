@@ -49,7 +49,7 @@ func TestThreeMeet(t *testing.T) {
 func TestDigestsArrive(t *testing.T) {
 	bubble(t, func(t *testing.T, p *park) {
 		_, b, _ := met(t, p)
-		want := Digest{Incarnation: 1, Version: 2, Hash: 3}
+		want := Digest{LogID: 1, Version: 2, Hash: 3}
 		b.SetDigest(want)
 		for _, node := range []string{"a", "c"} {
 			within(t, 5*time.Second, "the digest is known", func() bool { return p.heard(node)["b"] == want })
@@ -66,7 +66,7 @@ func TestManyRoutesAreNotInGossip(t *testing.T) {
 		idle = p.bytes.Load() - idle
 		before := p.bytes.Load()
 		for i := range 10_000 {
-			b.SetDigest(Digest{Incarnation: 1, Version: uint64(i + 1), Hash: uint64(i) * 7})
+			b.SetDigest(Digest{LogID: 1, Version: uint64(i + 1), Hash: uint64(i) * 7})
 			time.Sleep(time.Millisecond)
 		}
 		within(t, 5*time.Second, "the last version is known", func() bool {
@@ -215,7 +215,7 @@ func TestAddressesAreStable(t *testing.T) {
 }
 
 func TestDigestEncoding(t *testing.T) {
-	want := Digest{Incarnation: 1, Version: 1 << 60, Hash: ^uint64(0)}
+	want := Digest{LogID: 1, Version: 1 << 60, Hash: ^uint64(0)}
 	b := want.encode()
 	// It travels between versions.
 	if got := fmt.Sprintf("%x", b); got != "01"+"0000000000000001"+"1000000000000000"+"ffffffffffffffff"+"000000000000000000000000" {
@@ -233,7 +233,7 @@ func TestDigestEncoding(t *testing.T) {
 }
 
 func FuzzDigest(f *testing.F) {
-	f.Add(Digest{Incarnation: 1, Version: 2}.encode())
+	f.Add(Digest{LogID: 1, Version: 2}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		d, err := decodeDigest(b)
 		if err == nil && !bytes.Equal(d.encode()[1:1+3*8], b[1:1+3*8]) {
@@ -276,6 +276,23 @@ func FuzzPackets(f *testing.F) {
 		}
 		if err := tr.Shutdown(); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestNewMemberIsContactedAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T, p *park) {
+		p.hang["b"] = true
+		delete(p.members, "c")
+		a := p.open("a")
+		p.open("c")
+		synctest.Wait()
+		p.mu.Lock()
+		p.members["c"] = "10.0.0.3:7883"
+		p.mu.Unlock()
+		a.MembersChanged()
+		if synctest.Wait(); !a.IsAlive("c") {
+			t.Error("a does not know c")
 		}
 	})
 }

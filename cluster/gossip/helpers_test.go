@@ -31,6 +31,8 @@ type park struct {
 	hang    map[string]bool
 	conns   map[net.Conn][2]string
 	told    map[string]map[string]Digest // node → the last ones that it was told
+	records map[string][]string          // node → the records that it received, as "author body"
+	runs    atomic.Uint64                // numbers the incarnations
 	wg      sync.WaitGroup
 }
 
@@ -38,6 +40,7 @@ func newPark(t *testing.T, members ...string) *park {
 	p := &park{
 		t: t, nodes: map[string]*Gossip{}, members: map[string]string{}, side: map[string]int{},
 		hang: map[string]bool{}, conns: map[net.Conn][2]string{}, told: map[string]map[string]Digest{},
+		records: map[string][]string{},
 	}
 	for _, id := range members {
 		p.members[id] = "10.0.0.1:7883"
@@ -50,6 +53,7 @@ func (p *park) open(id string) *Gossip {
 	p.mu.Lock()
 	p.told[id] = map[string]Digest{}
 	p.mu.Unlock()
+	incarnation := p.runs.Add(1)
 	g, err := Open(Deps{
 		Node:    id,
 		Network: from{p, id},
@@ -64,6 +68,16 @@ func (p *park) open(id string) *Gossip {
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			p.told[id][node] = d
+		},
+		Incarnation: func() uint64 { return incarnation },
+		OnRecord: func(node string, body []byte) error {
+			if string(body) == "malformed" {
+				return errors.ErrUnsupported
+			}
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.records[id] = append(p.records[id], node+" "+string(body))
+			return nil
 		},
 	})
 	if err != nil {

@@ -30,6 +30,16 @@ func (t *transport) senderFor(id string) *packetSender {
 	return l
 }
 
+// restartSender ends the packetSender for a member, so that the next packet opens a new connection at once.
+func (t *transport) restartSender(id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if l := t.senders[id]; l != nil {
+		l.cancel()
+		delete(t.senders, id)
+	}
+}
+
 // run sends the queued packets until ctx ends. After a connection fails, it drops packets for a second.
 func (l *packetSender) run(ctx context.Context) {
 	const pause = time.Second

@@ -18,7 +18,9 @@ import (
 const (
 	// virtualPort is the port in every virtual address. memberlist needs one, but nothing listens on it.
 	virtualPort = 7883
-	// maxPacketBytes is generous: memberlist's packets have at most 1,400 bytes, plus a compound header.
+	// maxBroadcastBytes is the size up to which memberlist fills a packet. Packets travel over TCP, so no MTU applies.
+	maxBroadcastBytes = 12 << 10
+	// maxPacketBytes limits a packet with all its headers. Every release accepts this size.
 	maxPacketBytes = 16 << 10
 	// maxQueuedPackets limits the queue of one peer. When it is full, new packets are dropped.
 	maxQueuedPackets = 128

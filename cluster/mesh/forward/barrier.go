@@ -138,18 +138,21 @@ func (p *peer) awaitBarrier(n uint64, deadline time.Time) bool {
 	return true
 }
 
-// AwaitApplied waits until the connected peers have applied the Raft log up to index, for syncTimeout at most.
+// AwaitApplied waits until the peers have applied the Raft log up to index, for syncTimeout at most.
 // Like Flush, it skips a peer that is late. It sends each peer a message for no client, which the peer holds until
-// it has applied index, and then a barrier. Older versions therefore need no new frame.
+// it has applied index, and then a barrier. Older versions therefore need no new frame. A peer that the stream does not
+// reach confirms through gossip.
 func (f *Forwarder) AwaitApplied(index uint64) {
 	if !f.deps.CanFlush() {
 		return
 	}
+	f.routes.requireApplied(index)
+	synced := f.Synced()
 	const nobody = "\x00" // No client has this ID [MQTT-1.5.4-2].
 	probe := appendTargeted(nil, &session.Message{Topic: nobody, Publisher: nobody}, nobody, session.Subscription{})
 	barriers := map[*peer]uint64{}
-	for _, p := range f.slots.Load() {
-		if p != nil && p.out.isUp() {
+	for p := range f.eachPeer {
+		if f.Reachable(p.id) {
 			p.out.put(probe, []record{{0, len(probe), p.in.routes.bit}}, p.in.routes.bit, raftIndexes{index: index})
 			barriers[p] = p.barriers.request()
 			p.wakeWriter()
@@ -162,6 +165,7 @@ func (f *Forwarder) AwaitApplied(index uint64) {
 			return
 		}
 	}
+	<-synced
 }
 
 // HasLatePeer reports whether a connected peer is so far behind that Flush does not wait for it.

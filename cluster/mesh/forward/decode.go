@@ -254,3 +254,11 @@ func hashFilter(s string) uint64 {
 	h *= 0xc4ceb9fe1a85ec53
 	return h ^ h>>33
 }
+
+// hashFilters returns the hash of a set of filters.
+func hashFilters(filters []string) (hash uint64) {
+	for _, f := range filters {
+		hash ^= hashFilter(f)
+	}
+	return hash
+}

@@ -15,56 +15,103 @@ const (
 	aliveAfter = 10 * time.Second
 )
 
-// linkState is what CheckLinks needs to know about the outgoing stream to one peer.
+// linkState is what this node knows about the link to one peer. Forwarder.linkMu guards the fields that are not atomic.
 type linkState struct {
-	heardAt      atomic.Int64  // when the peer last responded, since Forwarder.opened
-	sent         atomic.Int64  // messages written since then
-	lost         atomic.Int64  // messages that were dropped, or may have been, and are not reported yet
-	gossipedHash atomic.Uint64 // of the peer's filters
-	brokenAt     time.Time     // when CheckLinks last found the link broken
+	heardAt    atomic.Int64 // when the peer last responded on the outgoing stream, since Forwarder.opened
+	receivedAt atomic.Int64 // when the incoming stream last brought a frame, likewise
+	sent       atomic.Int64 // messages written since heardAt
+	lost       atomic.Int64 // messages that were dropped, or may have been, and are not reported yet
+	// inDoubt is set until the peer's next response if it is new, or has gossiped that it receives nothing from this node.
+	inDoubt atomic.Bool
+	digest  atomic.Pointer[routeState]  // of the peer's filters, from its metadata in gossip
+	arrived atomic.Pointer[routeRecord] // the peer's newest record, until gossipLoop has applied it
+
+	record      *routeRecord // the peer's newest record that was applied; nil if there is none
+	incarnation uint64       // the result of Deps.Incarnation
+	brokenAt    time.Time    // when the link was last found broken or in doubt
+	detoursAll  bool         // every QoS 0 message takes the detour for this peer, whose filters are not all known
+	serves      uint64       // see confirmation.serves
+	askedAt     time.Time    // since when this node's records have asked the peer without a response
 }
 
 func (p *peer) recordResponse() {
 	p.link.heardAt.Store(int64(time.Since(p.f.opened)))
 	p.link.sent.Store(0)
+	p.link.inDoubt.Store(false)
 }
 
 // recordStreamEnd counts the messages that were written to a stream that has failed, and may not have arrived.
 func (p *peer) recordStreamEnd() { p.link.lost.Add(p.link.sent.Swap(0)) }
 
-// CheckLinks updates the result of Detour, and one goroutine should call it several times a second. isServing reports whether
-// a node that this one cannot reach is alive, and gets what this one writes to the Raft log. onLoss is told how many
-// messages were lost on the way to a node that is alive. Neither may block.
-func (f *Forwarder) CheckLinks(isServing func(node string) bool, onLoss func(node string, messages int)) {
-	var broken uint64
-	stale := false
-	for _, p := range f.slots.Load() {
-		if p == nil {
-			continue
-		}
-		silence := time.Since(f.opened) - time.Duration(p.link.heardAt.Load())
-		serving := silence <= brokenAfter || isServing(p.id)
-		isBroken := silence > brokenAfter && serving
-		if isBroken {
-			p.link.brokenAt = time.Now()
-		}
-		if serving && time.Since(p.link.brokenAt) < aliveAfter { // The peer's filters come over a stream of its own, which may return later.
-			if _, _, hash := f.table.digest(&p.in.routes); isBroken || hash != p.link.gossipedHash.Load() {
-				broken, stale = broken|p.in.routes.bit, stale || hash != p.link.gossipedHash.Load()
-			}
-		}
-		if silence > aliveAfter && !serving {
+// since returns the time that has passed since heardAt or receivedAt.
+func (f *Forwarder) since(at *atomic.Int64) time.Duration {
+	return time.Since(f.opened) - time.Duration(at.Load())
+}
+
+func (p *peer) isLinkBroken() bool { return p.f.since(&p.link.heardAt) > brokenAfter }
+
+// CheckLinks updates the result of Detour and gossips what has changed. It should be called several times a second. onLoss
+// is told how many messages were lost on the way to a node that is alive, and must not block.
+func (f *Forwarder) CheckLinks(onLoss func(node string, messages int)) {
+	f.linkMu.Lock()
+	defer f.linkMu.Unlock()
+	f.exchangeRecords(true)
+	for p := range f.eachPeer {
+		silence := f.since(&p.link.heardAt)
+		if silence > aliveAfter && (p.link.incarnation == 0 || !f.deps.CanDetour()) {
 			p.link.lost.Store(0) // Its clients are gone.
 		} else if p.link.lost.Load() > 0 && (silence > aliveAfter || silence <= brokenAfter && p.out.isUp()) {
 			onLoss(p.id, int(p.link.lost.Swap(0)))
 		}
 	}
-	f.detourAll.Store(stale)
-	if before := f.detourPeers.Swap(broken); before == 0 && broken != 0 {
+}
+
+// updateDetour sets the result of Detour. f.linkMu is held.
+func (f *Forwarder) updateDetour() {
+	var peers uint64
+	all, broken, canDetour := false, false, f.deps.CanDetour()
+	for p := range f.eachPeer {
+		l := &p.link
+		if l.incarnation = f.deps.Incarnation(p.id); l.incarnation == 0 || !canDetour {
+			l.detoursAll = false
+			continue
+		}
+		isBroken := p.isLinkBroken()
+		// The peer's filters come over a stream of its own, which may return later.
+		avoid := isBroken || l.inDoubt.Load() || l.detoursAll && f.since(&l.receivedAt) > brokenAfter
+		if avoid {
+			l.brokenAt = time.Now()
+		}
+		l.detoursAll = time.Since(l.brokenAt) < aliveAfter && p.mayLackFilters()
+		if avoid || l.detoursAll {
+			peers |= p.in.routes.bit
+		}
+		all, broken = all || l.detoursAll, broken || isBroken
+	}
+	f.detourAll.Store(all)
+	f.detourPeers.Store(peers)
+	if broken && !f.warned {
+		f.warned = true
 		f.log.Warn("forward: QoS 0 messages go through the Raft log, because a running node cannot be reached")
-	} else if before != 0 && broken == 0 {
+	} else if peers == 0 && f.warned {
+		f.warned = false
 		f.log.Info("forward: QoS 0 messages no longer go through the Raft log")
 	}
+}
+
+// mayLackFilters reports whether the peer may have filters that this node's copy lacks. f.linkMu is held.
+func (p *peer) mayLackFilters() bool {
+	have, digest, record := p.copyState(), p.link.digest.Load(), p.link.record
+	// The digest is all that comes from an older peer, or through one.
+	if digest != nil && digest.hash != have.hash && (digest.logID != have.logID || digest.version >= have.version) {
+		return true
+	}
+	if record == nil {
+		return digest == nil
+	}
+	// A peer that does not know of this run of the node sends SUBACK without waiting for it.
+	isAwaited := record.confirmationFor(p.f.cfg.Node).incarnation == p.f.deps.Incarnation(p.f.cfg.Node)
+	return !isAwaited || have.logID != record.update.logID || have.version < record.version
 }
 
 // Detour returns the set of peers whose QoS 0 messages must go through the Raft log. all is true if this node does

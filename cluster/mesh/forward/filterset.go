@@ -31,6 +31,14 @@ func (s *filterSet) find(filter string) (slot int, ok bool) {
 	return slot, s.slots[slot] != 0
 }
 
+func (s *filterSet) has(filter string) bool {
+	if len(s.all) == 0 {
+		return false
+	}
+	_, ok := s.find(filter)
+	return ok
+}
+
 // add inserts filter and reports whether it is new.
 func (s *filterSet) add(filter string) bool {
 	if len(s.all)+1 > len(s.slots)/4*3 {

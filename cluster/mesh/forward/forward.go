@@ -1,6 +1,6 @@
 // Package forward carries QoS 0 messages between nodes, without the Raft log. Each node sends its peers the
-// distinct topic filters that its clients subscribe to (its routes). It sends each peer only the messages
-// that match that peer's routes, on one ordered stream with a bounded queue.
+// distinct topic filters that its clients subscribe to (its routes), on a stream and through gossip. It sends each peer
+// only the messages that match that peer's routes, on one ordered stream with a bounded queue.
 //
 // Only order and bounded memory are guaranteed. Messages that a dead or slow peer does not accept are dropped
 // and counted, after a short wait at most. Messages that must arrive go through the Raft log instead.
@@ -91,6 +91,11 @@ type Deps struct {
 	CanSendAsOf func() bool
 	// CanFlush reports whether every peer understands the barrier frames of Flush. If it is nil, they all do.
 	CanFlush func() bool
+	// Incarnation returns the number of a node's current run, or 0 if the node is not known to be running. nil means 0.
+	// It must not block.
+	Incarnation func(node string) uint64
+	// CanDetour reports whether this node can write to the Raft log. nil means that it can. It must not block.
+	CanDetour func() bool
 }
 
 // Forwarder exchanges routes and QoS 0 messages with the other nodes. It is safe for concurrent use. Each
@@ -114,6 +119,12 @@ type Forwarder struct {
 	opened       time.Time
 	checkHeld    chan struct{} // wakes releaseLoop; capacity 1
 	cacheResets  atomic.Uint64 // counts the calls of ForgetTopics
+
+	linkMu    sync.Mutex // guards the fields below, and the plain fields of each linkState
+	warned    bool       // a broken link has been logged
+	linksDown uint64     // the last recordDraft.down
+	announce  Announcer  // nil before StartGossip
+	announced []byte     // the last record that announce accepted
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -143,13 +154,19 @@ func Open(_ context.Context, cfg Config, deps Deps) (*Forwarder, error) {
 	if deps.CanFlush == nil {
 		deps.CanFlush = func() bool { return true }
 	}
+	if deps.Incarnation == nil {
+		deps.Incarnation = func(string) uint64 { return 0 }
+	}
+	if deps.CanDetour == nil {
+		deps.CanDetour = func() bool { return true }
+	}
 	met, err := newMetrics(deps.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("register the forward metrics: %w", err)
 	}
 	f := &Forwarder{
 		cfg: cfg, deps: deps, opened: time.Now(), log: deps.Logger, metrics: met,
-		table: newRouteTable(met), peers: map[string]*peer{}, checkHeld: make(chan struct{}, 1),
+		table: newRouteTable(cfg.MaxRoutes, met), peers: map[string]*peer{}, checkHeld: make(chan struct{}, 1),
 	}
 	f.routes = newRouteLog(rand.Uint64()|1, cfg.MinRouteChanges, met)
 	f.batches.New = func() any { return &batch{} }
@@ -167,9 +184,15 @@ func (f *Forwarder) AddFilter(filter string) { f.routes.add(filter) }
 // filter. It does not block.
 func (f *Forwarder) RemoveFilter(filter string) { f.routes.remove(filter) }
 
-// Synced returns a channel that is closed when all connected peers have acknowledged every filter added so
-// far, or after syncTimeout.
-func (f *Forwarder) Synced() <-chan struct{} { return f.routes.synced() }
+// Synced returns a channel that is closed when the peers have confirmed every filter added so far, on their streams or
+// through gossip, or after syncTimeout. It waits for a peer without a stream only while that peer responds to gossip.
+func (f *Forwarder) Synced() <-chan struct{} {
+	synced := f.routes.synced()
+	if synced != f.routes.alreadySynced && f.detourPeers.Load() != 0 {
+		wakeup.Signal(f.routes.wakeGossip)
+	}
+	return synced
+}
 
 // MatchPeers returns the set of peers that have a filter matching topic, as a bit mask. It does not block.
 func (f *Forwarder) MatchPeers(topic string) (peers uint64) {
@@ -180,10 +203,23 @@ func (f *Forwarder) MatchPeers(topic string) (peers uint64) {
 	return peers
 }
 
-// Reachable reports whether node is this one, or a peer to which the stream is connected. It takes no lock.
+// Reachable reports whether node is this one, or a peer with a connected stream that needs no detour. It takes no lock.
 func (f *Forwarder) Reachable(node string) bool {
-	return node == f.cfg.Node ||
-		slices.ContainsFunc(f.slots.Load()[:], func(p *peer) bool { return p != nil && p.id == node && p.out.isUp() })
+	for p := range f.eachPeer {
+		if p.id == node {
+			return p.out.isUp() && f.detourPeers.Load()&p.in.routes.bit == 0
+		}
+	}
+	return node == f.cfg.Node
+}
+
+// eachPeer iterates over the peers. It takes no lock.
+func (f *Forwarder) eachPeer(yield func(*peer) bool) {
+	for _, p := range f.slots.Load() {
+		if p != nil && !yield(p) {
+			return
+		}
+	}
 }
 
 // Version returns a counter that grows whenever the peers' filters change, which invalidates cached matches.
@@ -265,23 +301,23 @@ func (f *Forwarder) AllRoutes() map[string][]string {
 }
 
 // Digest summarises this node's filters for gossip: the route log's random ID, its version and their hash.
-func (f *Forwarder) Digest() (incarnation, version, hash uint64) { return f.routes.digest() }
+func (f *Forwarder) Digest() (logID, version, hash uint64) { return f.routes.digest() }
 
 // CheckDigest compares a peer's gossiped digest with this node's copy of its routes. It requests a full snapshot if
 // the hashes differ at the same version, or if the copy has lagged for routeLagTimeout. It does not block.
-func (f *Forwarder) CheckDigest(id string, incarnation, version, hash uint64) {
-	p := f.peer(id)
+func (f *Forwarder) CheckDigest(node string, logID, version, hash uint64) {
+	p := f.peer(node)
 	if p == nil {
 		return
 	}
-	p.link.gossipedHash.Store(hash)
-	inc, have, sum := f.table.digest(&p.in.routes)
+	p.link.digest.Store(&routeState{logID, version, hash})
+	have := p.copyState()
 	in := &p.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if inc == incarnation && have >= version {
+	if have.logID == logID && have.version >= version {
 		in.behindSince = time.Time{}
-		if have == version && hash != sum {
+		if have.version == version && have.hash != hash {
 			in.resync.Store(true)
 		}
 		return
@@ -341,6 +377,7 @@ func (f *Forwarder) startPeer(id string, slot int) *peer {
 		peer: id, tracer: &f.tracer, link: &p.link,
 	}
 	p.recordResponse() // Its silence counts from now.
+	p.link.inDoubt.Store(true)
 	f.peers[id] = p
 	f.usedSlots |= p.in.routes.bit
 	f.wg.Go(func() {
@@ -410,10 +447,7 @@ func (f *Forwarder) releaseLoop() {
 			return
 		}
 		var next time.Time
-		for _, p := range f.slots.Load() {
-			if p == nil {
-				continue
-			}
+		for p := range f.eachPeer {
 			if t := p.in.hold.releaseDue(p); !t.IsZero() && (next.IsZero() || t.Before(next)) {
 				next = t
 			}

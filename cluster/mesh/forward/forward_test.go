@@ -292,7 +292,8 @@ func TestDetourLastsWhileALivePeerIsCutOff(t *testing.T) {
 		lost := 0
 		detourAfter := func(d time.Duration, alive bool) uint64 {
 			time.Sleep(d)
-			a.CheckLinks(func(string) bool { return alive }, func(_ string, messages int) { lost += messages })
+			a.othersDown.Store(!alive)
+			a.CheckLinks(func(_ string, messages int) { lost += messages })
 			peers, _ := a.Detour()
 			return peers
 		}
@@ -419,7 +420,7 @@ func TestDigestFindsWhatIsWrong(t *testing.T) {
 			t.Error("asked for a snapshot without need")
 		}
 		// As if a change had been lost.
-		if err := a.table.applyChanges(r, r.version, []routeChange{{"x", false}}, 10); err != nil {
+		if err := a.table.apply(r, routeUpdate{logID: inc, version: r.version, changes: []routeChange{{"x", false}}}, a.metrics.byStream); err != nil {
 			t.Fatal(err)
 		}
 		r.version--
@@ -432,7 +433,7 @@ func TestDigestFindsWhatIsWrong(t *testing.T) {
 		a.CheckDigest("b", inc, version, hash)
 		time.Sleep(6 * time.Second)
 		check()
-		if _, have, _ := a.table.digest(r); have != version {
+		if have := a.table.state(r).version; have != version {
 			t.Errorf("has version %d of %d", have, version)
 		}
 		a.CheckDigest("nobody", 1, 2, 3)
@@ -459,9 +460,9 @@ func TestManyRoutes(t *testing.T) {
 		synctest.Wait()
 		inc, version, hash := b.Digest()
 		for _, e := range []*end{a, c} {
-			i, v, h := e.table.digest(&e.peer("b").in.routes)
-			if i != inc || v != version || h != hash || e.table.trie.Load().Len() != n/2 {
-				t.Errorf("%s: %d routes, version %d of %d", e.cfg.Node, e.table.trie.Load().Len(), v, version)
+			have := e.peer("b").copyState()
+			if have != (routeState{inc, version, hash}) || e.table.trie.Load().Len() != n/2 {
+				t.Errorf("%s: %d routes, version %d of %d", e.cfg.Node, e.table.trie.Load().Len(), have.version, version)
 			}
 		}
 	})

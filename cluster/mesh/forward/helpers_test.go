@@ -37,11 +37,12 @@ func (s *sender) Dropped(n int)   { s.lost.Add(int64(n)) }
 // end is a node of a test and what it was given.
 type end struct {
 	*Forwarder
-	mustHold atomic.Bool
-	sender   sender
-	mu       sync.Mutex
-	got      []Delivery
-	gap      chan struct{} // if not nil, Deliver waits for it
+	mustHold   atomic.Bool
+	othersDown atomic.Bool
+	sender     sender
+	mu         sync.Mutex
+	got        []Delivery
+	gap        chan struct{} // if not nil, Deliver waits for it
 }
 
 type dialer struct {
@@ -94,6 +95,12 @@ func (w *wires) node(t testing.TB, cfg Config, applied func() uint64) *end {
 		Network:  dialer{w, cfg.Node},
 		Applied:  applied,
 		MustHold: e.mustHold.Load,
+		Incarnation: func(string) uint64 {
+			if e.othersDown.Load() {
+				return 0
+			}
+			return 1
+		},
 		Deliver: func(_ string, batch []Delivery) {
 			if e.gap != nil {
 				<-e.gap

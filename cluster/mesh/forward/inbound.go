@@ -2,6 +2,7 @@ package forward
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -92,14 +93,15 @@ type inboundConn struct {
 	cacheResets uint64 // the value of Forwarder.cacheResets when dec was last reset
 	batch       []Delivery
 	respondedAt time.Time
-	incarnation uint64 // of the peer's route log
+	logID       uint64     // of the peer's route log
+	welcomed    routeState // this node's copy at the handshake, which the first snapshot on this connection follows
 	snapshot    *routeSnapshot
 }
 
 // routeSnapshot collects the complete list of a peer's filters while it is being received.
 type routeSnapshot struct {
-	incarnation, version, count uint64
-	filters                     []string
+	logID, version, count uint64
+	filters               []string
 }
 
 // readLoop performs the handshake on the peer's incoming connection, and handles its frames until an error.
@@ -113,13 +115,16 @@ func (p *peer) readLoop(c net.Conn) error {
 		if err != nil {
 			return err
 		}
+		p.link.receivedAt.Store(int64(time.Since(p.f.opened)))
 		if k == kindMessages || k == kindMessagesAsOf {
 			err = in.handleMessages(k, body)
 		} else {
 			err = in.handleControl(k, body)
 		}
 		if err != nil {
-			p.f.log.Warn("forward: aborted a peer's stream", "member", p.id, "err", err)
+			if !errors.Is(err, errOtherLog) { // Gossip can tell of a restart before the old stream has ended.
+				p.f.log.Warn("forward: aborted a peer's stream", "member", p.id, "err", err)
+			}
 			return err
 		}
 	}
@@ -135,17 +140,18 @@ func (in *inboundConn) handshake() error {
 	if k != kindHello {
 		return fmt.Errorf("%w: expected a hello, got frame type %d", errMalformed, k)
 	}
-	if err := decodeNumbers(body, &in.incarnation, &version); err != nil {
+	if err := decodeNumbers(body, &in.logID, &version); err != nil {
 		return err
 	}
-	if in.incarnation == 0 {
-		return fmt.Errorf("%w: incarnation 0", errMalformed)
+	if in.logID == 0 {
+		return fmt.Errorf("%w: the route log has no ID", errMalformed)
 	}
-	inc, have, _ := in.p.f.table.digest(&in.p.in.routes)
+	in.welcomed = in.p.copyState()
+	have := in.welcomed
 	if in.p.in.resync.Swap(false) {
-		inc, have = 0, 0
+		have = routeState{}
 	}
-	return in.respond(appendNumberFrame(nil, kindWelcome, inc, have))
+	return in.respond(appendNumberFrame(nil, kindWelcome, have.logID, have.version))
 }
 
 func (in *inboundConn) respond(b []byte) error {
@@ -191,8 +197,8 @@ func (in *inboundConn) sendStatus() error {
 	if in.p.in.resync.Swap(false) {
 		return in.respond(appendNumberFrame(nil, kindResync))
 	}
-	if inc, version, _ := in.p.f.table.digest(&in.p.in.routes); inc == in.incarnation {
-		return in.respond(appendNumberFrame(nil, kindAck, version))
+	if have := in.p.copyState(); have.logID == in.logID {
+		return in.respond(appendNumberFrame(nil, kindAck, have.version))
 	}
 	return in.respond(appendNumberFrame(nil, kindAlive))
 }
@@ -212,19 +218,16 @@ func (in *inboundConn) handleControl(k frameKind, body []byte) error {
 		if err != nil {
 			return err
 		}
-		if inc, _, _ := in.p.f.table.digest(&in.p.in.routes); inc != in.incarnation {
-			return fmt.Errorf("%w: changes before any snapshot", errMalformed)
-		}
-		if err := in.p.f.table.applyChanges(&in.p.in.routes, from, changes, limit); err != nil {
+		if err := in.apply(routeUpdate{logID: in.logID, version: from, changes: changes}); err != nil {
 			return err
 		}
 	case kindSnapBegin:
 		s := &routeSnapshot{}
-		if err := decodeNumbers(body, &s.incarnation, &s.version, &s.count); err != nil {
+		if err := decodeNumbers(body, &s.logID, &s.version, &s.count); err != nil {
 			return err
 		}
-		if s.incarnation != in.incarnation {
-			return fmt.Errorf("%w: snapshot from a different incarnation", errMalformed)
+		if s.logID != in.logID {
+			return fmt.Errorf("%w: snapshot of a different route log", errMalformed)
 		}
 		if s.count > uint64(limit) {
 			return fmt.Errorf("the peer subscribes to %d filters, but the limit is %d", s.count, limit)
@@ -278,5 +281,17 @@ func (in *inboundConn) handleSnapshotEnd(body []byte) error {
 	if s == nil || uint64(len(s.filters)) != s.count {
 		return fmt.Errorf("%w: snapshot ended before it was complete", errMalformed)
 	}
-	return in.p.f.table.replaceRoutes(&in.p.in.routes, s.filters, s.incarnation, s.version, hash)
+	if hashFilters(s.filters) != hash {
+		return fmt.Errorf("%w: the filters of a snapshot do not match its hash", errMalformed)
+	}
+	u := routeUpdate{logID: s.logID, version: s.version, isSnapshot: true, filters: s.filters, follows: in.welcomed}
+	in.welcomed = routeState{}
+	return in.apply(u)
 }
+
+func (in *inboundConn) apply(u routeUpdate) error {
+	return in.p.f.table.apply(&in.p.in.routes, u, in.p.f.metrics.byStream)
+}
+
+// copyState returns the state of this node's copy of the peer's routes.
+func (p *peer) copyState() routeState { return p.f.table.state(&p.in.routes) }

@@ -11,6 +11,8 @@ type metrics struct {
 	sent, full, down           prometheus.Counter
 	received, holdExpired      prometheus.Counter
 	resyncs, snapshots         prometheus.Counter
+	byStream, byGossip         prometheus.Counter
+	truncatedRecords           prometheus.Counter
 	syncTimeouts               prometheus.Counter
 	flushTimeouts              prometheus.Counter
 	held, local, remote, peers prometheus.Gauge
@@ -20,8 +22,11 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	s := metricset.New(reg, "mqcluster_forward_")
 	dropped := s.CounterVec("dropped_messages_total", "QoS 0 messages that were not forwarded, by reason.", "reason")
+	filters := s.CounterVec("received_filters_total", "Filters that peers added or removed, by the path on which they arrived first: `stream` or `gossip`.", "path")
 	return &metrics{
-		Set: s, full: dropped.WithLabelValues(reasonFull), down: dropped.WithLabelValues(reasonDown),
+		byStream: filters.WithLabelValues("stream"), byGossip: filters.WithLabelValues("gossip"),
+		truncatedRecords: s.Counter("truncated_records_total", "Gossip records that had no room for all changes of this node's filters that a peer had not confirmed."),
+		Set:              s, full: dropped.WithLabelValues(reasonFull), down: dropped.WithLabelValues(reasonDown),
 		wait: s.Histogram("wait_seconds", "Time from queueing to the end of the write for the oldest message in each write to a peer (the forward stage of QoS 0 messages for other nodes).",
 			prometheus.ExponentialBuckets(0.00005, 4, 10)),
 		sent:          s.Counter("sent_messages_total", "QoS 0 messages queued for peers."),

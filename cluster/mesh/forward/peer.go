@@ -105,8 +105,8 @@ func (p *peer) connect(ctx context.Context) (*outboundConn, error) {
 
 // handshake sends a hello, and learns from the response which version of this node's routes the peer has.
 func (p *peer) handshake(l *outboundConn) error {
-	inc, version, _ := p.f.routes.digest()
-	if err := writeChunked(l, appendNumberFrame(nil, kindHello, inc, version)); err != nil {
+	id, version, _ := p.f.routes.digest()
+	if err := writeChunked(l, appendNumberFrame(nil, kindHello, id, version)); err != nil {
 		return err
 	}
 	k, body, err := l.responses.next()
@@ -116,11 +116,11 @@ func (p *peer) handshake(l *outboundConn) error {
 	if k != kindWelcome {
 		return fmt.Errorf("%w: expected a welcome, got frame type %d", errMalformed, k)
 	}
-	var hasInc, hasVersion uint64
-	if err := decodeNumbers(body, &hasInc, &hasVersion); err != nil {
+	var hasID, hasVersion uint64
+	if err := decodeNumbers(body, &hasID, &hasVersion); err != nil {
 		return err
 	}
-	p.sentVersion, p.canSendDelta = p.f.routes.addPeer(p, hasInc, hasVersion)
+	p.sentVersion, p.canSendDelta = p.f.routes.addPeer(p, hasID, hasVersion)
 	return nil
 }
 
@@ -275,7 +275,7 @@ func (p *peer) sendChanges(c net.Conn, changes []routeChange) error {
 func (p *peer) sendSnapshot(c net.Conn) error {
 	all, version, hash := p.f.routes.snapshot()
 	p.f.metrics.snapshots.Inc()
-	buf := appendNumberFrame(nil, kindSnapBegin, p.f.routes.incarnation, version, uint64(len(all)))
+	buf := appendNumberFrame(nil, kindSnapBegin, p.f.routes.logID, version, uint64(len(all)))
 	for len(all) > 0 {
 		start := len(buf)
 		buf = appendHeader(buf, kindSnapChunk)

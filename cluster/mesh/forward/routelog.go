@@ -5,16 +5,18 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 
 // routeLog holds the distinct topic filters for which this node wants QoS 0 messages, and their recent
 // changes. Each change increments the version, so a peer that reconnects soon needs only the later changes.
 type routeLog struct {
-	incarnation   uint64 // random ID of this log, which is new after each restart
+	logID         uint64 // random ID of this log, which is new after each restart
 	minChanges    int    // how many changes are kept at least
 	metrics       *metrics
 	alreadySynced chan struct{} // always closed
+	wakeGossip    chan struct{} // wakes gossipLoop; capacity 1
 
 	mu      sync.Mutex
 	filters filterSet
@@ -22,23 +24,27 @@ type routeLog struct {
 	changes []routeChange // versions base+1 … base+len; elements never change
 	base    uint64
 	lastAdd uint64 // version of the newest add
-	peers   map[*peer]uint64
-	waiters []syncWaiter // in order of both version and deadline
-	timer   *time.Timer
-	closed  bool
+	index   uint64 // the Raft index that a peer must have applied before it confirms through gossip
+	// peers and confirmed hold the peers that Synced waits for, with the version that each has acknowledged on its stream,
+	// or confirmed through gossip.
+	peers, confirmed map[*peer]uint64
+	waiters          []syncWaiter // in order of both version and time
+	timer            *time.Timer
+	closed           bool
 }
 
-// syncWaiter is a caller of Synced. ch is closed when all peers have acknowledged version, or at deadline.
+// syncWaiter is a caller of Synced. ch is closed when all peers have confirmed version, or after syncTimeout.
 type syncWaiter struct {
-	version  uint64
-	deadline time.Time
-	ch       chan struct{}
+	version uint64
+	since   time.Time
+	ch      chan struct{}
 }
 
-func newRouteLog(incarnation uint64, minChanges int, met *metrics) *routeLog {
+func newRouteLog(logID uint64, minChanges int, met *metrics) *routeLog {
 	l := &routeLog{
-		incarnation: incarnation, minChanges: minChanges, metrics: met,
+		logID: logID, minChanges: minChanges, metrics: met,
 		alreadySynced: make(chan struct{}), filters: newFilterSet(), peers: map[*peer]uint64{},
+		wakeGossip: make(chan struct{}, 1),
 	}
 	close(l.alreadySynced)
 	return l
@@ -57,27 +63,43 @@ func (l *routeLog) add(filter string) {
 	if !l.filters.add(filter) {
 		return
 	}
-	l.appendChange(routeChange{filter, true})
+	l.hash ^= hashFilter(filter)
+	l.appendAwaited(routeChange{filter, true})
+}
+
+// requireApplied makes Synced wait until the peers that confirm through gossip have applied the Raft log up to index. It
+// logs a change without effect, which gives them a new version to confirm.
+func (l *routeLog) requireApplied(index uint64) {
+	const filter = "$"
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.index = max(l.index, index)
+	l.appendAwaited(routeChange{filter, l.filters.has(filter)})
+}
+
+// appendAwaited logs a change that Synced waits for. l.mu is held.
+func (l *routeLog) appendAwaited(ch routeChange) {
+	l.appendChange(ch)
 	l.lastAdd = l.version()
 	for p := range l.peers {
 		p.wakeWriter()
 	}
 }
 
-// remove records that a filter is no longer wanted. Peers learn of it with the next add or keepalive, and
-// until then only send a few needless messages.
+// remove records that a filter is no longer wanted. Peers learn of it with the next add, keepalive or
+// round of gossip, and until then only send a few needless messages.
 func (l *routeLog) remove(filter string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.filters.remove(filter) {
 		return
 	}
+	l.hash ^= hashFilter(filter)
 	l.appendChange(routeChange{filter, false})
 }
 
-// appendChange logs a change and updates the hash. It discards old changes at twice minChanges. l.mu is held.
+// appendChange logs a change. It discards old changes at twice minChanges. l.mu is held.
 func (l *routeLog) appendChange(ch routeChange) {
-	l.hash ^= hashFilter(ch.filter)
 	l.changes = append(l.changes, ch)
 	if len(l.changes) > 2*l.minChanges {
 		// The rest is copied, because a stream may still be reading the old slice.
@@ -89,10 +111,10 @@ func (l *routeLog) appendChange(ch routeChange) {
 }
 
 // digest returns the log's random ID, its version and the hash of its filters, all from the same moment.
-func (l *routeLog) digest() (incarnation, version, hash uint64) {
+func (l *routeLog) digest() (logID, version, hash uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.incarnation, l.version(), l.hash
+	return l.logID, l.version(), l.hash
 }
 
 // newestAdd returns the version at which a filter was last added.
@@ -123,10 +145,10 @@ func (l *routeLog) snapshot() (all []string, version, hash uint64) {
 
 // addPeer registers a connected peer for Synced to wait for, given the state of its copy of this log. It
 // returns the version from which p can continue, or false if p needs a snapshot.
-func (l *routeLog) addPeer(p *peer, incarnation, version uint64) (from uint64, ok bool) {
+func (l *routeLog) addPeer(p *peer, logID, version uint64) (from uint64, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	ok = incarnation == l.incarnation && version >= l.base && version <= l.version()
+	ok = logID == l.logID && version >= l.base && version <= l.version()
 	if !ok {
 		version = 0
 	}
@@ -162,27 +184,49 @@ func (l *routeLog) recordAck(p *peer, version uint64) bool {
 	return true
 }
 
-// synced returns a channel that is closed when every connected peer has acknowledged the newest added filter,
-// or after syncTimeout.
+// setConfirmed replaces the peers that Synced waits for even without a stream, and what they have confirmed through gossip.
+func (l *routeLog) setConfirmed(confirmed map[*peer]uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.confirmed = confirmed
+	l.releaseSyncedWaiters()
+}
+
+// isOverdue reports whether p, which has confirmed a version through gossip, lacks a filter that its stream will not bring
+// in time. That is any filter if the stream is down, and otherwise one for which Synced has waited for askAfter.
+func (l *routeLog) isOverdue(p *peer, confirmed uint64, isDown bool) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	has := max(confirmed, l.peers[p])
+	if isDown {
+		return has < l.lastAdd
+	}
+	return len(l.waiters) > 0 && has < l.waiters[0].version && time.Since(l.waiters[0].since) >= askAfter
+}
+
+// synced returns a channel that is closed when the peers have confirmed the newest added filter, or after syncTimeout.
 func (l *routeLog) synced() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed || l.minAckedVersion() >= l.lastAdd {
 		return l.alreadySynced
 	}
-	w := syncWaiter{l.lastAdd, time.Now().Add(syncTimeout), make(chan struct{})}
+	w := syncWaiter{l.lastAdd, time.Now(), make(chan struct{})}
 	l.waiters = append(l.waiters, w)
 	if len(l.waiters) == 1 {
-		l.resetTimer(syncTimeout)
+		l.resetTimer(askInterval)
 	}
 	return w.ch
 }
 
-// minAckedVersion returns the newest version that all connected peers have acknowledged. l.mu is held.
+// minAckedVersion returns the newest version that all awaited peers have confirmed on either path. l.mu is held.
 func (l *routeLog) minAckedVersion() uint64 {
 	v := l.version()
-	for _, acked := range l.peers {
-		v = min(v, acked)
+	for p, acked := range l.peers {
+		v = min(v, max(acked, l.confirmed[p]))
+	}
+	for p, confirmed := range l.confirmed {
+		v = min(v, max(confirmed, l.peers[p]))
 	}
 	return v
 }
@@ -196,7 +240,7 @@ func (l *routeLog) resetTimer(d time.Duration) {
 	l.timer.Reset(d)
 }
 
-// releaseSyncedWaiters wakes the waiters whose version all connected peers have acknowledged. l.mu is held.
+// releaseSyncedWaiters wakes the waiters whose version all awaited peers have confirmed. l.mu is held.
 func (l *routeLog) releaseSyncedWaiters() {
 	if len(l.waiters) == 0 {
 		return
@@ -212,19 +256,21 @@ func (l *routeLog) releaseSyncedWaiters() {
 	}
 }
 
-// releaseExpiredWaiters wakes the waiters whose deadline has passed, and resets the timer for the next one.
+// releaseExpiredWaiters wakes the waiters that have waited for syncTimeout. While others remain, it repeats, and has gossip
+// ask the peers.
 func (l *routeLog) releaseExpiredWaiters() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, n := time.Now(), 0
-	for n < len(l.waiters) && !l.waiters[n].deadline.After(now) {
+	for n < len(l.waiters) && now.Sub(l.waiters[n].since) >= syncTimeout {
 		close(l.waiters[n].ch)
 		n++
 	}
 	l.metrics.syncTimeouts.Add(float64(n))
 	l.waiters = slices.Delete(l.waiters, 0, n)
 	if len(l.waiters) > 0 {
-		l.resetTimer(l.waiters[0].deadline.Sub(now))
+		wakeup.Signal(l.wakeGossip)
+		l.resetTimer(min(askInterval, syncTimeout-now.Sub(l.waiters[0].since)))
 	}
 }
 

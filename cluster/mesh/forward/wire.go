@@ -27,8 +27,8 @@ type frameKind byte
 
 // The dialling node sends these frames, with its routes and messages. The comments list each body.
 const (
-	kindHello        frameKind = 1 // incarnation, version of the route log
-	kindSnapBegin    frameKind = 2 // incarnation, version, count of filters
+	kindHello        frameKind = 1 // ID and version of the route log
+	kindSnapBegin    frameKind = 2 // ID and version of the route log, count of filters
 	kindSnapChunk    frameKind = 3 // filters
 	kindSnapEnd      frameKind = 4 // hash of all filters
 	kindDelta        frameKind = 5 // version before, then per change: op, filter
@@ -41,7 +41,7 @@ const (
 
 // The accepting node responds with these frames.
 const (
-	kindWelcome frameKind = 16 // incarnation and version of its copy of the sender's routes
+	kindWelcome frameKind = 16 // ID and version of its copy of the sender's routes
 	kindAck     frameKind = 17 // version of the routes that it has applied
 	kindResync  frameKind = 18 // requests a snapshot of the routes
 	kindAlive   frameKind = 19 // shows that it is alive when there is nothing to acknowledge

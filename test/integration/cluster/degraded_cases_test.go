@@ -129,66 +129,6 @@ func TestLaggingStandbySlowsNoLogins(t *testing.T) {
 	})
 }
 
-// While two followers cannot reach each other, QoS 0 messages between them go through the Raft log.
-func TestQoS0SurvivesABrokenLink(t *testing.T) {
-	inprocess.Test(t, func(t *testing.T) {
-		c := harness.NewCluster(t, harness.Options{})
-		leader, a, b := c.Leader(), c.Followers()[0], c.Followers()[1]
-		meter := a.Connect(harness.Clean("meter"))
-		subscribe := func(id, filter string) *harness.Client {
-			s := b.Connect(harness.Clean(id))
-			s.Sub(rawmqtt.Sub(filter, 0))
-			return s
-		}
-		arrives := func(topic string, s *harness.Client) {
-			t.Helper()
-			for _, payload := range []string{"1", "2", "3"} {
-				meter.Pub(topic, 0, false, payload)
-			}
-			if got := s.Messages(3, harness.Patience); string(got[0].Payload) != "1" || string(got[2].Payload) != "3" {
-				t.Errorf("%s: received %s", topic, harness.Payloads(got))
-			}
-		}
-		usesLog := func(topic string) bool {
-			before := a.Metric("mqcluster_consensus_pack_items_sum")
-			for range 100 {
-				meter.Pub(topic, 0, false, "x")
-			}
-			time.Sleep(100 * time.Millisecond)
-			return a.Metric("mqcluster_consensus_pack_items_sum") >= before+100
-		}
-		early, worker := subscribe("early", "early"), subscribe("worker", "$share/pool/jobs")
-		subscribe("other", "lost")
-		time.Sleep(20 * time.Second)
-
-		c.Links.Cut(a, b)
-		meter.Pub("lost", 0, false, "before the link is known to be broken")
-		time.Sleep(3 * time.Second) // until gossip has found the link broken
-		arrives("early", early)
-		arrives("jobs", worker)
-		time.Sleep(2 * time.Second)
-		if usesLog("unrelated") {
-			t.Error("messages that the other node does not want go through the Raft log")
-		}
-		late := subscribe("late", "late")
-		time.Sleep(4 * time.Second)
-		arrives("late", late)
-		leader.AwaitStatus("the alarm", harness.HasAlarm("link_broken", ""))
-		time.Sleep(time.Minute)
-		arrives("early", early)
-		harness.Says(t, leader.CLI("problems"), "QoS 0 messages dropped when the link")
-
-		c.Links.Heal()
-		for range 50 { // The filters of b reach a some time after its first response does.
-			arrives("late", late)
-			time.Sleep(200 * time.Millisecond)
-		}
-		if usesLog("lost") {
-			t.Error("messages still go through the Raft log")
-		}
-	})
-}
-
 // After a crash, a node without a quorum has not applied all that it knows to be committed.
 func TestStaleBackupIsCompleteOrFails(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
