@@ -28,13 +28,13 @@ func (s *starter) spreading(k bench.Case) bench.Case {
 		if err := acquainted(ctx, cluster); err != nil {
 			return load.Report{}, err
 		}
-		before, err := gossipRate(ctx, cluster)
+		before, err := gossipRate(ctx, cluster, atRest)
 		if err != nil {
 			return load.Report{}, err
 		}
 		var after float64
 		c.AfterFill = func(ctx context.Context) (err error) {
-			after, err = gossipRate(ctx, cluster)
+			after, err = gossipRate(ctx, cluster, atRest)
 			return err
 		}
 		report, err := load.Run(ctx, c)
@@ -55,8 +55,8 @@ func acquainted(ctx context.Context, c *localcluster.Cluster) error {
 	})
 }
 
-// gossipRate is what all nodes together gossip in a second. It takes atRest.
-func gossipRate(ctx context.Context, c *localcluster.Cluster) (float64, error) {
+// gossipRate is what all nodes together gossip in a second, over a length of time.
+func gossipRate(ctx context.Context, c *localcluster.Cluster, length time.Duration) (float64, error) {
 	from, err := total(ctx, c, "mqcluster_gossip_sent_bytes_total")
 	if err != nil {
 		return 0, err
@@ -65,7 +65,7 @@ func gossipRate(ctx context.Context, c *localcluster.Cluster) (float64, error) {
 	select {
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
-	case <-time.After(atRest):
+	case <-time.After(length):
 	}
 	to, err := total(ctx, c, "mqcluster_gossip_sent_bytes_total")
 	return (to - from) / time.Since(start).Seconds(), err
