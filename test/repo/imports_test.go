@@ -164,6 +164,7 @@ var layers = []layer{
 	{dir: "cmd", uses: append([]string{"alarm", "node/s3store", "history", "node", "internal/wakeup", "internal/problems", "node/bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/bench", "cmd/mqcluster/demo", "cmd/mqcluster/migrate/mosquitto", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
 	// The simulation plugs the parts together without what needs a machine.
 	{dir: "test/sim", uses: append([]string{"cluster/raftlog", "broker", "cluster", "cluster/consensus", "history", "cluster/mesh", "history/receipts", "test"}, core...)},
+	{dir: "test/routes", uses: []string{"cluster/gossip", "cluster/mesh", "internal/wakeup", "mqtt/session"}},
 	{dir: "test/support/memnet"},
 	{dir: "test/support/inprocess", uses: []string{"internal/floating", "cmd/mqcluster/app", "cmd/mqcluster/cli", "node", "config", "cluster/consensus", "cluster/raftlog", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "test/support/degrade", uses: []string{"test/support/memnet"}},

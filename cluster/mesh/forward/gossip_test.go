@@ -1,307 +1,121 @@
 package forward
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/mqcluster/mqcluster/test/support/seed"
 )
 
-// quickly bounds a SUBACK that takes a few trips of 2 ms at most, and no timeout.
-const quickly = urgentPause + 30*time.Millisecond
+// The tests in test/routes run the exchange of records over memberlist. These hand single records to one node.
 
-func TestGossipAloneSpreadsRoutes(t *testing.T) {
-	for _, n := range []int{3, 7} {
-		t.Run(fmt.Sprint(n, " nodes"), func(t *testing.T) {
-			onSite(t, n, func(s *site) { s.noStreams.Store(true) }, func(t *testing.T, s *site) {
-				for _, m := range s.nodes {
-					m.subscribe("everywhere/#", m.id+"/+/state")
-					if wrong := s.wrongCopies(); len(wrong) > 0 {
-						t.Errorf("after a SUBACK on %s, these copies are wrong: %v", m.id, wrong)
-					}
-				}
-				s.nodes[0].RemoveFilter("everywhere/#")
-				s.nodes[1].subscribe(numbered("more-than-a-record", 900)...)
-				s.wantConverged(3 * time.Second)
+// gossipPartner gives a the records of a peer b whose streams are cut, and keeps the last record of a.
+type gossipPartner struct {
+	t      *testing.T
+	a      *end
+	last   *routeRecord
+	urgent bool
+}
 
-				s.nodes[2].kill(false)
-				s.start(2).subscribe("after/restart")
-				s.wantConverged(3 * time.Second)
-				for _, m := range s.nodes {
-					if stream, gossip := value(t, m.metrics.byStream), value(t, m.metrics.byGossip); stream != 0 || gossip == 0 {
-						t.Errorf("%s counts %v filters by stream and %v by gossip", m.id, stream, gossip)
-					}
-				}
-			})
+func withGossipPartner(t *testing.T, f func(t *testing.T, g *gossipPartner)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWires()
+		defer w.shut(t)
+		g := &gossipPartner{t: t, a: w.node(t, Config{Node: "a"}, func() uint64 { return 5 })}
+		g.a.SetPeers([]string{"b"})
+		g.a.StartGossip(func(record []byte, urgent bool) bool {
+			var err error
+			if g.last, err = decodeRecord(record); err != nil {
+				t.Error(err)
+			}
+			g.urgent = urgent
+			return true
+		})
+		f(t, g)
+	})
+}
+
+// send gives a the record of a route log for a copy with version from, and returns the confirmation of a.
+func (g *gossipPartner) send(l *routeLog, from uint64, c confirmation) confirmation {
+	g.t.Helper()
+	c.node = "a"
+	record, _ := l.encodeRecord([]confirmation{c}, []uint64{from})
+	if err := g.a.ReceiveRecord("b", record); err != nil {
+		g.t.Fatal(err)
+	}
+	time.Sleep(2 * urgentPause) // of the bubble
+	g.a.CheckLinks(func(string, int) {})
+	return g.last.confirmationFor("b")
+}
+
+func TestWhatIsConfirmed(t *testing.T) {
+	ahead := logOf(t, "x")
+	ahead.requireApplied(6)
+	asks := confirmation{incarnation: 1, request: requestConfirm}
+	for _, tt := range []struct {
+		name        string
+		log         *routeLog
+		from        uint64
+		sent        confirmation
+		has, serves uint64
+		detoursAll  bool
+	}{
+		{"changes", logOf(t, "x", "y"), 0, confirmation{incarnation: 1}, 2, 0, false},
+		{"changes on request", logOf(t, "x", "y"), 0, asks, 2, 2, false},
+		{"a gap", logOf(t, "x", "y"), 1, asks, 0, 2, true},
+		{"a truncated record", logOf(t, "x", strings.Repeat("y", maxRecordBytes)), 0, asks, 1, 2, true},
+		{"an entry that is not applied", ahead, 0, asks, 2, 0, false},
+		{"a peer that waits for an earlier run", logOf(t, "x"), 0, confirmation{incarnation: 9}, 1, 0, true},
+	} {
+		withGossipPartner(t, func(t *testing.T, g *gossipPartner) {
+			c := g.send(tt.log, tt.from, tt.sent)
+			if _, all := g.a.Detour(); c.has != tt.has || c.serves != tt.serves || all != tt.detoursAll {
+				t.Errorf("%s: confirms %+v, and detours all: %v", tt.name, c, all)
+			}
 		})
 	}
 }
 
-// Gossip carries the changes on healthy links too, although nothing waits for it there.
-func TestGossipRunsBesideHealthyStreams(t *testing.T) {
-	onSite(t, 3, nil, func(t *testing.T, s *site) {
-		a, b := s.nodes[0], s.nodes[1]
-		s.wantSubscribed(b, "x", 4*time.Millisecond)
-		if n := value(t, a.metrics.byStream); n != 1 {
-			t.Errorf("%v filters arrived first by stream, want 1", n)
+func TestSyncedWaitsForAGossipedConfirmation(t *testing.T) {
+	withGossipPartner(t, func(t *testing.T, g *gossipPartner) {
+		b, logID := logOf(t), g.a.routes.logID
+		g.a.AddFilter("x")
+		if !closed(g.a.Synced()) {
+			t.Error("it waits for a peer that has never sent a record")
 		}
-		s.stream(b, a).Outgoing().Hold()
-		b.AddFilter("y")
-		time.Sleep(900 * time.Millisecond) // a few rounds of gossip
-		if n := value(t, a.metrics.byGossip); n != 1 || a.MatchPeers("y") == 0 || a.detours("y") {
-			t.Errorf("%v filters arrived first by gossip, want 1; detour: %v", n, a.detours("y"))
+		if c := g.send(b, 0, confirmation{}); c.request != requestDetour || !g.urgent {
+			t.Errorf("it sends %+v; urgent: %v", c, g.urgent)
 		}
-		s.stream(b, a).Outgoing().Release()
-		time.Sleep(3 * time.Second) // until all have confirmed
-		if n := value(t, a.metrics.byStream); n != 1 {
-			t.Errorf("the stream's late copy is counted: %v", n)
-		}
-		b.linkMu.Lock()
-		defer b.linkMu.Unlock()
-		if r, err := decodeRecord(b.announced); err != nil || len(r.update.changes) > 0 {
-			t.Errorf("the record still has confirmed changes: %+v, %v", r, err)
-		}
-	})
-}
-
-func TestSubackHoldsAcrossABrokenLink(t *testing.T) {
-	for _, tt := range []struct{ after, limit time.Duration }{
-		{0, askAfter + quickly}, {time.Second, askAfter + quickly}, {3 * time.Second, quickly}, {time.Minute, quickly},
-	} {
-		for _, way := range []string{"both ways", "to the subscriber", "from the subscriber"} {
-			t.Run(fmt.Sprint(way, " after ", tt.after), func(t *testing.T) {
-				onSite(t, 3, nil, func(t *testing.T, s *site) {
-					a, b := s.nodes[0], s.nodes[1]
-					s.network.Link(a.id, b.id).SetCut(way != "from the subscriber")
-					s.network.Link(b.id, a.id).SetCut(way != "to the subscriber")
-					time.Sleep(tt.after) // the age of the break
-					s.wantSubscribed(b, "new", tt.limit)
-					if a.detours("unrelated") || s.nodes[2].detours("new") {
-						t.Error("a message without a subscriber behind the break takes the detour")
-					}
-				})
-			})
-		}
-	}
-}
-
-func TestSubackHoldsAlongAChainOfNodes(t *testing.T) {
-	onSite(t, 7, nil, func(t *testing.T, s *site) {
-		for i, a := range s.nodes {
-			for _, b := range s.nodes[min(i+2, len(s.nodes)):] {
-				s.cut(a, b, true)
+		synced := g.a.Synced()
+		for name, c := range map[string]confirmation{
+			"another log": {logID: logID + 2, has: 1, serves: 1}, "a future version": {logID: logID, has: 2, serves: 2},
+			"a copy without a response": {logID: logID, has: 1},
+		} {
+			if g.send(b, 0, c); closed(synced) {
+				t.Errorf("%s counts as a confirmation", name)
 			}
 		}
-		time.Sleep(20 * time.Second) // until the streams have ended
-		s.wantSubscribed(s.nodes[0], "new", quickly)
-		if s.nodes[6].detours("unrelated") {
-			t.Error("the last node does not know the filters of the first")
+		if c := g.send(b, 0, confirmation{logID: logID, has: 1, serves: 1}); !closed(synced) || c.request != requestNone {
+			t.Errorf("after the confirmation, it waits or asks: %+v", c)
 		}
-	})
-}
-
-// A node that restarts during a break gets the other's filters, and replaces its own there.
-func TestRestartDuringABreak(t *testing.T) {
-	onSite(t, 3, nil, func(t *testing.T, s *site) {
-		a, b := s.nodes[0], s.nodes[1]
-		for _, filter := range numbered("gone", 1500) { // The log no longer has its first changes.
-			a.AddFilter(filter)
-			a.RemoveFilter(filter)
-		}
-		a.subscribe("of/a")
-		b.subscribe("old")
-		s.cut(a, b, true)
-		b.kill(true)
-		b = s.start(1)
-		if missed := s.missedBy(a, "of/a"); len(missed) > 0 {
-			t.Errorf("the first message from %v is missed", missed)
-		}
-		s.wantSubscribed(b, "new", askAfter+quickly)
-		s.wantConverged(time.Second)
-		time.Sleep(2 * time.Second) // until the new digest has arrived
-		if a.detours("old") || b.detours("unrelated") {
-			t.Error("a message without a subscriber takes the detour")
-		}
-	})
-}
-
-func TestOversizedRecordFallsBackToTheDetour(t *testing.T) {
-	onSite(t, 3, nil, func(t *testing.T, s *site) {
-		a, b := s.nodes[0], s.nodes[1]
-		s.cut(a, b, true)
-		time.Sleep(10 * time.Second) // until the streams have ended
-		s.wantSubscribed(b, strings.Repeat("x", maxRecordBytes), quickly)
-		time.Sleep(time.Minute) // The fallback lasts as long as the break.
-		s.wantSubscribed(b, "behind/it", quickly)
-		if !a.detours("unrelated") || value(t, b.metrics.truncatedRecords) == 0 {
-			t.Errorf("all messages take the detour: %v; %v records are counted", a.detours("unrelated"), value(t, b.metrics.truncatedRecords))
-		}
-		s.cut(a, b, false)
-		s.wantConverged(10 * time.Second)
-		time.Sleep(5 * time.Second) // until both streams are back
-		if peers, _ := a.Detour(); peers != 0 {
-			t.Error("the detour outlasts the break")
-		}
-	})
-}
-
-func TestSilentPeerDelaysSubackOnlyBriefly(t *testing.T) {
-	for name, silence := range map[string]func(s *site){
-		"dead": func(s *site) { s.nodes[0].kill(false) },
-		"older": func(s *site) {
-			s.nodes[0].isOlder.Store(true)
-			s.cut(s.nodes[0], s.nodes[1], true)
-			time.Sleep(peerTimeout + time.Second) // until the stream has ended
-		},
-		"behind an older relay": func(s *site) {
-			s.nodes[2].isOlder.Store(true)
-			s.cut(s.nodes[0], s.nodes[1], true)
-			time.Sleep(peerTimeout + time.Second) // until the stream has ended
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			onSite(t, 3, nil, func(t *testing.T, s *site) {
-				silence(s)
-				var total time.Duration
-				for _, filter := range numbered("new", 20) {
-					total += s.nodes[1].subscribe(filter)
-				}
-				if limit := unresponsiveAfter + syncTimeout; total > limit {
-					t.Errorf("20 SUBACKs in a row take %v, want at most %v", total, limit)
-				}
-				if name != "dead" {
-					time.Sleep(3 * time.Second) // until the digest has arrived
-					if !s.nodes[0].detours("new/device-19/command") {
-						t.Error("the digest does not start the detour")
-					}
-				}
-			})
-		})
-	}
-}
-
-// A stream that is only slow looks like a broken link to a subscriber that waits, but messages still arrive on it.
-func TestBusyLinkTakesNoDetour(t *testing.T) {
-	onSite(t, 3, nil, func(t *testing.T, s *site) {
-		a, b := s.nodes[0], s.nodes[1]
-		b.subscribe("readings")
-		s.stream(b, a).Outgoing().Hold()
-		b.AddFilter("new")
-		start, synced := time.Now(), b.Synced()
-		for ; !closed(synced); time.Sleep(10 * time.Millisecond) { // the publisher's rate
-			a.Forward(new(sender), messages("readings", "meter", 0, 1), []uint64{a.MatchPeers("readings")}, 0, 0)
-		}
-		if took := time.Since(start); took > askAfter+quickly || a.MatchPeers("new") == 0 || a.detours("readings") {
-			t.Errorf("SUBACK takes %v; the filter is known: %v; detour: %v", took, a.MatchPeers("new") != 0, a.detours("readings"))
-		}
-	})
-}
-
-func TestAwaitAppliedAcrossABrokenLink(t *testing.T) {
-	onSite(t, 3, nil, func(t *testing.T, s *site) {
-		a, b := s.nodes[0], s.nodes[1]
-		s.cut(a, b, true)
-		time.Sleep(10 * time.Second) // until the streams have ended
-		s.nodes[2].applied.Store(7)
-		const lag = 120 * time.Millisecond
-		time.AfterFunc(lag, func() { a.applied.Store(7) })
-		start := time.Now()
-		b.AwaitApplied(7)
-		if took := time.Since(start); took < lag || took > lag+askInterval+quickly {
-			t.Errorf("waited %v for a peer that applies after %v", took, lag)
-		}
-		s.wantConverged(0)
 	})
 }
 
 // A node's version goes back if its VM is reverted with its memory. Its stream then replaces the newer copies.
 func TestRevertedPeerReplacesItsRoutes(t *testing.T) {
-	onSite(t, 3, nil, func(t *testing.T, s *site) {
-		b := s.nodes[1]
-		b.subscribe("kept", "forgotten", "too")
-		time.Sleep(3 * time.Second) // until gossip is quiet
+	trio(t, Config{}, func(t *testing.T, _ *wires, a, b, _ *end) {
+		b.AddFilter("kept")
+		b.AddFilter("forgotten")
+		synctest.Wait()
 		l := b.routes
 		l.mu.Lock()
 		l.filters.remove("forgotten")
-		l.filters.remove("too")
 		l.changes, l.lastAdd, l.hash = l.changes[:1:1], 1, hashFilter("kept")
 		l.mu.Unlock()
-		s.wantConverged(5 * time.Second)
-		s.wantSubscribed(b, "new", askAfter+quickly)
+		time.Sleep(5 * time.Second) // of the bubble
+		if have := a.peer("b").copyState(); have != (routeState{l.logID, 1, hashFilter("kept")}) || !b.Reachable("a") {
+			t.Errorf("a has %+v; the stream is up: %v", have, b.Reachable("a"))
+		}
 	})
-}
-
-// TestRoutesSurviveFaults loses, repeats and delays gossip packets, delays and resets streams, cuts links and restarts nodes.
-// The first node stands for the leader, so its links stay whole.
-func TestRoutesSurviveFaults(t *testing.T) {
-	for run := range seed.Cases(uint64(10)) {
-		t.Run(fmt.Sprint(run), func(t *testing.T) {
-			random := rand.New(rand.NewPCG(seed.Get(t), run))
-			onSite(t, 3+int(run%3), func(s *site) { s.rand = random }, func(t *testing.T, s *site) {
-				const steps = 40
-				s.faulty.Store(true)
-				timeouts := 0
-				for step := range steps {
-					s.injectFault(step)
-					time.Sleep(time.Duration(10+s.intN(2)*s.intN(3000)) * time.Millisecond) // the age of the fault
-					m, filter := s.nodes[s.intN(len(s.nodes))], fmt.Sprint("probe/", step)
-					if m.subscribe(filter) >= syncTimeout {
-						timeouts++
-					} else if missed := s.missedBy(m, filter); len(missed) > 0 {
-						t.Fatalf("step %d: after SUBACK, %s misses the message from %v", step, m.id, missed)
-					}
-				}
-				if timeouts > steps/5 {
-					t.Errorf("%d of %d SUBACKs were not confirmed in time", timeouts, steps)
-				}
-				s.network.Heal()
-				s.wantConverged(20 * time.Second)
-			})
-		})
-	}
-}
-
-func (s *site) injectFault(step int) {
-	n := len(s.nodes)
-	i := 1 + s.intN(n-1)
-	a, b := s.nodes[i], s.nodes[1+(i+s.intN(n-2))%(n-1)]
-	switch fault := s.intN(9); fault {
-	case 0, 1:
-		s.t.Logf("step %d: the link between %s and %s is cut", step, a.id, b.id)
-		s.cut(a, b, true)
-	case 2:
-		s.t.Logf("step %d: the link from %s to %s is cut", step, a.id, b.id)
-		s.network.Link(a.id, b.id).SetCut(true)
-	case 3:
-		s.t.Logf("step %d: the link between %s and %s is repaired", step, a.id, b.id)
-		s.cut(a, b, false)
-	case 4:
-		s.t.Logf("step %d: the stream from %s to %s is delayed", step, a.id, b.id)
-		held := s.stream(a, b).Outgoing()
-		held.Hold()
-		time.AfterFunc(time.Duration(s.intN(2000))*time.Millisecond, held.Release)
-	case 5:
-		s.t.Logf("step %d: the stream from %s to %s is reset with changes in flight", step, a.id, b.id)
-		a.AddFilter(fmt.Sprint("in/flight/", step))
-		time.Sleep(time.Millisecond / 2) // half of the link's latency
-		s.stream(a, b).Reset()
-	case 6:
-		s.t.Logf("step %d: %s restarts", step, a.id)
-		a.kill(s.intN(2) == 0)
-		s.start(i)
-	case 7:
-		s.t.Logf("step %d: %s adds many filters", step, a.id)
-		for _, filter := range numbered(fmt.Sprint(step), s.intN(700)) {
-			a.AddFilter(filter)
-		}
-	case 8:
-		s.t.Logf("step %d: %s removes half of its filters", step, a.id)
-		all, _, _ := a.routes.snapshot()
-		for _, filter := range all[:len(all)/2] {
-			a.RemoveFilter(filter)
-		}
-	}
 }

@@ -26,6 +26,13 @@ func logOf(t testing.TB, filters ...string) *routeLog {
 	return l
 }
 
+func numbered(prefix string, n int) (filters []string) {
+	for i := range n {
+		filters = append(filters, fmt.Sprintf("%s/device-%d/command", prefix, i))
+	}
+	return filters
+}
+
 func TestRecordHoldsWhatFits(t *testing.T) {
 	churned := logOf(t, "stays")
 	for _, f := range numbered("gone", 600) {

@@ -1,4 +1,4 @@
-package forward
+package routes
 
 import (
 	"context"
@@ -15,12 +15,18 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/goleak"
+
 	"github.com/mqcluster/mqcluster/cluster/gossip"
+	"github.com/mqcluster/mqcluster/cluster/mesh/forward"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/test/support/memnet"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // site is a cluster of forwarders with real memberlist gossip, on virtual time. It stands in for the Raft log, which
 // numbers the incarnations and delivers every message that takes the detour.
@@ -43,15 +49,17 @@ type site struct {
 
 // member is one run of a node of a site.
 type member struct {
-	*Forwarder
-	id       string
-	site     *site
-	host     *memnet.Host
-	gossip   *gossip.Gossip
-	stop     func()
-	isOlder  atomic.Bool // it neither sends records nor passes them on
-	received sync.Map    // the payloads that were delivered
-	applied  atomic.Uint64
+	*forward.Forwarder
+	id          string
+	site        *site
+	host        *memnet.Host
+	gossip      *gossip.Gossip
+	stop        func()
+	isOlder     atomic.Bool // it neither sends records nor passes them on
+	received    sync.Map    // the payloads that were delivered
+	applied     atomic.Uint64
+	metrics     *prometheus.Registry
+	recordBytes atomic.Int64 // of its newest record
 }
 
 // onSite runs f with a site of n nodes that know each other. prepare may change the site before they start.
@@ -80,11 +88,11 @@ func onSite(t *testing.T, n int, prepare func(*site), f func(t *testing.T, s *si
 func nodeName(i int) string { return fmt.Sprint("n", i) }
 
 // The ports are those of the two protocols.
-var ports = map[string]string{Proto: "7001", gossip.Proto: "7002"}
+var ports = map[string]string{forward.Proto: "7001", gossip.Proto: "7002"}
 
 // start runs node i, and returns when it may serve clients.
 func (s *site) start(i int) *member {
-	m := &member{id: nodeName(i), site: s, host: s.network.NewHost(nodeName(i))}
+	m := &member{id: nodeName(i), site: s, host: s.network.NewHost(nodeName(i)), metrics: prometheus.NewRegistry()}
 	var own atomic.Uint64
 	incarnation := func(node string) uint64 {
 		if node == m.id {
@@ -95,9 +103,9 @@ func (s *site) start(i int) *member {
 		return s.incarnations[node]
 	}
 	var err error
-	m.Forwarder, err = Open(s.t.Context(), Config{Node: m.id, MinRouteChanges: 1000, TopicSlots: 64}, Deps{
-		Network: m, Incarnation: incarnation, Applied: m.applied.Load,
-		Deliver: func(_ string, batch []Delivery) {
+	m.Forwarder, err = forward.Open(s.t.Context(), forward.Config{Node: m.id, MinRouteChanges: 1000, TopicSlots: 64}, forward.Deps{
+		Network: m, Incarnation: incarnation, Applied: m.applied.Load, Registerer: m.metrics,
+		Deliver: func(_ string, batch []forward.Delivery) {
 			for _, d := range batch {
 				m.received.Store(string(d.Message.Payload), true)
 			}
@@ -115,9 +123,12 @@ func (s *site) start(i int) *member {
 		},
 	})
 	s.check(err)
-	m.StartGossip(func(record []byte, urgent bool) bool { return !m.isOlder.Load() && m.gossip.Announce(record, urgent) })
+	m.StartGossip(func(record []byte, urgent bool) bool {
+		m.recordBytes.Store(int64(len(record)))
+		return !m.isOlder.Load() && m.gossip.Announce(record, urgent)
+	})
 	m.SetPeers(slices.Collect(maps.Keys(s.members)))
-	m.accept(Proto, m.HandleConn)
+	m.accept(forward.Proto, m.HandleConn)
 	m.accept(gossip.Proto, m.gossip.HandleConn)
 	time.Sleep(300 * time.Millisecond) // stands for catching up with the Raft log
 
@@ -164,17 +175,17 @@ func (m *member) accept(proto string, handle func(peer string, c net.Conn)) {
 	})
 }
 
-// Dial implements Network, for the forwarder and for gossip.
+// Dial is the network for the forwarder and for gossip.
 func (m *member) Dial(ctx context.Context, peer, proto string) (net.Conn, error) {
 	s := m.site
-	if proto == Proto && s.noStreams.Load() {
+	if proto == forward.Proto && s.noStreams.Load() {
 		return nil, errors.New("the streams are switched off")
 	}
 	c, err := m.host.DialContext(ctx, "tcp", net.JoinHostPort(s.members[peer], ports[proto]))
 	if err != nil {
 		return nil, err
 	}
-	if proto != Proto {
+	if proto != forward.Proto {
 		return &faultyPackets{Conn: c, site: s}, nil
 	}
 	s.mu.Lock()
@@ -271,16 +282,43 @@ func (m *member) detours(topic string) bool {
 	return all || peers&m.MatchPeers(topic) != 0
 }
 
+// publisher is a client that needs no word of waits and drops.
+type publisher struct{}
+
+func (publisher) Blocked() func() { return func() {} }
+func (publisher) Dropped(int)     {}
+
+func (m *member) publish(topic string) {
+	message := &session.Message{Topic: topic, Payload: []byte(m.id + topic)}
+	m.Forward(publisher{}, []*session.Message{message}, []uint64{m.MatchPeers(topic)}, 0, 0)
+}
+
+// counter returns a counter of the forwarder, with the value of its label if it has one.
+func (m *member) counter(name, label string) float64 {
+	families, err := m.metrics.Gather()
+	m.site.check(err)
+	for _, family := range families {
+		for _, metric := range family.GetMetric() {
+			if family.GetName() == "mqcluster_forward_"+name && (label == "" || metric.GetLabel()[0].GetValue() == label) {
+				return metric.GetCounter().GetValue()
+			}
+		}
+	}
+	m.site.t.Fatalf("there is no counter %s %s", name, label)
+	return 0
+}
+
+func (m *member) filtersBy(path string) float64 { return m.counter("received_filters_total", path) }
+
 // missedBy publishes to topic on every other node at once, and returns the nodes whose message does not reach m.
 func (s *site) missedBy(m *member, topic string) (missed []string) {
 	for _, from := range s.nodes {
 		if from != m && !from.detours(topic) {
-			message := &session.Message{Topic: topic, Payload: []byte(from.id + topic)}
-			from.Forward(new(sender), []*session.Message{message}, []uint64{from.MatchPeers(topic)}, 0, 0)
+			from.publish(topic)
 			missed = append(missed, from.id)
 		}
 	}
-	poll.Until(reconnectTimeout, 10*time.Millisecond, func() bool {
+	poll.Until(5*time.Second, 10*time.Millisecond, func() bool {
 		missed = slices.DeleteFunc(missed, func(from string) bool {
 			_, arrived := m.received.Load(from + topic)
 			return arrived
@@ -301,18 +339,23 @@ func (s *site) wantSubscribed(m *member, filter string, limit time.Duration) {
 	}
 }
 
+// filtersOf returns the filters that m knows a node to have, in order.
+func (m *member) filtersOf(node string) (filters []string) {
+	for filter, nodes := range m.AllRoutes() {
+		if slices.Contains(nodes, node) {
+			filters = append(filters, filter)
+		}
+	}
+	slices.Sort(filters)
+	return filters
+}
+
 // wrongCopies returns the pairs of nodes of which the first has other filters for the second than that one has itself.
 func (s *site) wrongCopies() (wrong []string) {
-	for _, holder := range s.nodes {
-		copies := map[string][]string{}
-		for filter, nodes := range holder.AllRoutes() {
-			for _, node := range nodes {
-				copies[node] = append(copies[node], filter)
-			}
-		}
-		for _, owner := range s.nodes {
-			own, _, _ := owner.routes.snapshot()
-			if slices.Sort(own); !slices.Equal(own, slices.Sorted(slices.Values(copies[owner.id]))) {
+	for _, owner := range s.nodes {
+		own := owner.filtersOf(owner.id)
+		for _, holder := range s.nodes {
+			if !slices.Equal(own, holder.filtersOf(owner.id)) {
 				wrong = append(wrong, holder.id+" of "+owner.id)
 			}
 		}
