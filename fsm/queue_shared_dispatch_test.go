@@ -394,3 +394,15 @@ func TestUpgradeSharesOutAnOldBacklog(t *testing.T) {
 		t.Errorf("done: %v", done)
 	}
 }
+
+func TestHasUnreachableMember(t *testing.T) {
+	p := newPool(t, ShareTopic, 1, 5, "m1")
+	has := func(topic, cutOff string) bool {
+		return p.store.HasUnreachableMember(topic, func(node string) bool { return node != cutOff })
+	}
+	equal(t, "on its node, on another, and for another topic",
+		[]bool{has("job/1", "a"), has("job/1", "b"), has("other", "a")}, []bool{true, false, false})
+	if p.goes("m1"); has("job/1", "a") {
+		t.Error("an offline member counts")
+	}
+}

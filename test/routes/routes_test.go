@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -197,12 +196,13 @@ func TestBusyLinkTakesNoDetour(t *testing.T) {
 		a, b := s.nodes[0], s.nodes[1]
 		b.subscribe("readings")
 		s.stream(b, a).Outgoing().Hold()
-		var took atomic.Int64
-		go func() { took.Store(int64(b.subscribe("new"))) }()
-		for ; took.Load() == 0; time.Sleep(10 * time.Millisecond) { // the publisher's rate
+		subacked := make(chan time.Duration, 1)
+		go func() { subacked <- b.subscribe("new") }()
+		for range 20 {
 			a.publish("readings")
+			time.Sleep(10 * time.Millisecond) // the publisher's rate
 		}
-		if took := time.Duration(took.Load()); took > askAfter+quickly || a.MatchPeers("new") == 0 || a.detours("readings") {
+		if took := <-subacked; took > askAfter+quickly || a.MatchPeers("new") == 0 || a.detours("readings") {
 			t.Errorf("SUBACK takes %v; the filter is known: %v; detour: %v", took, a.MatchPeers("new") != 0, a.detours("readings"))
 		}
 	})
