@@ -443,6 +443,7 @@ func (noRoutes) HasLatePeer() bool        { return false }
 func (noRoutes) Detour() (uint64, bool)   { return 0, false }
 func (noRoutes) Reachable(string) bool    { return true }
 func (noRoutes) AwaitApplied(uint64)      {}
+func (noRoutes) AwaitProbes(Sender)       {}
 func (noRoutes) Flush(uint64)             {}
 func (noRoutes) MatchPeers(string) uint64 { return 0 }
 func (noRoutes) Version() uint64          { return 0 }

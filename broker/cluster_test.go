@@ -108,6 +108,7 @@ type node struct {
 	views             atomic.Int64                  // open
 	hasLatePeer       atomic.Bool
 	detour            atomic.Uint64
+	probeSucceeds     atomic.Bool                             // AwaitProbes ends the detour
 	afterRetainedRead atomic.Pointer[func()]                  // called once, after the next read of retained messages
 	beforeViewClose   atomic.Pointer[func()]                  // called once, before the next view is closed
 	credentialsSeen   atomic.Int32                            // calls of ConnInfo.OnCredentials
@@ -559,6 +560,12 @@ func (r *testRoutes) ForwardTo(_ Sender, to, client string, m *session.Message, 
 }
 
 func (r *testRoutes) Detour() (uint64, bool) { return r.detour.Load(), false }
+
+func (r *testRoutes) AwaitProbes(Sender) {
+	if r.probeSucceeds.Load() {
+		r.detour.Store(0)
+	}
+}
 
 func (r *testRoutes) HasLatePeer() bool { return r.hasLatePeer.Load() }
 

@@ -80,6 +80,8 @@ type Routes interface {
 	// Detour returns the set of peers that are alive but can be reached only through the Raft log. all is true if
 	// MatchPeers may be out of date for one of them. It does not block.
 	Detour() (peers uint64, all bool)
+	// AwaitProbes waits, for about 2 s at most, while it is in doubt whether a peer of Detour needs the detour.
+	AwaitProbes(from Sender)
 }
 
 // Sender is the publisher as Routes sees it. Routes calls Blocked when it starts to wait for a peer and resume

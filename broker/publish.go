@@ -59,7 +59,7 @@ func (c *client) handlePublish(frame []byte) error {
 		}
 	}
 	traced := c.b.traces.Load() != nil && c.tracePublish(StepAccepted, t.Name, &p, "")
-	if p.QoS > 0 || p.Retain || (c.b.deps.Log.Queues(t.Name) || c.b.needsDetour(t)) && !c.b.deps.DiskLow() {
+	if p.QoS > 0 || p.Retain || (c.b.deps.Log.Queues(t.Name) || c.takesDetour(t)) && !c.b.deps.DiskLow() {
 		c.in.mixesPaths, c.in.loggedAt = true, c.b.tick.Load()
 	} else if !c.mustFollowLog() {
 		c.tenant.countPublished(p.Payload)

@@ -43,6 +43,16 @@ func (c *client) mustFollowLog() bool {
 	return false
 }
 
+// takesDetour is needsDetour after any doubt about the link has ended. It may block the reader.
+func (c *client) takesDetour(t *cachedTopic) bool {
+	if !c.b.needsDetour(t) {
+		return false
+	}
+	c.flushBatch()
+	c.b.deps.Routes.AwaitProbes(c)
+	return c.b.needsDetour(t)
+}
+
 // needsDetour reports whether a plain QoS 0 message to t may have a receiver on a node that only the Raft log reaches.
 func (b *Broker) needsDetour(t *cachedTopic) bool {
 	peers, all := b.deps.Routes.Detour()

@@ -208,6 +208,11 @@ func testQoS0TakesADetour(t *testing.T) {
 	if logged, forwarded := c.nodes[0].broker.n.logged.Load(), c.releaseForwards(); logged != 1 || forwarded != 0 {
 		t.Errorf("%d messages went through the log and %d were forwarded, want 1 and 0", logged, forwarded)
 	}
+	c.nodes[0].probeSucceeds.Store(true)
+	p.publish("t", "direct", 0, false)
+	if s.wantQoS("0:direct"); c.nodes[0].broker.n.logged.Load() != 1 {
+		t.Error("a message goes through the log although the link has proved to work")
+	}
 }
 
 // A peer that was too slow to wait for drops what the log has overtaken, and nothing else.

@@ -208,6 +208,40 @@ func TestBusyLinkTakesNoDetour(t *testing.T) {
 	})
 }
 
+// A subscription during a short pause of a link, or on a link with a long round trip, has the link probed. It passes.
+func TestProbedLinkTakesNoDetour(t *testing.T) {
+	for name, disturb := range map[string]func(s *site, a, b *member){
+		"pause": func(s *site, a, b *member) {
+			s.cut(a, b, true)
+			time.AfterFunc(600*time.Millisecond, s.network.Heal)
+		},
+		"long round trip": func(s *site, _, _ *member) {
+			for _, link := range s.network.Links() {
+				link.SetLatency(80*time.Millisecond, 0)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, 3, nil, func(t *testing.T, s *site) {
+				a, b := s.nodes[0], s.nodes[1]
+				b.subscribe("readings")
+				disturb(s, a, b)
+				b.subscribe("new")
+				start := time.Now()
+				for range 20 {
+					if a.detours("readings") {
+						t.Fatal("a message takes the detour")
+					}
+					time.Sleep(10 * time.Millisecond) // the publisher's rate
+				}
+				if took := time.Since(start); took > 800*time.Millisecond {
+					t.Errorf("the publisher takes %v", took)
+				}
+			})
+		})
+	}
+}
+
 func TestAwaitAppliedAcrossABrokenLink(t *testing.T) {
 	onSite(t, 3, nil, func(t *testing.T, s *site) {
 		a, b := s.nodes[0], s.nodes[1]

@@ -278,8 +278,15 @@ func (m *member) subscribe(filters ...string) time.Duration {
 
 // detours reports whether a QoS 0 message to topic goes through the Raft log.
 func (m *member) detours(topic string) bool {
-	peers, all := m.Detour()
-	return all || peers&m.MatchPeers(topic) != 0
+	needsDetour := func() bool {
+		peers, all := m.Detour()
+		return all || peers&m.MatchPeers(topic) != 0
+	}
+	if !needsDetour() {
+		return false
+	}
+	m.AwaitProbes(publisher{})
+	return needsDetour()
 }
 
 // publisher is a client that needs no word of waits and drops.
@@ -312,12 +319,19 @@ func (m *member) filtersBy(path string) float64 { return m.counter("received_fil
 
 // missedBy publishes to topic on every other node at once, and returns the nodes whose message does not reach m.
 func (s *site) missedBy(m *member, topic string) (missed []string) {
+	var wg sync.WaitGroup
+	var mu sync.Mutex
 	for _, from := range s.nodes {
-		if from != m && !from.detours(topic) {
-			from.publish(topic)
-			missed = append(missed, from.id)
-		}
+		wg.Go(func() {
+			if from != m && !from.detours(topic) {
+				from.publish(topic)
+				mu.Lock()
+				defer mu.Unlock()
+				missed = append(missed, from.id)
+			}
+		})
 	}
+	wg.Wait()
 	poll.Until(5*time.Second, 10*time.Millisecond, func() bool {
 		missed = slices.DeleteFunc(missed, func(from string) bool {
 			_, arrived := m.received.Load(from + topic)

@@ -152,7 +152,7 @@ func (f *Forwarder) AwaitApplied(index uint64) {
 	probe := appendTargeted(nil, &session.Message{Topic: nobody, Publisher: nobody}, nobody, session.Subscription{})
 	barriers := map[*peer]uint64{}
 	for p := range f.eachPeer {
-		if f.Reachable(p.id) {
+		if p.isStreamWorking() {
 			p.out.put(probe, []record{{0, len(probe), p.in.routes.bit}}, p.in.routes.bit, raftIndexes{index: index})
 			barriers[p] = p.barriers.request()
 			p.wakeWriter()

@@ -1,8 +1,11 @@
 package forward
 
 import (
+	"math/bits"
 	"sync/atomic"
 	"time"
+
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 // If only the link between two nodes is broken, both still reach the leader. QoS 0 messages for the other node's
@@ -21,13 +24,14 @@ type linkState struct {
 	receivedAt atomic.Int64 // when the incoming stream last brought a frame, likewise
 	sent       atomic.Int64 // messages written since heardAt
 	lost       atomic.Int64 // messages that were dropped, or may have been, and are not reported yet
-	// inDoubt is set until the peer's next response if it is new, or has gossiped that it receives nothing from this node.
-	inDoubt atomic.Bool
+	// probing is set until the peer's next response, if the peer is new or gossips that its stream does not get through.
+	probing atomic.Bool
 	digest  atomic.Pointer[routeState]  // of the peer's filters, from its metadata in gossip
 	arrived atomic.Pointer[routeRecord] // the peer's newest record, until gossipLoop has applied it
 
 	record      *routeRecord // the peer's newest record that was applied; nil if there is none
 	incarnation uint64       // the result of Deps.Incarnation
+	inDoubt     bool         // the link is being probed, and does not count as broken yet
 	brokenAt    time.Time    // when the link was last found broken or in doubt
 	detoursAll  bool         // every QoS 0 message takes the detour for this peer, whose filters are not all known
 	serves      uint64       // see confirmation.serves
@@ -37,7 +41,17 @@ type linkState struct {
 func (p *peer) recordResponse() {
 	p.link.heardAt.Store(int64(time.Since(p.f.opened)))
 	p.link.sent.Store(0)
-	p.link.inDoubt.Store(false)
+	if p.link.probing.Swap(false) {
+		wakeup.Signal(p.f.routes.wakeGossip)
+	}
+}
+
+// probeLink sends the peer a keepalive, and puts the link in doubt until the response. f.linkMu is held.
+func (p *peer) probeLink() {
+	if !p.link.inDoubt { // Otherwise frequent requests could keep publishers waiting, although each probe succeeds.
+		p.link.probing.Store(true)
+		p.wakeWriter()
+	}
 }
 
 // recordStreamEnd counts the messages that were written to a stream that has failed, and may not have arrived.
@@ -50,6 +64,8 @@ func (f *Forwarder) since(at *atomic.Int64) time.Duration {
 
 func (p *peer) isLinkBroken() bool { return p.f.since(&p.link.heardAt) > brokenAfter }
 
+func (p *peer) isStreamWorking() bool { return p.out.isUp() && !p.isLinkBroken() }
+
 // CheckLinks updates the result of Detour and gossips what has changed. It should be called several times a second. onLoss
 // is told how many messages were lost on the way to a node that is alive, and must not block.
 func (f *Forwarder) CheckLinks(onLoss func(node string, messages int)) {
@@ -58,7 +74,7 @@ func (f *Forwarder) CheckLinks(onLoss func(node string, messages int)) {
 	f.exchangeRecords(true)
 	for p := range f.eachPeer {
 		silence := f.since(&p.link.heardAt)
-		if silence > aliveAfter && (p.link.incarnation == 0 || !f.deps.CanDetour()) {
+		if silence > aliveAfter && p.link.incarnation == 0 {
 			p.link.lost.Store(0) // Its clients are gone.
 		} else if p.link.lost.Load() > 0 && (silence > aliveAfter || silence <= brokenAfter && p.out.isUp()) {
 			onLoss(p.id, int(p.link.lost.Swap(0)))
@@ -66,19 +82,21 @@ func (f *Forwarder) CheckLinks(onLoss func(node string, messages int)) {
 	}
 }
 
-// updateDetour sets the result of Detour. f.linkMu is held.
+// updateDetour sets the result of Detour, and releases the callers of AwaitProbes. f.linkMu is held.
 func (f *Forwarder) updateDetour() {
 	var peers uint64
-	all, broken, canDetour := false, false, f.deps.CanDetour()
+	var all, broken, inDoubt bool
+	canDetour := f.deps.CanDetour()
 	for p := range f.eachPeer {
 		l := &p.link
 		if l.incarnation = f.deps.Incarnation(p.id); l.incarnation == 0 || !canDetour {
-			l.detoursAll = false
+			l.detoursAll, l.inDoubt = false, false
 			continue
 		}
 		isBroken := p.isLinkBroken()
+		l.inDoubt = !isBroken && l.probing.Load()
 		// The peer's filters come over a stream of its own, which may return later.
-		avoid := isBroken || l.inDoubt.Load() || l.detoursAll && f.since(&l.receivedAt) > brokenAfter
+		avoid := isBroken || l.inDoubt || l.detoursAll && f.since(&l.receivedAt) > brokenAfter
 		if avoid {
 			l.brokenAt = time.Now()
 		}
@@ -86,8 +104,14 @@ func (f *Forwarder) updateDetour() {
 		if avoid || l.detoursAll {
 			peers |= p.in.routes.bit
 		}
-		all, broken = all || l.detoursAll, broken || isBroken
+		all, broken, inDoubt = all || l.detoursAll, broken || isBroken, inDoubt || l.inDoubt
 	}
+	if probed := f.probed.Load(); inDoubt && probed == nil {
+		f.probed.Store(new(make(chan struct{})))
+	} else if !inDoubt && probed != nil {
+		defer func() { close(*f.probed.Swap(nil)) }() // Those who wait must see the new detour.
+	}
+	f.metrics.detoured.Set(float64(bits.OnesCount64(peers)))
 	f.detourAll.Store(all)
 	f.detourPeers.Store(peers)
 	if broken && !f.warned {
@@ -121,4 +145,20 @@ func (f *Forwarder) Detour() (peers uint64, all bool) {
 		return 0, false
 	}
 	return peers, f.detourAll.Load()
+}
+
+// AwaitProbes blocks while a link is in doubt, until the peer has responded or the link counts as broken. Call it before a
+// message takes the detour, and then ask Detour again. If the link only pauses, that message would otherwise overtake the
+// earlier ones on the stream, and the peer would drop them.
+func (f *Forwarder) AwaitProbes(from Sender) {
+	probed := f.probed.Load()
+	if probed == nil {
+		return
+	}
+	defer from.Blocked()()
+	select {
+	case <-*probed:
+	case <-time.After(brokenAfter + wakeup.BaseInterval): // Doubts about several links may follow each other.
+	case <-f.ctx.Done():
+	}
 }

@@ -116,6 +116,7 @@ type Forwarder struct {
 	latePeers    atomic.Uint64 // set of connected peers that Flush does not wait for
 	detourPeers  atomic.Uint64 // the results of Detour
 	detourAll    atomic.Bool
+	probed       atomic.Pointer[chan struct{}] // closed when no link is in doubt any longer; nil if none is
 	opened       time.Time
 	checkHeld    chan struct{} // wakes releaseLoop; capacity 1
 	cacheResets  atomic.Uint64 // counts the calls of ForgetTopics
@@ -377,7 +378,7 @@ func (f *Forwarder) startPeer(id string, slot int) *peer {
 		peer: id, tracer: &f.tracer, link: &p.link,
 	}
 	p.recordResponse() // Its silence counts from now.
-	p.link.inDoubt.Store(true)
+	p.link.probing.Store(true)
 	f.peers[id] = p
 	f.usedSlots |= p.in.routes.bit
 	f.wg.Go(func() {

@@ -108,8 +108,8 @@ func (p *peer) applyRecord() (asked bool) {
 	}
 	l.record, l.askedAt = r, time.Time{}
 	request := r.confirmationFor(p.f.cfg.Node).request
-	if request == requestDetour {
-		l.inDoubt.Store(true)
+	if request == requestProbe || request == requestConfirm && p.f.since(&l.heardAt) >= askAfter {
+		p.probeLink()
 	}
 	return request != requestNone
 }
@@ -127,7 +127,7 @@ type recordDraft struct {
 
 // addPeer adds a peer if it is running and takes part in the exchange, which older versions do not.
 func (d *recordDraft) addPeer(p *peer) {
-	l, isDown := &p.link, !p.out.isUp() || p.isLinkBroken()
+	l, isDown := &p.link, !p.isStreamWorking()
 	if isDown && l.incarnation != 0 {
 		d.down |= p.in.routes.bit
 	}
@@ -166,7 +166,7 @@ func (d *recordDraft) copiesToServe() []uint64 {
 }
 
 // confirm returns this node's confirmation of the peer's record. It releases SUBACKs only on request, because only a request
-// says whether the messages need the detour.
+// makes it probe the link.
 func (p *peer) confirm() confirmation {
 	l, r := &p.link, p.link.record
 	c := confirmation{node: p.id, incarnation: l.incarnation, logID: r.update.logID}
@@ -187,8 +187,8 @@ func (p *peer) chooseRequest(confirmed uint64, isDown bool) request {
 	switch {
 	case !p.f.routes.isOverdue(p, confirmed, isDown):
 		return requestNone
-	case isDown || min(p.f.since(&p.link.heardAt), p.f.since(&p.link.receivedAt)) >= askAfter:
-		return requestDetour
+	case isDown:
+		return requestProbe
 	}
-	return requestConfirm // The link carries the peer's messages, so it is only busy.
+	return requestConfirm
 }

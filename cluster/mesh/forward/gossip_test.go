@@ -84,7 +84,7 @@ func TestSyncedWaitsForAGossipedConfirmation(t *testing.T) {
 		if !closed(g.a.Synced()) {
 			t.Error("it waits for a peer that has never sent a record")
 		}
-		if c := g.send(b, 0, confirmation{}); c.request != requestDetour || !g.urgent {
+		if c := g.send(b, 0, confirmation{}); c.request != requestProbe || !g.urgent {
 			t.Errorf("it sends %+v; urgent: %v", c, g.urgent)
 		}
 		synced := g.a.Synced()

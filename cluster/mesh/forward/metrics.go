@@ -16,6 +16,7 @@ type metrics struct {
 	syncTimeouts               prometheus.Counter
 	flushTimeouts              prometheus.Counter
 	held, local, remote, peers prometheus.Gauge
+	detoured                   prometheus.Gauge
 	wait                       prometheus.Histogram
 }
 
@@ -39,6 +40,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		held:          s.Gauge("held_messages", "Messages held until this node catches up with the Raft log."),
 		local:         s.Gauge("local_routes", "Distinct filters that this node subscribes to."),
 		remote:        s.Gauge("remote_routes", "Distinct filters that peers subscribe to."),
+		detoured:      s.Gauge("detoured_peers", "Running peers whose QoS 0 messages go through the Raft log, or wait for a probe of the link."),
 		peers:         s.Gauge("connected_peers", "Peers to which this node has an open stream."),
 	}, s.Err()
 }

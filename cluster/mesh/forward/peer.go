@@ -200,8 +200,8 @@ func (p *peer) writeLoop(ctx context.Context, c net.Conn) error {
 				return err
 			}
 		}
-		if due && !routes && len(pending) == 0 {
-			pending = appendNumberFrame(nil, kindKeepalive)
+		if due && !routes && len(pending) == 0 || p.link.probing.Load() {
+			pending = appendNumberFrame(pending, kindKeepalive)
 		}
 		if err := writeChunked(c, pending); err != nil {
 			return err

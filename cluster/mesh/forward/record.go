@@ -42,8 +42,8 @@ type request byte
 
 const (
 	requestNone    request = iota
-	requestConfirm         // to confirm at once
-	requestDetour          // to take the detour first, because nothing arrives from that peer
+	requestConfirm         // to confirm at once, and to probe the link first unless the author has just responded on it
+	requestProbe           // likewise, but to probe in any case, because the author's stream is down
 )
 
 // confirmationFor returns what the record says to a node, or the zero value.
@@ -117,7 +117,7 @@ func decodeRecord(b []byte) (*routeRecord, error) {
 	for n := c.uvarint(); n > 0 && !c.failed; n-- {
 		next := confirmation{node: string(c.bytes(maxNodeIDBytes)), logID: c.uint64()}
 		next.incarnation, next.has, next.serves, next.request = c.uvarint(), c.uvarint(), c.uvarint(), request(c.byte())
-		if next.request > requestDetour {
+		if next.request > requestProbe {
 			c.fail()
 		}
 		r.confirmations = append(r.confirmations, next)

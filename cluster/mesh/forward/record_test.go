@@ -54,7 +54,7 @@ func TestRecordHoldsWhatFits(t *testing.T) {
 		{"a filter that never fits", logOf(t, "a", strings.Repeat("x", maxRecordBytes)), []uint64{0}, routeUpdate{changes: []routeChange{{"a", true}}}, true},
 		{"one copy is beyond help", logOf(t, many...), []uint64{0, 1199}, routeUpdate{version: 1199, changes: []routeChange{{many[1199], true}}}, true},
 	} {
-		confirmations := []confirmation{{node: "b", incarnation: 1, logID: 2, has: 3, serves: 4, request: requestDetour}}
+		confirmations := []confirmation{{node: "b", incarnation: 1, logID: 2, has: 3, serves: 4, request: requestProbe}}
 		b, truncated := tt.log.encodeRecord(confirmations, tt.copies)
 		tt.want.logID = 7
 		want := &routeRecord{version: tt.log.version(), update: tt.want, confirmations: confirmations}
@@ -111,7 +111,7 @@ func TestMalformedRecordIsRefused(t *testing.T) {
 // FuzzRecord gives a forwarder two records of a peer that gossips anything at all.
 func FuzzRecord(f *testing.F) {
 	l := logOf(f, "a/+", "b")
-	first, _ := l.encodeRecord([]confirmation{{node: "a", incarnation: 1, request: requestDetour}}, []uint64{0})
+	first, _ := l.encodeRecord([]confirmation{{node: "a", incarnation: 1, request: requestProbe}}, []uint64{0})
 	l.remove("b")
 	l.base, l.changes = 3, nil
 	second, _ := l.encodeRecord(nil, []uint64{0})

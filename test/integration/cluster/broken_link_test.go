@@ -68,6 +68,9 @@ func TestQoS0SurvivesABrokenLink(t *testing.T) {
 		}
 		wantQoS0(t, meter, "early", early)
 		harness.Says(t, leader.CLI("problems"), "QoS 0 messages dropped when the link")
+		if n := a.Metric("mqcluster_forward_detoured_peers"); n != 1 {
+			t.Errorf("%v peers are counted as detoured, want 1", n)
+		}
 		if n := a.Metric(`mqcluster_forward_received_filters_total{path="gossip"}`); n != 1 {
 			t.Errorf("%v filters are counted as arrived through gossip, want 1", n)
 		}
@@ -123,6 +126,49 @@ func TestSubackMeansSubscribedAcrossABrokenLink(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A pause of a link loses no message and keeps their order, also if a subscription has the link probed meanwhile.
+func TestSubscriptionDuringAPauseOfALink(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := harness.NewCluster(t, harness.Options{})
+		a, b := c.Followers()[0], c.Followers()[1]
+		meter, newcomer := a.Connect(harness.Clean("meter")), b.Connect(harness.Clean("newcomer"))
+		subscribers := []*harness.Client{subscriberOn(b, harness.Clean("plain"), "readings"), subscriberOn(b, harness.Clean("worker"), "$share/pool/readings")}
+		time.Sleep(10 * time.Second) // until the nodes know each other through gossip
+		c.Links.Cut(a, b)
+		time.AfterFunc(900*time.Millisecond, c.Links.Heal)
+		const count = 50
+		for i := range count {
+			if meter.Pub("readings", 0, false, fmt.Sprint(i)); i == 2 {
+				newcomer.Sub(rawmqtt.Sub("unrelated", 0))
+			}
+			time.Sleep(20 * time.Millisecond) // the meter's rate
+		}
+		for _, s := range subscribers {
+			for i, m := range s.Messages(count, harness.Patience) {
+				if string(m.Payload) != fmt.Sprint(i) {
+					t.Fatalf("message %s arrives in place of %d", m.Payload, i)
+				}
+			}
+		}
+	})
+}
+
+// A node that cannot reach the leader has no detour, and reports what its publishers lose before it disconnects them.
+func TestLossesOnTheLinkToTheLeaderAreReported(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		c := harness.NewCluster(t, harness.Options{})
+		leader, follower := c.Leader(), c.Followers()[0]
+		subscriberOn(leader, harness.Clean("display"), "readings")
+		meter := follower.Connect(harness.Clean("meter"))
+		c.Links.Cut(leader, follower)
+		meter.Pub("readings", 0, false, "lost")
+		time.Sleep(20 * time.Second) // until the meter is disconnected
+		c.Links.Heal()
+		c.WaitWhole()
+		harness.Says(t, leader.CLI("problems"), "QoS 0 messages dropped when the link")
+	})
 }
 
 func TestRestartDuringABrokenLink(t *testing.T) {
