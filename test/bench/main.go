@@ -100,7 +100,7 @@ func parse() (options, error) {
 		o.versions[name] = file
 		return nil
 	})
-	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; with persistent sessions and random payloads: 64B, 1KiB, 16KiB and 500KB at full load, paced (1,000 messages/s), wait1 and wait2 (one publisher that waits, at QoS 1 and 2); sigkill, sigstop and sigterm, for the pause when the leader gets that signal; slow-leader and slow-follower, for the time until devices are served when its disk becomes slow (only with three-2ms); failover, of a fleet; fleet, a busy fleet with certificates and passwords while the leader is killed and a third reconnects at once (only with haproxy); quiet, a fleet that reports once a minute; powercut, the same while the leader and then all nodes are killed; storm, the same while all devices drop and return at once; powercut-large, a power cut with 33% of the devices and one with all; tenants, the quiet fleet without tenants and then with one for every 100 devices; workers, for consumers that drain a backlog; tags, for a session with 40,000 filters; resubscribe, for devices that reconnect and subscribe at once, and for what the idle nodes then send during -duration; logins, with generated passwords after all nodes were killed; sizing, for docs/operations/sizing.md; restart, of a node with a large state; and history, for reading from a history that grows tenfold (the last two only with one or three)")
+	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; with persistent sessions and random payloads: 64B, 1KiB, 16KiB and 500KB at full load, paced (1,000 messages/s), wait1 and wait2 (one publisher that waits, at QoS 1 and 2); sigkill, sigstop and sigterm, for the pause when the leader gets that signal; slow-leader and slow-follower, for the time until devices are served when its disk becomes slow (only with three-2ms); failover, of a fleet; fleet, a busy fleet with certificates and passwords while the leader is killed and a third reconnects at once (only with haproxy); quiet, a fleet that reports once a minute; powercut, the same while the leader and then all nodes are killed; storm, the same while all devices drop and return at once; powercut-large, a power cut with 33% of the devices and one with all; tenants, the quiet fleet without tenants and then with one for every 100 devices; workers, for consumers that drain a backlog; tags, for a session with 40,000 filters; resubscribe, for devices that reconnect and subscribe at once, and for what the idle nodes then send during -duration; resubscribe-common, the same with one filter for all; logins, with generated passwords after all nodes were killed; sizing, for docs/operations/sizing.md; restart, of a node with a large state; and history, for reading from a history that grows tenfold (the last two only with one or three)")
 	o.state = defaultState
 	flag.Func("state", "restart: retained topics, and queued messages; history: recorded messages (default 1000000); fleet: the time between two retained states of a sensor (default 1m)", o.setState)
 	flag.IntVar(&o.rounds, "rounds", 0, "runs of each case against each target (default 3; -docs: as planned)")
@@ -284,8 +284,8 @@ func (s *starter) fleetCases(name string, each time.Duration) []bench.Case {
 		return []bench.Case{s.tenantsCase(each)}
 	case "workers":
 		return []bench.Case{workersCase()}
-	case "resubscribe":
-		return []bench.Case{s.resubscribeCase(each)}
+	case "resubscribe", "resubscribe-common":
+		return []bench.Case{s.resubscribeCase(name, each)}
 	case "tags":
 		return []bench.Case{tagsCase()}
 	case "logins":

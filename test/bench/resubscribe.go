@@ -15,12 +15,16 @@ import (
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
-// resubscribeCase has devices with clean sessions reconnect at once, and subscribe to a filter each. It then measures what
-// the idle cluster sends for the time of rest.
-func (s *starter) resubscribeCase(rest time.Duration) bench.Case {
+// resubscribeCase has devices with clean sessions reconnect at once, and subscribe to a filter each, or in the case
+// resubscribe-common to the same one. It then measures what the idle cluster sends for the time of rest.
+func (s *starter) resubscribeCase(name string, rest time.Duration) bench.Case {
 	const storms = 5
 	devices := cmp.Or(s.devices, 6000)
-	return bench.Case{Name: "resubscribe", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (r load.Report, err error) {
+	filterOf := func(id string) string { return "park/" + id + "/command" }
+	if name == "resubscribe-common" {
+		filterOf = func(string) string { return "park/command" }
+	}
+	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (r load.Report, err error) {
 		cluster := s.clusters[t.Name]
 		if cluster == nil {
 			return r, errors.New("this case needs mqcluster")
@@ -31,7 +35,7 @@ func (s *starter) resubscribeCase(rest time.Duration) bench.Case {
 		var waits []time.Duration
 		before, _ := usageOf(t.PIDs)
 		for range storms {
-			more, err := subscribeAtOnce(ctx, t, devices)
+			more, err := subscribeAtOnce(ctx, t, devices, filterOf)
 			if err != nil {
 				return r, err
 			}
@@ -54,7 +58,7 @@ func (s *starter) resubscribeCase(rest time.Duration) bench.Case {
 }
 
 // subscribeAtOnce connects and subscribes all devices, disconnects them, and returns the time from each SUBSCRIBE to its SUBACK.
-func subscribeAtOnce(ctx context.Context, t bench.Target, devices int) ([]time.Duration, error) {
+func subscribeAtOnce(ctx context.Context, t bench.Target, devices int, filterOf func(id string) string) ([]time.Duration, error) {
 	waits, clients := make([]time.Duration, devices), make([]*rawmqtt.Client, devices)
 	defer func() {
 		for _, c := range clients {
@@ -76,7 +80,7 @@ func subscribeAtOnce(ctx context.Context, t bench.Target, devices int) ([]time.D
 				return errors.Join(fmt.Errorf("%s is not connected: %v", id, ack), err)
 			}
 			began := time.Now()
-			if ack, err := c.Subscribe(1, rawmqtt.Sub("park/"+id+"/command", 0)); err != nil || !slices.Equal(ack.Reasons, []byte{0}) {
+			if ack, err := c.Subscribe(1, rawmqtt.Sub(filterOf(id), 0)); err != nil || !slices.Equal(ack.Reasons, []byte{0}) {
 				return errors.Join(fmt.Errorf("%s is not subscribed: %v", id, ack), err)
 			}
 			waits[i] = time.Since(began)

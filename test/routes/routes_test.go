@@ -95,6 +95,16 @@ func TestSubackHoldsAcrossABrokenLink(t *testing.T) {
 	}
 }
 
+// The peers have the filter of a second subscriber already, but it too must miss nothing after its SUBACK.
+func TestSubackForAKnownFilterHoldsAcrossABrokenLink(t *testing.T) {
+	onSite(t, 3, nil, func(t *testing.T, s *site) {
+		b := s.nodes[1]
+		b.subscribe("commands")
+		s.cut(s.nodes[0], b, true)
+		s.wantSubscribed(b, "commands", askAfter+quickly)
+	})
+}
+
 func TestSubackHoldsAlongAChainOfNodes(t *testing.T) {
 	onSite(t, 7, nil, func(t *testing.T, s *site) {
 		for i, a := range s.nodes {
@@ -270,9 +280,13 @@ func TestRoutesSurviveFaults(t *testing.T) {
 				s.faulty.Store(true)
 				timeouts := 0
 				for step := range steps {
+					i, filter := s.intN(len(s.nodes)), fmt.Sprint("probe/", step)
+					if s.intN(3) == 0 {
+						s.nodes[i].subscribe(filter) // Another client has it already.
+					}
 					s.injectFault(step)
 					time.Sleep(time.Duration(10+s.intN(2)*s.intN(3000)) * time.Millisecond) // the age of the fault
-					m, filter := s.nodes[s.intN(len(s.nodes))], fmt.Sprint("probe/", step)
+					m := s.nodes[i]
 					if m.subscribe(filter) >= syncTimeout {
 						timeouts++
 					} else if missed := s.missedBy(m, filter); len(missed) > 0 {

@@ -23,7 +23,7 @@ type routeLog struct {
 	hash    uint64
 	changes []routeChange // versions base+1 … base+len; elements never change
 	base    uint64
-	lastAdd uint64 // version of the newest add
+	lastAdd uint64 // version of the newest add or empty change
 	index   uint64 // the Raft index that a peer must have applied before it confirms through gossip
 	// peers and confirmed hold the peers that Synced waits for, with the version that each has acknowledged on its stream,
 	// or confirmed through gossip.
@@ -67,13 +67,17 @@ func (l *routeLog) add(filter string) {
 	l.appendAwaited(routeChange{filter, true})
 }
 
-// requireApplied makes Synced wait until the peers that confirm through gossip have applied the Raft log up to index. It
-// logs a change without effect, which gives them a new version to confirm.
+// requireApplied makes Synced wait until the peers that confirm through gossip have applied the Raft log up to index.
 func (l *routeLog) requireApplied(index uint64) {
-	const filter = "$"
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.index = max(l.index, index)
+	l.appendEmptyChange()
+}
+
+// appendEmptyChange logs a change without effect, which gives the peers a new version to confirm. l.mu is held.
+func (l *routeLog) appendEmptyChange() {
+	const filter = "$"
 	l.appendAwaited(routeChange{filter, l.filters.has(filter)})
 }
 
@@ -208,8 +212,15 @@ func (l *routeLog) isOverdue(p *peer, confirmed uint64, isDown bool) bool {
 func (l *routeLog) synced() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed || l.minAckedVersion() >= l.lastAdd {
+	if l.closed {
 		return l.alreadySynced
+	}
+	if l.minAckedVersion() >= l.lastAdd {
+		if len(l.confirmed) == 0 {
+			return l.alreadySynced
+		}
+		// The peers have every filter, but a link may just have broken. A confirmation that is overdue has it probed.
+		l.appendEmptyChange()
 	}
 	w := syncWaiter{l.lastAdd, time.Now(), make(chan struct{})}
 	l.waiters = append(l.waiters, w)
