@@ -24,7 +24,7 @@ type linkState struct {
 	receivedAt atomic.Int64 // when the incoming stream last brought a frame, likewise
 	sent       atomic.Int64 // messages written since heardAt
 	lost       atomic.Int64 // messages that were dropped, or may have been, and are not reported yet
-	// probing is set until the peer's next response, if the peer is new or gossips that its stream does not get through.
+	// probing is set until the peer's next response, if the peer is new or has asked for a confirmation through gossip.
 	probing atomic.Bool
 	digest  atomic.Pointer[routeState]  // of the peer's filters, from its metadata in gossip
 	arrived atomic.Pointer[routeRecord] // the peer's newest record, until gossipLoop has applied it

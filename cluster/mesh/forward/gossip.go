@@ -76,7 +76,7 @@ func (f *Forwarder) exchangeRecords(periodic bool) (urgent bool) {
 	for p := range f.eachPeer {
 		d.addPeer(p)
 	}
-	f.routes.setConfirmed(d.confirmed) // From here on, Synced waits for whatever the record will lack.
+	f.routes.setConfirmed(d.confirmed) // This comes first, so that Synced waits for each filter that the record lacks.
 	record, truncated := f.routes.encodeRecord(d.confirmations, d.copiesToServe())
 	changed := !bytes.Equal(record, f.announced)
 	// A peer behind a link that has just gone down may have missed the last broadcast.
