@@ -27,11 +27,11 @@ func TestRecordsArriveOnce(t *testing.T) {
 		a, _, _ := met(t, p)
 		large := strings.Repeat("x", 8<<10)
 		a.Announce([]byte(large), false)
-		time.Sleep(2 * gossipInterval) // of the bubble
+		time.Sleep(2 * gossipInterval) // until a round of gossip has carried it
 		a.Announce([]byte("urgent"), true)
 		synctest.Wait()
 		p.wantRecords("c", "a "+large, "a urgent")
-		time.Sleep(3 * pushPullInterval) // of the bubble
+		time.Sleep(3 * pushPullInterval) // Push/pull repeats the record, which must not be delivered again.
 		p.wantRecords("b", "a "+large, "a urgent")
 		p.wantRecords("a")
 	})
@@ -49,7 +49,7 @@ func TestRecordsAreOrderedByIncarnationAndCounter(t *testing.T) {
 			delegate{a}.NotifyMsg(r)
 		}
 		p.wantRecords("a", "b first", "b restarted", "b last")
-		time.Sleep(time.Second) // of the bubble
+		time.Sleep(time.Second) // until a has passed on what it accepted
 		p.wantRecords("c", "b last")
 	})
 }
@@ -95,7 +95,7 @@ func TestMalformedRecordsAreCounted(t *testing.T) {
 			delegate{a}.NotifyMsg(r)
 		}
 		delegate{a}.MergeRemoteState(slices.Concat([]byte{0, byte(len(good))}, good, []byte{0, 9, 1}), false)
-		time.Sleep(time.Second) // of the bubble
+		time.Sleep(time.Second) // until a has passed on what it accepted
 		if n := value(t, a.metrics.malformedRecords); n != float64(len(bad)+1) {
 			t.Errorf("%v malformed records are counted, want %d", n, len(bad)+1)
 		}

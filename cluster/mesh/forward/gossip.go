@@ -57,7 +57,7 @@ func (f *Forwarder) gossipLoop() {
 		urgent := f.exchangeRecords(false)
 		f.linkMu.Unlock()
 		if urgent {
-			time.Sleep(urgentPause)
+			time.Sleep(urgentPause) // The subscriptions of this time share the next record, which bounds the flood.
 		}
 	}
 }

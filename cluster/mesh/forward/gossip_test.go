@@ -44,7 +44,7 @@ func (g *gossipPartner) send(l *routeLog, from uint64, c confirmation) confirmat
 	if err := g.a.ReceiveRecord("b", record); err != nil {
 		g.t.Fatal(err)
 	}
-	time.Sleep(2 * urgentPause) // of the bubble
+	time.Sleep(2 * urgentPause) // until gossipLoop has applied the record, also if it was pausing
 	g.a.CheckLinks(func(string, int) {})
 	return g.last.confirmationFor("b")
 }
@@ -113,7 +113,7 @@ func TestRevertedPeerReplacesItsRoutes(t *testing.T) {
 		l.filters.remove("forgotten")
 		l.changes, l.lastAdd, l.hash = l.changes[:1:1], 1, hashFilter("kept")
 		l.mu.Unlock()
-		time.Sleep(5 * time.Second) // of the bubble
+		time.Sleep(5 * time.Second) // until the stream has failed on the acknowledgement, and is back
 		if have := a.peer("b").copyState(); have != (routeState{l.logID, 1, hashFilter("kept")}) || !b.Reachable("a") {
 			t.Errorf("a has %+v; the stream is up: %v", have, b.Reachable("a"))
 		}
