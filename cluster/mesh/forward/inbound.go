@@ -100,8 +100,8 @@ type inboundConn struct {
 
 // routeSnapshot collects the complete list of a peer's filters while it is being received.
 type routeSnapshot struct {
-	logID, version, count uint64
-	filters               []string
+	routeUpdate
+	count uint64 // of the filters that the peer has announced
 }
 
 // readLoop performs the handshake on the peer's incoming connection, and handles its frames until an error.
@@ -222,7 +222,7 @@ func (in *inboundConn) handleControl(k frameKind, body []byte) error {
 			return err
 		}
 	case kindSnapBegin:
-		s := &routeSnapshot{}
+		s := &routeSnapshot{routeUpdate: routeUpdate{isSnapshot: true}}
 		if err := decodeNumbers(body, &s.logID, &s.version, &s.count); err != nil {
 			return err
 		}
@@ -281,12 +281,11 @@ func (in *inboundConn) handleSnapshotEnd(body []byte) error {
 	if s == nil || uint64(len(s.filters)) != s.count {
 		return fmt.Errorf("%w: snapshot ended before it was complete", errMalformed)
 	}
-	if hashFilters(s.filters) != hash {
+	if s.hash = hashFilters(s.filters); s.hash != hash {
 		return fmt.Errorf("%w: the filters of a snapshot do not match its hash", errMalformed)
 	}
-	u := routeUpdate{logID: s.logID, version: s.version, isSnapshot: true, filters: s.filters, follows: in.welcomed}
-	in.welcomed = routeState{}
-	return in.apply(u)
+	s.follows, in.welcomed = in.welcomed, routeState{}
+	return in.apply(s.routeUpdate)
 }
 
 func (in *inboundConn) apply(u routeUpdate) error {

@@ -129,6 +129,7 @@ func decodeRecord(b []byte) (*routeRecord, error) {
 	case kindSnapChunk:
 		u.version, u.isSnapshot = r.version, true
 		u.filters, err = decodeFilters(nil, c.b)
+		u.hash = hashFilters(u.filters)
 	}
 	if err != nil || u.logID == 0 || u.version > r.version || uint64(len(u.changes)) > r.version-u.version {
 		return nil, errMalformedRecord

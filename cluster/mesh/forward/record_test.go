@@ -56,7 +56,7 @@ func TestRecordHoldsWhatFits(t *testing.T) {
 	} {
 		confirmations := []confirmation{{node: "b", incarnation: 1, logID: 2, has: 3, serves: 4, request: requestProbe}}
 		b, truncated := tt.log.encodeRecord(confirmations, tt.copies)
-		tt.want.logID = 7
+		tt.want.logID, tt.want.hash = 7, hashFilters(tt.want.filters)
 		want := &routeRecord{version: tt.log.version(), update: tt.want, confirmations: confirmations}
 		if got, err := decodeRecord(b); err != nil || truncated != tt.truncated || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %+v, %v, truncated: %v; want %+v", tt.name, got, err, truncated, want)

@@ -39,6 +39,7 @@ type routeUpdate struct {
 	changes        []routeChange
 	isSnapshot     bool
 	filters        []string
+	hash           uint64 // of filters
 	// follows is a copy that the snapshot is known to be newer than. IDs of route logs are random, so only this can show
 	// which of two logs is the newer.
 	follows routeState
@@ -86,7 +87,7 @@ func (t *routeTable) apply(r *peerRoutes, u routeUpdate, written prometheus.Coun
 
 // replaceRoutes replaces a peer's filters with a snapshot, unless the copy is the same or newer. t.mu is held.
 func (t *routeTable) replaceRoutes(r *peerRoutes, u routeUpdate) (written int) {
-	next := routeState{u.logID, u.version, hashFilters(u.filters)}
+	next := routeState{u.logID, u.version, u.hash}
 	// A route log goes back if the peer's VM is reverted to a snapshot that includes its memory.
 	wentBack := u.logID == u.follows.logID && u.version < u.follows.version
 	if next == r.routeState || u.logID == r.logID && u.version < r.version && !wentBack {

@@ -38,7 +38,7 @@ func TestCopyNeverGoesBack(t *testing.T) {
 		for range 30 {
 			from := rapid.Uint64Range(0, l.version()).Draw(rt, "from")
 			to, before := from, routes.version
-			u := routeUpdate{logID: l.logID, version: from, isSnapshot: true, filters: versions[from]}
+			u := routeUpdate{logID: l.logID, version: from, isSnapshot: true, filters: versions[from], hash: hashFilters(versions[from])}
 			if rapid.Bool().Draw(rt, "changes") {
 				to = rapid.Uint64Range(from, l.version()).Draw(rt, "to")
 				u = routeUpdate{logID: l.logID, version: from, changes: l.changes[from:to]}
@@ -59,7 +59,7 @@ func TestCopyNeverGoesBack(t *testing.T) {
 func TestCopyMovesOnlyToALaterLog(t *testing.T) {
 	const held, other = 1, 2
 	snapshot := func(logID, version uint64, follows routeState) routeUpdate {
-		return routeUpdate{logID: logID, version: version, isSnapshot: true, filters: []string{"new"}, follows: follows}
+		return routeUpdate{logID: logID, version: version, isSnapshot: true, filters: []string{"new"}, hash: hashFilter("new"), follows: follows}
 	}
 	for _, tt := range []struct {
 		name string
@@ -77,7 +77,8 @@ func TestCopyMovesOnlyToALaterLog(t *testing.T) {
 	} {
 		met := logOf(t).metrics
 		table, routes := newRouteTable(10, met), &peerRoutes{bit: 1}
-		if err := table.apply(routes, routeUpdate{logID: held, version: 5, isSnapshot: true, filters: []string{"old"}}, met.byStream); err != nil {
+		old := routeUpdate{logID: held, version: 5, isSnapshot: true, filters: []string{"old"}, hash: hashFilter("old")}
+		if err := table.apply(routes, old, met.byStream); err != nil {
 			t.Fatal(err)
 		}
 		err := table.apply(routes, tt.u, met.byStream)
