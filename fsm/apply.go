@@ -47,7 +47,7 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 	}
 	defer s.state.streams.unblockViews() // makeVisible does this, unless the store halts first
 	gen, first := s.gen.Load(), s.state.applied+1
-	a := &applier{state: s.state, db: gen.db, scratch: &s.scratch, blamed: first}
+	a := &applier{state: s.state, gen: gen, db: gen.db, scratch: &s.scratch, blamed: first}
 	defer s.haltOnPanic(a)
 	a.beginBatch(gen.db)
 	for _, l := range logs {
@@ -56,7 +56,7 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 		}
 		if l.Type == raft.LogCommand {
 			before := a.wallTime()
-			a.blamed = l.Index
+			a.blamed, a.entrySum = l.Index, EntrySum(l.Data)
 			if err := a.applyEntry(l.Index, l.Data); err != nil {
 				s.haltApply(fmt.Errorf("apply Raft log entry %d: %w", l.Index, err))
 				return
@@ -64,7 +64,7 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 			a.indexChangedBans()
 			a.notePause(l.Term, before)
 			a.reassignScheduled()
-			a.digestEntry(l.Index, l.Data)
+			a.digestEntry(l.Index)
 		}
 		s.state.applied = l.Index
 		if a.cuts != nil {
@@ -73,6 +73,9 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 	}
 	a.blamed = first
 	a.commit()
+	if a.err == nil {
+		a.err = gen.payloads.copyOldest()
+	}
 	if a.needsFlush && a.err == nil {
 		_, a.err = gen.db.AsyncFlush()
 	}
@@ -118,7 +121,8 @@ func (s *scratch) reset() {
 // applier applies one batch of Raft entries to the state, and collects their Pebble writes and events.
 type applier struct {
 	*state
-	db *pebble.DB
+	gen *generation
+	db  *pebble.DB // of gen
 	*scratch
 	err error // the first storage error, which halts the node
 	// uncommitted are this batch's postings for share groups, which reads from Pebble do not see yet.
@@ -152,7 +156,8 @@ type applier struct {
 	blamed    uint64
 	command   *logpb.Item
 	index     uint64
-	posOffset int // the next free offset within the entry at index
+	entrySum  uint64 // the EntrySum of the entry at index
+	posOffset int    // the next free offset within the entry at index
 	// deferred counts the messages that the current entry has put into the queues of share groups.
 	deferred reassignBudget
 }
@@ -167,8 +172,9 @@ func (a *applier) commit() {
 	a.storeEntryDigest()
 	a.storeDirtyLedgers()
 	a.storeStreams()
+	a.storeReferenceMarker()
 	if a.err == nil {
-		a.err = a.writes.commit()
+		a.err = a.writes.commit(a.gen.payloads)
 	}
 }
 

@@ -23,6 +23,8 @@ type decoder struct {
 	list        []*logpb.Item
 	lastClient  string
 	source      *state
+	data        []byte   // the entry
+	large       [][]byte // its payloads that are slices of it, with the rest of it as their capacity
 }
 
 // decodedCommand is reusable memory for one decoded command that is a publish or a PUBREL.
@@ -61,7 +63,8 @@ const (
 // decodeEntry decodes a Raft log entry, and adds its topics to the cache of st. The entry, its batch,
 // publishes and PUBRELs are valid until the next call. Strings, byte slices and other commands stay valid.
 func (d *decoder) decodeEntry(data []byte, st *state) (*logpb.Entry, error) {
-	d.source = st
+	clear(d.large)
+	d.source, d.data, d.large = st, data, d.large[:0]
 	if d.readEntry(data) {
 		return &d.entry, nil
 	}
@@ -208,6 +211,8 @@ func (d *decoder) readPublish(it *decodedCommand, data []byte) bool {
 			case fieldPubPayload:
 				if p.Payload = slices.Clip(v); len(v) < LargePayload {
 					p.Payload = bytes.Clone(v)
+				} else {
+					d.large = append(d.large, v)
 				}
 			case fieldPubProperties:
 				p.Properties = bytes.Clone(v)
@@ -233,6 +238,16 @@ func (d *decoder) readPublish(it *decodedCommand, data []byte) bool {
 		}
 		return ok
 	})
+}
+
+// payloadOffset returns the offset of a non-empty payload in the last decoded entry, if it is a slice of that.
+func (d *decoder) payloadOffset(payload []byte) (offset int, ok bool) {
+	for _, v := range d.large {
+		if &v[0] == &payload[0] && len(v) == len(payload) {
+			return cap(d.data) - cap(v), true
+		}
+	}
+	return 0, false
 }
 
 // cachedTopic returns the topic cache entry of command i of the last decoded batch. It returns nil unless

@@ -14,7 +14,8 @@ import (
 // postings. Each of these kinds is written in key order, because the memtable then inserts a key beside the
 // previous one without a search. They go first, so that a deletion in the same batch comes after the write.
 type writes struct {
-	messages      *pebble.Batch // already in key order, because positions grow
+	messages      *pebble.Batch       // already in key order, because positions grow
+	referenced    []referencedPayload // the payloads to which messages refers
 	postings      []pendingPosting
 	postingValues []byte
 	records       *pebble.Batch // history records; nil until there is one
@@ -28,7 +29,7 @@ type pendingPosting struct {
 
 func (w *writes) beginBatch(db *pebble.DB) {
 	w.messages, w.other = db.NewBatch(), db.NewBatch()
-	w.postings, w.postingValues = w.postings[:0], w.postingValues[:0]
+	w.postings, w.postingValues, w.referenced = w.postings[:0], w.postingValues[:0], nil
 }
 
 func (w *writes) isBatchEmpty() bool {
@@ -53,7 +54,7 @@ func (w *writes) writePosting(filter uint64, p session.Pos, number, bytes, soleS
 }
 
 // commit writes everything to Pebble as one batch, without a sync.
-func (w *writes) commit() error {
+func (w *writes) commit(payloads *payloadStore) error {
 	slices.SortFunc(w.postings, func(x, y pendingPosting) int {
 		return cmp.Or(cmp.Compare(x.filter, y.filter), cmp.Compare(x.pos, y.pos))
 	})
@@ -73,7 +74,8 @@ func (w *writes) commit() error {
 		err = b.Apply(w.other, nil)
 	}
 	if err == nil {
-		err = b.Commit(pebble.NoSync)
+		err = payloads.commit(b, w.referenced)
 	}
+	w.referenced = nil
 	return errors.Join(err, w.other.Close(), b.Close())
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 
@@ -41,6 +42,9 @@ func newScript(t *testing.T) *script {
 	}
 	for i := range 16 {
 		put("x/1", fmt.Sprint("one ", i), 1+uint32(i%2), false)
+		if i%2 == 0 {
+			put("x/1", strings.Repeat(fmt.Sprint("large ", i), minReferencedPayload/6), 1, false)
+		}
 		put(fmt.Sprint("r/", i%5), fmt.Sprint("kept ", i), 1, true)
 		if i%4 == 3 {
 			r.admin("a", &logpb.Item{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{Sessions: []*logpb.SessionProgress{
@@ -66,13 +70,13 @@ func saved(t *testing.T, s *Store) kept {
 	at := s.AppliedIndex()
 	data, err := snapshotBytes(s)
 	require.NoError(t, err)
-	return kept{at, data}
+	return kept{at, at, data}
 }
 
-// kept is the newest snapshot of raft: on disk, and the log behind it is gone.
+// kept is the newest snapshot of raft: on disk, and the log up to truncated is gone.
 type kept struct {
-	index uint64
-	data  []byte
+	index, truncated uint64
+	data             []byte
 }
 
 // life is one store from its first start to its last end, as a node leads it.
@@ -117,7 +121,7 @@ func (l *life) halt(err error) {
 func (l *life) start() error {
 	s, err := Open(l.t.Context(), Config{
 		Dir: "data/state", Node: "a", FS: l.fs, KeepDead: true, CacheBytes: 1 << 20, MemTableBytes: 256 << 10,
-	}, Deps{Halt: l.halt})
+	}, Deps{Halt: l.halt, OpenLog: memoryLog{l.script.logs, l.newest().truncated}.open})
 	if err != nil {
 		return err
 	}
@@ -147,6 +151,7 @@ func (l *life) must() {
 }
 
 func (l *life) feed(from, to int) {
+	l.store.gen.Load().payloads.maxBytes = 5 * minReferencedPayload / 2 // The third large message makes it copy the first.
 	for i := from; i < to; i += 3 {
 		l.store.ApplyBatch(l.script.logs[i:min(i+3, to)])
 	}
@@ -162,7 +167,7 @@ func (l *life) snapshot() {
 	defer snap.Release()
 	sink := &memSink{}
 	if snap.Persist(sink) == nil {
-		l.keep(kept{at, sink.Bytes()})
+		l.keep(kept{at, l.store.SelfContainedIndex(), sink.Bytes()})
 	}
 }
 
@@ -175,14 +180,20 @@ func (l *life) run() {
 		l.must()
 		l.feed(0, n/4)
 		l.snapshot()
-		l.feed(n/4, n/2)
+		l.feed(n/4, n/2-3)
+		_ = closeWithReferences(l.store)
+		l.must()
+		l.feed(n/2-3, n/2)
 		l.snapshot()
-		l.feed(n/2, n/2+3)
+		l.feed(n/2, n/2+6)
+		_ = l.store.gen.Load().db.Flush() // as when the memtable is full
 		// The leader sends a snapshot: raft has it on disk before it restores it,
 		// and sends it again where that fails.
-		l.keep(kept{l.script.logs[l.script.installAt-1].Index, l.script.install})
+		received := l.script.logs[l.script.installAt-1].Index
+		l.keep(kept{received, l.store.SelfContainedIndex(), l.script.install})
 		for range 2 {
 			if l.store.Restore(io.NopCloser(bytes.NewReader(l.script.install))) == nil {
+				l.keep(kept{received, received, l.script.install})
 				break
 			}
 		}

@@ -22,6 +22,7 @@ type world struct {
 	*rapid.T
 	tape   *tape
 	epochs map[string]uint64
+	large  bool // most payloads are large enough for a reference
 }
 
 func (w *world) client() string {
@@ -77,6 +78,8 @@ func (w *world) item() *logpb.Item {
 		}
 		if p.Payload[0] == '0' {
 			p.Payload = nil // clears what is retained
+		} else if w.large && p.Payload[0] != '1' {
+			p.Payload = noise(int(w.small("noise", 1000)), minReferencedPayload+int(w.small("size", 2))-1)
 		}
 		if s := w.small("expiry", 20); s > 10 {
 			p.Expiry = &s

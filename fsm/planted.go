@@ -27,6 +27,8 @@ const (
 	lateWill
 	// neverBlocked gives a partition to its new owner while the previous one still holds messages of it.
 	neverBlocked
+	// keepReferences takes a snapshot, and so lets the Raft log be truncated, without copying the referenced payloads.
+	keepReferences
 )
 
 // lateWillDelay is how long the planted fault lateWill delays a will, in ms of cluster time.

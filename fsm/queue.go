@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -116,7 +115,13 @@ func (a *applier) enqueueFailed(p session.Pos, m *session.Message, filters []*fi
 		tail, err = proto.MarshalOptions{Deterministic: true}.Marshal(&logpb.Message{Failure: failure})
 		a.err = cmp.Or(a.err, err)
 	}
-	a.writeMessage(p, sizeMessage(m, filters)+len(tail), func(dst []byte) []byte { return append(appendMessage(dst, m, filters), tail...) })
+	stored, head := *m, []byte(nil)
+	if ref, ok := a.referToPayload(p, m.Payload, filters); ok {
+		stored.Payload, head = nil, ref.append(make([]byte, 0, referenceBytes))
+	}
+	a.writeMessage(p, len(head)+sizeMessage(&stored, filters)+len(tail), func(dst []byte) []byte {
+		return append(appendMessage(append(dst, head...), &stored, filters), tail...)
+	})
 	a.state.stored.addMessage(size)
 	a.posted = append(a.posted, newRecentMessage(p, size, filters))
 	a.cacheSharedMessage(uncommittedMessage{p, m, failure, len(filters) == 1}, filters)
@@ -151,15 +156,21 @@ func missingMessageError(p session.Pos) error {
 	return fmt.Errorf("%w (%d.%d)", errNoMessage, p.Index(), p.Item())
 }
 
-func readMessage(db pebble.Reader, p session.Pos) (*logpb.Message, error) {
-	v, closer, err := db.Get(messageKey(p))
+// readMessageRecord passes the record of the queued message at p to decode, which must not keep it.
+func readMessageRecord[T any](db pebble.Reader, p session.Pos, decode func(record []byte) (T, error)) (none T, _ error) {
+	record, closer, err := db.Get(messageKey(p))
 	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, missingMessageError(p)
+		return none, missingMessageError(p)
 	}
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	defer closer.Close()
-	m := new(logpb.Message)
-	return m, proto.Unmarshal(bytes.Clone(v), m)
+	return decode(record)
+}
+
+// readMessage reads the queued message at p, with its payload.
+func (a *applier) readMessage(p session.Pos) (*logpb.Message, error) {
+	payloads := a.gen.payloads.current.Load()
+	return readMessageRecord(a.db, p, func(record []byte) (*logpb.Message, error) { return payloads.decodeMessage(p, record) })
 }

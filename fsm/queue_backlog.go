@@ -151,16 +151,12 @@ func (v *view) measureFilter(it *pebble.Iterator, b *Backlog, s *sess, f *filter
 }
 
 // readMessageSummary returns the size and times of the stored message at p, or zeros if it has been deleted.
-func (v *view) readMessageSummary(p session.Pos) (o messageSummary, err error) {
-	value, closer, err := v.snap.Get(messageKey(p))
-	if errors.Is(err, pebble.ErrNotFound) {
-		return messageSummary{}, nil
+func (v *view) readMessageSummary(p session.Pos) (messageSummary, error) {
+	o, err := readMessageRecord(v.snap, p, parseMessageSummary)
+	if errors.Is(err, errNoMessage) {
+		err = nil
 	}
-	if err != nil {
-		return o, err
-	}
-	o, err = parseMessageSummary(value)
-	return o, errors.Join(err, closer.Close())
+	return o, err
 }
 
 // maxMomentsBytes limits the total size of the messages that one call of Store.Moments reads.

@@ -9,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"google.golang.org/protobuf/proto"
 )
 
 // isSubscribed reports whether m is a client, and has not unsubscribed.
@@ -201,7 +200,7 @@ func (a *applier) readSharedBacklog(n *sub, after session.Pos, budget *reassignB
 			out = append(out, postedMessage{u.pos, m, u.alone})
 		}
 	}
-	count, err2 := loadMessages(a.db, out, budget)
+	count, err2 := a.loadMessages(out, budget)
 	if err = errors.Join(err, err2); err != nil && a.err == nil {
 		a.err = err
 	}
@@ -210,8 +209,9 @@ func (a *applier) readSharedBacklog(n *sub, after session.Pos, budget *reassignB
 
 // loadMessages reads the missing messages of list until the budget runs out, and returns how many elements it
 // covered. It uses one iterator, which keeps its current block between reads.
-func loadMessages(db pebble.Reader, list []postedMessage, budget *reassignBudget) (count int, err error) {
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{keyMessage}, UpperBound: []byte{keyMessage + 1}})
+func (a *applier) loadMessages(list []postedMessage, budget *reassignBudget) (count int, err error) {
+	payloads := a.gen.payloads.current.Load()
+	it, err := a.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keyMessage}, UpperBound: []byte{keyMessage + 1}})
 	if err != nil {
 		return 0, err
 	}
@@ -225,8 +225,7 @@ func loadMessages(db pebble.Reader, list []postedMessage, budget *reassignBudget
 			if k := messageKey(w.pos); !it.SeekGE(k) || !bytes.Equal(it.Key(), k) {
 				return i, errors.Join(it.Error(), missingMessageError(w.pos))
 			}
-			w.msg = new(logpb.Message)
-			if err := proto.Unmarshal(it.Value(), w.msg); err != nil {
+			if w.msg, err = payloads.decodeMessage(w.pos, it.Value()); err != nil {
 				return i, err
 			}
 			w.alone = len(w.msg.Filters) == 1

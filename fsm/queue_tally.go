@@ -56,9 +56,10 @@ type messageSummary struct {
 	stamp, expiresAt int64
 }
 
-// parseMessageSummary reads an encoded logpb.Message without allocating, because a scan reads millions.
-func parseMessageSummary(v []byte) (messageSummary, error) {
-	o := messageSummary{size: 64}
+// parseMessageSummary reads the record of a message without allocating, because a scan reads millions.
+func parseMessageSummary(record []byte) (messageSummary, error) {
+	ref, v, _ := cutReference(record)
+	o := messageSummary{size: 64 + uint64(ref.size)}
 	for len(v) > 0 {
 		field, kind, n := protowire.ConsumeTag(v)
 		if n < 0 {
@@ -170,14 +171,14 @@ func (q *backlogCounter) addSession(client string) error {
 // addMessage counts the message at p. If size is 0, it reads the message to find the size.
 func (q *backlogCounter) addMessage(p session.Pos, size uint64) error {
 	if size == 0 {
-		m, err := readMessage(q.snap, p)
+		m, err := readMessageRecord(q.snap, p, parseMessageSummary)
 		if errors.Is(err, errNoMessage) {
 			return nil // the cursor has passed it, and it was collected
 		}
 		if err != nil {
 			return err
 		}
-		size = messageSize(m)
+		size = m.size
 	}
 	q.seen[p] = true
 	q.messages++

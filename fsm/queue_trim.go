@@ -109,7 +109,7 @@ func (a *applier) readQueuedMessage(s *sess, p session.Pos) (*logpb.Message, *su
 		if err != nil {
 			return nil, nil, err
 		}
-		m, err := readMessage(a.db, p)
+		m, err := a.readMessage(p)
 		if m != nil {
 			m.Filters = nil
 		}

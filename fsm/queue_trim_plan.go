@@ -317,11 +317,11 @@ func (p *trimPlanner) filterTotalsAt(f *filter, at session.Pos, newest, newestBy
 	if err != nil {
 		return 0, 0, err
 	}
-	m, err := readMessage(p.v.snap, q)
+	m, err := readMessageRecord(p.v.snap, q, parseMessageSummary)
 	if err != nil {
 		return 0, 0, err
 	}
-	return number - min(number, 1), bytes - min(bytes, messageSize(m)), nil
+	return number - min(number, 1), bytes - min(bytes, m.size), nil
 }
 
 // planConnectorLimits plans the trims for each connector's own limits, on its queue and its refused messages.

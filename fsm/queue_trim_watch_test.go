@@ -25,9 +25,9 @@ func scanForTrims(t *testing.T, store *Store) (trims map[string]uint64, backlogg
 		size := uint64(0)
 		for _, n := range slices.DeleteFunc(slices.Clone(s.subList()), func(n *sub) bool { return !n.hasQueue() }) {
 			err := eachPosting(db, n.filter.id, max(s.cursorPos(), n.since), func(p session.Pos, _ []byte) (bool, error) {
-				m, err := readMessage(db, p)
+				m, err := readMessageRecord(db, p, parseMessageSummary)
 				if err == nil {
-					queue, size = append(queue, recentMessage{pos: p, size: messageSize(m)}), size+messageSize(m)
+					queue, size = append(queue, recentMessage{pos: p, size: m.size}), size+m.size
 					backlogged[s] = struct{}{}
 				}
 				return true, err

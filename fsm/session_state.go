@@ -92,8 +92,9 @@ type filter struct {
 	lastPos     atomic.Uint64 // position of the newest posting
 	// posted and bytes are the running totals of messages and bytes, as stored in the newest posting.
 	posted, bytes atomic.Uint64
-	threshold     [2]uint64 // the totals at which its sessions are due in trimWatch; 0 for none
-	isBacklogged  bool      // it is in state.backlogged
+	threshold     [2]uint64   // the totals at which its sessions are due in trimWatch; 0 for none
+	isBacklogged  bool        // it is in state.backlogged
+	copiedUpTo    session.Pos // its newest large message that is too old for a reference; see referToPayload
 	// These belong to the garbage collector. They are the positions up to which postings are acknowledged by all
 	// subscribers, are deleted, and may be missing from its cache of recent messages.
 	deadUpTo, deletedUpTo, uncachedUpTo session.Pos

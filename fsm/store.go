@@ -46,6 +46,8 @@ type Config struct {
 	Deadline time.Duration
 	// KeepDead turns off the deletion of acknowledged messages and postings, for tests that compare stores.
 	KeepDead bool
+	// DropLostPayloads makes Open delete the queued messages whose Raft log entries are lost, instead of failing.
+	DropLostPayloads bool
 	// StepSize replaces the number of disconnects and timers in one entry, for tests. All nodes need the same value.
 	StepSize int
 
@@ -65,6 +67,9 @@ type Deps struct {
 	// Room reports whether the disk has space for this many more bytes. It is called before a snapshot is
 	// taken or restored. If it is nil, there is always space.
 	Room func(bytes uint64) bool
+	// OpenLog lets the state refer to large payloads in the Raft log instead of storing them. Open calls it if a crash
+	// has left such references. The log must not be truncated beyond SelfContainedIndex.
+	OpenLog func() LogReader
 }
 
 // Store is one node's copy of the replicated state. It implements raft.FSM and raft.BatchingFSM.
@@ -150,7 +155,7 @@ func Open(_ context.Context, cfg Config, deps Deps) (_ *Store, err error) {
 	if err := s.removeStaleFiles(keep); err != nil {
 		return nil, err
 	}
-	gen, st, err := s.openGeneration(name)
+	gen, st, err := s.openGeneration(name, deps.OpenLog)
 	if err != nil {
 		return nil, err
 	}
@@ -177,6 +182,9 @@ func (s *Store) installState(gen *generation, st *state) {
 	st.streams.maxOpen, st.streams.views = cmp.Or(s.cfg.maxOpenBytes, maxOpenBytes), &s.historyViewsMu
 	st.streams.blockViews()
 	s.state, st.visits = st, &s.visits
+	if gen.payloads.selfContained.Store(st.applied); s.deps.OpenLog != nil {
+		gen.payloads.maxBytes = 2 * s.cfg.MemTableBytes
+	}
 	s.gen.Store(gen)
 	s.makeVisible()
 }
@@ -218,7 +226,7 @@ func (s *Store) Close() error {
 	s.closed = true
 	s.awaitCheckpoint()
 	gen := s.gen.Load()
-	err := gen.db.Flush()
+	err := errors.Join(gen.payloads.copyAll(), gen.db.Flush())
 	gen.release()
 	return errors.Join(err, s.fsCloser.Close())
 }
@@ -267,6 +275,7 @@ func (s *Store) ForgetTopics() {
 // is closed when its last reader releases it.
 type generation struct {
 	db       *pebble.DB
+	payloads *payloadStore
 	name     string
 	refs     atomic.Int64
 	onUnused func(*generation)
@@ -389,16 +398,24 @@ func (s *Store) removeStaleFiles(keep string) error {
 	return nil
 }
 
-func (s *Store) openGeneration(name string) (*generation, *state, error) {
+// openGeneration opens and loads a Pebble directory. openLog is as for loadPayloads.
+func (s *Store) openGeneration(name string, openLog func() LogReader) (*generation, *state, error) {
 	db, err := pebble.Open(filepath.Join(s.cfg.Dir, name), s.pebbleOptions())
 	if err != nil {
 		return nil, nil, fmt.Errorf("open the state: %w", classifyOpenError(err))
 	}
-	gen := &generation{db: db, name: name, onUnused: s.closeGeneration}
+	gen := &generation{db: db, payloads: newPayloadStore(db), name: name, onUnused: s.closeGeneration}
 	gen.refs.Store(1)
+	lost := s.loadPayloads(db, openLog)
+	if lost != nil && !errors.Is(lost, ErrEntryLost) {
+		return nil, nil, errors.Join(fmt.Errorf("copy payloads from the Raft log: %w", lost), db.Close())
+	}
 	st, err := loadState(db, s.cfg.Node)
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("read the state: %w", classifyOpenError(err)), db.Close())
+	}
+	if lost != nil {
+		return nil, nil, errors.Join(&LostPayloadError{lost, st.visible.members}, db.Close())
 	}
 	if err := upgradeFormat(db, stateFormats(), st.reached); err != nil {
 		return nil, nil, errors.Join(err, db.Close())

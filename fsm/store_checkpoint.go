@@ -23,11 +23,16 @@ func IsTable(name string) bool {
 	return filepath.Ext(name) == ".sst" || filepath.Ext(name) == ".blob"
 }
 
-// Flush writes Pebble's memtable to disk and waits for that, without blocking apply. Call it before Snapshot,
-// which blocks apply until earlier flushes have finished.
+// Flush makes what is applied durable without the Raft log. Apply waits while referenced payloads are copied, but not
+// for the flush of the memtable. Call it before Snapshot, which blocks apply until earlier flushes have finished.
 func (s *Store) Flush() error {
+	s.mu.Lock()
 	gen := s.acquireGeneration()
 	defer gen.release()
+	err := gen.payloads.copyAll()
+	if s.mu.Unlock(); err != nil {
+		return err
+	}
 	flushed, err := startFlush(gen.db)
 	if err == nil {
 		<-flushed
@@ -93,11 +98,14 @@ type pendingCheckpoint struct {
 
 var errLaterEntriesFlushed = errors.New("later entries were flushed before the checkpoint was taken")
 
-// startCheckpointFlush waits for the previous checkpoint, then starts to flush the memtable for a new one.
-// The caller holds the apply lock, and must close the result's done channel.
-func (s *Store) startCheckpointFlush(db *pebble.DB) (*pendingCheckpoint, error) {
+// startCheckpointFlush waits for the previous checkpoint, copies the referenced payloads, and starts to flush the
+// memtable for a new checkpoint. The caller holds the apply lock, and must close the result's done channel.
+func (s *Store) startCheckpointFlush(gen *generation) (*pendingCheckpoint, error) {
 	s.awaitCheckpoint()
-	flushed, err := startFlush(db)
+	if err := gen.payloads.copyAll(); err != nil {
+		return nil, err
+	}
+	flushed, err := startFlush(gen.db)
 	if err != nil {
 		return nil, err
 	}

@@ -32,13 +32,15 @@ type snapshotReader interface {
 
 // pebbleSnapshot is a snapshot of the database of gen, which stays open until the snapshot is closed.
 type pebbleSnapshot struct {
-	gen  *generation
-	snap *pebble.Snapshot
+	gen      *generation
+	snap     *pebble.Snapshot
+	payloads *payloadSet // those to which snap refers
 }
 
 func (s *Store) newPebbleSnapshot() *pebbleSnapshot {
 	gen := s.acquireGeneration()
-	return &pebbleSnapshot{gen: gen, snap: gen.db.NewSnapshot()}
+	snap, payloads := gen.payloads.newSnapshot()
+	return &pebbleSnapshot{gen, snap, payloads}
 }
 
 func (p *pebbleSnapshot) close() error {
@@ -73,10 +75,15 @@ func (p *pebbleSnapshot) eachForBackup(f func(k, v []byte) error) (err error) {
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		if k := it.Key(); !kindOf(k[0]).noBackup {
-			if err := f(k, it.Value()); err != nil {
-				return err
-			}
+		if kindOf(it.Key()[0]).noBackup {
+			continue
+		}
+		v, err := p.payloads.resolve(it.Key(), it.Value())
+		if err == nil {
+			err = f(it.Key(), v)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	return nil

@@ -103,10 +103,11 @@ func (c *Copy) Sums(step func() error, parts []int, f func(k []byte, s Sum) erro
 
 // digestScan is one pass over a copy of the state, which yields the records that must be equal on all nodes.
 type digestScan struct {
-	snap   *pebble.Snapshot
-	queues map[uint64]liveQueue
-	step   func() error
-	yield  func(k, v []byte) error
+	snap     *pebble.Snapshot
+	payloads *payloadSet
+	queues   map[uint64]liveQueue
+	step     func() error
+	yield    func(k, v []byte) error
 
 	faults []string
 	// These describe the previous posting: its filter ID, and that filter's running count and byte sum.
@@ -125,7 +126,7 @@ type liveQueue struct {
 // It omits acknowledged messages and postings (queue index entries), which each node deletes in its own time,
 // and the values of postings, which are local. faults lists the inconsistencies that it finds.
 func (p *pebbleSnapshot) eachComparable(step func() error, yield func(k, v []byte) error) (faults []string, err error) {
-	x := digestScan{snap: p.snap, queues: map[uint64]liveQueue{}, step: step, yield: yield}
+	x := digestScan{snap: p.snap, payloads: p.payloads, queues: map[uint64]liveQueue{}, step: step, yield: yield}
 	if err := x.loadLiveQueues(); err != nil {
 		return nil, fmt.Errorf("read the subscriptions: %w", err)
 	}
@@ -160,10 +161,16 @@ func (x *digestScan) yieldIfLive(k, v []byte) error {
 		}
 		v = nil
 	case keyMessage:
-		live, err := x.isMessageLive(k, v)
+		_, message, _ := cutReference(v)
+		live, err := x.isMessageLive(k, message)
 		if err != nil || !live {
 			return err
 		}
+		if v, err = x.payloads.resolve(k, v); err != nil {
+			return err
+		}
+	case keyReferences:
+		return nil
 	}
 	return x.yield(k, v)
 }
@@ -323,15 +330,18 @@ type entryDigests struct {
 // digestAt is the running hash of the applied entries from a log index on, until the next command entry.
 type digestAt struct{ index, sum uint64 }
 
+// EntrySum returns the hash of the data of one Raft log entry.
+func EntrySum(data []byte) uint64 { return xxhash.Sum64(data) }
+
 // digestEntry adds the entry that was just applied to the running hash. An older version keeps no such hash,
 // so all nodes restart it at the entry with which the last member reaches LevelSelfCheck.
-func (a *applier) digestEntry(index uint64, data []byte) {
+func (a *applier) digestEntry(index uint64) {
 	d, sum := &a.digests, uint64(0)
 	if a.level >= LevelSelfCheck {
 		var b [24]byte
 		binary.BigEndian.PutUint64(b[:], d.sum)
 		binary.BigEndian.PutUint64(b[8:], index)
-		binary.BigEndian.PutUint64(b[16:], xxhash.Sum64(data))
+		binary.BigEndian.PutUint64(b[16:], a.entrySum)
 		sum = xxhash.Sum64(b[:])
 	}
 	if sum != d.sum {

@@ -256,15 +256,15 @@ func (c *collector) collectRound() error {
 		if c.isStopping() {
 			return nil
 		}
-		if err := c.collectUncached(gen.db, f); err != nil {
+		if err := c.collectUncached(gen, f); err != nil {
 			return err
 		}
 	}
-	if err := c.sweepRecent(gen.db); err != nil {
+	if err := c.sweepRecent(gen); err != nil {
 		return err
 	}
 	defer c.counted.stored.collectedIndex.Store(c.roundIndex)
-	return c.collectUnreferenced(gen.db, candidates)
+	return c.collectUnreferenced(gen, candidates)
 }
 
 func (c *collector) isStopping() bool { return c.ctx.Err() != nil }

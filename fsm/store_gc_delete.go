@@ -16,18 +16,18 @@ const (
 )
 
 // collectUnreferenced deletes those of the candidate messages that no posting (queue index entry) refers to.
-func (c *collector) collectUnreferenced(db *pebble.DB, candidates []session.Pos) error {
+func (c *collector) collectUnreferenced(gen *generation, candidates []session.Pos) error {
 	if len(candidates) == 0 {
 		return nil
 	}
-	b := db.NewBatch()
+	b := gen.db.NewBatch()
 	var gone deletedMessages
 	for _, p := range candidates {
-		if err := gone.deleteIfUnreferenced(db, b, 0, p); err != nil {
+		if err := gone.deleteIfUnreferenced(gen.db, b, 0, p); err != nil {
 			return errors.Join(err, b.Close())
 		}
 	}
-	err := b.Commit(pebble.NoSync)
+	err := gen.payloads.commit(b, nil)
 	gone.subtractFrom(c.counted.stored)
 	return errors.Join(err, b.Close())
 }
@@ -46,9 +46,9 @@ func (g *deletedMessages) subtractFrom(count *queueTotals) {
 
 // collectUncached deletes, in bounded batches, the dead postings (acknowledged queue index entries) of f that
 // the collector does not have in memory, and the messages to which nothing else refers.
-func (c *collector) collectUncached(db *pebble.DB, f *filter) error {
+func (c *collector) collectUncached(gen *generation, f *filter) error {
 	for f.uncachedUpTo > f.deletedUpTo && f.deadUpTo > f.deletedUpTo {
-		n, err := c.collectUncachedBatch(db, f)
+		n, err := c.collectUncachedBatch(gen, f)
 		if err != nil || n == maxCollectPostings && c.isStopping() {
 			return err
 		}
@@ -62,9 +62,9 @@ func (c *collector) collectUncached(db *pebble.DB, f *filter) error {
 
 // collectUncachedBatch deletes one batch for collectUncached and returns the number of postings in it. It seeks
 // past the postings that were deleted before, so that it does not walk over their tombstones.
-func (c *collector) collectUncachedBatch(db *pebble.DB, f *filter) (int, error) {
+func (c *collector) collectUncachedBatch(gen *generation, f *filter) (int, error) {
 	low := min(f.deadUpTo, f.uncachedUpTo)
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: postingKey(f.id, f.deletedUpTo+1), UpperBound: postingKey(f.id, low+1)})
+	it, err := gen.db.NewIter(&pebble.IterOptions{LowerBound: postingKey(f.id, f.deletedUpTo+1), UpperBound: postingKey(f.id, low+1)})
 	if err != nil {
 		return 0, err
 	}
@@ -80,7 +80,7 @@ func (c *collector) collectUncachedBatch(db *pebble.DB, f *filter) (int, error) 
 	if err := it.Close(); err != nil || len(dead) == 0 {
 		return 0, err
 	}
-	b := db.NewBatch()
+	b := gen.db.NewBatch()
 	ranged := len(dead) >= minRangeDelete
 	if ranged {
 		err = b.DeleteRange(postingKey(f.id, dead[0]), postingKey(f.id, dead[len(dead)-1]+1), nil)
@@ -95,11 +95,11 @@ func (c *collector) collectUncachedBatch(db *pebble.DB, f *filter) (int, error) 
 		case soleSizes[i] > 0:
 			err = gone.deleteMessage(b, p, soleSizes[i])
 		default:
-			err = gone.deleteIfUnreferenced(db, b, f.id, p)
+			err = gone.deleteIfUnreferenced(gen.db, b, f.id, p)
 		}
 	}
 	if err == nil {
-		err = b.Commit(pebble.NoSync)
+		err = gen.payloads.commit(b, nil)
 	}
 	if err == nil {
 		gone.subtractFrom(c.counted.stored)
@@ -110,14 +110,21 @@ func (c *collector) collectUncachedBatch(db *pebble.DB, f *filter) (int, error) 
 
 // deleteIfUnreferenced deletes the message at p, unless it is still queued for a filter whose ID is not except.
 func (g *deletedMessages) deleteIfUnreferenced(db *pebble.DB, b *pebble.Batch, except uint64, p session.Pos) error {
-	m, err := readMessage(db, p)
+	var filters []uint64
+	m, err := readMessageRecord(db, p, func(record []byte) (messageSummary, error) {
+		_, message, _ := cutReference(record)
+		if err := eachFilterID(message, func(id uint64) error { filters = append(filters, id); return nil }); err != nil {
+			return messageSummary{}, err
+		}
+		return parseMessageSummary(record)
+	})
 	if errors.Is(err, errNoMessage) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	for _, id := range m.Filters {
+	for _, id := range filters {
 		if id == except {
 			continue
 		}
@@ -138,7 +145,7 @@ func (g *deletedMessages) deleteIfUnreferenced(db *pebble.DB, b *pebble.Batch, e
 		}
 		g.seen[p] = struct{}{}
 	}
-	return g.deleteMessage(b, p, messageSize(m))
+	return g.deleteMessage(b, p, m.size)
 }
 
 func (g *deletedMessages) deleteMessage(b *pebble.Batch, p session.Pos, size uint64) error {
@@ -195,7 +202,7 @@ func (c *collector) initForState() error {
 	ids, err := findOrphanFilters(gen.db, known)
 	for _, id := range ids {
 		if err == nil && id <= last {
-			err = c.collectUncached(gen.db, &filter{id: id, deadUpTo: at, uncachedUpTo: at})
+			err = c.collectUncached(gen, &filter{id: id, deadUpTo: at, uncachedUpTo: at})
 		}
 	}
 	return err

@@ -133,9 +133,9 @@ const (
 )
 
 // sweepRecent deletes the acknowledged postings of the messages in c.recent, and the messages left without any.
-func (c *collector) sweepRecent(db *pebble.DB) error {
+func (c *collector) sweepRecent(gen *generation) error {
 	for chunk := range slices.Chunk(c.recent, maxSweepBatch) {
-		if err := c.sweepChunk(db, chunk); err != nil {
+		if err := c.sweepChunk(gen, chunk); err != nil {
 			return err
 		}
 	}
@@ -148,10 +148,10 @@ func (c *collector) sweepRecent(db *pebble.DB) error {
 }
 
 // sweepChunk does the work of sweepRecent for the messages in l, in one Pebble batch.
-func (c *collector) sweepChunk(db *pebble.DB, l recentMessages) error {
+func (c *collector) sweepChunk(gen *generation, l recentMessages) error {
 	c.deadBuf = l.takeDeadPostings(c.deadBuf[:0])
 	var gone deletedMessages
-	b := db.NewBatch()
+	b := gen.db.NewBatch()
 	err := deletePostings(b, c.deadBuf)
 	for i := 0; i < len(l) && err == nil; {
 		n := 0
@@ -164,7 +164,7 @@ func (c *collector) sweepChunk(db *pebble.DB, l recentMessages) error {
 		i += n + 1
 	}
 	if err == nil && !b.Empty() {
-		err = b.Commit(pebble.NoSync)
+		err = gen.payloads.commit(b, nil)
 	}
 	if err == nil {
 		gone.subtractFrom(c.counted.stored)

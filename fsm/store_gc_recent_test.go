@@ -33,9 +33,9 @@ func TestCollectorSparesWhatComesNow(t *testing.T) {
 	r.subscribe("a", "sub", e, 1, "x")
 	r.publish("a", "pub", pub, "x", "new", 1)
 	for _, f := range dirty {
-		require.NoError(t, s.gc.collectUncached(gen.db, f))
+		require.NoError(t, s.gc.collectUncached(gen, f))
 	}
-	require.NoError(t, s.gc.sweepRecent(gen.db))
+	require.NoError(t, s.gc.sweepRecent(gen))
 	equal(t, "queue", r.queue("sub", 0), []string{"new"})
 	collectAll(t, s)
 	equal(t, "queue", r.queue("sub", 0), []string{"new"})

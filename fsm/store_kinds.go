@@ -62,6 +62,7 @@ const (
 	keyAlarmOptions = 'N' // "alarms": there is one record
 	keyWallOffset   = 'W' // ms
 	keyDigest       = 'D' // name of the digest
+	keyReferences   = 'Z' // "oldest": there is one record, and none in a snapshot
 	keyMeta         = 'M' // one of these:
 
 	metaApplied = "Mapplied" // Raft index
@@ -266,6 +267,8 @@ func kindOf(prefix byte) recordKind {
 	case keyDigest:
 		return recordKind{name: "digest of", noBackup: true, decode: decodeNumber,
 			load: func(st *state, _ string, v any) { st.digests.setSum(st.applied, v.(uint64)) }, loadsLast: true}
+	case keyReferences:
+		return recordKind{name: "payload reference,", noBackup: true, decode: decodeNumber}
 	case keyMeta:
 		return recordKind{name: "count", decode: decodeNumber, load: func(st *state, k string, v any) { st.loadMeta(k, v.(uint64)) }}
 	}

@@ -24,7 +24,7 @@ func TestEveryKind(t *testing.T) {
 			t.Errorf("%q and %q are both called %s", names[is.name], key, is.name)
 		}
 		names[is.name] = key
-		if stays := strings.ContainsRune("mirehfUP", rune(key)); is.decode == nil || stays != (is.load == nil) {
+		if stays := strings.ContainsRune("mirehfUPZ", rune(key)); is.decode == nil || stays != (is.load == nil) {
 			t.Errorf("%s: read %t, loaded %t", is.name, is.decode != nil, is.load != nil)
 		}
 	}
@@ -49,7 +49,7 @@ func TestEveryKind(t *testing.T) {
 		copied(t, s) // a backup may have all of it
 	}
 	for name, key := range names {
-		if !seen[key] {
+		if !seen[key] && key != keyReferences { // No snapshot has that.
 			t.Errorf("there is no %s in testdata", name)
 		}
 	}

@@ -137,7 +137,7 @@ func (s *Store) Found(f Founding) error {
 // applyWithoutEntry runs f like a Raft log entry at the next index, and commits it. The caller holds s.mu.
 func (s *Store) applyWithoutEntry(f func(*applier)) error {
 	gen := s.gen.Load()
-	a := &applier{state: s.state, db: gen.db, scratch: &s.scratch}
+	a := &applier{state: s.state, gen: gen, db: gen.db, scratch: &s.scratch}
 	a.beginBatch(gen.db)
 	a.index, a.posOffset = s.state.applied+1, 0
 	f(a)

@@ -26,7 +26,7 @@ func (s *Store) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, s.halted
 	}
 	gen, index := s.acquireGeneration(), s.state.applied
-	pending, err := s.startCheckpointFlush(gen.db)
+	pending, err := s.startCheckpointFlush(gen)
 	if err != nil {
 		gen.release()
 		return nil, fmt.Errorf("flush the state: %w", err)
@@ -36,6 +36,7 @@ func (s *Store) Snapshot() (raft.FSMSnapshot, error) {
 		defer close(pending.done)
 		defer gen.release()
 		<-pending.flushed
+		gen.payloads.selfContained.Store(index)
 		p.err = p.createCheckpoint(gen.db, index)
 	}()
 	return p, nil
@@ -159,7 +160,7 @@ func (s *Store) Restore(r io.ReadCloser) error {
 	if err := s.extractSnapshot(r, name); err != nil {
 		return errors.Join(fmt.Errorf("unpack the snapshot: %w", err), s.cfg.FS.RemoveAll(filepath.Join(s.cfg.Dir, name)))
 	}
-	gen, st, err := s.openGeneration(name)
+	gen, st, err := s.openGeneration(name, nil)
 	if err != nil {
 		return errors.Join(err, s.cfg.FS.RemoveAll(filepath.Join(s.cfg.Dir, name)))
 	}

@@ -183,14 +183,23 @@ func dump(t testing.TB, s *Store) []string {
 }
 
 func tryDump(s *Store) (out []string, err error) {
-	it, err := s.gen.Load().db.NewIter(&pebble.IterOptions{})
+	snap, payloads := s.gen.Load().payloads.newSnapshot()
+	defer snap.Close()
+	it, err := snap.NewIter(&pebble.IterOptions{})
 	if err != nil {
 		return nil, err
 	}
 	for ok := it.First(); ok; ok = it.Next() {
-		v := it.Value()
-		if it.Key()[0] == keyPosting {
+		v, err := payloads.resolve(it.Key(), it.Value())
+		switch {
+		case err != nil:
+			return nil, errors.Join(err, it.Close())
+		case it.Key()[0] == keyReferences:
+			continue
+		case it.Key()[0] == keyPosting:
 			v = nil // each node's own tally
+		case len(v) >= minReferencedPayload:
+			v = fmt.Appendf(nil, "%d bytes, %x", len(v), EntrySum(v))
 		}
 		out = append(out, fmt.Sprintf("%q = %q", it.Key(), v))
 	}

@@ -19,6 +19,7 @@ import (
 type view struct {
 	gen      *generation
 	snap     *pebble.Snapshot
+	payloads *payloadSet // those to which snap refers
 	visible  *visibleState
 	pos      session.Pos
 	now      int64
@@ -36,7 +37,8 @@ func (s *Store) view() *view {
 		if !gen.acquire() {
 			continue // replaced by a restored snapshot just now
 		}
-		return &view{gen: gen, snap: gen.db.NewSnapshot(), visible: table, pos: session.At(at+1, 0) - 1, now: stamp}
+		snap, payloads := gen.payloads.newSnapshot()
+		return &view{gen: gen, snap: snap, payloads: payloads, visible: table, pos: session.At(at+1, 0) - 1, now: stamp}
 	}
 }
 
@@ -126,8 +128,8 @@ func (v *view) readMessages(dst []Queued, limit int) (_ []Queued, err error) {
 			}
 			continue // the cursor has passed it since, and it was deleted
 		}
-		m := new(logpb.Message)
-		if err := proto.Unmarshal(it.Value(), m); err != nil {
+		m, err := v.payloads.decodeMessage(q.Pos, it.Value())
+		if err != nil {
 			return dst, err
 		}
 		q.Message, q.Failure = messageOf(m), m.Failure

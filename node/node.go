@@ -327,7 +327,7 @@ func (n *Node) openIdentity(context.Context) error {
 
 func (n *Node) openStore(ctx context.Context) error {
 	s, err := fsm.Open(ctx, n.storeConfig(), fsm.Deps{
-		Logger: n.log, Observe: n.events.Observe, Halt: n.rebuild.halt, Room: n.disk.CanStore,
+		Logger: n.log, Observe: n.events.Observe, Halt: n.rebuild.halt, Room: n.disk.CanStore, OpenLog: consensus.LogReader(n.dir.Raft()),
 	})
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
@@ -166,11 +167,19 @@ func (b *rebuilder) diagnose(err error) (cause bootstrap.RebuildCause, damaged b
 	b.n.log.Error("data corruption detected on disk", "err", err)
 	cause.Detail = err.Error()
 	if cause.FromPeers {
-		for _, m := range b.n.store.Members() {
+		for _, m := range b.membersOfState(err) {
 			cause.Members = append(cause.Members, datadir.Member{Node: m.Node, Store: m.Store, Address: m.Address, Voter: m.Voter})
 		}
 	}
 	return cause, true
+}
+
+// membersOfState returns the members according to the state, also if err has kept that from opening.
+func (b *rebuilder) membersOfState(err error) []*logpb.Member {
+	if lost, ok := errors.AsType[*fsm.LostPayloadError](err); ok {
+		return lost.Members
+	}
+	return b.n.store.Members()
 }
 
 // restartDiverged ends the process for a rebuild from peers, because its state differs from the quorum's.

@@ -33,8 +33,8 @@ type compactor struct {
 	followers   *followerTracker
 	volumeState func() DiskState // see diskState
 
-	step atomic.Uint64 // logBudget.step, as last computed
-	wake chan struct{}
+	snapshotAfter atomic.Uint64 // logBudget.snapshotAfter, as last computed
+	wake          chan struct{}
 	// requested is set while a peer waits for a snapshot, or the last attempt at one has failed.
 	requested atomic.Bool
 	damaged   atomic.Uint64         // the highest damaged entry that was found
@@ -57,7 +57,7 @@ func newCompactor(c *Consensus, logs raft.LogStore, storage *Storage) (*compacto
 	k.file, _ = storage.Log.(*raftlog.Store)
 	k.currentBudget()
 	log.onStored = func() {
-		if k.bytesAfterSnapshot() >= k.step.Load() {
+		if k.bytesAfterSnapshot() >= k.snapshotAfter.Load() {
 			wakeup.Signal(k.wake)
 		}
 	}
@@ -94,10 +94,15 @@ func (k *compactor) fileBytes() uint64 {
 // currentBudget computes the Raft log's budget from the free space. It also reports whether raft.db should be
 // shrunk, in which case the budget keeps the log short.
 func (k *compactor) currentBudget() (b logBudget, shrink bool) {
-	b = budgetFor(k.c.diskSpace(), k.fileBytes(), k.c.snaps.info())
-	k.step.Store(b.step)
+	var referenced uint64
+	if t := k.c.deps.Tables; t != nil {
+		referenced = t.ReferencedBytes()
+	}
+	b = budgetFor(k.c.diskSpace(), k.fileBytes(), k.c.snaps.info(), referenced)
+	k.snapshotAfter.Store(b.snapshotAfter)
 	if shrink = k.file != nil && b.isBloated(k.file.DBBytes(), k.log.bytesFrom(0)); shrink {
 		b.step = min(b.step, maxShrinkBytes/4)
+		b.snapshotAfter = b.step
 	}
 	return b, shrink
 }
@@ -185,7 +190,7 @@ func (k *compactor) isSnapshotDue(periodic bool) bool {
 // isSnapshotUrgent reports whether a snapshot is needed without waiting for SnapshotInterval.
 func (k *compactor) isSnapshotUrgent() bool {
 	b, _ := k.currentBudget()
-	return k.appliedBytesAfterSnapshot() >= b.step || k.c.snaps.pinnedBytes() >= b.step || k.c.snaps.needsReplacement() ||
+	return k.appliedBytesAfterSnapshot() >= b.snapshotAfter || k.c.snaps.pinnedBytes() >= b.step || k.c.snaps.needsReplacement() ||
 		k.requested.Load() || k.hasDamageToCover()
 }
 
@@ -247,6 +252,9 @@ func (k *compactor) truncate(b logBudget) error {
 	// The snapshot's last entry stays, because the first append after a snapshot names its term. A received
 	// snapshot counts only once it is restored.
 	keep = min(keep, k.c.snapshotIndex(), k.c.deps.State.AppliedIndex(), last)
+	if t := k.c.deps.Tables; t != nil {
+		keep = min(keep, t.SelfContainedIndex()+1) // Until then, the old state may refer to payloads in the log.
+	}
 	k.c.CommittedTerms() // reads the terms of the entries while they are still there
 	for first != 0 && first < keep {
 		next := min(keep, max(first+1, k.log.indexAfterBytes(first, maxDeleteBytes)))

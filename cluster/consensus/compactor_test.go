@@ -39,8 +39,28 @@ func TestBudget(t *testing.T) {
 		{"raft.db counts as free", 640, 100, 3200, false, 30, 80},
 		{"low", 499, 1000, 0, false, 4, 32},
 	} {
-		got := budgetFor(Space{Free: tt.free * mib, Low: 500 * mib}, tt.file*mib, snapshot.Info{Size: tt.state * mib, Archive: tt.archive})
-		if want := (logBudget{tt.step * mib, tt.held * mib}); got != want {
+		got := budgetFor(Space{Free: tt.free * mib, Low: 500 * mib}, tt.file*mib, snapshot.Info{Size: tt.state * mib, Archive: tt.archive}, 0)
+		if want := (logBudget{step: tt.step * mib, snapshotAfter: tt.step * mib, catchUp: tt.held * mib}); got != want {
+			t.Errorf("%s: %+v, want %+v", tt.name, got, want)
+		}
+	}
+}
+
+func TestReferencedPayloadsPostponeTheSnapshot(t *testing.T) {
+	for _, tt := range []struct {
+		name                   string
+		free, referenced, want uint64 // in MiB, with the low mark at 500
+	}{
+		{"a few messages", 100_000, 2, 64},
+		{"many in flight", 100_000, 20, 320},
+		{"a backlog", 100_000, 64, 512},
+		{"small disk", 1300, 20, 100},
+		{"low", 499, 20, 4},
+	} {
+		space := Space{Free: tt.free * mib, Low: 500 * mib}
+		want := budgetFor(space, 0, snapshot.Info{}, 0)
+		want.snapshotAfter = tt.want * mib
+		if got := budgetFor(space, 0, snapshot.Info{}, tt.referenced*mib); got != want {
 			t.Errorf("%s: %+v, want %+v", tt.name, got, want)
 		}
 	}

@@ -14,6 +14,10 @@ func (s Space) isCritical() bool { return s.Free < s.Reserve/4 }
 const (
 	defaultStepBytes = 64 << 20
 	minStepBytes     = 4 << 20
+	// A snapshot copies the payloads to which the state refers, although most are deleted just after. So it waits for
+	// referenceFactor times as much new log, up to maxReferencedLogBytes.
+	referenceFactor       = 16
+	maxReferencedLogBytes = 512 << 20
 	// minCatchUpBytes covers a healthy follower that is one large append behind.
 	minCatchUpBytes = 32 << 20
 	// maxShrinkBytes is the largest Raft log that is copied to shrink raft.db. Writes wait for the copy.
@@ -22,17 +26,19 @@ const (
 
 // logBudget limits the size of the Raft log, in bytes.
 type logBudget struct {
-	// step is how much new log triggers a snapshot, and how much is kept after one.
+	// step is how much is kept after a snapshot.
 	step uint64
+	// snapshotAfter is how much new log triggers a snapshot. It is one step, unless the state refers to large payloads.
+	snapshotAfter uint64
 	// catchUp is how much is kept for a follower that is catching up.
 	catchUp uint64
 }
 
 // budgetFor sizes the Raft log to fit in the free space above the low threshold. The log's own files, of
-// fileBytes, count as free because their space is reused.
-func budgetFor(space Space, fileBytes uint64, newest snapshot.Info) logBudget {
+// fileBytes, count as free because their space is reused. referenced is Tables.ReferencedBytes.
+func budgetFor(space Space, fileBytes uint64, newest snapshot.Info, referenced uint64) logBudget {
 	if space.Free < space.Low {
-		return logBudget{minStepBytes, minCatchUpBytes}
+		return logBudget{step: minStepBytes, snapshotAfter: minStepBytes, catchUp: minCatchUpBytes}
 	}
 	spare := space.Free - space.Low + fileBytes
 	// The larger the state, the more a snapshot costs to link and to send.
@@ -41,8 +47,9 @@ func budgetFor(space Space, fileBytes uint64, newest snapshot.Info) logBudget {
 		step = max(step, newest.Size)
 	}
 	return logBudget{
-		step:    max(minStepBytes, min(step, spare/8)),
-		catchUp: max(minCatchUpBytes, min(1<<30+4*newest.Size, spare/3)),
+		step:          max(minStepBytes, min(step, spare/8)),
+		snapshotAfter: max(minStepBytes, min(max(step, min(referenceFactor*referenced, maxReferencedLogBytes)), spare/8)),
+		catchUp:       max(minCatchUpBytes, min(1<<30+4*newest.Size, spare/3)),
 	}
 }
 

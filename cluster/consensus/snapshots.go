@@ -24,6 +24,8 @@ import (
 type Tables interface {
 	Reached() uint32
 	Flush() error
+	ReferencedBytes() uint64
+	SelfContainedIndex() uint64
 	Files() (names []string, bytes uint64, err error)
 	HaltIfShared(path string, damage error)
 }

@@ -295,7 +295,7 @@ func runOffline(ctx context.Context, cfg config.Config, m datadir.Record, log *s
 	dir := datadir.Dir(cfg.DataDir)
 	var events cluster.EventGate
 	store, err := fsm.Open(ctx, fsm.Config{Dir: dir.State(), Node: m.Node}, fsm.Deps{
-		Logger: log, Halt: halt, Observe: events.Observe,
+		Logger: log, Halt: halt, Observe: events.Observe, OpenLog: consensus.LogReader(dir.Raft()),
 	})
 	if err != nil {
 		return err

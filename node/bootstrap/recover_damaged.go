@@ -102,7 +102,9 @@ func replaceLog(ctx context.Context, cfg config.Config, m datadir.Record, log *s
 	dir := datadir.Dir(cfg.DataDir)
 	ctx, halt := context.WithCancelCause(ctx)
 	defer halt(nil)
-	store, err := fsm.Open(ctx, fsm.Config{Dir: dir.State(), Node: m.Node}, fsm.Deps{Logger: log, Halt: halt})
+	store, err := fsm.Open(ctx, fsm.Config{Dir: dir.State(), Node: m.Node, DropLostPayloads: true}, fsm.Deps{
+		Logger: log, Halt: halt, OpenLog: consensus.LogReader(dir.Raft()),
+	})
 	if err != nil {
 		return err
 	}

@@ -52,6 +52,7 @@ simulated="\
 plant_fast_path  | jam     | the logs diverge.*
 plant_create_log | lostlog | the logs diverge.*|the cluster has lost the committed.*
 plant_torn_turn  | power   | a record of the journal has a wrong checksum
+plant_truncate_without_copy | power | the payload of a queued message cannot be read
 plant_leader_stays       | slow-leader   | P13 a fault of one node.*
 plant_lagging_node_stays | slow-follower | P13 a fault of one node.*"
 while read -r tag _ kinds _ failure; do

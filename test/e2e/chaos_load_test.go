@@ -40,6 +40,7 @@ func startLoad(x *chaos, p plan) *crowd {
 	l.recordHistory()
 	l.subscribers()
 	l.publishers()
+	l.cameras()
 	l.delayed(p)
 	l.startTenants()
 	l.retained()
@@ -103,6 +104,20 @@ func (l *crowd) publishers() {
 					Topics: []string{fmt.Sprintf("chaos/%d/%d/a", i, qos), fmt.Sprintf("chaos/%d/%d/b", i, qos)}}))
 			}
 		}
+	}
+}
+
+// cameras publishes payloads that are large enough to stay in the Raft log. Some are delivered at once, some
+// move between workers, and some wait across several snapshots.
+func (l *crowd) cameras() {
+	l.subscribe("doorman", l.at(0, 5), 3600, harness.Subscriptions("camera/#", 2))
+	l.subscribe("archive", l.at(1, 5), 3600, harness.Subscriptions("camera/1", 1), func(c *transcript.SubscriberConfig) {
+		c.Up, c.Away, c.Roam = time.Second, 8*time.Second, true
+	})
+	for i, size := range []int{100_000, 10_000} {
+		l.subscribe(fmt.Sprint("recognizer-", i), l.at(i+1, 5), 3600, harness.Subscriptions("$share/faces/camera/#", 1))
+		l.pubs = append(l.pubs, l.x.run.Publish(transcript.PublisherConfig{Endpoint: l.at(i, 5), Name: fmt.Sprint("camera-", i), Expiry: 3600,
+			QoS: byte(1 + i), Rate: float64(2 + 6*i), Window: 4, Size: size, Noise: true, Topics: []string{fmt.Sprint("camera/", i)}}))
 	}
 }
 

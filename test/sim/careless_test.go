@@ -188,6 +188,9 @@ func (p *carelessPool) finish() error {
 
 // setAside returns the jobs that the first node lists as failed.
 func (p *carelessPool) setAside() (jobs map[string]bool, err error) {
+	if p.c.node(nodes()[0]) == nil {
+		return nil, errFirstNodeDown
+	}
 	store := p.c.node(nodes()[0]).store
 	queues, view := store.FailureQueues(carelessGroup), store.View()
 	jobs = map[string]bool{}
@@ -203,6 +206,9 @@ func (p *carelessPool) setAside() (jobs map[string]bool, err error) {
 
 // hasNoRetries returns an error while a job of the other pools waits for another attempt.
 func (c *cluster) hasNoRetries() error {
+	if c.node(nodes()[0]) == nil {
+		return errFirstNodeDown
+	}
 	for _, group := range []string{poolName, "g"} {
 		if queues := c.node(nodes()[0]).store.FailureQueues(group); len(queues) > 0 {
 			return fmt.Errorf("group %s still has failed jobs: %v", group, queues)

@@ -173,6 +173,9 @@ func (c *cluster) node(name string) *process {
 	return c.running[name]
 }
 
+// errFirstNodeDown fails a final check that reads the state of the first node, if that has failed to start.
+var errFirstNodeDown = errors.New("the first node is down")
+
 // leader returns a node that leads, as it believes; "" if there is none.
 func (c *cluster) leader() string {
 	for _, name := range nodes() {
@@ -289,7 +292,9 @@ func (c *cluster) kill(name string, power bool) bool {
 		c.faults = append(c.faults, fmt.Sprintf("the disk of %s after a crash: %v", name, err))
 	}
 	if im != nil {
-		c.images = append(c.images, im)
+		if c.images = append(c.images, im); im.hadReferences {
+			c.diskFaults.referring.Add(1)
+		}
 	}
 	return true
 }

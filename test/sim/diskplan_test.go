@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
@@ -47,8 +48,8 @@ func (p *plan) withDiskFaults() {
 	p.withLargeEntries(r)
 }
 
-// withLargeEntries adds messages that make journal records of several pages, and others that go to segments. The
-// history does not record their topics.
+// withLargeEntries adds messages that make journal records of several pages, and others that go to segments. They
+// wait for a sleeping subscriber across several snapshots. The history does not record their topics.
 func (p *plan) withLargeEntries(r *rand.Rand) {
 	if slices.ContainsFunc(p.load.publishers, func(c transcript.PublisherConfig) bool { return c.Size > 5000 && c.Size < 16<<10 }) {
 		return // Its packs already have all sizes.
@@ -66,6 +67,10 @@ func (p *plan) withLargeEntries(r *rand.Rand) {
 	w.listen(transcript.SubscriberConfig{
 		Endpoint: w.endpoint(), Name: "collector", Expiry: 3600, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("large", 1)},
 	}, stays)
+	w.listen(transcript.SubscriberConfig{
+		Endpoint: w.endpoint(), Name: "sleeper", Expiry: 3600, Subscriptions: []rawmqtt.Subscription{rawmqtt.Sub("large", 1)},
+		Up: 300 * time.Millisecond, Away: 3 * time.Second,
+	}, stays)
 	p.load = w.load
 	p.memtable = max(p.memtable, 256<<10)
 }
@@ -77,13 +82,14 @@ type diskCounters struct {
 	rebuilt     atomic.Int64 // nodes that refused to start and got a new store
 	statesLost  atomic.Int64 // states that were lost together with their snapshots
 	awaited     atomic.Int64 // starts that had to wait for the snapshot of a peer
+	referring   atomic.Int64 // crashes that left a state with references to the Raft log
 }
 
 // diskTotals are the diskCounters of schedules that have ended.
-type diskTotals struct{ interrupted, damaged, rebuilt, statesLost, awaited int64 }
+type diskTotals struct{ interrupted, damaged, rebuilt, statesLost, awaited, referring int64 }
 
 func (c *diskCounters) totals() diskTotals {
-	return diskTotals{c.interrupted.Load(), c.damaged.Load(), c.rebuilt.Load(), c.statesLost.Load(), c.awaited.Load()}
+	return diskTotals{c.interrupted.Load(), c.damaged.Load(), c.rebuilt.Load(), c.statesLost.Load(), c.awaited.Load(), c.referring.Load()}
 }
 
 func (t *diskTotals) add(more diskTotals) {
@@ -92,9 +98,10 @@ func (t *diskTotals) add(more diskTotals) {
 	t.rebuilt += more.rebuilt
 	t.statesLost += more.statesLost
 	t.awaited += more.awaited
+	t.referring += more.referring
 }
 
 func (t diskTotals) String() string {
-	return fmt.Sprintf("%d writes interrupted, %d logs damaged, %d nodes rebuilt, %d states lost, %d snapshots awaited",
-		t.interrupted, t.damaged, t.rebuilt, t.statesLost, t.awaited)
+	return fmt.Sprintf("%d writes interrupted, %d logs damaged, %d nodes rebuilt, %d states lost, %d snapshots awaited, %d crashes with references",
+		t.interrupted, t.damaged, t.rebuilt, t.statesLost, t.awaited, t.referring)
 }

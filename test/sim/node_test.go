@@ -71,7 +71,7 @@ func (c *cluster) start(name string, d *disk) (*process, error) {
 	p.store, err = fsm.Open(p.ctx, fsm.Config{
 		Dir: stateDir, Node: name, FS: d.fs, CacheBytes: 1 << 20, MemTableBytes: int64(c.plan.memtable), KeepDead: c.plan.keepDead,
 		StepSize: stepSize,
-	}, fsm.Deps{Observe: p.events.Observe, Halt: p.halt})
+	}, fsm.Deps{Observe: p.events.Observe, Halt: p.halt, OpenLog: consensus.LogReader(d.log.dir)})
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}

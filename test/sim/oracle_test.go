@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
+	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/fsm"
 )
 
@@ -27,6 +28,8 @@ type image struct {
 	applied uint64
 	keys    []string
 	values  []string
+
+	hadReferences bool // the disk had references instead of some of the payloads
 }
 
 // readImage reads the store in dir.
@@ -68,7 +71,35 @@ func imageOf(d *disk, whose string) (*image, error) {
 	if _, err := d.fs.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
-	return readImage(d.fs, dir, whose)
+	im, err := readImage(d.fs, dir, whose)
+	if err != nil || !slices.Contains(im.keys, referenceMarker) {
+		return im, err
+	}
+	return completeImage(d, dir, whose)
+}
+
+// referenceMarker is the key that a state has while it may refer to payloads in the Raft log.
+const referenceMarker = "Zoldest"
+
+// completeImage reads a copy of a crashed state, after a start has replaced its references from the Raft log.
+func completeImage(d *disk, dir, whose string) (*image, error) {
+	fs := vfs.NewMem()
+	if _, err := vfs.Clone(d.fs, fs, stateDir, stateDir); err != nil {
+		return nil, err
+	}
+	cfg := fsm.Config{Dir: stateDir, FS: fs, CacheBytes: 1 << 20, MemTableBytes: 1 << 20, KeepDead: true}
+	store, err := fsm.Open(context.Background(), cfg, fsm.Deps{OpenLog: consensus.LogReader(d.log.dir)})
+	if err != nil {
+		return nil, err
+	}
+	if err := store.Close(); err != nil {
+		return nil, err
+	}
+	im, err := readImage(fs, dir, whose)
+	if err == nil {
+		im.hadReferences = true
+	}
+	return im, err
 }
 
 type quiet struct{}

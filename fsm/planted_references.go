@@ -1,0 +1,5 @@
+//go:build plant_truncate_without_copy
+
+package fsm
+
+const planted = keepReferences
