@@ -126,14 +126,15 @@ func (a *applier) endSession(s *sess) {
 	a.visible.sessions.Delete(client)
 	a.del(namedKey(keySession, client))
 	a.del(namedKey(keyCursor, client))
-	if len(subs) > 0 {
-		a.delPrefix(clientPrefix(keySubscription, client))
+	// Sessions end too often for range deletions, each of which slows later reads (see minRangeDelete).
+	for _, n := range subs {
+		a.del(subscriptionKey(client, n.Filter))
 	}
-	if len(s.outbound) > 0 {
-		a.delPrefix(clientPrefix(keyOutbound, client))
+	for p := range s.outbound {
+		a.del(outboundKey(client, p))
 	}
-	if len(s.received) > 0 {
-		a.delPrefix(clientPrefix(keyReceived, client))
+	for id := range s.received {
+		a.del(receivedKey(client, id))
 	}
 }
 
