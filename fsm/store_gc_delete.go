@@ -9,7 +9,8 @@ import (
 )
 
 // The collector deletes at most maxCollectPostings per Pebble batch, and uses one range deletion from
-// minRangeDelete on. Many small range deletions would slow every read until they are compacted.
+// minRangeDelete on. After each new range deletion, the next read sorts and splits all those in the memtable again,
+// so many small ones would cost more than they save.
 const (
 	maxCollectPostings = 4096
 	minRangeDelete     = 256

@@ -126,9 +126,11 @@ func (c *collector) reset() {
 	c.pending, c.overflowed, c.recent = gcUpdate{}, nil, nil
 }
 
-// maxSweepBatch limits the messages of one Pebble batch. A run of minSweepRange or more keys is range-deleted.
+// maxSweepBatch limits the messages of one Pebble batch. A batch with minLargeSweep dead postings range-deletes runs
+// from minSweepRange keys on, instead of minRangeDelete, because readers pay only once for all ranges of a batch.
 const (
 	maxSweepBatch = 8192
+	minLargeSweep = 1024
 	minSweepRange = 32
 )
 
@@ -150,16 +152,20 @@ func (c *collector) sweepRecent(gen *generation) error {
 // sweepChunk does the work of sweepRecent for the messages in l, in one Pebble batch.
 func (c *collector) sweepChunk(gen *generation, l recentMessages) error {
 	c.deadBuf = l.takeDeadPostings(c.deadBuf[:0])
+	minRange := minRangeDelete
+	if len(c.deadBuf) >= minLargeSweep {
+		minRange = minSweepRange
+	}
 	var gone deletedMessages
 	b := gen.db.NewBatch()
-	err := deletePostings(b, c.deadBuf)
+	err := deletePostings(b, c.deadBuf, minRange)
 	for i := 0; i < len(l) && err == nil; {
 		n := 0
 		for i+n < len(l) && l[i+n].filter == nil {
 			n++
 		}
 		if n > 0 {
-			err = gone.deleteRun(b, l[i:i+n])
+			err = gone.deleteRun(b, l[i:i+n], minRange)
 		}
 		i += n + 1
 	}
@@ -193,7 +199,7 @@ func (l recentMessages) takeDeadPostings(dead []posting) []posting {
 
 // deletePostings adds to b the deletion of postings that are sorted by filter and position. It may use range
 // deletes, so every posting of a filter between its first and its last in the list must be dead.
-func deletePostings(b *pebble.Batch, dead []posting) error {
+func deletePostings(b *pebble.Batch, dead []posting, minRange int) error {
 	for len(dead) > 0 {
 		n := 1
 		for n < len(dead) && dead[n].filter == dead[0].filter {
@@ -201,7 +207,7 @@ func deletePostings(b *pebble.Batch, dead []posting) error {
 		}
 		of := dead[:n]
 		dead = dead[n:]
-		if n >= minSweepRange {
+		if n >= minRange {
 			if err := b.DeleteRange(postingKey(of[0].filter, of[0].pos), postingKey(of[0].filter, of[n-1].pos+1), nil); err != nil {
 				return err
 			}
@@ -217,15 +223,18 @@ func deletePostings(b *pebble.Batch, dead []posting) error {
 }
 
 // deleteRun adds to b the deletion of consecutive messages that have no postings left, and counts them.
-func (g *deletedMessages) deleteRun(b *pebble.Batch, l recentMessages) error {
-	live := 0
+func (g *deletedMessages) deleteRun(b *pebble.Batch, l recentMessages, minRange int) error {
+	live, last := 0, 0
 	for i := range l {
 		if !l[i].deleted {
-			live++
+			live, last = live+1, i
 		}
 	}
-	if live >= minSweepRange {
-		if err := b.DeleteRange(messageKey(l[0].pos), messageKey(l[len(l)-1].pos+1), nil); err != nil {
+	if live >= minRange {
+		// Behind a waiting message, the run begins with those of earlier rounds. Ranges that covered them again
+		// would overlap, and Pebble would split each into as many pieces as there were rounds.
+		first := slices.IndexFunc(l, func(m recentMessage) bool { return !m.deleted })
+		if err := b.DeleteRange(messageKey(l[first].pos), messageKey(l[last].pos+1), nil); err != nil {
 			return err
 		}
 	}
@@ -237,7 +246,7 @@ func (g *deletedMessages) deleteRun(b *pebble.Batch, l recentMessages) error {
 		m.deleted = true
 		g.messages++
 		g.bytes += m.size
-		if live < minSweepRange {
+		if live < minRange {
 			if err := b.SingleDelete(messageKey(m.pos), nil); err != nil {
 				return err
 			}

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -64,7 +65,7 @@ func TestCollectorRoom(t *testing.T) {
 				// Whole runs and single ones go in different ways.
 				var items []*logpb.Item
 				topic := rapid.IntRange(0, 3).Draw(rt, "topic")
-				for i := range rapid.SampledFrom([]int{1, 2, minSweepRange, 3 * minSweepRange}).Draw(rt, "messages") {
+				for i := range rapid.SampledFrom([]int{1, 2, minSweepRange, minRangeDelete}).Draw(rt, "messages") {
 					items = append(items, &logpb.Item{Kind: &logpb.Item_Publish{Publish: &logpb.Publish{
 						Client: "pub", Epoch: pub, Topic: fmt.Sprint("t/", (topic+i/7)%4), Qos: 1, Payload: fmt.Append(nil, r.index, i),
 					}}})
@@ -102,6 +103,44 @@ func TestCollectorRoom(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestCollectorRangeDeletions runs three rounds behind a message that stays queued.
+func TestCollectorRangeDeletions(t *testing.T) {
+	for _, tt := range []struct{ filters, each, wantPerRound int }{
+		{1, minRangeDelete - 1, 0},
+		{1, minRangeDelete, 2},
+		{minLargeSweep / minSweepRange, minSweepRange, minLargeSweep/minSweepRange + 1},
+	} {
+		r := newTape(t)
+		r.store.gc = newCollector(r.store)
+		collectAll(t, r.store)
+		_, e := r.connect("a", &logpb.Claim{Client: "asleep", Expiry: session.Never})
+		r.subscribe("a", "asleep", e, 1, "x")
+		r.publish("a", "asleep", e, "x", "waits", 1)
+		_, e = r.connect("a", &logpb.Claim{Client: "c", Expiry: session.Never})
+		var items []*logpb.Item
+		for i := range tt.filters {
+			r.subscribe("a", "c", e, 1, fmt.Sprint(i))
+			items = append(items, slices.Repeat([]*logpb.Item{operatorMessage(fmt.Sprint(i), "m")}, tt.each)...)
+		}
+		for range 3 {
+			// With a snapshot open, a flush keeps the pieces of overlapping ranges.
+			defer r.store.View().Close()
+			r.apply(r.pack("a", items...))
+			r.admin("a", &logpb.Item{Kind: &logpb.Item_Progress{Progress: &logpb.Progress{Sessions: []*logpb.SessionProgress{
+				{Client: "c", Epoch: e, Cursor: uint64(session.At(r.index+1, 0) - 1)},
+			}}}})
+			collectAll(t, r.store)
+		}
+		if got := rangeDeletions(t, r.store); got != 3*tt.wantPerRound {
+			t.Errorf("%+v: %d range deletions", tt, got)
+		}
+		equal(t, "queue", r.queue("asleep", 0), []string{"waits"})
+		if left := slices.DeleteFunc(dump(t, r.store), func(l string) bool { return l[1] != keyMessage && l[1] != keyPosting }); len(left) != 2 {
+			t.Errorf("%+v: %d messages and postings are left", tt, len(left))
+		}
+	}
 }
 
 func owed(t testing.TB, s *Store, client string) []Queued {
