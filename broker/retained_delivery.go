@@ -15,10 +15,10 @@ import (
 // and after pinTimeout each chunk uses a new view of the store, so that a slow client holds none open. A
 // message that was replaced meanwhile arrives as a normal publish, and one that was cleared is not sent.
 type retainedDelivery struct {
-	at           session.Pos // the position at which the subscriptions became active
-	scans        []*retainedScan
-	pinned       *pinnedView // nil if it had to wait for an earlier delivery
-	caughtUp     bool        // all stored messages before at are in the send queue
+	at           session.Pos     // the position at which the subscriptions became active
+	scans        []*retainedScan // Without any, the delivery only keeps newer messages behind the SUBACK.
+	pinned       *pinnedView     // nil if it has no scans, or had to wait for an earlier delivery
+	caughtUp     bool            // all stored messages before at are in the send queue
 	subackQueued bool
 	// These hold newer messages, durable or not, in one order. They follow the retained messages.
 	deferredQoS0 fifo[qos0Entry]
@@ -51,19 +51,21 @@ func (c *client) addRetainedDelivery(list []*retainedDelivery, reqs []*filterReq
 	if receipts := c.b.deps.Receipts(); slices.ContainsFunc(reqs, func(r *filterRequest) bool { return receipts.Overlaps(r.Filter) }) {
 		defer c.expectRetained(at)
 	}
-	for _, r := range reqs {
-		if !r.wantsRetained() {
-			continue
-		}
-		p := &retainedScan{Subscription: r.Subscription, at: at, durable: r.durable && r.QoS > 0 && c.expiry > 0}
-		f.scans = append(f.scans, p)
-		o.addScan(p)
-	}
-	if len(f.scans) == 0 {
+	if !slices.ContainsFunc(reqs, (*filterRequest).wantsRetained) {
 		return list
 	}
+	for _, r := range reqs {
+		switch {
+		case r.noRetained:
+			o.stopScan(r.Filter) // that of the subscription which r replaces
+		case r.wantsRetained():
+			p := &retainedScan{Subscription: r.Subscription, at: at, durable: r.durable && r.QoS > 0 && c.expiry > 0}
+			f.scans = append(f.scans, p)
+			o.addScan(p)
+		}
+	}
 	f.caughtUp = !o.behind
-	if len(o.retained) == 0 {
+	if len(o.retained) == 0 && len(f.scans) > 0 {
 		f.pinned = pinView(c.b.deps.Log.View(), at)
 		o.pinned = f.pinned
 	}
@@ -87,9 +89,14 @@ func (o *outgoing) compactRetained() {
 	o.retained = o.retained[:1+len(rest)]
 }
 
-// startRetainedLoop starts the goroutine for retained messages if it has work and is idle. The caller holds mu.
+// startRetainedLoop starts the goroutine for retained messages if it has work and is idle. Deliveries without a scan
+// need none. The caller holds mu.
 func (c *client) startRetainedLoop() {
-	if o := &c.out; !o.readingRetained && len(o.retained) > 0 {
+	for o := &c.out; !o.readingRetained && len(o.retained) > 0; {
+		if f := o.retained[0]; len(f.scans) == 0 && f.subackQueued && f.caughtUp {
+			c.removeRetained(f)
+			continue
+		}
 		o.readingRetained = true
 		c.wg.Go(c.retainedLoop)
 	}
@@ -316,14 +323,17 @@ func (c *client) checkRetainedDeliverable(m *session.Message, qos byte, mg *merg
 	return c.checkDeliverable(m, qos, mg)
 }
 
-// finishRetained removes the completed retained delivery f, and queues the messages that it deferred.
 func (c *client) finishRetained(f *retainedDelivery) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o := &c.out
-	if o.closing {
-		return
+	if !c.out.closing {
+		c.removeRetained(f)
 	}
+}
+
+// removeRetained removes f, the first retained delivery, and queues the messages that it deferred. The caller holds mu.
+func (c *client) removeRetained(f *retainedDelivery) {
+	o := &c.out
 	o.retained[0], o.retained = nil, o.retained[1:]
 	o.deferredCount -= f.deferred.len()
 	if len(o.retained) == 0 {

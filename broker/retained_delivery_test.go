@@ -206,6 +206,28 @@ func testRetainedIsReplacedBeforeSuback(t *testing.T) {
 	}
 }
 
+// A topic without a retained message needs no view, and one that arrives meanwhile still follows the SUBACK.
+func TestSubscribeWithoutRetained(t *testing.T) { onVirtualTime(t, testSubscribeWithoutRetained) }
+func testSubscribeWithoutRetained(t *testing.T) {
+	for qos := range byte(3) {
+		n := newCluster(t, 1, Config{}).nodes[0]
+		p, s := connect(t, n, 5, "p"), connect(t, n, 5, "s", persistent)
+		synced := make(chan struct{})
+		n.synced.Store(&synced)
+		s.write(s.appendRequest(nil, packets.Subscribe, 1, "r", qos))
+		s.quiet()
+		if views := n.views.Load(); views != 0 {
+			t.Fatalf("QoS %d: %d views are open", qos, views)
+		}
+		p.publish("r", "new", 1, true)
+		s.quiet()
+		close(synced)
+		s.expect(packets.Suback)
+		s.wantMessages("r", "new")
+		s.quiet()
+	}
+}
+
 // A client that is slow to take its retained messages pins no view for long.
 func TestSlowFeed(t *testing.T) { onVirtualTime(t, testSlowFeed) }
 func testSlowFeed(t *testing.T) {

@@ -31,6 +31,8 @@ type filterRequest struct {
 	durable bool
 	existed bool
 	reason  byte // the SUBACK reason code; 0x80 or above is a refusal
+	// noRetained is set if apply has found that the filter matches no retained message.
+	noRetained bool
 	// history marks a $history filter. start is its initial cursor, or nil if the replay already exists.
 	history bool
 	start   *playback.Cursor
@@ -288,6 +290,7 @@ func (c *client) subscribeDurable(reqs []*filterRequest) ([]*retainedDelivery, e
 		c.b.addSubscriptions(c, subscriptionsOf(reqs), true)
 		for i, r := range reqs {
 			r.existed = i < len(res.Existed) && res.Existed[i]
+			r.noRetained = res.NoRetained>>i&1 != 0
 		}
 		retained = c.addRetainedDelivery(retained, reqs, res.Pos)
 		c.startReplays(reqs, res.Pos)

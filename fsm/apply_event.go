@@ -38,6 +38,8 @@ type Result struct {
 	// Duplicate reports that a QoS 2 Publish was ignored, because the same message was already accepted under
 	// its packet ID [MQTT-4.3.3-10].
 	Duplicate bool
+	// NoRetained has bit i set if filter i of a Subscribe needs no retained scan, because apply found no message for it.
+	NoRetained uint16
 	// Found reports for a Rel whether the packet ID was in use, and for an Unsubscribe whether each filter was
 	// subscribed. For an Outbound it reports whether each QoS 2 state was recorded. If one was not, a Trim has
 	// dropped its message, which must not be sent.

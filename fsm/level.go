@@ -83,6 +83,7 @@ const (
 	// It stores equal answers of an HTTP backend once (Origin.answer), removes such a backend's user with its last login, and
 	// adds Claim.owns_client and Bearer.is_answer.
 	// A new user cannot have a name that belongs to another tenant, except with UserPut.take_name.
+	// A subscription to a single topic without a retained message stores no progress of a retained delivery.
 	LevelV060 = 22
 )
 

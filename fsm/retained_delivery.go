@@ -2,7 +2,11 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
@@ -13,6 +17,31 @@ import (
 // copied. The subscription stores its position and the key of the last acknowledged topic (a logpb.Replay), and
 // the node that serves the session continues from there. Newer values arrive through the queue, and cleared
 // ones are not delivered.
+
+// maxRetainedLookups is how many filters of one Subscribe apply looks up, which limits its reads from the disk. It is the
+// size of Result.NoRetained. It decides what apply stores, so changing it needs a feature level.
+const maxRetainedLookups = 16
+
+// hasNoRetained reports whether filter is a single topic without a retained message at the current position. The result
+// is the same on all nodes: retainedWritten has what Pebble does not show yet, and a deleted range counts as present
+// until the next entry (see needsSplit). Topics that begin with $ are left out, because the broker has retained $SYS
+// messages of its own, and presence messages are cleared without noteRetained.
+func (a *applier) hasNoRetained(filter string) bool {
+	if a.reached < LevelV060 || strings.HasPrefix(filter, "$") || strings.ContainsAny(filter, "+#") {
+		return false
+	}
+	if origin, inBatch := a.retainedWritten[filter]; inBatch {
+		return origin == retainedOrigin{}
+	}
+	it, err := a.db.NewIter(&pebble.IterOptions{UseL6Filters: true}) // Get would not use the last level's Bloom filters.
+	if err != nil {
+		a.err = cmp.Or(a.err, err)
+		return false
+	}
+	found := it.SeekPrefixGE(retainedKey(filter))
+	a.err = cmp.Or(a.err, it.Close())
+	return !found
+}
 
 // advanceRetained records how far the client has acknowledged the retained messages of its subscriptions.
 func (a *applier) advanceRetained(s *sess, list []*logpb.Replayed) {

@@ -1,8 +1,10 @@
 package fsm
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
@@ -106,6 +108,34 @@ func TestReplayOnlyWhereOwed(t *testing.T) {
 				t.Errorf("a replay: %v, want %v", got, tt.want)
 			}
 		})
+	}
+}
+
+// The result must not depend on whether the earlier writes are in Pebble, or still in the batch.
+func TestSubscribeWithoutRetainedStoresNoProgress(t *testing.T) {
+	for _, level := range []uint32{LevelV050, LevelV060} {
+		r := newTapeAt(t, level)
+		_, e := r.connect("a", &logpb.Claim{Client: "c", Expiry: session.Never})
+		r.retain("a", "c", e, "kept", "m")
+		r.retain("a", "c", e, "cleared", "m")
+		flushed := len(r.logs)
+		r.retain("a", "c", e, "cleared", "")
+		r.retain("a", "c", e, "new", "m")
+		filters := []string{"none", "cleared", "kept", "new", "none/+", "$SYS/none"}
+		filters = append(append(filters, slices.Repeat([]string{"kept"}, maxRetainedLookups-len(filters))...), "late")
+		got, want := r.subscribe("a", "c", e, 1, filters...).NoRetained, uint16(0)
+		if level >= LevelV060 {
+			want = 0b11
+		}
+		for i, f := range filters {
+			if stored := r.store.state.sessions["c"].findSub(f).retained != nil; got != want || stored == (want>>i&1 != 0) {
+				t.Errorf("level %d, %s: progress stored %v, NoRetained %b", level, f, stored, got)
+			}
+		}
+		other := r.open(vfs.NewMem())
+		other.ApplyBatch(r.logs[:flushed])
+		other.ApplyBatch(r.logs[flushed:])
+		same(t, "in one batch", dump(t, other), dump(t, r.store))
 	}
 }
 

@@ -12,7 +12,7 @@ func (a *applier) applySubscribe(c *logpb.Subscribe, r *Result) {
 
 func (a *applier) addSubscriptions(s *sess, subs []*logpb.Subscription, r *Result) {
 	edit := a.editSubs(s)
-	for _, want := range subs {
+	for i, want := range subs {
 		n := &sub{Subscription: subscriptionOf(want), since: r.Pos}
 		old := edit.find(n.Filter)
 		r.Existed = append(r.Existed, old != nil)
@@ -27,9 +27,15 @@ func (a *applier) addSubscriptions(s *sess, subs []*logpb.Subscription, r *Resul
 		}
 		n.queuesQoS0, n.playback = a.shouldQueueQoS0(s, n), a.historyReplayCursor(want, old, r.Pos)
 		a.receiptsOnResubscribe(s, old, n, r.Pos)
+		wantsRetained := n.WantsRetained(old != nil)
+		storesProgress := n.QoS > 0 && n.filter.group == nil && s.rec.Expiry > 0 && n.playback == nil
+		// Without stored progress, only the client's own node has a use for the lookup.
+		needsLookup := wantsRetained && i < maxRetainedLookups && (storesProgress || s.rec.Owner == a.node)
 		switch {
-		case n.QoS == 0 || n.filter.group != nil || s.rec.Expiry == 0 || n.playback != nil:
-		case n.WantsRetained(old != nil):
+		case needsLookup && a.hasNoRetained(n.Filter):
+			r.NoRetained |= 1 << i
+		case !storesProgress:
+		case wantsRetained:
 			n.retained = &logpb.Replay{At: uint64(r.Pos)}
 		case old != nil:
 			n.retained = old.retained
