@@ -77,7 +77,9 @@ func (a *applier) applyClaim(from owner, c *logpb.Claim, r *Result) {
 	from.epoch, from.address = rec.Epoch, rec.Address
 	a.setOwner(s, &from)
 	a.matchArrival(s)
-	r.Claim = a.newClaimResult(s, present)
+	if from.node == a.node { // Other nodes discard the result.
+		r.Claim = a.newClaimResult(s, present)
+	}
 	rec.Inflight = nil
 	a.receiptsOnClaim(s)
 	a.putSession(s)

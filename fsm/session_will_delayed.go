@@ -34,7 +34,10 @@ func newWillIndex() *btree.BTreeG[*willEntry] {
 		return e.sess.client
 	}
 	return btree.NewG(degree, func(x, y *willEntry) bool {
-		return cmp.Or(cmp.Compare(x.will, y.will), cmp.Compare(x.user, y.user), cmp.Compare(x.at, y.at), cmp.Compare(client(x), client(y))) < 0
+		if x.will != y.will { // This usually decides, and spares the cache misses of the strings and the sessions.
+			return x.will < y.will
+		}
+		return cmp.Or(cmp.Compare(x.user, y.user), cmp.Compare(x.at, y.at), cmp.Compare(client(x), client(y))) < 0
 	})
 }
 
