@@ -60,22 +60,22 @@ func (a *applier) findDevice(client string) *logpb.Device {
 	return d
 }
 
-// clientFilter is a Bloom filter of client IDs with one hash. It takes 512 KiB, and mistakes 6% of other IDs for its
-// own when it has 250,000. IDs stay until the state is loaded again, which at worst costs a read for each new one.
-type clientFilter [1 << 19]byte
+// nameFilter is a Bloom filter of client IDs or topics with one hash. It takes 512 KiB, and mistakes 6% of other names
+// for its own when it has 250,000. Names stay until the state is loaded again, which at worst costs a read for each new one.
+type nameFilter [1 << 19]byte
 
-func (f *clientFilter) bitOf(client string) (at *byte, mask byte) {
-	h := xxhash.Sum64String(client)
+func (f *nameFilter) bitOf(name string) (at *byte, mask byte) {
+	h := xxhash.Sum64String(name)
 	return &f[h/8%uint64(len(f))], 1 << (h % 8)
 }
 
-func (f *clientFilter) add(client string) {
-	at, mask := f.bitOf(client)
+func (f *nameFilter) add(name string) {
+	at, mask := f.bitOf(name)
 	*at |= mask
 }
 
-func (f *clientFilter) mayContain(client string) bool {
-	at, mask := f.bitOf(client)
+func (f *nameFilter) mayContain(name string) bool {
+	at, mask := f.bitOf(name)
 	return *at&mask != 0
 }
 

@@ -35,7 +35,7 @@ const (
 // deviceIndex is what the state keeps in memory about device records, apart from sess.device.
 type deviceIndex struct {
 	total, offline int
-	known          clientFilter // has every client ID with a record
+	known          nameFilter // has every client ID with a record
 	// oldest is at or before the first cluster time in each class of the index, or 0 if the class is empty.
 	// It may differ between nodes: it only saves reads, and never decides what is removed.
 	oldest [numEvictionClasses]int64

@@ -143,6 +143,26 @@ func nextRetainedExpiry(db pebble.Reader) (int64, error) {
 	return at, it.Close()
 }
 
+// maxRetainedLoadBytes limits the retained messages that a start reads for state.retainedTopics.
+const maxRetainedLoadBytes = 16 << 20
+
+// loadRetainedTopics returns the filter for state.retainedTopics.
+func loadRetainedTopics(db pebble.Reader) (*nameFilter, error) {
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte{keyRetained}, UpperBound: []byte{keyRetained + 1}})
+	if err != nil {
+		return nil, err
+	}
+	f, size := new(nameFilter), 0
+	for ok := it.First(); ok; ok = it.Next() {
+		topic, err := topics.TopicFromKey(it.Key()[1:])
+		if size += len(it.Value()); err != nil || size > maxRetainedLoadBytes {
+			return nil, it.Close()
+		}
+		f.add(topic)
+	}
+	return f, it.Close()
+}
+
 // putRetained stores m as the retained message of its topic. An empty payload deletes it [MQTT-3.3.1-6].
 func (a *applier) putRetained(p session.Pos, m *session.Message) {
 	k := retainedKey(m.Topic)
@@ -152,6 +172,9 @@ func (a *applier) putRetained(p session.Pos, m *session.Message) {
 		a.noteRetained(m.Topic, retainedOrigin{})
 		a.del(k)
 		return
+	}
+	if a.retainedTopics != nil {
+		a.retainedTopics.add(m.Topic)
 	}
 	a.noteRetained(m.Topic, retainedOrigin{p, m.Publisher})
 	a.set(k, appendMessage(uint64Value(uint64(p)), m, nil))

@@ -30,6 +30,9 @@ func (a *applier) hasNoRetained(filter string) bool {
 	if a.reached < LevelV060 || strings.HasPrefix(filter, "$") || strings.ContainsAny(filter, "+#") {
 		return false
 	}
+	if a.retainedTopics != nil && !a.retainedTopics.mayContain(filter) {
+		return true
+	}
 	if origin, inBatch := a.retainedWritten[filter]; inBatch {
 		return origin == retainedOrigin{}
 	}

@@ -111,7 +111,8 @@ func TestReplayOnlyWhereOwed(t *testing.T) {
 	}
 }
 
-// The result must not depend on whether the earlier writes are in Pebble, or still in the batch.
+// The result must not depend on whether the earlier writes are in Pebble, or still in the batch, nor on
+// the Bloom filter.
 func TestSubscribeWithoutRetainedStoresNoProgress(t *testing.T) {
 	for _, level := range []uint32{LevelV050, LevelV060} {
 		r := newTapeAt(t, level)
@@ -119,6 +120,7 @@ func TestSubscribeWithoutRetainedStoresNoProgress(t *testing.T) {
 		r.retain("a", "c", e, "kept", "m")
 		r.retain("a", "c", e, "cleared", "m")
 		flushed := len(r.logs)
+		r.reopen()
 		r.retain("a", "c", e, "cleared", "")
 		r.retain("a", "c", e, "new", "m")
 		filters := []string{"none", "cleared", "kept", "new", "none/+", "$SYS/none"}
@@ -133,6 +135,7 @@ func TestSubscribeWithoutRetainedStoresNoProgress(t *testing.T) {
 			}
 		}
 		other := r.open(vfs.NewMem())
+		other.state.retainedTopics = nil
 		other.ApplyBatch(r.logs[:flushed])
 		other.ApplyBatch(r.logs[flushed:])
 		same(t, "in one batch", dump(t, other), dump(t, r.store))

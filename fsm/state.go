@@ -94,10 +94,14 @@ type state struct {
 	stepSize               int // the constant, or Config.StepSize
 	// retainedDue is at or before the cluster time of the next expiry of a retained message; 0 for none.
 	retainedDue int64
-	stored      *queueTotals
-	visits      *atomic.Uint64 // see Store.SessionVisits
-	policy      *auth.Policy
-	visible     *visibleState
+	// retainedTopics has every topic with a retained message, and others that differ between nodes. It is nil if
+	// there were too many messages to load it.
+	retainedTopics *nameFilter
+
+	stored  *queueTotals
+	visits  *atomic.Uint64 // see Store.SessionVisits
+	policy  *auth.Policy
+	visible *visibleState
 }
 
 // topicCacheSlots is the default size of the cache of topic matches. It holds 196,608 topics, which take

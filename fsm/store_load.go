@@ -46,6 +46,9 @@ func loadState(db *pebble.DB, node string) (*state, error) {
 	st.detachLostConnections()
 	st.resetGroups()
 	var err error
+	if st.retainedTopics, err = loadRetainedTopics(db); err != nil {
+		return nil, err
+	}
 	st.retainedDue, err = nextRetainedExpiry(db)
 	return st, err
 }
