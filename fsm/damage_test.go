@@ -112,20 +112,8 @@ func outcome(t *testing.T, c *script, fs vfs.FS) (got []string, err error) {
 			return
 		}
 		s.ApplyBatch(c.logs)
-		it, err := s.gen.Load().db.NewIter(&pebble.IterOptions{})
-		if err != nil {
-			done <- result{err: withRemedy(err)}
-			return
-		}
-		var out []string
-		for ok := it.First(); ok; ok = it.Next() {
-			v := it.Value()
-			if it.Key()[0] == keyPosting {
-				v = nil // as in dump
-			}
-			out = append(out, fmt.Sprintf("%q = %q", it.Key(), v))
-		}
-		done <- result{out, withRemedy(errors.Join(it.Close(), s.Close()))}
+		out, err := tryDump(s)
+		done <- result{out, withRemedy(errors.Join(err, s.Close()))}
 	}()
 	r := <-done
 	return r.got, r.err

@@ -268,7 +268,7 @@ func kindOf(prefix byte) recordKind {
 		return recordKind{name: "digest of", noBackup: true, decode: decodeNumber,
 			load: func(st *state, _ string, v any) { st.digests.setSum(st.applied, v.(uint64)) }, loadsLast: true}
 	case keyReferences:
-		return recordKind{name: "payload reference,", noBackup: true, decode: decodeNumber}
+		return recordKind{name: "payload reference", noBackup: true, decode: decodeNumber}
 	case keyMeta:
 		return recordKind{name: "count", decode: decodeNumber, load: func(st *state, k string, v any) { st.loadMeta(k, v.(uint64)) }}
 	}

@@ -68,7 +68,7 @@ func TestDescribeKey(t *testing.T) {
 		"qdev\x00\x01\x02":                         "QoS 2 packet id from client dev, 258",
 		"odev\x00\x00\x00\x00\x00\x00\x00\x00\x01": "QoS 2 state to client dev, log index 0 item 1",
 		"m1":  `unknown record "m1"`,
-		"Zed": `unknown record "Zed"`,
+		"zed": `unknown record "zed"`,
 		"":    `unknown record ""`,
 	} {
 		if kind, name := DescribeKey([]byte(key)); kind+" "+name != want {

@@ -135,7 +135,7 @@ func TestRestoreOfEveryKind(t *testing.T) {
 	restored, olderRestored := restoreTape(t, old.backup(), restoreTime, restoreSkip), restoreTape(t, older.backup(), restoreTime, restoreSkip)
 	for key := range byte(255) {
 		name := kindOf(key).name
-		if name == "" {
+		if name == "" || key == keyReferences { // See TestReadersKeepTheirPayloads.
 			continue
 		}
 		before, after := recordsOf(t, old.store, key), recordsOf(t, restored.store, key)
