@@ -85,13 +85,13 @@ func (s *Service) traceForwardDrop(peer, why string, m *session.Message) {
 // TraceOfflineSessions adds a trace step for each offline session and each share group for which the message is
 // queued. All nodes know these, so only the leader reports them. It runs on the apply goroutine.
 func (s *Service) TraceOfflineSessions(e fsm.Event) {
-	m := e.Message
+	m, pos := e.Message, e.Pos // A closure that captured e would move it to the heap for every message.
 	if !s.Broker.IsTopicTraced(m.Topic) || !s.Cluster.IsLeader() {
 		return
 	}
 	waits := func(client string, qos byte, why string) {
 		s.Broker.TraceStep(broker.Step{
-			Kind: broker.StepWaits, Client: client, Publisher: m.Publisher, Topic: m.Topic, QoS: qos, Pos: e.Pos, Why: why,
+			Kind: broker.StepWaits, Client: client, Publisher: m.Publisher, Topic: m.Topic, QoS: qos, Pos: pos, Why: why,
 		})
 	}
 	s.Store.Absent(e, func(client string, qos byte) { waits(client, qos, "the client is offline") })

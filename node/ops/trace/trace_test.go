@@ -1,6 +1,22 @@
 package trace
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+)
+
+type untracedBroker struct{ Broker }
+
+func (untracedBroker) IsTopicTraced(string) bool { return false }
+
+func TestUntracedMessageAllocatesNothing(t *testing.T) {
+	s, e := &Service{Broker: untracedBroker{}}, fsm.Event{Message: &session.Message{Topic: "t"}}
+	if n := testing.AllocsPerRun(10, func() { s.TraceOfflineSessions(e) }); n != 0 {
+		t.Errorf("%v allocations for each message", n)
+	}
+}
 
 func TestBeginningAgainKeepsTheTrace(t *testing.T) {
 	running := new(localTrace)
