@@ -23,13 +23,20 @@ func IsTable(name string) bool {
 	return filepath.Ext(name) == ".sst" || filepath.Ext(name) == ".blob"
 }
 
-// Flush makes what is applied durable without the Raft log. Apply waits while referenced payloads are copied, but not
-// for the flush of the memtable. Call it before Snapshot, which blocks apply until earlier flushes have finished.
+// Flush writes Pebble's memtable to disk, with the referenced payloads that are no longer in flight, and waits for
+// that. Apply continues during the write. Call it before Snapshot, which blocks apply until earlier flushes have finished.
 func (s *Store) Flush() error {
+	return s.copyAndFlush(func(p *payloadStore) error { return p.copyQueuedBefore(s.state.now - inFlightMillis) })
+}
+
+// FlushAll is like Flush, but includes all payloads, so that what is applied is durable without the Raft log.
+func (s *Store) FlushAll() error { return s.copyAndFlush((*payloadStore).copyAll) }
+
+func (s *Store) copyAndFlush(copyPayloads func(*payloadStore) error) error {
 	s.mu.Lock()
 	gen := s.acquireGeneration()
 	defer gen.release()
-	err := gen.payloads.copyAll()
+	err := copyPayloads(gen.payloads)
 	if s.mu.Unlock(); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sort"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -131,6 +132,7 @@ type payloadStore struct {
 // largeMessage is a recently queued message whose payload is large enough for a reference.
 type largeMessage struct {
 	pos        session.Pos
+	stamp      int64 // cluster time, ms
 	filters    []*filter
 	entryBytes int64 // 0 if a later message is in the same entry
 }
@@ -227,7 +229,7 @@ func (a *applier) referToPayload(p session.Pos, payload []byte, filters []*filte
 	if !isInEntry {
 		return payloadRef{}, false
 	}
-	a.gen.payloads.addToWindow(largeMessage{p, slices.Clone(filters), int64(len(a.data))})
+	a.gen.payloads.addToWindow(largeMessage{p, a.now, slices.Clone(filters), int64(len(a.data))})
 	// A copy after a flush would make Pebble's tables overlap, so that a growing backlog would be rewritten.
 	if slices.ContainsFunc(filters, func(f *filter) bool { return f.deadUpTo < f.copiedUpTo }) {
 		return payloadRef{}, false
@@ -276,6 +278,18 @@ func (p *payloadStore) copyOldest() error {
 	clear(p.window[:n])
 	p.window = p.window[n:]
 	return p.copyUpTo(last)
+}
+
+// inFlightMillis is how long a queued message is expected to wait for its acknowledgement.
+const inFlightMillis = 1000
+
+// copyQueuedBefore copies the payloads that were queued before a cluster time. The caller holds the apply lock.
+func (p *payloadStore) copyQueuedBefore(stamp int64) error {
+	n := sort.Search(len(p.window), func(i int) bool { return p.window[i].stamp >= stamp })
+	if n == 0 {
+		return nil
+	}
+	return p.copyUpTo(p.window[n-1].pos)
 }
 
 // copyAll replaces all references by their payloads, which is durable after the next flush. The caller holds the

@@ -131,7 +131,7 @@ func TestDeliveredPayloadsAreNeverWritten(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		require.NoError(t, r.store.Flush())
+		require.NoError(t, r.store.FlushAll())
 		r.wantReferenced("at the end", 0)
 		if written := r.tableBytesWritten(); written > pictureBytes {
 			t.Errorf("%d bytes were written to tables, want less than one payload", written)
@@ -175,7 +175,7 @@ func TestReadersKeepTheirPayloads(t *testing.T) {
 	r.purge("two")
 	collectAnew(t, r.store)
 	r.wantReferenced("after one is collected", pictureBytes)
-	require.NoError(t, r.store.Flush())
+	require.NoError(t, r.store.FlushAll())
 	r.wantReferenced("after the other is copied", 0)
 
 	r.wantPictures(view, "one", 0)
@@ -197,7 +197,7 @@ func TestCopyBesideTheCollectorAndReaders(t *testing.T) {
 	s, gc, done := r.store, newCollector(r.store), make(chan struct{})
 	s.gc = gc
 	var wg sync.WaitGroup
-	for _, work := range []func() error{gc.collectRound, s.Flush, func() error {
+	for _, work := range []func() error{gc.collectRound, s.FlushAll, func() error {
 		v := s.View()
 		_, err := v.Queue(nil, "one", 0, 10)
 		return errors.Join(err, v.Close())
@@ -228,6 +228,18 @@ func TestCopyBesideTheCollectorAndReaders(t *testing.T) {
 	if messages, _, _ := s.Stored(); messages != 0 || s.ReferencedBytes() != 0 {
 		t.Errorf("%d messages and %d referenced bytes are left", messages, s.ReferencedBytes())
 	}
+}
+
+// What the flush before a snapshot copies, the snapshot need not copy while apply waits.
+func TestFlushCopiesOnlyWhatIsNotInFlight(t *testing.T) {
+	r := newReferringTape(t, Level, Config{KeepDead: true})
+	for n := range 3 {
+		r.stamp += inFlightMillis * 2 / 3
+		r.sendPicture("one", n)
+	}
+	require.NoError(t, r.store.Flush())
+	r.wantReferenced("after the flush", 2*pictureBytes)
+	r.wantPictures(r.store.View(), "one", 0, 1, 2)
 }
 
 func TestStopAndSnapshotNeedNoLog(t *testing.T) {

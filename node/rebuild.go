@@ -124,7 +124,7 @@ func (b *rebuilder) halt(err error) {
 // flushState saves what only memory and the damaged Raft log hold. On a single node, that is the last copy.
 func (b *rebuilder) flushState() {
 	flushed := make(chan error, 1)
-	go func() { flushed <- b.n.store.Flush() }() // the process is about to end
+	go func() { flushed <- b.n.store.FlushAll() }() // the process is about to end
 	select {
 	case err := <-flushed:
 		if err != nil {

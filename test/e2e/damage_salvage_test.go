@@ -34,6 +34,7 @@ func TestDamageLogOfSingleNode(t *testing.T) {
 			messages := newLedger(n, "ledger")
 			messages.recordHistory(n)
 			messages.publish(n, 40, 4000)
+			messages.publish(n, 3, pictureSize)
 			loseLog(n)
 			harness.Await(t, harness.Patience, func() bool { return !n.Running() }, func() string { return "the node runs without its Raft log" })
 			harness.Says(t, logLine(n, "mqcluster: "), "raft.db", "mqcluster recover")
