@@ -115,8 +115,8 @@ func (b *busyRun) enrol(ctx context.Context, c *localcluster.Cluster, certificat
 	if err != nil {
 		return err
 	}
-	b.share.Roots = []byte(roots)
-	if b.share.CACert, b.share.CAKey, err = certificates.authority.PEM(); err != nil {
+	b.share.TLS.Roots = []byte(roots)
+	if b.share.TLS.CACert, b.share.TLS.CAKey, err = certificates.authority.PEM(); err != nil {
 		return err
 	}
 	return createBusyUsers(ctx, c, &b.share.Plan)

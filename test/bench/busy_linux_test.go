@@ -100,9 +100,9 @@ func startBusyRun(t *testing.T, fault string) *busyRun {
 		t.Fatal(err)
 	}
 	const every = 200 * time.Millisecond
-	b := &busyRun{share: busyShare{Roots: ca.CertPEM(),
+	b := &busyRun{share: busyShare{TLS: authorities{Roots: ca.CertPEM()},
 		Plan: busyPlan{Clients: 60, Generators: 2, ReadingEvery: every, StateEvery: every, CommandEvery: every}}}
-	b.share.CACert, b.share.CAKey, err = ca.PEM()
+	b.share.TLS.CACert, b.share.TLS.CAKey, err = ca.PEM()
 	certPEM, keyPEM, issueErr := ca.Issue(mtls.Profile{Kind: mtls.KindServer, Names: []string{"localhost"}}, time.Now())
 	cert, pairErr := tls.X509KeyPair(certPEM, keyPEM)
 	if err := errors.Join(err, issueErr, pairErr); err != nil {

@@ -19,7 +19,12 @@ const auditor = "auditor"
 
 // busyShare is what a load process needs to derive its part of the busy fleet.
 type busyShare struct {
-	Plan          busyPlan
+	Plan busyPlan
+	TLS  authorities
+}
+
+// authorities are what a load process needs for mutual TLS.
+type authorities struct {
 	Roots         []byte // PEM of the CA that signed the nodes' certificates
 	CACert, CAKey []byte // PEM of the CA that signs the clients' certificates
 }
@@ -38,12 +43,12 @@ type issuer struct {
 	roots *x509.CertPool
 }
 
-func (b *busyShare) issuer() (issuer, error) {
+func (a *authorities) issuer() (issuer, error) {
 	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(b.Roots) {
+	if !roots.AppendCertsFromPEM(a.Roots) {
 		return issuer{}, errors.New("the cluster's CA has no certificate")
 	}
-	ca, err := mtls.ParseCA(b.CACert, b.CAKey)
+	ca, err := mtls.ParseCA(a.CACert, a.CAKey)
 	return issuer{ca, roots}, err
 }
 

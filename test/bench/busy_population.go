@@ -53,7 +53,7 @@ func newBusyPopulation(g *generator) (*busyPopulation, error) {
 	debug.SetMemoryLimit(memoryLimit)
 	b := &busyPopulation{g: g, plan: &g.Busy.Plan, logins: make(chan struct{}, firstLogins),
 		handshakes: rate.NewLimiter(handshakesPerSecond, handshakesPerSecond/20)}
-	certificates, err := g.Busy.issuer()
+	certificates, err := g.Busy.TLS.issuer()
 	if err != nil {
 		return nil, err
 	}

@@ -86,7 +86,7 @@ func (b *busyRun) countStaleStates(ctx context.Context, timeout time.Duration) (
 }
 
 func (b *busyRun) connectAuditor(ctx context.Context) (*rawmqtt.Client, error) {
-	certificates, err := b.share.issuer()
+	certificates, err := b.share.TLS.issuer()
 	if err != nil {
 		return nil, err
 	}

@@ -34,6 +34,8 @@ func usualHabits(speed int) habits {
 type accounts struct {
 	Users  [][]string // the name and the password of each device
 	Prefix string     // what the collector's filter needs in front of the devices' topics
+	// TLS gives every client a certificate. The collector then logs in too, as the first device's user.
+	TLS *authorities
 }
 
 // quietShare is one load process's part of a quiet fleet.
@@ -60,7 +62,7 @@ func quietShares(devices int, addrs []string, h habits, a accounts) (all []share
 type quietPopulation []*quietDevice
 
 // newQuietPopulation creates the devices and starts their collector.
-func newQuietPopulation(ctx context.Context, g *generator) (all quietPopulation) {
+func newQuietPopulation(ctx context.Context, g *generator) (all quietPopulation, err error) {
 	// The collectors' indexes are beyond those of the devices, and differ so that they start on different nodes.
 	collector := newQuietDevice(g, devicesPerGenerator+g.Number, fmt.Sprint("collector-", g.Number),
 		fmt.Sprintf("%sreadings/%d/+", g.Quiet.Accounts.Prefix, g.Number), 64<<10)
@@ -76,9 +78,23 @@ func newQuietPopulation(ctx context.Context, g *generator) (all quietPopulation)
 		collector.inbox.Streams[s] = new(arrivals)
 		all = append(all, d)
 	}
+	if a := g.Quiet.Accounts.TLS; a != nil {
+		collector.login.Username, collector.login.Password = all[0].login.Username, all[0].login.Password
+		if err := issueCertificates(a, append(all, collector)); err != nil {
+			return nil, err
+		}
+	}
 	g.ledger.subscribe(collector.inbox)
 	go collector.run(ctx, 0)
-	return all
+	return all, nil
+}
+
+func issueCertificates(a *authorities, devices []*quietDevice) error {
+	certificates, err := a.issuer()
+	for i := 0; i < len(devices) && err == nil; i++ {
+		devices[i].tls, err = certificates.config(*devices[i].login.Username)
+	}
+	return err
 }
 
 func (all quietPopulation) follow(ctx context.Context, o order) error {

@@ -27,6 +27,7 @@ func plan() []section {
 	const fullLoad = 30 * time.Second // A shorter run has few snapshots, and overstates the rate.
 	return []section{
 		{"quiet", "mosquitto,three", 1, 20 * time.Second},
+		{quietTLS, "mosquitto,three", 1, 20 * time.Second},
 		{"powercut", "mosquitto,three", 1, 3 * time.Second},
 		{"logins", "three", 3, 0},
 		{"paced", all, 3, 4 * time.Second},

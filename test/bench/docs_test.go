@@ -23,7 +23,7 @@ var fleetFigures = []load.Figure{
 	{Name: "devices", Value: 15_000}, {Name: "steady CPU", Value: 45}, {Name: "connect CPU", Value: 500},
 	{Name: "memory per device", Value: 48}, {Name: "peak anonymous memory", Value: 250}, {Name: "memory", Value: 32},
 	{Name: "outage 99%", Value: 12}, {Name: "outage all", Value: 14}, {Name: "leader worst delay", Value: 3},
-	{Name: "cold against warm", Value: 1.5},
+	{Name: "cold against warm", Value: 1.5}, {Name: "outage CPU", Value: 21},
 }
 
 // sample has a row for every case and target of the plan.
@@ -147,7 +147,8 @@ func TestRender(t *testing.T) {
 	contains(t, page, "Z80, 2 cores", "RabbitMQ 4.2.5", "    make it\n", "medians of 3 rounds", "| 16 KiB | mqcluster | 5,000 | 2.5 | 11 | 130 |",
 		"65% of one core", "| 950 ms |", "| 120 minutes |", "age is simulated")
 	contains(t, sizing, "# Sizing", "| 1 MB/s of QoS 1 payload | 0.50 | 0.50 | 0.50 |\n", "| check: ", "## Hardware requirements")
-	contains(t, page, "| Mosquitto | 15,000 | 500 | 45 | – |", "| mqcluster, seven nodes | 15,000 | – | – | 12 s, 14 s | 3 s |",
+	contains(t, page, "| anonymous, no TLS | Mosquitto | 15,000 | 500 | 45 | – |", "| mutual TLS, password | Mosquitto | 15,000 | 500 |",
+		"| mqcluster, seven nodes | 15,000 | – | – | 12 s, 14 s | 1,400 | 3 s |",
 		"separate run on 2001-02-03", "    make it large\n")
 	contains(t, sizing, "| 5,000 | 3 | 2 | 2 GiB | 2,500 | 8 | 328 |", "| 30,000 | 3 | 2 | 2 GiB | 15,000 | 45 | 953 |",
 		"| 100,000 | 7 | 4 | 4 GiB | 16,667 | 150 | 2,099 |")
@@ -163,7 +164,9 @@ func TestRenderAfterFailures(t *testing.T) {
 	r.RealAge = true
 	r.replace("500KB", nil, errors.New("did not start"))
 	r.replace("sizing", nil, errors.New("did not start"))
+	r.replace(quietTLS, nil, errors.New("did not start"))
 	page, sizing, targets, err := rendered(t, r)
+	contains(t, page, "| mutual TLS, password | Mosquitto (failed) |")
 	contains(t, page, "Some cases failed", "| 500 KB | mqcluster (failed) |", "| 16 KiB | mqcluster | 5,000 |", "waited in real time")
 	contains(t, targets, "not measured")
 	if original, _ := os.ReadFile("../../docs/operations/sizing.md"); err == nil || sizing != string(original) {

@@ -102,7 +102,7 @@ func (g *generator) populate(ctx context.Context) (population, error) {
 		return newBusyPopulation(g)
 	}
 	g.ledger = newLedger(len(g.Addrs), readingSize)
-	return newQuietPopulation(ctx, g), nil
+	return newQuietPopulation(ctx, g)
 }
 
 // generatorProcess is a load process as its parent sees it.

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -84,7 +85,7 @@ func logInAll(ctx context.Context, addrs []string, users [][]string) (time.Durat
 	began := time.Now()
 	_, err := make(fleet, len(users)).each(50, func(i int, _ *device) error {
 		for attempt := 0; ; attempt++ {
-			err := logInOnce(ctx, addrs[i%len(addrs)], users[i][0], users[i][1])
+			err := logInOnce(ctx, addrs[i%len(addrs)], nil, users[i][0], users[i][1])
 			if err == nil || attempt == 20 || !deviceBackoff.Wait(ctx, attempt) {
 				return err
 			}
@@ -93,8 +94,8 @@ func logInAll(ctx context.Context, addrs []string, users [][]string) (time.Durat
 	return time.Since(began), err
 }
 
-func logInOnce(ctx context.Context, address, name, password string) error {
-	c, err := rawmqtt.Dial(ctx, address, nil, 4)
+func logInOnce(ctx context.Context, address string, config *tls.Config, name, password string) error {
+	c, err := rawmqtt.Dial(ctx, address, config, 4)
 	if err != nil {
 		return err
 	}

@@ -100,14 +100,14 @@ func parse() (options, error) {
 		o.versions[name] = file
 		return nil
 	})
-	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; with persistent sessions and random payloads: 64B, 1KiB, 16KiB and 500KB at full load, paced (1,000 messages/s), wait1 and wait2 (one publisher that waits, at QoS 1 and 2); sigkill, sigstop and sigterm, for the pause when the leader gets that signal; slow-leader and slow-follower, for the time until devices are served when its disk becomes slow (only with three-2ms); failover, of a fleet; fleet, a busy fleet with certificates and passwords while the leader is killed and a third reconnects at once (only with haproxy); quiet, a fleet that reports once a minute; powercut, the same while the leader and then all nodes are killed; storm, the same while all devices drop and return at once; powercut-large, a power cut with 33% of the devices and one with all; tenants, the quiet fleet without tenants and then with one for every 100 devices; workers, for consumers that drain a backlog; tags, for a session with 40,000 filters; resubscribe, for devices that reconnect and subscribe at once, and for what the idle nodes then send during -duration; resubscribe-common, the same with one filter for all; logins, with generated passwords after all nodes were killed; sizing, for docs/operations/sizing.md; restart, of a node with a large state; and history, for reading from a history that grows tenfold (the last two only with one or three)")
+	flag.StringVar(&o.suite, "suite", "S1,S2,S3", "cases, as of mqcluster bench compare; with persistent sessions and random payloads: 64B, 1KiB, 16KiB and 500KB at full load, paced (1,000 messages/s), wait1 and wait2 (one publisher that waits, at QoS 1 and 2); sigkill, sigstop and sigterm, for the pause when the leader gets that signal; slow-leader and slow-follower, for the time until devices are served when its disk becomes slow (only with three-2ms); failover, of a fleet; fleet, a busy fleet with certificates and passwords while the leader is killed and a third reconnects at once (only with haproxy); quiet, a fleet that reports once a minute; quiet-tls, the same with mutual TLS and passwords (only with mosquitto and mqcluster); powercut, the quiet fleet while the leader and then all nodes are killed; storm, the same while all devices drop and return at once; powercut-large, a power cut with 33% of the devices and one with all; tenants, the quiet fleet without tenants and then with one for every 100 devices; workers, for consumers that drain a backlog; tags, for a session with 40,000 filters; resubscribe, for devices that reconnect and subscribe at once, and for what the idle nodes then send during -duration; resubscribe-common, the same with one filter for all; logins, with generated passwords after all nodes were killed; sizing, for docs/operations/sizing.md; restart, of a node with a large state; and history, for reading from a history that grows tenfold (the last two only with one or three)")
 	o.state = defaultState
 	flag.Func("state", "restart: retained topics, and queued messages; history: recorded messages (default 1000000); fleet: the time between two retained states of a sensor (default 1m)", o.setState)
 	flag.IntVar(&o.rounds, "rounds", 0, "runs of each case against each target (default 3; -docs: as planned)")
 	flag.DurationVar(&o.each, "duration", 0, "how long a run publishes (default 3s; -docs: as planned)")
 	flag.StringVar(&o.docs, "docs", "", "run the cases of docs/benchmarks.md, and write this page (.md), results.json in a directory of its name, the tables in operations/sizing.md beside it, and the targets in test/bench/README.md; with -suite, repeat only those cases")
 	flag.BoolVar(&o.render, "render", false, "with -docs: measure nothing, and write the pages from results.json")
-	flag.IntVar(&o.devices, "devices", 0, "the size of the fleet (default: failover 3000, quiet and powercut 15000, powercut-large 100000, logins 1000, resubscribe 6000, tenants 20000)")
+	flag.IntVar(&o.devices, "devices", 0, "the size of the fleet (default: failover 3000, quiet, quiet-tls and powercut 15000, powercut-large 100000, logins 1000, resubscribe 6000, tenants 20000)")
 	speed := flag.Int("speed", 1, "quiet and powercut: make the devices arrive, report and retry this many times as fast, for short tests")
 	flag.BoolVar(&o.spread, "spread", false, "spread publishers and subscribers over all nodes, as a load balancer does (always with -docs)")
 	flag.BoolVar(&o.keep, "keep", false, "keep the brokers' logs even if the run succeeds")
@@ -274,6 +274,8 @@ func (s *starter) fleetCases(name string, each time.Duration) []bench.Case {
 		return []bench.Case{s.busyCase()}
 	case "quiet":
 		return []bench.Case{s.quietCase(each)}
+	case quietTLS:
+		return []bench.Case{s.quietTLSCase(each)}
 	case "powercut":
 		return []bench.Case{s.powercutCase(name, cmp.Or(s.devices, quietDevices), each)}
 	case "storm":

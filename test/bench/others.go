@@ -104,12 +104,15 @@ func (s *starter) startOther(ctx context.Context, name, dir string) (t bench.Tar
 		return t, err
 	}
 	s.others[name], s.ends[name] = b, func() error { return process.Stop(readyIn, b.process) }
-	p := b.process
-	t.PIDs = []int{p.PID()}
-	return t, poll.Await(ctx, readyIn, name+" listens", func() (bool, error) {
-		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", t.Addrs[0])
+	t.PIDs = []int{b.process.PID()}
+	return t, b.awaitListener(ctx, t.Addrs[0])
+}
+
+func (b *otherBroker) awaitListener(ctx context.Context, address string) error {
+	return poll.Await(ctx, readyIn, b.program+" listens", func() (bool, error) {
+		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 		if err != nil {
-			return false, p.ExitError()
+			return false, b.process.ExitError()
 		}
 		return true, conn.Close()
 	})

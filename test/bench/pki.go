@@ -18,7 +18,7 @@ import (
 type pki struct {
 	ca, cert, key string // PEM files: the authority, the server's certificate and its key
 	client        *tls.Config
-	authority     *mtls.CA // also signs the certificates of the busy fleet
+	authority     *mtls.CA // also signs the certificates of fleets
 }
 
 func newPKI(dir string) (*pki, error) {
@@ -29,7 +29,7 @@ func newPKI(dir string) (*pki, error) {
 		return nil, err
 	}
 	p.authority = ca
-	serverCert, serverKey, serverErr := ca.Issue(mtls.Profile{Kind: mtls.KindServer, Names: []string{"127.0.0.1"}}, now)
+	serverCert, serverKey, serverErr := ca.Issue(mtls.Profile{Kind: mtls.KindServer, Names: []string{"127.0.0.1", "localhost"}}, now)
 	clientCert, clientKey, clientErr := ca.Issue(mtls.Profile{Kind: mtls.KindClient, Name: "client"}, now)
 	if err := errors.Join(serverErr, clientErr); err != nil {
 		return nil, err

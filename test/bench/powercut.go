@@ -32,7 +32,7 @@ func (s *starter) powercutCase(name string, devices int, rest time.Duration) ben
 			if err == nil && (phase != leaderPhase || len(p.servers) > 1) {
 				o, err = p.runPhase(ctx, phase, rest)
 			}
-			o.addTo(report, phase)
+			o.addTo(report, phase, devices)
 			terms, leases = terms+o.terms, leases+o.leases
 		}
 		report.AddFigure("unforced elections", "terms", terms)
@@ -94,10 +94,11 @@ type outcome struct {
 	terms, leases float64       // beyond those that the kill forces
 }
 
-func (o outcome) addTo(report *load.Report, phase string) {
+func (o outcome) addTo(report *load.Report, phase string, devices int) {
 	report.AddFigure(phase+" 99%", "s", o.most.Seconds())
 	report.AddFigure(phase+" all", "s", o.all.Seconds())
 	report.AddFigure(phase+" CPU", "s", o.cpu.Seconds())
+	report.AddFigure(phase+" CPU per device", "µs", float64(o.cpu.Microseconds())/float64(devices))
 	report.AddFigure(phase+" worst delay", "s", o.worstDelay/1000)
 	report.AddFigure(phase+" elections", "terms", o.terms)
 	report.AddFigure(phase+" lost leases", "", o.leases)

@@ -12,12 +12,18 @@ import (
 
 const steadyPhase = "steady"
 
+const commitIndex = "mqcluster_consensus_commit_index"
+
 // profileSlice is the length of one CPU profile in a phase whose length is not known in advance.
 const profileSlice = 12 * time.Second
 
 // quietCase measures what it costs to connect a fleet, and then to serve it for the given time.
 func (s *starter) quietCase(length time.Duration) bench.Case {
-	return s.quietFleetCase("quiet", cmp.Or(s.devices, quietDevices), func(ctx context.Context, p *fleetRun, report *load.Report) error {
+	return s.quietFleetCase("quiet", cmp.Or(s.devices, quietDevices), s.quietStory(length))
+}
+
+func (s *starter) quietStory(length time.Duration) fleetStory {
+	return func(ctx context.Context, p *fleetRun, report *load.Report) error {
 		_, empty := p.usage()
 		if err := p.measureConnect(ctx, report); err != nil {
 			return err
@@ -33,10 +39,14 @@ func (s *starter) quietCase(length time.Duration) bench.Case {
 		report.AddFigure("memory per device", "KiB", float64(full-empty)/1024/float64(p.devices))
 		report.AddFigure("dropped", "connections", float64(p.now.Dropped))
 		return p.finish(ctx, report, true)
-	})
+	}
 }
 
 func (p *fleetRun) measureConnect(ctx context.Context, report *load.Report) error {
+	_, first, err := p.leader(ctx)
+	if err != nil {
+		return err
+	}
 	defer p.begin(ctx, connectPhase, profileSlice)()
 	before, _ := p.usage()
 	began := time.Now()
@@ -46,12 +56,13 @@ func (p *fleetRun) measureConnect(ctx context.Context, report *load.Report) erro
 	_, all, err := p.awaitDevices(ctx, began)
 	after, _ := p.usage()
 	report.AddFigure("connect CPU", "µs per device", float64((after-before).Microseconds())/float64(p.devices))
+	_, last, scrapeErr := p.leader(ctx)
+	report.AddFigure("connect entries", "per device", (last[commitIndex]-first[commitIndex])/float64(p.devices))
 	report.AddFigure("all connected", "s", all.Seconds())
-	return err
+	return errors.Join(err, scrapeErr)
 }
 
 func (p *fleetRun) measureSteady(ctx context.Context, report *load.Report, length time.Duration) error {
-	const commitIndex = "mqcluster_consensus_commit_index"
 	_, first, err := p.leader(ctx)
 	if err = errors.Join(err, p.sample(ctx, order{})); err != nil {
 		return err

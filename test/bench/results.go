@@ -173,6 +173,11 @@ func (r *result) Return(phase string) string {
 	return number(most) + " s, " + number(all) + " s"
 }
 
+// CPUPerDevice is the microseconds that all servers used for each device in a phase of a power cut.
+func (r *result) CPUPerDevice(phase string) float64 {
+	return r.Value(phase+" CPU") * 1e6 / max(r.Value("devices"), 1)
+}
+
 // WorstDelay is the longest that a reading took in any phase of a power cut, in seconds.
 func (r *result) WorstDelay() (worst float64) {
 	for _, phase := range powercutPhases {

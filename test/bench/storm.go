@@ -34,7 +34,7 @@ func (s *starter) stormCase(rest time.Duration) bench.Case {
 		}
 		_, _, leaderErr := p.leader(ctx) // reads the term
 		o.worstDelay, o.terms, o.leases = p.quantiles().Max, p.highestTerm()-term, float64(p.lostLeases()-leases)
-		o.addTo(report, "storm")
+		o.addTo(report, "storm", devices)
 		if others := p.now.Dropped - dropped; o.terms > 0 || o.leases > 0 || others > 0 {
 			err = errors.Join(err, fmt.Errorf("the storm caused %v elections, %v lost leases and %d other disconnects", o.terms, o.leases, others))
 		}
