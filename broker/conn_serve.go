@@ -276,6 +276,9 @@ const (
 // which would otherwise keep the reader and the writer busy on a core each.
 func (c *client) handlePingreq(ping []byte) {
 	in, n := &c.in, 1
+	if in.w == len(ping) && c.tryWritePingresp() { // With more input, the writer can combine the responses.
+		return
+	}
 	for ; bytes.HasPrefix(in.buf[in.r:in.w], ping); n++ {
 		in.r += len(ping)
 	}
@@ -289,6 +292,33 @@ func (c *client) handlePingreq(ping []byte) {
 		defer c.markReaderBlocked()()
 		time.Sleep(min(time.Duration(n)*pingFloodDelay, time.Second)) // leave the cores to other clients
 	}
+}
+
+var pingresp = codec.AppendPingresp(nil)
+
+// tryWritePingresp answers a PINGREQ on the reader's goroutine, which saves waking a thread for the writer. The
+// reader must never wait for a client to read, so it returns false unless the writer is idle and the socket's send
+// buffer is known to be empty.
+func (c *client) tryWritePingresp() bool {
+	c.mu.Lock()
+	o := &c.out
+	if o.writing || !o.open || o.closing || o.closed || len(o.control) > 0 || !isSendBufferEmpty(c.conn) {
+		c.mu.Unlock()
+		return false
+	}
+	o.writing, o.woken = true, false
+	c.mu.Unlock()
+	if !c.writeUnwatched(pingresp) {
+		return true
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if o.writing = false; o.closing {
+		c.wakeWriterToClose()
+	} else if o.woken {
+		c.wakeWriter()
+	}
+	return true
 }
 
 func (c *client) handleAck(a *codec.AckPacket) error {

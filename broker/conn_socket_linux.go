@@ -55,6 +55,15 @@ func bytesWrittenTo(conn net.Conn) (n uint64, known bool) {
 	return s.acked + uint64(unacknowledged), known
 }
 
+// isSendBufferEmpty reports whether the peer is known to have acknowledged all that was written to conn.
+func isSendBufferEmpty(conn net.Conn) (empty bool) {
+	withSocket(conn, func(fd int) {
+		n, err := unix.IoctlGetInt(fd, unix.SIOCOUTQ)
+		empty = err == nil && n == 0
+	})
+	return empty
+}
+
 // resetSocket closes the socket underneath conn, and discards the data that its peer has not acknowledged.
 func resetSocket(conn net.Conn) {
 	withSocket(conn, func(fd int) {

@@ -12,5 +12,6 @@ import (
 func hasUnreadData(net.Conn) (more, known bool)      { return false, false }
 func tcpStateOf(net.Conn) (s tcpState, known bool)   { return s, false }
 func bytesWrittenTo(net.Conn) (n uint64, known bool) { return 0, false }
+func isSendBufferEmpty(net.Conn) bool                { return false }
 func setUserTimeout(net.Conn, time.Duration)         {}
 func resetSocket(net.Conn)                           {}

@@ -19,6 +19,7 @@ func (c *client) wakeWriter() {
 	if len(o.control) > maxControlBytes {
 		c.controlFull.Store(true)
 	}
+	o.woken = true
 	if o.writing || !o.open || o.closing || o.closed {
 		return
 	}
@@ -135,6 +136,11 @@ func (c *client) writeInChunks(rest []byte) bool {
 func (c *client) writeSocket(b []byte) bool {
 	c.flow.writeSince.Store(c.b.tick.Load())
 	c.requestSweep()
+	return c.writeUnwatched(b)
+}
+
+// writeUnwatched is writeSocket without a visit of the sweeper, which a write does not need if it cannot block.
+func (c *client) writeUnwatched(b []byte) bool {
 	n, err := c.conn.Write(b)
 	c.flow.written.Add(int64(n))
 	c.flow.writeSince.Store(0)

@@ -20,7 +20,8 @@ import (
 // while the connection keeps up. Otherwise the connection is behind, and the writer reads it from the store.
 type outgoing struct {
 	open          bool // CONNACK is queued, so the writer may run
-	writing       bool // the writer goroutine is running
+	writing       bool // the writer goroutine is running, or the reader writes a PINGRESP
+	woken         bool // wakeWriter was called; see tryWritePingresp
 	closing       bool // only control is still written, and then the socket is closed
 	hungUp        bool // the last writer has ended the stream, or has failed
 	writeFailed   bool // a write failed; what the client has sent is still read
