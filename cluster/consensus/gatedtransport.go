@@ -22,6 +22,7 @@ type gatedTransport struct {
 	commitEarly func(raft.ServerID, *raft.AppendEntriesRequest) // Consensus.commitEarly
 	// heartbeatTimeout is raft's HeartbeatTimeout. Heartbeats are a tenth to a fifth of it apart.
 	heartbeatTimeout time.Duration
+	heartbeats       *heartbeatAligner
 	level            uint32 // this node's feature level
 
 	// silentTerm is the last term in which this node gave way, and resignedAt is when it last did that or lost
@@ -60,7 +61,7 @@ func newGatedTransport(
 ) *gatedTransport {
 	return &gatedTransport{
 		NetworkTransport: t, ctx: ctx, store: store, incoming: make(chan raft.RPC), woken: make(chan struct{}), peers: map[raft.ServerID]peerAck{},
-		heartbeatTimeout: heartbeatTimeout, contactTracker: newContactTracker(now),
+		heartbeatTimeout: heartbeatTimeout, heartbeats: newHeartbeatAligner(heartbeatTimeout), contactTracker: newContactTracker(now),
 	}
 }
 
@@ -86,6 +87,10 @@ func (t *gatedTransport) releaseHeld() {
 // AppendEntries implements raft.Transport. It corrects the commit index, answers redundant requests itself,
 // and records the follower's response to the others.
 func (t *gatedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	isHeartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	if isHeartbeat {
+		t.heartbeats.wait(t.ctx, id)
+	}
 	if req.Term <= t.silentTerm.Load() {
 		return errGaveWay
 	}
@@ -108,6 +113,8 @@ func (t *gatedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddre
 		t.forgetAck(id)
 	} else if req.PrevLogEntry > 0 {
 		t.recordAck(id, target, req)
+	} else if isHeartbeat {
+		t.heartbeats.recordResponse(id)
 	}
 	return nil
 }

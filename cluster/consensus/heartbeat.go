@@ -1,6 +1,68 @@
 package consensus
 
-import "github.com/hashicorp/raft"
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/mqcluster/mqcluster/internal/wakeup"
+)
+
+// heartbeatAligner sends the periodic heartbeats of all followers on the same ticks, when the nodes wake up anyway.
+// Raft pauses for a random time of up to one interval after each response. A heartbeat waits only for the first
+// tick after that response, so it is never later than raft itself might have sent it.
+type heartbeatAligner struct {
+	interval time.Duration
+
+	mu        sync.Mutex
+	due       map[raft.ServerID]time.Time
+	suspended int           // the calls of suspend that have not resumed
+	released  chan struct{} // closed by suspend
+}
+
+func newHeartbeatAligner(heartbeatTimeout time.Duration) *heartbeatAligner {
+	return &heartbeatAligner{interval: heartbeatTimeout / 5, due: map[raft.ServerID]time.Time{}, released: make(chan struct{})}
+}
+
+// recordResponse is called when a follower has answered a heartbeat.
+func (a *heartbeatAligner) recordResponse(id raft.ServerID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.due[id] = time.Now().Add(wakeup.UntilNextTick(a.interval))
+}
+
+// wait blocks until the follower's next heartbeat is to be sent.
+func (a *heartbeatAligner) wait(ctx context.Context, id raft.ServerID) {
+	a.mu.Lock()
+	rest, suspended, released := time.Until(a.due[id]), a.suspended > 0, a.released
+	delete(a.due, id)
+	a.mu.Unlock()
+	if rest <= 0 || suspended {
+		return
+	}
+	select {
+	case <-time.After(rest):
+	case <-released:
+	case <-ctx.Done():
+	}
+}
+
+// suspend releases the heartbeats that wait, and lets none wait until resume is called. Whoever waits for the
+// response to a heartbeat calls it.
+func (a *heartbeatAligner) suspend() (resume func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.suspended++
+	close(a.released)
+	a.released = make(chan struct{})
+	return func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.suspended--
+	}
+}
 
 // SetHeartbeatHandler implements raft.Transport, and declines raft's fast path. That handler
 // changes the term on a connection's goroutine while the main loop may still be leading, and the

@@ -3,6 +3,7 @@ package consensus
 import (
 	"bytes"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,6 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/raftlog"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
 // campaign makes n the leader without waiting for a timeout.
@@ -126,6 +128,58 @@ func TestSlowFollowerDisksCauseNoElection(t *testing.T) {
 		for _, n := range c.nodes {
 			if n.mustCommit(t, "after-"+n.name, 0); n.raft.CurrentTerm() != term {
 				t.Errorf("%s is in term %d, want %d", n.name, n.raft.CurrentTerm(), term)
+			}
+		}
+	})
+}
+
+func TestHeartbeatWaitsForOneTickAtMost(t *testing.T) {
+	const ms, id = time.Millisecond, "f"
+	for _, tt := range []struct {
+		name                    string
+		answered, offered, sent time.Duration // the ticks are 100 ms apart
+		before                  func(*heartbeatAligner)
+	}{
+		{"before the tick", ms, 60 * ms, 100 * ms, func(*heartbeatAligner) {}},
+		{"just after the tick", 5 * ms, 102 * ms, 102 * ms, func(*heartbeatAligner) {}},
+		{"during a confirmation", ms, 60 * ms, 60 * ms, func(a *heartbeatAligner) { a.suspend() }},
+		{"after a confirmation", ms, 60 * ms, 100 * ms, func(a *heartbeatAligner) { a.suspend()() }},
+		{"after one of two", ms, 60 * ms, 60 * ms, func(a *heartbeatAligner) { a.suspend(); a.suspend()() }},
+		{"a confirmation begins", ms, 60 * ms, 71 * ms, func(a *heartbeatAligner) { time.AfterFunc(70*ms, func() { a.suspend() }) }},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a, began := newHeartbeatAligner(500*ms), time.Now()
+			time.Sleep(tt.answered) // of synctest
+			a.recordResponse(id)
+			tt.before(a)
+			time.Sleep(tt.offered - tt.answered) // of synctest
+			if a.wait(t.Context(), id); time.Since(began) != tt.sent {
+				t.Errorf("%s: sent after %v, want %v", tt.name, time.Since(began), tt.sent)
+			}
+		})
+	}
+}
+
+// Heartbeats follow the ticks, except when raft's random pause ends just after one. A confirmation never waits for a tick.
+func TestOnlyPeriodicHeartbeatsAreAligned(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c := newReadyCluster(t, 3, nil)
+		leader, follower := c.leader(), c.followers()[0]
+		interval, aligned := leader.trans.heartbeats.interval, 0
+		for range 40 {
+			time.Sleep(wakeup.UntilNextTick(interval) + interval/5) // of synctest
+			if leader.HasRecentContact(follower.name, follower.cfg.Store, interval/5) {
+				aligned++
+			}
+		}
+		if aligned < 26 {
+			t.Errorf("only %d of 40 ticks had a heartbeat", aligned)
+		}
+		for i := range time.Duration(10) {
+			time.Sleep(wakeup.UntilNextTick(interval) + interval + i*interval/10) // of synctest
+			began := time.Now()
+			if noError(t, leader.confirmLeadership(t.Context(), leader.lead.Load())); time.Since(began) > interval/5 {
+				t.Errorf("confirmation %d took %v", i, time.Since(began))
 			}
 		}
 	})

@@ -110,6 +110,7 @@ func (c *Consensus) startElectionAt(lead *leadership, to Server) error {
 // awaitSuccessor waits up to an election timeout for one of voters to respond and to have the whole Raft log.
 func (c *Consensus) awaitSuccessor(lead *leadership, voters []Server) (Server, error) {
 	began := c.now()
+	defer c.trans.heartbeats.suspend()()
 	// This sends heartbeats at once, and raft stores its queued proposals meanwhile. An entry that is stored
 	// even later can cost the successor its election, but does no other harm.
 	if err := mapRaftError(c.raft.VerifyLeader().Error()); err != nil {

@@ -90,6 +90,7 @@ const verifyRetryInterval = 100 * time.Millisecond
 // sent after the call began. That proves that no later leader had been elected when it began.
 func (c *Consensus) confirmLeadership(ctx context.Context, lead *leadership) error {
 	began := c.now()
+	defer c.trans.heartbeats.suspend()()
 	for {
 		changed := c.trans.nextContact()
 		if c.hasQuorumSince(lead.term, began) {
@@ -113,6 +114,7 @@ func (c *Consensus) requestHeartbeats() {
 	if c.heartbeatsRequested.CompareAndSwap(false, true) {
 		c.wg.Go(func() {
 			defer c.heartbeatsRequested.Store(false)
+			defer c.trans.heartbeats.suspend()()
 			_ = c.raft.VerifyLeader().Error() // The responses are all that counts.
 		})
 	}
