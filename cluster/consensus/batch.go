@@ -51,6 +51,8 @@ type batch struct {
 	sent          bool
 	connects      int // its commands of clients that connect or disconnect
 	lastConnectAt time.Time
+	hasClaim      bool
+	hasMessage    bool // it has a message or a will to publish
 	syncPubs      []*publisher
 	urgent        bool // a client waits for it, so it must not linger
 	frequent      bool // it holds a message of a client that is not quiet; see lingerPolicy.extraDelay

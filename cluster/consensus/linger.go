@@ -32,6 +32,10 @@ type lingerPolicy struct {
 	ownApplied int       // this node's commands in the current call of ApplyBatch
 	othersAt   time.Time // when the last ApplyBatch without any of them ended
 
+	claimInFlight bool      // the last batch that was sent has a claim, and no result yet
+	lingeredAt    time.Time // when the last batch that had lingered was sent
+	stormUntil    time.Time // see detectStorm
+
 	idleShare     float64 // the share of recent commands whose clients had been idle
 	longIdleShare float64 // the same, for clients that were idle busyFactor times as long
 	lastClient    string  // the client that published last
@@ -66,8 +70,11 @@ const (
 	// delay. Such a client is not part of a control loop or a dialogue.
 	quietAfter = time.Second
 	// worthwhileCommands is how many commands of the whole cluster make a commit worth its cost. Quiet clients
-	// wait until that many are likely, and clients that connect wait only if the linger delay brings that many.
+	// wait until that many are likely, and clients that connect wait if the linger delay brings that many.
+	// Below that rate, detectStorm decides for them.
 	worthwhileCommands = 7
+	// stormDelays is for how many linger delays a storm lasts after its last sign.
+	stormDelays = 32
 )
 
 // clusterRate estimates the time between the commands of all nodes from the calls of ApplyBatch. All nodes see
@@ -125,6 +132,8 @@ func (g *lingerPolicy) limits() (delay time.Duration, commands int) {
 func (g *lingerPolicy) extraDelay(b *batch) (extra time.Duration) {
 	delay, _ := g.limits()
 	switch {
+	case g.waitsForStorm(b):
+		extra = busyFactor * g.delay
 	case b.frequent:
 	case b.isOfStorm():
 		extra = b.lastConnectAt.Add(g.delay).Sub(g.nextSendAt)
@@ -136,6 +145,23 @@ func (g *lingerPolicy) extraDelay(b *batch) (extra time.Duration) {
 
 // isOfStorm reports whether b consists mostly of commands of clients that connect or disconnect.
 func (b *batch) isOfStorm() bool { return b.connects > 1 && 2*b.connects > len(b.dones) }
+
+// detectStorm examines a claim that is being added to b. It looks for clients that connect independently of each
+// other, as a fleet does whose TLS handshakes keep its rate low. The sign is a claim that arrives while another one
+// waits, and too long after the last commit to be a reaction to that. A program that connects its next client when
+// the last one is accepted shows no such sign, and waiting would only slow it down.
+func (g *lingerPolicy) detectStorm(b *batch, now time.Time) {
+	// Another node may have applied a lingered entry, and answered its clients, before this one has.
+	isReaction := now.Sub(g.cluster.appliedAt) < g.delay/2 || now.Sub(g.lingeredAt) < g.delay
+	if (b.hasClaim || g.claimInFlight) && !isReaction && g.cluster.interval() < g.delay {
+		g.stormUntil = now.Add(stormDelays * g.delay)
+	}
+}
+
+// waitsForStorm reports whether b lingers as long as possible because of detectStorm. A message ends that wait.
+func (g *lingerPolicy) waitsForStorm(b *batch) bool {
+	return !b.hasMessage && b.createdAt.Before(g.stormUntil)
+}
 
 // recordCommand classifies a command that was added to b: it marks b as urgent if a client is waiting for the
 // result, and updates the statistics about publishers.
@@ -153,7 +179,10 @@ func (g *lingerPolicy) recordCommand(b *batch, item *logpb.Item) {
 		// A program that connects one client after another would wait each time, and so fall below these rates.
 		if worthwhileCommands*g.cluster.interval() < g.delay && busyFactor*g.interval < g.delay {
 			idle = 1
+		} else if item.GetClaim() != nil {
+			g.detectStorm(b, b.lastConnectAt)
 		}
+		b.hasClaim, b.hasMessage = b.hasClaim || item.GetClaim() != nil, b.hasMessage || item.GetRelease().GetWill()
 	case *logpb.Item_Outbound:
 		if !slices.ContainsFunc(kind.Outbound.GetMarks(), blocksDelivery) {
 			return
@@ -162,7 +191,7 @@ func (g *lingerPolicy) recordCommand(b *batch, item *logpb.Item) {
 	case *logpb.Item_Rel:
 		b.urgent, b.qos2 = true, true
 	case *logpb.Item_Publish:
-		b.qos2 = b.qos2 || kind.Publish.GetQos() == 2
+		b.hasMessage, b.qos2 = true, b.qos2 || kind.Publish.GetQos() == 2
 		p := g.findPublisher(kind.Publish.GetClient(), b.createdAt)
 		silent := b.createdAt.Sub(p.at)
 		b.frequent = b.frequent || silent < quietAfter || p.contested
@@ -208,7 +237,8 @@ func (g *lingerPolicy) findPublisher(client string, now time.Time) *publisher {
 // cluster's commands saves too little by waiting.
 func (g *lingerPolicy) shouldLinger(b *batch) bool {
 	wait := g.delay + g.extraDelay(b)
-	return !b.urgent && !b.isFull() && g.cluster.interval() < wait && g.interval < 4*wait && g.idleShare > 0.5
+	expectsMore := g.cluster.interval() < wait && g.interval < 4*wait && g.idleShare > 0.5
+	return !b.urgent && !b.isFull() && (expectsMore || g.waitsForStorm(b))
 }
 
 // lingerUntil returns until when b waits for more commands, or the zero time if it does not wait.
@@ -252,10 +282,14 @@ func (g *lingerPolicy) recordSend(b *batch, now time.Time) {
 	interval := min(now.Sub(g.sentAt)/time.Duration(len(b.dones)), g.maxPause())
 	g.interval += (interval - g.interval) / 16
 	g.sentAt, b.sentAt, g.lastExtra = now, now, g.extraDelay(b)
+	if g.claimInFlight = b.hasClaim; b.grouped {
+		g.lingeredAt = now
+	}
 }
 
 // recordCommit records how long b took to commit. Its commands are about to be acknowledged.
 func (g *lingerPolicy) recordCommit(b *batch, now time.Time) {
+	g.claimInFlight = false
 	if g.commitTime = now.Sub(b.sentAt); g.shouldGroupQoS2(b) {
 		g.repliesAt = now.Add(g.delay / 8)
 	}

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -184,6 +185,62 @@ func TestStormLingersLonger(t *testing.T) {
 			t.Errorf("a client that publishes often waits %v longer", extra)
 		}
 	})
+}
+
+func TestSlowStorm(t *testing.T) {
+	claim := &logpb.Item{Kind: &logpb.Item_Claim{Claim: &logpb.Claim{}}}
+	release := func(will bool) *logpb.Item {
+		return &logpb.Item{Kind: &logpb.Item_Release{Release: &logpb.Release{Will: will}}}
+	}
+	for _, tt := range []struct {
+		name       string
+		apart      time.Duration // the commands of the cluster
+		sinceApply time.Duration // when the second claim arrives
+		first      func(*lingerPolicy, *batch)
+		later      time.Duration // when the last batch begins
+		also       *logpb.Item   // in that batch
+		want       bool
+	}{
+		{name: "claims overlap", want: true},
+		{name: "a client disconnects", also: release(false), want: true},
+		{name: "a will", also: release(true)},
+		{name: "a message", also: publishOf(1)},
+		{name: "an urgent command", also: &logpb.Item{Kind: &logpb.Item_Rel{}}},
+		{name: "the storm is over", later: stormDelays * testPause},
+		{name: "two devices in a quiet cluster", apart: 2 * testPause},
+		{name: "a fast storm has its own rule", apart: testPause / 10, first: func(g *lingerPolicy, b *batch) { g.recordSend(b, time.Now()); g.interval = 0 }},
+		{name: "a reaction to the last commit", sinceApply: testPause / 4},
+		{name: "one client after another", first: func(g *lingerPolicy, b *batch) { g.recordSend(b, time.Now()); g.recordCommit(b, time.Now()) }},
+		{name: "a reaction to a lingered entry", first: func(g *lingerPolicy, b *batch) { b.grouped = true; g.recordSend(b, time.Now()) }},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newLingerPolicy(testPause)
+			g.cluster = clusterRate{time.Now().Add(-cmp.Or(tt.sinceApply, testPause)), cmp.Or(tt.apart, testPause/2).Seconds(), 1}
+			batchOf := func(items ...*logpb.Item) *batch {
+				b := &batch{createdAt: time.Now()}
+				for _, item := range items {
+					noError(t, b.add(publishOf(0), nil))
+					g.recordCommand(b, item)
+				}
+				return b
+			}
+			if b := batchOf(claim); tt.first == nil {
+				g.recordSend(b, time.Now())
+			} else {
+				tt.first(g, b)
+			}
+			batchOf(claim)
+			time.Sleep(tt.later) // of synctest
+			g.nextSendAt = time.Now().Add(testPause)
+			want := time.Time{}
+			if tt.want {
+				want = time.Now().Add(busyFactor * testPause)
+			}
+			if got := g.lingerUntil(batchOf(release(false), cmp.Or(tt.also, release(false)))); !got.Equal(want) {
+				t.Errorf("%s: the batch lingers until %v, want %v", tt.name, got, want)
+			}
+		})
+	}
 }
 
 func TestFrequentPublishersInOneSlotAreNotQuiet(t *testing.T) {
