@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -33,7 +34,8 @@ func TestSalvageReadsWhatTheDamageSpares(t *testing.T) {
 		noError(t, err)
 		for _, l := range logs {
 			data, err := salvage.Data(l.Index)
-			if lost := slices.Contains(tt.lost, l.Index); lost && !errors.Is(err, ErrDamaged) || !lost && (err != nil || !bytes.Equal(data, l.Data)) {
+			namesTheFile := errors.Is(err, ErrDamaged) && strings.Contains(err.Error(), tt.file)
+			if lost := slices.Contains(tt.lost, l.Index); lost && !namesTheFile || !lost && (err != nil || !bytes.Equal(data, l.Data)) {
 				t.Errorf("%s: entry %d has %d bytes, error %v", tt.file, l.Index, len(data), err)
 			}
 		}

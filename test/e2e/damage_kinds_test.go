@@ -26,7 +26,7 @@ type fileKind struct {
 	// These rule out ways of damage that would change nothing.
 	empty       bool // the file has no content
 	writtenOnce bool // the file has no older version
-	periodic    bool // the file has an older version only if its node ran when a period ended
+	periodic    bool // the file has content, or an older version, only if its node ran when a period ended
 }
 
 // fileKinds must cover every file in a data directory. The files ca.crt and ca.key change only when
@@ -90,7 +90,7 @@ func (k fileKind) find(t *testing.T, dir string) []string {
 // wantKnownFiles fails the test if a data directory holds a file that no row of the matrix covers.
 func wantKnownFiles(t *testing.T, dir string) {
 	t.Helper()
-	var known []string
+	known := []string{"history/write.tmp"} // A kill can leave it, and the next start deletes it unread.
 	for _, kind := range fileKinds {
 		known = append(known, kind.find(t, dir)...)
 	}

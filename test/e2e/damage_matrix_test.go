@@ -136,7 +136,11 @@ func (c damageCell) run(t *testing.T, f *damageFixture, seed int) damageOutcome 
 	name.Write([]byte(c.name()))
 	target := chooseTarget(t, c.kind, d.Dir, f.earlierCopies(d.Node), rand.New(rand.NewPCG(uint64(seed), name.Sum64())))
 	d.file = target.file
-	t.Logf("node %s (killed: %t): %s was %s", d.ID, c.killed, d.file, c.way.damage(t, target))
+	damage := c.way.damage
+	if c.kind.periodic && c.way.name != "missing" && fileStat(t, target.path()).Size == 0 {
+		damage = emptyTarget // There is no byte to damage yet.
+	}
+	t.Logf("node %s (killed: %t): %s was %s", d.ID, c.killed, d.file, damage(t, target))
 
 	// Without its configuration file the node would listen on the default addresses, so these are flags.
 	addresses := d.Settings([]string{"--mesh.listen", d.Mesh, "--mesh.advertise", d.Advertise, "--health.listen", d.Health})
