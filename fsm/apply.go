@@ -74,10 +74,10 @@ func (s *Store) applyEntries(logs []*raft.Log) {
 	a.blamed = first
 	a.commit()
 	if a.err == nil {
-		a.err = gen.payloads.copyOldest()
+		a.err = gen.payloads.copyOldest(a.now)
 	}
 	if a.needsFlush && a.err == nil {
-		_, a.err = gen.db.AsyncFlush()
+		_, a.err = gen.startCompleteFlush()
 	}
 	if a.err != nil {
 		s.haltApply(fmt.Errorf("store Raft log entries up to %d: %w", s.state.applied, a.err))

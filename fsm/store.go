@@ -101,6 +101,7 @@ type Store struct {
 	intakesAdoptedFor atomic.Pointer[queueTotals] // identifies the state that AdoptIntakes has last seen
 
 	checkpoint atomic.Pointer[pendingCheckpoint] // of the latest snapshot; replaced under mu
+	flushEnded chan struct{}                     // wakes completeFlushLoop
 
 	gc       *collector
 	closed   bool
@@ -134,7 +135,7 @@ func Open(_ context.Context, cfg Config, deps Deps) (_ *Store, err error) {
 	if deps.Room == nil {
 		deps.Room = func(uint64) bool { return true }
 	}
-	s := &Store{cfg: cfg, deps: deps}
+	s := &Store{cfg: cfg, deps: deps, flushEnded: make(chan struct{}, 1)}
 	s.cfg.FS = s.withDiskChecks(cfg.FS)
 	defer func() {
 		if err != nil {

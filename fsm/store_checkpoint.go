@@ -23,28 +23,37 @@ func IsTable(name string) bool {
 	return filepath.Ext(name) == ".sst" || filepath.Ext(name) == ".blob"
 }
 
-// Flush writes Pebble's memtable to disk, with the referenced payloads that are no longer in flight, and waits for
-// that. Apply continues during the write. Call it before Snapshot, which blocks apply until earlier flushes have finished.
+// Flush writes Pebble's memtable to disk and waits for that, without blocking apply. Call it before Snapshot,
+// which blocks apply until earlier flushes have finished.
 func (s *Store) Flush() error {
-	return s.copyAndFlush(func(p *payloadStore) error { return p.copyQueuedBefore(s.state.now - inFlightMillis) })
-}
-
-// FlushAll is like Flush, but includes all payloads, so that what is applied is durable without the Raft log.
-func (s *Store) FlushAll() error { return s.copyAndFlush((*payloadStore).copyAll) }
-
-func (s *Store) copyAndFlush(copyPayloads func(*payloadStore) error) error {
-	s.mu.Lock()
 	gen := s.acquireGeneration()
 	defer gen.release()
-	err := copyPayloads(gen.payloads)
-	if s.mu.Unlock(); err != nil {
-		return err
-	}
 	flushed, err := startFlush(gen.db)
 	if err == nil {
 		<-flushed
 	}
 	return err
+}
+
+// FlushAll is like Flush, but first copies the referenced payloads, for which apply waits. What is applied is then
+// durable without the Raft log.
+func (s *Store) FlushAll() error {
+	s.mu.Lock()
+	gen := s.acquireGeneration()
+	defer gen.release()
+	flushed, err := gen.startCompleteFlush()
+	if s.mu.Unlock(); err == nil {
+		<-flushed
+	}
+	return err
+}
+
+// startCompleteFlush starts a flush that leaves no reference on disk. The caller holds the apply lock.
+func (g *generation) startCompleteFlush() (flushed <-chan struct{}, err error) {
+	if err := g.payloads.copyAll(); err != nil {
+		return nil, err
+	}
+	return startFlush(g.db)
 }
 
 // Files returns the names of the files in the state's Pebble directory, and their total size.
@@ -109,10 +118,7 @@ var errLaterEntriesFlushed = errors.New("later entries were flushed before the c
 // memtable for a new checkpoint. The caller holds the apply lock, and must close the result's done channel.
 func (s *Store) startCheckpointFlush(gen *generation) (*pendingCheckpoint, error) {
 	s.awaitCheckpoint()
-	if err := gen.payloads.copyAll(); err != nil {
-		return nil, err
-	}
-	flushed, err := startFlush(gen.db)
+	flushed, err := gen.startCompleteFlush()
 	if err != nil {
 		return nil, err
 	}
@@ -156,19 +162,22 @@ func (s *Store) holdLaterFlush(table pebble.TableCreateInfo) {
 
 // checkNotFlushedBeyond returns an error if Pebble's tables contain a Raft log entry after index. A snapshot's
 // correctness thus does not depend on how Pebble schedules flushes.
-func checkNotFlushedBeyond(db *pebble.DB, index uint64) (err error) {
-	key := []byte(metaApplied)
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: key, UpperBound: []byte(metaApplied + "\x00"), OnlyReadGuaranteedDurable: true})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	if !it.First() {
-		return nil // Close reports a failed read.
-	}
-	flushed, err := parseUint64(it.Value())
+func checkNotFlushedBeyond(db *pebble.DB, index uint64) error {
+	flushed, err := readFlushedUint64(db, metaApplied)
 	if err == nil && flushed > index {
 		err = fmt.Errorf("%w (index %d, expected %d)", errLaterEntriesFlushed, flushed, index)
 	}
 	return err
+}
+
+// readFlushedUint64 returns the number that key would have after a crash, or 0 if it would not exist.
+func readFlushedUint64(db *pebble.DB, key string) (n uint64, err error) {
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte(key), UpperBound: []byte(key + "\x00"), OnlyReadGuaranteedDurable: true})
+	if err != nil {
+		return 0, err
+	}
+	if it.First() {
+		n, err = parseUint64(it.Value())
+	}
+	return n, errors.Join(err, it.Close()) // Close reports a failed read.
 }

@@ -64,6 +64,7 @@ func (s *Store) halt(what string, err error) {
 func (s *Store) pebbleEvents() *pebble.EventListener {
 	return &pebble.EventListener{
 		FlushBegin:      s.onFlushBegin,
+		FlushEnd:        func(pebble.FlushInfo) { trySignal(s.flushEnded) },
 		TableCreated:    s.holdLaterFlush,
 		BackgroundError: func(err error) { s.halt("write the state", err) },
 		DataCorruption: func(i pebble.DataCorruptionInfo) {

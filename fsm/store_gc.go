@@ -99,6 +99,7 @@ func startCollector(s *Store) *collector {
 	c := newCollector(s)
 	c.wg.Go(c.collectLoop)
 	c.wg.Go(c.reclaimLoop)
+	c.wg.Go(c.completeFlushLoop)
 	return c
 }
 
@@ -195,16 +196,7 @@ const reclaimDelay = 5 * time.Second
 
 // reclaimLoop frees disk space after deletions. It has its own goroutine, because it waits for compactions.
 func (c *collector) reclaimLoop() {
-	for {
-		select {
-		case <-c.ctx.Done():
-		case <-c.wakeReclaim:
-		}
-		select {
-		case <-c.ctx.Done():
-			return
-		case <-time.After(reclaimDelay):
-		}
+	for c.awaitSignal(c.wakeReclaim, reclaimDelay) {
 		var count *queueTotals
 		gen := c.pinGeneration(func(st *state) { count = st.stored })
 		if gen == nil {
@@ -219,6 +211,20 @@ func (c *collector) reclaimLoop() {
 		if left {
 			trySignal(c.wakeReclaim)
 		}
+	}
+}
+
+// awaitSignal waits for a signal, and then for delay. It returns false if the collector stops.
+func (c *collector) awaitSignal(signal <-chan struct{}, delay time.Duration) bool {
+	select {
+	case <-c.ctx.Done():
+	case <-signal:
+	}
+	select {
+	case <-c.ctx.Done():
+		return false
+	case <-time.After(delay):
+		return true
 	}
 }
 

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sort"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -23,6 +23,9 @@ import (
 // minReferencedPayload is the size from which the record of a queued message refers to the payload in its Raft log
 // entry, instead of containing it. See ADR 27.
 const minReferencedPayload = 8 << 10
+
+// maxReferenceAge is how long a message may wait before its payload is copied, in cluster time.
+const maxReferenceAge = 5 * time.Second
 
 // referenceMarkerKey exists while the state may contain references. Its value is a position before which there is none.
 const referenceMarkerKey = string(keyReferences) + "oldest"
@@ -247,24 +250,29 @@ func (p *payloadStore) addToWindow(m largeMessage) {
 	p.window = append(p.window, m)
 }
 
-// storeReferenceMarker adds the marker to a batch that contains references.
+// storeReferenceMarker sets the marker in a batch that contains references, and deletes it when none is left.
 func (a *applier) storeReferenceMarker() {
-	if len(a.referenced) == 0 {
-		return
+	store := a.gen.payloads
+	earlier := store.current.Load().list
+	switch {
+	case len(a.referenced) > 0:
+		oldest := a.referenced[0].pos
+		if len(earlier) > 0 {
+			oldest = earlier[0].pos
+		}
+		a.set([]byte(referenceMarkerKey), uint64Value(uint64(oldest)))
+		store.hasMarker = true
+	case store.hasMarker && len(earlier) == 0:
+		a.del([]byte(referenceMarkerKey))
+		store.hasMarker = false
 	}
-	oldest := a.referenced[0].pos
-	if list := a.gen.payloads.current.Load().list; len(list) > 0 {
-		oldest = list[0].pos
-	}
-	a.set([]byte(referenceMarkerKey), uint64Value(uint64(oldest)))
-	a.gen.payloads.hasMarker = true
 }
 
-// copyOldest copies payloads into the state until the entries that the others keep in memory are within the limit.
-// The caller holds the apply lock, and has no open batch.
-func (p *payloadStore) copyOldest() error {
+// copyOldest copies into the state the payloads that are too old at the cluster time now, and more until the entries
+// that the others keep in memory are within the limit. The caller holds the apply lock, and has no open batch.
+func (p *payloadStore) copyOldest(now int64) error {
 	n := 0
-	for ; p.windowBytes > p.maxBytes; n++ {
+	for ; n < len(p.window) && (p.windowBytes > p.maxBytes || now-p.window[n].stamp > maxReferenceAge.Milliseconds()); n++ {
 		m := p.window[n]
 		p.windowBytes -= m.entryBytes
 		for _, f := range m.filters {
@@ -278,18 +286,6 @@ func (p *payloadStore) copyOldest() error {
 	clear(p.window[:n])
 	p.window = p.window[n:]
 	return p.copyUpTo(last)
-}
-
-// inFlightMillis is how long a queued message is expected to wait for its acknowledgement.
-const inFlightMillis = 1000
-
-// copyQueuedBefore copies the payloads that were queued before a cluster time. The caller holds the apply lock.
-func (p *payloadStore) copyQueuedBefore(stamp int64) error {
-	n := sort.Search(len(p.window), func(i int) bool { return p.window[i].stamp >= stamp })
-	if n == 0 {
-		return nil
-	}
-	return p.copyUpTo(p.window[n-1].pos)
 }
 
 // copyAll replaces all references by their payloads, which is durable after the next flush. The caller holds the
@@ -350,6 +346,26 @@ func replaceReference(b *pebble.Batch, p session.Pos, message, payload []byte) e
 	copy(op.Key, key)
 	appendWithPayload(op.Value[:0], message, payload)
 	return op.Finish()
+}
+
+// completeFlushDelay is the time after a flush at which completeFlushLoop examines it. By then, a snapshot has usually
+// replaced the flush that precedes it.
+const completeFlushDelay = 2 * time.Second
+
+// completeFlushLoop flushes again when Pebble has flushed references by itself. Otherwise the state on disk would need the
+// Raft log until the next flush, which can be hours away, and could not repair damage to it.
+func (c *collector) completeFlushLoop() {
+	for c.awaitSignal(c.store.flushEnded, completeFlushDelay) {
+		gen := c.store.acquireGeneration()
+		oldest, err := readFlushedUint64(gen.db, referenceMarkerKey)
+		if gen.release(); err == nil && oldest != 0 {
+			err = c.store.FlushAll()
+		}
+		if err != nil {
+			c.store.halt("flush the state", err)
+			return
+		}
+	}
 }
 
 // ReferencedBytes returns the size of the payloads that the next snapshot has to copy from the Raft log. It does not block.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
@@ -230,16 +231,43 @@ func TestCopyBesideTheCollectorAndReaders(t *testing.T) {
 	}
 }
 
-// What the flush before a snapshot copies, the snapshot need not copy while apply waits.
-func TestFlushCopiesOnlyWhatIsNotInFlight(t *testing.T) {
+func TestWaitingPayloadIsCopied(t *testing.T) {
 	r := newReferringTape(t, Level, Config{KeepDead: true})
-	for n := range 3 {
-		r.stamp += inFlightMillis * 2 / 3
-		r.sendPicture("one", n)
-	}
-	require.NoError(t, r.store.Flush())
-	r.wantReferenced("after the flush", 2*pictureBytes)
-	r.wantPictures(r.store.View(), "one", 0, 1, 2)
+	r.sendPicture("one", 0)
+	r.stamp += maxReferenceAge.Milliseconds()
+	r.sendPicture("one", 1)
+	r.wantReferenced("at the limit", 2*pictureBytes)
+	r.stamp++
+	r.sendPicture("two", 2)
+	r.wantReferenced("after the limit", 2*pictureBytes)
+	r.wantPictures(r.store.View(), "one", 0, 1)
+}
+
+func TestStateOnDiskNeedsTheLogOnlyBriefly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReferringTape(t, Level, Config{})
+		db := r.store.gen.Load().db
+		want := func(when string, needsLog bool, flushes int64) {
+			t.Helper()
+			synctest.Wait()
+			oldest, err := readFlushedUint64(db, referenceMarkerKey)
+			if got := db.Metrics().Flush.Count; err != nil || (oldest != 0) != needsLog || got != flushes {
+				t.Fatalf("%s: %d flushes, the oldest reference on disk is %d, error %v", when, got, oldest, err)
+			}
+		}
+		r.sendPicture("one", 0)
+		require.NoError(t, db.Flush()) // as when the memtable is full
+		want("after Pebble's flush", true, 1)
+		time.Sleep(completeFlushDelay) // This is virtual time.
+		want("after the delay", false, 2)
+
+		// References that are only in the memtable cause no flush.
+		r.sendPicture("one", 1)
+		time.Sleep(10 * completeFlushDelay) // This is virtual time.
+		want("later", false, 2)
+		r.admin("a", &logpb.Item{Kind: &logpb.Item_ApiTokenPut{ApiTokenPut: &logpb.ApiTokenPut{Id: "id", Name: "name", Role: "viewer"}}})
+		want("after the flush for a token", false, 3)
+	})
 }
 
 func TestStopAndSnapshotNeedNoLog(t *testing.T) {

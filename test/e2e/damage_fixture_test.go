@@ -118,7 +118,7 @@ func (f *damageFixture) writeDirectories() {
 	t.Helper()
 	for _, n := range f.Nodes {
 		n.Wipe() // An earlier cell may have failed halfway through this.
-		flags := slices.Concat(quickFailover, frequentSnapshots, []string{"--storage.verify-interval", "1s"})
+		flags := slices.Concat(quickFailover, frequentSnapshots, smallMemtable, []string{"--storage.verify-interval", "1s"})
 		setup.Must(t, f.Local.InitOrJoin(t.Context(), n.Node, n.Settings(flags)...))
 		n.WaitReady(harness.Patience)
 	}

@@ -111,8 +111,6 @@ func TestDamageMatrix(t *testing.T) {
 
 func (c damageCell) run(t *testing.T, f *damageFixture, seed int) damageOutcome {
 	d := &damagedNode{t: t, messages: f.start(t)}
-	publishMixed(d.messages, f.Nodes[0])
-	flushStates(f.Nodes...) // A node that is killed then needs its Raft log for these payloads.
 	if c.oneDown {
 		d.down = others(f.Cluster, f.awaitLeader())[0]
 		d.down.Kill()
@@ -124,6 +122,7 @@ func (c damageCell) run(t *testing.T, f *damageFixture, seed int) damageOutcome 
 		d.Node, d.intact = d.intact, d.Node
 	}
 	if c.killed {
+		fillMemtable(d.Node)
 		d.Kill()
 	} else {
 		d.Stop()

@@ -4,35 +4,70 @@ package e2e
 
 import (
 	"bytes"
-	"crypto/rand"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
-	"slices"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/mqcluster/mqcluster/test/harness"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/setup"
 )
 
-// flushStates makes the nodes write their states to disk with references to the Raft log, as they do when a memtable
-// is full. A new token causes such a flush, and the table of a second one shows that the first has ended.
-func flushStates(nodes ...*harness.Node) {
-	newestTable := func(n *harness.Node) string {
-		tables, err := filepath.Glob(n.Path("state", "*", "*.sst"))
+// smallMemtable are the flags for a memtable of 4 MiB.
+var smallMemtable = []string{"--limits.memory", "128MiB"}
+
+// fillMemtable publishes retained messages until Pebble has flushed on the node. For the next 2 s, its state on disk
+// then refers to the Raft log for the large messages that were queued just before.
+func fillMemtable(n *harness.Node) {
+	n.T.Helper()
+	manifestBytes := func() (size int64) {
+		manifests, err := filepath.Glob(n.Path("state", "*", "MANIFEST-*"))
 		setup.Must(n.T, err)
-		return slices.Max(append(tables, ""))
-	}
-	for range 2 {
-		before := map[*harness.Node]string{}
-		for _, n := range nodes {
-			before[n] = newestTable(n)
+		for _, path := range manifests {
+			if info, err := os.Stat(path); err == nil { // Pebble may have just replaced it.
+				size += info.Size()
+			}
 		}
-		nodes[0].CLI("api-token", "create", "--name", "flush-"+rand.Text(), "--role", "viewer")
-		for _, n := range nodes {
-			harness.Await(n.T, harness.Patience, func() bool { return newestTable(n) > before[n] }, func() string { return n.ID + " has not flushed" })
-		}
+		return size
 	}
+	p, before := n.ConnectWhenServing(harness.Clean("ballast")), manifestBytes()
+	defer p.Disconnect(0)
+	harness.Await(n.T, harness.Patience, func() bool {
+		for range 4 {
+			_, err := p.PublishAcked(rawmqtt.Publish{Topic: "ballast", QoS: 1, ID: p.Next(), Retain: true, Payload: make([]byte, 256<<10)})
+			setup.Must(n.T, err)
+		}
+		return manifestBytes() != before
+	}, func() string { return n.ID + " has not flushed" })
+}
+
+// killWithReferences queues pictures and kills all nodes while the state of the first refers to them. It starts again
+// if it misses that moment.
+func killWithReferences(c *harness.Cluster, messages *ledger) {
+	n := c.Nodes[0]
+	for range 5 {
+		messages.publish(n, 3, pictureSize)
+		fillMemtable(n)
+		c.Local.Kill()
+		dir := n.Path("state", string(harness.FileContent(n.T, n.Path("state", "CURRENT"))))
+		db, err := pebble.Open(dir, &pebble.Options{ReadOnly: true, Logger: harness.QuietPebble{}})
+		setup.Must(n.T, err)
+		it, err := db.NewIter(&pebble.IterOptions{LowerBound: []byte("m"), UpperBound: []byte("n")})
+		setup.Must(n.T, err)
+		references := 0
+		for ok := it.Last(); ok && len(it.Value()) < pictureSize; ok = it.Prev() {
+			references++
+		}
+		if setup.Must(n.T, errors.Join(it.Close(), db.Close())); references == 3 {
+			return
+		}
+		c.StartAll()
+	}
+	n.T.Fatal("the state on disk never refers to the pictures")
 }
 
 // damagePayload flips a bit of a message's payload in the Raft log of a node.
@@ -51,20 +86,12 @@ func damagePayload(n *harness.Node, payload []byte) {
 
 const pictureSize = 50_000
 
-// queuePictures queues five pictures, to which the states on disk then refer.
-func queuePictures(c *harness.Cluster) *ledger {
-	messages := newLedger(c.Nodes[0], "pictures")
-	messages.publish(c.Nodes[0], 5, pictureSize)
-	flushStates(c.Nodes...)
-	return messages
-}
-
 func TestDamagedPayloadAfterAPowerCut(t *testing.T) {
 	t.Parallel()
-	c := newDamageCluster(t, 3)
-	messages := queuePictures(c)
-	c.Local.Kill()
-	damagePayload(c.Nodes[0], messages.payload(2, pictureSize))
+	c := newDamageCluster(t, 3, smallMemtable...)
+	messages := newLedger(c.Nodes[0], "pictures")
+	killWithReferences(c, messages)
+	damagePayload(c.Nodes[0], messages.payload(len(messages.sizes)-2, pictureSize))
 	c.StartAll()
 	awaitRebuiltFromPeers(c.Nodes[0])
 	harness.Says(t, c.Nodes[0].Log(), "the payload of a queued message cannot be read", "segment-")
@@ -74,22 +101,19 @@ func TestDamagedPayloadAfterAPowerCut(t *testing.T) {
 
 func TestDamagedPayloadOfASingleNode(t *testing.T) {
 	t.Parallel()
-	n := newDamageCluster(t, 1).Nodes[0]
-	messages := queuePictures(n.Cluster)
+	n := newDamageCluster(t, 1, smallMemtable...).Nodes[0]
+	messages := newLedger(n, "pictures")
+	messages.publish(n, 5, pictureSize)
 	damagePayload(n, messages.payload(2, pictureSize))
 	// A running node has the payload in memory, and repairs its log.
 	_, _ = n.TryCLI("", "verify") // It reports the damage.
 	harness.Await(t, harness.Patience, func() bool { _, err := n.TryCLI("", "verify"); return err == nil }, func() string { return "the damage stays" })
-	messages.publish(n, 3, pictureSize)
-	flushStates(n)
-	n.Kill()
+	killWithReferences(n.Cluster, messages)
 	n.Restart()
 	messages.wantDelivered(t, n)
 
 	// After a crash, the log has the only copy.
-	messages.publish(n, 3, pictureSize)
-	flushStates(n)
-	n.Kill()
+	killWithReferences(n.Cluster, messages)
 	lost := len(messages.sizes) - 2
 	damagePayload(n, messages.payload(lost, pictureSize))
 	_, err := n.Command("", "run", "--data-dir", n.Dir)
