@@ -268,7 +268,18 @@ func (c *cluster) register(p *process) {
 			conn.Reset()
 		}
 	}
+	// Only the mesh's TCP keep-alive ends the leader's wait for the response to a snapshot.
+	for _, peer := range others(name) {
+		for _, conn := range c.net.Conns(peer, name) {
+			if conn.IsHalfOpen() {
+				time.AfterFunc(meshKeepAlive, conn.Reset)
+			}
+		}
+	}
 }
+
+// meshKeepAlive is the idle time after which the mesh probes a connection. A host that has restarted answers with a reset.
+const meshKeepAlive = 10 * time.Second
 
 // kill kills a node that runs and reports whether it did.
 func (c *cluster) kill(name string, power bool) bool {
