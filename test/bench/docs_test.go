@@ -62,9 +62,9 @@ func TestTargets(t *testing.T) {
 		change            func(ours, theirs *result)
 		measured, outcome string
 	}{
-		{throughput, func(ours, _ *result) { ours.Rate = 7500 }, "1.50 ×", "met"},
-		{throughput, func(ours, _ *result) { ours.Rate = 6050 }, "1.21 ×", "met, within 20%"},
-		{throughput, func(ours, _ *result) { ours.Rate = 5950 }, "1.19 ×", "**missed**"},
+		{throughput, func(ours, _ *result) { ours.Rate = 9000 }, "1.80 ×", "met"},
+		{throughput, func(ours, _ *result) { ours.Rate = 7250 }, "1.45 ×", "met, within 20%"},
+		{throughput, func(ours, _ *result) { ours.Rate = 7150 }, "1.43 ×", "**missed**"},
 		{p99, func(_, theirs *result) { theirs.P99 = 22 }, "0.50 ×", "met"},
 		{p99, func(ours, _ *result) { ours.P99 = 13.1 }, "1.19 ×", "met, within 20%"},
 		{p99, func(ours, _ *result) { ours.P99 = 13.3 }, "1.21 ×", "**missed**"},

@@ -23,7 +23,7 @@ func figureOf(name string) func(*result) float64 {
 
 var goals = []goal{
 	{name: "16 KiB throughput, against RabbitMQ", figure: rateOf,
-		of: [2]string{"16KiB", "three"}, versus: [2]string{"16KiB", rabbitTarget}, atLeast: true, limit: 1.5, unit: "×"},
+		of: [2]string{"16KiB", "three"}, versus: [2]string{"16KiB", rabbitTarget}, atLeast: true, limit: 1.8, unit: "×"},
 	{name: "16 KiB p99, against RabbitMQ", figure: func(r *result) float64 { return r.P99 },
 		of: [2]string{"16KiB", "three"}, versus: [2]string{"16KiB", rabbitTarget}, limit: 1, unit: "×"},
 	{name: "64 B throughput, against RabbitMQ", figure: rateOf,
@@ -37,7 +37,7 @@ var goals = []goal{
 	{name: "peak memory of a node at full load with 500 KB messages", figure: func(r *result) float64 { return r.Value("peak memory") / 1024 },
 		of: [2]string{"500KB", "three"}, limit: 1, unit: "GiB"},
 	{name: "500 KB throughput, against RabbitMQ", figure: rateOf,
-		of: [2]string{"500KB", "three"}, versus: [2]string{"500KB", rabbitTarget}, atLeast: true, limit: 1, unit: "×"},
+		of: [2]string{"500KB", "three"}, versus: [2]string{"500KB", rabbitTarget}, atLeast: true, limit: 1.1, unit: "×"},
 	{name: "CPU of three nodes for a quiet fleet, against one Mosquitto", figure: figureOf("steady CPU"),
 		of: [2]string{"quiet", "three"}, versus: [2]string{"quiet", "mosquitto"}, limit: 12, unit: "×"},
 	{name: "CPU to connect that fleet, against Mosquitto", figure: figureOf("connect CPU"),
