@@ -258,12 +258,12 @@ func TestStateOnDiskNeedsTheLogOnlyBriefly(t *testing.T) {
 		r.sendPicture("one", 0)
 		require.NoError(t, db.Flush()) // as when the memtable is full
 		want("after Pebble's flush", true, 1)
-		time.Sleep(completeFlushDelay) // This is virtual time.
+		time.Sleep(completeFlushDelay) // virtual time, until completeFlushLoop examines the flush
 		want("after the delay", false, 2)
 
 		// References that are only in the memtable cause no flush.
 		r.sendPicture("one", 1)
-		time.Sleep(10 * completeFlushDelay) // This is virtual time.
+		time.Sleep(10 * completeFlushDelay) // virtual time, in which no flush may follow
 		want("later", false, 2)
 		r.admin("a", &logpb.Item{Kind: &logpb.Item_ApiTokenPut{ApiTokenPut: &logpb.ApiTokenPut{Id: "id", Name: "name", Role: "viewer"}}})
 		want("after the flush for a token", false, 3)

@@ -108,7 +108,7 @@ type catchUpTransport struct {
 
 // AppendEntries implements raft.Transport. It sends req in parts of at most maxAppendBytes.
 func (t catchUpTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if req.PrevLogEntry == 0 && len(req.Entries) == 0 { // a heartbeat
+	if isHeartbeatRequest(req) {
 		err := t.gatedTransport.AppendEntries(id, target, req, resp)
 		if err == nil {
 			t.followers.recordHeartbeat(id)

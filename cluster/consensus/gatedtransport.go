@@ -87,7 +87,7 @@ func (t *gatedTransport) releaseHeld() {
 // AppendEntries implements raft.Transport. It corrects the commit index, answers redundant requests itself,
 // and records the follower's response to the others.
 func (t *gatedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	isHeartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	isHeartbeat := isHeartbeatRequest(req)
 	if isHeartbeat {
 		t.heartbeats.wait(t.ctx, id)
 	}

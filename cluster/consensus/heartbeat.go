@@ -10,6 +10,11 @@ import (
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 )
 
+// isHeartbeatRequest reports whether a request that this node sends is a heartbeat, which names no entry.
+func isHeartbeatRequest(req *raft.AppendEntriesRequest) bool {
+	return req.PrevLogEntry == 0 && len(req.Entries) == 0
+}
+
 // heartbeatAligner sends the periodic heartbeats of all followers on the same ticks, when the nodes wake up anyway.
 // Raft pauses for a random time of up to one interval after each response. A heartbeat waits only for the first
 // tick after that response, so it is never later than raft itself might have sent it.
@@ -49,8 +54,8 @@ func (a *heartbeatAligner) wait(ctx context.Context, id raft.ServerID) {
 	}
 }
 
-// suspend releases the heartbeats that wait, and lets none wait until resume is called. Whoever waits for the
-// response to a heartbeat calls it.
+// suspend disables the alignment until resume is called, and unblocks pending heartbeats. Call it before waiting
+// for the response to a heartbeat.
 func (a *heartbeatAligner) suspend() (resume func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -149,10 +149,10 @@ func TestHeartbeatWaitsForOneTickAtMost(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a, began := newHeartbeatAligner(500*ms), time.Now()
-			time.Sleep(tt.answered) // of synctest
+			time.Sleep(tt.answered) // virtual time, until the follower responds
 			a.recordResponse(id)
 			tt.before(a)
-			time.Sleep(tt.offered - tt.answered) // of synctest
+			time.Sleep(tt.offered - tt.answered) // virtual time, until raft offers the next heartbeat
 			if a.wait(t.Context(), id); time.Since(began) != tt.sent {
 				t.Errorf("%s: sent after %v, want %v", tt.name, time.Since(began), tt.sent)
 			}
@@ -167,7 +167,7 @@ func TestOnlyPeriodicHeartbeatsAreAligned(t *testing.T) {
 		leader, follower := c.leader(), c.followers()[0]
 		interval, aligned := leader.trans.heartbeats.interval, 0
 		for range 40 {
-			time.Sleep(wakeup.UntilNextTick(interval) + interval/5) // of synctest
+			time.Sleep(wakeup.UntilNextTick(interval) + interval/5) // virtual time, until just after the next tick
 			if leader.HasRecentContact(follower.name, follower.cfg.Store, interval/5) {
 				aligned++
 			}
@@ -176,7 +176,7 @@ func TestOnlyPeriodicHeartbeatsAreAligned(t *testing.T) {
 			t.Errorf("only %d of 40 ticks had a heartbeat", aligned)
 		}
 		for i := range time.Duration(10) {
-			time.Sleep(wakeup.UntilNextTick(interval) + interval + i*interval/10) // of synctest
+			time.Sleep(wakeup.UntilNextTick(interval) + interval + i*interval/10) // virtual time, to each tenth between two ticks in turn
 			began := time.Now()
 			if noError(t, leader.confirmLeadership(t.Context(), leader.lead.Load())); time.Since(began) > interval/5 {
 				t.Errorf("confirmation %d took %v", i, time.Since(began))

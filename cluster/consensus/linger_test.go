@@ -230,7 +230,7 @@ func TestSlowStorm(t *testing.T) {
 				tt.first(g, b)
 			}
 			batchOf(claim)
-			time.Sleep(tt.later) // of synctest
+			time.Sleep(tt.later) // virtual time, between the last claim and the batch that is examined
 			g.nextSendAt = time.Now().Add(testPause)
 			want := time.Time{}
 			if tt.want {
