@@ -68,6 +68,18 @@ func TestChinesePagesMatchTheEnglishOnes(t *testing.T) {
 	}
 }
 
+func TestEnglishPagesLinkToTheirTranslations(t *testing.T) {
+	for _, page := range manualPages(t) {
+		name, ok := strings.CutSuffix(page, chineseSuffix)
+		if !ok || name == "docs/runbook" { // The program prints the runbook, and has a flag for its language.
+			continue
+		}
+		if !strings.Contains(read(t, name+".md"), "[简体中文]("+path.Base(page)+")") {
+			t.Errorf("%s.md does not link to %s", name, page)
+		}
+	}
+}
+
 // inlineCommands returns the mqcluster commands in the running text of a page, with their backquotes.
 func inlineCommands(page string) []string {
 	text := strings.Join(strings.Fields(codeBlock.ReplaceAllString(page, " ")), " ")
