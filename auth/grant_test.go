@@ -111,3 +111,29 @@ func TestAnswerReplacesTheStoredGrant(t *testing.T) {
 		t.Error("the answer must take the place of the stored grant, after the roles that an operator has given")
 	}
 }
+
+// TestPrecedenceOfRules checks the order that the manual and the help of mqcluster acl state. The rules in one place allow
+// a topic that those in all later places deny, and the reverse.
+func TestPrecedenceOfRules(t *testing.T) {
+	places := []string{"user", "token", "role", "backend", "backend's role", "token's role", "everyone"}
+	for first, place := range places {
+		for _, allow := range []bool{true, false} {
+			rules := make([][]Rule, len(places))
+			for i := first; i < len(places); i++ {
+				rules[i] = []Rule{{Allow: (i == first) == allow, Action: Publish, Filter: "t"}}
+			}
+			user := User{Name: "u", Source: FromHTTP, Roles: []string{"own"}, Grant: &Grant{Rules: rules[3], Roles: []string{"backend"}}}
+			p := NewPolicy(1, slices.Values([]User{user}), slices.Values([]ACL{
+				{UserSubject("u"), rules[0]},
+				{RoleSubject("own"), rules[2]},
+				{RoleSubject("backend"), rules[4]},
+				{RoleSubject("token"), rules[5]},
+				{Everyone, rules[6]},
+			}))
+			rights := p.RightsOf(Who{User: "u", Grant: &Grant{Rules: rules[1], Roles: []string{"token"}}})
+			if got := rights.MayPublish("t"); got != allow {
+				t.Errorf("%s: MayPublish is %t, although the rule there comes first", place, got)
+			}
+		}
+	}
+}

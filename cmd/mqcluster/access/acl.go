@@ -26,9 +26,9 @@ certificate: its last common name, or the first value of another field.
 A rule matches nothing if the value is missing or contains
 /, + or #. %{user} and %{client} work like %u and %c, but also accept values with /.
 
-The first matching rule decides. The user's own rules are checked first, in order, then
-the rules in its JWT or from its authentication backend, then the rules of its roles in
-order, and finally the rules of *.
+The first matching rule decides. Rules are checked in this order: the user's own, those
+in its JWT, those of the roles that you gave it, the rules and then the roles from its
+authentication backend, the roles in its JWT, and finally the rules of *.
 Anything that no rule allows is denied, except that a client may join the GROUP of
 $share/GROUP/FILTER unless a join rule denies it. In such a rule, # stands for all groups.
 

@@ -60,7 +60,8 @@ JSON data export of EMQX 4. A table from EMQX, or a JSON user list for EMQX 5, n
 
 A user that already exists with different settings is skipped unless you specify
 --existing update. The exception is a file of NAME:PASSWORD lines that contains no hashes
-from another broker: it updates existing users unless you specify --existing keep.
+from another broker: it updates existing users unless you specify --existing keep,
+--no-password, --generate-passwords or --generate-certs.
 With --existing update, a table needs no password column: the users keep their passwords.
 
 Generated passwords and keys are saved in --dir before they are used, and a second

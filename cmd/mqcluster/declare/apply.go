@@ -19,9 +19,10 @@ import (
 	"github.com/mqcluster/mqcluster/node/ops/kinds"
 )
 
-const applyHelp = `Makes the cluster's settings, ACLs, users, connectors, histories and share strategies match
-a YAML file. An invalid file changes nothing, and its errors are reported by line. If the
-cluster already matches, nothing is written. An interrupted apply is safe to repeat.
+const applyHelp = `Makes the cluster's settings, ACLs, users, connectors, histories, tenants and share
+strategies match a YAML file. An invalid file changes nothing, and its errors are reported
+by line. If the cluster already matches, nothing is written. An interrupted apply is safe
+to repeat.
 mqcluster export prints a file to start from. For example:
 
   owner: plant
@@ -74,7 +75,7 @@ func ApplyCommand(a *cli.Console) *cobra.Command {
 	}
 	run, flags := &applyRun{Remote: a.RemoteFlags(cmd)}, cmd.Flags()
 	flags.VarP(singleFileFlag{&run.file}, "file", "f", "file to apply, or - for standard input")
-	flags.BoolVar(&run.dryRun, "dry-run", false, "show the changes and the connected clients that would lose access, and change nothing")
+	flags.BoolVar(&run.dryRun, "dry-run", false, "show the changes and the devices that would lose access, and change nothing")
 	flags.BoolVar(&run.exitCode, "exit-code", false, "with --dry-run, exit with 3 if the cluster has drifted from the file")
 	flags.BoolVar(&check, "check", false, "only validate the file, without a cluster or its secrets")
 	flags.BoolVar(&run.request.Prune, "prune", false, "remove the objects of the file's owner that the file no longer lists")

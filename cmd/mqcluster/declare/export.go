@@ -15,8 +15,8 @@ func ExportCommand(a *cli.Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Print users, ACLs, settings, connectors and histories as a file for apply",
-		Long: `Prints the cluster's settings, ACLs, users with their limits, connectors, histories and
-share strategies as YAML. The same configuration always gives the same bytes.
+		Long: `Prints the cluster's settings, ACLs, users with their limits, connectors, histories, tenants
+and share strategies as YAML. The same configuration always gives the same bytes.
 
 The output contains no secrets. Passwords are left out, and each secret of a connector
 is written as (stored). Applied to the same cluster, the file keeps them all. Users from
