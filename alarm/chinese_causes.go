@@ -101,6 +101,11 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"the peer does not trust the issuer of our certificate":                  "对端不信任服务器证书的签发者",
 	"the peer reports that our certificate has expired":                      "对端报告服务器的证书已过期",
 	"client sent no certificate, or has none from a CA that is trusted here": "客户端未发送证书，或其证书不是由受信任的 CA 签发的",
+	"client sent no certificate":                                             "客户端未提供证书",
+	"the client certificate has expired":                                     "客户端证书已过期",
+	"the client certificate was revoked":                                     "客户端证书已吊销",
+	"the client certificate is from a CA that is not trusted":                "客户端证书的 CA 不受信任",
+	"the client certificate is not accepted":                                 "客户端证书未被接受",
 	"no TLS protocol version in common":                                      "没有双方都支持的 TLS 版本",
 	"no cipher in common with the peer":                                      "没有双方都支持的密码套件",
 
@@ -110,11 +115,4 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 
 	"uses EMQX's $queue/ or client events, but compatibility.emqx is off": "使用了 EMQX 的 $queue/ 或客户端事件，但 compatibility.emqx 未开启",
 	"subscribed to a system topic of EMQX that is never published":        "订阅了永远不会发布的 EMQX 系统主题",
-}
-
-// chineseHandshakes has the most common causes of a failed TLS handshake, by their codes.
-var chineseHandshakes = map[string]string{
-	"expired":        "客户端证书已过期",
-	"revoked":        "客户端证书已吊销",
-	"no_certificate": "客户端未提供证书",
 }

@@ -32,24 +32,47 @@ func clientAlarms(nodes []NodeStatus, policy *auth.Policy) (all []api.Alarm) {
 			merged = problems.MergeTrouble(merged, t)
 		}
 	}
-	for _, t := range merged {
-		add := func(level, kind, format string, args ...any) {
-			symptom := say("%s%s.", say(format, args...), affectedNames(&t, policy))
+	// The causes of one reason share a record. The first is recorded, so that must be the one that affects the most.
+	slices.SortStableFunc(merged, func(a, b problems.Trouble) int {
+		return cmp.Or(strings.Compare(a.Reason, b.Reason), len(b.Whom)-len(a.Whom))
+	})
+	for i, t := range merged {
+		checkTrouble(func(level, kind, format string, args ...any) {
+			symptom, count := say("%s%s.", say(format, args...), affectedNames(&t, policy)), len(t.Whom)
 			symptom.en = strings.ToUpper(symptom.en[:1]) + symptom.en[1:]
+			if isFirst := len(all) == 0 || all[len(all)-1].Reason != t.Reason; isFirst && kind == clientsRefused {
+				if others := otherRefusals(&t, merged[i+1:]); len(others.Whom) > 0 {
+					symptom = say("%s Other causes keep out %d more%s.", symptom, len(others.Whom), affectedNames(&others, policy))
+					count += len(others.Whom)
+				}
+			}
 			a := withRemedy(newAlarm(level, kind, "", "", symptom), say("Remedy: %s (mqcluster problems).", remedyOf(&t)))
-			a.Reason, a.Since, a.Count = t.Reason, t.Since, len(t.Whom)
+			a.Reason, a.Since, a.Count = t.Reason, t.Since, count
 			if !t.Addresses {
 				a.Devices = slices.DeleteFunc(slices.Clone(t.Names), func(name string) bool { return name != sanitize(name) })
 			}
 			all = append(all, a)
-		}
-		checkTrouble(add, &t)
+		}, &t)
 	}
-	// Of several causes with the same reason, the first is recorded, so that must be the one that affects the most.
-	slices.SortStableFunc(all, func(a, b api.Alarm) int {
-		return cmp.Or(strings.Compare(a.Kind+a.Reason, b.Kind+b.Reason), b.Count-a.Count)
-	})
+	slices.SortStableFunc(all, func(a, b api.Alarm) int { return strings.Compare(a.Kind, b.Kind) })
 	return all
+}
+
+// otherRefusals returns the further clients that keep being refused for the same reason as first, but with another cause.
+// rest is sorted by reason.
+func otherRefusals(first *problems.Trouble, rest []problems.Trouble) problems.Trouble {
+	others := []problems.Trouble{{Reason: first.Reason}}
+	for _, t := range rest {
+		if t.Reason != first.Reason {
+			break
+		}
+		if t.IsPersistent() {
+			t.What, t.Whom = "", slices.DeleteFunc(slices.Clone(t.Whom), func(w uint32) bool { return slices.Contains(first.Whom, w) })
+			t.Names = slices.DeleteFunc(slices.Clone(t.Names), func(name string) bool { return slices.Contains(first.Names, name) })
+			others = problems.MergeTrouble(others, t)
+		}
+	}
+	return others[0]
 }
 
 // checkTrouble raises the alarm, if any, for a problem of clients, such as refusals or dropped messages.
@@ -95,15 +118,15 @@ func checkTrouble(add func(level, kind, format string, args ...any), t *problems
 	}
 }
 
-// causeOf returns the cause of t in both languages, or only in English if it has no translation. The text of a failed
-// handshake has names and dates, so the Chinese quotes it after a general cause.
+// causeOf returns the cause of t in both languages, or only in English if it has no translation. The Chinese quotes an
+// unusual cause of a failed handshake after a general one.
 func causeOf(t *problems.Trouble) phrase {
 	if zh, known := chineseCauses[t.What]; known {
 		return phrase{t.What, zh}
 	}
 	cause := verbatim(t.What)
 	if t.Kind == problems.KindTLS {
-		cause.zh = cmp.Or(chineseHandshakes[t.Code], "TLS 握手失败") + "：" + cause.zh
+		cause.zh = "TLS 握手失败：" + cause.zh
 	}
 	return cause
 }

@@ -4,9 +4,12 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
@@ -42,12 +45,84 @@ func TestRefusalsCountDevicesAndNotAssignedIDs(t *testing.T) {
 	}
 }
 
-func TestFailedHandshakeHasAChineseCause(t *testing.T) {
-	for code, want := range map[string]string{"revoked": "客户端证书已吊销：“m1 failed”", "": "TLS 握手失败：“m1 failed”"} {
-		registry := problems.New(slog.New(slog.DiscardHandler))
-		registry.Record(problems.Report{Reason: "listener_tls", Cause: "m1 failed: replace it", Code: code, Source: "192.0.2.1"})
-		if got := causeOf(&registry.Troubles(DeviceName)[0]); got.zh != want || got.en != "m1 failed" {
-			t.Errorf("code %q: got %+v", code, got)
+// refusedCertificate is the report of a failed handshake, whose text names the certificate as that of package tls does.
+func refusedCertificate(name, code, address string) problems.Report {
+	return problems.Report{
+		Reason: "listener_tls", Cause: fmt.Sprintf("the certificate of %q failed: replace it", name), Code: code, Source: address,
+		Certificate: problems.Certificate{Name: name, Serial: "1f"},
+	}
+}
+
+// alarmsAfter returns the alarms of a node that has recorded each report the given number of times.
+func alarmsAfter(times int, policy *auth.Policy, reports ...problems.Report) []api.Alarm {
+	registry := problems.New(slog.New(slog.DiscardHandler))
+	for _, r := range slices.Repeat(reports, times) {
+		registry.Record(r)
+	}
+	return clientAlarms([]NodeStatus{{Troubles: registry.Troubles(DeviceName)}}, policy)
+}
+
+func TestCertificatesThatFailTogetherAreOneAlarm(t *testing.T) {
+	for _, code := range []string{"expired", "revoked", "unknown_authority", "wrong_usage", ""} {
+		var reports []problems.Report
+		for i := range 500 { // The devices are behind one NAT, and each tries once.
+			reports = append(reports, refusedCertificate(fmt.Sprint("m", i), code, "192.0.2.1"))
 		}
+		if all := alarmsAfter(1, nil, reports[:4]...); len(all) != 0 {
+			t.Errorf("code %q: four single attempts raise %+v", code, all)
+		}
+		all := alarmsAfter(1, nil, reports...)
+		if len(all) != 1 || all[0].Count != 500 || !strings.HasPrefix(all[0].Text, "500 devices are being refused") {
+			t.Fatalf("code %q: got %d alarms, beginning with %+v", code, len(all), all[:min(len(all), 1)])
+		}
+		if zh := all[0].SymptomZH; strings.Contains(zh, "certificate") || !strings.Contains(zh, "证书") {
+			t.Errorf("code %q: the Chinese text is %q", code, zh)
+		}
+	}
+}
+
+func TestRefusedCertificateNamesItsDeviceAndPlace(t *testing.T) {
+	policy := auth.NewPolicy(1, slices.Values([]auth.User{{Name: "m1", Description: "3号楼"}}), nil)
+	for name, want := range map[string]string{
+		"m1": "1 台设备正被拒绝（客户端证书已过期）：m1（3号楼）。",
+		"":   "1 个地址正被拒绝（客户端证书已过期）：192.0.2.1。",
+	} {
+		if all := alarmsAfter(3, policy, refusedCertificate(name, "expired", "192.0.2.1")); len(all) != 1 || all[0].SymptomZH != want {
+			t.Errorf("want %q, got %+v", want, all)
+		}
+	}
+}
+
+// The causes of one reason share a record, and only the first alarm is sent.
+func TestRecordedRefusalCountsAllItsCauses(t *testing.T) {
+	none := problems.Report{Reason: "listener_tls", Cause: "client sent no certificate: get one", Source: "192.0.2.9"}
+	reports := []problems.Report{
+		refusedCertificate("m1", "expired", "192.0.2.1"), refusedCertificate("m2", "expired", "192.0.2.2"),
+		refusedCertificate("m3", "revoked", "192.0.2.3"), none,
+	}
+	scanner := problems.Report{Reason: "listener_tls", Cause: "plain text on a TLS port: enable TLS", Source: "192.0.2.66"}
+	password := problems.Report{Reason: problems.WrongPassword, Client: "m4", Source: "192.0.2.4"}
+	all := alarmsAfter(1, nil, append(slices.Repeat(append(reports, password), 3), scanner)...)
+	recorded := indexByKey(all)
+	if len(all) != 4 || len(recorded) != 2 {
+		t.Fatalf("got %+v", all)
+	}
+	first := recorded["clients_refused//listener_tls"]
+	if first.Count != 4 {
+		t.Errorf("the recorded alarm counts %d", first.Count)
+	}
+	for _, text := range []string{first.Symptom, first.SymptomZH} {
+		for name, want := range map[string]bool{"m1": true, "m2": true, "m3": true, "192.0.2.9": true, "m4": false, "192.0.2.66": false} {
+			if strings.Contains(text, name) != want {
+				t.Errorf("%q: naming %s must be %t", text, name, want)
+			}
+		}
+	}
+}
+
+func TestFailedHandshakeHasAChineseCause(t *testing.T) {
+	all := alarmsAfter(3, nil, problems.Report{Reason: "listener_tls", Cause: "m1 failed: replace it", Source: "192.0.2.1"})
+	if len(all) != 1 || !strings.Contains(all[0].TextZH, "TLS 握手失败：“m1 failed”") {
+		t.Errorf("got %+v", all)
 	}
 }

@@ -22,8 +22,6 @@ type Trouble struct {
 	Count     int64     `json:"count"` // since Since
 	Since     time.Time `json:"since"`
 	Last      time.Time `json:"last"`
-	// Code is that of a failed TLS handshake, if it has one.
-	Code string `json:"code,omitempty"`
 	// Users has the user of each of Names that has one.
 	Users map[string]string `json:"users,omitempty"`
 	// Unresolved is set if a known device is affected, and has not got through since. It may have been long ago.
@@ -41,7 +39,7 @@ func TroubleOf(e *Entry, device string) Trouble {
 	}
 	t := Trouble{
 		Kind: e.Kind, Reason: e.Reason, What: e.What, Remedy: e.Remedy, Whom: []uint32{h.Sum32()}, Names: []string{name},
-		Addresses: device == "", Count: e.Lately, Since: e.Since, Last: e.Last, Code: e.Code,
+		Addresses: device == "", Count: e.Lately, Since: e.Since, Last: e.Last,
 	}
 	if e.User != "" {
 		t.Users = map[string]string{name: e.User}
@@ -85,16 +83,34 @@ func (b *Registry) groupRecent(now time.Time, deviceName func(client, user strin
 		if now.Sub(e.last) > QuietTimeout {
 			break // the remaining entries are older still
 		}
-		device := deviceName(e.client, e.user)
+		device, user, cause := deviceName(e.client, e.user), e.user, e.cause
+		if e.certificate.Serial != "" {
+			// The handshake failed before the client gave its ID, so the name in its certificate stands for the device.
+			device, user, cause = e.certificate.Name, e.certificate.Name, certificateCause(e.code)
+		}
 		if e.lately < minReportCount(e.reason) || slices.Contains(ignored, device) {
 			continue
 		}
 		groups = MergeTrouble(groups, TroubleOf(&Entry{
-			Reason: e.reason, What: e.cause, Code: e.code, Client: e.client, User: e.user, Source: e.source.name,
+			Reason: e.reason, What: cause, Client: e.client, User: user, Source: e.source.name,
 			Lately: e.lately, Since: e.since, Last: e.last,
 		}, device))
 	}
 	return groups
+}
+
+// certificateCause returns the cause and the remedy that all refused certificates with a code have in common. The text of
+// an entry names its own certificate, so each device would be a Trouble of its own.
+func certificateCause(code string) string {
+	switch code {
+	case "expired":
+		return "the client certificate has expired: renew it, and install it on the device"
+	case "revoked":
+		return "the client certificate was revoked: switch the device off if it was replaced or retired, or else issue a new certificate"
+	case "unknown_authority":
+		return "the client certificate is from a CA that is not trusted: issue one from a trusted CA, or add the CA to client_ca_file"
+	}
+	return "the client certificate is not accepted: look up the reason for each device"
 }
 
 // MergeTrouble adds the clients and counts of t to the element of all with the same reason and text, or appends a copy of t.

@@ -40,25 +40,6 @@ func TestDashboardHasWordsForEveryCode(t *testing.T) {
 	}
 }
 
-// TestAlarmsNameHandshakeFailuresLikeTheDashboard keeps the Chinese cause in a chat the same as on the page that it links to.
-func TestAlarmsNameHandshakeFailuresLikeTheDashboard(t *testing.T) {
-	table := regexp.MustCompile(`(?s)const handshakes = \{.*?\n}`).FindString(read(t, "admin/web/devices/remedies.js"))
-	dashboard := map[string]string{}
-	for _, m := range regexp.MustCompile(`(?ms)^  (\w+): \{.*?cause: '([^']+)'`).FindAllStringSubmatch(table, -1) {
-		dashboard[m[1]] = m[2]
-	}
-	table = regexp.MustCompile(`(?s)var chineseHandshakes = .*?\n}`).FindString(read(t, "alarm/chinese_causes.go"))
-	alarms := regexp.MustCompile(`"(\w+)": +"([^"]+)"`).FindAllStringSubmatch(table, -1)
-	if len(alarms) < 3 {
-		t.Errorf("only %d causes were found in package alarm", len(alarms))
-	}
-	for _, m := range alarms {
-		if code, cause := m[1], m[2]; cause != dashboard[code] {
-			t.Errorf("%s: an alarm says %q, but the dashboard says %q", code, cause, dashboard[code])
-		}
-	}
-}
-
 // codesIn returns the first group of each match of code, within the matches of part in a file.
 func codesIn(t *testing.T, file, part, code string) (all []string) {
 	t.Helper()
