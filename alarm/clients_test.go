@@ -63,16 +63,20 @@ func alarmsAfter(times int, policy *auth.Policy, reports ...problems.Report) []a
 }
 
 func TestCertificatesThatFailTogetherAreOneAlarm(t *testing.T) {
-	for _, code := range []string{"expired", "revoked", "unknown_authority", "wrong_usage", ""} {
+	for code, noun := range map[string]string{"expired": "devices", "revoked": "devices", "unknown_authority": "addresses", "": "addresses"} {
 		var reports []problems.Report
-		for i := range 500 { // The devices are behind one NAT, and each tries once.
-			reports = append(reports, refusedCertificate(fmt.Sprint("m", i), code, "192.0.2.1"))
+		for i := range 500 { // Each tries once.
+			address := fmt.Sprintf("2001:db8:%x::1", i)
+			if noun == "devices" {
+				address = "192.0.2.1" // They are told apart even behind one NAT.
+			}
+			reports = append(reports, refusedCertificate(fmt.Sprint("m", i), code, address))
 		}
 		if all := alarmsAfter(1, nil, reports[:4]...); len(all) != 0 {
 			t.Errorf("code %q: four single attempts raise %+v", code, all)
 		}
 		all := alarmsAfter(1, nil, reports...)
-		if len(all) != 1 || all[0].Count != 500 || !strings.HasPrefix(all[0].Text, "500 devices are being refused") {
+		if len(all) != 1 || all[0].Count != 500 || !strings.HasPrefix(all[0].Text, "500 "+noun+" are being refused") {
 			t.Fatalf("code %q: got %d alarms, beginning with %+v", code, len(all), all[:min(len(all), 1)])
 		}
 		if zh := all[0].SymptomZH; strings.Contains(zh, "certificate") || !strings.Contains(zh, "证书") {
@@ -83,12 +87,13 @@ func TestCertificatesThatFailTogetherAreOneAlarm(t *testing.T) {
 
 func TestRefusedCertificateNamesItsDeviceAndPlace(t *testing.T) {
 	policy := auth.NewPolicy(1, slices.Values([]auth.User{{Name: "m1", Description: "3号楼"}}), nil)
-	for name, want := range map[string]string{
-		"m1": "1 台设备正被拒绝（客户端证书已过期）：m1（3号楼）。",
-		"":   "1 个地址正被拒绝（客户端证书已过期）：192.0.2.1。",
+	for _, c := range []struct{ name, code, want string }{
+		{"m1", "expired", "1 台设备正被拒绝（客户端证书已过期）：m1（3号楼）。"},
+		{"", "expired", "1 个地址正被拒绝（客户端证书已过期）：192.0.2.1。"},
+		{"m1", "unknown_authority", "1 个地址正被拒绝（客户端证书的 CA 不受信任）：192.0.2.1。"}, // It need not be our m1.
 	} {
-		if all := alarmsAfter(3, policy, refusedCertificate(name, "expired", "192.0.2.1")); len(all) != 1 || all[0].SymptomZH != want {
-			t.Errorf("want %q, got %+v", want, all)
+		if all := alarmsAfter(3, policy, refusedCertificate(c.name, c.code, "192.0.2.1")); len(all) != 1 || all[0].SymptomZH != c.want {
+			t.Errorf("want %q, got %+v", c.want, all)
 		}
 	}
 }

@@ -85,8 +85,12 @@ func (b *Registry) groupRecent(now time.Time, deviceName func(client, user strin
 		}
 		device, user, cause := deviceName(e.client, e.user), e.user, e.cause
 		if e.certificate.Serial != "" {
-			// The handshake failed before the client gave its ID, so the name in its certificate stands for the device.
-			device, user, cause = e.certificate.Name, e.certificate.Name, certificateCause(e.code)
+			cause = certificateCause(e.code)
+			// The handshake failed before the client gave its ID, so the name in its certificate stands for the device. With
+			// another fault, the certificate may be from a CA that uses the same names for other devices.
+			if e.code == "expired" || e.code == "revoked" {
+				device, user = e.certificate.Name, e.certificate.Name
+			}
 		}
 		if e.lately < minReportCount(e.reason) || slices.Contains(ignored, device) {
 			continue
