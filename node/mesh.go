@@ -259,7 +259,8 @@ func (n *Node) openGossip(context.Context) (err error) {
 	n.gossip, err = gossip.Open(gossip.Deps{
 		Node: n.Config().Node.ID, Network: n.mesh, Members: n.addresses.members, Logger: n.log, Registerer: n.reg,
 		OnDigest: n.checkRouteDigest, OnRecord: n.routes.ReceiveRecord,
-		Incarnation: func() uint64 { return uint64(n.consensus.Incarnation()) },
+		Incarnation:     func() uint64 { return uint64(n.consensus.Incarnation()) },
+		HasOlderMembers: func() bool { return n.store.Level() < fsm.LevelV060 },
 	})
 	if err != nil {
 		return err

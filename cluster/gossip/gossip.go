@@ -41,7 +41,7 @@ const (
 
 	gossipInterval   = wakeup.BaseInterval // between rounds that spread updates
 	pushPullInterval = time.Minute         // between full state exchanges with a peer
-	rejoinInterval   = 4 * time.Second     // between attempts to contact members that are not alive, ±25%
+	contactInterval  = 4 * time.Second     // between the rounds of contactLoop, ±25%
 	digestInterval   = time.Second         // minimum between announcements of this node's digest
 	streamTimeout    = 5 * time.Second     // for each dial and each exchange
 	leaveTimeout     = time.Second         // for Close to announce that this node leaves
@@ -66,6 +66,8 @@ type Deps struct {
 	// OnRecord receives what other nodes announce, each time something newer than before. It must not block or keep body. If
 	// it returns an error, the record counts as malformed, and is not passed on.
 	OnRecord func(node string, body []byte) error
+	// HasOlderMembers reports whether a member may neither send records nor pass them on. It may be nil, and must not block.
+	HasOlderMembers func() bool
 }
 
 // Gossip is this node's memberlist instance. It is safe for concurrent use.
@@ -82,7 +84,7 @@ type Gossip struct {
 	wg        sync.WaitGroup
 	closeOnce sync.Once
 
-	membersChanged chan struct{} // wakes rejoinLoop; capacity 1
+	membersChanged chan struct{} // wakes contactLoop; capacity 1
 
 	mu             sync.Mutex
 	digest         Digest
@@ -121,7 +123,7 @@ func Open(deps Deps) (*Gossip, error) {
 		return nil, errors.Join(fmt.Errorf("register the gossip metrics: %w", err), g.Close())
 	}
 	g.wg.Go(g.deliverLoop)
-	g.wg.Go(g.rejoinLoop)
+	g.wg.Go(g.contactLoop)
 	g.wg.Go(g.announceLoop)
 	return g, nil
 }
@@ -179,24 +181,25 @@ func (g *Gossip) announceLoop() {
 	}
 }
 
-// rejoinLoop periodically contacts the members that memberlist does not consider alive. That is needed at
-// start-up, and after a network partition, which memberlist never heals by itself.
-func (g *Gossip) rejoinLoop() {
+// contactLoop periodically exchanges the full state with the members of membersToContact.
+func (g *Gossip) contactLoop() {
 	var contacting sync.Map // A member that hangs must not delay the contact with another.
 	for {
-		for _, id := range g.missingMembers() {
+		for _, id := range g.membersToContact() {
 			if _, busy := contacting.LoadOrStore(id, true); busy {
 				continue
 			}
 			g.wg.Go(func() {
 				defer contacting.Delete(id)
-				g.metrics.rejoins.Inc()
+				if !g.IsAlive(id) {
+					g.metrics.rejoins.Inc()
+				}
 				if _, err := g.list.Join([]string{joinTarget(id)}); err != nil {
 					g.log.Debug("gossip: no contact", "member", id, "err", err)
 				}
 			})
 		}
-		quarter := rejoinInterval / 4
+		quarter := contactInterval / 4
 		select {
 		case <-time.After(3*quarter + rand.N(2*quarter+1)):
 		case <-g.membersChanged:
@@ -210,15 +213,23 @@ func (g *Gossip) rejoinLoop() {
 // log, and would otherwise serve clients for seconds before it knows which of them are alive. It does not block.
 func (g *Gossip) MembersChanged() { wakeup.Signal(g.membersChanged) }
 
-// missingMembers returns the IDs of the cluster members that memberlist does not consider alive.
-func (g *Gossip) missingMembers() (ids []string) {
+// membersToContact returns the members that memberlist does not consider alive. Contacting them is needed at start-up, and
+// after a network partition, which memberlist never heals by itself.
+//
+// It adds the others while a lost broadcast would lose messages: if a missing member may be running behind a broken link, or if
+// digests are all that an older member passes on. memberlist's queue can overwrite a broadcast with another of the same length
+// (hashicorp/memberlist#263), and its own exchange would repair that only after minutes.
+func (g *Gossip) membersToContact() (ids []string) {
 	alive := g.alivePeers()
 	for id := range g.transport.refreshMembers() {
 		if id != g.deps.Node && !slices.Contains(alive, id) {
 			ids = append(ids, id)
 		}
 	}
-	return ids
+	if len(ids) > 0 || g.deps.HasOlderMembers != nil && g.deps.HasOlderMembers() {
+		return append(ids, alive...)
+	}
+	return nil
 }
 
 // IsAlive reports whether a peer has not been found dead. Other nodes probe it on this node's behalf, so it stays

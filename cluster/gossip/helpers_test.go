@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,12 +24,15 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type park struct {
 	t     *testing.T
 	bytes atomic.Int64 // sent by anybody
+	// upgraded lists the nodes whose Deps.HasOlderMembers returns true. It is set before they are opened.
+	upgraded []string
 
 	mu      sync.Mutex
 	nodes   map[string]*Gossip
 	members map[string]string
 	side    map[string]int // nodes on different sides do not reach each other
 	hang    map[string]bool
+	broken  [2]string // two nodes that do not reach each other
 	conns   map[net.Conn][2]string
 	told    map[string]map[string]Digest // node → the last ones that it was told
 	records map[string][]string          // node → the records that it received, as "author body"
@@ -69,7 +73,8 @@ func (p *park) open(id string) *Gossip {
 			defer p.mu.Unlock()
 			p.told[id][node] = d
 		},
-		Incarnation: func() uint64 { return incarnation },
+		Incarnation:     func() uint64 { return incarnation },
+		HasOlderMembers: func() bool { return slices.Contains(p.upgraded, id) },
 		OnRecord: func(node string, body []byte) error {
 			if string(body) == "malformed" {
 				return errors.ErrUnsupported
@@ -103,8 +108,26 @@ func (p *park) isolate(side int, ids ...string) {
 	for _, id := range ids {
 		p.side[id] = side
 	}
+	p.closeUnreachable()
+}
+
+// breakLink cuts only the link between two nodes.
+func (p *park) breakLink(a, b string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.broken = [2]string{a, b}
+	p.closeUnreachable()
+}
+
+// reaches reports whether two nodes can connect. p.mu is held.
+func (p *park) reaches(a, b string) bool {
+	return p.side[a] == p.side[b] && p.broken != [2]string{a, b} && p.broken != [2]string{b, a}
+}
+
+// closeUnreachable ends the connections between nodes that do not reach each other. p.mu is held.
+func (p *park) closeUnreachable() {
 	for c, ends := range p.conns {
-		if p.side[ends[0]] != p.side[ends[1]] {
+		if !p.reaches(ends[0], ends[1]) {
 			c.Close()
 			delete(p.conns, c)
 		}
@@ -140,7 +163,7 @@ func (f from) Dial(ctx context.Context, peer, proto string) (net.Conn, error) {
 	p.mu.Lock()
 	hang := p.hang[peer]
 	g := p.nodes[peer]
-	ok := g != nil && proto == Proto && p.side[f.id] == p.side[peer]
+	ok := g != nil && proto == Proto && p.reaches(f.id, peer)
 	p.mu.Unlock()
 	if hang {
 		<-ctx.Done()
