@@ -105,6 +105,8 @@ var chineseCauses = map[string]string{ //nolint:gosec // translations, not crede
 	"the client certificate has expired":                                     "客户端证书已过期",
 	"the client certificate was revoked":                                     "客户端证书已吊销",
 	"the client certificate is from a CA that is not trusted":                "客户端证书的 CA 不受信任",
+	"the client certificate has an insecure signature, such as SHA-1":        "客户端证书的签名算法不安全，例如 SHA-1",
+	"the client certificate is not valid for clients":                        "客户端证书的用途不包括客户端认证",
 	"the client certificate is not accepted":                                 "客户端证书未被接受",
 	"no TLS protocol version in common":                                      "没有双方都支持的 TLS 版本",
 	"no cipher in common with the peer":                                      "没有双方都支持的密码套件",

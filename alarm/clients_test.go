@@ -91,6 +91,8 @@ func TestRefusedCertificateNamesItsDeviceAndPlace(t *testing.T) {
 		{"m1", "expired", "1 台设备正被拒绝（客户端证书已过期）：m1（3号楼）。"},
 		{"", "expired", "1 个地址正被拒绝（客户端证书已过期）：192.0.2.1。"},
 		{"m1", "unknown_authority", "1 个地址正被拒绝（客户端证书的 CA 不受信任）：192.0.2.1。"}, // It need not be our m1.
+		{"m1", "insecure_signature", "1 个地址正被拒绝（客户端证书的签名算法不安全，例如 SHA-1）：192.0.2.1。"},
+		{"m1", "wrong_usage", "1 个地址正被拒绝（客户端证书的用途不包括客户端认证）：192.0.2.1。"},
 	} {
 		if all := alarmsAfter(3, policy, refusedCertificate(c.name, c.code, "192.0.2.1")); len(all) != 1 || all[0].SymptomZH != c.want {
 			t.Errorf("want %q, got %+v", c.want, all)
@@ -127,7 +129,7 @@ func TestRecordedRefusalCountsAllItsCauses(t *testing.T) {
 
 func TestFailedHandshakeHasAChineseCause(t *testing.T) {
 	all := alarmsAfter(3, nil, problems.Report{Reason: "listener_tls", Cause: "m1 failed: replace it", Source: "192.0.2.1"})
-	if len(all) != 1 || !strings.Contains(all[0].TextZH, "TLS 握手失败：“m1 failed”") {
+	if len(all) != 1 || !strings.Contains(all[0].TextZH, "TLS 握手失败：“m1 failed”") || !strings.Contains(all[0].Text, "refused, m1 failed: 192.0.2.1") {
 		t.Errorf("got %+v", all)
 	}
 }

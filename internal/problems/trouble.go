@@ -113,6 +113,10 @@ func certificateCause(code string) string {
 		return "the client certificate was revoked: switch the device off if it was replaced or retired, or else issue a new certificate"
 	case "unknown_authority":
 		return "the client certificate is from a CA that is not trusted: issue one from a trusted CA, or add the CA to client_ca_file"
+	case "insecure_signature":
+		return "the client certificate has an insecure signature, such as SHA-1: have its CA reissue it with SHA-256"
+	case "wrong_usage":
+		return "the client certificate is not valid for clients: issue one whose extended key usage includes clientAuth"
 	}
 	return "the client certificate is not accepted: look up the reason for each device"
 }

@@ -24,7 +24,7 @@ func TestOneAlarmNamesAllDevicesWithRefusedCertificates(t *testing.T) {
 			n.CLI("cert", "issue", name, "--dir", dir, "--ttl", lifetime)
 		}
 		n.CLI("cert", "revoke", "--user", "stolen")
-		time.Sleep(2 * time.Minute)
+		time.Sleep(2 * time.Minute) // The certificates of one minute expire.
 
 		for name := range lifetimes {
 			pair, err := tls.LoadX509KeyPair(filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key"))
