@@ -38,6 +38,8 @@ const (
 	// indirectChecks is how many nodes are asked to probe a peer that does not respond. It means all of them, because the
 	// leader may be the only one that reaches the peer.
 	indirectChecks = 64
+	// A node sends each record in retransmitMult packets, multiplied by the logarithm of the cluster's size, as memberlist does.
+	retransmitMult = 4
 
 	gossipInterval   = wakeup.BaseInterval // between rounds that spread updates
 	pushPullInterval = time.Minute         // between full state exchanges with a peer
@@ -106,9 +108,7 @@ func Open(deps Deps) (*Gossip, error) {
 		deps: deps, log: deps.Logger, metrics: met, received: map[string]Digest{},
 		digestChanged: make(chan struct{}, 1), digestReceived: make(chan struct{}, 1), membersChanged: make(chan struct{}, 1),
 	}
-	g.records.newest = map[string]record{}
-	g.records.queue.NumNodes = func() int { return len(deps.Members()) }
-	g.records.queue.RetransmitMult = memberlist.DefaultLANConfig().RetransmitMult
+	g.records.newest, g.records.transmitsLeft = map[string]record{}, map[string]int{}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.transport = newTransport(g.ctx, deps, met)
 	time.Sleep(wakeup.UntilNextTick(gossipInterval)) // aligns memberlist's tickers with ours, so the process wakes less often

@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"encoding/binary"
 	"maps"
+	"math"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/memberlist"
@@ -33,28 +35,19 @@ func (r record) isUrgent() bool      { return r[0] == 1 }
 func (r record) incarnation() uint64 { return binary.BigEndian.Uint64(r[1:]) }
 func (r record) counter() uint64     { return binary.BigEndian.Uint64(r[9:]) }
 func (r record) bodyStart() int      { return recordHeaderSize + int(r[recordHeaderSize-1]) }
+func (r record) node() string        { return string(r[recordHeaderSize:r.bodyStart()]) }
 
 // isNewerThan reports whether r was announced after old, which is nil or from the same node.
 func (r record) isNewerThan(old record) bool {
 	return old == nil || cmp.Or(cmp.Compare(r.incarnation(), old.incarnation()), cmp.Compare(r.counter(), old.counter())) > 0
 }
 
-var _ memberlist.NamedBroadcast = record{}
-
-// Name implements memberlist.NamedBroadcast. It returns the node's ID, so that the queue holds one record per node.
-func (r record) Name() string { return string(r[recordHeaderSize:r.bodyStart()]) }
-
-func (r record) Message() []byte                     { return r }
-func (record) Invalidates(memberlist.Broadcast) bool { return false }
-func (record) Finished()                             {}
-
 // recordSet holds the newest record of each member.
 type recordSet struct {
-	queue memberlist.TransmitLimitedQueue // of the records that are still being broadcast
-
 	mu                   sync.Mutex
 	newest               map[string]record
-	incarnation, counter uint64 // of this node's newest record
+	transmitsLeft        map[string]int // for the nodes whose newest record is still being broadcast
+	incarnation, counter uint64         // of this node's newest record
 }
 
 // Announce spreads body to all nodes, in place of what this node announced before. It takes a few gossip intervals, unless
@@ -77,7 +70,7 @@ func (g *Gossip) receiveRecord(r record) {
 		g.metrics.malformedRecords.Inc()
 		return
 	}
-	s, node := &g.records, r.Name()
+	s, node := &g.records, r.node()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if node == g.deps.Node || !r.isNewerThan(s.newest[node]) {
@@ -99,13 +92,13 @@ func (g *Gossip) receiveRecord(r record) {
 // spread keeps r and queues it for the next rounds of gossip. It also sends an urgent one to every other member at once, which
 // reaches each node that any path leads to. The lock of g.records is held.
 func (g *Gossip) spread(r record) {
-	node := r.Name()
+	node, members := r.node(), g.deps.Members()
 	g.records.newest[node] = r
-	g.records.queue.QueueBroadcast(r)
+	g.records.transmitsLeft[node] = retransmitMult * int(math.Ceil(math.Log10(float64(len(members)+1))))
 	if !r.isUrgent() {
 		return
 	}
-	for id := range g.deps.Members() {
+	for id := range members {
 		if id != g.deps.Node && id != node {
 			_ = g.list.SendToAddress(memberlist.Address{Addr: virtualAddr(id), Name: id}, r) // It fails only after Close.
 		}
@@ -115,9 +108,24 @@ func (g *Gossip) spread(r record) {
 // NotifyMsg implements memberlist.Delegate.
 func (d delegate) NotifyMsg(b []byte) { d.g.receiveRecord(b) }
 
-// GetBroadcasts implements memberlist.Delegate.
-func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
-	return d.g.records.queue.GetBroadcasts(overhead, limit)
+// GetBroadcasts implements memberlist.Delegate. It fills a packet with records, starting with those that were sent least often.
+// memberlist's TransmitLimitedQueue does the same, but can overwrite a record with another (hashicorp/memberlist#263).
+func (d delegate) GetBroadcasts(overhead, limit int) (records [][]byte) {
+	s := &d.g.records
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	mostLeftFirst := func(a, b string) int { return cmp.Compare(s.transmitsLeft[b], s.transmitsLeft[a]) }
+	for _, node := range slices.SortedFunc(maps.Keys(s.transmitsLeft), mostLeftFirst) {
+		r := s.newest[node]
+		if overhead+len(r) > limit {
+			continue
+		}
+		records, limit = append(records, r), limit-overhead-len(r)
+		if s.transmitsLeft[node]--; s.transmitsLeft[node] <= 0 {
+			delete(s.transmitsLeft, node)
+		}
+	}
+	return records
 }
 
 // LocalState implements memberlist.Delegate. It gives push/pull all records, each after its length (2 bytes), which repairs a
@@ -126,11 +134,12 @@ func (d delegate) LocalState(bool) (state []byte) {
 	s, members := &d.g.records, d.g.deps.Members()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.newest, func(node string, _ record) bool {
-		_, isMember := members[node]
-		return !isMember
-	})
-	for _, r := range s.newest {
+	for node, r := range s.newest {
+		if _, isMember := members[node]; !isMember {
+			delete(s.newest, node)
+			delete(s.transmitsLeft, node)
+			continue
+		}
 		state = append(binary.BigEndian.AppendUint16(state, uint16(len(r))), r...)
 	}
 	return state

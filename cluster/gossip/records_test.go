@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"encoding/binary"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -70,15 +71,75 @@ func TestNodeWithoutIncarnationAnnouncesNothing(t *testing.T) {
 func TestPushPullRepairsALostRecord(t *testing.T) {
 	bubble(t, func(t *testing.T, p *park) {
 		a, b, c := met(t, p)
+		synctest.Wait()
 		a.Announce([]byte("lost"), false)
-		a.records.queue.Reset()
+		broadcastsOf(t, a, maxBroadcastBytes) // These packets are lost.
 		within(t, 3*pushPullInterval, "the record arrives", func() bool { return len(p.recordsOf("b"))+len(p.recordsOf("c")) == 2 })
 
+		delegate{b}.NotifyMsg(newRecord("a", 9, 9, false, []byte("not yet passed on")))
 		p.mu.Lock()
 		delete(p.members, "a")
 		p.mu.Unlock()
 		if state := slices.Concat(delegate{b}.LocalState(false), delegate{c}.LocalState(false)); len(state) > 0 {
 			t.Errorf("the record of a removed member is kept: %q", state)
+		}
+		if sent := broadcastsOf(t, b, maxBroadcastBytes); len(sent) > 0 {
+			t.Errorf("the record of a removed member is still sent: %v", sent)
+		}
+	})
+}
+
+// broadcastsOf takes packets of the given size from g until it has nothing to send, and counts each node's records in them.
+func broadcastsOf(t *testing.T, g *Gossip, limit int) map[string]int {
+	t.Helper()
+	const overhead = 3
+	counts := map[string]int{}
+	for range 100 {
+		size := 0
+		for _, b := range (delegate{g}).GetBroadcasts(overhead, limit) {
+			size += overhead + len(b)
+			counts[record(b).node()]++
+		}
+		if size > limit {
+			t.Errorf("a packet has %d bytes, want at most %d", size, limit)
+		}
+	}
+	return counts
+}
+
+// Records that hold only confirmations have the same length, and memberlist's own queue would overwrite one with another.
+func TestEveryRecordIsBroadcast(t *testing.T) {
+	for _, tt := range []struct {
+		name         string
+		bytes, limit int
+	}{{"in one packet", 50, maxBroadcastBytes}, {"in turns", 8 << 10, maxBroadcastBytes}, {"without room for the overhead", 50, 143}} {
+		t.Run(tt.name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, p *park) {
+				a, _, _ := met(t, p)
+				synctest.Wait() // No round of gossip runs from here on.
+				for _, node := range []string{"b", "c"} {
+					for counter := range uint64(2) {
+						delegate{a}.NotifyMsg(newRecord(node, 5, counter, false, make([]byte, tt.bytes)))
+					}
+				}
+				if got, want := broadcastsOf(t, a, tt.limit), (map[string]int{"b": 4, "c": 4}); !maps.Equal(got, want) {
+					t.Errorf("the records are sent %v times, want %v", got, want)
+				}
+			})
+		})
+	}
+}
+
+func TestNewRecordIsBroadcastBeforeARepeat(t *testing.T) {
+	bubble(t, func(t *testing.T, p *park) {
+		a, _, _ := met(t, p)
+		synctest.Wait() // No round of gossip runs from here on.
+		for counter := range uint64(20) {
+			r := newRecord([]string{"b", "c"}[counter%2], 5, counter, false, make([]byte, 8<<10))
+			delegate{a}.NotifyMsg(r)
+			if got := (delegate{a}).GetBroadcasts(0, maxBroadcastBytes); len(got) != 1 || !slices.Equal(got[0], r) {
+				t.Fatalf("the packet after record %d does not consist of that record", counter)
+			}
 		}
 	})
 }
