@@ -106,7 +106,7 @@ func connectorPostgres(c *cluster, b *browser) {
 	c.connectorCleanup("cn-pg")
 	b.goTo("admin/connectors")
 	b.click("Add connector")
-	b.click("PostgreSQL")
+	b.press(`.kinds a[href$="kind=postgres"]`)
 	b.connectorFill("name", "cn-pg", "from", "cn-pg/+/readings", "postgres.server", db.Address, "postgres.database", "postgres",
 		"postgres.user", pgtest.User, "postgres.password", "wrong", "postgres.table", "readings", "map.each", "payload.values")
 	for _, column := range [][3]string{{"machine", "topic.2", ""}, {"celsius", "item.t", "float"}, {"40001", "payload.sim", "decimal"}} {

@@ -170,7 +170,7 @@ class Editor {
 function showKinds(box) {
   fill(box, heading(t('Add connector'), t('Where should the messages go?')),
     h('div', { class: 'tiles kinds' }, Object.entries(kinds).map(([kind, words]) =>
-      h('a', { class: 'tile', href: href('admin/connector/new', { kind }), 'aria-label': words?.title },
+      h('a', { class: 'tile', href: href('admin/connector/new', { kind }) },
         h('h2', {}, words?.title), h('span', { class: 'hint' }, words?.purpose)))));
 }
 
