@@ -54,6 +54,7 @@ linters:
     modernize:
       disable:
         # They change how code reads and not what it costs.
+        - embedlit
         - errorsastype
         - reflecttypeassert
         - slicesbackward

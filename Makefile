@@ -681,7 +681,6 @@ clean: ## remove the files that make built
 tool_golangci-lint := github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 tool_apidiff := golang.org/x/exp/cmd/apidiff
 tool_buf := github.com/bufbuild/buf/cmd/buf
-tool_protoc-gen-go := google.golang.org/protobuf/cmd/protoc-gen-go
 tool_govulncheck := golang.org/x/vuln/cmd/govulncheck
 tool_image := ./image
 tool_benchstat := golang.org/x/perf/cmd/benchstat
@@ -690,3 +689,7 @@ $(TOOLS)/image: $(wildcard tools/image/*.go)
 
 $(TOOLS)/%: tools/go.mod tools/go.sum
 	cd tools && $(GO) build -ldflags '-s -w' -o $(abspath $@) $(tool_$*)
+
+# Built from the main module, so that the generator has the version of the runtime library.
+$(TOOLS)/protoc-gen-go: go.mod
+	$(GO) build -ldflags '-s -w' -o $@ google.golang.org/protobuf/cmd/protoc-gen-go

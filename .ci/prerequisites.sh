@@ -85,6 +85,10 @@ preflight() {
     packages=$(missing_packages | tr '\n' ' ')
     require "Debian packages: $packages" "run a stage as root, which installs them, or run apt-get install $packages" test -z "$packages"
   fi
+  if selected static unit e2e interop long; then
+    require "Node.js 26 or later" "install it from https://nodejs.org and add it to PATH" at_least 26 "$(node --version 2>/dev/null)"
+    require "npm" "install it with Node.js" have npm
+  fi
   if selected unit e2e deploy infrastructure long release; then
     require "root" "run CI as root; make test works without it" test "$EUID" -eq 0
     require "mount, network and PID namespaces" "run as root in a virtual machine or a privileged container" unshare --mount --net --pid --fork true

@@ -78,10 +78,7 @@ func (l *Loaded) yamlTree(keep func(key string) bool, comments bool) *yaml.Node 
 		if !keep(key.Name) {
 			continue
 		}
-		section, name := "", key.Name
-		if dot := strings.LastIndexByte(key.Name, '.'); dot >= 0 {
-			section, name = key.Name[:dot], key.Name[dot+1:]
-		}
+		section, name := splitKey(key.Name)
 		at := sectionNode(sections, section)
 		value := reflect.ValueOf(&l.Config).Elem().FieldByIndex(key.index)
 		label, node := scalarNode(name), valueNode(value)
@@ -102,10 +99,7 @@ func sectionNode(sections map[string]*yaml.Node, name string) *yaml.Node {
 	if n := sections[name]; n != nil {
 		return n
 	}
-	outer, last := "", name
-	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
-		outer, last = name[:dot], name[dot+1:]
-	}
+	outer, last := splitKey(name)
 	n := &yaml.Node{Kind: yaml.MappingNode}
 	sections[name] = n
 	around := sectionNode(sections, outer)
@@ -206,4 +200,12 @@ func writeComment(out *bytes.Buffer, indent, text string) {
 		line += " " + word
 	}
 	out.WriteString(line + "\n")
+}
+
+// splitKey splits a dotted key into its section, which is empty at the top level, and its last name.
+func splitKey(key string) (section, name string) {
+	if section, name, found := strings.CutLast(key, "."); found {
+		return section, name
+	}
+	return "", key
 }

@@ -4,7 +4,7 @@
 # Compares the exported names of the packages below with those of each released commit. It fails
 # unless the incompatible changes that apidiff reports are exactly those in the file ACCEPTED.
 #
-# apidiff type-checks the sources and compiles nothing. What it extracts from a release is too
+# apidiff compiles the packages, which shares Go's cache with make releases. What it extracts from a release is too
 # large to commit (1 MB), so it is kept in the user's cache directory, where other clones find it.
 set -euo pipefail
 export LC_ALL=C

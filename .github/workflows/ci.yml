@@ -48,9 +48,12 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: 1.26.x # go.mod would select 1.26.0, without the security fixes since.
+          go-version: 1.27.x # go.mod would select 1.27.0, without the security fixes since.
           check-latest: true
           cache: false # Its cache is saved once for each go.sum, and all stages would share it.
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       # Each stage compiles different things, so each continues from its own newest cache.
       - name: Cache Go's modules and builds
         uses: actions/cache@v4
@@ -112,6 +115,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           check-latest: true
       - run: make vuln

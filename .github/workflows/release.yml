@@ -24,7 +24,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: 1.26.x # go.mod would select 1.26.0, without the security fixes since.
+          go-version: 1.27.x # go.mod would select 1.27.0, without the security fixes since.
           check-latest: true
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -254,6 +254,18 @@ func (k *KeySet) readKeySet(ctx context.Context) ([]byte, error) {
 	return text, nil
 }
 
+// webKey holds the members of a JSON Web Key that are read. Unlike jwkset.JWKMarshal, it accepts their names
+// in any case, because some issuers capitalise them.
+type webKey struct {
+	KTY             jwkset.Kty
+	USE             jwkset.Use
+	ALG             jwkset.Alg
+	CRV             jwkset.Crv
+	KID, X, Y, N, E string
+	X5T             string
+	X5C             []string
+}
+
 // parseKeys returns the public keys in a JSON Web Key Set that can verify one of Algorithms, and warnings about
 // signing keys that are skipped or inconsistent. A set with no usable key is an error, since it would lock
 // out all clients.
@@ -268,7 +280,7 @@ func parseKeys(text []byte) (all []issuerKey, warnings []string, err error) {
 		return nil, nil, fmt.Errorf("the key set has %d keys, but the limit is %d", len(set.Keys), maxKeys)
 	}
 	for i, raw := range set.Keys {
-		var m jwkset.JWKMarshal
+		var m webKey
 		err := json.Unmarshal(raw, &m)
 		if err == nil && m.USE != "" && m.USE != "sig" {
 			continue
@@ -294,14 +306,13 @@ func parseKeys(text []byte) (all []issuerKey, warnings []string, err error) {
 }
 
 // parseKey converts a JSON Web Key to a public key. It rejects a weak key or an unsupported algorithm.
-func parseKey(m jwkset.JWKMarshal) (one issuerKey, err error) {
-	// Only the key verifies a token. An accompanying certificate proves nothing here, and some issuers describe
-	// theirs incorrectly.
-	m.X5C, m.X5T, m.X5TS256, m.X5U = nil, "", "", ""
+func parseKey(m webKey) (one issuerKey, err error) {
 	if m.ALG == ed25519Name {
 		m.ALG = jwkset.AlgEdDSA
 	}
-	k, err := jwkset.NewJWKFromMarshal(m, jwkset.JWKMarshalOptions{}, jwkset.JWKValidateOptions{})
+	// Only the key verifies a token. An accompanying certificate proves nothing here, and some issuers describe
+	// theirs incorrectly.
+	k, err := jwkset.NewJWKFromMarshal(jwkset.JWKMarshal{KTY: m.KTY, CRV: m.CRV, X: m.X, Y: m.Y, N: m.N, E: m.E}, jwkset.JWKReadOptions{})
 	if err != nil {
 		return one, err
 	}
@@ -325,7 +336,7 @@ func parseKey(m jwkset.JWKMarshal) (one issuerKey, err error) {
 }
 
 // hasValidThumbprint reports whether x5t, if present, is the SHA-1 of the first certificate [RFC 7517 4.8].
-func hasValidThumbprint(m jwkset.JWKMarshal) bool {
+func hasValidThumbprint(m webKey) bool {
 	if m.X5T == "" || len(m.X5C) == 0 {
 		return true
 	}

@@ -408,6 +408,27 @@ func TestOddKeys(t *testing.T) {
 	}
 }
 
+// Released versions accept these keys, so refusing one would lock out its issuer's clients after an upgrade.
+func TestKeysThatDepartFromTheStandard(t *testing.T) {
+	const x = `"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"`
+	const key = `"kty":"OKP","crv":"Ed25519","kid":"a","x":` + x
+	for name, members := range map[string]string{
+		"operations beyond its use": key + `,"use":"sig","key_ops":["verify","encrypt"]`,
+		"a repeated operation":      key + `,"key_ops":["verify","verify"]`,
+		"capitalised names":         `"Kty":"OKP","Crv":"Ed25519","Kid":"a","Use":"sig","X":` + x,
+	} {
+		keys, warnings, err := parseKeys([]byte(`{"keys":[{` + members + `}]}`))
+		if err != nil || len(warnings) > 0 || keys[0].id != "a" {
+			t.Errorf("%s: %v, %q, %v", name, keys, warnings, err)
+		}
+	}
+	for _, use := range []string{`"use":"enc"`, `"Use":"enc"`} {
+		if _, _, err := parseKeys([]byte(`{"keys":[{` + key + `,` + use + `}]}`)); err == nil {
+			t.Errorf("a key with %s verifies tokens", use)
+		}
+	}
+}
+
 func FuzzParseKeys(f *testing.F) {
 	f.Add([]byte(`{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo","kid":"1"}]}`))
 	f.Add([]byte(`{"keys":[{"kty":"RSA","n":"AQ","e":"AQAB"},{"kty":"EC","crv":"P-256","x":"AQ","y":"AQ"}]}`))

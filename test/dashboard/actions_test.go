@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	cdpbrowser "github.com/chromedp/cdproto/browser"
-	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/chromedp"
 
 	"github.com/mqcluster/mqcluster/test/support/setup"
@@ -151,15 +150,17 @@ func (b *browser) upload(selector, name, content string) {
 	b.t.Helper()
 	path := filepath.Join(b.t.TempDir(), name)
 	setup.Must(b.t, os.WriteFile(path, []byte(content), 0o600))
-	b.run("upload "+name, chromedp.SetUploadFiles(selector, []string{path}, chromedp.ByQuery))
+	b.run("upload "+name, chromedp.SetUploadFiles(chromedp.CSS(selector), []string{path}))
 }
 
 // download returns the content of the file that f makes the browser save.
 func (b *browser) download(f func()) string {
 	b.t.Helper()
 	dir := b.t.TempDir()
-	setup.Must(b.t, cdpbrowser.SetDownloadBehavior(cdpbrowser.SetDownloadBehaviorBehaviorAllow).WithBrowserContextID(b.profile).
-		WithDownloadPath(dir).Do(cdp.WithExecutor(b.ctx, chromedp.FromContext(b.ctx).Browser)))
+	_, err := chromedp.CallBrowser(b.ctx, cdpbrowser.SetDownloadBehavior, cdpbrowser.SetDownloadBehaviorParams{
+		Behavior: cdpbrowser.SetDownloadBehaviorBehaviorAllow, BrowserContextID: b.profile, DownloadPath: dir,
+	})
+	setup.Must(b.t, err)
 	f()
 	var content []byte
 	await(b.t, "the download", func() bool {

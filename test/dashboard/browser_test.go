@@ -4,7 +4,6 @@ package dashboard
 
 import (
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"mime"
@@ -51,11 +50,11 @@ var chromium = sync.OnceValues(func() (context.Context, error) {
 		}
 		alloc, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 			chromedp.ExecPath(path), chromedp.Flag("ignore-certificate-errors", true), chromedp.Flag("no-sandbox", os.Getuid() == 0),
-			chromedp.DisableGPU, chromedp.Flag("disable-component-update", true), chromedp.WSURLReadTimeout(3*time.Minute))...)
+			chromedp.DisableGPU, chromedp.Flag("disable-component-update", true))...)
 		// The library logs every event of the protocol that it does not know.
 		ctx, cancel := chromedp.NewContext(alloc, chromedp.WithErrorf(func(string, ...any) {}))
 		afterAll = append(afterAll, func() error { cancel(); stop(); return nil })
-		return ctx, chromedp.Run(ctx)
+		return ctx, chromedp.Do(ctx)
 	}
 	return nil, fmt.Errorf("cannot find Chromium: install Debian's package chromium: %w", exec.ErrNotFound)
 })
@@ -69,13 +68,14 @@ func openBrowser(t *testing.T) *browser {
 	t.Helper()
 	root, err := chromium()
 	setup.Must(t, err)
-	control := cdp.WithExecutor(root, chromedp.FromContext(root).Browser)
-	profile, err := target.CreateBrowserContext().Do(control)
+	profile, err := chromedp.CallBrowser(root, target.CreateBrowserContext, target.CreateBrowserContextParams{})
 	setup.Must(t, err)
-	window, err := target.CreateTarget("about:blank").WithBrowserContextID(profile).WithNewWindow(true).Do(control)
+	b := &browser{t: t, profile: profile.BrowserContextID, requests: map[network.RequestID]string{}}
+	window, err := chromedp.CallBrowser(root, target.CreateTarget,
+		target.CreateTargetParams{URL: "about:blank", BrowserContextID: b.profile, NewWindow: new(true)})
 	setup.Must(t, err)
-	ctx, cancel := chromedp.NewContext(root, chromedp.WithTargetID(window))
-	b := &browser{t: t, ctx: ctx, profile: profile, requests: map[network.RequestID]string{}}
+	ctx, cancel := chromedp.NewContext(root, chromedp.WithTargetID(window.TargetID), chromedp.WithListener(b.note))
+	b.ctx = ctx
 	t.Cleanup(func() {
 		b.mu.Lock()
 		for _, e := range b.errors {
@@ -83,27 +83,40 @@ func openBrowser(t *testing.T) *browser {
 		}
 		b.mu.Unlock()
 		cancel()
-		if err := target.DisposeBrowserContext(profile).Do(control); err != nil {
+		if _, err := chromedp.CallBrowser(root, target.DisposeBrowserContext, target.DisposeBrowserContextParams{BrowserContextID: b.profile}); err != nil {
 			t.Error(err)
 		}
 	})
-	chromedp.ListenTarget(ctx, b.note)
 	// The first run has no deadline: the window would close with it.
-	setup.Must(t, chromedp.Run(ctx, network.Enable(), runtime.Enable(),
-		emulation.SetTimezoneOverride("Asia/Shanghai"), emulation.SetFocusEmulationEnabled(true),
-		emulation.SetUserAgentOverride("Chromium").WithAcceptLanguage("en-US"),
-		chromedp.ActionFunc(func(ctx context.Context) error {
-			_, err := page.AddScriptToEvaluateOnNewDocument(reportViolations).Do(ctx)
-			return err
-		})))
+	setup.Must(t, chromedp.Do(ctx,
+		send(network.Enable, network.EnableParams{}), send(runtime.Enable, cdp.Empty{}),
+		send(emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Shanghai"}),
+		send(emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true}),
+		preferLanguages("en-US"),
+		send(page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: reportViolations})))
 	if os.Getenv("DASHBOARD_SOURCE") != "" {
-		b.run("intercept", fetch.Enable().WithPatterns([]*fetch.RequestPattern{
+		b.run("intercept", send(fetch.Enable, fetch.EnableParams{Patterns: []*fetch.RequestPattern{
 			{ResourceType: network.ResourceTypeScript}, {ResourceType: network.ResourceTypeStylesheet},
-		}))
+		}}))
 	}
 	b.phone(false)
 	b.dark(false)
 	return b
+}
+
+// action is a step in a page that returns no value.
+type action = chromedp.Action[chromedp.Void]
+
+// send returns the action that sends a command of the DevTools protocol, and discards its result.
+func send[P, R any](command cdp.Command[P, R], params P) action {
+	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+		_, err := cdp.Call(ctx, t, command, params)
+		return err
+	})
+}
+
+func preferLanguages(list string) action {
+	return send(emulation.SetUserAgentOverride, emulation.SetUserAgentOverrideParams{UserAgent: "Chromium", AcceptLanguage: list})
 }
 
 func (b *browser) note(event any) {
@@ -119,9 +132,9 @@ func (b *browser) note(event any) {
 	case *fetch.EventRequestPaused:
 		go b.serveSource(e)
 	case *runtime.EventExceptionThrown:
-		b.errors = append(b.errors, e.ExceptionDetails.Error())
+		b.errors = append(b.errors, (&chromedp.ExceptionError{ExceptionDetails: e.ExceptionDetails}).Error())
 	case *runtime.EventConsoleAPICalled:
-		if e.Type == runtime.APITypeError && len(e.Args) > 0 {
+		if e.Type == runtime.ConsoleAPICalledTypeError && len(e.Args) > 0 {
 			b.errors = append(b.errors, fmt.Sprintf("console.error: %s %s", e.Args[0].Value, e.Args[0].Description))
 		}
 	}
@@ -129,14 +142,16 @@ func (b *browser) note(event any) {
 
 // serveSource answers a request for a script or a style sheet from the working tree.
 func (b *browser) serveSource(e *fetch.EventRequestPaused) {
-	var reply chromedp.Action = fetch.ContinueRequest(e.RequestID)
+	reply := send(fetch.ContinueRequest, fetch.ContinueRequestParams{RequestID: e.RequestID})
 	if u, err := url.Parse(e.Request.URL); err == nil {
 		if source, err := os.ReadFile(filepath.Join("../../admin/web", u.Path)); err == nil {
-			reply = fetch.FulfillRequest(e.RequestID, 200).WithBody(base64.StdEncoding.EncodeToString(source)).
-				WithResponseHeaders([]*fetch.HeaderEntry{{Name: "Content-Type", Value: mime.TypeByExtension(filepath.Ext(u.Path))}})
+			reply = send(fetch.FulfillRequest, fetch.FulfillRequestParams{
+				RequestID: e.RequestID, ResponseCode: 200, Body: source,
+				ResponseHeaders: []*fetch.HeaderEntry{{Name: "Content-Type", Value: mime.TypeByExtension(filepath.Ext(u.Path))}},
+			})
 		}
 	}
-	_ = chromedp.Run(b.ctx, reply) // it fails only if the page has gone
+	_ = chromedp.Do(b.ctx, reply) // it fails only if the page has gone
 }
 
 // loaded returns how many bytes of API responses arrive while f runs, before any compression.
@@ -152,11 +167,11 @@ func (b *browser) loaded(f func()) int {
 }
 
 // run performs actions in the page, within patience.
-func (b *browser) run(what string, actions ...chromedp.Action) {
+func (b *browser) run(what string, actions ...action) {
 	b.t.Helper()
 	ctx, cancel := context.WithTimeout(b.ctx, patience)
 	defer cancel()
-	if err := chromedp.Run(ctx, actions...); err != nil {
+	if err := chromedp.Do(ctx, actions...); err != nil {
 		b.fail(what, err)
 	}
 }
@@ -171,17 +186,17 @@ func (b *browser) fail(what string, err error) {
 func (b *browser) words() string {
 	ctx, cancel := context.WithTimeout(b.ctx, 5*time.Second)
 	defer cancel()
-	var text string
-	_ = chromedp.Run(ctx, chromedp.Evaluate(`document.body ? document.body.innerText.slice(0, 3000) : ''`, &text))
+	text, _ := chromedp.Run(ctx, chromedp.Evaluate[string](`document.body ? document.body.innerText.slice(0, 3000) : ''`))
 	return text
 }
-
-func awaitPromise(p *runtime.EvaluateParams) *runtime.EvaluateParams { return p.WithAwaitPromise(true) }
 
 // eval returns the value of a JavaScript expression, or of the promise that it gives.
 func eval[T any](b *browser, expression string) (out T) {
 	b.t.Helper()
-	b.run(expression, chromedp.Evaluate(expression, &out, awaitPromise))
+	b.run(expression, chromedp.Func(func(ctx context.Context, t *chromedp.Target) (err error) {
+		out, err = chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise)(ctx, t)
+		return err
+	}))
 	return out
 }
 
@@ -202,8 +217,7 @@ func (b *browser) until(what, expression string) time.Duration {
 	defer cancel()
 	var last error
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
-		var ok bool
-		err := chromedp.Run(ctx, chromedp.Evaluate(`Promise.resolve(`+expression+`).then(Boolean)`, &ok, awaitPromise))
+		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool](`Promise.resolve(`+expression+`).then(Boolean)`, chromedp.EvalAwaitPromise))
 		switch {
 		case err == nil && ok:
 			return time.Since(start)
@@ -219,7 +233,8 @@ func (b *browser) until(what, expression string) time.Duration {
 
 func (b *browser) size(width, height int64, phone bool) {
 	b.t.Helper()
-	b.run("set the size", emulation.SetDeviceMetricsOverride(width, height, 1, phone))
+	b.run("set the size", send(emulation.SetDeviceMetricsOverride,
+		emulation.SetDeviceMetricsOverrideParams{Width: width, Height: height, DeviceScaleFactor: 1, Mobile: phone}))
 }
 
 // phone switches between 390 and 1440 pixels.
@@ -239,7 +254,8 @@ func (b *browser) dark(on bool) {
 	if on {
 		theme = "dark"
 	}
-	b.run("set the theme", emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: theme}}))
+	b.run("set the theme", send(emulation.SetEmulatedMedia,
+		emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: theme}}}))
 	b.until("the theme", fmt.Sprintf(`(document.documentElement.dataset.theme ?? %[1]q) === %[1]q`, theme))
 }
 
@@ -249,21 +265,20 @@ func (b *browser) shot(name string) {
 	if dir == "" {
 		return
 	}
-	var png []byte
-	var area page.Viewport
 	ctx, cancel := context.WithTimeout(b.ctx, patience)
 	defer cancel()
-	err := chromedp.Run(ctx,
-		chromedp.Evaluate(`scrollTo(0, 0), { scale: 1, width: innerWidth, height: document.querySelector('dialog[open]') ? innerHeight : Math.min(2400, document.documentElement.scrollHeight) }`, &area),
-		chromedp.ActionFunc(func(ctx context.Context) (err error) {
-			png, err = page.CaptureScreenshot().WithClip(&area).WithCaptureBeyondViewport(area.Height > 900 || area.Width < 700).Do(ctx)
-			return err
-		}))
+	area, err := chromedp.Run(ctx,
+		chromedp.Evaluate[page.Viewport](`scrollTo(0, 0), { scale: 1, width: innerWidth, height: document.querySelector('dialog[open]') ? innerHeight : Math.min(2400, document.documentElement.scrollHeight) }`))
+	var png page.CaptureScreenshotResult
+	if err == nil {
+		png, err = chromedp.Call(ctx, page.CaptureScreenshot,
+			page.CaptureScreenshotParams{Clip: &area, CaptureBeyondViewport: new(area.Height > 900 || area.Width < 700)})
+	}
 	if err == nil {
 		err = os.MkdirAll(dir, 0o755)
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, name+".png"), png, 0o644)
+		err = os.WriteFile(filepath.Join(dir, name+".png"), png.Data, 0o644)
 	}
 	if err != nil {
 		b.t.Logf("cannot save the screenshot %s: %v", name, err)

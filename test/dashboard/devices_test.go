@@ -200,7 +200,7 @@ func TestFindAndSortDevices(t *testing.T) {
 	b.seeFirstDevice("find-60")
 	b.phone(false)
 
-	b.run("search by keyboard", chromedp.KeyEvent("/"), chromedp.Evaluate(`document.activeElement.select()`, nil), chromedp.KeyEvent("ind-58"))
+	b.run("search by keyboard", chromedp.KeyEvent("/"), chromedp.Evaluate[chromedp.Void](`document.activeElement.select()`), chromedp.KeyEvent("ind-58"))
 	b.seeDevices("find-58")
 	b.click("Live events")
 	b.see(".card", "Watching all nodes")

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -50,7 +49,8 @@ func checkNavigation(b *browser) {
 		}
 	}
 	b.goTo("routes?q=markup")
-	b.until("the new address", `location.hash === '#/cluster/routes?q=markup' && document.title.startsWith('Routes')`)
+	// The title begins with the number of critical alarms, and the clients that other tests disconnect can raise one.
+	b.until("the new address", `location.hash === '#/cluster/routes?q=markup' && /^(\(\d+\) )?Routes – /.test(document.title)`)
 	b.run("slash", chromedp.KeyEvent("/"))
 	b.until("the focus in the search", `document.activeElement.type === 'search'`)
 	b.goTo("cluster")
@@ -198,7 +198,7 @@ func checkPreferences(b *browser) {
 
 	// Without a choice, the browser's languages decide.
 	eval[bool](b, `localStorage.clear(), true`)
-	b.run("prefer Chinese", emulation.SetUserAgentOverride("Chromium").WithAcceptLanguage("de,zh-CN,en"))
+	b.run("prefer Chinese", preferLanguages("de,zh-CN,en"))
 	b.reload()
 	b.see("h1", "节点")
 

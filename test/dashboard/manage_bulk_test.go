@@ -26,7 +26,7 @@ func manageBulk(c *cluster, b *browser) {
 	}
 	b.goTo("admin/users?q=mgb-")
 	b.press("thead .pick input")
-	b.run("deselect with the keyboard", chromedp.Focus(`[aria-label="Select mgb-4"]`, chromedp.ByQuery), chromedp.KeyEvent(" "))
+	b.run("deselect with the keyboard", chromedp.Focus(chromedp.CSS(`[aria-label="Select mgb-4"]`)), chromedp.KeyEvent(" "))
 	b.see(".bulk", "3 selected")
 	b.manageOpenBulk("Disable")
 	b.see("dialog h2", "Disable 3 users")

@@ -29,7 +29,7 @@ func TestManualSite(t *testing.T) {
 		if got := eval[string](b, "document.documentElement.lang"); got != search.language {
 			t.Errorf("%s has the language %q, want %q", search.from, got, search.language)
 		}
-		b.run("search for "+search.query, chromedp.Click(field, chromedp.ByQuery), chromedp.SendKeys(field, search.query, chromedp.ByQuery))
+		b.run("search for "+search.query, chromedp.Click(chromedp.CSS(field)), chromedp.SendKeys(chromedp.CSS(field), search.query))
 		b.until(search.finds+" among the first three pages for "+search.query, fmt.Sprintf(
 			`[...document.querySelectorAll('.md-search-result__item > a:first-child')].slice(0, 3).some(a => a.pathname === %s)`, js("/"+search.finds)))
 	}

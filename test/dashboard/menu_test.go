@@ -40,7 +40,7 @@ func TestDeviceMenuAndLocation(t *testing.T) {
 	b := c.open(t)
 
 	b.goTo("devices")
-	b.run("focus", chromedp.Focus(`button[aria-label="`+button+`"]`, chromedp.ByQuery))
+	b.run("focus", chromedp.Focus(chromedp.CSS(`button[aria-label="`+button+`"]`)))
 	b.key(kb.Enter, "Disconnect env-5")
 	b.key(kb.ArrowDown, "Ban env-5")
 	b.key(kb.ArrowDown, "Disconnect env-5")

@@ -154,7 +154,7 @@ func (b *browser) checkRules(name string, rules ...string) {
 		if err != nil {
 			b.t.Fatalf("axe-core is not installed: use make dashboard: %v", err)
 		}
-		b.run("load axe-core", chromedp.Evaluate(string(source)+";0", nil))
+		b.run("load axe-core", chromedp.Evaluate[chromedp.Void](string(source)+";0"))
 	}
 	options := map[string]any{"resultTypes": []string{"violations"}, "preload": false}
 	if len(rules) > 0 {

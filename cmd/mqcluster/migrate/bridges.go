@@ -70,8 +70,8 @@ func bridgeSpec(b *mosquitto.Bridge) (*spec.Spec, error) {
 	}
 	// Mosquitto splits off the port at the last colon, and defaults to 1883 even with TLS.
 	scheme, host, port := "tcp", b.Addresses[0], "1883"
-	if i := strings.LastIndexByte(host, ':'); i >= 0 {
-		host, port = strings.Trim(host[:i], "[]"), host[i+1:]
+	if before, after, found := strings.CutLast(host, ":"); found {
+		host, port = strings.Trim(before, "[]"), after
 	}
 	if b.TLS || b.CAFile != "" {
 		scheme = "tls"

@@ -118,10 +118,10 @@ func (s *Service) Connections(ctx context.Context, q api.ConnectionQuery) (api.P
 	part := strings.ToLower(q.Search)
 	page, err := pageSessions(ctx, s, q.Cursor, q.Limit, func(sess fsm.SessionBrief) (api.Connection, bool) {
 		return api.Connection{
-				Client: sess.Client, User: sess.User, Node: sess.Node, Address: sess.Address, Protocol: int(sess.Protocol),
-				Since: s.Store.Wall(sess.Since), Subscriptions: sess.Subscriptions - sess.Deposits, Persistent: sess.Expiry > 0,
-			}, sess.Node != "" && (q.Node == "" || sess.Node == q.Node) && (q.User == "" || sess.User == q.User) &&
-				(listing.ContainsFold(sess.Client, part) || listing.ContainsFold(sess.User, part) || listing.ContainsFold(sess.Address, part))
+			Client: sess.Client, User: sess.User, Node: sess.Node, Address: sess.Address, Protocol: int(sess.Protocol),
+			Since: s.Store.Wall(sess.Since), Subscriptions: sess.Subscriptions - sess.Deposits, Persistent: sess.Expiry > 0,
+		}, sess.Node != "" && (q.Node == "" || sess.Node == q.Node) && (q.User == "" || sess.User == q.User) &&
+			(listing.ContainsFold(sess.Client, part) || listing.ContainsFold(sess.User, part) || listing.ContainsFold(sess.Address, part))
 	})
 	if err == nil {
 		s.FillTraffic(ctx, page.Items)
