@@ -317,7 +317,8 @@ certificate is from your own CA.`,
 			if err == nil && from != "" {
 				fmt.Fprintf(r.Err, "warning: the user comes from %s and will be recreated at its next login. To block it, disable it in that backend, or add it to the cluster and disable it.\n", from)
 			}
-			return r.ShowChange(change, err, "user "+args[0]+" is removed; its ACL rules and sessions are kept", "there is no user "+args[0]+": nothing to do")
+			done := "user " + args[0] + " is removed; its ACL rules and sessions are kept, and any certificates that the cluster issued for it are revoked"
+			return r.ShowChange(change, err, done, "there is no user "+args[0]+": nothing to do")
 		}),
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -83,11 +84,16 @@ type restoredRecord struct {
 	Kind  string `json:"kind"`
 	Name  string `json:"name"`
 	State string `json:"state"` // api.ImportNew or api.ImportChanged
+	// CertificatesRevoked is set for a user that comes back, but whose device cannot log in with its certificate.
+	CertificatesRevoked bool `json:"certificates_revoked,omitempty"`
 }
 
 const maxListedRecords = 100
 
-const retainedKind = "retained message"
+const (
+	userKind     = "user"
+	retainedKind = "retained message"
+)
 
 const importBatchTimeout = time.Minute
 
@@ -100,7 +106,7 @@ func addOutcomes[T any](p *partialResult, kind string, records []T, name func(T)
 		p.Counts[kind][o.State]++
 		switch {
 		case kind != retainedKind && (o.State == api.ImportNew || o.State == api.ImportChanged):
-			p.Restored = append(p.Restored, restoredRecord{kind, name(records[i]), o.State})
+			p.Restored = append(p.Restored, restoredRecord{Kind: kind, Name: name(records[i]), State: o.State})
 		case o.State == api.ImportFailed && len(p.Failed) < maxListedRecords:
 			p.Failed = append(p.Failed, fmt.Sprintf("%s %s: %s", kind, name(records[i]), o.Why))
 		case o.State == api.ImportKept && len(p.Kept) < maxListedRecords:
@@ -185,7 +191,7 @@ func importParts(cmd *cobra.Command, r *cli.Remote, path string, o *backupOpener
 			for _, u := range b.Users {
 				missing = slices.DeleteFunc(missing, func(name string) bool { return name == u.Name })
 			}
-			addOutcomes(&out, "user", b.Users, func(u api.ImportUser) string { return u.Name }, got.Users)
+			addOutcomes(&out, userKind, b.Users, func(u api.ImportUser) string { return u.Name }, got.Users)
 			addOutcomes(&out, "rules of", b.Acls, func(l api.Acl) string { return l.Subject }, got.Acls)
 			addOutcomes(&out, retainedKind, b.Retained, func(m api.ImportMessage) string { return m.Topic }, got.Retained)
 			return nil
@@ -199,20 +205,67 @@ func importParts(cmd *cobra.Command, r *cli.Remote, path string, o *backupOpener
 	} else if parts.Users && len(missing) > 0 {
 		fmt.Fprintln(r.Err, "warning: the selected part of the backup has no local user named", cli.Printable(strings.Join(missing, ", ")))
 	}
+	if out.Counts[userKind][api.ImportNew] > 0 {
+		out.warnOfRevokedCertificates(cmd, r)
+	}
 	return &out, nil
+}
+
+// warnOfRevokedCertificates marks the users that come back without a valid certificate. Removing a user revokes its
+// certificates, and a restore never undoes a revocation.
+func (p *partialResult) warnOfRevokedCertificates(cmd *cobra.Command, r *cli.Remote) {
+	var certs []api.Cert
+	err := r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
+		certs, err = c.ListCerts(ctx)
+		return err
+	})
+	if err != nil {
+		fmt.Fprintln(r.Err, "warning: the users' certificates may be revoked, so check them with mqcluster cert list:", cli.Printable(err.Error()))
+		return
+	}
+	revoked, count := namesWithOnlyRevokedCerts(certs, time.Now()), 0
+	for i, record := range p.Restored {
+		if record.Kind == userKind && record.State == api.ImportNew && revoked[record.Name] {
+			p.Restored[i].CertificatesRevoked = true
+			count++
+		}
+	}
+	if count > 0 {
+		fmt.Fprintf(r.Err, "warning: the certificates of %d of these users stay revoked, so their devices cannot connect with them: "+
+			"run mqcluster cert issue NAME --force for each, and install the new files on the device\n", count)
+	}
+}
+
+// namesWithOnlyRevokedCerts returns the names that have client certificates which have not expired, but are all revoked.
+func namesWithOnlyRevokedCerts(certs []api.Cert, now time.Time) map[string]bool {
+	allRevoked := map[string]bool{}
+	for _, c := range certs {
+		if c.Kind != "client" || !c.NotAfter.After(now) {
+			continue
+		}
+		if _, seen := allRevoked[c.Subject]; !seen || !c.Revoked {
+			allRevoked[c.Subject] = c.Revoked
+		}
+	}
+	maps.DeleteFunc(allRevoked, func(_ string, revoked bool) bool { return !revoked })
+	return allRevoked
 }
 
 // print shows the counts, and names what is restored or kept. done is the verb for the former.
 func (p *partialResult) print(o *cli.Output, done string) {
 	t := o.Table("KIND NEW CHANGED SAME KEPT FAILED")
-	for _, kind := range []string{"user", "rules of", retainedKind} {
+	for _, kind := range []string{userKind, "rules of", retainedKind} {
 		if n := p.Counts[kind]; n != nil {
 			t.Row(kind, n[api.ImportNew], n[api.ImportChanged], n[api.ImportSame], n[api.ImportKept], n[api.ImportFailed])
 		}
 	}
 	t.Flush()
 	for _, r := range p.Restored {
-		fmt.Fprintf(o.Out, "%s: %s %s (%s)\n", done, r.Kind, cli.Printable(r.Name), r.State)
+		note := ""
+		if r.CertificatesRevoked {
+			note = ", but its certificates stay revoked"
+		}
+		fmt.Fprintf(o.Out, "%s: %s %s (%s)%s\n", done, r.Kind, cli.Printable(r.Name), r.State, note)
 	}
 	for _, k := range p.Kept {
 		fmt.Fprintf(o.Out, "%s differs from the backup and was kept: use --overwrite to replace it\n", cli.Printable(k))
