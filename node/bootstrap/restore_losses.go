@@ -19,7 +19,8 @@ func describeLosses(b CheckedBackup) []string {
 		all = append(all, "The CA key is not in the backup. No certificate of the old CA works, although cert list shows them. Connector secrets must be set again.")
 	} else {
 		all = append(all, "Certificates issued after the backup work if their user exists. On a listener with allow_unknown_users they work without a user, unless they name a tenant. "+
-			"They are listed only once they have been used. cert revoke --user covers them.")
+			"They are listed only once they have been used. cert revoke --user covers them, "+
+			"so revoke the old certificate of a replaced device by its serial number, or the new device is locked out too.")
 	}
 	if h := b.History; h.Missing > 0 {
 		all = append(all, fmt.Sprintf("%d of %d history segment files are missing. Their messages, receipts and device events are lost, and cannot be added after the restore.", h.Missing, h.Missing+h.Segments))

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -115,15 +116,26 @@ func (p *task) storeReadings() {
 	}
 	require.NoError(p.t, client.Disconnect(0))
 	site.Await("SELECT celsius, payload FROM readings WHERE device = 'valve-3' ORDER BY at", "21.5|{\"temperature\":21.5}\n|not JSON")
+	p.checkRejected()
 	if rows := site.SQL(p.example("sql")); strings.Count(rows, "\n") != 9 {
 		p.t.Errorf("the page's query gives:\n%s", rows)
 	}
+}
+
+// checkRejected publishes a reading that does not fit its column, and finds it among the rejected messages.
+func (p *task) checkRejected() {
+	client := p.connect(p.valves[2])
+	_, err := client.PublishAcked(rawmqtt.Publish{Topic: "data/valve-3", Payload: []byte(`{"temperature":"warm"}`), QoS: 1, ID: 1})
+	require.NoError(p.t, errors.Join(err, client.Disconnect(0)))
+	p.awaitOn("a", p.example("mqcluster connector refused")+" | grep data/valve-3")
+	p.on("a", p.example("mqcluster connector refused")+" --clear")
 }
 
 // backUpAndRestore pauses the readings first, because a backup cannot have later messages. It does have the commands for the
 // sleeping meters.
 func (p *task) backUpAndRestore() {
 	p.meters.pause()
+	replaced := p.replaceValve()
 	recipient := regexp.MustCompile(`age1\w+`).FindString(p.run("sh scene=keygen"))
 	for _, name := range threeHosts {
 		p.on(name, "mkdir /mnt/backup && mount -t tmpfs -o mode=755 backups /mnt/backup")
@@ -133,6 +145,7 @@ func (p *task) backUpAndRestore() {
 	for _, name := range threeHosts {
 		p.awaitOn(name, "ls /mnt/backup/*.mqb")
 	}
+	replacement := p.replaceValve()
 
 	newest := strings.TrimSpace(p.on("a", "basename --suffix .mqb /mnt/backup/*.mqb"))
 	p.shows(p.run("sh scene=check", "NAME", newest), "The backup is intact")
@@ -145,6 +158,25 @@ func (p *task) backUpAndRestore() {
 		p.t.Error("a device gets in before the changes since the backup are repeated")
 		require.NoError(p.t, client.Disconnect(0))
 	}
+	p.on("a", "umask 077; echo "+replacement.password+" >valve.password")
+	listed := p.run("sh scene=replaced", "passwd valve-1", "passwd valve-1 --password-file valve.password")
+	valid := regexp.MustCompile(`(?m)^(\w+) +client +valve-1 +valid `).FindAllStringSubmatch(listed, -1)
+	if len(valid) != 1 {
+		p.t.Fatalf("want only the certificate of the replaced device to be valid:\n%s", listed)
+	}
+	p.run("mqcluster cert revoke", "SERIAL", valid[0][1])
 	p.inModule(p.example("sh scene=rejoin"))
 	p.checkVoters("abc")
+	require.NoError(p.t, p.connect(replacement).Disconnect(0))
+	replaced.password = replacement.password // Only its certificate can then keep it out.
+	p.checkRefused(replaced)
+}
+
+// replaceValve follows the page on replacing a device, and returns the new device's account.
+func (p *task) replaceValve() account {
+	const page = "tasks/replace-device.md"
+	p.on("a", p.quote(page, "`(mqcluster cert revoke [^`]+)`"))
+	password := generatedPassword.FindString(p.on("a", p.quote(page, "(?s)```sh scene=replace\n(.*?)```")))
+	p.fetch("secrets")
+	return p.withFiles("secrets", "valve-1", password)
 }
