@@ -168,8 +168,9 @@ func (p *task) backUpAndRestore() {
 	p.inModule(p.example("sh scene=rejoin"))
 	p.checkVoters("abc")
 	require.NoError(p.t, p.connect(replacement).Disconnect(0))
-	replaced.password = replacement.password // Only its certificate can then keep it out.
-	p.checkRefused(replaced)
+	if _, _, err := replaced.login(p.t.Context(), rawmqtt.Connect{}); !strings.Contains(fmt.Sprint(err), "bad certificate") {
+		p.t.Errorf("want the certificate of the replaced device refused, got %v", err)
+	}
 }
 
 // replaceValve follows the page on replacing a device, and returns the new device's account.
