@@ -253,6 +253,10 @@ func (p *task) renewCertificates() {
 		p.t.Errorf("the device is still listed:\n%s", out)
 	}
 
+	// The renewed certificate lasts a minute. On a busy machine, its expiry would end the connection during the apply.
+	p.on("a", "mqcluster cert issue "+water.name+" --dir secrets --force")
+	p.fetch("secrets")
+
 	// The next check sees that the cluster presents this certificate.
 	cert, key := p.newServerCertificate()
 	p.module.write("imported/server.pem", string(cert))
