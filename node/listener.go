@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -39,6 +38,7 @@ type listenerSet struct {
 	witness  bool
 	status   atomic.Pointer[listenerStatus]
 	retrying []*retryingListener // the API and health listeners
+	accepted []api.Lockout       // what the last reload has reported; see checkLateFiles
 }
 
 // listenerStatus is a snapshot of the client listeners that can be read while a change is in progress.
@@ -58,6 +58,8 @@ type clientListener struct {
 	since    time.Time
 	retryAt  time.Time
 	failures int
+	// unchecked means that the last reload could not load its TLS files, so it stays as it is until checkLateFiles clears this.
+	unchecked bool
 }
 
 // minListenDelay is the shortest delay between two attempts to open a listener.
@@ -76,6 +78,11 @@ func (s *listenerSet) reconcile(ctx context.Context, p *clientListener) {
 		p.problem, p.failures = nil, 0
 		return
 	}
+	s.recordFailure(p, err)
+}
+
+// recordFailure records why a listener does not match p.wanted, and schedules a retry. The caller holds s.mu.
+func (s *listenerSet) recordFailure(p *clientListener, err error) {
 	if p.problem == nil {
 		p.since = time.Now()
 	}
@@ -88,13 +95,12 @@ func (s *listenerSet) reconcile(ctx context.Context, p *clientListener) {
 
 func (s *listenerSet) openOrReconfigure(ctx context.Context, p *clientListener) error {
 	c := p.wanted // a copy, because connections keep a pointer to it
+	t, err := s.n.tls.openForClients(&c)
+	if err != nil {
+		return err
+	}
 	var service listener.Service
-	var t *mtls.Listener
-	if c.Secure() {
-		var err error
-		if t, err = s.n.tls.openForClients(&c); err != nil {
-			return fmt.Errorf("listener %s: %w", c.Name, err)
-		}
+	if t != nil {
 		service.TLS = t.Config
 	}
 	service.Serve = s.connHandler(&c, t)
@@ -130,6 +136,11 @@ func (s *listenerSet) retry(ctx context.Context) {
 		return
 	}
 	isDue := func(p *clientListener) bool { return p.problem != nil && !time.Now().Before(p.retryAt) }
+	for _, p := range s.all {
+		if p.unchecked && isDue(p) {
+			s.checkLateFiles(ctx, p)
+		}
+	}
 	var closed []*clientListener
 	if slices.ContainsFunc(s.all, isDue) || !slices.ContainsFunc(s.all, func(p *clientListener) bool { return p.open == nil }) {
 		closed = s.replaceObsolete(ctx)

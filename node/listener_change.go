@@ -124,7 +124,7 @@ func (s *listenerSet) applyPlan(ctx context.Context, plan []listenerChange, forc
 			p = &clientListener{}
 		}
 		if c.next != nil {
-			p.wanted = *c.next
+			p.wanted, p.unchecked = *c.next, false
 			s.all = append(s.all, p)
 		}
 	}

@@ -37,7 +37,7 @@ func (s *listenerSet) inEffect() (all []config.Listener) {
 // It returns those that it has closed, which the caller must drain.
 func (s *listenerSet) replaceObsolete(ctx context.Context) (closed []*clientListener) {
 	waiting := slices.DeleteFunc(slices.Clone(s.all), func(p *clientListener) bool { return p.open != nil })
-	isBlocked := func(p *clientListener) bool { return s.checkCanOpen(ctx, &p.wanted) != nil }
+	isBlocked := func(p *clientListener) bool { return p.unchecked || s.checkCanOpen(ctx, &p.wanted) != nil }
 	if len(s.obsolete) == 0 || slices.ContainsFunc(waiting, isBlocked) {
 		return nil
 	}
@@ -76,10 +76,8 @@ func (s *listenerSet) closeAll(all []*clientListener) {
 // checkCanOpen returns an error if a listener could not load its certificates, or could not bind its address even after
 // this node has released the port.
 func (s *listenerSet) checkCanOpen(ctx context.Context, c *config.Listener) error {
-	if c.Secure() {
-		if _, err := s.n.tls.openForClients(c); err != nil {
-			return fmt.Errorf("listener %s: %w", c.Name, err)
-		}
+	if _, err := s.n.tls.openForClients(c); err != nil {
+		return err
 	}
 	held, overlaps := 0, false
 	for _, p := range s.openListeners() {

@@ -121,12 +121,20 @@ func (s *tlsListeners) openForAPI() (*tls.Config, error) {
 	return l.Config(), nil
 }
 
-// openForClients loads the certificates of an MQTT listener and sets up its checks of client certificates.
+// openForClients loads the certificates of an MQTT listener and sets up its checks of client certificates. It returns nil
+// for a listener without TLS.
 func (s *tlsListeners) openForClients(c *config.Listener) (*mtls.Listener, error) {
+	if !c.Secure() {
+		return nil, nil
+	}
 	settings := c.TLS.Files()
 	settings.RequireClientCert, settings.RequestClientCert = c.TLS.RequireClientCert, c.Identity == config.IdentityCN || c.Identity == config.IdentitySAN
 	settings.MinVersion, settings.Ciphers = c.TLS.MinVersion, c.TLS.Ciphers
 	settings.Revoked, settings.Postdated = s.n.store.Revoked, s.n.authority.HasPostdatedCerts
 	settings.CheckUnrecorded, settings.OnReload = s.n.authority.CheckUnrecorded, s.n.access.PolicyChanged
-	return mtls.OpenListener(settings, s.n.identity)
+	l, err := mtls.OpenListener(settings, s.n.identity)
+	if err != nil {
+		return nil, fmt.Errorf("listener %s: %w", c.Name, err)
+	}
+	return l, nil
 }

@@ -94,6 +94,7 @@ func (n *Node) ApplyConfig(ctx context.Context, q api.ConfigRequest) (api.Config
 		return out, fmt.Errorf("nothing was changed: %w", err)
 	}
 	out.Changes = append(out.Changes, n.listeners.applyPlan(ctx, n.listeners.plan(next.Listeners), timeoutChanged)...)
+	n.listeners.markUnchecked(out.Devices.Lockouts)
 	n.reload.drift.reset()
 	for _, l := range out.Devices.Lockouts {
 		n.log.Warn("the new configuration locks devices out", "devices", l.Devices, "examples", l.Examples, "reason", l.Reason)

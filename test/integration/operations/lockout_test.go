@@ -232,6 +232,80 @@ func TestLockoutMatchesWhatDevicesExperience(t *testing.T) {
 	})
 }
 
+// serveWith configures a TLS listener at each address, with the files that writeChain has written under a name.
+func serveWith(n *harness.Node, files map[string]string) {
+	var listeners []any
+	for _, address := range slices.Sorted(maps.Keys(files)) {
+		listeners = append(listeners, harness.Fields{"kind": "tls", "address": address,
+			"tls": harness.Fields{"cert_file": files[address] + ".pem", "key_file": files[address] + ".key"}})
+	}
+	n.Edit(func(c harness.Fields) { c["listeners"] = listeners })
+}
+
+func copyChain(t *testing.T, n *harness.Node, from, to string) {
+	for _, suffix := range []string{".pem", ".key"} {
+		require.NoError(t, os.WriteFile(n.Path(to+suffix), harness.FileContent(t, n.Path(from+suffix)), 0o600))
+	}
+}
+
+// A reload that cannot read a certificate cannot check it. The retry must not lock devices out with the file that comes later.
+func TestLockoutIsCheckedBeforeARetry(t *testing.T) {
+	for name, c := range map[string]struct {
+		address, file string
+		isHeld        bool
+	}{
+		"wrong name":               {"127.0.0.1:8883", "misnamed", true},
+		"wrong CA at a wider port": {"0.0.0.0:8883", "foreign", true},
+		"renewal":                  {"127.0.0.1:8883", "renewed", false},
+		"renewal at a wider port":  {"0.0.0.0:8883", "renewed", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inprocess.Test(t, func(t *testing.T) {
+				n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
+				device := prepareSecuredSite(t, n)["by-name"]
+				serveWith(n, map[string]string{"127.0.0.1:8883": "server"})
+				n.Apply()
+				device.Must(t, harness.Clean("meter")).Close()
+				serveWith(n, map[string]string{c.address: "late"})
+				n.RefusesCLI([]string{"config", "apply"}, "late.pem")
+				time.Sleep(10 * time.Second)
+				copyChain(t, n, c.file, "late")
+				time.Sleep(3 * time.Minute)
+				if !device.getsIn(t, "meter") {
+					t.Fatal("the retry has locked the device out")
+				}
+				if !c.isHeld {
+					harness.Says(t, n.CLI("config", "apply", "--dry-run"), "no changes")
+					return
+				}
+				harness.Says(t, n.CLI("alarm", "list", "-o", "json"), "listener_closed", "its new files are not used", "meter")
+				harness.Says(t, n.CLI("config", "apply", "--yes"), "be locked out")
+				if device.getsIn(t, "meter") {
+					t.Error("the second apply has not put the files into use")
+				}
+			})
+		})
+	}
+}
+
+func TestLockoutHoldsBackOnlyItsOwnListener(t *testing.T) {
+	inprocess.Test(t, func(t *testing.T) {
+		n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
+		device := prepareSecuredSite(t, n)["by-name"]
+		serveWith(n, map[string]string{"127.0.0.1:8883": "server", "127.0.0.1:8884": "server"})
+		n.Apply()
+		device.Must(t, harness.Clean("meter")).Close()
+		serveWith(n, map[string]string{"127.0.0.1:8883": "late", "127.0.0.1:8884": "later"})
+		n.RefusesCLI([]string{"config", "apply"}, "late.pem")
+		copyChain(t, n, "misnamed", "late")
+		copyChain(t, n, "renewed", "later")
+		time.Sleep(3 * time.Minute)
+		if out := n.CLI("config", "apply", "--dry-run"); !strings.Contains(out, "tls-8883") || strings.Contains(out, "tls-8884") {
+			t.Errorf("only the listener with the wrong name should be left to change:\n%s", out)
+		}
+	})
+}
+
 func TestLockoutKnowsSleepingDevicesOfOtherNodes(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		c := harness.NewCluster(t, harness.Options{TLS: ",name=main"})
