@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/backup"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 	"github.com/mqcluster/mqcluster/node/bootstrap"
+	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
 // partialFlags holds --only and the flags that depend on it, which select what to restore into a running cluster.
@@ -232,23 +232,26 @@ func (p *partialResult) warnOfRevokedCertificates(cmd *cobra.Command, r *cli.Rem
 	}
 	if count > 0 {
 		fmt.Fprintf(r.Err, "warning: the certificates of %d of these users stay revoked, so their devices cannot connect with them: "+
-			"run mqcluster cert issue NAME --force for each, and install the new files on the device\n", count)
+			"run mqcluster cert issue NAME --force --dir DIR for each, and install the new files on the device\n", count)
 	}
 }
 
-// namesWithOnlyRevokedCerts returns the names that have client certificates which have not expired, but are all revoked.
+// namesWithOnlyRevokedCerts returns the names that have no valid client certificate, but a revoked one that has not expired.
 func namesWithOnlyRevokedCerts(certs []api.Cert, now time.Time) map[string]bool {
-	allRevoked := map[string]bool{}
+	onlyRevoked := map[string]bool{}
 	for _, c := range certs {
-		if c.Kind != "client" || !c.NotAfter.After(now) {
+		if c.Kind != mtls.KindClient || !c.NotAfter.After(now) {
 			continue
 		}
-		if _, seen := allRevoked[c.Subject]; !seen || !c.Revoked {
-			allRevoked[c.Subject] = c.Revoked
+		_, seen := onlyRevoked[c.Subject]
+		switch state := c.StateAt(now); {
+		case state == api.CertValid:
+			onlyRevoked[c.Subject] = false
+		case state == api.CertRevoked && !seen:
+			onlyRevoked[c.Subject] = true
 		}
 	}
-	maps.DeleteFunc(allRevoked, func(_ string, revoked bool) bool { return !revoked })
-	return allRevoked
+	return onlyRevoked
 }
 
 // print shows the counts, and names what is restored or kept. done is the verb for the former.

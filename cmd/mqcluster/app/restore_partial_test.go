@@ -13,6 +13,8 @@ func TestNamesWithOnlyRevokedCerts(t *testing.T) {
 		return api.Cert{Subject: "meter", Kind: kind, NotAfter: now.AddDate(0, 0, days), Revoked: revoked}
 	}
 	valid, revoked := cert("client", 1, false), cert("client", 1, true)
+	untrusted := valid
+	untrusted.Untrusted = true
 	for name, tt := range map[string]struct {
 		certs []api.Cert
 		want  bool
@@ -24,6 +26,8 @@ func TestNamesWithOnlyRevokedCerts(t *testing.T) {
 		"issued again, listed first":   {[]api.Cert{valid, revoked}, false},
 		"revoked beside an expired":    {[]api.Cert{cert("client", -1, false), revoked}, true},
 		"revoked, but expired as well": {[]api.Cert{cert("client", -1, true)}, false},
+		"revoked beside an untrusted":  {[]api.Cert{untrusted, revoked, untrusted}, true},
+		"only untrusted":               {[]api.Cert{untrusted}, false},
 		"a removed node of that name":  {[]api.Cert{cert("node", 1, true)}, false},
 	} {
 		if got := namesWithOnlyRevokedCerts(tt.certs, now)["meter"]; got != tt.want {

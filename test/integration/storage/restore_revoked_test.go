@@ -39,7 +39,7 @@ func TestRestoredUserWithRevokedCertificate(t *testing.T) {
 			t.Errorf("a user without a certificate draws a warning:\n%s", out)
 		}
 		harness.Says(t, restore("--tenant", "acme", "-o", "json"), `"certificates_revoked": true`, "1 of these users")
-		harness.Says(t, restore(), "restored: user meter (new), but its certificates stay revoked", "mqcluster cert issue NAME --force")
+		harness.Says(t, restore(), "restored: user meter (new), but its certificates stay revoked", "mqcluster cert issue NAME --force --dir DIR")
 
 		for name, device := range map[string]struct {
 			tenant string
