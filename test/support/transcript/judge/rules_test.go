@@ -159,6 +159,8 @@ func TestCheckExpiry(t *testing.T) {
 	}
 	rule(t, []ruling{
 		{"replaced by a CONNECT without an answer", away(6*time.Second).ask("s", 2, 5).up("s", 3, 5, true).pub("p", 1, 1, 1), nil, Options{}},
+		{"begun by a CONNECT without an answer", (&script{}).up("p", 1, transcript.Never, false).ask("s", 1, 5).up("s", 2, 5, true).
+			sub("s", 2, "t", 1).pub("p", 1, 1, 1), []string{RuleSubscribe}, Options{}},
 		{"too early to be replaced", away(time.Second).ask("s", 2, 5).up("s", 3, 5, true).pub("p", 1, 1, 1), []string{RuleSubscribe}, Options{}},
 		{"nothing can have replaced it", away(6*time.Second).up("s", 2, 5, true).pub("p", 1, 1, 1), []string{RuleSubscribe}, Options{}},
 		{"gone in time", (&script{}).up("s", 1, 5, false).left("s", 1, 5).pass(10*time.Second).up("s", 2, 5, false), nil, Options{}},

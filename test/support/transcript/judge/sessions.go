@@ -189,7 +189,9 @@ func (c *check) attach(st *clientState, cn *conn) {
 		if old != nil {
 			old.over = true
 		}
-		st.session = &session{client: cn.asked.Client, unsure: present, drained: forever, got: map[string]transcript.Event{},
+		// A first CONNECT without an answer can only have begun an empty session.
+		isEmpty := !present || old == nil && st.unclear(cn)
+		st.session = &session{client: cn.asked.Client, unsure: !isEmpty, drained: forever, got: map[string]transcript.Event{},
 			inFlight: map[uint16]transcript.Event{}}
 		c.sessions = append(c.sessions, st.session)
 	}
