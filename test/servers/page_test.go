@@ -48,12 +48,18 @@ func (c *customer) doEverydayTasks() {
 	}
 }
 
-// do follows a page. It fails if the steps leave out an example, or if they harm the site's other devices.
-func (c *customer) do(name string, steps func(*task)) {
+// read returns a page of docs/tasks with its examples.
+func (c *customer) read(name string) *task {
 	p := &task{customer: c, name: name}
 	for _, m := range examplePattern.FindAllStringSubmatch(c.quote("tasks/"+name+".md", "(?s)(.*)"), -1) {
 		p.examples = append(p.examples, example{label: m[1] + m[3], text: m[2] + m[3]})
 	}
+	return p
+}
+
+// do follows a page. It fails if the steps leave out an example, or if they harm the site's other devices.
+func (c *customer) do(name string, steps func(*task)) {
+	p := c.read(name)
 	steps(p)
 	for _, e := range p.examples {
 		if !e.used {

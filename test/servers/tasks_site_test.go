@@ -175,9 +175,9 @@ func (p *task) backUpAndRestore() {
 
 // replaceValve follows the page on replacing a device, and returns the new device's account.
 func (p *task) replaceValve() account {
-	const page = "tasks/replace-device.md"
-	p.on("a", p.quote(page, "`(mqcluster cert revoke [^`]+)`"))
-	password := generatedPassword.FindString(p.on("a", p.quote(page, "(?s)```sh scene=replace\n(.*?)```")))
+	page := p.read("replace-device")
+	page.run("mqcluster cert revoke")
+	password := generatedPassword.FindString(page.run("sh scene=replace"))
 	p.fetch("secrets")
 	return p.withFiles("secrets", "valve-1", password)
 }
