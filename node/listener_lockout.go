@@ -40,8 +40,8 @@ func (s *listenerSet) checkLateFiles(ctx context.Context, p *clientListener) {
 	}
 	for _, l := range s.n.checkLockouts(ctx, &next).Lockouts {
 		if !slices.ContainsFunc(s.accepted, func(a api.Lockout) bool { return a.Reason == l.Reason }) {
-			s.recordFailure(p, fmt.Errorf("listener %s: its new files are not used, because %s; correct them, or run mqcluster config apply to use them anyway",
-				p.wanted.Name, l))
+			s.recordFailure(p, fmt.Errorf("listener %s: its new files are not used yet, because %s; "+
+				"correct them now, because the next config apply, reload or restart uses them anyway", p.wanted.Name, l))
 			return
 		}
 	}

@@ -155,7 +155,7 @@ func printConfigChanges(r *cli.Remote, result *api.ConfigResult, dry bool) {
 		}
 		what := cmp.Or(c.Old, "none") + " -> " + cmp.Or(c.New, "none")
 		if c.Listener != "" && c.Old != "" && c.New != "" {
-			what = cmp.Or(strings.Join(config.ListenerDifferences(c.Old, c.New), ", "), "as configured before")
+			what = cmp.Or(strings.Join(config.ListenerDifferences(c.Old, c.New), ", "), "the same settings, with its files read again")
 		}
 		fmt.Fprintln(r.Out, cli.Printable(fmt.Sprintf("%s: %s; %s", key, what, effect)))
 	}
@@ -165,5 +165,7 @@ func printConfigChanges(r *cli.Remote, result *api.ConfigResult, dry bool) {
 	}
 	if dry {
 		fmt.Fprintln(r.Out, "\nNothing was changed.")
+	} else if len(result.Devices.Lockouts) > 0 {
+		fmt.Fprintln(r.Out, "\nThe configuration was applied anyway. To undo that, restore the previous one and apply it.")
 	}
 }

@@ -278,8 +278,8 @@ func TestLockoutIsCheckedBeforeARetry(t *testing.T) {
 					harness.Says(t, n.CLI("config", "apply", "--dry-run"), "no changes")
 					return
 				}
-				harness.Says(t, n.CLI("alarm", "list", "-o", "json"), "listener_closed", "its new files are not used", "meter")
-				harness.Says(t, n.CLI("config", "apply", "--yes"), "be locked out")
+				harness.Says(t, n.CLI("alarm", "list", "-o", "json"), "listener_closed", "its new files are not used", "meter", "reload or restart")
+				harness.Says(t, n.CLI("config", "apply", "--yes"), "files read again", "be locked out", "was applied anyway")
 				if device.getsIn(t, "meter") {
 					t.Error("the second apply has not put the files into use")
 				}
