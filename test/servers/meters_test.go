@@ -3,6 +3,7 @@
 package servers
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -33,7 +34,7 @@ func (a account) login(ctx context.Context, c rawmqtt.Connect) (*rawmqtt.Client,
 	if err != nil {
 		return nil, false, err
 	}
-	c.ClientID, c.KeepAlive, client.Timeout = a.name, 60, 30*time.Second
+	c.ClientID, c.KeepAlive, client.Timeout = a.name, cmp.Or(c.KeepAlive, 60), 30*time.Second
 	if a.password != "" {
 		c.Username, c.Password = &a.name, &a.password
 	}

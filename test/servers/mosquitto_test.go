@@ -216,7 +216,7 @@ func (c *customer) loginOperator() *rawmqtt.Client {
 // connect logs in with a persistent session.
 func (c *customer) connect(a account) *rawmqtt.Client {
 	c.t.Helper()
-	client, _, err := a.login(c.t.Context(), rawmqtt.Connect{})
+	client, _, err := a.login(c.t.Context(), rawmqtt.Connect{KeepAlive: 3600}) // It sends no pings while a long command runs.
 	require.NoError(c.t, err)
 	return client
 }
