@@ -268,9 +268,9 @@ func TestLockoutIsCheckedBeforeARetry(t *testing.T) {
 				device.Must(t, harness.Clean("meter")).Close()
 				serveWith(n, map[string]string{c.address: "late"})
 				n.RefusesCLI([]string{"config", "apply"}, "late.pem")
-				time.Sleep(10 * time.Second)
+				time.Sleep(10 * time.Second) // Several retries find no files first.
 				copyChain(t, n, c.file, "late")
-				time.Sleep(3 * time.Minute)
+				time.Sleep(3 * time.Minute) // Retries are up to a minute apart, and the outcome must last for several.
 				if !device.getsIn(t, "meter") {
 					t.Fatal("the retry has locked the device out")
 				}
@@ -299,7 +299,7 @@ func TestLockoutHoldsBackOnlyItsOwnListener(t *testing.T) {
 		n.RefusesCLI([]string{"config", "apply"}, "late.pem")
 		copyChain(t, n, "misnamed", "late")
 		copyChain(t, n, "renewed", "later")
-		time.Sleep(3 * time.Minute)
+		time.Sleep(3 * time.Minute) // Retries are up to a minute apart, and the outcome must last for several.
 		if out := n.CLI("config", "apply", "--dry-run"); !strings.Contains(out, "tls-8883") || strings.Contains(out, "tls-8884") {
 			t.Errorf("only the listener with the wrong name should be left to change:\n%s", out)
 		}
