@@ -80,7 +80,7 @@ RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/gossip ./cluster/mesh/..
 # Unit tests that race-quick leaves out: they are sequential, and slow with the race detector.
 RACE_SKIP ?= ^Test(DamagedLog|AuditIsKeptByAge|RevocationsAreBounded|SettingUnits|ManySessionsOnOneFilter|HandingOnIsTheSameOnAllNodes|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan)$$
 # The commits of the earlier releases, oldest first. check-api protects their exported Go names.
-RELEASES := c8092ea 799edd5 b515b8a3 4c379b4c 66ec7b7f
+RELEASES := c8092ea 799edd5 b515b8a3 4c379b4c 66ec7b7f 6414ea11
 PLATFORMS ?= linux/arm64 linux/arm darwin/arm64
 DEMO_FLAGS ?=
 UP_FLAGS ?=

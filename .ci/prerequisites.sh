@@ -61,7 +61,7 @@ have_provider() {
 # The compatibility tests, check-api and check-packages read the released commits.
 have_releases() {
   local commit
-  for commit in c8092ea 799edd5 b515b8a 4c379b4 66ec7b7; do
+  for commit in c8092ea 799edd5 b515b8a 4c379b4 66ec7b7 6414ea11; do
     git cat-file -e "$commit^{commit}" || return
   done
 }

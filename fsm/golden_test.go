@@ -95,10 +95,11 @@ type releasedFormat struct {
 	sum      string // SHA-256 of the files in the release's commit
 }
 
-// releasedFormats are those of 0.4.0 (4c379b4) and 0.5.0 (66ec7b7).
+// releasedFormats are those of 0.4.0 (4c379b4), 0.5.0 (66ec7b7) and 0.6.0 (6414ea11).
 var releasedFormats = []releasedFormat{
 	{"v14", 20, LevelV040, "d61585a68b09fc0f1c8871f9d110f7935795bf6a85beb670367a860205685789"},
 	{"v15", 21, LevelV050, "f6b2c66e0fed35944242a5b3410999b7431ddf9d28525dfc0962cf93c0830c85"},
+	{"v16", 22, LevelV060, "a7b0f5cede8bcb526df22bda387bf49dac7d67a84ea08808374980679f3303b5"},
 }
 
 // TestReleasedLevelIsFrozen checks that TestGoldenLog replays each released log at its level, and that a command

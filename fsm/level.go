@@ -8,7 +8,10 @@ import (
 )
 
 // Level is the highest feature level that this binary supports.
-const Level = LevelV060
+const Level = LevelV070
+
+// MinLevel is the feature level that all code outside this package assumes. It is that of the previous release.
+const MinLevel = LevelV060
 
 // A feature level names the commands and behaviour that a cluster may use once every member supports them.
 // The first version is level 1, and each comment lists what its level adds.
@@ -85,6 +88,8 @@ const (
 	// A new user cannot have a name that belongs to another tenant, except with UserPut.take_name.
 	// A subscription to a single topic without a retained message stores no progress of a retained delivery.
 	LevelV060 = 22
+	// LevelV070 is the level of release 0.7.0.
+	LevelV070 = 23
 )
 
 // LevelRevocation is the name that LevelV040 had in release 0.4.0.

@@ -2,7 +2,7 @@ package fsm
 
 import "testing"
 
-// Scripts set the settings of 4c379b4, which include those of all earlier releases, and those that 66ec7b7 added.
+// Scripts set the settings of 4c379b4, which include those of all earlier releases, and those that 66ec7b7 and 6414ea11 added.
 // Any other needs a later level.
 func TestReleasedSettings(t *testing.T) {
 	released := map[string]string{
@@ -18,6 +18,8 @@ func TestReleasedSettings(t *testing.T) {
 	checkReleasedSettings(t, LevelV040, released)
 	released["alarms.offline_by_user"], released["compatibility.emqx"] = "sensor,valve", "on"
 	checkReleasedSettings(t, LevelV050, released)
+	released["sys.scope"] = "cluster"
+	checkReleasedSettings(t, LevelV060, released)
 }
 
 // checkReleasedSettings checks that a level has exactly the settings given, and that their values are still valid.

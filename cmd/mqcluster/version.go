@@ -10,7 +10,7 @@ import (
 
 // version is the number of this release. The Makefile reads it from this line, and TestVersionCopies in test/repo
 // lists the files that repeat it. It is a variable so that the linker can replace it, with -X main.version=….
-var version = "0.6.0"
+var version = "0.7.0"
 
 // The linker sets commit with -X main.commit=….
 var commit string

@@ -9,7 +9,7 @@
 name: mqcluster
 
 x-container: &container
-  image: mqcluster:${TAG:-0.6.0}
+  image: mqcluster:${TAG:-0.7.0}
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

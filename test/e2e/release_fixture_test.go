@@ -15,8 +15,9 @@ const (
 	thirdRelease  = "b515b8a3233279331f38b04816bdb918ed9c99b4"
 	fourthRelease = "4c379b4c1acb47de7db263da95d7a249764612c8"
 	fifthRelease  = "66ec7b7f9d4988e3a2de2ba73564882c3c2d049f"
+	sixthRelease  = "6414ea11c665f46e72a59767ff07c5a33e0fb232"
 
-	lastRelease = fifthRelease
+	lastRelease = sixthRelease
 )
 
 // previous is the version that every build of an earlier commit reports.
