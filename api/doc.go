@@ -1,6 +1,6 @@
 // Package api defines the admin API: its requests and responses, the table of Operations, the
 // endpoints and the OpenAPI document that follow from that table, and the Client. It imports no
-// server. Package admin serves the operations, and node/ops implements them.
+// server. Package admin serves the operations, and ops implements them.
 //
 // The comments on the operations, the wire types and their fields are the descriptions in the OpenAPI
 // document, so they use JSON names. Run make gen after changing one. In the comment of a field:

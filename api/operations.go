@@ -16,7 +16,7 @@ import (
 //	pages     the path at which its list is served in pages
 //	audit     its name in the audit log, if it has no post tag
 //	role      the role that it needs over the network; default: viewer for a query, otherwise admin
-//	of        the operations from which package admin derives it; node/ops implements the others
+//	of        the operations from which package admin derives it; ops implements the others
 //	newer     the replacement of /v1/NAME, if that is another operation
 //	event     the name of a Watch's server-sent events; without it, the stream has lines of JSON
 //	again     the request accepts an Idempotency-Key

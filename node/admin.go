@@ -13,7 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster/mesh"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/sockets"
-	"github.com/mqcluster/mqcluster/node/ops"
+	"github.com/mqcluster/mqcluster/ops"
 )
 
 // openAdmin starts the admin server on the Unix socket, the API port and the health port.

@@ -8,7 +8,7 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/floating"
-	"github.com/mqcluster/mqcluster/node/ops/endpoint"
+	"github.com/mqcluster/mqcluster/ops/endpoint"
 )
 
 func (n *Node) openEndpoint(context.Context) error {

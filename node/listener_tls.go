@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/node/ops"
+	"github.com/mqcluster/mqcluster/ops"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

@@ -36,8 +36,8 @@ import (
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/node/bootstrap"
 	"github.com/mqcluster/mqcluster/node/login"
-	"github.com/mqcluster/mqcluster/node/ops"
-	"github.com/mqcluster/mqcluster/node/ops/endpoint"
+	"github.com/mqcluster/mqcluster/ops"
+	"github.com/mqcluster/mqcluster/ops/endpoint"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

@@ -14,10 +14,10 @@ import (
 	"github.com/mqcluster/mqcluster/internal/wakeup"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/node/login"
-	"github.com/mqcluster/mqcluster/node/ops/samples"
-	"github.com/mqcluster/mqcluster/node/ops/selfcheck"
-	"github.com/mqcluster/mqcluster/node/ops/tenants"
-	"github.com/mqcluster/mqcluster/node/ops/trends"
+	"github.com/mqcluster/mqcluster/ops/samples"
+	"github.com/mqcluster/mqcluster/ops/selfcheck"
+	"github.com/mqcluster/mqcluster/ops/tenants"
+	"github.com/mqcluster/mqcluster/ops/trends"
 )
 
 // startPeriodicTasks runs each of the node's periodic tasks on its own goroutine until Close.

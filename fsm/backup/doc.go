@@ -5,6 +5,6 @@
 // records in key order, optionally the cluster's CA with its key, and a trailer that counts the records. A
 // stream with an unknown format version is refused.
 //
-// Package fsm defines the records and builds a state from them, node/ops decides when a backup is made, and
+// Package fsm defines the records and builds a state from them, ops decides when a backup is made, and
 // node/bootstrap creates a cluster from one.
 package backup

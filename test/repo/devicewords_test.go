@@ -20,7 +20,7 @@ func TestDashboardHasWordsForEveryCode(t *testing.T) {
 	}{
 		{codes, "disconnectReasons", 23, codesIn(t, "fsm/session_disconnect_reason.go", `(?s)func \(r DisconnectReason\) names\(.*?\n}`, `return "(\w+)"`)},
 		{codes, "eventKinds", 8, codesIn(t, "api/device.go", `(?s)// The kinds of DeviceEvent.*?\n\)`, `"(\w+)"`)},
-		{codes, "sessionEnds", 5, codesIn(t, "node/ops/devices/timeline.go", `(?s)func sessionEndNames\(.*?\n}`, `return "(\w+)"`)},
+		{codes, "sessionEnds", 5, codesIn(t, "ops/devices/timeline.go", `(?s)func sessionEndNames\(.*?\n}`, `return "(\w+)"`)},
 		{codes, "receiptAnswers", 5, codesIn(t, "history/receipts/receipts.go", `(?s).*`, ` Answer = "(\w+)"`)},
 		{codes, "receiptReasons", 32, codesIn(t, "history/receipts/receipts.go", `(?s).*`, ` Reason = "(\w+)"`)},
 		{codes, "traceSteps", 12, codesIn(t, "broker/trace.go", `(?s).*`, `\tStep\w+ +StepKind = "(\w+)"`)},

@@ -21,7 +21,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/backup"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
 	"github.com/mqcluster/mqcluster/node/bootstrap"
-	"github.com/mqcluster/mqcluster/node/s3store"
+	"github.com/mqcluster/mqcluster/ops/s3store"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

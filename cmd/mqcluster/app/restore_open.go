@@ -15,7 +15,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/backup"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/textfile"
-	"github.com/mqcluster/mqcluster/node/s3store"
+	"github.com/mqcluster/mqcluster/ops/s3store"
 )
 
 // storageOf returns a function that finds the storage of a backup's path. Only an s3:// URL needs the configuration.

@@ -15,8 +15,8 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/node/manifest"
-	"github.com/mqcluster/mqcluster/node/ops/kinds"
+	"github.com/mqcluster/mqcluster/ops/kinds"
+	"github.com/mqcluster/mqcluster/ops/manifest"
 )
 
 const applyHelp = `Makes the cluster's settings, ACLs, users, connectors, histories, tenants and share

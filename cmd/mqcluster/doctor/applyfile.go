@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 
 	"github.com/mqcluster/mqcluster/internal/textfile"
-	"github.com/mqcluster/mqcluster/node/manifest"
-	"github.com/mqcluster/mqcluster/node/ops/kinds"
+	"github.com/mqcluster/mqcluster/ops/kinds"
+	"github.com/mqcluster/mqcluster/ops/manifest"
 )
 
 // checkApplyFile validates this node's copy of apply.file, which the node parses only as the leader.

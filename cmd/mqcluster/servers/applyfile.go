@@ -16,8 +16,8 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/textfile"
-	"github.com/mqcluster/mqcluster/node/manifest"
-	"github.com/mqcluster/mqcluster/node/ops/kinds"
+	"github.com/mqcluster/mqcluster/ops/kinds"
+	"github.com/mqcluster/mqcluster/ops/manifest"
 )
 
 // applyFileKey is also the name of that file's copy, and the owner of its objects unless it names one.

@@ -1,4 +1,4 @@
-// Package opstest gives the tests of node/ops a cluster of one node, whose Raft log applies each
+// Package opstest gives the tests of ops a cluster of one node, whose Raft log applies each
 // proposal at once.
 package opstest
 
@@ -21,7 +21,7 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/node/ops/change"
+	"github.com/mqcluster/mqcluster/ops/change"
 )
 
 // Node is the node "a", which leads.

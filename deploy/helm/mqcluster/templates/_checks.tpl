@@ -70,7 +70,7 @@
 
 {{/*
 Fails where the leader would refuse to prune, so that Helm reports it and not only an alarm. Takes a dict
-with the installed file in from and the new one in to. The limits are those of node/ops/apply/plan.go.
+with the installed file in from and the new one in to. The limits are those of ops/apply/plan.go.
 */}}
 {{- define "mqcluster.checkPrune" -}}
 {{- $remedy := "check that you passed all values files; if this is intended, add --set allowMassPrune=true to this upgrade" }}

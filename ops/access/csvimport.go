@@ -1,0 +1,460 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/auth/sheet"
+	"github.com/mqcluster/mqcluster/cluster/ca"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/ops/change"
+	"github.com/mqcluster/mqcluster/ops/listing"
+)
+
+// csvBatchRows is how many rows are imported before their credentials are sent. It bounds the
+// credentials that are lost with the connection.
+const csvBatchRows = 50
+
+const maxParallelCertRequests = 4
+
+// csvImport is the state of one import, or dry run, of a CSV file of users.
+type csvImport struct {
+	*csvPlan
+	dryRun   bool
+	fastHash bool // generated passwords get an auth.FastHash
+	// minLength is the setting login.password_min_length.
+	minLength int
+	yield     func(api.SheetEvent) error
+	// importUsers commits a batch and returns the outcome of every user in it.
+	importUsers func(context.Context, api.UserImport) (api.UserImportResult, error)
+	issue       func(context.Context, api.CertRequest) (api.IssuedCert, error)
+	revoke      func(context.Context, *csvRow) error
+
+	doneRows int
+	listed   map[string]int // by action
+	sentCA   bool
+	warned   bool // result has the warnings of a batch
+}
+
+// PlanSheet is a dry run of ImportSheet: it streams to yield what would happen to the rows.
+func (s *Service) PlanSheet(ctx context.Context, q api.SheetRequest, yield func(api.SheetEvent) error) error {
+	defer clear(q.File)
+	run, err := s.newCSVImport(ctx, q, yield)
+	if err != nil {
+		return err
+	}
+	defer run.clearSecrets()
+	run.dryRun = true
+	if err := run.processBatches(ctx); err != nil {
+		return err
+	}
+	return yield(api.SheetEvent{Done: run.doneRows, Total: run.doneRows, Rows: run.refused, Result: &run.result})
+}
+
+// ImportSheet imports users from a CSV file, and streams progress and generated credentials to yield. Its
+// errors reach the audit log, so none quotes a cell.
+func (s *Service) ImportSheet(ctx context.Context, q api.SheetRequest, yield func(api.SheetEvent) error) error {
+	defer clear(q.File)
+	run, err := s.newCSVImport(ctx, q, yield)
+	if err != nil {
+		return err
+	}
+	defer run.clearSecrets()
+	if err := run.checkImportable(); err != nil {
+		return err
+	}
+	err = run.processBatches(ctx)
+	asked := cmp.Or(api.AskedFrom(ctx), new(api.Asked))
+	asked.Subject, asked.Detail = fmt.Sprintf("%d users", len(run.rows)), run.summary()
+	if err != nil {
+		// The audit log leaves out errors of the kind Unavailable, but users may have been changed.
+		return fault.Errorf(fault.Conflict, "the import stopped after %d of %d rows: %v", run.doneRows, len(run.rows), err)
+	}
+	if run.result.Index > 0 {
+		warned := run.result.Warned
+		run.result.Change, err = s.Changes.AwaitApplied(ctx, run.result.Index)
+		if run.result.Warned = warned; err != nil {
+			run.result.Warn(err)
+		}
+	}
+	_ = yield(api.SheetEvent{Done: run.doneRows, Total: run.doneRows, Result: &run.result}) // the change is made either way
+	return nil
+}
+
+func (s *Service) newCSVImport(ctx context.Context, q api.SheetRequest, yield func(api.SheetEvent) error) (*csvImport, error) {
+	if err := s.Changes.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	propose := s.proposeUsers
+	if q.IfVersion != "" && s.Changes.HasConditions() {
+		propose = s.proposeIfUnchanged(s.Store.Objects())
+	}
+	p, err := planCSV(q, s.Store, time.Now())
+	if err == nil && !s.Cluster.HasLevel(fsm.LevelV050) {
+		for i := range p.rows {
+			p.rows[i].Description = "" // Versions before 0.5.0 ignore that column.
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i := range p.rows {
+		if err := s.checkImportLevel(api.UserImport{Users: []api.UserEntry{p.rows[i].importEntry()}}); err != nil {
+			return nil, err
+		}
+	}
+	if q.Certs {
+		cas, _ := s.Authority.CA(ctx) // It never fails.
+		p.warnAboutCerts(cas, s.Store)
+	}
+	importUsers := func(ctx context.Context, r api.UserImport) (api.UserImportResult, error) {
+		return s.commitImport(ctx, r, true, propose)
+	}
+	return &csvImport{
+		csvPlan: p, fastHash: s.canStoreFastHash(), minLength: s.Store.Limits().PasswordMinLength, yield: yield,
+		importUsers: importUsers, issue: s.Authority.IssueCert, revoke: s.revokeReplacedCerts,
+	}, nil
+}
+
+// proposeIfUnchanged returns a function that commits changes of users as one command. The Raft log
+// refuses all of them if one of these users differs from seen, so no generated password is lost.
+func (s *Service) proposeIfUnchanged(seen fsm.Objects) userProposer {
+	return func(ctx context.Context, puts []*logpb.Item) (uint64, []string, error) {
+		all := new(logpb.Apply)
+		for _, put := range puts {
+			o := fsm.Object{Kind: fsm.KindUser, Name: put.GetUserPut().Name}
+			version := seen.Version(o)
+			all.Changes = append(all.Changes, &logpb.ObjectChange{
+				Kind: o.Kind, Name: o.Name, Exists: version != "", Version: version, Owner: seen.Owners[o],
+				Items: []*logpb.Item{put},
+			})
+		}
+		r, err := s.Cluster.ProposeResult(ctx, &logpb.Item{Kind: &logpb.Item_Apply{Apply: all}})
+		return r.Pos.Index(), nil, err
+	}
+}
+
+func (s *Service) revokeReplacedCerts(ctx context.Context, row *csvRow) error {
+	for _, c := range row.revokes {
+		if err := s.Cluster.Propose(ctx, ca.RevokeCommand(c)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// warnAboutCerts says why the certificates of the plan would not connect.
+func (p *csvPlan) warnAboutCerts(cas api.CACerts, state userStore) {
+	p.result.Warned = cas.Warned
+	certOnly := func(row csvRow) bool {
+		return row.issuesCert && row.importEntry().NoPassword && len(state.User(row.Name).GetHash()) == 0
+	}
+	if cas.NeedsPassword && slices.ContainsFunc(p.rows, certOnly) {
+		p.result.Warn(fault.PasswordAlsoNeeded.New())
+	}
+}
+
+func (p *csvPlan) checkImportable() error {
+	if len(p.refused) > 0 {
+		return fault.Errorf(fault.Invalid, "nothing was imported: line %d %s", p.refused[0].Line, p.refused[0].Reason)
+	}
+	if p.IfVersion != "" && p.IfVersion != p.result.Version {
+		return fault.SheetChanged.New()
+	}
+	return nil
+}
+
+func (p *csvPlan) summary() string {
+	r := p.result
+	return fmt.Sprintf("%d added, %d changed, %d unchanged, %d skipped; %d passwords generated, %d certificates issued, %d revoked",
+		r.Added, r.Changed, r.Unchanged, r.Skipped, r.Passwords, r.Certificates, r.Revoked)
+}
+
+func (run *csvImport) processBatches(ctx context.Context) error {
+	run.listed = map[string]int{}
+	for rows := range slices.Chunk(run.rows, csvBatchRows) {
+		event := api.SheetEvent{Total: len(run.rows)}
+		err := run.processBatch(ctx, rows, &event)
+		if err == nil {
+			run.doneRows += len(rows)
+		}
+		// The event is sent even after an error: its credentials are valid, and exist nowhere else.
+		event.Done = run.doneRows
+		if err = cmp.Or(err, run.yield(event)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (run *csvImport) processBatch(ctx context.Context, rows []csvRow, event *api.SheetEvent) error {
+	outcomes, err := run.importRows(ctx, rows)
+	credentials := make([]api.SheetCredential, len(rows))
+	for i, o := range outcomes {
+		row := &rows[i]
+		if o.Action == "" || o.Action == api.UserSkipped || !row.exists && o.Action != api.UserAdded {
+			// The import failed, or another request has added a user of this name.
+			row.newPassword, row.issuesCert = false, false
+		}
+		o = row.adjustOutcome(o)
+		run.result.Count(o)
+		if credentials[i].Name = row.Name; row.newPassword {
+			run.result.Passwords++
+			credentials[i].Password = string(row.Password)
+		}
+		if run.dryRun || o.Reason != "" {
+			run.reportRow(row, o, event)
+		}
+	}
+	if run.dryRun {
+		return err
+	}
+	if err == nil {
+		err = run.issueCerts(ctx, rows, credentials, event)
+	}
+	event.Credentials = slices.DeleteFunc(credentials, func(c api.SheetCredential) bool { return c.Password == "" && c.KeyPEM == "" })
+	return err
+}
+
+// reportRow lists a row that is not imported, because this is a dry run or it is skipped.
+func (run *csvImport) reportRow(row *csvRow, o api.UserOutcome, event *api.SheetEvent) {
+	if row.issuesCert {
+		run.result.Certificates++
+		run.result.Revoked += len(row.revokes)
+	}
+	if run.listed[o.Action]++; run.listed[o.Action] <= api.MaxSheetListed {
+		event.Rows = append(event.Rows, api.SheetRow{
+			Line: row.Line, Action: o.Action, Name: row.Name, Roles: row.Roles, Expires: row.Expiry(), Differs: o.Differs,
+			Description: row.Description, Reason: o.Reason, Coded: o.Coded,
+		})
+	}
+}
+
+// importRows returns an outcome for each row, which is empty if an error came first. New users are
+// sent apart from updates, so that they cannot overwrite a user that was added in the meantime.
+func (run *csvImport) importRows(ctx context.Context, rows []csvRow) ([]api.UserOutcome, error) {
+	outcomes := make([]api.UserOutcome, len(rows))
+	for _, keep := range []bool{true, false} {
+		request := api.UserImport{KeepExisting: keep, DryRun: run.dryRun}
+		if len(run.Roles) > 0 {
+			request.Roles = &run.Roles // every row has them already, but an API role has to be requested
+		}
+		var at []int
+		for i := range rows {
+			if row := &rows[i]; keep == (!row.exists || row.untouched) {
+				if row.newPassword && !run.dryRun {
+					row.GeneratePassword(run.fastHash, minLengthFor(row.Roles, run.minLength))
+				}
+				request.Users, at = append(request.Users, row.importEntry()), append(at, i)
+			}
+		}
+		result, err := run.importUsers(ctx, request)
+		if err != nil {
+			return outcomes, err
+		}
+		run.result.Index = max(run.result.Index, result.Index)
+		if !run.warned && len(result.Warnings) > 0 { // Each batch would give the same one.
+			run.warned = true
+			run.result.Warnings = append(run.result.Warnings, result.Warnings...)
+			run.result.WarningCodes = append(run.result.WarningCodes, result.WarningCodes...)
+		}
+		for n, i := range at {
+			outcomes[i] = result.Users[n]
+		}
+	}
+	return outcomes, nil
+}
+
+func (run *csvImport) issueCerts(ctx context.Context, rows []csvRow, credentials []api.SheetCredential, event *api.SheetEvent) error {
+	issued, revoked := make([]api.IssuedCert, len(rows)), make([]int, len(rows))
+	err := change.InParallel(ctx, len(rows), maxParallelCertRequests, func(ctx context.Context, i int) error {
+		if !rows[i].issuesCert {
+			return nil
+		}
+		c, err := run.issue(ctx, api.CertRequest{Name: rows[i].Name, Lifetime: run.CertLifetime, Algorithm: run.CertAlgorithm})
+		if err != nil {
+			return err
+		}
+		issued[i] = c
+		if err = run.revoke(ctx, &rows[i]); err == nil {
+			revoked[i] = len(rows[i].revokes)
+		}
+		return err
+	})
+	for i, c := range issued {
+		if len(c.KeyPEM) == 0 {
+			continue
+		}
+		credentials[i].CertPEM, credentials[i].KeyPEM = string(c.CertPEM), string(c.KeyPEM)
+		run.result.Certificates++
+		run.result.Revoked += revoked[i]
+		if !run.sentCA {
+			event.CAPEM, run.sentCA = string(c.CAPEM), true
+		}
+	}
+	return err
+}
+
+// userStore is the part of the store that decides what happens to a row.
+type userStore interface {
+	User(name string) *logpb.User
+	CertsOf(name string) []*logpb.Cert
+}
+
+// csvRow is a valid row of a CSV file of users, and which credentials to generate and revoke for it.
+type csvRow struct {
+	sheet.User
+	exists bool
+	// untouched is set if the user exists and the request keeps existing users as they are.
+	untouched               bool
+	newPassword, issuesCert bool
+	revokes                 []*logpb.Cert
+}
+
+// csvPlan is a CSV file of users that has been parsed and, except for passwords, compared with the store.
+type csvPlan struct {
+	api.SheetRequest
+	rows    []csvRow
+	refused []api.SheetRow
+	result  api.SheetResult
+}
+
+// planCSV parses a CSV file of users and decides, without changing anything, what to do with each row.
+func planCSV(q api.SheetRequest, state userStore, now time.Time) (*csvPlan, error) {
+	q.Existing = cmp.Or(q.Existing, api.ExistingKeep)
+	s, faults, err := parseCSV(q)
+	if err != nil {
+		return nil, fault.As(fault.Invalid, err)
+	}
+	p := &csvPlan{SheetRequest: q}
+	p.result.NotApplied, p.result.Refused = []string{}, faults.Count-len(faults.First)
+	for _, note := range s.Notes {
+		p.result.Notes = append(p.result.Notes, note.Error())
+		p.result.NoteCodes = append(p.result.NoteCodes, fault.CodedOf(note))
+	}
+	for _, f := range faults.First {
+		p.refuseRow(f.Line, f.Err)
+	}
+	names, version := sheet.CertNames{}, sha256.New()
+	for _, u := range s.Users {
+		rec := state.User(u.Name)
+		fmt.Fprintln(version, fsm.UserVersion(rec))
+		row := p.planRow(u, rec != nil, state, now)
+		switch {
+		case auth.ValidRoles(row.Roles) != nil:
+			p.refuseRow(u.Line, errors.New("has too many roles together with those for every row"))
+		case !row.untouched && p.hasUnrequestedAPIRole(row.Roles, rec):
+			p.refuseRow(u.Line, fault.RowAPIRole.New())
+		case !row.exists && u.LacksPassword() && !q.Passwords && !q.Certs:
+			p.refuseRow(u.Line, sheet.ErrNoPassword)
+		default:
+			if err := names.Add(u); row.issuesCert && err != nil {
+				p.refuseRow(u.Line, err)
+				continue
+			}
+			p.rows = append(p.rows, row)
+		}
+	}
+	slices.SortFunc(p.refused, func(a, b api.SheetRow) int { return cmp.Compare(a.Line, b.Line) })
+	p.result.Version = hex.EncodeToString(version.Sum(nil)[:12])
+	return p, nil
+}
+
+// parseCSV checks the options before it parses the file, so that a bad one cannot stop an import halfway.
+func parseCSV(q api.SheetRequest) (*sheet.Sheet, sheet.Faults, error) {
+	zone, err := time.LoadLocation(q.TimeZone)
+	switch {
+	case err != nil:
+		err = fmt.Errorf("the time zone %.60q is unknown: use a name such as Asia/Shanghai", q.TimeZone)
+	case len(q.File) > api.MaxSheetBytes:
+		err = fmt.Errorf("the file is larger than %d MiB: split it, or use mqcluster user import", api.MaxSheetBytes>>20)
+	case q.CertLifetime < 0:
+		err = fmt.Errorf("the lifetime of the certificates is %v: use a positive duration", q.CertLifetime)
+	}
+	_, algorithmErr := ca.ParseKeyAlgorithm(q.CertAlgorithm)
+	if err = cmp.Or(err, algorithmErr, auth.ValidRoles(q.Roles),
+		listing.CheckChoice("existing", q.Existing, api.ExistingKeep, api.ExistingUpdate, api.ExistingReplace)); err != nil {
+		return nil, sheet.Faults{}, err
+	}
+	s, faults, err := sheet.Inspect(q.File, sheet.Options{
+		Format: q.Format, Encoding: q.Encoding, Zone: zone,
+		Hashes: auth.EMQX{Algorithm: q.HashAlgorithm, SaltPosition: q.SaltPosition, Iterations: q.Iterations},
+		// Whether a row needs a password depends on whether its user exists.
+		PasswordOptional: true,
+	})
+	if err == nil && len(s.Users) > api.MaxSheetRows {
+		err = fmt.Errorf("the file has %d users, and the limit is %d: split it, or use mqcluster user import", len(s.Users), api.MaxSheetRows)
+	}
+	return s, faults, err
+}
+
+// hasUnrequestedAPIRole reports whether a row or its existing user has an admin API role that the request
+// does not name. CSV files come from suppliers, and their rows are rarely all read.
+func (p *csvPlan) hasUnrequestedAPIRole(roles []string, rec *logpb.User) bool {
+	return slices.ContainsFunc(slices.Concat(roles, rec.GetRoles()), func(role string) bool {
+		return api.UserRole([]string{role}) != "" && !slices.Contains(p.Roles, role)
+	})
+}
+
+func (p *csvPlan) refuseRow(line int, reason error) {
+	if p.result.Refused++; len(p.refused) < api.MaxSheetListed {
+		coded := fault.CodedOf(fault.Public(fault.As(fault.Invalid, reason)))
+		p.refused = append(p.refused, api.SheetRow{Line: line, Action: api.SheetRefused, Reason: reason.Error(), Coded: coded})
+	}
+}
+
+func (p *csvPlan) planRow(u sheet.User, known bool, state userStore, now time.Time) csvRow {
+	u.AddRoles(p.Roles)
+	row := csvRow{User: u, exists: known, untouched: known && p.Existing == api.ExistingKeep}
+	replace := p.Existing == api.ExistingReplace
+	row.newPassword = p.Passwords && u.LacksPassword() && (!known || replace)
+	if p.Certs && !row.untouched {
+		valid := slices.DeleteFunc(state.CertsOf(u.Name), func(c *logpb.Cert) bool { return ca.ToAPICert(c).StateAt(now) != api.CertValid })
+		if row.issuesCert = !known || replace || len(valid) == 0; replace {
+			row.revokes = valid
+		}
+	}
+	return row
+}
+
+// importEntry converts the row. While a password is yet to be generated, Password and NoPassword are unset.
+func (row *csvRow) importEntry() api.UserEntry {
+	return api.UserEntry{
+		Name: row.Name, Password: row.Password, Hash: row.Hash, Roles: row.Roles, Expires: row.Expiry(), Description: row.Description,
+		NoPassword: row.LacksPassword() && !row.newPassword,
+	}
+}
+
+// adjustOutcome counts a generated password or certificate as a change of an existing user.
+func (row *csvRow) adjustOutcome(o api.UserOutcome) api.UserOutcome {
+	if !row.exists || row.untouched {
+		return o
+	}
+	if row.newPassword && !slices.Contains(o.Differs, "password") {
+		o.Differs = append([]string{"password"}, o.Differs...)
+	}
+	if row.issuesCert {
+		o.Differs = append(o.Differs, "certificate")
+	}
+	if len(o.Differs) > 0 {
+		o.Action = api.UserChanged
+	}
+	return o
+}
+
+func (p *csvPlan) clearSecrets() {
+	clear(p.File)
+	for _, row := range p.rows {
+		clear(row.Password)
+	}
+}

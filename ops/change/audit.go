@@ -1,0 +1,97 @@
+package change
+
+import (
+	"context"
+	"strings"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/cluster"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/redact"
+	"github.com/mqcluster/mqcluster/ops/listing"
+)
+
+// Requester returns the audit information (actor, operation, subject) of the API request in ctx. It returns
+// nil outside a request, and if the cluster's feature level is too low to store the record.
+func (s *Service) Requester(ctx context.Context) *logpb.By {
+	a := api.AskedFrom(ctx)
+	if a == nil {
+		return nil
+	}
+	by := s.Cluster.AuditInfo(a.Actor, a.Operation, a.Subject, a.Detail)
+	switch {
+	case by != nil && s.Cluster.HasLevel(fsm.LevelV040):
+		by.Tenant = a.Tenant
+		by.Frequent = a.Frequent || a.Operation == "retained/set"
+	case a.Frequent:
+		return nil // older nodes would let these records displace those of changes
+	}
+	return by
+}
+
+// Audited sends a finished request to syslog, and to the cluster's audit log unless it is already there.
+func (s *Service) Audited(ctx context.Context, a *api.Asked, refused error) {
+	outcome := ""
+	if refused != nil {
+		outcome = cluster.AuditOutcome(refused)
+	}
+	s.Syslog.Send(&api.Asked{Actor: redact.Text(a.Actor), Operation: a.Operation, Subject: redact.Text(a.Subject), Detail: redact.Text(a.Detail)}, outcome)
+	if a.Noted() || s.shouldSkipLoginAudit(a) || a.Frequent && !s.HasLeader() {
+		return
+	}
+	if err := s.Cluster.Audit(ctx, s.Requester(ctx), refused); err != nil {
+		s.Logger.Warn("failed to record a change in the cluster's audit log", "operation", a.Operation, "subject", a.Subject, "actor", a.Actor, "err", err)
+	}
+}
+
+const (
+	defaultAuditLimit = 100
+	maxAuditLimit     = 40_000 // all that the cluster keeps without audit.max_age
+)
+
+// ListAudit returns the matching audit records, newest first.
+func (s *Service) ListAudit(ctx context.Context, q api.AuditQuery) ([]api.AuditRecord, error) {
+	if q.Limit <= 0 {
+		q.Limit = defaultAuditLimit
+	}
+	q.Limit = min(q.Limit, maxAuditLimit)
+	var out []api.AuditRecord
+	earlier := 0 // the records in out that precede the requested page, and only count towards its total
+	err := s.Store.Audit(listing.UntilCancelled(ctx, func(r *logpb.Audit) bool {
+		by := r.By
+		at := s.Store.Wall(r.Stamp)
+		if at.Before(q.Since) {
+			return false
+		}
+		if !strings.Contains(by.GetActor(), q.Actor) || !strings.HasPrefix(by.GetOperation(), q.Operation) || q.Refused && r.Outcome == "" {
+			return true
+		}
+		// Earlier releases stored secrets. The filter must not reveal them either.
+		if subject := redact.Text(by.GetSubject()); strings.Contains(subject, q.Subject) {
+			record := api.AuditRecord{
+				Index: r.Pos, At: at, Actor: by.GetActor(), Node: by.GetNode(), Operation: by.GetOperation(),
+				Subject: subject, Detail: redact.Text(by.GetDetail()), Refused: redact.Text(r.Outcome),
+				Coded: api.Coded{Code: fault.Code(r.Code), Args: fault.Args(r.Args).Redacted()},
+			}
+			switch {
+			case !record.Matches(q.Page.Search):
+			case record.PageKey() > q.Page.Cursor:
+				out = append(out, record)
+			case earlier < q.Limit:
+				out, earlier = append(out, record), earlier+1
+			}
+		}
+		return len(out)-earlier < q.Limit
+	}))
+	if err != nil {
+		return nil, err
+	}
+	return out, ctx.Err()
+}
+
+// shouldSkipLoginAudit reports whether a is a login or logout that the cluster cannot record now.
+func (s *Service) shouldSkipLoginAudit(a *api.Asked) bool {
+	return (a.Operation == fsm.AuditLogin || a.Operation == fsm.AuditLogout) && (!s.Cluster.HasLevel(fsm.LevelDashboard) || !s.HasLeader())
+}

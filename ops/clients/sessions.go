@@ -1,0 +1,252 @@
+package clients
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/ops/listing"
+)
+
+// maxQueueCount is the number of messages at which counting one session's queue stops.
+const maxQueueCount = 100_000
+
+// ShowSession returns the details of a session, including its subscriptions, will and queue size.
+func (s *Service) ShowSession(ctx context.Context, client string) (out api.SessionDetail, err error) {
+	sess := s.Store.Session(client)
+	if sess == nil {
+		return out, fault.SessionNotFound.New(client)
+	}
+	out.SessionState = s.SessionState(fsm.SessionBrief{
+		Client: sess.Client, User: sess.User, Node: sess.Owner, Address: sess.Address, Protocol: sess.Protocol, Expiry: sess.Expiry,
+		Since: sess.Since, ExpiresAt: sess.ExpiresAt, Subscriptions: len(sess.Subscriptions),
+	})
+	out.SinceMS, out.Inflight = sess.Since, len(sess.Inflight)
+	if sess.Owner == "" {
+		out.ExpiresAt = sess.ExpiresAt
+	}
+	if sess.Will != nil {
+		out.WillTopic, out.WillDelay = sess.Will.Topic, sess.Will.Delay
+	}
+	out.Subs = []api.SessionSubscription{}
+	for _, stored := range sess.Subscriptions {
+		if !fsm.IsDeposit(stored.Subscription.Filter) {
+			out.Subs = append(out.Subs, toAPISubscription(stored))
+		}
+	}
+	if sess.Owner != "" && sess.Expiry == 0 {
+		// Of a clean session's subscriptions, only the shared ones are replicated, so its node is asked.
+		if subs, err := s.subscriptionsRPC.CallMember(ctx, sess.Owner, client); err != nil {
+			out.SubsUnknown = true
+		} else if len(subs) > 0 {
+			out.Subs = subs
+		}
+	}
+	out.Filters, out.Subscriptions = out.Subs, len(out.Subs)
+	out.Sending, out.Receiving = s.Store.UnderWay(client)
+	some := []api.SessionState{out.SessionState}
+	if err := s.fillStoredQueues(ctx, some); err != nil {
+		return out, err
+	}
+	state := &some[0]
+	if state.Queued, state.QueuedBytes, err = s.Store.Waiting(client, maxQueueCount); err != nil {
+		return out, err
+	}
+	state.Waiting, state.More = min(state.Queued, api.MaxWaiting), state.Queued == maxQueueCount
+	err = s.omitAllExpired(some, true)
+	out.SessionState = *state
+	return out, err
+}
+
+func toAPISubscription(stored *logpb.SessionSubscription) api.SessionSubscription {
+	f := stored.Subscription
+	out := api.SessionSubscription{Filter: f.Filter, QoS: int(f.Qos), NoLocal: f.NoLocal, RetainAsPublished: f.RetainAsPublished, ID: f.Id}
+	if stored.Playback != nil {
+		out.Cursor = fsm.Offset{Pos: session.Pos(stored.Playback.After)}.String()
+	}
+	return out
+}
+
+// handleSubscriptions returns the subscriptions of a client that is connected to this node.
+func (s *Service) handleSubscriptions(_ context.Context, client string) ([]api.SessionSubscription, error) {
+	out, cursors := []api.SessionSubscription{}, s.Broker.ReplayCursors(client)
+	for _, sub := range s.clientSubscriptions(client) {
+		out = append(out, api.SessionSubscription{
+			Filter: sub.Filter, QoS: int(sub.QoS), NoLocal: sub.NoLocal, RetainAsPublished: sub.RetainAsPublished, ID: sub.ID,
+		})
+		if at, ok := cursors[sub.Filter]; ok {
+			out[len(out)-1].Cursor = fsm.Offset{Pos: at.After}.String()
+		}
+	}
+	return out, nil
+}
+
+// clientSubscriptions returns the subscriptions of a client on this node, without those of an imported queue.
+func (s *Service) clientSubscriptions(client string) []session.Subscription {
+	return slices.DeleteFunc(s.Broker.Subscriptions(client), func(sub session.Subscription) bool { return fsm.IsDeposit(sub.Filter) })
+}
+
+// requireAdminIfInternal returns an error if the session belongs to a connector or an import and the
+// caller is not an admin. The queue of messages that a connector's target has rejected is exempt.
+func (s *Service) requireAdminIfInternal(ctx context.Context, client string) error {
+	for _, sess := range s.Store.Briefs([]string{client}) {
+		rejected := strings.HasSuffix(strings.TrimPrefix(client, fsm.ConnectorClient("")), "/refused")
+		if IsInternal(sess) && !rejected {
+			return api.PrincipalFrom(ctx).Require(api.RoleAdmin, "changing the session of a connector or an import")
+		}
+	}
+	return nil
+}
+
+// PurgeSession discards all queued messages of a session, and keeps its subscriptions.
+func (s *Service) PurgeSession(ctx context.Context, client string) (out api.SessionPurged, err error) {
+	sess := s.Store.Session(client)
+	if sess == nil {
+		return out, fault.SessionNotFound.New(client)
+	}
+	if err := s.requireAdminIfInternal(ctx, client); err != nil {
+		return out, err
+	}
+	if out.Purged, _, err = s.Store.Waiting(client, maxQueueCount); err != nil {
+		return out, err
+	}
+	out.More = out.Purged == maxQueueCount
+	// Apply limits a trim to the entries before its own, so the largest position means everything queued so far.
+	trim := &logpb.Trim{}
+	for _, name := range s.Store.WaitsWith(client) {
+		if sess := s.Store.Session(name); sess != nil {
+			trim.Sessions = append(trim.Sessions, &logpb.SessionTrim{Client: name, Incarnation: sess.Incarnation, To: 1<<63 - 1})
+		}
+	}
+	out.Change, err = s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_Trim{Trim: trim}})
+	return out, err
+}
+
+// ListSessions is the older form of SessionPage: it filters by client ID prefix and returns no cursor.
+func (s *Service) ListSessions(ctx context.Context, r api.SessionRequest) ([]api.Session, error) {
+	if r.Limit <= 0 {
+		r.Limit = 1000
+	}
+	if err := checkSessionState(r.State); err != nil {
+		return nil, err
+	}
+	wanted := func(sess fsm.SessionBrief) bool {
+		return strings.HasPrefix(sess.Client, r.Prefix) && (r.State == "" || (sess.Node != "") == (r.State == api.SessionConnected))
+	}
+	var list []api.SessionState
+	var err error
+	if r.Sort != "" {
+		var page api.Page[api.SessionState]
+		// The response has no cursor, so its size limit must not shrink because of other requests.
+		page, err = s.pageByQueue(ctx, api.SessionQuery{Sort: r.Sort, Limit: r.Limit}, api.ListBytes, wanted)
+		list = page.Items
+	} else {
+		size := 0
+		s.Store.EachSession(listing.UntilCancelled(ctx, func(sess fsm.SessionBrief) bool {
+			if !wanted(sess) || r.After != "" && sess.Client <= r.After {
+				return true
+			}
+			list = append(list, s.SessionState(sess))
+			size += len(sess.Client) + len(sess.User)
+			return len(list) < r.Limit && size < api.ListBytes
+		}))
+		err = s.FillQueues(ctx, list)
+	}
+	var out []api.Session
+	for _, sess := range list {
+		out = append(out, sess.Session)
+	}
+	return out, cmp.Or(err, ctx.Err())
+}
+
+// EndSession deletes a session with its subscriptions and queue, and closes its connection.
+func (s *Service) EndSession(ctx context.Context, client string) (api.Change, error) {
+	if err := s.requireAdminIfInternal(ctx, client); err != nil {
+		return api.Change{}, err
+	}
+	return s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_SessionEnd{SessionEnd: &logpb.SessionEnd{Client: client}}})
+}
+
+// IsInternal reports whether a session belongs to a connector or an import.
+func IsInternal(s fsm.SessionBrief) bool {
+	return s.User == fsm.ConnectorUser || s.Address == "" && strings.HasPrefix(s.Client, fsm.ImportClientPrefix)
+}
+
+// InternalSessions returns the sessions of connectors and imports, without scanning all sessions.
+func (s *Service) InternalSessions() []fsm.SessionBrief {
+	var names []string
+	for name := range s.Store.Connectors() {
+		names = append(names, fsm.ConnectorClient(name), fsm.RefusedClient(name))
+	}
+	for _, m := range s.Store.Members() {
+		names = append(names, fsm.ImportClientPrefix+m.Node)
+	}
+	return slices.DeleteFunc(s.Store.Briefs(names), func(sess fsm.SessionBrief) bool { return !IsInternal(sess) })
+}
+
+// Counts returns the cluster's totals. Clients and ClientSessions exclude the given internal sessions.
+func (s *Service) Counts(internal []fsm.SessionBrief) api.Counts {
+	all := s.Store.Counts()
+	clients := all.Connected
+	for _, sess := range internal {
+		if sess.Node != "" {
+			clients--
+		}
+	}
+	// The state can change between the two reads.
+	return api.Counts{
+		Sessions: all.Sessions, Connected: all.Connected, Subscriptions: all.Subscriptions,
+		Clients: max(clients, 0), ClientSessions: max(all.Sessions-len(internal), 0),
+	}
+}
+
+func checkSessionState(state string) error {
+	if state != "" && state != api.SessionConnected && state != api.SessionAway {
+		return fault.Errorf(fault.Invalid, "state is %q: use connected or away", state)
+	}
+	return nil
+}
+
+// SessionPage returns a page of the MQTT sessions with their queue sizes, by client ID or in q.Sort order.
+func (s *Service) SessionPage(ctx context.Context, q api.SessionQuery) (api.Page[api.SessionState], error) {
+	if err := checkSessionState(q.State); err != nil {
+		return api.Page[api.SessionState]{}, err
+	}
+	part := strings.ToLower(q.Search)
+	keep := func(sess fsm.SessionBrief) (api.SessionState, bool) {
+		state := s.SessionState(sess)
+		id, listed := listing.Client(ctx, sess.Client)
+		return state, listed && (q.State == "" || state.State == q.State) && (q.User == "" || sess.User == q.User) &&
+			(listing.ContainsFold(id, part) || listing.ContainsFold(sess.User, part))
+	}
+	if q.Sort != "" {
+		return s.pageByQueue(ctx, q, api.PageBytes(ctx, api.ListBytes), func(sess fsm.SessionBrief) bool { _, ok := keep(sess); return ok })
+	}
+	page, err := pageSessions(ctx, s, q.Cursor, q.Limit, keep)
+	if err != nil {
+		return page, err
+	}
+	return page, s.FillQueues(ctx, page.Items)
+}
+
+// SessionState converts a stored session to its API form, without the queue, which FillQueues adds.
+func (s *Service) SessionState(sess fsm.SessionBrief) api.SessionState {
+	out := api.SessionState{
+		Session: api.Session{
+			Client: sess.Client, User: sess.User, Node: sess.Node, Address: sess.Address, Protocol: int(sess.Protocol),
+			Subscriptions: sess.Subscriptions - sess.Deposits, Expiry: sess.Expiry,
+		},
+		State: api.SessionAway, Since: s.Store.Wall(sess.Since), Ends: s.Store.Wall(sess.ExpiresAt),
+	}
+	if sess.Node != "" {
+		out.State, out.Ends = api.SessionConnected, time.Time{}
+	}
+	return out
+}

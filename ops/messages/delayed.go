@@ -1,0 +1,128 @@
+package messages
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/ops/listing"
+)
+
+// publishDelayed stores a message to $delayed/SECONDS/TOPIC.
+func (s *Service) publishDelayed(ctx context.Context, m api.Message) (api.Published, error) {
+	seconds, target, ok := topics.SplitDelayed(m.Topic)
+	if !ok {
+		return api.Published{}, fault.DelayInvalid.New(m.Topic, topics.MaxDelay)
+	}
+	m.Topic = target
+	if err := cmp.Or(s.checkMessage(&m), s.checkDiskSpace()); err != nil {
+		return api.Published{}, err
+	}
+	p := PublishItem(m).GetAdminPublish()
+	put := &logpb.DelayedPut{Seconds: seconds, ReceivedAt: time.Now().UnixMilli(), Message: &logpb.Delayed{
+		Topic: p.Topic, Payload: p.Payload, Properties: p.Properties, Qos: p.Qos, Retain: p.Retain, Expiry: p.Expiry,
+		Client: s.publisherID(ctx), FromApi: true, Tenant: api.TenantFrom(ctx),
+	}}
+	r, err := s.proposeAudited(ctx, &logpb.Item{Kind: &logpb.Item_DelayedPut{DelayedPut: put}})
+	if err != nil {
+		return api.Published{}, err
+	}
+	return api.Published{Index: r.Pos.Index(), Position: fsm.Offset{Pos: r.Pos}.String()}, nil
+}
+
+// delayedCursor is the format of a cursor: the due time and the position of the last message of a page.
+const delayedCursor = "%d-%d"
+
+// ListDelayed returns one page of the delayed messages that match a filter, in the order in which they are due.
+func (s *Service) ListDelayed(ctx context.Context, q api.DelayedQuery) (api.Page[api.DelayedMessage], error) {
+	page := api.Page[api.DelayedMessage]{Items: []api.DelayedMessage{}}
+	if err := checkDelayedFilter(q.Filter); err != nil && q.Filter != "" {
+		return page, err
+	}
+	last, room := new(logpb.Delayed), api.PageBytes(ctx, api.ListBytes)
+	if _, err := fmt.Sscanf(q.Cursor, delayedCursor, &last.Due, &last.Pos); err != nil && q.Cursor != "" {
+		return page, fault.Errorf(fault.Invalid, "the cursor is not valid: use the next value of the previous page")
+	}
+	err := s.Store.EachDelayed(last.Due, last.Pos, func(d *logpb.Delayed) bool {
+		switch {
+		case q.Filter != "" && !topics.Match(q.Filter, d.Topic), !listing.Includes(ctx, d.Tenant):
+		case len(page.Items) == q.Limit || room <= 0:
+			page.Next = fmt.Sprintf(delayedCursor, last.Due, last.Pos)
+		default:
+			m := toAPIDelayed(d)
+			page.Items, last = append(page.Items, m), d
+			room -= len(m.Topic) + len(m.Payload) + len(m.Publisher)
+		}
+		return page.Next == "" && ctx.Err() == nil
+	})
+	return page, cmp.Or(err, ctx.Err())
+}
+
+func checkDelayedFilter(filter string) error {
+	if err := topics.ValidFilter(filter); err != nil {
+		return fault.FilterInvalid.New(filter, err)
+	}
+	if topics.IsDelayed(filter) {
+		return fault.Errorf(fault.Invalid, "the filter applies to the topics after $delayed/SECONDS/: leave that prefix out")
+	}
+	return nil
+}
+
+func toAPIDelayed(d *logpb.Delayed) api.DelayedMessage {
+	return api.DelayedMessage{
+		Position: fsm.Offset{Pos: session.Pos(d.Pos)}.String(), Due: time.UnixMilli(d.Due), Topic: d.Topic,
+		Payload: bytes.Clone(d.Payload[:min(len(d.Payload), api.TailPayload)]), Size: len(d.Payload),
+		QoS: int(d.Qos), Retain: d.Retain, Publisher: d.Client, User: d.User,
+	}
+}
+
+// CancelDelayed deletes the delayed message at a position. If it succeeds, the message is never published.
+func (s *Service) CancelDelayed(ctx context.Context, position string) (api.Change, error) {
+	at, err := fsm.ParseOffset(position)
+	if err != nil || at.N != 0 {
+		return api.Change{}, fault.Errorf(fault.Invalid, "%.60q is not a valid position: use one from mqcluster delayed list", position)
+	}
+	cancel := &logpb.DelayedCancel{Pos: uint64(at.Pos)}
+	return s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_DelayedCancel{DelayedCancel: cancel}})
+}
+
+// ClearDelayed cancels the delayed messages whose topics match a filter. It does not count those that are published meanwhile.
+func (s *Service) ClearDelayed(ctx context.Context, filter string) (out api.DelayedCleared, err error) {
+	out.NotApplied = []string{}
+	if err := cmp.Or(checkDelayedFilter(filter), s.Changes.CatchUp(ctx)); err != nil {
+		return out, err
+	}
+	var cancels []*logpb.Item
+	err = s.Store.EachDelayed(0, 0, func(d *logpb.Delayed) bool {
+		if topics.Match(filter, d.Topic) && listing.Includes(ctx, d.Tenant) {
+			cancels = append(cancels, &logpb.Item{Kind: &logpb.Item_DelayedCancel{DelayedCancel: &logpb.DelayedCancel{Pos: d.Pos}}})
+		}
+		return true
+	})
+	if err != nil || len(cancels) == 0 {
+		return out, err
+	}
+	var gone atomic.Int64
+	last, err := s.Changes.ProposeEach(ctx, cancels, func(_ int, err error) error {
+		if err != nil && fault.From(err).Code == fault.DelayedNotFound {
+			gone.Add(1)
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return out, fmt.Errorf("not all of the %d messages were cancelled; run the command again: %w", len(cancels), err)
+	}
+	out.Cancelled = len(cancels) - int(gone.Load())
+	out.Change, err = s.Changes.AwaitApplied(ctx, last)
+	return out, err
+}

@@ -1,0 +1,158 @@
+package messages
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/internal/natural"
+	"github.com/mqcluster/mqcluster/mqtt/session"
+	"github.com/mqcluster/mqcluster/mqtt/topics"
+	"github.com/mqcluster/mqcluster/ops/listing"
+)
+
+// eachRetained calls yield with the retained messages that match filter, in topic order and starting after
+// the topic key after, until yield returns false. It fails if ctx ends.
+func (s *Service) eachRetained(ctx context.Context, filter string, after []byte, yield func(*session.Message) bool) error {
+	if err := topics.ValidFilter(filter); err != nil {
+		return fault.Errorf(fault.Invalid, "the filter %.80q cannot be used: the %w", filter, err)
+	}
+	view := s.Store.View()
+	yield = listing.UntilCancelled(ctx, yield)
+	namespace := listing.Namespace(ctx, s.Store.Policy())
+	err := view.Retained(filter, after, view.Pos(), func(_ session.Pos, m *session.Message) bool {
+		_, visible := namespace.Short(m.Topic)
+		return !visible || yield(m)
+	})
+	if err = errors.Join(err, view.Close()); err != nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+// SetRetained publishes a retained message and waits until the members have applied it.
+func (s *Service) SetRetained(ctx context.Context, r api.RetainedSet) (api.Change, error) {
+	if err := checkPublishTopic(r.Topic); err != nil {
+		return api.Change{}, err
+	}
+	m := api.Message{Topic: r.Topic, Payload: r.Payload, QoS: int(r.QoS), Retain: true}
+	if r.Expiry > 0 {
+		m.Expiry = &r.Expiry
+	}
+	out, err := s.Publish(ctx, m)
+	if err != nil {
+		return api.Change{}, err
+	}
+	return s.Changes.AwaitApplied(ctx, out.Index)
+}
+
+// ClearRetained deletes the retained messages that match filter, by publishing an empty one to each topic.
+func (s *Service) ClearRetained(ctx context.Context, filter string) (out api.RetainedCleared, err error) {
+	out.NotApplied = []string{}
+	if auth.Reserved(filter) { // only the server publishes there, and wildcards do not match these topics
+		if err := api.PrincipalFrom(ctx).Require(api.RoleAdmin, "clearing the server's own topics"); err != nil {
+			return out, err
+		}
+	}
+	var clearing []*logpb.Item
+	publisher := s.publisherID(ctx)
+	err = s.eachRetained(ctx, filter, nil, func(m *session.Message) bool {
+		// QoS 1 makes the deletion reach offline subscribers too.
+		item := PublishItem(api.Message{Topic: m.Topic, QoS: 1, Retain: true})
+		item.GetAdminPublish().Publisher = publisher
+		clearing = append(clearing, item)
+		return true
+	})
+	if err != nil || len(clearing) == 0 {
+		return out, err
+	}
+	last, err := s.Changes.ProposeAll(ctx, clearing)
+	if err != nil {
+		return out, fmt.Errorf("not all of the %d topics were cleared; run the command again: %w", len(clearing), err)
+	}
+	out.Cleared = len(clearing)
+	out.Change, err = s.Changes.AwaitApplied(ctx, last)
+	return out, err
+}
+
+const (
+	maxExampleTopics = 10
+	maxExampleBytes  = 256
+)
+
+// CountRetained returns the number and size of the retained messages that match a filter, with example topics.
+func (s *Service) CountRetained(ctx context.Context, q api.RetainedCountQuery) (api.RetainedCount, error) {
+	out := api.RetainedCount{Examples: []string{}}
+	err := s.eachRetained(ctx, q.Filter, nil, func(m *session.Message) bool {
+		out.Count, out.Bytes = out.Count+1, out.Bytes+int64(len(m.Payload))
+		topic := auth.Shorten(m.Topic, maxExampleBytes)
+		if i, _ := slices.BinarySearchFunc(out.Examples, topic, natural.Compare); i < maxExampleTopics {
+			out.Examples = slices.Insert(out.Examples, i, topic)[:min(out.Count, maxExampleTopics)]
+		}
+		return true
+	})
+	return out, err
+}
+
+// Retained returns one page of the retained messages that match a filter, in topic order.
+func (s *Service) Retained(ctx context.Context, q api.RetainedQuery) (page api.Page[api.RetainedMessage], err error) {
+	page.Items = []api.RetainedMessage{}
+	after, err := base64.RawURLEncoding.DecodeString(q.Cursor)
+	if err != nil {
+		return page, fault.Errorf(fault.Invalid, "the cursor does not belong to this list: start again without a cursor")
+	}
+	payloads, names, full := api.PageBytes(ctx, listing.MaxPayloadBytes), api.PageBytes(ctx, api.ListBytes), false
+	err = s.eachRetained(ctx, cmp.Or(q.Filter, "#"), after, func(m *session.Message) bool {
+		if full = len(page.Items) == q.Limit || payloads < 0 || names <= 0; full {
+			return false
+		}
+		payloads, names = payloads-len(m.Payload), names-len(m.Topic)-len(m.Publisher)
+		page.Items = append(page.Items, s.toAPIRetained(m))
+		return true
+	})
+	if full {
+		last := page.Items[len(page.Items)-1].Topic
+		page.Next = base64.RawURLEncoding.EncodeToString(topics.AppendTopicKey(nil, last))
+	}
+	return page, err
+}
+
+func (s *Service) toAPIRetained(m *session.Message) api.RetainedMessage {
+	return api.RetainedMessage{
+		Topic: m.Topic, Payload: m.Payload, QoS: int(m.QoS), Publisher: m.Publisher,
+		At: s.Store.Wall(m.Stamp), Expires: s.Store.Wall(m.ExpiresAt), Stamp: m.Stamp, ExpiresAt: m.ExpiresAt,
+	}
+}
+
+// RetainedAt returns the retained message of a topic, or a NotFound error.
+func (s *Service) RetainedAt(_ context.Context, topic string) (api.RetainedMessage, error) {
+	if err := checkPublishTopic(topic); err != nil {
+		return api.RetainedMessage{}, err
+	}
+	v := s.Store.View()
+	m, err := ReadRetained(v, topic)
+	if err = errors.Join(err, v.Close()); err != nil {
+		return api.RetainedMessage{}, err
+	}
+	if m == nil {
+		return api.RetainedMessage{}, fault.Errorf(fault.NotFound, "topic %q has no retained message: see GET /v1/retained", topic)
+	}
+	return s.toAPIRetained(m), nil
+}
+
+// ReadRetained returns the retained message of a topic in v, or nil if there is none.
+func ReadRetained(v fsm.View, topic string) (found *session.Message, err error) {
+	err = v.Retained(topic, nil, v.Pos(), func(_ session.Pos, m *session.Message) bool {
+		found = m
+		return false
+	})
+	return found, err
+}
