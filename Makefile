@@ -76,7 +76,7 @@ RACE_INTEGRATION ?= ^Test(ConnectorWebhook|SourceAnswersOfOtherBrokers|Tokens|Ta
 RACE_E2E ?= ^Test(ConnectorBridgeOnce|ConnectorKafka|ConnectorPostgresRows|Enrolment|KillProcess|TwoNodes)$$
 # The packages of race-quick: those whose goroutines carry messages, the state and the node.
 RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/gossip ./cluster/mesh/... ./cluster/raftlog ./connector ./connector/bridge ./fsm ./fsm/backup ./test/routes \
-  ./node ./node/bootstrap ./node/login/... ./ops/s3store ./ops $(addprefix ./ops/,alarms backups change clients explore trace verify)
+  ./node ./node/bootstrap ./login/... ./ops/s3store ./ops $(addprefix ./ops/,alarms backups change clients explore trace verify)
 # Unit tests that race-quick leaves out: they are sequential, and slow with the race detector.
 RACE_SKIP ?= ^Test(DamagedLog|AuditIsKeptByAge|RevocationsAreBounded|SettingUnits|ManySessionsOnOneFilter|HandingOnIsTheSameOnAllNodes|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan)$$
 # The commits of the earlier releases, oldest first. check-api protects their exported Go names.
@@ -436,7 +436,7 @@ history: build $(MQTTJS) ## test history, replay, devices and receipts at full s
 
 .PHONY: samba
 samba: ## run the LDAP tests against a Samba domain controller in a network namespace (needs root, samba-ad-dc, samba-ad-provision, iproute2)
-	$(call gotest,-count=1 -v -timeout 10m -tags samba $(TESTFLAGS) -run '^TestSamba$$' ./node/login/backend,samba)
+	$(call gotest,-count=1 -v -timeout 10m -tags samba $(TESTFLAGS) -run '^TestSamba$$' ./login/backend,samba)
 
 .PHONY: rolling
 rolling: build ## upgrade, kill, drain and replace the nodes of a Terraform cluster at 2,000 messages/s (long form); PREVIOUS=revision

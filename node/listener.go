@@ -20,7 +20,7 @@ import (
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/iolock"
-	"github.com/mqcluster/mqcluster/node/login"
+	"github.com/mqcluster/mqcluster/login"
 	"github.com/mqcluster/mqcluster/ops"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )

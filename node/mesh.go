@@ -21,8 +21,8 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/login"
 	"github.com/mqcluster/mqcluster/node/bootstrap"
-	"github.com/mqcluster/mqcluster/node/login"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

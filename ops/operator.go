@@ -29,7 +29,7 @@ import (
 	"github.com/mqcluster/mqcluster/history"
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/problems"
-	"github.com/mqcluster/mqcluster/node/login"
+	"github.com/mqcluster/mqcluster/login"
 	"github.com/mqcluster/mqcluster/ops/access"
 	"github.com/mqcluster/mqcluster/ops/alarms"
 	"github.com/mqcluster/mqcluster/ops/apply"

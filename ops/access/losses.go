@@ -19,9 +19,9 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/login"
 	"github.com/mqcluster/mqcluster/mqtt/playback"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
-	"github.com/mqcluster/mqcluster/node/login"
 	"github.com/mqcluster/mqcluster/ops/manifest"
 )
 

@@ -25,7 +25,7 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/node/login"
+	"github.com/mqcluster/mqcluster/login"
 	"github.com/mqcluster/mqcluster/ops/change"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/login/backend"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
-	"github.com/mqcluster/mqcluster/node/login/backend"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

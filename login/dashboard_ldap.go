@@ -13,7 +13,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/node/login/backend"
+	"github.com/mqcluster/mqcluster/login/backend"
 )
 
 // maxConfirmationAge limits how long a session's LDAP lookup is cached; auth.sources.remember may lower it.

@@ -23,7 +23,7 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/redact"
-	"github.com/mqcluster/mqcluster/node/login/backend"
+	"github.com/mqcluster/mqcluster/login/backend"
 )
 
 // OldBroker returns a dialer for the broker that clients are being migrated from, and a version that changes

@@ -23,8 +23,8 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/node/login/backend"
-	"github.com/mqcluster/mqcluster/node/login/openid"
+	"github.com/mqcluster/mqcluster/login/backend"
+	"github.com/mqcluster/mqcluster/login/openid"
 )
 
 // Only two things give a dashboard user a role: an api-* role that an operator has assigned to one of the

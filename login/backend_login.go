@@ -16,8 +16,8 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/login/backend"
 	"github.com/mqcluster/mqcluster/mqtt/session"
-	"github.com/mqcluster/mqcluster/node/login/backend"
 )
 
 // A user that a backend accepts is stored through the Raft log, with a password hash in our own format. From

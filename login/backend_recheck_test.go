@@ -7,7 +7,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/node/login/backend"
+	"github.com/mqcluster/mqcluster/login/backend"
 )
 
 func TestLastAnswers(t *testing.T) {

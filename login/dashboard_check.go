@@ -12,8 +12,8 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/redact"
-	"github.com/mqcluster/mqcluster/node/login/backend"
-	"github.com/mqcluster/mqcluster/node/login/openid"
+	"github.com/mqcluster/mqcluster/login/backend"
+	"github.com/mqcluster/mqcluster/login/openid"
 )
 
 // TestLogin diagnoses each enabled dashboard login method, and whether q.User, if set, could log in with it.

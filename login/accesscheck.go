@@ -10,7 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/auth/mechanism"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/node/login/backend"
+	"github.com/mqcluster/mqcluster/login/backend"
 )
 
 // The same access check applies to logins and to open connections, whatever the login method: a client has

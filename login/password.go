@@ -11,7 +11,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/internal/problems"
-	"github.com/mqcluster/mqcluster/node/login/backend"
+	"github.com/mqcluster/mqcluster/login/backend"
 )
 
 // passwordAttempt is the state of one password check that the throttle has admitted.

@@ -10,7 +10,7 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/internal/problems"
-	"github.com/mqcluster/mqcluster/node/login/backend"
+	"github.com/mqcluster/mqcluster/login/backend"
 )
 
 // With auth.sources.http.per_connection, the node of a connection asks the service once, at the login. The answer stays with

@@ -18,8 +18,8 @@ import (
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/problems"
+	"github.com/mqcluster/mqcluster/login/backend"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
-	"github.com/mqcluster/mqcluster/node/login/backend"
 )
 
 // A backend's response is cached for auth.sources.remember. After that the backend is queried again, for
