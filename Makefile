@@ -76,7 +76,7 @@ RACE_INTEGRATION ?= ^Test(ConnectorWebhook|SourceAnswersOfOtherBrokers|Tokens|Ta
 RACE_E2E ?= ^Test(ConnectorBridgeOnce|ConnectorKafka|ConnectorPostgresRows|Enrolment|KillProcess|TwoNodes)$$
 # The packages of race-quick: those whose goroutines carry messages, the state and the node.
 RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/gossip ./cluster/mesh/... ./cluster/raftlog ./connector ./connector/bridge ./fsm ./fsm/backup ./test/routes \
-  ./node ./node/bootstrap ./login/... ./ops/s3store ./ops $(addprefix ./ops/,alarms backups change clients explore trace verify)
+  ./node ./bootstrap ./login/... ./ops/s3store ./ops $(addprefix ./ops/,alarms backups change clients explore trace verify)
 # Unit tests that race-quick leaves out: they are sequential, and slow with the race detector.
 RACE_SKIP ?= ^Test(DamagedLog|AuditIsKeptByAge|RevocationsAreBounded|SettingUnits|ManySessionsOnOneFilter|HandingOnIsTheSameOnAllNodes|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan)$$
 # The commits of the earlier releases, oldest first. check-api protects their exported Go names.

@@ -22,7 +22,7 @@ import (
 func allKinds(t *testing.T) []string {
 	t.Helper()
 	all := slices.Collect(maps.Keys(kinds))
-	inspect(t, "../node/bootstrap/restore_losses.go", func(n ast.Node, constant func(ast.Expr) (string, bool)) {
+	inspect(t, "../bootstrap/restore_losses.go", func(n ast.Node, constant func(ast.Expr) (string, bool)) {
 		if field, ok := n.(*ast.KeyValueExpr); ok {
 			key, _ := field.Key.(*ast.Ident)
 			if kind, ok := constant(field.Value); ok && key != nil && key.Name == "Kind" {

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/ca"
@@ -22,7 +23,6 @@ import (
 	"github.com/mqcluster/mqcluster/internal/datadir"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/login"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/mqcluster/mqcluster/admin"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/ca"
@@ -35,7 +36,6 @@ import (
 	"github.com/mqcluster/mqcluster/internal/floating"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/login"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 	"github.com/mqcluster/mqcluster/ops"
 	"github.com/mqcluster/mqcluster/ops/endpoint"
 	mtls "github.com/mqcluster/mqcluster/tls"

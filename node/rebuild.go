@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/datadir"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
 
 // ErrRebuild is wrapped in the error passed to Deps.Fatal when the process should restart immediately. The

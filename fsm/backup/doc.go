@@ -6,5 +6,5 @@
 // stream with an unknown format version is refused.
 //
 // Package fsm defines the records and builds a state from them, ops decides when a backup is made, and
-// node/bootstrap creates a cluster from one.
+// bootstrap creates a cluster from one.
 package backup

@@ -13,11 +13,11 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 	"github.com/mqcluster/mqcluster/ops/manifest"
 	"github.com/mqcluster/mqcluster/ops/resource"
 )

@@ -18,12 +18,12 @@ import (
 
 	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/backup"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 	"github.com/mqcluster/mqcluster/ops/s3store"
 )
 

@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
 
 // TestUntouched: an import replaces the rules that Init wrote, and none that somebody chose.

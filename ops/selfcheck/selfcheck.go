@@ -1,5 +1,5 @@
 // Package selfcheck compares a node with the others: the Raft log entries that it applied, continuously, and
-// its whole state periodically. If it differs from the quorum, package node/bootstrap rebuilds it.
+// its whole state periodically. If it differs from the quorum, package bootstrap rebuilds it.
 package selfcheck
 
 import (

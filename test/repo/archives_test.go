@@ -26,7 +26,7 @@ const (
 var allowancesMB = map[string]float64{
 	"fsm":                  12, // holds Pebble
 	"node":                 20, // connects all components
-	"node/bootstrap":       11, // opens the store of a stopped node
+	"bootstrap":            11, // opens the store of a stopped node
 	"cmd/mqcluster/app":    16, // calls node.Open
 	"test/harness":         11, // changes records in the Pebble files of a stopped node
 	"test/support/opstest": 11, // opens a store for the tests of services
@@ -80,7 +80,7 @@ func TestCompiledPackagesStaySmall(t *testing.T) {
 // A small package can hold the broker and stay within its allowance, so the rule itself is checked too.
 func TestOnlyTheNodeHoldsTheStoreAndTheBroker(t *testing.T) {
 	for name, holders := range map[string][]string{
-		"*fsm.Store":     {"node", "node/bootstrap", "test/support/opstest"},
+		"*fsm.Store":     {"node", "bootstrap", "test/support/opstest"},
 		"*broker.Broker": {"node"},
 	} {
 		for _, s := range sources(t) {

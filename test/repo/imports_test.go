@@ -116,7 +116,7 @@ var layers = []layer{
 	{dir: "history/receipts", uses: core},
 	{dir: "cluster/diskspace", uses: []string{"config", "cluster/consensus"}},
 	{dir: "cluster/membership", uses: append([]string{"internal/textfile", "cluster/ca", "cluster", "config", "cluster/consensus", "internal/datadir", "cluster/mesh", "api", "tls"}, core...)},
-	{dir: "node/bootstrap", uses: append([]string{"cluster/raftlog", "history", "cluster/membership", "cluster/ca", "cluster", "config", "cluster/consensus", "internal/datadir", "cluster/diskspace", "cluster/mesh", "api", "fsm/backup", "tls"}, core...)},
+	{dir: "bootstrap", uses: append([]string{"cluster/raftlog", "history", "cluster/membership", "cluster/ca", "cluster", "config", "cluster/consensus", "internal/datadir", "cluster/diskspace", "cluster/mesh", "api", "fsm/backup", "tls"}, core...)},
 	{dir: "login/backend", uses: append([]string{"internal/dial", "internal/atomicfile", "config", "mqtt/client", "mqtt/codec", "tls", "internal/textfile"}, domain...)},
 	{dir: "login/openid", uses: []string{"auth", "auth/mechanism", "config", "tls", "internal/textfile"}},
 	{dir: "cluster/ca/est", uses: append([]string{"cluster/ca", "cluster", "api", "tls"}, core...)},
@@ -133,8 +133,8 @@ var layers = []layer{
 	{dir: "ops/manifest", uses: append([]string{"api", "connector/spec", "internal/textfile"}, core...)},
 	{dir: "ops/explore", uses: append([]string{"api", "broker", "cluster", "connector/sparkplug", "mqtt/codec", "test/support/sparkplugtest"}, core...)},
 	{dir: "test/support/opstest", uses: append([]string{"ops/change", "api", "cluster"}, core...)},
-	{dir: "ops", uses: append([]string{"internal/floating", "docs", "ops/s3store", "test/support/opstest", "ops/explore", "auth/sheet", "history/receipts", "history", "ops/manifest", "internal/textfile", "mqtt/codec", "connector/spec", "connector/mapping", "internal/dutycycle", "connector", "cluster/ca/est", "alarm", "admin/syslog", "login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "admin", "api", "tls", "fsm/backup", "internal/escape"}, core...)},
-	{dir: "node", uses: append([]string{"internal/floating", "node/lockout", "test/support/rawmqtt", "alarm", "history", "mqtt/codec", "ops", "connector", "cluster/ca/est", "login", "node/bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "cluster/gossip", "admin", "api", "tls", "fsm/backup", "auth/mechanism", "internal/escape", "internal/textfile"}, core...)},
+	{dir: "ops", uses: append([]string{"internal/floating", "docs", "ops/s3store", "test/support/opstest", "ops/explore", "auth/sheet", "history/receipts", "history", "ops/manifest", "internal/textfile", "mqtt/codec", "connector/spec", "connector/mapping", "internal/dutycycle", "connector", "cluster/ca/est", "alarm", "admin/syslog", "login", "bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "admin", "api", "tls", "fsm/backup", "internal/escape"}, core...)},
+	{dir: "node", uses: append([]string{"internal/floating", "node/lockout", "test/support/rawmqtt", "alarm", "history", "mqtt/codec", "ops", "connector", "cluster/ca/est", "login", "bootstrap", "cluster/membership", "cluster/diskspace", "cluster/ca", "internal/datadir", "config", "cluster", "broker", "cluster/consensus", "cluster/mesh", "cluster/gossip", "admin", "api", "tls", "fsm/backup", "auth/mechanism", "internal/escape", "internal/textfile"}, core...)},
 	// Programs that are started on this machine, and clusters of nodes among them.
 	{dir: "internal/poll", pure: true},
 	{dir: "internal/floating", uses: []string{"internal/haproxy"}},
@@ -161,7 +161,7 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/history", uses: []string{"cmd/mqcluster/cli", "auth/sheet", "internal/escape", "config", "api", "internal/fault"}},
 	{dir: "cmd/mqcluster/mqttclient", uses: []string{"cmd/mqcluster/cli", "tls"}},
 	{dir: "cmd/mqcluster/doctor", uses: []string{"alarm", "cmd/mqcluster/cli", "cmd/mqcluster/mqttclient", "config", "api", "internal/datadir", "internal/fault", "internal/textfile", "ops/manifest", "ops/kinds", "tls"}},
-	{dir: "cmd", uses: append([]string{"alarm", "ops/s3store", "history", "node", "internal/wakeup", "internal/problems", "node/bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/bench", "cmd/mqcluster/demo", "cmd/mqcluster/migrate/mosquitto", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
+	{dir: "cmd", uses: append([]string{"alarm", "ops/s3store", "history", "node", "internal/wakeup", "internal/problems", "bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/bench", "cmd/mqcluster/demo", "cmd/mqcluster/migrate/mosquitto", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
 	// The simulation plugs the parts together without what needs a machine.
 	{dir: "test/sim", uses: append([]string{"cluster/raftlog", "broker", "cluster", "cluster/consensus", "history", "cluster/mesh", "history/receipts", "test"}, core...)},
 	{dir: "test/routes", uses: []string{"cluster/gossip", "cluster/mesh", "internal/wakeup", "mqtt/session"}},

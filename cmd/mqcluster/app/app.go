@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/access"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/alarms"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/certs"
@@ -27,7 +28,6 @@ import (
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/servers"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/tenant"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
 
 // App is the mqcluster command line. Its dependencies are fields, so that tests can run it with a fake node.

@@ -16,11 +16,11 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm/backup"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 	"github.com/mqcluster/mqcluster/ops/s3store"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )

@@ -31,10 +31,10 @@ import (
 
 	"github.com/mqcluster/mqcluster/admin"
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/fault"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
 
 // fakeApp is the real command line over a node that only pretends: its admin API

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/history"
 	"github.com/mqcluster/mqcluster/internal/datadir"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
 
 // defaultWillGrace is how long clients have to reconnect after a restore before their last wills are

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/fsm/backup"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/dev"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/node"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
 
 // shutdownMargin is the time that a shutdown may take in addition to the drain, to transfer leadership before

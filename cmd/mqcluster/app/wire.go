@@ -10,13 +10,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/mqcluster/mqcluster/bootstrap"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/demo"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/node"
-	"github.com/mqcluster/mqcluster/node/bootstrap"
 )
 
 // New returns the command line with its real dependencies. open is OpenNode, or a test's wrapper of it.
