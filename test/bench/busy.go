@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 const (
@@ -84,21 +84,21 @@ type busyPhase struct {
 // password. It kills the leader, starts it again, and has a third of the clients reconnect at once,
 // several times. README.md lists what makes it fail.
 func (s *starter) busyCase() bench.Case {
-	return bench.Case{Name: "fleet", Run: func(ctx context.Context, t bench.Target, _ load.Config) (_ load.Report, err error) {
+	return bench.Case{Name: "fleet", Run: func(ctx context.Context, t bench.Target, _ loadgen.Config) (_ loadgen.Report, err error) {
 		if t.Name != balancedTarget {
-			return load.Report{}, fmt.Errorf("this case needs the target %s", balancedTarget)
+			return loadgen.Report{}, fmt.Errorf("this case needs the target %s", balancedTarget)
 		}
 		// A round ends by killing the nodes. Fresh would also restart them before the first round.
 		if !s.clusters[t.Name].Nodes[0].Process().Running() {
 			if t, err = t.Restart(ctx); err != nil {
-				return load.Report{}, err
+				return loadgen.Report{}, err
 			}
 		}
 		b := &busyRun{options: s.busy, share: busyShare{Plan: s.busy.plan}, address: t.Addrs[0]}
 		if err := b.enrol(ctx, s.clusters[t.Name], s.pki); err != nil {
-			return load.Report{}, err
+			return loadgen.Report{}, err
 		}
-		return s.runFleet(ctx, "fleet", t, s.busy.plan.all(), b.share.shares(t.Addrs), func(ctx context.Context, p *fleetRun, report *load.Report) error {
+		return s.runFleet(ctx, "fleet", t, s.busy.plan.all(), b.share.shares(t.Addrs), func(ctx context.Context, p *fleetRun, report *loadgen.Report) error {
 			b.fleetRun = p
 			defer b.describe(report)
 			if err := b.disturb(ctx, report); err != nil {
@@ -123,7 +123,7 @@ func (b *busyRun) enrol(ctx context.Context, c *localcluster.Cluster, certificat
 }
 
 // disturb runs all phases, and returns when the last message is acknowledged.
-func (b *busyRun) disturb(ctx context.Context, report *load.Report) error {
+func (b *busyRun) disturb(ctx context.Context, report *loadgen.Report) error {
 	if err := b.measure(ctx, connectPhase, func() error { return b.connect(ctx) }); err != nil {
 		return err
 	}
@@ -247,7 +247,7 @@ func (b *busyRun) storm(ctx context.Context) error {
 }
 
 // countPasswordChecks reports how the nodes have checked passwords since they last started.
-func (b *busyRun) countPasswordChecks(ctx context.Context, report *load.Report) error {
+func (b *busyRun) countPasswordChecks(ctx context.Context, report *loadgen.Report) error {
 	hashed, hashedErr := sumOf(ctx, b.nodes, hashedPasswords)
 	remembered, rememberedErr := sumOf(ctx, b.nodes, `mqcluster_node_password_checks_total{how="remembered"}`)
 	report.AddFigure("hashed", "passwords", hashed)

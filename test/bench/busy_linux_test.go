@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
@@ -164,7 +164,7 @@ func TestBusyFleetDetectsPlantedFaults(t *testing.T) {
 			case "a client stays away":
 				b.victims, b.killed = 1, time.Now()
 			}
-			err := b.judge(t.Context(), new(load.Report), settle, audit)
+			err := b.judge(t.Context(), new(loadgen.Report), settle, audit)
 			if (err == nil) != (tt.want == "") || !strings.Contains(fmt.Sprint(err), tt.want) {
 				t.Errorf("got %v, want %q", err, tt.want)
 			}

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // judge makes the checks of every fleet, and then those that only the busy fleet has.
-func (b *busyRun) judge(ctx context.Context, report *load.Report, settle, audit time.Duration) error {
+func (b *busyRun) judge(ctx context.Context, report *loadgen.Report, settle, audit time.Duration) error {
 	errs := []error{b.finishWithin(ctx, settle, report, true)}
 	stale, err := b.countStaleStates(ctx, audit)
 	errs = append(errs, err)
@@ -113,7 +113,7 @@ func (b *busyRun) connectAuditor(ctx context.Context) (*rawmqtt.Client, error) {
 }
 
 // describe adds what is measured but not judged to the report, also after a failure.
-func (b *busyRun) describe(report *load.Report) {
+func (b *busyRun) describe(report *loadgen.Report) {
 	note := func(format string, args ...any) { report.Notes = append(report.Notes, fmt.Sprintf(format, args...)) }
 	report.AddFigure("clients", "", float64(b.devices))
 	report.AddFigure("resumed", "TLS sessions", float64(b.now.Resumed))
@@ -143,16 +143,16 @@ func (b *busyRun) describe(report *load.Report) {
 }
 
 // outside summarises the timings that overlap none of the periods.
-func outside(all []timing, kind timingKind, periods []period) *load.Quantiles {
+func outside(all []timing, kind timingKind, periods []period) *loadgen.Quantiles {
 	return summarise(all, func(t timing) bool { return t.Kind == kind && !t.overlaps(periods...) })
 }
 
 // ofBystanders summarises the timings during a storm of the clients that take no part in it.
-func ofBystanders(all []timing, kind timingKind, storm period) *load.Quantiles {
+func ofBystanders(all []timing, kind timingKind, storm period) *loadgen.Quantiles {
 	return summarise(all, func(t timing) bool { return t.Kind == kind && !t.Storm && t.overlaps(storm) })
 }
 
-func formatQuantiles(q *load.Quantiles) string {
+func formatQuantiles(q *loadgen.Quantiles) string {
 	if q.Count == 0 {
 		return "not measured"
 	}

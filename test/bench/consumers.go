@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/loadgen"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -58,7 +58,7 @@ func sendAll(c *rawmqtt.Client, count int, answer byte, packet func(i int, id ui
 // workersCase measures how fast consumers drain a backlog: a plain subscriber and a worker with Receive Maximum 1, and
 // three workers with 20.
 func workersCase() bench.Case {
-	return bench.Case{Name: "workers", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (r load.Report, err error) {
+	return bench.Case{Name: "workers", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ loadgen.Config) (r loadgen.Report, err error) {
 		plain, err1 := drainBacklog(ctx, t, "plain", "", 1, 1, 10_000)
 		one, err2 := drainBacklog(ctx, t, "one", "$share/pool/", 1, 1, 10_000)
 		three, err3 := drainBacklog(ctx, t, "three", "$share/pool/", 3, 20, 50_000)
@@ -131,7 +131,7 @@ func drainBacklog(ctx context.Context, t bench.Target, name, prefix string, cons
 // tagsCase has a stored session subscribe to many filters, each with a SUBSCRIBE of its own, and then again, as a SCADA
 // system does after it has reconnected.
 func tagsCase() bench.Case {
-	return bench.Case{Name: "tags", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (r load.Report, err error) {
+	return bench.Case{Name: "tags", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ loadgen.Config) (r loadgen.Report, err error) {
 		const few, many = 4000, 40_000
 		for _, pass := range []string{"first", "repeated"} {
 			cpuOfFew, _, err1 := subscribeToTags(ctx, t, few)

@@ -13,13 +13,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // sizingCosts are the model from which the sample's sizing figures are computed.
 var sizingCosts = []float64{12, 3, 0.5, 4, 2, 0.25}
 
-var fleetFigures = []load.Figure{
+var fleetFigures = []loadgen.Figure{
 	{Name: "devices", Value: 15_000}, {Name: "steady CPU", Value: 45}, {Name: "connect CPU", Value: 500},
 	{Name: "memory per device", Value: 48}, {Name: "peak anonymous memory", Value: 250}, {Name: "memory", Value: 32},
 	{Name: "outage 99%", Value: 12}, {Name: "outage all", Value: 14}, {Name: "leader worst delay", Value: 3},
@@ -38,16 +38,16 @@ func sample(t *testing.T) *results {
 		}
 		var rows []bench.Row
 		for i, k := range cases {
-			figures := []load.Figure{{Name: "peak memory", Value: 512}, {Name: "pause", Value: 950}, {Name: "age", Value: 120}}
+			figures := []loadgen.Figure{{Name: "peak memory", Value: 512}, {Name: "pause", Value: 950}, {Name: "age", Value: 120}}
 			figures = append(figures, fleetFigures...)
 			if sec.suite == "sizing" {
 				for _, name := range resources {
-					figures = append(figures, load.Figure{Name: name, Value: dot(sizingCosts, sizingLoads[i].terms())})
+					figures = append(figures, loadgen.Figure{Name: name, Value: dot(sizingCosts, sizingLoads[i].terms())})
 				}
 			}
 			for target := range strings.SplitSeq(sec.targets, ",") {
 				rows = append(rows, bench.Row{Case: k.Name, Target: target, Rate: 5000, CPU: 130, P50: 2.5, P99: 11, Figures: figures,
-					Reports: slices.Repeat([]load.Report{{Figures: figures}}, sec.rounds)})
+					Reports: slices.Repeat([]loadgen.Report{{Figures: figures}}, sec.rounds)})
 			}
 		}
 		r.replace(sec.suite, rows, nil)
@@ -85,7 +85,7 @@ func TestTargets(t *testing.T) {
 func TestModelRecoversItsCostsAndIgnoresTheChecks(t *testing.T) {
 	r := sample(t)
 	check := sizingLoads[len(sizingLoads)-1]
-	r.Row(check.name(), "three").Figures = []load.Figure{{Name: "CPU", Value: 1000}}
+	r.Row(check.name(), "three").Figures = []loadgen.Figure{{Name: "CPU", Value: 1000}}
 	for i, term := range r.Model().Terms {
 		if math.Abs(term.Costs[0]-sizingCosts[i]) > 1e-3 {
 			t.Errorf("%s costs %v, want %v", term.Name, term.Costs[0], sizingCosts[i])

@@ -13,21 +13,21 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // durableLoads go to persistent sessions, with random payloads.
-var durableLoads = map[string]load.Config{
-	"64B":   {Scenario: load.Pairs, Clients: 100, Window: 100, QoS: 1, Size: 64},
-	"1KiB":  {Scenario: load.Pairs, Clients: 100, Window: 20, QoS: 1, Size: 1 << 10},
-	"16KiB": {Scenario: load.Pairs, Clients: 20, Window: 20, QoS: 1, Size: 16 << 10},
-	"500KB": {Scenario: load.Pairs, Clients: 20, Window: 4, QoS: 1, Size: 500_000},
-	"paced": {Scenario: load.Rate, Clients: 100, Rate: 1000, QoS: 1, Size: 64},
-	"wait1": {Scenario: load.Pairs, Clients: 1, Window: 1, QoS: 1, Size: 64},
-	"wait2": {Scenario: load.Pairs, Clients: 1, Window: 1, QoS: 2, Size: 64},
+var durableLoads = map[string]loadgen.Config{
+	"64B":   {Scenario: loadgen.Pairs, Clients: 100, Window: 100, QoS: 1, Size: 64},
+	"1KiB":  {Scenario: loadgen.Pairs, Clients: 100, Window: 20, QoS: 1, Size: 1 << 10},
+	"16KiB": {Scenario: loadgen.Pairs, Clients: 20, Window: 20, QoS: 1, Size: 16 << 10},
+	"500KB": {Scenario: loadgen.Pairs, Clients: 20, Window: 4, QoS: 1, Size: 500_000},
+	"paced": {Scenario: loadgen.Rate, Clients: 100, Rate: 1000, QoS: 1, Size: 64},
+	"wait1": {Scenario: loadgen.Pairs, Clients: 1, Window: 1, QoS: 1, Size: 64},
+	"wait2": {Scenario: loadgen.Pairs, Clients: 1, Window: 1, QoS: 2, Size: 64},
 }
 
 // snapshotWithin bounds how long a run is extended for a snapshot.
@@ -41,19 +41,19 @@ const (
 func (s *starter) durableCase(name string, each time.Duration) (bench.Case, bool) {
 	c, ok := durableLoads[name]
 	c.Duration, c.Persistent, c.Random, c.Strict, c.Wait = each, true, true, true, 20*time.Second
-	return bench.Case{Name: name, Config: c, Run: func(ctx context.Context, t bench.Target, c load.Config) (load.Report, error) {
+	return bench.Case{Name: name, Config: c, Run: func(ctx context.Context, t bench.Target, c loadgen.Config) (loadgen.Report, error) {
 		return s.runDurable(ctx, name, t, c)
 	}}, ok
 }
 
 // runDurable runs a load, and adds its disk writes, memory, snapshots and delays to the report.
-func (s *starter) runDurable(ctx context.Context, name string, t bench.Target, c load.Config) (load.Report, error) {
+func (s *starter) runDurable(ctx context.Context, name string, t bench.Target, c loadgen.Config) (loadgen.Report, error) {
 	s.settle()
 	o := &observer{pids: t.PIDs}
 	if cluster := s.clusters[t.Name]; cluster != nil {
 		o.nodes = cluster.Nodes
 	}
-	fullLoad := c.Scenario == load.Pairs && c.Window > 1
+	fullLoad := c.Scenario == loadgen.Pairs && c.Window > 1
 	if s.snapshots && fullLoad && o.nodes != nil {
 		o.enough = make(chan struct{})
 		c.Until = o.enough
@@ -74,7 +74,7 @@ func (s *starter) runDurable(ctx context.Context, name string, t bench.Target, c
 			}
 		})
 	}
-	report, err := load.Run(ctx, c)
+	report, err := loadgen.Run(ctx, c)
 	if err = errors.Join(err, o.stop(ctx)); report.Delivered == 0 {
 		return report, err
 	}

@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/loadgen"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/virtualclock"
 )
@@ -194,20 +194,20 @@ func (all fleet) enrol(ctx context.Context, c *localcluster.Cluster, t bench.Tar
 // failoverCase kills the leader of a cluster with a fleet, and measures how its devices move to
 // the other nodes.
 func (s *starter) failoverCase() bench.Case {
-	return bench.Case{Name: "failover", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (load.Report, error) {
+	return bench.Case{Name: "failover", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ loadgen.Config) (loadgen.Report, error) {
 		if t.Name != youngFleet && t.Name != agedFleet {
-			return load.Report{}, fmt.Errorf("this case needs the target %s or %s", youngFleet, agedFleet)
+			return loadgen.Report{}, fmt.Errorf("this case needs the target %s or %s", youngFleet, agedFleet)
 		}
 		c, all := s.clusters[t.Name], make(fleet, cmp.Or(s.devices, 3000))
 		defer c.Kill() // a graceful stop is slow without a quorum
 		defer all.each(1, func(_ int, d *device) error { d.close(); return nil })
 		if err := all.enrol(ctx, c, t); err != nil {
-			return load.Report{}, err
+			return loadgen.Report{}, err
 		}
 		var age time.Duration
 		if t.Name == agedFleet {
 			if err := s.letAge(ctx, c); err != nil {
-				return load.Report{}, err
+				return loadgen.Report{}, err
 			}
 			age = s.age
 		}
@@ -218,7 +218,7 @@ func (s *starter) failoverCase() bench.Case {
 	}}
 }
 
-func (s *starter) failOver(ctx context.Context, t bench.Target, all fleet) (report load.Report, err error) {
+func (s *starter) failOver(ctx context.Context, t bench.Target, all fleet) (report loadgen.Report, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	leader, others, err := s.leaderOf(ctx, t.Name)

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 const (
@@ -71,7 +71,7 @@ func (r *onlineRecord) observe(online int) {
 func (r *onlineRecord) excuse() { r.peak = 0 }
 
 // fleetStory is what a case does with a fleet.
-type fleetStory func(context.Context, *fleetRun, *load.Report) error
+type fleetStory func(context.Context, *fleetRun, *loadgen.Report) error
 
 // quietFleetCase runs a story on a new target, with the collectors connected and the devices not yet started.
 func (s *starter) quietFleetCase(name string, devices int, story fleetStory) bench.Case {
@@ -80,8 +80,8 @@ func (s *starter) quietFleetCase(name string, devices int, story fleetStory) ben
 
 // quietFleetCaseWith is quietFleetCase for devices that log in.
 func (s *starter) quietFleetCaseWith(name string, devices int, a accounts, story fleetStory) bench.Case {
-	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (load.Report, error) {
-		return s.runFleet(ctx, name, t, devices, quietShares(devices, t.Addrs, s.habits, a), func(ctx context.Context, p *fleetRun, report *load.Report) error {
+	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ loadgen.Config) (loadgen.Report, error) {
+		return s.runFleet(ctx, name, t, devices, quietShares(devices, t.Addrs, s.habits, a), func(ctx context.Context, p *fleetRun, report *loadgen.Report) error {
 			if err := p.await(ctx, readyIn, "the collectors connect", p.hasCollectors); err != nil {
 				return err
 			}
@@ -92,7 +92,7 @@ func (s *starter) quietFleetCaseWith(name string, devices int, a accounts, story
 }
 
 // runFleet starts a load process for each share and runs the story. Afterwards it kills the target.
-func (s *starter) runFleet(ctx context.Context, name string, t bench.Target, devices int, shares []share, story fleetStory) (report load.Report, err error) {
+func (s *starter) runFleet(ctx context.Context, name string, t bench.Target, devices int, shares []share, story fleetStory) (report loadgen.Report, err error) {
 	p := &fleetRun{devices: devices, began: time.Now(), printed: time.Now(), phase: "start"}
 	if c := s.clusters[t.Name]; c != nil {
 		p.nodes, p.balancers = c.Nodes, s.balancers[t.Name]
@@ -202,11 +202,11 @@ func (p *fleetRun) awaitDevices(ctx context.Context, since time.Time) (most, all
 }
 
 // finish stops the readings, waits for those in transit, and judges the run.
-func (p *fleetRun) finish(ctx context.Context, report *load.Report, stores bool) error {
+func (p *fleetRun) finish(ctx context.Context, report *loadgen.Report, stores bool) error {
 	return p.finishWithin(ctx, drainWithin, report, stores)
 }
 
-func (p *fleetRun) finishWithin(ctx context.Context, timeout time.Duration, report *load.Report, stores bool) error {
+func (p *fleetRun) finishWithin(ctx context.Context, timeout time.Duration, report *loadgen.Report, stores bool) error {
 	p.phase = "finish"
 	if err := p.sample(ctx, order{Stop: true}); err != nil {
 		return err
@@ -300,6 +300,6 @@ func (p *fleetRun) begin(ctx context.Context, phase string, slice time.Duration)
 }
 
 // quantiles summarises the delays of this phase's readings.
-func (p *fleetRun) quantiles() *load.Quantiles {
+func (p *fleetRun) quantiles() *loadgen.Quantiles {
 	return summarise(p.timings[p.phaseStart:], func(t timing) bool { return t.Kind == deliveryTime })
 }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // atRest is how long gossip is watched while nothing happens.
@@ -18,29 +18,29 @@ const atRest = 8 * time.Second
 // spreading makes the case of many filters ask every node but the subscribers', and
 // measure what the nodes of a cluster gossip at rest, before and after.
 func (s *starter) spreading(k bench.Case) bench.Case {
-	k.Run = func(ctx context.Context, t bench.Target, c load.Config) (load.Report, error) {
+	k.Run = func(ctx context.Context, t bench.Target, c loadgen.Config) (loadgen.Report, error) {
 		others := slices.DeleteFunc(slices.Clone(t.Addrs), func(a string) bool { return slices.Contains(c.SubAddrs, a) })
 		cluster := s.clusters[t.Name]
 		if len(others) == 0 || cluster == nil {
-			return load.Run(ctx, c)
+			return loadgen.Run(ctx, c)
 		}
 		c.PubAddrs = others
 		if err := acquainted(ctx, cluster); err != nil {
-			return load.Report{}, err
+			return loadgen.Report{}, err
 		}
 		before, err := gossipRate(ctx, cluster, atRest)
 		if err != nil {
-			return load.Report{}, err
+			return loadgen.Report{}, err
 		}
 		var after float64
 		c.AfterFill = func(ctx context.Context) (err error) {
 			after, err = gossipRate(ctx, cluster, atRest)
 			return err
 		}
-		report, err := load.Run(ctx, c)
+		report, err := loadgen.Run(ctx, c)
 		report.Figures = append(report.Figures,
-			load.Figure{Name: "gossip at rest", Unit: "bytes/s", Value: after},
-			load.Figure{Name: "gossip after", Unit: "of before", Value: after / max(before, 1)})
+			loadgen.Figure{Name: "gossip at rest", Unit: "bytes/s", Value: after},
+			loadgen.Figure{Name: "gossip after", Unit: "of before", Value: after / max(before, 1)})
 		return report, err
 	}
 	return k

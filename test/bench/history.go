@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // startRecording starts three nodes that record the whole load. The history is so small that every
@@ -35,8 +35,8 @@ func record(ctx context.Context, n *localcluster.Node, maxBytes string, flags ..
 // and after the tenth.
 func (s *starter) historyCase(messages int) bench.Case {
 	const periods, topics = 10, 1000
-	period := load.Config{Scenario: load.Pairs, Clients: topics, Count: max(messages/periods/topics, 1), QoS: 1, Window: 10, Size: 64, Strict: true}
-	return bench.Case{Name: "history", Fresh: true, MaxRounds: 1, Config: period, Run: func(ctx context.Context, t bench.Target, c load.Config) (report load.Report, err error) {
+	period := loadgen.Config{Scenario: loadgen.Pairs, Clients: topics, Count: max(messages/periods/topics, 1), QoS: 1, Window: 10, Size: 64, Strict: true}
+	return bench.Case{Name: "history", Fresh: true, MaxRounds: 1, Config: period, Run: func(ctx context.Context, t bench.Target, c loadgen.Config) (report loadgen.Report, err error) {
 		n := s.last(t.Name)
 		if n == nil {
 			return report, errors.New("the history case needs a cluster that this program has started")
@@ -49,7 +49,7 @@ func (s *starter) historyCase(messages int) bench.Case {
 		var costs []readCost
 		for i := range periods {
 			began := time.Now()
-			if report, err = load.Run(ctx, c); err != nil {
+			if report, err = loadgen.Run(ctx, c); err != nil {
 				return report, err
 			}
 			if i == 0 || i == periods-1 {

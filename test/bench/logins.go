@@ -13,15 +13,15 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
+	"github.com/mqcluster/mqcluster/loadgen"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
 // loginsCase compares how long users with generated passwords need to log in after all nodes were
 // killed, and again when the nodes have seen the passwords.
 func (s *starter) loginsCase() bench.Case {
-	return bench.Case{Name: "logins", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (report load.Report, err error) {
+	return bench.Case{Name: "logins", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ loadgen.Config) (report loadgen.Report, err error) {
 		c := s.clusters[t.Name]
 		if c == nil {
 			return report, errors.New("this case needs mqcluster")

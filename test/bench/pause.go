@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // leaderSignals are keyed by the name of the case.
@@ -21,11 +21,11 @@ var leaderSignals = map[string]syscall.Signal{"sigkill": syscall.SIGKILL, "sigst
 // and its subscriber are on the two other nodes.
 func (s *starter) pauseCase(name string, signal syscall.Signal) bench.Case {
 	const margin = 500 * time.Millisecond // of load before the signal and after the election
-	c := load.Config{Scenario: load.Pairs, Clients: 1, Window: 1, QoS: 1, Size: 64, Persistent: true, Random: true, Duration: margin, Wait: readyIn}
-	return bench.Case{Name: name, Config: c, Fresh: true, Run: func(ctx context.Context, t bench.Target, c load.Config) (load.Report, error) {
+	c := loadgen.Config{Scenario: loadgen.Pairs, Clients: 1, Window: 1, QoS: 1, Size: 64, Persistent: true, Random: true, Duration: margin, Wait: readyIn}
+	return bench.Case{Name: name, Config: c, Fresh: true, Run: func(ctx context.Context, t bench.Target, c loadgen.Config) (loadgen.Report, error) {
 		leader, others, err := s.leaderOf(ctx, t.Name)
 		if err != nil {
-			return load.Report{}, err
+			return loadgen.Report{}, err
 		}
 		defer s.clusters[t.Name].Kill() // a graceful stop is slow without a quorum
 		var failure error
@@ -42,7 +42,7 @@ func (s *starter) pauseCase(name string, signal syscall.Signal) bench.Case {
 				})
 			})
 		}
-		report, err := load.Run(ctx, c)
+		report, err := loadgen.Run(ctx, c)
 		wg.Wait()
 		if report.AckLatency != nil {
 			report.AddFigure("pause", "ms", report.AckLatency.Max)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // The phases of a power cut, with which the names of their figures begin.
@@ -23,7 +23,7 @@ var powercutPhases = []string{connectPhase, leaderPhase, outagePhase}
 // powercutCase connects a fleet, kills the leader, and then kills all nodes. Killed nodes are started
 // again immediately. After each phase the fleet runs undisturbed for the given time.
 func (s *starter) powercutCase(name string, devices int, rest time.Duration) bench.Case {
-	return s.quietFleetCase(name, devices, func(ctx context.Context, p *fleetRun, report *load.Report) error {
+	return s.quietFleetCase(name, devices, func(ctx context.Context, p *fleetRun, report *loadgen.Report) error {
 		var terms, leases float64
 		var err error
 		for _, phase := range powercutPhases {
@@ -63,12 +63,12 @@ func (s *starter) largePowercutCases(rest time.Duration) []bench.Case {
 	small, large := s.powercutCase(smallPowercut, fewer, rest), s.powercutCase(largePowercut, devices, rest)
 	runSmall, runLarge := small.Run, large.Run
 	seconds := map[string]float64{} // of the smaller fleet's last round, by target
-	small.Run = func(ctx context.Context, t bench.Target, c load.Config) (load.Report, error) {
+	small.Run = func(ctx context.Context, t bench.Target, c loadgen.Config) (loadgen.Report, error) {
 		report, err := runSmall(ctx, t, c)
 		seconds[t.Name] = returnTime(report)
 		return report, err
 	}
-	large.Run = func(ctx context.Context, t bench.Target, c load.Config) (load.Report, error) {
+	large.Run = func(ctx context.Context, t bench.Target, c loadgen.Config) (loadgen.Report, error) {
 		report, err := runLarge(ctx, t, c)
 		if base, took := seconds[t.Name], returnTime(report); base > 0 && took > 0 {
 			report.Notes = append(report.Notes, fmt.Sprintf(
@@ -81,7 +81,7 @@ func (s *starter) largePowercutCases(rest time.Duration) []bench.Case {
 }
 
 // returnTime is the seconds until 99% of the devices were back after all nodes were killed, or 0.
-func returnTime(report load.Report) float64 {
+func returnTime(report loadgen.Report) float64 {
 	row := result{Row: bench.Row{Figures: report.Figures}}
 	return row.Value(outagePhase + " 99%")
 }
@@ -94,7 +94,7 @@ type outcome struct {
 	terms, leases float64       // beyond those that the kill forces
 }
 
-func (o outcome) addTo(report *load.Report, phase string, devices int) {
+func (o outcome) addTo(report *loadgen.Report, phase string, devices int) {
 	report.AddFigure(phase+" 99%", "s", o.most.Seconds())
 	report.AddFigure(phase+" all", "s", o.all.Seconds())
 	report.AddFigure(phase+" CPU", "s", o.cpu.Seconds())

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 const steadyPhase = "steady"
@@ -23,7 +23,7 @@ func (s *starter) quietCase(length time.Duration) bench.Case {
 }
 
 func (s *starter) quietStory(length time.Duration) fleetStory {
-	return func(ctx context.Context, p *fleetRun, report *load.Report) error {
+	return func(ctx context.Context, p *fleetRun, report *loadgen.Report) error {
 		_, empty := p.usage()
 		if err := p.measureConnect(ctx, report); err != nil {
 			return err
@@ -42,7 +42,7 @@ func (s *starter) quietStory(length time.Duration) fleetStory {
 	}
 }
 
-func (p *fleetRun) measureConnect(ctx context.Context, report *load.Report) error {
+func (p *fleetRun) measureConnect(ctx context.Context, report *loadgen.Report) error {
 	_, first, err := p.leader(ctx)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func (p *fleetRun) measureConnect(ctx context.Context, report *load.Report) erro
 	return errors.Join(err, scrapeErr)
 }
 
-func (p *fleetRun) measureSteady(ctx context.Context, report *load.Report, length time.Duration) error {
+func (p *fleetRun) measureSteady(ctx context.Context, report *loadgen.Report, length time.Duration) error {
 	_, first, err := p.leader(ctx)
 	if err = errors.Join(err, p.sample(ctx, order{})); err != nil {
 		return err

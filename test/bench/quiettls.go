@@ -13,14 +13,14 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 const quietTLS = "quiet-tls"
 
 // quietTLSCase is quietCase for devices that each have a certificate and a password.
 func (s *starter) quietTLSCase(length time.Duration) bench.Case {
-	return bench.Case{Name: quietTLS, Fresh: true, Run: func(ctx context.Context, t bench.Target, cfg load.Config) (report load.Report, err error) {
+	return bench.Case{Name: quietTLS, Fresh: true, Run: func(ctx context.Context, t bench.Target, cfg loadgen.Config) (report loadgen.Report, err error) {
 		devices := cmp.Or(s.devices, quietDevices)
 		a := accounts{TLS: &authorities{Roots: s.pki.authority.CertPEM()}}
 		if a.TLS.CACert, a.TLS.CAKey, err = s.pki.authority.PEM(); err != nil {

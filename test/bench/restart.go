@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // restartCase measures how soon a node with a large state serves again after
@@ -20,27 +20,27 @@ import (
 // 99th percentile is the time from exec to 200 of /readyz.
 func (s *starter) restartCase(topics, messages int) bench.Case {
 	const publishers, sessions = 100, 100
-	fill := load.Config{Scenario: load.Retained, Clients: publishers, Count: topics / publishers, QoS: 1, Size: 64, Strict: true}
-	return bench.Case{Name: "restart", Config: fill, Run: func(ctx context.Context, t bench.Target, c load.Config) (load.Report, error) {
+	fill := loadgen.Config{Scenario: loadgen.Retained, Clients: publishers, Count: topics / publishers, QoS: 1, Size: 64, Strict: true}
+	return bench.Case{Name: "restart", Config: fill, Run: func(ctx context.Context, t bench.Target, c loadgen.Config) (loadgen.Report, error) {
 		last := s.last(t.Name)
 		if last == nil {
-			return load.Report{}, errors.New("only clusters that this program has started are restarted")
+			return loadgen.Report{}, errors.New("only clusters that this program has started are restarted")
 		}
 		before, err := memory(last.Process().PID())
 		if err != nil {
-			return load.Report{}, err
+			return loadgen.Report{}, err
 		}
-		var out load.Report
+		var out loadgen.Report
 		c.PIDs = nil // one of them is to be another
 		c.AfterFill = func(ctx context.Context) error {
 			q := c
-			q.Scenario, q.Clients, q.Count, q.Persistent = load.Offline, sessions, messages/sessions, true
+			q.Scenario, q.Clients, q.Count, q.Persistent = loadgen.Offline, sessions, messages/sessions, true
 			q.AfterFill = func(ctx context.Context) error { return restart(ctx, last, &out) }
-			queued, err := load.Run(ctx, q)
+			queued, err := loadgen.Run(ctx, q)
 			out.Phases = append(out.Phases, queued.Phases...)
 			return err
 		}
-		stored, err := load.Run(ctx, c)
+		stored, err := loadgen.Run(ctx, c)
 		notes, latency := out.Notes, out.Latency
 		phases := append(stored.Phases, out.Phases...)
 		out = stored
@@ -53,7 +53,7 @@ func (s *starter) restartCase(topics, messages int) bench.Case {
 }
 
 // restart kills a node and starts it again.
-func restart(ctx context.Context, n *localcluster.Node, out *load.Report) error {
+func restart(ctx context.Context, n *localcluster.Node, out *loadgen.Report) error {
 	full, err := memory(n.Process().PID())
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func restart(ctx context.Context, n *localcluster.Node, out *load.Report) error 
 	}
 	took := time.Since(from)
 	ms := float64(took) / float64(time.Millisecond)
-	out.Latency = &load.Quantiles{Count: 1, Mean: ms, P50: ms, P90: ms, P99: ms, P999: ms, Max: ms}
+	out.Latency = &loadgen.Quantiles{Count: 1, Mean: ms, P50: ms, P90: ms, P99: ms, P999: ms, Max: ms}
 	again, err := memory(n.Process().PID())
 	size := int64(0)
 	walk := filepath.WalkDir(n.Dir, func(_ string, d os.DirEntry, err error) error {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 
@@ -24,7 +24,7 @@ func (s *starter) resubscribeCase(name string, rest time.Duration) bench.Case {
 	if name == "resubscribe-common" {
 		filterOf = func(string) string { return "park/command" }
 	}
-	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (r load.Report, err error) {
+	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ loadgen.Config) (r loadgen.Report, err error) {
 		cluster := s.clusters[t.Name]
 		if cluster == nil {
 			return r, errors.New("this case needs mqcluster")

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // sizingLoad is one load for the model of docs/operations/sizing.md.
@@ -39,21 +39,21 @@ func (l sizingLoad) name() string {
 // sizingCases have clients on all nodes, with TLS and persistent sessions.
 func sizingCases(each time.Duration) (all []bench.Case) {
 	for _, l := range sizingLoads {
-		all = append(all, bench.Case{Name: l.name(), Run: size, Config: load.Config{Scenario: load.Rate, Clients: l.Pairs,
+		all = append(all, bench.Case{Name: l.name(), Run: size, Config: loadgen.Config{Scenario: loadgen.Rate, Clients: l.Pairs,
 			Rate: float64(l.Rate), QoS: l.QoS, Size: l.Size, Persistent: true, Random: true, Duration: each}})
 	}
 	return all
 }
 
 // size runs a case, and adds what it took of the busiest node and of the network.
-func size(ctx context.Context, t bench.Target, c load.Config) (load.Report, error) {
+func size(ctx context.Context, t bench.Target, c loadgen.Config) (loadgen.Report, error) {
 	if len(t.TLSAddrs) > 0 {
 		c.TLS = t.TLS
 		c.PubAddrs, c.SubAddrs = balance(t.TLSAddrs)
 	}
 	var sent []int64
 	c.OnSample = func() { sent = append(sent, loopbackBytes()) }
-	report, err := load.Run(ctx, c)
+	report, err := loadgen.Run(ctx, c)
 	if err != nil {
 		return report, err
 	}

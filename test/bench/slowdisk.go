@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
+	"github.com/mqcluster/mqcluster/loadgen"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/transcript"
 	"github.com/mqcluster/mqcluster/test/support/transcript/judge"
@@ -25,7 +25,7 @@ const (
 // slowDiskCase measures for how long devices are not served promptly when the disk of the leader or of a follower
 // fails slowly. Each node has a publisher, which knows the addresses of the others.
 func (s *starter) slowDiskCase(name string, onLeader bool) bench.Case {
-	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (report load.Report, err error) {
+	return bench.Case{Name: name, Fresh: true, Run: func(ctx context.Context, t bench.Target, _ loadgen.Config) (report loadgen.Report, err error) {
 		leader, others, err := s.leaderOf(ctx, t.Name)
 		if err != nil {
 			return report, err

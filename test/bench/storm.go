@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // stormCase has all devices of a fleet drop their connections at once, as when the load balancer's address moves.
 // No node is sick, so it fails if the leader changes, a node loses its lease or any other connection ends.
 func (s *starter) stormCase(rest time.Duration) bench.Case {
 	devices := cmp.Or(s.devices, 33_000)
-	return s.quietFleetCase("storm", devices, func(ctx context.Context, p *fleetRun, report *load.Report) error {
+	return s.quietFleetCase("storm", devices, func(ctx context.Context, p *fleetRun, report *loadgen.Report) error {
 		if _, err := p.runPhase(ctx, connectPhase, rest); err != nil {
 			return err
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 const (
@@ -24,7 +24,7 @@ type fleetCost struct{ connectSeconds, steadyPercent, memoryMiB float64 }
 // tenantsCase runs a quiet fleet twice, each time on a new cluster: without tenants, and with one for every hundred
 // devices. Each device has its own user in both runs, and the park collects the readings.
 func (s *starter) tenantsCase(length time.Duration) bench.Case {
-	return bench.Case{Name: "tenants", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ load.Config) (report load.Report, err error) {
+	return bench.Case{Name: "tenants", Fresh: true, Run: func(ctx context.Context, t bench.Target, _ loadgen.Config) (report loadgen.Report, err error) {
 		devices := cmp.Or(s.devices, maxTenants*devicesPerTenant)
 		tenants := devices / devicesPerTenant
 		if s.clusters[t.Name] == nil || tenants > maxTenants || devices%devicesPerTenant != 0 {
@@ -55,13 +55,13 @@ func (s *starter) tenantsCase(length time.Duration) bench.Case {
 	}}
 }
 
-func (s *starter) measureFleet(ctx context.Context, t bench.Target, groups int, asTenants bool, length time.Duration) (load.Report, fleetCost, error) {
+func (s *starter) measureFleet(ctx context.Context, t bench.Target, groups int, asTenants bool, length time.Duration) (loadgen.Report, fleetCost, error) {
 	var cost fleetCost
 	accounts, err := createAccounts(ctx, s.clusters[t.Name], groups, asTenants)
 	if err != nil {
-		return load.Report{}, cost, err
+		return loadgen.Report{}, cost, err
 	}
-	story := func(ctx context.Context, p *fleetRun, report *load.Report) error {
+	story := func(ctx context.Context, p *fleetRun, report *loadgen.Report) error {
 		before, _ := p.usage()
 		if err := errors.Join(p.measureConnect(ctx, report), p.hold(ctx, s.habits.Arrival/2)); err != nil {
 			return err
@@ -75,7 +75,7 @@ func (s *starter) measureFleet(ctx context.Context, t bench.Target, groups int, 
 		cost = fleetCost{(connected - before).Seconds(), 100 * (after - connected).Seconds() / report.Seconds, float64(memory) / (1 << 20)}
 		return p.finish(ctx, report, true)
 	}
-	report, err := s.quietFleetCaseWith(fmt.Sprint("tenants-", asTenants), len(accounts.Users), accounts, story).Run(ctx, t, load.Config{})
+	report, err := s.quietFleetCaseWith(fmt.Sprint("tenants-", asTenants), len(accounts.Users), accounts, story).Run(ctx, t, loadgen.Config{})
 	return report, cost, err
 }
 

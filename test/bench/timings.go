@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // timingKind says what a timing measures. A quiet fleet measures only deliveries.
@@ -42,7 +42,7 @@ func (t timing) overlaps(periods ...period) bool {
 }
 
 // summarise returns the quantiles of the timings that are wanted.
-func summarise(all []timing, wanted func(timing) bool) *load.Quantiles {
+func summarise(all []timing, wanted func(timing) bool) *loadgen.Quantiles {
 	var took []time.Duration
 	for _, t := range all {
 		if wanted(t) {
@@ -51,9 +51,9 @@ func summarise(all []timing, wanted func(timing) bool) *load.Quantiles {
 	}
 	n := len(took)
 	if n == 0 {
-		return new(load.Quantiles)
+		return new(loadgen.Quantiles)
 	}
 	slices.Sort(took)
 	at := func(perMille int) float64 { return milliseconds(took[(n-1)*perMille/1000]) }
-	return &load.Quantiles{Count: uint64(n), P50: at(500), P90: at(900), P99: at(990), P999: at(999), Max: at(1000)}
+	return &loadgen.Quantiles{Count: uint64(n), P50: at(500), P90: at(900), P99: at(990), P999: at(999), Max: at(1000)}
 }

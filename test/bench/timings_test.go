@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // A message counts for every period in which it was in transit.
@@ -21,7 +21,7 @@ func TestTimingsByPeriod(t *testing.T) {
 	storm := period{at(200), at(300)}
 	for _, tt := range []struct {
 		name        string
-		got         *load.Quantiles
+		got         *loadgen.Quantiles
 		count       uint64
 		median, max float64
 	}{

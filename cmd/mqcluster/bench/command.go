@@ -14,15 +14,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/internal/textfile"
+	"github.com/mqcluster/mqcluster/loadgen"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
-// flags holds the command-line flags, from which loadConfig builds a load.Config.
+// flags holds the command-line flags, from which loadConfig builds a loadgen.Config.
 type flags struct {
-	load.Config
+	loadgen.Config
 	version                       uint8
 	cafile, cert, key, serverName string
 	tls                           bool
@@ -77,7 +77,7 @@ Scenarios:
 // register adds to cmd the flags that bench and its subcommands share.
 func (f *flags) register(cmd *cobra.Command) {
 	p := cmd.Flags()
-	p.StringVar(&f.Scenario, "scenario", load.Pairs, "scenario to run: "+strings.Join(load.Scenarios(), ", "))
+	p.StringVar(&f.Scenario, "scenario", loadgen.Pairs, "scenario to run: "+strings.Join(loadgen.Scenarios(), ", "))
 	p.StringSliceVar(&f.addrs, "addr", nil, `broker addresses, host:port, used round-robin; "null" selects a built-in no-op broker`)
 	p.StringSliceVar(&f.pubAddrs, "pub-addr", nil, "addresses for publishers, instead of --addr")
 	p.StringSliceVar(&f.subAddrs, "sub-addr", nil, "addresses for subscribers, instead of --addr")
@@ -116,7 +116,7 @@ func (f *flags) registerClientFlags(cmd *cobra.Command) {
 }
 
 // loadConfig validates the flags, reads the password and TLS files, and returns the configuration of a run.
-func (f *flags) loadConfig() (load.Config, error) {
+func (f *flags) loadConfig() (loadgen.Config, error) {
 	c := f.Config
 	c.Addrs, c.PubAddrs, c.SubAddrs, c.Version = f.addrs, f.pubAddrs, f.subAddrs, f.version
 	if f.output != "table" && f.output != "json" {
@@ -186,8 +186,8 @@ func loadTLS(cafile, cert, key string) (config *tls.Config, err error) {
 }
 
 // runAndPrint runs one benchmark and prints its report as a table or as JSON, even if the run failed.
-func runAndPrint(cmd *cobra.Command, c load.Config, output string) error {
-	report, err := load.Run(cmd.Context(), c)
+func runAndPrint(cmd *cobra.Command, c loadgen.Config, output string) error {
+	report, err := loadgen.Run(cmd.Context(), c)
 	if report.Schema == 0 {
 		return err
 	}

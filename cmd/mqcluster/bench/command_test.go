@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -33,8 +33,8 @@ func TestCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var r load.Report
-	if err := json.Unmarshal([]byte(out), &r); err != nil || r.Delivered != 150 || r.Schema != load.SchemaVersion {
+	var r loadgen.Report
+	if err := json.Unmarshal([]byte(out), &r); err != nil || r.Delivered != 150 || r.Schema != loadgen.SchemaVersion {
 		t.Errorf("%v: %s", err, out)
 	}
 	out, err = execute(t, "null", "--scenario", "fanin", "--clients", "3", "--count", "50")
@@ -107,7 +107,7 @@ func TestCommandErrors(t *testing.T) {
 func TestCompare(t *testing.T) {
 	targets := []Target{{Name: "a"}, {Name: "b"}}
 	for i := range targets {
-		null, err := load.OpenNullBroker(t.Context(), load.NullConfig{Address: "127.0.0.1:0", Copies: func(payload []byte) int {
+		null, err := loadgen.OpenNullBroker(t.Context(), loadgen.NullConfig{Address: "127.0.0.1:0", Copies: func(payload []byte) int {
 			return 1 - i*int(payload[7]&1) // b loses every second message
 		}})
 		if err != nil {
@@ -116,8 +116,8 @@ func TestCompare(t *testing.T) {
 		t.Cleanup(func() { null.Close() })
 		targets[i].Addrs = []string{null.Addr()}
 	}
-	c := Comparison{Rounds: 3, Targets: targets, Cases: []Case{{Name: "x", Config: load.Config{
-		Scenario: load.Pairs, QoS: 1, Clients: 5, Count: 300, Window: 20, Wait: 300 * time.Millisecond}}}}
+	c := Comparison{Rounds: 3, Targets: targets, Cases: []Case{{Name: "x", Config: loadgen.Config{
+		Scenario: loadgen.Pairs, QoS: 1, Clients: 5, Count: 300, Window: 20, Wait: 300 * time.Millisecond}}}}
 	got, err := Compare(t.Context(), c)
 	if err == nil || len(got.Rows) != 2 {
 		t.Fatalf("%v: %s", err, got.Markdown())

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // Target is a broker or cluster that a comparison measures.
@@ -67,14 +67,14 @@ type Comparison struct {
 	// Progress, if not nil, receives one line after each run.
 	Progress io.Writer
 	// Common holds the settings that all cases share: TLS, Username, Password and, if set, Duration.
-	Common load.Config
+	Common loadgen.Config
 }
 
 // Compare runs each case against the targets alternately (A B A B …), so that background load on the machine
 // affects them equally. A target that does not support a case gets no row for it. A failed run is recorded in
 // its row's Errors, and Compare then returns an error together with the full results.
 func Compare(ctx context.Context, c Comparison) (Results, error) {
-	out := Results{Schema: load.SchemaVersion}
+	out := Results{Schema: loadgen.SchemaVersion}
 	failed := 0
 	for _, k := range c.Cases {
 		rows, err := c.runCase(ctx, k)
@@ -137,12 +137,12 @@ func (c *Comparison) runCase(ctx context.Context, k Case) ([]Row, error) {
 	return rows, nil
 }
 
-func (c *Comparison) printProgress(label string, p *load.Report, err error) {
+func (c *Comparison) printProgress(label string, p *loadgen.Report, err error) {
 	if c.Progress == nil {
 		return
 	}
 	rate, _ := p.Headline()
-	fmt.Fprintf(c.Progress, "%s %10.4f µs %11s/s ", label, p.CPUPerMessage, load.Thousands(int64(rate)))
+	fmt.Fprintf(c.Progress, "%s %10.4f µs %11s/s ", label, p.CPUPerMessage, loadgen.Thousands(int64(rate)))
 	for _, f := range p.Figures {
 		fmt.Fprintf(c.Progress, " %s", f)
 	}
@@ -153,7 +153,7 @@ func (c *Comparison) printProgress(label string, p *load.Report, err error) {
 }
 
 // canRunOn reports whether the target supports the QoS and the kind of TLS that the case needs.
-func (k Case) canRunOn(t Target, common load.Config) bool {
+func (k Case) canRunOn(t Target, common loadgen.Config) bool {
 	return (!k.MutualTLS || t.MutualTLS != nil) && (k.QoS < 2 || !t.NoQoS2) && (!k.Resume || t.TLS != nil || common.TLS != nil)
 }
 
@@ -162,15 +162,15 @@ func (k Case) baselineIndex(rows []Row) int {
 	return max(0, slices.IndexFunc(rows, func(r Row) bool { return r.Target == k.Base }))
 }
 
-func (k Case) run(ctx context.Context, t Target, c load.Config) (load.Report, error) {
+func (k Case) run(ctx context.Context, t Target, c loadgen.Config) (loadgen.Report, error) {
 	if k.Run != nil {
 		return k.Run(ctx, t, c)
 	}
-	return load.Run(ctx, c)
+	return loadgen.Run(ctx, c)
 }
 
 // configFor returns the case's configuration, completed with the target's addresses and the common settings.
-func (k Case) configFor(t Target, common load.Config) load.Config {
+func (k Case) configFor(t Target, common loadgen.Config) loadgen.Config {
 	c := k.Config
 	c.Addrs, c.PubAddrs, c.SubAddrs, c.PIDs = t.Addrs, t.PubAddrs, t.SubAddrs, t.PIDs
 	c.TLS, c.Username, c.Password = common.TLS, common.Username, common.Password

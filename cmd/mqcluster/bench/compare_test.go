@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // A case that some targets do not fit has no rows of them, its ratios are to its
@@ -29,11 +29,11 @@ func TestCompareFigures(t *testing.T) {
 	old := target("old")
 	old.NoQoS2 = true
 	c := Comparison{Rounds: 3, Targets: []Target{plain, old, target("a"), target("null")}, Cases: []Case{{Name: "x", Base: "null", MutualTLS: true,
-		Fresh: true, MaxRounds: 2, Config: load.Config{QoS: 2}, Run: func(_ context.Context, t Target, c load.Config) (load.Report, error) {
+		Fresh: true, MaxRounds: 2, Config: loadgen.Config{QoS: 2}, Run: func(_ context.Context, t Target, c loadgen.Config) (loadgen.Report, error) {
 			if c.TLS != t.MutualTLS || c.TLS == nil || c.Addrs[0] != t.Name {
-				return load.Report{}, errors.New("not over the listener that wants a certificate")
+				return loadgen.Report{}, errors.New("not over the listener that wants a certificate")
 			}
-			return load.Report{Figures: []load.Figure{{Name: "memory", Unit: "KiB", Value: values[t.Name]}}}, nil
+			return loadgen.Report{Figures: []loadgen.Figure{{Name: "memory", Unit: "KiB", Value: values[t.Name]}}}, nil
 		}}}}
 	got, err := Compare(t.Context(), c)
 	if err != nil || renewed != 4 {
@@ -46,7 +46,7 @@ func TestCompareFigures(t *testing.T) {
 	if d := cmp.Diff([]string{"a", "null"}, rows); d != "" {
 		t.Fatal(d)
 	}
-	want := []load.Figure{{Name: "memory", Unit: "KiB", Value: 2, Ratio: .5}}
+	want := []loadgen.Figure{{Name: "memory", Unit: "KiB", Value: 2, Ratio: .5}}
 	if d := cmp.Diff(want, got.Rows[0].Figures); d != "" {
 		t.Error(d)
 	}

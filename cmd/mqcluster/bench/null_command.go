@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // nullCommand returns "bench null", which benchmarks the built-in no-op broker or runs it as a server.
@@ -30,7 +30,7 @@ set. This provides a bare TLS server as a baseline for handshake performance.`,
 			if listen != "" || tlsListen != "" {
 				return serveNull(cmd, f, listen, tlsListen)
 			}
-			f.addrs = []string{load.NullAddress}
+			f.addrs = []string{loadgen.NullAddress}
 			c, err := f.loadConfig()
 			if err != nil {
 				return err
@@ -47,9 +47,9 @@ set. This provides a bare TLS server as a baseline for handshake performance.`,
 
 // serveNull runs a no-op broker on each address that is not empty, until the command is cancelled.
 func serveNull(cmd *cobra.Command, f *flags, plainAddr, tlsAddr string) (err error) {
-	var configs []load.NullConfig
+	var configs []loadgen.NullConfig
 	if plainAddr != "" {
-		configs = append(configs, load.NullConfig{Address: plainAddr})
+		configs = append(configs, loadgen.NullConfig{Address: plainAddr})
 	}
 	if tlsAddr != "" {
 		if f.cert == "" {
@@ -62,10 +62,10 @@ func serveNull(cmd *cobra.Command, f *flags, plainAddr, tlsAddr string) (err err
 		if f.cafile != "" {
 			c.ClientCAs, c.ClientAuth = c.RootCAs, tls.RequireAndVerifyClientCert
 		}
-		configs = append(configs, load.NullConfig{Address: tlsAddr, TLS: c})
+		configs = append(configs, loadgen.NullConfig{Address: tlsAddr, TLS: c})
 	}
 	for _, c := range configs {
-		null, nerr := load.OpenNullBroker(cmd.Context(), c)
+		null, nerr := loadgen.OpenNullBroker(cmd.Context(), c)
 		if nerr != nil {
 			return nerr
 		}

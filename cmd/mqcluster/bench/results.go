@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // Row is the result of one case, or of one of its phases ("replay/queue"), against one target. Values are
@@ -13,19 +13,19 @@ import (
 // are the latency of delivery, of acknowledgement if subscribers are offline, or of connecting in a
 // connection scenario.
 type Row struct {
-	Case      string        `json:"case"`
-	Target    string        `json:"target"`
-	CPU       float64       `json:"cpu_us_per_message"`
-	CPURatio  float64       `json:"cpu_ratio"`
-	Rate      float64       `json:"delivery_rate"`
-	RateRatio float64       `json:"rate_ratio"`
-	P50       float64       `json:"p50_ms"`
-	P99       float64       `json:"p99_ms"`
-	Lost      int64         `json:"lost"` // total of all rounds
-	Faults    int64         `json:"faults"`
-	Figures   []load.Figure `json:"figures,omitempty"`
-	Errors    []string      `json:"errors,omitempty"`
-	Reports   []load.Report `json:"reports"`
+	Case      string           `json:"case"`
+	Target    string           `json:"target"`
+	CPU       float64          `json:"cpu_us_per_message"`
+	CPURatio  float64          `json:"cpu_ratio"`
+	Rate      float64          `json:"delivery_rate"`
+	RateRatio float64          `json:"rate_ratio"`
+	P50       float64          `json:"p50_ms"`
+	P99       float64          `json:"p99_ms"`
+	Lost      int64            `json:"lost"` // total of all rounds
+	Faults    int64            `json:"faults"`
+	Figures   []loadgen.Figure `json:"figures,omitempty"`
+	Errors    []string         `json:"errors,omitempty"`
+	Reports   []loadgen.Report `json:"reports"`
 }
 
 // Results is the outcome of a comparison of brokers, with a row for each case or phase and target.
@@ -41,7 +41,7 @@ func phaseRows(rows []Row, base int) []Row {
 	if len(rows) == 0 {
 		return nil
 	}
-	var phases []load.Phase // from the run that got furthest
+	var phases []loadgen.Phase // from the run that got furthest
 	for _, r := range rows {
 		for i := range r.Reports {
 			if len(r.Reports[i].Phases) > len(phases) {
@@ -53,9 +53,9 @@ func phaseRows(rows []Row, base int) []Row {
 		first := len(out)
 		for _, r := range rows {
 			row := Row{Case: r.Case + "/" + p.Name, Target: r.Target}
-			row.CPU = r.medianOf(func(p *load.Report) float64 { return elementOrZero(p.Phases, i).CPUPerMessage })
-			row.Rate = r.medianOf(func(p *load.Report) float64 { return elementOrZero(p.Phases, i).Rate })
-			row.P99 = r.medianOf(func(p *load.Report) float64 { return elementOrZero(p.Phases, i).P99 })
+			row.CPU = r.medianOf(func(p *loadgen.Report) float64 { return elementOrZero(p.Phases, i).CPUPerMessage })
+			row.Rate = r.medianOf(func(p *loadgen.Report) float64 { return elementOrZero(p.Phases, i).Rate })
+			row.P99 = r.medianOf(func(p *loadgen.Report) float64 { return elementOrZero(p.Phases, i).P99 })
 			out = append(out, row)
 		}
 		for j := range rows {
@@ -67,24 +67,24 @@ func phaseRows(rows []Row, base int) []Row {
 
 // summarize computes the row's medians and totals from the reports of its rounds.
 func (r *Row) summarize() {
-	r.CPU = r.medianOf(func(p *load.Report) float64 { return p.CPUPerMessage })
-	r.Rate = r.medianOf(func(p *load.Report) float64 { rate, _ := p.Headline(); return rate })
-	r.P50 = r.medianOf(func(p *load.Report) float64 { _, q := p.Headline(); return q.P50 })
-	r.P99 = r.medianOf(func(p *load.Report) float64 { _, q := p.Headline(); return q.P99 })
+	r.CPU = r.medianOf(func(p *loadgen.Report) float64 { return p.CPUPerMessage })
+	r.Rate = r.medianOf(func(p *loadgen.Report) float64 { rate, _ := p.Headline(); return rate })
+	r.P50 = r.medianOf(func(p *loadgen.Report) float64 { _, q := p.Headline(); return q.P50 })
+	r.P99 = r.medianOf(func(p *loadgen.Report) float64 { _, q := p.Headline(); return q.P99 })
 	r.Lost, r.Faults = 0, 0
 	for i := range r.Reports {
 		r.Lost += r.Reports[i].Lost
 		r.Faults += r.Reports[i].Faults()
 	}
 	r.Figures = r.Figures[:0]
-	var names []load.Figure // from the run that got furthest
+	var names []loadgen.Figure // from the run that got furthest
 	for i := range r.Reports {
 		if len(r.Reports[i].Figures) > len(names) {
 			names = r.Reports[i].Figures
 		}
 	}
 	for i, f := range names {
-		f.Value = r.medianOf(func(p *load.Report) float64 { return elementOrZero(p.Figures, i).Value })
+		f.Value = r.medianOf(func(p *loadgen.Report) float64 { return elementOrZero(p.Figures, i).Value })
 		r.Figures = append(r.Figures, f)
 	}
 }
@@ -97,8 +97,8 @@ func elementOrZero[T any](list []T, i int) (item T) {
 }
 
 // Figure returns the case-specific measurement with this name, and whether the row has it.
-func (r *Row) Figure(name string) (f load.Figure, ok bool) {
-	i := slices.IndexFunc(r.Figures, func(f load.Figure) bool { return f.Name == name })
+func (r *Row) Figure(name string) (f loadgen.Figure, ok bool) {
+	i := slices.IndexFunc(r.Figures, func(f loadgen.Figure) bool { return f.Name == name })
 	if i >= 0 {
 		f = r.Figures[i]
 	}
@@ -106,7 +106,7 @@ func (r *Row) Figure(name string) (f load.Figure, ok bool) {
 }
 
 // medianOf returns the median of f over the reports of the row's rounds.
-func (r *Row) medianOf(f func(*load.Report) float64) float64 {
+func (r *Row) medianOf(f func(*loadgen.Report) float64) float64 {
 	var all []float64
 	for i := range r.Reports {
 		all = append(all, f(&r.Reports[i]))
@@ -151,7 +151,7 @@ func (c *Results) Markdown() string {
 			b.WriteString("|---|---|---:|---:|---:|---:|---:|---:|---:|---:|\n")
 		}
 		fmt.Fprintf(&b, "| %s | %s | %.2f | %.2f | %s | %.2f | %.2f | %.2f | %s | %s |\n", r.Case, r.Target, r.CPU, r.CPURatio,
-			load.Thousands(int64(r.Rate)), r.RateRatio, r.P50, r.P99, load.Thousands(r.Lost), load.Thousands(r.Faults))
+			loadgen.Thousands(int64(r.Rate)), r.RateRatio, r.P50, r.P99, loadgen.Thousands(r.Lost), loadgen.Thousands(r.Faults))
 	}
 	if figures := c.figuresTable(); figures != "" {
 		if b.Len() > 0 {

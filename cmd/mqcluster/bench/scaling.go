@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench/load"
+	"github.com/mqcluster/mqcluster/loadgen"
 )
 
 // scalePoint is one step of a scaling series: a run with n clients, topics or wildcard filters.
 type scalePoint struct {
 	name      string
 	n         int
-	configure func(*load.Config)
+	configure func(*loadgen.Config)
 }
 
 // scalingRate is the total messages per second of the runs that vary the number of clients. Each message is
@@ -23,22 +23,22 @@ const scalingRate = 5000
 // 100, 1,000 and 10,000 clients, half of them publishers, and at full speed with 100 pairs and 1,000, 10,000
 // and 100,000 active topics. Each size is a phase. Each series reports its highest cost divided by its
 // lowest.
-func scalingCase(name string, c load.Config) Case {
+func scalingCase(name string, c loadgen.Config) Case {
 	var clients, topics []scalePoint
 	for _, n := range []int{100, 1000, 10_000} {
-		clients = append(clients, scalePoint{load.Thousands(int64(n)) + " clients", n, func(c *load.Config) {
-			c.Scenario, c.Clients, c.Rate = load.Rate, n/2, scalingRate
+		clients = append(clients, scalePoint{loadgen.Thousands(int64(n)) + " clients", n, func(c *loadgen.Config) {
+			c.Scenario, c.Clients, c.Rate = loadgen.Rate, n/2, scalingRate
 		}})
 	}
 	for _, n := range []int{1000, 10_000, 100_000} {
-		topics = append(topics, scalePoint{load.Thousands(int64(n)) + " topics", n, func(c *load.Config) {
-			c.Scenario, c.Clients, c.Topics = load.Pairs, 100, n/100
+		topics = append(topics, scalePoint{loadgen.Thousands(int64(n)) + " topics", n, func(c *loadgen.Config) {
+			c.Scenario, c.Clients, c.Topics = loadgen.Pairs, 100, n/100
 		}})
 	}
 	// The first run makes the broker's memory grow, which costs CPU time, so it is not measured.
-	warm := scalePoint{"", 0, func(c *load.Config) { c.Scenario, c.Clients = load.Pairs, 100 }}
+	warm := scalePoint{"", 0, func(c *loadgen.Config) { c.Scenario, c.Clients = loadgen.Pairs, 100 }}
 	c.Size, c.Window = 64, 100
-	return Case{Name: name, Config: c, Fresh: true, Run: func(ctx context.Context, _ Target, c load.Config) (load.Report, error) {
+	return Case{Name: name, Config: c, Fresh: true, Run: func(ctx context.Context, _ Target, c loadgen.Config) (loadgen.Report, error) {
 		s := series{config: c}
 		if err := s.run(ctx, warm); err != nil {
 			return s.out, err
@@ -59,13 +59,13 @@ func scalingCase(name string, c load.Config) Case {
 
 // wildcardCostCase returns a case that compares the CPU time per delivered message with 100 and with 10,000
 // wildcard subscriptions, of which one matches, over 5,000 topics.
-func wildcardCostCase(name string, c load.Config) Case {
+func wildcardCostCase(name string, c loadgen.Config) Case {
 	var points []scalePoint
 	for _, n := range []int{100, 10_000} {
-		points = append(points, scalePoint{load.Thousands(int64(n)) + " wildcards", n, func(c *load.Config) { c.Fillers = n }})
+		points = append(points, scalePoint{loadgen.Thousands(int64(n)) + " wildcards", n, func(c *loadgen.Config) { c.Fillers = n }})
 	}
-	c.Scenario, c.Clients, c.Topics, c.Size, c.Window = load.Pairs, 50, 100, 64, 100
-	return Case{Name: name, Config: c, Fresh: true, Run: func(ctx context.Context, _ Target, c load.Config) (load.Report, error) {
+	c.Scenario, c.Clients, c.Topics, c.Size, c.Window = loadgen.Pairs, 50, 100, 64, 100
+	return Case{Name: name, Config: c, Fresh: true, Run: func(ctx context.Context, _ Target, c loadgen.Config) (loadgen.Report, error) {
 		s := series{config: c}
 		if err := s.run(ctx, scalePoint{}); err != nil {
 			return s.out, err
@@ -81,8 +81,8 @@ func wildcardCostCase(name string, c load.Config) Case {
 
 // series combines several runs into one report, with a phase for each run.
 type series struct {
-	config load.Config
-	out    load.Report
+	config loadgen.Config
+	out    loadgen.Report
 }
 
 // runAll runs every point and returns the CPU time per message of each, in microseconds.
@@ -102,7 +102,7 @@ func (s *series) run(ctx context.Context, p scalePoint) error {
 	if p.configure != nil {
 		p.configure(&c)
 	}
-	r, err := load.Run(ctx, c)
+	r, err := loadgen.Run(ctx, c)
 	if err != nil {
 		return fmt.Errorf("%s: %w", p.name, err)
 	}
@@ -122,7 +122,7 @@ func (s *series) run(ctx context.Context, p scalePoint) error {
 	o.Disorder += r.Disorder
 	o.Misrouted += r.Misrouted
 	o.Unexpected += r.Unexpected
-	ph := load.Phase{Name: p.name, N: p.n, Messages: r.Delivered, Seconds: r.Seconds, Rate: r.DeliveryRate, CPUPerMessage: r.CPUPerMessage}
+	ph := loadgen.Phase{Name: p.name, N: p.n, Messages: r.Delivered, Seconds: r.Seconds, Rate: r.DeliveryRate, CPUPerMessage: r.CPUPerMessage}
 	if r.Latency != nil {
 		ph.P99 = r.Latency.P99
 	}
