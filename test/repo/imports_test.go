@@ -56,7 +56,7 @@ var connectorParts = []string{"connector/body", "connector/mapping", "connector/
 var commands = []string{
 	"cmd/mqcluster/cli", "cmd/mqcluster/reference", "cmd/mqcluster/access", "cmd/mqcluster/certs", "cmd/mqcluster/connectors", "cmd/mqcluster/declare",
 	"cmd/mqcluster/devices", "cmd/mqcluster/alarms", "cmd/mqcluster/tenant",
-	"cmd/mqcluster/migrate", "cmd/mqcluster/mqttclient", "cmd/mqcluster/doctor", "cmd/mqcluster/dev", "cmd/mqcluster/history",
+	"cmd/mqcluster/importer", "cmd/mqcluster/mqttclient", "cmd/mqcluster/doctor", "cmd/mqcluster/dev", "cmd/mqcluster/history",
 	"cmd/mqcluster/servers",
 }
 
@@ -152,7 +152,8 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/access", uses: []string{"auth/sheet", "mqtt/topics", "cmd/mqcluster/cli", "config", "api", "tls", "auth", "fsm", "internal/atomicfile", "internal/fault"}},
 	{dir: "cmd/mqcluster/certs", uses: []string{"cmd/mqcluster/cli", "api", "tls", "internal/atomicfile"}},
 	{dir: "cmd/mqcluster/connectors", uses: []string{"cmd/mqcluster/cli", "api", "connector/spec", "fsm", "auth", "mqtt/topics", "internal/fault", "internal/problems", "internal/textfile"}},
-	{dir: "cmd/mqcluster/migrate", uses: []string{"connector/spec", "internal/atomicfile", "internal/fault", "cmd/mqcluster/cli", "config", "api", "cmd/mqcluster/migrate/mosquitto", "internal/textfile", "fsm", "auth", "tls", "mqtt/topics", "mqtt/tenancy"}},
+	{dir: "cmd/mqcluster/migrate", uses: []string{"connector/spec", "internal/atomicfile", "internal/fault", "config", "api", "cmd/mqcluster/migrate/mosquitto", "internal/textfile", "fsm", "auth", "tls", "mqtt/topics", "mqtt/tenancy"}},
+	{dir: "cmd/mqcluster/importer", uses: []string{"cmd/mqcluster/cli", "cmd/mqcluster/migrate", "cmd/mqcluster/migrate/mosquitto", "config", "api", "tls"}},
 	{dir: "cmd/mqcluster/dev", uses: []string{"cmd/mqcluster/cli", "config", "api", "internal/atomicfile", "internal/datadir", "internal/fault", "internal/textfile"}},
 	{dir: "cmd/mqcluster/servers", uses: []string{"internal/floating", "node/lockout", "cmd/mqcluster/cli", "config", "api", "fsm/backup", "tls", "internal/atomicfile", "internal/datadir", "internal/haproxy", "internal/poll", "internal/textfile", "ops/manifest", "ops/kinds"}},
 	{dir: "cmd/mqcluster/devices", uses: []string{"cmd/mqcluster/cli", "api", "internal/fault", "internal/problems"}},
@@ -162,7 +163,7 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/history", uses: []string{"cmd/mqcluster/cli", "auth/sheet", "internal/escape", "config", "api", "internal/fault"}},
 	{dir: "cmd/mqcluster/mqttclient", uses: []string{"cmd/mqcluster/cli", "tls"}},
 	{dir: "cmd/mqcluster/doctor", uses: []string{"alarm", "cmd/mqcluster/cli", "cmd/mqcluster/mqttclient", "config", "api", "internal/datadir", "internal/fault", "internal/textfile", "ops/manifest", "ops/kinds", "tls"}},
-	{dir: "cmd", uses: append([]string{"alarm", "ops/s3store", "history", "node", "internal/wakeup", "internal/problems", "bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/bench", "cmd/mqcluster/demo", "cmd/mqcluster/migrate/mosquitto", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
+	{dir: "cmd", uses: append([]string{"alarm", "ops/s3store", "history", "node", "internal/wakeup", "internal/problems", "bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/bench", "cmd/mqcluster/demo", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
 	// The simulation plugs the parts together without what needs a machine.
 	{dir: "test/sim", uses: append([]string{"cluster/raftlog", "broker", "cluster", "cluster/consensus", "history", "cluster/mesh", "history/receipts", "test"}, core...)},
 	{dir: "test/routes", uses: []string{"cluster/gossip", "cluster/mesh", "internal/wakeup", "mqtt/session"}},

@@ -18,7 +18,7 @@ const (
 // delivery instead.
 var allowSubscribe = []string{"allow request #", "allow request $SYS/#", "allow request $+/#"}
 
-func (p *importPlan) planACLFile(file string) {
+func (p *Plan) planACLFile(file string) {
 	data, err := p.files.ReadFile(file)
 	if err != nil {
 		p.reportUnreadable(file, err, "its rules are unknown and no permissions are granted")
@@ -37,7 +37,7 @@ func (p *importPlan) planACLFile(file string) {
 
 // fileACLs converts a Mosquitto ACL file. It keeps Mosquitto's order of evaluation: the user's deny rules, the
 // user's allow rules, the deny patterns, and the allow patterns.
-func (p *importPlan) fileACLs(acl *mosquitto.ACL) (out []api.Acl) {
+func (p *Plan) fileACLs(acl *mosquitto.ACL) (out []api.Acl) {
 	own := map[string][]string{}
 	var names []string
 	for _, u := range acl.Users {

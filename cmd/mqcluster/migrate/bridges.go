@@ -22,7 +22,7 @@ type plannedBridge struct {
 	noteKey string
 }
 
-func (p *importPlan) planBridges() {
+func (p *Plan) planBridges() {
 	for i := range p.cfg.Bridges {
 		b := &p.cfg.Bridges[i]
 		q, m, err := p.connectorRequest(b)
@@ -41,7 +41,7 @@ func (p *importPlan) planBridges() {
 	}
 }
 
-func (p *importPlan) connectorRequest(b *mosquitto.Bridge) (q connector.Request, _ *spec.MQTT, err error) {
+func (p *Plan) connectorRequest(b *mosquitto.Bridge) (q connector.Request, _ *spec.MQTT, err error) {
 	s, err := bridgeSpec(b)
 	if err != nil {
 		return q, nil, err

@@ -12,7 +12,7 @@ import (
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 
-func (p *importPlan) planDatabase() error {
+func (p *Plan) planDatabase() error {
 	name := p.cfg.Database
 	data, zeros, err := p.files.ReadDatabase(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -45,7 +45,7 @@ func (p *importPlan) planDatabase() error {
 // maxPayloadBytes is the largest payload that fits into an import batch.
 const maxPayloadBytes = 8 << 20
 
-func (p *importPlan) planRetained(db *mosquitto.Database) {
+func (p *Plan) planRetained(db *mosquitto.Database) {
 	system, expired, huge := 0, 0, 0
 	for _, m := range db.Retained {
 		for _, t := range p.tenants {
@@ -78,7 +78,7 @@ func (p *importPlan) planRetained(db *mosquitto.Database) {
 }
 
 // convertMessage converts m without its QoS and delivery state, and reports whether it is still unexpired.
-func (p *importPlan) convertMessage(m *mosquitto.Message) (api.ImportMessage, bool) {
+func (p *Plan) convertMessage(m *mosquitto.Message) (api.ImportMessage, bool) {
 	out := api.ImportMessage{Topic: m.Topic, Payload: m.Payload, Properties: m.Properties, Publisher: m.Source}
 	if m.Expires.IsZero() {
 		return out, true
@@ -90,7 +90,7 @@ func (p *importPlan) convertMessage(m *mosquitto.Message) (api.ImportMessage, bo
 }
 
 // planSession adds c's session to the plan if it can be imported, and returns the report's verdict and reason.
-func (p *importPlan) planSession(db *mosquitto.Database, c *mosquitto.Client) (mosquitto.Verdict, string) {
+func (p *Plan) planSession(db *mosquitto.Database, c *mosquitto.Client) (mosquitto.Verdict, string) {
 	s := api.ImportSession{Client: c.ID, User: c.User, Expiry: c.Expiry, Remaining: c.Expiry}
 	if !c.Expires.IsZero() {
 		left := c.Expires.Sub(p.now)
@@ -155,7 +155,7 @@ func (p *importPlan) planSession(db *mosquitto.Database, c *mosquitto.Client) (m
 
 // planQueue copies c's queued and incoming QoS 2 messages to s. It returns the numbers of QoS 0 messages and
 // of oversized messages that it skipped.
-func (p *importPlan) planQueue(s *api.ImportSession, c *mosquitto.Client) (qos0, huge int) {
+func (p *Plan) planQueue(s *api.ImportSession, c *mosquitto.Client) (qos0, huge int) {
 	for _, q := range c.Queue {
 		m, alive := p.convertMessage(q.Message)
 		if q.QoS == 0 {

@@ -21,7 +21,7 @@ var denyAll = []string{
 
 // validateAccess applies the node's validation to the planned users and ACLs. It drops invalid users, and
 // replaces invalid rules with denyAll.
-func (p *importPlan) validateAccess() {
+func (p *Plan) validateAccess() {
 	for _, n := range p.notes {
 		if n.DeniedSubject != "" {
 			p.denySubject(n.DeniedSubject, fmt.Sprintf("a deny rule cannot be imported (%s)", n.Text))
@@ -60,7 +60,7 @@ func (p *importPlan) validateAccess() {
 }
 
 // denySubject records that an ACL subject gets no access, and adds the cause to the report.
-func (p *importPlan) denySubject(subject, cause string) {
+func (p *Plan) denySubject(subject, cause string) {
 	if p.denied[subject] {
 		return
 	}
@@ -72,13 +72,13 @@ func (p *importPlan) denySubject(subject, cause string) {
 }
 
 // reject reports that the user or rules with this note key are not imported.
-func (p *importPlan) reject(key, why string) {
+func (p *Plan) reject(key, why string) {
 	p.rejected[key] = strings.ReplaceAll(why, "\n", "; ")
 	p.outcomes = append(p.outcomes, mosquitto.Note{File: p.file, Text: fmt.Sprintf("%.200s", key), Verdict: mosquitto.NotSupported, Why: p.rejected[key]})
 }
 
 // skipACL denies the subjects that have deny rules in an ACL file that is not imported.
-func (p *importPlan) skipACL(file string) {
+func (p *Plan) skipACL(file string) {
 	data, err := p.files.ReadFile(file)
 	if err != nil {
 		return // The report already says that none of its rules is imported.
@@ -97,7 +97,7 @@ func (p *importPlan) skipACL(file string) {
 }
 
 // skipDynsec denies the subjects whose roles have deny rules in a dynamic security file that is not imported.
-func (p *importPlan) skipDynsec(file string) {
+func (p *Plan) skipDynsec(file string) {
 	data, err := p.files.ReadFile(file)
 	if err != nil {
 		return
@@ -134,7 +134,7 @@ func appliesTo(subject string, u api.ImportUser) bool {
 }
 
 // rejectedDenials returns the subjects in sent whose rules include a deny rule and were not imported.
-func (p *importPlan) rejectedDenials(sent []api.Acl) (subjects []string) {
+func (p *Plan) rejectedDenials(sent []api.Acl) (subjects []string) {
 	for _, l := range sent {
 		if p.notStored[mosquitto.RulesKey(l.Subject)] && hasDenyRule(l) {
 			subjects = append(subjects, l.Subject)
@@ -145,7 +145,7 @@ func (p *importPlan) rejectedDenials(sent []api.Acl) (subjects []string) {
 
 // withhold omits the user or rules with this note key, which would grant subject what the rules of
 // rejectedSubject, which were not imported, deny.
-func (p *importPlan) withhold(key, subject, rejectedSubject string) {
+func (p *Plan) withhold(key, subject, rejectedSubject string) {
 	p.denied[subject], p.notStored[key] = true, true
 	p.reject(key, fmt.Sprintf("left out, because the cluster did not take the deny rules of %s: remove its present rules with mqcluster acl set '%[1]s' --clear, and import again", rejectedSubject))
 }

@@ -19,7 +19,7 @@ const (
 )
 
 // policyOf fails the test if a node would refuse any user or rule of the plan.
-func policyOf(t *testing.T, p *importPlan) *auth.Policy {
+func policyOf(t *testing.T, p *Plan) *auth.Policy {
 	t.Helper()
 	policy := auth.NewPolicy(1, nil, nil)
 	for _, u := range p.users {

@@ -7,7 +7,7 @@ import (
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 )
 
-func (p *importPlan) planDynsecFile(file string) {
+func (p *Plan) planDynsecFile(file string) {
 	data, err := p.files.ReadFile(file)
 	var d *mosquitto.Dynsec
 	var notes []mosquitto.Note

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 )
@@ -25,22 +24,23 @@ const (
 // minMemoryLimit is the Go runtime's memory limit for an import, in bytes. A large database raises it.
 const minMemoryLimit = 500 << 20
 
-// diskFiles reads the files that mosquitto.conf names from the local disk, applying --map and --root.
-type diskFiles struct {
+// DiskFiles reads the files that mosquitto.conf names from the local disk, applying --map and --root.
+type DiskFiles struct {
 	config string // path of mosquitto.conf, which is never mapped
 	maps   []pathMap
-	onRead func(name string) // called before each file is read
+	OnRead func(name string) // called before each file is read
 }
 
 // pathMap maps a path prefix in mosquitto.conf to a local directory.
 type pathMap struct{ from, to string }
 
-func newDiskFiles(config, root string, maps []string) (*diskFiles, error) {
-	d := &diskFiles{config: config, onRead: func(string) {}}
+// NewDiskFiles takes the values of --config, --root and --map. Its errors are mistakes in those flags.
+func NewDiskFiles(config, root string, maps []string) (*DiskFiles, error) {
+	d := &DiskFiles{config: config, OnRead: func(string) {}}
 	for _, m := range maps {
 		from, to, ok := strings.Cut(m, "=")
 		if !ok || from == "" || to == "" {
-			return nil, cli.Usagef("invalid --map %q: use PATH=FOLDER, such as /mosquitto=./mosquitto", m)
+			return nil, fmt.Errorf("invalid --map %q: use PATH=FOLDER, such as /mosquitto=./mosquitto", m)
 		}
 		d.maps = append(d.maps, pathMap{filepath.Clean(from), to})
 	}
@@ -51,14 +51,14 @@ func newDiskFiles(config, root string, maps []string) (*diskFiles, error) {
 	}
 	for _, m := range d.maps {
 		if info, err := os.Stat(m.to); err != nil || !info.IsDir() {
-			return nil, cli.Usagef("%s is not a directory on this machine: specify the directory that the configuration refers to as %s", m.to, m.from)
+			return nil, fmt.Errorf("%s is not a directory on this machine: specify the directory that the configuration refers to as %s", m.to, m.from)
 		}
 	}
 	return d, nil
 }
 
 // locate returns the local path for a path in mosquitto.conf.
-func (d *diskFiles) locate(name string) string {
+func (d *DiskFiles) locate(name string) string {
 	if name == d.config {
 		return name
 	}
@@ -72,9 +72,9 @@ func (d *diskFiles) locate(name string) string {
 }
 
 // ReadFile reads a regular file or a named pipe, up to the size limit.
-func (d *diskFiles) ReadFile(name string) ([]byte, error) {
+func (d *DiskFiles) ReadFile(name string) ([]byte, error) {
 	name = d.locate(name)
-	d.onRead(name)
+	d.OnRead(name)
 	info, err := os.Stat(name)
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (d *diskFiles) ReadFile(name string) ([]byte, error) {
 }
 
 // List returns the names of the entries in dir that are not directories.
-func (d *diskFiles) List(dir string) ([]string, error) {
+func (d *DiskFiles) List(dir string) ([]string, error) {
 	entries, err := os.ReadDir(d.locate(dir))
 	if err != nil {
 		return nil, err
@@ -103,10 +103,10 @@ func (d *diskFiles) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// ReadDatabase implements importFiles. It also sets the process's memory limit to suit the database.
-func (d *diskFiles) ReadDatabase(name string) (data []byte, zeros int64, err error) {
+// ReadDatabase implements Files. It also sets the process's memory limit to suit the database.
+func (d *DiskFiles) ReadDatabase(name string) (data []byte, zeros int64, err error) {
 	name = d.locate(name)
-	d.onRead(name)
+	d.OnRead(name)
 	info, err := os.Stat(name)
 	if err != nil {
 		return nil, 0, err
@@ -128,7 +128,7 @@ func (d *diskFiles) ReadDatabase(name string) (data []byte, zeros int64, err err
 }
 
 // Path returns the absolute local path of a file, for use in mqcluster.yaml.
-func (d *diskFiles) Path(name string) string {
+func (d *DiskFiles) Path(name string) string {
 	if name == "" {
 		return ""
 	}

@@ -57,7 +57,7 @@ func TestImportGrants(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "# all of it\n", "hello world\n"} {
-		if _, err := planImport("m.conf", memoryFiles{"m.conf": text}, time.Now()); err == nil || !strings.Contains(err.Error(), "contains no mosquitto settings") {
+		if _, err := ReadPlan("m.conf", memoryFiles{"m.conf": text}, time.Now()); err == nil || !strings.Contains(err.Error(), "contains no mosquitto settings") {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

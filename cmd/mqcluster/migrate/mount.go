@@ -15,12 +15,12 @@ func isServerTopic(short string) bool {
 	return auth.Reserved(short) || tenancy.IsBroadcast(short) || topics.IsDelayed(short)
 }
 
-func (p *importPlan) namespace() *tenancy.Namespace {
+func (p *Plan) namespace() *tenancy.Namespace {
 	return tenancy.NewNamespace(p.tenant, p.mountPoint)
 }
 
 // storedName converts a topic or filter of the database, and reports whether it belongs to the tenant of p.
-func (p *importPlan) storedName(mounted string) (string, bool) {
+func (p *Plan) storedName(mounted string) (string, bool) {
 	// Unlike a tenant, a mount point has the same prefix for names that begin with $.
 	mount := tenancy.Namespace{Prefix: p.mountPoint, SystemPrefix: p.mountPoint}
 	if short, ok := mount.Short(mounted); p.tenant != "" && ok && !isServerTopic(short) {
@@ -31,7 +31,7 @@ func (p *importPlan) storedName(mounted string) (string, bool) {
 
 // storedMessage returns m as the tenant of p stores it, or m itself if it is not the tenant's. Mosquitto does not mount
 // response topics, and a tenant's clients would not receive one without the prefix.
-func (p *importPlan) storedMessage(m *mosquitto.Message) *mosquitto.Message {
+func (p *Plan) storedMessage(m *mosquitto.Message) *mosquitto.Message {
 	topic, ok := p.storedName(m.Topic)
 	if !ok {
 		return m
@@ -45,7 +45,7 @@ func (p *importPlan) storedMessage(m *mosquitto.Message) *mosquitto.Message {
 }
 
 // parseACL parses an ACL file. Mosquitto checks mounted topics, so for a tenant it converts the rules to short names.
-func (p *importPlan) parseACL(file string, data []byte) (*mosquitto.ACL, []mosquitto.Note) {
+func (p *Plan) parseACL(file string, data []byte) (*mosquitto.ACL, []mosquitto.Note) {
 	acl, notes := mosquitto.ParseACL(file, data)
 	if p.tenant == "" {
 		return acl, notes
@@ -71,7 +71,7 @@ func (p *importPlan) parseACL(file string, data []byte) (*mosquitto.ACL, []mosqu
 }
 
 // shortFilters returns the filters that match in the tenant what r matched under the mount point, and updates its note.
-func (p *importPlan) shortFilters(subject string, r mosquitto.Rule, n *mosquitto.Note) []string {
+func (p *Plan) shortFilters(subject string, r mosquitto.Rule, n *mosquitto.Note) []string {
 	rest, denies := r.Topic, r.Access&mosquitto.Deny != 0
 	for level := range strings.SplitSeq(strings.TrimSuffix(p.mountPoint, "/"), "/") {
 		first, after, _ := strings.Cut(rest, "/")
@@ -109,7 +109,7 @@ func (p *importPlan) shortFilters(subject string, r mosquitto.Rule, n *mosquitto
 
 // storeClient converts the subscriptions and messages of a tenant's session in place. It returns how many it has dropped
 // because they have no name in the tenant.
-func (p *importPlan) storeClient(c *mosquitto.Client) (dropped int) {
+func (p *Plan) storeClient(c *mosquitto.Client) (dropped int) {
 	if p.tenant == "" {
 		return 0
 	}

@@ -8,7 +8,7 @@ import (
 
 // planOrigins chooses allowed_origins for the WebSocket listeners that Mosquitto opens to any web page, and
 // reports the choice. They stay open only if a page has to know a password.
-func (p *importPlan) planOrigins() {
+func (p *Plan) planOrigins() {
 	for i := range p.cfg.Listeners {
 		l := &p.cfg.Listeners[i]
 		text := fmt.Sprintf("web pages of any origin on port %d", l.Port)

@@ -1,3 +1,5 @@
+// Package migrate imports the users, permissions and data of a Mosquitto broker. It converts the files that package
+// mosquitto parses into a plan, sends the plan to the cluster, and reports what was imported.
 package migrate
 
 import (
@@ -10,8 +12,8 @@ import (
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 )
 
-// importFiles gives access to the files that mosquitto.conf refers to.
-type importFiles interface {
+// Files gives access to the files that mosquitto.conf refers to.
+type Files interface {
 	mosquitto.Files
 	// ReadDatabase returns a persistence file's contents, and the number of trailing zero bytes it omitted.
 	ReadDatabase(name string) (data []byte, zeros int64, err error)
@@ -19,10 +21,10 @@ type importFiles interface {
 	Path(name string) string
 }
 
-// importPlan holds everything that an import will send to the cluster, and the lines of its report.
-type importPlan struct {
+// Plan holds everything that an import will send to the cluster, and the lines of its report.
+type Plan struct {
 	file  string
-	files importFiles
+	files Files
 	now   time.Time
 	cfg   *mosquitto.Config
 	notes []mosquitto.Note
@@ -47,18 +49,18 @@ type importPlan struct {
 
 	// The park's plan has another plan for each mount point, with the users and short rules of its listeners.
 	// tenants are those without a mountErr. Retained messages, sessions and bridges are all in the park's plan.
-	mounts, tenants    []*importPlan
+	mounts, tenants    []*Plan
 	tenant, mountPoint string // empty for the park
 	mountErr           error  // why the mount point does not become a tenant
 }
 
-func newPlan(file string, files importFiles, now time.Time) *importPlan {
-	return &importPlan{file: file, files: files, now: now, imported: map[string]int{}, userIndex: map[string]int{}, rejected: map[string]string{}, denied: map[string]bool{}, notStored: map[string]bool{}}
+func newPlan(file string, files Files, now time.Time) *Plan {
+	return &Plan{file: file, files: files, now: now, imported: map[string]int{}, userIndex: map[string]int{}, rejected: map[string]string{}, denied: map[string]bool{}, notStored: map[string]bool{}}
 }
 
-// planImport reads mosquitto.conf and the files that it names. It fails if the configuration or the database
+// ReadPlan reads mosquitto.conf and the files that it names. It fails if the configuration or the database
 // is unusable; any other unreadable file only gets a line in the report.
-func planImport(file string, files importFiles, now time.Time) (*importPlan, error) {
+func ReadPlan(file string, files Files, now time.Time) (*Plan, error) {
 	p := newPlan(file, files, now)
 	var err error
 	if p.cfg, p.notes, err = mosquitto.ParseConfig(file, files); err != nil {
@@ -89,12 +91,12 @@ func planImport(file string, files importFiles, now time.Time) (*importPlan, err
 	return p, nil
 }
 
-func (p *importPlan) addNote(v mosquitto.Verdict, text, why string) {
+func (p *Plan) addNote(v mosquitto.Verdict, text, why string) {
 	p.notes = append(p.notes, mosquitto.Note{File: p.file, Text: text, Verdict: v, Why: why})
 }
 
 // reportUnreadable marks the report's line about file as not supported, with err and its effect.
-func (p *importPlan) reportUnreadable(file string, err error, effect string) {
+func (p *Plan) reportUnreadable(file string, err error, effect string) {
 	why := fmt.Sprintf("the file cannot be used, so %s: %v", effect, err)
 	if errors.Is(err, fs.ErrNotExist) {
 		why = fmt.Sprintf("the file does not exist, so %s: if this is a path inside a container, map it to the directory on this machine, for example with --map /mosquitto=./mosquitto, and import again", effect)

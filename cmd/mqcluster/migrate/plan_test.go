@@ -41,9 +41,9 @@ func (memoryFiles) Path(name string) string { return name }
 
 func (memoryFiles) List(string) ([]string, error) { return nil, fs.ErrNotExist }
 
-func plan(t *testing.T, files memoryFiles) *importPlan {
+func plan(t *testing.T, files memoryFiles) *Plan {
 	t.Helper()
-	p, err := planImport("m.conf", files, time.Now())
+	p, err := ReadPlan("m.conf", files, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
@@ -21,9 +21,9 @@ const (
 
 // importSender sends the objects of an import plan to the node, in batches.
 type importSender struct {
-	plan       *importPlan
+	plan       *Plan
 	client     *api.Client
-	progress   *cli.Progress
+	progress   func(sent, total int)
 	newContext func() (context.Context, func()) // for each request
 
 	batch         api.ImportBatch
@@ -32,9 +32,11 @@ type importSender struct {
 	sent, total   int
 }
 
-// send imports the plan into the cluster: tenants, ACLs and users, retained messages, sessions, and then bridges.
-func (p *importPlan) send(c *api.Client, show *cli.Progress, newContext func() (context.Context, func())) error {
-	s := &importSender{plan: p, client: c, progress: show, newContext: newContext, total: len(p.users) + len(p.acls) + len(p.retained) + len(p.sessions)}
+// Send imports the plan into the cluster: tenants, ACLs and users, retained messages, sessions, and then bridges.
+// The timeout applies to each request.
+func (p *Plan) Send(ctx context.Context, c *api.Client, timeout time.Duration, progress func(sent, total int)) error {
+	newContext := func() (context.Context, func()) { return context.WithTimeout(ctx, timeout) }
+	s := &importSender{plan: p, client: c, progress: progress, newContext: newContext, total: len(p.users) + len(p.acls) + len(p.retained) + len(p.sessions)}
 	b, from := &s.batch, &s.labels
 	for _, m := range p.tenants {
 		if err := s.createTenant(m); err != nil {
@@ -159,7 +161,7 @@ func (s *importSender) flush() error {
 	if s.objects == 0 {
 		return nil
 	}
-	s.progress.Update("importing: %d of %d users, rules, retained messages and sessions", s.sent, s.total)
+	s.progress(s.sent, s.total)
 	ctx, done := s.newContext()
 	defer done()
 	r, err := s.client.Import(ctx, s.batch)
@@ -185,7 +187,7 @@ func (s *importSender) flush() error {
 type batchLabels struct{ users, acls, retained, sessions []string }
 
 // recordOutcomes counts the newly imported objects, and adds a report line for each that was not imported.
-func (p *importPlan) recordOutcomes(kind string, labels []string, outcomes []api.ImportOutcome) {
+func (p *Plan) recordOutcomes(kind string, labels []string, outcomes []api.ImportOutcome) {
 	for i, o := range outcomes {
 		n := mosquitto.Note{File: p.file, Text: labels[i], Verdict: mosquitto.NotSupported, Why: o.Why}
 		switch o.State {
@@ -209,7 +211,7 @@ func (p *importPlan) recordOutcomes(kind string, labels []string, outcomes []api
 }
 
 // markRejectedNotes changes the report lines of rejected users, rules and bridges to "not supported".
-func (p *importPlan) markRejectedNotes() {
+func (p *Plan) markRejectedNotes() {
 	for i := range p.notes {
 		n := &p.notes[i]
 		if why, lost := p.rejected[n.Key]; lost && n.Key != "" && n.Verdict == mosquitto.Taken {

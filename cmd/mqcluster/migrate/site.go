@@ -6,58 +6,30 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
-	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
-// site writes the configuration of servers that take over Mosquitto's address.
-type site struct {
-	dir, address string
-	hosts        []string // NAME=ADDRESS
+// Site writes the configuration of servers that take over Mosquitto's address.
+type Site struct {
+	Dir, Address string
+	Hosts        []string // NAME=ADDRESS
 
-	written []string
-	omitted string // comments about what the configuration lacks
+	Written []string // the files that WriteConfig has written
+	omitted string   // comments about what the configuration lacks
 }
 
-func (s *site) validate(dryRun bool) error {
-	switch {
-	case s.dir == "" && s.address == "" && len(s.hosts) == 0:
-		return nil
-	case s.dir == "" || dryRun:
-		return cli.Usagef("to write the servers' configuration, use --write-config DIR without --dry-run: it imports nothing")
-	case !isMachineAddress(s.address):
-		return cli.Usagef("--write-config needs the IPv4 address at which devices reach Mosquitto, which cannot be a loopback address, such as --address 10.0.0.10")
-	}
-	used := []string{s.address}
-	for _, host := range s.hosts {
-		name, address, _ := strings.Cut(host, "=")
-		if !config.ValidNodeID(name) || !isMachineAddress(address) || slices.Contains(used, name) || slices.Contains(used, address) {
-			return cli.Usagef("invalid %q in --hosts: give each server its own node ID and IPv4 address, other than Mosquitto's, such as a=10.0.0.1", host)
-		}
-		used = append(used, name, address)
-	}
-	return nil
-}
-
-func isMachineAddress(text string) bool {
-	addr, err := netip.ParseAddr(text)
-	return err == nil && addr.Is4() && addr.IsGlobalUnicast()
-}
-
-// writeConfig fills the directory. Paths in the configuration begin with the directory's name, so they are right both
+// WriteConfig fills the directory. Paths in the configuration begin with the directory's name, so they are right both
 // in the module's directory and in /etc/mqcluster.
-func (s *site) writeConfig(p *importPlan) error {
-	dir, err := filepath.Abs(s.dir)
+func (s *Site) WriteConfig(p *Plan) error {
+	dir, err := filepath.Abs(s.Dir)
 	if err := errors.Join(err, os.MkdirAll(dir, 0o700)); err != nil {
 		return err
 	}
@@ -66,7 +38,7 @@ func (s *site) writeConfig(p *importPlan) error {
 		return err
 	}
 	// The copies are checked, and not the originals, because a node refuses a key that others may read.
-	at := placement{floating: s.address, dir: filepath.Dir(dir), path: func(name string) string { return copies[name] }}
+	at := placement{floating: s.Address, dir: filepath.Dir(dir), path: func(name string) string { return copies[name] }}
 	text, omitted := p.configFor(at)
 	s.omitted = omitted
 	variables, err := moduleVariables(text)
@@ -74,15 +46,15 @@ func (s *site) writeConfig(p *importPlan) error {
 		return err
 	}
 	problems := []error{s.write("settings.tfvars", variables+omitted), s.write("settings.sh", strings.Join(p.settingCommands(), "\n")+"\n")}
-	for _, host := range s.hosts {
+	for _, host := range s.Hosts {
 		_, address, _ := strings.Cut(host, "=")
 		at.proxies = append(at.proxies, address+"/32")
 	}
-	for _, host := range s.hosts {
+	for _, host := range s.Hosts {
 		var name string
 		name, at.own, _ = strings.Cut(host, "=")
 		text, omitted := p.configFor(at)
-		problems = append(problems, s.write(name+".yaml", fmt.Sprintf(nodeKeys, name, s.address, at.own)+text+omitted))
+		problems = append(problems, s.write(name+".yaml", fmt.Sprintf(nodeKeys, name, s.Address, at.own)+text+omitted))
 	}
 	return errors.Join(problems...)
 }
@@ -95,7 +67,7 @@ health: {listen: "%[3]s:9883"}
 `
 
 // copyFiles copies the listeners' files, and returns the path of each copy below prefix, by its name in mosquitto.conf.
-func (s *site) copyFiles(p *importPlan, prefix string) (map[string]string, error) {
+func (s *Site) copyFiles(p *Plan, prefix string) (map[string]string, error) {
 	copies := map[string]string{"": ""}
 	for _, m := range p.withMounts() {
 		for _, l := range m.cfg.Listeners {
@@ -111,7 +83,7 @@ func (s *site) copyFiles(p *importPlan, prefix string) (map[string]string, error
 					content = slices.Concat(bytes.TrimSpace(content), []byte("\n"), mtls.MarshalCertificates(chain...))
 				}
 				base := filepath.Base(name)
-				for slices.Contains(s.written, filepath.Join(s.dir, base)) {
+				for slices.Contains(s.Written, filepath.Join(s.Dir, base)) {
 					base = fmt.Sprint(l.Port, "-", base)
 				}
 				if err := s.write(base, string(content)); err != nil {
@@ -125,7 +97,7 @@ func (s *site) copyFiles(p *importPlan, prefix string) (map[string]string, error
 }
 
 // missingChain returns the intermediate CAs that Mosquitto sends from cafile, as OpenSSL does if certfile has only one certificate.
-func (p *importPlan) missingChain(l *mosquitto.Listener) (chain []*x509.Certificate) {
+func (p *Plan) missingChain(l *mosquitto.Listener) (chain []*x509.Certificate) {
 	if l.CertFile == "" || l.CAFile == "" {
 		return nil
 	}
@@ -152,7 +124,7 @@ func (p *importPlan) missingChain(l *mosquitto.Listener) (chain []*x509.Certific
 }
 
 // planChains tells the operator, who will renew these certificates, of their intermediate CAs.
-func (p *importPlan) planChains() {
+func (p *Plan) planChains() {
 	for _, l := range p.cfg.Listeners {
 		if p.missingChain(&l) != nil {
 			p.addNote(mosquitto.Taken, fmt.Sprint("the certificate chain of port ", l.Port), "a node sends only what is in cert_file: "+
@@ -162,9 +134,9 @@ func (p *importPlan) planChains() {
 }
 
 // write creates a file that only its owner can read, unless the file already has this content.
-func (s *site) write(name, content string) error {
-	path := filepath.Join(s.dir, name)
-	s.written = append(s.written, path)
+func (s *Site) write(name, content string) error {
+	path := filepath.Join(s.Dir, name)
+	s.Written = append(s.Written, path)
 	old, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return atomicfile.Write(path, 0o600, []byte(content))
@@ -175,9 +147,10 @@ func (s *site) write(name, content string) error {
 	return err
 }
 
-func (s *site) omittedError() error {
+// OmittedError returns an error if WriteConfig had to leave out a part of the configuration.
+func (s *Site) OmittedError() error {
 	if s.omitted == "" {
 		return nil
 	}
-	return fmt.Errorf("a part of the configuration was left out, so some devices may not get in: see the comments at the end of %s", s.written[len(s.written)-1])
+	return fmt.Errorf("a part of the configuration was left out, so some devices may not get in: see the comments at the end of %s", s.Written[len(s.Written)-1])
 }

@@ -34,7 +34,7 @@ func TestStricterLimits(t *testing.T) {
 		{"use_identity_as_username true\nacl_file a", foreign, true},
 	} {
 		all := plan(t, memoryFiles{"m.conf": "listener 1883\n" + tt.conf + "\n", "a": "user dev1\n"}).stricterLimits()
-		if got := slices.ContainsFunc(all, func(l stricterLimit) bool { return l.Limit == tt.limit }); got != tt.named {
+		if got := slices.ContainsFunc(all, func(l StricterLimit) bool { return l.Limit == tt.limit }); got != tt.named {
 			t.Errorf("with %q, %s is named: %v", tt.conf, tt.limit, got)
 		}
 		for _, l := range all {

@@ -17,8 +17,8 @@ import (
 )
 
 // splitMounts moves the listeners of each mount point into a plan of their own, and leaves p with those of the park.
-func (p *importPlan) splitMounts() {
-	listeners, plans := p.cfg.Listeners, map[string]*importPlan{"": p}
+func (p *Plan) splitMounts() {
+	listeners, plans := p.cfg.Listeners, map[string]*Plan{"": p}
 	p.cfg.Listeners = nil
 	for _, l := range listeners {
 		m := plans[l.MountPoint]
@@ -33,15 +33,15 @@ func (p *importPlan) splitMounts() {
 	}
 }
 
-func (p *importPlan) withMounts() []*importPlan { return append([]*importPlan{p}, p.mounts...) }
+func (p *Plan) withMounts() []*Plan { return append([]*Plan{p}, p.mounts...) }
 
 var notInTenantName = regexp.MustCompile(`[^a-z0-9]+`)
 
 // chooseTenantName derives a name from a mount point. It adds a checksum if the name would be invalid or is taken.
-func (p *importPlan) chooseTenantName(mountPoint string) string {
+func (p *Plan) chooseTenantName(mountPoint string) string {
 	name := strings.Trim(notInTenantName.ReplaceAllString(strings.ToLower(mountPoint), "-"), "-")
 	name = strings.TrimPrefix(name, "tenants-")
-	if tenancy.CheckName(name) != nil || slices.ContainsFunc(p.mounts, func(m *importPlan) bool { return m.tenant == name }) {
+	if tenancy.CheckName(name) != nil || slices.ContainsFunc(p.mounts, func(m *Plan) bool { return m.tenant == name }) {
 		return fmt.Sprintf("%.23s-%08x", cmp.Or(name, "tenant"), crc32.ChecksumIEEE([]byte(mountPoint)))
 	}
 	return name
@@ -49,7 +49,7 @@ func (p *importPlan) chooseTenantName(mountPoint string) string {
 
 // planTenants decides which mount points become tenants. The listeners of the others are left out, because in the park
 // their clients would no longer be confined to the prefix.
-func (p *importPlan) planTenants() {
+func (p *Plan) planTenants() {
 	for _, m := range p.mounts {
 		if m.mountErr = p.checkMount(m); m.mountErr != nil {
 			p.rejected[mosquitto.MountKey(m.mountPoint)] = "no tenant is created, and the listener's own users, rules and sessions are left out: " + m.mountErr.Error()
@@ -61,7 +61,7 @@ func (p *importPlan) planTenants() {
 }
 
 // checkMount returns why the mount point of m cannot become a tenant.
-func (p *importPlan) checkMount(m *importPlan) error {
+func (p *Plan) checkMount(m *Plan) error {
 	if err := tenancy.CheckPrefix(m.mountPoint); err != nil {
 		return err
 	}
@@ -90,15 +90,15 @@ func (p *importPlan) checkMount(m *importPlan) error {
 	return nil
 }
 
-func (p *importPlan) plansWithUser(name string) []*importPlan {
-	return slices.DeleteFunc(p.withMounts(), func(m *importPlan) bool {
+func (p *Plan) plansWithUser(name string) []*Plan {
+	return slices.DeleteFunc(p.withMounts(), func(m *Plan) bool {
 		_, known := m.userIndex[name]
 		return !known
 	})
 }
 
 // sessionOwner returns the plan that gets a session: that of its user or, failing that, of its port.
-func (p *importPlan) sessionOwner(c *mosquitto.Client) (*importPlan, error) {
+func (p *Plan) sessionOwner(c *mosquitto.Client) (*Plan, error) {
 	if len(p.mounts) == 0 {
 		return p, nil
 	}
@@ -106,7 +106,7 @@ func (p *importPlan) sessionOwner(c *mosquitto.Client) (*importPlan, error) {
 	if len(owners) == 0 {
 		owners = p.withMounts()
 	}
-	owners = slices.DeleteFunc(owners, func(m *importPlan) bool {
+	owners = slices.DeleteFunc(owners, func(m *Plan) bool {
 		return !slices.ContainsFunc(m.cfg.Listeners, func(l mosquitto.Listener) bool { return c.Port == 0 || c.Port == l.Port }) ||
 			slices.ContainsFunc(c.Subscriptions, func(s mosquitto.Subscription) bool { return !strings.HasPrefix(s.Filter, m.mountPoint) })
 	})
@@ -120,7 +120,7 @@ func (p *importPlan) sessionOwner(c *mosquitto.Client) (*importPlan, error) {
 }
 
 // createTenant creates the tenant of m without quotas. One that exists with the same prefix keeps its own.
-func (s *importSender) createTenant(m *importPlan) error {
+func (s *importSender) createTenant(m *Plan) error {
 	ctx, done := s.newContext()
 	defer done()
 	if old, err := s.client.ShowTenant(ctx, m.tenant); err == nil {
@@ -147,7 +147,7 @@ func (s *importSender) createTenant(m *importPlan) error {
 }
 
 // mergeTenantReports adds the tenants' report lines and denied subjects to those of the park.
-func (p *importPlan) mergeTenantReports() {
+func (p *Plan) mergeTenantReports() {
 	for _, m := range p.tenants {
 		m.markRejectedNotes()
 		for _, n := range slices.Concat(m.notes, m.outcomes) {

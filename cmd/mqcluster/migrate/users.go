@@ -10,7 +10,7 @@ import (
 )
 
 // listenerValues returns the distinct non-empty values of one security setting over all listeners, in order.
-func (p *importPlan) listenerValues(get func(*mosquitto.Security) string) (out []string) {
+func (p *Plan) listenerValues(get func(*mosquitto.Security) string) (out []string) {
 	for i := range p.cfg.Listeners {
 		if name := get(&p.cfg.Listeners[i].Security); name != "" && !slices.Contains(out, name) {
 			out = append(out, name)
@@ -19,7 +19,7 @@ func (p *importPlan) listenerValues(get func(*mosquitto.Security) string) (out [
 	return out
 }
 
-func (p *importPlan) usesCertIdentity() bool {
+func (p *Plan) usesCertIdentity() bool {
 	return slices.ContainsFunc(p.cfg.Listeners, func(l mosquitto.Listener) bool { return l.IdentityAsUser || l.SubjectAsUser })
 }
 
@@ -30,7 +30,7 @@ func logsInByCertificate(l *mosquitto.Listener) bool {
 
 // whyUsersAreNeeded returns why a listener with use_identity_as_username must not get allow_unknown_users, or "".
 // In each case, a device without a user could get access that Mosquitto did not give it.
-func (p *importPlan) whyUsersAreNeeded(l *mosquitto.Listener) string {
+func (p *Plan) whyUsersAreNeeded(l *mosquitto.Listener) string {
 	s := &l.Security
 	switch {
 	case !logsInByCertificate(l):
@@ -46,7 +46,7 @@ func (p *importPlan) whyUsersAreNeeded(l *mosquitto.Listener) string {
 }
 
 // reportListenersThatNeedUsers adds a report line for each listener for which whyUsersAreNeeded has a reason.
-func (p *importPlan) reportListenersThatNeedUsers() {
+func (p *Plan) reportListenersThatNeedUsers() {
 	for i := range p.cfg.Listeners {
 		l := &p.cfg.Listeners[i]
 		if why := p.whyUsersAreNeeded(l); l.IdentityAsUser && why != "" {
@@ -58,7 +58,7 @@ func (p *importPlan) reportListenersThatNeedUsers() {
 
 // planAccess adds the users and ACL rules to the plan. It grants full access only where Mosquitto did; a file
 // that cannot be read or understood grants nothing.
-func (p *importPlan) planAccess() {
+func (p *Plan) planAccess() {
 	passwords := p.listenerValues(func(s *mosquitto.Security) string { return s.PasswordFile })
 	for _, file := range passwords {
 		p.planPasswordFile(file)
@@ -127,7 +127,7 @@ func unknownPlugin(s *mosquitto.Security) string {
 
 // checkAdmission reports whether Mosquitto 2 would admit any client, and adds report lines for defaults that
 // differ. hasUsers means that a password file or a plugin is configured.
-func (p *importPlan) checkAdmission(hasUsers bool) bool {
+func (p *Plan) checkAdmission(hasUsers bool) bool {
 	open, explicit := false, false
 	for i := range p.cfg.Listeners {
 		l := &p.cfg.Listeners[i]
@@ -150,7 +150,7 @@ func (p *importPlan) checkAdmission(hasUsers bool) bool {
 }
 
 // reportOpenListeners adds a report line for each listener that had no ACL and now gets that of rulesFile.
-func (p *importPlan) reportOpenListeners(rulesFile string) {
+func (p *Plan) reportOpenListeners(rulesFile string) {
 	for i := range p.cfg.Listeners {
 		l := &p.cfg.Listeners[i]
 		if s := &l.Security; s.ACLFile == "" && len(s.Plugins) == 0 && !l.HTTP {
@@ -161,7 +161,7 @@ func (p *importPlan) reportOpenListeners(rulesFile string) {
 
 func skipFirst[T any](l []T, n int) []T { return l[min(n, len(l)):] }
 
-func (p *importPlan) planPasswordFile(file string) {
+func (p *Plan) planPasswordFile(file string) {
 	data, err := p.files.ReadFile(file)
 	if err != nil {
 		p.reportUnreadable(file, err, "its users are not imported")
@@ -175,7 +175,7 @@ func (p *importPlan) planPasswordFile(file string) {
 }
 
 // addUser adds a user to the plan. The first definition wins; a later one with another password is reported.
-func (p *importPlan) addUser(u api.ImportUser, file string) {
+func (p *Plan) addUser(u api.ImportUser, file string) {
 	i, known := p.userIndex[u.Name]
 	switch {
 	case !known:

@@ -44,14 +44,14 @@ func (at placement) addressYAML(l *mosquitto.Listener) (text, why string) {
 }
 
 // configFragment returns the configuration for a node that takes Mosquitto's place on this machine.
-func (p *importPlan) configFragment() string {
+func (p *Plan) configFragment() string {
 	text, omitted := p.configFor(placement{path: p.files.Path})
 	return text + omitted
 }
 
 // configFor returns the part of mqcluster.yaml that is equivalent to mosquitto.conf. Anything that a node
 // would refuse is in omitted, as comments with the reason.
-func (p *importPlan) configFor(at placement) (text, omitted string) {
+func (p *Plan) configFor(at placement) (text, omitted string) {
 	var used, refused strings.Builder
 	for _, m := range p.withMounts() {
 		for i := range m.cfg.Listeners {
@@ -90,7 +90,7 @@ func commentOut(why, text string) string {
 	return "# " + strings.ReplaceAll(why, "\n", "\n# ") + "\n#" + strings.TrimSuffix(strings.ReplaceAll(text, "\n", "\n#"), "#")
 }
 
-func (p *importPlan) listenerYAML(l *mosquitto.Listener, address string, path func(string) string) string {
+func (p *Plan) listenerYAML(l *mosquitto.Listener, address string, path func(string) string) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	secure := l.CertFile != "" || l.PSK
@@ -155,7 +155,7 @@ func (p *importPlan) listenerYAML(l *mosquitto.Listener, address string, path fu
 
 const minPacketSize = 1 << 10
 
-func (p *importPlan) limitsYAML() string {
+func (p *Plan) limitsYAML() string {
 	limits := p.cfg.Limits
 	var lines []string
 	add := func(set bool, format string, n int) {
@@ -174,7 +174,7 @@ func (p *importPlan) limitsYAML() string {
 	return "limits:\n" + strings.Join(lines, "")
 }
 
-func (p *importPlan) logYAML() string {
+func (p *Plan) logYAML() string {
 	if !p.cfg.Syslog && !p.cfg.Debug {
 		return ""
 	}
@@ -189,7 +189,7 @@ func (p *importPlan) logYAML() string {
 }
 
 // settingCommands returns the mqcluster commands that give the cluster Mosquitto's queue options and its meaning of $SYS.
-func (p *importPlan) settingCommands() (out []string) {
+func (p *Plan) settingCommands() (out []string) {
 	limits := p.cfg.Limits
 	if limits.MaxQueuedMessages > 0 {
 		out = append(out, fmt.Sprintf("mqcluster setting set queue.max_messages %d", limits.MaxQueuedMessages))

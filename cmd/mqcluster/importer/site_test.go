@@ -1,4 +1,4 @@
-package migrate
+package importer
 
 import (
 	"crypto/tls"
@@ -139,9 +139,6 @@ func TestModuleVariables(t *testing.T) {
 		`{ address = ":8883" kind = "tls" name = "main" tls = { require_client_cert = true } }, ] }`
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
-	}
-	if got := formatHCL(`${file("x")} %{if}`, ""); got != `"$${file(\"x\")} %%{if}"` {
-		t.Errorf("Terraform would evaluate %s", got)
 	}
 }
 

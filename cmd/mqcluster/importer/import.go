@@ -1,20 +1,22 @@
-// Package migrate implements mqcluster import. It converts the files that package mosquitto parses into a
-// plan, sends the plan to the cluster, and reports what was imported.
-package migrate
+// Package importer has the flags of mqcluster import, and prints its report. Package migrate does the work.
+package importer
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
+	"net/netip"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate"
+	"github.com/mqcluster/mqcluster/config"
 )
 
 // Command returns the import command.
@@ -75,9 +77,9 @@ The size limit is 256 MiB for text files and 2 GiB for the database.`,
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "print the report and change nothing")
 	cmd.Flags().StringVar(&o.root, "root", "", "directory under which the paths in the configuration are resolved")
 	cmd.Flags().StringArrayVar(&o.maps, "map", nil, "PATH=FOLDER: map PATH in the configuration to the local directory FOLDER (repeatable)")
-	cmd.Flags().StringVar(&o.site.dir, "write-config", "", "write the servers' configuration to this directory, and import nothing")
-	cmd.Flags().StringVar(&o.site.address, "address", "", "with --write-config: the IPv4 address at which devices reach Mosquitto")
-	cmd.Flags().StringSliceVar(&o.site.hosts, "hosts", nil, "with --write-config: NAME=ADDRESS,... of servers that are set up without Terraform")
+	cmd.Flags().StringVar(&o.site.Dir, "write-config", "", "write the servers' configuration to this directory, and import nothing")
+	cmd.Flags().StringVar(&o.site.Address, "address", "", "with --write-config: the IPv4 address at which devices reach Mosquitto")
+	cmd.Flags().StringSliceVar(&o.site.Hosts, "hosts", nil, "with --write-config: NAME=ADDRESS,... of servers that are set up without Terraform")
 	return cmd
 }
 
@@ -85,47 +87,74 @@ type importOptions struct {
 	config, root string
 	maps         []string
 	dryRun       bool
-	site         site
+	site         migrate.Site
 }
 
 func (o *importOptions) run(a *cli.Console, r *cli.Remote, cmd *cobra.Command) error {
 	if o.config == "" {
 		return cli.Usagef("no configuration file was specified: use --config, for example --config /etc/mosquitto/mosquitto.conf")
 	}
-	if err := o.site.validate(o.dryRun); err != nil {
+	if err := checkSite(&o.site, o.dryRun); err != nil {
 		return err
 	}
-	files, err := newDiskFiles(o.config, o.root, o.maps)
+	files, err := migrate.NewDiskFiles(o.config, o.root, o.maps)
 	if err != nil {
-		return err
+		return cli.Usagef("%v", err)
 	}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1)) // restore the limit that ReadDatabase changes
 	show := cli.NewProgress(a.Err)
 	defer show.Clear()
-	files.onRead = func(name string) { show.StartPhase("reading %s", name) }
-	p, err := planImport(o.config, files, time.Now())
+	files.OnRead = func(name string) { show.StartPhase("reading %s", name) }
+	p, err := migrate.ReadPlan(o.config, files, time.Now())
 	if err != nil {
 		return err
 	}
-	report := importReport{Fragment: p.configFragment(), Settings: p.settingCommands(), Stricter: p.stricterLimits(), DryRun: o.dryRun}
-	if o.site.dir != "" {
-		if err := o.site.writeConfig(p); err != nil {
+	report := p.NewReport()
+	report.DryRun = o.dryRun
+	if o.site.Dir != "" {
+		if err := o.site.WriteConfig(p); err != nil {
 			return err
 		}
-		report.Written, report.DryRun = o.site.written, true
+		report.Written, report.DryRun = o.site.Written, true
 	}
 	if !report.DryRun {
 		err := r.Call(cmd, func(_ context.Context, c *api.Client) error {
 			// --timeout applies to each batch.
-			return p.send(c, show, func() (context.Context, func()) { return context.WithTimeout(cmd.Context(), r.Timeout) })
+			return p.Send(cmd.Context(), c, r.Timeout, func(sent, total int) {
+				show.Update("importing: %d of %d users, rules, retained messages and sessions", sent, total)
+			})
 		})
 		if err != nil {
 			return err
 		}
 	}
 	show.Clear()
-	p.mergeTenantReports()
-	report.Lines, report.Taken = append(p.notes, p.outcomes...), p.imported
-	report.Denied = slices.Sorted(maps.Keys(p.denied))
-	return cmp.Or(report.print(r), errors.Join(report.deniedError(), o.site.omittedError()))
+	p.AddOutcomes(report)
+	return cmp.Or(printReport(r, report), errors.Join(deniedError(report), o.site.OmittedError()))
+}
+
+// checkSite checks the flags that go with --write-config.
+func checkSite(s *migrate.Site, dryRun bool) error {
+	switch {
+	case s.Dir == "" && s.Address == "" && len(s.Hosts) == 0:
+		return nil
+	case s.Dir == "" || dryRun:
+		return cli.Usagef("to write the servers' configuration, use --write-config DIR without --dry-run: it imports nothing")
+	case !isMachineAddress(s.Address):
+		return cli.Usagef("--write-config needs the IPv4 address at which devices reach Mosquitto, which cannot be a loopback address, such as --address 10.0.0.10")
+	}
+	used := []string{s.Address}
+	for _, host := range s.Hosts {
+		name, address, _ := strings.Cut(host, "=")
+		if !config.ValidNodeID(name) || !isMachineAddress(address) || slices.Contains(used, name) || slices.Contains(used, address) {
+			return cli.Usagef("invalid %q in --hosts: give each server its own node ID and IPv4 address, other than Mosquitto's, such as a=10.0.0.1", host)
+		}
+		used = append(used, name, address)
+	}
+	return nil
+}
+
+func isMachineAddress(text string) bool {
+	addr, err := netip.ParseAddr(text)
+	return err == nil && addr.Is4() && addr.IsGlobalUnicast()
 }
