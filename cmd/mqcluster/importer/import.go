@@ -15,8 +15,8 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/migrate"
 )
 
 // Command returns the import command.

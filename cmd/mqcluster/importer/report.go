@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
+	"github.com/mqcluster/mqcluster/migrate"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 // deniedError returns an error if some clients will not have the access that they had.

@@ -333,7 +333,7 @@ func TestLockoutKnowsImportedDevicesBeforeTheyWake(t *testing.T) {
 	inprocess.Test(t, func(t *testing.T) {
 		n := harness.NewCluster(t, harness.Options{Nodes: 1}).Nodes[0]
 		dir := t.TempDir()
-		harness.ReplaceFile(t, dir+"/mosquitto.db", harness.FileContent(t, "../../../cmd/mqcluster/migrate/mosquitto/testdata/v6.db"))
+		harness.ReplaceFile(t, dir+"/mosquitto.db", harness.FileContent(t, "../../../migrate/mosquitto/testdata/v6.db"))
 		harness.ReplaceFile(t, dir+"/passwd", []byte("meter:$7$101$"+strings.Repeat("A", 16)+"$"+strings.Repeat("A", 86)+"==\n"))
 		harness.ReplaceFile(t, dir+"/mosquitto.conf", []byte("allow_anonymous true\npersistence true\npersistence_location "+dir+"/\npassword_file "+dir+"/passwd\n"))
 		n.CLI("import", "mosquitto", "--config", dir+"/mosquitto.conf")

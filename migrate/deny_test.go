@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 // memoryFiles are mosquitto.Files by name.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 func TestImportLoginOptions(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 // denyAll replaces the rules of a subject whose deny rules cannot be imported, which would otherwise get

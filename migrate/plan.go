@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 // Files gives access to the files that mosquitto.conf refers to.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api/connector"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/internal/fault"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 // plannedBridge is the connector that replaces one "connection" section of mosquitto.conf.

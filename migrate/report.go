@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/mqtt/topics"
 )
 

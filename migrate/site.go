@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

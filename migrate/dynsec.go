@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 func (p *Plan) planDynsecFile(file string) {

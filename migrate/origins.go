@@ -3,7 +3,7 @@ package migrate
 import (
 	"fmt"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 // planOrigins chooses allowed_origins for the WebSocket listeners that Mosquitto opens to any web page, and

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 // listenerValues returns the distinct non-empty values of one security setting over all listeners, in order.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/connector/spec"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 func TestBridgeOptions(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/internal/textfile"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 // These limit the size of text files, in bytes; a million users take 150 MB. A pipe has a lower limit,

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/config"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
 )
 

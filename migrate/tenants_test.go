@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/migrate/mosquitto"
 	"github.com/mqcluster/mqcluster/fsm"
+	"github.com/mqcluster/mqcluster/migrate/mosquitto"
 )
 
 // mountedFiles has the user ops in the park on port 1, the user ann under acme/ on port 2, and then more.
