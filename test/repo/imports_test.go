@@ -57,7 +57,7 @@ var commands = []string{
 	"cmd/mqcluster/cli", "cmd/mqcluster/reference", "cmd/mqcluster/access", "cmd/mqcluster/certs", "cmd/mqcluster/connectors", "cmd/mqcluster/declare",
 	"cmd/mqcluster/devices", "cmd/mqcluster/alarms", "cmd/mqcluster/tenant",
 	"cmd/mqcluster/importer", "cmd/mqcluster/mqttclient", "cmd/mqcluster/doctor", "cmd/mqcluster/dev", "cmd/mqcluster/history",
-	"cmd/mqcluster/servers",
+	"cmd/mqcluster/hosts",
 }
 
 // layers, lowest first. A folder that is in none of them fails the test: whoever
@@ -155,7 +155,8 @@ var layers = []layer{
 	{dir: "migrate", uses: []string{"connector/spec", "internal/atomicfile", "internal/fault", "config", "api", "migrate/mosquitto", "internal/textfile", "fsm", "auth", "tls", "mqtt/topics", "mqtt/tenancy"}},
 	{dir: "cmd/mqcluster/importer", uses: []string{"cmd/mqcluster/cli", "migrate", "migrate/mosquitto", "config", "api", "tls"}},
 	{dir: "cmd/mqcluster/dev", uses: []string{"cmd/mqcluster/cli", "config", "api", "internal/atomicfile", "internal/datadir", "internal/fault", "internal/textfile"}},
-	{dir: "cmd/mqcluster/servers", uses: []string{"internal/floating", "node/lockout", "cmd/mqcluster/cli", "config", "api", "fsm/backup", "tls", "internal/atomicfile", "internal/datadir", "internal/haproxy", "internal/poll", "internal/textfile", "ops/manifest", "ops/kinds"}},
+	{dir: "cmd/mqcluster/servers", uses: []string{"internal/floating", "node/lockout", "internal/escape", "config", "api", "fsm/backup", "tls", "internal/atomicfile", "internal/datadir", "internal/haproxy", "internal/poll", "internal/textfile", "ops/manifest", "ops/kinds"}},
+	{dir: "cmd/mqcluster/hosts", uses: []string{"cmd/mqcluster/cli", "cmd/mqcluster/servers", "api"}},
 	{dir: "cmd/mqcluster/devices", uses: []string{"cmd/mqcluster/cli", "api", "internal/fault", "internal/problems"}},
 	{dir: "cmd/mqcluster/alarms", uses: []string{"alarm/prose", "cmd/mqcluster/cli", "api", "docs", "internal/fault"}},
 	{dir: "cmd/mqcluster/tenant", uses: []string{"cmd/mqcluster/cli", "api", "auth/sheet"}},

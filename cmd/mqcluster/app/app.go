@@ -22,10 +22,10 @@ import (
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/devices"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/doctor"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/history"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/hosts"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/importer"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/mqttclient"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/reference"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/servers"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/tenant"
 	"github.com/mqcluster/mqcluster/config"
 )
@@ -99,7 +99,7 @@ run. The administration commands connect to the local node through its admin soc
 	}
 	root.SetHelpCommandGroupID(otherGroupTitle)
 	root.SetCompletionCommandGroupID(otherGroupTitle)
-	cli.Add(root, reference.ManCommand(), reference.DocsCommand(), servers.Command(a.Console, a.Build.Level))
+	cli.Add(root, reference.ManCommand(), reference.DocsCommand(), hosts.ServersCommand(a.Console, a.Build.Level))
 	for _, extra := range a.Extra {
 		c := extra()
 		c.GroupID = otherGroupTitle
@@ -139,7 +139,7 @@ const otherGroupTitle = "Other commands"
 func (a *App) helpGroups() []helpGroup {
 	c := a.Console
 	return []helpGroup{
-		{"Cluster setup and migration", []*cobra.Command{a.devCommand(), a.initCommand(), a.joinCommand(), a.runCommand(), servers.EndpointCommand(c), a.secretCommand(), a.restoreCommand(), importer.Command(c), connectors.MoveCommand(c)}},
+		{"Cluster setup and migration", []*cobra.Command{a.devCommand(), a.initCommand(), a.joinCommand(), a.runCommand(), hosts.EndpointCommand(c), a.secretCommand(), a.restoreCommand(), importer.Command(c), connectors.MoveCommand(c)}},
 		{"Monitoring and troubleshooting", []*cobra.Command{
 			a.statusCommand(), alarms.Command(c), alarms.RunbookCommand(c), a.healthCommand(), a.problemsCommand(), doctor.Command(c), a.topCommand(), a.traceCommand(), a.verifyCommand(), access.AuditCommand(c), a.debugCommand(),
 		}},

@@ -7,15 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/mqcluster/mqcluster/internal/redact"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 )
 
 // Console holds a command's standard streams and environment, so that tests can run it in-process.
@@ -89,15 +88,5 @@ func (a *Console) Run(ctx context.Context, tree func() *cobra.Command, args []st
 
 // Explain returns the text of err for the user. For a failure to listen on an address, it adds the remedy.
 func Explain(err error) string {
-	if op, is := errors.AsType[*net.OpError](err); is && op.Op == "listen" && op.Addr != nil {
-		switch {
-		case errors.Is(err, syscall.EADDRINUSE):
-			return fmt.Sprintf("address %s is in use: stop the process that is listening on it (see ss -ltnp), or configure another port", op.Addr)
-		case errors.Is(err, syscall.EACCES):
-			return fmt.Sprintf("no permission to listen on %s: use a port above 1023, or grant the binary the CAP_NET_BIND_SERVICE capability", op.Addr)
-		case errors.Is(err, syscall.EADDRNOTAVAIL):
-			return fmt.Sprintf("address %s does not belong to this machine: configure a local address", op.Addr)
-		}
-	}
-	return strings.TrimPrefix(err.Error(), "Error: ")
+	return strings.TrimPrefix(sockets.Explain(err), "Error: ")
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/escape"
 )
 
 // An apply answers for the alarms about what it configures. Others, such as that of a device which happens to go offline
@@ -50,7 +50,7 @@ func causedAlarms(status *api.Status, excused []string) (all error) {
 			continue
 		}
 		if slices.Contains(configurationAlarms, a.Kind) || slices.Contains(outsideAlarms, a.Kind) {
-			all = errors.Join(all, fmt.Errorf("the apply ends with the alarm %s: %s", a.Kind, cli.Printable(a.Text)))
+			all = errors.Join(all, fmt.Errorf("the apply ends with the alarm %s: %s", a.Kind, escape.Line(a.Text)))
 		}
 	}
 	return all

@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/escape"
 	"github.com/mqcluster/mqcluster/internal/textfile"
 	"github.com/mqcluster/mqcluster/ops/kinds"
 	"github.com/mqcluster/mqcluster/ops/manifest"
@@ -133,7 +133,7 @@ func (p *applyPlan) lockouts() []string {
 	}
 	l := p.losses[i]
 	what := cmp.Or(l.Disconnected, strings.Join(slices.Concat(l.Publish, l.Subscribe), ", "))
-	return []string{fmt.Sprintf("%d clients lose access through %s, such as %q: %s", p.Affected, applyFileKey, l.Client, cli.Printable(what))}
+	return []string{fmt.Sprintf("%d clients lose access through %s, such as %q: %s", p.Affected, applyFileKey, l.Client, escape.Line(what))}
 }
 
 // planApplyFile asks the node what the file would change in the cluster.

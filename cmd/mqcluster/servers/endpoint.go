@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	haproxyFile    = floating.HAProxyFile
-	keepalivedFile = "/etc/keepalived/keepalived.conf"
+	HAProxyFile    = floating.HAProxyFile
+	KeepalivedFile = "/etc/keepalived/keepalived.conf"
 	// SELinux confines keepalived's scripts unless they are in this directory.
 	checkScript    = "/usr/libexec/keepalived/mqcluster-check"
 	takeoverScript = "/usr/libexec/keepalived/mqcluster-takeover"
@@ -48,13 +48,13 @@ type endpoint struct {
 }
 
 const (
-	defaultPause = 3 * time.Second
+	DefaultPause = 3 * time.Second
 	minPause     = time.Second
 	maxPause     = 10 * time.Second
 )
 
-// checkPause returns an error unless an endpoint can tolerate pauses of this length.
-func checkPause(pause time.Duration) error {
+// CheckPause returns an error unless an endpoint can tolerate pauses of this length.
+func CheckPause(pause time.Duration) error {
 	if pause < minPause || pause > maxPause {
 		return fmt.Errorf("the tolerated pause is %v: choose between %v and %v", pause, minPause, maxPause)
 	}
@@ -74,7 +74,7 @@ func newEndpoint(address netip.Addr, servers []server, cfg *config.Config) (*end
 	if slices.ContainsFunc(servers, func(s server) bool { return s.addr == address }) {
 		return nil, fmt.Errorf("%s is the address of a node: choose an unused address of the same network", address)
 	}
-	e := &endpoint{address: address, own: servers[i], servers: servers, meshAddress: cfg.Mesh.Advertise, pause: defaultPause}
+	e := &endpoint{address: address, own: servers[i], servers: servers, meshAddress: cfg.Mesh.Advertise, pause: DefaultPause}
 	health, port, _ := net.SplitHostPort(cfg.Health.Listen)
 	if e.healthPort = port; port == "" || health != e.own.addr.String() && !isWildcard(health) {
 		return nil, fmt.Errorf("the other hosts must reach the health port: set health.listen to %s:9883, and restart the node", e.own.addr)
@@ -136,7 +136,7 @@ func (e *endpoint) haproxyConfig(p platform) (file, error) {
 		c.Peers = append(c.Peers, haproxy.Server{Name: s.name, Address: net.JoinHostPort(s.addr.String(), e.healthPort)})
 	}
 	text, err := c.Render()
-	return file{haproxyFile, text, 0o644}, err
+	return file{HAProxyFile, text, 0o644}, err
 }
 
 func (e *endpoint) peers() []server {
@@ -163,7 +163,7 @@ func (e *endpoint) keepalivedConfig(p platform) (file, error) {
 		// highest adds a wait, in which a standby that was itself paused hears the next advertisement.
 		"Priority": 200 - slices.Index(e.servers, e.own)*190/len(e.servers),
 	})
-	return file{keepalivedFile, text.String(), 0o644}, err
+	return file{KeepalivedFile, text.String(), 0o644}, err
 }
 
 // advertisements returns how often the holder advertises, and after how many missed advertisements a standby takes the address.

@@ -63,14 +63,14 @@ func (e *endpoint) check(ctx context.Context) error {
 	if err := checkAddressIsKept(e.address.String()); err != nil {
 		return err
 	}
-	text, _ := os.ReadFile(haproxyFile)
-	if !isOurs(haproxyFile) && proxySectionPattern.Match(text) && isActive(ctx, "haproxy") {
+	text, _ := os.ReadFile(HAProxyFile)
+	if !isOurs(HAProxyFile) && proxySectionPattern.Match(text) && isActive(ctx, "haproxy") {
 		return errors.New("HAProxy already serves something else here: move that elsewhere and stop haproxy.service")
 	}
-	if !isOurs(keepalivedFile) && isActive(ctx, "keepalived") {
+	if !isOurs(KeepalivedFile) && isActive(ctx, "keepalived") {
 		return errors.New("keepalived already has another job here: move that elsewhere and stop keepalived.service")
 	}
-	if !isOurs(keepalivedFile) && holds(e.address) {
+	if !isOurs(KeepalivedFile) && holds(e.address) {
 		return fmt.Errorf("the address %s is in use on this host: remove it from its interface, or choose another", e.address)
 	}
 	return installServices(ctx, true)
@@ -79,8 +79,8 @@ func (e *endpoint) check(ctx context.Context) error {
 // checkAddressIsKept returns an error if this host shares a floating address other than the wanted one, which may be empty.
 // One mistyped line must not cut off every device.
 func checkAddressIsKept(wanted string) error {
-	text, _ := os.ReadFile(keepalivedFile)
-	if m := floatingPattern.FindSubmatch(text); m != nil && isOurs(keepalivedFile) && string(m[1]) != wanted {
+	text, _ := os.ReadFile(KeepalivedFile)
+	if m := floatingPattern.FindSubmatch(text); m != nil && isOurs(KeepalivedFile) && string(m[1]) != wanted {
 		return fmt.Errorf("the devices use the floating address %s: correct the address, or give that one up first with mqcluster endpoint remove on each host", m[1])
 	}
 	return nil
@@ -242,11 +242,11 @@ func configureService(ctx context.Context, unit string, f file) error {
 }
 
 // hasEndpoint reports whether this host has any part of an endpoint that this package installed.
-func hasEndpoint() bool { return isOurs(haproxyFile) || isOurs(keepalivedFile) }
+func hasEndpoint() bool { return isOurs(HAProxyFile) || isOurs(KeepalivedFile) }
 
-// removeEndpoint stops and disables the services that install has configured, and deletes their files.
-func removeEndpoint(ctx context.Context) error {
-	for i, path := range []string{keepalivedFile, haproxyFile} {
+// RemoveEndpoint stops and disables the services that install has configured, and deletes their files.
+func RemoveEndpoint(ctx context.Context) error {
+	for i, path := range []string{KeepalivedFile, HAProxyFile} {
 		if !isOurs(path) {
 			continue
 		}

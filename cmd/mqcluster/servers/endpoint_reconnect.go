@@ -23,8 +23,8 @@ import (
 // that this host does know is not affected.
 
 const (
-	// nodeTimeout is how long a takeover waits for the local node, which after a power cut starts at the same time.
-	nodeTimeout = 5 * time.Minute
+	// NodeTimeout is how long a takeover waits for the local node, which after a power cut starts at the same time.
+	NodeTimeout = 5 * time.Minute
 	// A burst of packets is followed by a pause, so that the clients' answers fit into the receive queue.
 	burstSize  = 200
 	burstPause = 10 * time.Millisecond
@@ -44,8 +44,8 @@ func discardStaleSockets(ctx context.Context, address netip.Addr) {
 	_, _ = run(ctx, "ss", "--kill", "--tcp", "--numeric", "exclude", "listening", "exclude", "established", "exclude", "syn-recv", "src", address.String())
 }
 
-// takeOver makes the clients of the previous holder of the address reconnect.
-func takeOver(ctx context.Context, out io.Writer, c *api.Client, address netip.Addr, ports []uint16) error {
+// TakeOver makes the clients of the previous holder of the address reconnect.
+func TakeOver(ctx context.Context, out io.Writer, c *api.Client, address netip.Addr, ports []uint16) error {
 	conn, err := net.ListenIP("ip4:tcp", &net.IPAddr{IP: address.AsSlice()})
 	if err != nil {
 		return fmt.Errorf("open a raw socket on %s, which needs root and the address: %w", address, err)
@@ -73,7 +73,7 @@ func takeOver(ctx context.Context, out io.Writer, c *api.Client, address netip.A
 			tickle(client)
 		}
 	}
-	err = await(ctx, out, nodeTimeout, func() error {
+	err = await(ctx, out, NodeTimeout, func() error {
 		if !holds(address) {
 			return nil // The loop below ends at once too.
 		}

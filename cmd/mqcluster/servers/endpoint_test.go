@@ -20,8 +20,8 @@ func TestTimersOutlastThePause(t *testing.T) {
 			t.Errorf("all %d checks can fail within a pause of %v", fall, pause)
 		}
 	}
-	if checkPause(defaultPause) != nil || checkPause(0) == nil || checkPause(maxPause+1) == nil {
-		t.Error("checkPause has the wrong limits")
+	if CheckPause(DefaultPause) != nil || CheckPause(0) == nil || CheckPause(maxPause+1) == nil {
+		t.Error("CheckPause has the wrong limits")
 	}
 }
 

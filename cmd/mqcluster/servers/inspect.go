@@ -13,9 +13,9 @@ import (
 	"syscall"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/internal/datadir"
+	"github.com/mqcluster/mqcluster/internal/sockets"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 
@@ -224,7 +224,7 @@ func checkPorts(addresses []string, nodeRuns bool) error {
 		case err == nil:
 			_ = l.Close()
 		case !inUse || !nodeRuns:
-			return fmt.Errorf("the node cannot listen on %s: %s", address, cli.Explain(err))
+			return fmt.Errorf("the node cannot listen on %s: %s", address, sockets.Explain(err))
 		}
 	}
 	return nil

@@ -60,7 +60,7 @@ var namePattern = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]*$`)
 
 // parseSite decodes and validates a site. The JSON is read as YAML, so that integers stay integers.
 func parseSite(text []byte) (*site, error) {
-	s := &site{files: map[string]string{}, hostFiles: map[string]string{}, pause: defaultPause}
+	s := &site{files: map[string]string{}, hostFiles: map[string]string{}, pause: DefaultPause}
 	if err := yaml.Unmarshal(text, s); err != nil {
 		return nil, fmt.Errorf("a variable has the wrong type: %w", err)
 	}
@@ -87,12 +87,12 @@ func (s *site) validate() error {
 	check(len(s.Hosts) >= minHosts, "hosts has %d entries, but a cluster needs %d to survive the loss of one", len(s.Hosts), minHosts)
 	owners := map[string]string{}
 	if s.Address != "" {
-		_, err := parseIPv4(s.Address)
+		_, err := ParseIPv4(s.Address)
 		check(err == nil, "address: %v", err)
 		owners[s.Address] = "the floating address"
 	}
 	for _, name := range s.names() {
-		_, err := parseIPv4(s.Hosts[name])
+		_, err := ParseIPv4(s.Hosts[name])
 		check(err == nil, "host %s: %v", name, err)
 		check(config.ValidNodeID(name), "the host name %q may have only lower-case letters, digits and hyphens, because it becomes the node ID", name)
 		check(owners[s.Hosts[name]] == "", "host %s and %s are both %s: give each its own address", name, owners[s.Hosts[name]], s.Hosts[name])
@@ -111,7 +111,7 @@ func (s *site) validate() error {
 		s.pause, err = time.ParseDuration(s.ToleratedPause)
 		check(err == nil, "tolerated_pause is %q, which is not a time such as 3s", s.ToleratedPause)
 		if err == nil {
-			problems = append(problems, checkPause(s.pause))
+			problems = append(problems, CheckPause(s.pause))
 		}
 	}
 	return errors.Join(problems...)
@@ -233,7 +233,7 @@ func (s *site) nodeConfig(name, passFile string) (string, error) {
 	if passFile != "" {
 		_ = set(settings, "ca.pass_file", passFile)
 	}
-	if s.pause > defaultPause {
+	if s.pause > DefaultPause {
 		_ = set(settings, "raft.lease", (s.pause + leaseMargin).String())
 	}
 	if name == s.Witness {

@@ -255,7 +255,7 @@ func (h *host) backUp(ctx context.Context, w *wanted) error {
 // through the list of members.
 func (h *host) retire(ctx context.Context) error {
 	h.say("taking the host out of service")
-	if err := errors.Join(removeEndpoint(ctx), systemctl(ctx, "disable", nodeUnit)); err != nil {
+	if err := errors.Join(RemoveEndpoint(ctx), systemctl(ctx, "disable", nodeUnit)); err != nil {
 		return err
 	}
 	if status, err := h.status(ctx); err == nil && status.Quorum {

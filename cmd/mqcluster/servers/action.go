@@ -1,59 +1,48 @@
-// Package servers deploys a cluster on a site's own Linux hosts. The endpoint command gives those hosts a floating address,
-// with HAProxy and keepalived. The hidden servers command makes the decisions of deploy/terraform/roots/servers, whose
-// script only carries files and answers between the hosts; see docs/adr/0025-own-servers.md.
+// Package servers deploys a cluster on a site's own Linux hosts. It gives those hosts a floating address, with HAProxy and
+// keepalived. It also makes the decisions of deploy/terraform/roots/servers, whose script only carries files and answers
+// between the hosts; see docs/adr/0025-own-servers.md.
 package servers
 
 import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
-
-	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/internal/escape"
 )
 
-// protocol numbers the interface between apply.sh and this command, so that a module and a package of different
+// Protocol numbers the interface between apply.sh and this package, so that a module and a package of different
 // releases refuse each other if it has changed.
-const protocol = "1"
+const Protocol = "1"
 
-// Command returns the command that apply.sh runs on the hosts. level is the feature level of this binary.
-func Command(a *cli.Console, level uint32) *cobra.Command {
-	return &cobra.Command{
-		Use:     "servers PROTOCOL HOST ACTION [ARGUMENT]",
-		Short:   "Carry out one action of the Terraform module for a site's own servers",
-		Long:    "The script of deploy/terraform/roots/servers runs this command on the hosts. It is not a public interface.",
-		Example: "  mqcluster servers 1 a inspect",
-		Hidden:  true,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[0] != protocol {
-				return errors.New("the Terraform module and the package do not match: use those of one release")
-			}
-			// A step must not end halfway because the operator's connection has.
-			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
-			syscall.Umask(0o022)
-			text, err := os.ReadFile(requestDir + "/site.json")
-			if err != nil {
-				return err
-			}
-			s, err := parseSite(text)
-			if err != nil {
-				return fmt.Errorf("nothing was changed, because the variables are invalid:\n%w", err)
-			}
-			h := &host{site: s, name: args[1], client: api.NewClient(adminSocket), progress: prefixWriter{a.Err, args[1] + ": "}}
-			return h.do(cmd.Context(), a, level, args[2], append(args, "")[3])
-		},
+// Action is what apply.sh asks of one host.
+type Action struct {
+	Host, Name, Argument string
+	Level                uint32 // the feature level of this program
+	In                   io.Reader
+	// Out receives the answer, and Err the progress. RawOut is Out without any escaping or redaction.
+	Out, RawOut, Err io.Writer
+}
+
+// Run carries out the action with the variables that apply.sh has copied to this host.
+func (a *Action) Run(ctx context.Context) error {
+	text, err := os.ReadFile(requestDir + "/site.json")
+	if err != nil {
+		return err
 	}
+	s, err := parseSite(text)
+	if err != nil {
+		return fmt.Errorf("nothing was changed, because the variables are invalid:\n%w", err)
+	}
+	h := &host{site: s, name: a.Host, client: api.NewClient(adminSocket), progress: prefixWriter{a.Err, a.Host + ": "}}
+	return h.do(ctx, a)
 }
 
 // prefixWriter puts the name of the host before each write, which is a line.
@@ -67,9 +56,8 @@ func (w prefixWriter) Write(line []byte) (int, error) {
 	return len(line), err
 }
 
-// do carries out an action. Its answer goes to the standard output, and its progress to the standard error.
-func (h *host) do(ctx context.Context, a *cli.Console, level uint32, action, argument string) error {
-	switch action {
+func (h *host) do(ctx context.Context, a *Action) error {
+	switch a.Name {
 	case "files":
 		applied, err := h.readApplyFile()
 		printPairs(a.Out, h.transfers(applied))
@@ -77,19 +65,19 @@ func (h *host) do(ctx context.Context, a *cli.Console, level uint32, action, arg
 	case "inspect":
 		return json.NewEncoder(a.Out).Encode(h.inspect(ctx))
 	case "former", "plan", "verify":
-		s, err := readSurvey(h.site, level, a.In)
+		s, err := readSurvey(h.site, a.Level, a.In)
 		if err != nil {
 			return err
 		}
-		return s.answer(a, action)
+		return s.answer(a)
 	case "invite":
-		return h.invite(ctx, argument, a.RawOut())
+		return h.invite(ctx, a.Argument, a.RawOut)
 	case "retire":
 		return h.retire(ctx)
 	case "forget":
-		return h.forget(ctx, argument)
+		return h.forget(ctx, a.Argument)
 	case "check_alarms":
-		return h.checkAlarms(ctx, strings.Split(argument, ","))
+		return h.checkAlarms(ctx, strings.Split(a.Argument, ","))
 	case "balance":
 		h.balance(ctx)
 		return nil
@@ -101,11 +89,11 @@ func (h *host) do(ctx context.Context, a *cli.Console, level uint32, action, arg
 	perform := map[string]func(context.Context, *wanted) error{
 		"create": h.create, "start": h.start, "update": h.update, "backup": h.backUp, "endpoint": h.configureEndpoint,
 		"check_apply_file": h.awaitApplyFile,
-		"connect":          func(ctx context.Context, w *wanted) error { return h.connect(ctx, w, strings.Split(argument, ",")) },
+		"connect":          func(ctx context.Context, w *wanted) error { return h.connect(ctx, w, strings.Split(a.Argument, ",")) },
 		"join":             func(ctx context.Context, w *wanted) error { return h.join(ctx, w, a.In) },
-	}[action]
+	}[a.Name]
 	if perform == nil {
-		return cli.Usagef("there is no action %q", action)
+		return fmt.Errorf("there is no action %q", a.Name)
 	}
 	w, err := h.wanted()
 	if err != nil {
@@ -138,8 +126,8 @@ func readSurvey(s *site, level uint32, in io.Reader) (*survey, error) {
 }
 
 // answer prints the former hosts, the plan, or the result of the verification.
-func (s *survey) answer(a *cli.Console, question string) error {
-	switch question {
+func (s *survey) answer(a *Action) error {
+	switch a.Name {
 	case "former":
 		printPairs(a.Out, s.formerHosts())
 	case "plan":
@@ -156,7 +144,7 @@ func (s *survey) answer(a *cli.Console, question string) error {
 		}
 		cluster := s.cluster()
 		for _, alarm := range cluster.Alarms {
-			fmt.Fprintf(a.Err, "alarm %s: %s\n", alarm.Kind, cli.Printable(alarm.Text))
+			fmt.Fprintf(a.Err, "alarm %s: %s\n", alarm.Kind, escape.Line(alarm.Text))
 		}
 		fmt.Fprintf(a.Err, "the nodes %s are ready and run version %s\n", strings.Join(s.reached(), ", "), cluster.Release())
 		for _, name := range s.unreached() {

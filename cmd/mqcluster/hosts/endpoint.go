@@ -1,13 +1,10 @@
-package servers
+package hosts
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,6 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/servers"
 )
 
 // EndpointCommand returns the endpoint command.
@@ -37,7 +35,7 @@ func installCommand(r *cli.Remote) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "install ADDRESS",
 		Short: "Configure and start HAProxy and keepalived on this host",
-		Long: `Writes ` + haproxyFile + ` and ` + keepalivedFile + ` for the cluster's
+		Long: `Writes ` + servers.HAProxyFile + ` and ` + servers.KeepalivedFile + ` for the cluster's
 current members, and enables both services. If the programs are missing, it installs
 them from the host's package sources. It refuses if either already has another job, or
 if a machine outside the cluster has the address.
@@ -47,78 +45,42 @@ every host, and on a new host last. That disconnects no client. It also repairs 
 that mqcluster status shows as neither the holder nor a standby.`,
 		Example: "  mqcluster endpoint install 10.0.0.10",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkPause(pause); err != nil {
+			if err := servers.CheckPause(pause); err != nil {
 				return cli.Usagef("--tolerated-pause: %v", err)
 			}
-			e, err := endpointOfNode(cmd, r, args[0])
+			address, err := servers.ParseIPv4(args[0])
+			if err != nil {
+				return cli.Usagef("%v", err)
+			}
+			if os.Geteuid() != 0 {
+				return errNotRoot
+			}
+			cfg, err := r.Load()
 			if err != nil {
 				return err
 			}
-			e.pause = pause
-			program, err := os.Executable()
+			var status api.Status
+			err = r.Call(cmd, func(ctx context.Context, c *api.Client) (err error) {
+				status, err = c.Status(ctx)
+				return err
+			})
 			if err != nil {
 				return err
 			}
-			if err := e.check(cmd.Context()); err != nil {
+			ports, holder, err := servers.InstallEndpoint(cmd.Context(), r.Err, address, pause, &cfg.Config, status.Members)
+			if err != nil {
 				return err
 			}
-			if err := e.install(cmd.Context(), r.Err, program); err != nil {
-				return err
-			}
-			return r.Show(map[string]bool{"holder": holds(e.address)}, nil, func() {
-				fmt.Fprintf(r.Out, "this host now shares %s, for port %s\n", e.address, strings.Join(e.ports, ", "))
+			return r.Show(map[string]bool{"holder": holder}, nil, func() {
+				fmt.Fprintf(r.Out, "this host now shares %s, for port %s\n", address, strings.Join(ports, ", "))
 			})
 		},
 	}
-	cli.DurationVar(cmd.Flags(), &pause, "tolerated-pause", defaultPause, "how long a host may stand still before it counts as failed; use the same on all hosts")
+	cli.DurationVar(cmd.Flags(), &pause, "tolerated-pause", servers.DefaultPause, "how long a host may stand still before it counts as failed; use the same on all hosts")
 	return cmd
 }
 
-// endpointOfNode derives the endpoint from the local node's configuration and its cluster's members.
-func endpointOfNode(cmd *cobra.Command, r *cli.Remote, addressText string) (*endpoint, error) {
-	address, err := parseIPv4(addressText)
-	if err != nil {
-		return nil, cli.Usagef("%v", err)
-	}
-	if os.Geteuid() != 0 {
-		return nil, errNotRoot
-	}
-	cfg, err := r.Load()
-	if err != nil {
-		return nil, err
-	}
-	var servers []server
-	err = r.Call(cmd, func(ctx context.Context, c *api.Client) error {
-		status, err := c.Status(ctx)
-		for _, m := range status.Members {
-			if m.Witness {
-				continue
-			}
-			host, _, _ := net.SplitHostPort(m.Address)
-			addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip4", host)
-			if err != nil {
-				return fmt.Errorf("node %s needs an IPv4 address in mesh.advertise: %w", m.Node, err)
-			}
-			servers = append(servers, server{m.Node, addrs[0].Unmap()})
-		}
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	slices.SortFunc(servers, func(a, b server) int { return strings.Compare(a.name, b.name) })
-	return newEndpoint(address, servers, &cfg.Config)
-}
-
 var errNotRoot = errors.New("this command changes system services: run it as root")
-
-func parseIPv4(text string) (netip.Addr, error) {
-	addr, err := netip.ParseAddr(text)
-	if err != nil || !addr.Is4() || !addr.IsGlobalUnicast() {
-		return addr, fmt.Errorf("%q is not the IPv4 address of a machine, such as 10.0.0.10", text)
-	}
-	return addr, nil
-}
 
 func removeCommand(r *cli.Remote) *cobra.Command {
 	return &cobra.Command{
@@ -132,7 +94,7 @@ host's node leaves the cluster.`,
 			if os.Geteuid() != 0 {
 				return errNotRoot
 			}
-			return r.Show(struct{}{}, removeEndpoint(cmd.Context()), func() { fmt.Fprintln(r.Out, "this host has no endpoint now") })
+			return r.Show(struct{}{}, servers.RemoveEndpoint(cmd.Context()), func() { fmt.Fprintln(r.Out, "this host has no endpoint now") })
 		},
 	}
 }
@@ -147,7 +109,7 @@ once that its connection is gone. Other connections are not affected. It repeats
 four minutes, or until the host loses the address.`,
 		Example: "  mqcluster endpoint takeover 10.0.0.10 8883",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			address, err := parseIPv4(args[0])
+			address, err := servers.ParseIPv4(args[0])
 			if err != nil {
 				return cli.Usagef("%v", err)
 			}
@@ -159,8 +121,8 @@ four minutes, or until the host loses the address.`,
 				}
 				ports = append(ports, uint16(port))
 			}
-			r.Timeout += 2 * nodeTimeout // The repetitions take less than nodeTimeout.
-			return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return takeOver(ctx, r.Out, c, address, ports) })
+			r.Timeout += 2 * servers.NodeTimeout // The repetitions take less than that timeout.
+			return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return servers.TakeOver(ctx, r.Out, c, address, ports) })
 		},
 	}
 }
