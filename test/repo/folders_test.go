@@ -12,7 +12,7 @@ import (
 // ranks are the top-level folders of the program, highest first. A folder imports
 // only from lower ranks.
 var ranks = [][]string{
-	{"cmd"}, {"loadgen", "migrate"}, {"node"}, {"ops"}, {"login", "bootstrap"}, {"connector", "history"}, {"cluster", "broker"}, {"admin", "alarm"}, {"config", "api"},
+	{"cmd"}, {"installer", "loadgen", "migrate"}, {"node"}, {"ops"}, {"login", "bootstrap"}, {"connector", "history"}, {"cluster", "broker"}, {"admin", "alarm"}, {"config", "api"},
 	{"fsm"}, {"auth", "tls"}, {"mqtt"}, {"internal", "docs"},
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/servers"
+	"github.com/mqcluster/mqcluster/installer"
 )
 
 // EndpointCommand returns the endpoint command.
@@ -35,7 +35,7 @@ func installCommand(r *cli.Remote) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "install ADDRESS",
 		Short: "Configure and start HAProxy and keepalived on this host",
-		Long: `Writes ` + servers.HAProxyFile + ` and ` + servers.KeepalivedFile + ` for the cluster's
+		Long: `Writes ` + installer.HAProxyFile + ` and ` + installer.KeepalivedFile + ` for the cluster's
 current members, and enables both services. If the programs are missing, it installs
 them from the host's package sources. It refuses if either already has another job, or
 if a machine outside the cluster has the address.
@@ -45,10 +45,10 @@ every host, and on a new host last. That disconnects no client. It also repairs 
 that mqcluster status shows as neither the holder nor a standby.`,
 		Example: "  mqcluster endpoint install 10.0.0.10",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := servers.CheckPause(pause); err != nil {
+			if err := installer.CheckPause(pause); err != nil {
 				return cli.Usagef("--tolerated-pause: %v", err)
 			}
-			address, err := servers.ParseIPv4(args[0])
+			address, err := installer.ParseIPv4(args[0])
 			if err != nil {
 				return cli.Usagef("%v", err)
 			}
@@ -67,7 +67,7 @@ that mqcluster status shows as neither the holder nor a standby.`,
 			if err != nil {
 				return err
 			}
-			ports, holder, err := servers.InstallEndpoint(cmd.Context(), r.Err, address, pause, &cfg.Config, status.Members)
+			ports, holder, err := installer.InstallEndpoint(cmd.Context(), r.Err, address, pause, &cfg.Config, status.Members)
 			if err != nil {
 				return err
 			}
@@ -76,7 +76,7 @@ that mqcluster status shows as neither the holder nor a standby.`,
 			})
 		},
 	}
-	cli.DurationVar(cmd.Flags(), &pause, "tolerated-pause", servers.DefaultPause, "how long a host may stand still before it counts as failed; use the same on all hosts")
+	cli.DurationVar(cmd.Flags(), &pause, "tolerated-pause", installer.DefaultPause, "how long a host may stand still before it counts as failed; use the same on all hosts")
 	return cmd
 }
 
@@ -94,7 +94,7 @@ host's node leaves the cluster.`,
 			if os.Geteuid() != 0 {
 				return errNotRoot
 			}
-			return r.Show(struct{}{}, servers.RemoveEndpoint(cmd.Context()), func() { fmt.Fprintln(r.Out, "this host has no endpoint now") })
+			return r.Show(struct{}{}, installer.RemoveEndpoint(cmd.Context()), func() { fmt.Fprintln(r.Out, "this host has no endpoint now") })
 		},
 	}
 }
@@ -109,7 +109,7 @@ once that its connection is gone. Other connections are not affected. It repeats
 four minutes, or until the host loses the address.`,
 		Example: "  mqcluster endpoint takeover 10.0.0.10 8883",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			address, err := servers.ParseIPv4(args[0])
+			address, err := installer.ParseIPv4(args[0])
 			if err != nil {
 				return cli.Usagef("%v", err)
 			}
@@ -121,8 +121,8 @@ four minutes, or until the host loses the address.`,
 				}
 				ports = append(ports, uint16(port))
 			}
-			r.Timeout += 2 * servers.NodeTimeout // The repetitions take less than that timeout.
-			return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return servers.TakeOver(ctx, r.Out, c, address, ports) })
+			r.Timeout += 2 * installer.NodeTimeout // The repetitions take less than that timeout.
+			return r.Call(cmd, func(ctx context.Context, c *api.Client) error { return installer.TakeOver(ctx, r.Out, c, address, ports) })
 		},
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/servers"
+	"github.com/mqcluster/mqcluster/installer"
 )
 
 // ServersCommand returns the command that apply.sh runs on the hosts. level is the feature level of this binary.
@@ -22,13 +22,13 @@ func ServersCommand(a *cli.Console, level uint32) *cobra.Command {
 		Example: "  mqcluster servers 1 a inspect",
 		Hidden:  true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[0] != servers.Protocol {
+			if args[0] != installer.Protocol {
 				return errors.New("the Terraform module and the package do not match: use those of one release")
 			}
 			// A step must not end halfway because the operator's connection has.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE, syscall.SIGHUP)
 			syscall.Umask(0o022)
-			action := servers.Action{
+			action := installer.Action{
 				Host: args[1], Name: args[2], Argument: append(args, "")[3], Level: level,
 				In: a.In, Out: a.Out, RawOut: a.RawOut(), Err: a.Err,
 			}
