@@ -144,7 +144,8 @@ var layers = []layer{
 	// The account of those that send numbered messages.
 	{dir: "internal/seqcheck", pure: true},
 	{dir: "loadgen", uses: []string{"internal/process", "internal/seqcheck", "mqtt/topics"}},
-	{dir: "cmd/mqcluster/bench", uses: []string{"loadgen", "cmd/mqcluster/cli", "mqtt/topics", "internal/textfile", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
+	{dir: "cmd/mqcluster/bench", uses: []string{"loadgen", "internal/process"}},
+	{dir: "cmd/mqcluster/benchmark", uses: []string{"loadgen", "cmd/mqcluster/bench", "cmd/mqcluster/cli", "mqtt/topics", "internal/textfile", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "cmd/mqcluster/demo", uses: []string{"cmd/mqcluster/cli", "api", "internal/poll", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	// The command line: what all verbs share, verbs of one subject each, and the program.
 	{dir: "cmd/mqcluster/cli", uses: []string{"alarm", "internal/datadir", "config", "api", "internal/fault", "tls", "internal/escape", "internal/textfile"}},
@@ -164,7 +165,7 @@ var layers = []layer{
 	{dir: "cmd/mqcluster/history", uses: []string{"cmd/mqcluster/cli", "auth/sheet", "internal/escape", "config", "api", "internal/fault"}},
 	{dir: "cmd/mqcluster/mqttclient", uses: []string{"cmd/mqcluster/cli", "tls"}},
 	{dir: "cmd/mqcluster/doctor", uses: []string{"alarm", "cmd/mqcluster/cli", "cmd/mqcluster/mqttclient", "config", "api", "internal/datadir", "internal/fault", "internal/textfile", "ops/manifest", "ops/kinds", "tls"}},
-	{dir: "cmd", uses: append([]string{"alarm", "ops/s3store", "history", "node", "internal/wakeup", "internal/problems", "bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/bench", "cmd/mqcluster/demo", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
+	{dir: "cmd", uses: append([]string{"alarm", "ops/s3store", "history", "node", "internal/wakeup", "internal/problems", "bootstrap", "config", "admin", "api", "tls", "fsm/backup", "cmd/mqcluster/benchmark", "cmd/mqcluster/demo", "fsm", "internal/fault", "internal/escape", "internal/textfile", "internal/atomicfile", "internal/datadir"}, commands...)},
 	// The simulation plugs the parts together without what needs a machine.
 	{dir: "test/sim", uses: append([]string{"cluster/raftlog", "broker", "cluster", "cluster/consensus", "history", "cluster/mesh", "history/receipts", "test"}, core...)},
 	{dir: "test/routes", uses: []string{"cluster/gossip", "cluster/mesh", "internal/wakeup", "mqtt/session"}},
@@ -286,7 +287,7 @@ func TestLayersRefuse(t *testing.T) {
 		{file: "broker/conn_serve.go", path: "github.com/coder/websocket"},
 		{file: "test/e2e/queue_test.go", path: module + "/test/support/transcript", test: true, ok: true},
 		{file: "test/e2e/queue_test.go", path: module + "/mqtt/session", test: true},
-		{file: "cmd/mqcluster/bench/run.go", path: module + "/mqtt/codec"},
+		{file: "cmd/mqcluster/benchmark/command.go", path: module + "/mqtt/codec"},
 		{file: "cmd/mqcluster/app/wire.go", path: module + "/node", ok: true},
 		{file: "cmd/mqcluster/app/wire.go", path: module + "/test/support/transcript"},
 	} {

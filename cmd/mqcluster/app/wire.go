@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqcluster/mqcluster/bootstrap"
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/benchmark"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/cli"
 	"github.com/mqcluster/mqcluster/cmd/mqcluster/demo"
 	"github.com/mqcluster/mqcluster/config"
@@ -38,7 +38,7 @@ func New(console *cli.Console, build Build, open func(context.Context, config.Co
 			},
 		})
 	}
-	app.Extra = append(app.Extra, func() *cobra.Command { return bench.Command() }, demo.Command)
+	app.Extra = append(app.Extra, func() *cobra.Command { return benchmark.Command() }, demo.Command)
 	return app
 }
 

@@ -1,3 +1,5 @@
+// Package bench compares MQTT brokers under the load of package loadgen. It has the suite of named cases, and the
+// result tables and their bounds.
 package bench
 
 import (

@@ -94,8 +94,8 @@ func Suite() []Case {
 	}
 }
 
-// casesByName looks up predefined cases. Without names, it returns a single case that runs custom.
-func casesByName(names []string, custom loadgen.Config) ([]Case, error) {
+// CasesByName looks up predefined cases. Without names, it returns a single case that runs custom.
+func CasesByName(names []string, custom loadgen.Config) ([]Case, error) {
 	if len(names) == 0 {
 		return []Case{{Name: cmp.Or(custom.Scenario, loadgen.Pairs), Config: custom}}, nil
 	}
@@ -104,15 +104,15 @@ func casesByName(names []string, custom loadgen.Config) ([]Case, error) {
 		suite := Suite()
 		i := slices.IndexFunc(suite, func(k Case) bool { return k.Name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("unknown case %q: choose from %s", name, caseNames())
+			return nil, fmt.Errorf("unknown case %q: choose from %s", name, CaseNames())
 		}
 		cases = append(cases, suite[i])
 	}
 	return cases, nil
 }
 
-// caseNames returns the names of the predefined cases, separated by commas.
-func caseNames() string {
+// CaseNames returns the names of the predefined cases, separated by commas.
+func CaseNames() string {
 	var names []string
 	for _, k := range Suite() {
 		names = append(names, k.Name)
@@ -122,7 +122,7 @@ func caseNames() string {
 
 // Cases looks up predefined cases by name, and sets the duration of those that have no message count.
 func Cases(names []string, duration time.Duration) ([]Case, error) {
-	cases, err := casesByName(names, loadgen.Config{})
+	cases, err := CasesByName(names, loadgen.Config{})
 	for i := range cases {
 		if cases[i].Count == 0 {
 			cases[i].Duration = duration

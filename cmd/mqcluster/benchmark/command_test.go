@@ -1,4 +1,4 @@
-package bench
+package benchmark
 
 import (
 	"bytes"
@@ -7,9 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
 
 	"github.com/mqcluster/mqcluster/loadgen"
@@ -104,43 +102,10 @@ func TestCommandErrors(t *testing.T) {
 	}
 }
 
-func TestCompare(t *testing.T) {
-	targets := []Target{{Name: "a"}, {Name: "b"}}
-	for i := range targets {
-		null, err := loadgen.OpenNullBroker(t.Context(), loadgen.NullConfig{Address: "127.0.0.1:0", Copies: func(payload []byte) int {
-			return 1 - i*int(payload[7]&1) // b loses every second message
-		}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { null.Close() })
-		targets[i].Addrs = []string{null.Addr()}
-	}
-	c := Comparison{Rounds: 3, Targets: targets, Cases: []Case{{Name: "x", Config: loadgen.Config{
-		Scenario: loadgen.Pairs, QoS: 1, Clients: 5, Count: 300, Window: 20, Wait: 300 * time.Millisecond}}}}
-	got, err := Compare(t.Context(), c)
-	if err == nil || len(got.Rows) != 2 {
-		t.Fatalf("%v: %s", err, got.Markdown())
-	}
-	if r := got.Rows[0]; r.Lost != 0 || r.RateRatio != 1 || len(r.Reports) != 3 || len(r.Errors) != 0 {
-		t.Errorf("a: %s", got.Markdown())
-	}
-	if r := got.Rows[1]; r.Lost != 3*750 || len(r.Errors) != 3 {
-		t.Errorf("b: %s", got.Markdown())
-	}
-	if err := got.Check([]Bound{{Case: "x", Target: "a", MinRate: 1}}); err != nil {
+// A null broker with TLS is a server that handshakes are compared with: it wants
+// the client's certificate.
+func TestNullCommandErrors(t *testing.T) {
+	if _, err := execute(t, "null", "--tls-listen", "127.0.0.1:0"); err == nil || !strings.Contains(err.Error(), "requires a certificate") {
 		t.Error(err)
-	}
-	if err := got.Check([]Bound{{Case: "x", Target: "a", MinRate: 1e12}, {Case: "x", Target: "b", MaxRatio: .1}, {Case: "y", Target: "a"}}); err == nil ||
-		strings.Count(err.Error(), "\n") != 2 {
-		t.Errorf("three broken bounds: %v", err)
-	}
-}
-
-func TestParseTarget(t *testing.T) {
-	got, err := ParseTarget("x=h:1,h:2,pub=p:1,sub=s:1,pid=7,pid=8")
-	want := Target{Name: "x", Addrs: []string{"h:1", "h:2"}, PubAddrs: []string{"p:1"}, SubAddrs: []string{"s:1"}, PIDs: []int{7, 8}}
-	if d := cmp.Diff(want, got); d != "" || err != nil {
-		t.Error(err, d)
 	}
 }

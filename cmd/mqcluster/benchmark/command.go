@@ -1,6 +1,5 @@
-// Package bench implements "mqcluster bench", which measures and compares MQTT brokers: its flags, the suite
-// of named cases, and the result tables and their bounds. Package load generates the load.
-package bench
+// Package benchmark has the flags of mqcluster bench, and prints its results.
+package benchmark
 
 import (
 	"crypto/tls"

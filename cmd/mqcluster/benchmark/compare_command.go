@@ -1,4 +1,4 @@
-package bench
+package benchmark
 
 import (
 	"encoding/json"
@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"github.com/spf13/cobra"
+
+	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 )
 
 func compareCommand() *cobra.Command {
@@ -33,9 +35,9 @@ Select predefined cases with --suite. Without it, the other flags define a singl
 			if err != nil {
 				return err
 			}
-			c := Comparison{Rounds: rounds, Common: custom, Progress: cmd.ErrOrStderr()}
+			c := bench.Comparison{Rounds: rounds, Common: custom, Progress: cmd.ErrOrStderr()}
 			for _, text := range targets {
-				t, err := ParseTarget(text)
+				t, err := bench.ParseTarget(text)
 				if err != nil {
 					return err
 				}
@@ -44,10 +46,10 @@ Select predefined cases with --suite. Without it, the other flags define a singl
 			if len(c.Targets) == 0 {
 				return errors.New("nothing to compare: specify at least one --target")
 			}
-			if c.Cases, err = casesByName(suite, custom); err != nil {
+			if c.Cases, err = bench.CasesByName(suite, custom); err != nil {
 				return err
 			}
-			result, err := Compare(cmd.Context(), c)
+			result, err := bench.Compare(cmd.Context(), c)
 			return errors.Join(err, printResults(cmd.OutOrStdout(), &result, f.output, markdown))
 		},
 		SilenceUsage: true,
@@ -55,13 +57,13 @@ Select predefined cases with --suite. Without it, the other flags define a singl
 	f.register(cmd)
 	p := cmd.Flags()
 	p.StringArrayVar(&targets, "target", nil, "broker to test: name=host:port[,pub=…][,sub=…][,pid=N] (repeatable; the first is the baseline for ratios)")
-	p.StringSliceVar(&suite, "suite", nil, "predefined cases to run: "+caseNames())
+	p.StringSliceVar(&suite, "suite", nil, "predefined cases to run: "+bench.CaseNames())
 	p.IntVar(&rounds, "rounds", 3, "number of runs of each case against each target")
 	p.StringVar(&markdown, "markdown", "", "also write the table to this file")
 	return cmd
 }
 
-func printResults(out io.Writer, c *Results, format, markdownFile string) error {
+func printResults(out io.Writer, c *bench.Results, format, markdownFile string) error {
 	if markdownFile != "" {
 		if err := os.WriteFile(markdownFile, []byte(c.Markdown()), 0o644); err != nil {
 			return fmt.Errorf("write --markdown: %w", err)
