@@ -84,7 +84,7 @@ linters:
         path: ^fsm/store_gc\.go$
       # These run on the machine of who develops.
       - linters: [gosec]
-        path: _test\.go$|^(cmd/mqcluster/(bench|benchmark|demo)|loadgen|internal/(localcluster|process)|test|tools)/
+        path: _test\.go$|^(cmd/mqcluster/(benchmark|demo)|loadgen|internal/(localcluster|process)|test|tools)/
       # Samples, pauses, and numbers that tell one run of a node from another: nothing
       # that must not be guessed.
       - linters: [gosec]

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 const (

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/process"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
 

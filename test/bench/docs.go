@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 // section is cases that run against the same targets, which are started for it.

@@ -14,12 +14,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/internal/process"
 	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 	"github.com/mqcluster/mqcluster/test/support/virtualclock"
 )

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 // atRest is how long gossip is watched while nothing happens.

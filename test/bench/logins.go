@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 

@@ -27,7 +27,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 func main() {

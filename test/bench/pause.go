@@ -8,10 +8,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/internal/localcluster"
 	"github.com/mqcluster/mqcluster/internal/poll"
 	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 // leaderSignals are keyed by the name of the case.

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 // The phases of a power cut, with which the names of their figures begin.

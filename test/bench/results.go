@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 // results are the contents of results.json, from which the pages are rendered.

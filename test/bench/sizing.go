@@ -6,8 +6,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 // sizingLoad is one load for the model of docs/operations/sizing.md.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 	"github.com/mqcluster/mqcluster/test/support/rawmqtt"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
 	"github.com/mqcluster/mqcluster/loadgen"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 // stormCase has all devices of a fleet drop their connections at once, as when the load balancer's address moves.

@@ -144,8 +144,8 @@ var layers = []layer{
 	// The account of those that send numbered messages.
 	{dir: "internal/seqcheck", pure: true},
 	{dir: "loadgen", uses: []string{"internal/process", "internal/seqcheck", "mqtt/topics"}},
-	{dir: "cmd/mqcluster/bench", uses: []string{"loadgen", "internal/process"}},
-	{dir: "cmd/mqcluster/benchmark", uses: []string{"loadgen", "cmd/mqcluster/bench", "cmd/mqcluster/cli", "mqtt/topics", "internal/textfile", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
+	{dir: "loadgen/bench", uses: []string{"loadgen", "internal/process"}},
+	{dir: "cmd/mqcluster/benchmark", uses: []string{"loadgen", "loadgen/bench", "cmd/mqcluster/cli", "mqtt/topics", "internal/textfile", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	{dir: "cmd/mqcluster/demo", uses: []string{"cmd/mqcluster/cli", "api", "internal/poll", "internal/seqcheck", "internal/process", "internal/localcluster", "tls"}},
 	// The command line: what all verbs share, verbs of one subject each, and the program.
 	{dir: "cmd/mqcluster/cli", uses: []string{"alarm", "internal/datadir", "config", "api", "internal/fault", "tls", "internal/escape", "internal/textfile"}},
@@ -179,7 +179,7 @@ var layers = []layer{
 	{dir: "test/support/openapi", uses: []string{"api"}},
 	{dir: "test/helm", uses: []string{"test", "internal/seqcheck", "internal/poll"}},
 	{dir: "test", uses: []string{"internal/floating", "test/support/inprocess", "internal/process", "internal/localcluster"}},
-	{dir: "test/bench", uses: []string{"test", "cmd/mqcluster/bench", "loadgen", "internal/haproxy", "internal/localcluster", "internal/poll", "internal/process", "internal/seqcheck", "tls"}},
+	{dir: "test/bench", uses: []string{"test", "loadgen/bench", "loadgen", "internal/haproxy", "internal/localcluster", "internal/poll", "internal/process", "internal/seqcheck", "tls"}},
 	{dir: "deploy"},
 }
 

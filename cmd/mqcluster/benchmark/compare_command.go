@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mqcluster/mqcluster/cmd/mqcluster/bench"
+	"github.com/mqcluster/mqcluster/loadgen/bench"
 )
 
 func compareCommand() *cobra.Command {
