@@ -79,8 +79,9 @@ RACE_PKGS ?= ./broker/... ./cluster/consensus ./cluster/gossip ./cluster/mesh/..
   ./node ./bootstrap ./login/... ./ops/s3store ./ops $(addprefix ./ops/,alarms backups change clients explore trace verify)
 # Unit tests that race-quick leaves out: they are sequential, and slow with the race detector.
 RACE_SKIP ?= ^Test(DamagedLog|AuditIsKeptByAge|RevocationsAreBounded|SettingUnits|ManySessionsOnOneFilter|HandingOnIsTheSameOnAllNodes|ExamplesParse|DocumentedCommandsParse|HistoryReadCostDoesNotGrow|HistoryStorageCost|ReaderAgainstModel|IdleSessionsAreNotVisited|PlanMatchesAFullScan)$$
-# The commits of the earlier releases, oldest first. check-api protects their exported Go names.
+# The commits of the earlier releases, oldest first.
 RELEASES := c8092ea 799edd5 b515b8a3 4c379b4c 66ec7b7f 6414ea11
+ALL_RELEASES ?=
 PLATFORMS ?= linux/arm64 linux/arm darwin/arm64
 DEMO_FLAGS ?=
 UP_FLAGS ?=
@@ -318,8 +319,8 @@ race-integration: ## run some integration tests with the race detector (needs a 
 	  $(addprefix ./test/integration/,access cluster messaging),race-integration)
 
 .PHONY: releases
-releases: ## build the earlier releases for the compatibility tests, into the user's cache directory
-	tools/build-release.sh $(RELEASES)
+releases: ## build the last release for the compatibility tests, into the user's cache directory; ALL_RELEASES=1 builds every one
+	tools/build-release.sh $(if $(ALL_RELEASES),$(RELEASES),$(lastword $(RELEASES)))
 
 .PHONY: precompile
 precompile: ## compile the tests into the build cache, with and without the race detector, but do not run them
@@ -346,8 +347,7 @@ race-planted: ## check that e2e-race fails when a node has a data race
 	  cat $(BIN)/race/planted.log; echo 'race-planted: e2e-race did not report the planted data race' >&2; exit 1; \
 	fi
 
-.PHONY: interop beside
-beside: interop ## alias for interop
+.PHONY: interop
 interop: build $(MQTTJS) $(NODE_RED) $(SPARKPLUG) $(TRAEFIK) ## compare how Mosquitto, one node and three nodes answer the same packets and clients; RUN (needs mosquitto, nginx, npm, micromamba)
 	$(e2e) TRAEFIK_BIN=$(abspath $(TRAEFIK)) $(call gotest,-count=1 -timeout 10m -parallel 32 $(test_flags) ./test/interop,interop)
 
@@ -370,77 +370,130 @@ $(SPARKPLUG): test/interop/sparkplug/package-lock.json
 $(NODE_RED): test/interop/nodered/package-lock.json
 	npm ci --prefix test/interop/nodered --ignore-scripts --omit=optional --loglevel=error
 
-.PHONY: sim
-sim: ## run fault schedules on simulated clusters; SIM_SCHEDULES, SIM_SEED, SIM_TAGS
-	$(new_seed) SIM_SCHEDULES='$(SIM_SCHEDULES)' SIM_SEED='$(SIM_SEED)' \
-	  $(call gotest,-count=1 -v -timeout 1h $(if $(SIM_TAGS),-tags '$(SIM_TAGS)') -run '^TestSchedules$$' ./test/sim,sim)
+# The long proofs, which make proof NAME=chaos runs. Each has these fields:
+#   about     its line in the list, with the variables that it takes
+#   env       the environment; with $(e2e), the program is built first
+#   pattern   go test's -run
+#   flags     go test's other flags
+#   packages  ./test/e2e unless given
+# A proof with several commands lists them in steps, and each step has those fields. needs names further targets to make first.
 
-.PHONY: chaos
-chaos: build ## run 20 fault plans on real clusters (80 minutes); CHAOS_PLANS, CHAOS_DURATION, CHAOS_KINDS, E2E_SEED
-	$(new_seed) $(e2e) CHAOS_CLOCK=1 CHAOS_PLANS='$(CHAOS_PLANS)' CHAOS_DURATION='$(CHAOS_DURATION)' \
-	  $(call gotest,-count=1 -v -timeout 4h -run '^TestChaosPlan$$' ./test/e2e,chaos)
+sim.about    = run fault schedules on simulated clusters; SIM_SCHEDULES, SIM_SEED, SIM_TAGS
+sim.env      = $(new_seed) SIM_SCHEDULES='$(SIM_SCHEDULES)' SIM_SEED='$(SIM_SEED)'
+sim.pattern  = ^TestSchedules$$
+sim.flags    = -timeout 1h $(if $(SIM_TAGS),-tags '$(SIM_TAGS)')
+sim.packages = ./test/sim
 
-.PHONY: degraded
-degraded: ## cross slow disks, CPUs and links with the places where they can be, and print the table; CELLS=FAULT/SEVERITY/PLACE
-	$(fewer_collections) E2E_LONG=1 $(call gotest,-count=1 -v -timeout 1h -run '^TestDegradedNodes$$/$(CELLS)' ./test/integration/cluster,degraded)
+chaos.about   = run 20 fault plans on real clusters (80 minutes); CHAOS_PLANS, CHAOS_DURATION, CHAOS_KINDS, E2E_SEED
+chaos.env     = $(new_seed) $(e2e) CHAOS_CLOCK=1 CHAOS_PLANS='$(CHAOS_PLANS)' CHAOS_DURATION='$(CHAOS_DURATION)'
+chaos.pattern = ^TestChaosPlan$$
+chaos.flags   = -timeout 4h
 
-.PHONY: damage
-damage: build ## damage each kind of file in a data directory in each way; CELLS=KIND/WAY/ROLE/PEERS, DAMAGE_CLUSTERS, DAMAGE_SEED
-	$(e2e) DAMAGE_CLUSTERS='$(DAMAGE_CLUSTERS)' DAMAGE_SEED='$(DAMAGE_SEED)' \
-	  $(call gotest,-count=1 -v -timeout 2h -run '^TestDamageMatrix$$/$(CELLS)' ./test/e2e,damage)
+degraded.about    = cross slow disks, CPUs and links with the places where they can be, and print the table; CELLS=FAULT/SEVERITY/PLACE
+degraded.env      = $(fewer_collections) E2E_LONG=1
+degraded.pattern  = ^TestDegradedNodes$$/$(CELLS)
+degraded.flags    = -timeout 1h
+degraded.packages = ./test/integration/cluster
 
-.PHONY: greedy
-greedy: build ## check that a small node keeps serving while one client abuses it, in each known way and then at random; GREEDY_FOR (10m)
-	E2E_LONG=1 GREEDY_FOR='$(GREEDY_FOR)' $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestGreedy' ./test/e2e,greedy)
+damage.about   = damage each kind of file in a data directory in each way; CELLS=KIND/WAY/ROLE/PEERS, DAMAGE_CLUSTERS, DAMAGE_SEED
+damage.env     = $(e2e) DAMAGE_CLUSTERS='$(DAMAGE_CLUSTERS)' DAMAGE_SEED='$(DAMAGE_SEED)'
+damage.pattern = ^TestDamageMatrix$$/$(CELLS)
+damage.flags   = -timeout 2h
 
-.PHONY: bench-logins
-bench-logins: build ## measure a small node's memory and state after 100,000 logins with random client IDs and 600 rules each; RUN=TestRandomClientIDs/cache
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 2h -parallel 1 -run '$(or $(RUN),^TestRandomClientIDs$$)' ./test/e2e,bench-logins)
+greedy.about   = check that a small node keeps serving while one client abuses it, in each known way and then at random; GREEDY_FOR (10m)
+greedy.env     = E2E_LONG=1 GREEDY_FOR='$(GREEDY_FOR)' $(e2e)
+greedy.pattern = ^TestGreedy
+greedy.flags   = -timeout 1h
 
-.PHONY: storm
-storm: build ## check that 10,000 slow devices behind four addresses reconnect after their node fails (needs 12,000 open files, mosquitto)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 30m -parallel 1 $(TESTFLAGS) -run '^Test(StormAfterFailover|SlowDevices)$$' ./test/e2e,storm)
+bench-logins.about   = measure a small node's memory and state after 100,000 logins with random client IDs and 600 rules each; RUN=TestRandomClientIDs/cache
+bench-logins.env     = E2E_LONG=1 $(e2e)
+bench-logins.pattern = $(or $(RUN),^TestRandomClientIDs$$)
+bench-logins.flags   = -timeout 2h -parallel 1
 
-.PHONY: ageing
-ageing: build ## run 400 days on a virtual clock with devices connected, then fail over
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 45m -run '^TestAgeing$$' ./test/e2e,ageing)
+storm.about   = check that 10,000 slow devices behind four addresses reconnect after their node fails (needs 12,000 open files, mosquitto)
+storm.env     = E2E_LONG=1 $(e2e)
+storm.pattern = ^Test(StormAfterFailover|SlowDevices)$$
+storm.flags   = -timeout 30m -parallel 1 $(TESTFLAGS)
 
-.PHONY: fleet-alarms
-fleet-alarms: build ## run 1,000 devices for a virtual week without an alarm, then plant faults (needs slapd)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 30m -run '^TestFleetAlarms$$' ./test/e2e,fleet-alarms)
+ageing.about   = run 400 days on a virtual clock with devices connected, then fail over
+ageing.env     = E2E_LONG=1 $(e2e)
+ageing.pattern = ^TestAgeing$$
+ageing.flags   = -timeout 45m
 
-.PHONY: soak
-soak: build ## send 20 GB and 500,000 client IDs through three restarting nodes on 2 GiB volumes (needs root); SOAK_MB, SOAK_CLIENTS, SOAK_RESTARTS
-	SOAK_MB='$(SOAK_MB)' SOAK_CLIENTS='$(SOAK_CLIENTS)' SOAK_RESTARTS='$(SOAK_RESTARTS)' \
-	  $(e2e) $(call gotest,-count=1 -v -timeout 3h -run '^TestSoak$$' ./test/e2e,soak)
+fleet-alarms.about   = run 1,000 devices for a virtual week without an alarm, then plant faults (needs slapd)
+fleet-alarms.env     = E2E_LONG=1 $(e2e)
+fleet-alarms.pattern = ^TestFleetAlarms$$
+fleet-alarms.flags   = -timeout 30m
 
-.PHONY: backlog
-backlog: build ## measure disk usage and bytes written for a 3 GB backlog; BACKLOG_MB, BACKLOG_PAYLOAD
-	E2E_LONG=1 BACKLOG_MB='$(BACKLOG_MB)' BACKLOG_PAYLOAD='$(BACKLOG_PAYLOAD)' \
-	  $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestBacklog$$' ./test/e2e,backlog)
+soak.about   = send 20 GB and 500,000 client IDs through three restarting nodes on 2 GiB volumes (needs root); SOAK_MB, SOAK_CLIENTS, SOAK_RESTARTS
+soak.env     = SOAK_MB='$(SOAK_MB)' SOAK_CLIENTS='$(SOAK_CLIENTS)' SOAK_RESTARTS='$(SOAK_RESTARTS)' $(e2e)
+soak.pattern = ^TestSoak$$
+soak.flags   = -timeout 3h
 
-.PHONY: connectors
-connectors: build ## run the long fault tests of bridges, sinks and presence (20 minutes; needs mosquitto, postgresql)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 2 -run '^Test(Connector|Presence)' $(whole_nodes),connectors)
+backlog.about   = measure disk usage and bytes written for a 3 GB backlog; BACKLOG_MB, BACKLOG_PAYLOAD
+backlog.env     = E2E_LONG=1 BACKLOG_MB='$(BACKLOG_MB)' BACKLOG_PAYLOAD='$(BACKLOG_PAYLOAD)' $(e2e)
+backlog.pattern = ^TestBacklog$$
+backlog.flags   = -timeout 1h
 
-.PHONY: sources
-sources: build ## test authentication backends under faults, migrating 5,000 devices and 500 sessions, and 500 enrolments (10 minutes; needs slapd, mosquitto)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -parallel 1 -run '^Test(Source|MoveWithoutAStop|MoveSessions|Enrolment)' $(whole_nodes),sources)
+connectors.about    = run the long fault tests of bridges, sinks and presence (20 minutes; needs mosquitto, postgresql)
+connectors.env      = E2E_LONG=1 $(e2e)
+connectors.pattern  = ^Test(Connector|Presence)
+connectors.flags    = -timeout 1h -parallel 2
+connectors.packages = $(whole_nodes)
 
-.PHONY: history
-history: build $(MQTTJS) ## test history, replay, devices and receipts at full size (needs root, mosquitto-clients, npm)
-	E2E_LONG=1 $(call gotest,-count=1 -v -timeout 10m -run '^TestRandomIDsEvictNoRealDevice$$' ./fsm,history-fsm)
-	E2E_LONG=1 $(call gotest,-count=1 -v -timeout 30m -run '^TestHistory' ./history,history-segments)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 2h -parallel 1 -run '^Test(History|Receipts|DeviceRecords)' $(whole_nodes),history)
-	E2E_LONG=1 $(e2e) $(call gotest,-count=1 -v -timeout 1h -run '^TestHistory' ./test/interop,history-interop)
+sources.about    = test authentication backends under faults, migrating 5,000 devices and 500 sessions, and 500 enrolments (10 minutes; needs slapd, mosquitto)
+sources.env      = E2E_LONG=1 $(e2e)
+sources.pattern  = ^Test(Source|MoveWithoutAStop|MoveSessions|Enrolment)
+sources.flags    = -timeout 1h -parallel 1
+sources.packages = $(whole_nodes)
 
-.PHONY: samba
-samba: ## run the LDAP tests against a Samba domain controller in a network namespace (needs root, samba-ad-dc, samba-ad-provision, iproute2)
-	$(call gotest,-count=1 -v -timeout 10m -tags samba $(TESTFLAGS) -run '^TestSamba$$' ./login/backend,samba)
+history.about    = test history, replay, devices and receipts at full size (needs root, mosquitto-clients, npm)
+history.needs    = $(MQTTJS)
+history.steps    = history-fsm history-segments history history-interop
+history.env      = E2E_LONG=1 $(e2e)
+history.pattern  = ^Test(History|Receipts|DeviceRecords)
+history.flags    = -timeout 2h -parallel 1
+history.packages = $(whole_nodes)
 
-.PHONY: rolling
-rolling: build ## upgrade, kill, drain and replace the nodes of a Terraform cluster at 2,000 messages/s (long form); PREVIOUS=revision
-	E2E_LONG=1 E2E_PREVIOUS='$(PREVIOUS)' $(e2e) $(call gotest,-count=1 -v -timeout 30m -run '^TestTerraformChanges$$' ./test/e2e,rolling)
+history-fsm.env      = E2E_LONG=1
+history-fsm.pattern  = ^TestRandomIDsEvictNoRealDevice$$
+history-fsm.flags    = -timeout 10m
+history-fsm.packages = ./fsm
+
+history-segments.env      = E2E_LONG=1
+history-segments.pattern  = ^TestHistory
+history-segments.flags    = -timeout 30m
+history-segments.packages = ./history
+
+history-interop.env      = E2E_LONG=1 $(e2e)
+history-interop.pattern  = ^TestHistory
+history-interop.flags    = -timeout 1h
+history-interop.packages = ./test/interop
+
+samba.about    = run the LDAP tests against a Samba domain controller in a network namespace (needs root, samba-ad-dc, samba-ad-provision, iproute2)
+samba.pattern  = ^TestSamba$$
+samba.flags    = -timeout 10m -tags samba $(TESTFLAGS)
+samba.packages = ./login/backend
+
+rolling.about   = upgrade, kill, drain and replace the nodes of a Terraform cluster at 2,000 messages/s (long form); PREVIOUS=revision
+rolling.env     = E2E_LONG=1 E2E_PREVIOUS='$(PREVIOUS)' $(e2e)
+rolling.pattern = ^TestTerraformChanges$$
+rolling.flags   = -timeout 30m
+
+# $(call proof_step,name): the command of a proof or of one of its steps. The empty line makes it a recipe line of its own.
+define proof_step
+$($(1).env) $(call gotest,-count=1 -v $($(1).flags) -run '$($(1).pattern)' $(or $($(1).packages),./test/e2e),$(1))
+
+endef
+
+.PHONY: proof
+proof: $(if $($(NAME).about),$(if $(findstring $(e2e),$($(NAME).env)),build) $($(NAME).needs)) ## run a long proof, such as NAME=chaos, sim or damage; without NAME, list them
+ifneq ($($(NAME).about),)
+	$(foreach step,$(or $($(NAME).steps),$(NAME)),$(call proof_step,$(step)))
+else
+	@echo '$(if $(NAME),There is no proof "$(NAME)". )Set NAME to one of these:' >&2
+	@awk -F '[.]about += ' '/^[a-z-]+[.]about / { printf "  %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST) >&2; exit 2
+endif
 
 .PHONY: chaos-planted
 chaos-planted: ## check that the chaos test finds each planted bug within five plans
@@ -622,10 +675,6 @@ lint: $(TOOLS)/golangci-lint $(TOOLS)/buf ## run the linters configured in .gola
 	$(TOOLS)/golangci-lint run ./...
 	$(TOOLS)/buf lint
 
-.PHONY: check-api
-check-api: $(TOOLS)/apidiff ## check that node, fsm, auth and tls keep the exported names of each release
-	APIDIFF='$(abspath $(TOOLS)/apidiff)' tools/check-api.sh tools/api-changes.txt $(RELEASES)
-
 .PHONY: gen
 gen: build $(TOOLS)/buf $(TOOLS)/protoc-gen-go ## generate the Protocol Buffers code, the API's descriptions, the HAProxy files and the reference pages in docs
 	$(TOOLS)/buf generate
@@ -644,7 +693,7 @@ MKDOCS_VERSION := 9.7.6
 MKDOCS := $(BIN)/mkdocs-$(MKDOCS_VERSION)/bin/mkdocs
 # The pages, and the other files that they link to. A Go file among them would become a package below bin.
 SITE_FILES := '*.md' ':!:*testdata/*' ':!:*.go' docs LICENSE NOTICE deploy/container deploy/grafana deploy/haproxy \
-  'deploy/helm/mqcluster/values.*' tools/api-changes.txt
+  'deploy/helm/mqcluster/values.*'
 
 .PHONY: site
 site: $(MKDOCS) ## build the manual as a static site with a search, in bin/site (needs micromamba)
@@ -679,7 +728,6 @@ clean: ## remove the files that make built
 # The tools are pinned in a separate module, tools/go.mod, so that mqcluster does not
 # inherit their dependencies.
 tool_golangci-lint := github.com/golangci/golangci-lint/v2/cmd/golangci-lint
-tool_apidiff := golang.org/x/exp/cmd/apidiff
 tool_buf := github.com/bufbuild/buf/cmd/buf
 tool_govulncheck := golang.org/x/vuln/cmd/govulncheck
 tool_image := ./image

@@ -58,10 +58,10 @@ have_provider() {
   return 1
 }
 
-# The compatibility tests, check-api and check-packages read the released commits.
+# The compatibility tests and check-packages read the released commits.
 have_releases() {
   local commit
-  for commit in c8092ea 799edd5 b515b8a 4c379b4 66ec7b7 6414ea11; do
+  for commit in $(sed -n 's/^RELEASES := //p' Makefile); do
     git cat-file -e "$commit^{commit}" || return
   done
 }
@@ -106,7 +106,7 @@ preflight() {
   if selected e2e long; then
     require "a limit of 12,000 open files" "raise the hard limit: ulimit -Hn 12000" bash -c 'ulimit -Sn 12000'
   fi
-  if selected static e2e infrastructure long release; then
+  if selected e2e infrastructure long release; then
     require "the released commits in the git history" "git fetch --unshallow" have_releases
   fi
   if selected static e2e interop deploy infrastructure long release; then

@@ -15,7 +15,7 @@ in the audit record, and includes that record in its self-check. If two versions
 entry, a healthy node is reported as diverged during a rolling upgrade, and is rebuilt.
 
 Restore the old text in released_outcomes.txt. To change what users read, edit the sentence in internal/fault.
-A new refusal needs a code there: see "Add an error" in CONTRIBUTING.md.`
+A new refusal needs a code there: see "Add an error" in docs/internals/common-changes.md.`
 
 // TestReleasedOutcomes checks the bytes in the audit record. It covers what the list of TestStoredErrorTexts
 // cannot: the order of arguments, how texts are joined and shortened, and what the standard library prints.

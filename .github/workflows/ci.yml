@@ -65,12 +65,13 @@ jobs:
           restore-keys: |
             go-${{ matrix.stage }}-${{ hashFiles('go.sum', 'tools/go.sum') }}-
             go-${{ matrix.stage }}-
+      # A cache is saved once for each key, and the stages build different sets of releases.
       - name: Cache the binaries of the earlier releases
-        if: contains(fromJSON('["e2e", "infrastructure", "long"]'), matrix.stage)
+        if: contains(fromJSON('["e2e", "infrastructure", "long", "release"]'), matrix.stage)
         uses: actions/cache@v4
         with:
           path: ~/.cache/mqcluster/releases
-          key: releases-${{ hashFiles('test/e2e/release_fixture_test.go') }}
+          key: releases-${{ matrix.stage }}-${{ hashFiles('test/e2e/release_fixture_test.go') }}
           restore-keys: releases-
       - name: Forget the cached results of tests
         run: go clean -testcache

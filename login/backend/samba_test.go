@@ -33,7 +33,7 @@ const (
 	mailGroup = "2"
 )
 
-// TestSamba runs the directory client against Samba as a domain controller: make samba. It starts
+// TestSamba runs the directory client against Samba as a domain controller: make proof NAME=samba. It starts
 // itself again in namespaces of its own, where there is only a loopback and no process outlives it.
 func TestSamba(t *testing.T) {
 	if os.Getenv(inOwnNet) == "" {

@@ -17,7 +17,7 @@ import (
 // backlogFixed is what a node may keep on disk whatever it stores: mostly its log.
 const backlogFixed = 512e6
 
-// TestBacklog compares a backlog with one of a tenth its size; make backlog sets the size.
+// TestBacklog compares a backlog with one of a tenth its size; make proof NAME=backlog sets the size.
 func TestBacklog(t *testing.T) {
 	t.Parallel()
 	bytes, size := harness.SizeFromEnv(t, "BACKLOG_MB", 60)*1e6, harness.SizeFromEnv(t, "BACKLOG_PAYLOAD", 10_000)

@@ -59,11 +59,11 @@ type soakRun struct {
 	samples map[soakSeries][]float64
 }
 
-// TestSoak passes traffic through small volumes while nodes restart; make soak sets the
+// TestSoak passes traffic through small volumes while nodes restart; make proof NAME=soak sets the
 // sizes. A restart would hide a leak of memory, so the last node runs throughout.
 func TestSoak(t *testing.T) {
 	if why := harness.MayMount(); why != "" && os.Getenv("SOAK_MB") != "" {
-		t.Fatalf("make soak needs volumes: %s", why) // a skip would look like success
+		t.Fatalf("the soak test at full size needs volumes: %s", why) // a skip would look like success
 	}
 	mustMount(t)
 	t.Parallel()
@@ -189,7 +189,7 @@ func (r *soakRun) judge(witness *harness.Node) {
 	}
 }
 
-// Small leaks at the size of make soak, under a sawtooth that is larger than they are.
+// Small leaks at the size of make proof NAME=soak, under a sawtooth that is larger than they are.
 func TestSoakCriterion(t *testing.T) {
 	t.Parallel()
 	const ids, megabytes = 125_000, 5000 // of a quarter

@@ -41,6 +41,6 @@ func TestReadme(t *testing.T) {
 			t.Error(err)
 		}
 	default:
-		t.Error("the table of README.md is not what the cases say: write it with UPDATE=1 make beside RUN=TestReadme")
+		t.Error("the table of README.md is not what the cases say: write it with UPDATE=1 make interop RUN=TestReadme")
 	}
 }

@@ -115,7 +115,8 @@ func TestGuaranteesAreTestedByDefault(t *testing.T) {
 		switch name := m[1]; {
 		case !strings.Contains(all, "\nfunc Test"+name+"("):
 			t.Errorf("Test%s does not exist", name)
-		case slices.Contains(leftOut, "Test"+name), slices.Contains(leftOut, name), strings.HasPrefix(name, "Terraform"):
+		case slices.Contains(leftOut, "Test"+name), slices.Contains(leftOut, name), strings.HasPrefix(name, "Terraform"),
+			strings.HasPrefix(name, "OlderReleases"):
 			t.Errorf("Test%s is not in the default run", name)
 		}
 	}

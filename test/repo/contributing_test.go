@@ -4,47 +4,55 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// TestContributingNames: whoever follows CONTRIBUTING.md finds the files, folders and
-// declarations that it names, and the targets of make that any document names.
+// TestContributingNames checks that the files, folders and declarations which the pages for contributors name exist.
 func TestContributingNames(t *testing.T) {
-	found := 0
-	for _, m := range regexp.MustCompile("`([^`\\s]+)`").FindAllStringSubmatch(read(t, "CONTRIBUTING.md"), -1) {
-		name := m[1]
-		declared := regexp.MustCompile(`^([a-z/]+)\.([A-Z]\w+)$`).FindStringSubmatch(name)
-		switch {
-		case declared != nil:
-			if !declares(t, declared[1], declared[2]) {
-				t.Errorf("CONTRIBUTING.md names %s, which is not declared there", name)
+	for _, page := range []string{"CONTRIBUTING.md", "docs/internals/code-paths.md", "docs/internals/common-changes.md"} {
+		found := 0
+		for _, name := range captures(regexp.MustCompile("`([^`\\s]+)`"), read(t, page)) {
+			declared := regexp.MustCompile(`^([a-z/]+)\.([A-Z]\w+)$`).FindStringSubmatch(name)
+			switch {
+			case declared != nil:
+				if !declares(t, declared[1], declared[2]) {
+					t.Errorf("%s names %s, which is not declared there", page, name)
+				}
+			case strings.Contains(name, "/") && !strings.HasPrefix(name, "/"), regexp.MustCompile(`\.(go|md|proto|ya?ml|sh)$`).MatchString(name):
+				if files, err := filepath.Glob(filepath.Join(root, name)); err != nil || len(files) == 0 {
+					t.Errorf("%s names %s, which is not there", page, name)
+				}
+			default:
+				continue
 			}
-		case strings.Contains(name, "/") && !strings.HasPrefix(name, "/"), regexp.MustCompile(`\.(go|md|proto|ya?ml|sh)$`).MatchString(name):
-			if files, err := filepath.Glob(filepath.Join(root, name)); err != nil || len(files) == 0 {
-				t.Errorf("CONTRIBUTING.md names %s, which is not there", name)
-			}
-		default:
-			continue
+			found++
 		}
-		found++
+		if found < 20 {
+			t.Errorf("%s names only %d files and declarations", page, found)
+		}
 	}
-	if found < 20 {
-		t.Errorf("CONTRIBUTING.md names only %d files and declarations", found)
-	}
+}
 
-	targets := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^([a-z0-9-]+):.*## `).FindAllStringSubmatch(read(t, "Makefile"), -1) {
-		targets[m[1]] = true
-	}
+// TestDocumentedTargets checks that the Makefile has each target and each proof that a document names.
+func TestDocumentedTargets(t *testing.T) {
+	makefile := read(t, "Makefile")
+	targets := captures(regexp.MustCompile(`(?m)^([a-z0-9-]+):.*## `), makefile)
+	proofs := captures(proofName, makefile)
 	for _, file := range documents(t) {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range regexp.MustCompile("(?m)(?:`|^    )make ([a-z][a-z0-9-]*)").FindAllStringSubmatch(string(text), -1) {
-			if !targets[m[1]] {
-				t.Errorf("%s: there is no make %s", file, m[1])
+		for _, target := range captures(regexp.MustCompile("(?m)(?:`|^    )make ([a-z][a-z0-9-]*)"), string(text)) {
+			if !slices.Contains(targets, target) {
+				t.Errorf("%s: there is no make %s", file, target)
+			}
+		}
+		for _, proof := range captures(regexp.MustCompile(`make\s+proof\s+NAME=([a-z-]+)`), string(text)) {
+			if !slices.Contains(proofs, proof) {
+				t.Errorf("%s: there is no proof %s", file, proof)
 			}
 		}
 	}

@@ -22,7 +22,7 @@ import (
 
 // TestDegradedNodes crosses the faults of package degrade with the places where they can be. The devices know the
 // addresses of all nodes, and have no load balancer to help them. Without E2E_LONG, it runs the severe faults of the
-// leader and of a follower, and one cell of each fault besides. make degraded runs and prints the whole table.
+// leader and of a follower, and one cell of each fault besides. make proof NAME=degraded runs and prints the whole table.
 func TestDegradedNodes(t *testing.T) {
 	places := []string{"leader", "follower", "witness", "all nodes"}
 	for i, fault := range degrade.Faults() {
