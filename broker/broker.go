@@ -48,8 +48,6 @@ type Deps struct {
 	// ClusterTime returns the cluster time of the last entry applied on this node, in milliseconds. It must not
 	// block. If it is nil, the wall clock is used.
 	ClusterTime func() int64
-	// Level returns the feature level that the cluster has reached. nil means fsm.Level. It must not block.
-	Level func() uint32
 	// DefaultAliases returns the value for a negative Config.TopicAliasMaximum. nil means 0. It must not block.
 	DefaultAliases func() int
 	// DiskLow reports whether disk space is so low that messages which need storing are refused. nil means
@@ -75,8 +73,6 @@ type Deps struct {
 	SeparateCopies func() bool
 	// EMQX reports whether the setting compatibility.emqx is on. It may be nil, and must be cheap.
 	EMQX func() bool
-	// CanDelay reports whether all members support delayed messages. nil means always. It must be cheap.
-	CanDelay func() bool
 	// Migration is notified of clients that log in during a migration from another broker. It may be nil.
 	Migration Migration
 	// DescribeUser describes for traces which authentication backend a user is from, or returns "". It may be nil.
@@ -203,9 +199,6 @@ func Open(ctx context.Context, cfg Config, deps Deps) (*Broker, error) {
 	}
 	if deps.EMQX == nil {
 		deps.EMQX = func() bool { return false }
-	}
-	if deps.Level == nil {
-		deps.Level = func() uint32 { return fsm.Level }
 	}
 	if deps.Routes == nil {
 		deps.Routes = noRoutes{}

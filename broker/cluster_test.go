@@ -160,7 +160,7 @@ func newCluster(t testing.TB, size int, cfg Config) *cluster {
 		n.broker, err = Open(t.Context(), cfg, Deps{
 			Log: n, Routes: (*testRoutes)(n), Auth: (*testAuth)(n), NodeID: n.id, ClusterTime: n.store.Stamp, DiskLow: n.diskLow.Load, EndForTakeover: c.endForTakeover,
 			RetainedFull: n.retainedFull.Load, History: &n.history, Logger: slog.New(slog.NewTextHandler(&n.serverLog, nil)),
-			Receipts: n.store.ReceiptFilters, SeparateCopies: n.store.SeparateCopies, Level: n.store.Reached,
+			Receipts: n.store.ReceiptFilters, SeparateCopies: n.store.SeparateCopies,
 			Tenants: n.store.Tenants, OwnerOf: testOwnerOf, TenantOfName: func(string) string { return "" },
 			CheckTenantClient: n.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
 			NoMemoryFor: func(user string) bool { u := n.heavyUser.Load(); return u != nil && *u == user },

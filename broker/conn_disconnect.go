@@ -135,9 +135,7 @@ func (c *client) addSessionProgress(rel *logpb.Release) {
 	if o.member != nil {
 		oldest, newest := o.unfinishedJobs()
 		rel.Unsent, rel.UnfinishedJob, rel.LastJob = o.member.unsent, uint64(oldest), uint64(o.member.finished)
-		if c.b.deps.Level() >= fsm.LevelV060 {
-			rel.NewestJob = uint64(newest)
-		}
+		rel.NewestJob = uint64(newest)
 	}
 	if rel.Grace > 0 {
 		rel.Applied = c.b.appliedIndex.Load()
@@ -236,7 +234,7 @@ func (c *client) endSession() {
 	}
 	lost, takenOver := o.sessionLost, o.end.reason == codec.ReasonSessionTakenOver
 	due := !o.released && !lost
-	withdraws := o.released && end.grace > 0 && c.in.gotDisconnect && !rel.Will && b.deps.Level() >= fsm.LevelV060
+	withdraws := o.released && end.grace > 0 && c.in.gotDisconnect && !rel.Will
 	if due {
 		c.addSessionProgress(rel)
 		c.addDisconnectReason(rel, end)

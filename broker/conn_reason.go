@@ -66,7 +66,7 @@ func (s closeInfo) detailText() string {
 
 // addDisconnectReason adds to rel why the connection ended, and the age of the client's last packet.
 func (c *client) addDisconnectReason(rel *logpb.Release, end closeInfo) {
-	if c.inProcess != nil || c.b.deps.Level() < fsm.LevelHistory {
+	if c.inProcess != nil {
 		return
 	}
 	rel.Reason, rel.Detail = uint32(end.cause), end.detailText()

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/mochi-mqtt/server/v2/packets"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -93,13 +92,5 @@ func testConnectionLogIsEscaped(t *testing.T) {
 	until(t, func() bool { return strings.Contains(n.serverLog.String(), "client disconnected") }, "no disconnect was logged")
 	if log := n.serverLog.String(); strings.Count(log, `client="a\" reason=kicked \u202e"`) != 2 {
 		t.Errorf("the server log is %s", log)
-	}
-}
-
-func TestReleaseHasNoReasonBelowItsLevel(t *testing.T) {
-	c := &client{b: &Broker{deps: Deps{Level: func() uint32 { return fsm.LevelHistory - 1 }}}}
-	rel := new(logpb.Release)
-	if c.addDisconnectReason(rel, closeInfo{cause: fsm.ReasonKicked, detail: "why"}); proto.Size(rel) != 0 {
-		t.Errorf("the release is %v", rel)
 	}
 }

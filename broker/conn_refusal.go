@@ -59,8 +59,8 @@ func refusedReasons() []string {
 		refusedCredentials, refusedDisabled, refusedBanned, refusedThrottled, refusedBusy, refusedAuth, refusedUnavailable, refusedTimeout, refusedProtocol,
 		refusedPublish, refusedSubscribe, refusedWill, refusedForeign, refusedConnections, refusedSubscribes, refusedGroups, refusedLevels,
 		refusedJoin, refusedSize, refusedInflight, refusedRate, refusedBytes, refusedMemory, refusedTenant, refusedSuspended, refusedTenantQuota,
-		refusedHistoryFilter, refusedNotRecorded, refusedNotUpgraded, refusedUnreadable, refusedReplayLimit,
-		refusedDelayInvalid, refusedDelayUpgrade, refusedDelayLimit, problems.TenantFlood,
+		refusedHistoryFilter, refusedNotRecorded, refusedUnreadable, refusedReplayLimit,
+		refusedDelayInvalid, refusedDelayLimit, problems.TenantFlood,
 	}
 }
 

@@ -97,11 +97,10 @@ func cachedMatch(slot *any) *topicMatch {
 // offerPicks offers c one copy of the message for each shared subscription that chose it [MQTT-4.8.2]. plain
 // combines c's other subscriptions, and the caller offers that copy afterwards.
 //
-// Durable copies at one position are merged, as they are in the stored queue. That happens only below
-// fsm.LevelV040, from which apply gives each its own position. A connector always gets a single copy.
+// Apply gives a client at most one durable copy at a position. A connector always gets a single copy.
 func (c *client) offerPicks(pos session.Pos, picks []fsm.Pick, plain *mergedSubs, enc *packetCache) {
 	stored := &mergedSubs{denied: plain.denied}
-	if c.inProcess != nil || plain.durable > 1 {
+	if c.inProcess != nil {
 		stored = plain
 	}
 	for i := range picks {

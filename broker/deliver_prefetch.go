@@ -82,7 +82,7 @@ func (c *client) watchUnsent() {
 	time.AfterFunc(maxPrefetchWait, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if m.isWatched = false; c.out.closing || c.out.closed || c.b.deps.Level() < fsm.LevelV050 {
+		if m.isWatched = false; c.out.closing || c.out.closed {
 			return
 		}
 		if m.hasUnsentUpTo(given) {

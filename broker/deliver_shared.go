@@ -83,11 +83,10 @@ func (c *client) reportRoom(pos session.Pos) {
 func (c *client) addMemberProgress(r *logpb.SessionProgress) {
 	if m := c.out.member; m != nil {
 		r.Window, r.Busy = uint32(c.groupWindow()), m.busy
-		if m.sinceReport = 0; c.inProcess == nil && c.b.deps.Level() >= fsm.LevelV050 {
+		if m.sinceReport = 0; c.inProcess == nil {
 			m.reported = m.wanted()
 			r.Prefetch, r.LastJob = uint32(m.reported), uint64(m.finished)
 		}
-		r.Suspend = c.suspended // Apply has ignored this if the cluster was not yet upgraded at the time of connecting.
 		r.Acknowledged = slices.DeleteFunc(m.acknowledged, func(p uint64) bool { return p <= r.Cursor })
 		m.acknowledged = nil
 	}

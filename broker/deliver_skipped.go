@@ -82,7 +82,7 @@ func (c *client) checkSkipped(now int64) {
 	}
 	c.mu.Lock()
 	c.skipCheckAt.Store(0)
-	if c.out.closing || c.out.closed || c.b.deps.Level() < fsm.LevelV050 {
+	if c.out.closing || c.out.closed {
 		c.mu.Unlock()
 		return
 	}

@@ -29,7 +29,6 @@ const (
 const (
 	refusedHistoryFilter = "history_filter"
 	refusedNotRecorded   = "history_not_recorded"
-	refusedNotUpgraded   = "history_not_upgraded"
 	refusedUnreadable    = "history_unreadable"
 	refusedReplayLimit   = "history_subscriptions"
 )
@@ -121,8 +120,6 @@ func (q *replayChecker) checkRequest(r *filterRequest) (reason byte) {
 	}
 	start, err := q.locateStart(inner, from)
 	switch {
-	case errors.Is(err, playback.ErrNotUpgraded):
-		q.refuse(refusedNotUpgraded, r.Filter)
 	case errors.Is(err, playback.ErrNotRecorded):
 		q.refuse(refusedNotRecorded, r.Filter)
 	case errors.Is(err, context.Canceled): // The client has disconnected.

@@ -16,7 +16,6 @@ import (
 // The reasons for refusing a delayed message; see refusedReasons.
 const (
 	refusedDelayInvalid = "delayed_invalid"
-	refusedDelayUpgrade = "delayed_not_upgraded"
 	refusedDelayLimit   = "delayed_limit"
 )
 
@@ -34,10 +33,6 @@ func (c *client) handleDelayedPublish(t *cachedTopic, p *codec.PublishPacket) er
 		return nil
 	}
 	deps := &c.b.deps
-	if deps.CanDelay != nil && !deps.CanDelay() {
-		c.rejectDelayed(t.Name, p, refusedDelayUpgrade, codec.ReasonImplementationSpecific)
-		return nil
-	}
 	if p.QoS == 0 && deps.DiskLow() {
 		c.countDroppedIn(dropDiskFull)
 		return nil

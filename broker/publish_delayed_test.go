@@ -42,13 +42,9 @@ func testDelayedPublish(t *testing.T) {
 	s.wantMessages("a", "0", "1", "2", "now")
 }
 
-func TestDelayedIsRefusedDuringAnUpgradeAndAsAWill(t *testing.T) {
-	onVirtualTime(t, testDelayedIsRefusedDuringAnUpgradeAndAsAWill)
-}
-func testDelayedIsRefusedDuringAnUpgradeAndAsAWill(t *testing.T) {
+func TestDelayedIsRefusedAsAWill(t *testing.T) { onVirtualTime(t, testDelayedIsRefusedAsAWill) }
+func testDelayedIsRefusedAsAWill(t *testing.T) {
 	n := newCluster(t, 1, Config{}).nodes[0]
-	n.broker.deps.CanDelay = func() bool { return false }
-	connect(t, n, 5, "p").wantPuback(t, "$delayed/60/a", codec.ReasonImplementationSpecific)
 	w := connectRaw(t, n, 5, "w", withWill("$delayed/60/a", "gone", 1, false))
 	if got := w.expect(packets.Connack).ReasonCode; got != codec.ReasonTopicNameInvalid {
 		t.Errorf("a delayed will: reason 0x%02X", got)

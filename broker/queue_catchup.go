@@ -132,7 +132,7 @@ func (c *client) enqueueStored(q *fsm.Queued) {
 	if f := q.Subscriptions[0].Filter; isSharedFilter(f) && !fsm.IsDeposit(f) {
 		c.markMember(q.Pos, true)
 		c.markSuspect(q.Pos, q.Failure.GetAloneUntil())
-		// Below fsm.LevelV040, another subscription could queue it at the same position.
+		// In a queue that an earlier release stored, another subscription may have it at the same position.
 		isJob = !slices.ContainsFunc(q.Subscriptions[1:], func(s session.Subscription) bool { return s.QoS > 0 })
 	}
 	resumed := o.resumed[q.Pos]

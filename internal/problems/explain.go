@@ -235,16 +235,12 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindPermission, "no history records the topics of a $history filter", "correct the filter (see mqcluster history list), or record its topics with mqcluster history set"
 	case "delayed_invalid":
 		return KindProtocol, "a delayed message has an invalid delay or no topic", "publish to $delayed/SECONDS/TOPIC, with 1 to 4294967 seconds"
-	case "delayed_not_upgraded":
-		return KindNode, "$delayed is not available until every node is upgraded", "upgrade the remaining nodes; mqcluster status shows their versions"
 	case "delayed_limit":
 		return KindLimit, "limit of delayed messages reached", "raise delayed.max_messages or delayed.max_bytes, or cancel some delayed messages"
 	case DelayedLate:
 		return KindQueue, "a delayed message was overdue by more than delayed.max_late", "publish it again if it is still wanted; raise delayed.max_late to outlast longer outages"
 	case DelayedDenied:
 		return KindQueue, "the publisher of a delayed message lost access before it was due", "if that was not intended, restore its access and publish the message again"
-	case "history_not_upgraded":
-		return KindNode, "$history is not available until every node is upgraded", "upgrade the remaining nodes; mqcluster status shows their versions"
 	case "history_unreadable":
 		return KindNode, "the start of a $history subscription could not be found", "check the detail and mqcluster status, and have the client subscribe again"
 	case "history_subscriptions":

@@ -104,7 +104,7 @@ func (c *cluster) start(name string, d *disk) (*process, error) {
 	p.receipts = receipts.New(p.store, p.history)
 	p.broker, err = broker.Open(p.ctx, c.plan.broker(), broker.Deps{
 		Log: p, Auth: p, NodeID: name, Logger: log, Registerer: prometheus.NewRegistry(), EndForTakeover: p.handOver,
-		History: segments.NewMessageReader(p.history), Receipts: p.store.ReceiptFilters, Level: p.store.Reached,
+		History: segments.NewMessageReader(p.history), Receipts: p.store.ReceiptFilters,
 		Tenants: p.store.Tenants, OwnerOf: p.ownerOf, TenantOfName: func(string) string { return "" },
 		CheckTenantClient: p.store.CheckTenantClient, OnTenantQuota: func(string, string) {},
 	})
