@@ -45,7 +45,7 @@ type Inputs struct {
 	NoStandbyFor time.Duration
 }
 
-// NodeStatus is what a member reports about itself. A member of an older version leaves it empty.
+// NodeStatus is what a member reports about itself.
 type NodeStatus struct {
 	// Clock is a lower bound on how far its wall clock is ahead of that of the node that made the overview.
 	Clock     time.Duration

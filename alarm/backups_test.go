@@ -55,7 +55,7 @@ func TestOmittedHistoryAlarm(t *testing.T) {
 		"by an external job":   {jobs{job("s3", api.HistoryOmitted)}, true, "backup_incomplete /s3"},
 		"not needed":           {jobs{job("a", api.HistoryOmitted)}, false, ""},
 		"being copied":         {jobs{job("a", api.HistoryCopying)}, true, ""},
-		"an older node":        {jobs{job("a", "")}, true, ""},
+		"no backup yet":        {jobs{job("a", "")}, true, ""},
 		"another job saves it": {jobs{job("a", api.HistoryOmitted), job("b", api.HistoryIncluded)}, true, ""},
 	} {
 		var got []string

@@ -53,15 +53,13 @@ func (w WebhookStatus) senderRank() int64 {
 // NotifierDeps are what a Notifier needs of its node.
 type NotifierDeps struct {
 	Node string
-	// Config, Options, Records and Recording must not block. Recording reports whether the cluster has the
-	// feature level for records.
-	Config    func() webhook.Config
-	Options   func() *logpb.AlarmOptions
-	Records   func() fsm.Alarms
-	Recording func() bool
-	Propose   func(context.Context, *logpb.Item) error
-	Send      func(context.Context, webhook.Config, []api.AlarmEvent) error
-	Log       *slog.Logger
+	// Config, Options and Records must not block.
+	Config  func() webhook.Config
+	Options func() *logpb.AlarmOptions
+	Records func() fsm.Alarms
+	Propose func(context.Context, *logpb.Item) error
+	Send    func(context.Context, webhook.Config, []api.AlarmEvent) error
+	Log     *slog.Logger
 }
 
 // Notifier calls the alarm webhook of one node. While the cluster works, one node sends the recorded events,

@@ -160,17 +160,6 @@ func TestOutageThatCouldNotBeSent(t *testing.T) {
 	})
 }
 
-func TestOutageBelowTheFeatureLevel(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.old = true
-		w.elect("")
-		w.run(time.Minute)
-		w.elect("b")
-		w.run(time.Hour)
-		w.wantCalls("a: started no_leader/a", "a: ended no_leader/a")
-	})
-}
-
 func TestHalting(t *testing.T) {
 	inWorld(t, func(w *world) {
 		n, cause := w.nodes["a"], errors.New("input/output error")

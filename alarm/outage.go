@@ -127,15 +127,9 @@ func (n *Notifier) handleOutage(ctx context.Context) bool {
 	switch {
 	case rec == nil:
 		return false
-	case working && n.Recording():
+	case working:
 		n.recordOutage(ctx, cluster, rec, sent)
 		return false
-	case working: // below the feature level, the end is sent directly too
-		end := proto.CloneOf(rec)
-		end.Revision, end.Ended = 2, time.Now().UnixMilli()
-		if !sent || !n.Config().IsSet() || n.callDirectly(ctx, cluster, end) || !n.shouldSend(rec) {
-			n.setOutage(nil, false)
-		}
 	case n.Records().Active()[rec.Key].GetNotified() > 0: // the webhook has not received the end of the previous one
 		n.setOutage(rec, true)
 	case !sent && n.shouldSend(rec):

@@ -32,7 +32,6 @@ type world struct {
 	nodes    map[string]*worldNode
 	facts    Inputs
 	spoil    func(*api.Overview)
-	old      bool // the cluster is below the feature level
 	frozen   bool // proposals fail
 	hookErr  error
 
@@ -87,7 +86,7 @@ func (w *world) apply(e *logpb.Entry) {
 }
 
 func (w *world) propose(_ context.Context, item *logpb.Item) error {
-	if w.leader == "" || w.frozen || w.old {
+	if w.leader == "" || w.frozen {
 		return errors.New("not proposed")
 	}
 	w.apply(&logpb.Entry{Command: &logpb.Entry_Pack{Pack: &logpb.Pack{
@@ -100,8 +99,7 @@ func (w *world) start(name string) {
 	n := &worldNode{config: webhook.Config{URLFile: "url", Format: webhook.JSON}, started: time.Now()}
 	n.Notifier = NewNotifier(NotifierDeps{
 		Node: name, Config: func() webhook.Config { return n.config }, Options: w.store.AlarmOptions, Records: w.store.Alarms,
-		Recording: func() bool { return !w.old },
-		Propose:   w.propose, Log: slog.New(slog.DiscardHandler),
+		Propose: w.propose, Log: slog.New(slog.DiscardHandler),
 		Send: func(_ context.Context, _ webhook.Config, events []api.AlarmEvent) error {
 			w.attempts++
 			if err := cmp.Or(w.hookErr, n.hookErr); err != nil {
@@ -149,7 +147,7 @@ func (w *world) run(d time.Duration) {
 			}
 			if o, hooks := w.overview(name); !n.stuck {
 				stalled := false
-				if name == w.leader && !w.old {
+				if name == w.leader {
 					for _, id := range OutgrownSilences(o, w.store.AlarmOptions()) {
 						w.mustPropose(fsm.AlarmOptionsItem(&logpb.AlarmOptionsEdit{RemoveSilence: id}))
 					}

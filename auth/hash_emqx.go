@@ -22,8 +22,7 @@ import (
 // in github.com/emqx/emqx computes them. No error repeats any part of a hash, which may be a
 // password in the wrong column of a table.
 
-// FromEMQX reports whether hash has a format imported from EMQX: bcrypt, or a result of EMQX.Hash. Nodes
-// below feature level 13 cannot verify these.
+// FromEMQX reports whether hash has a format imported from EMQX: bcrypt, or a result of EMQX.Hash.
 func FromEMQX(hash string) bool {
 	for _, prefix := range []string{"$emqx$", "$2a$", "$2b$", "$2y$"} {
 		if strings.HasPrefix(hash, prefix) {

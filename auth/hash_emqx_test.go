@@ -29,7 +29,7 @@ func checkEMQXHash(t *testing.T, hash, password string) {
 		t.Errorf("%s is read as %s: %v", hash, again, err)
 	}
 	if !auth.Foreign(hash) || !auth.FromEMQX(hash) {
-		t.Errorf("%s would not be replaced at the next login, or would reach an old node", hash)
+		t.Errorf("%s would not be replaced at the next login", hash)
 	}
 }
 
@@ -63,7 +63,7 @@ func TestEMQXHashes(t *testing.T) {
 	require.NoError(t, err)
 	checkEMQXHash(t, hash, "mypassword3")
 	if auth.FromEMQX(sha512Hash) || auth.FromEMQX(pbkdf2Hash) {
-		t.Error("Mosquitto's hashes need no new feature level")
+		t.Error("Mosquitto's hashes count as those of EMQX")
 	}
 }
 

@@ -16,7 +16,7 @@ func FastHash(generated []byte) string {
 	return fastHash{sha512Hash{salt, sum[:]}}.String()
 }
 
-// IsFastHash reports whether hash has the format of FastHash, which nodes below feature level 20 cannot verify.
+// IsFastHash reports whether hash has the format of FastHash.
 func IsFastHash(hash string) bool { return strings.HasPrefix(hash, "$fast$") }
 
 // fastHash is $fast$SALT$SUM. It is a sha512Hash under another prefix, so that a login does not replace it.

@@ -86,7 +86,7 @@ func (r *Rights) MayPublishLater(topic string) bool {
 	return allowsTopic(r.publish, r.publishName(topic)) && !r.IsSparkplugCertificate(topic)
 }
 
-// MayPublishByName is like MayPublish, but ignores rules with the $+ wildcard, as nodes of older releases do.
+// MayPublishByName is like MayPublish, but ignores rules with the $+ wildcard. Only the replay of old Raft logs needs it.
 func (r *Rights) MayPublishByName(topic string) bool {
 	for _, list := range r.publish {
 		for i := range list {

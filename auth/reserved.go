@@ -31,8 +31,7 @@ func hasDollarWildcard(filter string) bool {
 	return filter == dollarWildcard || strings.HasPrefix(filter, dollarWildcard+"/")
 }
 
-// AnyDollar reports whether the rule's filter begins with $+, our wildcard for unreserved $ topics. Nodes
-// below feature level 14 do not support it.
+// AnyDollar reports whether the rule's filter begins with $+, our wildcard for unreserved $ topics.
 func (r Rule) AnyDollar() bool { return hasDollarWildcard(r.Filter) }
 
 // Covers reports whether an ACL rule's filter matches every topic that target, a topic or a filter, matches.

@@ -9,7 +9,6 @@ import (
 	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/connector/spec"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/dutycycle"
 	"github.com/mqcluster/mqcluster/internal/fault"
@@ -30,7 +29,7 @@ func (m *Manager) setBackfillStart(put *logpb.ConnectorPut, s *spec.Spec) error 
 		return fault.ConnectorSinceChanged.New(s.Name)
 	}
 	since, err := s.SinceMillis(time.Now())
-	put.Level, put.Since = fsm.LevelHistory, &since
+	put.Since = &since
 	return err
 }
 

@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/mqcluster/mqcluster/api/connector"
 	"github.com/mqcluster/mqcluster/connector/bridge"
-	"github.com/mqcluster/mqcluster/connector/mapping"
 	"github.com/mqcluster/mqcluster/connector/spec"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
@@ -89,37 +87,16 @@ func (m *Manager) PutCommand(ctx context.Context, q connector.Request) (*logpb.I
 }
 
 // buildPut returns the Raft command that stores s, parsed from q, with its secrets encrypted. It fails if
-// older nodes do not support s, or if the edit would lose queued messages and q.Force is unset.
+// the edit would lose queued messages and q.Force is unset.
 func (m *Manager) buildPut(ctx context.Context, s *spec.Spec, q connector.Request) (*logpb.Item, error) {
 	put := &logpb.ConnectorPut{Name: s.Name, Qos0: s.QoS0, Births: s.Map != nil && s.Map.Sparkplug}
 	item := &logpb.Item{Kind: &logpb.Item_ConnectorPut{ConnectorPut: put}}
-	newer := spec.FindNewerKey([]byte(q.Text))
-	if newer != "" {
-		put.Level = fsm.LevelQueues
-	}
+	// Nothing needs the stored level, but apply compares the whole command to decide whether the connector has changed.
+	put.Level = m.Store.Connectors()[s.Name].GetPut().GetLevel()
 	if s.Since != "" {
 		if err := m.setBackfillStart(put, s); err != nil {
 			return nil, err
 		}
-		newer = "since"
-	}
-	if s.Webhook != nil && !s.Webhook.Expect.IsZero() {
-		put.Level, newer = fsm.LevelV040, "webhook.expect"
-	}
-	if s.Rate() != "" {
-		put.Level, newer = fsm.LevelV040, "rate"
-	}
-	// The field can be named in fields, expressions, tags and templates, so any mention counts.
-	if put.Births && strings.Contains(q.Text, mapping.QualityField) {
-		put.Level, newer = fsm.LevelV040, "the Sparkplug field quality"
-	}
-	if put.Births && len(s.Mapping().Prefixed) > 0 {
-		put.Level, newer = fsm.LevelV050, "Sparkplug topics behind a prefix"
-	}
-	if err := m.Cluster.CheckLevel(item); err != nil && newer != "" {
-		return nil, fmt.Errorf("older nodes do not support %s: %w", newer, err)
-	} else if err != nil {
-		return nil, err
 	}
 	for _, sub := range s.Subscriptions() {
 		put.Subscriptions = append(put.Subscriptions, fsm.SubscriptionRecord(sub))

@@ -31,8 +31,7 @@ func (m *Manager) importSource() *sessionimport.OldBroker {
 	}
 	return &sessionimport.OldBroker{
 		Version: rec.Version, BridgeUser: s.User, BridgeClientID: cmp.Or(s.ClientID, m.bridgeClientID(fsm.MoveConnector)),
-		CanImportQueues: m.Cluster.HasLevel(fsm.LevelAccess), MaxMessageSize: m.Broker.Config().MaxPacketSize,
-		Dial: m.oldBrokerDialer(s), IsTestTopic: bridge.IsTestTopic,
+		MaxMessageSize: m.Broker.Config().MaxPacketSize, Dial: m.oldBrokerDialer(s), IsTestTopic: bridge.IsTestTopic,
 	}
 }
 

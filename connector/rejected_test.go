@@ -23,17 +23,6 @@ func TestRefusalKeepsTheOriginal(t *testing.T) {
 	if diff := cmp.Diff(m, got.Message.Message); diff != "" || got.At != 77 || got.reason != "no such device" || !got.inbound {
 		t.Errorf("at %d, reason %q, inbound %t\n%s", got.At, got.reason, got.inbound, diff)
 	}
-	// An older node takes the value before the topic for the reason.
-	var before string
-	for key, value := range codec.UserProperties(kept.Refused.Properties) {
-		if string(key) == keyTopic {
-			break
-		}
-		before = string(value)
-	}
-	if before != got.reason {
-		t.Errorf("an older node reads the reason %q", before)
-	}
 }
 
 func TestRefusalOfAnEarlierRelease(t *testing.T) {

@@ -189,8 +189,7 @@ func (r *runner) newBridge(s *spec.Spec) *bridge.Bridge {
 		Reject: r.rejectForBridge, OnRejecting: r.status.setRejecting, PreviousRules: previousRules(r.storedConnector()),
 		OnForwarded: r.countForwarded, OnReady: r.reportConnected, Migration: r.migration, Stop: r.stopping.Done(),
 		Store: r.m.Store, History: r.reuseRetainedHistory(s.MQTT), DefinedAt: session.Pos(r.version), OnSessionLost: r.status.recordSessionLost,
-		CanSaveProgress: func() bool { return r.m.Cluster.HasLevel(fsm.LevelQueues) },
-		RemoteState:     func() *logpb.Remote { return r.storedConnector().GetRemote() },
+		RemoteState: func() *logpb.Remote { return r.storedConnector().GetRemote() },
 		SaveRemoteState: func(ctx context.Context, remote *logpb.Remote) error {
 			return r.proposeNote(ctx, &logpb.ConnectorNote{Remote: remote})
 		},
@@ -229,7 +228,7 @@ func (r *runner) proposeNote(ctx context.Context, n *logpb.ConnectorNote) error 
 func (m *Manager) openSink(ctx context.Context, s *spec.Spec, pacer *ratelimit.Pacer) (sink.Target, error) {
 	switch {
 	case s.Postgres != nil:
-		return postgres.Open(ctx, s, postgres.Origin{LogID: m.logID, Connector: s.Name, Upgraded: func() bool { return m.Store.Reached() >= fsm.LevelQueues }})
+		return postgres.Open(ctx, s, postgres.Origin{LogID: m.logID, Connector: s.Name})
 	case s.Kafka != nil:
 		return kafka.Open(ctx, s.Kafka, m.logID)
 	case s.Webhook != nil:

@@ -68,21 +68,11 @@ func (r *runner) rejectForBridge(ctx context.Context, b bridge.Rejection) error 
 	return r.proposeSettlement(ctx, &logpb.Settlement{Rejected: []*logpb.Rejection{one.encode(r.name, b.At)}})
 }
 
-// proposeSettlement commits the message outcomes in s. Below fsm.LevelQueues it commits only the rejections.
+// proposeSettlement commits the message outcomes in s.
 func (r *runner) proposeSettlement(ctx context.Context, s *logpb.Settlement) error {
-	notes := []*logpb.ConnectorNote{{Settlement: s}}
-	if s.Epoch = r.local.Epoch(); r.m.Store.Reached() < fsm.LevelQueues {
-		notes = nil
-		for _, one := range s.Rejected {
-			if one.Refused != nil {
-				notes = append(notes, &logpb.ConnectorNote{Refused: one.Refused, RefusedAt: min(one.At, s.UpTo)})
-			}
-		}
-	}
-	for _, n := range notes {
-		if err := r.proposeNote(ctx, n); err != nil {
-			return err
-		}
+	s.Epoch = r.local.Epoch()
+	if err := r.proposeNote(ctx, &logpb.ConnectorNote{Settlement: s}); err != nil {
+		return err
 	}
 	if len(s.Rejected) > 0 {
 		r.status.countRejected(len(s.Rejected))

@@ -66,7 +66,6 @@ type State interface {
 	Files() (names []string, bytes uint64, err error)
 	HeadBytes() uint64
 	HistoryView() *fsm.HistoryView
-	Reached() uint32
 }
 
 // Deps are the dependencies of a Service. Disk, Logger and Registerer are optional.

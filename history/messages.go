@@ -32,12 +32,9 @@ func NewMessageReader(s *Service) *MessageReader {
 // searchPollInterval is how often a search checks whether a missing segment has arrived.
 const searchPollInterval = 100 * time.Millisecond
 
-// Check returns an error if the cluster's feature level is too low, or no history overlaps the topic filter.
+// Check returns playback.ErrNotRecorded if no history overlaps the topic filter.
 func (m *MessageReader) Check(filter string) error {
-	switch {
-	case m.store.Reached() < fsm.LevelHistory:
-		return playback.ErrNotUpgraded
-	case len(m.store.Catalogue().Overlapping(filter)) == 0:
+	if len(m.store.Catalogue().Overlapping(filter)) == 0 {
 		return playback.ErrNotRecorded
 	}
 	return nil

@@ -43,9 +43,6 @@ func newRecorder(t *testing.T) *recorder {
 	}
 	t.Cleanup(func() { _ = store.Close() })
 	r.store, r.MessageReader = store, NewMessageReader(&Service{store: store})
-	if err := r.Check("a"); !errors.Is(err, playback.ErrNotUpgraded) {
-		t.Fatalf("before the level is reached: %v", err)
-	}
 	r.apply(&logpb.Entry{Command: &logpb.Entry_NodeUp{NodeUp: &logpb.NodeUp{Node: "a", Store: "s", Nonce: "n", Level: fsm.Level}}})
 	return r
 }

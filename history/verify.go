@@ -11,7 +11,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/dutycycle"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
@@ -45,9 +44,6 @@ func (s *Service) Verify(ctx context.Context) (api.HistoryVerification, error) {
 
 func (s *Service) verifyNode(ctx context.Context, node string) api.VerifiedSegments {
 	total := api.VerifiedSegments{Node: node, Damaged: []string{}}
-	if !s.cluster.HasLevel(fsm.LevelHistory) {
-		return total // there are no files, and an older node would not know the RPC
-	}
 	start := time.Now()
 	for after := ""; ; {
 		part, err := s.verifyRPC.CallMember(ctx, node, after)

@@ -3,7 +3,6 @@ package login
 import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
@@ -14,9 +13,7 @@ import (
 const maxSharedHashes = 1024
 
 // storesPerClient reports whether the answers of the named backend are stored for each client ID.
-func (b *Backends) storesPerClient(backendName string) bool {
-	return backendName == auth.FromHTTP && b.cluster.HasLevel(fsm.LevelV050)
-}
+func storesPerClient(backendName string) bool { return backendName == auth.FromHTTP }
 
 // storesPerAddress reports whether the named backend is sent the client's address. Its answers then hold only for that
 // address, so backend.Login.PasswordAtAddress is hashed, and a login from elsewhere matches no stored password.
@@ -67,7 +64,7 @@ func (b *Backends) storedAnswer(e authResult) *logpb.User {
 // hashPassword returns the hash under which an accepted password is stored. If another client of the user has just
 // stored the same one, the result has its ID too. So a fleet with one password costs one hash, also after a restart.
 func (b *Backends) hashPassword(backendName, user string, password []byte) (p auth.Password, err error) {
-	if last, ok := b.lastStored.Get(user); ok && b.storesPerClient(backendName) && b.cache.Known(user, last.ID, password) {
+	if last, ok := b.lastStored.Get(user); ok && storesPerClient(backendName) && b.cache.Known(user, last.ID, password) {
 		return last, nil
 	}
 	p.Hash, err = b.verifier.Hash(b.ctx, password)

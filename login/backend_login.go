@@ -61,7 +61,7 @@ type loginResponse struct {
 	Proved  bool   `json:"proved,omitempty"`
 	// AtAddress means that the password was stored as backend.Login.PasswordAtAddress.
 	AtAddress bool `json:"at_address,omitempty"`
-	// User is the name as the backend spells it. Nodes below feature level 13 omit it.
+	// User is the name as the backend spells it. It is set with Proved.
 	User string `json:"user,omitempty"`
 	// Confirmed is the Raft log position at which an already stored password got a new alias or another client.
 	Confirmed uint64 `json:"confirmed,omitempty"`
@@ -111,9 +111,9 @@ func (b *Backends) loginViaHomeNode(ctx context.Context, q loginRequest) (loginR
 	case v.Refusal != "":
 		return v, refusalError(v)
 	case v.Proved && v.AtAddress:
-		b.cache.Remember(cmp.Or(v.User, q.User), v.Version, q.PasswordAtAddress())
+		b.cache.Remember(v.User, v.Version, q.PasswordAtAddress())
 	case v.Proved:
-		b.cache.Remember(cmp.Or(v.User, q.User), v.Version, q.Password)
+		b.cache.Remember(v.User, v.Version, q.Password)
 	}
 	return v, cluster.Await(ctx, 2*time.Millisecond, func() bool { return b.store.AppliedIndex() >= session.Pos(v.position()).Index() })
 }
@@ -217,12 +217,8 @@ func (b *Backends) queryInOrder(q loginRequest) (v loginResponse) {
 func (b *Backends) storeLogin(backendName, name string, q loginRequest, account backend.Account) (v loginResponse, err error) {
 	g := account.Grant
 	u, known := b.store.Policy().User(name)
-	multiple := backendName != auth.FromBroker && b.cluster.HasLevel(fsm.LevelAccess)
-	switch {
-	case auth.ValidUser(name) != nil || known && !u.MayComeFrom(backendName):
+	if auth.ValidUser(name) != nil || known && !u.MayComeFrom(backendName) {
 		return v, fmt.Errorf("%w: authentication backend %s identifies the user as %q, a name that does not belong to that backend in this cluster", backend.ErrDenied, backendName, name)
-	case name != q.User && !multiple:
-		return v, fmt.Errorf("%w: authentication backend %s identifies the user as %q, and alternative spellings require every node to be upgraded", backend.ErrDenied, backendName, name)
 	}
 	tenant, err := b.tenantOfAccount(backendName, name, account)
 	if err != nil {
@@ -232,7 +228,7 @@ func (b *Backends) storeLogin(backendName, name string, q loginRequest, account 
 		return v, err // Apply would refuse it too, but only after a hash and a proposal for each retry.
 	}
 	learn := newUserLearn(u, backendName, g)
-	if learn.Name = name; multiple {
+	if learn.Name = name; backendName != auth.FromBroker {
 		learn.ExpiresAt = expiryMillis(account)
 	}
 	if alias := strings.ToLower(q.User); name != q.User && !slices.Contains(u.Aliases, alias) {
@@ -259,10 +255,10 @@ func (b *Backends) storePassword(tenant string, learn *logpb.UserLearn, q loginR
 	switch {
 	case err != nil:
 		return v, err
-	case b.storesPerClient(learn.Origin.Source):
+	case storesPerClient(learn.Origin.Source):
 		learn.Add, learn.AddId, learn.Client = p.Hash, p.ID, new(b.newLoginKey(learn.Name, q.ClientID, g))
 		auditDetail += fmt.Sprintf(", for client %.256q", q.ClientID)
-	case learn.Origin.Source != auth.FromBroker && b.cluster.HasLevel(fsm.LevelAccess):
+	case learn.Origin.Source != auth.FromBroker:
 		learn.Add = p.Hash
 	default:
 		learn.Hash = &p.Hash

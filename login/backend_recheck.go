@@ -15,7 +15,6 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/login/backend"
@@ -84,7 +83,7 @@ func (b *Backends) confirmAccess(ctx context.Context, e authResult) (time.Time, 
 		return e.confirmed, fmt.Errorf("%w: authentication backend %s: %w", auth.ErrUnavailable, s.Name, backend.ErrAcceptsAll)
 	}
 	accepted, maxAgeFrom := lastConfirmations(record, e, b.store.Wall)
-	if e.login != nil && record.GetName() != "" && b.storesPerClient(s.Name) { // The answer was for any client of the user.
+	if e.login != nil && record.GetName() != "" && storesPerClient(s.Name) { // The answer was for any client of the user.
 		accepted, maxAgeFrom = e.confirmed, accepted
 	}
 	expired := hasExpired(passwordExpiry(record, e.passwordID), time.Now())
@@ -235,10 +234,10 @@ func (b *Backends) recheckUser(s *backend.Backend, u auth.User, e authResult) er
 			return err
 		}
 		learn, auditDetail := newUserLearn(u, s.Name, account.Grant), describeGrant(&account.Grant)
-		if e.login != nil && b.cluster.HasLevel(fsm.LevelAccess) {
+		if e.login != nil {
 			learn.Confirm, learn.ExpiresAt = e.passwordID, expiryMillis(account)
 		}
-		if e.login != nil && b.storesPerClient(s.Name) {
+		if e.login != nil && storesPerClient(s.Name) {
 			learn.Client = new(b.loginKeyOf(e))
 		}
 		unchanged := u.Grant != nil && account.Equal(u.Grant)
@@ -275,7 +274,7 @@ func (b *Backends) enforceRefusal(s *backend.Backend, u auth.User, e authResult,
 	err := b.verifyRefusal(s, u.Name, refusal)
 	switch {
 	case !errors.Is(err, backend.ErrDenied):
-	case e.login == nil || isAccountRefusal(u, e.login.User, err) || !b.cluster.HasLevel(fsm.LevelAccess):
+	case e.login == nil || isAccountRefusal(u, e.login.User, err):
 		b.storeRefusal(u, err)
 	default:
 		b.dropPassword(s, u, e)
@@ -292,11 +291,9 @@ func isAccountRefusal(u auth.User, loginName string, err error) bool {
 // refuses. If the proposal fails, the next login or recheck queries the backend again.
 func (b *Backends) storeRefusal(u auth.User, why error) {
 	learn, reason := newUserLearn(u, u.Source, auth.Grant{}), auth.Shorten(why.Error(), 400)
-	if learn.Hash = new(""); b.cluster.HasLevel(fsm.LevelAccess) {
-		learn.Origin.Refusal = reason
-	}
+	learn.Hash, learn.Origin.Refusal = new(""), reason
 	// Propose only a change, so that a client that keeps retrying does not fill the Raft log.
-	if u.Hash != "" || u.Refusal == "" && learn.Origin.Refusal != "" {
+	if u.Hash != "" || u.Refusal == "" {
 		_, _ = b.proposeUserLearn(u.Tenant, learn, "its access has ended: "+reason)
 	}
 }
@@ -350,8 +347,7 @@ func (b *Backends) hasAccess(s *backend.Backend, name string) bool {
 }
 
 // sampleCluster rechecks known users at a backend until it accepts one: first this node's and then, because
-// those may all be revoked, the other nodes'. A node that does not respond, such as an older one, adds
-// nothing.
+// those may all be revoked, the other nodes'. A node that does not respond adds nothing.
 func (b *Backends) sampleCluster(ctx context.Context, s *backend.Backend) backend.Sample {
 	sample := b.sampleNode(ctx, s)
 	if sample.Accepted {

@@ -11,7 +11,6 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/mqtt/codec"
 )
 
@@ -103,13 +102,12 @@ func (a *Authenticator) AwaitEnforced(ctx context.Context, lagging []string) []s
 	var wg sync.WaitGroup
 	behind := slices.Clone(lagging)
 	for _, m := range a.store.Members() {
-		// A member that is down holds no lease and serves no clients. One of an older version does not know
-		// this RPC (NotFound), and closes the connections by itself a moment later.
+		// A member that is down holds no lease and serves no clients.
 		if m.Node == a.cluster.Node() || m.Incarnation == 0 || slices.Contains(lagging, m.Node) {
 			continue
 		}
 		wg.Go(func() {
-			if _, err := a.enforceRPC.CallNode(ctx, m.Node, cluster.None{}); err == nil || fault.KindOf(err) == fault.NotFound {
+			if _, err := a.enforceRPC.CallNode(ctx, m.Node, cluster.None{}); err == nil {
 				return
 			}
 			mu.Lock()

@@ -15,7 +15,6 @@ import (
 	"github.com/mqcluster/mqcluster/broker"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/problems"
 	"github.com/mqcluster/mqcluster/mqtt/tenancy"
@@ -209,7 +208,7 @@ func (g *abuseGuard) startBan(b auth.Ban, address netip.Addr) {
 	key := b.Kind + "\x00" + b.Value
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.pendingBans[key] || inForce || len(g.pendingBans) >= maxPendingBans || g.a.ctx.Err() != nil || !g.a.cluster.HasLevel(fsm.LevelIdentity) {
+	if g.pendingBans[key] || inForce || len(g.pendingBans) >= maxPendingBans || g.a.ctx.Err() != nil {
 		return
 	}
 	g.pendingBans[key] = true
@@ -226,7 +225,7 @@ func (g *abuseGuard) startBan(b auth.Ban, address netip.Addr) {
 }
 
 // proposeBan proposes an automatic ban, unless a running member has known clients at the address to ban, or
-// fails to respond: it may have such clients or, if too old to know the RPC, would disconnect them.
+// fails to respond: it may have such clients.
 func (g *abuseGuard) proposeBan(b auth.Ban, source netip.Addr, life time.Duration) error {
 	c := g.a.cluster
 	for _, answer := range g.inUseRPC.CallAll(g.a.ctx, addressQuery{source}) {

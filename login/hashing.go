@@ -80,13 +80,11 @@ func (a *Authenticator) HashUnlessSame(old string, password []byte) (string, err
 // disconnects no client, and has no effect if another node replaced the hash first.
 func (a *Authenticator) beginRehash(user, old string) func(hash string) {
 	u, ok := a.store.Policy().User(user)
-	put := &logpb.UserPut{Name: user, Replaces: old, Update: true}
-	if !ok || u.Hash != old || a.cluster.CheckLevel(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: put}}) != nil || !a.markRehashing(user) {
+	if !ok || u.Hash != old || !a.markRehashing(user) {
 		return nil
 	}
 	return func(hash string) {
-		put.Hash = &hash
-		a.proposeRehash(put)
+		a.proposeRehash(&logpb.UserPut{Name: user, Hash: &hash, Replaces: old, Update: true})
 	}
 }
 

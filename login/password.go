@@ -64,7 +64,7 @@ func (a *Authenticator) verifyPasswordThrottled(ctx context.Context, c broker.Cr
 	switch missed := cached > 0 && !l.Cached; {
 	case err == nil && try.Probe:
 		return authResult{}, auth.ErrThrottled
-	case err == nil && try.Repeat && a.Backends.storesPerClient(u.Source):
+	case err == nil && try.Repeat && storesPerClient(u.Source):
 		// The backend has refused this password for another client ID. Forgetting that would make its next retry a new guess.
 	case err == nil:
 		outcome = auth.Right
@@ -142,7 +142,7 @@ func (a *Authenticator) verifyPassword(ctx context.Context, c broker.Credentials
 			return authResult{}, a.backendRefusalError(ctx, u, c, try, err)
 		}
 		if v.Proved {
-			u, _ = a.findUser(cmp.Or(v.User, c.Username), c.ClientID)
+			u, _ = a.findUser(v.User, c.ClientID)
 			if u.Version == 0 || u.Version > v.position() { // an operator has removed or changed it since
 				return authResult{}, errOldPassword
 			}

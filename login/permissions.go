@@ -26,11 +26,8 @@ func (a *Authenticator) Rights(c broker.Credentials, user string) broker.Rights 
 	}
 	w.User, w.ClientID = user, c.ClientID // An anonymous client may have no login in its record.
 	r := f.policy.RightsOf(w)
-	if w.Cert == (auth.CertFields{}) && w.Grant == nil && w.Answer == nil || !a.cluster.HasLevel(fsm.LevelIdentity) {
+	if w.Cert == (auth.CertFields{}) && w.Grant == nil && w.Answer == nil {
 		return r
-	}
-	if w.Answer != nil && !a.cluster.HasLevel(fsm.LevelV060) { // An older node knows only the rules of a JWT.
-		w.Grant, w.Answer, ownsClientID = w.Answer, nil, false
 	}
 	_, w.ClientID = f.policy.SplitClientID(w.ClientID)
 	return &bearerRights{r, w, ownsClientID}

@@ -9,7 +9,6 @@ import (
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/auth/mechanism"
 	"github.com/mqcluster/mqcluster/broker"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/problems"
 )
@@ -20,7 +19,7 @@ const scramMockSecretName = "scram.mock"
 // EnsureScramSecret proposes the cluster-wide secret for fake SCRAM challenges, unless it exists. The leader
 // calls it periodically, which retries a failed proposal.
 func (a *Authenticator) EnsureScramSecret(ctx context.Context) {
-	if a.store.Secret(scramMockSecretName) != nil || !a.cluster.HasLevel(fsm.LevelIdentity) {
+	if a.store.Secret(scramMockSecretName) != nil {
 		return
 	}
 	value := make([]byte, 32)

@@ -21,7 +21,7 @@ const (
 // throttleSync replicates the login throttle: a starting node copies its peers' tables, and every node pushes
 // its updates (auth.Note) to the others. No login waits for that. A lost update is not resent, because
 // budgets refill anyway and open connections are recorded again every refreshInterval. So a peer that is
-// down, or too old to know the RPCs, needs no special handling.
+// down needs no special handling.
 type throttleSync struct {
 	throttle *auth.Throttle
 	peers    func() []string

@@ -39,7 +39,7 @@ func (op *Operator) Checkup(ctx context.Context) (api.Checkup, error) {
 	out.Clocks = op.measureClockOffsets(ctx)
 	workers := 0
 	for _, member := range op.statusRPC.CallAllWithin(ctx, time.Second, cluster.None{}) {
-		// A node that is down, or too old to say, is assumed to be like this one.
+		// A node that is down is assumed to be like this one.
 		workers += cmp.Or(member.Out.HashWorkers, op.Auth.HashWorkers())
 	}
 	out.SlowHashes, out.HashingTime = op.Auth.EstimateHashing()
@@ -61,7 +61,7 @@ func (op *Operator) advice(ctx context.Context) (all []api.Advice) {
 	}
 	if value, _ := op.Store.Setting(fsm.SettingBackupCAKey); value != "on" {
 		add("backup", "scheduled backups do not include the CA key: a restore would lock out devices and lose connector secrets",
-			"once every node is upgraded, run mqcluster setting set backup.ca_key on; anyone who can decrypt a backup can then issue certificates")
+			"run mqcluster setting set backup.ca_key on; anyone who can decrypt a backup can then issue certificates")
 	}
 	if s, _ := op.Authority.CAStatus(ctx); s.Stage != api.CASettled { // It never fails.
 		add("ca", fmt.Sprintf("a CA rotation is in stage %s, and %d client certificates were issued by the old CA", s.Stage, len(s.OldClients)),

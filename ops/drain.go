@@ -10,7 +10,6 @@ import (
 	"github.com/mqcluster/mqcluster/alarm"
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
 
@@ -212,7 +211,7 @@ func (op *Operator) CheckStop(ctx context.Context, q api.StopQuery) (api.StopVer
 	var problem string
 	if slices.ContainsFunc(status.Members, func(m api.Member) bool { return m.Node == q.Node && m.Up }) {
 		var err error
-		if problem, err = op.restartRPC.CallMember(ctx, q.Node, cluster.None{}); err != nil && op.Cluster.Member(q.Node).GetLevel() >= fsm.LevelV050 {
+		if problem, err = op.restartRPC.CallMember(ctx, q.Node, cluster.None{}); err != nil {
 			problem = "it has not checked its files: " + err.Error()
 		}
 	}

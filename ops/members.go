@@ -15,7 +15,6 @@ import (
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
 	"github.com/mqcluster/mqcluster/cluster/membership"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 )
@@ -126,7 +125,7 @@ func (op *Operator) Leave(ctx context.Context, r api.LeaveRequest) (_ api.Change
 		}
 	}
 	asked := api.AskedFrom(ctx)
-	if r.Actor, r.Via = "", ""; asked != nil && op.Cluster.HasLevel(fsm.LevelIdentity) {
+	if r.Actor, r.Via = "", ""; asked != nil {
 		r.Actor, r.Via = asked.Actor, op.Cluster.Node() // the leader writes the audit record, as this node may be gone
 	}
 	index, err := op.Members.Leave(ctx, r)

@@ -11,14 +11,13 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 // TestEveryOperationIsDone: the node has a function for each operation that is not made of
 // others.
 func TestEveryOperationIsDone(t *testing.T) {
-	n, cfg := opstest.NewNode(t, fsm.Level), &config.Config{DataDir: t.TempDir()}
+	n, cfg := opstest.NewNode(t), &config.Config{DataDir: t.TempDir()}
 	configure := func(context.Context, api.ConfigRequest) (r api.ConfigResult, _ error) { return r, nil }
 	group := func(context.Context, api.ProfileRequest) ([]api.DeviceGroup, error) { return nil, nil }
 	op, err := Open(t.Context(), Deps{

@@ -28,7 +28,7 @@ type nodeStatus struct {
 	Disk    string `json:"disk"`
 	Ready   bool   `json:"ready"`
 	Now     int64  `json:"now_us"` // wall clock
-	// These are for the overview. Older versions do not send them.
+	// These are for the overview.
 	Draining  bool                 `json:"draining"`
 	Uptime    int64                `json:"uptime_s"`
 	CertUntil time.Time            `json:"cert_until"`

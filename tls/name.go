@@ -16,7 +16,7 @@ import (
 const uriScheme = "mqcluster"
 
 // tenantScheme is the scheme of a second URI SAN in the certificate of a tenant's user: mqcluster-tenant://<cluster>/<tenant>.
-// Older nodes reject any addition to the first URI, and ACL rules can refer to the subject's fields.
+// The first URI has a fixed form, and ACL rules can refer to the subject's fields.
 const tenantScheme = "mqcluster-tenant"
 
 // TenantOf returns the tenant for whose user cert was issued, or "" if it names none. Any CA that a listener trusts can

@@ -28,7 +28,7 @@ func TestEndReadsAsResolved(t *testing.T) {
 	}
 }
 
-// The text may be that of an older node, so the chat message cannot rely on how names were written.
+// The text may be that of a stored record, so the chat message cannot rely on how names were written.
 func TestNamesStayTextInChats(t *testing.T) {
 	const name = "<!channel> <at user_id=\"all\"> @all @所有人 [a](https://192.0.2.9/x) www.evil.example evil.cn evil.example/x\n# big \u202e\x1b"
 	e := event()

@@ -45,8 +45,7 @@ func (a *Authority) openCA(pin string) (*mtls.CA, error) {
 // issueRequest asks the leader to issue a client or listener certificate.
 type issueRequest struct {
 	api.CertRequest
-	// Renews is the serial number of the certificate that authenticated the request. A leader
-	// below fsm.LevelAccess refuses the field.
+	// Renews is the serial number of the certificate that authenticated the request.
 	Renews string `json:"renews,omitempty"`
 }
 
@@ -114,11 +113,8 @@ func (a *Authority) IssueCert(ctx context.Context, r api.CertRequest) (api.Issue
 	if r.Succeeds != "" && a.store.Revoked(r.Succeeds) {
 		return api.IssuedCert{}, fault.CertificateRevokedMeanwhile.New()
 	}
-	r.Previous, r.Succeeds = nil, "" // an older leader would refuse the fields
+	r.Previous, r.Succeeds = nil, "" // The leader does not check them again.
 	if len(r.ServerNames) > 0 {
-		if !a.canSignListenerCerts() {
-			return api.IssuedCert{}, errOldLeader
-		}
 		r.ServerNames = append(r.ServerNames, a.cfg().ServerNames...)
 	}
 	issued, err := a.issueRPC.CallLeader(ctx, issueRequest{CertRequest: r})
@@ -137,12 +133,9 @@ func (a *Authority) IssueCert(ctx context.Context, r api.CertRequest) (api.Issue
 	return issued, nil
 }
 
-// RenewCert asks the leader for a client certificate that replaces the one with this serial number. From
-// fsm.LevelAccess on, applying the command fails if the old certificate is no longer renewable.
+// RenewCert asks the leader for a client certificate that replaces the one with this serial number.
+// Applying the command fails if the old certificate is no longer renewable.
 func (a *Authority) RenewCert(ctx context.Context, r api.CertRequest, serial string) (api.IssuedCert, error) {
-	if !a.cluster.HasLevel(fsm.LevelAccess) {
-		serial = ""
-	}
 	return a.issueRPC.CallLeader(ctx, issueRequest{CertRequest: r, Renews: serial})
 }
 
@@ -212,11 +205,7 @@ func (a *Authority) recordCert(ctx context.Context, certPEM []byte, put *logpb.C
 			return nil, err
 		}
 	}
-	item := &logpb.Item{Kind: &logpb.Item_CertPut{CertPut: put}}
-	if a.cluster.CheckLevel(item) != nil { // a member runs an older version
-		put.KeyHash, put.Renews = nil, ""
-	}
-	return c, a.cluster.Propose(ctx, item)
+	return c, a.cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_CertPut{CertPut: put}})
 }
 
 // RevokeCommand returns the Raft log command that revokes c.

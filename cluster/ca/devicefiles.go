@@ -65,7 +65,7 @@ func (a *Authority) allListeners(ctx context.Context) []nodeListeners {
 }
 
 // CA returns the CAs for the devices of the park or of the request's tenant, and why issued files would not connect.
-// It leaves out nodes that do not respond, or are older than 0.6.0.
+// It leaves out nodes that do not respond.
 func (a *Authority) CA(ctx context.Context) (api.CACerts, error) {
 	return judgeListeners(a.TrustConfig().Trusted, a.allListeners(ctx), api.TenantFrom(ctx)), nil
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
@@ -71,11 +70,7 @@ func (a *Authority) fetchKey(ctx context.Context, pin string) error {
 func (a *Authority) fetchKeyFrom(ctx context.Context, node, pin string) error {
 	ctx, cancel := context.WithTimeout(ctx, keyFetchTimeout)
 	defer cancel()
-	req := keyRequest{Pin: pin}
-	if a.TrustConfig().stage() == api.CASettled && pin == a.identity.Pin() {
-		req.Pin = "" // there is only one CA, and older versions do not know the field
-	}
-	out, err := a.keyRPC.CallNode(ctx, node, req)
+	out, err := a.keyRPC.CallNode(ctx, node, keyRequest{Pin: pin})
 	if err != nil {
 		return err
 	}
@@ -123,6 +118,7 @@ func (a *Authority) ExportCAs(settings map[string]string) ([]*mtls.CA, error) {
 
 // keyRequest asks a peer for the private key of a CA. An empty Pin means the cluster's only CA.
 type keyRequest struct {
+	// Pin names the CA. A node of release 0.6.0 omits it if the cluster has only one.
 	Pin string `json:"pin,omitempty"`
 }
 

@@ -12,10 +12,10 @@ import (
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
-// revokeOrphanedCerts revokes the certificates of users that were removed before fsm.LevelAccess, which a
+// revokeOrphanedCerts revokes the certificates of users that were removed below feature level 13, which a
 // later user of the same name would inherit. It runs on the leader, and does nothing after one success.
 func (a *Authority) revokeOrphanedCerts(ctx context.Context) error {
-	if a.orphansRevoked || !a.cluster.HasLevel(fsm.LevelAccess) {
+	if a.orphansRevoked {
 		return nil
 	}
 	certs := slices.DeleteFunc(a.store.Certs(), func(c *logpb.Cert) bool { return c.Kind != KindClient })

@@ -10,9 +10,7 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/backoff"
-	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/iolock"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
@@ -154,19 +152,11 @@ func (a *Authority) renewListenerCerts(ctx context.Context, newKeys bool) error 
 	return a.renewal.recordResult(leaf, err)
 }
 
-// canSignListenerCerts reports whether there is a leader whose version can sign listener-only certificates.
-// An older leader would sign certificates that are also accepted on the mesh.
-func (a *Authority) canSignListenerCerts() bool {
-	leader, ok := a.cluster.Leader()
-	return ok && a.cluster.Member(leader).GetLevel() >= fsm.LevelHandover
-}
-
-var errOldLeader = fault.Errorf(fault.Conflict, "there is no leader, or the leader runs a version that does not support this operation: check with mqcluster status, and upgrade every node first")
-
 // switchToCA renews those of this node's certificates that the CA with this pin has not signed. The mesh
 // certificate comes last, because the leader takes its signer as the sign that the node has switched.
 func (a *Authority) switchToCA(ctx context.Context, pin string) error {
-	if _, signer := a.identity.Server(); signer != pin && a.canSignListenerCerts() {
+	_, hasLeader := a.cluster.Leader()
+	if _, signer := a.identity.Server(); signer != pin && hasLeader {
 		if err := a.renewListenerCerts(ctx, false); err != nil {
 			return err
 		}
@@ -221,9 +211,6 @@ func (a *Authority) RenewNode(ctx context.Context, r api.NodeCertRequest) ([]api
 	a.renewal.mu.Lock()
 	a.renewal.failures = 0
 	a.renewal.mu.Unlock()
-	if !a.canSignListenerCerts() {
-		return nil, errOldLeader
-	}
 	if err := a.renewListenerCerts(ctx, r.NewKeys); err != nil {
 		return nil, err
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/config"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/wakeup"
@@ -148,14 +147,13 @@ type trustRequest struct {
 
 // trustStatus is one node's progress in a CA rotation. CAs are named by pin (public key hash).
 type trustStatus struct {
-	Trusted []string  `json:"trusted"`
-	Signer  string    `json:"signer"` // the CA that signed its mesh certificate, which expires at Until
-	Until   time.Time `json:"until"`
-	Held    []string  `json:"held"` // the CAs whose keys it has; Sealed is set if those are encrypted
-	Sealed  bool      `json:"sealed"`
-	// Older nodes send neither of the following.
-	OldConnections int  `json:"old_connections,omitempty"` // see api.CANode
-	OtherCAs       bool `json:"other_cas,omitempty"`       // one of its listeners has a client_ca_file
+	Trusted        []string  `json:"trusted"`
+	Signer         string    `json:"signer"` // the CA that signed its mesh certificate, which expires at Until
+	Until          time.Time `json:"until"`
+	Held           []string  `json:"held"` // the CAs whose keys it has; Sealed is set if those are encrypted
+	Sealed         bool      `json:"sealed"`
+	OldConnections int       `json:"old_connections,omitempty"` // see api.CANode
+	OtherCAs       bool      `json:"other_cas,omitempty"`       // one of its listeners has a client_ca_file
 	// Its listeners verify client certificates, but none of them trusts the cluster's CA.
 	RefusesOwn bool `json:"refuses_own,omitempty"`
 }
@@ -208,8 +206,6 @@ func checkAllResponded(all trustStatuses) error {
 	for _, s := range all {
 		switch {
 		case s.Err == nil:
-		case fault.KindOf(s.Err) == fault.NotFound:
-			return fault.Errorf(fault.Conflict, "node %s runs a version that does not support CA rotation: upgrade it first", s.Node)
 		case !errors.Is(s.Err, cluster.ErrNoResponse):
 			return fault.Errorf(fault.Conflict, "node %s cannot take part (%w): fix that first", s.Node, s.Err)
 		default:
@@ -239,9 +235,7 @@ func (a *Authority) handleRotate(ctx context.Context, r api.CARequest) (api.CARe
 	if err != nil {
 		return api.CAResult{}, err
 	}
-	// An older node would not send the cross-certificate.
-	crossSign := !r.NoCrossSign && a.cluster.HasLevel(fsm.LevelV040)
-	if next, err = rec.addCA(next, crossSign, a.wallTime()); err != nil {
+	if next, err = rec.addCA(next, !r.NoCrossSign, a.wallTime()); err != nil {
 		return api.CAResult{}, err
 	}
 	if err := a.keyring.Save(next); err != nil {
@@ -468,12 +462,6 @@ func (a *Authority) CAStatus(ctx context.Context) (api.CAStatus, error) {
 
 // RotateCA asks the leader to create a new CA, which is trusted alongside the old one until RetireCA.
 func (a *Authority) RotateCA(ctx context.Context, r api.CARequest) (api.CAResult, error) {
-	if r.Algorithm != "" && !a.canSignListenerCerts() {
-		return api.CAResult{}, errOldLeader
-	}
-	if leader, ok := a.cluster.Leader(); ok && a.cluster.Member(leader).GetLevel() < fsm.LevelV040 {
-		r.NoCrossSign = false // an older leader would refuse the field, and never cross-signs
-	}
 	return a.rotateRPC.CallLeader(ctx, r)
 }
 

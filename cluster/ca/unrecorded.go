@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	mtls "github.com/mqcluster/mqcluster/tls"
@@ -71,9 +70,6 @@ func (a *Authority) CheckUnrecorded(serial string, cert *x509.Certificate) (revo
 
 // recordPresentedCerts is the periodic task that proposes records for what CheckUnrecorded has queued.
 func (a *Authority) recordPresentedCerts(ctx context.Context) {
-	if !a.cluster.HasLevel(fsm.LevelV040) {
-		return
-	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentRecords)
 	for serial, cert := range a.unrecorded.all() {

@@ -53,8 +53,6 @@ type Bridge struct {
 	History *RetainedHistory
 	// DefinedAt is the Raft log position of this version of the connector's definition.
 	DefinedAt session.Pos
-	// CanSaveProgress reports whether all nodes support the retained message fields of logpb.Remote.
-	CanSaveProgress func() bool
 	// OnSessionLost is called when the remote broker has lost the bridge's session.
 	OnSessionLost func()
 

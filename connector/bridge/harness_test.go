@@ -120,7 +120,7 @@ func rigged(t *testing.T, keys string, test func(r *rig)) {
 			},
 			OnReady:       func(problem error) { r.with(func() { r.problem = problem }) },
 			OnSessionLost: func() { r.with(func() { r.note("lost") }) },
-			OnForwarded:   func(spec.Direction, string) {}, OnRejecting: func(error, time.Time) {}, CanSaveProgress: func() bool { return true },
+			OnForwarded:   func(spec.Direction, string) {}, OnRejecting: func(error, time.Time) {},
 		}
 		defer r.cut()
 		test(r)

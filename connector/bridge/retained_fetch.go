@@ -14,7 +14,7 @@ import (
 
 const (
 	// copyingFilter is saved among the remote filters while retained messages remain to be fetched, so that any
-	// node can continue the copy. It is never subscribed to. Older nodes unsubscribe from it.
+	// node can continue the copy. It is never subscribed to.
 	copyingFilter = "$mqcluster/copying"
 	// maxListFailures is how many consecutive connections may end during a listing before it is abandoned. Some
 	// brokers close a user's first connection when it opens a second.

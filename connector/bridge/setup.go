@@ -65,12 +65,12 @@ func (r *Relay) setUp(ctx context.Context) error {
 
 // saveState saves the remote session's filters and the resend progress in the Raft log, if they have changed.
 func (r *Relay) saveState(ctx context.Context) error {
-	now := &logpb.Remote{Cluster: r.link.cluster, Filters: slices.Clone(r.filters)}
+	now := &logpb.Remote{
+		Cluster: r.link.cluster, Filters: slices.Clone(r.filters),
+		RetainedUpTo: r.progress.upTo.Load(), Restore: r.progress.mustResendAll(),
+	}
 	if r.copying {
 		now.Filters = append(now.Filters, copyingFilter)
-	}
-	if r.CanSaveProgress() {
-		now.RetainedUpTo, now.Restore = r.progress.upTo.Load(), r.progress.mustResendAll()
 	}
 	if was := r.RemoteState(); was != nil && proto.Equal(was, now) {
 		return nil

@@ -17,26 +17,16 @@ import (
 // Origin determines the value of the column source, which identifies a row together with the message's
 // position in the Raft log (the column at).
 type Origin struct {
-	// LogID distinguishes this Raft log from others, in which the same positions occur.
+	// LogID distinguishes this Raft log from others, in which the same positions occur. It is also the source
+	// of the rows that were written below feature level 15, by whichever connector, so lookups include it.
 	LogID     int64
 	Connector string
-	// Upgraded reports whether all nodes support a separate source for each connector. Until then, rows have
-	// the source LogID, the only one that an older node looks for.
-	Upgraded func() bool
 }
 
 // ownSource returns the connector's source value for the first row of a message. Further rows count up from
 // it, so that (source, at) stays unique. It has 52 bits, so JavaScript represents it exactly.
 func (o Origin) ownSource() int64 {
 	return int64(xxhash.Sum64String(strconv.FormatInt(o.LogID, 10)+" "+o.Connector) >> 12)
-}
-
-// currentSource returns the source value for new rows: ownSource, or LogID while older nodes remain.
-func (o Origin) currentSource() int64 {
-	if o.Upgraded() {
-		return o.ownSource()
-	}
-	return o.LogID
 }
 
 // progress records up to which Raft log position the table may already have this connector's rows.
@@ -117,7 +107,7 @@ func (t *Table) findMissing(ctx context.Context, batch []sink.Message) ([]sink.M
 	var todo []sink.Message
 	for _, m := range batch {
 		// A redelivered message was rejected before, so a pre-upgrade row for it is another connector's.
-		if m.At == 0 || !own[m.At] && (!older[m.At] || m.Redelivered && t.origin.Upgraded()) {
+		if m.At == 0 || !own[m.At] && (!older[m.At] || m.Redelivered) {
 			todo, own[m.At] = append(todo, m), true
 		}
 	}

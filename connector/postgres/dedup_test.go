@@ -14,14 +14,14 @@ import (
 
 func TestExactlyOnce(t *testing.T) {
 	subtests(t, map[string]func(*testing.T, *connector){
-		"reconnect":       testReconnect,
-		"late_node":       testLateNode,
-		"frozen_node":     testFrozenNode,
-		"redelivered":     testRedelivered,
-		"shared":          testSharedTable,
-		"rolling_upgrade": testRollingUpgrade,
-		"several_rows":    testSeveralRows,
-		"slow_search":     testSlowSearch,
+		"reconnect":    testReconnect,
+		"late_node":    testLateNode,
+		"frozen_node":  testFrozenNode,
+		"redelivered":  testRedelivered,
+		"shared":       testSharedTable,
+		"log_source":   testRowsWithTheLogAsSource,
+		"several_rows": testSeveralRows,
+		"slow_search":  testSlowSearch,
 	})
 }
 
@@ -98,17 +98,14 @@ func testSharedTable(t *testing.T, c *connector) {
 	c.Wants("SELECT count(*), sum(t), sum(h), count(DISTINCT source) FROM shared", "4|3|30|2")
 }
 
-func testRollingUpgrade(_ *testing.T, c *connector) {
-	c.SQL(fmt.Sprintf(firstTable+"; INSERT INTO rolling_upgrade SELECT now(), %d, unnest('{1,3}'::int[])", c.table, testLog))
-	c.old = true
+// A table may still have rows whose source is the ID of the Raft log, and not that of a connector.
+func testRowsWithTheLogAsSource(_ *testing.T, c *connector) {
+	c.SQL(fmt.Sprintf(firstTable+"; INSERT INTO log_source SELECT now(), %d, unnest('{1,3,4}'::int[])", c.table, testLog))
 	table := c.open()
-	c.write(table, messages(1, 3, 4)...)
-	c.Wants(fmt.Sprint("SELECT count(*) FROM rolling_upgrade WHERE source = ", testLog), "3") // an old node finds them
-	c.old = false
-	c.write(table, messages(5)...)
+	c.write(table, messages(1, 3, 4, 5)...)
 	c.write(c.open(), messages(3, 4, 5, 6)...)
 	c.positions("1 3 4 5 6")
-	c.Wants(fmt.Sprint("SELECT min(at) FROM rolling_upgrade WHERE source <> ", testLog), "5")
+	c.Wants(fmt.Sprint("SELECT min(at) FROM log_source WHERE source <> ", testLog), "5")
 
 	// This connector rejected 3, so the row is another's.
 	retry := message(3, "mine")

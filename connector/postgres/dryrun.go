@@ -18,7 +18,7 @@ import (
 // DryRun does what Open and Write would do with the samples, in one transaction that it never commits.
 func DryRun(ctx context.Context, s *spec.Spec, logID int64, samples []sink.Message) (trial sink.DryRunResult, err error) {
 	// No connector can have this name, so the rows do not collide with those of a running one.
-	t, err := newTable(ctx, s, Origin{LogID: logID, Connector: "dry run of " + s.Name, Upgraded: func() bool { return true }})
+	t, err := newTable(ctx, s, Origin{LogID: logID, Connector: "dry run of " + s.Name})
 	if err != nil {
 		return trial, err
 	}

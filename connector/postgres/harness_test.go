@@ -35,7 +35,6 @@ type connector struct {
 	name, user, table string
 	hosts             string // "": the server's own address, with TLS
 	more              string // lines of the file; those of the section postgres are indented
-	old               bool   // a node of the first release is in the cluster
 }
 
 func newConnector(t testing.TB, s *pgtest.Server, table string) *connector {
@@ -61,7 +60,7 @@ func (c *connector) spec() *spec.Spec {
 }
 
 func (c *connector) origin() Origin {
-	return Origin{LogID: testLog, Connector: c.name, Upgraded: func() bool { return !c.old }}
+	return Origin{LogID: testLog, Connector: c.name}
 }
 
 func (c *connector) tryOpen() (*Table, error) {

@@ -145,7 +145,7 @@ func (t *Table) insertAndCommit(ctx context.Context, todo []sink.Message) error 
 
 func (t *Table) insert(ctx context.Context, todo []sink.Message) (err error) {
 	t.markLostQuality(todo)
-	if t.buf, err = t.encoder.appendAll(t.buf[:0], todo, t.origin.currentSource()); err != nil || len(t.buf) == 0 {
+	if t.buf, err = t.encoder.appendAll(t.buf[:0], todo, t.origin.ownSource()); err != nil || len(t.buf) == 0 {
 		return err
 	}
 	return t.copyRows(ctx, t.buf)

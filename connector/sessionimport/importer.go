@@ -44,8 +44,6 @@ type OldBroker struct {
 	Version uint64
 	// The bridge's own session, recognised by user or client ID, is never imported.
 	BridgeUser, BridgeClientID string
-	// CanImportQueues is false while some member is too old to apply a Deposit.
-	CanImportQueues bool
 	// MaxMessageSize is the size in bytes of the largest PUBLISH that may be stored here.
 	MaxMessageSize int
 	// IsTestTopic recognises the migration's test messages, which clients must not receive.
@@ -171,7 +169,7 @@ func (t *Importer) startJob(a broker.Arrival) (j *job, down bool) {
 	switch {
 	case old == nil, !a.Repeatable, a.Client == old.BridgeClientID, a.Username != "" && a.Username == old.BridgeUser:
 		return nil, false
-	case a.CleanStart && !a.HasWill && !a.Persistent, !a.CleanStart && !old.CanImportQueues:
+	case a.CleanStart && !a.HasWill && !a.Persistent:
 		return nil, false
 	}
 	s := t.Cluster.Session(a.Client)

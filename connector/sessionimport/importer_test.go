@@ -43,7 +43,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, gone: make(chan struct{}), queue: map[uint16]string{1: "cmd/a", 2: "cmd/b"}}
-		old := &OldBroker{Dial: w.dial, Version: 1, BridgeUser: "bridge", BridgeClientID: "move", CanImportQueues: true, MaxMessageSize: 1000, IsTestTopic: func([]byte) bool { return false }}
+		old := &OldBroker{Dial: w.dial, Version: 1, BridgeUser: "bridge", BridgeClientID: "move", MaxMessageSize: 1000, IsTestTopic: func([]byte) bool { return false }}
 		w.Importer = New(Deps{Cluster: w, OldBroker: func() *OldBroker { return old }, Flush: func(context.Context) {}, Logger: slog.New(slog.DiscardHandler)})
 		defer w.Close()
 		test(w)

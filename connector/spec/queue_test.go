@@ -14,7 +14,7 @@ func TestQueueLimits(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
-		if messages, bytes, _ := s.Queue.Limits(); [2]uint64{messages, bytes} != want || FindNewerKey([]byte(file+text)) != "queue" {
+		if messages, bytes, _ := s.Queue.Limits(); [2]uint64{messages, bytes} != want {
 			t.Errorf("%s: %d messages, %d bytes", text, messages, bytes)
 		}
 	}

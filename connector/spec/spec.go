@@ -199,7 +199,7 @@ func (q *Queue) Limits() (messages, bytes uint64, err error) {
 	return messages, uint64(size), nil
 }
 
-// check validates the limits, and makes MaxBytes canonical, because older nodes export its replicated text.
+// check validates the limits, and makes MaxBytes canonical, because its text is stored and compared.
 func (q *Queue) check() error {
 	_, bytes, err := q.Limits()
 	if bytes != 0 {

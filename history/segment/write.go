@@ -73,7 +73,7 @@ func (d *digester) summary() Summary {
 func Write(f vfs.File, fill func(add func(fsm.Record) error) error) (Summary, error) {
 	table := sstable.NewWriter(objstorageprovider.NewFileWritable(f), sstable.WriterOptions{
 		BlockSize: blockBytes, IndexBlockSize: 4 << 10, Compression: sstable.ZstdCompression,
-		// The first format with a checksum in its footer. Older releases must be able to read the files.
+		// The first format with a checksum in its footer. Nodes of the previous release must be able to read the files.
 		TableFormat: sstable.TableFormatPebblev6, DisableValueBlocks: true,
 	})
 	sum, index := digester{hash: sha256.New()}, indexer{topics: map[string]*offsetList{}}

@@ -13,7 +13,7 @@ import (
 )
 
 // checksumKey is the JSON member that holds a checksum of all other members, including those that this
-// version does not know. Released versions ignore it, and omit it when they rewrite the file.
+// version does not know. A file that an early release wrote has none.
 const checksumKey = "checksum"
 
 var errChecksum = errors.New("wrong checksum")

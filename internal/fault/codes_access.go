@@ -115,7 +115,6 @@ var (
 	PasswordWeak       = declare(noKind, "password_weak",
 		"the password is weak for an administrator: use at least 12 varied characters, not counting the user name")
 	RulesManaged       = declare(noKind, "rules_managed", "a file manages these rules: change it too, or applying it again undoes this change")
-	PasswordManaged    = declare(noKind, "password_managed", "a file manages this user: if it gives a password, applying it again restores that one")
 	PasswordFieldEmpty = declare(noKind, "password_field_empty", "the field password is empty, so no password was set")
 	PasswordNotText    = declare(noKind, "password_not_text",
 		"the password that was set is not UTF-8 text; in the API, the field password is base64, and password_text takes plain text")
@@ -129,8 +128,6 @@ var (
 		"a JWT needs no user, so one with this name stays valid, without the user's roles and limits: to block it, use mqcluster ban add user")
 	SerialUnknown = declare(noKind, "serial_unknown", "the cluster has no record of a certificate with this serial number, which is expected %s. If the number is "+
 		"mistyped, the certificate still works: compare it with mqcluster cert show --file%s", "what", "remedy")
-	CertificatesUnlisted = declare(noKind, "certificates_unlisted", "this cluster was restored or recovered, and certificates that mqcluster cert list does not show "+
-		"still work: upgrade every node to feature level %s, then run mqcluster cert revoke --user", "level")
 	CertificatesOfOtherCA = declare(noKind, "certificates_of_other_ca",
 		"this covers the certificates from the cluster's CA, of which %s are listed for %q. "+
 			"A listener trusts another CA (client_ca_file), whose certificates are not affected: %s", "count", "user", "remedy")

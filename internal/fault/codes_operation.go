@@ -43,10 +43,8 @@ var (
 
 // Warnings about alarms, drains, share groups and histories.
 var (
-	WebhookReplacesFile = declare(noKind, "webhook_replaces_file", "it replaces the webhook of alarms.webhook.url_file, which is no longer called")
-	WebhookUnsigned     = declare(noKind, "webhook_unsigned", "calls will not be signed, because no secret was given with the URL")
-	SilenceHidesSpread  = declare(noKind, "silence_hides_spread",
-		"until every node is upgraded, this silence also hides the alarm if the trouble spreads")
+	WebhookReplacesFile   = declare(noKind, "webhook_replaces_file", "it replaces the webhook of alarms.webhook.url_file, which is no longer called")
+	WebhookUnsigned       = declare(noKind, "webhook_unsigned", "calls will not be signed, because no secret was given with the URL")
 	SilenceClientUnknown  = declare(noKind, "silence_client_unknown", "no client has connected with the ID %.80q yet: check its spelling", "client")
 	SilenceSubjectUnknown = declare(noKind, "silence_subject_unknown",
 		"%.80q is not a watched role or history, so no such alarm can be silenced: check its spelling", "name")

@@ -285,7 +285,7 @@ func describeOtherReason(reason string) (kind, what, remedy string) {
 		return KindQueue, "QoS 0 messages dropped because they arrived out of order", "find out why this node paused or fell behind, or publish with QoS 1"
 	case SingleCopy:
 		return KindProtocol, "sent one copy for several subscription identifiers, which Node-RED discards",
-			"if the client misses messages, run mqcluster setting set subscriptions.overlap separate once all nodes are upgraded"
+			"if the client misses messages, run mqcluster setting set subscriptions.overlap separate"
 	case EMQXOff:
 		return KindProtocol, "uses EMQX's $queue/ or client events, but compatibility.emqx is off",
 			"run mqcluster setting set compatibility.emqx on, and restart the client so that it subscribes again"

@@ -9,11 +9,11 @@ import (
 type Query struct {
 	// Return only problems whose client ID, user, address or certificate name contains this text, or whose certificate has this serial number.
 	Search string `json:"search,omitempty" query:"q"`
-	// Return only problems of this client ID; nodes of an older version are then reported as missing.
+	// Return only problems of this client ID.
 	Client string `json:"client,omitempty" query:"client"`
-	// Return only problems with this reason code, as in an alarm; nodes of an older version are then reported as missing.
+	// Return only problems with this reason code, as in an alarm.
 	Reason string `json:"reason,omitempty" query:"reason"`
-	// Return only problems whose client ID begins with this text; nodes of an older version are then reported as missing.
+	// Return only problems whose client ID begins with this text.
 	Prefix string `json:"prefix,omitempty" query:"prefix"`
 	// One of: login, tls, websocket, twins, packet, queue, right, room, ban, protocol or node.
 	Kind  string `json:"kind,omitempty" query:"kind"`

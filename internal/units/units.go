@@ -55,8 +55,8 @@ func ParseIntSize(text string) (int, error) {
 	return int(size), err
 }
 
-// Canonical returns the text to replicate for s, which was parsed from text. Older nodes read only
-// a plain number, or one with a binary unit. Such a text is returned unchanged.
+// Canonical returns the text to replicate for s, which was parsed from text. A plain number, or one with a binary
+// unit, is returned unchanged. The result is stored and compared, so it must not change between releases.
 func (s Size) Canonical(text string) string {
 	if strings.Trim(text, "0123456789") == "" || strings.HasSuffix(text, "iB") && !strings.Contains(text, "+") {
 		return text

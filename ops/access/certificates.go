@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"regexp"
-	"slices"
 	"time"
 
 	"github.com/mqcluster/mqcluster/alarm"
@@ -43,15 +42,11 @@ func (s *Service) RevokeCert(ctx context.Context, serial string) (api.Change, er
 	if c := s.Store.Cert(serial); c != nil {
 		return s.Changes.Commit(ctx, ca.RevokeCommand(c))
 	}
-	const unknown = "there is no certificate with this serial number in mqcluster cert list, and %s; " + otherCARemedy
 	if !issuedSerial.MatchString(serial) {
-		return api.Change{}, fault.Errorf(fault.NotFound, unknown, "only a number of 24 to 40 hexadecimal digits can be blocked")
+		return api.Change{}, fault.Errorf(fault.NotFound, "there is no certificate with this serial number in mqcluster cert list, "+
+			"and only a number of 24 to 40 hexadecimal digits can be blocked; %s", otherCARemedy)
 	}
-	item := &logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Serial: serial}}}
-	if err := s.Cluster.CheckLevel(item); err != nil {
-		return api.Change{}, fault.Errorf(fault.NotFound, unknown, err)
-	}
-	change, err := s.Changes.Commit(ctx, item)
+	change, err := s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Serial: serial}}})
 	if err != nil || s.Store.Cert(serial) != nil {
 		return change, err
 	}
@@ -63,22 +58,18 @@ func (s *Service) RevokeCert(ctx context.Context, serial string) (api.Change, er
 	return change, nil
 }
 
-// unlistedCertWarnings warns if revoking by user name would miss certificates whose records a restore or
-// recovery has lost. Call it before the revocation: the cluster may reach the feature level afterwards.
-func (s *Service) unlistedCertWarnings() []error {
-	if s.Generation == "" || s.Cluster.HasLevel(fsm.LevelV040) {
-		return nil
-	}
-	return []error{fault.CertificatesUnlisted.New(fsm.LevelV040)}
-}
-
 // revokeLostUserCerts revokes the certificates of a name that has no user, if a restore or a recovery may
 // have lost that user. They would work again for a new user with the name.
 func (s *Service) revokeLostUserCerts(ctx context.Context, name string) error {
-	if s.Generation == "" || auth.ValidUser(name) != nil || !s.Cluster.HasLevel(fsm.LevelV040) {
+	if s.Generation == "" || auth.ValidUser(name) != nil {
 		return nil
 	}
-	return s.Cluster.Propose(ctx, &logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Subject: name}}})
+	return s.Cluster.Propose(ctx, revokeNameCommand(name))
+}
+
+// revokeNameCommand returns the command that revokes all client certificates of a name, even those without a record.
+func revokeNameCommand(name string) *logpb.Item {
+	return &logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Subject: name}}}
 }
 
 // RevokeUserCerts revokes the client certificates that the cluster's CA issued to a name, whether or not it has
@@ -88,33 +79,11 @@ func (s *Service) RevokeUserCerts(ctx context.Context, name string) (api.Change,
 		return api.Change{}, fault.Errorf(fault.NotFound, "%q has no user and no client certificate: see mqcluster cert list; "+
 			"if a restore has lost both, add the user first; %s", name, otherCARemedy)
 	}
-	warnings := s.unlistedCertWarnings()
-	change, err := s.revokeCertsOf(ctx, name)
+	change, err := s.Changes.Commit(ctx, revokeNameCommand(name))
 	if err == nil && s.Authority.TrustsOtherCAs(ctx) {
-		warnings = append(warnings, fault.CertificatesOfOtherCA.New(len(s.Store.CertsOf(name)), name, otherCARemedy))
+		change.Warn(fault.CertificatesOfOtherCA.New(len(s.Store.CertsOf(name)), name, otherCARemedy))
 	}
-	change.Warn(warnings...)
 	return change, err
-}
-
-func (s *Service) revokeCertsOf(ctx context.Context, name string) (api.Change, error) {
-	all := &logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Subject: name}}}
-	if s.Cluster.CheckLevel(all) == nil {
-		return s.Changes.Commit(ctx, all)
-	}
-	// Older members revoke one at a time, and the device may renew meanwhile.
-	change := api.Change{NotApplied: []string{}}
-	for {
-		certs := s.Store.CertsOf(name)
-		i := slices.IndexFunc(certs, func(c *logpb.Cert) bool { return !c.Revoked })
-		if i < 0 {
-			return change, nil
-		}
-		var err error
-		if change, err = s.Changes.Commit(ctx, ca.RevokeCommand(certs[i])); err != nil {
-			return change, err
-		}
-	}
 }
 
 // FindCerts returns the certificates that match the kind, state and expiry period in q, among those that the cluster has

@@ -4,14 +4,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func TestBatchOfAPreviewedSheetIsAllOrNothing(t *testing.T) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	s := &Service{Cluster: n.Cluster}
 	withRole := func(name, role string) *logpb.Item {
 		return UserItem(&logpb.UserPut{Name: name, Roles: []string{role}, SetRoles: true})
@@ -30,7 +29,7 @@ func TestBatchOfAPreviewedSheetIsAllOrNothing(t *testing.T) {
 }
 
 func TestOnlyATakenNameLetsAnImportContinue(t *testing.T) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	s := &Service{Changes: n.Changes}
 	add := []*logpb.Item{UserItem(&logpb.UserPut{Name: "u", Create: true})}
 	for _, want := range [][]string{nil, {"u"}} {

@@ -30,8 +30,7 @@ const maxParallelCertRequests = 4
 // csvImport is the state of one import, or dry run, of a CSV file of users.
 type csvImport struct {
 	*csvPlan
-	dryRun   bool
-	fastHash bool // generated passwords get an auth.FastHash
+	dryRun bool
 	// minLength is the setting login.password_min_length.
 	minLength int
 	yield     func(api.SheetEvent) error
@@ -96,22 +95,12 @@ func (s *Service) newCSVImport(ctx context.Context, q api.SheetRequest, yield fu
 		return nil, err
 	}
 	propose := s.proposeUsers
-	if q.IfVersion != "" && s.Changes.HasConditions() {
+	if q.IfVersion != "" {
 		propose = s.proposeIfUnchanged(s.Store.Objects())
 	}
 	p, err := planCSV(q, s.Store, time.Now())
-	if err == nil && !s.Cluster.HasLevel(fsm.LevelV050) {
-		for i := range p.rows {
-			p.rows[i].Description = "" // Versions before 0.5.0 ignore that column.
-		}
-	}
 	if err != nil {
 		return nil, err
-	}
-	for i := range p.rows {
-		if err := s.checkImportLevel(api.UserImport{Users: []api.UserEntry{p.rows[i].importEntry()}}); err != nil {
-			return nil, err
-		}
 	}
 	if q.Certs {
 		cas, _ := s.Authority.CA(ctx) // It never fails.
@@ -121,7 +110,7 @@ func (s *Service) newCSVImport(ctx context.Context, q api.SheetRequest, yield fu
 		return s.commitImport(ctx, r, true, propose)
 	}
 	return &csvImport{
-		csvPlan: p, fastHash: s.canStoreFastHash(), minLength: s.Store.Limits().PasswordMinLength, yield: yield,
+		csvPlan: p, minLength: s.Store.Limits().PasswordMinLength, yield: yield,
 		importUsers: importUsers, issue: s.Authority.IssueCert, revoke: s.revokeReplacedCerts,
 	}, nil
 }
@@ -253,7 +242,7 @@ func (run *csvImport) importRows(ctx context.Context, rows []csvRow) ([]api.User
 		for i := range rows {
 			if row := &rows[i]; keep == (!row.exists || row.untouched) {
 				if row.newPassword && !run.dryRun {
-					row.GeneratePassword(run.fastHash, minLengthFor(row.Roles, run.minLength))
+					row.GeneratePassword(true, minLengthFor(row.Roles, run.minLength))
 				}
 				request.Users, at = append(request.Users, row.importEntry()), append(at, i)
 			}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/cluster/ca"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
@@ -30,7 +29,7 @@ type sheetSite struct {
 }
 
 func newSheetSite(t *testing.T) *sheetSite {
-	s := &sheetSite{Node: opstest.NewNode(t, fsm.Level), t: t}
+	s := &sheetSite{Node: opstest.NewNode(t), t: t}
 	s.MustPropose(UserItem(&logpb.UserPut{Name: "old", Hash: new("hash 0 of first"), Roles: []string{"a"}, SetRoles: true}))
 	_, _ = s.issue(t.Context(), api.CertRequest{Name: "old"})
 	return s

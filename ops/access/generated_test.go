@@ -5,8 +5,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/fsm/logpb"
 )
 
 func TestPasswordMayComeWithItsFastHashOnly(t *testing.T) {
@@ -21,12 +19,5 @@ func TestPasswordMayComeWithItsFastHashOnly(t *testing.T) {
 		if err := checkUserEntry(api.UserEntry{Name: "u", Password: password, Hash: hash}); (err == nil) != valid {
 			t.Errorf("%s: %v", hash, err)
 		}
-	}
-}
-
-func TestFastHashNeedsItsFeatureLevel(t *testing.T) {
-	put := &logpb.UserPut{Name: "u", Hash: new(auth.FastHash(nil)), Declared: true}
-	if level, _ := fsm.LevelOf(UserItem(put)); level != fsm.LevelV040 {
-		t.Errorf("level %d", level)
 	}
 }

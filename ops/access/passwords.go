@@ -76,7 +76,7 @@ func checkFilePassword(p *resource.Plan, c *resource.Change, put *logpb.UserPut,
 // ChangeOwnPassword sets the password of a person who has proved the one that the user had at version. It cannot undo
 // a reset by an administrator that came in between.
 func (s *Service) ChangeOwnPassword(ctx context.Context, name, version string, password []byte) (api.Change, error) {
-	put, object := &logpb.UserPut{Name: name, Update: true, Own: s.Cluster.HasLevel(fsm.LevelV050)}, UserKind.Object(name)
+	put, object := &logpb.UserPut{Name: name, Update: true, Own: true}, UserKind.Object(name)
 	warnings, err := s.checkUserPassword(put, password)
 	if err != nil {
 		return api.Change{}, err
@@ -87,9 +87,6 @@ func (s *Service) ChangeOwnPassword(ctx context.Context, name, version string, p
 	out, err := s.Changes.Edit(ctx, object, func(now fsm.Objects) (*logpb.Item, error) {
 		if strconv.FormatUint(now.Users[name].GetVersion(), 10) != version {
 			return nil, fault.UserChanged.New(name)
-		}
-		if now.Owners[object] != "" && !put.Own {
-			warnings = append(warnings, fault.PasswordManaged.New())
 		}
 		return UserItem(put), nil
 	})

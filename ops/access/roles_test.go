@@ -7,13 +7,12 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func TestListRoles(t *testing.T) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	n.MustPropose(UserItem(&logpb.UserPut{Name: "a", SetRoles: true, Roles: []string{"sensor", "spare"}}))
 	n.MustPropose(UserItem(&logpb.UserPut{Name: "b", SetRoles: true, Roles: []string{"sensor"}}))
 	for _, subject := range []string{"role:sensor", "role:service", "user:a", "*"} {
@@ -28,7 +27,7 @@ func TestListRoles(t *testing.T) {
 }
 
 func TestRolesOfEveryClientCount(t *testing.T) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	n.LogIn("fleet", "m1", "meter")
 	n.LogIn("fleet", "m2", "meter", "base")
 	n.LogIn("fleet", "panel", "base")

@@ -21,9 +21,6 @@ func (s *Service) ImportUsers(ctx context.Context, r api.UserImport) (api.UserIm
 	if err := checkImport(r); err != nil {
 		return out, fault.As(fault.Invalid, err)
 	}
-	if err := s.checkImportLevel(r); err != nil {
-		return out, err
-	}
 	// Without the local login a password gives no access to the API, and scripts that import a
 	// password file may include users who have an API role for their certificate.
 	out, err := s.commitImport(ctx, r, s.Config().API.Login.Local, s.proposeUsers)
@@ -131,27 +128,6 @@ func checkUserEntry(e api.UserEntry) error {
 	}
 	_, err := parseExpiry(e.Expires)
 	return cmp.Or(err, auth.ValidPassword(e.Password), auth.ValidDescription(e.Description))
-}
-
-// checkImportLevel fails if a user in r needs a higher feature level than the cluster has. It ignores the
-// stored users, so that a dry run of a few users is representative of a whole file.
-func (s *Service) checkImportLevel(r api.UserImport) error {
-	for _, e := range r.Users {
-		if auth.FromEMQX(e.Hash) && !s.Cluster.HasLevel(fsm.LevelAccess) {
-			return fault.Errorf(fault.Conflict, "bcrypt and EMQX password hashes require feature level %d: upgrade every node first", fsm.LevelAccess)
-		}
-		put := &logpb.UserPut{Hash: &e.Hash, NoPassword: e.NoPassword}
-		if at, _ := parseExpiry(e.Expires); at != nil && *at != 0 {
-			put.ExpiresAt = at
-		}
-		if e.Description != "" {
-			put.Description = &e.Description
-		}
-		if err := s.Cluster.CheckLevel(UserItem(put)); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // planImport returns the commands of an import, and records the outcomes in out. It computes only as many

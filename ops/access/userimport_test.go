@@ -43,7 +43,7 @@ func TestPlanImportedUser(t *testing.T) {
 		want    *logpb.UserPut
 	}{
 		{keep, api.UserEntry{Hash: "new", Expires: expires}, auth.User{}, "add", &logpb.UserPut{Create: true, Hash: new("new"), ExpiresAt: new(old.Expires.UnixMilli())}},
-		// "never" for a new user must not need the feature level of expiry dates.
+		// "never" for a new user sets nothing.
 		{api.UserImport{}, api.UserEntry{Hash: "new", Expires: "never"}, auth.User{}, "add", &logpb.UserPut{Hash: new("new")}},
 		{keep, api.UserEntry{NoPassword: true}, auth.User{}, "add", &logpb.UserPut{Create: true, NoPassword: true}},
 		{keep, api.UserEntry{Hash: "old", Roles: []string{"r"}, Expires: expires}, old, "none", nil},

@@ -95,8 +95,8 @@ func (s *Service) AddUser(ctx context.Context, r api.UserAdd) (api.Change, error
 		return api.Change{}, fault.As(fault.Invalid, err)
 	}
 	put := &logpb.UserPut{Name: r.Name, Roles: r.Roles, SetRoles: true, Create: true}
-	put.NoPassword = len(r.Password) == 0 && !r.Generate && s.Cluster.HasLevel(fsm.LevelAccess)
-	put.TakeName = !r.Implicit && s.Cluster.HasLevel(fsm.LevelV060)
+	put.NoPassword = len(r.Password) == 0 && !r.Generate
+	put.TakeName = !r.Implicit
 	if r.Description != "" {
 		put.Description = &r.Description
 	}
@@ -129,11 +129,6 @@ func (s *Service) SetUser(ctx context.Context, r api.UserSet) (api.Change, error
 	return s.commitUser(ctx, put, r)
 }
 
-// canStoreFastHash reports whether every current member can verify an auth.FastHash.
-func (s *Service) canStoreFastHash() bool {
-	return s.Cluster.CheckLevel(UserItem(&logpb.UserPut{Hash: new(auth.FastHash(nil))})) == nil
-}
-
 // setPassword puts the hash of r's password into put. If r asks for a generated password, it returns that.
 func (s *Service) setPassword(put *logpb.UserPut, r api.UserSet) (generated string, err error) {
 	switch {
@@ -151,17 +146,14 @@ func (s *Service) setPassword(put *logpb.UserPut, r api.UserSet) (generated stri
 	return string(u.Password), s.setGeneratedPassword(put, u.Password, u.Hash)
 }
 
-// setGeneratedPassword puts the fast hash of a generated password into put, or a slow one while a member is too old for it.
+// setGeneratedPassword puts the fast hash of a generated password into put.
 func (s *Service) setGeneratedPassword(put *logpb.UserPut, password []byte, hash string) error {
 	matches := false
 	if auth.IsFastHash(hash) && len(password) >= sheet.PasswordLength {
 		matches, _ = auth.Verify(hash, password) // A damaged hash matches nothing.
 	}
-	switch {
-	case !matches:
+	if !matches {
 		return fault.Errorf(fault.Invalid, "hash is not the fast hash of a generated password: omit it")
-	case !s.canStoreFastHash():
-		return s.Auth.SetPassword(put, password)
 	}
 	put.Hash = &hash
 	s.Auth.AddScramIfEnabled(put, password)
@@ -239,19 +231,18 @@ func (s *Service) policyOfUser(ctx context.Context, name string) *auth.Policy {
 
 // RemoveUser removes a user and revokes its certificates.
 func (s *Service) RemoveUser(ctx context.Context, name string) (api.Change, error) {
-	item, warnings := UserKind.Remove(name), s.unlistedCertWarnings()
-	item.GetUserRemove().RevokeCerts = s.Cluster.HasLevel(fsm.LevelAccess)
+	item := UserKind.Remove(name)
+	item.GetUserRemove().RevokeCerts = true
 	change, err := UserKind.Update(ctx, s.Changes, resource.Request{Name: name, Overwrite: true}, item)
 	if fault.KindOf(err) == fault.NotFound {
 		return change, cmp.Or(s.revokeLostUserCerts(ctx, name), err)
 	}
 	if s.Config().AllowsUnknownUsers() && s.Store.Policy().TenantOfName(name) == "" {
-		warnings = append(warnings, fault.RemovedUserCertificateWorks.New())
+		change.Warn(fault.RemovedUserCertificateWorks.New())
 	}
 	if s.Config().Auth.JWT.On() {
-		warnings = append(warnings, fault.RemovedUserJWTWorks.New())
+		change.Warn(fault.RemovedUserJWTWorks.New())
 	}
-	change.Warn(warnings...)
 	return change, err
 }
 

@@ -35,7 +35,7 @@ func TestLongPasswords(t *testing.T) {
 }
 
 func TestUserVersionIgnoresOnlyARehash(t *testing.T) {
-	s := opstest.NewNode(t, fsm.Level)
+	s := opstest.NewNode(t)
 	s.MustPropose(UserItem(&logpb.UserPut{Name: "u", Hash: new("one")}))
 	for _, put := range []*logpb.UserPut{
 		{Hash: new("stronger"), Replaces: "one"}, {Hash: new("two")}, {Disabled: new(true)}, {Roles: []string{"r"}, SetRoles: true},

@@ -94,22 +94,11 @@ func checkNote(note string) error {
 	return nil
 }
 
-// canRecordAlarms reports whether the cluster's feature level supports alarm records. It does not block.
-func (s *Service) canRecordAlarms() bool { return s.Cluster.HasLevel(fsm.LevelDashboard) }
-
-// checkFeatureLevel returns an error that names a member too old for alarm records, if there is one.
-func (s *Service) checkFeatureLevel() error {
-	if s.canRecordAlarms() {
-		return nil
-	}
-	return s.Cluster.CheckLevel(alarm.PutCommand(""))
-}
-
 // ListAlarms returns the active alarms, including those that are clearing, the silences and the webhooks.
 func (s *Service) ListAlarms(ctx context.Context) (api.AlarmList, error) {
 	o, hooks, err := s.Overview(ctx)
 	options := s.Store.AlarmOptions()
-	list := api.AlarmList{Items: alarm.WithClearing(o.Alarms, s.Store.Alarms(), options, o.At), Webhooks: []api.AlarmWebhook{}, Recorded: s.canRecordAlarms()}
+	list := api.AlarmList{Items: alarm.WithClearing(o.Alarms, s.Store.Alarms(), options, o.At), Webhooks: []api.AlarmWebhook{}, Recorded: true}
 	for i, hook := range hooks {
 		if hook.Format != "" {
 			list.Webhooks = append(list.Webhooks, api.AlarmWebhook{Node: o.Nodes[i].Node, Format: hook.Format, Error: hook.Error})
@@ -126,9 +115,6 @@ func (s *Service) ListAlarms(ctx context.Context) (api.AlarmList, error) {
 
 // AlarmHistory returns a page of the recorded alarms, active or ended, newest first.
 func (s *Service) AlarmHistory(ctx context.Context, q api.AlarmQuery) (api.Page[api.Alarm], error) {
-	if err := s.checkFeatureLevel(); err != nil {
-		return api.Page[api.Alarm]{}, err
-	}
 	page, err := alarmPage(s.Store.Alarms(), q, time.Now())
 	if err != nil || !slices.ContainsFunc(page.Items, func(a api.Alarm) bool { return a.Ended.IsZero() }) {
 		return page, err
@@ -216,9 +202,9 @@ func (s *Service) TestAlarm(ctx context.Context) (api.AlarmTest, error) {
 	for _, resp := range s.testRPC.CallAllWithin(ctx, cluster.Timeout, actor) {
 		hook := api.AlarmWebhook{Node: resp.Node, Format: resp.Out.Format, Error: resp.Out.Error}
 		switch {
-		case errors.Is(resp.Err, cluster.ErrNoResponse), resp.Err != nil && s.Cluster.Member(resp.Node).GetLevel() >= fsm.LevelDashboard:
+		case resp.Err != nil:
 			hook.Error = resp.Err.Error()
-		case hook.Format == "": // it has no webhook, or is too old for one
+		case hook.Format == "": // it has no webhook
 			continue
 		}
 		test.Webhooks = append(test.Webhooks, hook)
@@ -253,7 +239,7 @@ func (s *Service) initNotifierAndMetrics() error {
 		}, func() float64 { return float64(countUnacknowledged(s.Store.Alarms(), level)) }))
 	}
 	s.notifier = alarm.NewNotifier(alarm.NotifierDeps{
-		Node: s.Cluster.Node(), Records: s.Store.Alarms, Recording: s.canRecordAlarms, Propose: s.Cluster.Propose, Log: s.Logger,
+		Node: s.Cluster.Node(), Records: s.Store.Alarms, Propose: s.Cluster.Propose, Log: s.Logger,
 		Config: s.webhookConfig, Options: s.Store.AlarmOptions,
 		Send: func(ctx context.Context, c webhook.Config, events []api.AlarmEvent) error {
 			err := webhook.Send(ctx, c, events)
@@ -321,7 +307,7 @@ func runbook(_ context.Context, q api.RunbookQuery) (api.RunbookSection, error) 
 // recordAlarms proposes the starts and ends of alarms if this node is the leader. It reports whether the
 // proposal failed because the Raft log was unavailable.
 func (s *Service) recordAlarms(ctx context.Context, o *api.Overview) (stalled bool) {
-	if o.Leader != o.Node || !s.canRecordAlarms() {
+	if o.Leader != o.Node {
 		s.recorder = alarm.Recorder{}
 		return false
 	}
@@ -339,9 +325,7 @@ func (s *Service) recordAlarms(ctx context.Context, o *api.Overview) (stalled bo
 	}
 	command := alarm.PutCommand(o.ClusterName, changes...)
 	put := command.GetAlarmPut()
-	if s.Cluster.HasLevel(fsm.LevelV060) {
-		put.Clearing = s.recorder.Clearing(s.Store.Alarms())
-	}
+	put.Clearing = s.recorder.Clearing(s.Store.Alarms())
 	if len(put.Changes)+len(put.Clearing) == 0 && !s.isLogIdle() { // Otherwise the empty command shows that the cluster was up until now.
 		return false
 	}

@@ -54,7 +54,7 @@ func (s *Service) countFleet(ctx context.Context) {
 	}
 	count.Gone = w.gone
 	w.count.Store(count)
-	if len(count.Keep) > 0 && s.Cluster.HasLevel(fsm.LevelV040) {
+	if len(count.Keep) > 0 {
 		keep := &logpb.Item{Kind: &logpb.Item_DeviceKeep{DeviceKeep: &logpb.DeviceKeep{Clients: count.Keep}}}
 		if err := s.Cluster.Propose(ctx, keep); err != nil {
 			s.Logger.Debug("failed to keep the records of offline devices; retrying", "err", err)
@@ -75,7 +75,7 @@ func (s *Service) watchClients(ctx context.Context, o *api.Overview) {
 	w.gone = w.clients.Poll(clients, options, s.Store.Alarms(), o.At)
 	count.Gone = w.gone
 	w.count.Store(&count)
-	if usual, isDue := w.clients.Unsaved(options); isDue && s.Cluster.HasLevel(fsm.LevelV050) {
+	if usual, isDue := w.clients.Unsaved(options); isDue {
 		if err := s.Cluster.Propose(ctx, fsm.AlarmOptionsItem(&logpb.AlarmOptionsEdit{UsualClients: &usual})); err != nil {
 			s.Logger.Debug("failed to store the usual number of clients; retrying", "err", err)
 		}

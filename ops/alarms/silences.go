@@ -1,7 +1,6 @@
 package alarms
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -41,9 +40,7 @@ func (s *Service) SilenceAlarms(ctx context.Context, r api.SilenceRequest) (out 
 	if i < 0 {
 		return out, fault.Errorf(fault.Conflict, "the silence was not stored, because the cluster has %d already: end some first", fsm.MaxSilences)
 	}
-	if out.Silence = toAPISilence(all[i]); r.Alarm != "" && put.Alarm == nil {
-		out.Warn(fault.SilenceHidesSpread.New())
-	}
+	out.Silence = toAPISilence(all[i])
 	if _, known, err := s.Store.Device(put.Device); put.Device != "" && !known && err == nil {
 		out.Warn(fault.SilenceClientUnknown.New(put.Device))
 	}
@@ -53,12 +50,8 @@ func (s *Service) SilenceAlarms(ctx context.Context, r api.SilenceRequest) (out 
 	return out, nil
 }
 
-// currentExtent updates the extent of a recorded alarm, whose record can be minutes old. It returns nil if the cluster
-// cannot store one yet.
+// currentExtent updates the extent of a recorded alarm, whose record can be minutes old.
 func (s *Service) currentExtent(ctx context.Context, recorded *logpb.Alarm) (*logpb.Alarm, error) {
-	if !s.Cluster.HasLevel(fsm.LevelV050) {
-		return nil, nil
-	}
 	o, _, err := s.Overview(ctx)
 	if i := slices.IndexFunc(o.Alarms, func(a api.Alarm) bool { return a.ID == strconv.FormatUint(recorded.Id, 10) }); i >= 0 {
 		return alarm.ExtentOf(&o.Alarms[i]), err
@@ -117,14 +110,13 @@ func (s *Service) RemoveSilence(ctx context.Context, id string) (api.Change, err
 	if err != nil {
 		return api.Change{}, fault.Errorf(fault.Invalid, "%.80q is not the ID of a silence: use the number that mqcluster alarm list shows", id)
 	}
-	item := fsm.AlarmOptionsItem(&logpb.AlarmOptionsEdit{RemoveSilence: number})
-	if err := cmp.Or(s.Cluster.CheckLevel(item), s.Changes.CatchUp(ctx)); err != nil {
+	if err := s.Changes.CatchUp(ctx); err != nil {
 		return api.Change{}, err
 	}
 	if !slices.ContainsFunc(alarm.ActiveSilences(s.Store.AlarmOptions(), time.Now()), func(s *logpb.Silence) bool { return s.Id == number }) {
 		return api.Change{}, fault.Errorf(fault.NotFound, "there is no silence %d: see mqcluster alarm list", number)
 	}
-	return s.Changes.Commit(ctx, item)
+	return s.Changes.Commit(ctx, fsm.AlarmOptionsItem(&logpb.AlarmOptionsEdit{RemoveSilence: number}))
 }
 
 func toAPISilence(rec *logpb.Silence) api.Silence {

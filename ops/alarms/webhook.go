@@ -33,8 +33,7 @@ const maxWebhookSecretBytes = 8 << 10
 // SetAlarmWebhook sets or updates the webhook that all nodes call.
 func (s *Service) SetAlarmWebhook(ctx context.Context, r api.AlarmWebhookRequest) (api.Change, error) {
 	edit := new(logpb.AlarmOptionsEdit)
-	item := fsm.AlarmOptionsItem(edit)
-	err := cmp.Or(s.Cluster.CheckLevel(item), s.Changes.CatchUp(ctx))
+	err := s.Changes.CatchUp(ctx)
 	if err == nil {
 		edit.PutWebhook, err = updateWebhook(s.Store.AlarmOptions().GetWebhook(), r)
 	}
@@ -47,7 +46,7 @@ func (s *Service) SetAlarmWebhook(ctx context.Context, r api.AlarmWebhookRequest
 	if asked := api.AskedFrom(ctx); asked != nil {
 		asked.Subject, asked.Detail = edit.PutWebhook.Host, edit.PutWebhook.Format
 	}
-	change, err := s.Changes.Commit(ctx, item)
+	change, err := s.Changes.Commit(ctx, fsm.AlarmOptionsItem(edit))
 	if s.decryptWebhook(); s.Config().Alarms.Webhook.URLFile != "" {
 		change.Warn(fault.WebhookReplacesFile.New())
 	}

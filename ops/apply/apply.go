@@ -212,15 +212,11 @@ func (p *applyPlan) preview(ctx context.Context, yield eventSink) error {
 	if len(p.changes) == 0 && len(p.errs) == 0 {
 		return p.sendResult(yield)
 	}
-	item := p.stepCommand(0, p.changes)
-	if err := p.Cluster.CheckLevel(item); err != nil {
-		p.fail(0, err)
-	}
 	if len(p.errs) > 0 {
 		return cmp.Or(p.sendDifferences(yield), yield.reject(manifest.SortErrors(p.errs)))
 	}
 	yield.progress("checking the connected clients")
-	losses, unasked := p.Losses(ctx, item.GetApply())
+	losses, unasked := p.Losses(ctx, p.stepCommand(0, p.changes).GetApply())
 	p.losses, p.result.Affected, p.result.Unasked = losses.First, losses.Count, unasked
 	return p.sendResult(yield)
 }

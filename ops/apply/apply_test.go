@@ -45,8 +45,8 @@ type site struct {
 	secrets    map[string]string
 }
 
-func newSite(t testing.TB, level uint32) *site {
-	n := opstest.NewNode(t, level)
+func newSite(t testing.TB) *site {
+	n := opstest.NewNode(t)
 	s := &site{node: n, t: t, secrets: map[string]string{"env:A": "secret-a", "env:B": "secret-b"}}
 	s.Connectors = &connector.Manager{Deps: connector.Deps{Cluster: n.Cluster, Store: n.Store, Sealer: opstest.Sealer{}}}
 	s.Service = &Service{
@@ -147,7 +147,7 @@ func (s *site) hasUsers(want string) {
 }
 
 func TestApplyPasswords(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	const file = "users:\n  a: {password_env: A}\n  b: {password_env: B, roles: [r]}\n"
 	s.writes(0, file, "dry", "add user a [password: set]")
 	s.writes(1, file, "", "2 added")
@@ -174,7 +174,7 @@ func TestApplyPasswords(t *testing.T) {
 
 // TestApplyResumes: the hashes of an apply that did not commit are not computed again.
 func TestApplyResumes(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	const file = "users:\n  a: {password_env: A}\n  b: {password_env: B}\n"
 	s.node.BeforePropose = func() error {
 		s.node.BeforePropose = nil
@@ -201,7 +201,7 @@ func someHash(t testing.TB) string {
 
 // TestApplyAfterRehash: a login that strengthens the hash of a file is no difference to that file.
 func TestApplyAfterRehash(t *testing.T) {
-	s, hash := newSite(t, fsm.Level), someHash(t)
+	s, hash := newSite(t), someHash(t)
 	file := "users:\n  a:\n    password_hash: " + hash
 	s.writes(1, file, "")
 	s.node.MustPropose(access.UserItem(&logpb.UserPut{Name: "a", Hash: new("stronger"), Replaces: hash}))
@@ -211,7 +211,7 @@ func TestApplyAfterRehash(t *testing.T) {
 }
 
 func TestApplyOverEditsByHand(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	const file = "users: {a: {roles: [r]}, b: {}, c: {}}"
 	s.writes(1, file, "", "no password")
 	s.node.MustPropose(access.UserItem(&logpb.UserPut{Name: "a", Disabled: new(true), SetRoles: true, SetQuota: true, Quota: &logpb.Quota{Inflight: 1}, ExpiresAt: new(int64(2000))}))
@@ -226,7 +226,7 @@ func TestApplyOverEditsByHand(t *testing.T) {
 }
 
 func TestApplyOwners(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.node.MustPropose(access.UserItem(&logpb.UserPut{Name: "hand"}))
 	s.writes(1, "owner: red\nusers: {r1: {}, r2: {}, hand: {roles: [x]}}", "prune", "2 added, 1 changed", "will not be pruned")
 	s.writes(1, "owner: blue\nusers: {b1: {}, r1: {}}", "prune", "1 added", "belong to owner red")
@@ -240,7 +240,7 @@ func TestApplyOwners(t *testing.T) {
 }
 
 func TestAdoptUnowned(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.init()
 	s.node.MustPropose(access.UserItem(&logpb.UserPut{Name: "listed"}))
 	s.node.MustPropose(access.UserItem(&logpb.UserPut{Name: "unlisted"}))
@@ -266,7 +266,7 @@ func manyUsers(n int, hash string) string {
 }
 
 func TestPruneGuards(t *testing.T) {
-	s, hash := newSite(t, fsm.Level), someHash(t)
+	s, hash := newSite(t), someHash(t)
 	const acls = "acls: {role:sensors: [allow publish a]}\n"
 	s.writes(1, acls+manyUsers(30, hash), "")
 	s.rejects("", "prune force", "empty")
@@ -282,7 +282,7 @@ func TestPruneGuards(t *testing.T) {
 }
 
 func TestPruneHasAnAbsoluteBound(t *testing.T) {
-	s, hash := newSite(t, fsm.Level), someHash(t)
+	s, hash := newSite(t), someHash(t)
 	s.writes(1, manyUsers(400, hash), "")
 	s.rejects(manyUsers(299, hash), "prune", "101 of the 400 users")
 	s.writes(1, manyUsers(300, hash), "prune", "100 removed")
@@ -290,7 +290,7 @@ func TestPruneHasAnAbsoluteBound(t *testing.T) {
 
 func TestPruneRequiresAnOwner(t *testing.T) {
 	for _, owner := range []string{defaultOwner, applyFileKey} {
-		s, named := newSite(t, fsm.Level), "owner: "+owner+"\n"
+		s, named := newSite(t), "owner: "+owner+"\n"
 		s.writes(1, named+"users: {a: {}, b: {}}", "")
 		s.writes(0, s.text(), "prune ownerless")
 		s.rejects("users: {a: {}}", "prune force ownerless", "pruning requires an owner")
@@ -302,7 +302,7 @@ func TestPruneRequiresAnOwner(t *testing.T) {
 }
 
 func TestPruneShowsLostRules(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.node.MustPropose(access.UserItem(&logpb.UserPut{Name: "hand"}))
 	s.writes(1, "users: {a: {roles: [r, kept]}, b: {}}\nacls: {user:hand: [deny both x, allow both y], user:b: [deny both b], role:r: [deny both r], role:idle: [deny both i], role:kept: [deny both k, deny both l]}", "")
 	report, err := s.try("users: {a: {roles: [r, kept]}}\nacls: {role:kept: [deny both l]}", "prune dry")
@@ -314,7 +314,7 @@ func TestPruneShowsLostRules(t *testing.T) {
 }
 
 func TestApplyWarnsAboutTypos(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.node.MustPropose(access.UserItem(&logpb.UserPut{Name: "hand"}))
 	s.node.MustPropose(access.ACLItem(auth.ACL{Subject: "role:hand", Rules: bootstrap.DefaultRules()}))
 	report, err := s.try(`acls:
@@ -333,16 +333,8 @@ users:
 	}
 }
 
-func TestApplyWaitsForTheLevel(t *testing.T) {
-	s := newSite(t, fsm.LevelApply-1)
-	for _, flags := range []string{"", "dry"} {
-		s.rejects("users: {a: {}}", flags, "requires feature level 16")
-	}
-	s.writes(0, s.text(), "")
-}
-
 func TestApplyACLsAndSettings(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.writes(1, "settings: {presence: on}\nacls: {role:a: [allow both a, deny both b, allow both c], role:b: ['allow both ${username}']}", "", "line 2: role:b: rule 1")
 	s.writes(1, "settings: {}\nacls: {role:a: [allow both a, allow both c, deny both b], role:b: []}", "prune",
 		"remove setting presence", "[- deny both b - allow both c + allow both c + deny both b]", "remove acl role:b")
@@ -353,7 +345,7 @@ func TestApplyACLsAndSettings(t *testing.T) {
 
 // TestPruneRulesOfEveryone: a file that replaces the rule that init made can take its rules away again.
 func TestPruneRulesOfEveryone(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.init()
 	s.writes(0, s.text(), "prune")
 	s.writes(1, "users: {a: {}}\nacls: {'*': ['allow both #']}", "prune", "change acl *")
@@ -394,7 +386,7 @@ const connectorsFile = `connectors:
 `
 
 func TestApplyConnectors(t *testing.T) {
-	s, empty := newSite(t, fsm.Level), newSite(t, fsm.Level)
+	s, empty := newSite(t), newSite(t)
 	cert, key := selfSigned(t)
 	maps.Copy(s.secrets, map[string]string{"file:cert": cert, "env:CERT": cert, "file:key": key, "env:URL": "https://127.0.0.1:1/secret-path?k=1"})
 	s.writes(1, connectorsFile, "", "3 added")
@@ -475,7 +467,7 @@ func TestExportRoundTrip(t *testing.T) {
 	connectors := 0
 	for seed := range seed.Cases(uint64(100)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			s, empty := newSite(t, fsm.Level), newSite(t, fsm.Level)
+			s, empty := newSite(t), newSite(t)
 			empty.init()
 			fillAtRandom(s, random.New(random.NewPCG(seed, 0)))
 			connectors += len(s.node.Store.Connectors())
@@ -493,7 +485,7 @@ func TestExportRoundTrip(t *testing.T) {
 
 // TestApplyFileFollowsLinks swaps a directory as the kubelet does, and changes only a secret.
 func TestApplyFileFollowsLinks(t *testing.T) {
-	s, dir := newSite(t, fsm.Level), t.TempDir()
+	s, dir := newSite(t), t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	publish := func(version, password string) {
 		if err := errors.Join(
@@ -536,12 +528,12 @@ func BenchmarkApply(b *testing.B) {
 		b.Run(fmt.Sprint("first/", users), func(b *testing.B) {
 			for b.Loop() {
 				b.StopTimer()
-				s := newSite(b, fsm.Level)
+				s := newSite(b)
 				b.StartTimer()
 				s.writes(steps, file, "")
 			}
 		})
-		s := newSite(b, fsm.Level)
+		s := newSite(b)
 		s.writes(steps, file, "")
 		b.Run(fmt.Sprint("again/", users), func(b *testing.B) {
 			for b.Loop() {

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/ops/manifest"
@@ -99,9 +98,6 @@ func explainPartialApply(err error, done, steps int) error {
 
 // stepCommand returns the Raft log command for the changes of a step. Steps are counted from 0.
 func (p *applyPlan) stepCommand(step int, changes []*logpb.ObjectChange) *logpb.Item {
-	c := &logpb.Apply{Owner: p.owner, Changes: changes, File: p.fileRecord}
-	if p.Cluster.HasLevel(fsm.LevelV040) {
-		c.BaseVersion = new(p.now.Applies.GetVersion() + uint64(step))
-	}
+	c := &logpb.Apply{Owner: p.owner, Changes: changes, File: p.fileRecord, BaseVersion: new(p.now.Applies.GetVersion() + uint64(step))}
 	return &logpb.Item{Kind: &logpb.Item_Apply{Apply: c}}
 }

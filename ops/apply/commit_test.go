@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/ops/access"
@@ -14,7 +13,7 @@ import (
 
 // otherNode returns a site with the same state, whose applies do not wait for those of s.
 func (s *site) otherNode() *site {
-	other := newSite(s.t, fsm.Level)
+	other := newSite(s.t)
 	other.node, other.Store, other.Cluster, other.Changes, other.Connectors = s.node, s.Store, s.Cluster, s.Changes, s.Connectors
 	other.Kinds = other.newKinds()
 	return other
@@ -48,7 +47,7 @@ func TestTwoAppliesNeverMix(t *testing.T) {
 		"two owners, objects by hand": {slow: "owner: red", fast: "owner: blue", byHand: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, fsm.Level)
+			s := newSite(t)
 			if tt.byHand {
 				s.node.MustPropose(access.UserItem(&logpb.UserPut{Name: "u"}))
 				s.node.MustPropose(access.ACLItem(auth.ACL{Subject: "role:ops", Rules: []auth.Rule{{Action: 1, Filter: "x"}}}))
@@ -77,7 +76,7 @@ func TestOvertakenSteps(t *testing.T) {
 	outcomes := map[string]int{}
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			r, s := rand.New(rand.NewPCG(seed, 0)), newSite(t, fsm.Level)
+			r, s := rand.New(rand.NewPCG(seed, 0)), newSite(t)
 			file := func() string { return randomAccess(r, rand.New(rand.NewPCG(seed, r.Uint64N(2)))) }
 			s.writes(1, file(), "")
 			slow, fast, other, step := file(), file(), s.otherNode(), r.IntN(3)
@@ -109,7 +108,7 @@ func TestOvertakenSteps(t *testing.T) {
 }
 
 func TestPlanningAgainIsBounded(t *testing.T) {
-	s, plans := newSite(t, fsm.Level), 0
+	s, plans := newSite(t), 0
 	other := s.otherNode()
 	var overtake func()
 	overtake = func() {
@@ -124,16 +123,9 @@ func TestPlanningAgainIsBounded(t *testing.T) {
 }
 
 func TestRejectionAfterAStepSaysSo(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.stepChanges = 1
 	s.beforeProposal(1, func() { s.otherNode().writes(1, "owner: other\nusers: {b: {roles: [r]}}", "") })
 	report, err := s.try("users: {a: {}, b: {}}", "")
 	s.says(fmt.Sprint(report, err), []string{"belongs to owner other", "the file is partly applied"})
-}
-
-func TestApplyBelowLevel20HasNoVersion(t *testing.T) {
-	s := newSite(t, fsm.LevelV040-1)
-	if s.writes(1, "users: {a: {}}", ""); s.Store.Applies() != nil {
-		t.Errorf("the state has a record that older nodes lack: %v", s.Store.Applies())
-	}
 }

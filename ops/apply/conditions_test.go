@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/ops/access"
@@ -16,18 +15,16 @@ func TestApplyIsRefusedIfAnObjectWasEditedAfterPlanning(t *testing.T) {
 	const second = "settings: {queue.max_age: 2h}\nacls: {role:r: [allow both b]}\nusers: {a: {roles: [r]}, same: {}}"
 	disable := func(name string) *logpb.Item { return access.UserItem(&logpb.UserPut{Name: name, Disabled: new(true)}) }
 	for name, c := range map[string]struct {
-		level uint32
-		edit  *logpb.Item
-		want  fault.Kind
+		edit *logpb.Item
+		want fault.Kind
 	}{
-		"a setting":         {fsm.Level, settings.PutCommand("queue.max_age", "3h"), fault.Conflict},
-		"an ACL":            {fsm.Level, access.ACLItem(auth.ACL{Subject: "role:r", Rules: []auth.Rule{{Action: auth.Both, Filter: "c"}}}), fault.Conflict},
-		"a changed user":    {fsm.Level, disable("a"), fault.Conflict},
-		"a pruned user":     {fsm.Level, disable("pruned"), fault.Conflict},
-		"an unchanged user": {fsm.Level, disable("same"), ""},
-		"below the level":   {fsm.LevelLarge, disable("a"), ""},
+		"a setting":         {settings.PutCommand("queue.max_age", "3h"), fault.Conflict},
+		"an ACL":            {access.ACLItem(auth.ACL{Subject: "role:r", Rules: []auth.Rule{{Action: auth.Both, Filter: "c"}}}), fault.Conflict},
+		"a changed user":    {disable("a"), fault.Conflict},
+		"a pruned user":     {disable("pruned"), fault.Conflict},
+		"an unchanged user": {disable("same"), ""},
 	} {
-		s := newSite(t, c.level)
+		s := newSite(t)
 		s.writes(1, first, "")
 		s.node.BeforePropose = func() error {
 			s.node.BeforePropose = nil
@@ -44,7 +41,7 @@ func TestApplyIsRefusedIfAnObjectWasEditedAfterPlanning(t *testing.T) {
 func TestEditBetweenStepsLeadsToANewPlan(t *testing.T) {
 	const file = "users: {a: {roles: [r]}, b: {roles: [r]}, c: {roles: [r]}}"
 	for step := range 3 {
-		s := newSite(t, fsm.Level)
+		s := newSite(t)
 		s.writes(1, "users: {a: {}, b: {}, c: {}}", "")
 		s.stepChanges = 1
 		s.beforeProposal(step, func() {

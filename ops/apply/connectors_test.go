@@ -3,25 +3,44 @@ package apply
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mqcluster/mqcluster/api"
 	connectorapi "github.com/mqcluster/mqcluster/api/connector"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/ops/connectors"
 )
 
-// An older node would ignore the key, and count the wrong responses as delivered.
-func TestWebhookExpectNeedsItsLevel(t *testing.T) {
-	const file = "connectors:\n  h: {from: [a], webhook: {url: 'http://127.0.0.1:2', expect: {status: [303], body: saved}}}\n"
-	newSite(t, fsm.LevelLarge).rejects(file, "", "webhook.expect")
-	s := newSite(t, fsm.LevelV040)
-	s.writes(1, file, "")
-	s.writes(0, s.text(), "")
+// Connectors are stored with various levels, and apply compares the whole command with the stored one.
+func TestUnchangedConnectorKeepsItsVersionAndQueue(t *testing.T) {
+	const definition = "from: [a], webhook: {url: 'http://127.0.0.1:2', expect: {status: [303], body: saved}}"
+	for _, level := range []uint32{0, 15, 17, 20, 21} {
+		s := newSite(t)
+		q := connectorapi.Request{Name: "h", Text: "{name: h, " + definition + "}"}
+		item, err := s.Connectors.PutCommand(t.Context(), q)
+		if err != nil {
+			t.Fatal(err)
+		}
+		item.GetConnectorPut().Level = level
+		s.node.MustPropose(item)
+		s.node.Publish("a", 3, time.Now())
+		version := s.node.Store.Connectors()["h"].Version
+
+		editor := &connectors.Service{Store: s.node.Store, Connectors: s.Connectors, Changes: s.Changes}
+		if _, err := editor.SetConnector(t.Context(), q); err != nil {
+			t.Fatal(err)
+		}
+		s.writes(0, "connectors:\n  h: {"+definition+"}\n", "", "1 unchanged")
+		s.writes(0, s.text(), "")
+		account, err := s.node.Store.Account("h")
+		if now := s.node.Store.Connectors()["h"].Version; err != nil || now != version || account.Waiting != 3 {
+			t.Errorf("level %d: version %d, then %d; %d messages wait; %v", level, version, now, account.Waiting, err)
+		}
+	}
 }
 
 func TestConnectorEditKeepsStoredSecrets(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.writes(1, "connectors:\n  hook:\n    from: [first]\n    webhook:\n      url: https://192.0.2.1/secret-path\n      token_env: A\n", "")
 	editor := &connectors.Service{Store: s.node.Store, Connectors: s.Connectors, Changes: s.Changes}
 	d, err := editor.ConnectorDefinition(t.Context(), "hook")

@@ -7,7 +7,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/ops/access"
 	"github.com/mqcluster/mqcluster/ops/settings"
@@ -72,7 +71,7 @@ func TestDrift(t *testing.T) {
 		"pruned, so not named twice": {nil, strings.Replace(whole, ", dev2: {}", "", 1), true, "true []"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, fsm.Level)
+			s := newSite(t)
 			s.init()
 			s.writes(1, "owner: other\nusers: {theirs: {roles: [sensors]}}\nacls: {user:dev2: [allow publish t]}", "")
 			s.writes(1, "owner: plant\n"+whole, "")
@@ -91,7 +90,7 @@ func TestDrift(t *testing.T) {
 }
 
 func TestDriftIsBoundedAndNotPruned(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	const file = "owner: plant\nacls: {role:r: [allow publish s]}\nusers: {}"
 	s.writes(1, file, "")
 	for i := range maxUnlisted {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/backoff"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/textfile"
@@ -29,7 +28,6 @@ const applyFileKey = "apply.file"
 type fileWatch struct {
 	term        uint64 // the Raft term in which this node last tried the file as the leader
 	appliedTerm uint64 // the term in which it last applied the file
-	checksOrder bool   // whether the feature level allowed checkFileOrder at the last attempt
 	files       fileStates
 	failures    int
 	retryAt     time.Time
@@ -103,13 +101,13 @@ func (s *Service) WatchApplyFile(ctx context.Context) {
 		}
 		return
 	}
-	term, ordered := s.Term(), s.Cluster.HasLevel(fsm.LevelV040)
-	if term != w.term || ordered != w.checksOrder || w.files.anyChanged() {
+	term := s.Term()
+	if term != w.term || w.files.anyChanged() {
 		w.failures = 0
 	} else if w.failures == 0 || time.Now().Before(w.retryAt) {
 		return
 	}
-	w.term, w.checksOrder, w.files = term, ordered, fileStates{}
+	w.term, w.files = term, fileStates{}
 	asked := &api.Asked{Actor: applyFileKey, Operation: "apply"}
 	ctx = api.WithAsked(ctx, asked)
 	// A write may begin between the poll of the copy and the reading of the file.

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/textfile"
@@ -135,9 +134,6 @@ func fingerprint(text []byte, secrets map[string]string) string {
 // Clocks cannot order copies, and neither can contents, because a revert repeats an old one. But if a
 // node once applied the file in effect and now has another, that other one is newer.
 func (p *applyPlan) checkFileOrder(ctx context.Context, own string, appliedInTerm bool) error {
-	if !p.Cluster.HasLevel(fsm.LevelV040) {
-		return nil
-	}
 	self, current := p.Cluster.Node(), p.now.Applies.GetFile()
 	hash, err := p.Hasher.HashUnlessSame(current.GetHash(), []byte(own))
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/mqcluster/mqcluster/config"
 	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
+	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/ops/access"
 )
 
@@ -28,7 +29,6 @@ import (
 type voters struct {
 	*site
 	dir      string
-	level    uint32
 	term     uint64
 	leader   string
 	members  map[string]*Service // nil while the node is down
@@ -55,11 +55,11 @@ func (v *voters) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func (v *voters) Reached() uint32 { return v.level }
+func (v *voters) Reached() uint32 { return fsm.Level }
 
 func (v *voters) Members() (all []*logpb.Member) {
 	for _, name := range slices.Sorted(maps.Keys(v.members)) {
-		m := &logpb.Member{Node: name, Voter: true, Level: v.level}
+		m := &logpb.Member{Node: name, Voter: true, Level: fsm.Level}
 		if v.members[name] != nil {
 			m.Incarnation = 1
 		}
@@ -116,8 +116,10 @@ func (v *voters) do(action, nodes, argument string) {
 			delete(v.members, name)
 		case "lead":
 			v.leader, v.term = name, v.term+1
-		case "upgrade":
-			v.level = fsm.Level
+		case "refuse":
+			v.node.BeforePropose = func() error { return fault.UpgradeRequired.New("a change", fsm.MinLevel, name, 0) }
+		case "accept":
+			v.node.BeforePropose = nil
 		case "edit":
 			v.node.MustPropose(access.UserItem(&logpb.UserPut{Name: "stays", Hash: new("a hash of manual")}))
 		case "apply":
@@ -167,16 +169,13 @@ func TestApplyFileOrder(t *testing.T) {
 		"the applier has no file":   "unset a; file bc v2; lead b; = v2 p1",
 		"the operator applies it":   "stop a; file bc v2; lead b; = v1 p1" + down + "; apply b v2; = v2 p1; file b v3; = v3 p1",
 		"restored with other nodes": "remove abc; secret d p2; file d v2; start d; lead d; = v2 p2",
-		"below level 20":            "file a v2; = v2 p1; lead b; = v1 p1; upgrade b; = v1 p1; lead a; = v1 p1 ! node b differ",
+		"a refusal is retried":      "refuse b; file abc v2; = v1 p1 ! requires feature level; accept b; = v2 p1",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			v := &voters{
-				site: newSite(t, fsm.Level), dir: t.TempDir(), level: fsm.Level,
+				site: newSite(t), dir: t.TempDir(),
 				members: map[string]*Service{}, handlers: map[string]http.Handler{},
-			}
-			if strings.Contains(script, "upgrade") {
-				v.level = fsm.LevelV040 - 1
 			}
 			for i, step := range strings.Split("file abc v1; secret abc p1; start abc; lead a; = v1 p1; "+script, "; ") {
 				want, isCheck := strings.CutPrefix(step, "= ")
@@ -204,7 +203,7 @@ func TestFingerprintCoversVariables(t *testing.T) {
 }
 
 func TestFileRecordIsBounded(t *testing.T) {
-	s, old := newSite(t, fsm.Level), &logpb.AppliedFile{Hash: "hash of own"}
+	s, old := newSite(t), &logpb.AppliedFile{Hash: "hash of own"}
 	for i := range maxFileNodes {
 		old.Nodes = append(old.Nodes, fmt.Sprint(i))
 	}

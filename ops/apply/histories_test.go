@@ -9,7 +9,7 @@ import (
 )
 
 func TestApplyHistories(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	const file = "histories:\n  plant: {filters: [plant/#, hall/+], max_age: 30d, max_bytes: 1MiB}\n  cmd: {filters: [cmd/#], receipts: true, qos0: false}\n"
 	s.writes(0, file, "dry", "add history plant [filters: hall/+, plant/# max_age: 30d max_bytes: 1MiB qos0: true receipts: false expect_every: 0s]")
 	s.writes(1, file, "", "2 added")
@@ -35,7 +35,7 @@ func TestApplyHistories(t *testing.T) {
 }
 
 func TestApplyInvalidHistories(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	for entry, want := range map[string]string{
 		"h: {}":                                    "at least one topic filter",
 		"Plant: {filters: [a]}":                    "not a valid history name",
@@ -52,8 +52,4 @@ func TestApplyInvalidHistories(t *testing.T) {
 	}
 	s.writes(1, "histories:\n  h: {filters: ['#', $presence/#], max_age: 0}\n", "", "all QoS 0 messages go through the Raft log", "presence is off")
 	s.writes(0, s.text(), "")
-
-	old := newSite(t, fsm.LevelApply)
-	old.rejects("histories:\n  h: {filters: [a]}\n", "", "requires feature level 17")
-	old.writes(1, "users: {a: {}}\nhistories: {}\n", "prune")
 }

@@ -135,10 +135,8 @@ func (p *applyPlan) addChange(c *resource.Change) {
 	}
 	*count++
 	change := &logpb.ObjectChange{
-		Kind: c.Kind, Name: c.Name, Exists: exists, Owner: owner, Own: (adopts || !exists || c.Preset) && !removes, Items: c.Items,
-	}
-	if p.Changes.HasConditions() {
-		change.Version = c.Version
+		Kind: c.Kind, Name: c.Name, Version: c.Version, Exists: exists,
+		Owner: owner, Own: (adopts || !exists || c.Preset) && !removes, Items: c.Items,
 	}
 	p.changes = append(p.changes, change)
 	p.differences = append(p.differences, api.ObjectChange{Action: action, Kind: c.Kind, Name: c.Name, Details: c.Details})

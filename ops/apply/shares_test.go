@@ -3,12 +3,10 @@ package apply
 import (
 	"strings"
 	"testing"
-
-	"github.com/mqcluster/mqcluster/fsm"
 )
 
 func TestApplyShares(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	const file = "shares:\n  billing: {strategy: topic}\n  'a: b': {strategy: first}\n  plain: {strategy: spread}\n"
 	s.writes(0, file, "dry", "add share billing [strategy: topic]")
 	s.writes(1, file, "", "2 added")
@@ -21,7 +19,7 @@ func TestApplyShares(t *testing.T) {
 		t.Errorf("the strategies %v and the owners %v remain", now.Shares, now.Owners)
 	}
 	if text := s.text(); strings.Contains(text, "shares") {
-		t.Errorf("older releases would reject the export:\n%s", text)
+		t.Errorf("the export has an empty section:\n%s", text)
 	}
 
 	for entry, want := range map[string]string{
@@ -32,8 +30,4 @@ func TestApplyShares(t *testing.T) {
 	} {
 		s.rejects("shares:\n  "+entry+"\n", "", want)
 	}
-
-	old := newSite(t, fsm.LevelLarge)
-	old.rejects(file, "", "requires feature level 20")
-	old.writes(1, "users: {a: {}}\nshares: {}\n", "prune")
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/auth"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/support/seed"
 )
@@ -51,7 +50,7 @@ func TestStepsNeverMixAccess(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r, strangers := rand.New(rand.NewPCG(seed, 0)), seed%3 == 0
 			first, second := randomAccess(r, rand.New(rand.NewPCG(seed, 1))), randomAccess(r, rand.New(rand.NewPCG(seed, 1+seed%2)))
-			s, whole := newSite(t, fsm.Level), newSite(t, fsm.Level)
+			s, whole := newSite(t), newSite(t)
 			s.writes(1, first, "")
 			whole.writes(1, second, "")
 			before, after := accessOf(s.Store.Policy(), strangers), accessOf(whole.Store.Policy(), strangers)

@@ -2,8 +2,6 @@ package apply
 
 import (
 	"testing"
-
-	"github.com/mqcluster/mqcluster/fsm"
 )
 
 const tenantsFile = `
@@ -17,11 +15,11 @@ tenants:
 `
 
 func TestTenantsInAFile(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.writes(1, tenantsFile, "", "add tenant acme", "add acl acme/role:meters", "add user acme.m1")
 	s.writes(0, tenantsFile, "prune")
 
-	other := newSite(t, fsm.Level)
+	other := newSite(t)
 	other.writes(1, s.text(), "")
 	if _, has := other.Store.Policy().ACL("beta/*"); has || other.text() != s.text() || other.Store.User("acme.m1").Tenant != "acme" {
 		t.Errorf("the export was not reproduced:\n%s\nwant:\n%s", other.text(), s.text())
@@ -42,7 +40,7 @@ func TestTenantsInAFile(t *testing.T) {
 }
 
 func TestPruningStaysWithinTheListedSections(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.writes(1, tenantsFile, "")
 	s.writes(1, "tenants: {beta: {}, acme: {users: {acme.m2: {}}}}", "prune")
 	s.hasUsers("acme.m2 gate")

@@ -14,20 +14,15 @@ import (
 )
 
 // Requester returns the audit information (actor, operation, subject) of the API request in ctx. It returns
-// nil outside a request, and if the cluster's feature level is too low to store the record.
+// nil outside a request.
 func (s *Service) Requester(ctx context.Context) *logpb.By {
 	a := api.AskedFrom(ctx)
 	if a == nil {
 		return nil
 	}
 	by := s.Cluster.AuditInfo(a.Actor, a.Operation, a.Subject, a.Detail)
-	switch {
-	case by != nil && s.Cluster.HasLevel(fsm.LevelV040):
-		by.Tenant = a.Tenant
-		by.Frequent = a.Frequent || a.Operation == "retained/set"
-	case a.Frequent:
-		return nil // older nodes would let these records displace those of changes
-	}
+	by.Tenant = a.Tenant
+	by.Frequent = a.Frequent || a.Operation == "retained/set"
 	return by
 }
 
@@ -93,5 +88,5 @@ func (s *Service) ListAudit(ctx context.Context, q api.AuditQuery) ([]api.AuditR
 
 // shouldSkipLoginAudit reports whether a is a login or logout that the cluster cannot record now.
 func (s *Service) shouldSkipLoginAudit(a *api.Asked) bool {
-	return (a.Operation == fsm.AuditLogin || a.Operation == fsm.AuditLogout) && (!s.Cluster.HasLevel(fsm.LevelDashboard) || !s.HasLeader())
+	return (a.Operation == fsm.AuditLogin || a.Operation == fsm.AuditLogout) && !s.HasLeader()
 }

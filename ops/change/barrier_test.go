@@ -9,7 +9,7 @@ import (
 
 func TestBarrierRepeatsOnlyAnUnknownOutcome(t *testing.T) {
 	for first, succeeds := range map[error]bool{fsm.ErrUnknown: true, fsm.ErrNotProposed: false} {
-		n := opstest.NewNode(t, fsm.Level)
+		n := opstest.NewNode(t)
 		n.BeforePropose = func() error {
 			n.BeforePropose = nil
 			return first

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -52,12 +51,10 @@ type Service struct {
 	LeaderApplied func(context.Context) (uint64, error)
 
 	appliedRPC *cluster.RPC[uint64, []string]
-	editLock   chan struct{} // held by Edit below level 20
 }
 
 // Register adds the operations to o and serves their RPCs.
 func (s *Service) Register(o *api.Operations) {
-	s.editLock = make(chan struct{}, 1)
 	s.appliedRPC = cluster.Serve(s.Cluster, "/v1/applied", s.handleWaitApplied)
 	o.ListAudit = s.ListAudit
 }
@@ -247,34 +244,17 @@ func InParallel(ctx context.Context, n, workers int, f func(ctx context.Context,
 // fsm.Store.ObjectsFor to decide, which returns the command, or nil if there is nothing to change. The Raft
 // log refuses that command with a Conflict if the object has changed in between, on any node.
 func (s *Service) Edit(ctx context.Context, o fsm.Object, decide func(fsm.Objects) (*logpb.Item, error)) (api.Change, error) {
-	unchanged, inLog := api.Change{NotApplied: []string{}}, s.HasConditions()
-	if !inLog { // At least the edits on this node must not overlap.
-		select {
-		case s.editLock <- struct{}{}:
-			defer func() { <-s.editLock }()
-		case <-ctx.Done():
-			return unchanged, ctx.Err()
-		}
-	}
+	unchanged := api.Change{NotApplied: []string{}}
 	// Like a proposal, an edit waits out a change of leader.
 	if err := retryAcrossElection(ctx, func() error { return s.CatchUp(ctx) }); err != nil {
 		return unchanged, fault.Errorf(fault.Unavailable, "%w (%v)", fsm.ErrNotProposed, err)
 	}
 	now := s.Store.ObjectsFor(o)
 	item, err := decide(now)
-	switch {
-	case err != nil || item == nil:
+	if err != nil || item == nil {
 		return unchanged, err
-	case inLog:
-		item.Condition = Condition(now, o)
-	// Older nodes know a condition only for these two commands.
-	case item.GetAclPut() != nil:
-		replace := &logpb.AclReplace{Version: now.ACLVersion, Acls: []*logpb.AclPut{item.GetAclPut()}}
-		item.Kind = &logpb.Item_AclReplace{AclReplace: replace}
-	case item.GetHistoryPut() != nil:
-		version, _ := strconv.ParseUint(now.Version(o), 10, 64) // 0 if the history does not exist
-		item.GetHistoryPut().Version = &version
 	}
+	item.Condition = Condition(now, o)
 	return s.Commit(ctx, item)
 }
 
@@ -290,9 +270,6 @@ func (s *Service) EditLatest(ctx context.Context, o fsm.Object,
 		}
 	}
 }
-
-// HasConditions reports whether every node checks the conditions of commands.
-func (s *Service) HasConditions() bool { return s.Cluster.HasLevel(fsm.LevelV040) }
 
 // Condition returns a command's precondition that the object still has the version that it has in now.
 func Condition(now fsm.Objects, o fsm.Object) *logpb.Condition {

@@ -4,7 +4,6 @@ package clients
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"strings"
 	"sync"
@@ -300,14 +299,11 @@ func (s *Service) Problems(ctx context.Context, q problems.Query) (problems.List
 	}
 	all := problems.List{Items: []problems.Problem{}, Missing: []problems.Missing{}}
 	for _, a := range s.problemsRPC.CallAllWithin(ctx, listing.NodeTimeout, q) {
-		switch {
-		case errors.Is(a.Err, fault.ErrNotFound):
-			all.Missing = append(all.Missing, problems.Missing{Node: a.Node, Why: "its version does not record problems: upgrade it"})
-		case a.Err != nil:
+		if a.Err != nil {
 			all.Missing = append(all.Missing, problems.Missing{Node: a.Node, Why: a.Err.Error()})
-		default:
-			all.Add(a.Out, q.Limit)
+			continue
 		}
+		all.Add(a.Out, q.Limit)
 	}
 	return all, ctx.Err()
 }

@@ -31,7 +31,6 @@ type State interface {
 	Connectors() map[string]*logpb.Connector
 	Holder(client string) fsm.Holder
 	ObjectsFor(one fsm.Object) fsm.Objects
-	Reached() uint32
 }
 
 // Service manages connectors and their queues.
@@ -147,9 +146,6 @@ func (s *Service) SkipMessages(ctx context.Context, q connectorapi.Skip) (_ conn
 func (s *Service) resumeAfterSkip(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pauseTimeout)
 	defer cancel()
-	if s.Store.Reached() < fsm.LevelQueues {
-		return nil // the pause was refused
-	}
 	if _, err := s.ResumeConnector(ctx, name); err != nil {
 		return fmt.Errorf("the bridge may still be paused, see mqcluster connector show %s: %w", name, err)
 	}

@@ -34,7 +34,6 @@ type State interface {
 	DeviceCounts() (online, offline int)
 	EachDeviceAfter(client string, yield func(fsm.Device) bool) error
 	NeverConnected() ([]string, error)
-	Reached() uint32
 	User(name string) *logpb.User
 	View() fsm.View
 }
@@ -65,22 +64,11 @@ func (s *Service) Register(o *api.Operations) {
 	o.DeviceTimeline, o.DeviceTopics = s.DeviceTimeline, s.serveTopics().DeviceTopics
 }
 
-// checkFeatureLevel returns an error that names a member too old for device records, if there is one.
-func (s *Service) checkFeatureLevel() error {
-	if s.Cluster.HasLevel(fsm.LevelHistory) {
-		return nil
-	}
-	return s.Cluster.CheckLevel(forgetDeviceCommand(""))
-}
-
 func forgetDeviceCommand(client string) *logpb.Item {
 	return &logpb.Item{Kind: &logpb.Item_DeviceForget{DeviceForget: &logpb.DeviceForget{Client: client}}}
 }
 
 func (s *Service) findDevice(client string) (fsm.Device, error) {
-	if err := s.checkFeatureLevel(); err != nil {
-		return fsm.Device{}, err
-	}
 	d, found, err := s.Store.Device(client)
 	switch {
 	case err != nil || found:
@@ -208,9 +196,6 @@ func (s *countCache) get(maxAge time.Duration, scan func() (api.DeviceCounts, er
 // ScannedDevices returns the numbers of flapping, asleep and overdue devices, and of users that have never connected.
 // They can be maxAge old, or up to a minute in a large fleet.
 func (s *Service) ScannedDevices(maxAge time.Duration) (api.DeviceCounts, error) {
-	if s.Store.Reached() < fsm.LevelHistory {
-		return api.DeviceCounts{}, nil
-	}
 	return s.countCache.get(maxAge, func() (api.DeviceCounts, error) {
 		cache, changes := &s.countCache, deviceChanges{claims: s.Store.Claims(), policy: s.Store.Policy().Version()}
 		changes.online, changes.offline = s.Store.DeviceCounts()
@@ -233,9 +218,6 @@ func (s *Service) ScannedDevices(maxAge time.Duration) (api.DeviceCounts, error)
 
 // CountDevices returns the numbers of online, offline and flapping devices, and of users that never connected.
 func (s *Service) CountDevices(context.Context) (api.DeviceCounts, error) {
-	if err := s.checkFeatureLevel(); err != nil {
-		return api.DeviceCounts{}, err
-	}
 	counts, err := s.ScannedDevices(time.Second)
 	counts.Online, counts.Offline = s.Store.DeviceCounts()
 	counts.Overdue = min(counts.Overdue, counts.Offline)
@@ -265,7 +247,7 @@ func (s *Service) findRow(client string) (row deviceRow, found bool, err error) 
 
 // DeviceSummary returns the record, session, refusal and bans of a client ID, even an unknown one, which may be banned.
 func (s *Service) DeviceSummary(ctx context.Context, client string) (api.DeviceSummary, error) {
-	out := api.DeviceSummary{NoRecords: s.checkFeatureLevel() != nil}
+	var out api.DeviceSummary
 	row, found, err := s.findRow(client)
 	if err != nil {
 		return out, err

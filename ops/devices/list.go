@@ -27,10 +27,6 @@ import (
 // ListDevices returns a filtered, sorted page of devices. It scans all records, holding two pages at most.
 func (s *Service) ListDevices(ctx context.Context, q api.DeviceQuery) (api.DevicePage, error) {
 	l, err := newDeviceListing(q, s.Store.Policy(), alarm.NewDeviceWatch(s.Store, time.Now()), time.Now())
-	noRecords := s.checkFeatureLevel()
-	if !q.Sessions || q.State == api.DeviceFlapping || q.State == api.DeviceNeverConnected {
-		err = cmp.Or(err, noRecords)
-	}
 	if err != nil {
 		return api.DevicePage{}, err
 	}
@@ -39,7 +35,7 @@ func (s *Service) ListDevices(ctx context.Context, q api.DeviceQuery) (api.Devic
 	} else {
 		err = s.eachRecord(q.Tenant, listing.UntilCancelled(ctx, l.addDevice))
 	}
-	if err = cmp.Or(err, l.watch.Err, ctx.Err()); err == nil && noRecords == nil {
+	if err = cmp.Or(err, l.watch.Err, ctx.Err()); err == nil {
 		var users []string
 		users, err = s.Store.NeverConnected()
 		for _, name := range users {
@@ -50,7 +46,6 @@ func (s *Service) ListDevices(ctx context.Context, q api.DeviceQuery) (api.Devic
 		return api.DevicePage{}, err
 	}
 	page := l.page()
-	page.NoRecords = noRecords != nil
 	return page, s.fillConnectionsAndQueues(ctx, page.Items)
 }
 

@@ -29,7 +29,7 @@ const (
 // DeviceTimeline returns a page of a client ID's events, newest first, even if it has no device record.
 func (s *Service) DeviceTimeline(ctx context.Context, q api.TimelineQuery) (api.Timeline, error) {
 	query, until, err := timelineQuery(q, time.Now())
-	if err = cmp.Or(err, s.checkFeatureLevel()); err != nil {
+	if err != nil {
 		return api.Timeline{}, err
 	}
 	p := timelinePage{limit: q.Limit, bytesLeft: api.PageBytes(ctx, api.ListBytes), until: until}

@@ -150,7 +150,7 @@ func (s *Service) Report(ctx context.Context, m api.Message, publish func() (fsm
 	digest := sha256.Sum256(m.Payload)
 	id, nodes := rand.Text(), s.upNodes()
 	expect := expectRequest{ID: id, Topic: m.Topic, Digest: digest[:], Tenant: api.TenantFrom(ctx)}
-	if m.Properties != nil && s.deps.Cluster.HasLevel(fsm.LevelV040) { // An older node refuses the field.
+	if m.Properties != nil {
 		expect.Correlation = m.Properties.CorrelationData
 	}
 	_, unready := callNodes(ctx, nodes, s.expectRPC, expect)

@@ -228,14 +228,12 @@ func (s *Service) TrimHistory(ctx context.Context, r api.HistoryTrim) (api.Chang
 	if err := s.Changes.CatchUp(ctx); err != nil {
 		return api.Change{}, err
 	}
-	trim := &logpb.HistoryTrim{Before: before}
-	item := &logpb.Item{Kind: &logpb.Item_HistoryTrim{HistoryTrim: trim}}
 	h, err := findHistory(s.Store.Catalogue(), r.Name)
-	if err = cmp.Or(s.Cluster.CheckLevel(item), err); err != nil {
+	if err != nil {
 		return api.Change{}, err
 	}
-	trim.Stream = uint64(h.Messages)
-	return s.Changes.Commit(ctx, item)
+	trim := &logpb.HistoryTrim{Stream: uint64(h.Messages), Before: before}
+	return s.Changes.Commit(ctx, &logpb.Item{Kind: &logpb.Item_HistoryTrim{HistoryTrim: trim}})
 }
 
 // RemoveHistory deletes a history. It returns a Conflict error if it holds messages and Force is not set.

@@ -14,7 +14,7 @@ import (
 )
 
 func newService(t *testing.T) (*Service, *opstest.Node) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	return &Service{Store: n.Store, Changes: n.Changes, FreeSpace: func(context.Context) []NodeSpace { return nil }}, n
 }
 
@@ -62,7 +62,7 @@ func TestDeletingMessagesNeedsForce(t *testing.T) {
 }
 
 func TestHistoryInfoAndLoss(t *testing.T) {
-	s, now := opstest.NewNode(t, fsm.Level), time.Now()
+	s, now := opstest.NewNode(t), time.Now()
 	svc := &Service{Store: s.Store}
 	s.MustPropose(Kind(nil).Put("h", &Definition{Filters: []string{"a"}, MaxBytes: fsm.MinHistoryBytes, QoS0: true}))
 	for hours := 4; hours > 0; hours-- {

@@ -14,7 +14,6 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/fsm"
-	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/history/receipts"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/internal/moment"
@@ -318,5 +317,5 @@ func (s *Service) awaitReceipts(ctx context.Context) error {
 		return fault.Errorf(fault.Unavailable,
 			"node %s cannot confirm that it has the latest receipts: try again, or use a node that has quorum", s.Cluster.Node())
 	}
-	return s.Cluster.CheckLevel(&logpb.Item{Kind: new(logpb.Item_HistoryPut)})
+	return nil
 }

@@ -49,9 +49,6 @@ func (s *Service) Register(o *api.Operations) {
 
 // Import stores one batch of another broker's data, and returns the outcome for each object in it.
 func (s *Service) Import(ctx context.Context, batch api.ImportBatch) (r api.ImportResult, err error) {
-	if err := s.Cluster.CheckLevel(&logpb.Item{Kind: &logpb.Item_SessionPut{}}); err != nil {
-		return r, err
-	}
 	i := importer{Service: s, ctx: ctx, overwrite: batch.Overwrite, dryRun: batch.DryRun}
 	r.Users = i.importUsers(batch.Users, batch.APIRoles)
 	r.Acls = i.importACLs(batch.Acls)
@@ -211,8 +208,7 @@ func (i *importer) importACLs(acls []api.Acl) []api.ImportOutcome {
 	now := i.Store.Objects()
 	for at, a := range acls {
 		want, err := a.Parse()
-		item := access.ACLItem(want)
-		if err = cmp.Or(err, i.Cluster.CheckLevel(item)); err != nil {
+		if err != nil {
 			w.setOutcome(at, api.ImportFailed, err.Error())
 			continue
 		}
@@ -229,7 +225,8 @@ func (i *importer) importACLs(acls []api.Acl) []api.ImportOutcome {
 				continue
 			}
 		}
-		if !i.overwrite && i.Changes.HasConditions() {
+		item := access.ACLItem(want)
+		if !i.overwrite {
 			item.Condition = change.Condition(now, fsm.Object{Kind: fsm.KindACL, Name: a.Subject})
 		}
 		i.submit(w, at, state, item)

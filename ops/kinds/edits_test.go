@@ -3,7 +3,6 @@ package kinds
 import (
 	"context"
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
@@ -83,8 +82,8 @@ func editors(t *testing.T, node *opstest.Node) map[string][2]editor {
 
 // overlap makes a second edit after a first one has passed its checks and before it reaches the log, as
 // an edit on another node can. It returns the error of the first.
-func overlap(t *testing.T, level uint32, operation string, otherObject int) error {
-	node := opstest.NewNode(t, level)
+func overlap(t *testing.T, operation string, otherObject int) error {
+	node := opstest.NewNode(t)
 	create, edit := editors(t, node)[operation][0], editors(t, node)[operation][1]
 	for which := 0; create != nil && which < 2; which++ {
 		if err := create(which, 0); err != nil {
@@ -104,15 +103,15 @@ func overlap(t *testing.T, level uint32, operation string, otherObject int) erro
 }
 
 func TestOverlappingEdits(t *testing.T) {
-	for operation := range editors(t, opstest.NewNode(t, fsm.Level)) {
+	for operation := range editors(t, opstest.NewNode(t)) {
 		want := fault.Conflict
 		if operation == "connector add" {
 			want = "" // if_absent asks to keep an existing connector, however new it is.
 		}
-		if err := overlap(t, fsm.Level, operation, 0); fault.KindOf(err) != want || want == "" && err != nil {
+		if err := overlap(t, operation, 0); fault.KindOf(err) != want || want == "" && err != nil {
 			t.Errorf("%s, after an edit of the same object: %v", operation, err)
 		}
-		if err := overlap(t, fsm.Level, operation, 1); err != nil {
+		if err := overlap(t, operation, 1); err != nil {
 			t.Errorf("%s, after an edit of another object: %v", operation, err)
 		}
 	}
@@ -120,7 +119,7 @@ func TestOverlappingEdits(t *testing.T) {
 
 func TestOverlappingConnectorSets(t *testing.T) {
 	for ifAbsent, want := range map[bool]string{false: "late", true: "early"} {
-		node := opstest.NewNode(t, fsm.Level)
+		node := opstest.NewNode(t)
 		manager := &connector.Manager{Deps: connector.Deps{Cluster: node.Cluster, Store: node.Store, Sealer: opstest.Sealer{}}}
 		set := func(filter string) error {
 			service := &connectors.Service{Store: node.Store, Changes: node.NewChanges(), Connectors: manager}
@@ -142,7 +141,7 @@ func TestOverlappingConnectorSets(t *testing.T) {
 }
 
 func TestEditOutlastsAnElection(t *testing.T) {
-	node, calls := opstest.NewNode(t, fsm.Level), 0
+	node, calls := opstest.NewNode(t), 0
 	node.Changes.LeaderApplied = func(context.Context) (uint64, error) {
 		if calls++; calls < 3 {
 			return 0, fault.NoLeader.New()
@@ -156,28 +155,17 @@ func TestEditOutlastsAnElection(t *testing.T) {
 
 // A proposal that timed out can still be committed, so its error must not suggest that nothing has changed.
 func TestTimedOutEditHasAnUnknownOutcome(t *testing.T) {
-	node := opstest.NewNode(t, fsm.Level)
+	node := opstest.NewNode(t)
 	node.BeforePropose = func() error { return fmt.Errorf("propose: %w", context.DeadlineExceeded) }
 	if err := editors(t, node)["history add"][1](0, 1); err == nil || fault.From(err).Code != fault.OutcomeUnknown {
 		t.Errorf("got %v, want the code %s", err, fault.OutcomeUnknown)
 	}
 }
 
-// TestEditsDuringAnUpgrade: all edits work without conditions, and the log still guards ACLs and histories.
-func TestEditsDuringAnUpgrade(t *testing.T) {
-	for operation := range editors(t, opstest.NewNode(t, fsm.Level)) {
-		guarded := strings.HasPrefix(operation, "acl") || strings.HasPrefix(operation, "history")
-		err := overlap(t, fsm.LevelLarge, operation, 0)
-		if guarded && fault.KindOf(err) != fault.Conflict || !guarded && err != nil {
-			t.Errorf("%s: %v", operation, err)
-		}
-	}
-}
-
 // An edit copies the state under the lock that apply needs, so the copy must not grow with the users.
 func TestEditsDoNotCopyAllUsers(t *testing.T) {
 	const users = 20_000
-	node := opstest.NewNode(t, fsm.Level)
+	node := opstest.NewNode(t)
 	many := &logpb.Apply{Owner: "many"}
 	for i := range users {
 		name := fmt.Sprint("u", i)

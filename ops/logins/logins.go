@@ -103,9 +103,6 @@ func (s *Service) StoreLogin(ctx context.Context, id string, hash []byte, who ad
 			ProvedAt: who.Proved.UnixMilli(), EndsAt: now + life.Milliseconds(),
 		},
 	}}}
-	if err := s.Cluster.CheckLevel(item); err != nil && !s.Cluster.HasLevel(fsm.LevelDashboard) {
-		return err
-	}
 	return s.commitLoginChange(ctx, item)
 }
 

@@ -4,14 +4,13 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func TestListAndCancelDelayed(t *testing.T) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	s := &Service{Store: n.Store, Changes: n.Changes}
 	for i, topic := range []string{"b/3", "a/3", "a/2", "b/2", "a/1", "b/1"} {
 		put := &logpb.DelayedPut{Seconds: uint32(100 - i), Message: &logpb.Delayed{Topic: topic, FromApi: true}}

@@ -164,10 +164,10 @@ func (s *Service) proposeAudited(ctx context.Context, item *logpb.Item) (fsm.Res
 }
 
 // publisherID returns the name that replaces the client ID in messages that an API request publishes. It is
-// empty until the cluster's feature level supports the field.
+// empty outside a request.
 func (s *Service) publisherID(ctx context.Context) string {
 	by := s.Changes.Requester(ctx)
-	if by == nil || !s.Cluster.HasLevel(fsm.LevelV040) {
+	if by == nil {
 		return ""
 	}
 	return fsm.APIPublisherPrefix + by.Actor

@@ -8,33 +8,29 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/ops/explore"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
-// During an upgrade, a publish must still work and must not displace the records of changes.
-func TestSenderIsRecordedOnceEveryMemberCan(t *testing.T) {
-	for level, want := range map[uint32]string{fsm.LevelLarge: "", fsm.LevelV040: "$api/token erp"} {
-		s := opstest.NewNode(t, level)
-		svc := &Service{Cluster: s.Cluster, Store: s.Store, Changes: s.Changes}
-		ctx := api.WithAsked(t.Context(), &api.Asked{Actor: "token erp", Operation: "retained/set", Frequent: true})
-		if _, err := svc.proposeMessage(ctx, api.Message{Topic: "a", Payload: []byte("1"), Retain: true}); err != nil {
-			t.Fatalf("level %d: %v", level, err)
-		}
-		m, err := svc.RetainedAt(ctx, "a")
-		if err != nil || m.Publisher != want {
-			t.Errorf("level %d: the publisher is %q (%v), want %q", level, m.Publisher, err, want)
-		}
-		var newest *logpb.Audit
-		if err := s.Store.Audit(func(r *logpb.Audit) bool { newest = r; return false }); err != nil {
-			t.Fatal(err)
-		}
-		if recorded := want != ""; (newest != nil) != recorded || newest.GetBy().GetFrequent() != recorded {
-			t.Errorf("level %d: the audit record is %v", level, newest)
-		}
+// The record of a publish is marked as frequent, so that it does not displace the records of changes.
+func TestSenderIsRecorded(t *testing.T) {
+	s := opstest.NewNode(t)
+	svc := &Service{Cluster: s.Cluster, Store: s.Store, Changes: s.Changes}
+	ctx := api.WithAsked(t.Context(), &api.Asked{Actor: "token erp", Operation: "retained/set", Frequent: true})
+	if _, err := svc.proposeMessage(ctx, api.Message{Topic: "a", Payload: []byte("1"), Retain: true}); err != nil {
+		t.Fatal(err)
+	}
+	if m, err := svc.RetainedAt(ctx, "a"); err != nil || m.Publisher != "$api/token erp" {
+		t.Errorf("the publisher is %q (%v)", m.Publisher, err)
+	}
+	var newest *logpb.Audit
+	if err := s.Store.Audit(func(r *logpb.Audit) bool { newest = r; return false }); err != nil {
+		t.Fatal(err)
+	}
+	if !newest.GetBy().GetFrequent() {
+		t.Errorf("the audit record is %v", newest)
 	}
 }
 

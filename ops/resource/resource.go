@@ -133,8 +133,7 @@ func (k *Kind[T]) Update(ctx context.Context, changes *change.Service, q Request
 // Delete removes an object through the Raft log. It checks q.IfVersion, and needs q.Force if data is lost.
 func (k *Kind[T]) Delete(ctx context.Context, changes *change.Service, q Request) (api.Change, error) {
 	return k.commit(ctx, changes, q, func(now fsm.Objects) (*logpb.Item, error) {
-		if err := cmp.Or(changes.Cluster.CheckLevel(k.Remove(q.Name)), k.CheckExists(now, q.Name),
-			change.CheckVersion(now, k.Object(q.Name), q.IfVersion)); err != nil {
+		if err := cmp.Or(k.CheckExists(now, q.Name), change.CheckVersion(now, k.Object(q.Name), q.IfVersion)); err != nil {
 			return nil, err
 		}
 		return k.planEdit(ctx, &Plan{File: new(manifest.File), Now: now, Store: changes.Store, Force: q.Force}, q.Name, nil)

@@ -16,7 +16,6 @@ import (
 
 	"github.com/mqcluster/mqcluster/cluster"
 	"github.com/mqcluster/mqcluster/cluster/consensus"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/internal/atomicfile"
 )
 
@@ -27,7 +26,6 @@ const PollInterval = 2 * time.Second
 type State interface {
 	AppliedIndex() uint64
 	EntryDigest(index uint64) (sum uint64, known bool)
-	Level() uint32
 }
 
 // Log is the Raft log of this node. See consensus.Consensus.
@@ -147,7 +145,6 @@ func (c *Checker) rebuildUnlessEntriesLost(ctx context.Context, reason string) {
 		if c.deps.Log.StopIfContradicted(a.Out) {
 			return
 		}
-		// An older version responds that it does not know the RPC, and that counts as a response.
 		responded = responded || a.Node != c.deps.Cluster.Node() && !errors.Is(a.Err, cluster.ErrNoResponse)
 	}
 	if responded { // otherwise the next check decides
@@ -263,7 +260,7 @@ func (c *Checker) ReportVerification(differ bool) {
 
 func (c *Checker) isStateCheckDue() bool {
 	interval, s := c.deps.Interval(), c.lastStateCheck()
-	if interval == 0 || c.deps.State.Level() < fsm.LevelSelfCheck {
+	if interval == 0 {
 		return false
 	}
 	if c.stateRequested.Swap(false) {

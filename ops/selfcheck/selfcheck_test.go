@@ -22,7 +22,6 @@ import (
 type group struct {
 	content  string
 	leader   string
-	level    uint32
 	interval time.Duration
 	nodes    []*member
 	servers  []consensus.Server
@@ -42,7 +41,7 @@ type member struct {
 }
 
 func newGroup(t *testing.T, content string, voters int) *group {
-	g := &group{content: content, leader: "a", level: fsm.Level, interval: 24 * time.Hour}
+	g := &group{content: content, leader: "a", interval: 24 * time.Hour}
 	dir := t.TempDir()
 	for i := range content {
 		name := string(rune('a' + i))
@@ -110,8 +109,7 @@ func (m *member) holds() byte                         { return m.content[m.name[
 func (m *member) IsLeader() bool                      { return m.leader == m.name }
 func (m *member) AppliedIndex() uint64                { return 7 }
 func (m *member) EntryDigest(i uint64) (uint64, bool) { return uint64(m.holds()), i == 7 }
-func (m *member) Level() uint32                       { return m.level }
-func (m *member) Reached() uint32                     { return m.level }
+func (m *member) Reached() uint32                     { return fsm.Level }
 func (m *member) ServeHTTP(_ string, h http.Handler)  { m.handler = h }
 
 func (m *member) CommittedTerms() consensus.TermHistory {
@@ -220,9 +218,8 @@ func TestVerifyBringsTheCheckForward(t *testing.T) {
 		change func(*group)
 		want   string
 	}{
-		"by default":        {func(*group) {}, "ccr"},
-		"checks are off":    {func(g *group) { g.interval = 0 }, "---"},
-		"during an upgrade": {func(g *group) { g.level = fsm.LevelJoining }, "---"},
+		"by default":     {func(*group) {}, "ccr"},
+		"checks are off": {func(g *group) { g.interval = 0 }, "---"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g := newGroup(t, "xxy", 3)

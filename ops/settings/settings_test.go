@@ -13,7 +13,7 @@ import (
 )
 
 func newService(t *testing.T) (*Service, *opstest.Node) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	return &Service{Store: n.Store, Changes: n.Changes}, n
 }
 

@@ -52,9 +52,7 @@ func (s *Service) Register(o *api.Operations) error {
 // SetShare sets the strategy of a share group.
 func (s *Service) SetShare(ctx context.Context, r api.ShareRequest) (api.Change, error) {
 	out, err := Kind.Set(ctx, s.Changes, resource.Request{Name: r.Name, IfVersion: r.IfVersion},
-		func(fsm.Objects) (Definition, error) {
-			return Definition{r.Strategy}, s.Changes.Cluster.CheckLevel(Kind.Remove(r.Name))
-		})
+		func(fsm.Objects) (Definition, error) { return Definition{r.Strategy}, nil })
 	switch filters := len(s.filtersByName()[r.Name]); {
 	case err != nil:
 	case hasOrderPerFilter(r.Strategy, filters):

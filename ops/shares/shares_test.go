@@ -16,8 +16,8 @@ import (
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
-func newService(t *testing.T, level uint32) (*Service, *opstest.Node) {
-	n := opstest.NewNode(t, level)
+func newService(t *testing.T) (*Service, *opstest.Node) {
+	n := opstest.NewNode(t)
 	return &Service{Store: n.Store, Changes: n.Changes}, n
 }
 
@@ -35,7 +35,7 @@ func join(t *testing.T, n *opstest.Node, client, filter string) {
 }
 
 func TestSetShare(t *testing.T) {
-	s, n := newService(t, fsm.Level)
+	s, n := newService(t)
 	for _, step := range []struct {
 		strategy, ifVersion string
 		stored              fsm.ShareStrategy
@@ -66,7 +66,7 @@ func TestSetShare(t *testing.T) {
 }
 
 func TestBadNames(t *testing.T) {
-	s, _ := newService(t, fsm.Level)
+	s, _ := newService(t)
 	const notAName = "is not the name of a share group"
 	for name, want := range map[string]string{
 		"": notAName, "a/b": notAName, "+": notAName, "a#": notAName, "a\x00": notAName, "\xff": notAName, "$share//x": notAName,
@@ -82,23 +82,8 @@ func TestBadNames(t *testing.T) {
 	}
 }
 
-func TestMixedVersions(t *testing.T) {
-	s, n := newService(t, fsm.LevelLarge)
-	for _, strategy := range []string{"topic", "spread"} {
-		_, err := s.SetShare(t.Context(), api.ShareRequest{Name: "g", Strategy: strategy})
-		if err == nil || fault.From(err).Code != fault.UpgradeRequired {
-			t.Errorf("%s: %v", strategy, err)
-		}
-	}
-	join(t, n, "m", "$share/g/a")
-	n.Publish("a", 7, time.Now())
-	if g, err := s.ShowShare(t.Context(), "g"); err != nil || g.Backlog != 7 || g.Oldest.IsZero() {
-		t.Errorf("%+v, %v", g, err)
-	}
-}
-
 func TestShowSumsTheFilters(t *testing.T) {
-	s, n := newService(t, fsm.Level)
+	s, n := newService(t)
 	n.MustPropose(putCommand("g", "first"))
 	join(t, n, "m2", "$share/g/a")
 	join(t, n, "m1", "$share/g/a")
@@ -121,7 +106,7 @@ func TestShowSumsTheFilters(t *testing.T) {
 }
 
 func TestListInPages(t *testing.T) {
-	s, n := newService(t, fsm.Level)
+	s, n := newService(t)
 	join(t, n, "m1", "$share/pool-b/x")
 	join(t, n, "m2", "$share/pool-b/y")
 	join(t, n, "m3", "$share/other/x")
@@ -145,7 +130,7 @@ func TestListInPages(t *testing.T) {
 }
 
 func TestMembersInPages(t *testing.T) {
-	s, n := newService(t, fsm.Level)
+	s, n := newService(t)
 	for _, member := range []string{"m2 a", "m1 a", "m1 b", "m3 c", "m4 d"} {
 		client, filter, _ := strings.Cut(member, " ")
 		join(t, n, client, "$share/g/"+filter)
@@ -175,7 +160,7 @@ func TestMembersInPages(t *testing.T) {
 }
 
 func TestMetricsAreBounded(t *testing.T) {
-	s, n := newService(t, fsm.Level)
+	s, n := newService(t)
 	reg := prometheus.NewRegistry()
 	s.Registerer = reg
 	if err := s.Register(new(api.Operations)); err != nil {

@@ -203,7 +203,7 @@ func (s *Service) fillTrendGaps(ctx context.Context, members []api.Member) {
 		if err == nil {
 			err = s.trends.FillGaps(buckets, time.Now())
 		}
-		if err != nil { // an older version does not have this RPC
+		if err != nil {
 			s.Logger.Debug("failed to copy chart data", "member", m.Node, "err", err)
 		}
 	}

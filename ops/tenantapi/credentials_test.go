@@ -6,14 +6,13 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func TestCertificateLimitCountsOnlyTheTenantsOwn(t *testing.T) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	acme := &logpb.TenantPut{Name: "acme", Prefix: "acme/", Quotas: &logpb.TenantQuotas{Users: 1}}
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_TenantPut{TenantPut: acme}})
 	n.MustPropose(&logpb.Item{Tenant: "acme", Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "moved"}}})

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/mqcluster/mqcluster/api"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/internal/fault"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
@@ -13,7 +12,7 @@ import (
 
 // An adapter that forgot its scope would call the park's operation, which is nil here, and panic.
 func TestEveryAdapterRefusesASuspendedOrUnknownTenant(t *testing.T) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_TenantPut{TenantPut: &logpb.TenantPut{Name: "acme", Prefix: "acme/"}}})
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_TenantSuspend{TenantSuspend: &logpb.TenantSuspend{Name: "acme", Suspended: true}}})
 	table, open := Operations(Deps{Park: new(api.Operations), Store: n.Store}), 0

@@ -137,7 +137,7 @@ func (s *Service) compare(ctx context.Context, p *resource.Plan, c *resource.Cha
 	if old == nil {
 		c.Items, c.Details = []*logpb.Item{item}, append([]string{"prefix: " + put.Prefix}, manifest.Differences(nil, &next.Quotas, false)...)
 		warnOfUserNames(p, c)
-		return cmp.Or(s.Cluster.CheckLevel(item), reviewPrefix(p, c, tenancy.NewNamespace(c.Name, put.Prefix)))
+		return reviewPrefix(p, c, tenancy.NewNamespace(c.Name, put.Prefix))
 	}
 	if c.Details = manifest.Differences(&definitionOf(old).Quotas, &next.Quotas, true); len(c.Details) > 0 {
 		c.Items = []*logpb.Item{item}

@@ -5,14 +5,13 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/mqtt/session"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
 )
 
 func TestCopiesFollowDevicesThatKeepPublishing(t *testing.T) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_TenantPut{TenantPut: &logpb.TenantPut{Name: "acme", Prefix: "acme/"}}})
 	retain := func(payloads map[string]string) {
 		for topic, payload := range payloads {

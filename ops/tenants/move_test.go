@@ -11,7 +11,6 @@ import (
 	"github.com/mqcluster/mqcluster/api"
 	"github.com/mqcluster/mqcluster/auth"
 	"github.com/mqcluster/mqcluster/broker"
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	"github.com/mqcluster/mqcluster/ops/access"
 	"github.com/mqcluster/mqcluster/test/support/opstest"
@@ -26,7 +25,7 @@ type moveSite struct {
 }
 
 func newMoveSite(t *testing.T) moveSite {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	n.MustPropose(&logpb.Item{Kind: &logpb.Item_TenantPut{TenantPut: &logpb.TenantPut{Name: "acme", Prefix: "acme/"}}})
 	s := &Service{Cluster: n.Cluster, Store: n.Store, Changes: n.Changes, Broker: new(broker.Broker), Registerer: prometheus.NewRegistry()}
 	require.NoError(t, s.Register(new(api.Operations)))

@@ -96,7 +96,7 @@ func (s *Service) handleReport(ctx context.Context, tenant string) (cluster.None
 	}
 	return cluster.None{}, s.meter.report(s.Store.Usage(), func(c *logpb.TenantUsage) error {
 		item := &logpb.Item{Kind: &logpb.Item_TenantUsage{TenantUsage: c}}
-		if !s.Changes.HasLeader() || s.Cluster.CheckLevel(item) != nil {
+		if !s.Changes.HasLeader() {
 			return fsm.ErrNotProposed
 		}
 		// A caller that hangs up must not make the outcome unknown, which would discard the counts.

@@ -10,7 +10,7 @@ import (
 )
 
 func TestUsageIsKeptWhenTheClusterHasNoQuorum(t *testing.T) {
-	n := opstest.NewNode(t, fsm.Level)
+	n := opstest.NewNode(t)
 	n.BeforePropose = func() error { return fsm.ErrNotProposed }
 	var m usageMeter
 	m.add("acme", "2027-01-01", broker.TenantTraffic{MessagesIn: 7}, fsm.TenantAmounts{})

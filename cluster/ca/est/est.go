@@ -34,7 +34,6 @@ import (
 
 // Cluster is the part of cluster.Cluster that the EST handler uses to propose commands and audit them.
 type Cluster interface {
-	CheckLevel(item *logpb.Item) error
 	Propose(ctx context.Context, item *logpb.Item) error
 	AuditInfo(actor, operation, subject, detail string) *logpb.By
 	Audit(ctx context.Context, by *logpb.By, refused error) error
@@ -172,17 +171,13 @@ func (s *server) handleEnrol(r *http.Request) ([]byte, error) {
 	use := sha256.Sum256(slices.Concat(q.RawSubjectPublicKeyInfo, []byte(q.name)))
 	c := &logpb.Enrol{Name: q.name, KeyHash: use[:], Replace: true}
 	c.Id, c.Hash = hashCode(code)
-	item := &logpb.Item{Kind: &logpb.Item_Enrol{Enrol: c}}
-	if s.Cluster.CheckLevel(item) != nil { // a member runs an older version
-		c.Replace = false
-	}
 	if err := s.checkEnrol(c, q); err != nil {
 		return nil, err
 	}
 	if err := s.checkRateLimit(q); err != nil { // before a use of the code is spent
 		return nil, err
 	}
-	if err := s.Cluster.Propose(r.Context(), item); err != nil {
+	if err := s.Cluster.Propose(r.Context(), &logpb.Item{Kind: &logpb.Item_Enrol{Enrol: c}}); err != nil {
 		return nil, err
 	}
 	issued, err := s.Authority.IssueCert(r.Context(), s.certRequest(q))
@@ -240,8 +235,7 @@ func (s *server) handleRenew(r *http.Request) ([]byte, error) {
 	return issued.CertPEM, s.auditIssued(r, issued, "certificate "+mtls.Serial(old))
 }
 
-// recordIfMissing stores the record of a certificate if a restore or a recovery has lost it. Below
-// fsm.LevelV040 it does nothing, and checkRenew refuses the certificate.
+// recordIfMissing stores the record of a certificate if a restore or a recovery has lost it.
 func (s *server) recordIfMissing(ctx context.Context, cert *x509.Certificate) error {
 	if s.Store.Cert(mtls.Serial(cert)) != nil {
 		return nil
@@ -250,10 +244,7 @@ func (s *server) recordIfMissing(ctx context.Context, cert *x509.Certificate) er
 	if err != nil {
 		return fault.As(fault.Denied, err)
 	}
-	if s.Cluster.CheckLevel(item) == nil {
-		return s.Cluster.Propose(ctx, item)
-	}
-	return nil
+	return s.Cluster.Propose(ctx, item)
 }
 
 func (s *server) checkRenew(old *x509.Certificate, q *request) error {

@@ -39,7 +39,6 @@ type site struct {
 	handler http.Handler
 	store   *fsm.Store
 	ca      *mtls.CA
-	level   uint32
 	signing func()        // runs before a certificate is signed
 	age     time.Duration // of new certificates
 
@@ -49,9 +48,9 @@ type site struct {
 	result       error
 }
 
-func newSite(t *testing.T, level uint32) *site {
+func newSite(t *testing.T) *site {
 	t.Helper()
-	s := &site{t: t, level: level, signing: func() {}}
+	s := &site{t: t, signing: func() {}}
 	var err error
 	if s.ca, err = mtls.NewCA("park", time.Now()); err != nil {
 		t.Fatal(err)
@@ -70,7 +69,7 @@ func newSite(t *testing.T, level uint32) *site {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.store.Close() })
-	s.apply(&logpb.Entry{Command: &logpb.Entry_NodeUp{NodeUp: &logpb.NodeUp{Node: "a", Store: "a", Nonce: "1", Level: level}}})
+	s.apply(&logpb.Entry{Command: &logpb.Entry_NodeUp{NodeUp: &logpb.NodeUp{Node: "a", Store: "a", Nonce: "1", Level: fsm.Level}}})
 	s.handler = Handler(Deps{Cluster: s, Store: s.store, Authority: s})
 	return s
 }
@@ -86,17 +85,7 @@ func (s *site) apply(e *logpb.Entry) {
 	s.store.Apply(&raft.Log{Index: s.index, Type: raft.LogCommand, Data: data})
 }
 
-func (s *site) CheckLevel(item *logpb.Item) error {
-	if level, what := fsm.LevelOf(item); level > s.level {
-		return errors.New(what + " needs a newer version")
-	}
-	return nil
-}
-
 func (s *site) Propose(_ context.Context, item *logpb.Item) error {
-	if err := s.CheckLevel(item); err != nil {
-		return err
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.packs++
@@ -133,10 +122,8 @@ func (s *site) RenewCert(ctx context.Context, r api.CertRequest, serial string) 
 	c := certs[0]
 	out.Cert = api.Cert{Serial: mtls.Serial(c), Subject: r.Name, Kind: ca.KindClient, NotBefore: c.NotBefore, NotAfter: c.NotAfter}
 	put := &logpb.CertPut{Serial: out.Serial, Subject: r.Name, Kind: out.Kind, NotBefore: c.NotBefore.Unix(), NotAfter: c.NotAfter.Unix()}
-	if s.level >= fsm.LevelAccess {
-		put.Renews = serial
-		put.KeyHash, err = ca.KeyHash(c.PublicKey)
-	}
+	put.Renews = serial
+	put.KeyHash, err = ca.KeyHash(c.PublicKey)
 	return out, errors.Join(err, s.Propose(ctx, &logpb.Item{Kind: &logpb.Item_CertPut{CertPut: put}}))
 }
 
@@ -225,7 +212,7 @@ func (s *site) renew(old *x509.Certificate, key, refusal string) *x509.Certifica
 }
 
 func TestAnswerFitsTheClient(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	for header, lines := range map[string]bool{"Host": false, "User-Agent": true, "Accept": true} {
 		r := httptest.NewRequest("GET", "/.well-known/est/cacerts", nil)
 		r.Header.Set(header, "any")
@@ -240,26 +227,24 @@ func TestAnswerFitsTheClient(t *testing.T) {
 }
 
 func TestEnrolAndRenew(t *testing.T) {
-	for _, level := range []uint32{fsm.LevelSelfCheck, fsm.Level} {
-		s := newSite(t, level)
-		code := s.code(2)
-		s.ask(s.post("simpleenroll", "s-1", "k1"), "send the enrolment code")
-		s.ask(s.post("simplereenroll", "s-1", "k1"), "connect with the certificate")
-		s.enrol("wrong", "k1", "not known")
-		first := s.enrol(code, "k1", "")
-		if first.Subject.CommonName != "s-1" || len(first.Subject.OrganizationalUnit)+len(first.DNSNames) > 0 {
-			t.Errorf("a device has chosen its own names: %v %v", first.Subject, first.DNSNames)
-		}
-		s.enrol(code, "k1", "")
-		s.enrol(code, "k2", "already")
-		second := s.renew(first, "k2", "")
-		s.change(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "s-1", Disabled: new(true)}}})
-		s.renew(second, "k2", "disabled")
+	s := newSite(t)
+	code := s.code(2)
+	s.ask(s.post("simpleenroll", "s-1", "k1"), "send the enrolment code")
+	s.ask(s.post("simplereenroll", "s-1", "k1"), "connect with the certificate")
+	s.enrol("wrong", "k1", "not known")
+	first := s.enrol(code, "k1", "")
+	if first.Subject.CommonName != "s-1" || len(first.Subject.OrganizationalUnit)+len(first.DNSNames) > 0 {
+		t.Errorf("a device has chosen its own names: %v %v", first.Subject, first.DNSNames)
 	}
+	s.enrol(code, "k1", "")
+	s.enrol(code, "k2", "already")
+	second := s.renew(first, "k2", "")
+	s.change(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "s-1", Disabled: new(true)}}})
+	s.renew(second, "k2", "disabled")
 }
 
 func TestStolenDeviceStaysOut(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	code := s.code(5)
 	stolen := s.enrol(code, "stolen", "")
 	s.remove()
@@ -271,7 +256,7 @@ func TestStolenDeviceStaysOut(t *testing.T) {
 }
 
 func TestExpiredDeviceEnrolsAgain(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.age = 2 * time.Hour
 	expired := s.enrol(s.code(1), "k1", "")
 	s.age = 0
@@ -280,7 +265,7 @@ func TestExpiredDeviceEnrolsAgain(t *testing.T) {
 }
 
 func TestExpiredUserDoesNotRenew(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	cert := s.enrol(s.code(1), "k1", "")
 	s.change(&logpb.Item{Kind: &logpb.Item_UserPut{UserPut: &logpb.UserPut{Name: "s-1", ExpiresAt: new(int64(1))}}})
 	s.renew(cert, "k1", "has expired")
@@ -288,7 +273,7 @@ func TestExpiredUserDoesNotRenew(t *testing.T) {
 
 func TestRemovalDuringSigningLeavesNoCertificate(t *testing.T) {
 	for _, renewing := range []bool{false, true} {
-		s := newSite(t, fsm.Level)
+		s := newSite(t)
 		code := s.code(1)
 		if renewing {
 			cert := s.enrol(code, "k1", "")
@@ -305,7 +290,7 @@ func TestRemovalDuringSigningLeavesNoCertificate(t *testing.T) {
 }
 
 func TestConcurrentEnrolments(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	code := s.code(3)
 	var all sync.WaitGroup
 	var enrolled atomic.Int32

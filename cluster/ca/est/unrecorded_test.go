@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqcluster/mqcluster/fsm"
 	"github.com/mqcluster/mqcluster/fsm/logpb"
 	mtls "github.com/mqcluster/mqcluster/tls"
 )
@@ -26,16 +25,14 @@ func (s *site) lostCert(issued time.Time) *x509.Certificate {
 
 func TestRenewalWithoutARecord(t *testing.T) {
 	for name, c := range map[string]struct {
-		level   uint32
 		revoked bool
 		refusal string
 	}{
-		"is accepted":                  {level: fsm.LevelV040},
-		"cannot undo a revocation":     {level: fsm.LevelV040, revoked: true, refusal: "was revoked"},
-		"is refused with older member": {level: fsm.LevelV040 - 1, refusal: "no record"},
+		"is accepted":              {},
+		"cannot undo a revocation": {revoked: true, refusal: "was revoked"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, c.level)
+			s := newSite(t)
 			s.enrol(s.code(1), "first", "")
 			lost := s.lostCert(time.Now())
 			if c.revoked {
@@ -49,7 +46,7 @@ func TestRenewalWithoutARecord(t *testing.T) {
 // The state must know by how much the CA backdates, to tell on which side of a revocation a
 // certificate was issued.
 func TestRevocationFromBeforeARestore(t *testing.T) {
-	s := newSite(t, fsm.Level)
+	s := newSite(t)
 	s.change(&logpb.Item{Kind: &logpb.Item_CertRevoke{CertRevoke: &logpb.CertRevoke{Subject: "s-1"}}})
 	revoked := time.UnixMilli(s.stamp)
 	s.change(&logpb.Item{Kind: &logpb.Item_Resume{Resume: &logpb.Resume{}}})

@@ -41,10 +41,10 @@ type Node struct {
 	result fsm.Result
 }
 
-// NewNode returns a node with an empty state at a feature level.
-func NewNode(t testing.TB, level uint32) *Node {
+// NewNode returns a node with an empty state.
+func NewNode(t testing.TB) *Node {
 	n := open(t)
-	n.apply(&logpb.Entry{Command: &logpb.Entry_NodeUp{NodeUp: &logpb.NodeUp{Node: "a", Level: level}}})
+	n.apply(&logpb.Entry{Command: &logpb.Entry_NodeUp{NodeUp: &logpb.NodeUp{Node: "a", Level: fsm.Level}}})
 	return n
 }
 
