@@ -43,6 +43,7 @@ archives:
     files:
       - {src: LICENSE, info: &info {owner: root, group: root, mode: 0644, mtime: "{{ .Env.SOURCE_DATE }}"}}
       - {src: NOTICE, info: *info}
+      - {src: CHANGELOG*.md, info: *info}
       - {src: bin/copyright, strip_parent: true, info: *info}
       - {src: bin/generated/mqcluster.yaml, strip_parent: true, info: *info}
       - {src: bin/generated/man/*, dst: man, info: *info}
@@ -70,6 +71,8 @@ nfpms:
       - {src: bin/generated/man/*, dst: /usr/share/man/man1/, file_info: *file}
       - {src: bin/generated/completions/mqcluster.bash, dst: /usr/share/bash-completion/completions/mqcluster, file_info: *file}
       - {src: bin/generated/completions/mqcluster.fish, dst: /usr/share/fish/vendor_completions.d/mqcluster.fish, file_info: *file}
+      - {src: CHANGELOG.md, dst: /usr/share/doc/mqcluster/CHANGELOG.md, file_info: *file}
+      - {src: CHANGELOG.zh-CN.md, dst: /usr/share/doc/mqcluster/CHANGELOG.zh-CN.md, file_info: *file}
 
       - {packager: deb, src: deploy/systemd/mqcluster.service, dst: /lib/systemd/system/mqcluster.service, file_info: *file}
       - {packager: deb, src: bin/generated/completions/mqcluster.zsh, dst: /usr/share/zsh/vendor-completions/_mqcluster, file_info: *file}
@@ -81,6 +84,7 @@ nfpms:
       - {packager: rpm, src: bin/generated/completions/mqcluster.zsh, dst: /usr/share/zsh/site-functions/_mqcluster, file_info: *file}
       - {packager: rpm, src: bin/copyright, dst: /usr/share/licenses/mqcluster/copyright, type: license, file_info: *file}
       - {packager: rpm, dst: /usr/share/licenses/mqcluster, type: dir, file_info: &dir {mode: 0755, mtime: "{{ .Env.SOURCE_DATE }}"}}
+      - {packager: rpm, dst: /usr/share/doc/mqcluster, type: dir, file_info: *dir}
       - {packager: rpm, dst: /etc/mqcluster, type: dir, file_info: *dir}
     overrides:
       deb:

@@ -16,6 +16,6 @@ for shell in bash zsh fish; do
   mqcluster completion "$shell" >"$dir/completions/mqcluster.$shell"
 done
 mqcluster man "$dir/man" >/dev/null
-printf 'mqcluster (%s-1) unstable; urgency=medium\n\n  * New version.\n\n -- %s  %s\n' "$PACKAGE_VERSION" "$MAINTAINER" \
+printf 'mqcluster (%s-1) unstable; urgency=medium\n\n  * New version. See CHANGELOG.md.\n\n -- %s  %s\n' "$PACKAGE_VERSION" "$MAINTAINER" \
   "$(date -uR -d "@$SOURCE_DATE_EPOCH" 2>/dev/null || date -uR -r "$SOURCE_DATE_EPOCH")" >"$dir/changelog.Debian"
 gzip -9n "$dir"/man/* "$dir/changelog.Debian"

@@ -67,6 +67,7 @@ func installed(t *testing.T, s *scratch) {
 		"/usr/share/bash-completion/completions/mqcluster":    "644 root root",
 		"/usr/share/zsh/vendor-completions/_mqcluster":        "644 root root",
 		"/usr/share/fish/vendor_completions.d/mqcluster.fish": "644 root root",
+		"/usr/share/doc/mqcluster/CHANGELOG.md":               "644 root root",
 		"/usr/share/doc/mqcluster/copyright":                  "644 root root",
 		"/var/lib/mqcluster":                                  "700 mqcluster mqcluster",
 	} {

@@ -42,7 +42,7 @@ func TestArchives(t *testing.T) {
 		t.Run(arch, func(t *testing.T) {
 			dir := t.TempDir()
 			output(t, dir, "tar", "--strip-components=1", "-xf", dist(t, "mqcluster_"+arch+".tar.gz"))
-			output(t, dir, "ls", "LICENSE", "NOTICE", "mqcluster.yaml", "man/mqcluster.1.gz", "completions/mqcluster.bash", "systemd/mqcluster.service")
+			output(t, dir, "ls", "LICENSE", "NOTICE", "CHANGELOG.md", "mqcluster.yaml", "man/mqcluster.1.gz", "completions/mqcluster.bash", "systemd/mqcluster.service")
 			program := filepath.Join(dir, "mqcluster")
 			checkStatic(t, program, machine)
 			checkModules(t, program, dist(t, "mqcluster_"+arch+".spdx.json"), filepath.Join(dir, "copyright"))

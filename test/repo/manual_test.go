@@ -13,10 +13,10 @@ import (
 
 const chineseSuffix = ".zh-CN.md"
 
-// manualPages returns the READMEs and the pages for users, relative to the repository.
+// manualPages returns the READMEs, the changelog and the pages for users, relative to the repository.
 func manualPages(t *testing.T) (pages []string) {
 	t.Helper()
-	forUsers := regexp.MustCompile(`^(README|docs/|deploy/)`)
+	forUsers := regexp.MustCompile(`^(README|CHANGELOG|docs/|deploy/)`)
 	forContributors := regexp.MustCompile(`^docs/(adr|internals)/`)
 	for _, file := range documents(t) {
 		page, err := filepath.Rel(root, file)

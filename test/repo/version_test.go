@@ -15,6 +15,8 @@ func TestVersionCopies(t *testing.T) {
 	for file, copies := range map[string][]string{
 		"deploy/helm/mqcluster/Chart.yaml": {"\nversion: VERSION\n", "\nappVersion: \"VERSION\"\n"},
 		"deploy/container/compose.yaml":    {"image: mqcluster:${TAG:-VERSION}\n"},
+		"CHANGELOG.md":                     {"\n## VERSION\n"},
+		"CHANGELOG.zh-CN.md":               {"\n## VERSION\n"},
 		"README.md":                        {"version VERSION."},
 		"README.zh-CN.md":                  {" VERSION。"},
 		"docs/get-started/install.md":      {"`mqcluster:VERSION`", "`mqcluster-VERSION.tgz`"},

@@ -20,7 +20,7 @@ var unusualWords = map[string]string{
 
 // TestUsualTerms keeps those words out of the README, the manual and the command help.
 func TestUsualTerms(t *testing.T) {
-	files := []string{"README.md", "CONTRIBUTING.md", "cmd/mqcluster/app/testdata/help.txt"}
+	files := []string{"README.md", "CHANGELOG.md", "CONTRIBUTING.md", "cmd/mqcluster/app/testdata/help.txt"}
 	for _, path := range documents(t) {
 		if file, err := filepath.Rel(root, path); err == nil && strings.HasPrefix(filepath.ToSlash(file), "docs/") {
 			files = append(files, file)

@@ -47,7 +47,7 @@ def search_weight(path: str) -> float:
     """Ranks the runbook above the rest of the manual, and the pages for contributors below it."""
     if path.startswith("docs/runbook"):
         return 1.2
-    if path.startswith(("docs/adr/", "docs/internals/")) or not path.startswith(("docs/", "deploy/")):
+    if path.startswith(("docs/adr/", "docs/internals/")) or not path.startswith(("docs/", "deploy/", "CHANGELOG")):
         return 0.1
     return 1
 
