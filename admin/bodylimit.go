@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
 	"strings"
@@ -93,50 +94,28 @@ func errBodyTooLarge(limit, ofRoute int64) error {
 
 // countElements counts the values of a JSON text that can each cost an allocation: the elements
 // of arrays, and the members of objects outside arrays, which may be maps. No request has a map
-// inside an array. It allocates almost nothing, so it runs before the decoder, which also finds
-// the syntax errors.
-func countElements(text []byte) int {
-	const maxDepth = 10_000 // encoding/json refuses more
-	var (
-		count, arrays int
-		open          []byte // the brackets and braces that are not closed yet
-		valueDue      bool   // the previous token opened a container or was a comma
-	)
-	for i := 0; i < len(text) && len(open) <= maxDepth; i++ {
-		c := text[i]
-		if c <= ' ' {
-			continue
+// inside an array. It builds no values, so it runs before unmarshalBody. It stops at a syntax
+// error, beyond which that function does not get either.
+func countElements(text []byte) (count int) {
+	// The decoder reads a bytes.Buffer in place. To find duplicate names, it would have to keep them all.
+	d := jsontext.NewDecoder(bytes.NewBuffer(text), jsontext.AllowDuplicateNames(true))
+	for arrays := 0; ; {
+		parent, before := d.StackIndex(d.StackDepth())
+		token, err := d.ReadToken()
+		if err != nil {
+			return count
 		}
-		if valueDue && c != ']' && c != '}' && len(open) > 0 && (arrays == 0 || open[len(open)-1] == '[') {
+		kind, isName := token.Kind(), parent == '{' && before%2 == 0
+		if kind != ']' && kind != '}' && (parent == '[' || isName && arrays == 0) {
 			count++
 		}
-		valueDue = c == '[' || c == '{' || c == ','
-		switch {
-		case c == '"':
-			i = endOfString(text, i)
-		case c == '[':
-			open, arrays = append(open, c), arrays+1
-		case c == '{':
-			open = append(open, c)
-		case (c == ']' || c == '}') && len(open) > 0:
-			if open[len(open)-1] == '[' {
-				arrays--
-			}
-			open = open[:len(open)-1]
+		switch kind {
+		case '[':
+			arrays++
+		case ']':
+			arrays--
 		}
 	}
-	return count
-}
-
-// endOfString returns the index of the quote that closes the JSON string at start.
-func endOfString(text []byte, start int) int {
-	i := start + 1
-	for ; i < len(text) && text[i] != '"'; i++ {
-		if text[i] == '\\' {
-			i++
-		}
-	}
-	return i
 }
 
 // fileElements estimates the elements of the file that a request carries, which the operation will parse.

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +12,6 @@ import (
 	"slices"
 	"strconv"
 	"unicode"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/mqcluster/mqcluster/api"
@@ -41,7 +39,7 @@ func (r *route) readRequest(w http.ResponseWriter, req *http.Request, memory *re
 	return err
 }
 
-// readPlain fills q from the JSON body alone, which is how the mqcluster program sends requests.
+// readPlain fills q from the JSON body alone.
 func (r *route) readPlain(w http.ResponseWriter, req *http.Request, memory *reservation, q any) error {
 	name, is := q.(*string)
 	var whole api.Named
@@ -97,7 +95,7 @@ func (r *route) decodeJSON(w http.ResponseWriter, req *http.Request, memory *res
 	if err := memory.reserve(req.Context(), len(body), countElements(body)); err != nil {
 		return err
 	}
-	return decodeStrict(body, q)
+	return unmarshalBody(body, q)
 }
 
 // readREST fills q from the path, the query and the body of a request, and refuses unknown parameters.
@@ -212,63 +210,14 @@ func readBody(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]byte, e
 	return body, err
 }
 
-// readJSON decodes a body of at most maxBytes with decodeStrict. An empty body leaves into unchanged.
+// readJSON decodes a body of at most maxBytes with unmarshalBody. An empty body leaves into unchanged.
 func readJSON(w http.ResponseWriter, r *http.Request, maxBytes int64, into any) error {
 	body, err := readBody(w, r, maxBytes)
 	defer clear(body) // it may hold a secret
 	if err != nil || len(bytes.TrimSpace(body)) == 0 {
 		return err
 	}
-	return decodeStrict(body, into)
-}
-
-// decodeStrict decodes JSON, and refuses unknown fields and trailing data. It also refuses invalid UTF-8,
-// which the decoder would replace with U+FFFD, so that two different names could become equal.
-func decodeStrict(text []byte, into any) error {
-	if !utf8.Valid(text) || hasLoneSurrogate(text) {
-		return errNotUTF8
-	}
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(into); err != nil {
-		return err
-	}
-	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("unexpected data after the JSON value")
-	}
-	return nil
-}
-
-// hasLoneSurrogate reports whether JSON text escapes one half of a UTF-16 surrogate pair without the other.
-func hasLoneSurrogate(text []byte) bool {
-	for {
-		i := bytes.IndexByte(text, '\\')
-		if i < 0 || i+1 == len(text) {
-			return false
-		}
-		first, ok := parseUnicodeEscape(text[i:])
-		if !ok {
-			text = text[i+2:]
-			continue
-		}
-		text = text[i+6:]
-		if !utf16.IsSurrogate(first) {
-			continue
-		}
-		if second, _ := parseUnicodeEscape(text); utf16.DecodeRune(first, second) == utf8.RuneError {
-			return true
-		}
-		text = text[6:]
-	}
-}
-
-// parseUnicodeEscape parses one \uXXXX at the start of text. Unlike a JSON decoder, it does not join pairs.
-func parseUnicodeEscape(text []byte) (rune, bool) {
-	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(string(text[2:6]), 16, 16)
-	return rune(n), err == nil
+	return unmarshalBody(body, into)
 }
 
 // passwordFields points to the two fields of a request in which one password can be given.

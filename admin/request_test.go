@@ -70,19 +70,3 @@ func TestRequestsThatCannotBeTaken(t *testing.T) {
 		}
 	}
 }
-
-func FuzzHalfEscape(f *testing.F) {
-	for _, text := range []string{`"\ud83d\ude00"`, `"\ud83d"`, `"\\ud83d"`, `"\ude00\`, `"\u00e4\ufffd"`, `"\ud83d\ud83d\ude00"`} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		var out string
-		if strings.ContainsRune(text, 0xFFFD) || strings.Contains(strings.ToLower(text), `\ufffd`) || json.Unmarshal([]byte(text), &out) != nil {
-			return
-		}
-		// What is half comes out as U+FFFD, and nothing else does.
-		if half := hasLoneSurrogate([]byte(text)); half != strings.ContainsRune(out, 0xFFFD) {
-			t.Errorf("%q is %q, half: %v", text, out, half)
-		}
-	})
-}
