@@ -49,7 +49,7 @@ func connectorWebhook(c *cluster, b *browser) {
 	b.click("Test")
 	b.see(".trial .ok", "The message was sent, and the server responded with status 200.")
 	b.connectorSave("cn-hook")
-	b.goTo("connectors?q=cn-hook")
+	b.goTo("admin/connectors?q=cn-hook")
 	b.seeRow(map[string]string{"Connector": "cn-hook", "Kind": "Webhook", "Status": "Running", "Rejected": "0"})
 
 	define("cn-hook/other", "other")

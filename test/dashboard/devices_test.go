@@ -58,7 +58,7 @@ func TestWhoIsOfflineNow(t *testing.T) {
 	b.click("Never connected (1)")
 	b.seeDevices("hall-spare")
 	b.seeRow(map[string]string{"Problems": "Search for this user"})
-	b.goTo("sessions?q=hall&sort=-Queued")
+	b.goTo("devices?state=queued&q=hall&sort=queue")
 	b.seeDevices("hall-valve")
 	b.seeRow(map[string]string{"State": "Offline", "Queued": "1", "Subscriptions": "1"})
 }
@@ -165,7 +165,7 @@ func TestFindAndSortDevices(t *testing.T) {
 	}
 	c.awaitDevice("find-57", `"subscriptions":1`)
 	b := c.open(t)
-	b.goTo("clients?q=find-")
+	b.goTo("devices?state=online&q=find-")
 	b.see(".total", "60 devices")
 	b.seeFirstDevice("find-1")
 	b.click("Next")

@@ -48,9 +48,9 @@ func checkNavigation(b *browser) {
 			b.t.Errorf("the link #/%s no longer works", old)
 		}
 	}
-	b.goTo("routes?q=markup")
+	b.goTo("cluster/routes?q=markup")
 	// The title begins with the number of critical alarms, and the clients that other tests disconnect can raise one.
-	b.until("the new address", `location.hash === '#/cluster/routes?q=markup' && /^(\(\d+\) )?Routes – /.test(document.title)`)
+	b.until("the page", `location.hash === '#/cluster/routes?q=markup' && /^(\(\d+\) )?Routes – /.test(document.title)`)
 	b.run("slash", chromedp.KeyEvent("/"))
 	b.until("the focus in the search", `document.activeElement.type === 'search'`)
 	b.goTo("cluster")

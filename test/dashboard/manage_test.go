@@ -71,7 +71,7 @@ func TestAdministration(t *testing.T) {
 func TestErrorsInChinese(t *testing.T) {
 	c := shared(t)
 	b := c.open(t)
-	b.goTo("access?q=zh-twice")
+	b.goTo("admin/users?q=zh-twice")
 	b.language("zh")
 	for range 2 {
 		b.manageOpen("添加用户")
@@ -97,7 +97,7 @@ func TestErrorsInChinese(t *testing.T) {
 
 func manageUsers(c *cluster, b *browser) {
 	n := c.nodes[0]
-	b.goTo("access?q=mg-user")
+	b.goTo("admin/users?q=mg-user")
 	b.manageOpen("Add user")
 	b.manageNewRoles("mg-a, mg-b，mg-c")
 	b.submit(map[string]string{"name": "mg-user", "login": "typed", "password": "pässword"})
@@ -152,7 +152,7 @@ func manageACLs(c *cluster, b *browser) {
 		_, err := client.Subscribe(1, rawmqtt.Sub("mg/orders/"+user, 1))
 		setup.Must(b.t, err)
 	}
-	b.goTo("access?tab=rules&q=role:mg-")
+	b.goTo("admin/acls?q=role:mg-")
 	b.manageOpen("Add rules")
 	b.submit(map[string]string{"subject": "role:mg-pump", "rules": "allow subscribe firmware/#"})
 	b.manageRefused("already has rules")
@@ -185,7 +185,7 @@ func manageACLs(c *cluster, b *browser) {
 }
 
 func manageBans(c *cluster, b *browser) {
-	b.goTo("bans?q=mg-outcast")
+	b.goTo("admin/bans?q=mg-outcast")
 	b.manageOpen("Add ban")
 	b.submit(map[string]string{"kind": "client", "value": "mg-outcast", "hours": "0", "reason": "it shouts"})
 	b.seeRow(map[string]string{"Name or address": "mg-outcast", "Kind": "Client ID", "Reason": "it shouts", "Expires": "Never"})
@@ -199,7 +199,7 @@ func manageBans(c *cluster, b *browser) {
 	b.manageOpen("Lift mg-outcast")
 	b.submit(nil)
 	b.see(".empty", "Nothing matches")
-	b.goTo("audit?operation=ban&q=mg-outcast")
+	b.goTo("admin/audit?operation=ban&q=mg-outcast")
 	b.manageColumn("Operation", "ban/remove", "ban/add", "ban/add")
 	b.seeRow(map[string]string{"By": "token duty", "Object": "client mg-outcast", "Details": "for 1 day", "Outcome": "Refused: "})
 }
@@ -207,7 +207,7 @@ func manageBans(c *cluster, b *browser) {
 func manageTokens(c *cluster, b *browser) {
 	n := c.nodes[0]
 	c.manageShows("https://"+n.web+"/", "api-token", "create", "--name", "mg-printed", "--role", "viewer")
-	b.goTo("access?tab=tokens&q=mg-script")
+	b.goTo("admin/tokens?q=mg-script")
 	b.manageOpen("Create an API token")
 	b.submit(map[string]string{"name": "mg-script", "role": "operator"})
 	script := c.api(b.text("dialog .secret"))

@@ -256,8 +256,8 @@ func TestHeader(t *testing.T) {
 	}
 }
 
-// A record of release 0.5.0 quotes every name, and no record has a symptom.
-func TestOverviewShowsAnAlarmOfAnOlderNode(t *testing.T) {
+// A stored record can quote every name, and no record has a symptom.
+func TestOverviewShowsAnAlarmFromItsRecord(t *testing.T) {
 	const text = `1 device has been offline for more than 1 hour, in the role env ("m1" ["hall (mqcluster rack)"]): check power and network`
 	b := shared(t).open(t)
 	eval[bool](b, `import('/lib/state.js').then(({ state }) => {

@@ -54,12 +54,11 @@ function sections(list, linked, reload) {
   const all = causesFirst(list.items), silenced = all.filter(a => a.silenced);
   const open = all.filter(a => !a.acknowledged && !a.silenced), acknowledged = all.filter(a => a.acknowledged && !a.silenced);
   /** @param {Schema<'Alarm'>[]} alarms */
-  const items = alarms => h('ul', { class: 'alarm-list' }, alarms.map(a => item(a, all.find(cause => cause.kind === a.caused_by), list.recorded, a.id === linked, reload)));
+  const items = alarms => h('ul', { class: 'alarm-list' }, alarms.map(a => item(a, all.find(cause => cause.kind === a.caused_by), a.id === linked, reload)));
   return [
     linked && !all.some(a => a.id === linked) && notice('notice', tx('Alarm {id} is no longer active. {link}', {
       id: name(linked), link: link(href('alarms/history'), t('Alarm history')),
     })),
-    !list.recorded && notice('notice', t('Alarms cannot be acknowledged or published until every node is upgraded.')),
     !list.webhooks?.length && !list.cluster_webhook && notice('notice', tx('Nobody is notified of alarms. {link}', {
       link: link(href('alarms/notifications'), t('Set up notifications')),
     })),
@@ -78,11 +77,10 @@ function sections(list, linked, reload) {
 /**
  * @param {Schema<'Alarm'>} alarm
  * @param {Schema<'Alarm'> | undefined} cause
- * @param {boolean} recorded
  * @param {boolean} isLinked
  * @param {() => Promise<void>} reload
  */
-function item(alarm, cause, recorded, isLinked, reload) {
+function item(alarm, cause, isLinked, reload) {
   const { id, acknowledged: ack, devices, topics, silenced } = alarm, more = (alarm.count ?? 0) - ((devices ?? topics)?.length ?? 0);
   return h('li', { class: `card alarm ${ack || silenced ? 'quiet' : levelOf(alarm)} ${cause ? 'effect' : ''}`, 'data-kind': alarm.kind, 'aria-current': isLinked && 'true' },
     h('div', { class: 'alarm-body' },
@@ -96,7 +94,7 @@ function item(alarm, cause, recorded, isLinked, reload) {
       ack && h('p', { class: 'alarm-ack' }, acknowledgement(ack), ack.note && h('q', {}, ack.note)),
       h('p', { class: 'alarm-facts' },
         alarm.since && h('span', {}, tx('Since {when}', { when: time(alarm.since) })),
-        id ? h('span', {}, t('Alarm {id}', { id })) : recorded && !silenced && h('span', {}, t('Not recorded yet')),
+        id ? h('span', {}, t('Alarm {id}', { id })) : !silenced && h('span', {}, t('Not recorded yet')),
         relatedPage(alarm), runbookLink(alarm))),
     id && may('operator') && h('div', { class: 'buttons' },
       ack ? button(t('Withdraw'), () => withdraw(id).then(reload), { 'aria-label': t('Withdraw the acknowledgement of alarm {id}', { id }) })

@@ -1,4 +1,4 @@
-// What other pages need to know about an alarm. An older node sends neither titles nor Chinese.
+// What other pages need to know about an alarm.
 import { language } from '../lib/i18n.js';
 
 // A quoted name is matched first, so that nothing in it is taken for a command.

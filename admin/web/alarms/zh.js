@@ -16,7 +16,6 @@ export const { t, tn, tx } = catalogue({
   'The alarms could not be refreshed: {error}': '无法刷新告警：{error}',
   'Each alarm says what is wrong and what to do. It ends automatically when its cause is gone.': '每条告警都会说明问题和处理方法。原因消除后，告警会自动恢复。',
   'Send a test alarm…': '发送测试告警…',
-  'Alarms cannot be acknowledged or published until every node is upgraded.': '所有节点升级完成之前，无法确认或发布告警。',
   '{n} unacknowledged alarms': '{n} 条未确认的告警',
   'No active alarms': '当前没有告警',
   'Earlier alarms are in the {history}.': '以前的告警见{history}。',

@@ -130,7 +130,7 @@ export function show(box, page) {
       const nodes = (await api('GET', '/v1/listeners', { signal }) ?? []).toSorted((a, b) => compare(a.node, b.node));
       const items = nodes.flatMap(({ node, listeners }) => (listeners ?? []).map(l => ({ ...l, node })));
       patch(problems,
-        nodes.filter(n => n.error).map(n => notice('warning', t('The listeners of {node} are not shown, because it is down or runs an older version.', { node: n.node }))),
+        nodes.filter(n => n.error).map(n => notice('warning', t('The listeners of {node} are not shown, because it does not respond.', { node: n.node }))),
         items.map(problemNotices));
       return { items };
     },

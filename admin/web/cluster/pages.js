@@ -1,4 +1,3 @@
-import { href } from '../lib/router.js';
 import { t } from './zh.js';
 
 /** @type {Section} */
@@ -8,5 +7,4 @@ export default {
     { tab: 'cluster', path: 'cluster/listeners', title: t('Listeners'), load: () => import('./listeners.js') },
     { tab: 'cluster', path: 'cluster/routes', title: t('Routes'), load: () => import('./routes.js') },
   ],
-  redirects: { routes: query => href('cluster/routes', { q: query.get('q'), node: query.get('node') }) },
 };

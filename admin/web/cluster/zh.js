@@ -137,7 +137,7 @@ export const { t, tn, tx } = catalogue({
   'Details': '详情',
   'Listeners': '监听器',
   'Search listeners': '搜索监听器',
-  'The listeners of {node} are not shown, because it is down or runs an older version.': '{node} 已离线或版本较旧，因此无法显示其监听器。',
+  'The listeners of {node} are not shown, because it does not respond.': '{node} 没有响应，因此无法显示其监听器。',
   '{n} listeners': '{n} 个监听器',
   'No node has reported its listeners': '没有节点返回监听器信息',
   'The ports on which each node accepts connections. They are set in the node’s configuration file.': '各节点接受连接的端口，在节点的配置文件中设置。',

@@ -122,7 +122,7 @@ function actionButtons(client, shared, done) {
 }
 
 /** @param {string} client @param {string} user of a shared record @param {Summary} summary @returns {Child} */
-function notices(client, user, { device, bans, no_records, last_refusal }) {
+function notices(client, user, { device, bans, last_refusal }) {
   /** @type {Record<string, string>} */
   const kinds = { client: t('The client ID is banned.'), user: t('Its user is banned.'), address: t('Its last address is banned.') };
   return [
@@ -135,7 +135,7 @@ function notices(client, user, { device, bans, no_records, last_refusal }) {
     !device && !user && notice('notice', t('This client ID has no session and no device record. Check the spelling, or look for refused logins.'), ' ',
       link(deviceHref(client, 'problems'), t('Show its problems'))),
     device?.internal && notice('notice', tx('This is an internal session. It is managed with its {connector} or import.', { connector: link('#/admin/connectors', t('connector')) })),
-    device?.no_record && !device.internal && !no_records
+    device?.no_record && !device.internal
       && notice('notice', t('This client has no device record: its ID was assigned by the broker, is longer than 256 bytes, or was forgotten. It is listed only while it has a session.')),
   ];
 }

@@ -1,6 +1,6 @@
 // The list of devices. The server searches, sorts, counts and pages.
 import { api } from '../lib/api.js';
-import { button, fill, h, heading, link, notice, patch, tabs } from '../lib/dom.js';
+import { button, fill, h, heading, link, patch, tabs } from '../lib/dom.js';
 import { count, duration } from '../lib/format.js';
 import { list } from '../lib/list.js';
 import { actionMenu } from '../lib/menu.js';
@@ -75,7 +75,6 @@ export async function show(box, page) {
   if (wanted === 'offline') page.setQuery({ state: wanted }); // or clearing the duration would change the address to another view
   const state = Object.hasOwn(views, wanted) ? wanted : '', view = views[state];
   const navigation = h('div', { class: 'views' }, viewTabs(state, {}));
-  const notes = h('div', {});
   const events = connectionEvents(page.signal);
   /** @type {{key: string, at: number, answer: Schema<'DevicePage'>} | null} */
   let recent = null;
@@ -97,7 +96,6 @@ export async function show(box, page) {
       patch(navigation, viewTabs(state, { q, role: chosen.role, user: chosen.user, node: chosen.node, tenant: chosen.tenant }, answer));
       if (!counted) revealCurrentView(navigation); // the counts have moved it
       counted = true;
-      patch(notes, answer.no_records && notice('notice', t('Until every node is upgraded, only clients with a session are listed, and there are no timelines or receipts.')));
       return answer;
     },
   });
@@ -107,7 +105,7 @@ export async function show(box, page) {
     wasOutdated = outdated();
   });
   devices.element.classList.add('device-list');
-  fill(box, heading(t('Devices'), view.hint, !scope.tenant && [offlineAlarmLink(), events.button]), events.element, navigation, notes, devices.element,
+  fill(box, heading(t('Devices'), view.hint, !scope.tenant && [offlineAlarmLink(), events.button]), events.element, navigation, devices.element,
     state === 'offline' && oneOffAdvice(() => devices.setFilter('sort', '-connections')));
 }
 
@@ -152,7 +150,6 @@ function atLeast(value) {
  */
 function viewTabs(state, shared, answer) {
   const available = Object.entries(views).filter(([key]) => !scope.tenant || key !== 'internal')
-    .filter(([key]) => !answer?.no_records || (key !== 'flapping' && key !== 'never_connected'))
     .filter(([key, view]) => !view.optional || key === state || answer && view.count?.(answer.counts));
   /** @type {(key: string, n: number) => string} */
   const figure = (key, n) => outdated() && ['online', 'offline', 'overdue', 'asleep', 'flapping'].includes(key) ? t('last known: {n}', { n: count(n) }) : count(n);

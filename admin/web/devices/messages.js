@@ -1,6 +1,6 @@
 // The messages that wait for a device, and the receipts of those that were published to it.
 import { api, ApiError } from '../lib/api.js';
-import { button, card, empty, fill, h, link, name, notice, patch, text } from '../lib/dom.js';
+import { button, card, fill, h, link, name, notice, patch, text } from '../lib/dom.js';
 import { bytes, decode, payload, time } from '../lib/format.js';
 import { list } from '../lib/list.js';
 import { may } from '../lib/state.js';
@@ -100,12 +100,11 @@ const queue = page => list(page, {
 
 /** @type {import('./device.js').DeviceTab} */
 export function showMessages(box, page, summary) {
-  const commands = summary.no_records || summary.device?.internal ? null : receipts(page);
+  const commands = summary.device?.internal ? null : receipts(page);
   const waiting = may('operator') ? queue(page) : null;
   const expired = h('p', { class: 'hint', hidden: true });
   fill(box,
-    !summary.device?.internal && h('div', { id: 'receipts' }, card(t('Recent commands'),
-      commands?.element ?? empty(t('No commands with receipts'), t('Receipts are available when every node is upgraded.')))),
+    commands && h('div', { id: 'receipts' }, card(t('Recent commands'), commands.element)),
     h('div', { id: 'queue' }, card(t('Queued messages'),
       expired, waiting?.element ?? h('p', { class: 'hint' }, t('Queued messages include their payloads, so listing them requires the operator role.')))));
   let queued = summary.session?.queued_messages;

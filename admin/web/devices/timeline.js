@@ -118,8 +118,8 @@ function availability(entries, newest) {
 
 /** @type {import('./device.js').DeviceTab} */
 export function showTimeline(box, page, summary) {
-  if (summary.no_records || summary.device?.internal) {
-    fill(box, empty(t('No timeline'), summary.no_records ? t('Timelines begin when every node is upgraded.') : t('Internal sessions have no timeline.')));
+  if (summary.device?.internal) {
+    fill(box, empty(t('No timeline'), t('Internal sessions have no timeline.')));
     return;
   }
   const client = page.params.client, above = h('div', { class: 'stack' });

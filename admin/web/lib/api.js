@@ -53,7 +53,7 @@ function address(template, { path = {}, query = {} }) {
   }
   const filled = template.replace(/\{(\w+)\}/g, (_, key) => {
     const value = String(path[key]);
-    if (!['', '.', '..', '/', '-'].includes(value)) return encodeURIComponent(value);
+    if (!['', '.', '..', '/', '-', 'list'].includes(value)) return encodeURIComponent(value);
     search.set(key, value); // these do not survive in a path, so the API takes them from the query
     return '-';
   });

@@ -42,13 +42,10 @@ function match(pattern, path) {
 }
 
 /**
- * Finds the page at the current address, after replacing an address of an earlier release.
+ * Finds the page at the current address.
  * @param {Section[]} sections
  */
 export function resolve(sections) {
-  const old = parse(location.hash);
-  const redirect = sections.find(s => Object.hasOwn(s.redirects ?? {}, old.path))?.redirects?.[old.path];
-  if (redirect) history.replaceState(null, '', redirect(old.query));
   const { path, query } = parse(location.hash);
   const pages = sections.flatMap(s => s.pages);
   const entry = pages.find(p => p.path === path) ?? pages.find(p => match(p.path, path));

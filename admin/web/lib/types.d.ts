@@ -30,8 +30,6 @@ declare global {
   /** What a directory's pages.js exports. */
   interface Section {
     pages: PageEntry[];
-    /** The current address of each path that an earlier release used. */
-    redirects?: Record<string, (query: URLSearchParams) => string>;
   }
 
   interface PageEntry {

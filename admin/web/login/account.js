@@ -25,7 +25,7 @@ export function account(me, role) {
       [t('Valid on'), me.local ? t('Only {node}', { node: me.node }) : t('All nodes')],
     ]),
     me.via === 'user' && h('div', {}, button(t('Change password'), () => changePassword(me.name))),
-    me.local && notice('warning', t('The cluster could not store this session, because it had no quorum or was being upgraded. Other nodes will ask you to log in again.')),
+    me.local && notice('warning', t('The cluster could not store this session, because it had no quorum. Other nodes will ask you to log in again.')),
   ));
   return button([
     h('span', { class: 'person' }, me.name), chip(role), me.local && chip(t('this node only')),

@@ -4,7 +4,6 @@ import { t } from './zh.js';
 
 const tooMany = t('Too many failed attempts. Wait a minute and try again.');
 const noRole = t('Your account is valid, but none of your groups has a dashboard role. Ask an administrator for access.');
-const upgrading = t('Personal logins work once every node is upgraded. Until then, use an API token.');
 
 /**
  * @param {Record<string, string>} byKind
@@ -17,14 +16,14 @@ export const tokenError = explain({ unauthenticated: t('The API token is unknown
 export const passwordError = explain({
   unauthenticated: t('The user name or password is wrong, or this account cannot log in to the dashboard. After several failed attempts, even the right password may be refused for a while.'),
   unavailable: t('The password cannot be checked right now. Try again, or use an API token.'),
-  too_many: tooMany, denied: noRole, conflict: upgrading,
+  too_many: tooMany, denied: noRole,
 });
 
 const providerErrors = new Map(Object.entries({
   invalid: t('This login was not started in this browser, or it took too long. Try again.'),
   unauthenticated: t('The login at the identity provider was cancelled or could not be verified. The node’s server log has the cause.'),
   not_found: t('Single sign-on is not configured on this node.'),
-  too_many: tooMany, denied: noRole, conflict: upgrading,
+  too_many: tooMany, denied: noRole,
 }));
 
 /** @param {string} kind from the address, where anybody can put anything */

@@ -133,8 +133,6 @@ async function askMethods(note) {
       fill(note, message).hidden = !message;
       return methods;
     } catch (error) {
-      // During an upgrade, the load balancer may choose a node that knows only API tokens.
-      if (error instanceof ApiError && [401, 404].includes(error.status)) return { password: false };
       fill(note, messageOf(error)).hidden = false;
       await new Promise(resolve => { setTimeout(resolve, 2000); });
     }

@@ -1,4 +1,4 @@
-// Rewords the details of audit records. They are stored as English text, also by earlier releases.
+// Rewords the details of audit records. They are stored as English text.
 import { dateTime, duration, parseDuration } from '../lib/format.js';
 import { language } from '../lib/i18n.js';
 import { t, tn } from './zh.js';

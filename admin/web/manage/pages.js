@@ -1,11 +1,4 @@
-import { href } from '../lib/router.js';
 import { t } from './zh.js';
-
-/** @type {(path: string) => (query: URLSearchParams) => string} */
-const movedTo = path => query => href(path, Object.fromEntries(query));
-
-/** @type {Record<string, string | undefined>} */
-const accessTabs = { rules: 'admin/acls', explain: 'admin/explain', tokens: 'admin/tokens' };
 
 /** @type {Section} */
 export default {
@@ -24,12 +17,4 @@ export default {
     { tab: 'admin', path: 'admin/audit', title: t('Audit log'), load: () => import('./audit.js') },
     { tab: 'alarms', path: 'alarms/offline', title: t('Offline alarm'), load: () => import('./offline.js') },
   ],
-  redirects: {
-    access: query => href(accessTabs[query.get('tab') ?? ''] ?? 'admin/users', { ...Object.fromEntries(query), tab: '' }),
-    admin: movedTo('admin/users'),
-    audit: movedTo('admin/audit'),
-    bans: movedTo('admin/bans'),
-    certificates: movedTo('admin/certificates'),
-    connectors: movedTo('admin/connectors'),
-  },
 };

@@ -68,7 +68,7 @@ function headline(o, devices) {
 }
 
 /**
- * Names the devices or topics of an alarm, with their places. An alarm of an older node has no separate symptom.
+ * Names the devices or topics of an alarm, with their places. An alarm that is known only from its record has no separate symptom.
  * @param {Schema<'Alarm'>} alarm
  */
 function affected(alarm) {
