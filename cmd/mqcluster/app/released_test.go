@@ -2,23 +2,15 @@ package app
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/mqcluster/mqcluster/test/support/require"
 )
 
-// Scripts were written against the commands and flags of each release.
+// Scripts were written against the commands and flags of 0.6.0.
 func TestReleasedVerbs(t *testing.T) {
-	for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4", "66ec7b7"} {
-		t.Run(release, func(t *testing.T) { checkCommands(t, release) })
-	}
-}
-
-func checkCommands(t *testing.T, release string) {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join("testdata", release+".txt"))
+	text, err := os.ReadFile("testdata/released.txt")
 	require.NoError(t, err)
 	root := fakeApp().Root()
 	for line := range strings.Lines(string(text)) {

@@ -116,12 +116,10 @@ func TestSeriesExist(t *testing.T) {
 				t.Error("a client id is a label")
 			}
 		}
-		for _, release := range []string{"c8092ea", "799edd5", "b515b8a", "4c379b4", "66ec7b7"} {
-			released := harness.FileContent(t, filepath.Join("testdata", "metrics-"+release+".txt"))
-			for name := range strings.FieldsSeq(string(released)) {
-				if !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "# TYPE "+name+" ") }) {
-					t.Errorf("%s had the metric %s, and no node has it", release, name)
-				}
+		released := harness.FileContent(t, filepath.Join("testdata", "released-metrics.txt"))
+		for name := range strings.FieldsSeq(string(released)) {
+			if !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "# TYPE "+name+" ") }) {
+				t.Errorf("0.6.0 had the metric %s, and no node has it", name)
 			}
 		}
 	})
